@@ -3,42 +3,21 @@ package plugin
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/gangd/gangd/internal/nomad/plugin/proto/structspb"
 )
 
-// Units that Nomad knows, of capacity, rate, frequency and power. It compares
-// values across the units of one kind, and refuses a device group that has any
-// other unit.
-const (
-	UnitKiB = "KiB"
-	UnitMiB = "MiB"
-	UnitGiB = "GiB"
-	UnitTiB = "TiB"
-	UnitKB  = "kB"
-	UnitMB  = "MB"
-	UnitGB  = "GB"
-	UnitTB  = "TB"
+// UnitMiB is the unit of memory attributes.
+const UnitMiB = "MiB"
 
-	UnitMiBPerSecond = "MiB/s"
-	UnitGiBPerSecond = "GiB/s"
-	UnitMBPerSecond  = "MB/s"
-	UnitGBPerSecond  = "GB/s"
-
-	UnitMHz = "MHz"
-	UnitGHz = "GHz"
-
-	UnitMilliwatt = "mW"
-	UnitWatt      = "W"
-	UnitKilowatt  = "kW"
-)
-
-var knownUnits = map[string]bool{
-	UnitKiB: true, UnitMiB: true, UnitGiB: true, UnitTiB: true,
-	UnitKB: true, UnitMB: true, UnitGB: true, UnitTB: true,
-	UnitMiBPerSecond: true, UnitGiBPerSecond: true, UnitMBPerSecond: true, UnitGBPerSecond: true,
-	UnitMHz: true, UnitGHz: true,
-	UnitMilliwatt: true, UnitWatt: true, UnitKilowatt: true,
+// knownUnits are Nomad's units of capacity, rate, frequency and power. It compares values across the
+// units of one kind, and refuses a device group that has any other unit.
+var knownUnits = []string{
+	"KiB", "MiB", "GiB", "TiB", "kB", "MB", "GB", "TB",
+	"MiB/s", "GiB/s", "MB/s", "GB/s",
+	"MHz", "GHz",
+	"mW", "W", "kW",
 }
 
 // Attribute is a typed value on which jobs can put constraints. The zero
@@ -52,7 +31,7 @@ func StringAttribute(value string) Attribute {
 	return Attribute{&structspb.Attribute{Value: &structspb.Attribute_StringVal{StringVal: value}}}
 }
 
-// IntAttribute is a whole number in a unit of this package, or in none ("").
+// IntAttribute is a whole number in a unit that Nomad knows, or in none ("").
 func IntAttribute(value int64, unit string) Attribute {
 	return Attribute{&structspb.Attribute{Value: &structspb.Attribute_IntVal{IntVal: value}, Unit: unit}}
 }
@@ -67,7 +46,7 @@ func (a Attribute) validate() error {
 	if a.wire == nil {
 		return errors.New("has no value")
 	}
-	if unit := a.wire.GetUnit(); unit != "" && !knownUnits[unit] {
+	if unit := a.wire.GetUnit(); unit != "" && !slices.Contains(knownUnits, unit) {
 		return fmt.Errorf("has the unit %q, which Nomad does not know", unit)
 	}
 	return nil

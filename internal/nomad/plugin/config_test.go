@@ -35,25 +35,19 @@ type settings struct {
 	Runtime string
 }
 
-var settingsSchema = func() *schema.Spec {
-	rank := schema.Object(schema.Fields{
-		"name": schema.Attr("name", schema.String, true),
-		"env":  schema.Attr("env", "map(string)", false),
-	})
-	return schema.Object(schema.Fields{
-		"command": schema.Attr("command", schema.String, true),
-		"args":    schema.Attr("args", "list(string)", false),
-		"count":   schema.Default(schema.Attr("count", schema.Number, false), schema.Literal("8")),
-		"small":   schema.Attr("small", schema.Number, false),
-		"scale":   schema.Attr("scale", schema.Number, false),
-		"wait":    schema.Default(schema.Attr("wait", schema.String, false), schema.Literal(`"30s"`)),
-		"debug":   schema.Attr("debug", schema.Bool, false),
-		"labels":  schema.BlockAttrs("labels", schema.String, false),
-		"limits":  schema.Block("limits", false, rank),
-		"ranks":   schema.BlockList("rank", rank),
-		"named":   schema.BlockMap("named", []string{"name"}, rank),
-	})
-}()
+var settingsSchema = schema.Object(schema.Fields{
+	"command": schema.Attr("command", schema.String, true),
+	"args":    schema.Attr("args", "list(string)", false),
+	"count":   schema.Default(schema.Attr("count", schema.Number, false), schema.Literal("8")),
+	"small":   schema.Attr("small", schema.Number, false),
+	"scale":   schema.Attr("scale", schema.Number, false),
+	"wait":    schema.Default(schema.Attr("wait", schema.String, false), schema.Literal(`"30s"`)),
+	"debug":   schema.Attr("debug", schema.Bool, false),
+	"labels":  schema.BlockAttrs("labels", schema.String, false),
+	"limits":  schema.Attr("limits", "object({name=string})", false),
+	"ranks":   schema.Attr("ranks", "list(object({name=string, env=map(string)}))", false),
+	"named":   schema.Attr("named", "map(object({name=string}))", false),
+})
 
 func TestDecodeWhatNomadMakesOfHCL(t *testing.T) {
 	config := plugintest.Config(t, settingsSchema, `
@@ -64,13 +58,9 @@ func TestDecodeWhatNomadMakesOfHCL(t *testing.T) {
 		wait    = "1m30s"
 		debug   = true
 		labels { team = "video" }
-		limits { name = "soft" }
-		rank {
-			name = "zero"
-			env  = { RANK = "0" }
-		}
-		rank { name = "one" }
-		named "x" { name = "ex" }
+		limits = { name = "soft" }
+		ranks  = [{ name = "zero", env = { RANK = "0" } }, { name = "one", env = null }]
+		named  = { x = { name = "ex" } }
 	`)
 	var got settings
 	if err := config.Decode(&got); err != nil {

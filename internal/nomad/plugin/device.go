@@ -52,14 +52,7 @@ type Device struct {
 // Reservation is what a task needs to use its devices.
 type Reservation struct {
 	Env     map[string]string
-	Mounts  []DeviceMount
 	Devices []DeviceNode
-}
-
-// DeviceMount is a path of the host that the task sees.
-type DeviceMount struct {
-	TaskPath, HostPath string
-	ReadOnly           bool
 }
 
 // DeviceNode is a device file that the task may open.

@@ -46,11 +46,6 @@ func (s *deviceServer) Reserve(ctx context.Context, request *devicepb.ReserveReq
 		return nil, wireError(ctx, err)
 	}
 	wire := &devicepb.ContainerReservation{Envs: reservation.Env}
-	for _, mount := range reservation.Mounts {
-		wire.Mounts = append(wire.Mounts, &devicepb.Mount{
-			TaskPath: mount.TaskPath, HostPath: mount.HostPath, ReadOnly: mount.ReadOnly,
-		})
-	}
 	for _, node := range reservation.Devices {
 		wire.Devices = append(wire.Devices, &devicepb.DeviceSpec{
 			TaskPath: node.TaskPath, HostPath: node.HostPath, Permissions: node.Permissions,

@@ -42,20 +42,18 @@ func sentTask(t *testing.T) (*driverpb.TaskConfig, plugin.TaskConfig) {
 		NetworkIsolationSpec: &driverpb.NetworkIsolationSpec{Path: "/run/netns/x"}, MsgpackDriverConfig: config,
 	}
 	return sent, plugin.TaskConfig{
-		ID: "alloc/task/1", AllocID: "alloc", Name: "task", TaskGroupName: "group",
-		JobID: "job/dispatch-1", JobName: "job", ParentJobID: "job", Namespace: "default", NodeID: "n-1", NodeName: "node",
+		ID: "alloc/task/1", AllocID: "alloc", Name: "task",
+		JobID: "job/dispatch-1", Namespace: "default", NodeID: "n-1",
 		Env: map[string]string{"A": "1", "GPU": "x"}, DeviceEnv: map[string]string{"GPU": "x"},
 		Resources: plugin.Resources{
-			CPUMHz: 4000, MemoryMiB: 512, MemoryMaxMiB: 1024,
+			MemoryMiB: 512, MemoryMaxMiB: 1024,
 			Linux: plugin.LinuxResources{
-				CPUPeriodMicros: 1, CPUQuotaMicros: 2, CPUShares: 3, MemoryLimitBytes: 4, OOMScoreAdj: 5,
-				CPUSet: "0-3", CPUSetCgroup: "/sys/fs/cgroup/nomad.slice/x", CPUFraction: 0.5,
+				OOMScoreAdj: 5,
+				CPUSet:      "0-3", CPUSetCgroup: "/sys/fs/cgroup/nomad.slice/x", CPUFraction: 0.5,
 			},
-			Ports: []plugin.Port{{Label: "http", Value: 20000, To: 80, HostIP: "10.0.0.1"}},
 		},
-		Mounts:  []plugin.TaskMount{{TaskPath: "/m", HostPath: "/h", ReadOnly: true, Propagation: "private"}},
-		Devices: []plugin.TaskDevice{{TaskPath: "/dev/a", HostPath: "/dev/b", Permissions: "rwm"}},
-		User:    "nobody", AllocDir: "/allocs/alloc", StdoutPath: "/out", StderrPath: "/err",
+		Mounts: []plugin.TaskMount{{TaskPath: "/m", HostPath: "/h", ReadOnly: true, Propagation: "private"}},
+		User:   "nobody", AllocDir: "/allocs/alloc", StdoutPath: "/out", StderrPath: "/err",
 		NetworkNamespace: "/run/netns/x", DriverConfig: config,
 	}
 }
@@ -123,7 +121,6 @@ func TestInspectTask(t *testing.T) {
 	client := plugintest.ServeDriver(t, &fakeDriver{status: plugin.TaskStatus{
 		ID: "id", Name: "task", State: plugin.TaskExited, StartedAt: started, CompletedAt: started.Add(time.Minute),
 		Exit: plugin.ExitResult{Code: 2}, Attributes: map[string]string{"gang": "a"},
-		Network: &plugin.Network{Address: "10.0.0.1"},
 	}})
 	inspect, err := client.Driver.InspectTask(deadline(t), &driverpb.InspectTaskRequest{TaskId: "id"})
 	if err != nil {
@@ -133,39 +130,17 @@ func TestInspectTask(t *testing.T) {
 	if task.GetId() != "id" || task.GetName() != "task" || task.GetState() != driverpb.TaskState_EXITED ||
 		!task.GetStartedAt().AsTime().Equal(started) || !task.GetCompletedAt().AsTime().Equal(started.Add(time.Minute)) ||
 		task.GetResult().GetExitCode() != 2 || inspect.GetDriver().GetAttributes()["gang"] != "a" ||
-		inspect.GetNetworkOverride().GetAddr() != "10.0.0.1" {
+		inspect.GetNetworkOverride() != nil {
 		t.Errorf("InspectTask: %v", inspect)
 	}
 }
 
-// plain has only what every driver must have.
-func plain() plugin.DriverPlugin { return struct{ plugin.DriverPlugin }{&fakeDriver{}} }
-
-func TestOptionalCallsOfADriverThatHasNone(t *testing.T) {
-	client := plugintest.ServeDriver(t, plain()).Driver
+func TestDriver_RefusesToManageNetworks(t *testing.T) {
+	client := plugintest.ServeDriver(t, &fakeDriver{}).Driver
 	ctx := deadline(t)
-	if _, err := client.Init(ctx, nil); err != nil {
-		t.Errorf("Init: %v", err)
-	}
-	if _, err := client.Shutdown(ctx, nil); err != nil {
-		t.Errorf("Shutdown: %v", err)
-	}
-	capabilities, err := client.Capabilities(ctx, nil)
-	if err != nil || capabilities.Capabilities.SendSignals || capabilities.Capabilities.Exec || capabilities.Capabilities.MustCreateNetwork {
-		t.Errorf("Capabilities: %v, %v", capabilities, err)
-	}
-	_, signalErr := client.SignalTask(ctx, nil)
-	_, execErr := client.ExecTask(ctx, nil)
 	_, createErr := client.CreateNetwork(ctx, nil)
 	_, destroyErr := client.DestroyNetwork(ctx, nil)
-	stream, err := client.ExecTaskStreaming(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, streamErr := stream.Recv()
 	for name, err := range map[string]error{
-		"driver does not support signals":            signalErr,
-		"driver does not support exec":               errors.Join(execErr, streamErr),
 		"CreateNetwork RPC not supported by driver":  createErr,
 		"DestroyNetwork RPC not supported by driver": destroyErr,
 	} {
@@ -181,8 +156,6 @@ func TestErrorsOfEveryCallReachNomad(t *testing.T) {
 	device := plugintest.ServeDevice(t, &fakeDevice{err: boom})
 	ctx := deadline(t)
 	calls := map[string]error{}
-	_, calls["Init"] = driver.Init(ctx, nil)
-	_, calls["Shutdown"] = driver.Shutdown(ctx, nil)
 	_, calls["RecoverTask"] = driver.RecoverTask(ctx, nil)
 	_, calls["WaitTask"] = driver.WaitTask(ctx, nil)
 	_, calls["StopTask"] = driver.StopTask(ctx, nil)
@@ -211,32 +184,17 @@ func TestErrorsOfEveryCallReachNomad(t *testing.T) {
 }
 
 func TestTaskConfigSchema(t *testing.T) {
-	response, err := plugintest.ServeDriver(t, plain()).Driver.TaskConfigSchema(deadline(t), nil)
+	response, err := plugintest.ServeDriver(t, &fakeDriver{}).Driver.TaskConfigSchema(deadline(t), nil)
 	if err != nil || response.GetSpec().GetObject().GetAttributes()["command"].GetAttr().GetType() != "string" {
 		t.Errorf("TaskConfigSchema: %v, %v", response, err)
 	}
 }
 
 func TestExecTaskStreaming(t *testing.T) {
-	driver := &fakeDriver{}
-	stream, err := plugintest.ServeDriver(t, driver).Driver.ExecTaskStreaming(deadline(t))
-	if err != nil {
-		t.Fatal(err)
-	}
 	large := strings.Repeat("frame ", 20_000) // more than one message
-	for _, request := range []*driverpb.ExecTaskStreamingRequest{
-		{Setup: &driverpb.ExecTaskStreamingRequest_Setup{TaskId: "id", Command: []string{"cat"}, Tty: true}},
-		{},
-		{TtySize: &driverpb.ExecTaskStreamingRequest_TerminalSize{Height: 24, Width: 80}},
-		{Stdin: &driverpb.ExecTaskStreamingIOOperation{Data: []byte("head ")}},
-		{},
-		{Stdin: &driverpb.ExecTaskStreamingIOOperation{Data: []byte(large)}},
-		{Stdin: &driverpb.ExecTaskStreamingIOOperation{Close: true}},
-	} {
-		if err := stream.Send(request); err != nil {
-			t.Fatal(err)
-		}
-	}
+	stream := startExec(deadline(t), t, false, func(_ context.Context, command []string) plugin.ExecResult {
+		return plugin.ExecResult{Stdout: []byte(large), Stderr: []byte(command[0]), Exit: plugin.ExitResult{Code: 5}}
+	})
 	var stdout, stderr []byte
 	var closed []string
 	for {
@@ -262,7 +220,7 @@ func TestExecTaskStreaming(t *testing.T) {
 	if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
 		t.Errorf("the stream ended with %v", err)
 	}
-	if string(stdout) != "head "+large || string(stderr) != "24x80" || !slices.Equal(closed, []string{"stdout", "stderr"}) {
+	if string(stdout) != large || string(stderr) != "cat" || !slices.Equal(closed, []string{"stdout", "stderr"}) {
 		t.Errorf("stdout %d bytes, stderr %q, closed %q", len(stdout), stderr, closed)
 	}
 }
@@ -280,39 +238,51 @@ func TestExecTaskStreamingNeedsASetup(t *testing.T) {
 	}
 }
 
-// The client goes away while the command waits for input.
+func TestExecTaskStreaming_RefusesATerminal(t *testing.T) {
+	if _, err := startExec(deadline(t), t, true, nil).Recv(); err == nil || !strings.Contains(err.Error(), "-t=false") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
 func TestExecTaskStreamingEndsWithItsClient(t *testing.T) {
-	driver := &waitingExec{input: make(chan error, 1)}
-	client := plugintest.ServeDriver(t, driver)
-	stream, err := client.Driver.ExecTaskStreaming(deadline(t))
+	client, disconnect := context.WithCancel(t.Context())
+	defer disconnect()
+	started, ended := make(chan struct{}), make(chan struct{})
+	startExec(client, t, false, func(ctx context.Context, _ []string) plugin.ExecResult {
+		close(started)
+		<-ctx.Done()
+		close(ended)
+		return plugin.ExecResult{}
+	})
+	<-started
+	disconnect()
+	select {
+	case <-ended:
+	case <-time.After(patience):
+		t.Error("the command is still running")
+	}
+}
+
+type execFunc func(ctx context.Context, command []string) plugin.ExecResult
+
+type execDriver struct {
+	fakeDriver
+	exec execFunc
+}
+
+func (d *execDriver) ExecTask(ctx context.Context, _ string, command []string, _ time.Duration) (plugin.ExecResult, error) {
+	return d.exec(ctx, command), nil
+}
+
+func startExec(ctx context.Context, t *testing.T, tty bool, exec execFunc) driverpb.Driver_ExecTaskStreamingClient {
+	t.Helper()
+	stream, err := plugintest.ServeDriver(t, &execDriver{exec: exec}).Driver.ExecTaskStreaming(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := stream.Send(&driverpb.ExecTaskStreamingRequest{Setup: &driverpb.ExecTaskStreamingRequest_Setup{}}); err != nil {
+	setup := &driverpb.ExecTaskStreamingRequest_Setup{TaskId: "id", Command: []string{"cat"}, Tty: tty}
+	if err := stream.Send(&driverpb.ExecTaskStreamingRequest{Setup: setup}); err != nil {
 		t.Fatal(err)
 	}
-	if err := stream.CloseSend(); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case err := <-driver.input:
-		if err != nil {
-			t.Errorf("the input ended with %v", err)
-		}
-	case <-time.After(patience):
-		t.Error("the command still waits for input")
-	}
-}
-
-type waitingExec struct {
-	fakeDriver
-	input chan error
-}
-
-func (w *waitingExec) ExecTaskStreaming(
-	_ context.Context, _ string, exec plugin.ExecStream,
-) (plugin.ExitResult, error) {
-	_, err := io.ReadAll(exec.Stdin)
-	w.input <- err
-	return plugin.ExitResult{}, nil
+	return stream
 }

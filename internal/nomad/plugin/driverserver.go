@@ -17,21 +17,11 @@ type driverServer struct {
 	plugin DriverPlugin
 }
 
-func (s *driverServer) Init(ctx context.Context, _ *driverpb.InitRequest) (*driverpb.InitResponse, error) {
-	if initializer, ok := s.plugin.(Initializer); ok {
-		if err := initializer.Init(ctx); err != nil {
-			return nil, wireError(ctx, err)
-		}
-	}
+func (s *driverServer) Init(context.Context, *driverpb.InitRequest) (*driverpb.InitResponse, error) {
 	return &driverpb.InitResponse{}, nil
 }
 
-func (s *driverServer) Shutdown(ctx context.Context, _ *driverpb.ShutdownRequest) (*driverpb.ShutdownResponse, error) {
-	if shutdowner, ok := s.plugin.(Shutdowner); ok {
-		if err := shutdowner.Shutdown(ctx); err != nil {
-			return nil, wireError(ctx, err)
-		}
-	}
+func (s *driverServer) Shutdown(context.Context, *driverpb.ShutdownRequest) (*driverpb.ShutdownResponse, error) {
 	return &driverpb.ShutdownResponse{}, nil
 }
 
@@ -44,21 +34,11 @@ func (s *driverServer) TaskConfigSchema(
 func (s *driverServer) Capabilities(
 	context.Context, *driverpb.CapabilitiesRequest,
 ) (*driverpb.CapabilitiesResponse, error) {
-	capabilities := s.plugin.Capabilities()
-	_, signals := s.plugin.(Signaler)
-	_, exec := s.plugin.(Executor)
 	wire := &driverpb.DriverCapabilities{
-		SendSignals:          signals,
-		Exec:                 exec,
-		FsIsolation:          driverpb.DriverCapabilities_FSIsolation(capabilities.FSIsolation),
-		DisableLogCollection: capabilities.DisableLogCollection,
-	}
-	for _, mode := range capabilities.NetworkModes {
-		wire.NetworkIsolationModes = append(wire.NetworkIsolationModes,
-			driverpb.NetworkIsolationSpec_NetworkIsolationMode(mode))
-	}
-	if capabilities.NoMounts {
-		wire.MountConfigs = driverpb.DriverCapabilities_NO_MOUNTS
+		SendSignals:           true,
+		Exec:                  true,
+		FsIsolation:           driverpb.DriverCapabilities_NONE,
+		NetworkIsolationModes: []driverpb.NetworkIsolationSpec_NetworkIsolationMode{driverpb.NetworkIsolationSpec_HOST},
 	}
 	return &driverpb.CapabilitiesResponse{Capabilities: wire}, nil
 }
@@ -98,7 +78,6 @@ func (s *driverServer) StartTask(
 			State:       driverpb.TaskState_RUNNING,
 			DriverState: started.State,
 		},
-		NetworkOverride: networkToWire(started.Network),
 	}, nil
 }
 
@@ -180,11 +159,7 @@ func (s *driverServer) TaskEvents(
 func (s *driverServer) SignalTask(
 	ctx context.Context, request *driverpb.SignalTaskRequest,
 ) (*driverpb.SignalTaskResponse, error) {
-	signaler, ok := s.plugin.(Signaler)
-	if !ok {
-		return nil, wireError(ctx, errors.New("driver does not support signals"))
-	}
-	if err := signaler.SignalTask(ctx, request.GetTaskId(), request.GetSignal()); err != nil {
+	if err := s.plugin.SignalTask(ctx, request.GetTaskId(), request.GetSignal()); err != nil {
 		return nil, wireError(ctx, err)
 	}
 	return &driverpb.SignalTaskResponse{}, nil

@@ -12,19 +12,13 @@ import (
 
 func taskFromWire(wire *driverpb.TaskConfig) TaskConfig {
 	task := TaskConfig{
-		ID: wire.GetId(), AllocID: wire.GetAllocId(), Name: wire.GetName(), TaskGroupName: wire.GetTaskGroupName(),
-		JobID: wire.GetJobId(), JobName: wire.GetJobName(), ParentJobID: wire.GetParentJobId(),
-		Namespace: wire.GetNamespace(), NodeID: wire.GetNodeId(), NodeName: wire.GetNodeName(),
+		ID: wire.GetId(), AllocID: wire.GetAllocId(), Name: wire.GetName(),
+		JobID: wire.GetJobId(), Namespace: wire.GetNamespace(), NodeID: wire.GetNodeId(),
 		Env: wire.GetEnv(), DeviceEnv: wire.GetDeviceEnv(), Resources: resourcesFromWire(wire.GetResources()),
 		User: wire.GetUser(), AllocDir: wire.GetAllocDir(),
 		StdoutPath: wire.GetStdoutPath(), StderrPath: wire.GetStderrPath(),
 		NetworkNamespace: wire.GetNetworkIsolationSpec().GetPath(),
 		DriverConfig:     wire.GetMsgpackDriverConfig(),
-	}
-	for _, device := range wire.GetDevices() {
-		task.Devices = append(task.Devices, TaskDevice{
-			TaskPath: device.GetTaskPath(), HostPath: device.GetHostPath(), Permissions: device.GetCgroupPermissions(),
-		})
 	}
 	for _, mount := range wire.GetMounts() {
 		task.Mounts = append(task.Mounts, TaskMount{
@@ -37,33 +31,14 @@ func taskFromWire(wire *driverpb.TaskConfig) TaskConfig {
 
 func resourcesFromWire(wire *driverpb.Resources) Resources {
 	linux := wire.GetLinuxResources()
-	resources := Resources{
-		CPUMHz:       wire.GetAllocatedResources().GetCpu().GetCpuShares(),
+	return Resources{
 		MemoryMiB:    wire.GetAllocatedResources().GetMemory().GetMemoryMb(),
 		MemoryMaxMiB: wire.GetAllocatedResources().GetMemory().GetMemoryMaxMb(),
 		Linux: LinuxResources{
-			CPUPeriodMicros: linux.GetCpuPeriod(), CPUQuotaMicros: linux.GetCpuQuota(), CPUShares: linux.GetCpuShares(),
-			MemoryLimitBytes: linux.GetMemoryLimitBytes(), OOMScoreAdj: linux.GetOomScoreAdj(),
-			CPUSet: linux.GetCpusetCpus(), CPUSetCgroup: linux.GetCpusetCgroup(), CPUFraction: linux.GetPercentTicks(),
+			OOMScoreAdj: linux.GetOomScoreAdj(),
+			CPUSet:      linux.GetCpusetCpus(), CPUSetCgroup: linux.GetCpusetCgroup(), CPUFraction: linux.GetPercentTicks(),
 		},
 	}
-	for _, port := range wire.GetPorts() {
-		resources.Ports = append(resources.Ports, Port{
-			Label: port.GetLabel(), Value: int(port.GetValue()), To: int(port.GetTo()), HostIP: port.GetHostIp(),
-		})
-	}
-	return resources
-}
-
-func networkToWire(network *Network) *driverpb.NetworkOverride {
-	if network == nil {
-		return nil
-	}
-	ports := make(map[string]int32, len(network.Ports))
-	for label, port := range network.Ports {
-		ports[label] = int32(port)
-	}
-	return &driverpb.NetworkOverride{Addr: network.Address, PortMap: ports, AutoAdvertise: network.AutoAdvertise}
 }
 
 func exitToWire(exit ExitResult) *driverpb.ExitResult {
@@ -79,8 +54,7 @@ func statusToWire(status TaskStatus) *driverpb.InspectTaskResponse {
 			StartedAt: timestamppb.New(status.StartedAt), CompletedAt: timestamppb.New(status.CompletedAt),
 			Result: exitToWire(status.Exit),
 		},
-		Driver:          &driverpb.TaskDriverStatus{Attributes: status.Attributes},
-		NetworkOverride: networkToWire(status.Network),
+		Driver: &driverpb.TaskDriverStatus{Attributes: status.Attributes},
 	}
 }
 

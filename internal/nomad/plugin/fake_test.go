@@ -3,7 +3,6 @@ package plugin_test
 import (
 	"context"
 	"fmt"
-	"io"
 	"sync"
 	"time"
 
@@ -97,14 +96,6 @@ func (*fakeDriver) TaskConfigSchema() *schema.Spec {
 	return schema.Object(schema.Fields{"command": schema.Attr("command", schema.String, true)})
 }
 
-func (*fakeDriver) Capabilities() plugin.Capabilities {
-	return plugin.Capabilities{
-		FSIsolation:  plugin.FSIsolationImage,
-		NetworkModes: []plugin.NetworkMode{plugin.NetworkHost, plugin.NetworkGroup},
-		NoMounts:     true, DisableLogCollection: true,
-	}
-}
-
 func (*fakeDriver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint)) error {
 	report(plugin.Fingerprint{
 		Health: plugin.HealthHealthy, Description: "ready",
@@ -174,29 +165,4 @@ func (d *fakeDriver) ExecTask(
 	return plugin.ExecResult{
 		Stdout: []byte("echo x"), Stderr: []byte("no error"), Exit: plugin.ExitResult{Code: 4},
 	}, d.err
-}
-
-// ExecTaskStreaming copies its input to its output, and sizes to stderr.
-func (d *fakeDriver) ExecTaskStreaming(
-	_ context.Context, id string, exec plugin.ExecStream,
-) (plugin.ExitResult, error) {
-	d.hear("exec %s %v tty=%v", id, exec.Command, exec.TTY)
-	if exec.TTY {
-		size := <-exec.Resize
-		fmt.Fprintf(exec.Stderr, "%dx%d", size.Height, size.Width)
-	}
-	if _, err := io.Copy(exec.Stdout, exec.Stdin); err != nil {
-		return plugin.ExitResult{}, err
-	}
-	return plugin.ExitResult{Code: 5}, d.err
-}
-
-func (d *fakeDriver) Init(context.Context) error {
-	d.hear("init")
-	return d.err
-}
-
-func (d *fakeDriver) Shutdown(context.Context) error {
-	d.hear("shutdown")
-	return d.err
 }

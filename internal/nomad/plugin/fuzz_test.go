@@ -24,12 +24,9 @@ func FuzzConfig(f *testing.F) {
 		wait    = "1m30s"
 		debug   = true
 		labels { team = "video" }
-		limits { name = "soft" }
-		rank {
-			name = "zero"
-			env  = { RANK = "0" }
-		}
-		named "x" { name = "ex" }
+		limits = { name = "soft" }
+		ranks  = [{ name = "zero", env = { RANK = "0" } }, { name = "one", env = null }]
+		named  = { x = { name = "ex" } }
 	`)))
 	f.Add([]byte("\x82\xa3key\xc4\x02\x00\xff\xa4free\x92\xcb\x40\x1c\x00\x00\x00\x00\x00\x00\x81\xa1a\xc0"))
 	f.Fuzz(func(t *testing.T, text []byte) {

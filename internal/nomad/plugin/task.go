@@ -7,21 +7,16 @@ import (
 
 // TaskConfig is what Nomad tells a driver about a task that it should start.
 type TaskConfig struct {
-	ID            string // names the task in all later calls
-	AllocID       string
-	Name          string
-	TaskGroupName string
-	JobID         string
-	JobName       string
-	ParentJobID   string // of a dispatched job; Nomad 1.6 does not send it
-	Namespace     string
-	NodeID        string
-	NodeName      string
+	ID        string // names the task in all later calls
+	AllocID   string
+	Name      string
+	JobID     string
+	Namespace string
+	NodeID    string
 
 	Env       map[string]string
 	DeviceEnv map[string]string // the part of Env that device plugins gave
 	Resources Resources
-	Devices   []TaskDevice
 	Mounts    []TaskMount
 
 	User             string
@@ -39,38 +34,18 @@ func (c TaskConfig) TaskDir() string { return filepath.Join(c.AllocDir, c.Name) 
 
 // Resources are what a task asked for and got.
 type Resources struct {
-	CPUMHz       int64
 	MemoryMiB    int64
 	MemoryMaxMiB int64 // above MemoryMiB or MemoryNoLimit where memory may be oversubscribed, else 0
 	Linux        LinuxResources
-	Ports        []Port
 }
 
 // LinuxResources are the same in the kernel's terms, as Nomad computed them.
 // Zero and empty are not set.
 type LinuxResources struct {
-	CPUPeriodMicros  int64
-	CPUQuotaMicros   int64
-	CPUShares        int64
-	MemoryLimitBytes int64
-	OOMScoreAdj      int64
-	CPUSet           string  // cores, as in cpuset.cpus
-	CPUSetCgroup     string  // path of the cgroup that Nomad made
-	CPUFraction      float64 // of the node's CPU
-}
-
-// Port is a port of the node that the allocation holds; To is the port inside
-// its network namespace, 0 for the same.
-type Port struct {
-	Label     string
-	Value, To int
-	HostIP    string
-}
-
-// TaskDevice is a device file of a Reservation.
-type TaskDevice struct {
-	TaskPath, HostPath string
-	Permissions        string // letters of r, w and m (mknod)
+	OOMScoreAdj  int64
+	CPUSet       string  // cores, as in cpuset.cpus
+	CPUSetCgroup string  // path of the cgroup that Nomad made
+	CPUFraction  float64 // of the node's CPU
 }
 
 // TaskMount is a path of the host that the task should see.
@@ -85,7 +60,6 @@ type TaskMount struct {
 type Started struct {
 	Version int // of the form of State, from 1; 0 is taken for 1
 	State   []byte
-	Network *Network // nil where the task is reached at its node
 }
 
 // TaskHandle is a started task that a driver process does not know yet.
@@ -93,13 +67,6 @@ type TaskHandle struct {
 	Version int
 	Config  TaskConfig
 	State   []byte
-}
-
-// Network is where a task is reached, where that is not its node.
-type Network struct {
-	Address       string
-	Ports         map[string]int // by label
-	AutoAdvertise bool           // services use Address by themselves
 }
 
 // ExitResult is how a task ended. With a Message it is a failure to Nomad,
@@ -129,7 +96,6 @@ type TaskStatus struct {
 	CompletedAt time.Time
 	Exit        ExitResult
 	Attributes  map[string]string
-	Network     *Network
 }
 
 // TaskUsage is a task's use of resources, whole and by process ID.

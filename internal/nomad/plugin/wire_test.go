@@ -1,7 +1,6 @@
 package plugin_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
@@ -101,13 +99,12 @@ func TestDeviceBytes(t *testing.T) {
 	device := &fakeDevice{
 		reservation: plugin.Reservation{
 			Env:     map[string]string{"K": "v"},
-			Mounts:  []plugin.DeviceMount{{TaskPath: "/t", HostPath: "/h", ReadOnly: true}},
 			Devices: []plugin.DeviceNode{{TaskPath: "/dev/a", HostPath: "/dev/b", Permissions: "rw"}},
 		},
 		inventory: [][]plugin.DeviceGroup{{{
 			Vendor: "gangd", Type: "gpu", Name: "GPU-1",
 			Devices:    []plugin.Device{{ID: "GPU-1", Healthy: true, HealthDescription: "ok", PCIBusID: "0:3b"}},
-			Attributes: map[string]plugin.Attribute{"memory": plugin.IntAttribute(80, plugin.UnitGiB)},
+			Attributes: map[string]plugin.Attribute{"memory": plugin.IntAttribute(80, "GiB")},
 		}}},
 		stats: []plugin.DeviceGroupStats{{Vendor: "gangd", Type: "gpu", Name: "GPU-1",
 			Devices: map[string]plugin.DeviceStats{"GPU-1": {
@@ -128,7 +125,6 @@ func TestDeviceBytes(t *testing.T) {
 			message(4, text(1, "GPU-1"), number(2, 1), text(3, "ok"), message(4, text(1, "0:3b"))),
 			message(5, text(1, "memory"), message(2, number(2, 80), text(5, "GiB"))))},
 		{kind + "Reserve", text(1, "GPU-1") + text(1, "GPU-2"), message(1, message(1, text(1, "K"), text(2, "v")),
-			message(2, text(1, "/t"), text(2, "/h"), number(3, 1)),
 			message(3, text(1, "/dev/a"), text(2, "/dev/b"), text(3, "rw")))},
 		{kind + "Stats", message(1, number(1, 7)), message(1, text(1, "gangd"), text(2, "gpu"), text(3, "GPU-1"),
 			message(4, text(1, "GPU-1"), message(2,
@@ -148,10 +144,8 @@ func TestDeviceBytes(t *testing.T) {
 
 func TestDriverBytes(t *testing.T) {
 	driver := &fakeDriver{
-		started: plugin.Started{Version: 2, State: []byte("pid 7"), Network: &plugin.Network{
-			Address: "10.0.0.1", Ports: map[string]int{"http": 80}, AutoAdvertise: true,
-		}},
-		exit: plugin.ExitResult{Code: 3, Signal: 9, OOMKilled: true, Message: "out of memory"},
+		started: plugin.Started{Version: 2, State: []byte("pid 7")},
+		exit:    plugin.ExitResult{Code: 3, Signal: 9, OOMKilled: true, Message: "out of memory"},
 		usage: plugin.TaskUsage{At: time.Unix(5, 0), Total: plugin.Usage{
 			CPU:    map[plugin.CPUMeasure]float64{plugin.CPUThrottledPeriods: 4, plugin.CPUThrottledNanos: 6},
 			Memory: map[plugin.MemoryMeasure]uint64{plugin.MemoryUsage: 11, plugin.MemoryRSS: 10},
@@ -164,10 +158,9 @@ func TestDriverBytes(t *testing.T) {
 	id := text(1, "id")
 	for _, test := range []struct{ method, request, response string }{
 		{"Init", "", ""},
-		{"Capabilities", "", message(1, number(1, 1), number(2, 1), number(3, 2), text(4, "\x00\x01"), number(6, 1), number(8, 1))},
+		{"Capabilities", "", message(1, number(1, 1), number(2, 1), text(4, "\x00"))},
 		{"Fingerprint", "", message(1, text(1, "driver.gang.version"), message(2, text(3, "1"))) + number(2, 2) + text(3, "ready")},
-		{"StartTask", message(1, config), message(3, number(1, 2), message(2, config), number(3, 1), text(4, "pid 7")) +
-			message(4, message(1, text(1, "http"), number(2, 80)), text(2, "10.0.0.1"), number(3, 1))},
+		{"StartTask", message(1, config), message(3, number(1, 2), message(2, config), number(3, 1), text(4, "pid 7"))},
 		{"WaitTask", id, message(1, number(1, 3), number(2, 9), number(3, 1)) + text(2, "out of memory")},
 		{"StopTask", id + message(2, number(1, 5)) + text(3, "SIGINT"), ""},
 		{"DestroyTask", id + number(2, 1), ""},
@@ -186,8 +179,8 @@ func TestDriverBytes(t *testing.T) {
 		}
 	}
 	want := []string{
-		"init", `start id ""`, "wait id", "stop id 5s SIGINT", "destroy id true", "stats id 1s", "signal id SIGHUP",
-		"exec id [echo x] 2s", "shutdown",
+		`start id ""`, "wait id", "stop id 5s SIGINT", "destroy id true", "stats id 1s", "signal id SIGHUP",
+		"exec id [echo x] 2s",
 	}
 	if heard := driver.calls(); !slices.Equal(heard, want) {
 		t.Errorf("the driver heard\n%q, want\n%q", heard, want)
@@ -197,42 +190,22 @@ func TestDriverBytes(t *testing.T) {
 // Nomad decides by these errors; a code of the plugin's own calls must not show.
 func TestErrorsOnTheWire(t *testing.T) {
 	unavailable := status.Error(codes.Unavailable, "keeper is gone")
-	// google.protobuf.Any with Nomad's message, in google.rpc.Status.
-	const typeURL = "type.googleapis.com/hashicorp.nomad.plugins.shared.structs.RecoverableError"
-	recoverable := text(1, typeURL) + text(2, number(1, 1))
 	for _, test := range []struct {
-		name   string
-		err    error
-		code   codes.Code
-		text   string
-		detail string
+		name string
+		err  error
+		code codes.Code
+		text string
 	}{
-		{"plain", fmt.Errorf("no cgroup"), codes.Unknown, "no cgroup", ""},
-		{"not found", fmt.Errorf("inspect: %w", plugin.ErrTaskNotFound), codes.NotFound, "task not found for given id", ""},
-		{"recoverable", fmt.Errorf("start: %w", plugin.Recoverable(fmt.Errorf("busy"))), codes.FailedPrecondition, "start: busy", recoverable},
-		{"status", fmt.Errorf("ask: %w", unavailable), codes.Unknown, "ask: " + unavailable.Error(), ""},
-		{"recoverable status", plugin.Recoverable(unavailable), codes.FailedPrecondition, unavailable.Error(), recoverable},
-		{"own deadline", context.DeadlineExceeded, codes.Unknown, "context deadline exceeded", ""},
+		{"plain", fmt.Errorf("no cgroup"), codes.Unknown, "no cgroup"},
+		{"not found", fmt.Errorf("inspect: %w", plugin.ErrTaskNotFound), codes.NotFound, "task not found for given id"},
+		{"status", fmt.Errorf("ask: %w", unavailable), codes.Unknown, "ask: " + unavailable.Error()},
+		{"own deadline", context.DeadlineExceeded, codes.Unknown, "context deadline exceeded"},
 	} {
 		client := plugintest.ServeDriver(t, &fakeDriver{err: test.err})
 		_, err := client.Driver.StartTask(t.Context(), nil)
 		got := status.Convert(err)
-		if got.Code() != test.code || got.Message() != test.text {
+		if got.Code() != test.code || got.Message() != test.text || len(got.Details()) > 0 {
 			t.Errorf("%s: %v, want %v %q", test.name, err, test.code, test.text)
 		}
-		var details []byte
-		for _, detail := range got.Proto().GetDetails() {
-			encoded, err := proto.Marshal(detail)
-			if err != nil {
-				t.Fatal(err)
-			}
-			details = append(details, encoded...)
-		}
-		if !bytes.Equal(details, []byte(test.detail)) {
-			t.Errorf("%s: details %q, want %q", test.name, details, test.detail)
-		}
-	}
-	if plugin.Recoverable(nil) != nil {
-		t.Error("no error became one")
 	}
 }

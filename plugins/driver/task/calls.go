@@ -102,7 +102,7 @@ func (d *Driver) InspectTask(ctx context.Context, id string) (plugin.TaskStatus,
 	return status, nil
 }
 
-// SignalTask implements nomadplugin.Signaler.
+// SignalTask implements nomadplugin.DriverPlugin.
 func (d *Driver) SignalTask(ctx context.Context, id, signal string) error {
 	t, err := d.find(id)
 	if err != nil {
@@ -114,7 +114,7 @@ func (d *Driver) SignalTask(ctx context.Context, id, signal string) error {
 	return nil
 }
 
-// ExecTask implements nomadplugin.Executor.
+// ExecTask implements nomadplugin.DriverPlugin.
 func (d *Driver) ExecTask(ctx context.Context, id string, command []string, timeout time.Duration) (plugin.ExecResult, error) {
 	t, err := d.find(id)
 	if err != nil {
@@ -131,19 +131,4 @@ func (d *Driver) ExecTask(ctx context.Context, id string, command []string, time
 		Stdout: reply.Exec.Stdout, Stderr: reply.Exec.Stderr,
 		Exit: plugin.ExitResult{Code: reply.Exec.Code, Signal: reply.Exec.Signal},
 	}, nil
-}
-
-// ExecTaskStreaming implements nomadplugin.Executor, for commands that need
-// neither a terminal nor input: their output comes when they have ended.
-func (d *Driver) ExecTaskStreaming(ctx context.Context, id string, stream plugin.ExecStream) (plugin.ExitResult, error) {
-	if stream.TTY {
-		return plugin.ExitResult{}, errors.New("the gang driver runs commands without a terminal: use nomad alloc exec -i=false -t=false")
-	}
-	result, err := d.ExecTask(ctx, id, stream.Command, 0)
-	if err != nil {
-		return plugin.ExitResult{}, err
-	}
-	_, outErr := stream.Stdout.Write(result.Stdout)
-	_, errErr := stream.Stderr.Write(result.Stderr)
-	return result.Exit, errors.Join(outErr, errErr)
 }

@@ -20,7 +20,7 @@ import (
 // Name is the driver's name in jobs.
 const Name = "gang"
 
-// Driver implements nomadplugin.DriverPlugin, Signaler and Executor.
+// Driver implements nomadplugin.DriverPlugin.
 type Driver struct {
 	address addressFinder
 	version string
@@ -65,14 +65,6 @@ func (d *Driver) SetConfig(raw plugin.Config) error {
 
 // TaskConfigSchema implements nomadplugin.DriverPlugin.
 func (d *Driver) TaskConfigSchema() *schema.Spec { return taskSchema }
-
-// Capabilities implements nomadplugin.DriverPlugin.
-func (d *Driver) Capabilities() plugin.Capabilities {
-	return plugin.Capabilities{
-		FSIsolation:  plugin.FSIsolationNone,
-		NetworkModes: []plugin.NetworkMode{plugin.NetworkHost},
-	}
-}
 
 // Fingerprint implements nomadplugin.DriverPlugin. The driver is healthy
 // whether gangd can be reached or not: without gangd no lane is admitted.

@@ -83,8 +83,10 @@ func decoderSpec(spec *schema.Spec) (hcldec.Spec, error) {
 		return attrSpec(block.Attr)
 	case *hclspecpb.Spec_Literal:
 		return literalSpec(block.Literal)
+	case *hclspecpb.Spec_BlockAttrs:
+		return blockAttrsSpec(block.BlockAttrs)
 	}
-	return blockSpec(spec)
+	return nil, fmt.Errorf("there is no specification in %v", spec)
 }
 
 func attrSpec(attr *hclspecpb.Attr) (hcldec.Spec, error) {
@@ -119,40 +121,12 @@ func parseExpression(text string) (hcl.Expression, error) {
 	return expression, nil
 }
 
-// blockSpec converts the specifications that read blocks.
-func blockSpec(spec *schema.Spec) (hcldec.Spec, error) {
-	if attrs := spec.GetBlockAttrs(); attrs != nil {
-		element, err := attrSpec(&hclspecpb.Attr{Type: attrs.GetType()})
-		if err != nil {
-			return nil, err
-		}
-		return &hcldec.BlockAttrsSpec{
-			TypeName: attrs.GetName(), ElementType: element.(*hcldec.AttrSpec).Type, Required: attrs.GetRequired(),
-		}, nil
-	}
-	var block interface{ GetNested() *schema.Spec }
-	switch typed := spec.GetBlock().(type) {
-	case *hclspecpb.Spec_BlockValue:
-		block = typed.BlockValue
-	case *hclspecpb.Spec_BlockList:
-		block = typed.BlockList
-	case *hclspecpb.Spec_BlockMap:
-		block = typed.BlockMap
-	default:
-		return nil, fmt.Errorf("there is no specification in %v", spec)
-	}
-	nested, err := decoderSpec(block.GetNested())
+func blockAttrsSpec(attrs *hclspecpb.BlockAttrs) (hcldec.Spec, error) {
+	element, err := attrSpec(&hclspecpb.Attr{Type: attrs.GetType()})
 	if err != nil {
 		return nil, err
 	}
-	switch typed := block.(type) {
-	case *hclspecpb.Block:
-		return &hcldec.BlockSpec{TypeName: typed.Name, Required: typed.Required, Nested: nested}, nil
-	case *hclspecpb.BlockList:
-		return &hcldec.BlockListSpec{
-			TypeName: typed.Name, MinItems: int(typed.MinItems), MaxItems: int(typed.MaxItems), Nested: nested,
-		}, nil
-	}
-	byLabels := spec.GetBlockMap()
-	return &hcldec.BlockMapSpec{TypeName: byLabels.Name, LabelNames: byLabels.Labels, Nested: nested}, nil
+	return &hcldec.BlockAttrsSpec{
+		TypeName: attrs.GetName(), ElementType: element.(*hcldec.AttrSpec).Type, Required: attrs.GetRequired(),
+	}, nil
 }

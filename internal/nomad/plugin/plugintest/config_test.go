@@ -11,9 +11,6 @@ import (
 
 // Each specification, from HCL text to the Go value that a plugin decodes.
 func TestSpecifications(t *testing.T) {
-	name := schema.Object(schema.Fields{"name": schema.Attr("name", schema.String, true)})
-	one := map[string]any{"name": "one"}
-	two := map[string]any{"name": "two"}
 	for _, test := range []struct {
 		spec *schema.Spec
 		hcl  string
@@ -26,11 +23,7 @@ func TestSpecifications(t *testing.T) {
 		{schema.Literal(`"x"`), ``, "x"},
 		{schema.Default(schema.Attr("a", schema.Number, false), schema.Literal("7")), ``, int64(7)},
 		{schema.Default(schema.Attr("a", schema.Number, false), schema.Literal("7")), `a = 8`, int64(8)},
-		{schema.Block("b", true, name), `b { name = "one" }`, one},
-		{schema.Block("b", false, name), ``, nil},
 		{schema.BlockAttrs("b", schema.Number, false), `b { x = 1 }`, map[string]any{"x": int64(1)}},
-		{schema.BlockList("b", name), "b { name = \"two\" }\nb { name = \"one\" }", []any{two, one}},
-		{schema.BlockMap("b", []string{"label"}, name), `b "x" { name = "one" }`, map[string]any{"x": one}},
 	} {
 		config := plugintest.Config(t, schema.Object(schema.Fields{"value": test.spec}), test.hcl)
 		var got struct {
@@ -54,11 +47,9 @@ func TestWhatTheSchemaRefuses(t *testing.T) {
 		{one, `a = "many"`, "a number is required"},
 		{one, "a = 1\nb = 2", `An argument named "b" is not expected here`},
 		{one, `a = `, "Missing expression"},
-		{schema.BlockListN("b", 1, 2, one), ``, "At least 1"},
-		{schema.BlockListN("b", 1, 1, one), "b { a = 1 }\nb { a = 2 }", "No more than 1"},
 		{schema.Attr("a", "integer", true), `a = 1`, "the schema itself is wrong: value"},
 		{schema.Literal("unquoted"), ``, "the schema itself is wrong: value"},
-		{schema.Block("b", true, nil), ``, "the schema itself is wrong: value: there is no specification"},
+		{nil, ``, "the schema itself is wrong: value: there is no specification"},
 		{schema.Default(one, nil), ``, "the schema itself is wrong: value: default"},
 	} {
 		_, err := plugintest.ParseConfig(schema.Object(schema.Fields{"value": test.spec}), test.hcl)

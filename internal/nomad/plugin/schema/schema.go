@@ -45,38 +45,10 @@ func Default(primary, fallback *Spec) *Spec {
 	return &Spec{Block: &hclspecpb.Spec_Default{Default: &hclspecpb.Default{Primary: primary, Default: fallback}}}
 }
 
-// Block is the one block called name; null without it.
-func Block(name string, required bool, nested *Spec) *Spec {
-	return &Spec{Block: &hclspecpb.Spec_BlockValue{
-		BlockValue: &hclspecpb.Block{Name: name, Required: required, Nested: nested},
-	}}
-}
-
 // BlockAttrs is the block called name with attributes of any names and of one
 // HCL type, as a map.
 func BlockAttrs(name, hclType string, required bool) *Spec {
 	return &Spec{Block: &hclspecpb.Spec_BlockAttrs{
 		BlockAttrs: &hclspecpb.BlockAttrs{Name: name, Type: hclType, Required: required},
-	}}
-}
-
-// BlockList is all blocks called name, in order.
-func BlockList(name string, nested *Spec) *Spec {
-	return BlockListN(name, 0, 0, nested)
-}
-
-// BlockListN is BlockList with at least least and at most most blocks; a most
-// of zero is no bound.
-func BlockListN(name string, least, most uint64, nested *Spec) *Spec {
-	return &Spec{Block: &hclspecpb.Spec_BlockList{
-		BlockList: &hclspecpb.BlockList{Name: name, MinItems: least, MaxItems: most, Nested: nested},
-	}}
-}
-
-// BlockMap is all blocks called name as maps by their labels, outermost
-// first. The names of the labels appear in diagnostics only.
-func BlockMap(name string, labels []string, nested *Spec) *Spec {
-	return &Spec{Block: &hclspecpb.Spec_BlockMap{
-		BlockMap: &hclspecpb.BlockMap{Name: name, Labels: labels, Nested: nested},
 	}}
 }
