@@ -13,7 +13,6 @@ import (
 
 func cancelCommand(t *terminal) *command {
 	flags := newFlags("cancel")
-	connect := t.addressFlag(flags)
 	filter := t.filterFlags(flags)
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	all := flags.Bool("all", false, "Cancel every active gang that the token can see.")
@@ -27,14 +26,8 @@ func cancelCommand(t *terminal) *command {
 			"Without IDs, cancels the active gangs that match all filters, pending ones first.\n" +
 			"Filters and arrays skip finished gangs. Naming a gang that has succeeded or failed\n" +
 			"exits with 1.",
-		action: func(ctx context.Context, args []string) int {
-			if err := checkTargets(args, *filter, *all); err != nil {
-				return t.misuse("%v", err)
-			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		check: func(args []string) error { return checkTargets(args, *filter, *all) },
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			if len(args) == 1 && !*dryRun {
 				if code, handled := t.changeArray(ctx, c, args[0], (*client.Client).CancelArray, "is cancelled", *asJSON); handled {
 					return code
@@ -57,7 +50,7 @@ func cancelCommand(t *terminal) *command {
 				return t.cancelOne(ctx, c, gangs[0].ID, *asJSON)
 			}
 			return t.cancelMany(ctx, c, gangs, videos, *asJSON)
-		},
+		}),
 	}
 }
 

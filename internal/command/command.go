@@ -43,6 +43,8 @@ type command struct {
 	// the arguments that are left.
 	flags  *flag.FlagSet
 	action func(ctx context.Context, args []string) int
+	// check, if set, validates the options and arguments before action. Its error is a usage error.
+	check func(args []string) error
 	// verbatim means that nothing after "--" is an option.
 	verbatim bool
 
@@ -94,15 +96,29 @@ func (c *command) Run(args []string) int {
 		args, tail = args[:i], args[i+1:]
 	}
 	rest, err := parseFlags(c.flags, args)
+	rest = append(rest, tail...)
+	if err == nil && c.check != nil {
+		err = c.check(rest)
+	}
 	if err != nil {
 		c.terminal.misuse("%s", err.Error())
 		return c.usage()
 	}
-	code := c.action(c.ctx, append(rest, tail...))
+	code := c.action(c.ctx, rest)
 	if code == exitUsageShown {
 		return c.usage()
 	}
 	return code
+}
+
+// exactArgs returns a check that fails with message unless there are n arguments.
+func exactArgs(n int, message string) func([]string) error {
+	return func(args []string) error {
+		if len(args) != n {
+			return errors.New(message)
+		}
+		return nil
+	}
 }
 
 // exitUsageShown asks Run to print the usage line.

@@ -19,7 +19,7 @@ func (t *terminal) showReports(reports []report.Report) {
 			r.Policy, percent(r.Utilization), percent(r.Goodput), ratio(r.WorkPerGPUHour), some(r.Preemptions),
 			seconds(a.Delay.Mean), seconds(a.Delay.P50), seconds(a.Delay.P99), ratio(a.Slowdown.Mean), seconds(a.Wait.Mean), seconds(a.Wait.P99),
 			deadlinesMissed(a), some(a.Unfinished), some(a.Failed), some(a.Rejected), gpuSeconds(a.Lost), gpuSeconds(a.Loading),
-			fmt.Sprintf("%s (%s)", seconds(r.Widest.Wait), gpuCount(r.Widest.GPUs)), fmt.Sprintf("%.2fs", r.TookSeconds),
+			fmt.Sprintf("%s (%s)", seconds(r.Widest.Wait), counted(r.Widest.GPUs, "GPU")), fmt.Sprintf("%.2fs", r.TookSeconds),
 		})
 	}
 	fmt.Fprintln(t.out, table(rows))
@@ -141,10 +141,3 @@ func seconds(s float64) string { return duration(time.Duration(s * float64(time.
 func ratio(r float64) string { return fmt.Sprintf("%.2f", r) }
 
 func gpuSeconds(s float64) string { return gpuTime(int64(s * 1000)) }
-
-func gpuCount(n int) string {
-	if n == 1 {
-		return "1 GPU"
-	}
-	return fmt.Sprintf("%d GPUs", n)
-}

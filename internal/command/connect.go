@@ -2,6 +2,7 @@ package command
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -37,6 +38,18 @@ func (t *terminal) addressFlag(f *flag.FlagSet) func() (*client.Client, error) {
 			return nil, fmt.Errorf("%w; check -address and GANGD_ADDR", err)
 		}
 		return c, nil
+	}
+}
+
+// withClient declares -address, and returns an action that passes act a client for it.
+func (t *terminal) withClient(flags *flag.FlagSet, act func(context.Context, *client.Client, []string) int) func(context.Context, []string) int {
+	connect := t.addressFlag(flags)
+	return func(ctx context.Context, args []string) int {
+		c, err := connect()
+		if err != nil {
+			return t.misuse("%v", err)
+		}
+		return act(ctx, c, args)
 	}
 }
 

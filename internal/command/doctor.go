@@ -13,7 +13,6 @@ import (
 
 func doctorCommand(t *terminal) *command {
 	flags, files := newFlags("doctor"), new(paths)
-	connect := t.addressFlag(flags)
 	fix := flags.Bool("fix", false, "Apply safe repairs and report them.")
 	asJSON := flags.Bool("json", false, "Print the findings as JSON.")
 	flags.Var(files, "config", "Run the checks locally, using an agent's configuration `FILE` or directory. Use this\nwhen no agent is reachable.")
@@ -24,14 +23,9 @@ func doctorCommand(t *terminal) *command {
 			"recommended action. gangd reconciles most inconsistencies automatically within\n" +
 			"seconds. Exits with 0 if no problems remain. Warnings name the ways in which a tenant\n" +
 			"could still harm others or publish unchecked videos. They do not affect the exit code.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) > 0 {
-				return t.misuse("doctor takes no arguments")
-			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		check: exactArgs(0, "doctor takes no arguments"),
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, _ []string) int {
+			var err error
 			var report client.Report
 			if len(*files) > 0 {
 				report, err = t.lookFromHere(ctx, *files, *fix)
@@ -48,7 +42,7 @@ func doctorCommand(t *terminal) *command {
 				t.showWarnings(report.Warnings)
 			}
 			return findingsCode(report.Findings)
-		},
+		}),
 	}
 }
 

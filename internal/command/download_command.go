@@ -15,7 +15,6 @@ import (
 
 func downloadCommand(t *terminal) *command {
 	flags := newFlags("download")
-	connect := t.addressFlag(flags)
 	return &command{
 		name: "download", arguments: " ID PATH", flags: flags,
 		synopsis: "Download the output of a gang",
@@ -23,19 +22,13 @@ func downloadCommand(t *terminal) *command {
 			"PATH must be new or empty, and receives the files of all members. Where members wrote\n" +
 			"different content under one name, later ones get the suffix .member-N.\n" +
 			"For an array, PATH is a directory with an entry for each index. ID may be a prefix.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) != 2 {
-				return t.misuse("download takes an ID and a path")
-			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		check: exactArgs(2, "download takes an ID and a path"),
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			if err := downloadByID(ctx, c, args[0], args[1]); err != nil {
 				return t.fail(ctx, err)
 			}
 			return exitOK
-		},
+		}),
 	}
 }
 

@@ -24,7 +24,6 @@ type execOptions struct {
 
 func execCommand(t *terminal) *command {
 	flags := newFlags("exec")
-	connect := t.addressFlag(flags)
 	var o execOptions
 	flags.IntVar(&o.member, "member", 0, "Run in the lane of member `N`, counting from 0.")
 	flags.BoolVar(&o.stdin, "i", true, "Pass stdin to the command. Disable it with -i=false.")
@@ -41,24 +40,23 @@ func execCommand(t *terminal) *command {
 			"The template must allow the override \"command\", and the gang needs an override or\n" +
 			"reuse = \"never\". Requests are recorded in the audit log, but their input and output\n" +
 			"are not.",
-		action: func(ctx context.Context, args []string) int {
+		check: func(args []string) error {
 			if !isSet(flags, "t") {
 				o.tty = o.stdin && terminalFile(t.in) != nil && t.live
 			}
 			switch {
 			case len(args) < 2:
-				return t.misuse("exec takes an ID and a command")
+				return errors.New("exec takes an ID and a command")
 			case o.member < 0:
-				return t.misuse("-member counts from 0")
+				return errors.New("-member counts from 0")
 			case o.tty && !o.stdin:
-				return t.misuse("-t cannot be combined with -i=false")
+				return errors.New("-t cannot be combined with -i=false")
 			case len(o.escape) != 1 && o.escape != "none":
-				return t.misuse(`-e takes one ASCII character, or "none"`)
+				return errors.New(`-e takes one ASCII character, or "none"`)
 			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+			return nil
+		},
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			id, err := resolve(ctx, c, args[0])
 			if err != nil {
 				return t.fail(ctx, err)
@@ -68,7 +66,7 @@ func execCommand(t *terminal) *command {
 				return t.fail(ctx, err)
 			}
 			return code
-		},
+		}),
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 
 func explainCommand(t *terminal) *command {
 	flags := newFlags("explain")
-	connect := t.addressFlag(flags)
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "explain", arguments: " ID", flags: flags,
@@ -26,14 +25,8 @@ func explainCommand(t *terminal) *command {
 			"Expected times are based on each gang's estimate, which defaults to the run time\n" +
 			"learned from similar gangs, or else 10 minutes.\n\n" +
 			"See \"gangd help ids\" for the forms of ID.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) != 1 {
-				return t.misuse("explain takes one ID")
-			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		check: exactArgs(1, "explain takes one ID"),
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			found, err := lookup(ctx, c, args[0], toRead)
 			if err != nil {
 				return t.fail(ctx, err)
@@ -50,7 +43,7 @@ func explainCommand(t *terminal) *command {
 				return t.fail(ctx, err)
 			}
 			return exitOK
-		},
+		}),
 	}
 }
 

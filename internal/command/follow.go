@@ -130,7 +130,7 @@ func (f *follower) watch(ctx context.Context, g client.Gang, updates chan<- upda
 }
 
 func requestText(g client.Gang) string {
-	text := fmt.Sprintf("%s%s, template %s, tier %s", gpuCount(g.GPUs), shapeText(g), g.Template, g.Tier)
+	text := fmt.Sprintf("%s%s, template %s, tier %s", counted(g.GPUs, "GPU"), shapeText(g), g.Template, g.Tier)
 	if a := g.Array; a != nil {
 		return fmt.Sprintf("array of %s; each %s", arraySizeText(a.Size, a.MaxParallel), text)
 	}
@@ -241,7 +241,7 @@ func placementText(g client.Gang) string {
 		parts = append(parts, fmt.Sprintf("%s[%s]", m.NodeName, ranges(m.GPUs)))
 	}
 	if len(parts) == 0 {
-		return gpuCount(g.GPUs) + shapeText(g)
+		return counted(g.GPUs, "GPU") + shapeText(g)
 	}
 	return strings.Join(parts, " ")
 }

@@ -18,7 +18,6 @@ type logOptions struct {
 
 func logsCommand(t *terminal) *command {
 	flags := newFlags("logs")
-	connect := t.addressFlag(flags)
 	var o logOptions
 	flags.BoolVar(&o.follow, "f", false, "Keep printing new lines until the gang, or the selected attempt, ends.")
 	flags.BoolVar(&o.failure, "failure", false, "Print only the traceback of the rank that failed first.")
@@ -38,19 +37,18 @@ func logsCommand(t *terminal) *command {
 		synopsis: "Show the output of a gang's ranks",
 		text: "Prints the stdout and stderr of all ranks in time order, during the run and after it.\n" +
 			"See \"gangd help ids\" for the forms of ID.",
-		action: func(ctx context.Context, args []string) int {
+		check: func(args []string) error {
 			switch {
 			case len(args) != 1:
-				return t.misuse("logs takes one ID")
+				return errors.New("logs takes one ID")
 			case o.query.Attempt < 0:
-				return t.misuse("-attempt counts from 1")
+				return errors.New("-attempt counts from 1")
 			case o.failure && (o.follow || o.query.Rank != nil):
-				return t.misuse("-failure cannot be combined with -f or -rank")
+				return errors.New("-failure cannot be combined with -f or -rank")
 			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+			return nil
+		},
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			id, err := resolveFor(ctx, c, args[0], toRead)
 			if err == nil && o.failure {
 				err = t.printFailure(ctx, c, id, o)
@@ -61,7 +59,7 @@ func logsCommand(t *terminal) *command {
 				return t.fail(ctx, err)
 			}
 			return exitOK
-		},
+		}),
 	}
 }
 

@@ -19,7 +19,6 @@ type windowFlags struct {
 
 func maintenanceCommand(t *terminal) *command {
 	flags := newFlags("maintenance")
-	connect := t.addressFlag(flags)
 	var o windowFlags
 	flags.StringVar(&o.from, "from", "now", "Start `TIME`: now, a delay such as 90m, or a timestamp such as 2026-12-24T22:00:00Z.")
 	flags.StringVar(&o.until, "until", "", "End `TIME`: a timestamp, or a duration from the start such as 4h.")
@@ -35,11 +34,8 @@ func maintenanceCommand(t *terminal) *command {
 			"A gang does not start on a node if its estimated run would overlap a window there.\n" +
 			"During the window, the nodes accept no new gangs. Running gangs that can checkpoint\n" +
 			"are moved; the others keep running, so drain the nodes in Nomad before work begins.",
-		action: func(ctx context.Context, args []string) int {
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
+			var err error
 			var m client.Maintenance
 			switch {
 			case len(args) > 1:
@@ -62,7 +58,7 @@ func maintenanceCommand(t *terminal) *command {
 				return t.fail(ctx, err)
 			}
 			return t.showWindows(m, o.asJSON)
-		},
+		}),
 	}
 }
 

@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,7 +14,6 @@ import (
 
 func nodesCommand(t *terminal) *command {
 	flags := newFlags("nodes")
-	connect := t.addressFlag(flags)
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "nodes", arguments: " [NAME|ID]", flags: flags,
@@ -21,14 +21,13 @@ func nodesCommand(t *terminal) *command {
 		text: "Lists the nodes with their state and GPU load. Given a node name, ID or ID prefix,\n" +
 			"shows that node's GPUs, the gangs that use them, and the models that its lanes have\n" +
 			"parked in host RAM.",
-		action: func(ctx context.Context, args []string) int {
+		check: func(args []string) error {
 			if len(args) > 1 {
-				return t.misuse("nodes takes one name or ID")
+				return errors.New("nodes takes one name or ID")
 			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+			return nil
+		},
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			answer, err := c.Cluster(ctx)
 			if err == nil {
 				err = t.showNodes(answer, args, *asJSON)
@@ -37,7 +36,7 @@ func nodesCommand(t *terminal) *command {
 				return t.fail(ctx, err)
 			}
 			return exitOK
-		},
+		}),
 	}
 }
 

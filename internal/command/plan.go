@@ -15,7 +15,6 @@ const shownElements = 4
 
 func planCommand(t *terminal) *command {
 	flags := newFlags("plan")
-	connect := t.addressFlag(flags)
 	vars := t.variableFlags(flags)
 	asJSON := flags.Bool("json", false, "Print the API response as JSON, with every node and array element.")
 	return &command{
@@ -30,14 +29,8 @@ func planCommand(t *terminal) *command {
 			"the start \"unknown\". The simulation stops after 3 s, and gangs that have not started\n" +
 			"by then show their reservation or a lower bound.\n\n" +
 			"Exits with 0 if the file would be accepted, 1 if not, and 2 if it cannot be read.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) != 1 {
-				return t.misuse("plan takes one FILE, or - for standard input")
-			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		check: exactArgs(1, "plan takes one FILE, or - for standard input"),
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			f, code := t.loadGangFile(ctx, args[0], vars)
 			if code != exitOK {
 				return code
@@ -51,7 +44,7 @@ func planCommand(t *terminal) *command {
 			}
 			t.showPlan(plan)
 			return exitOK
-		},
+		}),
 	}
 }
 

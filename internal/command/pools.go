@@ -10,21 +10,14 @@ import (
 
 func poolsCommand(t *terminal) *command {
 	flags := newFlags("pools")
-	connect := t.addressFlag(flags)
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "pools", flags: flags,
 		synopsis: "Show capacity pools and their wanted sizes",
 		text: "Shows the nodes of each capacity pool, the count that the Nomad Autoscaler should set,\n" +
 			"and the reason for it. Pending nodes are ordered or booting, and are included in the cost.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) > 0 {
-				return t.misuse("pools takes no arguments")
-			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		check: exactArgs(0, "pools takes no arguments"),
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, _ []string) int {
 			pools, err := c.Pools(ctx)
 			if err != nil {
 				return t.fail(ctx, err)
@@ -34,7 +27,7 @@ func poolsCommand(t *terminal) *command {
 			}
 			t.showPools(pools)
 			return exitOK
-		},
+		}),
 	}
 }
 

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -9,7 +10,6 @@ import (
 
 func quarantineCommand(t *terminal) *command {
 	flags := newFlags("quarantine")
-	connect := t.addressFlag(flags)
 	start := flags.String("start", "", "Quarantine the GPU with this `UUID`. A gang that is using it continues.")
 	reason := flags.String("reason", "", "Record this `TEXT` with -start.")
 	end := flags.String("end", "", "Release the `GPU` with this UUID or UUID prefix.")
@@ -20,17 +20,17 @@ func quarantineCommand(t *terminal) *command {
 		text: "Lists the GPUs that are excluded from scheduling. A GPU that produced incorrect\n" +
 			"results stays quarantined until an operator releases it with -end. A GPU with\n" +
 			"unkillable processes is released when they exit.",
-		action: func(ctx context.Context, args []string) int {
+		check: func(args []string) error {
 			if len(args) > 0 {
-				return t.misuse("quarantine takes no arguments; use -end to release a GPU")
+				return errors.New("quarantine takes no arguments; use -end to release a GPU")
 			}
 			if *start != "" && *end != "" || *start == "" && *reason != "" {
-				return t.misuse("use either -start, with an optional -reason, or -end")
+				return errors.New("use either -start, with an optional -reason, or -end")
 			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+			return nil
+		},
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, _ []string) int {
+			var err error
 			var q client.Quarantine
 			switch {
 			case *start != "":
@@ -48,7 +48,7 @@ func quarantineCommand(t *terminal) *command {
 			}
 			t.showQuarantine(q)
 			return exitOK
-		},
+		}),
 	}
 }
 

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -24,23 +25,16 @@ type queueChange func(c *client.Client, ctx context.Context, id string) (client.
 // wish makes a command that asks for one thing of a gang that waits.
 func (t *terminal) wish(name, synopsis, text, done string, change queueChange, changeAll arrayChange) *command {
 	flags := newFlags(name)
-	connect := t.addressFlag(flags)
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: name, arguments: " ID", flags: flags, synopsis: synopsis, text: text,
-		action: func(ctx context.Context, args []string) int {
-			if len(args) != 1 {
-				return t.misuse("%s takes one ID", name)
-			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		check: exactArgs(1, name+" takes one ID"),
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			if code, handled := t.changeArray(ctx, c, args[0], changeAll, done, *asJSON); handled {
 				return code
 			}
 			return t.ask(ctx, c, args[0], change, done, *asJSON)
-		},
+		}),
 	}
 }
 
@@ -66,7 +60,6 @@ func (t *terminal) ask(ctx context.Context, c *client.Client, prefix string, cha
 
 func reorderCommand(t *terminal) *command {
 	flags := newFlags("reorder")
-	connect := t.addressFlag(flags)
 	before := flags.String("before", "", "Move the gang ahead of the gang with this `ID`.")
 	first := flags.Bool("first", false, "Move the gang to the front of its tenant and tier.")
 	last := flags.Bool("last", false, "Move the gang to the back of its tenant and tier.")
@@ -76,14 +69,13 @@ func reorderCommand(t *terminal) *command {
 		synopsis: "Move a pending gang within its tenant and tier",
 		text: "Changes the order of the pending gangs of one tenant and tier. The queue positions\n" +
 			"of other tenants do not change. IDs may be prefixes.",
-		action: func(ctx context.Context, args []string) int {
+		check: func(args []string) error {
 			if chosen := btoi(*before != "") + btoi(*first) + btoi(*last); len(args) != 1 || chosen != 1 {
-				return t.misuse("reorder takes one ID and exactly one of -before, -first and -last")
+				return errors.New("reorder takes one ID and exactly one of -before, -first and -last")
 			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+			return nil
+		},
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			want := client.Reorder{To: client.ToFirst}
 			if *last {
 				want.To = client.ToLast
@@ -99,7 +91,7 @@ func reorderCommand(t *terminal) *command {
 				return c.Reorder(ctx, id, want)
 			}
 			return t.ask(ctx, c, args[0], move, "was moved", *asJSON)
-		},
+		}),
 	}
 }
 

@@ -209,7 +209,7 @@ func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 		return "", l.nameOf(ev.ID)
 	case scheduler.Submit:
 		g := ev.Gang
-		text := fmt.Sprintf("%s, %s, tenant %s, for attempt %d", g.Spec.Tier, gpuCount(g.Spec.GPUs), g.Spec.Tenant, g.Attempt)
+		text := fmt.Sprintf("%s, %s, tenant %s, for attempt %d", g.Spec.Tier, counted(g.Spec.GPUs, "GPU"), g.Spec.Tenant, g.Attempt)
 		if g.Done > 0 {
 			text += ", resuming from " + clockText(g.Done)
 		}
@@ -349,7 +349,7 @@ func (l *replayLog) decisionText(d scheduler.Decision) (gang.ID, string) {
 			text += ", for " + string(d.For)
 		}
 		if d.To > 0 {
-			text += fmt.Sprintf(", to %s", gpuCount(d.To))
+			text += fmt.Sprintf(", to %s", counted(d.To, "GPU"))
 		}
 		return d.ID, text
 	case scheduler.Preload:

@@ -13,7 +13,6 @@ import (
 
 func sharesCommand(t *terminal) *command {
 	flags := newFlags("shares")
-	connect := t.addressFlag(flags)
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "shares", flags: flags,
@@ -28,14 +27,8 @@ func sharesCommand(t *terminal) *command {
 			"included, came within the tier's target_wait.\n\n" +
 			"Goodput is the GPU time that gangs spend running, less work that must be repeated, as\n" +
 			"a share of all healthy GPU time. Utilization is how busy the allocated GPUs are now.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) > 0 {
-				return t.misuse("shares takes no arguments")
-			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		check: exactArgs(0, "shares takes no arguments"),
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, _ []string) int {
 			s, err := c.Shares(ctx)
 			if err != nil {
 				return t.fail(ctx, err)
@@ -45,7 +38,7 @@ func sharesCommand(t *terminal) *command {
 			}
 			t.showShares(s)
 			return exitOK
-		},
+		}),
 	}
 }
 
@@ -95,7 +88,7 @@ func (t *terminal) showShares(s client.Shares) {
 		fmt.Fprintf(t.out, "Goodput: %s over the last %s\n", percent(s.Goodput), span(s.GoodputMillis))
 	}
 	if a := s.Activity; a.Measured > 0 {
-		fmt.Fprintf(t.out, "Utilization: %s on %s; %d held by idle gangs\n", activityCell(a), gpuCount(a.Measured), a.Idle)
+		fmt.Fprintf(t.out, "Utilization: %s on %s; %d held by idle gangs\n", activityCell(a), counted(a.Measured, "GPU"), a.Idle)
 	}
 }
 

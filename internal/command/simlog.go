@@ -90,9 +90,9 @@ func befallText(e config.ScenarioEvent) string {
 func factText(f sim.Fact) string {
 	switch f := f.(type) {
 	case sim.Submitted:
-		return fmt.Sprintf("%s, %s, tenant %s", f.Tier, gpuCount(f.GPUs), f.Tenant)
+		return fmt.Sprintf("%s, %s, tenant %s", f.Tier, counted(f.GPUs, "GPU"), f.Tenant)
 	case sim.WarmupSubmitted:
-		return fmt.Sprintf("%s, %s, for min_warm of model %s", f.Tier, gpuCount(f.GPUs), f.Model)
+		return fmt.Sprintf("%s, %s, for min_warm of model %s", f.Tier, counted(f.GPUs, "GPU"), f.Model)
 	case sim.Rejected:
 		return f.Reason
 	case sim.Pending:
@@ -112,7 +112,7 @@ func factText(f sim.Fact) string {
 	case sim.Checkpointed:
 		return clockText(time.Duration(f.Done)) + " done"
 	case sim.Resizing:
-		return fmt.Sprintf("from %d to %s", f.From, gpuCount(f.To))
+		return fmt.Sprintf("from %d to %s", f.From, counted(f.To, "GPU"))
 	case sim.Stopped:
 		text := string(f.Cause)
 		if f.Lost > 0 {
@@ -130,7 +130,7 @@ const maxMembersShown = 4
 
 func startedText(f sim.Started) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "attempt %d on %s:", f.Attempt, gpuCount(f.GPUs))
+	fmt.Fprintf(&b, "attempt %d on %s:", f.Attempt, counted(f.GPUs, "GPU"))
 	for i, m := range f.Members {
 		if i == maxMembersShown {
 			fmt.Fprintf(&b, " and %d more", len(f.Members)-i)

@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -13,7 +14,6 @@ import (
 
 func statusCommand(t *terminal) *command {
 	flags := newFlags("status")
-	connect := t.addressFlag(flags)
 	filter := t.filterFlags(flags)
 	var o listOptions
 	flags.BoolVar(&o.asJSON, "json", false, "Print the API response as JSON.")
@@ -32,19 +32,19 @@ func statusCommand(t *terminal) *command {
 			"Given an ID, shows that gang or array in detail, with its placement, start phases and\n" +
 			"last 8 attempts. See \"gangd help ids\" for the forms of ID.\n\n" +
 			"Operators and viewers also see the models that lanes have parked in host RAM.",
-		action: func(ctx context.Context, args []string) int {
+		check: func(args []string) error {
 			switch {
 			case len(args) > 1:
-				return t.misuse("status takes one ID")
+				return errors.New("status takes one ID")
 			case len(args) == 1 && (*filter != client.GangFilter{} || o.all || o.quiet):
-				return t.misuse("an ID cannot be combined with list options")
+				return errors.New("an ID cannot be combined with list options")
 			case o.quiet && o.asJSON:
-				return t.misuse("-quiet cannot be combined with -json")
+				return errors.New("-quiet cannot be combined with -json")
 			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+			return nil
+		},
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
+			var err error
 			if len(args) == 0 {
 				err = t.listGangs(ctx, c, *filter, o)
 			} else {
@@ -54,7 +54,7 @@ func statusCommand(t *terminal) *command {
 				return t.failQuery(ctx, err)
 			}
 			return exitOK
-		},
+		}),
 	}
 }
 

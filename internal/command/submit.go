@@ -27,7 +27,6 @@ type submission struct {
 
 func submitCommand(t *terminal) *command {
 	flags := newFlags("submit")
-	connect := t.addressFlag(flags)
 	s := submission{vars: t.variableFlags(flags), labels: labelFlag{}}
 	flags.Var(s.labels, "label", "Add a label to every gang, as `KEY=VALUE`. May be repeated.")
 	flags.BoolVar(&s.detach, "detach", false, "Print the gang IDs and exit as soon as the gangs are accepted.")
@@ -43,19 +42,18 @@ func submitCommand(t *terminal) *command {
 			"command on PATH.\n\n" +
 			"Exits with 0 if all gangs succeed; 1 if any is rejected, fails or is cancelled; and\n" +
 			"2 if the file cannot be read.",
-		action: func(ctx context.Context, args []string) int {
+		check: func(args []string) error {
 			if len(args) != 1 {
-				return t.misuse("submit takes one FILE, or - for standard input")
+				return errors.New("submit takes one FILE, or - for standard input")
 			}
 			if s.detach && s.output != "" {
-				return t.misuse("-o cannot be used with -detach")
+				return errors.New("-o cannot be used with -detach")
 			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
-			return t.submit(ctx, c, args[0], s)
+			return nil
 		},
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
+			return t.submit(ctx, c, args[0], s)
+		}),
 	}
 }
 

@@ -38,7 +38,6 @@ type tokenFlags struct {
 
 func tokenCommand(t *terminal) *command {
 	flags := newFlags("token")
-	connect := t.addressFlag(flags)
 	var o tokenFlags
 	flags.StringVar(&o.role, "role", "", "For create: the token's `ROLE`. An operator has full access, a tenant can access\n"+
 		"only its own gangs, and a node can only report its GPUs and lanes. A viewer has\n"+
@@ -57,11 +56,8 @@ func tokenCommand(t *terminal) *command {
 			"is shown only once, on creation. Commands authenticate with the secret in\n" +
 			"GANGD_TOKEN, or in the file named by GANGD_TOKEN_FILE. If neither is set and\n" +
 			"GANGD_NOMAD_LOGIN=1, they use the Nomad ACL token in NOMAD_TOKEN.",
-		action: func(ctx context.Context, args []string) int {
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
+			var err error
 			var all client.Tokens
 			switch {
 			case len(args) == 1 && args[0] == "create":
@@ -77,7 +73,7 @@ func tokenCommand(t *terminal) *command {
 				return t.fail(ctx, err)
 			}
 			return t.showTokens(all, o.asJSON)
-		},
+		}),
 	}
 }
 

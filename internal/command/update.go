@@ -24,7 +24,6 @@ func updateFlags(flags *flag.FlagSet, into *client.UpdateRequest) {
 
 func updateCommand(t *terminal) *command {
 	flags := newFlags("update")
-	connect := t.addressFlag(flags)
 	var update client.UpdateRequest
 	updateFlags(flags, &update)
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
@@ -33,14 +32,13 @@ func updateCommand(t *terminal) *command {
 		synopsis: "Change a gang's tier, max_run or estimate",
 		text: "Changes an unfinished gang or array, within its tenant's policy. A running gang is\n" +
 			"not restarted, and keeps its tier. ID may be a name or a prefix.",
-		action: func(ctx context.Context, args []string) int {
+		check: func(args []string) error {
 			if len(args) != 1 || update == (client.UpdateRequest{}) {
-				return t.misuse("update takes one ID and at least one of -tier, -max-run and -estimate")
+				return errors.New("update takes one ID and at least one of -tier, -max-run and -estimate")
 			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+			return nil
+		},
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			array := func(c *client.Client, ctx context.Context, id string) (client.Array, error) {
 				return c.UpdateArray(ctx, id, update)
 			}
@@ -51,13 +49,12 @@ func updateCommand(t *terminal) *command {
 				return c.Update(ctx, id, update)
 			}
 			return t.ask(ctx, c, args[0], one, "is updated", *asJSON)
-		},
+		}),
 	}
 }
 
 func rerunCommand(t *terminal) *command {
 	flags := newFlags("rerun")
-	connect := t.addressFlag(flags)
 	var rerun client.RerunRequest
 	var s submission
 	updateFlags(flags, &rerun.UpdateRequest)
@@ -77,14 +74,8 @@ func rerunCommand(t *terminal) *command {
 		text: "Submits a new gang with the specification and model version of a finished one, and\n" +
 			"follows it. Current policy applies. ID may be a name, a prefix or an array element.\n" +
 			"Exit codes are those of submit.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) != 1 {
-				return t.misuse("rerun takes one ID")
-			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		check: exactArgs(1, "rerun takes one ID"),
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			accepted, err := t.awaitImages(ctx, nil, func() (client.Gangs, error) { return rerunNamed(ctx, c, args[0], rerun) })
 			switch {
 			case err != nil:
@@ -93,7 +84,7 @@ func rerunCommand(t *terminal) *command {
 				return t.printIDs(accepted, s.asJSON)
 			}
 			return t.await(ctx, c, accepted, s)
-		},
+		}),
 	}
 }
 

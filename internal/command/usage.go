@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -13,7 +14,6 @@ import (
 
 func usageCommand(t *terminal) *command {
 	flags := newFlags("usage")
-	connect := t.addressFlag(flags)
 	var q client.GPUUsageQuery
 	filterFlag(flags, &q.From, "from", "Start with this UTC `DATE` or month, such as 2026-03-14 or 2026-03.")
 	filterFlag(flags, &q.To, "to", "End with this `DATE` or month, inclusive.")
@@ -35,19 +35,18 @@ func usageCommand(t *terminal) *command {
 			"Utilization is the mean over the share of that time that was measured.\n\n" +
 			"A tenant token sees its own usage. With -by organization it sees its organization's\n" +
 			"totals, but not by tier or model.",
-		action: func(ctx context.Context, args []string) int {
+		check: func(args []string) error {
 			switch {
 			case len(args) > 0:
-				return t.misuse("unexpected argument %q", args[0])
+				return fmt.Errorf("unexpected argument %q", args[0])
 			case *asJSON && (*asCSV || *asTrace), *asCSV && *asTrace:
-				return t.misuse("use only one of -json, -csv and -trace")
+				return errors.New("use only one of -json, -csv and -trace")
 			case *asTrace && q.Period+q.By != "":
-				return t.misuse("-trace cannot be combined with -period or -by")
+				return errors.New("-trace cannot be combined with -period or -by")
 			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+			return nil
+		},
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, _ []string) int {
 			if *asTrace {
 				return t.exportTrace(ctx, c, q)
 			}
@@ -64,7 +63,7 @@ func usageCommand(t *terminal) *command {
 			}
 			fmt.Fprintln(t.out, usageTable(report))
 			return exitOK
-		},
+		}),
 	}
 }
 

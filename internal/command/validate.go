@@ -89,15 +89,8 @@ func (t *terminal) validateGangs(ctx context.Context, path string, vars *fileInp
 	if err := agent.CheckSubmission(f.specs); err != nil {
 		return t.refuse(ctx, err, path, f)
 	}
-	fmt.Fprintf(t.out, "%s: valid, %s\n", clean(fileName(path)), gangCount(gang.CountGangs(f.specs)))
+	fmt.Fprintf(t.out, "%s: valid, %s\n", clean(fileName(path)), counted(gang.CountGangs(f.specs), "gang"))
 	return exitOK
-}
-
-func gangCount(n int) string {
-	if n == 1 {
-		return "1 gang"
-	}
-	return fmt.Sprintf("%d gangs", n)
 }
 
 func (t *terminal) validateAgent(files []string) int {

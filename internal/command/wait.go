@@ -16,7 +16,6 @@ const exitTimeout = 124
 
 func waitCommand(t *terminal) *command {
 	flags := newFlags("wait")
-	connect := t.addressFlag(flags)
 	filter := t.filterFlags(flags)
 	asJSON := flags.Bool("json", false, "Print the final status of the gangs as JSON.")
 	all := flags.Bool("all", false, "Wait for every active gang that the token can see.")
@@ -29,14 +28,8 @@ func waitCommand(t *terminal) *command {
 			"Filters also match finished gangs, unless you add -state active or -since.\n\n" +
 			"Exits with 0 if all succeed; 1 if any fails or is cancelled, or if filters without\n" +
 			"-state match nothing; and 124 after -timeout.",
-		action: func(ctx context.Context, args []string) int {
-			if err := checkTargets(args, *filter, *all); err != nil {
-				return t.misuse("%v", err)
-			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		check: func(args []string) error { return checkTargets(args, *filter, *all) },
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			if *timeout < 0 {
 				return t.misuse("-timeout must not be negative")
 			} else if *timeout > 0 {
@@ -53,7 +46,7 @@ func waitCommand(t *terminal) *command {
 				return exitTimeout
 			}
 			return code
-		},
+		}),
 	}
 }
 

@@ -17,7 +17,6 @@ type webhookFlags struct {
 
 func webhooksCommand(t *terminal) *command {
 	flags := newFlags("webhooks")
-	connect := t.addressFlag(flags)
 	var o webhookFlags
 	flags.StringVar(&o.events, "events", "", "For add: comma-separated `EVENTS` to send: video.in_progress, video.completed,\nvideo.failed. Default: the last two.")
 	flags.StringVar(&o.tenant, "tenant", "", "For add: the `NAME` of the tenant whose events are sent. Default: the token's tenant.")
@@ -29,11 +28,7 @@ func webhooksCommand(t *terminal) *command {
 			"specification. Use list to show webhooks, sent to show deliveries, and resend to\n" +
 			"repeat a delivery. The signing secret is shown only by add and rotate. After a\n" +
 			"rotation, the previous secret stays valid until the next one.",
-		action: func(ctx context.Context, args []string) int {
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			verb := strings.Join(args[:min(1, len(args))], "")
 			switch {
 			case len(args) == 0 || len(args) == 1 && verb == "list":
@@ -52,7 +47,7 @@ func webhooksCommand(t *terminal) *command {
 				return t.confirm(ctx, c.ResendDelivery(ctx, args[1]), args[1]+" is queued for redelivery")
 			}
 			return t.misuse("expected list, add URL, remove ID, rotate ID, sent or resend ID")
-		},
+		}),
 	}
 }
 
