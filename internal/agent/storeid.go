@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/consul"
@@ -93,10 +94,7 @@ func (s *storeID) report(err error) {
 	default:
 		return
 	}
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
+	mailbox.Notify(s.changed)
 }
 
 // refresh reads the ID from Consul, and records it first if it is not there.

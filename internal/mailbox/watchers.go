@@ -52,10 +52,7 @@ func (w *Watchers[K]) Poke(id K) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for c := range w.of[id] {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
+		Notify(c)
 	}
 }
 

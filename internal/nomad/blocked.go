@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 	"github.com/gangd/gangd/internal/retry"
 )
@@ -72,10 +73,7 @@ func (c *Client) watchBlocked(ctx context.Context) *blockedWatcher {
 
 func (w *blockedWatcher) observe(b batch) {
 	if slices.ContainsFunc(b.Events, func(e rawEvent) bool { return e.Topic == topicEvaluation && !ofLane(e) }) {
-		select {
-		case w.changed <- struct{}{}:
-		default:
-		}
+		mailbox.Notify(w.changed)
 	}
 }
 

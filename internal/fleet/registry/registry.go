@@ -136,11 +136,3 @@ func (r *Registry) leading(ctx context.Context) (*term, error) {
 		}
 	}
 }
-
-// wake signals a worker through a channel of capacity 1.
-func wake(worker chan<- struct{}) {
-	select {
-	case worker <- struct{}{}:
-	default:
-	}
-}

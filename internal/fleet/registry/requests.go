@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
 )
 
 // List returns all models and images, sorted by name.
@@ -81,7 +82,7 @@ func (r *Registry) Remove(ctx context.Context, name, version string) error {
 	if err := t.table.remove(name, version, func(pins gang.Pins) error { return r.checkUnused(ctx, pins) }); err != nil {
 		return err
 	}
-	wake(t.content.removed)
+	mailbox.Notify(t.content.removed)
 	return nil
 }
 
@@ -152,7 +153,7 @@ func (r *Registry) change(ctx context.Context, name string, change func(*catalog
 	if err != nil {
 		return err
 	}
-	defer wake(t.rollouts.changed)
+	defer mailbox.Notify(t.rollouts.changed)
 	return t.table.update(name, change)
 }
 

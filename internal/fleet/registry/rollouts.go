@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
 )
 
 const (
@@ -122,7 +123,7 @@ func (r *rollouts) advance(ctx context.Context, pin gang.Pin, rollout catalog.Ro
 	})
 	if err == nil {
 		r.cfg.Log.Info("rollout advanced", "version", pin.String(), "phase", phase)
-		wake(r.changed)
+		mailbox.Notify(r.changed)
 	}
 	return err
 }

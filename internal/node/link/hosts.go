@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -238,10 +239,7 @@ func (s *Server) askKeepers(now time.Time) {
 			continue
 		}
 		h.asked = now
-		select {
-		case k.ask <- struct{}{}:
-		default: // it is asked already
-		}
+		mailbox.Notify(k.ask)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
@@ -58,7 +59,7 @@ func (q *Queue) Put(r *linkpb.KeeperReport) {
 	}
 	q.reports = append(q.reports, r)
 	q.mu.Unlock()
-	q.stir()
+	mailbox.Notify(q.changed)
 }
 
 // beat has the keeper give a sign of life, unless it says something anyhow.
@@ -68,7 +69,7 @@ func (q *Queue) beat() {
 		q.reports = append(q.reports, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Beat{Beat: &linkpb.KeeperBeat{}}})
 	}
 	q.mu.Unlock()
-	q.stir()
+	mailbox.Notify(q.changed)
 }
 
 // Close says that nothing is put into the queue any more.
@@ -76,14 +77,7 @@ func (q *Queue) Close() {
 	q.mu.Lock()
 	q.closed = true
 	q.mu.Unlock()
-	q.stir()
-}
-
-func (q *Queue) stir() {
-	select {
-	case q.changed <- struct{}{}:
-	default:
-	}
+	mailbox.Notify(q.changed)
 }
 
 // Dropped returns how many reports were lost to the limit.

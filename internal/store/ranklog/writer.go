@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
 )
 
 // A line is uploaded after flushDelay. After flushBurst uploads in quick succession, a member that
@@ -100,17 +101,10 @@ func (w *Writer) add(rank int, kind gang.LogKind, text []byte) {
 		w.pending = slices.DeleteFunc(append(w.pending, last), func(s *segment) bool { return evicted(s.number, last.number) })
 	}
 	last.data = append(last.data, w.record...)
-	w.notify()
+	mailbox.Notify(w.changed)
 }
 
 func evicted(number, newest int) bool { return number > 0 && newest-number >= maxSegments-1 }
-
-func (w *Writer) notify() {
-	select {
-	case w.changed <- struct{}{}:
-	default:
-	}
-}
 
 // Run uploads the log until it is complete or ctx ends. A failed upload is repeated with the next
 // one, and only the error of the last is returned.
@@ -125,7 +119,7 @@ func (w *Writer) Run(ctx context.Context, sink Sink) error {
 		case <-due:
 			changed = w.changed
 			if w.flush(ctx, sink) != nil {
-				w.notify()
+				mailbox.Notify(w.changed)
 			}
 		case <-w.complete:
 			return w.flush(ctx, sink)

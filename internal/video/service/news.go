@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -30,10 +31,7 @@ func (n *news) add(id video.ID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.of[id] = true
-	select {
-	case n.some <- struct{}{}:
-	default:
-	}
+	mailbox.Notify(n.some)
 }
 
 func (n *news) take(most int) []video.ID {

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/retry"
 )
 
@@ -55,10 +56,7 @@ func (f *forwarder) put(line []byte) {
 		f.idle = make(chan struct{})
 	}
 	f.waiting, f.bytes = append(f.waiting, line), f.bytes+len(line)
-	select {
-	case f.changed <- struct{}{}:
-	default:
-	}
+	mailbox.Notify(f.changed)
 }
 
 func (f *forwarder) droppedNotice() string {

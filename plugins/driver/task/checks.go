@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/retry"
@@ -66,10 +67,7 @@ func (k *checker) probeAddress() string {
 func (k *checker) refreshAddress(ctx context.Context) bool {
 	address, err := k.find(ctx)
 	if address = strings.ToValidUTF8(address, "?"); err == nil && k.address.Swap(address) != address {
-		select {
-		case k.changed <- struct{}{}:
-		default:
-		}
+		mailbox.Notify(k.changed)
 	}
 	return err == nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
@@ -25,7 +26,7 @@ type Driver struct {
 	address addressFinder
 	version string
 	log     hclog.Logger
-	events  *mailbox
+	events  *eventQueue
 	handles *handle.Set
 	check   *selfCheck
 	changed chan struct{} // signals that the hello must be sent again
@@ -40,7 +41,7 @@ type Driver struct {
 func New(version string, log hclog.Logger) *Driver {
 	changed := make(chan struct{}, 1)
 	check := &selfCheck{log: log, changed: changed}
-	d := &Driver{version: version, log: log, check: check, changed: changed, events: newMailbox(log), tasks: make(map[string]*task)}
+	d := &Driver{version: version, log: log, check: check, changed: changed, events: newEventQueue(log), tasks: make(map[string]*task)}
 	d.handles = d.newHandles()
 	return d
 }
@@ -136,11 +137,11 @@ func (d *Driver) remove(t *task) {
 	delete(d.tasks, t.id)
 }
 
-// maxMailbox bounds the events that wait for Nomad to listen.
-const maxMailbox = 1000
+// maxQueuedEvents bounds the events that wait for Nomad to listen.
+const maxQueuedEvents = 1000
 
-// mailbox holds task events until Nomad takes them; the oldest give way.
-type mailbox struct {
+// eventQueue holds task events until Nomad takes them; the oldest give way.
+type eventQueue struct {
 	log     hclog.Logger
 	changed chan struct{}
 
@@ -149,39 +150,36 @@ type mailbox struct {
 	dropped int // since Nomad last took any
 }
 
-func newMailbox(log hclog.Logger) *mailbox {
-	return &mailbox{log: log, changed: make(chan struct{}, 1)}
+func newEventQueue(log hclog.Logger) *eventQueue {
+	return &eventQueue{log: log, changed: make(chan struct{}, 1)}
 }
 
-func (m *mailbox) put(e plugin.TaskEvent) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.events = append(m.events, e)
-	if len(m.events) > maxMailbox {
-		m.events = m.events[1:]
-		m.dropped++
+func (q *eventQueue) put(e plugin.TaskEvent) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.events = append(q.events, e)
+	if len(q.events) > maxQueuedEvents {
+		q.events = q.events[1:]
+		q.dropped++
 	}
-	select {
-	case m.changed <- struct{}{}:
-	default:
-	}
+	mailbox.Notify(q.changed)
 }
 
 // take removes all events, and logs what there was no room for.
-func (m *mailbox) take() []plugin.TaskEvent {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.dropped > 0 {
-		m.log.Warn("dropped task events that Nomad did not read in time", "dropped", m.dropped, "kept", maxMailbox)
+func (q *eventQueue) take() []plugin.TaskEvent {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.dropped > 0 {
+		q.log.Warn("dropped task events that Nomad did not read in time", "dropped", q.dropped, "kept", maxQueuedEvents)
 	}
-	events := m.events
-	m.events, m.dropped = nil, 0
+	events := q.events
+	q.events, q.dropped = nil, 0
 	return events
 }
 
-func (m *mailbox) deliver(ctx context.Context, report func(plugin.TaskEvent)) error {
+func (q *eventQueue) deliver(ctx context.Context, report func(plugin.TaskEvent)) error {
 	for {
-		events := m.take()
+		events := q.take()
 		for _, e := range events {
 			report(e)
 		}
@@ -189,7 +187,7 @@ func (m *mailbox) deliver(ctx context.Context, report func(plugin.TaskEvent)) er
 			continue
 		}
 		select {
-		case <-m.changed:
+		case <-q.changed:
 		case <-ctx.Done():
 			return ctx.Err()
 		}

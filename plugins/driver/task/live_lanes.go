@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/plugins/driver/lane"
@@ -44,9 +45,6 @@ func liveLanes(stateDir string) *linkpb.LiveLanes {
 // repeatHello keeps the leader's list of live lanes current, until ctx ends.
 func (d *Driver) repeatHello(ctx context.Context) {
 	for retry.Sleep(ctx, helloInterval) == nil {
-		select {
-		case d.changed <- struct{}{}:
-		default:
-		}
+		mailbox.Notify(d.changed)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/plugins/driver/spot"
 )
@@ -37,10 +38,7 @@ func (n *notices) put(newest spot.Notice) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.newest = newest
-	select {
-	case n.changed <- struct{}{}:
-	default:
-	}
+	mailbox.Notify(n.changed)
 }
 
 // present is the notice as gangd is told of it now; nil for none.

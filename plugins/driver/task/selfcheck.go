@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/retry"
 )
 
@@ -77,10 +78,7 @@ func (s *selfCheck) run(stateDir string) {
 	} else {
 		s.log.Info("self-check passes again")
 	}
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
+	mailbox.Notify(s.changed)
 }
 
 // probeDirectory writes incompressible data to an unlinked file.

@@ -22,6 +22,7 @@ import (
 	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/fleet/weights/cache"
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/retry"
 )
@@ -90,14 +91,7 @@ func (n *Node) Order(o weights.Order) {
 	n.wake()
 }
 
-func (n *Node) wake() { signal(n.wakeUp) }
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (n *Node) wake() { mailbox.Notify(n.wakeUp) }
 
 // Run returns when ctx has ended and all transfers have stopped.
 func (n *Node) Run(ctx context.Context) {
@@ -189,7 +183,7 @@ func (n *Node) publish() {
 		r.Copies = append(r.Copies, c)
 	}
 	n.report.Store(r)
-	signal(n.changed)
+	mailbox.Notify(n.changed)
 }
 
 // open returns the cache, and starts the peer server if serve is set. A node that cannot
@@ -203,7 +197,7 @@ func (n *Node) open(serve bool) (_ *cache.Cache, err error) {
 		}
 	}
 	if serve {
-		signal(n.needServer)
+		mailbox.Notify(n.needServer)
 	}
 	return n.cache, nil
 }

@@ -16,21 +16,21 @@ import (
 // not is logged once.
 func TestEventsThatFoundNoRoomAreLogged(t *testing.T) {
 	var log bytes.Buffer
-	m := newMailbox(hclog.New(&hclog.LoggerOptions{Output: &log}))
-	for i := range maxMailbox + 3 {
+	m := newEventQueue(hclog.New(&hclog.LoggerOptions{Output: &log}))
+	for i := range maxQueuedEvents + 3 {
 		m.put(plugin.TaskEvent{Message: strconv.Itoa(i)})
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var taken []string
 	_ = m.deliver(ctx, func(e plugin.TaskEvent) {
-		if taken = append(taken, e.Message); len(taken) == maxMailbox {
+		if taken = append(taken, e.Message); len(taken) == maxQueuedEvents {
 			m.put(plugin.TaskEvent{Message: "more"})
 		}
 		if e.Message == "more" {
 			cancel()
 		}
 	})
-	if len(taken) != maxMailbox+1 || taken[0] != "3" {
+	if len(taken) != maxQueuedEvents+1 || taken[0] != "3" {
 		t.Errorf("%d events reached Nomad, the first is %q", len(taken), taken[0])
 	}
 	if strings.Count(log.String(), "[WARN]") != 1 || !strings.Contains(log.String(), "dropped=3") {
