@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"net/http"
@@ -145,10 +146,7 @@ func newMetrics(registry prometheus.Registerer) (*metrics, error) {
 
 // measured counts by route, not by path: a path has too many values.
 func (s *Server) measured(rt rest.Route, next http.HandlerFunc) http.Handler {
-	method := rt.Method
-	if method == "" {
-		method = "other"
-	}
+	method := cmp.Or(rt.Method, "other")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		start := time.Now()
 		defer func() {

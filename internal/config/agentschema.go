@@ -252,11 +252,7 @@ func (r *agentReader) finish(body hcl.Body) {
 		r.diags = append(r.diags, fault("node_tokens", body.MissingItemRange(), "Missing node authentication",
 			"With auth.node_tokens = false, nodes need client certificates: set tls.node_ca_file to the CA that signs them."))
 	}
-	if a.HTTP.Advertise == "" {
-		a.HTTP.Advertise = a.HTTP.Address
-	}
-	if a.Link.Advertise == "" {
-		a.Link.Advertise = a.Link.Address
-	}
+	a.HTTP.Advertise = cmp.Or(a.HTTP.Advertise, a.HTTP.Address)
+	a.Link.Advertise = cmp.Or(a.Link.Advertise, a.Link.Address)
 	a.Rules.Levels, a.Rules.Require = a.Topology.AllLevels(), cmp.Or(a.Rules.Require, gang.LevelDatacenter)
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -36,9 +37,7 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 		{name: "reuse", set: ignored, doc: "Ignored, so that a block can be copied from a gang file."},
 	}, nested{kind: "exit", read: func(b *hcl.Block) { g.Exit, exits = r.exit(b) }, doc: "Makes the gang's program fail once."})
 	r.check(spec.ValidateDemand(), found, b.DefRange)
-	if spec.Estimate == 0 {
-		spec.Estimate = g.Duration
-	}
+	spec.Estimate = cmp.Or(spec.Estimate, g.Duration)
 	r.checkPlaces(&spec, found)
 	r.later = append(r.later, func() { r.checkMembers(g, found, exits) })
 	if len(r.scenario.Gangs)+count > maxGangs {

@@ -1,6 +1,7 @@
 package jobspec
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -32,10 +33,7 @@ type block struct {
 // at returns the path of a field, or of the block itself for "".
 func (b block) at(field string) string {
 	path := strings.Join(slices.DeleteFunc([]string{b.path, hclName(field)}, func(s string) bool { return s == "" }), " > ")
-	if path == "" {
-		return "job"
-	}
-	return path
+	return cmp.Or(path, "job")
 }
 
 func (b block) refuse(field, format string, args ...any) {

@@ -1,6 +1,7 @@
 package nomad
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -108,10 +109,7 @@ func (w *allocationWire) message() string {
 			return telling(task.Events).String()
 		}
 	}
-	if w.ClientDescription != "" {
-		return w.ClientDescription
-	}
-	return w.DesiredDescription
+	return cmp.Or(w.ClientDescription, w.DesiredDescription)
 }
 
 // Child is one job that was dispatched from a lane's pinned parent. There is

@@ -1,6 +1,7 @@
 package nomad
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -65,7 +66,7 @@ func (e *evaluationWire) mismatch() bool {
 // reason is a sentence with Nomad's numbers.
 func (e *evaluationWire) reason() string {
 	if len(e.FailedTGAllocs) == 0 {
-		return strings.TrimSuffix("Nomad cannot place it: "+orElse(e.StatusDescription, e.Status), ".")
+		return strings.TrimSuffix("Nomad cannot place it: "+cmp.Or(e.StatusDescription, e.Status), ".")
 	}
 	// A lane has one group.
 	group := slices.Min(slices.Collect(maps.Keys(e.FailedTGAllocs)))
@@ -95,11 +96,4 @@ func counts(format string, by map[string]int) []string {
 		parts = append(parts, fmt.Sprintf("%d "+format, by[what], what))
 	}
 	return parts
-}
-
-func orElse(text, otherwise string) string {
-	if text == "" {
-		return otherwise
-	}
-	return text
 }

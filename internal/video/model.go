@@ -1,6 +1,7 @@
 package video
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -80,9 +81,7 @@ type Catalog struct {
 
 // Find returns the model that a name stands for.
 func (c *Catalog) Find(name string) (*Model, error) {
-	if name == "" {
-		name = c.Default
-	}
+	name = cmp.Or(name, c.Default)
 	wanted := name
 	if model, is := c.Aliases[name]; is {
 		wanted = model

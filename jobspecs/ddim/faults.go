@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -93,10 +94,7 @@ func (r *run) hits(f *fault) bool {
 }
 
 func (r *run) fail(_ context.Context, f fault) error {
-	failure := &runner.Error{Class: f.Class, Retryable: f.Retryable, Message: f.Message}
-	if failure.Class == "" {
-		failure.Class = "injected"
-	}
+	failure := &runner.Error{Class: cmp.Or(f.Class, "injected"), Retryable: f.Retryable, Message: f.Message}
 	if failure.Message == "" {
 		failure.Message = fmt.Sprintf("rank %d failed after step %d (injected by params.fail)", r.order.Rank, f.Step)
 	}

@@ -1,6 +1,7 @@
 package videoapi
 
 import (
+	"cmp"
 	"crypto/subtle"
 	"errors"
 	"fmt"
@@ -16,10 +17,7 @@ import (
 
 // videoContent sends a file of a video, or the part of it that is asked for.
 func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
-	variant := r.URL.Query().Get("variant")
-	if variant == "" {
-		variant = "video"
-	}
+	variant := cmp.Or(r.URL.Query().Get("variant"), "video")
 	lapsed, err := s.checkLink(r, variant)
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@
 package tlsconfig
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -31,10 +32,7 @@ type Files struct {
 
 // Client returns how to connect to an agent at host.
 func (f Files) Client(host string) (*tls.Config, error) {
-	cfg := &tls.Config{MinVersion: minVersion, ServerName: host}
-	if f.ServerName != "" {
-		cfg.ServerName = f.ServerName
-	}
+	cfg := &tls.Config{MinVersion: minVersion, ServerName: cmp.Or(f.ServerName, host)}
 	var err error
 	if f.CA != "" {
 		if cfg.RootCAs, err = pool(f.CA); err != nil {

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -62,9 +63,7 @@ func (m *Model) Start(r Rollout) error {
 	case before.Active() && before.Digest != r.Digest:
 		return gang.Refuse("%s is being rolled out: promote it or roll back first", m.Pin(before.Digest))
 	}
-	if r.Nodes == 0 {
-		r.Nodes = before.Nodes
-	}
+	r.Nodes = cmp.Or(r.Nodes, before.Nodes)
 	if r.Warm.Count == 0 {
 		r.Warm = before.Warm
 	}

@@ -1,6 +1,7 @@
 package gpu
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math/bits"
@@ -74,10 +75,7 @@ type mockDevice struct {
 }
 
 func newMockServer(name string, c Mock, log hclog.Logger) *mockServer {
-	count := c.GPUs
-	if count == 0 {
-		count = dgxGPUs
-	}
+	count := cmp.Or(c.GPUs, dgxGPUs)
 	model := mockServers[name]
 	model.gpu.MemoryMB = model.memoryMiB
 	s := &mockServer{
@@ -85,9 +83,7 @@ func newMockServer(name string, c Mock, log hclog.Logger) *mockServer {
 		islandGPUs: c.IslandGPUs,
 		faults:     newFaults(c.FaultFile, count, log),
 	}
-	if s.islandGPUs == 0 {
-		s.islandGPUs = count
-	}
+	s.islandGPUs = cmp.Or(s.islandGPUs, count)
 	refuseRest(&s.Interface)
 	for index := range s.Devices {
 		d := &mockDevice{Device: s.Devices[index].(*server.Device), model: model, faults: s.faults}

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,9 +41,7 @@ func (c catalog) Addresses(ctx context.Context) ([]string, error) {
 	// processes ask again and again, and Consul refuses a host that has 200 connections.
 	cfg := consulapi.DefaultNonPooledConfig()
 	cfg.Address = c.address
-	if c.token != "" {
-		cfg.Token = c.token
-	}
+	cfg.Token = cmp.Or(c.token, cfg.Token)
 	client, err := consulapi.NewClient(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("look up %s in Consul at %s: %w", gang.LinkService, c.address, err)
@@ -55,10 +54,7 @@ func (c catalog) Addresses(ctx context.Context) ([]string, error) {
 	}
 	var out []string
 	for _, s := range found {
-		host := s.ServiceAddress
-		if host == "" {
-			host = s.Address
-		}
+		host := cmp.Or(s.ServiceAddress, s.Address)
 		out = append(out, net.JoinHostPort(host, strconv.Itoa(s.ServicePort)))
 	}
 	return out, nil

@@ -3,6 +3,7 @@
 package cloud
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"math"
@@ -61,9 +62,7 @@ type Group struct {
 func NewGroup(p capacity.Pool, m config.Market, c Cluster, initial int, seed uint64) *Group {
 	name := fnv.New64()
 	name.Write([]byte(p.Name))
-	if m.Boot == 0 {
-		m.Boot = p.Boot
-	}
+	m.Boot = cmp.Or(m.Boot, p.Boot)
 	if !p.Spot {
 		m.ReclaimMean = 0
 	}

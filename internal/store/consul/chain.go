@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/hashicorp/consul/api"
@@ -255,10 +256,5 @@ func Deposed(refusals api.TxnErrors) bool {
 func Overtaken(refusals api.TxnErrors) bool { return touches(refusals, guardHead) }
 
 func touches(refusals api.TxnErrors, op int) bool {
-	for _, refusal := range refusals {
-		if refusal.OpIndex == op {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(refusals, func(refusal *api.TxnError) bool { return refusal.OpIndex == op })
 }

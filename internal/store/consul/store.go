@@ -1,6 +1,7 @@
 package consul
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,22 +77,15 @@ type Store struct {
 // Open prepares a Store; it sends nothing yet.
 func Open(cfg Config) (*Store, error) {
 	conf := api.DefaultConfig()
-	if cfg.Address != "" {
-		conf.Address = cfg.Address
-	}
-	if cfg.Token != "" {
-		conf.Token = cfg.Token
-	}
+	conf.Address = cmp.Or(cfg.Address, conf.Address)
+	conf.Token = cmp.Or(cfg.Token, conf.Token)
 	conf.Transport.WriteBufferSize = writeBufferBytes
 	conf.Transport.DisableCompression = true // Consul is near, and busy
 	client, err := api.NewClient(conf)
 	if err != nil {
 		return nil, fmt.Errorf("open Consul at %s: %w", conf.Address, err)
 	}
-	s := &Store{client: client, prefix: cfg.Prefix, identity: cfg.Identity, log: cfg.Log, dial: dialLeader}
-	if s.prefix == "" {
-		s.prefix = defaultPrefix
-	}
+	s := &Store{client: client, prefix: cmp.Or(cfg.Prefix, defaultPrefix), identity: cfg.Identity, log: cfg.Log, dial: dialLeader}
 	if strings.HasPrefix(s.prefix, "/") || !strings.HasSuffix(s.prefix, "/") {
 		return nil, fmt.Errorf("open Consul: prefix %q must end with a '/' and not begin with one", s.prefix)
 	}

@@ -2,6 +2,7 @@ package moderation
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -80,15 +81,9 @@ type Classifier struct {
 
 // NewClassifier checks a configuration; it asks nobody yet.
 func NewClassifier(c ClassifierConfig) (*Classifier, error) {
-	if c.Timeout == 0 {
-		c.Timeout = 20 * time.Second
-	}
-	if c.Attempts == 0 {
-		c.Attempts = 3
-	}
-	if c.AtOnce == 0 {
-		c.AtOnce = 8
-	}
+	c.Timeout = cmp.Or(c.Timeout, 20*time.Second)
+	c.Attempts = cmp.Or(c.Attempts, 3)
+	c.AtOnce = cmp.Or(c.AtOnce, 8)
 	at, err := url.Parse(c.URL)
 	if err != nil || at.Scheme != "http" && at.Scheme != "https" || at.Host == "" || at.User != nil {
 		return nil, fmt.Errorf("classifier: the URL must have a form like https://api.openai.com/v1/moderations, without a password")

@@ -1,6 +1,7 @@
 package moderation
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -47,9 +48,7 @@ type Reviewer struct {
 
 // NewReviewer reads the policies. Its error names all that is wrong with the first bad one.
 func NewReviewer(c Config) (*Reviewer, error) {
-	if c.MaxDistance == 0 {
-		c.MaxDistance = 8
-	}
+	c.MaxDistance = cmp.Or(c.MaxDistance, 8)
 	if c.MaxDistance < 1 || c.MaxDistance > 16 || len(c.Images) > maxKnown {
 		return nil, fmt.Errorf("moderation: %d images with match distance %d: the limits are %d images and 1 to 16 bits", len(c.Images), c.MaxDistance, maxKnown)
 	}

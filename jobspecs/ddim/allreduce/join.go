@@ -49,12 +49,8 @@ type Config struct {
 
 // Join brings the ranks together, and returns when this rank is in: on rank 0, when all are. The group breaks when ctx ends.
 func Join(ctx context.Context, cfg Config) (*Group, error) {
-	if cfg.JoinTimeout == 0 {
-		cfg.JoinTimeout = DefaultJoinTimeout
-	}
-	if cfg.OpTimeout == 0 {
-		cfg.OpTimeout = DefaultOpTimeout
-	}
+	cfg.JoinTimeout = cmp.Or(cfg.JoinTimeout, DefaultJoinTimeout)
+	cfg.OpTimeout = cmp.Or(cfg.OpTimeout, DefaultOpTimeout)
 	joining, cancel := context.WithTimeoutCause(ctx, cfg.JoinTimeout,
 		fmt.Errorf("%w: not all %d ranks joined within %v", ErrPeerLost, cfg.World, cfg.JoinTimeout))
 	defer cancel()

@@ -69,13 +69,11 @@ func (k *keeper) serveControl(ctx context.Context, l net.Listener) {
 			k.log.Warn("accepting driver plugin requests again", "refused", refused)
 			refused = 0
 		}
-		k.answers.Add(1)
-		go func() {
-			defer k.answers.Done()
+		k.answers.Go(func() {
 			defer func() { <-slots }()
 			defer conn.Close()
 			k.answer(ctx, conn)
-		}()
+		})
 	}
 }
 

@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -37,9 +38,7 @@ func (r *ranks) end(ctx context.Context, signal syscall.Signal, grace time.Durat
 		time.AfterFunc(grace, r.endGrace)
 	}
 	r.mu.Unlock()
-	if signal == 0 {
-		signal = syscall.SIGTERM
-	}
+	signal = cmp.Or(signal, syscall.SIGTERM)
 	r.spawns.close(signal)
 	if grace > 0 {
 		r.tell(runner.Drain{}) // no run will follow

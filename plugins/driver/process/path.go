@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,9 +21,7 @@ func LookPath(command, searchPath, dir string) (string, error) {
 		return command, executable(command)
 	}
 	if !strings.ContainsRune(command, '/') {
-		if searchPath == "" {
-			searchPath = usualPath
-		}
+		searchPath = cmp.Or(searchPath, usualPath)
 		for _, in := range filepath.SplitList(searchPath) {
 			if path := filepath.Join(in, command); filepath.IsAbs(in) && executable(path) == nil {
 				return path, nil

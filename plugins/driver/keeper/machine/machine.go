@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -287,9 +288,7 @@ func (m *Machine) idle(digest string) {
 // fail closes the lane as one that failed; its processes may end by themselves.
 func (m *Machine) fail(e ending) {
 	e.exit.Message = Clip(e.reason, MaxMessageBytes)
-	if e.exit.Code == 0 {
-		e.exit.Code = 1
-	}
+	e.exit.Code = cmp.Or(e.exit.Code, 1)
 	m.close(e, syscall.SIGKILL, 0)
 }
 
