@@ -99,7 +99,7 @@ func (c *Checker) warmup(id gang.ID, f WarmupSubmitted) error {
 	if c.gangs[id] != nil || !c.ground.exempt[f.Model] {
 		return errors.New("a warm-up gang requires a new ID and a model with min_warm")
 	}
-	spec := &gang.Spec{Warmup: true, Tenant: gang.WarmupTenant, Tier: f.Tier, Model: f.Model, GPUs: f.GPUs, GPUsPerNode: f.GPUs}
+	spec := &gang.Spec{Warmup: true, Tenant: gang.WarmupTenant, Tier: f.Tier, Template: f.Template, Model: f.Model, GPUs: f.GPUs, GPUsPerNode: f.GPUs}
 	c.gangs[id] = &watched{ScenarioGang: config.ScenarioGang{ID: id, Spec: spec, At: c.at}, submitted: true}
 	return nil
 }

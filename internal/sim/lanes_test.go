@@ -107,3 +107,13 @@ func TestChecker_WarmStartAfterLaneIdle(t *testing.T) {
 		t.Error("the checker accepted a warm start on a lane that had timed out")
 	}
 }
+
+func TestChecker_WarmupWakesAParkedModel(t *testing.T) {
+	models := model("40s", "min_warm = 1") + "model \"other\" {\n load = \"20s\"\n}\nparking {\n models = 1\n}\n"
+	gangs := gangBlock("a", "0s", 8, `model = "wan"`) + gangBlock("b", "2m", 8, `model = "other"`) + gangBlock("c", "1h", 8, `model = "wan"`)
+	s := read(t, clusterOf(1, "")+models+gangs)
+	s.UseAgentDefaults()
+	if lives, _ := checkedRun(t, s, Forever); lives[2].FirstStep != time.Hour {
+		t.Errorf("want a warm start, got %+v", lives[2])
+	}
+}

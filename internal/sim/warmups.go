@@ -22,6 +22,8 @@ type WarmupSubmitted struct {
 	Model string `json:"model"`
 	Tier  string `json:"tier"`
 	GPUs  int    `json:"gpus"`
+	// Template tells the Checker which lanes the gang can switch.
+	Template string `json:"-"`
 }
 
 // Event names the fact.
@@ -146,7 +148,7 @@ func (u *minWarm) submit(r warmups.Request) {
 		w.account.arrivals++
 		j := &job{ScenarioGang: config.ScenarioGang{ID: id, Spec: &r.Spec, At: w.now}, seq: w.account.arrivals}
 		w.jobs[id], u.jobs, u.recent = j, append(u.jobs, j), append(u.recent, j)
-		w.tell(id, WarmupSubmitted{r.Spec.Model, r.Spec.Tier, r.Spec.GPUs})
+		w.tell(id, WarmupSubmitted{r.Spec.Model, r.Spec.Tier, r.Spec.GPUs, r.Spec.Template})
 		w.submit(j, time.Time{})
 	}
 	u.planner.Submitted(r.Spec.Model, "")
