@@ -83,7 +83,7 @@ var layers = []layer{
 		"durations", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
 	}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},
-	{name: "plugin protocol", uses: []string{"durations", "base"}, packages: []string{
+	{name: "plugin protocol", uses: []string{"base"}, packages: []string{
 		"nomad/plugin", "nomad/plugin/schema", "nomad/plugin/proto/basepb", "nomad/plugin/proto/devicepb",
 		"nomad/plugin/proto/driverpb", "nomad/plugin/proto/hclspecpb", "nomad/plugin/proto/structspb",
 	}},

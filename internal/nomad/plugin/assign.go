@@ -8,9 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
-
-	"github.com/gangd/gangd/internal/timespan"
 )
 
 // fieldError is what is wrong with a configuration, and where.
@@ -28,8 +25,6 @@ func (e *fieldError) Error() string {
 
 func (e *fieldError) Unwrap() error { return e.err }
 
-var durationType = reflect.TypeFor[time.Duration]()
-
 func assignConfig(into any, value any) error {
 	target := reflect.ValueOf(into)
 	if target.Kind() != reflect.Pointer || target.IsNil() || target.Elem().Kind() != reflect.Struct {
@@ -44,17 +39,7 @@ func assign(target reflect.Value, value any, path string) error {
 	if value == nil {
 		return nil
 	}
-	if target.Type() == durationType {
-		return assignDuration(target, value, path)
-	}
 	switch target.Kind() {
-	case reflect.Pointer:
-		pointed := reflect.New(target.Type().Elem())
-		if err := assign(pointed.Elem(), value, path); err != nil {
-			return err
-		}
-		target.Set(pointed)
-		return nil
 	case reflect.Struct:
 		return assignStruct(target, value, path)
 	case reflect.Map:
@@ -113,10 +98,6 @@ func assignMap(target reflect.Value, value any, path string) error {
 }
 
 func assignSlice(target reflect.Value, value any, path string) error {
-	if text, ok := value.(string); ok && target.Type().Elem().Kind() == reflect.Uint8 {
-		target.SetBytes([]byte(text))
-		return nil
-	}
 	values, ok := value.([]any)
 	if !ok {
 		return mismatch(path, "a list", value)
@@ -145,9 +126,7 @@ func assignScalar(target reflect.Value, value any, path string) error {
 			return mismatch(path, "true or false", value)
 		}
 		target.SetBool(truth)
-	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64,
-		reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64,
-		reflect.Float32, reflect.Float64:
+	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return assignNumber(target, value, path)
 	default:
 		return &fieldError{path, fmt.Errorf("a field of type %s cannot be read from a configuration", target.Type())}
@@ -171,48 +150,14 @@ func assignNumber(target reflect.Value, value any, path string) error {
 	default:
 		return mismatch(path, "a number", value)
 	}
-	bits := target.Type().Bits()
-	var err error
-	switch {
-	case target.CanFloat():
-		var number float64
-		if number, err = strconv.ParseFloat(text, bits); err == nil {
-			target.SetFloat(number)
-		}
-	case target.CanInt():
-		var number int64
-		if number, err = strconv.ParseInt(text, 10, bits); err == nil {
-			target.SetInt(number)
-		}
-	default:
-		var number uint64
-		if number, err = strconv.ParseUint(text, 10, bits); err == nil {
-			target.SetUint(number)
-		}
-	}
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, strconv.ErrRange):
+	number, err := strconv.ParseInt(text, 10, target.Type().Bits())
+	if errors.Is(err, strconv.ErrRange) {
 		return &fieldError{path, fmt.Errorf("%s is out of the range of %s", text, target.Kind())}
-	case target.CanFloat():
-		return mismatch(path, "a number", value)
-	case target.CanUint():
-		return mismatch(path, "a non-negative integer", value)
 	}
-	return mismatch(path, "a whole number", value)
-}
-
-func assignDuration(target reflect.Value, value any, path string) error {
-	text, ok := value.(string)
-	if !ok {
-		return mismatch(path, `a duration such as "30s"`, value)
-	}
-	duration, err := timespan.Parse(text)
 	if err != nil {
-		return mismatch(path, `a duration such as "30s"`, value)
+		return mismatch(path, "a whole number", value)
 	}
-	target.SetInt(int64(duration))
+	target.SetInt(number)
 	return nil
 }
 

@@ -22,8 +22,8 @@ type Config []byte
 // Decode fills the struct that into points to. A field is found by its codec
 // tag (`codec:"name"`); fields without one are not set. What is absent or null
 // leaves its field as it is, so defaults can be set before. Numbers may come in
-// any width, and as text where HCL's precision needs it; a [time.Duration] is
-// read from text such as "1m30s". A name without a field, a value of another
+// any width, and as text where HCL's precision needs it; their fields must be
+// signed integers. A name without a field, a value of another
 // type and a number out of range are errors that name the field.
 func (c Config) Decode(into any) error {
 	if len(c) == 0 {

@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 
@@ -22,15 +21,12 @@ type settings struct {
 	Command string            `codec:"command"`
 	Args    []string          `codec:"args"`
 	Count   int               `codec:"count"`
-	Small   uint8             `codec:"small"`
-	Scale   float64           `codec:"scale"`
-	Wait    time.Duration     `codec:"wait"`
+	Small   int8              `codec:"small"`
 	Debug   bool              `codec:"debug"`
 	Labels  map[string]string `codec:"labels"`
-	Limits  *rank             `codec:"limits"`
+	Limits  rank              `codec:"limits"`
 	Ranks   []rank            `codec:"ranks"`
 	Named   map[string]rank   `codec:"named"`
-	Key     []byte            `codec:"key"`
 	Free    any               `codec:"free"`
 	Runtime string
 }
@@ -40,8 +36,6 @@ var settingsSchema = schema.Object(schema.Fields{
 	"args":    schema.Attr("args", "list(string)", false),
 	"count":   schema.Default(schema.Attr("count", schema.Number, false), schema.Literal("8")),
 	"small":   schema.Attr("small", schema.Number, false),
-	"scale":   schema.Attr("scale", schema.Number, false),
-	"wait":    schema.Default(schema.Attr("wait", schema.String, false), schema.Literal(`"30s"`)),
 	"debug":   schema.Attr("debug", schema.Bool, false),
 	"labels":  schema.BlockAttrs("labels", schema.String, false),
 	"limits":  schema.Attr("limits", "object({name=string})", false),
@@ -53,9 +47,7 @@ func TestDecodeWhatNomadMakesOfHCL(t *testing.T) {
 	config := plugintest.Config(t, settingsSchema, `
 		command = "render"
 		args    = ["-v", "ä"]
-		small   = 255
-		scale   = 0.1 # sent as text: no binary number is exactly it
-		wait    = "1m30s"
+		small   = 127
 		debug   = true
 		labels { team = "video" }
 		limits = { name = "soft" }
@@ -67,8 +59,8 @@ func TestDecodeWhatNomadMakesOfHCL(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := settings{
-		Command: "render", Args: []string{"-v", "ä"}, Count: 8, Small: 255, Scale: 0.1, Wait: 90 * time.Second, Debug: true,
-		Labels: map[string]string{"team": "video"}, Limits: &rank{Name: "soft"},
+		Command: "render", Args: []string{"-v", "ä"}, Count: 8, Small: 127, Debug: true,
+		Labels: map[string]string{"team": "video"}, Limits: rank{Name: "soft"},
 		Ranks: []rank{{Name: "zero", Env: map[string]string{"RANK": "0"}}, {Name: "one"}},
 		Named: map[string]rank{"x": {Name: "ex"}},
 	}
@@ -81,13 +73,13 @@ func TestDecodeLeavesDefaults(t *testing.T) {
 	for name, config := range map[string]plugin.Config{
 		"no configuration":  nil,
 		"null":              plugin.Config("\xc0"),
-		"nothing but nulls": plugintest.Config(t, schema.Object(schema.Fields{"scale": schema.Attr("scale", "number", false)}), ""),
+		"nothing but nulls": plugintest.Config(t, schema.Object(schema.Fields{"count": schema.Attr("count", "number", false)}), ""),
 	} {
-		got := settings{Scale: 2, Runtime: "kept"}
+		got := settings{Count: 2, Runtime: "kept"}
 		if err := config.Decode(&got); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if want := (settings{Scale: 2, Runtime: "kept"}); !reflect.DeepEqual(got, want) {
+		if want := (settings{Count: 2, Runtime: "kept"}); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: decoded %+v", name, got)
 		}
 	}
@@ -112,9 +104,7 @@ func TestDecodeEveryEncoding(t *testing.T) {
 		{"64-bit unsigned", "\x81\xa5count\xcf\x00\x00\x00\x00\x00\x00\x00\x07", settings{Count: 7}},
 		{"whole number as double", "\x81\xa5count\xcb\x40\x1c\x00\x00\x00\x00\x00\x00", settings{Count: 7}},
 		{"number as text", "\x81\xa5count\xa17", settings{Count: 7}},
-		{"double from whole", "\x81\xa5scale\x07", settings{Scale: 7}},
-		{"32-bit double", "\x81\xa5scale\xca\x3f\x00\x00\x00", settings{Scale: 0.5}},
-		{"bytes", "\x81\xa3key\xc4\x02\x00\xff", settings{Key: []byte{0, 255}}},
+		{"32-bit double", "\x81\xa5count\xca\x40\x00\x00\x00", settings{Count: 2}},
 		{"anything", "\x81\xa4free\x92\x01\xc0", settings{Free: []any{int64(1), nil}}},
 	} {
 		var got settings
@@ -131,15 +121,12 @@ func TestDecodeNamesTheFieldThatIsWrong(t *testing.T) {
 		{"unknown field", "\x81\xa5cuont\x07", "configuration: cuont: unknown field; valid fields: args, command, count"},
 		{"text for a number", "\x81\xa5count\xa4many", `configuration: count: expected a whole number`},
 		{"fraction", "\x81\xa5count\xcb\x3f\xe0\x00\x00\x00\x00\x00\x00", "configuration: count: expected a whole number"},
-		{"too large", "\x81\xa5small\xcd\x01\x00", "configuration: small: 256 is out of the range of uint8"},
-		{"negative", "\x81\xa5small\xff", "configuration: small: expected a non-negative integer"},
+		{"too large", "\x81\xa5small\xcd\x01\x00", "configuration: small: 256 is out of the range of int8"},
 		{"number for a text", "\x81\xa7command\x07", "configuration: command: expected a string"},
 		{"text for a truth", "\x81\xa5debug\xa3yes", `configuration: debug: expected true or false`},
 		{"text for a list", "\x81\xa4args\xa1x", `configuration: args: expected a list`},
 		{"list for a map", "\x81\xa6labels\x90", "configuration: labels: expected a map"},
 		{"list for a block", "\x81\xa6limits\x90", "configuration: limits: expected a block or an object"},
-		{"bad duration", "\x81\xa4wait\xa3now", `configuration: wait: expected a duration such as "30s"`},
-		{"bare duration", "\x81\xa4wait\x1e", `configuration: wait: expected a duration such as "30s"`},
 		{"in a list and a map", "\x81\xa5ranks\x92\x80\x81\xa3env\x81\xa1A\x01", `configuration: ranks[1].env["A"]: expected a string`},
 		{"not a map", "\x07", "configuration: expected a block or an object"},
 		{"unknown value", "\x81\xa5count\xd4\x00\x00", "extension value"},

@@ -1,11 +1,9 @@
 package plugin_test
 
 import (
-	"math"
 	"reflect"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/vmihailenco/msgpack/v5"
 
@@ -19,16 +17,14 @@ func FuzzConfig(f *testing.F) {
 	f.Add([]byte(plugintest.Config(f, settingsSchema, `
 		command = "render"
 		args    = ["-v", "ä"]
-		small   = 255
-		scale   = 0.1
-		wait    = "1m30s"
+		small   = 127
 		debug   = true
 		labels { team = "video" }
 		limits = { name = "soft" }
 		ranks  = [{ name = "zero", env = { RANK = "0" } }, { name = "one", env = null }]
 		named  = { x = { name = "ex" } }
 	`)))
-	f.Add([]byte("\x82\xa3key\xc4\x02\x00\xff\xa4free\x92\xcb\x40\x1c\x00\x00\x00\x00\x00\x00\x81\xa1a\xc0"))
+	f.Add([]byte("\x82\xa7command\xc4\x02\x00\xff\xa4free\x92\xcb\x40\x1c\x00\x00\x00\x00\x00\x00\x81\xa1a\xc0"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		var got settings
 		if err := plugin.Config(text).Decode(&got); err != nil {
@@ -61,15 +57,7 @@ func rewritten(t *testing.T, s settings) []byte {
 
 // bare is a value as maps, lists and scalars.
 func bare(v reflect.Value) any {
-	if d, is := v.Interface().(time.Duration); is {
-		return d.String()
-	}
 	switch v.Kind() {
-	case reflect.Pointer:
-		if v.IsNil() {
-			return nil
-		}
-		return bare(v.Elem())
 	case reflect.Struct:
 		out := make(map[string]any)
 		for i := range v.NumField() {
@@ -86,7 +74,7 @@ func bare(v reflect.Value) any {
 		}
 		return out
 	case reflect.Slice:
-		if v.IsNil() || v.Type().Elem().Kind() == reflect.Uint8 {
+		if v.IsNil() {
 			return v.Interface()
 		}
 		out := make([]any, v.Len())
@@ -98,11 +86,8 @@ func bare(v reflect.Value) any {
 	return v.Interface()
 }
 
-// same is reflect.DeepEqual, but that no number is like no number. Free holds what it may.
+// same is reflect.DeepEqual, except for Free, whose types depend on the encoder.
 func same(a, b settings) bool {
-	if math.IsNaN(a.Scale) && math.IsNaN(b.Scale) {
-		a.Scale, b.Scale = 0, 0
-	}
 	a.Free, b.Free = nil, nil
 	return reflect.DeepEqual(a, b)
 }
