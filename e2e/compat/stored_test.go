@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/fleet/weights/cache"
@@ -35,7 +35,7 @@ func decodeRecord(key string, value []byte) (any, error) {
 	case "outbox":
 		return video.DecodeDelivery(key, value)
 	}
-	if record := coordinator.ReadAhead(key, value); record != nil {
+	if record := recovery.ReadAhead(key, value); record != nil {
 		return record, nil
 	}
 	return nil, fmt.Errorf("the coordinator rejects %s: %s", key, value)

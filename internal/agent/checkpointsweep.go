@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -28,7 +28,7 @@ func (a *agent) runCheckpointSweep(ctx context.Context, log hclog.Logger) error 
 			log.Warn("failed to list checkpoints", "error", err)
 		}
 		if len(gangs) > 0 {
-			a.loop.Observe(coordinator.CheckpointsListed{Gangs: gangs})
+			a.loop.Observe(msg.CheckpointsListed{Gangs: gangs})
 		}
 	}
 	return ctx.Err()

@@ -23,6 +23,8 @@ import (
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/leader"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -177,7 +179,7 @@ func (c *checkup) lookAtConsul(ctx context.Context) {
 	}
 	again, _ := c.damages(ctx) // the first answer was one already
 	for _, d := range again {
-		if slices.ContainsFunc(first, func(was coordinator.Damage) bool { return was.Key == d.Key }) {
+		if slices.ContainsFunc(first, func(was recovery.Damage) bool { return was.Key == d.Key }) {
 			out.Damaged = append(out.Damaged, doctor.Damage{Key: c.cfg.Consul.Prefix + "/" + d.Key, Problem: d.Err.Error(), Do: d.Then})
 		}
 	}
@@ -235,9 +237,9 @@ func askAgent(ctx context.Context, over config.TLS, address string, ready *clien
 	return http.ParseTime(answer.Header.Get("Date"))
 }
 
-func (c *checkup) damages(ctx context.Context) ([]coordinator.Damage, error) {
-	var all []coordinator.KV
-	for _, prefix := range coordinator.Prefixes() {
+func (c *checkup) damages(ctx context.Context) ([]recovery.Damage, error) {
+	var all []recovery.KV
+	for _, prefix := range recovery.Prefixes() {
 		found, err := (consulPort{c.consul}).Load(ctx, prefix)
 		if err != nil {
 			return nil, err
@@ -249,7 +251,7 @@ func (c *checkup) damages(ctx context.Context) ([]coordinator.Damage, error) {
 			c.facts.Consul.Gangs[gang.ID(id)] = true
 		}
 	}
-	return coordinator.Damages(leader.DecodeAll(all))
+	return recovery.Damages(leader.DecodeAll(all))
 }
 
 func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
@@ -288,7 +290,7 @@ func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
 
 // lookAtTemplate notes why Nomad's job will not do for what needs it, if it will not.
 func (c *checkup) lookAtTemplate(ctx context.Context, template, by string, wrong map[string]error) {
-	if _, err := c.nomad.Template(ctx, template); errors.Is(templateError(err), coordinator.ErrTemplate) {
+	if _, err := c.nomad.Template(ctx, template); errors.Is(templateError(err), msg.ErrTemplate) {
 		wrong[by] = err
 	}
 }
@@ -341,7 +343,7 @@ func (c *checkup) mend(ctx context.Context, f *doctor.Finding) {
 		done, err = "removed", checkpoint.Drop(ctx, c.blobs, f.Checkpoints)
 	case f.Lane != "":
 		done = "the leader is closing the lane"
-		if !c.loop.Observe(coordinator.LaneJobRemoved{Lane: f.Lane}) {
+		if !c.loop.Observe(msg.LaneJobRemoved{Lane: f.Lane}) {
 			err = gang.ErrNotLeading
 		}
 	default:

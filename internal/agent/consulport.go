@@ -3,8 +3,8 @@ package agent
 import (
 	"context"
 
-	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/leader"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/store/consul"
 )
 
@@ -17,15 +17,15 @@ func (p consulPort) Campaign(ctx context.Context) (leader.Term, error) {
 }
 
 // Load implements leader.Store.
-func (p consulPort) Load(ctx context.Context, prefix string) ([]coordinator.KV, error) {
+func (p consulPort) Load(ctx context.Context, prefix string) ([]recovery.KV, error) {
 	found, err := p.store.Load(ctx, prefix)
 	return records(found), err
 }
 
-func records(found []consul.KV) []coordinator.KV {
-	out := make([]coordinator.KV, len(found))
+func records(found []consul.KV) []recovery.KV {
+	out := make([]recovery.KV, len(found))
 	for i, kv := range found {
-		out[i] = coordinator.KV{Key: kv.Key, Value: kv.Value, Read: kv.Read}
+		out[i] = recovery.KV{Key: kv.Key, Value: kv.Value, Read: kv.Read}
 	}
 	return out
 }
@@ -34,7 +34,7 @@ func records(found []consul.KV) []coordinator.KV {
 type mirrorPort struct{ *consul.Mirror }
 
 // Take implements leader.Follower.
-func (p mirrorPort) Take(ctx context.Context) ([]coordinator.KV, error) {
+func (p mirrorPort) Take(ctx context.Context) ([]recovery.KV, error) {
 	found, err := p.Mirror.Take(ctx)
 	return records(found), err
 }

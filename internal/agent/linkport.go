@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/agent/linkadapter"
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 )
@@ -25,12 +25,12 @@ func (p nodesPort) Heard(uuid string) (time.Duration, bool) {
 }
 
 // Order implements leader.Nodes.
-func (p nodesPort) Order(a coordinator.Action) bool {
-	if d, ok := a.(coordinator.OrderDownloads); ok {
+func (p nodesPort) Order(a msg.Action) bool {
+	if d, ok := a.(msg.OrderDownloads); ok {
 		d.Order.BlobURL = p.agent.storeID.boundURL()
 		return p.server.OrderDownloads(d.UUID, d.Order)
 	}
-	if c, ok := a.(coordinator.CheckNode); ok {
+	if c, ok := a.(msg.CheckNode); ok {
 		return p.server.OrderCheck(c.UUID, linkadapter.Check(c, p.agent.cfg.Blob.URL, p.agent.storeID.get()))
 	}
 	to, order := linkadapter.Order(a, p.agent.storeID.boundURL())

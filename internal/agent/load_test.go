@@ -31,7 +31,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/consul/consultest"
 )
@@ -399,8 +399,8 @@ func (b *loadBench) submit(ctx context.Context, file string) reply {
 // submitMany has n gangs accepted, however often it is told to come again.
 func (b *loadBench) submitMany(n int, one string) {
 	b.t.Helper()
-	for left := n; left > 0; left -= min(left, coordinator.MaxSpecs) {
-		file := strings.Repeat(one+"\n", min(left, coordinator.MaxSpecs))
+	for left := n; left > 0; left -= min(left, gangs.MaxSpecs) {
+		file := strings.Repeat(one+"\n", min(left, gangs.MaxSpecs))
 		b.await("gangs are accepted", func() bool {
 			r := b.submit(b.t.Context(), file)
 			if r.status != http.StatusCreated && r.again == "" {

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/gangd/gangd/internal/agent/linkadapter"
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -50,9 +50,9 @@ func simulate(i int, addresses []string) *simulated {
 }
 
 // view is the node as Nomad shows it.
-func (n *simulated) view() coordinator.NodeView {
-	v := coordinator.NodeView{ID: n.id, Name: "sim-" + n.id[:8], Ready: true, Eligible: true, Domains: []string{"dc1", "s0", n.leaf}, Devices: make(map[string]coordinator.GPUView)}
-	for _, g := range linkadapter.Input(link.Inventory{GPUs: n.gpus}).(coordinator.Inventory).GPUs {
+func (n *simulated) view() msg.NodeView {
+	v := msg.NodeView{ID: n.id, Name: "sim-" + n.id[:8], Ready: true, Eligible: true, Domains: []string{"dc1", "s0", n.leaf}, Devices: make(map[string]msg.GPUView)}
+	for _, g := range linkadapter.Input(link.Inventory{GPUs: n.gpus}).(msg.Inventory).GPUs {
 		v.Devices[g.UUID] = g
 	}
 	return v
@@ -120,7 +120,7 @@ type pace struct {
 }
 
 // keep runs a keeper until its lane closes, and then calls ended.
-func (n *simulated) keep(ctx context.Context, j coordinator.LaneJob, uuids []string, orders *atomic.Int64, ended func()) {
+func (n *simulated) keep(ctx context.Context, j msg.LaneJob, uuids []string, orders *atomic.Int64, ended func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	k := &idler{

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/retry"
 )
@@ -24,14 +24,14 @@ import (
 type yard struct {
 	nodes  []*simulated
 	byID   map[string]*simulated
-	keeper func(node *simulated, lane coordinator.LaneJob, uuids []string, ended func())
+	keeper func(node *simulated, lane msg.LaneJob, uuids []string, ended func())
 
 	orders atomic.Int64 // that keepers got, beside their leases
 	late   atomic.Int64 // by how many ns plugins spoke late, at most, since somebody asked
 
 	mu       sync.Mutex
-	jobs     map[string]coordinator.LaneJob
-	watchers map[chan coordinator.LaneJob]bool
+	jobs     map[string]msg.LaneJob
+	watchers map[chan msg.LaneJob]bool
 	opened   int
 	away     bool
 	twice    int // lanes that were opened again after they had ended
@@ -45,7 +45,7 @@ func simulateAll(ctx context.Context, count int, link string) *yard {
 		nodes = append(nodes, simulate(i, []string{link}))
 	}
 	y := newYard(nodes)
-	y.keeper = func(n *simulated, j coordinator.LaneJob, uuids []string, ended func()) {
+	y.keeper = func(n *simulated, j msg.LaneJob, uuids []string, ended func()) {
 		go n.keep(ctx, j, uuids, &y.orders, ended)
 	}
 	for _, n := range nodes {
@@ -65,8 +65,8 @@ func (y *yard) measureLag(ctx context.Context) {
 
 func newYard(nodes []*simulated) *yard {
 	y := &yard{
-		nodes: nodes, byID: make(map[string]*simulated), jobs: make(map[string]coordinator.LaneJob),
-		watchers: make(map[chan coordinator.LaneJob]bool), past: make(map[gang.LaneID]bool),
+		nodes: nodes, byID: make(map[string]*simulated), jobs: make(map[string]msg.LaneJob),
+		watchers: make(map[chan msg.LaneJob]bool), past: make(map[gang.LaneID]bool),
 	}
 	for _, n := range nodes {
 		y.byID[n.id] = n
@@ -98,7 +98,7 @@ func (y *yard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch r.URL.Path {
 	case "/open":
-		var o coordinator.OpenLane
+		var o msg.OpenLane
 		if err := json.NewDecoder(r.Body).Decode(&o); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
@@ -114,7 +114,7 @@ func (y *yard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (y *yard) open(o coordinator.OpenLane) {
+func (y *yard) open(o msg.OpenLane) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	if _, is := y.jobs[o.Job]; is {
@@ -124,7 +124,7 @@ func (y *yard) open(o coordinator.OpenLane) {
 		y.twice++
 	}
 	y.opened++
-	j := coordinator.LaneJob{Job: o.Job, Lane: o.Lane, Allocation: fmt.Sprint("alloc-", y.opened)}
+	j := msg.LaneJob{Job: o.Job, Lane: o.Lane, Allocation: fmt.Sprint("alloc-", y.opened)}
 	y.tell(j)
 	y.keeper(y.byID[o.Node], j, o.UUIDs, func() {
 		y.mu.Lock()
@@ -145,7 +145,7 @@ func (y *yard) lanes() (opened, again int) {
 }
 
 // tell notes how a job stands, and tells who watches. The caller holds mu.
-func (y *yard) tell(j coordinator.LaneJob) {
+func (y *yard) tell(j msg.LaneJob) {
 	y.jobs[j.Job] = j
 	for c := range y.watchers {
 		select {
@@ -165,13 +165,13 @@ func (y *yard) purge(job string) {
 
 // sight is a line of what an agent watches.
 type sight struct {
-	Nodes []coordinator.NodeView `json:",omitempty"`
-	Jobs  []coordinator.LaneJob
+	Nodes []msg.NodeView `json:",omitempty"`
+	Jobs  []msg.LaneJob
 	Whole bool
 }
 
 func (y *yard) watch(w http.ResponseWriter, r *http.Request) {
-	news := make(chan coordinator.LaneJob, 10_000)
+	news := make(chan msg.LaneJob, 10_000)
 	y.mu.Lock()
 	y.watchers[news] = true
 	all := sight{Whole: true}
@@ -190,7 +190,7 @@ func (y *yard) watch(w http.ResponseWriter, r *http.Request) {
 			if !open {
 				return
 			}
-			err = out.Encode(sight{Jobs: []coordinator.LaneJob{j}})
+			err = out.Encode(sight{Jobs: []msg.LaneJob{j}})
 		case <-r.Context().Done():
 			return
 		}
@@ -201,12 +201,12 @@ func (y *yard) watch(w http.ResponseWriter, r *http.Request) {
 type remoteYard struct{ address string }
 
 // CheckTemplate implements leader.Nomad: there is one template.
-func (remoteYard) CheckTemplate(context.Context, string) (coordinator.Template, error) {
-	return coordinator.Template{Version: 1, Estimate: time.Minute}, nil
+func (remoteYard) CheckTemplate(context.Context, string) (msg.Template, error) {
+	return msg.Template{Version: 1, Estimate: time.Minute}, nil
 }
 
 // OpenLane implements leader.Nomad.
-func (y remoteYard) OpenLane(ctx context.Context, o coordinator.OpenLane) (uint64, error) {
+func (y remoteYard) OpenLane(ctx context.Context, o msg.OpenLane) (uint64, error) {
 	return 1, y.post(ctx, "/open", gang.Encode(o))
 }
 
@@ -232,7 +232,7 @@ func (y remoteYard) post(ctx context.Context, path string, body []byte) error {
 }
 
 // Watch implements leader.Nomad.
-func (y remoteYard) Watch(ctx context.Context, observe func(coordinator.Input)) error {
+func (y remoteYard) Watch(ctx context.Context, observe func(msg.Input)) error {
 	for ctx.Err() == nil {
 		if err := y.follow(ctx, observe); err != nil && ctx.Err() == nil {
 			<-time.After(100 * time.Millisecond) // no condition: the yard is another process
@@ -241,7 +241,7 @@ func (y remoteYard) Watch(ctx context.Context, observe func(coordinator.Input)) 
 	return ctx.Err()
 }
 
-func (y remoteYard) follow(ctx context.Context, observe func(coordinator.Input)) error {
+func (y remoteYard) follow(ctx context.Context, observe func(msg.Input)) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, y.address+"/watch", nil)
 	if err != nil {
 		return err
@@ -257,13 +257,13 @@ func (y remoteYard) follow(ctx context.Context, observe func(coordinator.Input))
 			return err
 		}
 		if s.Whole {
-			observe(coordinator.TemplateSeen{Name: "sim", Version: 1})
-			observe(coordinator.NodesListed{Nodes: s.Nodes})
-			observe(coordinator.LaneJobsListed{Jobs: slices.Clone(s.Jobs)})
+			observe(msg.TemplateSeen{Name: "sim", Version: 1})
+			observe(msg.NodesListed{Nodes: s.Nodes})
+			observe(msg.LaneJobsListed{Jobs: slices.Clone(s.Jobs)})
 			continue
 		}
 		for _, j := range s.Jobs {
-			observe(coordinator.LaneJobChanged{Job: j})
+			observe(msg.LaneJobChanged{Job: j})
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/yamux"
 	"github.com/vmihailenco/msgpack/v5"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/retry"
 )
@@ -174,7 +174,7 @@ func (c *nomadClient) startTask(ctx context.Context, a clientAllocation) context
 	taskCtx, stop := context.WithCancel(ctx)
 	go func() {
 		report("running")
-		c.node.keep(taskCtx, coordinator.LaneJob{Job: job, Lane: lane, Allocation: a.ID}, uuids, new(atomic.Int64), func() {})
+		c.node.keep(taskCtx, msg.LaneJob{Job: job, Lane: lane, Allocation: a.ID}, uuids, new(atomic.Int64), func() {})
 		report("complete")
 	}()
 	return stop

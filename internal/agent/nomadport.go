@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -23,13 +23,13 @@ type nomadPort struct {
 }
 
 // CheckTemplate implements leader.Nomad.
-func (p *nomadPort) CheckTemplate(ctx context.Context, name string) (coordinator.Template, error) {
+func (p *nomadPort) CheckTemplate(ctx context.Context, name string) (msg.Template, error) {
 	t, err := p.client.RecentTemplate(ctx, name)
-	return coordinator.Template(t), templateError(err)
+	return msg.Template(t), templateError(err)
 }
 
 // OpenLane implements leader.Nomad.
-func (p *nomadPort) OpenLane(ctx context.Context, o coordinator.OpenLane) (uint64, error) {
+func (p *nomadPort) OpenLane(ctx context.Context, o msg.OpenLane) (uint64, error) {
 	opened, err := p.client.OpenLane(ctx, nomad.LaneOrder{
 		Lane: o.Lane, Template: o.Template, TemplateVersion: o.TemplateVersion, Node: o.Node, UUIDs: o.UUIDs, Overrides: o.Overrides,
 	})
@@ -47,13 +47,13 @@ func templateError(err error) error {
 	var faulty *nomad.TemplateError
 	switch {
 	case errors.Is(err, nomad.ErrTemplateVersion):
-		return templateFault{err, coordinator.ErrTemplateVersion}
+		return templateFault{err, msg.ErrTemplateVersion}
 	case errors.Is(err, nomad.ErrGangVolumeDenied):
-		return templateFault{err, coordinator.ErrGangDenied}
+		return templateFault{err, msg.ErrGangDenied}
 	case errors.Is(err, nomad.ErrVolumeDenied):
-		return templateFault{err, coordinator.ErrTemplateDenied}
+		return templateFault{err, msg.ErrTemplateDenied}
 	case errors.Is(err, nomad.ErrNoTemplate) || errors.As(err, &faulty):
-		return templateFault{err, coordinator.ErrTemplate}
+		return templateFault{err, msg.ErrTemplate}
 	}
 	return err
 }
@@ -72,7 +72,7 @@ func (f templateFault) Is(target error) bool { return errors.Is(f.kind, target) 
 func (f templateFault) Unwrap() error { return f.error }
 
 // Watch implements leader.Nomad.
-func (p *nomadPort) Watch(ctx context.Context, observe func(coordinator.Input)) error {
+func (p *nomadPort) Watch(ctx context.Context, observe func(msg.Input)) error {
 	warnings, err := p.client.CheckScheduler(ctx)
 	if err != nil {
 		p.log.Warn("failed to read Nomad's scheduler configuration", "error", err)
@@ -88,64 +88,64 @@ func (p *nomadPort) Watch(ctx context.Context, observe func(coordinator.Input)) 
 }
 
 // inputs translates what Nomad tells into the coordinator's words.
-func (p *nomadPort) inputs(e nomad.Event) []coordinator.Input {
+func (p *nomadPort) inputs(e nomad.Event) []msg.Input {
 	switch e := e.(type) {
 	case nomad.Resync:
 		return p.all(e)
 	case nomad.NodeChanged:
 		if p.ours(e.Node) {
-			return []coordinator.Input{coordinator.NodeChanged{Node: p.node(e.Node)}}
+			return []msg.Input{msg.NodeChanged{Node: p.node(e.Node)}}
 		}
-		return []coordinator.Input{coordinator.NodeRemoved{ID: e.ID}}
+		return []msg.Input{msg.NodeRemoved{ID: e.ID}}
 	case nomad.NodeGone:
-		return []coordinator.Input{coordinator.NodeRemoved{ID: e.ID}}
+		return []msg.Input{msg.NodeRemoved{ID: e.ID}}
 	case nomad.AllocationChanged:
-		return []coordinator.Input{coordinator.LaneJobChanged{Job: allocation(e.Allocation)}}
+		return []msg.Input{msg.LaneJobChanged{Job: allocation(e.Allocation)}}
 	case nomad.LaneBlocked:
-		return []coordinator.Input{coordinator.LaneBlocked{Lane: e.Lane, Reason: e.Reason, Mismatch: e.Mismatch}}
+		return []msg.Input{msg.LaneBlocked{Lane: e.Lane, Reason: e.Reason, Mismatch: e.Mismatch}}
 	case nomad.LaneGone:
-		return []coordinator.Input{coordinator.LaneJobRemoved{Lane: e.Lane}}
+		return []msg.Input{msg.LaneJobRemoved{Lane: e.Lane}}
 	case nomad.TemplateChanged:
 		return templateInputs(e)
 	case nomad.JobsBlocked:
-		var blocked coordinator.JobsBlocked
+		var blocked msg.JobsBlocked
 		for _, group := range e.Groups {
-			blocked.Groups = append(blocked.Groups, coordinator.BlockedGroup(group))
+			blocked.Groups = append(blocked.Groups, msg.BlockedGroup(group))
 		}
-		return []coordinator.Input{blocked}
+		return []msg.Input{blocked}
 	}
 	return nil
 }
 
-func templateInputs(t nomad.TemplateChanged) (out []coordinator.Input) {
+func templateInputs(t nomad.TemplateChanged) (out []msg.Input) {
 	if t.Placement != nil {
-		out = append(out, coordinator.TemplatePlacement(*t.Placement))
+		out = append(out, msg.TemplatePlacement(*t.Placement))
 	}
-	return append(out, coordinator.TemplateSeen{Name: t.Name, Version: t.Version})
+	return append(out, msg.TemplateSeen{Name: t.Name, Version: t.Version})
 }
 
 // all translates the whole list. What befell lanes while nobody watched is told
 // in the words in which the stream would have told it.
-func (p *nomadPort) all(e nomad.Resync) []coordinator.Input {
-	var nodes coordinator.NodesListed
+func (p *nomadPort) all(e nomad.Resync) []msg.Input {
+	var nodes msg.NodesListed
 	for _, n := range e.Nodes {
 		if p.ours(n) {
 			nodes.Nodes = append(nodes.Nodes, p.node(n))
 		}
 	}
 	// The templates come first: what is decided with the nodes needs them.
-	var out []coordinator.Input
+	var out []msg.Input
 	for _, t := range e.Templates {
 		out = append(out, templateInputs(t)...)
 	}
-	jobs := coordinator.LaneJobsListed{Age: time.Since(e.Began)}
-	var befell []coordinator.Input
+	jobs := msg.LaneJobsListed{Age: time.Since(e.Began)}
+	var befell []msg.Input
 	for _, l := range e.Lanes {
 		jobs.Jobs = append(jobs.Jobs, laneJob(l))
 		if why := l.Blocked(); l.Gone {
-			befell = append(befell, coordinator.LaneJobRemoved{Lane: l.Lane})
+			befell = append(befell, msg.LaneJobRemoved{Lane: l.Lane})
 		} else if why != "" {
-			befell = append(befell, coordinator.LaneBlocked{Lane: l.Lane, Reason: why, Mismatch: l.Children[0].Mismatch})
+			befell = append(befell, msg.LaneBlocked{Lane: l.Lane, Reason: why, Mismatch: l.Children[0].Mismatch})
 		}
 	}
 	return append(append(out, nodes, jobs), befell...)
@@ -157,11 +157,11 @@ func (p *nomadPort) ours(n nomad.Node) bool {
 }
 
 // node translates a node.
-func (p *nomadPort) node(n nomad.Node) coordinator.NodeView {
-	v := coordinator.NodeView{
+func (p *nomadPort) node(n nomad.Node) msg.NodeView {
+	v := msg.NodeView{
 		ID: n.ID, Name: n.Name, Class: n.Class, Domains: domainsOf(n, p.topology), OtherJobs: n.Foreign.Occupied,
 		Ready: n.Status == nomad.NodeReady, Down: n.Status == nomad.NodeDown, Eligible: n.Eligible, Draining: n.Draining,
-		Devices:  make(map[string]coordinator.GPUView),
+		Devices:  make(map[string]msg.GPUView),
 		Capacity: cluster.Room{CPUMHz: n.CPUMHz, MemoryMiB: n.MemoryMiB}, CoreMHz: n.CoreMHz,
 		Foreign: cluster.Room{CPUMHz: n.Foreign.CPUMHz, MemoryMiB: n.Foreign.MemoryMiB}, HeldBy: n.Foreign.Devices,
 	}
@@ -175,13 +175,13 @@ func (p *nomadPort) node(n nomad.Node) coordinator.NodeView {
 }
 
 // device reads the attributes that gangd's device plugin gives.
-func device(d nomad.Device) coordinator.GPUView {
+func device(d nomad.Device) msg.GPUView {
 	number := func(name string) int { return int(d.Attributes[name].Int) }
 	numa := -1
 	if _, known := d.Attributes["numa_node"]; known {
 		numa = number("numa_node")
 	}
-	return coordinator.GPUView{
+	return msg.GPUView{
 		UUID: d.ID, Index: number("index"), Model: d.Attributes["model"].String, MemoryMiB: number("memory"),
 		Variant: gang.GPUVariant(d.Attributes["product"].String),
 		Island:  number("nvlink_island"), NUMA: numa, Healthy: d.Healthy, Reason: d.Description,
@@ -189,8 +189,8 @@ func device(d nomad.Device) coordinator.GPUView {
 }
 
 // laneJob takes the newest allocation of a lane's children.
-func laneJob(l nomad.LaneJob) coordinator.LaneJob {
-	out := coordinator.LaneJob{Job: l.Job, Lane: l.Lane}
+func laneJob(l nomad.LaneJob) msg.LaneJob {
+	out := msg.LaneJob{Job: l.Job, Lane: l.Lane}
 	for _, child := range l.Children {
 		if child.Allocation != nil {
 			out = allocation(*child.Allocation)
@@ -199,8 +199,8 @@ func laneJob(l nomad.LaneJob) coordinator.LaneJob {
 	return out
 }
 
-func allocation(a nomad.Allocation) coordinator.LaneJob {
-	return coordinator.LaneJob{
+func allocation(a nomad.Allocation) msg.LaneJob {
+	return msg.LaneJob{
 		Job: a.Job, Lane: a.Lane, Allocation: a.ID, Node: a.Node,
 		Ended: a.Ended(), Failed: a.Failed, Ending: a.DesiredStatus == nomad.DesiredStop, Lost: a.ClientStatus == nomad.ClientLost,
 		Stopped:   a.DesiredStatus == nomad.DesiredStop && a.ClientStatus == nomad.ClientComplete,

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -43,12 +43,12 @@ func TestTheListTellsWhatTheStreamWouldHaveTold(t *testing.T) {
 			t.Errorf("%s: %+v", name, all)
 			continue
 		}
-		nodes, _ := all[0].(coordinator.NodesListed)
-		jobs, _ := all[1].(coordinator.LaneJobsListed)
+		nodes, _ := all[0].(msg.NodesListed)
+		jobs, _ := all[1].(msg.LaneJobsListed)
 		if len(nodes.Nodes) != 1 || len(jobs.Jobs) != 1 || jobs.Jobs[0].Lane != "0l" {
 			t.Errorf("%s: first come %+v", name, all[:2])
 		}
-		var want []coordinator.Input
+		var want []msg.Input
 		if c.event != nil {
 			want = p.inputs(c.event)
 		}
@@ -84,8 +84,8 @@ func TestHowALanesAllocationStands(t *testing.T) {
 		if c.desired == evict {
 			a.PreemptedBy = "b"
 		}
-		got := (&nomadPort{}).inputs(nomad.AllocationChanged{Allocation: a})[0].(coordinator.LaneJobChanged).Job
-		want := coordinator.LaneJob{
+		got := (&nomadPort{}).inputs(nomad.AllocationChanged{Allocation: a})[0].(msg.LaneJobChanged).Job
+		want := msg.LaneJob{
 			Job: "j", Lane: "0l", Allocation: "a", Message: "m",
 			Ended: c.want.ended, Failed: c.want.failed, Ending: c.want.ending, Stopped: c.want.stopped, Lost: c.want.lost, Preempted: c.want.preempted,
 		}
@@ -98,20 +98,20 @@ func TestHowALanesAllocationStands(t *testing.T) {
 func TestTemplatesComeBeforeTheNodes(t *testing.T) {
 	seen := nomad.TemplateChanged{Name: "wan", Version: 7}
 	all := (&nomadPort{}).inputs(nomad.Resync{Templates: []nomad.TemplateChanged{seen}})
-	if want := (coordinator.TemplateSeen{Name: "wan", Version: 7}); all[0] != want || len(all) != 3 {
+	if want := (msg.TemplateSeen{Name: "wan", Version: 7}); all[0] != want || len(all) != 3 {
 		t.Errorf("%+v", all)
 	}
-	if all := (&nomadPort{}).inputs(seen); len(all) != 1 || all[0] != (coordinator.TemplateSeen{Name: "wan", Version: 7}) {
+	if all := (&nomadPort{}).inputs(seen); len(all) != 1 || all[0] != (msg.TemplateSeen{Name: "wan", Version: 7}) {
 		t.Errorf("a change: %+v", all)
 	}
 }
 
 func TestOnlyATemplateThatWillNotDoIsBlamed(t *testing.T) {
 	for _, c := range []struct{ from, is, isNot error }{
-		{nomad.ErrNoTemplate, coordinator.ErrTemplate, coordinator.ErrTemplateVersion},
-		{&nomad.TemplateError{Template: "wan"}, coordinator.ErrTemplate, coordinator.ErrTemplateVersion},
-		{nomad.ErrTemplateVersion, coordinator.ErrTemplateVersion, coordinator.ErrTemplate},
-		{errors.New("connection refused"), nil, coordinator.ErrTemplate},
+		{nomad.ErrNoTemplate, msg.ErrTemplate, msg.ErrTemplateVersion},
+		{&nomad.TemplateError{Template: "wan"}, msg.ErrTemplate, msg.ErrTemplateVersion},
+		{nomad.ErrTemplateVersion, msg.ErrTemplateVersion, msg.ErrTemplate},
+		{errors.New("connection refused"), nil, msg.ErrTemplate},
 	} {
 		from := fmt.Errorf("open lane 0l: %w", c.from)
 		err := templateError(from)
@@ -130,7 +130,7 @@ func TestWhatBefellLanesComesInTheirOrder(t *testing.T) {
 		{Lane: "b", Children: []nomad.Child{{Blocked: "full"}}},
 		{Lane: "c", Gone: true},
 	}})
-	want := []coordinator.Input{coordinator.LaneJobRemoved{Lane: "a"}, coordinator.LaneBlocked{Lane: "b", Reason: "full"}, coordinator.LaneJobRemoved{Lane: "c"}}
+	want := []msg.Input{msg.LaneJobRemoved{Lane: "a"}, msg.LaneBlocked{Lane: "b", Reason: "full"}, msg.LaneJobRemoved{Lane: "c"}}
 	if !reflect.DeepEqual(all[2:], want) {
 		t.Errorf("%+v, want %+v", all[2:], want)
 	}
@@ -138,7 +138,7 @@ func TestWhatBefellLanesComesInTheirOrder(t *testing.T) {
 
 func TestWhatANodeHasBesideGPUsIsHandedOn(t *testing.T) {
 	n := nomad.Node{ID: "n", CPUMHz: 4700, CoreMHz: 2400, MemoryMiB: 24_000, Foreign: nomad.Foreign{CPUMHz: 950, MemoryMiB: 2080, Devices: map[string]string{"GPU-0": "notebook"}}}
-	v := (&nomadPort{}).inputs(nomad.NodeChanged{Node: n})[0].(coordinator.NodeChanged).Node
+	v := (&nomadPort{}).inputs(nomad.NodeChanged{Node: n})[0].(msg.NodeChanged).Node
 	if v.Capacity != (cluster.Room{CPUMHz: 4700, MemoryMiB: 24_000}) || v.CoreMHz != 2400 || v.Foreign != (cluster.Room{CPUMHz: 950, MemoryMiB: 2080}) || v.HeldBy["GPU-0"] != "notebook" {
 		t.Errorf("%+v becomes %+v", n, v)
 	}
@@ -146,7 +146,7 @@ func TestWhatANodeHasBesideGPUsIsHandedOn(t *testing.T) {
 
 func TestJobListCarriesItsAge(t *testing.T) {
 	inputs := (&nomadPort{}).inputs(nomad.Resync{Began: time.Now().Add(-time.Minute)})
-	if jobs, _ := inputs[1].(coordinator.LaneJobsListed); jobs.Age < time.Minute {
+	if jobs, _ := inputs[1].(msg.LaneJobsListed); jobs.Age < time.Minute {
 		t.Errorf("a list requested a minute ago has the age %s", jobs.Age)
 	}
 }

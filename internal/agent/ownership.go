@@ -5,6 +5,7 @@ import (
 
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/strays"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -28,7 +29,7 @@ func (p *nomadPort) liveLanes(all nomad.Resync) (out []gang.LaneID) {
 // noteMissingRecords explains why no agent leads, if the store is empty beside live lanes.
 func (c *checkup) noteMissingRecords() {
 	if store := c.facts.Consul; store.Err == nil && (store.Leader == "" || store.Idle) && len(store.Gangs) == 0 && len(c.liveLanes) > 0 {
-		c.facts.Conditions = append(c.facts.Conditions, coordinator.MissingRecords(c.liveLanes))
+		c.facts.Conditions = append(c.facts.Conditions, strays.MissingRecords(c.liveLanes))
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 )
@@ -20,7 +20,7 @@ const maxResultLookups = 16
 type publisher struct{ store *blob.Store }
 
 // Publish implements leader.Publisher.
-func (p publisher) Publish(ctx context.Context, key string, m coordinator.Manifest) (coordinator.Manifest, error) {
+func (p publisher) Publish(ctx context.Context, key string, m msg.Manifest) (msg.Manifest, error) {
 	if err := p.findFiles(ctx, m); err != nil {
 		return m, err
 	}
@@ -29,16 +29,16 @@ func (p publisher) Publish(ctx context.Context, key string, m coordinator.Manife
 	if !errors.As(err, &there) {
 		return m, err
 	}
-	var before coordinator.Manifest
+	var before msg.Manifest
 	if json.Unmarshal(there.Existing, &before) != nil || before.Gang != m.Gang {
-		return before, fmt.Errorf("%w: %w", coordinator.ErrPublished, err)
+		return before, fmt.Errorf("%w: %w", msg.ErrPublished, err)
 	}
 	return before, p.findFiles(ctx, before)
 }
 
 // findFiles keeps a gang from succeeding with a result that only its nodes can read. The error is
 // retried like an outage, because this agent's mount may be the one at fault.
-func (p publisher) findFiles(ctx context.Context, m coordinator.Manifest) error {
+func (p publisher) findFiles(ctx context.Context, m msg.Manifest) error {
 	files := []*gang.Artifact{m.Artifact, m.Thumbnail}
 	for _, o := range m.Outputs {
 		files = append(files, o.Artifact(m.Gang))
@@ -52,7 +52,7 @@ func (p publisher) findFiles(ctx context.Context, m coordinator.Manifest) error 
 	}
 	err := lookups.Wait()
 	if errors.Is(err, blob.ErrNotFound) {
-		return fmt.Errorf("%w: share one store between nodes and agents, and copy the node's files into it: %w", coordinator.ErrResultMissing, err)
+		return fmt.Errorf("%w: share one store between nodes and agents, and copy the node's files into it: %w", msg.ErrResultMissing, err)
 	}
 	return err
 }

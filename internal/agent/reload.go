@@ -14,7 +14,7 @@ import (
 
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/video/moderation"
 )
 
@@ -149,7 +149,7 @@ func describeReloadError(err error) (summary, detail string) {
 // applyConfig passes the reloadable settings on. The scheduler goes first, because a new
 // video model may use a new tier.
 func (a *agent) applyConfig(cfg *loadedConfig) {
-	a.loop.Reconfigure(coordinator.Reconfigure{
+	a.loop.Reconfigure(msg.Reconfigure{
 		Rules: cfg.Rules, Policy: cfg.Policy, Capacity: cfg.Capacity, MaxQueue: cfg.Limits.Queue, MaxOpening: cfg.Limits.LanesOpening,
 		ReadyTimeout: cfg.Start.ReadyTimeout, BlobOutageTimeout: cfg.Blob.OutageTimeout,
 	})

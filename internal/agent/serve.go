@@ -21,6 +21,8 @@ import (
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/leader"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/nomad"
@@ -230,7 +232,7 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 			BlobOutageTimeout: cfg.Blob.OutageTimeout,
 		},
 		Store:       consulPort{a.store},
-		Follower:    mirrorPort{consul.NewMirror(a.store, coordinator.ReadAhead, coordinator.Prefixes()...)},
+		Follower:    mirrorPort{consul.NewMirror(a.store, recovery.ReadAhead, recovery.Prefixes()...)},
 		Nomad:       lanes,
 		Nodes:       nodesPort{agent: a, server: a.link},
 		Blobs:       publisher{a.blobs},
@@ -373,7 +375,7 @@ func (o blobObjects) Open(ctx context.Context, key string) (io.ReadSeekCloser, e
 type checkpoints struct{ store *blob.Store }
 
 // Find implements leader.Checkpoints.
-func (c checkpoints) Find(ctx context.Context, run coordinator.Run) ([]gang.Saved, error) {
+func (c checkpoints) Find(ctx context.Context, run msg.Run) ([]gang.Saved, error) {
 	return checkpoint.Committed(ctx, c.store, run.Gang, run.Attempt)
 }
 
@@ -381,7 +383,7 @@ func (c checkpoints) Find(ctx context.Context, run coordinator.Run) ([]gang.Save
 func (c checkpoints) Verify(ctx context.Context, id gang.ID, s gang.Saved) error {
 	err := checkpoint.Verify(ctx, c.store, checkpoint.Locate(id, s))
 	if errors.Is(err, checkpoint.ErrUnusable) {
-		return fmt.Errorf("%w: %w", coordinator.ErrCheckpointDamaged, err)
+		return fmt.Errorf("%w: %w", msg.ErrCheckpointDamaged, err)
 	}
 	return err
 }

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -89,15 +89,15 @@ func TestTheFirstResultOfAGangStands(t *testing.T) {
 	}
 	defer store.Close()
 	const key = "gangs/a-00000000.json"
-	first := coordinator.Manifest{Gang: "a-00000000", Attempt: 1, Fence: gang.Fence{Epoch: 1, Index: 9}}
+	first := msg.Manifest{Gang: "a-00000000", Attempt: 1, Fence: gang.Fence{Epoch: 1, Index: 9}}
 	again, others := first, first
 	again.Attempt, others.Gang = 2, "b-00000000"
-	for _, m := range []coordinator.Manifest{first, first, again} {
+	for _, m := range []msg.Manifest{first, first, again} {
 		if stands, err := (publisher{store}).Publish(t.Context(), key, m); !reflect.DeepEqual(stands, first) || err != nil {
 			t.Errorf("after %+v there is %+v, %v", m, stands, err)
 		}
 	}
-	if _, err := (publisher{store}).Publish(t.Context(), key, others); !errors.Is(err, coordinator.ErrPublished) {
+	if _, err := (publisher{store}).Publish(t.Context(), key, others); !errors.Is(err, msg.ErrPublished) {
 		t.Errorf("another gang's manifest: %v", err)
 	}
 }

@@ -1,14 +1,14 @@
 package agent
 
 import (
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // CheckSubmission applies the leader's limits on the size of a submission, which need no cluster.
 func CheckSubmission(specs []gang.Spec) error {
-	if err := coordinator.CheckCount(specs); err != nil {
+	if err := gangs.CheckCount(specs); err != nil {
 		return err
 	}
-	return coordinator.CheckSize(specs)
+	return gangs.CheckSize(specs)
 }

@@ -32,6 +32,9 @@ var layers = []layer{
 	{name: "coordinator", pure: true, uses: []string{"model", "scheduler", "warm-ups"}, libraries: []string{"golang.org/x/time/rate"}, packages: []string{
 		"coordinator", "coordinator/checkgate", "coordinator/failure", "coordinator/goodput", "coordinator/ledger", "coordinator/nodehealth", "coordinator/nodes", "coordinator/pools", "coordinator/quarantine",
 		"coordinator/rankhealth", "coordinator/telemetry", "coordinator/timings", "coordinator/tokenstore", "coordinator/userids", "coordinator/writeset",
+		"coordinator/autoscale", "coordinator/blockedjobs", "coordinator/caches", "coordinator/checkpoints", "coordinator/checks", "coordinator/estimates", "coordinator/feed",
+		"coordinator/gangs", "coordinator/lanes", "coordinator/liveness", "coordinator/maintenance", "coordinator/msg", "coordinator/nodesets", "coordinator/recovery",
+		"coordinator/retention", "coordinator/stats", "coordinator/step", "coordinator/strays", "coordinator/templates", "coordinator/view",
 	}},
 	{name: "video", pure: true, uses: []string{"model"}, packages: []string{"video"},
 		libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}},

@@ -8,64 +8,94 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// plays has one for each row of Disagreements: it brings the disagreement about in a
-// world of two nodes, and asks for what the row says.
-var plays = map[string]func(t *testing.T, w *world){
-	LaneWithoutJob: func(t *testing.T, w *world) {
+// disagreements lists the known inconsistencies between Consul's records, Nomad's jobs and the
+// keepers, and how gangd repairs each. play causes one in a world of two nodes, and checks the repair.
+//
+// Three rules decide all of them. Consul defines the desired state: a job or keeper without a record is
+// stopped, if it is ours and has no work. The nodes define the actual state: a lane that stays silent is
+// lost, and its GPUs are withheld until its processes are gone. A failure of one member requeues the whole gang.
+var disagreements = []struct {
+	when, then string
+	play       func(t *testing.T, w *world)
+}{{
+	when: "a lane is opening, and Nomad has no job of it",
+	then: "the next leader opens it: the same attempt goes on",
+	play: func(t *testing.T, w *world) {
 		id := w.submit(simSpec(16, 8))
 		w.restart(2) // the calls are lost
 		w.succeedsIn(id, 1)
 	},
-	JobVanished: func(t *testing.T, w *world) {
+}, {
+	when: "the job of a lane that is opening is gone from Nomad",
+	then: "the gang is queued again, and that is no failure of it",
+	play: func(t *testing.T, w *world) {
 		id := w.submit(simSpec(16, 8))
-		lane := w.core.gangs.get(id).rec.Members[1].Lane
-		w.until(2, "dispatched", func() bool { return w.core.lanes.get(lane).reached == partDispatched })
-		w.purgedBy(w.core.lanes.get(lane).rec.Job, lane)
+		lane := w.core.gangs.Get(id).Members()[1].Lane
+		w.until(2, "dispatched", func() bool { return w.core.lanes.Get(lane).Stage() == lanes.Dispatched })
+		w.purgedBy(w.core.lanes.Get(lane).Job(), lane)
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 	},
-	JobWithoutLane: func(t *testing.T, w *world) {
+}, {
+	when: "Nomad has the job of a lane that has no record",
+	then: "the job is purged, and its keeper refused, unless that runs a gang",
+	play: func(t *testing.T, w *world) {
 		stray := w.strayJob("stray")
-		w.post("nomad", LaneJobsListed{Jobs: []LaneJob{w.jobs[stray].shown(stray)}})
+		w.post("nomad", msg.LaneJobsListed{Jobs: []msg.LaneJob{w.jobs[stray].shown(stray)}})
 		w.until(2, "neither job nor keeper", func() bool { return len(w.jobs) == 0 && len(w.keepers) == 0 })
 	},
-	AllocationWithoutKeeper: func(t *testing.T, w *world) {
+}, {
+	when: "Nomad runs a lane that has no record, and not this installation's stamp",
+	then: "it is left alone, and its node takes no gangs",
+	play: playForeignLane,
+}, {
+	when: "Nomad says that a lane's allocation runs, and no keeper was ever heard",
+	then: "the gang is queued again once its members are late, and avoids the node",
+	play: func(t *testing.T, w *world) {
 		id := w.submit(simSpec(8, 8))
-		m := w.core.gangs.get(id).rec.Members[0]
+		m := w.core.gangs.Get(id).Members()[0]
 		w.until(2, "a job", func() bool { return len(w.jobs) == 1 })
-		job := w.core.lanes.get(m.Lane).rec.Job
+		job := w.core.lanes.Get(m.Lane).Job()
 		w.jobs[job].started = true // and nothing starts
-		w.post("nomad", LaneJobChanged{w.jobs[job].shown(job)})
+		w.post("nomad", msg.LaneJobChanged{Job: w.jobs[job].shown(job)})
 		w.succeedsIn(id, 2)
-		if avoid := w.core.gangs.get(id).rec.Avoid; !slices.Contains(avoid, m.Node) {
+		if avoid := w.core.gangs.Get(id).Avoid(); !slices.Contains(avoid, m.Node) {
 			t.Errorf("it avoids %v, and not %s", avoid, m.Node)
 		}
 	},
-	KeeperVanished: func(t *testing.T, w *world) {
+}, {
+	when: "a lane's allocation runs, and its keeper is no longer heard",
+	then: "the lane is lost after lost_after, or when its node reports it gone: the gang is queued again",
+	play: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		k := keepers[0]
 		delete(w.keepers, k.lane)
-		w.tell(KeeperGone{k.id()})
+		w.tell(msg.KeeperGone{Keeper: k.id()})
 		w.pass(simLease + time.Second)
 		if node := w.core.engine.Cluster().Node(k.node.id); node.Free().Count() != 0 {
 			t.Errorf("GPUs %v of it are free before its lease is over", node.Free().Indexes())
 		}
 		w.succeedsIn(id, 2)
 	},
-	KeeperWithoutJob: func(t *testing.T, w *world) {
+}, {
+	when: "a keeper runs, and its job is gone from Nomad",
+	then: "its gang is queued again, and the keeper ends; an idle one ends at once",
+	play: func(t *testing.T, w *world) {
 		w.laneIdle = time.Hour
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding() })
+		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 		w.succeedsIn(w.submit(simSpec(8, 8)), 1)
 		idle := w.keepersInOrder()[0]
 		w.purgedBy(idle.job, idle.lane)
 		w.until(2, "the end of the idle one", func() bool { return w.keepers[idle.lane] == nil })
 		w.laneIdle = 0
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding() })
+		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 		id := w.submit(simSpec(16, 8))
 		w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 		for _, k := range w.keepersInOrder() {
@@ -74,7 +104,10 @@ var plays = map[string]func(t *testing.T, w *world){
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 	},
-	KeeperWithoutLane: func(t *testing.T, w *world) {
+}, {
+	when: "a keeper runs, and its lane has no record",
+	then: "the keeper is refused, and ends; the gang starts anew, whole",
+	play: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(16, 8))
 		for _, k := range keepers {
 			delete(w.kv, gang.LaneKey(k.node.id, k.lane))
@@ -85,19 +118,28 @@ var plays = map[string]func(t *testing.T, w *world){
 		})
 		w.succeedsIn(id, 2)
 	},
-	TwoAllocations: func(t *testing.T, w *world) {
+}, {
+	when: "Nomad runs two allocations of one lane",
+	then: "the first one that asked is let in, the other one refused",
+	play: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
-		second := Keeper{keepers[0].lane, "alloc-second"}
-		w.tell(KeeperAdmit{Keeper: second, State: KeeperNew})
-		w.tell(KeeperClosed{Keeper: second, Reason: "refused"})
-		w.tell(LaneJobChanged{LaneJob{Job: keepers[0].job, Lane: second.Lane, Allocation: second.Allocation, Ended: true, Failed: true}})
+		second := msg.Keeper{Lane: keepers[0].lane, Allocation: "alloc-second"}
+		w.tell(msg.KeeperAdmit{Keeper: second, State: msg.KeeperNew})
+		w.tell(msg.KeeperClosed{Keeper: second, Reason: "refused"})
+		w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: keepers[0].job, Lane: second.Lane, Allocation: second.Allocation, Ended: true, Failed: true}})
 		w.succeedsIn(id, 1)
 	},
-	LaneOfAnother: playLaneOfAnother,
-	LaneRanAnother: func(t *testing.T, w *world) {
+}, {
+	when: "a lane runs another gang than its record says",
+	then: "the lane finishes that run without a record, and the gang that should have it is queued again",
+	play: playLaneOfAnother,
+}, {
+	when: "a lane has run another gang since the one that it runs by its record",
+	then: "the lane ends, and the gang that it has by its record is queued again",
+	play: func(t *testing.T, w *world) {
 		w.laneIdle = time.Hour
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding() })
+		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 		id, _ := w.running(2, simSpec(16, 8))
 		snapshot := maps.Clone(w.kv)
 		w.succeedsIn(id, 1)
@@ -107,14 +149,17 @@ var plays = map[string]func(t *testing.T, w *world){
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 	},
-	EndedInPart: func(t *testing.T, w *world) {
+}, {
+	when: "some lanes of a gang that starts have run this attempt to its end, and others have not",
+	then: "it is queued again, whole",
+	play: func(t *testing.T, w *world) {
 		w.laneIdle = time.Hour
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding() })
+		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 		id := w.submit(simSpec(16, 8))
 		var snapshot map[string][]byte
 		w.until(2, "running", func() bool {
-			if g := w.core.gangs.get(id); g.rec.State == gang.Launching && g.lanes[0].reached < partAccepted {
+			if g := w.core.gangs.Get(id); g.State() == gang.Launching && g.Lanes()[0].Stage() < lanes.Accepted {
 				snapshot = maps.Clone(w.kv)
 			}
 			return w.state(id) == gang.Running
@@ -125,75 +170,98 @@ var plays = map[string]func(t *testing.T, w *world){
 		w.setBack(snapshot)
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
-		if why := w.core.gangs.get(id).rec.Attempts[0].Why; !mentions(why, "Consul", "snapshot") {
+		if why := w.core.gangs.Get(id).Attempts()[0].Why; !mentions(why, "Consul", "snapshot") {
 			t.Errorf("its first attempt ended so: %s", why)
 		}
 	},
-	TemplateRemoved: func(t *testing.T, w *world) {
+}, {
+	when: "the template of gangs that wait was removed from Nomad",
+	then: "gangs that run go on; queued ones wait for it, and say what is missing",
+	play: func(t *testing.T, w *world) {
 		runs, _ := w.running(2, simSpec(16, 8))
 		next := w.submit(simSpec(16, 8))
 		w.succeedsIn(runs, 1)
 		w.until(2, "the next one's launch", func() bool { return w.state(next) == gang.Launching })
-		w.tell(LaneOpened{Lane: w.core.gangs.get(next).rec.Members[0].Lane, Err: ErrTemplate})
+		w.tell(msg.LaneOpened{Lane: w.core.gangs.Get(next).Members()[0].Lane, Err: msg.ErrTemplate})
 		w.until(2, "the next one's wait", func() bool { return w.core.View().Gang(next).Code == gang.CodeTemplateUnavailable })
-		if why := w.core.gangs.get(next).rec.Why; !strings.Contains(why, "template ddim") {
+		if why := w.core.gangs.Get(next).Why(); !strings.Contains(why, "template ddim") {
 			t.Errorf("why = %q", why)
 		}
 	},
-	NodeRebooted: func(t *testing.T, w *world) {
+}, {
+	when: "a node comes back from a reboot, without the keepers that it had",
+	then: "its driver plugin lists no live lanes, so their gangs are queued again and the GPUs are free",
+	play: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		k := keepers[0]
 		w.cut(k.node)
-		w.tell(HostSilent{k.node.uuids})
+		w.tell(msg.HostSilent{UUIDs: k.node.uuids})
 		delete(w.keepers, k.lane) // it died with its machine
 		w.rejoin(k.node)
 		w.succeedsIn(id, 2)
-		w.pass(simLease + leaseMargin)
+		w.pass(simLease + lanes.LeaseMargin)
 		w.until(2, "its GPUs are free", func() bool { return w.core.engine.Cluster().Node(k.node.id).Free().Count() == 8 })
 	},
-	NodeRenamed: func(t *testing.T, w *world) {
+}, {
+	when: "a node comes back under another ID, with the keepers that it had",
+	then: "what runs there goes on, and its GPUs are nobody else's until it ends",
+	play: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		i := slices.Index(w.nodes, keepers[0].node)
 		fresh := w.view(i, 2)
-		w.tell(NodeRemoved{fresh.ID})
+		w.tell(msg.NodeRemoved{ID: fresh.ID})
 		fresh.ID = "node-again"
-		w.tell(NodeChanged{fresh})
+		w.tell(msg.NodeChanged{Node: fresh})
 		if free := w.core.engine.Cluster().Node(fresh.ID).Free().Count(); free != 0 {
 			t.Errorf("under its new ID %d of its GPUs are free", free)
 		}
 		w.succeedsIn(id, 1)
 	},
-	ConsulForgotGang:    playForgottenGang,
-	ConsulForgotAttempt: playForgottenAttempt,
-	ForeignLane:         playForeignLane,
-	ConsulForgotEnd: func(t *testing.T, w *world) {
+}, {
+	when: "Consul was set back, and a gang that runs has no record",
+	then: "its lanes run on, and their nodes take no gangs, until it ends or `gangd doctor -fix` stops it",
+	play: playForgottenGang,
+}, {
+	when: "Consul was set back, and has a gang queued that runs",
+	then: "the gang waits for the end of that attempt, and then runs again",
+	play: playForgottenAttempt,
+}, {
+	when: "Consul was set back, and has a gang running that has ended",
+	then: "it runs again, and its first result stands",
+	play: func(t *testing.T, w *world) {
 		id, _ := w.running(2, simSpec(16, 8))
 		snapshot := maps.Clone(w.kv)
 		w.succeedsIn(id, 1)
 		first := w.manifest[id]
 		w.setBack(snapshot)
 		w.succeedsIn(id, 2)
-		if got := w.core.gangs.get(id).rec.Artifact; !reflect.DeepEqual(w.manifest[id], first) || *got != *first.Artifact {
+		if got := w.core.gangs.Get(id).Artifact(); !reflect.DeepEqual(w.manifest[id], first) || *got != *first.Artifact {
 			t.Errorf("its result is %+v, the first one was %+v", got, first.Artifact)
 		}
 	},
-	ConsulForgotStop: func(t *testing.T, w *world) {
+}, {
+	when: "Consul was set back, and has a gang running whose lanes were told to leave it",
+	then: "it is queued again, and that is no failure of it",
+	play: func(t *testing.T, w *world) {
 		w.laneIdle = time.Minute
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding() })
+		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 		id, keepers := w.running(2, simSpec(16, 8))
 		snapshot := maps.Clone(w.kv)
 		k := keepers[0]
-		w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
+		w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
 		w.until(2, "it rests, and its lanes are idle", func() bool { return w.state(id) == gang.Queued })
 		w.setBack(snapshot)
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 	},
-	ConsulInNewServers: func(t *testing.T, w *world) {
+}, {
+	when: "Consul was set back in new servers, and keepers obeyed a later term",
+	then: "the leader raises the epoch, and the next term is obeyed",
+	play: func(t *testing.T, w *world) {
 		w.fence = 100
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding() })
+		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 		id, _ := w.running(2, simSpec(16, 8))
 		w.fence = 0 // indexes begin anew
 		w.restart(2)
@@ -202,21 +270,27 @@ var plays = map[string]func(t *testing.T, w *world){
 			t.Errorf("the epoch is %d", epoch)
 		}
 	},
-	EventsMissed: func(t *testing.T, w *world) {
+}, {
+	when: "Nomad's event stream was lost, and is there again",
+	then: "all nodes and jobs are listed anew, and what is missing in the list is gone",
+	play: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		k := keepers[0]
 		delete(w.jobs, k.job) // by an operator; the keeper cannot say so
 		delete(w.keepers, k.lane)
 		stray := w.strayJob("stray")
 		w.pass(2 * blockedAfter)
-		w.mail = make(map[string][]Input)
+		w.mail = make(map[string][]msg.Input)
 		w.reconnect(w.keepers[w.jobs[stray].order.Lane])
-		w.post("nomad", NodesListed{[]NodeView{w.view(0, 2), w.view(1, 2)}})
-		w.post("nomad", LaneJobsListed{Jobs: []LaneJob{w.jobs[stray].shown(stray)}})
+		w.post("nomad", msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 2), w.view(1, 2)}})
+		w.post("nomad", msg.LaneJobsListed{Jobs: []msg.LaneJob{w.jobs[stray].shown(stray)}})
 		w.succeedsIn(id, 2)
 		w.until(2, "the stray job's end", func() bool { return w.jobs[stray] == nil })
 	},
-	NomadSetBack: func(t *testing.T, w *world) {
+}, {
+	when: "Nomad was set back: it has old jobs of lanes, and not the present ones",
+	then: "the jobs of lanes that are no more are purged; gangs whose jobs are gone are queued again",
+	play: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(16, 8))
 		for _, k := range keepers { // its clients end what the servers do not know
 			delete(w.jobs, k.job)
@@ -224,12 +298,15 @@ var plays = map[string]func(t *testing.T, w *world){
 		}
 		old := w.strayJob("old")
 		w.pass(2 * blockedAfter)
-		w.post("nomad", LaneJobsListed{Jobs: []LaneJob{w.jobs[old].shown(old)}})
+		w.post("nomad", msg.LaneJobsListed{Jobs: []msg.LaneJob{w.jobs[old].shown(old)}})
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 		w.until(2, "the old job's end", func() bool { return w.jobs[old] == nil })
 	},
-	NomadCollected: func(t *testing.T, w *world) {
+}, {
+	when: "Nomad collected the allocation of a lane that ended while no gangd led",
+	then: "the lane is closed, and its gang is queued again",
+	play: func(t *testing.T, w *world) {
 		id, keepers := w.running(2, simSpec(8, 8))
 		delete(w.keepers, keepers[0].lane)
 		w.jobs[keepers[0].job].started = true
@@ -237,24 +314,24 @@ var plays = map[string]func(t *testing.T, w *world){
 		w.restart(2)
 		w.succeedsIn(id, 2)
 	},
-	ClockSetForth: func(t *testing.T, w *world) { w.runsOnThrough(t, time.Hour) },
-	ClockSetBack:  func(t *testing.T, w *world) { w.runsOnThrough(t, -time.Hour) },
-}
+}, {
+	when: "the next leader's clock is an hour ahead",
+	then: "gangs run on; the hour counts as if it had passed, for max_run and for what tenants are charged",
+	play: func(t *testing.T, w *world) { w.runsOnThrough(t, time.Hour) },
+}, {
+	when: "the next leader's clock is an hour behind",
+	then: "gangs run on; nobody rests for longer than was meant, and the time since is not charged",
+	play: func(t *testing.T, w *world) { w.runsOnThrough(t, -time.Hour) },
+}}
 
 func TestWhatDoesNotAgreeIsMended(t *testing.T) {
-	for _, row := range Disagreements {
-		t.Run(row.When, func(t *testing.T) {
-			play := plays[row.When]
-			if play == nil {
-				t.Fatal("no play shows what becomes of it")
-			}
+	for _, row := range disagreements {
+		t.Run(row.when, func(t *testing.T) {
+			t.Log("expected:", row.then)
 			w := ready(t, 700, 2, 2)
-			play(t, w)
+			row.play(t, w)
 			w.until(2, "nothing is left", func() bool { return len(w.jobs)+len(w.keepers) == 0 })
 		})
-	}
-	if len(plays) != len(Disagreements) {
-		t.Errorf("there are %d plays for %d rows", len(plays), len(Disagreements))
 	}
 }
 
@@ -262,14 +339,14 @@ func TestWhatDoesNotAgreeIsMended(t *testing.T) {
 func (w *world) succeedsIn(id gang.ID, attempts int) {
 	w.t.Helper()
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-	if n := w.core.gangs.get(id).rec.Attempt; n != attempts {
-		w.t.Errorf("gang %s took %d attempts, not %d: %+v", id, n, attempts, w.core.gangs.get(id).rec.Attempts)
+	if n := w.core.gangs.Get(id).Attempt(); n != attempts {
+		w.t.Errorf("gang %s took %d attempts, not %d: %+v", id, n, attempts, w.core.gangs.Get(id).Attempts())
 	}
 }
 
 func (w *world) wantFailures(id gang.ID, n int) {
 	w.t.Helper()
-	if got := w.core.gangs.get(id).rec.Failures; got != n {
+	if got := w.core.gangs.Get(id).Failures(); got != n {
 		w.t.Errorf("gang %s counts %d failures, not %d", id, got, n)
 	}
 }
@@ -277,14 +354,14 @@ func (w *world) wantFailures(id gang.ID, n int) {
 // purgedBy has somebody purge the job of a lane, and Nomad tell of it.
 func (w *world) purgedBy(job string, lane gang.LaneID) {
 	delete(w.jobs, job)
-	w.post("nomad", LaneJobRemoved{lane})
+	w.post("nomad", msg.LaneJobRemoved{Lane: lane})
 }
 
 // strayJob makes a job in Nomad, with its keeper, of a lane that gangd does not know.
 func (w *world) strayJob(name string) (job string) {
-	lane := w.core.strays.installation.LaneID(gang.ID(name), gang.Fence{}, 1, 0)
+	lane := w.core.strays.Installation().LaneID(gang.ID(name), gang.Fence{}, 1, 0)
 	job = gang.LaneJobID("ddim", w.nodes[1].id, lane)
-	w.jobs[job] = &simJob{order: OpenLane{Lane: lane, Job: job, Node: w.nodes[1].id, UUIDs: w.nodes[1].uuids}, alloc: "alloc-" + string(lane)}
+	w.jobs[job] = &simJob{order: msg.OpenLane{Lane: lane, Job: job, Node: w.nodes[1].id, UUIDs: w.nodes[1].uuids}, alloc: "alloc-" + string(lane)}
 	w.startJob(job)
 	w.mail["nomad"] = nil // nobody was told
 	return job
@@ -296,7 +373,7 @@ func (w *world) setBack(snapshot map[string][]byte) {
 	clear(w.ended)
 	clear(w.finished) // who begins such a run anew finds nobody
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 }
 
 // runsOnThrough sets the clock between two terms, while one gang runs and one rests.
@@ -305,23 +382,23 @@ func (w *world) runsOnThrough(t *testing.T, step time.Duration) {
 	runs, _ := w.running(2, simSpec(8, 8))
 	rests, others := w.running(2, simSpec(8, 8))
 	k := others[0]
-	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
-	w.until(2, "a rest", func() bool { return w.state(rests) == gang.Queued && w.core.gangs.get(rests).rec.RestUntil > 0 })
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
+	w.until(2, "a rest", func() bool { return w.state(rests) == gang.Queued && w.core.gangs.Get(rests).Record().RestUntil > 0 })
 	w.now = w.now.Add(step)
 	for _, k := range w.keepersInOrder() {
 		k.leaseTo = w.now.Add(simLease) // by a clock that nobody sets
 	}
 	before := w.now
 	w.restart(2)
-	w.until(2, "the other one's second attempt", func() bool { return w.core.gangs.get(rests).rec.Attempt == 2 })
+	w.until(2, "the other one's second attempt", func() bool { return w.core.gangs.Get(rests).Attempt() == 2 })
 	if waited := w.now.Sub(before); waited > time.Minute {
 		t.Errorf("it rested for %s more", waited)
 	}
 	w.succeedsIn(runs, 1)
 	w.succeedsIn(rests, 2)
-	w.until(2, "no lane", func() bool { return w.core.lanes.count() == 0 })
+	w.until(2, "no lane", func() bool { return w.core.lanes.Count() == 0 })
 	hour := 8 * time.Hour.Milliseconds()
-	if used := w.core.gangs.get(runs).rec.GPUMillis; used < 0 || (used >= hour) != (step > 0) {
+	if used := w.core.gangs.Get(runs).Record().GPUMillis; used < 0 || (used >= hour) != (step > 0) {
 		t.Errorf("it was charged %d GPU-milliseconds", used)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -18,4 +19,8 @@ func mentions(message string, facts ...string) bool {
 func isRefusal(err error, field string) bool {
 	refused, ok := errors.AsType[*gang.RefusedError](err)
 	return ok && refused.Field == field
+}
+
+func placedOn(g *gangs.Gang, node string) bool {
+	return slices.ContainsFunc(g.Members(), func(m gang.Member) bool { return m.Node == node })
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -16,46 +17,46 @@ import (
 // before it is through, and the next leader begins with the same list.
 func TestNewsOfManyIsDecidedOnAtOnce(t *testing.T) {
 	const nodes, most = 25, 3 // decisions: what was told, what that led to, and who starts
-	for name, news := range map[string]func(*world) Input{
-		"lanes that ended": func(w *world) Input {
-			var jobs []LaneJob
-			for _, l := range w.core.lanes.all() {
-				jobs = append(jobs, LaneJob{Job: l.rec.Job, Lane: l.rec.ID, Allocation: "a", Ended: true, Message: "exit code 1"})
+	for name, news := range map[string]func(*world) msg.Input{
+		"lanes that ended": func(w *world) msg.Input {
+			var jobs []msg.LaneJob
+			for _, l := range w.core.lanes.All() {
+				jobs = append(jobs, msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "a", Ended: true, Message: "exit code 1"})
 			}
-			return LaneJobsListed{Jobs: jobs}
+			return msg.LaneJobsListed{Jobs: jobs}
 		},
-		"jobs that are gone": func(w *world) Input {
+		"jobs that are gone": func(w *world) msg.Input {
+			for _, l := range w.core.lanes.All() {
+				w.core.lanes.Opened(l, w.version)
+			}
 			w.now = w.now.Add(blockedAfter + time.Second)
-			for _, l := range w.core.lanes.all() {
-				l.reached = partDispatched
-			}
-			return LaneJobsListed{}
+			return msg.LaneJobsListed{}
 		},
-		"nodes that are down": func(w *world) Input {
-			var views []NodeView
+		"nodes that are down": func(w *world) msg.Input {
+			var views []msg.NodeView
 			for i, n := range w.nodes {
 				n.dead = true
 				views = append(views, w.view(i, nodes))
 			}
-			return NodesListed{views}
+			return msg.NodesListed{Nodes: views}
 		},
-		"a host that stayed silent": func(w *world) Input {
-			w.tell(HostSilent{w.nodes[0].uuids})
+		"a host that stayed silent": func(w *world) msg.Input {
+			w.tell(msg.HostSilent{UUIDs: w.nodes[0].uuids})
 			w.now = w.now.Add(reconnectGrace)
-			return Tick{}
+			return msg.Tick{}
 		},
-		"deadlines": func(w *world) Input {
+		"deadlines": func(w *world) msg.Input {
 			w.now = w.now.Add(time.Hour)
-			return Tick{}
+			return msg.Tick{}
 		},
 	} {
 		w := ready(t, 80, nodes, nodes)
 		for range 8 * nodes {
 			w.submit(simSpec(1, 1))
 		}
-		before := w.core.lanes.count()
+		before := w.core.lanes.Count()
 		decisions, events := 0, 0
-		w.core.cfg.Applied = func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) {
+		w.onRound = func(ev scheduler.Event) {
 			decisions++
 			all, _ := ev.(scheduler.Together)
 			events += len(all)

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -16,24 +18,24 @@ func TestARecordKeepsWhereItsAttemptsRan(t *testing.T) {
 	w := ready(t, 31, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	allocations := func() (of [2]string) {
-		for i, m := range w.core.gangs.get(id).rec.Members {
-			of[i] = w.core.lanes.get(m.Lane).rec.Allocation
+		for i, m := range w.core.gangs.Get(id).Members() {
+			of[i] = w.core.lanes.Get(m.Lane).Allocation()
 		}
 		return of
 	}
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	first := allocations()
-	began, started := w.core.gangs.get(id).rec.Times.Decided, w.core.gangs.get(id).rec.Times.Started
-	k := w.keepers[w.core.gangs.get(id).rec.Members[1].Lane]
-	w.tell(KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: 11, Message: "signal: killed"})
+	began, started := w.core.gangs.Get(id).Times().Decided, w.core.gangs.Get(id).Times().Started
+	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
+	w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: 11, Message: "signal: killed"})
 	ended := gang.Millis(w.now)
-	w.until(2, "second attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 && w.state(id) == gang.Running })
+	w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running })
 	second := allocations()
-	if at := w.core.gangs.get(id).rec.Times; at.Queued < ended || at.Queued > at.Decided {
+	if at := w.core.gangs.Get(id).Times(); at.Queued < ended || at.Queued > at.Decided {
 		t.Errorf("it ended at %d, was queued again at %d, and decided at %d", ended, at.Queued, at.Decided)
 	}
-	w.until(2, "nothing left", func() bool { return w.state(id) == gang.Succeeded && w.core.lanes.count() == 0 })
-	s := w.core.View().status(w.core.gangs.get(id), true)
+	w.until(2, "nothing left", func() bool { return w.state(id) == gang.Succeeded && w.core.lanes.Count() == 0 })
+	s := w.statusOf(w.core.gangs.Get(id), true)
 	if len(s.Attempts) != 2 {
 		t.Fatalf("it keeps %+v", s.Attempts)
 	}
@@ -53,7 +55,7 @@ func TestARecordKeepsWhereItsAttemptsRan(t *testing.T) {
 			t.Errorf("member %d is shown as %+v", i, m)
 		}
 	}
-	if listed := w.core.View().status(w.core.gangs.get(id), false); listed.Attempts != nil {
+	if listed := w.statusOf(w.core.gangs.Get(id), false); listed.Attempts != nil {
 		t.Errorf("a list has attempts too: %+v", listed.Attempts)
 	}
 }
@@ -63,15 +65,15 @@ func TestARecordKeepsWhereItsAttemptsRan(t *testing.T) {
 func TestAnAttemptWithoutAllocationsIsKeptToo(t *testing.T) {
 	w := ready(t, 32, 2, 2)
 	id := w.submit(simSpec(8, 8))
-	lane := w.core.gangs.get(id).rec.Members[0].Lane
-	w.calls = map[string][]Action{}
-	w.tell(LaneOpened{Lane: lane, Err: errors.New("no quota")})
-	rec := w.core.gangs.get(id).rec
+	lane := w.core.gangs.Get(id).Members()[0].Lane
+	w.calls = map[string][]msg.Action{}
+	w.tell(msg.LaneOpened{Lane: lane, Err: errors.New("no quota")})
+	rec := w.core.gangs.Get(id).Record()
 	if len(rec.Attempts) != 1 || rec.Attempts[0].Started != 0 || len(rec.Attempts[0].Members) != 1 || rec.Attempts[0].Members[0].Allocation != "" {
 		t.Fatalf("kept %+v", rec.Attempts)
 	}
-	if rec.State != gang.Queued || rec.Times.Queued != gang.Millis(w.now.Add(nomadRests)) {
-		t.Errorf("it is %s, and queued again at %d; it rests %s from %d on", rec.State, rec.Times.Queued, nomadRests, gang.Millis(w.now))
+	if rec.State != gang.Queued || rec.Times.Queued != gang.Millis(w.now.Add(failure.NomadPause)) {
+		t.Errorf("it is %s, and queued again at %d; it rests %s from %d on", rec.State, rec.Times.Queued, failure.NomadPause, gang.Millis(w.now))
 	}
 }
 
@@ -84,15 +86,15 @@ func TestNomadsAbsenceIsNoFailure(t *testing.T) {
 	id := w.submit(spec)
 	tries := 0
 	for range 3600 {
-		if rec := w.core.gangs.get(id).rec; rec.State == gang.Launching {
+		if rec := w.core.gangs.Get(id).Record(); rec.State == gang.Launching {
 			tries++
-			w.calls = map[string][]Action{}
-			w.tell(LaneOpened{Lane: rec.Members[0].Lane, Err: errors.New("no server answers")})
+			w.calls = map[string][]msg.Action{}
+			w.tell(msg.LaneOpened{Lane: rec.Members[0].Lane, Err: errors.New("no server answers")})
 		}
 		w.now = w.now.Add(time.Second)
-		w.tell(Tick{})
+		w.tell(msg.Tick{})
 	}
-	if rec := w.core.gangs.get(id).rec; rec.State.Terminal() || rec.Failures > 0 || len(rec.Avoid) > 0 || tries < 100 || tries > 400 {
+	if rec := w.core.gangs.Get(id).Record(); rec.State.Terminal() || rec.Failures > 0 || len(rec.Avoid) > 0 || tries < 100 || tries > 400 {
 		t.Errorf("after an hour and %d tries it is %s with %d failures, and avoids %v: %s", tries, rec.State, rec.Failures, rec.Avoid, rec.Why)
 	}
 }
@@ -103,12 +105,12 @@ func TestAJobStopBehindAPeersWord(t *testing.T) {
 	for _, retries := range []int{0, 3} {
 		for name, stop := range map[string]func(*world, *simKeeper){
 			"its run ends": func(w *world, k *simKeeper) {
-				w.tell(KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: OutcomeTaskStopped, Message: "Nomad stopped the task"})
+				w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeTaskStopped, Message: "Nomad stopped the task"})
 			},
 			"its keeper closes": func(w *world, k *simKeeper) {
-				w.tell(KeeperClosed{Keeper: k.id(), Reason: "Nomad stopped the task", ByNomad: true})
+				w.tell(msg.KeeperClosed{Keeper: k.id(), Reason: "Nomad stopped the task", ByNomad: true})
 			},
-			"its job is gone": func(w *world, k *simKeeper) { w.tell(LaneJobRemoved{k.lane}) },
+			"its job is gone": func(w *world, k *simKeeper) { w.tell(msg.LaneJobRemoved{Lane: k.lane}) },
 		} {
 			t.Run(fmt.Sprintf("%s, infra_retries %d", name, retries), func(t *testing.T) {
 				w := ready(t, 33, 4, 2)
@@ -116,12 +118,12 @@ func TestAJobStopBehindAPeersWord(t *testing.T) {
 				spec.InfraRetries = retries
 				id := w.submit(spec)
 				w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-				members := w.core.gangs.get(id).rec.Members
+				members := w.core.gangs.Get(id).Members()
 				peer, stopped := w.keepers[members[0].Lane], w.keepers[members[1].Lane]
-				w.tell(KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
+				w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
 				stop(w, stopped)
-				w.until(2, "second attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 })
-				rec := w.core.gangs.get(id).rec
+				w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
+				rec := w.core.gangs.Get(id).Record()
 				if rec.Failures != 0 || len(rec.Avoid) != 0 || !strings.Contains(rec.Why, "member 1 on "+w.core.nodes.Name(stopped.node.id)+" was stopped through Nomad") {
 					t.Errorf("failures %d, avoids %v, why %q", rec.Failures, rec.Avoid, rec.Why)
 				}
@@ -139,13 +141,13 @@ func TestAPurgeByGangdIsNoJobStop(t *testing.T) {
 	w := ready(t, 34, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	members := w.core.gangs.get(id).rec.Members
+	members := w.core.gangs.Get(id).Members()
 	peer, other := w.keepers[members[0].Lane], w.keepers[members[1].Lane]
-	w.tell(KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
+	w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
 	peer.hung = true
-	w.core.loseLane(w.core.lanes.get(other.lane), "its node is down")
-	w.tell(LaneJobChanged{LaneJob{Job: other.job, Lane: other.lane, Allocation: other.alloc, Ended: true, Stopped: true}})
-	if rec := w.core.gangs.get(id).rec; rec.Failures != 1 || strings.Contains(rec.Why, "through Nomad") {
+	w.core.stopper.loseLane(w.core.lanes.Get(other.lane), "its node is down")
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: other.job, Lane: other.lane, Allocation: other.alloc, Ended: true, Stopped: true}})
+	if rec := w.core.gangs.Get(id).Record(); rec.Failures != 1 || strings.Contains(rec.Why, "through Nomad") {
 		t.Errorf("failures %d, why %q", rec.Failures, rec.Why)
 	}
 }

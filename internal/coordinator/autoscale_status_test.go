@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -24,12 +25,12 @@ func TestPoolSilenceIsExpectedOnlyIfEveryNodeIsLeaving(t *testing.T) {
 	check(w, "scaled to zero", true)
 	w.deliver("spot", 1)
 	check(w, "with a spot node", false)
-	w.isSpot(w.nodes[3], &SpotNotice{Left: time.Minute})
+	w.isSpot(w.nodes[3], &msg.SpotNotice{Left: time.Minute})
 	check(w, "after its notice", true)
 	w.deliver("", 1)
 	check(w, "with a fixed node", false)
 	for _, n := range w.nodes {
-		w.tell(HostSilent{UUIDs: n.uuids})
+		w.tell(msg.HostSilent{UUIDs: n.uuids})
 	}
 	check(w, "with a fixed node that is silent", false)
 }
@@ -41,7 +42,7 @@ func TestPoolSilenceIsUnexpectedWhileAnIneligibleNodeRunsAGang(t *testing.T) {
 	w.running(2, simSpec(8, 8))
 	view := w.view(0, 2)
 	view.Eligible = false
-	w.tell(NodeChanged{view})
+	w.tell(msg.NodeChanged{Node: view})
 	if w.core.View().SilenceExpected() {
 		t.Error("a partitioned leader would stay in office and stop the gang")
 	}
@@ -66,7 +67,7 @@ func TestPoolNodeThatPausesTheAutoscalerIsReported(t *testing.T) {
 	w.awaitWanted("demand", 1)
 	view := w.view(0, 2)
 	view.Draining, view.Eligible = true, false
-	w.tell(NodeChanged{view})
+	w.tell(msg.NodeChanged{Node: view})
 	w.submit(simSpec(8, 8))
 	w.awaitWanted("demand", 2)
 	w.wantNoConditions()
@@ -93,7 +94,7 @@ func TestPoolNodeKeepsItsNameAfterScaleIn(t *testing.T) {
 	id := w.submit(simSpec(8, 8))
 	w.succeedsIn(id, 1)
 	w.awaitWanted("demand", 0)
-	w.tell(NodeRemoved{ID: "node-0"})
+	w.tell(msg.NodeRemoved{ID: "node-0"})
 	if members, nodes := w.core.View().Gang(id).Lanes, w.core.View().Nodes(); len(nodes) != 0 || members[0].NodeName != "client-0" {
 		t.Errorf("members %+v, nodes %+v", members, nodes)
 	}

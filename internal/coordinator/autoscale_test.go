@@ -3,12 +3,14 @@ package coordinator
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
@@ -36,7 +38,7 @@ func withPools(t *testing.T, pools ...capacity.Pool) *world {
 
 func (w *world) awaitPlan() {
 	w.t.Helper()
-	w.until(2, "a plan", func() bool { _, err := w.core.View().Pools(); return err == nil && w.core.deciding() })
+	w.until(2, "a plan", func() bool { _, err := w.core.View().Pools(); return err == nil && w.core.step.Deciding() })
 }
 
 func (w *world) pool(name string) gang.PoolStatus {
@@ -59,26 +61,26 @@ func (w *world) deliver(class string, count int) {
 			n.uuids = append(n.uuids, fmt.Sprintf("GPU-%d-%d", i, g))
 		}
 		w.nodes = append(w.nodes, n)
-		w.tell(NodeChanged{w.view(i, 2)})
-		w.tell(Inventory{n.gpus()})
-		w.tell(DriverUp{UUIDs: n.uuids})
+		w.tell(msg.NodeChanged{Node: w.view(i, 2)})
+		w.tell(msg.Inventory{GPUs: n.gpus()})
+		w.tell(msg.DriverUp{UUIDs: n.uuids})
 	}
 }
 
 // powerOff ends a node without notice. Nomad has not noticed yet.
 func (w *world) powerOff(n *simNode) {
 	w.cut(n)
-	w.tell(HostSilent{n.uuids})
+	w.tell(msg.HostSilent{UUIDs: n.uuids})
 }
 
 func (w *world) markDown(i int) {
 	w.nodes[i].dead = true
-	w.tell(NodeChanged{w.view(i, 2)})
+	w.tell(msg.NodeChanged{Node: w.view(i, 2)})
 }
 
 func (w *world) refusalOf(spec gang.Spec) error {
 	reply := len(w.answers) + 1
-	w.tell(SubmitRequest{Specs: []gang.Spec{spec}, Reply: reply})
+	w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Reply: reply})
 	return w.answers[reply].Err
 }
 
@@ -127,7 +129,7 @@ func TestPoolsAdmitWithFixedNodesButCountMembersOnce(t *testing.T) {
 	}
 	w.deliver("", 1)
 	w.must(w.refusalOf(simSpec(40, 8)))
-	w.tell(NodeRemoved{ID: "node-1"})
+	w.tell(msg.NodeRemoved{ID: "node-1"})
 	if w.refusalOf(simSpec(40, 8)) == nil {
 		t.Fatal("a removed fixed node still counts")
 	}
@@ -164,7 +166,7 @@ func TestPoolGrowsFromZeroAndReturns(t *testing.T) {
 	w.pass(time.Hour)
 	w.wantProblem("not been removed", "client-0")
 	w.markDown(0)
-	w.tell(NodeRemoved{ID: "node-1"})
+	w.tell(msg.NodeRemoved{ID: "node-1"})
 	w.pass(2 * planInterval)
 	w.wantNoConditions()
 	if p, nodes := w.pool("demand"), w.core.View().Nodes(); p.Wanted != 0 || p.HourlyCost != 0 || len(nodes) != 0 {
@@ -195,7 +197,7 @@ func TestPoolEvictionResumesFromACheckpoint(t *testing.T) {
 	w.awaitWanted("demand", 2)
 	w.deliver("demand", 2)
 	w.succeedsIn(id, 2)
-	if rec := w.core.gangs.get(id).rec; rec.Failures != 0 || rec.Attempts[0].SavedStep == 0 || rec.Attempts[0].Cause != "drained" {
+	if rec := w.core.gangs.Get(id).Record(); rec.Failures != 0 || rec.Attempts[0].SavedStep == 0 || rec.Attempts[0].Cause != "drained" {
 		t.Errorf("%d retries spent, attempts %+v", rec.Failures, rec.Attempts)
 	}
 }
@@ -222,10 +224,10 @@ func TestPoolCountsWaitForNomadAndTheNodes(t *testing.T) {
 		w := withPools(t, onDemandPool())
 		w.deliver("demand", 1)
 		w.restart(2)
-		w.tell(NodesListed{[]NodeView{w.view(0, 2)}}) // the copy that it had as a follower
+		w.tell(msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 2)}}) // the copy that it had as a follower
 		held := w.mail[late]
 		delete(w.mail, late)
-		w.until(2, "deciding", func() bool { return w.core.deciding() && len(w.mail) == 0 })
+		w.until(2, "deciding", func() bool { return w.core.step.Deciding() && len(w.mail) == 0 })
 		w.pass(2 * planInterval)
 		if _, err := w.core.View().Pools(); !errors.Is(err, gang.ErrNotNow) {
 			t.Errorf("without %s: %v", late, err)
@@ -258,7 +260,7 @@ func TestPoolKeepsANodeWithAnotherJob(t *testing.T) {
 	w.deliver("demand", 2)
 	view := w.view(0, 2)
 	view.OtherJobs = true
-	w.tell(NodeChanged{view})
+	w.tell(msg.NodeChanged{Node: view})
 	w.awaitWanted("demand", 1)
 	w.pass(10 * time.Minute)
 	if p := w.pool("demand"); p.Wanted != 1 || !w.core.Cluster().Node("node-0").Schedulable {
@@ -279,15 +281,17 @@ func runningOn(t *testing.T, class string) (*world, gang.ID, []*simKeeper) {
 }
 
 func TestPoolReclaimSpendsNoRetry(t *testing.T) {
-	crash := func(w *world, k *simKeeper) { w.tell(KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"}) }
+	crash := func(w *world, k *simKeeper) {
+		w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
+	}
 	for name, symptom := range map[string]func(*world, []*simKeeper){
 		"silence": func(*world, []*simKeeper) {},
 		"lost peer": func(w *world, k []*simKeeper) {
-			w.tell(KeeperError{Keeper: k[1].id(), Run: k[1].run, Class: ClassPeerLost, Retryable: true})
+			w.tell(msg.KeeperError{Keeper: k[1].id(), Run: k[1].run, Class: msg.ClassPeerLost, Retryable: true})
 		},
 		"crashed peer": func(w *world, k []*simKeeper) { crash(w, k[1]) },
 		"killed after a notice": func(w *world, k []*simKeeper) {
-			w.isSpot(k[0].node, &SpotNotice{Left: time.Minute})
+			w.isSpot(k[0].node, &msg.SpotNotice{Left: time.Minute})
 			crash(w, k[0])
 		},
 		"slow shutdown": func(w *world, k []*simKeeper) {
@@ -347,7 +351,7 @@ func TestPoolScaleInSpendsNoRetry(t *testing.T) {
 	w, id, _ := runningOn(t, "demand")
 	view := w.view(0, 2)
 	view.Eligible = false
-	w.tell(NodeChanged{view})
+	w.tell(msg.NodeChanged{Node: view})
 	w.powerOff(w.nodes[0])
 	w.elapse(simLease)
 	w.wantVerdict(id, failure.NodeReclaimed, gang.PartyNode, 0)
@@ -355,7 +359,7 @@ func TestPoolScaleInSpendsNoRetry(t *testing.T) {
 
 func TestPoolsDoNotExcuseOtherFailures(t *testing.T) {
 	w, id, k := runningOn(t, "spot")
-	w.tell(KeeperRankExit{Keeper: k[0].id(), Run: k[0].run, Message: "exit status 1"})
+	w.tell(msg.KeeperRankExit{Keeper: k[0].id(), Run: k[0].run, Message: "exit status 1"})
 	w.await(id, gang.Failed)
 	w.wantVerdict(id, failure.RunnerFailed, gang.PartyGang, 1)
 
@@ -379,7 +383,7 @@ func TestPoolsKeepANearDeadlineOffSpot(t *testing.T) {
 	w.succeedsIn(w.submit(spec), 1)
 	w.deliver("demand", 1)
 	w.succeedsIn(urgent, 1)
-	if m := w.core.gangs.get(urgent).rec.Members; m[0].Node != "node-2" {
+	if m := w.core.gangs.Get(urgent).Members(); m[0].Node != "node-2" {
 		t.Errorf("the urgent gang ran on %+v", m)
 	}
 }
@@ -389,7 +393,7 @@ func TestPoolsFollowTemplateConstraints(t *testing.T) {
 	small.Name, small.NodeClass, small.GPUs = "small", "small", 4
 	w := withPools(t, onDemandPool(), small)
 	only := feasibility.Requirements{Constraints: []feasibility.Constraint{{Attribute: "${node.class}", Operator: "=", Value: "small"}}}
-	w.tell(SubmitRequest{Specs: []gang.Spec{simSpec(8, 0)}, Templates: map[string]Template{"ddim": {Version: 1, Requirements: &only}}, Reply: 1})
+	w.tell(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 0)}, Templates: map[string]msg.Template{"ddim": {Version: 1, Requirements: &only}}, Reply: 1})
 	w.must(w.answers[1].Err)
 	w.awaitWanted("small", 2)
 	if p := w.pool("demand"); p.Wanted != 0 {
@@ -399,15 +403,15 @@ func TestPoolsFollowTemplateConstraints(t *testing.T) {
 
 func TestPoolsStopOrderingNodesThatATemplateRejects(t *testing.T) {
 	w := withPools(t, onDemandPool())
-	w.tell(TemplatePlacement{Name: "ddim", Version: 1, Requirements: feasibility.Requirements{Datacenters: []string{"west"}}})
+	w.tell(msg.TemplatePlacement{Name: "ddim", Version: 1, Requirements: feasibility.Requirements{Datacenters: []string{"west"}}})
 	id := w.submit(simSpec(8, 8))
 	w.awaitWanted("demand", 1)
-	w.tell(HoldRequest{ID: id, Held: true, Reply: 100})
+	w.tell(msg.HoldRequest{ID: id, Held: true, Reply: 100})
 	w.deliver("demand", 1)
 	view := w.view(0, 2)
 	view.Properties = &feasibility.Node{Datacenter: "east"}
-	w.tell(NodeChanged{view})
-	w.tell(HoldRequest{ID: id, Reply: 101})
+	w.tell(msg.NodeChanged{Node: view})
+	w.tell(msg.HoldRequest{ID: id, Reply: 101})
 	w.awaitWanted("demand", 0)
 	w.markDown(0)
 	w.pass(time.Minute)
@@ -424,7 +428,7 @@ func TestPoolNodesPrefetchWeights(t *testing.T) {
 	w.submit(spec)
 	w.awaitWanted("demand", 2)
 	w.deliver("demand", 1) // too few for the gang
-	w.tell(CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
+	w.tell(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
 	w.until(2, "a download", func() bool { return len(w.core.View().Weights(digest).Nodes) == 1 })
 	if p := w.pool("demand"); p.Wanted != 2 {
 		t.Errorf("pool: %+v", p)
@@ -458,7 +462,7 @@ func TestPoolReplacementOnTheSameGPUsIsNotAnExtraNode(t *testing.T) {
 	w.until(2, "ready nodes", func() bool { return w.pool("spot").Ready == 2 })
 	successor := w.view(0, 2)
 	successor.ID = "successor"
-	w.tell(NodeChanged{successor})
+	w.tell(msg.NodeChanged{Node: successor})
 	planned := w.now.Add(5 * time.Second)
 	w.until(2, "two planning rounds", func() bool { return w.now.After(planned) })
 	if p := w.pool("spot"); p.Wanted != 2 || p.Ready != 2 {
@@ -469,11 +473,17 @@ func TestPoolReplacementOnTheSameGPUsIsNotAnExtraNode(t *testing.T) {
 func TestPool_ASuccessorOnTheSameGPUsWithdrawsNoNotice(t *testing.T) {
 	w, _, _ := runningOn(t, "spot")
 	n := w.nodes[0]
-	w.tell(DriverUp{UUIDs: n.uuids, Spot: true, Notice: &SpotNotice{Left: time.Second, Reason: "reclaimed"}})
-	w.tell(HostSilent{n.uuids})
-	w.tell(HostHeard{n.uuids})
-	w.tell(DriverUp{UUIDs: n.uuids, Spot: true})
-	if phase := w.core.pools.phase(w.core.nodes.Observe(n.id), w.core.pools.poolOf(n.id)); phase != capacity.Reclaimed {
-		t.Errorf("the terminated node has phase %v", phase)
+	w.tell(msg.DriverUp{UUIDs: n.uuids, Spot: true, Notice: &msg.SpotNotice{Left: time.Second, Reason: "reclaimed"}})
+	w.tell(msg.HostSilent{UUIDs: n.uuids})
+	w.tell(msg.HostHeard{UUIDs: n.uuids})
+	w.tell(msg.DriverUp{UUIDs: n.uuids, Spot: true})
+	reclaimStored := func() bool {
+		return slices.ContainsFunc(slices.Collect(maps.Values(w.kv)), func(v []byte) bool { return strings.Contains(string(v), `"reclaimed_at"`) })
+	}
+	if reclaimStored() {
+		t.Fatal("the pool was planned before the successor reported")
+	}
+	if w.pass(planInterval); !reclaimStored() {
+		t.Errorf("the terminated node does not count as reclaimed: %+v", w.core.pools.Current().Pools)
 	}
 }

@@ -5,6 +5,10 @@ import (
 	"maps"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -17,9 +21,16 @@ const (
 	causeBudget scheduler.Cause = "budget"
 )
 
-// budgets knows which tenants have used up their own budget or their organization's. It is derived
+// budgets tracks which tenants have used up their own budget or their organization's. It is derived
 // from the ledger, and stores nothing.
 type budgets struct {
+	cfg         *Config
+	step        *step.Step
+	gangs       *gangs.Index
+	queue       *gangs.Queue
+	lanes       *lanes.Pool
+	checkpoints *checkpoints.Manager
+
 	exhausted map[string]budgetVerdict // by tenant
 	due       time.Time
 }
@@ -37,80 +48,80 @@ func (b *budgets) verdict(s *gang.Spec) budgetVerdict {
 	return b.exhausted[s.Tenant]
 }
 
-func (b *budgets) blocks(g *entry) bool { return b.verdict(g.spec).why != "" }
+// Exhausted says which budget keeps a gang from running, or returns "".
+func (b *budgets) Exhausted(g *gangs.Gang) string { return b.verdict(g.Spec()).why }
 
-// OverBudget says which budget a tenant has used up, or returns "".
-func (v View) OverBudget(tenant string) string { return v.core.budgets.exhausted[tenant].why }
+func (b *budgets) blocks(g *gangs.Gang) bool { return b.Exhausted(g) != "" }
 
-// enforceBudgets keeps the gangs of tenants without budget queued, and stops those that run.
+// enforce keeps the gangs of tenants without budget queued, and stops those that run.
 // They continue when the budget renews or is raised.
-func (c *Core) enforceBudgets() {
-	if !c.deciding() || c.now.Before(c.budgets.due) {
+func (b *budgets) enforce() {
+	if !b.step.Deciding() || b.step.Now().Before(b.due) {
 		return
 	}
-	before := c.budgets
-	c.budgets = budgets{c.View().exhaustedBudgets(), c.now.Add(budgetInterval)}
-	if !maps.Equal(before.exhausted, c.budgets.exhausted) {
-		for _, g := range c.gangs.all() {
-			if g.inEngine && before.blocks(g) != c.budgets.blocks(g) {
-				c.queue.tellHeld(g)
-				c.act(Changed{g.rec.ID})
+	before := *b
+	b.exhausted, b.due = b.exhaustedBudgets(), b.step.Now().Add(budgetInterval)
+	if !maps.Equal(before.exhausted, b.exhausted) {
+		for _, g := range b.gangs.All() {
+			if g.InEngine() && before.blocks(g) != b.blocks(g) {
+				b.queue.ReportHeld(g)
+				b.step.Notify(g.ID())
 			}
 		}
 	}
-	if len(c.budgets.exhausted) == 0 {
+	if len(b.exhausted) == 0 {
 		return
 	}
-	for _, l := range c.lanes.all() {
-		if g := c.gangs.active(l.laneRun()); g != nil && g.grace == nil && c.budgets.verdict(g.spec).stop {
-			c.leaveRoom(usual)
-			c.saveAndStop(g, scheduler.Stop{Cause: causeBudget, By: c.now.Add(maxLastSave)})
+	for _, l := range b.lanes.All() {
+		if g := b.gangs.Active(l.Run()); g != nil && !b.checkpoints.InGrace(g) && b.verdict(g.Spec()).stop {
+			b.step.Reserve()
+			b.checkpoints.SaveAndStop(g, scheduler.Stop{Cause: causeBudget, By: b.step.Now().Add(checkpoints.MaxLastSave)})
 		}
 	}
 }
 
 // exhaustedBudgets counts what was charged in each budget's period, and what running gangs have used.
-func (v View) exhaustedBudgets() map[string]budgetVerdict {
-	c, rules := v.core, v.core.cfg.Policy
+func (b *budgets) exhaustedBudgets() map[string]budgetVerdict {
+	rules := b.cfg.Policy
 	if !rules.HasBudgets() {
 		return nil
 	}
-	usage, byPeriod := v.Usage(), make(map[policy.Period]map[string]policy.Amount)
+	usage, byPeriod := b.lanes.Usage(), make(map[policy.Period]map[string]policy.Amount)
 	used := func(period policy.Period) map[string]policy.Amount {
 		if byPeriod[period] == nil {
-			start, _ := period.Bounds(c.now)
+			start, _ := period.Bounds(b.step.Now())
 			byPeriod[period] = usage.Since(start)
 		}
 		return byPeriod[period]
 	}
 	out := make(map[string]budgetVerdict)
-	note := func(tenant string, b policy.Budget, why string) {
+	note := func(tenant string, budget policy.Budget, why string) {
 		if why != "" {
-			out[tenant] = budgetVerdict{cmp.Or(out[tenant].why, why), out[tenant].stop || !b.KeepRunning}
+			out[tenant] = budgetVerdict{cmp.Or(out[tenant].why, why), out[tenant].stop || !budget.KeepRunning}
 		}
 	}
-	own := func(tenant string, b policy.Budget) {
-		if b.IsSet() {
-			note(tenant, b, b.Exhausted(used(b.Period)[tenant], c.now, "tenant", tenant))
+	own := func(tenant string, budget policy.Budget) {
+		if budget.IsSet() {
+			note(tenant, budget, budget.Exhausted(used(budget.Period)[tenant], b.step.Now(), "tenant", tenant))
 		}
 	}
 	for tenant, t := range rules.Tenants {
 		own(tenant, t.Budget)
 	}
-	if b := rules.Defaults.Budget; b.IsSet() {
-		for tenant := range used(b.Period) {
+	if budget := rules.Defaults.Budget; budget.IsSet() {
+		for tenant := range used(budget.Period) {
 			own(tenant, rules.Tenant(tenant).Budget)
 		}
 	}
 	shared := make(map[string]policy.Amount)
-	for _, t := range c.cfg.Rules.Tenants {
-		if b := rules.Organizations[t.Organization]; b.IsSet() {
-			shared[t.Organization] = shared[t.Organization].Plus(used(b.Period)[t.Name])
+	for _, t := range b.cfg.Rules.Tenants {
+		if budget := rules.Organizations[t.Organization]; budget.IsSet() {
+			shared[t.Organization] = shared[t.Organization].Plus(used(budget.Period)[t.Name])
 		}
 	}
-	for _, t := range c.cfg.Rules.Tenants {
-		b := rules.Organizations[t.Organization]
-		note(t.Name, b, b.Exhausted(shared[t.Organization], c.now, "organization", t.Organization))
+	for _, t := range b.cfg.Rules.Tenants {
+		budget := rules.Organizations[t.Organization]
+		note(t.Name, budget, budget.Exhausted(shared[t.Organization], b.step.Now(), "organization", t.Organization))
 	}
 	return out
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -12,25 +14,25 @@ func TestBulkCancellationWaitsForTheArchive(t *testing.T) {
 	w := keepsTwo(t, 10)
 	core, now := w.core, w.now
 	core.cfg.MaxQueue = 2 * count
-	for range count / MaxSpecs {
-		core.Step(now, SubmitRequest{Specs: slices.Repeat([]gang.Spec{simSpec(8, 8)}, MaxSpecs)})
+	for range count / gangs.MaxSpecs {
+		core.Step(now, msg.SubmitRequest{Specs: slices.Repeat([]gang.Spec{simSpec(8, 8)}, gangs.MaxSpecs)})
 	}
-	var inputs []Input
-	for _, g := range slices.Backward(core.gangs.all()) {
-		if g.rec.State == gang.Queued {
-			inputs = append(inputs, CancelRequest{ID: g.rec.ID})
+	var inputs []msg.Input
+	for _, g := range slices.Backward(core.gangs.All()) {
+		if g.State() == gang.Queued {
+			inputs = append(inputs, msg.CancelRequest{ID: g.ID()})
 		}
 	}
 	cancelled, archived := len(inputs), 0
 	for len(inputs) > 0 {
-		out := core.Step(now, append(inputs, Tick{})...)
+		out := core.Step(now, append(inputs, msg.Tick{})...)
 		inputs, now = nil, now.Add(keptInterval)
 		for _, a := range out.Actions {
 			switch a := a.(type) {
-			case Fault:
+			case msg.Fault:
 				t.Fatal(a.Err)
-			case ArchiveGang:
-				inputs, archived = append(inputs, GangArchived{Gang: a.Gang.ID}), archived+1
+			case msg.ArchiveGang:
+				inputs, archived = append(inputs, msg.GangArchived{Gang: a.Gang.ID}), archived+1
 			}
 		}
 	}

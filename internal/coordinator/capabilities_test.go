@@ -3,6 +3,7 @@ package coordinator
 import (
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -18,12 +19,12 @@ func TestGangAvoidsAKeeperWithoutARequiredCapability(t *testing.T) {
 		id := w.submit(spec)
 		w.until(2, "a keeper", func() bool { return len(w.keepers) == 1 })
 		k := w.keepersInOrder()[0]
-		hello := w.mail[string(k.lane)][0].(KeeperAdmit)
+		hello := w.mail[string(k.lane)][0].(msg.KeeperAdmit)
 		hello.Capabilities = nil
 		w.mail[string(k.lane)][0] = hello
-		outdated := w.core.gangs.get(id).rec.Members[0].Node
+		outdated := w.core.gangs.Get(id).Members()[0].Node
 		w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-		r, stays := w.core.gangs.get(id).rec, attempts == 1
+		r, stays := w.core.gangs.Get(id).Record(), attempts == 1
 		if r.Attempt != attempts || r.Failures != 0 || (r.Members[0].Node == outdated) != stays {
 			t.Errorf("attempt %d on %s after %d failures; want attempt %d, with %s outdated", r.Attempt, r.Members[0].Node, r.Failures, attempts, outdated)
 		}

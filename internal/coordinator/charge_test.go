@@ -7,40 +7,43 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// widestGang adds a gang of gang.MaxGPUs members whose lanes have been held for a second.
-func widestGang(c *Core, name string) *entry {
+// widestGang adds a gang of gang.MaxGPUs members.
+func widestGang(c *Core, name string, now time.Time) *gangs.Gang {
 	spec := simSpec(gang.MaxGPUs, 1)
 	spec.Name = name
-	g := newEntry(spec, c.gangs.nextSeq(c.now), c.now)
-	g.rec.PerNode = 1
-	c.gangs.insert(g)
+	rec := gangs.New(spec, c.gangs.NextSeq(now), now).Record()
+	rec.PerNode = 1
 	for i := range gang.MaxGPUs {
-		m := gang.Member{Node: fmt.Sprintf("%036d", i), GPUs: []int{0}, Lane: gang.SealKey("").Installation().LaneID(g.rec.ID, g.rec.Fence, 1, i)}
-		l := &lane{rec: gang.Lane{ID: m.Lane, Node: m.Node, GPUs: m.GPUs, Why: strings.Repeat("x", maxWhy)}}
-		l.seat(g, i, c.now.Add(-time.Second), time.Minute)
-		g.rec.Members, g.lanes = append(g.rec.Members, m), append(g.lanes, l)
+		lane := gang.SealKey("").Installation().LaneID(rec.ID, rec.Fence, 1, i)
+		rec.Members = append(rec.Members, gang.Member{Node: fmt.Sprintf("%036d", i), GPUs: []int{0}, Lane: lane})
 	}
-	return g
+	return c.gangs.Restore(&rec, &spec)
 }
 
 // A leader can die after any transaction, so each must leave the records in agreement.
 func TestChargesOfWideGangsAreAtomic(t *testing.T) {
 	c := NewCore(Config{Rules: worldRules})
-	c.now = time.Unix(1_800_000_000, 0)
-	gangs := []*entry{widestGang(c, "a"), widestGang(c, "b"), widestGang(c, "c")}
+	now := time.Unix(1_800_000_000, 0)
+	gangs := []*gangs.Gang{widestGang(c, "a", now), widestGang(c, "b", now), widestGang(c, "c", now)}
 	const lanesEach = 60
-	for i := range lanesEach {
-		for _, g := range gangs {
-			c.touch(g)
-			c.lanes.charge(g.lanes[i])
+	out := c.step.Run(now, func() {
+		for i := range lanesEach {
+			for _, g := range gangs {
+				c.gangs.BackOff(g, time.Time{}) // an unrelated write of the gang
+				m := g.Members()[i]
+				c.lanes.Restore(gang.Lane{ // a closed lane is charged at once
+					ID: m.Lane, State: gang.LaneClosed, Node: m.Node, GPUs: m.GPUs, Why: strings.Repeat("x", maxWhy),
+					Gang: g.ID(), Member: i, Tenant: g.Tenant(), Held: gang.Millis(now.Add(-time.Second)),
+				})
+			}
 		}
-	}
-	c.cut()
+	})
 	millis, totals := make(map[string]int64), make(map[string]int64)
-	for i, batch := range c.out.Batches {
+	for i, batch := range out.Batches {
 		for _, change := range batch {
 			var stored struct {
 				GPUMillis int64   `json:"gpu_ms"`

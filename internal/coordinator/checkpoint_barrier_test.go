@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -13,13 +15,13 @@ type barrierWorld struct {
 	*world
 	id      gang.ID
 	members [2]*simKeeper
-	order   SaveRun // the latest
+	order   msg.SaveRun // the latest
 }
 
 func startMuteGang(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 	w := &barrierWorld{world: ready(t, 45, 2, 1)}
 	w.mute, w.runSteps = true, 1_000_000
-	w.onSave = func(k *simKeeper, a SaveRun) {
+	w.onSave = func(k *simKeeper, a msg.SaveRun) {
 		if w.members[k.first/8], w.order = k, a; a.Collect {
 			w.storesShards(k, a.Step)
 		}
@@ -35,20 +37,20 @@ func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
 	w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every, s.MaxRun = every, maxRun })
 	w.until(2, "the order to save", func() bool { return w.members[0] != nil && w.members[1] != nil })
 	if w.order.Passive {
-		w.status(0, KeeperSaveStatus{HasHandler: true})
+		w.status(0, msg.KeeperSaveStatus{HasHandler: true})
 		w.until(2, "the signal", func() bool { return !w.order.Passive })
 	}
 	return w
 }
 
-func (w *barrierWorld) entry() *entry { return w.core.gangs.get(w.id) }
+func (w *barrierWorld) entry() *gangs.Gang { return w.core.gangs.Get(w.id) }
 
 func (w *barrierWorld) runFor(d time.Duration) {
 	end := w.now.Add(d)
 	w.until(2, "time has passed", func() bool { return !w.now.Before(end) })
 }
 
-func (w *barrierWorld) status(member int, s KeeperSaveStatus) {
+func (w *barrierWorld) status(member int, s msg.KeeperSaveStatus) {
 	k := w.members[member]
 	s.Keeper, s.Run, s.Step = k.id(), k.run, w.order.Step
 	w.post(string(k.lane), s)
@@ -57,28 +59,28 @@ func (w *barrierWorld) status(member int, s KeeperSaveStatus) {
 
 func TestUploadWaitsUntilAllMembersHaveSettled(t *testing.T) {
 	w := newBarrierWorld(t, 0, 0)
-	if ran := w.core.ranFor(w.entry()); ran < muteEvery/2 {
+	if ran := w.entry().RanFor(w.core.step.Now()); ran < plainEvery/2 {
 		t.Errorf("first signal after %v", ran)
 	}
-	w.status(0, KeeperSaveStatus{})
-	w.status(1, KeeperSaveStatus{})
-	w.status(1, KeeperSaveStatus{Waiting: "writing"})
-	w.status(0, KeeperSaveStatus{Written: true})
-	w.status(1, KeeperSaveStatus{Linger: 5 * time.Second})
+	w.status(0, msg.KeeperSaveStatus{})
+	w.status(1, msg.KeeperSaveStatus{})
+	w.status(1, msg.KeeperSaveStatus{Waiting: "writing"})
+	w.status(0, msg.KeeperSaveStatus{Written: true})
+	w.status(1, msg.KeeperSaveStatus{Linger: 5 * time.Second})
 	if w.order.Collect {
 		t.Fatal("upload began early")
 	}
 	w.runFor(6 * time.Second)
-	if len(w.entry().rec.Saved) != 1 {
-		t.Errorf("checkpoints: %v", w.entry().rec.Saved)
+	if len(w.entry().Saved()) != 1 {
+		t.Errorf("checkpoints: %v", w.entry().Saved())
 	}
 }
 
 func TestStalledSaveKeepsTheKeepersReason(t *testing.T) {
 	w := newBarrierWorld(t, time.Second, 0)
-	w.status(0, KeeperSaveStatus{Waiting: "state.pt"})
-	w.runFor(w.entry().spec.StallTimeout() + time.Second)
-	if rec := w.entry().rec; !strings.Contains(rec.CheckpointError, "state.pt") || rec.State != gang.Running {
+	w.status(0, msg.KeeperSaveStatus{Waiting: "state.pt"})
+	w.runFor(w.entry().Spec().StallTimeout() + time.Second)
+	if rec := w.entry().Record(); !strings.Contains(rec.CheckpointError, "state.pt") || rec.State != gang.Running {
 		t.Errorf("%s: %q", rec.State, rec.CheckpointError)
 	}
 }
@@ -87,13 +89,21 @@ func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
 	for written, interval := range map[bool]time.Duration{true: 20 * time.Second, false: longestInterval} {
 		w := newBarrierWorld(t, 10*time.Second, 0)
 		for member, k := range w.members {
-			w.post(string(k.lane), KeeperInterrupted{Keeper: k.id(), Run: k.run})
-			w.status(member, KeeperSaveStatus{Written: written, Exited: true})
+			w.post(string(k.lane), msg.KeeperInterrupted{Keeper: k.id(), Run: k.run})
+			w.status(member, msg.KeeperSaveStatus{Written: written, Exited: true})
 		}
 		g := w.entry()
-		w.until(1, "the second attempt", func() bool { return g.rec.Attempt == 2 && g.rec.State == gang.Running })
-		if (g.resumed != nil) != written || g.rec.Failures != 0 || g.saveEvery() != interval {
-			t.Errorf("written=%t: resumed from %v after %d failures, interval %v", written, g.resumed, g.rec.Failures, g.saveEvery())
+		w.until(1, "the second attempt", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
+		if (g.Resumed() != nil) != written || g.Failures() != 0 {
+			t.Errorf("written=%t: resumed from %v after %d failures", written, g.Resumed(), g.Failures())
+		}
+		w.until(1, "the first look", func() bool { return w.order.Run == g.Run() })
+		w.status(0, msg.KeeperSaveStatus{HasHandler: true})
+		if w.jump(g.RunBegan().Add(interval - time.Second).Sub(w.now)); !w.order.Passive {
+			t.Errorf("written=%t: signalled before %v", written, interval)
+		}
+		if w.jump(time.Second); w.order.Passive {
+			t.Errorf("written=%t: not signalled after %v", written, interval)
 		}
 	}
 }
@@ -101,10 +111,10 @@ func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
 func TestMaxRunWaitsBrieflyForALastCheckpoint(t *testing.T) {
 	for _, written := range []bool{true, false} {
 		w := newBarrierWorld(t, time.Hour, 5*time.Second)
-		w.status(0, KeeperSaveStatus{Written: written})
-		w.status(1, KeeperSaveStatus{Linger: time.Minute})
+		w.status(0, msg.KeeperSaveStatus{Written: written})
+		w.status(1, msg.KeeperSaveStatus{Linger: time.Minute})
 		w.runFor(2 * maxRunGrace)
-		if rec := w.entry().rec; rec.State != gang.Failed || (len(rec.Saved) == 1) != written || !w.order.Urgent {
+		if rec := w.entry().Record(); rec.State != gang.Failed || (len(rec.Saved) == 1) != written || !w.order.Urgent {
 			t.Errorf("written=%t: %s with %v after %+v", written, rec.State, rec.Saved, w.order)
 		}
 	}

@@ -4,17 +4,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // failedWithCheckpoints returns a gang of two members that saved twice and then failed.
-func (w *world) failedWithCheckpoints() *entry {
+func (w *world) failedWithCheckpoints() *gangs.Gang {
 	w.t.Helper()
 	w.runSteps = 30
-	g := w.core.gangs.get(w.submit(saver("production", 16, 8)))
-	w.until(2, "two checkpoints", func() bool { return len(g.rec.Saved) == gang.MaxSaved })
-	w.tell(KeeperError{Keeper: g.lanes[0].keeper(), Run: g.run(), Class: "internal"})
-	w.until(2, "failure", func() bool { return g.rec.State == gang.Failed && g.rec.Unlisted == 0 })
+	g := w.core.gangs.Get(w.submit(saver("production", 16, 8)))
+	w.until(2, "two checkpoints", func() bool { return len(g.Saved()) == gang.MaxSaved })
+	w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
+	w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.Unlisted() == 0 })
 	return g
 }
 
@@ -25,26 +28,26 @@ func resuming(from gang.ID) gang.Spec {
 }
 
 // downloading returns a gang whose members are all downloading an inherited checkpoint.
-func (w *world) downloading() *entry {
+func (w *world) downloading() *gangs.Gang {
 	w.t.Helper()
 	w.slowPrefetch = true
-	g := w.core.gangs.get(w.submit(resuming(w.failedWithCheckpoints().rec.ID)))
+	g := w.core.gangs.Get(w.submit(resuming(w.failedWithCheckpoints().ID())))
 	w.awaitPrefetch(g)
 	return g
 }
 
-func (w *world) awaitPrefetch(g *entry) {
+func (w *world) awaitPrefetch(g *gangs.Gang) {
 	w.t.Helper()
 	w.until(2, "parallel downloads", func() bool {
-		return g.rec.State == gang.Launching && g.lanes[0].prefetching() && g.lanes[1].prefetching()
+		return g.State() == gang.Launching && g.Lanes()[0].Prefetching() && g.Lanes()[1].Prefetching()
 	})
 }
 
 // elapse advances the clock in ticks, repeating the given inputs. No keeper acts meanwhile.
-func (w *world) elapse(d time.Duration, repeat ...Input) {
+func (w *world) elapse(d time.Duration, repeat ...msg.Input) {
 	for end := w.now.Add(d); w.now.Before(end); {
 		w.now = w.now.Add(4 * time.Second)
-		for _, in := range append(repeat, Tick{}) {
+		for _, in := range append(repeat, msg.Tick{}) {
 			w.tell(in)
 		}
 	}
@@ -53,15 +56,15 @@ func (w *world) elapse(d time.Duration, repeat ...Input) {
 func TestRestoreDeadlineFollowsProgress(t *testing.T) {
 	w := ready(t, 1, 2, 2)
 	g := w.downloading()
-	w.tell(KeeperPrefetched{Keeper: g.lanes[0].keeper(), Run: g.run()})
-	w.elapse(20*time.Minute, KeeperCheckpointProgress{g.lanes[1].keeper(), g.run()})
-	if g.rec.State != gang.Launching || w.counts["resumed"] != 0 {
-		t.Fatalf("gang is %s with %d members started: %s", g.rec.State, w.counts["resumed"], g.rec.Why)
+	w.tell(msg.KeeperPrefetched{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
+	w.elapse(20*time.Minute, msg.KeeperCheckpointProgress{Keeper: g.Lanes()[1].Keeper(), Run: g.Run()})
+	if g.State() != gang.Launching || w.counts["resumed"] != 0 {
+		t.Fatalf("gang is %s with %d members started: %s", g.State(), w.counts["resumed"], g.Why())
 	}
-	w.tell(KeeperPrefetched{Keeper: g.lanes[1].keeper(), Run: g.run()})
-	w.until(2, "success", func() bool { return g.rec.State == gang.Succeeded })
-	if g.rec.Attempt != 1 || w.counts["resumed"] != 2 {
-		t.Errorf("%d attempts, %d members resumed", g.rec.Attempt, w.counts["resumed"])
+	w.tell(msg.KeeperPrefetched{Keeper: g.Lanes()[1].Keeper(), Run: g.Run()})
+	w.until(2, "success", func() bool { return g.State() == gang.Succeeded })
+	if g.Attempt() != 1 || w.counts["resumed"] != 2 {
+		t.Errorf("%d attempts, %d members resumed", g.Attempt(), w.counts["resumed"])
 	}
 }
 
@@ -69,7 +72,7 @@ func TestStalledRestoreKeepsCheckpoints(t *testing.T) {
 	w := ready(t, 2, 2, 2)
 	g := w.downloading()
 	w.elapse(gang.DefaultStallTimeout + time.Second)
-	if r := g.rec; r.Failures != 1 || len(r.Avoid) != 0 || len(r.Saved) != gang.MaxSaved || !mentions(r.CheckpointError, "stall_timeout") {
+	if r := g.Record(); r.Failures != 1 || len(r.Avoid) != 0 || len(r.Saved) != gang.MaxSaved || !mentions(r.CheckpointError, "stall_timeout") {
 		t.Errorf("record = %+v", r)
 	}
 }
@@ -77,18 +80,18 @@ func TestStalledRestoreKeepsCheckpoints(t *testing.T) {
 func TestEachDamagedCheckpointIsTriedOnce(t *testing.T) {
 	w := ready(t, 3, 2, 2)
 	g := w.downloading()
-	w.verifyErr = ErrCheckpointDamaged
-	for _, want := range g.rec.Saved {
-		if w.awaitPrefetch(g); *g.resumed != want {
-			t.Fatalf("resuming from %+v, want %+v", g.resumed, want)
+	w.verifyErr = msg.ErrCheckpointDamaged
+	for _, want := range g.Saved() {
+		if w.awaitPrefetch(g); *g.Resumed() != want {
+			t.Fatalf("resuming from %+v, want %+v", g.Resumed(), want)
 		}
-		run := g.run()
-		for _, l := range g.lanes {
-			w.tell(KeeperPrefetched{Keeper: l.keeper(), Run: run, Err: "bad sum", Unusable: true, Damaged: true})
+		run := g.Run()
+		for _, l := range g.Lanes() {
+			w.tell(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: run, Err: "bad sum", Unusable: true, Damaged: true})
 		}
 	}
-	w.until(2, "failure", func() bool { return g.rec.State == gang.Failed && !g.rec.Saves })
-	if r := g.rec; r.Attempt != gang.MaxSaved+1 || r.Failures != 0 || !mentions(r.CheckpointError, "bad sum") || len(w.saved[g.resumeFrom()]) != gang.MaxSaved {
+	w.until(2, "failure", func() bool { return g.State() == gang.Failed && !g.Saves() })
+	if r := g.Record(); r.Attempt != gang.MaxSaved+1 || r.Failures != 0 || !mentions(r.CheckpointError, "bad sum") || len(w.saved[g.ResumeFrom()]) != gang.MaxSaved {
 		t.Errorf("record = %+v; stored: %v", r, w.saved)
 	}
 }
@@ -96,18 +99,21 @@ func TestEachDamagedCheckpointIsTriedOnce(t *testing.T) {
 func TestSaveDeadlineFollowsProgress(t *testing.T) {
 	w := ready(t, 4, 1, 1)
 	w.runSteps = 30
-	g := w.core.gangs.get(w.submit(saver("production", 8, 8)))
-	w.until(1, "a save", func() bool { return g.saving != nil })
-	save := g.saving
-	w.elapse(30*time.Minute, KeeperCheckpointProgress{g.lanes[0].keeper(), g.run()})
-	if g.saving != save || g.rec.State != gang.Running {
-		t.Fatalf("a progressing save was abandoned: %+v", g.rec)
+	g := w.core.gangs.Get(w.submit(saver("production", 8, 8)))
+	w.until(1, "a save", func() bool { return w.saving[g.Run()].step != 0 })
+	orders := w.counts["msg.SaveRun"]
+	w.elapse(30*time.Minute, msg.KeeperCheckpointProgress{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
+	if w.counts["msg.SaveRun"] != orders || g.CheckpointError() != "" || g.State() != gang.Running {
+		t.Fatalf("a progressing save was abandoned: %+v", g.Record())
 	}
 	w.elapse(gang.DefaultStallTimeout + time.Second)
-	if g.saving == save || g.rec.State != gang.Running || !mentions(g.rec.CheckpointError, "stall_timeout") {
-		t.Fatalf("after a stall: %+v", g.rec)
+	if g.State() != gang.Running || !mentions(g.CheckpointError(), "stall_timeout") {
+		t.Fatalf("after a stall: %+v", g.Record())
 	}
-	w.until(1, "a save that clears the error", func() bool { return g.rec.CheckpointError == "" })
+	if w.elapse(saveAgain); w.counts["msg.SaveRun"] == orders {
+		t.Fatal("the stalled save was not replaced")
+	}
+	w.until(1, "a save that clears the error", func() bool { return g.CheckpointError() == "" })
 }
 
 func TestGangWithoutProtocolIsNeverHung(t *testing.T) {
@@ -115,7 +121,7 @@ func TestGangWithoutProtocolIsNeverHung(t *testing.T) {
 	w.mute = true
 	id, _ := w.running(1, saver("production", 8, 8))
 	if w.elapse(time.Hour); w.state(id) != gang.Running {
-		t.Errorf("gang is %s: %s", w.state(id), w.core.gangs.get(id).rec.Why)
+		t.Errorf("gang is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
 	}
 }
 
@@ -126,10 +132,11 @@ func TestFileCheckpointNeedsACapableKeeper(t *testing.T) {
 		w.mute, w.runSteps = withoutProtocol, 1000
 		spec := saver("production", 8, 8)
 		spec.Checkpoint.Every = time.Second
-		g := w.core.gangs.get(w.submit(spec))
-		w.until(1, "a checkpoint", func() bool { return len(g.rec.Saved) > 0 })
-		g.resume()
-		if lacks := new(lane).lacks(g); lacks.Has(gang.CapabilityFileCheckpoints) != withoutProtocol {
+		g := w.core.gangs.Get(w.submit(spec))
+		w.until(1, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
+		w.tell(msg.LaneJobRemoved{Lane: g.Members()[0].Lane})
+		w.until(1, "it resumes", func() bool { return g.Resumed() != nil })
+		if lacks := new(lanes.Lane).Lacks(g); lacks.Has(gang.CapabilityFileCheckpoints) != withoutProtocol {
 			t.Errorf("without protocol: %t; an older keeper lacks %v", withoutProtocol, lacks)
 		}
 	}

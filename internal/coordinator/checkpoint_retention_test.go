@@ -5,24 +5,26 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 func (w *world) refusesResume(spec gang.Spec) bool {
-	_, err := w.core.accept(SubmitRequest{Specs: []gang.Spec{spec}})
+	_, err := w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{spec}})
 	return isRefusal(err, "resume_from")
 }
 
 func (w *world) jump(d time.Duration) {
 	w.now = w.now.Add(d)
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 }
 
 func TestRetainedCheckpointSurvivesFailoverAndExpires(t *testing.T) {
 	w := ready(t, 1, 2, 2)
-	id := w.failedWithCheckpoints().rec.ID
+	id := w.failedWithCheckpoints().ID()
 	w.restart(2)
-	w.until(2, "a new leader", func() bool { return w.core.deciding() })
+	w.until(2, "a new leader", func() bool { return w.core.step.Deciding() })
 	w.jump(gang.DefaultRetain - time.Hour)
 	stranger := resuming(id)
 	stranger.Tenant = "stranger"
@@ -37,19 +39,19 @@ func TestRetainedCheckpointSurvivesFailoverAndExpires(t *testing.T) {
 	if w.jump(time.Hour); !w.refusesResume(resuming(id)) {
 		t.Error("an expired checkpoint can be resumed")
 	}
-	w.until(2, "deletion", func() bool { return len(w.saved) == 0 && !w.core.gangs.get(id).rec.Saves })
+	w.until(2, "deletion", func() bool { return len(w.saved) == 0 && !w.core.gangs.Get(id).Saves() })
 }
 
 func TestExpiredCheckpointStaysWhileInUse(t *testing.T) {
 	w := ready(t, 2, 2, 2)
 	source := w.failedWithCheckpoints()
 	w.running(2, simSpec(16, 8))
-	queued := w.submit(resuming(source.rec.ID))
-	if w.jump(2 * gang.DefaultRetain); source.rec.RetainedUntil == 0 {
+	queued := w.submit(resuming(source.ID()))
+	if w.jump(2 * gang.DefaultRetain); source.RetainedUntil() == 0 {
 		t.Fatal("a queued gang lost its checkpoint")
 	}
-	w.tell(CancelRequest{ID: queued, Reply: 900})
-	w.until(2, "cancellation", func() bool { return !w.core.gangs.get(queued).rec.Saves })
+	w.tell(msg.CancelRequest{ID: queued, Reply: 900})
+	w.until(2, "cancellation", func() bool { return !w.core.gangs.Get(queued).Saves() })
 	w.jump(retainedInterval)
 	w.until(2, "deletion", func() bool { return len(w.saved) == 0 })
 }
@@ -57,14 +59,33 @@ func TestExpiredCheckpointStaysWhileInUse(t *testing.T) {
 func TestRetentionLimitChargesTheLargestTenant(t *testing.T) {
 	w := ready(t, 3, 1, 1)
 	k := w.core.checkpoints
-	gangs := make([]*entry, maxRetained+1)
+	gangs := make([]*gangs.Gang, maxRetained+1)
 	for i := range gangs {
-		gangs[i] = &entry{rec: gang.Record{ID: gang.ID(fmt.Sprint("g", i)), Tenant: "large", RetainedUntil: gang.Millis(w.now.Add(time.Hour)) + int64(i)}}
-		k.dropSaved(gangs[i])
+		rec := gang.Record{ID: gang.ID(fmt.Sprint("g", i)), State: gang.Failed, Tenant: "large", RetainedUntil: gang.Millis(w.now.Add(time.Hour)) + int64(i)}
+		if i == 0 {
+			rec.Tenant = "small"
+		}
+		gangs[i] = w.core.gangs.Restore(&rec, new(gang.Spec))
+		k.Restored(gangs[i])
 	}
-	gangs[0].rec.Tenant = "small"
-	k.expireRetained(w.core.nodes.ClockError)
-	if len(k.retained) != maxRetained || gangs[1].rec.RetainedUntil != 0 {
-		t.Errorf("%d retained; the large tenant's oldest: %+v", len(k.retained), gangs[1].rec)
+	k.ExpireRetained(w.core.nodes.ClockError)
+	for i, g := range gangs {
+		if (g.RetainedUntil() == 0) != (i == 1) {
+			t.Errorf("gang %d is retained until %d; only the large tenant's oldest should expire", i, g.RetainedUntil())
+		}
+	}
+}
+
+func TestCheckpoints_KeepNoStateForArchivedGangs(t *testing.T) {
+	w := keepsTwo(t, 4)
+	var entries []int
+	for range 5 {
+		id := w.submit(saver("production", 8, 8))
+		w.await(id, gang.Succeeded)
+		w.until(2, "archiving", func() bool { return w.recordsOfGangs() <= 2 })
+		entries = append(entries, w.size("checkpoints."))
+	}
+	if len(w.archived) != 3 || entries[4] > entries[1] {
+		t.Errorf("%d gangs are archived; entries after each gang: %v", len(w.archived), entries)
 	}
 }

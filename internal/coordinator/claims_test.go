@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -15,8 +16,8 @@ func TestAKeeperSpeaksForItsOwnGang(t *testing.T) {
 	_, forgers := w.running(2, simSpec(8, 8))
 	victim, keepers := w.running(2, simSpec(8, 8))
 	w.ignores(victim, forged(forgers[0].id(), keepers[0].run))
-	if l := w.core.lanes.get(keepers[0].lane); l.rec.State != gang.LaneBusy {
-		t.Errorf("its lane is %s", l.rec.State)
+	if l := w.core.lanes.Get(keepers[0].lane); l.State() != gang.LaneBusy {
+		t.Errorf("its lane is %s", l.State())
 	}
 }
 
@@ -25,7 +26,7 @@ func TestReportsOfAnotherAttempt(t *testing.T) {
 	w := ready(t, 308, 2, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	for _, attempt := range []int{0, 2} {
-		w.ignores(id, forged(keepers[0].id(), Run{id, attempt}))
+		w.ignores(id, forged(keepers[0].id(), msg.Run{Gang: id, Attempt: attempt}))
 	}
 }
 
@@ -44,7 +45,7 @@ func TestATermThatNeverWas(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			id, keepers := w.running(2, simSpec(8, 8))
 			for range 3 {
-				w.tell(KeeperAdmit{Keeper: keepers[0].id(), State: KeeperBusy, Run: keepers[0].run, Term: term})
+				w.tell(msg.KeeperAdmit{Keeper: keepers[0].id(), State: msg.KeeperBusy, Run: keepers[0].run, Term: term})
 			}
 			if raised, is := w.kv[gang.EpochKey]; is || w.core.cfg.Fence != now {
 				t.Errorf("the epoch is %q, the term %v", raised, w.core.cfg.Fence)
@@ -60,7 +61,7 @@ func TestARestoreEndsOneTerm(t *testing.T) {
 	w := ready(t, 310, 2, 2)
 	w.fence = 100
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	id, keepers := w.running(2, simSpec(8, 8))
 	old := keepers[0].term
 	w.fence = 0 // of new servers
@@ -68,7 +69,7 @@ func TestARestoreEndsOneTerm(t *testing.T) {
 	w.until(2, "the next term", func() bool { return w.core.cfg.Fence.Epoch == 2 })
 	now := w.core.cfg.Fence
 	for range 3 {
-		w.tell(KeeperAdmit{Keeper: keepers[0].id(), State: KeeperBusy, Run: keepers[0].run, Term: old})
+		w.tell(msg.KeeperAdmit{Keeper: keepers[0].id(), State: msg.KeeperBusy, Run: keepers[0].run, Term: old})
 	}
 	w.succeedsIn(id, 1)
 	if w.core.cfg.Fence != now {
@@ -77,29 +78,29 @@ func TestARestoreEndsOneTerm(t *testing.T) {
 }
 
 // forged is all that a keeper can say of a run that is not its own.
-func forged(as Keeper, of Run) []Input {
-	return []Input{
-		KeeperResult{Keeper: as, Run: of, Artifact: &gang.Artifact{Key: "artifacts/forged", SHA256: "forged"}},
-		KeeperError{Keeper: as, Run: of, Class: "forged"},
-		KeeperRankExit{Keeper: as, Run: of},
-		KeeperSaved{Keeper: as, Run: of, Step: 7, Shards: []Shard{{Key: "forged"}}},
-		KeeperMissed{Keeper: as, Run: of, Done: 1 << 30},
-		KeeperCommitted{Keeper: as, Run: of, Step: 7},
-		KeeperStage{Keeper: as, Run: of, Stage: "forged"},
-		KeeperStep{Keeper: as, Run: of, N: 9, RankStep: RankStep{I: 9}},
-		KeeperAccepted{Keeper: as, Run: of, MasterPort: 1, Mute: true},
-		KeeperEnded{Keeper: as, Run: of, Outcome: OutcomeSucceeded},
-		KeeperRefused{Keeper: as, Run: of},
+func forged(as msg.Keeper, of msg.Run) []msg.Input {
+	return []msg.Input{
+		msg.KeeperResult{Keeper: as, Run: of, Artifact: &gang.Artifact{Key: "artifacts/forged", SHA256: "forged"}},
+		msg.KeeperError{Keeper: as, Run: of, Class: "forged"},
+		msg.KeeperRankExit{Keeper: as, Run: of},
+		msg.KeeperSaved{Keeper: as, Run: of, Step: 7, Shards: []msg.Shard{{Key: "forged"}}},
+		msg.KeeperMissed{Keeper: as, Run: of, Done: 1 << 30},
+		msg.KeeperCommitted{Keeper: as, Run: of, Step: 7},
+		msg.KeeperStage{Keeper: as, Run: of, Stage: "forged"},
+		msg.KeeperStep{Keeper: as, Run: of, N: 9, RankStep: msg.RankStep{I: 9}},
+		msg.KeeperAccepted{Keeper: as, Run: of, MasterPort: 1, Mute: true},
+		msg.KeeperEnded{Keeper: as, Run: of, Outcome: msg.OutcomeSucceeded},
+		msg.KeeperRefused{Keeper: as, Run: of},
 	}
 }
 
 // ignores expects that nothing of what is said changes a gang.
-func (w *world) ignores(id gang.ID, said []Input) {
+func (w *world) ignores(id gang.ID, said []msg.Input) {
 	w.t.Helper()
-	before := w.core.gangs.get(id).rec
+	before := w.core.gangs.Get(id).Record()
 	for _, in := range said {
 		w.tell(in)
-		if after := w.core.gangs.get(id).rec; !reflect.DeepEqual(after, before) {
+		if after := w.core.gangs.Get(id).Record(); !reflect.DeepEqual(after, before) {
 			w.t.Fatalf("%T changes the gang to %+v", in, after)
 		}
 	}
@@ -110,7 +111,7 @@ func TestANodeOwnsItsLanesAndGPUs(t *testing.T) {
 	w := ready(t, 307, 2, 2)
 	_, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
-	uuids := w.core.lanes.get(k.lane).rec.UUIDs
+	uuids := w.core.lanes.Get(k.lane).UUIDs()
 	other := "client-0"
 	if w.core.nodes.Name(k.node.id) == other {
 		other = "client-1"
@@ -134,9 +135,9 @@ func TestANodeOwnsItsLanesAndGPUs(t *testing.T) {
 	}
 
 	// The next leader has the lanes' records before Nomad tells it of any node.
-	next := NewCore(w.core.cfg)
-	lane := w.core.lanes.get(k.lane).rec
-	next.Step(w.core.now, Restored{Lanes: []*gang.Lane{&lane}})
+	next := NewCore(*w.core.cfg)
+	lane := w.core.lanes.Get(k.lane).Record()
+	next.Step(w.core.step.Now(), msg.Restored{Lanes: []*gang.Lane{&lane}})
 	for node, owned := range map[string]bool{k.node.id: true, w.core.nodes.Name(k.node.id): true, other: false} {
 		if why := next.View().NotOwned(node, k.lane, uuids); (why == "") != owned {
 			t.Errorf("%s, before Nomad tells what nodes are called: %q", node, why)

@@ -4,150 +4,110 @@ import (
 	"fmt"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// endLane has a lane closed: gently where its gang has finished, else by
-// killing what runs. A lane whose keeper was never admitted has nothing to
-// kill.
-func (c *Core) endLane(l *lane, why string) {
-	switch l.rec.State {
-	case gang.LaneClosed:
-		return
-	case gang.LaneLost:
-		if l.connected() {
-			c.act(RefuseLane{l.keeper(), "the lane was lost: " + l.rec.Why})
-		}
-		return
-	case gang.LaneClosing:
-	default:
-		l.rec.Why = clip(why)
-		c.touch(l)
-	}
-	c.lanes.moveTo(l, gang.LaneClosing)
-	l.awaitClose(c.now)
-	switch {
-	case l.connected() && (l.rec.Gang == "" || c.finishing(l)):
-		c.act(CloseLane{l.keeper(), why})
-	case l.connected():
-		c.act(CancelRun{l.keeper(), l.laneRun(), why})
-	case l.rec.Allocation == "":
-		c.closed(l)
+// endLane closes a lane: gracefully if its gang has finished, and otherwise by killing its processes.
+// A lane whose keeper was never admitted closes at once.
+func (st *stopper) endLane(l *lanes.Lane, why string) {
+	g := st.gangs.OfRun(l.Run())
+	finished := g != nil && (g.State() == gang.Finishing || g.State() == gang.Succeeded)
+	if st.lanes.BeginClose(l, why, finished) {
+		st.closed(l)
 	}
 }
 
-func (c *Core) finishing(l *lane) bool {
-	g := c.gangs.ofRun(l.laneRun())
-	return g != nil && (g.rec.State == gang.Finishing || g.rec.State == gang.Succeeded)
+// closeIdle closes a lane only if it has no gang.
+func (st *stopper) closeIdle(l *lanes.Lane, why string) {
+	if l.Gang() == "" && l.State() == gang.LaneIdle {
+		st.lanes.ReportCold(l)
+		st.endLane(l, why)
+	}
 }
 
 // loseLane gives up on a lane whose keeper cannot be reached. Its gang restarts elsewhere, and its
 // GPUs are withheld until its processes are known to be gone.
-func (c *Core) loseLane(l *lane, why string) {
-	if l.rec.State == gang.LaneLost || l.rec.State == gang.LaneClosed || !c.lanes.moveTo(l, gang.LaneLost) {
+func (st *stopper) loseLane(l *lanes.Lane, why string) {
+	if !st.lanes.Lose(l, why) {
 		return
 	}
-	l.rec.Why = clip(why)
-	l.closeBy = zeroTime // what was ordered before may not have reached it
-	c.touch(l)
-	c.lanes.purge(l)
-	c.nodes.AddFaults(l.rec.UUIDs)
-	if l.connected() {
-		c.lanes.startLease(l, 0)
+	st.nodes.AddFaults(l.UUIDs())
+	if g := st.gangs.OfRun(l.Run()); g != nil && g.CauseGuessed() && g.Unfinished(l) {
+		st.gangs.CorrectCause(g, l, failure.NodeLost, st.describeLoss(l, why)+"; its peers reported "+msg.ClassPeerLost)
+		st.gangs.Avoid(g, l.Node())
 	}
-	if g := c.gangs.ofRun(l.laneRun()); g != nil && g.cause == causeGuessed && g.unfinished(l) {
-		c.correct(g, l, failure.NodeLost, c.describeLoss(l, why)+"; its peers reported "+ClassPeerLost)
-		g.avoid(l.rec.Node)
-	}
-	c.lost(l, why)
-	c.endLane(l, why)
-	c.lostDeadlines(l)
+	st.lost(l, why)
+	st.endLane(l, why)
+	st.lostDeadlines(l)
 }
 
-// lostDeadlines lets the gang of a lost lane go on once the keeper's lease, if any, has expired.
-// So a gang with a writable volume never runs twice at once.
-func (c *Core) lostDeadlines(l *lane) {
-	reachable := l.connected() && !c.nodes.Silent(l.rec.UUIDs)
+// lostDeadlines detaches the gang of a lost lane once the keeper's lease, if any, has expired,
+// so that a gang with a writable volume never runs twice at once.
+func (st *stopper) lostDeadlines(l *lanes.Lane) {
+	reachable := l.Connected() && !st.nodes.Silent(l.UUIDs())
 	if reachable {
-		if l.awaitClose(c.now); l.closeOverdue(c.now) {
-			c.abandon(l)
+		if st.lanes.AwaitClose(l); l.CloseOverdue(st.step.Now()) {
+			st.abandon(l)
 		}
 	}
 	// A record that was rebuilt after corruption names no GPUs, so no node can confirm its end.
-	holdsNothing := len(l.rec.UUIDs) == 0 && l.rec.Gang == ""
+	holdsNothing := len(l.UUIDs()) == 0 && l.Gang() == ""
 	switch {
-	case c.now.Before(l.leaseEnd):
-	case !reachable && (!l.rec.Autonomous || holdsNothing || c.nodes.Decommissioned(l.rec.Node, l.rec.UUIDs)):
-		l.terminal = true
-		c.closed(l)
-	case l.rec.Gang != "":
-		c.detach(l)
+	case st.step.Now().Before(l.LeaseEnd()):
+	case !reachable && (!l.Autonomous() || holdsNothing || st.nodes.Decommissioned(l.Node(), l.UUIDs())):
+		st.lanes.AllocationEnded(l)
+		st.closed(l)
+	case l.Gang() != "":
+		st.lanes.Detach(l, st.settleRun)
 	}
 }
 
-// closed: the processes of a lane are gone. Its gang is settled before its
-// GPUs are free, so that a gang that is queued again stands in its old place
-// when they are given away.
-func (c *Core) closed(l *lane) {
-	if l.rec.State == gang.LaneClosed || !c.lanes.moveTo(l, gang.LaneClosed) {
-		return
+// closed handles a lane whose processes are gone. Its gang is settled before its GPUs are freed,
+// so that a requeued gang has its old position when they are reassigned.
+func (st *stopper) closed(l *lanes.Lane) {
+	if st.lanes.Closed(l) {
+		st.settleRun(l.Run())
+		st.release(l)
 	}
-	l.conn = keeperConn{}
-	c.touch(l)
-	c.lanes.purge(l)
-	if g := c.gangs.ofRun(l.laneRun()); g != nil {
-		c.settle(g)
-	}
-	l.freeBy = c.now.Add(nomadFrees)
-	c.release(l)
 }
 
-// release gives a closed lane's GPUs back to the engine once Nomad, too, counts
-// them as free: before that it would find no room there for the next lane.
-func (c *Core) release(l *lane) {
-	if l.rec.State != gang.LaneClosed {
+// release returns a closed lane's GPUs to the engine once Nomad also counts them as free.
+// Until then, Nomad could not place the next lane there.
+func (st *stopper) release(l *lanes.Lane) {
+	if l.State() != gang.LaneClosed {
 		return
 	}
-	nomadKnows := l.terminal || l.unlisted || l.purge == purgeDone && l.reached < partAllocated || !c.now.Before(l.freeBy)
-	if !l.freed() && nomadKnows {
-		c.lanes.cool(l)
-		c.lanes.free(l)
-		if l.rec.Gang != "" {
-			if err := c.engine.tell(scheduler.Release{Seat: l.place()}); err != nil {
-				c.fault("free the GPUs of lane %s: %w", l.rec.ID, err)
-			}
-		}
-		c.lanes.unblock(l)
-		c.endQuarantines(func(q gang.Quarantine) bool { return q.Lane == l.rec.ID })
-		c.nodes.Refresh(l.rec.UUIDs) // its node may have another ID by now
-		c.dropNode(l.rec.Node)
+	if st.lanes.Release(l) {
+		st.endQuarantines(func(q gang.Quarantine) bool { return q.Lane == l.ID() })
+		st.nodes.Refresh(l.UUIDs()) // its node may have another ID by now
+		st.dropNode(l.Node())
 	}
-	c.lanes.forget(l)
+	st.lanes.Forget(l)
 }
 
-func (c *Core) lanePurged(in LanePurged) {
-	l := c.lanes.get(in.Lane)
-	if l == nil {
-		c.strays.purged(in)
-		return
-	}
-	l.purged(c.now, in.Err)
-	if in.Err != nil {
-		c.note("failed to purge lane jobs; will retry", "lane", in.Lane, "job", l.rec.Job, "error", in.Err)
-		return
-	}
-	c.release(l)
+// abandon gives up on a lane that did not close in time. Its gang continues without it, and its GPUs
+// stay reserved until the keeper or Nomad reports that its processes have ended.
+func (st *stopper) abandon(l *lanes.Lane) {
+	st.lanes.Abandon(l, fmt.Sprintf("processes did not exit after being killed; check for hung processes on %s", st.nodes.Name(l.Node())))
+	st.step.Note("lane did not close; its GPUs remain reserved", "lane", l.ID(), "gang", l.Gang(), "node", st.nodes.Name(l.Node()))
+	st.isolate(l.UUIDs(), gang.Quarantine{Why: l.Why(), Gang: l.Gang(), Attempt: l.Attempt(), Lane: l.ID()})
+	st.settleRun(l.Run())
 }
 
-// abandon: a lane that was told to close has not. Its gang goes on without it, as
-// that of a lost one has; its GPUs are held until the keeper, or Nomad, says that its processes ended.
-func (c *Core) abandon(l *lane) {
-	l.abandon(fmt.Sprintf("processes did not exit after being killed; check for hung processes on %s", c.nodes.Name(l.rec.Node)))
-	c.touch(l)
-	c.note("lane did not close; its GPUs remain reserved", "lane", l.rec.ID, "gang", l.rec.Gang, "node", c.nodes.Name(l.rec.Node))
-	c.isolate(l.rec.UUIDs, gang.Quarantine{Why: l.rec.Why, Gang: l.rec.Gang, Attempt: l.rec.Attempt, Lane: l.rec.ID})
-	if g := c.gangs.ofRun(l.laneRun()); g != nil {
-		c.settle(g)
+// dropNode forgets a node that has left Nomad, once none of its GPUs is in use. Its host's reports
+// are kept, because the node may only have left gangd's node pool, and may return.
+func (st *stopper) dropNode(id string) {
+	known := st.engine.Cluster().Node(id)
+	if !st.nodes.Removed(id) || known == nil || known.Used() != 0 {
+		return
 	}
+	if err := st.engine.Tell(scheduler.NodeGone{ID: id}); err != nil {
+		st.step.Fault("remove node %s: %w", id, err)
+		return
+	}
+	st.nodes.Forget(id)
+	st.pools.NodeChanged(id)
 }

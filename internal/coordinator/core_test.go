@@ -7,13 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 func ready(t testing.TB, seed uint64, nodes, perLeaf int) *world {
 	w := newWorld(t, seed, nodes, perLeaf)
-	w.until(perLeaf, "deciding", func() bool { return w.core.deciding() })
+	w.until(perLeaf, "deciding", func() bool { return w.core.step.Deciding() })
 	return w
 }
 
@@ -21,11 +22,11 @@ func TestAGangRunsWholeAndPublishes(t *testing.T) {
 	w := ready(t, 1, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-	rec := w.core.gangs.get(id).rec
+	rec := w.core.gangs.Get(id).Record()
 	if rec.Attempt != 1 || rec.Artifact == nil || w.manifest[id].Artifact.Key != rec.Artifact.Key {
 		t.Errorf("record %+v, manifest %+v", rec, w.manifest[id])
 	}
-	w.until(2, "nothing left", func() bool { return len(w.jobs) == 0 && w.core.lanes.count() == 0 })
+	w.until(2, "nothing left", func() bool { return len(w.jobs) == 0 && w.core.lanes.Count() == 0 })
 	for key := range w.kv {
 		if strings.HasPrefix(key, "lanes/") {
 			t.Errorf("%s is left in the store", key)
@@ -39,9 +40,9 @@ func TestNoMemberStartsBeforeAllAreReady(t *testing.T) {
 	w.until(2, "running", func() bool {
 		busy, idle := 0, 0
 		for _, k := range w.keepers {
-			if k.state == KeeperBusy {
+			if k.state == msg.KeeperBusy {
 				busy++
-			} else if k.state == KeeperIdle {
+			} else if k.state == msg.KeeperIdle {
 				idle++
 			}
 		}
@@ -67,16 +68,16 @@ func TestALostRankStopsTheWholeGangAndQueuesItOnce(t *testing.T) {
 	w := ready(t, 4, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	k := w.keepers[w.core.gangs.get(id).rec.Members[1].Lane]
-	w.tell(KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: 11, Message: "signal: killed"})
-	w.post(string(k.lane), KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: OutcomeRankLost})
-	w.endKeeper(k, KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
-	w.until(2, "second attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 && w.state(id) == gang.Running })
-	if why := w.core.gangs.get(id).rec.Why; !mentions(why, "rank 11", w.core.nodes.Name(k.node.id), "signal: killed") {
+	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
+	w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: 11, Message: "signal: killed"})
+	w.post(string(k.lane), msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeRankLost})
+	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
+	w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running })
+	if why := w.core.gangs.Get(id).Why(); !mentions(why, "rank 11", w.core.nodes.Name(k.node.id), "signal: killed") {
 		t.Errorf("while it runs again, why = %q", why)
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-	rec := w.core.gangs.get(id).rec
+	rec := w.core.gangs.Get(id).Record()
 	if rec.Attempt != 2 || rec.Failures != 1 || rec.Why != "" {
 		t.Errorf("attempt %d, failures %d, why %q", rec.Attempt, rec.Failures, rec.Why)
 	}
@@ -89,10 +90,10 @@ func TestARunnersErrorThatIsNotRetryableFailsTheGang(t *testing.T) {
 	w := ready(t, 5, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	k := w.keepers[w.core.gangs.get(id).rec.Members[0].Lane]
-	w.post(string(k.lane), KeeperError{Keeper: k.id(), Run: k.run, Rank: 3, Class: "bad_prompt", Message: "no such clip"})
+	k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
+	w.post(string(k.lane), msg.KeeperError{Keeper: k.id(), Run: k.run, Rank: 3, Class: "bad_prompt", Message: "no such clip"})
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
-	if rec := w.core.gangs.get(id).rec; rec.State != gang.Failed || !strings.Contains(rec.Why, "rank 3: bad_prompt: no such clip") || rec.Attempt != 1 {
+	if rec := w.core.gangs.Get(id).Record(); rec.State != gang.Failed || !strings.Contains(rec.Why, "rank 3: bad_prompt: no such clip") || rec.Attempt != 1 {
 		t.Errorf("record %+v", rec)
 	}
 }
@@ -102,11 +103,11 @@ func TestTheRankThatIsToBlameIsFound(t *testing.T) {
 	w := ready(t, 14, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	members := w.core.gangs.get(id).rec.Members
+	members := w.core.gangs.Get(id).Members()
 	peer, culprit := w.keepers[members[0].Lane], w.keepers[members[1].Lane]
-	w.tell(KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
-	w.tell(KeeperRankExit{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Message: "killed by signal 9"})
-	rec := w.core.gangs.get(id).rec
+	w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
+	w.tell(msg.KeeperRankExit{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Message: "killed by signal 9"})
+	rec := w.core.gangs.Get(id).Record()
 	if rec.State != gang.Recovering || rec.Failures != 1 || !slices.Equal(rec.Avoid, []string{members[1].Node}) {
 		t.Errorf("it is %s, failures %d, avoids %v; the culprit is on %s", rec.State, rec.Failures, rec.Avoid, members[1].Node)
 	}
@@ -120,12 +121,12 @@ func TestAnErrorThatIsNotRetryableFailsEvenBehindAPeersWord(t *testing.T) {
 	w := ready(t, 17, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	members := w.core.gangs.get(id).rec.Members
+	members := w.core.gangs.Get(id).Members()
 	peer, culprit := w.keepers[members[0].Lane], w.keepers[members[1].Lane]
-	w.tell(KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
-	w.tell(KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
+	w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
+	w.tell(msg.KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
-	if rec := w.core.gangs.get(id).rec; rec.State != gang.Failed || rec.Attempt != 1 || rec.Failures != 0 || rec.Why != "rank 9: bad_prompt: no such clip" {
+	if rec := w.core.gangs.Get(id).Record(); rec.State != gang.Failed || rec.Attempt != 1 || rec.Failures != 0 || rec.Why != "rank 9: bad_prompt: no such clip" {
 		t.Errorf("it is %s in attempt %d, with %d failures of the infrastructure: %s", rec.State, rec.Attempt, rec.Failures, rec.Why)
 	} else if a := rec.Attempts[0]; a.Why != rec.Why || a.Members[0].Member != 1 {
 		t.Errorf("the attempt is kept as %+v", a)
@@ -138,8 +139,8 @@ func TestCancel(t *testing.T) {
 			w := ready(t, 6, 2, 2)
 			id, next := w.submit(simSpec(16, 8)), w.submit(simSpec(16, 8))
 			w.until(2, string(at), func() bool { return w.state(id) == at })
-			w.tell(CancelRequest{ID: id, Reply: 900})
-			w.tell(CancelRequest{ID: next, Reply: 901})
+			w.tell(msg.CancelRequest{ID: id, Reply: 900})
+			w.tell(msg.CancelRequest{ID: next, Reply: 901})
 			if w.state(next) != gang.Cancelled {
 				t.Errorf("the one that waits is %s", w.state(next))
 			}
@@ -167,11 +168,11 @@ func TestAJobStopQueuesTheGangAgainAndSaysWhy(t *testing.T) {
 			w := ready(t, 7, 4, 2)
 			id := w.submit(simSpec(16, 8))
 			w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-			k := w.keepers[w.core.gangs.get(id).rec.Members[0].Lane]
-			w.post("nomad", LaneJobRemoved{k.lane})
+			k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
+			w.post("nomad", msg.LaneJobRemoved{Lane: k.lane})
 			stop(w, k)
-			w.until(2, "second attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 && w.state(id) == gang.Running })
-			rec := w.core.gangs.get(id).rec
+			w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running })
+			rec := w.core.gangs.Get(id).Record()
 			if !strings.Contains(rec.Why, "was stopped through Nomad") || rec.Failures != 0 || rec.Members[0].Lane == k.lane {
 				t.Errorf("why %q, failures %d, lane %s after %s", rec.Why, rec.Failures, rec.Members[0].Lane, k.lane)
 			}
@@ -183,10 +184,10 @@ func TestAJobStopQueuesTheGangAgainAndSaysWhy(t *testing.T) {
 func TestMembersThatAreNotReadyInTime(t *testing.T) {
 	w := ready(t, 8, 4, 2)
 	id := w.submit(simSpec(16, 8))
-	bad := w.core.gangs.get(id).rec.Members[1].Node
+	bad := w.core.gangs.Get(id).Members()[1].Node
 	w.nodes[slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.id == bad })].silent = true // Nomad starts nothing there
 	w.until(2, "success elsewhere", func() bool { return w.state(id) == gang.Succeeded })
-	rec := w.core.gangs.get(id).rec
+	rec := w.core.gangs.Get(id).Record()
 	if rec.Attempt != 2 || !slices.Contains(rec.Avoid, bad) {
 		t.Errorf("attempt %d, avoids %v, %s was late", rec.Attempt, rec.Avoid, bad)
 	}
@@ -197,16 +198,16 @@ func TestAnAllocationThatNomadLostRunsOnWhileItsKeeperSpeaks(t *testing.T) {
 	w := ready(t, 15, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	k := w.keepers[w.core.gangs.get(id).rec.Members[1].Lane]
+	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 	n := w.view(1, 2)
 	n.Ready, n.Down = false, true
-	w.tell(NodeChanged{n})
-	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: true, Lost: true}})
+	w.tell(msg.NodeChanged{Node: n})
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: true, Lost: true}})
 	if w.state(id) != gang.Running {
-		t.Fatalf("it is %s: %s", w.state(id), w.core.gangs.get(id).rec.Why)
+		t.Fatalf("it is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-	if n := w.core.gangs.get(id).rec.Attempt; n != 1 {
+	if n := w.core.gangs.Get(id).Attempt(); n != 1 {
 		t.Errorf("attempt %d", n)
 	}
 }
@@ -217,15 +218,15 @@ func TestGPUsAreFreeOnceNomadThinksSoToo(t *testing.T) {
 	w := ready(t, 16, 1, 1)
 	id := w.submit(simSpec(8, 8))
 	w.until(1, "running", func() bool { return w.state(id) == gang.Running })
-	k := w.keepers[w.core.gangs.get(id).rec.Members[0].Lane]
+	k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
 	next := w.submit(simSpec(8, 8))
-	w.tell(CancelRequest{ID: id, Reply: 900})
-	w.mail = map[string][]Input{}
-	w.tell(KeeperClosed{Keeper: k.id(), Reason: "cancelled"})
+	w.tell(msg.CancelRequest{ID: id, Reply: 900})
+	w.mail = map[string][]msg.Input{}
+	w.tell(msg.KeeperClosed{Keeper: k.id(), Reason: "cancelled"})
 	if w.state(id) != gang.Cancelled || w.state(next) != gang.Queued {
 		t.Errorf("the cancelled one is %s, the next one %s", w.state(id), w.state(next))
 	}
-	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Stopped: true}})
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Stopped: true}})
 	if w.state(next) != gang.Launching {
 		t.Errorf("once Nomad knows, the next one is %s", w.state(next))
 	}
@@ -235,13 +236,13 @@ func TestGPUsAreFreeOnceNomadThinksSoToo(t *testing.T) {
 func TestALaneThatWasBlockedAndPlacedGoesOn(t *testing.T) {
 	w := ready(t, 20, 1, 1)
 	id := w.submit(simSpec(8, 8))
-	lane := w.core.gangs.get(id).rec.Members[0].Lane
-	w.tell(LaneBlocked{Lane: lane, Reason: "no devices match"})
-	w.tell(KeeperAdmit{Keeper: Keeper{lane, "alloc"}, Address: "10.0.0.1"})
+	lane := w.core.gangs.Get(id).Members()[0].Lane
+	w.tell(msg.LaneBlocked{Lane: lane, Reason: "no devices match"})
+	w.tell(msg.KeeperAdmit{Keeper: msg.Keeper{Lane: lane, Allocation: "alloc"}, Address: "10.0.0.1"})
 	w.now = w.now.Add(2 * blockedAfter)
-	w.core.Step(w.now, Tick{})
+	w.core.Step(w.now, msg.Tick{})
 	if w.state(id) != gang.Launching {
-		t.Errorf("it is %s: %s", w.state(id), w.core.gangs.get(id).rec.Why)
+		t.Errorf("it is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
 	}
 }
 
@@ -251,14 +252,14 @@ func TestGangdComesBackWhileANomadAgentIsDown(t *testing.T) {
 	w := ready(t, 22, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	k := w.keepers[w.core.gangs.get(id).rec.Members[1].Lane]
+	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 	w.restart(2)
 	n := w.view(slices.Index(w.nodes, k.node), 2)
 	n.Ready, n.Down = false, true
-	w.core.Step(w.now, NodeChanged{n})
-	w.core.Step(w.now, LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Lost: true}})
+	w.core.Step(w.now, msg.NodeChanged{Node: n})
+	w.core.Step(w.now, msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Lost: true}})
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-	if rec := w.core.gangs.get(id).rec; rec.Attempt != 1 {
+	if rec := w.core.gangs.Get(id).Record(); rec.Attempt != 1 {
 		t.Errorf("attempt %d", rec.Attempt)
 	}
 }
@@ -269,18 +270,18 @@ func TestAMemberThatWasDoneStaysDoneOverACrash(t *testing.T) {
 	w := ready(t, 23, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	first := w.keepers[w.core.gangs.get(id).rec.Members[0].Lane]
-	second := w.keepers[w.core.gangs.get(id).rec.Members[1].Lane]
+	first := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
+	second := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 	video := &gang.Artifact{Key: "artifacts/x", SHA256: "x"}
-	w.tell(KeeperResult{Keeper: first.id(), Run: first.run, Artifact: video})
-	w.tell(KeeperEnded{Keeper: first.id(), Run: first.run, Outcome: OutcomeSucceeded})
+	w.tell(msg.KeeperResult{Keeper: first.id(), Run: first.run, Artifact: video})
+	w.tell(msg.KeeperEnded{Keeper: first.id(), Run: first.run, Outcome: msg.OutcomeSucceeded})
 	delete(w.keepers, first.lane)
 	w.jobs[first.job].ended = true
-	w.tell(KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
+	w.tell(msg.KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
 	w.restart(2)
-	w.until(2, "the second's return", func() bool { l := w.core.lanes.get(second.lane); return l != nil && l.connected() })
-	w.tell(KeeperEnded{Keeper: second.id(), Run: second.run, Outcome: OutcomeSucceeded})
-	second.state = KeeperIdle
+	w.until(2, "the second's return", func() bool { l := w.core.lanes.Get(second.lane); return l != nil && l.Connected() })
+	w.tell(msg.KeeperEnded{Keeper: second.id(), Run: second.run, Outcome: msg.OutcomeSucceeded})
+	second.state = msg.KeeperIdle
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if a := w.manifest[id].Artifact; a == nil || a.SHA256 != "x" {
 		t.Errorf("published is %+v", a)
@@ -297,22 +298,22 @@ func TestLanesThatWereNotWrittenDown(t *testing.T) {
 		t.Run(string(c.state), func(t *testing.T) {
 			w := ready(t, 24, 2, 2)
 			id := w.submit(simSpec(16, 8))
-			lost := w.core.gangs.get(id).rec.Members[1]
+			lost := w.core.gangs.Get(id).Members()[1]
 			if c.state == gang.Stopping {
 				w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 				busy := w.kv[gang.LaneKey(lost.Node, lost.Lane)]
-				w.core.Step(w.now, CancelRequest{ID: id, Reply: 900})
-				w.kv[gang.RecordKey(id)] = gang.Encode(&w.core.gangs.get(id).rec)
+				w.core.Step(w.now, msg.CancelRequest{ID: id, Reply: 900})
+				w.kv[gang.RecordKey(id)] = gang.Encode(new(w.core.gangs.Get(id).Record()))
 				w.kv[gang.LaneKey(lost.Node, lost.Lane)] = busy
 			} else {
 				delete(w.kv, gang.LaneKey(lost.Node, lost.Lane))
 			}
 			w.restart(2)
 			w.until(2, string(c.ends), func() bool { return w.state(id) == c.ends })
-			if rec := w.core.gangs.get(id).rec; rec.Failures != 0 || len(rec.Avoid) != 0 {
+			if rec := w.core.gangs.Get(id).Record(); rec.Failures != 0 || len(rec.Avoid) != 0 {
 				t.Errorf("failures %d, avoids %v", rec.Failures, rec.Avoid)
 			}
-			w.until(2, "nothing left", func() bool { return len(w.jobs) == 0 && w.core.lanes.count() == 0 && len(w.keepers) == 0 })
+			w.until(2, "nothing left", func() bool { return len(w.jobs) == 0 && w.core.lanes.Count() == 0 && len(w.keepers) == 0 })
 		})
 	}
 }
@@ -323,15 +324,15 @@ func TestMaxRunEndsAGangWhoseFirstMemberIsDone(t *testing.T) {
 	spec.MaxRun = time.Minute
 	id := w.submit(spec)
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	first := w.keepers[w.core.gangs.get(id).rec.Members[0].Lane]
-	w.tell(KeeperEnded{Keeper: first.id(), Run: first.run, Outcome: OutcomeSucceeded})
-	w.endKeeper(first, KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
-	w.mail = map[string][]Input{}
-	w.tell(KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
-	w.tell(LaneJobChanged{w.jobs[first.job].shown(first.job)})
-	w.tell(LanePurged{Lane: first.lane})
+	first := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
+	w.tell(msg.KeeperEnded{Keeper: first.id(), Run: first.run, Outcome: msg.OutcomeSucceeded})
+	w.endKeeper(first, msg.KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
+	w.mail = map[string][]msg.Input{}
+	w.tell(msg.KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
+	w.tell(msg.LaneJobChanged{Job: w.jobs[first.job].shown(first.job)})
+	w.tell(msg.LanePurged{Lane: first.lane})
 	w.now = w.now.Add(2 * time.Minute)
-	w.core.Step(w.now, Tick{})
+	w.core.Step(w.now, msg.Tick{})
 	if w.state(id) != gang.Stopping {
 		t.Errorf("it is %s two minutes into a max_run of one", w.state(id))
 	}
@@ -341,15 +342,15 @@ func TestASecondAllocationOfALaneIsRefused(t *testing.T) {
 	w := ready(t, 12, 2, 2)
 	id := w.submit(simSpec(8, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	lane := w.core.gangs.get(id).rec.Members[0].Lane
-	out := w.core.Step(w.now, KeeperAdmit{Keeper: Keeper{lane, "another"}, State: KeeperNew})
+	lane := w.core.gangs.Get(id).Members()[0].Lane
+	out := w.core.Step(w.now, msg.KeeperAdmit{Keeper: msg.Keeper{Lane: lane, Allocation: "another"}, State: msg.KeeperNew})
 	if len(out.Actions) != 1 || len(out.Batches) != 0 {
 		t.Fatalf("effects %+v", out)
 	}
-	if _, refused := out.Actions[0].(RefuseLane); !refused {
+	if _, refused := out.Actions[0].(msg.RefuseLane); !refused {
 		t.Errorf("the action is %T", out.Actions[0])
 	}
-	w.tell(KeeperClosed{Keeper: Keeper{lane, "another"}, Reason: "refused"})
+	w.tell(msg.KeeperClosed{Keeper: msg.Keeper{Lane: lane, Allocation: "another"}, Reason: "refused"})
 	if w.state(id) != gang.Running {
 		t.Errorf("the refused keeper's end makes the gang %s", w.state(id))
 	}
@@ -361,10 +362,10 @@ func TestACancelFindsAMemberDone(t *testing.T) {
 	w := ready(t, 17, 2, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	k := w.keepers[w.core.gangs.get(id).rec.Members[1].Lane]
-	k.state = KeeperIdle
-	w.tell(KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: OutcomeSucceeded})
-	w.tell(CancelRequest{ID: id, Reply: 900})
+	k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
+	k.state = msg.KeeperIdle
+	w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeSucceeded})
+	w.tell(msg.CancelRequest{ID: id, Reply: 900})
 	w.until(2, "the end", func() bool { return w.state(id) == gang.Cancelled && len(w.keepers) == 0 })
 }
 
@@ -373,7 +374,7 @@ func TestACrashBeforeAnyCallToNomadLaunchesTheSameAttempt(t *testing.T) {
 	id := w.submit(simSpec(16, 8))
 	w.restart(2) // the calls are lost
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-	if n := w.core.gangs.get(id).rec.Attempt; n != 1 {
+	if n := w.core.gangs.Get(id).Attempt(); n != 1 {
 		t.Errorf("attempt %d", n)
 	}
 }
@@ -385,12 +386,12 @@ func TestRetriesAreBounded(t *testing.T) {
 	id := w.submit(spec)
 	for range 2 {
 		w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-		k := w.keepers[w.core.gangs.get(id).rec.Members[0].Lane]
-		w.post(string(k.lane), KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "exit code 1"})
+		k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
+		w.post(string(k.lane), msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "exit code 1"})
 		w.until(2, "stopped", func() bool { return w.state(id) != gang.Running })
 	}
 	w.until(2, "failed", func() bool { return w.state(id) == gang.Failed })
-	if why := w.core.gangs.get(id).rec.Why; !strings.Contains(why, "infra_retries = 1") {
+	if why := w.core.gangs.Get(id).Why(); !strings.Contains(why, "infra_retries = 1") {
 		t.Errorf("why = %q", why)
 	}
 }
@@ -402,7 +403,7 @@ func TestMaxRunEndsAGangAsFailed(t *testing.T) {
 	id := w.submit(spec)
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 	w.now = w.now.Add(time.Minute)
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 	w.until(2, "failed", func() bool { return w.state(id) == gang.Failed })
 }
 
@@ -410,14 +411,14 @@ func TestASilentNodesGangStartsElsewhereAndItsGPUsWait(t *testing.T) {
 	w := ready(t, 11, 4, 2)
 	id := w.submit(simSpec(16, 8))
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	n := w.keepers[w.core.gangs.get(id).rec.Members[1].Lane].node
+	n := w.keepers[w.core.gangs.Get(id).Members()[1].Lane].node
 	w.cut(n)
-	w.tell(HostSilent{n.uuids})
+	w.tell(msg.HostSilent{UUIDs: n.uuids})
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-	if rec := w.core.gangs.get(id).rec; rec.Attempt != 2 || slices.ContainsFunc(rec.Members, func(m gang.Member) bool { return m.Node == n.id }) {
+	if rec := w.core.gangs.Get(id).Record(); rec.Attempt != 2 || slices.ContainsFunc(rec.Members, func(m gang.Member) bool { return m.Node == n.id }) {
 		t.Errorf("attempt %d on %v", rec.Attempt, rec.Members)
 	}
-	w.until(2, "the lost lane's end", func() bool { return w.core.lanes.count() == 0 })
+	w.until(2, "the lost lane's end", func() bool { return w.core.lanes.Count() == 0 })
 }
 
 // cut takes a node off the network: its keepers run on, unheard.
@@ -426,14 +427,14 @@ func (w *world) cut(n *simNode) {
 	for _, k := range w.keepersInOrder() {
 		if k.node == n {
 			k.cut = true
-			w.mail[string(k.lane)] = []Input{KeeperGone{k.id()}} // its stream breaks, sooner or later
+			w.mail[string(k.lane)] = []msg.Input{msg.KeeperGone{Keeper: k.id()}} // its stream breaks, sooner or later
 		}
 	}
 }
 
 func (w *world) rejoin(n *simNode) {
 	n.silent = false
-	w.post("host "+n.id, HostHeard{n.uuids})
+	w.post("host "+n.id, msg.HostHeard{UUIDs: n.uuids})
 	w.hello(n)
 	for _, k := range w.keepersInOrder() {
 		if k.node == n && k.cut {

@@ -1,164 +1,169 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// tick lets deadlines pass.
+const (
+	// defaultOutageTimeout applies if Config.BlobOutageTimeout is zero.
+	defaultOutageTimeout = time.Hour
+	// downloadOutageTimeout is shorter, because a gang that has not run loses nothing by
+	// returning to the queue.
+	downloadOutageTimeout = 5 * time.Minute
+)
+
+// tick runs the periodic work of all components.
 func (c *Core) tick() {
-	c.stats.sample()
-	c.lanes.expireDeleted()
+	c.stats.Sample()
+	c.lanes.ExpireDeleted()
 	c.nodes.SweepHosts()
-	c.checkNodes()
-	c.queue.expireAvoidance()
-	c.queue.endRests()
-	c.runRequiredChecks()
-	c.queue.probeDueTemplates()
-	c.results.publishAgain()
-	c.checkpoints.retryListings()
-	c.checkpoints.dropLeft()
-	c.checkpoints.expireRetained(c.nodes.ClockError)
-	c.retention.archiveOld()
-	c.retention.expire()
+	c.health.CheckNodes(c.stopper.probed)
+	c.queue.ExpireAvoidance()
+	c.queue.EndBackoffs()
+	c.checks.Run(c.launcher.startCheck, c.stopper.endQueued)
+	c.templates.ProbeDue()
+	c.results.RetryDue()
+	c.checkpoints.RetryListings()
+	c.checkpoints.RetryDeletions()
+	c.checkpoints.ExpireRetained(c.nodes.ClockError)
+	c.retention.ArchiveOld()
+	c.retention.Expire()
 	c.nodes.ExpireBackoffs()
-	c.strays.tick()
+	c.strays.Tick()
 	c.nodes.ExpireFaults()
 	c.nodes.ExpireWithheld()
-	c.reconcileWarmups()
+	c.warmups.reconcile(c.stopper.endQueued)
 	c.deadlines()
-	c.blockedJobs.yield(c.closeIdle)
-	c.templateNodes.prune(c.gangs)
-	c.namedNodes.prune()
-	c.maintenance.expire()
-	c.stageWeights()
-	c.tokens.Expire(c.now)
-	c.rates.expire(c.now)
-	c.enforceBudgets()
-	c.engine.tellDeferred()
-	c.engine.passTime()
-	c.reviewReclaims()
+	c.blockedJobs.Yield(c.stopper.closeIdle)
+	c.templateNodes.Prune(c.templates.Names(), c.gangs.OwnSets())
+	c.namedNodes.Prune(c.gangs.StateOf)
+	c.maintenance.Expire()
+	c.caches.Stage(func(id gang.ID, why string) { c.stopper.endQueued(c.gangs.Get(id), gang.Failed, why) })
+	c.tokens.Expire(c.step.Now())
+	c.admission.rates.expire(c.step.Now())
+	c.budgets.enforce()
+	c.engine.TellDeferred()
+	c.engine.AdvanceClock()
+	for _, g := range c.reclaims.Review() {
+		c.step.Reserve()
+		c.stopper.settle(g)
+	}
 	c.autoscale()
 }
 
-// deadlines are those of all lanes, and of the gangs in them.
+// deadlines applies the deadlines of all lanes, and of the gangs in them.
 func (c *Core) deadlines() {
-	c.sweep++
-	for _, l := range c.lanes.all() {
+	defer clear(c.swept)
+	for _, l := range c.lanes.All() {
 		c.laneDeadlines(l)
-		// Any lane will do: member 0's may be done and gone.
-		if g := c.gangs.active(l.laneRun()); g != nil && g.sweep != c.sweep {
-			g.sweep = c.sweep
+		// Visit the gang through any lane, because member 0 may have finished and left.
+		if g := c.gangs.Active(l.Run()); g != nil && !c.swept[g] {
+			c.swept[g] = true
 			c.gangDeadlines(g)
 		}
 	}
 }
 
-func (c *Core) laneDeadlines(l *lane) {
+func (c *Core) laneDeadlines(l *lanes.Lane) {
 	switch {
-	case l.rec.State == gang.LaneLost:
-		c.lostDeadlines(l)
-	case l.rec.State == gang.LaneClosed:
-		c.release(l)
-	case c.silenceDeadline(l):
-	case l.rec.State == gang.LaneOpening && l.waitsForNomad() && c.now.Sub(l.blockedSince) > blockedAfter:
-		c.notPlaced(l)
-	case l.lacksVariable(c.now):
-		c.variableUnreadable(l)
-	case (l.rec.State == gang.LaneClosing || l.yielding()) && l.connected() && l.closeOverdue(c.now):
-		c.abandon(l)
-	case l.rec.State == gang.LaneIdle && l.rec.Gang == "":
-		c.idleDeadline(l)
+	case l.State() == gang.LaneLost:
+		c.stopper.lostDeadlines(l)
+	case l.State() == gang.LaneClosed:
+		c.stopper.release(l)
+	case c.liveness.Overdue(l):
+		c.silentTooLong(l)
+	case l.State() == gang.LaneOpening && l.WaitsForNomad() && c.step.Now().Sub(l.BlockedSince()) > blockedAfter:
+		c.launcher.notPlaced(l)
+	case c.lanes.VariableOverdue(l):
+		c.launcher.variableUnreadable(l)
+	case (l.State() == gang.LaneClosing || l.Yielding()) && l.Connected() && l.CloseOverdue(c.step.Now()):
+		c.stopper.abandon(l)
+	case l.State() == gang.LaneIdle && l.Gang() == "" && c.step.Deciding(): // until then its node may not have reported
+		if why := c.warmups.closeReason(l); why != "" {
+			c.stopper.closeIdle(l, why)
+		}
 	}
-	c.parkingDeadlines(l)
-	c.lanes.retryPurge(l)
+	c.lanes.ExpirePreloadHold(l)
+	if l.SwitchOverdue(c.step.Now()) {
+		c.stopper.closeIdle(l, "it did not finish switching to model "+l.Model()+" in time")
+	}
+	c.lanes.RetryPurge(l)
 }
 
-// waitsForNomad reports whether Nomad had no room for the lane, and has not
-// placed it since.
-func (l *lane) waitsForNomad() bool {
-	return !l.blockedSince.IsZero() && l.reached < partAllocated
-}
-
-func (c *Core) gangDeadlines(g *entry) {
-	if c.storeDeadline(g) {
+func (c *Core) silentTooLong(l *lanes.Lane) {
+	why := c.liveness.DescribeSilence(l)
+	if g := c.gangs.Active(l.Run()); g != nil && l.Allocation() == "" {
+		c.stopper.Fail(g, failure.NodeExcluded, fmt.Sprintf("member %d could not start on %s: %s", l.Member(), c.nodes.Name(l.Node()), why), l)
 		return
 	}
+	c.stopper.loseLane(l, why)
+}
+
+func (c *Core) gangDeadlines(g *gangs.Gang) {
 	switch {
-	case g.paced() || g.rec.State == gang.Launching && c.suspectMember(g) != nil:
-		g.readyBy = c.now.Add(c.readyTimeout(g))
-	case g.rec.State == gang.Launching && c.now.After(g.readyBy):
-		c.notReady(g)
-	case c.pastMaxRun(g) && c.observed(g) && !c.checkpoints.saveAtMaxRun(g):
-		c.failAtMaxRun(g)
-	case g.rec.State == gang.Running:
-		c.checkpoints.deadlines(g)
-		if g.rec.State == gang.Running {
-			c.judgeSilence(g)
+	case c.storeDeadline(g):
+	case g.Paced() || g.State() == gang.Launching && c.liveness.SuspectMember(g) != nil:
+		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g))
+	case g.State() == gang.Launching && c.step.Now().After(g.ReadyBy()):
+		c.launcher.notReady(g)
+	case g.PastMaxRun(c.step.Now()) && c.liveness.Observed(g) && !c.checkpoints.SaveAtMaxRun(g):
+		c.checkpoints.FailAtMaxRun(g)
+	case g.State() == gang.Running:
+		c.checkpoints.Deadlines(g)
+		if g.State() == gang.Running {
+			c.watchdog.judgeSilence(g)
 		}
-		if g.rec.State == gang.Running {
-			c.unresponsiveDeadline(g)
+		if g.State() == gang.Running {
+			c.watchdog.unresponsiveDeadline(g)
 		}
 	}
 }
 
-func (c *Core) ranFor(g *entry) time.Duration {
-	return time.Duration(g.rec.RunMillis)*time.Millisecond + c.now.Sub(g.runBegan)
-}
-
-func (c *Core) pastMaxRun(g *entry) bool {
-	return g.rec.State == gang.Running && g.spec.MaxRun > 0 && c.ranFor(g) >= g.spec.MaxRun
-}
-
-// runTimeLeft is what the next attempt has of max_run, or 0 for no limit.
-func (g *entry) runTimeLeft() time.Duration {
-	if g.spec.MaxRun == 0 {
-		return 0
+// storeDeadline limits a wait for the blob store. It reports whether the gang's other
+// deadlines are suspended.
+func (c *Core) storeDeadline(g *gangs.Gang) bool {
+	if why, _ := c.checkpoints.Awaited(g); why != "" {
+		if c.step.Now().Sub(time.UnixMilli(g.Times().Decided)) >= downloadOutageTimeout {
+			c.stopper.Fail(g, failure.BlobUnavailable, fmt.Sprintf("gave up after %s: %s", downloadOutageTimeout, why), nil)
+		}
+		return true
 	}
-	return max(time.Millisecond, g.spec.MaxRun-time.Duration(g.rec.RunMillis)*time.Millisecond)
+	l := g.WaitingForStore()
+	if l == nil {
+		return g.OnlyUploadsLeft() && !c.checkpoints.InGrace(g)
+	}
+	kind, limit := failure.ResultLost, cmp.Or(c.cfg.BlobOutageTimeout, defaultOutageTimeout)
+	setting := " (blob.outage_timeout)"
+	if !l.StoreWait().Result {
+		kind, limit, setting = failure.BlobUnavailable, min(limit, downloadOutageTimeout), ""
+	}
+	if c.step.Now().Sub(l.StoreWait().Since) >= limit {
+		c.stopper.Fail(g, kind, fmt.Sprintf("gave up after %s%s: %s", limit, setting, l.DescribeStoreWait(c.nodes.Name)), l)
+		return true
+	}
+	return g.State() == gang.Launching || g.OnlyUploadsLeft() && !c.checkpoints.InGrace(g)
 }
 
-// notReady ends the start barrier. The time that Nomad took to start a lane is not the gang's fault.
-func (c *Core) notReady(g *entry) {
-	if c.switchTimedOut(g) {
+// autoscale runs a planning round if one is due.
+func (c *Core) autoscale() {
+	if !c.pools.Due() {
 		return
 	}
-	for _, l := range g.lanes {
-		if l.startedAt.IsZero() {
-			g.avoid(l.rec.Node)
-			c.notOpened(g, l, fmt.Errorf("its allocation did not start within %s", c.readyTimeout(g)))
-			return
-		}
-		if l.reached < partReady {
-			postpone(&g.readyBy, l.startedAt.Add(c.readyTimeout(g)))
+	// Nomad lists a terminated machine as down for a day. If it returns, it is added again.
+	for _, id := range c.nodes.IDs() {
+		if c.pools.PoolOf(id) != nil && c.nodes.Observe(id).Down {
+			c.removeNode(id)
 		}
 	}
-	if !c.now.After(g.readyBy) {
-		return
-	}
-	if slices.ContainsFunc(g.lanes, (*lane).prefetching) {
-		c.prefetchStalled(g)
-		return
-	}
-	var late []string
-	var blame *lane
-	for _, l := range g.lanes {
-		if l.reached < partAccepted && (l.reached < partReady || blame == nil) {
-			blame = l
-		}
-		if l.reached < partReady {
-			late = append(late, fmt.Sprintf("member %d on %s", l.rec.Member, c.nodes.Name(l.rec.Node)))
-			g.avoid(l.rec.Node)
-		}
-	}
-	if len(late) == 0 { // all were, and one was told to run and did not answer
-		late = append(late, fmt.Sprintf("member %d on %s did not acknowledge the start order", blame.rec.Member, c.nodes.Name(blame.rec.Node)))
-	}
-	c.fail(g, failure.NotReady, fmt.Sprintf("not all members were ready within %s: %s; if loading takes longer, increase %s",
-		c.readyTimeout(g), strings.Join(late, ", "), g.whoseTimeout()), blame)
+	c.conclude() // a gang that can start now is not demand for more nodes
+	c.step.Cut() // the pools' records get a transaction of their own
+	c.pools.PlanRound()
+	c.step.Cut()
 }

@@ -2,66 +2,212 @@ package coordinator
 
 import (
 	"fmt"
+	"time"
 
+	"github.com/gangd/gangd/internal/check"
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// fail ends the current attempt as package failure prescribes. The lane is where the
+// Fail ends the current attempt as package failure prescribes. The lane is where the
 // failure was observed, and may be nil. Whether retries are exhausted is decided once the
 // processes are gone, because later reports can still correct the cause.
-func (c *Core) fail(g *entry, kind failure.Kind, why string, of *lane) {
-	kind, why, of = c.rootCause(g, kind, why, of)
-	kind, why = c.reclaims.reclassify(g, kind, why)
-	verdict := kind.Verdict()
-	g.failure = kind
-	if verdict.AvoidNode && of != nil {
-		g.avoid(of.rec.Node)
+func (st *stopper) Fail(g *gangs.Gang, kind failure.Kind, why string, of *lanes.Lane) {
+	kind, why, of = st.rootCause(g, kind, why, of)
+	kind, why = st.reclaims.Reclassify(g, kind, why)
+	next, target := st.queue.Fail(g, kind, why, of, st.checkpoints.StartupStep(g))
+	st.health.AttemptFailed(g)
+	st.stop(g, next, target, why, of)
+}
+
+// failLane fails the active attempt in a lane, if there is one.
+func (st *stopper) failLane(l *lanes.Lane, kind failure.Kind, why string) {
+	if g := st.gangs.Active(l.Run()); g != nil {
+		st.Fail(g, kind, why, l)
 	}
-	next, target, pause := gang.Preempting, gang.State(""), verdict.Pause
-	switch verdict.Response {
-	case failure.Retry:
-		c.spendRetry(g, verdict.Party)
-		next, pause = gang.Recovering, gang.Pause(g.rec.Failures)
-	case failure.BackOff:
-		pause = max(pause, gang.Pause(kind.Streak(g.rec.Attempts)+1))
-	case failure.HoldTemplate:
-		c.queue.holdTemplate(g.rec.Template, why)
-	case failure.Fail:
-		next, target = gang.Stopping, gang.Failed
+}
+
+// failOrAcquit fails the attempt in a lane for a cause that spends no retry. If a peer's
+// error has already ended the attempt, it corrects the cause and refunds the retry.
+func (st *stopper) failOrAcquit(l *lanes.Lane, kind failure.Kind, why string) {
+	if g := st.gangs.OfRun(l.Run()); st.gangs.Active(l.Run()) != nil {
+		st.Fail(g, kind, why, l)
+	} else if g != nil && g.CauseGuessed() {
+		st.gangs.Acquit(g, l, kind, why)
 	}
-	if pause > 0 {
-		g.rest(c.now.Add(pause))
-	}
-	c.health.attemptFailed(g)
-	c.stop(g, next, target, why, of)
 }
 
 // rootCause replaces a symptom by a cause that is known independently of the gang.
-func (c *Core) rootCause(g *entry, kind failure.Kind, why string, of *lane) (failure.Kind, string, *lane) {
-	if c.pastMaxRun(g) && (kind.Verdict().Response == failure.Retry && kind != failure.ResultLost || kind == failure.LeaderUnavailable) {
-		return failure.Fatal, fmt.Sprintf("exceeded max_run of %s; %s", g.spec.MaxRun, why), of
+func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, of *lanes.Lane) (failure.Kind, string, *lanes.Lane) {
+	if g.PastMaxRun(st.step.Now()) && (kind.Verdict().Response == failure.Retry && kind != failure.ResultLost || kind == failure.LeaderUnavailable) {
+		return failure.Fatal, fmt.Sprintf("exceeded max_run of %s; %s", g.Spec().MaxRun, why), of
 	}
-	kind, why, of = c.blameSilence(g, kind, why, of)
-	kind, why, of = c.blameUnresponsive(g, kind, why, of)
-	kind = c.blameSwitch(g, kind, of)
-	kind = g.blameRefusal(kind, of)
-	if verdict := kind.Verdict(); g.rec.State != gang.Launching || verdict.Party != gang.PartyGang || verdict.Response != failure.Retry {
-		return kind, why, of
+	if l := st.liveness.SuspectMember(g); l != nil && mayBeSymptom(kind) {
+		kind, why, of = st.lossKind(l), st.describeLoss(l, st.liveness.DescribeSilence(l))+"; "+why, l
+		if l.Allocation() == "" {
+			kind = failure.NodeExcluded
+		}
 	}
-	if l := g.waitingForStore(); l != nil { // its peers gave up on the rendezvous
-		return failure.BlobUnavailable, why + "; " + c.describeStoreWait(l), l
+	if l := g.UnresponsiveMember(); l != nil && mayBeSymptom(kind) {
+		kind, why, of = st.blameUnresponsive(g, l, why)
+	}
+	kind = st.blameSwitch(g, kind, of)
+	if of != nil && !g.BadModel() && kind.Verdict().Response == failure.Retry && st.lanes.TakeRefusal(of, g.Run()) {
+		kind = failure.AfterRefusal
+	}
+	if l := g.WaitingForStore(); l != nil && g.State() == gang.Launching && mayBeSymptom(kind) { // its peers gave up on the rendezvous
+		return failure.BlobUnavailable, why + "; " + l.DescribeStoreWait(st.nodes.Name), l
 	}
 	return kind, why, of
 }
 
-// leaveExcludedNode requeues the gangs that were about to start on a node whose self-check
-// has failed. Once a keeper is admitted, the gang's own code may be what fills the disk, so
-// its failures count as usual.
-func (c *Core) leaveExcludedNode(uuids []string, problem string) {
-	for _, l := range c.lanes.holding(uuids) {
-		if g := c.gangs.active(l.laneRun()); g != nil && l.rec.State == gang.LaneOpening && l.rec.Allocation == "" {
-			c.fail(g, failure.NodeExcluded, fmt.Sprintf("member %d could not start on %s: %s", l.rec.Member, c.nodes.Name(l.rec.Node), problem), l)
+// mayBeSymptom reports whether a failure is a crash or a stall, which a fault outside the gang can cause.
+func mayBeSymptom(kind failure.Kind) bool {
+	return kind.Verdict().Party == gang.PartyGang && kind.Verdict().Response == failure.Retry
+}
+
+// blameUnresponsive attributes a crash or a stall of a gang's ranks to an unresponsive GPU.
+func (st *stopper) blameUnresponsive(g *gangs.Gang, l *lanes.Lane, why string) (failure.Kind, string, *lanes.Lane) {
+	st.lanes.Retire(l)
+	kind := failure.GPUUnresponsive
+	if kind.Streak(g.Attempts()) >= maxUnresponsive {
+		kind = failure.GPUFailed
+	}
+	return kind, fmt.Sprintf("GPU %d of member %d on %s has not responded to NVML for %s; %s",
+		l.Unresponsive().Index, l.Member(), st.nodes.Name(l.Node()), st.step.Now().Sub(l.Unresponsive().Since).Round(time.Second), why), l
+}
+
+// blameSwitch acquits a gang whose lane broke while it switched: the gang has not run anything there.
+func (st *stopper) blameSwitch(g *gangs.Gang, kind failure.Kind, of *lanes.Lane) failure.Kind {
+	if of == nil || !of.Switching() || g.State() != gang.Launching || g.BadModel() || kind != failure.NotReady && kind != failure.RunnerFailed {
+		return kind
+	}
+	st.lanes.AbortSwitch(of)
+	return failure.SwitchFailed
+}
+
+// lossKind attributes the loss of a member. A keeper with a lease stops by itself if gangd is absent.
+func (st *stopper) lossKind(l *lanes.Lane) failure.Kind {
+	absent := l.Awaited() || !l.Connected() && st.liveness.InOutage()
+	if absent && st.lanes.Lease(l) > 0 && st.reclaims.TakenNode(gang.Placement{{Node: l.Node()}}) == "" {
+		return failure.LeaderUnavailable
+	}
+	return failure.NodeLost
+}
+
+func (st *stopper) describeLoss(l *lanes.Lane, why string) string {
+	return fmt.Sprintf("member %d on %s was lost: %s", l.Member(), st.nodes.Name(l.Node()), why)
+}
+
+// unfit fails the attempt in a lane that will not become ready. The gang then avoids the node.
+func (st *stopper) unfit(l *lanes.Lane, why string) {
+	st.failLane(l, failure.NotReady, fmt.Sprintf("member %d was not ready: %s", l.Member(), why))
+}
+
+// lost ends the attempt of a busy lane that is gone.
+func (st *stopper) lost(l *lanes.Lane, why string) {
+	g := st.gangs.Active(l.Run())
+	if g == nil || l.Stage() >= lanes.Done {
+		return
+	}
+	why = st.describeLoss(l, why)
+	if l.Unlisted() {
+		st.endedByNomad(l, why+"; its Nomad job is gone")
+		return
+	}
+	if !st.nodes.Leaving(l.UUIDs()) {
+		st.Fail(g, st.lossKind(l), why, l)
+		return
+	}
+	// The node was reclaimed before the gang could save. That counts as a preemption, without backoff.
+	st.gangs.RecordAttempt(g, step.Clip(why), l)
+	st.gangs.Preempted(g, scheduler.Stop{Cause: scheduler.Spot}, scheduler.Hard)
+	st.stats.Preempted(g, scheduler.Spot)
+	st.stop(g, gang.Preempting, "", why, l)
+}
+
+// endedByNomad requeues the gang of a lane that Nomad or an operator stopped. That spends no retry,
+// even if a peer reported the loss first. Stops that gangd itself requested are ignored.
+func (st *stopper) endedByNomad(l *lanes.Lane, why string) {
+	g := st.gangs.OfRun(l.Run())
+	switch {
+	case g == nil || l.Stage() >= lanes.Done:
+	case st.gangs.Active(l.Run()) != nil && l.State() != gang.LaneClosing:
+		st.stop(g, gang.Preempting, "", why, l)
+	case g.CauseGuessed() && l.Purge() == lanes.PurgeNone:
+		st.gangs.Acquit(g, l, "", why)
+	}
+}
+
+// invalid handles a node that rejected a lane's template. One node may have another plugin version, or lack
+// a value or program that the template names. A second rejection fails the gang, because each further attempt
+// could preempt others. The same node counts again in a later attempt, which returns there only as a last resort.
+func (st *stopper) invalid(l *lanes.Lane, what, why string) {
+	g := st.gangs.OfRun(l.Run())
+	if g == nil {
+		return
+	}
+	first, repeated := st.gangs.TemplateRejected(g, l.Node())
+	if !repeated || st.gangs.Active(l.Run()) == nil {
+		return
+	}
+	who := "two nodes"
+	if first == l.Node() {
+		who = fmt.Sprintf("in two attempts, node %s", st.nodes.Name(l.Node()))
+	}
+	st.Fail(g, failure.TemplateBroken, fmt.Sprintf("template %s: %s %s: %s", g.Template(), who, what, why), l)
+}
+
+// checkpointRejected ends an attempt that refuses its checkpoint, without spending a retry.
+func (st *stopper) checkpointRejected(g *gangs.Gang, l *lanes.Lane, why string) {
+	kind, why := st.checkpoints.Rejected(g, l.Node(), why)
+	if g.CauseGuessed() { // a peer's error has already ended the attempt
+		st.gangs.Acquit(g, l, kind, why)
+		return
+	}
+	st.stop(g, gang.Preempting, "", why, l)
+}
+
+// probed continues a gang that has waited for a network probe. A failure by an isolated node spends no retry.
+func (st *stopper) probed(g *gangs.Gang, isolated string) {
+	if isolated != "" {
+		st.gangs.Acquit(g, nil, failure.NodeUnreachable, isolated)
+	}
+	st.settle(g)
+}
+
+// isolate quarantines GPUs, and stops any other gang that was placed on them, whose results may also be wrong.
+func (st *stopper) isolate(uuids []string, why gang.Quarantine) {
+	cause := why
+	cause.Why = step.Clip(why.Why)
+	for _, u := range uuids {
+		if st.quarantine.Add(u, cause, st.step.Now()) {
+			st.step.Note("GPU quarantined", "gpu", u, "gang", why.Gang, "why", cause.Why)
 		}
 	}
+	st.nodes.Refresh(uuids)
+	for _, u := range uuids {
+		l := st.lanes.Holder(u)
+		if l == nil || l.ID() == why.Lane || l.Run() == (msg.Run{Gang: why.Gang, Attempt: why.Attempt}) {
+			continue
+		}
+		g := st.gangs.Active(l.Run())
+		if g == nil {
+			continue // an idle lane closes with the next tick
+		}
+		if why.Lane == "" && g.State() == gang.Running {
+			st.gangs.DiscardResults(g, 1)
+		}
+		st.Fail(g, failure.WrongResult, fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.Indexes([]string{u}), l.Member(), st.nodes.Name(l.Node()), why.Why), l)
+	}
+}
+
+// endQuarantines releases the matching GPUs, which may then need a required check.
+func (st *stopper) endQuarantines(is func(gang.Quarantine) bool) {
+	st.checks.Require(check.OnQuarantine, st.quarantine.Release(is))
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -30,7 +32,7 @@ func (w *world) wantProblem(facts ...string) {
 
 func (w *world) wantVerdict(id gang.ID, kind failure.Kind, party gang.Party, retries int) {
 	w.t.Helper()
-	rec := w.core.gangs.get(id).rec
+	rec := w.core.gangs.Get(id).Record()
 	if len(rec.Attempts) == 0 || rec.Attempts[0].Failure != string(kind) || rec.Attempts[0].Party != party || rec.Failures != retries {
 		w.t.Fatalf("%d retries spent, attempts %+v; want %d and %s of the %s", rec.Failures, rec.Attempts, retries, kind, party)
 	}
@@ -39,8 +41,8 @@ func (w *world) wantVerdict(id gang.ID, kind failure.Kind, party gang.Party, ret
 func TestGangsWaitForAStoppedTemplate(t *testing.T) {
 	w := ready(t, 1, 1, 2)
 	first, second := w.submit(simSpec(8, 8)), w.submit(simSpec(8, 8))
-	w.templateErr = fmt.Errorf("job was stopped: %w", ErrTemplate)
-	w.tell(LaneOpened{Lane: w.core.gangs.get(first).rec.Members[0].Lane, Err: w.templateErr})
+	w.templateErr = fmt.Errorf("job was stopped: %w", msg.ErrTemplate)
+	w.tell(msg.LaneOpened{Lane: w.core.gangs.Get(first).Members()[0].Lane, Err: w.templateErr})
 	w.wantVerdict(first, failure.TemplateUnavailable, gang.PartyTemplate, 0)
 	other := simSpec(8, 8)
 	other.Template = "other"
@@ -57,8 +59,8 @@ func TestStoppedTemplateIsNoticedWithoutALaunch(t *testing.T) {
 	w.still(simSpec(8, 8))
 	id := w.submit(simSpec(8, 8))
 	held := func() bool { return w.core.View().Gang(id).Code == gang.CodeTemplateUnavailable }
-	w.templateErr = ErrTemplate
-	w.tell(TemplateSeen{"ddim", w.version + 1})
+	w.templateErr = msg.ErrTemplate
+	w.tell(msg.TemplateSeen{Name: "ddim", Version: w.version + 1})
 	w.until(2, "the hold", held)
 	w.failOver()
 	w.until(2, "the next leader's hold", held)
@@ -70,8 +72,8 @@ func (w *world) uploading(cause string) (gang.ID, *simKeeper) {
 	spec.Tier, spec.MaxRun = "background", time.Minute
 	id, keepers := w.running(2, spec)
 	k := keepers[0]
-	w.tell(KeeperStage{Keeper: k.id(), Run: k.run, Stage: "write"})
-	w.tell(KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: cause})
+	w.tell(msg.KeeperStage{Keeper: k.id(), Run: k.run, Stage: "write"})
+	w.tell(msg.KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: cause})
 	return id, k
 }
 
@@ -83,7 +85,7 @@ func TestResultWaitsForTheBlobStore(t *testing.T) {
 	w.elapse(50 * time.Minute) // beyond max_run and finish_timeout
 	w.wantWaitReason(id, gang.CodeBlobStore, cause)
 	w.wantProblem(string(id), cause)
-	w.tell(KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: ""})
+	w.tell(msg.KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: ""})
 	w.wantWaitReason(id, "")
 	w.succeedsIn(id, 1)
 	w.succeedsIn(preemptor, 1)
@@ -94,24 +96,24 @@ func TestResultWaitIsLimited(t *testing.T) {
 	id, _ := w.uploading(strings.Repeat("wrapped: ", 100) + "connection refused")
 	w.elapse(defaultOutageTimeout)
 	w.wantVerdict(id, failure.ResultLost, gang.PartyService, 1)
-	if why := w.core.gangs.get(id).rec.Why; !mentions(why, "outage_timeout", "connection refused") {
+	if why := w.core.gangs.Get(id).Why(); !mentions(why, "outage_timeout", "connection refused") {
 		t.Errorf("why = %q", why)
 	}
 }
 
 func TestDownloadOutageSpendsNoRetry(t *testing.T) {
-	for name, end := range map[string]func(*world, *entry){
-		"it lasts":        func(w *world, _ *entry) { w.elapse(2 * time.Minute) },
-		"a peer gives up": func(w *world, g *entry) { w.tell(KeeperRankExit{Keeper: g.lanes[0].keeper(), Run: g.run()}) },
+	for name, end := range map[string]func(*world, *gangs.Gang){
+		"it lasts":        func(w *world, _ *gangs.Gang) { w.elapse(2 * time.Minute) },
+		"a peer gives up": func(w *world, g *gangs.Gang) { w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := ready(t, 1, 2, 2)
 			g := w.downloading()
-			w.tell(KeeperStoreWait{Keeper: g.lanes[1].keeper(), Run: g.run(), Result: false, Err: "connection refused"})
+			w.tell(msg.KeeperStoreWait{Keeper: g.Lanes()[1].Keeper(), Run: g.Run(), Result: false, Err: "connection refused"})
 			w.elapse(downloadOutageTimeout - 2*time.Minute)
-			w.wantWaitReason(g.rec.ID, gang.CodeBlobStore, "member 1")
+			w.wantWaitReason(g.ID(), gang.CodeBlobStore, "member 1")
 			end(w, g)
-			w.wantVerdict(g.rec.ID, failure.BlobUnavailable, gang.PartyService, 0)
+			w.wantVerdict(g.ID(), failure.BlobUnavailable, gang.PartyService, 0)
 		})
 	}
 }
@@ -120,7 +122,7 @@ func TestDelayedPublicationIsExplained(t *testing.T) {
 	w := ready(t, 1, 1, 2)
 	id := w.submit(simSpec(8, 8))
 	w.await(id, gang.Finishing)
-	w.tell(Published{Run: Run{id, 1}, Err: errors.New("connection refused")})
+	w.tell(msg.Published{Run: msg.Run{Gang: id, Attempt: 1}, Err: errors.New("connection refused")})
 	w.wantWaitReason(id, gang.CodeBlobStore, "connection refused")
 	w.wantProblem("publish")
 	w.succeedsIn(id, 1)
@@ -129,13 +131,13 @@ func TestDelayedPublicationIsExplained(t *testing.T) {
 func TestFailedSelfCheckExcludesANodeUntilItRecovers(t *testing.T) {
 	w := ready(t, 1, 1, 2)
 	id := w.submit(simSpec(8, 8))
-	w.tell(DriverUp{UUIDs: w.nodes[0].uuids, Problem: "no space left"})
+	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, Problem: "no space left"})
 	w.wantVerdict(id, failure.NodeExcluded, gang.PartyNode, 0)
-	w.until(2, "no lane", func() bool { return w.core.lanes.count() == 0 })
+	w.until(2, "no lane", func() bool { return w.core.lanes.Count() == 0 })
 	if n := w.core.View().Nodes()[0]; n.State != cluster.NodeUnhealthy || n.Why != "no space left" || w.state(id) != gang.Queued {
 		t.Fatalf("node is %s (%s), gang is %s", n.State, n.Why, w.state(id))
 	}
-	w.tell(DriverUp{UUIDs: w.nodes[0].uuids})
+	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids})
 	w.succeedsIn(id, 2)
 }
 
@@ -145,7 +147,7 @@ func TestFailingGangsExcludeNoNode(t *testing.T) {
 	spec.InfraRetries = 0
 	for range 20 {
 		id, keepers := w.running(2, spec)
-		w.tell(KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "io", Retryable: true, Message: "no space left on device"})
+		w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "io", Retryable: true, Message: "no space left on device"})
 		w.wantVerdict(id, failure.RunnerFailed, gang.PartyGang, 1)
 		if n := w.core.View().Nodes()[0]; n.State != cluster.NodeReady {
 			t.Fatalf("node is %s: %s", n.State, n.Why)
@@ -175,13 +177,13 @@ func TestChangedRulesAreReported(t *testing.T) {
 
 func TestHealthCheckEndsOnlyItsOwnQuarantine(t *testing.T) {
 	w := ready(t, 1, 1, 2)
-	w.core.isolate(w.nodes[0].uuids[:1], gang.Quarantine{Why: "wrong result"})
+	w.core.stopper.isolate(w.nodes[0].uuids[:1], gang.Quarantine{Why: "wrong result"})
 	q := w.core.View().Quarantines()[0]
-	w.tell(EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since - 1})
+	w.tell(msg.EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since - 1})
 	if len(w.inQuarantine()) != 1 || q.NodeID != w.nodes[0].id {
 		t.Fatalf("quarantine %+v; left: %v", q, w.inQuarantine())
 	}
-	w.tell(EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since})
+	w.tell(msg.EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since})
 	if len(w.inQuarantine()) != 0 {
 		t.Error("the quarantine did not end")
 	}

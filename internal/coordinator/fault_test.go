@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -15,24 +17,24 @@ func TestATakeOverThatForgetsGangsPassesNoneOver(t *testing.T) {
 	k := keepers[0]
 	k.hung = true
 	other, _ := w.running(2, simSpec(8, 8))
-	w.tell(CancelRequest{ID: id, Reply: 900}) // stopping; it hangs
+	w.tell(msg.CancelRequest{ID: id, Reply: 900}) // stopping; it hangs
 	// the lane's record is damaged
 	key := gang.LaneKey(k.node.id, k.lane)
 	w.kv[key] = []byte("{")
-	var records []KV
+	var records []recovery.KV
 	for key, value := range w.kv {
-		records = append(records, KV{Key: key, Value: value})
+		records = append(records, recovery.KV{Key: key, Value: value})
 	}
-	found, err := Reconcile(records)
+	found, err := recovery.Reconcile(records)
 	if err != nil {
 		t.Fatal(err)
 	}
 	slices.SortFunc(found.Gangs, func(a, b *gang.Record) int { return int(a.Seq) - int(b.Seq) })
-	cfg := w.core.cfg
+	cfg := *w.core.cfg
 	cfg.MaxFinished, cfg.Applied = 0, nil
 	core := NewCore(cfg)
 	core.Step(w.now, found.Restored)
-	if g := core.gangs.get(other); g == nil || g.lanes == nil {
+	if g := core.gangs.Get(other); g == nil || g.Lanes() == nil {
 		t.Errorf("the other gang was skipped: %+v", g)
 	}
 }
@@ -51,17 +53,17 @@ func TestANodeThatComesBackWithAnotherIDHasItsLanes(t *testing.T) {
 			switch oldIs {
 			case "down":
 				old.Ready, old.Down = false, true
-				w.tell(NodeChanged{old})
+				w.tell(msg.NodeChanged{Node: old})
 			case "removed":
-				w.tell(NodeRemoved{old.ID})
+				w.tell(msg.NodeRemoved{ID: old.ID})
 			}
-			w.tell(NodeChanged{fresh})
+			w.tell(msg.NodeChanged{Node: fresh})
 			if w.state(id) != gang.Running {
 				t.Fatalf("it is %s", w.state(id))
 			}
 			next := w.submit(simSpec(8, 8))
 			if w.state(next) != gang.Queued {
-				t.Errorf("on the GPUs %v on which %s runs in lane %s, %s is %s in %+v", k.uuids, id, k.lane, next, w.state(next), w.core.gangs.get(next).rec.Members)
+				t.Errorf("on the GPUs %v on which %s runs in lane %s, %s is %s in %+v", k.uuids, id, k.lane, next, w.state(next), w.core.gangs.Get(next).Members())
 			}
 		})
 	}
@@ -73,11 +75,11 @@ func TestAPreemptionThatTheKeeperTellsFirst(t *testing.T) {
 	w := ready(t, 103, 2, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
-	w.tell(KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: OutcomeTaskStopped, Message: "killing"})
-	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
-	w.tell(KeeperClosed{Keeper: k.id(), Reason: "killing", ByNomad: true})
+	w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeTaskStopped, Message: "killing"})
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
+	w.tell(msg.KeeperClosed{Keeper: k.id(), Reason: "killing", ByNomad: true})
 	delete(w.keepers, k.lane)
-	rec := w.core.gangs.get(id).rec
+	rec := w.core.gangs.Get(id).Record()
 	if !slices.Contains(rec.Avoid, k.node.id) || rec.RestUntil == 0 || !strings.Contains(rec.Why, "1234") {
 		t.Errorf("it avoids %v, rests until %d, why %q", rec.Avoid, rec.RestUntil, rec.Why)
 	}
@@ -88,12 +90,12 @@ func TestAPreemptionBeforeAdmission(t *testing.T) {
 	spec := simSpec(8, 8)
 	spec.InfraRetries = 0
 	id := w.submit(spec)
-	m := w.core.gangs.get(id).rec.Members[0]
-	j := LaneJob{Job: "x", Lane: m.Lane, Allocation: "alloc", Preempted: true, Message: "preempted by allocation 1234"}
-	w.tell(LaneJobChanged{j})
+	m := w.core.gangs.Get(id).Members()[0]
+	j := msg.LaneJob{Job: "x", Lane: m.Lane, Allocation: "alloc", Preempted: true, Message: "preempted by allocation 1234"}
+	w.tell(msg.LaneJobChanged{Job: j})
 	j.Ended = true
-	w.tell(LaneJobChanged{j})
-	rec := w.core.gangs.get(id).rec
+	w.tell(msg.LaneJobChanged{Job: j})
+	rec := w.core.gangs.Get(id).Record()
 	if rec.Failures != 0 || rec.State == gang.Failed {
 		t.Errorf("%s, failures %d: %s", rec.State, rec.Failures, rec.Why)
 	}
@@ -103,9 +105,9 @@ func TestWhyAGangRestsAfterAPreemption(t *testing.T) {
 	w := ready(t, 105, 2, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
-	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
 	w.until(2, "queued", func() bool { return w.state(id) == gang.Queued })
-	s := w.core.View().status(w.core.gangs.get(id), false)
+	s := w.statusOf(w.core.gangs.Get(id), false)
 	if strings.Contains(s.Reason, "failure 0") {
 		t.Errorf("%s", s.Reason)
 	}
@@ -118,12 +120,12 @@ func TestTheRunnersMessageBehindAPeersWordWithoutRetries(t *testing.T) {
 	spec.InfraRetries = 0
 	id := w.submit(spec)
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	members := w.core.gangs.get(id).rec.Members
+	members := w.core.gangs.Get(id).Members()
 	peer, culprit := w.keepers[members[0].Lane], w.keepers[members[1].Lane]
-	w.tell(KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
-	w.tell(KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
+	w.tell(msg.KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: msg.ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
+	w.tell(msg.KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
-	if rec := w.core.gangs.get(id).rec; !strings.Contains(rec.Why, "bad_prompt") {
+	if rec := w.core.gangs.Get(id).Record(); !strings.Contains(rec.Why, "bad_prompt") {
 		t.Errorf("it is %s: %s", rec.State, rec.Why)
 	}
 }
@@ -134,7 +136,7 @@ func TestAnAllocationThatNomadEndsWhileItsKeeperLives(t *testing.T) {
 	w := ready(t, 107, 1, 1)
 	_, keepers := w.running(1, simSpec(8, 8))
 	k := keepers[0]
-	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: true, Message: "failed to recover"}})
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: true, Message: "failed to recover"}})
 	node := w.core.engine.Cluster().Node(k.node.id)
 	if w.keepers[k.lane] == k {
 		t.Errorf("the keeper was told nothing; of its node %v are free", node.Free().Indexes())
@@ -147,7 +149,7 @@ func TestALongGangIsNotForgottenAsItEnds(t *testing.T) {
 	w := newWorld(t, 108, 2, 2)
 	w.maxFinished = 2
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	long, keepers := w.running(2, simSpec(8, 8))
 	hung := keepers[0]
 	hung.hung = true // it works on
@@ -156,8 +158,8 @@ func TestALongGangIsNotForgottenAsItEnds(t *testing.T) {
 		w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	}
 	hung.hung = false
-	w.until(2, "the end of the long one", func() bool { return w.ended[long] != "" || w.core.gangs.get(long) == nil })
-	if w.ended[long] != gang.Succeeded || w.core.gangs.get(long) == nil {
-		t.Errorf("its record never said how it ended (%q), and it is gone: %t; published: %v", w.ended[long], w.core.gangs.get(long) == nil, w.manifest[long].Artifact != nil)
+	w.until(2, "the end of the long one", func() bool { return w.ended[long] != "" || w.core.gangs.Get(long) == nil })
+	if w.ended[long] != gang.Succeeded || w.core.gangs.Get(long) == nil {
+		t.Errorf("its record never said how it ended (%q), and it is gone: %t; published: %v", w.ended[long], w.core.gangs.Get(long) == nil, w.manifest[long].Artifact != nil)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -21,23 +22,23 @@ func TestFaultsCountForADay(t *testing.T) {
 	}
 	gpus := n.gpus()
 	gpus[2].Healthy, gpus[2].Reason = false, "Xid 79"
-	w.tell(Inventory{gpus})
-	w.tell(Inventory{gpus}) // it is ill still: that is no other fault
-	w.tell(Inventory{n.gpus()})
+	w.tell(msg.Inventory{GPUs: gpus})
+	w.tell(msg.Inventory{GPUs: gpus}) // it is ill still: that is no other fault
+	w.tell(msg.Inventory{GPUs: n.gpus()})
 	if got, want := faults(), []int{0, 0, 1, 0, 0, 0, 0, 0}; !slices.Equal(got, want) {
 		t.Fatalf("after one fell ill: faults %v, want %v", got, want)
 	}
 	id := w.submit(simSpec(2, 2))
 	w.until(1, "the start", func() bool { return w.state(id) == gang.Running })
-	if got := w.core.gangs.get(id).rec.Members[0].GPUs; !slices.Equal(got, []int{4, 5}) && !slices.Equal(got, []int{0, 1}) {
+	if got := w.core.gangs.Get(id).Members()[0].GPUs; !slices.Equal(got, []int{4, 5}) && !slices.Equal(got, []int{0, 1}) {
 		t.Errorf("it runs on GPUs %v, though others had no fault", got)
 	}
-	w.core.loseLane(w.core.lanes.all()[0], "its keeper is gone")
+	w.core.stopper.loseLane(w.core.lanes.All()[0], "its keeper is gone")
 	if got, want := faults(), []int{1, 1, 1, 0, 0, 0, 0, 0}; !slices.Equal(got, want) {
 		t.Errorf("after the loss of a member: faults %v, want %v", got, want)
 	}
 	w.now = w.now.Add(nodes.FaultsFor)
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 	if got := faults(); !slices.Equal(got, make([]int, 8)) {
 		t.Errorf("a day later: faults %v", got)
 	}
@@ -49,7 +50,7 @@ func TestWhatOtherJobsHoldIsNotForGangs(t *testing.T) {
 	v := w.view(0, 1)
 	v.Capacity, v.Foreign = cluster.Room{CPUMHz: 8000, MemoryMiB: 96 << 10}, cluster.Room{CPUMHz: 500, MemoryMiB: 84 << 10}
 	v.HeldBy = map[string]string{uuid: "notebook"}
-	w.tell(NodeChanged{v})
+	w.tell(msg.NodeChanged{Node: v})
 	n := w.core.View().Nodes()[0]
 	if g := n.GPUs[3]; g.Healthy || g.Job != "notebook" || g.Reason != "held by Nomad job notebook" || n.Free != 7 {
 		t.Errorf("%d GPUs are free; the one that is held: %+v", n.Free, g)
@@ -57,21 +58,21 @@ func TestWhatOtherJobsHoldIsNotForGangs(t *testing.T) {
 	// What is ill is not held by a job, whatever words the device plugin has for it.
 	ill := w.nodes[0].gpus()
 	ill[3].Healthy, ill[3].Reason = false, "held by Nomad job notebook"
-	w.tell(Inventory{ill})
+	w.tell(msg.Inventory{GPUs: ill})
 	if g := w.core.View().Nodes()[0].GPUs[3]; g.Healthy || g.Job != "" {
 		t.Errorf("one that is ill: %+v", g)
 	}
-	w.tell(Inventory{w.nodes[0].gpus()})
+	w.tell(msg.Inventory{GPUs: w.nodes[0].gpus()})
 	spec := simSpec(4, 4)
-	template := Template{Version: 1, Need: gang.Need{CPUMHz: 100, MemoryMiB: 64 << 10}}
+	template := msg.Template{Version: 1, Need: gang.Need{CPUMHz: 100, MemoryMiB: 64 << 10}}
 	template.Fill(&spec)
 	id := w.submit(spec)
-	code, reason, _, waits := w.core.engine.Explainer(w.core.now).Explain(id)
+	code, reason, _, waits := w.core.engine.Explainer(w.core.step.Now()).Explain(id)
 	if want := "12 GiB"; !waits || code != gang.CodeCapacity || !strings.Contains(reason, want) {
 		t.Errorf("it waits (%t) for %s: %q, want %q", waits, code, reason, want)
 	}
 	v.Foreign, v.HeldBy = cluster.Room{}, nil
-	w.tell(NodeChanged{v})
+	w.tell(msg.NodeChanged{Node: v})
 	w.until(1, "its end", func() bool { return w.state(id) == gang.Succeeded })
 }
 

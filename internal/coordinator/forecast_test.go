@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -42,9 +44,9 @@ func (w *world) reportSteps(k *simKeeper, steps, of int, each time.Duration) {
 	for range steps {
 		w.pass(each)
 		k.steps++
-		w.tell(KeeperStep{Keeper: k.id(), Run: k.run, N: of, RankStep: RankStep{Rank: k.first, I: k.steps}})
+		w.tell(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: of, RankStep: msg.RankStep{Rank: k.first, I: k.steps}})
 	}
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 }
 
 func (w *world) setTiers(change func(*scheduler.Tier)) {
@@ -54,8 +56,8 @@ func (w *world) setTiers(change func(*scheduler.Tier)) {
 		change(&rules.Tiers[i])
 	}
 	w.core.cfg.Rules = rules
-	w.must(w.core.engine.tell(scheduler.Reconfigure{Rules: rules}))
-	w.tell(Tick{})
+	w.must(w.core.engine.Tell(scheduler.Reconfigure{Rules: rules}))
+	w.tell(msg.Tick{})
 }
 
 // The reservation alone says 580 s: the rest of the default estimate of the running gang.
@@ -82,7 +84,7 @@ func TestForecast_UsesReportedProgress(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := ready(t, 51, 1, 1)
 			corrections := 0
-			w.core.cfg.Applied = func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) {
+			w.onRound = func(ev scheduler.Event) {
 				if _, ok := ev.(scheduler.Progress); ok {
 					corrections++
 				}
@@ -109,7 +111,7 @@ func TestForecast_CoversTheWholeQueue(t *testing.T) {
 	}
 	held, blocked := w.submit(hourLong("held", 8)), w.submit(hourLong("blocked", 8, string(queued[0])))
 	w.forecast()
-	w.tell(HoldRequest{ID: held, Held: true, Reply: 900})
+	w.tell(msg.HoldRequest{ID: held, Held: true, Reply: 900})
 	w.wantStart(held, 0)
 	w.wantStart(blocked, 0)
 	w.wantStart(queued[0], time.Hour)
@@ -125,33 +127,33 @@ func TestForecast_CoversBackoff(t *testing.T) {
 	w := ready(t, 53, 2, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
-	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
 	w.await(id, gang.Queued)
 	w.forecast()
-	if o, g := w.core.View().Outlook(id), w.core.gangs.get(id); o.Code != gang.CodeBackoff || o.Starts < gang.Millis(g.notBefore) {
-		t.Errorf("backing off until %s: %+v", g.notBefore, o.Wait)
+	if o, g := w.core.View().Outlook(id), w.core.gangs.Get(id); o.Code != gang.CodeBackoff || o.Starts < gang.Millis(g.NotBefore()) {
+		t.Errorf("backing off until %s: %+v", g.NotBefore(), o.Wait)
 	}
 }
 
 func TestForecastNeed_FollowsTheQueue(t *testing.T) {
 	w := ready(t, 54, 1, 1)
-	want := func(need ForecastNeed, when string) {
+	want := func(need view.ForecastNeed, when string) {
 		t.Helper()
 		if got := w.core.View().ForecastNeed(); got != need {
 			t.Errorf("%s: need %d, want %d", when, got, need)
 		}
 	}
 	w.running(1, hourLong("running", 8))
-	want(ForecastCurrent, "empty queue")
+	want(view.ForecastCurrent, "empty queue")
 	first, second := w.submit(hourLong("first", 8)), w.submit(hourLong("second", 8))
-	want(ForecastMissing, "new gangs")
+	want(view.ForecastMissing, "new gangs")
 	w.forecast()
 	w.pass(2 * time.Second)
-	want(ForecastCurrent, "no change")
-	w.tell(CancelRequest{ID: first, Reply: 900})
-	want(ForecastStale, "one cancelled")
-	w.tell(CancelRequest{ID: second, Reply: 901})
-	want(ForecastCurrent, "both cancelled")
+	want(view.ForecastCurrent, "no change")
+	w.tell(msg.CancelRequest{ID: first, Reply: 900})
+	want(view.ForecastStale, "one cancelled")
+	w.tell(msg.CancelRequest{ID: second, Reply: 901})
+	want(view.ForecastCurrent, "both cancelled")
 }
 
 func TestShares_TargetIsMetAtTheFirstStep(t *testing.T) {

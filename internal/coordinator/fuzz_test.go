@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -31,7 +34,7 @@ func storeOf(text string) map[string][]byte {
 	kv := make(map[string][]byte)
 	for line := range strings.Lines(text) {
 		key, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
-		if known := slices.ContainsFunc(Prefixes(), func(p string) bool { return strings.HasPrefix(key, p) }); known && len(kv) < maxRecords {
+		if known := slices.ContainsFunc(recovery.Prefixes(), func(p string) bool { return strings.HasPrefix(key, p) }); known && len(kv) < maxRecords {
 			kv[key] = []byte(value)
 		}
 	}
@@ -44,13 +47,13 @@ func moments(f *testing.F) (texts []string) {
 	note := func() { texts = append(texts, written(w.kv)) }
 	w.submit(saver("background", 16, 8))
 	note() // it is launched
-	w.tell(TokenRequest{Record: tokenOf(3, auth.Token{Role: auth.Tenant, Tenant: "a"}), Reply: 901})
-	w.tell(WindowRequest{Window: gang.Window{Name: "w", From: gang.Millis(w.now.Add(time.Hour)), Until: gang.Millis(w.now.Add(2 * time.Hour)), Nodes: []string{"node-2"}}, Reply: 902})
+	w.tell(msg.TokenRequest{Record: tokenOf(3, auth.Token{Role: auth.Tenant, Tenant: "a"}), Reply: 901})
+	w.tell(msg.WindowRequest{Window: gang.Window{Name: "w", From: gang.Millis(w.now.Add(time.Hour)), Until: gang.Millis(w.now.Add(2 * time.Hour)), Nodes: []string{"node-2"}}, Reply: 902})
 	low, _ := w.victim()
 	note() // one makes room for another
 	w.until(2, "success", func() bool { return w.state(low) == gang.Succeeded })
 	id, keepers := w.running(2, simSpec(8, 8))
-	w.tell(KeeperError{Keeper: keepers[0].id(), Run: Run{id, 1}, Class: ClassCorrupt, Retryable: true, Message: "step 2"})
+	w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: msg.Run{Gang: id, Attempt: 1}, Class: msg.ClassCorrupt, Retryable: true, Message: "step 2"})
 	note() // one of its GPUs is in quarantine
 	return texts
 }
@@ -76,7 +79,7 @@ func spoiled(text string, place, what uint16) string {
 // others make sense together, and gangs are accepted.
 func FuzzTakeOver(f *testing.F) {
 	for _, text := range moments(f) {
-		if damages, err := Damages(recordsOf(storeOf(text))); err != nil || len(damages) > 0 {
+		if damages, err := recovery.Damages(recordsOf(storeOf(text))); err != nil || len(damages) > 0 {
 			f.Fatalf("%v, %v in\n%s", err, damages, text)
 		}
 		f.Add(text, uint16(0), uint16(0))
@@ -84,7 +87,7 @@ func FuzzTakeOver(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string, place, what uint16) {
 		kv := storeOf(spoiled(text, place, what))
-		found, err := Reconcile(recordsOf(kv))
+		found, err := recovery.Reconcile(recordsOf(kv))
 		if err != nil {
 			if !errors.Is(err, gang.ErrLaterSchema) {
 				t.Fatalf("the take-over ends with %v", err)
@@ -100,10 +103,10 @@ func FuzzTakeOver(f *testing.F) {
 	})
 }
 
-func recordsOf(kv map[string][]byte) []KV {
-	var all []KV
+func recordsOf(kv map[string][]byte) []recovery.KV {
+	var all []recovery.KV
 	for _, key := range slices.Sorted(maps.Keys(kv)) {
-		all = append(all, KV{Key: key, Value: kv[key]})
+		all = append(all, recovery.KV{Key: key, Value: kv[key]})
 	}
 	return all
 }
@@ -115,7 +118,7 @@ type heir struct {
 	core    *Core
 	kv      map[string][]byte
 	damaged map[string]bool // keys of records that were set aside
-	answer  Answer
+	answer  msg.Answer
 }
 
 func (h *heir) write(b gang.Batch) {
@@ -127,56 +130,56 @@ func (h *heir) write(b gang.Batch) {
 	}
 }
 
-func (h *heir) tell(in Input) {
+func (h *heir) tell(in msg.Input) {
 	h.now = h.now.Add(time.Millisecond)
 	out := h.core.Step(h.now, in)
 	for _, b := range out.Batches {
 		h.write(b)
 	}
 	for _, a := range out.Actions {
-		if a, is := a.(Answer); is {
+		if a, is := a.(msg.Answer); is {
 			h.answer = a
 		}
 	}
 }
 
-func (h *heir) leads(found Restored) {
+func (h *heir) leads(found msg.Restored) {
 	h.core = NewCore(Config{
 		Rules: worldRules, Fence: gang.Fence{Epoch: 1, Index: 1 << 40}, ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: 1000, LaneIdle: 10 * time.Second,
 	})
 	h.tell(found)
-	h.tell(TemplateSeen{"ddim", 1})
-	var views []NodeView
+	h.tell(msg.TemplateSeen{Name: "ddim", Version: 1})
+	var views []msg.NodeView
 	for _, id := range []string{"node-0", "node-9"} {
-		v := NodeView{ID: id, Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: make(map[string]GPUView)}
+		v := msg.NodeView{ID: id, Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: make(map[string]msg.GPUView)}
 		for i := range 8 {
-			g := GPUView{UUID: fmt.Sprintf("GPU-%s-%d", id[5:], i), Index: i, Model: "H100-80GB", MemoryMiB: 81559, Healthy: true}
+			g := msg.GPUView{UUID: fmt.Sprintf("GPU-%s-%d", id[5:], i), Index: i, Model: "H100-80GB", MemoryMiB: 81559, Healthy: true}
 			v.Devices[g.UUID] = g
 		}
 		views = append(views, v)
 	}
-	h.tell(NodesListed{views})
-	h.tell(LaneJobsListed{})
+	h.tell(msg.NodesListed{Nodes: views})
+	h.tell(msg.LaneJobsListed{})
 	for _, v := range views {
-		var gpus []GPUView
-		for _, u := range sortedIDs(v.Devices) {
+		var gpus []msg.GPUView
+		for _, u := range step.SortedKeys(v.Devices) {
 			gpus = append(gpus, v.Devices[u])
 		}
-		h.tell(Inventory{gpus})
-		h.tell(DriverUp{UUIDs: sortedIDs(v.Devices)})
+		h.tell(msg.Inventory{GPUs: gpus})
+		h.tell(msg.DriverUp{UUIDs: step.SortedKeys(v.Devices)})
 	}
 	for range 3 {
 		h.now = h.now.Add(warmUp)
-		h.tell(Tick{})
+		h.tell(msg.Tick{})
 	}
-	h.tell(SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}, Templates: map[string]Template{"ddim": {Version: 1}}})
+	h.tell(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}, Templates: map[string]msg.Template{"ddim": {Version: 1}}})
 	if h.answer.Err != nil {
 		h.t.Fatalf("no gang is accepted: %v", h.answer.Err)
 	}
 	if err := h.core.Cluster().Check(); err != nil {
 		h.t.Fatal(err)
 	}
-	damages, err := Damages(recordsOf(h.kv))
+	damages, err := recovery.Damages(recordsOf(h.kv))
 	for _, d := range damages {
 		if !h.damaged[d.Key] {
 			h.t.Errorf("this leader left the record %s damaged: %v", d.Key, d.Err)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -23,7 +24,7 @@ func TestGangConstraints_RestrictOnlyTheirGang(t *testing.T) {
 	}
 	w.inDatacenters("a", "b", "z")
 	for id, node := range map[gang.ID]string{stuck: "node-2", other: "node-1"} {
-		if m := w.core.gangs.get(id).rec.Members; len(m) != 1 || m[0].Node != node {
+		if m := w.core.gangs.Get(id).Members(); len(m) != 1 || m[0].Node != node {
 			t.Errorf("%s is on %v, want %s", id, m, node)
 		}
 	}
@@ -37,7 +38,7 @@ func TestGangConstraints_TenantLimits(t *testing.T) {
 	greedy := specIn("y")
 	greedy.Overrides.MemoryMaxMiB = 801
 	for field, spec := range map[string]gang.Spec{"": specIn("y"), "constraints": specIn("z"), "memory_max": greedy} {
-		_, err := w.core.View().DryRun(SubmitRequest{Specs: []gang.Spec{spec}})
+		_, err := w.core.View().DryRun(msg.SubmitRequest{Specs: []gang.Spec{spec}})
 		if refused, _ := errors.AsType[*gang.RefusedError](err); (err == nil) != (field == "") || refused != nil && refused.Field != field {
 			t.Errorf("got %v, want a refusal of %q", err, field)
 		}

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -11,7 +12,7 @@ func h100World(t *testing.T) *world {
 	w := ready(t, 1, 3, 3)
 	for i := 1; i < 3; i++ {
 		w.nodes[i].variant = gang.GPUVariant("NVIDIA H100 PCIe")
-		w.tell(NodeChanged{Node: w.view(i, 3)})
+		w.tell(msg.NodeChanged{Node: w.view(i, 3)})
 	}
 	return w
 }
@@ -26,9 +27,9 @@ func TestPlacement_KeepsGPUVariantsApart(t *testing.T) {
 	} {
 		w, spec := h100World(t), simSpec(c.gpus, 8)
 		spec.GPU = c.request
-		g := w.core.gangs.get(w.submit(spec))
-		w.await(g.rec.ID, gang.Running)
-		for _, m := range g.rec.Members {
+		g := w.core.gangs.Get(w.submit(spec))
+		w.await(g.ID(), gang.Running)
+		for _, m := range g.Members() {
 			if got := w.core.Cluster().Node(m.Node).Model; got != c.want {
 				t.Errorf("%d x %q: a member is on %s, want %s", c.gpus, c.request, got, c.want)
 			}
@@ -58,7 +59,7 @@ func TestFailover_KeepsAGangOnMixedVariants(t *testing.T) {
 	w.await(id, gang.Running)
 	w.nodes[1].variant = "-PCIe"
 	w.boot(2)
-	if w.await(id, gang.Succeeded); w.core.gangs.get(id).rec.Attempt != 1 {
-		t.Errorf("it was restarted: %+v", w.core.gangs.get(id).rec.Attempts)
+	if w.await(id, gang.Succeeded); w.core.gangs.Get(id).Attempt() != 1 {
+		t.Errorf("it was restarted: %+v", w.core.gangs.Get(id).Attempts())
 	}
 }

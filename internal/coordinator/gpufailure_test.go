@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -18,37 +19,37 @@ func TestAFailedGPUStopsWhatRunsOnIt(t *testing.T) {
 	w.laneIdle = simLease
 	w.boot(4)
 	w.runSteps = 40
-	w.until(4, "deciding", func() bool { return w.core.deciding() })
+	w.until(4, "deciding", func() bool { return w.core.step.Deciding() })
 	id := w.submit(saver("production", 16, 8))
-	g := w.core.gangs.get(id)
-	w.until(4, "a checkpoint", func() bool { return len(g.rec.Saved) > 0 })
-	kept, lost := g.rec.Members[0], g.rec.Members[1]
+	g := w.core.gangs.Get(id)
+	w.until(4, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
+	kept, lost := g.Members()[0], g.Members()[1]
 	n := w.nodes[w.nodeIndex(lost.Node)]
 	gpus := n.gpus()
 	gpus[5].Healthy, gpus[5].Reason = false, "a row of its memory is faulty"
-	w.tell(Inventory{gpus})
-	if g.grace != nil || w.state(id) != gang.Running {
-		t.Fatalf("it is %s: %s", w.state(id), g.rec.Why)
+	w.tell(msg.Inventory{GPUs: gpus})
+	if w.core.checkpoints.InGrace(g) || w.state(id) != gang.Running {
+		t.Fatalf("it is %s: %s", w.state(id), g.Why())
 	}
 	gpus = n.gpus()
 	gpus[5].Healthy, gpus[5].Failed, gpus[5].Reason = false, true, "XID 79"
-	w.tell(Inventory{gpus})
-	w.until(4, "the second attempt", func() bool { return g.rec.Attempt == 2 && w.state(id) == gang.Running })
-	if why := g.rec.Attempts[0].Why; !strings.Contains(why, "GPU 5 of member 1 on "+w.core.nodes.Name(lost.Node)+" failed: XID 79") {
+	w.tell(msg.Inventory{GPUs: gpus})
+	w.until(4, "the second attempt", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
+	if why := g.Attempts()[0].Why; !strings.Contains(why, "GPU 5 of member 1 on "+w.core.nodes.Name(lost.Node)+" failed: XID 79") {
 		t.Errorf("why = %q", why)
 	}
-	if g.resumed == nil || g.rec.Failures != 1 {
-		t.Errorf("it goes on from %+v, failures %d", g.resumed, g.rec.Failures)
+	if g.Resumed() == nil || g.Failures() != 1 {
+		t.Errorf("it goes on from %+v, failures %d", g.Resumed(), g.Failures())
 	}
 	found := false
-	for _, m := range g.rec.Members {
+	for _, m := range g.Members() {
 		found = found || m.Lane == kept.Lane
 		if m.Node == lost.Node {
 			t.Errorf("it runs again on %s", m.Node)
 		}
 	}
 	if !found {
-		t.Errorf("member 0 had lane %s and gave it up: it runs on %+v", kept.Lane, g.rec.Members)
+		t.Errorf("member 0 had lane %s and gave it up: it runs on %+v", kept.Lane, g.Members())
 	}
 	next := w.submit(simSpec(4, 4))
 	w.until(4, "success of both", func() bool { return w.state(id) == gang.Succeeded && w.state(next) == gang.Succeeded })
@@ -61,14 +62,14 @@ func TestAGPUFailedBeforeThisLeaderWas(t *testing.T) {
 	w.runSteps = 400
 	id := w.submit(saver("production", 8, 8))
 	w.until(2, "the start", func() bool { return w.state(id) == gang.Running })
-	node := w.core.gangs.get(id).rec.Members[0].Node
+	node := w.core.gangs.Get(id).Members()[0].Node
 	w.restart(2)
 	delete(w.mail, "device "+node)
-	w.until(2, "deciding", func() bool { return w.core.deciding() && w.state(id) == gang.Running })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() && w.state(id) == gang.Running })
 	gpus := w.nodes[w.nodeIndex(node)].gpus()
 	gpus[5].Healthy, gpus[5].Failed, gpus[5].Reason = false, true, "XID 79"
-	w.tell(Inventory{gpus})
-	w.until(2, "the second attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 })
+	w.tell(msg.Inventory{GPUs: gpus})
+	w.until(2, "the second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 }
 
 // Nomad's word for a node's GPUs does not do for ever: it is slow, and tells of no failure.
@@ -77,17 +78,17 @@ func TestANodeWhoseDevicePluginIsNotHeard(t *testing.T) {
 	n := w.nodes[0]
 	c := NewCore(Config{Rules: worldRules, MaxQueue: 1, MaxFinished: 1})
 	state := func() cluster.NodeState { return c.Cluster().Node(n.id).State }
-	for _, in := range []Input{Restored{}, NodesListed{[]NodeView{w.view(0, 1)}}, DriverUp{UUIDs: n.uuids}} {
+	for _, in := range []msg.Input{msg.Restored{}, msg.NodesListed{Nodes: []msg.NodeView{w.view(0, 1)}}, msg.DriverUp{UUIDs: n.uuids}} {
 		c.Step(w.now, in)
 	}
 	if state() != cluster.NodeReady {
 		t.Errorf("at first it is %s", state())
 	}
-	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostForgotten), Tick{})
+	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostForgotten), msg.Tick{})
 	if state() != cluster.NodeUnknown {
 		t.Errorf("without a word of its device plugin it is %s", state())
 	}
-	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostForgotten), Inventory{n.gpus()})
+	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostForgotten), msg.Inventory{GPUs: n.gpus()})
 	if state() != cluster.NodeReady {
 		t.Errorf("when that has spoken it is %s", state())
 	}
@@ -104,13 +105,13 @@ func TestNothingKeepsAGangOnAFailedGPU(t *testing.T) {
 			w := ready(t, 71, 4, 4)
 			w.runSteps = 40
 			id := w.submit(saver("production", 16, 8))
-			g := w.core.gangs.get(id)
-			w.until(4, "a step that is being saved", func() bool { return g.saving != nil && g.saving.of.At > 0 })
-			lost := g.rec.Members[1].Node
+			g := w.core.gangs.Get(id)
+			w.until(4, "a step that is being saved", func() bool { return w.core.checkpoints.Uploading(g) })
+			lost := g.Members()[1].Node
 			gpus := w.nodes[w.nodeIndex(lost)].gpus()
 			gpus[5].Healthy, gpus[5].Failed, gpus[5].Reason = false, true, "XID 79"
-			w.tell(Inventory{gpus})
-			if g.grace == nil {
+			w.tell(msg.Inventory{GPUs: gpus})
+			if !w.core.checkpoints.InGrace(g) {
 				t.Fatalf("it is %s, and should wait for its checkpoint", w.state(id))
 			}
 			switch d := news.(type) {
@@ -121,9 +122,9 @@ func TestNothingKeepsAGangOnAFailedGPU(t *testing.T) {
 				d.ID = id
 				w.core.carryOut(d)
 			}
-			w.until(4, "the second attempt", func() bool { return g.rec.Attempt == 2 && w.state(id) == gang.Running })
-			if g.rec.Failures != 1 || !strings.Contains(g.rec.Attempts[0].Why, "XID 79") {
-				t.Errorf("after %d failures, since %s", g.rec.Failures, g.rec.Attempts[0].Why)
+			w.until(4, "the second attempt", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
+			if g.Failures() != 1 || !strings.Contains(g.Attempts()[0].Why, "XID 79") {
+				t.Errorf("after %d failures, since %s", g.Failures(), g.Attempts()[0].Why)
 			}
 		})
 	}

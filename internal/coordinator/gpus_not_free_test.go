@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -14,7 +16,7 @@ import (
 func (w *world) reportForeignUse(use string, certain bool) {
 	gpus := w.nodes[0].gpus()
 	gpus[5].ForeignUse, gpus[5].ForeignUseCertain = use, certain
-	w.tell(Inventory{gpus})
+	w.tell(msg.Inventory{GPUs: gpus})
 }
 
 func (w *world) firstNode() cluster.NodeStatus { return w.core.View().Nodes()[0] }
@@ -40,7 +42,7 @@ func TestForeignUse_OnALanesGPUMustBeCertain(t *testing.T) {
 			t.Errorf("certain = %t: %+v", certain, w.firstNode().GPUs[5])
 		}
 	}
-	if w.await(id, gang.Succeeded); w.core.gangs.get(id).rec.Attempt != 1 {
+	if w.await(id, gang.Succeeded); w.core.gangs.Get(id).Attempt() != 1 {
 		t.Error("the running gang was stopped")
 	}
 }
@@ -49,7 +51,7 @@ func TestForeignUse_NomadJobTakesPrecedence(t *testing.T) {
 	w := ready(t, 1, 1, 1)
 	view := w.view(0, 1)
 	view.HeldBy = map[string]string{w.nodes[0].uuids[5]: "web"}
-	w.tell(NodeChanged{Node: view})
+	w.tell(msg.NodeChanged{Node: view})
 	if w.reportForeignUse("PID 42", true); w.firstNode().GPUs[5].Reason != "held by Nomad job web" {
 		t.Errorf("got %+v", w.firstNode().GPUs[5])
 	}
@@ -67,16 +69,16 @@ func TestGPUsNotFree_BlamesTheNode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := ready(t, 1, 1, 1)
-			g := w.core.gangs.get(w.submit(simSpec(8, 8)))
-			w.until(1, "admission", func() bool { return len(g.lanes) > 0 && g.lanes[0].reached >= partAdmitted })
-			w.tell(KeeperError{Keeper: g.lanes[0].keeper(), Run: g.run(), Class: gang.ClassGPUsNotFree, Retryable: true, Message: "process 42"})
-			w.await(g.rec.ID, gang.Queued)
-			if n := w.firstNode(); g.rec.Attempts[0].Failure != string(failure.GPUsNotFree) || n.Free > 0 || !strings.Contains(n.GPUs[0].Reason, "process 42") {
-				t.Fatalf("attempts %+v on %+v", g.rec.Attempts, n)
+			g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
+			w.until(1, "admission", func() bool { return len(g.Lanes()) > 0 && g.Lanes()[0].Stage() >= lanes.Admitted })
+			w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: gang.ClassGPUsNotFree, Retryable: true, Message: "process 42"})
+			w.await(g.ID(), gang.Queued)
+			if n := w.firstNode(); g.Attempts()[0].Failure != string(failure.GPUsNotFree) || n.Free > 0 || !strings.Contains(n.GPUs[0].Reason, "process 42") {
+				t.Fatalf("attempts %+v on %+v", g.Attempts(), n)
 			}
 			release(w)
-			if w.await(g.rec.ID, gang.Succeeded); g.rec.Failures != 0 {
-				t.Errorf("it spent %d retries", g.rec.Failures)
+			if w.await(g.ID(), gang.Succeeded); g.Failures() != 0 {
+				t.Errorf("it spent %d retries", g.Failures())
 			}
 		})
 	}
@@ -84,10 +86,10 @@ func TestGPUsNotFree_BlamesTheNode(t *testing.T) {
 
 func TestGPUsNotFree_FromAReleasedKeeperIsTheRunnersError(t *testing.T) {
 	w := ready(t, 1, 1, 1)
-	g := w.core.gangs.get(w.still(simSpec(8, 8)))
-	g.lanes[0].capabilities = nil
-	w.tell(KeeperError{Keeper: g.lanes[0].keeper(), Run: g.run(), Class: gang.ClassGPUsNotFree, Retryable: true})
-	if n := w.firstNode(); g.failure != failure.RunnerFailed || g.rec.Failures != 1 || !n.GPUs[0].Healthy {
-		t.Errorf("%s spent %d retries on %+v", g.failure, g.rec.Failures, n)
+	g := w.core.gangs.Get(w.still(simSpec(8, 8)))
+	w.downgrade(g.Lanes()[0], nil)
+	w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: gang.ClassGPUsNotFree, Retryable: true})
+	if n := w.firstNode(); g.Failure() != failure.RunnerFailed || g.Failures() != 1 || !n.GPUs[0].Healthy {
+		t.Errorf("%s spent %d retries on %+v", g.Failure(), g.Failures(), n)
 	}
 }

@@ -7,15 +7,17 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodehealth"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // answerCheck models a driver plugin. A node's address is its ID.
-func (w *world) answerCheck(c CheckNode) {
+func (w *world) answerCheck(c msg.CheckNode) {
 	n := w.nodes[slices.IndexFunc(w.nodes, func(n *simNode) bool { return slices.Contains(n.uuids, c.UUID) })]
-	answer := NodeChecked{UUIDs: n.uuids, ID: c.ID}
+	answer := msg.NodeChecked{UUIDs: n.uuids, ID: c.ID}
 	for _, peer := range c.Peers {
 		answer.Reached = append(answer.Reached, n.id != w.isolated && peer != w.isolated)
 	}
@@ -28,7 +30,7 @@ func (w *world) answerCheck(c CheckNode) {
 func checkedWorld(t *testing.T, nodes int) *world {
 	w := ready(t, 7, nodes, 4)
 	for _, n := range w.nodes {
-		w.tell(DriverUp{UUIDs: n.uuids, Checks: true, Address: n.id})
+		w.tell(msg.DriverUp{UUIDs: n.uuids, Checks: true, Address: n.id})
 	}
 	return w
 }
@@ -39,12 +41,12 @@ func (w *world) failedCheck(id string) cluster.HealthCheck {
 }
 
 // failAttempt reports an error in one lane, and waits for the next attempt or the end.
-func (w *world) failAttempt(k *simKeeper, class string) *gang.Record {
+func (w *world) failAttempt(k *simKeeper, class string) *gangs.Gang {
 	run := k.run
-	w.tell(KeeperError{Keeper: k.id(), Run: run, Class: class, Retryable: true, Message: "injected"})
-	rec := &w.core.gangs.get(run.Gang).rec
-	w.until(4, "the attempt is over", func() bool { return rec.Attempt > run.Attempt || rec.State == gang.Queued || rec.State.Terminal() })
-	return rec
+	w.tell(msg.KeeperError{Keeper: k.id(), Run: run, Class: class, Retryable: true, Message: "injected"})
+	g := w.core.gangs.Get(run.Gang)
+	w.until(4, "the attempt is over", func() bool { return g.Attempt() > run.Attempt || g.State() == gang.Queued || g.State().Terminal() })
+	return g
 }
 
 func TestHealth_IsolatedNodeCostsNoRetry(t *testing.T) {
@@ -53,13 +55,13 @@ func TestHealth_IsolatedNodeCostsNoRetry(t *testing.T) {
 	spec.InfraRetries = 0
 	id, keepers := w.running(4, spec)
 	w.isolated = keepers[1].node.id
-	rec := w.failAttempt(keepers[0], "crash")
-	if rec.Failures != 0 || len(rec.Avoid) != 0 || rec.Attempts[0].Failure != string(failure.NodeUnreachable) {
-		t.Fatalf("the gang is %+v", rec)
+	g := w.failAttempt(keepers[0], "crash")
+	if g.Failures() != 0 || len(g.Avoid()) != 0 || g.Attempts()[0].Failure != string(failure.NodeUnreachable) {
+		t.Fatalf("the gang is %+v", g.Record())
 	}
 	w.until(4, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
-	if slices.Contains(nodesOf(rec.Members), w.isolated) || w.failedCheck(w.isolated) != cluster.CheckNetwork {
-		t.Errorf("it ran on %v; nodes are %+v", rec.Members, w.core.View().Nodes())
+	if placedOn(g, w.isolated) || w.failedCheck(w.isolated) != cluster.CheckNetwork {
+		t.Errorf("it ran on %v; nodes are %+v", g.Members(), w.core.View().Nodes())
 	}
 	repaired := w.isolated
 	w.isolated = ""
@@ -70,11 +72,11 @@ func TestHealth_LostPeerChangesPlacement(t *testing.T) {
 	for name, w := range map[string]*world{"probes pass": checkedWorld(t, 3), "released plugins": ready(t, 7, 3, 4)} {
 		_, keepers := w.running(4, simSpec(16, 8))
 		before := []string{keepers[0].node.id, keepers[1].node.id}
-		rec := w.failAttempt(keepers[0], ClassPeerLost)
-		w.until(4, "it is placed again", func() bool { return rec.Attempt == 2 })
-		moved := slices.ContainsFunc(rec.Members, func(m gang.Member) bool { return !slices.Contains(before, m.Node) })
-		if !moved || rec.Failures != 1 || w.core.View().Gauges().Nodes[cluster.NodeReady] != 3 {
-			t.Errorf("%s: after %v the gang is %+v", name, before, rec)
+		g := w.failAttempt(keepers[0], msg.ClassPeerLost)
+		w.until(4, "it is placed again", func() bool { return g.Attempt() == 2 })
+		moved := slices.ContainsFunc(g.Members(), func(m gang.Member) bool { return !slices.Contains(before, m.Node) })
+		if !moved || g.Failures() != 1 || w.core.View().Gauges().Nodes[cluster.NodeReady] != 3 {
+			t.Errorf("%s: after %v the gang is %+v", name, before, g)
 		}
 	}
 }
@@ -91,11 +93,11 @@ func TestHealth_UnrelatedFailuresSetNodeAside(t *testing.T) {
 		}
 		bad = keepers[0].node.id
 		w.failAttempt(keepers[0], "crash")
-		w.until(4, "it succeeds", func() bool { return w.state(id) == gang.Succeeded && len(w.core.lanes.all()) == 0 })
+		w.until(4, "it succeeds", func() bool { return w.state(id) == gang.Succeeded && len(w.core.lanes.All()) == 0 })
 	}
 	w.until(4, "the node is set aside", func() bool { return w.failedCheck(bad) == cluster.CheckGangFailures })
 	w.now = w.now.Add(nodehealth.SetAsideFor)
-	if w.tell(Tick{}); w.failedCheck(bad) != "" {
+	if w.tell(msg.Tick{}); w.failedCheck(bad) != "" {
 		t.Error("the node did not return")
 	}
 }
@@ -103,7 +105,7 @@ func TestHealth_UnrelatedFailuresSetNodeAside(t *testing.T) {
 func TestHealth_BlobStore(t *testing.T) {
 	w := checkedWorld(t, 2)
 	w.readOnly = []string{"node-0", "node-1"}
-	w.until(4, "both report it", func() bool { return len(w.core.health.store.Failures()) == 2 })
+	w.until(4, "both report it", func() bool { return w.core.health.StoreFailures() == 2 })
 	if w.failedCheck("node-0")+w.failedCheck("node-1") != "" || len(w.core.View().Conditions()) != 1 {
 		t.Fatalf("in an outage: nodes %+v, conditions %+v", w.core.View().Nodes(), w.core.View().Conditions())
 	}
@@ -128,25 +130,25 @@ func TestAvoidance_OnlyFreeNode(t *testing.T) {
 	neighbour.Tier = "background"
 	other, _ := w.running(4, neighbour)
 	id, keepers := w.running(4, simSpec(8, 8))
-	rec := w.failAttempt(keepers[0], "crash")
-	if rec.Attempt != 2 {
-		t.Fatalf("after one failure the gang is %s", rec.State)
+	g := w.failAttempt(keepers[0], "crash")
+	if g.Attempt() != 2 {
+		t.Fatalf("after one failure the gang is %s", g.State())
 	}
-	w.until(4, "it runs", func() bool { return rec.State == gang.Running })
-	w.failAttempt(w.keepers[w.core.gangs.get(id).lanes[0].rec.ID], "crash")
+	w.until(4, "it runs", func() bool { return g.State() == gang.Running })
+	w.failAttempt(w.keepers[w.core.gangs.Get(id).Lanes()[0].ID()], "crash")
 	waited := w.now.Add(20 * time.Second)
-	if w.until(4, "its backoff is over", func() bool { return w.now.After(waited) }); rec.State != gang.Queued {
-		t.Fatalf("after two failures the gang is %s", rec.State)
+	if w.until(4, "its backoff is over", func() bool { return w.now.After(waited) }); g.State() != gang.Queued {
+		t.Fatalf("after two failures the gang is %s", g.State())
 	}
-	w.until(4, "it tries the node again", func() bool { return rec.State == gang.Running })
-	if got := w.core.gangs.get(other).rec.Attempt; got != 1 {
+	w.until(4, "it tries the node again", func() bool { return g.State() == gang.Running })
+	if got := w.core.gangs.Get(other).Attempt(); got != 1 {
 		t.Errorf("the neighbour is in attempt %d", got)
 	}
 	w.now = w.now.Add(gang.AvoidFor)
-	if w.core.now = w.now; len(rec.Avoid) == 0 {
+	if len(g.Avoid()) == 0 {
 		t.Fatal("the entry expired early")
 	}
-	if w.core.queue.expireAvoidance(); len(rec.Avoid) != 0 {
-		t.Errorf("it still avoids %v", rec.Avoid)
+	if w.transition(w.core.queue.ExpireAvoidance); len(g.Avoid()) != 0 {
+		t.Errorf("it still avoids %v", g.Avoid())
 	}
 }

@@ -6,19 +6,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // told has every rank of a gang tell of a step; spoil changes what one says.
-func (w *world) told(id gang.ID, step, steps int, spoil func(rank int, s *RankStep)) {
+func (w *world) told(id gang.ID, step, steps int, spoil func(rank int, s *msg.RankStep)) {
 	w.t.Helper()
-	g := w.core.gangs.get(id)
-	run, first := g.run(), 0
-	for _, l := range slices.Clone(g.lanes) {
-		said := KeeperStep{Keeper: l.keeper(), Run: run, N: steps}
-		for i := range l.rec.GPUs {
-			one := RankStep{Rank: first + i, I: step, Millis: 1000}
+	g := w.core.gangs.Get(id)
+	run, first := g.Run(), 0
+	for _, l := range slices.Clone(g.Lanes()) {
+		said := msg.KeeperStep{Keeper: l.Keeper(), Run: run, N: steps}
+		for i := range l.GPUs() {
+			one := msg.RankStep{Rank: first + i, I: step, Millis: 1000}
 			if spoil(first+i, &one); i == 0 {
 				said.RankStep = one
 			} else {
@@ -26,7 +27,7 @@ func (w *world) told(id gang.ID, step, steps int, spoil func(rank int, s *RankSt
 			}
 		}
 		w.tell(said)
-		first += len(l.rec.GPUs)
+		first += len(l.GPUs())
 	}
 }
 
@@ -39,7 +40,7 @@ func (w *world) still(spec gang.Spec) gang.ID {
 	return id
 }
 
-func well(int, *RankStep) {}
+func well(int, *msg.RankStep) {}
 
 // inQuarantine are the UUIDs of GPUs that are.
 func (w *world) inQuarantine() []string {
@@ -56,23 +57,23 @@ func (w *world) inQuarantine() []string {
 func TestAGPUThatComputesWronglyGoesIntoQuarantine(t *testing.T) {
 	w := ready(t, 400, 2, 2)
 	id := w.still(saver("production", 4, 4))
-	g := w.core.gangs.get(id)
-	ill := g.lanes[0].rec.UUIDs[2]
-	g.rec.Saved = []gang.Saved{{Attempt: 1, Step: 102, Steps: 200}, {Attempt: 1, Step: 100, Steps: 200}}
-	w.saved[id] = slices.Clone(g.rec.Saved)
+	g := w.core.gangs.Get(id)
+	ill := g.Lanes()[0].UUIDs()[2]
+	w.core.gangs.Committed(g, gang.Saved{Attempt: 1, Step: 102, Steps: 200}, gang.Saved{Attempt: 1, Step: 100, Steps: 200})
+	w.saved[id] = slices.Clone(g.Saved())
 	w.told(id, 101, 200, well)
-	w.told(id, 102, 200, func(r int, s *RankStep) { s.CRC = uint32(btoi(r == 2)) })
+	w.told(id, 102, 200, func(r int, s *msg.RankStep) { s.CRC = uint32(btoi(r == 2)) })
 	if got := w.inQuarantine(); !slices.Equal(got, []string{ill}) {
 		t.Fatalf("in quarantine are %v, wrong was %s", got, ill)
 	}
-	if a := g.rec.Attempts[0]; a.WrongFrom != 102 || a.SavedStep != 100 || g.rec.Failures != 0 || !mentions(a.Why, "rank 2", "step 102") {
-		t.Errorf("the attempt is kept as %+v, with %d failures", a, g.rec.Failures)
+	if a := g.Attempts()[0]; a.WrongFrom != 102 || a.SavedStep != 100 || g.Failures() != 0 || !mentions(a.Why, "rank 2", "step 102") {
+		t.Errorf("the attempt is kept as %+v, with %d failures", a, g.Failures())
 	}
 	w.restart(2)
 	w.until(2, "it runs again", func() bool { return w.state(id) == gang.Running })
-	g = w.core.gangs.get(id)
-	if g.resumed == nil || g.resumed.Step != 100 || slices.Contains(g.lanes[0].rec.UUIDs, ill) {
-		t.Errorf("it goes on from %+v on %v", g.resumed, g.lanes[0].rec.UUIDs)
+	g = w.core.gangs.Get(id)
+	if g.Resumed() == nil || g.Resumed().Step != 100 || slices.Contains(g.Lanes()[0].UUIDs(), ill) {
+		t.Errorf("it goes on from %+v on %v", g.Resumed(), g.Lanes()[0].UUIDs())
 	}
 	for _, n := range w.core.View().Nodes() {
 		for _, gpu := range n.GPUs {
@@ -81,10 +82,10 @@ func TestAGPUThatComputesWronglyGoesIntoQuarantine(t *testing.T) {
 			}
 		}
 	}
-	if err := w.asks(EndQuarantineRequest{GPU: "GPU-9", Reply: 901}); !errors.Is(err, gang.ErrNoQuarantine) {
+	if err := w.asks(msg.EndQuarantineRequest{GPU: "GPU-9", Reply: 901}); !errors.Is(err, gang.ErrNoQuarantine) {
 		t.Errorf("of another GPU: %v", err)
 	}
-	if err := w.asks(EndQuarantineRequest{GPU: ill[:len(ill)-1], Reply: 901}); err != nil || len(w.inQuarantine()) > 0 || w.kv["quarantine/"+ill] != nil {
+	if err := w.asks(msg.EndQuarantineRequest{GPU: ill[:len(ill)-1], Reply: 901}); err != nil || len(w.inQuarantine()) > 0 || w.kv["quarantine/"+ill] != nil {
 		t.Errorf("after its end: %v; %v; %q", err, w.inQuarantine(), w.kv["quarantine/"+ill])
 	}
 }
@@ -101,15 +102,15 @@ func TestAProgramThatIsWrongTakesNoGPUsAway(t *testing.T) {
 	w := ready(t, 401, 2, 2)
 	id := w.still(simSpec(2, 2))
 	for attempt := 1; attempt <= maxWrong; attempt++ {
-		w.told(id, 900, 1000, func(r int, s *RankStep) { s.CRC = uint32(r) })
+		w.told(id, 900, 1000, func(r int, s *msg.RankStep) { s.CRC = uint32(r) })
 		if got := len(w.inQuarantine()); got != 2*attempt {
 			t.Fatalf("after attempt %d, %d GPUs are in quarantine", attempt, got)
 		}
 		w.until(2, "it runs again", func() bool { return w.state(id) == gang.Running })
 	}
-	w.told(id, 900, 1000, func(r int, s *RankStep) { s.CRC = uint32(r) })
+	w.told(id, 900, 1000, func(r int, s *msg.RankStep) { s.CRC = uint32(r) })
 	w.until(2, "its end", func() bool { return w.state(id) == gang.Failed })
-	if why := w.core.gangs.get(id).rec.Why; len(w.inQuarantine()) > 0 || !mentions(why, "params") {
+	if why := w.core.gangs.Get(id).Why(); len(w.inQuarantine()) > 0 || !mentions(why, "params") {
 		t.Errorf("in quarantine are %v; it failed as %s", w.inQuarantine(), why)
 	}
 }
@@ -121,22 +122,22 @@ func TestARunnerNamesTheRankThatIsWrong(t *testing.T) {
 		culprit *int
 		wrong   []int // ranks whose GPUs go into quarantine
 	}{
-		{ClassCorrupt, ptr(9), []int{9}},
-		{ClassCorrupt, nil, []int{1}},
-		{ClassDisputed, ptr(0), []int{0, 1}},
-		{ClassNotFinite, nil, nil},
+		{msg.ClassCorrupt, ptr(9), []int{9}},
+		{msg.ClassCorrupt, nil, []int{1}},
+		{msg.ClassDisputed, ptr(0), []int{0, 1}},
+		{msg.ClassNotFinite, nil, nil},
 	} {
 		w := ready(t, 402, 2, 2)
 		id := w.still(simSpec(16, 8))
 		w.told(id, 900, 1000, well)
-		g := w.core.gangs.get(id)
+		g := w.core.gangs.Get(id)
 		var want []string
 		for _, r := range c.wrong {
-			want = append(want, g.lanes[r/8].rec.UUIDs[r%8])
+			want = append(want, g.Lanes()[r/8].UUIDs()[r%8])
 		}
-		w.tell(KeeperError{Keeper: g.lanes[0].keeper(), Run: g.run(), Rank: 1, Class: c.class, Culprit: c.culprit, GoodStep: 899, Message: "x"})
-		if got := w.inQuarantine(); !slices.Equal(got, want) || g.rec.State == gang.Running || g.rec.State == gang.Failed {
-			t.Errorf("%s: the gang is %s; in quarantine are %v, want %v", c.class, g.rec.State, got, want)
+		w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Rank: 1, Class: c.class, Culprit: c.culprit, GoodStep: 899, Message: "x"})
+		if got := w.inQuarantine(); !slices.Equal(got, want) || g.State() == gang.Running || g.State() == gang.Failed {
+			t.Errorf("%s: the gang is %s; in quarantine are %v, want %v", c.class, g.State(), got, want)
 		}
 	}
 }
@@ -145,13 +146,13 @@ func TestWrongResult_AfterThePeersHaveFinished(t *testing.T) {
 	w := ready(t, 402, 2, 2)
 	id := w.still(simSpec(16, 8))
 	w.told(id, 900, 1000, well)
-	g := w.core.gangs.get(id)
-	first := g.lanes[0]
-	want := []string{first.rec.UUIDs[0]}
-	w.core.doneEarly(g, g.lanes[1])
-	w.tell(KeeperError{Keeper: first.keeper(), Run: g.run(), Class: ClassCorrupt, Culprit: ptr(0), Message: "decoder"})
-	if got := w.inQuarantine(); !slices.Equal(got, want) || g.rec.State == gang.Running || g.rec.State.Terminal() {
-		t.Errorf("the gang is %s; in quarantine are %v, want %v", g.rec.State, got, want)
+	g := w.core.gangs.Get(id)
+	first := g.Lanes()[0]
+	want := []string{first.UUIDs()[0]}
+	w.core.doneEarly(g, g.Lanes()[1])
+	w.tell(msg.KeeperError{Keeper: first.Keeper(), Run: g.Run(), Class: msg.ClassCorrupt, Culprit: ptr(0), Message: "decoder"})
+	if got := w.inQuarantine(); !slices.Equal(got, want) || g.State() == gang.Running || g.State().Terminal() {
+		t.Errorf("the gang is %s; in quarantine are %v, want %v", g.State(), got, want)
 	}
 }
 
@@ -161,15 +162,15 @@ func ptr(i int) *int { return &i }
 func TestAGangLeavesAGPUThatIsPutIntoQuarantine(t *testing.T) {
 	w := ready(t, 407, 1, 1)
 	id := w.still(saver("production", 4, 4))
-	g := w.core.gangs.get(id)
+	g := w.core.gangs.Get(id)
 	w.told(id, 900, 1000, well)
-	g.rec.Saved = []gang.Saved{{Attempt: 1, Step: 900, Steps: 1000}}
-	ill := g.lanes[0].rec.UUIDs[1]
-	w.core.isolate([]string{ill}, gang.Quarantine{Why: "it is wrong", Gang: "sea-00000000", Attempt: 1})
-	w.tell(Tick{})
-	w.until(1, "it runs again", func() bool { return g.rec.Attempt == 2 && w.state(id) == gang.Running })
-	if a := g.rec.Attempts[0]; slices.Contains(g.lanes[0].rec.UUIDs, ill) || g.resumed != nil || !mentions(a.Why, "member 0", "client-0", "it is wrong") {
-		t.Errorf("it runs on %v, from %+v; kept is %+v", g.lanes[0].rec.UUIDs, g.resumed, a)
+	w.core.gangs.Committed(g, gang.Saved{Attempt: 1, Step: 900, Steps: 1000})
+	ill := g.Lanes()[0].UUIDs()[1]
+	w.core.stopper.isolate([]string{ill}, gang.Quarantine{Why: "it is wrong", Gang: "sea-00000000", Attempt: 1})
+	w.tell(msg.Tick{})
+	w.until(1, "it runs again", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
+	if a := g.Attempts()[0]; slices.Contains(g.Lanes()[0].UUIDs(), ill) || g.Resumed() != nil || !mentions(a.Why, "member 0", "client-0", "it is wrong") {
+		t.Errorf("it runs on %v, from %+v; kept is %+v", g.Lanes()[0].UUIDs(), g.Resumed(), a)
 	}
 }
 
@@ -180,22 +181,25 @@ func TestAGangThatHangs(t *testing.T) {
 	id := w.still(saver("production", 16, 8)) // that a step is to be saved which never comes is no excuse
 	for i := range 5 {
 		w.pass(time.Second)
-		w.told(id, 900+i, 1000, func(r int, s *RankStep) {
+		w.told(id, 900+i, 1000, func(r int, s *msg.RankStep) {
 			if r == 12 && i == 4 {
 				s.I-- // it has not come so far
 			}
 		})
 	}
-	g := w.core.gangs.get(id)
-	g.saving.step = 905
-	node := g.rec.Members[1].Node
+	g := w.core.gangs.Get(id)
+	w.tell(msg.KeeperMissed{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Done: 904})
+	if s := w.saving[g.Run()]; s.step != 905 {
+		t.Fatalf("it saves %+v, want step 905", s)
+	}
+	node := g.Members()[1].Node
 	w.pass(10*time.Minute - time.Second)
-	if g.rec.State != gang.Running {
-		t.Fatalf("before its time it is %s: %s", g.rec.State, g.rec.Why)
+	if g.State() != gang.Running {
+		t.Fatalf("before its time it is %s: %s", g.State(), g.Why())
 	}
 	w.pass(3 * time.Second)
-	if a := g.rec.Attempts; len(a) != 1 || !slices.Contains(g.rec.Avoid, node) || !mentions(a[0].Why, "rank 12") || g.rec.Failures != 1 {
-		t.Errorf("it is %s, avoids %v, failed %d times: %+v", g.rec.State, g.rec.Avoid, g.rec.Failures, a)
+	if a := g.Attempts(); len(a) != 1 || !slices.Contains(g.Avoid(), node) || !mentions(a[0].Why, "rank 12") || g.Failures() != 1 {
+		t.Errorf("it is %s, avoids %v, failed %d times: %+v", g.State(), g.Avoid(), g.Failures(), a)
 	}
 }
 
@@ -203,25 +207,25 @@ func TestWhoDoesNotStopHung(t *testing.T) {
 	w := newWorld(t, 404, 3, 3)
 	w.laneIdle = time.Minute
 	w.restart(3)
-	w.until(3, "deciding", func() bool { return w.core.deciding() })
+	w.until(3, "deciding", func() bool { return w.core.step.Deciding() })
 	id := w.still(simSpec(16, 8))
 	for i := range 5 {
 		w.pass(time.Second)
 		w.told(id, 900+i, 1000, well)
 	}
-	g := w.core.gangs.get(id)
-	lanes := slices.Clone(g.lanes)
-	w.core.judge(g, rankhealth.Finding{Kind: rankhealth.Hang, Step: 904, Why: "nothing is heard"})
-	w.tell(Tick{})
-	if g.rec.State != gang.Recovering || len(g.rec.Avoid) > 0 {
-		t.Fatalf("it is %s, and avoids %v", g.rec.State, g.rec.Avoid)
+	g := w.core.gangs.Get(id)
+	lanes := slices.Clone(g.Lanes())
+	w.core.watchdog.judge(g, rankhealth.Finding{Kind: rankhealth.Hang, Step: 904, Why: "nothing is heard"})
+	w.tell(msg.Tick{})
+	if g.State() != gang.Recovering || len(g.Avoid()) > 0 {
+		t.Fatalf("it is %s, and avoids %v", g.State(), g.Avoid())
 	}
-	run := g.run()
-	w.tell(KeeperEnded{Keeper: lanes[0].keeper(), Run: run, Outcome: OutcomeYielded})
-	w.tell(KeeperEnded{Keeper: lanes[1].keeper(), Run: run, Outcome: OutcomeCancelled})
-	w.tell(KeeperClosed{Keeper: lanes[1].keeper(), Reason: "its ranks did not stop"})
-	if want := []string{lanes[1].rec.Node}; !slices.Equal(g.rec.Avoid, want) || !mentions(g.rec.Attempts[0].Why, "member 1") {
-		t.Errorf("it avoids %v, want %v: %+v", g.rec.Avoid, want, g.rec.Attempts)
+	run := g.Run()
+	w.tell(msg.KeeperEnded{Keeper: lanes[0].Keeper(), Run: run, Outcome: msg.OutcomeYielded})
+	w.tell(msg.KeeperEnded{Keeper: lanes[1].Keeper(), Run: run, Outcome: msg.OutcomeCancelled})
+	w.tell(msg.KeeperClosed{Keeper: lanes[1].Keeper(), Reason: "its ranks did not stop"})
+	if want := []string{lanes[1].Node()}; !slices.Equal(g.Avoid(), want) || !mentions(g.Attempts()[0].Why, "member 1") {
+		t.Errorf("it avoids %v, want %v: %+v", g.Avoid(), want, g.Attempts())
 	}
 }
 
@@ -241,39 +245,41 @@ func TestAGangLeavesASlowGPU(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := ready(t, 405, c.nodes, 2)
-			id := w.still(c.spec)
-			g := w.core.gangs.get(id)
-			g.rec.Times.Decided = g.rec.Times.Started - 10_000 // it took that to start
-			slow := g.lanes[0].rec.UUIDs[3]
-			w.tell(KeeperClocks{Keeper: g.lanes[0].keeper(), GPU: slow, HeldBy: []string{"hardware thermal slowdown"}})
+			w.runSteps = 1000
+			id := w.submit(c.spec)
+			w.pass(10 * time.Second) // it takes that to start
+			w.await(id, gang.Running)
+			g := w.core.gangs.Get(id)
+			slow := g.Lanes()[0].UUIDs()[3]
+			w.tell(msg.KeeperClocks{Keeper: g.Lanes()[0].Keeper(), GPU: slow, HeldBy: []string{"hardware thermal slowdown"}})
 			for i := range 11 {
 				w.pass(time.Second)
-				w.told(id, 900+i, c.steps, func(r int, s *RankStep) {
+				w.told(id, 900+i, c.steps, func(r int, s *msg.RankStep) {
 					if r == 3 {
 						s.Millis *= 2
 					}
 				})
 			}
-			if (g.grace != nil) != c.want || (w.faultsOf(slow) > 0) != c.want {
-				t.Fatalf("it leaves: %t; the GPU has %d faults", g.grace != nil, w.faultsOf(slow))
+			if w.core.checkpoints.InGrace(g) != c.want || (w.faultsOf(slow) > 0) != c.want {
+				t.Fatalf("it leaves: %t; the GPU has %d faults", w.core.checkpoints.InGrace(g), w.faultsOf(slow))
 			}
 			if !c.want {
 				return
 			}
-			step := g.saving.step
+			step := w.saving[g.Run()].step
 			w.told(id, step, c.steps, well)
-			l := g.lanes[0]
-			shards := make([]Shard, 8)
+			l := g.Lanes()[0]
+			shards := make([]msg.Shard, 8)
 			for i := range shards {
 				shards[i].Rank = i
 			}
-			w.tell(KeeperSaved{Keeper: l.keeper(), Run: g.run(), Step: step, Shards: shards})
-			w.saved[id] = []gang.Saved{g.saving.of}
-			w.tell(KeeperCommitted{Keeper: l.keeper(), Run: g.run(), Step: step})
-			w.until(2, "it runs again", func() bool { return g.rec.Attempt == 2 && w.state(id) == gang.Running })
-			a := g.rec.Attempts[0]
-			if a.Cause != "slow" || a.Mode != "graceful" || a.SavedStep != step || slices.Contains(g.lanes[0].rec.UUIDs, slow) || !mentions(a.Why, "rank 3", "1s") || !mentions(a.Why, "hardware thermal slowdown") {
-				t.Errorf("it runs on %v; the first attempt is kept as %+v", g.lanes[0].rec.UUIDs, a)
+			w.tell(msg.KeeperSaved{Keeper: l.Keeper(), Run: g.Run(), Step: step, Shards: shards})
+			w.saved[id] = []gang.Saved{*w.saving[g.Run()].commit}
+			w.tell(msg.KeeperCommitted{Keeper: l.Keeper(), Run: g.Run(), Step: step})
+			w.until(2, "it runs again", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
+			a := g.Attempts()[0]
+			if a.Cause != "slow" || a.Mode != "graceful" || a.SavedStep != step || slices.Contains(g.Lanes()[0].UUIDs(), slow) || !mentions(a.Why, "rank 3", "1s") || !mentions(a.Why, "hardware thermal slowdown") {
+				t.Errorf("it runs on %v; the first attempt is kept as %+v", g.Lanes()[0].UUIDs(), a)
 			}
 		})
 	}
@@ -287,19 +293,19 @@ func TestGPUsOfProcessesThatDoNotEnd(t *testing.T) {
 		id, keepers := w.running(1, simSpec(2, 2))
 		k := keepers[0]
 		k.hung = true
-		w.tell(CancelRequest{ID: id, Reply: 900})
+		w.tell(msg.CancelRequest{ID: id, Reply: 900})
 		w.pass(closeWithin + time.Second)
 		if got := w.core.View().Quarantines(); len(got) != 2 || got[0].Lane != k.lane || !mentions(got[0].Why, "client-0") || got[0].Node != "client-0" {
 			t.Fatalf("in quarantine are %+v", got)
 		}
 		w.boot(1)
-		w.until(1, "deciding", func() bool { return w.core.deciding() })
+		w.until(1, "deciding", func() bool { return w.core.step.Deciding() })
 		if len(w.inQuarantine()) != 2 {
 			t.Fatalf("to the next leader, %v are in quarantine", w.inQuarantine())
 		}
 		if byOperator {
 			delete(w.keepers, k.lane) // they are gone, and nobody says so
-			w.must(w.asks(EndQuarantineRequest{GPU: k.uuids[0], Reply: 901}))
+			w.must(w.asks(msg.EndQuarantineRequest{GPU: k.uuids[0], Reply: 901}))
 		} else {
 			w.wake(k)
 		}
@@ -311,7 +317,7 @@ func TestGPUsOfProcessesThatDoNotEnd(t *testing.T) {
 }
 
 // sound: no lane is opened on a GPU that nobody is to have.
-func (w *world) sound(a OpenLane) {
+func (w *world) sound(a msg.OpenLane) {
 	for _, u := range a.UUIDs {
 		if q, err := w.core.quarantine.Find(u); err == nil {
 			w.t.Fatalf("lane %s is opened on GPU %s, which is in quarantine: %s\n%s", a.Lane, u, q.Why, w.tail())

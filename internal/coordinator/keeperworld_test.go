@@ -2,10 +2,13 @@ package coordinator
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -17,13 +20,13 @@ type simKeeper struct {
 	alloc   string
 	node    *simNode
 	uuids   []string
-	state   KeeperState
-	run     Run // the newest
-	world   int // ranks of the run
+	state   msg.KeeperState
+	run     msg.Run // the newest
+	world   int     // ranks of the run
 	first   int
 	steps   int
 	saving  simSaving
-	replay  []Input
+	replay  []msg.Input
 	address string
 	leaseTo time.Time
 	term    gang.Sealed // the newest that it obeyed
@@ -37,10 +40,32 @@ func (w *world) keepersInOrder() []*simKeeper {
 	return slices.SortedFunc(maps.Values(w.keepers), func(a, b *simKeeper) int { return cmp.Compare(a.lane, b.lane) })
 }
 
+func recipient(a msg.Action) msg.Keeper {
+	switch a := a.(type) {
+	case msg.AdmitLane:
+		return a.To
+	case msg.RefuseLane:
+		return a.To
+	case msg.StartRun:
+		return a.To
+	case msg.SaveRun:
+		return a.To
+	case msg.CommitRun:
+		return a.To
+	case msg.YieldRun:
+		return a.To
+	case msg.CancelRun:
+		return a.To
+	case msg.CloseLane:
+		return a.To
+	}
+	panic(fmt.Sprintf("the keeper model does not handle %T", a))
+}
+
 // order delivers an order to a keeper at once; one that is cut off, or gone,
 // misses it.
-func (w *world) order(a Action) {
-	to := a.(interface{ to() Keeper }).to()
+func (w *world) order(a msg.Action) {
+	to := recipient(a)
 	lane := to.Lane
 	k := w.keepers[lane]
 	if k == nil || k.cut || k.id() != to || w.core.cfg.Fence.Before(k.term.Fence) {
@@ -48,48 +73,48 @@ func (w *world) order(a Action) {
 	}
 	k.term = w.core.cfg.SealKey.Seal(w.core.cfg.Fence)
 	switch a := a.(type) {
-	case AdmitLane:
+	case msg.AdmitLane:
 		w.checkAdmission(k)
 		if a.MaxRun != nil {
 			k.maxRun = *a.MaxRun
 		}
-		if k.state == KeeperNew {
-			k.state = KeeperLoading
+		if k.state == msg.KeeperNew {
+			k.state = msg.KeeperLoading
 		}
-	case StartRun:
+	case msg.StartRun:
 		if !a.Prefetch {
 			w.startRun(k, a)
 		} else if !w.slowPrefetch {
-			w.post(string(lane), KeeperPrefetched{Keeper: k.id(), Run: a.Run})
+			w.post(string(lane), msg.KeeperPrefetched{Keeper: k.id(), Run: a.Run})
 		}
-	case SaveRun:
+	case msg.SaveRun:
 		w.askedToSave(k, a)
-	case CommitRun:
+	case msg.CommitRun:
 		w.commits(k, a)
-	case YieldRun:
+	case msg.YieldRun:
 		w.yields(k, a)
-	case CancelRun:
+	case msg.CancelRun:
 		if k.hung {
 			return
 		}
-		if k.state == KeeperIdle && k.run == a.Run {
-			w.post(string(lane), KeeperRefused{Keeper: k.id(), Run: a.Run, Reason: "it has run that"})
+		if k.state == msg.KeeperIdle && k.run == a.Run {
+			w.post(string(lane), msg.KeeperRefused{Keeper: k.id(), Run: a.Run, Reason: "it has run that"})
 			return
 		}
-		if k.state == KeeperBusy {
-			w.post(string(lane), KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: OutcomeCancelled, Message: a.Reason})
+		if k.state == msg.KeeperBusy {
+			w.post(string(lane), msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeCancelled, Message: a.Reason})
 		}
-		w.endKeeper(k, KeeperClosed{Keeper: k.id(), Reason: a.Reason})
-	case RefuseLane:
+		w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: a.Reason})
+	case msg.RefuseLane:
 		w.close(k, a.Reason)
-	case CloseLane:
+	case msg.CloseLane:
 		w.close(k, a.Reason)
 	}
 }
 
 func (w *world) close(k *simKeeper, why string) {
 	if !k.hung {
-		w.endKeeper(k, KeeperClosed{Keeper: k.id(), Reason: why})
+		w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: why})
 	}
 }
 
@@ -98,7 +123,7 @@ func (w *world) close(k *simKeeper, why string) {
 func (w *world) checkAdmission(k *simKeeper) {
 	value := w.kv[gang.LaneKey(k.node.id, k.lane)]
 	l, err := gang.DecodeLane(gang.LaneKey(k.node.id, k.lane), value)
-	if value == nil && w.wasSetBack && k.state == KeeperBusy {
+	if value == nil && w.wasSetBack && k.state == msg.KeeperBusy {
 		return // an orphan may finish its run
 	}
 	if err != nil || l.Allocation != k.alloc || l.State == gang.LaneClosing || l.State == gang.LaneClosed {
@@ -106,71 +131,71 @@ func (w *world) checkAdmission(k *simKeeper) {
 	}
 }
 
-func (w *world) startRun(k *simKeeper, a StartRun) {
+func (w *world) startRun(k *simKeeper, a msg.StartRun) {
 	if (a.Member > 0) != (a.MasterPort > 0) {
 		w.t.Fatalf("member %d is told to run with the master port %d\n%s", a.Member, a.MasterPort, w.tail())
 	}
-	if k.state == KeeperBusy {
+	if k.state == msg.KeeperBusy {
 		if k.run != a.Run {
 			w.t.Fatalf("lane %s is told to run %v and runs %v\n%s", k.lane, a.Run, k.run, w.tail())
 		}
 		return
 	}
-	if k.state == KeeperIdle && k.run == a.Run {
+	if k.state == msg.KeeperIdle && k.run == a.Run {
 		for _, r := range k.replay {
 			w.post(string(k.lane), r)
 		}
 		return
 	}
-	if k.state != KeeperIdle {
+	if k.state != msg.KeeperIdle {
 		w.t.Fatalf("lane %s is told to run and is not ready (%d)\n%s", k.lane, k.state, w.tail())
 	}
 	k.replay = nil
-	k.state, k.run, k.world, k.first = KeeperBusy, a.Run, a.World, a.FirstRank
+	k.state, k.run, k.world, k.first = msg.KeeperBusy, a.Run, a.World, a.FirstRank
 	w.goesOn(k, a)
 	if w.rigid && a.Resume != nil && a.Resume.GPUs != a.World {
 		w.counts["refused its size"] += btoi(a.Member == 0)
-		w.post(string(k.lane), KeeperError{Keeper: k.id(), Run: k.run, Rank: k.first, Class: ClassBadCheckpoint, Retryable: true, Message: "other ranks saved it"})
-		k.state = KeeperClosing
+		w.post(string(k.lane), msg.KeeperError{Keeper: k.id(), Run: k.run, Rank: k.first, Class: msg.ClassBadCheckpoint, Retryable: true, Message: "other ranks saved it"})
+		k.state = msg.KeeperClosing
 		return
 	}
-	accepted := KeeperAccepted{Keeper: k.id(), Run: a.Run, MasterPort: 20000 + a.FirstRank, Mute: w.mute}
+	accepted := msg.KeeperAccepted{Keeper: k.id(), Run: a.Run, MasterPort: 20000 + a.FirstRank, Mute: w.mute}
 	k.replay = append(k.replay, accepted)
 	w.post(string(k.lane), accepted)
 }
 
 // endKeeper: its processes are gone; Nomad learns it from the driver.
-func (w *world) endKeeper(k *simKeeper, last Input) {
+func (w *world) endKeeper(k *simKeeper, last msg.Input) {
 	delete(w.keepers, k.lane)
 	if last != nil && !k.cut {
 		w.post(string(k.lane), last)
-		w.post(string(k.lane), KeeperGone{k.id()})
+		w.post(string(k.lane), msg.KeeperGone{Keeper: k.id()})
 	}
 	if j := w.jobs[k.job]; j != nil && j.alloc == k.alloc && !k.node.dead {
 		j.ended = true
-		w.post("nomad", LaneJobChanged{j.shown(k.job)})
+		w.post("nomad", msg.LaneJobChanged{Job: j.shown(k.job)})
 	}
 }
 
 // yields ends a run and keeps the lane.
-func (w *world) yields(k *simKeeper, a YieldRun) {
+func (w *world) yields(k *simKeeper, a msg.YieldRun) {
 	switch {
 	case k.hung:
-	case k.state != KeeperBusy || k.run != a.Run:
-		w.post(string(k.lane), KeeperRefused{Keeper: k.id(), Run: a.Run, Reason: "it does not run that"})
+	case k.state != msg.KeeperBusy || k.run != a.Run:
+		w.post(string(k.lane), msg.KeeperRefused{Keeper: k.id(), Run: a.Run, Reason: "it does not run that"})
 	default:
-		k.state = KeeperIdle
-		k.replay = []Input{KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: OutcomeYielded, Message: a.Reason}}
+		k.state = msg.KeeperIdle
+		k.replay = []msg.Input{msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeYielded, Message: a.Reason}}
 		w.post(string(k.lane), k.replay[0])
 	}
 }
 
-func (k *simKeeper) id() Keeper { return Keeper{k.lane, k.alloc} }
+func (k *simKeeper) id() msg.Keeper { return msg.Keeper{Lane: k.lane, Allocation: k.alloc} }
 
 func (w *world) reconnect(k *simKeeper) {
 	k.saving.hold = false // it was another term's
-	in := KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume}
-	if k.state == KeeperBusy || k.state == KeeperIdle {
+	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume}
+	if k.state == msg.KeeperBusy || k.state == msg.KeeperIdle {
 		in.Run = k.run
 	}
 	w.post(string(k.lane), in)
@@ -183,12 +208,17 @@ func (w *world) capabilities() gang.Capabilities {
 	return slices.DeleteFunc(gang.KeeperCapabilities(), func(c gang.Capability) bool { return c == gang.CapabilityAutonomy && !w.autonomous })
 }
 
+// downgrade readmits a lane's keeper with only the given capabilities.
+func (w *world) downgrade(l *lanes.Lane, to gang.Capabilities) {
+	w.core.lanes.Admit(msg.KeeperAdmit{Keeper: l.Keeper(), Address: l.Address(), Capabilities: to})
+}
+
 // stopTask is what the driver does when Nomad stops an allocation.
 func (w *world) stopTask(k *simKeeper, why string) {
-	if k.state == KeeperBusy {
-		w.post(string(k.lane), KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: OutcomeTaskStopped, Message: why})
+	if k.state == msg.KeeperBusy {
+		w.post(string(k.lane), msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeTaskStopped, Message: why})
 	}
-	w.endKeeper(k, KeeperClosed{Keeper: k.id(), Reason: why, ByNomad: true})
+	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: why, ByNomad: true})
 }
 
 // work lets one keeper go on: load, step with its peers, finish.
@@ -197,15 +227,15 @@ func (w *world) work(k *simKeeper) {
 		return
 	}
 	switch k.state {
-	case KeeperLoading:
-		k.state = KeeperIdle
+	case msg.KeeperLoading:
+		k.state = msg.KeeperIdle
 		if !k.cut {
-			w.post(string(k.lane), KeeperReady{k.id()})
+			w.post(string(k.lane), msg.KeeperReady{Keeper: k.id()})
 		}
-	case KeeperBusy:
+	case msg.KeeperBusy:
 		ranks := w.finished[k.run] // what they had to give is given
 		for _, o := range w.keepers {
-			if o.run == k.run && o.state == KeeperBusy && o.steps >= k.steps {
+			if o.run == k.run && o.state == msg.KeeperBusy && o.steps >= k.steps {
 				ranks += len(o.uuids)
 			}
 		}
@@ -215,18 +245,18 @@ func (w *world) work(k *simKeeper) {
 		k.steps++
 		if k.steps <= w.runSteps {
 			if !k.cut && !w.mute {
-				w.post(string(k.lane), KeeperStep{Keeper: k.id(), Run: k.run, N: w.runSteps, RankStep: RankStep{Rank: k.first, I: k.steps}})
+				w.post(string(k.lane), msg.KeeperStep{Keeper: k.id(), Run: k.run, N: w.runSteps, RankStep: msg.RankStep{Rank: k.first, I: k.steps}})
 			}
 			w.savesStep(k)
 			return
 		}
-		result := KeeperResult{Keeper: k.id(), Run: k.run}
+		result := msg.KeeperResult{Keeper: k.id(), Run: k.run}
 		if k.first == 0 {
 			result.Artifact = &gang.Artifact{Key: "artifacts/" + string(k.run.Gang), SHA256: string(k.run.Gang)}
 		}
-		ended := KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: OutcomeSucceeded}
+		ended := msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeSucceeded}
 		k.replay = append(k.replay, result, ended)
-		k.state = KeeperIdle
+		k.state = msg.KeeperIdle
 		w.finished[k.run] += len(k.uuids)
 		if !k.cut {
 			w.post(string(k.lane), result)
@@ -257,6 +287,6 @@ func (w *world) wakeAll() {
 func (w *world) wake(k *simKeeper) {
 	if k.hung {
 		k.hung = false
-		w.endKeeper(k, KeeperClosed{Keeper: k.id(), Reason: "its last process is gone"})
+		w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "its last process is gone"})
 	}
 }

@@ -6,181 +6,178 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/templates"
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// observeNomad takes in what Nomad says of lanes, and how calls to it went.
-func (c *Core) observeNomad(in Input) {
-	switch in := in.(type) {
-	case LaneJobsListed:
-		c.listLaneJobs(in.Jobs, c.now.Add(-in.Age))
-		c.pools.nomadListed()
-	case LaneJobChanged:
-		c.laneJob(in.Job)
-	case LaneJobRemoved:
-		if l := c.lanes.get(in.Lane); l != nil && l.purge == purgeNone {
-			c.laneJobGone(l)
-		}
-		c.strays.removed(in.Lane)
-	case LaneBlocked:
-		if l := c.lanes.get(in.Lane); l != nil && l.rec.State == gang.LaneOpening && l.blockedSince.IsZero() {
-			l.blockedSince, l.blockedWhy, l.mismatch = c.now, in.Reason, in.Mismatch
-			if c.takenPort(l) == "" {
-				c.makeRoom(l)
-			}
-		}
-	case TemplatePlacement:
-		c.templateNodes.update(in)
-	case JobsBlocked:
-		c.blockedJobs.set(in.Groups)
-	case LaneOpened:
-		c.laneOpened(in)
-	case LanePurged:
-		c.lanePurged(in)
-	}
-}
+// blockedAfter is how long Nomad may fail to place a lane, because the previous allocation may still be ending.
+const blockedAfter = 5 * time.Second
 
-// listLaneJobs compares all pinned parents in Nomad with the lanes there
-// should be.
-func (c *Core) listLaneJobs(jobs []LaneJob, listedAt time.Time) {
+// listLaneJobs reconciles the lanes with Nomad's complete list of their parent jobs.
+func (c *Core) listLaneJobs(jobs []msg.LaneJob, listedAt time.Time) {
 	listed := make(map[gang.LaneID]bool, len(jobs))
 	for _, j := range jobs {
 		listed[j.Lane] = true
-		l := c.lanes.get(j.Lane)
+		l := c.lanes.Get(j.Lane)
 		if l == nil {
-			c.strays.observe(j)
+			c.strays.Observe(j)
 			continue
 		}
-		if l.purge == purgeDone {
-			c.lanes.purgeAnew(l)
+		if l.Purge() == lanes.PurgeDone {
+			c.lanes.PurgeAgain(l)
 		}
 		c.laneJob(j)
 	}
-	c.strays.prune(listed)
-	for _, l := range c.lanes.all() {
+	c.strays.Prune(listed)
+	for _, l := range c.lanes.All() {
 		switch {
-		case listed[l.rec.ID] || l.reached < partDispatched || listedAt.Sub(l.openedAt) <= blockedAfter:
-		case l.inherited && l.placed == "" && l.rec.Allocation != "" && c.gangs.active(l.laneRun()) != nil:
+		case listed[l.ID()] || l.Stage() < lanes.Dispatched || listedAt.Sub(l.OpenedAt()) <= blockedAfter:
+		case l.Inherited() && l.PlacedAllocation() == "" && l.Allocation() != "" && c.gangs.Active(l.Run()) != nil:
 			// This agent may have the wrong namespace. If the job is really gone, Nomad stops the keeper.
-			l.unlisted = true
-			l.doom()
+			c.lanes.JobUnlisted(l)
 		default:
 			c.laneJobGone(l)
 		}
 	}
 }
 
-// laneJob takes in how a lane's allocation stands. News of an allocation often
-// comes after its lane is forgotten; only one that is to live is then a stray: a call of a
-// leader that was deposed may open a lane after it was purged.
-func (c *Core) laneJob(j LaneJob) {
-	l := c.lanes.get(j.Lane)
+// laneJob applies the state of a lane's allocation. Updates often arrive after the lane is forgotten.
+// Only a live allocation is then a stray: a deposed leader's call can reopen a purged lane.
+func (c *Core) laneJob(j msg.LaneJob) {
+	l := c.lanes.Get(j.Lane)
 	if l == nil {
-		node, late := c.lanes.recentlyDeleted(j.Lane)
+		node, late := c.lanes.RecentlyDeleted(j.Lane)
 		if late && j.Allocation != "" {
 			c.nodes.EndBackoff(node)
 		}
-		if c.strays.tracks(j.Lane) || !j.Ended && !j.Ending && (!late || j.Allocation != "") {
-			c.strays.observe(j)
+		if c.strays.Tracks(j.Lane) || !j.Ended && !j.Ending && (!late || j.Allocation != "") {
+			c.strays.Observe(j)
 		}
 		return
 	}
-	if anew := j.Allocation != l.placed && j.Allocation != l.rec.Allocation; anew && !j.Ended && !j.Ending && l.purge != purgeNone {
-		c.lanes.purgeAnew(l)
+	if j.Allocation != "" && (l.PlacedAllocation() == "" || j.Ended) {
+		c.nodes.EndBackoff(l.Node())
 	}
-	c.lanes.reach(l, partDispatched)
-	if j.Allocation != "" {
-		if l.placed == "" || j.Ended {
-			c.nodes.EndBackoff(l.rec.Node)
-		}
-		l.placed = j.Allocation
-		if j.Message != "" && l.startedAt.IsZero() { // the client has reported a task event
-			l.startedAt = c.now
-		}
-		l.variable.observe(j.MissingVariable, c.now)
-		c.lanes.reach(l, partAllocated)
-	}
-	if j.Lost && l.rec.Allocation != "" {
+	c.lanes.ObserveJob(l, j)
+	if j.Lost && l.Allocation() != "" {
 		return // Nomad has only missed heartbeats, which says nothing about the processes
 	}
-	if j.Preempted && (l.rec.Allocation == "" || j.Allocation == l.rec.Allocation) {
+	if j.Preempted && (l.Allocation() == "" || j.Allocation == l.Allocation()) {
 		c.preempted(l, j.Message)
 	}
-	if !j.Ended || (l.rec.Allocation != "" && j.Allocation != "" && j.Allocation != l.rec.Allocation) {
+	if !j.Ended || (l.Allocation() != "" && j.Allocation != "" && j.Allocation != l.Allocation()) {
 		return
 	}
-	if l.rec.State == gang.LaneOpening && l.rec.Allocation == "" && j.Allocation == "" && !j.Stopped {
+	if l.State() == gang.LaneOpening && l.Allocation() == "" && j.Allocation == "" && !j.Stopped {
 		return
 	}
-	l.terminal = true
-	l.doom()
-	why := fmt.Sprintf("allocation on %s ended: %s", c.nodes.Name(l.rec.Node), j.Message)
+	c.lanes.AllocationEnded(l)
+	why := fmt.Sprintf("allocation on %s ended: %s", c.nodes.Name(l.Node()), j.Message)
 	if j.Invalid {
-		c.invalid(l, "rejected its config", why)
+		c.stopper.invalid(l, "rejected its config", why)
 	}
-	switch {
-	case l.rec.State == gang.LaneClosed:
-		c.release(l)
+	switch g := c.gangs.Active(l.Run()); {
+	case l.State() == gang.LaneClosed:
+		c.stopper.release(l)
 		return
-	case j.WrongGPUs && c.gangs.active(l.laneRun()) != nil:
-		c.fail(c.gangs.active(l.laneRun()), failure.NodeFull, why, l)
+	case j.WrongGPUs && g != nil:
+		c.stopper.Fail(g, failure.NodeFull, why, l)
 	case j.Stopped:
-		c.endedByNomad(l, why)
-	case j.Lost && c.gangs.active(l.laneRun()) != nil:
-		c.fail(c.gangs.active(l.laneRun()), failure.NodeExcluded, why, l)
-	case l.inherited && l.rec.Allocation == "" && c.gangs.active(l.laneRun()) != nil:
+		c.stopper.endedByNomad(l, why)
+	case j.Lost && g != nil:
+		c.stopper.Fail(g, failure.NodeExcluded, why, l)
+	case l.Inherited() && l.Allocation() == "" && g != nil:
 		// Its keeper gives up when no leader admits it, as during a Consul outage.
-		c.fail(c.gangs.active(l.laneRun()), failure.LeaderUnavailable, "leader failover before the lane was admitted: "+why, l)
-	case l.rec.State == gang.LaneOpening || l.rec.State == gang.LaneIdle:
-		c.unfit(l, why)
+		c.stopper.Fail(g, failure.LeaderUnavailable, "leader failover before the lane was admitted: "+why, l)
+	case l.State() == gang.LaneOpening || l.State() == gang.LaneIdle:
+		c.stopper.unfit(l, why)
 	default:
-		c.lost(l, why)
+		c.stopper.lost(l, why)
 	}
-	c.closed(l)
+	c.stopper.closed(l)
 }
 
-// laneJobGone: a job of a lane was stopped in Nomad, or is gone from it. Its
-// gang leaves the lane even where the keeper runs on, as it does when only the
-// pinned parent is stopped.
-func (c *Core) laneJobGone(l *lane) {
+// laneJobGone handles a lane whose Nomad job was stopped or purged. Its gang leaves even if the
+// keeper still runs, as it does when only the parent job is stopped.
+func (c *Core) laneJobGone(l *lanes.Lane) {
 	const why = "Nomad job was stopped or purged"
-	l.doom()
-	if l.rec.Gang == "" {
-		c.closeIdle(l, why) // Nomad may give its GPUs to others
+	c.lanes.Retire(l)
+	if l.Gang() == "" {
+		c.stopper.closeIdle(l, why) // Nomad may give its GPUs to others
 		return
 	}
-	c.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.rec.Member, c.nodes.Name(l.rec.Node), why))
-	if l.rec.Allocation == "" {
-		c.closed(l)
+	c.stopper.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.Member(), c.nodes.Name(l.Node()), why))
+	if l.Allocation() == "" {
+		c.stopper.closed(l)
 	}
 }
 
-func (c *Core) laneOpened(in LaneOpened) {
-	l := c.lanes.get(in.Lane)
+func (c *Core) laneOpened(in msg.LaneOpened) {
+	l := c.lanes.Get(in.Lane)
 	if l == nil {
 		return
 	}
 	if in.Err == nil {
-		l.rec.TemplateVersion = in.Version
-		c.lanes.reach(l, partDispatched)
-		l.openedAt = c.now
+		c.lanes.Opened(l, in.Version)
 		return
 	}
-	if errors.Is(in.Err, ErrTemplateDenied) {
-		c.templateFaults.record(c.now, l.rec.Template, in.Err.Error(), "see terraform/policies/gangd.nomad.policy.hcl")
+	if errors.Is(in.Err, msg.ErrTemplateDenied) {
+		c.templates.RecordFault(l.Template(), in.Err.Error(), "see terraform/policies/gangd.nomad.policy.hcl")
 	}
-	g := c.gangs.ofRun(l.laneRun())
+	g := c.gangs.OfRun(l.Run())
 	switch {
-	case g == nil || l.rec.State != gang.LaneOpening:
-	case errors.Is(in.Err, ErrTemplateVersion) && l.rec.TemplateVersion != 0:
-		c.templateChanged(g, l, in.Err)
-	case errors.Is(in.Err, ErrGangDenied):
-		c.fail(g, failure.Fatal, in.Err.Error(), nil)
-	case errors.Is(in.Err, ErrTemplate):
-		c.fail(g, failure.TemplateUnavailable, templateUnavailable(g.rec.Template, in.Err), nil)
-	case errors.Is(in.Err, ErrTemplateVersion): // of the newest, which cannot be gone
-		c.unfit(l, fmt.Sprintf("failed to open lane on %s: %v", c.nodes.Name(l.rec.Node), in.Err))
+	case g == nil || l.State() != gang.LaneOpening:
+	case errors.Is(in.Err, msg.ErrTemplateVersion) && l.TemplateVersion() != 0:
+		// Forget the missing version, or the retry could use it before Nomad reports the next.
+		c.templates.ForgetVersion(l.Template(), l.TemplateVersion())
+		c.stopper.Fail(g, failure.TemplateChanged, fmt.Sprintf("template %s changed while lanes were opening: %v", l.Template(), in.Err), nil)
+	case errors.Is(in.Err, msg.ErrGangDenied):
+		c.stopper.Fail(g, failure.Fatal, in.Err.Error(), nil)
+	case errors.Is(in.Err, msg.ErrTemplate):
+		c.stopper.Fail(g, failure.TemplateUnavailable, templates.Unavailable(g.Template(), in.Err), nil)
+	case errors.Is(in.Err, msg.ErrTemplateVersion): // of the newest, which cannot be gone
+		c.stopper.unfit(l, fmt.Sprintf("failed to open lane on %s: %v", c.nodes.Name(l.Node()), in.Err))
 	default:
-		c.notOpened(g, l, in.Err)
+		c.launcher.notOpened(g, l, in.Err)
+	}
+}
+
+// closeIdleBeside closes the idle lanes on the node of a blocked lane. They hold CPU and memory that the engine counts as free.
+func (c *Core) closeIdleBeside(l *lanes.Lane) {
+	for _, o := range c.lanes.All() {
+		if o.Node() == l.Node() {
+			c.stopper.closeIdle(o, "CPU and memory are needed for another gang")
+		}
+	}
+}
+
+func (c *Core) lanePurged(in msg.LanePurged) {
+	l := c.lanes.Get(in.Lane)
+	if l == nil {
+		c.strays.Purged(in)
+		return
+	}
+	if c.lanes.Purged(l, in.Err); in.Err == nil {
+		c.stopper.release(l)
+	}
+}
+
+// preempted requeues the gang of a lane that Nomad preempted, without spending a retry.
+// The gang backs off and avoids the node, so that it is not preempted repeatedly.
+func (c *Core) preempted(l *lanes.Lane, by string) {
+	g := c.gangs.OfRun(l.Run())
+	why := fmt.Sprintf("member %d on %s was preempted by Nomad: %s", l.Member(), c.nodes.Name(l.Node()), by)
+	switch {
+	case g == nil || l.Stage() >= lanes.Done || !c.lanes.Preempted(l):
+	case c.gangs.Active(l.Run()) != nil:
+		c.gangs.Avoid(g, l.Node())
+		c.gangs.BackOff(g, c.step.Now().Add(gang.Pause(2)))
+		c.stopper.stop(g, gang.Preempting, "", why, l)
+	case g.State() == gang.Preempting: // its keeper reported the stop first
+		c.gangs.BackOff(g, c.step.Now().Add(gang.Pause(2)))
+		c.gangs.CorrectCause(g, l, "", why)
+		c.gangs.Avoid(g, l.Node())
 	}
 }

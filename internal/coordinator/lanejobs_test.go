@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -21,7 +22,7 @@ func TestJobListOnlyClosesLanesOlderThanItself(t *testing.T) {
 			w := ready(t, 34, 1, 1)
 			id, _ := w.running(1, simSpec(8, 8))
 			w.now = w.now.Add(2 * blockedAfter)
-			w.tell(LaneJobsListed{Age: c.age})
+			w.tell(msg.LaneJobsListed{Age: c.age})
 			if state := w.state(id); (state == gang.Running) != c.keepsRunning {
 				t.Errorf("the gang is %s after a list without its lane", state)
 			}
@@ -37,8 +38,8 @@ func TestLaneThatEndsUnadmittedSpendsARetryUnlessTheLeaderChanged(t *testing.T) 
 		if failover {
 			w.restart(1)
 		}
-		l := w.core.gangs.get(id).lanes[0]
-		w.tell(LaneJobChanged{LaneJob{Job: l.rec.Job, Lane: l.rec.ID, Allocation: "a", Ended: true, Failed: true}})
+		l := w.core.gangs.Get(id).Lanes()[0]
+		w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "a", Ended: true, Failed: true}})
 		if failover {
 			w.wantVerdict(id, failure.LeaderUnavailable, gang.PartyService, 0)
 		} else {

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -13,7 +15,7 @@ func warmWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
 	w := newWorld(t, seed, nodes, perLeaf)
 	w.laneIdle = 10 * time.Second
 	w.boot(perLeaf)
-	w.until(perLeaf, "deciding", func() bool { return w.core.deciding() })
+	w.until(perLeaf, "deciding", func() bool { return w.core.step.Deciding() })
 	return w
 }
 
@@ -47,16 +49,16 @@ func TestWhoHasALaneNext(t *testing.T) {
 			w := warmWorld(t, 80, 1, 1)
 			first := w.submit(spec(c.first))
 			w.until(1, "success", func() bool { return w.state(first) == gang.Succeeded })
-			lane := w.core.gangs.get(first).rec.Members[0].Lane
+			lane := w.core.gangs.Get(first).Members()[0].Lane
 			if c.change {
 				w.changeTemplate(w.version)
 			}
 			next := w.submit(spec(c.next))
 			w.until(1, "success of the next", func() bool { return w.state(next) == gang.Succeeded })
-			if r := w.core.gangs.get(next).rec; (r.Members[0].Lane == lane) != c.same || r.Attempt != 1 {
+			if r := w.core.gangs.Get(next).Record(); (r.Members[0].Lane == lane) != c.same || r.Attempt != 1 {
 				t.Errorf("the lanes are %s and %s, attempt %d", lane, r.Members[0].Lane, r.Attempt)
 			}
-			w.until(1, "no lane is left", func() bool { return w.core.lanes.count() == 0 && len(w.jobs) == 0 })
+			w.until(1, "no lane is left", func() bool { return w.core.lanes.Count() == 0 && len(w.jobs) == 0 })
 		})
 	}
 }
@@ -67,20 +69,20 @@ func TestAMemberThatIsDoneLeavesItsLane(t *testing.T) {
 	w := warmWorld(t, 81, 2, 2)
 	id, keepers := w.running(2, simSpec(16, 8))
 	last := keepers[1]
-	w.tell(KeeperEnded{Keeper: last.id(), Run: last.run, Outcome: OutcomeSucceeded})
-	last.state, last.steps = KeeperIdle, w.runSteps+1
+	w.tell(msg.KeeperEnded{Keeper: last.id(), Run: last.run, Outcome: msg.OutcomeSucceeded})
+	last.state, last.steps = msg.KeeperIdle, w.runSteps+1
 	w.finished[last.run] += len(last.uuids)
 	next := w.submit(simSpec(8, 8))
-	if r := w.core.gangs.get(next).rec; w.state(id) != gang.Running || r.State != gang.Launching || r.Members[0].Lane != last.lane {
+	if r := w.core.gangs.Get(next).Record(); w.state(id) != gang.Running || r.State != gang.Launching || r.Members[0].Lane != last.lane {
 		t.Fatalf("one is %s; the next is %s on %+v", w.state(id), r.State, r.Members)
 	}
 	w.until(2, "success of both", func() bool { return w.state(id) == gang.Succeeded && w.state(next) == gang.Succeeded })
-	for i, m := range w.core.gangs.get(id).rec.Attempts[0].Members {
+	for i, m := range w.core.gangs.Get(id).Attempts()[0].Members {
 		if m.Member != i || m.Allocation != keepers[i].alloc {
 			t.Errorf("member %d is kept as %+v", i, m)
 		}
 	}
-	w.until(2, "no lane is left", func() bool { return w.core.lanes.count() == 0 })
+	w.until(2, "no lane is left", func() bool { return w.core.lanes.Count() == 0 })
 	w.checkLedger()
 }
 
@@ -89,7 +91,7 @@ func TestAMemberThatIsDoneLeavesItsLane(t *testing.T) {
 func TestHowALeftLaneIsShown(t *testing.T) {
 	w := warmWorld(t, 84, 1, 1)
 	first := w.submit(simSpec(8, 8))
-	shown := func() gang.LaneState { return w.core.View().status(w.core.gangs.get(first), true).Lanes[0].LaneState }
+	shown := func() gang.LaneState { return w.statusOf(w.core.gangs.Get(first), true).Lanes[0].LaneState }
 	w.until(1, "success", func() bool { return w.state(first) == gang.Succeeded })
 	if s := shown(); s != gang.LaneIdle {
 		t.Errorf("the lane waits for another gang, and is shown as %q", s)
@@ -99,7 +101,7 @@ func TestHowALeftLaneIsShown(t *testing.T) {
 	if s := shown(); s != "" {
 		t.Errorf("another gang has the lane, and it is shown as %q", s)
 	}
-	w.until(1, "no lane is left", func() bool { return w.core.lanes.count() == 0 })
+	w.until(1, "no lane is left", func() bool { return w.core.lanes.Count() == 0 })
 	if s := shown(); s != gang.LaneClosed {
 		t.Errorf("the lane is closed, and shown as %q", s)
 	}
@@ -111,7 +113,7 @@ func TestALaneThatIsOpenedTooLateIsPurged(t *testing.T) {
 	w := ready(t, 34, 1, 1)
 	id, keepers := w.running(1, simSpec(8, 8))
 	order := w.jobs[keepers[0].job].order
-	gone := func() bool { return len(w.jobs) == 0 && w.core.lanes.count() == 0 && len(w.keepers) == 0 }
+	gone := func() bool { return len(w.jobs) == 0 && w.core.lanes.Count() == 0 && len(w.keepers) == 0 }
 	w.until(1, "success, and nothing left", func() bool { return w.state(id) == gang.Succeeded && gone() })
 	w.jobs[order.Job] = &simJob{order: order, alloc: "late"}
 	w.until(1, "nothing left again", gone)
@@ -119,20 +121,20 @@ func TestALaneThatIsOpenedTooLateIsPurged(t *testing.T) {
 
 // So is one whose GPUs are still held, because its keeper cannot be reached.
 func TestALostLaneThatIsOpenedAnewIsPurged(t *testing.T) {
-	for name, tell := range map[string]func(LaneJob) Input{
-		"a change": func(j LaneJob) Input { return LaneJobChanged{j} },
-		"a list":   func(j LaneJob) Input { return LaneJobsListed{Jobs: []LaneJob{j}} },
+	for name, tell := range map[string]func(msg.LaneJob) msg.Input{
+		"a change": func(j msg.LaneJob) msg.Input { return msg.LaneJobChanged{Job: j} },
+		"a list":   func(j msg.LaneJob) msg.Input { return msg.LaneJobsListed{Jobs: []msg.LaneJob{j}} },
 	} {
 		w := ready(t, 34, 1, 1)
 		_, keepers := w.running(1, simSpec(8, 8))
-		l := w.core.lanes.get(keepers[0].lane)
-		w.core.loseLane(l, "its node is down")
-		w.tell(LanePurged{Lane: l.rec.ID})
-		if l.rec.State != gang.LaneLost || l.purge != purgeDone {
-			t.Fatalf("the lane is %s, and its purge at %d", l.rec.State, l.purge)
+		l := w.core.lanes.Get(keepers[0].lane)
+		w.core.stopper.loseLane(l, "its node is down")
+		w.tell(msg.LanePurged{Lane: l.ID()})
+		if l.State() != gang.LaneLost || l.Purge() != lanes.PurgeDone {
+			t.Fatalf("the lane is %s, and its purge at %d", l.State(), l.Purge())
 		}
-		w.tell(tell(LaneJob{Job: l.rec.Job, Lane: l.rec.ID, Allocation: "late"}))
-		if l.purge != purgeUnderWay {
+		w.tell(tell(msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "late"}))
+		if l.Purge() != lanes.PurgeInFlight {
 			t.Errorf("%s tells of a job that was opened late, and it is not purged", name)
 		}
 	}
@@ -143,14 +145,14 @@ var strayLane = gang.SealKey("").Installation().LaneID("stray", gang.Fence{}, 1,
 // Of what was purged Nomad tells several times until it has ended.
 func TestWhatEndsAlreadyIsNoStray(t *testing.T) {
 	for ending, want := range map[bool]int{true: 0, false: 1} {
-		job := LaneJob{Job: "gangd.ddim.n.past", Lane: strayLane, Ending: ending}
-		if out := NewCore(Config{Rules: worldRules}).Step(time.Unix(1_800_000_000, 0), LaneJobChanged{job}); countOf[PurgeLane](out.Actions) != want {
+		job := msg.LaneJob{Job: "gangd.ddim.n.past", Lane: strayLane, Ending: ending}
+		if out := NewCore(Config{Rules: worldRules}).Step(time.Unix(1_800_000_000, 0), msg.LaneJobChanged{Job: job}); countOf[msg.PurgeLane](out.Actions) != want {
 			t.Errorf("ending: %t, and the actions are %v", ending, out.Actions)
 		}
 	}
 }
 
-func countOf[A Action](all []Action) (n int) {
+func countOf[A msg.Action](all []msg.Action) (n int) {
 	for _, a := range all {
 		if _, is := a.(A); is {
 			n++
@@ -163,23 +165,23 @@ func countOf[A Action](all []Action) (n int) {
 func TestAStrayIsPurgedInTheEnd(t *testing.T) {
 	c := NewCore(Config{Rules: worldRules})
 	now := time.Unix(1_800_000_000, 0)
-	purges := func(in Input) (n int) {
+	purges := func(in msg.Input) (n int) {
 		for _, a := range c.Step(now, in).Actions {
-			if a == (PurgeLane{Lane: strayLane, Job: "gangd.ddim.n.stray"}) {
+			if a == (msg.PurgeLane{Lane: strayLane, Job: "gangd.ddim.n.stray"}) {
 				n++
 			}
 		}
 		return n
 	}
-	if purges(Restored{}) != 0 || purges(LaneJobsListed{Jobs: []LaneJob{{Job: "gangd.ddim.n.stray", Lane: strayLane}}}) != 1 {
+	if purges(msg.Restored{}) != 0 || purges(msg.LaneJobsListed{Jobs: []msg.LaneJob{{Job: "gangd.ddim.n.stray", Lane: strayLane}}}) != 1 {
 		t.Fatal("it is not purged")
 	}
 	for i, c := range []struct {
-		in   Input
+		in   msg.Input
 		wait time.Duration
 		want int
-	}{{Tick{}, purgeAgain, 0}, {LanePurged{Lane: strayLane, Err: errors.New("no answer")}, 0, 0}, {Tick{}, purgeAgain / 2, 0},
-		{Tick{}, purgeAgain / 2, 1}, {LanePurged{Lane: strayLane}, 0, 0}, {Tick{}, 2 * purgeAgain, 0}} {
+	}{{msg.Tick{}, lanes.PurgeBackoff, 0}, {msg.LanePurged{Lane: strayLane, Err: errors.New("no answer")}, 0, 0}, {msg.Tick{}, lanes.PurgeBackoff / 2, 0},
+		{msg.Tick{}, lanes.PurgeBackoff / 2, 1}, {msg.LanePurged{Lane: strayLane}, 0, 0}, {msg.Tick{}, 2 * lanes.PurgeBackoff, 0}} {
 		now = now.Add(c.wait)
 		if n := purges(c.in); n != c.want {
 			t.Errorf("step %d purges it %d times, want %d", i, n, c.want)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -13,12 +14,12 @@ func TestRunnerSavesAtMaxRun(t *testing.T) {
 	w.runSteps = 1_000_000
 	spec := saver("background", 8, 8)
 	spec.Checkpoint.Every, spec.MaxRun = time.Hour, time.Hour
-	g := w.core.gangs.get(w.submit(spec))
-	w.steps(g.rec.ID, 30)
-	g.spec.MaxRun = w.core.ranFor(g)
-	w.until(2, "failure", func() bool { return g.rec.State == gang.Failed })
-	if s := g.rec.Newest(); s == nil || s.Step < 30 || g.rec.RetainedUntil == 0 {
-		t.Errorf("retained %+v until %d", s, g.rec.RetainedUntil)
+	g := w.core.gangs.Get(w.submit(spec))
+	w.steps(g.ID(), 30)
+	g.Spec().MaxRun = g.RanFor(w.core.step.Now())
+	w.until(2, "failure", func() bool { return g.State() == gang.Failed })
+	if s := g.Newest(); s == nil || s.Step < 30 || g.RetainedUntil() == 0 {
+		t.Errorf("retained %+v until %d", s, g.RetainedUntil())
 	}
 }
 
@@ -26,22 +27,29 @@ func TestMaxRunLetsAPreemptedGangFinishItsSave(t *testing.T) {
 	w := newBarrierWorld(t, time.Second, 0)
 	g := w.entry()
 	w.submit(tiered("interactive", 8, 8))
-	g.spec.MaxRun = w.core.ranFor(g)
+	g.Spec().MaxRun = g.RanFor(w.core.step.Now())
 	w.runFor(time.Second)
-	w.status(0, KeeperSaveStatus{Written: true})
-	w.status(1, KeeperSaveStatus{})
-	w.until(2, "failure", func() bool { return g.rec.State == gang.Failed })
-	if len(g.rec.Saved) != 1 {
-		t.Errorf("checkpoints: %v", g.rec.Saved)
+	w.status(0, msg.KeeperSaveStatus{Written: true})
+	w.status(1, msg.KeeperSaveStatus{})
+	w.until(2, "failure", func() bool { return g.State() == gang.Failed })
+	if len(g.Saved()) != 1 {
+		t.Errorf("checkpoints: %v", g.Saved())
 	}
 }
 
 func TestSaveAtMaxRunDoesNotDelayAPreemptor(t *testing.T) {
-	g := &entry{}
-	deadline := time.Unix(10, 0)
-	g.grace = &grace{kind: graceMaxRun, by: deadline.Add(time.Hour)}
-	ready(t, 47, 1, 1).core.saveAndStop(g, scheduler.Stop{Cause: scheduler.Spot, By: deadline})
-	if !g.grace.is(graceMaxRun) || !g.grace.by.Equal(deadline) {
-		t.Errorf("grace: %+v", g.grace)
+	w := ready(t, 47, 1, 1)
+	w.runSteps, w.onSave = 1_000_000, func(*simKeeper, msg.SaveRun) {}
+	spec := saver("background", 8, 8)
+	spec.MaxRun, spec.Checkpoint.Cost = 5*time.Second, time.Hour
+	g := w.core.gangs.Get(w.submit(spec))
+	w.until(1, "max_run", func() bool { return w.core.checkpoints.SavingAtMaxRun(g) })
+	w.transition(func() {
+		w.core.checkpoints.SaveAndStop(g, scheduler.Stop{Cause: scheduler.Spot, By: w.now.Add(10 * time.Second)})
+	})
+	w.pass(9 * time.Second)
+	w.wantRunning(g.ID())
+	if w.pass(time.Second); g.Target() != gang.Failed || !mentions(g.Why(), "max_run") {
+		t.Errorf("at the preemptor's deadline it is %s: %s", g.State(), g.Why())
 	}
 }

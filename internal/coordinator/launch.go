@@ -1,275 +1,303 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
+	"github.com/gangd/gangd/internal/coordinator/checks"
+	"github.com/gangd/gangd/internal/coordinator/estimates"
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/stats"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/coordinator/strays"
+	"github.com/gangd/gangd/internal/coordinator/templates"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// launch begins an attempt that the engine decided on: the gang's record says
-// where, then the lanes are opened side by side.
-func (c *Core) launch(d scheduler.Start) {
-	g := c.gangs.get(d.ID)
-	if g == nil || d.Attempt != g.rec.Attempt+1 {
-		c.fault("launch gang %s, attempt %d: unexpected start decision", d.ID, d.Attempt)
+// launcher takes an attempt from the engine's decision through the start barrier.
+type launcher struct {
+	cfg         *Config
+	step        *step.Step
+	engine      *feed.Engine
+	gangs       *gangs.Table
+	queue       *gangs.Queue
+	lanes       *lanes.Pool
+	checkpoints *checkpoints.Manager
+	templates   *templates.Registry
+	nodes       *nodes.Registry
+	stopper     *stopper
+	demand      *demand
+	health      *checks.Health
+	strays      *strays.Tracker
+	stats       *stats.Stats
+	estimator   *estimates.Estimator
+}
+
+// launch begins an attempt: it records the placement, and opens the lanes in parallel.
+func (ln *launcher) launch(d scheduler.Start) {
+	g := ln.gangs.Get(d.ID)
+	if g == nil || d.Attempt != g.Attempt()+1 {
+		ln.step.Fault("launch gang %s, attempt %d: unexpected start decision", d.ID, d.Attempt)
 		return
 	}
-	c.queue.setInEngine(g, false)
-	if g.rec.Attempt == 0 {
-		c.queue.waitOver(g)
-	}
-	if !c.move(g, gang.Launching) {
-		return
-	}
-	g.rec.Attempt, g.rec.Fence = d.Attempt, c.cfg.Fence
-	g.rec.Members, g.rec.Owed = slices.Clone(d.Placement), d.Owed
-	g.rest(zeroTime)
-	g.rec.Times = gang.Times{Queued: g.rec.Times.Queued, Decided: gang.Millis(c.now)}
-	g.begin()
-	g.rec.Saves = g.rec.Saves || g.spec.Checkpoint != nil
-	g.readyBy = c.now.Add(c.readyTimeout(g))
-	g.lanes = make([]*lane, len(d.Placement))
-	for i := range d.Placement {
-		m := &g.rec.Members[i]
-		if l := c.lanes.fitting(g, *m); l != nil {
-			c.reuseLane(l, g, i, d)
-			m.Lane, g.lanes[i] = l.rec.ID, l
-			continue
+	laneFor := func(member int, m gang.Member) *lanes.Lane {
+		l := ln.lanes.FindIdle(g, m)
+		if l == nil {
+			m.Lane = ln.strays.Installation().LaneID(d.ID, ln.cfg.Fence, d.Attempt, member)
+			l = ln.lanes.Create(g, member, m, ln.nodes.Name(m.Node))
+			ln.lanes.OpenWhenFree(l, ln.stopper.closeIdle)
+		} else if ln.lanes.Reuse(l, g, member); l.Switching() {
+			ln.orderSwitch(g, l, l.Ranking(d, member))
 		}
-		m.Lane = c.strays.installation.LaneID(d.ID, g.rec.Fence, d.Attempt, i)
-		g.lanes[i] = c.openLane(g, i, *m)
+		return l
 	}
-	c.stats.launched(g)
-	c.health.started(g)
-	c.startMembers(g)
+	if !ln.queue.Launch(g, d, ln.cfg.Fence, laneFor) {
+		return
+	}
+	ln.gangs.AwaitMembers(g, ln.cfg.readyTimeout(g))
+	ln.checkpoints.Launched(g)
+	ln.stats.Launched(g)
+	ln.health.Started(g)
+	ln.startMembers(g)
 }
 
-func (c *Core) openLane(g *entry, member int, m gang.Member) *lane {
-	l := &lane{rec: gang.Lane{
-		Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneOpening,
-		Node: m.Node, NodeName: c.nodes.Name(m.Node), GPUs: m.GPUs, UUIDs: c.engine.uuids(m),
-		Template: g.rec.Template, TemplateVersion: c.gangs.templateVersion(g.rec.Template), Fence: c.cfg.Fence,
-		Job: gang.LaneJobID(g.rec.Template, m.Node, m.Lane), RunAs: g.spec.RunAs,
-	}}
-	l.seat(g, member, c.now, c.lostAfter(g))
-	c.lanes.setParkBudget(l, g)
-	c.lanes.price(l)
-	c.lanes.add(l)
-	c.lanes.holds(l)
-	c.lanes.forgetParked(l)
-	c.touch(l)
-	c.openWhenFree(l)
-	return l
+// startCheck launches a required check on GPUs that the engine considers unhealthy.
+func (ln *launcher) startCheck(g *gangs.Gang, place gang.Placement) {
+	ln.queue.Dequeue(g)
+	if err := ln.engine.Tell(scheduler.Adopt{Gang: ln.demand.ForEngine(g), Placement: place, Held: []int{0}, Began: ln.step.Now()}); err != nil {
+		ln.step.Fault("place required check %s: %w", g.ID(), err)
+		ln.stopper.endQueued(g, gang.Failed, err.Error())
+		return
+	}
+	ln.launch(scheduler.Start{ID: g.ID(), Attempt: g.Attempt() + 1, Placement: place})
 }
 
-func (l *lane) open(overrides *gang.Overrides) OpenLane {
-	return OpenLane{Lane: l.rec.ID, Template: l.rec.Template, TemplateVersion: l.rec.TemplateVersion, Node: l.rec.Node, UUIDs: l.rec.UUIDs, Job: l.rec.Job, Overrides: overrides}
-}
-
-// admit answers a keeper that asks to be let in. One allocation is admitted a
-// lane, and only while the lane is opening; it is written down first. A keeper
-// that was admitted before is let go on.
-func (c *Core) admit(in KeeperAdmit) {
-	if in.Allocation == "" { // a lane without one counts as one that nobody was let into
-		c.act(RefuseLane{in.Keeper, "missing allocation ID"})
+// admitForGang admits the keeper of a lane that has a gang, and continues the attempt.
+func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
+	g := ln.gangs.Active(l.Run())
+	if g == nil || l.State() == gang.LaneClosing {
+		ln.stopper.endLane(l, "gang was stopped")
 		return
 	}
-	c.outrank(in)
-	if c.lanes.get(in.Lane) == nil {
-		c.strays.admit(in)
+	if in.State == msg.KeeperIdle && ln.endedInPart(g) {
 		return
 	}
-	l := c.lanes.letIn(in)
-	if l == nil {
+	if in.State != msg.KeeperBusy && in.Run != g.Run() && len(l.Lacks(g)) > 0 {
+		ln.outdatedKeeper(g, l)
 		return
 	}
-	delete(c.templateFaults, l.rec.Template)
-	c.lanes.connect(l, in)
-	switch {
-	case c.cfg.Fence.Before(in.Term.Fence) && !c.outranked:
-		c.obeysNobody(l, in)
-	case l.rec.State == gang.LaneLost:
-		c.note("a lost lane has reconnected; stopping it", "lane", l.rec.ID, "node", c.nodes.Name(l.rec.Node))
-		c.endLane(l, l.rec.Why)
-	case in.Run.Gang != "" && in.Run != l.laneRun() && (in.State == KeeperBusy || in.State == KeeperIdle && l.rec.State == gang.LaneBusy):
-		c.runsAnother(l, in)
-	case c.readmitSwitched(l, in):
-	case l.rec.Gang == "" && l.rec.State == gang.LaneIdle && in.State == KeeperIdle:
-		c.act(AdmitLane{To: l.keeper()})
-	case l.yielding():
-		c.act(AdmitLane{To: l.keeper()})
-		c.act(l.yield(c.gangs.ofRun(l.laneRun())))
-	default:
-		c.admitForGang(l, in)
+	admit := msg.AdmitLane{To: l.Keeper()}
+	if in.State == msg.KeeperNew {
+		ln.lanes.BeginLoad(l, g.Spec())
+		admit.OpenedFor = new(g.MemberRun(l, l.Member()))
+		admit.OpenedFor.ParkBytes = l.ParkBytes()
 	}
-}
-
-// letIn returns the lane of a keeper that may be let in, and refuses any other.
-func (p *lanePool) letIn(in KeeperAdmit) *lane {
-	l := p.get(in.Lane)
-	if l.rec.Allocation == lostRecord && l.rec.State == gang.LaneLost {
-		l.rec.Allocation = in.Allocation // what its damaged record said: it is to end
-		p.touch(l)
+	if in.State == msg.KeeperBusy && !g.SpecLost() {
+		admit.MaxRun = new(g.RunTimeLeft()) // it may have missed an update
 	}
-	switch {
-	case l.rec.State == gang.LaneClosed:
-		p.act(RefuseLane{in.Keeper, fmt.Sprintf("lane %s is closed: %s", l.rec.ID, l.rec.Why)})
-		return nil
-	case l.rec.Allocation == "" && l.rec.State == gang.LaneOpening:
-		l.rec.Allocation = in.Allocation
-		p.touch(l)
-		p.reach(l, partAdmitted)
-	case l.rec.Allocation != in.Allocation:
-		p.act(RefuseLane{in.Keeper, fmt.Sprintf("lane %s is %s and belongs to allocation %q", l.rec.ID, l.rec.State, l.rec.Allocation)})
-		return nil
-	}
-	return l
-}
-
-// admitForGang lets the keeper of a lane in that has a gang, and has it go on with that.
-func (c *Core) admitForGang(l *lane, in KeeperAdmit) {
-	if c.gangs.active(l.laneRun()) == nil || l.rec.State == gang.LaneClosing {
-		c.endLane(l, "gang was stopped")
-		return
-	}
-	if in.State == KeeperIdle && c.endedInPart(c.gangs.active(l.laneRun())) {
-		return
-	}
-	g, admit := c.gangs.active(l.laneRun()), AdmitLane{To: l.keeper()}
-	if in.State != KeeperBusy && in.Run != g.run() && len(l.lacks(g)) > 0 {
-		c.outdatedKeeper(g, l)
-		return
-	}
-	if in.State == KeeperNew {
-		l.load.began = c.now
-		c.lanes.setParkBudget(l, g)
-		admit.OpenedFor = new(g.memberRun(l, l.rec.Member))
-		admit.OpenedFor.ParkBytes = l.rec.ParkBytes
-	}
-	if in.State == KeeperBusy && !g.noSpec {
-		admit.MaxRun = new(g.runTimeLeft()) // it may have missed an update
-	}
-	c.act(admit)
+	ln.step.Act(admit)
 	switch in.State {
-	case KeeperIdle:
-		l.load.began = zeroTime   // the load ended while the keeper was disconnected
-		l.prefetch = prefetchNone // the order or its answer may be lost
-		c.ready(l)
-	case KeeperBusy:
-		c.checkpoints.remind(c.gangs.active(l.laneRun()), l)
+	case msg.KeeperIdle:
+		ln.lanes.ReturnedIdle(l)
+		ln.ready(l)
+	case msg.KeeperBusy:
+		ln.checkpoints.ResendSave(g, l)
 	}
 }
 
-// ready: all ranks of a lane are up.
-func (c *Core) ready(l *lane) {
-	g := c.gangs.ofRun(l.laneRun())
-	if g == nil || g.rec.State != gang.Launching || l.reached >= partAccepted || l.switching() || !c.lanes.moveTo(l, gang.LaneIdle) {
-		return
+// ready handles a lane whose ranks have all started.
+func (ln *launcher) ready(l *lanes.Lane) {
+	if g := ln.gangs.OfRun(l.Run()); g != nil && g.State() == gang.Launching && ln.lanes.Ready(l) {
+		ln.startMembers(g)
 	}
-	c.lanes.reach(l, partReady)
-	c.startMembers(g)
 }
 
-// startMembers is the start barrier: once all lanes of the gang are ready,
-// member 0 is told to run, and once it has answered with its port, the others.
-// A lane that was told and did not answer is told again when it comes back.
-func (c *Core) startMembers(g *entry) {
-	for _, l := range g.lanes {
-		if l.reached < partReady {
-			return
-		}
-	}
-	if c.endedInPart(g) || !c.checkpointSettled(g) {
+func allReached(g *gangs.Gang, stage lanes.Stage) bool {
+	return !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Stage() < stage })
+}
+
+// startMembers is the start barrier. Once all lanes are ready it starts member 0, and once that has
+// reported its port, the others. An unacknowledged order is repeated when the keeper reconnects.
+func (ln *launcher) startMembers(g *gangs.Gang) {
+	if !allReached(g, lanes.Ready) || ln.endedInPart(g) || !ln.checkpointSettled(g) {
 		return
 	}
-	if g.rec.Times.Ready == 0 {
-		g.rec.Times.Ready = gang.Millis(c.now)
-	}
-	if g.spec.Warmup {
-		c.finishWarmup(g)
+	ln.gangs.MembersReady(g)
+	if g.Spec().Warmup {
+		ln.finishWarmup(g)
 		return
 	}
-	if err := c.gangs.checkInputs(g); err != nil {
-		c.fail(g, failure.Fatal, err.Error(), nil)
+	if err := ln.gangs.CheckInputs(g); err != nil {
+		ln.stopper.Fail(g, failure.Fatal, err.Error(), nil)
 		return
 	}
-	if !c.prefetchAll(g) {
+	if !ln.prefetchAll(g) {
 		return
 	}
-	if g.lanes[0].reached < partAccepted {
-		c.startMember(g, 0)
+	if g.Lanes()[0].Stage() < lanes.Accepted {
+		ln.startMember(g, 0)
 		return
 	}
-	for member, l := range g.lanes {
-		if l.reached < partAccepted {
-			c.startMember(g, member)
+	for member, l := range g.Lanes() {
+		if l.Stage() < lanes.Accepted {
+			ln.startMember(g, member)
 		}
 	}
 }
 
-// memberRun is the part of a member's run order that is known when its lane opens.
-func (g *entry) memberRun(l *lane, member int) StartRun {
-	return StartRun{
-		To: l.keeper(), Run: g.run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
-		Tenant: g.rec.Tenant, Tier: g.rec.Tier, RunAs: g.spec.RunAs, Overrides: g.spec.Overrides, Pins: g.spec.Pins, Accepted: g.rec.Accepted,
-		SingleUse: g.spec.Reuse == gang.ReuseNever && g.spec.Video == "", Video: g.spec.Video != "", Model: g.spec.Model,
-	}
-}
-
-func (c *Core) startMember(g *entry, member int) {
-	l := g.lanes[member]
-	l.order = orderRun
-	order := g.memberRun(l, member)
-	order.Params, order.Inputs, order.Resume, order.Prefetch = g.spec.Params, g.spec.Inputs, g.resumed, l.prefetching()
-	order.Pipeline, order.Checkpoint = c.gangs.pipelineRun(g), g.spec.CheckpointOptions()
-	order.LostAfter, order.MaxRun = l.lostAfter(), g.runTimeLeft()
-	if member > 0 {
-		order.MasterAddress, order.MasterPort, order.RshTicket = g.lanes[0].address, g.lanes[0].port, g.lanes[0].rshTicket
-	}
-	for _, other := range g.lanes {
-		for range other.rec.GPUs {
-			order.Peers = append(order.Peers, other.address)
+func (ln *launcher) startMember(g *gangs.Gang, member int) {
+	l := g.Lanes()[member]
+	order := g.MemberRun(l, member)
+	order.Params, order.Inputs, order.Resume, order.MaxRun = g.Spec().Params, g.Spec().Inputs, g.Resumed(), g.RunTimeLeft()
+	order.Pipeline, order.Checkpoint = ln.gangs.PipelineRun(g), g.Spec().CheckpointOptions()
+	for _, other := range g.Lanes() {
+		for range other.GPUs() {
+			order.Peers = append(order.Peers, other.Address())
 		}
 	}
-	c.act(order)
+	ln.lanes.Start(l, g.Lanes()[0], order)
 }
 
-// accepted: a lane handed the order to run to its ranks.
-func (c *Core) accepted(l *lane, in KeeperAccepted) {
-	g := c.gangs.ofRun(in.Run)
+// accepted handles a keeper's acknowledgement of the start order.
+func (ln *launcher) accepted(l *lanes.Lane, in msg.KeeperAccepted) {
+	g := ln.gangs.OfRun(in.Run)
 	if g != nil && in.Mute {
-		g.becomeMute(c.now)
-		l.killGrace = in.KillGrace
+		ln.checkpoints.RunsPlainProgram(g)
+		ln.lanes.RunsPlainProgram(l, in.KillGrace)
 	}
-	if g == nil || l.reached >= partAccepted || g.rec.State != gang.Launching || l.laneRun() != in.Run {
+	if g == nil || l.Stage() >= lanes.Accepted || g.State() != gang.Launching || l.Run() != in.Run {
 		return
 	}
-	l.parking.change, l.parking.unseen = nil, nil // keepers accept runs only for their active model
-	c.estimator.loaded(g, l)
-	c.lanes.reach(l, partAccepted)
-	c.lanes.moveTo(l, gang.LaneIdle)
-	c.lanes.moveTo(l, gang.LaneBusy)
-	c.touch(l)
-	if l.rec.Member == 0 {
-		l.port, l.rshTicket = in.MasterPort, in.RshTicket
-		c.startMembers(g)
+	ln.estimator.Loaded(g, ln.lanes.Accepted(l, in))
+	if l.Member() == 0 {
+		ln.startMembers(g)
 	}
-	for _, other := range g.lanes {
-		if other.reached < partAccepted {
+	if allReached(g, lanes.Accepted) && ln.gangs.Start(g) {
+		if g.Plain() && ln.gangs.ClaimFirstStep(g) {
+			ln.stats.Stepped(g) // it will report no step
+		}
+		ln.engine.Report(scheduler.Began{ID: g.ID(), Attempt: g.Attempt()}, "report gang start to scheduler")
+	}
+}
+
+// finishWarmup ends a warm-up gang whose lanes are ready, without sending them a run.
+func (ln *launcher) finishWarmup(g *gangs.Gang) {
+	if !ln.gangs.Start(g) {
+		return
+	}
+	for _, l := range g.Lanes() {
+		ln.lanes.Succeeded(l)
+	}
+	ln.stopper.finish(g)
+}
+
+// endedInPart requeues a launching gang if only some of its lanes report that they have already run this
+// attempt, and reports whether it did. Those only repeat their outcome, so the others would wait forever.
+func (ln *launcher) endedInPart(g *gangs.Gang) bool {
+	ended := func(l *lanes.Lane) bool { return l.LastRun() == g.Run() }
+	begins := func(l *lanes.Lane) bool { return l.Connected() && l.Stage() < lanes.Accepted && !ended(l) }
+	if g.State() != gang.Launching || !slices.ContainsFunc(g.Lanes(), ended) || !slices.ContainsFunc(g.Lanes(), begins) {
+		return false
+	}
+	ln.stopper.stop(g, gang.Preempting, "", "some members already completed this attempt before Consul was restored from a snapshot", nil)
+	return true
+}
+
+// checkpointSettled reports whether the members may start. It fails a gang that was to continue
+// another's work, and has no checkpoint left.
+func (ln *launcher) checkpointSettled(g *gangs.Gang) bool {
+	if why, _ := ln.checkpoints.Awaited(g); why != "" {
+		return false
+	}
+	if g.ResumeFrom() != "" && g.Newest() == nil {
+		ln.stopper.Fail(g, failure.Fatal, cmp.Or(g.CheckpointError(), "no usable checkpoint is left, and "+checkpoints.NoFreshStart), nil)
+		return false
+	}
+	return true
+}
+
+// continueStart resumes the start barrier after a checkpoint lookup. g is nil if no attempt waited for it.
+func (ln *launcher) continueStart(g *gangs.Gang) {
+	if g == nil {
+		return
+	}
+	for _, l := range g.Lanes() { // the checkpoint may have another format now; a keeper is also checked when it connects
+		if l.Connected() && len(l.Lacks(g)) > 0 {
+			ln.outdatedKeeper(g, l)
 			return
 		}
 	}
-	if c.move(g, gang.Running) {
-		g.rec.Times.Started = gang.Millis(c.now)
-		g.runBegan = c.now
-		if g.mute {
-			c.stats.stepped(g) // it will report no step
-		}
-		if err := c.engine.tell(scheduler.Began{ID: g.rec.ID, Attempt: g.rec.Attempt}); err != nil {
-			c.fault("report gang start to scheduler: %w", err)
+	ln.gangs.ExtendBarrier(g, ln.step.Now().Add(ln.cfg.readyTimeout(g)))
+	ln.startMembers(g)
+}
+
+// prefetchAll has all members download the checkpoint and inputs at the same time, so that no rank waits
+// for a peer's download in its rendezvous. It reports whether the members can start. A keeper
+// without the capability downloads when it is told to run.
+func (ln *launcher) prefetchAll(g *gangs.Gang) bool {
+	if g.Resumed() == nil && !g.Spec().TakesOutputs() {
+		return true
+	}
+	for member, l := range g.Lanes() {
+		if ln.lanes.BeginPrefetch(l, g.Run()) {
+			ln.gangs.AwaitMembers(g, g.Spec().StallTimeout())
+			ln.startMember(g, member)
 		}
 	}
+	return !slices.ContainsFunc(g.Lanes(), (*lanes.Lane).Prefetching)
+}
+
+func (ln *launcher) prefetched(l *lanes.Lane, in msg.KeeperPrefetched) {
+	g := ln.gangs.Active(in.Run)
+	if g == nil || l.Run() != in.Run || !l.Prefetching() {
+		return
+	}
+	why := fmt.Sprintf("member %d on %s: %s", l.Member(), ln.nodes.Name(l.Node()), in.Err)
+	switch {
+	case in.Err == "":
+		ln.lanes.EndPrefetch(l)
+		ln.gangs.AwaitMembers(g, g.Spec().StallTimeout())
+		if !slices.ContainsFunc(g.Lanes(), (*lanes.Lane).Prefetching) {
+			ln.gangs.AwaitMembers(g, ln.cfg.readyTimeout(g))
+			ln.startMembers(g)
+		}
+	case in.BadInput:
+		ln.stopper.Fail(g, failure.Fatal, why, l)
+	case in.Damaged && g.Resumed() != nil:
+		ln.health.SuspectStore(l.Node())
+		ln.stopper.Fail(g, failure.CheckpointUnreadable, ln.checkpoints.DamageReported(g, why), l)
+	case in.Unusable && g.Resumed() != nil:
+		ln.stopper.checkpointRejected(g, l, why)
+	default:
+		ln.stopper.Fail(g, failure.NotReady, ln.downloadError(g, "failed: %s", why), l)
+	}
+}
+
+// prefetchStalled ends an attempt whose downloads have stopped. The node is avoided only if
+// another member's download shows that the blob store works.
+func (ln *launcher) prefetchStalled(g *gangs.Gang) {
+	l := g.Lanes()[slices.IndexFunc(g.Lanes(), (*lanes.Lane).Prefetching)]
+	if slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Prefetch() == lanes.PrefetchDone }) {
+		ln.gangs.Avoid(g, l.Node())
+	}
+	ln.stopper.Fail(g, failure.RanksStalled, ln.downloadError(g, "on %s made no progress for %s (stall_timeout)", ln.nodes.Name(l.Node()), g.Spec().StallTimeout()), l)
+}
+
+// downloadError describes a failed download before the run.
+func (ln *launcher) downloadError(g *gangs.Gang, format string, args ...any) string {
+	switch {
+	case g.Resumed() == nil:
+		return fmt.Sprintf("input download "+format, args...)
+	case g.Spec().TakesOutputs():
+		return ln.gangs.CheckpointFailed(g, "input or checkpoint download "+format, args...)
+	}
+	return ln.gangs.CheckpointFailed(g, "checkpoint download "+format, args...)
 }

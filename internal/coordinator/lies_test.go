@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -21,8 +23,8 @@ func TestAKeeperMaySayAnything(t *testing.T) {
 		for range rng.IntN(120) {
 			w.advance(2)
 		}
-		var said []Input
-		step := func(in Input) {
+		var said []msg.Input
+		step := func(in msg.Input) {
 			said = append(said, in)
 			defer func() {
 				if why := recover(); why != nil {
@@ -30,24 +32,24 @@ func TestAKeeperMaySayAnything(t *testing.T) {
 				}
 			}()
 			for _, a := range w.core.Step(w.now, in).Actions {
-				if f, is := a.(Fault); is {
+				if f, is := a.(msg.Fault); is {
 					t.Fatalf("seed %d: %v\n%s", seed, f.Err, tellAll(said))
 				}
 			}
 		}
 		for range 1 + rng.IntN(5) {
-			if all := w.core.lanes.all(); len(all) > 0 {
+			if all := w.core.lanes.All(); len(all) > 0 {
 				step(lie(rng, all[rng.IntN(len(all))]))
 			}
 		}
 		for pause := 100 * time.Millisecond; pause < time.Hour; pause *= 2 {
 			w.now = w.now.Add(pause)
-			step(Tick{})
+			step(msg.Tick{})
 		}
 	}
 }
 
-func tellAll(said []Input) (out string) {
+func tellAll(said []msg.Input) (out string) {
 	for _, in := range said {
 		out += fmt.Sprintf("%T%+v\n", in, in)
 	}
@@ -55,28 +57,28 @@ func tellAll(said []Input) (out string) {
 }
 
 // lie is a word that a lane's keeper may say of its run, whether it is true or not.
-func lie(rng *rand.Rand, l *lane) Input {
-	k, run, n := l.keeper(), l.laneRun(), rng.IntN(12)
+func lie(rng *rand.Rand, l *lanes.Lane) msg.Input {
+	k, run, n := l.Keeper(), l.Run(), rng.IntN(12)
 	culprit := rng.IntN(20) - 2
-	words := []Input{
-		KeeperAdmit{Keeper: k, Address: "10.0.0.1", State: KeeperState(rng.IntN(int(KeeperClosing) + 1)), Run: run},
-		KeeperGone{k},
-		KeeperReady{k},
-		KeeperParking{Keeper: k, Model: []string{l.rec.Model, "other", version1}[n%3], Parking: gang.Parking{Slots: n, Models: []gang.ParkedModel{{Model: "b", Loading: n%2 == 0}}}},
-		KeeperModelReady{Keeper: k, Model: []string{l.rec.Model, "other", version1}[n%3]},
-		KeeperSwitchFailed{Keeper: k, Run: run, Class: []string{ClassBadModel, "load"}[n%2], Closing: n%3 == 0},
-		KeeperAccepted{Keeper: k, Run: run, MasterPort: n, Mute: n%2 == 0},
-		KeeperStage{Keeper: k, Run: run, Rank: culprit, Stage: "denoise"},
-		KeeperStep{Keeper: k, Run: run, N: n, RankStep: RankStep{Rank: culprit, I: 3 * n, CRC: uint32(n)}},
-		KeeperSaved{Keeper: k, Run: run, Step: n},
-		KeeperMissed{Keeper: k, Run: run, Done: n},
-		KeeperCommitted{Keeper: k, Run: run, Step: n},
-		KeeperResult{Keeper: k, Run: run, Artifact: &gang.Artifact{Key: gang.ResultPrefix(run.Gang) + "x", SHA256: "x"}},
-		KeeperError{Keeper: k, Run: run, Rank: culprit, Class: ClassDisputed, Retryable: n%2 == 0, Culprit: &culprit, GoodStep: n},
-		KeeperRankExit{Keeper: k, Run: run, Rank: culprit},
-		KeeperEnded{Keeper: k, Run: run, Outcome: Outcome(rng.IntN(int(OutcomeYielded) + 1)), Closing: n%2 == 0},
-		KeeperRefused{Keeper: k, Run: run},
-		KeeperClosed{Keeper: k, ByNomad: n%2 == 0, NoProgram: n%3 == 0},
+	words := []msg.Input{
+		msg.KeeperAdmit{Keeper: k, Address: "10.0.0.1", State: msg.KeeperState(rng.IntN(int(msg.KeeperClosing) + 1)), Run: run},
+		msg.KeeperGone{Keeper: k},
+		msg.KeeperReady{Keeper: k},
+		msg.KeeperParking{Keeper: k, Model: []string{l.Model(), "other", version1}[n%3], Parking: gang.Parking{Slots: n, Models: []gang.ParkedModel{{Model: "b", Loading: n%2 == 0}}}},
+		msg.KeeperModelReady{Keeper: k, Model: []string{l.Model(), "other", version1}[n%3]},
+		msg.KeeperSwitchFailed{Keeper: k, Run: run, Class: []string{msg.ClassBadModel, "load"}[n%2], Closing: n%3 == 0},
+		msg.KeeperAccepted{Keeper: k, Run: run, MasterPort: n, Mute: n%2 == 0},
+		msg.KeeperStage{Keeper: k, Run: run, Rank: culprit, Stage: "denoise"},
+		msg.KeeperStep{Keeper: k, Run: run, N: n, RankStep: msg.RankStep{Rank: culprit, I: 3 * n, CRC: uint32(n)}},
+		msg.KeeperSaved{Keeper: k, Run: run, Step: n},
+		msg.KeeperMissed{Keeper: k, Run: run, Done: n},
+		msg.KeeperCommitted{Keeper: k, Run: run, Step: n},
+		msg.KeeperResult{Keeper: k, Run: run, Artifact: &gang.Artifact{Key: gang.ResultPrefix(run.Gang) + "x", SHA256: "x"}},
+		msg.KeeperError{Keeper: k, Run: run, Rank: culprit, Class: msg.ClassDisputed, Retryable: n%2 == 0, Culprit: &culprit, GoodStep: n},
+		msg.KeeperRankExit{Keeper: k, Run: run, Rank: culprit},
+		msg.KeeperEnded{Keeper: k, Run: run, Outcome: msg.Outcome(rng.IntN(int(msg.OutcomeYielded) + 1)), Closing: n%2 == 0},
+		msg.KeeperRefused{Keeper: k, Run: run},
+		msg.KeeperClosed{Keeper: k, ByNomad: n%2 == 0, NoProgram: n%3 == 0},
 	}
 	return words[rng.IntN(len(words))]
 }

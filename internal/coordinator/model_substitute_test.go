@@ -1,10 +1,13 @@
 package coordinator
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -13,15 +16,15 @@ func failedSwitchWorld(t *testing.T) parkWorld {
 	w := newParkWorld(t, modelSpec(version1), version2)
 	g := w.launch(modelSpec("typo"))
 	w.expectSwitch(g)
-	g.rec.Held = true // so that its next attempt does not take the lane
+	w.core.queue.SetHeld(g, true, gang.ByTenant) // so that its next attempt does not take the lane
 	w.report(w.l, "typo", version2)
-	w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: g.run(), Class: ClassBadModel})
+	w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: msg.ClassBadModel})
 	return w
 }
 
 func (w parkWorld) expectIdleWith(model string) {
 	w.t.Helper()
-	if r := w.l.rec; r.State != gang.LaneIdle || r.Model != model || r.Pins != fullDigest(model) || w.l.switching() {
+	if r := w.l.Record(); r.State != gang.LaneIdle || r.Model != model || r.Pins != fullDigest(model) || w.l.Switching() {
 		w.t.Fatalf("lane %+v\n%s", r, w.tail())
 	}
 }
@@ -32,7 +35,7 @@ func TestSwitchFailed_RecordFollowsSubstitute(t *testing.T) {
 	w.expectIdleWith(version2)
 	id := w.submit(modelSpec(version2))
 	w.await(id, gang.Succeeded)
-	if orders := taken[SwitchModel](w); len(orders) > 0 || w.core.gangs.get(id).rec.Members[0].Lane != w.l.rec.ID {
+	if orders := taken[msg.SwitchModel](w); len(orders) > 0 || w.core.gangs.Get(id).Members()[0].Lane != w.l.ID() {
 		t.Errorf("the lane was not reused as it was; switch orders: %+v", orders)
 	}
 }
@@ -47,8 +50,8 @@ func TestSwitchFailed_SubstituteCrossesTheNextSwitch(t *testing.T) {
 			w.expectStarted(false)
 			w.finishSwitch(w.l, model, version2)
 		}
-		if w.await(g.rec.ID, gang.Succeeded); g.rec.Attempt != 1 || g.rec.Members[0].Lane != w.l.rec.ID {
-			t.Errorf("%s: record %+v", model, g.rec)
+		if w.await(g.ID(), gang.Succeeded); g.Attempt() != 1 || g.Members()[0].Lane != w.l.ID() {
+			t.Errorf("%s: record %+v", model, g.Record())
 		}
 	}
 }
@@ -58,9 +61,17 @@ func TestSwitchFailed_SubstituteOfAForgottenVersion(t *testing.T) {
 	g := w.launch(modelSpec("typo"))
 	w.cancel(g)
 	w.report(w.l, "typo", version2)
-	delete(w.core.gangs.versions, "v")
+	for i := range maxRequestedVersions { // newer versions displace version1
+		spec := modelSpec("v@" + strings.Repeat(fmt.Sprintf("%x", 3+i), 12))
+		rec := gangs.New(spec, w.core.gangs.NextSeq(w.now), w.now).Record()
+		rec.State = gang.Cancelled
+		w.core.gangs.Restore(&rec, &spec)
+	}
+	if w.core.gangs.VersionDigest(version1) != "" {
+		t.Fatal("the version is not forgotten")
+	}
 	w.cache(version2) // the lane has evicted version1, and so has the node
-	w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: g.run(), Class: ClassBadModel})
+	w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: msg.ClassBadModel})
 	w.finishSwitch(w.l, version2)
 	w.expectIdleWith(version2)
 }
@@ -70,11 +81,11 @@ func TestSwitchFailed_ClosingForAnEarlierGangRequeuesTheNextOne(t *testing.T) {
 	first := w.launch(modelSpec("typo"))
 	w.cancel(first)
 	g := w.launch(modelSpec("b"))
-	g.firstInvalid = invalidStart{node: "other", attempt: 1} // a second one would fail the gang
-	w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: first.run(), Class: ClassBadModel, Closing: true})
-	w.tell(KeeperClosed{Keeper: w.l.keeper(), NoProgram: true, Reason: "failed to switch to model typo"})
+	w.core.gangs.TemplateRejected(g, "other") // a second one would fail the gang
+	w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: first.Run(), Class: msg.ClassBadModel, Closing: true})
+	w.tell(msg.KeeperClosed{Keeper: w.l.Keeper(), NoProgram: true, Reason: "failed to switch to model typo"})
 	w.expectFreshLane(g, failure.SwitchFailed)
-	if why := g.rec.Attempts[0].Why; strings.Contains(why, "typo") {
+	if why := g.Attempts()[0].Why; strings.Contains(why, "typo") {
 		t.Errorf("the reason names another gang's model: %q", why)
 	}
 }

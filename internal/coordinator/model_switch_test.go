@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -15,7 +18,7 @@ import (
 // parkWorld is a world whose tests simulate the parking reports of its keepers.
 type parkWorld struct {
 	*world
-	l *lane // the first lane
+	l *lanes.Lane // the first lane
 }
 
 func modelSpec(model string) gang.Spec {
@@ -36,10 +39,10 @@ func newParkWorld(t *testing.T, first gang.Spec, parked ...string) parkWorld {
 	w := parkWorld{world: modelWorld(t, first.GPUs/8)}
 	w.cache(version1, version2)
 	w.await(w.submit(first), gang.Succeeded)
-	for _, l := range w.core.lanes.all() {
+	for _, l := range w.core.lanes.All() {
 		w.finishSwitch(l, first.Model, parked...)
 	}
-	w.l, w.actions = w.core.lanes.all()[0], nil
+	w.l, w.actions = w.core.lanes.All()[0], nil
 	return w
 }
 
@@ -49,40 +52,42 @@ func (w parkWorld) cache(models ...string) {
 		report.Copies = append(report.Copies, weights.Copy{Digest: fullDigest(m), State: weights.Ready})
 	}
 	for _, n := range w.nodes {
-		w.tell(CacheReported{UUIDs: n.uuids, Report: report})
+		w.tell(msg.CacheReported{UUIDs: n.uuids, Report: report})
 	}
 }
 
-func (w parkWorld) report(l *lane, model string, parked ...string) {
-	in := KeeperParking{Keeper: l.keeper(), Model: model, Parking: gang.Parking{Slots: len(parked)}}
+func (w parkWorld) report(l *lanes.Lane, model string, parked ...string) {
+	in := msg.KeeperParking{Keeper: l.Keeper(), Model: model, Parking: gang.Parking{Slots: len(parked)}}
 	for _, m := range parked {
 		in.Parking.Models = append(in.Parking.Models, gang.ParkedModel{Model: m})
 	}
 	w.tell(in)
 }
 
-func (w parkWorld) finishSwitch(l *lane, model string, parked ...string) {
+func (w parkWorld) finishSwitch(l *lanes.Lane, model string, parked ...string) {
 	w.report(l, model, parked...)
-	w.tell(KeeperModelReady{Keeper: l.keeper(), Model: model})
+	w.tell(msg.KeeperModelReady{Keeper: l.Keeper(), Model: model})
 }
 
-func (w parkWorld) launch(spec gang.Spec) *entry {
+func (w parkWorld) launch(spec gang.Spec) *gangs.Gang {
 	id := w.submit(spec)
 	w.await(id, gang.Launching)
-	return w.core.gangs.get(id)
+	return w.core.gangs.Get(id)
 }
 
 func (w *parkWorld) newLeader() {
 	w.failOver()
-	w.l = w.core.lanes.get(w.l.rec.ID)
-	w.until(2, "the keeper reconnects", w.l.connected)
+	w.l = w.core.lanes.Get(w.l.ID())
+	w.until(2, "the keeper reconnects", w.l.Connected)
 }
 
-func (w parkWorld) cancel(g *entry) { w.tell(CancelRequest{ID: g.rec.ID, Reply: len(w.answers) + 1}) }
+func (w parkWorld) cancel(g *gangs.Gang) {
+	w.tell(msg.CancelRequest{ID: g.ID(), Reply: len(w.answers) + 1})
+}
 
 // taken removes the actions of one type from the world's list, and returns them.
-func taken[A Action](w parkWorld) (out []A) {
-	w.actions = slices.DeleteFunc(w.actions, func(a Action) bool {
+func taken[A msg.Action](w parkWorld) (out []A) {
+	w.actions = slices.DeleteFunc(w.actions, func(a msg.Action) bool {
 		if a, is := a.(A); is {
 			out = append(out, a)
 			return true
@@ -108,27 +113,27 @@ func (w parkWorld) lastParked() (last scheduler.Parked) {
 	return last
 }
 
-func (w parkWorld) expectSwitch(g *entry) {
+func (w parkWorld) expectSwitch(g *gangs.Gang) {
 	w.t.Helper()
-	orders := taken[SwitchModel](w)
-	if len(orders) != len(g.lanes) || orders[0].Run.Run != g.run() || orders[0].Run.Model != g.spec.Model || len(taken[OpenLane](w)) > 0 {
+	orders := taken[msg.SwitchModel](w)
+	if len(orders) != len(g.Lanes()) || orders[0].Run.Run != g.Run() || orders[0].Run.Model != g.Spec().Model || len(taken[msg.OpenLane](w)) > 0 {
 		w.t.Fatalf("switch orders: %+v\n%s", orders, w.tail())
 	}
 }
 
 func (w parkWorld) expectStarted(want bool) {
 	w.t.Helper()
-	if runs := taken[StartRun](w); (len(runs) > 0) != want {
+	if runs := taken[msg.StartRun](w); (len(runs) > 0) != want {
 		w.t.Fatalf("run orders: %+v\n%s", runs, w.tail())
 	}
 }
 
 // expectFreshLane checks that an attempt failed for free, and that the gang then succeeds in a new lane.
-func (w parkWorld) expectFreshLane(g *entry, kind failure.Kind) {
+func (w parkWorld) expectFreshLane(g *gangs.Gang, kind failure.Kind) {
 	w.t.Helper()
-	w.await(g.rec.ID, gang.Succeeded)
-	if a := g.rec.Attempts; len(a) != 2 || a[0].Failure != string(kind) || g.rec.Failures != 0 || len(g.rec.Avoidance) > 0 || g.rec.Members[0].Lane == w.l.rec.ID {
-		w.t.Errorf("record: %+v", g.rec)
+	w.await(g.ID(), gang.Succeeded)
+	if a := g.Attempts(); len(a) != 2 || a[0].Failure != string(kind) || g.Failures() != 0 || len(g.Record().Avoidance) > 0 || g.Members()[0].Lane == w.l.ID() {
+		w.t.Errorf("record: %+v", g.Record())
 	}
 }
 
@@ -136,20 +141,20 @@ func TestSwitch_WaitsForItsOwnModel(t *testing.T) {
 	w := newParkWorld(t, modelSpec(version1), version2)
 	g := w.launch(modelSpec(version2))
 	w.expectSwitch(g)
-	key := gang.LaneKey(w.l.rec.Node, w.l.rec.ID)
+	key := gang.LaneKey(w.l.Node(), w.l.ID())
 	if rec, _ := gang.DecodeLane(key, w.kv[key]); rec.Model != version2 || rec.Pins != fullDigest(version2) || !rec.Switched {
 		t.Errorf("stored lane: %+v", rec)
 	}
-	w.tell(KeeperReady{w.l.keeper()})
+	w.tell(msg.KeeperReady{Keeper: w.l.Keeper()})
 	w.finishSwitch(w.l, version1, version2) // these crossed the order
 	w.expectStarted(false)
 	w.finishSwitch(w.l, version2, version1)
 	w.expectStarted(true)
-	w.await(g.rec.ID, gang.Succeeded)
-	if got := w.lastParked().Models; !slices.Equal(got, []string{w.l.rec.LaneKeyOf(version1)}) {
+	w.await(g.ID(), gang.Succeeded)
+	if got := w.lastParked().Models; !slices.Equal(got, []string{w.l.LaneKeyOf(version1)}) {
 		t.Errorf("the engine has %q parked", got)
 	}
-	if starts := taken[StartMeasured](w); starts[0].Warm {
+	if starts := taken[msg.StartMeasured](w); starts[0].Warm {
 		t.Error("the start counts as warm")
 	}
 }
@@ -163,12 +168,22 @@ func TestSwitch_OnlyIfNothingElseDiffers(t *testing.T) {
 		"single use":       func(_ parkWorld, s *gang.Spec) { s.Reuse = gang.ReuseNever },
 		"width":            func(_ parkWorld, s *gang.Spec) { s.GPUs, s.GPUsPerNode = 4, 4 },
 		"template version": func(w parkWorld, _ *gang.Spec) { w.version++ },
-		"user":             func(w parkWorld, _ *gang.Spec) { w.l.rec.RunAs = "1:1" },
-		"no report":        func(w parkWorld, _ *gang.Spec) { w.l.parking.report = nil },
+		"user": func(w parkWorld, _ *gang.Spec) {
+			rec := w.l.Record()
+			rec.RunAs = "1:1"
+			w.kv[gang.LaneKey(rec.Node, rec.ID)] = gang.Encode(&rec)
+			w.newLeader()
+			w.finishSwitch(w.l, "a", "b")
+		},
+		"no report": func(w parkWorld, _ *gang.Spec) {
+			parked := w.lastParked()
+			w.newLeader()
+			w.must(w.core.engine.Tell(parked)) // only the engine expects a switch
+		},
 	} {
 		w, spec := newParkWorld(t, modelSpec("a"), "b"), modelSpec("b")
 		edit(w, &spec)
-		if g := w.launch(spec); g.lanes[0] == w.l {
+		if g := w.launch(spec); g.Lanes()[0].ID() == w.l.ID() {
 			t.Errorf("%s: the lane was switched", name)
 		}
 	}
@@ -185,15 +200,15 @@ func TestSwitch_PrivateLane(t *testing.T) {
 	w.expectSwitch(g)
 	w.cancel(g)
 	first.Tenant = "a"
-	if w.launch(first).lanes[0] == w.l {
+	if w.launch(first).Lanes()[0] == w.l {
 		t.Error("another tenant got the lane")
 	}
 }
 
 func TestSwitch_SendsTheRanking(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
-	d := scheduler.Start{Rankings: [][]string{nil, {w.l.rec.LaneKeyOf("c"), gang.LoadKey("x", "other"), w.l.rec.LaneKeyOf("a")}}}
-	if got := w.l.ranking(d, 1); !slices.Equal(got, []string{"c", "a"}) {
+	d := scheduler.Start{Rankings: [][]string{nil, {w.l.LaneKeyOf("c"), gang.LoadKey("x", "other"), w.l.LaneKeyOf("a")}}}
+	if got := w.l.Ranking(d, 1); !slices.Equal(got, []string{"c", "a"}) {
 		t.Errorf("ranking %q", got)
 	}
 }
@@ -203,7 +218,7 @@ func TestSwitch_Warmup(t *testing.T) {
 	g := w.launch(spec.WarmupSpec())
 	w.expectSwitch(g)
 	w.finishSwitch(w.l, "b", "a")
-	w.await(g.rec.ID, gang.Succeeded)
+	w.await(g.ID(), gang.Succeeded)
 	w.expectStarted(false)
 }
 
@@ -211,14 +226,14 @@ func TestSwitch_OutlivesItsGang(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
 	g := w.launch(modelSpec("b"))
 	w.expectSwitch(g)
-	if w.cancel(g); g.rec.State != gang.Cancelled || w.l.rec.State != gang.LaneIdle {
-		t.Fatalf("the gang is %s, and its lane %s", g.rec.State, w.l.rec.State)
+	if w.cancel(g); g.State() != gang.Cancelled || w.l.State() != gang.LaneIdle {
+		t.Fatalf("the gang is %s, and its lane %s", g.State(), w.l.State())
 	}
 	next := w.launch(modelSpec("b"))
 	w.expectSwitch(next)
 	w.expectStarted(false)
 	w.finishSwitch(w.l, "b", "a")
-	w.await(next.rec.ID, gang.Succeeded)
+	w.await(next.ID(), gang.Succeeded)
 }
 
 func TestSwitch_IgnoresReadyOfAnEarlierSwitchToTheSameModel(t *testing.T) {
@@ -237,7 +252,7 @@ func TestSwitch_HungLaneWithoutGangCloses(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
 	w.cancel(w.launch(modelSpec("b")))
 	w.pass(w.core.cfg.ReadyTimeout + time.Second)
-	if w.l.rec.State == gang.LaneIdle {
+	if w.l.State() == gang.LaneIdle {
 		t.Error("the lane is still open")
 	}
 }
@@ -254,10 +269,10 @@ func TestSwitch_PreemptionKeepsTheLanes(t *testing.T) {
 			id = w.submit(draft)
 		}
 		w.await(id, gang.Launching)
-		g := w.core.gangs.get(id)
+		g := w.core.gangs.Get(id)
 		w.expectSwitch(g)
 		w.runSteps = simSteps
-		for _, l := range g.lanes {
+		for _, l := range g.Lanes() {
 			w.finishSwitch(l, next[0], next[1])
 		}
 		w.await(id, gang.Succeeded)
@@ -265,15 +280,15 @@ func TestSwitch_PreemptionKeepsTheLanes(t *testing.T) {
 }
 
 func TestSwitch_IsRepeatedAfterFailover(t *testing.T) {
-	for _, state := range []KeeperState{KeeperIdle, KeeperLoading} {
+	for _, state := range []msg.KeeperState{msg.KeeperIdle, msg.KeeperLoading} {
 		w := newParkWorld(t, modelSpec("a"), "b")
-		id := w.launch(modelSpec("b")).rec.ID
-		w.actions, w.keepers[w.l.rec.ID].state = nil, state
+		id := w.launch(modelSpec("b")).ID()
+		w.actions, w.keepers[w.l.ID()].state = nil, state
 		w.newLeader()
 		w.finishSwitch(w.l, "a", "b")
-		w.expectSwitch(w.core.gangs.get(id))
+		w.expectSwitch(w.core.gangs.Get(id))
 		w.expectStarted(false)
-		w.keepers[w.l.rec.ID].state = KeeperIdle
+		w.keepers[w.l.ID()].state = msg.KeeperIdle
 		w.finishSwitch(w.l, "b", "a")
 		w.await(id, gang.Succeeded)
 	}
@@ -284,8 +299,8 @@ func TestSwitch_RecordFollowsKeeperAfterFailover(t *testing.T) {
 	w.cancel(w.launch(modelSpec(version2)))
 	w.newLeader()
 	w.finishSwitch(w.l, version1, "b") // the order was lost
-	if w.l.rec.Model != version1 || w.l.rec.Pins != fullDigest(version1) || w.l.switching() || len(w.lastParked().Models) != 1 {
-		t.Errorf("lane %+v, engine %+v", w.l.rec, w.lastParked())
+	if w.l.Model() != version1 || w.l.Pins() != fullDigest(version1) || w.l.Switching() || len(w.lastParked().Models) != 1 {
+		t.Errorf("lane %+v, engine %+v", w.l.Record(), w.lastParked())
 	}
 }
 
@@ -293,18 +308,18 @@ func TestSwitchFailed_RestoresTheLane(t *testing.T) {
 	for class, want := range map[string]struct {
 		kind    failure.Kind
 		retries int
-	}{ClassBadModel: {failure.NotReady, 1}, "load": {failure.NotReady, 1}, weights.ErrorClass: {failure.WeightsUnusable, 0}} {
+	}{msg.ClassBadModel: {failure.NotReady, 1}, "load": {failure.NotReady, 1}, weights.ErrorClass: {failure.WeightsUnusable, 0}} {
 		w := newParkWorld(t, modelSpec(version1))
 		g := w.launch(modelSpec(version2))
-		g.rec.Held = true // so that its next attempt does not take the lane
-		w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: g.run(), Class: class})
-		if got := g.rec.Attempts[0].Failure; got != string(want.kind) || g.rec.Failures != want.retries {
-			t.Errorf("%s: failure %q, %d retries", class, got, g.rec.Failures)
+		w.core.queue.SetHeld(g, true, gang.ByTenant) // so that its next attempt does not take the lane
+		w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: class})
+		if got := g.Attempts()[0].Failure; got != string(want.kind) || g.Failures() != want.retries {
+			t.Errorf("%s: failure %q, %d retries", class, got, g.Failures())
 		}
-		if r := w.l.rec; r.State != gang.LaneIdle || r.Model != version1 || r.Pins != fullDigest(version1) {
+		if r := w.l.Record(); r.State != gang.LaneIdle || r.Model != version1 || r.Pins != fullDigest(version1) {
 			t.Errorf("%s: lane %+v", class, r)
 		}
-		if state, _ := w.core.caches.Tree().State(w.now, w.l.rec.Node, fullDigest(version2)); (state == weights.Ready) == (class == weights.ErrorClass) {
+		if state, _ := w.core.caches.Tree().State(w.now, w.l.Node(), fullDigest(version2)); (state == weights.Ready) == (class == weights.ErrorClass) {
 			t.Errorf("%s: the copy is %s", class, state)
 		}
 	}
@@ -314,32 +329,34 @@ func TestSwitchFailed_RepeatedBadModelFailsTheGang(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
 	g := w.launch(modelSpec("typo"))
 	for range 2 {
-		w.await(g.rec.ID, gang.Launching)
-		w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: g.run(), Class: ClassBadModel})
+		w.await(g.ID(), gang.Launching)
+		w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: msg.ClassBadModel})
 		w.finishSwitch(w.l, "a")
 	}
-	if g.rec.State != gang.Failed || g.failure != failure.TemplateBroken || w.l.rec.State != gang.LaneIdle {
-		t.Errorf("the gang is %s (%s), and the lane %s", g.rec.State, g.failure, w.l.rec.State)
+	if g.State() != gang.Failed || g.Failure() != failure.TemplateBroken || w.l.State() != gang.LaneIdle {
+		t.Errorf("the gang is %s (%s), and the lane %s", g.State(), g.Failure(), w.l.State())
 	}
 }
 
 func TestSwitchFailed_FallsBackToANewLane(t *testing.T) {
-	for name, fault := range map[string]func(parkWorld, *entry){
-		"load": func(w parkWorld, g *entry) {
-			w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: g.run(), Class: "load", Closing: true})
+	for name, fault := range map[string]func(parkWorld, *gangs.Gang){
+		"load": func(w parkWorld, g *gangs.Gang) {
+			w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: "load", Closing: true})
 		},
-		"wake": func(w parkWorld, g *entry) {
-			w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: g.run(), Class: "wake", Closing: true})
+		"wake": func(w parkWorld, g *gangs.Gang) {
+			w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: g.Run(), Class: "wake", Closing: true})
 		},
-		"crash": func(w parkWorld, _ *entry) { w.endKeeper(w.keepers[w.l.rec.ID], KeeperClosed{Keeper: w.l.keeper()}) },
-		"hang":  func(w parkWorld, _ *entry) { w.pass(w.core.cfg.ReadyTimeout + time.Second) },
+		"crash": func(w parkWorld, _ *gangs.Gang) {
+			w.endKeeper(w.keepers[w.l.ID()], msg.KeeperClosed{Keeper: w.l.Keeper()})
+		},
+		"hang": func(w parkWorld, _ *gangs.Gang) { w.pass(w.core.cfg.ReadyTimeout + time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newParkWorld(t, modelSpec("a"), "b")
 			g := w.launch(modelSpec("b"))
 			fault(w, g)
 			w.expectFreshLane(g, failure.SwitchFailed)
-			if m := taken[SwitchMeasured](w); len(m) != 1 || !m[0].Failed || m[0].Source != SourceParked {
+			if m := taken[msg.SwitchMeasured](w); len(m) != 1 || !m[0].Failed || m[0].Source != msg.SourceParked {
 				t.Errorf("measured %+v", m)
 			}
 		})
@@ -352,11 +369,11 @@ func TestSwitchFailed_OfAnEarlierGangIsIgnored(t *testing.T) {
 	w.cancel(first)
 	g := w.launch(modelSpec("b"))
 	w.report(w.l, "typo", "a")
-	w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: first.run(), Class: ClassBadModel})
+	w.tell(msg.KeeperSwitchFailed{Keeper: w.l.Keeper(), Run: first.Run(), Class: msg.ClassBadModel})
 	w.finishSwitch(w.l, "a")
 	w.finishSwitch(w.l, "b", "a")
-	if w.await(g.rec.ID, gang.Succeeded); g.rec.Attempt != 1 {
-		t.Errorf("%d attempts", g.rec.Attempt)
+	if w.await(g.ID(), gang.Succeeded); g.Attempt() != 1 {
+		t.Errorf("%d attempts", g.Attempt())
 	}
 }
 
@@ -364,15 +381,15 @@ func TestParkingOOM_IsFreeOnce(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"), "b")
 	w.runSteps = 1000
 	id, _ := w.running(2, modelSpec("a"))
-	g := w.core.gangs.get(id)
+	g := w.core.gangs.Get(id)
 	for retries, want := range []failure.Kind{failure.ParkingOOM, failure.RunnerFailed} {
 		w.await(id, gang.Running)
-		l := g.lanes[0]
+		l := g.Lanes()[0]
 		if w.report(l, "a", "b"); (l == w.l) != (retries == 0) || w.lastParked().NoPreload != (retries == 1) {
-			t.Errorf("attempt %d: lane %s, engine %+v", g.rec.Attempt, l.rec.ID, w.lastParked())
+			t.Errorf("attempt %d: lane %s, engine %+v", g.Attempt(), l.ID(), w.lastParked())
 		}
-		if w.tell(KeeperRankExit{Keeper: l.keeper(), Run: g.run(), OOMKilled: true}); g.failure != want || g.rec.Failures != retries {
-			t.Errorf("failure %q, %d retries; want %q", g.failure, g.rec.Failures, want)
+		if w.tell(msg.KeeperRankExit{Keeper: l.Keeper(), Run: g.Run(), OOMKilled: true}); g.Failure() != want || g.Failures() != retries {
+			t.Errorf("failure %q, %d retries; want %q", g.Failure(), g.Failures(), want)
 		}
 	}
 }
@@ -392,13 +409,13 @@ func TestParkBudget_IsThatOfTheLanesTemplateVersion(t *testing.T) {
 		id := w.submit(spec)
 		if c.changed {
 			w.version, w.parkBytes = w.version+1, 0
-			w.tell(TemplateSeen{"ddim", w.version})
+			w.tell(msg.TemplateSeen{Name: "ddim", Version: w.version})
 		}
 		if c.failOver {
 			w.failOver()
 		}
 		w.await(id, gang.Succeeded)
-		admitted := slices.DeleteFunc(taken[AdmitLane](w), func(a AdmitLane) bool { return a.OpenedFor == nil || a.OpenedFor.Run.Gang != id })
+		admitted := slices.DeleteFunc(taken[msg.AdmitLane](w), func(a msg.AdmitLane) bool { return a.OpenedFor == nil || a.OpenedFor.Run.Gang != id })
 		if run := admitted[0].OpenedFor; run.ParkBytes != c.want || run.Model != "a" {
 			t.Errorf("%s: opened for %+v", name, run)
 		}
@@ -407,15 +424,15 @@ func TestParkBudget_IsThatOfTheLanesTemplateVersion(t *testing.T) {
 
 func TestEstimator_LearnsFromSwitches(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"), "b")
-	for _, ready := range []KeeperModelReady{{Model: "b", Wake: 3 * time.Second}, {Model: "c", Load: 40 * time.Second}} {
+	for _, ready := range []msg.KeeperModelReady{{Model: "b", Wake: 3 * time.Second}, {Model: "c", Load: 40 * time.Second}} {
 		g := w.launch(modelSpec(ready.Model))
-		ready.Keeper = w.l.keeper()
+		ready.Keeper = w.l.Keeper()
 		w.report(w.l, ready.Model)
 		w.tell(ready)
-		w.await(g.rec.ID, gang.Succeeded)
+		w.await(g.ID(), gang.Succeeded)
 	}
-	want := []SwitchMeasured{{Source: SourceParked, Took: 3 * time.Second}, {Source: SourceDisk, Took: 40 * time.Second}}
-	if got := taken[SwitchMeasured](w); !slices.Equal(got, want) {
+	want := []msg.SwitchMeasured{{Source: msg.SourceParked, Took: 3 * time.Second}, {Source: msg.SourceDisk, Took: 40 * time.Second}}
+	if got := taken[msg.SwitchMeasured](w); !slices.Equal(got, want) {
 		t.Errorf("measured %+v", got)
 	}
 	w.failOver()

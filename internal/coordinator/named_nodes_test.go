@@ -5,13 +5,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 func (w *world) nameNode(i int, name string) {
 	v := w.view(i, 2)
 	v.Name = name
-	w.tell(NodeChanged{Node: v})
+	w.tell(msg.NodeChanged{Node: v})
 }
 
 func specOn(gpus int, nodes ...string) gang.Spec {
@@ -23,20 +25,20 @@ func specOn(gpus int, nodes ...string) gang.Spec {
 func TestNamedNodes_ConfineAGang(t *testing.T) {
 	w := ready(t, 1, 3, 2)
 	w.nameNode(2, "c")
-	first, second := w.core.gangs.get(w.submit(specOn(8, "c"))), w.core.gangs.get(w.submit(specOn(8, "c")))
-	if m := first.rec.Members; len(m) != 1 || m[0].Node != "node-2" || second.rec.State != gang.Queued {
-		t.Fatalf("the first gang is on %v and the second is %s; want node-2 and queued", m, second.rec.State)
+	first, second := w.core.gangs.Get(w.submit(specOn(8, "c"))), w.core.gangs.Get(w.submit(specOn(8, "c")))
+	if m := first.Members(); len(m) != 1 || m[0].Node != "node-2" || second.State() != gang.Queued {
+		t.Fatalf("the first gang is on %v and the second is %s; want node-2 and queued", m, second.State())
 	}
 	if pending := w.core.engine.Demand(w.now).Pending; len(pending) != 0 {
 		t.Errorf("the capacity planner would order nodes for %v", pending)
 	}
 	w.nameNode(1, "c") // as after a reinstallation
-	if m := second.rec.Members; len(m) != 1 || m[0].Node != "node-1" {
+	if m := second.Members(); len(m) != 1 || m[0].Node != "node-1" {
 		t.Fatalf("the second gang is on %v, want node-1", m)
 	}
-	w.until(2, "both succeed", func() bool { return first.rec.State == gang.Succeeded && second.rec.State == gang.Succeeded })
-	if w.pass(time.Second); len(w.core.namedNodes.sets) != 0 {
-		t.Errorf("sets outlive their gangs: %v", w.core.namedNodes.sets)
+	w.until(2, "both succeed", func() bool { return first.State() == gang.Succeeded && second.State() == gang.Succeeded })
+	if w.pass(time.Second); w.size("nodesets.Named.") != 0 {
+		t.Errorf("%d sets outlive their gangs", w.size("nodesets.Named."))
 	}
 }
 
@@ -44,7 +46,7 @@ func TestNamedNodes_RefuseWhatCannotRun(t *testing.T) {
 	w := ready(t, 1, 3, 2)
 	w.nameNode(0, "a")
 	for _, spec := range []gang.Spec{specOn(8, "a", "typo"), specOn(16, "a")} {
-		_, err := w.core.View().DryRun(SubmitRequest{Specs: []gang.Spec{spec}})
+		_, err := w.core.View().DryRun(msg.SubmitRequest{Specs: []gang.Spec{spec}})
 		if refused, ok := errors.AsType[*gang.RefusedError](err); !ok || refused.Field != "nodes" {
 			t.Errorf("%d GPUs on %v: got %v, want a refusal of nodes", spec.GPUs, spec.Nodes, err)
 		}
@@ -53,12 +55,13 @@ func TestNamedNodes_RefuseWhatCannotRun(t *testing.T) {
 
 func TestNamedNodes_MustShareTheRequiredDomain(t *testing.T) {
 	w := ready(t, 1, 4, 2)
-	w.core.cfg.Rules.Require = "leaf"
+	w.editRules = func(rules *scheduler.Config) { rules.Require = "leaf" }
+	w.failOver()
 	if nodes := w.core.View().Nodes(); nodes[1].Fabric != "l0" || nodes[2].Fabric != "l1" {
 		t.Errorf("fabrics %q and %q, want l0 and l1", nodes[1].Fabric, nodes[2].Fabric)
 	}
 	for other, refused := range map[string]bool{"client-0": false, "client-2": true} {
-		if _, err := w.core.View().DryRun(SubmitRequest{Specs: []gang.Spec{specOn(16, "client-1", other)}}); (err != nil) != refused {
+		if _, err := w.core.View().DryRun(msg.SubmitRequest{Specs: []gang.Spec{specOn(16, "client-1", other)}}); (err != nil) != refused {
 			t.Errorf("client-1 and %s: %v", other, err)
 		}
 	}

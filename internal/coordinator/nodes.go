@@ -5,64 +5,40 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/check"
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// observeNode takes in what Nomad or a host says of a node, and tells the
-// engine where that makes a difference.
-func (c *Core) observeNode(in Input) {
-	switch in := in.(type) {
-	case NodesListed:
-		c.listNodes(in.Nodes)
-	case NodeChanged:
-		c.nodes.Set(in.Node)
-		c.templateNodes.setNode(in.Node.ID, in.Node.Properties)
-	case NodeRemoved:
-		c.removeNode(in.ID)
-	case Inventory:
-		c.noteUnresponsive(in.GPUs)
-		for _, gpu := range c.nodes.SetInventory(in.GPUs) {
-			c.gpuFailed(gpu)
-			c.checks.require(check.OnFault, []string{gpu.UUID})
-		}
-	case DriverUp:
-		if n := in.Notice; n != nil {
-			in.Notice = &SpotNotice{Left: n.Left, Reason: clip(n.Reason)}
-		}
-		in.Problem = clip(in.Problem)
-		c.nodes.DriverUp(nodes.Driver(in))
-		c.health.driverUp(in)
-		c.strays.expect(in.LiveLanes)
-		if in.Problem != "" {
-			c.leaveExcludedNode(in.UUIDs, in.Problem)
-		}
-		if in.LiveLanes != nil {
-			c.closeVanished(in.UUIDs, in.LiveLanes)
-		}
-	case DriverDown:
-		c.caches.disconnect(in.UUIDs)
-		c.nodes.DriverDown(in.UUIDs)
-		c.health.driverDown(in.UUIDs)
-	case NodeChecked:
-		c.nodeChecked(in)
-	case HostSilent:
-		c.nodes.MarkSilent(in.UUIDs)
-	case HostHeard:
-		c.nodes.MarkHeard(in.UUIDs)
+// warmUp bounds the wait for nodes to report after a failover. They notice a stopped leader
+// about a second after it has lost the lock.
+const warmUp = 2500 * time.Millisecond
+
+func (c *Core) driverUp(in msg.DriverUp) {
+	if n := in.Notice; n != nil {
+		in.Notice = &msg.SpotNotice{Left: n.Left, Reason: step.Clip(n.Reason)}
+	}
+	in.Problem = step.Clip(in.Problem)
+	c.nodes.DriverUp(nodes.Driver(in))
+	c.health.DriverUp(in)
+	c.strays.Expect(in.LiveLanes)
+	if in.Problem != "" {
+		c.leaveExcludedNode(in.UUIDs, in.Problem)
+	}
+	if in.LiveLanes != nil {
+		c.closeVanished(in.UUIDs, in.LiveLanes)
 	}
 }
 
-func (c *Core) listNodes(views []NodeView) {
+func (c *Core) listNodes(views []msg.NodeView) {
 	c.nodes.SetAll(views)
 	listed := make(map[string]bool, len(views))
 	for _, v := range views {
 		listed[v.ID] = true
-		c.templateNodes.setNode(v.ID, v.Properties)
+		c.templateNodes.SetNode(v.ID, v.Properties)
 	}
 	for _, n := range slices.Clone(c.engine.Cluster().Nodes()) {
 		if !listed[n.ID] {
@@ -72,125 +48,77 @@ func (c *Core) listNodes(views []NodeView) {
 }
 
 func (c *Core) removeNode(id string) {
-	c.templateNodes.setNode(id, nil)
+	c.templateNodes.SetNode(id, nil)
 	if c.nodes.Remove(id) {
-		c.dropNode(id)
+		c.stopper.dropNode(id)
 	}
 }
 
-// dropNode forgets a node that is gone from Nomad, once nothing is held there.
-// What its host said is kept: the node may have left gangd's pool only, and come back.
-func (c *Core) dropNode(id string) {
-	known := c.engine.Cluster().Node(id)
-	if !c.nodes.Removed(id) || known == nil || known.Used() != 0 {
-		return
-	}
-	if err := c.engine.tell(scheduler.NodeGone{ID: id}); err != nil {
-		c.fault("remove node %s: %w", id, err)
-		return
-	}
-	c.nodes.Forget(id)
-	c.pools.nodeChanged(id)
-}
-
-// noRoomOn keeps a node from taking lanes for a while: Nomad places none
-// there, which may be for what other jobs of its hold.
-func (c *Core) noRoomOn(id, why string) {
-	c.nodes.BackOff(id, noRoomFor, "Nomad could not place a lane on this node: "+why)
-}
-
-// notOpened: Nomad's servers did not open a lane, as while they cannot be reached. That
-// is no failure of the gang, nor of the node: both rest, so that few are tried while
-// that lasts.
-func (c *Core) notOpened(g *entry, l *lane, err error) {
-	why := fmt.Sprintf("Nomad failed to open a lane on %s: %v", c.nodes.Name(l.rec.Node), err)
-	c.nodes.BackOff(l.rec.Node, nomadRests, clip(why))
-	c.fail(g, failure.NomadUnavailable, why, l)
-}
-
-// unreported names somebody who has not reported yet since this agent leads.
+// unreported names a node or lane that has not reported in this term, or returns "".
 func (c *Core) unreported() string {
 	if missing := c.nodes.Unreported(); missing != "" {
 		return missing
 	}
-	for _, l := range c.lanes.all() { // who is not heard yet cannot take a gang
-		if l.rec.State == gang.LaneIdle && l.rec.Gang == "" && !l.connected() {
-			return fmt.Sprintf("idle lane %s on %s", l.rec.ID, c.nodes.Name(l.rec.Node))
+	for _, l := range c.lanes.All() { // a disconnected lane cannot take a gang
+		if l.State() == gang.LaneIdle && l.Gang() == "" && !l.Connected() {
+			return fmt.Sprintf("idle lane %s on %s", l.ID(), c.nodes.Name(l.Node()))
 		}
 	}
-	return c.strays.unheard()
+	return c.strays.Unreported()
 }
 
-// beginDeciding hands the queue to the engine once the nodes have reported,
-// so that a narrow gang does not start ahead of a wide one only because the
-// wide one's nodes were late, and none is given new lanes where idle ones were.
+// beginDeciding hands the queue to the engine once the nodes have reported. Otherwise a small gang
+// could overtake a large one whose nodes are late, or get new lanes although idle ones exist.
 func (c *Core) beginDeciding() {
-	if c.phase != phaseWarmingUp || !c.nodes.Listed() {
+	if c.restoredAt.IsZero() || c.step.Deciding() || !c.nodes.Listed() {
 		return
 	}
 	if missing := c.unreported(); missing != "" {
-		if c.now.Sub(c.restoredAt) < warmUp {
+		if c.step.Now().Sub(c.restoredAt) < warmUp {
 			return
 		}
-		c.note("warm-up timed out; scheduling without reports from all nodes", "after", warmUp, "missing", missing)
+		c.step.Note("warm-up timed out; scheduling without reports from all nodes", "after", warmUp, "missing", missing)
 	}
-	c.phase = phaseDeciding
-	c.queue.enqueueAll()
-	c.enforceBudgets()
+	c.step.BeginDeciding()
+	c.queue.EnqueueAll()
+	c.budgets.enforce()
 }
 
-// Nodes lists the nodes as an operator sees them.
-func (v View) Nodes() []cluster.NodeStatus {
-	out := make([]cluster.NodeStatus, 0, len(v.core.engine.Cluster().Nodes()))
-	parking := v.parkingByNode()
-	for _, n := range v.core.engine.Cluster().Nodes() {
-		s := cluster.NodeStatus{ID: n.ID, Name: n.Name, Domains: n.Domains, State: n.State, Why: n.Why, Free: n.Free().Count(), HeardMillis: -1, Parking: parking[n.ID]}
-		if n.Capacity != (cluster.Room{}) {
-			s.Room = &cluster.RoomStatus{Capacity: n.Capacity, Foreign: n.Foreign, Left: n.Left(cluster.Free)}
-		}
-		s.FailedCheck, s.Fabric = v.failedCheck(n), v.core.engine.Cluster().DomainPath(n, v.core.cfg.Rules.Require)
-		plugin, ahead := v.core.nodes.Plugin(n.ID)
-		s.Plugin, s.ClockAheadMillis = plugin, ahead.Milliseconds()
-		s.GPUs = make([]cluster.GPUStatus, 0, len(n.GPUs))
-		for _, g := range n.GPUs {
-			gs := cluster.GPUStatus{Index: g.Index, UUID: g.UUID, Model: g.Model, MemoryMiB: g.MemoryMiB, Island: g.Island, NUMA: g.NUMA, Healthy: g.Healthy, Reason: g.Reason, Job: g.Job, Faults: g.Faults}
-			gs.AwaitsCheck = v.core.checks.checkable(g)
-			if l := v.core.lanes.holder(g.UUID); l != nil {
-				gs.Gang, gs.Lane = string(l.rec.Gang), string(l.rec.ID)
-			}
-			s.GPUs = append(s.GPUs, gs)
-		}
-		v.describeNodeGPUs(n, &s)
-		out = append(out, s)
+// gpuFailed restarts the gang on an unhealthy GPU elsewhere. A checkpoint of a step that all
+// ranks have completed may still be committed.
+func (c *Core) gpuFailed(gpu msg.GPUView) {
+	l := c.lanes.Holder(gpu.UUID)
+	if l == nil {
+		return
 	}
-	return out
+	c.lanes.GPUFailed(l, checkpoints.LastSave)
+	if g := c.gangs.Active(l.Run()); g != nil { // an idle lane closes at the next tick
+		c.checkpoints.GPUFailed(g, l, fmt.Sprintf("GPU %d of member %d on %s failed: %s", gpu.Index, l.Member(), c.nodes.Name(l.Node()), gpu.Reason))
+	}
 }
 
-// nodeHooks connects the node registry to the lanes, the quarantine and the engine.
-func (c *Core) nodeHooks() nodes.Hooks {
-	return nodes.Hooks{
-		Now:         func() time.Time { return c.now },
-		Quarantined: c.quarantine.Reason,
-		Unchecked:   func(uuid string) (string, bool) { return c.checks.gate.Reason(uuid) },
-		Amend: func(class string, spec *cluster.Spec) {
-			c.strays.withhold(spec)
-			c.pools.Amend(class, spec)
-		},
-		Holder: func(uuid string) *gang.Lane {
-			if l := c.lanes.holder(uuid); l != nil {
-				return &l.rec
-			}
-			return nil
-		},
-		Changed: func(spec cluster.Spec) {
-			c.maintenance.coverNewNode(spec.ID, spec.Name)
-			if err := c.engine.tell(scheduler.NodeSet{Node: spec}); err != nil {
-				c.fault("update node: %w", err)
-			}
-			c.rebindCache(spec)
-			c.namedNodes.nodeChanged(spec)
-			c.checks.nodeChanged(spec.ID)
-			c.pools.nodeChanged(spec.ID)
-		},
+// closeVanished closes the disconnected lanes that a node's driver plugin does not list as live,
+// as after a reboot.
+func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
+	for _, l := range c.lanes.Holding(uuids) {
+		if l.Awaited() && !c.strays.Listed() {
+			continue // Nomad may know a better reason, such as a drain; the list is repeated
+		}
+		if l.Allocation() != "" && !l.Connected() && !slices.Contains(live, l.ID()) {
+			c.lanes.Retire(l)
+			c.stopper.lost(l, "its processes are gone from the node")
+			c.stopper.closed(l)
+		}
+	}
+}
+
+// leaveExcludedNode requeues the gangs that were about to start on a node whose self-check
+// has failed. Once a keeper is admitted, the gang's own code may be what fills the disk, so
+// its failures count as usual.
+func (c *Core) leaveExcludedNode(uuids []string, problem string) {
+	for _, l := range c.lanes.Holding(uuids) {
+		if l.State() == gang.LaneOpening && l.Allocation() == "" {
+			c.stopper.failLane(l, failure.NodeExcluded, fmt.Sprintf("member %d could not start on %s: %s", l.Member(), c.nodes.Name(l.Node()), problem))
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/ledger"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -68,7 +69,7 @@ func TestAGangMakesRoomForAnother(t *testing.T) {
 	}
 	w.until(2, "the other's start", func() bool { return w.state(high) == gang.Running })
 	w.until(2, "success of both", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
-	rec := w.core.gangs.get(low).rec
+	rec := w.core.gangs.Get(low).Record()
 	first := rec.Attempts[0]
 	if rec.Failures != 0 || rec.Attempt != 2 || first.Cause != "preempted" || first.For != high || first.LostGPUMillis < 16_000 {
 		t.Errorf("failures %d, attempt %d, the first one is kept as %+v", rec.Failures, rec.Attempt, first)
@@ -76,7 +77,7 @@ func TestAGangMakesRoomForAnother(t *testing.T) {
 	if !mentions(first.Why, "interactive", "8 GPUs") || mentions(first.Why, string(high)) {
 		t.Errorf("why = %q", first.Why)
 	}
-	w.until(2, "nothing left", func() bool { return w.core.lanes.count() == 0 })
+	w.until(2, "nothing left", func() bool { return w.core.lanes.Count() == 0 })
 	w.checkLedger()
 }
 
@@ -94,7 +95,7 @@ func TestAnElasticGangShrinksForAnother(t *testing.T) {
 	w.until(2, "both run", func() bool {
 		return w.state(high) == gang.Running && w.state(low) == gang.Running || w.state(high).Terminal()
 	})
-	rec := w.core.gangs.get(low).rec
+	rec := w.core.gangs.Get(low).Record()
 	if a := rec.Attempts[0]; a.Cause != "resized" || a.For != high || rec.Members.GPUs() != 8 || rec.GPUs != 16 {
 		t.Errorf("it runs on %v, the first attempt is kept as %+v", rec.Members, a)
 	}
@@ -114,8 +115,8 @@ func TestAnElasticGangThatGrewTellsOfItsSteps(t *testing.T) {
 	spec.Estimate = 20 * time.Minute
 	id := w.submit(spec)
 	w.until(20, "steps on 16 GPUs", func() bool {
-		g := w.core.gangs.get(id)
-		return g.rec.Members.GPUs() == 16 && g.progress.Step > 0
+		g := w.core.gangs.Get(id)
+		return g.Members().GPUs() == 16 && g.Progress().Step > 0
 	})
 }
 
@@ -135,13 +136,13 @@ func (w *world) uses() map[string]float64 {
 func TestATakeOverKnowsWhatRunsAndWasUsed(t *testing.T) {
 	w := ready(t, 32, 2, 2)
 	done := w.submit(tiered("production", 16, 8))
-	w.until(2, "success", func() bool { return w.state(done) == gang.Succeeded && w.core.lanes.count() == 0 })
+	w.until(2, "success", func() bool { return w.state(done) == gang.Succeeded && w.core.lanes.Count() == 0 })
 	spec := tiered("background", 16, 8)
 	spec.Tenant = "a"
 	low := w.submit(spec)
 	w.until(2, "running", func() bool { return w.state(low) == gang.Running })
 	w.now = w.now.Add(10 * time.Second)
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 	w.submit(tiered("background", 16, 8)) // has the engine reckon with the time that passed
 	before := w.uses()
 	w.boot(2)
@@ -150,13 +151,13 @@ func TestATakeOverKnowsWhatRunsAndWasUsed(t *testing.T) {
 			t.Errorf("tenant %s uses %f, and %f once gangd was taken over", tenant, want, got)
 		}
 	}
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	high := w.submit(tiered("interactive", 8, 8))
 	if w.state(low) != gang.Preempting {
 		t.Errorf("the take-over left gang %s %s when another needs its room", low, w.state(low))
 	}
 	w.until(2, "the other's start", func() bool { return w.state(high) == gang.Running })
-	w.until(2, "all ended", func() bool { return len(w.ended) == 4 && w.core.lanes.count() == 0 })
+	w.until(2, "all ended", func() bool { return len(w.ended) == 4 && w.core.lanes.Count() == 0 })
 	w.checkLedger()
 }
 
@@ -169,10 +170,10 @@ func TestAGangThatEndsIsNotStoppedAgain(t *testing.T) {
 	for _, k := range w.keepers {
 		k.hung = true
 	}
-	w.tell(CancelRequest{ID: low, Reply: 900})
+	w.tell(msg.CancelRequest{ID: low, Reply: 900})
 	high := w.submit(tiered("interactive", 8, 8))
-	if w.state(low) != gang.Stopping || w.core.gangs.get(low).rec.Why != "cancelled" {
-		t.Errorf("it is %s: %s", w.state(low), w.core.gangs.get(low).rec.Why)
+	if w.state(low) != gang.Stopping || w.core.gangs.Get(low).Why() != "cancelled" {
+		t.Errorf("it is %s: %s", w.state(low), w.core.gangs.Get(low).Why())
 	}
 	w.wakeAll()
 	w.until(2, "success", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Cancelled })

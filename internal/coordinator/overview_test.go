@@ -3,6 +3,7 @@ package coordinator
 import (
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -10,8 +11,8 @@ func TestOverviewAgreesWithStatuses(t *testing.T) {
 	w := ready(t, 412, 2, 2)
 	w.still(simSpec(16, 8))
 	w.submit(simSpec(16, 8))
-	w.tell(HoldRequest{ID: w.submit(simSpec(8, 8)), Held: true, Reply: 900})
-	w.tell(CancelRequest{ID: w.submit(simSpec(4, 4)), Reply: 900})
+	w.tell(msg.HoldRequest{ID: w.submit(simSpec(8, 8)), Held: true, Reply: 900})
+	w.tell(msg.CancelRequest{ID: w.submit(simSpec(4, 4)), Reply: 900})
 
 	rows := w.core.View().Overview().Gangs
 	if len(rows) != 4 || rows[1].Starts == 0 || rows[2].Code != gang.CodeHeld {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -31,7 +32,7 @@ func TestLanesOpenInTierOrderWithinTheLimit(t *testing.T) {
 				continue
 			}
 			unplaced++
-			if id := w.core.lanes.get(j.order.Lane).rec.Gang; !slices.Contains(order, id) {
+			if id := w.core.lanes.Get(j.order.Lane).Gang(); !slices.Contains(order, id) {
 				order = append(order, id)
 			}
 		}
@@ -47,23 +48,23 @@ func TestLanesOpenInTierOrderWithinTheLimit(t *testing.T) {
 
 func TestReadyTimeoutExcludesTheWaitForNomad(t *testing.T) {
 	w, ids := pacedWorld(t, "production", "production")
-	g := w.core.gangs.get(ids[1])
-	if reason := w.core.View().status(g, false).Reason; !strings.Contains(reason, "lanes_opening") {
+	g := w.core.gangs.Get(ids[1])
+	if reason := w.statusOf(g, false).Reason; !strings.Contains(reason, "lanes_opening") {
 		t.Errorf("the reason %q does not name the limit", reason)
 	}
 	w.now = w.now.Add(w.core.cfg.ReadyTimeout + time.Second)
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 	w.until(2, "success", func() bool { return w.state(ids[1]) == gang.Succeeded })
-	if g.rec.Attempt != 1 {
-		t.Errorf("the gang took %d attempts", g.rec.Attempt)
+	if g.Attempt() != 1 {
+		t.Errorf("the gang took %d attempts", g.Attempt())
 	}
 }
 
 func TestAQueuedLaneOfACancelledGangIsNeverOpened(t *testing.T) {
 	w, ids := pacedWorld(t, "production", "production")
-	w.tell(CancelRequest{ID: ids[1]})
-	w.until(2, "all lanes are gone", func() bool { return w.core.lanes.count() == 0 })
-	if opened := w.counts["coordinator.LaneOpened"]; opened != 1 {
+	w.tell(msg.CancelRequest{ID: ids[1]})
+	w.until(2, "all lanes are gone", func() bool { return w.core.lanes.Count() == 0 })
+	if opened := w.counts["msg.LaneOpened"]; opened != 1 {
 		t.Errorf("%d lanes were opened, want 1", opened)
 	}
 }

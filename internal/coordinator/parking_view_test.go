@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -17,9 +19,9 @@ func laneWithParkedModels(t *testing.T, reuse gang.Reuse) (*world, gang.Spec) {
 	if s := w.core.View().Shares().Parking; s != nil || w.core.View().Nodes()[0].Parking != nil {
 		t.Fatalf("a lane that cannot switch models is shown: %+v", s)
 	}
-	w.core.lanes.all()[0].parking.report = &gang.Parking{
+	w.tell(msg.KeeperParking{Keeper: w.core.lanes.All()[0].Keeper(), Model: spec.Model, Parking: gang.Parking{
 		BudgetBytes: 100, ActiveBytes: 10, Models: []gang.ParkedModel{{Model: "wan@aaaa", Bytes: 20}, {Model: "ltx", Bytes: 30, Loading: true}},
-	}
+	}})
 	return w, spec
 }
 
@@ -60,7 +62,10 @@ func TestLocateModel_CountsOnlyLanesThatTheGangCouldUse(t *testing.T) {
 		spec := owner
 		spec.Model, spec.Pins = "wan@aaaa", gang.Pins{{Kind: gang.PinModel, Digest: strings.Repeat("a", 64)}}
 		c.change(&spec)
-		if got := w.core.View().locateModel(&spec); got.ActiveLanes != c.active || got.ParkedLanes != c.parked || *got.DiskNodes != 0 {
+		rec := gangs.New(spec, w.core.gangs.NextSeq(w.now), w.now).Record()
+		rec.PerNode = spec.GPUsPerNode
+		w.core.gangs.Restore(&rec, &spec) // a submitted gang would take the lane
+		if got := w.core.View().Outlook(rec.ID).ModelLocation; got.ActiveLanes != c.active || got.ParkedLanes != c.parked || *got.DiskNodes != 0 {
 			t.Errorf("%s: got %+v", name, got)
 		}
 	}

@@ -9,6 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/retention"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -18,9 +22,9 @@ func stageSpec(name, array string, after ...gang.Dependency) gang.Spec {
 	return s
 }
 
-func (w *world) trySubmit(specs ...gang.Spec) Answer {
+func (w *world) trySubmit(specs ...gang.Spec) msg.Answer {
 	reply := len(w.answers) + 1
-	w.tell(SubmitRequest{Specs: specs, Templates: map[string]Template{"ddim": {Version: w.version}}, Archived: w.archived, Reply: reply})
+	w.tell(msg.SubmitRequest{Specs: specs, Templates: map[string]msg.Template{"ddim": {Version: w.version}}, Archived: w.archived, Reply: reply})
 	return w.answers[reply]
 }
 
@@ -87,7 +91,7 @@ func TestAnUnsuccessfulDependencyEndsItsDependants(t *testing.T) {
 		ids := w.submitAll(first, stageSpec("b", "", gang.Dependency{Gang: "a"}), stageSpec("c", "", gang.Dependency{Gang: "b"}),
 			stageSpec("cleanup", "", gang.Dependency{Gang: "c", AnyOutcome: true}))
 		if outcome == gang.Cancelled {
-			w.tell(CancelRequest{ID: ids[1]})
+			w.tell(msg.CancelRequest{ID: ids[1]})
 		}
 		w.awaitSuccess(ids[4])
 		late := w.submitAll(stageSpec("late", "", gang.Dependency{Gang: string(ids[3])}))[0]
@@ -118,12 +122,12 @@ func TestHoldingAndCancellingAnArray(t *testing.T) {
 	w := warmWorld(t, 4, 2, 2)
 	w.submit(simSpec(16, 8))
 	ids := w.submitAll(stageSpec("a", "0-3%1"))
-	array := w.core.gangs.get(ids[0]).groupID()
-	w.tell(ArrayRequest{ID: array, Action: gang.HoldArray})
-	w.tell(HoldRequest{ID: ids[2]})
+	array := w.core.gangs.Get(ids[0]).Array().ID
+	w.tell(msg.ArrayRequest{ID: array, Action: gang.HoldArray})
+	w.tell(msg.HoldRequest{ID: ids[2]})
 	w.awaitSuccess(ids[2]) // the held first element gave up its slot
-	w.tell(ArrayRequest{ID: array, Action: gang.ReleaseArray})
-	w.tell(ArrayRequest{ID: array, Action: gang.CancelArray})
+	w.tell(msg.ArrayRequest{ID: array, Action: gang.ReleaseArray})
+	w.tell(msg.ArrayRequest{ID: array, Action: gang.CancelArray})
 	w.until(2, "the end", func() bool { return gang.ArrayState(w.core.View().Group(array)) == gang.Cancelled })
 	for i, attempts := range []int{1, 0, 1, 0} {
 		if s := w.core.View().Gang(ids[i]); s.Attempt != attempts || (s.State == gang.Succeeded) != (i == 2) {
@@ -140,14 +144,14 @@ func TestFailoverAfterEachTransactionOfASubmission(t *testing.T) {
 		w := warmWorld(t, 5, 2, 2)
 		specs[0].Submission = &gang.Submission{Key: "k"}
 		specs[1].Submission = specs[0].Submission
-		batches := w.core.Step(w.now, SubmitRequest{Specs: specs}).Batches
+		batches := w.core.Step(w.now, msg.SubmitRequest{Specs: specs}).Batches
 		total = len(batches)
 		for _, b := range batches[:committed] {
 			w.commit(b)
 		}
 		w.failOver()
 		if outcomes[w.recordsOfGangs()]++; w.recordsOfGangs() == 0 && len(w.kv) > 0 {
-			t.Errorf("the rollback left %v", sortedIDs(w.kv))
+			t.Errorf("the rollback left %v", step.SortedKeys(w.kv))
 		}
 		if ids := w.submitAll(specs...); len(ids) != 121 || w.recordsOfGangs() != 121 {
 			t.Errorf("after %d transactions, the retry returns %d gangs of %d", committed, len(ids), w.recordsOfGangs())
@@ -161,7 +165,7 @@ func TestFailoverAfterEachTransactionOfASubmission(t *testing.T) {
 // heldDependant returns a dependant that will not start until it is released.
 func (w *world) heldDependant(of gang.ID) gang.ID {
 	id := w.submitAll(stageSpec("last", "", gang.Dependency{Gang: string(of), Input: "x"}, gang.Dependency{Gang: "gate"}), stageSpec("gate", ""))[0]
-	w.tell(HoldRequest{ID: id, Held: true})
+	w.tell(msg.HoldRequest{ID: id, Held: true})
 	return id
 }
 
@@ -174,7 +178,7 @@ func TestOutputsAreKeptWhileADependantNeedsThem(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := keepsTwo(t, 6)
 			ids := w.submitAll(stageSpec("a", "0-3%1"))
-			array := w.core.gangs.get(ids[0]).groupID()
+			array := w.core.gangs.Get(ids[0]).Array().ID
 			w.until(2, name, func() bool { return reached(w, ids[0]) })
 			last := w.heldDependant(array)
 			w.awaitSuccess(ids[3])
@@ -182,18 +186,18 @@ func TestOutputsAreKeptWhileADependantNeedsThem(t *testing.T) {
 			w.retention = time.Millisecond
 			w.failOver()
 			w.ends(1)
-			if parts := w.core.gangs.pipelineRun(w.core.gangs.get(last)).Inputs["x"]; len(parts) != 4 || parts[0].Element != "0" {
+			if parts := w.core.gangs.PipelineRun(w.core.gangs.Get(last)).Inputs["x"]; len(parts) != 4 || parts[0].Element != "0" {
 				t.Fatalf("inputs: %+v", parts)
 			}
-			w.core.retention.expireAt, w.core.out = time.Time{}, Effects{}
-			if w.core.retention.expire(); !w.core.out.Actions[0].(ExpireGangs).Lives[ids[0]] {
+			out := w.core.step.Run(w.now.Add(retention.ExpireEvery), w.core.retention.Expire)
+			if !out.Actions[0].(msg.ExpireGangs).Lives[ids[0]] {
 				t.Error("the output may expire")
 			}
-			w.tell(HoldRequest{ID: last})
+			w.tell(msg.HoldRequest{ID: last})
 			w.awaitSuccess(last)
 			w.until(2, "archiving", func() bool { return w.recordsOfGangs() == 2 })
-			if x := w.core.gangs; len(x.pipelines.arrays)+len(x.pipelines.dependants)+len(x.kept.byTenant) > 0 {
-				t.Errorf("left over: %+v, %+v", x.pipelines, x.kept)
+			if w.size("gangs.pipelineIndex.")+w.size("gangs.keptGangs.") > 0 {
+				t.Errorf("left over: %v", sizes(w.core))
 			}
 		})
 	}
@@ -214,7 +218,7 @@ func TestForeignExpiredAndUnknownDependenciesLookAlike(t *testing.T) {
 		}
 		return strings.ReplaceAll(err.Error(), string(id), "ID")
 	}
-	for _, id := range append(ids, element, w.core.gangs.get(element).groupID()) {
+	for _, id := range append(ids, element, w.core.gangs.Get(element).Array().ID) {
 		if got, want := refusal("a", id), refusal("a", "none-00000000"); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -228,11 +232,11 @@ func TestElementsCountAgainstTheLimits(t *testing.T) {
 	if err := keepsTwo(t, 8).trySubmit(spec).Err; !errors.Is(err, gang.ErrOverloaded) {
 		t.Errorf("limits.queue: %v", err)
 	}
-	if err := CheckSize(slices.Repeat([]gang.Spec{spec}, 4)); err != nil {
+	if err := gangs.CheckSize(slices.Repeat([]gang.Spec{spec}, 4)); err != nil {
 		t.Errorf("the largest submission: %v", err)
 	}
 	spec.Params = []byte(`{"a":"` + strings.Repeat("x", 9000) + `"}`)
-	if CheckSize([]gang.Spec{spec}) == nil {
+	if gangs.CheckSize([]gang.Spec{spec}) == nil {
 		t.Error("9 MB of params are accepted")
 	}
 }
@@ -241,12 +245,12 @@ func TestABurstOfEndedElementsWaitsForTheArchive(t *testing.T) {
 	w := keepsTwo(t, 9)
 	w.core.cfg.MaxQueue = 100_000
 	cancelled := w.submit(simSpec(1, 1))
-	w.tell(CancelRequest{ID: cancelled})
+	w.tell(msg.CancelRequest{ID: cancelled})
 	w.until(2, "the end", func() bool { return w.ended[cancelled] != "" })
 	for range maxLeaving/1000 + 1 {
-		w.core.Step(w.now, SubmitRequest{Specs: []gang.Spec{stageSpec("a", "1-1000", gang.Dependency{Gang: string(cancelled)})}})
+		w.core.Step(w.now, msg.SubmitRequest{Specs: []gang.Spec{stageSpec("a", "1-1000", gang.Dependency{Gang: string(cancelled)})}})
 	}
-	w.tell(Tick{}) // a dropped gang would be a fault
+	w.tell(msg.Tick{}) // a dropped gang would be a fault
 	if n := w.core.View().GangsByState()[gang.Cancelled]; n != maxLeaving+1001 {
 		t.Errorf("%d gangs are left", n)
 	}

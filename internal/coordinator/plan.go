@@ -6,6 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/nodesets"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -27,51 +31,65 @@ type DryRun struct {
 	autoscaled bool
 }
 
+// Precheck applies the limits and policy that accepting a submission would, and changes nothing.
+// It precedes work that a refused submission must not cause, such as pulling an image.
+// It refuses a submission that was already accepted, which Submit then replays.
+func (v View) Precheck(in msg.SubmitRequest) error {
+	c := v.core.admission
+	if earlier, err := c.gangs.Replay(in.Specs); earlier != nil || err != nil {
+		return gang.Refuse("the submission's idempotency key was already used")
+	}
+	if err := c.rates.check(c.cfg.Policy, in.Specs, v.Now()); err != nil {
+		return err
+	}
+	_, _, err := c.checkDry(in)
+	return err
+}
+
 // DryRun refuses a submission as accepting it would, but changes nothing.
-func (v View) DryRun(in SubmitRequest) (*DryRun, error) {
-	c := v.core
-	b, gangs, err := c.checkDry(in)
+func (v View) DryRun(in msg.SubmitRequest) (*DryRun, error) {
+	b, all, err := v.core.admission.checkDry(in)
 	if err != nil {
 		return nil, err
 	}
-	b.results = make([]gang.PlannedGang, len(gangs))
-	for i, g := range gangs {
+	b.results = make([]gang.PlannedGang, len(all))
+	for i, g := range all {
 		b.add(g, &b.results[i])
 	}
-	b.capture = c.engine.Capture()
+	b.capture = b.engine.Capture()
 	return b.DryRun, nil
 }
 
 // checkDry checks a submission, and returns its gangs without accepting them.
-func (c *Core) checkDry(in SubmitRequest) (*dryRunBuilder, []*entry, error) {
-	if err := c.checkLimits(in.Specs); err != nil {
+func (ad *admitter) checkDry(in msg.SubmitRequest) (*dryRunBuilder, []*gangs.Gang, error) {
+	if err := ad.checkLimits(in.Specs); err != nil {
 		return nil, nil, err
 	}
 	b := &dryRunBuilder{
-		core: c, evaluated: make(map[string]*requirementSet), tracked: make(map[gang.Dependency]string),
+		admitter: ad, evaluated: make(map[string]*nodesets.Set), tracked: make(map[gang.Dependency]string),
 		DryRun: &DryRun{
-			now: c.now, rules: c.cfg.Rules, autoscaled: c.pools.Enabled(),
+			now: ad.step.Now(), rules: ad.cfg.Rules, autoscaled: ad.pools.Enabled(),
 			sets: make(map[string]scheduler.DefineSet), arrays: make(map[gang.ID]gang.ID), names: make(map[gang.ID]string),
 		},
 	}
-	blocks := make([]*entry, len(in.Specs))
+	blocks := make([]*gangs.Gang, len(in.Specs))
 	for i, spec := range in.Specs {
 		spec.Params = nil
 		b.applyTemplate(&spec, in.Templates[spec.Template])
-		blocks[i] = newEntry(spec, c.gangs.nextSeq(c.now)+uint64(i)*gang.SeqStep, c.now)
-		if err := c.checkEntry(blocks[i], spec, in.Specs[:i]); err != nil {
+		blocks[i] = gangs.New(spec, ad.gangs.NextSeq(ad.step.Now())+uint64(i)*gang.SeqStep, ad.step.Now())
+		if err := ad.checkGang(blocks[i], spec, in.Specs[:i]); err != nil {
 			return nil, nil, err
 		}
 	}
-	b.expansion = c.newExpansion(in, blocks)
-	gangs, err := b.expansion.all()
+	b.expansion = ad.gangs.NewExpansion(in, blocks, ad.cfg.Retention)
+	gangs, err := b.expansion.All()
 	return b, gangs, err
 }
 
 // Plan runs the scheduler on the copy until expired says to stop. Call it once.
 func (d *DryRun) Plan(expired func() bool) (gang.Plan, error) {
 	in := forecast.Submission{Candidates: d.candidates, Arrays: d.arrays}
-	for _, name := range sortedIDs(d.sets) {
+	for _, name := range step.SortedKeys(d.sets) {
 		in.Sets = append(in.Sets, d.sets[name])
 	}
 	cutOff, err := forecast.Plan(forecast.State{Rules: d.rules, Snapshot: d.capture.Snapshot(), Now: d.now}, in, expired)
@@ -88,65 +106,64 @@ func (d *DryRun) Plan(expired func() bool) (gang.Plan, error) {
 
 type dryRunBuilder struct {
 	*DryRun
-	core      *Core
-	expansion *expansion
-	evaluated map[string]*requirementSet // by name
+	*admitter
+	expansion *gangs.Expansion
+	evaluated map[string]*nodesets.Set // by name
 	// tracked holds the result of track.
 	tracked map[gang.Dependency]string
 }
 
-func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read Template) {
-	nodes := b.core.templateNodes
-	var sets requirementSets
-	for _, r := range nodes.restrictions(spec) {
-		if r.template != "" && read.Requirements != nil {
-			r.requirements = *read.Requirements
+func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read msg.Template) {
+	var sets nodesets.Sets
+	for _, r := range b.templateNodes.Restrictions(spec) {
+		if r.Template != "" && read.Requirements != nil {
+			r.Requirements = *read.Requirements
 		}
-		if b.evaluated[r.name] == nil {
-			b.evaluated[r.name] = nodes.build(r)
-			b.sets[r.name] = b.evaluated[r.name].definition()
+		if b.evaluated[r.Name] == nil {
+			b.evaluated[r.Name] = b.templateNodes.Build(r)
+			b.sets[r.Name] = b.evaluated[r.Name].Definition()
 		}
-		sets = append(sets, b.evaluated[r.name])
+		sets = append(sets, b.evaluated[r.Name])
 	}
-	nodes.derivePerNode(spec, sets)
+	b.derivePerNode(spec, sets)
 }
 
-func (b *dryRunBuilder) add(g *entry, result *gang.PlannedGang) {
-	result.Name, result.GPUs = g.spec.Name, g.spec.GPUs
-	if a := g.rec.Array; a != nil {
-		result.Name = fmt.Sprintf("%s[%d]", g.spec.Name, a.Index)
+func (b *dryRunBuilder) add(g *gangs.Gang, result *gang.PlannedGang) {
+	result.Name, result.GPUs = g.Spec().Name, g.Spec().GPUs
+	if a := g.Array(); a != nil {
+		result.Name = fmt.Sprintf("%s[%d]", g.Spec().Name, a.Index)
 	}
-	b.names[g.rec.ID] = result.Name
+	b.names[g.ID()] = result.Name
 	b.expect(g)
-	c := forecast.Candidate{Gang: g.forEngine(), MaxParallel: g.maxParallel(), Result: result}
-	for _, d := range g.spec.After {
+	c := forecast.Candidate{Gang: g.ForEngine(), MaxParallel: g.MaxParallel(), Result: result}
+	for _, d := range g.Spec().After {
 		if broken := b.track(d); broken != "" {
 			result.Code, result.Reason = gang.CodeDependency, broken
 			return
 		}
 		c.After = append(c.After, gang.ID(d.Gang))
 	}
-	c.Gang.Spec = b.core.estimator.complete(g.spec)
-	for _, pin := range g.spec.Pins {
-		if set := b.nodesWith(pin); len(set.Nodes) >= g.spec.Members() {
+	c.Gang.Spec = b.estimator.Complete(g.Spec())
+	for _, pin := range g.Spec().Pins {
+		if set := b.nodesWith(pin); len(set.Nodes) >= g.Spec().Members() {
 			c.Gang.Within = append(c.Gang.Within, set.Name)
 		} else {
 			result.Downloads = true
 		}
 	}
-	for _, r := range b.core.templateNodes.restrictions(g.spec) {
-		c.Gang.Within = append(c.Gang.Within, r.name)
+	for _, r := range b.templateNodes.Restrictions(g.Spec()) {
+		c.Gang.Within = append(c.Gang.Within, r.Name)
 	}
-	if len(g.spec.Nodes) > 0 {
-		set := b.core.namedNodes.definition(g.spec.Nodes)
+	if len(g.Spec().Nodes) > 0 {
+		set := b.namedNodes.Definition(g.Spec().Nodes)
 		b.sets[set.Name], c.Gang.Within = set, append(c.Gang.Within, set.Name)
 	}
 	b.candidates = append(b.candidates, c)
 }
 
 // expect makes dependants wait for a gang.
-func (b *dryRunBuilder) expect(g *entry) {
-	b.arrays[g.rec.ID] = cmp.Or(g.rec.Array, new(gang.ArrayElement)).ID
+func (b *dryRunBuilder) expect(g *gangs.Gang) {
+	b.arrays[g.ID()] = cmp.Or(g.Array(), new(gang.ArrayElement)).ID
 }
 
 // track follows the existing gangs of a dependency. It returns why that can never be met, or "".
@@ -155,20 +172,20 @@ func (b *dryRunBuilder) track(d gang.Dependency) string {
 	if known {
 		return broken
 	}
-	ended := func(r *gang.Record) {
-		if !d.AnyOutcome && r.State != gang.Succeeded {
-			broken = fmt.Sprintf("would never run: dependency %s ended as %s", r.ID, r.State)
+	ended := func(id gang.ID, state gang.State) {
+		if !d.AnyOutcome && state != gang.Succeeded {
+			broken = fmt.Sprintf("would never run: dependency %s ended as %s", id, state)
 		}
 	}
-	for _, g := range b.core.gangs.group(gang.ID(d.Gang)).gangs {
-		if g.rec.State.Terminal() {
-			ended(&g.rec)
+	for _, g := range b.gangs.Elements(gang.ID(d.Gang)) {
+		if g.State().Terminal() {
+			ended(g.ID(), g.State())
 		} else {
 			b.expect(g)
 		}
 	}
-	for _, s := range b.expansion.archived[gang.ID(d.Gang)] {
-		ended(&s.Record)
+	for _, s := range b.expansion.Archived()[gang.ID(d.Gang)] {
+		ended(s.ID, s.State)
 	}
 	b.tracked[d] = broken
 	return broken
@@ -180,7 +197,7 @@ func (b *dryRunBuilder) nodesWith(pin gang.Pin) scheduler.DefineSet {
 		return known
 	}
 	set.Reason = "nodes that have " + pin.String() + " on disk"
-	for _, n := range b.core.caches.Tree().Nodes(pin.Digest) {
+	for _, n := range b.caches.Tree().Nodes(pin.Digest) {
 		if n.State == weights.Ready {
 			set.Nodes = append(set.Nodes, n.Node)
 		}

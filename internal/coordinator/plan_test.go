@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -16,11 +17,11 @@ func noTimeLimit() bool { return false }
 func (w *world) dryRun(expired func() bool, specs ...gang.Spec) (p gang.Plan, err error) {
 	w.t.Helper()
 	before := gang.Encode(w.core.engine.Snapshot())
-	run, err := w.core.View().DryRun(SubmitRequest{Specs: specs})
+	run, err := w.core.View().DryRun(msg.SubmitRequest{Specs: specs})
 	if err == nil {
 		p, err = run.Plan(expired)
 	}
-	if !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) || w.core.writes.Len() > 0 || w.core.engine.undecided() {
+	if !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) || w.core.step.Writes().Len() > 0 || w.core.engine.Undecided() {
 		w.t.Error("planning changed the core")
 	}
 	return p, err
@@ -40,7 +41,7 @@ func TestPlanPredictsPlacementAndVictims(t *testing.T) {
 	w.submit(hourLong("keep", 8))
 	low := w.submit(tiered("background", 8, 8))
 	w.now = w.now.Add(time.Second) // no longer protected
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 	urgent := tiered("interactive", 4, 4)
 	p, err := w.dryRun(noTimeLimit, urgent)
 	w.must(err)
@@ -50,7 +51,7 @@ func TestPlanPredictsPlacementAndVictims(t *testing.T) {
 	}
 	id := w.submit(urgent)
 	w.until(2, "placed", func() bool { return w.state(id).Placed() })
-	if m := w.core.gangs.get(id).rec.Members[0]; m.Node != got.Members[0].Node || !slices.Equal(m.GPUs, got.Members[0].GPUs) {
+	if m := w.core.gangs.Get(id).Members()[0]; m.Node != got.Members[0].Node || !slices.Equal(m.GPUs, got.Members[0].GPUs) {
 		t.Errorf("planned %+v, placed %+v", got.Members, m)
 	}
 }
@@ -59,7 +60,7 @@ func TestPlanFollowsTheQueueArraysAndDependencies(t *testing.T) {
 	w := ready(t, 31, 2, 2)
 	w.submit(hourLong("running", 16))
 	queued, cancelled := w.submit(hourLong("queued", 8)), w.submit(hourLong("cancelled", 8))
-	w.tell(CancelRequest{ID: cancelled})
+	w.tell(msg.CancelRequest{ID: cancelled})
 	draft, upscale := hourLong("draft", 1, string(queued)), hourLong("upscale", 1, "draft[i]")
 	draft.Array, upscale.Array = "0-2%2", "0-2"
 	p, err := w.dryRun(noTimeLimit, hourLong("next", 1), draft, upscale, hourLong("cut", 16, "upscale"),

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -61,7 +63,7 @@ func TestPolicy_NonPreemptibleGPUsAddUp(t *testing.T) {
 	w.failOver()
 	w.wantRefusal(policy.OverLimit, pinned)
 	w.submit(ofTenant("other", pinned))
-	w.must(w.asks(CancelRequest{ID: last, Reply: 901}))
+	w.must(w.asks(msg.CancelRequest{ID: last, Reply: 901}))
 	w.await(last, gang.Cancelled)
 	w.submit(pinned)
 }
@@ -95,7 +97,7 @@ func TestBudget_SuspendsAnOrganizationUntilItIsRaised(t *testing.T) {
 	restarts, _ := w.running(2, pinned)
 	outsider, _ := w.running(2, simSpec(8, 8))
 	queued := w.submit(ofTenant("b", simSpec(8, 8)))
-	w.until(2, "the stop", func() bool { return w.core.lanes.count() == 1 })
+	w.until(2, "the stop", func() bool { return w.core.lanes.Count() == 1 })
 	if used := w.core.ledger.Totals()["a"] + w.core.ledger.Totals()["b"]; used < 400_000 || used > 400_000+16*10_000 {
 		t.Errorf("the organization used %d GPU-milliseconds", used)
 	}
@@ -106,7 +108,7 @@ func TestBudget_SuspendsAnOrganizationUntilItIsRaised(t *testing.T) {
 		w.wantRefusal(policy.OverBudget, ofTenant("a", simSpec(1, 1)))
 		w.failOver()
 	}
-	if r := w.core.gangs.get(saves).rec; r.Newest() == nil || r.Failures > 0 || r.Attempt != 1 || w.core.gangs.get(outsider).rec.Attempt != 1 {
+	if r := w.core.gangs.Get(saves).Record(); r.Newest() == nil || r.Failures > 0 || r.Attempt != 1 || w.core.gangs.Get(outsider).Attempt() != 1 {
 		t.Errorf("the stopped gang is %+v", r)
 	}
 	w.setPolicy(budget(1e9))
@@ -119,8 +121,8 @@ func TestBudget_RenewsWithItsPeriod(t *testing.T) {
 	next := w.submit(simSpec(8, 8))
 	w.until(2, "exhaustion", func() bool { return w.core.View().OverBudget("default") != "" })
 	w.wantRunning(running)
-	w.must(w.asks(CancelRequest{ID: running, Reply: 901}))
-	w.until(2, "the last charge", func() bool { return w.core.lanes.count() == 0 })
+	w.must(w.asks(msg.CancelRequest{ID: running, Reply: 901}))
+	w.until(2, "the last charge", func() bool { return w.core.lanes.Count() == 0 })
 	w.wantWaitReason(next, gang.CodeBudget, "0.02 GPU-hours per day")
 	w.now = w.now.Add(24 * time.Hour)
 	w.await(next, gang.Running)
@@ -128,14 +130,14 @@ func TestBudget_RenewsWithItsPeriod(t *testing.T) {
 
 func TestMaxRun_DeclaredCheckpointCostCannotExtendIt(t *testing.T) {
 	w := policyWorld(t, policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: 1000 * time.Hour}}})
-	w.onSave = func(*simKeeper, SaveRun) {}
+	w.onSave = func(*simKeeper, msg.SaveRun) {}
 	spec := saver("production", 8, 8)
 	spec.MaxRun, spec.Checkpoint.Cost = 5*time.Second, 1000*time.Hour
 	id, _ := w.running(2, spec)
-	g := w.core.gangs.get(id)
-	w.until(2, "max_run", func() bool { return g.grace.is(graceMaxRun) })
-	if left := g.grace.by.Sub(w.now); left > maxLastSave+maxRunStep {
-		t.Errorf("its last save may take %s", left)
+	g := w.core.gangs.Get(id)
+	w.until(2, "max_run", func() bool { return w.core.checkpoints.SavingAtMaxRun(g) })
+	if w.jump(checkpoints.MaxLastSave + maxRunStep); g.Target() != gang.Failed || !mentions(g.Why(), "max_run") {
+		t.Errorf("after the longest last save it is %s: %s", g.State(), g.Why())
 	}
 }
 
@@ -146,12 +148,12 @@ func TestHold_OnlyAnOperatorReleasesAnOperatorsHold(t *testing.T) {
 	array.Array = "0-1"
 	element := w.trySubmit(array).Statuses[0]
 	hold := func(held bool, by gang.Actor) error {
-		return w.asks(HoldRequest{ID: element.ID, Held: held, By: by, Reply: 901})
+		return w.asks(msg.HoldRequest{ID: element.ID, Held: held, By: by, Reply: 901})
 	}
 	w.must(hold(true, gang.ByOperator))
 	w.must(hold(true, gang.ByTenant))
 	w.failOver()
-	for _, err := range []error{hold(false, gang.ByTenant), w.asks(ArrayRequest{ID: element.Array.ID, Action: gang.ReleaseArray, By: gang.ByTenant, Reply: 901})} {
+	for _, err := range []error{hold(false, gang.ByTenant), w.asks(msg.ArrayRequest{ID: element.Array.ID, Action: gang.ReleaseArray, By: gang.ByTenant, Reply: 901})} {
 		if !errors.Is(err, gang.ErrOperatorHold) {
 			t.Errorf("a tenant's release: %v", err)
 		}

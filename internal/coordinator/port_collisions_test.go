@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -12,10 +13,10 @@ func TestFixedPort_FailsAfterRepeatedCollisions(t *testing.T) {
 	w := ready(t, 1, 1, 2)
 	w.laneIdle = time.Hour
 	w.restart(2)
-	w.until(2, "the first decision", w.core.deciding)
+	w.until(2, "the first decision", w.core.step.Deciding)
 	idleLanes := func() (n int) {
-		for _, l := range w.core.lanes.all() {
-			if l.rec.State == gang.LaneIdle && l.rec.Gang == "" {
+		for _, l := range w.core.lanes.All() {
+			if l.State() == gang.LaneIdle && l.Gang() == "" {
 				n++
 			}
 		}
@@ -27,17 +28,17 @@ func TestFixedPort_FailsAfterRepeatedCollisions(t *testing.T) {
 
 	spec := simSpec(4, 4)
 	spec.Reuse, spec.Overrides = gang.ReuseNever, &gang.Overrides{Ports: map[string]int{"web": 8080}}
-	g := w.core.gangs.get(w.submit(spec))
+	g := w.core.gangs.Get(w.submit(spec))
 	for attempt := 1; attempt <= maxPortCollisions; attempt++ {
-		w.until(2, "an attempt", func() bool { return g.rec.State == gang.Launching && len(g.rec.Attempts) == attempt-1 })
-		w.tell(LaneBlocked{Lane: g.rec.Members[0].Lane, Reason: "1 exhausted (network: reserved port collision gangd_web=8080)", Mismatch: true})
+		w.until(2, "an attempt", func() bool { return g.State() == gang.Launching && len(g.Attempts()) == attempt-1 })
+		w.tell(msg.LaneBlocked{Lane: g.Members()[0].Lane, Reason: "1 exhausted (network: reserved port collision gangd_web=8080)", Mismatch: true})
 		if attempt == 1 && idleLanes() != 1 { // the gang needs the GPUs of the other
 			t.Fatalf("%d idle lanes are left, want 1", idleLanes())
 		}
 		w.pass(blockedAfter + time.Second)
 	}
-	w.until(2, "the failure", func() bool { return g.rec.State == gang.Failed })
-	if !strings.Contains(g.rec.Why, "port 8080 (web)") {
-		t.Errorf("the gang failed with %q", g.rec.Why)
+	w.until(2, "the failure", func() bool { return g.State() == gang.Failed })
+	if !strings.Contains(g.Why(), "port 8080 (web)") {
+		t.Errorf("the gang failed with %q", g.Why())
 	}
 }

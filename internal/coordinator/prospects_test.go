@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -88,7 +89,7 @@ func TestOpening_Backfills(t *testing.T) {
 func TestOpening_WaitsForItsQuota(t *testing.T) {
 	w := ready(t, 63, 2, 2)
 	w.core.cfg.Rules.Tenants = []scheduler.Tenant{{Name: "default", Weight: 1, MaxGPUs: 8}}
-	w.must(w.core.engine.tell(scheduler.Reconfigure{Rules: w.core.cfg.Rules}))
+	w.must(w.core.engine.Tell(scheduler.Reconfigure{Rules: w.core.cfg.Rules}))
 	w.running(2, hourLong("running", 8))
 	if o := w.opening(hourLong("video", 8)); o.Code != gang.CodeQuota || o.Parallel != 1 {
 		t.Errorf("%+v", o)
@@ -110,7 +111,7 @@ func TestOpening_ExtrapolatesALongQueue(t *testing.T) {
 func TestProspect_IncludesTheLoad(t *testing.T) {
 	w := modelWorld(t, 1, scheduler.Model{Name: "ddim", Load: 5 * time.Minute}, scheduler.Model{Name: "other", Load: 10 * time.Minute})
 	w.wantOpening(hourLong("video", 8), 1, 5*time.Minute)
-	if p := w.prospect(w.core.gangs.all()[0].rec.ID); p.State != gang.Launching || p.Position != 0 {
+	if p := w.prospect(w.core.gangs.All()[0].ID()); p.State != gang.Launching || p.Position != 0 {
 		t.Errorf("%+v", p)
 	}
 	other := hourLong("video", 8)
@@ -133,10 +134,10 @@ func TestProspect_KeepsItsPositionWhileBackingOff(t *testing.T) {
 	w := ready(t, 53, 2, 2)
 	id, keepers := w.running(2, hourLong("video", 8))
 	k := keepers[0]
-	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
 	w.await(id, gang.Queued)
 	w.forecast()
-	if p := w.prospect(id); p.Code != gang.CodeBackoff || p.Position != 1 || p.Ready < gang.Millis(w.core.gangs.get(id).notBefore) {
+	if p := w.prospect(id); p.Code != gang.CodeBackoff || p.Position != 1 || p.Ready < gang.Millis(w.core.gangs.Get(id).NotBefore()) {
 		t.Errorf("%+v", p)
 	}
 }
@@ -147,8 +148,8 @@ func TestProspect_HasNoTimeIfItCannotStart(t *testing.T) {
 		t.Errorf("too large: %+v", o)
 	}
 	first, second := w.submit(simSpec(8, 8)), w.submit(simSpec(8, 8))
-	w.templateErr = fmt.Errorf("job was stopped: %w", ErrTemplate)
-	w.tell(LaneOpened{Lane: w.core.gangs.get(first).rec.Members[0].Lane, Err: w.templateErr})
+	w.templateErr = fmt.Errorf("job was stopped: %w", msg.ErrTemplate)
+	w.tell(msg.LaneOpened{Lane: w.core.gangs.Get(first).Members()[0].Lane, Err: w.templateErr})
 	w.await(first, gang.Queued)
 	w.await(second, gang.Queued)
 	if p := w.prospect(second); p.Code != gang.CodeTemplateUnavailable || p.Position != 2 || p.Ready != 0 {

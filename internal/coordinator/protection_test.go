@@ -15,9 +15,9 @@ func TestProtection_GrowsAfterPreemptionWithoutProgress(t *testing.T) {
 	low := w.submit(tiered("background", 16, 8))
 	protectedFor := func() time.Duration {
 		w.await(low, gang.Running)
-		g := w.core.gangs.get(low)
-		_, _, until := w.core.engine.Expect(low, g.runBegan)
-		return until.Sub(g.runBegan)
+		g := w.core.gangs.Get(low)
+		_, _, until := w.core.engine.Expect(low, g.RunBegan())
+		return until.Sub(g.RunBegan())
 	}
 	first := protectedFor()
 	w.now = w.now.Add(max(first, time.Second))
@@ -38,7 +38,7 @@ func TestProtection_CoversASlowLaunch(t *testing.T) {
 	w.await(low, gang.Running)
 	w.pass(time.Second)
 	w.awaitSuccess(high)
-	if got := w.core.gangs.get(low).rec.Attempts; len(got) == 0 || got[0].For != high {
+	if got := w.core.gangs.Get(low).Attempts(); len(got) == 0 || got[0].For != high {
 		t.Errorf("the attempts are %+v, want a preemption once the protection has ended", got)
 	}
 }

@@ -6,34 +6,35 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 func TestManualQuarantineSparesTheRunningGangAndSurvivesFailover(t *testing.T) {
 	w := ready(t, 410, 2, 2)
 	id := w.still(simSpec(8, 8))
-	uuid := w.core.gangs.get(id).lanes[0].rec.UUIDs[3]
-	w.must(w.asks(QuarantineRequest{UUID: uuid, Why: "fan noise", Reply: 901}))
+	uuid := w.core.gangs.Get(id).Lanes()[0].UUIDs()[3]
+	w.must(w.asks(msg.QuarantineRequest{UUID: uuid, Why: "fan noise", Reply: 901}))
 	w.pass(2 * time.Second)
 	w.restart(2)
-	w.until(2, "deciding", w.core.deciding)
-	if r := w.core.gangs.get(id).rec; r.State != gang.Running || r.Attempt != 1 {
+	w.until(2, "deciding", w.core.step.Deciding)
+	if r := w.core.gangs.Get(id).Record(); r.State != gang.Running || r.Attempt != 1 {
 		t.Errorf("the gang is %s in attempt %d: %s", r.State, r.Attempt, r.Why)
 	}
 	if got := w.core.View().Quarantines(); len(got) != 1 || !got[0].Manual || got[0].Why != "fan noise" {
 		t.Fatalf("quarantines after failover: %+v", got)
 	}
 
-	w.tell(CancelRequest{ID: id, Reply: 900})
+	w.tell(msg.CancelRequest{ID: id, Reply: 900})
 	w.until(2, "cancelled", func() bool { return w.state(id) == gang.Cancelled })
-	if next := w.still(simSpec(8, 8)); slices.Contains(w.core.gangs.get(next).lanes[0].rec.UUIDs, uuid) {
+	if next := w.still(simSpec(8, 8)); slices.Contains(w.core.gangs.Get(next).Lanes()[0].UUIDs(), uuid) {
 		t.Error("the next gang got the quarantined GPU")
 	}
 }
 
 func TestManualQuarantineRefusesAnUnknownGPU(t *testing.T) {
 	w := ready(t, 411, 1, 1)
-	if err := w.asks(QuarantineRequest{UUID: "GPU-none", Reply: 901}); !errors.As(err, new(*gang.RefusedError)) || len(w.inQuarantine()) > 0 {
+	if err := w.asks(msg.QuarantineRequest{UUID: "GPU-none", Reply: 901}); !errors.As(err, new(*gang.RefusedError)) || len(w.inQuarantine()) > 0 {
 		t.Errorf("got %v, with %v quarantined", err, w.inQuarantine())
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -14,10 +15,10 @@ func TestRebuiltLane_ClosesAfterItsKeeperVanishes(t *testing.T) {
 	delete(w.keepers, k.lane)
 	w.kv[gang.LaneKey(k.node.id, k.lane)] = []byte("{")
 	w.restart(1)
-	w.tell(KeeperAdmit{Keeper: k.id(), State: KeeperBusy, Run: k.run, Capabilities: gang.Capabilities{gang.CapabilityAutonomy}})
-	w.tell(KeeperGone{k.id()})
+	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: msg.KeeperBusy, Run: k.run, Capabilities: gang.Capabilities{gang.CapabilityAutonomy}})
+	w.tell(msg.KeeperGone{Keeper: k.id()})
 	w.elapse(time.Hour)
-	if l := w.core.lanes.get(k.lane); l != nil && l.rec.State != gang.LaneClosed {
-		t.Errorf("lane = %+v", l.rec)
+	if l := w.core.lanes.Get(k.lane); l != nil && l.State() != gang.LaneClosed {
+		t.Errorf("lane = %+v", l.Record())
 	}
 }

@@ -4,12 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
 func (w *world) reloadPools() {
 	c := w.core.cfg
-	w.tell(Reconfigure{c.Rules, w.policy, w.capacity, c.MaxQueue, c.MaxOpening, c.ReadyTimeout, c.BlobOutageTimeout})
+	w.tell(msg.Reconfigure{Rules: c.Rules, Policy: w.policy, Capacity: w.capacity, MaxQueue: c.MaxQueue, MaxOpening: c.MaxOpening, ReadyTimeout: c.ReadyTimeout, BlobOutageTimeout: c.BlobOutageTimeout})
 }
 
 func TestReconfiguredLoadOverridesTheLearnedOneWhileItIsSet(t *testing.T) {
@@ -18,7 +19,7 @@ func TestReconfiguredLoadOverridesTheLearnedOneWhileItIsSet(t *testing.T) {
 	load := func(models ...scheduler.Model) time.Duration {
 		rules := w.core.View().Rules()
 		rules.Models = models
-		w.tell(Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
+		w.tell(msg.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
 		return w.core.engine.Load("ddim")
 	}
 	if got := load(scheduler.Model{Name: "ddim", Load: time.Hour}); got != time.Hour {

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 func (w *world) redact(id gang.ID) error {
 	reply := len(w.answers) + 1
-	w.tell(RedactRequest{id, reply})
+	w.tell(msg.RedactRequest{ID: id, Reply: reply})
 	return w.answers[reply].Err
 }
 
@@ -30,9 +31,9 @@ func TestRedactedParamsLeaveConsulAndSkipTheArchive(t *testing.T) {
 		}
 	}
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	w.ends(2)
-	w.until(2, "archived", func() bool { return w.core.gangs.get(id) == nil })
+	w.until(2, "archived", func() bool { return w.core.gangs.Get(id) == nil })
 	if got := w.archived[id].Spec; got.Params != nil || got.Name != spec.Name {
 		t.Errorf("archived %+v", got)
 	}
@@ -45,7 +46,7 @@ func TestRedactWaitsForAWriteToTheArchive(t *testing.T) {
 	if err := w.redact(id); !errors.Is(err, gang.ErrNotNow) {
 		t.Errorf("got %v", err)
 	}
-	w.until(2, "archived", func() bool { return w.core.gangs.get(id) == nil })
+	w.until(2, "archived", func() bool { return w.core.gangs.Get(id) == nil })
 	w.must(w.redact(id))
 }
 
@@ -56,7 +57,7 @@ func TestRedactedGangHasNoResultInTheCensus(t *testing.T) {
 	w.until(2, "success", func() bool { return w.ended[id] == gang.Succeeded })
 	expect := func(when string, want int) {
 		t.Helper()
-		if got := (View{core: w.core}).Census().Results; len(got) != want {
+		if got := w.core.View().Census().Results; len(got) != want {
 			t.Errorf("%s: results are %v, want %d", when, got, want)
 		}
 	}
@@ -64,6 +65,6 @@ func TestRedactedGangHasNoResultInTheCensus(t *testing.T) {
 	w.must(w.redact(id))
 	expect("after deletion", 0)
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	expect("after a failover", 0)
 }

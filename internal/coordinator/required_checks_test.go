@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/check"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -17,11 +19,11 @@ const checkInterval = 30 * time.Second
 func (w *world) require(on ...check.Trigger) {
 	w.requiredCheck = check.Requirement{On: on, Interval: checkInterval}
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 }
 
 // submitCheck does what the leader's loop does with the only due check.
-func (w *world) submitCheck() *entry {
+func (w *world) submitCheck() *gangs.Gang {
 	w.t.Helper()
 	due := w.core.View().DueChecks()
 	if len(due) != 1 {
@@ -29,7 +31,7 @@ func (w *world) submitCheck() *entry {
 	}
 	spec := simSpec(len(due[0].UUIDs), 0)
 	spec.Nodes, spec.Checks, spec.InfraRetries = []string{due[0].Node}, due[0].UUIDs, 0
-	return w.core.gangs.get(w.submit(spec))
+	return w.core.gangs.Get(w.submit(spec))
 }
 
 func (w *world) awaitingCheck() (uuids []string) {
@@ -54,12 +56,12 @@ func TestRequiredCheck_NewNodeTakesNoGangUntilItPasses(t *testing.T) {
 	waiting := w.submit(simSpec(8, 8))
 	w.nodes = append(w.nodes, &simNode{id: "node-1", uuids: strings.Fields("n0 n1 n2 n3 n4 n5 n6 n7")})
 	w.hello(w.nodes[1])
-	w.tell(NodeChanged{Node: w.view(1, 2)})
+	w.tell(msg.NodeChanged{Node: w.view(1, 2)})
 	w.until(2, "a check is due", func() bool { return len(w.core.View().DueChecks()) > 0 })
 	if w.state(waiting) != gang.Queued || w.state(running) != gang.Running || !slices.Equal(w.awaitingCheck(), w.nodes[1].uuids) {
 		t.Fatalf("the gangs are %s and %s, and %v await a check", w.state(running), w.state(waiting), w.awaitingCheck())
 	}
-	id := w.submitCheck().rec.ID
+	id := w.submitCheck().ID()
 	w.until(2, "the check runs", func() bool { return w.state(id) == gang.Running })
 	if w.require(check.OnJoin); len(w.core.View().DueChecks()) > 0 || w.state(waiting) != gang.Queued {
 		t.Errorf("after a failover, %v are due and the waiting gang is %s", w.core.View().DueChecks(), w.state(waiting))
@@ -78,17 +80,17 @@ func TestRequiredCheck_FailureKeepsGPUsOutUntilTheFaultyOneIsQuarantined(t *test
 	w := ready(t, 2, 1, 2)
 	w.require(check.OnJoin)
 	g := w.submitCheck()
-	w.until(2, "running", func() bool { return g.rec.State == gang.Running })
-	k := w.keepers[g.rec.Members[0].Lane]
-	w.post(string(k.lane), KeeperError{Keeper: k.id(), Run: k.run, Class: "check", Message: "GPU 3 computes wrong results"})
+	w.until(2, "running", func() bool { return g.State() == gang.Running })
+	k := w.keepers[g.Members()[0].Lane]
+	w.post(string(k.lane), msg.KeeperError{Keeper: k.id(), Run: k.run, Class: "check", Message: "GPU 3 computes wrong results"})
 	w.until(2, "doctor reports it", func() bool { return w.reportsCondition("GPU 3 computes wrong results") })
 	if w.require(check.OnJoin); len(w.awaitingCheck()) != 8 || len(w.core.View().DueChecks()) > 0 {
 		t.Fatalf("%v await a check, and %v are due before the interval", w.awaitingCheck(), w.core.View().DueChecks())
 	}
-	w.must(w.asks(QuarantineRequest{UUID: "GPU-0-3", Reply: 901}))
+	w.must(w.asks(msg.QuarantineRequest{UUID: "GPU-0-3", Reply: 901}))
 	w.pass(firstCheckRetry + time.Second)
-	if g = w.submitCheck(); len(g.spec.Checks) != 7 || slices.Contains(g.spec.Checks, "GPU-0-3") {
-		t.Errorf("the second check is of %v", g.spec.Checks)
+	if g = w.submitCheck(); len(g.Spec().Checks) != 7 || slices.Contains(g.Spec().Checks, "GPU-0-3") {
+		t.Errorf("the second check is of %v", g.Spec().Checks)
 	}
 	if w.untilChecked(); w.core.View().Nodes()[0].Free != 7 || w.reportsCondition("required check") {
 		t.Errorf("%d GPUs are free; conditions: %v", w.core.View().Nodes()[0].Free, w.core.View().Conditions())
@@ -98,18 +100,18 @@ func TestRequiredCheck_FailureKeepsGPUsOutUntilTheFaultyOneIsQuarantined(t *test
 func TestRequiredCheck_RunsOnARecoveredGPUBesideAnotherGang(t *testing.T) {
 	w := ready(t, 3, 1, 2)
 	w.require(check.OnFault)
-	neighbor := w.core.gangs.get(w.still(simSpec(4, 4)))
-	index := slices.IndexFunc(w.nodes[0].uuids, func(u string) bool { return !slices.Contains(neighbor.lanes[0].rec.UUIDs, u) })
+	neighbor := w.core.gangs.Get(w.still(simSpec(4, 4)))
+	index := slices.IndexFunc(w.nodes[0].uuids, func(u string) bool { return !slices.Contains(neighbor.Lanes()[0].UUIDs(), u) })
 	gpus := w.nodes[0].gpus()
 	gpus[index].Healthy, gpus[index].Failed, gpus[index].Reason = false, true, "XID 119"
-	if w.tell(Inventory{gpus}); len(w.core.View().DueChecks()) > 0 {
+	if w.tell(msg.Inventory{GPUs: gpus}); len(w.core.View().DueChecks()) > 0 {
 		t.Fatal("a check is due while the GPU is still faulty")
 	}
-	w.tell(Inventory{w.nodes[0].gpus()})
+	w.tell(msg.Inventory{GPUs: w.nodes[0].gpus()})
 	g := w.submitCheck()
-	w.until(2, "the check runs", func() bool { return g.rec.State == gang.Running })
-	if !slices.Equal(g.rec.Members[0].GPUs, []int{index}) || neighbor.rec.State != gang.Running || neighbor.rec.Attempt != 1 {
-		t.Errorf("the check runs on %v, want GPU %d; its neighbor is %+v", g.rec.Members, index, neighbor.rec)
+	w.until(2, "the check runs", func() bool { return g.State() == gang.Running })
+	if !slices.Equal(g.Members()[0].GPUs, []int{index}) || neighbor.State() != gang.Running || neighbor.Attempt() != 1 {
+		t.Errorf("the check runs on %v, want GPU %d; its neighbor is %+v", g.Members(), index, neighbor.Record())
 	}
 	w.runSteps = simSteps
 	w.untilChecked()
@@ -119,15 +121,15 @@ func TestRequiredCheck_FollowsAQuarantineUnlessDisabled(t *testing.T) {
 	w := ready(t, 4, 1, 2)
 	w.require(check.OnQuarantine)
 	for _, uuid := range w.nodes[0].uuids[:2] {
-		w.must(w.asks(QuarantineRequest{UUID: uuid, Reply: 901}))
-		w.must(w.asks(EndQuarantineRequest{GPU: uuid, Reply: 901}))
+		w.must(w.asks(msg.QuarantineRequest{UUID: uuid, Reply: 901}))
+		w.must(w.asks(msg.EndQuarantineRequest{GPU: uuid, Reply: 901}))
 	}
 	g := w.submitCheck()
-	if err := w.asks(EndQuarantineRequest{GPU: "GPU-0-0", Reply: 901}); !errors.Is(err, gang.ErrNoQuarantine) || len(w.awaitingCheck()) != 2 {
+	if err := w.asks(msg.EndQuarantineRequest{GPU: "GPU-0-0", Reply: 901}); !errors.Is(err, gang.ErrNoQuarantine) || len(w.awaitingCheck()) != 2 {
 		t.Fatalf("a repeated release: %v; %v await a check", err, w.awaitingCheck())
 	}
-	w.must(w.asks(QuarantineRequest{UUID: "GPU-0-0", Reply: 901}))
-	w.until(2, "the outdated check ends", func() bool { return g.rec.State == gang.Cancelled })
+	w.must(w.asks(msg.QuarantineRequest{UUID: "GPU-0-0", Reply: 901}))
+	w.until(2, "the outdated check ends", func() bool { return g.State() == gang.Cancelled })
 	if due := w.core.View().DueChecks(); len(due) != 1 || !slices.Equal(due[0].UUIDs, []string{"GPU-0-1"}) {
 		t.Fatalf("due after quarantining GPU 0: %v", due)
 	}
@@ -139,7 +141,7 @@ func TestRequiredCheck_FollowsAQuarantineUnlessDisabled(t *testing.T) {
 func TestRequiredCheck_RefusalIsReportedAndRetriedAtOnce(t *testing.T) {
 	w := ready(t, 5, 1, 2)
 	w.require(check.OnJoin)
-	w.must(w.asks(CheckRefused{UUIDs: w.nodes[0].uuids, Why: "template gangd-check is not registered", Reply: 901}))
+	w.must(w.asks(msg.CheckRefused{UUIDs: w.nodes[0].uuids, Why: "template gangd-check is not registered", Reply: 901}))
 	if !w.reportsCondition("is not registered") {
 		t.Errorf("conditions: %v", w.core.View().Conditions())
 	}
@@ -166,9 +168,9 @@ func TestRequiredCheck_OutlastsADriverReload(t *testing.T) {
 	w.require(check.OnJoin)
 	without := w.view(0, 2)
 	without.Devices = nil
-	w.tell(NodeChanged{Node: without})
+	w.tell(msg.NodeChanged{Node: without})
 	w.pass(checkSweepEvery + time.Second)
-	if w.tell(NodeChanged{Node: w.view(0, 2)}); len(w.awaitingCheck()) != 8 {
+	if w.tell(msg.NodeChanged{Node: w.view(0, 2)}); len(w.awaitingCheck()) != 8 {
 		t.Errorf("only %v still await a check", w.awaitingCheck())
 	}
 }

@@ -5,207 +5,160 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// restore takes over what the last term left in Consul. Lanes hold their GPUs;
-// what was being opened is opened again, which finds what is there already;
-// what was ending is ended; and everybody else is expected to be heard soon.
-func (c *Core) restore(in Restored) {
-	c.gangs.setDamaged(in.Spoilt)
-	c.phase = phaseWarmingUp
-	c.restoredAt = c.now
+// restore loads the previous term's records. Lanes keep their GPUs, interrupted opens and
+// closes are repeated, which is idempotent, and the other keepers are expected to reconnect.
+func (c *Core) restore(in msg.Restored) {
+	c.gangs.SetDamaged(in.Damaged)
+	c.restoredAt, c.watchdog.restoredAt = c.step.Now(), c.step.Now()
 	c.pools.Restore(c.cfg.Capacity, in.Pools)
 	for _, rec := range in.Gangs {
 		c.restoreGang(rec, in.Specs[rec.ID])
 	}
-	c.retention.sort()
-	c.queue.probeAllTemplates()
-	c.maintenance.restore(in.Windows)
+	c.retention.Sort()
+	c.templates.ProbeAll()
+	c.maintenance.Restore(in.Windows)
 	c.tokens.Restore(in.Tokens)
 	c.userIDs.Restore(in.UserIDs)
 	c.ledger.Restore(in.Accounts, in.Months)
-	c.estimator.restore(in.Timings)
-	// Of two lanes on a GPU the one that came later is to have it.
+	c.estimator.Restore(in.Timings)
+	// If two lanes claim a GPU, the later one holds it.
 	slices.SortStableFunc(in.Lanes, func(a, b *gang.Lane) int { return cmp.Compare(a.Held, b.Held) })
 	for _, rec := range in.Lanes {
-		c.lanes.restore(*rec)
+		c.lanes.Restore(*rec)
 	}
-	c.checks.gate.Restore(in.Checks)
-	c.restoreQuarantines(in.Quarantines)
-	c.lanes.adopt()
-	c.lanes.restoreLedger()
-	for _, g := range slices.Clone(c.gangs.all()) { // some may end by it, and be forgotten
-		if g.rec.State.Placed() {
+	c.gate.Restore(in.Checks)
+	c.quarantine.Restore(in.Quarantines)
+	c.stopper.endQuarantines(func(q gang.Quarantine) bool { // those of abandoned lanes that have since ended
+		return q.Lane != "" && (c.lanes.Get(q.Lane) == nil || c.lanes.Get(q.Lane).Freed())
+	})
+	c.adopt()
+	c.lanes.RestoreLedger()
+	for _, g := range slices.Clone(c.gangs.All()) { // the loop can end and remove gangs
+		if g.State().Placed() {
 			c.restorePlaced(g)
 		}
 	}
 	c.restoreIdle()
 }
 
-// restoreGang takes over a gang; spec is nil where its specification is lost.
 func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {
-	g := &entry{rec: *rec, spec: spec, noSpec: spec == nil, attempt: attempt{ranks: make(map[int]int)}}
-	if g.noSpec {
-		g.spec = &gang.Spec{Name: string(rec.ID), Template: rec.Template, Tenant: rec.Tenant, Tier: rec.Tier, GPUs: rec.GPUs}
-		if !rec.State.Terminal() {
-			c.fault("restore gang %s: its specification is missing from Consul; its parameters are lost", rec.ID)
-		}
-	}
-	g.spec.GPUsPerNode, g.spec.Tier = rec.PerNode, cmp.Or(rec.Tier, g.spec.Tier) // an update can span two transactions
-	g.firstStepCounted = rec.Times.Started != 0 || slices.ContainsFunc(rec.Attempts, func(a gang.Attempt) bool { return a.Started != 0 })
-	if g.rec.State == gang.Running {
-		// From now on the clock may be set, and that is no time that it ran.
-		g.runBegan = c.now.Add(-max(0, c.now.Sub(time.UnixMilli(g.rec.Times.Started))))
-	}
-	g.resumed = g.rec.NewestBefore(g.rec.Attempt)
-	if !g.rec.State.Placed() {
-		g.resumed = g.rec.Newest()
-	}
-	if g.rec.RestUntil > 0 {
-		g.notBefore = c.now.Add(min(time.UnixMilli(g.rec.RestUntil).Sub(c.now), gang.Pause(g.rec.Failures+2)))
-	}
-	c.gangs.insert(g)
-	c.checks.track(g)
+	g := c.gangs.Restore(rec, spec)
+	c.checks.Track(g)
 	c.warmups.track(g)
-	if g.rec.Saves && g.rec.State.Placed() || g.rec.Unlisted != 0 && g.needsCheckpoints() {
-		c.checkpoints.lookForSaved(g)
-	}
+	c.checkpoints.Restored(g)
 	switch {
-	case g.rec.State.Terminal():
-		if g.eraseSecrets() {
-			c.touch(g)
-		}
-		c.retention.add(g)
-		c.checkpoints.dropSaved(g)
-	case g.rec.State == gang.Queued && c.now.Before(g.notBefore):
-		c.queue.backOff(g)
+	case g.State().Terminal():
+		c.retention.Add(g)
+	case g.State() == gang.Queued && c.step.Now().Before(g.NotBefore()):
+		c.queue.AwaitBackoff(g)
 	}
 }
 
-// restoreIdle has the idle lanes wait for gangs as before, and ends those whose gang has
-// ended.
+// restoreIdle makes idle lanes available again, and closes those whose gang has ended.
 func (c *Core) restoreIdle() {
-	for _, l := range c.lanes.all() {
-		if l.rec.Gang == "" && l.rec.State == gang.LaneIdle && c.cfg.LaneIdle > 0 {
-			l.reached, l.idleUntil = partReady, c.now.Add(c.cfg.LaneIdle)
-			c.lanes.heat(l, l.rec.LaneKey())
+	for _, l := range c.lanes.All() {
+		if c.lanes.RestoreWarmth(l, c.gangs.Active(l.Run()) != nil) {
 			continue
 		}
-		if c.gangs.active(l.laneRun()) != nil && !l.freed() && l.rec.Reuse != gang.ReuseNever {
-			c.lanes.heat(l, l.rec.LaneKey()) // adoption does not tell the engine what is loaded
-		}
-		if g := c.gangs.ofRun(l.laneRun()); g == nil || !g.rec.State.Placed() {
-			c.endLane(l, "gang was stopped")
-			if l.rec.State != gang.LaneClosed {
-				c.lanes.purge(l)
+		if g := c.gangs.OfRun(l.Run()); g == nil || !g.State().Placed() {
+			c.stopper.endLane(l, "gang was stopped")
+			if l.State() != gang.LaneClosed {
+				c.lanes.Purge(l)
 			}
 		}
 	}
 }
 
-func (p *lanePool) restore(rec gang.Lane) {
-	// Whether it had the order to run went with the last term.
-	l := &lane{rec: rec, inherited: true, conn: keeperConn{state: connAwaited, since: p.now}}
-	if g := p.gangs.get(rec.Gang); g != nil && rec.LostAfterMillis == 0 { // written by a release
-		l.rec.LostAfterMillis = p.lostAfter(g).Milliseconds()
-	}
-	if rec.WritesVolume {
-		p.startLease(l, deposedWithin)
-	} else {
-		p.startLease(l, 0)
-	}
-	if rec.Gang != "" && rec.Allocation != "" {
-		l.order = orderRun
-	}
-	p.add(l)
-	if rec.Allocation != "" {
-		p.reach(l, partAdmitted) // when exactly went with the last term
-		l.openedAt = zeroTime    // no list of jobs is older
-	}
-	switch rec.State {
-	case gang.LaneClosed:
-		p.free(l)
-		p.purge(l)
-		return
-	case gang.LaneLost:
-		p.purge(l)
-	}
-	if p.engine.Cluster().Node(rec.Node) == nil {
-		p.engine.placeholder(rec.Node)
-	}
-	p.holds(l)
-}
-
-// restorePlaced joins a gang with its lanes, and goes on where the last term
-// was.
-func (c *Core) restorePlaced(g *entry) {
-	written := c.lanes.join(g)
-	c.reclaims.restore(g)
-	c.health.started(g)
-	switch g.rec.State {
+// restorePlaced links a gang to its lanes, and resumes its interrupted transition.
+func (c *Core) restorePlaced(g *gangs.Gang) {
+	written := c.gangs.Rejoin(g, c.lanes.Rejoin)
+	c.reclaims.Restore(g)
+	c.health.Started(g)
+	switch g.State() {
 	case gang.Launching:
-		if !written { // nothing runs in a lane that was not written down
-			c.stop(g, gang.Preempting, "", "leader failover before all lanes were persisted", nil)
+		if !written { // nothing runs in a lane that was not stored
+			c.stopper.stop(g, gang.Preempting, "", "leader failover before all lanes were persisted", nil)
 			return
 		}
-		g.readyBy = c.now.Add(c.readyTimeout(g))
-		for _, l := range g.lanes {
-			c.relaunch(l)
+		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g))
+		for _, l := range g.Lanes() {
+			if l.State() == gang.LaneOpening && l.Allocation() == "" { // an admitted keeper reports its own state and port
+				c.lanes.OpenWhenFree(l, c.stopper.closeIdle)
+			}
 		}
 	case gang.Finishing:
-		for _, l := range g.lanes {
-			c.lanes.reach(l, partDone)
+		for _, l := range g.Lanes() {
+			c.lanes.Succeeded(l)
 		}
-		c.results.publish(g)
+		c.results.Publish(g, c.cfg.BlobOutageTimeout)
 		c.endLanes(g)
 	case gang.Preempting, gang.Recovering, gang.Stopping:
 		c.endLanes(g)
 	}
-	c.settle(g)
+	c.stopper.settle(g)
 }
 
-// join gives a gang its lanes, and reports whether all have a record that says
-// so. One that has none was never opened where the gang is launching, and is closed and
-// forgotten elsewhere.
-func (p *lanePool) join(g *entry) (written bool) {
-	written = true
-	g.lanes = make([]*lane, len(g.rec.Members))
-	for i, m := range g.rec.Members {
-		l := p.get(m.Lane)
-		if l == nil || l.laneRun() != g.run() { // it is gone, or another gang's by now
-			written = false
-			l = &lane{tenure: tenureDeleted, purge: purgeDone, rec: gang.Lane{
-				Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneClosed, Node: m.Node, GPUs: m.GPUs,
-				Gang: g.rec.ID, Attempt: g.rec.Attempt, Member: i,
-			}}
-		}
-		g.lanes[i] = l
-		if g.rec.State != gang.Running {
+// endLanes repeats the closing of a gang's lanes, which takes several transactions for a large gang.
+func (c *Core) endLanes(g *gangs.Gang) {
+	for _, l := range g.Lanes() {
+		c.stopper.endLane(l, g.Why())
+	}
+}
+
+// adopt reports the attempts that hold GPUs to the engine.
+func (c *Core) adopt() {
+	runs := make(map[msg.Run][]*lanes.Lane)
+	var order []msg.Run
+	for _, l := range c.lanes.All() {
+		if l.Freed() || l.Gang() == "" {
 			continue
 		}
-		switch l.rec.State {
-		case gang.LaneBusy:
-			p.reach(l, partAccepted)
-		case gang.LaneClosed, gang.LaneLost:
-			p.reach(l, partDone) // else its loss would have stopped the gang
+		r := l.Run()
+		if runs[r] == nil {
+			order = append(order, r)
+		}
+		runs[r] = append(runs[r], l)
+	}
+	for _, r := range order {
+		ev, known := c.adoption(r, runs[r])
+		if !known || c.engine.Tell(ev) != nil { // the records are inconsistent
+			for _, l := range runs[r] {
+				c.lanes.Occupy(l)
+			}
 		}
 	}
-	return written
 }
 
-// relaunch opens a lane that may not have been opened. Who was admitted says
-// what it does itself; member 0's port is known to its keeper alone.
-func (c *Core) relaunch(l *lane) {
-	if l.rec.State == gang.LaneOpening && l.rec.Allocation == "" {
-		c.openWhenFree(l)
+// adoption describes an attempt, given its lanes that hold GPUs. It returns false if the gang is unknown.
+func (c *Core) adoption(r msg.Run, lanes []*lanes.Lane) (scheduler.Adopt, bool) {
+	g := c.gangs.Get(r.Gang)
+	if g == nil {
+		return scheduler.Adopt{}, false
 	}
-}
-
-// endLanes ends lanes that may not have been told to end: those of a wide gang
-// take several transactions.
-func (c *Core) endLanes(g *entry) {
-	for _, l := range g.lanes {
-		c.endLane(l, g.rec.Why)
+	ev := scheduler.Adopt{Gang: c.demand.ForEngine(g), Began: c.step.Now(), Ending: true}
+	ev.Gang.Attempt = r.Attempt
+	if g.Attempt() == r.Attempt {
+		ev.Placement, ev.Owed = slices.Clone(g.Members()), g.Owed()
+		ev.Ending = g.State() != gang.Launching && g.State() != gang.Running
+		ev.Began = time.UnixMilli(g.Times().Decided)
+		if g.State() == gang.Running {
+			ev.Ready = time.UnixMilli(g.Times().Started)
+		}
 	}
+	for _, l := range lanes {
+		for len(ev.Placement) <= l.Member() {
+			ev.Placement = append(ev.Placement, gang.Member{})
+		}
+		ev.Placement[l.Member()] = gang.Member{Node: l.Node(), GPUs: l.GPUs(), Lane: l.ID()}
+		ev.Held = append(ev.Held, l.Member())
+	}
+	slices.Sort(ev.Held)
+	return ev, true
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -16,7 +18,7 @@ func keepsTwo(t *testing.T, seed uint64) *world {
 	w := newWorld(t, seed, 2, 2)
 	w.maxFinished = 2
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	return w
 }
 
@@ -42,9 +44,9 @@ func (w *world) recordsOfGangs() (n int) {
 func TestAnOldGangMovesToTheArchive(t *testing.T) {
 	w := keepsTwo(t, 800)
 	first := w.ends(1)[0]
-	want := w.core.View().status(w.core.gangs.get(first), true)
+	want := w.statusOf(w.core.gangs.Get(first), true)
 	w.ends(2)
-	w.until(2, "it has left Consul", func() bool { return w.core.gangs.get(first) == nil })
+	w.until(2, "it has left Consul", func() bool { return w.core.gangs.Get(first) == nil })
 	got := w.archived[first]
 	want.Lanes, want.GPUMillis, got.Lanes, got.GPUMillis = nil, 0, nil, 0 // its lane has closed since
 	if !reflect.DeepEqual(got, want) {
@@ -74,12 +76,12 @@ func TestACrashBetweenArchiveAndConsul(t *testing.T) {
 func TestAWrongClockRemovesNothing(t *testing.T) {
 	for ahead, want := range map[time.Duration]bool{0: true, -time.Minute: true, -91 * 24 * time.Hour: false} {
 		c := NewCore(Config{Rules: worldRules, Retention: 90 * 24 * time.Hour})
-		c.Step(simStart, Restored{})
+		c.Step(simStart, msg.Restored{})
 		for _, gpu := range []string{"a", "b", "c"} {
-			c.Step(simStart, DriverUp{UUIDs: []string{gpu}, ClockAhead: ahead})
+			c.Step(simStart, msg.DriverUp{UUIDs: []string{gpu}, ClockAhead: ahead})
 		}
-		out := c.Step(simStart.Add(ExpireEvery), Tick{})
-		removes := slices.ContainsFunc(out.Actions, func(a Action) bool { _, is := a.(ExpireGangs); return is })
+		out := c.Step(simStart.Add(retention.ExpireEvery), msg.Tick{})
+		removes := slices.ContainsFunc(out.Actions, func(a msg.Action) bool { _, is := a.(msg.ExpireGangs); return is })
 		if removes != want {
 			t.Errorf("with the nodes' clocks ahead by %s, what is old is removed: %t", ahead, removes)
 		}
@@ -90,7 +92,7 @@ func TestGangsWaitForAnArchiveThatIsAway(t *testing.T) {
 	w := keepsTwo(t, 802)
 	w.storeDown = true
 	w.ends(4)
-	w.until(2, "both failed", func() bool { return len(w.core.retention.unarchived) == 2 })
+	w.until(2, "both failed", func() bool { return w.counts["msg.GangArchived"] == 2 })
 	if n := w.recordsOfGangs(); n != 4 || len(w.archived) != 0 {
 		t.Errorf("Consul has %d, the archive %d", n, len(w.archived))
 	}
@@ -101,7 +103,7 @@ func TestGangsWaitForAnArchiveThatIsAway(t *testing.T) {
 // A limit is told, and the oldest go first.
 func TestTooManyGangsThatWaitForTheArchive(t *testing.T) {
 	core := NewCore(Config{Rules: worldRules, MaxQueue: 1, MaxFinished: 10})
-	in := Restored{Specs: make(map[gang.ID]*gang.Spec)}
+	in := msg.Restored{Specs: make(map[gang.ID]*gang.Spec)}
 	for i := range maxLeaving + 13 {
 		id := gang.NewID("x", [5]byte{0, 0, byte(i >> 16), byte(i >> 8), byte(i)})
 		in.Gangs = append(in.Gangs, &gang.Record{ID: id, State: gang.Failed, Seq: uint64(i + 1), Template: "ddim", GPUs: 1, Times: gang.Times{Ended: int64(i + 1)}})
@@ -109,23 +111,23 @@ func TestTooManyGangsThatWaitForTheArchive(t *testing.T) {
 	}
 	now := time.Unix(1_800_000_000, 0)
 	core.Step(now, in)
-	core.Step(now, NodesListed{})
-	core.Step(now.Add(warmUp), Tick{}) // from then on it decides
-	out := core.Step(now.Add(warmUp), Tick{})
+	core.Step(now, msg.NodesListed{})
+	core.Step(now.Add(warmUp), msg.Tick{}) // from then on it decides
+	out := core.Step(now.Add(warmUp), msg.Tick{})
 	faults, written := 0, 0
 	for _, a := range out.Actions {
 		switch a := a.(type) {
-		case Fault:
+		case msg.Fault:
 			faults++
 			if !mentions(a.Err.Error(), strconv.Itoa(maxLeaving)) {
 				t.Error(a.Err)
 			}
-		case ArchiveGang:
+		case msg.ArchiveGang:
 			written++
 		}
 	}
-	if faults != 3 || written != maxLeaving+3 || len(core.gangs.all()) != maxLeaving+10 || core.gangs.get(in.Gangs[2].ID) != nil || core.gangs.get(in.Gangs[3].ID) == nil {
-		t.Errorf("%d faults, %d on their way, %d are left", faults, written, len(core.gangs.all()))
+	if faults != 3 || written != maxLeaving+3 || len(core.gangs.All()) != maxLeaving+10 || core.gangs.Get(in.Gangs[2].ID) != nil || core.gangs.Get(in.Gangs[3].ID) == nil {
+		t.Errorf("%d faults, %d on their way, %d are left", faults, written, len(core.gangs.All()))
 	}
 }
 
@@ -133,7 +135,7 @@ func TestTheArchiveIsTidied(t *testing.T) {
 	w := keepsTwo(t, 803)
 	w.retention = time.Hour
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	w.ends(4)
 	w.until(2, "two are archived", func() bool { return len(w.archived) == 2 })
 	w.now = w.now.Add(time.Hour)
@@ -144,15 +146,15 @@ func TestTheArchiveIsTidied(t *testing.T) {
 func TestWhatLivesAgainStaysInTheArchive(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	core := NewCore(Config{Rules: worldRules, MaxQueue: 10, MaxFinished: 10, Retention: time.Hour})
-	in := Restored{Specs: make(map[gang.ID]*gang.Spec)}
+	in := msg.Restored{Specs: make(map[gang.ID]*gang.Spec)}
 	for i, accepted := range []time.Time{now.Add(-3 * time.Hour), now.Add(-2 * time.Hour), now} {
 		id := gang.NewID("x", [5]byte{byte(i)})
 		in.Gangs = append(in.Gangs, &gang.Record{ID: id, State: gang.Failed, Seq: uint64(i + 1), Template: "ddim", GPUs: 1, Accepted: gang.Millis(accepted), Times: gang.Times{Ended: gang.Millis(now)}})
 		in.Specs[id] = &gang.Spec{}
 	}
 	core.Step(now, in)
-	want := ExpireGangs{Before: now.Add(-time.Hour), Lives: map[gang.ID]bool{in.Gangs[0].ID: true, in.Gangs[1].ID: true}}
-	if out := core.Step(now, Tick{}); len(out.Actions) != 1 || !reflect.DeepEqual(out.Actions[0], want) {
+	want := msg.ExpireGangs{Before: now.Add(-time.Hour), Lives: map[gang.ID]bool{in.Gangs[0].ID: true, in.Gangs[1].ID: true}}
+	if out := core.Step(now, msg.Tick{}); len(out.Actions) != 1 || !reflect.DeepEqual(out.Actions[0], want) {
 		t.Errorf("it is told %+v, want %+v", out.Actions, want)
 	}
 }

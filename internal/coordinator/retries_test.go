@@ -25,22 +25,19 @@ func TestRetries_BoundConsecutiveFailuresWithoutProgress(t *testing.T) {
 			w.mute = true
 			spec := simSpec(8, 8)
 			spec.InfraRetries = 3
-			g := w.core.gangs.get(w.submit(spec))
+			g := w.core.gangs.Get(w.submit(spec))
 			for attempt := 1; attempt <= 4; attempt++ {
-				w.await(g.rec.ID, gang.Running)
+				w.await(g.ID(), gang.Running)
 				if c.checkpoint {
-					g.rec.Save(gang.Saved{Attempt: attempt, Step: attempt, GPUs: 8})
-					w.saved[g.rec.ID] = g.rec.Saved
+					w.core.gangs.Committed(g, gang.Saved{Attempt: attempt, Step: attempt, GPUs: 8})
+					w.saved[g.ID()] = g.Saved()
 				}
 				w.jump(c.ran)
-				w.core.fail(g, c.kind, "planted", nil)
-				for _, a := range w.core.out.Actions {
-					w.act(a)
-				}
+				w.transition(func() { w.core.stopper.Fail(g, c.kind, "planted", nil) })
 			}
-			w.until(2, "a verdict", func() bool { return g.rec.State == gang.Failed || g.rec.State == gang.Running })
-			if survived := g.rec.State == gang.Running; survived != c.survives {
-				t.Errorf("the gang is %s after %d counted failures", g.rec.State, g.rec.Failures)
+			w.until(2, "a verdict", func() bool { return g.State() == gang.Failed || g.State() == gang.Running })
+			if survived := g.State() == gang.Running; survived != c.survives {
+				t.Errorf("the gang is %s after %d counted failures", g.State(), g.Failures())
 			}
 		})
 	}

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/policy"
 )
@@ -10,16 +11,16 @@ import (
 // runAsTenant runs a gang of a template with run_as = "tenant", and returns its user and its lane.
 func (w *world) runAsTenant(tenant string) (gang.UnixUser, gang.LaneID) {
 	w.t.Helper()
-	spec, template, reply := simSpec(8, 8), Template{Version: w.version, RunAsTenant: true}, len(w.answers)+1
+	spec, template, reply := simSpec(8, 8), msg.Template{Version: w.version, RunAsTenant: true}, len(w.answers)+1
 	spec.Tenant, spec.Reuse, spec.RunAs = tenant, gang.ReuseAny, "forged"
 	template.Fill(&spec)
 	w.must(template.Admit(&spec))
-	w.tell(SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]Template{spec.Template: template}, Reply: reply})
+	w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: reply})
 	w.must(w.answers[reply].Err)
 	id := w.answers[reply].Statuses[0].ID
-	user := w.core.gangs.get(id).spec.RunAs
+	user := w.core.gangs.Get(id).Spec().RunAs
 	w.until(1, "success", func() bool { return w.state(id) == gang.Succeeded })
-	return user, w.core.gangs.get(id).rec.Members[0].Lane
+	return user, w.core.gangs.Get(id).Members()[0].Lane
 }
 
 func TestRunAs_EachTenantKeepsItsOwnUserAndLanes(t *testing.T) {
@@ -37,14 +38,14 @@ func TestRunAs_EachTenantKeepsItsOwnUserAndLanes(t *testing.T) {
 		t.Errorf("with a configured user, globex ran as %s in %s; its earlier lane is %s", user, lane, globexLane)
 	}
 	w.restart(1)
-	w.until(1, "deciding", func() bool { return w.core.deciding() })
+	w.until(1, "deciding", func() bool { return w.core.step.Deciding() })
 	if user, created := w.core.userIDs.Assign("acme"); user != acme || created {
 		t.Errorf("after a failover, acme has %s; newly assigned: %t", user, created)
 	}
 }
 
 func TestRunAs_RefusesVideos(t *testing.T) {
-	if err := (Template{RunAsTenant: true}).Admit(&gang.Spec{Video: "video_1"}); err == nil {
+	if err := (msg.Template{RunAsTenant: true}).Admit(&gang.Spec{Video: "video_1"}); err == nil {
 		t.Error("a video's gang was admitted")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -18,7 +19,7 @@ func saver(tier string, gpus, perNode int) gang.Spec {
 // steps has all keepers of a gang go on until the slowest has done so many steps.
 func (w *world) steps(id gang.ID, n int) {
 	w.t.Helper()
-	w.until(2, "so many steps", func() bool { return w.core.gangs.get(id).progress.Step >= n })
+	w.until(2, "so many steps", func() bool { return w.core.gangs.Get(id).Progress().Step >= n })
 }
 
 // victim is a gang that can save its state, and has done a step when a more urgent one
@@ -39,18 +40,18 @@ func TestAVictimSavesBeforeItStops(t *testing.T) {
 	w := ready(t, 40, 2, 2)
 	w.runSteps = 30
 	low, high := w.victim()
-	if w.state(low) != gang.Running || w.core.gangs.get(low).grace == nil {
+	if w.state(low) != gang.Running || !w.core.checkpoints.InGrace(w.core.gangs.Get(low)) {
 		t.Fatalf("it is %s, and should save what it did", w.state(low))
 	}
 	w.until(2, "success of both", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
-	rec := w.core.gangs.get(low).rec
+	rec := w.core.gangs.Get(low).Record()
 	if a := rec.Attempts[0]; a.Cause != "preempted" || a.Mode != string(scheduler.Graceful) || a.SavedStep < 2 || a.LostGPUMillis > 16*1000 {
 		t.Errorf("the first attempt is kept as %+v", a)
 	}
 	if w.counts["resumed"] != 2 {
 		t.Errorf("%d members went on from the checkpoint", w.counts["resumed"])
 	}
-	w.until(2, "its checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs.get(low).rec.Saves })
+	w.until(2, "its checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs.Get(low).Saves() })
 }
 
 // Who needed the room is cancelled while the victim still saves: it carries on, and
@@ -59,9 +60,9 @@ func TestAVictimCarriesOn(t *testing.T) {
 	w := ready(t, 41, 2, 2)
 	w.runSteps = 30
 	low, high := w.victim()
-	w.tell(CancelRequest{ID: high, Reply: 900})
+	w.tell(msg.CancelRequest{ID: high, Reply: 900})
 	w.until(2, "success", func() bool { return w.state(low) == gang.Succeeded })
-	if rec := w.core.gangs.get(low).rec; rec.Attempt != 1 {
+	if rec := w.core.gangs.Get(low).Record(); rec.Attempt != 1 {
 		t.Errorf("it took %d attempts", rec.Attempt)
 	}
 }
@@ -72,13 +73,13 @@ func TestAVictimWithLongStepsStopsAtOnce(t *testing.T) {
 	w.runSteps = 30
 	low, keepers := w.running(1, saver("background", 8, 8))
 	k := keepers[0]
-	w.tell(KeeperStep{Keeper: k.id(), Run: k.run, N: 40, RankStep: RankStep{I: 1, Millis: 26_000}})
+	w.tell(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 40, RankStep: msg.RankStep{I: 1, Millis: 26_000}})
 	w.now = w.now.Add(time.Second)
 	w.submit(tiered("interactive", 8, 8))
 	if w.state(low) != gang.Preempting {
 		t.Fatalf("it is %s", w.state(low))
 	}
-	if a := w.core.gangs.get(low).rec.Attempts[0]; a.Mode != string(scheduler.Hard) {
+	if a := w.core.gangs.Get(low).Attempts()[0]; a.Mode != string(scheduler.Hard) {
 		t.Errorf("the attempt is kept as %+v", a)
 	}
 }
@@ -93,16 +94,16 @@ func TestALostRankCostsSteps(t *testing.T) {
 			id := w.submit(saver("production", 16, 8))
 			w.until(2, "two checkpoints", func() bool { return len(w.saved[id]) == gang.MaxSaved })
 			newest := w.saved[id][0]
-			k := w.keepers[w.core.gangs.get(id).rec.Members[1].Lane]
+			k := w.keepers[w.core.gangs.Get(id).Members()[1].Lane]
 			if crash {
 				w.restart(2)
 			}
-			w.post(string(k.lane), KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
-			w.endKeeper(k, KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
+			w.post(string(k.lane), msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
+			w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
 			w.until(2, "the second attempt runs", func() bool {
-				return w.core.gangs.get(id) != nil && w.core.gangs.get(id).rec.Attempt == 2 && w.state(id) == gang.Running
+				return w.core.gangs.Get(id) != nil && w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running
 			})
-			if r := w.core.gangs.get(id).resumed; r == nil || r.Step < newest.Step {
+			if r := w.core.gangs.Get(id).Resumed(); r == nil || r.Step < newest.Step {
 				t.Errorf("it goes on from %+v; committed was %+v", r, newest)
 			}
 			w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
@@ -123,8 +124,8 @@ func TestWhatAGangSavedGoesWhenItIsCancelledWhileItWaits(t *testing.T) {
 	if len(w.saved[low]) == 0 {
 		t.Fatal("nothing of it was saved")
 	}
-	w.tell(CancelRequest{ID: low, Reply: 900})
-	w.until(2, "its checkpoints are gone", func() bool { return len(w.saved[low]) == 0 && !w.core.gangs.get(low).rec.Saves })
+	w.tell(msg.CancelRequest{ID: low, Reply: 900})
+	w.until(2, "its checkpoints are gone", func() bool { return len(w.saved[low]) == 0 && !w.core.gangs.Get(low).Saves() })
 }
 
 // A node is drained while a gang is at its end there. Its last step is saved, and once
@@ -135,19 +136,19 @@ func TestAGangAtItsEndIsNotThrownBack(t *testing.T) {
 		w.runSteps = 30
 		id, keepers := w.running(1, saver("production", 8, 8))
 		k := keepers[0]
-		w.tell(KeeperStep{Keeper: k.id(), Run: k.run, N: 30, RankStep: RankStep{I: done, Millis: 100}})
+		w.tell(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 30, RankStep: msg.RankStep{I: done, Millis: 100}})
 		view := w.view(0, 2)
 		if view.ID != k.node.id {
 			view = w.view(1, 2)
 		}
 		view.Draining, view.Eligible = true, false
-		w.tell(NodeChanged{view})
-		g := w.core.gangs.get(id)
-		if g.rec.State != gang.Running || g.grace == nil {
-			t.Fatalf("after step %d of 30 it is %s: %s", done, g.rec.State, g.rec.Why)
+		w.tell(msg.NodeChanged{Node: view})
+		g := w.core.gangs.Get(id)
+		if g.State() != gang.Running || !w.core.checkpoints.InGrace(g) {
+			t.Fatalf("after step %d of 30 it is %s: %s", done, g.State(), g.Why())
 		}
-		if done < 30 && (g.saving == nil || g.saving.step != 30) {
-			t.Errorf("after step 29 of 30 it saves %+v", g.saving)
+		if done < 30 && w.saving[g.Run()].step != 30 {
+			t.Errorf("after step 29 of 30 it saves %+v", w.saving[g.Run()])
 		}
 	}
 }
@@ -160,15 +161,15 @@ func TestAMuteGangSavesItsState(t *testing.T) {
 	spec := saver("background", 8, 8)
 	spec.Checkpoint.Every = time.Second
 	low := w.submit(spec)
-	w.until(1, "two checkpoints", func() bool { return len(w.core.gangs.get(low).rec.Saved) == gang.MaxSaved })
+	w.until(1, "two checkpoints", func() bool { return len(w.core.gangs.Get(low).Saved()) == gang.MaxSaved })
 	w.restart(1)
 	w.until(1, "a third", func() bool {
-		g := w.core.gangs.get(low)
-		return g != nil && len(g.rec.Saved) > 0 && g.rec.Saved[0].Step > gang.MaxSaved
+		g := w.core.gangs.Get(low)
+		return g != nil && len(g.Saved()) > 0 && g.Saved()[0].Step > gang.MaxSaved
 	})
 	high := w.submit(tiered("interactive", 8, 8))
-	w.until(1, "it has left", func() bool { return w.core.gangs.get(low).rec.EndedAttempt() != nil })
-	rec := w.core.gangs.get(low).rec
+	w.until(1, "it has left", func() bool { return w.core.gangs.Get(low).EndedAttempt() != nil })
+	rec := w.core.gangs.Get(low).Record()
 	if a := rec.Attempts[0]; a.Cause != "preempted" || a.SavedStep <= gang.MaxSaved || rec.Failures != 0 {
 		t.Errorf("after %d failures the first attempt is kept as %+v", rec.Failures, a)
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -22,22 +23,23 @@ func TestACheckpointCountsWhereAnotherWasOrdered(t *testing.T) {
 	w := ready(t, 90, 2, 2)
 	w.runSteps = 40
 	id, keepers := w.running(2, saver("background", 16, 8))
-	g := w.core.gangs.get(id)
+	g := w.core.gangs.Get(id)
 	w.now = w.now.Add(time.Second)
 	w.until(2, "a manifest is written, and nobody knows", func() bool {
-		return g.saving != nil && g.saving.phase == saveCommitting && len(w.saved[id]) > 0 && w.saved[id][0] == g.saving.of
+		commit := w.saving[g.Run()].commit
+		return commit != nil && len(w.saved[id]) > 0 && w.saved[id][0] == *commit
 	})
 	written := w.saved[id][0]
 	w.submit(tiered("interactive", 8, 8))
-	if g.grace == nil || g.saving.step <= written.Step {
-		t.Fatalf("it is %s, and saves step %d after %d", w.state(id), g.saving.step, written.Step)
+	if !w.core.checkpoints.InGrace(g) || w.saving[g.Run()].step <= written.Step {
+		t.Fatalf("it is %s, and saves step %d after %d", w.state(id), w.saving[g.Run()].step, written.Step)
 	}
 	k := keepers[0]
-	w.post(string(k.lane), KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
-	w.endKeeper(k, KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
-	w.until(2, "the second attempt", func() bool { return g.rec.Attempt == 2 })
-	if g.resumed == nil || *g.resumed != written {
-		t.Errorf("it goes on from %+v; committed was %+v", g.resumed, written)
+	w.post(string(k.lane), msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
+	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
+	w.until(2, "the second attempt", func() bool { return g.Attempt() == 2 })
+	if g.Resumed() == nil || *g.Resumed() != written {
+		t.Errorf("it goes on from %+v; committed was %+v", g.Resumed(), written)
 	}
 }
 
@@ -47,18 +49,18 @@ func TestAFailedGPUIsLeftWhateverIsCalledOff(t *testing.T) {
 	w := ready(t, 91, 2, 2)
 	w.runSteps = 40
 	id, keepers := w.running(2, saver("background", 16, 8))
-	g := w.core.gangs.get(id)
+	g := w.core.gangs.Get(id)
 	w.steps(id, 1)
 	w.now = w.now.Add(time.Second)
 	high := w.submit(tiered("interactive", 8, 8))
-	w.until(2, "its ranks wait at the step", func() bool { return g.saving != nil && g.saving.hold && g.saving.of.At > 0 })
+	w.until(2, "its ranks wait at the step", func() bool { return w.saving[g.Run()].hold && w.core.checkpoints.Uploading(g) })
 	gpus := keepers[1].node.gpus()
 	gpus[3].Healthy, gpus[3].Failed, gpus[3].Reason = false, true, "XID 79"
-	w.tell(Inventory{gpus})
-	w.tell(CancelRequest{ID: high, Reply: 900})
+	w.tell(msg.Inventory{GPUs: gpus})
+	w.tell(msg.CancelRequest{ID: high, Reply: 900})
 	w.pass(2 * time.Second)
-	if g.rec.Failures != 1 || w.state(id) == gang.Running {
-		t.Errorf("it is %s after %d failures: %s", w.state(id), g.rec.Failures, g.rec.Why)
+	if g.Failures() != 1 || w.state(id) == gang.Running {
+		t.Errorf("it is %s after %d failures: %s", w.state(id), g.Failures(), g.Why())
 	}
 }
 
@@ -67,13 +69,13 @@ func TestAFailedGPUIsLeftWhateverIsCalledOff(t *testing.T) {
 func TestWhatIsLeftOfAGangIsRemovedLater(t *testing.T) {
 	w := ready(t, 92, 1, 1)
 	id, _ := w.running(1, saver("production", 8, 8))
-	w.until(1, "a checkpoint", func() bool { return len(w.core.gangs.get(id).rec.Saved) > 0 })
+	w.until(1, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).Saved()) > 0 })
 	w.storeDown = true
-	w.tell(CancelRequest{ID: id, Reply: 900})
-	w.until(1, "a call that fails", func() bool { return w.state(id) == gang.Cancelled && w.counts["coordinator.SavedDropped"] > 0 })
+	w.tell(msg.CancelRequest{ID: id, Reply: 900})
+	w.until(1, "a call that fails", func() bool { return w.state(id) == gang.Cancelled && w.counts["msg.SavedDropped"] > 0 })
 	w.storeDown = false
 	w.pass(2 * dropAgain)
-	w.until(1, "its checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs.get(id).rec.Saves })
+	w.until(1, "its checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs.Get(id).Saves() })
 }
 
 // A runner that cannot go on at another size keeps what it did: its gang waits for the old
@@ -82,7 +84,7 @@ func TestARunnerThatCannotBeResizedLosesNothing(t *testing.T) {
 	w := ready(t, 93, 2, 2)
 	w.runSteps, w.rigid = 40, true
 	id, _ := w.running(2, elastic("background"))
-	g := w.core.gangs.get(id)
+	g := w.core.gangs.Get(id)
 	w.steps(id, 5)
 	w.now = w.now.Add(time.Second)
 	high := w.submit(tiered("interactive", 8, 8))
@@ -92,9 +94,9 @@ func TestARunnerThatCannotBeResizedLosesNothing(t *testing.T) {
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	if w.counts["refused its size"] != 1 {
-		t.Errorf("its runner refused another size %d times, in %d attempts", w.counts["refused its size"], g.rec.Attempt)
+		t.Errorf("its runner refused another size %d times, in %d attempts", w.counts["refused its size"], g.Attempt())
 	}
-	for _, a := range g.rec.Attempts[1:] {
+	for _, a := range g.Attempts()[1:] {
 		if a.SavedStep < 5 {
 			t.Errorf("after attempt %d only step %d was saved", a.N, a.SavedStep)
 		}
@@ -107,26 +109,26 @@ func TestNothingIsLostToGrow(t *testing.T) {
 	w.runSteps = 100_000
 	other, _ := w.running(2, tiered("production", 8, 8))
 	id, _ := w.running(2, elastic("production"))
-	g := w.core.gangs.get(id)
+	g := w.core.gangs.Get(id)
 	w.steps(id, 3)
 	w.storeDown = true
-	w.tell(CancelRequest{ID: other, Reply: 900})
-	w.until(2, "it is to grow", func() bool { return g.grace != nil })
+	w.tell(msg.CancelRequest{ID: other, Reply: 900})
+	w.until(2, "it is to grow", func() bool { return w.core.checkpoints.InGrace(g) })
 	for range 2 * gang.DefaultStallTimeout / time.Second {
 		w.now = w.now.Add(time.Second)
-		w.tell(Tick{})
+		w.tell(msg.Tick{})
 		for range 20 {
 			w.advance(2)
 		}
 	}
-	if g.rec.Attempt != 1 || w.state(id) != gang.Running {
-		t.Fatalf("it is %s in attempt %d: %s", w.state(id), g.rec.Attempt, g.rec.Why)
+	if g.Attempt() != 1 || w.state(id) != gang.Running {
+		t.Fatalf("it is %s in attempt %d: %s", w.state(id), g.Attempt(), g.Why())
 	}
-	done := g.progress.Step
+	done := g.Progress().Step
 	w.storeDown = false
-	w.until(2, "it has grown", func() bool { return g.rec.Members.GPUs() == 16 && w.state(id) == gang.Running })
-	if g.resumed == nil || g.resumed.Step < done {
-		t.Errorf("it had done %d steps, and goes on from %+v", done, g.resumed)
+	w.until(2, "it has grown", func() bool { return g.Members().GPUs() == 16 && w.state(id) == gang.Running })
+	if g.Resumed() == nil || g.Resumed().Step < done {
+		t.Errorf("it had done %d steps, and goes on from %+v", done, g.Resumed())
 	}
 }
 
@@ -135,16 +137,16 @@ func TestAKeeperThatWasAwayHearsWhatToSave(t *testing.T) {
 	w := ready(t, 95, 2, 2)
 	w.runSteps = 100_000
 	id, keepers := w.running(2, saver("production", 16, 8))
-	g, k := w.core.gangs.get(id), keepers[1]
+	g, k := w.core.gangs.Get(id), keepers[1]
 	w.steps(id, 2)
-	w.until(2, "none is being saved", func() bool { return g.saving == nil })
+	w.until(2, "none is being saved", func() bool { return w.saving[g.Run()].step == 0 })
 	k.cut = true
-	w.tell(KeeperGone{k.id()})
-	w.until(2, "one is to be saved", func() bool { return g.saving != nil })
+	w.tell(msg.KeeperGone{Keeper: k.id()})
+	w.until(2, "one is to be saved", func() bool { return w.saving[g.Run()].step != 0 })
 	began := w.now
 	k.cut = false
 	w.reconnect(k)
-	w.until(2, "a checkpoint", func() bool { return len(g.rec.Saved) > 0 && g.rec.Saved[0].At > began.UnixMilli() })
+	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 && g.Saved()[0].At > began.UnixMilli() })
 	if took := w.now.Sub(began); took > gang.DefaultStallTimeout/2 {
 		t.Errorf("it was saved after %s", took)
 	}
@@ -158,9 +160,9 @@ func TestIdleLanesOutliveALeader(t *testing.T) {
 	w.until(1, "success", func() bool { return w.state(first) == gang.Succeeded })
 	next := w.submit(simSpec(4, 4)) // it is in the way of the last one
 	w.until(1, "success", func() bool { return w.state(next) == gang.Succeeded })
-	lane := w.core.gangs.get(next).rec.Members[0].Lane
+	lane := w.core.gangs.Get(next).Members()[0].Lane
 	w.restart(1)
-	w.tell(Tick{}) // before anybody has spoken
+	w.tell(msg.Tick{}) // before anybody has spoken
 
 	for _, source := range []string{"nomad", "device node-0", "driver node-0"} { // faster than the keeper
 		for _, in := range w.mail[source] {
@@ -168,10 +170,10 @@ func TestIdleLanesOutliveALeader(t *testing.T) {
 		}
 		delete(w.mail, source)
 	}
-	w.until(1, "deciding", func() bool { return w.core.deciding() })
+	w.until(1, "deciding", func() bool { return w.core.step.Deciding() })
 	last := w.submit(simSpec(4, 4))
 	w.until(1, "success of the last", func() bool { return w.state(last) == gang.Succeeded })
-	if m := w.core.gangs.get(last).rec.Members[0]; m.Lane != lane {
+	if m := w.core.gangs.Get(last).Members()[0]; m.Lane != lane {
 		t.Errorf("lane %s was idle, and it ran in %s", lane, m.Lane)
 	}
 }
@@ -180,15 +182,15 @@ func TestIdleLanesOutliveALeader(t *testing.T) {
 func TestACheckpointWaitsForAnotherReasonToDecide(t *testing.T) {
 	w := ready(t, 97, 1, 1)
 	w.runSteps = 40
-	g := w.core.gangs.get(w.submit(saver("production", 8, 8)))
-	w.until(1, "a checkpoint that is being committed", func() bool { return g.saving != nil && g.saving.phase == saveCommitting })
+	g := w.core.gangs.Get(w.submit(saver("production", 8, 8)))
+	w.until(1, "a checkpoint that is being committed", func() bool { return w.saving[g.Run()].commit != nil })
 	var told []scheduler.Event
-	w.core.cfg.Applied = func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) { told = append(told, ev) }
-	w.tell(KeeperCommitted{Keeper: g.lanes[0].keeper(), Run: g.run(), Step: g.saving.step})
+	w.onRound = func(ev scheduler.Event) { told = append(told, ev) }
+	w.tell(msg.KeeperCommitted{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Step: w.saving[g.Run()].step})
 	if len(told) > 0 {
 		t.Errorf("the engine decided on %+v", told)
 	}
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 	if len(told) != 1 {
 		t.Errorf("at the next tick the engine decided on %+v", told)
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -14,9 +15,32 @@ type simSaving struct {
 	resume *gang.Saved
 }
 
+// orderedSave is a checkpoint in progress, as the core's orders show it. It is zero if there is none.
+type orderedSave struct {
+	step   int
+	hold   bool
+	commit *gang.Saved // nil until the commit is ordered
+}
+
+// trackSave updates w.saving from an action or an input.
+func (w *world) trackSave(message any) {
+	switch m := message.(type) {
+	case msg.SaveRun:
+		w.saving[m.Run] = orderedSave{step: m.Step, hold: m.Hold}
+	case msg.CommitRun:
+		s := w.saving[m.Run]
+		s.commit = &m.Saved
+		w.saving[m.Run] = s
+	case msg.KeeperCommitted:
+		if w.saving[m.Run].step == m.Step {
+			delete(w.saving, m.Run)
+		}
+	}
+}
+
 // askedToSave takes an order to save.
-func (w *world) askedToSave(k *simKeeper, a SaveRun) {
-	if k.state != KeeperBusy || k.run != a.Run || k.hung {
+func (w *world) askedToSave(k *simKeeper, a msg.SaveRun) {
+	if k.state != msg.KeeperBusy || k.run != a.Run || k.hung {
 		return
 	}
 	if w.onSave != nil {
@@ -29,7 +53,7 @@ func (w *world) askedToSave(k *simKeeper, a SaveRun) {
 	}
 	if a.Step <= k.steps && a.Step != k.saving.at {
 		k.saving.at, k.saving.hold = 0, false
-		w.post(string(k.lane), KeeperMissed{Keeper: k.id(), Run: k.run, Done: k.steps})
+		w.post(string(k.lane), msg.KeeperMissed{Keeper: k.id(), Run: k.run, Done: k.steps})
 		return
 	}
 	k.saving.at, k.saving.hold = a.Step, a.Hold
@@ -49,23 +73,23 @@ func (w *world) savesStep(k *simKeeper) {
 // care.
 func (w *world) savesAtOnce(k *simKeeper, step int) {
 	if w.rng.IntN(5) == 0 {
-		w.post(string(k.lane), KeeperCommitted{Keeper: k.id(), Run: k.run, Step: step, Err: "no process of it handles SIGUSR1"})
+		w.post(string(k.lane), msg.KeeperCommitted{Keeper: k.id(), Run: k.run, Step: step, Err: "no process of it handles SIGUSR1"})
 		return
 	}
 	w.storesShards(k, step)
 }
 
 func (w *world) storesShards(k *simKeeper, step int) {
-	said := KeeperSaved{Keeper: k.id(), Run: k.run, Step: step, Model: "m"}
+	said := msg.KeeperSaved{Keeper: k.id(), Run: k.run, Step: step, Model: "m"}
 	for i := range k.uuids {
-		said.Shards = append(said.Shards, Shard{Rank: k.first + i, Key: "shard"})
+		said.Shards = append(said.Shards, msg.Shard{Rank: k.first + i, Key: "shard"})
 	}
 	w.post(string(k.lane), said)
 }
 
 // commits has member 0 write a manifest, of all ranks, and remove old ones.
-func (w *world) commits(k *simKeeper, a CommitRun) {
-	if k.state != KeeperBusy || k.run != a.Run || k.hung {
+func (w *world) commits(k *simKeeper, a msg.CommitRun) {
+	if k.state != msg.KeeperBusy || k.run != a.Run || k.hung {
 		return
 	}
 	for i, s := range a.Shards {
@@ -73,7 +97,7 @@ func (w *world) commits(k *simKeeper, a CommitRun) {
 			w.t.Fatalf("a checkpoint of %v, which has %d ranks, is made of %+v\n%s", a.Run, k.world, a.Shards, w.tail())
 		}
 	}
-	said := KeeperCommitted{Keeper: k.id(), Run: a.Run, Step: a.Saved.Step}
+	said := msg.KeeperCommitted{Keeper: k.id(), Run: a.Run, Step: a.Saved.Step}
 	if w.storeDown {
 		said.Err = "the store does not answer"
 	} else {
@@ -84,7 +108,7 @@ func (w *world) commits(k *simKeeper, a CommitRun) {
 }
 
 // goesOn: a run begins where a checkpoint was committed, and all members at the same.
-func (w *world) goesOn(k *simKeeper, a StartRun) {
+func (w *world) goesOn(k *simKeeper, a msg.StartRun) {
 	k.saving, k.steps = simSaving{resume: a.Resume}, 0
 	if a.Resume == nil {
 		return
@@ -105,16 +129,16 @@ func (w *world) goesOn(k *simKeeper, a StartRun) {
 		w.t.Fatalf("%v is to go on from %+v; committed are %+v\n%s", a.Run, a.Resume, w.saved[a.Run.Gang], w.tail())
 	}
 	for _, o := range w.keepers {
-		if o != k && o.run == a.Run && o.state == KeeperBusy && (o.saving.resume == nil || *o.saving.resume != *a.Resume) {
+		if o != k && o.run == a.Run && o.state == msg.KeeperBusy && (o.saving.resume == nil || *o.saving.resume != *a.Resume) {
 			w.t.Fatalf("members of %v go on from %+v and %+v\n%s", a.Run, o.saving.resume, a.Resume, w.tail())
 		}
 	}
 }
 
 // find and drop are calls to the blob store.
-func (w *world) find(a FindSaved) {
+func (w *world) find(a msg.FindSaved) {
 	if w.storeDown {
-		w.post("call "+string(a.Run.Gang), SavedFound{Run: a.Run, Err: errors.New("the store does not answer")})
+		w.post("call "+string(a.Run.Gang), msg.SavedFound{Run: a.Run, Err: errors.New("the store does not answer")})
 		return
 	}
 	var found []gang.Saved
@@ -123,14 +147,14 @@ func (w *world) find(a FindSaved) {
 			found = append(found, s)
 		}
 	}
-	w.post("call "+string(a.Run.Gang), SavedFound{Run: a.Run, Saved: found})
+	w.post("call "+string(a.Run.Gang), msg.SavedFound{Run: a.Run, Saved: found})
 }
 
-func (w *world) drop(a DropSaved) {
+func (w *world) drop(a msg.DropSaved) {
 	if w.storeDown {
-		w.post("call "+string(a.Gang), SavedDropped{Gang: a.Gang, Err: errors.New("the store does not answer")})
+		w.post("call "+string(a.Gang), msg.SavedDropped{Gang: a.Gang, Err: errors.New("the store does not answer")})
 		return
 	}
 	delete(w.saved, a.Gang)
-	w.post("call "+string(a.Gang), SavedDropped{Gang: a.Gang})
+	w.post("call "+string(a.Gang), msg.SavedDropped{Gang: a.Gang})
 }

@@ -26,11 +26,11 @@ func TestSecrets_LastOnlyUntilTheGangEnds(t *testing.T) {
 	w := keepsTwo(t, 810)
 	id := w.submit(specWithSecret())
 	w.restart(2)
-	g := w.core.gangs.get(id)
-	if g.spec.Overrides.ForKeeper().Env["HF_TOKEN"] != secretValue {
+	g := w.core.gangs.Get(id)
+	if g.Spec().Overrides.ForKeeper().Env["HF_TOKEN"] != secretValue {
 		t.Fatal("the secret did not survive a failover")
 	}
-	shown := fmt.Sprintf("%s %s %+v %#[3]v", gang.Encode(w.core.View().status(g, true)), gang.Canonical([]gang.Spec{*g.spec}), g.spec.Overrides)
+	shown := fmt.Sprintf("%s %s %+v %#[3]v", gang.Encode(w.statusOf(g, true)), gang.Canonical([]gang.Spec{*g.Spec()}), g.Spec().Overrides)
 	if strings.Contains(shown, secretValue) {
 		t.Errorf("the secret shows in %s", shown)
 	}
@@ -39,7 +39,7 @@ func TestSecrets_LastOnlyUntilTheGangEnds(t *testing.T) {
 		t.Error("Consul still has the secret")
 	}
 	w.ends(2)
-	w.until(2, "archived", func() bool { return w.core.gangs.get(id) == nil })
+	w.until(2, "archived", func() bool { return w.core.gangs.Get(id) == nil })
 	if got := w.archived[id]; bytes.Contains(gang.Encode(got), []byte(secretValue)) || !slices.Equal(got.Spec.SecretNames(), []string{"HF_TOKEN"}) {
 		t.Errorf("archived %s", gang.Encode(got))
 	}

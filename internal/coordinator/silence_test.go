@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -20,28 +21,28 @@ func autonomousWorld(t *testing.T, nodes int) *world {
 func (w *world) disconnect(keepers ...*simKeeper) {
 	for _, k := range keepers {
 		k.cut, k.node.silent = true, true
-		w.tell(HostSilent{k.node.uuids})
-		w.tell(KeeperGone{k.id()})
+		w.tell(msg.HostSilent{UUIDs: k.node.uuids})
+		w.tell(msg.KeeperGone{Keeper: k.id()})
 	}
 }
 
 func (w *world) heal(k *simKeeper) {
 	k.cut, k.node.silent = false, false
-	w.tell(HostHeard{k.node.uuids})
-	w.tell(KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume})
+	w.tell(msg.HostHeard{UUIDs: k.node.uuids})
+	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume})
 }
 
 // wait lets only time pass.
 func (w *world) wait(d time.Duration) {
 	for range d / time.Second {
 		w.now = w.now.Add(time.Second)
-		w.tell(Tick{})
+		w.tell(msg.Tick{})
 	}
 }
 
 func (w *world) wantRunning(id gang.ID) {
 	w.t.Helper()
-	if rec := w.core.gangs.get(id).rec; rec.State != gang.Running || rec.Attempt != 1 {
+	if rec := w.core.gangs.Get(id).Record(); rec.State != gang.Running || rec.Attempt != 1 {
 		w.t.Fatalf("the gang is %s in attempt %d: %s", rec.State, rec.Attempt, rec.Why)
 	}
 }
@@ -62,7 +63,13 @@ func TestSilence_LostAfter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := autonomousWorld(t, 2)
-			w.core.cfg.NodeTimeout, w.core.cfg.Rules.Tiers = c.nodeTimeout, []scheduler.Tier{{Name: c.tier, LostAfter: c.ofTier}}
+			w.nodeTimeout = c.nodeTimeout
+			w.failOver()
+			w.setTiers(func(tier *scheduler.Tier) {
+				if tier.Name == c.tier {
+					tier.LostAfter = c.ofTier
+				}
+			})
 			spec := simSpec(8, 8)
 			spec.Tier, spec.LostAfter = c.tier, c.own
 			id, keepers := w.running(2, spec)
@@ -94,7 +101,7 @@ func TestSilence_ProgressOutweighsIt(t *testing.T) {
 	id, keepers := w.running(2, spec)
 	w.disconnect(keepers[1])
 	for step := range 600 {
-		w.tell(KeeperStep{Keeper: keepers[0].id(), Run: keepers[0].run, N: w.runSteps, RankStep: RankStep{Rank: keepers[0].first, I: step + 100}})
+		w.tell(msg.KeeperStep{Keeper: keepers[0].id(), Run: keepers[0].run, N: w.runSteps, RankStep: msg.RankStep{Rank: keepers[0].first, I: step + 100}})
 		w.wait(time.Second)
 	}
 	w.wantRunning(id)
@@ -110,14 +117,14 @@ func TestSilence_APeerFails(t *testing.T) {
 		if silentFirst {
 			w.disconnect(keepers[1])
 		}
-		w.tell(KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: ClassPeerLost, Retryable: true})
+		w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
 		w.disconnect(keepers[1])
 		w.wait(reconnectGrace)
 		w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
-		if blamed := w.core.gangs.get(id).rec.Attempts[0].Members[0].Node; blamed != keepers[1].node.id {
+		if blamed := w.core.gangs.Get(id).Attempts()[0].Members[0].Node; blamed != keepers[1].node.id {
 			t.Errorf("%s is blamed", blamed)
 		}
-		if why := w.core.gangs.get(id).rec.Attempts[0].Why; !strings.Contains(why, ClassPeerLost) {
+		if why := w.core.gangs.Get(id).Attempts()[0].Why; !strings.Contains(why, msg.ClassPeerLost) {
 			t.Errorf("the reason omits the evidence for a restart before lost_after: %s", why)
 		}
 	}
@@ -165,7 +172,7 @@ func TestSilence_GPUsWaitForEvidence(t *testing.T) {
 		"the keeper returns": (*world).heal,
 		"the node reboots": func(w *world, k *simKeeper) {
 			delete(w.keepers, k.lane)
-			w.tell(DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+			w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
 		},
 		"Nomad sees the exit": func(w *world, k *simKeeper) { w.endKeeper(k, nil) },
 	} {
@@ -175,12 +182,12 @@ func TestSilence_GPUsWaitForEvidence(t *testing.T) {
 			k := keepers[0]
 			w.disconnect(k)
 			w.wait(2 * time.Minute)
-			charged := w.core.gangs.get(id).rec.GPUMillis
-			w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Lost: true}})
-			w.tell(HostHeard{k.node.uuids})
-			w.tell(DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
+			charged := w.core.gangs.Get(id).Record().GPUMillis
+			w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Lost: true}})
+			w.tell(msg.HostHeard{UUIDs: k.node.uuids})
+			w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
 			w.wait(time.Hour)
-			if rec := w.core.gangs.get(id).rec; rec.State != gang.Queued || charged == 0 || rec.GPUMillis != charged {
+			if rec := w.core.gangs.Get(id).Record(); rec.State != gang.Queued || charged == 0 || rec.GPUMillis != charged {
 				t.Fatalf("the gang is %s, and was charged %d and then %d", rec.State, charged, rec.GPUMillis)
 			}
 			k.node.silent = false
@@ -195,7 +202,7 @@ func TestSilence_ARebootNeedsNoTimeout(t *testing.T) {
 	id, keepers := w.running(2, simSpec(8, 8))
 	w.disconnect(keepers[0])
 	delete(w.keepers, keepers[0].lane)
-	w.tell(DriverUp{UUIDs: keepers[0].node.uuids, LiveLanes: []gang.LaneID{}})
+	w.tell(msg.DriverUp{UUIDs: keepers[0].node.uuids, LiveLanes: []gang.LaneID{}})
 	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 }
 
@@ -204,9 +211,9 @@ func TestSilence_AWritableVolumeIsNeverShared(t *testing.T) {
 	w.writesVolume = true
 	id, keepers := w.running(2, simSpec(16, 8))
 	w.disconnect(keepers[1])
-	w.tell(KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: ClassPeerLost, Retryable: true})
+	w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
 	stopped := w.now.Add(2 * time.Minute)
-	w.until(2, "the next attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 })
+	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 	if !w.now.After(stopped) {
 		t.Errorf("it began %s before the cut-off member stopped", stopped.Sub(w.now))
 	}
@@ -237,7 +244,7 @@ func TestSilence_AReleasedKeeperStopsWithoutSpendingARetry(t *testing.T) {
 func TestSilence_BeforeAdmissionRequeuesWithoutARetry(t *testing.T) {
 	w := ready(t, 35, 2, 2)
 	id := w.submit(simSpec(8, 8))
-	w.tell(HostSilent{w.core.gangs.get(id).lanes[0].rec.UUIDs})
+	w.tell(msg.HostSilent{UUIDs: w.core.gangs.Get(id).Lanes()[0].UUIDs()})
 	w.wait(reconnectGrace)
 	w.wantVerdict(id, failure.NodeExcluded, gang.PartyNode, 0)
 }
@@ -246,15 +253,15 @@ func TestIdleLane_SurvivesARestartOfTheNomadClient(t *testing.T) {
 	w := autonomousWorld(t, 1)
 	w.laneIdle, w.runSteps = time.Hour, 1
 	w.restart(2)
-	w.until(2, "deciding", w.core.deciding)
+	w.until(2, "deciding", w.core.step.Deciding)
 	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
 	k := w.keepersInOrder()[0]
-	w.tell(DriverDown{k.node.uuids})
+	w.tell(msg.DriverDown{UUIDs: k.node.uuids})
 	w.wait(time.Minute)
 	w.disconnect(k)
 	w.wait(time.Minute)
-	if l := w.core.lanes.get(k.lane); l.rec.State != gang.LaneIdle {
-		t.Errorf("the lane is %s: %s", l.rec.State, l.rec.Why)
+	if l := w.core.lanes.Get(k.lane); l.State() != gang.LaneIdle {
+		t.Errorf("the lane is %s: %s", l.State(), l.Why())
 	}
 }
 
@@ -269,8 +276,8 @@ func TestSilence_LongDeadNodesAreNoOutage(t *testing.T) {
 	}
 	w.wait(time.Hour)
 	w.restart(2)
-	w.until(2, "deciding", w.core.deciding)
-	if w.wait(outageCheckInterval); w.core.inOutage() {
+	w.until(2, "deciding", w.core.step.Deciding)
+	if w.wait(outageCheckInterval); w.core.liveness.InOutage() {
 		t.Error("nodes that died before the failover delay lost_after")
 	}
 }
@@ -278,7 +285,7 @@ func TestSilence_LongDeadNodesAreNoOutage(t *testing.T) {
 func TestSilence_LeavingTheNodePoolIsNoEvidence(t *testing.T) {
 	w := autonomousWorld(t, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
-	w.tell(NodeRemoved{ID: keepers[0].node.id})
+	w.tell(msg.NodeRemoved{ID: keepers[0].node.id})
 	w.disconnect(keepers[0])
 	w.wait(time.Minute)
 	w.wantRunning(id)
@@ -299,8 +306,8 @@ func TestFailover_ADrainDuringTheOutageSpendsNoRetry(t *testing.T) {
 	k := keepers[0]
 	delete(w.keepers, k.lane)
 	w.restart(2)
-	w.tell(DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
-	w.tell(LaneJobsListed{Jobs: []LaneJob{{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Stopped: true}}})
+	w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+	w.tell(msg.LaneJobsListed{Jobs: []msg.LaneJob{{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Stopped: true}}})
 	w.await(id, gang.Running)
 	w.wantFailures(id, 0)
 }

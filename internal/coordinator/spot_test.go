@@ -4,13 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // isSpot has a node's driver say that it may be taken away, and when, if it is known.
-func (w *world) isSpot(n *simNode, notice *SpotNotice) {
-	w.tell(DriverUp{UUIDs: n.uuids, Spot: true, Notice: notice})
+func (w *world) isSpot(n *simNode, notice *msg.SpotNotice) {
+	w.tell(msg.DriverUp{UUIDs: n.uuids, Spot: true, Notice: notice})
 }
 
 // A gang saves its state and leaves a node before that is taken away; nothing new
@@ -20,7 +21,7 @@ func TestAGangLeavesASpotNodeInTime(t *testing.T) {
 	w.runSteps = 60
 	w.laneIdle = time.Hour
 	w.boot(3)
-	w.until(3, "deciding", func() bool { return w.core.deciding() })
+	w.until(3, "deciding", func() bool { return w.core.step.Deciding() })
 	for _, n := range w.nodes {
 		w.isSpot(n, nil)
 	}
@@ -29,15 +30,15 @@ func TestAGangLeavesASpotNodeInTime(t *testing.T) {
 	w.steps(id, 1)
 	left := w.nodes[1]
 	goneAt := w.now.Add(30 * time.Second)
-	w.isSpot(left, &SpotNotice{Left: 30 * time.Second, Reason: "the price rose"})
-	if w.state(id) != gang.Running || w.core.gangs.get(id).grace == nil {
+	w.isSpot(left, &msg.SpotNotice{Left: 30 * time.Second, Reason: "the price rose"})
+	if w.state(id) != gang.Running || !w.core.checkpoints.InGrace(w.core.gangs.Get(id)) {
 		t.Fatalf("it is %s, and should save what it did", w.state(id))
 	}
-	w.until(3, "the second attempt runs", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 && w.state(id) == gang.Running })
+	w.until(3, "the second attempt runs", func() bool { return w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running })
 	if !w.now.Before(goneAt) {
 		t.Errorf("it left %s too late", w.now.Sub(goneAt))
 	}
-	rec := w.core.gangs.get(id).rec
+	rec := w.core.gangs.Get(id).Record()
 	if a := rec.Attempts[0]; a.Cause != string(scheduler.Spot) || a.Mode != string(scheduler.Graceful) || a.SavedStep == 0 || rec.Failures != 0 {
 		t.Errorf("after %d failures the first attempt is kept as %+v", rec.Failures, a)
 	}
@@ -64,15 +65,15 @@ func TestWhatASpotNodeTakesWithItIsNoFailure(t *testing.T) {
 	w.runSteps = 60
 	id := w.submit(simSpec(8, 8)) // it cannot save, and began before the node was known to be one
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	k := w.keepers[w.core.gangs.get(id).rec.Members[0].Lane]
-	w.isSpot(k.node, &SpotNotice{Left: time.Second, Reason: "the price rose"})
+	k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
+	w.isSpot(k.node, &msg.SpotNotice{Left: time.Second, Reason: "the price rose"})
 	if w.state(id) != gang.Running {
 		t.Fatalf("it is %s, and can run until the node is gone", w.state(id))
 	}
 	w.cut(k.node)
-	w.tell(HostSilent{k.node.uuids})
+	w.tell(msg.HostSilent{UUIDs: k.node.uuids})
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-	rec := w.core.gangs.get(id).rec
+	rec := w.core.gangs.Get(id).Record()
 	if a := rec.Attempts[0]; a.Cause != string(scheduler.Spot) || rec.Failures != 0 || len(rec.Avoid) != 0 {
 		t.Errorf("after %d failures, avoiding %v, the first attempt is kept as %+v", rec.Failures, rec.Avoid, a)
 	}
@@ -89,7 +90,7 @@ func TestOnlySaversRunOnSpotNodes(t *testing.T) {
 			t.Errorf("a gang that can save its state (%t) is %s", spec.Checkpoint != nil, w.state(id))
 		}
 	}
-	if m := w.core.gangs.get(other).rec.Members; m[0].Node != w.nodes[1].id {
+	if m := w.core.gangs.Get(other).Members(); m[0].Node != w.nodes[1].id {
 		t.Errorf("a gang that cannot save its state runs on %+v", m)
 	}
 }

@@ -2,60 +2,81 @@ package coordinator
 
 import (
 	"fmt"
-	"time"
+	"slices"
 
-	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/autoscale"
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
+	"github.com/gangd/gangd/internal/coordinator/checks"
+	"github.com/gangd/gangd/internal/coordinator/estimates"
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/liveness"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/quarantine"
+	"github.com/gangd/gangd/internal/coordinator/retention"
+	"github.com/gangd/gangd/internal/coordinator/stats"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-var zeroTime time.Time
+// stopper ends attempts and closes lanes. It is the lowest layer of the transitions that span owners.
+type stopper struct {
+	cfg         *Config
+	step        *step.Step
+	engine      *feed.Engine
+	gangs       *gangs.Table
+	queue       *gangs.Queue
+	lanes       *lanes.Pool
+	checkpoints *checkpoints.Manager
+	results     *gangs.Publisher
+	nodes       *nodes.Registry
+	quarantine  *quarantine.Set
+	liveness    *liveness.Monitor
+	health      *checks.Health
+	checks      *checks.Required
+	stats       *stats.Stats
+	pools       *autoscale.Autoscaler
+	estimator   *estimates.Estimator
+	retention   *retention.Archiver
+	reclaims    *autoscale.Reclaims
+	warmups     *warmupAdapter
+}
 
-// stop ends the present attempt of a gang: preempting and recovering lead back
-// into the queue, stopping leads to the target. Of is the lane of the member
-// that it came from, nil where it came from none.
-func (c *Core) stop(g *entry, to, target gang.State, why string, of *lane) {
-	if g.noSpec && (to == gang.Preempting || to == gang.Recovering) {
+// stop ends a gang's current attempt. Preempting and Recovering lead back to the queue, and
+// Stopping leads to target. of is the lane that caused the stop, or nil.
+func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *lanes.Lane) {
+	if g.SpecLost() && (to == gang.Preempting || to == gang.Recovering) {
 		to, target = gang.Stopping, gang.Failed
 		why += "; cannot retry because the specification is missing from Consul"
 	}
-	if g.rec.State == to || !c.move(g, to) {
+	if !st.gangs.Stop(g, to, target, why, of) {
 		return
 	}
-	g.rec.Target, g.rec.Why = target, clip(why)
-	g.rec.Artifact, g.rec.Thumbnail, g.rec.Outputs = nil, nil, nil // an attempt's own, and it is over
-	c.note("stopping attempt", "gang", g.rec.ID, "attempt", g.rec.Attempt, "state", to, "why", g.rec.Why)
-	c.countRun(g)
-	if g.rec.EndedAttempt() == nil {
-		c.keepAttempt(g, g.rec.Why, of)
+	st.checkpoints.Stopped(g)
+	for _, l := range g.Lanes() {
+		st.vacate(g, l, why)
 	}
-	g.grace = nil
-	c.engine.ending(g)
-	if to == gang.Stopping && g.teardown == teardownYield {
-		g.teardown = teardownPrompt
-	}
-	for _, l := range g.lanes {
-		c.vacate(g, l, why)
-	}
-	c.settle(g)
+	st.settle(g)
 }
 
-// obeyStop ends an attempt because the engine wants its GPUs, or wants it to run
-// elsewhere or at another size. One that ends already gives them back anyhow.
-func (c *Core) obeyStop(d scheduler.Stop) {
-	g := c.gangs.active(Run{d.ID, d.Attempt})
-	if g == nil {
-		return
+// Preempt carries out a stop decision, and requeues the gang.
+func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode) {
+	// The engine counts on a victim's weights staying loaded. The keeper kills ranks that do not yield.
+	keepWarm := !g.Plain() && (d.Cause == scheduler.Preempted || d.Cause == scheduler.Resized)
+	if mode == scheduler.Hard && !keepWarm {
+		st.gangs.KillOnStop(g)
 	}
-	if d.Mode == scheduler.Graceful {
-		c.saveAndStop(g, d)
-		return
+	st.stop(g, gang.Preempting, "", st.whyStopped(g, d), nil)
+	if st.gangs.Preempted(g, d, mode) {
+		st.stats.Preempted(g, d.Cause)
 	}
-	c.stopAsDecided(g, d, scheduler.Hard)
 }
 
-func (c *Core) whyStopped(g *entry, d scheduler.Stop) string {
-	var why string
+func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
+	why := "preempted"
 	switch d.Cause {
 	case scheduler.Resized:
 		why = fmt.Sprintf("stopped to resize to %d GPUs", d.To)
@@ -67,176 +88,154 @@ func (c *Core) whyStopped(g *entry, d scheduler.Stop) string {
 		why = "stopped by a spot termination notice"
 	case causeBudget:
 		why = "stopped because a budget is used up"
-	case causeSignalExit:
-		why = g.interruption
-	case leaveSlow:
-		why = "stopped to migrate off a straggler GPU: " + g.grace.why
-	default:
-		why = "preempted"
+	case checkpoints.CauseSignalExit, checkpoints.CauseStraggler:
+		why = st.checkpoints.StopReason(g)
 	}
-	if by := c.gangs.get(d.For); by != nil {
+	if by := st.gangs.Get(d.For); by != nil {
 		// Tenants read this text, so the ID goes in Attempt.For, where it can be redacted.
-		why += fmt.Sprintf(", to free GPUs for another gang (tier %s, %d GPUs)", by.rec.Tier, by.rec.GPUs)
+		why += fmt.Sprintf(", to free GPUs for another gang (tier %s, %d GPUs)", by.Tier(), by.GPUs())
 	}
 	return why
 }
 
-// unfit: a lane will not become ready. The gang is stopped whole, and avoids
-// the node.
-func (c *Core) unfit(l *lane, why string) {
-	if g := c.gangs.active(l.laneRun()); g != nil {
-		c.fail(g, failure.NotReady, fmt.Sprintf("member %d was not ready: %s", l.rec.Member, why), l)
-	}
-}
-
-// lost: a lane that was busy is gone.
-func (c *Core) lost(l *lane, why string) {
-	g := c.gangs.active(l.laneRun())
-	if g == nil || l.reached >= partDone {
-		return
-	}
-	why = c.describeLoss(l, why)
-	if l.unlisted {
-		c.endedByNomad(l, why+"; its Nomad job is gone")
-		return
-	}
-	if !c.nodes.Leaving(l.rec.UUIDs) {
-		c.fail(g, c.lossKind(l), why, l)
-		return
-	}
-	// Its node was to be taken away, and the gang could not save its state in time:
-	// that is no failure. The next attempt may begin at once.
-	c.keepAttempt(g, clip(why), l)
-	kept := g.rec.EndedAttempt()
-	kept.Cause, kept.Mode = string(scheduler.Spot), string(scheduler.Hard)
-	c.stats.preempted(g, kept.Cause)
-	c.stop(g, gang.Preempting, "", why, l)
-}
-
-func (c *Core) describeLoss(l *lane, why string) string {
-	return fmt.Sprintf("member %d on %s was lost: %s", l.rec.Member, c.nodes.Name(l.rec.Node), why)
-}
-
-// endedByNomad: an operator, or Nomad itself, ended a lane. That is no failure
-// of the gang. Its peers may have been quicker to say that they lost one; what
-// gangd itself had Nomad end is no news.
-func (c *Core) endedByNomad(l *lane, why string) {
-	g := c.gangs.ofRun(l.laneRun())
+// vacate removes a stopping gang from one of its lanes, and keeps the lane open if possible.
+func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 	switch {
-	case g == nil || l.reached >= partDone:
-	case c.gangs.active(l.laneRun()) != nil && l.rec.State != gang.LaneClosing:
-		c.stop(g, gang.Preempting, "", why, l)
-	case g.cause == causeGuessed && l.purge == purgeNone:
-		c.acquit(g, l, "", why)
+	case l.Run() != g.Run(): // it has left
+	case l.Switching() && l.Order() == lanes.OrderNone:
+		st.vacated(l) // it runs nothing, and finishes its switch for the next gang
+	case g.Kills(l) || l.Stage() < lanes.Ready || l.WaitsForStore() && !l.Prefetching() || !st.lanes.Reusable(l):
+		st.endLane(l, why)
+	case l.Stage() == lanes.Done || l.Order() == lanes.OrderNone:
+		st.vacated(l)
+	default:
+		st.lanes.BeginYield(l, why)
+		st.step.Act(st.gangs.YieldOrder(l))
 	}
 }
 
-// preempted: Nomad takes a lane's room for a job of more priority. The gang
-// stops, which is no failure of it, rests, and avoids the node: else it might be
-// taken again and again.
-func (c *Core) preempted(l *lane, by string) {
-	g := c.gangs.ofRun(l.laneRun())
-	why := fmt.Sprintf("member %d on %s was preempted by Nomad: %s", l.rec.Member, c.nodes.Name(l.rec.Node), by)
+// vacated makes a lane idle once its ranks have left the run. The gang is requeued in the same step,
+// so it has its old position when the GPUs are reassigned, and may get its lanes back.
+func (st *stopper) vacated(l *lanes.Lane) {
 	switch {
-	case g == nil || l.reached >= partDone || l.preempted:
-		return
-	case c.gangs.active(l.laneRun()) != nil:
-		g.avoid(l.rec.Node)
-		g.rest(c.now.Add(gang.Pause(2)))
-		c.stop(g, gang.Preempting, "", why, l)
-	case g.rec.State == gang.Preempting: // its keeper was quicker to say that it ends
-		g.rest(c.now.Add(gang.Pause(2)))
-		c.correct(g, l, "", why)
-		g.avoid(l.rec.Node)
+	case l.Gang() == "":
+	case st.lanes.Vacate(l):
+		st.lanes.Detach(l, st.settleRun)
+	default:
+		st.endLane(l, "gang released the lane")
 	}
-	l.preempted = true
 }
 
-// rest has a gang wait before it is tried again; the zero time, or one that is
-// past, ends that.
-func (g *entry) rest(until time.Time) {
-	g.notBefore, g.rec.RestUntil = until, 0
-	if !until.IsZero() {
-		g.rec.RestUntil = gang.Millis(until)
+// hasten applies a cancel's time limit to a gang that is waiting for its ranks after a refusal.
+func (st *stopper) hasten(g *gangs.Gang) {
+	if !st.gangs.Hasten(g) {
+		return
+	}
+	for _, l := range g.Lanes() {
+		if l.Yielding() {
+			st.vacate(g, l, l.YieldReason())
+		}
+	}
+}
+
+// finish publishes the result and frees the lanes, once every member has succeeded.
+func (st *stopper) finish(g *gangs.Gang) {
+	if slices.ContainsFunc(g.Lanes(), g.Unfinished) || !st.gangs.Finish(g) {
+		return
+	}
+	if !g.StoreOutage() && st.estimator.Succeeded(g) { // an outage would distort the learned run time
+		st.queue.Reestimate(g.Spec(), st.checkpoints.Preemptors())
+	}
+	st.results.Publish(g, st.cfg.BlobOutageTimeout)
+	st.engine.Ending(g.Run())
+	for _, l := range g.Lanes() {
+		switch {
+		case l.Run() != g.Run(): // it was done early
+		case st.lanes.Reusable(l):
+			st.vacated(l)
+		default:
+			st.endLane(l, "gang finished")
+		}
+	}
+}
+
+func (st *stopper) cancel(g *gangs.Gang) error {
+	switch {
+	case g.State() == gang.Stopping && g.Target() == gang.Cancelled, g.State() == gang.Cancelled:
+	case g.State().Terminal():
+		return fmt.Errorf("cancel gang %s: state is %s: %w", g.ID(), g.State(), gang.ErrTerminal)
+	case !g.State().Placed():
+		st.endQueued(g, gang.Cancelled, "cancelled while queued")
+	case g.State() == gang.Stopping:
+		st.hasten(g) // it is already failing
+	case g.State() == gang.Finishing && !st.results.AwaitsResult(g):
+		return fmt.Errorf("cancel gang %s: its result is already stored: %w", g.ID(), gang.ErrTerminal)
+	case g.State() == gang.Finishing:
+		st.results.Abandon(g)
+		fallthrough
+	default:
+		st.stop(g, gang.Stopping, gang.Cancelled, "cancelled", nil)
+	}
+	return nil
+}
+
+// settleRun is settle for the gang of a run, if that is its current attempt.
+func (st *stopper) settleRun(r msg.Run) {
+	if g := st.gangs.OfRun(r); g != nil {
+		st.settle(g)
 	}
 }
 
 // settle moves a gang on once all its lanes are closed, detached or abandoned.
-func (c *Core) settle(g *entry) {
-	for _, l := range g.lanes {
-		if l.laneRun() == g.run() && l.rec.State != gang.LaneClosed && !l.abandoned() {
+func (st *stopper) settle(g *gangs.Gang) {
+	for _, l := range g.Lanes() {
+		if l.Run() == g.Run() && l.State() != gang.LaneClosed && !l.Abandoned() {
 			return
 		}
 	}
-	switch g.rec.State {
+	switch g.State() {
 	case gang.Recovering:
-		c.unmoved(g)
-		if c.health.holds(g) {
-			return
+		st.gangs.BlameHang(g)
+		switch {
+		case st.health.Holds(g):
+		case g.Failures() <= g.Spec().InfraRetries:
+			st.requeue(g)
+		case !st.reclaims.MayRefund(g):
+			st.end(g, gang.Failed, g.Why()+fmt.Sprintf("; retries exhausted after attempt %d (infra_retries = %d)", g.Attempt(), g.Spec().InfraRetries))
 		}
-		if g.rec.Failures > g.spec.InfraRetries {
-			if c.reclaims.mayRefund(g) {
-				return
-			}
-			g.rec.Why += fmt.Sprintf("; retries exhausted after attempt %d (infra_retries = %d)", g.rec.Attempt, g.spec.InfraRetries)
-			c.end(g, gang.Failed)
-			return
-		}
-		c.requeue(g)
 	case gang.Preempting:
-		c.requeue(g)
+		st.requeue(g)
 	case gang.Stopping:
-		c.end(g, g.rec.Target)
+		st.end(g, g.Target(), g.Why())
 	case gang.Finishing:
-		if g.publication.done {
-			c.end(g, gang.Succeeded)
+		if g.Publication().Done {
+			st.end(g, gang.Succeeded, "")
 		}
 	}
 }
 
-func (c *Core) end(g *entry, outcome gang.State) {
-	c.health.attemptOver(g)
-	if c.move(g, outcome) {
-		g.rec.Target, g.cause = "", causeKnown
-		if outcome == gang.Succeeded {
-			g.rec.Why = "" // what befell an earlier attempt is overcome
-		}
-		if g.rec.Times.Ended == 0 {
-			g.rec.Times.Ended = g.endedAt(c.now)
-		}
-		c.checkpoints.gangEnded(g)
-		c.stats.ended(g)
-		c.retention.add(g)
-		c.warmups.ended(g)
-		c.gangs.retire(g)
+// end takes a gang that holds no GPUs to a terminal state.
+func (st *stopper) end(g *gangs.Gang, outcome gang.State, why string) {
+	if g.State().Placed() {
+		st.health.AttemptOver(g)
+	}
+	if st.gangs.End(g, outcome, why) {
+		st.checkpoints.GangEnded(g)
+		st.stats.Ended(g)
+		st.retention.Add(g)
+		st.warmups.ended(g)
 	}
 }
 
-// requeue puts a gang back in its old place.
-func (c *Core) requeue(g *entry) {
-	if !c.move(g, gang.Queued) {
-		return
-	}
-	if g.rec.EndedAttempt() == nil { // the take-over stopped it, for a damaged record
-		c.keepAttempt(g, g.rec.Why, nil)
-	}
-	c.stats.requeued(g)
-	c.health.attemptOver(g)
-	c.queue.learnFromAttempt(g)
-	again := c.now
-	if again.Before(g.notBefore) {
-		again = g.notBefore
-	}
-	g.rec.Members, g.rec.Times, g.lanes = nil, gang.Times{Queued: gang.Millis(again)}, nil
-	g.cause = causeKnown
-	if len(g.writing) > 0 {
-		c.checkpoints.lookForSaved(g)
-	}
-	g.ranks = nil
-	g.resume()
-	if c.now.Before(g.notBefore) {
-		c.queue.backOff(g)
-		return
-	}
-	c.queue.enqueue(g)
+func (st *stopper) endQueued(g *gangs.Gang, outcome gang.State, why string) {
+	st.queue.Dequeue(g)
+	st.end(g, outcome, step.Clip(why))
+}
+
+// requeue returns a gang to its old position in the queue.
+func (st *stopper) requeue(g *gangs.Gang) {
+	st.stats.Requeued(g)
+	st.health.AttemptOver(g)
+	st.checkpoints.Requeued(g)
+	st.queue.Requeue(g)
 }

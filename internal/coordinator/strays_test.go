@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -17,7 +18,7 @@ func (w *world) stillRun(keepers []*simKeeper) {
 	w.pass(time.Minute)
 	w.until(2, "no news", func() bool { return len(w.mail["nomad"]) == 0 })
 	for _, k := range keepers {
-		if w.keepers[k.lane] != k || k.state != KeeperBusy || w.jobs[k.job] == nil {
+		if w.keepers[k.lane] != k || k.state != msg.KeeperBusy || w.jobs[k.job] == nil {
 			w.t.Fatalf("lane %s was stopped\n%s", k.lane, w.tail())
 		}
 		if w.core.engine.Cluster().Node(k.node.id).Schedulable {
@@ -32,7 +33,7 @@ func playForgottenGang(t *testing.T, w *world) {
 	w.runSteps = 1 << 30
 	id, keepers := w.running(2, simSpec(16, 8))
 	w.setBack(snapshot)
-	w.until(2, "Nomad's list", func() bool { return w.core.strays.listed })
+	w.until(2, "Nomad's list", func() bool { return w.core.strays.Listed() })
 	next := w.submit(simSpec(16, 8))
 	w.stillRun(keepers)
 	if census := w.core.View().Census(); census.Orphans[keepers[0].lane].Gang != id || w.state(next) != gang.Queued {
@@ -69,7 +70,7 @@ func playForgottenAttempt(t *testing.T, w *world) {
 func TestStrays_CancelStopsOrphan(t *testing.T) {
 	w := ready(t, 700, 2, 2)
 	id, _ := w.forgetAttempt()
-	w.tell(CancelRequest{ID: id})
+	w.tell(msg.CancelRequest{ID: id})
 	w.until(2, "nothing is left", func() bool { return len(w.jobs)+len(w.keepers) == 0 })
 }
 
@@ -86,7 +87,7 @@ func TestStrays_StoppedJobFreesNode(t *testing.T) {
 func playLaneOfAnother(_ *testing.T, w *world) {
 	w.laneIdle = time.Hour
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	id, _ := w.running(2, simSpec(16, 8))
 	snapshot := maps.Clone(w.kv)
 	w.succeedsIn(id, 1)
@@ -101,27 +102,27 @@ func playLaneOfAnother(_ *testing.T, w *world) {
 
 func playForeignLane(t *testing.T, w *world) {
 	node := w.nodes[0].id
-	var jobs []LaneJob
+	var jobs []msg.LaneJob
 	for _, id := range []gang.LaneID{gang.SealKey("other").Installation().LaneID("a", gang.Fence{}, 1, 0), "0123456789abcdef"} {
-		jobs = append(jobs, LaneJob{Job: gang.LaneJobID("ddim", node, id), Lane: id, Allocation: "a", Node: node})
+		jobs = append(jobs, msg.LaneJob{Job: gang.LaneJobID("ddim", node, id), Lane: id, Allocation: "a", Node: node})
 	}
-	harms := func(in Input) bool {
-		return slices.ContainsFunc(w.core.Step(w.now, in).Actions, func(a Action) bool {
-			_, purges := a.(PurgeLane)
-			_, refuses := a.(RefuseLane)
+	harms := func(in msg.Input) bool {
+		return slices.ContainsFunc(w.core.Step(w.now, in).Actions, func(a msg.Action) bool {
+			_, purges := a.(msg.PurgeLane)
+			_, refuses := a.(msg.RefuseLane)
 			return purges || refuses
 		})
 	}
-	if harms(LaneJobsListed{Jobs: jobs}) || w.core.engine.Cluster().Node(node).Schedulable || w.core.View().Displaced() == nil {
+	if harms(msg.LaneJobsListed{Jobs: jobs}) || w.core.engine.Cluster().Node(node).Schedulable || w.core.View().Displaced() == nil {
 		t.Error("foreign lanes were purged, or their node takes gangs, or an agent without records may lead")
 	}
 	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
-	if v := w.core.View(); v.Displaced() != nil || len(v.foreignConditions()) != 1 {
-		t.Errorf("with records: displaced by %v, conditions %v", v.Displaced(), v.foreignConditions())
+	if v := w.core.View(); v.Displaced() != nil || len(v.core.strays.Conditions()) != 1 {
+		t.Errorf("with records: displaced by %v, conditions %v", v.Displaced(), v.core.strays.Conditions())
 	}
 	for _, j := range jobs {
 		j.Ended = true
-		if !w.core.View().ForeignLane(j.Lane) || harms(KeeperAdmit{Keeper: Keeper{j.Lane, "a"}, State: KeeperIdle}) || harms(LaneJobChanged{j}) {
+		if !w.core.View().ForeignLane(j.Lane) || harms(msg.KeeperAdmit{Keeper: msg.Keeper{Lane: j.Lane, Allocation: "a"}, State: msg.KeeperIdle}) || harms(msg.LaneJobChanged{Job: j}) {
 			t.Errorf("lane %s was taken for ours", j.Lane)
 		}
 	}
@@ -130,14 +131,8 @@ func playForeignLane(t *testing.T, w *world) {
 
 func TestDisplaced_OtherNodePool(t *testing.T) {
 	w := ready(t, 700, 2, 2)
-	w.tell(LaneJobChanged{LaneJob{Job: "gangd.ddim.n.abcdef-0", Lane: "abcdef-0", Allocation: "a", Node: "of another pool"}})
-	if v := w.core.View(); v.Displaced() != nil || len(v.foreignConditions()) > 0 {
-		t.Errorf("displaced by %v, conditions %v", v.Displaced(), v.foreignConditions())
-	}
-}
-
-func TestStopCommand_QuotesNoJobID(t *testing.T) {
-	if got := stopCommand([]gang.LaneID{"abc123-0", "';reboot;'-0"}); strings.Contains(got, "reboot") || !strings.Contains(got, "abc123-") {
-		t.Error(got)
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: "gangd.ddim.n.abcdef-0", Lane: "abcdef-0", Allocation: "a", Node: "of another pool"}})
+	if v := w.core.View(); v.Displaced() != nil || len(v.core.strays.Conditions()) > 0 {
+		t.Errorf("displaced by %v, conditions %v", v.Displaced(), v.core.strays.Conditions())
 	}
 }

@@ -3,241 +3,203 @@ package coordinator
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
-	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/autoscale"
+	"github.com/gangd/gangd/internal/coordinator/caches"
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
+	"github.com/gangd/gangd/internal/coordinator/checks"
+	"github.com/gangd/gangd/internal/coordinator/estimates"
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/nodesets"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/coordinator/userids"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/policy"
 )
 
-// submit accepts all gangs of a request or none.
-func (c *Core) submit(in SubmitRequest) {
-	accepted, err := c.gangs.byKey.replay(in.Specs)
-	if accepted == nil && err == nil {
-		if err = in.Rejected; err == nil {
-			accepted, err = c.accept(in)
-		}
-	}
-	c.answers = append(c.answers, gangsAnswer{in.Reply, accepted, err})
+// admitter checks submissions and updates against limits and policy.
+type admitter struct {
+	cfg           *Config
+	step          *step.Step
+	engine        *feed.Engine
+	gangs         *gangs.Table
+	queue         *gangs.Queue
+	checkpoints   *checkpoints.Manager
+	userIDs       *userids.Table
+	caches        *caches.Caches
+	checks        *checks.Required
+	budgets       *budgets
+	pools         *autoscale.Autoscaler
+	estimator     *estimates.Estimator
+	templateNodes *nodesets.Constrained
+	namedNodes    *nodesets.Named
+	warmups       *warmupAdapter
+
+	rates submissionRates
 }
 
-func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
-	if err := c.checkLimits(in.Specs); err != nil {
+func (ad *admitter) accept(in msg.SubmitRequest) ([]*gangs.Gang, error) {
+	if err := ad.checkLimits(in.Specs); err != nil {
 		return nil, err
 	}
-	if err := c.rates.check(c.cfg.Policy, in.Specs, c.now); err != nil {
+	if err := ad.rates.check(ad.cfg.Policy, in.Specs, ad.step.Now()); err != nil {
 		return nil, err
 	}
-	var accepted []*entry
-	for i := range in.Specs {
-		spec := in.Specs[i]
-		c.templateNodes.prepare(&spec, in.Templates[spec.Template])
-		g := newEntry(spec, c.gangs.nextSeq(c.now)+uint64(i)*gang.SeqStep, c.now)
-		if there := c.gangs.get(g.rec.ID); there != nil && spec.Video != "" && len(in.Specs) == 1 {
-			return []*entry{there}, nil // it was asked for before
+	var accepted []*gangs.Gang
+	for i, spec := range in.Specs {
+		ad.prepare(&spec, in.Templates[spec.Template])
+		g := gangs.New(spec, ad.gangs.NextSeq(ad.step.Now())+uint64(i)*gang.SeqStep, ad.step.Now())
+		if there := ad.gangs.Get(g.ID()); there != nil && spec.Video != "" && len(in.Specs) == 1 {
+			return []*gangs.Gang{there}, nil // a repeated request
 		}
-		if c.gangs.isDamaged(g.rec.ID) {
-			return nil, gang.NameRefused(spec.Name, gang.Refuse("the gang already exists, but its records in Consul are corrupt; repair or delete gangs/%s and specs/%[1]s, then restart the leader", g.rec.ID))
+		if ad.gangs.IsDamaged(g.ID()) {
+			return nil, gang.NameRefused(spec.Name, gang.Refuse(
+				"the gang already exists, but its records in Consul are corrupt; repair or delete gangs/%s and specs/%[1]s, then restart the leader", g.ID()))
 		}
-		if err := c.checkEntry(g, spec, in.Specs[:i]); err != nil {
+		if err := ad.checkGang(g, spec, in.Specs[:i]); err != nil {
 			return nil, err
 		}
-		if err := c.checkUser(spec, in.Templates[spec.Template]); err != nil {
+		if err := ad.checkUser(spec, in.Templates[spec.Template]); err != nil {
 			return nil, err
 		}
 		accepted = append(accepted, g)
 	}
-	accepted, err := c.expand(in, accepted)
+	accepted, err := ad.gangs.Expand(in, accepted, ad.cfg.Retention)
 	if err != nil {
 		return nil, err
 	}
-	c.rates.count(c.cfg.Policy, in.Specs, c.now)
-	c.assignUsers(accepted, in.Templates)
-	c.queue.add(accepted, in.Templates)
+	ad.rates.count(ad.cfg.Policy, in.Specs, ad.step.Now())
+	ad.assignUsers(accepted, in.Templates)
+	ad.queue.Add(accepted, in.Templates)
 	for _, g := range accepted {
-		c.checks.track(g)
-		c.warmups.track(g)
+		ad.checks.Track(g)
+		ad.warmups.track(g)
 	}
 	return accepted, nil
 }
 
-// checkLimits reports whether the leader can take more gangs now.
-func (c *Core) checkLimits(specs []gang.Spec) error {
-	if !c.deciding() {
+// checkLimits refuses a submission if the leader cannot take more gangs now.
+func (ad *admitter) checkLimits(specs []gang.Spec) error {
+	if !ad.step.Deciding() {
 		return fmt.Errorf("accept gangs: the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
 	}
 	if len(specs) == 1 && len(specs[0].Checks) > 0 {
 		return nil // a required check restores capacity, and each node has at most one
 	}
-	if err := c.gangs.roomFor(specs, c.cfg.MaxQueue, c.cfg.Rules); err != nil {
+	if err := ad.gangs.CheckSlots(specs, ad.cfg.MaxQueue, ad.cfg.Rules); err != nil {
 		return fmt.Errorf("accept gangs: %w", err)
 	}
 	tenants := make([]string, len(specs))
 	for i, spec := range specs {
 		tenants[i] = spec.Tenant
 	}
-	return c.engine.CheckTenants(c.now, tenants...)
+	return ad.engine.CheckTenants(ad.step.Now(), tenants...)
 }
 
-// checkEntry refuses a new gang that could never run or that policy forbids, and otherwise completes
+// checkGang refuses a new gang that could never run or that policy forbids, and otherwise completes
 // its record. earlier are the gangs before it in its submission.
-func (c *Core) checkEntry(g *entry, spec gang.Spec, earlier []gang.Spec) error {
-	if err := c.namedNodes.check(&spec); err != nil {
+func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, earlier []gang.Spec) error {
+	if err := ad.namedNodes.Check(&spec); err != nil {
 		return gang.NameRefused(spec.Name, err)
 	}
-	perNode, err := c.pools.admission.check(spec)
-	if err = cmp.Or(c.applyPolicy(g.spec, earlier), c.gangs.ownSets.check(c.cfg.Policy, g.spec, earlier), err); err == nil {
-		err = c.checkpoints.inherit(g)
+	perNode, err := ad.pools.Check(spec)
+	if err = cmp.Or(ad.applyPolicy(g.Spec(), earlier), ad.gangs.OwnSets().Check(ad.cfg.Policy, g.Spec(), earlier), err); err == nil {
+		err = ad.gangs.Inherit(g)
 	}
 	if err != nil {
 		return gang.NameRefused(spec.Name, err)
 	}
-	g.rec.PerNode, g.spec.GPUsPerNode = perNode, perNode
-	return gang.NameRefused(spec.Name, c.checkResources(g.spec))
+	ad.gangs.Shape(g, perNode)
+	return gang.NameRefused(spec.Name, ad.checkResources(g.Spec()))
 }
 
-// add stores accepted gangs, and gives the engine those that are not blocked.
-func (q *gangQueue) add(accepted []*entry, templates map[string]Template) {
-	var together scheduler.Together
-	for _, g := range accepted {
-		if q.setInEngine(g, !g.rec.Blocked); g.inEngine {
-			together = append(together, scheduler.Submit{Gang: q.estimator.forEngine(g)})
-			q.arrived(g)
-		}
-		q.gangs.insert(g)
-		t := templates[g.rec.Template]
-		q.gangs.seeTemplate(g.rec.Template, t.Version)
-		q.gangs.seeParkBudget(g.rec.Template, parkBudget{t.Version, t.ParkBytes})
+// applyPolicy checks a new gang against its tenant's limits and budget. earlier are the gangs
+// before it in the same submission.
+func (ad *admitter) applyPolicy(spec *gang.Spec, earlier []gang.Spec) error {
+	if why := ad.budgets.verdict(spec).why; why != "" {
+		return policy.OverBudget.Refuse("", "%s", why)
 	}
-	q.create(accepted) // before anything is decided on them
-	if err := q.engine.tell(together); err != nil {
-		q.fault("queue accepted gangs: %w", err)
-	}
-}
-
-// newEntry is a gang with all that its records will hold but PerNode.
-func newEntry(spec gang.Spec, seq uint64, now time.Time) *entry {
-	spec.Version = gang.SchemaVersion
-	spec.Model = cmp.Or(spec.Model, spec.Template) // what its runner loads has a name
-	id := gang.NewID(spec.Name, gang.Unique(seq))
-	if spec.Video != "" {
-		id = spec.GangOfVideo()
-	}
-	return &entry{spec: &spec, storage: storageNew, rec: gang.Record{
-		Version: gang.SchemaVersion, ID: id, State: gang.Queued, Seq: seq,
-		Tenant: spec.Tenant, Tier: spec.Tier, Template: spec.Template,
-		GPUs: spec.GPUs, Accepted: gang.Millis(now),
-	}}
-}
-
-// creation are the changes that make a gang durable for the first time.
-func (g *entry) creation() []gang.Change {
-	return []gang.Change{
-		{Key: gang.SpecKey(g.rec.ID), Value: gang.Encode(g.spec), Create: true},
-		{Key: gang.RecordKey(g.rec.ID), Value: gang.Encode(&g.rec), Create: true},
-	}
-}
-
-// CheckSize refuses gangs whose records do not fit one transaction, and pipelines
-// that are invalid or too large. JSON in Consul can be larger than it was sent,
-// since it has '<', '>' and '&' escaped.
-func CheckSize(specs []gang.Spec) error {
-	size := 0
-	for _, s := range specs {
-		g := newEntry(s, math.MaxUint64, time.UnixMilli(0))
-		g.rec.Accepted = math.MaxInt64
-		g.rec.PerNode, g.spec.GPUsPerNode = s.GPUs, s.GPUs // at most
-		alone := expansionBytes(s)
-		for _, change := range g.creation() {
-			alone += len(change.Key) + len(change.Value)
-		}
-		if alone > gang.MaxBatchBytes {
-			return gang.NameRefused(s.Name, gang.RefuseField("params", "the stored gang is %d bytes, over the transaction limit of %d; put large inputs in the blob store",
-				alone, gang.MaxBatchBytes))
-		}
-		size += alone * s.Count()
-	}
-	if slices.ContainsFunc(specs, gang.Spec.InPipeline) {
-		return checkPipeline(specs, size)
-	}
-	if size > gang.MaxBatchBytes {
-		return gang.Refuse("the stored gangs total %d bytes, over the transaction limit of %d; submit fewer at a time, or put large inputs in the blob store",
-			size, gang.MaxBatchBytes)
-	}
-	return nil
-}
-
-// forEngine is the gang as the engine wants it for its next attempt.
-func (g *entry) forEngine() scheduler.Gang {
-	out := scheduler.Gang{
-		ID: g.rec.ID, Seq: g.place(), Attempt: g.rec.Attempt + 1, Spec: g.spec,
-		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true,
-	}
-	out.Avoid, out.Disfavor = g.rec.NodePreferences()
-	if g.resumed != nil {
-		out.Done = time.Duration(g.resumed.RunMillis) * time.Millisecond
-		if g.rec.Rigid {
-			out.Only = g.resumed.GPUs
+	others := 0
+	if spec.Pinned && ad.cfg.Policy.Tenant(spec.Tenant).MaxNonPreemptibleGPUs != nil {
+		others = ad.gangs.NonPreemptibleGPUs(spec.Tenant)
+		for i := range earlier {
+			if s := &earlier[i]; s.Tenant == spec.Tenant {
+				others += policy.NonPreemptibleGPUs(s, s.Count())
+			}
 		}
 	}
-	return out
+	return ad.cfg.Policy.Apply(spec, others)
 }
 
-// cancel ends a gang for good. What waits ends at once; what is placed ends
-// when its processes are gone.
-func (c *Core) cancel(in CancelRequest) {
-	g := c.gangs.get(in.ID)
-	if g == nil {
-		c.act(Answer{Reply: in.Reply, Err: fmt.Errorf("cancel gang %s: %w", in.ID, gang.ErrNotFound)})
+// checkResources applies the tenant's limits per GPU. Cores count as those of the fastest node.
+func (ad *admitter) checkResources(spec *gang.Spec) error {
+	coreMHz := 0
+	if spec.Overrides != nil && spec.Overrides.Resources.Cores > 0 {
+		for _, n := range ad.engine.Cluster().Nodes() {
+			coreMHz = max(coreMHz, n.CoreMHz)
+		}
+	}
+	return ad.cfg.Policy.CheckResources(spec, coreMHz)
+}
+
+// prepare applies the template that was read for a submission, which may be ahead of Nomad's
+// events. It derives a missing gpus_per_node from the nodes that the gang may use.
+func (ad *admitter) prepare(spec *gang.Spec, read msg.Template) {
+	if read.Requirements == nil {
 		return
 	}
-	err := c.cancelEntry(g)
-	c.answers = append(c.answers, gangsAnswer{in.Reply, []*entry{g}, err})
-}
-
-func (c *Core) cancelEntry(g *entry) error {
-	switch {
-	case g.rec.State == gang.Stopping && g.rec.Target == gang.Cancelled, g.rec.State == gang.Cancelled:
-		return nil
-	case g.rec.State.Terminal():
-		return fmt.Errorf("cancel gang %s: state is %s: %w", g.rec.ID, g.rec.State, gang.ErrTerminal)
-	case !g.rec.State.Placed():
-		c.endQueued(g, gang.Cancelled, "cancelled while queued")
-		return nil
-	case g.rec.State == gang.Stopping:
-		c.hasten(g) // it fails already
-		return nil
-	case g.rec.State == gang.Finishing && c.results.awaitsResult(g):
-		c.results.abandon(g)
-	case g.rec.State == gang.Finishing:
-		return fmt.Errorf("cancel gang %s: its result is already stored: %w", g.rec.ID, gang.ErrTerminal)
-	}
-	c.stop(g, gang.Stopping, gang.Cancelled, "cancelled", nil)
-	return nil
-}
-
-// endQueued takes a gang that holds no GPUs to a terminal state.
-func (c *Core) endQueued(g *entry, state gang.State, why string) {
-	c.queue.dequeue(g)
-	g.rec.Why = clip(why)
-	g.rec.Times.Ended = g.endedAt(c.now)
-	if c.move(g, state) {
-		c.checkpoints.gangEnded(g) // of an earlier attempt
-		c.stats.ended(g)
-		c.retention.add(g)
-		c.gangs.retire(g)
+	ad.templateNodes.SetsOf(&gang.Spec{Template: spec.Template}) // the gang's own set waits until it is accepted
+	ad.templateNodes.Update(msg.TemplatePlacement{Name: spec.Template, Version: read.Version, Need: read.Need, Requirements: *read.Requirements})
+	if spec.GPUsPerNode == 0 {
+		ad.derivePerNode(spec, ad.templateNodes.PeekAll(spec))
 	}
 }
 
-// MaxSpecs bounds the gangs of one submission: with their specifications they
-// fit one transaction.
-const MaxSpecs = gang.MaxBatch / 2
-
-// CheckCount refuses a submission that is empty or exceeds MaxSpecs.
-func CheckCount(specs []gang.Spec) error {
-	if len(specs) == 0 || len(specs) > MaxSpecs {
-		return gang.Refuse("a submission must contain 1 to %d gangs, got %d", MaxSpecs, len(specs))
+func (ad *admitter) derivePerNode(spec *gang.Spec, sets nodesets.Sets) {
+	largest, restricted := ad.pools.LargestPoolNode(spec)
+	restricted = restricted || slices.ContainsFunc(sets, func(s *nodesets.Set) bool { return s.Excluded() > 0 })
+	if !restricted || spec.GPUsPerNode > 0 {
+		return
 	}
-	return nil
+	for _, n := range ad.engine.Cluster().Nodes() {
+		if sets.Has(n.ID) && gang.GPUMatches(spec.GPU, n.Model) {
+			largest = max(largest, len(n.GPUs))
+		}
+	}
+	spec.GPUsPerNode = spec.PerNode(largest)
+}
+
+// checkUser refuses a gang that needs a Unix user and cannot get it.
+func (ad *admitter) checkUser(s gang.Spec, t msg.Template) error {
+	if o := s.Overrides; o != nil && o.Jobspec != nil && o.Jobspec.User != "" && (!t.RunAsTenant || o.Jobspec.User != ad.configuredUser(s.Tenant)) {
+		return gang.NameRefused(s.Name, gang.RefuseField("user",
+			"a gang runs as its tenant's user, which is not %.80q: remove it, or ask an operator to set user for tenant %s", o.Jobspec.User, s.Tenant))
+	}
+	if !t.RunAsTenant || ad.configuredUser(s.Tenant) != "" {
+		return nil
+	}
+	return gang.NameRefused(s.Name, ad.userIDs.Check(s.Tenant))
+}
+
+// assignUsers fixes the Unix user of accepted gangs, so that all attempts can use the same files.
+func (ad *admitter) assignUsers(accepted []*gangs.Gang, templates map[string]msg.Template) {
+	for _, g := range accepted {
+		if !templates[g.Spec().Template].RunAsTenant {
+			continue
+		}
+		user, created := ad.configuredUser(g.Tenant()), false
+		if user == "" {
+			user, created = ad.userIDs.Assign(g.Tenant())
+		}
+		if ad.gangs.AssignUser(g, user); created {
+			ad.step.Cut() // the assignment is durable before the gang
+		}
+	}
+}
+
+func (ad *admitter) configuredUser(tenant string) gang.UnixUser {
+	return ad.cfg.Policy.Tenants[tenant].User
 }

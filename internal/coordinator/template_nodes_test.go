@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -18,7 +19,7 @@ func (w *world) inDatacenters(names ...string) {
 		v := w.view(i, 2)
 		v.Capacity.MemoryMiB = 1000
 		v.Properties = &feasibility.Node{ID: v.ID, Datacenter: name, Devices: []feasibility.Device{{Name: "nvidia/gpu/H100", Count: 8}}}
-		w.tell(NodeChanged{Node: v})
+		w.tell(msg.NodeChanged{Node: v})
 	}
 }
 
@@ -32,21 +33,23 @@ func (w *world) reportsCondition(text string) bool {
 
 func TestGangsFollowTheNodesOfTheirTemplate(t *testing.T) {
 	for name, repair := range map[string]func(*world){
-		"the node changes":     func(w *world) { w.inDatacenters("a", "b", "z") },
-		"the template changes": func(w *world) { w.tell(TemplatePlacement{Name: "ddim", Version: 3, Requirements: onlyDatacenter("c")}) },
+		"the node changes": func(w *world) { w.inDatacenters("a", "b", "z") },
+		"the template changes": func(w *world) {
+			w.tell(msg.TemplatePlacement{Name: "ddim", Version: 3, Requirements: onlyDatacenter("c")})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := ready(t, 1, 3, 2)
 			w.inDatacenters("a", "b", "c")
-			w.tell(TemplatePlacement{Name: "ddim", Version: 2, Requirements: onlyDatacenter("z")})
-			w.tell(TemplatePlacement{Name: "ddim", Version: 1}) // stale
+			w.tell(msg.TemplatePlacement{Name: "ddim", Version: 2, Requirements: onlyDatacenter("z")})
+			w.tell(msg.TemplatePlacement{Name: "ddim", Version: 1}) // stale
 			id := w.submit(simSpec(8, 8))
 			code, why, _, _ := w.core.engine.Explainer(w.now).Explain(id)
 			if code != gang.CodeConstraint || !strings.Contains(why, `datacenters = ["z"]`) || !w.reportsCondition("0 of 3 nodes") {
 				t.Fatalf("it waits with %q: %s; conditions: %v", code, why, w.core.View().Conditions())
 			}
 			repair(w)
-			if m := w.core.gangs.get(id).rec.Members; len(m) != 1 || m[0].Node != "node-2" || w.reportsCondition("ddim") {
+			if m := w.core.gangs.Get(id).Members(); len(m) != 1 || m[0].Node != "node-2" || w.reportsCondition("ddim") {
 				t.Fatalf("it is on %v; conditions: %v", m, w.core.View().Conditions())
 			}
 		})
@@ -58,68 +61,68 @@ func TestMemberSizeFollowsTheNodesOfTheTemplate(t *testing.T) {
 	w.nodes = append(w.nodes, &simNode{id: "node-2", uuids: []string{"GPU-a", "GPU-b"}})
 	w.inDatacenters("a", "a", "small")
 	spec := simSpec(8, 0)
-	w.core.templateNodes.prepare(&spec, Template{Version: 1, Requirements: new(onlyDatacenter("small"))})
+	w.core.admission.prepare(&spec, msg.Template{Version: 1, Requirements: new(onlyDatacenter("small"))})
 	if spec.GPUsPerNode != 2 {
 		t.Errorf("gpus_per_node is %d, want 2", spec.GPUsPerNode)
 	}
 }
 
 func TestPlacementFailuresOfOneLaneSpareNodeAndRetries(t *testing.T) {
-	for name, input := range map[string]func(gang.LaneID) Input{
-		"mismatch": func(l gang.LaneID) Input { return LaneBlocked{Lane: l, Reason: "disk", Mismatch: true} },
-		"wrong GPUs": func(l gang.LaneID) Input {
-			return LaneJobChanged{LaneJob{Lane: l, Allocation: "a", Ended: true, Failed: true, WrongGPUs: true}}
+	for name, input := range map[string]func(gang.LaneID) msg.Input{
+		"mismatch": func(l gang.LaneID) msg.Input { return msg.LaneBlocked{Lane: l, Reason: "disk", Mismatch: true} },
+		"wrong GPUs": func(l gang.LaneID) msg.Input {
+			return msg.LaneJobChanged{Job: msg.LaneJob{Lane: l, Allocation: "a", Ended: true, Failed: true, WrongGPUs: true}}
 		},
 	} {
 		w := ready(t, 1, 1, 2)
-		g := w.core.gangs.get(w.submit(simSpec(8, 8)))
-		w.tell(input(g.rec.Members[0].Lane))
+		g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
+		w.tell(input(g.Members()[0].Lane))
 		w.pass(blockedAfter + time.Second)
-		if state := w.core.View().Nodes()[0].State; state != cluster.NodeReady || g.rec.Failures != 0 || len(g.rec.Avoid) != 1 {
-			t.Errorf("%s: the node is %s, and the gang %+v", name, state, g.rec)
+		if state := w.core.View().Nodes()[0].State; state != cluster.NodeReady || g.Failures() != 0 || len(g.Avoid()) != 1 {
+			t.Errorf("%s: the node is %s, and the gang %+v", name, state, g.Record())
 		}
 	}
 }
 
 func TestAnUnreadableVariableFailsTheGangEarly(t *testing.T) {
 	w := ready(t, 1, 1, 2)
-	g := w.core.gangs.get(w.submit(simSpec(8, 8)))
-	w.tell(LaneJobChanged{LaneJob{Lane: g.rec.Members[0].Lane, Allocation: "a", MissingVariable: "nomad/jobs/ddim"}})
-	if w.pass(variableGrace / 2); g.rec.State != gang.Launching {
-		t.Fatalf("a slow read made the gang %s", g.rec.State)
+	g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Lane: g.Members()[0].Lane, Allocation: "a", MissingVariable: "nomad/jobs/ddim"}})
+	if w.pass(variableGrace / 2); g.State() != gang.Launching {
+		t.Fatalf("a slow read made the gang %s", g.State())
 	}
 	w.pass(variableGrace)
-	if !strings.Contains(g.rec.Why, variableRemedy) || !w.reportsCondition("nomad/jobs/ddim") {
-		t.Fatalf("the gang is %s: %s", g.rec.State, g.rec.Why)
+	if !strings.Contains(g.Why(), variableRemedy) || !w.reportsCondition("nomad/jobs/ddim") {
+		t.Fatalf("the gang is %s: %s", g.State(), g.Why())
 	}
 	next := w.submit(simSpec(8, 8))
 	w.until(2, "the next gang's success", func() bool { return w.state(next) == gang.Succeeded })
-	if g.rec.State != gang.Failed || w.reportsCondition("nomad/jobs/ddim") {
-		t.Errorf("the gang is %s; conditions: %v", g.rec.State, w.core.View().Conditions())
+	if g.State() != gang.Failed || w.reportsCondition("nomad/jobs/ddim") {
+		t.Errorf("the gang is %s; conditions: %v", g.State(), w.core.View().Conditions())
 	}
 }
 
 func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
 	gpus := func(n int) []feasibility.Device { return []feasibility.Device{{Name: "nvidia/gpu", Count: n}} }
 	for name, tc := range map[string]struct {
-		group BlockedGroup
+		group msg.BlockedGroup
 		idle  int // of two lanes on each of two nodes
 	}{
-		"two GPUs":         {BlockedGroup{Count: 1, Devices: gpus(2)}, 3},
-		"six GPUs":         {BlockedGroup{Count: 1, Devices: gpus(6)}, 2},
-		"two allocations":  {BlockedGroup{Count: 2, Devices: gpus(6)}, 0},
-		"memory":           {BlockedGroup{Count: 1, Need: gang.Need{MemoryMiB: 500}}, 3},
-		"fits already":     {BlockedGroup{Count: 1, Need: gang.Need{MemoryMiB: 100}}, 4},
-		"never fits":       {BlockedGroup{Count: 1, Devices: gpus(9)}, 4},
-		"other datacenter": {BlockedGroup{Count: 1, Devices: gpus(2), Requirements: onlyDatacenter("z")}, 4},
+		"two GPUs":         {msg.BlockedGroup{Count: 1, Devices: gpus(2)}, 3},
+		"six GPUs":         {msg.BlockedGroup{Count: 1, Devices: gpus(6)}, 2},
+		"two allocations":  {msg.BlockedGroup{Count: 2, Devices: gpus(6)}, 0},
+		"memory":           {msg.BlockedGroup{Count: 1, Need: gang.Need{MemoryMiB: 500}}, 3},
+		"fits already":     {msg.BlockedGroup{Count: 1, Need: gang.Need{MemoryMiB: 100}}, 4},
+		"never fits":       {msg.BlockedGroup{Count: 1, Devices: gpus(9)}, 4},
+		"other datacenter": {msg.BlockedGroup{Count: 1, Devices: gpus(2), Requirements: onlyDatacenter("z")}, 4},
 	} {
 		w := ready(t, 1, 2, 2)
 		w.laneIdle = time.Hour
 		w.restart(2)
-		w.until(2, "the first decision", w.core.deciding)
+		w.until(2, "the first decision", w.core.step.Deciding)
 		idle := func() (n int) {
-			for _, l := range w.core.lanes.all() {
-				if l.rec.State == gang.LaneIdle && l.rec.Gang == "" {
+			for _, l := range w.core.lanes.All() {
+				if l.State() == gang.LaneIdle && l.Gang() == "" {
 					n++
 				}
 			}
@@ -130,8 +133,8 @@ func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
 		}
 		w.until(2, "four idle lanes", func() bool { return idle() == 4 })
 		w.inDatacenters("a", "b")
-		w.tell(TemplatePlacement{Name: "ddim", Version: 1, Need: gang.Need{MemoryMiB: 400}})
-		w.tell(JobsBlocked{[]BlockedGroup{tc.group}})
+		w.tell(msg.TemplatePlacement{Name: "ddim", Version: 1, Need: gang.Need{MemoryMiB: 400}})
+		w.tell(msg.JobsBlocked{Groups: []msg.BlockedGroup{tc.group}})
 		if reported := w.reportsCondition("blocked by idle lanes"); reported != (tc.idle < 4) {
 			t.Errorf("%s: reported as blocked by idle lanes: %t", name, reported)
 		}
@@ -148,12 +151,12 @@ func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
 }
 
 func TestLaneOpened_DeniedVolume(t *testing.T) {
-	for err, want := range map[error]failure.Kind{ErrGangDenied: failure.Fatal, ErrTemplateDenied: failure.TemplateUnavailable} {
+	for err, want := range map[error]failure.Kind{msg.ErrGangDenied: failure.Fatal, msg.ErrTemplateDenied: failure.TemplateUnavailable} {
 		w := ready(t, 1, 1, 2)
-		g := w.core.gangs.get(w.submit(simSpec(8, 8)))
-		w.tell(LaneOpened{Lane: g.rec.Members[0].Lane, Err: err})
-		if g.failure != want || (len(w.core.templateFaults) > 0) != (want != failure.Fatal) {
-			t.Errorf("%v: the failure is %q; template faults: %v", err, g.failure, w.core.templateFaults)
+		g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
+		w.tell(msg.LaneOpened{Lane: g.Members()[0].Lane, Err: err})
+		if g.Failure() != want || (len(w.core.templates.Conditions()) > 0) != (want != failure.Fatal) {
+			t.Errorf("%v: the failure is %q; template faults: %v", err, g.Failure(), w.core.templates.Conditions())
 		}
 	}
 }

@@ -6,15 +6,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // versions are those that the lanes of a gang's attempt were ordered from, and
 // those in their records.
 func (w *world) versions(id gang.ID) (ordered, written []uint64) {
-	for _, m := range w.core.gangs.get(id).rec.Members {
+	for _, m := range w.core.gangs.Get(id).Members() {
 		for _, a := range w.calls[string(m.Lane)] {
-			if open, is := a.(OpenLane); is {
+			if open, is := a.(msg.OpenLane); is {
 				ordered = append(ordered, open.TemplateVersion)
 			}
 		}
@@ -29,7 +30,7 @@ func (w *world) versions(id gang.ID) (ordered, written []uint64) {
 func (w *world) changeTemplate(kept uint64) {
 	w.version++
 	w.kept = kept
-	w.post("nomad", TemplateSeen{"ddim", w.version})
+	w.post("nomad", msg.TemplateSeen{Name: "ddim", Version: w.version})
 }
 
 func TestLanesOfAnAttemptAreOfOneVersionOfTheTemplate(t *testing.T) {
@@ -40,16 +41,16 @@ func TestLanesOfAnAttemptAreOfOneVersionOfTheTemplate(t *testing.T) {
 	if ordered, written := w.versions(id); !slices.Equal(ordered, want) || !slices.Equal(written, want) {
 		t.Errorf("lanes are ordered from versions %d, and written %d", ordered, written)
 	}
-	lanes := w.core.gangs.get(id).rec.Members
+	lanes := w.core.gangs.Get(id).Members()
 	w.call(string(lanes[0].Lane))
 	w.changeTemplate(1)
-	w.until(2, "the news of the change", func() bool { return w.core.gangs.templateVersion("ddim") == 8 })
+	w.until(2, "the news of the change", func() bool { return w.core.templates.Version("ddim") == 8 })
 	w.restart(2)
 	if ordered, _ := w.versions(id); !slices.Equal(ordered, want) {
 		t.Errorf("after gangd's restart lanes are ordered from versions %d", ordered)
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-	if rec := w.core.gangs.get(id).rec; rec.Attempt != 1 {
+	if rec := w.core.gangs.Get(id).Record(); rec.Attempt != 1 {
 		t.Errorf("attempt %d", rec.Attempt)
 	}
 	next := w.submit(simSpec(16, 8))
@@ -65,10 +66,10 @@ func TestVersionsOfTemplatesOnlyGrow(t *testing.T) {
 	w := ready(t, 31, 2, 2)
 	w.version = 7
 	w.submit(simSpec(1, 1))
-	w.tell(TemplateSeen{"ddim", 6})
-	w.tell(TemplateSeen{"other", 9})
-	if v := w.core.gangs.templates; len(v) != 1 || v["ddim"].version != 7 {
-		t.Errorf("versions %+v", v)
+	w.tell(msg.TemplateSeen{Name: "ddim", Version: 6})
+	w.tell(msg.TemplateSeen{Name: "other", Version: 9})
+	if names, v := w.core.templates.Names(), w.core.templates.Version("ddim"); len(names) != 1 || v != 7 {
+		t.Errorf("templates %v, version %d", names, v)
 	}
 }
 
@@ -82,9 +83,9 @@ func TestAVersionThatIsGoneStartsTheAttemptAnew(t *testing.T) {
 			id := w.submit(simSpec(16, 8))
 			w.version, w.kept = 8, 8
 			if told {
-				w.tell(TemplateSeen{"ddim", 8})
+				w.tell(msg.TemplateSeen{Name: "ddim", Version: 8})
 			}
-			w.until(2, "second attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 })
+			w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 			want := []uint64{8, 8}
 			if !told {
 				want = []uint64{0, 0}
@@ -92,12 +93,12 @@ func TestAVersionThatIsGoneStartsTheAttemptAnew(t *testing.T) {
 			if ordered, _ := w.versions(id); !slices.Equal(ordered, want) {
 				t.Errorf("lanes are ordered from versions %d, want %d", ordered, want)
 			}
-			rec := w.core.gangs.get(id).rec
-			if rec.Failures != 0 || len(rec.Avoid) != 0 || !mentions(rec.Why, "ddim", ErrTemplateVersion.Error()) {
+			rec := w.core.gangs.Get(id).Record()
+			if rec.Failures != 0 || len(rec.Avoid) != 0 || !mentions(rec.Why, "ddim", msg.ErrTemplateVersion.Error()) {
 				t.Errorf("failures %d, avoids %v, why %q", rec.Failures, rec.Avoid, rec.Why)
 			}
 			w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-			if n := w.core.gangs.get(id).rec.Attempt; n != 2 {
+			if n := w.core.gangs.Get(id).Attempt(); n != 2 {
 				t.Errorf("attempt %d", n)
 			}
 		})
@@ -110,17 +111,17 @@ func TestTheNewestVersionIsNotAskedForWithoutEnd(t *testing.T) {
 	w := ready(t, 33, 2, 2)
 	w.version = 0
 	id := w.submit(simSpec(8, 8))
-	w.tell(LaneOpened{Lane: w.core.gangs.get(id).rec.Members[0].Lane, Err: ErrTemplateVersion})
-	if rec := w.core.gangs.get(id).rec; rec.Failures != 1 {
+	w.tell(msg.LaneOpened{Lane: w.core.gangs.Get(id).Members()[0].Lane, Err: msg.ErrTemplateVersion})
+	if rec := w.core.gangs.Get(id).Record(); rec.Failures != 1 {
 		t.Errorf("failures %d", rec.Failures)
 	}
 }
 
 // refuseConfig has Nomad say that a node does not take the template's config.
 func (w *world) refuseConfig(id gang.ID, member int) (node string) {
-	m := w.core.gangs.get(id).rec.Members[member]
-	w.tell(LaneJobChanged{LaneJob{
-		Job: w.core.lanes.get(m.Lane).rec.Job, Lane: m.Lane, Allocation: "alloc-" + string(m.Lane), Ended: true, Failed: true, Invalid: true,
+	m := w.core.gangs.Get(id).Members()[member]
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{
+		Job: w.core.lanes.Get(m.Lane).Job(), Lane: m.Lane, Allocation: "alloc-" + string(m.Lane), Ended: true, Failed: true, Invalid: true,
 		Message: `Failed Validation: no variable named "meta.x"`,
 	}})
 	return m.Node
@@ -138,8 +139,8 @@ func TestATemplateThatOneNodeRefusesIsTriedOnAnother(t *testing.T) {
 	w.withoutKeepers()
 	id := w.submit(simSpec(8, 8))
 	first := w.refuseConfig(id, 0)
-	w.until(2, "second attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 })
-	rec := w.core.gangs.get(id).rec
+	w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
+	rec := w.core.gangs.Get(id).Record()
 	if rec.Failures != 1 || !slices.Equal(rec.Avoid, []string{first}) || !strings.Contains(rec.Why, `Failed Validation: no variable named "meta.x"`) {
 		t.Fatalf("failures %d, avoids %v, why %q", rec.Failures, rec.Avoid, rec.Why)
 	}
@@ -155,15 +156,15 @@ func TestATemplateThatTwoNodesRefuseFailsTheGang(t *testing.T) {
 			w := ready(t, 35, 4, 2)
 			w.withoutKeepers()
 			id := w.submit(simSpec(gpus, 8))
-			lanes := w.core.gangs.get(id).rec.Members
+			lanes := w.core.gangs.Get(id).Members()
 			w.refuseConfig(id, 0)
 			if gpus == 16 { // while the gang is stopped already
-				w.tell(LaneJobChanged{LaneJob{Lane: lanes[1].Lane, Allocation: "alloc", Ended: true, Failed: true, Invalid: true, Message: "Failed Validation"}})
+				w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Lane: lanes[1].Lane, Allocation: "alloc", Ended: true, Failed: true, Invalid: true, Message: "Failed Validation"}})
 			}
-			w.until(2, "second attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 })
+			w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 			w.refuseConfig(id, 0)
 			w.until(2, "end", func() bool { return w.state(id).Terminal() })
-			rec := w.core.gangs.get(id).rec
+			rec := w.core.gangs.Get(id).Record()
 			if rec.State != gang.Failed || rec.Attempt != 2 || rec.Failures != 1 || !mentions(rec.Why, "ddim", "config", "client-") {
 				t.Errorf("it is %s in attempt %d, failures %d, why %q", rec.State, rec.Attempt, rec.Failures, rec.Why)
 			}
@@ -181,16 +182,16 @@ func missingProgram(t *testing.T, nodes int) {
 	w.withoutKeepers()
 	id := w.submit(simSpec(8, 8))
 	lack := func() {
-		l := w.core.lanes.get(w.core.gangs.get(id).rec.Members[0].Lane)
-		k := Keeper{Lane: l.rec.ID, Allocation: "alloc"}
-		w.tell(KeeperAdmit{Keeper: k})
-		w.tell(KeeperClosed{Keeper: k, Reason: "start rank 0: no such file", NoProgram: true})
+		l := w.core.lanes.Get(w.core.gangs.Get(id).Members()[0].Lane)
+		k := msg.Keeper{Lane: l.ID(), Allocation: "alloc"}
+		w.tell(msg.KeeperAdmit{Keeper: k})
+		w.tell(msg.KeeperClosed{Keeper: k, Reason: "start rank 0: no such file", NoProgram: true})
 	}
 	lack()
-	w.until(2, "second attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 })
+	w.until(2, "second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
 	lack()
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
-	if rec := w.core.gangs.get(id).rec; rec.State != gang.Failed || rec.Attempt != 2 || !mentions(rec.Why, "ddim", "start rank 0: no such file") {
+	if rec := w.core.gangs.Get(id).Record(); rec.State != gang.Failed || rec.Attempt != 2 || !mentions(rec.Why, "ddim", "start rank 0: no such file") {
 		t.Errorf("it is %s in attempt %d, why %q", rec.State, rec.Attempt, rec.Why)
 	}
 }
@@ -217,17 +218,17 @@ func TestATemplatesReadyTimeoutGoesBeforeTheAgents(t *testing.T) {
 				if when == "after a restart" {
 					w.restart(2)
 				}
-				l := w.core.gangs.get(id).lanes[0]
-				w.core.Step(w.now, LaneJobChanged{LaneJob{Job: l.rec.Job, Lane: l.rec.ID, Allocation: "a", Message: "Task started"}})
+				l := w.core.gangs.Get(id).Lanes()[0]
+				w.core.Step(w.now, msg.LaneJobChanged{Job: msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "a", Message: "Task started"}})
 				w.now = began.Add(c.want - time.Second)
-				w.core.Step(w.now, Tick{})
+				w.core.Step(w.now, msg.Tick{})
 				if w.state(id) != gang.Launching {
 					t.Fatalf("%s it is %s a second before its time", when, w.state(id))
 				}
 			}
 			w.now = w.now.Add(2 * time.Second)
-			w.core.Step(w.now, Tick{})
-			rec := w.core.gangs.get(id).rec
+			w.core.Step(w.now, msg.Tick{})
+			rec := w.core.gangs.Get(id).Record()
 			if rec.Failures != 1 || !mentions(rec.Why, c.want.String(), "member 0", "ready_timeout", c.advice) {
 				t.Errorf("failures %d, why %q", rec.Failures, rec.Why)
 			}

@@ -14,7 +14,7 @@ func TestThePartsOfAStartAreInOrder(t *testing.T) {
 		w := ready(t, seed, 4, 2)
 		id := w.submit(simSpec(32, 8))
 		w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-		at := w.core.gangs.get(id).rec.Times
+		at := w.core.gangs.Get(id).Times()
 		parts := []int64{at.Decided, at.Dispatched, at.Allocated, at.Admitted, at.Ready, at.Started}
 		if !slices.IsSorted(parts) || parts[0] == 0 {
 			t.Errorf("seed %d: %+v", seed, at)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/tokenstore"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -24,12 +25,12 @@ func TestTokensOutliveTheirLeader(t *testing.T) {
 	short := tokenOf(1, auth.Token{Role: auth.Tenant, Tenant: "acme", Made: now, Expires: now + 60_000})
 	long := tokenOf(2, auth.Token{Role: auth.Node, Node: "client-0", Made: now})
 	for _, r := range []auth.Record{short, long} {
-		if err := w.asks(TokenRequest{Record: r, Reply: 901}); err != nil {
+		if err := w.asks(msg.TokenRequest{Record: r, Reply: 901}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	w.restart(1)
-	w.until(1, "the new leader decides", func() bool { return w.core.deciding() })
+	w.until(1, "the new leader decides", func() bool { return w.core.step.Deciding() })
 	if all := w.core.tokens.List(); len(all) != 2 || all[0] != long.Token || all[1] != short.Token {
 		t.Fatalf("the next leader knows %+v", all)
 	}
@@ -38,10 +39,10 @@ func TestTokensOutliveTheirLeader(t *testing.T) {
 	if left := w.now.Sub(began); left > time.Minute+time.Second || w.kv[auth.Key(short.ID)] != nil || w.kv[auth.Key(long.ID)] == nil {
 		t.Errorf("after %s Consul has %s and %s", left, w.kv[auth.Key(short.ID)], w.kv[auth.Key(long.ID)])
 	}
-	if err := w.asks(TokenGoneRequest{ID: long.ID, Reply: 901}); err != nil || w.kv[auth.Key(long.ID)] != nil {
+	if err := w.asks(msg.TokenGoneRequest{ID: long.ID, Reply: 901}); err != nil || w.kv[auth.Key(long.ID)] != nil {
 		t.Errorf("revoked: %v; Consul has %s", err, w.kv[auth.Key(long.ID)])
 	}
-	if err := w.asks(TokenGoneRequest{ID: long.ID, Reply: 901}); !errors.Is(err, auth.ErrNoToken) {
+	if err := w.asks(msg.TokenGoneRequest{ID: long.ID, Reply: 901}); !errors.Is(err, auth.ErrNoToken) {
 		t.Errorf("revoked again: %v", err)
 	}
 }
@@ -54,14 +55,14 @@ func TestTokensThatAreRefused(t *testing.T) {
 		"a role there is not": {Role: "root"},
 		"one that is over":    {Role: auth.Operator, Made: 1, Expires: now},
 	} {
-		if err := w.asks(TokenRequest{Record: tokenOf(3, token), Reply: 901}); !errors.As(err, &refused) {
+		if err := w.asks(msg.TokenRequest{Record: tokenOf(3, token), Reply: 901}); !errors.As(err, &refused) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	for i := range tokenstore.MaxTokens {
 		w.core.tokens.Restore([]*auth.Record{{Token: auth.Token{ID: strconv.Itoa(i)}}})
 	}
-	if err := w.asks(TokenRequest{Record: tokenOf(4, auth.Token{Role: auth.Operator}), Reply: 901}); !errors.As(err, &refused) {
+	if err := w.asks(msg.TokenRequest{Record: tokenOf(4, auth.Token{Role: auth.Operator}), Reply: 901}); !errors.As(err, &refused) {
 		t.Errorf("one more than may be: %v", err)
 	}
 }

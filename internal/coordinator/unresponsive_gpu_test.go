@@ -5,37 +5,39 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // reportUnresponsive sends the inventory of the last member's node, with or without a timeout of GPU 5.
-func (w *world) reportUnresponsive(g *entry, is bool) {
-	gpus := w.nodes[w.nodeIndex(g.rec.Members[len(g.rec.Members)-1].Node)].gpus()
+func (w *world) reportUnresponsive(g *gangs.Gang, is bool) {
+	gpus := w.nodes[w.nodeIndex(g.Members()[len(g.Members())-1].Node)].gpus()
 	gpus[5].Healthy, gpus[5].Unresponsive = !is, is
-	w.tell(Inventory{gpus})
+	w.tell(msg.Inventory{GPUs: gpus})
 }
 
 // onUnresponsiveGPU runs a gang of two members beside a free node.
-func onUnresponsiveGPU(t *testing.T, mute bool) (*world, *entry) {
+func onUnresponsiveGPU(t *testing.T, mute bool) (*world, *gangs.Gang) {
 	w := ready(t, 1, 3, 3)
 	w.mute = mute
-	g := w.core.gangs.get(w.still(simSpec(16, 8)))
+	g := w.core.gangs.Get(w.still(simSpec(16, 8)))
 	w.reportUnresponsive(g, true)
 	return w, g
 }
 
-func (w *world) wantGPUBlamed(g *entry) {
+func (w *world) wantGPUBlamed(g *gangs.Gang) {
 	w.t.Helper()
-	if len(g.rec.Attempts) != 1 {
-		w.t.Fatalf("the gang is %s after attempts %+v", g.rec.State, g.rec.Attempts)
+	if len(g.Attempts()) != 1 {
+		w.t.Fatalf("the gang is %s after attempts %+v", g.State(), g.Attempts())
 	}
-	a := g.rec.Attempts[0]
+	a := g.Attempts()[0]
 	if a.Failure != string(failure.GPUUnresponsive) || a.Party != gang.PartyNode || !mentions(a.Why, "GPU 5 of member 1") {
 		w.t.Errorf("got %+v", a)
 	}
-	w.until(3, "the second attempt", func() bool { return g.rec.Attempt == 2 && g.rec.State == gang.Running })
-	if g.rec.Failures != 0 {
-		w.t.Errorf("it spent %d retries", g.rec.Failures)
+	w.until(3, "the second attempt", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
+	if g.Failures() != 0 {
+		w.t.Errorf("it spent %d retries", g.Failures())
 	}
 }
 
@@ -44,8 +46,8 @@ func TestUnresponsiveGPU_RequeuesAGangWithoutProgressReports(t *testing.T) {
 	w.elapse(unresponsiveLimit - time.Minute)
 	w.reportUnresponsive(g, false)
 	w.reportUnresponsive(g, true)
-	if w.elapse(unresponsiveLimit - time.Minute); g.rec.State != gang.Running {
-		t.Fatalf("an answer did not restart the limit: %s", g.rec.Why)
+	if w.elapse(unresponsiveLimit - time.Minute); g.State() != gang.Running {
+		t.Fatalf("an answer did not restart the limit: %s", g.Why())
 	}
 	w.reportUnresponsive(g, true)
 	w.elapse(time.Minute)
@@ -55,12 +57,12 @@ func TestUnresponsiveGPU_RequeuesAGangWithoutProgressReports(t *testing.T) {
 func TestUnresponsiveGPU_SparesAGangUntilItStalls(t *testing.T) {
 	w, g := onUnresponsiveGPU(t, false)
 	for step := 101; step <= 103; step++ {
-		w.told(g.rec.ID, step, 1000, well)
-		if w.elapse(unresponsiveLimit + time.Minute); g.rec.State != gang.Running {
-			t.Fatalf("stopped after step %d: %s", step, g.rec.Why)
+		w.told(g.ID(), step, 1000, well)
+		if w.elapse(unresponsiveLimit + time.Minute); g.State() != gang.Running {
+			t.Fatalf("stopped after step %d: %s", step, g.Why())
 		}
 	}
-	for end := w.now.Add(2 * time.Hour); g.rec.State == gang.Running && w.now.Before(end); {
+	for end := w.now.Add(2 * time.Hour); g.State() == gang.Running && w.now.Before(end); {
 		w.elapse(time.Second)
 	}
 	w.wantGPUBlamed(g)
@@ -68,19 +70,19 @@ func TestUnresponsiveGPU_SparesAGangUntilItStalls(t *testing.T) {
 
 func TestUnresponsiveGPU_ExplainsAPeersCrash(t *testing.T) {
 	w, g := onUnresponsiveGPU(t, false)
-	w.tell(KeeperRankExit{Keeper: g.lanes[0].keeper(), Run: g.run(), Message: "SIGABRT"})
+	w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "SIGABRT"})
 	w.wantGPUBlamed(g)
 }
 
 func TestUnresponsiveGPU_FreeAttemptsAreLimited(t *testing.T) {
 	w := ready(t, 1, 1, 1)
-	g := w.core.gangs.get(w.still(simSpec(8, 8)))
+	g := w.core.gangs.Get(w.still(simSpec(8, 8)))
 	for attempt := 1; attempt <= maxUnresponsive+1; attempt++ {
-		w.until(1, "the next attempt", func() bool { return g.rec.Attempt == attempt && g.rec.State == gang.Running })
+		w.until(1, "the next attempt", func() bool { return g.Attempt() == attempt && g.State() == gang.Running })
 		w.reportUnresponsive(g, true)
-		w.tell(KeeperRankExit{Keeper: g.lanes[0].keeper(), Run: g.run()})
-		if want := btoi(attempt > maxUnresponsive); g.rec.Failures != want {
-			t.Fatalf("attempt %d: spent %d retries, want %d", attempt, g.rec.Failures, want)
+		w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
+		if want := btoi(attempt > maxUnresponsive); g.Failures() != want {
+			t.Fatalf("attempt %d: spent %d retries, want %d", attempt, g.Failures(), want)
 		}
 		w.reportUnresponsive(g, false)
 	}

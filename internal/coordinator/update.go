@@ -5,39 +5,34 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// UpdateRequest changes a gang, or the unfinished elements of an array. Nothing changes on an error.
-type UpdateRequest struct {
-	ID     gang.ID
-	Update gang.Update
-	Reply  int
-}
-
-func (UpdateRequest) input() {}
-
-func (c *Core) update(in UpdateRequest) error {
-	gangs, err := c.updatable(in)
+func (ad *admitter) update(in msg.UpdateRequest) error {
+	gangs, err := ad.updatable(in)
 	if err != nil {
 		return fmt.Errorf("update %s: %w", in.ID, err)
 	}
 	specs := make([]gang.Spec, len(gangs))
 	for i, g := range gangs {
-		if specs[i], err = c.updated(g, in.Update); err != nil {
-			return gang.NameRefused(g.spec.Name, err)
+		if specs[i], err = ad.updated(g, in.Update); err != nil {
+			return gang.NameRefused(g.Spec().Name, err)
 		}
 	}
-	if err := c.rates.check(c.cfg.Policy, specs, c.now); err != nil {
+	if err := ad.rates.check(ad.cfg.Policy, specs, ad.step.Now()); err != nil {
 		return err
 	}
-	c.rates.count(c.cfg.Policy, specs, c.now)
+	ad.rates.count(ad.cfg.Policy, specs, ad.step.Now())
 	for i, g := range gangs {
-		if s := &specs[i]; s.Tier != g.spec.Tier || s.MaxRun != g.spec.MaxRun || s.Estimate != g.spec.Estimate {
-			c.leaveRoom(usual)
-			c.respecify(g, s)
+		if s := &specs[i]; s.Tier != g.Spec().Tier || s.MaxRun != g.Spec().MaxRun || s.Estimate != g.Spec().Estimate {
+			ad.step.Reserve()
+			ad.respecify(g, s)
 		}
 	}
 	return nil
@@ -45,78 +40,70 @@ func (c *Core) update(in UpdateRequest) error {
 
 // updatable returns the gangs to which an update applies. A placed gang keeps its tier, because it
 // was given its GPUs and is charged under it.
-func (c *Core) updatable(in UpdateRequest) ([]*entry, error) {
-	gangs := slices.Clone(c.gangs.group(in.ID).gangs)
-	gangs = slices.DeleteFunc(gangs, func(g *entry) bool { return g.rec.State.Terminal() })
+func (ad *admitter) updatable(in msg.UpdateRequest) ([]*gangs.Gang, error) {
+	all := slices.DeleteFunc(slices.Clone(ad.gangs.Elements(in.ID)), func(g *gangs.Gang) bool { return g.State().Terminal() })
 	switch {
-	case !c.deciding():
-		return nil, fmt.Errorf("the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
-	case len(gangs) == 0:
+	case !ad.step.Deciding():
+		return nil, step.ErrReconciling
+	case len(all) == 0:
 		return nil, gang.ErrTerminal
 	}
-	gangs = slices.DeleteFunc(gangs, func(g *entry) bool {
-		return g.rec.State.Placed() && in.Update.Tier != "" && in.Update.Tier != g.rec.Tier
+	all = slices.DeleteFunc(all, func(g *gangs.Gang) bool {
+		return g.State().Placed() && in.Update.Tier != "" && in.Update.Tier != g.Tier()
 	})
-	if len(gangs) == 0 {
+	if len(all) == 0 {
 		return nil, fmt.Errorf("the tier can change only while queued: %w", gang.ErrNotWaiting)
 	}
-	return gangs, nil
+	return all, nil
 }
 
 // updated returns a gang's new specification, if policy allows it.
-func (c *Core) updated(g *entry, u gang.Update) (gang.Spec, error) {
-	spec := u.Apply(*g.spec)
-	if !policy.Governs(&spec) || g.noSpec {
+func (ad *admitter) updated(g *gangs.Gang, u gang.Update) (gang.Spec, error) {
+	spec := u.Apply(*g.Spec())
+	if !policy.Governs(&spec) || g.SpecLost() {
 		return spec, gang.Refuse("gangd manages this gang itself, so it cannot be updated")
 	}
 	if err := spec.ValidateDemand(); err != nil {
 		return spec, gang.Refuse("%v", err)
 	}
-	if spec.Tier != g.spec.Tier {
-		if _, err := c.pools.admission.check(spec); err != nil {
+	if spec.Tier != g.Spec().Tier {
+		if _, err := ad.pools.Check(spec); err != nil {
 			return spec, err
 		}
 	}
 	// A new estimate alone does not bring a gang under limits that were set after it was accepted.
-	if u.MaxRun != nil || spec.Tier != g.spec.Tier {
-		if err := c.cfg.Policy.ApplyTier(&spec); err != nil {
+	if u.MaxRun != nil || spec.Tier != g.Spec().Tier {
+		if err := ad.cfg.Policy.ApplyTier(&spec); err != nil {
 			return spec, err
 		}
 	}
-	ran := time.Duration(g.rec.RunMillis) * time.Millisecond
-	if !g.runBegan.IsZero() {
-		ran = c.ranFor(g)
+	ran := time.Duration(g.RunMillis()) * time.Millisecond
+	if !g.RunBegan().IsZero() {
+		ran = g.RanFor(ad.step.Now())
 	}
-	if spec.MaxRun != g.spec.MaxRun && spec.MaxRun > 0 && spec.MaxRun <= ran {
+	if spec.MaxRun != g.Spec().MaxRun && spec.MaxRun > 0 && spec.MaxRun <= ran {
 		return spec, gang.RefuseField("max_run", "the gang has already run for %s, so %s would end it at once; cancel it instead", ran.Round(time.Second), spec.MaxRun)
 	}
-	if spec.MaxRun != g.spec.MaxRun && g.grace.is(graceMaxRun) {
+	if spec.MaxRun != g.Spec().MaxRun && ad.checkpoints.SavingAtMaxRun(g) {
 		return spec, gang.RefuseField("max_run", "the gang has reached its max_run and is saving its last checkpoint; continue it with gangd rerun -resume")
 	}
 	return spec, nil
 }
 
-// respecify replaces a gang's specification, which the engine and views share and nobody may modify.
-func (c *Core) respecify(g *entry, spec *gang.Spec) {
-	old, queued := g.spec, g.inEngine
-	c.queue.dequeue(g)
-	g.spec, g.rec.Tier = spec, spec.Tier
-	if g.storage == storageWritten {
-		g.storage = storageRedacted
-	}
-	if c.touch(g); queued {
-		c.queue.enqueue(g)
-	}
-	if c.gangs.active(g.run()) == nil {
+// respecify replaces a gang's specification, and updates the limits of its run.
+func (ad *admitter) respecify(g *gangs.Gang, spec *gang.Spec) {
+	old := g.Spec()
+	ad.queue.Respecify(g, spec)
+	if ad.gangs.Active(g.Run()) == nil {
 		return
 	}
 	if spec.Estimate != old.Estimate && spec.Estimate > 0 {
-		remaining := max(0, spec.Estimate-c.engine.Done(g.rec.ID, c.now))
-		c.engine.tellLater(scheduler.Progress{ID: g.rec.ID, Attempt: g.rec.Attempt, Remaining: remaining})
+		remaining := max(0, spec.Estimate-ad.engine.Done(g.ID(), ad.step.Now()))
+		ad.engine.TellLater(scheduler.Progress{ID: g.ID(), Attempt: g.Attempt(), Remaining: remaining})
 	}
-	for _, l := range g.lanes {
-		if spec.MaxRun != old.MaxRun && l.connected() && l.laneRun() == g.run() && l.order == orderRun {
-			c.act(AdmitLane{To: l.keeper(), MaxRun: new(g.runTimeLeft())}) // others are told when they reconnect
+	for _, l := range g.Lanes() {
+		if spec.MaxRun != old.MaxRun && l.Connected() && l.Run() == g.Run() && l.Order() == lanes.OrderRun {
+			ad.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: new(g.RunTimeLeft())}) // others are told when they reconnect
 		}
 	}
 }

@@ -7,12 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/policy"
 )
 
 func (w *world) update(id gang.ID, u gang.Update) error {
-	return w.asks(UpdateRequest{ID: id, Update: u, Reply: 901})
+	return w.asks(msg.UpdateRequest{ID: id, Update: u, Reply: 901})
 }
 
 func TestUpdate_TierOfQueuedGangs(t *testing.T) {
@@ -23,7 +24,7 @@ func TestUpdate_TierOfQueuedGangs(t *testing.T) {
 	elements := w.trySubmit(spec).Statuses
 	array := elements[0].Array.ID
 	for _, refused := range []gang.Update{{Tier: "production"}, {Tier: "unknown"}, {Estimate: new(-time.Second)}} {
-		if err := w.update(array, refused); !errors.As(err, new(*gang.RefusedError)) || w.core.gangs.get(elements[0].ID).rec.Tier != "background" {
+		if err := w.update(array, refused); !errors.As(err, new(*gang.RefusedError)) || w.core.gangs.Get(elements[0].ID).Tier() != "background" {
 			t.Errorf("%+v: %v", refused, err)
 		}
 	}
@@ -69,7 +70,7 @@ func TestUpdate_MaxRunOfARunningGang(t *testing.T) {
 	keepers[0].maxRun = 0 // as if the order was lost
 	w.failOver()
 	w.await(id, gang.Failed)
-	if r := w.core.gangs.get(id).rec; r.Attempt != 1 || r.RunMillis < 30_000 || keepers[0].maxRun != 30*time.Second || !strings.Contains(r.Why, "30s") {
+	if r := w.core.gangs.Get(id).Record(); r.Attempt != 1 || r.RunMillis < 30_000 || keepers[0].maxRun != 30*time.Second || !strings.Contains(r.Why, "30s") {
 		t.Errorf("keeper %s, gang %s", keepers[0].maxRun, fmt.Sprint(r))
 	}
 	if err := w.update(id, gang.Update{MaxRun: new(time.Hour)}); !errors.Is(err, gang.ErrTerminal) {
@@ -82,7 +83,7 @@ func TestUpdate_EstimateKeepsEarlierRights(t *testing.T) {
 	id, _ := w.running(2, simSpec(8, 8))
 	w.setPolicy(policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: time.Minute}}})
 	w.must(w.update(id, gang.Update{Estimate: new(5 * time.Hour)}))
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 	o := w.core.View().Outlook(id)
 	if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !about(run, 5*time.Hour) || o.Spec.MaxRun != 0 {
 		t.Errorf("expected run time %s, max_run %s", run, o.Spec.MaxRun)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -20,7 +21,7 @@ func TestCostKeepsThePriceAtPlacement(t *testing.T) {
 	w.restart(2)
 	report, err := w.core.View().Usage().Report(gang.UsageQuery{ByTenant: true, ByTier: true, ByModel: true})
 	w.must(err)
-	row, millis := report.Rows[0], w.core.gangs.get(id).rec.GPUMillis
+	row, millis := report.Rows[0], w.core.gangs.Get(id).Record().GPUMillis
 	cost := float64(millis) / 3_600_000 * onDemandPool().Price / 8
 	if row.UsageKey != (gang.UsageKey{Tenant: "default", Tier: "production", Model: "ddim"}) || row.GPUMillis != millis || math.Abs(float64(row.CostMicros)-cost*1e6) > 1 {
 		t.Errorf("%+v, want %d GPU-ms for %g", report, millis, cost)
@@ -30,11 +31,11 @@ func TestCostKeepsThePriceAtPlacement(t *testing.T) {
 func TestUsageCountsAMemberThatFinishesEarlyOnce(t *testing.T) {
 	w, id, _ := runningOn(t, "demand")
 	w.now = w.now.Add(time.Second)
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 	before, err := w.core.View().Usage().Report(gang.UsageQuery{})
 	w.must(err)
-	g := w.core.gangs.get(id)
-	w.core.doneEarly(g, g.lanes[1])
+	g := w.core.gangs.Get(id)
+	w.core.doneEarly(g, g.Lanes()[1])
 	after, err := w.core.View().Usage().Report(gang.UsageQuery{})
 	w.must(err)
 	if half := before.UnchargedMillis / 2; len(after.Rows) != 1 || after.Rows[0].GPUMillis != half || after.UnchargedMillis != half {

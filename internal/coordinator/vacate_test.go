@@ -6,33 +6,34 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // stopOrders steps the core, and returns the time limits of its yields and the number of its cancels.
 // The keepers get none of them.
-func (w *world) stopOrders(in Input) (yields []time.Duration, cancels int) {
+func (w *world) stopOrders(in msg.Input) (yields []time.Duration, cancels int) {
 	out := w.core.Step(w.now, in)
 	for _, b := range out.Batches {
 		w.commit(b)
 	}
 	for _, a := range out.Actions {
 		switch a := a.(type) {
-		case YieldRun:
+		case msg.YieldRun:
 			yields = append(yields, a.Within)
-		case CancelRun:
+		case msg.CancelRun:
 			cancels++
 		}
 	}
 	return yields, cancels
 }
 
-func (w *world) cancelRequest(id gang.ID) Input {
-	return CancelRequest{ID: id, Reply: len(w.answers) + 1}
+func (w *world) cancelRequest(id gang.ID) msg.Input {
+	return msg.CancelRequest{ID: id, Reply: len(w.answers) + 1}
 }
 
-func refusalBy(k *simKeeper) Input {
-	return KeeperError{Keeper: k.id(), Run: k.run, Rank: k.first, Class: "bad_params", Message: "too long", Refusal: true}
+func refusalBy(k *simKeeper) msg.Input {
+	return msg.KeeperError{Keeper: k.id(), Run: k.run, Rank: k.first, Class: "bad_params", Message: "too long", Refusal: true}
 }
 
 // nextIsWarm reports whether another gang of two members runs in the given lanes.
@@ -60,7 +61,7 @@ func TestVacate_RefusalKeepsLanesWarm(t *testing.T) {
 	w, id, keepers := runningPair(t)
 	w.tell(refusalBy(keepers[1]))
 	w.await(id, gang.Failed)
-	if rec := w.core.gangs.get(id).rec; rec.Why != "rank 8: bad_params: too long" || rec.Attempt != 1 || !w.nextIsWarm(keepers) {
+	if rec := w.core.gangs.Get(id).Record(); rec.Why != "rank 8: bad_params: too long" || rec.Attempt != 1 || !w.nextIsWarm(keepers) {
 		t.Errorf("wrong record, or the next gang opened new lanes: %+v", rec)
 	}
 }
@@ -72,27 +73,29 @@ func TestVacate_ExitAfterRefusalSpendsNoRetry(t *testing.T) {
 		w.tell(refusalBy(k))
 		w.await(id, gang.Failed)
 		next, _ := w.running(2, simSpec(16, 8))
-		g := w.core.gangs.get(next)
+		g := w.core.gangs.Get(next)
 		if want == failure.RunnerFailed {
-			w.tell(KeeperStep{Keeper: k.id(), Run: k.run, N: 1000, RankStep: RankStep{Rank: k.first, I: 1}})
+			w.tell(msg.KeeperStep{Keeper: k.id(), Run: k.run, N: 1000, RankStep: msg.RankStep{Rank: k.first, I: 1}})
 		}
-		if w.tell(KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.first}); g.failure != want || g.rec.Failures != retries {
-			t.Errorf("failure %q, %d retries; want %q", g.failure, g.rec.Failures, want)
+		if w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.first}); g.Failure() != want || g.Failures() != retries {
+			t.Errorf("failure %q, %d retries; want %q", g.Failure(), g.Failures(), want)
 		}
 	}
 }
 
 func TestVacate_OtherFatalErrorsCloseAllLanes(t *testing.T) {
 	w, _, keepers := runningPair(t)
-	if yields, cancels := w.stopOrders(KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "internal"}); len(yields) > 0 || cancels != 2 {
+	if yields, cancels := w.stopOrders(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "internal"}); len(yields) > 0 || cancels != 2 {
 		t.Errorf("yields %v, %d cancels", yields, cancels)
 	}
 }
 
 func TestVacate_CancelShortensAYield(t *testing.T) {
-	for name, first := range map[string]func(*simKeeper) Input{
-		"refusal":   refusalBy,
-		"lost peer": func(k *simKeeper) Input { return KeeperError{Keeper: k.id(), Run: k.run, Class: ClassPeerLost} },
+	for name, first := range map[string]func(*simKeeper) msg.Input{
+		"refusal": refusalBy,
+		"lost peer": func(k *simKeeper) msg.Input {
+			return msg.KeeperError{Keeper: k.id(), Run: k.run, Class: msg.ClassPeerLost}
+		},
 	} {
 		w, id, keepers := runningPair(t)
 		slow, _ := w.stopOrders(first(keepers[0]))
@@ -107,7 +110,7 @@ func TestVacate_ReconnectRepeatsTheLimit(t *testing.T) {
 	w, id, keepers := runningPair(t)
 	w.stopOrders(w.cancelRequest(id))
 	k := keepers[0]
-	yields, _ := w.stopOrders(KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities()})
+	yields, _ := w.stopOrders(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities()})
 	if !slices.Equal(yields, []time.Duration{promptYield}) {
 		t.Errorf("yields %v", yields)
 	}
@@ -116,7 +119,7 @@ func TestVacate_ReconnectRepeatsTheLimit(t *testing.T) {
 func TestVacate_FailoverDuringACancelStopsTheWork(t *testing.T) {
 	w, id, keepers := runningPair(t)
 	w.stopOrders(w.cancelRequest(id))
-	w.yields(keepers[0], YieldRun{Run: keepers[0].run}) // only one order arrived
+	w.yields(keepers[0], msg.YieldRun{Run: keepers[0].run}) // only one order arrived
 	w.failOver()
 	if w.await(id, gang.Cancelled); len(w.keepers) > 0 || len(w.manifest) > 0 {
 		t.Errorf("keepers %v, results %v", w.keepers, w.manifest)
@@ -134,7 +137,7 @@ func TestVacate_CancelKillsWhereItCannotYield(t *testing.T) {
 		prepare(w, &spec)
 		id, keepers := w.running(2, spec)
 		if k := keepers[0]; name == "old keeper" {
-			w.tell(KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term})
+			w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term})
 		}
 		if yields, cancels := w.stopOrders(w.cancelRequest(id)); len(yields) > 0 || cancels != 1 {
 			t.Errorf("%s: yields %v, %d cancels", name, yields, cancels)
@@ -161,10 +164,10 @@ func TestVacate_CancelDuringADownloadKeepsTheLane(t *testing.T) {
 	spec := saver("production", 8, 8)
 	spec.Checkpoint.Every = time.Second
 	id, keepers := w.running(2, spec)
-	g, k := w.core.gangs.get(id), keepers[0]
-	w.until(2, "a checkpoint", func() bool { return g.rec.Newest() != nil })
-	w.tell(KeeperError{Keeper: k.id(), Run: k.run, Class: ClassPeerLost})
-	w.until(2, "the download", func() bool { return g.rec.Attempt == 2 && g.lanes[0].prefetching() })
+	g, k := w.core.gangs.Get(id), keepers[0]
+	w.until(2, "a checkpoint", func() bool { return g.Newest() != nil })
+	w.tell(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: msg.ClassPeerLost})
+	w.until(2, "the download", func() bool { return g.Attempt() == 2 && g.Lanes()[0].Prefetching() })
 	w.tell(w.cancelRequest(id))
 	w.await(id, gang.Cancelled)
 	if _, next := w.running(2, simSpec(8, 8)); next[0] != k {

@@ -1,107 +1,183 @@
 package coordinator
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/goodput"
+	"github.com/gangd/gangd/internal/coordinator/ledger"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/coordinator/view"
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// View is the read-only API of a Core. It is valid between two steps, on the
-// goroutine that calls Step.
-type View struct{ core *Core }
+// View is the read-only API of a Core. It is valid between two steps, on the goroutine that calls Step.
+// Package view combines the state of several owners; the methods here each ask one.
+type View struct {
+	*view.Reader
+	core *Core
+}
 
 // View returns the read-only API of the core.
-func (c *Core) View() View { return View{c} }
-
-// Now returns the time of the last step.
-func (v View) Now() time.Time { return v.core.now }
-
-// Deciding reports whether the warm-up after a failover is over.
-func (v View) Deciding() bool { return v.core.deciding() }
-
-// Gang returns a gang with its specification, or nil if it is unknown.
-func (v View) Gang(id gang.ID) *gang.Status {
-	if g := v.core.gangs.get(id); g != nil {
-		return new(v.status(g, true))
-	}
-	return nil
-}
-
-// Outlook returns a gang with its expected start and end, or nil if it is unknown.
-func (v View) Outlook(id gang.ID) *gang.Outlook {
-	if g := v.core.gangs.get(id); g != nil {
-		return new(v.outlook(g))
-	}
-	return nil
-}
-
-// Statuses returns the known gangs among ids, without specifications.
-func (v View) Statuses(ids []gang.ID) []gang.Status {
-	var out []gang.Status
-	reasons := v.core.engine.Explainer(v.core.now)
-	for _, id := range ids {
-		if g := v.core.gangs.get(id); g != nil {
-			out = append(out, v.describe(g, false, reasons))
-		}
-	}
-	return out
-}
-
-// Owners returns the tenant of each known gang among ids.
-func (v View) Owners(ids map[gang.ID]bool) map[gang.ID]string {
-	out := make(map[gang.ID]string, len(ids))
-	for id := range ids {
-		if g := v.core.gangs.get(id); g != nil {
-			out[id] = g.rec.Tenant
-		}
-	}
-	return out
-}
+func (c *Core) View() View { return View{c.reader, c} }
 
 // Tokens lists the tokens, without their hashes.
 func (v View) Tokens() []auth.Token { return v.core.tokens.List() }
 
 // Windows lists the maintenance windows by start time.
-func (v View) Windows() []gang.WindowStatus { return v.core.maintenance.statuses() }
+func (v View) Windows() []gang.WindowStatus { return v.core.maintenance.Statuses() }
 
-// GangsByState counts the gangs that are not archived.
-func (v View) GangsByState() map[gang.State]int {
-	out := make(map[gang.State]int)
-	for _, g := range v.core.gangs.all() {
-		out[g.rec.State]++
+// SilenceExpected reports whether scale-in and spot notices explain why no node sends heartbeats.
+func (v View) SilenceExpected() bool { return v.core.pools.AllLeaving() }
+
+// Pools returns the capacity plan. The error wraps gang.ErrNotNow until this leader has one.
+func (v View) Pools() (gang.Pools, error) { return v.core.pools.Status() }
+
+// OverBudget says which budget a tenant has used up, or returns "".
+func (v View) OverBudget(tenant string) string { return v.core.budgets.exhausted[tenant].why }
+
+// Conditions lists the ongoing problems that only the leader can see.
+func (v View) Conditions() []gang.Condition {
+	return slices.Concat(
+		v.StoreConditions(),
+		v.core.health.Conditions(),
+		v.core.checks.Conditions(),
+		v.core.strays.Conditions(),
+		v.constraintConditions(),
+		v.core.templates.Conditions(),
+		v.core.blockedJobs.Conditions(),
+		v.core.caches.Conditions(),
+		v.core.pools.Problems(),
+		v.RuleConditions(),
+	)
+}
+
+// constraintConditions reports templates that allow fewer nodes than their queued gangs need.
+func (v View) constraintConditions() (out []gang.Condition) {
+	t := v.core.templateNodes
+	stuck := make(map[string]view.Affected)
+	for _, g := range v.core.gangs.All() {
+		s := t.TemplateSet(g.Template())
+		if g.State() == gang.Queued && s != nil && s.Excluded() > 0 && (t.NodeCount()-s.Excluded())*g.PerNode() < g.SmallestSize() {
+			stuck[g.Template()] = stuck[g.Template()].With(g)
+		}
+	}
+	for _, template := range step.SortedKeys(stuck) {
+		if len(v.core.pools.AllowedPools(t.Placement(template).Requirements)) > 0 {
+			continue // more nodes can be ordered
+		}
+		s := t.TemplateSet(template)
+		out = append(out, gang.Condition{
+			Where: "nomad",
+			Problem: fmt.Sprintf("%d of %d nodes meet template %s's %s, too few for queued %s",
+				t.NodeCount()-s.Excluded(), t.NodeCount(), template, s.Excluding(), stuck[template]),
+			Remedy: "correct the template or the nodes, or cancel the gangs; other gangs are not affected",
+		})
 	}
 	return out
 }
-
-// LaneCount returns the number of lanes that have a record.
-func (v View) LaneCount() int { return v.core.lanes.count() }
-
-// Cluster returns the engine's model of the nodes. Callers must not modify it.
-func (v View) Cluster() *cluster.Cluster { return v.core.engine.Cluster() }
 
 // EngineCounts returns the engine's counters for this term.
 func (v View) EngineCounts() scheduler.Counts { return v.core.engine.Counts }
 
-// Records yields each gang's record, as it is in memory, and its specification, which is nil if it was lost.
-func (v View) Records(yield func(gang.Record, *gang.Spec) bool) {
-	for _, g := range v.core.gangs.all() {
-		spec := g.spec
-		if g.noSpec {
-			spec = nil
-		}
-		if !yield(g.rec, spec) {
-			return
+// Weights describes a version.
+func (v View) Weights(digest string) weights.Status {
+	s := weights.Status{Digest: digest, Nodes: v.core.caches.Tree().Nodes(digest)}
+	for _, g := range v.core.gangs.All() {
+		if !g.State().Terminal() && slices.ContainsFunc(g.Spec().Pins, func(p gang.Pin) bool { return p.Digest == digest }) {
+			s.Gangs++
 		}
 	}
+	for _, l := range v.core.lanes.All() {
+		if l.State() != gang.LaneClosed && strings.Contains(l.Pins(), digest) {
+			s.Lanes++
+		} else if l.HasParkedVersion(digest) {
+			s.Parked++
+		}
+	}
+	return s
 }
 
-// LaneRecords returns the lanes' records as they are in memory.
-func (v View) LaneRecords() (out []gang.Lane) {
-	for _, l := range v.core.lanes.all() {
-		out = append(out, l.rec)
+// Warmth counts the lanes of the rollout of a NAME@VERSION. It is zero unless that has been declared.
+func (v View) Warmth(model string) catalog.Warmth {
+	return v.core.warmups.planner.Warmth(v.core.warmups.state(), model)
+}
+
+// Credentials lists the tokens and node certificates that expire.
+func (v View) Credentials() []auth.Credential {
+	all := v.core.nodes.Credentials()
+	for _, t := range v.Tokens() {
+		all = append(all, t.Credential())
 	}
+	return slices.DeleteFunc(all, func(c auth.Credential) bool { return c.Until == 0 })
+}
+
+// Census is the leader's inventory, which `gangd doctor` compares with the cluster.
+type Census struct {
+	Lanes []gang.Lane
+	Gangs map[gang.ID]bool
+	// Templates are those of queued gangs.
+	Templates map[string]bool
+	// Results are those of the gangs that ended last, at most censusResults.
+	Results map[gang.ID]gang.Artifact
+
+	Conditions []gang.Condition
+
+	Installation gang.Installation
+	// Orphans are its live lanes that have no record. Withheld nodes run those, or foreign ones.
+	Orphans  map[gang.LaneID]msg.Run
+	Withheld []string
+}
+
+const censusResults = 5
+
+// Census returns the leader's inventory.
+func (v View) Census() Census {
+	out := Census{Gangs: make(map[gang.ID]bool, len(v.core.gangs.All())), Templates: make(map[string]bool), Results: v.core.retention.LatestResults(censusResults)}
+	out.Lanes = v.LaneRecords()
+	for _, g := range v.core.gangs.All() {
+		out.Gangs[g.ID()] = true
+		if g.State() == gang.Queued {
+			out.Templates[g.Template()] = true
+		}
+	}
+	out.Conditions = v.Conditions()
+	out.Installation, out.Orphans, out.Withheld = v.core.strays.Installation(), v.core.strays.OrphanRuns(), v.core.strays.Withheld()
 	return out
 }
+
+// reconnectWithin bounds how long a healthy node takes to find a new leader. The link may
+// spend 4 s on another agent, and then back off for 2 s.
+const reconnectWithin = 10 * time.Second
+
+// Reconnecting reports whether nodes or keepers may still be on their way to this leader.
+// Until then, their absence is no sign of a fault.
+func (v View) Reconnecting() bool {
+	c := v.core
+	unknown := func(n *cluster.Node) bool { return n.State == cluster.NodeUnknown }
+	return v.Now().Sub(c.restoredAt) < reconnectWithin &&
+		(!c.nodes.Listed() || !c.strays.Listed() || c.strays.Unreported() != "" || slices.ContainsFunc(c.engine.Cluster().Nodes(), unknown))
+}
+
+// Usage returns the ledger for a report outside the loop.
+func (v View) Usage() ledger.Snapshot { return v.core.lanes.Usage() }
+
+// Goodput returns the goodput of the last hour, and the GPU time of this term by use.
+func (v View) Goodput() (float64, goodput.Totals) { return v.core.stats.Goodput() }
+
+// DueChecks lists the required checks to submit.
+func (v View) DueChecks() []msg.DueCheck { return v.core.checks.DueChecks() }
+
+// ForeignLane reports whether a lane belongs to another installation.
+func (v View) ForeignLane(id gang.LaneID) bool { return v.core.strays.ForeignLane(id) }
+
+// Displaced returns the reason why this agent must not lead, or nil.
+func (v View) Displaced() *gang.Condition { return v.core.strays.Displaced() }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -21,13 +22,13 @@ func modelWorld(t *testing.T, nodes int, models ...scheduler.Model) *world {
 
 func (w *world) failOver() {
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 }
 
 // startCold runs a gang of one member whose lane loads for testLoad.
 func (w *world) startCold(spec gang.Spec) gang.ID {
 	id := w.submit(spec)
-	w.until(2, "admission", func() bool { return w.core.gangs.get(id).rec.Times.Admitted != 0 })
+	w.until(2, "admission", func() bool { return w.core.gangs.Get(id).Times().Admitted != 0 })
 	w.pass(testLoad)
 	w.await(id, gang.Running)
 	return id
@@ -62,7 +63,7 @@ func TestLearnedTimesSurviveFailover(t *testing.T) {
 		if w.core.View().Gang(next).Code != gang.CodeWarmLane || !about(time.Duration(reason.SavesMillis)*time.Millisecond, testLoad) {
 			t.Errorf("%s leader: the next gang is %s: %+v", leader, w.state(next), reason)
 		}
-		w.tell(CancelRequest{ID: next, Reply: len(w.answers) + 1})
+		w.tell(msg.CancelRequest{ID: next, Reply: len(w.answers) + 1})
 		w.failOver()
 	}
 }
@@ -99,22 +100,22 @@ func TestCheckpointTimesAreLearned(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.runSteps = 1000
 	id, _ := w.running(2, saver("background", 8, 8))
-	g := w.core.gangs.get(id)
+	g := w.core.gangs.Get(id)
 	learned := func() *gang.Checkpoint {
-		spec := *g.spec
+		spec := *g.Spec()
 		spec.Checkpoint = new(gang.Checkpoint)
-		return w.core.estimator.complete(&spec).Checkpoint
+		return w.core.estimator.Complete(&spec).Checkpoint
 	}
-	w.until(2, "a commit", func() bool { return g.saving != nil && g.saving.phase == saveCommitting })
+	w.until(2, "a commit", func() bool { return w.saving[g.Run()].commit != nil })
 	w.pass(3 * time.Second)
-	w.until(2, "a checkpoint", func() bool { return g.rec.Newest() != nil })
+	w.until(2, "a checkpoint", func() bool { return g.Newest() != nil })
 	if cost := learned().Cost; !about(cost, 3*time.Second) {
 		t.Errorf("cost is %s", cost)
 	}
 	w.submit(simSpec(8, 8))
-	w.until(2, "the next attempt", func() bool { return g.rec.Attempt == 2 && g.rec.Times.Ready != 0 })
+	w.until(2, "the next attempt", func() bool { return g.Attempt() == 2 && g.Times().Ready != 0 })
 	w.pass(7 * time.Second)
-	w.until(2, "a step", func() bool { return g.fastest > 0 })
+	w.until(2, "a step", func() bool { return g.FastestStep() > 0 })
 	if w.failOver(); !about(learned().Restore, 7*time.Second) {
 		t.Errorf("restore time is %s", learned().Restore)
 	}
@@ -143,12 +144,12 @@ func TestHardPreemptionKeepsTheLaneWarm(t *testing.T) {
 	spec := simSpec(8, 8)
 	spec.Tier = "background"
 	victim := w.startCold(spec)
-	w.until(2, "a step", func() bool { return w.core.gangs.get(victim).fastest > 0 })
+	w.until(2, "a step", func() bool { return w.core.gangs.Get(victim).FastestStep() > 0 })
 	w.pass(10 * time.Second)
 	urgent, _ := w.running(2, simSpec(8, 8))
 	w.pass(22 * time.Second)
 	w.await(victim, gang.Succeeded)
-	stopped, next := w.core.gangs.get(victim).rec.Attempts[0], w.core.gangs.get(urgent).rec.Attempts[0]
+	stopped, next := w.core.gangs.Get(victim).Attempts()[0], w.core.gangs.Get(urgent).Attempts()[0]
 	if stopped.Mode != string(scheduler.Hard) || stopped.Allocation(0) != next.Allocation(0) {
 		t.Errorf("victim %+v, preemptor %+v", stopped, next)
 	}

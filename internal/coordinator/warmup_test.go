@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/warmups"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
@@ -16,13 +17,13 @@ var digestA, digestB = strings.Repeat("a", 64), strings.Repeat("b", 64)
 
 const versionA, versionB = "ddim@aaaaaaaaaaaa", "ddim@bbbbbbbbbbbb"
 
-func (w *world) submitWarmups(a SubmitWarmups) {
-	in := SubmitRequest{Templates: map[string]Template{a.Spec.Template: {Version: w.version}}}
+func (w *world) submitWarmups(a msg.SubmitWarmups) {
+	in := msg.SubmitRequest{Templates: map[string]msg.Template{a.Spec.Template: {Version: w.version}}}
 	for range a.Count {
 		in.Specs = append(in.Specs, a.Spec)
 	}
 	w.post("warm-ups", in)
-	w.post("warm-ups", WarmupsSubmitted{Model: a.Spec.Model})
+	w.post("warm-ups", msg.WarmupsSubmitted{Model: a.Spec.Model})
 }
 
 // declare simulates the registry. It has both versions of ddim, unless current is empty.
@@ -31,7 +32,7 @@ func (w *world) declare(current string, warming ...catalog.WarmTarget) {
 	if current != "" {
 		d.Models = []catalog.Model{{Name: "ddim", Current: current, Versions: []catalog.Version{{Digest: digestA}, {Digest: digestB}}}}
 	}
-	w.tell(ModelsDeclared{Declaration: d})
+	w.tell(msg.ModelsDeclared{Declaration: d})
 }
 
 func minWarmWorld(t *testing.T, nodes, minWarm int) *world {
@@ -62,9 +63,9 @@ func (w *world) settlesAt(want map[laneKind]int) {
 	w.t.Helper()
 	w.runFor(w.laneIdle + 2*warmups.MinWarmInterval)
 	got := make(map[laneKind]int)
-	for _, l := range w.core.lanes.all() {
-		if l.loaded() {
-			got[laneKind{l.rec.Model, len(l.rec.GPUs)}]++
+	for _, l := range w.core.lanes.All() {
+		if l.Loaded() {
+			got[laneKind{l.Model(), len(l.GPUs())}]++
 		}
 	}
 	if !maps.Equal(got, want) {
@@ -73,9 +74,9 @@ func (w *world) settlesAt(want map[laneKind]int) {
 }
 
 func (w *world) warmupsIn(state gang.State) (ids []gang.ID) {
-	for _, g := range w.core.gangs.all() {
-		if g.spec.Warmup && g.rec.State == state {
-			ids = append(ids, g.rec.ID)
+	for _, g := range w.core.gangs.All() {
+		if g.Spec().Warmup && g.State() == state {
+			ids = append(ids, g.ID())
 		}
 	}
 	return ids
@@ -94,8 +95,8 @@ func TestMinWarm_OpensLanesThatOtherGangsReuse(t *testing.T) {
 	w.declare("")
 	w.settlesAt(map[laneKind]int{{"ddim", 8}: 3})
 	id := w.submit(simSpec(24, 8))
-	if opened := len(w.warmupsIn(gang.Succeeded)); opened != 2 || !w.state(id).Placed() || w.core.lanes.count() != 3 {
-		t.Errorf("after %d warm-ups the gang is %s, with %d lanes", opened, w.state(id), w.core.lanes.count())
+	if opened := len(w.warmupsIn(gang.Succeeded)); opened != 2 || !w.state(id).Placed() || w.core.lanes.Count() != 3 {
+		t.Errorf("after %d warm-ups the gang is %s, with %d lanes", opened, w.state(id), w.core.lanes.Count())
 	}
 }
 
@@ -105,7 +106,7 @@ func TestMinWarm_FollowsAReload(t *testing.T) {
 	for _, lanes := range []int{3, 1} {
 		rules := w.core.cfg.Rules
 		rules.Models = []scheduler.Model{{Name: "ddim", MinWarm: lanes}}
-		w.tell(Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
+		w.tell(msg.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
 		w.settlesAt(map[laneKind]int{{"ddim", 8}: lanes})
 	}
 }
@@ -121,10 +122,10 @@ func TestMinWarm_KeepsItsLanesIfOnlyAnOddGangIsKnown(t *testing.T) {
 	w.maxFinished = 1
 	w.runAll("ddim", simSpec(16, 8), simSpec(1, 1))
 	w.failOver()
-	w.until(2, "the archiving", func() bool { return len(w.core.gangs.all()) == 1 })
+	w.until(2, "the archiving", func() bool { return len(w.core.gangs.All()) == 1 })
 	w.declare("")
-	if w.runFor(2 * warmups.MinWarmInterval); len(w.warmupsIn(gang.Succeeded)) != 0 || w.core.lanes.count() != 3 {
-		t.Errorf("%d lanes are open, want the 3 of the gangs", w.core.lanes.count())
+	if w.runFor(2 * warmups.MinWarmInterval); len(w.warmupsIn(gang.Succeeded)) != 0 || w.core.lanes.Count() != 3 {
+		t.Errorf("%d lanes are open, want the 3 of the gangs", w.core.lanes.Count())
 	}
 }
 
@@ -163,8 +164,8 @@ func TestWarmups_UseSpotNodesIfTheModelsGangsMay(t *testing.T) {
 			if c.rollout {
 				w.declare(digestA, rolloutOf(versionB, 3))
 			}
-			if w.runFor(3 * warmups.MinWarmInterval); w.core.lanes.count() != c.lanes {
-				t.Errorf("%d lanes are open, want %d", w.core.lanes.count(), c.lanes)
+			if w.runFor(3 * warmups.MinWarmInterval); w.core.lanes.Count() != c.lanes {
+				t.Errorf("%d lanes are open, want %d", w.core.lanes.Count(), c.lanes)
 			}
 		})
 	}
@@ -191,7 +192,7 @@ func TestWarmups_BackOffAfterAUsersCancel(t *testing.T) {
 	w := minWarmWorld(t, 1, 0)
 	w.declare(digestA, rolloutOf(versionB, 2))
 	w.until(2, "a queued warm-up", func() bool { return len(w.warmupsIn(gang.Queued)) == 1 })
-	w.tell(CancelRequest{ID: w.warmupsIn(gang.Queued)[0]})
+	w.tell(msg.CancelRequest{ID: w.warmupsIn(gang.Queued)[0]})
 	w.failOver()
 	w.declare(digestA, rolloutOf(versionB, 2))
 	if w.runFor(warmups.Backoff / 2); len(w.warmupsIn(gang.Queued)) != 0 || w.core.View().Warmth(versionB).Failure == "" {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -30,7 +31,7 @@ func (w *world) countsOfAll() map[string]int {
 }
 
 // sizes returns the lengths of the maps and slices in a struct and in the
-// coordinator's structs that it refers to, keyed by "Type.field".
+// coordinator's structs that it refers to, keyed by "package.Type.field".
 func sizes(root any) map[string]int {
 	out, seen := make(map[string]int), make(map[reflect.Type]bool)
 	var walk func(reflect.Value)
@@ -39,7 +40,7 @@ func sizes(root any) map[string]int {
 		for i := range v.NumField() {
 			switch f := reflect.Indirect(v.Field(i)); f.Kind() {
 			case reflect.Map, reflect.Slice:
-				out[v.Type().Name()+"."+v.Type().Field(i).Name] = f.Len()
+				out[v.Type().String()+"."+v.Type().Field(i).Name] = f.Len()
 			case reflect.Struct:
 				if !seen[f.Type()] && strings.Contains(f.Type().PkgPath(), "/coordinator") {
 					walk(f)
@@ -51,20 +52,35 @@ func sizes(root any) map[string]int {
 	return out
 }
 
+// size sums the core's sizes whose keys have a prefix. It fails if there is no such key.
+func (w *world) size(prefix string) (total int) {
+	w.t.Helper()
+	found := false
+	for key, n := range sizes(w.core) {
+		if strings.HasPrefix(key, prefix) {
+			total, found = total+n, true
+		}
+	}
+	if !found {
+		w.t.Fatalf("the core has no map or slice named %s*", prefix)
+	}
+	return total
+}
+
 // troubles are what befalls a gang of a day's work, through one of its keepers.
 var troubles = []func(w *world, id gang.ID, k *simKeeper){
 	func(*world, gang.ID, *simKeeper) {},
 	func(w *world, _ gang.ID, k *simKeeper) { // a rank dies
-		w.tell(KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
+		w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
 	},
-	func(w *world, id gang.ID, _ *simKeeper) { w.tell(CancelRequest{ID: id, Reply: 1 << 30}) },
+	func(w *world, id gang.ID, _ *simKeeper) { w.tell(msg.CancelRequest{ID: id, Reply: 1 << 30}) },
 	func(w *world, _ gang.ID, k *simKeeper) { // an operator stops its lane
 		w.purgedBy(k.job, k.lane)
 		w.stopTask(k, "job stop")
 	},
 	func(w *world, _ gang.ID, k *simKeeper) { // its node is cut off for a while
 		w.cut(k.node)
-		w.tell(HostSilent{k.node.uuids})
+		w.tell(msg.HostSilent{UUIDs: k.node.uuids})
 		w.pass(5 * time.Second)
 		w.rejoin(k.node)
 	},
@@ -75,7 +91,7 @@ var troubles = []func(w *world, id gang.ID, k *simKeeper){
 // quarantine and be replaced with its node; then it is night.
 func (w *world) aDay(day int) {
 	for i, trouble := range troubles {
-		w.until(2, "deciding", func() bool { return w.core.deciding() })
+		w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 		spec := tiered([]string{"interactive", "production", "background"}[i%3], 16, 8)
 		spec.Tenant, spec.Checkpoint = fmt.Sprintf("user-%d-%d", day, i), &gang.Checkpoint{}
 		id, keepers := w.running(2, spec)
@@ -84,10 +100,10 @@ func (w *world) aDay(day int) {
 		w.until(2, "its end", func() bool { return w.ended[id] != "" })
 	}
 	w.replace(w.nodes[day%len(w.nodes)], day)
-	w.until(2, "the lanes are closed", func() bool { return w.core.lanes.count() == 0 && len(w.keepers) == 0 && len(w.mail) == 0 })
+	w.until(2, "the lanes are closed", func() bool { return w.core.lanes.Count() == 0 && len(w.keepers) == 0 && len(w.mail) == 0 })
 	for range 24 * 6 {
 		w.now = w.now.Add(10 * time.Minute)
-		w.tell(Tick{})
+		w.tell(msg.Tick{})
 		for range 20 {
 			w.advance(2)
 		}
@@ -97,14 +113,14 @@ func (w *world) aDay(day int) {
 // replace puts a machine with other GPUs into the place of one, of which a GPU was in
 // quarantine.
 func (w *world) replace(n *simNode, day int) {
-	w.core.isolate(n.uuids[:1], gang.Quarantine{Why: "it computed wrongly"})
-	w.tell(HostSilent{n.uuids})
-	w.tell(NodeRemoved{n.id})
+	w.core.stopper.isolate(n.uuids[:1], gang.Quarantine{Why: "it computed wrongly"})
+	w.tell(msg.HostSilent{UUIDs: n.uuids})
+	w.tell(msg.NodeRemoved{ID: n.id})
 	n.id = fmt.Sprintf("node-%d%d", day, slices.Index(w.nodes, n))
 	for i := range n.uuids {
 		n.uuids[i] = fmt.Sprintf("GPU-%s-%d", n.id, i)
 	}
-	w.tell(NodeChanged{w.view(slices.Index(w.nodes, n), 2)})
+	w.tell(msg.NodeChanged{Node: w.view(slices.Index(w.nodes, n), 2)})
 	w.hello(n)
 }
 

@@ -5,6 +5,9 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -15,7 +18,7 @@ var cachedPin = gang.Pin{Kind: gang.PinModel, Name: "ddim", Digest: strings.Repe
 func pinnedWorld(t *testing.T, nodes int) (*world, gang.Spec) {
 	w := modelWorld(t, nodes)
 	for _, n := range w.nodes {
-		w.tell(CacheReported{UUIDs: n.uuids, Report: weights.Report{
+		w.tell(msg.CacheReported{UUIDs: n.uuids, Report: weights.Report{
 			CapacityBytes: 1 << 40, Copies: []weights.Copy{{Digest: cachedPin.Digest, State: weights.Ready}},
 		}})
 	}
@@ -24,15 +27,15 @@ func pinnedWorld(t *testing.T, nodes int) (*world, gang.Spec) {
 	return w, spec
 }
 
-func unusableWeights(l *lane, run Run) KeeperError {
-	return KeeperError{Keeper: l.keeper(), Run: run, Class: weights.ErrorClass, Retryable: true, Message: "modified"}
+func unusableWeights(l *lanes.Lane, run msg.Run) msg.KeeperError {
+	return msg.KeeperError{Keeper: l.Keeper(), Run: run, Class: weights.ErrorClass, Retryable: true, Message: "modified"}
 }
 
 // expectRepair checks that the attempt spent no retry, and that every node verifies its copy.
-func (w *world) expectRepair(g *entry) {
+func (w *world) expectRepair(g *gangs.Gang) {
 	w.t.Helper()
-	if g.failure != failure.WeightsUnusable || g.rec.Failures != 0 {
-		w.t.Errorf("the attempt ended with %q, and spent %d retries", g.failure, g.rec.Failures)
+	if g.Failure() != failure.WeightsUnusable || g.Failures() != 0 {
+		w.t.Errorf("the attempt ended with %q, and spent %d retries", g.Failure(), g.Failures())
 	}
 	for _, n := range w.core.View().Weights(cachedPin.Digest).Nodes {
 		if n.State == weights.Ready {
@@ -44,19 +47,19 @@ func (w *world) expectRepair(g *entry) {
 func TestModifiedWeightsInAReusedLaneSpendNoRetry(t *testing.T) {
 	w, spec := pinnedWorld(t, 1)
 	w.await(w.submit(spec), gang.Succeeded)
-	g := w.core.gangs.get(w.submit(spec))
-	w.tell(unusableWeights(g.lanes[0], g.run()))
+	g := w.core.gangs.Get(w.submit(spec))
+	w.tell(unusableWeights(g.Lanes()[0], g.Run()))
 	w.expectRepair(g)
 }
 
 func TestEveryMemberWithModifiedWeightsIsRepaired(t *testing.T) {
 	w, spec := pinnedWorld(t, 2)
-	g := w.core.gangs.get(w.submit(spec))
-	for _, l := range g.lanes {
-		w.until(2, "admission", func() bool { return l.reached >= partAdmitted })
+	g := w.core.gangs.Get(w.submit(spec))
+	for _, l := range g.Lanes() {
+		w.until(2, "admission", func() bool { return l.Stage() >= lanes.Admitted })
 	}
-	for _, l := range g.lanes {
-		w.tell(unusableWeights(l, g.run()))
+	for _, l := range g.Lanes() {
+		w.tell(unusableWeights(l, g.Run()))
 	}
 	w.expectRepair(g)
 }
@@ -65,12 +68,12 @@ func TestWeightsDiscardedDuringARunSpendNoRetry(t *testing.T) {
 	for _, peerFirst := range []bool{false, true} {
 		w, spec := pinnedWorld(t, 2)
 		id, _ := w.running(2, spec)
-		g := w.core.gangs.get(id)
+		g := w.core.gangs.Get(id)
 		if peerFirst {
-			w.tell(KeeperError{Keeper: g.lanes[1].keeper(), Run: g.run(), Class: ClassPeerLost, Retryable: true})
+			w.tell(msg.KeeperError{Keeper: g.Lanes()[1].Keeper(), Run: g.Run(), Class: msg.ClassPeerLost, Retryable: true})
 		}
-		for _, l := range g.lanes {
-			w.tell(unusableWeights(l, g.run()))
+		for _, l := range g.Lanes() {
+			w.tell(unusableWeights(l, g.Run()))
 		}
 		w.expectRepair(g)
 	}
@@ -80,8 +83,8 @@ func TestAnIdleLaneWithDiscardedWeightsIsClosed(t *testing.T) {
 	w, spec := pinnedWorld(t, 1)
 	id := w.submit(spec)
 	w.await(id, gang.Succeeded)
-	l := w.core.lanes.all()[0]
-	if w.tell(unusableWeights(l, Run{id, 1})); l.rec.State == gang.LaneIdle {
+	l := w.core.lanes.All()[0]
+	if w.tell(unusableWeights(l, msg.Run{Gang: id, Attempt: 1})); l.State() == gang.LaneIdle {
 		t.Error("the lane can still be reused")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -15,12 +16,12 @@ func TestAReinstalledNodeStaysInItsWindow(t *testing.T) {
 		}
 		if failover {
 			w.restart(2)
-			w.until(2, "the new leader decides", func() bool { return w.core.deciding() })
+			w.until(2, "the new leader decides", func() bool { return w.core.step.Deciding() })
 		}
 		view := w.view(0, 2)
-		w.tell(NodeRemoved{ID: view.ID})
+		w.tell(msg.NodeRemoved{ID: view.ID})
 		view.ID = "reinstalled"
-		w.tell(NodeChanged{Node: view})
+		w.tell(msg.NodeChanged{Node: view})
 		for id, want := range map[string]bool{"reinstalled": true, "node-1": false} {
 			if n := w.core.engine.Cluster().Node(id); (n.State == cluster.NodeMaintenance) != want || n.Schedulable == want {
 				t.Errorf("failover %t: %s is %s", failover, id, n.State)

@@ -5,15 +5,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // plan asks for a window of a node, so long from now.
 func (w *world) plan(name, node string, from, until time.Duration) error {
-	return w.asks(WindowRequest{Window: gang.Window{Name: name, From: gang.Millis(w.now.Add(from)), Until: gang.Millis(w.now.Add(until)), Nodes: []string{node}}, Reply: 901})
+	return w.asks(msg.WindowRequest{Window: gang.Window{Name: name, From: gang.Millis(w.now.Add(from)), Until: gang.Millis(w.now.Add(until)), Nodes: []string{node}}, Reply: 901})
 }
 
-func (w *world) asks(in Input) error {
+func (w *world) asks(in msg.Input) error {
 	w.t.Helper()
 	delete(w.answers, 901)
 	w.tell(in)
@@ -39,21 +40,21 @@ func TestAWindowOutlivesItsLeader(t *testing.T) {
 	id := w.submit(spec)
 	check := func() {
 		t.Helper()
-		if s := w.core.View().status(w.core.gangs.get(id), true); s.State != gang.Queued || s.Code != gang.CodeMaintenance {
+		if s := w.statusOf(w.core.gangs.Get(id), true); s.State != gang.Queued || s.Code != gang.CodeMaintenance {
 			t.Fatalf("it is %s, for %s: %s", s.State, s.Code, s.Reason)
 		}
 	}
 	check()
 	w.restart(1)
-	w.until(1, "the new leader decides", func() bool { return w.core.deciding() })
+	w.until(1, "the new leader decides", func() bool { return w.core.step.Deciding() })
 	check()
-	if all := w.core.maintenance.statuses(); len(all) != 1 || all[0].NodeNames[0] != "client-0" || all[0].Nodes[0] != "node-0" {
+	if all := w.core.maintenance.Statuses(); len(all) != 1 || all[0].NodeNames[0] != "client-0" || all[0].Nodes[0] != "node-0" {
 		t.Errorf("the windows are %+v", all)
 	}
 	began := w.now
 	w.until(1, "it runs", func() bool { return w.state(id).Placed() })
-	if waited := w.now.Sub(began); waited < time.Minute || len(w.core.maintenance.statuses()) > 0 || w.kv["maintenance/night"] != nil {
-		t.Errorf("it starts %s after the crash; left are %v", waited, w.core.maintenance.statuses())
+	if waited := w.now.Sub(began); waited < time.Minute || len(w.core.maintenance.Statuses()) > 0 || w.kv["maintenance/night"] != nil {
+		t.Errorf("it starts %s after the crash; left are %v", waited, w.core.maintenance.Statuses())
 	}
 }
 
@@ -66,7 +67,7 @@ func TestWindowsOfDomains(t *testing.T) {
 		{"rack", "l3", "level", "leaf"},
 		{"leaf", "l0", "", ""},
 	} {
-		err := w.asks(WindowRequest{Window: gang.Window{Name: "w", From: gang.Millis(w.now), Until: gang.Millis(w.now.Add(time.Hour)), Level: c.level, Domain: c.domain}, Reply: 901})
+		err := w.asks(msg.WindowRequest{Window: gang.Window{Name: "w", From: gang.Millis(w.now), Until: gang.Millis(w.now.Add(time.Hour)), Level: c.level, Domain: c.domain}, Reply: 901})
 		if c.want == "" && err != nil || c.want != "" && (!isRefusal(err, c.field) || !mentions(err.Error(), c.want)) {
 			t.Errorf("%s %s: %v, want %s", c.level, c.domain, err, c.want)
 		}
@@ -85,10 +86,10 @@ func TestWindowsThatCannotBe(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if err := w.asks(WindowGoneRequest{Name: "w", Reply: 901}); !errors.Is(err, gang.ErrNoWindow) {
+	if err := w.asks(msg.WindowGoneRequest{Name: "w", Reply: 901}); !errors.Is(err, gang.ErrNoWindow) {
 		t.Errorf("a window that there is not is called off: %v", err)
 	}
-	if err := errors.Join(w.plan("w", "node-1", time.Minute, time.Hour), w.asks(WindowGoneRequest{Name: "w", Reply: 901})); err != nil || len(w.kv["maintenance/w"]) > 0 {
+	if err := errors.Join(w.plan("w", "node-1", time.Minute, time.Hour), w.asks(msg.WindowGoneRequest{Name: "w", Reply: 901})); err != nil || len(w.kv["maintenance/w"]) > 0 {
 		t.Errorf("planned and called off: %v; %q is left", err, w.kv["maintenance/w"])
 	}
 	if n := w.core.engine.Cluster().Node("node-1"); !n.Schedulable {

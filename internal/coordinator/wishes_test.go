@@ -3,15 +3,18 @@ package coordinator
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // asked sends a request with reply 900, and returns the answer.
-func (w *world) asked(in Input) Answer {
+func (w *world) asked(in msg.Input) msg.Answer {
 	w.t.Helper()
 	delete(w.answers, 900)
 	w.tell(in)
@@ -28,7 +31,7 @@ func TestAHeldGangWaits(t *testing.T) {
 	busy := w.submit(simSpec(16, 8))
 	held, next := w.submit(simSpec(16, 8)), w.submit(simSpec(16, 8))
 	for range 2 { // once more changes nothing
-		if a := w.asked(HoldRequest{ID: held, Held: true, Reply: 900}); a.Err != nil || !a.Statuses[0].Held || a.Statuses[0].Code != gang.CodeHeld {
+		if a := w.asked(msg.HoldRequest{ID: held, Held: true, Reply: 900}); a.Err != nil || !a.Statuses[0].Held || a.Statuses[0].Code != gang.CodeHeld {
 			t.Fatalf("%+v", a)
 		}
 	}
@@ -37,13 +40,13 @@ func TestAHeldGangWaits(t *testing.T) {
 	if w.state(held) != gang.Queued {
 		t.Fatalf("it is held, and %s", w.state(held))
 	}
-	if a := w.asked(HoldRequest{ID: busy, Held: true, Reply: 900}); !errors.Is(a.Err, gang.ErrNotWaiting) || !mentions(a.Err.Error(), string(gang.Succeeded)) {
+	if a := w.asked(msg.HoldRequest{ID: busy, Held: true, Reply: 900}); !errors.Is(a.Err, gang.ErrNotWaiting) || !mentions(a.Err.Error(), string(gang.Succeeded)) {
 		t.Errorf("one that has ended: %v", a.Err)
 	}
-	if a := w.asked(HoldRequest{ID: "none-00000000", Reply: 900}); !errors.Is(a.Err, gang.ErrNotFound) {
+	if a := w.asked(msg.HoldRequest{ID: "none-00000000", Reply: 900}); !errors.Is(a.Err, gang.ErrNotFound) {
 		t.Errorf("one that is not there: %v", a.Err)
 	}
-	if a := w.asked(HoldRequest{ID: held, Reply: 900}); a.Err != nil || a.Statuses[0].State != gang.Launching {
+	if a := w.asked(msg.HoldRequest{ID: held, Reply: 900}); a.Err != nil || a.Statuses[0].State != gang.Launching {
 		t.Errorf("released, it is %+v, %v", a.Statuses, a.Err)
 	}
 	w.until(2, "success", func() bool { return w.state(held) == gang.Succeeded })
@@ -63,25 +66,27 @@ func TestGangsAreReordered(t *testing.T) {
 	places := func() string {
 		names := map[gang.ID]string{one: "1", two: "2", three: "3"}
 		out := ""
-		for _, g := range w.core.queue.lineOf(w.core.gangs.get(one)) {
-			out += names[g.rec.ID]
+		line := w.core.View().Statuses([]gang.ID{one, two, three})
+		slices.SortFunc(line, func(a, b gang.Status) int { return a.Position - b.Position })
+		for _, s := range line {
+			out += names[s.ID]
 		}
 		return out
 	}
 	seqs := map[uint64]bool{}
 	for _, id := range []gang.ID{one, two, three} {
-		seqs[w.core.gangs.get(id).place()] = true
+		seqs[w.core.gangs.Get(id).ForEngine().Seq] = true
 	}
-	was := w.core.gangs.get(other).place()
+	was := w.core.gangs.Get(other).ForEngine().Seq
 	for _, c := range []struct {
-		in   ReorderRequest
+		in   msg.ReorderRequest
 		want string
 	}{
-		{ReorderRequest{ID: three, Before: one}, "312"},
-		{ReorderRequest{ID: three, Last: true}, "123"},
-		{ReorderRequest{ID: one, Before: three}, "213"},
-		{ReorderRequest{ID: one, Before: one}, "213"},
-		{ReorderRequest{ID: three}, "321"},
+		{msg.ReorderRequest{ID: three, Before: one}, "312"},
+		{msg.ReorderRequest{ID: three, Last: true}, "123"},
+		{msg.ReorderRequest{ID: one, Before: three}, "213"},
+		{msg.ReorderRequest{ID: one, Before: one}, "213"},
+		{msg.ReorderRequest{ID: three}, "321"},
 	} {
 		c.in.Reply = 900
 		if a := w.asked(c.in); a.Err != nil || places() != c.want {
@@ -89,23 +94,23 @@ func TestGangsAreReordered(t *testing.T) {
 		}
 	}
 	for _, id := range []gang.ID{one, two, three} {
-		if !seqs[w.core.gangs.get(id).place()] {
-			t.Errorf("gang %s has the place %d, which none of them had", id, w.core.gangs.get(id).place())
+		if !seqs[w.core.gangs.Get(id).ForEngine().Seq] {
+			t.Errorf("gang %s has the place %d, which none of them had", id, w.core.gangs.Get(id).ForEngine().Seq)
 		}
 	}
-	if w.core.gangs.get(other).place() != was {
+	if w.core.gangs.Get(other).ForEngine().Seq != was {
 		t.Error("another tenant's gang was moved")
 	}
-	if a := w.asked(ReorderRequest{ID: one, Before: other, Reply: 900}); !isRefusal(a.Err, "") {
+	if a := w.asked(msg.ReorderRequest{ID: one, Before: other, Reply: 900}); !isRefusal(a.Err, "") {
 		t.Errorf("before another tenant's: %v", a.Err)
 	}
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
 	if got := places(); got != "321" {
 		t.Errorf("after a take-over the places are %s", got)
 	}
 	w.until(2, "all ended", func() bool { return len(w.ended) == 5 })
-	if a, b := w.core.gangs.get(three).rec.Times.Decided, w.core.gangs.get(one).rec.Times.Decided; a >= b {
+	if a, b := w.core.gangs.Get(three).Times().Decided, w.core.gangs.Get(one).Times().Decided; a >= b {
 		t.Errorf("the last one of them was moved to the front, and started at %d, the first at %d", a, b)
 	}
 }
@@ -116,7 +121,7 @@ func TestFarMovesAreRefused(t *testing.T) {
 	for range maxReordered + 2 {
 		last = w.submit(simSpec(8, 8))
 	}
-	if a := w.asked(ReorderRequest{ID: last, Reply: 900}); !isRefusal(a.Err, "") {
+	if a := w.asked(msg.ReorderRequest{ID: last, Reply: 900}); !isRefusal(a.Err, "") {
 		t.Errorf("got %v", a.Err)
 	}
 }
@@ -130,14 +135,16 @@ func TestGangsWithLongRecordsExchangePlacesInOneTransaction(t *testing.T) {
 	for range maxReordered {
 		id := w.submit(simSpec(8, 8))
 		ids = append(ids, id)
-		g := &w.core.gangs.get(id).rec
+		g := w.core.gangs.Get(id).Record()
 		for n := range gang.MaxAttempts {
 			g.Keep(gang.Attempt{N: n, Cause: "preempted", For: busy, Why: strings.Repeat("to make room ", 10), Members: make([]gang.AttemptMember, gang.MaxAttemptMembers)})
 		}
+		w.kv[gang.RecordKey(id)] = gang.Encode(&g)
 	}
+	w.failOver()
 	moved, inSteps := 0, 0
 	for i := len(ids) - 1; i > 0; i-- {
-		out := w.core.Step(w.now, ReorderRequest{ID: ids[i], Before: ids[0], Reply: 900})
+		out := w.core.Step(w.now, msg.ReorderRequest{ID: ids[i], Before: ids[0], Reply: 900})
 		if len(out.Batches) > 1 {
 			t.Fatalf("%d gangs exchange their places in %d transactions", i+1, len(out.Batches))
 		}
@@ -152,17 +159,17 @@ func TestGangsWithLongRecordsExchangePlacesInOneTransaction(t *testing.T) {
 func TestShares(t *testing.T) {
 	w := ready(t, 43, 2, 2)
 	first := w.submit(simSpec(8, 8))
-	w.until(2, "success", func() bool { return w.state(first) == gang.Succeeded && w.core.lanes.count() == 0 })
+	w.until(2, "success", func() bool { return w.state(first) == gang.Succeeded && w.core.lanes.Count() == 0 })
 	w.submit(simSpec(8, 8))
 	w.submit(simSpec(16, 8))
 	w.now = w.now.Add(time.Second)
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 	s := w.core.View().Shares()
 	if s.Capacity != 16 || s.Running != 8 || s.Free != 8 {
 		t.Errorf("%+v", s)
 	}
 	for _, r := range s.Tenants {
-		if want := w.core.gangs.get(first).rec.GPUMillis; r.Name == "default" && (r.GPUMillis != want || r.Running != 8 || r.Wanted != 16) {
+		if want := w.core.gangs.Get(first).Record().GPUMillis; r.Name == "default" && (r.GPUMillis != want || r.Running != 8 || r.Wanted != 16) {
 			t.Errorf("%+v, of which %d are charged", r, want)
 		}
 	}
@@ -179,10 +186,10 @@ func TestChargesOutliveTheirTenant(t *testing.T) {
 	spec := simSpec(8, 8)
 	spec.Tenant = "once"
 	id := w.submit(spec)
-	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded && w.core.lanes.count() == 0 })
-	want := w.core.gangs.get(id).rec.GPUMillis
+	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded && w.core.lanes.Count() == 0 })
+	want := w.core.gangs.Get(id).Record().GPUMillis
 	w.now = w.now.Add(30 * 24 * time.Hour)
-	w.tell(Tick{})
+	w.tell(msg.Tick{})
 	w.submit(simSpec(8, 8)) // has the engine reckon with the time that passed
 	for _, r := range w.core.engine.Shares(w.now).Tenants {
 		if r.Name == "once" {
@@ -204,18 +211,18 @@ func TestChargesOutliveTheirTenant(t *testing.T) {
 func TestASubmissionOfTooManyTenants(t *testing.T) {
 	w := ready(t, 45, 2, 2)
 	w.core.cfg.MaxQueue = 10_000
-	for n := 0; ; n += MaxSpecs {
-		in := SubmitRequest{Reply: 900}
-		for i := range MaxSpecs {
+	for n := 0; ; n += gangs.MaxSpecs {
+		in := msg.SubmitRequest{Reply: 900}
+		for i := range gangs.MaxSpecs {
 			s := simSpec(8, 8)
 			s.Tenant = fmt.Sprint("t", n+i)
 			in.Specs = append(in.Specs, s)
 		}
-		waiting := len(w.core.gangs.all())
+		waiting := len(w.core.gangs.All())
 		if a := w.asked(in); a.Err == nil && n < 10_000 {
 			continue
-		} else if refused := new(gang.RefusedError); !errors.As(a.Err, &refused) || refused.Field != "tenant" || len(w.core.gangs.all()) != waiting {
-			t.Errorf("with %d tenants: %v; %d gangs were accepted", n, a.Err, len(w.core.gangs.all())-waiting)
+		} else if refused := new(gang.RefusedError); !errors.As(a.Err, &refused) || refused.Field != "tenant" || len(w.core.gangs.All()) != waiting {
+			t.Errorf("with %d tenants: %v; %d gangs were accepted", n, a.Err, len(w.core.gangs.All())-waiting)
 		}
 		return
 	}

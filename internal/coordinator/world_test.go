@@ -13,6 +13,10 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/check"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/policy"
@@ -39,18 +43,19 @@ type world struct {
 	jobs    map[string]*simJob
 	keepers map[gang.LaneID]*simKeeper
 	// mail is what is under way to the core, by source.
-	mail map[string][]Input
+	mail map[string][]msg.Input
 	// calls are calls of the core that were made and not yet carried out, by
 	// lane.
-	calls map[string][]Action
+	calls map[string][]msg.Action
 
+	opened   map[gang.LaneID]bool // by this term
 	ended    map[gang.ID]gang.State
-	answers  map[int]Answer
-	manifest map[gang.ID]Manifest
+	answers  map[int]msg.Answer
+	manifest map[gang.ID]msg.Manifest
 	saved    map[gang.ID][]gang.Saved // committed checkpoints, the newest first
 	archived map[gang.ID]gang.Status
 	counts   map[string]int
-	finished map[Run]int // ranks that have done their part
+	finished map[msg.Run]int // ranks that have done their part
 	trace    []string
 	// version is the template's as Nomad has it; kept the oldest it keeps.
 	version, kept uint64
@@ -79,7 +84,7 @@ type world struct {
 	// mute: runners tell of no steps.
 	mute bool
 	// onSave, if set, answers SaveRun in place of the keeper model.
-	onSave func(*simKeeper, SaveRun)
+	onSave func(*simKeeper, msg.SaveRun)
 	// runSteps is how many steps a run has.
 	runSteps int
 	// isolated is a node that reaches no other; readOnly nodes cannot write to the blob store.
@@ -90,8 +95,13 @@ type world struct {
 	// parkBytes is the template's park_memory.
 	parkBytes int64
 	// actions and events are the latest of the core and the engine.
-	actions []Action
+	actions []msg.Action
 	events  []scheduler.Event
+	// onRound, if set, receives the event of each round of the engine.
+	onRound func(scheduler.Event)
+	// saving has the checkpoints that this term has ordered, until their commits are acknowledged.
+	saving      map[msg.Run]orderedSave
+	nodeTimeout time.Duration
 }
 
 type simNode struct {
@@ -99,12 +109,12 @@ type simNode struct {
 	id           string
 	uuids        []string
 	dead, silent bool
-	notice       *SpotNotice
+	notice       *msg.SpotNotice
 	class        string
 }
 
 type simJob struct {
-	order   OpenLane
+	order   msg.OpenLane
 	alloc   string
 	started bool
 	ended   bool
@@ -121,9 +131,9 @@ func newWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
 	w := &world{
 		t: t, rng: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1_800_000_000, 0),
 		kv: make(map[string][]byte), jobs: make(map[string]*simJob), keepers: make(map[gang.LaneID]*simKeeper),
-		mail: make(map[string][]Input), calls: make(map[string][]Action),
-		ended: make(map[gang.ID]gang.State), answers: make(map[int]Answer), manifest: make(map[gang.ID]Manifest), saved: make(map[gang.ID][]gang.Saved), archived: make(map[gang.ID]gang.Status), counts: make(map[string]int),
-		finished: make(map[Run]int), version: 1, runSteps: simSteps,
+		mail: make(map[string][]msg.Input), calls: make(map[string][]msg.Action),
+		ended: make(map[gang.ID]gang.State), answers: make(map[int]msg.Answer), manifest: make(map[gang.ID]msg.Manifest), saved: make(map[gang.ID][]gang.Saved), archived: make(map[gang.ID]gang.Status), counts: make(map[string]int),
+		finished: make(map[msg.Run]int), version: 1, runSteps: simSteps,
 	}
 	for i := range nodes {
 		n := &simNode{id: fmt.Sprintf("node-%d", i)}
@@ -136,14 +146,14 @@ func newWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
 	return w
 }
 
-func (w *world) view(i, perLeaf int) NodeView {
+func (w *world) view(i, perLeaf int) msg.NodeView {
 	n := w.nodes[i]
-	devices := make(map[string]GPUView)
+	devices := make(map[string]msg.GPUView)
 	for _, g := range n.gpus() {
 		g.Variant = n.variant
 		devices[g.UUID] = g
 	}
-	return NodeView{ID: n.id, Class: n.class, Name: "client-" + n.id[5:], Ready: !n.dead, Down: n.dead, Eligible: true, Domains: []string{fmt.Sprintf("l%d", i/perLeaf)}, Devices: devices}
+	return msg.NodeView{ID: n.id, Class: n.class, Name: "client-" + n.id[5:], Ready: !n.dead, Down: n.dead, Eligible: true, Domains: []string{fmt.Sprintf("l%d", i/perLeaf)}, Devices: devices}
 }
 
 // worldRules are those of every world: background work gives way to the others.
@@ -162,7 +172,8 @@ var worldRules = scheduler.Config{
 // where they stand.
 func (w *world) boot(perLeaf int) {
 	w.fence++
-	w.mail, w.calls = make(map[string][]Input), make(map[string][]Action)
+	w.mail, w.calls = make(map[string][]msg.Input), make(map[string][]msg.Action)
+	w.saving, w.opened = make(map[msg.Run]orderedSave), make(map[gang.LaneID]bool)
 	rules := worldRules
 	rules.Models = w.models
 	if w.editRules != nil {
@@ -171,32 +182,35 @@ func (w *world) boot(perLeaf int) {
 	w.core = NewCore(Config{
 		Rules: rules, Policy: w.policy,
 		Fence: w.term(), SealKey: "secret", ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: cmp.Or(w.maxFinished, 1000),
-		LaneIdle: w.laneIdle, Retention: w.retention, Capacity: w.capacity, RequiredCheck: w.requiredCheck,
+		LaneIdle: w.laneIdle, NodeTimeout: w.nodeTimeout, Retention: w.retention, Capacity: w.capacity, RequiredCheck: w.requiredCheck,
 		Applied: func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) {
 			w.events = appendRecent(w.events, ev)
+			if w.onRound != nil {
+				w.onRound(ev)
+			}
 		},
 	})
-	var records []KV
+	var records []recovery.KV
 	for _, key := range slices.Sorted(maps.Keys(w.kv)) {
 		if key != gang.EpochKey {
-			records = append(records, KV{Key: key, Value: w.kv[key]})
+			records = append(records, recovery.KV{Key: key, Value: w.kv[key]})
 		}
 	}
-	found, err := Reconcile(records)
+	found, err := recovery.Reconcile(records)
 	w.must(err)
 	w.commit(found.Repairs)
 	w.tell(found.Restored)
-	var views []NodeView
+	var views []msg.NodeView
 	for i := range w.nodes {
 		views = append(views, w.view(i, perLeaf))
 	}
-	w.post("nomad", TemplateSeen{"ddim", w.version})
-	w.post("nomad", NodesListed{views})
-	var jobs []LaneJob
+	w.post("nomad", msg.TemplateSeen{Name: "ddim", Version: w.version})
+	w.post("nomad", msg.NodesListed{Nodes: views})
+	var jobs []msg.LaneJob
 	for _, id := range slices.Sorted(maps.Keys(w.jobs)) {
 		jobs = append(jobs, w.jobs[id].shown(id))
 	}
-	w.post("nomad", LaneJobsListed{Jobs: jobs})
+	w.post("nomad", msg.LaneJobsListed{Jobs: jobs})
 	for _, n := range w.nodes {
 		if !n.dead && !n.silent {
 			w.hello(n)
@@ -216,25 +230,25 @@ func (w *world) term() gang.Fence {
 	return gang.Fence{Epoch: epoch, Index: w.fence}
 }
 
-func (j *simJob) shown(id string) LaneJob {
-	out := LaneJob{Job: id, Lane: j.order.Lane}
+func (j *simJob) shown(id string) msg.LaneJob {
+	out := msg.LaneJob{Job: id, Lane: j.order.Lane}
 	if j.started {
 		out.Allocation, out.Node, out.Ended = j.alloc, j.order.Node, j.ended
 	}
 	return out
 }
 
-func (n *simNode) gpus() []GPUView {
-	gpus := make([]GPUView, len(n.uuids))
+func (n *simNode) gpus() []msg.GPUView {
+	gpus := make([]msg.GPUView, len(n.uuids))
 	for i, u := range n.uuids {
-		gpus[i] = GPUView{UUID: u, Index: i, Model: "H100-80GB", MemoryMiB: 81559, Healthy: true}
+		gpus[i] = msg.GPUView{UUID: u, Index: i, Model: "H100-80GB", MemoryMiB: 81559, Healthy: true}
 	}
 	return gpus
 }
 
 func (w *world) hello(n *simNode) {
-	w.post("device "+n.id, Inventory{n.gpus()})
-	w.post("driver "+n.id, DriverUp{UUIDs: n.uuids, Notice: n.notice})
+	w.post("device "+n.id, msg.Inventory{GPUs: n.gpus()})
+	w.post("driver "+n.id, msg.DriverUp{UUIDs: n.uuids, Notice: n.notice})
 }
 
 func (w *world) must(err error) {
@@ -244,16 +258,23 @@ func (w *world) must(err error) {
 	}
 }
 
-func (w *world) post(source string, in Input) { w.mail[source] = append(w.mail[source], in) }
+func (w *world) post(source string, in msg.Input) { w.mail[source] = append(w.mail[source], in) }
 
 // tell steps the core, and carries its effects out. It reports whether they ended the
 // term.
-func (w *world) tell(in Input) (over bool) {
+func (w *world) tell(in msg.Input) (over bool) {
 	w.counts[fmt.Sprintf("%T", in)]++
-	if _, tick := in.(Tick); !tick {
+	if _, tick := in.(msg.Tick); !tick {
 		w.trace = append(w.trace, fmt.Sprintf("%s %T%+v", w.now.Format("05.000"), in, in))
 	}
-	out := w.core.Step(w.now, in)
+	w.trackSave(in)
+	return w.apply(w.core.Step(w.now, in))
+}
+
+// transition runs a transition outside the core's dispatch, and carries its effects out. The engine decides at the next step.
+func (w *world) transition(f func()) { w.apply(w.core.step.Run(w.now, f)) }
+
+func (w *world) apply(out msg.Effects) (over bool) {
 	for _, b := range out.Batches {
 		w.commit(b)
 		if w.term().Epoch != w.core.cfg.Fence.Epoch {
@@ -304,35 +325,43 @@ func (w *world) noteState(r *gang.Record) {
 	}
 }
 
-func (w *world) act(a Action) {
-	if _, frequent := a.(Changed); !frequent {
+func appendRecent[T any](recent []T, value T) []T {
+	const limit = 256
+	return append(recent[max(0, len(recent)+1-limit):], value)
+}
+
+func (w *world) act(a msg.Action) {
+	w.counts[fmt.Sprintf("%T", a)]++
+	w.trackSave(a)
+	if _, frequent := a.(msg.Changed); !frequent {
 		w.actions = appendRecent(w.actions, a)
 	}
 	switch a := a.(type) {
-	case OpenLane, PurgeLane, Publish, FindSaved, VerifySaved, DropSaved, ArchiveGang, ExpireGangs:
+	case msg.OpenLane, msg.PurgeLane, msg.Publish, msg.FindSaved, msg.VerifySaved, msg.DropSaved, msg.ArchiveGang, msg.ExpireGangs:
 		key := fmt.Sprint(a)
 		switch a := a.(type) {
-		case OpenLane:
+		case msg.OpenLane:
 			key = string(a.Lane)
+			w.opened[a.Lane] = true
 			w.sound(a)
-		case PurgeLane:
+		case msg.PurgeLane:
 			key = string(a.Lane)
 		}
 		w.calls[key] = append(w.calls[key], a)
-	case CheckNode:
+	case msg.CheckNode:
 		w.answerCheck(a)
-	case SubmitWarmups:
+	case msg.SubmitWarmups:
 		w.submitWarmups(a)
-	case ProbeTemplate:
-		w.post("probe", TemplateProbed{Name: a.Name, Version: w.version, ParkBytes: w.parkBytes, Err: w.templateErr})
-	case Answer:
+	case msg.ProbeTemplate:
+		w.post("probe", msg.TemplateProbed{Name: a.Name, Version: w.version, ParkBytes: w.parkBytes, Err: w.templateErr})
+	case msg.Answer:
 		w.answers[a.Reply] = a
-	case Fault:
+	case msg.Fault:
 		if w.faults {
 			return
 		}
 		w.t.Fatalf("fault: %v\n%s", a.Err, w.tail())
-	case AdmitLane, RefuseLane, StartRun, SaveRun, CommitRun, YieldRun, CancelRun, CloseLane:
+	case msg.AdmitLane, msg.RefuseLane, msg.StartRun, msg.SaveRun, msg.CommitRun, msg.YieldRun, msg.CancelRun, msg.CloseLane:
 		w.trace = append(w.trace, fmt.Sprintf("%s -> %T%+v", w.now.Format("05.000"), a, a))
 		w.order(a)
 	}
@@ -345,35 +374,35 @@ func (w *world) call(key string) {
 		delete(w.calls, key)
 	}
 	switch a := a.(type) {
-	case OpenLane:
+	case msg.OpenLane:
 		if w.jobs[a.Job] == nil && a.TemplateVersion != 0 && a.TemplateVersion < w.kept {
-			w.post("call "+string(a.Lane), LaneOpened{Lane: a.Lane, Err: fmt.Errorf("open lane: %w", ErrTemplateVersion)})
+			w.post("call "+string(a.Lane), msg.LaneOpened{Lane: a.Lane, Err: fmt.Errorf("open lane: %w", msg.ErrTemplateVersion)})
 			return
 		}
 		if w.jobs[a.Job] == nil {
 			w.jobs[a.Job] = &simJob{order: a, alloc: fmt.Sprintf("alloc-%s-%d", a.Lane, len(w.trace))}
 		}
-		w.post("call "+string(a.Lane), LaneOpened{Lane: a.Lane, Version: cmp.Or(a.TemplateVersion, w.version)})
-	case PurgeLane:
+		w.post("call "+string(a.Lane), msg.LaneOpened{Lane: a.Lane, Version: cmp.Or(a.TemplateVersion, w.version)})
+	case msg.PurgeLane:
 		if j := w.jobs[a.Job]; j != nil {
 			delete(w.jobs, a.Job)
 			if k := w.keepers[a.Lane]; k != nil && k.job == a.Job && !k.node.dead && !k.cut && !k.hung {
 				w.stopTask(k, "purged")
 			}
 		}
-		w.post("call "+string(a.Lane), LanePurged{Lane: a.Lane})
-	case ArchiveGang:
+		w.post("call "+string(a.Lane), msg.LanePurged{Lane: a.Lane})
+	case msg.ArchiveGang:
 		w.archive(a)
-	case ExpireGangs:
+	case msg.ExpireGangs:
 		maps.DeleteFunc(w.archived, func(_ gang.ID, g gang.Status) bool { return g.Times.Ended < a.Before.UnixMilli() })
-		w.post("archive", GangsExpired{})
-	case FindSaved:
+		w.post("archive", msg.GangsExpired{})
+	case msg.FindSaved:
 		w.find(a)
-	case VerifySaved:
-		w.post("verify", SavedVerified{Run: a.Run, Err: w.verifyErr})
-	case DropSaved:
+	case msg.VerifySaved:
+		w.post("verify", msg.SavedVerified{Run: a.Run, Err: w.verifyErr})
+	case msg.DropSaved:
 		w.drop(a)
-	case Publish:
+	case msg.Publish:
 		if was, has := w.manifest[a.Run.Gang]; has {
 			if was.Attempt != a.Manifest.Attempt && !w.wasSetBack {
 				w.t.Fatalf("gang %s is published by attempts %d and %d\n%s", a.Run.Gang, was.Attempt, a.Manifest.Attempt, w.tail())
@@ -381,21 +410,21 @@ func (w *world) call(key string) {
 			a.Manifest = was
 		}
 		w.manifest[a.Run.Gang] = a.Manifest
-		w.post("call "+string(a.Run.Gang), Published{Run: a.Run, Manifest: a.Manifest})
+		w.post("call "+string(a.Run.Gang), msg.Published{Run: a.Run, Manifest: a.Manifest})
 	}
 }
 
 // archive keeps what is there already.
-func (w *world) archive(a ArchiveGang) {
+func (w *world) archive(a msg.ArchiveGang) {
 	id := a.Gang.ID
 	if w.storeDown {
-		w.post("archive "+string(id), GangArchived{Gang: id, Err: errors.New("the store does not answer")})
+		w.post("archive "+string(id), msg.GangArchived{Gang: id, Err: errors.New("the store does not answer")})
 		return
 	}
 	if _, there := w.archived[id]; !there {
 		w.archived[id] = a.Gang
 	}
-	w.post("archive "+string(id), GangArchived{Gang: id})
+	w.post("archive "+string(id), msg.GangArchived{Gang: id})
 }
 
 // startJob has Nomad start an allocation where its GPUs are free for it.
@@ -413,7 +442,7 @@ func (w *world) startJob(id string) {
 	j.started = true
 	k := &simKeeper{lane: j.order.Lane, job: id, alloc: j.alloc, node: n, uuids: j.order.UUIDs, address: "10.0.0." + n.id[5:], leaseTo: w.now.Add(simLease)}
 	w.keepers[k.lane] = k
-	w.post("nomad", LaneJobChanged{j.shown(id)})
+	w.post("nomad", msg.LaneJobChanged{Job: j.shown(id)})
 	w.reconnect(k)
 }
 
@@ -422,7 +451,7 @@ func (w *world) startJob(id string) {
 func (w *world) check() {
 	holders := make(map[string]gang.LaneID)
 	for _, k := range w.keepersInOrder() {
-		if k.state == KeeperNew {
+		if k.state == msg.KeeperNew {
 			continue
 		}
 		for _, u := range k.uuids {
@@ -432,38 +461,44 @@ func (w *world) check() {
 			holders[u] = k.lane
 		}
 	}
-	for _, l := range w.core.lanes.all() {
-		if l.freed() || l.behind > 0 || l.rec.State == gang.LaneClosing || l.rec.State == gang.LaneClosed || l.rec.State == gang.LaneLost {
+	for _, l := range w.core.lanes.All() {
+		if l.Freed() || w.awaitsGPUs(l) || l.State() == gang.LaneClosing || l.State() == gang.LaneClosed || l.State() == gang.LaneLost {
 			continue
 		}
-		for _, u := range l.rec.UUIDs {
+		for _, u := range l.UUIDs() {
 			user, has := holders[u]
-			if w.faults && w.core.lanes.get(user) == nil {
+			if w.faults && w.core.lanes.Get(user) == nil {
 				continue // its record was damaged, and nobody named it: it is refused, and ends
 			}
 			// What hangs longer than its lease, unheard, nobody can know of but
 			// its node, where nothing starts beside it.
-			if has && user != l.rec.ID && !(w.keepers[user].hung && w.now.After(w.keepers[user].leaseTo)) {
-				w.t.Fatalf("GPU %s is placed in lane %+v, and lane %+v still runs on it\n%s", u, l.rec, w.core.lanes.get(user), w.tail())
+			if has && user != l.ID() && !(w.keepers[user].hung && w.now.After(w.keepers[user].leaseTo)) {
+				w.t.Fatalf("GPU %s is placed in lane %+v, and lane %+v still runs on it\n%s", u, l.Record(), w.core.lanes.Get(user), w.tail())
 			}
 		}
 	}
-	versions := make(map[Run]uint64)
-	for _, l := range w.core.lanes.all() {
-		if j := w.jobs[l.rec.Job]; j != nil {
-			from := cmp.Or(j.order.TemplateVersion, l.rec.TemplateVersion) // of one that was to be the newest
-			if from == 0 || l.rec.Gang == "" {
+	versions := make(map[msg.Run]uint64)
+	for _, l := range w.core.lanes.All() {
+		if j := w.jobs[l.Job()]; j != nil {
+			from := cmp.Or(j.order.TemplateVersion, l.TemplateVersion()) // of one that was to be the newest
+			if from == 0 || l.Gang() == "" {
 				continue // it is not opened yet, or idle
 			}
-			if v, other := versions[l.laneRun()]; other && v != from {
-				w.t.Fatalf("lanes of %v are opened from versions %d and %d of the template\n%s", l.laneRun(), v, from, w.tail())
+			if v, other := versions[l.Run()]; other && v != from {
+				w.t.Fatalf("lanes of %v are opened from versions %d and %d of the template\n%s", l.Run(), v, from, w.tail())
 			}
-			versions[l.laneRun()] = from
+			versions[l.Run()] = from
 		}
 	}
 	if err := w.core.engine.Cluster().Check(); err != nil {
 		w.t.Fatalf("%v\n%s", err, w.tail())
 	}
+}
+
+// awaitsGPUs reports whether the core holds a lane back until others have released its GPUs.
+func (w *world) awaitsGPUs(l *lanes.Lane) bool {
+	return l.State() == gang.LaneOpening && !l.Paced() && !w.opened[l.ID()] &&
+		slices.ContainsFunc(w.core.lanes.Holding(l.UUIDs()), func(o *lanes.Lane) bool { return o != l })
 }
 
 // advance does one random thing that is due.
@@ -491,7 +526,7 @@ func (w *world) advance(perLeaf int) {
 	case "tick":
 		w.now = w.now.Add(50 * time.Millisecond)
 		w.lapse()
-		if w.tell(Tick{}) {
+		if w.tell(msg.Tick{}) {
 			w.restart(perLeaf)
 		}
 	case "mail":
@@ -525,7 +560,7 @@ func (w *world) tail() string {
 func (w *world) submit(spec gang.Spec) gang.ID {
 	w.t.Helper()
 	reply := len(w.answers) + 1
-	w.tell(SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]Template{spec.Template: {Version: w.version, ParkBytes: w.parkBytes}}, Reply: reply})
+	w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: {Version: w.version, ParkBytes: w.parkBytes}}, Reply: reply})
 	a := w.answers[reply]
 	w.must(a.Err)
 	return a.Statuses[0].ID
@@ -544,17 +579,21 @@ func (w *world) until(perLeaf int, what string, done func() bool) {
 		}
 		w.advance(perLeaf)
 	}
-	for _, g := range w.core.gangs.all() {
-		if !g.rec.State.Terminal() {
-			w.trace = append(w.trace, fmt.Sprintf("gang %s is %s: %s; lanes %v", g.rec.ID, g.rec.State, g.rec.Why, g.lanes))
+	for _, g := range w.core.gangs.All() {
+		if !g.State().Terminal() {
+			w.trace = append(w.trace, fmt.Sprintf("gang %s is %s: %s; lanes %v", g.ID(), g.State(), g.Why(), g.Lanes()))
 		}
 	}
 	w.t.Fatalf("not reached: %s\n%s", what, w.tail())
 }
 
 func (w *world) state(id gang.ID) gang.State {
-	if g := w.core.gangs.get(id); g != nil {
-		return g.rec.State
+	if g := w.core.gangs.Get(id); g != nil {
+		return g.State()
 	}
 	return ""
+}
+
+func (w *world) statusOf(g *gangs.Gang, full bool) gang.Status {
+	return w.core.reader.Describe(g, full, w.core.engine.Explainer(w.core.step.Now()))
 }

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -39,7 +41,7 @@ type town struct {
 	keepers []link.Keeper
 	// runs are the orders to run that they were given.
 	runs   []*linkpb.Run
-	answer coordinator.Answer
+	answer msg.Answer
 	// spoilt: a host has told of GPUs that cannot be, which is a fault that the core reports.
 	spoilt bool
 }
@@ -49,18 +51,18 @@ var picture = gang.Artifact{Key: "inputs/" + strings.Repeat("ab", 32), SHA256: s
 
 func newTown(t testing.TB) *town {
 	w := &town{t: t, now: time.Unix(1_800_000_000, 0), kv: make(map[string][]byte)}
-	w.lead(coordinator.Restored{}, 1)
-	w.tell(coordinator.SubmitRequest{
+	w.lead(msg.Restored{}, 1)
+	w.tell(msg.SubmitRequest{
 		Specs: []gang.Spec{{Name: "sea", Template: "ddim", Tenant: "default", Tier: "production", GPUs: 4, GPUsPerNode: 2, InfraRetries: 3,
 			Checkpoint: &gang.Checkpoint{Every: time.Second}, Inputs: map[string]gang.Artifact{"image": picture}}},
-		Templates: map[string]coordinator.Template{"ddim": {Version: 1}},
+		Templates: map[string]msg.Template{"ddim": {Version: 1}},
 	})
 	if w.answer.Err != nil || len(w.keepers) != 2 {
 		t.Fatalf("the gang is not placed on two nodes: %v, %v", w.answer.Err, w.keepers)
 	}
 	w.id = w.answer.Statuses[0].ID
 	for _, k := range w.keepers {
-		w.tell(coordinator.LaneOpened{Lane: k.Lane, Version: 1})
+		w.tell(msg.LaneOpened{Lane: k.Lane, Version: 1})
 		w.report(k, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: &linkpb.Admit{
 			Lane: string(k.Lane), Allocation: k.Allocation, Address: "10.0.0.1", State: linkpb.LaneState_LANE_STATE_NEW}}})
 		w.report(k, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: &linkpb.LaneReady{}}})
@@ -83,22 +85,22 @@ func (w *town) state() gang.State {
 }
 
 // lead begins a term, in which all hosts say what they have.
-func (w *town) lead(found coordinator.Restored, index uint64) {
+func (w *town) lead(found msg.Restored, index uint64) {
 	w.core = coordinator.NewCore(coordinator.Config{
 		Rules: scheduler.Config{Levels: []string{"leaf"}, Tiers: []scheduler.Tier{{Name: "production", Priority: 200}}, HalfLife: time.Hour},
 		Fence: gang.Fence{Epoch: 1, Index: index}, ReadyTimeout: time.Minute, Lease: 15 * time.Second, MaxQueue: 10, MaxFinished: 10, LaneIdle: time.Minute,
 	})
 	w.tell(found)
-	w.tell(coordinator.TemplateSeen{Name: "ddim", Version: 1})
-	var nodes []coordinator.NodeView
+	w.tell(msg.TemplateSeen{Name: "ddim", Version: 1})
+	var nodes []msg.NodeView
 	for n := range hosts {
-		devices := make(map[string]coordinator.GPUView)
+		devices := make(map[string]msg.GPUView)
 		for _, g := range inventory(gpusOf(n)).GPUs {
 			devices[g.UUID] = g
 		}
-		nodes = append(nodes, coordinator.NodeView{ID: fmt.Sprintf("node-%d", n), Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: devices})
+		nodes = append(nodes, msg.NodeView{ID: fmt.Sprintf("node-%d", n), Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: devices})
 	}
-	w.tell(coordinator.NodesListed{Nodes: nodes})
+	w.tell(msg.NodesListed{Nodes: nodes})
 	for n := range hosts {
 		w.hear(link.Inventory{GPUs: gpusOf(n)})
 		w.hear(link.DriverHello{Hello: helloOf(n), At: w.now})
@@ -132,7 +134,7 @@ func (w *town) report(from link.Keeper, r *linkpb.KeeperReport) {
 }
 
 // tell steps the core, and checks what it wants written and done.
-func (w *town) tell(in coordinator.Input) {
+func (w *town) tell(in msg.Input) {
 	w.now = w.now.Add(time.Millisecond)
 	out := w.core.Step(w.now, in)
 	for _, batch := range out.Batches {
@@ -147,11 +149,11 @@ func (w *town) tell(in coordinator.Input) {
 	}
 	for _, a := range out.Actions {
 		switch a := a.(type) {
-		case coordinator.OpenLane:
+		case msg.OpenLane:
 			w.keepers = append(w.keepers, link.Keeper{Lane: a.Lane, Allocation: "alloc-" + string(a.Lane)})
-		case coordinator.Answer:
+		case msg.Answer:
 			w.answer = a
-		case coordinator.Fault:
+		case msg.Fault:
 			if !w.spoilt {
 				w.t.Fatalf("after a %T: %v", in, a.Err)
 			}
@@ -165,11 +167,11 @@ func (w *town) tell(in coordinator.Input) {
 }
 
 // records are as a take-over reads them.
-func (w *town) records() []coordinator.KV {
-	var all []coordinator.KV
+func (w *town) records() []recovery.KV {
+	var all []recovery.KV
 	for _, key := range slices.Sorted(maps.Keys(w.kv)) {
 		if key != gang.EpochKey {
-			all = append(all, coordinator.KV{Key: key, Value: w.kv[key]})
+			all = append(all, recovery.KV{Key: key, Value: w.kv[key]})
 		}
 	}
 	return all
@@ -247,8 +249,8 @@ func said(w *town) map[string][]*linkpb.KeeperReport {
 			{Report: &linkpb.KeeperReport_Clocks{Clocks: &linkpb.Clocks{GpuUuid: "GPU-0-0", Reasons: []string{"heat"}}}},
 			result(video, nil), ended(linkpb.Outcome_OUTCOME_SUCCEEDED, ""),
 		},
-		"fails":    {step(0, 2), exits, fails(coordinator.ClassPeerLost, "rank 0 is gone", nil), ended(linkpb.Outcome_OUTCOME_RANK_LOST, "killed"), closes},
-		"is wrong": {step(0, 2), warns, fails(coordinator.ClassDisputed, "step 2", proto.Uint32(3))},
+		"fails":    {step(0, 2), exits, fails(msg.ClassPeerLost, "rank 0 is gone", nil), ended(linkpb.Outcome_OUTCOME_RANK_LOST, "killed"), closes},
+		"is wrong": {step(0, 2), warns, fails(msg.ClassDisputed, "step 2", proto.Uint32(3))},
 		"is stopped": {
 			{Report: &linkpb.KeeperReport_Refused{Refused: &linkpb.OrderRefused{Gang: id, Attempt: 1, Reason: "no"}}},
 			ended(linkpb.Outcome_OUTCOME_TASK_STOPPED, long), closes,
@@ -313,21 +315,21 @@ func FuzzLink(f *testing.F) {
 func (w *town) goesOn() {
 	for range 3 {
 		w.now = w.now.Add(time.Second)
-		w.tell(coordinator.Tick{})
+		w.tell(msg.Tick{})
 	}
 	if err := w.core.Cluster().Check(); err != nil {
 		w.t.Fatal(err)
 	}
 	records := w.records()
-	w.tell(coordinator.CancelRequest{ID: w.id})
+	w.tell(msg.CancelRequest{ID: w.id})
 	if _, err := json.Marshal(w.answer.Statuses); err != nil || len(w.answer.Statuses) != 1 {
 		w.t.Fatalf("the gang cannot be shown: %v", err)
 	}
-	damages, err := coordinator.Damages(records)
+	damages, err := recovery.Damages(records)
 	if err != nil || len(damages) > 0 {
 		w.t.Fatalf("the next leader finds the records damaged: %v, %v", damages, err)
 	}
-	found, _, err := coordinator.Inherit(records)
+	found, _, err := recovery.Inherit(records)
 	if err != nil {
 		w.t.Fatal(err)
 	}

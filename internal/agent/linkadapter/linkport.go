@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
@@ -23,28 +23,28 @@ import (
 
 // Input translates what nodes say into the coordinator's words; nil for what it
 // need not know.
-func Input(e link.Event) coordinator.Input {
+func Input(e link.Event) msg.Input {
 	switch e := e.(type) {
 	case link.DriverHello:
 		return driverUp(e)
 	case link.CacheReported:
-		return coordinator.CacheReported(e)
+		return msg.CacheReported(e)
 	case link.Checked:
-		return coordinator.NodeChecked{UUIDs: e.UUIDs, ID: e.Result.Id, Reached: e.Result.Reached, BlobError: e.Result.BlobError}
+		return msg.NodeChecked{UUIDs: e.UUIDs, ID: e.Result.Id, Reached: e.Result.Reached, BlobError: e.Result.BlobError}
 	case link.Sampled:
 		return sampled(e)
 	case link.DriverGone:
-		return coordinator.DriverDown{UUIDs: e.UUIDs}
+		return msg.DriverDown{UUIDs: e.UUIDs}
 	case link.Inventory:
 		return inventory(e.GPUs)
 	case link.HostSilent:
-		return coordinator.HostSilent{UUIDs: e.UUIDs}
+		return msg.HostSilent{UUIDs: e.UUIDs}
 	case link.HostHeard:
-		return coordinator.HostHeard{UUIDs: e.UUIDs}
+		return msg.HostHeard{UUIDs: e.UUIDs}
 	case link.KeeperGone:
-		return coordinator.KeeperGone{Keeper: coordinator.Keeper(e.Keeper)}
+		return msg.KeeperGone{Keeper: msg.Keeper(e.Keeper)}
 	case link.KeeperReported:
-		return keeperInput(coordinator.Keeper(e.Keeper), e.Report)
+		return keeperInput(msg.Keeper(e.Keeper), e.Report)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func took(millis float64) float64 {
 const maxHostName = 253
 
 // Check translates an order to a driver plugin.
-func Check(c coordinator.CheckNode, blobURL, storeID string) *linkpb.Check {
+func Check(c msg.CheckNode, blobURL, storeID string) *linkpb.Check {
 	if len(c.Peers) > 0 {
 		return &linkpb.Check{Id: c.ID, Peers: c.Peers}
 	}
@@ -76,9 +76,9 @@ func validity(m *linkpb.Validity) auth.Validity {
 	return auth.Validity{From: m.GetFromMillis(), Until: m.GetUntilMillis()}
 }
 
-func driverUp(e link.DriverHello) coordinator.DriverUp {
+func driverUp(e link.DriverHello) msg.DriverUp {
 	hello := e.Hello
-	up := coordinator.DriverUp{UUIDs: hello.GpuUuids, Spot: hello.Spot, Plugin: hello.PluginVersion, Problem: hello.Problem}
+	up := msg.DriverUp{UUIDs: hello.GpuUuids, Spot: hello.Spot, Plugin: hello.PluginVersion, Problem: hello.Problem}
 	if hello.Live != nil {
 		up.LiveLanes = make([]gang.LaneID, len(hello.Live.Lanes))
 		for i, id := range hello.Live.Lanes {
@@ -93,15 +93,15 @@ func driverUp(e link.DriverHello) coordinator.DriverUp {
 		up.ClockAhead = time.UnixMilli(hello.ClockMillis).Sub(e.At)
 	}
 	if n := hello.Notice; n != nil {
-		up.Notice = &coordinator.SpotNotice{Left: time.Duration(min(n.LeftMillis, maxMillis)) * time.Millisecond, Reason: n.Reason}
+		up.Notice = &msg.SpotNotice{Left: time.Duration(min(n.LeftMillis, maxMillis)) * time.Millisecond, Reason: n.Reason}
 	}
 	return up
 }
 
-func inventory(gpus []*linkpb.Gpu) coordinator.Inventory {
-	out := coordinator.Inventory{GPUs: make([]coordinator.GPUView, len(gpus))}
+func inventory(gpus []*linkpb.Gpu) msg.Inventory {
+	out := msg.Inventory{GPUs: make([]msg.GPUView, len(gpus))}
 	for i, g := range gpus {
-		out.GPUs[i] = coordinator.GPUView{
+		out.GPUs[i] = msg.GPUView{
 			UUID: g.Uuid, Index: int(g.Index), Model: g.Model, MemoryMiB: int(min(g.MemoryMib, math.MaxInt32)),
 			Island: int(g.NvlinkIsland), NUMA: int(g.NumaNode), Healthy: g.Healthy, Reason: g.Reason, Failed: g.Failed,
 			ForeignUse: g.ForeignUse, ForeignUseCertain: g.ForeignUseCertain, Unresponsive: g.Unresponsive,
@@ -110,11 +110,11 @@ func inventory(gpus []*linkpb.Gpu) coordinator.Inventory {
 	return out
 }
 
-func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.Input {
+func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 	switch r := r.Report.(type) {
 	case *linkpb.KeeperReport_Admit:
 		m := r.Admit
-		return coordinator.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
+		return msg.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
 			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities), WritesVolume: m.WritesVolume, Ports: m.Ports}
 	case *linkpb.KeeperReport_Ready:
 		return readyReport(from, r.Ready)
@@ -122,73 +122,73 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 		return parkingReport(from, r.Parking)
 	case *linkpb.KeeperReport_Accepted:
 		m := r.Accepted
-		return coordinator.KeeperAccepted{Keeper: from, Run: runOf(m.Gang, m.Attempt), MasterPort: int(m.MasterPort), Mute: m.Mute,
+		return msg.KeeperAccepted{Keeper: from, Run: runOf(m.Gang, m.Attempt), MasterPort: int(m.MasterPort), Mute: m.Mute,
 			KillGrace: programWait(m.KillGraceMillis), RshTicket: string(m.RshTicket[:min(len(m.RshTicket), maxTicketBytes)])}
 	case *linkpb.KeeperReport_Stage:
 		m := r.Stage
-		return coordinator.KeeperStage{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Stage: m.Stage}
+		return msg.KeeperStage{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Stage: m.Stage}
 	case *linkpb.KeeperReport_Step:
 		m := r.Step
-		return coordinator.KeeperStep{Keeper: from, Run: runOf(m.Gang, m.Attempt), N: int(m.N), RankStep: rankStep(m), Others: otherRanks(m.Others)}
+		return msg.KeeperStep{Keeper: from, Run: runOf(m.Gang, m.Attempt), N: int(m.N), RankStep: rankStep(m), Others: otherRanks(m.Others)}
 	case *linkpb.KeeperReport_Saved:
 		m := r.Saved
-		return coordinator.KeeperSaved{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Model: m.ModelDigest, Shards: shards(m.Shards)}
+		return msg.KeeperSaved{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Model: m.ModelDigest, Shards: shards(m.Shards)}
 	case *linkpb.KeeperReport_SaveStatus:
 		return saveStatus(from, r.SaveStatus)
 	case *linkpb.KeeperReport_Missed:
 		m := r.Missed
-		return coordinator.KeeperMissed{Keeper: from, Run: runOf(m.Gang, m.Attempt), Done: int(m.Done)}
+		return msg.KeeperMissed{Keeper: from, Run: runOf(m.Gang, m.Attempt), Done: int(m.Done)}
 	case *linkpb.KeeperReport_Committed:
 		m := r.Committed
-		return coordinator.KeeperCommitted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Err: m.Error}
+		return msg.KeeperCommitted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Err: m.Error}
 	case *linkpb.KeeperReport_Prefetched:
 		m := r.Prefetched
-		return coordinator.KeeperPrefetched{Keeper: from, Run: runOf(m.Gang, m.Attempt), Err: m.Error, Unusable: m.Unusable, Damaged: m.Damaged, BadInput: m.BadInput}
+		return msg.KeeperPrefetched{Keeper: from, Run: runOf(m.Gang, m.Attempt), Err: m.Error, Unusable: m.Unusable, Damaged: m.Damaged, BadInput: m.BadInput}
 	case *linkpb.KeeperReport_CheckpointProgress:
-		return coordinator.KeeperCheckpointProgress{Keeper: from, Run: runOf(r.CheckpointProgress.Gang, r.CheckpointProgress.Attempt)}
+		return msg.KeeperCheckpointProgress{Keeper: from, Run: runOf(r.CheckpointProgress.Gang, r.CheckpointProgress.Attempt)}
 	case *linkpb.KeeperReport_Activity:
 		m := r.Activity
-		return coordinator.KeeperActivity{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), LastLine: m.LastLine, Storing: m.Storing}
+		return msg.KeeperActivity{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), LastLine: m.LastLine, Storing: m.Storing}
 	case *linkpb.KeeperReport_Clocks:
-		return coordinator.KeeperClocks{Keeper: from, GPU: r.Clocks.GpuUuid, HeldBy: r.Clocks.Reasons}
+		return msg.KeeperClocks{Keeper: from, GPU: r.Clocks.GpuUuid, HeldBy: r.Clocks.Reasons}
 	case *linkpb.KeeperReport_Result:
 		m := r.Result
-		return coordinator.KeeperResult{Keeper: from, Run: runOf(m.Gang, m.Attempt), Artifact: artifact(m.Gang, m.Artifact), Thumbnail: artifact(m.Gang, m.Thumbnail)}
+		return msg.KeeperResult{Keeper: from, Run: runOf(m.Gang, m.Attempt), Artifact: artifact(m.Gang, m.Artifact), Thumbnail: artifact(m.Gang, m.Thumbnail)}
 	default:
 		return keeperEnd(from, r)
 	}
 }
 
 // keeperEnd translates what leads to the end of a run or a lane.
-func keeperEnd(from coordinator.Keeper, report any) coordinator.Input {
+func keeperEnd(from msg.Keeper, report any) msg.Input {
 	switch r := report.(type) {
 	case *linkpb.KeeperReport_StoreWait:
 		m := r.StoreWait
-		return coordinator.KeeperStoreWait{Keeper: from, Run: runOf(m.Gang, m.Attempt), Result: m.Result, Locked: m.Locked, Err: m.Error}
+		return msg.KeeperStoreWait{Keeper: from, Run: runOf(m.Gang, m.Attempt), Result: m.Result, Locked: m.Locked, Err: m.Error}
 	case *linkpb.KeeperReport_Error:
 		m := r.Error
-		return coordinator.KeeperError{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Class: m.Class, Retryable: m.Retryable, Message: m.Message,
+		return msg.KeeperError{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Class: m.Class, Retryable: m.Retryable, Message: m.Message,
 			Culprit: culprit(m), GoodStep: int(m.GoodStep), Refusal: m.Refusal}
 	case *linkpb.KeeperReport_SwitchFailed:
 		return switchFailed(from, r.SwitchFailed)
 	case *linkpb.KeeperReport_Warning:
 		m := r.Warning
-		return coordinator.KeeperWarning{Keeper: from, Run: runOf(m.Gang, m.Attempt), Suspect: int(m.Suspect), Class: m.Class, Message: m.Message}
+		return msg.KeeperWarning{Keeper: from, Run: runOf(m.Gang, m.Attempt), Suspect: int(m.Suspect), Class: m.Class, Message: m.Message}
 	case *linkpb.KeeperReport_Interrupted:
 		m := r.Interrupted
-		return coordinator.KeeperInterrupted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Message: m.Message}
+		return msg.KeeperInterrupted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Message: m.Message}
 	case *linkpb.KeeperReport_RankExit:
 		m := r.RankExit
-		return coordinator.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: exitSentence(m), OOMKilled: m.OutOfMemory}
+		return msg.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: exitSentence(m), OOMKilled: m.OutOfMemory}
 	case *linkpb.KeeperReport_Ended:
 		m := r.Ended
-		return coordinator.KeeperEnded{Keeper: from, Run: runOf(m.Gang, m.Attempt), Outcome: outcome(m.Outcome), Message: m.Message, Closing: m.Closing}
+		return msg.KeeperEnded{Keeper: from, Run: runOf(m.Gang, m.Attempt), Outcome: outcome(m.Outcome), Message: m.Message, Closing: m.Closing}
 	case *linkpb.KeeperReport_Refused:
 		m := r.Refused
-		return coordinator.KeeperRefused{Keeper: from, Run: runOf(m.Gang, m.Attempt), Reason: m.Reason}
+		return msg.KeeperRefused{Keeper: from, Run: runOf(m.Gang, m.Attempt), Reason: m.Reason}
 	case *linkpb.KeeperReport_Closed:
 		m := r.Closed
-		return coordinator.KeeperClosed{
+		return msg.KeeperClosed{
 			Keeper: from, Reason: m.Reason, ByNomad: m.StoppedByNomad,
 			NoProgram: m.RunnerFailed && (m.ExitCode == runner.ExitNotExecutable || m.ExitCode == runner.ExitNotFound),
 		}
@@ -196,8 +196,8 @@ func keeperEnd(from coordinator.Keeper, report any) coordinator.Input {
 	return nil
 }
 
-func runOf(id string, attempt uint32) coordinator.Run {
-	return coordinator.Run{Gang: gang.ID(id), Attempt: int(attempt)}
+func runOf(id string, attempt uint32) msg.Run {
+	return msg.Run{Gang: gang.ID(id), Attempt: int(attempt)}
 }
 
 // rankStep is that of the rank that a report is of, or of another one.
@@ -208,16 +208,16 @@ func rankStep(m interface {
 	GetCrc() uint32
 	GetFinite() bool
 	GetPast() []*linkpb.PastStep
-}) coordinator.RankStep {
-	return coordinator.RankStep{Rank: int(m.GetRank()), I: int(m.GetI()), Millis: took(m.GetMillis()), CRC: m.GetCrc(), NotFinite: !m.GetFinite(), Past: pastSteps(m.GetPast())}
+}) msg.RankStep {
+	return msg.RankStep{Rank: int(m.GetRank()), I: int(m.GetI()), Millis: took(m.GetMillis()), CRC: m.GetCrc(), NotFinite: !m.GetFinite(), Past: pastSteps(m.GetPast())}
 }
 
 // otherRanks are those of a lane, which has no more than a node has GPUs.
-func otherRanks(all []*linkpb.RankStep) []coordinator.RankStep {
+func otherRanks(all []*linkpb.RankStep) []msg.RankStep {
 	if len(all) == 0 {
 		return nil
 	}
-	out := make([]coordinator.RankStep, min(len(all), cluster.MaxGPUsPerNode))
+	out := make([]msg.RankStep, min(len(all), cluster.MaxGPUsPerNode))
 	for i := range out {
 		out[i] = rankStep(all[i])
 	}
@@ -261,10 +261,10 @@ func artifact(of string, a *linkpb.Artifact) *gang.Artifact {
 	return out
 }
 
-func shards(all []*linkpb.Shard) []coordinator.Shard {
-	out := make([]coordinator.Shard, len(all))
+func shards(all []*linkpb.Shard) []msg.Shard {
+	out := make([]msg.Shard, len(all))
 	for i, s := range all {
-		out[i] = coordinator.Shard{Rank: int(s.Rank), Key: s.Key, SHA256: s.Sha256, Bytes: s.Bytes, Name: s.Name}
+		out[i] = msg.Shard{Rank: int(s.Rank), Key: s.Key, SHA256: s.Sha256, Bytes: s.Bytes, Name: s.Name}
 	}
 	return out
 }
@@ -280,38 +280,38 @@ func exitSentence(m *linkpb.RankExit) string {
 	}
 }
 
-func keeperState(s linkpb.LaneState) coordinator.KeeperState {
+func keeperState(s linkpb.LaneState) msg.KeeperState {
 	switch s {
 	case linkpb.LaneState_LANE_STATE_LOADING:
-		return coordinator.KeeperLoading
+		return msg.KeeperLoading
 	case linkpb.LaneState_LANE_STATE_IDLE:
-		return coordinator.KeeperIdle
+		return msg.KeeperIdle
 	case linkpb.LaneState_LANE_STATE_BUSY:
-		return coordinator.KeeperBusy
+		return msg.KeeperBusy
 	case linkpb.LaneState_LANE_STATE_CLOSING:
-		return coordinator.KeeperClosing
+		return msg.KeeperClosing
 	}
-	return coordinator.KeeperNew
+	return msg.KeeperNew
 }
 
-func outcome(o linkpb.Outcome) coordinator.Outcome {
+func outcome(o linkpb.Outcome) msg.Outcome {
 	switch o {
 	case linkpb.Outcome_OUTCOME_SUCCEEDED:
-		return coordinator.OutcomeSucceeded
+		return msg.OutcomeSucceeded
 	case linkpb.Outcome_OUTCOME_RANK_LOST:
-		return coordinator.OutcomeRankLost
+		return msg.OutcomeRankLost
 	case linkpb.Outcome_OUTCOME_CANCELLED:
-		return coordinator.OutcomeCancelled
+		return msg.OutcomeCancelled
 	case linkpb.Outcome_OUTCOME_LEASE_EXPIRED:
-		return coordinator.OutcomeLeaseExpired
+		return msg.OutcomeLeaseExpired
 	case linkpb.Outcome_OUTCOME_STORE_FAILED:
-		return coordinator.OutcomeStoreFailed
+		return msg.OutcomeStoreFailed
 	case linkpb.Outcome_OUTCOME_TASK_STOPPED:
-		return coordinator.OutcomeTaskStopped
+		return msg.OutcomeTaskStopped
 	case linkpb.Outcome_OUTCOME_YIELDED:
-		return coordinator.OutcomeYielded
+		return msg.OutcomeYielded
 	}
-	return coordinator.OutcomeError
+	return msg.OutcomeError
 }
 
 // inputs are what a run is to find as files, by their names.
@@ -324,14 +324,14 @@ func inputs(all map[string]gang.Artifact) map[string]*linkpb.Artifact {
 }
 
 // resumeKey is that of the manifest of the checkpoint that a run goes on from.
-func resumeKey(a coordinator.StartRun) string {
+func resumeKey(a msg.StartRun) string {
 	if a.Resume == nil {
 		return ""
 	}
 	return checkpoint.Locate(a.Run.Gang, *a.Resume).Key()
 }
 
-func commit(a coordinator.CommitRun) *linkpb.Commit {
+func commit(a msg.CommitRun) *linkpb.Commit {
 	m := checkpoint.Manifest{Gang: a.Run.Gang, Fence: a.Fence, Saved: a.Saved, Model: a.Model, Shards: make([]checkpoint.Shard, 0, len(a.Shards))}
 	for _, s := range a.Shards {
 		m.Shards = append(m.Shards, checkpoint.Shard(s))
@@ -345,40 +345,40 @@ func commit(a coordinator.CommitRun) *linkpb.Commit {
 
 // Order translates an order of the coordinator into what its keeper is told; nil
 // for an action that is none. Results and checkpoints go to the store at blobURL.
-func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOrder) {
+func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOrder) {
 	switch a := a.(type) {
-	case coordinator.AdmitLane:
+	case msg.AdmitLane:
 		admitted := &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds()), Autonomous: true, OpenedFor: runOrder(a.OpenedFor, blobURL)}
 		if a.MaxRun != nil {
 			admitted.MaxRunMillis = new(uint64(a.MaxRun.Milliseconds()))
 		}
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: admitted}}
-	case coordinator.RefuseLane:
+	case msg.RefuseLane:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: &linkpb.Refused{Reason: a.Reason}}}
-	case coordinator.StartRun:
+	case msg.StartRun:
 		run := runOrder(&a, blobURL)
 		if a.Prefetch {
 			return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Prefetch{Prefetch: run}}
 		}
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}}
-	case coordinator.SwitchModel:
+	case msg.SwitchModel:
 		return link.Keeper(a.Run.To), switchOrder(a, blobURL)
-	case coordinator.PreloadModel:
+	case msg.PreloadModel:
 		return link.Keeper(a.To), preloadOrder(a)
-	case coordinator.SaveRun:
+	case msg.SaveRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold,
 			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent, Passive: a.Passive, SelfSaving: a.SelfSaving,
 			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version}}}
-	case coordinator.CommitRun:
+	case msg.CommitRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
-	case coordinator.YieldRun:
+	case msg.YieldRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Reason: a.Reason, WithinMillis: uint32(a.Within.Milliseconds())}}}
-	case coordinator.CancelRun:
+	case msg.CancelRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Cancel{Cancel: &linkpb.Cancel{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Reason: a.Reason}}}
-	case coordinator.CloseLane:
+	case msg.CloseLane:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{Reason: a.Reason}}}
 	}
 	return link.Keeper{}, nil
@@ -387,7 +387,7 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 // maxTicketBytes bounds what member 0 can have sent to every other member.
 const maxTicketBytes = 256
 
-func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
+func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 	if a == nil {
 		return nil
 	}
@@ -414,8 +414,8 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 	return run
 }
 
-func saveStatus(from coordinator.Keeper, m *linkpb.SaveStatus) coordinator.KeeperSaveStatus {
-	return coordinator.KeeperSaveStatus{
+func saveStatus(from msg.Keeper, m *linkpb.SaveStatus) msg.KeeperSaveStatus {
+	return msg.KeeperSaveStatus{
 		Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step),
 		Waiting: m.Waiting, Written: m.Written, Exited: m.Exited, Linger: programWait(m.LingerMillis),
 		Signalled: m.Signalled, HasHandler: m.HasHandler, Unhandled: m.Unhandled, Idle: m.Idle, Unanswered: m.Unanswered,

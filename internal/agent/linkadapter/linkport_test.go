@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -51,7 +51,7 @@ func TestStepsOfOtherRanks(t *testing.T) {
 	for rank := range uint32(100) {
 		step.Others = append(step.Others, &linkpb.RankStep{Rank: rank + 1, I: 4, Crc: 7})
 	}
-	in := keeperInput(coordinator.Keeper{}, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: step}}).(coordinator.KeeperStep)
+	in := keeperInput(msg.Keeper{}, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: step}}).(msg.KeeperStep)
 	if in.I != 5 || in.NotFinite || in.N != 9 || len(in.Others) != cluster.MaxGPUsPerNode {
 		t.Fatalf("it is told %+v", in)
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
@@ -18,7 +18,7 @@ func parkedBytes(n uint64) int64 { return int64(min(n, maxParkedBytes)) }
 func isModel(model string) bool { return gang.IsLabel(gang.ModelName(model)) }
 
 // parkingReport returns nil if the report names no valid model for its lane.
-func parkingReport(from coordinator.Keeper, m *linkpb.Parking) coordinator.Input {
+func parkingReport(from msg.Keeper, m *linkpb.Parking) msg.Input {
 	if !isModel(m.GetModel()) {
 		return nil
 	}
@@ -31,32 +31,32 @@ func parkingReport(from coordinator.Keeper, m *linkpb.Parking) coordinator.Input
 		}
 	}
 	p.Slots = max(int(min(m.Slots, gang.MaxParkedModels)), len(p.Models))
-	return coordinator.KeeperParking{Keeper: from, Parking: p, Model: m.Model, NoPreload: m.NoPreload}
+	return msg.KeeperParking{Keeper: from, Parking: p, Model: m.Model, NoPreload: m.NoPreload}
 }
 
 // readyReport returns nil if the report names an invalid model.
-func readyReport(from coordinator.Keeper, m *linkpb.LaneReady) coordinator.Input {
+func readyReport(from msg.Keeper, m *linkpb.LaneReady) msg.Input {
 	switch {
 	case m.GetModel() == "":
-		return coordinator.KeeperReady{Keeper: from}
+		return msg.KeeperReady{Keeper: from}
 	case !isModel(m.Model):
 		return nil
 	}
-	return coordinator.KeeperModelReady{
+	return msg.KeeperModelReady{
 		Keeper: from, Model: m.Model,
 		Wake: time.Duration(m.WakeMillis) * time.Millisecond, Load: time.Duration(m.LoadMillis) * time.Millisecond,
 	}
 }
 
-func switchFailed(from coordinator.Keeper, m *linkpb.SwitchFailed) coordinator.KeeperSwitchFailed {
-	return coordinator.KeeperSwitchFailed{Keeper: from, Run: runOf(m.Gang, m.Attempt), Class: m.Class, Message: m.Message, Closing: m.Closing}
+func switchFailed(from msg.Keeper, m *linkpb.SwitchFailed) msg.KeeperSwitchFailed {
+	return msg.KeeperSwitchFailed{Keeper: from, Run: runOf(m.Gang, m.Attempt), Class: m.Class, Message: m.Message, Closing: m.Closing}
 }
 
-func switchOrder(a coordinator.SwitchModel, blobURL string) *linkpb.KeeperOrder {
+func switchOrder(a msg.SwitchModel, blobURL string) *linkpb.KeeperOrder {
 	return &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Switch{Switch: &linkpb.Switch{Run: runOrder(&a.Run, blobURL), Ranking: a.Ranking}}}
 }
 
-func preloadOrder(a coordinator.PreloadModel) *linkpb.KeeperOrder {
+func preloadOrder(a msg.PreloadModel) *linkpb.KeeperOrder {
 	return &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Preload{Preload: &linkpb.Preload{Evict: a.Evict, Model: a.Model, Pins: pins(a.Pins)}}}
 }
 

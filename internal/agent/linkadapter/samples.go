@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 )
@@ -16,7 +16,7 @@ const (
 	maxWatts     = 100_000
 )
 
-func sampled(e link.Sampled) (in coordinator.GPUsSampled) {
+func sampled(e link.Sampled) (in msg.GPUsSampled) {
 	upTo := func(value *uint32, limit uint32) *int {
 		if value == nil || *value > limit {
 			return nil

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -25,7 +25,7 @@ func (l *Loop) archived(ctx context.Context, id gang.ID) (gang.Status, error) {
 // Redact removes the parameters, inputs and messages of an ended gang from Consul and the archive.
 // It may be repeated, and succeeds for an unknown gang.
 func (l *Loop) Redact(ctx context.Context, id gang.ID) error {
-	if _, err := l.request(ctx, func(reply int) coordinator.Input { return coordinator.RedactRequest{ID: id, Reply: reply} }); err != nil {
+	if err := l.command(ctx, func(reply int) msg.Input { return msg.RedactRequest{ID: id, Reply: reply} }); err != nil {
 		return err
 	}
 	// After a failover, a gang can be in both.

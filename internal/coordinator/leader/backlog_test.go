@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -20,13 +21,13 @@ func (stalledArchive) Keep(ctx context.Context, _ gang.Status) error {
 }
 
 func TestResultsDoNotWaitForTheArchive(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, _ <-chan coordinator.Input) {
+	aWriter(t, func(b *bench, w *writer, _ <-chan msg.Input) {
 		b.loop.cfg.Archive = stalledArchive{}
 		for i := range 2 * maxCalls {
-			w.do(coordinator.ArchiveGang{Gang: gang.Status{Record: gang.Record{ID: gang.ID(fmt.Sprint(i))}}})
+			w.do(msg.ArchiveGang{Gang: gang.Status{Record: gang.Record{ID: gang.ID(fmt.Sprint(i))}}})
 		}
 		synctest.Wait()
-		w.do(coordinator.Publish{Run: coordinator.Run{Gang: "sea-00000000", Attempt: 1}})
+		w.do(msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}})
 		synctest.Wait()
 		b.set(func() {
 			if !slices.Contains(b.calls, "publish gangs/sea-00000000.json") {
@@ -37,7 +38,7 @@ func TestResultsDoNotWaitForTheArchive(t *testing.T) {
 }
 
 func TestManyGangsAreSampledLessOften(t *testing.T) {
-	var found coordinator.Restored
+	var found msg.Restored
 	for i := range 20_000 {
 		found.Gangs = append(found.Gangs, &gang.Record{ID: gang.ID(fmt.Sprint(i)), Seq: uint64(i), State: gang.Failed})
 	}

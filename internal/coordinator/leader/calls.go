@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/retry"
 )
@@ -43,56 +44,59 @@ type call struct {
 
 // callFor begins the call to Nomad or to the blob store that an action asks for. The core hears how
 // it ended.
-func (w *writer) callFor(a coordinator.Action) {
+func (w *writer) callFor(a msg.Action) {
 	cfg := &w.loop.cfg
 	switch a := a.(type) {
-	case coordinator.OpenLane:
-		w.call(laneCalls(a.Lane), &call{}, w.nomad, func(ctx context.Context) coordinator.Input {
+	case msg.OpenLane:
+		w.call(laneCalls(a.Lane), &call{}, w.nomad, func(ctx context.Context) msg.Input {
 			version, err := withRetries(ctx, func() (uint64, error) { return cfg.Nomad.OpenLane(ctx, a) })
-			return coordinator.LaneOpened{Lane: a.Lane, Version: version, Err: err}
+			return msg.LaneOpened{Lane: a.Lane, Version: version, Err: err}
 		})
-	case coordinator.PurgeLane:
-		w.call(laneCalls(a.Lane), &call{purges: a.Job}, w.nomad, func(ctx context.Context) coordinator.Input {
+	case msg.PurgeLane:
+		w.call(laneCalls(a.Lane), &call{purges: a.Job}, w.nomad, func(ctx context.Context) msg.Input {
 			err := doWithRetries(ctx, func() error { return cfg.Nomad.PurgeLane(ctx, a.Job) })
-			return coordinator.LanePurged{Lane: a.Lane, Err: err}
+			return msg.LanePurged{Lane: a.Lane, Err: err}
 		})
-	case coordinator.ProbeTemplate:
-		w.call(callKey("template/"+a.Name), &call{}, w.nomad, func(ctx context.Context) coordinator.Input {
+	case msg.ProbeTemplate:
+		w.call(callKey("template/"+a.Name), &call{}, w.nomad, func(ctx context.Context) msg.Input {
 			t, err := cfg.Nomad.CheckTemplate(ctx, a.Name)
-			return coordinator.TemplateProbed{Name: a.Name, Version: t.Version, ParkBytes: t.ParkBytes, Err: err}
+			return msg.TemplateProbed{Name: a.Name, Version: t.Version, ParkBytes: t.ParkBytes, Err: err}
 		})
-	case coordinator.SubmitWarmups:
-		w.submitWarmups(a)
-	case coordinator.Publish:
-		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
+	case msg.SubmitWarmups:
+		w.call(callKey("warmup/"+a.Spec.Model), &call{}, w.warmups, func(ctx context.Context) msg.Input {
+			_, err := w.loop.Submit(ctx, slices.Repeat([]gang.Spec{a.Spec}, a.Count))
+			return msg.WarmupsSubmitted{Model: a.Spec.Model, Err: err}
+		})
+	case msg.Publish:
+		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
 			key := fmt.Sprintf("gangs/%s.json", a.Run.Gang)
-			stands, err := withRetries(ctx, func() (coordinator.Manifest, error) { return cfg.Blobs.Publish(ctx, key, a.Manifest) })
-			return coordinator.Published{Run: a.Run, Manifest: stands, Err: err}
+			stands, err := withRetries(ctx, func() (msg.Manifest, error) { return cfg.Blobs.Publish(ctx, key, a.Manifest) })
+			return msg.Published{Run: a.Run, Manifest: stands, Err: err}
 		})
-	case coordinator.FindSaved:
-		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
+	case msg.FindSaved:
+		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
 			found, err := withRetries(ctx, func() ([]gang.Saved, error) { return cfg.Saved.Find(ctx, a.Run) })
-			return coordinator.SavedFound{Run: a.Run, Saved: found, Err: err}
+			return msg.SavedFound{Run: a.Run, Saved: found, Err: err}
 		})
-	case coordinator.VerifySaved:
-		w.call(callKey("verify/"+a.Run.Gang), &call{}, w.verifies, func(context.Context) coordinator.Input {
+	case msg.VerifySaved:
+		w.call(callKey("verify/"+a.Run.Gang), &call{}, w.verifies, func(context.Context) msg.Input {
 			// A large checkpoint takes longer than callTime. The store ends a read that stalls.
-			return coordinator.SavedVerified{Run: a.Run, Err: cfg.Saved.Verify(w.term.ctx, a.Run.Gang, a.Saved)}
+			return msg.SavedVerified{Run: a.Run, Err: cfg.Saved.Verify(w.term.ctx, a.Run.Gang, a.Saved)}
 		})
-	case coordinator.DropSaved:
-		w.call(gangCalls(a.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
+	case msg.DropSaved:
+		w.call(gangCalls(a.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
 			err := doWithRetries(ctx, func() error { return cfg.Saved.Drop(ctx, a.Gang) })
-			return coordinator.SavedDropped{Gang: a.Gang, Err: err}
+			return msg.SavedDropped{Gang: a.Gang, Err: err}
 		})
-	case coordinator.ArchiveGang:
-		w.call(gangCalls(a.Gang.ID), &call{}, w.archive, func(ctx context.Context) coordinator.Input {
+	case msg.ArchiveGang:
+		w.call(gangCalls(a.Gang.ID), &call{}, w.archive, func(ctx context.Context) msg.Input {
 			err := doWithRetries(ctx, func() error { return cfg.Archive.Keep(ctx, a.Gang) })
-			return coordinator.GangArchived{Gang: a.Gang.ID, Err: err}
+			return msg.GangArchived{Gang: a.Gang.ID, Err: err}
 		})
-	case coordinator.ExpireGangs:
-		w.call("archive", &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
+	case msg.ExpireGangs:
+		w.call("archive", &call{}, w.blobs, func(ctx context.Context) msg.Input {
 			more, err := cfg.Archive.Expire(ctx, a.Before, func(id gang.ID) bool { return a.Lives[id] })
-			return coordinator.GangsExpired{More: more, Err: err}
+			return msg.GangsExpired{More: more, Err: err}
 		})
 	}
 }
@@ -100,7 +104,7 @@ func (w *writer) callFor(a coordinator.Action) {
 // call runs one call beside the writer, after the last one of the same key. A
 // job that is to be purged already, as Nomad may tell of a stray one again and
 // again, is not purged a second time.
-func (w *writer) call(key callKey, c *call, slots chan struct{}, f func(context.Context) coordinator.Input) {
+func (w *writer) call(key callKey, c *call, slots chan struct{}, f func(context.Context) msg.Input) {
 	c.done = make(chan struct{})
 	w.mu.Lock()
 	before := w.last[key]
@@ -170,7 +174,7 @@ func withRetries[T any](ctx context.Context, f func() (T, error)) (out T, err er
 }
 
 func permanent(err error) bool {
-	return errors.Is(err, coordinator.ErrTemplate) || errors.Is(err, coordinator.ErrTemplateVersion) || errors.Is(err, coordinator.ErrPublished)
+	return errors.Is(err, msg.ErrTemplate) || errors.Is(err, msg.ErrTemplateVersion) || errors.Is(err, msg.ErrPublished)
 }
 
 // doWithRetries is withRetries for a call without a result.

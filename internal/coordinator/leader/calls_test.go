@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
 func TestCallsAreRetriedWithBackoff(t *testing.T) {
@@ -20,9 +20,9 @@ func TestCallsAreRetriedWithBackoff(t *testing.T) {
 	}{
 		"success":                 {nil, callTime, 1, 0},
 		"transient error":         {transient, callTime, callTries, (1 + 2 + 4) * callPause},
-		"invalid template":        {coordinator.ErrTemplate, callTime, 1, 0},
-		"changed template":        {coordinator.ErrTemplateVersion, callTime, 1, 0},
-		"conflicting manifest":    {coordinator.ErrPublished, callTime, 1, 0},
+		"invalid template":        {msg.ErrTemplate, callTime, 1, 0},
+		"changed template":        {msg.ErrTemplateVersion, callTime, 1, 0},
+		"conflicting manifest":    {msg.ErrPublished, callTime, 1, 0},
 		"timeout keeps the cause": {transient, 2 * callPause, 2, 2 * callPause},
 	} {
 		t.Run(name, func(t *testing.T) {

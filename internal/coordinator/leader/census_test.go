@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -24,8 +24,8 @@ func TestLoop_CensusWaitsForNodesAfterAFailover(t *testing.T) {
 			inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 				time.Sleep(c.leading) // virtual
 				uuids := []string{"GPU-0"}
-				b.loop.Observe(coordinator.DriverDown{UUIDs: uuids})
-				defer time.AfterFunc(c.reconnects, func() { b.loop.Observe(coordinator.DriverUp{UUIDs: uuids}) }).Stop()
+				b.loop.Observe(msg.DriverDown{UUIDs: uuids})
+				defer time.AfterFunc(c.reconnects, func() { b.loop.Observe(msg.DriverUp{UUIDs: uuids}) }).Stop()
 				time.Sleep(tickEvery) // the loop batches inputs, so a query could overtake the event
 
 				began := time.Now()

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -32,7 +32,7 @@ type checks struct {
 
 type check struct {
 	done     chan struct{} // closed once what follows is known
-	template coordinator.Template
+	template msg.Template
 	err      error
 }
 
@@ -41,16 +41,16 @@ func newChecks(nomad Nomad) *checks {
 }
 
 // template reads one, as Nomad.CheckTemplate does.
-func (c *checks) template(ctx context.Context, name string) (coordinator.Template, error) {
+func (c *checks) template(ctx context.Context, name string) (msg.Template, error) {
 	k, err := c.share(name)
 	if err != nil {
-		return coordinator.Template{}, err
+		return msg.Template{}, err
 	}
 	select {
 	case <-k.done:
 		return k.template, k.err
 	case <-ctx.Done():
-		return coordinator.Template{}, ctx.Err()
+		return msg.Template{}, ctx.Err()
 	}
 }
 

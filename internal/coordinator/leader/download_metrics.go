@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
@@ -35,7 +35,7 @@ func newDownloadMetrics() downloadMetrics {
 	return m
 }
 
-func (m downloadMetrics) record(a coordinator.DownloadMeasured) {
+func (m downloadMetrics) record(a msg.DownloadMeasured) {
 	source := "peer"
 	if a.FromOrigin {
 		source = "origin"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -35,16 +35,16 @@ func aGang(name string, state gang.State, lane gang.LaneState) map[string][]byte
 }
 
 // records is what Consul holds, as it is read; a key without a value is gone.
-func records(from ...map[string][]byte) []coordinator.KV {
+func records(from ...map[string][]byte) []recovery.KV {
 	all := make(map[string][]byte)
 	for _, m := range from {
 		maps.Copy(all, m)
 	}
-	var out []coordinator.KV
+	var out []recovery.KV
 	for _, prefix := range []string{"gangs/", "specs/", "lanes/"} {
 		for _, key := range slices.Sorted(maps.Keys(all)) {
 			if strings.HasPrefix(key, prefix) && len(all[key]) > 0 {
-				out = append(out, coordinator.KV{Key: key, Value: all[key]})
+				out = append(out, recovery.KV{Key: key, Value: all[key]})
 			}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
 )
@@ -24,18 +25,18 @@ type counter struct {
 	version uint64
 }
 
-func (c *counter) CheckTemplate(context.Context, string) (coordinator.Template, error) {
+func (c *counter) CheckTemplate(context.Context, string) (msg.Template, error) {
 	c.mu.Lock()
 	c.open++
 	c.reads++
-	refused, found := c.open > c.takes, coordinator.Template{Version: c.version}
+	refused, found := c.open > c.takes, msg.Template{Version: c.version}
 	c.mu.Unlock()
 	time.Sleep(20 * time.Millisecond) // virtual
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.open--
 	if refused {
-		return coordinator.Template{}, errors.New("connection reset by peer")
+		return msg.Template{}, errors.New("connection reset by peer")
 	}
 	return found, nil
 }
@@ -98,7 +99,7 @@ func TestWhoWaitsForALoopThatIsBehind(t *testing.T) {
 		b := newBench()
 		behind := &term{
 			ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1),
-			inputs: make(chan coordinator.Input), requests: make(chan coordinator.Input), queries: make(chan query, 1), deciding: make(chan struct{}),
+			inputs: make(chan msg.Input), requests: make(chan msg.Input), queries: make(chan query, 1), deciding: make(chan struct{}),
 		}
 		b.loop.term = behind
 		began := time.Now()

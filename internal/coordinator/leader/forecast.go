@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/view"
 )
 
 const (
@@ -30,7 +32,7 @@ type forecaster struct {
 }
 
 type forecastRun struct {
-	job   *coordinator.ForecastJob
+	job   *view.ForecastJob
 	began time.Time
 }
 
@@ -48,11 +50,11 @@ func (p *forecastPace) charge(cost time.Duration) {
 }
 
 // threshold returns the least need that justifies a forecast now, and false if none does.
-func (p *forecastPace) threshold(now time.Time) (coordinator.ForecastNeed, bool) {
+func (p *forecastPace) threshold(now time.Time) (view.ForecastNeed, bool) {
 	if now.Before(p.paid) || now.Sub(p.last) < forecastEvery {
-		return coordinator.ForecastMissing, p.paid.Sub(now) <= forecastAdvance
+		return view.ForecastMissing, p.paid.Sub(now) <= forecastAdvance
 	}
-	return coordinator.ForecastStale, true
+	return view.ForecastStale, true
 }
 
 func newForecaster(cfg *LoopConfig, t *term) *forecaster {
@@ -99,7 +101,7 @@ func (f *forecaster) run() {
 }
 
 // compute contains a panic, because a state that is only simulated must not stop the agent.
-func (f *forecaster) compute(job *coordinator.ForecastJob) (_ coordinator.Forecasted, err error) {
+func (f *forecaster) compute(job *view.ForecastJob) (_ msg.Forecasted, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -24,7 +24,7 @@ func TestForecaster_ReachesTheEndOfTheQueue(t *testing.T) {
 }
 
 func TestForecastPace_BoundsTheDutyCycle(t *testing.T) {
-	for _, need := range []coordinator.ForecastNeed{coordinator.ForecastStale, coordinator.ForecastMissing} {
+	for _, need := range []view.ForecastNeed{view.ForecastStale, view.ForecastMissing} {
 		for _, cost := range []time.Duration{time.Millisecond, 100 * time.Millisecond, 2 * time.Second} {
 			var pace forecastPace
 			var spent time.Duration

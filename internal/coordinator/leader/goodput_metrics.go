@@ -7,6 +7,8 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/goodput"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/view"
 )
 
 // goodputMetrics exports goodput and warm starts.
@@ -18,8 +20,8 @@ type goodputMetrics struct {
 	lanes   *prometheus.GaugeVec
 	loads   *prometheus.GaugeVec
 
-	counted goodput.Totals                    // in this term; belongs to the loop
-	models  map[string]coordinator.ModelStats // last exported
+	counted goodput.Totals             // in this term; belongs to the loop
+	models  map[string]view.ModelStats // last exported
 }
 
 func newGoodputMetrics() *goodputMetrics {
@@ -43,7 +45,7 @@ func (m *goodputMetrics) collectors() []prometheus.Collector {
 	return []prometheus.Collector{m.starts, m.gpuTime, m.lost, m.ratio, m.lanes, m.loads}
 }
 
-func (m *goodputMetrics) started(a coordinator.StartMeasured) {
+func (m *goodputMetrics) started(a msg.StartMeasured) {
 	m.starts.WithLabelValues(a.Tier, strconv.FormatBool(a.Warm)).Inc()
 }
 
@@ -60,7 +62,7 @@ func (m *goodputMetrics) observe(v coordinator.View) {
 }
 
 // setModels deletes stale series one by one, so that a concurrent scrape misses no current one.
-func (m *goodputMetrics) setModels(models map[string]coordinator.ModelStats) {
+func (m *goodputMetrics) setModels(models map[string]view.ModelStats) {
 	for name := range m.models {
 		if _, ok := models[name]; !ok {
 			m.lanes.DeleteLabelValues(name)

@@ -7,14 +7,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/view"
 )
 
 func TestModelGaugesDropStaleSeries(t *testing.T) {
 	m, registry := newGoodputMetrics(), prometheus.NewRegistry()
 	registry.MustRegister(m.lanes, m.loads)
-	m.setModels(map[string]coordinator.ModelStats{"old": {Lanes: 1}})
-	m.setModels(map[string]coordinator.ModelStats{"new": {Lanes: 2, Load: time.Minute}})
+	m.setModels(map[string]view.ModelStats{"old": {Lanes: 1}})
+	m.setModels(map[string]view.ModelStats{"new": {Lanes: 2, Load: time.Minute}})
 	families, err := registry.Gather()
 	got := make(map[string]float64)
 	for _, family := range families {

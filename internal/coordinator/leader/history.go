@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -27,8 +28,8 @@ func (l *Loop) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, er
 		return nil, err
 	}
 	if len(live) == gang.CountGangs(specs) { // the core answers once they are durable
-		gangs, err := l.request(ctx, func(reply int) coordinator.Input {
-			return coordinator.SubmitRequest{Specs: specs, Reply: reply, Rejected: errLeftConsul}
+		gangs, err := l.request(ctx, func(reply int) msg.Input {
+			return msg.SubmitRequest{Specs: specs, Reply: reply, Rejected: errLeftConsul}
 		})
 		if !errors.Is(err, errLeftConsul) && !errors.Is(err, gang.ErrTerminal) {
 			return gangs, err

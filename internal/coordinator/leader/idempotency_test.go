@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -22,7 +22,7 @@ func TestASubmissionIsReplayedAfterAFailover(t *testing.T) {
 		}
 		b.loses()
 		b.decidesAgain(t, ctx)
-		for _, templateErr := range []error{nil, coordinator.ErrTemplate} {
+		for _, templateErr := range []error{nil, msg.ErrTemplate} {
 			b.set(func() { b.check = templateErr })
 			again, err := submit("k", "d")
 			if err != nil || len(again) != 2 || again[0].ID != first[0].ID || again[1].ID != first[1].ID {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/policy"
 )
@@ -17,7 +18,7 @@ type ImagePinner interface {
 }
 
 // pinImages contacts no OCI registry for a submission that policy refuses.
-func (l *Loop) pinImages(ctx context.Context, in coordinator.SubmitRequest) (release func(), err error) {
+func (l *Loop) pinImages(ctx context.Context, in msg.SubmitRequest) (release func(), err error) {
 	if l.cfg.Images == nil || !slices.ContainsFunc(in.Specs, hasOwnImage) {
 		return func() {}, nil
 	}

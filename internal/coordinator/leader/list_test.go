@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -19,8 +20,8 @@ func nextPage(c *coordinator.Core, want *gang.Selection) (digits string) {
 
 func TestListPages(t *testing.T) {
 	c := queuedCore(t, 9)
-	c.Step(simStart, coordinator.CancelRequest{ID: "sim-00000001"}, coordinator.CancelRequest{ID: "sim-00000003"},
-		coordinator.ReorderRequest{ID: "sim-00000007"}, coordinator.HoldRequest{ID: "sim-00000008", Held: true})
+	c.Step(simStart, msg.CancelRequest{ID: "sim-00000001"}, msg.CancelRequest{ID: "sim-00000003"},
+		msg.ReorderRequest{ID: "sim-00000007"}, msg.HoldRequest{ID: "sim-00000008", Held: true})
 	for _, test := range []struct {
 		gang.Selection
 		want string
@@ -51,7 +52,7 @@ func TestPagingSkipsNothingWhenTheQueueAdvances(t *testing.T) {
 	c := queuedCore(t, 9)
 	want := gang.Selection{Order: gang.QueueOrder, Limit: 4}
 	got := nextPage(c, &want)
-	c.Step(simStart, coordinator.CancelRequest{ID: "sim-00000001"})
+	c.Step(simStart, msg.CancelRequest{ID: "sim-00000001"})
 	if got += nextPage(c, &want); got != "01234567" {
 		t.Errorf("got %s", got)
 	}

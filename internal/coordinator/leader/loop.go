@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
@@ -76,7 +78,7 @@ type Loop struct {
 	checks   *checks
 	planning chan struct{} // held by the plan in progress
 
-	recentTemplates *mailbox.Memo[string, coordinator.Template]
+	recentTemplates *mailbox.Memo[string, msg.Template]
 
 	// prepared: this agent has the records, and could take over at once.
 	prepared atomic.Bool
@@ -103,7 +105,7 @@ func NewLoop(cfg LoopConfig) *Loop {
 	}
 	return &Loop{
 		cfg: cfg, watchers: mailbox.NewWatchers[gang.ID](maxWatchers), checks: newChecks(cfg.Nomad), planning: make(chan struct{}, 1),
-		recentTemplates: mailbox.NewMemo[string, coordinator.Template](maxRecentTemplates, recentTemplateLasts),
+		recentTemplates: mailbox.NewMemo[string, msg.Template](maxRecentTemplates, recentTemplateLasts),
 	}
 }
 
@@ -113,13 +115,13 @@ type term struct {
 
 	ctx     context.Context
 	end     context.CancelCauseFunc
-	inputs  chan coordinator.Input
-	samples chan coordinator.Input
+	inputs  chan msg.Input
+	samples chan msg.Input
 	queries chan query
 	replies *mailbox.Replies
 	// requests are those of users. The loop takes them and what nodes and Nomad say in
 	// turn: a flood of submissions holds up nothing else.
-	requests chan coordinator.Input
+	requests chan msg.Input
 	deciding chan struct{}      // closed once the core decides
 	full     func(queue string) // counts
 	watchdog *time.Timer        // reset by each turn of the loop
@@ -195,16 +197,16 @@ func (l *Loop) campaign(ctx context.Context) (Term, *sights, error) {
 
 // Observe hands an input to the core, and reports whether this agent leads. It blocks while the
 // loop is behind, except with GPU samples, which are then dropped.
-func (l *Loop) Observe(in coordinator.Input) bool {
+func (l *Loop) Observe(in msg.Input) bool {
 	t := l.leading()
-	if samples, ok := in.(coordinator.GPUsSampled); ok && t != nil {
+	if samples, ok := in.(msg.GPUsSampled); ok && t != nil {
 		t.observeSamples(samples)
 		return true
 	}
 	return t != nil && t.observe(in)
 }
 
-func (t *term) observe(in coordinator.Input) bool {
+func (t *term) observe(in msg.Input) bool {
 	select {
 	case t.inputs <- in:
 		return true
@@ -220,7 +222,7 @@ func (t *term) observe(in coordinator.Input) bool {
 }
 
 // tell is observe for who does not mind the end of the term.
-func (t *term) tell(in coordinator.Input) { t.observe(in) }
+func (t *term) tell(in msg.Input) { t.observe(in) }
 
 // HandOver ends the term of this agent, if it leads: another one may be better placed
 // to. It stands for the lock again after a rest, once it has the records again.
@@ -245,8 +247,8 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 	defer end(nil)
 	t := &term{
 		ctx: termCtx, end: end, installation: held.SealKey().Installation(), full: l.cfg.Metrics.full,
-		inputs: make(chan coordinator.Input, maxInputs), queries: make(chan query, maxInputs), replies: mailbox.NewReplies(l.cfg.MaxRequests),
-		requests: make(chan coordinator.Input), deciding: make(chan struct{}), samples: make(chan coordinator.Input, maxSamples),
+		inputs: make(chan msg.Input, maxInputs), queries: make(chan query, maxInputs), replies: mailbox.NewReplies(l.cfg.MaxRequests),
+		requests: make(chan msg.Input), deciding: make(chan struct{}), samples: make(chan msg.Input, maxSamples),
 	}
 	began := time.Now()
 	found, err := l.load(termCtx, held)
@@ -281,7 +283,7 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 	// they speak for, and a node that waits to be let in would be taken for silent.
 	l.cfg.Nodes.Lead(true, held.SealKey().Seal(held.Fence()))
 
-	effects := make(chan coordinator.Effects, maxEffects)
+	effects := make(chan msg.Effects, maxEffects)
 	workers.Go(func() { newWriter(l, t, held).run(effects) })
 	workers.Go(func() { l.submitRequiredChecks(termCtx) })
 	t.forecasts = newForecaster(&l.cfg, t)
@@ -301,9 +303,9 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 }
 
 // turn is the loop itself.
-func (l *Loop) turn(t *term, held Term, found coordinator.Inheritance, effects chan<- coordinator.Effects) {
+func (l *Loop) turn(t *term, held Term, found recovery.Inheritance, effects chan<- msg.Effects) {
 	s := l.newStepper(t, held, effects)
-	hand(t, held, effects, coordinator.Effects{Batches: writeset.Pack(found.Repairs)})
+	hand(t, held, effects, msg.Effects{Batches: writeset.Pack(found.Repairs)})
 	s.step(found.Restored)
 	tick := time.NewTicker(tickEvery)
 	defer tick.Stop()
@@ -328,7 +330,7 @@ func (l *Loop) turn(t *term, held Term, found coordinator.Inheritance, effects c
 		case in := <-t.requests:
 			s.step(t.waiting(in)...)
 		case q := <-t.queries:
-			hand(t, held, effects, coordinator.Effects{Actions: []coordinator.Action{coordinator.QueryResult{Reply: q.reply, Value: q.read(s.core.View())}}})
+			hand(t, held, effects, msg.Effects{Actions: []msg.Action{msg.QueryResult{Reply: q.reply, Value: q.read(s.core.View())}}})
 		case <-tick.C:
 			s.step(t.tickInputs()...)
 			l.cfg.Metrics.observe(s.core.View())
@@ -350,12 +352,12 @@ type stepper struct {
 	cfg     *LoopConfig
 	term    *term
 	held    Term
-	effects chan<- coordinator.Effects
+	effects chan<- msg.Effects
 	core    *coordinator.Core
 	began   time.Time
 }
 
-func (l *Loop) newStepper(t *term, held Term, effects chan<- coordinator.Effects) *stepper {
+func (l *Loop) newStepper(t *term, held Term, effects chan<- msg.Effects) *stepper {
 	cfg := l.coreConfig()
 	cfg.Fence, cfg.SealKey = held.Fence(), held.SealKey()
 	if l.cfg.Recorder != nil {
@@ -369,7 +371,7 @@ func (l *Loop) newStepper(t *term, held Term, effects chan<- coordinator.Effects
 }
 
 // step has the core take in what has happened, and hands on what follows.
-func (s *stepper) step(happened ...coordinator.Input) {
+func (s *stepper) step(happened ...msg.Input) {
 	began := time.Now()
 	// Time goes on as the monotonic clock has it, without its reading: what is
 	// recorded is all that the core knows of the time. A step of the wall clock
@@ -385,12 +387,12 @@ func (s *stepper) step(happened ...coordinator.Input) {
 }
 
 // waiting is the first input with those that wait behind it.
-func (t *term) waiting(first coordinator.Input) []coordinator.Input {
+func (t *term) waiting(first msg.Input) []msg.Input {
 	return mailbox.Gather(first, maxTogether, t.inputs, t.requests)
 }
 
 // hand gives effects to the writer, and waits while that is behind.
-func hand(t *term, held Term, effects chan<- coordinator.Effects, out coordinator.Effects) {
+func hand(t *term, held Term, effects chan<- msg.Effects, out msg.Effects) {
 	select {
 	case effects <- out:
 		return

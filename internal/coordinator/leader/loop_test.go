@@ -14,6 +14,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -35,10 +38,10 @@ type bench struct {
 	opening chan struct{} // OpenLane waits while it is set
 	purging chan struct{} // PurgeLane, too
 	inNomad int           // calls under way
-	opened  []coordinator.OpenLane
+	opened  []msg.OpenLane
 	refuse  error // OpenLane's answer where a version is ordered
 	check   error // CheckTemplate's answer
-	orders  []coordinator.Action
+	orders  []msg.Action
 	resigns int
 	away    error        // Watch's answer, at once
 	log     bytes.Buffer // what is logged as an error
@@ -64,13 +67,13 @@ func (b *bench) Campaign(ctx context.Context) (Term, error) {
 	return &benchTerm{b, gang.Fence{Epoch: 1, Index: b.terms}, b.lost}, ctx.Err()
 }
 
-func (b *bench) Load(_ context.Context, prefix string) ([]coordinator.KV, error) {
+func (b *bench) Load(_ context.Context, prefix string) ([]recovery.KV, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var out []coordinator.KV
+	var out []recovery.KV
 	for key, value := range b.kv {
 		if len(key) > len(prefix) && key[:len(prefix)] == prefix {
-			out = append(out, coordinator.KV{Key: key, Value: value})
+			out = append(out, recovery.KV{Key: key, Value: value})
 		}
 	}
 	return out, nil
@@ -128,19 +131,19 @@ func (t *benchTerm) Commit(ctx context.Context, batches []gang.Batch) (int, erro
 	return len(batches), fail
 }
 
-func (b *bench) CheckTemplate(_ context.Context, name string) (coordinator.Template, error) {
+func (b *bench) CheckTemplate(_ context.Context, name string) (msg.Template, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.check != nil {
-		return coordinator.Template{}, b.check
+		return msg.Template{}, b.check
 	}
 	if name != "ddim" {
-		return coordinator.Template{}, fmt.Errorf("no job %q: %w", name, coordinator.ErrTemplate)
+		return msg.Template{}, fmt.Errorf("no job %q: %w", name, msg.ErrTemplate)
 	}
-	return coordinator.Template{Version: 7, Estimate: 90 * time.Second, ReadyTimeout: 10 * time.Minute}, nil
+	return msg.Template{Version: 7, Estimate: 90 * time.Second, ReadyTimeout: 10 * time.Minute}, nil
 }
 
-func (b *bench) OpenLane(_ context.Context, o coordinator.OpenLane) (uint64, error) {
+func (b *bench) OpenLane(_ context.Context, o msg.OpenLane) (uint64, error) {
 	b.called("open "+o.Job, &b.opening)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -171,7 +174,7 @@ func (b *bench) called(what string, gate *chan struct{}) {
 }
 
 // Watch shows one node with 8 GPUs.
-func (b *bench) Watch(ctx context.Context, observe func(coordinator.Input)) error {
+func (b *bench) Watch(ctx context.Context, observe func(msg.Input)) error {
 	b.mu.Lock()
 	away := b.away
 	b.mu.Unlock()
@@ -183,22 +186,22 @@ func (b *bench) Watch(ctx context.Context, observe func(coordinator.Input)) erro
 	return ctx.Err()
 }
 
-func showNode(observe func(coordinator.Input)) {
-	v := coordinator.NodeView{ID: "node-0", Name: "n", Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: make(map[string]coordinator.GPUView)}
-	var gpus []coordinator.GPUView
+func showNode(observe func(msg.Input)) {
+	v := msg.NodeView{ID: "node-0", Name: "n", Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: make(map[string]msg.GPUView)}
+	var gpus []msg.GPUView
 	var uuids []string
 	for i := range 8 {
-		g := coordinator.GPUView{UUID: fmt.Sprint("GPU-", i), Index: i, Model: "H100-80GB", MemoryMiB: 81559, Healthy: true}
+		g := msg.GPUView{UUID: fmt.Sprint("GPU-", i), Index: i, Model: "H100-80GB", MemoryMiB: 81559, Healthy: true}
 		v.Devices[g.UUID] = g
 		gpus, uuids = append(gpus, g), append(uuids, g.UUID)
 	}
-	observe(coordinator.NodesListed{Nodes: []coordinator.NodeView{v}})
-	observe(coordinator.Inventory{GPUs: gpus})
-	observe(coordinator.LaneJobsListed{})
-	observe(coordinator.DriverUp{UUIDs: uuids})
+	observe(msg.NodesListed{Nodes: []msg.NodeView{v}})
+	observe(msg.Inventory{GPUs: gpus})
+	observe(msg.LaneJobsListed{})
+	observe(msg.DriverUp{UUIDs: uuids})
 }
 
-func (b *bench) Order(a coordinator.Action) bool {
+func (b *bench) Order(a msg.Action) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.orders = append(b.orders, a)
@@ -208,7 +211,7 @@ func (b *bench) Order(a coordinator.Action) bool {
 func (b *bench) Lead(bool, gang.Sealed)             {}
 func (b *bench) Heard(string) (time.Duration, bool) { return time.Second, true }
 
-func (b *bench) Publish(_ context.Context, key string, m coordinator.Manifest) (coordinator.Manifest, error) {
+func (b *bench) Publish(_ context.Context, key string, m msg.Manifest) (msg.Manifest, error) {
 	b.set(func() { b.calls = append(b.calls, "publish "+key) })
 	return m, nil
 }
@@ -477,7 +480,7 @@ func TestLoop_KeepsTheLockWhileTheWriterWaits(t *testing.T) {
 		b.set(func() { b.hold = hold })
 		submitted := b.submits(ctx)
 		for range maxEffects + 100 {
-			b.loop.Observe(coordinator.CancelRequest{ID: "nobody-00000000"}) // which is answered
+			b.loop.Observe(msg.CancelRequest{ID: "nobody-00000000"}) // which is answered
 		}
 		synctest.Wait()
 		b.wantResigns(t, 5*time.Second, 0)
@@ -521,7 +524,7 @@ func TestAWatcherSeesTheEnd(t *testing.T) {
 
 func TestWhatIsRefused(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		many := make([]gang.Spec, coordinator.MaxSpecs+1)
+		many := make([]gang.Spec, gangs.MaxSpecs+1)
 		for i := range many {
 			many[i] = simSpec(1, 1)
 		}

@@ -3,12 +3,13 @@ package leader
 import (
 	"fmt"
 	"reflect"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -92,10 +93,10 @@ func (m *Metrics) Register(r prometheus.Registerer) error {
 	return nil
 }
 
-func (m *Metrics) stepped(happened []coordinator.Input, took time.Duration) {
+func (m *Metrics) stepped(happened []msg.Input, took time.Duration) {
 	m.steps.Observe(took.Seconds())
 	for _, in := range happened {
-		m.inputs.WithLabelValues(strings.TrimPrefix(reflect.TypeOf(in).String(), "coordinator.")).Inc()
+		m.inputs.WithLabelValues(reflect.TypeOf(in).Name()).Inc()
 	}
 }
 
@@ -106,23 +107,23 @@ func (m *Metrics) committed(batches int, took time.Duration) {
 
 func (m *Metrics) full(queue string) { m.queues.WithLabelValues(queue).Inc() }
 
-func (m *Metrics) record(a coordinator.Measurement) {
+func (m *Metrics) record(a msg.Measurement) {
 	m.workloads.record(a)
 	switch a := a.(type) {
-	case coordinator.StartMeasured:
+	case msg.StartMeasured:
 		m.goodput.started(a)
-	case coordinator.DownloadMeasured:
+	case msg.DownloadMeasured:
 		m.downloads.record(a)
-	case coordinator.WarningMeasured:
+	case msg.WarningMeasured:
 		m.warnings.record(a)
-	case coordinator.SwitchMeasured:
+	case msg.SwitchMeasured:
 		m.switches.record(a)
-	case coordinator.PreloadMeasured:
+	case msg.PreloadMeasured:
 		m.switches.preloads.Inc()
 	}
 }
 
-func (m *Metrics) sample(g coordinator.Gauges, elapsed time.Duration) {
+func (m *Metrics) sample(g view.Gauges, elapsed time.Duration) {
 	g.Workloads = m.workloads.sample(g.Workloads, elapsed)
 	m.state.latest.Store(&g)
 }

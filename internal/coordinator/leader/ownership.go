@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -35,13 +37,13 @@ func (l *Loop) ForeignLane(ctx context.Context, lane gang.LaneID) bool {
 	return foreign // after an error the core decides, and ignores a foreign keeper
 }
 
-func hasRecords(found coordinator.Inheritance) bool {
-	return len(found.Gangs)+len(found.Spoilt)+len(found.Lanes) > 0
+func hasRecords(found recovery.Inheritance) bool {
+	return len(found.Gangs)+len(found.Damaged)+len(found.Lanes) > 0
 }
 
 // checkOwnership returns errDisplaced if a term without records must not begin. It runs before
 // the nodes are told of the term, because released keepers adopt any term that they hear of.
-func (l *Loop) checkOwnership(ctx context.Context, key gang.SealKey, found coordinator.Inheritance) error {
+func (l *Loop) checkOwnership(ctx context.Context, key gang.SealKey, found recovery.Inheritance) error {
 	if hasRecords(found) {
 		return nil
 	}
@@ -96,9 +98,9 @@ func (l *Loop) restored(ctx context.Context, key gang.SealKey) bool {
 func (l *Loop) watchLanes(ctx context.Context, key gang.SealKey, done func(displaced *gang.Condition) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	inputs := make(chan coordinator.Input)
+	inputs := make(chan msg.Input)
 	go func() {
-		cancel(l.cfg.Nomad.Watch(ctx, func(in coordinator.Input) {
+		cancel(l.cfg.Nomad.Watch(ctx, func(in msg.Input) {
 			select {
 			case inputs <- in:
 			case <-ctx.Done():
@@ -106,14 +108,14 @@ func (l *Loop) watchLanes(ctx context.Context, key gang.SealKey, done func(displ
 		}))
 	}()
 	core := coordinator.NewCore(coordinator.Config{Rules: l.coreConfig().Rules, SealKey: key})
-	core.Step(time.Now(), coordinator.Restored{})
+	core.Step(time.Now(), msg.Restored{})
 	tick := time.NewTicker(recheckRecords)
 	defer tick.Stop()
 	for listed := false; ; {
 		select {
 		case in := <-inputs:
 			core.Step(time.Now(), in)
-			if _, is := in.(coordinator.LaneJobsListed); !is {
+			if _, is := in.(msg.LaneJobsListed); !is {
 				continue
 			}
 			listed = true

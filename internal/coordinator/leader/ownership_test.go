@@ -8,11 +8,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
-var foreignJob = coordinator.LaneJob{Job: "gangd.ddim.node-0.abcdef-0", Lane: "abcdef-0", Allocation: "a", Node: "node-0"}
+var foreignJob = msg.LaneJob{Job: "gangd.ddim.node-0.abcdef-0", Lane: "abcdef-0", Allocation: "a", Node: "node-0"}
 
 // occupied is a bench whose node runs a foreign lane while runs is set.
 type occupied struct {
@@ -22,14 +22,14 @@ type occupied struct {
 
 func (o *occupied) Lead(leads bool, _ gang.Sealed) { o.toldNodes.CompareAndSwap(false, leads) }
 
-func (o *occupied) Watch(ctx context.Context, observe func(coordinator.Input)) error {
-	showNode(func(in coordinator.Input) {
-		if _, is := in.(coordinator.LaneJobsListed); !is {
+func (o *occupied) Watch(ctx context.Context, observe func(msg.Input)) error {
+	showNode(func(in msg.Input) {
+		if _, is := in.(msg.LaneJobsListed); !is {
 			observe(in)
 		}
 	})
 	for ; ctx.Err() == nil; time.Sleep(time.Second) { // virtual
-		var list coordinator.LaneJobsListed
+		var list msg.LaneJobsListed
 		if o.runs.Load() {
 			list.Jobs = append(list.Jobs, foreignJob)
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 )
 
@@ -17,7 +17,7 @@ func TestSilenceEndsTheTermUnlessThePoolsAreEmpty(t *testing.T) {
 		inBubble(t, func(t *testing.T, _ context.Context, b *bench) {
 			before := b.campaigns()
 			if empty {
-				b.loop.Observe(coordinator.NodesListed{})
+				b.loop.Observe(msg.NodesListed{})
 			}
 			time.Sleep(time.Second)
 			b.loop.HeartbeatsStopped()

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -33,10 +34,7 @@ func (l *Loop) Array(ctx context.Context, id gang.ID, tenant string) ([]gang.Sta
 
 // ChangeArray applies an action to each element whose state allows it. It may be repeated.
 func (l *Loop) ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAction, by gang.Actor) error {
-	_, err := l.request(ctx, func(reply int) coordinator.Input {
-		return coordinator.ArrayRequest{ID: id, Action: action, By: by, Reply: reply}
-	})
-	return err
+	return l.command(ctx, func(reply int) msg.Input { return msg.ArrayRequest{ID: id, Action: action, By: by, Reply: reply} })
 }
 
 // findGroup returns a gang or the elements of an array, from Consul and from the archive.
@@ -94,7 +92,7 @@ func (l *Loop) readArchive(ctx context.Context, ids []gang.ID) ([]gang.Status, e
 }
 
 // findDependencies adds the existing gangs that a submission names to its request.
-func (l *Loop) findDependencies(ctx context.Context, in *coordinator.SubmitRequest) error {
+func (l *Loop) findDependencies(ctx context.Context, in *msg.SubmitRequest) error {
 	seen := make(map[string]bool)
 	in.Archived = make(map[gang.ID]gang.Status)
 	for _, s := range in.Specs {

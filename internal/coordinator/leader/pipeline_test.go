@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -30,7 +30,7 @@ func TestAnArchivedArrayIsFoundByItsTenant(t *testing.T) {
 			if found, err := b.loop.Array(ctx, id, tenant); len(found) != want || errors.Is(err, gang.ErrNotFound) != (want == 0) {
 				t.Errorf("tenant %q sees %d elements: %v", tenant, len(found), err)
 			}
-			in := coordinator.SubmitRequest{Specs: []gang.Spec{{Tenant: tenant, After: []gang.Dependency{{Gang: string(id)}}}}}
+			in := msg.SubmitRequest{Specs: []gang.Spec{{Tenant: tenant, After: []gang.Dependency{{Gang: string(id)}}}}}
 			if err := b.loop.findDependencies(ctx, &in); err != nil || len(in.Archived) != want {
 				t.Errorf("tenant %q can depend on %d elements: %v", tenant, len(in.Archived), err)
 			}

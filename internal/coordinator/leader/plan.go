@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -21,7 +22,7 @@ const (
 // Plan predicts what Submit would do. The loop only checks the gangs and copies the scheduler's
 // state. The simulation runs on the caller's goroutine, one at a time.
 func (l *Loop) Plan(ctx context.Context, specs []gang.Spec) (gang.Plan, error) {
-	if err := coordinator.CheckCount(specs); err != nil {
+	if err := gangs.CheckCount(specs); err != nil {
 		return gang.Plan{}, err
 	}
 	in, err := l.checkSubmission(ctx, specs, func(spec *gang.Spec, image string) error { return l.peek(ctx, spec, image) })

@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -36,8 +36,8 @@ func TestPoolCountsComeOnlyFromTheLockHolder(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 		config := capacity.DefaultConfig()
 		config.Pools = []capacity.Pool{{Name: "a", NodeClass: "a", GPUs: 8, GPU: "H100-80GB", Min: 2, Max: 4, Price: 1, Boot: time.Hour}}
-		b.loop.Reconfigure(coordinator.Reconfigure{Rules: b.loop.coreConfig().Rules, Capacity: config, MaxQueue: 10, ReadyTimeout: time.Minute})
-		b.loop.Observe(coordinator.LaneJobsListed{})
+		b.loop.Reconfigure(msg.Reconfigure{Rules: b.loop.coreConfig().Rules, Capacity: config, MaxQueue: 10, ReadyTimeout: time.Minute})
+		b.loop.Observe(msg.LaneJobsListed{})
 		time.Sleep(time.Minute)
 		if all, err := b.loop.Pools(ctx); err != nil || len(all.Pools) != 1 || all.Pools[0].Wanted != 2 {
 			t.Errorf("from the leader: %+v, %v", all, err)
@@ -59,7 +59,7 @@ func TestPoolCountsComeOnlyFromTheLockHolder(t *testing.T) {
 func TestGPUGaugesDropWhenTheLastNodeLeaves(t *testing.T) {
 	inBubble(t, func(t *testing.T, _ context.Context, b *bench) {
 		time.Sleep(2 * observeEvery)
-		b.loop.Observe(coordinator.NodesListed{})
+		b.loop.Observe(msg.NodesListed{})
 		time.Sleep(2 * observeEvery)
 		if series := gaugeValues(t, b.loop.cfg.Metrics.gpus, "gangd_gpus"); !slices.Equal(series, []float64{0, 0, 0}) {
 			t.Errorf("free, total and usable GPUs: %v", series)

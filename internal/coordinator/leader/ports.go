@@ -4,7 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -14,7 +15,7 @@ type Store interface {
 	// Campaign blocks until this agent leads.
 	Campaign(ctx context.Context) (Term, error)
 	// Load reads all records below a prefix.
-	Load(ctx context.Context, prefix string) ([]coordinator.KV, error)
+	Load(ctx context.Context, prefix string) ([]recovery.KV, error)
 }
 
 // Follower keeps a copy of all records while another agent leads, so that a
@@ -25,7 +26,7 @@ type Follower interface {
 	// Follow keeps the copy up to date until ctx ends.
 	Follow(ctx context.Context)
 	// Take returns all records as they are now, and forgets the copy.
-	Take(ctx context.Context) ([]coordinator.KV, error)
+	Take(ctx context.Context) ([]recovery.KV, error)
 }
 
 // Term is the time in which this agent leads.
@@ -47,21 +48,21 @@ type Term interface {
 type Nomad interface {
 	// CheckTemplate reads a template; the error wraps ErrTemplate where Nomad
 	// itself answered that it will not do.
-	CheckTemplate(ctx context.Context, name string) (coordinator.Template, error)
+	CheckTemplate(ctx context.Context, name string) (msg.Template, error)
 	// OpenLane returns the version of the template that the lane was made from.
 	// The error wraps ErrTemplate or ErrTemplateVersion where that is the cause.
-	OpenLane(ctx context.Context, order coordinator.OpenLane) (version uint64, err error)
+	OpenLane(ctx context.Context, order msg.OpenLane) (version uint64, err error)
 	PurgeLane(ctx context.Context, job string) error
 	// Watch hands on all that Nomad shows of nodes and lanes, the whole first,
 	// until ctx ends.
-	Watch(ctx context.Context, observe func(coordinator.Input)) error
+	Watch(ctx context.Context, observe func(msg.Input)) error
 }
 
 // Nodes carries orders to keepers.
 type Nodes interface {
 	// Order reports false where the lane's keeper cannot be reached; it will
 	// come back and say where it stands.
-	Order(a coordinator.Action) bool
+	Order(a msg.Action) bool
 	// Lead tells the nodes that this agent leads, or no longer does. When it
 	// begins to lead, all processes of the nodes say again where they stand.
 	Lead(leads bool, term gang.Sealed)
@@ -72,14 +73,14 @@ type Nodes interface {
 // Publisher writes manifests: once for each key. It returns the one that stands,
 // which is an earlier one of the same gang where there is such.
 type Publisher interface {
-	Publish(ctx context.Context, key string, manifest coordinator.Manifest) (stands coordinator.Manifest, err error)
+	Publish(ctx context.Context, key string, manifest msg.Manifest) (stands msg.Manifest, err error)
 }
 
 // Checkpoints are the gang checkpoints in the blob store.
 type Checkpoints interface {
 	// Find lists those of one run, the newest first, at most gang.MaxSaved.
-	Find(ctx context.Context, run coordinator.Run) ([]gang.Saved, error)
-	// Verify reads all of one. The error wraps coordinator.ErrCheckpointDamaged if it is missing or corrupt.
+	Find(ctx context.Context, run msg.Run) ([]gang.Saved, error)
+	// Verify reads all of one. The error wraps msg.ErrCheckpointDamaged if it is missing or corrupt.
 	Verify(ctx context.Context, id gang.ID, s gang.Saved) error
 	// Drop removes all of a gang.
 	Drop(ctx context.Context, id gang.ID) error

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -22,7 +24,7 @@ const (
 func (l *Loop) Prospects(ctx context.Context, in gang.Inquiry) (gang.Prospects, error) {
 	in.Specs = slices.Clone(in.Specs)
 	refused := l.completeSpecs(ctx, in.Specs)
-	job, err := ask(ctx, l, func(v coordinator.View) *coordinator.ProspectJob { return v.Prospects(in) })
+	job, err := ask(ctx, l, func(v coordinator.View) *view.ProspectJob { return v.Prospects(in) })
 	if err != nil {
 		return gang.Prospects{}, err
 	}
@@ -40,7 +42,7 @@ func (l *Loop) completeSpecs(ctx context.Context, specs []gang.Spec) (refused []
 	defer cancel()
 	for i := range specs {
 		name := specs[i].Template
-		template, err := l.recentTemplates.Get(ctx, name, func(ctx context.Context) (coordinator.Template, error) { return l.CheckTemplate(ctx, name) })
+		template, err := l.recentTemplates.Get(ctx, name, func(ctx context.Context) (msg.Template, error) { return l.CheckTemplate(ctx, name) })
 		if err == nil {
 			template.Fill(&specs[i])
 			err = l.peek(ctx, &specs[i], "")

@@ -1,13 +1,16 @@
 package leader
 
-import "github.com/gangd/gangd/internal/coordinator"
+import (
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+)
 
 // Reconfigure changes the settings of the current term, if any, and of later ones. They
 // apply to every request made after it returns. Calls must not overlap.
-func (l *Loop) Reconfigure(settings coordinator.Reconfigure) {
+func (l *Loop) Reconfigure(settings msg.Reconfigure) {
 	l.cfg.Metrics.workloads.tenants.configure(settings.Rules.Tenants)
 	l.mu.Lock()
-	settings.ApplyTo(&l.cfg.Core)
+	l.cfg.Core.Apply(settings)
 	t := l.term
 	l.mu.Unlock()
 	if t == nil {

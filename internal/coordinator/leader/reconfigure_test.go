@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -15,7 +15,7 @@ func TestReconfigureAppliesToThisTermAndTheNext(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 		rules := b.loop.coreConfig().Rules
 		rules.Tenants = []scheduler.Tenant{{Name: simSpec(8, 8).Tenant, MaxGPUs: 4}}
-		b.loop.Reconfigure(coordinator.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
+		b.loop.Reconfigure(msg.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
 		for term := range 2 {
 			var refused *gang.RefusedError
 			if a := answered(t, b.submits(ctx)); !errors.As(a.err, &refused) || refused.Field != "gpus" {

@@ -2,19 +2,24 @@ package leader
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // Submit accepts all gangs or none; what it returns is durable.
 func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
-	if err := coordinator.CheckCount(specs); err != nil {
+	if err := gangs.CheckCount(specs); err != nil {
 		return nil, err
 	}
 	accepted, err := l.checkAndSubmit(ctx, specs)
@@ -22,8 +27,8 @@ func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, er
 		return accepted, err
 	}
 	// An earlier attempt may have been accepted before its template changed.
-	return l.request(ctx, func(reply int) coordinator.Input {
-		return coordinator.SubmitRequest{Specs: specs, Reply: reply, Rejected: err}
+	return l.request(ctx, func(reply int) msg.Input {
+		return msg.SubmitRequest{Specs: specs, Reply: reply, Rejected: err}
 	})
 }
 
@@ -49,15 +54,15 @@ func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]gang.St
 		return nil, err
 	}
 	defer release()
-	return l.request(ctx, func(reply int) coordinator.Input {
+	return l.request(ctx, func(reply int) msg.Input {
 		in.Reply = reply
 		return in
 	})
 }
 
 // checkSubmission does the part of a submission that needs I/O. pin resolves each gang's versions.
-func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(spec *gang.Spec, image string) error) (in coordinator.SubmitRequest, _ error) {
-	checked := make(map[string]coordinator.Template)
+func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(spec *gang.Spec, image string) error) (in msg.SubmitRequest, _ error) {
+	checked := make(map[string]msg.Template)
 	for _, s := range specs {
 		if err := s.Validate(); err != nil {
 			return in, gang.NameRefused(s.Name, gang.Refuse("%v", err))
@@ -87,10 +92,10 @@ func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(
 			return in, err
 		}
 	}
-	if err := coordinator.CheckSize(specs); err != nil {
+	if err := gangs.CheckSize(specs); err != nil {
 		return in, err
 	}
-	in = coordinator.SubmitRequest{Specs: specs, Templates: checked}
+	in = msg.SubmitRequest{Specs: specs, Templates: checked}
 	if err := l.findDependencies(ctx, &in); err != nil {
 		return in, err
 	}
@@ -98,10 +103,10 @@ func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(
 }
 
 // CheckTemplate returns a template, or a *gang.RefusedError if it is missing or invalid.
-func (l *Loop) CheckTemplate(ctx context.Context, name string) (coordinator.Template, error) {
+func (l *Loop) CheckTemplate(ctx context.Context, name string) (msg.Template, error) {
 	template, err := l.checks.template(ctx, name)
 	switch {
-	case errors.Is(err, coordinator.ErrTemplate):
+	case errors.Is(err, msg.ErrTemplate):
 		err = gang.RefuseField("template", "%v", err)
 	case err != nil:
 		err = fmt.Errorf("check template %s: %w: %w", name, err, gang.ErrNotNow)
@@ -111,103 +116,53 @@ func (l *Loop) CheckTemplate(ctx context.Context, name string) (coordinator.Temp
 
 // Cancel ends a gang for good.
 func (l *Loop) Cancel(ctx context.Context, id gang.ID) (gang.Status, error) {
-	return l.requestOne(ctx, id, gang.ErrTerminal, func(reply int) coordinator.Input { return coordinator.CancelRequest{ID: id, Reply: reply} })
+	return l.requestOne(ctx, id, gang.ErrTerminal, func(reply int) msg.Input { return msg.CancelRequest{ID: id, Reply: reply} })
 }
 
 // Hold keeps a gang that waits from starting, or no longer does.
 func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error) {
-	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) coordinator.Input {
-		return coordinator.HoldRequest{ID: id, Held: held, By: by, Reply: reply}
+	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {
+		return msg.HoldRequest{ID: id, Held: held, By: by, Reply: reply}
 	})
 }
 
 // Update changes a gang, or the unfinished elements of an array.
 func (l *Loop) Update(ctx context.Context, id gang.ID, update gang.Update) error {
-	_, err := l.request(ctx, func(reply int) coordinator.Input {
-		return coordinator.UpdateRequest{ID: id, Update: update, Reply: reply}
-	})
-	return err
-}
-
-// OverBudget says which budget a tenant has used up, or returns "".
-func (l *Loop) OverBudget(ctx context.Context, tenant string) (string, error) {
-	if !l.coreConfig().Policy.HasBudgets() {
-		return "", nil
-	}
-	return ask(ctx, l, func(v coordinator.View) string { return v.OverBudget(tenant) })
+	return l.command(ctx, func(reply int) msg.Input { return msg.UpdateRequest{ID: id, Update: update, Reply: reply} })
 }
 
 // Reorder moves a gang that waits before another of its tenant and tier; where
 // none is named, before or behind all of them.
 func (l *Loop) Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error) {
-	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) coordinator.Input {
-		return coordinator.ReorderRequest{ID: id, Before: before, Last: last, Reply: reply}
+	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {
+		return msg.ReorderRequest{ID: id, Before: before, Last: last, Reply: reply}
 	})
-}
-
-// Windows lists the maintenance windows that are planned, by their beginning.
-func (l *Loop) Windows(ctx context.Context) ([]gang.WindowStatus, error) {
-	return ask(ctx, l, coordinator.View.Windows)
 }
 
 // PlanWindow plans a maintenance window, or another than before under its name.
 func (l *Loop) PlanWindow(ctx context.Context, w gang.Window) error {
-	_, err := l.request(ctx, func(reply int) coordinator.Input { return coordinator.WindowRequest{Window: w, Reply: reply} })
-	return err
+	return l.command(ctx, func(reply int) msg.Input { return msg.WindowRequest{Window: w, Reply: reply} })
 }
 
 // CallWindowOff ends a maintenance window, or one that was to be.
 func (l *Loop) CallWindowOff(ctx context.Context, name string) error {
-	_, err := l.request(ctx, func(reply int) coordinator.Input { return coordinator.WindowGoneRequest{Name: name, Reply: reply} })
-	return err
-}
-
-// Quarantines lists the GPUs in quarantine, the latest first.
-func (l *Loop) Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error) {
-	return ask(ctx, l, coordinator.View.Quarantines)
+	return l.command(ctx, func(reply int) msg.Input { return msg.WindowGoneRequest{Name: name, Reply: reply} })
 }
 
 // StartQuarantine excludes a GPU from scheduling at an operator's request.
 func (l *Loop) StartQuarantine(ctx context.Context, uuid, why string) error {
-	_, err := l.request(ctx, func(reply int) coordinator.Input {
-		return coordinator.QuarantineRequest{UUID: uuid, Why: why, Reply: reply}
-	})
-	return err
+	return l.command(ctx, func(reply int) msg.Input { return msg.QuarantineRequest{UUID: uuid, Why: why, Reply: reply} })
 }
 
 // EndQuarantine gives a GPU free again, which is named by its UUID or the beginning of
 // that.
 func (l *Loop) EndQuarantine(ctx context.Context, gpu string) error {
-	_, err := l.request(ctx, func(reply int) coordinator.Input { return coordinator.EndQuarantineRequest{GPU: gpu, Reply: reply} })
-	return err
-}
-
-// Outlook returns a gang with what is to be expected of it.
-func (l *Loop) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
-	found, err := ask(ctx, l, func(v coordinator.View) *gang.Outlook { return v.Outlook(id) })
-	switch {
-	case err != nil:
-		return gang.Outlook{}, err
-	case found == nil:
-		g, err := l.archived(ctx, id)
-		return gang.Outlook{Status: g}, err
-	}
-	return *found, nil
-}
-
-// References returns what live gangs need from the blob store.
-func (l *Loop) References(ctx context.Context) (coordinator.References, error) {
-	return ask(ctx, l, coordinator.View.References)
-}
-
-// Shares says who has how much of the cluster.
-func (l *Loop) Shares(ctx context.Context) (gang.Shares, error) {
-	return ask(ctx, l, coordinator.View.Shares)
+	return l.command(ctx, func(reply int) msg.Input { return msg.EndQuarantineRequest{GPU: gpu, Reply: reply} })
 }
 
 // requestOne sends an input that is answered with one gang. Of one that is in the archive
 // too late says what is the matter.
-func (l *Loop) requestOne(ctx context.Context, id gang.ID, late error, in func(reply int) coordinator.Input) (gang.Status, error) {
+func (l *Loop) requestOne(ctx context.Context, id gang.ID, late error, in func(reply int) msg.Input) (gang.Status, error) {
 	statuses, err := l.request(ctx, in)
 	if len(statuses) == 1 {
 		return statuses[0], err
@@ -224,8 +179,14 @@ func (l *Loop) requestOne(ctx context.Context, id gang.ID, late error, in func(r
 // be served are refused then, when nothing was done for them, and none has to wait for long.
 const takenWithin = 2 * time.Second
 
+// command is request for an input whose answer has no gangs.
+func (l *Loop) command(ctx context.Context, in func(reply int) msg.Input) error {
+	_, err := l.request(ctx, in)
+	return err
+}
+
 // request sends an input that is answered.
-func (l *Loop) request(ctx context.Context, in func(reply int) coordinator.Input) ([]gang.Status, error) {
+func (l *Loop) request(ctx context.Context, in func(reply int) msg.Input) ([]gang.Status, error) {
 	t := l.leading()
 	if t == nil {
 		return nil, gang.ErrNotLeading
@@ -252,7 +213,7 @@ func (l *Loop) request(ctx context.Context, in func(reply int) coordinator.Input
 	if err != nil {
 		return nil, err
 	}
-	a := value.(coordinator.Answer)
+	a := value.(msg.Answer)
 	return a.Statuses, a.Err
 }
 
@@ -276,38 +237,8 @@ func (t *term) notTaken() error {
 		t.full("requests")
 		return fmt.Errorf("the request waited %s and was not processed: %w", takenWithin, gang.ErrOverloaded)
 	default:
-		return fmt.Errorf("the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
+		return step.ErrReconciling
 	}
-}
-
-// ask reads the core for a user.
-func ask[T any](ctx context.Context, l *Loop, read func(coordinator.View) T) (T, error) {
-	return askAs(ctx, l, (*term).expect, read)
-}
-
-func askAs[T any](ctx context.Context, l *Loop, expect func(*term) (int, <-chan any, error), read func(coordinator.View) T) (T, error) {
-	var zero T
-	t := l.leading()
-	if t == nil {
-		return zero, gang.ErrNotLeading
-	}
-	reply, answer, err := expect(t)
-	if err != nil {
-		return zero, err
-	}
-	defer t.replies.Drop(reply)
-	select {
-	case t.queries <- query{func(v coordinator.View) any { return read(v) }, reply}:
-	case <-ctx.Done():
-		return zero, ctx.Err()
-	case <-t.ctx.Done():
-		return zero, gang.ErrNotLeading
-	}
-	value, err := await(ctx, t.ctx.Done(), answer)
-	if err != nil {
-		return zero, err
-	}
-	return value.(T), nil
 }
 
 // await takes an answer; it ends with ctx, or, with gang.ErrNotLeading, with the
@@ -333,66 +264,39 @@ var (
 	errUndecided = fmt.Errorf("leadership lost while the request was being committed; %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading)
 )
 
-// Gang returns one gang, with its specification.
-func (l *Loop) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
-	found, err := ask(ctx, l, func(v coordinator.View) *gang.Status { return v.Gang(id) })
-	switch {
-	case err != nil:
-		return gang.Status{}, err
-	case found == nil:
-		return l.archived(ctx, id)
-	}
-	return *found, nil
-}
-
-// Statuses returns those of some gangs that this agent knows and that are not in the archive,
-// without specifications.
-func (l *Loop) Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error) {
-	return ask(ctx, l, func(v coordinator.View) []gang.Status { return v.Statuses(ids) })
-}
-
-// Gangs lists the gangs that are wanted: those that live by acceptance, then
-// those that have ended, the latest first. Total counts those beyond the limit
-// too.
-func (l *Loop) Gangs(ctx context.Context, want gang.Selection) (gangs []gang.Status, total int, err error) {
-	found, err := ask(ctx, l, func(v coordinator.View) coordinator.Listing { return v.List(want) })
-	return found.Gangs, found.Total, err
-}
-
-// Owners are the tenants of those of the gangs that are known.
-func (l *Loop) Owners(ctx context.Context, of map[gang.ID]bool) (map[gang.ID]string, error) {
-	return ask(ctx, l, func(v coordinator.View) map[gang.ID]string { return v.Owners(of) })
-}
-
-// Nodes returns the nodes in the order in which they were first seen.
-func (l *Loop) Nodes(ctx context.Context) ([]cluster.NodeStatus, error) {
-	nodes, err := ask(ctx, l, coordinator.View.Nodes)
-	for i := range nodes {
-		for _, g := range nodes[i].GPUs {
-			if age, known := l.cfg.Nodes.Heard(g.UUID); known {
-				nodes[i].HeardMillis = age.Milliseconds()
-				break
-			}
-		}
-	}
-	return nodes, err
-}
-
 // Leading reports whether this agent leads.
 func (l *Loop) Leading() bool { return l.leading() != nil }
 
-// Owns returns an error if a lane, or one of some GPUs, is known to belong to another node than
-// this one, which is given by its name or its ID in Nomad. An agent that does not lead knows no
-// owners, and acts on nothing that it hears.
-func (l *Loop) Owns(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
-	whose, err := askAs(ctx, l, (*term).expectNode, func(v coordinator.View) string { return v.NotOwned(node, lane, uuids) })
-	switch {
-	case errors.Is(err, gang.ErrNotLeading):
-		return nil
-	case err != nil:
-		return err
-	case whose != "":
-		return errors.New(whose)
+// PrefetchWeights starts downloads and returns. They survive a failover once the nodes have their orders.
+func (l *Loop) PrefetchWeights(ctx context.Context, p weights.Prefetch) error {
+	return l.command(ctx, func(reply int) msg.Input { return msg.PrefetchRequest{Prefetch: p, Reply: reply} })
+}
+
+// PassHealthCheck ends a quarantine, unless a later one has replaced it.
+func (l *Loop) PassHealthCheck(ctx context.Context, q gang.Quarantine) error {
+	return l.command(ctx, func(reply int) msg.Input {
+		return msg.EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since, Reply: reply}
+	})
+}
+
+// MakeToken makes a token, durably, and returns it with its secret, which is kept
+// nowhere.
+func (l *Loop) MakeToken(ctx context.Context, t auth.Token) (made auth.Token, secret string, err error) {
+	var random [auth.RandomBytes]byte
+	rand.Read(random[:])
+	record, secret := auth.New(t, random)
+	if err := l.command(ctx, func(reply int) msg.Input { return msg.TokenRequest{Record: record, Reply: reply} }); err != nil {
+		return auth.Token{}, "", err
 	}
-	return nil
+	return record.Token, secret, nil
+}
+
+// RevokeToken ends a token's rights.
+func (l *Loop) RevokeToken(ctx context.Context, id string) error {
+	return l.command(ctx, func(reply int) msg.Input { return msg.TokenGoneRequest{ID: id, Reply: reply} })
+}
+
+// Declare tells the core of this term the registry's models, and the lanes that rollouts need.
+func (l *Loop) Declare(ctx context.Context, d catalog.Declaration) error {
+	return l.command(ctx, func(reply int) msg.Input { return msg.ModelsDeclared{Declaration: d, Reply: reply} })
 }

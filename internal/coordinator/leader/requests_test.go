@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -213,8 +214,8 @@ func TestNothingIsWrittenAfterTheEndOfATerm(t *testing.T) {
 		b := newBench()
 		ctx, end := context.WithCancelCause(t.Context())
 		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1)}, &benchTerm{bench: b})
-		effects := make(chan coordinator.Effects, 1)
-		effects <- coordinator.Effects{Batches: []gang.Batch{{{Key: "gangs/a-1", Value: []byte("{}")}}}}
+		effects := make(chan msg.Effects, 1)
+		effects <- msg.Effects{Batches: []gang.Batch{{{Key: "gangs/a-1", Value: []byte("{}")}}}}
 		end(errors.New("over"))
 		w.run(effects)
 		if len(b.kv) > 0 {
@@ -248,9 +249,9 @@ func TestALimitIsToldApartFromWhatPasses(t *testing.T) {
 
 func TestALeaderThatStillLearnsSaysSo(t *testing.T) {
 	c := coordinator.NewCore(coordinator.Config{Rules: scheduler.Config{Levels: []string{"leaf"}}, MaxQueue: 10})
-	c.Step(simStart, coordinator.Restored{})
-	out := c.Step(simStart, coordinator.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}})
-	if err := out.Actions[0].(coordinator.Answer).Err; !errors.Is(err, gang.ErrNotNow) || errors.Is(err, gang.ErrOverloaded) {
+	c.Step(simStart, msg.Restored{})
+	out := c.Step(simStart, msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}})
+	if err := out.Actions[0].(msg.Answer).Err; !errors.Is(err, gang.ErrNotNow) || errors.Is(err, gang.ErrOverloaded) {
 		t.Errorf("it says %v", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	gpucheck "github.com/gangd/gangd/internal/check"
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -51,7 +52,7 @@ func (l *Loop) submitRequiredChecks(ctx context.Context) {
 }
 
 // submitCheck reports a refusal to the core, which shows it with the GPUs.
-func (l *Loop) submitCheck(ctx context.Context, d coordinator.DueCheck) (accepted bool, err error) {
+func (l *Loop) submitCheck(ctx context.Context, d msg.DueCheck) (accepted bool, err error) {
 	cfg := l.coreConfig()
 	spec := gpucheck.Required(cfg.RequiredCheck.Template, len(d.UUIDs))
 	spec.Tenant, spec.Tier, spec.Nodes, spec.Checks = gang.WarmupTenant, cfg.Rules.Tiers[0].Name, []string{d.Node}, d.UUIDs
@@ -60,8 +61,8 @@ func (l *Loop) submitCheck(ctx context.Context, d coordinator.DueCheck) (accepte
 	if !errors.As(refusal, new(*gang.RefusedError)) {
 		return refusal == nil, refusal
 	}
-	_, err = l.request(ctx, func(reply int) coordinator.Input {
-		return coordinator.CheckRefused{UUIDs: d.UUIDs, Why: refusal.Error(), Reply: reply}
+	_, err = l.request(ctx, func(reply int) msg.Input {
+		return msg.CheckRefused{UUIDs: d.UUIDs, Why: refusal.Error(), Reply: reply}
 	})
 	return false, err
 }

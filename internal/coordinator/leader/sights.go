@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
 // sights are the nodes and templates as Nomad has shown them while another agent
@@ -15,9 +15,9 @@ import (
 type sights struct {
 	mu         sync.Mutex
 	listed     bool
-	nodes      map[string]coordinator.NodeView
+	nodes      map[string]msg.NodeView
 	templates  map[string]uint64 // their versions
-	placements map[string]coordinator.TemplatePlacement
+	placements map[string]msg.TemplatePlacement
 }
 
 // maxSeen bounds the templates that are remembered: Nomad has those of others too, and does not tell which are
@@ -25,29 +25,29 @@ type sights struct {
 const maxSeen = 10_000
 
 func newSights() *sights {
-	return &sights{nodes: make(map[string]coordinator.NodeView), templates: make(map[string]uint64), placements: make(map[string]coordinator.TemplatePlacement)}
+	return &sights{nodes: make(map[string]msg.NodeView), templates: make(map[string]uint64), placements: make(map[string]msg.TemplatePlacement)}
 }
 
 // see takes in what Nomad shows.
-func (s *sights) see(in coordinator.Input) {
+func (s *sights) see(in msg.Input) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch in := in.(type) {
-	case coordinator.NodesListed:
+	case msg.NodesListed:
 		s.listed = true
 		clear(s.nodes)
 		for _, n := range in.Nodes {
 			s.nodes[n.ID] = n
 		}
-	case coordinator.NodeChanged:
+	case msg.NodeChanged:
 		s.nodes[in.Node.ID] = in.Node
-	case coordinator.NodeRemoved:
+	case msg.NodeRemoved:
 		delete(s.nodes, in.ID)
-	case coordinator.TemplatePlacement:
+	case msg.TemplatePlacement:
 		if _, is := s.placements[in.Name]; is || len(s.placements) < maxSeen {
 			s.placements[in.Name] = in
 		}
-	case coordinator.TemplateSeen:
+	case msg.TemplateSeen:
 		if _, is := s.templates[in.Name]; is || len(s.templates) < maxSeen {
 			s.templates[in.Name] = in.Version
 		}
@@ -56,7 +56,7 @@ func (s *sights) see(in coordinator.Input) {
 
 // tell hands all of it on, as Nomad's lists would: the templates first, since what is
 // decided with the nodes needs them. Nothing is told where Nomad was not heard.
-func (s *sights) tell(observe func(coordinator.Input)) {
+func (s *sights) tell(observe func(msg.Input)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.listed {
@@ -66,9 +66,9 @@ func (s *sights) tell(observe func(coordinator.Input)) {
 		if p, known := s.placements[name]; known {
 			observe(p)
 		}
-		observe(coordinator.TemplateSeen{Name: name, Version: s.templates[name]})
+		observe(msg.TemplateSeen{Name: name, Version: s.templates[name]})
 	}
-	var all coordinator.NodesListed
+	var all msg.NodesListed
 	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
 		all.Nodes = append(all.Nodes, s.nodes[id])
 	}

@@ -11,27 +11,29 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
+	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 func TestWhatAFollowerHasSeenIsToldAsAList(t *testing.T) {
 	s := newSights()
-	var told []coordinator.Input
-	s.tell(func(in coordinator.Input) { told = append(told, in) })
+	var told []msg.Input
+	s.tell(func(in msg.Input) { told = append(told, in) })
 	if len(told) > 0 {
 		t.Errorf("before Nomad was heard it tells %v", told)
 	}
-	for _, in := range []coordinator.Input{
-		coordinator.NodeChanged{Node: coordinator.NodeView{ID: "old"}}, coordinator.TemplateSeen{Name: "wan", Version: 3}, coordinator.TemplateSeen{Name: "ddim", Version: 7},
-		coordinator.NodesListed{Nodes: []coordinator.NodeView{{ID: "b", Ready: true}, {ID: "a"}, {ID: "c"}}},
-		coordinator.LaneJobsListed{}, // older than what the leader wrote
-		coordinator.NodeChanged{Node: coordinator.NodeView{ID: "a", Ready: true}}, coordinator.NodeRemoved{ID: "c"}, coordinator.TemplateSeen{Name: "wan", Version: 9},
+	for _, in := range []msg.Input{
+		msg.NodeChanged{Node: msg.NodeView{ID: "old"}}, msg.TemplateSeen{Name: "wan", Version: 3}, msg.TemplateSeen{Name: "ddim", Version: 7},
+		msg.NodesListed{Nodes: []msg.NodeView{{ID: "b", Ready: true}, {ID: "a"}, {ID: "c"}}},
+		msg.LaneJobsListed{}, // older than what the leader wrote
+		msg.NodeChanged{Node: msg.NodeView{ID: "a", Ready: true}}, msg.NodeRemoved{ID: "c"}, msg.TemplateSeen{Name: "wan", Version: 9},
 	} {
 		s.see(in)
 	}
-	s.tell(func(in coordinator.Input) { told = append(told, in) })
-	want := []coordinator.Input{coordinator.TemplateSeen{Name: "ddim", Version: 7}, coordinator.TemplateSeen{Name: "wan", Version: 9}, coordinator.NodesListed{Nodes: []coordinator.NodeView{{ID: "a", Ready: true}, {ID: "b", Ready: true}}}}
+	s.tell(func(in msg.Input) { told = append(told, in) })
+	want := []msg.Input{msg.TemplateSeen{Name: "ddim", Version: 7}, msg.TemplateSeen{Name: "wan", Version: 9}, msg.NodesListed{Nodes: []msg.NodeView{{ID: "a", Ready: true}, {ID: "b", Ready: true}}}}
 	if !reflect.DeepEqual(told, want) {
 		t.Errorf("it tells %+v, want %+v", told, want)
 	}
@@ -39,14 +41,14 @@ func TestWhatAFollowerHasSeenIsToldAsAList(t *testing.T) {
 
 // copied is a follower that has what a store had when it was made.
 type copied struct {
-	records []coordinator.KV
+	records []recovery.KV
 	taken   atomic.Int64
 }
 
 func (c *copied) Fill(context.Context) error { return nil }
 func (c *copied) Follow(ctx context.Context) { <-ctx.Done() }
 
-func (c *copied) Take(context.Context) ([]coordinator.KV, error) {
+func (c *copied) Take(context.Context) ([]recovery.KV, error) {
 	c.taken.Add(1)
 	return c.records, nil
 }
@@ -63,7 +65,7 @@ func TestATakeOverReadsWhatWasFollowed(t *testing.T) {
 			want := gang.NewID("copy", [5]byte{})
 			for i, kv := range followed.records {
 				if name == "read ahead" {
-					followed.records[i] = coordinator.KV{Key: kv.Key, Read: coordinator.ReadAhead(kv.Key, kv.Value)}
+					followed.records[i] = recovery.KV{Key: kv.Key, Read: recovery.ReadAhead(kv.Key, kv.Value)}
 				}
 			}
 			if damage {
@@ -88,7 +90,7 @@ func TestAStrayLaneIsPurgedByTheLeaderAlone(t *testing.T) {
 			defer b.mu.Unlock()
 			return slices.ContainsFunc(b.calls, func(c string) bool { return strings.HasPrefix(c, "purge ") })
 		}
-		stray := coordinator.LaneJobChanged{Job: coordinator.LaneJob{Job: "gangd.ddim.n.stray", Lane: gang.SealKey("").Installation().LaneID("stray", gang.Fence{}, 1, 0)}}
+		stray := msg.LaneJobChanged{Job: msg.LaneJob{Job: "gangd.ddim.n.stray", Lane: gang.SealKey("").Installation().LaneID("stray", gang.Fence{}, 1, 0)}}
 		b.set(func() { b.fail = errors.New("deposed") })
 		b.loop.Observe(stray)
 		time.Sleep(linger) // for what nobody waits for
@@ -146,7 +148,7 @@ func TestTheArchiveIsTidiedByTheLeaderAlone(t *testing.T) {
 		synctest.Wait()
 		before := archive.calls.Load()
 		b.set(func() { b.hold = hold })
-		time.Sleep(coordinator.ExpireEvery) // virtual
+		time.Sleep(retention.ExpireEvery) // virtual
 		synctest.Wait()
 		if n := archive.calls.Load(); n != before {
 			t.Error("it is tidied before it is known who leads")

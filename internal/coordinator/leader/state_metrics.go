@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -38,7 +38,7 @@ func gaugeDesc(name, help string, labels ...string) *prometheus.Desc {
 // never waits for the loop.
 type stateMetrics struct {
 	tenants *tenantLabels
-	latest  atomic.Pointer[coordinator.Gauges] // nil on followers
+	latest  atomic.Pointer[view.Gauges] // nil on followers
 }
 
 // Describe implements prometheus.Collector.
@@ -67,7 +67,7 @@ func sendGauge[T int | int64 | float64](out chan<- prometheus.Metric, d *prometh
 	out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
 }
 
-func (m *stateMetrics) collectQueue(out chan<- prometheus.Metric, g *coordinator.Gauges) {
+func (m *stateMetrics) collectQueue(out chan<- prometheus.Metric, g *view.Gauges) {
 	entitled := make(map[string]float64)
 	for w, load := range g.Workloads {
 		sendGauge(out, queuedGangsDesc, load.QueuedGangs, w.Tier, w.Tenant)
@@ -95,7 +95,7 @@ func (m *stateMetrics) collectQueue(out chan<- prometheus.Metric, g *coordinator
 	}
 }
 
-func collectFleet(out chan<- prometheus.Metric, g *coordinator.Gauges) {
+func collectFleet(out chan<- prometheus.Metric, g *view.Gauges) {
 	for state, n := range g.Nodes {
 		sendGauge(out, nodesDesc, n, string(state))
 	}

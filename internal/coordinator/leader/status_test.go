@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -20,7 +21,7 @@ func queuedCore(tb testing.TB, n int) *coordinator.Core {
 		Rules: scheduler.Config{Levels: []string{"leaf"}, Tiers: []scheduler.Tier{{Name: "production", Priority: 200}}}, Fence: gang.Fence{Epoch: 1, Index: 1},
 		ReadyTimeout: time.Minute, Lease: 15 * time.Second, MaxQueue: n, MaxFinished: n,
 	})
-	in := coordinator.Restored{Specs: make(map[gang.ID]*gang.Spec)}
+	in := msg.Restored{Specs: make(map[gang.ID]*gang.Spec)}
 	for i := range n {
 		spec := simSpec(8, 8)
 		id := gang.ID(fmt.Sprintf("sim-%08d", i))
@@ -30,7 +31,7 @@ func queuedCore(tb testing.TB, n int) *coordinator.Core {
 		})
 	}
 	c.Step(simStart, in)
-	showNode(func(in coordinator.Input) { c.Step(simStart, in) })
+	showNode(func(in msg.Input) { c.Step(simStart, in) })
 	if !c.View().Deciding() {
 		tb.Fatal("it does not decide")
 	}
@@ -42,7 +43,7 @@ var simStart = time.Unix(1_800_000_000, 0)
 func TestAListHasWhatIsWanted(t *testing.T) {
 	c := queuedCore(t, 8)
 	for _, id := range []gang.ID{"sim-00000003", "sim-00000001"} {
-		c.Step(simStart, coordinator.CancelRequest{ID: id})
+		c.Step(simStart, msg.CancelRequest{ID: id})
 	}
 	for _, l := range []struct {
 		want  gang.Selection
@@ -128,10 +129,10 @@ func TestGauges(t *testing.T) {
 	m.observe(c.View())
 	expect("first", "queued", 4, true)
 	expect("first", "running", 0, true)
-	c.Step(simStart.Add(observeEvery/2), coordinator.CancelRequest{ID: "sim-00000004"})
+	c.Step(simStart.Add(observeEvery/2), msg.CancelRequest{ID: "sim-00000004"})
 	m.observe(c.View())
 	expect("half a second later", "queued", 4, true)
-	c.Step(simStart.Add(observeEvery), coordinator.Tick{})
+	c.Step(simStart.Add(observeEvery), msg.Tick{})
 	m.observe(c.View())
 	expect("a second later", "queued", 3, true)
 	expect("a second later", "cancelled", 1, true)

@@ -3,7 +3,7 @@ package leader
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
 // switchMetrics exports model switches and background loads.
@@ -24,7 +24,7 @@ func newSwitchMetrics() switchMetrics {
 		preloads: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "gangd_model_preloads_total", Help: "Background loads into host RAM that lanes were ordered to start."}),
 	}
-	for _, source := range []string{coordinator.SourceParked, coordinator.SourceDisk} {
+	for _, source := range []string{msg.SourceParked, msg.SourceDisk} {
 		m.switches.WithLabelValues(source)
 		m.failures.WithLabelValues(source)
 	}
@@ -35,13 +35,13 @@ func (m switchMetrics) collectors() []prometheus.Collector {
 	return []prometheus.Collector{m.switches, m.failures, m.wakes, m.preloads}
 }
 
-func (m switchMetrics) record(a coordinator.SwitchMeasured) {
+func (m switchMetrics) record(a msg.SwitchMeasured) {
 	if a.Failed {
 		m.failures.WithLabelValues(a.Source).Inc()
 		return
 	}
 	m.switches.WithLabelValues(a.Source).Inc()
-	if a.Source == coordinator.SourceParked {
+	if a.Source == msg.SourceParked {
 		m.wakes.Observe(a.Took.Seconds())
 	}
 }

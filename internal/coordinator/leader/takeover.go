@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 )
 
 // maxDamages bounds the damaged records that the log names one by one.
@@ -19,11 +19,11 @@ const maxDamages = 100
 const readWithin = 3 * time.Minute
 
 // load reads what the last term left, and keeps the lock meanwhile.
-func (l *Loop) load(ctx context.Context, held Term) (coordinator.Inheritance, error) {
+func (l *Loop) load(ctx context.Context, held Term) (recovery.Inheritance, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, readWithin, fmt.Errorf("loading records timed out after %s; stepping down", readWithin))
 	defer cancel()
 	type result struct {
-		coordinator.Inheritance
+		recovery.Inheritance
 		err error
 	}
 	done := make(chan result, 1)
@@ -38,19 +38,19 @@ func (l *Loop) load(ctx context.Context, held Term) (coordinator.Inheritance, er
 	case r := <-done:
 		return r.Inheritance, r.err
 	case <-held.Lost():
-		return coordinator.Inheritance{}, errors.New("lost the leader lock in Consul while loading records")
+		return recovery.Inheritance{}, errors.New("lost the leader lock in Consul while loading records")
 	case <-ctx.Done():
-		return coordinator.Inheritance{}, context.Cause(ctx)
+		return recovery.Inheritance{}, context.Cause(ctx)
 	}
 }
 
-func (l *Loop) read(ctx context.Context) (coordinator.Inheritance, error) {
+func (l *Loop) read(ctx context.Context) (recovery.Inheritance, error) {
 	found, err := l.readFollowed(ctx)
 	if err == nil && found == nil {
 		found, err = l.readAll(ctx)
 	}
 	if err != nil {
-		return coordinator.Inheritance{}, fmt.Errorf("load records: %w", err)
+		return recovery.Inheritance{}, fmt.Errorf("load records: %w", err)
 	}
 	for i, damage := range found.Damages {
 		l.cfg.Metrics.faults.Inc()
@@ -67,7 +67,7 @@ func (l *Loop) read(ctx context.Context) (coordinator.Inheritance, error) {
 // readFollowed takes what this agent has followed. It returns nil where nothing
 // was, and where a record is damaged: it may have been put right by hand since,
 // which a follower does not hear of.
-func (l *Loop) readFollowed(ctx context.Context) (*coordinator.Inheritance, error) {
+func (l *Loop) readFollowed(ctx context.Context) (*recovery.Inheritance, error) {
 	if l.cfg.Follower == nil {
 		return nil, nil
 	}
@@ -75,29 +75,29 @@ func (l *Loop) readFollowed(ctx context.Context) (*coordinator.Inheritance, erro
 	if err != nil {
 		return nil, err
 	}
-	found, err := coordinator.Reconcile(DecodeAll(all))
+	found, err := recovery.Reconcile(DecodeAll(all))
 	if err != nil || len(found.Damages) > 0 {
 		return nil, err
 	}
 	return &found, nil
 }
 
-func (l *Loop) readAll(ctx context.Context) (*coordinator.Inheritance, error) {
-	var all []coordinator.KV
-	for _, prefix := range coordinator.Prefixes() {
+func (l *Loop) readAll(ctx context.Context) (*recovery.Inheritance, error) {
+	var all []recovery.KV
+	for _, prefix := range recovery.Prefixes() {
 		kvs, err := l.cfg.Store.Load(ctx, prefix)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, kvs...)
 	}
-	found, err := coordinator.Reconcile(DecodeAll(all))
+	found, err := recovery.Reconcile(DecodeAll(all))
 	return &found, err
 }
 
 // DecodeAll fills in KV.Read on all processors, because nothing is scheduled
 // until the records are decoded. It returns its argument.
-func DecodeAll(kvs []coordinator.KV) []coordinator.KV {
+func DecodeAll(kvs []recovery.KV) []recovery.KV {
 	const chunk = 256
 	var next atomic.Int64
 	var workers sync.WaitGroup
@@ -110,7 +110,7 @@ func DecodeAll(kvs []coordinator.KV) []coordinator.KV {
 				}
 				for i := from; i < min(from+chunk, len(kvs)); i++ {
 					if kvs[i].Read == nil {
-						kvs[i].Read = coordinator.ReadAhead(kvs[i].Key, kvs[i].Value)
+						kvs[i].Read = recovery.ReadAhead(kvs[i].Key, kvs[i].Value)
 					}
 				}
 			}

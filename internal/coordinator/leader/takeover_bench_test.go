@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -16,7 +18,7 @@ import (
 func BenchmarkTakeOver(b *testing.B) {
 	for _, queued := range []int{10_000, 100_000} {
 		b.Run(fmt.Sprint(queued), func(b *testing.B) {
-			var records []coordinator.KV
+			var records []recovery.KV
 			for i := range queued {
 				spec := simSpec(8*(1+i%10), 8)
 				spec.Version, spec.Tenant, spec.Estimate = gang.SchemaVersion, fmt.Sprint("t", i%50), time.Duration(1+i%10)*time.Minute
@@ -24,7 +26,7 @@ func BenchmarkTakeOver(b *testing.B) {
 					Version: gang.SchemaVersion, ID: gang.ID(fmt.Sprintf("g-%08d", i)), State: gang.Queued, Seq: uint64(i + 1), Tenant: spec.Tenant,
 					Tier: spec.Tier, Template: spec.Template, GPUs: spec.GPUs, PerNode: 8,
 				}
-				records = append(records, coordinator.KV{Key: gang.RecordKey(r.ID), Value: gang.Encode(&r)}, coordinator.KV{Key: gang.SpecKey(r.ID), Value: gang.Encode(&spec)})
+				records = append(records, recovery.KV{Key: gang.RecordKey(r.ID), Value: gang.Encode(&r)}, recovery.KV{Key: gang.SpecKey(r.ID), Value: gang.Encode(&spec)})
 			}
 			b.ResetTimer()
 			for range b.N {
@@ -34,13 +36,13 @@ func BenchmarkTakeOver(b *testing.B) {
 	}
 }
 
-func takeOver(b *testing.B, records []coordinator.KV) {
+func takeOver(b *testing.B, records []recovery.KV) {
 	began := time.Now()
 	lap := func(unit string) {
 		b.ReportMetric(float64(time.Since(began).Milliseconds()), unit)
 		began = time.Now()
 	}
-	found, err := coordinator.Reconcile(DecodeAll(slices.Clone(records)))
+	found, err := recovery.Reconcile(DecodeAll(slices.Clone(records)))
 	if err != nil || len(found.Damages) > 0 {
 		b.Fatalf("%v, %v", err, found.Damages)
 	}
@@ -58,7 +60,7 @@ func takeOver(b *testing.B, records []coordinator.KV) {
 	now := time.Now().Round(0)
 	core.Step(now, found.Restored)
 	lap("restore-ms")
-	showNode(func(in coordinator.Input) { core.Step(now, in) })
+	showNode(func(in msg.Input) { core.Step(now, in) })
 	if !core.View().Deciding() {
 		b.Fatal("it does not decide")
 	}

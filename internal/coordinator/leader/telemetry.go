@@ -3,7 +3,8 @@ package leader
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -12,7 +13,7 @@ const maxSamples = 4096
 
 // observeSamples never blocks, because heartbeats share the caller's stream. The samples wait
 // for the next tick, and so cause no step of their own.
-func (t *term) observeSamples(in coordinator.GPUsSampled) {
+func (t *term) observeSamples(in msg.GPUsSampled) {
 	select {
 	case t.samples <- in:
 	default:
@@ -21,12 +22,12 @@ func (t *term) observeSamples(in coordinator.GPUsSampled) {
 }
 
 // tickInputs returns the samples that wait, and a Tick.
-func (t *term) tickInputs() []coordinator.Input {
-	inputs := make([]coordinator.Input, 0, len(t.samples)+1)
+func (t *term) tickInputs() []msg.Input {
+	inputs := make([]msg.Input, 0, len(t.samples)+1)
 	for range cap(inputs) - 1 {
 		inputs = append(inputs, <-t.samples)
 	}
-	return append(inputs, coordinator.Tick{})
+	return append(inputs, msg.Tick{})
 }
 
 var (
@@ -76,7 +77,7 @@ func describeTelemetry(out chan<- *prometheus.Desc) {
 	}
 }
 
-func (m *stateMetrics) collectTelemetry(out chan<- prometheus.Metric, g *coordinator.Gauges) {
+func (m *stateMetrics) collectTelemetry(out chan<- prometheus.Metric, g *view.Gauges) {
 	for w, load := range g.Workloads {
 		sendGauge(out, measuredGPUsDesc, load.Activity.Measured, w.Tier, w.Tenant)
 		sendGauge(out, busyGPUsDesc, load.Activity.Busy, w.Tier, w.Tenant)

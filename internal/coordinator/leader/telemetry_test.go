@@ -7,17 +7,18 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 func TestTelemetryMetrics_OmitWhatIsUnknown(t *testing.T) {
 	state, registry := NewMetrics().state, prometheus.NewPedanticRegistry()
 	registry.MustRegister(state)
-	state.latest.Store(&coordinator.Gauges{
+	state.latest.Store(&view.Gauges{
 		NodeTelemetry: map[string]*gang.Telemetry{"n0": {GPUs: 8, Watts: new(560)}},
-		Gangs: []coordinator.GangGauges{
-			{Workload: coordinator.Workload{Tier: "production", Tenant: "acme"}, ID: "train", Telemetry: &gang.Telemetry{GPUs: 8, Percent: new(50)}},
+		Gangs: []view.GangGauges{
+			{Workload: msg.Workload{Tier: "production", Tenant: "acme"}, ID: "train", Telemetry: &gang.Telemetry{GPUs: 8, Percent: new(50)}},
 		},
 	})
 	families, err := registry.Gather()
@@ -34,11 +35,11 @@ func TestTelemetryMetrics_OmitWhatIsUnknown(t *testing.T) {
 
 func TestObserveSamples_DropsInsteadOfBlocking(t *testing.T) {
 	dropped := 0
-	leading := &term{samples: make(chan coordinator.Input, 2), full: func(string) { dropped++ }}
+	leading := &term{samples: make(chan msg.Input, 2), full: func(string) { dropped++ }}
 	for range 3 {
-		leading.observeSamples(coordinator.GPUsSampled{})
+		leading.observeSamples(msg.GPUsSampled{})
 	}
-	if inputs := leading.tickInputs(); dropped != 1 || len(inputs) != 3 || inputs[2] != (coordinator.Tick{}) {
+	if inputs := leading.tickInputs(); dropped != 1 || len(inputs) != 3 || inputs[2] != (msg.Tick{}) {
 		t.Errorf("%d dropped, and the tick has %v", dropped, inputs)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -37,7 +37,7 @@ func TestAGangTakesWhatItsTemplateSays(t *testing.T) {
 
 func TestLanesAreOpenedFromTheTemplateThatWasChecked(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		b.set(func() { b.refuse = fmt.Errorf("open lane: %w", coordinator.ErrTemplateVersion) })
+		b.set(func() { b.refuse = fmt.Errorf("open lane: %w", msg.ErrTemplateVersion) })
 		if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil {
 			t.Fatal(err)
 		}

@@ -5,13 +5,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
 const otherWarnings = "other"
 
 // warningClasses bound the label, whose values runners choose.
-var warningClasses = []string{coordinator.ClassCorrupt, coordinator.ClassDisputed, otherWarnings}
+var warningClasses = []string{msg.ClassCorrupt, msg.ClassDisputed, otherWarnings}
 
 // warningMetrics counts the warnings of runners.
 type warningMetrics struct{ *prometheus.CounterVec }
@@ -26,7 +26,7 @@ func newWarningMetrics() warningMetrics {
 	return warningMetrics{counter}
 }
 
-func (m warningMetrics) record(a coordinator.WarningMeasured) {
+func (m warningMetrics) record(a msg.WarningMeasured) {
 	if !slices.Contains(warningClasses, a.Class) {
 		a.Class = otherWarnings
 	}

@@ -6,7 +6,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -21,7 +22,7 @@ type workloadMetrics struct {
 	preemptions, finished, gpuTime, lost, idle *prometheus.CounterVec
 
 	mu   sync.Mutex
-	seen map[coordinator.Workload]bool // by label values
+	seen map[msg.Workload]bool // by label values
 }
 
 func newWorkloadMetrics() *workloadMetrics {
@@ -32,7 +33,7 @@ func newWorkloadMetrics() *workloadMetrics {
 		return prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: delayBuckets}, []string{"tier", "tenant"})
 	}
 	return &workloadMetrics{
-		tenants: newTenantLabels(), seen: make(map[coordinator.Workload]bool),
+		tenants: newTenantLabels(), seen: make(map[msg.Workload]bool),
 		wait:        histogram("gangd_wait_seconds", "Time in the queue before each attempt."),
 		firstStep:   histogram("gangd_first_step_seconds", "Time from a gang's acceptance, or from the end of its dependencies, to its first completed step. With protocol none, to its start."),
 		preemptions: counter("gangd_preemptions_total", "Attempts that gangd stopped and requeued, by cause, such as preempted, resized, drained or spot.", "cause"),
@@ -49,7 +50,7 @@ func (m *workloadMetrics) collectors() []prometheus.Collector {
 
 // labels returns a workload's label values. It starts new series at zero, because
 // rate() misses the increment that creates a series.
-func (m *workloadMetrics) labels(w coordinator.Workload) (tier, tenant string) {
+func (m *workloadMetrics) labels(w msg.Workload) (tier, tenant string) {
 	w.Tenant = m.tenants.of(w.Tenant)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -68,25 +69,25 @@ func (m *workloadMetrics) labels(w coordinator.Workload) (tier, tenant string) {
 	return w.Tier, w.Tenant
 }
 
-func (m *workloadMetrics) record(a coordinator.Measurement) {
+func (m *workloadMetrics) record(a msg.Measurement) {
 	switch a := a.(type) {
-	case coordinator.StartMeasured:
+	case msg.StartMeasured:
 		m.wait.WithLabelValues(m.labels(a.Workload)).Observe(a.Waited.Seconds())
-	case coordinator.FirstStepMeasured:
+	case msg.FirstStepMeasured:
 		m.firstStep.WithLabelValues(m.labels(a.Workload)).Observe(a.Took.Seconds())
-	case coordinator.LossMeasured:
+	case msg.LossMeasured:
 		m.lost.WithLabelValues(m.labels(a.Workload)).Add(a.GPUSeconds)
-	case coordinator.PreemptionMeasured:
+	case msg.PreemptionMeasured:
 		tier, tenant := m.labels(a.Workload)
 		m.preemptions.WithLabelValues(tier, tenant, a.Cause).Inc()
-	case coordinator.IdleMeasured:
+	case msg.IdleMeasured:
 		tier, tenant := m.labels(a.Workload)
 		action := "warned"
 		if a.Stopped {
 			action = "stopped"
 		}
 		m.idle.WithLabelValues(tier, tenant, action).Inc()
-	case coordinator.EndMeasured:
+	case msg.EndMeasured:
 		tier, tenant := m.labels(a.Workload)
 		m.finished.WithLabelValues(tier, tenant, string(a.State)).Inc()
 	}
@@ -94,11 +95,11 @@ func (m *workloadMetrics) record(a coordinator.Measurement) {
 
 // sample attributes the elapsed time to the GPUs that are allocated now. It returns the
 // workloads by label values, with zeros for those that have become idle.
-func (m *workloadMetrics) sample(all map[coordinator.Workload]*coordinator.WorkloadGauges, elapsed time.Duration) map[coordinator.Workload]*coordinator.WorkloadGauges {
-	merged := make(map[coordinator.Workload]*coordinator.WorkloadGauges)
+func (m *workloadMetrics) sample(all map[msg.Workload]*view.WorkloadGauges, elapsed time.Duration) map[msg.Workload]*view.WorkloadGauges {
+	merged := make(map[msg.Workload]*view.WorkloadGauges)
 	for w, gauges := range all {
 		if _, w.Tenant = m.labels(w); merged[w] == nil {
-			merged[w] = new(coordinator.WorkloadGauges)
+			merged[w] = new(view.WorkloadGauges)
 		}
 		merged[w].Add(*gauges)
 	}
@@ -106,7 +107,7 @@ func (m *workloadMetrics) sample(all map[coordinator.Workload]*coordinator.Workl
 	defer m.mu.Unlock()
 	for w := range m.seen {
 		if merged[w] == nil {
-			merged[w] = new(coordinator.WorkloadGauges)
+			merged[w] = new(view.WorkloadGauges)
 		}
 		m.gpuTime.WithLabelValues(w.Tier, w.Tenant, "running").Add(float64(merged[w].RunningGPUs) * elapsed.Seconds())
 		m.gpuTime.WithLabelValues(w.Tier, w.Tenant, "overhead").Add(float64(merged[w].OverheadGPUs) * elapsed.Seconds())

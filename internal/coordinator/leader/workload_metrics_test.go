@@ -7,7 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -38,16 +39,16 @@ func byTenant(t *testing.T, m *Metrics, name string) map[string]float64 {
 func TestTenantLabelsAreBoundedAndLoseNothing(t *testing.T) {
 	const tenants = 1000
 	m := NewMetrics()
-	all := make(map[coordinator.Workload]*coordinator.WorkloadGauges)
+	all := make(map[msg.Workload]*view.WorkloadGauges)
 	for i := range tenants {
-		w := coordinator.Workload{Tier: "production", Tenant: fmt.Sprint("t", i)}
+		w := msg.Workload{Tier: "production", Tenant: fmt.Sprint("t", i)}
 		if w.Tenant == "t999" {
 			m.workloads.tenants.configure([]scheduler.Tenant{{Name: w.Tenant}})
 		}
-		m.record(coordinator.PreemptionMeasured{Workload: w, Cause: "spot"})
-		all[w] = &coordinator.WorkloadGauges{QueuedGangs: 1, RunningGPUs: 2}
+		m.record(msg.PreemptionMeasured{Workload: w, Cause: "spot"})
+		all[w] = &view.WorkloadGauges{QueuedGangs: 1, RunningGPUs: 2}
 	}
-	m.sample(coordinator.Gauges{Workloads: all}, time.Second/2)
+	m.sample(view.Gauges{Workloads: all}, time.Second/2)
 	for _, name := range []string{"gangd_preemptions_total", "gangd_queued_gangs", "gangd_tenant_gpu_seconds_total"} {
 		got := byTenant(t, m, name)
 		if len(got) != maxUnconfiguredLabels+2 || got["t0"] != 1 || got["t999"] != 1 || got[otherTenants] != tenants-maxUnconfiguredLabels-1 {
@@ -55,7 +56,7 @@ func TestTenantLabelsAreBoundedAndLoseNothing(t *testing.T) {
 		}
 	}
 
-	m.sample(coordinator.Gauges{}, time.Second)
+	m.sample(view.Gauges{}, time.Second)
 	if depth, present := byTenant(t, m, "gangd_queued_gangs")["t0"]; depth != 0 || !present {
 		t.Errorf("an emptied queue has depth %v (present: %t)", depth, present)
 	}

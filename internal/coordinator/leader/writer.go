@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -57,13 +58,13 @@ func newWriter(l *Loop, t *term, held Term) *writer {
 
 // run writes until the term ends, or Commit fails, which ends it. From then on
 // nobody is answered; calls under way may take until they notice.
-func (w *writer) run(effects <-chan coordinator.Effects) {
+func (w *writer) run(effects <-chan msg.Effects) {
 	w.term.end(w.writeAll(effects))
 	w.term.replies.Abandon(errTermEnded)
 	w.calls.Wait()
 }
 
-func (w *writer) writeAll(effects <-chan coordinator.Effects) error {
+func (w *writer) writeAll(effects <-chan msg.Effects) error {
 	for {
 		select {
 		case first := <-effects:
@@ -84,8 +85,8 @@ func (w *writer) writeAll(effects <-chan coordinator.Effects) error {
 
 // gather takes what waits already, so that one transaction serves many, and what comes until the next
 // commit may begin, or, if nobody waits for any of it, for linger.
-func (w *writer) gather(first coordinator.Effects, effects <-chan coordinator.Effects) []coordinator.Effects {
-	group, pressing := []coordinator.Effects{first}, presses(first)
+func (w *writer) gather(first msg.Effects, effects <-chan msg.Effects) []msg.Effects {
+	group, pressing := []msg.Effects{first}, presses(first)
 	lingers := time.Now().Add(linger)
 	for n := 1 + len(first.Batches); n < maxGroup; {
 		until := lingers
@@ -106,7 +107,7 @@ func (w *writer) gather(first coordinator.Effects, effects <-chan coordinator.Ef
 }
 
 // await takes what waits already, or comes by then.
-func (w *writer) await(effects <-chan coordinator.Effects, then time.Time) (next coordinator.Effects, found bool) {
+func (w *writer) await(effects <-chan msg.Effects, then time.Time) (next msg.Effects, found bool) {
 	select {
 	case next = <-effects:
 		return next, true
@@ -130,19 +131,19 @@ func (w *writer) await(effects <-chan coordinator.Effects, then time.Time) (next
 // presses reports whether somebody waits for effects: who asked, or a lane whose GPUs are idle, or are
 // wanted for another gang. Nobody minds if a checkpoint of a gang that runs on, a result's manifest or
 // a purge comes 20 ms later.
-func presses(e coordinator.Effects) bool {
-	return slices.ContainsFunc(e.Actions, func(a coordinator.Action) bool {
+func presses(e msg.Effects) bool {
+	return slices.ContainsFunc(e.Actions, func(a msg.Action) bool {
 		switch a := a.(type) {
-		case coordinator.SaveRun:
+		case msg.SaveRun:
 			return a.Hold
-		case coordinator.Answer, coordinator.QueryResult, coordinator.OpenLane, coordinator.AdmitLane, coordinator.RefuseLane, coordinator.StartRun, coordinator.SwitchModel, coordinator.YieldRun, coordinator.CancelRun, coordinator.CloseLane:
+		case msg.Answer, msg.QueryResult, msg.OpenLane, msg.AdmitLane, msg.RefuseLane, msg.StartRun, msg.SwitchModel, msg.YieldRun, msg.CancelRun, msg.CloseLane:
 			return true
 		}
 		return false
 	})
 }
 
-func (w *writer) write(group []coordinator.Effects) error {
+func (w *writer) write(group []msg.Effects) error {
 	var batches []gang.Batch
 	for _, e := range group {
 		batches = append(batches, e.Batches...)
@@ -166,19 +167,19 @@ func (w *writer) write(group []coordinator.Effects) error {
 }
 
 // writes reports whether effects take a transaction.
-func writes(e coordinator.Effects) bool { return len(e.Batches) > 0 || needsLock(e) }
+func writes(e msg.Effects) bool { return len(e.Batches) > 0 || needsLock(e) }
 
 // needsLock reports whether something is to be removed or published by what the core knows, or
 // a census given by which somebody may do that. It needs the lock, also where nothing is written
 // for it: an agent that was stopped for a while takes the lanes of the next leader for strays,
 // gangs that live again for ones that have ended long since, and tries again to publish what
 // the next leader has given up.
-func needsLock(e coordinator.Effects) bool {
-	return slices.ContainsFunc(e.Actions, func(a coordinator.Action) bool {
+func needsLock(e msg.Effects) bool {
+	return slices.ContainsFunc(e.Actions, func(a msg.Action) bool {
 		switch a.(type) {
-		case coordinator.PurgeLane, coordinator.Publish, coordinator.DropSaved, coordinator.ExpireGangs:
+		case msg.PurgeLane, msg.Publish, msg.DropSaved, msg.ExpireGangs:
 			return true
-		case coordinator.RefuseLane: // a new keeper has seen no term, so it cannot tell that this one is stale
+		case msg.RefuseLane: // a new keeper has seen no term, so it cannot tell that this one is stale
 			return true
 		}
 		return isCensus(a)
@@ -186,8 +187,8 @@ func needsLock(e coordinator.Effects) bool {
 }
 
 // isCensus reports whether the action answers a query on which something may be removed.
-func isCensus(a coordinator.Action) bool {
-	d, _ := a.(coordinator.QueryResult)
+func isCensus(a msg.Action) bool {
+	d, _ := a.(msg.QueryResult)
 	switch value := d.Value.(type) {
 	case coordinator.Census:
 		return true
@@ -200,18 +201,18 @@ func isCensus(a coordinator.Action) bool {
 // answer tells those who wait for a group whose commit failed what is known. What
 // the first committed batches made is durable, and answered as ever. What came
 // after them may be durable or not, where it was to be written at all.
-func (w *writer) answer(group []coordinator.Effects, committed int) {
+func (w *writer) answer(group []msg.Effects, committed int) {
 	for _, e := range group {
 		committed -= len(e.Batches)
 		for _, a := range e.Actions {
 			switch a := a.(type) {
-			case coordinator.Answer:
+			case msg.Answer:
 				if committed >= 0 {
 					w.term.replies.Give(a.Reply, a)
 				} else if len(e.Batches) > 0 {
 					w.term.replies.Give(a.Reply, errUndecided)
 				}
-			case coordinator.QueryResult:
+			case msg.QueryResult:
 				if committed >= 0 && !isCensus(a) {
 					w.term.replies.Give(a.Reply, a.Value)
 				}
@@ -221,34 +222,34 @@ func (w *writer) answer(group []coordinator.Effects, committed int) {
 }
 
 // do carries out an action: it tells who is to know, or begins a call.
-func (w *writer) do(a coordinator.Action) {
+func (w *writer) do(a msg.Action) {
 	log := w.loop.cfg.Log
 	switch a := a.(type) {
-	case coordinator.AdmitLane, coordinator.RefuseLane, coordinator.StartRun, coordinator.SaveRun, coordinator.CommitRun, coordinator.YieldRun, coordinator.CancelRun, coordinator.CloseLane,
-		coordinator.SwitchModel, coordinator.PreloadModel:
+	case msg.AdmitLane, msg.RefuseLane, msg.StartRun, msg.SaveRun, msg.CommitRun, msg.YieldRun, msg.CancelRun, msg.CloseLane,
+		msg.SwitchModel, msg.PreloadModel:
 		if !w.loop.cfg.Nodes.Order(a) {
 			log.Debug("keeper is disconnected; its state will be reconciled on reconnect", "order", fmt.Sprintf("%T", a))
 		}
-	case coordinator.OrderDownloads:
+	case msg.OrderDownloads:
 		w.loop.cfg.Nodes.Order(a) // if it is lost, the next report causes another
-	case coordinator.CheckNode:
+	case msg.CheckNode:
 		w.loop.cfg.Nodes.Order(a) // if it is lost, it times out
-	case coordinator.Answer:
+	case msg.Answer:
 		if errors.Is(a.Err, gang.ErrOverloaded) {
 			w.term.full("gangs")
 		}
 		w.term.replies.Give(a.Reply, a)
-	case coordinator.QueryResult:
+	case msg.QueryResult:
 		w.term.replies.Give(a.Reply, a.Value)
-	case coordinator.Changed:
+	case msg.Changed:
 		w.loop.watchers.Poke(a.ID)
 		w.loop.cfg.Changed(a.ID)
-	case coordinator.Fault:
+	case msg.Fault:
 		w.loop.cfg.Metrics.faults.Inc()
 		log.Error("internal error", "error", a.Err)
-	case coordinator.Measurement:
+	case msg.Measurement:
 		w.loop.cfg.Metrics.record(a)
-	case coordinator.Note:
+	case msg.Note:
 		log.Info(a.Text, a.Args...)
 	default:
 		w.callFor(a)

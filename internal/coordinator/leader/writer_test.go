@@ -9,16 +9,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // aWriter is a writer of a term that goes on as long as f.
-func aWriter(t *testing.T, f func(b *bench, w *writer, inputs <-chan coordinator.Input)) {
+func aWriter(t *testing.T, f func(b *bench, w *writer, inputs <-chan msg.Input)) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench()
 		ctx, end := context.WithCancelCause(t.Context())
-		inputs := make(chan coordinator.Input, maxInputs)
+		inputs := make(chan msg.Input, maxInputs)
 		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, inputs: inputs}, &benchTerm{bench: b})
 		f(b, w, inputs)
 		end(nil)
@@ -32,14 +32,14 @@ func aWriter(t *testing.T, f func(b *bench, w *writer, inputs <-chan coordinator
 // Nomad may be away for long: it is asked for so many lanes at a time, and what
 // goes elsewhere does not wait for it.
 func TestCallsHaveALimitAndDoNotWaitForOneAnother(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, inputs <-chan coordinator.Input) {
+	aWriter(t, func(b *bench, w *writer, inputs <-chan msg.Input) {
 		opening := make(chan struct{})
 		b.opening = opening
 		for i := range maxCalls + 10 {
-			w.do(coordinator.OpenLane{Lane: gang.LaneID(fmt.Sprint(i)), Job: fmt.Sprint(i)})
+			w.do(msg.OpenLane{Lane: gang.LaneID(fmt.Sprint(i)), Job: fmt.Sprint(i)})
 		}
 		synctest.Wait()
-		w.do(coordinator.Publish{Run: coordinator.Run{Gang: "sea-00000000", Attempt: 1}})
+		w.do(msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}})
 		synctest.Wait()
 		b.set(func() {
 			if b.inNomad != maxCalls || !slices.Equal(b.calls, []string{"publish gangs/sea-00000000.json"}) {
@@ -57,14 +57,14 @@ func TestCallsHaveALimitAndDoNotWaitForOneAnother(t *testing.T) {
 // Nomad tells of a stray lane with each change of it, whether its servers can be
 // asked to purge it or not.
 func TestAStrayJobIsPurgedOnceAtATime(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, inputs <-chan coordinator.Input) {
+	aWriter(t, func(b *bench, w *writer, inputs <-chan msg.Input) {
 		purging := make(chan struct{})
 		b.purging = purging
 		for range 100 {
-			w.do(coordinator.PurgeLane{Lane: "stray", Job: "gangd.ddim.n.stray"})
+			w.do(msg.PurgeLane{Lane: "stray", Job: "gangd.ddim.n.stray"})
 			synctest.Wait()
 		}
-		w.do(coordinator.PurgeLane{Lane: "other", Job: "gangd.ddim.n.other"})
+		w.do(msg.PurgeLane{Lane: "other", Job: "gangd.ddim.n.other"})
 		close(purging)
 		synctest.Wait()
 		// One was under way: what came after it may be news that it missed.
@@ -76,13 +76,13 @@ func TestAStrayJobIsPurgedOnceAtATime(t *testing.T) {
 
 // A leader that was stopped for a while tries again what the next one may have given up.
 func TestADeposedLeaderPublishesNothing(t *testing.T) {
-	for _, a := range []coordinator.Action{
-		coordinator.Publish{Run: coordinator.Run{Gang: "sea-00000000", Attempt: 1}}, coordinator.DropSaved{Gang: "sea-00000000"}, coordinator.PurgeLane{Lane: "l", Job: "gangd.ddim.n.l"}, coordinator.ExpireGangs{},
-		coordinator.RefuseLane{},
+	for _, a := range []msg.Action{
+		msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}}, msg.DropSaved{Gang: "sea-00000000"}, msg.PurgeLane{Lane: "l", Job: "gangd.ddim.n.l"}, msg.ExpireGangs{},
+		msg.RefuseLane{},
 	} {
-		aWriter(t, func(b *bench, w *writer, inputs <-chan coordinator.Input) {
+		aWriter(t, func(b *bench, w *writer, inputs <-chan msg.Input) {
 			b.fail = errors.New("another agent leads")
-			err := w.write([]coordinator.Effects{{Actions: []coordinator.Action{a}}})
+			err := w.write([]msg.Effects{{Actions: []msg.Action{a}}})
 			synctest.Wait()
 			if err == nil || len(b.calls)+len(inputs) > 0 {
 				t.Errorf("%T without the lock: %v; done is %v", a, err, b.calls)
@@ -92,11 +92,11 @@ func TestADeposedLeaderPublishesNothing(t *testing.T) {
 }
 
 func TestCallsEndWithTheirTerm(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, _ <-chan coordinator.Input) {
+	aWriter(t, func(b *bench, w *writer, _ <-chan msg.Input) {
 		opening := make(chan struct{})
 		b.opening = opening
 		for i := range 3 * maxCalls {
-			w.do(coordinator.OpenLane{Lane: gang.LaneID(fmt.Sprint(i % (2 * maxCalls))), Job: fmt.Sprint(i)})
+			w.do(msg.OpenLane{Lane: gang.LaneID(fmt.Sprint(i % (2 * maxCalls))), Job: fmt.Sprint(i)})
 		}
 		synctest.Wait()
 		w.term.end(context.Canceled)
@@ -111,29 +111,29 @@ func TestCallsEndWithTheirTerm(t *testing.T) {
 // What nobody waits for is written with what comes within a moment, and at once with what somebody
 // does wait for.
 func TestEffectsLinger(t *testing.T) {
-	record := coordinator.Effects{Batches: []gang.Batch{{{Key: "gangs/a"}}}, Actions: []coordinator.Action{coordinator.Changed{ID: "a"}, coordinator.SaveRun{}}}
-	order := coordinator.Effects{Batches: []gang.Batch{{{Key: "gangs/b"}}}, Actions: []coordinator.Action{coordinator.Changed{ID: "b"}, coordinator.StartRun{}}}
+	record := msg.Effects{Batches: []gang.Batch{{{Key: "gangs/a"}}}, Actions: []msg.Action{msg.Changed{ID: "a"}, msg.SaveRun{}}}
+	order := msg.Effects{Batches: []gang.Batch{{{Key: "gangs/b"}}}, Actions: []msg.Action{msg.Changed{ID: "b"}, msg.StartRun{}}}
 	for name, c := range map[string]struct {
 		next  time.Duration // until the next commit may begin
-		first coordinator.Effects
-		then  []coordinator.Effects // one each 15 ms
+		first msg.Effects
+		then  []msg.Effects // one each 15 ms
 		group int
 		after time.Duration
 	}{
 		"an order goes at once":     {first: order, group: 1},
 		"a record waits":            {first: record, group: 1, after: linger},
-		"not longer for another":    {first: record, then: []coordinator.Effects{record, record}, group: 2, after: linger},
-		"an order takes it along":   {first: record, then: []coordinator.Effects{order}, group: 2, after: 15 * time.Millisecond},
-		"an order after a commit":   {next: 16 * time.Millisecond, first: order, then: []coordinator.Effects{record, record}, group: 2, after: 16 * time.Millisecond},
-		"what writes nothing goes":  {first: coordinator.Effects{Actions: []coordinator.Action{coordinator.SaveRun{}}}, group: 1},
-		"somebody asked a question": {first: record, then: []coordinator.Effects{{Actions: []coordinator.Action{coordinator.QueryResult{}}}}, group: 2, after: 15 * time.Millisecond},
+		"not longer for another":    {first: record, then: []msg.Effects{record, record}, group: 2, after: linger},
+		"an order takes it along":   {first: record, then: []msg.Effects{order}, group: 2, after: 15 * time.Millisecond},
+		"an order after a commit":   {next: 16 * time.Millisecond, first: order, then: []msg.Effects{record, record}, group: 2, after: 16 * time.Millisecond},
+		"what writes nothing goes":  {first: msg.Effects{Actions: []msg.Action{msg.SaveRun{}}}, group: 1},
+		"somebody asked a question": {first: record, then: []msg.Effects{{Actions: []msg.Action{msg.QueryResult{}}}}, group: 2, after: 15 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, end := context.WithCancel(t.Context())
 				defer end()
 				w := &writer{term: &term{ctx: ctx}, next: time.Now().Add(c.next)}
-				effects := make(chan coordinator.Effects, 10)
+				effects := make(chan msg.Effects, 10)
 				go func() {
 					for _, e := range c.then {
 						time.Sleep(15 * time.Millisecond)
@@ -154,7 +154,7 @@ func TestATermThatEndsDoesNotLinger(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	end()
 	w := &writer{term: &term{ctx: ctx}}
-	if group := w.gather(coordinator.Effects{Batches: []gang.Batch{{}}}, nil); len(group) != 1 {
+	if group := w.gather(msg.Effects{Batches: []gang.Batch{{}}}, nil); len(group) != 1 {
 		t.Errorf("%d effects", len(group))
 	}
 }

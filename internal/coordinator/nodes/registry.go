@@ -12,12 +12,19 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
+// Lane is what the registry reads of a lane that holds a GPU.
+type Lane interface {
+	ID() gang.LaneID
+	Node() string
+	State() gang.LaneState
+}
+
 // Hooks connect a Registry to the rest of the coordinator. All but Amend and Unchecked are required.
 type Hooks struct {
 	// Now returns the time of the current step.
 	Now func() time.Time
 	// Holder returns the newest lane that holds a GPU, or nil.
-	Holder func(uuid string) *gang.Lane
+	Holder func(uuid string) Lane
 	// Quarantined returns why a GPU is quarantined, and whether it is.
 	Quarantined func(uuid string) (string, bool)
 	// Unchecked returns why a GPU awaits a required check, and whether it does.

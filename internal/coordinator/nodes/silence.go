@@ -51,7 +51,7 @@ func (r *Registry) WidespreadSilence(since time.Time) bool {
 
 func (r *Registry) hasLanes(n *node) bool {
 	for uuid := range n.view.Devices {
-		if l := r.hooks.Holder(uuid); l != nil && l.State != gang.LaneLost {
+		if l := r.hooks.Holder(uuid); l != nil && l.State() != gang.LaneLost {
 			return true
 		}
 	}

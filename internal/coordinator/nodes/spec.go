@@ -127,10 +127,10 @@ func (n *node) state(h *host) (state cluster.NodeState, why string) {
 // elsewhere says who has a GPU that a node shows: a lane that was opened while
 // its node had another ID, or the node that shows it by now; empty for nobody.
 func (r *Registry) elsewhere(n *node, uuid string) string {
-	if l := r.hooks.Holder(uuid); l != nil && l.State == gang.LaneLost {
-		return fmt.Sprintf("held by lost lane %s until its processes are known to be gone", l.ID)
-	} else if l != nil && l.Node != n.view.ID {
-		return fmt.Sprintf("held by lane %s under the previous node ID %s", l.ID, l.Node)
+	if l := r.hooks.Holder(uuid); l != nil && l.State() == gang.LaneLost {
+		return fmt.Sprintf("held by lost lane %s until its processes are known to be gone", l.ID())
+	} else if l != nil && l.Node() != n.view.ID {
+		return fmt.Sprintf("held by lane %s under the previous node ID %s", l.ID(), l.Node())
 	}
 	for _, o := range r.shown[uuid] {
 		if o != n && !o.gone && o.newer(n) {

@@ -8,6 +8,8 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/consul"
 )
@@ -36,7 +38,7 @@ type agent struct {
 	later  []func() // what came while it was paused
 	link   server
 	// settings override the world's rules after a reload.
-	settings *coordinator.Reconfigure
+	settings *msg.Reconfigure
 
 	session string
 	free    func()    // what it does once the lock is free
@@ -207,10 +209,10 @@ func (a *agent) win(id string, failed func(error)) {
 func (a *agent) load(t *term) {
 	a.w.note("%s leads, with the fence %v", a, t.chain.Fence())
 	a.term = t
-	var found []coordinator.KV
+	var found []recovery.KV
 	var read func(below []string)
 	read = func(below []string) {
-		call(a.w, a, atConsul, func() ([]coordinator.KV, error) { return a.w.store.list(below[0]) }, func(kvs []coordinator.KV, err error) {
+		call(a.w, a, atConsul, func() ([]recovery.KV, error) { return a.w.store.list(below[0]) }, func(kvs []recovery.KV, err error) {
 			switch {
 			case t.over:
 			case err != nil:
@@ -223,7 +225,7 @@ func (a *agent) load(t *term) {
 			}
 		})
 	}
-	read(coordinator.Prefixes())
+	read(recovery.Prefixes())
 }
 
 // look notes what Consul tells of the lock, a moment after it is so.
@@ -276,9 +278,9 @@ type term struct {
 	writer writer
 	stored *stored
 	// early are inputs from before the core was made.
-	early []coordinator.Input
+	early []msg.Input
 	// waiting are those that the next step takes in.
-	waiting []coordinator.Input
+	waiting []msg.Input
 }
 
 func newTerm(a *agent, chain *consul.Chain) *term {
@@ -287,12 +289,12 @@ func newTerm(a *agent, chain *consul.Chain) *term {
 	return t
 }
 
-func (t *term) begin(records []coordinator.KV) {
-	found, repairs, err := coordinator.Inherit(records)
+func (t *term) begin(records []recovery.KV) {
+	found, repairs, err := recovery.Inherit(records)
 	t.w.must(err)
 	cfg := t.w.rules
 	if t.settings != nil {
-		t.settings.ApplyTo(&cfg)
+		cfg.Apply(*t.settings)
 	}
 	cfg.Fence, cfg.SealKey = t.chain.Fence(), t.chain.SealKey()
 	t.loaded = true
@@ -304,7 +306,7 @@ func (t *term) begin(records []coordinator.KV) {
 	}
 	t.core, t.stored = coordinator.NewCore(cfg), newStored(found)
 	t.w.must(t.tape.begin(t.core))
-	t.writer.hand(coordinator.Effects{Batches: repairs})
+	t.writer.hand(msg.Effects{Batches: repairs})
 	t.observe(found)
 	t.w.nomad.watch(t)
 	for _, in := range t.early {
@@ -339,7 +341,7 @@ func (t *term) end(why error) {
 const maxWaiting = 10
 
 // observe has the core take an input in, at once or with those that come soon after it.
-func (t *term) observe(in coordinator.Input) {
+func (t *term) observe(in msg.Input) {
 	switch {
 	case t.over:
 		return
@@ -347,7 +349,7 @@ func (t *term) observe(in coordinator.Input) {
 		t.early = append(t.early, in)
 		return
 	}
-	if _, often := in.(coordinator.KeeperStep); !often {
+	if _, often := in.(msg.KeeperStep); !often {
 		t.w.note("%s < %s", t, told{in})
 	}
 	t.waiting = append(t.waiting, in)
@@ -370,7 +372,7 @@ func (t *term) tick() {
 	if t.core == nil {
 		return
 	}
-	out := t.core.Step(t.w.now, coordinator.Tick{})
+	out := t.core.Step(t.w.now, msg.Tick{})
 	if len(out.Batches)+len(out.Actions) > 0 {
 		t.w.events++ // a timer fired
 		t.w.note("%s: time has passed", t)

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
@@ -20,7 +20,7 @@ type blobs struct {
 	w *world
 	// results are the manifests of finished gangs, checkpoints those of what they saved, and
 	// shards their parts, both by key.
-	results     map[gang.ID]coordinator.Manifest
+	results     map[gang.ID]msg.Manifest
 	checkpoints map[string]checkpoint.Manifest
 	shards      map[string]part
 	// ended are the gangs that Consul no longer has, latest what was to be kept of each last.
@@ -31,11 +31,11 @@ type blobs struct {
 var errStoreDown = errors.New("the store does not answer")
 
 func newBlobs(w *world) *blobs {
-	return &blobs{w: w, results: make(map[gang.ID]coordinator.Manifest), checkpoints: make(map[string]checkpoint.Manifest), shards: make(map[string]part), ended: make(map[gang.ID]gang.Status), latest: make(map[gang.ID]gang.Status)}
+	return &blobs{w: w, results: make(map[gang.ID]msg.Manifest), checkpoints: make(map[string]checkpoint.Manifest), shards: make(map[string]part), ended: make(map[gang.ID]gang.Status), latest: make(map[gang.ID]gang.Status)}
 }
 
 // publish writes the manifest of a result, once, and returns the one that stands.
-func (b *blobs) publish(m coordinator.Manifest) (coordinator.Manifest, error) {
+func (b *blobs) publish(m msg.Manifest) (msg.Manifest, error) {
 	if b.down {
 		return m, errStoreDown
 	}
@@ -144,7 +144,7 @@ func (b *blobs) drop(id gang.ID) error {
 }
 
 // committed lists the newest checkpoints of an attempt.
-func (b *blobs) committed(run coordinator.Run) ([]gang.Saved, error) {
+func (b *blobs) committed(run msg.Run) ([]gang.Saved, error) {
 	if b.down {
 		return nil, errStoreDown
 	}
@@ -162,7 +162,7 @@ func (b *blobs) committed(run coordinator.Run) ([]gang.Saved, error) {
 }
 
 // begun lists the steps of an attempt of which there is any shard.
-func (b *blobs) begun(run coordinator.Run) (found []gang.Saved) {
+func (b *blobs) begun(run msg.Run) (found []gang.Saved) {
 	for _, key := range slices.Sorted(maps.Keys(b.shards)) {
 		if !strings.HasPrefix(key, home(run.Gang)) {
 			continue
@@ -205,10 +205,10 @@ func (b *blobs) misread() error {
 	return fmt.Errorf("%w: %w", checkpoint.ErrUnusable, blob.ErrNotFound)
 }
 
-func (b *blobs) verify(a coordinator.VerifySaved) error {
+func (b *blobs) verify(a msg.VerifySaved) error {
 	_, _, err := b.fetch(checkpoint.Locate(a.Run.Gang, a.Saved).Key(), a.Saved.GPUs)
 	if errors.Is(err, checkpoint.ErrUnusable) {
-		return coordinator.ErrCheckpointDamaged
+		return msg.ErrCheckpointDamaged
 	}
 	return err
 }

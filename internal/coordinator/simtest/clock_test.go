@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
 // began is when each play begins.
@@ -134,33 +134,33 @@ func (s *story) tail() string {
 type told struct{ what any }
 
 func (t told) String() string {
-	name := strings.TrimPrefix(fmt.Sprintf("%T", t.what), "coordinator.")
+	name := strings.TrimPrefix(fmt.Sprintf("%T", t.what), "msg.")
 	switch x := t.what.(type) {
-	case coordinator.AdmitLane:
+	case msg.AdmitLane:
 		return fmt.Sprintf("%s %+v", name, x.To)
-	case coordinator.NodeChanged:
+	case msg.NodeChanged:
 		return fmt.Sprintf("%s %s ready=%v", name, x.Node.ID, x.Node.Ready)
-	case coordinator.Inventory:
+	case msg.Inventory:
 		return fmt.Sprintf("%s of %s and others", name, x.GPUs[0].UUID)
-	case coordinator.Restored:
+	case msg.Restored:
 		return fmt.Sprintf("%s: %d gangs, %d lanes", name, len(x.Gangs), len(x.Lanes))
-	case coordinator.SubmitRequest:
+	case msg.SubmitRequest:
 		return fmt.Sprintf("%s for %d GPUs", name, x.Specs[0].GPUs)
-	case coordinator.KeeperResult:
+	case msg.KeeperResult:
 		return fmt.Sprintf("%s%+v made=%v", name, x.Run, x.Artifact != nil)
-	case coordinator.Published:
+	case msg.Published:
 		return fmt.Sprintf("%s%+v stands=%v: %v", name, x.Run, x.Manifest.Fence, x.Err)
-	case coordinator.KeeperError:
+	case msg.KeeperError:
 		return fmt.Sprintf("%s%+v rank %d of %+v: %s: %s", name, x.Run, x.Rank, x.Keeper, x.Class, x.Message)
-	case coordinator.StartRun:
+	case msg.StartRun:
 		return fmt.Sprintf("%s%+v member %d to %+v resume=%v", name, x.Run, x.Member, x.To, x.Resume != nil)
-	case coordinator.DriverUp:
+	case msg.DriverUp:
 		return fmt.Sprintf("%s of %s and others, notice=%v", name, x.UUIDs[0], x.Notice != nil)
-	case coordinator.HostSilent:
+	case msg.HostSilent:
 		return fmt.Sprintf("%s of %s and others", name, x.UUIDs[0])
-	case coordinator.HostHeard:
+	case msg.HostHeard:
 		return fmt.Sprintf("%s of %s and others", name, x.UUIDs[0])
-	case coordinator.NodesListed:
+	case msg.NodesListed:
 		return name
 	}
 	return fmt.Sprintf("%s%+v", name, t.what)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/recovery"
 )
 
 const (
@@ -112,14 +112,14 @@ func (s *store) holder() string {
 }
 
 // list reads all records below a prefix, as they are now.
-func (s *store) list(below string) ([]coordinator.KV, error) {
+func (s *store) list(below string) ([]recovery.KV, error) {
 	if s.electing {
 		return nil, errElecting
 	}
-	var out []coordinator.KV
+	var out []recovery.KV
 	for _, key := range slices.Sorted(maps.Keys(s.pairs)) {
 		if strings.HasPrefix(key, prefix+below) {
-			out = append(out, coordinator.KV{Key: strings.TrimPrefix(key, prefix), Value: s.pairs[key].Value})
+			out = append(out, recovery.KV{Key: strings.TrimPrefix(key, prefix), Value: s.pairs[key].Value})
 		}
 	}
 	return out, nil

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
@@ -71,13 +71,13 @@ func newNode(w *world, number int, at place) *node {
 
 func (n *node) String() string { return n.id }
 
-func (n *node) view() coordinator.NodeView {
-	v := coordinator.NodeView{
+func (n *node) view() msg.NodeView {
+	v := msg.NodeView{
 		ID: n.id, Name: "client-" + n.id[len("node-"):], Ready: n.nomadSays == ready, Down: n.nomadSays == down, Eligible: !n.closed,
-		Domains: []string{fmt.Sprintf("l%d", n.number/nodesPerLeaf)}, Devices: make(map[string]coordinator.GPUView),
+		Domains: []string{fmt.Sprintf("l%d", n.number/nodesPerLeaf)}, Devices: make(map[string]msg.GPUView),
 	}
 	for i, u := range n.uuids {
-		v.Devices[u] = coordinator.GPUView{UUID: u, Index: i, Model: model, MemoryMiB: memoryMiB, Healthy: !n.shown[i]}
+		v.Devices[u] = msg.GPUView{UUID: u, Index: i, Model: model, MemoryMiB: memoryMiB, Healthy: !n.shown[i]}
 	}
 	return v
 }
@@ -85,10 +85,10 @@ func (n *node) view() coordinator.NodeView {
 // changed has Nomad tell of the node, or that it is none of gangd's.
 func (n *node) changed() {
 	if n.outside {
-		n.w.nomad.emit(coordinator.NodeRemoved{ID: n.id})
+		n.w.nomad.emit(msg.NodeRemoved{ID: n.id})
 		return
 	}
-	n.w.nomad.emit(coordinator.NodeChanged{Node: n.view()})
+	n.w.nomad.emit(msg.NodeChanged{Node: n.view()})
 }
 
 // start boots the node.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -44,7 +44,7 @@ type orchestrator struct {
 // laneJob is a pinned parent with what was dispatched from it.
 type laneJob struct {
 	id          string
-	order       coordinator.OpenLane
+	order       msg.OpenLane
 	version     uint64
 	allocations []*allocation
 	purged      bool
@@ -75,7 +75,7 @@ type allocation struct {
 }
 
 // open makes a lane's job and dispatches it, once.
-func (o *orchestrator) open(a coordinator.OpenLane) (uint64, error) {
+func (o *orchestrator) open(a msg.OpenLane) (uint64, error) {
 	if o.down {
 		return 0, errNomadDown
 	}
@@ -89,7 +89,7 @@ func (o *orchestrator) open(a coordinator.OpenLane) (uint64, error) {
 		return 0, err
 	}
 	if a.TemplateVersion != 0 && a.TemplateVersion < o.kept {
-		return 0, fmt.Errorf("open lane: %w", coordinator.ErrTemplateVersion)
+		return 0, fmt.Errorf("open lane: %w", msg.ErrTemplateVersion)
 	}
 	j := &laneJob{id: a.Job, order: a, version: cmp.Or(a.TemplateVersion, o.version)}
 	o.jobs[a.Job] = j
@@ -114,7 +114,7 @@ func (o *orchestrator) schedule(al *allocation, first bool) {
 	case al.node.nomadSays != ready || o.inUse(al):
 		if first {
 			o.w.events++
-			o.emit(coordinator.LaneBlocked{Lane: j.order.Lane, Reason: "no node has its GPUs free"})
+			o.emit(msg.LaneBlocked{Lane: j.order.Lane, Reason: "no node has its GPUs free"})
 		}
 		o.w.after(250*time.Millisecond, func() { o.schedule(al, false) })
 		return
@@ -214,14 +214,14 @@ func (o *orchestrator) nodeLost(n *node) {
 	}
 }
 
-func (al *allocation) shown() coordinator.LaneJob {
-	return coordinator.LaneJob{
+func (al *allocation) shown() msg.LaneJob {
+	return msg.LaneJob{
 		Job: al.job.id, Lane: al.job.order.Lane, Allocation: al.id, Node: al.node.id, Ended: al.phase >= ended, Ending: al.stop, Lost: al.phase == lost,
 		Failed: al.failed, Stopped: al.stopped, Preempted: al.preempted, Message: al.message,
 	}
 }
 
-func (o *orchestrator) changed(al *allocation) { o.emit(coordinator.LaneJobChanged{Job: al.shown()}) }
+func (o *orchestrator) changed(al *allocation) { o.emit(msg.LaneJobChanged{Job: al.shown()}) }
 
 // watcher is a term's view of the event stream.
 type watcher struct {
@@ -239,16 +239,16 @@ func (o *orchestrator) watch(t *term) {
 
 // resync tells all that there is, as after a start and whenever events were missed.
 func (o *orchestrator) resync(v *watcher) {
-	var views []coordinator.NodeView
+	var views []msg.NodeView
 	for _, n := range o.w.nodes {
 		if !n.outside {
 			views = append(views, n.view())
 		}
 	}
-	var jobs []coordinator.LaneJob
+	var jobs []msg.LaneJob
 	for _, id := range slices.Sorted(maps.Keys(o.jobs)) {
 		j := o.jobs[id]
-		shown := coordinator.LaneJob{Job: id, Lane: j.order.Lane}
+		shown := msg.LaneJob{Job: id, Lane: j.order.Lane}
 		for _, al := range j.allocations {
 			if al.phase != pending {
 				shown = al.shown()
@@ -257,13 +257,13 @@ func (o *orchestrator) resync(v *watcher) {
 		jobs = append(jobs, shown)
 	}
 	for _, name := range templates {
-		o.tell(v, coordinator.TemplateSeen{Name: name, Version: o.version})
+		o.tell(v, msg.TemplateSeen{Name: name, Version: o.version})
 	}
-	o.tell(v, coordinator.NodesListed{Nodes: views})
-	o.tell(v, coordinator.LaneJobsListed{Jobs: jobs})
+	o.tell(v, msg.NodesListed{Nodes: views})
+	o.tell(v, msg.LaneJobsListed{Jobs: jobs})
 }
 
-func (o *orchestrator) tell(v *watcher, in coordinator.Input) {
+func (o *orchestrator) tell(v *watcher, in msg.Input) {
 	arrive := v.mine(func() {
 		o.w.events++
 		v.observe(in)
@@ -273,7 +273,7 @@ func (o *orchestrator) tell(v *watcher, in coordinator.Input) {
 
 // emit tells all who watch of a change. A stream may break, and be opened again with the
 // whole list; an event may be told twice.
-func (o *orchestrator) emit(in coordinator.Input) {
+func (o *orchestrator) emit(in msg.Input) {
 	for _, v := range o.watchers {
 		if v.over {
 			continue
@@ -297,7 +297,7 @@ func (o *orchestrator) changeTemplates() {
 	o.version++
 	o.kept = o.version - uint64(o.w.rng.IntN(2))
 	for _, name := range templates {
-		o.emit(coordinator.TemplateSeen{Name: name, Version: o.version})
+		o.emit(msg.TemplateSeen{Name: name, Version: o.version})
 	}
 }
 
@@ -314,7 +314,7 @@ func (o *orchestrator) preempt(al *allocation) {
 func (o *orchestrator) stopJob(id string) {
 	j := o.jobs[id]
 	o.end(j)
-	o.emit(coordinator.LaneJobRemoved{Lane: j.order.Lane})
+	o.emit(msg.LaneJobRemoved{Lane: j.order.Lane})
 	o.stopAll(j)
 }
 

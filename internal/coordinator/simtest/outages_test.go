@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	real "github.com/gangd/gangd/plugins/driver/keeper/machine"
@@ -19,15 +19,15 @@ func (o *orchestrator) template() (uint64, error) {
 	case o.down:
 		return 0, errNomadDown
 	case o.stopped:
-		return 0, fmt.Errorf("the job was stopped: %w", coordinator.ErrTemplate)
+		return 0, fmt.Errorf("the job was stopped: %w", msg.ErrTemplate)
 	}
 	return o.version, nil
 }
 
-func (wr *writer) probeTemplate(a coordinator.ProbeTemplate) {
-	wr.call("template/"+a.Name, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template() }, done: func(out any, err error) coordinator.Input {
+func (wr *writer) probeTemplate(a msg.ProbeTemplate) {
+	wr.call("template/"+a.Name, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template() }, done: func(out any, err error) msg.Input {
 		version, _ := out.(uint64)
-		return coordinator.TemplateProbed{Name: a.Name, Version: version, ParkBytes: wr.w.template(a.Name, version).ParkBytes, Err: err}
+		return msg.TemplateProbed{Name: a.Name, Version: version, ParkBytes: wr.w.template(a.Name, version).ParkBytes, Err: err}
 	}})
 }
 

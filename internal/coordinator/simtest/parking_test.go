@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
@@ -26,8 +26,8 @@ var parkedModels = []runner.Model{
 // parks reports whether the world's template ddim has park_memory. Other worlds draw no numbers for parking.
 func (w *world) parks() bool { return w.seed%5 >= 3 }
 
-func (w *world) template(name string, version uint64) coordinator.Template {
-	t := coordinator.Template{Version: version}
+func (w *world) template(name string, version uint64) msg.Template {
+	t := msg.Template{Version: version}
 	if w.parks() && name == "ddim" {
 		t.ParkBytes = 3 * modelBytes
 	}

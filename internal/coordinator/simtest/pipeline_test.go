@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
@@ -66,10 +66,10 @@ func (u *users) submitPipeline(p *pipeline) {
 	}
 	u.asks++
 	p.replies = append(p.replies, u.asks)
-	t.observe(coordinator.SubmitRequest{Specs: p.specs, Templates: map[string]coordinator.Template{"ddim": w.template("ddim", w.nomad.version)}, Reply: u.asks})
+	t.observe(msg.SubmitRequest{Specs: p.specs, Templates: map[string]msg.Template{"ddim": w.template("ddim", w.nomad.version)}, Reply: u.asks})
 }
 
-func (u *users) pipelineAnswered(a coordinator.Answer) {
+func (u *users) pipelineAnswered(a msg.Answer) {
 	for _, p := range u.pipelines {
 		if p.accepted || !slices.Contains(p.replies, a.Reply) {
 			continue

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/gangd/gangd/internal/agent/linkadapter"
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 )
@@ -45,33 +45,33 @@ func (p planted) ops(ops api.TxnOps) api.TxnOps {
 }
 
 // heard is called before a core hears of a node.
-func (p planted) heard(s *server, in coordinator.Input) {
+func (p planted) heard(s *server, in msg.Input) {
 	switch in := in.(type) {
-	case coordinator.KeeperAdmit:
-		if p.noAdmission && in.State == coordinator.KeeperNew {
-			to, order := linkadapter.Order(coordinator.AdmitLane{To: in.Keeper}, "")
+	case msg.KeeperAdmit:
+		if p.noAdmission && in.State == msg.KeeperNew {
+			to, order := linkadapter.Order(msg.AdmitLane{To: in.Keeper}, "")
 			s.order(to, order)
 		}
-	case coordinator.KeeperReady:
+	case msg.KeeperReady:
 		if !p.noBarrier {
 			return
 		}
 		for _, st := range s.streams {
 			if st.keeper != (link.Keeper{}) {
-				s.term.observe(coordinator.KeeperReady{Keeper: coordinator.Keeper(st.keeper)})
+				s.term.observe(msg.KeeperReady{Keeper: msg.Keeper(st.keeper)})
 			}
 		}
 	}
 }
 
 // purges reports whether a purge is left out.
-func (p planted) purges(w *world, a coordinator.PurgeLane) bool {
+func (p planted) purges(w *world, a msg.PurgeLane) bool {
 	return p.noStrays && w.lane(a.Lane).record == noRecord
 }
 
 // stepped is called after a step of a core.
-func (p planted) stepped(t *term, happened []coordinator.Input) {
-	submits := func(in coordinator.Input) bool { _, is := in.(coordinator.SubmitRequest); return is }
+func (p planted) stepped(t *term, happened []msg.Input) {
+	submits := func(in msg.Input) bool { _, is := in.(msg.SubmitRequest); return is }
 	if !p.noUndo || !slices.ContainsFunc(happened, submits) {
 		return
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -35,7 +35,7 @@ func (w *world) drawRules() scheduler.Config {
 // reload rewrites the agent's configuration file, and signals it.
 func (a *agent) reload(rules scheduler.Config, maxOpening int) {
 	base := a.w.rules
-	a.settings = &coordinator.Reconfigure{
+	a.settings = &msg.Reconfigure{
 		Rules: rules, MaxOpening: maxOpening,
 		Capacity: base.Capacity, MaxQueue: base.MaxQueue, ReadyTimeout: base.ReadyTimeout, BlobOutageTimeout: base.BlobOutageTimeout,
 	}

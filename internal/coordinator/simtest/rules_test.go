@@ -11,6 +11,8 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
@@ -279,7 +281,7 @@ func (w *world) excused(run runner.Attempt) bool {
 }
 
 // checkResult: what is published is what an undisturbed run gives.
-func (w *world) checkResult(m coordinator.Manifest) {
+func (w *world) checkResult(m msg.Manifest) {
 	c := w.known[string(m.Gang)]
 	if (strings.HasPrefix(string(m.Gang), "warm-up-") || c.mute) && m.Artifact == nil {
 		return
@@ -311,7 +313,7 @@ const (
 )
 
 // stepped looks at a core after each of its steps.
-func (w *world) stepped(t *term, out coordinator.Effects, happened ...coordinator.Input) coordinator.Effects {
+func (w *world) stepped(t *term, out msg.Effects, happened ...msg.Input) msg.Effects {
 	w.planted.stepped(t, happened)
 	w.must(t.tape.turn(t.core))
 	w.checkStored(t, out)
@@ -328,7 +330,7 @@ func (w *world) stepped(t *term, out coordinator.Effects, happened ...coordinato
 
 // checkForecast: every state can be forecast.
 func (w *world) checkForecast(t *term) {
-	if t.core.View().ForecastNeed() == coordinator.ForecastCurrent {
+	if t.core.View().ForecastNeed() == view.ForecastCurrent {
 		return
 	}
 	_, err := t.core.View().ForecastJob().Run(func() bool { return false })

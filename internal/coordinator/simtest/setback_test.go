@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -101,7 +101,7 @@ func (w *world) fixOrphans() {
 		if lane := w.nomad.jobs[id].order.Lane; w.lane(lane).record == noRecord && !w.planted.noStrays {
 			w.counts["orphans stopped by doctor -fix"]++
 			w.must(w.nomad.purge(id))
-			w.nomad.emit(coordinator.LaneJobRemoved{Lane: lane})
+			w.nomad.emit(msg.LaneJobRemoved{Lane: lane})
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unsafe"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -20,7 +20,7 @@ type stored struct {
 type row[T any] struct{ value, matched T }
 
 // newStored copies the records, because the core takes ownership of them.
-func newStored(found coordinator.Restored) *stored {
+func newStored(found msg.Restored) *stored {
 	s := &stored{make(map[gang.ID]*row[gang.Record]), make(map[gang.ID]*row[gang.Spec]), make(map[gang.LaneID]*row[gang.Lane])}
 	for _, r := range found.Gangs {
 		s.apply(gang.Change{Key: gang.RecordKey(r.ID), Value: gang.Encode(r)})
@@ -62,7 +62,7 @@ func put[K ~string, T any](records map[K]*row[T], c gang.Change, decode func(str
 const deepEvery = 512
 
 // checkStored checks that a step has written every change that it made to a gang or lane.
-func (w *world) checkStored(t *term, out coordinator.Effects) {
+func (w *world) checkStored(t *term, out msg.Effects) {
 	if w.planted != (planted{}) && !w.planted.noWrite {
 		return // another rule must find the fault
 	}

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -228,7 +228,7 @@ func (w *world) closeNode(n *node) {
 		})
 	} else if t := w.leader(); t != nil {
 		from := w.now.Add(w.between(0, 20*time.Second))
-		t.observe(coordinator.WindowRequest{Window: gang.Window{Name: "w", Nodes: []string{n.id}, From: from.UnixMilli(), Until: from.Add(w.between(time.Second, 30*time.Second)).UnixMilli()}})
+		t.observe(msg.WindowRequest{Window: gang.Window{Name: "w", Nodes: []string{n.id}, From: from.UnixMilli(), Until: from.Add(w.between(time.Second, 30*time.Second)).UnixMilli()}})
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -65,8 +65,8 @@ func (u *users) submit() bool {
 	u.w.chooseModel(&x.spec)
 	u.asks++
 	u.asked[u.asks] = x
-	t.observe(coordinator.SubmitRequest{
-		Specs: []gang.Spec{x.spec}, Templates: map[string]coordinator.Template{x.spec.Template: u.w.template(x.spec.Template, u.w.nomad.version)}, Reply: u.asks,
+	t.observe(msg.SubmitRequest{
+		Specs: []gang.Spec{x.spec}, Templates: map[string]msg.Template{x.spec.Template: u.w.template(x.spec.Template, u.w.nomad.version)}, Reply: u.asks,
 	})
 	return true
 }
@@ -81,7 +81,7 @@ func (u *users) cancel() {
 	id := all[u.w.rng.IntN(len(all))]
 	u.gangs[id].cancelled = true
 	u.w.counts["cancelled"]++
-	t.observe(coordinator.CancelRequest{ID: id})
+	t.observe(msg.CancelRequest{ID: id})
 }
 
 // hold has a gang wait, if it does, or another go before it.
@@ -93,10 +93,10 @@ func (u *users) hold() {
 	}
 	id := all[u.w.rng.IntN(len(all))]
 	if u.w.rng.IntN(2) == 0 {
-		t.observe(coordinator.ReorderRequest{ID: id, Last: u.w.rng.IntN(2) == 0})
+		t.observe(msg.ReorderRequest{ID: id, Last: u.w.rng.IntN(2) == 0})
 		return
 	}
-	t.observe(coordinator.HoldRequest{ID: id, Held: true})
+	t.observe(msg.HoldRequest{ID: id, Held: true})
 }
 
 // operate ends, now and then, what an operator or a user has to end.
@@ -112,16 +112,16 @@ func (u *users) operate() {
 			continue
 		}
 		if uuid, is := strings.CutPrefix(key, prefix+"quarantine/"); is {
-			t.observe(coordinator.EndQuarantineRequest{GPU: uuid})
+			t.observe(msg.EndQuarantineRequest{GPU: uuid})
 		}
 		if id, is := strings.CutPrefix(key, prefix+"gangs/"); is && bytes.Contains(u.w.store.pairs[key].Value, []byte(`"held":true`)) {
-			t.observe(coordinator.HoldRequest{ID: gang.ID(id)})
+			t.observe(msg.HoldRequest{ID: gang.ID(id)})
 		}
 	}
 }
 
 // answered: what a user is told is durable.
-func (u *users) answered(_ *term, a coordinator.Answer) {
+func (u *users) answered(_ *term, a msg.Answer) {
 	u.pipelineAnswered(a)
 	x := u.asked[a.Reply]
 	if x == nil {

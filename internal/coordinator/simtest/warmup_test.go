@@ -7,20 +7,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-func (wr *writer) submitWarmups(a coordinator.SubmitWarmups) {
-	wr.call("warmup/"+a.Spec.Model, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template() }, done: func(out any, err error) coordinator.Input {
+func (wr *writer) submitWarmups(a msg.SubmitWarmups) {
+	wr.call("warmup/"+a.Spec.Model, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template() }, done: func(out any, err error) msg.Input {
 		if version, _ := out.(uint64); err == nil {
-			wr.observe(coordinator.SubmitRequest{
-				Specs: slices.Repeat([]gang.Spec{a.Spec}, a.Count), Templates: map[string]coordinator.Template{a.Spec.Template: {Version: version}},
+			wr.observe(msg.SubmitRequest{
+				Specs: slices.Repeat([]gang.Spec{a.Spec}, a.Count), Templates: map[string]msg.Template{a.Spec.Template: {Version: version}},
 			})
 		}
-		return coordinator.WarmupsSubmitted{Model: a.Spec.Model, Err: err}
+		return msg.WarmupsSubmitted{Model: a.Spec.Model, Err: err}
 	}})
 }
 
@@ -28,7 +28,7 @@ func (wr *writer) submitWarmups(a coordinator.SubmitWarmups) {
 func (w *world) playRegistry(d *catalog.Declaration) {
 	w.after(2*time.Second, func() { w.playRegistry(d) })
 	if t := w.leader(); t != nil {
-		t.observe(coordinator.ModelsDeclared{Declaration: *d})
+		t.observe(msg.ModelsDeclared{Declaration: *d})
 	}
 }
 
@@ -78,7 +78,7 @@ func (w *world) decidingLeader() (t *term) {
 func (w *world) runToSuccess(spec gang.Spec) {
 	succeeded := func() int { return w.stored("gangs/", "tenant", spec.Tenant, "state", string(gang.Succeeded)) }
 	before := succeeded()
-	w.decidingLeader().observe(coordinator.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]coordinator.Template{spec.Template: {Version: w.nomad.version}}})
+	w.decidingLeader().observe(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: {Version: w.nomad.version}}})
 	w.eventually("a gang of "+spec.Model+" succeeds", func() bool { return succeeded() > before })
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/gangd/gangd/internal/agent/linkadapter"
-	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/consul"
 )
@@ -26,14 +26,14 @@ const (
 // lingering.
 type writer struct {
 	*term
-	waiting []coordinator.Effects
+	waiting []msg.Effects
 	busy    bool
 	// calls are those to Nomad and the blob store, by the lane or gang that they are
 	// about: of one, they are made one after another.
 	calls map[string][]*job
 }
 
-func (wr *writer) hand(out coordinator.Effects) {
+func (wr *writer) hand(out msg.Effects) {
 	if wr.over || len(out.Batches)+len(out.Actions) == 0 {
 		return
 	}
@@ -78,10 +78,10 @@ func (wr *writer) next() {
 // needsLock: an agent that was stopped for a while takes the lanes of the next leader for
 // strays, and tries again what that one may have given up. The coordinator's writer asks for the
 // lock before it purges, publishes or removes, also where it writes nothing.
-func needsLock(e coordinator.Effects) bool {
-	return slices.ContainsFunc(e.Actions, func(a coordinator.Action) bool {
+func needsLock(e msg.Effects) bool {
+	return slices.ContainsFunc(e.Actions, func(a msg.Action) bool {
 		switch a.(type) {
-		case coordinator.PurgeLane, coordinator.Publish, coordinator.DropSaved:
+		case msg.PurgeLane, msg.Publish, msg.DropSaved:
 			return true
 		}
 		return false
@@ -175,54 +175,54 @@ func (wr *writer) refused(answer *api.TxnResponse) {
 	wr.end(errors.New("it was deposed"))
 }
 
-func (wr *writer) do(a coordinator.Action) {
+func (wr *writer) do(a msg.Action) {
 	w := wr.w
 	switch a := a.(type) {
-	case coordinator.OpenLane:
-		wr.call("lane/"+string(a.Lane), &job{to: atNomad, do: func() (any, error) { return w.nomad.open(a) }, done: func(out any, err error) coordinator.Input {
+	case msg.OpenLane:
+		wr.call("lane/"+string(a.Lane), &job{to: atNomad, do: func() (any, error) { return w.nomad.open(a) }, done: func(out any, err error) msg.Input {
 			version, _ := out.(uint64)
-			return coordinator.LaneOpened{Lane: a.Lane, Version: version, Err: err}
+			return msg.LaneOpened{Lane: a.Lane, Version: version, Err: err}
 		}})
-	case coordinator.PurgeLane:
+	case msg.PurgeLane:
 		if w.planted.purges(w, a) {
 			return
 		}
-		wr.call("lane/"+string(a.Lane), &job{purges: a.Job, to: atNomad, do: func() (any, error) { return nil, w.nomad.purge(a.Job) }, done: func(_ any, err error) coordinator.Input {
-			return coordinator.LanePurged{Lane: a.Lane, Err: err}
+		wr.call("lane/"+string(a.Lane), &job{purges: a.Job, to: atNomad, do: func() (any, error) { return nil, w.nomad.purge(a.Job) }, done: func(_ any, err error) msg.Input {
+			return msg.LanePurged{Lane: a.Lane, Err: err}
 		}})
-	case coordinator.SubmitWarmups:
+	case msg.SubmitWarmups:
 		wr.submitWarmups(a)
-	case coordinator.ProbeTemplate:
+	case msg.ProbeTemplate:
 		wr.probeTemplate(a)
-	case coordinator.Publish:
-		wr.call("gang/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return w.blobs.publish(a.Manifest) }, done: func(out any, err error) coordinator.Input {
-			stands, _ := out.(coordinator.Manifest)
-			return coordinator.Published{Run: a.Run, Manifest: stands, Err: err}
+	case msg.Publish:
+		wr.call("gang/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return w.blobs.publish(a.Manifest) }, done: func(out any, err error) msg.Input {
+			stands, _ := out.(msg.Manifest)
+			return msg.Published{Run: a.Run, Manifest: stands, Err: err}
 		}})
-	case coordinator.FindSaved:
-		wr.call("gang/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return w.blobs.committed(a.Run) }, done: func(out any, err error) coordinator.Input {
+	case msg.FindSaved:
+		wr.call("gang/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return w.blobs.committed(a.Run) }, done: func(out any, err error) msg.Input {
 			saved, _ := out.([]gang.Saved)
-			return coordinator.SavedFound{Run: a.Run, Saved: saved, Err: err}
+			return msg.SavedFound{Run: a.Run, Saved: saved, Err: err}
 		}})
-	case coordinator.VerifySaved:
-		wr.call("verify/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return nil, w.blobs.verify(a) }, done: func(_ any, err error) coordinator.Input {
-			return coordinator.SavedVerified{Run: a.Run, Err: err}
+	case msg.VerifySaved:
+		wr.call("verify/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return nil, w.blobs.verify(a) }, done: func(_ any, err error) msg.Input {
+			return msg.SavedVerified{Run: a.Run, Err: err}
 		}})
-	case coordinator.DropSaved:
-		wr.call("gang/"+string(a.Gang), &job{to: atBlobs, do: func() (any, error) { return nil, w.blobs.drop(a.Gang) }, done: func(_ any, err error) coordinator.Input {
-			return coordinator.SavedDropped{Gang: a.Gang, Err: err}
+	case msg.DropSaved:
+		wr.call("gang/"+string(a.Gang), &job{to: atBlobs, do: func() (any, error) { return nil, w.blobs.drop(a.Gang) }, done: func(_ any, err error) msg.Input {
+			return msg.SavedDropped{Gang: a.Gang, Err: err}
 		}})
-	case coordinator.ArchiveGang:
-		wr.call("gang/"+string(a.Gang.ID), &job{to: atBlobs, do: func() (any, error) { return nil, w.blobs.archive(a.Gang) }, done: func(_ any, err error) coordinator.Input {
-			return coordinator.GangArchived{Gang: a.Gang.ID, Err: err}
+	case msg.ArchiveGang:
+		wr.call("gang/"+string(a.Gang.ID), &job{to: atBlobs, do: func() (any, error) { return nil, w.blobs.archive(a.Gang) }, done: func(_ any, err error) msg.Input {
+			return msg.GangArchived{Gang: a.Gang.ID, Err: err}
 		}})
-	case coordinator.Answer:
+	case msg.Answer:
 		w.users.answered(wr.term, a)
-	case coordinator.Fault:
+	case msg.Fault:
 		w.broken("%s: %v", wr.agent, a.Err)
-	case coordinator.Note:
+	case msg.Note:
 		w.note("%s notes: %s %v", wr.agent, a.Text, a.Args)
-	case coordinator.Changed, coordinator.Measurement:
+	case msg.Changed, msg.Measurement:
 	default:
 		to, order := linkadapter.Order(a, "")
 		if order == nil {
@@ -239,7 +239,7 @@ type job struct {
 	begun  bool
 	to     place
 	do     func() (any, error)
-	done   func(any, error) coordinator.Input
+	done   func(any, error) msg.Input
 }
 
 // call makes a call after the last one of the same key. A job that is to be purged
@@ -268,7 +268,7 @@ func (wr *writer) beginCall(key string) {
 // try makes a call a few times before the core hears of a failure.
 func (wr *writer) try(key string, j *job, n int, wait time.Duration) {
 	call(wr.w, wr.agent, j.to, j.do, func(out any, err error) {
-		final := errors.Is(err, coordinator.ErrTemplate) || errors.Is(err, coordinator.ErrTemplateVersion) || errors.Is(err, coordinator.ErrPublished)
+		final := errors.Is(err, msg.ErrTemplate) || errors.Is(err, msg.ErrTemplateVersion) || errors.Is(err, msg.ErrPublished)
 		if err != nil && n < callTries && !final && !wr.over {
 			wr.after(wait, func() { wr.try(key, j, n+1, 2*wait) })
 			return

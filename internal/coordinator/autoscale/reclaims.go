@@ -1,0 +1,116 @@
+package autoscale
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// reclaimWindow is how long after a failure the loss of a node still explains it. A machine
+// that shuts down kills its ranks, and their peers fail, before it misses any heartbeat.
+const reclaimWindow = 30 * time.Second
+
+// Reclaims keeps spot reclaims and scale-in from spending the retries of gangs.
+type Reclaims struct {
+	step  *step.Step
+	gangs *gangs.Table
+	nodes *nodes.Registry
+	pools *Autoscaler
+
+	// recent are the failures on spot pools within reclaimWindow.
+	recent map[gang.ID]recentFailure
+}
+
+type recentFailure struct {
+	attempt int
+	members gang.Placement
+	until   time.Time
+}
+
+// NewReclaims returns a Reclaims for the pools of scaler.
+func NewReclaims(s *step.Step, table *gangs.Table, registry *nodes.Registry, scaler *Autoscaler) *Reclaims {
+	return &Reclaims{step: s, gangs: table, nodes: registry, pools: scaler, recent: make(map[gang.ID]recentFailure)}
+}
+
+// TakenNode names a pool node of the placement that is being taken away, or returns "".
+func (r *Reclaims) TakenNode(members gang.Placement) string {
+	if !r.pools.Enabled() {
+		return ""
+	}
+	for _, m := range members {
+		pool, o := r.pools.PoolOf(m.Node), r.nodes.Observe(m.Node)
+		if o.Removed && o.Name == "" && r.nodes.Listed() {
+			return m.Node // purged before this leader could learn its pool
+		}
+		if pool == nil {
+			continue
+		}
+		// Just after a failover no plugin is connected yet.
+		unreachable := o.Down || o.Removed || o.Silent || !o.Connected && r.step.Deciding()
+		// The Autoscaler drains a node, which makes it ineligible, before it deletes it.
+		if o.Noticed || unreachable && (pool.Spot || !o.Eligible) {
+			return r.nodes.Name(m.Node)
+		}
+	}
+	return ""
+}
+
+// Reclassify attributes a failure that would spend a retry to a reclaim, now or once one shows.
+func (r *Reclaims) Reclassify(g *gangs.Gang, kind failure.Kind, why string) (failure.Kind, string) {
+	if kind.Verdict().Response != failure.Retry {
+		return kind, why
+	}
+	if node := r.TakenNode(g.Members()); node != "" {
+		return failure.NodeReclaimed, gangs.ReclaimedWhy(node, why)
+	}
+	onSpot := func(m gang.Member) bool { p := r.pools.PoolOf(m.Node); return p != nil && p.Spot }
+	if slices.ContainsFunc(g.Members(), onSpot) {
+		r.watch(g)
+	}
+	return kind, why
+}
+
+func (r *Reclaims) watch(g *gangs.Gang) {
+	r.recent[g.ID()] = recentFailure{g.Attempt(), g.Members(), r.step.Now().Add(reclaimWindow)}
+}
+
+// Restore resumes the watch after a failover, when the pools of the nodes are not known yet.
+func (r *Reclaims) Restore(g *gangs.Gang) {
+	if g.State() == gang.Recovering && r.pools.Enabled() {
+		r.watch(g)
+	}
+}
+
+// MayRefund reports whether a gang that is out of retries may yet get one back.
+func (r *Reclaims) MayRefund(g *gangs.Gang) bool {
+	_, watched := r.recent[g.ID()]
+	return watched
+}
+
+// Review refunds the failures that reclaims now explain, and returns the recovering gangs
+// that it no longer watches.
+func (r *Reclaims) Review() (decided []*gangs.Gang) {
+	for _, id := range step.SortedKeys(r.recent) {
+		f, g := r.recent[id], r.gangs.Get(id)
+		node := r.TakenNode(f.members)
+		if node == "" && r.step.Now().Before(f.until) {
+			continue
+		}
+		delete(r.recent, id)
+		if g == nil || g.State().Terminal() {
+			continue
+		}
+		if node != "" {
+			r.gangs.Refund(g, f.attempt, node)
+		}
+		if g.State() == gang.Recovering {
+			decided = append(decided, g)
+		}
+	}
+	return decided
+}

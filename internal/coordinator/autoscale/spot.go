@@ -1,0 +1,70 @@
+package autoscale
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	onDemandSet = "on-demand"
+	restrictOp  = "restrict gangs to on-demand nodes" // names the operation in faults
+)
+
+// Enqueued restricts a gang until the next plan, before a free spot node can take it.
+func (a *Autoscaler) Enqueued(g scheduler.Gang) {
+	if at := g.Spec.DeadlineMillis; at > 0 && a.AvoidsSpot(a.step.Now(), time.UnixMilli(at), max(0, g.Spec.Estimate-g.Done)) {
+		a.restricted[g.ID] = true
+	}
+}
+
+// SpotSets returns the node sets to add to a gang's scheduler.Gang.Within.
+func (a *Autoscaler) SpotSets(id gang.ID) []string {
+	if !a.restricted[id] {
+		return nil
+	}
+	if a.spot == nil {
+		a.defineOnDemand()
+	}
+	return []string{onDemandSet}
+}
+
+func (a *Autoscaler) defineOnDemand() {
+	a.spot = make(map[string]bool)
+	for _, n := range a.engine.Cluster().Nodes() {
+		if n.Spot {
+			a.spot[n.ID] = true
+		}
+	}
+	a.engine.Report(scheduler.DefineSet{Name: onDemandSet, Nodes: step.SortedKeys(a.spot), Invert: true, Reason: "on-demand nodes, because its deadline is near"}, restrictOp)
+}
+
+func (a *Autoscaler) updateSpot(id string) {
+	n := a.engine.Cluster().Node(id)
+	switch spot := n != nil && n.Spot; {
+	case a.spot == nil || a.spot[id] == spot:
+	case spot:
+		a.spot[id] = true
+		a.engine.Report(scheduler.UpdateSet{Name: onDemandSet, Add: []string{id}}, restrictOp)
+	default:
+		delete(a.spot, id)
+		a.engine.Report(scheduler.UpdateSet{Name: onDemandSet, Remove: []string{id}}, restrictOp)
+	}
+}
+
+// restrict confines exactly these pending gangs.
+func (a *Autoscaler) restrict(ids []gang.ID) {
+	previous := a.restricted
+	a.restricted = make(map[gang.ID]bool, len(ids))
+	for _, id := range ids {
+		a.restricted[id] = true
+	}
+	for _, id := range slices.Concat(step.SortedKeys(previous), ids) {
+		if g := a.gangs.Get(id); g != nil && g.InEngine() && previous[id] != a.restricted[id] {
+			a.engine.Report(scheduler.Restrict{ID: id, Within: a.nodeSets(g)}, restrictOp)
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package autoscale
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/fleet/capacity"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// announce logs changed counts, and wakes the watchers of gangs whose wait has changed.
+func (a *Autoscaler) announce(previous, plan capacity.Plan) {
+	for i, p := range plan.Pools {
+		if i >= len(previous.Pools) || previous.Pools[i].Wanted != p.Wanted {
+			a.step.Note("planned pool size", "pool", p.Name, "wanted", p.Wanted, "ready", p.Ready, "reason", p.Reason)
+		}
+	}
+	for _, id := range step.SortedKeys(plan.Waits) {
+		if old, now := previous.Waits[id], plan.Waits[id]; old.Pool != now.Pool || old.Ready.IsZero() != now.Ready.IsZero() {
+			a.step.Notify(id)
+		}
+	}
+}
+
+// Explain says which nodes a pending gang waits for, or why none are ordered.
+func (a *Autoscaler) Explain(g *gangs.Gang, reason *gang.WaitReason) {
+	wait, needsNodes := a.Current().Waits[g.ID()]
+	if !needsNodes || reason.Code == gang.CodeHeld || reason.Code == gang.CodeQuota || reason.Code == gang.CodeVictims {
+		return // more nodes would not help
+	}
+	ordered, reserved, left := !wait.Ready.IsZero(), reason.StartsInMillis > 0, wait.Ready.Sub(a.step.Now())
+	switch {
+	case ordered && (!reserved || left.Milliseconds() <= reason.StartsInMillis):
+		*reason = gang.WaitReason{Code: gang.CodeProvisioning, Detail: wait.Reason}
+		if left <= time.Second { // the planner always expects a late node within a second
+			reason.Detail += ", but are taking longer than expected"
+		} else {
+			reason.StartsInMillis = left.Milliseconds()
+		}
+	case !reserved && reason.Code == gang.CodeCapacity: // the engine would blame unavailable nodes
+		reason.Detail = fmt.Sprintf("needs %d GPUs, but %s", g.SmallestSize(), wait.Reason)
+	default:
+		reason.Detail += "; " + wait.Reason
+	}
+}
+
+// Problems lists the problems of the pools for `gangd doctor`.
+func (a *Autoscaler) Problems() []gang.Condition {
+	out := append(a.Conditions(a.nodes.Name), a.templateConditions()...)
+	for i, plan := range a.Current().Pools {
+		if plan.Overdue == 0 && len(plan.Stuck) == 0 {
+			continue
+		}
+		if node := a.pausedBy(&a.Config().Pools[i]); node != "" {
+			out = append(out, gang.Condition{
+				Where:   "pool " + plan.Name,
+				Problem: fmt.Sprintf("node %s is initializing or draining in Nomad, which by default pauses the Autoscaler for the whole pool", node),
+				Remedy:  "set node_filter_ignore_init and node_filter_ignore_drain in the Autoscaler's target plugin",
+			})
+		}
+	}
+	return out
+}
+
+// templateConditions reports templates in use that allow neither a node nor a pool.
+func (a *Autoscaler) templateConditions() (out []gang.Condition) {
+	if !a.Enabled() || a.templateNodes.NodeCount() > 0 {
+		return nil // coordinator.View.Conditions covers clusters with nodes
+	}
+	for _, template := range a.templates.Names() {
+		if len(a.AllowedPools(a.templateNodes.Placement(template).Requirements)) == 0 {
+			out = append(out, gang.Condition{
+				Where:   "nomad",
+				Problem: fmt.Sprintf("no pool can supply nodes that meet the requirements of template %s", template),
+				Remedy:  "correct the template, or correct the pools and reload gangd",
+			})
+		}
+	}
+	return out
+}
+
+func (a *Autoscaler) pausedBy(pool *capacity.Pool) (node string) {
+	for _, id := range a.nodes.IDs() {
+		if o := a.nodes.Observe(id); o.Class == pool.NodeClass && !o.Removed && !o.Down && (o.Draining || !o.Ready) {
+			return a.nodes.Name(id)
+		}
+	}
+	return ""
+}
+
+// MaxGPUs counts the GPUs of the fixed nodes, and of every pool at its maximum.
+func (a *Autoscaler) MaxGPUs() (total int) {
+	for _, n := range a.engine.Cluster().Nodes() {
+		if a.PoolOf(n.ID) == nil {
+			total += len(n.GPUs)
+		}
+	}
+	for _, p := range a.Config().Pools {
+		total += p.Max * p.GPUs
+	}
+	return total
+}
+
+// AllLeaving reports whether scale-in or a spot notice is removing every live node.
+func (a *Autoscaler) AllLeaving() bool {
+	if !a.Enabled() || !a.nodes.Listed() {
+		return false
+	}
+	draining := make(map[string]bool)
+	for _, d := range a.Current().Drains {
+		draining[d.Node] = true
+	}
+	for _, id := range a.nodes.IDs() {
+		o := a.nodes.Observe(id)
+		if !o.Heard || o.Down || o.Removed {
+			continue
+		}
+		n := a.engine.Cluster().Node(id)
+		empty := n == nil || n.Used() == 0
+		// The Autoscaler drains a node, which makes it ineligible, before it deletes it.
+		if leaving := o.Noticed || empty && (draining[id] || !o.Eligible); !leaving || a.PoolOf(id) == nil {
+			return false
+		}
+	}
+	return true
+}

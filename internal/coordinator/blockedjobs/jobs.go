@@ -1,0 +1,169 @@
+// Package blockedjobs chooses the idle lanes that yield to blocked Nomad jobs.
+package blockedjobs
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/nodesets"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/feasibility"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+const (
+	// yieldInterval is how often lanes that have become idle are offered to blocked jobs.
+	yieldInterval = 10 * time.Second
+	// blockedJobsTTL outlasts the period at which Nomad's adapter repeats a list.
+	blockedJobsTTL = 90 * time.Second
+	// maxIdleLaneChecks bounds the groups that one report examines, because each visits every node.
+	maxIdleLaneChecks = 5
+)
+
+// Tracker chooses the idle lanes that yield to ordinary jobs.
+type Tracker struct {
+	step          *step.Step
+	engine        *feed.Engine
+	lanes         *lanes.Index
+	templateNodes *nodesets.Constrained
+
+	groups  []msg.BlockedGroup
+	expires time.Time
+	// next is the group whose turn it is. One is examined per tick, because that visits every node.
+	next   int
+	nextAt time.Time
+}
+
+// New returns a Tracker without blocked jobs.
+func New(s *step.Step, engine *feed.Engine, allLanes *lanes.Index, sets *nodesets.Constrained) *Tracker {
+	return &Tracker{step: s, engine: engine, lanes: allLanes, templateNodes: sets}
+}
+
+// Set replaces the blocked task groups. They expire unless the list is repeated.
+func (b *Tracker) Set(groups []msg.BlockedGroup) {
+	if len(b.groups) == 0 {
+		b.next, b.nextAt = 0, b.step.Now()
+	}
+	b.groups, b.expires = groups, b.step.Now().Add(blockedJobsTTL)
+}
+
+// Yield closes idle lanes where that lets Nomad place a blocked group.
+func (b *Tracker) Yield(closeIdle func(l *lanes.Lane, why string)) {
+	if b.step.Now().After(b.expires) {
+		b.groups = nil
+	}
+	if len(b.groups) == 0 || !b.step.Deciding() || b.step.Now().Before(b.nextAt) {
+		return
+	}
+	if b.next >= len(b.groups) {
+		b.next, b.nextAt = 0, b.step.Now().Add(yieldInterval)
+		return
+	}
+	group := &b.groups[b.next]
+	b.next++
+	for _, l := range b.victims(group) {
+		closeIdle(l, fmt.Sprintf("yielded to blocked Nomad job %s", group.Job))
+	}
+}
+
+// victims frees one allocation's worth on each of the nodes where that closes the fewest lanes.
+// Nodes that have room already count first, so a job that is blocked for some other reason
+// cannot empty one node after another.
+func (b *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
+	idle := make(map[string][]*lanes.Lane)
+	for _, l := range b.lanes.All() {
+		if l.State() == gang.LaneIdle && l.Gang() == "" {
+			idle[l.Node()] = append(idle[l.Node()], l)
+		}
+	}
+	if len(idle) == 0 || group.Count <= 0 {
+		return nil
+	}
+	var options [][]*lanes.Lane
+	checker := group.Requirements.Compile()
+	for _, n := range b.engine.Cluster().Nodes() {
+		p := b.templateNodes.Node(n.ID)
+		if p == nil || !n.Schedulable || checker.Unmet(p) != "" || group.MissingDevice(p) != nil {
+			continue
+		}
+		if lanes, fits := b.roomOn(n, group, idle[n.ID]); fits {
+			options = append(options, lanes)
+		}
+	}
+	slices.SortStableFunc(options, func(x, y []*lanes.Lane) int { return cmp.Compare(len(x), len(y)) })
+	return slices.Concat(options[:min(len(options), group.Count)]...)
+}
+
+// roomOn returns the idle lanes that must close for one allocation. It keeps the most recently used.
+func (b *Tracker) roomOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes.Lane) (victims []*lanes.Lane, fits bool) {
+	// To the engine, what idle lanes hold is free.
+	left, gpus := n.Left(cluster.Free), n.Free().Count()-group.GPUs()
+	if gpus < 0 || !n.Holds(left, group.Need) {
+		return nil, false
+	}
+	slices.SortStableFunc(idle, func(x, y *lanes.Lane) int { return y.IdleUntil().Compare(x.IdleUntil()) })
+	for _, l := range idle {
+		after := left.Less(n.Cost(b.templateNodes.Placement(l.Template()).Need))
+		if len(l.GPUs()) <= gpus && n.Holds(after, group.Need) {
+			left, gpus = after, gpus-len(l.GPUs())
+		} else {
+			victims = append(victims, l)
+		}
+	}
+	return victims, true
+}
+
+// Conditions reports the ordinary jobs that gangd keeps from being placed.
+func (b *Tracker) Conditions() []gang.Condition {
+	return slices.Concat(b.blockedByIdleLanes(), b.blockedByGrouping())
+}
+
+func (b *Tracker) blockedByIdleLanes() (out []gang.Condition) {
+	for i := range min(len(b.groups), maxIdleLaneChecks) {
+		group := &b.groups[i]
+		if lanes := b.victims(group); len(lanes) > 0 {
+			out = append(out, gang.Condition{
+				Where: "nomad",
+				Problem: fmt.Sprintf("job %s in namespace %s is blocked by idle lanes on nodes such as %s",
+					group.Job, group.Namespace, b.engine.Cluster().Node(lanes[0].Node()).Name),
+				Remedy: fmt.Sprintf("wait: gangd closes such lanes every %s", yieldInterval),
+			})
+		}
+	}
+	return out
+}
+
+// blockedByGrouping reports the jobs that only the grouping of GPUs keeps off gangd's nodes.
+func (b *Tracker) blockedByGrouping() (out []gang.Condition) {
+	for _, group := range b.groups {
+		if group.Exhausted || group.GPUs() == 0 {
+			continue
+		}
+		checker := group.Requirements.Compile()
+		for _, n := range b.engine.Cluster().Nodes() {
+			p := b.templateNodes.Node(n.ID)
+			if p == nil || checker.Unmet(p) != "" {
+				continue
+			}
+			d := group.MissingDevice(p)
+			shared := feasibility.Device{Name: "nvidia/gpu/" + gang.GPUBaseModel(n.Model), Count: len(n.GPUs)}
+			if d == nil || !shared.Satisfies(*d) && d.Name != "gangd/gpu" {
+				continue
+			}
+			out = append(out, gang.Condition{
+				Where: "nomad",
+				Problem: fmt.Sprintf("job %s in namespace %s is blocked: it asks for %d of device %q, which no device group of nodes such as %s offers",
+					group.Job, group.Namespace, d.Count, d.Name, n.Name),
+				Remedy: `set grouping = "shared" in gangd-device's config (Nomad 1.6.2 or later), and ask for "nvidia/gpu"; with grouping = "gpu" a job can only ask for one "gpu"`,
+			})
+			break
+		}
+	}
+	return out
+}

@@ -1,0 +1,217 @@
+package checkpoints
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// grace is the grace period of an attempt that ends once its state is saved, or at a deadline.
+type grace struct {
+	kind graceKind
+	stop scheduler.Stop
+	by   time.Time
+	lost *lanes.Lane
+	why  string
+}
+
+// graceKind decides what happens if the state is not saved in time.
+type graceKind int
+
+const (
+	graceDeadline  graceKind = iota // the GPUs are needed: the attempt is killed
+	gracePatient                    // nothing waits for the GPUs: it ends at a later checkpoint
+	graceStraggler                  // it is leaving a slow GPU: the move is abandoned
+	graceGPUFailed                  // a GPU of the lane grace.lost failed: the attempt fails
+	graceMaxRun                     // max_run is over: the gang fails
+)
+
+// is reports whether there is a grace period of the given kind.
+func (g *grace) is(kind graceKind) bool { return g != nil && g.kind == kind }
+
+// SaveAndStop carries out the engine's stop after a last checkpoint, if there is time for one.
+func (k *Manager) SaveAndStop(of *gangs.Gang, d scheduler.Stop) {
+	g := k.track(of)
+	patient := d.Cause == scheduler.Drained || d.Cause == scheduler.Maintained || d.Cause == scheduler.Resized && d.For == ""
+	if g.grace.is(graceMaxRun) && !patient && d.By.Before(g.grace.by) {
+		g.grace.by = d.By
+	}
+	if g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun) {
+		return // it is about to end anyway
+	}
+	g.grace = &grace{kind: graceDeadline, stop: d, by: d.By}
+	if patient {
+		g.grace.kind = gracePatient
+	}
+	if patient && g.CanSave() && g.Progress().Steps > 0 && g.FastestStep() >= g.Progress().Steps {
+		g.grace.by = k.step.Now().Add(g.Spec().StallTimeout())
+		return // all its steps are done: it ends sooner than it would elsewhere
+	}
+	if !g.CanSave() || !k.save(g, true) || !patient && g.savedBy(k.step.Now()).After(d.By) {
+		k.stopper.Preempt(of, d, scheduler.Hard)
+		return
+	}
+	if patient {
+		g.grace.by = g.saving.by
+	}
+}
+
+// endGrace stops an attempt whose last checkpoint is committed, or whose grace period has expired.
+func (k *Manager) endGrace(g *tracked, mode scheduler.Mode) {
+	switch g.grace.kind {
+	case graceGPUFailed:
+		k.stopper.Fail(g.Gang, failure.GPUFailed, g.grace.why, g.grace.lost)
+	case graceMaxRun:
+		k.FailAtMaxRun(g.Gang)
+	default:
+		k.stopper.Preempt(g.Gang, g.grace.stop, mode)
+	}
+}
+
+// savedBy estimates when the ordered checkpoint will be committed.
+func (g *tracked) savedBy(now time.Time) time.Time {
+	return now.Add(time.Duration(g.saving.step-g.FastestStep())*g.StepTime() + g.Spec().Checkpoint.Cost)
+}
+
+// CancelStop lets an attempt in its grace period continue, unless a GPU has failed or max_run is over.
+func (k *Manager) CancelStop(of *gangs.Gang) {
+	g := k.track(of)
+	if g.grace == nil || g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun) {
+		return
+	}
+	g.grace = nil
+	k.releaseRanks(g)
+}
+
+// releaseRanks ends the wait of a gang's ranks at the step that is being saved.
+func (k *Manager) releaseRanks(g *tracked) {
+	if s := g.saving; s != nil && s.hold {
+		s.hold = false
+		if g.Plain() { // its ranks wait for nothing
+			return
+		}
+		for _, l := range g.Lanes() {
+			k.step.Act(msg.SaveRun{To: l.Keeper(), Run: g.Run(), Step: s.step})
+		}
+	}
+}
+
+// InGrace reports whether the attempt ends after its next checkpoint.
+func (k *Manager) InGrace(g *gangs.Gang) bool { return k.track(g).grace != nil }
+
+// SavingAtMaxRun reports whether the attempt is in the grace period after max_run.
+func (k *Manager) SavingAtMaxRun(g *gangs.Gang) bool { return k.track(g).grace.is(graceMaxRun) }
+
+// Preemptors returns the gangs whose victims are still saving.
+func (k *Manager) Preemptors() map[gang.ID]bool {
+	out := make(map[gang.ID]bool)
+	for _, victim := range k.byGang {
+		if victim.grace != nil {
+			out[victim.grace.stop.For] = true
+		}
+	}
+	return out
+}
+
+// StopReason explains a stop with CauseStraggler or CauseSignalExit.
+func (k *Manager) StopReason(g *gangs.Gang) string { return k.track(g).grace.why }
+
+// LeaveStraggler stops an attempt after a checkpoint, and reports whether one could be ordered.
+func (k *Manager) LeaveStraggler(of *gangs.Gang, why string) bool {
+	g := k.track(of)
+	if !k.save(g, true) {
+		return false
+	}
+	g.grace = &grace{kind: graceStraggler, stop: scheduler.Stop{ID: g.ID(), Attempt: g.Attempt(), Cause: CauseStraggler},
+		by: k.step.Now().Add(g.Spec().StallTimeout()), why: "stopped to migrate off a straggler GPU: " + why}
+	return true
+}
+
+// GPUFailed fails an attempt. A checkpoint that is being uploaded gets LastSave to become durable first.
+func (k *Manager) GPUFailed(of *gangs.Gang, l *lanes.Lane, why string) {
+	g := k.track(of)
+	switch {
+	case g.grace.is(graceGPUFailed): // another GPU failed first
+	case k.Uploading(of) && g.State() == gang.Running:
+		g.grace = &grace{kind: graceGPUFailed, by: k.step.Now().Add(LastSave), lost: l, why: why}
+	default:
+		k.stopper.Fail(of, failure.GPUFailed, why, l)
+	}
+}
+
+const (
+	// CauseSignalExit ends an attempt whose program exited on a periodic checkpoint signal.
+	CauseSignalExit scheduler.Cause = "checkpoint_exit"
+	// CauseStraggler ends an attempt that migrates off a straggler GPU.
+	CauseStraggler scheduler.Cause = "slow"
+	// maxRunGrace is the least time for the last checkpoint after max_run.
+	maxRunGrace = 10 * time.Second
+	// MaxLastSave bounds a last checkpoint, so that a declared cost cannot extend max_run or a budget.
+	MaxLastSave = 15 * time.Minute
+	// maxRunStep bounds the further time in which a runner completes its current step.
+	maxRunStep = time.Minute
+	// longestInterval stands for no periodic checkpoints.
+	longestInterval = 365 * 24 * time.Hour
+)
+
+// Interrupted records that a rank has exited in response to a checkpoint signal.
+func (k *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
+	if g := k.track(k.gangs.Active(in.Run)); g != nil && l.Run() == in.Run && g.interruption == "" {
+		g.interruption = step.Clip("restarted: " + in.Message)
+	}
+}
+
+// restartInterrupted requeues an interrupted gang once its checkpoint has succeeded or
+// failed, and reports whether it did. That is not a failure of the gang.
+func (k *Manager) restartInterrupted(g *tracked) bool {
+	if g.interruption == "" || g.saving != nil {
+		return false
+	}
+	if g.grace == nil {
+		g.grace = &grace{kind: graceDeadline, stop: scheduler.Stop{Cause: CauseSignalExit}, why: g.interruption}
+	}
+	k.endGrace(g, g.stopMode())
+	return true
+}
+
+// signalInterval backs off the periodic signal for a program that exits on it: the
+// interval doubles with each such attempt. After one that saved nothing, the next
+// attempt gets no periodic signal, so that it can finish.
+func (g *tracked) signalInterval(every time.Duration) time.Duration {
+	for _, a := range g.Attempts() {
+		if a.Cause != string(CauseSignalExit) {
+			continue
+		}
+		if a.N == g.Attempt()-1 && a.Mode == string(scheduler.Hard) {
+			return longestInterval
+		}
+		every = 2 * min(every, longestInterval)
+	}
+	return every
+}
+
+// SaveAtMaxRun orders a last checkpoint, since periodic ones may be hours apart. It
+// reports whether the gang should wait for it.
+func (k *Manager) SaveAtMaxRun(of *gangs.Gang) bool {
+	g := k.track(of)
+	switch {
+	case !g.CanSave() || !g.Plain() && g.Spec().CheckpointRetention(gang.Failed) == 0:
+		return false
+	case g.mustStop() || g.grace.is(graceGPUFailed): // its last save has begun, and keeps its deadline
+		g.grace.kind = graceMaxRun
+		return true
+	}
+	g.grace = &grace{kind: graceMaxRun, by: k.step.Now().Add(min(g.StepTime(), maxRunStep) + min(max(maxRunGrace, g.Spec().Checkpoint.Cost), MaxLastSave))}
+	return k.save(g, true)
+}
+
+func (k *Manager) FailAtMaxRun(g *gangs.Gang) {
+	k.stopper.Fail(g, failure.Fatal, fmt.Sprintf("exceeded max_run of %s", g.Spec().MaxRun), nil)
+}

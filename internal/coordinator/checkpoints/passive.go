@@ -1,0 +1,125 @@
+package checkpoints
+
+import (
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Most training frameworks handle no signal, and save on a schedule of their own. For them the
+// leader keeps a checkpoint open until the program has saved, and then opens the next.
+
+const (
+	// firstLook is when an attempt is first checked for a signal handler and for saves of its own.
+	firstLook = 10 * time.Second
+
+	noCheckpointYet = "no checkpoint yet, so a preemption would lose all work: "
+)
+
+// passiveDue reports whether it is time to look for the program's own saves.
+func (g *tracked) passiveDue(now time.Time) bool {
+	return !g.passiveAt.IsZero() && !now.Before(g.passiveAt) && g.AllKeepers(gang.CapabilityCheckpointTrees)
+}
+
+// unrequested reports whether the members' new files are the program's own save.
+func (b *saveBarrier) unrequested() bool {
+	return b != nil && b.all(func(m *memberStatus) bool { return !m.Signalled || m.Unanswered })
+}
+
+// selfSaving reports whether the program is known to save on its own schedule.
+func (g *tracked) selfSaving() bool { return g.Newest() != nil && g.Newest().Unrequested }
+
+// noteOwnSave dates a checkpoint by the program's save, because it lacks the work since.
+func (k *Manager) noteOwnSave(g *tracked, at time.Time) {
+	k.noteSaved(g, at)
+	s, atStartup := g.saving, g.OwnCheckpoint() == nil && at.Sub(g.RunBegan()) < plainEvery
+	s.of.Unrequested = !atStartup || g.selfSaving()
+	if atStartup && s.barrier.passive {
+		g.startupStep = s.step
+	}
+}
+
+// schedulePassive arranges to collect the program's next own save at once, unless the gang sets an interval.
+func (g *tracked) schedulePassive(ended *saving, earliest time.Time) {
+	if ended.barrier.unrequested() && (g.Spec().Checkpoint.Every == 0 || g.Newest() == nil) {
+		g.passiveAt = earliest
+	}
+}
+
+// awaitOwnSave handles an open checkpoint for which no signal is pending. It reports whether
+// the barrier has nothing more to do.
+func (k *Manager) awaitOwnSave(g *tracked) bool {
+	s, b := g.saving, g.saving.barrier
+	if !s.hold && b.find(func(m *memberStatus) bool { return m.HasHandler }) != nil {
+		if g.saving = nil; g.warnedOfNoCheckpoint() { // the next periodic signal requests a save
+			k.gangs.CheckpointFailed(g.Gang, "")
+		}
+		return true
+	}
+	if !b.all(func(m *memberStatus) bool { return m.Idle }) {
+		return false
+	}
+	if g.Newest() == nil && g.CheckpointError() == "" && !g.warnedOfSlowFirstSave() {
+		k.gangs.CheckpointFailed(g.Gang, "%sthis is normal until the program first saves to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandler())
+	}
+	switch {
+	case g.grace != nil && !g.grace.is(gracePatient):
+		g.saving = nil
+		k.endGrace(g, g.stopMode())
+	case g.interruption != "":
+		g.saving = nil
+	default:
+		s.began = k.step.Now()
+		step.Postpone(&s.by, k.step.Now().Add(g.Spec().StallTimeout()))
+	}
+	return true
+}
+
+func (b *saveBarrier) missingHandler() string {
+	if m := b.find(func(m *memberStatus) bool { return m.Unhandled != "" }); m != nil {
+		return " (checkpoint_signal is not sent: " + m.Unhandled + ")"
+	}
+	return ""
+}
+
+func (g *tracked) warnedOfNoCheckpoint() bool {
+	return strings.HasPrefix(g.CheckpointError(), noCheckpointYet)
+}
+
+// warnOfSlowFirstSave says early what the first checkpoint waits for. It may yet succeed, so this is no error.
+func (k *Manager) warnOfSlowFirstSave(g *tracked, why string) {
+	if k.gangs.WarnOfCheckpoint(g.Gang, step.Clip(noCheckpointYet+why)); g.warnedOfNoCheckpoint() {
+		k.gangs.ClearCheckpointError(g.Gang)
+	}
+	k.step.Notify(g.ID())
+}
+
+func (g *tracked) warnedOfSlowFirstSave() bool {
+	return strings.HasPrefix(g.CheckpointWarning(), noCheckpointYet)
+}
+
+// stopMode describes the end of an attempt that has nothing more to save.
+func (g *tracked) stopMode() scheduler.Mode {
+	if g.OwnCheckpoint() != nil {
+		return scheduler.Graceful
+	}
+	return scheduler.Hard
+}
+
+// noteWarning shows the first member's warning. A busy member reports none, so only a
+// settled gang clears it.
+func (k *Manager) noteWarning(g *tracked) {
+	b, warning := g.saving.barrier, ""
+	if m := b.find(func(m *memberStatus) bool { return m.Warning != "" }); m != nil {
+		warning = step.Clip(m.Warning)
+	} else if g.warnedOfSlowFirstSave() || !b.all(func(m *memberStatus) bool { return m.Waiting == "" }) {
+		return
+	}
+	if warning != g.CheckpointWarning() {
+		k.gangs.WarnOfCheckpoint(g.Gang, warning)
+		k.step.Notify(g.ID())
+	}
+}

@@ -1,0 +1,290 @@
+package checkpoints
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	// orderLead allows for the latency of step reports and of the order. The step to save lies beyond it.
+	orderLead = 300 * time.Millisecond
+	// savePause is the pause after a checkpoint, as a multiple of its duration. It bounds the time spent saving.
+	savePause = 4
+	// LastSave bounds the wait for a checkpoint that was being uploaded when a GPU failed.
+	LastSave = time.Second
+	// saveAgain is the backoff after a failed save.
+	saveAgain = 5 * time.Second
+	// plainEvery is the default interval for a plain program, whose cost of saving is unknown.
+	plainEvery = time.Minute
+)
+
+type savePhase int
+
+const (
+	saveOrdered    savePhase = iota // some ranks have not reached the step
+	saveUploading                   // all have; their shards are becoming durable
+	saveCommitting                  // member 0 is writing the manifest
+)
+
+// saving is a checkpoint in progress.
+type saving struct {
+	phase   savePhase
+	step    int
+	hold    bool // the ranks wait at the step, because the attempt ends there
+	began   time.Time
+	by      time.Time
+	of      gang.Saved    // set once all ranks have completed the step
+	doneAt  time.Time     // when they had
+	shards  [][]msg.Shard // by member
+	barrier *saveBarrier  // for protocol "none"
+}
+
+// saveIfDue begins a periodic checkpoint, as often as savePause and the gang's interval allow.
+func (k *Manager) saveIfDue(g *tracked) {
+	if g.CanSave() && g.saving == nil && (g.grace == nil || g.grace.is(gracePatient)) && (!k.step.Now().Before(g.saveAt) || g.passiveDue(k.step.Now())) {
+		k.save(g, false)
+	}
+}
+
+// save orders a checkpoint at stepAhead. It reports false if there is no such step.
+func (k *Manager) save(g *tracked, hold bool) bool {
+	if hold && g.adoptSave() {
+		return true
+	}
+	step := g.stepAhead(k.step.Now())
+	if step == 0 {
+		return false
+	}
+	g.saving = &saving{
+		step: step, hold: hold, began: k.step.Now(), shards: make([][]msg.Shard, len(g.Lanes())),
+		by: k.step.Now().Add(time.Duration(step-g.FastestStep())*g.StepTime() + g.Spec().StallTimeout()),
+	}
+	if g.Plain() {
+		k.gangs.CountSave(g.Gang, step)
+		g.passiveAt = time.Time{}
+		g.saving.barrier = &saveBarrier{members: make([]*memberStatus, len(g.Lanes())), passive: !hold && k.step.Now().Before(g.saveAt)}
+		k.noteSaved(g, k.step.Now())
+	}
+	for _, l := range g.Lanes() {
+		k.step.Act(g.saveOrder(l))
+	}
+	return true
+}
+
+// saveEvery is the least time from one checkpoint to the next.
+func (g *tracked) saveEvery() time.Duration {
+	if g.Spec().Checkpoint == nil {
+		return 0
+	}
+	if !g.Plain() {
+		return g.Spec().Checkpoint.Every
+	}
+	return g.signalInterval(cmp.Or(g.Spec().Checkpoint.Every, plainEvery))
+}
+
+// stepAhead returns the first step that no rank will have completed when an order arrives, at most the
+// last step. It returns 0 before the first report and after the last step.
+func (g *tracked) stepAhead(now time.Time) int {
+	if g.Plain() {
+		if s := g.Newest(); s != nil { // a new leader may have found it since
+			return max(g.FastestStep(), s.Step) + 1
+		}
+		return g.FastestStep() + 1
+	}
+	if g.FastestStep() == 0 || g.FastestStep() >= g.Progress().Steps {
+		return 0
+	}
+	ahead := 1
+	if g.StepTime() > 0 {
+		under := min(now.Sub(g.SteppedAt()), g.StepTime()) // spent in the current step
+		ahead = max(1, int((under+orderLead+g.StepTime()-1)/g.StepTime()))
+	}
+	return min(g.FastestStep()+ahead, g.Progress().Steps)
+}
+
+// StepDone advances or begins a checkpoint after all ranks have completed a step.
+func (k *Manager) StepDone(of *gangs.Gang) {
+	g := k.track(of)
+	if s := g.saving; s != nil && s.phase == saveOrdered && g.Progress().Step >= s.step {
+		k.noteSaved(g, k.step.Now())
+	}
+	k.saveIfDue(g)
+}
+
+// noteSaved describes the checkpoint of the state at the given time.
+func (k *Manager) noteSaved(g *tracked, at time.Time) {
+	s := g.saving
+	s.phase, s.doneAt = saveUploading, k.step.Now()
+	s.of = gang.Saved{
+		Attempt: g.Attempt(), Step: s.step, Steps: g.Progress().Steps, At: gang.Millis(at), GPUs: g.Members().GPUs(),
+		RunMillis: k.engine.Done(g.ID(), at).Milliseconds(),
+		FileLists: g.Plain() && g.AnyKeeper(gang.CapabilityFileCheckpoints), Trees: g.Plain() && g.AnyKeeper(gang.CapabilityCheckpointTrees),
+	}
+}
+
+// savingOf returns a run's gang and its checkpoint in progress at the given step, or nil.
+func (k *Manager) savingOf(r msg.Run, step int) (*tracked, *saving) {
+	g := k.track(k.gangs.Active(r))
+	if g == nil || g.saving == nil || g.saving.step != step {
+		return nil, nil
+	}
+	return g, g.saving
+}
+
+// SaveMissed handles a rank that had already passed the ordered step. It orders a later one, until the deadline.
+func (k *Manager) SaveMissed(in msg.KeeperMissed) {
+	g := k.track(k.gangs.Active(in.Run))
+	if g == nil || g.saving == nil || in.Done < g.saving.step {
+		return
+	}
+	k.gangs.Stepped(g.Gang, in.Done, 0)
+	k.retrySave(g)
+}
+
+// ResendSave repeats a save for a keeper that has reconnected: the order or its answer may be lost.
+func (k *Manager) ResendSave(of *gangs.Gang, l *lanes.Lane) {
+	g := k.track(of)
+	switch s := g.saving; {
+	case s == nil:
+	case s.phase != saveCommitting && s.shards[l.Member()] == nil:
+		k.step.Act(g.saveOrder(l))
+	case s.phase == saveCommitting && l.Member() == 0:
+		k.retrySave(g)
+	}
+}
+
+// retrySave orders a failed checkpoint again, or abandons it.
+func (k *Manager) retrySave(g *tracked) {
+	old, patient := g.saving, g.grace.is(gracePatient)
+	if g.Plain() { // an immediate retry would fail too
+		g.saving, g.saveAt = nil, k.step.Now().Add(g.saveEvery())
+		g.schedulePassive(old, k.step.Now().Add(saveAgain))
+		if g.grace != nil && !patient {
+			k.endGrace(g, scheduler.Hard)
+		}
+		return
+	}
+	if k.step.Now().Before(old.by) && k.save(g, old.hold && !patient) {
+		g.saving.began, g.saving.by = old.began, old.by
+		return
+	}
+	g.saving, g.saveAt = nil, k.step.Now().Add(saveAgain)
+}
+
+// ShardsSaved records a member's shards. Once all are durable, it orders member 0 to commit them.
+func (k *Manager) ShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
+	g, s := k.savingOf(in.Run, in.Step)
+	if g == nil || l.Member() >= len(s.shards) || s.phase == saveCommitting {
+		return
+	}
+	s.shards[l.Member()] = in.Shards
+	if slices.ContainsFunc(s.shards, func(shards []msg.Shard) bool { return shards == nil }) {
+		return
+	}
+	if s.phase == saveOrdered { // the step has not been reported yet
+		k.noteSaved(g, k.step.Now())
+	}
+	s.phase = saveCommitting
+	g.writing = append(g.writing[max(0, len(g.writing)-gang.MaxSaved+1):], s.of)
+	k.step.Act(msg.CommitRun{
+		To: g.Lanes()[0].Keeper(), Run: in.Run, Fence: k.fence, Saved: s.of, Model: in.Model,
+		Shards: slices.Concat(s.shards...), AddOwn: len(s.shards[0]) == 0, Keep: g.Kept(),
+	})
+}
+
+// Committed applies the result of a commit. It counts even if another save was ordered since, or the attempt has stopped.
+func (k *Manager) Committed(in msg.KeeperCommitted) {
+	if g := k.track(k.gangs.OfRun(in.Run)); g != nil && !g.State().Terminal() {
+		if i := slices.IndexFunc(g.writing, func(s gang.Saved) bool { return s.Step == in.Step }); i >= 0 {
+			if in.Err == "" {
+				k.noteCommitted(g, g.writing[i])
+			}
+			g.writing = slices.Delete(g.writing, i, i+1)
+		}
+	}
+	g, s := k.savingOf(in.Run, in.Step)
+	if g == nil {
+		return
+	}
+	if in.Err != "" {
+		k.step.Note("checkpoint failed", "gang", g.ID(), "attempt", in.Run.Attempt, "step", in.Step, "error", in.Err)
+		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", in.Err)
+		k.retrySave(g)
+		return
+	}
+	g.saving = nil
+	k.gangs.ClearCheckpointError(g.Gang)
+	took := k.step.Now().Sub(s.doneAt)
+	k.estimator.Saved(g.Gang, took)
+	g.saveAt = k.step.Now().Add(savePause * took)
+	g.schedulePassive(s, k.step.Now().Add(max(saveAgain, savePause*took)))
+	step.Postpone(&g.saveAt, s.began.Add(g.saveEvery()))
+	k.engine.TellLater(scheduler.Saved{ID: g.ID(), Attempt: g.Attempt(), Done: time.Duration(s.of.RunMillis) * time.Millisecond})
+	k.step.Notify(g.ID())
+	if g.grace != nil && (s.hold || g.grace.is(gracePatient) || g.grace.is(graceGPUFailed)) {
+		k.endGrace(g, scheduler.Graceful)
+	}
+}
+
+func (k *Manager) noteCommitted(g *tracked, saved ...gang.Saved) {
+	k.gangs.Committed(g.Gang, saved...)
+	if len(saved) > 0 && g.warnedOfSlowFirstSave() {
+		k.gangs.WarnOfCheckpoint(g.Gang, "")
+	}
+}
+
+// Deadlines enforces the grace period and the stall timeout, and begins a checkpoint that is due.
+func (k *Manager) Deadlines(of *gangs.Gang) {
+	g := k.track(of)
+	k.advanceBarrier(g)
+	switch left := g.grace; {
+	case left == nil || k.step.Now().Before(left.by):
+	case left.kind == graceStraggler:
+		k.CancelStop(of) // a faster GPU is not worth losing the unsaved work
+	case left.kind == gracePatient:
+		k.releaseRanks(g)
+	default:
+		if g.saving != nil && g.mustStop() {
+			k.gangs.CheckpointFailed(of, "the last checkpoint did not complete within the grace period%s", g.saving.detail())
+		}
+		k.endGrace(g, scheduler.Hard)
+		return
+	}
+	if g.saving != nil && !k.step.Now().Before(g.saving.by) {
+		k.step.Note("checkpoint timed out", "gang", g.ID(), "attempt", g.Attempt(), "step", g.saving.step)
+		k.gangs.CheckpointFailed(of, "checkpoint save made no progress for %s (stall_timeout)%s", g.Spec().StallTimeout(), g.saving.detail())
+		g.saving, g.saveAt = nil, k.step.Now().Add(saveAgain)
+	}
+	if g.State() == gang.Running && !k.restartInterrupted(g) {
+		k.saveIfDue(g)
+	}
+}
+
+// Progressed extends the deadline of the save or restore that a lane is working on.
+func (k *Manager) Progressed(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
+	g := k.track(k.gangs.Active(in.Run))
+	if g == nil || l.Run() != in.Run {
+		return
+	}
+	deadline := k.step.Now().Add(g.Spec().StallTimeout())
+	if l.Prefetching() {
+		k.gangs.AwaitMembers(g.Gang, g.Spec().StallTimeout())
+	}
+	s := g.saving
+	if s == nil || s.shards[l.Member()] != nil {
+		return
+	}
+	step.Postpone(&s.by, deadline)
+	if g.grace.is(gracePatient) || g.grace.is(graceStraggler) { // no other gang waits for the GPUs
+		step.Postpone(&g.grace.by, deadline)
+	}
+	k.gangs.SaveProgressed(g.Gang)
+}

@@ -1,0 +1,77 @@
+package coordinator
+
+import (
+	"cmp"
+	"reflect"
+	"time"
+
+	"github.com/gangd/gangd/internal/check"
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/fleet/capacity"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Config configures the Core for one term.
+type Config struct {
+	// Rules configure the scheduler's engine.
+	Rules scheduler.Config
+	// Policy limits what tenants may submit.
+	Policy policy.Rules
+	Fence  gang.Fence
+	// Weights configures the distribution of pinned versions.
+	Weights weights.Settings
+	// Capacity has the pools with which the term begins.
+	Capacity capacity.Config
+	// RequiredCheck says when GPUs must pass a check.
+	RequiredCheck check.Requirement
+	// SealKey verifies the terms that keepers claim to have seen.
+	SealKey gang.SealKey
+	// ReadyTimeout is the default limit on the time from placement until all members are ready.
+	ReadyTimeout time.Duration
+	// BlobOutageTimeout is how long a result waits on its node for the blob store.
+	BlobOutageTimeout time.Duration
+	// Lease is how long a keeper that is not autonomous runs without any agent.
+	Lease time.Duration
+	// NodeTimeout is the lost_after of tiers that do not set it; 0 keeps their defaults.
+	NodeTimeout time.Duration
+	// LaneIdle is how long a lane stays open without a gang; 0 disables idle lanes.
+	LaneIdle time.Duration
+	// MaxQueue limits the queued gangs. MaxFinished limits the ended gangs that are not archived.
+	MaxQueue, MaxFinished int
+	// MaxOpening limits the lanes that Nomad has been asked for and has not placed; 0 is unlimited.
+	MaxOpening int
+	// Retention is how long ended gangs stay in the archive; 0 is forever.
+	Retention time.Duration
+	// Applied records each round of the engine. It may be nil.
+	Applied feed.Recorder
+}
+
+// Apply copies the reloadable settings into the configuration.
+func (cfg *Config) Apply(in msg.Reconfigure) {
+	cfg.Rules, cfg.Capacity = cfg.Rules.Reconfigured(in.Rules), in.Capacity
+	cfg.Policy = in.Policy
+	cfg.MaxQueue, cfg.MaxOpening = in.MaxQueue, in.MaxOpening
+	cfg.ReadyTimeout, cfg.BlobOutageTimeout = in.ReadyTimeout, in.BlobOutageTimeout
+}
+
+func (cfg *Config) readyTimeout(g *gangs.Gang) time.Duration {
+	return cmp.Or(g.Spec().ReadyTimeout, cfg.ReadyTimeout)
+}
+
+func (c *Core) reconfigure(in msg.Reconfigure) {
+	c.cfg.Apply(in)
+	c.pools.Reload(in.Capacity)
+	c.budgets.due = time.Time{}
+	defer c.budgets.enforce()
+	if reflect.DeepEqual(c.cfg.Rules, c.engine.Rules()) {
+		return
+	}
+	c.ledger.SetHalfLife(c.cfg.Rules.HalfLife)
+	c.engine.Report(scheduler.Reconfigure{Rules: c.cfg.Rules}, "reconfigure scheduler")
+	c.estimator.ReportLoads() // for models whose configured load is gone
+}

@@ -1,0 +1,59 @@
+package coordinator
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/coordinator/autoscale"
+	"github.com/gangd/gangd/internal/coordinator/caches"
+	"github.com/gangd/gangd/internal/coordinator/estimates"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/nodesets"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/coordinator/view"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// demand describes gangs to the engine, with their estimates, holds and node sets.
+type demand struct {
+	step          *step.Step
+	caches        *caches.Caches
+	budgets       *budgets
+	pools         *autoscale.Autoscaler
+	estimator     *estimates.Estimator
+	templateNodes *nodesets.Constrained
+	namedNodes    *nodesets.Named
+	forecasts     *view.Forecasts
+}
+
+// ForEngine returns the gang for its next attempt, with the current estimates.
+func (d *demand) ForEngine(g *gangs.Gang) scheduler.Gang {
+	out := g.ForEngine()
+	out.Spec, out.Held = d.estimator.Complete(g.Spec()), d.Held(g)
+	d.pools.Enqueued(out)
+	out.Within = d.nodeSets(g)
+	return out
+}
+
+// nodeSets names the node sets to which a gang is restricted.
+func (d *demand) nodeSets(g *gangs.Gang) []string {
+	cached := d.caches.Track(d.step.Now(), g.ID(), g.Spec())
+	return slices.Concat(cached, d.templateNodes.SetsOf(g.Spec()), d.namedNodes.SetsOf(g.ID(), g.Spec()), d.pools.SpotSets(g.ID()))
+}
+
+// Held reports whether the engine must not start a gang.
+func (d *demand) Held(g *gangs.Gang) bool { return g.Held() || d.budgets.blocks(g) || g.IsCheck() }
+
+// Arrived counts a gang as traffic when it first becomes eligible to start.
+func (d *demand) Arrived(g *gangs.Gang) {
+	d.forecasts.Arrived(d.ForForecast(g), d.step.Now())
+}
+
+// ForForecast is ForEngine without side effects, and so without the weights' node sets.
+func (d *demand) ForForecast(g *gangs.Gang) scheduler.Gang {
+	out := g.ForEngine()
+	out.Spec = d.estimator.Complete(g.Spec())
+	for _, r := range d.templateNodes.Restrictions(g.Spec()) {
+		out.Within = append(out.Within, r.Name)
+	}
+	return out
+}

@@ -1,0 +1,142 @@
+// Package estimates learns load, run and checkpoint times from gangs, and reports them to the engine.
+package estimates
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/coordinator/timings"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Estimator measures load, run, step and checkpoint times, and gives the engine those
+// that neither the operator nor the user has declared.
+type Estimator struct {
+	step   *step.Step
+	engine *feed.Engine
+
+	fence   gang.Fence
+	history *timings.History
+}
+
+// New returns an Estimator without history. fence is that of the current term.
+func New(s *step.Step, engine *feed.Engine, fence gang.Fence) *Estimator {
+	return &Estimator{step: s, engine: engine, fence: fence, history: timings.New(s.Writes())}
+}
+
+// Restore loads the stored history.
+func (e *Estimator) Restore(records []*timings.Record) {
+	e.history.Restore(records)
+	e.ReportLoads()
+}
+
+// ReportLoads reports all learned load and wake times to the engine.
+func (e *Estimator) ReportLoads() {
+	for _, class := range e.history.LoadClasses() {
+		e.reportLoad(class)
+		e.reportWake(class)
+	}
+}
+
+// Expire forgets the history that is older than before.
+func (e *Estimator) Expire(before time.Time) { e.history.Expire(before) }
+
+// Complete returns the specification with learned values for the times that it omits.
+func (e *Estimator) Complete(spec *gang.Spec) *gang.Spec { return e.history.Complete(spec) }
+
+// Loaded records a lane's load once it has accepted a run. Only then is it known whether
+// its ranks speak the runner protocol, without which no weights stay loaded.
+func (e *Estimator) Loaded(g *gangs.Gang, took time.Duration) {
+	if took > 0 && !g.Plain() {
+		e.observe(g, timings.Load, took)
+		e.reportLoad(timings.LoadClass(g.Spec()))
+	}
+}
+
+// Woke records the time that a lane took to move its model from host RAM to the GPUs.
+func (e *Estimator) Woke(l *lanes.Lane, took time.Duration) {
+	class := timings.LoadClass(&gang.Spec{Model: l.Model(), Template: l.Template()})
+	e.record(class, timings.Wake, took)
+	e.reportWake(class)
+}
+
+// Restored measures a restore once the first step is done. step is that step's duration.
+func (e *Estimator) Restored(g *gangs.Gang, step time.Duration) {
+	if g.Resumed() != nil && g.Times().Ready != 0 && g.Fence() == e.fence {
+		e.observe(g, timings.Restore, max(0, e.step.Now().Sub(time.UnixMilli(g.Times().Ready))-step))
+	}
+}
+
+// Saved records the duration of a checkpoint, and the gang's step time.
+func (e *Estimator) Saved(g *gangs.Gang, took time.Duration) {
+	if g.Plain() {
+		return // the wait for a plain program's files does not predict an urgent save
+	}
+	e.observe(g, timings.Save, took)
+	if g.StepTime() > 0 {
+		e.observe(g, timings.Step, g.StepTime())
+	}
+}
+
+// Succeeded measures a run, and reports whether that gave its class a first estimate.
+func (e *Estimator) Succeeded(g *gangs.Gang) bool {
+	class := timings.ClassOf(g.Spec())
+	before := e.history.Estimate(class)
+	if done := e.engine.Done(g.ID(), e.step.Now()); done > 0 {
+		e.observe(g, timings.Run, done)
+	}
+	return before == 0 && e.history.Estimate(class) > 0
+}
+
+func (e *Estimator) observe(g *gangs.Gang, kind timings.Kind, took time.Duration) {
+	if g.Spec().Overrides != nil || g.Spec().Warmup {
+		return // a custom command or a warm-up says nothing about other gangs
+	}
+	class := timings.ClassOf(g.Spec())
+	if kind == timings.Load {
+		class = timings.LoadClass(g.Spec())
+	}
+	e.record(class, kind, took)
+}
+
+func (e *Estimator) record(class timings.Class, kind timings.Kind, took time.Duration) {
+	if evicted := e.history.Observe(class, kind, took, e.step.Now()); evicted.Model != "" && evicted.Tenant == "" {
+		e.reportLoad(evicted)
+		e.reportWake(evicted)
+	}
+}
+
+// reportLoad updates the engine only on a noticeable change, because that visits every gang.
+func (e *Estimator) reportLoad(class timings.Class) {
+	key, load := gang.LoadKey(class.Model, class.Template), e.history.Load(class)
+	if load <= gang.LaneOpenTime {
+		load = 0 // covered by the assumed cost of opening a lane
+	}
+	if e.engine.Model(class.Model).Load > 0 || !timings.Differs(e.engine.Load(key), load) {
+		return
+	}
+	if err := e.engine.Tell(scheduler.ModelLoad{Model: key, Load: load}); err != nil {
+		e.step.Fault("report load time to scheduler: %w", err)
+		return
+	}
+	e.step.Note("updated model load time", "model", class.Model, "template", cmp.Or(class.Template, class.Model), "load", load.Round(time.Millisecond))
+}
+
+// reportWake is like reportLoad. A first sample always counts, because the engine reads 0 as unknown.
+func (e *Estimator) reportWake(class timings.Class) {
+	key, wake := gang.LoadKey(class.Model, class.Template), e.history.Wake(class)
+	known := e.engine.Wake(key)
+	if e.engine.Model(class.Model).Wake > 0 || (known == 0) == (wake == 0) && !timings.Differs(known, wake) {
+		return
+	}
+	if err := e.engine.Tell(scheduler.ModelWake{Model: key, Wake: wake}); err != nil {
+		e.step.Fault("report wake time to scheduler: %w", err)
+		return
+	}
+	e.step.Note("updated model wake time", "model", class.Model, "template", cmp.Or(class.Template, class.Model), "wake", wake.Round(time.Millisecond))
+}

@@ -1,0 +1,48 @@
+package coordinator
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// The intervals and limits that the tests expect of each package.
+const (
+	planInterval  = 2 * time.Second  // autoscale
+	yieldInterval = 10 * time.Second // blockedjobs
+	maxLeaving    = 10_000           // retention
+	maxWhy        = 500              // step
+
+	// checkpoints
+	dropAgain        = time.Minute
+	firstLook        = 10 * time.Second
+	longestInterval  = 365 * 24 * time.Hour
+	maxRetained      = 1000
+	maxRunGrace      = 10 * time.Second
+	maxRunStep       = time.Minute
+	plainEvery       = time.Minute
+	retainedInterval = time.Minute
+	saveAgain        = 5 * time.Second
+
+	// checks
+	checkSweepEvery = time.Minute
+	firstCheckRetry = 15 * time.Second
+
+	// gangs
+	keptInterval         = 5 * time.Second
+	maxReordered         = gang.MaxBatch - 10
+	maxRequestedVersions = 8
+	promptYield          = 700 * time.Millisecond
+	publishWithin        = 24 * time.Hour
+
+	// lanes
+	closeWithin          = time.Minute
+	preloadBackoff       = 10 * time.Second
+	reconnectGrace       = 3 * time.Second
+	saveUtilizationAfter = 10 * time.Minute
+	variableGrace        = 10 * time.Second
+
+	// liveness
+	maxOutageDelay      = 30 * time.Minute
+	outageCheckInterval = time.Second
+)

@@ -1,0 +1,164 @@
+// Package feed batches events for the scheduler's engine, and records each round of decisions.
+package feed
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Engine batches the events of a step, so that the scheduler decides once on all of them and the
+// recorder sees exactly the same events.
+type Engine struct {
+	*scheduler.Engine
+	step   *step.Step
+	record Recorder // may be nil
+
+	taken    scheduler.Together // the events since the last decision
+	refusals []error            // the result of each Tell since then, including nil
+	deferred []scheduler.Event  // pending events of TellLater
+	version  msg.EngineVersion
+}
+
+// Recorder receives the events of one round, and what the engine decided and refused.
+type Recorder func(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error)
+
+// New returns the feed of a new engine.
+func New(s *step.Step, rules scheduler.Config, record Recorder) *Engine {
+	return &Engine{Engine: scheduler.New(rules), step: s, record: record}
+}
+
+// Tell applies an event to the engine's cluster at once, and returns what the engine refused. Decisions wait for Conclude.
+func (f *Engine) Tell(ev scheduler.Event) error {
+	f.TellDeferred()
+	refused := f.Take(ev, f.step.Now())
+	if all, together := ev.(scheduler.Together); together {
+		f.taken = append(f.taken, all...)
+	} else {
+		f.taken = append(f.taken, ev)
+	}
+	f.refusals = append(f.refusals, refused)
+	return refused
+}
+
+// Report is Tell for an event that must not be refused. The format describes it in a fault.
+func (f *Engine) Report(ev scheduler.Event, format string, args ...any) {
+	if err := f.Tell(ev); err != nil {
+		f.step.Fault("%s: %w", fmt.Sprintf(format, args...), err)
+	}
+}
+
+// ReportIfKnown is Report for an event whose subject the engine may have forgotten.
+func (f *Engine) ReportIfKnown(ev scheduler.Event, format string, args ...any) {
+	if err := f.Tell(ev); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
+		f.step.Fault("%s: %w", fmt.Sprintf(format, args...), err)
+	}
+}
+
+// TellLater defers an event until the next other event or tick. It suits checkpoints and progress,
+// which are frequent and not urgent: they cause at most one decision per tick.
+func (f *Engine) TellLater(ev scheduler.Event) { f.deferred = append(f.deferred, ev) }
+
+// TellDeferred applies the pending events of TellLater.
+func (f *Engine) TellDeferred() {
+	deferred := f.deferred
+	f.deferred = nil
+	for _, ev := range deferred {
+		f.Report(ev, "report to scheduler")
+	}
+}
+
+// Undecided reports whether there are events since the last decision.
+func (f *Engine) Undecided() bool { return len(f.refusals) > 0 }
+
+// Conclude runs the engine and records the round.
+func (f *Engine) Conclude() []scheduler.Decision {
+	decisions := f.Decide()
+	if f.record != nil {
+		f.record(oneEvent(f.taken), f.step.Now(), decisions, errors.Join(f.refusals...))
+	}
+	f.version.Decisions++
+	if slices.ContainsFunc(f.taken, f.joinedQueue) {
+		f.version.Joins++
+	}
+	f.taken, f.refusals = nil, nil
+	return decisions
+}
+
+func (f *Engine) joinedQueue(ev scheduler.Event) bool {
+	switch ev := ev.(type) {
+	case scheduler.Submit:
+		return !ev.Gang.Held && f.Waits(ev.Gang.ID)
+	case scheduler.Hold:
+		return !ev.Held && f.Waits(ev.ID)
+	}
+	return false
+}
+
+func oneEvent(all scheduler.Together) scheduler.Event {
+	if len(all) == 1 {
+		return all[0]
+	}
+	return all
+}
+
+// AdvanceClock triggers a decision if one of the engine's timers has expired.
+func (f *Engine) AdvanceClock() {
+	if at, ok := f.Next(); ok && f.step.Deciding() && !f.step.Now().Before(at) {
+		f.Report(scheduler.Tick{}, "advance scheduler clock")
+	}
+}
+
+// Ending reports that an attempt's GPUs will be free soon.
+func (f *Engine) Ending(r msg.Run) {
+	f.ReportIfKnown(scheduler.Ending{ID: r.Gang, Attempt: r.Attempt}, "report gang stop to scheduler") // unknown: all its GPUs are free
+}
+
+// UUIDs returns the GPUs of a placed member, in rank order.
+func (f *Engine) UUIDs(m gang.Member) []string {
+	out := make([]string, 0, len(m.GPUs))
+	n := f.Cluster().Node(m.Node)
+	for _, index := range m.GPUs {
+		for _, g := range n.GPUs {
+			if g.Index == index {
+				out = append(out, g.UUID)
+			}
+		}
+	}
+	return out
+}
+
+// AddPlaceholder adds a node that is known only from restored lanes.
+func (f *Engine) AddPlaceholder(id string) {
+	spec := cluster.Spec{ID: id, Domains: make([]string, len(f.Rules().Levels)), State: cluster.NodeUnknown, Why: "not yet reported by Nomad"}
+	f.Report(scheduler.NodeSet{Node: spec}, "restore node %s", id)
+}
+
+// Tier returns the configuration of a tier, or the zero value.
+func (f *Engine) Tier(name string) scheduler.Tier {
+	for _, t := range f.Rules().Tiers {
+		if t.Name == name {
+			return t
+		}
+	}
+	return scheduler.Tier{}
+}
+
+// Model returns the configuration of a model, or the zero value.
+func (f *Engine) Model(name string) scheduler.Model {
+	for _, m := range f.Rules().Models {
+		if m.Name == gang.ModelName(name) {
+			return m
+		}
+	}
+	return scheduler.Model{}
+}
+
+func (f *Engine) Version() msg.EngineVersion { return f.version }

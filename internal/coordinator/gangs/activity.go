@@ -1,0 +1,103 @@
+package gangs
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/coordinator/telemetry"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// maxLastLines members are quoted in a hang's message, each with up to maxLastLine bytes.
+	maxLastLines = 3
+	maxLastLine  = 110
+)
+
+// ObserveActivity records output or file activity of a plain program, for hang detection.
+func (t *Table) ObserveActivity(l *lanes.Lane, in msg.KeeperActivity) {
+	if in.Storing {
+		t.Transferring(l, in.Run)
+	}
+	g := t.Active(in.Run)
+	if g == nil || l.Run() != in.Run || g.spec.Timeouts.Step == 0 {
+		return
+	}
+	t.Watch(g).Active(t.step.Now())
+	if in.LastLine != "" {
+		if g.lastLines == nil {
+			g.lastLines = make(map[int]string)
+		}
+		g.lastLines[l.Member()] = fmt.Sprintf("rank %d: %q", in.Rank, step.Elide(in.LastLine, maxLastLine))
+	}
+}
+
+// ReportsActivity reports whether silence means that the program is silent. Older keepers report nothing.
+func (g *Gang) ReportsActivity() bool {
+	return g.plain && g.spec.Timeouts.Step > 0 && g.AllKeepers(gang.CapabilityCheckpointTrees)
+}
+
+// LastOutput quotes what the first members last printed.
+func (g *Gang) LastOutput() string {
+	var lines []string
+	for member := range g.lanes {
+		if line := g.lastLines[member]; line != "" && len(lines) < maxLastLines {
+			lines = append(lines, line)
+		}
+	}
+	if len(lines) == 0 {
+		return "no rank has printed anything; if the program starts slowly, set start_timeout"
+	}
+	return "last output: " + strings.Join(lines, ", ")
+}
+
+// GPUWatch returns the attempt's GPU telemetry, and creates it on first use.
+func (t *Table) GPUWatch(g *Gang) *telemetry.Watch {
+	if g.gpus == nil {
+		g.gpus = telemetry.NewWatch(len(g.lanes))
+	}
+	return g.gpus
+}
+
+// Transferring suspends idle detection while a member writes or transfers a checkpoint or result.
+func (t *Table) Transferring(l *lanes.Lane, run msg.Run) {
+	if g := t.Active(run); g != nil && l.Run() == run {
+		t.GPUWatch(g).Excuse(t.step.Now())
+	}
+}
+
+// ShownIdle is how long the GPUs have been idle, or 0 for the short pauses that every gang has.
+func (g *Gang) ShownIdle(now time.Time) time.Duration {
+	if idle := g.gpus.Idle(now); idle >= gang.MinIdleTimeout {
+		return idle
+	}
+	return 0
+}
+
+func (g *Gang) GPUActivity(now time.Time) (a gang.GPUActivity) {
+	for i := range g.lanes {
+		a = a.Plus(g.gpus.Member(now, i).Activity())
+	}
+	if g.ShownIdle(now) > 0 {
+		a.Idle = a.Measured
+	}
+	return a
+}
+
+// Sampled reports whether the attempt's GPUs are being watched.
+func (g *Gang) Sampled() bool { return g.gpus != nil }
+
+// Telemetry is the current total of all members, or nil.
+func (g *Gang) Telemetry(now time.Time) *gang.Telemetry { return g.gpus.Total(now) }
+
+// MemberTelemetry is that of one member.
+func (g *Gang) MemberTelemetry(now time.Time, i int) *gang.Telemetry {
+	return g.gpus.Member(now, i).Total
+}
+
+// IdleWarned reports whether a warning of the idle timeout is in force.
+func (g *Gang) IdleWarned(now time.Time) bool { return g.gpus.Warned() && g.gpus.Idle(now) != 0 }

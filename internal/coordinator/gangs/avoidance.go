@@ -1,0 +1,81 @@
+package gangs
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const avoidanceSweepEvery = 5 * time.Second
+
+// Avoid notes a node on which the current attempt failed. What that means for the next attempt is
+// decided in learnFromAttempt, once the cause is final.
+func (t *Table) Avoid(g *Gang, node string) {
+	t.edit(g).Avoid = gang.AddAvoided(g.rec.Avoid, node)
+	if !slices.Contains(g.blamed, node) {
+		g.blamed = append(g.blamed, node)
+	}
+}
+
+// learnFromAttempt updates the node preferences of a gang that is being requeued.
+func (q *Queue) learnFromAttempt(g *Gang) {
+	suspicion, nodes := g.failure.Verdict().Suspicion, g.blamed
+	switch {
+	case g.failure == failure.NodeUnreachable:
+		q.gangs.edit(g).Exonerate()
+		nodes = nil
+	case g.failure == "": // Nomad preempted it
+		suspicion = gang.Unfit
+	case g.failure == failure.RanksStalled && len(nodes) == 0:
+		nodes = someNodes(g.rec.Members, g.rec.Attempt)
+	}
+	for _, node := range nodes {
+		q.gangs.edit(g).FailedOn(node, suspicion, q.step.Now())
+	}
+	g.blamed = nil
+	q.trackAvoidance(g)
+}
+
+// someNodes picks the nodes to leave after a failure without a culprit. A wide gang leaves
+// other ones after each attempt.
+func someNodes(p gang.Placement, attempt int) (nodes []string) {
+	n := min(len(p), gang.MaxAvoided/2)
+	for i := range n {
+		nodes = append(nodes, p[(attempt*n+i)%len(p)].Node)
+	}
+	return nodes
+}
+
+func (q *Queue) trackAvoidance(g *Gang) {
+	if len(g.rec.Avoid) > 0 {
+		q.avoiding[g.rec.ID] = g
+	}
+}
+
+// ExpireAvoidance drops expired node preferences, and resubmits the queued gangs that gain nodes.
+func (q *Queue) ExpireAvoidance() {
+	if q.step.Now().Sub(q.avoidanceSwept).Abs() < avoidanceSweepEvery {
+		return
+	}
+	q.avoidanceSwept = q.step.Now()
+	for _, id := range step.SortedKeys(q.avoiding) {
+		g := q.avoiding[id]
+		if g.rec.State.Terminal() || len(g.rec.Avoid) == 0 {
+			delete(q.avoiding, id)
+			continue
+		}
+		r := g.rec
+		changed, relaxed := r.ExpireAvoidance(q.step.Now())
+		if changed {
+			q.step.Reserve()
+			*q.gangs.edit(g) = r
+		}
+		if relaxed && g.inEngine {
+			q.Dequeue(g)
+			q.enqueue(g)
+		}
+	}
+}

@@ -1,0 +1,117 @@
+package gangs
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// New returns a candidate for acceptance. Shape, AssignUser, Inherit and Expand complete it in memory,
+// and Queue.Add stores it.
+func New(spec gang.Spec, seq uint64, now time.Time) *Gang {
+	spec.Version = gang.SchemaVersion
+	spec.Model = cmp.Or(spec.Model, spec.Template) // the model is never unnamed
+	id := gang.NewID(spec.Name, gang.Unique(seq))
+	if spec.Video != "" {
+		id = spec.GangOfVideo()
+	}
+	return &Gang{spec: &spec, storage: storageNew, rec: gang.Record{
+		Version: gang.SchemaVersion, ID: id, State: gang.Queued, Seq: seq,
+		Tenant: spec.Tenant, Tier: spec.Tier, Template: spec.Template,
+		GPUs: spec.GPUs, Accepted: gang.Millis(now),
+	}}
+}
+
+// Inherit gives a new gang the checkpoints that its resume_from names.
+func (t *Table) Inherit(g *Gang) error {
+	id := g.ResumeFrom()
+	if id == "" {
+		return nil
+	}
+	source := t.Get(id)
+	// Another tenant's gang gets the same answer as one that does not exist.
+	owned := source != nil && source.rec.Tenant == g.rec.Tenant
+	switch {
+	case owned && !source.rec.State.Terminal():
+		return gang.RefuseField("resume_from", "gang %s is still %s; wait until it has ended", id, source.rec.State)
+	case owned && source.rec.RetainedUntil != 0 && source.rec.Unlisted != 0:
+		return fmt.Errorf("the checkpoints of gang %s have not been listed yet: retry, or check the blob store: %w", id, gang.ErrNotNow)
+	case !owned || source.rec.RetainedUntil <= gang.Millis(t.step.Now()) || len(source.rec.Saved) == 0:
+		return gang.RefuseField("resume_from", "tenant %q has no retained checkpoint of gang %s", g.rec.Tenant, id)
+	}
+	g.rec.Inherit(&source.rec)
+	g.resume()
+	return nil
+}
+
+// Shape fixes the GPUs per member of a gang that is being accepted.
+func (t *Table) Shape(g *Gang, perNode int) {
+	g.rec.PerNode, g.spec.GPUsPerNode = perNode, perNode
+}
+
+// AssignUser fixes the Unix user of a gang that is being accepted.
+func (t *Table) AssignUser(g *Gang, user gang.UnixUser) { g.spec.RunAs = user }
+
+// MaxSpecs bounds the gangs of one submission, so that their records and specifications fit one transaction.
+const MaxSpecs = gang.MaxBatch / 2
+
+// CheckCount refuses a submission that is empty or exceeds MaxSpecs.
+func CheckCount(specs []gang.Spec) error {
+	if len(specs) == 0 || len(specs) > MaxSpecs {
+		return gang.Refuse("a submission must contain 1 to %d gangs, got %d", MaxSpecs, len(specs))
+	}
+	return nil
+}
+
+// CheckSize refuses gangs whose records do not fit one transaction, and invalid or oversized pipelines.
+// Stored JSON can be larger than the request, because '<', '>' and '&' are escaped.
+func CheckSize(specs []gang.Spec) error {
+	size := 0
+	for _, s := range specs {
+		g := New(s, math.MaxUint64, time.UnixMilli(0))
+		g.rec.Accepted = math.MaxInt64
+		g.rec.PerNode, g.spec.GPUsPerNode = s.GPUs, s.GPUs // at most
+		alone := 0
+		if s.InPipeline() {
+			alone = elementBytes + referenceBytes*len(s.After)
+		}
+		for _, change := range (*storedGang)(g).creation() {
+			alone += len(change.Key) + len(change.Value)
+		}
+		if alone > gang.MaxBatchBytes {
+			return gang.NameRefused(s.Name, gang.RefuseField("params", "the stored gang is %d bytes, over the transaction limit of %d; put large inputs in the blob store",
+				alone, gang.MaxBatchBytes))
+		}
+		size += alone * s.Count()
+	}
+	if slices.ContainsFunc(specs, gang.Spec.InPipeline) {
+		return checkPipeline(specs, size)
+	}
+	if size > gang.MaxBatchBytes {
+		return gang.Refuse("the stored gangs total %d bytes, over the transaction limit of %d; submit fewer at a time, or put large inputs in the blob store",
+			size, gang.MaxBatchBytes)
+	}
+	return nil
+}
+
+const (
+	// maxPipelineBytes bounds how long one submission occupies the writer.
+	maxPipelineBytes = 8 << 20
+	// elementBytes and referenceBytes are the most that Expand adds to a gang, and to a dependency.
+	elementBytes, referenceBytes = 256, 24
+)
+
+func checkPipeline(specs []gang.Spec, bytes int) error {
+	if i, err := gang.Pipeline(specs).Check(); err != nil {
+		return gang.NameRefused(specs[i].Name, gang.Refuse("%v", err))
+	}
+	if bytes > maxPipelineBytes {
+		return gang.Refuse("the %d stored gangs total %d bytes, over the limit of %d; submit smaller arrays, or move large params to files",
+			gang.CountGangs(specs), bytes, maxPipelineBytes)
+	}
+	return nil
+}

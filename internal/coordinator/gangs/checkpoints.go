@@ -1,0 +1,140 @@
+package gangs
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func (g *Gang) ResumeFrom() gang.ID {
+	if g.spec.Checkpoint == nil {
+		return ""
+	}
+	return g.spec.Checkpoint.ResumeFrom
+}
+
+// NeedsCheckpoints reports whether the gang is unfinished, or retains its checkpoints.
+func (g *Gang) NeedsCheckpoints() bool { return !g.rec.State.Terminal() || g.rec.RetainedUntil != 0 }
+
+// CanSave reports whether the gang is running with checkpoints enabled.
+func (g *Gang) CanSave() bool { return g.spec.Checkpoint != nil && g.rec.State == gang.Running }
+
+// OwnCheckpoint returns the newest checkpoint if the current attempt has saved it, or nil.
+func (g *Gang) OwnCheckpoint() *gang.Saved {
+	if s := g.rec.Newest(); s != nil && s.Attempt == g.rec.Attempt {
+		return s
+	}
+	return nil
+}
+
+// CheckpointFailed records and returns why a save or restore failed. Repeated failures cost Consul nothing.
+func (t *Table) CheckpointFailed(g *Gang, format string, args ...any) string {
+	t.editLazily(g).CheckpointError = step.Clip(fmt.Sprintf(format, args...))
+	t.step.Notify(g.rec.ID)
+	return g.rec.CheckpointError
+}
+
+// ClearCheckpointError withdraws that error. The caller notifies watchers.
+func (t *Table) ClearCheckpointError(g *Gang) { t.editLazily(g).CheckpointError = "" }
+
+// WarnOfCheckpoint replaces the warning about the gang's checkpoints. The caller notifies watchers.
+func (t *Table) WarnOfCheckpoint(g *Gang, warning string) {
+	t.editLazily(g).CheckpointWarning = warning
+}
+
+// Committed adds checkpoints, given newest first. A gang that has not begun to run resumes from the newest.
+func (t *Table) Committed(g *Gang, saved ...gang.Saved) {
+	edit := t.editLazily
+	if len(saved) > 0 && (!g.rec.State.Placed() || g.rec.State == gang.Launching && g.rec.Times.Ready == 0) {
+		edit = t.edit
+		defer g.resume()
+	}
+	for _, s := range slices.Backward(saved) {
+		edit(g).Save(s)
+	}
+}
+
+// BeginListing returns the attempt whose checkpoints may be missing from the record: the current one,
+// unless an earlier one has yet to be listed.
+func (t *Table) BeginListing(g *Gang) msg.Run {
+	t.editLazily(g).Unlisted = cmp.Or(g.rec.Unlisted, g.rec.Attempt)
+	return msg.Run{Gang: g.rec.ID, Attempt: g.rec.Unlisted}
+}
+
+// Listed records that the record has all checkpoints.
+func (t *Table) Listed(g *Gang) {
+	r := t.editLazily(g) // a failover must not rewrite every running gang
+	if r.State != gang.Running {
+		r = t.edit(g)
+	}
+	r.Unlisted = 0
+	r.ReinstateRejected()
+}
+
+// CheckpointDamaged falls back to the checkpoint before s.
+func (t *Table) CheckpointDamaged(g *Gang, s gang.Saved) {
+	r := t.edit(g)
+	r.Unsave(s.Attempt, s.Step)
+	r.Rigid = false
+	g.resume()
+}
+
+// CheckpointVerified makes the checkpoint error the stop reason of an attempt.
+func (t *Table) CheckpointVerified(g *Gang, attempt int) {
+	r := t.edit(g)
+	if i := slices.IndexFunc(r.Attempts, func(a gang.Attempt) bool { return a.N == attempt }); i >= 0 {
+		r.Attempts = slices.Clone(r.Attempts) // copies of the record share it
+		r.Attempts[i].Why = r.CheckpointError
+	}
+}
+
+// DisableResizing confines a gang to the size at which it saved its checkpoint.
+func (t *Table) DisableResizing(g *Gang) { t.edit(g).Rigid = true }
+
+// CheckpointRejected records that a node refused the checkpoint, and reports whether that removed it.
+// Otherwise the gang tries another node.
+func (t *Table) CheckpointRejected(g *Gang, s gang.Saved, node string) (removed bool) {
+	r := t.edit(g)
+	if removed = r.Reject(s, node, slices.Contains(g.refusedNodes, node)); removed {
+		r.Rigid = false
+	} else {
+		t.Avoid(g, node)
+		g.failure = failure.CheckpointRejected
+	}
+	return removed
+}
+
+// RetainCheckpoints keeps the checkpoints of an ended gang for a time.
+func (t *Table) RetainCheckpoints(g *Gang, d time.Duration) {
+	r := t.edit(g)
+	r.RetainedUntil = gang.Millis(t.step.Now().Add(d))
+	r.ReinstateRejected()
+}
+
+// EndRetention allows the gang's checkpoints to be deleted.
+func (t *Table) EndRetention(g *Gang) { t.edit(g).RetainedUntil = 0 }
+
+// CheckpointsDeleted records that the blob store has none of an ended gang's checkpoints.
+func (t *Table) CheckpointsDeleted(g *Gang) {
+	r := t.edit(g)
+	r.Saves, r.Saved = false, nil
+}
+
+// InheritedFrom returns the gangs whose checkpoints another gang may still resume from.
+func (x *Index) InheritedFrom() map[gang.ID]bool {
+	sources := make(map[gang.ID]bool)
+	for _, g := range x.All() {
+		for _, s := range g.rec.Saved {
+			if s.FromGang != "" {
+				sources[s.FromGang] = true
+			}
+		}
+	}
+	return sources
+}

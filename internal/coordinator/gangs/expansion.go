@@ -1,0 +1,169 @@
+package gangs
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Expansion turns the checked specifications of one submission into gangs.
+type Expansion struct {
+	gangs *Index
+	in    msg.SubmitRequest
+	// blocks has an entry for each specification. That of an array has the array's ID.
+	blocks []*Gang
+
+	// archived holds the request's archived gangs under their own IDs and their arrays'.
+	archived map[gang.ID][]*gang.Status
+	// owners holds the tenants of the existing dependencies that have been checked.
+	owners map[gang.ID]string
+	// recalled holds the archived dependencies, which must return to Consul.
+	recalled map[gang.ID]*gang.Status
+}
+
+// NewExpansion prepares what Expand does, without changing the table.
+func (t *Table) NewExpansion(in msg.SubmitRequest, blocks []*Gang, keepFor time.Duration) *Expansion {
+	x := &Expansion{
+		gangs: &t.Index, in: in, blocks: blocks,
+		archived: make(map[gang.ID][]*gang.Status), owners: make(map[gang.ID]string), recalled: make(map[gang.ID]*gang.Status),
+	}
+	for _, id := range step.SortedKeys(in.Archived) {
+		s := in.Archived[id]
+		expired := keepFor > 0 && s.Times.Ended < gang.Millis(t.step.Now().Add(-keepFor)) // its outputs may be partly deleted
+		if expired || s.Spec == nil || !s.State.Terminal() || t.Get(id) != nil || t.IsDamaged(id) {
+			continue
+		}
+		x.archived[id] = []*gang.Status{&s}
+		if s.Array != nil {
+			x.archived[s.Array.ID] = append(x.archived[s.Array.ID], &s)
+		}
+	}
+	return x
+}
+
+// Expand replaces arrays with their elements, and references with IDs. Nothing changes on an error.
+// keepFor is the retention of the archive.
+func (t *Table) Expand(in msg.SubmitRequest, blocks []*Gang, keepFor time.Duration) ([]*Gang, error) {
+	if !slices.ContainsFunc(in.Specs, gang.Spec.InPipeline) {
+		return blocks, nil
+	}
+	x := t.NewExpansion(in, blocks, keepFor)
+	all, err := x.All()
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range step.SortedKeys(x.recalled) {
+		t.recall(x.recalled[id])
+	}
+	return all, nil
+}
+
+// recall copies an archived gang back to Consul for a new dependant.
+func (t *Table) recall(s *gang.Status) {
+	g := &Gang{rec: s.Record, spec: new(*s.Spec), storage: storageNew}
+	g.spec.Submission = nil // its idempotency key may be in use again
+	t.insert(g)
+	t.Keep(g)
+	t.step.Cut() // the specification and the record share a transaction
+	t.edit(g)
+}
+
+// All returns the gangs of the submission.
+func (x *Expansion) All() ([]*Gang, error) {
+	var all []*Gang
+	for _, block := range x.blocks {
+		all = append(all, block.elements()...)
+	}
+	for _, g := range all {
+		if err := x.bind(g); err != nil {
+			return nil, gang.NameRefused(g.spec.Name, err)
+		}
+	}
+	return all, nil
+}
+
+// elements returns the gangs of an array, or else g itself.
+func (g *Gang) elements() []*Gang {
+	indexes, limit, err := gang.ParseArray(g.spec.Array)
+	if err != nil {
+		return []*Gang{g}
+	}
+	out := make([]*Gang, len(indexes))
+	for i, index := range indexes {
+		e := *g
+		e.spec = new(*g.spec)
+		e.spec.Params = g.spec.ParamsAt(index)
+		e.rec.ID, e.rec.Seq = g.rec.ID.Element(index), g.rec.Seq+uint64(i)
+		e.rec.Array = &gang.ArrayElement{ID: g.rec.ID, Index: index, Size: len(indexes), MaxParallel: limit}
+		e.rec.Blocked = limit > 0 && i >= limit
+		e.rec.Saved = slices.Clone(g.rec.Saved)
+		e.resume()
+		out[i] = &e
+	}
+	return out
+}
+
+func (x *Expansion) bind(g *Gang) error {
+	if g.spec.InPipeline() {
+		g.rec.Version = gang.PipelineSchemaVersion
+	}
+	g.spec.After = slices.Clone(g.spec.After)
+	for i, d := range g.spec.After {
+		id, err := x.resolve(g, d)
+		if err != nil {
+			return err
+		}
+		g.spec.After[i].Gang, g.rec.Blocked = string(id), true
+	}
+	return nil
+}
+
+func (x *Expansion) resolve(g *Gang, d gang.Dependency) (gang.ID, error) {
+	own := 0
+	if g.rec.Array != nil {
+		own = g.rec.Array.Index
+	}
+	if at := gang.Pipeline(x.in.Specs).Find(d.Target()); at >= 0 {
+		if x.blocks[at].rec.Tenant != g.rec.Tenant {
+			return "", gang.RefuseField(d.Attribute(), "%q belongs to another tenant", d.Target())
+		}
+		return d.Resolve(x.blocks[at].rec.ID, own), nil
+	}
+	id := d.Resolve(gang.ID(d.Target()), own)
+	if _, checked := x.owners[id]; !checked {
+		x.owners[id] = x.claim(id)
+	}
+	if x.owners[id] == g.rec.Tenant {
+		return id, nil
+	}
+	if slices.ContainsFunc(x.in.Unarchived, func(id gang.ID) bool { return x.gangs.Get(id) == nil }) {
+		return "", fmt.Errorf("a dependency has just moved to the archive: %w", gang.ErrNotNow)
+	}
+	// Another tenant's gang gets the same answer as one that does not exist.
+	return "", gang.RefuseField(d.Attribute(), "tenant %q has no gang or array %s, or it has expired", g.rec.Tenant, id)
+}
+
+// claim notes the archived gangs of a dependency. It returns their tenant, or "" if any is missing.
+func (x *Expansion) claim(id gang.ID) (tenant string) {
+	group := x.gangs.group(id)
+	if len(group.gangs) > 0 {
+		tenant = group.gangs[0].rec.Tenant
+	}
+	for _, s := range x.archived[id] {
+		if s.ID != id {
+			group.size = s.Array.Size
+		}
+		tenant, x.recalled[s.ID] = s.Tenant, s
+	}
+	if len(group.gangs)+len(x.archived[id]) != group.size {
+		return ""
+	}
+	return tenant
+}
+
+// Archived returns the usable archived dependencies, by gang and array ID. The map must not be modified.
+func (x *Expansion) Archived() map[gang.ID][]*gang.Status { return x.archived }

@@ -1,0 +1,179 @@
+package gangs
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// causeState says whether the recorded cause of an attempt's end may still be corrected.
+type causeState int
+
+const (
+	causeKnown   causeState = iota
+	causeGuessed            // only a peer reported the lost rank
+	causeHang               // all ranks stalled; the culprit may show when they are stopped
+)
+
+// presumedProgress is the run time that counts as progress for a program that manages its own checkpoints.
+const presumedProgress = time.Hour
+
+// Fail applies the verdict on a failure to the gang's retries, backoff and node preferences, and returns the
+// states for Stop. of may be nil. The checkpoint at startupStep does not count as progress.
+func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, of *lanes.Lane, startupStep int) (next, target gang.State) {
+	verdict := kind.Verdict()
+	g.failure = kind
+	if verdict.AvoidNode && of != nil {
+		q.gangs.Avoid(g, of.Node())
+	}
+	next, pause := gang.Preempting, verdict.Pause
+	switch verdict.Response {
+	case failure.Retry:
+		q.gangs.spendRetry(g, verdict.Party, startupStep)
+		next, pause = gang.Recovering, gang.Pause(g.rec.Failures)
+	case failure.BackOff:
+		pause = max(pause, gang.Pause(kind.Streak(g.rec.Attempts)+1))
+	case failure.HoldTemplate:
+		if q.templates.Hold(g.rec.Template, why) {
+			q.FollowTemplate(g.rec.Template)
+		}
+	case failure.Fail:
+		next, target = gang.Stopping, gang.Failed
+	}
+	if pause > 0 {
+		q.gangs.BackOff(g, q.step.Now().Add(pause))
+	}
+	return next, target
+}
+
+// SuspectHang records that all ranks have stalled, so that their stop may reveal the culprit.
+func (t *Table) SuspectHang(g *Gang) { g.cause = causeHang }
+
+// PeerLost records that only a peer has reported the failure, so that a later report may correct the cause.
+func (t *Table) PeerLost(g *Gang) {
+	if g.rec.State == gang.Recovering {
+		g.cause = causeGuessed
+	}
+}
+
+// CauseGuessed reports whether the cause of the attempt's end may still be corrected.
+func (g *Gang) CauseGuessed() bool { return g.cause == causeGuessed }
+
+// BlameModel records that a switch failed because of the gang's model, and not of its lane.
+func (t *Table) BlameModel(g *Gang) { g.badModel = true }
+
+// invalidStart is where and when a node could not start a gang's template.
+type invalidStart struct {
+	node    string
+	attempt int
+}
+
+// TemplateRejected records that a node could not start the template. If another node or an earlier
+// attempt has failed in the same way, it returns that node.
+func (t *Table) TemplateRejected(g *Gang, node string) (first string, repeated bool) {
+	this := invalidStart{node, g.rec.Attempt}
+	g.firstInvalid = cmp.Or(g.firstInvalid, this)
+	return g.firstInvalid.node, g.firstInvalid != this
+}
+
+// DiscardResults records that the attempt's results are wrong from a step on, and drops its checkpoints since.
+func (t *Table) DiscardResults(g *Gang, from int) {
+	g.wrongFrom = max(1, from)
+	t.edit(g).UnsaveFrom(g.rec.Attempt, g.wrongFrom)
+}
+
+// PreviousFailure is the failure of the previous attempt. It is stored, so it survives a failover.
+func (g *Gang) PreviousFailure() failure.Kind {
+	for _, a := range slices.Backward(g.rec.Attempts) {
+		if a.N < g.rec.Attempt {
+			return failure.Kind(a.Failure)
+		}
+	}
+	return ""
+}
+
+// spendRetry counts a failure against infra_retries. Progress since the previous failure restores the
+// budget. Run time counts only if a node failed: a program that always crashes after a day must still end.
+func (t *Table) spendRetry(g *Gang, party gang.Party, startupStep int) {
+	r, step := t.edit(g), 0
+	if s := r.Newest(); s != nil {
+		step = s.Step
+	}
+	unmanaged := g.plain && g.spec.Checkpoint == nil && r.State == gang.Running
+	if step > r.FailedAtStep && step != startupStep || unmanaged && party == gang.PartyNode && t.step.Now().Sub(g.runBegan) >= presumedProgress {
+		r.Failures = 0
+	}
+	r.Failures++
+	r.FailedAtStep = step
+}
+
+// CorrectCause replaces the guessed cause of an attempt's end.
+func (t *Table) CorrectCause(g *Gang, l *lanes.Lane, kind failure.Kind, why string) {
+	g.cause, g.failure = causeKnown, kind
+	t.edit(g).Why = step.Clip(why)
+	t.RecordAttempt(g, g.rec.Why, l)
+}
+
+// Blame attributes the failure to a lane, whose node the gang then avoids.
+func (t *Table) Blame(g *Gang, l *lanes.Lane, why string) {
+	t.CorrectCause(g, l, failure.RunnerFailed, why)
+	t.Avoid(g, l.Node())
+}
+
+// Acquit replaces a guessed failure with a cause that costs no retry and no backoff.
+func (t *Table) Acquit(g *Gang, l *lanes.Lane, kind failure.Kind, why string) {
+	t.CorrectCause(g, l, kind, why)
+	t.edit(g).Failures--
+	t.BackOff(g, time.Time{})
+}
+
+// BlameHang blames a hang on the only lane that ignored the stop request: the others were waiting for it.
+func (t *Table) BlameHang(g *Gang) {
+	if g.cause != causeHang {
+		return
+	}
+	g.cause = causeKnown
+	stuck := slices.DeleteFunc(slices.Clone(g.lanes), func(l *lanes.Lane) bool { return !l.IgnoredStop() || l.Run() != g.Run() })
+	if len(stuck) == 1 && len(g.lanes) > 1 {
+		l := stuck[0]
+		t.Blame(g, l, fmt.Sprintf("%s; only the ranks of member %d on %s ignored the stop request", g.rec.Why, l.Member(), t.nodeName(l.Node())))
+	}
+}
+
+// Refund attributes a failed attempt to the reclaim of a node, and returns its retry.
+func (t *Table) Refund(g *Gang, attempt int, node string) {
+	i := slices.IndexFunc(g.rec.Attempts, func(a gang.Attempt) bool {
+		return a.N == attempt && a.Failure != "" && failure.Kind(a.Failure).Verdict().Response == failure.Retry
+	})
+	if i < 0 || g.rec.Failures == 0 {
+		return // a better explanation has refunded it already
+	}
+	rec := t.edit(g)
+	rec.Attempts = slices.Clone(g.rec.Attempts) // statuses share the slice
+	a := &rec.Attempts[i]
+	a.Failure, a.Party, a.Why = string(failure.NodeReclaimed), gang.PartyNode, ReclaimedWhy(node, a.Why)
+	rec.Failures--
+	if g.rec.Attempt == attempt && g.rec.State != gang.Stopping {
+		g.failure, g.cause, rec.Why = failure.NodeReclaimed, causeKnown, a.Why
+		t.BackOff(g, time.Time{})
+	}
+}
+
+// ReclaimedWhy is the stop reason of an attempt whose node was reclaimed.
+func ReclaimedWhy(node, symptom string) string {
+	return step.Clip(fmt.Sprintf("node %s was reclaimed: %s", node, symptom))
+}
+
+// BackOff delays the next attempt until the given time. A zero or past time ends the backoff.
+func (t *Table) BackOff(g *Gang, until time.Time) {
+	g.notBefore, t.edit(g).RestUntil = until, 0
+	if !until.IsZero() {
+		t.edit(g).RestUntil = gang.Millis(until)
+	}
+}

@@ -1,0 +1,178 @@
+// Package gangs owns the gangs: their records, attempts and indexes. A Gang and an Index only read. The
+// transitions are methods of Table, Queue and Publisher, and each stores what it changes.
+package gangs
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Gang is a gang: its record, its specification and the state of its current attempt.
+type Gang struct {
+	rec      gang.Record
+	spec     *gang.Spec
+	storage  storageState
+	specLost bool // its specification is lost: it cannot run again
+
+	notBefore time.Time // the end of the backoff after a failure
+	inEngine  bool      // it is in the engine's queue
+	// firstInvalid is zero until a node rejects the config, program or model of its template.
+	firstInvalid invalidStart
+	// firstStepCounted is set once the time to first step is measured, or was in an earlier term.
+	firstStepCounted bool
+
+	attempt
+}
+
+// Run names the current attempt.
+func (g *Gang) Run() msg.Run { return msg.Run{Gang: g.rec.ID, Attempt: g.rec.Attempt} }
+
+func (g *Gang) Workload() msg.Workload { return msg.Workload{Tier: g.rec.Tier, Tenant: g.rec.Tenant} }
+
+// QueuedFor is the time since the gang last became eligible to start.
+func (g *Gang) QueuedFor(now time.Time) time.Duration {
+	return max(0, now.Sub(time.UnixMilli(cmp.Or(g.rec.Times.Queued, g.rec.Accepted))))
+}
+
+func (g *Gang) IsCheck() bool { return len(g.spec.Checks) > 0 }
+
+// place orders the queued gangs of one tenant and tier.
+func (g *Gang) place() uint64 { return cmp.Or(g.rec.Order, g.rec.Seq) }
+
+// ForEngine describes the gang's next attempt to the engine.
+func (g *Gang) ForEngine() scheduler.Gang {
+	out := scheduler.Gang{
+		ID: g.rec.ID, Seq: g.place(), Attempt: g.rec.Attempt + 1, Spec: g.spec,
+		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true,
+	}
+	out.Avoid, out.Disfavor = g.rec.NodePreferences()
+	if g.resumed != nil {
+		out.Done = time.Duration(g.resumed.RunMillis) * time.Millisecond
+		if g.rec.Rigid {
+			out.Only = g.resumed.GPUs
+		}
+	}
+	return out
+}
+
+// SmallestSize is the fewest GPUs with which the gang can start.
+func (g *Gang) SmallestSize() int {
+	if only := g.ForEngine().Only; only > 0 {
+		return only
+	}
+	least := g.spec.GPUs
+	for _, size := range g.spec.Elastic {
+		least = min(least, size.GPUs)
+	}
+	return least
+}
+
+// ReadyTimeoutSetting names the setting that limits the start barrier, for error messages.
+func (g *Gang) ReadyTimeoutSetting() string {
+	if g.spec.ReadyTimeout > 0 {
+		return fmt.Sprintf("ready_timeout in the config of template %s", g.rec.Template)
+	}
+	return "start.ready_timeout in the agent configuration, or set ready_timeout in the template's config"
+}
+
+// RunTimeLeft is the remainder of max_run for the next attempt, or 0 for no limit.
+func (g *Gang) RunTimeLeft() time.Duration {
+	if g.spec.MaxRun == 0 {
+		return 0
+	}
+	return max(time.Millisecond, g.spec.MaxRun-time.Duration(g.rec.RunMillis)*time.Millisecond)
+}
+
+// RanFor is the run time of a running gang over all its attempts.
+func (g *Gang) RanFor(now time.Time) time.Duration {
+	return time.Duration(g.rec.RunMillis)*time.Millisecond + now.Sub(g.runBegan)
+}
+
+func (g *Gang) PastMaxRun(now time.Time) bool {
+	return g.rec.State == gang.Running && g.spec.MaxRun > 0 && g.RanFor(now) >= g.spec.MaxRun
+}
+
+// RequiredCapabilities are those that each keeper needs for the next or current attempt.
+func (g *Gang) RequiredCapabilities() gang.Capabilities {
+	required := g.spec.RequiredCapabilities()
+	if g.resumed != nil && g.resumed.FileLists {
+		required = append(required, gang.CapabilityFileCheckpoints)
+	}
+	if g.resumed != nil && g.resumed.Trees {
+		required = append(required, gang.CapabilityCheckpointTrees)
+	}
+	return required
+}
+
+// Matches reports whether a selection includes the gang.
+func (g *Gang) Matches(s *gang.Selection) bool { return s.Takes(&g.rec) && s.TakesSpec(g.spec) }
+
+// Cursor is the gang's key in a listing.
+func (g *Gang) Cursor(o gang.ListOrder, position int) gang.Cursor { return o.Cursor(&g.rec, position) }
+
+// The accessors below return the field of the same name in Gang or gang.Record, or call the record's
+// method. Returned slices, maps and pointers are shared and must not be modified.
+
+func (g *Gang) Accepted() int64               { return g.rec.Accepted }
+func (g *Gang) Array() *gang.ArrayElement     { return g.rec.Array }
+func (g *Gang) Artifact() *gang.Artifact      { return g.rec.Artifact }
+func (g *Gang) Attempt() int                  { return g.rec.Attempt }
+func (g *Gang) Attempts() []gang.Attempt      { return g.rec.Attempts }
+func (g *Gang) Avoid() []string               { return g.rec.Avoid }
+func (g *Gang) BadModel() bool                { return g.badModel }
+func (g *Gang) Blocked() bool                 { return g.rec.Blocked }
+func (g *Gang) CheckpointError() string       { return g.rec.CheckpointError }
+func (g *Gang) CheckpointWarning() string     { return g.rec.CheckpointWarning }
+func (g *Gang) EligibleSince() int64          { return g.rec.EligibleSince() }
+func (g *Gang) EndedAttempt() *gang.Attempt   { return g.rec.EndedAttempt() }
+func (g *Gang) Failure() failure.Kind         { return g.failure }
+func (g *Gang) Failures() int                 { return g.rec.Failures }
+func (g *Gang) FastestStep() int              { return g.fastestStep }
+func (g *Gang) Fence() gang.Fence             { return g.rec.Fence }
+func (g *Gang) GPUs() int                     { return g.rec.GPUs }
+func (g *Gang) HasOwnRejected() bool          { return g.rec.HasOwnRejected() }
+func (g *Gang) Held() bool                    { return g.rec.Held }
+func (g *Gang) ID() gang.ID                   { return g.rec.ID }
+func (g *Gang) InEngine() bool                { return g.inEngine }
+func (g *Gang) Kept() []gang.Saved            { return g.rec.Kept() }
+func (g *Gang) Lanes() []*lanes.Lane          { return g.lanes }
+func (g *Gang) Members() gang.Placement       { return g.rec.Members }
+func (g *Gang) Newest() *gang.Saved           { return g.rec.Newest() }
+func (g *Gang) NotBefore() time.Time          { return g.notBefore }
+func (g *Gang) OperatorHold() bool            { return g.rec.OperatorHold }
+func (g *Gang) Owed() bool                    { return g.rec.Owed }
+func (g *Gang) PerNode() int                  { return g.rec.PerNode }
+func (g *Gang) Plain() bool                   { return g.plain }
+func (g *Gang) Progress() gang.Progress       { return g.progress }
+func (g *Gang) Publication() Publication      { return g.publication }
+func (g *Gang) ReadyBy() time.Time            { return g.readyBy }
+func (g *Gang) Record() gang.Record           { return g.rec }
+func (g *Gang) Resumed() *gang.Saved          { return g.resumed }
+func (g *Gang) RetainedUntil() int64          { return g.rec.RetainedUntil }
+func (g *Gang) RunBegan() time.Time           { return g.runBegan }
+func (g *Gang) RunMillis() int64              { return g.rec.RunMillis }
+func (g *Gang) Saved() []gang.Saved           { return g.rec.Saved }
+func (g *Gang) Saves() bool                   { return g.rec.Saves }
+func (g *Gang) Seq() uint64                   { return g.rec.Seq }
+func (g *Gang) Size() int                     { return g.rec.Size() }
+func (g *Gang) Spec() *gang.Spec              { return g.spec }
+func (g *Gang) SpecLost() bool                { return g.specLost }
+func (g *Gang) State() gang.State             { return g.rec.State }
+func (g *Gang) StepTime() time.Duration       { return g.stepTime }
+func (g *Gang) SteppedAt() time.Time          { return g.steppedAt }
+func (g *Gang) StoreOutage() bool             { return g.storeOutage }
+func (g *Gang) Target() gang.State            { return g.rec.Target }
+func (g *Gang) Template() string              { return g.rec.Template }
+func (g *Gang) Tenant() string                { return g.rec.Tenant }
+func (g *Gang) Tier() string                  { return g.rec.Tier }
+func (g *Gang) Times() gang.Times             { return g.rec.Times }
+func (g *Gang) Unlisted() int                 { return g.rec.Unlisted }
+func (g *Gang) Utilization() gang.Utilization { return g.rec.Utilization }
+func (g *Gang) Why() string                   { return g.rec.Why }

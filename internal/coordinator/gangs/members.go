@@ -1,0 +1,86 @@
+package gangs
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// LocateRank returns the lane and GPU of a rank, or all GPUs of the lane if it runs a single process.
+func (g *Gang) LocateRank(rank int) (*lanes.Lane, []string) {
+	if rank < 0 || len(g.lanes) == 0 {
+		return nil, nil
+	}
+	if !g.rankEach && rank < len(g.lanes) {
+		return g.lanes[rank], g.lanes[rank].UUIDs()
+	}
+	each := len(g.lanes[0].GPUs()) // the same for all members
+	member, local := rank/each, rank%each
+	if member >= len(g.lanes) || local >= len(g.lanes[member].UUIDs()) {
+		return nil, nil
+	}
+	return g.lanes[member], g.lanes[member].UUIDs()[local : local+1]
+}
+
+// MemberRun is the part of a member's run order that is known when its lane opens.
+func (g *Gang) MemberRun(l *lanes.Lane, member int) msg.StartRun {
+	return msg.StartRun{
+		To: l.Keeper(), Run: g.Run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
+		Tenant: g.rec.Tenant, Tier: g.rec.Tier, RunAs: g.spec.RunAs, Overrides: g.spec.Overrides, Pins: g.spec.Pins, Accepted: g.rec.Accepted,
+		SingleUse: g.spec.Reuse == gang.ReuseNever && g.spec.Video == "", Video: g.spec.Video != "", Model: g.spec.Model,
+	}
+}
+
+// Unfinished reports whether the gang still needs the lane.
+func (g *Gang) Unfinished(l *lanes.Lane) bool { return l.Run() == g.Run() && l.Stage() < lanes.Done }
+
+// AllKeepers reports whether all members' keepers have a capability.
+func (g *Gang) AllKeepers(c gang.Capability) bool {
+	return !slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return !l.Capabilities().Has(c) })
+}
+
+// AnyKeeper reports whether some member's keeper has a capability.
+func (g *Gang) AnyKeeper(c gang.Capability) bool {
+	return slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return l.Capabilities().Has(c) })
+}
+
+// Paced reports whether the gang has a lane that Nomad has not been asked for yet. After a
+// failover, a queued lane may turn out to have been opened by the previous leader.
+func (g *Gang) Paced() bool {
+	return g.rec.State == gang.Launching && slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return l.Paced() && l.Stage() < lanes.Allocated })
+}
+
+// UnresponsiveMember returns the unfinished lane that has had an unresponsive GPU longest, or nil.
+func (g *Gang) UnresponsiveMember() (longest *lanes.Lane) {
+	for _, l := range g.lanes {
+		if !l.Unresponsive().Since.IsZero() && g.Unfinished(l) && (longest == nil || l.Unresponsive().Since.Before(longest.Unresponsive().Since)) {
+			longest = l
+		}
+	}
+	return longest
+}
+
+// WaitingForStore returns the first member that waits for the blob store, or nil.
+func (g *Gang) WaitingForStore() *lanes.Lane {
+	if !g.storeOutage {
+		return nil
+	}
+	for _, l := range g.lanes {
+		if l.Run() == g.Run() && l.WaitsForStore() {
+			return l
+		}
+	}
+	return nil
+}
+
+// OnlyUploadsLeft reports whether all ranks have finished and an outage has delayed a result.
+func (g *Gang) OnlyUploadsLeft() bool {
+	return g.storeOutage && !slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool {
+		return l.Run() == g.Run() && l.Stage() < lanes.Done && !l.StoreWait().Result
+	})
+}
+
+// StoreWaited records that a member has had to wait for the blob store.
+func (t *Table) StoreWaited(g *Gang) { g.storeOutage = true }

@@ -1,0 +1,118 @@
+package gangs
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// maxReordered keeps a reorder within one transaction. A partial one could leave two gangs with the
+// same position, which no leader could restore.
+const maxReordered = gang.MaxBatch - 10
+
+// orderBytes is the most that a new position adds to a record.
+const orderBytes = 32
+
+// Waiting returns a queued gang, or the error for a request that needs one.
+func (q *Queue) Waiting(id gang.ID) (*Gang, error) {
+	g := q.gangs.Get(id)
+	switch {
+	case g == nil:
+		return nil, gang.ErrNotFound
+	case !q.step.Deciding():
+		return nil, step.ErrReconciling
+	case g.rec.State != gang.Queued:
+		return nil, fmt.Errorf("state is %s: %w", g.rec.State, gang.ErrNotWaiting)
+	}
+	return g, nil
+}
+
+// SetHeld holds or releases a gang. A tenant's hold does not replace an operator's.
+func (q *Queue) SetHeld(g *Gang, held bool, by gang.Actor) {
+	operator := held && (g.rec.OperatorHold || by == gang.ByOperator)
+	if g.rec.Held == held && g.rec.OperatorHold == operator {
+		return
+	}
+	r := q.gangs.edit(g)
+	r.Held, r.OperatorHold = held, operator
+	q.gangs.pipelines.revisit(g)
+	if g.inEngine {
+		q.ReportHeld(g)
+	}
+}
+
+// ReportHeld reports to the engine whether a gang in its queue is held.
+func (q *Queue) ReportHeld(g *Gang) {
+	q.engine.Report(scheduler.Hold{ID: g.rec.ID, Held: q.demand.Held(g)}, "hold or release")
+}
+
+// MoveTo reorders a gang. It and the gangs that it passes exchange positions, so other tenants are unaffected.
+func (q *Queue) MoveTo(g *Gang, in msg.ReorderRequest) error {
+	if why := q.templates.Problem(g.rec.Template); why != "" {
+		return fmt.Errorf("no queue position while %s: %w", why, gang.ErrNotWaiting)
+	}
+	if g.rec.Blocked {
+		return fmt.Errorf("no queue position while it waits for a dependency or for its turn in an array: %w", gang.ErrNotWaiting)
+	}
+	if !g.inEngine {
+		return fmt.Errorf("no queue position while backing off until %s: %w", g.notBefore.UTC().Format("15:04:05"), gang.ErrNotWaiting)
+	}
+	line := slices.DeleteFunc(slices.Clone(q.gangs.All()), func(o *Gang) bool { return !o.inEngine || o.Workload() != g.Workload() })
+	slices.SortFunc(line, func(a, b *Gang) int { return cmp.Compare(a.place(), b.place()) })
+	from, to := slices.Index(line, g), 0
+	switch {
+	case in.Before == in.ID:
+		to = from
+	case in.Before != "":
+		if to = slices.IndexFunc(line, func(o *Gang) bool { return o.rec.ID == in.Before }); to < 0 {
+			return gang.Refuse("%s is not a queued gang of tenant %s in tier %s; gangs can only be reordered within one tenant and tier", in.Before, g.rec.Tenant, g.rec.Tier)
+		}
+		if to > from {
+			to--
+		}
+	case in.Last:
+		to = len(line) - 1
+	}
+	low, high := min(from, to), max(from, to)
+	if high-low >= maxReordered {
+		return gang.Refuse("the move would reorder %d gangs, over the limit of %d; use several smaller moves", high-low+1, maxReordered)
+	}
+	bytes := 0
+	for _, o := range line[low : high+1] {
+		bytes += len(gang.RecordKey(o.rec.ID)) + len(gang.Encode(&o.rec)) + orderBytes
+	}
+	if bytes > gang.MaxBatchBytes {
+		return gang.Refuse("the move would rewrite %d gangs totaling %d bytes, over the transaction limit of %d; use several smaller moves",
+			high-low+1, bytes, gang.MaxBatchBytes)
+	}
+	q.exchange(line[low:high+1], from-low, to-low)
+	return nil
+}
+
+// exchange moves some[from] to index to, and reassigns the same positions in the new order.
+func (q *Queue) exchange(some []*Gang, from, to int) {
+	if from == to {
+		return
+	}
+	places := make([]uint64, len(some))
+	for i, o := range some {
+		places[i] = o.place()
+	}
+	after := slices.Insert(slices.Delete(slices.Clone(some), from, from+1), to, some[from])
+	ev := make(scheduler.Reorder, len(after))
+	q.step.Cut()
+	for i, o := range after {
+		ev[i] = scheduler.Place{ID: o.rec.ID, Seq: places[i]}
+		r := q.gangs.edit(o)
+		if r.Order = places[i]; r.Order == r.Seq {
+			r.Order = 0
+		}
+	}
+	q.step.Cut() // all or none
+	q.engine.Report(ev, "reorder")
+}

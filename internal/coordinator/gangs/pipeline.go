@@ -1,0 +1,198 @@
+package gangs
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// A blocked gang is queued but unknown to the engine, so it has no position, reservation or
+// victims. Everything here follows from the stored records, so a new leader just continues.
+
+// AdvancePipelines unblocks or ends the gangs whose dependencies have changed.
+func (q *Queue) AdvancePipelines(end func(g *Gang, outcome gang.State, why string)) {
+	if !q.step.Deciding() {
+		return
+	}
+	for due := q.gangs.pipelines.due; len(due) > 0; {
+		ids := step.SortedKeys(due)
+		clear(due) // ending a gang can add more
+		for _, id := range ids {
+			q.step.Cut() // a dependency's end is durable before its consequences
+			q.advanceGroup(q.gangs.Elements(id), end)
+		}
+	}
+}
+
+func (q *Queue) advanceGroup(gangs []*Gang, end func(*Gang, gang.State, string)) {
+	active := q.blockHeld(gangs)
+	for _, g := range gangs {
+		if !g.rec.Blocked {
+			continue
+		}
+		if state, why := q.gangs.brokenDependency(g); state != "" {
+			end(g, state, why)
+			continue
+		}
+		limit := g.MaxParallel()
+		if limit > 0 && (active >= limit || g.rec.Held) || slices.ContainsFunc(g.spec.After, q.gangs.unmet) {
+			continue
+		}
+		if err := q.gangs.CheckInputs(g); err != nil {
+			end(g, gang.Failed, err.Error())
+			continue
+		}
+		active++
+		q.unblock(g)
+	}
+}
+
+// blockHeld frees the slots of held elements, and returns how many gangs remain active.
+func (q *Queue) blockHeld(gangs []*Gang) (active int) {
+	for _, g := range gangs {
+		switch {
+		case g.rec.Blocked || g.rec.State.Terminal():
+		case g.rec.Held && g.rec.State == gang.Queued && g.MaxParallel() > 0:
+			q.Dequeue(g)
+			q.gangs.edit(g).Blocked = true
+		default:
+			active++
+		}
+	}
+	return active
+}
+
+func (q *Queue) unblock(g *Gang) {
+	r := q.gangs.edit(g)
+	r.Blocked, r.Times.Queued = false, max(r.Times.Queued, gang.Millis(q.step.Now()))
+	if r.Attempt == 0 {
+		r.Unblocked = gang.Millis(q.step.Now())
+		q.demand.Arrived(g)
+	}
+	if !q.step.Now().Before(g.notBefore) {
+		q.enqueue(g)
+	}
+}
+
+// brokenDependency returns how and why g must end, or "" if it can still run.
+func (x *Index) brokenDependency(g *Gang) (gang.State, string) {
+	for _, d := range g.spec.After {
+		group := x.group(gang.ID(d.Gang))
+		if !group.complete() {
+			return gang.Failed, lostDependency(d).Error()
+		}
+		if d.AnyOutcome || group.ended == group.succeeded {
+			continue
+		}
+		for _, source := range group.gangs {
+			switch source.rec.State {
+			case gang.Failed:
+				return gang.Failed, fmt.Sprintf("dependency %s failed", source.rec.ID)
+			case gang.Cancelled:
+				return gang.Cancelled, fmt.Sprintf("cancelled because dependency %s was cancelled", source.rec.ID)
+			}
+		}
+	}
+	return "", ""
+}
+
+func lostDependency(d gang.Dependency) error {
+	return fmt.Errorf("the records of dependency %s are missing or corrupt", d.Gang)
+}
+
+func (x *Index) progress(d gang.Dependency) gang.DependencyStatus {
+	group := x.group(gang.ID(d.Gang))
+	s := gang.DependencyStatus{Gang: gang.ID(d.Gang), Met: group.succeeded, Size: group.size}
+	if d.AnyOutcome {
+		s.Met = group.ended
+	}
+	return s
+}
+
+func (x *Index) unmet(d gang.Dependency) bool {
+	s := x.progress(d)
+	return s.Met < s.Size
+}
+
+// maxNamedDependencies keeps a wait reason on one line.
+const maxNamedDependencies = 3
+
+// DescribeBlocked adds the wait reason of a blocked gang to its status.
+func (x *Index) DescribeBlocked(g *Gang, s *gang.Status) {
+	var pending []string
+	for _, d := range g.spec.After {
+		p, name := x.progress(d), d.Gang
+		if s.Spec != nil {
+			s.Dependencies = append(s.Dependencies, p)
+		}
+		if p.Size > 1 {
+			name += fmt.Sprintf(" (%d of %d done)", p.Met, p.Size)
+		}
+		if p.Met < p.Size && !slices.Contains(pending, name) {
+			pending = append(pending, name)
+		}
+	}
+	if more := len(pending) - maxNamedDependencies; more > 0 {
+		pending = append(pending[:maxNamedDependencies], fmt.Sprintf("and %d more", more))
+	}
+	switch {
+	case g.rec.Held:
+		s.SetWait(&gang.WaitReason{Code: gang.CodeHeld, Detail: "held until it is released"})
+	case pending != nil:
+		s.SetWait(&gang.WaitReason{Code: gang.CodeDependency, Detail: "waiting for " + strings.Join(pending, ", ")})
+	default:
+		s.SetWait(&gang.WaitReason{Code: gang.CodeArrayLimit, Detail: fmt.Sprintf("its array runs at most %d at a time", g.MaxParallel())})
+	}
+}
+
+// CheckInputs reports why the dependencies of g, which have succeeded, cannot supply its inputs.
+func (x *Index) CheckInputs(g *Gang) error {
+	parts := 0
+	for _, d := range g.spec.After {
+		if d.Input == "" {
+			continue
+		}
+		group := x.group(gang.ID(d.Gang))
+		if !group.complete() {
+			return lostDependency(d)
+		}
+		for _, source := range group.gangs {
+			kind, object, n := "output", source.rec.Artifact, max(1, len(source.rec.Outputs))
+			if d.Thumbnail {
+				kind, object, n = "thumbnail", source.rec.Thumbnail, 1
+			}
+			if object == nil {
+				return fmt.Errorf("input %s: dependency %s succeeded but left no %s", d.Input, source.rec.ID, kind)
+			}
+			if parts += n; parts > gang.MaxInputParts {
+				return fmt.Errorf("the inputs consist of more than %d outputs; combine them in stages", gang.MaxInputParts)
+			}
+		}
+	}
+	return nil
+}
+
+// PipelineRun returns the array index and inputs of a gang, or nil if it has neither.
+func (x *Index) PipelineRun(g *Gang) *gang.PipelineRun {
+	if g.rec.Array == nil && !g.spec.TakesOutputs() {
+		return nil
+	}
+	run := &gang.PipelineRun{Array: g.rec.Array, Inputs: make(map[string][]gang.InputPart)}
+	for _, d := range g.spec.After {
+		if d.Input == "" {
+			continue
+		}
+		for _, source := range x.Elements(gang.ID(d.Gang)) {
+			element := ""
+			if source.rec.ID != gang.ID(d.Gang) {
+				element = strconv.Itoa(source.rec.Array.Index)
+			}
+			run.Inputs[d.Input] = append(run.Inputs[d.Input], source.rec.InputParts(d.Thumbnail, element)...)
+		}
+	}
+	return run
+}

@@ -1,0 +1,141 @@
+package gangs
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// gangGroup is what a dependency names: one gang, or the elements of an array.
+type gangGroup struct {
+	gangs                  []*Gang // those in Consul, by index
+	size, ended, succeeded int
+}
+
+func (group *gangGroup) count(g *Gang, n int) {
+	if g.rec.State.Terminal() {
+		group.ended += n
+	}
+	if g.rec.State == gang.Succeeded {
+		group.succeeded += n
+	}
+}
+
+func (group *gangGroup) complete() bool { return len(group.gangs) == group.size }
+
+// groupID names the gang's array or, without one, the gang.
+func (g *Gang) groupID() gang.ID {
+	if g.rec.Array != nil {
+		return g.rec.Array.ID
+	}
+	return g.rec.ID
+}
+
+// MaxParallel is the concurrency limit of the gang's array, or 0.
+func (g *Gang) MaxParallel() int {
+	if g.rec.Array == nil {
+		return 0
+	}
+	return g.rec.Array.MaxParallel
+}
+
+// group returns the gang or array with an ID. An unknown one is incomplete.
+func (x *Index) group(id gang.ID) gangGroup {
+	if array := x.pipelines.arrays[id]; array != nil {
+		return *array
+	}
+	group := gangGroup{size: 1}
+	if g := x.Get(id); g != nil {
+		group.gangs = []*Gang{g}
+		group.count(g, 1)
+	}
+	return group
+}
+
+// pipelineIndex tracks arrays and dependencies. It is derived from the gangs' records.
+type pipelineIndex struct {
+	arrays map[gang.ID]*gangGroup
+	// dependants counts live gangs by what they depend on, then by their groupID.
+	dependants map[gang.ID]map[gang.ID]int
+	// due holds the groups whose blocked gangs need another look.
+	due map[gang.ID]bool
+}
+
+func (x *pipelineIndex) add(g *Gang) {
+	if of := g.rec.Array; of != nil {
+		if x.arrays[of.ID] == nil {
+			x.arrays[of.ID] = &gangGroup{size: of.Size}
+		}
+		array := x.arrays[of.ID]
+		array.gangs = insertBySeq(array.gangs, g)
+		array.count(g, 1)
+	}
+	if !g.rec.State.Terminal() {
+		x.countDependant(g, 1)
+		x.revisit(g)
+	}
+}
+
+func (x *pipelineIndex) countDependant(g *Gang, n int) {
+	for _, d := range g.spec.After {
+		id := gang.ID(d.Gang)
+		if x.dependants[id] == nil {
+			x.dependants[id] = make(map[gang.ID]int)
+		}
+		groups := x.dependants[id]
+		if groups[g.groupID()] += n; groups[g.groupID()] == 0 {
+			delete(groups, g.groupID())
+		}
+		if len(groups) == 0 {
+			delete(x.dependants, id)
+		}
+	}
+}
+
+// revisit notes a change that may unblock g or another element of its array.
+func (x *pipelineIndex) revisit(g *Gang) {
+	if g.rec.Blocked || g.MaxParallel() > 0 {
+		x.due[g.groupID()] = true
+	}
+}
+
+func (x *pipelineIndex) ended(g *Gang) {
+	x.countDependant(g, -1)
+	x.revisit(g)
+	x.revisitDependants(g.rec.ID)
+	if g.rec.Array == nil {
+		return
+	}
+	array := x.arrays[g.rec.Array.ID]
+	array.count(g, 1)
+	firstFailure := g.rec.State != gang.Succeeded && array.ended == array.succeeded+1
+	if firstFailure || array.ended == len(array.gangs) {
+		x.revisitDependants(g.rec.Array.ID)
+	}
+}
+
+func (x *pipelineIndex) revisitDependants(of gang.ID) {
+	for id := range x.dependants[of] {
+		x.due[id] = true
+	}
+}
+
+func (x *pipelineIndex) remove(g *Gang) {
+	if g.rec.Array == nil {
+		return
+	}
+	array := x.arrays[g.rec.Array.ID]
+	array.count(g, -1)
+	if array.gangs = slices.DeleteFunc(array.gangs, func(e *Gang) bool { return e == g }); len(array.gangs) == 0 {
+		delete(x.arrays, g.rec.Array.ID)
+	}
+}
+
+// Needed reports whether an ended gang has a live dependant, or a live sibling in its array.
+func (x *Index) Needed(g *Gang) bool {
+	array := x.pipelines.arrays[g.groupID()]
+	return x.pipelines.dependants[g.rec.ID] != nil || array != nil && (array.ended < len(array.gangs) || x.pipelines.dependants[g.groupID()] != nil)
+}
+
+// Elements returns the gang with an ID or, by index, the elements of the array with that ID.
+func (x *Index) Elements(id gang.ID) []*Gang { return x.group(id).gangs }

@@ -1,0 +1,204 @@
+package gangs
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/coordinator/templates"
+	"github.com/gangd/gangd/internal/coordinator/timings"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Describer describes queued gangs to the engine.
+type Describer interface {
+	// ForEngine returns the gang for its next attempt.
+	ForEngine(*Gang) scheduler.Gang
+	// Held reports whether the engine must not start the gang.
+	Held(*Gang) bool
+	// Arrived is called when a gang first becomes eligible to start.
+	Arrived(*Gang)
+}
+
+// Queue moves queued gangs into and out of the engine, and delays those that are backing off after a failure.
+type Queue struct {
+	step      *step.Step
+	engine    *feed.Engine
+	gangs     *Table
+	templates *templates.Registry
+	demand    Describer
+
+	inEngine       int               // the length of the engine's queue
+	delayed        map[gang.ID]*Gang // backing off
+	avoiding       map[gang.ID]*Gang // with entries in Avoid that have yet to expire
+	avoidanceSwept time.Time
+}
+
+// NewQueue returns an empty queue.
+func NewQueue(s *step.Step, engine *feed.Engine, table *Table, inUse *templates.Registry, demand Describer) *Queue {
+	return &Queue{
+		step: s, engine: engine, gangs: table, templates: inUse, demand: demand, delayed: make(map[gang.ID]*Gang),
+		avoiding: make(map[gang.ID]*Gang),
+	}
+}
+
+// AwaitBackoff keeps a queued gang from the engine until its notBefore.
+func (q *Queue) AwaitBackoff(g *Gang) { q.delayed[g.rec.ID] = g }
+
+// BackingOff lists, by ID, the gangs that only a backoff keeps from the engine.
+func (q *Queue) BackingOff() (out []*Gang) {
+	for _, id := range step.SortedKeys(q.delayed) {
+		if g := q.delayed[id]; g.rec.State == gang.Queued && !g.inEngine && !g.rec.Held && !g.rec.Blocked && q.templates.Problem(g.rec.Template) == "" {
+			out = append(out, g)
+		}
+	}
+	return out
+}
+
+// Empty reports whether no gang is in the engine's queue or backing off.
+func (q *Queue) Empty() bool { return q.inEngine == 0 && len(q.delayed) == 0 }
+
+func (q *Queue) setInEngine(g *Gang, in bool) {
+	switch {
+	case in && !g.inEngine:
+		q.inEngine++
+	case !in && g.inEngine:
+		q.inEngine--
+	}
+	g.inEngine = in
+}
+
+// EnqueueAll gives the engine all restored gangs that are ready to be placed.
+func (q *Queue) EnqueueAll() {
+	var together scheduler.Together
+	for _, g := range q.gangs.All() {
+		q.trackAvoidance(g)
+		if !g.rec.Blocked && !g.rec.State.Placed() && !g.rec.State.Terminal() && !q.step.Now().Before(g.notBefore) && q.templates.Problem(g.rec.Template) == "" {
+			together = append(together, scheduler.Submit{Gang: q.demand.ForEngine(g)})
+			q.setInEngine(g, true)
+		}
+	}
+	q.engine.Report(together, "restore the queue")
+}
+
+// enqueue submits an eligible gang to the engine. Before the leader is deciding, that is left to EnqueueAll.
+func (q *Queue) enqueue(g *Gang) {
+	if q.step.Deciding() && !g.rec.Blocked && q.templates.Problem(g.rec.Template) == "" {
+		q.setInEngine(g, true)
+		q.engine.Report(scheduler.Submit{Gang: q.demand.ForEngine(g)}, "requeue gang %s", g.rec.ID)
+	}
+}
+
+// Dequeue withdraws a gang from the engine's queue, if it is there.
+func (q *Queue) Dequeue(g *Gang) {
+	if g.inEngine {
+		q.setInEngine(g, false)
+		q.engine.Report(scheduler.Withdraw{ID: g.rec.ID}, "dequeue")
+	}
+}
+
+// EndBackoffs enqueues the gangs whose backoff has expired.
+func (q *Queue) EndBackoffs() {
+	for _, id := range step.SortedKeys(q.delayed) {
+		g := q.delayed[id]
+		if q.step.Now().Before(g.notBefore) {
+			continue
+		}
+		delete(q.delayed, id)
+		if g.rec.State == gang.Queued && !g.inEngine {
+			q.enqueue(g)
+		}
+	}
+}
+
+// Add stores accepted gangs, and gives the engine those that are not blocked.
+func (q *Queue) Add(accepted []*Gang, read map[string]msg.Template) {
+	var together scheduler.Together
+	for _, g := range accepted {
+		if q.setInEngine(g, !g.rec.Blocked); g.inEngine {
+			together = append(together, scheduler.Submit{Gang: q.demand.ForEngine(g)})
+			q.demand.Arrived(g)
+		}
+		q.gangs.insert(g)
+		q.templates.Read(g.rec.Template, read[g.rec.Template])
+	}
+	q.gangs.create(accepted) // before anything is decided on them
+	q.engine.Report(together, "queue accepted gangs")
+}
+
+// maxReestimated bounds the work of Reestimate.
+const maxReestimated = 1000
+
+// Reestimate resubmits the oldest queued gangs of a class, so that a burst benefits from
+// its own first runs. It skips those that would lose a reservation or a preemption, and adds the
+// latter to preempts.
+func (q *Queue) Reestimate(like *gang.Spec, preempts map[gang.ID]bool) {
+	var stale []*Gang
+	for _, g := range q.gangs.All() {
+		switch {
+		case g.rec.EndedAttempt() != nil:
+			preempts[g.rec.EndedAttempt().For] = true
+		case g.inEngine && g.spec.Estimate == 0 && len(stale) < maxReestimated && timings.ClassOf(g.spec) == timings.ClassOf(like):
+			stale = append(stale, g)
+		}
+	}
+	for _, g := range stale {
+		if starts, _, _ := q.engine.Expect(g.rec.ID, q.step.Now()); starts.IsZero() && !preempts[g.rec.ID] {
+			q.Dequeue(g)
+			q.enqueue(g)
+		}
+	}
+}
+
+// Requeue returns a stopped gang to its old position, after any backoff.
+func (q *Queue) Requeue(g *Gang) {
+	if !q.gangs.move(g, gang.Queued) {
+		return
+	}
+	if g.rec.EndedAttempt() == nil { // a failover stopped it because of a damaged record
+		q.gangs.RecordAttempt(g, g.rec.Why, nil)
+	}
+	q.learnFromAttempt(g)
+	r := q.gangs.edit(g)
+	r.Members, r.Times = nil, gang.Times{Queued: gang.Millis(step.Latest(q.step.Now(), g.notBefore))}
+	g.lanes, g.ranks, g.cause = nil, nil, causeKnown
+	g.resume()
+	if q.step.Now().Before(g.notBefore) {
+		q.AwaitBackoff(g)
+	} else {
+		q.enqueue(g)
+	}
+}
+
+// Delay takes a gang from the engine for a time. That is not stored.
+func (q *Queue) Delay(g *Gang, d time.Duration) {
+	q.Dequeue(g)
+	g.notBefore = q.step.Now().Add(d)
+	q.AwaitBackoff(g)
+}
+
+// Respecify replaces a gang's specification.
+func (q *Queue) Respecify(g *Gang, spec *gang.Spec) {
+	queued := g.inEngine
+	q.Dequeue(g)
+	if q.gangs.replaceSpec(g, spec).Tier = spec.Tier; queued {
+		q.enqueue(g)
+	}
+}
+
+// FollowTemplate withdraws or resubmits the queued gangs of a template whose hold has begun or ended.
+func (q *Queue) FollowTemplate(name string) {
+	for _, g := range q.gangs.All() {
+		if g.rec.State != gang.Queued || g.rec.Template != name {
+			continue
+		}
+		if q.templates.Problem(name) != "" {
+			q.Dequeue(g)
+		} else if !g.inEngine && !q.step.Now().Before(g.notBefore) {
+			q.enqueue(g)
+		}
+		q.step.Notify(g.rec.ID)
+	}
+}

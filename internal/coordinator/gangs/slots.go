@@ -1,0 +1,101 @@
+package gangs
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// overFree limits a tenant's queue slots to this multiple of the free slots. One tenant can fill nine tenths
+// of the queue, and slots always remain for another. An organization is limited like one tenant, and its
+// tenants likewise within what it could still take.
+const overFree = 9
+
+// CheckSlots returns gang.ErrOverloaded if the gangs exceed the queue's limit, or their tenant's share of it.
+func (x *Index) CheckSlots(specs []gang.Spec, limit int, rules scheduler.Config) error {
+	live := x.liveTotal + len(x.kept.gangs)
+	free := limit - live - gang.CountGangs(specs)
+	if free < 0 {
+		return fmt.Errorf("queue is full: %d active gangs (limits.queue = %d): %w", live, limit, gang.ErrOverloaded)
+	}
+	more := make(map[string]int)
+	for _, s := range specs {
+		more[s.Tenant] += s.Count()
+	}
+	for _, tenant := range step.SortedKeys(more) {
+		room := free
+		if org, has, added := x.organizationSlots(rules, tenant, more); org != "" {
+			spare := overFree*(free+1) - has - added
+			if spare < 0 {
+				return fmt.Errorf("organization %q uses %d of %d queue slots; the rest are reserved for other organizations, and an operator can raise limits.queue: %w",
+					org, has, limit, gang.ErrOverloaded)
+			}
+			room = min(free, spare/(overFree+1))
+		}
+		if has := x.slots(tenant); has+more[tenant] > overFree*(room+1) {
+			return fmt.Errorf("tenant %q uses %d of %d queue slots; the rest are reserved for other tenants: %w", tenant, has, limit, gang.ErrOverloaded)
+		}
+	}
+	return nil
+}
+
+func (x *Index) slots(tenant string) int { return x.live[tenant] + x.kept.byTenant[tenant] }
+
+// organizationSlots returns a tenant's organization, if any, with the queue slots that it has and requests.
+func (x *Index) organizationSlots(rules scheduler.Config, tenant string, more map[string]int) (org string, has, added int) {
+	if len(rules.Organizations) == 0 {
+		return "", 0, 0
+	}
+	for _, member := range rules.Tenants {
+		if member.Name == tenant {
+			org = member.Organization
+		}
+	}
+	for _, member := range rules.Tenants {
+		if member.Organization == org {
+			has, added = has+x.slots(member.Name), added+more[member.Name]
+		}
+	}
+	return org, has, added
+}
+
+// keptInterval is how often kept gangs are checked for being archivable.
+const keptInterval = 5 * time.Second
+
+// keptGangs holds ended gangs that stay in Consul for a pipeline, or because archiving is rate-limited.
+// Their outputs do not expire, and they count against limits.queue.
+type keptGangs struct {
+	gangs    []*Gang
+	byTenant map[string]int
+	checkAt  time.Time
+}
+
+// Keep counts an ended gang that stays in Consul against the queue's limit.
+func (t *Table) Keep(g *Gang) {
+	t.kept.gangs = append(t.kept.gangs, g)
+	t.kept.byTenant[g.rec.Tenant]++
+}
+
+// ReleaseKept removes and returns up to limit gangs that are no longer needed.
+func (t *Table) ReleaseKept(limit int) (released []*Gang) {
+	k := &t.kept
+	if t.step.Now().Before(k.checkAt) {
+		return nil
+	}
+	k.checkAt = t.step.Now().Add(keptInterval)
+	k.gangs = slices.DeleteFunc(k.gangs, func(g *Gang) bool {
+		if len(released) >= limit || t.Needed(g) {
+			return false
+		}
+		released = append(released, g)
+		if k.byTenant[g.rec.Tenant]--; k.byTenant[g.rec.Tenant] == 0 {
+			delete(k.byTenant, g.rec.Tenant)
+		}
+		return true
+	})
+	return released
+}

@@ -1,0 +1,91 @@
+package gangs
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// promptYield is how long the ranks of a cancelled gang have to stop before they are killed. It leaves
+// time to store the cancel and to kill them, within one second in all.
+const promptYield = 700 * time.Millisecond
+
+// teardown is how the ranks of a stopped attempt end.
+type teardown int
+
+const (
+	teardownYield   teardown = iota // the gang is requeued: they may finish their step
+	teardownRefused                 // a rank refused the request: the others may finish their step
+	teardownPrompt                  // the gang ends: they have promptYield
+	teardownKill                    // they are killed, and their lanes close
+)
+
+// Stop ends the current attempt, and reports whether the state has changed. From gang.Stopping the gang goes to
+// target, and otherwise back to the queue. of is the lane that caused the stop, or nil.
+func (t *Table) Stop(g *Gang, to, target gang.State, why string, of *lanes.Lane) bool {
+	if g.rec.State == to || !t.move(g, to) {
+		return false
+	}
+	r := t.edit(g)
+	r.Target, r.Why = target, step.Clip(why)
+	r.Artifact, r.Thumbnail, r.Outputs = nil, nil, nil // they belong to the attempt
+	t.step.Note("stopping attempt", "gang", r.ID, "attempt", r.Attempt, "state", to, "why", r.Why)
+	t.countRun(g)
+	if r.EndedAttempt() == nil {
+		t.RecordAttempt(g, r.Why, of)
+	}
+	t.engine.Ending(g.Run())
+	if to == gang.Stopping && g.teardown == teardownYield {
+		g.teardown = teardownPrompt
+	}
+	return true
+}
+
+// Preempted adds the cause to the attempt that has just ended, and reports whether there is one.
+func (t *Table) Preempted(g *Gang, d scheduler.Stop, mode scheduler.Mode) bool {
+	a := t.edit(g).EndedAttempt()
+	if a != nil {
+		a.Cause, a.For, a.Mode = string(d.Cause), d.For, string(mode)
+	}
+	return a != nil
+}
+
+// KillOnStop makes the attempt's stop kill its ranks and close its lanes.
+func (t *Table) KillOnStop(g *Gang) { g.teardown = teardownKill }
+
+// Hasten applies a cancel's time limit to a gang that waits for its ranks after a refusal, and reports whether it did.
+func (t *Table) Hasten(g *Gang) bool {
+	if g.teardown != teardownRefused {
+		return false
+	}
+	g.teardown = teardownPrompt
+	return true
+}
+
+// TearDownAfter chooses the teardown after a runner's fatal error. Unless that is a refusal, other ranks
+// may be about to fail in the same way, which their answer to a cancel would hide.
+func (t *Table) TearDownAfter(g *Gang, e msg.KeeperError) {
+	if !e.Refusal {
+		g.teardown = teardownKill
+	} else if g.teardown == teardownYield {
+		g.teardown = teardownRefused
+	}
+}
+
+// Kills reports whether a stopped gang's lane must close, whatever its ranks do.
+func (g *Gang) Kills(l *lanes.Lane) bool {
+	return g.teardown == teardownKill || g.teardown != teardownYield && (g.plain || !l.Capabilities().Has(gang.CapabilityPromptYield))
+}
+
+// YieldOrder is the order for a lane that is yielding.
+func (x *Index) YieldOrder(l *lanes.Lane) msg.YieldRun {
+	order := msg.YieldRun{To: l.Keeper(), Run: l.Run(), Reason: l.YieldReason()}
+	if g := x.OfRun(l.Run()); g != nil && g.teardown == teardownPrompt {
+		order.Within = promptYield
+	}
+	return order
+}

@@ -1,0 +1,99 @@
+package gangs
+
+import (
+	"github.com/gangd/gangd/internal/coordinator/recovery"
+	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// edit returns a gang's record for modification, and stores it at the end of the step.
+func (t *Table) edit(g *Gang) *gang.Record {
+	t.step.Writes().Add((*storedGang)(g))
+	return &g.rec
+}
+
+// editLazily is for frequent changes that a new leader can recover or do without. The next edit stores them.
+func (t *Table) editLazily(g *Gang) *gang.Record { return &g.rec }
+
+// replaceSpec is edit with a new specification. The engine and views share the old one, so it is never modified.
+func (t *Table) replaceSpec(g *Gang, spec *gang.Spec) *gang.Record {
+	if g.spec = spec; g.storage == storageWritten {
+		g.storage = storageReplaced
+	}
+	return t.edit(g)
+}
+
+// storedGang is a gang as a writeset.Record. It is private, so that only transitions write gangs.
+type storedGang Gang
+
+func (*storedGang) Kind() writeset.Kind { return writeset.Gang }
+func (g *storedGang) Watched() gang.ID  { return g.rec.ID }
+
+func (g *storedGang) Changes() []gang.Change {
+	switch g.storage {
+	case storageDeleted:
+		return []gang.Change{{Key: gang.RecordKey(g.rec.ID)}, {Key: gang.SpecKey(g.rec.ID)}}
+	case storageReplaced:
+		g.storage = storageWritten
+		// If these fall into two transactions, the gang must have ended before it loses its secrets.
+		return []gang.Change{{Key: gang.RecordKey(g.rec.ID), Value: gang.Encode(&g.rec)}, {Key: gang.SpecKey(g.rec.ID), Value: gang.Encode(g.spec)}}
+	case storageNew:
+		g.storage = storageWritten
+		return g.creation()
+	}
+	return []gang.Change{{Key: gang.RecordKey(g.rec.ID), Value: gang.Encode(&g.rec)}}
+}
+
+// creation returns the writes that store a new gang.
+func (g *storedGang) creation() []gang.Change {
+	return []gang.Change{
+		{Key: gang.SpecKey(g.rec.ID), Value: gang.Encode(g.spec), Create: true},
+		{Key: gang.RecordKey(g.rec.ID), Value: gang.Encode(&g.rec), Create: true},
+	}
+}
+
+// storageState says what the next write of a gang does.
+type storageState int
+
+const (
+	storageWritten  storageState = iota // update the record
+	storageNew                          // create the record and the specification
+	storageReplaced                     // overwrite both
+	storageDeleted                      // delete both
+)
+
+// maxRecordBytes estimates the record's size from above. Encoding it for every charged lane
+// would be quadratic in the gang's width.
+func (g *Gang) maxRecordBytes() int {
+	const fixed, perMember, perGPU, perOutput, perAttempt, perAttemptMember = 3 << 10, 90, 3, 120, 900, 200
+	members := max(g.rec.GPUs/max(1, g.rec.PerNode), len(g.rec.Members))
+	attempts := (len(g.rec.Attempts) + 1) * (perAttempt + perAttemptMember*min(members, gang.MaxAttemptMembers))
+	return fixed + members*(perMember+perGPU*g.rec.PerNode) + perOutput*len(g.rec.Outputs) + attempts
+}
+
+// create stores new gangs, all or none.
+func (t *Table) create(gangs []*Gang) {
+	t.step.Cut()
+	suffixes := make([]string, len(gangs))
+	for i, g := range gangs {
+		suffixes[i] = t.edit(g).ID.Suffix()
+	}
+	t.step.CutBetween(func() (begin, commit gang.Batch) { return recovery.Markers(suffixes) })
+}
+
+// ChargeBytes implements lanes.Gangs.
+func (t *Table) ChargeBytes(id gang.ID) int {
+	if g := t.Get(id); g != nil && !t.step.Writes().Bound((*storedGang)(g)) {
+		return g.maxRecordBytes()
+	}
+	return 0
+}
+
+// Charge implements lanes.Gangs.
+func (t *Table) Charge(id gang.ID, gpuMillis int64, u gang.Utilization) {
+	if g := t.Get(id); g != nil {
+		t.step.Writes().Bind((*storedGang)(g), g.maxRecordBytes())
+		r := t.edit(g)
+		r.GPUMillis, r.Utilization = r.GPUMillis+gpuMillis, r.Utilization.Plus(u)
+	}
+}

@@ -1,0 +1,139 @@
+package gangs
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/nodesets"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/coordinator/templates"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Table owns the gangs. Only its methods, and those of its Queue and Publisher, change them.
+type Table struct {
+	Index
+	step      *step.Step
+	engine    *feed.Engine
+	templates *templates.Registry
+	nodeName  func(id string) string
+}
+
+// NewTable returns an empty table.
+func NewTable(s *step.Step, engine *feed.Engine, registry *templates.Registry, nodeName func(id string) string) *Table {
+	return &Table{step: s, engine: engine, templates: registry, nodeName: nodeName, Index: Index{
+		byID: make(map[gang.ID]*Gang), live: make(map[string]int), ownSets: make(nodesets.Own),
+		byKey: make(submissions), versions: make(requestedVersions), kept: keptGangs{byTenant: make(map[string]int)},
+		pipelines: pipelineIndex{arrays: make(map[gang.ID]*gangGroup), dependants: make(map[gang.ID]map[gang.ID]int), due: make(map[gang.ID]bool)},
+	}}
+}
+
+// move changes the state, if the transition is valid.
+func (t *Table) move(g *Gang, to gang.State) bool {
+	next, err := g.rec.State.Next(to)
+	if err != nil {
+		t.step.Fault("change state of gang %s: %w", g.rec.ID, err)
+		return false
+	}
+	t.edit(g).State = next
+	return true
+}
+
+// End takes a gang to a terminal state, and reports whether the transition is valid.
+func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
+	if !t.move(g, outcome) {
+		return false
+	}
+	r := t.edit(g)
+	r.Blocked, r.Version = false, gang.SchemaVersion // every release can read an ended gang
+	r.Target, r.Why, r.Times.Ended = "", why, cmp.Or(r.Times.Ended, g.endedAt(t.step.Now()))
+	g.cause, g.lanes = causeKnown, nil
+	t.eraseSecrets(g)
+	t.pipelines.ended(g)
+	t.liveTotal--
+	if t.live[r.Tenant]--; t.live[r.Tenant] == 0 {
+		delete(t.live, r.Tenant)
+	}
+	t.templates.Release(r.Template)
+	t.ownSets.Add(g.spec, -1)
+	return true
+}
+
+func (t *Table) eraseSecrets(g *Gang) {
+	if erased := g.spec.WithoutSecrets(); erased != g.spec {
+		t.replaceSpec(g, erased)
+	}
+}
+
+// Redact removes the parameters, messages and result of a gang that has ended.
+func (t *Table) Redact(g *Gang) {
+	t.byKey.remove(g)
+	r := t.replaceSpec(g, g.spec.WithoutParams())
+	r.RedactMessages()
+	r.Artifact, r.Thumbnail, r.Outputs = nil, nil, nil // the files are deleted with the video
+}
+
+// insert adds a gang to all indexes.
+func (t *Table) insert(g *Gang) {
+	t.byID[g.rec.ID] = g
+	t.byKey.add(g)
+	t.pipelines.add(g)
+	t.versions.add(g)
+	t.bySeq = insertBySeq(t.bySeq, g)
+	if !g.rec.State.Terminal() {
+		t.liveTotal++
+		t.live[g.rec.Tenant]++
+		t.templates.Retain(g.rec.Template)
+		t.ownSets.Add(g.spec, 1)
+	}
+}
+
+// insertBySeq adds a gang to a list in order of acceptance.
+func insertBySeq(list []*Gang, g *Gang) []*Gang {
+	at, _ := slices.BinarySearchFunc(list, g.rec.Seq, func(e *Gang, seq uint64) int { return cmp.Compare(e.rec.Seq, seq) })
+	return slices.Insert(list, at, g)
+}
+
+// Remove drops a gang that has ended, and marks its records for deletion.
+func (t *Table) Remove(g *Gang) {
+	g.storage = storageDeleted
+	delete(t.byID, t.edit(g).ID)
+	t.byKey.remove(g)
+	t.pipelines.remove(g)
+	at, _ := slices.BinarySearchFunc(t.bySeq, g.rec.Seq, func(e *Gang, seq uint64) int { return cmp.Compare(e.rec.Seq, seq) })
+	t.bySeq = slices.Delete(t.bySeq, at, at+1)
+}
+
+// SetDamaged reserves the sorted IDs of gangs whose records could not be restored.
+func (t *Table) SetDamaged(ids []gang.ID) { t.damaged = ids }
+
+// Restore adds a stored gang. spec is nil if its specification is lost.
+func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
+	g := &Gang{rec: *rec, spec: spec, specLost: spec == nil, attempt: attempt{ranks: make(map[int]int)}}
+	if g.specLost {
+		g.spec = &gang.Spec{Name: string(rec.ID), Template: rec.Template, Tenant: rec.Tenant, Tier: rec.Tier, GPUs: rec.GPUs}
+		if !rec.State.Terminal() {
+			t.step.Fault("restore gang %s: its specification is missing from Consul; its parameters are lost", rec.ID)
+		}
+	}
+	g.spec.GPUsPerNode, g.spec.Tier = rec.PerNode, cmp.Or(rec.Tier, g.spec.Tier) // an update can span two transactions
+	g.firstStepCounted = rec.Times.Started != 0 || slices.ContainsFunc(rec.Attempts, func(a gang.Attempt) bool { return a.Started != 0 })
+	if g.rec.State == gang.Running {
+		// Derived from the monotonic clock, so that a later clock change does not count as run time.
+		g.runBegan = t.step.Now().Add(-max(0, t.step.Now().Sub(time.UnixMilli(g.rec.Times.Started))))
+	}
+	g.resumed = g.rec.NewestBefore(g.rec.Attempt)
+	if !g.rec.State.Placed() {
+		g.resumed = g.rec.Newest()
+	}
+	if g.rec.RestUntil > 0 {
+		g.notBefore = t.step.Now().Add(min(time.UnixMilli(g.rec.RestUntil).Sub(t.step.Now()), gang.Pause(g.rec.Failures+2)))
+	}
+	t.insert(g)
+	if rec.State.Terminal() {
+		t.eraseSecrets(g)
+	}
+	return g
+}

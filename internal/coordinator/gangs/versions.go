@@ -1,0 +1,69 @@
+package gangs
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// maxRequestedModels and maxRequestedVersions bound requestedVersions.
+	maxRequestedModels   = 1024
+	maxRequestedVersions = 8
+)
+
+// requestedVersions has the versions that gangs were recently pinned to, by model name, newest
+// request last. The engine and the keepers name a version only by a prefix of its digest.
+type requestedVersions map[string][]requestedVersion
+
+type requestedVersion struct {
+	model, digest string
+	// by and seq identify the newest gang that requested it.
+	by  gang.ID
+	seq uint64
+}
+
+func (t requestedVersions) add(g *Gang) {
+	v := requestedVersion{g.spec.Model, lanes.ModelDigest(g.spec.Model, g.spec.Pins.Key()), g.rec.ID, g.rec.Seq}
+	if v.digest == "" {
+		return
+	}
+	name := gang.ModelName(v.model)
+	if t[name] == nil && len(t) >= maxRequestedModels {
+		delete(t, slices.MinFunc(step.SortedKeys(t), func(a, b string) int { return cmp.Compare(t.newest(a).seq, t.newest(b).seq) }))
+	}
+	if known, ok := t.find(v.model); ok && known.seq > v.seq {
+		return // a failover restores gangs in any order
+	}
+	all := append(slices.DeleteFunc(t[name], func(o requestedVersion) bool { return o.model == v.model }), v)
+	slices.SortFunc(all, func(a, b requestedVersion) int { return cmp.Compare(a.seq, b.seq) })
+	t[name] = all[max(0, len(all)-maxRequestedVersions):]
+}
+
+func (t requestedVersions) newest(name string) requestedVersion { return t[name][len(t[name])-1] }
+
+func (t requestedVersions) find(model string) (requestedVersion, bool) {
+	for _, v := range t[gang.ModelName(model)] {
+		if v.model == model {
+			return v, true
+		}
+	}
+	return requestedVersion{}, false
+}
+
+// VersionInUse reports whether a version is the one last requested of its model, or its newest gang
+// has not ended. A version that was replaced or rolled back soon is neither.
+func (x *Index) VersionInUse(model string) bool {
+	v, known := x.versions.find(model)
+	g := x.Get(v.by)
+	return known && (v == x.versions.newest(gang.ModelName(model)) || g != nil && !g.rec.State.Terminal())
+}
+
+// VersionDigest implements lanes.Gangs.
+func (x *Index) VersionDigest(model string) string {
+	v, _ := x.versions.find(model)
+	return v.digest
+}

@@ -1,0 +1,91 @@
+package coordinator
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// admit answers a keeper's request for admission. A lane admits one allocation, only while it is
+// opening, and stores it first. A keeper that was admitted before may reconnect.
+func (c *Core) admit(in msg.KeeperAdmit) {
+	if in.Allocation == "" { // in a lane's record, that means that no keeper was admitted
+		c.step.Act(msg.RefuseLane{To: in.Keeper, Reason: "missing allocation ID"})
+		return
+	}
+	c.outrank(in)
+	if c.lanes.Get(in.Lane) == nil {
+		c.strays.Admit(in)
+		return
+	}
+	l := c.lanes.Admit(in)
+	if l == nil {
+		return
+	}
+	c.templates.Started(l.Template())
+	switch {
+	case c.cfg.Fence.Before(in.Term.Fence) && !c.outranked:
+		// The keeper would refuse every order, so only Nomad can stop it.
+		c.step.Note("stopping a lane that claims an unverified later term; the node may be compromised",
+			"lane", l.ID(), "node", c.nodes.Name(l.Node()), "keeper_term", in.Term, "term", c.cfg.Fence)
+		c.stopper.loseLane(l, fmt.Sprintf("keeper claims term %v, which cannot be verified", in.Term))
+	case l.State() == gang.LaneLost:
+		c.step.Note("a lost lane has reconnected; stopping it", "lane", l.ID(), "node", c.nodes.Name(l.Node()))
+		c.stopper.endLane(l, l.Why())
+	case in.Run.Gang != "" && in.Run != l.Run() && (in.State == msg.KeeperBusy || in.State == msg.KeeperIdle && l.State() == gang.LaneBusy):
+		c.runsAnother(l, in)
+	case c.launcher.readmitSwitched(l, in):
+	case l.Gang() == "" && l.State() == gang.LaneIdle && in.State == msg.KeeperIdle:
+		c.step.Act(msg.AdmitLane{To: l.Keeper()})
+	case l.Yielding():
+		c.step.Act(msg.AdmitLane{To: l.Keeper()})
+		c.step.Act(c.gangs.YieldOrder(l))
+	default:
+		c.launcher.admitForGang(l, in)
+	}
+}
+
+// outrank raises the epoch if a keeper has seen a later term, and so would refuse this one's orders. That
+// happens after a Consul snapshot is restored to new servers, whose indexes are lower. The write ends this
+// term, and makes the next one the latest. A leader that was merely deposed cannot commit it.
+//
+// The keeper must present the term's seal, which only a leader can create. Otherwise a compromised node
+// could end every term. Once the epoch is raised, the same seal has no further effect.
+func (c *Core) outrank(in msg.KeeperAdmit) {
+	if c.outranked || !c.cfg.Fence.Before(in.Term.Fence) || !c.cfg.SealKey.Proves(in.Term) {
+		return
+	}
+	c.outranked = true
+	epoch := max(in.Term.Epoch, c.cfg.Fence.Epoch) + 1
+	c.step.Note("Consul snapshot restore detected: a keeper has seen a later term; raising the epoch and stepping down",
+		"lane", in.Lane, "keeper_term", in.Term, "term", c.cfg.Fence, "epoch", epoch)
+	c.step.Cut()
+	c.step.Write(gang.Batch{{Key: gang.EpochKey, Value: strconv.AppendUint(nil, epoch, 10)}})
+}
+
+// runsAnother handles a lane that runs, or has run, another attempt than its record says. The
+// recorded gang is requeued. The lane ends, unless it is busy with work newer than the records.
+func (c *Core) runsAnother(l *lanes.Lane, in msg.KeeperAdmit) {
+	why := fmt.Sprintf("lane %s on %s is running an attempt that does not match its record in Consul", l.ID(), c.nodes.Name(l.Node()))
+	newer := in.State == msg.KeeperBusy && l.Purge() == lanes.PurgeNone && !c.strays.Superseded(in.Run)
+	c.lanes.Retire(l)
+	if newer {
+		c.lanes.Shield(l)
+	} else {
+		c.step.Note("closing a lane that is running an unexpected gang", "lane", l.ID(), "gang", l.Gang(), "runs", in.Run.Gang, "attempt", in.Run.Attempt)
+		c.step.Act(msg.RefuseLane{To: l.Keeper(), Reason: why})
+	}
+	if g := c.gangs.Active(l.Run()); g != nil {
+		c.stopper.stop(g, gang.Preempting, "", why, l)
+	} else {
+		c.stopper.endLane(l, why)
+	}
+	if newer {
+		c.strays.Adopt(l)
+		c.lanes.Disown(l, c.stopper.closed)
+		c.strays.Admit(in)
+	}
+}

@@ -1,0 +1,308 @@
+package coordinator
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// observeKeeper routes a keeper's report. Reports from unadmitted keepers and stale attempts are ignored.
+func (c *Core) observeKeeper(in msg.KeeperReport) {
+	c.strays.ObserveReport(in)
+	l := c.lanes.Get(in.Sender().Lane)
+	if l == nil || l.Allocation() == "" || l.Keeper() != in.Sender() {
+		return
+	}
+	if r := msg.RunOf(in); c.gangs.Foreign(l, r) {
+		c.step.Note("ignoring keeper report for a gang outside its lane; the node may be compromised", "lane", l.ID(), "node", c.nodes.Name(l.Node()), "gang", r.Gang)
+		return
+	}
+	c.lanes.TrackRefusal(l, in)
+	switch in := in.(type) {
+	case msg.KeeperGone:
+		c.lanes.Disconnect(l)
+	case msg.KeeperReady:
+		c.lanes.EndLoad(l)
+		c.launcher.ready(l)
+	case msg.KeeperModelReady:
+		c.launcher.modelReady(l, in)
+	case msg.KeeperParking:
+		c.launcher.parkingReported(l, in)
+	case msg.KeeperSwitchFailed:
+		c.launcher.switchFailed(l, in)
+	case msg.KeeperAccepted:
+		c.launcher.accepted(l, in)
+	case msg.KeeperStage:
+		c.gangs.ObserveStage(l, in)
+	case msg.KeeperStep:
+		c.watchdog.steps(l, in)
+	case msg.KeeperSaved:
+		c.checkpoints.ShardsSaved(l, in)
+	case msg.KeeperSaveStatus:
+		c.checkpoints.SaveStatus(l, in)
+	case msg.KeeperInterrupted:
+		c.checkpoints.Interrupted(l, in)
+	case msg.KeeperMissed:
+		c.checkpoints.SaveMissed(in)
+	case msg.KeeperCommitted:
+		c.checkpoints.Committed(in)
+	case msg.KeeperPrefetched:
+		c.launcher.prefetched(l, in)
+	case msg.KeeperCheckpointProgress:
+		c.gangs.Transferring(l, in.Run)
+		c.checkpoints.Progressed(l, in)
+	case msg.KeeperActivity:
+		c.gangs.ObserveActivity(l, in)
+	case msg.KeeperStoreWait:
+		c.storeWaitChanged(l, in)
+	case msg.KeeperClocks:
+		c.lanes.ObserveClocks(l, in)
+	case msg.KeeperResult:
+		c.result(l, in)
+	case msg.KeeperError:
+		c.runnerError(l, in)
+	case msg.KeeperWarning:
+		c.watchdog.runnerWarning(l, in)
+	case msg.KeeperRankExit:
+		c.rankExit(l, in)
+	case msg.KeeperEnded:
+		c.endedRun(l, in)
+	case msg.KeeperRefused:
+		c.refused(l, in)
+	case msg.KeeperClosed:
+		c.keeperClosed(l, in)
+	default:
+		c.step.Fault("unknown input type %T", in)
+	}
+}
+
+func (c *Core) result(l *lanes.Lane, in msg.KeeperResult) {
+	if g := c.gangs.Active(in.Run); g != nil {
+		if err := c.gangs.AddResult(g, l.Member(), in); err != nil {
+			c.stopper.Fail(g, failure.Fatal, err.Error(), nil)
+		}
+	}
+}
+
+func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
+	if l.Run() != in.Run {
+		return
+	}
+	g := c.gangs.Active(in.Run)
+	if g == nil {
+		if l.Yielding() && in.Result && in.Err != "" { // a yield waits for the upload
+			c.stopper.endLane(l, l.YieldReason())
+		}
+		return
+	}
+	if c.lanes.ObserveStoreWait(l, in) {
+		if !in.Locked {
+			c.health.SuspectStore(l.Node())
+		}
+		c.step.Note("gang is waiting for the blob store", "gang", g.ID(), "node", c.nodes.Name(l.Node()), "error", step.Elide(in.Err, step.MaxCause))
+	}
+	c.gangs.StoreWaited(g)
+	c.gangs.ExtendBarrier(g, c.step.Now().Add(c.cfg.readyTimeout(g)))
+	if g.OnlyUploadsLeft() {
+		c.engine.Ending(g.Run()) // preempting it would discard finished work
+	}
+	c.step.Notify(g.ID())
+}
+
+// endedRun handles the end of a run in one lane. The cause of a failure was usually reported earlier.
+func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
+	if l.Run() != in.Run {
+		return
+	}
+	if in.Closing {
+		c.lanes.Retire(l)
+	}
+	where := fmt.Sprintf("member %d on %s", l.Member(), c.nodes.Name(l.Node()))
+	if in.Outcome == msg.OutcomeYielded || l.Yielding() && in.Outcome == msg.OutcomeSucceeded {
+		if g := c.gangs.Active(in.Run); g != nil { // a snapshot restore has erased the stop
+			c.stopper.stop(g, gang.Preempting, "", where+" left the run, but Consul has no record of a stop request", l)
+		}
+		if l.Run() == in.Run {
+			c.stopper.vacated(l)
+		}
+		return
+	}
+	c.lanes.RunEnded(l, in.Outcome)
+	if in.Outcome == msg.OutcomeTaskStopped {
+		c.stopper.endedByNomad(l, fmt.Sprintf("%s was stopped through Nomad (job stop, drain or missed heartbeat): %s", where, in.Message))
+		return
+	}
+	switch g := c.gangs.Active(in.Run); {
+	case g == nil:
+	case in.Outcome == msg.OutcomeSucceeded && l.Stage() < lanes.Accepted:
+		c.stopper.Fail(g, failure.RunnerFailed, where+" reported success for a run that it never started", l)
+	case in.Outcome == msg.OutcomeSucceeded:
+		c.lanes.Succeeded(l)
+		c.stopper.finish(g)
+		c.doneEarly(g, l)
+	case in.Outcome == msg.OutcomeLeaseExpired:
+		c.stopper.Fail(g, failure.LeaderUnavailable, fmt.Sprintf("%s ended: %s", where, in.Message), l)
+	case in.Outcome == msg.OutcomeStoreFailed:
+		c.stopper.Fail(g, failure.ResultLost, fmt.Sprintf("%s could not store its result: %s", where, in.Message), l)
+	default:
+		c.stopper.Fail(g, failure.RunnerFailed, fmt.Sprintf("%s ended: %s", where, in.Message), l)
+	}
+}
+
+// doneEarly frees the lane of a member that finishes before its peers, as while member 0 decodes a video.
+func (c *Core) doneEarly(g *gangs.Gang, l *lanes.Lane) {
+	if g.State() == gang.Running && c.lanes.Reusable(l) {
+		c.engine.Ending(g.Run()) // its other GPUs will soon be free too
+		c.stopper.vacated(l)
+	}
+}
+
+// refused handles a rejected order. A keeper rejects a stop if its run has already ended,
+// but the lane must still be vacated or closed.
+func (c *Core) refused(l *lanes.Lane, in msg.KeeperRefused) {
+	switch {
+	case l.Yielding() && l.Run() == in.Run:
+		c.stopper.vacated(l)
+	case l.State() == gang.LaneClosing && l.Run() == in.Run:
+		c.step.Act(msg.CloseLane{To: l.Keeper(), Reason: l.Why()})
+	default:
+		c.step.Note("keeper rejected an order", "lane", in.Lane, "gang", in.Run.Gang, "attempt", in.Run.Attempt, "reason", in.Reason)
+	}
+}
+
+// published handles the outcome of a publication. The gang holds no GPUs while that is retried.
+func (c *Core) published(in msg.Published) {
+	switch g := c.gangs.OfRun(in.Run); {
+	case g == nil || g.State() != gang.Finishing:
+	case in.Err == nil:
+		c.results.Complete(g, in.Manifest)
+		c.stopper.settle(g)
+	case errors.Is(in.Err, msg.ErrPublished) || !c.step.Now().Before(g.Publication().Deadline):
+		c.results.Abandon(g)
+		c.stopper.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("failed to publish result: %v", in.Err), nil)
+	default:
+		if errors.Is(in.Err, msg.ErrResultMissing) && !g.Publication().Missing {
+			for _, m := range g.Members() { // one of them may have lost its mount
+				c.health.SuspectStore(m.Node)
+			}
+		}
+		c.results.RetryLater(g, in.Err)
+	}
+}
+
+// keeperClosed handles a lane whose runner has exited. If that was unexpected, its gang stops too.
+func (c *Core) keeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
+	c.lanes.Retire(l)
+	if in.NoProgram {
+		c.stopper.invalid(l, "could not start its program", in.Reason)
+	}
+	switch {
+	case in.ByNomad:
+		c.stopper.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.Member(), c.nodes.Name(l.Node()), in.Reason))
+	case l.State() == gang.LaneOpening || l.State() == gang.LaneIdle:
+		c.stopper.unfit(l, fmt.Sprintf("lane on %s closed: %s", c.nodes.Name(l.Node()), in.Reason))
+	default:
+		c.stopper.lost(l, in.Reason)
+	}
+	c.stopper.closed(l)
+}
+
+// runnerError handles a runner's report of a failure. It overrides an earlier report of a lost peer.
+func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
+	if in.Class == weights.ErrorClass && l.Pins() != "" {
+		c.weightsUnusable(l, in.Message)
+		return
+	}
+	if in.Class == gang.ClassGPUsNotFree && l.Capabilities().Has(gang.CapabilityGPUsNotFree) {
+		c.gpusNotFree(l, in)
+		return
+	}
+	if in.Class != msg.ClassPeerLost && !in.Refusal && l.Run() == in.Run {
+		c.lanes.Retire(l)
+	}
+	g := c.gangs.OfRun(in.Run)
+	if g == nil || c.gangs.Active(in.Run) == nil && !g.CauseGuessed() {
+		return
+	}
+	why := fmt.Sprintf("rank %d: %s: %s", in.Rank, in.Class, in.Message)
+	switch {
+	case in.Class == msg.ClassBadCheckpoint && g.Resumed() != nil:
+		c.stopper.checkpointRejected(g, l, why)
+	case in.Class == msg.ClassCorrupt || in.Class == msg.ClassDisputed || in.Class == msg.ClassNotFinite:
+		c.watchdog.wrongResult(g, l, in, why)
+	case in.Class == msg.ClassPeerLost && g.CauseGuessed():
+	case in.Class == msg.ClassPeerLost:
+		c.stopper.Fail(g, failure.RanksStalled, why, l)
+		c.gangs.PeerLost(g)
+	case !in.Retryable:
+		if g.CauseGuessed() {
+			c.gangs.Acquit(g, l, failure.Fatal, why)
+		}
+		c.gangs.TearDownAfter(g, in)
+		c.stopper.Fail(g, failure.Fatal, why, l)
+	case g.CauseGuessed():
+		c.gangs.Blame(g, l, why)
+	default:
+		c.stopper.Fail(g, failure.RunnerFailed, why, l)
+	}
+}
+
+// rankExit handles a rank's unexpected exit. It overrides an earlier report of a lost peer.
+func (c *Core) rankExit(l *lanes.Lane, in msg.KeeperRankExit) {
+	c.lanes.Retire(l)
+	if c.parkingOOM(l, in) {
+		return
+	}
+	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.Node()), in.Message)
+	if g := c.gangs.Active(in.Run); g != nil {
+		c.stopper.Fail(g, failure.RunnerFailed, why, l)
+	} else if g := c.gangs.OfRun(in.Run); g != nil && g.CauseGuessed() {
+		c.gangs.Blame(g, l, why)
+	}
+}
+
+// gpusNotFree handles a keeper that started no ranks because its GPUs were not free. The node is
+// to blame, also if the gang's other members gave up waiting first.
+func (c *Core) gpusNotFree(l *lanes.Lane, in msg.KeeperError) {
+	c.lanes.Retire(l)
+	c.nodes.Withhold(l.UUIDs(), step.Clip(in.Message))
+	if l.Run() == in.Run {
+		c.stopper.failOrAcquit(l, failure.GPUsNotFree, fmt.Sprintf("node %s: %s", c.nodes.Name(l.Node()), in.Message))
+	}
+}
+
+// weightsUnusable handles a lane whose keeper found a version evicted, modified or discarded.
+// The node repairs its copy even if the lane is idle or its attempt has already ended.
+func (c *Core) weightsUnusable(l *lanes.Lane, message string) {
+	c.lanes.Retire(l)
+	for digest := range strings.SplitSeq(l.Pins(), "+") {
+		c.caches.Tree().Suspect(c.step.Now(), l.Node(), digest)
+	}
+	why := fmt.Sprintf("node %s: %s", c.nodes.Name(l.Node()), message)
+	if c.gangs.OfRun(l.Run()) == nil {
+		c.stopper.closeIdle(l, why)
+	} else {
+		c.stopper.failOrAcquit(l, failure.WeightsUnusable, why)
+	}
+}
+
+// parkingOOM handles an OOM kill that parked models may have caused, and reports whether it did.
+// The next attempt runs without any, so an OOM kill in that one counts as usual.
+func (c *Core) parkingOOM(l *lanes.Lane, in msg.KeeperRankExit) bool {
+	g := c.gangs.OfRun(l.Run())
+	if !in.OOMKilled || !l.HoldsOtherModels() || g == nil || g.PreviousFailure() == failure.ParkingOOM {
+		return false
+	}
+	why := fmt.Sprintf(`rank %d on %s was OOM-killed while its lane held parked models: increase the template's "memory", or reduce its "park_memory"`,
+		in.Rank, c.nodes.Name(l.Node()))
+	c.stopper.failOrAcquit(l, failure.ParkingOOM, why)
+	return true
+}

@@ -1,0 +1,159 @@
+package lanes
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/warmups"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// A lane outlives its gang: its runner keeps its weights loaded, so the next matching gang starts at
+// once, without Nomad. The engine counts the GPUs of an idle lane as free and warm.
+
+// FindIdle returns the idle lane that a member can reuse, or nil.
+func (p *Pool) FindIdle(g Gang, m gang.Member) *Lane {
+	uuids := p.engine.UUIDs(m)
+	if len(uuids) == 0 {
+		return nil
+	}
+	l := p.Holder(uuids[0])
+	version := p.templates.Version(g.Template())
+	switch {
+	case l == nil || l.rec.Gang != "" || l.rec.State != gang.LaneIdle || !l.Connected() || l.retired():
+	case !slices.Equal(l.rec.UUIDs, uuids) || l.rec.Node != m.Node:
+	case l.rec.Template != g.Template() || version == 0 || l.rec.TemplateVersion != version:
+	case (l.rec.Model != g.Spec().Model || l.rec.Pins != g.Spec().Pins.Key()) && !l.canSwitchFor(g):
+	case l.rec.RunAs != g.Spec().RunAs || g.Spec().Reuse == gang.ReuseNever || len(l.Lacks(g)) > 0 || l.couldRepeatFailure(g):
+	case l.rec.Reuse == gang.ReuseTenant && l.rec.Tenant != g.Tenant():
+	case l.rec.Reuse != gang.ReuseTenant && g.Spec().Reuse == gang.ReuseTenant: // it may have served others
+	default:
+		return l
+	}
+	return nil
+}
+
+// Reuse gives an idle lane to a member. If the model differs, the lane then needs OrderSwitch.
+func (p *Pool) Reuse(l *Lane, g Gang, member int) {
+	if model := g.Spec().Model; model != l.rec.Model {
+		l.load = loadTimer{} // that of another model
+		l.parking.change = &modelSwitch{began: p.step.Now(), fromParked: l.HasParked(model)}
+	}
+	p.assign(l, g, member)
+	l.stage, l.port, l.rshTicket, l.order = Ready, 0, "", OrderNone
+	if !l.Switching() && g.PreviousFailure() == failure.ParkingOOM {
+		p.reportParked(l) // no preloads
+	}
+}
+
+// Create adds a lane for a member. It holds its GPUs from now on, and needs OpenWhenFree.
+func (p *Pool) Create(g Gang, member int, m gang.Member, nodeName string) *Lane {
+	l := &Lane{rec: gang.Lane{
+		Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneOpening, Node: m.Node, NodeName: nodeName,
+		GPUs: m.GPUs, UUIDs: p.engine.UUIDs(m), Template: g.Template(), TemplateVersion: p.templates.Version(g.Template()),
+		Job: gang.LaneJobID(g.Template(), m.Node, m.Lane), RunAs: g.Spec().RunAs,
+	}}
+	p.assign(l, g, member)
+	p.applyParkBudget(l, g.Spec())
+	p.add(l)
+	p.hold(l)
+	p.forgetParked(l)
+	return l
+}
+
+// assign records which member has the lane, and who pays for it.
+func (p *Pool) assign(l *Lane, g Gang, member int) {
+	r, spec := p.edit(l), g.Spec()
+	r.Gang, r.Attempt, r.Member = g.Run().Gang, g.Run().Attempt, member
+	r.Tenant, r.Model, r.Fence, r.Why = g.Tenant(), spec.Model, p.cfg.Fence, ""
+	if r.Reuse != gang.ReuseTenant { // a private lane stays private
+		r.Reuse = spec.Reuse
+	}
+	r.Pins, r.LostAfterMillis = spec.Pins.Key(), p.LostAfter(g).Milliseconds()
+	r.Held, r.Charged = gang.Millis(p.step.Now()), false
+	if n := p.engine.Cluster().Node(r.Node); n != nil && len(n.GPUs) > 0 {
+		r.GPUHourPrice = p.hourlyPrice(n.ID) / float64(len(n.GPUs)) // by the time of the charge, the node may be gone
+	}
+	l.since = p.step.Now().Add(-time.Duration(p.step.Now().Nanosecond()) % time.Millisecond) // as stored
+	r.Utilization, l.unsavedMillis = gang.Utilization{}, 0
+	l.ignoredStop, l.prefetch, l.storeWait = false, PrefetchNone, StoreWait{}
+}
+
+// Vacate makes a lane idle once its ranks have stopped. It reports false if the lane must close instead.
+func (p *Pool) Vacate(l *Lane) bool {
+	if !p.Reusable(l) {
+		l.order = min(l.order, OrderRun) // no yield is pending any more
+		return false
+	}
+	p.moveTo(l, gang.LaneIdle)
+	p.editLazily(l).Why = "" // Detach stores it, in the transaction of the charge
+	return true
+}
+
+// Detach charges a lane's gang, and separates the two. It calls settle before the engine gets the GPUs
+// back, so that a requeued gang has its old queue position by then.
+func (p *Pool) Detach(l *Lane, settle func(msg.Run)) {
+	p.charge(l)
+	g, run, seat, r := p.gangOf(l), l.Run(), l.seat(), p.edit(l)
+	r.Gang, r.Attempt, r.Member, r.LostAfterMillis = "", 0, 0, 0
+	l.order, l.closeBy = OrderNone, time.Time{}
+	l.stage, l.idleUntil = Ready, p.step.Now().Add(p.cfg.LaneIdle)
+	settle(run)
+	p.engine.Report(scheduler.Release{Seat: seat}, "free the GPUs of lane %s", r.ID)
+	if g != nil && g.Spec().LaneKey() != r.LaneKey() {
+		p.reportWarm(l, r.LaneKey()) // the engine assumes the gang's key
+	}
+}
+
+// couldRepeatFailure reports whether the lane could repeat the gang's previous failure, which spent no retry.
+func (l *Lane) couldRepeatFailure(g Gang) bool {
+	switches := l.Switching() || l.rec.Model != g.Spec().Model
+	switch g.PreviousFailure() {
+	case failure.SwitchFailed:
+		return switches
+	case failure.ParkingOOM:
+		return switches || l.HoldsOtherModels() || l.parking.hold.unless != ""
+	}
+	return false
+}
+
+// Lacks returns the capabilities that the gang requires and the lane's keeper does not have.
+func (l *Lane) Lacks(g Gang) gang.Capabilities {
+	return l.capabilities.Missing(g.RequiredCapabilities())
+}
+
+// Reusable reports whether a lane can serve another gang after its current one.
+func (p *Pool) Reusable(l *Lane) bool {
+	if p.cfg.LaneIdle == 0 || !l.Connected() || l.retired() || l.rec.Reuse == gang.ReuseNever {
+		return false
+	}
+	if l.rec.State != gang.LaneIdle && l.rec.State != gang.LaneBusy {
+		return false
+	}
+	return p.Outdated(l) == ""
+}
+
+// Outdated returns why an idle lane must not be reused, or "".
+func (p *Pool) Outdated(l *Lane) string {
+	if p.templates.Version(l.rec.Template) > l.rec.TemplateVersion {
+		return "template changed"
+	}
+	return warmups.Unusable(p.engine.Cluster().Node(l.rec.Node), l.rec.GPUs)
+}
+
+// ReportCold tells the engine that the weights of a lane are gone.
+func (p *Pool) ReportCold(l *Lane) { p.reportWarm(l, "") }
+
+func (p *Pool) reportWarm(l *Lane, model string) {
+	if !p.newestHolder(l) {
+		return
+	}
+	warm := scheduler.Warm{Place: l.site(), Model: model}
+	p.engine.ReportIfKnown(warm, "report warm state of lane %s to scheduler", l.rec.ID)
+	if model != "" {
+		p.reportParked(l)
+	}
+}

@@ -1,0 +1,78 @@
+package lanes
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/ledger"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// chargeBytes bounds the stored size of a lane and its tenant's account.
+const chargeBytes = 2 << 10
+
+// charge bills a lane's tenant for the time that it has held its GPUs. The lane, its gang, the account and
+// its months share one transaction: otherwise a leader could die between two, and its successor would charge again.
+func (p *Pool) charge(l *Lane) {
+	if l.rec.Charged || l.rec.Held == 0 {
+		return
+	}
+	use := p.use(l)
+	p.step.ReserveRecords(3 + use.Months())
+	bytes := chargeBytes + use.Months()*ledger.MaxMonthBytes
+	if !p.step.Writes().CanBind(bytes + p.gangs.ChargeBytes(l.rec.Gang)) {
+		p.step.Cut()
+	}
+	p.step.Writes().Bind((*storedLane)(l), bytes)
+	p.edit(l).Charged = true
+	p.gangs.Charge(l.rec.Gang, int64(use.GPUs)*max(0, p.step.Now().Sub(use.From).Milliseconds()), use.Utilization)
+	p.ledger.Charge(use)
+}
+
+// use returns what a lane has held since its gang was placed.
+func (p *Pool) use(l *Lane) ledger.Use {
+	u := ledger.Use{GPUs: len(l.rec.GPUs), From: l.HeldSince(), Until: p.step.Now(), GPUHourPrice: l.rec.GPUHourPrice, Utilization: l.rec.Utilization}
+	u.Tenant, u.Model = l.rec.Tenant, gang.ModelName(cmp.Or(l.rec.Model, l.rec.Template))
+	if g := p.gangs.Occupant(l.rec.Gang); g != nil {
+		u.Tier = g.Tier()
+	}
+	return u
+}
+
+// HeldSince is when the lane's gang took it.
+func (l *Lane) HeldSince() time.Time {
+	if l.since.IsZero() { // in an earlier term
+		return time.UnixMilli(l.rec.Held)
+	}
+	return l.since
+}
+
+// Usage returns the ledger for a report outside the loop.
+func (p *Pool) Usage() ledger.Snapshot {
+	uncharged := make([]ledger.Use, 0, p.Count())
+	for _, l := range p.All() {
+		if l.rec.Held > 0 && !l.rec.Charged {
+			uncharged = append(uncharged, p.use(l))
+		}
+	}
+	organizations := make(map[string]string) // by tenant
+	for _, t := range p.engine.Rules().Tenants {
+		if t.Organization != "" {
+			organizations[t.Name] = t.Organization
+		}
+	}
+	return p.ledger.Snapshot(uncharged).WithOrganizations(organizations)
+}
+
+// A lane's utilization is written with its next change, or else once it has gained saveUtilizationAfter
+// and a quarter. That bounds what a failover loses, and a run of a week costs about 30 writes.
+const saveUtilizationAfter = 10 * time.Minute
+
+func (p *Pool) AddUtilization(l *Lane, u gang.Utilization) {
+	saved := max(0, l.rec.Utilization.MeasuredMillis-l.unsavedMillis)
+	r := p.editLazily(l)
+	if l.unsavedMillis += u.MeasuredMillis; l.unsavedMillis >= max(int64(len(r.GPUs))*saveUtilizationAfter.Milliseconds(), saved/4) {
+		r, l.unsavedMillis = p.edit(l), 0
+	}
+	r.Utilization = r.Utilization.Plus(u)
+}

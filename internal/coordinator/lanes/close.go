@@ -1,0 +1,139 @@
+package lanes
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	// closeWithin is how long a gang waits for a connected lane to close: a process that hangs in a
+	// system call can outlive any kill. closeSoon applies instead if one of its GPUs has failed.
+	closeWithin, closeSoon = time.Minute, 3 * time.Second
+	// releaseTimeout bounds the wait for Nomad to count a closed lane's GPUs as free.
+	releaseTimeout = 10 * time.Second
+	// lateEvents is how long Nomad may send events about a deleted lane.
+	lateEvents = time.Minute
+)
+
+// Retire prevents any reuse of a lane.
+func (p *Pool) Retire(l *Lane) { l.health = max(l.health, laneRetired) }
+
+// GPUFailed retires a lane, and shortens its close deadline: its runner may hang with the GPU.
+func (p *Pool) GPUFailed(l *Lane, saving time.Duration) {
+	p.Retire(l)
+	l.closeBy = p.step.Now().Add(saving + closeSoon)
+}
+
+// BeginClose orders a lane to close, and kills its ranks unless they have finished. It reports
+// whether the lane is empty, because no keeper was ever admitted.
+func (p *Pool) BeginClose(l *Lane, why string, finished bool) (empty bool) {
+	switch l.rec.State {
+	case gang.LaneClosed:
+		return false
+	case gang.LaneLost:
+		if l.Connected() {
+			p.step.Act(msg.RefuseLane{To: l.Keeper(), Reason: "the lane was lost: " + l.rec.Why})
+		}
+		return false
+	case gang.LaneClosing:
+	default:
+		p.edit(l).Why = step.Clip(why)
+	}
+	p.moveTo(l, gang.LaneClosing)
+	p.AwaitClose(l)
+	switch {
+	case !l.Connected():
+		return l.rec.Allocation == ""
+	case l.rec.Gang == "" || finished:
+		p.step.Act(msg.CloseLane{To: l.Keeper(), Reason: why})
+	default:
+		p.step.Act(msg.CancelRun{To: l.Keeper(), Run: l.Run(), Reason: why})
+	}
+	return false
+}
+
+// AwaitClose starts the close deadline, unless it is running.
+func (p *Pool) AwaitClose(l *Lane) {
+	if l.closeBy.IsZero() {
+		l.closeBy = p.step.Now().Add(closeWithin + l.killGrace)
+	}
+}
+
+// Lose gives up on a lane's keeper. It reports false if the lane is already lost or closed.
+func (p *Pool) Lose(l *Lane, why string) bool {
+	if l.rec.State == gang.LaneLost || l.rec.State == gang.LaneClosed || !p.moveTo(l, gang.LaneLost) {
+		return false
+	}
+	p.edit(l).Why = step.Clip(why)
+	l.closeBy = time.Time{} // earlier orders may not have reached it
+	p.Purge(l)
+	if l.Connected() {
+		p.startLease(l, 0)
+	}
+	return true
+}
+
+// Abandon records that a lane's processes have outlived the close deadline.
+func (p *Pool) Abandon(l *Lane, why string) { l.health, p.edit(l).Why = laneAbandoned, step.Clip(why) }
+
+// Closed records that a lane's processes are gone, and reports whether that is new.
+func (p *Pool) Closed(l *Lane) bool {
+	if l.rec.State == gang.LaneClosed || !p.moveTo(l, gang.LaneClosed) {
+		return false
+	}
+	l.conn, l.freeBy = keeperConn{}, p.step.Now().Add(releaseTimeout)
+	p.Purge(l)
+	return true
+}
+
+// Release returns a closed lane's GPUs to the engine, and reports whether it did. It waits until Nomad
+// counts them as free, because the next lane could not be placed before that.
+func (p *Pool) Release(l *Lane) bool {
+	nomadKnows := l.terminal || l.unlisted || l.purge == PurgeDone && l.stage < Allocated || !p.step.Now().Before(l.freeBy)
+	if l.Freed() || !nomadKnows {
+		return false
+	}
+	p.ReportCold(l)
+	p.free(l)
+	if l.rec.Gang != "" {
+		p.engine.Report(scheduler.Release{Seat: l.seat()}, "free the GPUs of lane %s", l.rec.ID)
+	}
+	p.unblock(l)
+	return true
+}
+
+// Shield stops all orders to a keeper whose work is newer than the lane's record.
+func (p *Pool) Shield(l *Lane) { l.conn = keeperConn{} }
+
+// Disown calls closeLane to delete a lane's record, but leaves its job and its keeper running.
+func (p *Pool) Disown(l *Lane, closeLane func(*Lane)) {
+	l.purge, l.terminal = PurgeDone, true
+	closeLane(l)
+	delete(p.forgotten, l.rec.ID)
+}
+
+// CloseOverdue reports whether it is time to abandon a lane that was told to stop.
+func (l *Lane) CloseOverdue(now time.Time) bool { return !l.Abandoned() && !now.Before(l.closeBy) }
+
+// Forget drops a closed lane that has left nothing in Nomad.
+func (p *Pool) Forget(l *Lane) {
+	if l.purge == PurgeDone && l.tenure == tenureFreed {
+		l.tenure = tenureDeleted
+		delete(p.byID, p.edit(l).ID)
+		if at, known := p.position(l.rec.ID); known {
+			p.sorted = slices.Delete(p.sorted, at, at+1)
+		}
+		p.forgotten[l.rec.ID] = pastLane{l.rec.Node, p.step.Now().Add(lateEvents)}
+	}
+}
+
+// ExpireDeleted drops the deleted lanes for which Nomad can send no more events.
+func (p *Pool) ExpireDeleted() {
+	maps.DeleteFunc(p.forgotten, func(_ gang.LaneID, l pastLane) bool { return p.step.Now().After(l.until) })
+}

@@ -1,0 +1,25 @@
+package lanes
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/step"
+)
+
+func TestLaneIsAbandonedOnce(t *testing.T) {
+	s, l := new(step.Step), new(Lane)
+	p := &Pool{step: s}
+	start := time.Unix(100, 0)
+	deadline := start.Add(time.Minute)
+	s.Run(start, func() { p.AwaitClose(l) })
+	s.Run(deadline, func() { p.AwaitClose(l) })
+	if l.CloseOverdue(start) || !l.CloseOverdue(deadline) {
+		t.Fatalf("want the close deadline %v: %+v", deadline, l)
+	}
+	p.Abandon(l, "hung")
+	p.Retire(l)
+	if !l.Abandoned() || !l.retired() || l.CloseOverdue(deadline) {
+		t.Errorf("the lane is not abandoned: %+v", l)
+	}
+}

@@ -1,0 +1,139 @@
+package lanes
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// reconnectGrace is the least silence after which a lane is lost. A keeper stops writing to
+	// the blob store within this time, so a lost lane cannot disturb its successor.
+	reconnectGrace = 3 * time.Second
+	// FailoverGrace replaces it until a keeper has reached the new leader.
+	FailoverGrace = 10 * time.Second
+	// replayTime lets a keeper that has reconnected report what happened meanwhile.
+	replayTime = time.Second
+	// deposedWithin is how long a leader that has lost Consul may continue to renew leases.
+	deposedWithin = 5 * time.Second
+	// LeaseMargin is added to the lease before a silent lane's run counts as stopped.
+	LeaseMargin = 3 * time.Second
+)
+
+// connState is the state of the stream from a lane's keeper.
+type connState int
+
+const (
+	connNone    connState = iota // not opened yet, or the lane has closed
+	connAwaited                  // opened in an earlier term only
+	connUp
+	connDown
+)
+
+// keeperConn tracks the stream from a lane's keeper.
+type keeperConn struct {
+	state connState
+	since time.Time
+	// resumed is true if the keeper was already running its gang when it opened the stream.
+	resumed bool
+}
+
+func (l *Lane) Connected() bool { return l.conn.state == connUp }
+
+// Admit connects a keeper and returns its lane, or refuses the keeper and returns nil.
+func (p *Pool) Admit(in msg.KeeperAdmit) *Lane {
+	l := p.Get(in.Lane)
+	if l.rec.Allocation == UnknownAllocation && l.rec.State == gang.LaneLost {
+		p.edit(l).Allocation = in.Allocation // lost with the damaged record, and needed to stop the keeper
+	}
+	switch {
+	case l.rec.State == gang.LaneClosed:
+		p.step.Act(msg.RefuseLane{To: in.Keeper, Reason: fmt.Sprintf("lane %s is closed: %s", l.rec.ID, l.rec.Why)})
+		return nil
+	case l.rec.Allocation == "" && l.rec.State == gang.LaneOpening:
+		p.edit(l).Allocation = in.Allocation
+		p.reach(l, Admitted)
+	case l.rec.Allocation != in.Allocation:
+		p.step.Act(msg.RefuseLane{To: in.Keeper, Reason: fmt.Sprintf("lane %s is %s and belongs to allocation %q", l.rec.ID, l.rec.State, l.rec.Allocation)})
+		return nil
+	}
+	p.connect(l, in)
+	return l
+}
+
+// connect records what a keeper reports when it opens a stream.
+func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
+	l.conn = keeperConn{state: connUp, since: p.step.Now(), resumed: in.Run.Gang != "" && in.Run == l.Run()}
+	l.address, l.capabilities, l.lastRun = in.Address, in.Capabilities, msg.Run{}
+	l.ports = in.Ports
+	l.parking.target, l.parking.unseen = "", nil // earlier orders have arrived or are lost
+	if in.State == msg.KeeperIdle {
+		l.lastRun = in.Run
+	}
+	if autonomous := in.Capabilities.Has(gang.CapabilityAutonomy); autonomous != l.rec.Autonomous {
+		r := p.edit(l)
+		r.Autonomous, r.WritesVolume = autonomous, in.WritesVolume
+	}
+}
+
+// Disconnect records that a keeper's stream has ended.
+func (p *Pool) Disconnect(l *Lane) {
+	if !l.Connected() {
+		return
+	}
+	l.conn = keeperConn{state: connDown, since: p.step.Now()}
+	if l.rec.State != gang.LaneLost { // a refused keeper gets no renewal
+		p.startLease(l, 0)
+	}
+}
+
+// LostAfter is the lost_after of the lane's current attempt.
+func (l *Lane) LostAfter() time.Duration {
+	return time.Duration(l.rec.LostAfterMillis) * time.Millisecond
+}
+
+// ReconnectGrace is how long the lane may be silent if it has no work to protect.
+func (l *Lane) ReconnectGrace() time.Duration {
+	if l.Awaited() {
+		return FailoverGrace
+	}
+	return reconnectGrace
+}
+
+// Lease is how long a keeper runs its gang without gangd; 0 is unlimited.
+func (x *Index) Lease(l *Lane) time.Duration {
+	switch {
+	case !l.rec.Autonomous:
+		return x.cfg.Lease
+	case l.rec.WritesVolume && l.rec.Gang != "" && l.stage < Done:
+		return max(l.LostAfter(), x.cfg.Lease) // as in the keeper
+	}
+	return 0
+}
+
+// startLease records that the keeper gets its last renewal within the given time.
+func (p *Pool) startLease(l *Lane, within time.Duration) {
+	l.leaseEnd = time.Time{}
+	if lease := p.Lease(l); lease > 0 {
+		l.leaseEnd = p.step.Now().Add(within + lease + LeaseMargin)
+	}
+}
+
+// LostAfter returns the setting for a gang's next attempt.
+func (x *Index) LostAfter(g Gang) time.Duration {
+	return max(reconnectGrace, cmp.Or(g.Spec().LostAfter, x.engine.Tier(g.Tier()).LostAfter, x.cfg.NodeTimeout, gang.DefaultLostAfter(g.Tier())))
+}
+
+// Awaited reports whether the keeper has connected only to earlier leaders.
+func (l *Lane) Awaited() bool { return l.conn.state == connAwaited }
+
+// ConnChanged is when the keeper last connected or disconnected.
+func (l *Lane) ConnChanged() time.Time { return l.conn.since }
+
+// Replaying reports whether a keeper may still be reporting what happened while it was disconnected.
+func (l *Lane) Replaying(now time.Time) bool {
+	return l.conn.resumed && now.Sub(l.conn.since) < replayTime
+}

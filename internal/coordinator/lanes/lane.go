@@ -1,0 +1,225 @@
+package lanes
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Lane is a lane's record, with the state that this leader has observed.
+type Lane struct {
+	rec       gang.Lane
+	stage     Stage
+	health    laneHealth
+	tenure    tenure
+	inherited bool      // an earlier term opened it
+	idleUntil time.Time // when it closes unless a gang reuses it
+	closeBy   time.Time // the deadline of an order to close or yield
+
+	// Waiting to be opened.
+	blocks []*Lane // the lanes that wait for this one to leave Nomad
+	behind int     // the number of lanes that this one waits for
+	paced  bool    // it is in Pool.queue
+
+	// Its jobs in Nomad.
+	openedAt         time.Time // when they were registered; an older job list may lack them
+	startedAt        time.Time // when its node began to start it; zero until then
+	placedAllocation string    // the allocation that Nomad has reported
+	terminal         bool      // Nomad reports that allocation as terminal
+	preempted        bool      // Nomad has preempted it
+	unlisted         bool      // Nomad has not listed its job in this term
+	blockedSince     time.Time // when Nomad first failed to place it
+	blockedWhy       string
+	mismatch         bool   // as in msg.LaneBlocked
+	missingVariable  string // the path of a Nomad variable that a template block waits for
+	variableDeadline time.Time
+	purge            PurgeState
+	purgeAt          time.Time // when to retry a failed purge
+	freeBy           time.Time // ends the wait for Nomad to count a closed lane's GPUs as free
+
+	// Its keeper and GPUs.
+	conn         keeperConn
+	address      string
+	capabilities gang.Capabilities
+	ports        map[string]uint32 // its gang's ports, by label
+	leaseEnd     time.Time         // when the keeper has stopped the run by itself; zero for never
+	lastRun      msg.Run           // the keeper's last run, if it was idle when it connected
+	refused      msg.Run           // the last refused run, until the runner proves to be alive
+	load         loadTimer
+	parking      laneParking
+	unresponsive UnresponsiveGPU     // zero while NVML answers for all its GPUs
+	clocks       map[string][]string // throttle reasons, by GPU UUID
+
+	// Its current run.
+	since         time.Time // the monotonic time of assignment; zero if that was in an earlier term
+	unsavedMillis int64     // GPU time measured since AddUtilization last caused a write
+	order         Order
+	port          int
+	rshTicket     string // like port, from the acceptance of member 0; never stored
+	prefetch      PrefetchState
+	storeWait     StoreWait
+	yieldReason   string        // the reason for OrderYield
+	ignoredStop   bool          // its ranks ignored an order to yield
+	killGrace     time.Duration // between SIGTERM and SIGKILL
+}
+
+// Stage is a lane's progress with its member. Only a model switch sets it back.
+type Stage int
+
+const (
+	Dispatched Stage = iota + 1 // Nomad has its jobs
+	Allocated                   // and has placed them
+	Admitted                    // its keeper was admitted
+	Ready                       // its ranks are up
+	Accepted                    // and have the order to run
+	Done                        // its run succeeded
+)
+
+// PurgeState is the progress of the purge of a lane's jobs.
+type PurgeState int
+
+const (
+	PurgeNone PurgeState = iota
+	PurgeInFlight
+	PurgeDone
+)
+
+// tenure says which resources a lane still has. It only advances.
+type tenure int
+
+const (
+	tenureHolding tenure = iota // it holds its GPUs
+	tenureFreed                 // the engine has the GPUs back
+	tenureDeleted               // its jobs and its record are gone too
+)
+
+// Order is the last order that a lane was given for its member.
+type Order int
+
+const (
+	OrderNone  Order = iota
+	OrderRun         // start the run
+	OrderYield       // end the run and stay open
+)
+
+// laneHealth only gets worse.
+type laneHealth int
+
+const (
+	laneHealthy   laneHealth = iota
+	laneRetired              // it will close, so no other gang may get it
+	laneAbandoned            // its processes outlived the close deadline
+)
+
+func (l *Lane) Freed() bool     { return l.tenure != tenureHolding }
+func (l *Lane) Yielding() bool  { return l.order == OrderYield }
+func (l *Lane) retired() bool   { return l.health >= laneRetired }
+func (l *Lane) Abandoned() bool { return l.health == laneAbandoned }
+
+// Run names the attempt that has the lane. It is zero for an idle lane.
+func (l *Lane) Run() msg.Run { return msg.Run{Gang: l.rec.Gang, Attempt: l.rec.Attempt} }
+
+// Keeper identifies the admitted keeper.
+func (l *Lane) Keeper() msg.Keeper { return msg.Keeper{Lane: l.rec.ID, Allocation: l.rec.Allocation} }
+
+func (l *Lane) seat() scheduler.Seat {
+	return scheduler.Seat{ID: l.rec.Gang, Attempt: l.rec.Attempt, Member: l.rec.Member}
+}
+
+func (l *Lane) site() gang.Member { return gang.Member{Node: l.rec.Node, GPUs: l.rec.GPUs} }
+
+// AnyAllocation is the admitted allocation or, before admission, the one that Nomad placed.
+func (l *Lane) AnyAllocation() string { return cmp.Or(l.rec.Allocation, l.placedAllocation) }
+
+// Indexes converts UUIDs of the lane's GPUs to their indexes on the node.
+func (l *Lane) Indexes(uuids []string) []int {
+	var out []int
+	for i, u := range l.rec.UUIDs {
+		if slices.Contains(uuids, u) {
+			out = append(out, l.rec.GPUs[i])
+		}
+	}
+	return out
+}
+
+// Loaded reports whether the lane has its model on its GPUs.
+func (l *Lane) Loaded() bool {
+	return l.rec.State == gang.LaneBusy || l.rec.State == gang.LaneIdle && l.stage >= Ready && !l.Switching()
+}
+
+// Addresses returns HOST:PORT for each port that a running gang has declared, by label.
+func (l *Lane) Addresses(o *gang.Overrides) map[string]string {
+	if o == nil || len(l.ports) == 0 || l.rec.State != gang.LaneBusy {
+		return nil
+	}
+	host := l.address
+	if strings.Contains(host, ":") {
+		host = "[" + host + "]"
+	}
+	addresses := make(map[string]string)
+	for label := range o.Ports {
+		if port := l.ports[label]; port != 0 {
+			addresses[label] = fmt.Sprintf("%s:%d", host, port)
+		}
+	}
+	return addresses
+}
+
+// The accessors below return the field of the same name in Lane or gang.Lane, or call the record's
+// method. Returned slices, maps and pointers are shared and must not be modified.
+
+func (l *Lane) Address() string                 { return l.address }
+func (l *Lane) Allocation() string              { return l.rec.Allocation }
+func (l *Lane) Attempt() int                    { return l.rec.Attempt }
+func (l *Lane) Autonomous() bool                { return l.rec.Autonomous }
+func (l *Lane) BlockedSince() time.Time         { return l.blockedSince }
+func (l *Lane) BlockedWhy() string              { return l.blockedWhy }
+func (l *Lane) Capabilities() gang.Capabilities { return l.capabilities }
+func (l *Lane) Charged() bool                   { return l.rec.Charged }
+func (l *Lane) Clocks() map[string][]string     { return l.clocks }
+func (l *Lane) GPUs() []int                     { return l.rec.GPUs }
+func (l *Lane) Gang() gang.ID                   { return l.rec.Gang }
+func (l *Lane) ID() gang.LaneID                 { return l.rec.ID }
+func (l *Lane) IdleUntil() time.Time            { return l.idleUntil }
+func (l *Lane) IgnoredStop() bool               { return l.ignoredStop }
+func (l *Lane) Inherited() bool                 { return l.inherited }
+func (l *Lane) Job() string                     { return l.rec.Job }
+func (l *Lane) LaneKeyOf(model string) string   { return l.rec.LaneKeyOf(model) }
+func (l *Lane) LastRun() msg.Run                { return l.lastRun }
+func (l *Lane) LeaseEnd() time.Time             { return l.leaseEnd }
+func (l *Lane) Member() int                     { return l.rec.Member }
+func (l *Lane) Mismatch() bool                  { return l.mismatch }
+func (l *Lane) MissingVariable() string         { return l.missingVariable }
+func (l *Lane) Model() string                   { return l.rec.Model }
+func (l *Lane) Node() string                    { return l.rec.Node }
+func (l *Lane) NodeName() string                { return l.rec.NodeName }
+func (l *Lane) OpenedAt() time.Time             { return l.openedAt }
+func (l *Lane) Order() Order                    { return l.order }
+func (l *Lane) Paced() bool                     { return l.paced }
+func (l *Lane) ParkBytes() int64                { return l.rec.ParkBytes }
+func (l *Lane) Pins() string                    { return l.rec.Pins }
+func (l *Lane) PlacedAllocation() string        { return l.placedAllocation }
+func (l *Lane) Prefetch() PrefetchState         { return l.prefetch }
+func (l *Lane) Purge() PurgeState               { return l.purge }
+func (l *Lane) Record() gang.Lane               { return l.rec }
+func (l *Lane) Reuse() gang.Reuse               { return l.rec.Reuse }
+func (l *Lane) Stage() Stage                    { return l.stage }
+func (l *Lane) StartedAt() time.Time            { return l.startedAt }
+func (l *Lane) State() gang.LaneState           { return l.rec.State }
+func (l *Lane) StoreWait() StoreWait            { return l.storeWait }
+func (l *Lane) Switched() bool                  { return l.rec.Switched }
+func (l *Lane) Template() string                { return l.rec.Template }
+func (l *Lane) TemplateVersion() uint64         { return l.rec.TemplateVersion }
+func (l *Lane) Tenant() string                  { return l.rec.Tenant }
+func (l *Lane) UUIDs() []string                 { return l.rec.UUIDs }
+func (l *Lane) Unlisted() bool                  { return l.unlisted }
+func (l *Lane) Unresponsive() UnresponsiveGPU   { return l.unresponsive }
+func (l *Lane) Utilization() gang.Utilization   { return l.rec.Utilization }
+func (l *Lane) Why() string                     { return l.rec.Why }
+func (l *Lane) YieldReason() string             { return l.yieldReason }

@@ -1,0 +1,185 @@
+package lanes
+
+import (
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// placementTimeout is how long a lane that Nomad neither places nor rejects counts against the limit of Dispatch.
+	placementTimeout = 30 * time.Second
+	// PurgeBackoff is the backoff after a failed purge.
+	PurgeBackoff = 10 * time.Second
+	// variableGrace is how long a lane may lack a Nomad variable after its client has reported
+	// that. Nomad reports a denied, an absent and a slow read alike.
+	variableGrace = 10 * time.Second
+)
+
+type queuedLane struct {
+	*Lane
+	priority  int
+	overrides *gang.Overrides
+}
+
+type submittedLane struct {
+	*Lane
+	deadline time.Time
+}
+
+// OpenWhenFree opens a lane once all other lanes on its GPUs have left Nomad. It closes the idle ones.
+func (p *Pool) OpenWhenFree(l *Lane, closeIdle func(l *Lane, why string)) {
+	for _, u := range l.rec.UUIDs {
+		for _, o := range p.holders[u] {
+			if o == l || slices.Contains(o.blocks, l) {
+				continue
+			}
+			o.blocks = append(o.blocks, l)
+			l.behind++
+			closeIdle(o, "GPUs are needed for another gang")
+		}
+	}
+	if l.behind == 0 {
+		p.requestOpen(l)
+	}
+}
+
+// unblock opens the lanes that were waiting only for l to leave Nomad.
+func (p *Pool) unblock(l *Lane) {
+	for _, next := range l.blocks {
+		if next.behind--; next.behind == 0 && next.rec.State == gang.LaneOpening {
+			p.requestOpen(next)
+		}
+	}
+	l.blocks = nil
+}
+
+// requestOpen queues a lane at the priority of its gang.
+func (p *Pool) requestOpen(l *Lane) {
+	next := queuedLane{Lane: l}
+	if g := p.gangOf(l); g != nil {
+		next.priority, next.overrides = p.engine.Tier(g.Tier()).Priority, g.Spec().Overrides
+	}
+	at := sort.Search(len(p.queue), func(i int) bool { return p.queue[i].priority < next.priority })
+	p.queue, l.paced = slices.Insert(p.queue, at, next), true
+}
+
+// Dispatch opens queued lanes, so that at most limit (0 for any number) wait in Nomad's evaluation queue,
+// which knows nothing of tiers. Each placement lets the next through, so the rate follows the servers'.
+func (p *Pool) Dispatch(limit int) {
+	p.inFlight = slices.DeleteFunc(p.inFlight, func(l submittedLane) bool {
+		evaluated := l.stage >= Allocated || !l.blockedSince.IsZero()
+		return evaluated || l.rec.State != gang.LaneOpening || p.step.Now().After(l.deadline)
+	})
+	for len(p.queue) > 0 && (limit == 0 || len(p.inFlight) < limit) {
+		l := p.queue[0]
+		p.queue, l.paced = p.queue[1:], false
+		if l.rec.State == gang.LaneOpening {
+			p.inFlight = append(p.inFlight, submittedLane{l.Lane, p.step.Now().Add(placementTimeout)})
+			p.step.Act(msg.OpenLane{Lane: l.rec.ID, Template: l.rec.Template, TemplateVersion: l.rec.TemplateVersion,
+				Node: l.rec.Node, UUIDs: l.rec.UUIDs, Job: l.rec.Job, Overrides: l.overrides})
+		}
+	}
+}
+
+// Opened records that Nomad has registered the lane's jobs from a version of the template.
+func (p *Pool) Opened(l *Lane, version uint64) {
+	p.editLazily(l).TemplateVersion = version // stored on admission
+	p.reach(l, Dispatched)
+	l.openedAt = p.step.Now()
+}
+
+// Blocked records that Nomad cannot place an opening lane, and reports whether that is new.
+func (p *Pool) Blocked(l *Lane, in msg.LaneBlocked) bool {
+	if l.rec.State != gang.LaneOpening || !l.blockedSince.IsZero() {
+		return false
+	}
+	l.blockedSince, l.blockedWhy, l.mismatch = p.step.Now(), in.Reason, in.Mismatch
+	return true
+}
+
+// ObserveJob applies the state of a lane's job.
+func (p *Pool) ObserveJob(l *Lane, j msg.LaneJob) {
+	if isNew := j.Allocation != l.placedAllocation && j.Allocation != l.rec.Allocation; isNew && !j.Ended && !j.Ending && l.purge != PurgeNone {
+		p.PurgeAgain(l)
+	}
+	p.reach(l, Dispatched)
+	if j.Allocation == "" {
+		return
+	}
+	l.placedAllocation = j.Allocation
+	if j.Message != "" && l.startedAt.IsZero() { // the client has reported a task event
+		l.startedAt = p.step.Now()
+	}
+	if j.MissingVariable != l.missingVariable {
+		l.missingVariable, l.variableDeadline = j.MissingVariable, p.step.Now().Add(variableGrace)
+	}
+	p.reach(l, Allocated)
+}
+
+// JobUnlisted records that Nomad does not list the job of a lane that may still run.
+func (p *Pool) JobUnlisted(l *Lane) {
+	l.unlisted = true
+	p.Retire(l)
+}
+
+// AllocationEnded records that Nomad counts the lane's GPUs as free, or need not be waited for.
+func (p *Pool) AllocationEnded(l *Lane) {
+	l.terminal = true
+	p.Retire(l)
+}
+
+// Preempted records a preemption by Nomad, and reports whether that is new.
+func (p *Pool) Preempted(l *Lane) (first bool) {
+	first, l.preempted = !l.preempted, true
+	return first
+}
+
+// VariableOverdue reports, once per grace period, that a lane cannot start without its MissingVariable.
+func (p *Pool) VariableOverdue(l *Lane) bool {
+	if l.missingVariable == "" || l.rec.State != gang.LaneOpening || l.rec.Allocation != "" || !p.step.Now().After(l.variableDeadline) {
+		return false
+	}
+	l.variableDeadline = p.step.Now().Add(variableGrace)
+	return true
+}
+
+// Purge removes a lane's jobs from Nomad, unless that is in progress or done.
+func (p *Pool) Purge(l *Lane) {
+	if l.purge == PurgeNone {
+		l.purge = PurgeInFlight
+		p.step.Act(msg.PurgeLane{Lane: l.rec.ID, Job: l.rec.Job})
+	}
+}
+
+// Purged records the result of a purge, and schedules a retry if it failed.
+func (p *Pool) Purged(l *Lane, err error) {
+	l.purge = PurgeDone
+	if err != nil {
+		l.purge, l.purgeAt = PurgeNone, p.step.Now().Add(PurgeBackoff)
+		p.step.Note("failed to purge lane jobs; will retry", "lane", l.rec.ID, "job", l.rec.Job, "error", err)
+	}
+}
+
+// PurgeAgain removes jobs that appear after a purge, which a deposed leader may have registered.
+// A redundant purge is harmless, so the event may be stale.
+func (p *Pool) PurgeAgain(l *Lane) {
+	l.purge = PurgeNone
+	p.Purge(l)
+}
+
+// RetryPurge repeats a failed purge when it is due.
+func (p *Pool) RetryPurge(l *Lane) {
+	if !l.purgeAt.IsZero() && p.step.Now().After(l.purgeAt) {
+		l.purgeAt = time.Time{}
+		p.Purge(l)
+	}
+}
+
+// WaitsForNomad reports whether Nomad has failed to place the lane so far.
+func (l *Lane) WaitsForNomad() bool {
+	return !l.blockedSince.IsZero() && l.stage < Allocated
+}

@@ -1,0 +1,228 @@
+package lanes
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// laneParking is what a lane's keeper last reported about its host RAM. It is not stored, because
+// keepers repeat the report to a new leader.
+type laneParking struct {
+	// report is nil unless the lane can switch models.
+	report    *gang.Parking
+	noPreload bool
+	// target is the model of the latest report, and active the one that was last reported as ready.
+	target, active string
+	// unseen are the models of the switches that no report has shown yet, oldest first.
+	// Until it is empty, reports predate the latest order.
+	unseen []string
+	// change is nil unless the lane is waiting to become ready for the model in its record.
+	change *modelSwitch
+	hold   preloadHold
+	// evicting is true from an order to evict all versions until a report shows fewer models.
+	evicting bool
+}
+
+// expect notes a switch order. The keeper reports only changes.
+func (p *laneParking) expect(model string) {
+	last := p.target
+	if n := len(p.unseen); n > 0 {
+		last = p.unseen[n-1]
+	}
+	if last != model {
+		p.unseen = append(p.unseen, model)
+	}
+}
+
+// HoldsOtherModels reports whether models are parked or loading beside the active one.
+func (l *Lane) HoldsOtherModels() bool {
+	return l.parking.report != nil && len(l.parking.report.Models) > 0
+}
+
+// parked lists the models beside the active one, including one that is loading.
+func (l *Lane) parked() (models []string) {
+	if l.parking.report != nil {
+		for _, m := range l.parking.report.Models {
+			models = append(models, m.Model)
+		}
+	}
+	return models
+}
+
+// ShownParking returns the lane's report, or nil if it cannot switch models or is ending.
+func (l *Lane) ShownParking() *gang.Parking {
+	if s := l.rec.State; s != gang.LaneOpening && s != gang.LaneIdle && s != gang.LaneBusy {
+		return nil
+	}
+	return l.parking.report
+}
+
+// HasParked reports whether a model is ready to be woken in the lane.
+func (l *Lane) HasParked(model string) bool {
+	p := l.ShownParking()
+	return p != nil && slices.ContainsFunc(p.Models, func(m gang.ParkedModel) bool { return m.Model == model && !m.Loading })
+}
+
+// HasParkedVersion is HasParked for a version of any name.
+func (l *Lane) HasParkedVersion(digest string) bool {
+	p := l.ShownParking()
+	return p != nil && slices.ContainsFunc(p.Models, func(m gang.ParkedModel) bool { return isVersion(m.Model, digest) && !m.Loading })
+}
+
+// reportParked replaces what the engine assumes about a lane's RAM.
+func (p *Pool) reportParked(l *Lane) {
+	g := p.gangOf(l)
+	if l.parking.report == nil || !p.newestHolder(l) || g != nil && g.Spec().LaneKey() != l.rec.LaneKey() {
+		return // in the last case the engine knows the lane by its gang's key until Detach
+	}
+	ev := scheduler.Parked{Place: l.site(), Slots: l.parking.report.Slots, NoPreload: !p.mayPreload(l)}
+	for _, m := range l.parking.report.Models {
+		switch {
+		case m.Model == l.rec.Model:
+		case m.Loading:
+			ev.Loading = l.rec.LaneKeyOf(m.Model)
+		default:
+			ev.Models = append(ev.Models, l.rec.LaneKeyOf(m.Model))
+		}
+	}
+	p.tellParked(ev)
+}
+
+func (p *Pool) tellParked(ev scheduler.Parked) {
+	p.engine.ReportIfKnown(ev, "report parked models on node %s to scheduler", ev.Place.Node)
+}
+
+// forgetParked corrects the engine if a new lane replaces one that it may have meant to switch.
+func (p *Pool) forgetParked(l *Lane) {
+	if slices.ContainsFunc(p.Holding(l.rec.UUIDs), func(o *Lane) bool { return o.parking.report != nil }) {
+		p.ReportCold(l)
+		p.reportWarm(l, l.rec.LaneKey())
+	}
+}
+
+// ObserveParking stores a report, and returns whether the keeper's model differs from the record's.
+func (p *Pool) ObserveParking(l *Lane, in msg.KeeperParking) (differs bool) {
+	s := &l.parking
+	s.evicting = s.evicting && len(in.Parking.Models) >= len(l.parked())
+	s.report, s.noPreload, s.target = &in.Parking, in.NoPreload, in.Model
+	if slices.Contains(l.parked(), s.hold.unless) {
+		s.hold = preloadHold{}
+	}
+	if len(s.unseen) > 0 && s.unseen[0] == in.Model {
+		s.unseen = s.unseen[1:]
+	}
+	if len(s.unseen) > 0 {
+		return false // the engine has already accounted for the later order
+	}
+	if in.Model == l.rec.Model {
+		p.reportParked(l)
+	}
+	return in.Model != l.rec.Model
+}
+
+// applyParkBudget gives a new lane its budget, once that of its template version is known.
+func (p *Pool) applyParkBudget(l *Lane, spec *gang.Spec) {
+	bytes, known := p.templates.ParkBytes(l.rec.Template, l.rec.TemplateVersion)
+	if known && bytes != l.rec.ParkBytes && spec.Model != "" && spec.Overrides == nil && spec.Reuse != gang.ReuseNever {
+		p.edit(l).ParkBytes = bytes
+	}
+}
+
+// preloadBackoff is how long a lane gets no preload after one that did not take effect.
+const preloadBackoff = 10 * time.Second
+
+// preloadHold keeps the engine from repeating a preload at once. A report that lacks the model may
+// have crossed the order, or the model may not fit; both are handled alike.
+type preloadHold struct {
+	until time.Time
+	// unless is the model whose appearance in a report ends the hold early.
+	unless string
+}
+
+func (p *Pool) mayPreload(l *Lane) bool {
+	g := p.gangOf(l)
+	return !l.parking.noPreload && l.parking.hold.until.IsZero() && (g == nil || g.PreviousFailure() != failure.ParkingOOM)
+}
+
+// Preload carries out the engine's decision, or tells the engine that it had no effect.
+func (p *Pool) Preload(d scheduler.Preload) {
+	var l *Lane
+	if uuids := p.engine.UUIDs(d.Place); len(uuids) > 0 {
+		l = p.Holder(uuids[0])
+	}
+	if l == nil || l.parking.report == nil {
+		p.tellParked(scheduler.Parked{Place: d.Place, NoPreload: true})
+		return
+	}
+	order, ok := p.preloadOrder(l, d)
+	l.parking.hold = preloadHold{until: p.step.Now().Add(preloadBackoff)}
+	if !ok {
+		p.reportParked(l)
+		return
+	}
+	l.parking.hold.unless = order.Model
+	p.step.Act(order)
+	p.step.Act(msg.PreloadMeasured{})
+}
+
+func (p *Pool) preloadOrder(l *Lane, d scheduler.Preload) (order msg.PreloadModel, ok bool) {
+	order.To = l.Keeper()
+	if order.Model, ok = l.modelOfKey(d.Model); !ok || order.Model == l.rec.Model || !p.Reusable(l) || !p.mayPreload(l) {
+		return order, false
+	}
+	if evict, ok := l.modelOfKey(d.Evict); ok {
+		order.Evict = []string{evict}
+	}
+	if order.Pins, ok = p.pinsOf(l, order.Model); !ok {
+		return order, false
+	}
+	digest := ModelDigest(order.Model, order.Pins.Key())
+	if digest == "" {
+		return order, true // its runner finds the weights by itself
+	}
+	state, _ := p.caches.Tree().State(p.step.Now(), l.rec.Node, digest)
+	full := slices.ContainsFunc(p.caches.Copies(l.rec.Node), func(c weights.Copy) bool { return c.Fault.Code == weights.CacheFull })
+	return order, state == weights.Ready && !full && p.gangs.VersionInUse(order.Model)
+}
+
+// evictVersions orders lanes to evict their parked versions, which keep space in the node's cache. It
+// reports whether any lane was ordered to. Each gets one chance, so a lane that ignores it is closed.
+func (p *Pool) evictVersions(lanes []*Lane) (ordered bool) {
+	for _, l := range lanes {
+		evict := slices.DeleteFunc(l.parked(), func(model string) bool { return gang.ModelName(model) == model })
+		if len(evict) > 0 && l.Connected() && !l.parking.evicting {
+			l.parking.evicting, l.parking.hold = true, preloadHold{until: p.step.Now().Add(preloadBackoff)}
+			p.step.Act(msg.PreloadModel{To: l.Keeper(), Evict: evict})
+			ordered = true
+		}
+	}
+	return ordered
+}
+
+// FreeCache releases the versions that lanes keep in a full cache. Idle lanes close only if the
+// download fails again after parked models were evicted.
+func (p *Pool) FreeCache(uuids []string, closeIdle func(l *Lane, why string)) {
+	lanes := p.Holding(uuids)
+	if p.evictVersions(lanes) {
+		return
+	}
+	for _, l := range lanes {
+		if l.rec.Pins != "" || l.parking.evicting {
+			closeIdle(l, "its weights must make room for those of a queued gang")
+		}
+	}
+}
+
+// ExpirePreloadHold allows preloads again once the backoff is over.
+func (p *Pool) ExpirePreloadHold(l *Lane) {
+	if until := l.parking.hold.until; !until.IsZero() && p.step.Now().After(until) {
+		l.parking.hold = preloadHold{}
+		p.reportParked(l)
+	}
+}

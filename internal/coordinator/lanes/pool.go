@@ -1,0 +1,167 @@
+// Package lanes owns the lanes: their records, their GPUs and the state of their keepers. A Lane and an Index
+// only read. The transitions are methods of Pool, and each stores what it changes.
+package lanes
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/caches"
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/ledger"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/coordinator/templates"
+	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Config has the settings of the same names in coordinator.Config. They are fixed for a term.
+type Config struct {
+	Fence                        gang.Fence
+	Lease, NodeTimeout, LaneIdle time.Duration
+}
+
+// Gang is what the pool reads of a gang.
+type Gang interface {
+	Run() msg.Run
+	Tenant() string
+	Tier() string
+	Template() string
+	Spec() *gang.Spec
+	RequiredCapabilities() gang.Capabilities
+	PreviousFailure() failure.Kind
+}
+
+// Gangs is the owner of the gangs.
+type Gangs interface {
+	// Occupant returns nil for an unknown gang.
+	Occupant(gang.ID) Gang
+	// LaneReached is called for each stage that a lane of the run reaches.
+	LaneReached(msg.Run, Stage)
+	// Charge adds usage to a gang in the bound transaction, which grows by at most ChargeBytes.
+	Charge(id gang.ID, gpuMillis int64, u gang.Utilization)
+	ChargeBytes(gang.ID) int
+	// VersionDigest returns the digest of a model version that gangs have requested, or "".
+	VersionDigest(model string) string
+	VersionInUse(model string) bool
+}
+
+// Pool owns the lanes. Only its methods change them.
+type Pool struct {
+	Index
+	step        *step.Step
+	gangs       Gangs
+	templates   *templates.Registry
+	caches      *caches.Caches
+	ledger      *ledger.Ledger
+	hourlyPrice func(node string) float64
+	// queue and inFlight pace the lanes that are opening.
+	queue    []queuedLane // by tier priority, then arrival
+	inFlight []submittedLane
+}
+
+// NewPool returns an empty pool. hourlyPrice is that of a whole node.
+func NewPool(cfg Config, s *step.Step, engine *feed.Engine, owner Gangs, registry *templates.Registry, cached *caches.Caches,
+	accounts *ledger.Ledger, hourlyPrice func(node string) float64) *Pool {
+	index := Index{cfg: cfg, engine: engine, byID: make(map[gang.LaneID]*Lane), holders: make(map[string][]*Lane), forgotten: make(map[gang.LaneID]pastLane)}
+	return &Pool{Index: index, step: s, gangs: owner, templates: registry, caches: cached, ledger: accounts, hourlyPrice: hourlyPrice}
+}
+
+// storedLane is a lane as a writeset.Record. It is private, so that only transitions write lanes.
+type storedLane Lane
+
+func (*storedLane) Kind() writeset.Kind { return writeset.Lane }
+
+func (l *storedLane) Changes() []gang.Change {
+	change := gang.Change{Key: gang.LaneKey(l.rec.Node, l.rec.ID)}
+	if l.tenure != tenureDeleted {
+		change.Value = gang.Encode(&l.rec)
+	}
+	return []gang.Change{change}
+}
+
+// edit returns a lane's record for modification, and stores it at the end of the step.
+func (p *Pool) edit(l *Lane) *gang.Lane {
+	p.step.Writes().Add((*storedLane)(l))
+	return &l.rec
+}
+
+// editLazily is for changes that a new leader can recover or do without. The next edit stores them.
+func (p *Pool) editLazily(l *Lane) *gang.Lane { return &l.rec }
+
+// moveTo changes the state, if the transition is valid. A keeper reports the idle state to each
+// leader, so that alone causes no write.
+func (p *Pool) moveTo(l *Lane, to gang.LaneState) bool {
+	if l.rec.State == to {
+		return true
+	}
+	next, err := l.rec.State.Next(to)
+	if err != nil {
+		p.step.Fault("change state of lane %s of gang %s: %w", l.rec.ID, l.rec.Gang, err)
+		return false
+	}
+	if next == gang.LaneIdle {
+		p.editLazily(l).State = next
+	} else {
+		p.edit(l).State = next
+	}
+	return true
+}
+
+func (p *Pool) position(id gang.LaneID) (int, bool) {
+	return slices.BinarySearchFunc(p.sorted, id, func(l *Lane, id gang.LaneID) int { return cmp.Compare(l.rec.ID, id) })
+}
+
+func (p *Pool) add(l *Lane) {
+	if at, known := p.position(l.rec.ID); known {
+		p.sorted[at] = l
+	} else {
+		p.sorted = slices.Insert(p.sorted, at, l)
+	}
+	p.byID[l.rec.ID] = l
+}
+
+// hold registers a lane as a holder of its GPUs.
+func (p *Pool) hold(l *Lane) {
+	for _, u := range l.rec.UUIDs {
+		p.holders[u] = append(p.holders[u], l)
+	}
+}
+
+// free undoes hold, and charges the lane.
+func (p *Pool) free(l *Lane) {
+	l.tenure = tenureFreed
+	p.charge(l)
+	for _, u := range l.rec.UUIDs {
+		p.holders[u] = slices.DeleteFunc(p.holders[u], func(o *Lane) bool { return o == l })
+		if len(p.holders[u]) == 0 {
+			delete(p.holders, u)
+		}
+	}
+}
+
+// reach advances a lane through all stages up to the given one, because Nomad's events and the
+// keeper's reports arrive in any order.
+func (p *Pool) reach(l *Lane, to Stage) {
+	for l.stage < to {
+		l.stage++
+		p.gangs.LaneReached(l.Run(), l.stage)
+		switch l.stage {
+		case Dispatched:
+			l.openedAt = p.step.Now()
+		case Admitted:
+			l.startedAt = cmp.Or(l.startedAt, p.step.Now())
+		}
+	}
+}
+
+// gangOf returns the gang whose current attempt has the lane, or nil.
+func (p *Pool) gangOf(l *Lane) Gang {
+	if g := p.gangs.Occupant(l.rec.Gang); g != nil && g.Run() == l.Run() {
+		return g
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package lanes
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// loadTimer measures a lane's load. It stays zero unless this leader saw the load begin and end.
+type loadTimer struct {
+	began time.Time
+	took  time.Duration
+}
+
+// PrefetchState is the progress of a lane's download of its attempt's checkpoint and inputs.
+type PrefetchState int
+
+const (
+	PrefetchNone PrefetchState = iota
+	PrefetchOrdered
+	PrefetchDone
+)
+
+func (l *Lane) Prefetching() bool { return l.prefetch == PrefetchOrdered && l.stage < Accepted }
+
+// BeginLoad follows the admission of a new keeper, which now starts its runner.
+func (p *Pool) BeginLoad(l *Lane, spec *gang.Spec) {
+	l.load.began = p.step.Now()
+	p.applyParkBudget(l, spec)
+}
+
+// EndLoad measures the load, if this leader saw it begin.
+func (p *Pool) EndLoad(l *Lane) {
+	if !l.load.began.IsZero() {
+		l.load = loadTimer{took: p.step.Now().Sub(l.load.began)}
+	}
+}
+
+// ReturnedIdle follows the admission of a keeper that waits for its run.
+func (p *Pool) ReturnedIdle(l *Lane) {
+	l.load.began = time.Time{} // the load ended while the keeper was disconnected
+	l.prefetch = PrefetchNone  // the order or its answer may be lost
+}
+
+// Ready records that all ranks are up, and reports whether the lane now waits at the start barrier.
+func (p *Pool) Ready(l *Lane) bool {
+	if l.stage >= Accepted || l.Switching() || !p.moveTo(l, gang.LaneIdle) {
+		return false
+	}
+	p.reach(l, Ready)
+	return true
+}
+
+// BeginPrefetch makes the next order a prefetch. It reports false if the lane needs or supports none.
+func (p *Pool) BeginPrefetch(l *Lane, run msg.Run) bool {
+	if l.stage >= Accepted || l.lastRun == run || l.prefetch != PrefetchNone || !l.capabilities.Has(gang.CapabilityPrefetch) {
+		return false
+	}
+	l.prefetch = PrefetchOrdered
+	return true
+}
+
+// EndPrefetch records that the checkpoint and the inputs are on the node.
+func (p *Pool) EndPrefetch(l *Lane) { l.prefetch = PrefetchDone }
+
+// Start completes and sends a member's order. leader is the lane of member 0.
+func (p *Pool) Start(l, leader *Lane, order msg.StartRun) {
+	l.order, order.Prefetch, order.LostAfter = OrderRun, l.Prefetching(), l.LostAfter()
+	if order.Member > 0 {
+		order.MasterAddress, order.MasterPort, order.RshTicket = leader.address, leader.port, leader.rshTicket
+	}
+	p.step.Act(order)
+}
+
+// RunsPlainProgram records the time between SIGTERM and SIGKILL of a program with protocol "none".
+func (p *Pool) RunsPlainProgram(l *Lane, killGrace time.Duration) { l.killGrace = killGrace }
+
+// Accepted makes a lane busy. It returns how long its model took to load, or 0 if that is unknown.
+func (p *Pool) Accepted(l *Lane, in msg.KeeperAccepted) (load time.Duration) {
+	l.parking.change, l.parking.unseen = nil, nil // keepers accept runs only for their active model
+	load, l.load = l.load.took, loadTimer{}
+	l.port, l.rshTicket = in.MasterPort, in.RshTicket
+	p.reach(l, Accepted)
+	p.moveTo(l, gang.LaneIdle)
+	p.moveTo(l, gang.LaneBusy)
+	return load
+}
+
+// Succeeded records that the lane's member has finished its work.
+func (p *Pool) Succeeded(l *Lane) { p.reach(l, Done) }
+
+// BeginYield records the order to end the run and stay open.
+func (p *Pool) BeginYield(l *Lane, why string) {
+	l.order, l.yieldReason = OrderYield, step.Clip(why)
+	l.closeBy = p.step.Now().Add(closeWithin + l.killGrace)
+}
+
+// RunEnded records whether the ranks ignored an order to yield, and had to be killed.
+func (p *Pool) RunEnded(l *Lane, outcome msg.Outcome) {
+	l.ignoredStop = l.Yielding() && outcome == msg.OutcomeCancelled
+}

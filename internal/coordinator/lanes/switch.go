@@ -1,0 +1,217 @@
+package lanes
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// A switch is level-triggered. The lane's record names the desired model. While a gang waits for the
+// lane, the order is repeated whenever the keeper may have missed it. Without a gang, the record
+// follows the keeper. The lane stays in state idle throughout.
+
+// maxUnseenSwitches bounds the orders that a lane may be behind.
+const maxUnseenSwitches = 16
+
+// modelSwitch is a switch that has not finished.
+type modelSwitch struct {
+	// run is that of the latest order, or zero if this leader has sent none.
+	run     msg.Run
+	ranking []string
+	// began is zero unless this leader changed the lane's model.
+	began      time.Time
+	fromParked bool
+	// readyBy applies once no gang waits for the lane.
+	readyBy time.Time
+}
+
+func (l *Lane) Switching() bool { return l.parking.change != nil }
+
+// canSwitchFor reports whether an idle lane of a gang's template differs from it only in the model.
+func (l *Lane) canSwitchFor(g Gang) bool {
+	private := func(r gang.Reuse) bool { return r == gang.ReuseTenant }
+	return l.parking.report != nil && len(l.parking.unseen) < maxUnseenSwitches && g.Spec().Model != "" && g.Spec().Model != l.rec.Model &&
+		private(l.rec.Reuse) == private(g.Spec().Reuse) &&
+		imageDigest(l.rec.Model, l.rec.Pins) == imageDigest(g.Spec().Model, g.Spec().Pins.Key())
+}
+
+// Ranking converts a member's entry of Start.Rankings to models.
+func (l *Lane) Ranking(d scheduler.Start, member int) (models []string) {
+	if member >= len(d.Rankings) {
+		return nil
+	}
+	for _, key := range d.Rankings[member] {
+		if model, ok := l.modelOfKey(key); ok {
+			models = append(models, model)
+		}
+	}
+	return models
+}
+
+// modelOfKey reports false if the lane cannot switch to a lane key.
+func (l *Lane) modelOfKey(key string) (string, bool) {
+	model := gang.ModelOfLaneKey(key)
+	return model, model != "" && l.rec.LaneKeyOf(model) == key
+}
+
+// OrderSwitch sends or repeats the order. A nil ranking keeps that of an unfinished switch.
+func (p *Pool) OrderSwitch(l *Lane, run msg.StartRun, ranking []string, timeout time.Duration) {
+	if !l.Switching() {
+		l.parking.change = new(modelSwitch)
+	}
+	s := l.parking.change
+	if ranking != nil {
+		s.ranking = ranking
+	}
+	s.run, s.readyBy = run.Run, p.step.Now().Add(timeout)
+	l.parking.expect(l.rec.Model)
+	l.stage, l.prefetch = Admitted, PrefetchNone
+	if !l.rec.Switched {
+		p.edit(l).Switched = true
+	}
+	p.step.Act(msg.SwitchModel{Run: run, Ranking: s.ranking})
+}
+
+// Switched ends and measures a switch.
+func (p *Pool) Switched(l *Lane, in msg.KeeperModelReady) {
+	s := l.parking.change
+	l.parking.change = nil
+	m := msg.SwitchMeasured{Source: msg.SourceDisk, Took: p.step.Now().Sub(s.began)}
+	switch {
+	case in.Wake > 0:
+		m.Source, m.Took = msg.SourceParked, in.Wake
+	case in.Load > 0:
+		m.Took, l.load = in.Load, loadTimer{took: in.Load}
+	case s.began.IsZero():
+		return // a replay
+	case s.fromParked:
+		m.Source = msg.SourceParked
+	}
+	p.step.Act(m)
+}
+
+// measureFailedSwitch counts a switch at most once.
+func (p *Pool) measureFailedSwitch(l *Lane) {
+	s := l.parking.change
+	if s.began.IsZero() {
+		return
+	}
+	m := msg.SwitchMeasured{Source: msg.SourceDisk, Failed: true, Took: p.step.Now().Sub(s.began)}
+	if s.fromParked {
+		m.Source = msg.SourceParked
+	}
+	s.began = time.Time{}
+	p.step.Act(m)
+}
+
+// AdoptModel changes the record to the keeper's model. It reports false if that version is unknown.
+func (p *Pool) AdoptModel(l *Lane, model string, timeout time.Duration) bool {
+	pins, known := p.pinsOf(l, model)
+	if known {
+		r := p.edit(l)
+		r.Model, r.Pins, r.Switched, l.load = model, pins.Key(), true, loadTimer{}
+		p.AwaitModel(l, timeout)
+		p.reportWarm(l, r.LaneKey())
+	}
+	return known
+}
+
+// AwaitModel makes a lane without a gang wait until its keeper reports the model as ready.
+func (p *Pool) AwaitModel(l *Lane, timeout time.Duration) {
+	l.parking.change = &modelSwitch{readyBy: p.step.Now().Add(timeout)}
+}
+
+// OrderLost records that a reconnected keeper has no order to run.
+func (p *Pool) OrderLost(l *Lane) { l.order = OrderNone }
+
+// ModelActive records the keeper's active model. It reports false if an order in flight will change that.
+func (p *Pool) ModelActive(l *Lane, model string) bool {
+	l.parking.active = model
+	return len(l.parking.unseen) == 0
+}
+
+// SwitchFailed applies a keeper's report. It returns false if a later order will get its own answer.
+func (p *Pool) SwitchFailed(l *Lane, in msg.KeeperSwitchFailed) bool {
+	if in.Closing {
+		p.Retire(l)
+	}
+	if !l.Switching() || l.parking.change.run != in.Run {
+		return false
+	}
+	l.parking.unseen = nil
+	if digest := ModelDigest(l.rec.Model, l.rec.Pins); digest != "" && in.Class == weights.ErrorClass {
+		p.caches.Tree().Suspect(p.step.Now(), l.rec.Node, digest)
+	}
+	p.measureFailedSwitch(l)
+	return true
+}
+
+// AbortSwitch retires a lane that broke or hung while it switched.
+func (p *Pool) AbortSwitch(l *Lane) {
+	p.Retire(l)
+	p.measureFailedSwitch(l)
+}
+
+// FallbackModel returns the model to which the keeper returns after a failed switch. It reports
+// false if that was evicted; the next report then names the one that the keeper woke instead.
+func (l *Lane) FallbackModel() (string, bool) {
+	p := &l.parking
+	return p.active, p.active != "" && (p.target == p.active || slices.Contains(l.parked(), p.active))
+}
+
+// SwitchOverdue reports whether a switch has exceeded its timeout.
+func (l *Lane) SwitchOverdue(now time.Time) bool {
+	return l.Switching() && l.Connected() && !l.parking.change.readyBy.IsZero() && now.After(l.parking.change.readyBy)
+}
+
+// isVersion reports whether a Spec.Model names the version with this digest.
+func isVersion(model, digest string) bool {
+	_, version := gang.SplitModel(model)
+	return version != "" && strings.HasPrefix(digest, version)
+}
+
+// ModelDigest returns the model's part of a Pins.Key, which comes first, or "".
+func ModelDigest(model, pins string) string {
+	if first, _, _ := strings.Cut(pins, "+"); isVersion(model, first) {
+		return first
+	}
+	return ""
+}
+
+// imageDigest returns the rest of a Pins.Key.
+func imageDigest(model, pins string) string {
+	return strings.TrimPrefix(pins[len(ModelDigest(model, pins)):], "+")
+}
+
+// pinsOf returns the pins that a lane would have with another model, or false if its version is unknown.
+func (p *Pool) pinsOf(l *Lane, model string) (pins gang.Pins, known bool) {
+	if _, version := gang.SplitModel(model); version != "" {
+		digest := p.digestOf(l.rec.Node, model)
+		if digest == "" {
+			return nil, false
+		}
+		pins = gang.Pins{{Kind: gang.PinModel, Digest: digest}}
+	}
+	if image := imageDigest(l.rec.Model, l.rec.Pins); image != "" {
+		pins = append(pins, gang.Pin{Kind: gang.PinImage, Digest: image})
+	}
+	return pins, true
+}
+
+// digestOf falls back to the node's cache, because a lane outlives the gangs that requested its models.
+func (p *Pool) digestOf(node, model string) string {
+	if digest := p.gangs.VersionDigest(model); digest != "" {
+		return digest
+	}
+	for _, cached := range p.caches.Copies(node) {
+		if isVersion(model, cached.Digest) {
+			return cached.Digest
+		}
+	}
+	return ""
+}

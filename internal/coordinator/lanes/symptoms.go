@@ -1,0 +1,102 @@
+package lanes
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+)
+
+// TrackRefusal remembers a refusal until the lane has completed a step of another run, or has ended one.
+// A runner may exit just after it has refused a gang, when its lane already has the next one.
+func (p *Pool) TrackRefusal(l *Lane, in msg.KeeperReport) {
+	switch in := in.(type) {
+	case msg.KeeperError:
+		if in.Refusal {
+			l.refused = in.Run
+		}
+	case msg.KeeperStep:
+		if in.Run != l.refused {
+			l.refused = msg.Run{}
+		}
+	case msg.KeeperEnded:
+		if in.Run != l.refused {
+			l.refused = msg.Run{}
+		}
+	}
+}
+
+// TakeRefusal reports, once, whether the lane has just refused a run other than the given one.
+func (p *Pool) TakeRefusal(l *Lane, run msg.Run) bool {
+	if l.refused == (msg.Run{}) || l.refused == run {
+		return false
+	}
+	l.refused = msg.Run{}
+	return true
+}
+
+// ObserveClocks records the throttle reasons of one of the lane's GPUs.
+func (p *Pool) ObserveClocks(l *Lane, in msg.KeeperClocks) {
+	if !slices.Contains(l.rec.UUIDs, in.GPU) {
+		return
+	}
+	if l.clocks == nil {
+		l.clocks = make(map[string][]string)
+	}
+	l.clocks[in.GPU] = in.HeldBy
+}
+
+// UnresponsiveGPU is the first GPU of a lane for which NVML times out.
+type UnresponsiveGPU struct {
+	Index int
+	// Since is when this leader learned that the lane has such a GPU.
+	Since time.Time
+}
+
+// ObserveUnresponsive applies a host's inventory to its lanes.
+func (p *Pool) ObserveUnresponsive(gpus []msg.GPUView) {
+	uuids := make([]string, len(gpus))
+	for i, gpu := range gpus {
+		uuids[i] = gpu.UUID
+	}
+	for _, l := range p.Holding(uuids) {
+		at := slices.IndexFunc(gpus, func(gpu msg.GPUView) bool { return gpu.Unresponsive && slices.Contains(l.rec.UUIDs, gpu.UUID) })
+		if at < 0 {
+			l.unresponsive = UnresponsiveGPU{}
+		} else {
+			l.unresponsive = UnresponsiveGPU{Index: gpus[at].Index, Since: cmp.Or(l.unresponsive.Since, p.step.Now())}
+		}
+	}
+}
+
+// StoreWait is a member's wait for the blob store. Its keeper repeats it to a new leader.
+type StoreWait struct {
+	cause  string // empty unless it waits now
+	Since  time.Time
+	Result bool // its ranks have finished; stays set after the wait
+	locked bool
+}
+
+func (l *Lane) WaitsForStore() bool { return l.storeWait.cause != "" && l.stage < Done }
+
+// ObserveStoreWait applies a keeper's report, and returns whether a wait has begun.
+func (p *Pool) ObserveStoreWait(l *Lane, in msg.KeeperStoreWait) (began bool) {
+	if began = in.Err != "" && l.storeWait.cause == ""; began {
+		l.storeWait.Since, l.storeWait.locked = p.step.Now(), in.Locked
+	}
+	l.storeWait.cause, l.storeWait.Result = step.Elide(in.Err, step.MaxCause), in.Result
+	return began
+}
+
+func (l *Lane) DescribeStoreWait(nodeName func(string) string) string {
+	goal := "download its inputs or checkpoint from the blob store"
+	if l.storeWait.Result {
+		goal = "upload its result to the blob store"
+	} else if l.storeWait.locked {
+		goal = "use its checkpoint_dir"
+	}
+	return fmt.Sprintf("member %d on %s is waiting to %s: %s", l.rec.Member, nodeName(l.rec.Node), goal, l.storeWait.cause)
+}

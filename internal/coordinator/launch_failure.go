@@ -1,0 +1,135 @@
+package coordinator
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/step"
+)
+
+const (
+	// noRoomFor is the backoff of a node on which Nomad could not place a lane.
+	noRoomFor = time.Minute
+	// maxPortCollisions is how many consecutive attempts may find a fixed port taken. Each may
+	// preempt other gangs, and the scheduler cannot tell whether the port will ever be free.
+	maxPortCollisions = 5
+
+	variableRemedy = `lanes lack the template's workload identity: use the path nomad/jobs, ` +
+		`or grant the path with "nomad acl policy apply -namespace"; see docs/operate/templates.md#secrets`
+)
+
+// notReady ends the start barrier. The time that Nomad took to start a lane is not the gang's fault.
+func (ln *launcher) notReady(g *gangs.Gang) {
+	if ln.switchTimedOut(g) {
+		return
+	}
+	for _, l := range g.Lanes() {
+		if l.StartedAt().IsZero() {
+			ln.gangs.Avoid(g, l.Node())
+			ln.notOpened(g, l, fmt.Errorf("its allocation did not start within %s", ln.cfg.readyTimeout(g)))
+			return
+		}
+		if l.Stage() < lanes.Ready {
+			ln.gangs.ExtendBarrier(g, l.StartedAt().Add(ln.cfg.readyTimeout(g)))
+		}
+	}
+	if !ln.step.Now().After(g.ReadyBy()) {
+		return
+	}
+	if slices.ContainsFunc(g.Lanes(), (*lanes.Lane).Prefetching) {
+		ln.prefetchStalled(g)
+		return
+	}
+	var late []string
+	var blame *lanes.Lane
+	for _, l := range g.Lanes() {
+		if l.Stage() < lanes.Accepted && (l.Stage() < lanes.Ready || blame == nil) {
+			blame = l
+		}
+		if l.Stage() < lanes.Ready {
+			late = append(late, fmt.Sprintf("member %d on %s", l.Member(), ln.nodes.Name(l.Node())))
+			ln.gangs.Avoid(g, l.Node())
+		}
+	}
+	if len(late) == 0 {
+		late = append(late, fmt.Sprintf("member %d on %s did not acknowledge the start order", blame.Member(), ln.nodes.Name(blame.Node())))
+	}
+	ln.stopper.Fail(g, failure.NotReady, fmt.Sprintf("not all members were ready within %s: %s; if loading takes longer, increase %s",
+		ln.cfg.readyTimeout(g), strings.Join(late, ", "), g.ReadyTimeoutSetting()), blame)
+}
+
+// outdatedKeeper requeues a gang away from a node whose keeper would run it incorrectly. This is not a
+// failure of the gang, which waits with growing pauses for an upgraded node.
+func (ln *launcher) outdatedKeeper(g *gangs.Gang, l *lanes.Lane) {
+	ln.lanes.Retire(l)
+	ln.stopper.Fail(g, failure.NodeUnfit, fmt.Sprintf("node %s does not support %v: upgrade its gangd-driver", ln.nodes.Name(l.Node()), l.Lacks(g)), l)
+}
+
+// notOpened handles Nomad's failure to open a lane, as during an outage of its servers. Neither the
+// gang nor the node is at fault, but both back off to limit the attempts meanwhile.
+func (ln *launcher) notOpened(g *gangs.Gang, l *lanes.Lane, err error) {
+	why := fmt.Sprintf("Nomad failed to open a lane on %s: %v", ln.nodes.Name(l.Node()), err)
+	ln.nodes.BackOff(l.Node(), failure.NomadPause, step.Clip(why))
+	ln.stopper.Fail(g, failure.NomadUnavailable, why, l)
+}
+
+// notPlaced ends an attempt for which Nomad has found no place. The node backs off only
+// if the lanes of other templates would fare no better.
+func (ln *launcher) notPlaced(l *lanes.Lane) {
+	why := fmt.Sprintf("Nomad could not place the allocation on %s: %s", ln.nodes.Name(l.Node()), l.BlockedWhy())
+	kind, g := failure.NodeFull, ln.gangs.OfRun(l.Run())
+	if port := ln.takenPort(l); port != "" {
+		kind, why = ln.portFailure(g, l, port)
+	} else if g != nil && g.Spec().Overrides.ChangesAllocation() {
+		kind = failure.NodeUnfit
+	} else if l.Mismatch() {
+		kind = failure.TemplateMismatch
+		ln.templates.RecordFault(l.Template(), why, "correct the template, or add a constraint that selects suitable nodes")
+	} else {
+		ln.nodes.BackOff(l.Node(), noRoomFor, "Nomad could not place a lane on this node: "+l.BlockedWhy())
+	}
+	ln.stopper.failLane(l, kind, why)
+}
+
+// takenPort returns the name of the gang's fixed port for which Nomad has blocked the lane, or "".
+func (ln *launcher) takenPort(l *lanes.Lane) string {
+	g := ln.gangs.OfRun(l.Run())
+	if g == nil || g.Spec().Overrides == nil {
+		return ""
+	}
+	ports := g.Spec().Overrides.Ports
+	for _, name := range step.SortedKeys(ports) {
+		if strings.Contains(l.BlockedWhy(), fmt.Sprintf("port collision gangd_%s=%d)", name, ports[name])) {
+			return name
+		}
+	}
+	return ""
+}
+
+// portFailure classifies an attempt that found the named port taken.
+func (ln *launcher) portFailure(g *gangs.Gang, l *lanes.Lane, name string) (failure.Kind, string) {
+	why := fmt.Sprintf("port %d (%s) is taken on %s", g.Spec().Overrides.Ports[name], name, ln.nodes.Name(l.Node()))
+	if failure.PortTaken.Streak(g.Attempts())+1 < maxPortCollisions {
+		return failure.PortTaken, why
+	}
+	return failure.Fatal, fmt.Sprintf("%s, and %d attempts in a row found a port taken: choose another port, or 0 for a free one", why, maxPortCollisions)
+}
+
+// variableUnreadable fails a gang long before its ready_timeout, unless another lane shows
+// that the same template can start.
+func (ln *launcher) variableUnreadable(l *lanes.Lane) {
+	problem := fmt.Sprintf("Nomad variable %s is missing or access is denied", l.MissingVariable())
+	g := ln.gangs.Active(l.Run())
+	if g == nil || slices.ContainsFunc(ln.lanes.All(), func(o *lanes.Lane) bool {
+		return o.Allocation() != "" && o.Template() == l.Template() && o.TemplateVersion() == l.TemplateVersion()
+	}) {
+		return
+	}
+	ln.templates.RecordFault(l.Template(), problem, variableRemedy)
+	ln.stopper.Fail(g, failure.TemplateBroken, problem+"; "+variableRemedy, l)
+}

@@ -1,0 +1,15 @@
+package leader
+
+import (
+	"testing"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+)
+
+func TestMetrics_InputLabelHasNoPackageName(t *testing.T) {
+	m := NewMetrics()
+	m.stepped([]msg.Input{msg.Tick{}}, 0)
+	if !m.inputs.DeleteLabelValues("Tick") {
+		t.Error(`gangd_inputs_total has no series with input="Tick"`)
+	}
+}

@@ -1,0 +1,230 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/view"
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// OverBudget says which budget a tenant has used up, or returns "".
+func (l *Loop) OverBudget(ctx context.Context, tenant string) (string, error) {
+	if !l.coreConfig().Policy.HasBudgets() {
+		return "", nil
+	}
+	return ask(ctx, l, func(v coordinator.View) string { return v.OverBudget(tenant) })
+}
+
+// Windows lists the maintenance windows that are planned, by their beginning.
+func (l *Loop) Windows(ctx context.Context) ([]gang.WindowStatus, error) {
+	return ask(ctx, l, coordinator.View.Windows)
+}
+
+// Quarantines lists the GPUs in quarantine, the latest first.
+func (l *Loop) Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error) {
+	return ask(ctx, l, coordinator.View.Quarantines)
+}
+
+// Outlook returns a gang with what is to be expected of it.
+func (l *Loop) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
+	found, err := ask(ctx, l, func(v coordinator.View) *gang.Outlook { return v.Outlook(id) })
+	switch {
+	case err != nil:
+		return gang.Outlook{}, err
+	case found == nil:
+		g, err := l.archived(ctx, id)
+		return gang.Outlook{Status: g}, err
+	}
+	return *found, nil
+}
+
+// References returns what live gangs need from the blob store.
+func (l *Loop) References(ctx context.Context) (view.References, error) {
+	return ask(ctx, l, coordinator.View.References)
+}
+
+// Shares says who has how much of the cluster.
+func (l *Loop) Shares(ctx context.Context) (gang.Shares, error) {
+	return ask(ctx, l, coordinator.View.Shares)
+}
+
+// ask reads the core for a user.
+func ask[T any](ctx context.Context, l *Loop, read func(coordinator.View) T) (T, error) {
+	return askAs(ctx, l, (*term).expect, read)
+}
+
+func askAs[T any](ctx context.Context, l *Loop, expect func(*term) (int, <-chan any, error), read func(coordinator.View) T) (T, error) {
+	var zero T
+	t := l.leading()
+	if t == nil {
+		return zero, gang.ErrNotLeading
+	}
+	reply, answer, err := expect(t)
+	if err != nil {
+		return zero, err
+	}
+	defer t.replies.Drop(reply)
+	select {
+	case t.queries <- query{func(v coordinator.View) any { return read(v) }, reply}:
+	case <-ctx.Done():
+		return zero, ctx.Err()
+	case <-t.ctx.Done():
+		return zero, gang.ErrNotLeading
+	}
+	value, err := await(ctx, t.ctx.Done(), answer)
+	if err != nil {
+		return zero, err
+	}
+	return value.(T), nil
+}
+
+// Gang returns one gang, with its specification.
+func (l *Loop) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
+	found, err := ask(ctx, l, func(v coordinator.View) *gang.Status { return v.Gang(id) })
+	switch {
+	case err != nil:
+		return gang.Status{}, err
+	case found == nil:
+		return l.archived(ctx, id)
+	}
+	return *found, nil
+}
+
+// Statuses returns those of some gangs that this agent knows and that are not in the archive,
+// without specifications.
+func (l *Loop) Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error) {
+	return ask(ctx, l, func(v coordinator.View) []gang.Status { return v.Statuses(ids) })
+}
+
+// Gangs lists the gangs that are wanted: those that live by acceptance, then
+// those that have ended, the latest first. Total counts those beyond the limit
+// too.
+func (l *Loop) Gangs(ctx context.Context, want gang.Selection) (gangs []gang.Status, total int, err error) {
+	found, err := ask(ctx, l, func(v coordinator.View) view.Listing { return v.List(want) })
+	return found.Gangs, found.Total, err
+}
+
+// Owners are the tenants of those of the gangs that are known.
+func (l *Loop) Owners(ctx context.Context, of map[gang.ID]bool) (map[gang.ID]string, error) {
+	return ask(ctx, l, func(v coordinator.View) map[gang.ID]string { return v.Owners(of) })
+}
+
+// Nodes returns the nodes in the order in which they were first seen.
+func (l *Loop) Nodes(ctx context.Context) ([]cluster.NodeStatus, error) {
+	nodes, err := ask(ctx, l, coordinator.View.Nodes)
+	for i := range nodes {
+		for _, g := range nodes[i].GPUs {
+			if age, known := l.cfg.Nodes.Heard(g.UUID); known {
+				nodes[i].HeardMillis = age.Milliseconds()
+				break
+			}
+		}
+	}
+	return nodes, err
+}
+
+// Owns returns an error if a lane, or one of some GPUs, is known to belong to another node than
+// this one, which is given by its name or its ID in Nomad. An agent that does not lead knows no
+// owners, and acts on nothing that it hears.
+func (l *Loop) Owns(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
+	whose, err := askAs(ctx, l, (*term).expectNode, func(v coordinator.View) string { return v.NotOwned(node, lane, uuids) })
+	switch {
+	case errors.Is(err, gang.ErrNotLeading):
+		return nil
+	case err != nil:
+		return err
+	case whose != "":
+		return errors.New(whose)
+	}
+	return nil
+}
+
+// Overview summarizes all gangs. It occupies the loop in proportion to their number, so callers cache it.
+func (l *Loop) Overview(ctx context.Context) (gang.Overview, error) {
+	return ask(ctx, l, coordinator.View.Overview)
+}
+
+// Conditions lists the ongoing problems that only the leader can see.
+func (l *Loop) Conditions(ctx context.Context) ([]gang.Condition, error) {
+	return ask(ctx, l, coordinator.View.Conditions)
+}
+
+// Usage reports charged GPU time.
+func (l *Loop) Usage(ctx context.Context, q gang.UsageQuery) (gang.UsageReport, error) {
+	snapshot, err := ask(ctx, l, coordinator.View.Usage)
+	if err != nil {
+		return gang.UsageReport{}, err
+	}
+	return snapshot.Report(q)
+}
+
+// Finished returns the finished gangs that are still in Consul.
+func (l *Loop) Finished(ctx context.Context) ([]gang.Status, error) {
+	return ask(ctx, l, coordinator.View.Finished)
+}
+
+// WeightsStatus says where a version is, and what uses it.
+func (l *Loop) WeightsStatus(ctx context.Context, digest string) (weights.Status, error) {
+	return ask(ctx, l, func(v coordinator.View) weights.Status { return v.Weights(digest) })
+}
+
+// Tokens lists the tokens that stand.
+func (l *Loop) Tokens(ctx context.Context) ([]auth.Token, error) {
+	return ask(ctx, l, coordinator.View.Tokens)
+}
+
+// Credentials lists the tokens and node certificates that expire.
+func (l *Loop) Credentials(ctx context.Context) ([]auth.Credential, error) {
+	return ask(ctx, l, coordinator.View.Credentials)
+}
+
+// Warmth counts the lanes of the declared rollout of a NAME@VERSION.
+func (l *Loop) Warmth(ctx context.Context, model string) (catalog.Warmth, error) {
+	return ask(ctx, l, func(v coordinator.View) catalog.Warmth { return v.Warmth(model) })
+}
+
+const reconnectPoll = 100 * time.Millisecond
+
+// Census returns the leader's inventory, or an error if this agent no longer holds the lock.
+// After a failover it first waits, for a bounded time, until the nodes have reconnected.
+func (l *Loop) Census(ctx context.Context) (coordinator.Census, error) {
+	for {
+		reconnecting, err := ask(ctx, l, coordinator.View.Reconnecting)
+		if err != nil {
+			return coordinator.Census{}, err
+		}
+		if !reconnecting {
+			return ask(ctx, l, coordinator.View.Census)
+		}
+		if err := retry.Sleep(ctx, reconnectPoll); err != nil {
+			return coordinator.Census{}, err
+		}
+	}
+}
+
+// poolsAnswer is delivered only after a commit that proves the leader lock, so that a deposed
+// leader cannot resize a pool.
+type poolsAnswer struct {
+	pools gang.Pools
+	err   error
+}
+
+// Pools returns the capacity plan once it is durable.
+func (l *Loop) Pools(ctx context.Context) (gang.Pools, error) {
+	answer, err := ask(ctx, l, func(v coordinator.View) (a poolsAnswer) {
+		a.pools, a.err = v.Pools()
+		return a
+	})
+	if err != nil {
+		return gang.Pools{}, err
+	}
+	return answer.pools, answer.err
+}

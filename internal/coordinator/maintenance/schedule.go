@@ -1,0 +1,212 @@
+// Package maintenance owns the maintenance windows.
+package maintenance
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Schedule owns the planned maintenance windows and mirrors them in the engine.
+type Schedule struct {
+	step   *step.Step
+	engine *feed.Engine
+	nodes  *nodes.Registry
+
+	windows *writeset.Table[gang.Window]
+}
+
+// New returns an empty Schedule.
+func New(s *step.Step, engine *feed.Engine, registry *nodes.Registry) *Schedule {
+	return &Schedule{step: s, engine: engine, nodes: registry, windows: writeset.NewTable[gang.Window](s.Writes(), writeset.Window, gang.WindowKey)}
+}
+
+func (m *Schedule) engineWindow(w *gang.Window) scheduler.Window {
+	return scheduler.Window{
+		Name: w.Name, From: time.UnixMilli(w.From).UTC(), Until: time.UnixMilli(w.Until).UTC(),
+		Nodes: m.covered(w), Level: w.Level, Domain: w.Domain,
+	}
+}
+
+// Plan validates and stores a window. It replaces any window of the same name.
+func (m *Schedule) Plan(rec gang.Window) error {
+	rec.Version = gang.SchemaVersion
+	err := rec.Validate()
+	if err == nil && !m.nodes.Listed() {
+		err = fmt.Errorf("the new leader has not listed the nodes yet: %w", gang.ErrNotNow)
+	}
+	if err == nil {
+		rec.Nodes, err = m.nodesNamed(rec.Nodes)
+	}
+	if err == nil {
+		err = m.recordNames(&rec)
+	}
+	if err == nil && rec.Level != "" {
+		err = m.findDomain(rec.Level, rec.Domain)
+	}
+	if err == nil {
+		if refused := m.engine.Tell(scheduler.WindowSet{Window: m.engineWindow(&rec)}); refused != nil {
+			err = gang.Refuse("%v", refused)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("schedule maintenance: %w", err)
+	}
+	m.windows.Put(rec.Name, rec)
+	return nil
+}
+
+// nodesNamed resolves node names or IDs to sorted IDs.
+func (m *Schedule) nodesNamed(names []string) ([]string, error) {
+	var out []string
+	for _, name := range names {
+		ids := make([]string, 0, 1)
+		for _, n := range m.engine.Cluster().Nodes() {
+			if n.ID == name || n.Name == name {
+				ids = append(ids, n.ID)
+			}
+		}
+		switch len(ids) {
+		case 0:
+			return nil, gang.RefuseField("nodes", "unknown node %q; list nodes with gangd nodes", name)
+		case 1:
+			out = append(out, ids[0])
+		default:
+			return nil, gang.RefuseField("nodes", "%d nodes are named %q; use an ID: %s", len(ids), name, strings.Join(ids, " or "))
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out), nil
+}
+
+// maxDomainsNamed bounds the domains that a refusal lists.
+const maxDomainsNamed = 20
+
+// findDomain refuses a domain without nodes. The error lists the valid ones.
+func (m *Schedule) findDomain(level, name string) error {
+	levels := m.engine.Cluster().Levels()
+	at, known := m.engine.Cluster().Level(level)
+	if !known {
+		return gang.RefuseField("level", "unknown topology level %q; valid levels, widest first: %s", level, strings.Join(levels, ", "))
+	}
+	var there []string
+	for _, n := range m.engine.Cluster().Nodes() {
+		if n.Domains[at] == name {
+			return nil
+		}
+		if n.Domains[at] != "" {
+			there = append(there, n.Domains[at])
+		}
+	}
+	slices.Sort(there)
+	there = slices.Compact(there)
+	more := ""
+	if others := len(there) - maxDomainsNamed; others > 0 {
+		there, more = there[:maxDomainsNamed], fmt.Sprintf(" and %d more", others)
+	}
+	return gang.RefuseField("domain", "unknown %s %q; valid values: %s%s", level, name, cmp.Or(strings.Join(there, ", "), "none"), more)
+}
+
+// Cancel deletes a window. The error wraps gang.ErrNoWindow if it is unknown.
+func (m *Schedule) Cancel(name string) error {
+	if !m.windows.Delete(name) {
+		return fmt.Errorf("cancel maintenance window %q: %w", name, gang.ErrNoWindow)
+	}
+	m.engine.ReportIfKnown(scheduler.WindowGone{Name: name}, "cancel maintenance window") // it may be over
+	return nil
+}
+
+// Expire deletes the windows that have ended. The engine expires its own copies.
+func (m *Schedule) Expire() {
+	m.windows.DeleteFunc(func(w gang.Window) bool { return !m.step.Now().Before(time.UnixMilli(w.Until)) })
+}
+
+// Restore loads the stored windows.
+func (m *Schedule) Restore(recs []*gang.Window) {
+	for _, rec := range recs {
+		m.windows.Load(rec.Name, *rec)
+		if m.step.Now().Before(time.UnixMilli(rec.Until)) { // otherwise the next tick deletes it
+			m.engine.Report(scheduler.WindowSet{Window: m.engineWindow(rec)}, "restore maintenance window")
+		}
+	}
+}
+
+// Statuses lists the windows by start time.
+func (m *Schedule) Statuses() []gang.WindowStatus {
+	out := []gang.WindowStatus{}
+	for _, w := range m.windows.All() {
+		w.Nodes = m.covered(&w)
+		s := gang.WindowStatus{Window: w}
+		for _, id := range w.Nodes {
+			name := id
+			if n := m.engine.Cluster().Node(id); n != nil {
+				name = cmp.Or(n.Name, id)
+			}
+			s.NodeNames = append(s.NodeNames, name)
+		}
+		out = append(out, s)
+	}
+	slices.SortStableFunc(out, func(a, b gang.WindowStatus) int { return cmp.Compare(a.From, b.From) })
+	return out
+}
+
+// recordNames sets w.Names from the sorted w.Nodes, leaving out names that a node
+// outside the window also has.
+func (m *Schedule) recordNames(w *gang.Window) error {
+	var names []string
+	outside := map[string]bool{"": true}
+	for _, n := range m.engine.Cluster().Nodes() {
+		if _, inside := slices.BinarySearch(w.Nodes, n.ID); inside {
+			names = append(names, n.Name)
+		} else {
+			outside[n.Name] = true
+		}
+	}
+	slices.Sort(names)
+	w.Names = slices.DeleteFunc(slices.Compact(names), func(name string) bool { return outside[name] })
+	if size := len(gang.WindowKey(w.Name)) + len(gang.Encode(w)); size > gang.MaxBatchBytes {
+		return gang.RefuseField("nodes", "the stored window is %d bytes, over the limit of %d; split it, or use a domain", size, gang.MaxBatchBytes)
+	}
+	return nil
+}
+
+// covered returns w.Nodes, and the IDs of other nodes that have one of w.Names.
+func (m *Schedule) covered(w *gang.Window) []string {
+	ids := slices.Clone(w.Nodes)
+	for _, n := range m.engine.Cluster().Nodes() {
+		if reinstalled(w, n.ID, n.Name) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+func reinstalled(w *gang.Window, id, name string) bool {
+	_, named := slices.BinarySearch(w.Names, name)
+	return named && !slices.Contains(w.Nodes, id)
+}
+
+// CoverNewNode extends windows to a reinstalled node. Call it before the engine
+// learns of the node, so that nothing is placed there in between.
+func (m *Schedule) CoverNewNode(id, name string) {
+	if known := m.engine.Cluster().Node(id); known != nil && known.Name == name {
+		return
+	}
+	for _, w := range m.windows.All() {
+		if !reinstalled(&w, id, name) || w.Until <= gang.Millis(m.step.Now()) {
+			continue
+		}
+		window := m.engineWindow(&w)
+		window.Nodes = append(window.Nodes, id)
+		m.engine.Report(scheduler.WindowSet{Window: window}, "extend maintenance window")
+	}
+}

@@ -1,0 +1,101 @@
+// Package msg defines the inputs and actions of the leader's state machine.
+package msg
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/checkgate"
+	"github.com/gangd/gangd/internal/coordinator/ledger"
+	"github.com/gangd/gangd/internal/coordinator/pools"
+	"github.com/gangd/gangd/internal/coordinator/timings"
+	"github.com/gangd/gangd/internal/coordinator/userids"
+	"github.com/gangd/gangd/internal/coordinator/warmups"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/forecast"
+)
+
+// Input is an event or request that the core handles.
+type Input interface{ input() }
+
+// Action is a side effect, to be performed once all earlier writes are durable.
+type Action interface{ action() }
+
+// Effects is the output of a step. The batches are committed in order, and then the actions are performed in order.
+type Effects struct {
+	Batches []gang.Batch
+	Actions []Action
+}
+
+// Run names one attempt of a gang.
+type Run struct {
+	Gang    gang.ID
+	Attempt int
+}
+
+// Restored is the first input of a term: all that Consul holds.
+type Restored struct {
+	Gangs       []*gang.Record
+	Specs       map[gang.ID]*gang.Spec
+	Lanes       []*gang.Lane
+	Accounts    []*gang.Account
+	Months      []*ledger.Month
+	Windows     []*gang.Window
+	Quarantines []*gang.Quarantine
+	Tokens      []*auth.Record
+	Timings     []*timings.Record
+	UserIDs     []*userids.Record
+	Checks      []*checkgate.Record
+	Pools       []*pools.Record
+	// Damaged are the sorted IDs of damaged gangs. Their records remain in the store, so the IDs cannot be reused.
+	Damaged []gang.ID
+}
+
+// Tick advances time, several times a second.
+type Tick struct{}
+
+// Changed notifies watchers that a gang's status has changed.
+type Changed struct{ ID gang.ID }
+
+// Fault is an internal error, to be logged and counted.
+type Fault struct{ Err error }
+
+// Note is a log message for operators.
+type Note struct {
+	Text string
+	Args []any
+}
+
+// Forecasted delivers the result of a ForecastJob.
+type Forecasted struct {
+	Result *forecast.Result
+	At     time.Time
+	Covers EngineVersion
+	// Moved are gangs whose expected start differs materially from the previous forecast.
+	Moved []gang.ID
+}
+
+// EngineVersion identifies a state of the engine within a term.
+type EngineVersion struct {
+	// Joins counts the times that a gang became eligible and did not start at once.
+	Decisions, Joins uint64
+}
+
+// SubmitWarmups submits gangs as a user would, which reads their template and holds their versions.
+// It is answered with WarmupsSubmitted, after any SubmitRequest.
+type SubmitWarmups warmups.Request
+
+// WarmupsSubmitted ends the SubmitWarmups of a Spec.Model.
+type WarmupsSubmitted struct {
+	Model string
+	Err   error
+}
+
+func (Forecasted) input()       {}
+func (Restored) input()         {}
+func (Tick) input()             {}
+func (WarmupsSubmitted) input() {}
+func (Changed) action()         {}
+func (Fault) action()           {}
+func (Note) action()            {}
+func (SubmitWarmups) action()   {}

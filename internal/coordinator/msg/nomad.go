@@ -1,0 +1,125 @@
+package msg
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/feasibility"
+)
+
+// OpenLane dispatches a lane's jobs through Nomad.
+type OpenLane struct {
+	Lane     gang.LaneID
+	Template string
+	// TemplateVersion is the same for all lanes of an attempt. If it is unknown, 0 selects the newest.
+	TemplateVersion uint64
+	Node            string
+	UUIDs           []string
+	Job             string
+	// Overrides are those of the gang that the lane is opened for, or nil.
+	Overrides *gang.Overrides
+}
+
+// PurgeLane removes a lane's jobs from Nomad.
+type PurgeLane struct {
+	Lane gang.LaneID
+	Job  string
+}
+
+// LaneOpened answers OpenLane.
+type LaneOpened struct {
+	Lane    gang.LaneID
+	Version uint64
+	// Err wraps ErrTemplate or ErrTemplateVersion if that is the cause.
+	Err error
+}
+
+// LanePurged answers PurgeLane.
+type LanePurged struct {
+	Lane gang.LaneID
+	Err  error
+}
+
+// LaneJob is a pinned parent as Nomad shows it, with its newest allocation.
+type LaneJob struct {
+	Job        string
+	Lane       gang.LaneID
+	Allocation string
+	Node       string // of the allocation
+	Ended      bool   // the allocation is terminal
+	Failed     bool   // it ended unsuccessfully
+	Ending     bool   // Nomad intends to end it
+	Stopped    bool   // a stop was requested
+	Lost       bool   // Nomad only presumes that it has ended, because the client is down
+	Preempted  bool   // by a job of higher priority, as Message explains; may precede Ended
+	Invalid    bool   // the node rejected the template's config
+	WrongGPUs  bool   // the driver rejected the GPUs that Nomad assigned
+	// MissingVariable is the path of a Nomad variable that the task is waiting for.
+	MissingVariable string
+	Message         string
+}
+
+// Live reports whether the lane has an allocation that Nomad intends to keep running.
+func (j LaneJob) Live() bool { return j.Allocation != "" && !j.Ended && !j.Ending }
+
+// Lane events from Nomad. LaneJobsListed lists all pinned parent jobs.
+type (
+	LaneJobsListed struct {
+		Jobs []LaneJob
+		// Age is how long ago the list was requested. It may lack lanes opened since.
+		Age time.Duration
+	}
+	LaneJobChanged struct{ Job LaneJob }
+	// LaneJobRemoved reports that a lane's parent or child job was purged or stopped.
+	LaneJobRemoved struct{ Lane gang.LaneID }
+	LaneBlocked    struct {
+		Lane   gang.LaneID
+		Reason string
+		// Mismatch is true if the cause is specific to the template.
+		Mismatch bool
+	}
+)
+
+// BlockedGroup is a task group of an ordinary Nomad job that Nomad cannot place.
+type BlockedGroup struct {
+	Namespace, Job string
+	// Count is the number of allocations that wait. Need and Devices are per allocation.
+	Count        int
+	Need         gang.Need
+	Devices      []feasibility.Device
+	Requirements feasibility.Requirements
+	// Exhausted is true if some node qualified, but lacked free resources.
+	Exhausted bool
+}
+
+func (g *BlockedGroup) GPUs() (count int) {
+	for _, d := range g.Devices {
+		if d.IsGPU() {
+			count += d.Count
+		}
+	}
+	return count
+}
+
+// MissingDevice returns a request that the node could not serve even if it were empty.
+func (g *BlockedGroup) MissingDevice(n *feasibility.Node) *feasibility.Device {
+	for i, d := range g.Devices {
+		if !n.Offers(d) {
+			return &g.Devices[i]
+		}
+	}
+	return nil
+}
+
+// JobsBlocked replaces the list of blocked groups.
+type JobsBlocked struct{ Groups []BlockedGroup }
+
+func (JobsBlocked) input()    {}
+func (LaneJobsListed) input() {}
+func (LaneJobChanged) input() {}
+func (LaneJobRemoved) input() {}
+func (LaneBlocked) input()    {}
+func (LaneOpened) input()     {}
+func (LanePurged) input()     {}
+func (OpenLane) action()      {}
+func (PurgeLane) action()     {}

@@ -1,0 +1,127 @@
+package msg
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Orders to a lane's keeper.
+type (
+	AdmitLane struct {
+		To Keeper
+		// OpenedFor tells a new keeper which member it starts its runner for.
+		OpenedFor *StartRun
+		// MaxRun, if set, replaces that of the run in progress.
+		MaxRun *time.Duration
+	}
+	// RefuseLane ends a keeper that may not run.
+	RefuseLane struct {
+		To     Keeper
+		Reason string
+	}
+	StartRun struct {
+		To            Keeper
+		Run           Run
+		Member        int
+		FirstRank     int
+		World         int
+		MasterAddress string
+		MasterPort    int
+		RshTicket     string
+		Peers         []string
+		Params        []byte
+		Inputs        map[string]gang.Artifact
+		Tenant, Tier  string
+		RunAs         gang.UnixUser
+		Overrides     *gang.Overrides
+		Pins          gang.Pins
+		Pipeline      *gang.PipelineRun
+		Checkpoint    gang.CheckpointOptions
+		// LostAfter and MaxRun are the limits that the keeper applies while it has no leader.
+		LostAfter, MaxRun time.Duration
+		// Accepted is the gang's time of acceptance, which locates its logs.
+		Accepted int64
+		// Resume is the checkpoint to resume from, or nil.
+		Resume *gang.Saved
+		// Prefetch only downloads that checkpoint and the inputs of Pipeline. It is answered with KeeperPrefetched.
+		Prefetch bool
+		// SingleUse is true if the lane serves no other gang, and this one is not a video's.
+		SingleUse bool
+		// Video is true if the gang generates a video.
+		Video bool
+		// Model is the gang's Spec.Model.
+		Model string
+		// ParkBytes is set in AdmitLane.OpenedFor, if the lane may park models.
+		ParkBytes int64
+	}
+	// SaveRun orders the ranks to save after a future step and, with Hold, to wait there. It replaces any earlier one.
+	SaveRun struct {
+		To   Keeper
+		Run  Run
+		Step int
+		Hold bool
+		// For protocol "none": with Barrier, keepers upload only on Collect. Urgent
+		// means that the attempt ends even if the checkpoint fails.
+		Barrier, Collect, Urgent bool
+		// Passive collects the program's own saves, and sends no signal.
+		Passive bool
+		// SelfSaving is true if the program saved the newest checkpoint on its own schedule.
+		SelfSaving bool
+		// CommittedStep is that of the attempt's newest checkpoint, or 0.
+		CommittedStep int
+		// Version is that of the member's KeeperSaveStatus when the barrier was lifted.
+		Version int64
+	}
+	// CommitRun orders member 0 to commit the shards as a checkpoint, and to delete older ones except Keep.
+	CommitRun struct {
+		To     Keeper
+		Run    Run
+		Fence  gang.Fence
+		Saved  gang.Saved
+		Model  string
+		Shards []Shard
+		AddOwn bool // member 0's own shards are not among Shards; its keeper adds them
+		Keep   []gang.Saved
+	}
+	// YieldRun ends a run and keeps the lane.
+	YieldRun struct {
+		To     Keeper
+		Run    Run
+		Reason string
+		// Within, if set, is when the keeper kills ranks that have not stopped.
+		Within time.Duration
+	}
+	CancelRun struct {
+		To     Keeper
+		Run    Run
+		Reason string
+	}
+	CloseLane struct {
+		To     Keeper
+		Reason string
+	}
+	// SwitchModel activates the model of a run. Ranking lists the other models, most valuable first.
+	SwitchModel struct {
+		Run     StartRun
+		Ranking []string
+	}
+	// PreloadModel evicts parked models, and then loads Model in the background unless it is empty.
+	PreloadModel struct {
+		To    Keeper
+		Evict []string
+		Model string
+		Pins  gang.Pins
+	}
+)
+
+func (AdmitLane) action()    {}
+func (RefuseLane) action()   {}
+func (StartRun) action()     {}
+func (CancelRun) action()    {}
+func (CloseLane) action()    {}
+func (SaveRun) action()      {}
+func (CommitRun) action()    {}
+func (YieldRun) action()     {}
+func (SwitchModel) action()  {}
+func (PreloadModel) action() {}

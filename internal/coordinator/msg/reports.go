@@ -1,0 +1,328 @@
+package msg
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/rankhealth"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// KeeperState is a lane's state as its keeper reports it.
+type KeeperState int
+
+const (
+	KeeperNew KeeperState = iota
+	KeeperLoading
+	KeeperIdle
+	KeeperBusy
+	KeeperClosing
+)
+
+// Keeper identifies a keeper by its lane and allocation. Nomad may start a second allocation for a lane,
+// whose reports must not affect the gang.
+type Keeper struct {
+	Lane       gang.LaneID
+	Allocation string
+}
+
+func (k Keeper) Sender() Keeper { return k }
+func (Keeper) input()           {}
+
+// KeeperReport is an input from a lane's keeper. A type implements it by embedding Keeper.
+type KeeperReport interface {
+	Input
+	Sender() Keeper
+}
+
+// RunOf returns the run of a report that needs a membership check, and zero for other reports.
+func RunOf(in KeeperReport) Run {
+	switch in := in.(type) {
+	case KeeperStage:
+		return in.Run
+	case KeeperStep:
+		return in.Run
+	case KeeperSaved:
+		return in.Run
+	case KeeperMissed:
+		return in.Run
+	case KeeperCommitted:
+		return in.Run
+	case KeeperResult:
+		return in.Run
+	case KeeperError:
+		return in.Run
+	case KeeperRankExit:
+		return in.Run
+	}
+	return Run{}
+}
+
+// RankStep is the newest step that a rank has completed.
+type RankStep struct {
+	Rank, I   int
+	Millis    float64
+	CRC       uint32
+	NotFinite bool // the rank computed NaN or infinity
+	// Past are the steps since the rank's previous report, oldest first.
+	Past []rankhealth.Step
+}
+
+// Took is the rank's own work in the step.
+func (s RankStep) Took() time.Duration { return time.Duration(s.Millis * float64(time.Millisecond)) }
+
+// Shard is one rank's part of a gang checkpoint, as an object of the blob store.
+type Shard struct {
+	Rank   int
+	Key    string
+	SHA256 string
+	Bytes  int64
+	Name   string // the file name that the rank expects
+}
+
+// Reports from a lane's keeper.
+type (
+	KeeperAdmit struct {
+		Keeper
+		Address string
+		State   KeeperState
+		// Run is its current run, or its last one if it is idle. Term is the newest term that it has accepted.
+		Run  Run
+		Term gang.Sealed
+
+		Capabilities gang.Capabilities
+		WritesVolume bool
+		Ports        map[string]uint32
+	}
+	KeeperGone  struct{ Keeper }
+	KeeperReady struct{ Keeper }
+	// KeeperAccepted reports that the run has begun. Mute ranks report no steps.
+	KeeperAccepted struct {
+		Keeper
+		Run        Run
+		MasterPort int
+		RshTicket  string // an opaque secret, for the other members
+		Mute       bool
+		KillGrace  time.Duration
+	}
+	KeeperStage struct {
+		Keeper
+		Run   Run
+		Rank  int
+		Stage string
+	}
+	// KeeperStep reports completed steps, out of N.
+	KeeperStep struct {
+		Keeper
+		Run Run
+		N   int
+		RankStep
+		Others []RankStep
+	}
+	// KeeperSaved reports that one member's shards of a step are durable.
+	KeeperSaved struct {
+		Keeper
+		Run    Run
+		Step   int
+		Model  string
+		Shards []Shard // empty if member 0 keeps its own
+	}
+	// KeeperMissed reports that a rank had already completed Done steps when SaveRun arrived.
+	KeeperMissed struct {
+		Keeper
+		Run  Run
+		Done int
+	}
+	// KeeperCommitted reports that the checkpoint of a step is committed or, with Err, has failed.
+	KeeperCommitted struct {
+		Keeper
+		Run  Run
+		Step int
+		Err  string
+	}
+	// KeeperClocks reports why a busy GPU is throttled. HeldBy is empty if it is not.
+	KeeperClocks struct {
+		Keeper
+		GPU    string
+		HeldBy []string
+	}
+	KeeperResult struct {
+		Keeper
+		Run                 Run
+		Artifact, Thumbnail *gang.Artifact
+	}
+	KeeperError struct {
+		Keeper
+		Run       Run
+		Rank      int
+		Class     string
+		Retryable bool
+		Message   string
+		// Culprit is set if the reporting rank blames another. GoodStep is the last step with correct results.
+		Culprit  *int
+		GoodStep int
+		// Refusal means that the error blames the request, and that the keeper tries to keep its lane.
+		Refusal bool
+	}
+	KeeperRankExit struct {
+		Keeper
+		Run       Run
+		Rank      int
+		Message   string
+		OOMKilled bool
+	}
+	KeeperEnded struct {
+		Keeper
+		Run     Run
+		Outcome Outcome
+		Message string
+		Closing bool // the lane closes regardless of further orders
+	}
+	// KeeperRefused rejects an order for a run that the keeper is not running.
+	KeeperRefused struct {
+		Keeper
+		Run    Run
+		Reason string
+	}
+	KeeperClosed struct {
+		Keeper
+		Reason    string
+		ByNomad   bool
+		NoProgram bool // the runner's program is missing or not executable on the node
+	}
+)
+
+// Classes of runner errors that the leader acts on.
+const (
+	ClassPeerLost      = "peer_lost"      // another rank is gone
+	ClassBadCheckpoint = "bad_checkpoint" // the checkpoint cannot be restored
+	ClassCorrupt       = "corrupt"        // one rank's results are wrong
+	ClassDisputed      = "disputed"       // the results of one of two ranks are wrong
+	ClassNotFinite     = "not_finite"     // results are wrong, and the rank is unknown
+	ClassBadModel      = "bad_model"      // the model is missing or invalid
+)
+
+// Outcome is how a run ended in one lane.
+type Outcome int
+
+const (
+	OutcomeSucceeded Outcome = iota
+	OutcomeError
+	OutcomeRankLost
+	OutcomeCancelled
+	OutcomeLeaseExpired
+	OutcomeStoreFailed
+	OutcomeTaskStopped
+	OutcomeYielded // the run was stopped, and the lane is idle
+)
+
+// KeeperActivity says that a program with protocol "none" has recently printed, or changed
+// its checkpoint directory.
+type KeeperActivity struct {
+	Keeper
+	Run Run
+	// LastLine is the member's latest output, which Rank printed.
+	Rank     int
+	LastLine string
+	// Storing means that the program has exited, and its result is being uploaded.
+	Storing bool
+}
+
+// KeeperSaveStatus is the state of a member's checkpoint directories.
+type KeeperSaveStatus struct {
+	Keeper
+	Run  Run
+	Step int
+	// Waiting says why the save is incomplete; it is empty once the member has settled.
+	Waiting         string
+	Written, Exited bool
+	// Linger is how long more files may still be expected.
+	Linger time.Duration
+
+	// Keepers without gang.CapabilityCheckpointTrees set none of the following.
+
+	// Signalled is true if its workers were asked to save, and HasHandler if they could have been.
+	Signalled, HasHandler bool
+	// Unhandled says why they cannot be asked.
+	Unhandled string
+	// Idle is true if no save has begun or is due. Unanswered is true if none has begun since the signal.
+	Idle, Unanswered bool
+	// Crash describes a rank's crash, and Warning why a resume may be incomplete.
+	Crash, Warning string
+	// SettledFor is how long ago its new files settled.
+	SettledFor time.Duration
+
+	// Version identifies the state of its directories.
+	Version int64
+}
+
+// KeeperInterrupted says that a rank has exited in response to a checkpoint signal.
+type KeeperInterrupted struct {
+	Keeper
+	Run     Run
+	Message string
+}
+
+// KeeperCheckpointProgress says that a lane has recently written, uploaded or downloaded
+// checkpoint data.
+type KeeperCheckpointProgress struct {
+	Keeper
+	Run Run
+}
+
+// KeeperPrefetched answers a StartRun with Prefetch set.
+type KeeperPrefetched struct {
+	Keeper
+	Run Run
+	// Err is empty if the checkpoint is on the node.
+	Err string
+	// Unusable means that this attempt cannot use the checkpoint; Damaged, that this node finds it missing or corrupt.
+	Unusable, Damaged bool
+	// BadInput means that the output of a dependency is missing or corrupt.
+	BadInput bool
+}
+
+// KeeperStoreWait says that a member waits for the blob store or, with an empty Err, no longer does.
+type KeeperStoreWait struct {
+	Keeper
+	Run Run
+	// Result is set for the upload of the result, and unset for downloads before the run.
+	Result bool
+	// Locked means that it waits for an earlier attempt's lock on the template's checkpoint_dir instead.
+	Locked bool
+	Err    string
+}
+
+// KeeperWarning is a problem that a runner reports without ending its run.
+type KeeperWarning struct {
+	Keeper
+	Run Run
+	// Suspect is the rank that the warning is about.
+	Suspect        int
+	Class, Message string
+}
+
+// Reports from the keepers of lanes that can switch models.
+type (
+	// KeeperParking describes a lane's host RAM. Model is the active model, or the one that
+	// the keeper is switching to.
+	KeeperParking struct {
+		Keeper
+		Parking   gang.Parking
+		Model     string
+		NoPreload bool
+	}
+	// KeeperModelReady replaces KeeperReady. Wake is 0 unless the model was in RAM, and Load
+	// is 0 unless a switch read all of it from disk.
+	KeeperModelReady struct {
+		Keeper
+		Model      string
+		Wake, Load time.Duration
+	}
+	// KeeperSwitchFailed answers SwitchModel. Unless the lane is Closing, one of its other models is active.
+	KeeperSwitchFailed struct {
+		Keeper
+		Run            Run
+		Class, Message string
+		Closing        bool
+	}
+)

@@ -1,0 +1,169 @@
+package msg
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/fleet/capacity"
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// SubmitRequest submits gangs, all or none. Templates has their validated templates, by name.
+type SubmitRequest struct {
+	Specs     []gang.Spec
+	Templates map[string]Template
+	Reply     int
+	// Rejected, if set, is the answer unless the request repeats an accepted one.
+	Rejected error
+	// Archived and Unarchived are the existing gangs that Specs depend on, as they were looked up.
+	Archived   map[gang.ID]gang.Status
+	Unarchived []gang.ID
+}
+
+// CancelRequest cancels a gang.
+type CancelRequest struct {
+	ID    gang.ID
+	Reply int
+}
+
+// ArrayRequest applies an action to each element of an array whose state allows it.
+type ArrayRequest struct {
+	ID     gang.ID
+	Action gang.ArrayAction
+	By     gang.Actor
+	Reply  int
+}
+
+// HoldRequest holds or releases a queued gang.
+type HoldRequest struct {
+	ID    gang.ID
+	Held  bool
+	By    gang.Actor
+	Reply int
+}
+
+// ReorderRequest moves a gang before another of its tenant and tier or, if Before is empty, to the front or back.
+type ReorderRequest struct {
+	ID     gang.ID
+	Before gang.ID
+	Last   bool
+	Reply  int
+}
+
+// UpdateRequest changes a gang, or the unfinished elements of an array. Nothing changes on an error.
+type UpdateRequest struct {
+	ID     gang.ID
+	Update gang.Update
+	Reply  int
+}
+
+// RedactRequest removes the parameters, inputs, messages, result and checkpoints of a gang that has ended.
+// Once it is answered without an error, this leader no longer writes them to the archive.
+type RedactRequest struct {
+	ID    gang.ID
+	Reply int
+}
+
+// QuarantineRequest is an operator's request to exclude a GPU from scheduling.
+type QuarantineRequest struct {
+	UUID, Why string
+	Reply     int
+}
+
+// EndQuarantineRequest releases a GPU, given by its UUID or a prefix of it.
+type EndQuarantineRequest struct {
+	GPU   string
+	Reply int
+	// CheckedSince is set by a health check, to the Since of the quarantine that it tested.
+	CheckedSince int64
+}
+
+// CheckRefused reports that the gang of a DueCheck could not be submitted.
+type CheckRefused struct {
+	UUIDs []string
+	Why   string
+	Reply int
+}
+
+// WindowRequest creates or replaces a maintenance window. Its nodes are given by ID or by name.
+type WindowRequest struct {
+	Window gang.Window
+	Reply  int
+}
+
+// WindowGoneRequest cancels a maintenance window.
+type WindowGoneRequest struct {
+	Name  string
+	Reply int
+}
+
+// TokenRequest stores a new token, and TokenGoneRequest revokes one.
+type (
+	TokenRequest struct {
+		Record auth.Record
+		Reply  int
+	}
+	TokenGoneRequest struct {
+		ID    string
+		Reply int
+	}
+)
+
+// PrefetchRequest is answered once the downloads have been started.
+type PrefetchRequest struct {
+	Prefetch weights.Prefetch
+	Reply    int
+}
+
+// ModelsDeclared is the registry's state. A term neither opens nor cancels warm-ups before the first one.
+type ModelsDeclared struct {
+	catalog.Declaration
+	Reply int
+}
+
+// Reconfigure replaces the parts of coordinator.Config that can change during a term.
+type Reconfigure struct {
+	Rules                           scheduler.Config
+	Policy                          policy.Rules
+	Capacity                        capacity.Config
+	MaxQueue, MaxOpening            int
+	ReadyTimeout, BlobOutageTimeout time.Duration
+}
+
+// Answer replies to a request with the current statuses, or with the reason for its refusal.
+type Answer struct {
+	Reply    int
+	Statuses []gang.Status
+	Err      error
+}
+
+// QueryResult carries a value that was read from a View. The loop queues it
+// behind earlier effects, so that a caller only sees durable state.
+type QueryResult struct {
+	Reply int
+	Value any
+}
+
+func (ArrayRequest) input()         {}
+func (SubmitRequest) input()        {}
+func (CancelRequest) input()        {}
+func (EndQuarantineRequest) input() {}
+func (QuarantineRequest) input()    {}
+func (Reconfigure) input()          {}
+func (RedactRequest) input()        {}
+func (CheckRefused) input()         {}
+func (TokenRequest) input()         {}
+func (TokenGoneRequest) input()     {}
+func (UpdateRequest) input()        {}
+func (ModelsDeclared) input()       {}
+func (PrefetchRequest) input()      {}
+func (WindowRequest) input()        {}
+func (WindowGoneRequest) input()    {}
+func (HoldRequest) input()          {}
+func (ReorderRequest) input()       {}
+func (Answer) action()              {}
+func (QueryResult) action()         {}

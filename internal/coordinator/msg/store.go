@@ -1,0 +1,109 @@
+package msg
+
+import (
+	"errors"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Publish writes the manifest of a gang's result, at most once.
+type Publish struct {
+	Run      Run
+	Manifest Manifest
+}
+
+// Manifest is what a finished gang leaves in the blob store.
+type Manifest struct {
+	Gang      gang.ID        `json:"gang"`
+	Attempt   int            `json:"attempt"`
+	Fence     gang.Fence     `json:"fence"`
+	Artifact  *gang.Artifact `json:"artifact,omitempty"`
+	Thumbnail *gang.Artifact `json:"thumbnail,omitempty"`
+	Outputs   []gang.Output  `json:"outputs,omitempty"`
+}
+
+// Published answers Publish with the manifest that is stored. Err wraps ErrPublished on a conflict.
+type Published struct {
+	Run      Run
+	Manifest Manifest
+	Err      error
+}
+
+// FindSaved lists the checkpoints of a run, which its gang's record may lack.
+type FindSaved struct{ Run Run }
+
+// SavedFound answers FindSaved with the latest checkpoints, newest first.
+type SavedFound struct {
+	Run   Run
+	Saved []gang.Saved
+	Err   error
+}
+
+// DropSaved deletes all checkpoints of a gang.
+type DropSaved struct{ Gang gang.ID }
+
+// SavedDropped answers DropSaved.
+type SavedDropped struct {
+	Gang gang.ID
+	Err  error
+}
+
+// VerifySaved makes the leader read the checkpoint from which a run failed to resume.
+type VerifySaved struct {
+	Run   Run
+	Saved gang.Saved
+}
+
+// SavedVerified answers VerifySaved. Err is nil if the checkpoint is intact.
+type SavedVerified struct {
+	Run Run
+	Err error
+}
+
+// CheckpointsListed names the gangs that have checkpoint data in the blob store.
+type CheckpointsListed struct{ Gangs []gang.ID }
+
+// ArchiveGang writes an ended gang to the archive.
+type ArchiveGang struct{ Gang gang.Status }
+
+// GangArchived answers ArchiveGang. The copy is durable if Err is nil.
+type GangArchived struct {
+	Gang gang.ID
+	Err  error
+}
+
+// ExpireGangs deletes the archived gangs that ended before a time.
+type ExpireGangs struct {
+	Before time.Time
+	Lives  map[gang.ID]bool // gangs that may be archived, but are also in Consul
+}
+
+// GangsExpired answers ExpireGangs. More is true if expired gangs may remain.
+type GangsExpired struct {
+	More bool
+	Err  error
+}
+
+// ErrPublished means that the manifest's key holds an object that is not a manifest of the gang.
+var ErrPublished = errors.New("a conflicting manifest is already published")
+
+// ErrResultMissing means that the leader's blob store lacks a file that a node has uploaded.
+var ErrResultMissing = errors.New("the leader cannot see what the node stored")
+
+// ErrCheckpointDamaged is wrapped if the leader finds a checkpoint missing or corrupt.
+var ErrCheckpointDamaged = errors.New("the leader confirmed the damage")
+
+func (SavedVerified) input()     {}
+func (CheckpointsListed) input() {}
+func (Published) input()         {}
+func (SavedFound) input()        {}
+func (SavedDropped) input()      {}
+func (GangArchived) input()      {}
+func (GangsExpired) input()      {}
+func (Publish) action()          {}
+func (FindSaved) action()        {}
+func (DropSaved) action()        {}
+func (ArchiveGang) action()      {}
+func (ExpireGangs) action()      {}
+func (VerifySaved) action()      {}

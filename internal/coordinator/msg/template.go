@@ -1,0 +1,118 @@
+package msg
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/feasibility"
+)
+
+// Template describes a valid template in Nomad.
+type Template struct {
+	// Version grows whenever the operator changes the template.
+	Version uint64
+	// Estimate is the default for its gangs, or 0.
+	Estimate time.Duration
+	// ReadyTimeout limits the time from the decision until all members are ready; 0 if unset.
+	ReadyTimeout time.Duration
+	// Need is each member's resources other than GPUs.
+	Need gang.Need
+	// Requirements restrict its nodes.
+	Requirements *feasibility.Requirements
+	// Training is true if it requires gang.CapabilityTraining.
+	Training bool
+	// RunnerProtocol is true if its ranks speak the runner protocol.
+	RunnerProtocol bool
+	// Image is the OCI reference of the container that its ranks run in, or empty.
+	Image string
+	// Overrides is nil if gangs may override nothing.
+	Overrides *gang.OverridePolicy
+	// RunAsTenant is true if its ranks run as their tenant's Unix user.
+	RunAsTenant bool
+	// User is the task's, or empty.
+	User string
+	// ParkBytes is its park_memory, or 0.
+	ParkBytes int64
+}
+
+// Fill copies the template's settings and defaults into a specification.
+func (t Template) Fill(s *gang.Spec) {
+	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
+	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, s.Overrides.Need(t.Need), t.Training
+	s.RunAs = "" // only the core sets it
+}
+
+// Admit refuses a gang that sets what the template does not allow or would ignore.
+func (t Template) Admit(s *gang.Spec) error {
+	if t.RunnerProtocol && s.CheckpointOptions() != (gang.CheckpointOptions{}) {
+		return gang.RefuseField("checkpoint", `signal, stop_signal, settle, layout and keep require a template with protocol = "none"; remove them`)
+	}
+	if o := s.Overrides; o != nil && o.MemoryMaxMiB > 0 && o.MemoryMaxMiB < s.MemberNeed.MemoryMiB {
+		return gang.RefuseField("memory_max", "%dMiB is less than the template's memory of %dMiB; raise it, or set memory too", o.MemoryMaxMiB, s.MemberNeed.MemoryMiB)
+	}
+	inContainer := t.Image != "" || s.Overrides != nil && s.Overrides.Image != ""
+	if s.Overrides != nil && s.Overrides.Jobspec.BindsHostPaths() && t.Image != "" { // other templates show the host anyway
+		return gang.RefuseField(gang.FieldJobspec, "template %s keeps gangs in a container, so they cannot mount the host's paths: use a host volume", s.Template)
+	}
+	if err := cmp.Or(t.Overrides.Admit(s), s.Overrides.CheckDestinations(inContainer)); err != nil || !t.RunAsTenant {
+		return err
+	}
+	return admitRunAs(s)
+}
+
+// admitRunAs checks a gang whose template runs as the tenant's user, and keeps its lanes to its tenant.
+func admitRunAs(s *gang.Spec) error {
+	if s.Video != "" {
+		return gang.RefuseField("template", `a video model's template needs one service user; an operator must remove its run_as = "tenant"`)
+	}
+	if s.Reuse != gang.ReuseNever {
+		s.Reuse = gang.ReuseTenant
+	}
+	return nil
+}
+
+// TemplateSeen reports a template's version, whether or not a gang uses it. It is sent on each change,
+// and for all templates at startup and after Nomad's event stream was lost.
+type TemplateSeen struct {
+	Name    string
+	Version uint64
+}
+
+// TemplatePlacement is where the members of one version of a template can run.
+type TemplatePlacement struct {
+	Name         string
+	Version      uint64
+	Need         gang.Need
+	Requirements feasibility.Requirements
+}
+
+// ProbeTemplate reads and validates a template. It is answered with TemplateProbed.
+type ProbeTemplate struct{ Name string }
+
+// TemplateProbed has a template's version, or an error that wraps ErrTemplate if it is unusable.
+type TemplateProbed struct {
+	Name      string
+	Version   uint64
+	ParkBytes int64
+	Err       error
+}
+
+// ErrTemplate is wrapped by Nomad errors that the template caused.
+var ErrTemplate = errors.New("invalid template")
+
+// ErrTemplateVersion means that Nomad no longer has the requested version of a template.
+var ErrTemplateVersion = errors.New("template version changed")
+
+// ErrTemplateDenied is an ErrTemplate that only an attempt to open a lane reveals.
+var ErrTemplateDenied = fmt.Errorf("%w: permission denied", ErrTemplate)
+
+// ErrGangDenied means that Nomad denies what a gang adds to its template.
+var ErrGangDenied = errors.New("permission denied for the gang's overrides")
+
+func (TemplateSeen) input()      {}
+func (TemplateProbed) input()    {}
+func (TemplatePlacement) input() {}
+func (ProbeTemplate) action()    {}

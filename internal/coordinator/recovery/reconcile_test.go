@@ -1,0 +1,169 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// aGang is what Consul holds of a gang of one member in a state, with its lane.
+func aGang(name string, state gang.State, lane gang.LaneState) map[string][]byte {
+	spec := gang.Spec{Name: "sim", Template: "ddim", Tenant: "default", Tier: "production", GPUs: 8, GPUsPerNode: 8}
+	spec.Version = gang.SchemaVersion
+	r := gang.Record{
+		Version: gang.SchemaVersion, ID: gang.NewID(name, [5]byte{}), State: state, Seq: uint64(len(name)), Tenant: "default",
+		Tier: "production", Template: "ddim", GPUs: 8, PerNode: 8, Attempt: 1,
+	}
+	l := gang.Lane{
+		Version: gang.SchemaVersion, ID: gang.SealKey("").Installation().LaneID(r.ID, gang.Fence{}, 1, 0), State: lane, Node: "node-" + name, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7},
+		Template: "ddim", Gang: r.ID, Attempt: 1, Job: "gangd.ddim." + name, Allocation: "alloc-" + name,
+	}
+	out := map[string][]byte{gang.SpecKey(r.ID): gang.Encode(&spec)}
+	if lane != "" {
+		r.Members = gang.Placement{{Node: l.Node, GPUs: l.GPUs, Lane: l.ID}}
+		out[gang.LaneKey(l.Node, l.ID)] = gang.Encode(&l)
+	}
+	out[gang.RecordKey(r.ID)] = gang.Encode(&r)
+	return out
+}
+
+// records is what Consul holds, as it is read; a key without a value is gone.
+func records(from ...map[string][]byte) []KV {
+	all := make(map[string][]byte)
+	for _, m := range from {
+		maps.Copy(all, m)
+	}
+	var out []KV
+	for _, prefix := range []string{"gangs/", "specs/", "lanes/"} {
+		for _, key := range slices.Sorted(maps.Keys(all)) {
+			if strings.HasPrefix(key, prefix) && len(all[key]) > 0 {
+				out = append(out, KV{Key: key, Value: all[key]})
+			}
+		}
+	}
+	return out
+}
+
+func aLane(name string) string {
+	return gang.LaneKey("node-"+name, gang.SealKey("").Installation().LaneID(gang.NewID(name, [5]byte{}), gang.Fence{}, 1, 0))
+}
+
+func (h Inheritance) String() string {
+	var out []string
+	for _, g := range h.Gangs {
+		out = append(out, fmt.Sprintf("%s %s", strings.TrimSuffix(string(g.ID), "-00000000"), g.State))
+	}
+	for _, l := range h.Lanes {
+		out = append(out, fmt.Sprintf("%s:%s", strings.TrimPrefix(l.Node, "node-"), l.State))
+	}
+	for _, c := range h.Repairs {
+		out = append(out, "write "+c.Key[:5])
+	}
+	for _, d := range h.Damages {
+		out = append(out, "aside "+d.Key[:5])
+	}
+	return strings.Join(out, ", ")
+}
+
+// Of three gangs one is damaged: it alone pays for it.
+func TestADamagedRecordIsSetAside(t *testing.T) {
+	const others = "a queued, c running"
+	for _, c := range []struct {
+		name  string
+		state gang.State
+		lane  gang.LaneState
+		key   string // whose value is damaged
+		value string // "" deletes it
+		want  string
+	}{
+		{"nothing", gang.Running, gang.LaneBusy, "x", "", "a queued, b running, c running, b:busy, c:busy"},
+		{"cut off", gang.Running, gang.LaneBusy, "gangs/b-00000000", `{"v":1,"id":"b-0`, others + ", b:busy, c:busy, aside gangs"},
+		{"of no state", gang.Queued, "", "gangs/b-00000000", `{"v":1,"id":"b-00000000","state":"asleep","gpus":8}`, others + ", c:busy, aside gangs"},
+		{"without GPUs", gang.Queued, "", "gangs/b-00000000", `{"v":1,"id":"b-00000000","state":"queued"}`, others + ", c:busy, aside gangs"},
+		{"another's", gang.Queued, "", "gangs/b-00000000", string(aGang("a", gang.Queued, "")["gangs/a-00000000"]), others + ", c:busy, aside gangs"},
+		{"a specification that is needed", gang.Queued, "", "specs/b-00000000", `{}`, others + ", c:busy, aside specs, aside gangs"},
+		{"no specification", gang.Queued, "", "specs/b-00000000", "", others + ", c:busy, aside gangs"},
+		{"a specification to start again with", gang.Recovering, gang.LaneClosing, "specs/b-00000000", `null`, others + ", b:closing, c:busy, aside specs, aside gangs"},
+		{"a specification that has served", gang.Running, gang.LaneBusy, "specs/b-00000000", `[]`, "a queued, b running, c running, b:busy, c:busy, aside specs"},
+		{"a lane that runs", gang.Running, gang.LaneBusy, aLane("b"), `{"v":1,"gpus":[-1]}`, "a queued, b preempting, c running, c:busy, b:lost, write gangs, write lanes, aside lanes"},
+		{"a lane that opens", gang.Launching, gang.LaneOpening, aLane("b"), `nonsense`, "a queued, b preempting, c running, c:busy, b:lost, write gangs, write lanes, aside lanes"},
+		{"a lane that has finished", gang.Finishing, gang.LaneClosing, aLane("b"), `nonsense`, "a queued, b finishing, c running, c:busy, b:lost, write lanes, aside lanes"},
+		{"a lane that a gang had which has ended", gang.Succeeded, gang.LaneIdle, aLane("b"), `nonsense`, "a queued, b succeeded, c running, c:busy, aside lanes"},
+		{"a lane that nobody names", gang.Queued, "", aLane("b"), `nonsense`, "a queued, b queued, c running, c:busy, aside lanes"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			got, err := Reconcile(records(aGang("a", gang.Queued, ""), aGang("b", c.state, c.lane), aGang("c", gang.Running, gang.LaneBusy),
+				map[string][]byte{c.key: []byte(c.value)}))
+			if err != nil || got.String() != c.want {
+				t.Errorf("got  %v, %v\nwant %s", got, err, c.want)
+			}
+		})
+	}
+}
+
+// A member that is done early leaves its lane to another gang, and its own still names it:
+// where the lane's record is damaged, the other gang alone pays for it.
+func TestADamagedLaneIsThatOfWhoHadItLast(t *testing.T) {
+	first, next := aGang("a", gang.Running, gang.LaneBusy), aGang("bb", gang.Running, gang.LaneBusy)
+	key, lane := gang.RecordKey(gang.NewID("bb", [5]byte{})), aLane("a")
+	r, err := gang.DecodeRecord(key, next[key])
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Members[0].Node, r.Members[0].Lane = "node-a", gang.SealKey("").Installation().LaneID(gang.NewID("a", [5]byte{}), gang.Fence{}, 1, 0)
+	r.Times.Decided = 1
+	delete(next, aLane("bb"))
+	got, err := Reconcile(records(first, next, map[string][]byte{key: gang.Encode(r), lane: []byte("{")}))
+	if want := "a running, bb preempting, a:lost, write gangs, write lanes, aside lanes"; err != nil || got.String() != want {
+		t.Errorf("got  %v, %v\nwant %s", got, err, want)
+	}
+}
+
+// A lane that its gang has left is closed where a wider one of the next gang is to be: the GPUs
+// are the next gang's, whoever still names the damaged lane.
+func TestADamagedLaneHoldsNoGPUsThatOthersHave(t *testing.T) {
+	first, next := aGang("a", gang.Finishing, gang.LaneClosing), aGang("bb", gang.Launching, gang.LaneOpening)
+	id := gang.NewID("bb", [5]byte{})
+	r, err := gang.DecodeRecord(gang.RecordKey(id), next[gang.RecordKey(id)])
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Members[0].Node, r.Fence = "node-a", gang.Fence{Epoch: 1, Index: 1}
+	l, err := gang.DecodeLane(aLane("bb"), next[aLane("bb")])
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.Node = "node-a"
+	whole := map[string][]byte{gang.RecordKey(id): gang.Encode(r), aLane("a"): []byte("{"), aLane("bb"): nil, gang.LaneKey(l.Node, l.ID): gang.Encode(l)}
+	for _, c := range []struct {
+		name, key string // whose value is lost, too
+		want      string
+	}{
+		{"the next lane's record is whole", "", "a finishing, bb launching, a:opening, aside lanes"},
+		{"it is damaged, too", gang.LaneKey(l.Node, l.ID), "a finishing, bb preempting, a:lost, write gangs, write lanes, aside lanes, aside lanes"},
+		{"the next gang's record is damaged", gang.RecordKey(id), "a finishing, a:opening, aside gangs, aside lanes"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			got, err := Reconcile(records(first, next, whole, map[string][]byte{c.key: []byte("{")}))
+			if err != nil || got.String() != c.want {
+				t.Errorf("got  %v, %v\nwant %s", got, err, c.want)
+			}
+		})
+	}
+}
+
+// A later gangd's records are not damaged, and without them this one would know
+// but a part of the truth.
+func TestARecordOfALaterSchemaStopsTheTakeOver(t *testing.T) {
+	for _, key := range []string{"gangs/b-00000000", "specs/b-00000000", aLane("b")} {
+		_, err := Reconcile(records(aGang("b", gang.Running, gang.LaneBusy), map[string][]byte{key: []byte(`{"v":3,"id":{"name":"b"}}`)}))
+		if !errors.Is(err, gang.ErrLaterSchema) || !strings.Contains(err.Error(), key) {
+			t.Errorf("%s: %v", key, err)
+		}
+	}
+}

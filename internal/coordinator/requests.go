@@ -1,0 +1,164 @@
+package coordinator
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// gangsAnswer is an answer that shows gangs as they are once the engine has decided.
+type gangsAnswer struct {
+	reply int
+	gangs []*gangs.Gang
+	err   error
+}
+
+func (c *Core) answer() {
+	if len(c.answers) == 0 {
+		return
+	}
+	reasons := c.engine.Explainer(c.step.Now())
+	for _, a := range c.answers {
+		out := msg.Answer{Reply: a.reply, Err: a.err}
+		for _, g := range a.gangs {
+			out.Statuses = append(out.Statuses, c.reader.Describe(g, true, reasons))
+		}
+		c.step.Act(out)
+	}
+	c.answers = nil
+}
+
+// submit accepts all gangs of a request or none.
+func (c *Core) submit(in msg.SubmitRequest) {
+	accepted, err := c.gangs.Replay(in.Specs)
+	if accepted == nil && err == nil {
+		if err = in.Rejected; err == nil {
+			accepted, err = c.admission.accept(in)
+		}
+	}
+	c.answers = append(c.answers, gangsAnswer{in.Reply, accepted, err})
+}
+
+// hold holds or releases a queued gang.
+func (c *Core) hold(in msg.HoldRequest) {
+	g, err := c.queue.Waiting(in.ID)
+	if err == nil && !in.Held {
+		err = mayRelease(in.By, g)
+	}
+	if err != nil {
+		verb := "release"
+		if in.Held {
+			verb = "hold"
+		}
+		c.step.Reply(in.Reply, fmt.Errorf("%s gang %s: %w", verb, in.ID, err))
+		return
+	}
+	c.queue.SetHeld(g, in.Held, in.By)
+	c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
+}
+
+func (c *Core) reorder(in msg.ReorderRequest) {
+	g, err := c.queue.Waiting(in.ID)
+	if err == nil {
+		err = c.queue.MoveTo(g, in)
+	}
+	if err != nil {
+		c.step.Reply(in.Reply, fmt.Errorf("reorder gang %s: %w", in.ID, err))
+		return
+	}
+	c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
+}
+
+// mayRelease keeps tenants from releasing an operator's hold.
+func mayRelease(by gang.Actor, all ...*gangs.Gang) error {
+	if by != gang.ByOperator && slices.ContainsFunc(all, func(g *gangs.Gang) bool { return g.OperatorHold() && !g.State().Terminal() }) {
+		return gang.ErrOperatorHold
+	}
+	return nil
+}
+
+// cancel ends a queued gang at once, and a placed one when its processes are gone.
+func (c *Core) cancel(in msg.CancelRequest) {
+	g := c.gangs.Get(in.ID)
+	if g == nil {
+		c.step.Reply(in.Reply, fmt.Errorf("cancel gang %s: %w", in.ID, gang.ErrNotFound))
+		return
+	}
+	err := c.stopper.cancel(g)
+	c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, err})
+}
+
+func (c *Core) changeArray(in msg.ArrayRequest) error {
+	if !c.step.Deciding() {
+		return step.ErrReconciling
+	}
+	if err := mayRelease(in.By, c.gangs.Elements(in.ID)...); err != nil && in.Action == gang.ReleaseArray {
+		return fmt.Errorf("release array %s: %w", in.ID, err)
+	}
+	// Backwards, so that a failover between two transactions frees no slot for a later element.
+	for _, g := range slices.Backward(c.gangs.Elements(in.ID)) {
+		c.step.Reserve()
+		switch {
+		case in.Action == gang.CancelArray:
+			_ = c.stopper.cancel(g) // it fails only for an element that has finished
+		case g.State() == gang.Queued:
+			c.queue.SetHeld(g, in.Action == gang.HoldArray, in.By)
+		}
+	}
+	return nil
+}
+
+func (c *Core) redact(id gang.ID) error {
+	g := c.gangs.Get(id)
+	switch {
+	case g == nil:
+		return nil
+	case !c.step.Deciding() || !g.State().Terminal() || c.retention.Archiving(g):
+		return fmt.Errorf("redact gang %s: it is still live, or being reconciled or archived: %w", id, gang.ErrNotNow)
+	}
+	c.gangs.Redact(g)
+	if g.RetainedUntil() != 0 && !c.gangs.InheritedFrom()[id] {
+		c.checkpoints.EndRetention(g)
+	}
+	return nil
+}
+
+// startQuarantine lets a gang that has the GPU continue: nothing shows that its results are wrong.
+func (c *Core) startQuarantine(in msg.QuarantineRequest) error {
+	if node, _, _ := c.nodes.Locate(in.UUID); node == "" {
+		return gang.RefuseField("gpu", "no node has a GPU with UUID %q", in.UUID)
+	}
+	cause := gang.Quarantine{Why: step.Clip(cmp.Or(in.Why, "requested by an operator")), Manual: true}
+	if c.quarantine.Add(in.UUID, cause, c.step.Now()) {
+		c.step.Note("GPU quarantined by operator", "gpu", in.UUID, "why", cause.Why)
+		c.nodes.Refresh([]string{in.UUID})
+	}
+	return nil
+}
+
+// endQuarantine releases a GPU on request. If it was held for an abandoned lane, all GPUs of that lane are
+// released. That is safe because the node itself starts nothing beside the remaining processes.
+func (c *Core) endQuarantine(in msg.EndQuarantineRequest) error {
+	q, err := c.quarantine.Find(in.GPU)
+	by := "operator"
+	if in.CheckedSince != 0 {
+		if by = "health check"; q.Since != in.CheckedSince {
+			err = gang.ErrNoQuarantine
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("release GPU %q from quarantine: %w", in.GPU, err)
+	}
+	c.step.Note("GPU released from quarantine by "+by, "gpu", q.UUID, "was", q.Why)
+	c.stopper.endQuarantines(func(o gang.Quarantine) bool { return o.UUID == q.UUID || q.Lane != "" && o.Lane == q.Lane })
+	if l := c.lanes.Get(q.Lane); l != nil && !l.Freed() {
+		c.lanes.AllocationEnded(l)
+		c.stopper.closed(l)
+	}
+	return nil
+}

@@ -1,0 +1,221 @@
+// Package retention archives ended gangs, and expires old records.
+//
+// Consul keeps the most recently ended gangs. An older one is deleted from Consul once it is durable
+// in the archive. An interruption in between is harmless, because the archive is write-once.
+package retention
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
+	"github.com/gangd/gangd/internal/coordinator/estimates"
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/ledger"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/quarantine"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	// archiveAgain is the backoff after a gang could not be archived.
+	archiveAgain = time.Minute
+	// maxLeaving bounds the gangs that wait for an unavailable archive. Beyond it the oldest are dropped.
+	maxLeaving = 10_000
+	// maxPacedLeaving paces the archiving of pipelines and cancelled gangs, which can end by the
+	// thousand, so that they never exceed maxLeaving.
+	maxPacedLeaving = maxLeaving / 4
+	// ExpireEvery is how often the archive is scanned for expired gangs.
+	ExpireEvery = 10 * time.Minute
+)
+
+// Archiver moves ended gangs from Consul to the archive, and expires archived
+// gangs, unused accounts and the quarantines of replaced GPUs.
+type Archiver struct {
+	step        *step.Step
+	engine      *feed.Engine
+	gangs       *gangs.Table
+	lanes       *lanes.Index
+	checkpoints *checkpoints.Manager
+	nodes       *nodes.Registry
+	ledger      *ledger.Ledger
+	quarantine  *quarantine.Set
+	estimator   *estimates.Estimator
+
+	// maxFinished and keepFor are MaxFinished and Retention of coordinator.Config.
+	maxFinished int
+	keepFor     time.Duration
+	status      func(gang.ID) *gang.Status
+
+	// ended is ordered by end time. Its first leaving gangs are being archived.
+	ended   []*gangs.Gang
+	leaving int
+	// unarchived says when to retry the gangs that could not be archived.
+	unarchived map[gang.ID]time.Time
+	expireAt   time.Time // next scan of the archive
+}
+
+// New returns an Archiver without gangs. status describes a gang for the archive.
+func New(s *step.Step, engine *feed.Engine, table *gangs.Table, allLanes *lanes.Index, saves *checkpoints.Manager, registry *nodes.Registry,
+	accounts *ledger.Ledger, quarantined *quarantine.Set, times *estimates.Estimator, maxFinished int, keepFor time.Duration,
+	status func(gang.ID) *gang.Status) *Archiver {
+	return &Archiver{
+		step: s, engine: engine, gangs: table, lanes: allLanes, checkpoints: saves, nodes: registry, ledger: accounts,
+		quarantine: quarantined, estimator: times, maxFinished: maxFinished, keepFor: keepFor, status: status,
+		unarchived: make(map[gang.ID]time.Time),
+	}
+}
+
+// Add tracks a gang that has ended.
+func (r *Archiver) Add(g *gangs.Gang) { r.ended = append(r.ended, g) }
+
+// Sort restores the order after gangs were added from their records.
+func (r *Archiver) Sort() {
+	slices.SortStableFunc(r.ended, func(a, b *gangs.Gang) int { return cmp.Compare(a.Times().Ended, b.Times().Ended) })
+}
+
+// LatestResults returns the artifacts of the last n gangs that produced one.
+func (r *Archiver) LatestResults(n int) map[gang.ID]gang.Artifact {
+	out := make(map[gang.ID]gang.Artifact)
+	for i := len(r.ended) - 1; i >= 0 && len(out) < n; i-- {
+		if g := r.ended[i]; g.State() == gang.Succeeded && g.Artifact() != nil {
+			out[g.ID()] = *g.Artifact()
+		}
+	}
+	return out
+}
+
+// ArchiveOld archives the oldest gangs beyond maxFinished, and retries failed writes.
+func (r *Archiver) ArchiveOld() {
+	if !r.step.Deciding() {
+		return // the names of nodes are not known yet
+	}
+	r.keepNeeded()
+	for ; len(r.ended)-r.leaving > max(1, r.maxFinished); r.leaving++ {
+		r.archive(r.ended[r.leaving])
+	}
+	for _, id := range step.SortedKeys(r.unarchived) {
+		if !r.step.Now().Before(r.unarchived[id]) {
+			delete(r.unarchived, id)
+			r.archive(r.gangs.Get(id))
+		}
+	}
+	for r.leaving > maxLeaving {
+		r.step.Fault("archive gang %s: dropped because %d gangs are already waiting for the blob store", r.ended[0].ID(), maxLeaving)
+		r.forgetGang(r.ended[0])
+	}
+}
+
+func (r *Archiver) archive(g *gangs.Gang) {
+	// Wait until its checkpoints are deleted, which nothing would do later, and all its usage is charged.
+	if g.Saves() || r.lanes.Uncharged(g.ID()) {
+		r.unarchived[g.ID()] = r.step.Now().Add(archiveAgain)
+		return
+	}
+	r.step.Act(msg.ArchiveGang{Gang: *r.status(g.ID())})
+}
+
+// GangArchived deletes an archived gang from Consul, or schedules a retry.
+func (r *Archiver) GangArchived(in msg.GangArchived) {
+	g := r.gangs.Get(in.Gang)
+	switch {
+	case !slices.Contains(r.ended[:r.leaving], g):
+	case in.Err != nil:
+		r.step.Note("failed to archive gang; will retry", "gang", in.Gang, "waiting", r.leaving, "error", in.Err)
+		r.unarchived[in.Gang] = r.step.Now().Add(archiveAgain)
+	default:
+		r.forgetGang(g)
+	}
+}
+
+func (r *Archiver) forgetGang(g *gangs.Gang) {
+	i := slices.Index(r.ended, g)
+	r.ended = slices.Delete(r.ended, i, i+1)
+	r.leaving--
+	delete(r.unarchived, g.ID())
+	if r.gangs.Needed(g) { // it has gained a dependant meanwhile
+		r.gangs.Keep(g)
+		return
+	}
+	r.gangs.Remove(g)
+	r.checkpoints.Forget(g)
+}
+
+// Expire deletes what is older than the retention period. It spares archived gangs that
+// are in Consul again, as after a snapshot restore.
+func (r *Archiver) Expire() {
+	if r.keepFor == 0 || r.step.Now().Before(r.expireAt) {
+		return
+	}
+	r.expireAt = r.step.Now().Add(ExpireEvery)
+	if wrong := r.nodes.ClockError(); wrong.Abs() > checkpoints.MaxClockError {
+		r.step.Note("skipping retention because of clock skew between this agent and the nodes", "nodes_ahead_by", wrong)
+		return
+	}
+	before := r.step.Now().Add(-r.keepFor)
+	r.forgetAccounts(before)
+	replaced := func(q gang.Quarantine) bool {
+		return q.Since < gang.Millis(before) && len(r.nodes.Showing(q.UUID)) == 0
+	}
+	r.nodes.Refresh(r.quarantine.Release(replaced))
+	r.estimator.Expire(before)
+	lives := make(map[gang.ID]bool)
+	for _, g := range r.gangs.All() { // by acceptance, which was before their end
+		if g.Accepted() >= gang.Millis(before) {
+			break
+		}
+		lives[g.ID()] = true
+	}
+	r.step.Act(msg.ExpireGangs{Before: before, Lives: lives})
+}
+
+// forgetAccounts deletes the accounts of unconfigured tenants that were last charged before a time.
+func (r *Archiver) forgetAccounts(before time.Time) {
+	r.step.Cut() // the deletions must not split a charge over two transactions
+	defer r.step.Cut()
+	tenants := r.engine.Rules().Tenants
+	r.ledger.Expire(r.step.Now(), before, func(name string) bool {
+		return slices.ContainsFunc(tenants, func(t scheduler.Tenant) bool { return t.Name == name })
+	})
+}
+
+// GangsExpired handles the result of a scan, and continues an incomplete one at once.
+func (r *Archiver) GangsExpired(in msg.GangsExpired) {
+	if in.Err != nil {
+		r.step.Note("failed to expire archived gangs; will retry", "at", r.expireAt, "error", in.Err)
+	} else if in.More {
+		r.expireAt = r.step.Now()
+	}
+}
+
+// keepNeeded sets aside the gangs that are due for the archive but must wait, and brings
+// back those that no longer must.
+func (r *Archiver) keepNeeded() {
+	r.ended = slices.Insert(r.ended, r.leaving, r.gangs.ReleaseKept(maxPacedLeaving-r.leaving)...)
+	next, end := r.leaving, max(r.leaving, len(r.ended)-max(1, r.maxFinished))
+	for _, g := range r.ended[next:end] {
+		paced := g.Spec().InPipeline() || g.State() == gang.Cancelled
+		if r.gangs.Needed(g) || paced && next >= maxPacedLeaving {
+			r.gangs.Keep(g)
+		} else {
+			r.ended[next] = g
+			next++
+		}
+	}
+	r.ended = slices.Delete(r.ended, next, end)
+}
+
+// Archiving reports whether a write of g to the archive is in flight.
+func (r *Archiver) Archiving(g *gangs.Gang) bool {
+	_, postponed := r.unarchived[g.ID()]
+	return !postponed && slices.Contains(r.ended[:r.leaving], g)
+}
+
+// Ended returns the ended gangs by end time. Callers must not modify the slice.
+func (r *Archiver) Ended() []*gangs.Gang { return r.ended }

@@ -1,0 +1,147 @@
+// Package stats measures goodput, queue times and warm starts during one term.
+package stats
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/goodput"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// maxWaits is how many recent samples are kept for each tier.
+const maxWaits = 256
+
+// Stats measures goodput, warm starts and time to first step during one term.
+type Stats struct {
+	step   *step.Step
+	engine *feed.Engine
+	gangs  *gangs.Index
+	lanes  *lanes.Index
+
+	meter goodput.Meter
+	// waits (in milliseconds), warm and firstSteps hold the last maxWaits values of each tier.
+	waits      map[string][]int64
+	warm       map[string][]bool
+	firstSteps map[string][]time.Duration
+}
+
+// New returns empty statistics.
+func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lanes.Index) *Stats {
+	return &Stats{
+		step: s, engine: engine, gangs: allGangs, lanes: allLanes, waits: make(map[string][]int64), warm: make(map[string][]bool),
+		firstSteps: make(map[string][]time.Duration),
+	}
+}
+
+func appendRecent[T any](recent []T, value T) []T {
+	return append(recent[max(0, len(recent)+1-maxWaits):], value)
+}
+
+// Launched records a gang's queue time, and whether its start is warm.
+func (s *Stats) Launched(g *gangs.Gang) {
+	if g.Attempt() == 1 {
+		s.waits[g.Tier()] = appendRecent(s.waits[g.Tier()], max(0, gang.Millis(s.step.Now())-g.EligibleSince()))
+	}
+	if g.Spec().Warmup {
+		return
+	}
+	warm := !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Stage() < lanes.Ready })
+	s.warm[g.Tier()] = appendRecent(s.warm[g.Tier()], warm)
+	s.step.Act(msg.StartMeasured{Workload: g.Workload(), Warm: warm, Waited: g.QueuedFor(s.step.Now())})
+}
+
+// Stepped records a gang's time to its first step.
+func (s *Stats) Stepped(g *gangs.Gang) {
+	took := max(0, s.step.Now().Sub(time.UnixMilli(g.EligibleSince())))
+	s.firstSteps[g.Tier()] = appendRecent(s.firstSteps[g.Tier()], took)
+	s.step.Act(msg.FirstStepMeasured{Workload: g.Workload(), Took: took})
+}
+
+// Requeued counts the ended attempt's run time since its last checkpoint as lost.
+func (s *Stats) Requeued(g *gangs.Gang) {
+	times := g.Times()
+	if times.Started == 0 || g.Restoring() {
+		return
+	}
+	from := times.Started
+	if saved := g.Newest(); saved != nil {
+		from = max(from, times.Stepped, saved.At)
+	}
+	gpus, lost := g.Members().GPUs(), time.Duration(max(0, times.Ended-from))*time.Millisecond
+	s.meter.Lose(gpus, lost)
+	s.step.Act(msg.LossMeasured{Workload: g.Workload(), GPUSeconds: float64(gpus) * lost.Seconds()})
+}
+
+// Sample counts GPUs by their current use.
+func (s *Stats) Sample() {
+	if !s.step.Deciding() {
+		return
+	}
+	var idle, overhead, running int
+	for _, model := range s.engine.Cluster().Models() {
+		idle += s.engine.Cluster().Root().GPUs(cluster.Free, model)
+	}
+	for _, l := range s.lanes.All() {
+		if l.Gang() == "" || l.Freed() {
+			continue
+		}
+		if g := s.gangs.OfRun(l.Run()); g != nil && g.State() == gang.Running && !g.Restoring() {
+			running += len(l.GPUs())
+		} else {
+			overhead += len(l.GPUs())
+		}
+	}
+	s.meter.Sample(s.step.Now(), idle, overhead, running)
+}
+
+// AddTo fills in the goodput, and the recent statistics of each tier.
+func (s *Stats) AddTo(shares *gang.Shares) {
+	share, period := s.meter.Recent()
+	shares.Goodput, shares.GoodputMillis = share, period.Milliseconds()
+	for i := range shares.Tiers {
+		row := &shares.Tiers[i]
+		if sorted := slices.Sorted(slices.Values(s.waits[row.Name])); len(sorted) > 0 {
+			row.Starts, row.MedianMillis = len(sorted), sorted[len(sorted)/2]
+		}
+		row.Attempts = len(s.warm[row.Name])
+		for _, warm := range s.warm[row.Name] {
+			if warm {
+				row.WarmAttempts++
+			}
+		}
+		if sorted := slices.Sorted(slices.Values(s.firstSteps[row.Name])); len(sorted) > 0 {
+			row.FirstSteps, row.FirstStepMillis = len(sorted), sorted[len(sorted)/2].Milliseconds()
+		}
+		for _, took := range s.firstSteps[row.Name] {
+			if row.TargetMillis > 0 && took.Milliseconds() <= row.TargetMillis {
+				row.Met++
+			}
+		}
+	}
+}
+
+// Goodput returns the goodput of the last hour, and the GPU time of this term by use.
+func (s *Stats) Goodput() (float64, goodput.Totals) {
+	share, _ := s.meter.Recent()
+	return share, s.meter.Totals()
+}
+
+// Preempted counts a preemption.
+func (s *Stats) Preempted(g *gangs.Gang, cause scheduler.Cause) {
+	s.step.Act(msg.PreemptionMeasured{Workload: g.Workload(), Cause: string(cause)})
+}
+
+// Ended counts a gang's outcome, unless it is a warm-up.
+func (s *Stats) Ended(g *gangs.Gang) {
+	if !g.Spec().Warmup {
+		s.step.Act(msg.EndMeasured{Workload: g.Workload(), State: g.State()})
+	}
+}

@@ -1,0 +1,100 @@
+// Package step holds the time and collects the writes and actions of one step of the leader's state machine.
+package step
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// ErrReconciling refuses a request until the leader is deciding.
+var ErrReconciling = fmt.Errorf("the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
+
+// Step holds the time and collects the effects of the current step. The zero value is ready to use.
+type Step struct {
+	now      time.Time
+	deciding bool
+	writes   writeset.Set
+	out      msg.Effects
+}
+
+// Run performs one step at the given time, and returns its effects.
+func (s *Step) Run(now time.Time, work func()) msg.Effects {
+	s.now, s.out = now, msg.Effects{}
+	work()
+	s.Cut()
+	slices.SortStableFunc(s.out.Actions, func(a, b msg.Action) int { return cmp.Compare(orderOf(a), orderOf(b)) })
+	return s.out
+}
+
+// Now is the time of the current or latest step.
+func (s *Step) Now() time.Time { return s.now }
+
+// Deciding reports whether the warm-up after a failover is over, so that the engine has the queue.
+func (s *Step) Deciding() bool { return s.deciding }
+
+// BeginDeciding ends the warm-up.
+func (s *Step) BeginDeciding() { s.deciding = true }
+
+// Notify wakes the watchers of a gang.
+func (s *Step) Notify(id gang.ID) { s.Act(msg.Changed{ID: id}) }
+
+// Reply answers a request.
+func (s *Step) Reply(to int, err error) { s.Act(msg.Answer{Reply: to, Err: err}) }
+
+// Writes is the set to which owners add their modified records.
+func (s *Step) Writes() *writeset.Set { return &s.writes }
+
+// Write appends a transaction after all that have been cut.
+func (s *Step) Write(batch gang.Batch) { s.out.Batches = append(s.out.Batches, batch) }
+
+// CutBetween is like Cut. If that takes several transactions, it brackets them with those from markers.
+func (s *Step) CutBetween(markers func() (begin, commit gang.Batch)) {
+	first := len(s.out.Batches)
+	if s.Cut(); len(s.out.Batches) > first+1 {
+		begin, commit := markers()
+		s.out.Batches = append(slices.Insert(s.out.Batches, first, begin), commit)
+	}
+}
+
+// usualRecords bounds the records that most inputs and decisions modify.
+const usualRecords = 25
+
+// Reserve keeps the writes of the next input or decision in one transaction.
+func (s *Step) Reserve() { s.ReserveRecords(usualRecords) }
+
+// ReserveRecords keeps the next records in one transaction, by cutting a batch that is too full. A record is up to two changes.
+func (s *Step) ReserveRecords(records int) {
+	if s.writes.Len()+records > gang.MaxBatch/2 {
+		s.Cut()
+	}
+}
+
+// Cut ends a batch. The records modified so far are stored atomically, if they fit one transaction.
+func (s *Step) Cut() {
+	records, batches := s.writes.TakeBatches()
+	for _, r := range records {
+		if g, is := r.(interface{ Watched() gang.ID }); is {
+			s.Notify(g.Watched())
+		}
+	}
+	s.out.Batches = append(s.out.Batches, batches...)
+}
+
+func (s *Step) Act(a msg.Action)                 { s.out.Actions = append(s.out.Actions, a) }
+func (s *Step) Fault(format string, args ...any) { s.Act(msg.Fault{Err: fmt.Errorf(format, args...)}) }
+func (s *Step) Note(text string, args ...any)    { s.Act(msg.Note{Text: text, Args: args}) }
+
+// orderOf sorts answers and notifications after all other actions.
+func orderOf(a msg.Action) int {
+	switch a.(type) {
+	case msg.Answer, msg.Changed:
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,90 @@
+package strays
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// ForeignLane reports whether a lane has no record and lacks this installation's stamp. Such a lane is
+// never stopped, purged or refused: its records may be under another prefix, or in a snapshot.
+func (s *Tracker) ForeignLane(id gang.LaneID) bool {
+	return s.lanes.Get(id) == nil && !s.owns(id)
+}
+
+// Displaced returns the reason why this agent must not lead, or nil: it has no records, and its
+// nodes run foreign lanes. Nodes that followed it would desert their real leader.
+func (s *Tracker) Displaced() *gang.Condition {
+	if !s.gangs.Empty() || s.lanes.Count() > 0 {
+		return nil
+	}
+	if lanes := s.foreignOnNodes(); len(lanes) > 0 {
+		return new(MissingRecords(lanes))
+	}
+	return nil
+}
+
+// foreignOnNodes lists the live foreign lanes in this installation's node pool.
+func (s *Tracker) foreignOnNodes() (out []gang.LaneID) {
+	for node, lanes := range s.onNode {
+		if s.engine.Cluster().Node(node) == nil {
+			continue
+		}
+		for id := range lanes {
+			if s.orphans[id] == nil {
+				out = append(out, id)
+			}
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// Conditions reports the foreign lanes that keep nodes from taking gangs.
+func (s *Tracker) Conditions() []gang.Condition {
+	lanes := s.foreignOnNodes()
+	if len(lanes) == 0 {
+		return nil
+	}
+	return []gang.Condition{{
+		Where:   "nomad",
+		Problem: fmt.Sprintf("nodes take no gangs because they run lanes of another installation or an older release that have no record here (%s)", sample(lanes)),
+		Remedy:  "give each installation its own nomad.node_pool, or restore the Consul snapshot with their records; " + stopCommand(lanes),
+	}}
+}
+
+// MissingRecords describes an empty store beside live lanes, which must be sorted.
+func MissingRecords(lanes []gang.LaneID) gang.Condition {
+	return gang.Condition{
+		Where:   "consul",
+		Problem: fmt.Sprintf("Consul has no records under consul.prefix, but Nomad runs lanes on gangd's nodes (%s), so this agent waits and does not lead", sample(lanes)),
+		Remedy: "check this agent's consul.prefix, consul.address and nomad.node_pool; " +
+			"if they are right, restore the snapshot with `consul snapshot restore`; " + stopCommand(lanes),
+	}
+}
+
+func sample(lanes []gang.LaneID) string {
+	if len(lanes) == 1 {
+		return string(lanes[0])
+	}
+	return fmt.Sprintf("%s and %d more", lanes[0], len(lanes)-1)
+}
+
+// stopCommand selects jobs by stamp, which spares other installations and keeps the command short.
+func stopCommand(lanes []gang.LaneID) string {
+	const unstamped = "[0-9a-v]+"
+	var patterns []string
+	for _, id := range lanes {
+		pattern := unstamped
+		// Anyone who can register a job chooses its ID, and this text is pasted into a shell.
+		if stamp := string(id.Installation()); stamp != "" && strings.Trim(stamp, "0123456789abcdefghijklmnopqrstuv") == "" {
+			pattern = stamp + "-" + unstamped
+		}
+		patterns = append(patterns, pattern)
+	}
+	slices.Sort(patterns)
+	return fmt.Sprintf("to discard their work instead, run `nomad job status | grep -oE '^gangd[.][^ ]*[.](%s)(/[^ ]*)? ' | xargs -n1 nomad job stop -purge -detach -yes`",
+		strings.Join(slices.Compact(patterns), "|"))
+}

@@ -1,0 +1,337 @@
+// Package strays tracks the lanes that run in Nomad but have no record.
+package strays
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Tracker tracks the lanes that have no record. Foreign ones are left alone. This installation's own
+// are orphans, as after a restore of an older snapshot: they are purged once they hold no work.
+// A node with a live lane of either kind takes no gangs.
+type Tracker struct {
+	step   *step.Step
+	engine *feed.Engine
+	gangs  *gangs.Index
+	lanes  *lanes.Index
+
+	lease time.Duration
+	// refresh reports nodes to the engine again.
+	refresh func(nodes []string)
+
+	installation gang.Installation
+	listed       bool // Nomad has listed its jobs in this term
+	orphans      map[gang.LaneID]*orphan
+	nodeOf       map[gang.LaneID]string // of the lanes that Nomad runs
+	onNode       map[string]map[gang.LaneID]bool
+	purging      map[gang.LaneID]strayPurge
+}
+
+// orphan is a lane of this installation that has no record, and may hold work.
+type orphan struct {
+	job string // empty unless Nomad runs it
+	// keeper and run are set once a keeper has said that it is busy.
+	keeper msg.Keeper
+	run    msg.Run
+	// silentSince is zero while that keeper is connected.
+	silentSince time.Time
+}
+
+type strayPurge struct {
+	job string
+	// again is when to retry; zero while a call is under way.
+	again time.Time
+}
+
+// New returns a Tracker that owns the lanes with the stamp of installation.
+func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lanes.Index, lease time.Duration, refresh func(nodes []string),
+	installation gang.Installation) *Tracker {
+	return &Tracker{
+		step: s, engine: engine, gangs: allGangs, lanes: allLanes, lease: lease, refresh: refresh, installation: installation,
+		orphans: make(map[gang.LaneID]*orphan), nodeOf: make(map[gang.LaneID]string), onNode: make(map[string]map[gang.LaneID]bool),
+		purging: make(map[gang.LaneID]strayPurge),
+	}
+}
+
+// owns reports whether a lane without a record has this installation's stamp, or had a record in this term.
+func (s *Tracker) owns(id gang.LaneID) bool {
+	_, deleted := s.lanes.RecentlyDeleted(id)
+	_, purging := s.purging[id]
+	return id.Installation() == s.installation || deleted || purging || s.orphans[id] != nil
+}
+
+// Observe applies the state of the job of a lane that has no record.
+func (s *Tracker) Observe(j msg.LaneJob) {
+	_, deleted := s.lanes.RecentlyDeleted(j.Lane)
+	switch {
+	case !s.owns(j.Lane) && j.Live():
+		s.place(j.Lane, j.Node)
+	case !s.owns(j.Lane):
+		s.forget(j.Lane)
+	case s.isDuplicate(j):
+	case j.Live() && !deleted:
+		o := s.orphan(j.Lane)
+		known := o.job != ""
+		o.job = j.Job
+		s.place(j.Lane, j.Node)
+		if !known {
+			s.review(j.Lane)
+		}
+	default:
+		s.purge(j.Lane, j.Job)
+	}
+}
+
+// isDuplicate reports whether an allocation is a second one beside that of a busy orphan.
+func (s *Tracker) isDuplicate(j msg.LaneJob) bool {
+	o := s.orphans[j.Lane]
+	return o != nil && o.job != "" && o.keeper != msg.Keeper{} && j.Allocation != "" && j.Allocation != o.keeper.Allocation
+}
+
+// Tracks reports whether a lane is a known orphan or foreign lane.
+func (s *Tracker) Tracks(id gang.LaneID) bool {
+	_, placed := s.nodeOf[id]
+	return placed || s.orphans[id] != nil
+}
+
+// Prune drops the lanes that Nomad's complete list lacks.
+func (s *Tracker) Prune(listed map[gang.LaneID]bool) {
+	s.listed = true
+	for _, id := range slices.Concat(step.SortedKeys(s.nodeOf), step.SortedKeys(s.orphans)) {
+		if !listed[id] {
+			s.Removed(id)
+		}
+	}
+}
+
+// Removed handles a lane whose job was stopped.
+func (s *Tracker) Removed(id gang.LaneID) { s.stop(id, "its Nomad job was stopped") }
+
+func (s *Tracker) orphan(id gang.LaneID) *orphan {
+	if s.orphans[id] == nil {
+		s.orphans[id] = new(orphan)
+	}
+	return s.orphans[id]
+}
+
+// Admit answers the keeper of a lane that has no record.
+func (s *Tracker) Admit(in msg.KeeperAdmit) {
+	if !s.owns(in.Lane) {
+		return // the link rejects it
+	}
+	_, deleted := s.lanes.RecentlyDeleted(in.Lane)
+	_, purging := s.purging[in.Lane]
+	if in.State == msg.KeeperBusy && !deleted && !purging {
+		o := s.orphan(in.Lane)
+		o.keeper, o.run, o.silentSince = in.Keeper, in.Run, time.Time{}
+		s.review(in.Lane)
+		return
+	}
+	const why = "unknown lane: it was closed, or its record is missing from Consul"
+	s.step.Act(msg.RefuseLane{To: in.Keeper, Reason: why})
+	// Nomad may have started a second allocation beside the one that works.
+	if o := s.orphans[in.Lane]; o != nil && (o.keeper == in.Keeper || o.keeper == msg.Keeper{} && in.State != msg.KeeperNew) {
+		o.keeper = msg.Keeper{}
+		s.stop(in.Lane, why)
+	}
+}
+
+// review admits an orphan once both its keeper and Nomad have reported it, so that its run can finish.
+func (s *Tracker) review(id gang.LaneID) {
+	switch o := s.orphans[id]; {
+	case o.keeper == msg.Keeper{}:
+	case s.Superseded(o.run):
+		s.stop(id, "its attempt is over")
+	case o.job != "":
+		s.step.Note("leaving a lane without a record running; `gangd doctor -fix` stops it", "lane", id, "gang", o.run.Gang, "attempt", o.run.Attempt)
+		s.step.Act(msg.AdmitLane{To: o.keeper})
+	case s.listed:
+		s.Removed(id)
+	}
+}
+
+// Superseded reports whether the records rule a run out: they place that attempt or a later one
+// in other lanes, or its gang was cancelled.
+func (s *Tracker) Superseded(r msg.Run) bool {
+	g := s.gangs.Get(r.Gang)
+	return g != nil && (g.Attempt() >= r.Attempt || g.State() == gang.Cancelled)
+}
+
+// ObserveReport handles a report from the keeper of an orphan, and ignores all others.
+func (s *Tracker) ObserveReport(in msg.KeeperReport) {
+	id := in.Sender().Lane
+	o := s.orphans[id]
+	if o == nil || o.keeper != in.Sender() {
+		return
+	}
+	switch in := in.(type) {
+	case msg.KeeperEnded:
+		if in.Run == o.run {
+			s.stop(id, "its run has ended, and it has no record in Consul")
+		}
+	case msg.KeeperGone:
+		o.silentSince = s.step.Now()
+	case msg.KeeperClosed:
+		s.stop(id, in.Reason)
+	}
+}
+
+// stop ends an orphan. Any other lane is only forgotten.
+func (s *Tracker) stop(id gang.LaneID, why string) {
+	o := s.orphans[id]
+	s.forget(id)
+	if o != nil && o.keeper != (msg.Keeper{}) {
+		s.step.Act(msg.RefuseLane{To: o.keeper, Reason: why})
+	}
+	if o != nil && o.job != "" {
+		s.purge(id, o.job)
+	}
+}
+
+func (s *Tracker) place(id gang.LaneID, node string) {
+	if _, placed := s.nodeOf[id]; placed { // a lane is pinned to its node
+		return
+	}
+	if s.onNode[node] == nil {
+		s.onNode[node] = make(map[gang.LaneID]bool)
+	}
+	s.nodeOf[id], s.onNode[node][id] = node, true
+	s.refresh([]string{node})
+}
+
+func (s *Tracker) forget(id gang.LaneID) {
+	node := s.nodeOf[id]
+	delete(s.orphans, id)
+	delete(s.nodeOf, id)
+	if delete(s.onNode[node], id); len(s.onNode[node]) == 0 {
+		delete(s.onNode, node)
+		s.refresh([]string{node})
+	}
+}
+
+func (s *Tracker) purge(id gang.LaneID, job string) {
+	s.step.Note("purging jobs of an unknown lane", "job", job, "lane", id)
+	s.forget(id)
+	s.purging[id] = strayPurge{job: job}
+	s.step.Act(msg.PurgeLane{Lane: id, Job: job})
+}
+
+// Purged schedules a retry after a failure, because Nomad reports nothing more of a job that has ended.
+func (s *Tracker) Purged(in msg.LanePurged) {
+	p, is := s.purging[in.Lane]
+	if !is || in.Err == nil {
+		delete(s.purging, in.Lane)
+		return
+	}
+	s.purging[in.Lane] = strayPurge{p.job, s.step.Now().Add(lanes.PurgeBackoff)}
+}
+
+// Tick retries failed purges, and stops the orphans that hold back a gang if it was cancelled or they are lost.
+func (s *Tracker) Tick() {
+	for _, id := range step.SortedKeys(s.purging) {
+		if p := s.purging[id]; !p.again.IsZero() && !s.step.Now().Before(p.again) {
+			s.purge(id, p.job)
+		}
+	}
+	for _, id := range step.SortedKeys(s.orphans) {
+		o := s.orphans[id]
+		switch g := s.gangs.Get(o.run.Gang); {
+		case s.Superseded(o.run):
+			s.review(id)
+		case g != nil && !o.silentSince.IsZero() && s.step.Now().Sub(o.silentSince) > max(s.lanes.LostAfter(g), s.lease)+lanes.LeaseMargin:
+			s.stop(id, "it was silent for longer than lost_after")
+		}
+	}
+}
+
+// Occupies reports whether a node runs lanes that have no record.
+func (s *Tracker) Occupies(node string) bool { return len(s.onNode[node]) > 0 }
+
+// Withhold keeps new gangs off a node that Occupies reports. Nomad's lists do not say which of its GPUs are taken.
+func (s *Tracker) Withhold(spec *cluster.Spec) {
+	if spec.State == cluster.NodeReady && s.Occupies(spec.ID) {
+		spec.State, spec.Schedulable, spec.Why = cluster.NodeFull, false, "it runs lanes that have no record in Consul; see `gangd doctor`"
+	}
+}
+
+// Expect makes the warm-up wait for the orphans that a driver plugin lists before Nomad does.
+func (s *Tracker) Expect(live []gang.LaneID) {
+	if s.listed || s.step.Deciding() {
+		return
+	}
+	for _, id := range live {
+		if s.lanes.Get(id) == nil && id.Installation() == s.installation {
+			s.orphan(id)
+		}
+	}
+}
+
+// Unreported names an orphan whose keeper has not said what it runs, or returns "".
+func (s *Tracker) Unreported() string {
+	for _, id := range step.SortedKeys(s.orphans) {
+		if s.orphans[id].keeper == (msg.Keeper{}) {
+			return fmt.Sprintf("lane %s, which has no record", id)
+		}
+	}
+	return ""
+}
+
+// Runs reports whether an orphan runs a gang.
+func (s *Tracker) Runs(id gang.ID) bool {
+	for _, o := range s.orphans {
+		if o.run.Gang == id {
+			return true
+		}
+	}
+	return false
+}
+
+// orphanRecheck is how long a gang that an orphan runs stays out of the queue at a time.
+const orphanRecheck = time.Second
+
+// HoldGangs keeps the gangs that orphans run from starting a second time. It precedes each decision.
+func (s *Tracker) HoldGangs(delay func(*gangs.Gang, time.Duration)) {
+	var ids []gang.ID
+	for _, o := range s.orphans {
+		if g := s.gangs.Get(o.run.Gang); g != nil && g.InEngine() {
+			ids = append(ids, g.ID())
+		}
+	}
+	slices.Sort(ids)
+	for _, id := range ids {
+		delay(s.gangs.Get(id), orphanRecheck)
+	}
+}
+
+// OrphanRuns maps each orphan to its run, if that is known.
+func (s *Tracker) OrphanRuns() map[gang.LaneID]msg.Run {
+	out := make(map[gang.LaneID]msg.Run, len(s.orphans))
+	for id, o := range s.orphans {
+		out[id] = o.run
+	}
+	return out
+}
+
+// Adopt makes an orphan of a lane whose record is outdated.
+func (s *Tracker) Adopt(l *lanes.Lane) {
+	s.orphan(l.ID()).job = l.Job()
+	s.place(l.ID(), l.Node())
+}
+
+// Withheld lists the nodes that run lanes without a record.
+func (s *Tracker) Withheld() []string { return step.SortedKeys(s.onNode) }
+
+// Installation returns the stamp of this installation's lanes.
+func (s *Tracker) Installation() gang.Installation { return s.installation }
+
+// Listed reports whether Nomad has listed its jobs in this term.
+func (s *Tracker) Listed() bool { return s.listed }

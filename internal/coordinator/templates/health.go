@@ -1,0 +1,127 @@
+package templates
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// faultTTL is how long the doctor reports a fault that nothing has disproved.
+const faultTTL = 15 * time.Minute
+
+type templateFault struct {
+	gang.Condition
+	until time.Time
+}
+
+// RecordFault records for the doctor why Nomad did not start a lane of the template.
+func (r *Registry) RecordFault(template, problem, remedy string) {
+	maps.DeleteFunc(r.faults, func(_ string, old templateFault) bool { return r.step.Now().After(old.until) })
+	condition := gang.Condition{Where: "nomad", Problem: fmt.Sprintf("template %s: %s", template, problem), Remedy: remedy}
+	r.faults[template] = templateFault{condition, r.step.Now().Add(faultTTL)}
+}
+
+// Conditions returns the faults that have not expired.
+func (r *Registry) Conditions() (out []gang.Condition) {
+	for _, template := range step.SortedKeys(r.faults) {
+		if r.step.Now().Before(r.faults[template].until) {
+			out = append(out, r.faults[template].Condition)
+		}
+	}
+	return out
+}
+
+// Started clears the fault of a template, one of whose lanes was admitted.
+func (r *Registry) Started(template string) { delete(r.faults, template) }
+
+// templateProbeInterval is the time between reads of an unavailable template.
+const templateProbeInterval = 5 * time.Second
+
+// templateHold keeps the gangs of an unusable template out of the engine, so that they
+// neither reserve GPUs nor preempt. It is not stored: a new leader probes again.
+type templateHold struct {
+	why     string    // empty while the template is usable
+	probeAt time.Time // zero if no probe is planned
+	probing bool
+}
+
+func (h *templateHold) probeLater(now time.Time) {
+	if h.probeAt.IsZero() {
+		h.probeAt = now.Add(templateProbeInterval)
+	}
+}
+
+// Unavailable formats the reason for a hold.
+func Unavailable(name string, cause error) string {
+	return "template " + name + " is unavailable: " + cause.Error()
+}
+
+// Problem returns why a template's gangs are held, or "".
+func (r *Registry) Problem(name string) string {
+	if k := r.byName[name]; k != nil {
+		return k.hold.why
+	}
+	return ""
+}
+
+// Seen plans a probe after each change, because Nomad reports a stop as a new version.
+func (r *Registry) Seen(in msg.TemplateSeen) {
+	if k := r.byName[in.Name]; k != nil && in.Version > k.version {
+		k.version, k.hold.probeAt = in.Version, r.step.Now()
+	}
+}
+
+// ProbeAll finds the holds of the previous term.
+func (r *Registry) ProbeAll() {
+	for _, k := range r.byName {
+		k.hold.probeAt = r.step.Now()
+	}
+}
+
+// ProbeDue starts the probes that are due.
+func (r *Registry) ProbeDue() {
+	for _, name := range step.SortedKeys(r.byName) {
+		if h := &r.byName[name].hold; !h.probing && !h.probeAt.IsZero() && !r.step.Now().Before(h.probeAt) {
+			h.probing, h.probeAt = true, time.Time{}
+			r.step.Act(msg.ProbeTemplate{Name: name})
+		}
+	}
+}
+
+// Probed applies the result of a probe. It reports whether that began or ended a hold.
+func (r *Registry) Probed(in msg.TemplateProbed) (changed bool) {
+	k := r.byName[in.Name]
+	if k == nil {
+		return false
+	}
+	k.hold.probing = false
+	if errors.Is(in.Err, msg.ErrTemplate) {
+		return r.Hold(in.Name, Unavailable(in.Name, in.Err))
+	} else if in.Err != nil {
+		k.hold.probeLater(r.step.Now())
+		return false
+	}
+	k.park.update(in.Version, in.ParkBytes)
+	if changed = k.hold.why != ""; changed {
+		k.hold.why = ""
+		k.version = max(k.version, in.Version)
+		r.step.Note("template is available again", "template", in.Name)
+	}
+	return changed
+}
+
+// Hold marks a template that is in use as unusable, and reports whether it was usable before.
+func (r *Registry) Hold(name, why string) (began bool) {
+	h := &r.byName[name].hold
+	if began = h.why == ""; began {
+		r.step.Note("holding the gangs of an unavailable template", "template", name, "why", why)
+	}
+	h.why = step.Clip(why)
+	h.probeLater(r.step.Now())
+	return began
+}

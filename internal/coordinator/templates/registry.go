@@ -1,0 +1,94 @@
+// Package templates tracks the versions, availability and faults of the templates in use.
+package templates
+
+import (
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+)
+
+// Registry tracks the templates that unfinished gangs use.
+type Registry struct {
+	step *step.Step
+
+	byName map[string]*template
+	// faults has the last reason why Nomad did not start a lane, by template.
+	faults map[string]templateFault
+}
+
+// New returns an empty registry.
+func New(s *step.Step) *Registry {
+	return &Registry{step: s, byName: make(map[string]*template), faults: make(map[string]templateFault)}
+}
+
+type template struct {
+	// version is the highest that submissions or Nomad's events have reported, in any order; 0 if unknown.
+	version uint64
+	gangs   int // unfinished gangs that use it
+	hold    templateHold
+	park    parkBudget
+}
+
+// parkBudget is the park_memory of one version of a template. It is not part of a gang's
+// specification, because it must match the memory of the version that a lane is opened from.
+type parkBudget struct {
+	version uint64
+	bytes   int64
+}
+
+func (b *parkBudget) update(version uint64, bytes int64) {
+	if version >= b.version {
+		*b = parkBudget{version, bytes}
+	}
+}
+
+// Retain counts a gang that uses a template.
+func (r *Registry) Retain(name string) {
+	if r.byName[name] == nil {
+		r.byName[name] = new(template)
+	}
+	r.byName[name].gangs++
+}
+
+// Release undoes Retain, and forgets a template with its last gang.
+func (r *Registry) Release(name string) {
+	if k := r.byName[name]; k != nil {
+		if k.gangs--; k.gangs == 0 {
+			delete(r.byName, name)
+		}
+	}
+}
+
+// Version returns the newest known version of a template, from which all lanes of a new attempt are opened.
+// If it is 0, each lane uses the version that is newest when it opens.
+func (r *Registry) Version(name string) uint64 {
+	if k := r.byName[name]; k != nil {
+		return k.version
+	}
+	return 0
+}
+
+// ForgetVersion discards a version that Nomad no longer has.
+func (r *Registry) ForgetVersion(name string, version uint64) {
+	if k := r.byName[name]; k != nil && k.version == version {
+		k.version = 0
+	}
+}
+
+// Read applies the template that was read for a submission.
+func (r *Registry) Read(name string, t msg.Template) {
+	if k := r.byName[name]; k != nil {
+		k.version = max(k.version, t.Version)
+		k.park.update(t.Version, t.ParkBytes)
+	}
+}
+
+// ParkBytes returns the park_memory of a version, if that is known.
+func (r *Registry) ParkBytes(name string, version uint64) (bytes int64, ok bool) {
+	if k := r.byName[name]; k != nil && k.park.version == version {
+		return k.park.bytes, true
+	}
+	return 0, false
+}
+
+// Names lists the templates in use, sorted.
+func (r *Registry) Names() []string { return step.SortedKeys(r.byName) }

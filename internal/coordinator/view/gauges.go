@@ -1,0 +1,220 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Gauges is the state that the metrics export. It shares nothing with the core.
+type Gauges struct {
+	Workloads map[msg.Workload]*WorkloadGauges
+	Shares    gang.Shares
+	Nodes     map[cluster.NodeState]int
+	GPUs      map[string]*GPUStates // by model
+	// Unhealthy counts nodes by the check that they fail.
+	Unhealthy map[cluster.HealthCheck]int
+	// BlobUnwritable counts the nodes whose last write to the blob store failed, unhealthy or not.
+	BlobUnwritable int
+	// Copies counts model versions on nodes. RemainingBytes is what their downloads lack.
+	Copies         map[weights.State]int
+	RemainingBytes int64
+	// NodeTelemetry is keyed by node name.
+	NodeTelemetry map[string]*gang.Telemetry
+	Gangs         []GangGauges
+	// Parking is nil if no lane can switch models.
+	Parking *gang.ParkingSummary
+}
+
+// WorkloadGauges is what a workload waits for and holds. Gangs that are held, or
+// blocked by a dependency, do not count as queued.
+type WorkloadGauges struct {
+	QueuedGangs, QueuedGPUs   int
+	Oldest                    time.Duration
+	RunningGPUs, OverheadGPUs int
+	Activity                  gang.GPUActivity
+}
+
+// Add merges another workload into w.
+func (w *WorkloadGauges) Add(o WorkloadGauges) {
+	w.QueuedGangs += o.QueuedGangs
+	w.QueuedGPUs += o.QueuedGPUs
+	w.Oldest = max(w.Oldest, o.Oldest)
+	w.RunningGPUs += o.RunningGPUs
+	w.OverheadGPUs += o.OverheadGPUs
+	w.Activity = w.Activity.Plus(o.Activity)
+}
+
+// GPUStates counts each GPU once. Foreign GPUs belong to other Nomad jobs, and
+// unavailable ones are on nodes that accept no gangs.
+type GPUStates struct{ Free, Allocated, Foreign, Unhealthy, Quarantined, Unavailable int }
+
+// Gauges visits every gang, lane and GPU.
+func (v *Reader) Gauges() Gauges {
+	out := Gauges{
+		Workloads: v.workloadGauges(), Shares: v.src.Engine.Shares(v.Now()),
+		Nodes: make(map[cluster.NodeState]int), GPUs: make(map[string]*GPUStates),
+		Unhealthy: make(map[cluster.HealthCheck]int), BlobUnwritable: v.src.Health.StoreFailures(), Parking: v.parkingSummary(),
+	}
+	for _, n := range v.Cluster().Nodes() {
+		if out.Nodes[n.State]++; len(n.GPUs) > 0 {
+			v.countGPUs(n, tallyOf(out.GPUs, n.Model))
+		}
+		if check := v.src.Health.FailedCheck(n); check != "" {
+			out.Unhealthy[check]++
+		}
+	}
+	v.addTelemetryGauges(&out)
+	out.Copies, out.RemainingBytes = v.src.Caches.Totals()
+	return out
+}
+
+func tallyOf[K comparable, V any](m map[K]*V, key K) *V {
+	tally := m[key]
+	if tally == nil {
+		tally = new(V)
+		m[key] = tally
+	}
+	return tally
+}
+
+func (v *Reader) workloadGauges() map[msg.Workload]*WorkloadGauges {
+	out := make(map[msg.Workload]*WorkloadGauges)
+	for _, g := range v.src.Gangs.All() {
+		if g.State() == gang.Queued && !v.src.Demand.Held(g) && !g.Blocked() && !g.Spec().Warmup {
+			tallyOf(out, g.Workload()).Add(WorkloadGauges{QueuedGangs: 1, QueuedGPUs: g.GPUs(), Oldest: g.QueuedFor(v.Now())})
+		}
+	}
+	for _, l := range v.src.Lanes.All() {
+		switch g := v.src.Gangs.Get(l.Gang()); {
+		case g == nil || l.Freed():
+		case l.Run() == g.Run() && g.State() == gang.Running && !g.Restoring():
+			tallyOf(out, g.Workload()).RunningGPUs += len(l.GPUs())
+		default:
+			tallyOf(out, g.Workload()).OverheadGPUs += len(l.GPUs())
+		}
+	}
+	return out
+}
+
+func (v *Reader) countGPUs(n *cluster.Node, states *GPUStates) {
+	for _, g := range n.GPUs {
+		bit := cluster.MaskOf([]int{g.Index})
+		switch _, quarantined := v.src.Quarantine.Reason(g.UUID); {
+		case quarantined:
+			states.Quarantined++
+		case g.Job != "":
+			states.Foreign++
+		case !g.Healthy && n.State == cluster.NodeReady && !v.src.Checks.Checkable(g):
+			states.Unhealthy++
+		case n.Used().Has(bit):
+			states.Allocated++
+		case n.Free().Has(bit):
+			states.Free++
+		default:
+			states.Unavailable++
+		}
+	}
+}
+
+// Only the maxGangGauges largest gangs that were placed gangGaugesAfter ago get their own series.
+// That bounds both the number of series and their churn.
+const (
+	maxGangGauges   = 100
+	gangGaugesAfter = 5 * time.Minute
+)
+
+// GangGauges is the telemetry of one gang.
+type GangGauges struct {
+	msg.Workload
+	ID        gang.ID
+	Telemetry *gang.Telemetry
+}
+
+func (v *Reader) addTelemetryGauges(out *Gauges) {
+	now := v.Now()
+	out.NodeTelemetry = make(map[string]*gang.Telemetry, len(v.Cluster().Nodes()))
+	for _, n := range v.Cluster().Nodes() {
+		if host := v.hostTelemetry(n); host != nil && host.Total != nil {
+			out.NodeTelemetry[cmp.Or(n.Name, n.ID)] = host.Total
+		}
+	}
+	var established []*gangs.Gang
+	for g := range v.sampledGangs {
+		tallyOf(out.Workloads, g.Workload()).Add(WorkloadGauges{Activity: g.GPUActivity(now)})
+		if now.Sub(time.UnixMilli(g.Times().Decided)) >= gangGaugesAfter {
+			established = append(established, g)
+		}
+	}
+	slices.SortFunc(established, func(a, b *gangs.Gang) int {
+		return cmp.Or(cmp.Compare(b.Size(), a.Size()), cmp.Compare(a.Seq(), b.Seq()))
+	})
+	for _, g := range established[:min(len(established), maxGangGauges)] {
+		if total := g.Telemetry(now); total != nil {
+			out.Gangs = append(out.Gangs, GangGauges{g.Workload(), g.ID(), total})
+		}
+	}
+}
+
+// Shares returns each tenant's allocation and charged usage, and each tier's queue times.
+func (v *Reader) Shares() gang.Shares {
+	s := v.src.Engine.Shares(v.Now())
+	v.src.Stats.AddTo(&s)
+	totals, byOrganization := v.src.Ledger.Totals(), make(map[string]int64)
+	for i, t := range s.Tenants {
+		if total, ok := totals[t.Name]; ok {
+			s.Tenants[i].GPUMillis = total
+			delete(totals, t.Name)
+			byOrganization[t.Organization] += total
+		}
+	}
+	for i, o := range s.Organizations {
+		s.Organizations[i].GPUMillis = byOrganization[o.Name]
+	}
+	for name, total := range totals { // the ledger keeps tenants that the engine has forgotten
+		s.Tenants = append(s.Tenants, gang.TenantShare{Name: name, Weight: 1, GPUMillis: total})
+	}
+	slices.SortFunc(s.Tenants, func(a, b gang.TenantShare) int { return cmp.Compare(a.Name, b.Name) })
+	v.addActivity(&s)
+	s.Parking = v.parkingSummary()
+	oldest := make(map[string]int64)
+	for _, g := range v.src.Gangs.All() {
+		if _, known := oldest[g.Tier()]; !known && g.State() == gang.Queued && !v.src.Demand.Held(g) && !g.Blocked() {
+			oldest[g.Tier()] = gang.Millis(v.Now()) - cmp.Or(g.Times().Queued, g.Accepted())
+		}
+	}
+	for i, tier := range s.Tiers {
+		s.Tiers[i].OldestMillis = max(0, oldest[tier.Name])
+	}
+	return s
+}
+
+// ModelStats is a model's load time, configured or learned, and its idle or busy lanes. Load is the
+// longest among the templates of those lanes.
+type ModelStats struct {
+	Load  time.Duration
+	Lanes int
+}
+
+// Models returns the models that are configured or have a warm lane.
+func (v *Reader) Models() map[string]ModelStats {
+	out := make(map[string]ModelStats)
+	add := func(model, template string, lanes int) {
+		out[model] = ModelStats{max(out[model].Load, v.src.Engine.Load(gang.LoadKey(model, template))), out[model].Lanes + lanes}
+	}
+	for _, m := range v.src.Rules.Models {
+		add(m.Name, "", 0)
+	}
+	for _, l := range v.src.Lanes.All() {
+		if l.Reuse() != gang.ReuseNever && (l.State() == gang.LaneIdle || l.State() == gang.LaneBusy) {
+			add(l.Model(), l.Template(), 1)
+		}
+	}
+	return out
+}

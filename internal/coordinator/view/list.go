@@ -1,0 +1,165 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Listing is a page of gangs, and the number of matches on all pages.
+type Listing struct {
+	Gangs []gang.Status
+	Total int
+}
+
+// List returns a page of gangs. It runs in the leader's loop, so it sorts and describes little more than that page.
+func (v *Reader) List(want gang.Selection) Listing {
+	reasons := v.src.Engine.Explainer(v.Now())
+	found := listPage{limit: want.Limit, after: v.refreshCursor(want.After, reasons)}
+	scan := slices.All(v.src.Gangs.All())
+	if want.Order == gang.NewestFirst {
+		scan = slices.Backward(v.src.Gangs.All())
+	}
+	var wait gang.WaitReason
+	var array listRow // its elements have consecutive Seqs
+	for _, g := range scan {
+		if !g.Matches(&want) || want.Code != "" && v.describeInto(g, false, reasons, &wait).Code != want.Code {
+			continue
+		}
+		position := 0
+		if want.Order == gang.QueueOrder {
+			position = reasons.Position(g.ID())
+		}
+		row := listRow{gang: g, key: g.Cursor(want.Order, position)}
+		if array.gang != nil && (g.Array() == nil || g.Array().ID != array.gang.Array().ID) {
+			found.add(array)
+			array = listRow{}
+		}
+		if want.GroupArrays && g.Array() != nil {
+			array.include(row)
+		} else {
+			found.add(row)
+		}
+	}
+	if array.gang != nil {
+		found.add(array)
+	}
+	found.trim()
+	out := Listing{make([]gang.Status, len(found.rows)), found.total}
+	waits := make([]gang.WaitReason, len(found.rows))
+	for i, row := range found.rows {
+		out.Gangs[i] = v.describeInto(row.gang, false, reasons, &waits[i])
+		out.Gangs[i].Elements = row.elements
+	}
+	return out
+}
+
+// refreshCursor follows a cursor's gang as the queue advances. Its old position would skip as
+// many gangs as have started since the previous page.
+func (v *Reader) refreshCursor(c *gang.Cursor, reasons *scheduler.Explainer) *gang.Cursor {
+	if c == nil || c.Position == 0 {
+		return c
+	}
+	all, moved := v.src.Gangs.All(), *c
+	if i, found := slices.BinarySearchFunc(all, uint64(c.Seq), func(g *gangs.Gang, seq uint64) int { return cmp.Compare(g.Seq(), seq) }); found {
+		moved.Position = cmp.Or(reasons.Position(all[i].ID()), c.Position)
+	}
+	return &moved
+}
+
+// listPage keeps the gangs with the smallest keys after a cursor.
+type listPage struct {
+	limit, total int
+	// Keys outside these bounds cannot be on the page. Either may be nil.
+	after, before *gang.Cursor
+	rows          []listRow
+}
+
+type listRow struct {
+	gang *gangs.Gang
+	key  gang.Cursor
+	// elements is set in the row of an array.
+	elements []gang.ElementState
+}
+
+// include adds an element to the row of its array, which sorts like its first element.
+func (r *listRow) include(element listRow) {
+	if r.gang == nil || element.key.Compare(r.key) < 0 {
+		r.gang, r.key = element.gang, element.key
+	}
+	r.elements = append(r.elements, gang.ElementState{Seq: element.gang.Seq(), State: element.gang.State()})
+}
+
+func (p *listPage) add(row listRow) {
+	p.total++
+	key := row.key
+	if p.after != nil && key.Compare(*p.after) <= 0 || p.before != nil && key.Compare(*p.before) >= 0 {
+		return
+	}
+	if p.rows = append(p.rows, row); len(p.rows)/2 > p.limit {
+		p.trim()
+	}
+}
+
+func (p *listPage) trim() {
+	slices.SortFunc(p.rows, func(a, b listRow) int { return a.key.Compare(b.key) })
+	if len(p.rows) > p.limit {
+		p.rows, p.before = p.rows[:p.limit], new(p.rows[p.limit].key)
+	}
+}
+
+// EndHours returns the hours in which the finished gangs in Consul ended.
+func (v *Reader) EndHours() []time.Time {
+	hours := make(gang.HourSet)
+	for _, g := range v.src.Gangs.All() {
+		if g.State().Terminal() {
+			hours.Add(g.Times().Ended)
+		}
+	}
+	return hours.Sorted()
+}
+
+// Overview summarizes all gangs and idle lanes.
+func (v *Reader) Overview() gang.Overview {
+	all := v.src.Gangs.All()
+	out := gang.Overview{Gangs: make([]gang.Summary, len(all)), WarmModels: make(map[gang.LaneID]string)}
+	reasons := v.src.Engine.Explainer(v.Now())
+	scratch := new(gang.WaitReason)
+	for i, g := range all {
+		out.Gangs[i] = v.summarize(g, reasons, scratch)
+	}
+	for _, l := range v.src.Lanes.All() {
+		if l.Gang() == "" {
+			out.WarmModels[l.ID()] = gang.ModelName(l.Model())
+		}
+	}
+	return out
+}
+
+func (v *Reader) summarize(g *gangs.Gang, reasons *scheduler.Explainer, scratch *gang.WaitReason) gang.Summary {
+	s := gang.Summary{ID: g.ID(), State: g.State(), Tenant: g.Tenant(), Tier: g.Tier(), Template: g.Template(), GPUs: g.Size(), Held: g.Held(), Blocked: g.Blocked()}
+	if g.Spec() != nil {
+		s.Model = gang.ModelName(g.Spec().Model)
+	}
+	switch {
+	case g.State().Terminal():
+		s.Since, s.Why, s.Utilization = g.Times().Ended, g.Why(), g.Utilization()
+	case g.State().Placed():
+		s.Since, s.Step, s.Steps = g.Times().Decided, g.Progress().Step, g.Progress().Steps
+		if v.src.Gangs.Active(g.Run()) != nil {
+			s.Telemetry, s.IdleMillis = g.Telemetry(v.Now()), g.ShownIdle(v.Now()).Milliseconds()
+		}
+	default:
+		status := v.describeInto(g, false, reasons, scratch)
+		s.Since, s.Position = cmp.Or(g.Times().Queued, g.Accepted()), status.Position
+		if wait := status.Wait; wait != nil {
+			s.Code, s.Detail = wait.Code, wait.Detail
+			s.Starts, _ = v.expectedTimes(g, wait)
+		}
+	}
+	return s
+}

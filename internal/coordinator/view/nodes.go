@@ -1,0 +1,67 @@
+package view
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Nodes lists the nodes as an operator sees them.
+func (v *Reader) Nodes() []cluster.NodeStatus {
+	out := make([]cluster.NodeStatus, 0, len(v.src.Engine.Cluster().Nodes()))
+	parking := v.parkingByNode()
+	for _, n := range v.src.Engine.Cluster().Nodes() {
+		s := cluster.NodeStatus{ID: n.ID, Name: n.Name, Domains: n.Domains, State: n.State, Why: n.Why, Free: n.Free().Count(), HeardMillis: -1, Parking: parking[n.ID]}
+		if n.Capacity != (cluster.Room{}) {
+			s.Room = &cluster.RoomStatus{Capacity: n.Capacity, Foreign: n.Foreign, Left: n.Left(cluster.Free)}
+		}
+		s.FailedCheck, s.Fabric = v.src.Health.FailedCheck(n), v.src.Engine.Cluster().DomainPath(n, v.src.Rules.Require)
+		plugin, ahead := v.src.Nodes.Plugin(n.ID)
+		s.Plugin, s.ClockAheadMillis = plugin, ahead.Milliseconds()
+		s.GPUs = make([]cluster.GPUStatus, 0, len(n.GPUs))
+		for _, g := range n.GPUs {
+			gs := cluster.GPUStatus{
+				Index: g.Index, UUID: g.UUID, Model: g.Model, MemoryMiB: g.MemoryMiB, Island: g.Island, NUMA: g.NUMA,
+				Healthy: g.Healthy, Reason: g.Reason, Job: g.Job, Faults: g.Faults, AwaitsCheck: v.src.Checks.Checkable(g),
+			}
+			if l := v.src.Lanes.Holder(g.UUID); l != nil {
+				gs.Gang, gs.Lane = string(l.Gang()), string(l.ID())
+			}
+			s.GPUs = append(s.GPUs, gs)
+		}
+		v.describeNodeGPUs(n, &s)
+		out = append(out, s)
+	}
+	return out
+}
+
+// Quarantines lists the GPUs in quarantine, the latest first.
+func (v *Reader) Quarantines() []gang.QuarantineStatus {
+	out := []gang.QuarantineStatus{}
+	for _, q := range v.src.Quarantine.List() {
+		s := gang.QuarantineStatus{Quarantine: q}
+		s.NodeID, s.Node, s.Index = v.src.Nodes.Locate(q.UUID)
+		out = append(out, s)
+	}
+	return out
+}
+
+// NotOwned describes the first of a lane and GPUs that belongs to a node other than who, or returns "".
+// Just after a failover, only the lanes' records have the names of their nodes.
+func (v *Reader) NotOwned(who string, lane gang.LaneID, uuids []string) string {
+	is := func(id, name string) bool { return who == id || who == name || who == v.src.Nodes.Name(id) }
+	if l := v.src.Lanes.Get(lane); l != nil && !is(l.Node(), l.NodeName()) {
+		return fmt.Sprintf("lane %s is on %s", lane, v.src.Nodes.Name(l.Node()))
+	}
+	for _, u := range uuids {
+		if shown := v.src.Nodes.Showing(u); len(shown) > 0 && !slices.ContainsFunc(shown, func(id string) bool { return is(id, id) }) {
+			return fmt.Sprintf("GPU %s belongs to %s", u, v.src.Nodes.Name(shown[0]))
+		}
+		if l := v.src.Lanes.Holder(u); l != nil && !is(l.Node(), l.NodeName()) {
+			return fmt.Sprintf("GPU %s belongs to %s", u, v.src.Nodes.Name(l.Node()))
+		}
+	}
+	return ""
+}

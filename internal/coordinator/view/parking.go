@@ -1,0 +1,91 @@
+package view
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// parkingByNode lists the lanes that can switch models, by node ID and in the order of their GPUs.
+func (v *Reader) parkingByNode() map[string][]gang.LaneParking {
+	out := make(map[string][]gang.LaneParking)
+	for _, l := range v.src.Lanes.All() {
+		if p := l.ShownParking(); p != nil {
+			out[l.Node()] = append(out[l.Node()], gang.LaneParking{
+				Lane: l.ID(), GPUs: slices.Clone(l.GPUs()), Active: l.Model(), Parked: slices.Clone(p.Models),
+				ActiveBytes: p.ActiveBytes, UsedBytes: p.UsedBytes(), BudgetBytes: p.BudgetBytes, Switching: l.Switching(),
+			})
+		}
+	}
+	for _, lanes := range out {
+		slices.SortStableFunc(lanes, func(a, b gang.LaneParking) int { return slices.Compare(a.GPUs, b.GPUs) })
+	}
+	return out
+}
+
+// parkingSummary returns nil if no lane can switch models.
+func (v *Reader) parkingSummary() *gang.ParkingSummary {
+	var out gang.ParkingSummary
+	models := make(map[string]*gang.ModelParking)
+	for _, l := range v.src.Lanes.All() {
+		p := l.ShownParking()
+		if p == nil {
+			continue
+		}
+		out.Lanes++
+		out.UsedBytes += p.UsedBytes()
+		out.BudgetBytes += p.BudgetBytes
+		active := tallyOf(models, l.Model())
+		active.ActiveLanes++
+		active.Bytes += p.ActiveBytes
+		for _, m := range p.Models {
+			row := tallyOf(models, m.Model)
+			if row.Bytes += m.Bytes; m.Loading {
+				row.LoadingLanes++
+			} else {
+				row.ParkedLanes++
+			}
+		}
+	}
+	if out.Lanes == 0 {
+		return nil
+	}
+	for _, name := range step.SortedKeys(models) {
+		models[name].Model = name
+		out.Models = append(out.Models, *models[name])
+	}
+	return &out
+}
+
+// locateModel returns nil if there is nothing to say, as for a plain command. It counts only lanes that
+// the gang could use, so it reveals nothing about those that other tenants keep to themselves.
+func (v *Reader) locateModel(spec *gang.Spec) *gang.ModelLocation {
+	key := spec.LaneKey()
+	out := gang.ModelLocation{Model: spec.Model, LoadMillis: v.src.Engine.Load(spec.LoadKey()).Milliseconds()}
+	reuses := spec.Overrides == nil && spec.Reuse != gang.ReuseNever
+	for _, l := range v.src.Lanes.All() {
+		switch {
+		case !reuses || l.Reuse() == gang.ReuseNever || l.LaneKeyOf(spec.Model) != key || !hasMembersOf(spec, len(l.GPUs())):
+		case l.Model() == spec.Model && l.Loaded():
+			out.ActiveLanes++
+		case l.HasParked(spec.Model):
+			out.ParkedLanes++
+			out.WakeMillis = v.src.Engine.Wake(spec.LoadKey()).Milliseconds()
+		}
+	}
+	for _, pin := range spec.Pins {
+		if pin.Kind == gang.PinModel {
+			out.DiskNodes = new(v.src.Caches.ReadyNodes(pin.Digest))
+		}
+	}
+	if out == (gang.ModelLocation{Model: spec.Model}) {
+		return nil
+	}
+	return &out
+}
+
+// hasMembersOf reports whether the gang, at any of its sizes, has members of so many GPUs.
+func hasMembersOf(spec *gang.Spec, gpus int) bool {
+	return spec.GPUsPerNode == gpus || slices.ContainsFunc(spec.Elastic, func(z gang.Size) bool { return min(z.GPUs, spec.GPUsPerNode) == gpus })
+}

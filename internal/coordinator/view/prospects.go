@@ -1,0 +1,205 @@
+package view
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/forecast"
+)
+
+const (
+	// A list of more than manyOccupants runs is reused for occupantsLast, although the engine changes.
+	manyOccupants = 256
+	occupantsLast = time.Second
+)
+
+// occupancy is the cached result of Explainer.Occupants for one tier. The list is immutable.
+type occupancy struct {
+	runs   []scheduler.Occupant
+	at     time.Time
+	covers msg.EngineVersion
+}
+
+// ProspectJob is a copy of what an inquiry needs. It shares nothing mutable with the Core.
+type ProspectJob struct {
+	now      time.Time
+	gangs    map[gang.ID]gang.Prospect
+	openings []*opening
+	guesses  []guess
+}
+
+// opening holds the arguments of forecast.Opening.
+type opening struct {
+	spec      gang.Spec
+	newcomer  scheduler.Newcomer
+	occupants []scheduler.Occupant
+	result    *gang.Opening
+}
+
+func (o *opening) compute(now time.Time) *gang.Opening {
+	if o.result == nil {
+		o.result = new(forecast.Opening(&o.spec, o.newcomer, o.occupants, now))
+	}
+	return o.result
+}
+
+// guess is a waiting gang that no forecast covers yet. It is treated like a newcomer of its class.
+type guess struct {
+	id    gang.ID
+	class *opening
+	// starts is its provisional placement in Unix milliseconds, or 0.
+	starts    int64
+	remaining time.Duration
+}
+
+// Prospects copies what an inquiry needs. It simulates nothing, and leaves the arithmetic to Run.
+func (v *Reader) Prospects(in gang.Inquiry) *ProspectJob {
+	b := &prospectBuilder{
+		Reader: v, reasons: v.src.Engine.Explainer(v.Now()), classes: make(map[prospectClass]*opening), outside: make(map[string][]uint64),
+		job: &ProspectJob{now: v.Now(), gangs: make(map[gang.ID]gang.Prospect, len(in.Gangs))},
+	}
+	for _, id := range in.Gangs {
+		if g := v.src.Gangs.Get(id); g != nil {
+			b.job.gangs[id] = b.prospect(g)
+		}
+	}
+	for _, spec := range in.Specs {
+		b.job.openings = append(b.job.openings, b.opening(gangs.New(spec, math.MaxUint64, v.Now())))
+	}
+	return b.job
+}
+
+// Run finishes the answer, on any goroutine. Call it once.
+func (j *ProspectJob) Run() gang.Prospects {
+	out := gang.Prospects{Gangs: j.gangs}
+	for _, o := range j.openings {
+		out.Openings = append(out.Openings, *o.compute(j.now))
+	}
+	for _, g := range j.guesses {
+		p, o := out.Gangs[g.id], g.class.compute(j.now)
+		if len(o.Ready) == 0 {
+			continue
+		}
+		if p.Ready = cmp.Or(g.starts, o.Ready[0]); g.starts != 0 && !g.class.newcomer.Warm {
+			p.Ready += g.class.newcomer.Load.Milliseconds()
+		}
+		p.Ends = p.Ready + int64(o.Slowdown*float64(g.remaining.Milliseconds()))
+		out.Gangs[g.id] = p
+	}
+	return out
+}
+
+type prospectBuilder struct {
+	*Reader
+	job     *ProspectJob
+	reasons *scheduler.Explainer
+	classes map[prospectClass]*opening
+	// outside has the Seq of the gangs that cannot enter the engine, by template. "" stands for all templates.
+	outside map[string][]uint64
+}
+
+type prospectClass struct {
+	tenant, tier, lane string
+	gpus               int
+	hasDeadline        bool
+}
+
+func (b *prospectBuilder) prospect(g *gangs.Gang) gang.Prospect {
+	s := b.Describe(g, false, b.reasons)
+	p := gang.Prospect{State: s.State, Code: s.Code, Position: s.Position, GPUs: s.Size()}
+	switch s.State {
+	case gang.Queued, gang.Preempting, gang.Recovering:
+		b.waiting(g, cmp.Or(s.Wait, new(gang.WaitReason)), &p)
+	case gang.Launching, gang.Running, gang.Finishing:
+		_, ends, _ := b.src.Engine.Expect(s.ID, b.Now())
+		if p.Ends = max(0, gang.Millis(ends)); s.State == gang.Launching && !ends.IsZero() {
+			p.Ready = gang.Millis(b.src.Engine.FirstStep(s.ID))
+		}
+	}
+	return p
+}
+
+func (b *prospectBuilder) waiting(g *gangs.Gang, wait *gang.WaitReason, p *gang.Prospect) {
+	code, position := b.obstacle(g)
+	p.Position = cmp.Or(p.Position, position)
+	switch {
+	case code != "":
+		p.Code = code
+		return
+	case wait.Code == gang.CodeHeld, wait.Code == gang.CodeWeights, wait.Code == gang.CodeProvisioning && wait.StartsInMillis == 0:
+		return
+	case !forecast.Startable(*wait):
+		p.Code = gang.CodeConstraint
+		return
+	}
+	starts, ends := b.expectedTimes(g, wait)
+	switch times, covered := b.src.Forecasts.latest.Result.Of(g.ID(), g.Attempt()+1); {
+	case ends != 0:
+		p.Ready, p.Ends = starts+times.Startup.Milliseconds(), ends
+	case starts != 0 || !covered || !times.Start.IsZero():
+		class := prospectClass{g.Tenant(), g.Tier(), g.Spec().LaneKey(), g.Spec().GPUs, g.Spec().DeadlineMillis != 0}
+		if b.classes[class] == nil {
+			b.classes[class] = b.opening(g)
+		}
+		next := b.src.Demand.ForForecast(g)
+		b.job.guesses = append(b.job.guesses, guess{g.ID(), b.classes[class], starts, max(time.Second, next.Spec.Estimate-next.Done)})
+	}
+}
+
+// obstacle returns what keeps a gang from the scheduler for an unknown time, or "", and the position
+// that it would have if it joined the engine's queue now.
+func (b *prospectBuilder) obstacle(g *gangs.Gang) (code gang.Code, position int) {
+	if !g.InEngine() {
+		position = b.reasons.PositionFor(g.ForEngine())
+	}
+	switch {
+	case !b.Deciding():
+		return gang.CodeNotReconciled, position + b.outsideAhead(g, "")
+	case !g.InEngine() && b.src.Templates.Problem(g.Template()) != "":
+		return gang.CodeTemplateUnavailable, position + b.outsideAhead(g, g.Template())
+	case b.src.Budgets.Exhausted(g) != "":
+		return gang.CodeBudget, position
+	}
+	return "", position
+}
+
+func (b *prospectBuilder) outsideAhead(g *gangs.Gang, template string) int {
+	all, known := b.outside[template]
+	if !known {
+		for _, o := range b.src.Gangs.All() {
+			if o.State() == gang.Queued && !o.InEngine() && !o.Blocked() && (template == "" || o.Template() == template) {
+				all = append(all, o.Seq())
+			}
+		}
+		b.outside[template] = all
+	}
+	ahead, _ := slices.BinarySearch(all, g.Seq())
+	return ahead
+}
+
+func (b *prospectBuilder) opening(g *gangs.Gang) *opening {
+	if code, position := b.obstacle(g); code != "" {
+		return &opening{result: &gang.Opening{Code: code, Position: position}}
+	}
+	next := b.src.Demand.ForForecast(g)
+	return &opening{spec: *next.Spec, newcomer: b.reasons.Newcomer(next), occupants: b.occupants(g.Tier())}
+}
+
+func (b *prospectBuilder) occupants(tier string) []scheduler.Occupant {
+	last, known := b.src.Forecasts.occupancy[tier]
+	if known && b.Now().Sub(last.at) < occupantsLast && (last.covers == b.src.Engine.Version() || len(last.runs) > manyOccupants) {
+		return last.runs
+	}
+	if b.src.Forecasts.occupancy == nil {
+		b.src.Forecasts.occupancy = make(map[string]occupancy)
+	}
+	runs := b.reasons.Occupants(tier)
+	b.src.Forecasts.occupancy[tier] = occupancy{runs, b.Now(), b.src.Engine.Version()}
+	return runs
+}

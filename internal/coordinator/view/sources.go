@@ -1,0 +1,89 @@
+// Package view builds statuses, listings, forecasts and gauges from read-only sources.
+package view
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/telemetry"
+	"github.com/gangd/gangd/internal/fleet/capacity"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Sources are the read-only methods of the owners that a Reader uses, and the configuration in force.
+type Sources struct {
+	Gangs     *gangs.Index
+	Lanes     *lanes.Index
+	Forecasts *Forecasts
+	Rules     *scheduler.Config
+	Policy    *policy.Rules
+	Step      interface {
+		Now() time.Time
+		Deciding() bool
+	}
+	Engine interface {
+		Cluster() *cluster.Cluster
+		Version() msg.EngineVersion
+		Capture() scheduler.Capture
+		Explainer(time.Time) *scheduler.Explainer
+		Shares(time.Time) gang.Shares
+		Expect(gang.ID, time.Time) (starts, ends, protected time.Time)
+		FirstStep(gang.ID) time.Time
+		Load(key string) time.Duration
+		Wake(key string) time.Duration
+	}
+	Queue interface {
+		Empty() bool
+		BackingOff() []*gangs.Gang
+	}
+	Demand interface {
+		Held(*gangs.Gang) bool
+		ForForecast(*gangs.Gang) scheduler.Gang
+	}
+	Nodes interface {
+		Name(id string) string
+		Locate(uuid string) (id, name string, index int)
+		Showing(uuid string) (ids []string)
+		Plugin(id string) (version string, clockAhead time.Duration)
+	}
+	Caches interface {
+		Explain(gang.ID, *gang.WaitReason)
+		ReadyNodes(digest string) int
+		Totals() (copies map[weights.State]int, remaining int64)
+	}
+	Pools interface {
+		Current() capacity.Plan
+		Explain(*gangs.Gang, *gang.WaitReason)
+		MaxGPUs() int
+	}
+	Health interface {
+		FailedCheck(*cluster.Node) cluster.HealthCheck
+		StoreFailures() int
+	}
+	Checks interface {
+		Checkable(cluster.GPU) bool
+		WaitReason(*gangs.Gang) gang.WaitReason
+	}
+	Quarantine interface {
+		List() []gang.Quarantine
+		Reason(uuid string) (string, bool)
+	}
+	Checkpoints interface {
+		Awaited(*gangs.Gang) (why string, failing bool)
+	}
+	Telemetry interface {
+		Host(now time.Time, uuid string) *telemetry.Host
+	}
+	Templates interface{ Problem(name string) string }
+	Liveness  interface{ SuspectDetail(*gangs.Gang) string }
+	Budgets   interface{ Exhausted(*gangs.Gang) string }
+	Ledger    interface{ Totals() map[string]int64 }
+	Stats     interface{ AddTo(*gang.Shares) }
+	Strays    interface{ Runs(gang.ID) bool }
+}

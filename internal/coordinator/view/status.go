@@ -1,0 +1,164 @@
+package view
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Describe returns a gang's status. full adds its specification and attempts.
+func (v *Reader) Describe(g *gangs.Gang, full bool, reasons *scheduler.Explainer) gang.Status {
+	return v.describeInto(g, full, reasons, new(gang.WaitReason))
+}
+
+// describeInto stores any wait reason in wait, so that a list allocates all of them at once.
+func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Explainer, wait *gang.WaitReason) gang.Status {
+	s := gang.Status{Record: g.Record()}
+	if full {
+		s.Spec = g.Spec().WithoutSecrets()
+	} else {
+		s.Attempts = nil
+	}
+	for _, id := range g.Avoid() {
+		s.AvoidNames = append(s.AvoidNames, v.nodeName(g, id))
+	}
+	switch {
+	case g.Paced():
+		s.Reason = "waiting for Nomad to place other lanes (limits.lanes_opening)"
+	case g.State() == gang.Queued && !v.Deciding():
+		s.SetWait(&gang.WaitReason{Code: gang.CodeNotReconciled, Detail: "the new leader is still reconciling cluster state"})
+	case g.Blocked():
+		v.src.Gangs.DescribeBlocked(g, &s)
+	case g.State() == gang.Queued && !g.InEngine() && v.src.Templates.Problem(g.Template()) != "":
+		s.SetWait(&gang.WaitReason{Code: gang.CodeTemplateUnavailable, Detail: v.src.Templates.Problem(g.Template())})
+	case g.State() == gang.Queued && !g.InEngine() && v.src.Strays.Runs(g.ID()):
+		s.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: "an attempt that Consul has no record of is still running; `gangd doctor -fix` stops it"})
+	case g.State() == gang.Queued && !g.InEngine():
+		detail := fmt.Sprintf("backing off until %s: %s", g.NotBefore().UTC().Format(time.TimeOnly), g.Why())
+		*wait = gang.WaitReason{Code: gang.CodeBackoff, Detail: detail}
+		v.expectStart(g, 0, wait)
+		s.SetWait(wait)
+	case g.State() == gang.Queued:
+		if reason, position, waits := reasons.Reason(g.ID()); waits {
+			*wait = reason
+			v.src.Caches.Explain(g.ID(), wait)
+			v.src.Pools.Explain(g, wait)
+			v.explainRules(g, wait)
+			v.explainHold(g, wait)
+			v.expectStart(g, position, wait)
+			s.SetWait(wait)
+			s.Position = position
+		}
+	}
+	if g.State().Placed() {
+		s.Progress = new(g.Progress())
+		if detail := v.storeWaitDetail(g); detail != "" {
+			s.SetWait(&gang.WaitReason{Code: gang.CodeBlobStore, Detail: detail})
+		}
+		if detail := v.src.Liveness.SuspectDetail(g); detail != "" {
+			s.SetWait(&gang.WaitReason{Code: gang.CodeNodeSuspect, Detail: detail})
+		}
+	}
+	for i, m := range g.Members() {
+		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.nodeName(g, m.Node), GPUs: m.GPUs, Lane: m.Lane}
+		if l := v.src.Lanes.Get(m.Lane); l != nil && l.Run() == g.Run() {
+			ms.LaneState, ms.Job, ms.Allocation, ms.UUIDs = l.State(), l.Job(), l.AnyAllocation(), l.UUIDs()
+			ms.Ports = l.Addresses(g.Spec().Overrides)
+		} else if g.State() == gang.Running { // it was done early
+			ms.LaneState, ms.Allocation = gang.LaneIdle, g.Lanes()[i].AnyAllocation()
+		} else {
+			ms.LaneState, ms.Allocation = stateOfLeft(l), g.EndedAttempt().Allocation(i)
+		}
+		s.Lanes = append(s.Lanes, ms)
+	}
+	v.describeGPUs(g, &s)
+	return s
+}
+
+// explainHold says why the engine was told to hold a gang, unless its tenant asked for that.
+func (v *Reader) explainHold(g *gangs.Gang, wait *gang.WaitReason) {
+	switch {
+	case g.OperatorHold():
+		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: "held by an operator"}
+	case !g.Held() && g.IsCheck():
+		*wait = v.src.Checks.WaitReason(g)
+	case !g.Held() && v.src.Budgets.Exhausted(g) != "":
+		*wait = gang.WaitReason{Code: gang.CodeBudget, Detail: v.src.Budgets.Exhausted(g)}
+	}
+}
+
+// nodeName falls back on the gang's attempts for a node that has left the cluster.
+func (v *Reader) nodeName(g *gangs.Gang, id string) string {
+	if name := v.src.Nodes.Name(id); name != id {
+		return name
+	}
+	for _, a := range g.Attempts() {
+		for _, m := range a.Members {
+			if m.Node == id && m.NodeName != "" {
+				return m.NodeName
+			}
+		}
+	}
+	return id
+}
+
+// stateOfLeft returns the state to show for a lane that a gang has left, or "" if another gang is using it.
+func stateOfLeft(l *lanes.Lane) gang.LaneState {
+	switch {
+	case l == nil:
+		return gang.LaneClosed
+	case l.State() == gang.LaneBusy:
+		return ""
+	}
+	return l.State()
+}
+
+// storeWaitDetail says why a placed gang waits for the blob store, or returns "".
+func (v *Reader) storeWaitDetail(g *gangs.Gang) string {
+	if g.State() == gang.Finishing && g.Publication().Cause != "" {
+		return "waiting to publish the result in the blob store: " + g.Publication().Cause
+	}
+	if why, failing := v.src.Checkpoints.Awaited(g); failing {
+		return why
+	}
+	if l := g.WaitingForStore(); l != nil && v.src.Gangs.Active(g.Run()) != nil {
+		return l.DescribeStoreWait(v.src.Nodes.Name)
+	}
+	return ""
+}
+
+// Outlook returns a gang with its expected start and end, or nil if it is unknown.
+func (v *Reader) Outlook(id gang.ID) *gang.Outlook {
+	g := v.src.Gangs.Get(id)
+	if g == nil {
+		return nil
+	}
+	reasons := v.src.Engine.Explainer(v.Now())
+	out := &gang.Outlook{Status: v.Describe(g, true, reasons)}
+	if g.InEngine() {
+		out.Ahead, out.Waiting = reasons.Ahead(g.ID(), gang.MaxAhead)
+		for i, ahead := range out.Ahead { // show the same codes as their own statuses
+			if _, needsNodes := v.src.Pools.Current().Waits[ahead.ID]; needsNodes {
+				out.Ahead[i].Code = v.Describe(v.src.Gangs.Get(ahead.ID), false, reasons).Code
+			}
+		}
+	}
+	if g.State() == gang.Queued {
+		out.ModelLocation = v.locateModel(g.Spec())
+	}
+	out.Starts, out.Ends = v.expectedTimes(g, out.Wait)
+	if g.State().Placed() {
+		_, ends, protected := v.src.Engine.Expect(g.ID(), v.Now())
+		if !ends.IsZero() {
+			out.Ends = gang.Millis(ends)
+		}
+		if !protected.IsZero() {
+			out.Protected = gang.Millis(protected)
+		}
+	}
+	return out
+}

@@ -1,0 +1,320 @@
+package coordinator
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
+	"github.com/gangd/gangd/internal/coordinator/estimates"
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/feed"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/liveness"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/rankhealth"
+	"github.com/gangd/gangd/internal/coordinator/stats"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/coordinator/telemetry"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+const (
+	// maxWrong is how many attempts may compute wrong results, each on other GPUs, before the program is blamed.
+	maxWrong = 2
+	// unresponsiveLimit is how long a gang without progress reports runs on an unresponsive GPU.
+	unresponsiveLimit = 5 * time.Minute
+	// maxUnresponsive consecutive attempts spend no retry. The next does, because a program can hang GPUs.
+	maxUnresponsive = 3
+)
+
+// watchdog follows the progress of running gangs, and stops those that hang, idle, straggle or compute wrong results.
+type watchdog struct {
+	cfg         *Config
+	step        *step.Step
+	engine      *feed.Engine
+	gangs       *gangs.Table
+	lanes       *lanes.Pool
+	checkpoints *checkpoints.Manager
+	nodes       *nodes.Registry
+	telemetry   *telemetry.Store
+	stopper     *stopper
+	liveness    *liveness.Monitor
+	stats       *stats.Stats
+	estimator   *estimates.Estimator
+
+	// restoredAt is when this term read its records.
+	restoredAt time.Time
+}
+
+func (wd *watchdog) judge(g *gangs.Gang, f rankhealth.Finding) {
+	switch f.Kind {
+	case rankhealth.Hang:
+		wd.hangs(g, f)
+	case rankhealth.Slow:
+		wd.slow(g, f)
+	case rankhealth.Corrupt:
+		wd.wrong(g, f.Step, f.Ranks, f.Why, nil)
+	}
+}
+
+// judgeSilence checks whether a gang has made no progress for too long.
+func (wd *watchdog) judgeSilence(g *gangs.Gang) {
+	if !g.ReportsActivity() {
+		wd.judge(g, wd.gangs.Watch(g).Silence(wd.step.Now(), wd.busy(g)))
+	} else if f := wd.gangs.Watch(g).Inactivity(wd.step.Now(), wd.step.Now().Sub(g.RunBegan()), wd.busy(g)); f.Kind == rankhealth.Hang {
+		f.Why += "; " + g.LastOutput()
+		wd.judge(g, f)
+	}
+}
+
+// busy returns the reason, if any, why a gang's ranks are expected to pause.
+func (wd *watchdog) busy(g *gangs.Gang) rankhealth.Busy {
+	if !wd.liveness.Observed(g) || wd.liveness.SuspectMember(g) != nil && wd.liveness.InOutage() || g.WaitingForStore() != nil {
+		return rankhealth.Held
+	}
+	return wd.checkpoints.Busy(g)
+}
+
+// hangs stops a hung gang. If a rank is behind, its node is blamed. Otherwise
+// gangs.Table.BlameHang may find the culprit when the ranks are stopped.
+func (wd *watchdog) hangs(g *gangs.Gang, f rankhealth.Finding) {
+	if len(f.Ranks) > 0 {
+		if l, _ := g.LocateRank(f.Ranks[0]); l != nil {
+			wd.stopper.Fail(g, failure.RunnerFailed, f.Why, l)
+			return
+		}
+	}
+	wd.gangs.SuspectHang(g)
+	wd.stopper.Fail(g, failure.RanksStalled, f.Why, nil)
+}
+
+// slow migrates a gang off a straggler GPU, if another is free and the remaining steps repay the move.
+// A gang migrates only once: if it is slow again, its program is the cause.
+func (wd *watchdog) slow(g *gangs.Gang, f rankhealth.Finding) {
+	l, uuids := g.LocateRank(f.Ranks[0])
+	moved := slices.ContainsFunc(g.Attempts(), func(a gang.Attempt) bool { return a.Cause == string(checkpoints.CauseStraggler) })
+	if l == nil || moved || !g.CanSave() || wd.checkpoints.InGrace(g) {
+		return
+	}
+	gain, cost := time.Duration(g.Progress().Steps-g.FastestStep())*f.Lost, wd.moveCost(g)
+	if gain <= cost || !wd.canMove(l) {
+		return
+	}
+	why := fmt.Sprintf("%s; GPU %v on %s", f.Why, l.Indexes(uuids), wd.nodes.Name(l.Node()))
+	for _, u := range uuids {
+		if by := l.Clocks()[u]; len(by) > 0 {
+			why += ", throttled by " + strings.Join(by, " and ")
+		}
+	}
+	if wd.checkpoints.LeaveStraggler(g, why) {
+		wd.step.Note("migrating gang off a straggler GPU", "gang", g.ID(), "why", why, "gain", gain, "cost", cost)
+		wd.nodes.AddFaults(uuids)
+	}
+}
+
+// moveCost estimates the time that a migration takes.
+func (wd *watchdog) moveCost(g *gangs.Gang) time.Duration {
+	load := wd.cfg.Rules.Opening + wd.engine.Load(g.Spec().LoadKey())
+	checkpoint := wd.estimator.Complete(g.Spec()).Checkpoint
+	began := time.Duration(g.Times().Started-g.Times().Decided) * time.Millisecond
+	return max(load, began) + checkpoint.Cost + checkpoint.Restore
+}
+
+// canMove reports whether a member could move: its node has a free GPU, or another node has enough.
+func (wd *watchdog) canMove(l *lanes.Lane) bool {
+	model := func(n *cluster.Node) string { return n.GPUs[0].Model }
+	own := wd.engine.Cluster().Node(l.Node())
+	if own == nil || len(own.GPUs) == 0 {
+		return false
+	}
+	return slices.ContainsFunc(wd.engine.Cluster().Nodes(), func(n *cluster.Node) bool {
+		free := n.Free().Count()
+		return free > 0 && (n == own || free >= len(l.GPUs()) && model(n) == model(own))
+	})
+}
+
+// wrong ends an attempt whose results are wrong from a given step, without spending a retry. It quarantines
+// the GPUs of the given ranks, and discards the checkpoints since that step. See maxWrong for the limit.
+func (wd *watchdog) wrong(g *gangs.Gang, from int, ranks []int, why string, of *lanes.Lane) {
+	before := 0
+	for _, a := range g.Attempts() {
+		if a.WrongFrom > 0 && a.N != g.Attempt() {
+			before++
+		}
+	}
+	why = fmt.Sprintf("%s; detected at step %d", why, g.FastestStep())
+	wd.gangs.DiscardResults(g, from)
+	if before >= maxWrong {
+		wd.stopper.endQuarantines(func(q gang.Quarantine) bool { return q.Gang == g.ID() && q.Lane == "" })
+		wd.gangs.KillOnStop(g)
+		wd.stopper.Fail(g, failure.Fatal, fmt.Sprintf("%s; %d earlier attempts failed the same way on other GPUs; check the program and its params", why, before), of)
+		return
+	}
+	run := g.Run()
+	var blamed []string
+	for _, r := range ranks {
+		if l, uuids := g.LocateRank(r); l != nil {
+			of, blamed = l, append(blamed, uuids...)
+		}
+	}
+	if len(ranks) == 0 { // all its GPUs are suspect, so placement will prefer others
+		var all []string
+		for _, l := range g.Lanes() {
+			all = append(all, l.UUIDs()...)
+		}
+		wd.nodes.AddFaults(all)
+	}
+	wd.stopper.isolate(blamed, gang.Quarantine{Why: why, Gang: run.Gang, Attempt: run.Attempt})
+	switch {
+	case g.Run() != run: // the quarantine has already restarted it
+	case wd.gangs.Active(run) != nil:
+		wd.stopper.Fail(g, failure.WrongResult, why, of)
+	case g.CauseGuessed() && of != nil:
+		wd.gangs.Acquit(g, of, failure.WrongResult, why)
+	}
+}
+
+// wrongResult handles a runner's own report of wrong results.
+func (wd *watchdog) wrongResult(g *gangs.Gang, l *lanes.Lane, in msg.KeeperError, why string) {
+	var suspects []int
+	from := in.GoodStep + 1
+	switch {
+	case in.Class == msg.ClassNotFinite:
+		from = wd.gangs.Watch(g).NotFiniteSince()
+	case in.Culprit != nil && in.Class == msg.ClassDisputed:
+		suspects = []int{in.Rank, *in.Culprit}
+	case in.Culprit != nil:
+		suspects = []int{*in.Culprit}
+	default:
+		suspects = []int{in.Rank}
+	}
+	wd.wrong(g, from, suspects, why, l)
+}
+
+// steps records the progress of a lane's ranks.
+func (wd *watchdog) steps(l *lanes.Lane, in msg.KeeperStep) {
+	wd.rankStep(l, in.Run, in.N, in.RankStep)
+	for _, o := range in.Others {
+		wd.rankStep(l, in.Run, in.N, o)
+	}
+}
+
+// rankStep records a rank's progress out of n steps, and compares it with its peers.
+func (wd *watchdog) rankStep(l *lanes.Lane, run msg.Run, n int, in msg.RankStep) {
+	g := wd.gangs.Active(run)
+	if g == nil || !wd.gangs.ObserveRank(g, in.Rank, l) || in.I <= g.StepsOf(in.Rank) {
+		return
+	}
+	newest := rankhealth.Step{I: in.I, Millis: in.Millis, CRC: in.CRC, NotFinite: in.NotFinite}
+	found := wd.gangs.Watch(g).Step(wd.step.Now(), in.Rank, n, append(slices.Clip(in.Past), newest)...)
+	if wd.gangs.FirstStep(g, in) {
+		wd.estimator.Restored(g, in.Took())
+		if wd.gangs.ClaimFirstStep(g) {
+			wd.stats.Stepped(g)
+		}
+	}
+	if wd.gangs.Advance(g, n, in) {
+		wd.checkpoints.StepDone(g)
+	}
+	wd.judge(g, found)
+}
+
+// runnerWarning logs and counts a warning, with the GPU that it is about. It changes no state.
+func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
+	g := wd.gangs.OfRun(in.Run)
+	if g == nil || l.Run() != in.Run {
+		return
+	}
+	args := []any{"gang", g.ID(), "class", step.Clip(in.Class), "rank", in.Suspect}
+	if suspect, uuids := g.LocateRank(in.Suspect); suspect != nil {
+		args = append(args, "node", wd.nodes.Name(suspect.Node()), "gpus", uuids)
+	}
+	wd.step.Note("runner warning", append(args, "message", step.Clip(in.Message))...)
+	wd.step.Act(msg.WarningMeasured{Class: in.Class})
+}
+
+// unresponsiveDeadline stops a running gang on an unresponsive GPU if hang detection never would.
+// NVML can stall while GPUs compute, so a timeout alone does not stop a gang that reports progress.
+func (wd *watchdog) unresponsiveDeadline(g *gangs.Gang) {
+	l := g.UnresponsiveMember()
+	if l == nil || wd.step.Now().Sub(l.Unresponsive().Since) < unresponsiveLimit {
+		return
+	}
+	if !g.ReportsActivity() && !wd.gangs.Watch(g).Bounded() && wd.busy(g) != rankhealth.Held {
+		wd.stopper.Fail(g, failure.RanksStalled, "the program does not report progress", nil)
+	}
+}
+
+// loadAllowance is how long a runner may leave its GPUs idle before its first step, and after its
+// last, unless the gang sets start_timeout or finish_timeout. They cannot raise it under an operator's limit.
+const loadAllowance = 15 * time.Minute
+
+// sampled attributes a host's samples to the gangs that held the GPUs throughout their window.
+func (wd *watchdog) sampled(in msg.GPUsSampled) {
+	wd.telemetry.Put(wd.step.Now(), in.Report)
+	for _, l := range wd.lanes.Holding(in.UUIDs) {
+		if l.Gang() == "" || l.Charged() || !in.Within(l.HeldSince(), wd.step.Now()) || !wd.lanes.Occupies(l) {
+			continue
+		}
+		sample := in.For(l.UUIDs())
+		wd.lanes.AddUtilization(l, sample.Time)
+		if g := wd.gangs.Active(l.Run()); g != nil && l.Member() < len(g.Lanes()) {
+			wd.watchIdle(g, l, sample)
+		}
+	}
+}
+
+// watchIdle records a member's sample, and applies the gang's idle timeout. It runs only
+// on a sample, so silence stops nothing.
+func (wd *watchdog) watchIdle(g *gangs.Gang, l *lanes.Lane, sample telemetry.Sample) {
+	w := wd.gangs.GPUWatch(g)
+	for i, other := range g.Lanes() {
+		if !g.Unfinished(other) {
+			w.Done(i)
+		}
+	}
+	if wd.mayIdle(g) {
+		w.Excuse(wd.step.Now())
+	}
+	w.Observe(wd.step.Now(), l.Member(), sample)
+	timeout := wd.cfg.Policy.IdleTimeout(g.Spec())
+	switch w.Judge(wd.step.Now(), timeout.After) {
+	case telemetry.Warn:
+		wd.step.Note("gang is idle, and will be stopped at its idle timeout", "gang", g.ID(), "tenant", g.Tenant(), "idle", w.Idle(wd.step.Now()), "idle_timeout", timeout.After)
+		wd.step.Act(msg.IdleMeasured{Workload: g.Workload()})
+		wd.step.Notify(g.ID())
+	case telemetry.Withdraw:
+		wd.step.Notify(g.ID())
+	case telemetry.Stop:
+		wd.step.Act(msg.IdleMeasured{Workload: g.Workload(), Stopped: true})
+		wd.stopper.Fail(g, failure.GPUsIdle, fmt.Sprintf("its GPUs were idle for %s", timeout), nil)
+	}
+}
+
+// mayIdle reports whether something other than its program keeps a gang from computing.
+func (wd *watchdog) mayIdle(g *gangs.Gang) bool {
+	switch {
+	case g.State() != gang.Running, wd.busy(g) == rankhealth.Held, wd.liveness.SuspectMember(g) != nil, g.OnlyUploadsLeft(), wd.checkpoints.Uploading(g):
+		return true
+	case g.Plain(): // older keepers do not report their uploads
+		return !g.AllKeepers(gang.CapabilityCheckpointTrees) || wd.step.Now().Sub(g.RunBegan()) < wd.allowance(g, g.Spec().Timeouts.Start)
+	case g.FastestStep() == 0: // after a failover, too
+		return wd.step.Now().Sub(step.Latest(g.RunBegan(), wd.restoredAt)) < wd.allowance(g, cmp.Or(g.Spec().Timeouts.Start, loadAllowance))
+	case g.Progress().Steps > 0 && g.FastestStep() >= g.Progress().Steps:
+		return wd.step.Now().Sub(g.SteppedAt()) < wd.allowance(g, cmp.Or(g.Spec().Timeouts.Finish, loadAllowance))
+	}
+	return false
+}
+
+func (wd *watchdog) allowance(g *gangs.Gang, requested time.Duration) time.Duration {
+	if wd.cfg.Policy.IdleLimit(g.Spec()).After > 0 {
+		return min(requested, loadAllowance)
+	}
+	return requested
+}
