@@ -50,6 +50,9 @@ func (t Template) Admit(s *gang.Spec) error {
 	if t.RunnerProtocol && s.CheckpointOptions() != (gang.CheckpointOptions{}) {
 		return gang.RefuseField("checkpoint", `signal, stop_signal, settle, layout and keep require a template with protocol = "none"; remove them`)
 	}
+	if !t.RunnerProtocol && len(s.Inputs) > 0 {
+		return gang.RefuseField("template", `input images require the runner protocol, but template %s has protocol = "none"`, s.Template)
+	}
 	if o := s.Overrides; o != nil && o.MemoryMaxMiB > 0 && o.MemoryMaxMiB < s.MemberNeed.MemoryMiB {
 		return gang.RefuseField("memory_max", "%dMiB is less than the template's memory of %dMiB; raise it, or set memory too", o.MemoryMaxMiB, s.MemberNeed.MemoryMiB)
 	}
