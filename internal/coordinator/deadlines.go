@@ -81,7 +81,7 @@ func (c *Core) laneDeadlines(l *lanes.Lane) {
 		c.silentTooLong(l)
 	case l.State() == gang.LaneOpening && l.WaitsForNomad() && c.step.Now().Sub(l.BlockedSince()) > blockedAfter:
 		c.launcher.notPlaced(l)
-	case c.lanes.VariableOverdue(l):
+	case c.lanes.TakeVariableTimeout(l):
 		c.launcher.variableUnreadable(l)
 	case (l.State() == gang.LaneClosing || l.Yielding()) && l.Connected() && l.CloseOverdue(c.step.Now()):
 		c.stopper.abandon(l)

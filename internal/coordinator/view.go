@@ -20,7 +20,7 @@ import (
 )
 
 // View is the read-only API of a Core. It is valid between two steps, on the goroutine that calls Step.
-// Package view combines the state of several owners; the methods here each ask one.
+// Package view describes gangs, lanes and nodes. The methods here collect what the services report.
 type View struct {
 	*view.Reader
 	core *Core

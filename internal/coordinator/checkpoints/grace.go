@@ -1,6 +1,7 @@
 package checkpoints
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -104,10 +105,10 @@ func (k *Manager) releaseRanks(g *tracked) {
 }
 
 // InGrace reports whether the attempt ends after its next checkpoint.
-func (k *Manager) InGrace(g *gangs.Gang) bool { return k.track(g).grace != nil }
+func (k *Manager) InGrace(g *gangs.Gang) bool { return k.peek(g).grace != nil }
 
 // SavingAtMaxRun reports whether the attempt is in the grace period after max_run.
-func (k *Manager) SavingAtMaxRun(g *gangs.Gang) bool { return k.track(g).grace.is(graceMaxRun) }
+func (k *Manager) SavingAtMaxRun(g *gangs.Gang) bool { return k.peek(g).grace.is(graceMaxRun) }
 
 // Preemptors returns the gangs whose victims are still saving.
 func (k *Manager) Preemptors() map[gang.ID]bool {
@@ -121,7 +122,7 @@ func (k *Manager) Preemptors() map[gang.ID]bool {
 }
 
 // StopReason explains a stop with CauseStraggler or CauseSignalExit.
-func (k *Manager) StopReason(g *gangs.Gang) string { return k.track(g).grace.why }
+func (k *Manager) StopReason(g *gangs.Gang) string { return cmp.Or(k.peek(g).grace, new(grace)).why }
 
 // LeaveStraggler stops an attempt after a checkpoint, and reports whether one could be ordered.
 func (k *Manager) LeaveStraggler(of *gangs.Gang, why string) bool {

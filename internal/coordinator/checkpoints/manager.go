@@ -2,6 +2,7 @@
 package checkpoints
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/estimates"
@@ -81,6 +82,11 @@ func (k *Manager) track(of *gangs.Gang) *tracked {
 	return k.byGang[of]
 }
 
+// peek is track for queries. It creates no state, and its result must not be modified.
+func (k *Manager) peek(g *gangs.Gang) *tracked { return cmp.Or(k.byGang[g], &untracked) }
+
+var untracked tracked
+
 // Forget drops the state of a gang that has left Consul.
 func (k *Manager) Forget(g *gangs.Gang) { delete(k.byGang, g) }
 
@@ -116,17 +122,17 @@ func (k *Manager) RunsPlainProgram(of *gangs.Gang) {
 }
 
 // StartupStep is a checkpoint that may hold only what the program writes at every start, or 0.
-func (k *Manager) StartupStep(g *gangs.Gang) int { return k.track(g).startupStep }
+func (k *Manager) StartupStep(g *gangs.Gang) int { return k.peek(g).startupStep }
 
 // Uploading reports whether the ranks have reached a save, which is not durable yet.
 func (k *Manager) Uploading(g *gangs.Gang) bool {
-	s := k.track(g).saving
+	s := k.peek(g).saving
 	return s != nil && s.phase != saveOrdered
 }
 
 // Busy says whether a checkpoint keeps the ranks from making progress.
 func (k *Manager) Busy(of *gangs.Gang) rankhealth.Busy {
-	switch g := k.track(of); {
+	switch g := k.peek(of); {
 	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.hold:
 		return rankhealth.Held
 	case g.saving != nil && g.FastestStep() >= g.saving.step:

@@ -50,11 +50,25 @@ func (t *Table) Inherit(g *Gang) error {
 
 // Shape fixes the GPUs per member of a gang that is being accepted.
 func (t *Table) Shape(g *Gang, perNode int) {
-	g.rec.PerNode, g.spec.GPUsPerNode = perNode, perNode
+	if t.isCandidate(g) {
+		g.rec.PerNode, g.spec.GPUsPerNode = perNode, perNode
+	}
 }
 
 // AssignUser fixes the Unix user of a gang that is being accepted.
-func (t *Table) AssignUser(g *Gang, user gang.UnixUser) { g.spec.RunAs = user }
+func (t *Table) AssignUser(g *Gang, user gang.UnixUser) {
+	if t.isCandidate(g) {
+		g.spec.RunAs = user
+	}
+}
+
+// isCandidate guards the changes that only a gang's first write stores.
+func (t *Table) isCandidate(g *Gang) bool {
+	if g.storage != storageNew {
+		t.step.Fault("change gang %s: it is already accepted", g.rec.ID)
+	}
+	return g.storage == storageNew
+}
 
 // MaxSpecs bounds the gangs of one submission, so that their records and specifications fit one transaction.
 const MaxSpecs = gang.MaxBatch / 2

@@ -118,11 +118,11 @@ func (g *Gang) Matches(s *gang.Selection) bool { return s.Takes(&g.rec) && s.Tak
 func (g *Gang) Cursor(o gang.ListOrder, position int) gang.Cursor { return o.Cursor(&g.rec, position) }
 
 // The accessors below return the field of the same name in Gang or gang.Record, or call the record's
-// method. Returned slices, maps and pointers are shared and must not be modified.
+// method. The specification and all slices are shared, and must not be modified.
 
 func (g *Gang) Accepted() int64               { return g.rec.Accepted }
-func (g *Gang) Array() *gang.ArrayElement     { return g.rec.Array }
-func (g *Gang) Artifact() *gang.Artifact      { return g.rec.Artifact }
+func (g *Gang) Array() *gang.ArrayElement     { return copyOf(g.rec.Array) }
+func (g *Gang) Artifact() *gang.Artifact      { return copyOf(g.rec.Artifact) }
 func (g *Gang) Attempt() int                  { return g.rec.Attempt }
 func (g *Gang) Attempts() []gang.Attempt      { return g.rec.Attempts }
 func (g *Gang) Avoid() []string               { return g.rec.Avoid }
@@ -131,7 +131,7 @@ func (g *Gang) Blocked() bool                 { return g.rec.Blocked }
 func (g *Gang) CheckpointError() string       { return g.rec.CheckpointError }
 func (g *Gang) CheckpointWarning() string     { return g.rec.CheckpointWarning }
 func (g *Gang) EligibleSince() int64          { return g.rec.EligibleSince() }
-func (g *Gang) EndedAttempt() *gang.Attempt   { return g.rec.EndedAttempt() }
+func (g *Gang) EndedAttempt() *gang.Attempt   { return copyOf(g.rec.EndedAttempt()) }
 func (g *Gang) Failure() failure.Kind         { return g.failure }
 func (g *Gang) Failures() int                 { return g.rec.Failures }
 func (g *Gang) FastestStep() int              { return g.fastestStep }
@@ -144,7 +144,7 @@ func (g *Gang) InEngine() bool                { return g.inEngine }
 func (g *Gang) Kept() []gang.Saved            { return g.rec.Kept() }
 func (g *Gang) Lanes() []*lanes.Lane          { return g.lanes }
 func (g *Gang) Members() gang.Placement       { return g.rec.Members }
-func (g *Gang) Newest() *gang.Saved           { return g.rec.Newest() }
+func (g *Gang) Newest() *gang.Saved           { return copyOf(g.rec.Newest()) }
 func (g *Gang) NotBefore() time.Time          { return g.notBefore }
 func (g *Gang) OperatorHold() bool            { return g.rec.OperatorHold }
 func (g *Gang) Owed() bool                    { return g.rec.Owed }
@@ -154,7 +154,7 @@ func (g *Gang) Progress() gang.Progress       { return g.progress }
 func (g *Gang) Publication() Publication      { return g.publication }
 func (g *Gang) ReadyBy() time.Time            { return g.readyBy }
 func (g *Gang) Record() gang.Record           { return g.rec }
-func (g *Gang) Resumed() *gang.Saved          { return g.resumed }
+func (g *Gang) Resumed() *gang.Saved          { return copyOf(g.resumed) }
 func (g *Gang) RetainedUntil() int64          { return g.rec.RetainedUntil }
 func (g *Gang) RunBegan() time.Time           { return g.runBegan }
 func (g *Gang) RunMillis() int64              { return g.rec.RunMillis }
@@ -176,3 +176,10 @@ func (g *Gang) Times() gang.Times             { return g.rec.Times }
 func (g *Gang) Unlisted() int                 { return g.rec.Unlisted }
 func (g *Gang) Utilization() gang.Utilization { return g.rec.Utilization }
 func (g *Gang) Why() string                   { return g.rec.Why }
+
+func copyOf[T any](p *T) *T {
+	if p == nil {
+		return nil
+	}
+	return new(*p)
+}

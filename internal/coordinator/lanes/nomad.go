@@ -138,8 +138,8 @@ func (p *Pool) Preempted(l *Lane) (first bool) {
 	return first
 }
 
-// VariableOverdue reports, once per grace period, that a lane cannot start without its MissingVariable.
-func (p *Pool) VariableOverdue(l *Lane) bool {
+// TakeVariableTimeout reports, once per grace period, that a lane cannot start without its MissingVariable.
+func (p *Pool) TakeVariableTimeout(l *Lane) bool {
 	if l.missingVariable == "" || l.rec.State != gang.LaneOpening || l.rec.Allocation != "" || !p.step.Now().After(l.variableDeadline) {
 		return false
 	}
