@@ -238,6 +238,33 @@ func TestExecTaskStreamingNeedsASetup(t *testing.T) {
 	}
 }
 
+func TestExecTaskStreaming_PrintsWhyItFailed(t *testing.T) {
+	stream := startExec(deadline(t), t, false, nil)
+	if got, err := stream.Recv(); string(got.GetStderr().GetData()) != "not found in PATH\n" {
+		t.Errorf("got %v, %v; want the error on stderr", got, err)
+	}
+	if _, err := stream.Recv(); err == nil || errors.Is(err, io.EOF) {
+		t.Errorf("the stream ended with %v, want the error", err)
+	}
+}
+
+func TestExecTaskStreaming_WarnsOfDiscardedInput(t *testing.T) {
+	sent := make(chan struct{})
+	stream := startExec(deadline(t), t, false, func(context.Context, []string) plugin.ExecResult {
+		<-sent
+		return plugin.ExecResult{}
+	})
+	for range 32 { // twice gRPC's largest window, so the server must have read some
+		if err := stream.Send(&driverpb.ExecTaskStreamingRequest{Stdin: &driverpb.ExecTaskStreamingIOOperation{Data: make([]byte, 1<<20)}}); err != nil {
+			t.Error(err)
+		}
+	}
+	close(sent)
+	if got, err := stream.Recv(); !strings.Contains(string(got.GetStderr().GetData()), "discarded") {
+		t.Errorf("got %v, %v; want a warning", got, err)
+	}
+}
+
 func TestExecTaskStreaming_RefusesATerminal(t *testing.T) {
 	if _, err := startExec(deadline(t), t, true, nil).Recv(); err == nil || !strings.Contains(err.Error(), "-t=false") {
 		t.Errorf("got %v, want a refusal", err)
@@ -271,6 +298,9 @@ type execDriver struct {
 }
 
 func (d *execDriver) ExecTask(ctx context.Context, _ string, command []string, _ time.Duration) (plugin.ExecResult, error) {
+	if d.exec == nil {
+		return plugin.ExecResult{}, errors.New("not found in PATH")
+	}
 	return d.exec(ctx, command), nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -38,11 +39,24 @@ func (s *driverServer) ExecTaskStreaming(stream execServer) error {
 		return wireError(ctx, errors.New("execute in a task: the first message is not a setup"))
 	}
 	if setup.GetTty() {
-		return wireError(ctx, errors.New("the gang driver runs commands without a terminal: use nomad alloc exec -i=false -t=false"))
+		return wireError(ctx, errors.New("the gang driver has no terminal: use gangd exec, or nomad alloc exec -i=false -t=false"))
 	}
+	var gotInput atomic.Bool
+	go func() {
+		for in, err := stream.Recv(); err == nil; in, err = stream.Recv() {
+			if len(in.GetStdin().GetData()) > 0 {
+				gotInput.Store(true)
+			}
+		}
+	}()
 	result, err := s.plugin.ExecTask(ctx, setup.GetTaskId(), setup.GetCommand(), 0)
 	if err != nil {
+		// Nomad's CLI shows a long error only as "unexpected EOF".
+		_ = stream.Send(&driverpb.ExecTaskStreamingResponse{Stderr: &driverpb.ExecTaskStreamingIOOperation{Data: fmt.Appendln(nil, err)}})
 		return wireError(ctx, err)
+	}
+	if gotInput.Load() {
+		result.Stderr = append(result.Stderr, "the gang driver discarded the command's input: use gangd exec\n"...)
 	}
 	for _, message := range execToWire(result) {
 		if err := stream.Send(message); err != nil {
