@@ -11,7 +11,6 @@
 //   - launcher starts attempts, watchdog monitors them, and admitter accepts gangs.
 //   - stopper ends attempts and closes lanes, for Core, launcher and watchdog.
 //
-// No lower layer refers to Core, and each holds only the owners that it uses. Two owners
-// call upward through small interfaces: checkpoints ends a grace period through stopper,
-// and the queue has demand describe its gangs.
+// No lower layer refers to Core, and each holds only the owners that it uses. An owner calls
+// upward only through a small interface of its own, such as checkpoints.Stopper or lanes.Gangs.
 package coordinator

@@ -118,7 +118,7 @@ func (g *Gang) Matches(s *gang.Selection) bool { return s.Takes(&g.rec) && s.Tak
 func (g *Gang) Cursor(o gang.ListOrder, position int) gang.Cursor { return o.Cursor(&g.rec, position) }
 
 // The accessors below return the field of the same name in Gang or gang.Record, or call the record's
-// method. The specification and all slices are shared, and must not be modified.
+// method. The specification, all slices and the pointers in Record's result are shared, and must not be modified.
 
 func (g *Gang) Accepted() int64               { return g.rec.Accepted }
 func (g *Gang) Array() *gang.ArrayElement     { return copyOf(g.rec.Array) }
