@@ -65,6 +65,10 @@ func TestAGangFromAdmissionToArtifact(t *testing.T) {
 	if want := "red 2 " + l.uuids[2] + "," + l.uuids[4] + "\n"; err != nil || string(result.Stdout) != want || result.Exit.Code != 4 {
 		t.Errorf("exec: %q, %+v, %v; want %q", result.Stdout, result.Exit, err, want)
 	}
+	result, err = l.driver.ExecTask(context.Background(), c.ID, []string{"head", "-c", "2000000", "/dev/zero"}, 0)
+	if err != nil || !strings.Contains(string(result.Stderr), "only the first") {
+		t.Errorf("exec truncated its output to %d bytes without a warning: %v", len(result.Stdout), err)
+	}
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{Reason: "idle for long"}}})
 	l.await("closed", isClosed)
 	if exit := l.wait(c.ID); exit.Code != 0 || exit.Message != "" {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -41,22 +42,15 @@ func (s *driverServer) ExecTaskStreaming(stream execServer) error {
 	if setup.GetTty() {
 		return wireError(ctx, errors.New("the gang driver has no terminal: use gangd exec, or nomad alloc exec -i=false -t=false"))
 	}
-	var gotInput atomic.Bool
-	go func() {
-		for in, err := stream.Recv(); err == nil; in, err = stream.Recv() {
-			if len(in.GetStdin().GetData()) > 0 {
-				gotInput.Store(true)
-			}
-		}
-	}()
+	hadInput := discardInput(stream)
 	result, err := s.plugin.ExecTask(ctx, setup.GetTaskId(), setup.GetCommand(), 0)
 	if err != nil {
 		// Nomad's CLI shows a long error only as "unexpected EOF".
 		_ = stream.Send(&driverpb.ExecTaskStreamingResponse{Stderr: &driverpb.ExecTaskStreamingIOOperation{Data: fmt.Appendln(nil, err)}})
 		return wireError(ctx, err)
 	}
-	if gotInput.Load() {
-		result.Stderr = append(result.Stderr, "the gang driver discarded the command's input: use gangd exec\n"...)
+	if hadInput() {
+		result.Stderr = append(result.Stderr, "\nthe gang driver discarded the command's input: use gangd exec\n"...)
 	}
 	for _, message := range execToWire(result) {
 		if err := stream.Send(message); err != nil {
@@ -64,6 +58,26 @@ func (s *driverServer) ExecTaskStreaming(stream execServer) error {
 		}
 	}
 	return nil
+}
+
+// discardInput drains stdin. The function that it returns reports whether there was any. That waits up to
+// a second for the end of the input, because a command can exit before its input arrives.
+func discardInput(stream execServer) func() bool {
+	var seen atomic.Bool
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		for in, err := stream.Recv(); err == nil && !in.GetStdin().GetClose(); in, err = stream.Recv() {
+			seen.CompareAndSwap(false, len(in.GetStdin().GetData()) > 0)
+		}
+	}()
+	return func() bool {
+		select {
+		case <-ended:
+		case <-time.After(time.Second):
+		}
+		return seen.Load()
+	}
 }
 
 func execToWire(result ExecResult) (messages []*driverpb.ExecTaskStreamingResponse) {

@@ -220,6 +220,9 @@ func (r *ranks) exec(ctx context.Context, command process.Command, timeout time.
 	}
 	files.finish()
 	output.Wait()
+	if max(len(result.Stdout), len(result.Stderr)) == lane.MaxExecOutput {
+		result.Stderr = fmt.Appendf(result.Stderr, "\nthe gang driver keeps only the first %d bytes of output: use gangd exec\n", lane.MaxExecOutput)
+	}
 	result.Code, result.Signal = child.Exit().Code, int(child.Exit().Signal)
 	return &result, nil
 }
