@@ -69,10 +69,21 @@ func (c *testCluster) submitTraining(template string, gpus int, tier, attributes
 		if c.t.Failed() {
 			explanation, _ := c.tryRun("gangd", "explain", string(id))
 			c.t.Log(explanation)
+			c.logFailedAttempts(id)
 		}
 		c.post("/v1/gangs/"+string(id)+"/cancel", "")
 	})
 	return id
+}
+
+// logFailedAttempts prints, for each failed attempt, the last output of the rank that failed first.
+func (c *testCluster) logFailedAttempts(id gang.ID) {
+	for _, attempt := range c.status(id).Attempts {
+		if attempt.Failure != "" {
+			output, _ := c.tryRun("gangd", "logs", "-failure", "-attempt", fmt.Sprint(attempt.N), string(id))
+			c.t.Logf("%s failed in attempt %d:\n%s", id, attempt.N, output)
+		}
+	}
 }
 
 // await polls slowly, to leave the CPU to the programs.
