@@ -7,6 +7,7 @@ import argparse
 import os
 import shutil
 import signal
+import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -134,6 +135,11 @@ def main() -> None:
     dist.init_process_group("nccl" if device.type == "cuda" else "gloo")
     train(args, signals, device)
     dist.barrier()
+    if device.type == "cpu":
+        # Skip interpreter shutdown, including atexit handlers: a Gloo thread that frees a tensor
+        # during it aborts the process. destroy_process_group does not reliably stop those threads.
+        sys.stdout.flush()
+        os._exit(0)
     dist.destroy_process_group()
 
 

@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import sys
 from pathlib import Path
 
 import lightning as L
@@ -52,3 +53,8 @@ def main() -> None:
 
 if __name__ == "__main__":
     main()
+    if not torch.cuda.is_available():
+        # Skip interpreter shutdown, including atexit handlers: a Gloo thread that frees a tensor
+        # during it aborts the process. destroy_process_group does not reliably stop those threads.
+        sys.stdout.flush()
+        os._exit(0)

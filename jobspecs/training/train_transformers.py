@@ -5,6 +5,7 @@ The model overfits its few examples, so the best checkpoint is an early one.
 
 import argparse
 import os
+import sys
 
 import torch
 from transformers import GPT2Config, GPT2LMHeadModel, Trainer, TrainingArguments, set_seed
@@ -52,3 +53,8 @@ def main() -> None:
 
 if __name__ == "__main__":
     main()
+    if not torch.cuda.is_available():
+        # Skip interpreter shutdown, including atexit handlers: a Gloo thread that frees a tensor
+        # during it aborts the process. destroy_process_group does not reliably stop those threads.
+        sys.stdout.flush()
+        os._exit(0)

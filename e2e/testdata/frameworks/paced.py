@@ -15,7 +15,7 @@ import sys
 # The step after which each attempt pauses. The last attempt runs to its end.
 PAUSES = {1: 45, 2: 65}
 
-# Collections during imports and at exit would take a third of a short run's CPU time.
+# Collections during imports would take much of a short run's CPU time.
 gc.disable()
 # Rounding depends on the number of threads.
 os.environ["OMP_NUM_THREADS"] = "1"
@@ -44,7 +44,6 @@ def run(argv, attempt, pause, log):
     register_optimizer_step_post_hook(after_step)
     sys.argv = argv
     runpy.run_path(argv[0], run_name="__main__")
-    gc.freeze()
 
 
 if __name__ == "__main__":

@@ -21,11 +21,15 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    status = 0
     try:
         main()
-    except ValueError as error:
-        # A slow shutdown, in which the peers lose their connection and exit first.
+    except Exception as error:
+        status = 1
         sys.excepthook(type(error), error, error.__traceback__)
-        dist.destroy_process_group()
-        time.sleep(20)
-        sys.exit(1)
+        if isinstance(error, ValueError):
+            # A slow shutdown, in which the peers lose their connection and exit first.
+            dist.destroy_process_group()
+            time.sleep(20)
+    sys.stdout.flush()
+    os._exit(status)  # Gloo's threads can abort the process during interpreter shutdown
