@@ -308,6 +308,7 @@ func (t *term) begin(records []recovery.KV) {
 	t.w.must(t.tape.begin(t.core))
 	t.writer.hand(msg.Effects{Batches: repairs})
 	t.observe(found)
+	t.step() // as in the real loop, no tick precedes the records
 	t.w.nomad.watch(t)
 	for _, in := range t.early {
 		t.observe(in)
