@@ -195,6 +195,9 @@ func TestExecTaskStreaming(t *testing.T) {
 	stream := startExec(deadline(t), t, false, func(_ context.Context, command []string) plugin.ExecResult {
 		return plugin.ExecResult{Stdout: []byte(large), Stderr: []byte(command[0]), Exit: plugin.ExitResult{Code: 5}}
 	})
+	if err := stream.Send(&driverpb.ExecTaskStreamingRequest{Stdin: &driverpb.ExecTaskStreamingIOOperation{Close: true}}); err != nil {
+		t.Error(err)
+	}
 	var stdout, stderr []byte
 	var closed []string
 	for {
@@ -259,7 +262,17 @@ func TestExecTaskStreaming_WarnsOfDiscardedInput(t *testing.T) {
 			t.Error(err)
 		}
 	}
+	if err := stream.Send(&driverpb.ExecTaskStreamingRequest{Stdin: &driverpb.ExecTaskStreamingIOOperation{Close: true}}); err != nil {
+		t.Error(err)
+	}
 	close(sent)
+	if got, err := stream.Recv(); !strings.Contains(string(got.GetStderr().GetData()), "discarded") {
+		t.Errorf("got %v, %v; want a warning", got, err)
+	}
+}
+
+func TestExecTaskStreaming_WarnsIfInputIsStillOpen(t *testing.T) {
+	stream := startExec(deadline(t), t, false, func(context.Context, []string) plugin.ExecResult { return plugin.ExecResult{} })
 	if got, err := stream.Recv(); !strings.Contains(string(got.GetStderr().GetData()), "discarded") {
 		t.Errorf("got %v, %v; want a warning", got, err)
 	}

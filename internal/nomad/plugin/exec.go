@@ -50,7 +50,7 @@ func (s *driverServer) ExecTaskStreaming(stream execServer) error {
 		return wireError(ctx, err)
 	}
 	if hadInput() {
-		result.Stderr = append(result.Stderr, "\nthe gang driver discarded the command's input: use gangd exec\n"...)
+		result.Stderr = append(result.Stderr, "\nthe gang driver discarded any input: use gangd exec, or -i=false\n"...)
 	}
 	for _, message := range execToWire(result) {
 		if err := stream.Send(message); err != nil {
@@ -74,9 +74,10 @@ func discardInput(stream execServer) func() bool {
 	return func() bool {
 		select {
 		case <-ended:
+			return seen.Load()
 		case <-time.After(time.Second):
+			return true // input may still come
 		}
-		return seen.Load()
 	}
 }
 
