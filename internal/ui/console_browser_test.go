@@ -127,7 +127,10 @@ func TestConsole(t *testing.T) {
 	step("no-samples", 0, uitest.Click("main", "Utilization"), uitest.Shows(".legend", "no sample 480"))
 	step("by-tenant", 0, uitest.Click("main .card header", "Tenant"), uitest.Shows(".legend", "other tenants 80"))
 	step("zoom", 0, uitest.Click(".map", "spine s1"), uitest.Shows(".legend", "other tenants 40"))
-	step("click", 0, uitest.Type("canvas", kb.PageUp+kb.PageDown), uitest.Shows(".tooltip", "node-76"), uitest.ClickAt(".cursor"), uitest.Until(`location.pathname.endsWith("/gangs/gang-76")`))
+	step("keys", 0, uitest.Type("canvas", kb.PageUp+kb.PageDown), uitest.Shows(".tooltip", "node-76"))
+	step("refocus", 0, uitest.Until(`["focus", "blur", "focus"].every((type) => document.querySelector("canvas").dispatchEvent(new Event(type)))`),
+		uitest.Shows(".tooltip", "node-76"))
+	step("click", 0, uitest.ClickAt(".cursor"), uitest.Until(`location.pathname.endsWith("/gangs/gang-76")`))
 	step("paging", 0, uitest.Click("nav", "Nodes"), uitest.Click("main", "Next"), uitest.Shows("tbody tr:first-child", "node-50"))
 	step("node-parking", 0, uitest.Click("tbody", "node-50"), uitest.Shows("[data-key=Parking]", "128 GiB of 512 GiB"), uitest.Shows("[data-key=Parking]", "mochi loading"))
 	step("organizations", 0, uitest.Click("nav", "Shares"), uitest.Shows("[data-key=Organizations]", "320"), uitest.Shows("[data-key=film]", "studio"))

@@ -48,8 +48,16 @@ export class GPUMap {
   constructor() {
     const canvas = this.#canvas;
     canvas.onpointermove = (event) => this.#point(event);
-    canvas.onpointerleave = canvas.onblur = () => this.#select(-1, 0);
-    canvas.onfocus = () => canvas.matches(":focus-visible") && this.#select(0, 0);
+    canvas.onpointerleave = () => this.#select(-1, 0);
+    // The window's focus also causes these events, so they keep the user's position.
+    let resume = { box: 0, gpu: 0 };
+    canvas.onblur = () => {
+      if (this.#selected.box >= 0) resume = this.#selected;
+      this.#select(-1, 0);
+    };
+    canvas.onfocus = () => {
+      if (this.#selected.box < 0 && canvas.matches(":focus-visible")) this.#select(Math.min(resume.box, this.#layout.boxes.length - 1), resume.gpu);
+    };
     canvas.onkeydown = (event) => this.#press(event);
     canvas.onclick = (event) => {
       this.#point(event);
