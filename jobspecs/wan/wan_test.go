@@ -4,6 +4,7 @@ package wan
 
 import (
 	"bytes"
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -376,7 +377,7 @@ func TestMessagesThatAreNone(t *testing.T) {
 			if _, err := conn.Write([]byte(c.line)); err != nil {
 				t.Fatal(err)
 			}
-			if err := conn.(*net.UnixConn).CloseWrite(); err != nil {
+			if err := conn.(*net.UnixConn).CloseWrite(); err != nil && !errors.Is(err, net.ErrClosed) { // the runner may have hung up already
 				t.Fatal(err)
 			}
 			l.await(c.says)
