@@ -107,19 +107,6 @@ func parseStat(pid int, content string) (Stat, error) {
 
 func ticks(n uint64) time.Duration { return time.Duration(n) * time.Second / ticksPerSecond }
 
-// Handles reports whether a process has a handler for a signal, which would else end
-// it or be ignored.
-func Handles(pid int, signal syscall.Signal) bool {
-	content, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
-	if err != nil {
-		return false // it is gone
-	}
-	_, rest, _ := strings.Cut(string(content), "\nSigCgt:")
-	mask, _, _ := strings.Cut(rest, "\n")
-	caught, err := strconv.ParseUint(strings.TrimSpace(mask), 16, 64)
-	return err == nil && caught&(1<<(signal-1)) != 0
-}
-
 // Descendants returns the living processes below a process, zombies excepted.
 func Descendants(root int) ([]Stat, error) {
 	pids, err := list()

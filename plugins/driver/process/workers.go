@@ -1,16 +1,16 @@
 package process
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-// ErrUnhandled is wrapped if a signal would kill a worker, or be ignored by it.
+// ErrUnhandled is wrapped if a signal might kill a worker, or be ignored by it.
 var ErrUnhandled = errors.New("none of its processes handles")
 
 // identity is what a launcher sets differently for each worker. Shells and
@@ -19,9 +19,8 @@ type identity struct{ localRank, world, errorFile string }
 
 // identityOf returns inherited if the process has overwritten or cleared its environment.
 func identityOf(pid int, inherited identity) identity {
-	environ, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 	var id identity
-	for variable := range strings.SplitSeq(string(environ), "\x00") {
+	for variable := range strings.SplitSeq(procFile(pid, "environ"), "\x00") {
 		switch name, value, _ := strings.Cut(variable, "="); name {
 		case "LOCAL_RANK":
 			id.localRank = value
@@ -37,16 +36,23 @@ func identityOf(pid int, inherited identity) identity {
 	return id
 }
 
-// isDataLoader recognizes PyTorch's DataLoader processes, which catch SIGTERM only to exit.
-func isDataLoader(pid int) bool {
-	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
-	return string(name) == "pt_data_worker\n"
+// Workers returns the processes, root or below, that should receive a default checkpoint
+// signal: for each worker, the topmost ones that handle it on purpose. Launchers such as
+// torchrun are skipped, because they answer a signal by tearing down their workers.
+func Workers(root int, signal syscall.Signal) ([]Ref, error) {
+	return findWorkers(root, signal, deliberate)
 }
 
-// Workers returns the processes, root or below, that should receive a checkpoint
-// signal: for each worker, the topmost ones that handle it. Launchers such as torchrun
-// are skipped, because they answer a signal by tearing down their workers.
-func Workers(root int, signal syscall.Signal) ([]Ref, error) {
+// WorkersForExplicitSignal is Workers for a signal that the user chose. If Workers fails, it
+// also accepts handlers whose purpose is unknown, such as those of Go programs.
+func WorkersForExplicitSignal(root int, signal syscall.Signal) ([]Ref, error) {
+	if workers, err := Workers(root, signal); !errors.Is(err, ErrUnhandled) {
+		return workers, err
+	}
+	return findWorkers(root, signal, doubtful)
+}
+
+func findWorkers(root int, signal syscall.Signal, required confidence) ([]Ref, error) {
 	top, err := Read(root)
 	if err != nil {
 		return nil, err
@@ -55,41 +61,60 @@ func Workers(root int, signal syscall.Signal) ([]Ref, error) {
 	if err != nil {
 		return nil, err
 	}
-	handlers, own := handlersByIdentity(append([]Stat{top}, below...), signal)
+	workers, own := workersByIdentity(append([]Stat{top}, below...), signal, required)
 	launcher := false
-	for id := range handlers {
+	for id := range workers {
 		// Lightning's first process starts the other workers and remains worker 0.
 		launcher = launcher || id != own && (id.errorFile != own.errorFile || id.localRank == own.localRank)
 	}
 	if launcher {
-		delete(handlers, own)
+		delete(workers, own)
 	}
-	var workers []Ref
-	for _, refs := range handlers {
-		if len(refs) == 0 {
+	var handlers []Ref
+	for _, w := range workers {
+		switch {
+		case len(w.handlers) > 0:
+			handlers = append(handlers, w.handlers...)
+		case w.doubt != "":
+			return nil, fmt.Errorf("%w %s for certain: %s; set the checkpoint signal explicitly to send it anyway",
+				ErrUnhandled, unix.SignalName(signal), w.doubt)
+		default:
 			return nil, fmt.Errorf("%w %s", ErrUnhandled, unix.SignalName(signal))
 		}
-		workers = append(workers, refs...)
 	}
-	return workers, nil
+	return handlers, nil
 }
 
-// handlersByIdentity groups a tree, listed parents first, and returns the identity of its root.
-func handlersByIdentity(tree []Stat, signal syscall.Signal) (map[identity][]Ref, identity) {
-	handlers := make(map[identity][]Ref)
+// worker describes the processes that share an identity.
+type worker struct {
+	handlers []Ref
+	doubt    string // why the first doubtful handler is doubtful
+}
+
+// workersByIdentity groups a tree, listed parents first, and returns the identity of its root.
+func workersByIdentity(tree []Stat, signal syscall.Signal, required confidence) (map[identity]worker, identity) {
+	workers := make(map[identity]worker)
 	ids, covered := make(map[int]identity), make(map[int]bool)
 	for _, p := range tree {
 		parent := ids[p.Parent]
 		id := identityOf(p.PID, parent)
-		if covered[p.Parent] && id != parent && id.errorFile == parent.errorFile && !Handles(p.PID, signal) {
+		if covered[p.Parent] && id != parent && id.errorFile == parent.errorFile && handlerOf(p.PID, signal).confidence < required {
 			id = parent // a subprocess of a worker that has changed its own environment
 		}
 		ids[p.PID], covered[p.PID] = id, covered[p.Parent] && id == parent
-		refs := handlers[id]
-		if !covered[p.PID] && Handles(p.PID, signal) && !isDataLoader(p.PID) {
-			covered[p.PID], refs = true, append(refs, Ref{PID: p.PID, Started: p.Started})
+		if covered[p.PID] {
+			continue
 		}
-		handlers[id] = refs
+		w, h := workers[id], handlerOf(p.PID, signal)
+		if isMPILauncher(p.PID) {
+			// Only the launcher reaches other nodes. A collective save by the local ranks would hang.
+			h, covered[p.PID] = mpiHandler(p.PID, tree, signal), true
+		}
+		if h.confidence >= required {
+			covered[p.PID], w.handlers = true, append(w.handlers, Ref{PID: p.PID, Started: p.Started})
+		}
+		w.doubt = cmp.Or(w.doubt, h.doubt)
+		workers[id] = w
 	}
-	return handlers, ids[tree[0].PID]
+	return workers, ids[tree[0].PID]
 }

@@ -1,0 +1,117 @@
+package process
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// confidence is the strength of the evidence that a program's author asked for a signal.
+type confidence int
+
+const (
+	unhandled confidence = iota
+	doubtful
+	deliberate
+)
+
+type handler struct {
+	confidence confidence
+	doubt      string // the reason, if doubtful
+}
+
+// utilities catch signals to forward them, to exit or to print statistics, but never to save.
+var utilities = []string{"dd", "dumb-init", "make", "rsync", "sudo", "timeout", "uv", "xargs"}
+
+// handlerOf classifies a process's handler for a signal. Bash's trap table is exact. For other
+// programs, a caught signal is evidence only if they catch signals selectively.
+func handlerOf(pid int, signal syscall.Signal) handler {
+	caught, name := caughtSignals(pid), executableName(pid)
+	switch {
+	case !caught.has(signal) || slices.Contains(utilities, name) || isDataLoader(pid):
+		return handler{}
+	case name == "node": // by default SIGUSR1 opens its debugger port, and SIGTERM ends it
+		return handler{doubtful, "Node.js catches it even if the program has no handler"}
+	}
+	switch trapped, err := bashTraps(pid, signal); {
+	case err == nil && !trapped:
+		return handler{}
+	case err != nil && caught.indiscriminate():
+		return handler{doubtful, fmt.Sprintf("%q catches signals indiscriminately (%v)", name, err)}
+	}
+	return handler{confidence: deliberate}
+}
+
+// isDataLoader recognizes PyTorch's DataLoader processes, which catch SIGTERM only to exit.
+func isDataLoader(pid int) bool { return procFile(pid, "comm") == "pt_data_worker\n" }
+
+func isMPILauncher(pid int) bool {
+	return slices.Contains([]string{"prte", "prterun", "orterun", "mpiexec.hydra"}, executableName(pid))
+}
+
+// mpiHandler judges an MPI launcher by its local ranks. Open MPI forwards SIGUSR1 and SIGUSR2
+// to each rank's whole process group, and aborts the job on the other checkpoint signals.
+func mpiHandler(launcher int, tree []Stat, signal syscall.Signal) handler {
+	if !caughtSignals(launcher).has(signal) {
+		return handler{}
+	}
+	safe, ranks := signal == syscall.SIGUSR1 || signal == syscall.SIGUSR2, make(map[int]bool)
+	for _, p := range tree {
+		if p.Parent == launcher && strings.Contains(procFile(p.PID, "environ"), "OMPI_COMM_WORLD_RANK=") {
+			ranks[p.PID] = true
+		}
+		if group, _ := syscall.Getpgid(p.PID); ranks[p.PID] {
+			safe = safe && handlerOf(p.PID, signal).confidence == deliberate
+		} else if ranks[group] { // it only has to survive
+			safe = safe && (handlerOf(p.PID, signal).confidence == deliberate || isDataLoader(p.PID) && caughtSignals(p.PID).has(signal))
+		}
+	}
+	if !safe || len(ranks) == 0 {
+		return handler{doubtful, "mpirun might abort the job, or forward it to a process without a handler"}
+	}
+	return handler{confidence: deliberate}
+}
+
+type signalSet uint64
+
+func (s signalSet) has(signal syscall.Signal) bool { return s&(1<<(signal-1)) != 0 }
+
+// indiscriminate reports whether the set has signals that a training program has no use for.
+// Whatever catches every fatal signal has SIGVTALRM: Go's runtime, and bash or ksh with an
+// EXIT trap. Wrappers that forward signals have both SIGQUIT and SIGALRM.
+func (s signalSet) indiscriminate() bool {
+	return s.has(syscall.SIGVTALRM) || s.has(syscall.SIGQUIT) && s.has(syscall.SIGALRM)
+}
+
+// caughtSignals returns the empty set if the process is gone.
+func caughtSignals(pid int) signalSet {
+	_, rest, _ := strings.Cut(procFile(pid, "status"), "\nSigCgt:")
+	mask, _, _ := strings.Cut(rest, "\n")
+	caught, _ := strconv.ParseUint(strings.TrimSpace(mask), 16, 64)
+	return signalSet(caught)
+}
+
+// executableName differs from comm in that a script's name or a process title does not change it.
+func executableName(pid int) string {
+	path, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
+	return strings.TrimSuffix(filepath.Base(path), " (deleted)")
+}
+
+// maxProcFile exceeds the largest environment that execve accepts.
+const maxProcFile = 8 << 20
+
+// procFile returns a file in /proc/PID, or "" if it is unreadable.
+func procFile(pid int, name string) string {
+	f, err := os.Open(fmt.Sprintf("/proc/%d/%s", pid, name))
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	content, _ := io.ReadAll(io.LimitReader(f, maxProcFile))
+	return string(content)
+}
