@@ -37,6 +37,10 @@ func TestFrameworks(t *testing.T) {
 	cases.start("default layout", trainingCase.keepsItsDirectory)
 	cases.start("merged layout", trainingCase.mergesDirectories)
 	cases.start("shared file system", trainingCase.usesSharedFileSystem)
+	if !*everything { // whose examples need these GPUs
+		cases.start("between two files", interruptsASave("torn", "put model", "done-{rank}.pt", gang.Declared))
+		cases.start("a node lags", interruptsASave("lags", "[ $RANK = 1 ] || { put model; put optim; put done; }", "", gang.Inferred))
+	}
 	for range pauseSteps {
 		cases.preempt(func() { nodes.preemptAndSwap(c) })
 	}

@@ -90,6 +90,7 @@ type Checkpoint struct {
 	Settle     time.Duration `json:"settle_ns,omitempty" jsonschema:"How long files must be unchanged to count as complete"`
 	Layout     string        `json:"layout,omitempty" jsonschema:"Which ranks share a directory"`
 	Keep       string        `json:"keep,omitempty" jsonschema:"Which saves a checkpoint contains"`
+	Marker     string        `json:"marker,omitempty" jsonschema:"Name or pattern of the file that the program writes last in each save"`
 }
 
 // HangTimeouts bound how long a runner may report no progress. Zero means the default.

@@ -90,6 +90,7 @@ type CheckpointRequest struct {
 	Settle     Duration `json:"settle,omitempty" jsonschema:"How long files must be unchanged to count as complete; 10ms to 1m"`
 	Layout     string   `json:"layout,omitempty" jsonschema:"Which ranks share a directory: merged, auto, per_rank or shared"`
 	Keep       string   `json:"keep,omitempty" jsonschema:"Which saves a checkpoint contains: all or newest"`
+	Marker     string   `json:"marker,omitempty" jsonschema:"Name or pattern of the file that the program writes last in each save"`
 }
 
 // Duration is a time.Duration that is encoded as a string, such as "1h30m".

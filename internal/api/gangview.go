@@ -149,7 +149,7 @@ func sizeView(s gang.Size) client.Size { return client.Size{GPUs: s.GPUs, Run: s
 func checkpointView(c gang.Checkpoint) client.Checkpoint {
 	return client.Checkpoint{
 		Every: c.Every, Cost: c.Cost, Restore: c.Restore, StallTimeout: c.StallTimeout, Retain: c.Retain, ResumeFrom: string(c.ResumeFrom),
-		Signal: c.Signal, StopSignal: c.StopSignal, Settle: c.Settle, Layout: c.Layout, Keep: c.Keep,
+		Signal: c.Signal, StopSignal: c.StopSignal, Settle: c.Settle, Layout: c.Layout, Keep: c.Keep, Marker: c.Marker,
 	}
 }
 
@@ -173,7 +173,8 @@ func timesView(t gang.Times) client.Times {
 
 func savedView(s gang.Saved) client.SavedCheckpoint {
 	return client.SavedCheckpoint{
-		Attempt: s.Attempt, Step: s.Step, Steps: s.Steps, RunMillis: s.RunMillis, At: s.At, GPUs: s.GPUs,
+		Evidence: string(s.Evidence),
+		Attempt:  s.Attempt, Step: s.Step, Steps: s.Steps, RunMillis: s.RunMillis, At: s.At, GPUs: s.GPUs,
 		FromGang: string(s.FromGang), FromAttempt: s.FromAttempt,
 	}
 }

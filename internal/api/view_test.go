@@ -15,6 +15,7 @@ import (
 // omitted lists the stored fields that the API deliberately does not serve, as
 // "package.Type.Field", with the reason.
 var omitted = map[string]string{
+	"gang.Record.FatalSignals":   "the attempt's reason says it",
 	"gang.Saved.FileLists":       "storage format",
 	"gang.Saved.Trees":           "storage format",
 	"gang.Saved.Unrequested":     "only shortens the next stop",
@@ -155,7 +156,7 @@ func fullRequest() client.GangRequest {
 		StartTimeout: minute, StepTimeout: minute, FinishTimeout: minute,
 		Elastic:    map[string]client.Duration{"8": 2 * minute, "16": minute},
 		Topology:   client.Topology{Require: "spine", Prefer: "leaf", Segment: 2},
-		Checkpoint: &client.CheckpointRequest{Every: 10 * minute, Cost: minute, Restore: minute, StallTimeout: minute, Retain: new(minute), ResumeFrom: "sea-3o0im9bc", Signal: "SIGUSR2", StopSignal: "none", Settle: client.Duration(time.Second), Layout: "merged", Keep: "newest"},
+		Checkpoint: &client.CheckpointRequest{Every: 10 * minute, Cost: minute, Restore: minute, StallTimeout: minute, Retain: new(minute), ResumeFrom: "sea-3o0im9bc", Marker: "done", Signal: "SIGUSR2", StopSignal: "none", Settle: client.Duration(time.Second), Layout: "merged", Keep: "newest"},
 		Params:     map[string]any{"prompt": "a ${literal} boat"},
 		Labels:     map[string]string{"project": "search"},
 		Nodes:      []string{"gpu-1"},

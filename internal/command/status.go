@@ -214,6 +214,9 @@ func (t *terminal) savedText(g client.Gang) string {
 		return ""
 	}
 	ago := duration(max(0, t.now().Sub(millis(s.At)))) + " ago"
+	if s.Evidence != "" {
+		ago += " (" + s.Evidence + ")"
+	}
 	if s.Steps == 0 { // a program that saves on a signal tells no steps
 		return ago
 	}

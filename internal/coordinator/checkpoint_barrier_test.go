@@ -20,7 +20,7 @@ type barrierWorld struct {
 
 func startMuteGang(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 	w := &barrierWorld{world: ready(t, 45, 2, 1)}
-	w.mute, w.runSteps = true, 1_000_000
+	w.mute, w.runSteps, w.lacking = true, 1_000_000, gang.CapabilitySaveNumbers // TestWholeSaves has keepers with it
 	w.onSave = func(k *simKeeper, a msg.SaveRun) {
 		if w.members[k.first/8], w.order = k, a; a.Collect {
 			w.storesShards(k, a.Step)
@@ -112,10 +112,46 @@ func TestMaxRunWaitsBrieflyForALastCheckpoint(t *testing.T) {
 	for _, written := range []bool{true, false} {
 		w := newBarrierWorld(t, time.Hour, 5*time.Second)
 		w.status(0, msg.KeeperSaveStatus{Written: written})
-		w.status(1, msg.KeeperSaveStatus{Linger: time.Minute})
+		w.status(1, msg.KeeperSaveStatus{Linger: 10 * time.Second, Signalled: true})
 		w.runFor(2 * maxRunGrace)
 		if rec := w.entry().Record(); rec.State != gang.Failed || (len(rec.Saved) == 1) != written || !w.order.Urgent {
 			t.Errorf("written=%t: %s with %v after %+v", written, rec.State, rec.Saved, w.order)
+		}
+	}
+}
+
+func TestPreemption_DoesNotShortenTheWaitOfAnOlderKeeper(t *testing.T) {
+	w := newPassiveWorld(t, func(*gang.Spec) {})
+	w.savesOnItsOwn(0)
+	w.stopAndAnswer(msg.KeeperSaveStatus{Written: true, Linger: 10 * time.Second}, noHandler)
+	g := w.entry()
+	w.until(2, "the stop", func() bool { return g.State() != gang.Running })
+	if len(g.Saved()) != 1 || !mentions(g.CheckpointError(), "more files") {
+		t.Errorf("checkpoints %v: %q", g.Saved(), g.CheckpointError())
+	}
+}
+
+func TestFatalSignal_SpendsNoRetryAndIsNotSentAgain(t *testing.T) {
+	const signal = 10
+	for _, order := range []string{"killed exited", "killed peer", "peer killed", "killed saved"} {
+		w := newBarrierWorld(t, 10*time.Second, 0)
+		g, first, second := w.entry(), w.members[0], w.members[1]
+		for event := range strings.FieldsSeq(order) {
+			switch event {
+			case "killed":
+				w.tell(msg.KeeperInterrupted{Keeper: first.id(), Run: first.run, Signal: signal, Message: "rank 0 was killed"})
+			case "peer":
+				w.tell(msg.KeeperError{Keeper: second.id(), Run: second.run, Class: "exit", Retryable: true})
+			default:
+				for member := range w.members {
+					w.status(member, msg.KeeperSaveStatus{Signalled: true, Exited: true, Written: event == "saved"})
+				}
+			}
+		}
+		w.until(1, "the next attempt's first order", func() bool { return w.order.Run.Attempt == 2 })
+		withheld, why := order != "killed saved", g.Attempts()[0].Why
+		if g.Failures() != 0 || (w.order.WithheldSignals == 1<<signal) != withheld || mentions(why, "does not handle") != withheld {
+			t.Errorf("%s: %d failures, withheld %b: %s", order, g.Failures(), w.order.WithheldSignals, why)
 		}
 	}
 }

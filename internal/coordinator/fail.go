@@ -18,6 +18,9 @@ import (
 // failure was observed, and may be nil. Whether retries are exhausted is decided once the
 // processes are gone, because later reports can still correct the cause.
 func (st *stopper) Fail(g *gangs.Gang, kind failure.Kind, why string, of *lanes.Lane) {
+	if mayBeSymptom(kind) && st.checkpoints.RestartKilled(g) {
+		return
+	}
 	kind, why, of = st.rootCause(g, kind, why, of)
 	kind, why = st.reclaims.Reclassify(g, kind, why)
 	next, target := st.queue.Fail(g, kind, why, of, st.checkpoints.StartupStep(g))

@@ -205,7 +205,7 @@ func (w *world) reconnect(k *simKeeper) {
 }
 
 func (w *world) capabilities() gang.Capabilities {
-	return slices.DeleteFunc(gang.KeeperCapabilities(), func(c gang.Capability) bool { return c == gang.CapabilityAutonomy && !w.autonomous })
+	return slices.DeleteFunc(gang.KeeperCapabilities(), func(c gang.Capability) bool { return c == w.lacking || c == gang.CapabilityAutonomy && !w.autonomous })
 }
 
 // downgrade readmits a lane's keeper with only the given capabilities.

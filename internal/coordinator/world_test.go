@@ -83,6 +83,8 @@ type world struct {
 	autonomous, writesVolume bool
 	// mute: runners tell of no steps.
 	mute bool
+	// lacking is a capability that no keeper has.
+	lacking gang.Capability
 	// onSave, if set, answers SaveRun in place of the keeper model.
 	onSave func(*simKeeper, msg.SaveRun)
 	// runSteps is how many steps a run has.

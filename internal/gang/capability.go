@@ -39,6 +39,8 @@ const (
 	// CapabilityPromptYield means that the keeper applies a Yield's time limit, and keeps its lane
 	// after an error that all ranks survive.
 	CapabilityPromptYield Capability = "prompt_yield"
+	// CapabilitySaveNumbers means that the keeper numbers its program's saves, and applies a checkpoint marker.
+	CapabilitySaveNumbers Capability = "save_numbers"
 )
 
 // Capabilities is a set of capabilities.
@@ -61,6 +63,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityGPUsNotFree,
 		CapabilityExec,
 		CapabilityPromptYield,
+		CapabilitySaveNumbers,
 	}
 }
 
@@ -87,6 +90,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	}
 	if s.CheckpointOptions() != (CheckpointOptions{}) {
 		required = append(required, CapabilityCheckpointTrees)
+	}
+	if s.CheckpointOptions().Marker != "" {
+		required = append(required, CapabilitySaveNumbers)
 	}
 	if s.RunAs != "" || len(s.SecretNames()) > 0 { // earlier keepers put the environment into a launcher's arguments
 		required = append(required, CapabilityRunAs)

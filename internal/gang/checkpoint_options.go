@@ -1,6 +1,12 @@
 package gang
 
-import "time"
+import (
+	"errors"
+	"path"
+	"slices"
+	"strings"
+	"time"
+)
 
 // CheckpointLayout says which ranks share a checkpoint directory, and which files each gets back.
 type CheckpointLayout string
@@ -43,6 +49,21 @@ type CheckpointOptions struct {
 	Settle     time.Duration `json:"settle_ns,omitempty"`
 	Layout     string        `json:"layout,omitempty"`
 	Keep       string        `json:"keep,omitempty"`
+	Marker     string        `json:"marker,omitempty"`
+}
+
+// MarkerRule describes a valid marker.
+const MarkerRule = "must be a file name or pattern within GANGD_CHECKPOINT_DIR that does not end in .tmp, .partial, .lock or .log"
+
+// ParseMarker checks MarkerRule.
+func ParseMarker(marker string) (string, error) {
+	const maxBytes = 255
+	_, err := path.Match(marker, "")
+	if err != nil || marker == "" || len(marker) > maxBytes || path.Clean("/"+marker) != "/"+marker || strings.Contains(marker, "$") ||
+		slices.Contains([]string{".tmp", ".partial", ".lock", ".log"}, path.Ext(marker)) {
+		return "", errors.New(MarkerRule)
+	}
+	return marker, nil
 }
 
 // CheckpointOptions returns the options of the gang's checkpoint block, if it has one.

@@ -175,6 +175,8 @@ type Record struct {
 	CheckpointError string `json:"checkpoint_error,omitempty"`
 	// CheckpointWarning says why a resume may be incomplete although saves succeed.
 	CheckpointWarning string `json:"checkpoint_warning,omitempty"`
+	// FatalSignals has bit N set if the checkpoint signal N has killed a rank. It is not sent again.
+	FatalSignals uint64 `json:"fatal_signals,omitempty"`
 	// Attempts are the last ones that have ended, the latest last.
 	Attempts []Attempt `json:"attempts,omitempty"`
 	// Artifact and Thumbnail are the result, once it is durable.

@@ -25,10 +25,22 @@ type Saved struct {
 	Trees bool `json:"trees,omitempty"`
 	// Unrequested means that the program saved it on its own schedule.
 	Unrequested bool `json:"unrequested,omitempty"`
+	// Evidence is empty for a runner's checkpoint, and for those of earlier releases.
+	Evidence Evidence `json:"evidence,omitempty"`
 	// FromGang and FromAttempt locate a checkpoint that another gang saved. Attempt is then 0.
 	FromGang    ID  `json:"from_gang,omitempty"`
 	FromAttempt int `json:"from_attempt,omitempty"`
 }
+
+// Evidence says how a directory checkpoint is known to be one whole save.
+type Evidence string
+
+const (
+	// Declared means that the program wrote its marker file.
+	Declared Evidence = "declared"
+	// Inferred means that gangd concluded it from the program's writes.
+	Inferred Evidence = "inferred"
+)
 
 // Inherit makes the checkpoints of an ended gang the starting point of a new one.
 func (r *Record) Inherit(source *Record) {

@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/saves"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
@@ -176,7 +177,7 @@ func keeperEnd(from msg.Keeper, report any) msg.Input {
 		return msg.KeeperWarning{Keeper: from, Run: runOf(m.Gang, m.Attempt), Suspect: int(m.Suspect), Class: m.Class, Message: m.Message}
 	case *linkpb.KeeperReport_Interrupted:
 		m := r.Interrupted
-		return msg.KeeperInterrupted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Message: m.Message}
+		return msg.KeeperInterrupted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Message: m.Message, Signal: m.Signal}
 	case *linkpb.KeeperReport_RankExit:
 		m := r.RankExit
 		return msg.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: exitSentence(m), OOMKilled: m.OutOfMemory}
@@ -369,7 +370,7 @@ func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOr
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold,
 			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent, Passive: a.Passive, SelfSaving: a.SelfSaving,
-			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version}}}
+			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version, Numbered: a.Numbered, WithheldSignals: a.WithheldSignals}}}
 	case msg.CommitRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
 	case msg.YieldRun:
@@ -417,7 +418,7 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 func saveStatus(from msg.Keeper, m *linkpb.SaveStatus) msg.KeeperSaveStatus {
 	return msg.KeeperSaveStatus{
 		Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step),
-		Waiting: m.Waiting, Written: m.Written, Exited: m.Exited, Linger: programWait(m.LingerMillis),
+		Waiting: m.Waiting, Written: m.Written, Exited: m.Exited, Linger: programWait(m.LingerMillis), Evidence: saves.Decode(m.Evidence),
 		Signalled: m.Signalled, HasHandler: m.HasHandler, Unhandled: m.Unhandled, Idle: m.Idle, Unanswered: m.Unanswered,
 		Version: m.Version, Crash: m.Crash, Warning: m.Warning, SettledFor: time.Duration(min(m.SettledMillis, maxMillis)) * time.Millisecond,
 	}

@@ -10,23 +10,25 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// A program with protocol "none" does not say when its save is complete, or which
-// ranks take part. Keepers therefore report the state of their directories, and
-// upload only once all of them have settled at the same time.
-
-// lingerShare limits the wait for late files to this fraction of a grace period.
-const lingerShare = 3
+// A program with protocol "none" does not say when its save is complete, or which ranks take part.
+// Keepers therefore report the state of their directories, and upload only the state that package
+// saves has found to be one whole save.
 
 // saveBarrier collects the members' status for one checkpoint.
 type saveBarrier struct {
 	members []*memberStatus // nil until the member reports
 	// passive is true if the order requests no signal.
 	passive bool
-	// settledAt is when all members had first settled, and noticedAt when the leader learned of it.
-	settledAt, noticedAt time.Time
-	released             bool
+	// numbered is false in a gang with an older keeper, whose members each judge their own files.
+	numbered bool
+	// verdict is on the members' latest reports; nil until all have settled.
+	verdict *saves.Verdict
+	// quietFrom is when the verdict's quiet period began.
+	quietFrom time.Time
+	released  bool
 }
 
 type memberStatus struct {
@@ -55,7 +57,7 @@ func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 	order := msg.SaveRun{To: l.Keeper(), Run: g.Run(), Step: s.step, Hold: s.hold}
 	if b := s.barrier; b != nil {
 		order.Barrier, order.Collect, order.Urgent, order.Passive = true, b.released, g.mustStop(), b.passive
-		order.SelfSaving = g.selfSaving()
+		order.SelfSaving, order.Numbered, order.WithheldSignals = g.selfSaving(), b.numbered, g.FatalSignals()
 		if own := g.OwnCheckpoint(); own != nil {
 			order.CommittedStep = own.Step
 		}
@@ -87,15 +89,24 @@ func (k *Manager) SaveStatus(l *lanes.Lane, in msg.KeeperSaveStatus) {
 		return
 	}
 	s.barrier.members[l.Member()] = &memberStatus{in, k.step.Now().Add(-min(in.SettledFor, k.step.Now().Sub(g.RunBegan())))}
+	g.judge(k.step.Now())
 	k.noteWarning(g)
 	k.advanceBarrier(g)
 }
 
-// waitingFor says what keeps the barrier closed, or returns "".
+// waitingFor says what keeps the barrier closed besides the quiet period, or returns "".
 func (s *saving) waitingFor() string {
-	if s == nil || s.barrier == nil || s.barrier.released {
+	switch {
+	case s == nil || s.barrier == nil || s.barrier.released:
 		return ""
+	case s.barrier.verdict != nil:
+		return s.barrier.verdict.Incomplete
 	}
+	return s.unsettled()
+}
+
+// unsettled says why the members' reports cannot be judged yet, or returns "".
+func (s *saving) unsettled() string {
 	written := false
 	for member, status := range s.barrier.members {
 		switch {
@@ -105,6 +116,8 @@ func (s *saving) waitingFor() string {
 			return fmt.Sprintf("member %d has not answered", member)
 		case status.Waiting != "":
 			return status.Waiting
+		case s.barrier.numbered && status.Evidence == nil:
+			return fmt.Sprintf("member %d has not reported its files", member)
 		default:
 			written = written || status.Written
 		}
@@ -134,6 +147,9 @@ func (k *Manager) advanceBarrier(g *tracked) {
 	if s == nil || s.barrier == nil || s.barrier.released || k.awaitOwnSave(g) {
 		return
 	}
+	if s.barrier.verdict == nil { // an older keeper may have uploaded without a report
+		g.judge(k.step.Now())
+	}
 	b, why := s.barrier, s.waitingFor()
 	switch inconsistency := b.inconsistency(); {
 	case inconsistency != "":
@@ -154,17 +170,16 @@ func (k *Manager) advanceBarrier(g *tracked) {
 // releaseWhenQuiet lifts the barrier of a settled save once no more files are expected.
 func (k *Manager) releaseWhenQuiet(g *tracked) {
 	s, b := g.saving, g.saving.barrier
-	if b.noticedAt.IsZero() {
-		b.settledAt, b.noticedAt = b.lastSettled(k.step.Now()), k.step.Now()
-	}
-	if k.step.Now().Before(g.lingerUntil()) {
+	if k.step.Now().Before(b.quietFrom.Add(b.verdict.Quiet)) {
 		step.Postpone(&s.by, k.step.Now().Add(g.Spec().StallTimeout()))
 		return
 	}
 	if b.unrequested() && g.AllKeepers(gang.CapabilityCheckpointTrees) {
 		k.noteOwnSave(g, b.lastSettled(k.step.Now()))
 	}
-	b.released, s.doneAt = true, k.step.Now()
+	if b.released, s.doneAt, s.of.Evidence = true, k.step.Now(), gang.Inferred; b.verdict.Declared {
+		s.of.Evidence = gang.Declared
+	}
 	for member, l := range g.Lanes() {
 		if s.shards[member] == nil {
 			k.step.Act(g.saveOrder(l))
@@ -182,27 +197,50 @@ func (b *saveBarrier) lastSettled(now time.Time) (at time.Time) {
 	return cmp.Or(at, now)
 }
 
-// lingerUntil is the end of the wait for late files.
-func (g *tracked) lingerUntil() time.Time {
+// judge updates the barrier's verdict.
+func (g *tracked) judge(now time.Time) {
 	b := g.saving.barrier
-	until := b.settledAt
-	for _, status := range b.members {
-		if status != nil {
-			step.Postpone(&until, b.settledAt.Add(status.Linger))
+	if b.verdict = nil; g.saving.unsettled() != "" {
+		return
+	}
+	if !b.numbered {
+		b.verdict, b.quietFrom = g.lingerVerdict(), cmp.Or(b.quietFrom, b.lastSettled(now))
+		return
+	}
+	var reports []saves.Report
+	b.quietFrom = time.Time{}
+	for _, m := range b.members {
+		if m == nil || m.Evidence == nil {
+			continue
+		}
+		if reports = append(reports, *m.Evidence); m.Evidence.Changed != 0 {
+			step.Postpone(&b.quietFrom, m.settledAt.Add(-m.Evidence.Settle))
 		}
 	}
-	if g.mustStop() {
-		if limit := b.noticedAt.Add(g.grace.by.Sub(b.noticedAt) / lingerShare); limit.Before(until) {
-			return limit
+	b.verdict = new(saves.Judge(reports, g.mustStop()))
+}
+
+// lingerVerdict waits for as long as any member of a gang with an older keeper expects more files.
+func (g *tracked) lingerVerdict() *saves.Verdict {
+	v := &saves.Verdict{Doubt: "the save may have more files"}
+	for _, m := range g.saving.barrier.members {
+		if m != nil {
+			v.Quiet = max(v.Quiet, m.Linger)
 		}
 	}
-	return until
+	if g.mustStop() && g.Newest() == nil && !g.saving.barrier.unrequested() { // as for the answer to a stop signal in saves.Judge
+		v.Quiet = v.Quiet * (saves.ShortPause - 1) / saves.LongPause
+	}
+	return v
 }
 
 // detail is what to append to an error about the save.
 func (s *saving) detail() string {
 	if why := s.waitingFor(); why != "" {
 		return ": " + why
+	}
+	if b := s.barrier; b != nil && !b.released && b.verdict != nil && b.verdict.Quiet > 0 {
+		return fmt.Sprintf(": %s, so it needs %v without a write; a marker avoids that wait", b.verdict.Doubt, b.verdict.Quiet.Round(time.Second/10))
 	}
 	return ""
 }

@@ -64,6 +64,10 @@ type checkpointState struct {
 	startupStep int
 	// interruption is set once a rank has exited in response to a checkpoint signal.
 	interruption string
+	// killedBy has bit N set if that signal, N, killed it.
+	killedBy uint64
+	// answered is true once a signal has led to a checkpoint.
+	answered bool
 }
 
 // tracked is a gang with the state of its checkpoints.

@@ -71,6 +71,7 @@ func (k *Manager) save(g *tracked, hold bool) bool {
 		k.gangs.CountSave(g.Gang, step)
 		g.passiveAt = time.Time{}
 		g.saving.barrier = &saveBarrier{members: make([]*memberStatus, len(g.Lanes())), passive: !hold && k.step.Now().Before(g.saveAt)}
+		g.saving.barrier.numbered = g.AllKeepers(gang.CapabilitySaveNumbers)
 		k.noteSaved(g, k.step.Now())
 	}
 	for _, l := range g.Lanes() {
@@ -220,7 +221,9 @@ func (k *Manager) Committed(in msg.KeeperCommitted) {
 		k.retrySave(g)
 		return
 	}
-	g.saving = nil
+	if g.saving = nil; s.barrier != nil && !s.barrier.unrequested() {
+		k.signalAnswered(g)
+	}
 	k.gangs.ClearCheckpointError(g.Gang)
 	took := k.step.Now().Sub(s.doneAt)
 	k.estimator.Saved(g.Gang, took)

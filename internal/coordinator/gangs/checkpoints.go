@@ -138,3 +138,9 @@ func (x *Index) InheritedFrom() map[gang.ID]bool {
 	}
 	return sources
 }
+
+// FatalSignals has bit N set if the checkpoint signal N has killed a rank.
+func (g *Gang) FatalSignals() uint64 { return g.rec.FatalSignals }
+
+// WithholdSignals replaces the gang's FatalSignals.
+func (t *Table) WithholdSignals(g *Gang, signals uint64) { t.edit(g).FatalSignals = signals }

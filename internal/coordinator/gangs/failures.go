@@ -65,6 +65,11 @@ func (t *Table) PeerLost(g *Gang) {
 // CauseGuessed reports whether the cause of the attempt's end may still be corrected.
 func (g *Gang) CauseGuessed() bool { return g.cause == causeGuessed }
 
+// SpentRetry reports whether the attempt is stopping after a failure that has used a retry.
+func (g *Gang) SpentRetry() bool {
+	return g.rec.State == gang.Recovering && g.failure != "" && g.failure.Verdict().Response == failure.Retry
+}
+
 // BlameModel records that a switch failed because of the gang's model, and not of its lane.
 func (t *Table) BlameModel(g *Gang) { g.badModel = true }
 

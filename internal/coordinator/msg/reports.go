@@ -5,6 +5,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/saves"
 )
 
 // KeeperState is a lane's state as its keeper reports it.
@@ -253,11 +254,15 @@ type KeeperSaveStatus struct {
 
 	// Version identifies the state of its directories.
 	Version int64
+	// Evidence replaces Linger if the order is Numbered.
+	Evidence *saves.Report
 }
 
 // KeeperInterrupted says that a rank has exited in response to a checkpoint signal.
 type KeeperInterrupted struct {
 	Keeper
+	// Signal is that signal if it killed the rank, or 0.
+	Signal  uint32
 	Run     Run
 	Message string
 }

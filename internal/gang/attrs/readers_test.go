@@ -71,6 +71,7 @@ var samples = map[string]struct{ value, meta, stored string }{
 	"checkpoint.cost":          {`"1s"`, "1s", `"cost_ns":1000000000`},
 	"checkpoint.every":         {`"1s"`, "1s", `"every_ns":1000000000`},
 	"checkpoint.keep":          {`"newest"`, "newest", `"keep":"newest"`},
+	"checkpoint.marker":        {`"done"`, "done", `"marker":"done"`},
 	"checkpoint.layout":        {`"merged"`, "merged", `"layout":"merged"`},
 	"checkpoint.restore":       {`"1s"`, "1s", `"restore_ns":1000000000`},
 	"checkpoint.resume_from":   {`"a-3o0im9bc"`, "a-3o0im9bc", `"resume_from":"a-3o0im9bc"`},

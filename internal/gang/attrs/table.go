@@ -207,6 +207,8 @@ func (d *Draft) checkpoint() []Attribute {
 			Doc: "Overrides the template's `stop_signal`, for `protocol = \"none\"`."},
 		{Name: "settle", Set: decode.Into(&c.Settle, boundedDuration(gang.MinSettle, gang.MaxSettle)), Default: "the template's",
 			Doc: "Overrides the template's `checkpoint_settle`, for `protocol = \"none\"`."},
+		{Name: "marker", Set: decode.Into(&c.Marker, decode.Parsed(decode.Text, gang.ParseMarker, gang.MarkerRule+", not %q")), Default: "the template's",
+			Doc: "The file that the program writes last in each save. Overrides the template's `checkpoint_marker`, for `protocol = \"none\"`."},
 		{Name: "layout", Set: decode.Into(&c.Layout, decode.OneOf(gang.CheckpointLayouts...)), Default: "the template's",
 			Doc: "Overrides the template's `checkpoint_layout`, for `protocol = \"none\"`."},
 		{Name: "keep", Set: decode.Into(&c.Keep, decode.OneOf(gang.CheckpointKeeps...)), Default: "the template's",

@@ -43,9 +43,13 @@ var Attributes = []Attribute{
 	{Name: "checkpoint_layout", Kind: Text, Implied: `"auto"`,
 		Doc: "Which ranks [share a checkpoint directory](#checkpoint-layouts), for `protocol = \"none\"`. Use `merged` for frameworks " +
 			"such as Lightning and Hugging Face Trainer."},
+	{Name: "checkpoint_marker", Kind: Text,
+		Doc: "The file that the program writes last in each [save](../guides/training.md#whole-saves): a name in any folder, or a path " +
+			"within the checkpoint directory. It may contain `*`, `?` and `[...]`, and `{rank}` if every rank writes its own. " +
+			"If omitted, gangd infers where a save ends."},
 	{Name: "checkpoint_settle", Kind: Text, Implied: `"1s"`,
-		Doc: "How long the files must be unchanged before a save counts as complete, from `10ms` to `1m`. Choose it longer than any " +
-			"pause within a save, and shorter than the time between saves."},
+		Doc: "How long a file must be unchanged to count as written, from `10ms` to `1m`. Choose it shorter than the time between " +
+			"saves, and longer than a tenth of any pause within the first."},
 	{Name: "checkpoint_signal", Kind: Text, Implied: `"SIGUSR1"`,
 		Doc: "The signal that requests a periodic save from a program that handles it: `SIGUSR1`, `SIGUSR2`, `SIGHUP`, `SIGINT`, " +
 			"`SIGTERM` or `none`."},

@@ -26,9 +26,13 @@ type Checkpoint struct {
 	StopSignal syscall.Signal `json:"stop_signal"`
 	// StopFallback replaces a default StopSignal that the program does not handle.
 	StopFallback syscall.Signal `json:"stop_fallback"`
+	// Chosen has bit N set if the gang names signal N, or the template does and it is not the default.
+	Chosen uint64 `json:"chosen,omitempty"`
 	// Settle is how long the files must be unchanged to count as complete.
 	Settle time.Duration         `json:"settle_ns"`
 	Layout gang.CheckpointLayout `json:"layout"`
+	// Marker matches the file that the program writes last in each save. If empty, the end of a save is inferred.
+	Marker string `json:"marker,omitempty"`
 	// KeepNewest omits the entries that a save has superseded.
 	KeepNewest bool `json:"keep_newest,omitempty"`
 	// SharedDir holds the gangs' directories on a shared file system. If empty, they are
@@ -41,6 +45,7 @@ func DefaultCheckpoint() Checkpoint { return Config{}.checkpoint(func(string, st
 
 // With applies valid options to the settings.
 func (s Checkpoint) With(o gang.CheckpointOptions) Checkpoint {
+	s.Chosen |= (1<<signals[o.Signal] | 1<<signals[o.StopSignal]) &^ 1
 	if o.Signal != "" {
 		if s.Signal = signals[o.Signal]; s.StopFallback != 0 {
 			s.StopSignal = s.Signal
@@ -53,6 +58,7 @@ func (s Checkpoint) With(o gang.CheckpointOptions) Checkpoint {
 		s.KeepNewest = o.Keep == gang.KeepNewest
 	}
 	s.Settle, s.Layout = cmp.Or(o.Settle, s.Settle), cmp.Or(gang.CheckpointLayout(o.Layout), s.Layout)
+	s.Marker = cmp.Or(o.Marker, s.Marker)
 	if s.SharedDir != "" {
 		s.Layout, s.KeepNewest = gang.LayoutMerged, false
 	}
@@ -69,18 +75,24 @@ func (c Config) checkpoint(check func(attribute, problem string)) Checkpoint {
 	}
 	settle, problem := duration(cmp.Or(c.CheckpointSettle, "1s"), gang.MinSettle, gang.MaxSettle)
 	check("checkpoint_dir", c.sharedDirProblem())
+	if _, err := gang.ParseMarker(c.CheckpointMarker); err != nil && c.CheckpointMarker != "" {
+		check("checkpoint_marker", fmt.Sprintf("%q %v", c.CheckpointMarker, err))
+	}
 	check("checkpoint_settle", problem)
 	defaults := Checkpoint{
 		Signal: syscall.SIGUSR1, StopSignal: syscall.SIGUSR1, StopFallback: syscall.SIGTERM,
 		Layout: gang.LayoutAuto, SharedDir: c.CheckpointDir,
 	}
-	return defaults.With(gang.CheckpointOptions{
+	s := defaults.With(gang.CheckpointOptions{
 		Keep:       choice("checkpoint_keep", c.CheckpointKeep, gang.CheckpointKeeps),
 		Layout:     choice("checkpoint_layout", c.CheckpointLayout, gang.CheckpointLayouts),
 		Signal:     choice("checkpoint_signal", c.CheckpointSignal, gang.CheckpointSignals),
 		StopSignal: choice("stop_signal", c.StopSignal, gang.CheckpointSignals),
 		Settle:     settle,
+		Marker:     c.CheckpointMarker,
 	})
+	s.Chosen &^= 1 << defaults.Signal
+	return s
 }
 
 func (c Config) sharedDirProblem() string {

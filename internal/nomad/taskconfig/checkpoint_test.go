@@ -15,15 +15,15 @@ func TestCheckpoint_GangOverridesTemplate(t *testing.T) {
 		options  gang.CheckpointOptions
 		want     Checkpoint
 	}{
-		"the default stop signal follows": {Config{}, gang.CheckpointOptions{Signal: "SIGUSR2"}, Checkpoint{usr2, usr2, term, time.Second, gang.LayoutAuto, false, ""}},
-		"an explicit one stays":           {Config{StopSignal: "SIGTERM"}, gang.CheckpointOptions{Signal: "none"}, Checkpoint{0, term, 0, time.Second, gang.LayoutAuto, false, ""}},
+		"the default stop signal follows": {Config{}, gang.CheckpointOptions{Signal: "SIGUSR2"}, Checkpoint{usr2, usr2, term, 1 << usr2, time.Second, gang.LayoutAuto, "", false, ""}},
+		"an explicit one stays":           {Config{StopSignal: "SIGTERM"}, gang.CheckpointOptions{Signal: "none"}, Checkpoint{0, term, 0, 1 << term, time.Second, gang.LayoutAuto, "", false, ""}},
 		"all others": {
 			Config{CheckpointKeep: "newest"}, gang.CheckpointOptions{StopSignal: "none", Settle: time.Minute, Layout: "merged", Keep: "all"},
-			Checkpoint{usr1, 0, 0, time.Minute, gang.LayoutMerged, false, ""},
+			Checkpoint{usr1, 0, 0, 0, time.Minute, gang.LayoutMerged, "", false, ""},
 		},
 		"a shared directory has one layout": {
 			Config{CheckpointDir: "/shared"}, gang.CheckpointOptions{Layout: "per_rank", Keep: "newest"},
-			Checkpoint{usr1, usr1, term, time.Second, gang.LayoutMerged, false, "/shared"},
+			Checkpoint{usr1, usr1, term, 0, time.Second, gang.LayoutMerged, "", false, "/shared"},
 		},
 	} {
 		if got := c.template.checkpoint(func(string, string) {}).With(c.options); got != c.want {
@@ -42,6 +42,10 @@ func TestReview_CheckpointDir(t *testing.T) {
 		{map[string]any{"protocol": "none", "checkpoint_dir": "shared"}, false},
 		{map[string]any{"protocol": "none", "checkpoint_dir": "/shared", "checkpoint_keep": "newest"}, false},
 		{map[string]any{"checkpoint_dir": "/shared"}, false},
+		{map[string]any{"protocol": "none", "checkpoint_marker": "step-*/done-{rank}"}, true},
+		{map[string]any{"protocol": "none", "checkpoint_marker": "../done"}, false},
+		{map[string]any{"protocol": "none", "checkpoint_marker": "done.tmp"}, false},
+		{map[string]any{"protocol": "none", "checkpoint_marker": "done["}, false},
 	} {
 		c.block["command"] = "train"
 		if _, faults := Review(c.block); (len(faults) == 0) != c.valid {

@@ -69,6 +69,7 @@ type Config struct {
 	CheckpointDir    string `codec:"checkpoint_dir"`
 	CheckpointKeep   string `codec:"checkpoint_keep"`
 	CheckpointLayout string `codec:"checkpoint_layout"`
+	CheckpointMarker string `codec:"checkpoint_marker"`
 	CheckpointSettle string `codec:"checkpoint_settle"`
 	CheckpointSignal string `codec:"checkpoint_signal"`
 	StopSignal       string `codec:"stop_signal"`
@@ -98,6 +99,8 @@ func (c *Config) text(name string) *string {
 		return &c.CheckpointKeep
 	case "checkpoint_layout":
 		return &c.CheckpointLayout
+	case "checkpoint_marker":
+		return &c.CheckpointMarker
 	case "checkpoint_settle":
 		return &c.CheckpointSettle
 	case "checkpoint_signal":

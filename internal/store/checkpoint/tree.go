@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/saves"
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
@@ -73,6 +74,20 @@ type Tree struct {
 	Writer bool `json:"writer,omitempty"`
 	// External is true if the files are on a shared file system instead.
 	External bool `json:"external,omitempty"`
+	// Histories let the next attempt continue to number the saves of a directory that so many Ranks share.
+	Histories []History `json:"histories,omitempty"`
+	Ranks     int       `json:"ranks,omitempty"`
+}
+
+// History is the stored part of a saves.Series.
+type History struct {
+	Name   string        `json:"name"`
+	Number int           `json:"number"`
+	Writes []saves.Write `json:"writes"`
+	// Files is how many files like Name the latest save has.
+	Files int `json:"files"`
+	// Stepwise is true if a new number in the name means a new save.
+	Stepwise bool `json:"stepwise,omitempty"`
 }
 
 func validPath(path string) bool {

@@ -280,7 +280,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 			k.cancelStore()
 		}
 	case machine.Collect:
-		k.checkpoints.Collect(ctx, a, checkpoints.Processes{Ranks: k.ranks.processes(), ProgramPID: k.ranks.tree.programPID, All: k.ranks.remaining})
+		k.checkpoints.Collect(ctx, a, checkpoints.Processes{Ranks: k.ranks.processes(), ProgramPID: k.ranks.tree.programPID})
 	case machine.Release:
 		k.checkpoints.Release(a)
 	case machine.Commit:

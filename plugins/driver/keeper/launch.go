@@ -23,7 +23,7 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 	pins := &models.Pins{Spawner: spawner, Post: k.post}
 	k.parking = &models.Parking{Lane: k.cfg, Pins: pins, Spawner: spawner, Group: group, Post: k.post, Warn: warn, Log: log}
 	k.downloads = &hooks.Downloads{Lane: k.cfg, AwaitStore: awaitStore, Log: log}
-	k.checkpoints = &checkpoints.Uploader{Lane: k.cfg, Post: k.post, Log: log}
+	k.checkpoints = &checkpoints.Uploader{Lane: k.cfg, Post: k.post, Log: log, Processes: func() []int { return k.ranks.remaining() }}
 	tree := processTree{container: k.cfg.Container != nil}
 	k.spawns = &spawns{spawner: spawner, tree: tree}
 	k.ranks = &ranks{

@@ -47,6 +47,20 @@ func handlerOf(pid int, signal syscall.Signal) handler {
 	return handler{confidence: deliberate}
 }
 
+// shellNames may stand between a rank and its program.
+var shellNames = []string{"bash", "dash", "sh", "zsh", "busybox"}
+
+// isRuntimeProgram reports whether the rank's program is written in Go or JavaScript, rather than a wrapper or a
+// helper such as wandb's. Its handlers cannot be seen, but SIGUSR1 does not end it, and SIGTERM comes only at a stop.
+func isRuntimeProgram(p Stat, tree []Stat) bool {
+	caught := caughtSignals(p.PID)
+	return (executableName(p.PID) == "node" || caught.has(syscall.SIGURG) && caught.has(syscall.SIGPROF)) &&
+		!slices.ContainsFunc(tree, func(other Stat) bool {
+			name := executableName(other.PID)
+			return other.PID != p.PID && !slices.Contains(shellNames, name) && !slices.Contains(utilities, name) && name != "tee"
+		})
+}
+
 // isDataLoader recognizes PyTorch's DataLoader processes, which catch SIGTERM only to exit.
 func isDataLoader(pid int) bool { return procFile(pid, "comm") == "pt_data_worker\n" }
 

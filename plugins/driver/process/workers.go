@@ -106,6 +106,9 @@ func workersByIdentity(tree []Stat, signal syscall.Signal, required confidence) 
 			continue
 		}
 		w, h := workers[id], handlerOf(p.PID, signal)
+		if h.confidence == doubtful && isRuntimeProgram(p, tree) {
+			h.confidence = deliberate
+		}
 		if isMPILauncher(p.PID) {
 			// Only the launcher reaches other nodes. A collective save by the local ranks would hang.
 			h, covered[p.PID] = mpiHandler(p.PID, tree, signal), true

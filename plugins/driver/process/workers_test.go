@@ -146,7 +146,7 @@ func TestWorkers_Wrappers(t *testing.T) {
 	}
 }
 
-func TestWorkers_RuntimesNeedAnExplicitSignal(t *testing.T) {
+func TestWorkers_RuntimesBesideAnotherProgramNeedAnExplicitSignal(t *testing.T) {
 	if os.Getenv("GANGD_TEST_SAVER") != "" {
 		signals := make(chan os.Signal, 1)
 		signal.Notify(signals, syscall.SIGUSR1, syscall.SIGTERM)
@@ -161,6 +161,10 @@ func TestWorkers_RuntimesNeedAnExplicitSignal(t *testing.T) {
 	} {
 		forDefaultSignals(t, name, func(t *testing.T, s syscall.Signal) {
 			r := startScript(t, "bash", "trap : EXIT; "+text, s)
+			if workers, err := Workers(r.root, s); len(workers) != 1 || !r.saves(t, workers[0].PID, s) {
+				t.Errorf("alone: got %v, %v; want a process that saves", workers, err)
+			}
+			r = startScript(t, "bash", "trap : EXIT; sleep 60 & until [ $(cat /proc/$!/comm) = sleep ]; do :; done; "+text, s)
 			if workers, err := Workers(r.root, s); !errors.Is(err, ErrUnhandled) {
 				t.Errorf("default signal: got %v, %v", workers, err)
 			}

@@ -1,11 +1,14 @@
 package savedir
 
 import (
+	"cmp"
 	"fmt"
+	"io/fs"
 	"os"
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang/saves"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -16,11 +19,15 @@ import (
 type Dir struct {
 	// Rank is the first rank that uses the directory.
 	Rank int
-	// Parent contains the directory, as Base.
+	// Parent contains the directory, as Base. Scanning does not need it.
 	Parent *os.Root
 	// Path is where the program sees the directory.
 	Path string
 
+	// files is Parent as a file system.
+	files fs.FS
+	// ranks is how many share the directory.
+	ranks    int
 	settings taskconfig.Checkpoint
 	entries  map[string]*entry
 	// removed is the Removed of the next tree.
@@ -28,8 +35,7 @@ type Dir struct {
 	// clock is the Seen of the latest scan. It never falls behind that of restored files.
 	clock int64
 
-	// burst numbers the periods of writing, which pauses of a settle time separate. Restored
-	// files are of burst 0, or -1 if they predate the last save.
+	// burst numbers the periods of writing, which pauses of a settle time separate. Restored files are of burst 0.
 	burst int
 	// settled is true once the current burst has ended.
 	settled bool
@@ -46,6 +52,22 @@ type Dir struct {
 	// pending is the latest snapshot, until the leader says whether it was committed.
 	pending    *pendingSave
 	background background
+
+	// series numbers the saves of each kind of file.
+	series map[string]*series
+	// unrecorded has the paths that were written since the Node was last quiet. It is nil if nothing has changed.
+	unrecorded map[string]saves.Write
+	scannedAt  int64 // Unix milliseconds
+}
+
+// history describes the directory's part in the newest checkpoint.
+type history struct {
+	// files is how many it had written since the one before.
+	files int
+	// writer is true if it answered the last signal, or took part in the last two checkpoints. It stands
+	// in for the numbers in a gang with older keepers.
+	writer bool
+	series []checkpoint.History // only in a Plan
 }
 
 // entry is what is known of one path.
@@ -53,8 +75,8 @@ type entry struct {
 	version
 	// born and burst are when the path appeared, and when it last changed.
 	born, burst int
-	// created and seen are the clock at those times.
-	created, seen int64
+	// seen is the clock at that change, and wrote the file system's time of it.
+	seen, wrote int64
 	// content is zero until this version has been uploaded.
 	content checkpoint.Content
 	origin  origin
@@ -82,7 +104,7 @@ type Changes struct{ Files, Logs bool }
 
 // Scan reads the directory again.
 func (d *Dir) Scan(now time.Time) (Changes, error) {
-	files, err := list(d.Parent)
+	files, err := list(d.files)
 	if err != nil {
 		return Changes{}, err
 	}
@@ -94,7 +116,7 @@ func (d *Dir) Scan(now time.Time) (Changes, error) {
 		if isLog(name) || d.background.logs[name] {
 			found.Logs = true
 		} else if found.Files = true; !d.background.replacesState(name) {
-			d.changedAt, d.lastChanged = now, name
+			d.noteChange(name, files[name], now)
 		}
 	}
 	for name := range d.entries {
@@ -110,8 +132,19 @@ func (d *Dir) Scan(now time.Time) (Changes, error) {
 			note(name)
 		}
 	}
-	d.settled = now.Sub(d.changedAt) >= d.settings.Settle
+	d.settled, d.scannedAt = now.Sub(d.changedAt) >= d.settings.Settle, now.UnixMilli()
 	return found, nil
+}
+
+// noteChange dates a change by the file system's clock, because the scan may be late. The zero version is a deletion.
+func (d *Dir) noteChange(name string, v version, now time.Time) {
+	if d.changedAt, d.lastChanged = now, name; d.unrecorded == nil {
+		d.unrecorded = make(map[string]saves.Write)
+	}
+	at := min(max(v.changed/int64(time.Millisecond), d.scannedAt), now.UnixMilli())
+	if d.unrecorded[name] = (saves.Write{Begin: cmp.Or(d.unrecorded[name].Begin, at), End: at}); v == (version{}) {
+		delete(d.unrecorded, name)
+	}
 }
 
 // update records the version of a path, and reports whether the program has written it.
@@ -119,7 +152,7 @@ func (d *Dir) update(name string, v version) bool {
 	e := d.entries[name]
 	switch {
 	case e == nil || e.mode.Type() != v.mode.Type():
-		d.entries[name] = &entry{version: v, born: d.burst, burst: d.burst, created: d.clock, seen: d.clock}
+		d.entries[name] = &entry{version: v, born: d.burst, burst: d.burst, seen: d.clock, wrote: v.changed}
 		delete(d.removed, name)
 		return true
 	case e.same(v) || e.origin == alias && e.file == v.file:
@@ -127,7 +160,7 @@ func (d *Dir) update(name string, v version) bool {
 	case v.mode.IsDir(): // the entries within it tell what has changed
 		e.version, e.seen = v, d.clock
 	default:
-		*e = entry{version: v, born: e.born, burst: d.burst, created: e.created, seen: d.clock}
+		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed}
 		return true
 	}
 	return false
@@ -146,7 +179,7 @@ func (d *Dir) changedSince(burst int) []string {
 }
 
 // written returns the files that the current save has completed.
-func (d *Dir) written() []string { return slices.DeleteFunc(d.changedSince(d.baseline), isTemporary) }
+func (d *Dir) written() []string { return slices.DeleteFunc(d.changedSince(d.baseline), d.temporary) }
 
 // Written reports whether the current save has completed a file.
 func (d *Dir) Written() bool { return len(d.written()) > 0 }

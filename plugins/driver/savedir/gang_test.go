@@ -35,7 +35,8 @@ type testGang struct {
 
 	attempt, step, world int
 	dirs                 map[int]*Dir // by first rank
-	downloads            int          // of the last member
+	nodes                []*Node
+	downloads            int // of the last member
 	newest               checkpoint.Manifest
 }
 
@@ -68,14 +69,16 @@ func (g *testGang) start(members, ranks int) error {
 		g.Cleanup(func() { root.Close() })
 		must(g, g.newest.Download(g.Context(), g.store, plan.Downloads, root))
 		must(g, m.Restore(root, plan, func(string) error { return nil }))
-		g.downloads = len(plan.Downloads)
+		node := &Node{Member: m, Started: g.now}
+		g.downloads, g.nodes = len(plan.Downloads), append(g.nodes[:i], node)
 		for _, rank := range m.Dirs() {
 			parent, err := root.OpenRoot(ParentName(rank))
 			must(g, err)
 			g.Cleanup(func() { parent.Close() })
-			g.dirs[rank], err = m.Track(rank, parent, plan, true)
+			g.dirs[rank], err = m.Track(rank, parent.FS(), plan, true)
 			must(g, err)
-			g.dirs[rank].Path = filepath.Join(parent.Name(), Base)
+			g.dirs[rank].Parent, g.dirs[rank].Path = parent, filepath.Join(parent.Name(), Base)
+			node.Dirs = append(node.Dirs, g.dirs[rank])
 		}
 	}
 	return nil
@@ -100,8 +103,8 @@ func (g *testGang) remove(rank int, name string) { must(g, os.RemoveAll(g.path(r
 func (g *testGang) settle() {
 	for range 2 {
 		g.now = g.now.Add(g.settings.Settle)
-		for _, d := range g.dirs {
-			_, err := d.Scan(g.now)
+		for _, n := range g.nodes {
+			_, err := n.Scan(g.now, noneOpen)
 			must(g, err)
 		}
 	}
@@ -111,9 +114,9 @@ func (g *testGang) settle() {
 func (g *testGang) begin(workers int) {
 	g.step++
 	g.settle()
-	for _, d := range g.dirs {
-		if d.Begin(func(step int) bool { return step == g.newest.Step }); workers > 0 {
-			d.Request(workers)
+	for _, n := range g.nodes {
+		if n.Begin(g.newest.Step); workers > 0 {
+			n.Request(g.now, func(*Dir) int { return workers })
 		}
 	}
 }
@@ -141,6 +144,7 @@ func (g *testGang) snapshot(rank int) *Snapshot {
 func (g *testGang) upload(s *Snapshot) (checkpoint.Tree, error) {
 	pool, err := checkpoint.OpenPool(g.Context(), g.store, g.point())
 	must(g, err)
+	defer s.Close()
 	return s.Upload(g.Context(), pool)
 }
 

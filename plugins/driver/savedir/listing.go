@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -57,9 +56,9 @@ type listing map[string]version
 
 // list reads the checkpoint directory in parent. It omits locks, pipes and sockets, which
 // mean nothing to another attempt.
-func list(parent *os.Root) (listing, error) {
+func list(parent fs.FS) (listing, error) {
 	files := listing{}
-	err := fs.WalkDir(parent.FS(), Base, func(name string, entry fs.DirEntry, err error) error {
+	err := fs.WalkDir(parent, Base, func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case len(files) > checkpoint.MaxEntries:
 			return fmt.Errorf("it has more than %d files; delete old checkpoints", checkpoint.MaxEntries)
@@ -82,16 +81,15 @@ func list(parent *os.Root) (listing, error) {
 	return files, nil
 }
 
-// logNames match the usual names of logs, and the run metadata of Lightning and TensorBoard.
-var logNames = []string{"*.log", "log.txt", "*_log.jsonl", "metrics.csv", "metrics.jsonl", "hparams.yaml", "*.tfevents.*"}
+// logNames are the usual names of logs, and the run metadata of Lightning.
+var logNames = []string{"log.txt", "metrics.csv", "metrics.jsonl", "hparams.yaml"}
 
 // isLog reports whether a file is saved as far as it has been written. A log neither delays
 // a checkpoint nor causes one.
 func isLog(name string) bool {
-	return strings.Contains("/"+name, "/wandb/") || slices.ContainsFunc(logNames, func(pattern string) bool {
-		matches, _ := path.Match(pattern, path.Base(name))
-		return matches
-	})
+	base := path.Base(name)
+	return strings.HasSuffix(base, ".log") || strings.HasSuffix(base, "_log.jsonl") || strings.Contains(base, ".tfevents.") ||
+		slices.Contains(logNames, base) || strings.Contains("/"+name, "/wandb/")
 }
 
 // isPartial reports whether a path is marked as incomplete. It is never saved.
@@ -109,8 +107,8 @@ var number = regexp.MustCompile(`[0-9]+`)
 // pattern is the same for paths that differ only in step or rank numbers.
 func pattern(name string) string { return number.ReplaceAllString(name, "0") }
 
-// series is the same for siblings such as step-10 and step-20.
-func series(name string) string { return path.Join(path.Dir(name), pattern(path.Base(name))) }
+// siblings is the same for siblings such as step-10 and step-20.
+func siblings(name string) string { return path.Join(path.Dir(name), pattern(path.Base(name))) }
 
 // naturalOrder sorts step-9 before step-10.
 func naturalOrder(a, b string) int {
@@ -118,17 +116,6 @@ func naturalOrder(a, b string) int {
 		return len(a) - len(b)
 	}
 	return strings.Compare(a, b)
-}
-
-// shape counts the files of a save by pattern.
-type shape map[string]int
-
-func shapeOf(names []string) shape {
-	s := shape{}
-	for _, name := range names {
-		s[pattern(name)]++
-	}
-	return s
 }
 
 // withParents returns the set of the paths and the directories that contain them.

@@ -8,14 +8,14 @@ func (d *Dir) markSuperseded(written []string) {
 	touched, continued := withParents(written), make(map[string]bool)
 	for name := range touched {
 		if e := d.entries[name]; e != nil && e.born > d.baseline {
-			continued[series(name)] = true
+			continued[siblings(name)] = true
 		}
 	}
 	// A single state file replaces all others.
-	single := len(written) == 1 && d.workers == 1 && len(d.history.previous) <= 1 && path.Dir(written[0]) == "."
+	single := len(written) == 1 && d.workers == 1 && d.history.files <= 1 && path.Dir(written[0]) == "."
 	for name, e := range d.entries {
 		for part := name; part != "." && !touched[part]; part = path.Dir(part) {
-			e.superseded = e.superseded || single || continued[series(part)]
+			e.superseded = e.superseded || single || continued[siblings(part)]
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/saves"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
@@ -73,7 +74,7 @@ func (m Member) Plan(trees []checkpoint.Tree, savedAt time.Time) (Plan, error) {
 		return p, err
 	}
 	if len(trees) == m.World {
-		p.histories = m.histories(trees)
+		p.histories = m.histories(trees, savedAt)
 	}
 	views := make(map[int]map[string]checkpoint.File)
 	for _, dir := range m.Dirs() {
@@ -122,25 +123,28 @@ func (p *Plan) place(dir int, f checkpoint.File, savedHere bool, sources map[che
 	p.placements[dir] = append(p.placements[dir], placed)
 }
 
-func (m Member) histories(trees []checkpoint.Tree) map[int]history {
-	all := make(map[int]history)
-	for _, dir := range m.Dirs() {
-		h := history{previous: shape{}}
-		for rank, t := range trees {
-			if m.DirOf(rank) != dir {
-				continue
+func (m Member) histories(trees []checkpoint.Tree, savedAt time.Time) map[int]history {
+	all, once := make(map[int]history), []saves.Write{{Begin: savedAt.UnixMilli(), End: savedAt.UnixMilli()}}
+	numbered := !slices.ContainsFunc(trees, func(t checkpoint.Tree) bool { return len(t.Files) > 0 && t.Ranks != m.ranksPerDir() })
+	for rank, t := range trees {
+		h := all[m.DirOf(rank)]
+		for _, f := range t.Files {
+			if !f.Old {
+				h.files++
 			}
-			for _, f := range t.Files {
-				if !f.Old {
-					h.previous[pattern(f.Path)]++
-				}
+			if !f.Old && !numbered && !isTemporary(f.Path) && !isLog(f.Path) { // the checkpoint counts as the first save
+				h.series = append(h.series, checkpoint.History{Name: f.Path, Files: 1, Number: 1, Writes: once})
 			}
-			h.writer = h.writer || t.Writer
 		}
-		all[dir] = h
+		if h.writer = h.writer || t.Writer; numbered {
+			h.series = append(h.series, t.Histories...)
+		}
+		all[m.DirOf(rank)] = h
 	}
 	return all
 }
+
+func (m Member) ranksPerDir() int { return m.Ranks / len(m.Dirs()) }
 
 // withDefaults completes the files of a release's checkpoint, which has no attributes. Their
 // times are distinct, so that all ranks take the same one for the newest.

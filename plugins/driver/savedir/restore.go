@@ -130,13 +130,14 @@ func restoreLinksFile(root *os.Root, dir int) error {
 
 // Track starts to track the directory of a rank as Restore has left it. pooled says that the
 // plan's contents are in this gang's pool, rather than that of the gang it resumes from.
-func (m Member) Track(rank int, parent *os.Root, p Plan, pooled bool) (*Dir, error) {
+func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error) {
 	files, err := list(parent)
 	if err != nil {
 		return nil, err
 	}
 	d := &Dir{
-		Rank: rank, Parent: parent, settings: m.Settings, history: p.histories[rank], settled: true,
+		Rank: rank, files: parent, ranks: m.ranksPerDir(), series: make(map[string]*series),
+		settings: m.Settings, history: p.histories[rank], settled: true,
 		entries: make(map[string]*entry, len(files)), removed: checkpoint.Removals{},
 	}
 	// What the plan does not name is implied by a release's checkpoint, or is on a shared file system.
@@ -153,22 +154,21 @@ func (m Member) Track(rank int, parent *os.Root, p Plan, pooled bool) (*Dir, err
 	for _, placed := range p.placements[rank] {
 		if e := d.entries[placed.Path]; e != nil {
 			e.origin, e.seen = placed.origin, max(placed.Seen, 1)
-			if placed.Old {
-				e.burst = -1
-			}
+
 			if d.clock = max(d.clock, e.seen); pooled && placed.Attempt != 0 {
 				e.content = placed.Content
 			}
 		}
 	}
 	d.clock = max(d.clock, 1)
+	d.restoreHistories(d.history.series)
 	return d, nil
 }
 
 // Copy copies the checkpoint directory in from to root, and returns the plan with which
 // Restore completes it. The member must have one directory.
 func (m Member) Copy(ctx context.Context, from, root *os.Root) (Plan, error) {
-	files, err := list(from)
+	files, err := list(from.FS())
 	if err != nil {
 		return Plan{}, err
 	}

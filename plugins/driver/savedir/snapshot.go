@@ -36,33 +36,61 @@ type pendingSave struct {
 // Snapshot is the state of a directory at the end of a save. It holds the new files open,
 // so that the program may replace or delete them during the upload.
 type Snapshot struct {
-	dir     *Dir
-	tree    checkpoint.Tree
-	open    []*os.File // by index in tree.Files; nil for what is not held open
-	held    int
-	written []string
+	dir   *Dir
+	tree  checkpoint.Tree
+	files []snapshotFile // by index in tree.Files
+	held  int
+	// folders are those that the save has written to, and kinds the patterns of all paths.
+	folders, kinds map[string]bool
 }
 
-// Snapshot ends the save of a step with the entries of the last Scan. The caller closes it.
+type snapshotFile struct {
+	version
+	name     string
+	optional bool
+	open     *os.File // nil unless it is held open
+}
+
+// Seal ends the save of a step with the entries of the last Scan. The tree lacks link targets and new contents.
+func (d *Dir) Seal(step int) checkpoint.Tree {
+	written := d.written()
+	if d.settings.KeepNewest {
+		d.markSuperseded(written)
+	}
+	writer := len(written) > 0 && (d.workers > 0 || d.history.files > 0)
+	d.pending, d.settled = &pendingSave{step, d.burst, history{files: len(written), writer: writer}}, true
+	tree := checkpoint.Tree{Merged: d.settings.Layout == gang.LayoutMerged, Writer: writer, External: d.settings.SharedDir != ""}
+	if tree.External {
+		return tree
+	}
+	if tree.Ranks, tree.Histories = d.ranks, d.storedHistories(); tree.Merged {
+		tree.Removed = maps.Clone(d.removed)
+	}
+	for _, name := range d.savedPaths() {
+		e := d.entries[name]
+		_, isNew := slices.BinarySearch(written, name)
+		f := checkpoint.File{Rank: d.Rank, Path: name, Content: e.content, Seen: e.seen, Mode: e.mode, Modified: e.modified, Old: !isNew, Log: d.background.logs[name]}
+		if e.mode.IsRegular() && e.links > 1 {
+			f.Inode = e.file.Inode
+		}
+		tree.Files = append(tree.Files, f)
+	}
+	return tree
+}
+
+// Snapshot seals the directory and opens its new files. The caller closes it.
 func (d *Dir) Snapshot(step int) (*Snapshot, error) {
 	if err := checkNotFull(d.Parent); err != nil {
 		return nil, err
 	}
-	s := &Snapshot{dir: d, written: d.written()}
-	if d.settings.KeepNewest {
-		d.markSuperseded(s.written)
+	s := &Snapshot{dir: d, tree: d.Seal(step), folders: withParents(d.written()), kinds: make(map[string]bool)}
+	for name := range d.entries {
+		s.kinds[pattern(name)] = true
 	}
-	writer := len(s.written) > 0 && (d.workers > 0 || len(d.history.previous) > 0)
-	d.pending, d.settled = &pendingSave{step, d.burst, history{shapeOf(s.written), writer}}, true
-	s.tree = checkpoint.Tree{Merged: d.settings.Layout == gang.LayoutMerged, Writer: writer, External: d.settings.SharedDir != ""}
-	if s.tree.External {
-		return s, nil
-	}
-	if s.tree.Merged {
-		s.tree.Removed = maps.Clone(d.removed)
-	}
-	for _, name := range d.savedPaths() {
-		if err := s.add(name, d.entries[name]); err != nil && !d.optional(name) {
+	sealed := s.tree.Files
+	s.tree.Files = nil
+	for _, f := range sealed {
+		if err := s.add(f); err != nil && !d.optional(f.Path) {
 			s.Close()
 			return nil, err
 		}
@@ -86,55 +114,48 @@ func (d *Dir) optional(name string) bool {
 	return isLog(name) || d.background.logs[name] || d.background.replacesState(name) && name != d.background.state
 }
 
-func (s *Snapshot) add(name string, e *entry) (err error) {
-	var open *os.File
-	f := checkpoint.File{Path: name, Content: e.content, Seen: e.seen}
+func (s *Snapshot) add(f checkpoint.File) (err error) {
+	file := snapshotFile{version: s.dir.entries[f.Path].version, name: f.Path, optional: s.dir.optional(f.Path)}
 	switch {
-	case e.mode.IsDir():
-	case !e.mode.IsRegular():
-		f.Target, _, err = s.dir.linkTarget(name)
-	case e.content.SHA256 == "" && s.held < maxOpenFiles:
+	case f.Mode.IsDir():
+	case !f.Mode.IsRegular():
+		f.Target, _, err = s.dir.linkTarget(f.Path)
+	case f.SHA256 == "" && s.held < maxOpenFiles:
 		s.held++
-		open, err = s.dir.openVersion(name, e)
+		err = file.openIn(s.dir.Parent, f.Path == s.dir.background.state)
 	}
-	if err != nil {
+	if f.Modified = file.modified; err == nil {
+		s.tree.Files, s.files = append(s.tree.Files, f), append(s.files, file)
+	}
+	return err
+}
+
+// openIn opens the file, provided that it is as the last scan found it or that any version will do.
+func (f *snapshotFile) openIn(parent *os.Root, anyVersion bool) (err error) {
+	f.open, err = parent.OpenFile(path.Join(Base, f.name), os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a pipe
+	if errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("%s %w", f.name, ErrChanged)
+	} else if err != nil {
 		return err
 	}
-	if e.mode.IsRegular() && e.links > 1 {
-		f.Inode = e.file.Inode
+	if info, err := f.open.Stat(); err == nil && anyVersion && info.Mode().IsRegular() {
+		f.version = versionOf(info)
 	}
-	_, written := slices.BinarySearch(s.written, name)
-	f.Mode, f.Modified, f.Old, f.Log = e.mode, e.modified, !written, s.dir.background.logs[name]
-	s.tree.Files, s.open = append(s.tree.Files, f), append(s.open, open)
+	if err := f.checkUnchanged(); err != nil {
+		return errors.Join(err, f.open.Close())
+	}
 	return nil
 }
 
-// openVersion opens a file, provided that it is as the last scan found it.
-func (d *Dir) openVersion(name string, e *entry) (*os.File, error) {
-	f, err := d.Parent.OpenFile(path.Join(Base, name), os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a pipe
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%s %w", name, ErrChanged)
-	} else if err != nil {
-		return nil, err
-	}
-	if info, err := f.Stat(); err == nil && name == d.background.state && info.Mode().IsRegular() {
-		e.version = versionOf(info) // every version is complete
-	}
-	if err := d.checkUnchanged(name, e, f); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
-// checkUnchanged fails if an open file has been overwritten. A log may have grown.
-func (d *Dir) checkUnchanged(name string, e *entry, f *os.File) error {
-	info, err := f.Stat()
+// checkUnchanged fails if the open file has been overwritten. A log may have grown.
+func (f *snapshotFile) checkUnchanged() error {
+	info, err := f.open.Stat()
 	if err != nil {
 		return err
 	}
 	v := versionOf(info)
-	if grownLog := d.optional(name) && v.file == e.file && v.bytes > e.bytes; !grownLog && !v.sameContent(e.version) {
-		return fmt.Errorf("%s %w", name, ErrChanged)
+	if grownLog := f.optional && v.file == f.file && v.bytes > f.bytes; !grownLog && !v.sameContent(f.version) {
+		return fmt.Errorf("%s %w", f.name, ErrChanged)
 	}
 	return nil
 }
@@ -166,17 +187,18 @@ func (d *Dir) Warning() string {
 	return warning
 }
 
-// Upload stores the contents that the pool lacks, and returns the directory's tree.
+// Upload stores the contents that the pool lacks, and returns the directory's tree. The directory
+// may be scanned meanwhile.
 func (s *Snapshot) Upload(ctx context.Context, pool *checkpoint.Pool) (checkpoint.Tree, error) {
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelUploads)
 	for i, f := range s.tree.Files {
-		if !f.Mode.IsRegular() || s.open[i] == nil && pool.Has(f.Content) {
+		if !f.Mode.IsRegular() || s.files[i].open == nil && pool.Has(f.Content) {
 			continue
 		}
 		group.Go(func() error {
 			err := s.upload(groupCtx, pool, i)
-			if errors.Is(err, ErrChanged) && s.dir.optional(f.Path) {
+			if errors.Is(err, ErrChanged) && s.files[i].optional {
 				s.tree.Files[i].Path = ""
 				return nil
 			}
@@ -186,58 +208,48 @@ func (s *Snapshot) Upload(ctx context.Context, pool *checkpoint.Pool) (checkpoin
 	if err := group.Wait(); err != nil {
 		return checkpoint.Tree{}, err
 	}
-	s.tree.Files = slices.DeleteFunc(s.tree.Files, func(f checkpoint.File) bool { return f.Path == "" })
-	return s.tree, s.checkLateFiles()
+	tree := s.tree
+	tree.Files = slices.DeleteFunc(slices.Clone(tree.Files), func(f checkpoint.File) bool { return f.Path == "" })
+	return tree, s.checkLateFiles()
 }
 
-func (s *Snapshot) upload(ctx context.Context, pool *checkpoint.Pool, i int) (err error) {
-	f := &s.tree.Files[i]
-	e := s.dir.entries[f.Path]
-	if s.open[i] == nil {
-		if s.open[i], err = s.dir.openVersion(f.Path, e); err != nil {
+func (s *Snapshot) upload(ctx context.Context, pool *checkpoint.Pool, i int) error {
+	f := &s.files[i]
+	if f.open == nil {
+		if err := f.openIn(s.dir.Parent, false); err != nil {
 			return err
 		}
 	}
-	defer s.open[i].Close() // frees the space of a deleted file
-	f.Content, err = pool.Put(ctx, io.NewSectionReader(s.open[i], 0, e.bytes))
-	if changed := s.dir.checkUnchanged(f.Path, e, s.open[i]); changed != nil {
+	defer f.open.Close() // frees the space of a deleted file
+	content, err := pool.Put(ctx, io.NewSectionReader(f.open, 0, f.bytes))
+	if changed := f.checkUnchanged(); changed != nil {
 		return changed
 	} else if err != nil {
-		return fmt.Errorf("save %s: %w", f.Path, err)
+		return fmt.Errorf("save %s: %w", f.name, err)
 	}
-	e.content = f.Content
+	s.tree.Files[i].Content = content
 	return nil
 }
 
-// checkLateFiles fails if a file of a new kind has joined the save, which had thus only paused.
+// checkLateFiles fails if a file of a new kind has joined the save's folder, so that it had only paused.
 func (s *Snapshot) checkLateFiles() error {
-	d := s.dir
-	now, err := list(d.Parent)
-	if err != nil {
-		return err
-	}
-	saveDirs, known := withParents(s.written), d.pending.history.previous
-	for _, name := range slices.Sorted(maps.Keys(now)) {
-		v, e := now[name], d.entries[name]
-		if v.mode.IsDir() || isTemporary(name) || d.optional(name) || e != nil && (e.same(v) || e.origin == alias) {
-			continue
-		}
-		if known[pattern(name)] == 0 && (len(s.written) == 0 || saveDirs[path.Dir(name)]) {
-			if d.workers > 0 { // the next signal is given time for it
-				known[pattern(name)] = 1
-				d.history = history{known, true}
-			}
+	now, err := list(s.dir.files)
+	for name, v := range now {
+		if s.folders[path.Dir(name)] && !v.mode.IsDir() && !isTemporary(name) && !isLog(name) && !s.kinds[pattern(name)] && s.dir.settings.Marker == "" {
 			return fmt.Errorf("%s %w", name, ErrChanged)
 		}
 	}
-	return nil
+	return err
 }
 
-// Close releases the files that were not uploaded.
+// Close releases the files, and tells the directory which contents need no further upload.
 func (s *Snapshot) Close() {
-	for _, f := range s.open {
-		if f != nil {
-			f.Close()
+	for i, f := range s.files {
+		if e := s.dir.entries[f.name]; e != nil && e.seen == s.tree.Files[i].Seen && e.sameContent(f.version) {
+			e.content = s.tree.Files[i].Content
+		}
+		if f.open != nil {
+			f.open.Close()
 		}
 	}
 }

@@ -3,65 +3,106 @@ package savedir
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// Where a save may only have paused, the gang waits this many settle times for more.
-const (
-	lingerFirstSave    = 3
-	lingerMissingFiles = 10
-	// lingerUnfinished is the age at which a directory that lacks files counts as complete.
-	lingerUnfinished = 600
-)
-
-// history is what earlier saves tell of the next one.
-type history struct {
-	// previous describes the last save: nil if there was none, empty if this directory had no part in it.
-	previous shape
-	// writer is true if it answered the last signal, or took part in the last two saves.
-	writer bool
-}
-
-// Status is the progress of a save in one directory.
+// Status is the progress of a save on one member.
 type Status struct {
-	// Waiting says why the save is incomplete; it is empty once the save has settled.
+	// Waiting says why the save is incomplete whatever the other members report.
 	Waiting string
 	Written bool
-	// Idle is true if no save has begun.
-	Idle bool
-	// Linger is how long more files may still be expected.
+	// Idle is true if no save has begun or is due. Unanswered is true if no file has changed since the signal.
+	Idle, Unanswered bool
+	// Evidence is a saves.Report in JSON.
+	Evidence string
+	// Linger replaces it for a leader that cannot judge it: how long more files may still be expected.
 	Linger time.Duration
+	// SettledAt is when the directories settled. Version changes whenever the program writes.
+	SettledAt time.Time
+	Version   int64
+	// Warning says why a resume may be incomplete.
+	Warning string
 }
 
-// Status judges a directory that is not Busy. required says that it must take part in the
-// save even if it has not done so before.
-func (d *Dir) Status(required bool) Status {
-	written := d.written()
-	s := Status{Written: len(written) > 0, Waiting: cmp.Or(d.missingFile(written), d.unfinishedDirectory()), Linger: d.linger(written)}
-	layout, partial := d.settings.Layout, slices.DeleteFunc(d.changedSince(d.baseline), func(name string) bool { return !isPartial(name) })
-	if !s.Written && len(partial) > 0 && isPartial(path.Dir(partial[0])) && d.Rank != 0 && layout == gang.LayoutMerged {
-		s.Waiting = path.Dir(partial[0]) + " has not been renamed on this node; if rank 0 renames it, the template needs a checkpoint_dir"
+// Query is what Status needs to know of the order and of the processes.
+type Query struct {
+	// Numbered is true if the leader judges the evidence of all members.
+	Numbered bool
+	// Alone is true if the leader has no barrier, so that a rank that never writes cannot be told from a slow one.
+	Alone bool
+	// Due is true if the program may still answer the signal.
+	Due bool
+	// Exited reports whether the ranks of a directory have exited.
+	Exited func(*Dir) bool
+	// Ended and Finished are as in saves.Report.
+	Ended    int64
+	Finished bool
+}
+
+// Status describes directories that are not Busy.
+func (n *Node) Status(q Query) Status {
+	s := Status{Idle: !q.Due, Unanswered: true}
+	r := saves.Report{Settle: n.Settings.Settle, Marker: n.Settings.Marker, Started: n.Started.UnixMilli(), Ended: q.Ended, Finished: q.Finished}
+	layout := n.Settings.Layout
+	allWrite := q.Alone || layout == gang.LayoutPerRank || layout == gang.LayoutAuto && slices.ContainsFunc(n.Dirs[1:], (*Dir).Written)
+	for _, d := range n.Dirs {
+		s.Unanswered = s.Unanswered && !d.Answered()
+		if (q.Exited(d) || !q.Due) && !d.Written() {
+			d.WithdrawRequest() // it may have saved on its own, or answered a peer's signal before it got ours
+		}
+		changed, written := d.changedSince(d.baseline), d.written()
+		if i := slices.IndexFunc(changed, d.temporary); i >= 0 {
+			r.Temporary = shorten(changed[i])
+		}
+		waiting := cmp.Or(d.missingMarkers(), d.missingMetadata(written), d.unrenamedFolder(changed))
+		s.Written, s.Idle = s.Written || len(written) > 0, s.Idle && len(written) == 0 && !slices.ContainsFunc(changed, isPartial)
+		if len(written) == 0 && (allWrite || !q.Numbered && layout != gang.LayoutShared && d.history.writer) {
+			waiting = cmp.Or(waiting, "no new file in GANGD_CHECKPOINT_DIR")
+		}
+		if waiting != "" && s.Waiting == "" {
+			s.Waiting = fmt.Sprintf("rank %d: %s", d.Rank, waiting)
+		}
+		if d.Version() > max(1, s.Version) {
+			s.SettledAt, r.Changed = d.SettledAt(), d.changedAt.UnixMilli()
+		}
+		s.Version, s.Warning = max(s.Version, d.Version()), cmp.Or(s.Warning, d.Warning())
+		r.Unmarked = r.Unmarked || d.series[markerKind] == nil
 	}
-	s.Idle = !s.Written && s.Waiting == "" && len(partial) == 0
-	if !s.Written && (required || layout == gang.LayoutPerRank || layout != gang.LayoutShared && d.history.writer) {
-		s.Waiting = cmp.Or(s.Waiting, "no new file in GANGD_CHECKPOINT_DIR")
+	if !n.signalled.IsZero() {
+		r.Signalled, r.Answered = n.signalled.UnixMilli(), !s.Unanswered
+	}
+	if n.Settings.SharedDir == "" || n.First == 0 { // which sees the files of all members
+		r.Series = n.summarize()
+	}
+	if q.Numbered {
+		s.Evidence = string(gang.Encode(r))
+	} else {
+		s.judgeLocally(r)
 	}
 	return s
 }
 
-// missingFile names what the written files are certain to lack.
-func (d *Dir) missingFile(written []string) string {
-	counts, newestData := shapeOf(written), ""
+// judgeLocally applies the rule to one member, in a gang with an older leader or keeper.
+func (s *Status) judgeLocally(r saves.Report) {
+	if r.Unmarked {
+		r.Marker = ""
+	}
+	if r.Finished { // another member may have answered
+		r.Ended = 0
+	}
+	v := saves.Judge([]saves.Report{r}, false)
+	s.Waiting, s.Linger = cmp.Or(s.Waiting, v.Incomplete), max(0, v.Quiet-r.Settle)
+}
+
+// missingMetadata applies the marker of torch.distributed.checkpoint.
+func (d *Dir) missingMetadata(written []string) string {
+	newestData := ""
 	for _, name := range written {
-		if p := pattern(name); d.history.previous[p] == d.workers && counts[p] < d.workers {
-			return fmt.Sprintf("only %d of %d workers have written a file like %s", counts[p], d.workers, name)
-		}
 		if path.Ext(name) == dcpData && (newestData == "" || d.entries[name].burst >= d.entries[newestData].burst) {
 			newestData = name
 		}
@@ -75,88 +116,11 @@ func (d *Dir) missingFile(written []string) string {
 	return ""
 }
 
-// unfinishedDirectory names a new directory that has only some of the files of its predecessor,
-// such as checkpoint-60 after checkpoint-40.
-func (d *Dir) unfinishedDirectory() string {
-	siblings := make(map[string][]string)
-	for name, e := range d.entries {
-		parent := d.entries[path.Dir(name)]
-		if e.mode.IsDir() && !isTemporary(name) && (parent == nil || parent.born <= d.committed) {
-			siblings[series(name)] = append(siblings[series(name)], name)
-		}
+// unrenamedFolder recognizes a program that expects rank 0 to see the files of all nodes.
+func (d *Dir) unrenamedFolder(changed []string) string {
+	i := slices.IndexFunc(changed, isPartial)
+	if i < 0 || !isPartial(path.Dir(changed[i])) || d.Rank == 0 || d.settings.Layout != gang.LayoutMerged || d.Written() {
+		return ""
 	}
-	for _, key := range slices.Sorted(maps.Keys(siblings)) {
-		names := siblings[key]
-		slices.SortFunc(names, func(a, b string) int { return cmp.Or(d.entries[b].born-d.entries[a].born, naturalOrder(b, a)) })
-		newest := d.entries[names[0]]
-		if len(names) < 2 || newest.born <= d.committed || time.Duration(d.clock-newest.created) > lingerUnfinished*d.settings.Settle {
-			continue
-		}
-		want := d.ownFiles(names[1])
-		if lacking := firstLacking(d.ownFiles(names[0]), want); lacking != "" && d.isEarlierSave(names[1], want, newest.born) {
-			return fmt.Sprintf("%s is incomplete: it has no file like %s", names[0], path.Join(names[1], lacking))
-		}
-	}
-	return ""
-}
-
-// ownFiles returns the sorted relative paths of what this directory's ranks wrote below dir.
-func (d *Dir) ownFiles(dir string) (names []string) {
-	for name, e := range d.entries {
-		if relative, below := strings.CutPrefix(name, dir+"/"); below && e.origin == own && !e.mode.IsDir() && !isLog(name) && !isPartial(name) {
-			names = append(names, relative)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// isEarlierSave reports whether the files of dir were one save, which ended before a burst. The
-// directory of a whole earlier run, such as Lightning's version_0, spans several checkpoints.
-func (d *Dir) isEarlierSave(dir string, files []string, burst int) bool {
-	var bursts []int
-	for _, name := range files {
-		bursts = append(bursts, d.entries[path.Join(dir, name)].burst)
-	}
-	first, last := slices.Min(bursts), slices.Max(bursts)
-	return last < burst && (first == last || first > 0)
-}
-
-// firstLacking returns a file of want without a counterpart in have. It returns "" if have
-// contains other files too, because that is another kind of save.
-func firstLacking(have, want []string) string {
-	got, wanted := shapeOf(have), shapeOf(want)
-	for p, count := range got {
-		if count > wanted[p] {
-			return ""
-		}
-	}
-	for _, name := range want {
-		_, present := slices.BinarySearch(have, name)
-		if p := pattern(name); got[p] < wanted[p] && !present {
-			return name
-		}
-	}
-	return ""
-}
-
-func (d *Dir) linger(written []string) time.Duration {
-	short, long := lingerFirstSave*d.settings.Settle, lingerMissingFiles*d.settings.Settle
-	previous := d.history.previous
-	switch {
-	case slices.ContainsFunc(d.changedSince(d.baseline), isTemporary):
-		return long
-	case previous == nil && len(written) < max(d.workers, 1):
-		return long
-	case previous == nil:
-		return short
-	}
-	counts := shapeOf(written)
-	for p, count := range previous {
-		// Without a signal, the last checkpoint may have collected several saves.
-		if counts[p] == 0 || d.workers > 0 && counts[p] < count {
-			return long
-		}
-	}
-	return 0
+	return path.Dir(changed[i]) + " has not been renamed on this node; if rank 0 renames it, the template needs a checkpoint_dir"
 }

@@ -1,108 +1,143 @@
 package savedir
 
 import (
+	"cmp"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/saves"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-func TestStatus_AnswerToASignal(t *testing.T) {
-	const first = "-"
-	for name, c := range map[string]struct {
-		previous, written string
-		workers           int
-		waits             bool
-		linger            time.Duration
-	}{
-		"first save":              {first, "state", 1, false, lingerFirstSave},
-		"perhaps a slow rank":     {first, "", 1, false, lingerMissingFiles},
-		"perhaps a slow worker":   {first, "state0", 2, false, lingerMissingFiles},
-		"rank that never writes":  {"", "", 1, false, 0},
-		"same files as before":    {"s1/model s1/optim", "s2/model s2/optim", 1, false, 0},
-		"fewer files than before": {"config model", "model", 1, false, lingerMissingFiles},
-		"half of a directory":     {"s1/model s1/optim", "s2/model", 1, true, 0},
-		"slow rank":               {"state", "state.tmp", 1, true, 0},
-		"slow worker":             {"state0 state1", "state0", 2, true, 0},
-		"metadata is missing":     {first, "s/__0_0.distcp s/.metadata.tmp", 1, true, 0},
-	} {
-		g := newGang(t, gang.CheckpointOptions{}, 2, 1)
-		if c.previous != first {
-			g.save(c.workers, c.previous)
-		}
-		g.begin(c.workers)
-		g.write(0, c.written)
-		g.settle()
-		if s := g.dirs[0].Status(false); (s.Waiting != "") != c.waits || !c.waits && s.Linger != c.linger*time.Second {
-			t.Errorf("%s: got %+v", name, s)
-		}
+// verdict is what the leader makes of the directories: "idle", "whole", "quiet" with a time, or why they are incomplete.
+func (g *testGang) verdict() string {
+	var reports []saves.Report
+	idle, waiting := true, ""
+	for _, n := range g.nodes {
+		s := n.Status(Query{Numbered: true, Exited: func(*Dir) bool { return false }})
+		reports, idle, waiting = append(reports, *saves.Decode(s.Evidence)), idle && s.Idle, cmp.Or(waiting, s.Waiting)
 	}
+	switch v := saves.Judge(reports, false); {
+	case idle:
+		return "idle"
+	case waiting != "" || v.Incomplete != "":
+		return cmp.Or(waiting, v.Incomplete)
+	case v.Quiet > 0:
+		return fmt.Sprint("quiet ", v.Quiet.Round(time.Second))
+	}
+	return "whole"
 }
 
-func TestStatus_OwnSaves(t *testing.T) {
-	for name, c := range map[string]struct {
-		saves   []string // "|" commits a checkpoint, and ">" also resumes from it
-		waiting string
-		idle    bool
-	}{
-		"nothing yet":                    {nil, "", true},
-		"only logs":                      {[]string{"train.log runs/events.out.tfevents.1 logs/version_0/metrics.csv logs/version_0/hparams.yaml wandb/run/x a.lock"}, "", true},
-		"nothing since the checkpoint":   {[]string{"c-1/a", "|"}, "", true},
-		"nothing since the resume":       {[]string{"c-1/a c-1/b", "c-2/a", ">"}, "", true},
-		"temporary file":                 {[]string{"c-1/a", "|", "last.tmp"}, "", false},
-		"complete directory":             {[]string{"c-1/a c-1/b", "c-2/a c-2/b"}, "", false},
-		"half-written directory":         {[]string{"c-9/a c-9/b", "c-10/a"}, "c-10 is incomplete: it has no file like c-9/b", false},
-		"half-written after a resume":    {[]string{"c-9/a c-9/b", ">", "c-10/a"}, "c-10 is incomplete", false},
-		"empty directory":                {[]string{"c-1/a", "|", "c-2/"}, "c-2 is incomplete", false},
-		"a worker's file is missing":     {[]string{"c-1/rng0 c-1/rng1", "c-2/rng0"}, "no file like c-1/rng1", false},
-		"saves have become smaller":      {[]string{"c-1/a c-1/b", "c-2/a", "c-3/a"}, "", false},
-		"directory of a new run":         {[]string{"run-0/step-1", "|", "run-0/step-2 run-0/best", ">", "run-1/step-3"}, "", false},
-		"overwritten distributed save":   {[]string{"s/0.distcp s/.metadata", "s/0.distcp"}, "s/.metadata has not", false},
-		"another kind of save":           {[]string{"c-1/a c-1/b", "c-2/z"}, "", false},
-		"directories of one save":        {[]string{"shard-0/a shard-0/index shard-1/a"}, "", false},
-		"late part of one save":          {[]string{"c-1/shard-0/a c-1/shard-0/index", "c-1/shard-1/a"}, "", false},
-		"abandoned distributed save":     {[]string{"c-1/0.distcp", "c-2/0.distcp c-2/.metadata"}, "", false},
-		"wrote once, at its start":       {[]string{"hostname", "|"}, "", true},
-		"regular writer has not written": {[]string{"c-1/a", "|", "c-2/a", ">"}, "no new file", true},
-	} {
-		g := newGang(t, layout(gang.LayoutMerged), 1, 2)
-		for _, files := range c.saves {
-			if files != "|" && files != ">" {
-				g.write(0, files)
-				g.settle()
-			} else if g.save(0); files == ">" {
-				must(t, g.start(1, 2))
-			} else {
-				g.begin(0)
+// play runs a script of words. A name is written on node 0, or after "1:" on node 1, and "-name" is deleted.
+// "," is a pause of 2 s and ";" one of a minute. "|" commits a checkpoint, ">" also resumes from it, and "!" signals.
+func (g *testGang) play(script string) {
+	for word := range strings.FieldsSeq(script + " ,") {
+		name, second := strings.CutPrefix(word, "1:")
+		switch rank := map[bool]int{true: 2}[second]; {
+		case word == "," || word == ";":
+			if g.settle(); word == ";" {
+				g.now = g.now.Add(time.Minute)
 			}
-		}
-		g.begin(0)
-		if s := g.dirs[0].Status(false); !strings.Contains(s.Waiting, c.waiting) || (s.Waiting == "") != (c.waiting == "") || s.Idle != c.idle {
-			t.Errorf("%s: got %+v", name, s)
+			time.Sleep(10 * time.Millisecond) // file times have the resolution of a timer tick
+		case word == "!":
+			g.begin(2)
+		case word == "|" || word == ">":
+			if g.save(0); word == ">" {
+				must(g, g.start(2, 2))
+			}
+			g.begin(0)
+			g.now = g.now.Add(time.Minute)
+		case name[0] == '-':
+			g.remove(rank, name[1:])
+		default:
+			g.write(rank, name)
 		}
 	}
 }
 
-func TestStatus_SmallerDirectoryCountsEventually(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
-	g.save(0, "samples-1/0.png samples-1/1.png")
-	g.write(0, "samples-2/0.png")
-	for _, waits := range []bool{true, false} {
-		if g.begin(0); (g.dirs[0].Status(false).Waiting != "") != waits {
-			t.Errorf("got %+v", g.dirs[0].Status(false))
+func TestStatus_InferredSaves(t *testing.T) {
+	for name, c := range map[string]struct{ script, want string }{
+		"nothing yet":                  {"", "idle"},
+		"only logs":                    {"train.log runs/events.out.tfevents.1 logs/version_0/metrics.csv wandb/run/x a.lock", "idle"},
+		"nothing since the checkpoint": {"c-1/a |", "idle"},
+		"nothing since the resume":     {"c-1/a c-1/b >", "idle"},
+		"first save":                   {"model", "quiet 10s"},
+		"first save of a slow program": {"; ; ; ; ; ; ; ; ; ; model", "quiet 1m0s"},
+		"same files again":             {"model , optim ; model , optim", "whole"},
+		"between two files":            {"model , optim | model , optim | model ; ; ;", "model of rank 0 is from save 3, but optim of rank 0 is from save 2"},
+		"after a resume":               {"c-9/a c-9/b > c-10/a", "c-9/b of rank 0 is from save 1"},
+		"a node lags":                  {"s0 , 1:s1 ; s0 , 1:s1 ; s0", "s1 of rank 2 is from save 2"},
+		"a node has stopped saving":    {"s0 1:s1 ; s0 ; s0 ; s0", "s1 of rank 2 is from save 1"},
+		"a torn first save":            {"model | optim ; ; model", "optim of rank 0 is from save 1"},
+		"an extra save on one node":    {"s0 1:s1 ; s0 ; s0 , 1:s1", "whole"},
+		"a lag after that":             {"s0 1:s1 ; s0 ; s0 1:s1 ; s0 1:s1 ; 1:s1", "s0 of rank 0"},
+		"two saves in a row":           {"model , optim ; model , optim model", "optim of rank 0 is from save 2"},
+		"two saves in one burst":       {"step-1 step-2 last", "quiet 10s"},
+		"empty folder":                 {"c-1/a ; c-2/", "c-1/a of rank 0 is from save 1"},
+		"a worker's file is missing":   {"c-1/rng0 c-1/rng1 ; c-2/rng0", "only 1 of 2 files"},
+		"a slow worker":                {"s0 s1 ; s0 ; s1", "whole"},
+		"parts with long pauses":       {"f1 ; f2 ; ; f1", "only 1 of 2 files"},
+		"numbered files":               {"m-10 o-10 ; m-20 o-20 ; m-30", "o-20 of rank 0 is from save 2"},
+		"frequent numbered files":      {"m1 , m2 , m3 , m4 , m5 , m6 , m7 , m8 , m9 , m10", "whole"},
+		"folders with random names":    {"5f3ac9e1/a 5f3ac9e1/b ; b07d44fa/a", "5f3ac9e1/b"},
+		"deleted before it is written": {"a b | a b ; -b", "b has been deleted"},
+		"best is first skipped":        {"model best ; model best ; model", "best of rank 0 is from save 2"},
+		"best is skipped again":        {"model best ; model best ; model ; model", "quiet 10s"},
+		"best returns":                 {"model best ; model best ; model ; model best", "whole"},
+		"set-up file":                  {"config ; model ; model", "quiet 10s"},
+		"set-up file before a signal":  {"config ! model | ! model", "whole"},
+		"a rare file without its peer": {"m best cfg ; m ; m ; m best ; m", "quiet 10s"},
+		"samples between saves":        {"i1 ; i2 m o ; i3 ; i4 m o ; i5 ; i6 m", "o of rank 0 is from save 2"},
+		"temporary file":               {"a ; a b.tmp", "quiet 10s"},
+		"metadata is missing":          {"s/__0_0.distcp s/.metadata.tmp", "s/.metadata has not"},
+		"renamed on another node":      {"s1/0.distcp s1/.metadata 1:s1.tmp/1.distcp", "checkpoint_dir"},
+	} {
+		g := newGang(t, layout(gang.LayoutMerged), 2, 2)
+		if g.play(c.script); !strings.Contains(g.verdict(), c.want) {
+			t.Errorf("%s: got %q, want %q", name, g.verdict(), c.want)
 		}
-		g.now = g.now.Add(lingerUnfinished * time.Second)
 	}
 }
 
-func TestStatus_DirectoryRenamedOnAnotherNode(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 2, 1)
-	g.write(0, "s1/0.distcp s1/.metadata")
-	g.write(1, "s1.tmp/1.distcp")
-	if g.begin(0); !strings.Contains(g.dirs[1].Status(false).Waiting, "checkpoint_dir") {
-		t.Errorf("got %+v", g.dirs[1].Status(false))
+func TestStatus_DeclaredSaves(t *testing.T) {
+	for name, c := range map[string]struct{ marker, script, want string }{
+		"no marker yet":            {"done", "a b ; a b", "has not been written"},
+		"on every node":            {".done", "a .done 1:b 1:.done", "whole"},
+		"perhaps on every node":    {"done", "a done", "quiet 10s"},
+		"on rank 0":                {"done", "a 1:b done ; a 1:b done", "whole"},
+		"other files in each save": {"c-*/ok", "c-1/a c-1/b c-1/ok ; c-2/z c-2/ok , -c-1", "whole"},
+		"written after it":         {"done", "a done ; a", "a was written after"},
+		"written after a resume":   {"done", "a b done > a", "a was written after"},
+		"written on another node":  {"done", "1:b done ; 1:b", "rank 2 wrote b after"},
+		"deleted after it":         {"done", "a b done ; -b", "b was deleted after"},
+		"marker deleted":           {"done", "a done ; -done", "has been deleted"},
+		"a node lags":              {"done", "done 1:done ; done", "from save 1"},
+		"a rank lags":              {"ok{rank}", "ok0 ok1 1:ok2 ;", "not every rank"},
+		"every rank":               {"ok{rank}", "ok0 ok1 1:ok2 ; 1:ok3", "whole"},
+	} {
+		g := newGang(t, gang.CheckpointOptions{Layout: string(gang.LayoutMerged), Marker: c.marker}, 2, 2)
+		if g.play(c.script); !strings.Contains(g.verdict(), c.want) {
+			t.Errorf("%s: got %q, want %q", name, g.verdict(), c.want)
+		}
+	}
+}
+
+func TestStatus_WithOlderKeepers(t *testing.T) {
+	for script, want := range map[string]Status{
+		"a b":             {Linger: 9 * time.Second},
+		"a b | a b":       {},
+		"a b | a":         {Waiting: "from save 1"},
+		"a b | a b | 1:c": {Waiting: "no new file"},
+	} {
+		g := newGang(t, layout(gang.LayoutMerged), 2, 2)
+		g.play(script)
+		s := g.nodes[0].Status(Query{Exited: func(*Dir) bool { return false }})
+		if s.Linger != want.Linger || !strings.Contains(s.Waiting, want.Waiting) || (s.Waiting == "") != (want.Waiting == "") {
+			t.Errorf("%s: got %+v", script, s)
+		}
 	}
 }
 

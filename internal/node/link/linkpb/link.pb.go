@@ -3430,7 +3430,9 @@ type SaveStatus struct {
 	// Why a resume may be incomplete although the save succeeds.
 	Warning string `protobuf:"bytes,107,opt,name=warning,proto3" json:"warning,omitempty"`
 	// Identifies the state of its directories.
-	Version       int64 `protobuf:"varint,108,opt,name=version,proto3" json:"version,omitempty"`
+	Version int64 `protobuf:"varint,108,opt,name=version,proto3" json:"version,omitempty"`
+	// The numbers of its saves, as a saves.Report in JSON, if the order is numbered and no file is being written.
+	Evidence      string `protobuf:"bytes,109,opt,name=evidence,proto3" json:"evidence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3577,6 +3579,13 @@ func (x *SaveStatus) GetVersion() int64 {
 	return 0
 }
 
+func (x *SaveStatus) GetEvidence() string {
+	if x != nil {
+		return x.Evidence
+	}
+	return ""
+}
+
 // Activity is sent every few seconds while a program with protocol "none" prints
 // or changes its checkpoint directory.
 type Activity struct {
@@ -3660,10 +3669,12 @@ func (x *Activity) GetStoring() bool {
 // Interrupted: a rank exited in response to a checkpoint signal, so its work is
 // not done. The keeper completes the checkpoint and waits for Yield or Cancel.
 type Interrupted struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
-	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Message       string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Message string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// The checkpoint signal that killed the rank, or 0.
+	Signal        uint32 `protobuf:"varint,4,opt,name=signal,proto3" json:"signal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3717,6 +3728,13 @@ func (x *Interrupted) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *Interrupted) GetSignal() uint32 {
+	if x != nil {
+		return x.Signal
+	}
+	return 0
 }
 
 // SaveMissed: the order to save came when a rank had already completed so many
@@ -5551,9 +5569,13 @@ type Save struct {
 	// program has written since, because the other members may be uploading the earlier state.
 	Version int64 `protobuf:"varint,102,opt,name=version,proto3" json:"version,omitempty"`
 	// The program saved the gang's newest checkpoint on its own schedule.
-	SelfSaving    bool `protobuf:"varint,103,opt,name=self_saving,json=selfSaving,proto3" json:"self_saving,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SelfSaving bool `protobuf:"varint,103,opt,name=self_saving,json=selfSaving,proto3" json:"self_saving,omitempty"`
+	// Report evidence instead of linger_millis. All members have the capability "save_numbers".
+	Numbered bool `protobuf:"varint,104,opt,name=numbered,proto3" json:"numbered,omitempty"`
+	// Bit N is set if signal N has killed a rank of this gang, and must not be sent.
+	WithheldSignals uint64 `protobuf:"varint,105,opt,name=withheld_signals,json=withheldSignals,proto3" json:"withheld_signals,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Save) Reset() {
@@ -5661,6 +5683,20 @@ func (x *Save) GetSelfSaving() bool {
 		return x.SelfSaving
 	}
 	return false
+}
+
+func (x *Save) GetNumbered() bool {
+	if x != nil {
+		return x.Numbered
+	}
+	return false
+}
+
+func (x *Save) GetWithheldSignals() uint64 {
+	if x != nil {
+		return x.WithheldSignals
+	}
+	return 0
 }
 
 // Commit has member 0 publish the manifest of a gang checkpoint whose shards are
@@ -6827,7 +6863,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
 	"\x06sha256\x18\x03 \x01(\tR\x06sha256\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"\xc1\x03\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\"\xdd\x03\n" +
 	"\n" +
 	"SaveStatus\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
@@ -6848,17 +6884,19 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x05crash\x18i \x01(\tR\x05crash\x12%\n" +
 	"\x0esettled_millis\x18j \x01(\x04R\rsettledMillis\x12\x18\n" +
 	"\awarning\x18k \x01(\tR\awarning\x12\x18\n" +
-	"\aversion\x18l \x01(\x03R\aversion\"\x84\x01\n" +
+	"\aversion\x18l \x01(\x03R\aversion\x12\x1a\n" +
+	"\bevidence\x18m \x01(\tR\bevidence\"\x84\x01\n" +
 	"\bActivity\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1b\n" +
 	"\tlast_line\x18\x03 \x01(\tR\blastLine\x12\x12\n" +
 	"\x04rank\x18\x04 \x01(\rR\x04rank\x12\x19\n" +
-	"\astoring\x18\xa0\x01 \x01(\bR\astoring\"U\n" +
+	"\astoring\x18\xa0\x01 \x01(\bR\astoring\"m\n" +
 	"\vInterrupted\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"N\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12\x16\n" +
+	"\x06signal\x18\x04 \x01(\rR\x06signal\"N\n" +
 	"\n" +
 	"SaveMissed\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
@@ -7009,7 +7047,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
 	"\x03Pin\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\tR\x06digest\"\xc1\x02\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\"\x88\x03\n" +
 	"\x04Save\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -7022,7 +7060,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x0ecommitted_step\x18e \x01(\rH\x00R\rcommittedStep\x88\x01\x01\x12\x18\n" +
 	"\aversion\x18f \x01(\x03R\aversion\x12\x1f\n" +
 	"\vself_saving\x18g \x01(\bR\n" +
-	"selfSavingB\x11\n" +
+	"selfSaving\x12\x1a\n" +
+	"\bnumbered\x18h \x01(\bR\bnumbered\x12)\n" +
+	"\x10withheld_signals\x18i \x01(\x04R\x0fwithheldSignalsB\x11\n" +
 	"\x0f_committed_step\"\x93\x01\n" +
 	"\x06Commit\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +

@@ -1,16 +1,14 @@
 package checkpoints
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -18,7 +16,7 @@ import (
 )
 
 const (
-	// scansPerSettle is how often the directories are read within checkpoint_settle during a save.
+	// scansPerSettle is how often the directories are read within checkpoint_settle .
 	scansPerSettle = 5
 	// idleScanInterval is the least time between scans while the program has not begun to save.
 	idleScanInterval = time.Second
@@ -44,7 +42,7 @@ func (u *Uploader) Release(a machine.Release) { u.release <- a }
 // Collect starts a collection.
 func (u *Uploader) Collect(ctx context.Context, a machine.Collect, p Processes) {
 	u.release = make(chan machine.Release, 1)
-	request := saveRequest{Processes: p, order: a, gone: make([]bool, len(p.Ranks))}
+	request := saveRequest{Processes: p, order: a, gone: make([]bool, len(p.Ranks)), chosen: machine.CheckpointSettings(u.Lane, a.Run).Chosen}
 	c := &collection{Collect: a, Dirs: u.dirs.Load(), post: u.Post, log: u.Log, release: u.release, request: request}
 	u.uploads.begin(ctx, func(ctx context.Context) {
 		shards := make([]*linkpb.Shard, len(p.Ranks))
@@ -59,11 +57,14 @@ func (u *Uploader) Collect(ctx context.Context, a machine.Collect, p Processes) 
 }
 
 func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) error {
+	c.collecting.Lock()
+	defer c.collecting.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, dir := range c.dirs {
-		dir.Begin(func(step int) bool { return c.CommittedStep < 0 || c.CommittedStep == step })
+	if len(c.node.Dirs) == 0 {
+		return errors.New("the attempt has ended")
 	}
+	c.node.Begin(c.CommittedStep)
 	if err := c.signal(ctx); err != nil {
 		return err
 	}
@@ -78,16 +79,11 @@ func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) error {
 func (c *collection) look() (busy string, err error) {
 	c.request.noteExits() // first, so that the files of an exited rank are seen in their final state
 	now := time.Now()
-	if err := c.scan(now); err != nil {
+	isOpen, err := c.scan(now)
+	if err != nil {
 		return "", err
 	}
-	open := sync.OnceValue(func() map[process.FileID]bool { return process.OpenForWriting(c.request.All()) })
-	for _, dir := range c.dirs {
-		if why := dir.Busy(now, func(f process.FileID) bool { return open()[f] }); why != "" {
-			return fmt.Sprintf("rank %d: %s", dir.Rank, why), nil
-		}
-	}
-	return "", nil
+	return c.node.Busy(now, isOpen), nil
 }
 
 // pause reports the status if it has changed, and waits until the next scan is due.
@@ -98,12 +94,14 @@ func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (re
 		c.reported = status
 		c.post(status)
 	}
-	wait := c.member.Settings.Settle / scansPerSettle
+	wait := time.Until(c.restUntil)
 	if status.Idle {
 		wait = max(wait, idleScanInterval)
 	}
+	c.mu.Unlock()
+	defer c.mu.Lock()
 	select {
-	case <-time.After(max(wait, time.Until(c.restUntil))):
+	case <-time.After(wait):
 		return false, nil
 	case release := <-c.release:
 		c.releasedVersion = release.Version
@@ -123,7 +121,7 @@ func (c *collection) signal(ctx context.Context) error {
 		return nil
 	}
 	for {
-		for _, dir := range c.dirs {
+		for _, dir := range c.node.Dirs {
 			dir.DetectBackground(c.Run.GetWorld() == 1)
 		}
 		busy, err := c.look()
@@ -138,15 +136,12 @@ func (c *collection) signal(ctx context.Context) error {
 		}
 	}
 	return c.request.send(func(workers [][]process.Ref) {
-		for _, dir := range c.dirs {
-			count := 0
+		c.node.Request(time.Now(), func(dir *savedir.Dir) (count int) {
 			for _, local := range c.ranksOf(dir) {
 				count += len(workers[local])
 			}
-			if count > 0 {
-				dir.Request(count)
-			}
-		}
+			return count
+		})
 	})
 }
 
@@ -188,38 +183,17 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 	}
 }
 
-// status combines the status of directories that are not busy.
+// status describes a member whose directories are not busy.
 func (c *collection) status() machine.SaveObserved {
-	// Without a barrier, a rank that never writes cannot be told from a slow one.
-	everyRankWrites := !c.Barrier || c.member.Settings.Layout == gang.LayoutAuto && slices.ContainsFunc(c.dirs[1:], (*savedir.Dir).Written)
-	all := machine.SaveObserved{Exited: c.request.exited(), Crash: c.request.crash(), Warning: c.unstable, Unanswered: true}
-	due := c.request.answerDue()
-	all.Idle = !due
-	for _, dir := range c.dirs {
-		locals := c.ranksOf(dir)
-		exited := c.request.exited(locals...)
-		all.Unanswered = all.Unanswered && !dir.Answered()
-		if (exited || !due) && !dir.Written() {
-			dir.WithdrawRequest() // it may have saved on its own, or answered a peer's signal before it got ours
-		}
-		s := dir.Status(everyRankWrites)
-		if !exited {
-			all.Linger = max(all.Linger, s.Linger)
-		}
-		if c.request.launcherOutlivesWorker(locals) { // which may have crashed in mid-write
-			s.Waiting = "a worker has exited and its launcher has not"
-		}
-		all.Written, all.Idle = all.Written || s.Written, all.Idle && s.Idle
-		if s.Waiting != "" && all.Waiting == "" {
-			all.Waiting = fmt.Sprintf("rank %d: %s", dir.Rank, s.Waiting)
-		}
-		all.Version = max(all.Version, dir.Version())
-		if s.Written && dir.SettledAt().After(all.SettledAt) {
-			all.SettledAt = dir.SettledAt()
-		}
-		if all.Warning == "" {
-			all.Warning = dir.Warning()
-		}
+	s := machine.SaveObserved{Exited: c.request.exited(), Crash: c.request.crash()}
+	s.Status = c.node.Status(savedir.Query{
+		Numbered: c.Numbered, Alone: !c.Barrier, Due: c.request.answerDue(), Ended: c.request.endedAt,
+		Finished: c.request.finished(),
+		Exited:   func(dir *savedir.Dir) bool { return c.request.exited(c.ranksOf(dir)...) },
+	})
+	s.Warning = cmp.Or(c.unstable, s.Warning)
+	if rank := c.request.launcherOutlivingWorker(); rank >= 0 { // which may have crashed in mid-write
+		s.Waiting = fmt.Sprintf("rank %d: a worker has exited and its launcher has not", rank)
 	}
-	return all
+	return s
 }

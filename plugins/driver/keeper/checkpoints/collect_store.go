@@ -2,7 +2,6 @@ package checkpoints
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -19,9 +18,9 @@ import (
 const removalsTimeout = 2 * time.Second
 
 // upload fills shards. A rank that shares another's directory gets an empty one.
-func (c *collection) upload(ctx context.Context, shards []*linkpb.Shard) error {
+func (c *collection) upload(ctx context.Context, shards []*linkpb.Shard) (err error) {
 	snapshots := make(map[int]*savedir.Snapshot)
-	for _, dir := range c.dirs {
+	for _, dir := range c.node.Dirs {
 		snapshot, err := dir.Snapshot(c.Step)
 		if err != nil {
 			return fmt.Errorf("rank %d: %w", dir.Rank, err)
@@ -29,6 +28,11 @@ func (c *collection) upload(ctx context.Context, shards []*linkpb.Shard) error {
 		defer snapshot.Close()
 		snapshots[dir.Rank] = snapshot
 	}
+	c.unlocked(func() { err = c.store(ctx, snapshots, shards) })
+	return err
+}
+
+func (c *collection) store(ctx context.Context, snapshots map[int]*savedir.Snapshot, shards []*linkpb.Shard) error {
 	to, err := blob.Open(ctx, c.Run.GetBlobUrl())
 	if err != nil {
 		return err
@@ -66,12 +70,16 @@ func (c *collection) applyRemovals(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, removalsTimeout)
 	defer cancel()
-	removed, err := loadRemovals(ctx, c.Run.GetBlobUrl(), pointOf(c.Run, c.CommittedStep))
-	if err = errors.Join(err, c.scan(time.Now())); err != nil {
+	var removed checkpoint.Removals
+	var err error
+	if c.unlocked(func() { removed, err = loadRemovals(ctx, c.Run.GetBlobUrl(), pointOf(c.Run, c.CommittedStep)) }); err == nil {
+		_, err = c.scan(time.Now())
+	}
+	if err != nil {
 		c.log.Warn("failed to delete what rank 0 has deleted from the checkpoint directory", "error", err)
 		return
 	}
-	c.dirs[0].ApplyRemovals(removed)
+	c.node.Dirs[0].ApplyRemovals(removed)
 	c.removalsStep = c.CommittedStep
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/savedir"
@@ -37,9 +38,14 @@ type Dirs struct {
 	// fileChanges and logChanges count the scans that found a change.
 	fileChanges, logChanges atomic.Int64
 
-	// mu is held for a whole collection, and guards the rest.
+	// processes lists those of the lane.
+	processes    func() []int
+	stopWatching context.CancelFunc
+	// collecting is held for a whole collection.
+	collecting sync.Mutex
+	// mu guards the rest. A collection releases it while it waits or uploads.
 	mu   sync.Mutex
-	dirs []*savedir.Dir
+	node savedir.Node
 	// lock is nil unless the directory is on a shared file system.
 	lock *os.File
 	// removalsStep is the last checkpoint whose removals were applied.
@@ -58,7 +64,8 @@ func (m member) parent(rank int) (base, name string) {
 
 // OpenDirs prepares the directories of a run, once its checkpoint is downloaded.
 func (u *Uploader) OpenDirs(ctx context.Context, task taskdir.Dir, run *linkpb.Run, from Restored) (_ *Dirs, err error) {
-	c := &Dirs{member: newMember(u.Lane, task, run)}
+	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
+	c := &Dirs{member: newMember(u.Lane, task, run), processes: u.Processes, stopWatching: stop}
 	defer func() {
 		if err != nil {
 			c.close()
@@ -78,13 +85,15 @@ func (u *Uploader) OpenDirs(ctx context.Context, task taskdir.Dir, run *linkpb.R
 		if err != nil {
 			return nil, fmt.Errorf("open the checkpoint directory: %w", err)
 		}
-		dir, err := c.member.Track(rank, parent, from.plan, string(from.manifest.Gang) == run.GetGang())
+		dir, err := c.member.Track(rank, parent.FS(), from.plan, string(from.manifest.Gang) == run.GetGang())
 		if err != nil {
 			return nil, errors.Join(err, parent.Close())
 		}
-		c.dirs = append(c.dirs, dir)
+		dir.Parent, c.node.Dirs = parent, append(c.node.Dirs, dir)
 	}
+	c.node.Member, c.node.Started = c.member.Member, time.Now()
 	u.dirs.Store(c)
+	go c.watch(watching)
 	return c, nil
 }
 
@@ -111,7 +120,7 @@ func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[str
 		c.unstable = fmt.Sprintf("%s has another path in each attempt, because %s; a program that stores the path, "+
 			"as Trainer does for its best model, will not find those files again", EnvDir, unstable)
 	}
-	dir := c.dirs[slices.Index(c.member.Dirs(), c.member.DirOf(rank))]
+	dir := c.node.Dirs[slices.Index(c.member.Dirs(), c.member.DirOf(rank))]
 	dir.Path = filepath.Join(parent, savedir.Base)
 	env := map[string]string{EnvDir: dir.Path}
 	// Lightning moves each save here from TMPDIR. Across mounts, that would overwrite the last one during its upload.
@@ -123,43 +132,55 @@ func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[str
 	return env
 }
 
-// scan reads all directories. The caller holds mu.
-func (c *Dirs) scan(now time.Time) error {
-	defer func() { c.restUntil = now.Add(scanShare * time.Since(now)) }()
-	for _, dir := range c.dirs {
-		changes, err := dir.Scan(now)
-		if err != nil {
-			return fmt.Errorf("rank %d: %w", dir.Rank, err)
-		}
-		if changes.Files {
-			c.fileChanges.Add(1)
-		}
-		if changes.Logs {
-			c.logChanges.Add(1)
-		}
+// scan reads all directories, and returns a test for the files that are open for writing. The caller holds mu.
+func (c *Dirs) scan(now time.Time) (isOpen func(process.FileID) bool, err error) {
+	defer func() { c.restUntil = now.Add(max(scanShare*time.Since(now), c.scanInterval())) }()
+	open := sync.OnceValue(func() map[process.FileID]bool { return process.OpenForWriting(c.processes()) })
+	isOpen = func(f process.FileID) bool { return open()[f] }
+	changes, err := c.node.Scan(now, isOpen)
+	if changes.Files {
+		c.fileChanges.Add(1)
 	}
-	return nil
+	if changes.Logs {
+		c.logChanges.Add(1)
+	}
+	return isOpen, err
 }
 
-// scanIfFree keeps the directories' state current between collections, which report any error.
-func (c *Dirs) scanIfFree(now time.Time) {
-	if !c.mu.TryLock() {
-		return
+func (c *Dirs) scanInterval() time.Duration {
+	return min(c.member.Settings.Settle/scansPerSettle, idleScanInterval)
+}
+
+// watch scans throughout the attempt, so that saves are numbered during uploads and without a leader.
+// Collections report any error.
+func (c *Dirs) watch(ctx context.Context) {
+	for retry.Sleep(ctx, c.scanInterval()) == nil {
+		c.mu.Lock()
+		if now := time.Now(); !now.Before(c.restUntil) {
+			_, _ = c.scan(now)
+		}
+		c.mu.Unlock()
 	}
-	defer c.mu.Unlock()
-	if !now.Before(c.restUntil) {
-		_ = c.scan(now)
-	}
+}
+
+// unlocked lets the directories be scanned during a slow part of a collection.
+func (c *Dirs) unlocked(slow func()) {
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	slow()
 }
 
 func (c *Dirs) close() {
+	c.stopWatching()
+	c.collecting.Lock()
+	defer c.collecting.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, dir := range c.dirs {
+	for _, dir := range c.node.Dirs {
 		dir.Parent.Close()
 	}
 	if c.lock != nil {
 		c.lock.Close()
 	}
-	c.dirs, c.lock = nil, nil
+	c.node.Dirs, c.lock = nil, nil
 }

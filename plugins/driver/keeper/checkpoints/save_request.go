@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -27,8 +29,6 @@ type Processes struct {
 	Ranks []*process.Child // by local rank
 	// ProgramPID finds the program below a rank's process, which may be a container runtime.
 	ProgramPID func(rankPID int) int
-	// All lists every process of the lane.
-	All func() []int
 }
 
 // saveRequest asks the processes of a member to save, and follows their exits. Its slices
@@ -37,6 +37,8 @@ type saveRequest struct {
 	Processes
 	order machine.Collect
 	gone  []bool
+	// chosen is as in taskconfig.Checkpoint.
+	chosen uint64
 
 	signal  syscall.Signal // the one to send
 	workers [][]process.Ref
@@ -44,13 +46,19 @@ type saveRequest struct {
 	// fallback is true if signal is a SIGTERM that the template did not ask for.
 	fallback          bool
 	checkedAt, sentAt time.Time
+	// endedAt is when a rank was first found to have exited after the signal, in Unix milliseconds.
+	endedAt int64
 }
 
 func (q *saveRequest) rank(local int) int { return int(q.order.Run.GetFirstRank()) + local }
 
 func (q *saveRequest) noteExits() {
 	for local, child := range q.Ranks {
-		q.gone[local] = child.Exited()
+		exited := child.Exited()
+		if exited && !q.gone[local] && q.state.Signalled {
+			q.endedAt = cmp.Or(q.endedAt, time.Now().UnixMilli())
+		}
+		q.gone[local] = exited
 	}
 }
 
@@ -65,13 +73,20 @@ func (q *saveRequest) exited(locals ...int) bool {
 // findWorkers fails unless every worker of every running rank handles the signal.
 func (q *saveRequest) findWorkers(signal syscall.Signal) ([][]process.Ref, error) {
 	q.noteExits()
+	if q.order.Withheld&(1<<signal) != 0 {
+		return nil, fmt.Errorf("%s killed a rank in an earlier attempt", unix.SignalName(signal))
+	}
+	find := process.Workers
+	if q.chosen&(1<<signal) != 0 {
+		find = process.WorkersForExplicitSignal
+	}
 	found := make([][]process.Ref, len(q.Ranks))
 	for local, child := range q.Ranks {
 		if q.gone[local] {
 			continue
 		}
 		var err error
-		if found[local], err = process.Workers(q.ProgramPID(child.PID), signal); err != nil {
+		if found[local], err = find(q.ProgramPID(child.PID), signal); err != nil {
 			return nil, fmt.Errorf("rank %d: %w", q.rank(local), err)
 		}
 	}
@@ -130,11 +145,21 @@ func (q *saveRequest) answerDue() bool {
 	return q.state.Signalled && !(q.fallback && declined)
 }
 
-func (q *saveRequest) launcherOutlivesWorker(locals []int) bool {
-	return q.workers != nil && slices.ContainsFunc(locals, func(local int) bool {
-		workers := q.workers[local]
-		return !q.gone[local] && len(workers) > 1 && slices.ContainsFunc(workers, func(w process.Ref) bool { return !w.Alive() })
-	})
+// launcherOutlivingWorker returns a rank that still runs although one of its workers has exited, or -1.
+func (q *saveRequest) launcherOutlivingWorker() int {
+	for local, workers := range q.workers {
+		if !q.gone[local] && len(workers) > 1 && slices.ContainsFunc(workers, func(w process.Ref) bool { return !w.Alive() }) {
+			return q.rank(local)
+		}
+	}
+	return -1
+}
+
+// finished reports whether the ranks' exits show that their save is complete. A program that
+// saves on its own may handle SIGTERM only to exit, and a wrapper may die under a running program.
+func (q *saveRequest) finished() bool {
+	killed := func(c *process.Child) bool { return c.Exit().Signal != 0 && c.Exit().Signal != syscall.SIGTERM }
+	return q.exited() && q.crash() == "" && !(q.fallback && q.order.SelfSaving) && !slices.ContainsFunc(q.Ranks, killed)
 }
 
 // crash describes an exit by an uncaught exception (code 1) or an unexpected signal, or returns "".

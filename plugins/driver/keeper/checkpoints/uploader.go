@@ -31,6 +31,8 @@ type Uploader struct {
 	Lane lane.Config
 	Post func(machine.Event)
 	Log  hclog.Logger
+	// Processes lists every process of the lane.
+	Processes func() []int
 
 	uploads, commits transfers
 	// committing keeps a commit from overlapping the pruning that follows the previous one.
@@ -177,7 +179,7 @@ func (u *Uploader) Progress() (Progress, *linkpb.Run) {
 	if dirs == nil {
 		return Progress{Moved: moved, Files: LocalBytes(u.Lane.TaskDir)}, nil
 	}
-	dirs.scanIfFree(time.Now())
+
 	return Progress{Moved: moved, Files: dirs.fileChanges.Load(), Logs: dirs.logChanges.Load()}, dirs.member.run
 }
 

@@ -146,6 +146,10 @@ type (
 		Signal, Fallback syscall.Signal
 		// Barrier delays the upload until Release.
 		Barrier bool
+		// Numbered is true if the leader judges the save numbers.
+		Numbered bool
+		// Withheld has bit N set if signal N must not be sent.
+		Withheld uint64
 		// SelfSaving is true if the program is known to save on its own schedule.
 		SelfSaving bool
 		// Last is true if the attempt ends with this checkpoint.

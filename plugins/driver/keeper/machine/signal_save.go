@@ -29,14 +29,8 @@ type SaveObserved struct {
 	// Exited is true once all ranks have exited.
 	Exited bool
 	Request
-	// Unanswered is true if no file has changed since the signal.
-	Unanswered bool
-	// Crash describes a rank's crash, and Warning why a resume may be incomplete.
-	Crash, Warning string
-	// SettledAt is when the written files settled.
-	SettledAt time.Time
-	// Version changes whenever the program writes.
-	Version int64
+	// Crash describes a rank's crash.
+	Crash string
 }
 
 // Request says whether the program was asked to save. The zero value means that no signal is configured.
@@ -116,6 +110,7 @@ func (m *Machine) collectAction() Collect {
 	a := Collect{
 		Run: m.run.order, Step: int(order.GetAtStep()), Round: m.run.signals.round, Barrier: order.GetBarrier(),
 		Signal: settings.Signal, Last: order.GetHold(), Passive: order.GetPassive(), SelfSaving: order.GetSelfSaving(), CommittedStep: -1,
+		Numbered: order.GetNumbered(), Withheld: order.GetWithheldSignals(),
 	}
 	if order.CommittedStep != nil {
 		a.CommittedStep = int(order.GetCommittedStep())
@@ -182,7 +177,7 @@ func (m *Machine) saveObserved(e SaveObserved) {
 		Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Step: uint32(e.Step), Waiting: Clip(e.Waiting, MaxMessageBytes),
 		Written: e.Written, LingerMillis: uint32(e.Linger.Milliseconds()), Exited: e.Exited, Idle: e.Idle,
 		Signalled: e.Signalled, HasHandler: e.HasHandler, Unhandled: Clip(e.Unhandled, MaxMessageBytes),
-		Version: e.Version, Unanswered: e.Unanswered, Crash: e.Crash, Warning: Clip(e.Warning, MaxMessageBytes),
+		Evidence: e.Evidence, Version: e.Version, Unanswered: e.Unanswered, Crash: e.Crash, Warning: Clip(e.Warning, MaxMessageBytes),
 	}
 	if !e.SettledAt.IsZero() {
 		status.SettledMillis = uint64(max(0, m.now.Sub(e.SettledAt).Milliseconds()))
@@ -212,7 +207,7 @@ func (m *Machine) answersSignal(e Exited) bool {
 	switch {
 	case e.OutOfMemory || e.Exit.Signal == syscall.SIGKILL:
 		return false
-	case s.interrupted || s.stop > 0:
+	case s.interrupted || s.stop > 0 || m.fatalSignal(e) != 0:
 		return true
 	case s.periodic == 0 || e.Exit != process.Exit{}:
 		return false
@@ -220,6 +215,15 @@ func (m *Machine) answersSignal(e Exited) bool {
 		return s.periodic == 1 || e.HasState
 	}
 	return s.completed == 1 && m.now.Sub(s.firstSavedAt) < max(minExitWindow, m.killGrace)
+}
+
+// fatalSignal returns the checkpoint signal that has killed a rank, or the child of its shell, or 0.
+func (m *Machine) fatalSignal(e Exited) syscall.Signal {
+	signal := cmp.Or(e.Exit.Signal, syscall.Signal(e.Exit.Code-128))
+	if m.run.signals.counted && signal == m.collectAction().Signal {
+		return signal
+	}
+	return 0
 }
 
 // interrupt handles an exit that answersSignal. The save goes on.
@@ -230,10 +234,10 @@ func (m *Machine) interrupt(e Exited, how string) {
 		m.failRun(e.Local, runner.Error{Class: classExit, Retryable: true, Message: message})
 		return
 	}
-	if !s.interrupted {
+	if signal := m.fatalSignal(e); !s.interrupted || signal != 0 {
 		s.interrupted = true
 		m.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Interrupted{Interrupted: &linkpb.Interrupted{
-			Gang: m.run.order.GetGang(), Attempt: m.run.order.GetAttempt(), Message: Clip(message, MaxMessageBytes),
+			Gang: m.run.order.GetGang(), Attempt: m.run.order.GetAttempt(), Message: Clip(message, MaxMessageBytes), Signal: uint32(signal),
 		}}})
 	}
 }

@@ -45,6 +45,7 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 		"was never signalled":         {[]Event{periodic, unhandled, unhandled}, append(exits(0), abandoned, abandoned), "give-up store"},
 		"its directory is unreadable": {[]Event{periodic, unreadable, unreadable}, exits(0), "store"},
 		"its own save is no answer":   {[]Event{passive, collect, saved(0, 1), saved(1, 1), minExitWindow, order(2, false, false)}, exits(0), "Interrupted"},
+		"the signal kills its child":  {[]Event{periodic}, exits(138), "Interrupted"},
 		"fails during a save":         {[]Event{periodic}, exits(1), "Error/exit end/0s"},
 		"exits on the stop signal":    {twice, append([]Event{order(3, true, false)}, exits(143)...), "Collect Interrupted"},
 		"crashes on the stop signal":  {[]Event{stop}, exits(1), "Interrupted"},

@@ -1,0 +1,49 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// interruptedSaves makes two whole saves below a bash wrapper with an EXIT trap, and then part of a third.
+const interruptedSaves = scriptPrelude + `
+[ "$BASH" ] || exec bash "$0"
+if ` + secondAttempt + `; then exec sort -u -o $GANGD_OUTPUT_DIR/steps-$RANK *.pt; fi
+trap 'echo cleaned up' EXIT
+put() { echo $step > $1.tmp; mv $1.tmp $1-$RANK.pt; }
+for step in 1 2; do
+  put model; put optim; put done
+  await $SHARED/collected-$step
+done
+step=3
+%s
+touch $SHARED/saved-$RANK
+sleep 3600 & wait`
+
+// interruptsASave returns a case that is preempted after the given part of a save.
+func interruptsASave(name, part, marker string, want gang.Evidence) func(trainingCase) {
+	return func(c trainingCase) {
+		shared := c.shellTemplate(name, fmt.Sprintf(interruptedSaves, part), fmt.Sprintf("checkpoint_marker = %q", marker))
+		id := c.submitTraining(name, 2, "background", "checkpoint {\nlayout = \"merged\"\nevery = \"2s\"\n}")
+		for _, step := range []int{1, 2} {
+			c.await(id, fmt.Sprint("checkpoint ", step), func(s gang.Status) bool { return len(s.Saved) == step })
+			must(c.t, os.WriteFile(filepath.Join(shared, fmt.Sprint("collected-", step)), nil, 0o644))
+		}
+		if out := c.run("gangd", "status", string(id)); !strings.Contains(out, string(want)) {
+			c.t.Errorf("the status does not say %s:\n%s", want, out)
+		}
+		c.awaitMarks(id, shared, "saved")
+		c.preempt()
+		if output := c.output(id); output("steps-0") != "2" || output("steps-1") != "2" {
+			c.t.Errorf("restored files of the steps %q and %q", output("steps-0"), output("steps-1"))
+		}
+		s := c.status(id)
+		if c.wantMoves(s, 1); !strings.Contains(s.CheckpointError, ".pt") {
+			c.t.Errorf("the checkpoint error names no file: %q", s.CheckpointError)
+		}
+	}
+}

@@ -1,0 +1,122 @@
+package coordinator
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang/saves"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/savedir"
+)
+
+// saveKeeper connects a real savedir.Node to the core, as a keeper's collection does.
+type saveKeeper struct {
+	*simKeeper
+	disk *memDisk
+	node savedir.Node
+	// order is the open one, if Step is not 0.
+	order     msg.SaveRun
+	term      uint64
+	signalled bool
+	// stale is true until the leader has been told of the directory's current state.
+	stale      bool
+	reported   savedir.Status
+	answer     msg.Input
+	progressAt time.Time
+	// uploadedAt and returnsAt are when an upload and a loss of contact end, if there is one.
+	uploadedAt, returnsAt time.Time
+}
+
+// restore fills a member's disk from a checkpoint, which is empty for a fresh start.
+func (c *saveCase) restore(member int, trees []checkpoint.Tree) (*memDisk, savedir.Member, savedir.Plan) {
+	disk, m := newMemDisk(), savedir.Member{First: member, Ranks: 1, World: len(c.Files), Settings: c.settings}
+	plan, err := m.Plan(trees, c.now)
+	c.must(err)
+	for _, f := range plan.Downloads {
+		_, name, _ := strings.Cut(f.Path, savedir.Base+"/")
+		disk.touch(c.now, name, false).save = int(f.Bytes)
+	}
+	return disk, m, plan
+}
+
+func (c *saveCase) newKeeper(member int, of *simKeeper, trees []checkpoint.Tree) *saveKeeper {
+	disk, m, plan := c.restore(member, trees)
+	dir, err := m.Track(member, disk, plan, false)
+	c.must(err)
+	return &saveKeeper{simKeeper: of, disk: disk, node: savedir.Node{Member: m, Dirs: []*savedir.Dir{dir}, Started: c.now}}
+}
+
+func (c *saveCase) takeOrder(of *simKeeper, a msg.SaveRun) {
+	c.followAttempt()
+	k := c.members[of.first/8]
+	switch repeated := a.Step == k.order.Step && k.term == c.fence; {
+	case repeated && a.Collect && !k.order.Collect:
+		k.order, k.stale = a, true
+	case repeated:
+		c.answer(k, k.answer)
+	case !a.Collect:
+		k.order, k.term, k.signalled, k.stale, k.answer, k.uploadedAt = a, c.fence, false, true, nil, time.Time{}
+		k.node.Begin(a.CommittedStep)
+	}
+}
+
+func (c *saveCase) answer(k *saveKeeper, in msg.Input) {
+	if k.answer = in; in != nil && !k.cut {
+		c.post(string(k.lane), in)
+	}
+}
+
+// scan is one tick of a keeper. It skips the scans that can find nothing.
+func (c *saveCase) scan(k *saveKeeper) {
+	age := c.now.Sub(k.disk.changedAt)
+	changed := age < saveTick || age >= c.settings.Settle && age < c.settings.Settle+saveTick
+	if changed || k.stale {
+		found, err := k.node.Scan(c.now, k.disk.isOpen)
+		if c.must(err); found.Files && !k.cut && c.now.Sub(k.progressAt) > 10*time.Second {
+			k.progressAt = c.now
+			c.post(string(k.lane), msg.KeeperCheckpointProgress{Keeper: k.id(), Run: k.run})
+		}
+	}
+	switch {
+	case !k.uploadedAt.IsZero() && !c.now.Before(k.uploadedAt):
+		saved := msg.KeeperSaved{Keeper: k.id(), Run: k.run, Step: k.order.Step}
+		for i := range k.uuids {
+			saved.Shards = append(saved.Shards, msg.Shard{Rank: k.first + i})
+		}
+		k.uploadedAt = time.Time{}
+		c.answer(k, saved)
+	case k.stale || changed && k.order.Step != 0 && !k.order.Collect:
+		k.stale = false
+		c.collect(k)
+	}
+}
+
+func (c *saveCase) collect(k *saveKeeper) {
+	asks, s := c.OnSignal && !k.order.Passive, savedir.Status{Waiting: k.node.Busy(c.now, k.disk.isOpen)}
+	if s.Waiting == "" {
+		if asks && !k.signalled {
+			k.node.Request(c.now, func(*savedir.Dir) int { return 1 })
+			k.signalled, c.requested = true, true
+		}
+		s = k.node.Status(savedir.Query{Numbered: k.order.Numbered, Due: asks, Exited: func(*savedir.Dir) bool { return false }})
+	}
+	switch {
+	case k.order.Collect && s.Version != k.order.Version:
+		c.answer(k, msg.KeeperCommitted{Keeper: k.id(), Run: k.run, Step: k.order.Step, Err: "the program saved again"})
+	case k.order.Collect:
+		tree := k.node.Dirs[0].Seal(k.order.Step)
+		for i, f := range tree.Files {
+			tree.Files[i].Bytes = int64(k.disk.files[f.Path].save)
+		}
+		c.uploads[saveUpload{k.run.Attempt, k.order.Step, k.node.First}], k.uploadedAt = tree, c.now.Add(upTo(c.rng, time.Second))
+	case s != k.reported || k.answer == nil:
+		k.reported = s
+		c.answer(k, msg.KeeperSaveStatus{
+			Keeper: k.id(), Run: k.run, Step: k.order.Step, Signalled: asks, HasHandler: c.OnSignal && !asks,
+			Waiting: s.Waiting, Written: s.Written, Idle: s.Idle, Unanswered: s.Unanswered, Linger: s.Linger, Version: s.Version,
+			SettledFor: c.now.Sub(cmp.Or(s.SettledAt, c.now)), Evidence: saves.Decode(s.Evidence),
+		})
+	}
+}

@@ -1,0 +1,253 @@
+package coordinator
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+var (
+	saveCases = flag.Uint64("saves.cases", 300, "number of programs that TestWholeSaves generates")
+	saveSeed  = flag.Uint64("saves.seed", 1, "seed of the first")
+)
+
+const (
+	saveTick     = 200 * time.Millisecond
+	savesPerCase = 7
+)
+
+// TestWholeSaves runs generated programs against the real directory logic and the real core, in virtual
+// time. Every checkpoint must restore as one whole save, and that of an undisturbed program must be at
+// most two saves old.
+func TestWholeSaves(t *testing.T) {
+	checkpoints := 0
+	for seed := *saveSeed; seed < *saveSeed+*saveCases; seed++ {
+		c := newSaveCase(t, seed)
+		if err := c.run(); err != nil {
+			t.Errorf("-saves.seed=%d: %v\n%+v\n%s", seed, err, c.saveProgram, strings.Join(c.history, "\n"))
+		}
+		checkpoints += len(c.stored)
+	}
+	t.Logf("%d programs made %d checkpoints", *saveCases, checkpoints)
+}
+
+type saveUpload struct{ attempt, step, member int }
+
+type saveCase struct {
+	*world
+	saveProgram
+	id        gang.ID
+	settings  taskconfig.Checkpoint
+	disturbed bool
+	history   []string
+
+	attempt int
+	members []*saveKeeper
+	uploads map[saveUpload]checkpoint.Tree
+	stored  map[gang.Saved][]checkpoint.Tree
+	// newest is the save in the newest checkpoint.
+	newest int
+
+	// save is the latest that has begun, pending its remaining operations, and nextAt the earliest time for another.
+	save, begun int
+	pending     []diskStep
+	nextAt      time.Time
+	requested   bool
+	bests       []bool // by save
+}
+
+func newSaveCase(t *testing.T, seed uint64) *saveCase {
+	rng := rand.New(rand.NewPCG(seed, 2))
+	c := &saveCase{
+		saveProgram: generateProgram(rng), disturbed: rng.IntN(3) > 0, bests: []bool{true, true},
+		uploads: make(map[saveUpload]checkpoint.Tree), stored: make(map[gang.Saved][]checkpoint.Tree),
+	}
+	for range savesPerCase {
+		c.bests = append(c.bests, rng.IntN(2) == 0)
+	}
+	c.world = ready(t, seed, len(c.Files), 4)
+	c.mute, c.autonomous, c.onSave = true, true, c.takeOrder
+	spec := saver("background", 8*len(c.Files), 8)
+	spec.Checkpoint.Layout, spec.Checkpoint.Every = string(gang.LayoutMerged), 0
+	if c.Markers > 0 {
+		spec.Checkpoint.Marker = markerFile + []string{"0", "{rank}"}[btoi(c.Markers > 1)]
+	}
+	if c.disturbed {
+		spec.Checkpoint.Every = anyOf(rng, 0, 0, 20*time.Second, 3*time.Minute)
+	}
+	c.id, c.settings = c.submit(spec), taskconfig.DefaultCheckpoint().With(spec.CheckpointOptions())
+	return c
+}
+
+func (c *saveCase) note(format string, args ...any) {
+	c.history = append(c.history, c.now.Format("04:05.0 ")+fmt.Sprintf(format, args...))
+}
+
+func (c *saveCase) run() error {
+	for tick := 0; c.begun <= savesPerCase; tick++ {
+		if tick > int(2*time.Hour/saveTick) {
+			return fmt.Errorf("no progress: the gang is %s", c.state(c.id))
+		}
+		if c.now = c.now.Add(saveTick); tick%5 == 0 {
+			c.deliver(msg.Tick{})
+		}
+		c.followAttempt()
+		if err := c.runProgram(); err != nil {
+			return err
+		}
+		for _, k := range c.members {
+			if k.cut && !c.now.Before(k.returnsAt) {
+				c.rejoin(k.simKeeper.node)
+			}
+			if c.alive(k) {
+				c.scan(k)
+			}
+		}
+		if c.disturbed && c.rng.IntN(400) == 0 && c.state(c.id) == gang.Running && c.core.step.Deciding() {
+			c.disturb()
+		}
+		c.deliverAll()
+		if err := c.checkNewest(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deliver is tell without the trace and the invariants of other tests, which would take most of the time.
+func (c *saveCase) deliver(in msg.Input) {
+	out := c.core.Step(c.now, in)
+	for _, b := range out.Batches {
+		c.commit(b)
+	}
+	for _, a := range out.Actions {
+		c.act(a)
+	}
+}
+
+// deliverAll takes one message from each source, and lets new lanes become ready.
+func (c *saveCase) deliverAll() {
+	if len(c.mail)+len(c.calls) == 0 && c.state(c.id) != gang.Launching {
+		return
+	}
+	for _, source := range step.SortedKeys(c.mail) {
+		in := c.mail[source][0]
+		if c.mail[source] = c.mail[source][1:]; len(c.mail[source]) == 0 {
+			delete(c.mail, source)
+		}
+		c.deliver(in)
+	}
+	for _, key := range step.SortedKeys(c.calls) {
+		c.call(key)
+	}
+	if c.state(c.id) != gang.Launching {
+		return
+	}
+	for _, id := range step.SortedKeys(c.jobs) {
+		if !c.jobs[id].started {
+			c.startJob(id)
+		}
+	}
+	for _, k := range c.keepersInOrder() {
+		if k.state == msg.KeeperLoading {
+			c.work(k)
+		}
+	}
+}
+
+func (c *saveCase) alive(k *saveKeeper) bool {
+	return k.state == msg.KeeperBusy && k.run.Attempt == c.attempt && c.keepers[k.lane] != nil
+}
+
+// followAttempt restarts the program once a new attempt runs.
+func (c *saveCase) followAttempt() {
+	g := c.core.gangs.Get(c.id)
+	if g.Attempt() == c.attempt || g.State() != gang.Running {
+		return
+	}
+	c.attempt, c.members, c.pending, c.requested, c.nextAt, c.save = g.Attempt(), nil, nil, false, c.now.Add(upTo(c.rng, c.Gap)+2*time.Second), 0
+	var trees []checkpoint.Tree
+	if g.Resumed() != nil {
+		trees = c.stored[*g.Resumed()]
+	}
+	for member, l := range g.Lanes() {
+		c.members = append(c.members, c.newKeeper(member, c.keepers[l.ID()], trees))
+	}
+	if trees != nil {
+		c.save, _ = c.wholeSave(c.members[0].disk, c.bests)
+	}
+	c.note("attempt %d resumes from save %d", c.attempt, c.save)
+}
+
+func (c *saveCase) runProgram() error {
+	if len(c.pending) == 0 && len(c.members) > 0 && !c.now.Before(c.nextAt) && (c.requested || !c.OnSignal) &&
+		!slices.ContainsFunc(c.members, func(k *saveKeeper) bool { return !c.alive(k) }) {
+		c.save, c.begun, c.requested = c.save+1, c.begun+1, false
+		c.pending = c.operations(c.rng, c.now, c.save, c.bests[c.save])
+		c.note("save %d begins; best: %t", c.save, c.bests[c.save])
+	}
+	for len(c.pending) > 0 && !c.now.Before(c.pending[0].at) {
+		if k := c.members[c.pending[0].node]; c.alive(k) {
+			c.pending[0].do(k.disk, c.now)
+		}
+		if c.pending = c.pending[1:]; len(c.pending) > 0 {
+			continue
+		}
+		c.note("save %d ends", c.save)
+		if c.nextAt = c.now.Add(c.Gap); c.OnSignal {
+			c.nextAt = c.now.Add(2 * time.Second) // one training step
+		}
+		if !c.disturbed && c.save-c.newest > 2 {
+			return fmt.Errorf("after save %d, the newest checkpoint is of save %d", c.save, c.newest)
+		}
+	}
+	return nil
+}
+
+func (c *saveCase) disturb() {
+	g, k := c.core.gangs.Get(c.id), anyOf(c.rng, c.members...)
+	kind := anyOf(c.rng, "preemption", "preemption", "crash", "lost contact", "failover")
+	switch c.note("%s", kind); {
+	case kind == "failover":
+		c.restart(4)
+	case kind == "preemption":
+		stop := scheduler.Stop{ID: c.id, Attempt: g.Attempt(), Cause: scheduler.Spot, By: c.now.Add(upTo(c.rng, 20*time.Second))}
+		c.transition(func() { c.core.checkpoints.SaveAndStop(g, stop) })
+	case k.cut || !c.alive(k):
+	case kind == "crash":
+		c.post(string(k.lane), msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.first, Message: "killed"})
+		c.endKeeper(k.simKeeper, msg.KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
+	default:
+		c.cut(k.simKeeper.node)
+		k.returnsAt = c.now.Add(upTo(c.rng, 40*time.Second))
+	}
+}
+
+// checkNewest restores a checkpoint that has just been committed.
+func (c *saveCase) checkNewest() (err error) {
+	if len(c.saved[c.id]) == 0 || c.stored[c.saved[c.id][0]] != nil {
+		return nil
+	}
+	saved := c.saved[c.id][0]
+	for member := range c.Files {
+		c.stored[saved] = append(c.stored[saved], c.uploads[saveUpload{saved.Attempt, saved.Step, member}])
+	}
+	disk, _, _ := c.restore(c.rng.IntN(len(c.Files)), c.stored[saved])
+	c.newest, err = c.wholeSave(disk, c.bests)
+	c.note("checkpoint of save %d", c.newest)
+	if (saved.Evidence == gang.Declared) != (c.Markers > 0) {
+		return fmt.Errorf("the checkpoint is %q", saved.Evidence)
+	}
+	return err
+}

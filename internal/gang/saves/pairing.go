@@ -1,0 +1,105 @@
+package saves
+
+import (
+	"math"
+	"slices"
+)
+
+// Two series are paired by their numbers as long as every save has written both. A save that skips
+// one leaves the numbers unequal for good, so from then on they are paired by time.
+
+// behind reports whether b has yet to follow the latest write of a, which has at least two.
+func (e *evidence) behind(b, a *Series) bool {
+	shards := a.exists() && b.exists() && slices.ContainsFunc(a.Kinds, func(kind uint32) bool { return slices.Contains(b.Kinds, kind) })
+	switch {
+	case !shards && (e.Finished || e.precedes(b.back(0), a.back(1))):
+		return false // it would have been written by now
+	case e.inStep(a, b, 1):
+		return true
+	case e.together(a, b) || e.inStep(a, b, 0):
+		return false
+	case shards && a.Number > b.Number:
+		return true
+	}
+	return len(a.Writes) > 2 && len(b.Writes) > 1 && pairOf(a, b, 1, 0).nearest() && pairOf(a, b, 1, 1).nearest()
+}
+
+// precedes reports whether a long pause or the first signal separates two writes, as it does a
+// program's set-up from its first save.
+func (e *evidence) precedes(first, second Write) bool {
+	return first.End < second.Begin && (distance(first, second) >= LongPause*e.settle || second.Asked && !first.Asked)
+}
+
+// together reports whether the latest writes of two series are too close to be of different saves.
+func (e *evidence) together(a, b *Series) bool {
+	return distance(a.back(0), b.back(0)) <= max(e.settle, a.interval()/intervalShare)
+}
+
+// inStep reports whether a is so many writes ahead of b, and writes of equal number were of one save.
+// The order of writes varies between nodes, so it also consults the files beside b.
+func (e *evidence) inStep(a, b *Series, ahead int) bool {
+	if a.Number != b.Number+ahead || e.skipped(a, b, ahead) {
+		return false
+	}
+	for i := range e.Series {
+		if c := &e.Series[i]; a.Rank != b.Rank && c.Rank == b.Rank && c != b && c.Number == a.Number && c.exists() && e.skipped(c, b, ahead) {
+			return false
+		}
+	}
+	return true
+}
+
+// skipped reports whether the times show that a save has written only one of two series.
+func (e *evidence) skipped(a, b *Series, ahead int) bool {
+	const enough = 3
+	pairs := min(len(a.Writes)-ahead, len(b.Writes))
+	if pairs+ahead < 2 {
+		return true
+	}
+	first, shifted := pairOf(a, b, ahead, pairs-1), 0
+	for back := pairs - 1; back >= 1-ahead; back-- {
+		p := pairOf(a, b, ahead, back)
+		if p.lapped || a.Rank == b.Rank && first.pause > 0 && p.aFirst != first.aFirst && !p.nearest() {
+			return true
+		}
+		if shifted++; p.gap > max(e.settle, p.pause/intervalShare) {
+			shifted = 0
+		}
+	}
+	// Each of the latest writes goes with the other's next. A single one may be two saves in a row, unless its pause is unusual.
+	latest, usual := pairOf(a, b, ahead, 1-ahead), 2*first.pause+e.settle
+	if pairs+ahead == 2 {
+		usual = LongPause * e.settle
+	}
+	return shifted >= enough || latest.gap <= max(e.settle, latest.pause/(intervalShare*intervalShare)) && (latest.pause == 0 || latest.pause > usual || shifted > 1)
+}
+
+// reordered reports whether two series in step have just changed places, so that one may have begun the next save.
+func reordered(a, b *Series) bool { return pairOf(a, b, 0, 0).aFirst != pairOf(a, b, 0, 1).aFirst }
+
+// pair describes two writes that are supposed to be of one save.
+type pair struct {
+	// pause is the time between them, and gap that until either series was written again.
+	pause, gap int64
+	aFirst     bool
+	// lapped is true if one was written again before the other began.
+	lapped bool
+}
+
+func (p pair) nearest() bool { return p.pause < p.gap }
+
+// pairOf pairs a write of b, counted back from its latest, with that of a.
+func pairOf(a, b *Series, ahead, back int) pair {
+	wa, wb := a.back(back+ahead), b.back(back)
+	p := pair{pause: distance(wa, wb), gap: math.MaxInt64, aFirst: wa.Begin < wb.Begin}
+	next := func(w Write) {
+		p.gap, p.lapped = min(p.gap, w.Begin-max(wa.End, wb.End)), p.lapped || w.End < max(wa.Begin, wb.Begin)
+	}
+	if back+ahead > 0 {
+		next(a.back(back + ahead - 1))
+	}
+	if back > 0 {
+		next(b.back(back - 1))
+	}
+	return p
+}

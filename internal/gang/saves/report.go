@@ -1,0 +1,118 @@
+// Package saves decides whether the checkpoint directories of a gang hold one whole save.
+//
+// A program with protocol "none" does not say where a save ends. Each keeper therefore numbers the
+// writes of every file, with or without a leader, and Judge compares the numbers of all members.
+// It keeps no state, so neither a failover nor an earlier verdict affects the next.
+package saves
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+)
+
+const (
+	// MaxWrites bounds the history of a Series.
+	MaxWrites = 16
+	// MaxSeries bounds a Report, which then has the most recently written.
+	MaxSeries = 128
+	// MaxKinds bounds the Kinds of a Series.
+	MaxKinds = 16
+)
+
+// Report is what one member knows of its program's saves. Times are in Unix milliseconds.
+type Report struct {
+	Series []Series      `json:"series,omitempty"`
+	Settle time.Duration `json:"settle"`
+	// Marker is the gang's marker setting. Unmarked is true if one of the member's directories has no marker.
+	Marker   string `json:"marker,omitempty"`
+	Unmarked bool   `json:"unmarked,omitempty"`
+	// Temporary names a temporary file that was written since the last checkpoint.
+	Temporary string `json:"temporary,omitempty"`
+	// Started is when the attempt began, and Changed when a file last changed.
+	Started int64 `json:"started"`
+	Changed int64 `json:"changed,omitempty"`
+	// Signalled is when the program was asked for this save, and Ended when a rank exited after that.
+	Signalled int64 `json:"signalled,omitempty"`
+	Ended     int64 `json:"ended,omitempty"`
+	// Answered is true if it has written since the signal.
+	Answered bool `json:"answered,omitempty"`
+	// Finished is true if all ranks have exited as a handler does after its save.
+	Finished bool `json:"finished,omitempty"`
+}
+
+// Series is the history of a file and its successors, such as step-10/model and step-20/model. Files
+// with the same history are reported as one.
+type Series struct {
+	// Rank and Name identify its newest file.
+	Rank int    `json:"rank"`
+	Name string `json:"name"`
+	// Kinds are hashes of the names without their numbers. The shards of different ranks have one in common.
+	Kinds []uint32 `json:"kinds,omitempty"`
+	// Number counts the saves that have written it, and Writes has the latest of them, oldest first.
+	Number int     `json:"number"`
+	Writes []Write `json:"writes"`
+	Role   Role    `json:"role,omitempty"`
+	// Lacks says what the latest write lacks compared with the one before.
+	Lacks string `json:"lacks,omitempty"`
+	// Resized is true if it has more files than the one before.
+	Resized bool `json:"resized,omitempty"`
+}
+
+// Role says what a Series is evidence of.
+type Role string
+
+const (
+	// File is part of the saved state.
+	File Role = ""
+	// Folder shows only that a save has begun.
+	Folder Role = "folder"
+	// Deleted is a file that no longer exists, but may be written again.
+	Deleted Role = "deleted"
+	// Marker is written last. It stands for all files of its directory.
+	Marker Role = "marker"
+)
+
+// Write is the period in which one save wrote the files of a Series.
+type Write struct {
+	Begin int64 `json:"b"`
+	End   int64 `json:"e"`
+	// Asked is true if the attempt had received a checkpoint signal by then.
+	Asked bool `json:"a,omitempty"`
+}
+
+// Decode returns nil unless the text is a report that can be judged.
+func Decode(text string) *Report {
+	var r Report
+	invalid := func(s Series) bool { return len(s.Writes) == 0 || len(s.Writes) > MaxWrites || len(s.Kinds) > MaxKinds }
+	if text == "" || json.Unmarshal([]byte(text), &r) != nil || r.Settle <= 0 || len(r.Series) > MaxSeries || slices.ContainsFunc(r.Series, invalid) {
+		return nil
+	}
+	return &r
+}
+
+// back returns the write that is so many before the latest.
+func (s *Series) back(n int) Write { return s.Writes[len(s.Writes)-1-n] }
+
+// previous returns the last write that ended before the latest began.
+func (s *Series) previous() (Write, bool) {
+	for _, w := range slices.Backward(s.Writes) {
+		if w.End < s.back(0).Begin {
+			return w, true
+		}
+	}
+	return Write{}, false
+}
+
+// interval is the time between that write and the latest, or 0.
+func (s *Series) interval() int64 {
+	if w, repeated := s.previous(); repeated {
+		return s.back(0).Begin - w.End
+	}
+	return 0
+}
+
+func (s *Series) exists() bool { return s.Role == File || s.Role == Marker }
+
+// distance is the time between two writes, or 0 if they overlap.
+func distance(a, b Write) int64 { return max(0, a.Begin-b.End, b.Begin-a.End) }

@@ -1,0 +1,66 @@
+package savedir
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+)
+
+// eachRank in a marker stands for a number, and means that every rank writes one.
+const eachRank = "{rank}"
+
+// isMarker matches the marker setting against the path, or against the file's name if it has no slash.
+func (d *Dir) isMarker(name string) bool {
+	if d.settings.Marker == "" || strings.HasSuffix(name, "/") || isPartial(name) {
+		return false
+	}
+	if !strings.Contains(d.settings.Marker, "/") {
+		name = path.Base(name)
+	}
+	matches, _ := path.Match(strings.ReplaceAll(d.settings.Marker, eachRank, "[0-9]*"), name)
+	return matches
+}
+
+// missingMarkers applies eachRank.
+func (d *Dir) missingMarkers() string {
+	if s := d.series[markerKind]; strings.Contains(d.settings.Marker, eachRank) && (s == nil || s.Files < d.ranks) {
+		return "not every rank has written the marker " + d.settings.Marker
+	}
+	return ""
+}
+
+// temporary reports whether the program may be about to rename a path.
+func (d *Dir) temporary(name string) bool { return isTemporary(name) && !d.isMarker(name) }
+
+// changeAfterMarker says how the directory differs from what its newest marker has declared, or
+// returns "". Older saves may be deleted.
+func (d *Dir) changeAfterMarker() string {
+	marker := d.series[markerKind]
+	if marker.deleted != "" {
+		return fmt.Sprintf("the marker %s has been deleted", shorten(marker.deleted))
+	}
+	var declared, before int64
+	for _, name := range marker.current {
+		if e := d.entries[name]; e != nil {
+			declared = max(declared, e.wrote)
+		}
+	}
+	if len(marker.Writes) > 1 {
+		before = marker.Writes[len(marker.Writes)-2].End
+	}
+	for _, kind := range slices.Sorted(maps.Keys(d.series)) {
+		s := d.series[kind]
+		if s.deleted != "" && s.latest().End > before && s.deletedAt > marker.recordedAt {
+			return fmt.Sprintf("%s was deleted after the marker %s", shorten(s.deleted), shorten(marker.Name))
+		}
+		for _, name := range slices.Sorted(maps.Values(s.current)) {
+			// A folder that holds the marker may be renamed into place afterwards.
+			if e := d.entries[strings.TrimSuffix(name, "/")]; e != nil && e.wrote > declared && !(e.mode.IsDir() && strings.HasPrefix(marker.Name, name)) {
+				return fmt.Sprintf("%s was written after the marker %s", shorten(name), shorten(marker.Name))
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,123 @@
+package savedir
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang/saves"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// Node follows the checkpoint directories of one member, and numbers their saves. It must be
+// scanned throughout the attempt, and is not safe for concurrent use.
+type Node struct {
+	Member
+	Dirs []*Dir
+	// Started is when the attempt began.
+	Started time.Time
+
+	// signalled is when the program was asked for the current save. asked is true once it was for any.
+	signalled time.Time
+	asked     bool
+	// wroteAt is when a write was last recorded, in Unix milliseconds.
+	wroteAt int64
+	// summary caches the result of summarize.
+	summary []saves.Series
+}
+
+// Scan reads all directories. isOpen reports whether a process has a file open for writing.
+func (n *Node) Scan(now time.Time, isOpen func(process.FileID) bool) (all Changes, err error) {
+	pending := false
+	for _, d := range n.Dirs {
+		found, err := d.Scan(now)
+		if err != nil {
+			return all, fmt.Errorf("rank %d: %w", d.Rank, err)
+		}
+		all.Files, all.Logs, pending = all.Files || found.Files, all.Logs || found.Logs, pending || d.unrecorded != nil
+	}
+	if pending && n.Busy(now, isOpen) == "" {
+		n.record(now.UnixMilli())
+	}
+	return all, nil
+}
+
+// Busy names a file that is being written, or returns "".
+func (n *Node) Busy(now time.Time, isOpen func(process.FileID) bool) string {
+	for _, d := range n.Dirs {
+		if why := d.Busy(now, isOpen); why != "" {
+			return fmt.Sprintf("rank %d: %s", d.Rank, why)
+		}
+	}
+	return ""
+}
+
+// Begin starts a save. committed is the step of the attempt's newest checkpoint, or -1 if that is unknown.
+func (n *Node) Begin(committed int) {
+	n.signalled = time.Time{}
+	for _, d := range n.Dirs {
+		d.Begin(func(step int) bool { return committed < 0 || committed == step })
+	}
+}
+
+// Request notes that the program is about to be signalled. workers counts the recipients in a directory.
+func (n *Node) Request(now time.Time, workers func(*Dir) int) {
+	n.signalled, n.asked = now, true
+	for _, d := range n.Dirs {
+		if count := workers(d); count > 0 {
+			d.Request(count)
+		}
+	}
+}
+
+// change is a file or folder that the program has written.
+type change struct {
+	saves.Write
+	dir    *Dir
+	name   string
+	parsed fileName
+}
+
+// record adds the changes to their series once nothing is being written.
+func (n *Node) record(now int64) {
+	changes, settle := n.takeChanges(now), n.Settings.Settle.Milliseconds()
+	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.Begin, b.Begin) })
+	for len(changes) > 0 { // late scans find several bursts at once
+		burst, count := changes[0].Write, 1
+		for ; count < len(changes) && changes[count].Begin-burst.End < settle; count++ {
+			burst.End = max(burst.End, changes[count].End)
+		}
+		burst.Asked, n.wroteAt = n.asked, now
+		slices.SortFunc(changes[:count], func(a, b change) int {
+			return cmp.Or(naturalOrder(a.parsed.step, b.parsed.step), cmp.Compare(a.End, b.End), naturalOrder(a.name, b.name))
+		})
+		for _, c := range changes[:count] {
+			s := c.dir.seriesOf(c.name)
+			s.add(c.name, c.parsed, burst, saves.LongPause*settle)
+			s.recordedAt = now
+		}
+		changes = changes[count:]
+	}
+	n.summary = nil
+}
+
+func (n *Node) takeChanges(now int64) (changes []change) {
+	for _, d := range n.Dirs {
+		for kind, s := range d.series {
+			if s.noteDeletion(d.entries, now); s.deleted != "" && len(d.series) > maxHistories && s.deletedAt < now {
+				delete(d.series, kind)
+			}
+		}
+		for name, w := range d.unrecorded {
+			if e := d.entries[name]; e == nil || d.temporary(name) || d.optional(name) || name == d.background.state {
+				continue
+			} else if e.mode.IsDir() {
+				name += "/"
+			}
+			changes = append(changes, change{w, d, name, parseName(name)})
+		}
+		d.unrecorded = nil
+	}
+	return changes
+}

@@ -1,0 +1,133 @@
+package savedir
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang/saves"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+const (
+	// maxBursts is how many files such as state-1 and state-2 may be written with short pauses
+	// before they count as successive saves.
+	maxBursts = 8
+	// maxEarlier bounds the names that a series remembers of earlier saves.
+	maxEarlier = 1024
+)
+
+var (
+	stepNumber = regexp.MustCompile(`(?i)(step|epoch|iter|iteration)s?[-_=.]?[0-9]+|(checkpoint|ckpt)[-_=.]?[0-9]+/`)
+	partNumber = regexp.MustCompile(`(?i)(rank|shard|part|node|host|worker|process|gpu|rng_state|random_states)[-_=.]?[0-9]+|[0-9]+-of-|[0-9_]+\.distcp`)
+	// folderNumber matches the first folder that has a number.
+	folderNumber = regexp.MustCompile(`^[^0-9]*[0-9][^/]*/`)
+)
+
+// fileName is a path, split by what its numbers mean.
+type fileName struct {
+	// step has the numbers that count saves: those with a label such as "epoch", or else those of the first numbered folder.
+	step string
+	// slot is the path without them, and stem is also without the numbers of ranks and shards.
+	slot, stem string
+}
+
+func parseName(name string) (n fileName) {
+	takeStep := func(match string) string { n.step += match; return pattern(match) }
+	if n.slot = stepNumber.ReplaceAllStringFunc(name, takeStep); n.step == "" && !partNumber.MatchString(folderNumber.FindString(name)) {
+		n.slot = folderNumber.ReplaceAllStringFunc(name, takeStep)
+	}
+	n.stem = partNumber.ReplaceAllStringFunc(n.slot, pattern)
+	return n
+}
+
+// series numbers the saves of the files in one directory whose paths differ only in numbers.
+type series struct {
+	checkpoint.History
+	last fileName
+	// least is how many files every save is known to have.
+	least int
+	// current maps the slots of the latest save to their paths. It is nil until this attempt writes one.
+	current map[string]string
+	// expected is how many files the save before had, and earlier has their slots.
+	expected int
+	earlier  map[string]bool
+	// guessed counts the latest saves that only a pause has told apart. earlier covers all of them.
+	guessed int
+	// bursts counts the periods of writing in the latest save; the last had burstFiles files.
+	bursts, burstFiles int
+	// deleted names a file of the latest save that is gone, and deletedAt is when that was noticed.
+	deleted   string
+	deletedAt int64
+	// recordedAt is when its latest write was noticed.
+	recordedAt int64
+	// saved is true once one of its files has been part of a snapshot.
+	saved bool
+}
+
+// add records a written file. A file that is written again, or with another step, begins the next
+// save. So does one with an unlabelled new number, if it comes at least longPause after a complete save.
+func (s *series) add(name string, n fileName, w saves.Write, longPause int64) {
+	_, again := s.current[n.slot]
+	switch {
+	case s.current != nil && !again && s.guessed > 0 && s.earlier[n.slot]:
+		s.mergeGuessed()
+		s.begin(w)
+	case s.current == nil || again || n.step != s.last.step:
+		s.guessed = 0
+		s.begin(w)
+	case w.Begin <= s.latest().End || s.Files < s.least:
+	case s.succeeds(n) && (s.Stepwise || s.deleted != "" || w.Begin-s.latest().End >= longPause || s.bursts >= maxBursts):
+		if s.bursts >= maxBursts {
+			s.Files = s.burstFiles
+		}
+		s.guessed, s.Stepwise = s.guessed+1, true
+		s.begin(w)
+	default:
+		s.bursts, s.burstFiles = s.bursts+1, 0
+	}
+	s.current[n.slot], s.Name, s.last, s.latest().End = name, name, n, max(w.End, s.latest().End)
+	s.Files, s.burstFiles = s.Files+1, s.burstFiles+1
+}
+
+func (s *series) latest() *saves.Write { return &s.Writes[len(s.Writes)-1] }
+
+// succeeds reports whether a new name may be of the next save, rather than one that the latest still lacks.
+func (s *series) succeeds(n fileName) bool {
+	return n.stem != s.last.stem && !s.earlier[n.slot] && (s.Files >= s.expected || s.deleted != "" || s.earlier[s.last.slot])
+}
+
+func (s *series) begin(w saves.Write) {
+	if s.guessed <= 1 || len(s.earlier) > maxEarlier {
+		s.earlier, s.guessed = make(map[string]bool), min(s.guessed, 1)
+	}
+	for slot := range s.current {
+		s.earlier[slot] = true
+	}
+	s.Number, s.Writes = s.Number+1, append(s.Writes[max(0, len(s.Writes)+1-saves.MaxWrites):], w)
+	s.current, s.expected, s.Files, s.bursts, s.burstFiles, s.deleted = make(map[string]string), s.Files, 0, 1, 0, ""
+}
+
+// mergeGuessed corrects the count once a name recurs: the files were parts of one save.
+func (s *series) mergeGuessed() {
+	end := s.latest().End
+	s.Number, s.Writes = s.Number-s.guessed, s.Writes[:max(1, len(s.Writes)-s.guessed)]
+	for slot := range s.earlier {
+		s.current[slot] = ""
+	}
+	s.latest().End, s.Files, s.guessed, s.Stepwise = end, len(s.current), 0, false
+}
+
+// noteDeletion looks for a file of the latest save that no longer exists.
+func (s *series) noteDeletion(entries map[string]*entry, now int64) {
+	if s.deleted != "" {
+		return
+	}
+	for _, name := range append(slices.Sorted(maps.Values(s.current)), s.Name) {
+		if entries[strings.TrimSuffix(name, "/")] == nil {
+			s.deleted, s.deletedAt = name, now
+			return
+		}
+	}
+}
