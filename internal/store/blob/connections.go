@@ -15,6 +15,7 @@ import (
 func trackConnections(bucket *gocloud.Bucket) (disconnect func()) {
 	open, disconnect := context.WithCancel(context.Background())
 	track := func(t *http.Transport) {
+		t.MaxIdleConnsPerHost = uploadRequests // or most parts would need a new connection
 		dial := t.DialContext
 		t.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := dial(ctx, network, address)

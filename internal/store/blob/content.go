@@ -22,7 +22,7 @@ const slowestBytesPerSecond = 1 << 20
 
 var extRule = regexp.MustCompile(`^(\.[a-z0-9]{1,10})?$`)
 
-// PutContent stores content, which is read twice from its start, under a prefix
+// PutContent stores content, which is read repeatedly from its start, under a prefix
 // that ends with a '/', and its SHA-256. ext is empty or like ".mp4". It returns
 // once the object is durable; an object of this content that is there already is
 // success. Transient errors are retried. Content that changes while it is read
@@ -38,25 +38,20 @@ func (s *Store) PutContent(ctx context.Context, prefix string, content io.ReadSe
 	if err := checkKey(strings.TrimSuffix(prefix, "/")); err != nil || !strings.HasSuffix(prefix, "/") {
 		return gang.Artifact{}, errors.Join(fmt.Errorf("store under %q: the prefix must be a valid key followed by '/'", prefix), err)
 	}
-	sum, size, err := digest(ctx, content)
+	hashed, err := hashSource(ctx, content)
 	if err != nil {
 		return gang.Artifact{}, fmt.Errorf("store under %s: read the content: %w", prefix, err)
 	}
 	a := gang.Artifact{
-		Key:         prefix + hex.EncodeToString(sum) + ext,
-		SHA256:      hex.EncodeToString(sum),
-		Bytes:       size,
+		Key:         prefix + hex.EncodeToString(hashed.sha256) + ext,
+		SHA256:      hex.EncodeToString(hashed.sha256),
+		Bytes:       hashed.size,
 		ContentType: contentType,
 	}
 	if there, err := s.holds(ctx, a); there || err != nil {
 		return a, err
 	}
-	err = s.mutate(ctx, 0, func(ctx context.Context) error {
-		if _, err := content.Seek(0, io.SeekStart); err != nil {
-			return permanent(err)
-		}
-		return s.upload(ctx, a.Key, verify(content, sum, size), size, contentType)
-	})
+	err = s.upload(ctx, a.Key, hashed, contentType)
 	if errors.Is(err, errExists) {
 		_, err = s.holds(ctx, a)
 		return a, err
@@ -104,15 +99,6 @@ func (s *Store) Fetch(ctx context.Context, a gang.Artifact, to io.Writer) error 
 // transfer is how long one attempt may take that carries so many bytes.
 func (b backoff) transfer(size int64) time.Duration {
 	return b.patience + time.Duration(size/slowestBytesPerSecond)*time.Second
-}
-
-func digest(ctx context.Context, content io.ReadSeeker) (sum []byte, size int64, err error) {
-	if _, err := content.Seek(0, io.SeekStart); err != nil {
-		return nil, 0, err
-	}
-	h := sha256.New()
-	size, err = io.Copy(h, Metered(ctx, content))
-	return h.Sum(nil), size, err
 }
 
 // verifier reads on from r, and ends with an error that wraps ErrDamaged

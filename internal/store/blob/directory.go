@@ -21,6 +21,9 @@ const (
 	partialDir = ".partial"
 	// partialAge is after how long a partial file is one whose writer died.
 	partialAge = 24 * time.Hour
+	// syncBytes bounds the unsynced data of a file. A GPU node can cache a whole checkpoint, and
+	// a single sync at the end would show no progress for minutes.
+	syncBytes = 256 << 20
 )
 
 // directory creates objects as files. gocloud's own conditional write of a
@@ -125,14 +128,27 @@ func (d directory) writePartial(ctx context.Context, content io.Reader) (name st
 	if err := f.Chmod(0o644); err != nil {
 		return "", err
 	}
-	var source io.Reader = contextReader{ctx, content}
 	if memory, is := content.(*bytes.Reader); is {
-		source = memory // it is written at once, without a buffer between
+		_, err = memory.WriteTo(f) // at once, without a buffer
+	} else {
+		err = copySyncing(f, contextReader{ctx, content})
 	}
-	if _, err := io.Copy(f, source); err != nil {
+	if err != nil {
 		return "", err
 	}
 	return f.Name(), cmp.Or(f.Sync(), d.checkID()) // the mount may have gone during a long write
+}
+
+// copySyncing syncs after every syncBytes, but not at the end.
+func copySyncing(to *os.File, from io.Reader) error {
+	for {
+		if n, err := io.Copy(to, io.LimitReader(from, syncBytes)); err != nil || n < syncBytes {
+			return err
+		}
+		if err := to.Sync(); err != nil {
+			return err
+		}
+	}
 }
 
 // syncUp makes the names from dir up to the root durable.

@@ -2,6 +2,7 @@ package blob
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -160,7 +161,7 @@ func TestAPublisherThatNeverHeard(t *testing.T) {
 
 // What is stored in parts is there as a whole or not at all, and the condition holds for it too.
 func TestLargeContentAndFaults(t *testing.T) {
-	content := bytes.Repeat([]byte("0123456789abcdef"), 16<<16) // from 16 MiB on it is sent in parts
+	content := bytes.Repeat([]byte("0123456789abcdef"), 16<<16) // two parts
 	for name, c := range map[string]struct {
 		method string
 		plan   []blobtest.Fault
@@ -181,7 +182,7 @@ func TestLargeContentAndFaults(t *testing.T) {
 				t.Fatalf("the fault did not happen: %v", err)
 			}
 			s.retry.attempts = attempts
-			sum, _, _ := digest(t.Context(), bytes.NewReader(content))
+			sum := sha256.Sum256(content)
 			key := fmt.Sprintf("artifacts/sea-1/%x", sum)
 			if o, err := s.Stat(t.Context(), key); !errors.Is(err, ErrNotFound) && o.Bytes != int64(len(content)) {
 				t.Errorf("after the fault %d bytes are there, %v", o.Bytes, err)

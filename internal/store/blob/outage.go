@@ -61,6 +61,6 @@ var fileSystemOutages = []error{ErrWrongStore, syscall.ENOSPC, syscall.EDQUOT, s
 
 // unavailable reports whether a request can succeed once the store or its credentials are repaired.
 func unavailable(err error) bool {
-	return err != nil && (transient(err) || gcerrors.Code(err) == gcerrors.PermissionDenied ||
+	return err != nil && (transient(err) || errorCode(err) == gcerrors.PermissionDenied ||
 		slices.ContainsFunc(fileSystemOutages, func(errno error) bool { return errors.Is(err, errno) }))
 }

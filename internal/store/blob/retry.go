@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	retrying "github.com/cenkalti/backoff/v5"
+	"github.com/aws/smithy-go"
 	"gocloud.dev/gcerrors"
 
 	"github.com/gangd/gangd/internal/retry"
@@ -19,11 +19,22 @@ type backoff struct {
 	first, limit time.Duration
 	// patience bounds one attempt of a request that carries little data.
 	patience time.Duration
+	// persist is how long retries continue after the first failure, even if the attempts are spent.
+	persist time.Duration
 }
 
 // defaultBackoff waits 1.4 s in all. An S3 client makes up to three requests of
 // each attempt by itself.
 var defaultBackoff = backoff{attempts: 4, first: 200 * time.Millisecond, limit: 2 * time.Second, patience: 15 * time.Second}
+
+// Persistent returns a view of the store that retries each request for at least a minute, for
+// transfers that are expensive to repeat. S3 answers SlowDown while it scales a prefix. Only the
+// original store needs to be closed.
+func (s *Store) Persistent() *Store {
+	view := *s
+	view.retry.persist = time.Minute
+	return &view
+}
 
 // do calls try until it succeeds, fails for good, or the attempts are spent.
 // Each attempt ends after timeout; 0 sets none.
@@ -31,14 +42,15 @@ func (b backoff) do(ctx context.Context, timeout time.Duration, try func(context
 	if o, ok := ctx.Value(outageKey{}).(*outage); ok {
 		return o.do(ctx, b.first, func() error { return attempt(ctx, timeout, try) })
 	}
-	var last error // says more than the context's error, which Retry would return
-	_, _ = retrying.Retry(ctx, func() (struct{}, error) {
-		if last = attempt(ctx, timeout, try); last != nil && !transient(last) {
-			return struct{}{}, retrying.Permanent(last)
+	err := attempt(ctx, timeout, try)
+	failed, pauses := time.Now(), retry.Exponential(b.first, b.limit)
+	for n := 1; err != nil && transient(err) && (n < b.attempts || time.Since(failed) < b.persist); n++ {
+		if retry.Sleep(ctx, pauses.NextBackOff()) != nil {
+			break // err says more than the context's error
 		}
-		return struct{}{}, last
-	}, retrying.WithBackOff(retry.Exponential(b.first, b.limit)), retrying.WithMaxTries(uint(b.attempts)), retrying.WithMaxElapsedTime(0))
-	return last
+		err = attempt(ctx, timeout, try)
+	}
+	return err
 }
 
 func attempt(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
@@ -64,11 +76,32 @@ func transient(err error) bool {
 	if errors.As(err, &path) || errors.As(err, &link) {
 		return false // of a directory, whose faults last
 	}
-	switch gcerrors.Code(err) {
+	switch errorCode(err) {
 	case gcerrors.Unknown, gcerrors.Internal, gcerrors.ResourceExhausted, gcerrors.DeadlineExceeded:
 		return true
 	}
 	return false
+}
+
+// errorCode is gcerrors.Code, also for S3 requests that bypass gocloud.
+func errorCode(err error) gcerrors.ErrorCode {
+	switch s3Code(err) {
+	case "AccessDenied", "Forbidden":
+		return gcerrors.PermissionDenied
+	case "NoSuchBucket", "NoSuchKey", "NotFound":
+		return gcerrors.NotFound
+	case "PreconditionFailed":
+		return gcerrors.FailedPrecondition
+	}
+	return gcerrors.Code(err)
+}
+
+// s3Code returns the code of an S3 error response, or "".
+func s3Code(err error) string {
+	if answer, ok := errors.AsType[smithy.APIError](err); ok {
+		return answer.ErrorCode()
+	}
+	return ""
 }
 
 // permanentError keeps an error from being retried.

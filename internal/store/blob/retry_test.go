@@ -6,6 +6,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestRetriesAreBounded(t *testing.T) {
@@ -17,6 +19,23 @@ func TestRetriesAreBounded(t *testing.T) {
 	}
 	if broken.calls != s.retry.attempts {
 		t.Errorf("%d attempts, want %d", broken.calls, s.retry.attempts)
+	}
+}
+
+func TestPersistent_RetriesForAMinute(t *testing.T) {
+	for outage, want := range map[time.Duration]error{8 * time.Second: nil, time.Minute: nil, 70 * time.Second: errBroken} {
+		synctest.Test(t, func(t *testing.T) {
+			s, began := &Store{retry: defaultBackoff}, time.Now()
+			err := s.Persistent().do(t.Context(), 0, func(context.Context) error {
+				if time.Since(began) < outage {
+					return errBroken
+				}
+				return nil
+			})
+			if !errors.Is(err, want) {
+				t.Errorf("an outage of %s: got %v, want %v", outage, err, want)
+			}
+		})
 	}
 }
 

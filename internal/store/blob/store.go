@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aws/smithy-go"
 	gocloud "gocloud.dev/blob"
 	"gocloud.dev/blob/fileblob"
 	"gocloud.dev/blob/s3blob"
@@ -173,8 +172,7 @@ func (s *Store) failed(action, key string, err error) error {
 	if errors.Is(err, ErrWrongStore) {
 		return err // the key is irrelevant, and users see a truncated message
 	}
-	var answer smithy.APIError
-	if errors.As(err, &answer) && answer.ErrorCode() == "NoSuchBucket" {
+	if s3Code(err) == "NoSuchBucket" {
 		return fmt.Errorf("%s %s: bucket %s does not exist: create it, or change the URL", action, key, s.url)
 	}
 	if gcerrors.Code(err) == gcerrors.NotFound {

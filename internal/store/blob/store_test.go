@@ -109,36 +109,6 @@ func TestFetchTellsDamage(t *testing.T) {
 	})
 }
 
-func TestPutRefusesChangingContent(t *testing.T) {
-	stores(t, func(t *testing.T, s *Store) {
-		for _, size := range []int{13, 16 << 20} {
-			first := strings.Repeat("1", size)
-			c := &changing{Reader: strings.NewReader(first), then: strings.Repeat("2", size)}
-			if _, err := s.PutContent(t.Context(), "artifacts/sea-1/", c, "", ""); !errors.Is(err, ErrDamaged) {
-				t.Fatalf("got %v", err)
-			}
-			sum, _, _ := digest(t.Context(), strings.NewReader(first))
-			if _, err := s.Stat(t.Context(), fmt.Sprintf("artifacts/sea-1/%x", sum)); !errors.Is(err, ErrNotFound) {
-				t.Fatalf("a torn artifact of %d bytes was left behind: %v", size, err)
-			}
-		}
-	})
-}
-
-// changing reads differently the second time.
-type changing struct {
-	*strings.Reader
-	then  string
-	seeks int
-}
-
-func (c *changing) Seek(offset int64, whence int) (int64, error) {
-	if c.seeks++; c.seeks == 2 {
-		c.Reader = strings.NewReader(c.then)
-	}
-	return c.Reader.Seek(offset, whence)
-}
-
 func TestPublishOnce(t *testing.T) {
 	type manifest struct{ Step int }
 	stores(t, func(t *testing.T, s *Store) {
@@ -192,10 +162,10 @@ func TestWhatIsThereStands(t *testing.T) {
 	stores(t, func(t *testing.T, s *Store) {
 		for name, size := range map[string]int{"small": 10, "large": 16 << 20} {
 			first, second := bytes.Repeat([]byte("1"), size), bytes.Repeat([]byte("2"), size)
-			if err := s.creator.create(t.Context(), name, bytes.NewReader(first), ""); err != nil {
+			if err := s.upload(t.Context(), name, sourceOf(t, first), ""); err != nil {
 				t.Fatal(err)
 			}
-			if err := s.creator.create(t.Context(), name, bytes.NewReader(second), ""); !errors.Is(err, errExists) {
+			if err := s.upload(t.Context(), name, sourceOf(t, second), ""); !errors.Is(err, errExists) {
 				t.Errorf("%s: the second writer was told %v", name, err)
 			}
 			if got, err := readFrom(t, s, name, 0); got != string(first) || err != nil {

@@ -130,7 +130,7 @@ func Decode(text []byte, add []Shard, keys []string) (m Manifest, others []Point
 
 // Put stores the shard of one rank, and returns once it is durable.
 func Put(ctx context.Context, to *blob.Store, p Point, rank int, content io.ReadSeeker) (Shard, error) {
-	a, err := to.PutContent(ctx, p.folder(), content, extension, "application/octet-stream")
+	a, err := to.Persistent().PutContent(ctx, p.folder(), content, extension, "application/octet-stream")
 	if err != nil {
 		return Shard{}, fmt.Errorf("save rank %d's shard of step %d: %w", rank, p.Step, err)
 	}

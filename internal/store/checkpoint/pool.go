@@ -55,7 +55,7 @@ func (p *Pool) Has(c Content) bool {
 
 // Put returns once the content is durable.
 func (p *Pool) Put(ctx context.Context, content io.ReadSeeker) (Content, error) {
-	a, err := p.store.PutContent(ctx, poolFolder(p.point.Gang, p.point.Attempt), content, extension, "application/octet-stream")
+	a, err := p.store.Persistent().PutContent(ctx, poolFolder(p.point.Gang, p.point.Attempt), content, extension, "application/octet-stream")
 	return Content{SHA256: a.SHA256, Bytes: a.Bytes, Attempt: p.point.Attempt}, err
 }
 
