@@ -176,6 +176,7 @@ func (k *Manager) retrySave(g *tracked) {
 		g.saving.began, g.saving.by = old.began, old.by
 		return
 	}
+	k.releaseRanks(g)
 	g.saving, g.saveAt = nil, k.step.Now().Add(saveAgain)
 }
 
