@@ -73,7 +73,7 @@ func (b *budgets) enforce() {
 		return
 	}
 	for _, l := range b.lanes.All() {
-		if g := b.gangs.Active(l.Run()); g != nil && !b.checkpoints.InGrace(g) && b.verdict(g.Spec()).stop {
+		if g := b.gangs.Active(l.Run()); g != nil && (!b.checkpoints.InGrace(g) || b.checkpoints.SavingOnRequest(g)) && b.verdict(g.Spec()).stop {
 			b.step.Reserve()
 			b.checkpoints.SaveAndStop(g, scheduler.Stop{Cause: causeBudget, By: b.step.Now().Add(checkpoints.MaxLastSave)})
 		}

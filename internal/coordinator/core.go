@@ -119,6 +119,8 @@ func (c *Core) dispatch(in msg.Input) {
 		c.cancel(in)
 	case msg.ArrayRequest:
 		c.step.Reply(in.Reply, c.changeArray(in))
+	case msg.StopRequest:
+		c.saveAndStop(in)
 	case msg.HoldRequest:
 		c.hold(in)
 	case msg.UpdateRequest:

@@ -116,7 +116,10 @@ func (c *Core) gangDeadlines(g *gangs.Gang) {
 	case g.PastMaxRun(c.step.Now()) && c.liveness.Observed(g) && !c.checkpoints.SaveAtMaxRun(g):
 		c.checkpoints.FailAtMaxRun(g)
 	case g.State() == gang.Running:
-		c.checkpoints.Deadlines(g)
+		c.checkpoints.AdvanceRequestedStop(g)
+		if g.State() == gang.Running {
+			c.checkpoints.Deadlines(g)
+		}
 		if g.State() == gang.Running {
 			c.watchdog.judgeSilence(g)
 		}

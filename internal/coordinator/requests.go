@@ -44,9 +44,12 @@ func (c *Core) submit(in msg.SubmitRequest) {
 	c.answers = append(c.answers, gangsAnswer{in.Reply, accepted, err})
 }
 
-// hold holds or releases a queued gang.
+// hold holds a queued gang, or releases one that is queued or pausing.
 func (c *Core) hold(in msg.HoldRequest) {
 	g, err := c.queue.Waiting(in.ID)
+	if placed := c.gangs.Get(in.ID); !in.Held && c.step.Deciding() && pausing(placed) {
+		g, err = placed, nil
+	}
 	if err == nil && !in.Held {
 		err = mayRelease(in.By, g)
 	}
@@ -58,7 +61,7 @@ func (c *Core) hold(in msg.HoldRequest) {
 		c.step.Reply(in.Reply, fmt.Errorf("%s gang %s: %w", verb, in.ID, err))
 		return
 	}
-	c.queue.SetHeld(g, in.Held, in.By)
+	c.setHeld(g, in.Held, in.By)
 	c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
 }
 
@@ -106,8 +109,8 @@ func (c *Core) changeArray(in msg.ArrayRequest) error {
 		switch {
 		case in.Action == gang.CancelArray:
 			_ = c.stopper.cancel(g) // it fails only for an element that has finished
-		case g.State() == gang.Queued:
-			c.queue.SetHeld(g, in.Action == gang.HoldArray, in.By)
+		case g.State() == gang.Queued, in.Action == gang.ReleaseArray && pausing(g):
+			c.setHeld(g, in.Action == gang.HoldArray, in.By)
 		}
 	}
 	return nil

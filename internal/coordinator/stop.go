@@ -48,6 +48,9 @@ type stopper struct {
 // stop ends a gang's current attempt. Preempting and Recovering lead back to the queue, and
 // Stopping leads to target. of is the lane that caused the stop, or nil.
 func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *lanes.Lane) {
+	if g.PendingStop().Action == gang.StopCancel && to != gang.Stopping {
+		to, target = gang.Stopping, gang.Cancelled
+	}
 	if g.SpecLost() && (to == gang.Preempting || to == gang.Recovering) {
 		to, target = gang.Stopping, gang.Failed
 		why += "; cannot retry because the specification is missing from Consul"
@@ -69,8 +72,9 @@ func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
 	if mode == scheduler.Hard && !keepWarm {
 		st.gangs.KillOnStop(g)
 	}
+	requeues := g.PendingStop().Action != gang.StopCancel
 	st.stop(g, gang.Preempting, "", st.whyStopped(g, d), nil)
-	if st.gangs.Preempted(g, d, mode) {
+	if st.gangs.Preempted(g, d, mode) && requeues {
 		st.stats.Preempted(g, d.Cause)
 	}
 }
@@ -86,6 +90,10 @@ func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
 		why = "stopped by a maintenance window"
 	case scheduler.Spot:
 		why = "stopped by a spot termination notice"
+	case checkpoints.CauseRequested:
+		if why = "paused"; g.PendingStop().Action == gang.StopCancel {
+			why = "cancelled"
+		}
 	case causeBudget:
 		why = "stopped because a budget is used up"
 	case checkpoints.CauseSignalExit, checkpoints.CauseStraggler:
@@ -221,6 +229,7 @@ func (st *stopper) end(g *gangs.Gang, outcome gang.State, why string) {
 	}
 	if st.gangs.End(g, outcome, why) {
 		st.checkpoints.GangEnded(g)
+		st.gangs.WithdrawStop(g)
 		st.stats.Ended(g)
 		st.retention.Add(g)
 		st.warmups.ended(g)

@@ -188,6 +188,10 @@ type Record struct {
 	Blocked bool `json:"blocked,omitempty"`
 	// Unblocked is when it stopped being blocked before its first attempt, in Unix milliseconds.
 	Unblocked int64 `json:"unblocked_ms,omitempty"`
+	// PendingStop is kept until the gang is requeued or ends, or the request is withdrawn.
+	PendingStop PendingStop `json:"pending_stop,omitzero"`
+	// StopError says why the latest such request got no last save. The next attempt clears it.
+	StopError string `json:"stop_error,omitempty"`
 	// Target is where a gang in Stopping goes once its processes are gone.
 	Target State `json:"target,omitempty"`
 	// Redacted is set once the gang's video has been deleted, and its logs with it.

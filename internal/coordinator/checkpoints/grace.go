@@ -20,6 +20,10 @@ type grace struct {
 	by   time.Time
 	lost *lanes.Lane
 	why  string
+
+	// Only for CauseRequested:
+	began   time.Time
+	adopted bool // its save was already in progress
 }
 
 // graceKind decides what happens if the state is not saved in time.
@@ -54,7 +58,7 @@ func (k *Manager) SaveAndStop(of *gangs.Gang, d scheduler.Stop) {
 		g.grace.by = k.step.Now().Add(g.Spec().StallTimeout())
 		return // all its steps are done: it ends sooner than it would elsewhere
 	}
-	if !g.CanSave() || !k.save(g, true) || !patient && g.savedBy(k.step.Now()).After(d.By) {
+	if !g.CanSave() || !k.saveLast(g) || !patient && g.savedBy(k.step.Now()).After(d.By) {
 		k.stopper.Preempt(of, d, scheduler.Hard)
 		return
 	}
@@ -63,8 +67,17 @@ func (k *Manager) SaveAndStop(of *gangs.Gang, d scheduler.Stop) {
 	}
 }
 
+// saveLast orders the attempt's last checkpoint, unless a runner already has that order: another would discard its upload.
+func (k *Manager) saveLast(g *tracked) bool {
+	return !g.Plain() && g.saving != nil && g.saving.hold || k.save(g, true)
+}
+
 // endGrace stops an attempt whose last checkpoint is committed, or whose grace period has expired.
 func (k *Manager) endGrace(g *tracked, mode scheduler.Mode) {
+	if g.needsNewerSave() {
+		g.grace = nil // AdvanceRequestedStop orders it
+		return
+	}
 	switch g.grace.kind {
 	case graceGPUFailed:
 		k.stopper.Fail(g.Gang, failure.GPUFailed, g.grace.why, g.grace.lost)
@@ -164,12 +177,12 @@ func (k *Manager) SaveAtMaxRun(of *gangs.Gang) bool {
 	switch {
 	case !g.CanSave() || !g.Plain() && g.Spec().CheckpointRetention(gang.Failed) == 0:
 		return false
-	case g.mustStop() || g.grace.is(graceGPUFailed): // its last save has begun, and keeps its deadline
+	case g.mustStop() && !g.grace.requested() || g.grace.is(graceGPUFailed): // its last save has begun, and keeps its deadline
 		g.grace.kind = graceMaxRun
 		return true
 	}
 	g.grace = &grace{kind: graceMaxRun, by: k.step.Now().Add(min(g.StepTime(), maxRunStep) + min(max(maxRunGrace, g.Spec().Checkpoint.Cost), MaxLastSave))}
-	return k.save(g, true)
+	return k.saveLast(g)
 }
 
 func (k *Manager) FailAtMaxRun(g *gangs.Gang) {

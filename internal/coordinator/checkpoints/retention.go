@@ -26,7 +26,7 @@ const (
 func (k *Manager) GangEnded(of *gangs.Gang) {
 	g := k.track(of)
 	mayHaveSaved := len(g.Saved()) > 0 || g.HasOwnRejected() || len(g.writing) > 0 || g.Unlisted() != 0
-	if retention := g.Spec().CheckpointRetention(g.State()); retention > 0 && mayHaveSaved {
+	if retention := g.CheckpointRetention(); retention > 0 && mayHaveSaved {
 		if len(g.writing) > 0 {
 			k.list(g)
 		}

@@ -73,6 +73,7 @@ func (q *Queue) Launch(g *Gang, d scheduler.Start, fence gang.Fence, laneFor fun
 	r := q.gangs.edit(g)
 	r.Attempt, r.Fence, r.Members, r.Owed = d.Attempt, fence, slices.Clone(d.Placement), d.Owed
 	r.Times = gang.Times{Queued: r.Times.Queued, Decided: gang.Millis(q.step.Now())}
+	r.StopError = ""
 	r.Saves = r.Saves || g.spec.Checkpoint != nil
 	q.gangs.BackOff(g, time.Time{})
 	g.attempt = attempt{ranks: make(map[int]int), lanes: make([]*lanes.Lane, len(d.Placement))}

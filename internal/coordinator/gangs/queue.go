@@ -163,6 +163,10 @@ func (q *Queue) Requeue(g *Gang) {
 	q.learnFromAttempt(g)
 	r := q.gangs.edit(g)
 	r.Members, r.Times = nil, gang.Times{Queued: gang.Millis(step.Latest(q.step.Now(), g.notBefore))}
+	r.PendingStop = gang.PendingStop{}
+	if r.Held {
+		q.gangs.pipelines.revisit(g) // it gives up its slot in an array
+	}
 	g.lanes, g.ranks, g.cause = nil, nil, causeKnown
 	g.resume()
 	if q.step.Now().Before(g.notBefore) {

@@ -27,6 +27,7 @@ const (
 // Stop ends the current attempt, and reports whether the state has changed. From gang.Stopping the gang goes to
 // target, and otherwise back to the queue. of is the lane that caused the stop, or nil.
 func (t *Table) Stop(g *Gang, to, target gang.State, why string, of *lanes.Lane) bool {
+	t.noteUnsavedStop(g)
 	if g.rec.State == to || !t.move(g, to) {
 		return false
 	}

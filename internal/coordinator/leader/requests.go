@@ -119,6 +119,13 @@ func (l *Loop) Cancel(ctx context.Context, id gang.ID) (gang.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrTerminal, func(reply int) msg.Input { return msg.CancelRequest{ID: id, Reply: reply} })
 }
 
+// SaveAndStop pauses or cancels a gang after a last save.
+func (l *Loop) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (gang.Status, error) {
+	return l.requestOne(ctx, id, gang.ErrTerminal, func(reply int) msg.Input {
+		return msg.StopRequest{ID: id, StopOptions: o, By: by, Reply: reply}
+	})
+}
+
 // Hold keeps a gang that waits from starting, or no longer does.
 func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {

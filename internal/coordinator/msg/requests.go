@@ -30,6 +30,14 @@ type CancelRequest struct {
 	Reply int
 }
 
+// StopRequest pauses or cancels a gang after a last save.
+type StopRequest struct {
+	ID gang.ID
+	gang.StopOptions
+	By    gang.Actor
+	Reply int
+}
+
 // ArrayRequest applies an action to each element of an array whose state allows it.
 type ArrayRequest struct {
 	ID     gang.ID
@@ -163,6 +171,7 @@ func (ModelsDeclared) input()       {}
 func (PrefetchRequest) input()      {}
 func (WindowRequest) input()        {}
 func (WindowGoneRequest) input()    {}
+func (StopRequest) input()          {}
 func (HoldRequest) input()          {}
 func (ReorderRequest) input()       {}
 func (Answer) action()              {}

@@ -99,6 +99,25 @@ func (u *users) hold() {
 	t.observe(msg.HoldRequest{ID: id, Held: true})
 }
 
+// saveAndStop pauses a running gang, or cancels it with a last save. operate releases it.
+func (u *users) saveAndStop() {
+	w := u.w
+	running := slices.DeleteFunc(slices.Sorted(maps.Keys(u.gangs)), func(id gang.ID) bool {
+		return w.stored(gang.RecordKey(id), "state", string(gang.Running)) == 0
+	})
+	t := w.leader()
+	if t == nil || len(running) == 0 {
+		return
+	}
+	id := running[w.rng.IntN(len(running))]
+	o := gang.StopOptions{Action: gang.StopPause, Force: w.rng.IntN(3) == 0, Timeout: w.between(0, 5*time.Second)}
+	if w.rng.IntN(4) == 0 {
+		o.Action, u.gangs[id].cancelled = gang.StopCancel, true
+	}
+	w.counts["last saves requested"]++
+	t.observe(msg.StopRequest{ID: id, StopOptions: o})
+}
+
 // operate ends, now and then, what an operator or a user has to end.
 func (u *users) operate() {
 	u.w.after(u.w.between(10*time.Second, time.Minute), u.operate)

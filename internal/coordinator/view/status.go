@@ -56,6 +56,10 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 	}
 	if g.State().Placed() {
 		s.Progress = new(g.Progress())
+		if stop := g.PendingStop(); g.StopRequested() {
+			detail := fmt.Sprintf("a %s is waiting for its next save, until %s UTC", stop.Action, time.UnixMilli(stop.Deadline).UTC().Format(time.DateTime))
+			s.SetWait(&gang.WaitReason{Code: gang.CodeLastSave, Detail: detail})
+		}
 		if detail := v.storeWaitDetail(g); detail != "" {
 			s.SetWait(&gang.WaitReason{Code: gang.CodeBlobStore, Detail: detail})
 		}

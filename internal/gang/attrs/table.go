@@ -194,7 +194,7 @@ func (d *Draft) checkpoint() []Attribute {
 	d.Spec.Checkpoint = c
 	return append(CheckpointTiming(c), []Attribute{
 		{Name: "retain", Set: decode.Into(&c.Retain, decode.Pointer(boundedDuration(0, gang.MaxRetain))),
-			Default: "24 hours after a failure, none after a cancel",
+			Default: "24 hours after a failure or `gangd cancel -save`, none after a plain cancel",
 			Doc: "How long the checkpoints of a failed or cancelled gang are kept for `resume_from`. Those of a gang that succeeds are " +
 				"deleted at once. At most 1,000 gangs have retained checkpoints; beyond that, the tenant with the most loses those that " +
 				"expire first."},

@@ -1,0 +1,79 @@
+package checkpoints
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// A pause, or a cancel with a last save, is stored in the gang's record. Its grace period is derived
+// from that on every tick, so it returns after a failover, or when a preemption is called off.
+// It is patient, like a drain's. If the request is forced, it has a deadline, like a preemption's.
+
+const (
+	// CauseRequested ends an attempt that is paused, or cancelled with a last save.
+	CauseRequested scheduler.Cause = "requested"
+	// lastSaveAgain is the least time from the order of a last save that fails to the next.
+	lastSaveAgain = time.Minute
+)
+
+var requestedStop = scheduler.Stop{Cause: CauseRequested}
+
+func (g *grace) requested() bool { return g != nil && g.stop.Cause == CauseRequested }
+
+// SavingOnRequest reports whether the attempt is in a grace period whose length its user has chosen.
+func (k *Manager) SavingOnRequest(g *gangs.Gang) bool { return k.peek(g).grace.requested() }
+
+// AdvanceRequestedStop orders the last save of a gang with a pending stop, and applies the request's deadline.
+func (k *Manager) AdvanceRequestedStop(of *gangs.Gang) {
+	if !of.StopRequested() {
+		return
+	}
+	g, now, request := k.track(of), k.step.Now(), of.PendingStop()
+	deadline := time.UnixMilli(request.Deadline)
+	switch {
+	case g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun): // it is about to end anyway
+	case g.HasLastSave():
+		k.stopper.Preempt(of, requestedStop, scheduler.Graceful)
+	case !request.Force && !now.Before(deadline):
+		k.gangs.StopTimedOut(of)
+		k.CancelRequestedStop(of)
+	case !request.Force:
+		if g.grace == nil || g.grace.requested() && g.saving == nil && now.Sub(g.grace.began) >= lastSaveAgain {
+			k.saveOnRequest(g, gracePatient, deadline)
+		}
+	case !g.CanSave() || !now.Before(deadline) || g.mustStop() && g.saving == nil:
+		k.stopper.Preempt(of, requestedStop, scheduler.Hard)
+	case !g.mustStop():
+		k.saveOnRequest(g, graceDeadline, deadline)
+	case g.grace.requested():
+		g.grace.by = deadline // the request may have been amended
+	}
+}
+
+// saveOnRequest begins the grace period. It does nothing before a runner's first step, or after its last.
+func (k *Manager) saveOnRequest(g *tracked, kind graceKind, deadline time.Time) {
+	previous, inProgress := g.grace, g.saving
+	g.grace = &grace{kind: kind, stop: requestedStop, by: deadline, began: k.step.Now()}
+	if !k.saveLast(g) {
+		g.grace = previous
+		return
+	}
+	g.grace.adopted = g.saving == inProgress
+	if kind == gracePatient {
+		g.grace.by = g.saving.by
+	}
+}
+
+// needsNewerSave reports whether the save that has just ended predates the request, and the program can make another.
+func (g *tracked) needsNewerSave() bool {
+	return g.grace.requested() && g.Plain() && !g.HasLastSave() && g.interruption == "" && (g.grace.adopted || g.grace.is(gracePatient))
+}
+
+// CancelRequestedStop lets an attempt continue, unless it has another reason to stop.
+func (k *Manager) CancelRequestedStop(g *gangs.Gang) {
+	if k.SavingOnRequest(g) {
+		k.CancelStop(g)
+	}
+}

@@ -1,0 +1,77 @@
+package gangs
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// PendingStop returns the request to stop after a last save, or the zero value.
+func (g *Gang) PendingStop() gang.PendingStop { return g.rec.PendingStop }
+
+// StopRequested reports whether the gang is running with such a request.
+func (g *Gang) StopRequested() bool {
+	return g.rec.State == gang.Running && g.rec.PendingStop.Action != ""
+}
+
+// HasLastSave reports whether a checkpoint holds all the work done before the request.
+func (g *Gang) HasLastSave() bool {
+	s := g.OwnCheckpoint()
+	return s != nil && s.At >= g.rec.PendingStop.Since
+}
+
+// CheckpointRetention is how long an ended gang keeps its checkpoints.
+func (g *Gang) CheckpointRetention() time.Duration {
+	if g.rec.State == gang.Cancelled && g.rec.PendingStop.Action == gang.StopCancel {
+		return g.spec.CheckpointRetention(gang.Failed)
+	}
+	return g.spec.CheckpointRetention(g.rec.State)
+}
+
+// RequestStop stores a request, or amends the pending one. That stays forced, because its ranks may have had SIGTERM.
+func (t *Table) RequestStop(g *Gang, o gang.StopOptions) {
+	r, now := t.edit(g), t.step.Now()
+	r.PendingStop = gang.PendingStop{
+		Action: o.Action, Force: o.Force || r.PendingStop.Force, Since: cmp.Or(r.PendingStop.Since, gang.Millis(now)),
+		Deadline: gang.Millis(now.Add(cmp.Or(o.Timeout, gang.DefaultStopTimeout))),
+	}
+	if r.State == gang.Running {
+		r.StopError = ""
+	}
+}
+
+// WithdrawStop removes the pending request, if any, and the hold that came with it.
+func (t *Table) WithdrawStop(g *Gang) {
+	if g.rec.PendingStop.Action != "" {
+		r := t.edit(g)
+		r.PendingStop, r.Held, r.OperatorHold = gang.PendingStop{}, false, false
+	}
+}
+
+// StopTimedOut withdraws the request, and records why.
+func (t *Table) StopTimedOut(g *Gang) {
+	t.stopFailed(g, fmt.Sprintf("the %s was abandoned, because no save completed within its timeout", g.rec.PendingStop.Action))
+	t.WithdrawStop(g)
+}
+
+// noteUnsavedStop records what a gang loses if its attempt ends before the requested save.
+func (t *Table) noteUnsavedStop(g *Gang) {
+	if !g.StopRequested() || g.HasLastSave() {
+		return
+	}
+	lost := "its work"
+	if s := g.Newest(); s != nil {
+		lost = "its work since " + time.UnixMilli(s.At).UTC().Format(time.DateTime) + " UTC"
+	}
+	t.stopFailed(g, "it stopped without a last save, so no checkpoint has "+lost)
+}
+
+func (t *Table) stopFailed(g *Gang, why string) {
+	if cause := cmp.Or(g.rec.CheckpointError, g.rec.CheckpointWarning); cause != "" {
+		why += "; " + cause
+	}
+	t.edit(g).StopError = step.Clip(why)
+}

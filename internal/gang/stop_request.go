@@ -1,0 +1,37 @@
+package gang
+
+import "time"
+
+const (
+	// CodeLastSave means that a running gang stops on request once it has saved.
+	CodeLastSave Code = "last_save"
+	// DefaultStopTimeout is enough to upload 200 GB at 60 MB/s.
+	DefaultStopTimeout = time.Hour
+)
+
+// StopAction is what happens to a gang after the last save that its user requested.
+type StopAction string
+
+// The actions.
+const (
+	StopPause  StopAction = "pause"  // it is requeued and held
+	StopCancel StopAction = "cancel" // it is cancelled, and retains its checkpoints
+)
+
+// StopOptions are the parameters of a pause, or of a cancel with a last save.
+type StopOptions struct {
+	Action StopAction
+	// Force stops the gang even if it does not save. Otherwise it keeps running after Timeout.
+	Force bool
+	// Timeout is zero for DefaultStopTimeout.
+	Timeout time.Duration
+}
+
+// PendingStop is an accepted request to stop after a last save. The zero value means none.
+type PendingStop struct {
+	Action StopAction `json:"action"`
+	Force  bool       `json:"force,omitempty"`
+	// Only a checkpoint from Since on is a last save. Both times are in Unix milliseconds.
+	Since    int64 `json:"since_ms"`
+	Deadline int64 `json:"deadline_ms"`
+}
