@@ -51,7 +51,7 @@ func (c *Client) Hold(ctx context.Context, id string) (Gang, error) {
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/hold", nil)
 }
 
-// Release undoes Hold.
+// Release undoes Hold or Pause.
 func (c *Client) Release(ctx context.Context, id string) (Gang, error) {
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/release", nil)
 }

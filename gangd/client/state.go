@@ -52,6 +52,7 @@ const (
 
 	WaitProvisioning        WaitCode = "provisioning"         // nodes are ordered for it
 	WaitTemplateUnavailable WaitCode = "template_unavailable" // its template is stopped, missing or invalid
+	WaitLastSave            WaitCode = "last_save"            // it is running, and stops on request once it has saved
 	WaitNodeSuspect         WaitCode = "node_suspect"         // it is placed, and one of its nodes is silent
 	WaitBlobStore           WaitCode = "blob_store"           // it is placed, and the blob store is unavailable
 )

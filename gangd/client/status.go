@@ -46,6 +46,9 @@ type Gang struct {
 	Lanes             []MemberStatus    `json:"lanes,omitempty" jsonschema:"Status of each member and its lane"`
 	AvoidNames        []string          `json:"avoid_names,omitempty" jsonschema:"Names of the nodes in avoid"`
 
+	PendingStop PendingStop `json:"pending_stop,omitzero" jsonschema:"A pause, or a cancel with a last save, that is in progress"`
+	StopError   string      `json:"stop_error,omitempty" jsonschema:"Why the latest such request got no last save"`
+
 	Telemetry   *Telemetry   `json:"telemetry,omitempty" jsonschema:"Current load of the gang's GPUs; absent without a recent sample"`
 	Utilization *Utilization `json:"utilization,omitempty" jsonschema:"Mean over all attempts so far; absent if nothing was measured"`
 	IdleMillis  int64        `json:"idle_ms,omitempty" jsonschema:"How long all its GPUs have been idle, from 30 s on"`
@@ -160,7 +163,7 @@ type Attempt struct {
 	Failure       string          `json:"failure,omitempty" jsonschema:"Failure code, such as runner_failed or node_lost"`
 	Party         string          `json:"party,omitempty" jsonschema:"What the failure is attributed to: gang, template, node or service"`
 	WrongFrom     int             `json:"wrong_from,omitempty" jsonschema:"First step known to have incorrect results"`
-	Cause         string          `json:"cause,omitempty" jsonschema:"Set if gangd stopped the attempt, such as preempted, resized, drained, maintenance, spot or budget"`
+	Cause         string          `json:"cause,omitempty" jsonschema:"Set if gangd stopped the attempt, such as preempted, resized, drained, maintenance, spot, budget or requested"`
 	For           string          `json:"for,omitempty" jsonschema:"ID of the preempting gang; hidden from other tenants"`
 	Mode          string          `json:"mode,omitempty" jsonschema:"graceful (checkpointed first) or hard"`
 	SavedStep     int             `json:"saved_step,omitempty" jsonschema:"Step that the next attempt resumes from"`

@@ -134,6 +134,8 @@ func bodyOf(rt rest.Route) string {
 	switch rt.Path {
 	case "/v1/gangs":
 		return seaJSON
+	case "/v1/gangs/{id}/pause", "/v1/gangs/{id}/save-and-cancel":
+		return "{}"
 	case "/v1/gangs/{id}/reorder":
 		return `{"to": "first"}`
 	case "/v1/tokens":

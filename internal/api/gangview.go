@@ -35,6 +35,8 @@ func GangView(g gang.Status) client.Gang {
 		Order:             g.Order,
 		Held:              g.Held,
 		OperatorHold:      g.OperatorHold,
+		PendingStop:       client.PendingStop{Action: string(g.PendingStop.Action), Force: g.PendingStop.Force, Since: g.PendingStop.Since, Deadline: g.PendingStop.Deadline},
+		StopError:         g.StopError,
 		Tenant:            g.Tenant,
 		Tier:              g.Tier,
 		Template:          g.Template,

@@ -29,6 +29,10 @@ var routeDetails = map[string]string{
 	"planWindow":   "A window covers `nodes`, or `level` and `domain`, or else the whole cluster.",
 	"getReadiness": "A follower is ready only if it could take over at once.",
 
+	"pauseGang": "The response is sent once the request is durable. The gang has `pending_stop` until it has stopped or the request has timed out, " +
+		"and then `stop_error` if there was no last save. A release withdraws the request. A video's gang gets 422, and so does a running gang without a `checkpoint` block, unless `force` is set.",
+	"saveAndCancelGang": "It proceeds like a pause, but a release does not withdraw it. A gang that cannot retain checkpoints gets 422.",
+
 	"getRegistryModel": "In this and the other registry routes, escape `/` in a name as `%2F`.",
 	"publishVersion":   "Upload the pieces first. The Go client's `PushModel` performs a whole push.",
 

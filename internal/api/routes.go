@@ -44,6 +44,8 @@ func (s *Server) gangRoutes() []rest.Route {
 		{Method: "POST", Path: "/v1/gangs/{id}/hold", Serve: s.hold, Access: rest.Tenants, ID: "holdGang",
 			Summary:   "Hold a pending gang",
 			Responses: rest.Responses{200: client.Gang{}}, Errors: []int{400, 404, 409}},
+		s.stopRoute("pause", "/v1/gangs/{id}/pause", "pauseGang", "Stop a gang after a last save, and hold it"),
+		s.stopRoute("cancel", "/v1/gangs/{id}/save-and-cancel", "saveAndCancelGang", "Cancel a gang after a last save, and retain its checkpoints"),
 		{Method: "POST", Path: "/v1/gangs/{id}/release", Serve: s.release, Access: rest.Tenants, ID: "releaseGang",
 			Summary:   "Release a held gang",
 			Responses: rest.Responses{200: client.Gang{}}, Errors: []int{400, 404, 409}},

@@ -54,6 +54,8 @@ type Queue interface {
 	// Submit accepts all gangs or none, and returns once that is durable.
 	Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error)
 	Cancel(ctx context.Context, id gang.ID) (gang.Status, error)
+	// SaveAndStop returns once the request is durable, which may be long before the gang stops.
+	SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (gang.Status, error)
 	// Hold keeps a gang that waits from starting, or no longer does; it may be
 	// repeated. Reorder moves one before another of its tenant and tier; where
 	// before is empty, before or behind all of them. Errors of both wrap

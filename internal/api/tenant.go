@@ -93,6 +93,11 @@ func (q tenantQueue) Cancel(ctx context.Context, id gang.ID) (gang.Status, error
 	return q.touch(ctx, id, func() (gang.Status, error) { return q.all.Cancel(ctx, id) })
 }
 
+// SaveAndStop implements Queue.
+func (q tenantQueue) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (gang.Status, error) {
+	return q.touch(ctx, id, func() (gang.Status, error) { return q.all.SaveAndStop(ctx, id, o, by) })
+}
+
 // Hold implements Queue.
 func (q tenantQueue) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error) {
 	return q.touch(ctx, id, func() (gang.Status, error) { return q.all.Hold(ctx, id, held, by) })

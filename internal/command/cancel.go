@@ -17,6 +17,8 @@ func cancelCommand(t *terminal) *command {
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	all := flags.Bool("all", false, "Cancel every active gang that the token can see.")
 	dryRun := flags.Bool("dry-run", false, "List the selected gangs, and cancel nothing.")
+	save := flags.Bool("save", false, "Wait for a last save, and retain the checkpoints.")
+	stop := newStopFlags(flags)
 	return &command{
 		name: "cancel", arguments: " [ID...]", flags: flags,
 		synopsis: "Cancel gangs",
@@ -25,10 +27,17 @@ func cancelCommand(t *terminal) *command {
 			"forms of ID.\n\n" +
 			"Without IDs, cancels the active gangs that match all filters, pending ones first.\n" +
 			"Filters and arrays skip finished gangs. Naming a gang that has succeeded or failed\n" +
-			"exits with 1.",
-		check: func(args []string) error { return checkTargets(args, *filter, *all) },
+			"exits with 1.\n\n" +
+			"With -save, it stops gangs and waits as \"gangd pause\" does, so that \"gangd rerun\n" +
+			"-resume\" can continue them. -detach, -force and -timeout require -save.",
+		check: func(args []string) error {
+			if !*save && *stop != (stopFlags{}) {
+				return errors.New("-detach, -force and -timeout require -save")
+			}
+			return checkTargets(args, *filter, *all)
+		},
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			if len(args) == 1 && !*dryRun {
+			if len(args) == 1 && !*dryRun && !*save {
 				if code, handled := t.changeArray(ctx, c, args[0], (*client.Client).CancelArray, "is cancelled", *asJSON); handled {
 					return code
 				}
@@ -44,6 +53,8 @@ func cancelCommand(t *terminal) *command {
 			case *dryRun, len(gangs)+len(videos) == 0 && !*asJSON:
 				t.printSelection(selected)
 				return exitOK
+			case *save:
+				return t.saveAndStop(ctx, c, c.SaveAndCancel, selected, *stop, *asJSON)
 			case len(args) == 1 && len(videos) == 1:
 				return t.cancelVideo(ctx, c, videos[0].ID, *asJSON)
 			case len(args) == 1 && len(gangs) == 1:

@@ -87,13 +87,14 @@ func (t *terminal) showOutlook(o client.Explanation) {
 		{"GPUs", runsOn(o)}, {"Started", t.started(o)}, {"Expected end", t.ahead(o.Ends)}, {"Preemptible", t.ahead(o.Protected)},
 	}))
 	t.section("Checkpoint", t.checkpointDetails(o.Gang))
+	t.section("Last save", clean(o.StopError))
 	t.section("Attempts", t.priceTable(o.Gang))
 }
 
 // verdict is the one sentence that says most.
 func (t *terminal) verdict(o client.Explanation) string {
 	switch {
-	case o.Code == client.WaitBlobStore || o.Code == client.WaitNodeSuspect:
+	case o.Code == client.WaitBlobStore || o.Code == client.WaitNodeSuspect || o.Code == client.WaitLastSave:
 		return fmt.Sprintf("%s is %s: %s", o.ID, o.State, o.Reason)
 	case o.Reason != "":
 		return fmt.Sprintf("%s is pending: %s", o.ID, o.Reason)

@@ -11,12 +11,13 @@ import (
 func holdCommand(t *terminal) *command {
 	return t.wish("hold", "Hold a pending gang",
 		"Prevents a pending gang from starting until \"gangd release\". The gang keeps its\n"+
-			"queue position. ID may be a prefix.", "is held", (*client.Client).Hold, (*client.Client).HoldArray)
+			"queue position. ID may be a prefix. For a running gang, use \"gangd pause\".", "is held", (*client.Client).Hold, (*client.Client).HoldArray)
 }
 
 func releaseCommand(t *terminal) *command {
 	return t.wish("release", "Release a held gang",
-		"Allows a gang held by \"gangd hold\" to start. ID may be a prefix.", "is released", (*client.Client).Release, (*client.Client).ReleaseArray)
+		"Allows a held or paused gang to start, or withdraws a pause that is waiting for its\n"+
+			"save. ID may be a prefix.", "is released", (*client.Client).Release, (*client.Client).ReleaseArray)
 }
 
 // queueChange is a client method that changes a pending gang.

@@ -27,7 +27,7 @@ func stepText(p *client.Progress) string {
 // waitHeading titles the section with a gang's wait reason.
 func waitHeading(code client.WaitCode) string {
 	switch code {
-	case client.WaitBlobStore:
+	case client.WaitBlobStore, client.WaitLastSave:
 		return "Waiting"
 	case client.WaitNodeSuspect:
 		return "Suspect node"
@@ -88,6 +88,7 @@ func (t *terminal) showGangByID(ctx context.Context, c *client.Client, id string
 	if g.Reason != "" {
 		t.section(waitHeading(g.Code), keyValues([][2]string{{"Position", positionText(g)}, {"Code", string(g.Code)}, {"Reason", g.Reason}}))
 	}
+	t.section("Last save", clean(g.StopError))
 	t.section("Dependencies", dependencyTable(g))
 	if g.Progress != nil {
 		t.section("Progress", progressText(*g.Progress, 0, 40))

@@ -1,0 +1,144 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/timespan"
+)
+
+func pauseCommand(t *terminal) *command {
+	flags := newFlags("pause")
+	filter := t.filterFlags(flags)
+	asJSON := flags.Bool("json", false, "Print the status of the gangs as JSON.")
+	all := flags.Bool("all", false, "Pause every active gang that the token can see.")
+	stop := newStopFlags(flags)
+	return &command{
+		name: "pause", arguments: " [ID...]", flags: flags,
+		synopsis: "Save and stop gangs until they are released",
+		text: "Asks running gangs to save, stops them once they have, and holds them until \"gangd\n" +
+			"release\". Other gangs are held at once. Without IDs, pauses the active gangs that\n" +
+			"match all filters.\n\n" +
+			"Waits for the gangs to stop; interrupting it does not withdraw the request. Exits with\n" +
+			"1 if a gang keeps running, fails or, without -force, stops without a last save.",
+		check: func(args []string) error { return checkTargets(args, *filter, *all) },
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
+			filter.State = cmp.Or(filter.State, client.AnyActive)
+			selected, err := t.selectTargets(ctx, c, args, *filter, toChange)
+			if err != nil {
+				return t.failQuery(ctx, err)
+			}
+			if selected.Total+len(selected.Videos) == 0 && !*asJSON {
+				t.printSelection(selected)
+			}
+			return t.saveAndStop(ctx, c, c.Pause, selected, *stop, *asJSON)
+		}),
+	}
+}
+
+// stopFlags are shared by pause and cancel -save.
+type stopFlags struct {
+	detach, force bool
+	timeout       time.Duration
+}
+
+func newStopFlags(flags *flag.FlagSet) *stopFlags {
+	f := new(stopFlags)
+	flags.BoolVar(&f.detach, "detach", false, "Return once the request is accepted.")
+	flags.BoolVar(&f.force, "force", false, "Request a save as a preemption does, and stop the gang even if it does not save.")
+	timespan.Var(flags, &f.timeout, "timeout", 0, "Allow this `DURATION` for the save instead of one hour. After it, the gang keeps running unless -force is set.")
+	return f
+}
+
+type stopMethod func(ctx context.Context, id string, r client.StopRequest) (client.Gang, error)
+
+// saveAndStop sends all requests before it waits. Pending gangs come first, so that they do not start on the GPUs of the others.
+func (t *terminal) saveAndStop(ctx context.Context, c *client.Client, stop stopMethod, selected selection, f stopFlags, asJSON bool) (code int) {
+	if f.timeout < 0 {
+		return t.misuse("-timeout must not be negative")
+	}
+	if len(selected.Videos) > 0 {
+		return t.fail(ctx, errors.New("a video cannot be paused or saved on request"))
+	}
+	gangs, accepted := selected.Gangs.Gangs, []client.Gang{}
+	slices.SortStableFunc(gangs, func(a, b client.Gang) int { return btoi(a.State.Placed()) - btoi(b.State.Placed()) })
+	for _, g := range gangs {
+		g, err := stop(ctx, g.ID, client.StopRequest{Force: f.force, TimeoutMillis: f.timeout.Milliseconds()})
+		switch refusal := client.ErrorCode(err); {
+		case err == nil:
+			accepted = append(accepted, g)
+		case refusal == client.CodeEnded && len(gangs) > 1:
+		case refusal == client.CodeRefused || refusal == client.CodeForbidden:
+			code = t.fail(ctx, err)
+		default:
+			return t.fail(ctx, err)
+		}
+	}
+	for i, g := range accepted {
+		if !f.detach && g.PendingStop.Action != "" {
+			var err error
+			if g, err = t.awaitStop(ctx, c, g.ID); err != nil {
+				return t.fail(ctx, err)
+			}
+			if g.State == client.Failed || !paused(g) && !g.State.Terminal() || g.StopError != "" && !f.force {
+				code = exitRefused
+			}
+		}
+		if accepted[i] = g; !asJSON {
+			fmt.Fprintln(t.out, stopLine(g))
+		}
+	}
+	if asJSON {
+		return max(code, t.printJSON(client.Gangs{Gangs: accepted, Total: len(accepted)}))
+	}
+	return code
+}
+
+// awaitStop follows a gang until it has no pending stop, and reports what delays that.
+func (t *terminal) awaitStop(ctx context.Context, c *client.Client, id string) (client.Gang, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var outcome *client.Gang
+	shown := ""
+	last, err := c.Watch(ctx, id, func(u client.Update) {
+		switch g := u.Gang; {
+		case g == nil || outcome != nil:
+		case g.PendingStop.Action == "":
+			outcome = g
+			cancel()
+		case g.State == client.Running && stopLine(*g) != shown:
+			shown = stopLine(*g)
+			fmt.Fprintln(t.err, shown)
+		}
+	})
+	if outcome != nil {
+		return *outcome, nil
+	}
+	return last, err
+}
+
+func paused(g client.Gang) bool { return g.Held && g.State == client.Queued }
+
+func stopLine(g client.Gang) string {
+	line, problem := fmt.Sprintf("%s is %s", g.ID, g.State), g.StopError
+	switch {
+	case g.State.Terminal():
+		line = outcomeLine(g)
+	case paused(g):
+		line = g.ID + " is paused"
+	case g.PendingStop.Action == "":
+		problem = cmp.Or(problem, "the request was withdrawn")
+	case g.State == client.Running:
+		line, problem = line+": "+g.Reason, checkpointWarning(g)
+	}
+	if problem != "" {
+		line += "; " + problem
+	}
+	return clean(line)
+}
