@@ -151,12 +151,18 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 	owner.ended(finishedVideo.ID, patience)
 
 	// This gang fills the node, so that neither its events nor those of the next video end.
-	running := submit("gang \"sleeps\" {\ntemplate = \"custom\"\ngpus = 8\ncommand = \"sleep\"\nargs = [\"infinity\"]\n}")
+	running := submit("gang \"sleeps\" {\ntemplate = \"custom\"\ngpus = 8\ncheckpoint { every = \"1s\" }\n" +
+		"args = [\"-c\", \"echo saved > $GANGD_CHECKPOINT_DIR/state; exec sleep infinity\"]\n}")
 	t.Cleanup(func() {
 		c.run("gangd", "cancel", running.ID)
 		c.idle(patience)
 	})
 	c.reaches(gang.ID(running.ID), patience, gang.Running)
+	var saved client.CheckpointFiles
+	c.eventually(patience, "the gang has a checkpoint", func() string {
+		err := c.get("/v1/gangs/"+running.ID+"/checkpoint", &saved)
+		return missingUnless(err == nil, "%v", err)
+	})
 	queuedVideo := owner.ask("", "a blue ball")
 	t.Cleanup(func() {
 		if v := owner.video(queuedVideo.ID); v.Outcome != nil {
@@ -171,6 +177,8 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 
 	return strings.NewReplacer( // the first match counts
 		"/gangs/{id}/exec", "/gangs/"+running.ID+"/exec?command=sh&command=-c&command=echo%3Bsleep+infinity",
+		"/gangs/{id}/checkpoint/content", "/gangs/"+running.ID+"/checkpoint/content?key="+saved.Files[0].Key,
+		"/gangs/{id}/checkpoint", "/gangs/"+running.ID+"/checkpoint",
 		"/gangs/{id}/events", "/gangs/"+running.ID+"/events",
 		"/gangs/{id}/failure", "/gangs/"+failed.ID+"/failure",
 		"/gangs/{id}", "/gangs/"+succeeded.ID,

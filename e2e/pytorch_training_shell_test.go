@@ -146,6 +146,13 @@ func (c trainingCase) resumesAfterMaxRun() {
 	id := c.submitTraining("train-limit", 2, "background", "max_run = \"5s\"\ncheckpoint {}")
 	c.ends(id, gang.Failed)
 	c.awaitMarks(id, shared, "term")
+	downloaded := c.t.TempDir()
+	c.run("gangd", "download", "-checkpoint", string(id), downloaded)
+	for _, rank := range []string{"0", "1"} {
+		if got, want := c.readFile(downloaded, "rank-"+rank, "state"), c.readFile(shared, "saved-"+rank); got != want {
+			c.t.Errorf("rank %s saved %s, and the download has %s", rank, want, got)
+		}
+	}
 	c.resumedFromLastSave(c.submitTraining("train-limit", 2, "background", fmt.Sprintf("params = { finish = true }\ncheckpoint { resume_from = %q }", id)), shared)
 }
 

@@ -95,6 +95,10 @@ type request struct {
 	idempotencyKey string
 	// newKey means that no earlier request with the key can have been accepted.
 	newKey bool
+	// offset is the first byte to download.
+	offset int64
+	// maxBytes replaces maxResponseBytes.
+	maxBytes int
 }
 
 // call sends body as JSON, unless it is nil, and decodes the response.
@@ -116,12 +120,13 @@ func fetch[T any](ctx context.Context, c *Client, req request) (out T, err error
 		return out, err
 	}
 	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
+	limit := cmp.Or(req.maxBytes, maxResponseBytes)
+	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)+1))
 	if err != nil {
 		return out, fmt.Errorf("read response from %s: %w", c.address, err)
 	}
-	if len(body) > maxResponseBytes {
-		return out, fmt.Errorf("response to %s %s exceeds %d bytes", req.method, req.path, maxResponseBytes)
+	if len(body) > limit {
+		return out, fmt.Errorf("response to %s %s exceeds %d bytes", req.method, req.path, limit)
 	}
 	if err := json.Unmarshal(body, &out); err != nil {
 		return out, fmt.Errorf("decode response to %s %s (is %s a gangd agent?): %w", req.method, req.path, c.address, err)
@@ -165,6 +170,9 @@ func (c *Client) send(ctx context.Context, req request) (*http.Response, error) 
 	}
 	if req.idempotencyKey != "" {
 		r.Header.Set("Idempotency-Key", req.idempotencyKey)
+	}
+	if req.offset > 0 {
+		r.Header.Set("Range", fmt.Sprintf("bytes=%d-", req.offset))
 	}
 	if req.newKey {
 		r.Header.Set(NewKeyHeader, "true")

@@ -29,6 +29,11 @@ var routeDetails = map[string]string{
 	"planWindow":   "A window covers `nodes`, or `level` and `domain`, or else the whole cluster.",
 	"getReadiness": "A follower is ready only if it could take over at once.",
 
+	"listCheckpointFiles": "The gang must be active, or its checkpoint retained. The code is `no_artifact` if there is no checkpoint, or if it belongs to a video, " +
+		"was saved through the runner protocol, or is in a `checkpoint_dir`.",
+	"getCheckpointFile": "Verify the content against the listed `sha256`. After two newer checkpoints, a file that has changed gets `no_artifact`. " +
+		"Then list the files again, and keep only those whose digests are in the new list.",
+
 	"getRegistryModel": "In this and the other registry routes, escape `/` in a name as `%2F`.",
 	"publishVersion":   "Upload the pieces first. The Go client's `PushModel` performs a whole push.",
 

@@ -129,6 +129,7 @@ type Registry interface {
 type Server struct {
 	scheduler    Scheduler
 	blobs        Blobs
+	checkpoints  Checkpoints
 	logs         Logs
 	uploads      Uploads
 	arrays       Arrays
@@ -187,6 +188,8 @@ type Options struct {
 	Archive   Archive
 	History   History
 	Execs     Execs
+	// Checkpoints serves downloads of checkpoints.
+	Checkpoints Checkpoints
 	// Registry takes the server's metrics, and is served under /metrics.
 	Registry Registry
 	Log      hclog.Logger
@@ -230,6 +233,7 @@ func New(o Options) (*Server, error) {
 		reports:       o.Reports,
 		archive:       o.Archive,
 		history:       o.History,
+		checkpoints:   o.Checkpoints,
 		execs:         o.Execs,
 		execLimits:    newExecLimits(),
 

@@ -15,16 +15,24 @@ import (
 
 func downloadCommand(t *terminal) *command {
 	flags := newFlags("download")
+	checkpoint := flags.Bool("checkpoint", false, "Download the newest checkpoint instead of the output.")
 	return &command{
 		name: "download", arguments: " ID PATH", flags: flags,
-		synopsis: "Download the output of a gang",
+		synopsis: "Download the output or checkpoint of a gang",
 		text: "Writes the output of a gang that has succeeded to PATH. If the output is a directory,\n" +
 			"PATH must be new or empty, and receives the files of all members. Where members wrote\n" +
 			"different content under one name, later ones get the suffix .member-N.\n" +
-			"For an array, PATH is a directory with an entry for each index. ID may be a prefix.",
+			"For an array, PATH is a directory with an entry for each index. ID may be a prefix.\n\n" +
+			"With -checkpoint, PATH receives the newest checkpoint directory of a gang that is active,\n" +
+			"or whose checkpoint is retained. PATH appears only when it is complete and verified.\n" +
+			"Until then the data is in PATH.gangd-partial, and repeating the command continues.",
 		check: exactArgs(2, "download takes an ID and a path"),
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			if err := downloadByID(ctx, c, args[0], args[1]); err != nil {
+			fetch := downloadByID
+			if *checkpoint {
+				fetch = t.downloadCheckpoint
+			}
+			if err := fetch(ctx, c, args[0], args[1]); err != nil {
 				return t.fail(ctx, err)
 			}
 			return exitOK
@@ -50,7 +58,7 @@ func downloadByID(ctx context.Context, c *client.Client, prefix, path string) er
 		return err
 	}
 	if g.State != client.Succeeded {
-		return fmt.Errorf("%s is %s; only a gang that has succeeded has an output", id, g.State)
+		return fmt.Errorf("%s is %s; only a gang that has succeeded has an output (for its checkpoint, use -checkpoint)", id, g.State)
 	}
 	return download(ctx, c, g, path)
 }

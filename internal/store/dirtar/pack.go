@@ -87,13 +87,14 @@ func LinkTarget(dir *os.Root, path, name string) (string, error) {
 	if filepath.IsAbs(target) {
 		target, err = filepath.Rel(filepath.Join(path, filepath.Dir(name)), target)
 	}
-	if err != nil || !staysInside(name, target) {
+	if err != nil || !StaysInside(name, target) {
 		return "", fmt.Errorf("%w: %s links to %s, outside its directory; copy the file instead", ErrInvalid, name, written)
 	}
 	return target, nil
 }
 
-// staysInside requires a clean target, in which no ".." can follow another link.
-func staysInside(name, target string) bool {
+// StaysInside reports whether a symbolic link cannot lead out of its tree.
+// It requires a clean target, in which no ".." can follow another link.
+func StaysInside(name, target string) bool {
 	return !filepath.IsAbs(target) && filepath.Clean(target) == target && filepath.IsLocal(filepath.Join(filepath.Dir(name), target))
 }

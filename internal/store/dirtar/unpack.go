@@ -57,7 +57,7 @@ func unpackEntry(content io.Reader, header *tar.Header, dir *os.Root, suffix str
 }
 
 func create(content io.Reader, header *tar.Header, dir *os.Root, name string) error {
-	if header.Typeflag == tar.TypeSymlink && staysInside(name, header.Linkname) {
+	if header.Typeflag == tar.TypeSymlink && StaysInside(name, header.Linkname) {
 		return dir.Symlink(header.Linkname, name)
 	}
 	if header.Typeflag != tar.TypeReg {

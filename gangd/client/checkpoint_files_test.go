@@ -1,0 +1,67 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// stallingAgent refuses every other connection, and falls silent after a few bytes on the others.
+type stallingAgent struct {
+	content         string
+	requests, burst int
+	ignoresRange    bool
+}
+
+func (a *stallingAgent) RoundTrip(r *http.Request) (*http.Response, error) {
+	if a.requests++; a.requests%2 == 1 {
+		return nil, io.ErrUnexpectedEOF
+	}
+	if a.ignoresRange {
+		r.Header.Del("Range")
+	}
+	recorded := httptest.NewRecorder()
+	http.ServeContent(recorded, r, "", time.Time{}, strings.NewReader(a.content))
+	silent, w := io.Pipe()
+	context.AfterFunc(r.Context(), func() { w.CloseWithError(r.Context().Err()) })
+	resp := recorded.Result()
+	resp.Body = io.NopCloser(io.MultiReader(io.LimitReader(resp.Body, int64(a.burst)), silent))
+	return resp, nil
+}
+
+func TestDownloadCheckpointFile_Continues(t *testing.T) {
+	const content = "0123456789"
+	f := CheckpointFile{SHA256: fmt.Sprintf("%x", sha256.Sum256([]byte(content))), Bytes: int64(len(content))}
+	for name, c := range map[string]struct {
+		agent stallingAgent
+		have  string
+		want  error
+	}{
+		"after stalls":      {stallingAgent{burst: 2}, "012", nil},
+		"without ranges":    {stallingAgent{burst: 10, ignoresRange: true}, "012", nil},
+		"corrupt beginning": {stallingAgent{burst: 10}, "xxx", ErrChecksum},
+		"no progress":       {stallingAgent{}, "", context.Canceled},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c.agent.content = content
+			api, err := New(Config{HTTPClient: &http.Client{Transport: &c.agent}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			local := bytes.NewBufferString(c.have)
+			err = api.DownloadCheckpointFile(t.Context(), "sea", f, local)
+			if !errors.Is(err, c.want) || err == nil && c.have+local.String() != content {
+				t.Errorf("%s: appended %q to %q: %v", name, local, c.have, err)
+			}
+		})
+	}
+}

@@ -1,0 +1,104 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// maxCheckpointLists bounds the lists of files that are in memory at once.
+const maxCheckpointLists = 4
+
+// Checkpoints reads directory checkpoints. Its errors wrap gang.ErrNotDownloadable unless the blob store has failed.
+type Checkpoints interface {
+	// List returns the entries of the gang's newest checkpoint.
+	List(ctx context.Context, g *gang.Record) (files []gang.CheckpointFile, perRank bool, err error)
+	// Open refuses a key that does not belong to the gang.
+	Open(ctx context.Context, g *gang.Record, key string) (body io.ReadSeekCloser, sha256 string, err error)
+}
+
+func (s *Server) checkpointRoutes() []rest.Route {
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/gangs/{id}/checkpoint", Serve: limitConcurrency(maxCheckpointLists, s.listCheckpoint), Access: rest.Tenants, ID: "listCheckpointFiles",
+			Summary:   "List the files of a gang's newest directory checkpoint",
+			Responses: rest.Responses{200: client.CheckpointFiles{}}, Errors: []int{400, 404}},
+		{Method: "GET", Path: "/v1/gangs/{id}/checkpoint/content", Serve: s.checkpointContent, Access: rest.Tenants, Mode: rest.Stream, ID: "getCheckpointFile",
+			Summary:   "Download a file of a gang's checkpoint",
+			Responses: rest.Responses{200: anyFile, 206: anyFile, 304: nil, 416: nil}, Params: "key Range", Errors: []int{400, 404}},
+	}
+}
+
+func (s *Server) listCheckpoint(w http.ResponseWriter, r *http.Request) error {
+	g, err := s.gang(r)
+	if err != nil {
+		return err
+	}
+	// The record of a stopped gang can lack its last save.
+	if g.Unlisted != 0 && g.State != gang.Running && keepsCheckpoints(g) {
+		return fmt.Errorf("the checkpoints of %s have not been listed yet: retry, or check the blob store: %w", g.ID, gang.ErrNotNow)
+	}
+	if err := checkDownloadable(g); err != nil {
+		return err
+	}
+	files, perRank, err := s.checkpoints.List(r.Context(), &g.Record)
+	if err != nil {
+		return checkpointProblem(g.ID, err)
+	}
+	rest.WriteJSON(w, http.StatusOK, client.CheckpointFiles{
+		Checkpoint: savedView(*g.Newest()), PerRank: perRank,
+		Files: viewAll(files, func(f gang.CheckpointFile) client.CheckpointFile { return client.CheckpointFile(f) }),
+	})
+	return nil
+}
+
+func (s *Server) checkpointContent(w http.ResponseWriter, r *http.Request) error {
+	g, err := s.gang(r)
+	if err != nil {
+		return err
+	}
+	if err := checkDownloadable(g); err != nil {
+		return err
+	}
+	key := r.URL.Query().Get("key")
+	body, sum, err := s.checkpoints.Open(r.Context(), &g.Record, key)
+	if err != nil {
+		return checkpointProblem(g.ID, err)
+	}
+	defer body.Close()
+	rest.SendFile(w, r, s.log, string(g.ID), &gang.Artifact{Key: key, SHA256: sum, ContentType: "application/octet-stream"}, body)
+	return nil
+}
+
+func keepsCheckpoints(g gang.Status) bool { return !g.State.Terminal() || g.RetainedUntil != 0 }
+
+func checkDownloadable(g gang.Status) error {
+	makesVideo := func(id gang.ID) bool { _, makes := video.OfGang(id); return makes }
+	var why string
+	switch {
+	case makesVideo(g.ID) || slices.ContainsFunc(g.Saved, func(s gang.Saved) bool { return makesVideo(s.FromGang) }):
+		why = "it belongs to a video" // and would bypass moderation
+	case !keepsCheckpoints(g):
+		why = fmt.Sprintf("the gang has ended (%s), and none is retained", g.State)
+	case g.Newest() == nil:
+		why = "none has been committed"
+	default:
+		return nil
+	}
+	return checkpointProblem(g.ID, fmt.Errorf("%w: %s", gang.ErrNotDownloadable, why))
+}
+
+func checkpointProblem(id gang.ID, err error) error {
+	if errors.Is(err, gang.ErrNotDownloadable) {
+		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoArtifact, Param: "id", Message: fmt.Sprintf("%s: %v", id, err)}
+	}
+	return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: 1,
+		Message: fmt.Sprintf("cannot read the checkpoint of %s: the blob store is unavailable", id)}
+}

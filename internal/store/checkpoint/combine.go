@@ -1,0 +1,70 @@
+package checkpoint
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// combine returns the trees as one directory, by path. Unless they are merged, it loses no
+// file: if two ranks have used the same path, each rank gets a subdirectory.
+func combine(trees []Tree) (dir map[string]File, perRank bool) {
+	files := Files(trees)
+	if IsMerged(trees) {
+		dir = Merge(trees, files)
+		maps.DeleteFunc(dir, func(name string, _ File) bool { return Shadowed(dir, name) })
+		return dir, false
+	}
+	dir = make(map[string]File)
+	for _, f := range files {
+		other, taken := dir[f.Path]
+		perRank = perRank || taken && !(f.Mode.IsDir() && other.Mode.IsDir())
+		dir[f.Path] = f
+	}
+	if !perRank && !slices.ContainsFunc(files, func(f File) bool { return Shadowed(dir, f.Path) }) {
+		return dir, false
+	}
+	clear(dir)
+	for _, f := range files {
+		dir[fmt.Sprintf("rank-%d/%s", f.Rank, f.Path)] = f
+	}
+	return dir, true
+}
+
+// Shadowed reports whether a parent of name is a file or a link in dir.
+func Shadowed(dir map[string]File, name string) bool {
+	for name = path.Dir(name); name != "."; name = path.Dir(name) {
+		if parent, exists := dir[name]; exists && !parent.Mode.IsDir() {
+			return true
+		}
+	}
+	return false
+}
+
+// describe returns the sorted entries of a directory whose contents belong to the checkpoint at p.
+func describe(p Point, dir map[string]File) []gang.CheckpointFile {
+	entries := make([]gang.CheckpointFile, 0, len(dir))
+	firstLinks := make(map[File]string)
+	for _, name := range slices.Sorted(maps.Keys(dir)) {
+		f := dir[name]
+		e := gang.CheckpointFile{Path: name, Mode: uint32(f.Mode.Perm()), Modified: f.Modified}
+		switch inode := (File{Rank: f.Rank, Inode: f.Inode, Content: f.Content}); {
+		case f.Mode.IsDir():
+			e.Type = gang.FileDirectory
+		case !f.Mode.IsRegular():
+			e.Type, e.Target = gang.FileSymlink, f.Target
+		case firstLinks[inode] != "":
+			e.Type, e.Target = gang.FileHardLink, firstLinks[inode]
+		default:
+			e.Type, e.Key, e.SHA256, e.Bytes = gang.FileRegular, f.key(p), f.SHA256, f.Bytes
+			if f.Inode != 0 {
+				firstLinks[inode] = name
+			}
+		}
+		entries = append(entries, e)
+	}
+	return entries
+}

@@ -1,0 +1,140 @@
+package checkpoint
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+const (
+	// maxListBytes bounds the trees that an agent reads for one request.
+	maxListBytes = 64 << 20
+
+	// LinksFile holds the symbolic links of a checkpoint of release 2957c51d, as a JSON object of path to target.
+	LinksFile     = ".gangd-links.json"
+	maxLinksBytes = 1 << 20
+	maxPathBytes  = 4096
+)
+
+// contentKey matches the key of a file's content. Its groups are the pool's prefix, the checkpoint's folder and the digest.
+var contentKey = regexp.MustCompile(`^(?:(.+/files/)\d+/|(.+/))([0-9a-f]{64})\.state$`)
+
+// Reader gives users the files of their directory checkpoints. Its errors wrap
+// gang.ErrNotDownloadable unless the store has failed.
+type Reader struct {
+	Store *blob.Store
+	// SharedDir returns a template's checkpoint_dir, or "" if that is unknown.
+	SharedDir func(ctx context.Context, template string) string
+}
+
+// List returns the newest checkpoint of g, which must have one, as one directory sorted by path.
+// If perRank is true, the files of each rank are below rank-N.
+func (r Reader) List(ctx context.Context, g *gang.Record) (files []gang.CheckpointFile, perRank bool, err error) {
+	m, err := r.load(ctx, Locate(g.ID, *g.Newest()))
+	if err != nil {
+		return nil, false, err
+	}
+	trees, err := r.trees(ctx, m)
+	if err != nil {
+		return nil, false, downloadError(err)
+	}
+	if slices.ContainsFunc(trees, func(t Tree) bool { return t.External }) {
+		return nil, false, fmt.Errorf("%w: it is on a shared file system; copy it from %s, in the checkpoint_dir of template %q",
+			gang.ErrNotDownloadable, path.Join(r.SharedDir(ctx, g.Template), string(m.Gang), "checkpoint"), g.Template)
+	}
+	dir, perRank := combine(trees)
+	return describe(m.Point(), dir), perRank, nil
+}
+
+// Open opens the content at a key that List has returned for g, and returns its SHA-256. It
+// refuses all keys but those of files that g has saved or inherited.
+func (r Reader) Open(ctx context.Context, g *gang.Record, key string) (_ io.ReadSeekCloser, sha256 string, err error) {
+	match := contentKey.FindStringSubmatch(key)
+	i := slices.IndexFunc(g.Saved, func(s gang.Saved) bool {
+		p := Locate(g.ID, s)
+		return match != nil && (match[1] == poolPrefix(p.Gang) || match[2] == p.folder())
+	})
+	if i < 0 {
+		return nil, "", fmt.Errorf("%w: no current checkpoint has the key %q", gang.ErrNotDownloadable, key)
+	}
+	if match[2] != "" { // a checkpoint's own folder may hold a runner's shards instead
+		if _, err := r.load(ctx, Locate(g.ID, g.Saved[i])); err != nil {
+			return nil, "", err
+		}
+	}
+	body, err := r.Store.Open(ctx, key)
+	return body, match[3], downloadError(fetchError(key, err))
+}
+
+// load returns the manifest of a directory checkpoint.
+func (r Reader) load(ctx context.Context, p Point) (Manifest, error) {
+	m, err := Load(ctx, r.Store, p.Key())
+	if err == nil && slices.ContainsFunc(m.Shards, func(s Shard) bool { return !s.isIndex() && s.Name == "" }) {
+		return m, fmt.Errorf("%w: it was saved through the runner protocol, and is not a directory", gang.ErrNotDownloadable)
+	}
+	return m, downloadError(err)
+}
+
+// trees is like Manifest.Trees, and converts the formats of earlier releases.
+func (r Reader) trees(ctx context.Context, m Manifest) ([]Tree, error) {
+	var size int64
+	for _, s := range m.Shards {
+		if s.isIndex() {
+			size += s.Bytes
+		}
+	}
+	if size > maxListBytes {
+		return nil, fmt.Errorf("%w: its lists of files exceed %d MiB; keep fewer files", gang.ErrNotDownloadable, maxListBytes>>20)
+	}
+	trees, err := m.Trees(ctx, r.Store)
+	for i, s := range m.Shards {
+		if err == nil && !s.isTree() {
+			trees[i].Files, err = r.upgrade(ctx, m, trees[i].Files)
+		}
+	}
+	return trees, err
+}
+
+// upgrade gives attributes to files that were stored without any, and replaces LinksFile by its links.
+func (r Reader) upgrade(ctx context.Context, m Manifest, stored []File) (files []File, err error) {
+	for _, f := range stored {
+		if f.Mode, f.Modified = 0o600, time.UnixMilli(m.At).UnixNano(); f.Path != LinksFile {
+			files = append(files, f)
+			continue
+		}
+		var text bytes.Buffer
+		object := gang.Artifact{Key: f.key(m.Point()), SHA256: f.SHA256, Bytes: min(f.Bytes, maxLinksBytes)}
+		if err := r.Store.Fetch(ctx, object, &text); err != nil {
+			return nil, fetchError(object.Key, err)
+		}
+		var targets map[string]string
+		if err := json.Unmarshal(text.Bytes(), &targets); err != nil {
+			return nil, fmt.Errorf("%w: %s: %w", ErrUnusable, LinksFile, err)
+		}
+		for name, target := range targets {
+			files = append(files, File{Rank: f.Rank, Path: name, Mode: fs.ModeSymlink | fs.ModePerm, Modified: f.Modified, Target: target})
+		}
+	}
+	if i := slices.IndexFunc(files, func(f File) bool { return !validPath(f.Path) || len(f.Path) > maxPathBytes }); i >= 0 {
+		return nil, fmt.Errorf("%w: rank %d has the invalid path %.200q", ErrUnusable, files[i].Rank, files[i].Path)
+	}
+	return files, nil
+}
+
+func downloadError(err error) error {
+	if errors.Is(err, ErrUnusable) {
+		return fmt.Errorf("%w: %w", gang.ErrNotDownloadable, err)
+	}
+	return err
+}
