@@ -65,7 +65,7 @@ func (t *terminal) fetchNewest(ctx context.Context, c *client.Client, id string,
 		case listErr != nil || newest.Checkpoint == list.Checkpoint:
 			return list, cmp.Or(listErr, err)
 		case try == maxCheckpointTries:
-			return list, fmt.Errorf("%s replaces its checkpoints faster than they download; pause it for the download, or use a faster connection", id)
+			return list, fmt.Errorf("%s replaces its checkpoints faster than they download; pause it with gangd pause, repeat this command, and then release it", id)
 		}
 		fmt.Fprintf(t.err, "Checkpoint %d was deleted during the download; continuing with checkpoint %d\n", list.Checkpoint.Step, newest.Checkpoint.Step)
 		list = newest
