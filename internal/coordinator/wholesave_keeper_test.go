@@ -100,7 +100,7 @@ func (c *saveCase) collect(k *saveKeeper) {
 			k.node.Request(c.now, func(*savedir.Dir) int { return 1 })
 			k.signalled, c.requested = true, true
 		}
-		s = k.node.Status(savedir.Query{Numbered: k.order.Numbered, Due: asks, Exited: func(*savedir.Dir) bool { return false }})
+		s = k.node.Status(savedir.Query{Numbered: true, Due: asks, Exited: func(*savedir.Dir) bool { return false }})
 	}
 	switch {
 	case k.order.Collect && s.Version != k.order.Version:

@@ -209,7 +209,7 @@ func (c *saveCase) runProgram() error {
 			c.nextAt = c.now.Add(2 * time.Second) // one training step
 		}
 		if !c.disturbed && c.save-c.newest > 2 {
-			return fmt.Errorf("after save %d, the newest checkpoint is of save %d", c.save, c.newest)
+			return fmt.Errorf("after save %d, the newest checkpoint is of save %d (%s)", c.save, c.newest, c.core.gangs.Get(c.id).CheckpointError())
 		}
 	}
 	return nil

@@ -370,7 +370,7 @@ func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOr
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold,
 			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent, Passive: a.Passive, SelfSaving: a.SelfSaving,
-			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version, Numbered: a.Numbered, WithheldSignals: a.WithheldSignals}}}
+			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version, Numbered: a.Barrier, WithheldSignals: a.WithheldSignals}}}
 	case msg.CommitRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
 	case msg.YieldRun:

@@ -22,8 +22,6 @@ type saveBarrier struct {
 	members []*memberStatus // nil until the member reports
 	// passive is true if the order requests no signal.
 	passive bool
-	// numbered is false in a gang with an older keeper, whose members each judge their own files.
-	numbered bool
 	// verdict is on the members' latest reports; nil until all have settled.
 	verdict *saves.Verdict
 	// quietFrom is when the verdict's quiet period began.
@@ -57,7 +55,7 @@ func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 	order := msg.SaveRun{To: l.Keeper(), Run: g.Run(), Step: s.step, Hold: s.hold}
 	if b := s.barrier; b != nil {
 		order.Barrier, order.Collect, order.Urgent, order.Passive = true, b.released, g.mustStop(), b.passive
-		order.SelfSaving, order.Numbered, order.WithheldSignals = g.selfSaving(), b.numbered, g.FatalSignals()
+		order.SelfSaving, order.WithheldSignals = g.selfSaving(), g.FatalSignals()
 		if own := g.OwnCheckpoint(); own != nil {
 			order.CommittedStep = own.Step
 		}
@@ -116,8 +114,6 @@ func (s *saving) unsettled() string {
 			return fmt.Sprintf("member %d has not answered", member)
 		case status.Waiting != "":
 			return status.Waiting
-		case s.barrier.numbered && status.Evidence == nil:
-			return fmt.Sprintf("member %d has not reported its files", member)
 		default:
 			written = written || status.Written
 		}
@@ -203,7 +199,7 @@ func (g *tracked) judge(now time.Time) {
 	if b.verdict = nil; g.saving.unsettled() != "" {
 		return
 	}
-	if !b.numbered {
+	if !g.AllKeepers(gang.CapabilitySaveNumbers) { // known by now, also after a failover
 		b.verdict, b.quietFrom = g.lingerVerdict(), cmp.Or(b.quietFrom, b.lastSettled(now))
 		return
 	}
@@ -211,7 +207,8 @@ func (g *tracked) judge(now time.Time) {
 	b.quietFrom = time.Time{}
 	for _, m := range b.members {
 		if m == nil || m.Evidence == nil {
-			continue
+			b.verdict = &saves.Verdict{Incomplete: "a member has not reported its files"}
+			return
 		}
 		if reports = append(reports, *m.Evidence); m.Evidence.Changed != 0 {
 			step.Postpone(&b.quietFrom, m.settledAt.Add(-m.Evidence.Settle))
@@ -225,7 +222,7 @@ func (g *tracked) lingerVerdict() *saves.Verdict {
 	v := &saves.Verdict{Doubt: "the save may have more files"}
 	for _, m := range g.saving.barrier.members {
 		if m != nil {
-			v.Quiet = max(v.Quiet, m.Linger)
+			v.Quiet, v.Incomplete = max(v.Quiet, m.Linger), cmp.Or(v.Incomplete, cmp.Or(m.Evidence, new(saves.Report)).Local)
 		}
 	}
 	if g.mustStop() && g.Newest() == nil && !g.saving.barrier.unrequested() { // as for the answer to a stop signal in saves.Judge

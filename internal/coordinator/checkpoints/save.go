@@ -71,7 +71,6 @@ func (k *Manager) save(g *tracked, hold bool) bool {
 		k.gangs.CountSave(g.Gang, step)
 		g.passiveAt = time.Time{}
 		g.saving.barrier = &saveBarrier{members: make([]*memberStatus, len(g.Lanes())), passive: !hold && k.step.Now().Before(g.saveAt)}
-		g.saving.barrier.numbered = g.AllKeepers(gang.CapabilitySaveNumbers)
 		k.noteSaved(g, k.step.Now())
 	}
 	for _, l := range g.Lanes() {

@@ -48,7 +48,7 @@ func (k *Manager) signalAnswered(g *tracked) {
 // RestartKilled ends an attempt in which a checkpoint signal has killed a rank, and reports whether it did.
 // The failures of the other ranks are a consequence, and spend no retry.
 func (k *Manager) RestartKilled(of *gangs.Gang) bool {
-	if k.peek(of).killedBy == 0 || k.InGrace(of) {
+	if k.peek(of).killedBy == 0 || k.InGrace(of) && !k.SavingOnRequest(of) {
 		return false
 	}
 	g := k.track(of)

@@ -68,8 +68,6 @@ type (
 		Passive bool
 		// SelfSaving is true if the program saved the newest checkpoint on its own schedule.
 		SelfSaving bool
-		// Numbered requests KeeperSaveStatus.Evidence.
-		Numbered bool
 		// WithheldSignals is the gang's FatalSignals.
 		WithheldSignals uint64
 		// CommittedStep is that of the attempt's newest checkpoint, or 0.

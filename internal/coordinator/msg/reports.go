@@ -254,7 +254,7 @@ type KeeperSaveStatus struct {
 
 	// Version identifies the state of its directories.
 	Version int64
-	// Evidence replaces Linger if the order is Numbered.
+	// Evidence replaces Linger if all members have gang.CapabilitySaveNumbers.
 	Evidence *saves.Report
 }
 

@@ -111,7 +111,7 @@ func (e *evidence) missingFile() string {
 // overtaken reports whether the program has since made another save without a, so that what
 // usually follows a within the given pause will not come.
 func (e *evidence) overtaken(a *Series, pause int64) bool {
-	after := a.back(0).End + e.pause(a.interval(), LongPause) + 2*pause
+	after := a.back(0).End + e.pause(a.interval(e.Started), LongPause) + 2*pause
 	return a.Role != Marker && slices.ContainsFunc(e.Series, func(c Series) bool { return c.Number > a.Number && c.back(0).Begin > after })
 }
 

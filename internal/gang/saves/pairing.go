@@ -32,7 +32,7 @@ func (e *evidence) precedes(first, second Write) bool {
 
 // together reports whether the latest writes of two series are too close to be of different saves.
 func (e *evidence) together(a, b *Series) bool {
-	return distance(a.back(0), b.back(0)) <= max(e.settle, a.interval()/intervalShare)
+	return distance(a.back(0), b.back(0)) <= max(e.settle, a.interval(e.Started)/intervalShare)
 }
 
 // inStep reports whether a is so many writes ahead of b, and writes of equal number were of one save.

@@ -27,6 +27,8 @@ type Report struct {
 	// Marker is the gang's marker setting. Unmarked is true if one of the member's directories has no marker.
 	Marker   string `json:"marker,omitempty"`
 	Unmarked bool   `json:"unmarked,omitempty"`
+	// Local says why the member alone finds the save incomplete. It counts only in a gang with an older keeper.
+	Local string `json:"local,omitempty"`
 	// Temporary names a temporary file that was written since the last checkpoint.
 	Temporary string `json:"temporary,omitempty"`
 	// Started is when the attempt began, and Changed when a file last changed.
@@ -104,12 +106,17 @@ func (s *Series) previous() (Write, bool) {
 	return Write{}, false
 }
 
-// interval is the time between that write and the latest, or 0.
-func (s *Series) interval() int64 {
-	if w, repeated := s.previous(); repeated {
-		return s.back(0).Begin - w.End
+// interval is how long the program ran between that write and the latest, or 0. The attempt began at started.
+func (s *Series) interval(started int64) int64 {
+	w, repeated := s.previous()
+	switch latest := s.back(0).Begin; {
+	case !repeated:
+		return 0
+	case latest > started:
+		return latest - max(w.End, started)
+	default:
+		return latest - w.End
 	}
-	return 0
 }
 
 func (s *Series) exists() bool { return s.Role == File || s.Role == Marker }

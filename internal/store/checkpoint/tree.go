@@ -100,7 +100,7 @@ func PutTree(ctx context.Context, to *blob.Store, p Point, rank int, t Tree) (Sh
 	if len(index) > maxTreeBytes {
 		return Shard{}, fmt.Errorf("the list of checkpoint files exceeds %d MiB; delete old checkpoints", maxTreeBytes>>20)
 	}
-	a, err := to.PutContent(ctx, p.folder(), bytes.NewReader(index), indexExtension, "application/json")
+	a, err := to.Persistent().PutContent(ctx, p.folder(), bytes.NewReader(index), indexExtension, "application/json")
 	if err != nil {
 		return Shard{}, fmt.Errorf("save the list of checkpoint files: %w", err)
 	}

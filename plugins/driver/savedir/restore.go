@@ -19,9 +19,7 @@ import (
 )
 
 const (
-	// linksFile holds the symbolic links of a checkpoint of release 2957c51d, as a JSON
-	// object of path to target.
-	linksFile     = ".gangd-links.json"
+	linksFile     = checkpoint.LinksFile
 	maxLinksBytes = 1 << 20
 )
 

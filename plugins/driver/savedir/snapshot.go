@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	parallelUploads = 8
+	parallelUploads = 32
 	// maxOpenFiles bounds the files that a snapshot holds open. The others are opened for their upload.
 	maxOpenFiles = 1024
 )

@@ -11,6 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
+const noNewFile = "no new file in GANGD_CHECKPOINT_DIR"
+
 // Status is the progress of a save on one member.
 type Status struct {
 	// Waiting says why the save is incomplete whatever the other members report.
@@ -20,7 +22,7 @@ type Status struct {
 	Idle, Unanswered bool
 	// Evidence is a saves.Report in JSON.
 	Evidence string
-	// Linger replaces it for a leader that cannot judge it: how long more files may still be expected.
+	// Linger replaces it with an older leader or peer: how long more files may still be expected.
 	Linger time.Duration
 	// SettledAt is when the directories settled. Version changes whenever the program writes.
 	SettledAt time.Time
@@ -61,8 +63,10 @@ func (n *Node) Status(q Query) Status {
 		}
 		waiting := cmp.Or(d.missingMarkers(), d.missingMetadata(written), d.unrenamedFolder(changed))
 		s.Written, s.Idle = s.Written || len(written) > 0, s.Idle && len(written) == 0 && !slices.ContainsFunc(changed, isPartial)
-		if len(written) == 0 && (allWrite || !q.Numbered && layout != gang.LayoutShared && d.history.writer) {
-			waiting = cmp.Or(waiting, "no new file in GANGD_CHECKPOINT_DIR")
+		if len(written) == 0 && allWrite {
+			waiting = cmp.Or(waiting, noNewFile)
+		} else if len(written) == 0 && layout != gang.LayoutShared && d.history.writer {
+			r.Local = fmt.Sprintf("rank %d: %s", d.Rank, noNewFile)
 		}
 		if waiting != "" && s.Waiting == "" {
 			s.Waiting = fmt.Sprintf("rank %d: %s", d.Rank, waiting)
@@ -79,24 +83,24 @@ func (n *Node) Status(q Query) Status {
 	if n.Settings.SharedDir == "" || n.First == 0 { // which sees the files of all members
 		r.Series = n.summarize()
 	}
-	if q.Numbered {
+	local := judgeLocally(r)
+	if r.Local, s.Linger = cmp.Or(r.Local, local.Incomplete), max(0, local.Quiet-r.Settle); q.Numbered {
 		s.Evidence = string(gang.Encode(r))
 	} else {
-		s.judgeLocally(r)
+		s.Waiting = cmp.Or(s.Waiting, r.Local)
 	}
 	return s
 }
 
 // judgeLocally applies the rule to one member, in a gang with an older leader or keeper.
-func (s *Status) judgeLocally(r saves.Report) {
+func judgeLocally(r saves.Report) saves.Verdict {
 	if r.Unmarked {
 		r.Marker = ""
 	}
 	if r.Finished { // another member may have answered
 		r.Ended = 0
 	}
-	v := saves.Judge([]saves.Report{r}, false)
-	s.Waiting, s.Linger = cmp.Or(s.Waiting, v.Incomplete), max(0, v.Quiet-r.Settle)
+	return saves.Judge([]saves.Report{r}, false)
 }
 
 // missingMetadata applies the marker of torch.distributed.checkpoint.

@@ -44,14 +44,7 @@ func rankView(rank int, files, shared []checkpoint.File) map[string]checkpoint.F
 
 // dropShadowed removes what lies below a path that another rank has made a file or a link.
 func dropShadowed(view map[string]checkpoint.File) map[string]checkpoint.File {
-	maps.DeleteFunc(view, func(name string, _ checkpoint.File) bool {
-		for name = path.Dir(name); name != "."; name = path.Dir(name) {
-			if parent, exists := view[name]; exists && !parent.Mode.IsDir() {
-				return true
-			}
-		}
-		return false
-	})
+	maps.DeleteFunc(view, func(name string, _ checkpoint.File) bool { return checkpoint.Shadowed(view, name) })
 	return view
 }
 

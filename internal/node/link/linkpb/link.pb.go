@@ -5570,7 +5570,7 @@ type Save struct {
 	Version int64 `protobuf:"varint,102,opt,name=version,proto3" json:"version,omitempty"`
 	// The program saved the gang's newest checkpoint on its own schedule.
 	SelfSaving bool `protobuf:"varint,103,opt,name=self_saving,json=selfSaving,proto3" json:"self_saving,omitempty"`
-	// Report evidence instead of linger_millis. All members have the capability "save_numbers".
+	// The leader reads the evidence of a SaveStatus.
 	Numbered bool `protobuf:"varint,104,opt,name=numbered,proto3" json:"numbered,omitempty"`
 	// Bit N is set if signal N has killed a rank of this gang, and must not be sent.
 	WithheldSignals uint64 `protobuf:"varint,105,opt,name=withheld_signals,json=withheldSignals,proto3" json:"withheld_signals,omitempty"`
