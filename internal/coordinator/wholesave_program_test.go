@@ -65,9 +65,13 @@ func generateProgram(rng *rand.Rand) saveProgram {
 	if p.Markers = anyOf(rng, 0, 0, 0, 0, 1, len(p.Files)); p.Markers > 0 {
 		p.Pause *= 3 // nothing is assumed
 	}
+	span := time.Duration(len(names))*(p.Pause+writeTime) + time.Duration(len(p.Files)-1)*p.Lag
 	if rng.IntN(3) == 0 {
 		p.Files[0] = slices.Insert(p.Files[0], rng.IntN(len(names)+1), bestFile)
-		p.Gap = max(p.Gap, 13*time.Second, 2*(time.Duration(len(names))*(p.Pause+writeTime)+time.Duration(len(p.Files)-1)*p.Lag)+2*time.Second)
+		p.Gap = max(p.Gap, 13*time.Second, 2*span+2*time.Second)
+	}
+	if p.Markers == 0 {
+		p.Gap = max(p.Gap, span/4, 20*time.Second*time.Duration(btoi(p.Stalls)))
 	}
 	if p.OnSignal && p.Markers == 0 { // any save may be the first answer to a stop signal
 		p.Pause, p.Lag = p.Pause/3, p.Lag/3

@@ -62,7 +62,7 @@ func (e *evidence) skipped(a, b *Series, ahead int) bool {
 		if p.lapped || a.Rank == b.Rank && first.pause > 0 && p.aFirst != first.aFirst && !p.nearest() {
 			return true
 		}
-		if shifted++; p.gap > max(e.settle, p.pause/intervalShare) {
+		if shifted++; p.gap > e.settle && (p.gap > p.pause/intervalShare || e.Marker != "") {
 			shifted = 0
 		}
 	}
