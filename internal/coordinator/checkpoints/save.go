@@ -87,7 +87,11 @@ func (g *tracked) saveEvery() time.Duration {
 	if !g.Plain() {
 		return g.Spec().Checkpoint.Every
 	}
-	return g.signalInterval(cmp.Or(g.Spec().Checkpoint.Every, plainEvery))
+	every := cmp.Or(g.Spec().Checkpoint.Every, plainEvery)
+	if g.Resumed() != nil && g.OwnCheckpoint() == nil && g.CheckpointError() != "" {
+		every = min(every, plainEvery) // only two saves in one attempt show that a file is not part of every save
+	}
+	return g.signalInterval(every)
 }
 
 // stepAhead returns the first step that no rank will have completed when an order arrives, at most the

@@ -2,7 +2,10 @@ package saves
 
 import (
 	"math"
+	"path"
 	"slices"
+	"strings"
+	"unicode"
 )
 
 // Two series are paired by their numbers as long as every save has written both. A save that skips
@@ -10,8 +13,10 @@ import (
 
 // behind reports whether b has yet to follow the latest write of a, which has at least two.
 func (e *evidence) behind(b, a *Series) bool {
-	shards := a.exists() && b.exists() && slices.ContainsFunc(a.Kinds, func(kind uint32) bool { return slices.Contains(b.Kinds, kind) })
+	shards := e.shards(a, b)
 	switch {
+	case a.Role == Marker && b.Role == Marker && strings.Contains(e.Marker, EachRank):
+		return a.Number > b.Number
 	case !shards && (e.Finished || e.precedes(b.back(0), a.back(1))):
 		return false // it would have been written by now
 	case e.inStep(a, b, 1):
@@ -21,7 +26,24 @@ func (e *evidence) behind(b, a *Series) bool {
 	case shards && a.Number > b.Number:
 		return true
 	}
-	return len(a.Writes) > 2 && len(b.Writes) > 1 && pairOf(a, b, 1, 0).nearest() && pairOf(a, b, 1, 1).nearest()
+	return pairOf(a, b, 1, 0).nearest() && (successiveFolders(a, b) || len(a.Writes) > 2 && len(b.Writes) > 1 && pairOf(a, b, 1, 1).nearest())
+}
+
+// shards reports whether two series are different ranks' parts of one file. That excludes a file that
+// all ranks write at their start, and that only the saves of a's rank rewrite.
+func (e *evidence) shards(a, b *Series) bool {
+	if !a.exists() || !b.exists() || !slices.ContainsFunc(a.Kinds, func(kind uint32) bool { return slices.Contains(b.Kinds, kind) }) {
+		return false
+	}
+	previous, _ := b.previous()
+	return a.Number < b.Number+2 || previous.End > e.Started ||
+		!slices.ContainsFunc(e.Series, func(c Series) bool { return c.Rank == a.Rank && c.Number != a.Number && e.together(a, &c) })
+}
+
+// successiveFolders reports whether the newest files are in folders such as step-20 and step-10.
+func successiveFolders(a, b *Series) bool {
+	first, second := path.Dir(a.Name), path.Dir(b.Name)
+	return first != second && slices.Equal(strings.FieldsFunc(first, unicode.IsDigit), strings.FieldsFunc(second, unicode.IsDigit))
 }
 
 // precedes reports whether a long pause or the first signal separates two writes, as it does a

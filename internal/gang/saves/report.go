@@ -18,6 +18,9 @@ const (
 	MaxSeries = 128
 	// MaxKinds bounds the Kinds of a Series.
 	MaxKinds = 16
+
+	// EachRank in a marker stands for a number, and means that every rank writes one.
+	EachRank = "{rank}"
 )
 
 // Report is what one member knows of its program's saves. Times are in Unix milliseconds.

@@ -30,7 +30,7 @@ func (d *Dir) seriesOf(name string) *series {
 	}
 	if d.series[kind] == nil {
 		d.series[kind] = &series{History: checkpoint.History{Stepwise: kind == markerKind}}
-		if kind == markerKind && strings.Contains(d.settings.Marker, eachRank) {
+		if kind == markerKind && strings.Contains(d.settings.Marker, saves.EachRank) {
 			d.series[kind].least = d.ranks
 		}
 	}

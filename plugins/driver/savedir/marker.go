@@ -6,10 +6,9 @@ import (
 	"path"
 	"slices"
 	"strings"
-)
 
-// eachRank in a marker stands for a number, and means that every rank writes one.
-const eachRank = "{rank}"
+	"github.com/gangd/gangd/internal/gang/saves"
+)
 
 // isMarker matches the marker setting against the path, or against the file's name if it has no slash.
 func (d *Dir) isMarker(name string) bool {
@@ -19,13 +18,13 @@ func (d *Dir) isMarker(name string) bool {
 	if !strings.Contains(d.settings.Marker, "/") {
 		name = path.Base(name)
 	}
-	matches, _ := path.Match(strings.ReplaceAll(d.settings.Marker, eachRank, "[0-9]*"), name)
+	matches, _ := path.Match(strings.ReplaceAll(d.settings.Marker, saves.EachRank, "[0-9]*"), name)
 	return matches
 }
 
-// missingMarkers applies eachRank.
+// missingMarkers applies saves.EachRank.
 func (d *Dir) missingMarkers() string {
-	if s := d.series[markerKind]; strings.Contains(d.settings.Marker, eachRank) && (s == nil || s.Files < d.ranks) {
+	if s := d.series[markerKind]; strings.Contains(d.settings.Marker, saves.EachRank) && (s == nil || s.Files < d.ranks) {
 		return "not every rank has written the marker " + d.settings.Marker
 	}
 	return ""

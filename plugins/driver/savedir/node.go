@@ -18,9 +18,9 @@ type Node struct {
 	// Started is when the attempt began.
 	Started time.Time
 
-	// signalled is when the program was asked for the current save. asked is true once it was for any.
+	// signalled is when the program was asked for the current save. requests counts all signals.
 	signalled time.Time
-	asked     bool
+	requests  int
 	// wroteAt is when a write was last recorded, in Unix milliseconds.
 	wroteAt int64
 	// summary caches the result of summarize.
@@ -63,7 +63,7 @@ func (n *Node) Begin(committed int) {
 
 // Request notes that the program is about to be signalled. workers counts the recipients in a directory.
 func (n *Node) Request(now time.Time, workers func(*Dir) int) {
-	n.signalled, n.asked = now, true
+	n.signalled, n.requests = now, n.requests+1
 	for _, d := range n.Dirs {
 		if count := workers(d); count > 0 {
 			d.Request(count)
@@ -88,13 +88,13 @@ func (n *Node) record(now int64) {
 		for ; count < len(changes) && changes[count].Begin-burst.End < settle; count++ {
 			burst.End = max(burst.End, changes[count].End)
 		}
-		burst.Asked, n.wroteAt = n.asked, now
+		burst.Asked, n.wroteAt = n.requests > 0, now
 		slices.SortFunc(changes[:count], func(a, b change) int {
 			return cmp.Or(naturalOrder(a.parsed.step, b.parsed.step), cmp.Compare(a.End, b.End), naturalOrder(a.name, b.name))
 		})
 		for _, c := range changes[:count] {
 			s := c.dir.seriesOf(c.name)
-			s.add(c.name, c.parsed, burst, saves.LongPause*settle)
+			s.add(c.name, c.parsed, burst, n.requests, saves.LongPause*settle)
 			s.recordedAt = now
 		}
 		changes = changes[count:]

@@ -16,6 +16,8 @@ const (
 	maxBursts = 8
 	// maxEarlier bounds the names that a series remembers of earlier saves.
 	maxEarlier = 1024
+	// muchLonger is the ratio at which one pause is between saves and another within one.
+	muchLonger = 8
 )
 
 var (
@@ -57,6 +59,14 @@ type series struct {
 	guessed int
 	// bursts counts the periods of writing in the latest save; the last had burstFiles files.
 	bursts, burstFiles int
+	// first is the slot that began the latest save, and reordered is true if another began the one before.
+	first     string
+	reordered bool
+	// pause is the longest within the latest save, and afterPause has the slots that were written since.
+	pause      saves.Write
+	afterPause map[string]string
+	// request counts the signals before its latest write.
+	request int
 	// deleted names a file of the latest save that is gone, and deletedAt is when that was noticed.
 	deleted   string
 	deletedAt int64
@@ -67,38 +77,67 @@ type series struct {
 }
 
 // add records a written file. A file that is written again, or with another step, begins the next
-// save. So does one with an unlabelled new number, if it comes at least longPause after a complete save.
-func (s *series) add(name string, n fileName, w saves.Write, longPause int64) {
+// save. So does one with an unlabelled new number, if a signal or a long pause has preceded it.
+func (s *series) add(name string, n fileName, w saves.Write, request int, longPause int64) {
 	_, again := s.current[n.slot]
+	recurs, gap := !again && s.guessed > 0 && s.earlier[n.slot], int64(0)
+	if s.current != nil {
+		gap = max(0, w.Begin-s.latest().End)
+	}
 	switch {
-	case s.current != nil && !again && s.guessed > 0 && s.earlier[n.slot]:
+	case recurs && gap*muchLonger < s.interval(): // the latest save has one more file than the one before
+		s.guessed, s.Stepwise = 0, false
+	case recurs:
 		s.mergeGuessed()
-		s.begin(w)
-	case s.current == nil || again || n.step != s.last.step:
+		s.begin(w, n)
+	case again && n.step == s.last.step && s.afterPause[n.slot] == "" && (s.reordered || gap == 0) && s.least == 0 &&
+		s.pause.End-s.pause.Begin >= max(longPause, gap*muchLonger):
+		s.splitAtPause(n)
+	case s.current == nil || again || n.step != s.last.step, request != s.request && n.stem != s.last.stem && s.Files >= max(s.expected, s.least):
 		s.guessed = 0
-		s.begin(w)
-	case w.Begin <= s.latest().End || s.Files < s.least:
-	case s.succeeds(n) && (s.Stepwise || s.deleted != "" || w.Begin-s.latest().End >= longPause || s.bursts >= maxBursts):
+		s.begin(w, n)
+	case gap == 0 || s.Files < s.least:
+	case s.succeeds(n, gap) && (s.Stepwise || s.deleted != "" || gap >= longPause || s.bursts >= maxBursts):
 		if s.bursts >= maxBursts {
 			s.Files = s.burstFiles
 		}
 		s.guessed, s.Stepwise = s.guessed+1, true
-		s.begin(w)
+		s.begin(w, n)
 	default:
-		s.bursts, s.burstFiles = s.bursts+1, 0
+		if s.bursts, s.burstFiles = s.bursts+1, 0; gap > s.pause.End-s.pause.Begin {
+			s.pause, s.afterPause = saves.Write{Begin: s.latest().End, End: w.Begin}, make(map[string]string)
+		}
 	}
-	s.current[n.slot], s.Name, s.last, s.latest().End = name, name, n, max(w.End, s.latest().End)
-	s.Files, s.burstFiles = s.Files+1, s.burstFiles+1
+	s.current[n.slot], s.afterPause[n.slot], s.Name, s.last, s.latest().End = name, name, name, n, max(w.End, s.latest().End)
+	s.Files, s.burstFiles, s.request = s.Files+1, s.burstFiles+1, request
+}
+
+// interval is the time between the last two saves, or 0.
+func (s *series) interval() int64 {
+	if len(s.Writes) < 2 {
+		return 0
+	}
+	return s.latest().Begin - s.Writes[len(s.Writes)-2].End
+}
+
+// splitAtPause corrects the count after a save of only some files, which the next had seemed to complete.
+func (s *series) splitAtPause(n fileName) {
+	later, files := *s.latest(), s.afterPause
+	later.Begin, s.latest().End = s.pause.End, s.pause.Begin
+	s.begin(later, n)
+	s.current, s.Files, s.first = files, len(files), ""
 }
 
 func (s *series) latest() *saves.Write { return &s.Writes[len(s.Writes)-1] }
 
 // succeeds reports whether a new name may be of the next save, rather than one that the latest still lacks.
-func (s *series) succeeds(n fileName) bool {
-	return n.stem != s.last.stem && !s.earlier[n.slot] && (s.Files >= s.expected || s.deleted != "" || s.earlier[s.last.slot])
+func (s *series) succeeds(n fileName, gap int64) bool {
+	shrunk := s.interval() > 0 && 2*gap > s.interval()
+	return n.stem != s.last.stem && !s.earlier[n.slot] && (s.Files >= s.expected || shrunk && n.step == "" || s.deleted != "" || s.earlier[s.last.slot])
 }
 
-func (s *series) begin(w saves.Write) {
+func (s *series) begin(w saves.Write, n fileName) {
+	s.reordered, s.first, s.pause, s.afterPause = s.current != nil && s.first != n.slot, n.slot, saves.Write{}, make(map[string]string)
 	if s.guessed <= 1 || len(s.earlier) > maxEarlier {
 		s.earlier, s.guessed = make(map[string]bool), min(s.guessed, 1)
 	}

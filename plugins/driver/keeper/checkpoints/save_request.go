@@ -158,8 +158,11 @@ func (q *saveRequest) launcherOutlivingWorker() int {
 // finished reports whether the ranks' exits show that their save is complete. A program that
 // saves on its own may handle SIGTERM only to exit, and a wrapper may die under a running program.
 func (q *saveRequest) finished() bool {
-	killed := func(c *process.Child) bool { return c.Exit().Signal != 0 && c.Exit().Signal != syscall.SIGTERM }
-	return q.exited() && q.crash() == "" && !(q.fallback && q.order.SelfSaving) && !slices.ContainsFunc(q.Ranks, killed)
+	abnormal := func(c *process.Child) bool {
+		exit := c.Exit()
+		return exit.Code != 0 && exit.Code != 128+int(q.signal) || exit.Signal != 0 && exit.Signal != syscall.SIGTERM
+	}
+	return q.exited() && !(q.fallback && q.order.SelfSaving) && !slices.ContainsFunc(q.Ranks, abnormal)
 }
 
 // crash describes an exit by an uncaught exception (code 1) or an unexpected signal, or returns "".
