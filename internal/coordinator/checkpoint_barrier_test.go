@@ -149,6 +149,9 @@ func TestFatalSignal_SpendsNoRetryAndIsNotSentAgain(t *testing.T) {
 			}
 		}
 		w.until(1, "the next attempt's first order", func() bool { return w.order.Run.Attempt == 2 })
+		if order == "killed exited" && !mentions(g.CheckpointError(), "rank 0 was killed") {
+			t.Errorf("checkpoint error: %q", g.CheckpointError())
+		}
 		withheld, why := order != "killed saved", g.Attempts()[0].Why
 		if g.Failures() != 0 || (w.order.WithheldSignals == 1<<signal) != withheld || mentions(why, "does not handle") != withheld {
 			t.Errorf("%s: %d failures, withheld %b: %s", order, g.Failures(), w.order.WithheldSignals, why)

@@ -57,7 +57,7 @@ func (c *Core) checkStop(g *gangs.Gang, in msg.StopRequest) error {
 	case g.State() != gang.Running:
 		return nil
 	case !g.CanSave() && !in.Force:
-		return gang.RefuseField("checkpoint", "it has no checkpoint block, so it would start over; force the pause to accept that")
+		return gang.RefuseField("checkpoint", "it has no checkpoint block, so it would start over; force the pause (-force) to accept that")
 	}
 	return mayRelease(in.By, g) // amending an operator's request could make it time out
 }

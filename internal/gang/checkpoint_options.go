@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gangd/gangd/internal/gang/saves"
 )
 
 // CheckpointLayout says which ranks share a checkpoint directory, and which files each gets back.
@@ -53,13 +55,14 @@ type CheckpointOptions struct {
 }
 
 // MarkerRule describes a valid marker.
-const MarkerRule = "must be a file name or pattern within GANGD_CHECKPOINT_DIR that does not end in .tmp, .partial, .lock or .log"
+const MarkerRule = "must be a relative file name such as done or step-*/done-{rank}, with no other placeholder and without the suffix .tmp, .partial, .lock or .log"
 
 // ParseMarker checks MarkerRule.
 func ParseMarker(marker string) (string, error) {
 	const maxBytes = 255
 	_, err := path.Match(marker, "")
-	if err != nil || marker == "" || len(marker) > maxBytes || path.Clean("/"+marker) != "/"+marker || strings.Contains(marker, "$") ||
+	if err != nil || marker == "" || len(marker) > maxBytes || path.Clean("/"+marker) != "/"+marker ||
+		strings.ContainsAny(strings.ReplaceAll(marker, saves.EachRank, ""), "${}") || strings.Contains(marker, "**") ||
 		slices.Contains([]string{".tmp", ".partial", ".lock", ".log"}, path.Ext(marker)) {
 		return "", errors.New(MarkerRule)
 	}

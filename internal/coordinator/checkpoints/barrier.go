@@ -148,6 +148,9 @@ func (k *Manager) advanceBarrier(g *tracked) {
 	}
 	b, why := s.barrier, s.waitingFor()
 	switch inconsistency := b.inconsistency(); {
+	case g.killedBy != 0 && why != "" && b.all(func(m *memberStatus) bool { return m.Exited }):
+		k.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved: %s", g.Attempt(), g.interruption)
+		k.retrySave(g)
 	case inconsistency != "":
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", inconsistency)
 		k.retrySave(g)

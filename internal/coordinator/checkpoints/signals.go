@@ -18,7 +18,7 @@ const (
 	longestInterval = 365 * 24 * time.Hour
 
 	exitedPrefix = "restarted: "
-	killedPrefix = "restarted without the checkpoint signal, which the program does not handle: "
+	killedPrefix = "the program does not handle the checkpoint signal, which is not sent again: "
 )
 
 // Interrupted records that a rank has exited in response to a checkpoint signal. A signal that

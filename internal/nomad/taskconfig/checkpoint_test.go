@@ -46,6 +46,7 @@ func TestReview_CheckpointDir(t *testing.T) {
 		{map[string]any{"protocol": "none", "checkpoint_marker": "../done"}, false},
 		{map[string]any{"protocol": "none", "checkpoint_marker": "done.tmp"}, false},
 		{map[string]any{"protocol": "none", "checkpoint_marker": "done["}, false},
+		{map[string]any{"protocol": "none", "checkpoint_marker": "done-{step}"}, false},
 	} {
 		c.block["command"] = "train"
 		if _, faults := Review(c.block); (len(faults) == 0) != c.valid {
