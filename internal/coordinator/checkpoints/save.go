@@ -260,7 +260,7 @@ func (k *Manager) Deadlines(of *gangs.Gang) {
 		k.releaseRanks(g)
 	default:
 		if g.saving != nil && g.mustStop() {
-			k.gangs.CheckpointFailed(of, "the last checkpoint did not complete within the grace period%s", g.saving.detail())
+			k.gangs.CheckpointFailed(of, "the last checkpoint of attempt %d did not complete within the grace period%s", g.Attempt(), g.saving.detail())
 		}
 		k.endGrace(g, scheduler.Hard)
 		return
