@@ -131,8 +131,13 @@ func (c *saveCase) deliver(in msg.Input) {
 	for _, b := range out.Batches {
 		c.commit(b)
 	}
-	for _, a := range out.Actions {
-		c.act(a)
+	for i, a := range out.Actions {
+		// A keeper's return can fail a last save, so that one step admits and stops it. The model checks admissions alone.
+		admit, admits := a.(msg.AdmitLane)
+		cancels := func(later msg.Action) bool { cancel, is := later.(msg.CancelRun); return is && cancel.To == admit.To }
+		if !admits || !slices.ContainsFunc(out.Actions[i:], cancels) {
+			c.act(a)
+		}
 	}
 }
 

@@ -74,7 +74,7 @@ func (k *Manager) restartInterrupted(g *tracked) bool {
 // attempt gets no periodic signal, so that it can finish.
 func (g *tracked) signalInterval(every time.Duration) time.Duration {
 	for _, a := range g.Attempts() {
-		if a.Cause != string(CauseSignalExit) || g.FatalSignals() != 0 {
+		if a.Cause != string(CauseSignalExit) || g.FatalSignals() != 0 && a.Mode == string(scheduler.Hard) { // that signal is withheld instead
 			continue
 		}
 		if a.N == g.Attempt()-1 && a.Mode == string(scheduler.Hard) {

@@ -16,7 +16,7 @@ func (e *evidence) behind(b, a *Series) bool {
 	shards := e.shards(a, b)
 	switch {
 	case a.Role == Marker && b.Role == Marker && strings.Contains(e.Marker, EachRank):
-		return a.Number > b.Number
+		return a.Number > b.Number || a.Step != b.Step
 	case !shards && (e.Finished || e.precedes(b.back(0), a.back(1))):
 		return false // it would have been written by now
 	case e.inStep(a, b, 1):
@@ -36,7 +36,7 @@ func (e *evidence) shards(a, b *Series) bool {
 		return false
 	}
 	previous, _ := b.previous()
-	return a.Number < b.Number+2 || previous.End > e.Started ||
+	return a.Number < b.Number+2 || a.Name != b.Name || previous.End > e.Started ||
 		!slices.ContainsFunc(e.Series, func(c Series) bool { return c.Rank == a.Rank && c.Number != a.Number && e.together(a, &c) })
 }
 

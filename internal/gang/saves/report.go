@@ -58,6 +58,8 @@ type Series struct {
 	Number int     `json:"number"`
 	Writes []Write `json:"writes"`
 	Role   Role    `json:"role,omitempty"`
+	// Step is the part of a marker's path that counts saves, if it has one.
+	Step string `json:"step,omitempty"`
 	// Lacks says what the latest write lacks compared with the one before.
 	Lacks string `json:"lacks,omitempty"`
 	// Resized is true if it has more files than the one before.

@@ -74,7 +74,7 @@ func (n *Node) summarize() []saves.Series {
 		}
 		for _, kind := range kinds {
 			s := n.describe(d, kind)
-			key := fmt.Sprint(s.Number, s.Writes, s.Role, s.Resized, s.Lacks != "")
+			key := fmt.Sprint(s.Number, s.Writes, s.Role, s.Step, s.Resized, s.Lacks != "")
 			if _, known := index[key]; !known {
 				index[key], n.summary = len(n.summary), append(n.summary, s)
 			}
@@ -102,6 +102,7 @@ func (n *Node) describe(d *Dir, kind string) saves.Series {
 	}
 	switch {
 	case kind == markerKind:
+		out.Step = shorten(parseName(s.Name).step)
 		out.Role, out.Lacks = saves.Marker, cmp.Or(out.Lacks, d.changeAfterMarker())
 	case strings.HasSuffix(kind, "/"):
 		out.Role, out.Lacks = saves.Folder, ""

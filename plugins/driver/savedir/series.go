@@ -93,7 +93,7 @@ func (s *series) add(name string, n fileName, w saves.Write, request int, longPa
 	case again && n.step == s.last.step && s.afterPause[n.slot] == "" && (s.reordered || gap == 0) && s.least == 0 &&
 		s.pause.End-s.pause.Begin >= max(longPause, gap*muchLonger):
 		s.splitAtPause(n)
-	case s.current == nil || again || n.step != s.last.step, request != s.request && n.stem != s.last.stem && s.Files >= max(s.expected, s.least):
+	case s.current == nil || again || n.step != s.last.step, request != s.request && s.saved && n.step == "" && n.stem != s.last.stem && s.Files >= max(s.expected, s.least):
 		s.guessed = 0
 		s.begin(w, n)
 	case gap == 0 || s.Files < s.least:
@@ -132,8 +132,8 @@ func (s *series) latest() *saves.Write { return &s.Writes[len(s.Writes)-1] }
 
 // succeeds reports whether a new name may be of the next save, rather than one that the latest still lacks.
 func (s *series) succeeds(n fileName, gap int64) bool {
-	shrunk := s.interval() > 0 && 2*gap > s.interval()
-	return n.stem != s.last.stem && !s.earlier[n.slot] && (s.Files >= s.expected || shrunk && n.step == "" || s.deleted != "" || s.earlier[s.last.slot])
+	shrunk := len(s.earlier) > 0 && s.interval() > 0 && 2*gap > s.interval()
+	return n.stem != s.last.stem && !s.earlier[n.slot] && (s.Files >= s.expected || shrunk && len(number.FindAllString(n.slot, 2)) == 1 && n.step == "" || s.deleted != "" || s.earlier[s.last.slot])
 }
 
 func (s *series) begin(w saves.Write, n fileName) {

@@ -99,6 +99,10 @@ func TestStatus_InferredSaves(t *testing.T) {
 		"after two numbered at once":   {"m10 ; m20 m21 ; m30 ; m40 ; m50", "whole"},
 		"alternating answers":          {"! ck0 | ! ck1 | ! ck0", "whole"},
 		"folder after a smaller one":   {"c-0/m ; c-1/m c-1/o ; c-2/m", "c-1/o of rank 0"},
+		"a signal in a first save":     {"c-1/s0 , ! c-1/s1 ; c-2/s0", "only 1 of 2"},
+		"a slow worker after a resume": {"s0 s1 s2 ; s0 s1 s2 > s0 ; s1", "only 2 of 3"},
+		"a slow numbered worker":       {"m1-0 m1-1 m1-2 ; m2-0 m2-1 m2-2 ; m3-0 ; m3-1", "only 2 of 3"},
+		"a stalled node beside best":   {"s0 1:s1 ; s0 best ; s0 best", "s1 of rank 2"},
 		"temporary file":               {"a ; a b.tmp", "quiet 10s"},
 		"metadata is missing":          {"s/__0_0.distcp s/.metadata.tmp", "s/.metadata has not"},
 		"renamed on another node":      {"s1/0.distcp s1/.metadata 1:s1.tmp/1.distcp", "checkpoint_dir"},
@@ -125,6 +129,7 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 		"a node lags":                   {"done", "done 1:done ; done", "from save 1"},
 		"a rank lags":                   {"ok{rank}", "ok0 ok1 1:ok2 ;", "not every rank"},
 		"a node is a whole save behind": {"ok{rank}", "ok0 ok1 1:ok2 1:ok3 ; ok0 ok1 ; ok0 ok1 1:ok2 1:ok3", "from save 2"},
+		"equal counts of other steps":   {"ok{rank}", "c-0/ok0 c-0/ok1 ; c-1/ok0 c-1/ok1 1:c-1/ok2 1:c-1/ok3 ; 1:c-2/ok2 1:c-2/ok3", "c-1/ok1"},
 		"every rank":                    {"ok{rank}", "ok0 ok1 1:ok2 ; 1:ok3", "whole"},
 	} {
 		g := newGang(t, gang.CheckpointOptions{Layout: string(gang.LayoutMerged), Marker: c.marker}, 2, 2)
