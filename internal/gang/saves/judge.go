@@ -141,16 +141,22 @@ func (e *evidence) doubt() (why string, pause int64) {
 	for i := range e.Series {
 		switch s := &e.Series[i]; {
 		case !s.exists() || e.Answered && !s.back(0).Asked:
-		case !e.together(regular, s) && (!e.inStep(regular, s, 0) || reordered(regular, s)):
+		case e.apart(regular, s) && (!e.inStep(regular, s, 0) || reordered(regular, s)):
 			why, pause = s.Name+" is not part of every save", e.pause(gap, LongPause)
 		case why == "" && (s.Number == 1 || s.Resized):
 			why, pause = s.Name+" is new, and more files may follow", e.pause(gap, ShortPause)
 		}
 	}
-	if since > e.Signalled { // the next save must not begin before the wait ends
+	// The wait must end before the program's next own save. Two saves after a signal may be one in progress and the answer.
+	if e.Signalled == 0 || len(regular.Writes) > 2 && regular.back(2).End > e.Signalled {
 		pause = min(pause, gap*2/3)
 	}
 	return why, pause
+}
+
+// apart reports whether the latest writes may be of different saves. A signal can start a save right after another.
+func (e *evidence) apart(a, b *Series) bool {
+	return !e.together(a, b) || e.Signalled != 0 && distance(a.back(0), b.back(0)) > e.settle
 }
 
 // longestGap returns the longest time without a write, from since until the latest write.
