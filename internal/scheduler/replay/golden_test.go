@@ -335,7 +335,7 @@ func withModels(t *testing.T, policy scheduler.Policy) []byte {
 		g.Spec.Timeouts = gang.HangTimeouts{Start: time.Hour, Step: time.Minute, Finish: time.Hour}
 		retain := time.Hour
 		g.Spec.Checkpoint = &gang.Checkpoint{StallTimeout: time.Minute, Retain: &retain, ResumeFrom: "earlier-00000000"}
-		g.Spec.Checkpoint.CheckpointOptions = gang.CheckpointOptions{Signal: "SIGUSR2", StopSignal: "none", Settle: time.Second, Layout: "merged", Keep: "newest"}
+		g.Spec.Checkpoint.CheckpointOptions = gang.CheckpointOptions{Signal: "SIGUSR2", StopSignal: "none", Settle: time.Second, Layout: "merged", Keep: "newest", Marker: "done"}
 	}
 	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
 	b.then(10*time.Second, twoGPUs("n1", "l0", nil), scheduler.ModelLoad{Model: "wan", Load: time.Minute},
