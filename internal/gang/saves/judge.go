@@ -140,7 +140,7 @@ func (e *evidence) doubt() (why string, pause int64) {
 	}
 	for i := range e.Series {
 		switch s := &e.Series[i]; {
-		case !s.exists() || e.Answered && !s.back(0).Asked:
+		case !s.exists() || e.Answered && !s.back(0).Asked && e.setUp(s):
 		case e.apart(regular, s) && (!e.inStep(regular, s, 0) || reordered(regular, s)):
 			why, pause = s.Name+" is not part of every save", e.pause(gap, LongPause)
 		case why == "" && (s.Number == 1 || s.Resized):
@@ -152,6 +152,14 @@ func (e *evidence) doubt() (why string, pause int64) {
 		pause = min(pause, gap*2/3)
 	}
 	return why, pause
+}
+
+// setUp reports whether s belongs to no save: its rank has written no repeated file without a signal. A
+// peer's signal can start a save before this member has had its own.
+func (e *evidence) setUp(s *Series) bool {
+	return !slices.ContainsFunc(e.Series, func(c Series) bool {
+		return c.Rank == s.Rank && c.Number > s.Number && slices.ContainsFunc(c.Writes, func(w Write) bool { return !w.Asked })
+	})
 }
 
 // apart reports whether the latest writes may be of different saves. A signal can start a save right after another.

@@ -105,6 +105,7 @@ func TestStatus_InferredSaves(t *testing.T) {
 		"a stalled node beside best":   {"s0 1:s1 ; s0 best ; s0 best", "s1 of rank 2"},
 		"best begins the next answer":  {"! best m | ! m | ! m ! best", "quiet 10s"},
 		"two answers in a row":         {"! m best | ! m | ! m , m", "quiet 10s"},
+		"best before the first signal": {"m , best ; ! m | ! m", "quiet 10s"},
 		"temporary file":               {"a ; a b.tmp", "quiet 10s"},
 		"metadata is missing":          {"s/__0_0.distcp s/.metadata.tmp", "s/.metadata has not"},
 		"renamed on another node":      {"s1/0.distcp s1/.metadata 1:s1.tmp/1.distcp", "checkpoint_dir"},
