@@ -76,6 +76,17 @@ func TestUploadWaitsUntilAllMembersHaveSettled(t *testing.T) {
 	}
 }
 
+func TestOlderKeepers_WarnIfSeveralNodesSave(t *testing.T) {
+	for _, several := range []bool{false, true} {
+		w := newBarrierWorld(t, 0, 0)
+		w.status(0, msg.KeeperSaveStatus{Written: true})
+		w.status(1, msg.KeeperSaveStatus{Written: several})
+		if g := w.entry(); len(g.Saved()) != 1 || mentions(g.CheckpointWarning(), "older driver") != several {
+			t.Errorf("several %t: checkpoints %v, warning %q", several, g.Saved(), g.CheckpointWarning())
+		}
+	}
+}
+
 func TestStalledSaveKeepsTheKeepersReason(t *testing.T) {
 	w := newBarrierWorld(t, time.Second, 0)
 	w.status(0, msg.KeeperSaveStatus{Waiting: "state.pt"})

@@ -49,6 +49,11 @@ func (b *saveBarrier) all(match func(*memberStatus) bool) bool {
 	return !slices.ContainsFunc(b.members, func(status *memberStatus) bool { return status == nil || !match(status) })
 }
 
+func (b *saveBarrier) severalWriters() bool {
+	first := b.find(func(m *memberStatus) bool { return m.Written })
+	return b.find(func(m *memberStatus) bool { return m.Written && m != first }) != nil
+}
+
 // saveOrder returns the order for the current checkpoint.
 func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 	s := g.saving

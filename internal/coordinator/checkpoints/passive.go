@@ -117,6 +117,8 @@ func (k *Manager) noteWarning(g *tracked) {
 		warning = step.Clip(m.Warning)
 	} else if g.warnedOfSlowFirstSave() || !b.all(func(m *memberStatus) bool { return m.Waiting == "" }) {
 		return
+	} else if b.severalWriters() && !g.AllKeepers(gang.CapabilitySaveNumbers) {
+		warning = "a node has an older driver, so saves are not compared across nodes, and a lagging node can mix them; upgrade the nodes"
 	}
 	if warning != g.CheckpointWarning() {
 		k.gangs.WarnOfCheckpoint(g.Gang, warning)

@@ -72,10 +72,11 @@ func (e *evidence) missingMarker() string {
 	if e.Marker == "" {
 		return ""
 	}
-	var marked int64
+	var marked, before int64
 	for _, s := range e.Series {
 		if s.Role == Marker {
-			marked = max(marked, s.back(0).End)
+			previous, _ := s.previous()
+			marked, before = max(marked, s.back(0).End), max(before, previous.End)
 		}
 	}
 	if marked == 0 {
@@ -84,6 +85,9 @@ func (e *evidence) missingMarker() string {
 	for _, s := range e.Series {
 		if s.Role != Deleted && s.back(0).End > marked+e.settle { // allows for clock skew
 			return fmt.Sprintf("rank %d wrote %s after the marker %s", s.Rank, s.Name, e.Marker)
+		}
+		if s.DeletedAt > marked+e.settle && s.back(0).End > before+e.settle {
+			return fmt.Sprintf("rank %d deleted %s after the marker %s", s.Rank, s.Name, e.Marker)
 		}
 	}
 	return ""
@@ -143,6 +147,8 @@ func (e *evidence) doubt() (why string, pause int64) {
 		case !s.exists() || e.Answered && !s.back(0).Asked && e.setUp(s):
 		case e.apart(regular, s) && (!e.inStep(regular, s, 0) || reordered(regular, s)):
 			why, pause = s.Name+" is not part of every save", e.pause(gap, LongPause)
+		case s.Stalled:
+			why, pause = s.Name+" is late, and may have begun the next save", e.pause(gap, LongPause)
 		case why == "" && (s.Number == 1 || s.Resized):
 			why, pause = s.Name+" is new, and more files may follow", e.pause(gap, ShortPause)
 		}

@@ -30,14 +30,13 @@ func (e *evidence) behind(b, a *Series) bool {
 }
 
 // shards reports whether two series are different ranks' parts of one file. That excludes a file that
-// all ranks write at their start, and that only the saves of a's rank rewrite.
+// all ranks write at their start, and that only the saves of a's rank rewrite, with the same content.
 func (e *evidence) shards(a, b *Series) bool {
 	if !a.exists() || !b.exists() || !slices.ContainsFunc(a.Kinds, func(kind uint32) bool { return slices.Contains(b.Kinds, kind) }) {
 		return false
 	}
 	previous, _ := b.previous()
-	return a.Number < b.Number+2 || a.Name != b.Name || previous.End > e.Started ||
-		!slices.ContainsFunc(e.Series, func(c Series) bool { return c.Rank == a.Rank && c.Number != a.Number && e.together(a, &c) })
+	return !a.Constant || previous.End > e.Started
 }
 
 // successiveFolders reports whether the newest files are in folders such as step-20 and step-10.

@@ -64,6 +64,12 @@ type Series struct {
 	Lacks string `json:"lacks,omitempty"`
 	// Resized is true if it has more files than the one before.
 	Resized bool `json:"resized,omitempty"`
+	// Stalled is true if it had an unusually long pause, which may have been between two saves.
+	Stalled bool `json:"stalled,omitempty"`
+	// Constant is true if it left the content unchanged.
+	Constant bool `json:"constant,omitempty"`
+	// DeletedAt is set with the role Deleted.
+	DeletedAt int64 `json:"deleted_at,omitempty"`
 }
 
 // Role says what a Series is evidence of.

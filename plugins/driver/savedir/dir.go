@@ -55,6 +55,8 @@ type Dir struct {
 
 	// series numbers the saves of each kind of file.
 	series map[string]*series
+	// round is used with a marker for each rank.
+	round round
 	// unrecorded has the paths that were written since the Node was last quiet. It is nil if nothing has changed.
 	unrecorded map[string]saves.Write
 	scannedAt  int64 // Unix milliseconds
@@ -79,7 +81,9 @@ type entry struct {
 	seen, wrote int64
 	// content is zero until this version has been uploaded.
 	content checkpoint.Content
-	origin  origin
+	// digest is the SHA-256 of the version that was last recorded or restored, if it is known.
+	digest string
+	origin origin
 	// superseded is true if keep = "newest" has left this version out of a checkpoint.
 	superseded bool
 }
@@ -160,7 +164,7 @@ func (d *Dir) update(name string, v version) bool {
 	case v.mode.IsDir(): // the entries within it tell what has changed
 		e.version, e.seen = v, d.clock
 	default:
-		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed}
+		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed, digest: e.digest}
 		return true
 	}
 	return false

@@ -30,9 +30,6 @@ func (d *Dir) seriesOf(name string) *series {
 	}
 	if d.series[kind] == nil {
 		d.series[kind] = &series{History: checkpoint.History{Stepwise: kind == markerKind}}
-		if kind == markerKind && strings.Contains(d.settings.Marker, saves.EachRank) {
-			d.series[kind].least = d.ranks
-		}
 	}
 	return d.series[kind]
 }
@@ -74,7 +71,7 @@ func (n *Node) summarize() []saves.Series {
 		}
 		for _, kind := range kinds {
 			s := n.describe(d, kind)
-			key := fmt.Sprint(s.Number, s.Writes, s.Role, s.Step, s.Resized, s.Lacks != "")
+			key := fmt.Sprint(s.Number, s.Writes, s.Role, s.Step, s.Resized, s.Stalled, s.Constant, s.DeletedAt, s.Lacks != "")
 			if _, known := index[key]; !known {
 				index[key], n.summary = len(n.summary), append(n.summary, s)
 			}
@@ -102,14 +99,18 @@ func (n *Node) describe(d *Dir, kind string) saves.Series {
 	}
 	switch {
 	case kind == markerKind:
-		out.Step = shorten(parseName(s.Name).step)
-		out.Role, out.Lacks = saves.Marker, cmp.Or(out.Lacks, d.changeAfterMarker())
+		out.Step = shorten(d.markerStep(s.Name))
+		out.Role, out.Lacks = saves.Marker, cmp.Or(out.Lacks, d.round.overrun, d.changeAfterMarker())
 	case strings.HasSuffix(kind, "/"):
 		out.Role, out.Lacks = saves.Folder, ""
 	case s.deleted != "":
-		if out.Role, out.Lacks = saves.Deleted, ""; s.saved && s.Number > 1 && s.deletedAt > n.wroteAt {
+		// A file that exists only during a save is deleted sooner.
+		lasted := s.saved || 2*(s.deletedAt-n.wroteAt) > s.interval()
+		if out.Role, out.Lacks, out.DeletedAt = saves.Deleted, "", s.goneAt; lasted && s.Number > 1 && s.deletedAt > n.wroteAt {
 			out.Lacks = shorten(s.deleted) + " has been deleted, and nothing has replaced it"
 		}
+	default:
+		out.Constant, out.Stalled = s.constant, s.stalled(saves.LongPause*n.Settings.Settle.Milliseconds())
 	}
 	return out
 }

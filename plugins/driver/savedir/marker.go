@@ -10,15 +10,43 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// isMarker matches the marker setting against the path, or against the file's name if it has no slash.
 func (d *Dir) isMarker(name string) bool {
-	if d.settings.Marker == "" || strings.HasSuffix(name, "/") || isPartial(name) {
+	if strings.Contains(d.settings.Marker, saves.EachRank) {
+		return d.markerRank(name) != ""
+	}
+	return matchesMarker(d.settings.Marker, name)
+}
+
+// markerRank returns the number that stands for saves.EachRank, or "" if the path is no such marker.
+func (d *Dir) markerRank(name string) string {
+	if !strings.Contains(d.settings.Marker, saves.EachRank) {
+		return ""
+	}
+	for _, rank := range slices.Backward(number.FindAllString(name, -1)) {
+		if matchesMarker(strings.ReplaceAll(d.settings.Marker, saves.EachRank, rank), name) {
+			return rank
+		}
+	}
+	return ""
+}
+
+// markerStep returns the part of a marker's path that counts saves, or "" if that may be the rank.
+func (d *Dir) markerStep(name string) string {
+	if parseName(strings.ReplaceAll(d.settings.Marker, saves.EachRank, "0")).step != parseName(d.settings.Marker).step {
+		return ""
+	}
+	return parseName(name).step
+}
+
+// matchesMarker matches a pattern against the path, or against the file's name if it has no slash.
+func matchesMarker(marker, name string) bool {
+	if marker == "" || strings.HasSuffix(name, "/") || isPartial(name) {
 		return false
 	}
-	if !strings.Contains(d.settings.Marker, "/") {
+	if !strings.Contains(marker, "/") {
 		name = path.Base(name)
 	}
-	matches, _ := path.Match(strings.ReplaceAll(d.settings.Marker, saves.EachRank, "[0-9]*"), name)
+	matches, _ := path.Match(marker, name)
 	return matches
 }
 

@@ -71,17 +71,26 @@ func (n *Node) Request(now time.Time, workers func(*Dir) int) {
 	}
 }
 
+// reportsSeries is false if another member sees the same files and reports them.
+func (n *Node) reportsSeries() bool { return n.Settings.SharedDir == "" || n.First == 0 }
+
 // change is a file or folder that the program has written.
 type change struct {
 	saves.Write
 	dir    *Dir
 	name   string
 	parsed fileName
+	entry  *entry
+	// identical is true if the content is known to be as before.
+	identical bool
 }
 
 // record adds the changes to their series once nothing is being written.
 func (n *Node) record(now int64) {
 	changes, settle := n.takeChanges(now), n.Settings.Settle.Milliseconds()
+	if n.reportsSeries() {
+		compareContents(changes)
+	}
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.Begin, b.Begin) })
 	for len(changes) > 0 { // late scans find several bursts at once
 		burst, count := changes[0].Write, 1
@@ -94,8 +103,16 @@ func (n *Node) record(now int64) {
 		})
 		for _, c := range changes[:count] {
 			s := c.dir.seriesOf(c.name)
-			s.add(c.name, c.parsed, burst, n.requests, saves.LongPause*settle)
-			s.recordedAt = now
+			if rank := c.dir.markerRank(c.name); rank != "" {
+				c.dir.round.addMarker(s, c, rank, burst)
+			} else {
+				s.add(c.name, c.parsed, burst, n.requests, saves.LongPause*settle)
+				c.dir.round.addFile(c)
+			}
+			s.recordedAt, s.constant = now, c.identical && (s.constant || s.Files == 1)
+		}
+		for _, d := range n.Dirs {
+			d.round.endBurst(d)
 		}
 		changes = changes[count:]
 	}
@@ -105,17 +122,19 @@ func (n *Node) record(now int64) {
 func (n *Node) takeChanges(now int64) (changes []change) {
 	for _, d := range n.Dirs {
 		for kind, s := range d.series {
-			if s.noteDeletion(d.entries, now); s.deleted != "" && len(d.series) > maxHistories && s.deletedAt < now {
+			if s.noteDeletion(d, now); s.deleted != "" && kind != markerKind && len(d.series) > maxHistories && s.deletedAt < now {
 				delete(d.series, kind)
 			}
 		}
 		for name, w := range d.unrecorded {
-			if e := d.entries[name]; e == nil || d.temporary(name) || d.optional(name) || name == d.background.state {
+			e := d.entries[name]
+			if e == nil || d.temporary(name) || d.optional(name) || name == d.background.state {
 				continue
-			} else if e.mode.IsDir() {
+			}
+			if e.mode.IsDir() {
 				name += "/"
 			}
-			changes = append(changes, change{w, d, name, parseName(name)})
+			changes = append(changes, change{Write: w, dir: d, name: name, parsed: parseName(name), entry: e})
 		}
 		d.unrecorded = nil
 	}

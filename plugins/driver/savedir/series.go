@@ -48,8 +48,6 @@ func parseName(name string) (n fileName) {
 type series struct {
 	checkpoint.History
 	last fileName
-	// least is how many files every save is known to have.
-	least int
 	// current maps the slots of the latest save to their paths. It is nil until this attempt writes one.
 	current map[string]string
 	// expected is how many files the save before had, and earlier has their slots.
@@ -67,13 +65,15 @@ type series struct {
 	afterPause map[string]string
 	// request counts the signals before its latest write.
 	request int
-	// deleted names a file of the latest save that is gone, and deletedAt is when that was noticed.
-	deleted   string
-	deletedAt int64
+	// deleted names a file of the latest save that is gone. A scan found that by goneAt, and it was recorded at deletedAt.
+	deleted           string
+	goneAt, deletedAt int64
 	// recordedAt is when its latest write was noticed.
 	recordedAt int64
 	// saved is true once one of its files has been part of a snapshot.
 	saved bool
+	// constant is true if the latest save has changed the content of none of its files.
+	constant bool
 }
 
 // add records a written file. A file that is written again, or with another step, begins the next
@@ -90,13 +90,13 @@ func (s *series) add(name string, n fileName, w saves.Write, request int, longPa
 	case recurs:
 		s.mergeGuessed()
 		s.begin(w, n)
-	case again && n.step == s.last.step && s.afterPause[n.slot] == "" && (s.reordered || gap == 0) && s.least == 0 &&
+	case again && n.step == s.last.step && s.afterPause[n.slot] == "" && (s.reordered || gap == 0) &&
 		s.pause.End-s.pause.Begin >= max(longPause, gap*muchLonger):
 		s.splitAtPause(n)
-	case s.current == nil || again || n.step != s.last.step, request != s.request && s.saved && n.step == "" && n.stem != s.last.stem && s.Files >= max(s.expected, s.least):
+	case s.current == nil || again || n.step != s.last.step, request != s.request && s.saved && n.step == "" && n.stem != s.last.stem && s.Files >= s.expected:
 		s.guessed = 0
 		s.begin(w, n)
-	case gap == 0 || s.Files < s.least:
+	case gap == 0:
 	case s.succeeds(n, gap) && (s.Stepwise || s.deleted != "" || gap >= longPause || s.bursts >= maxBursts):
 		if s.bursts >= maxBursts {
 			s.Files = s.burstFiles
@@ -118,6 +118,12 @@ func (s *series) interval() int64 {
 		return 0
 	}
 	return s.latest().Begin - s.Writes[len(s.Writes)-2].End
+}
+
+// stalled reports whether the latest save has a long pause that the one before did not have.
+func (s *series) stalled(longPause int64) bool {
+	before := s.Writes[max(0, len(s.Writes)-2)]
+	return s.pause.End-s.pause.Begin >= max(longPause, 2*(before.End-before.Begin))
 }
 
 // splitAtPause corrects the count after a save of only some files, which the next had seemed to complete.
@@ -159,13 +165,13 @@ func (s *series) mergeGuessed() {
 }
 
 // noteDeletion looks for a file of the latest save that no longer exists.
-func (s *series) noteDeletion(entries map[string]*entry, now int64) {
+func (s *series) noteDeletion(d *Dir, now int64) {
 	if s.deleted != "" {
 		return
 	}
 	for _, name := range append(slices.Sorted(maps.Values(s.current)), s.Name) {
-		if entries[strings.TrimSuffix(name, "/")] == nil {
-			s.deleted, s.deletedAt = name, now
+		if d.entries[strings.TrimSuffix(name, "/")] == nil {
+			s.deleted, s.goneAt, s.deletedAt = name, d.changedAt.UnixMilli(), now
 			return
 		}
 	}

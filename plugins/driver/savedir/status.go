@@ -80,7 +80,7 @@ func (n *Node) Status(q Query) Status {
 	if !n.signalled.IsZero() {
 		r.Signalled, r.Answered = n.signalled.UnixMilli(), !s.Unanswered
 	}
-	if n.Settings.SharedDir == "" || n.First == 0 { // which sees the files of all members
+	if n.reportsSeries() {
 		r.Series = n.summarize()
 	}
 	local := judgeLocally(r)

@@ -3,6 +3,7 @@ package savedir
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -32,6 +33,7 @@ func (g *testGang) verdict() string {
 }
 
 // play runs a script of words. A name is written on node 0, or after "1:" on node 1, and "-name" is deleted.
+// "=name" always gets the same content.
 // "," is a pause of 2 s and ";" one of a minute. "|" commits a checkpoint, ">" also resumes from it, and "!" signals.
 func (g *testGang) play(script string) {
 	for word := range strings.FieldsSeq(script + " ,") {
@@ -50,6 +52,8 @@ func (g *testGang) play(script string) {
 			}
 			g.begin(0)
 			g.now = g.now.Add(time.Minute)
+		case name[0] == '=':
+			must(g, os.WriteFile(g.path(rank, name[1:]), []byte(name), 0o644))
 		case name[0] == '-':
 			g.remove(rank, name[1:])
 		default:
@@ -78,7 +82,11 @@ func TestStatus_InferredSaves(t *testing.T) {
 		"two saves in one burst":       {"step-1 step-2 last", "quiet 10s"},
 		"empty folder":                 {"c-1/a ; c-2/", "c-1/a of rank 0 is from save 1"},
 		"a worker's file is missing":   {"c-1/rng0 c-1/rng1 ; c-2/rng0", "only 1 of 2 files"},
-		"a slow worker":                {"s0 s1 ; s0 ; s1", "whole"},
+		"a slow worker":                {"s0 s1 ; s0 ; s1", "quiet 10s"},
+		"or an extra save of another":  {"s0 , s1 ; s0 , s1 ; s1 ; s0", "quiet 10s"},
+		"a worker that is always slow": {"s0 s1 ; s0 ; s1 ; s0 ; s1", "whole"},
+		"deleted before any snapshot":  {"a b ; a b ; -b", "b has been deleted"},
+		"a flag during each save":      {"flag a , -flag ; flag a , -flag", "whole"},
 		"parts with long pauses":       {"f1 ; f2 ; ; f1", "only 1 of 2 files"},
 		"numbered files":               {"m-10 o-10 ; m-20 o-20 ; m-30", "o-20 of rank 0 is from save 2"},
 		"frequent numbered files":      {"m1 , m2 , m3 , m4 , m5 , m6 , m7 , m8 , m9 , m10", "whole"},
@@ -95,7 +103,9 @@ func TestStatus_InferredSaves(t *testing.T) {
 		"a slow worker after that":     {"s0 , s1 ; s0 , s1 ; s1 ; s0 , s1 ; s0", "only 1 of 2"},
 		"rotated backups":              {"c ; c.1 c ; c.2 , c.1 c ; c.3 , c.2 , c.1 c ; c.3 , c.2 , c.1 c", "whole"},
 		"two kinds of best":            {"m best1 best5 ; m best5 ; m best1 best5 ; m best1 best5", "whole"},
-		"set-up file on all nodes":     {"cfg 1:cfg ; model cfg ; model cfg", "quiet 10s"},
+		"set-up file on all nodes":     {"=cfg 1:=args 1:=cfg ; model =cfg ; model =cfg", "quiet 10s"},
+		"that file after a resume":     {"=cfg 1:=cfg ; model =cfg ; model =cfg > model =cfg", "quiet 10s"},
+		"a stalled node, same name":    {"s 1:s ; s best ; s best", "s of rank 2 is from save 1"},
 		"after two numbered at once":   {"m10 ; m20 m21 ; m30 ; m40 ; m50", "whole"},
 		"alternating answers":          {"! ck0 | ! ck1 | ! ck0", "whole"},
 		"folder after a smaller one":   {"c-0/m ; c-1/m c-1/o ; c-2/m", "c-1/o of rank 0"},
@@ -128,6 +138,18 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 		"written after a resume":        {"done", "a b done > a", "a was written after"},
 		"written on another node":       {"done", "1:b done ; 1:b", "rank 2 wrote b after"},
 		"deleted after it":              {"done", "a b done ; -b", "b was deleted after"},
+		"deleted on another node":       {"done", "a 1:b done ; a 1:b done , , 1:-b", "rank 2 deleted b after"},
+		"pruned on another node":        {"done", "1:c-1/b 1:c-1/x done ; 1:c-2/b done ; 1:c-3/b done , , 1:-c-1 1:-c-2", "whole"},
+		"a rank begins its next save":   {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; s0 , s1 ok1", "s0 is from a save that began"},
+		"in a new folder":               {"ok{rank}", "1:c-1/ok2 1:c-1/ok3 c-1/s0 c-1/ok0 ; c-2/s0 , c-1/s1 c-1/ok1", "c-2/s0 is from a save that began"},
+		"and stays ahead":               {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; s0 , s1 ok1 ; 1:ok2 1:ok3 ok0 ; s0 , s1 ok1", "s0 is from a save that began"},
+		"and then waits":                {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; s0 , s1 ok1 ; 1:ok2 1:ok3 ok0 ; s1 ok1", "whole"},
+		"a rank is a whole save behind": {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; 1:ok2 1:ok3 s0 ok0 , s1 ok1", "not every rank"},
+		"and catches up":                {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; 1:ok2 1:ok3 s0 ok0 , s1 ok1 ; s1 ok1", "whole"},
+		"ranks mark different steps":    {"ok{rank}", "c-1/ok0 ; c-2/ok1 1:c-2/ok2 1:c-2/ok3", "different steps"},
+		"all ranks write one file":      {"ok{rank}", "1:ok2 1:ok3 =cfg s0 ok0 ; =cfg s1 ok1", "whole"},
+		"a folder for each rank":        {"r{rank}/ok", "1:r2/ok 1:r3/ok r0/s r0/ok ; r1/s r1/ok", "whole"},
+		"more workers than ranks":       {"ok{rank}", "1:ok3 1:ok4 ok0 ok1 , ok2 ; 1:ok3 1:ok4 ok0 ok1", "only 2 of 3"},
 		"marker deleted":                {"done", "a done ; -done", "has been deleted"},
 		"a node lags":                   {"done", "done 1:done ; done", "from save 1"},
 		"a rank lags":                   {"ok{rank}", "ok0 ok1 1:ok2 ;", "not every rank"},
