@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -86,7 +87,7 @@ func (e *evidence) missingMarker() string {
 		if s.Role != Deleted && s.back(0).End > marked+e.settle { // allows for clock skew
 			return fmt.Sprintf("rank %d wrote %s after the marker %s", s.Rank, s.Name, e.Marker)
 		}
-		if s.DeletedAt > marked+e.settle && s.back(0).End > before+e.settle {
+		if s.Lived.End > marked+e.settle && s.Lived.Begin > before+e.settle {
 			return fmt.Sprintf("rank %d deleted %s after the marker %s", s.Rank, s.Name, e.Marker)
 		}
 	}
@@ -100,13 +101,37 @@ func (e *evidence) missingFile() string {
 		if a.Lacks != "" && !e.overtaken(a, 0) {
 			return fmt.Sprintf("rank %d: %s", a.Rank, a.Lacks)
 		}
+		if a.Role == Marker && strings.Contains(e.Marker, EachRank) {
+			if why := e.unequalMarker(a); why != "" {
+				return why
+			}
+			continue
+		}
 		if a.Role == Deleted || len(a.Writes) < 2 {
 			continue
 		}
 		for j := range e.Series {
 			if b := &e.Series[j]; i != j && b.Role != Folder && e.behind(b, a) && !e.overtaken(a, distance(a.back(1), b.back(0))) {
-				return fmt.Sprintf("%s of rank %d is from save %d, but %s of rank %d is from save %d", a.Name, a.Rank, a.Number, b.Name, b.Rank, b.Number)
+				return unequal(a, b)
 			}
+		}
+	}
+	return ""
+}
+
+func unequal(a, b *Series) string {
+	return fmt.Sprintf("%s of rank %d is from save %d, but %s of rank %d is from save %d", a.Name, a.Rank, a.Number, b.Name, b.Rank, b.Number)
+}
+
+// unequalMarker names a marker that is of another save than a, if every rank writes one.
+func (e *evidence) unequalMarker(a *Series) string {
+	for _, b := range e.Series {
+		switch {
+		case b.Role != Marker:
+		case a.Step != b.Step:
+			return fmt.Sprintf("%s and %s are markers of different steps", a.Name, b.Name)
+		case a.Number > b.Number && !(a.NewStep && b.NewStep):
+			return unequal(a, &b)
 		}
 	}
 	return ""

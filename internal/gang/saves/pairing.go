@@ -13,10 +13,8 @@ import (
 
 // behind reports whether b has yet to follow the latest write of a, which has at least two.
 func (e *evidence) behind(b, a *Series) bool {
-	shards := e.shards(a, b)
+	shards := areShards(a, b)
 	switch {
-	case a.Role == Marker && b.Role == Marker && strings.Contains(e.Marker, EachRank):
-		return a.Number > b.Number || a.Step != b.Step
 	case !shards && (e.Finished || e.precedes(b.back(0), a.back(1))):
 		return false // it would have been written by now
 	case e.inStep(a, b, 1):
@@ -29,14 +27,10 @@ func (e *evidence) behind(b, a *Series) bool {
 	return pairOf(a, b, 1, 0).nearest() && (successiveFolders(a, b) || len(a.Writes) > 2 && len(b.Writes) > 1 && pairOf(a, b, 1, 1).nearest())
 }
 
-// shards reports whether two series are different ranks' parts of one file. That excludes a file that
-// all ranks write at their start, and that only the saves of a's rank rewrite, with the same content.
-func (e *evidence) shards(a, b *Series) bool {
-	if !a.exists() || !b.exists() || !slices.ContainsFunc(a.Kinds, func(kind uint32) bool { return slices.Contains(b.Kinds, kind) }) {
-		return false
-	}
-	previous, _ := b.previous()
-	return !a.Constant || previous.End > e.Started
+// areShards reports whether two series are different ranks' parts of one file. That excludes a file that
+// all ranks write at their start, and that the saves of a's rank rewrite with the same content.
+func areShards(a, b *Series) bool {
+	return a.exists() && b.exists() && !a.Constant && slices.ContainsFunc(a.Kinds, func(kind uint32) bool { return slices.Contains(b.Kinds, kind) })
 }
 
 // successiveFolders reports whether the newest files are in folders such as step-20 and step-10.

@@ -27,7 +27,8 @@ const (
 type Report struct {
 	Series []Series      `json:"series,omitempty"`
 	Settle time.Duration `json:"settle"`
-	// Marker is the gang's marker setting. Unmarked is true if one of the member's directories has no marker.
+	// Marker is the gang's marker setting. Unmarked is true if one of the member's directories has no marker, or fewer
+	// than it may have workers.
 	Marker   string `json:"marker,omitempty"`
 	Unmarked bool   `json:"unmarked,omitempty"`
 	// Local says why the member alone finds the save incomplete. It counts only in a gang with an older keeper.
@@ -58,8 +59,9 @@ type Series struct {
 	Number int     `json:"number"`
 	Writes []Write `json:"writes"`
 	Role   Role    `json:"role,omitempty"`
-	// Step is the part of a marker's path that counts saves, if it has one.
-	Step string `json:"step,omitempty"`
+	// Step is the part of a marker's path that counts saves, if it has one. NewStep is true if no earlier save had it.
+	Step    string `json:"step,omitempty"`
+	NewStep bool   `json:"new_step,omitempty"`
 	// Lacks says what the latest write lacks compared with the one before.
 	Lacks string `json:"lacks,omitempty"`
 	// Resized is true if it has more files than the one before.
@@ -68,8 +70,8 @@ type Series struct {
 	Stalled bool `json:"stalled,omitempty"`
 	// Constant is true if it left the content unchanged.
 	Constant bool `json:"constant,omitempty"`
-	// DeletedAt is set with the role Deleted.
-	DeletedAt int64 `json:"deleted_at,omitempty"`
+	// Lived is the period from the writing of the content to its deletion, for the role Deleted.
+	Lived Write `json:"lived,omitzero"`
 }
 
 // Role says what a Series is evidence of.

@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"io"
+	"maps"
+	"regexp"
 	"slices"
 )
 
@@ -14,21 +16,22 @@ const (
 	maxDigestBytes = 32 << 20
 )
 
+var endsInNumber = regexp.MustCompile(`[0-9](\.[^/]*)?$`)
+
 // compareContents sets identical for the changes that rewrote a file with the same content. It
 // reads the smallest files, and the others count as different.
 func compareContents(changes []change) {
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.entry.bytes, b.entry.bytes) })
 	files, bytes := 0, int64(0)
 	for i, c := range changes {
-		// A file with a rank's number has no other writer.
-		if !c.entry.mode.IsRegular() || c.parsed.stem != c.parsed.slot {
+		if !c.entry.mode.IsRegular() || c.parsed.stem != c.parsed.slot || endsInNumber.MatchString(c.name) { // it may be a shard
 			continue
 		}
 		digest := ""
 		if files, bytes = files+1, bytes+c.entry.bytes; files <= maxDigestFiles && bytes <= maxDigestBytes {
 			digest = c.dir.digest(c.name)
 		}
-		changes[i].identical, c.entry.digest = digest != "" && digest == c.entry.digest, digest
+		changes[i].identical = c.dir.replaceDigest(c.name, digest)
 	}
 }
 
@@ -44,4 +47,16 @@ func (d *Dir) digest(name string) string {
 		return ""
 	}
 	return hex.EncodeToString(hash.Sum(nil))
+}
+
+// replaceDigest reports whether a path had the same known digest before, even if it was deleted in between.
+func (d *Dir) replaceDigest(name, digest string) (same bool) {
+	if d.digests == nil {
+		d.digests = make(map[string]string)
+	}
+	if len(d.digests) > 2*len(d.entries)+maxDigestFiles {
+		maps.DeleteFunc(d.digests, func(name, _ string) bool { return d.entries[name] == nil })
+	}
+	same, d.digests[name] = digest != "" && digest == d.digests[name], digest
+	return same
 }

@@ -55,6 +55,8 @@ type Dir struct {
 
 	// series numbers the saves of each kind of file.
 	series map[string]*series
+	// digests has the SHA-256 with which small files were last recorded or restored.
+	digests map[string]string
 	// round is used with a marker for each rank.
 	round round
 	// unrecorded has the paths that were written since the Node was last quiet. It is nil if nothing has changed.
@@ -81,9 +83,7 @@ type entry struct {
 	seen, wrote int64
 	// content is zero until this version has been uploaded.
 	content checkpoint.Content
-	// digest is the SHA-256 of the version that was last recorded or restored, if it is known.
-	digest string
-	origin origin
+	origin  origin
 	// superseded is true if keep = "newest" has left this version out of a checkpoint.
 	superseded bool
 }
@@ -164,7 +164,7 @@ func (d *Dir) update(name string, v version) bool {
 	case v.mode.IsDir(): // the entries within it tell what has changed
 		e.version, e.seen = v, d.clock
 	default:
-		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed, digest: e.digest}
+		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed}
 		return true
 	}
 	return false

@@ -53,7 +53,7 @@ func (d *Dir) restoreHistories(all []checkpoint.History) {
 		if len(h.Writes) > 0 && len(h.Writes) <= min(h.Number, saves.MaxWrites) {
 			h.Writes = slices.Clone(h.Writes)
 			s := d.seriesOf(h.Name)
-			s.History, s.expected, s.saved = h, h.Files, true
+			s.History, s.expected, s.saved, s.modified = h, h.Files, true, h.Writes[len(h.Writes)-1].End
 		}
 	}
 }
@@ -71,7 +71,7 @@ func (n *Node) summarize() []saves.Series {
 		}
 		for _, kind := range kinds {
 			s := n.describe(d, kind)
-			key := fmt.Sprint(s.Number, s.Writes, s.Role, s.Step, s.Resized, s.Stalled, s.Constant, s.DeletedAt, s.Lacks != "")
+			key := fmt.Sprint(s.Number, s.Writes, s.Role, s.Step, s.NewStep, s.Resized, s.Stalled, s.Constant, s.Lived, s.Lacks != "")
 			if _, known := index[key]; !known {
 				index[key], n.summary = len(n.summary), append(n.summary, s)
 			}
@@ -99,14 +99,17 @@ func (n *Node) describe(d *Dir, kind string) saves.Series {
 	}
 	switch {
 	case kind == markerKind:
-		out.Step = shorten(d.markerStep(s.Name))
+		if d.marksEachRank() { // counted from the start of the attempt, whose nodes may have other ranks than before
+			out.Number, out.Step, out.NewStep = d.round.saves, shorten(d.markerStep(s.Name)), d.round.newStep
+		}
 		out.Role, out.Lacks = saves.Marker, cmp.Or(out.Lacks, d.round.overrun, d.changeAfterMarker())
 	case strings.HasSuffix(kind, "/"):
 		out.Role, out.Lacks = saves.Folder, ""
 	case s.deleted != "":
 		// A file that exists only during a save is deleted sooner.
 		lasted := s.saved || 2*(s.deletedAt-n.wroteAt) > s.interval()
-		if out.Role, out.Lacks, out.DeletedAt = saves.Deleted, "", s.goneAt; lasted && s.Number > 1 && s.deletedAt > n.wroteAt {
+		out.Role, out.Lacks, out.Lived = saves.Deleted, "", saves.Write{Begin: s.modified, End: s.goneAt}
+		if lasted && s.Number > 1 && s.deletedAt > n.wroteAt {
 			out.Lacks = shorten(s.deleted) + " has been deleted, and nothing has replaced it"
 		}
 	default:

@@ -10,8 +10,10 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
+func (d *Dir) marksEachRank() bool { return strings.Contains(d.settings.Marker, saves.EachRank) }
+
 func (d *Dir) isMarker(name string) bool {
-	if strings.Contains(d.settings.Marker, saves.EachRank) {
+	if d.marksEachRank() {
 		return d.markerRank(name) != ""
 	}
 	return matchesMarker(d.settings.Marker, name)
@@ -19,7 +21,7 @@ func (d *Dir) isMarker(name string) bool {
 
 // markerRank returns the number that stands for saves.EachRank, or "" if the path is no such marker.
 func (d *Dir) markerRank(name string) string {
-	if !strings.Contains(d.settings.Marker, saves.EachRank) {
+	if !d.marksEachRank() {
 		return ""
 	}
 	for _, rank := range slices.Backward(number.FindAllString(name, -1)) {
@@ -52,10 +54,15 @@ func matchesMarker(marker, name string) bool {
 
 // missingMarkers applies saves.EachRank.
 func (d *Dir) missingMarkers() string {
-	if s := d.series[markerKind]; strings.Contains(d.settings.Marker, saves.EachRank) && (s == nil || s.Files < d.ranks) {
+	if s := d.series[markerKind]; d.marksEachRank() && (s == nil || s.Files < d.ranks) {
 		return "not every rank has written the marker " + d.settings.Marker
 	}
 	return ""
+}
+
+// mayHaveMoreWorkers reports whether a launcher such as torchrun may run workers that have yet to write their first marker.
+func (n *Node) mayHaveMoreWorkers(d *Dir) bool {
+	return d.marksEachRank() && len(d.round.markers)*n.Ranks < d.ranks*n.GPUs
 }
 
 // temporary reports whether the program may be about to rename a path.
@@ -68,18 +75,15 @@ func (d *Dir) changeAfterMarker() string {
 	if marker.deleted != "" {
 		return fmt.Sprintf("the marker %s has been deleted", shorten(marker.deleted))
 	}
-	var declared, before int64
+	var declared int64
 	for _, name := range marker.current {
 		if e := d.entries[name]; e != nil {
 			declared = max(declared, e.wrote)
 		}
 	}
-	if len(marker.Writes) > 1 {
-		before = marker.Writes[len(marker.Writes)-2].End
-	}
 	for _, kind := range slices.Sorted(maps.Keys(d.series)) {
 		s := d.series[kind]
-		if s.deleted != "" && s.latest().End > before && s.deletedAt > marker.recordedAt {
+		if s.deleted != "" && s.modified > marker.previousEnd() && s.deletedAt > marker.recordedAt {
 			return fmt.Sprintf("%s was deleted after the marker %s", shorten(s.deleted), shorten(marker.Name))
 		}
 		for _, name := range slices.Sorted(maps.Values(s.current)) {

@@ -37,10 +37,27 @@ func (n *Node) Scan(now time.Time, isOpen func(process.FileID) bool) (all Change
 		}
 		all.Files, all.Logs, pending = all.Files || found.Files, all.Logs || found.Logs, pending || d.unrecorded != nil
 	}
+	finished := func(d *Dir, name string) bool {
+		e := d.entries[name]
+		return e == nil || now.UnixMilli()-d.unrecorded[name].End >= n.Settings.Settle.Milliseconds() && !isOpen(e.file)
+	}
 	if pending && n.Busy(now, isOpen) == "" {
-		n.record(now.UnixMilli())
+		n.record(now.UnixMilli(), func(*Dir, string) bool { return true })
+	} else if n.hasRankMarker(finished) { // its rank may write another before the others are quiet
+		n.record(now.UnixMilli(), finished)
 	}
 	return all, nil
+}
+
+func (n *Node) hasRankMarker(finished func(*Dir, string) bool) bool {
+	for _, d := range n.Dirs {
+		for name := range d.unrecorded {
+			if d.markerRank(name) != "" && finished(d, name) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // Busy names a file that is being written, or returns "".
@@ -85,9 +102,14 @@ type change struct {
 	identical bool
 }
 
-// record adds the changes to their series once nothing is being written.
-func (n *Node) record(now int64) {
-	changes, settle := n.takeChanges(now), n.Settings.Settle.Milliseconds()
+// modified is when the content was made. That precedes the change if an older file was renamed to a backup.
+func (c change) modified() int64 {
+	return c.End - max(0, c.entry.changed-c.entry.modified)/int64(time.Millisecond)
+}
+
+// record adds the finished changes to their series.
+func (n *Node) record(now int64, finished func(*Dir, string) bool) {
+	changes, settle := n.takeChanges(now, finished), n.Settings.Settle.Milliseconds()
 	if n.reportsSeries() {
 		compareContents(changes)
 	}
@@ -109,7 +131,7 @@ func (n *Node) record(now int64) {
 				s.add(c.name, c.parsed, burst, n.requests, saves.LongPause*settle)
 				c.dir.round.addFile(c)
 			}
-			s.recordedAt, s.constant = now, c.identical && (s.constant || s.Files == 1)
+			s.recordedAt, s.modified, s.constant = now, c.modified(), c.identical && (s.constant || s.Files == 1)
 		}
 		for _, d := range n.Dirs {
 			d.round.endBurst(d)
@@ -119,7 +141,7 @@ func (n *Node) record(now int64) {
 	n.summary = nil
 }
 
-func (n *Node) takeChanges(now int64) (changes []change) {
+func (n *Node) takeChanges(now int64, finished func(*Dir, string) bool) (changes []change) {
 	for _, d := range n.Dirs {
 		for kind, s := range d.series {
 			if s.noteDeletion(d, now); s.deleted != "" && kind != markerKind && len(d.series) > maxHistories && s.deletedAt < now {
@@ -127,6 +149,10 @@ func (n *Node) takeChanges(now int64) (changes []change) {
 			}
 		}
 		for name, w := range d.unrecorded {
+			if !finished(d, name) {
+				continue
+			}
+			delete(d.unrecorded, name)
 			e := d.entries[name]
 			if e == nil || d.temporary(name) || d.optional(name) || name == d.background.state {
 				continue
@@ -136,7 +162,9 @@ func (n *Node) takeChanges(now int64) (changes []change) {
 			}
 			changes = append(changes, change{Write: w, dir: d, name: name, parsed: parseName(name), entry: e})
 		}
-		d.unrecorded = nil
+		if len(d.unrecorded) == 0 {
+			d.unrecorded = nil
+		}
 	}
 	return changes
 }

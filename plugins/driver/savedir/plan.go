@@ -21,6 +21,7 @@ func pathOf(rank int, name string) string { return path.Join(ParentName(rank), B
 // Member describes the ranks of one node: Ranks of World, starting at First.
 type Member struct {
 	First, Ranks, World int
+	GPUs                int
 	Settings            taskconfig.Checkpoint
 }
 

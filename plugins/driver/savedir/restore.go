@@ -151,8 +151,8 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 	}
 	for _, placed := range p.placements[rank] {
 		if e := d.entries[placed.Path]; e != nil {
-			e.origin, e.seen, e.digest = placed.origin, max(placed.Seen, 1), placed.SHA256
-
+			e.origin, e.seen = placed.origin, max(placed.Seen, 1)
+			d.replaceDigest(placed.Path, placed.SHA256)
 			if d.clock = max(d.clock, e.seen); pooled && placed.Attempt != 0 {
 				e.content = placed.Content
 			}

@@ -1,30 +1,37 @@
 package savedir
 
 import (
+	"maps"
 	"path"
-	"strings"
+	"slices"
 
 	"github.com/gangd/gangd/internal/gang/saves"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// round follows ranks that share a directory and write a marker each. A round ends when all have
+// round follows the ranks of a directory that write a marker each. A round ends when all have
 // written equally many. A fast rank may have begun its next save by then. Files have no known
 // writer, so the evidence of that is a file with more writes than the round has saves.
 type round struct {
 	// markers counts those of each rank in this attempt. saves is the highest count, and ended its value after the last round.
 	markers      map[string]int
 	saves, ended int
-	// writes counts those of each path, without its labelled step. All before the round's first marker count as one.
+	// steps has those of recent saves. newStep is true if the latest was not among them, so that it identifies the save.
+	steps   []string
+	newStep bool
+	// first is the rank that began the round, and open is true if it did so in an earlier burst.
+	first string
+	open  bool
+	// writes counts those of each path, without its labelled step. All before the round was open count as one.
 	writes map[string]pathWrites
-	// open is true if an earlier burst had that marker.
-	open bool
 	// overrun says why the last round did not end with a whole save, or is "".
 	overrun string
 }
 
 type pathWrites struct {
-	name  string
-	count int
+	name     string
+	count    int
+	modified int64
 }
 
 // addMarker counts a rank's marker, and adds it to the series unless the rank is behind.
@@ -32,9 +39,13 @@ func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 	if r.markers == nil {
 		r.markers = make(map[string]int)
 	}
+	step := c.dir.markerStep(c.name)
 	if r.markers[rank]++; r.markers[rank] > r.saves {
-		r.saves++
+		r.saves, r.first, r.newStep = r.saves+1, rank, step != "" && !slices.Contains(r.steps, step)
+		r.steps = append(r.steps[max(0, len(r.steps)+1-maxEarlier):], step)
 		s.begin(w, c.parsed)
+	} else if r.newStep && step == r.steps[len(r.steps)-1] {
+		r.markers[rank] = r.saves // it has skipped a save, or a renamed marker was counted twice
 	}
 	if r.markers[rank] == r.saves {
 		s.current[rank], s.Name, s.Files, s.latest().End = c.name, c.name, s.Files+1, w.End
@@ -42,7 +53,7 @@ func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 }
 
 func (r *round) addFile(c change) {
-	if c.identical || !strings.Contains(c.dir.settings.Marker, saves.EachRank) {
+	if c.identical || !c.dir.marksEachRank() || len(r.writes) > checkpoint.MaxEntries {
 		return
 	}
 	if r.writes == nil {
@@ -52,21 +63,32 @@ func (r *round) addFile(c change) {
 	if r.open {
 		count += r.writes[key].count
 	}
-	r.writes[key] = pathWrites{c.name, count}
+	r.writes[key] = pathWrites{c.name, count, c.modified()}
 }
 
 // endBurst ends the round if all ranks are level. The order of writes within a burst is unknown.
 func (r *round) endBurst(d *Dir) {
+	deleted := func(_ string, w pathWrites) bool { return d.entries[path.Clean(w.name)] == nil }
+	if !r.open {
+		maps.DeleteFunc(r.writes, deleted)
+	}
 	markers := d.series[markerKind]
 	if r.open = r.saves > r.ended; !r.open || markers.Files < max(d.ranks, len(r.markers)) {
 		return
 	}
 	declared, ahead, why := d.markerStep(markers.Name), make(map[string]pathWrites), ""
 	for key, w := range r.writes {
-		step := parseName(w.name).step
-		later := pattern(step) == pattern(declared) && naturalOrder(step, declared) > 0 && d.entries[path.Clean(w.name)] != nil
-		if w.count > r.saves-r.ended || later {
-			ahead[key], why = pathWrites{w.name, 1}, max(why, shorten(w.name)+" is from a save that began before every rank had written its marker")
+		step, ofFirst := parseName(w.name).step, slices.Contains(number.FindAllString(path.Base(stepNumber.ReplaceAllString(w.name, "/")), -1), r.first)
+		switch {
+		case deleted(key, w):
+			if ofFirst && r.saves == r.ended+1 && w.modified > markers.previousEnd() {
+				why = max(why, shorten(w.name)+" was deleted before every rank had written its marker")
+			}
+		case w.count > r.saves-r.ended || pattern(step) == pattern(declared) && naturalOrder(step, declared) > 0:
+			why = max(why, shorten(w.name)+" was written again before every rank had written its marker")
+			if ofFirst { // any other may be a slow rank's, which would then seem ahead in every round
+				ahead[key] = pathWrites{w.name, 1, w.modified}
+			}
 		}
 	}
 	for _, name := range markers.current {

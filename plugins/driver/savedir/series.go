@@ -68,8 +68,8 @@ type series struct {
 	// deleted names a file of the latest save that is gone. A scan found that by goneAt, and it was recorded at deletedAt.
 	deleted           string
 	goneAt, deletedAt int64
-	// recordedAt is when its latest write was noticed.
-	recordedAt int64
+	// recordedAt is when its latest write was noticed, and modified when that content was made.
+	recordedAt, modified int64
 	// saved is true once one of its files has been part of a snapshot.
 	saved bool
 	// constant is true if the latest save has changed the content of none of its files.
@@ -117,7 +117,15 @@ func (s *series) interval() int64 {
 	if len(s.Writes) < 2 {
 		return 0
 	}
-	return s.latest().Begin - s.Writes[len(s.Writes)-2].End
+	return s.latest().Begin - s.previousEnd()
+}
+
+// previousEnd is when the save before the latest ended, or 0.
+func (s *series) previousEnd() int64 {
+	if len(s.Writes) < 2 {
+		return 0
+	}
+	return s.Writes[len(s.Writes)-2].End
 }
 
 // stalled reports whether the latest save has a long pause that the one before did not have.
@@ -139,7 +147,20 @@ func (s *series) latest() *saves.Write { return &s.Writes[len(s.Writes)-1] }
 // succeeds reports whether a new name may be of the next save, rather than one that the latest still lacks.
 func (s *series) succeeds(n fileName, gap int64) bool {
 	shrunk := len(s.earlier) > 0 && s.interval() > 0 && 2*gap > s.interval()
-	return n.stem != s.last.stem && !s.earlier[n.slot] && (s.Files >= s.expected || shrunk && len(number.FindAllString(n.slot, 2)) == 1 && n.step == "" || s.deleted != "" || s.earlier[s.last.slot])
+	return n.stem != s.last.stem && !s.earlier[n.slot] && (s.Files >= s.expected || shrunk && n.step == "" && s.oneNumberVaries(n.slot) || s.deleted != "" || s.earlier[s.last.slot])
+}
+
+// oneNumberVaries reports whether a slot and the earlier ones differ in one place, so that they cannot have both a step and a rank.
+func (s *series) oneNumberVaries(slot string) bool {
+	numbers, varying := number.FindAllString(slot, -1), make(map[int]bool)
+	for other := range s.earlier {
+		for i, n := range number.FindAllString(other, -1) {
+			if i >= len(numbers) || n != numbers[i] {
+				varying[i] = true
+			}
+		}
+	}
+	return len(varying) == 1
 }
 
 func (s *series) begin(w saves.Write, n fileName) {

@@ -75,7 +75,7 @@ func (n *Node) Status(q Query) Status {
 			s.SettledAt, r.Changed = d.SettledAt(), d.changedAt.UnixMilli()
 		}
 		s.Version, s.Warning = max(s.Version, d.Version()), cmp.Or(s.Warning, d.Warning())
-		r.Unmarked = r.Unmarked || d.series[markerKind] == nil
+		r.Unmarked = r.Unmarked || d.series[markerKind] == nil || n.mayHaveMoreWorkers(d)
 	}
 	if !n.signalled.IsZero() {
 		r.Signalled, r.Answered = n.signalled.UnixMilli(), !s.Unanswered

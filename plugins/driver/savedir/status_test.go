@@ -33,7 +33,7 @@ func (g *testGang) verdict() string {
 }
 
 // play runs a script of words. A name is written on node 0, or after "1:" on node 1, and "-name" is deleted.
-// "=name" always gets the same content.
+// "=name" always gets the same content, and "old@new" renames. "~name" holds a file open for half a minute.
 // "," is a pause of 2 s and ";" one of a minute. "|" commits a checkpoint, ">" also resumes from it, and "!" signals.
 func (g *testGang) play(script string) {
 	for word := range strings.FieldsSeq(script + " ,") {
@@ -48,12 +48,24 @@ func (g *testGang) play(script string) {
 			g.begin(2)
 		case word == "|" || word == ">":
 			if g.save(0); word == ">" {
-				must(g, g.start(2, 2))
+				must(g, g.start(len(g.nodes), g.nodes[0].Ranks))
 			}
 			g.begin(0)
 			g.now = g.now.Add(time.Minute)
 		case name[0] == '=':
 			must(g, os.WriteFile(g.path(rank, name[1:]), []byte(name), 0o644))
+		case name[0] == '~':
+			info, err := os.Stat(g.path(rank, name[1:]))
+			must(g, err)
+			for range 30 {
+				g.now = g.now.Add(time.Second)
+				_, err := g.nodes[0].Scan(g.now, func(id process.FileID) bool { return id == versionOf(info).file })
+				must(g, err)
+			}
+		case strings.Contains(name, "@"):
+			from, to, _ := strings.Cut(name, "@")
+			must(g, os.Chtimes(g.path(rank, from), time.Time{}, time.Now().Add(-time.Hour))) // file times do not follow g.now
+			must(g, os.Rename(g.path(rank, from), g.path(rank, to)))
 		case name[0] == '-':
 			g.remove(rank, name[1:])
 		default:
@@ -116,6 +128,9 @@ func TestStatus_InferredSaves(t *testing.T) {
 		"best begins the next answer":  {"! best m | ! m | ! m ! best", "quiet 10s"},
 		"two answers in a row":         {"! m best | ! m | ! m , m", "quiet 10s"},
 		"best before the first signal": {"m , best ; ! m | ! m", "quiet 10s"},
+		"a constant number in a name":  {"gpt2-1 o-1 ; gpt2-2 o-2 gpt2-3 o-3 ; gpt2-4 o-4 ; gpt2-5 o-5 ; gpt2-6 o-6 ; gpt2-7", "o-6 of rank 0"},
+		"a frozen shard":               {"=s0 m 1:s1 ; =s0 m ; =s0 m", "s1 of rank 2"},
+		"set-up file deleted first":    {"=cfg 1:=cfg , 1:=cfg ; -cfg , m =cfg ; -cfg , m =cfg ; -cfg , m =cfg", "quiet 10s"},
 		"temporary file":               {"a ; a b.tmp", "quiet 10s"},
 		"metadata is missing":          {"s/__0_0.distcp s/.metadata.tmp", "s/.metadata has not"},
 		"renamed on another node":      {"s1/0.distcp s1/.metadata 1:s1.tmp/1.distcp", "checkpoint_dir"},
@@ -140,9 +155,9 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 		"deleted after it":              {"done", "a b done ; -b", "b was deleted after"},
 		"deleted on another node":       {"done", "a 1:b done ; a 1:b done , , 1:-b", "rank 2 deleted b after"},
 		"pruned on another node":        {"done", "1:c-1/b 1:c-1/x done ; 1:c-2/b done ; 1:c-3/b done , , 1:-c-1 1:-c-2", "whole"},
-		"a rank begins its next save":   {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; s0 , s1 ok1", "s0 is from a save that began"},
-		"in a new folder":               {"ok{rank}", "1:c-1/ok2 1:c-1/ok3 c-1/s0 c-1/ok0 ; c-2/s0 , c-1/s1 c-1/ok1", "c-2/s0 is from a save that began"},
-		"and stays ahead":               {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; s0 , s1 ok1 ; 1:ok2 1:ok3 ok0 ; s0 , s1 ok1", "s0 is from a save that began"},
+		"a rank begins its next save":   {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; s0 , s1 ok1", "s0 was written again"},
+		"in a new folder":               {"ok{rank}", "1:c-1/ok2 1:c-1/ok3 c-1/s0 c-1/ok0 ; c-2/s0 , c-1/s1 c-1/ok1", "c-2/s0 was written again"},
+		"and stays ahead":               {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; s0 , s1 ok1 ; 1:ok2 1:ok3 ok0 ; s0 , s1 ok1", "s0 was written again"},
 		"and then waits":                {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; s0 , s1 ok1 ; 1:ok2 1:ok3 ok0 ; s1 ok1", "whole"},
 		"a rank is a whole save behind": {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; 1:ok2 1:ok3 s0 ok0 , s1 ok1", "not every rank"},
 		"and catches up":                {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; 1:ok2 1:ok3 s0 ok0 , s1 ok1 ; s1 ok1", "whole"},
@@ -150,6 +165,16 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 		"all ranks write one file":      {"ok{rank}", "1:ok2 1:ok3 =cfg s0 ok0 ; =cfg s1 ok1", "whole"},
 		"a folder for each rank":        {"r{rank}/ok", "1:r2/ok 1:r3/ok r0/s r0/ok ; r1/s r1/ok", "whole"},
 		"more workers than ranks":       {"ok{rank}", "1:ok3 1:ok4 ok0 ok1 , ok2 ; 1:ok3 1:ok4 ok0 ok1", "only 2 of 3"},
+		"files before the first save":   {"ok{rank}", "s0 s1 ; 1:ok2 1:ok3 s0 ok0 , s1 ok1 ; 1:ok2 1:ok3 s0 ok0 , s1 , ok1", "whole"},
+		"a renamed folder":              {"ok{rank}", "t-1/s0 t-1/ok0 , t-1/s1 t-1/ok1 t-1@c-1 1:c-1/ok2 1:c-1/ok3", "whole"},
+		"an abandoned save":             {"ok{rank}", "c-1/ok0 ; c-2/ok0 c-2/ok1 1:c-2/ok2 1:c-2/ok3", "whole"},
+		"a folder that is reused":       {"ok{rank}", "c-1/ok0 c-1/ok1 1:c-1/ok2 1:c-1/ok3 ; c-1/ok0 c-1/ok1", "from save 1"},
+		"nodes mark different steps":    {"ok{rank}", "c-1/ok0 c-1/ok1 1:c-2/ok2 1:c-2/ok3", "different steps"},
+		"a node lags after a resume":    {"ok{rank}", "ok0 ok1 1:ok2 1:ok3 > ok0 ok1", "from save 0"},
+		"ahead of an open file":         {"ok{rank}", "1:ok2 1:ok3 s0 ok0 s1 ~s1 s0 ~s1 ok1", "s0 was written again"},
+		"two markers meanwhile":         {"ok{rank}", "1:ok2 1:ok3 , 1:ok2 1:ok3 s0 ok0 s1 ~s1 s0 ok0 ~s1 ok1 ; s1 ok1", "whole"},
+		"a rank deletes its shard":      {"ok{rank}", "1:ok2 1:ok3 s0 ok0 ; -s0 , s1 ok1", "s0 was deleted"},
+		"backups are deleted":           {"done", "a 1:b done | a@a.bak a 1:b@b.bak 1:b done , , -a.bak 1:-b.bak", "whole"},
 		"marker deleted":                {"done", "a done ; -done", "has been deleted"},
 		"a node lags":                   {"done", "done 1:done ; done", "from save 1"},
 		"a rank lags":                   {"ok{rank}", "ok0 ok1 1:ok2 ;", "not every rank"},
@@ -160,6 +185,16 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 		g := newGang(t, gang.CheckpointOptions{Layout: string(gang.LayoutMerged), Marker: c.marker}, 2, 2)
 		if g.play(c.script); !strings.Contains(g.verdict(), c.want) {
 			t.Errorf("%s: got %q, want %q", name, g.verdict(), c.want)
+		}
+	}
+}
+
+func TestStatus_MarkersOfALaunchersWorkers(t *testing.T) {
+	for script, want := range map[string]string{"ok0": "quiet 10s", "ok0 , ok1": "whole", "ok0 ; ok0": "whole", "ok0 ok1 > ok0": "only 1 of 2"} {
+		g := newGang(t, gang.CheckpointOptions{Layout: string(gang.LayoutMerged), Marker: "ok{rank}"}, 1, 1)
+		g.play(script)
+		if g.nodes[0].GPUs = 2; !strings.Contains(g.verdict(), want) {
+			t.Errorf("%s: got %q, want %q", script, g.verdict(), want)
 		}
 	}
 }

@@ -36,7 +36,7 @@ type member struct {
 }
 
 func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
-	m := savedir.Member{First: int(run.GetFirstRank()), Ranks: c.Ranks(), World: int(run.GetWorld()), Settings: machine.CheckpointSettings(c, run)}
+	m := savedir.Member{First: int(run.GetFirstRank()), Ranks: c.Ranks(), GPUs: len(c.GPUs), World: int(run.GetWorld()), Settings: machine.CheckpointSettings(c, run)}
 	return member{m, c, task, run}
 }
 
