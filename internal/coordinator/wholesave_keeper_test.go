@@ -20,7 +20,7 @@ type saveKeeper struct {
 	order     msg.SaveRun
 	term      uint64
 	signalled bool
-	// stale is true until the leader has been told of the directory's current state.
+	// stale is true until the directory's current state has been reported.
 	stale      bool
 	reported   savedir.Status
 	answer     msg.Input

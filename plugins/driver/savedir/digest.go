@@ -16,7 +16,8 @@ const (
 	maxDigestBytes = 32 << 20
 )
 
-var endsInNumber = regexp.MustCompile(`[0-9](\.[^/]*)?$`)
+// endsInNumber matches a name that may be that of a shard, even if its content never changes.
+var endsInNumber = regexp.MustCompile(`[0-9](\.[A-Za-z][A-Za-z0-9]*)*$`)
 
 // compareContents sets identical for the changes that rewrote a file with the same content. It
 // reads the smallest files, and the others count as different.
@@ -24,7 +25,7 @@ func compareContents(changes []change) {
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.entry.bytes, b.entry.bytes) })
 	files, bytes := 0, int64(0)
 	for i, c := range changes {
-		if !c.entry.mode.IsRegular() || c.parsed.stem != c.parsed.slot || endsInNumber.MatchString(c.name) { // it may be a shard
+		if !c.entry.mode.IsRegular() || c.parsed.stem != c.parsed.slot { // it may be a shard
 			continue
 		}
 		digest := ""

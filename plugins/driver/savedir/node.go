@@ -131,7 +131,7 @@ func (n *Node) record(now int64, finished func(*Dir, string) bool) {
 				s.add(c.name, c.parsed, burst, n.requests, saves.LongPause*settle)
 				c.dir.round.addFile(c)
 			}
-			s.recordedAt, s.modified, s.constant = now, c.modified(), c.identical && (s.constant || s.Files == 1)
+			s.recordedAt, s.modified, s.constant = now, c.modified(), c.identical && !endsInNumber.MatchString(c.name) && (s.constant || s.Files == 1)
 		}
 		for _, d := range n.Dirs {
 			d.round.endBurst(d)

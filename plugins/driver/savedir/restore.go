@@ -138,6 +138,9 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 		settings: m.Settings, history: p.histories[rank], settled: true,
 		entries: make(map[string]*entry, len(files)), removed: checkpoint.Removals{},
 	}
+	if m.Settings.SharedDir != "" && m.First == 0 { // it reports the markers of all members
+		d.ranks = m.World
+	}
 	// What the plan does not name is implied by a release's checkpoint, or is on a shared file system.
 	links := inherited
 	if i := slices.IndexFunc(p.placements[rank], func(p placement) bool { return p.Path == linksFile }); i >= 0 {

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/gangd/gangd/internal/gang/saves"
 	"github.com/gangd/gangd/internal/store/checkpoint"
@@ -16,6 +17,8 @@ type round struct {
 	// markers counts those of each rank in this attempt. saves is the highest count, and ended its value after the last round.
 	markers      map[string]int
 	saves, ended int
+	// versions has the newest marker of each rank.
+	versions map[string]version
 	// steps has those of recent saves. newStep is true if the latest was not among them, so that it identifies the save.
 	steps   []string
 	newStep bool
@@ -37,9 +40,16 @@ type pathWrites struct {
 // addMarker counts a rank's marker, and adds it to the series unless the rank is behind.
 func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 	if r.markers == nil {
-		r.markers = make(map[string]int)
+		r.markers, r.versions = make(map[string]int), make(map[string]version)
 	}
 	step := c.dir.markerStep(c.name)
+	if step != "" {
+		step += pattern(path.Dir(c.name)) // tells tmp-step-1 from step-1
+	} else if old := s.current[rank]; old != c.name && path.Base(old) == path.Base(c.name) && r.versions[rank] == c.entry.version {
+		s.current[rank], s.Name, s.deleted, r.writes = c.name, c.name, "", nil // its folder was renamed
+		return
+	}
+	r.versions[rank] = c.entry.version
 	if r.markers[rank]++; r.markers[rank] > r.saves {
 		r.saves, r.first, r.newStep = r.saves+1, rank, step != "" && !slices.Contains(r.steps, step)
 		r.steps = append(r.steps[max(0, len(r.steps)+1-maxEarlier):], step)
@@ -78,7 +88,7 @@ func (r *round) endBurst(d *Dir) {
 	}
 	declared, ahead, why := d.markerStep(markers.Name), make(map[string]pathWrites), ""
 	for key, w := range r.writes {
-		step, ofFirst := parseName(w.name).step, slices.Contains(number.FindAllString(path.Base(stepNumber.ReplaceAllString(w.name, "/")), -1), r.first)
+		step, ofFirst := parseName(w.name).step, r.namesFirstRank(w.name, declared)
 		switch {
 		case deleted(key, w):
 			if ofFirst && r.saves == r.ended+1 && w.modified > markers.previousEnd() {
@@ -97,4 +107,10 @@ func (r *round) endBurst(d *Dir) {
 		}
 	}
 	r.ended, r.writes, r.open, r.overrun = r.saves, ahead, false, why
+}
+
+// namesFirstRank reports whether a path, apart from its step, has the number of the first rank and of no other.
+func (r *round) namesFirstRank(name, step string) bool {
+	numbers := number.FindAllString(strings.Replace(stepNumber.ReplaceAllString(name, "/"), step, "", 1), -1)
+	return slices.Contains(numbers, r.first) && !slices.ContainsFunc(numbers, func(n string) bool { return n != r.first && r.markers[n] > 0 })
 }

@@ -131,6 +131,7 @@ func TestStatus_InferredSaves(t *testing.T) {
 		"a constant number in a name":  {"gpt2-1 o-1 ; gpt2-2 o-2 gpt2-3 o-3 ; gpt2-4 o-4 ; gpt2-5 o-5 ; gpt2-6 o-6 ; gpt2-7", "o-6 of rank 0"},
 		"a frozen shard":               {"=s0 m 1:s1 ; =s0 m ; =s0 m", "s1 of rank 2"},
 		"set-up file deleted first":    {"=cfg 1:=cfg , 1:=cfg ; -cfg , m =cfg ; -cfg , m =cfg ; -cfg , m =cfg", "quiet 10s"},
+		"a version in that name":       {"=v2.5-cfg 1:=v2.5-cfg ; m =v2.5-cfg ; m =v2.5-cfg", "quiet 10s"},
 		"temporary file":               {"a ; a b.tmp", "quiet 10s"},
 		"metadata is missing":          {"s/__0_0.distcp s/.metadata.tmp", "s/.metadata has not"},
 		"renamed on another node":      {"s1/0.distcp s1/.metadata 1:s1.tmp/1.distcp", "checkpoint_dir"},
@@ -167,6 +168,9 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 		"more workers than ranks":       {"ok{rank}", "1:ok3 1:ok4 ok0 ok1 , ok2 ; 1:ok3 1:ok4 ok0 ok1", "only 2 of 3"},
 		"files before the first save":   {"ok{rank}", "s0 s1 ; 1:ok2 1:ok3 s0 ok0 , s1 ok1 ; 1:ok2 1:ok3 s0 ok0 , s1 , ok1", "whole"},
 		"a renamed folder":              {"ok{rank}", "t-1/s0 t-1/ok0 , t-1/s1 t-1/ok1 t-1@c-1 1:c-1/ok2 1:c-1/ok3", "whole"},
+		"with a labelled step":          {"ok{rank}", "t-step-1/ok0 , t-step-1/ok1 t-step-1@step-1 1:step-1/ok2 1:step-1/ok3", "whole"},
+		"without a step":                {"ok{rank}", "new/s0 new/ok0 , new/s1 new/ok1 new@last 1:last/ok2 1:last/ok3", "whole"},
+		"a slow rank renames its file":  {"ok{rank}", "1:ok2 1:ok3 s0 ok0 s_1_0.new , s_1_0.new@s_1_0 ok1", "whole"},
 		"an abandoned save":             {"ok{rank}", "c-1/ok0 ; c-2/ok0 c-2/ok1 1:c-2/ok2 1:c-2/ok3", "whole"},
 		"a folder that is reused":       {"ok{rank}", "c-1/ok0 c-1/ok1 1:c-1/ok2 1:c-1/ok3 ; c-1/ok0 c-1/ok1", "from save 1"},
 		"nodes mark different steps":    {"ok{rank}", "c-1/ok0 c-1/ok1 1:c-2/ok2 1:c-2/ok3", "different steps"},
@@ -196,6 +200,19 @@ func TestStatus_MarkersOfALaunchersWorkers(t *testing.T) {
 		if g.nodes[0].GPUs = 2; !strings.Contains(g.verdict(), want) {
 			t.Errorf("%s: got %q, want %q", script, g.verdict(), want)
 		}
+	}
+}
+
+func TestStatus_SharedDirNeedsTheMarkersOfAllNodes(t *testing.T) {
+	g := newGang(t, gang.CheckpointOptions{Layout: string(gang.LayoutMerged), Marker: "ok{rank}"}, 2, 2)
+	g.settings.SharedDir = t.TempDir()
+	must(t, g.start(2, 2))
+	g.dirs[2].files = g.dirs[0].files
+	if g.play("ok0 ok1"); !strings.Contains(g.verdict(), "not every rank") {
+		t.Errorf("after one node: %s", g.verdict())
+	}
+	if g.play("ok2 ok3"); g.verdict() != "whole" {
+		t.Errorf("after both: %s", g.verdict())
 	}
 }
 
