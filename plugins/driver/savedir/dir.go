@@ -34,6 +34,8 @@ type Dir struct {
 	removed checkpoint.Removals
 	// clock is the Seen of the latest scan. It never falls behind that of restored files.
 	clock int64
+	// overwritten names an alias that has changed. It may hold another rank's state, so the attempt saves no more.
+	overwritten string
 
 	// burst numbers the periods of writing, which pauses of a settle time separate. Restored files are of burst 0.
 	burst int
@@ -97,7 +99,7 @@ const (
 	inherited
 	// borrowed is a restored entry that another directory saves, unless it changes here.
 	borrowed
-	// alias is a hard link to a file in another directory of this node, which also sees its changes.
+	// alias is a borrowed file that is hard-linked into several directories of this node, and must not change.
 	alias
 )
 
@@ -159,11 +161,14 @@ func (d *Dir) update(name string, v version) bool {
 		d.entries[name] = &entry{version: v, born: d.burst, burst: d.burst, seen: d.clock, wrote: v.changed}
 		delete(d.removed, name)
 		return true
-	case e.same(v) || e.origin == alias && e.file == v.file:
+	case e.same(v) || e.origin == alias && e.sameContent(v):
 		e.version = v
 	case v.mode.IsDir(): // the entries within it tell what has changed
 		e.version, e.seen = v, d.clock
 	default:
+		if e.origin == alias && e.file == v.file && v.links > 1 {
+			d.overwritten = name
+		}
 		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed}
 		return true
 	}

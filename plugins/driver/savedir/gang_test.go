@@ -32,6 +32,8 @@ type testGang struct {
 	store    *blob.Store
 	now      time.Time
 	writes   int
+	// largeFiles restores every file as if it exceeded privateCopyBytes.
+	largeFiles bool
 
 	attempt, step, world int
 	dirs                 map[int]*Dir // by first rank
@@ -63,14 +65,22 @@ func (g *testGang) start(members, ranks int) error {
 			if plan, err = m.Plan(trees, g.now); err != nil {
 				return err
 			}
+			if g.largeFiles {
+				plan.Downloads = nil
+				plan.chooseSources(m.Dirs(), 0)
+			}
 		}
 		root, err := os.OpenRoot(g.TempDir())
 		must(g, err)
 		g.Cleanup(func() { root.Close() })
 		must(g, g.newest.Download(g.Context(), g.store, plan.Downloads, root))
+		contents := make(map[checkpoint.Content]bool) // each is fetched once
+		for _, f := range plan.Downloads {
+			contents[f.Content] = true
+		}
 		must(g, m.Restore(root, plan, func(string) error { return nil }))
 		node := &Node{Member: m, Started: g.now}
-		g.downloads, g.nodes = len(plan.Downloads), append(g.nodes[:i], node)
+		g.downloads, g.nodes = len(contents), append(g.nodes[:i], node)
 		for _, rank := range m.Dirs() {
 			parent, err := root.OpenRoot(ParentName(rank))
 			must(g, err)

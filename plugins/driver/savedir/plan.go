@@ -2,7 +2,6 @@ package savedir
 
 import (
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"time"
@@ -49,7 +48,7 @@ func (m Member) Dirs() (ranks []int) {
 
 // Plan distributes a checkpoint among a member's directories. The zero value is a fresh start.
 type Plan struct {
-	// Downloads has each needed regular file once, with its path relative to the run's directory.
+	// Downloads has each needed copy of a regular file, with its path relative to the run's directory.
 	Downloads []checkpoint.File
 
 	placements map[int][]placement // by directory, parents first
@@ -77,51 +76,20 @@ func (m Member) Plan(trees []checkpoint.Tree, savedAt time.Time) (Plan, error) {
 	if len(trees) == m.World {
 		p.histories = m.histories(trees, savedAt)
 	}
-	views := make(map[int]map[string]checkpoint.File)
 	for _, dir := range m.Dirs() {
-		views[dir] = view(dir)
-	}
-	sources := make(map[checkpoint.File]placement)
-	// A file is downloaded into the directory that saves it, if this node has that.
-	for _, savedHere := range []bool{true, false} {
-		for _, dir := range m.Dirs() {
-			for _, name := range slices.Sorted(maps.Keys(views[dir])) {
-				if f := views[dir][name]; (m.DirOf(f.Rank%m.World) == dir) == savedHere {
-					p.place(dir, f, savedHere, sources)
-				}
+		for _, f := range view(dir) {
+			placed, savedHere := placement{File: f, origin: borrowed}, m.DirOf(f.Rank%m.World) == dir
+			if savedHere && p.histories != nil {
+				placed.origin = own
+			} else if savedHere {
+				placed.origin = inherited
 			}
+			p.placements[dir] = append(p.placements[dir], placed)
 		}
+		slices.SortFunc(p.placements[dir], func(a, b placement) int { return naturalOrder(a.Path, b.Path) })
 	}
-	for _, placements := range p.placements {
-		slices.SortFunc(placements, func(a, b placement) int { return naturalOrder(a.Path, b.Path) })
-	}
+	p.chooseSources(m.Dirs(), privateCopyBytes)
 	return p, nil
-}
-
-// place adds an entry to a directory. sources has the first placement of each regular file, with its directory as Rank.
-func (p *Plan) place(dir int, f checkpoint.File, savedHere bool, sources map[checkpoint.File]placement) {
-	placed := placement{File: f, origin: borrowed}
-	if savedHere && p.histories != nil {
-		placed.origin = own
-	} else if savedHere {
-		placed.origin = inherited
-	}
-	if f.Mode.IsRegular() {
-		identity := f
-		if f.Inode != 0 {
-			identity = checkpoint.File{Rank: f.Rank, Inode: f.Inode, Content: f.Content}
-		}
-		first, known := sources[identity]
-		if !known {
-			first.Rank, first.source = dir, pathOf(dir, f.Path)
-			sources[identity], f.Path = first, first.source
-			p.Downloads = append(p.Downloads, f)
-		}
-		if placed.source = first.source; first.Rank != dir {
-			placed.origin = alias
-		}
-	}
-	p.placements[dir] = append(p.placements[dir], placed)
 }
 
 func (m Member) histories(trees []checkpoint.Tree, savedAt time.Time) map[int]history {

@@ -1,0 +1,79 @@
+package savedir
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// privateCopyBytes bounds the space that a node spends on giving every rank its own copy of restored files.
+const privateCopyBytes = 1 << 30
+
+var errSharedOverwritten = errors.New(`was overwritten in place, but several ranks share its restored copy; ` +
+	`write under a temporary name and rename, or use the layout "merged"`)
+
+// restoredFile is one regular file of a checkpoint, with all its paths on a node.
+type restoredFile struct {
+	checkpoint.File
+	// dirs begins with the directory that saves the file, if this node has that.
+	dirs       []int
+	placements map[int][]*placement
+}
+
+// groupFiles returns the plan's regular files, smallest first.
+func (p *Plan) groupFiles(dirs []int) (files []*restoredFile) {
+	known := make(map[checkpoint.File]*restoredFile)
+	for _, dir := range dirs {
+		for i, placed := range p.placements[dir] {
+			if !placed.Mode.IsRegular() {
+				continue
+			}
+			identity := placed.File
+			if placed.Inode != 0 {
+				identity = checkpoint.File{Rank: placed.Rank, Inode: placed.Inode, Content: placed.Content}
+			}
+			f := known[identity]
+			if f == nil {
+				f = &restoredFile{File: placed.File, placements: make(map[int][]*placement)}
+				known[identity], files = f, append(files, f)
+			}
+			switch {
+			case f.placements[dir] != nil:
+			case placed.origin == borrowed:
+				f.dirs = append(f.dirs, dir)
+			default:
+				f.dirs = slices.Insert(f.dirs, 0, dir)
+			}
+			f.placements[dir] = append(f.placements[dir], &p.placements[dir][i])
+		}
+	}
+	slices.SortStableFunc(files, func(a, b *restoredFile) int { return cmp.Compare(a.Bytes, b.Bytes) })
+	return files
+}
+
+// chooseSources gives every directory its own copy of each file, as far as the budget in bytes
+// allows. Beyond that, the directories that are expected only to read it share a copy.
+func (p *Plan) chooseSources(dirs []int, budget int64) {
+	for _, f := range p.groupFiles(dirs) {
+		first, private := f.placements[f.dirs[0]][0], 0
+		if budget -= f.Bytes * int64(len(f.dirs)-1); budget >= 0 {
+			private = len(f.dirs)
+		} else if first.origin != borrowed || f.Rank == 0 { // the first rank of a new node may write what rank 0 does
+			private = 1
+		}
+		source := f.File
+		for i, dir := range f.dirs {
+			if i <= private {
+				source.Path = pathOf(dir, f.placements[dir][0].Path)
+				p.Downloads = append(p.Downloads, source)
+			}
+			for _, placed := range f.placements[dir] {
+				if placed.source = source.Path; i >= private && len(f.dirs)-private > 1 {
+					placed.origin = alias
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package savedir
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+func TestRestore_RanksDoNotOverwriteEachOther(t *testing.T) {
+	g := newGang(t, gang.CheckpointOptions{}, 2, 3)
+	g.save(0, "state")
+	must(t, g.start(2, 3))
+	g.save(0, "state", "state", "state", "state", "state", "state")
+	must(t, g.start(2, 3))
+	for rank := range 6 {
+		if got := g.read(rank, "state"); got[:1] != fmt.Sprint(rank) {
+			t.Errorf("rank %d has %q", rank, got)
+		}
+	}
+}
+
+func TestRestore_CopiesKeepAttributesAndLinks(t *testing.T) {
+	g := newGang(t, layout(gang.LayoutShared), 1, 3)
+	writeVariedTree(g)
+	g.remove(0, "empty")
+	want := describe(t, g.dirs[0].Path)
+	g.save(0)
+	must(t, g.start(2, 3))
+	for rank, d := range g.dirs {
+		if got := describe(t, d.Path); got != want {
+			t.Errorf("rank %d has\n%s\nwant\n%s", rank, got, want)
+		}
+	}
+}
+
+// Some ranks rewrite a large restored file. Each gets back what it wrote, or the save is refused.
+func TestRestore_LargeFilesAreNeverMixed(t *testing.T) {
+	const world, firstRanks = 6, 0b001001
+	for _, writers := range []int{0b000001, firstRanks, 0b000010, 0b000011, 0b110000, 0b111111} {
+		for _, rename := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%06b rename=%v", writers, rename), func(t *testing.T) {
+				g := newGang(t, layout(gang.LayoutShared), 2, 3)
+				g.largeFiles = true
+				g.save(0, "state")
+				must(t, g.start(2, 3))
+				g.begin(0)
+				want := make(map[int]string)
+				for rank := range world {
+					if writers>>rank&1 == 0 {
+						continue
+					}
+					if rename {
+						g.write(rank, "state.tmp")
+						must(t, os.Rename(g.path(rank, "state.tmp"), g.path(rank, "state")))
+					} else {
+						g.write(rank, "state")
+					}
+					want[rank] = g.read(rank, "state")
+				}
+				if !rename && writers&^firstRanks != 0 {
+					g.expectRefusal(errSharedOverwritten)
+					return
+				}
+				g.commit()
+				must(t, g.start(2, 3))
+				for rank, content := range want {
+					if got := g.read(rank, "state"); got != content {
+						t.Errorf("rank %d has %q, want %q", rank, got, content)
+					}
+				}
+			})
+		}
+	}
+}
+
+func (g *testGang) expectRefusal(want error) {
+	g.Helper()
+	g.settle()
+	for _, d := range g.dirs {
+		s, err := d.Snapshot(g.step)
+		if errors.Is(err, want) {
+			return
+		}
+		must(g, err)
+		s.Close()
+	}
+	g.Error("the save was accepted")
+}
+
+func TestPlan_LargeShardsAreNotCopiedForEveryRank(t *testing.T) {
+	g, trees := newGang(t, gang.CheckpointOptions{}, 1, 1), make([]checkpoint.Tree, 64)
+	for rank := range trees {
+		trees[rank].Files = []checkpoint.File{{Rank: rank, Path: fmt.Sprint(rank, ".distcp"), Seen: 1, Content: checkpoint.Content{Bytes: 3 << 30}}}
+	}
+	plan, err := Member{First: 8, Ranks: 8, World: 64, Settings: g.settings}.Plan(trees, g.now)
+	must(t, err)
+	if len(plan.Downloads) != 64+8+1 { // copies of the node's own shards, and of rank 0's
+		t.Errorf("got %d files", len(plan.Downloads))
+	}
+}
