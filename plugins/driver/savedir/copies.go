@@ -2,7 +2,6 @@ package savedir
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 
 	"github.com/gangd/gangd/internal/store/checkpoint"
@@ -10,9 +9,6 @@ import (
 
 // privateCopyBytes bounds the space that a node spends on giving every rank its own copy of restored files.
 const privateCopyBytes = 1 << 30
-
-var errSharedOverwritten = errors.New(`was overwritten in place, but several ranks share its restored copy; ` +
-	`write under a temporary name and rename, or use the layout "merged"`)
 
 // restoredFile is one regular file of a checkpoint, with all its paths on a node.
 type restoredFile struct {
@@ -41,7 +37,7 @@ func (p *Plan) groupFiles(dirs []int) (files []*restoredFile) {
 			}
 			switch {
 			case f.placements[dir] != nil:
-			case placed.origin == borrowed:
+			case placed.origin >= borrowed:
 				f.dirs = append(f.dirs, dir)
 			default:
 				f.dirs = slices.Insert(f.dirs, 0, dir)
@@ -60,7 +56,7 @@ func (p *Plan) chooseSources(dirs []int, budget int64) {
 		first, private := f.placements[f.dirs[0]][0], 0
 		if budget -= f.Bytes * int64(len(f.dirs)-1); budget >= 0 {
 			private = len(f.dirs)
-		} else if first.origin != borrowed || f.Rank == 0 { // the first rank of a new node may write what rank 0 does
+		} else if first.origin == own || first.origin == inherited || f.Rank == 0 { // the first rank of a new node may write what rank 0 does
 			private = 1
 		}
 		source := f.File
@@ -70,8 +66,9 @@ func (p *Plan) chooseSources(dirs []int, budget int64) {
 				p.Downloads = append(p.Downloads, source)
 			}
 			for _, placed := range f.placements[dir] {
-				if placed.source = source.Path; i >= private && len(f.dirs)-private > 1 {
-					placed.origin = alias
+				placed.source, placed.shared = source.Path, i >= private && len(f.dirs)-private > 1
+				if placed.origin == borrowed && len(f.dirs) > 1 {
+					placed.origin = replica
 				}
 			}
 		}

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/checkpoint"
@@ -62,7 +64,9 @@ func TestRestore_LargeFilesAreNeverMixed(t *testing.T) {
 					want[rank] = g.read(rank, "state")
 				}
 				if !rename && writers&^firstRanks != 0 {
-					g.expectRefusal(errSharedOverwritten)
+					if g.settle(); !errors.Is(g.checkShared(), errSharedChanged) {
+						t.Error("the save was accepted")
+					}
 					return
 				}
 				g.commit()
@@ -77,18 +81,62 @@ func TestRestore_LargeFilesAreNeverMixed(t *testing.T) {
 	}
 }
 
-func (g *testGang) expectRefusal(want error) {
-	g.Helper()
-	g.settle()
-	for _, d := range g.dirs {
-		s, err := d.Snapshot(g.step)
-		if errors.Is(err, want) {
-			return
-		}
-		must(g, err)
-		s.Close()
+func (g *testGang) checkShared() (err error) {
+	for _, n := range g.nodes {
+		err = errors.Join(err, n.CheckShared())
 	}
-	g.Error("the save was accepted")
+	return err
+}
+
+// Every rank runs each word: a write, a deletion (-) or a rename (@). A comma is a scan.
+func TestCheckShared_FollowsTheFile(t *testing.T) {
+	for script, want := range map[string]error{
+		"state@next , next":               errSharedChanged,
+		"state state@next":                errSharedChanged,
+		"state@s.tmp , s.tmp s.tmp@state": errSharedChanged,
+		"state@prev state":                nil,
+		"-state state":                    nil, // may reuse the inode number
+	} {
+		g := newGang(t, gang.CheckpointOptions{}, 1, 3)
+		g.largeFiles = true
+		g.save(0, "state")
+		must(t, g.start(1, 3))
+		g.play("")
+		for word := range strings.FieldsSeq(script + " ,") {
+			for rank := range 3 {
+				switch from, to, rename := strings.Cut(word, "@"); {
+				case rename:
+					must(t, os.Rename(g.path(rank, from), g.path(rank, to)))
+				case word == ",":
+					g.settle()
+				case word[0] == '-':
+					g.remove(rank, word[1:])
+				default:
+					g.write(rank, word)
+				}
+			}
+		}
+		if err := g.checkShared(); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", script, err, want)
+		}
+	}
+}
+
+func TestTrack_NewAttributesDoNotMakeACopyAShard(t *testing.T) {
+	g := newGang(t, gang.CheckpointOptions{}, 2, 2)
+	g.save(0, "state")
+	must(t, g.start(2, 2))
+	for rank := range 4 {
+		must(t, errors.Join(os.Chmod(g.path(rank, "state"), 0o600), os.Chtimes(g.path(rank, "state"), time.Time{}, time.Now())))
+	}
+	g.save(0, "state")
+	want := g.read(0, "state")
+	must(t, g.start(2, 2))
+	for rank := range 4 {
+		if got := g.read(rank, "state"); got != want {
+			t.Errorf("rank %d has %q, want %q", rank, got, want)
+		}
+	}
 }
 
 func TestPlan_LargeShardsAreNotCopiedForEveryRank(t *testing.T) {

@@ -34,7 +34,8 @@ type Dir struct {
 	removed checkpoint.Removals
 	// clock is the Seen of the latest scan. It never falls behind that of restored files.
 	clock int64
-	// overwritten names an alias that has changed. It may hold another rank's state, so the attempt saves no more.
+	// shared has the restored files that other directories link to. overwritten names one that has changed.
+	shared      map[process.FileID]sharedFile
 	overwritten string
 
 	// burst numbers the periods of writing, which pauses of a settle time separate. Restored files are of burst 0.
@@ -99,8 +100,8 @@ const (
 	inherited
 	// borrowed is a restored entry that another directory saves, unless it changes here.
 	borrowed
-	// alias is a borrowed file that is hard-linked into several directories of this node, and must not change.
-	alias
+	// replica is a borrowed file that several directories of this node have. Only new content counts as a change.
+	replica
 )
 
 func (e *entry) savedHere() bool { return e.origin == own || e.origin == inherited }
@@ -138,6 +139,7 @@ func (d *Dir) Scan(now time.Time) (Changes, error) {
 			note(name)
 		}
 	}
+	d.checkShared(files, found == Changes{})
 	d.settled, d.scannedAt = now.Sub(d.changedAt) >= d.settings.Settle, now.UnixMilli()
 	return found, nil
 }
@@ -161,14 +163,11 @@ func (d *Dir) update(name string, v version) bool {
 		d.entries[name] = &entry{version: v, born: d.burst, burst: d.burst, seen: d.clock, wrote: v.changed}
 		delete(d.removed, name)
 		return true
-	case e.same(v) || e.origin == alias && e.sameContent(v):
+	case e.same(v) || e.origin == replica && d.keepsContent(name, v):
 		e.version = v
 	case v.mode.IsDir(): // the entries within it tell what has changed
 		e.version, e.seen = v, d.clock
 	default:
-		if e.origin == alias && e.file == v.file && v.links > 1 {
-			d.overwritten = name
-		}
 		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed}
 		return true
 	}

@@ -161,6 +161,7 @@ func (g *testGang) upload(s *Snapshot) (checkpoint.Tree, error) {
 func (g *testGang) commit() {
 	g.Helper()
 	g.settle()
+	must(g, g.checkShared())
 	m := checkpoint.Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: g.attempt, Step: g.step}}
 	for rank := range g.world {
 		var tree checkpoint.Tree

@@ -121,7 +121,8 @@ func (n *Node) record(now int64, finished func(*Dir, string) bool) {
 		}
 		burst.Asked, n.wroteAt = n.requests > 0, now
 		slices.SortFunc(changes[:count], func(a, b change) int {
-			return cmp.Or(naturalOrder(a.parsed.step, b.parsed.step), cmp.Compare(a.End, b.End), naturalOrder(a.name, b.name))
+			return cmp.Or(naturalOrder(a.parsed.step, b.parsed.step), cmp.Compare(a.End, b.End),
+				cmp.Compare(a.entry.changed, b.entry.changed), naturalOrder(a.name, b.name))
 		})
 		for _, c := range changes[:count] {
 			s := c.dir.seriesOf(c.name)

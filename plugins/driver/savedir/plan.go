@@ -62,6 +62,8 @@ type placement struct {
 	// source is the download that a regular file is, or links to.
 	source string
 	origin origin
+	// shared is true if other directories link to the same source.
+	shared bool
 }
 
 // Plan chooses the files of each directory. trees has one tree for each rank that saved

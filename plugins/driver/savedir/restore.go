@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 const (
@@ -136,7 +137,7 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 	d := &Dir{
 		Rank: rank, files: parent, ranks: m.ranksPerDir(), series: make(map[string]*series),
 		settings: m.Settings, history: p.histories[rank], settled: true,
-		entries: make(map[string]*entry, len(files)), removed: checkpoint.Removals{},
+		entries: make(map[string]*entry, len(files)), removed: checkpoint.Removals{}, shared: make(map[process.FileID]sharedFile),
 	}
 	if m.Settings.SharedDir != "" && m.First == 0 { // it reports the markers of all members
 		d.ranks = m.World
@@ -159,11 +160,14 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 			if d.clock = max(d.clock, e.seen); pooled && placed.Attempt != 0 {
 				e.content = placed.Content
 			}
+			if placed.shared {
+				err = errors.Join(err, d.trackShared(placed.Path))
+			}
 		}
 	}
 	d.clock = max(d.clock, 1)
 	d.restoreHistories(d.history.series)
-	return d, nil
+	return d, err
 }
 
 // Copy copies the checkpoint directory in from to root, and returns the plan with which

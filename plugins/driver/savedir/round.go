@@ -27,6 +27,8 @@ type round struct {
 	open  bool
 	// writes counts those of each path, without its labelled step. All before the round was open count as one.
 	writes map[string]pathWrites
+	// keys finds the writes of a file whose folder has been renamed.
+	keys map[version]string
 	// overrun says why the last round did not end with a whole save, or is "".
 	overrun string
 }
@@ -46,7 +48,7 @@ func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 	if step != "" {
 		step += pattern(path.Dir(c.name)) // tells tmp-step-1 from step-1
 	} else if old := s.current[rank]; old != c.name && path.Base(old) == path.Base(c.name) && r.versions[rank] == c.entry.version {
-		s.current[rank], s.Name, s.deleted, r.writes = c.name, c.name, "", nil // its folder was renamed
+		s.current[rank], s.Name, s.deleted = c.name, c.name, "" // its folder was renamed
 		return
 	}
 	r.versions[rank] = c.entry.version
@@ -67,11 +69,19 @@ func (r *round) addFile(c change) {
 		return
 	}
 	if r.writes == nil {
-		r.writes = make(map[string]pathWrites)
+		r.writes, r.keys = make(map[string]pathWrites), make(map[version]string)
 	}
 	key, count := stepNumber.ReplaceAllStringFunc(c.name, pattern), 1
+	oldKey := r.keys[c.entry.version]
+	if old, known := r.writes[oldKey]; known && path.Base(old.name) == path.Base(c.name) && c.dir.entries[path.Clean(old.name)] == nil {
+		count = old.count
+		delete(r.writes, oldKey)
+	}
 	if r.open {
 		count += r.writes[key].count
+	}
+	if len(r.keys) <= checkpoint.MaxEntries {
+		r.keys[c.entry.version] = key
 	}
 	r.writes[key] = pathWrites{c.name, count, c.modified()}
 }
@@ -91,7 +101,7 @@ func (r *round) endBurst(d *Dir) {
 		step, ofFirst := parseName(w.name).step, r.namesFirstRank(w.name, declared)
 		switch {
 		case deleted(key, w):
-			if ofFirst && r.saves == r.ended+1 && w.modified > markers.previousEnd() {
+			if (ofFirst || r.isFirstRanksShard(key)) && r.saves == r.ended+1 && w.modified > markers.previousEnd() {
 				why = max(why, shorten(w.name)+" was deleted before every rank had written its marker")
 			}
 		case w.count > r.saves-r.ended || pattern(step) == pattern(declared) && naturalOrder(step, declared) > 0:
@@ -106,11 +116,26 @@ func (r *round) endBurst(d *Dir) {
 			why = shorten(name) + " and " + shorten(markers.Name) + " are markers of different steps"
 		}
 	}
-	r.ended, r.writes, r.open, r.overrun = r.saves, ahead, false, why
+	r.ended, r.writes, r.keys, r.open, r.overrun = r.saves, ahead, make(map[version]string), false, why
 }
 
 // namesFirstRank reports whether a path, apart from its step, has the number of the first rank and of no other.
 func (r *round) namesFirstRank(name, step string) bool {
 	numbers := number.FindAllString(strings.Replace(stepNumber.ReplaceAllString(name, "/"), step, "", 1), -1)
 	return slices.Contains(numbers, r.first) && !slices.ContainsFunc(numbers, func(n string) bool { return n != r.first && r.markers[n] > 0 })
+}
+
+// isFirstRanksShard reports whether the round has a path that differs only in another rank's number for the first's.
+func (r *round) isFirstRanksShard(key string) bool {
+	for _, at := range number.FindAllStringIndex(key, -1) {
+		if key[at[0]:at[1]] != r.first || at[0] < strings.LastIndex(key, "/") {
+			continue
+		}
+		for rank := range r.markers {
+			if _, written := r.writes[key[:at[0]]+rank+key[at[1]:]]; written && rank != r.first {
+				return true
+			}
+		}
+	}
+	return false
 }

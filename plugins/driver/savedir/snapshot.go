@@ -80,9 +80,6 @@ func (d *Dir) Seal(step int) checkpoint.Tree {
 
 // Snapshot seals the directory and opens its new files. The caller closes it.
 func (d *Dir) Snapshot(step int) (*Snapshot, error) {
-	if d.overwritten != "" {
-		return nil, fmt.Errorf("%s %w", d.overwritten, errSharedOverwritten)
-	}
 	if err := checkNotFull(d.Parent); err != nil {
 		return nil, err
 	}

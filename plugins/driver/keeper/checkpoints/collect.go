@@ -83,7 +83,7 @@ func (c *collection) look() (busy string, err error) {
 	if err != nil {
 		return "", err
 	}
-	return c.node.Busy(now, isOpen), nil
+	return c.node.Busy(now, isOpen), c.node.CheckShared()
 }
 
 // pause reports the status if it has changed, and waits until the next scan is due.
