@@ -6,7 +6,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/checkpoint"
@@ -122,12 +121,12 @@ func TestCheckShared_FollowsTheFile(t *testing.T) {
 	}
 }
 
-func TestTrack_NewAttributesDoNotMakeACopyAShard(t *testing.T) {
+func TestTrack_NewPermissionsDoNotMakeACopyAShard(t *testing.T) {
 	g := newGang(t, gang.CheckpointOptions{}, 2, 2)
 	g.save(0, "state")
 	must(t, g.start(2, 2))
 	for rank := range 4 {
-		must(t, errors.Join(os.Chmod(g.path(rank, "state"), 0o600), os.Chtimes(g.path(rank, "state"), time.Time{}, time.Now())))
+		must(t, os.Chmod(g.path(rank, "state"), 0o600))
 	}
 	g.save(0, "state")
 	want := g.read(0, "state")
@@ -148,5 +147,19 @@ func TestPlan_LargeShardsAreNotCopiedForEveryRank(t *testing.T) {
 	must(t, err)
 	if len(plan.Downloads) != 64+8+1 { // copies of the node's own shards, and of rank 0's
 		t.Errorf("got %d files", len(plan.Downloads))
+	}
+}
+
+func TestTrack_ARewrittenCopyOfAMarkerCounts(t *testing.T) {
+	g := newGang(t, gang.CheckpointOptions{Marker: "done"}, 1, 2)
+	for rank := range 2 {
+		g.begin(0)
+		g.play("; state")
+		must(t, os.WriteFile(g.path(rank, "done"), nil, 0o644))
+		if g.settle(); !g.dirs[rank].Written() {
+			t.Errorf("the marker of rank %d was ignored", rank)
+		}
+		g.commit()
+		must(t, g.start(1, 2))
 	}
 }

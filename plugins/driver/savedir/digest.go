@@ -30,15 +30,15 @@ func compareContents(changes []change) {
 		}
 		digest := ""
 		if files, bytes = files+1, bytes+c.entry.bytes; files <= maxDigestFiles && bytes <= maxDigestBytes {
-			digest = c.dir.digest(c.name, c.entry.version)
+			digest = c.dir.digest(c.name)
 		}
 		changes[i].identical = c.dir.replaceDigest(c.name, digest)
 	}
 }
 
-// digest returns the SHA-256 of a file, or "" if it cannot be read in the given version.
-func (d *Dir) digest(name string, v version) string {
-	file := snapshotFile{version: v, name: name}
+// digest returns the SHA-256 of a file, or "" if it cannot be read as the last scan found it.
+func (d *Dir) digest(name string) string {
+	file := snapshotFile{version: d.entries[name].version, name: name}
 	if d.Parent == nil || file.openIn(d.Parent, false) != nil {
 		return ""
 	}
@@ -60,10 +60,4 @@ func (d *Dir) replaceDigest(name, digest string) (same bool) {
 	}
 	same, d.digests[name] = digest != "" && digest == d.digests[name], digest
 	return same
-}
-
-// keepsContent reports whether a restored file's new version differs only in its attributes.
-func (d *Dir) keepsContent(name string, v version) bool {
-	e := d.entries[name]
-	return e.sameContent(v) || e.file == v.file && e.bytes == v.bytes && v.bytes <= privateCopyBytes && d.digest(name, v) == d.digests[name]
 }

@@ -100,7 +100,7 @@ const (
 	inherited
 	// borrowed is a restored entry that another directory saves, unless it changes here.
 	borrowed
-	// replica is a borrowed file that several directories of this node have. Only new content counts as a change.
+	// replica is a borrowed file that several directories of this node have. New permissions or links are no change.
 	replica
 )
 
@@ -163,7 +163,7 @@ func (d *Dir) update(name string, v version) bool {
 		d.entries[name] = &entry{version: v, born: d.burst, burst: d.burst, seen: d.clock, wrote: v.changed}
 		delete(d.removed, name)
 		return true
-	case e.same(v) || e.origin == replica && d.keepsContent(name, v):
+	case e.same(v) || e.origin == replica && e.sameContent(v):
 		e.version = v
 	case v.mode.IsDir(): // the entries within it tell what has changed
 		e.version, e.seen = v, d.clock

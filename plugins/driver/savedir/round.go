@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang/saves"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 // round follows the ranks of a directory that write a marker each. A round ends when all have
@@ -28,7 +29,9 @@ type round struct {
 	// writes counts those of each path, without its labelled step. All before the round was open count as one.
 	writes map[string]pathWrites
 	// keys finds the writes of a file whose folder has been renamed.
-	keys map[version]string
+	keys map[process.FileID]string
+	// moved is the new name of a folder that this burst has renamed after its round had ended.
+	moved string
 	// overrun says why the last round did not end with a whole save, or is "".
 	overrun string
 }
@@ -37,6 +40,7 @@ type pathWrites struct {
 	name     string
 	count    int
 	modified int64
+	version  version
 }
 
 // addMarker counts a rank's marker, and adds it to the series unless the rank is behind.
@@ -49,6 +53,11 @@ func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 		step += pattern(path.Dir(c.name)) // tells tmp-step-1 from step-1
 	} else if old := s.current[rank]; old != c.name && path.Base(old) == path.Base(c.name) && r.versions[rank] == c.entry.version {
 		s.current[rank], s.Name, s.deleted = c.name, c.name, "" // its folder was renamed
+		if r.saves == r.ended {
+			for r.moved = c.name; path.Base(old) == path.Base(r.moved); {
+				old, r.moved = path.Dir(old), path.Dir(r.moved)
+			}
+		}
 		return
 	}
 	r.versions[rank] = c.entry.version
@@ -69,26 +78,33 @@ func (r *round) addFile(c change) {
 		return
 	}
 	if r.writes == nil {
-		r.writes, r.keys = make(map[string]pathWrites), make(map[version]string)
+		r.writes, r.keys = make(map[string]pathWrites), make(map[process.FileID]string)
 	}
 	key, count := stepNumber.ReplaceAllStringFunc(c.name, pattern), 1
-	oldKey := r.keys[c.entry.version]
+	v := c.entry.version
+	oldKey := r.keys[v.file]
 	if old, known := r.writes[oldKey]; known && path.Base(old.name) == path.Base(c.name) && c.dir.entries[path.Clean(old.name)] == nil {
-		count = old.count
+		if count = old.count; r.open && !v.mode.IsDir() && !v.sameContent(old.version) {
+			count++
+		}
 		delete(r.writes, oldKey)
 	}
 	if r.open {
 		count += r.writes[key].count
 	}
 	if len(r.keys) <= checkpoint.MaxEntries {
-		r.keys[c.entry.version] = key
+		r.keys[v.file] = key
 	}
-	r.writes[key] = pathWrites{c.name, count, c.modified()}
+	r.writes[key] = pathWrites{c.name, count, c.modified(), v}
 }
 
 // endBurst ends the round if all ranks are level. The order of writes within a burst is unknown.
 func (r *round) endBurst(d *Dir) {
 	deleted := func(_ string, w pathWrites) bool { return d.entries[path.Clean(w.name)] == nil }
+	if r.moved != "" {
+		maps.DeleteFunc(r.writes, func(_ string, w pathWrites) bool { return strings.HasPrefix(w.name, r.moved+"/") })
+		r.moved = ""
+	}
 	if !r.open {
 		maps.DeleteFunc(r.writes, deleted)
 	}
@@ -101,13 +117,13 @@ func (r *round) endBurst(d *Dir) {
 		step, ofFirst := parseName(w.name).step, r.namesFirstRank(w.name, declared)
 		switch {
 		case deleted(key, w):
-			if (ofFirst || r.isFirstRanksShard(key)) && r.saves == r.ended+1 && w.modified > markers.previousEnd() {
+			if (ofFirst || r.isFirstRanksShard(d, key)) && r.saves == r.ended+1 && w.modified > markers.previousEnd() {
 				why = max(why, shorten(w.name)+" was deleted before every rank had written its marker")
 			}
 		case w.count > r.saves-r.ended || pattern(step) == pattern(declared) && naturalOrder(step, declared) > 0:
 			why = max(why, shorten(w.name)+" was written again before every rank had written its marker")
 			if ofFirst { // any other may be a slow rank's, which would then seem ahead in every round
-				ahead[key] = pathWrites{w.name, 1, w.modified}
+				ahead[key] = pathWrites{w.name, 1, w.modified, w.version}
 			}
 		}
 	}
@@ -116,7 +132,7 @@ func (r *round) endBurst(d *Dir) {
 			why = shorten(name) + " and " + shorten(markers.Name) + " are markers of different steps"
 		}
 	}
-	r.ended, r.writes, r.keys, r.open, r.overrun = r.saves, ahead, make(map[version]string), false, why
+	r.ended, r.writes, r.keys, r.open, r.overrun = r.saves, ahead, make(map[process.FileID]string), false, why
 }
 
 // namesFirstRank reports whether a path, apart from its step, has the number of the first rank and of no other.
@@ -125,14 +141,14 @@ func (r *round) namesFirstRank(name, step string) bool {
 	return slices.Contains(numbers, r.first) && !slices.ContainsFunc(numbers, func(n string) bool { return n != r.first && r.markers[n] > 0 })
 }
 
-// isFirstRanksShard reports whether the round has a path that differs only in another rank's number for the first's.
-func (r *round) isFirstRanksShard(key string) bool {
+// isFirstRanksShard reports whether the round has kept a path that differs only in another rank's number for the first's.
+func (r *round) isFirstRanksShard(d *Dir, key string) bool {
 	for _, at := range number.FindAllStringIndex(key, -1) {
-		if key[at[0]:at[1]] != r.first || at[0] < strings.LastIndex(key, "/") {
+		if key[at[0]:at[1]] != r.first {
 			continue
 		}
 		for rank := range r.markers {
-			if _, written := r.writes[key[:at[0]]+rank+key[at[1]:]]; written && rank != r.first {
+			if w, written := r.writes[key[:at[0]]+rank+key[at[1]:]]; written && rank != r.first && d.entries[path.Clean(w.name)] != nil {
 				return true
 			}
 		}
