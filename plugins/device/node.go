@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -87,11 +88,6 @@ func (n *node) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if err := library.Close(); err != nil {
-			n.log.Warn("failed to close NVML", "error", err)
-		}
-	}()
 	monitor, err := gpu.NewMonitor(gpu.MonitorConfig{
 		Library: library,
 		Log:     n.log,
@@ -103,8 +99,9 @@ func (n *node) follow(ctx context.Context) error {
 		},
 	})
 	if err != nil {
-		return err
+		return errors.Join(err, library.Close())
 	}
+	// NVML stays loaded until the process exits, because probes and measurements may outlive ctx.
 	monitor.Run(ctx)
 	return nil
 }

@@ -169,3 +169,19 @@ func TestInspector_Origins(t *testing.T) {
 		}
 	}
 }
+
+func TestNode_KeepsNVMLLoadedForAbandonedCalls(t *testing.T) {
+	nvmltest.Run(t, func(*nvmltest.Driver) {
+		ctx, cancel := context.WithCancel(t.Context())
+		n, stopped := &node{log: hclog.NewNullLogger(), reporter: &reports{}, changed: make(chan struct{})}, make(chan struct{})
+		_, changed := n.latest()
+		go func() { n.run(ctx); close(stopped) }()
+		<-changed
+		cancel()
+		<-stopped
+		v, _ := n.latest()
+		if p := v.library.Probe(nvmltest.UUID(0)); p.Err != nil {
+			t.Error(p.Err)
+		}
+	})
+}

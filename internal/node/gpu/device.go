@@ -70,6 +70,7 @@ func (l *Library) GPUs() ([]GPU, error) {
 		r, ok := readings[index]
 		switch {
 		case !ok:
+			l.abandoned.Store(true)
 			errs = append(errs, fmt.Errorf("reading GPU %d: %w", index, errSilent))
 		case r.err != nil:
 			errs = append(errs, r.err)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 	"github.com/hashicorp/go-hclog"
@@ -84,6 +85,8 @@ type Library struct {
 	real bool
 
 	handles handles
+	// abandoned is set once GPUs has stopped waiting for a call.
+	abandoned atomic.Bool
 }
 
 // Open opens the NVML that the configuration names. It fails where the
@@ -122,8 +125,11 @@ func openError(ret nvml.Return) error {
 	}
 }
 
-// Close ends the use of NVML.
+// Close ends the use of NVML. It stays loaded if a call from GPUs may still be running in it.
 func (l *Library) Close() error {
+	if l.abandoned.Load() {
+		return nil
+	}
 	if ret := l.api.Shutdown(); ret != nvml.SUCCESS {
 		return fmt.Errorf("closing NVML: %w", ret)
 	}
