@@ -79,8 +79,10 @@ CONNECT_SECONDS = 5
 SEND_SECONDS = 10  # a keeper that reads nothing for so long is taken for dead
 LEAVE_SECONDS = 5  # how long a run may take to end once the keeper is gone
 NUDGE_SECONDS = 0.05  # between two attempts to end a cancelled run
+CLEANUP_NUDGES = 2  # the attempts that a run may skip because it is handling an exception
 GROUP_TIMEOUT = datetime.timedelta(minutes=30)  # of a rendezvous or a collective; longer than gangd's default step_timeout
 RENDEZVOUS_POLL_SECONDS = 0.005
+STORE_CONNECT_SECONDS = 0.25  # for the first attempt to connect to rank 0's store
 NCCL_STARTUP_SECONDS = 15  # for NCCL to connect, which cannot be interrupted; the keeper waits so long for an early cancel
 ABORT_SECONDS = 0.25  # for the main thread of a cancelled run to abort NCCL itself
 UNSAFE_ABORT_SECONDS = 1.5  # the same while it is inside NCCL; less than the 2 s after which the keeper may close the lane
@@ -117,7 +119,8 @@ class Cancelled(BaseException):
 
     A thread that is blocked in native code cannot raise it, and queued CUDA kernels still finish. If a rank does not stop in
     time, which is 0.7 s after a cancellation, its lane closes and the next gang loads the weights again. gangrun therefore polls
-    while it waits for a GPU or a rendezvous.
+    while it waits for a GPU or a rendezvous. If the thread is handling another exception, `Cancelled` comes about 0.1 s later,
+    so that `finally` blocks can finish.
     """
 
 
@@ -260,6 +263,7 @@ class Run:
         self.output_dir, self.checkpoint_dir = order["output_dir"], order["checkpoint_dir"]
         self.env = order.get("env") or {}
         self.cancelled = False
+        self._skipped_nudges = 0
         self._server = server
         self._resume = order.get("resume")
         self._resumed = None
@@ -664,9 +668,10 @@ class _ProcessGroup:
         they offer. It polls, because torch's own rendezvous cannot be cancelled."""
         host, port = os.environ["MASTER_ADDR"], int(os.environ["MASTER_PORT"])
         is_server = self.run.rank == 0 and os.environ.get("TORCHELASTIC_USE_AGENT_STORE") != "True"  # else torchrun is
-        if not is_server:
-            self.poll(lambda: _is_listening(host, port), f"rank 0 did not listen on {host}:{port}")
-        store = self.dist.TCPStore(host, port, is_master=is_server, timeout=self.timeout, wait_for_workers=False)
+        if is_server:
+            store = self.dist.TCPStore(host, port, is_master=True, timeout=self.timeout, wait_for_workers=False)
+        else:
+            store = self.connect(host, port)
         store = self.dist.PrefixStore(f"{self.run.gang}/{self.run.attempt}", store)
         store.add(f"kept/{offer}", 1)
         store.add("joined", 1)
@@ -681,6 +686,23 @@ class _ProcessGroup:
         if store.compare_set("decision", "", "connect") != b"connect":
             raise Error("peer_lost", "a rank was stopped before all had joined", retryable=True)
         return store
+
+    def connect(self, host: str, port: int) -> Any:
+        """Returns a client of rank 0's store. If rank 0 has just left, torch retries until its timeout and cannot be
+        interrupted, so the timeout starts short, and doubles for a slow network."""
+        limit = datetime.timedelta(seconds=STORE_CONNECT_SECONDS)
+        while True:
+            self.poll(lambda: _is_listening(host, port), f"rank 0 did not listen on {host}:{port}")
+            try:
+                store = self.dist.TCPStore(host, port, is_master=False, timeout=limit, wait_for_workers=False)
+            except RuntimeError:
+                self.run._go_on()
+                limit *= 2
+                if limit > self.timeout:
+                    raise
+            else:
+                store.set_timeout(self.timeout)
+                return store
 
     def poll(self, done: Callable[[], bool], failure: str) -> None:
         deadline = time.monotonic() + self.timeout.total_seconds()
@@ -1678,7 +1700,11 @@ class _Server:
         below = False
         while frame is not None:
             if frame.f_code is _user_code.__code__:
-                if below:
+                # A peer that was cancelled first causes an error here. If its cleanup were interrupted, hooks would stay
+                # in the model, and the lane would close.
+                if below and sys.exc_info()[1] is not None and run._skipped_nudges < CLEANUP_NUDGES:
+                    run._skipped_nudges += 1
+                elif below:
                     raise Cancelled
                 return
             if frame.f_code.co_filename == _user_code.__code__.co_filename:

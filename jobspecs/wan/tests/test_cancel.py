@@ -1,0 +1,78 @@
+"""A cancel reaches the ranks at different times, so it can coincide with the loss of a peer."""
+
+import contextlib
+import datetime
+import os
+import signal
+import socket
+import unittest
+from unittest import mock
+
+import torch.distributed as dist
+
+import gangrun
+
+
+class CancelTest(unittest.TestCase):
+    def setUp(self):
+        server = gangrun._Server(mock.Mock(), None, None, "", "all")
+        order = {"gang": "test", "attempt": 1, "rank": 1, "world": 2, "output_dir": "", "checkpoint_dir": ""}
+        self.current = server.current = gangrun.Run(server, order)
+        self.addCleanup(signal.signal, signal.SIGURG, signal.signal(signal.SIGURG, server._interrupt))
+
+    def interrupt(self):
+        self.current.cancelled = True
+        signal.raise_signal(signal.SIGURG)
+
+    def rendezvous(self, port, timeout):
+        with mock.patch.dict(os.environ, MASTER_ADDR="127.0.0.1", MASTER_PORT=str(port)):
+            return gangrun._ProcessGroup(self.current, "gloo", timeout).rendezvous()
+
+    def test_cleanup_after_an_error_completes(self):
+        hooks = ["installed"]
+
+        def render(*_):
+            try:
+                raise ConnectionError("the peer was cancelled first")
+            finally:
+                self.interrupt()
+                hooks.clear()
+
+        with contextlib.suppress(ConnectionError, gangrun.Cancelled):
+            gangrun._user_code(render, None, self.current)
+        self.assertEqual(hooks, [])
+
+    def test_program_that_keeps_handling_errors_is_interrupted(self):
+        def render(*_):
+            for _ in range(5):
+                try:
+                    raise ConnectionError
+                except ConnectionError:
+                    self.interrupt()
+
+        with self.assertRaises(gangrun.Cancelled):
+            gangrun._user_code(render, None, self.current)
+
+    def test_rank_zero_leaves_while_a_rank_connects(self):
+        def was_listening(*_):
+            self.current.cancelled = True
+            return True
+
+        closed = self.enterContext(socket.socket())
+        closed.bind(("127.0.0.1", 0))
+        with mock.patch("gangrun._is_listening", was_listening), self.assertRaises(gangrun.Cancelled):
+            self.rendezvous(closed.getsockname()[1], datetime.timedelta(seconds=20))
+
+    def test_slow_connection_gets_more_time(self):
+        real = dist.TCPStore
+
+        def slow(*args, timeout, **options):
+            if timeout < datetime.timedelta(seconds=10):
+                raise dist.DistNetworkError("timed out")
+            return real(*args, timeout=timeout, **options)
+
+        rank_zero = real("127.0.0.1", 0, is_master=True, wait_for_workers=False)
+        rank_zero.add("test/1/joined", 1)
+        with mock.patch.object(dist, "TCPStore", slow):
+            store = self.rendezvous(rank_zero.port, datetime.timedelta(minutes=1))
+        self.assertEqual(store.underlying_store.timeout, datetime.timedelta(minutes=1))
