@@ -41,6 +41,7 @@ from __future__ import annotations
 import argparse
 import array
 import collections
+import concurrent.futures
 import contextlib
 import copy
 import ctypes
@@ -689,12 +690,21 @@ class _ProcessGroup:
 
     def connect(self, host: str, port: int) -> Any:
         """Returns a client of rank 0's store. If rank 0 has just left, torch retries until its timeout and cannot be
-        interrupted, so the timeout starts short, and doubles for a slow network."""
+        interrupted. So it connects in a thread, with a timeout that starts short and doubles for a slow network."""
+        def attempt(result: concurrent.futures.Future[Any], timeout: datetime.timedelta) -> None:
+            try:
+                result.set_result(self.dist.TCPStore(host, port, is_master=False, timeout=timeout, wait_for_workers=False))
+            except Exception as e:
+                result.set_exception(e)
+
         limit = datetime.timedelta(seconds=STORE_CONNECT_SECONDS)
         while True:
             self.poll(lambda: _is_listening(host, port), f"rank 0 did not listen on {host}:{port}")
+            result: concurrent.futures.Future[Any] = concurrent.futures.Future()
+            threading.Thread(target=attempt, args=(result, limit), daemon=True).start()
+            self.poll(result.done, f"rank 0 did not answer on {host}:{port}")
             try:
-                store = self.dist.TCPStore(host, port, is_master=False, timeout=limit, wait_for_workers=False)
+                store = result.result()
             except RuntimeError:
                 self.run._go_on()
                 limit *= 2

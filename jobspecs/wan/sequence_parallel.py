@@ -87,7 +87,8 @@ class SequenceParallel:
         try:
             yield
         finally:
-            vars(self).update(saved)
+            if self.known_projections is known_projections:  # a cancel can delay this until after reset
+                vars(self).update(saved)
 
     def share(self, total: int, rank: int) -> int:
         """Returns the size of a rank's share, as tensor_split divides."""

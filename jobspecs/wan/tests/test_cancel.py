@@ -5,12 +5,14 @@ import datetime
 import os
 import signal
 import socket
+import threading
 import unittest
 from unittest import mock
 
 import torch.distributed as dist
 
 import gangrun
+import sequence_parallel
 
 
 class CancelTest(unittest.TestCase):
@@ -58,10 +60,33 @@ class CancelTest(unittest.TestCase):
             self.current.cancelled = True
             return True
 
+        earlier = set(threading.enumerate())
         closed = self.enterContext(socket.socket())
         closed.bind(("127.0.0.1", 0))
         with mock.patch("gangrun._is_listening", was_listening), self.assertRaises(gangrun.Cancelled):
             self.rendezvous(closed.getsockname()[1], datetime.timedelta(seconds=20))
+        for thread in set(threading.enumerate()) - earlier:  # later tests fork
+            thread.join()
+
+    def test_cancel_does_not_wait_for_a_connection(self):
+        released = threading.Event()
+        self.addCleanup(released.set)
+
+        def unanswered(*_, **__):
+            self.current.cancelled = True
+            assert released.wait(60)
+
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        with mock.patch.object(dist, "TCPStore", unanswered), self.assertRaises(gangrun.Cancelled):
+            self.rendezvous(listener.getsockname()[1], datetime.timedelta(minutes=2))
+
+    def test_late_cleanup_of_a_verification_keeps_the_reset(self):
+        parallel = sequence_parallel.SequenceParallel([mock.MagicMock()])
+        idle = dict(vars(parallel))
+        parallel.configure(1, 2, self.current.wait)
+        with parallel.suspended(mock.Mock(), {}):
+            parallel.reset()
+        self.assertEqual(vars(parallel), idle)
 
     def test_slow_connection_gets_more_time(self):
         real = dist.TCPStore

@@ -111,7 +111,9 @@ class RanksTest(unittest.TestCase):
         for rank in ranks:
             rank.send("cancel", **run)
         for rank in ranks:
-            self.assertIn(rank.until("error")["class"], ("cancelled", "peer_lost"))
+            error = rank.until("error")
+            self.assertIn(error["class"], ("cancelled", "peer_lost"))
+            self.assertNotIn("retire", error)
 
     def results(self, ranks, **params):
         self.start(ranks, **params)
