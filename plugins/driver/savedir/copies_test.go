@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/checkpoint"
@@ -161,5 +162,48 @@ func TestTrack_ARewrittenCopyOfAMarkerCounts(t *testing.T) {
 		}
 		g.commit()
 		must(t, g.start(1, 2))
+	}
+}
+
+func TestTrack_ATouchedCopyDoesNotReplaceTheNewSave(t *testing.T) {
+	for _, layout := range []string{"auto", "shared", "merged"} {
+		for ranks := 1; ranks <= 2; ranks++ {
+			g := newGang(t, gang.CheckpointOptions{Marker: "done", Layout: layout}, 2, ranks)
+			g.save(0, "state")
+			must(t, g.start(2, ranks))
+			g.begin(0)
+			g.play("; state ,")
+			for rank := range g.dirs {
+				must(t, os.Chtimes(g.path(rank, "state"), time.Time{}, time.Now().Add(time.Hour)))
+			}
+			g.play(", done")
+			want := g.read(0, "state")
+			g.commit()
+			must(t, g.start(2, ranks))
+			for rank := range g.dirs {
+				if got := g.read(rank, "state"); got != want {
+					t.Errorf("%s, %d ranks per node: rank %d has %q, want %q", layout, ranks, rank, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestCheckShared_ATouchedCopyIsTooLargeToCompare(t *testing.T) {
+	v := version{bytes: privateCopyBytes + 1}
+	d := &Dir{entries: map[string]*entry{"state": {version: v, origin: borrowed}}, digests: map[string]string{"state": "restored"}}
+	v.modified++
+	d.update("state", v)
+	if err := (&Node{Dirs: []*Dir{d}}).CheckShared(); !errors.Is(err, errSharedChanged) {
+		t.Errorf("got %v, want %v", err, errSharedChanged)
+	}
+}
+
+func TestTrack_ATouchedShardStaysWithItsOwner(t *testing.T) {
+	g := newGang(t, gang.CheckpointOptions{}, 2, 2)
+	g.play("s0 1:s2 >")
+	must(t, os.Chtimes(g.path(2, "s0"), time.Time{}, time.Now().Add(time.Hour)))
+	if g.settle(); g.dirs[2].Written() {
+		t.Error("rank 2 would save its old copy of s0")
 	}
 }

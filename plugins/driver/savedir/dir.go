@@ -163,7 +163,7 @@ func (d *Dir) update(name string, v version) bool {
 		d.entries[name] = &entry{version: v, born: d.burst, burst: d.burst, seen: d.clock, wrote: v.changed}
 		delete(d.removed, name)
 		return true
-	case e.same(v) || e.origin == replica && e.sameContent(v):
+	case e.same(v) || e.origin == replica && e.sameContent(v) || d.touched(name, v):
 		e.version = v
 	case v.mode.IsDir(): // the entries within it tell what has changed
 		e.version, e.seen = v, d.clock

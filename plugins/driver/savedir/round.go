@@ -30,8 +30,8 @@ type round struct {
 	writes map[string]pathWrites
 	// keys finds the writes of a file whose folder has been renamed.
 	keys map[process.FileID]string
-	// moved is the new name of a folder that this burst has renamed after its round had ended.
-	moved string
+	// moved is the folder of markers that this burst has renamed, if any.
+	moved *folderMove
 	// overrun says why the last round did not end with a whole save, or is "".
 	overrun string
 }
@@ -41,6 +41,12 @@ type pathWrites struct {
 	count    int
 	modified int64
 	version  version
+}
+
+type folderMove struct {
+	from, to string
+	// ended is the change time of its last marker if their round had ended, and otherwise zero.
+	ended int64
 }
 
 // addMarker counts a rank's marker, and adds it to the series unless the rank is behind.
@@ -53,9 +59,13 @@ func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 		step += pattern(path.Dir(c.name)) // tells tmp-step-1 from step-1
 	} else if old := s.current[rank]; old != c.name && path.Base(old) == path.Base(c.name) && r.versions[rank] == c.entry.version {
 		s.current[rank], s.Name, s.deleted = c.name, c.name, "" // its folder was renamed
-		if r.saves == r.ended {
-			for r.moved = c.name; path.Base(old) == path.Base(r.moved); {
-				old, r.moved = path.Dir(old), path.Dir(r.moved)
+		m := &folderMove{from: old, to: c.name}
+		for path.Base(m.from) == path.Base(m.to) {
+			m.from, m.to = path.Dir(m.from), path.Dir(m.to)
+		}
+		if r.moved = m; r.saves == r.ended {
+			for _, v := range r.versions {
+				m.ended = max(m.ended, v.changed)
 			}
 		}
 		return
@@ -98,12 +108,28 @@ func (r *round) addFile(c change) {
 	r.writes[key] = pathWrites{c.name, count, c.modified(), v}
 }
 
+// followMove forgets the files of an ended round that have only moved. A file that was replaced
+// before the move has a new inode, so its earlier writes are found by name.
+func (r *round) followMove(d *Dir, m folderMove) {
+	for key, w := range r.writes {
+		rest, inside := strings.CutPrefix(w.name, m.to+"/")
+		switch old := path.Join(m.from, rest); {
+		case !inside:
+		case m.ended > 0 && (w.version.mode.IsDir() || w.version.changed <= m.ended):
+			delete(r.writes, key)
+		case r.open && !w.version.mode.IsDir() && d.entries[old] == nil:
+			w.count += r.writes[old].count
+			r.writes[key] = w
+		}
+	}
+}
+
 // endBurst ends the round if all ranks are level. The order of writes within a burst is unknown.
 func (r *round) endBurst(d *Dir) {
 	deleted := func(_ string, w pathWrites) bool { return d.entries[path.Clean(w.name)] == nil }
-	if r.moved != "" {
-		maps.DeleteFunc(r.writes, func(_ string, w pathWrites) bool { return strings.HasPrefix(w.name, r.moved+"/") })
-		r.moved = ""
+	if r.moved != nil {
+		r.followMove(d, *r.moved)
+		r.moved = nil
 	}
 	if !r.open {
 		maps.DeleteFunc(r.writes, deleted)

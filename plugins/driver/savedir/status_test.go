@@ -181,6 +181,8 @@ func TestStatus_DeclaredSaves(t *testing.T) {
 		"a late rename, then a prompt":  {"ok{rank}", "1:ok2 1:ok3 n/s0 n/ok0 n/s1 n/ok1 , n@last ; 1:ok2 1:ok3 n/s0 n/ok0 , n/s1 n/ok1 -last n@last", "whole"},
 		"a subfolder of both ranks":     {"ok{rank}", "1:ok2 1:ok3 new/v0/a new/ok0 , new/v0/b new/ok1 new@last", "whole"},
 		"an overrun with a rename":      {"ok{rank}", "1:ok2 1:ok3 new/a new/ok0 , new/a new/b new/ok1 new@last", "written again"},
+		"a replacement with a rename":   {"ok{rank}", "1:ok2 1:ok3 new/a new/ok0 , new/a.tmp new/a.tmp@new/a new/b new/ok1 new@last", "written again"},
+		"an overrun after a rename":     {"ok{rank}", "1:ok2 1:ok3 n/s0 n/ok0 n/s1 n/ok1 ; 1:ok2 1:ok3 n@last last/s0 last/ok0 , last/s0 , last/s1 last/ok1", "written again"},
 		"a rank's folder is deleted":    {"ok{rank}", "1:ok2 1:ok3 v1/r0/s ok0 , -v1/r0 , v1/r1/s ok1", "before every rank had written"},
 		"an abandoned save":             {"ok{rank}", "c-1/ok0 ; c-2/ok0 c-2/ok1 1:c-2/ok2 1:c-2/ok3", "whole"},
 		"a folder that is reused":       {"ok{rank}", "c-1/ok0 c-1/ok1 1:c-1/ok2 1:c-1/ok3 ; c-1/ok0 c-1/ok1", "from save 1"},
