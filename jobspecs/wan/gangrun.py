@@ -701,7 +701,7 @@ class _ProcessGroup:
         while True:
             self.poll(lambda: _is_listening(host, port), f"rank 0 did not listen on {host}:{port}")
             result: concurrent.futures.Future[Any] = concurrent.futures.Future()
-            threading.Thread(target=attempt, args=(result, limit), daemon=True).start()
+            threading.Thread(target=attempt, args=(result, limit)).start()  # a daemon thread would abort the process at exit
             self.poll(result.done, f"rank 0 did not answer on {host}:{port}")
             try:
                 store = result.result()

@@ -189,21 +189,16 @@ func TestTrack_ATouchedCopyDoesNotReplaceTheNewSave(t *testing.T) {
 	}
 }
 
-func TestCheckShared_ATouchedCopyIsTooLargeToCompare(t *testing.T) {
-	v := version{bytes: privateCopyBytes + 1}
-	d := &Dir{entries: map[string]*entry{"state": {version: v, origin: borrowed}}, digests: map[string]string{"state": "restored"}}
-	v.modified++
-	d.update("state", v)
-	if err := (&Node{Dirs: []*Dir{d}}).CheckShared(); !errors.Is(err, errSharedChanged) {
-		t.Errorf("got %v, want %v", err, errSharedChanged)
+func TestUpload_ARankTakesOverACopyByChangingIt(t *testing.T) {
+	g := newGang(t, gang.CheckpointOptions{Layout: "shared"}, 2, 2)
+	g.play("state > ;")
+	restored := g.read(2, "state")
+	for _, content := range []string{strings.Repeat("x", len(restored)), restored} {
+		must(t, os.WriteFile(g.path(2, "state"), []byte(content), 0o644))
+		g.play("state | ;")
 	}
-}
-
-func TestTrack_ATouchedShardStaysWithItsOwner(t *testing.T) {
-	g := newGang(t, gang.CheckpointOptions{}, 2, 2)
-	g.play("s0 1:s2 >")
-	must(t, os.Chtimes(g.path(2, "s0"), time.Time{}, time.Now().Add(time.Hour)))
-	if g.settle(); g.dirs[2].Written() {
-		t.Error("rank 2 would save its old copy of s0")
+	must(t, g.start(2, 2))
+	if got := g.read(2, "state"); got != restored {
+		t.Errorf("rank 2 has %q, want %q", got, restored)
 	}
 }

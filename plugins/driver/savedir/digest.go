@@ -30,15 +30,15 @@ func compareContents(changes []change) {
 		}
 		digest := ""
 		if files, bytes = files+1, bytes+c.entry.bytes; files <= maxDigestFiles && bytes <= maxDigestBytes {
-			digest = c.dir.digest(c.name, c.entry.version)
+			digest = c.dir.digest(c.name)
 		}
 		changes[i].identical = c.dir.replaceDigest(c.name, digest)
 	}
 }
 
-// digest returns the SHA-256 of a file, or "" if it cannot be read in the given version.
-func (d *Dir) digest(name string, v version) string {
-	file := snapshotFile{version: v, name: name}
+// digest returns the SHA-256 of a file, or "" if it cannot be read as the last scan found it.
+func (d *Dir) digest(name string) string {
+	file := snapshotFile{version: d.entries[name].version, name: name}
 	if d.Parent == nil || file.openIn(d.Parent, false) != nil {
 		return ""
 	}
@@ -60,22 +60,4 @@ func (d *Dir) replaceDigest(name, digest string) (same bool) {
 	}
 	same, d.digests[name] = digest != "" && digest == d.digests[name], digest
 	return same
-}
-
-// touched reports whether a borrowed file has only a new modification time. Saving it here would
-// restore its old content in place of what its owner saves later. If it is too large to compare
-// during a scan, further saves are refused.
-func (d *Dir) touched(name string, v version) bool {
-	e := d.entries[name]
-	if e.savedHere() || d.digests[name] == "" || e.file != v.file || e.bytes != v.bytes || e.modified == v.modified {
-		return false
-	}
-	switch s := d.series[d.kindOf(name)]; {
-	case d.isMarker(name) || s != nil && s.Name == name: // this directory is expected to write it
-		return false
-	case v.bytes > privateCopyBytes:
-		d.overwritten = name
-		return false
-	}
-	return d.digest(name, v) == d.digests[name]
 }

@@ -87,6 +87,8 @@ type entry struct {
 	// content is zero until this version has been uploaded.
 	content checkpoint.Content
 	origin  origin
+	// copyOf is the SHA-256 of a file that was borrowed, for as long as the program may only have touched it.
+	copyOf string
 	// superseded is true if keep = "newest" has left this version out of a checkpoint.
 	superseded bool
 }
@@ -163,12 +165,15 @@ func (d *Dir) update(name string, v version) bool {
 		d.entries[name] = &entry{version: v, born: d.burst, burst: d.burst, seen: d.clock, wrote: v.changed}
 		delete(d.removed, name)
 		return true
-	case e.same(v) || e.origin == replica && e.sameContent(v) || d.touched(name, v):
+	case e.same(v) || e.origin == replica && e.sameContent(v):
 		e.version = v
 	case v.mode.IsDir(): // the entries within it tell what has changed
 		e.version, e.seen = v, d.clock
 	default:
-		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed}
+		if e.file != v.file || e.bytes != v.bytes {
+			e.copyOf = ""
+		}
+		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed, copyOf: e.copyOf}
 		return true
 	}
 	return false

@@ -24,18 +24,14 @@ var hashes = regexp.MustCompile(`[0-9a-f]{8,}`)
 
 // seriesOf returns the series of a path, which ends in a slash for a folder.
 func (d *Dir) seriesOf(name string) *series {
-	kind := d.kindOf(name)
+	kind := pattern(hashes.ReplaceAllString(name, "0"))
+	if d.isMarker(name) {
+		kind = markerKind
+	}
 	if d.series[kind] == nil {
 		d.series[kind] = &series{History: checkpoint.History{Stepwise: kind == markerKind}}
 	}
 	return d.series[kind]
-}
-
-func (d *Dir) kindOf(name string) string {
-	if d.isMarker(name) {
-		return markerKind
-	}
-	return pattern(hashes.ReplaceAllString(name, "0"))
 }
 
 // storedHistories returns what the next attempt needs to continue the numbering.

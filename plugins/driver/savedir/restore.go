@@ -157,6 +157,9 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 		if e := d.entries[placed.Path]; e != nil {
 			e.origin, e.seen = placed.origin, max(placed.Seen, 1)
 			d.replaceDigest(placed.Path, placed.SHA256)
+			if !e.savedHere() && !d.isMarker(placed.Path) {
+				e.copyOf = placed.SHA256
+			}
 			if d.clock = max(d.clock, e.seen); pooled && placed.Attempt != 0 {
 				e.content = placed.Content
 			}

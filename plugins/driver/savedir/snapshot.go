@@ -48,6 +48,7 @@ type snapshotFile struct {
 	version
 	name     string
 	optional bool
+	copyOf   string
 	open     *os.File // nil unless it is held open
 }
 
@@ -115,7 +116,8 @@ func (d *Dir) optional(name string) bool {
 }
 
 func (s *Snapshot) add(f checkpoint.File) (err error) {
-	file := snapshotFile{version: s.dir.entries[f.Path].version, name: f.Path, optional: s.dir.optional(f.Path)}
+	e := s.dir.entries[f.Path]
+	file := snapshotFile{version: e.version, name: f.Path, optional: s.dir.optional(f.Path), copyOf: e.copyOf}
 	switch {
 	case f.Mode.IsDir():
 	case !f.Mode.IsRegular():
@@ -208,6 +210,11 @@ func (s *Snapshot) Upload(ctx context.Context, pool *checkpoint.Pool) (checkpoin
 	if err := group.Wait(); err != nil {
 		return checkpoint.Tree{}, err
 	}
+	for i, f := range s.files {
+		if f.copyOf != "" && f.copyOf == s.tree.Files[i].SHA256 { // it would hide what its owner has saved since
+			s.tree.Files[i].Path = ""
+		}
+	}
 	tree := s.tree
 	tree.Files = slices.DeleteFunc(slices.Clone(tree.Files), func(f checkpoint.File) bool { return f.Path == "" })
 	return tree, s.checkLateFiles()
@@ -245,8 +252,12 @@ func (s *Snapshot) checkLateFiles() error {
 // Close releases the files, and tells the directory which contents need no further upload.
 func (s *Snapshot) Close() {
 	for i, f := range s.files {
-		if e := s.dir.entries[f.name]; e != nil && e.seen == s.tree.Files[i].Seen && e.sameContent(f.version) {
-			e.content = s.tree.Files[i].Content
+		e, saved := s.dir.entries[f.name], s.tree.Files[i]
+		if e != nil && e.seen == saved.Seen && e.sameContent(f.version) {
+			e.content = saved.Content
+		}
+		if e != nil && saved.SHA256 != "" && saved.SHA256 != e.copyOf {
+			e.copyOf = ""
 		}
 		if f.open != nil {
 			f.open.Close()
