@@ -195,7 +195,7 @@ func (r *ranks) exec(ctx context.Context, command process.Command, timeout time.
 	if timeout <= 0 || timeout > execLimit {
 		timeout = execLimit
 	}
-	files, err := openExecFiles(false, nil)
+	files, err := openExecFiles(false)
 	if err != nil {
 		return nil, fmt.Errorf("create a pipe: %w", err)
 	}

@@ -43,7 +43,7 @@ func (k *keeper) serveExec(ctx context.Context, order *linkpb.KeeperOrder, strea
 	s := &execSession{spawns: k.spawns, attempt: attempt, stream: stream}
 	s.ctx, s.disconnect = context.WithCancel(ctx)
 	defer s.disconnect()
-	if err := s.run(start, k.hooks.Latest().Task().User); err != nil {
+	if err := s.run(start); err != nil {
 		s.send(&linkpb.ExecOutput{Error: machine.Clip(fmt.Sprintf("cannot start the command: %v", err), machine.MaxMessageBytes)})
 		s.input(nil)
 	}
@@ -71,8 +71,8 @@ func (s *execSession) send(out *linkpb.ExecOutput) bool {
 }
 
 // run returns an error only if the command did not start.
-func (s *execSession) run(start *linkpb.ExecInput, user *process.Credential) error {
-	files, err := openExecFiles(start.GetTty(), user)
+func (s *execSession) run(start *linkpb.ExecInput) error {
+	files, err := openExecFiles(start.GetTty())
 	if err != nil {
 		return err
 	}

@@ -28,18 +28,13 @@ type execFiles struct {
 	stdin, stdout, stderr *os.File
 }
 
-// openExecFiles gives the command's ends to its user, who could otherwise not open /dev/stdout.
-func openExecFiles(terminal bool, user *process.Credential) (*execFiles, error) {
+func openExecFiles(terminal bool) (*execFiles, error) {
 	f := &execFiles{child: process.Stdio{Terminal: terminal}}
 	open := f.openPipes
 	if terminal {
 		open = f.openTerminal
 	}
-	err := open()
-	if err == nil && user != nil {
-		err = errors.Join(f.child.In.Chown(user.UID, -1), f.child.Out.Chown(user.UID, -1), f.child.Err.Chown(user.UID, -1))
-	}
-	if err != nil {
+	if err := open(); err != nil {
 		f.closeChild()
 		f.close()
 		return nil, err

@@ -134,7 +134,7 @@ func (s *spawns) close(signal syscall.Signal) {
 // exited and its output is closed.
 func (s *spawns) shellRunner(run *linkpb.Run) rsh.Runner {
 	return func(ctx context.Context, command string, stdio rsh.Stdio) (int, error) {
-		files, err := openExecFiles(false, nil)
+		files, err := openExecFiles(false)
 		if err != nil {
 			return 0, err
 		}

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"syscall"
@@ -30,6 +31,16 @@ type Stdio struct {
 	In, Out, Err *os.File
 	// Terminal makes In the controlling terminal.
 	Terminal bool
+}
+
+// giveTo makes the user own the pipes or the terminal, because opening /dev/stdout checks their permissions.
+func (s Stdio) giveTo(user *Credential) (err error) {
+	for _, file := range []*os.File{s.In, s.Out, s.Err} {
+		if file != nil && user != nil {
+			err = errors.Join(err, file.Chown(user.UID, -1))
+		}
+	}
+	return err
 }
 
 // Credential is whose rights a program has.

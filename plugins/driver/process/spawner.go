@@ -201,6 +201,9 @@ func (r Reached) Start(stdout, stderr *os.File) (*Child, error) {
 // StartWith is Start with a choice of standard input.
 func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 	s, c := r.spawner, r.command
+	if err := stdio.giveTo(c.Credential); err != nil {
+		return nil, fmt.Errorf("start %v: %w", c, err)
+	}
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
 		return nil, fmt.Errorf("start %v: %w", c, err)
