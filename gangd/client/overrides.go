@@ -26,6 +26,10 @@ type Jobspec struct {
 	Files []JobspecFile     `json:"files,omitempty" jsonschema:"The rendered template blocks"`
 	Binds []Volume          `json:"binds,omitempty" jsonschema:"Paths that are mounted in the container; relative ones are in the task directory"`
 	User  string            `json:"user,omitempty" jsonschema:"The task's user, which must be the tenant's"`
+
+	Interpolated      bool   `json:"interpolated,omitempty" jsonschema:"Whether run variables in args and env are literal text, unless gangd submit has marked them"`
+	KillSignal        string `json:"kill_signal,omitempty" jsonschema:"The signal that stops the task's main process"`
+	KillTimeoutMillis uint32 `json:"kill_timeout_ms,omitempty" jsonschema:"The time from that signal to SIGKILL"`
 }
 
 // JobspecFile is a file in the task directory.

@@ -135,7 +135,10 @@ func volumeView(v gang.Volume) client.Volume { return client.Volume(v) }
 
 func jobspecView(j gang.Jobspec) client.Jobspec {
 	files := viewAll(j.Files, func(f gang.JobspecFile) client.JobspecFile { return client.JobspecFile(f) })
-	return client.Jobspec{Env: j.Env, Files: files, Binds: viewAll(j.Binds, volumeView), User: string(j.User)}
+	return client.Jobspec{
+		Interpolated: j.Interpolated, KillSignal: j.KillSignal, KillTimeoutMillis: j.KillTimeoutMillis,
+		Env: j.Env, Files: files, Binds: viewAll(j.Binds, volumeView), User: string(j.User),
+	}
 }
 
 func filesView(files map[string]gang.Artifact) map[string]client.Artifact {

@@ -36,6 +36,8 @@ const (
 	CapabilityImages Capability = "images"
 	// CapabilityJobspec means that the keeper applies a Jobspec.
 	CapabilityJobspec Capability = "jobspec"
+	// CapabilityJobspecRuntime means that the keeper applies a Jobspec's Interpolated and KillSignal.
+	CapabilityJobspecRuntime Capability = "jobspec_runtime"
 	// CapabilityPromptYield means that the keeper applies a Yield's time limit, and keeps its lane
 	// after an error that all ranks survive.
 	CapabilityPromptYield Capability = "prompt_yield"
@@ -60,6 +62,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityRunAs,
 		CapabilityImages,
 		CapabilityJobspec,
+		CapabilityJobspecRuntime,
 		CapabilityGPUsNotFree,
 		CapabilityExec,
 		CapabilityPromptYield,
@@ -78,6 +81,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	}
 	if s.Overrides != nil && s.Overrides.Jobspec != nil {
 		required = append(required, CapabilityJobspec)
+		if j := s.Overrides.Jobspec; j.Interpolated || j.KillSignal != "" {
+			required = append(required, CapabilityJobspecRuntime)
+		}
 	}
 	if len(s.Pins) > 0 {
 		required = append(required, CapabilityPins)

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // FieldJobspec is the attribute that carries a Jobspec. The override "env" governs it, and "files" its files.
@@ -18,6 +19,12 @@ const (
 	maxJobspecEntries = 32       // files, and separately binds
 )
 
+// MaxKillTimeout is the default max_kill_timeout of a Nomad client. It limits how long a job can delay a preemption.
+const MaxKillTimeout = 30 * time.Second
+
+// KillSignals are the values of a task's kill_signal.
+var KillSignals = []string{"SIGABRT", "SIGALRM", "SIGHUP", "SIGINT", "SIGKILL", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIGWINCH"}
+
 // Jobspec makes a member look like the task of the Nomad job that the gang was translated from.
 type Jobspec struct {
 	// Env holds the job's names and meta, as Nomad's variables.
@@ -28,6 +35,13 @@ type Jobspec struct {
 	Binds []Volume `json:"binds,omitempty"`
 	// User is the task's. The gang is refused unless that is its tenant's user.
 	User UnixUser `json:"user,omitempty"`
+	// Interpolated means that ${NAME} in args and env is literal text, and that they and the files may refer
+	// to the node's environment. It is set only if that matters, so that other jobs run on released keepers.
+	Interpolated bool `json:"interpolated,omitempty"`
+	// KillSignal stops the task's main process. If it is empty, the process group gets SIGTERM.
+	KillSignal string `json:"kill_signal,omitempty"`
+	// KillTimeoutMillis replaces the template's kill_grace, up to that or MaxKillTimeout.
+	KillTimeoutMillis uint32 `json:"kill_timeout_ms,omitempty"`
 }
 
 // BindsHostPaths reports whether a bind's source is outside the task directory. The override "volumes" governs that.
@@ -52,6 +66,9 @@ func InTaskDirectory(name string) bool {
 func (j *Jobspec) validate(f *faults) {
 	if j == nil {
 		return
+	}
+	if j.KillSignal != "" && !slices.Contains(KillSignals, j.KillSignal) {
+		f.bad(FieldJobspec, "kill_signal must be one of %s", strings.Join(KillSignals, ", "))
 	}
 	var variables []string
 	for _, name := range slices.Sorted(maps.Keys(j.Env)) {

@@ -41,7 +41,9 @@ func (b block) refuse(field, format string, args ...any) {
 }
 
 func (b block) note(field, format string, args ...any) {
-	b.notes = append(b.notes, Finding{b.at(field), fmt.Sprintf(format, args...)})
+	if f := (Finding{b.at(field), fmt.Sprintf(format, args...)}); !slices.Contains(b.notes, f) {
+		b.notes = append(b.notes, f)
+	}
 }
 
 // take removes a field and returns its value, which is zero if it is absent or of another type.

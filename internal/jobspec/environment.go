@@ -3,8 +3,8 @@ package jobspec
 import (
 	"maps"
 	"path"
-	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -18,14 +18,8 @@ type environment struct {
 	secret []string
 	// inSecrets are the variables that those refer to.
 	inSecrets map[string]bool
-}
-
-// reference matches ${NAME} and ${env["NAME"]}, and their escaped forms.
-var reference = regexp.MustCompile(`\$?\$\{(?:([\w.-]+)|env\["([^"]+)"\])\}`)
-
-func referenceName(match string) string {
-	names := reference.FindStringSubmatch(match)
-	return names[1] + names[2]
+	// inherits is true where the node's environment applies, which is neither in meta nor in a container.
+	inherits bool
 }
 
 // taskDirectories are the variables that name the directories of a task.
@@ -50,34 +44,15 @@ func (t *translation) lookup(name string) (value string, known bool) {
 			return "", false
 		}
 	}
+	t.context.Interpolated = t.context.Interpolated || taskconfig.IsDeviceVariable(name)
 	return taskconfig.JobspecReference(name)
-}
-
-// interpolate replaces the references in a value as a Nomad client would.
-func (t *translation) interpolate(text string, b block, field string) string {
-	return reference.ReplaceAllStringFunc(text, func(match string) string {
-		if strings.HasPrefix(match, "$$") {
-			return match[1:]
-		}
-		name := referenceName(match)
-		value, known := t.lookup(name)
-		switch {
-		case slices.Contains(t.env.secret, name):
-			b.refuse(field, "%s is secret, and this value would show it: let the program read it from the environment", name)
-		case !known && strings.Contains(name, "."):
-			b.refuse(field, "%s is not available in a gang: use one of %s", match, strings.Join(slices.Sorted(maps.Keys(taskconfig.NodeVariables)), ", "))
-		case !known:
-			b.refuse(field, "%s is not set: define it in env, or write $%s for a shell to expand", match, name)
-		}
-		return value
-	})
 }
 
 // literal interpolates a value that is needed before the gang has a node.
 func (t *translation) literal(text string, b block, field string) string {
 	text = t.interpolate(text, b, field)
 	if taskconfig.HasDeferred(text) {
-		b.refuse(field, "must be the same for every member: remove the runtime variable")
+		b.refuse(field, "cannot depend on the node or allocation: remove the variable, or use it in a shell script")
 	}
 	return text
 }
@@ -106,39 +81,44 @@ func (t *translation) path(text string, b block, field string) string {
 	return relative
 }
 
-// setByGangd maps variables to the value that jobs commonly give them, and that gangd's own replaces.
-var setByGangd = map[string]string{
-	"NVIDIA_VISIBLE_DEVICES": "all",
-	"RANK":                   "${NOMAD_ALLOC_INDEX}", "NODE_RANK": "${NOMAD_ALLOC_INDEX}", "GROUP_RANK": "${NOMAD_ALLOC_INDEX}",
+// setByGangd reports whether gangd's value of a variable serves the purpose of the job's.
+func (t *translation) setByGangd(name, value string) bool {
+	switch name {
+	case "NVIDIA_VISIBLE_DEVICES", "CUDA_VISIBLE_DEVICES", "MASTER_ADDR", "MASTER_PORT":
+		return true
+	case "RANK", "NODE_RANK", "GROUP_RANK":
+		return value == "${NOMAD_ALLOC_INDEX}"
+	case "WORLD_SIZE":
+		return value == strconv.Itoa(t.members)
+	}
+	return name == "LOCAL_RANK" && value == "0"
 }
 
-// readEnv interpolates the env block. Its values may refer to each other, one level deep.
+// readEnv interpolates the env block. A variable that refers to itself means the node's value.
 func (t *translation) readEnv(task block) {
-	written := take[map[string]string](task, "Env")
+	pending := take[map[string]string](task, "Env")
 	b := block{findings: task.findings, path: task.at("Env")}
 	t.env.values, t.env.inSecrets = make(map[string]string), make(map[string]bool)
-	var dependent []string
-	for _, name := range slices.Sorted(maps.Keys(written)) {
-		if slices.Contains(t.env.secret, name) {
-			for _, match := range reference.FindAllString(written[name], -1) {
-				t.env.inSecrets[notInVariable.ReplaceAllString(referenceName(match), "_")] = true
+	t.env.inherits = !t.inContainer
+	var resolve func(name string)
+	resolve = func(name string) {
+		text, unresolved := pending[name]
+		if delete(pending, name); !unresolved {
+			return
+		}
+		if t.setByGangd(name, text) {
+			b.note("", "%s is not used: gangd sets it", name)
+			return
+		}
+		for _, match := range envReference.FindAllStringSubmatch(text, -1) {
+			if resolve(match[1]); slices.Contains(t.env.secret, name) {
+				t.env.inSecrets[notInVariable.ReplaceAllString(match[1], "_")] = true
 			}
 		}
-		refersToEnv := slices.ContainsFunc(reference.FindAllString(written[name], -1), func(match string) bool {
-			_, inEnv := written[referenceName(match)]
-			return inEnv
-		})
-		switch {
-		case setByGangd[name] != "" && setByGangd[name] == written[name]:
-			b.note("", "%s is not used: gangd sets it", name)
-		case refersToEnv:
-			dependent = append(dependent, name)
-		default:
-			t.env.values[name] = t.interpolate(written[name], b, "")
-		}
+		t.env.values[name] = t.interpolateEnv(text, b, "")
 	}
-	for _, name := range dependent {
-		t.env.values[name] = t.interpolate(written[name], b, "")
+	for _, name := range slices.Sorted(maps.Keys(pending)) {
+		resolve(name)
 	}
 }
 

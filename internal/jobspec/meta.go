@@ -78,6 +78,7 @@ func dispatchMeta(job block, o Options) map[string]string {
 		if p.text("Payload") == "required" {
 			p.refuse("Payload", "not supported: %s", Alternatives["dispatch_payload"])
 		}
+		p.note("", "NOMAD_JOB_ID is the same for every submission, and NOMAD_JOB_PARENT_ID is not set: GANGD_GANG_ID is unique")
 		required := p.texts("MetaRequired")
 		allowed = append(p.texts("MetaOptional"), required...)
 		for _, key := range allowed {
@@ -111,7 +112,10 @@ func (t *translation) meta(values map[string]metaValue) {
 		if attribute, own := strings.CutPrefix(key, metaPrefix); own {
 			t.metaAttribute(attribute, v)
 		}
-		name, text := notInVariable.ReplaceAllString(key, "_"), t.interpolate(v.text, v.in, key)
+		name, text := notInVariable.ReplaceAllString(key, "_"), t.interpolateEnv(v.text, v.in, key)
+		if strings.Contains(key, ".") {
+			v.in.note("", "the variable of %s is NOMAD_META_%s, without dots", key, name)
+		}
 		t.context.Env["NOMAD_META_"+strings.ToUpper(name)], t.context.Env["NOMAD_META_"+name] = text, text
 	}
 	maps.DeleteFunc(t.attributes, func(name string, value any) bool { return metaKeys[name].Block != nil && value == false })

@@ -20,6 +20,8 @@ import (
 // templates renders the task's template blocks here, so that no tenant's template runs on a node.
 // Only variables that the node knows are left for the keeper to insert.
 func (t *translation) templates(task block) {
+	env := make(map[string]string)
+	defer maps.Copy(t.env.values, env) // as in Nomad, one template does not see the variables of another
 	for _, b := range task.children("Templates", "DestPath") {
 		if b.text("SourcePath") != "" {
 			b.refuse("SourcePath", `not supported: use data = file("PATH")`)
@@ -32,10 +34,10 @@ func (t *translation) templates(task block) {
 		if file.Mode = uint32(mode); err != nil {
 			b.refuse("Perms", `must be octal permissions, such as "755"`)
 		}
-		if file.Data, err = t.render(b.text("EmbeddedTmpl"), b.text("LeftDelim"), b.text("RightDelim")); err != nil {
+		if file.Data, err = t.render(b); err != nil {
 			b.refuse("EmbeddedTmpl", "%v; a gang's template can read only the environment, with env and envOrDefault", strings.TrimPrefix(err.Error(), "template: "))
 		}
-		if !take[bool](b, "Envvars") || !t.addEnv(file.Data, b) {
+		if !take[bool](b, "Envvars") || !t.addEnv(env, file.Data, b) {
 			t.context.Files = append(t.context.Files, file)
 		}
 		t.origins[gang.FieldJobspec] = task.at("Templates")
@@ -45,12 +47,13 @@ func (t *translation) templates(task block) {
 }
 
 // addEnv adds the variables of a template with env = true, and reports whether one of them is secret.
-func (t *translation) addEnv(data string, b block) (secret bool) {
+func (t *translation) addEnv(env map[string]string, data string, b block) (secret bool) {
 	variables, err := envparse.Parse(strings.NewReader(data))
 	if err != nil {
 		b.refuse("EmbeddedTmpl", "must be NAME=VALUE lines: %v", err)
 	}
-	maps.Copy(t.env.values, variables)
+	maps.Copy(env, variables)
+	t.protect(data)
 	if secret = slices.ContainsFunc(t.env.secret, func(name string) bool { return variables[name] != "" }); secret {
 		b.note("DestPath", "not written, because it has a secret: read the environment instead")
 	}
@@ -60,16 +63,13 @@ func (t *translation) addEnv(data string, b block) (secret bool) {
 // insertFunction replaces env where its value goes to the output unchanged.
 const insertFunction = "insertEnv"
 
-func (t *translation) render(data, left, right string) (string, error) {
-	tmpl, err := template.New("data").Delims(left, right).Funcs(template.FuncMap{
-		insertFunction: t.templateVariable,
-		"env":          t.staticVariable,
-		"envOrDefault": func(name, fallback string) (string, error) {
-			value, err := t.staticVariable(name)
-			return cmp.Or(value, fallback), err
-		},
-		"toLower": strings.ToLower, "toUpper": strings.ToUpper, "trimSpace": strings.TrimSpace,
-	}).Parse(data)
+func (t *translation) render(b block) (string, error) {
+	tmpl, err := template.New("data").Delims(b.text("LeftDelim"), b.text("RightDelim")).Funcs(template.FuncMap{
+		insertFunction: t.insertedVariable,
+		"env":          func(name string) (string, error) { return t.staticVariable(name, "", b) },
+		"envOrDefault": func(name, fallback string) (string, error) { return t.staticVariable(name, fallback, b) },
+		"toLower":      strings.ToLower, "toUpper": strings.ToUpper, "trimSpace": strings.TrimSpace,
+	}).Parse(b.text("EmbeddedTmpl"))
 	if err != nil {
 		return "", err
 	}
@@ -103,24 +103,38 @@ func markInsertions(list *parse.ListNode) {
 	}
 }
 
-// templateVariable is empty for an unset variable, as in Nomad, unless a Nomad client would have set it.
-func (t *translation) templateVariable(name string) (string, error) {
-	value, known := t.lookup(name)
+// templateVariable fails for an unknown variable that a Nomad client might have set.
+func (t *translation) templateVariable(name string) (value string, known bool, err error) {
+	value, known = t.lookup(name)
 	switch {
 	case slices.Contains(t.env.secret, name):
-		return "", fmt.Errorf("%s is secret, and the file would show it", name)
-	case !known && (strings.Contains(name, ".") || strings.HasPrefix(name, "NOMAD_")):
-		return "", fmt.Errorf("%s is not available in a gang", name)
+		err = fmt.Errorf("%s is secret, and the file would show it", name)
+	case !known && (strings.Contains(name, ".") || gang.IsReservedEnv(name) && !strings.HasPrefix(name, "NOMAD_META_")):
+		err = fmt.Errorf("%s is not available in a gang", name)
 	}
-	return value, nil
+	return value, known, err
 }
 
-func (t *translation) staticVariable(name string) (string, error) {
-	value, err := t.templateVariable(name)
-	if taskconfig.HasDeferred(value) {
-		return "", fmt.Errorf("%s differs between members, so it can only be inserted, as {{ env %[1]q }}", name)
+func (t *translation) insertedVariable(name string) (string, error) {
+	value, known, err := t.templateVariable(name)
+	if !known && t.mayInherit(name) {
+		value = t.inherit(name, true)
 	}
 	return value, err
+}
+
+// staticVariable returns a value that the template computes with.
+func (t *translation) staticVariable(name, fallback string, b block) (string, error) {
+	value, known, err := t.templateVariable(name)
+	switch inherited := !known && t.mayInherit(name); {
+	case taskconfig.HasDeferred(value) || inherited && slices.Contains(alwaysInherited, name):
+		return "", fmt.Errorf("%s differs between members, so it can only be inserted, as {{ env %[1]q }}", name)
+	case known:
+		return value, err
+	case inherited:
+		b.note("EmbeddedTmpl", "%s counts as unset: only a plain {{ env %[1]q }} reads the node's environment", name)
+	}
+	return fallback, err
 }
 
 // limitedBuilder stops a loop that would fill the memory.

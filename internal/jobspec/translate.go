@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
 // DefaultTemplate is the template that runs a job unless its meta names another.
@@ -146,36 +145,6 @@ func (t *translation) identity(job, group, task block, o Options) {
 	t.meta(mergeMeta(job, group, task, o))
 }
 
-// Nomad's defaults for a batch job.
-const (
-	defaultRestarts    = 3
-	defaultReschedules = 1
-)
-
-// retries allows as many runs as restart and reschedule would, if the job has either.
-func (t *translation) retries(job, group, task block) {
-	restarts, reschedules, origin := defaultRestarts, defaultReschedules, ""
-	read := func(policies []block, into *int) {
-		for _, policy := range policies {
-			origin = policy.at("")
-			if attempts := take[*int](policy, "Attempts"); attempts != nil {
-				*into = min(*attempts, gang.MaxRetries)
-			}
-			if take[bool](policy, "Unlimited") || policy.text("Mode") == "delay" {
-				*into = gang.MaxRetries
-				policy.note("", "a gang restarts at most %d times without progress", gang.MaxRetries)
-			}
-			policy.drop("RenderTemplates") // every attempt renders them
-			policy.finish()
-		}
-	}
-	read(append(job.children("Reschedule", ""), group.children("ReschedulePolicy", "")...), &reschedules)
-	read(append(group.children("RestartPolicy", ""), task.children("RestartPolicy", "")...), &restarts)
-	if _, fromMeta := t.attributes[attrs.InfraRetries]; origin != "" && !fromMeta {
-		t.set(attrs.InfraRetries, min((restarts+1)*(reschedules+1)-1, gang.MaxRetries), origin)
-	}
-}
-
 func (t *translation) task(group, task block) {
 	driver := task.text("Driver")
 	t.inContainer = driver == "docker" || driver == "podman"
@@ -200,15 +169,14 @@ func (t *translation) task(group, task block) {
 	}
 	t.setEnv(task)
 	t.user(task)
+	t.stopping(task)
+	t.noteRuntime(task, driver)
 	if len(t.ports) > 0 {
 		t.attributes[gang.OverridePorts] = t.ports
 	}
 	t.set(gang.FieldJobspec, t.context, cmp.Or(t.origins[gang.FieldJobspec], task.at("")))
 
 	task.drop("Leader") // it is the only task
-	if task.fields["KillSignal"] == "SIGTERM" {
-		task.drop("KillSignal")
-	}
 	task.finish()
 }
 

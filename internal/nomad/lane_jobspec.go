@@ -1,8 +1,11 @@
 package nomad
 
 import (
+	"time"
+
 	"github.com/hashicorp/nomad/api"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
@@ -14,4 +17,14 @@ func addNodeVariables(task *api.Task) {
 	for property, variable := range taskconfig.NodeVariables {
 		task.Env[variable] = "${" + property + "}"
 	}
+}
+
+// setKillTimeout applies a job's kill_timeout, whether gangd or Nomad stops the lane.
+func setKillTimeout(task *api.Task, timeout time.Duration) {
+	if timeout == 0 {
+		return
+	}
+	settings, _ := taskconfig.Review(task.Config)
+	timeout = min(timeout, max(settings.KillGrace, gang.MaxKillTimeout))
+	task.Config["kill_grace"], task.KillTimeout = timeout.String(), new(max(timeout, value(task.KillTimeout)))
 }

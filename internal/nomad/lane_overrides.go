@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/hashicorp/nomad/api"
 
@@ -28,6 +29,7 @@ func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 	addPorts(group, o.Ports)
 	if o.Jobspec != nil {
 		addNodeVariables(task)
+		setKillTimeout(task, time.Duration(o.Jobspec.KillTimeoutMillis)*time.Millisecond)
 	}
 	if o.Image != "" {
 		task.Config["image"] = o.Image

@@ -1,6 +1,10 @@
 package taskconfig
 
-import "regexp"
+import (
+	"regexp"
+
+	"github.com/gangd/gangd/internal/gang"
+)
 
 // NodeVariables maps the node properties that a translated job may refer to, to variables of its lanes.
 var NodeVariables = map[string]string{
@@ -21,7 +25,12 @@ var (
 )
 
 func isJobspecVariable(name string) bool {
-	return laneVariable.MatchString(name) || portVariable.MatchString(name)
+	return laneVariable.MatchString(name) || portVariable.MatchString(name) || IsDeviceVariable(name)
+}
+
+// IsDeviceVariable reports whether a variable lists a member's GPUs.
+func IsDeviceVariable(name string) bool {
+	return name == "NVIDIA_VISIBLE_DEVICES" || name == "CUDA_VISIBLE_DEVICES"
 }
 
 // PortLabel returns the port that a variable such as NOMAD_PORT_http describes.
@@ -44,5 +53,27 @@ func JobspecReference(name string) (string, bool) {
 	return "${gangd." + name + "}", true
 }
 
-// HasDeferred reports whether ExpandRunVariables has anything to replace in text.
-func HasDeferred(text string) bool { return deferred.MatchString(text) }
+// HasDeferred reports whether text refers to a value that only a node knows.
+func HasDeferred(text string) bool { return deferred.MatchString(text) || inherited.MatchString(text) }
+
+var inherited = regexp.MustCompile(`\$\{gangd\.node\.(\w+)(:-)?\}`)
+
+// InheritedReference returns the text that ExpandInherited replaces by a variable of the node's environment.
+// An unset variable is empty in Nomad's templates, and stays ${NAME} in its env blocks.
+func InheritedReference(name string, emptyIfUnset bool) string {
+	if emptyIfUnset {
+		name += ":-"
+	}
+	return "${gangd.node." + name + "}"
+}
+
+// ExpandInherited replaces the references to the node's environment in text.
+func ExpandInherited(text string, env map[string]string) string {
+	return inherited.ReplaceAllStringFunc(text, func(match string) string {
+		parts := inherited.FindStringSubmatch(match)
+		if value, set := env[parts[1]]; !gang.IsReservedEnv(parts[1]) && (set || parts[2] != "") {
+			return value
+		}
+		return "${" + parts[1] + "}"
+	})
+}

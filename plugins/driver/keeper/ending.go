@@ -42,9 +42,7 @@ func (r *ranks) end(ctx context.Context, signal syscall.Signal, grace time.Durat
 	r.spawns.close(signal)
 	if grace > 0 {
 		r.tell(runner.Drain{}) // no run will follow
-		if err := r.signal(signal); err != nil {
-			r.log.Warn("failed to signal some ranks to stop", "error", err)
-		}
+		r.requestStop(signal, r.endGrace)
 	}
 	if graceful != nil {
 		go r.terminate(ctx, graceful, gone)
@@ -153,12 +151,34 @@ func (r *ranks) killEach(pids []int) {
 // Linux 6.18 kills whatever is later started in a cgroup that was killed as a whole.
 func (r *ranks) stop(ctx context.Context, grace time.Duration) error {
 	r.spawns.close(syscall.SIGTERM)
-	if grace > 0 {
-		if err := r.signal(syscall.SIGTERM); err != nil {
-			r.log.Warn("failed to send SIGTERM", "error", err)
-		}
-	}
 	graceful, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
+	if grace > 0 {
+		r.requestStop(syscall.SIGTERM, cancel)
+	}
 	return killUntilGone(ctx, graceful, r.log, r.remaining, r.killEach)
+}
+
+// requestStop signals the ranks' process groups. A job's kill_signal works as in Nomad instead: only the main
+// processes get it, and their exit ends the grace period.
+func (r *ranks) requestStop(signal syscall.Signal, endGrace func()) {
+	own := syscall.Signal(r.killSignal.Load())
+	if own == 0 {
+		if err := r.signal(signal); err != nil {
+			r.log.Warn("failed to signal some ranks to stop", "error", err)
+		}
+		return
+	}
+	children := r.processes()
+	for _, child := range children {
+		if pid := r.tree.programPID(child.PID); !child.Exited() {
+			_ = syscall.Kill(pid, own) // SIGKILL follows in any case
+		}
+	}
+	go func() {
+		for _, child := range children {
+			<-child.Done()
+		}
+		endGrace()
+	}()
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -50,6 +51,7 @@ type ranks struct {
 	// postDiscards precedes every event that ends a run, so that a missing file is not blamed on the
 	// gang, and no result comes from damaged weights.
 	postDiscards func()
+	killSignal   atomic.Int32 // of the current run, or 0
 
 	mu       sync.Mutex
 	children map[int]*process.Child // by local rank
@@ -187,6 +189,7 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 func (r *ranks) run(c *launch.Config, run *linkpb.Run) error {
 	r.output.first.Store(int64(run.GetFirstRank()))
 	r.output.activity.last.Store(nil)
+	r.killSignal.Store(int32(c.KillSignal()))
 	for local := range r.cfg.Ranks() {
 		if r.cfg.Resident() {
 			if err := r.send(local, c.Order(local)); err != nil {

@@ -78,7 +78,7 @@ func applyImage(image *launch.Image, p *launch.Program, launcherLen int, o *gang
 		command, args = []string{o.Command}, nil
 	}
 	if len(o.Args) > 0 {
-		args = deferVariables(o.Args)
+		args = o.Args
 	}
 	if slices.Equal(command, []string{""}) { // ENTRYPOINT [""] clears that of the base image
 		command = nil

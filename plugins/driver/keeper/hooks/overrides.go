@@ -14,7 +14,6 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
@@ -35,6 +34,9 @@ func (h Overrides) PrepareLane(ctx context.Context, a machine.Prepare, d *launch
 		return nil
 	}
 	o, err := checkOverrides(d, a.For)
+	if err == nil {
+		err = markVariables(d, o)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", machine.ErrInput, err)
 	}
@@ -70,22 +72,23 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 	launcher, command, args := p.Argv[:c.LauncherLen], p.Argv[c.LauncherLen], p.Argv[c.LauncherLen+1:]
 	ownArgs, files := o.Command != "" || o.Args != nil, filepath.Join(c.TaskDir, taskdir.Files)
 	if ownArgs {
-		command, args = cmp.Or(o.Command, command), deferVariables(o.Args)
+		command, args = cmp.Or(o.Command, command), o.Args
 	}
 	p.Env = map[string]string{envFilesDir: files}
 	maps.Copy(p.Env, c.Env)
+	if o.Jobspec != nil {
+		delete(p.Env, "NOMAD_JOB_PARENT_ID") // it describes the lane
+	}
 	dir := workDir(c, o)
 	if len(launcher) > 0 {
 		if p.ContainerDir = dir; dir != "" && c.Container == nil {
 			return p, errors.New("work_dir cannot be used with a template that has a launcher")
 		}
 		// A launcher may be a sandbox, so the gang controls neither its environment nor its directory.
-		p.Argv, p.InnerEnv = slices.Concat(launcher, []string{command}, args), deferVariables(o.Environ())
+		p.Argv, p.InnerEnv = slices.Concat(launcher, []string{command}, args), o.Environ()
 		return p, nil
 	}
-	for name, value := range o.Env {
-		p.Env[name] = taskconfig.DeferRunVariables(value, nil)
-	}
+	maps.Copy(p.Env, o.Env)
 	if ownArgs {
 		p.Dir = files
 	}
@@ -111,12 +114,4 @@ func workDir(c lane.Config, o *gang.Overrides) string {
 		return dir
 	}
 	return filepath.Join(c.TaskDir, dir)
-}
-
-func deferVariables(texts []string) []string {
-	marked := make([]string, len(texts))
-	for i, text := range texts {
-		marked[i] = taskconfig.DeferRunVariables(text, nil)
-	}
-	return marked
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
@@ -28,6 +30,14 @@ type Config struct{ d RunDraft }
 
 // Task returns the task directory and the ranks' user.
 func (c *Config) Task() taskdir.Dir { return c.d.Task }
+
+// KillSignal returns a translated job's kill_signal, or 0.
+func (c *Config) KillSignal() syscall.Signal {
+	if j := c.d.Overrides.Jobspec; j != nil {
+		return unix.SignalNum(j.KillSignal)
+	}
+	return 0
+}
 
 // Rank returns a rank's command: from the lane's configuration a resident one, and otherwise one for
 // the run. It also makes the rank's mounts, so the command must be started before the next call.

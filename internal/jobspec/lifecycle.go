@@ -1,0 +1,91 @@
+package jobspec
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/attrs"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+)
+
+// Nomad's defaults for a batch job.
+const (
+	defaultRestarts    = 3
+	defaultReschedules = 1
+)
+
+// retries allows as many runs as restart and reschedule would, if the job has either.
+func (t *translation) retries(job, group, task block) {
+	restarts, reschedules, origin := defaultRestarts, defaultReschedules, ""
+	read := func(policies []block, into *int) {
+		for _, policy := range policies {
+			origin = policy.at("")
+			if attempts := take[*int](policy, "Attempts"); attempts != nil {
+				*into = min(*attempts, gang.MaxRetries)
+			}
+			if take[bool](policy, "Unlimited") || policy.text("Mode") == "delay" {
+				*into = gang.MaxRetries
+				policy.note("", "a gang restarts at most %d times without progress", gang.MaxRetries)
+			}
+			policy.drop("RenderTemplates") // every attempt renders them
+			policy.finish()
+		}
+	}
+	read(append(job.children("Reschedule", ""), group.children("ReschedulePolicy", "")...), &reschedules)
+	read(append(group.children("RestartPolicy", ""), task.children("RestartPolicy", "")...), &restarts)
+	if _, fromMeta := t.attributes[attrs.InfraRetries]; origin != "" && !fromMeta {
+		t.set(attrs.InfraRetries, min((restarts+1)*(reschedules+1)-1, gang.MaxRetries), origin)
+	}
+	t.noteRestarts(group)
+}
+
+func (t *translation) noteRestarts(group block) {
+	if t.members > 1 {
+		group.note("Count", "if one allocation fails, all are stopped")
+	}
+	const empty = "a restart begins with an empty local/ and alloc/data"
+	switch {
+	case fmt.Sprint(t.attributes[attrs.InfraRetries]) == "0":
+	case t.attributes["checkpoint"] == nil:
+		group.note("RestartPolicy", "%s: to resume, set the meta key gangd_checkpoint and save in $GANGD_CHECKPOINT_DIR", empty)
+	default:
+		group.note("RestartPolicy", "%s, and keeps $GANGD_CHECKPOINT_DIR", empty)
+	}
+}
+
+// stopping translates kill_signal and kill_timeout.
+func (t *translation) stopping(task block) {
+	switch signal := strings.ToUpper(task.text("KillSignal")); {
+	case signal == "" || signal == "SIGTERM": // the whole process group gets it, as in every release
+	case !slices.Contains(gang.KillSignals, signal):
+		task.refuse("KillSignal", "must be one of %s", strings.Join(gang.KillSignals, ", "))
+	default:
+		t.context.KillSignal = signal
+		if checkpoint, saves := t.attributes["checkpoint"].(map[string]any); saves && checkpoint["stop_signal"] == nil {
+			task.note("KillSignal", "comes after the last checkpoint: if the program saves on it, also set the meta key gangd_checkpoint_stop_signal")
+		}
+	}
+	timeout := take[time.Duration](task, "KillTimeout")
+	if timeout < 0 {
+		task.refuse("KillTimeout", "must not be negative")
+	} else if timeout > gang.MaxKillTimeout {
+		task.note("KillTimeout", "is limited to %s, or to the template's kill_grace if that is longer", gang.MaxKillTimeout)
+	}
+	t.context.KillTimeoutMillis = uint32(min(timeout, taskconfig.MaxGrace).Milliseconds())
+}
+
+// noteRuntime names the differences that depend on what the program does, and so concern every job.
+func (t *translation) noteRuntime(task block, driver string) {
+	runs := "runs as your tenant's user"
+	if driver == "raw_exec" {
+		runs += ", with a memory limit and a private /tmp"
+	}
+	if t.context.KillSignal == "" {
+		runs += "; a stop sends SIGTERM to its process group"
+	}
+	task.note("", "%s", runs)
+	task.note("", "only the files in ${NOMAD_ALLOC_DIR}/data and $GANGD_OUTPUT_DIR are kept after the gang ends")
+}

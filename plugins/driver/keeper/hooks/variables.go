@@ -1,0 +1,38 @@
+package hooks
+
+import (
+	"errors"
+	"maps"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+)
+
+// markVariables marks the run variables in a gang's args and env. For a job in which `gangd submit` has done
+// that, it inserts the values of the node's environment instead.
+func markVariables(d *launch.LaneDraft, o *gang.Overrides) (err error) {
+	rewrite := func(text string) string { return taskconfig.DeferRunVariables(text, nil) }
+	if j := o.Jobspec; j != nil && j.Interpolated {
+		env := make(map[string]string)
+		maps.Copy(env, d.IsolationEnv)
+		maps.Copy(env, d.Lane.Env)
+		rewrite = func(text string) string {
+			expanded := taskconfig.ExpandInherited(text, env)
+			if expanded != text && d.Lane.LauncherLen > 0 {
+				err = errors.New("the job refers to the node's environment, which the template's image or launcher hides: define the variable in env")
+			}
+			return expanded
+		}
+		for i := range j.Files {
+			j.Files[i].Data = rewrite(j.Files[i].Data)
+		}
+	}
+	for i, arg := range o.Args {
+		o.Args[i] = rewrite(arg)
+	}
+	for name, value := range o.Env {
+		o.Env[name] = rewrite(value)
+	}
+	return err
+}
