@@ -176,12 +176,10 @@ func (c trainingCase) getsItsEnvironment() {
 }
 
 func (c trainingCase) failsOnce() {
-	c.shellTemplate("train-link", `ln -s $SHARED/script $GANGD_OUTPUT_DIR/$1`, "", "${GANGD_PARAM_name}")
-	for class, params := range map[string]string{"bad_output": `params = { name = "model" }`, "bad_input": ""} {
-		s := c.ends(c.submitTraining("train-link", 2, "background", params), gang.Failed)
-		if c.t.Log(s.Why); s.Attempt != 1 || !strings.Contains(s.Why, class) {
-			c.t.Errorf("failed in attempt %d, want %s in the first", s.Attempt, class)
-		}
+	c.shellTemplate("train-param", `echo $1`, "", "${GANGD_PARAM_name}")
+	s := c.ends(c.submitTraining("train-param", 2, "background", ""), gang.Failed)
+	if c.t.Log(s.Why); s.Attempt != 1 || !strings.Contains(s.Why, "bad_input") {
+		c.t.Errorf("failed in attempt %d, want bad_input in the first", s.Attempt)
 	}
 }
 

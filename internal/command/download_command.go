@@ -28,7 +28,7 @@ func downloadCommand(t *terminal) *command {
 			"Until then the data is in PATH.gangd-partial, and repeating the command continues.",
 		check: exactArgs(2, "download takes an ID and a path"),
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			fetch := downloadByID
+			fetch := t.downloadByID
 			if *checkpoint {
 				fetch = t.downloadCheckpoint
 			}
@@ -40,7 +40,7 @@ func downloadCommand(t *terminal) *command {
 	}
 }
 
-func downloadByID(ctx context.Context, c *client.Client, prefix, path string) error {
+func (t *terminal) downloadByID(ctx context.Context, c *client.Client, prefix, path string) error {
 	found, err := lookup(ctx, c, prefix, toRead)
 	if err != nil {
 		return err
@@ -60,6 +60,7 @@ func downloadByID(ctx context.Context, c *client.Client, prefix, path string) er
 	if g.State != client.Succeeded {
 		return fmt.Errorf("%s is %s; only a gang that has succeeded has an output (for its checkpoint, use -checkpoint)", id, g.State)
 	}
+	t.warnOfOutput(g, outputNotes(g))
 	return download(ctx, c, g, path)
 }
 

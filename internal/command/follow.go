@@ -290,6 +290,9 @@ func (f *follower) conclude(g client.Gang) {
 	if block := f.t.resumeBlock(g); block != "" {
 		f.print("    resume    %s", block)
 	}
+	for _, note := range outputNotes(g) {
+		f.print("    output    %s", note)
+	}
 	if a := g.Artifact; a != nil {
 		f.print("    artifact  %s (%s, %s)", a.Key, bytesText(a.Bytes), clean(a.ContentType))
 		f.print("    sha256    %s", a.SHA256)

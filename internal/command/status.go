@@ -102,6 +102,7 @@ func (t *terminal) showGangByID(ctx context.Context, c *client.Client, id string
 	t.section(startTitle(g), startTable(g))
 	t.section("Attempts", t.attemptTable(g))
 	t.showTraceback(ctx, c, g)
+	t.section("Output", strings.Join(outputNotes(g), "\n"))
 	t.section("Artifact", artifactText(g.Artifact))
 	t.section("Thumbnail", artifactText(g.Thumbnail))
 	return nil

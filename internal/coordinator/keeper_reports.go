@@ -86,9 +86,7 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 
 func (c *Core) result(l *lanes.Lane, in msg.KeeperResult) {
 	if g := c.gangs.Active(in.Run); g != nil {
-		if err := c.gangs.AddResult(g, l.Member(), in); err != nil {
-			c.stopper.Fail(g, failure.Fatal, err.Error(), nil)
-		}
+		c.gangs.AddResult(g, l.Member(), in)
 	}
 }
 

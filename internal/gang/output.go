@@ -11,6 +11,8 @@ const (
 	DirectoryType = "application/x-tar; content=directory"
 	// MaxOutputs limits the members that leave an output directory, since the record lists them.
 	MaxOutputs = 256
+	// maxWarnings is how many members have their whole warning in the record.
+	maxWarnings = 4
 )
 
 // Output is the output directory of one member.
@@ -18,6 +20,8 @@ type Output struct {
 	Member int    `json:"member"`
 	SHA256 string `json:"sha256"`
 	Bytes  int64  `json:"bytes"`
+	// Warning says what was not stored.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Artifact returns the object that holds the output.
@@ -27,15 +31,28 @@ func (o Output) Artifact(of ID) *Artifact {
 
 // AddOutput records a member's output directory. That of the lowest member is also
 // the gang's artifact. Copies of the record keep their old slice.
-func (r *Record) AddOutput(o Output) error {
+func (r *Record) AddOutput(o Output) {
 	i, known := slices.BinarySearchFunc(r.Outputs, o, func(a, b Output) int { return cmp.Compare(a.Member, b.Member) })
 	if known {
-		return nil
-	}
-	if len(r.Outputs) == MaxOutputs {
-		return fmt.Errorf("more than %d members left an output directory; write outputs from fewer nodes", MaxOutputs)
+		return
 	}
 	r.Outputs = slices.Concat(r.Outputs[:i], []Output{o}, r.Outputs[i:])
+	warnings := 0
+	for i := range r.Outputs {
+		r.Outputs[i].limitWarning(&warnings)
+	}
+	if len(r.Outputs) > MaxOutputs {
+		r.Outputs = r.Outputs[:MaxOutputs]
+		r.Outputs[MaxOutputs-1].Warning = fmt.Sprintf("skipped the output of all later members, because at most %d can have any", MaxOutputs)
+	}
 	r.Artifact = r.Outputs[0].Artifact(r.ID)
-	return nil
+}
+
+// limitWarning counts a warning, and shortens those after the first few.
+func (o *Output) limitWarning(count *int) {
+	if o.Warning != "" {
+		if *count++; *count > maxWarnings {
+			o.Warning = "skipped entries (see its log)"
+		}
+	}
 }

@@ -154,7 +154,8 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 		return msg.KeeperClocks{Keeper: from, GPU: r.Clocks.GpuUuid, HeldBy: r.Clocks.Reasons}
 	case *linkpb.KeeperReport_Result:
 		m := r.Result
-		return msg.KeeperResult{Keeper: from, Run: runOf(m.Gang, m.Attempt), Artifact: artifact(m.Gang, m.Artifact), Thumbnail: artifact(m.Gang, m.Thumbnail)}
+		return msg.KeeperResult{Keeper: from, Run: runOf(m.Gang, m.Attempt), Artifact: artifact(m.Gang, m.Artifact), Thumbnail: artifact(m.Gang, m.Thumbnail),
+			Warning: m.Artifact.GetWarning()}
 	default:
 		return keeperEnd(from, r)
 	}
@@ -183,7 +184,8 @@ func keeperEnd(from msg.Keeper, report any) msg.Input {
 		return msg.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: exitSentence(m), OOMKilled: m.OutOfMemory}
 	case *linkpb.KeeperReport_Ended:
 		m := r.Ended
-		return msg.KeeperEnded{Keeper: from, Run: runOf(m.Gang, m.Attempt), Outcome: outcome(m.Outcome), Message: m.Message, Closing: m.Closing}
+		return msg.KeeperEnded{Keeper: from, Run: runOf(m.Gang, m.Attempt), Outcome: outcome(m.Outcome), Message: m.Message, Closing: m.Closing,
+			PartialOutput: m.PartialOutput}
 	case *linkpb.KeeperReport_Refused:
 		m := r.Refused
 		return msg.KeeperRefused{Keeper: from, Run: runOf(m.Gang, m.Attempt), Reason: m.Reason}

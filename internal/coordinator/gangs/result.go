@@ -14,20 +14,19 @@ import (
 const publishFirst, publishMost, publishWithin = time.Second, time.Minute, 24 * time.Hour
 
 // AddResult stores a member's result at once, because its lane may be gone before the gang finishes.
-func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) error {
+func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
 	switch {
 	case in.Artifact == nil:
 	case in.Artifact.ContentType == gang.DirectoryType && (g.rec.Artifact == nil || g.rec.Outputs != nil):
 		r := t.edit(g)
 		r.Thumbnail = cmp.Or(in.Thumbnail, r.Thumbnail)
-		return r.AddOutput(gang.Output{Member: member, SHA256: in.Artifact.SHA256, Bytes: in.Artifact.Bytes})
+		r.AddOutput(gang.Output{Member: member, SHA256: in.Artifact.SHA256, Bytes: in.Artifact.Bytes, Warning: step.Clip(in.Warning)})
 	case g.rec.Artifact != nil && g.rec.Artifact.SHA256 != in.Artifact.SHA256:
 		t.step.Note("multiple members produced an artifact; keeping the first", "gang", g.rec.ID, "lane", in.Lane)
 	default:
 		r := t.edit(g)
 		r.Artifact, r.Thumbnail = in.Artifact, in.Thumbnail
 	}
-	return nil
 }
 
 // Publisher writes the manifests of finished gangs, and retries with backoff.

@@ -150,6 +150,7 @@ type (
 		Keeper
 		Run                 Run
 		Artifact, Thumbnail *gang.Artifact
+		Warning             string // the entries that a directory lacks
 	}
 	KeeperError struct {
 		Keeper
@@ -177,6 +178,8 @@ type (
 		Outcome Outcome
 		Message string
 		Closing bool // the lane closes regardless of further orders
+		// PartialOutput is true if the node uploads what the run wrote, in the background.
+		PartialOutput bool
 	}
 	// KeeperRefused rejects an order for a run that the keeper is not running.
 	KeeperRefused struct {

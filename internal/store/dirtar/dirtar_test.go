@@ -4,11 +4,13 @@ import (
 	"archive/tar"
 	"bytes"
 	"errors"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
 	"path"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -37,23 +39,23 @@ func (files tree) create(t *testing.T) *os.Root {
 	return dir
 }
 
-func (files tree) pack(t *testing.T) (*bytes.Buffer, error) {
-	dir, archive := files.create(t), new(bytes.Buffer)
-	return archive, Pack(archive, dir, dir.Name())
+func list(t *testing.T, dirs ...*os.Root) *Listing {
+	l := new(Listing)
+	for _, dir := range dirs {
+		l.Add(t.Context(), Source{Root: dir, Paths: []string{"/alias", dir.Name()}, Suffix: ".other"})
+	}
+	return l
 }
 
-func TestArchivesOfSeveralMembersMerge(t *testing.T) {
-	long := strings.Repeat("größe ", 30)
-	into := tree{}.create(t)
-	for _, member := range []tree{
-		{"model/0.bin": "a", "config": "same", "log": "first", "latest": "-> $DIR/model", long: ""},
-		{"model/1.bin": "b", "config": "same", "log": "second", "latest": "-> ./model"},
-	} {
-		archive, err := member.pack(t)
+// transfer packs each listing, and returns the result of unpacking all into one directory.
+func transfer(t *testing.T, listings ...*Listing) tree {
+	into, got := tree{}.create(t), tree{}
+	for _, l := range listings {
+		archive, err := tree{}.create(t).Create("archive")
 		must(t, err)
-		must(t, Unpack(archive, into, ".other"))
+		must(t, l.Pack(t.Context(), archive, l.Entries))
+		must(t, errors.Join(Unpack(io.NewSectionReader(archive, 0, 1<<30), into, ".other"), archive.Close()))
 	}
-	got := tree{}
 	must(t, fs.WalkDir(into.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
 		if target, err := into.Readlink(name); err == nil {
 			got[name] = "-> " + target
@@ -62,17 +64,65 @@ func TestArchivesOfSeveralMembersMerge(t *testing.T) {
 		}
 		return err
 	}))
-	want := tree{"model/0.bin": "a", "model/1.bin": "b", "config": "same", "log": "first", "log.other": "second", "latest": "-> model", long: ""}
-	if !maps.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+	return got
+}
+
+func TestMerge_KeepsEveryFile(t *testing.T) {
+	odd, long := strings.Repeat("größe\n", 30), strings.Repeat("x", 255)
+	a := tree{"model/0": "a", "config": "same", "log": "1", "log.other": "2", "latest": "-> $DIR/model", "f": "3", "d/x": "4", long: "5", odd: ""}.create(t)
+	b := tree{"model/1": "b", "config": "same", "log": "6", "latest": "-> ./model", "f/x": "7", "d": "8", long: "9"}.create(t)
+	want := tree{
+		"model/0": "a", "model/1": "b", "config": "same", "log": "1", "log.other": "2", "log.other.2": "6", "latest": "-> model",
+		"f": "3", "f.other/x": "7", "d/x": "4", "d.other": "8", long: "5", long[:249] + ".other": "9", odd: "",
+	}
+	for name, got := range map[string]tree{"members": transfer(t, list(t, a), list(t, b)), "sources": transfer(t, list(t, a, b))} {
+		if !maps.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", name, got, want)
+		}
 	}
 }
 
-func TestPackRejectsLinksToTheOutside(t *testing.T) {
-	for _, target := range []string{"../../x", "$DIR/../x", "$DIR-sibling/x", t.TempDir()} {
-		if _, err := (tree{"a/link": "-> " + target}).pack(t); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: got %v", target, err)
+func TestListing_SkipsWhatCannotBeStored(t *testing.T) {
+	fifo := func(name string) error { return errors.Join(os.Remove(name), syscall.Mkfifo(name, 0o600)) }
+	for name, c := range map[string]struct {
+		files         tree
+		before, after func(name string) error // the listing
+	}{
+		"relative link":  {files: tree{"bad": "-> ../x"}},
+		"absolute link":  {files: tree{"bad": "-> $DIR/../x"}},
+		"sibling link":   {files: tree{"bad": "-> $DIR-sibling/x"}},
+		"file name":      {files: tree{"bad\xff": "x"}},
+		"directory name": {files: tree{"bad\xff/x": "x"}},
+		"long path":      {files: tree{strings.Repeat(strings.Repeat("bad", 80)+"/", 20) + "x": "x"}},
+		"FIFO":           {files: tree{"bad": "x"}, before: fifo},
+		"becomes a FIFO": {files: tree{"bad": "x"}, after: fifo},
+		"vanishes":       {files: tree{"bad": "x"}, after: os.Remove},
+		"shrinks":        {files: tree{"bad": "xx"}, after: func(name string) error { return os.Truncate(name, 1) }},
+		"grows":          {files: tree{"bad": "x"}, after: func(name string) error { return os.Truncate(name, 2) }},
+	} {
+		want := tree{"a": "first", "z": "last"}
+		maps.Copy(c.files, want)
+		dir := c.files.create(t)
+		if c.before != nil {
+			must(t, c.before(dir.Name()+"/bad"))
 		}
+		l := list(t, dir)
+		if c.after != nil {
+			must(t, c.after(dir.Name()+"/bad"))
+		}
+		if got := transfer(t, l); !maps.Equal(got, want) || !strings.HasPrefix(l.Warning(), `skipped "bad`) {
+			t.Errorf("%s: got %v with the warning %q", name, got, l.Warning())
+		}
+	}
+}
+
+func TestPack_FailsOnAFullDisk(t *testing.T) {
+	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
+	must(t, err)
+	defer full.Close()
+	l := list(t, tree{"model": "weights"}.create(t))
+	if err := l.Pack(t.Context(), full, l.Entries); !errors.Is(err, syscall.ENOSPC) || l.Warning() != "" {
+		t.Errorf("got %v with the warning %q", err, l.Warning())
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"bytes"
 	"errors"
-	"io"
 	"os"
 	"testing"
 )
@@ -29,6 +28,8 @@ func FuzzUnpack(f *testing.F) {
 		for _, suffix := range []string{".member-0", ".member-1"} {
 			_ = Unpack(bytes.NewReader(archive.Bytes()), dir, suffix) // what a failure leaves must be safe too
 		}
-		must(t, Pack(io.Discard, dir, dir.Name()))
+		if warning := list(t, dir).Warning(); warning != "" {
+			t.Error(warning)
+		}
 	})
 }

@@ -4,13 +4,13 @@ package dirtar
 
 import (
 	"archive/tar"
+	"cmp"
+	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 )
 
@@ -20,77 +20,94 @@ const MaxEntries = 1_000_000
 // ErrInvalid is wrapped by errors that the content causes, so a retry cannot help.
 var ErrInvalid = errors.New("invalid output")
 
-// Pack writes dir as an archive. Equal content gives equal bytes. path is the
-// absolute path by which links may refer to dir; no link may point outside it.
-func Pack(w io.Writer, dir *os.Root, path string) error {
-	archive, entries := tar.NewWriter(w), 0
-	err := fs.WalkDir(dir.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || name == "." {
+// Pack writes entries to an empty file as an archive. Equal content gives equal bytes. It skips
+// files that are unreadable or change meanwhile, and fails only if ctx ends or it cannot write.
+func (l *Listing) Pack(ctx context.Context, to *os.File, entries []*Entry) error {
+	for _, e := range entries {
+		start, err := to.Seek(0, io.SeekCurrent)
+		if err != nil {
 			return err
 		}
-		if entries++; entries > MaxEntries {
-			return fmt.Errorf("%w: more than %d files", ErrInvalid, MaxEntries)
-		}
-		header := &tar.Header{Name: name, Mode: 0o755, ModTime: time.Unix(0, 0)}
-		switch {
-		case !fs.ValidPath(name):
-			return fmt.Errorf("%w: the name %q is not UTF-8", ErrInvalid, name)
-		case entry.Type().IsRegular():
-			return packFile(archive, dir, header)
-		case entry.IsDir():
-			header.Typeflag, header.Name = tar.TypeDir, name+"/"
-		case entry.Type() == fs.ModeSymlink:
-			header.Typeflag = tar.TypeSymlink
-			if header.Linkname, err = LinkTarget(dir, path, name); err != nil {
+		w := &writer{ctx: ctx, to: to}
+		if err := e.pack(tar.NewWriter(w)); w.err != nil {
+			return w.err
+		} else if err != nil {
+			l.Skip(e.Name, err)
+			_, err := to.Seek(start, io.SeekStart)
+			if err := errors.Join(err, to.Truncate(start)); err != nil {
 				return err
 			}
-		default:
-			return nil // sockets and pipes have no content
 		}
-		return archive.WriteHeader(header)
-	})
-	if err != nil {
-		return err
 	}
-	return archive.Close()
+	return tar.NewWriter(to).Close()
 }
 
-func packFile(archive *tar.Writer, dir *os.Root, header *tar.Header) error {
-	f, err := dir.OpenFile(header.Name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a pipe
+// writer stops when ctx ends. It keeps its error, to tell it from that of a reader.
+type writer struct {
+	ctx context.Context
+	to  io.Writer
+	err error
+}
+
+func (w *writer) Write(p []byte) (n int, _ error) {
+	if w.err = cmp.Or(w.err, context.Cause(w.ctx)); w.err == nil {
+		n, w.err = w.to.Write(p)
+	}
+	return n, w.err
+}
+
+func (e *Entry) pack(archive *tar.Writer) error {
+	header := &tar.Header{Name: e.Name, Mode: 0o755, ModTime: time.Unix(0, 0)}
+	switch e.Type {
+	case fs.ModeDir:
+		header.Typeflag, header.Name = tar.TypeDir, e.Name+"/"
+	case fs.ModeSymlink:
+		header.Typeflag, header.Linkname = tar.TypeSymlink, e.target
+	default:
+		return e.packFile(archive, header)
+	}
+	return archive.WriteHeader(header)
+}
+
+func (e *Entry) packFile(archive *tar.Writer, header *tar.Header) error {
+	f, err := e.Open()
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	info, err := f.Stat()
+	before, err := f.Stat()
 	if err != nil {
 		return err
 	}
-	header.Typeflag, header.Size = tar.TypeReg, info.Size()
-	if info.Mode()&0o100 == 0 {
+	header.Typeflag, header.Size = tar.TypeReg, e.Bytes
+	if before.Mode()&0o100 == 0 {
 		header.Mode = 0o644
 	}
-	if err := archive.WriteHeader(header); err != nil {
-		return err
+	if err = archive.WriteHeader(header); err == nil && before.Mode().IsRegular() {
+		_, err = io.CopyN(archive, f, e.Bytes)
 	}
-	_, err = io.CopyN(archive, f, header.Size)
-	return err
+	if after, statErr := f.Stat(); statErr != nil || after.Size() != e.Bytes || !after.ModTime().Equal(before.ModTime()) {
+		return errors.New("it changed while the output was stored")
+	}
+	return cmp.Or(err, archive.Flush())
 }
 
-// LinkTarget returns the target of the symbolic link name in dir as a clean relative
-// path. path is the absolute path of dir. A target outside dir is ErrInvalid.
-func LinkTarget(dir *os.Root, path, name string) (string, error) {
+// linkTarget returns the target of the symbolic link name in dir as a clean relative path.
+// paths are the absolute paths of dir.
+func linkTarget(dir *os.Root, paths []string, name string) (string, error) {
 	written, err := dir.Readlink(name)
 	if err != nil {
 		return "", err
 	}
-	target := filepath.Clean(written)
-	if filepath.IsAbs(target) {
-		target, err = filepath.Rel(filepath.Join(path, filepath.Dir(name)), target)
+	if target := filepath.Clean(written); StaysInside(name, target) {
+		return target, nil
 	}
-	if err != nil || !StaysInside(name, target) {
-		return "", fmt.Errorf("%w: %s links to %s, outside its directory; copy the file instead", ErrInvalid, name, written)
+	for _, path := range paths {
+		if target, err := filepath.Rel(filepath.Join(path, filepath.Dir(name)), written); err == nil && StaysInside(name, target) {
+			return target, nil
+		}
 	}
-	return target, nil
+	return "", errors.New("a link to the outside")
 }
 
 // StaysInside reports whether a symbolic link cannot lead out of its tree.

@@ -2,8 +2,7 @@ package dirtar
 
 import (
 	"archive/tar"
-	"bytes"
-	"crypto/sha256"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,7 +12,7 @@ import (
 	"strings"
 )
 
-// Unpack merges an archive into dir. If a file or link exists with different content,
+// Unpack merges an archive into dir. If an entry exists with different content,
 // the new one is kept beside it, with suffix appended to its name.
 func Unpack(r io.Reader, dir *os.Root, suffix string) error {
 	archive := tar.NewReader(r)
@@ -36,22 +35,31 @@ func unpackEntry(content io.Reader, header *tar.Header, dir *os.Root, suffix str
 	if !fs.ValidPath(name) {
 		return fmt.Errorf("%w: path must be relative and clean", ErrInvalid)
 	}
-	for parent := path.Dir(name); parent != "."; parent = path.Dir(parent) {
-		if info, err := dir.Lstat(parent); err != nil || !info.IsDir() {
+	directory := func(name string) string {
+		return firstName(name, suffix, func(name string) bool {
+			info, err := dir.Lstat(name)
+			return err != nil || info.IsDir()
+		})
+	}
+	parent := "."
+	for part := range strings.SplitSeq(path.Dir(name), "/") {
+		parent = directory(path.Join(parent, part))
+		if _, err := dir.Lstat(parent); err != nil {
 			return fmt.Errorf("%w: %q is not a directory", ErrInvalid, parent)
 		}
 	}
-	if header.Typeflag == tar.TypeDir {
-		return dir.MkdirAll(name, 0o755)
+	if name = path.Join(parent, path.Base(name)); header.Typeflag == tar.TypeDir {
+		return dir.MkdirAll(directory(name), 0o755)
 	}
-	if _, err := dir.Lstat(name); err != nil {
-		return create(content, header, dir, name)
-	}
-	if err := create(content, header, dir, name+suffix); err != nil {
+	free := firstName(name, suffix, func(name string) bool {
+		_, err := dir.Lstat(name)
+		return err != nil
+	})
+	if err := create(content, header, dir, free); err != nil {
 		return err
 	}
-	if sum := checksum(dir, name); sum != nil && bytes.Equal(sum, checksum(dir, name+suffix)) {
-		return dir.Remove(name + suffix)
+	if free != name && sameContent(context.Background(), dir, name, dir, free) {
+		return dir.Remove(free)
 	}
 	return nil
 }
@@ -69,21 +77,4 @@ func create(content io.Reader, header *tar.Header, dir *os.Root, name string) er
 	}
 	_, err = io.Copy(f, content)
 	return errors.Join(err, f.Close())
-}
-
-// checksum identifies the content of a file or link; it is nil if that cannot be read.
-func checksum(dir *os.Root, name string) []byte {
-	if target, err := dir.Readlink(name); err == nil {
-		return []byte("link to " + target)
-	}
-	f, err := dir.Open(name)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	sum := sha256.New()
-	if _, err := io.Copy(sum, f); err != nil {
-		return nil
-	}
-	return sum.Sum(nil)
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	"github.com/gangd/gangd/internal/store/dirtar"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
@@ -29,7 +28,9 @@ func TestReplacedOutputDirectoryIsNotStored(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if stored, _, err := storeResults(t.Context(), run, programResults(run, task), task); !errors.Is(err, dirtar.ErrInvalid) {
+		const emptyArchive = 1024
+		stored, err := storeOutput(t.Context(), run, []taskdir.OutputDir{{Base: task, Name: taskdir.RunOutput(run)}}, task)
+		if err != nil || stored.GetBytes() != emptyArchive || stored.GetWarning() == "" {
 			t.Errorf("%s: stored %v, error %v", name, stored, err)
 		}
 	}

@@ -1,12 +1,10 @@
 package keeper
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"mime"
 	"os"
 	"path/filepath"
@@ -30,12 +28,13 @@ func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 	k.storing.Store(true)
 	defer k.storing.Store(false)
 	e := machine.Stored{Attempt: machine.AttemptOf(a.Run)}
-	if !k.cfg.Resident() {
-		e.Err = k.ranks.stop(ctx, 0) // children that the ranks left
-		a.Results = programResults(a.Run, k.cfg.TaskDir)
-	}
-	if e.Err == nil {
+	if k.cfg.Resident() {
 		e.Artifact, e.Thumbnail, e.Err = storeResults(k.awaitStore(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)
+	} else if e.Err = k.ranks.stop(ctx, 0); e.Err == nil { // children that the ranks left
+		e.Artifact, e.Err = storeOutput(k.awaitStore(ctx, a.Run, true), a.Run, k.hooks.Latest().OutputDirs(), k.cfg.TaskDir)
+	}
+	if warning := e.Artifact.GetWarning(); warning != "" {
+		k.output.warn("output: " + warning)
 	}
 	e.HeldBytes = k.ranks.heldBytes(k.parking.Accepted())
 	return e
@@ -60,12 +59,14 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 	}
 	defer root.Close()
 	store := func(path, contentType string) (*linkpb.Artifact, error) {
-		var a gang.Artifact
-		var err error
 		if dir, at := openSubdirectory(root, filepath.Join(taskDir, output), path); dir != nil {
-			defer dir.Close()
-			a, err = storeDirectory(ctx, to, gang.ID(run.GetGang()), dir, at, taskDir)
-		} else if a, err = storeFile(ctx, to, gang.ID(run.GetGang()), root, filepath.Join(taskDir, output), path, contentType); err != nil {
+			var files dirtar.Listing
+			defer files.Close()
+			files.Add(ctx, dirtar.Source{Root: dir, Paths: []string{at}})
+			return storeDirectory(ctx, to, gang.ID(run.GetGang()), &files, taskDir)
+		}
+		a, err := storeFile(ctx, to, gang.ID(run.GetGang()), root, filepath.Join(taskDir, output), path, contentType)
+		if err != nil {
 			err = fmt.Errorf("store the result %s: %w", path, err)
 		}
 		return &linkpb.Artifact{Key: a.Key, Sha256: a.SHA256, Bytes: a.Bytes, ContentType: a.ContentType}, err
@@ -95,20 +96,19 @@ func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, a
 	return to.PutContent(ctx, gang.ResultPrefix(of), f, extension, machine.Clip(contentType, machine.MaxNameBytes))
 }
 
-// programResults returns the result of a run with protocol "none": its output
-// directory, unless that is empty or gone.
-func programResults(run *linkpb.Run, taskDir string) []runner.Result {
-	dir, err := taskdir.Open(taskDir, taskdir.RunOutput(run))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+// storeOutput stores the result of a run with protocol "none": its output directories, unless they are empty.
+func storeOutput(ctx context.Context, run *linkpb.Run, dirs []taskdir.OutputDir, taskDir string) (*linkpb.Artifact, error) {
+	files := taskdir.ListOutput(ctx, dirs)
+	defer files.Close()
+	if len(files.Entries) == 0 && files.Warning() == "" {
+		return nil, nil
 	}
-	if err == nil {
-		defer dir.Close()
-		if entries, err := fs.ReadDir(dir.FS(), "."); err == nil && len(entries) == 0 {
-			return nil
-		}
+	to, err := blob.Open(ctx, run.GetBlobUrl())
+	if err != nil {
+		return nil, err
 	}
-	return []runner.Result{{Path: "."}} // storing it reports any error
+	defer to.Close()
+	return storeDirectory(ctx, to, gang.ID(run.GetGang()), files, taskDir)
 }
 
 // openSubdirectory opens path if it names a directory in root, whose absolute path
@@ -131,21 +131,21 @@ func openSubdirectory(root *os.Root, at, path string) (*os.Root, string) {
 	return dir, path
 }
 
-// storeDirectory stores dir as a tar archive. The store reads its content more than
+// storeDirectory stores files as a tar archive. The store reads its content more than
 // once, so the archive is staged in an unlinked file in taskDir.
-func storeDirectory(ctx context.Context, to *blob.Store, of gang.ID, dir *os.Root, path, taskDir string) (gang.Artifact, error) {
+func storeDirectory(ctx context.Context, to *blob.Store, of gang.ID, files *dirtar.Listing, taskDir string) (*linkpb.Artifact, error) {
 	staged, err := os.CreateTemp(taskDir, ".output-*.tar")
 	if err != nil {
-		return gang.Artifact{}, fmt.Errorf("stage the output directory: %w", err)
+		return nil, fmt.Errorf("stage the output directory: %w", err)
 	}
 	defer staged.Close()
-	w := bufio.NewWriter(staged)
-	if err := errors.Join(os.Remove(staged.Name()), dirtar.Pack(w, dir, path), w.Flush()); err != nil {
-		return gang.Artifact{}, fmt.Errorf("archive the output directory: %w", err)
+	if err := errors.Join(os.Remove(staged.Name()), files.Pack(ctx, staged, files.Entries)); err != nil {
+		return nil, fmt.Errorf("archive the output directory: %w", err)
 	}
 	a, err := to.PutContent(ctx, gang.ResultPrefix(of), staged, ".tar", gang.DirectoryType)
 	if err != nil {
-		return gang.Artifact{}, fmt.Errorf("store the output directory: %w", err)
+		return nil, fmt.Errorf("store the output directory: %w", err)
 	}
-	return a, nil
+	warning := machine.Clip(files.Warning(), machine.MaxMessageBytes)
+	return &linkpb.Artifact{Key: a.Key, Sha256: a.SHA256, Bytes: a.Bytes, ContentType: a.ContentType, Warning: warning}, nil
 }

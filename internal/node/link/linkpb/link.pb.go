@@ -3173,11 +3173,13 @@ func (x *Result) GetThumbnail() *Artifact {
 }
 
 type Artifact struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Sha256        string                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	ContentType   string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Key         string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Sha256      string                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	Bytes       int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	ContentType string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	// For an output directory: the entries that were skipped.
+	Warning       string `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3236,6 +3238,13 @@ func (x *Artifact) GetBytes() int64 {
 func (x *Artifact) GetContentType() string {
 	if x != nil {
 		return x.ContentType
+	}
+	return ""
+}
+
+func (x *Artifact) GetWarning() string {
+	if x != nil {
+		return x.Warning
 	}
 	return ""
 }
@@ -4432,7 +4441,9 @@ type Ended struct {
 	ProcessesGone bool   `protobuf:"varint,4,opt,name=processes_gone,json=processesGone,proto3" json:"processes_gone,omitempty"`
 	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
 	// Whether the lane closes now by itself: its runner is ill.
-	Closing       bool `protobuf:"varint,6,opt,name=closing,proto3" json:"closing,omitempty"`
+	Closing bool `protobuf:"varint,6,opt,name=closing,proto3" json:"closing,omitempty"`
+	// The run has not succeeded, and the node uploads what it wrote in the background.
+	PartialOutput bool `protobuf:"varint,7,opt,name=partial_output,json=partialOutput,proto3" json:"partial_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4505,6 +4516,13 @@ func (x *Ended) GetMessage() string {
 func (x *Ended) GetClosing() bool {
 	if x != nil {
 		return x.Closing
+	}
+	return false
+}
+
+func (x *Ended) GetPartialOutput() bool {
+	if x != nil {
+		return x.PartialOutput
 	}
 	return false
 }
@@ -6846,12 +6864,13 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x123\n" +
 	"\bartifact\x18\x03 \x01(\v2\x17.gangd.link.v1.ArtifactR\bartifact\x125\n" +
-	"\tthumbnail\x18\x04 \x01(\v2\x17.gangd.link.v1.ArtifactR\tthumbnail\"m\n" +
+	"\tthumbnail\x18\x04 \x01(\v2\x17.gangd.link.v1.ArtifactR\tthumbnail\"\x87\x01\n" +
 	"\bArtifact\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\tR\x06sha256\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12!\n" +
-	"\fcontent_type\x18\x04 \x01(\tR\vcontentType\"\xa0\x01\n" +
+	"\fcontent_type\x18\x04 \x01(\tR\vcontentType\x12\x18\n" +
+	"\awarning\x18\x05 \x01(\tR\awarning\"\xa0\x01\n" +
 	"\vShardsSaved\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
@@ -6951,14 +6970,15 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04rank\x18\x03 \x01(\rR\x04rank\x12\x1b\n" +
 	"\texit_code\x18\x04 \x01(\x05R\bexitCode\x12\x16\n" +
 	"\x06signal\x18\x05 \x01(\x05R\x06signal\x12\"\n" +
-	"\rout_of_memory\x18\x06 \x01(\bR\voutOfMemory\"\xc2\x01\n" +
+	"\rout_of_memory\x18\x06 \x01(\bR\voutOfMemory\"\xe9\x01\n" +
 	"\x05Ended\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x120\n" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x16.gangd.link.v1.OutcomeR\aoutcome\x12%\n" +
 	"\x0eprocesses_gone\x18\x04 \x01(\bR\rprocessesGone\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x18\n" +
-	"\aclosing\x18\x06 \x01(\bR\aclosing\"\x90\x01\n" +
+	"\aclosing\x18\x06 \x01(\bR\aclosing\x12%\n" +
+	"\x0epartial_output\x18\a \x01(\bR\rpartialOutput\"\x90\x01\n" +
 	"\n" +
 	"LaneClosed\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12(\n" +
