@@ -16,9 +16,9 @@ const shapedGang = `gang "shaped" {
   memory      = "300MiB"
   processes   = "node"
   constraints = [{ attribute = "$${meta.shape}", value = "round" }]
-  volumes     = [{ source = "data", read_only = true }]
+  volumes     = [{ source = "data", destination = "/mnt/shaped/data", read_only = true }]
   ports       = { board = 0, fixed = 6006 }
-  args        = ["-c", "echo ranks=$WORLD_SIZE port=$${GANGD_PORT_board} $(cat /run/gangd-volumes/data/data); sleep 600"]
+  args        = ["-c", "echo ranks=$WORLD_SIZE port=$${GANGD_PORT_board} $(cat /mnt/shaped/data/data); sleep 600"]
 }`
 
 // laneOverrides runs a tenant's gang with its own resources, constraints, volumes and ports.
@@ -26,8 +26,6 @@ func laneOverrides(t *testing.T, c *testCluster) {
 	registerShapesTemplate(t, c)
 	tenant := c.tenant("shaper")
 	tenant.refuses([]string{"submit", "-detach", c.write("writes.hcl", strings.Replace(shapedGang, "true", "false", 1))}, "only for reading")
-	hides := strings.Replace(shapedGang, "read_only", `destination = "/etc", read_only`, 1)
-	tenant.refuses([]string{"submit", "-detach", c.write("hides.hcl", hides)}, "needs an image")
 	id := tenant.submit(shapedGang)
 	shows := func(as *testCluster, fact, program string, args ...string) {
 		t.Helper()

@@ -30,6 +30,7 @@ type Jobspec struct {
 	Interpolated      bool   `json:"interpolated,omitempty" jsonschema:"Whether run variables in args and env are literal text, unless gangd submit has marked them"`
 	KillSignal        string `json:"kill_signal,omitempty" jsonschema:"The signal that stops the task's main process"`
 	KillTimeoutMillis uint32 `json:"kill_timeout_ms,omitempty" jsonschema:"The time from that signal to SIGKILL"`
+	Chroot            bool   `json:"chroot,omitempty" jsonschema:"Show the task's directories at /local, /alloc and /secrets"`
 }
 
 // JobspecFile is a file in the task directory.

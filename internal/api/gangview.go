@@ -137,7 +137,7 @@ func jobspecView(j gang.Jobspec) client.Jobspec {
 	files := viewAll(j.Files, func(f gang.JobspecFile) client.JobspecFile { return client.JobspecFile(f) })
 	return client.Jobspec{
 		Interpolated: j.Interpolated, KillSignal: j.KillSignal, KillTimeoutMillis: j.KillTimeoutMillis,
-		Env: j.Env, Files: files, Binds: viewAll(j.Binds, volumeView), User: string(j.User),
+		Env: j.Env, Files: files, Binds: viewAll(j.Binds, volumeView), User: string(j.User), Chroot: j.Chroot,
 	}
 }
 

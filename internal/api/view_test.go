@@ -172,7 +172,7 @@ func fullRequest() client.GangRequest {
 		Volumes:     []client.Volume{{Source: "datasets", Destination: "/data", ReadOnly: true}},
 		Jobspec: &client.Jobspec{
 			Interpolated: true, KillSignal: "SIGINT", KillTimeoutMillis: 9000,
-			User: "acme", Env: map[string]string{"NOMAD_JOB_ID": "sea"}, Files: []client.JobspecFile{{Destination: "local/a"}}, Binds: []client.Volume{{Source: "local/a", Destination: "/a"}},
+			Chroot: true, User: "acme", Env: map[string]string{"NOMAD_JOB_ID": "sea"}, Files: []client.JobspecFile{{Destination: "local/a"}}, Binds: []client.Volume{{Source: "local/a", Destination: "/a"}},
 		},
 	}
 }

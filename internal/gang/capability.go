@@ -38,6 +38,8 @@ const (
 	CapabilityJobspec Capability = "jobspec"
 	// CapabilityJobspecRuntime means that the keeper applies a Jobspec's Interpolated and KillSignal.
 	CapabilityJobspecRuntime Capability = "jobspec_runtime"
+	// CapabilityMounts means that the keeper applies Jobspec.Chroot, and volume destinations without an image.
+	CapabilityMounts Capability = "mounts"
 	// CapabilityPromptYield means that the keeper applies a Yield's time limit, and keeps its lane
 	// after an error that all ranks survive.
 	CapabilityPromptYield Capability = "prompt_yield"
@@ -63,6 +65,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityImages,
 		CapabilityJobspec,
 		CapabilityJobspecRuntime,
+		CapabilityMounts,
 		CapabilityGPUsNotFree,
 		CapabilityExec,
 		CapabilityPromptYield,
@@ -87,6 +90,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	}
 	if len(s.Pins) > 0 {
 		required = append(required, CapabilityPins)
+	}
+	if o := s.Overrides; o != nil && o.NeedsMounts(slices.ContainsFunc(s.Pins, func(p Pin) bool { return p.Kind == PinImage })) {
+		required = append(required, CapabilityMounts)
 	}
 	if s.Array != "" || s.TakesOutputs() {
 		required = append(required, CapabilityPipelines)

@@ -42,6 +42,21 @@ type Jobspec struct {
 	KillSignal string `json:"kill_signal,omitempty"`
 	// KillTimeoutMillis replaces the template's kill_grace, up to that or MaxKillTimeout.
 	KillTimeoutMillis uint32 `json:"kill_timeout_ms,omitempty"`
+	// Chroot shows the task's directories at /local, /alloc and /secrets, as Nomad's exec driver does.
+	Chroot bool `json:"chroot,omitempty"`
+}
+
+// HasChroot is false for nil.
+func (j *Jobspec) HasChroot() bool { return j != nil && j.Chroot }
+
+var chrootPath = regexp.MustCompile(`(?:^|[\s=:,"'<>(;&|])/(local|alloc|secrets)(?:[^\w.-]|$)`)
+
+// ChrootDirectory returns the name of the first of /local, /alloc and /secrets that the texts mention, or "".
+func ChrootDirectory(texts []string) string {
+	if match := chrootPath.FindStringSubmatch(strings.Join(texts, " ")); match != nil {
+		return match[1]
+	}
+	return ""
 }
 
 // BindsHostPaths reports whether a bind's source is outside the task directory. The override "volumes" governs that.

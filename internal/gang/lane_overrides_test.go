@@ -13,14 +13,14 @@ func TestOverrides_ValidateLane(t *testing.T) {
 		return Overrides{Volumes: []Volume{{Source: source, Destination: destination}}}
 	}
 	for field, cases := range map[string][]Overrides{
-		"":           {constraint("${meta.rack}", "", "r1"), constraint("a,b", "set_contains", "${node.class}"), volume("data", "/data/"), volume("data", ""), {Ports: map[string]int{"a": 0, "b": 0}}},
+		"":           {constraint("${meta.rack}", "", "r1"), constraint("a,b", "set_contains", "${node.class}"), volume("data", "/data/"), volume("data", ""), volume("data", "data"), volume("data", "../alloc/x"), {Ports: map[string]int{"a": 0, "b": 0}}},
 		"cores":      {{Resources: Need{CPUMHz: 1, Cores: 1}}},
 		"memory_max": {{Resources: Need{MemoryMiB: 200}, MemoryMaxMiB: 100}},
 		"constraints": {
 			constraint("${meta.rack}", "like", "r1"), constraint("${meta.rack}", "regexp", "("), constraint("${meta.rack}", "regexp", "a{999}b{999}"),
 			constraint("${env.HOME}", "=", "x"), constraint("meta.rack", "=", "r1"), constraint("${attr.v}", "version", "new"),
 		},
-		"volumes": {volume("/etc", "/data"), volume("..", ""), volume("data", "/"), volume("data", "data"), volume("data", "/a/../proc"), volume("data", "/${meta.x}")},
+		"volumes": {volume("/etc", "/data"), volume("..", ""), volume("data", "/"), volume("data", "../data"), volume("data", "."), volume("data", "/a/../proc"), volume("data", "/${meta.x}")},
 		"ports":   {{Ports: map[string]int{"a": 80}}, {Ports: map[string]int{"${a}": 0}}, {Ports: map[string]int{"a": 6006, "b": 6006}}},
 	} {
 		for _, o := range cases {
@@ -40,6 +40,29 @@ func TestOverridePolicy_Volumes(t *testing.T) {
 	} {
 		if err := p.Check("acme", &Overrides{Volumes: []Volume{v}}); (err == nil) != allowed {
 			t.Errorf("%+v: %v", v, err)
+		}
+	}
+}
+
+func TestRequiredCapabilities_Mounts(t *testing.T) {
+	at := func(destination string) []Volume { return []Volume{{Source: "a", Destination: destination}} }
+	exec, image := &Jobspec{Chroot: true}, Pins{{Kind: PinImage}}
+	for name, c := range map[string]struct {
+		overrides Overrides
+		pins      Pins
+		want      bool
+	}{
+		"fixed path":           {Overrides{Volumes: at("/run/gangd-volumes/a")}, nil, false},
+		"destination":          {Overrides{Volumes: at("/data")}, nil, true},
+		"in an image":          {Overrides{Volumes: at("/data")}, image, false},
+		"relative in an image": {Overrides{Volumes: at("data")}, image, true},
+		"exec":                 {Overrides{Jobspec: exec, Args: []string{"/usr/local/a", "/localdisk"}}, nil, false},
+		"exec with /alloc":     {Overrides{Jobspec: exec, Args: []string{"date >/alloc/a"}}, nil, true},
+		"raw_exec":             {Overrides{Jobspec: &Jobspec{}, Args: []string{"/local/a"}}, nil, false},
+	} {
+		s := Spec{Overrides: &c.overrides, Derived: Derived{Pins: c.pins}}
+		if got := s.RequiredCapabilities().Has(CapabilityMounts); got != c.want {
+			t.Errorf("%s: got %t", name, got)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package gang
 
 import (
+	"cmp"
 	"path"
 	"regexp"
 	"slices"
@@ -25,7 +26,7 @@ var (
 // Volume mounts one of Nomad's host volumes.
 type Volume struct {
 	Source string `json:"source"`
-	// Destination is a path in the gang's container, or empty. The volume is also at VolumePath.
+	// Destination is empty, absolute, or relative to the task directory or a container's root. The volume is also at VolumePath.
 	Destination string `json:"destination"`
 	ReadOnly    bool   `json:"read_only,omitempty"`
 }
@@ -33,8 +34,8 @@ type Volume struct {
 // VolumePath is where ranks find a gang's volume, with or without a container.
 func VolumePath(source string) string { return volumesDir + source }
 
-// NeedsContainer reports whether the volume has a destination other than VolumePath.
-func (v Volume) NeedsContainer() bool {
+// hasDestination reports whether the volume has a destination other than VolumePath.
+func (v Volume) hasDestination() bool {
 	return v.Destination != "" && path.Clean(v.Destination) != VolumePath(v.Source)
 }
 
@@ -50,16 +51,16 @@ func (o *Overrides) validateVolumes(f *faults) {
 	}
 	used := make(map[string]bool)
 	for _, v := range o.Volumes {
-		destination := path.Clean(v.Destination)
-		relative, absolute := strings.CutPrefix(destination, "/")
+		destination, clean := path.Join("/", v.Destination), path.Clean(v.Destination)
+		escapes := strings.HasPrefix(clean, "../") && !strings.HasPrefix(clean, "../alloc/")
 		switch {
 		case !volumeName.MatchString(v.Source):
 			f.bad(OverrideVolumes, "source %q must be the name of a Nomad host volume, not a path", v.Source)
-		case !v.NeedsContainer():
-		case !absolute || len(v.Destination) > maxPathBytes || !filePath.MatchString(relative):
-			f.bad(OverrideVolumes, "destination %q must be an absolute path below /, of at most %d letters, digits, spaces and ._+=,@-", v.Destination, maxPathBytes)
+		case !v.hasDestination():
+		case escapes || len(v.Destination) > maxPathBytes || !filePath.MatchString(destination[1:]):
+			f.bad(OverrideVolumes, "destination %q must be a path below / or the task directory, of at most %d letters, digits, spaces and ._+=,@-", v.Destination, maxPathBytes)
 		case kernelDirs.MatchString(destination):
-			f.bad(OverrideVolumes, "destination %q is reserved for the container's runtime; choose another", v.Destination)
+			f.bad(OverrideVolumes, "destination %q is reserved for the kernel and gangd; choose another", v.Destination)
 		case used[destination]:
 			f.bad(OverrideVolumes, "two volumes have the destination %q", destination)
 		}
@@ -85,15 +86,32 @@ func (p *OverridePolicy) CheckVolumes(o *Overrides) error {
 	return nil
 }
 
-// CheckDestinations returns a RefusedError if a volume needs a container, and the ranks have none.
-func (o *Overrides) CheckDestinations(inContainer bool) error {
-	if o == nil || inContainer {
-		return nil
-	}
+// Destinations returns the volumes that have a destination of their own, with clean paths and parents first.
+func (o *Overrides) Destinations() (volumes []Volume) {
 	for _, v := range o.Volumes {
-		if v.NeedsContainer() {
-			return RefuseField(OverrideVolumes, "destination %q needs an image; without one, use the destination %q", v.Destination, VolumePath(v.Source))
+		if v.hasDestination() {
+			v.Destination = path.Clean(v.Destination)
+			volumes = append(volumes, v)
 		}
 	}
-	return nil
+	slices.SortFunc(volumes, func(a, b Volume) int {
+		return cmp.Compare(path.Join("/", a.Destination), path.Join("/", b.Destination))
+	})
+	return volumes
+}
+
+// NeedsMounts reports whether the gang is known to use a path that only CapabilityMounts provides.
+// Other jobs of the exec driver can still run on older nodes.
+func (o *Overrides) NeedsMounts(inContainer bool) bool {
+	if slices.ContainsFunc(o.Destinations(), func(v Volume) bool { return !inContainer || !path.IsAbs(v.Destination) }) {
+		return true
+	}
+	if inContainer || !o.Jobspec.HasChroot() {
+		return false
+	}
+	texts := slices.Concat([]string{o.Command, o.WorkDir}, o.Args, o.Environ())
+	for _, file := range o.Jobspec.Files {
+		texts = append(texts, file.Data)
+	}
+	return ChrootDirectory(texts) != ""
 }

@@ -3,15 +3,11 @@ package jobspec
 import (
 	"cmp"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
 )
-
-// chrootPath finds a path that exists only in the chroot of Nomad's exec driver.
-var chrootPath = regexp.MustCompile(`(?:^|[\s=:"'])/(local|alloc|secrets)(?:/|$)`)
 
 // executable translates the config of exec and raw_exec, whose tasks start in the task directory.
 func (t *translation) executable(config block, driver string) {
@@ -28,10 +24,9 @@ func (t *translation) executable(config block, driver string) {
 		}
 	}
 	args := t.arguments(config, "args")
-	if match := chrootPath.FindStringSubmatch(strings.Join(args, " ")); match != nil && driver == "raw_exec" {
-		config.note("args", "/%s is the host's path: the task's own is ${%s}", match[1], taskDirectories[match[1]])
-	} else if match != nil {
-		config.refuse("args", "a gang has no chroot with /%s: write ${%s}", match[1], taskDirectories[match[1]])
+	t.context.Chroot = driver == "exec"
+	if dir := gang.ChrootDirectory(append([]string{command}, args...)); dir != "" && !t.context.Chroot {
+		config.note("args", "/%s is the host's path: the task's own is ${%s}", dir, taskDirectories[dir])
 	}
 	t.set(gang.OverrideCommand, command, config.at("command"))
 	t.set(gang.OverrideArgs, append([]string{}, args...), config.at("args"))

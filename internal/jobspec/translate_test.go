@@ -79,7 +79,6 @@ func TestTranslate_Refusals(t *testing.T) {
 	const command = `"Config": {"command": "a"}`
 	for want, fields := range map[string][2]string{
 		`task "t" > next_feature: misspelled, or not supported`: {"", command + `, "NextFeature": {"On": true}`},
-		"config > args: a gang has no chroot":                   {"", `"Config": {"command": "cat", "args": ["/local/x"]}`},
 		"config > args: has the wrong type":                     {"", `"Config": {"command": "cat", "args": [{}]}`},
 		"config > args: KEY is secret":                          {`"Meta": {"gangd_secret_env": "KEY"},`, `"Config": {"command": "a", "args": ["${KEY}"]}`},
 		"${NOMAD_META_typo} is not set":                         {"", `"Config": {"command": "a", "args": ["${NOMAD_META_typo}"]}`},

@@ -56,11 +56,10 @@ func (t Template) Admit(s *gang.Spec) error {
 	if o := s.Overrides; o != nil && o.MemoryMaxMiB > 0 && o.MemoryMaxMiB < s.MemberNeed.MemoryMiB {
 		return gang.RefuseField("memory_max", "%dMiB is less than the template's memory of %dMiB; raise it, or set memory too", o.MemoryMaxMiB, s.MemberNeed.MemoryMiB)
 	}
-	inContainer := t.Image != "" || s.Overrides != nil && s.Overrides.Image != ""
 	if s.Overrides != nil && s.Overrides.Jobspec.BindsHostPaths() && t.Image != "" { // other templates show the host anyway
 		return gang.RefuseField(gang.FieldJobspec, "template %s keeps gangs in a container, so they cannot mount the host's paths: use a host volume", s.Template)
 	}
-	if err := cmp.Or(t.Overrides.Admit(s), s.Overrides.CheckDestinations(inContainer)); err != nil || !t.RunAsTenant {
+	if err := t.Overrides.Admit(s); err != nil || !t.RunAsTenant {
 		return err
 	}
 	return admitRunAs(s)

@@ -89,7 +89,7 @@ func (r *ranks) start(c *launch.Config, local int, of runner.Attempt) (*process.
 	}
 	reached, err := r.spawner.Reach(command)
 	if err != nil {
-		return nil, fmt.Errorf("start rank %d: %w: %w", local, machine.ErrNotStarted, err)
+		return nil, fmt.Errorf("start rank %d: %w: %w", local, machine.ErrNotStarted, c.BlameOverrides(err))
 	}
 	stdout, out, err := r.output.attach(local, "stdout")
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,6 +23,8 @@ type Command struct {
 	// OOMScoreAdj is as in /proc/PID/oom_score_adj. It is never inherited.
 	OOMScoreAdj int64
 	Binding     Binding
+	// Tree, if set, holds mounts for this command alone. Path is then looked up in it, as by LookPath.
+	Tree *Tree
 }
 
 // Stdio holds the standard files of a process. A nil file stands for /dev/null.
@@ -59,28 +60,12 @@ func (c Command) String() string {
 	return fmt.Sprintf("%s in %s as user %d", c.Path, c.Dir, c.Credential.UID)
 }
 
-// reach returns once the file systems that the command lies on have answered,
-// whatever they said. From the fork to the exec, Go's runtime stands still with
-// the child, and one that hung on a network file system would take this process
-// with it: what is not answered is asked from a goroutine that can be left
-// behind.
-func (c Command) reach(limit time.Duration) error {
-	answered := make(chan struct{})
-	go func() {
-		defer close(answered)
-		_, _ = os.Stat(c.Dir)
-		if f, err := os.Open(c.Path); err == nil {
-			_, _ = f.Read(make([]byte, 1))
-			f.Close()
-		}
-	}()
-	timeout := time.NewTimer(limit)
-	defer timeout.Stop()
-	select {
-	case <-answered:
-		return nil
-	case <-timeout.C:
-		return fmt.Errorf("the file systems of %s and %s did not respond within %v", c.Dir, c.Path, limit)
+// touch returns once the command's file systems have answered, whatever they said.
+func (c Command) touch() {
+	_, _ = os.Stat(c.Dir)
+	if f, err := os.Open(c.Path); err == nil {
+		_, _ = f.Read(make([]byte, 1))
+		f.Close()
 	}
 }
 

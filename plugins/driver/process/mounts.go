@@ -59,16 +59,36 @@ func (s *Spawner) Mount(open func() (*os.Root, error), target string) error {
 func (s *Spawner) inNewNamespace(f func() error) error {
 	result := make(chan error)
 	s.forks <- func() {
-		err := unix.Unshare(unix.CLONE_NEWNS)
-		if err == nil {
-			err = unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, "")
-		}
+		err := unshareMounts()
 		if err == nil {
 			err = f()
 		}
 		result <- err
 	}
 	return <-result
+}
+
+// unshareMounts gives this thread a copy of its mount namespace, which receives mounts and sends none.
+func unshareMounts() error {
+	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+		return err
+	}
+	return unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, "")
+}
+
+// MakeReadOnly makes a mount of this thread's namespace read-only, with the mounts below it.
+func MakeReadOnly(target string) error {
+	err := unix.MountSetattr(unix.AT_FDCWD, target, unix.AT_RECURSIVE, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
+	if !errors.Is(err, unix.ENOSYS) {
+		return err
+	}
+	// Before Linux 5.12 only the top mount can be changed, and its other flags must be repeated.
+	var stat unix.Statfs_t
+	if err := unix.Statfs(target, &stat); err != nil {
+		return err
+	}
+	kept := uintptr(stat.Flags) & (unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC)
+	return unix.Mount("", target, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|kept, "")
 }
 
 // MakeMountPoint creates a missing target. It stays, since other lanes may be using it.

@@ -16,7 +16,12 @@ const usualPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 // LookPath finds the program of a command: an absolute path, a name in the
 // search path, or a path relative to dir. The error wraps fs.ErrNotExist where
 // there is none, and fs.ErrPermission where it may not be executed.
-func LookPath(command, searchPath, dir string) (string, error) {
+func LookPath(command, searchPath, dir string) (path string, err error) {
+	defer func() {
+		if errors.Is(err, fs.ErrNotExist) && strings.Contains(command, " ") {
+			err = fmt.Errorf("name only the program, and put its arguments in args: %w", err)
+		}
+	}()
 	if filepath.IsAbs(command) {
 		return command, executable(command)
 	}
@@ -28,8 +33,8 @@ func LookPath(command, searchPath, dir string) (string, error) {
 			}
 		}
 	}
-	path := filepath.Join(dir, command)
-	err := executable(path)
+	path = filepath.Join(dir, command)
+	err = executable(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("%q not found in PATH (%s) or under %s: %w", command, searchPath, dir, fs.ErrNotExist)
 	}

@@ -180,15 +180,30 @@ func (s *Spawner) reap() bool {
 type Reached struct {
 	spawner *Spawner
 	command Command
+	tree    *os.File // the mount namespace for command.Tree; if it never starts, the finalizer closes it
 }
 
 // Reach asks the command's file systems for an answer, for up to 20 s. Nobody
 // who orders the end of a lane is to wait for that: it is done without a lock.
+// From the fork to the exec, Go's runtime stands still with the child, so one
+// that hung on a network file system would take this process with it.
 func (s *Spawner) Reach(c Command) (Reached, error) {
-	if err := c.reach(s.limit); err != nil {
-		return Reached{}, fmt.Errorf("start %v: %w", c, err)
+	r, answered := Reached{spawner: s, command: c}, make(chan error, 1)
+	go func() {
+		var err error
+		if c.Tree == nil {
+			c.touch()
+		} else {
+			r.tree, err = s.buildTree(&r.command)
+		}
+		answered <- err
+	}()
+	select {
+	case err := <-answered:
+		return r, err
+	case <-time.After(s.limit):
+		return Reached{}, fmt.Errorf("start %v: the file systems of %s and %s did not respond within %v", c, c.Dir, c.Path, s.limit)
 	}
-	return Reached{s, c}, nil
 }
 
 // Start starts the command; the files become its standard output and error, and
@@ -201,6 +216,7 @@ func (r Reached) Start(stdout, stderr *os.File) (*Child, error) {
 // StartWith is Start with a choice of standard input.
 func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 	s, c := r.spawner, r.command
+	defer r.tree.Close()
 	if err := stdio.giveTo(c.Credential); err != nil {
 		return nil, fmt.Errorf("start %v: %w", c, err)
 	}
@@ -218,7 +234,7 @@ func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 	forked := make(chan struct{})
 	s.forks <- func() {
 		defer close(forked)
-		child, err = s.fork(c, attr)
+		child, err = s.fork(c, attr, r.tree)
 	}
 	<-forked
 	if err != nil {
@@ -227,20 +243,29 @@ func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 	return child, nil
 }
 
-func (s *Spawner) fork(c Command, attr *syscall.ProcAttr) (*Child, error) {
+func (s *Spawner) fork(c Command, attr *syscall.ProcAttr, tree *os.File) (*Child, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer setOOMScoreAdj(c.OOMScoreAdj)()
 	restore, bindErr := c.Binding.apply()
 	defer restore()
+	leave, err := enterTree(tree)
+	if err != nil {
+		return nil, err
+	}
 	pid, err := syscall.ForkExec(c.Path, c.Argv, attr)
+	leave()
 	if err != nil {
 		return nil, err
 	}
 	child := &Child{PID: pid, BindErr: bindErr, done: make(chan struct{})}
 	// A child that leaves its mount namespace after this thread has would lose the mounts in the
 	// path of its /proc/self/exe, by which Apptainer finds its installation.
-	child.namespace, _ = os.Open("/proc/thread-self/ns/mnt")
+	namespace := threadNamespace
+	if tree != nil {
+		namespace = descriptorPath(tree)
+	}
+	child.namespace, _ = os.Open(namespace)
 	s.children[pid] = child
 	return child, nil
 }

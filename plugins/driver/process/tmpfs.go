@@ -31,7 +31,7 @@ func (s *Spawner) MountTmpfs(target string, sizeBytes int64) (*Tmpfs, error) {
 		if t.root, err = os.Open(target); err != nil {
 			return err
 		}
-		t.namespace, err = os.Open("/proc/thread-self/ns/mnt")
+		t.namespace, err = os.Open(threadNamespace)
 		return err
 	})
 	if err == nil { // the children get a copy, which receives mounts and sends none
@@ -52,10 +52,7 @@ func (t *Tmpfs) Path() string { return descriptorPath(t.root) }
 func (t *Tmpfs) MountReadOnly(dir, name string) error {
 	target := filepath.Join(t.target, name)
 	err := OnDisposableThread(func() error {
-		if err := unix.Unshare(unix.CLONE_FS); err != nil {
-			return err
-		}
-		if err := unix.Setns(int(t.namespace.Fd()), unix.CLONE_NEWNS); err != nil {
+		if err := enter(t.namespace); err != nil {
 			return err
 		}
 		// A remount does not propagate, so the source has to be read-only already.

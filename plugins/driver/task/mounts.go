@@ -2,7 +2,6 @@ package task
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -94,21 +93,7 @@ func bind(source *os.File, m lane.Mount) error {
 		}
 	}
 	if m.ReadOnly {
-		return makeReadOnly(m.Target)
+		return process.MakeReadOnly(m.Target)
 	}
 	return nil
-}
-
-func makeReadOnly(target string) error {
-	err := unix.MountSetattr(unix.AT_FDCWD, target, unix.AT_RECURSIVE, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
-	if !errors.Is(err, unix.ENOSYS) {
-		return err
-	}
-	// Before Linux 5.12 only the top mount can be changed, and its other flags must be repeated.
-	var stat unix.Statfs_t
-	if err := unix.Statfs(target, &stat); err != nil {
-		return err
-	}
-	kept := uintptr(stat.Flags) & (unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC)
-	return unix.Mount("", target, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|kept, "")
 }

@@ -47,6 +47,7 @@ func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.L
 		if err != nil {
 			return err
 		}
+		d.TempDirs = hostTempDirs
 		env["HOME"], env["USER"], env["LOGNAME"] = account.home, account.name, account.name
 	}
 	if d.Lane.RunAsTenant || d.Lane.Overrides != nil {

@@ -56,7 +56,7 @@ func (h MPI) PrepareRun(ctx context.Context, d *launch.RunDraft) (err error) {
 		return fmt.Errorf("write GANGD_HOSTFILE: %w", err)
 	}
 	d.Env["GANGD_HOSTFILE"] = d.Task.Local(hostfile)
-	if allowed && len(hosts) > 1 && d.Lane.SeesMounts() && d.Lane.AllocDir != "" {
+	if (allowed && len(hosts) > 1 || d.HidesAllocDir()) && d.Lane.SeesMounts() && d.Lane.AllocDir != "" {
 		err := h.Spawner.Mount(func() (*os.Root, error) { return os.OpenRoot(string(d.Lane.AllocDir)) }, launch.AllocMount)
 		if err != nil {
 			d.Log.Warn("the allocation directory has another path on each member", "error", err)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -63,7 +62,11 @@ func checkOverrides(d *launch.LaneDraft, run *linkpb.Run) (*gang.Overrides, erro
 	if d.Task.User.Privileged() {
 		return nil, errors.New("forbidden override: the template's user is root or in the root group")
 	}
-	return o, errors.Join(o.Validate(), d.Lane.Overrides.Check(run.GetTenant(), o), o.CheckDestinations(d.Lane.Container != nil))
+	if d.Lane.Container == nil && o.NeedsMounts(false) && !launch.HasTree(d.Lane, o) {
+		return nil, errors.New("volume destinations, /local, /alloc and /secrets need a template without a launcher, and a Nomad client that runs as root: " +
+			"use " + gang.VolumePath("SOURCE") + " and ${NOMAD_TASK_DIR}")
+	}
+	return o, errors.Join(o.Validate(), d.Lane.Overrides.Check(run.GetTenant(), o))
 }
 
 // overrideProgram applies a gang's overrides to the template's program.
@@ -98,10 +101,11 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 		if o.Jobspec != nil { // as in Nomad, whatever work_dir is
 			base = c.TaskDir
 		}
-		command, err = process.LookPath(command, p.Env["PATH"], base)
-	}
-	if errors.Is(err, os.ErrNotExist) && strings.Contains(o.Command, " ") {
-		err = fmt.Errorf("name only the program, and put its arguments in args: %w", err)
+		if !launch.HasTree(c, o) {
+			command, err = process.LookPath(command, p.Env["PATH"], base)
+		} else if strings.Contains(command, "/") && !filepath.IsAbs(command) { // the spawner looks it up among the mounts
+			command = filepath.Join(base, command)
+		}
 	}
 	p.Argv = append([]string{command}, args...)
 	return p, err

@@ -84,6 +84,9 @@ func (c *Config) Started() (masterPort uint32, rshTicket []byte) {
 
 // BlameOverrides marks an error of execve as bad input if the gang chose the program.
 func (c *Config) BlameOverrides(err error) error {
+	if errors.Is(err, process.ErrTree) {
+		return fmt.Errorf("%w: %w", machine.ErrInput, err)
+	}
 	unusable := errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOEXEC)
 	d, p := &c.d, c.d.Program
 	if ownDir := p.Dir != d.Lane.TaskDir && p.Dir != d.Task.Join(taskdir.Files); ownDir && (unusable || errors.Is(err, syscall.ENOTDIR)) {
@@ -103,7 +106,7 @@ func (d *RunDraft) command(local int, env map[string]string) process.Command {
 	return process.Command{
 		Path: argv[0], Argv: argv, Dir: d.sharedPaths(d.Program.Dir)[0],
 		Env:        d.sharedPaths(envList(d.env(local, env))...),
-		Credential: d.Task.User, OOMScoreAdj: d.Lane.OOMScoreAdj,
+		Credential: d.Task.User, OOMScoreAdj: d.Lane.OOMScoreAdj, Tree: d.tree(d.Task.Path, d.Lane.AllocDir.Shared()),
 	}
 }
 

@@ -96,13 +96,8 @@ func (d *RunDraft) containerMounts(checkpoints string) (args []string) {
 	if checkpoints != "" {
 		bind(filepath.Dir(checkpoints), false)
 	}
-	parentsFirst := func(a, b gang.Volume) int {
-		return cmp.Compare(filepath.Clean(a.Destination), filepath.Clean(b.Destination))
-	}
-	for _, v := range slices.SortedFunc(slices.Values(d.Overrides.Volumes), parentsFirst) {
-		if v.NeedsContainer() {
-			bindAt(gang.VolumePath(v.Source), filepath.Clean(v.Destination), v.ReadOnly)
-		}
+	for _, v := range d.Overrides.Destinations() { // as in Docker, a relative one starts at the root
+		bindAt(gang.VolumePath(v.Source), filepath.Join("/", v.Destination), v.ReadOnly)
 	}
 	for _, m := range d.Lane.Mounts {
 		bind(m.Target, m.ReadOnly)

@@ -30,6 +30,7 @@ type LaneDraft struct {
 	ModelEnv                                    map[string]string
 	// IsolationEnv holds defaults. It is nil until the lane is isolated.
 	IsolationEnv map[string]string
+	TempDirs     []string // the host's temporary directories that the lane has its own of
 	CgroupView   GPUView
 	Localities   map[int]Locality // by local rank
 }

@@ -1,0 +1,45 @@
+package jobspec
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// volumes joins the task's mounts with the group's host volumes.
+func (t *translation) volumes(group, task block) {
+	declared := make(map[string]gang.Volume)
+	byName := take[map[string]map[string]any](group, "Volumes")
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		v := block{group.findings, group.at("Volumes") + ` "` + name + `"`, byName[name]}
+		if kind := v.text("Type"); kind != "host" {
+			v.refuse("Type", "%q is not supported: use a host volume", kind)
+			v.drop("AccessMode", "AttachmentMode", "MountOptions")
+		}
+		declared[name] = gang.Volume{Source: v.text("Source"), ReadOnly: take[bool](v, "ReadOnly")}
+		v.drop("Name")
+		v.finish()
+	}
+	for _, mount := range task.children("VolumeMounts", "Volume") {
+		v, known := declared[mount.text("Volume")]
+		if !known {
+			mount.refuse("", "the group has no such volume: add a volume block")
+		}
+		v.Destination, v.ReadOnly = t.path(mount.text("Destination"), mount, "Destination"), take[bool](mount, "ReadOnly") || v.ReadOnly
+		if t.inContainer && !strings.HasPrefix(v.Destination, "/") {
+			v.Destination = "/" + v.Destination
+		}
+		if mount.fields["PropagationMode"] == "private" {
+			mount.drop("PropagationMode")
+		}
+		t.mount(v, mount)
+		mount.finish()
+	}
+}
+
+func (t *translation) mount(v gang.Volume, b block) {
+	t.mounts = append(t.mounts, v)
+	t.set(gang.OverrideVolumes, t.mounts, b.at(""))
+}

@@ -1,0 +1,190 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// mountPoints mounts at any path without writing to the host's file systems. It covers a directory that lacks
+// the mount point with a tmpfs that has the same entries. Overlayfs would not show the mounts below the directory.
+type mountPoints struct {
+	namespace *os.File
+	own       regions // Tree.Own and each tmpfs
+	binds     regions
+	covers    []int // the descriptor of each tmpfs
+}
+
+// regions are directories without the mounts below them. Mount IDs alone would not do: cover changes them.
+type regions map[string]os.FileInfo
+
+func (r regions) add(path string) {
+	if path, err := filepath.EvalSymlinks(path); err == nil {
+		r[path], _ = os.Stat(path)
+	}
+}
+
+func (r regions) contain(dir string) bool {
+	id := mountID(dir)
+	for top, added := range r {
+		if id != 0 && (top == "/" || strings.HasPrefix(dir+"/", top+"/")) && mountID(top) == id {
+			now, _ := os.Stat(top)
+			if os.SameFile(added, now) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// mountID returns 0 if the path cannot be reached.
+func mountID(path string) uint64 {
+	var stat unix.Statx_t
+	_ = unix.Statx(unix.AT_FDCWD, path, unix.AT_STATX_DONT_SYNC, unix.STATX_MNT_ID, &stat)
+	return stat.Mnt_id
+}
+
+func (m *mountPoints) bind(source *os.File, b TreeBind) error {
+	info, err := source.Stat()
+	if err != nil {
+		return err
+	}
+	target, err := m.ensure(b.Target, info.IsDir())
+	if err != nil {
+		return err
+	}
+	if err := cloneMount(source, "", target); err != nil {
+		return err
+	}
+	if m.binds.add(target); b.ReadOnly {
+		return MakeReadOnly(target)
+	}
+	return nil
+}
+
+// cloneMount mounts an entry of dir, or dir itself, at target, with all mounts below it. The clone
+// keeps receiving the host's mounts.
+func cloneMount(dir *os.File, name, target string) error {
+	const flags = unix.OPEN_TREE_CLONE | unix.OPEN_TREE_CLOEXEC | unix.AT_RECURSIVE | unix.AT_EMPTY_PATH | unix.AT_NO_AUTOMOUNT | unix.AT_SYMLINK_NOFOLLOW
+	clone, err := unix.OpenTree(int(dir.Fd()), name, flags)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(clone)
+	return unix.MoveMount(clone, "", unix.AT_FDCWD, target, unix.MOVE_MOUNT_F_EMPTY_PATH)
+}
+
+// ensure creates an absolute path if it is missing, and returns it without symbolic links.
+func (m *mountPoints) ensure(path string, isDir bool) (string, error) {
+	resolved, err := filepath.EvalSymlinks(path)
+	if path == "/" || !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
+		return resolved, err
+	}
+	parent, err := m.ensure(filepath.Dir(path), true)
+	if err == nil && !m.own.contain(parent) {
+		err = m.cover(parent)
+	}
+	if err != nil {
+		return "", err
+	}
+	path = filepath.Join(parent, filepath.Base(path))
+	return path, createEntry(path, isDir)
+}
+
+func createEntry(path string, isDir bool) error {
+	if isDir {
+		return os.Mkdir(path, 0o755)
+	}
+	return unix.Mknod(path, unix.S_IFREG|0o644, 0)
+}
+
+// cover mounts a tmpfs over a directory, and mounts the directory's entries in it.
+func (m *mountPoints) cover(path string) error {
+	access := func(mode uint32) error { return unix.Faccessat2(unix.AT_FDCWD, path, mode, unix.AT_EACCESS) }
+	var stat unix.Statfs_t
+	switch err := access(unix.X_OK); {
+	case errors.Is(err, unix.EACCES): // the user can reach nothing in it, as in /root
+		return m.mountTmpfs(path)
+	case err != nil:
+		return err
+	case m.binds.contain(path) && access(unix.W_OK) == nil:
+		return errors.New("it is inside a writable volume that lacks the mount point; create that first")
+	case unix.Statfs(path, &stat) == nil && stat.Type == unix.AUTOFS_SUPER_MAGIC:
+		return fmt.Errorf("autofs manages the entries of %s; choose another", path)
+	}
+	dir, err := os.OpenFile(path, unix.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	entries, err := dir.ReadDir(-1)
+	if err != nil {
+		return err
+	}
+	if err := m.mountTmpfs(path); err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		// An entry that is gone, stale or unbindable stays empty.
+		err := copyEntry(dir, entry, filepath.Join(path, entry.Name()))
+		if err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ESTALE) && !errors.Is(err, unix.EINVAL) {
+			return fmt.Errorf("keep %s visible in %s: %w", entry.Name(), path, err)
+		}
+	}
+	return nil
+}
+
+func copyEntry(dir *os.File, entry fs.DirEntry, path string) error {
+	if entry.Type() == fs.ModeSymlink {
+		target := make([]byte, unix.PathMax)
+		n, err := unix.Readlinkat(int(dir.Fd()), entry.Name(), target)
+		if err != nil {
+			return err
+		}
+		return os.Symlink(string(target[:n]), path)
+	}
+	if err := createEntry(path, entry.IsDir()); err != nil {
+		return err
+	}
+	return cloneMount(dir, entry.Name(), path)
+}
+
+// mountTmpfs keeps the file system's descriptor, so that a user who renames the path cannot redirect seal.
+func (m *mountPoints) mountTmpfs(path string) error {
+	tmpfs, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return err
+	}
+	m.covers = append(m.covers, tmpfs)
+	if err := errors.Join(unix.FsconfigSetString(tmpfs, "mode", "755"), unix.FsconfigCreate(tmpfs)); err != nil {
+		return err
+	}
+	mount, err := unix.Fsmount(tmpfs, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(mount)
+	// Entering again makes a mount on / the root. After chroot, the command could not create user namespaces.
+	err = errors.Join(unix.MoveMount(mount, "", unix.AT_FDCWD, path, unix.MOVE_MOUNT_F_EMPTY_PATH), enter(m.namespace))
+	m.own.add(path)
+	return err
+}
+
+// seal makes each tmpfs read-only, since a file that the command wrote there would be lost.
+func (m *mountPoints) seal() (err error) {
+	for _, fd := range m.covers {
+		err = errors.Join(err, unix.FsconfigSetFlag(fd, "ro"), unix.FsconfigReconfigure(fd))
+	}
+	return err
+}
+
+func (m *mountPoints) close() {
+	for _, fd := range m.covers {
+		unix.Close(fd)
+	}
+}

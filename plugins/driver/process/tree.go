@@ -1,0 +1,153 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+const threadNamespace = "/proc/thread-self/ns/mnt"
+
+// ErrTree marks a Tree that cannot be built as it was requested.
+var ErrTree = errors.New("invalid mount destination")
+
+// Tree adds mounts for one command, at paths that an untrusted user may have chosen. It needs root and Linux 5.8.
+//
+// All paths are resolved with the rights of the command's user, and the command cannot gain privileges. The mounts
+// exist only in the command's own namespace, so no cleanup by this process or by Nomad can descend into them.
+type Tree struct {
+	// Binds are applied in order. A source includes what earlier binds have mounted below it.
+	Binds []TreeBind
+	// Own lists the only directories in which mount points may be created on disk.
+	Own []string
+	// Keep lists paths that the binds must not hide.
+	Keep []string
+}
+
+// TreeBind shows Source at the absolute path Target.
+type TreeBind struct {
+	Source, Target string
+	ReadOnly       bool
+	// Optional skips the bind if it fails.
+	Optional bool
+}
+
+// buildTree returns a copy of the children's mount namespace with c.Tree applied, and finds c.Path in it.
+func (s *Spawner) buildTree(c *Command) (namespace *os.File, err error) {
+	if c.Credential.Privileged() || c.Credential == nil {
+		return nil, fmt.Errorf("%w: the command needs an unprivileged user of its own", ErrTree)
+	}
+	thread := make(chan int)
+	s.forks <- func() { thread <- unix.Gettid() }
+	base, err := os.Open(fmt.Sprintf("/proc/self/task/%d/ns/mnt", <-thread))
+	if err != nil {
+		return nil, err
+	}
+	defer base.Close()
+	err = OnDisposableThread(func() (err error) {
+		if err := enter(base); err != nil {
+			return err
+		}
+		if err := unshareMounts(); err != nil {
+			return err
+		}
+		if namespace, err = os.Open(threadNamespace); err != nil {
+			return err
+		}
+		// This thread loses root's access to files, but can still mount. See capabilities(7).
+		if err := errors.Join(unix.Setgroups(c.Credential.Groups), unix.Setfsgid(c.Credential.GID), unix.Setfsuid(c.Credential.UID)); err != nil {
+			return err
+		}
+		if err := c.Tree.mount(namespace); err != nil {
+			return err
+		}
+		var searchPath string
+		for _, variable := range c.Env {
+			if value, found := strings.CutPrefix(variable, "PATH="); found {
+				searchPath = value
+			}
+		}
+		if c.Path, err = LookPath(c.Path, searchPath, c.Dir); err == nil {
+			c.Argv = slices.Concat([]string{c.Path}, c.Argv[1:])
+			c.touch()
+		}
+		return err
+	})
+	if err != nil {
+		namespace.Close()
+	}
+	return namespace, err
+}
+
+// enter moves this thread to the topmost root mount of a namespace.
+func enter(namespace *os.File) error {
+	if err := unix.Unshare(unix.CLONE_FS); err != nil {
+		return err
+	}
+	return unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNS)
+}
+
+// enterTree moves the forking thread into a tree, where it must not open any path before it calls leave.
+func enterTree(namespace *os.File) (leave func(), err error) {
+	if namespace == nil {
+		return func() {}, nil
+	}
+	base, err := os.Open(threadNamespace)
+	if err == nil { // a setuid program would trust the tree's /etc
+		err = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+	}
+	if err == nil {
+		err = enter(namespace)
+	}
+	if err != nil {
+		base.Close()
+		return nil, err
+	}
+	return func() {
+		defer base.Close()
+		if err := enter(base); err != nil { // going on would resolve root's paths in the user's tree
+			panic(fmt.Errorf("return to the lane's mount namespace: %w", err))
+		}
+	}, nil
+}
+
+func (t *Tree) mount(namespace *os.File) error {
+	kept := make([]os.FileInfo, len(t.Keep))
+	for i, path := range t.Keep {
+		kept[i], _ = os.Stat(path) // what the user cannot reach needs no protection
+	}
+	sources := make([]*os.File, len(t.Binds)) // opened first, because one bind may hide the source of another
+	for i, b := range t.Binds {
+		source, err := os.OpenFile(b.Source, unix.O_PATH, 0)
+		if err != nil && !b.Optional {
+			return err
+		}
+		defer source.Close()
+		sources[i] = source
+	}
+	points := &mountPoints{namespace: namespace, own: regions{}, binds: regions{}}
+	defer points.close()
+	for _, dir := range t.Own {
+		points.own.add(dir)
+	}
+	for i, b := range t.Binds {
+		err := points.bind(sources[i], b)
+		switch errno, _ := errors.AsType[unix.Errno](err); {
+		case err == nil || b.Optional:
+		case slices.Contains([]unix.Errno{unix.EIO, unix.ESTALE, unix.ENOSYS, unix.ENOMEM, unix.ENOSPC}, errno): // the node's fault
+			return fmt.Errorf("mount %s: %w", b.Target, err)
+		default:
+			return fmt.Errorf("%w %s: %w", ErrTree, b.Target, err)
+		}
+	}
+	for i, path := range t.Keep {
+		if now, _ := os.Stat(path); kept[i] != nil && !os.SameFile(kept[i], now) {
+			return fmt.Errorf("%w: it would hide %s; choose another", ErrTree, path)
+		}
+	}
+	return points.seal()
+}
