@@ -30,5 +30,6 @@ var jobspecParts = []part{
 	{name: "image", run: gangImages},
 	{name: "mpi", run: mpiRunsAcrossLanes},
 	{name: "shape", run: laneOverrides},
+	{name: "head", run: headWithWorkers},
 	{name: "handles", run: handlesSubmitGangs},
 }

@@ -31,6 +31,8 @@ type Jobspec struct {
 	KillSignal        string `json:"kill_signal,omitempty" jsonschema:"The signal that stops the task's main process"`
 	KillTimeoutMillis uint32 `json:"kill_timeout_ms,omitempty" jsonschema:"The time from that signal to SIGKILL"`
 	Chroot            bool   `json:"chroot,omitempty" jsonschema:"Show the task's directories at /local, /alloc and /secrets"`
+	ShareNodes        bool   `json:"share_nodes,omitempty" jsonschema:"Members may share nodes if there are too few"`
+	IndexFromArray    bool   `json:"index_from_array,omitempty" jsonschema:"NOMAD_ALLOC_INDEX is the gang's index in its array"`
 }
 
 // JobspecFile is a file in the task directory.

@@ -41,6 +41,9 @@ type Spec struct {
 	After           []Dependency        `json:"after,omitempty" jsonschema:"Dependencies"`
 	Video           string              `json:"video,omitempty" jsonschema:"ID of the video that this gang generates"`
 	Overrides       *Overrides          `json:"overrides,omitempty" jsonschema:"Parts of the program that the gang supplies instead of its template"`
+
+	MembersPerNode    int  `json:"members_per_node,omitempty" jsonschema:"Members that share a node, each with gpus_per_node GPUs"`
+	EndWithMemberZero bool `json:"end_with_member_0,omitempty" jsonschema:"The gang succeeds when member 0 does, and its other members are stopped"`
 }
 
 // Overrides is the command, arguments, environment and files that a gang supplies.

@@ -35,6 +35,9 @@ type GangRequest struct {
 	Params       map[string]any      `json:"params,omitempty" jsonschema:"Passed to the runner; up to 64 KiB as JSON"`
 	Labels       map[string]string   `json:"labels,omitempty" jsonschema:"Up to 16 labels for filtering; keys have up to 63 letters, digits and ._-/, and values up to 128 bytes"`
 
+	MembersPerNode    int  `json:"members_per_node,omitempty" jsonschema:"Members that share a node, each with gpus_per_node GPUs"`
+	EndWithMemberZero bool `json:"end_with_member_0,omitempty" jsonschema:"The gang succeeds when member 0 does, and its other members are stopped"`
+
 	Array    string            `json:"array,omitempty" jsonschema:"Creates a gang for each of up to 1024 indexes, such as 0-99, 1,3,5 or 0-30:5; append %N to run at most N at once"`
 	After    []string          `json:"after,omitempty" jsonschema:"Gangs or arrays that must succeed first: names in this submission, or IDs. NAME[3] is one element, and NAME[i] the one with this gang's index"`
 	AfterAny []string          `json:"after_any,omitempty" jsonschema:"Like after, but they may also fail or be cancelled"`

@@ -119,6 +119,8 @@ func specView(s gang.Spec) client.Spec {
 		After:           viewAll(s.After, dependencyView),
 		Video:           s.Video,
 		Overrides:       viewOptional(s.Overrides, overridesView),
+
+		MembersPerNode: s.MembersPerNode, EndWithMemberZero: s.EndWithMemberZero,
 	}
 }
 
@@ -138,6 +140,7 @@ func jobspecView(j gang.Jobspec) client.Jobspec {
 	return client.Jobspec{
 		Interpolated: j.Interpolated, KillSignal: j.KillSignal, KillTimeoutMillis: j.KillTimeoutMillis,
 		Env: j.Env, Files: files, Binds: viewAll(j.Binds, volumeView), User: string(j.User), Chroot: j.Chroot,
+		ShareNodes: j.ShareNodes, IndexFromArray: j.IndexFromArray,
 	}
 }
 

@@ -151,7 +151,7 @@ func fullRequest() client.GangRequest {
 	const minute = client.Duration(time.Minute)
 	return client.GangRequest{
 		Name: "sea", Template: "ddim", Tenant: "acme", Tier: "background", Model: "wan", Reuse: "tenant",
-		GPUs: 16, GPUsPerNode: 8, GPU: "H100-80GB", GPUMemory: "60GiB",
+		GPUs: 16, GPUsPerNode: 8, GPU: "H100-80GB", GPUMemory: "60GiB", MembersPerNode: 1, EndWithMemberZero: true,
 		Estimate: minute, MaxRun: 90 * minute, LostAfter: minute, IdleTimeout: minute, InfraRetries: new(5), Preemptible: new(false),
 		StartTimeout: minute, StepTimeout: minute, FinishTimeout: minute,
 		Elastic:    map[string]client.Duration{"8": 2 * minute, "16": minute},
@@ -171,7 +171,7 @@ func fullRequest() client.GangRequest {
 		Constraints: []client.Constraint{{Attribute: "${meta.rack}", Operator: "=", Value: "r1"}},
 		Volumes:     []client.Volume{{Source: "datasets", Destination: "/data", ReadOnly: true}},
 		Jobspec: &client.Jobspec{
-			Interpolated: true, KillSignal: "SIGINT", KillTimeoutMillis: 9000,
+			Interpolated: true, ShareNodes: true, IndexFromArray: true, KillSignal: "SIGINT", KillTimeoutMillis: 9000,
 			Chroot: true, User: "acme", Env: map[string]string{"NOMAD_JOB_ID": "sea"}, Files: []client.JobspecFile{{Destination: "local/a"}}, Binds: []client.Volume{{Source: "local/a", Destination: "/a"}},
 		},
 	}

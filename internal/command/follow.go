@@ -235,7 +235,7 @@ func placementText(g client.Gang) string {
 	var parts []string
 	for i, m := range g.Lanes {
 		if i == maxPlacementShown {
-			parts = append(parts, fmt.Sprintf("and %d more nodes", len(g.Lanes)-i))
+			parts = append(parts, fmt.Sprintf("and %d more members", len(g.Lanes)-i))
 			break
 		}
 		parts = append(parts, fmt.Sprintf("%s[%s]", m.NodeName, ranges(m.GPUs)))

@@ -157,6 +157,9 @@ func shapeText(g client.Gang) string {
 	if g.PerNode <= 0 || g.PerNode >= g.Size() {
 		return ""
 	}
+	if members := g.Size() / g.PerNode; g.Spec != nil && g.Spec.MembersPerNode > 1 {
+		return fmt.Sprintf(" (%d members x %d, %d per node)", members, g.PerNode, min(members, g.Spec.MembersPerNode))
+	}
 	return fmt.Sprintf(" (%d nodes x %d)", g.Size()/g.PerNode, g.PerNode)
 }
 

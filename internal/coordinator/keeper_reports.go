@@ -40,6 +40,9 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 		c.launcher.switchFailed(l, in)
 	case msg.KeeperAccepted:
 		c.launcher.accepted(l, in)
+		c.followMemberZero(l)
+	case msg.KeeperRanksDone:
+		c.ranksDone(l, in)
 	case msg.KeeperStage:
 		c.gangs.ObserveStage(l, in)
 	case msg.KeeperStep:

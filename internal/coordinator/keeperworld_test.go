@@ -52,6 +52,8 @@ func recipient(a msg.Action) msg.Keeper {
 		return a.To
 	case msg.CommitRun:
 		return a.To
+	case msg.CompleteRun:
+		return a.To
 	case msg.YieldRun:
 		return a.To
 	case msg.CancelRun:
@@ -91,6 +93,10 @@ func (w *world) order(a msg.Action) {
 		w.askedToSave(k, a)
 	case msg.CommitRun:
 		w.commits(k, a)
+	case msg.CompleteRun:
+		if k.state == msg.KeeperBusy && k.run == a.Run {
+			w.succeed(k)
+		}
 	case msg.YieldRun:
 		w.yields(k, a)
 	case msg.CancelRun:
@@ -250,18 +256,22 @@ func (w *world) work(k *simKeeper) {
 			w.savesStep(k)
 			return
 		}
-		result := msg.KeeperResult{Keeper: k.id(), Run: k.run}
-		if k.first == 0 {
-			result.Artifact = &gang.Artifact{Key: "artifacts/" + string(k.run.Gang), SHA256: string(k.run.Gang)}
-		}
-		ended := msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeSucceeded}
-		k.replay = append(k.replay, result, ended)
-		k.state = msg.KeeperIdle
-		w.finished[k.run] += len(k.uuids)
-		if !k.cut {
-			w.post(string(k.lane), result)
-			w.post(string(k.lane), ended)
-		}
+		w.succeed(k)
+	}
+}
+
+func (w *world) succeed(k *simKeeper) {
+	result := msg.KeeperResult{Keeper: k.id(), Run: k.run}
+	if k.first == 0 {
+		result.Artifact = &gang.Artifact{Key: "artifacts/" + string(k.run.Gang), SHA256: string(k.run.Gang)}
+	}
+	ended := msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeSucceeded}
+	k.replay = append(k.replay, result, ended)
+	k.state = msg.KeeperIdle
+	w.finished[k.run] += len(k.uuids)
+	if !k.cut {
+		w.post(string(k.lane), result)
+		w.post(string(k.lane), ended)
 	}
 }
 

@@ -158,6 +158,7 @@ func (ln *launcher) startMember(g *gangs.Gang, member int) {
 	order := g.MemberRun(l, member)
 	order.Params, order.Inputs, order.Resume, order.MaxRun = g.Spec().Params, g.Spec().Inputs, g.Resumed(), g.RunTimeLeft()
 	order.Pipeline, order.Checkpoint = ln.gangs.PipelineRun(g), g.Spec().CheckpointOptions()
+	order.MemberZeroWait = g.Spec().MemberZeroWait()
 	for _, other := range g.Lanes() {
 		for range other.GPUs() {
 			order.Peers = append(order.Peers, other.Address())

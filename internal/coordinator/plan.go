@@ -125,6 +125,7 @@ func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read msg.Template) {
 		}
 		sets = append(sets, b.evaluated[r.Name])
 	}
+	b.shareNodes(spec, sets)
 	b.derivePerNode(spec, sets)
 }
 
@@ -145,7 +146,7 @@ func (b *dryRunBuilder) add(g *gangs.Gang, result *gang.PlannedGang) {
 	}
 	c.Gang.Spec = b.estimator.Complete(g.Spec())
 	for _, pin := range g.Spec().Pins {
-		if set := b.nodesWith(pin); len(set.Nodes) >= g.Spec().Members() {
+		if set := b.nodesWith(pin); len(set.Nodes) >= g.Spec().NodeCount() {
 			c.Gang.Within = append(c.Gang.Within, set.Name)
 		} else {
 			result.Downloads = true

@@ -155,6 +155,8 @@ func (ad *admitter) prepare(spec *gang.Spec, read msg.Template) {
 	ad.templateNodes.Update(msg.TemplatePlacement{Name: spec.Template, Version: read.Version, Need: read.Need, Requirements: *read.Requirements})
 	if spec.GPUsPerNode == 0 {
 		ad.derivePerNode(spec, ad.templateNodes.PeekAll(spec))
+	} else if spec.MayShareNodes() {
+		ad.shareNodes(spec, ad.templateNodes.PeekAll(spec))
 	}
 }
 

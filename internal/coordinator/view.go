@@ -66,7 +66,7 @@ func (v View) constraintConditions() (out []gang.Condition) {
 	stuck := make(map[string]view.Affected)
 	for _, g := range v.core.gangs.All() {
 		s := t.TemplateSet(g.Template())
-		if g.State() == gang.Queued && s != nil && s.Excluded() > 0 && (t.NodeCount()-s.Excluded())*g.PerNode() < g.SmallestSize() {
+		if g.State() == gang.Queued && s != nil && s.Excluded() > 0 && (t.NodeCount()-s.Excluded())*g.PerNode()*g.Spec().Sharing() < g.SmallestSize() {
 			stuck[g.Template()] = stuck[g.Template()].With(g)
 		}
 	}

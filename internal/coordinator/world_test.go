@@ -363,7 +363,7 @@ func (w *world) act(a msg.Action) {
 			return
 		}
 		w.t.Fatalf("fault: %v\n%s", a.Err, w.tail())
-	case msg.AdmitLane, msg.RefuseLane, msg.StartRun, msg.SaveRun, msg.CommitRun, msg.YieldRun, msg.CancelRun, msg.CloseLane:
+	case msg.AdmitLane, msg.RefuseLane, msg.StartRun, msg.SaveRun, msg.CommitRun, msg.CompleteRun, msg.YieldRun, msg.CancelRun, msg.CloseLane:
 		w.trace = append(w.trace, fmt.Sprintf("%s -> %T%+v", w.now.Format("05.000"), a, a))
 		w.order(a)
 	}

@@ -40,6 +40,8 @@ const (
 	CapabilityJobspecRuntime Capability = "jobspec_runtime"
 	// CapabilityMounts means that the keeper applies Jobspec.Chroot, and volume destinations without an image.
 	CapabilityMounts Capability = "mounts"
+	// CapabilityShapes means that the keeper applies EndWithMemberZero and IndexFromArray.
+	CapabilityShapes Capability = "shapes"
 	// CapabilityPromptYield means that the keeper applies a Yield's time limit, and keeps its lane
 	// after an error that all ranks survive.
 	CapabilityPromptYield Capability = "prompt_yield"
@@ -68,6 +70,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityMounts,
 		CapabilityGPUsNotFree,
 		CapabilityExec,
+		CapabilityShapes,
 		CapabilityPromptYield,
 		CapabilitySaveNumbers,
 	}
@@ -96,6 +99,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	}
 	if s.Array != "" || s.TakesOutputs() {
 		required = append(required, CapabilityPipelines)
+	}
+	if o := s.Overrides; s.EndWithMemberZero || o != nil && o.Jobspec != nil && o.Jobspec.IndexFromArray {
+		required = append(required, CapabilityShapes)
 	}
 	if s.Training {
 		required = append(required, CapabilityTraining)

@@ -29,6 +29,10 @@ var KillSignals = []string{"SIGABRT", "SIGALRM", "SIGHUP", "SIGINT", "SIGKILL", 
 type Jobspec struct {
 	// Env holds the job's names and meta, as Nomad's variables.
 	Env map[string]string `json:"env,omitempty"`
+	// ShareNodes lets members share nodes if there are too few.
+	ShareNodes bool `json:"share_nodes,omitempty"`
+	// IndexFromArray makes NOMAD_ALLOC_INDEX the gang's index in its array, instead of the member's number.
+	IndexFromArray bool `json:"index_from_array,omitempty"`
 	// Files are the rendered template blocks.
 	Files []JobspecFile `json:"files,omitempty"`
 	// Binds mount paths in the container, with the rights of the lane's user. A relative source is in the task directory.

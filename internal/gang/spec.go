@@ -108,10 +108,14 @@ type Spec struct {
 	Tier     string `json:"tier"`
 	// Labels are the user's own metadata, for filtering. They do not affect scheduling.
 	Labels map[string]string `json:"labels,omitempty"`
-	// GPUs in all, and on each node; GPUs is a multiple of GPUsPerNode. A
+	// GPUs in all, and of each member; GPUs is a multiple of GPUsPerNode. A
 	// GPUsPerNode of 0 asks for the largest divisor that fits the largest node.
 	GPUs        int `json:"gpus"`
 	GPUsPerNode int `json:"gpus_per_node,omitempty"`
+	// MembersPerNode is how many members share a node; 0 means 1.
+	MembersPerNode int `json:"members_per_node,omitempty"`
+	// EndWithMemberZero makes the success of member 0 that of the gang, and stops the other members.
+	EndWithMemberZero bool `json:"end_with_member_0,omitempty"`
 	// GPU is the model that is required, e.g. "H100-80GB"; empty for any one
 	// model.
 	GPU          string        `json:"gpu,omitempty"`
@@ -178,7 +182,7 @@ func (s *Spec) WithoutParams() *Spec {
 	return &lean
 }
 
-// Members returns the number of members: one a node.
+// Members returns the number of members.
 func (s *Spec) Members() int {
 	if s.GPUsPerNode == 0 {
 		return 0
@@ -354,6 +358,7 @@ func (s *Spec) Sound() error {
 
 func (s *Spec) numbers(f *faults) {
 	s.shape(f)
+	s.validateSharing(f)
 	for _, number := range []struct {
 		field string
 		value int

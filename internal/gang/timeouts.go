@@ -48,3 +48,14 @@ func (s *Spec) CheckpointRetention(outcome State) time.Duration {
 	}
 	return 0
 }
+
+// defaultMemberZeroWait covers a head that shuts down its workers before it exits.
+const defaultMemberZeroWait = 30 * time.Second
+
+// MemberZeroWait is how long member 0 has to succeed after another member has failed. It is 0 unless the gang ends with member 0.
+func (s *Spec) MemberZeroWait() time.Duration {
+	if !s.EndWithMemberZero {
+		return 0
+	}
+	return cmp.Or(s.Timeouts.Finish, defaultMemberZeroWait)
+}

@@ -2,8 +2,10 @@ package jobspec
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -17,14 +19,44 @@ func (t *translation) placement(job, group, task block) {
 	if pool := job.text("NodePool"); pool != "" && pool != "all" {
 		t.constrain(gang.Constraint{Attribute: "${node.pool}", Operator: "=", Value: pool}, job.at("NodePool"))
 	}
+	t.shape(job, group)
 	for _, b := range slices.Concat(job.children("Constraints", ""), group.children("Constraints", ""), task.children("Constraints", "")) {
 		switch c := readConstraint(b); c.Operator {
-		case "distinct_hosts": // members always have them
+		case "distinct_hosts":
+			t.distinctHosts(c, b)
 		case "distinct_property":
 			b.refuse("", "distinct_property is not supported: %s", Alternatives["spread"])
 		default:
 			t.constrain(c, b.at(""))
 		}
+	}
+}
+
+// shape relates the group's allocations to nodes and array elements.
+func (t *translation) shape(job, group block) {
+	t.context.ShareNodes = t.members > 1
+	switch {
+	case t.attributes["array"] == nil:
+	case t.members == 1:
+		t.context.IndexFromArray = true
+		group.note("Count", "in an array, NOMAD_ALLOC_INDEX is each element's index; use NODE_RANK for torchrun's --node-rank")
+	default:
+		group.note("Count", "every element of the array runs NOMAD_ALLOC_INDEX 0 to %d; GANGD_ARRAY_INDEX tells the elements apart", t.members-1)
+	}
+	if t.attributes["finish_timeout"] != nil && t.attributes["end_with_member_0"] != true {
+		job.note("Meta", "gangd_finish_timeout is not used without gangd_end_with_member_0; gangd_step_timeout detects a hang")
+	}
+}
+
+func (t *translation) distinctHosts(c gang.Constraint, b block) {
+	if enabled, err := strconv.ParseBool(c.Value); err == nil && !enabled {
+		return
+	}
+	t.context.ShareNodes = false
+	if n := t.attributes[gang.FieldMembersPerNode]; n != nil && fmt.Sprint(n) != "1" {
+		b.refuse("", "distinct_hosts contradicts the meta key gangd_members_per_node: remove one of them")
+	} else if t.attributes["array"] != nil {
+		b.note("", "distinct_hosts applies within each element of the array, so elements may share a node")
 	}
 }
 

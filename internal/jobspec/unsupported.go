@@ -36,7 +36,7 @@ var Alternatives = map[string]string{
 	"scaling":                      "remove it; count is the size of the gang",
 	"secret":                       useSecretEnv,
 	"service":                      usePort,
-	"spread":                       "remove it; each member has a node of its own, and the meta key gangd_topology_require keeps them close",
+	"spread":                       "remove it; distinct_hosts gives each member its own node, and the meta key gangd_topology_require keeps them close",
 	"sticky":                       "remove it, and set the meta key gangd_checkpoint to keep state across attempts",
 	"stop_after_client_disconnect": useLostAfter,
 	"vault":                        "a gang has no Vault identity; " + useSecretEnv,

@@ -57,6 +57,8 @@ type Template struct {
 	Image string
 	// Overrides is nil if gangs may override nothing.
 	Overrides *gang.OverridePolicy
+	// StaticPorts is true if it reserves a port number, so that a node can have only one of its lanes.
+	StaticPorts bool
 	// RunAsTenant is true if its ranks run as their tenant's Unix user.
 	RunAsTenant bool
 	// User is the task's, or empty.
@@ -106,6 +108,8 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
 	t.ReadyTimeout, t.Overrides, t.Image = settings.ReadyTimeout, settings.Overrides, settings.Image
 	task := job.TaskGroups[0].Tasks[0]
+	networks := slices.Concat(job.TaskGroups[0].Networks, task.Resources.Networks)
+	t.StaticPorts = slices.ContainsFunc(networks, func(n *api.NetworkResource) bool { return len(n.ReservedPorts) > 0 })
 	t.RunAsTenant, t.User, t.ParkBytes = settings.RunAsTenant, task.User, settings.ParkBytes
 	t.RunnerProtocol = task.Config["protocol"] != taskconfig.ProtocolNone
 	t.Need, t.Training = need(task.Resources), taskconfig.UsesTraining(task.Config, task.Env)

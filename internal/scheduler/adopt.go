@@ -99,6 +99,6 @@ func sizeOf(sizes []placement.Size, p gang.Placement) placement.Size {
 	}
 	members := slices.DeleteFunc(slices.Clone(p), func(m gang.Member) bool { return len(m.GPUs) == 0 })
 	z := sizes[0]
-	z.Members, z.PerNode = len(members), len(members[0].GPUs)
+	z.Members, z.PerNode, z.Spare = len(members), len(members[0].GPUs), 0
 	return z
 }

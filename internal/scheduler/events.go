@@ -206,5 +206,5 @@ func (e *Engine) Check(s gang.Spec) (perNode int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	return w.sizes[0].PerNode, nil
+	return w.sizes[0].PerNode / s.Sharing(), nil
 }

@@ -1,8 +1,10 @@
 package scheduler
 
 import (
+	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
@@ -77,4 +79,16 @@ func (f feasibility) latestEnd(t placement.Timing, z *placement.Size, delay time
 		longest = max(longest, t.RunTime(*z, model))
 	}
 	return t.Now.Add(delay + t.Startup(false) + longest).UnixNano()
+}
+
+// FitsOn reports whether enough of the allowed nodes could run a gang without segments if they were idle.
+func (e *Engine) FitsOn(s *gang.Spec, v cluster.View, allowed func(node string) bool) (fits bool) {
+	r, _ := e.shapes.request(Gang{Spec: s, Accepted: true}, s.GPUs) // refuses only new gangs
+	for _, model := range e.placer.ModelsFor(r) {
+		large := func(d *cluster.Domain) bool { return !fits && d.NodesWith(v, model, r.PerNode) >= r.Members }
+		e.placer.Descend(e.cluster.Root(), -1, r.Require, large, func(d *cluster.Domain) {
+			fits = len(slices.DeleteFunc(e.placer.Eligible(d, r, model, v), func(n *cluster.Node) bool { return !allowed(n.ID) })) >= r.Members
+		})
+	}
+	return fits
 }

@@ -308,7 +308,7 @@ func (c *chooser) offerColdWait(late *reservation.Reservation) {
 
 func (c *chooser) offerWait(r *reservation.Reservation) {
 	first, now := r.Holds[0], c.e.now
-	at := slices.IndexFunc(c.sizes, func(z placement.Size) bool { return z.GPUs() == len(r.Holds)*first.GPUs.Count() })
+	at := slices.IndexFunc(c.sizes, func(z placement.Size) bool { return z.Footprint() == len(r.Holds)*first.GPUs.Count() })
 	c.offer(&option{
 		action: wait, target: &placement.Result{Size: c.sizes[at], GPU: first.Timeline.Node.Model}, holds: r.Holds,
 		delay: startOf(r, now).Sub(now), reservation: r,

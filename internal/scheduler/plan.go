@@ -158,6 +158,10 @@ func (e *Engine) callOff(p *plan) {
 
 // start gives a pending gang its GPUs.
 func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
+	if w.Spec.Sharing() > 1 { // from here on, each member has a seat of its own
+		members := w.Spec.SplitNodes(f.Members)
+		f = &placement.Result{Members: members, Size: sizeOf(w.sizes, members), GPU: f.GPU}
+	}
 	holds := e.calendar.HoldsOf(f.Members)
 	r := newRun(w, f.Members, f.Size, f.GPU)
 	r.began, r.ready, r.unconfirmed = e.now, e.now.Add(w.startup(holds, e.now)), true

@@ -158,6 +158,8 @@ func (p *player) drawGang(t *rapid.T) Gang {
 	}
 	if members > 1 && rapid.Bool().Draw(t, "elastic") {
 		s.Elastic = []gang.Size{{GPUs: perNode, Run: 10 * time.Minute}, {GPUs: s.GPUs, Run: 4 * time.Minute}}
+	} else if s.Topology.Segment == 0 && perNode < 8 {
+		s.MembersPerNode = rapid.IntRange(0, 3).Draw(t, "members per node")
 	}
 	p.drawTopology(t, s)
 	return Gang{ID: gang.ID(fmt.Sprint("g", p.seq)), Seq: p.seq, Attempt: 1, Spec: s}

@@ -30,14 +30,13 @@ func (p *player) checkStart(t *rapid.T, d Start) {
 	if len(d.Placement)*perNode != d.GPUs || d.GPUs != g.Spec.GPUs && !slices.ContainsFunc(g.Spec.Elastic, func(z gang.Size) bool { return z.GPUs == d.GPUs }) {
 		t.Fatalf("%s started with %d members on %d GPUs", d.ID, len(d.Placement), d.GPUs)
 	}
-	seen := make(map[string]bool)
+	seen := make(map[string]int)
 	first := p.nodes[d.Placement[0].Node]
 	for i, m := range d.Placement {
 		spec := p.nodes[m.Node]
-		if seen[m.Node] {
-			t.Fatalf("%s has two members on %s", d.ID, m.Node)
+		if seen[m.Node]++; seen[m.Node] > max(1, g.Spec.MembersPerNode) {
+			t.Fatalf("%s has %d members on %s", d.ID, seen[m.Node], m.Node)
 		}
-		seen[m.Node] = true
 		if len(m.GPUs) != perNode {
 			t.Fatalf("member %d of %s has %d GPUs, want %d", i, d.ID, len(m.GPUs), perNode)
 		}

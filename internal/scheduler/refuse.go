@@ -23,7 +23,7 @@ func unknownTier(name string, tiers []Tier) error {
 // with everything in order and idle, could never run it.
 func (f feasibility) request(g Gang, gpus int) (placement.Request, error) {
 	s := g.Spec
-	r := placement.Request{PerNode: s.GPUsPerNode, GPU: s.GPU, MemoryMiB: s.GPUMemoryMiB, Need: s.MemberNeed, Segment: s.Topology.Segment,
+	r := placement.Request{PerNode: s.GPUsPerNode, GPU: s.GPU, MemoryMiB: s.GPUMemoryMiB, Need: s.NodeNeed(), Segment: s.Topology.Segment,
 		Avoid: g.Avoid, Within: f.cluster.Subsets(g.Within), NoSpot: s.Checkpoint == nil && len(s.Nodes) == 0}
 	if r.PerNode == 0 {
 		r.PerNode = s.PerNode(f.placer.LargestNode(s))
@@ -32,6 +32,10 @@ func (f feasibility) request(g Gang, gpus int) (placement.Request, error) {
 		r.PerNode = gpus
 	}
 	r.Members = gpus / max(r.PerNode, 1)
+	if s.Sharing() > 1 {
+		r.Members, r.PerNode = s.NodeCount(), s.Sharing()*s.GPUsPerNode
+		r.Spare = r.Footprint() - gpus
+	}
 	if r.Segment > 0 && r.Members%r.Segment != 0 {
 		r.Segment = 0 // a smaller size has none
 	}
@@ -67,6 +71,10 @@ func (f feasibility) neverFits(s *gang.Spec, r placement.Request) error {
 		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but no %s has more than %s", memory(r.MemoryMiB), r.GPU, memory(have.memoryMiB))
 	case have.memoryMiB < r.MemoryMiB:
 		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but the largest GPU has %s (%s)", memory(r.MemoryMiB), memory(have.memoryMiB), have.memoryModel)
+	case s.Sharing() > 1 && have.widest < r.PerNode:
+		return gang.Unschedulable.Refuse(gang.FieldMembersPerNode, "%d members need %d GPUs, but the largest node has %d", s.Sharing(), r.PerNode, have.widest)
+	case s.Sharing() > 1 && !f.roomFor(r):
+		return gang.Unschedulable.Refuse(gang.FieldMembersPerNode, "%d members need %s, but no node has that much allocatable", s.Sharing(), needText(r.Need))
 	case !f.roomFor(r):
 		return gang.Unschedulable.Refuse("template", "each member needs %s, but no node with enough GPUs has that much allocatable", needText(r.Need))
 	case have.gpus < s.GPUs:
@@ -176,6 +184,9 @@ func (f feasibility) noPlaces(s *gang.Spec, r placement.Request, widest int) err
 
 // wouldFit names the changes of one attribute with which the gang could run.
 func (f feasibility) wouldFit(s *gang.Spec, r placement.Request, most int) string {
+	if s.Overrides != nil && s.Overrides.Jobspec != nil && s.Sharing() == 1 { // fewer, larger allocations would skip shards
+		return "; allocations share a node only if its GPUs, CPU and memory suffice, and not with distinct_hosts or a static port"
+	}
 	var ways []string
 	for _, k := range slices.Backward(divisors(s.GPUs, cluster.MaxGPUsPerNode)) {
 		other := *s
@@ -184,7 +195,7 @@ func (f feasibility) wouldFit(s *gang.Spec, r placement.Request, most int) strin
 			break
 		}
 	}
-	if way := f.widen(r, f.placer.EverFits); way != "" && r.Members*r.PerNode == s.GPUs {
+	if way := f.widen(r, f.placer.EverFits); way != "" && r.GPUs() == s.GPUs {
 		ways = append(ways, way)
 	}
 	if counts := f.countsNear(s, r, most); len(counts) > 0 {
@@ -229,7 +240,7 @@ func (f feasibility) countsNear(s *gang.Spec, r placement.Request, most int) []i
 // order.
 func (f feasibility) wouldRun(s gang.Spec) bool {
 	r, err := f.request(Gang{Spec: &s, Accepted: true}, s.GPUs)
-	return err == nil && r.PerNode > 0 && r.Members*r.PerNode == s.GPUs && f.placer.EverFits(r)
+	return err == nil && r.PerNode > 0 && r.GPUs() == s.GPUs && f.placer.EverFits(r)
 }
 
 // divisors lists those of n up to most, in ascending order.

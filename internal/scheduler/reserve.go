@@ -75,7 +75,7 @@ func (p *pass) reserve(w *pending, r *reservation.Reservation) {
 		// Its options change once it keeps these GPUs, so it needs another turn.
 		r.From, p.repeat = math.MinInt64, p.repeat || w.reservation == nil || w.reservation.From != math.MinInt64
 	}
-	r.Owner, r.Need, r.Idle = w.ID, w.Spec.MemberNeed, r.Free()
+	r.Owner, r.Need, r.Idle = w.ID, w.Spec.NodeNeed(), r.Free()
 	if w.reservation == nil {
 		e.queue.reserved = append(e.queue.reserved, w)
 	}

@@ -98,7 +98,7 @@ func (x *restoration) shapes() error {
 func (x *restoration) sound(z SizeState) error {
 	levels := len(x.e.cfg.Levels)
 	switch {
-	case z.Members < 0 || z.PerNode < 0 || z.PerNode > cluster.MaxGPUsPerNode || z.PerNode > 0 && z.Members == 0 || z.Segment < 0:
+	case z.Members < 0 || z.PerNode < 0 || z.PerNode > cluster.MaxGPUsPerNode || z.PerNode > 0 && z.Members == 0 || z.Segment < 0 || z.Spare < 0 || z.Spare >= max(1, z.PerNode):
 		return fmt.Errorf("%d members of %d GPUs cannot be", z.Members, z.PerNode)
 	case z.Require < -1 || z.Require > z.Narrowest || z.Narrowest >= levels:
 		return fmt.Errorf("it is placed from level %d down to level %d, of %d", z.Require, z.Narrowest, levels)
@@ -110,7 +110,7 @@ func (x *restoration) sound(z SizeState) error {
 
 func (z SizeState) size(c *cluster.Cluster) placement.Size {
 	return placement.Size{Request: placement.Request{
-		Members: z.Members, PerNode: z.PerNode, GPU: z.Model, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
+		Members: z.Members, PerNode: z.PerNode, Spare: z.Spare, GPU: z.Model, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
 		Warm: z.Warm, Parked: z.Parked, Avoid: z.Avoid, Within: c.Subsets(z.Within), Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing,
 	}, Slower: z.Slower}
 }
@@ -304,9 +304,9 @@ func (x *restoration) claims() error {
 		}
 		switch {
 		case w != nil:
-			c.Need = w.Spec.MemberNeed
+			c.Need = w.Spec.NodeNeed()
 		case s.Run && r != nil:
-			c.Need = r.spec.MemberNeed
+			c.Need = r.spec.NodeNeed()
 		default:
 			return fmt.Errorf("gang %s has a claim, and neither waits nor runs", s.Owner)
 		}

@@ -85,8 +85,8 @@ func newShapeTable(f feasibility, models *modelTable) *shapeTable {
 func (t *shapeTable) of(g Gang) (*shape, error) {
 	s, gpus := g.Spec, gpuCounts(g)
 	lane, loadMatters := t.models.laneKey(s.LaneKey()), t.models.loadMatters(g)
-	key := fmt.Sprintf("%v %d %d %q %d %v %v %q %q %q %t %t %t",
-		gpus, s.GPUs, s.GPUsPerNode, s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, lane, g.Avoid, g.Within, s.Checkpoint != nil, s.Warmup, loadMatters)
+	key := fmt.Sprintf("%v %d %d %d %q %d %v %v %q %q %q %t %t %t",
+		gpus, s.GPUs, s.GPUsPerNode, s.Sharing(), s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, lane, g.Avoid, g.Within, s.Checkpoint != nil, s.Warmup, loadMatters)
 	if s.Topology.Require == "" && t.require.level >= 0 {
 		key += " in " + t.require.name
 	}
@@ -101,7 +101,7 @@ func (t *shapeTable) of(g Gang) (*shape, error) {
 		switch r, err := t.request(g, n); {
 		case err != nil:
 			refused = cmp.Or(refused, err)
-		case r.PerNode == 0 || r.Members*r.PerNode == n:
+		case r.PerNode == 0 || r.GPUs() == n:
 			sh.sizes = append(sh.sizes, placement.Size{Request: r, Slower: 1})
 		}
 	}

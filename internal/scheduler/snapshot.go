@@ -77,6 +77,7 @@ type ShapeState struct {
 type SizeState struct {
 	Members   int       `json:"members"`
 	PerNode   int       `json:"per_node"`
+	Spare     int       `json:"spare,omitempty"`
 	Model     string    `json:"model,omitempty"`
 	MemoryMiB int       `json:"memory_mib,omitempty"`
 	Need      gang.Need `json:"need,omitzero"`
@@ -362,7 +363,7 @@ func (x *capture) claim(c *reservation.Reservation) ClaimState {
 
 func sizeState(z placement.Size) SizeState {
 	return SizeState{
-		Members: z.Members, PerNode: z.PerNode, Model: z.GPU, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
+		Members: z.Members, PerNode: z.PerNode, Spare: z.Spare, Model: z.GPU, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
 		Warm: z.Warm, Parked: z.Parked, Avoid: z.Avoid, Within: z.Within.Names(), Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing, Slower: z.Slower,
 	}
 }

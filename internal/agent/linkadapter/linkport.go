@@ -176,6 +176,8 @@ func keeperEnd(from msg.Keeper, report any) msg.Input {
 	case *linkpb.KeeperReport_Warning:
 		m := r.Warning
 		return msg.KeeperWarning{Keeper: from, Run: runOf(m.Gang, m.Attempt), Suspect: int(m.Suspect), Class: m.Class, Message: m.Message}
+	case *linkpb.KeeperReport_RanksDone:
+		return msg.KeeperRanksDone{Keeper: from, Run: runOf(r.RanksDone.GetGang(), r.RanksDone.GetAttempt())}
 	case *linkpb.KeeperReport_Interrupted:
 		m := r.Interrupted
 		return msg.KeeperInterrupted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Message: m.Message, Signal: m.Signal}
@@ -375,6 +377,9 @@ func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOr
 			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version, Numbered: a.Barrier, WithheldSignals: a.WithheldSignals}}}
 	case msg.CommitRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
+	case msg.CompleteRun:
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Complete{Complete: &linkpb.RunRef{
+			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt)}}}
 	case msg.YieldRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Reason: a.Reason, WithinMillis: uint32(a.Within.Milliseconds())}}}
@@ -398,7 +403,8 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 		Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Member: uint32(a.Member), FirstRank: uint32(a.FirstRank), World: uint32(a.World),
 		MasterAddress: a.MasterAddress, MasterPort: uint32(a.MasterPort), Peers: a.Peers, Params: a.Params, BlobUrl: blobURL,
 		Tier: a.Tier, Inputs: inputs(a.Inputs), Resume: resumeKey(*a), LogPrefix: ranklog.Prefix(a.Run.Gang, a.Accepted, a.Run.Attempt),
-		LostAfterMillis: uint64(a.LostAfter.Milliseconds()), MaxRunMillis: uint64(a.MaxRun.Milliseconds()),
+		MemberZeroWaitMillis: uint64(a.MemberZeroWait.Milliseconds()),
+		LostAfterMillis:      uint64(a.LostAfter.Milliseconds()), MaxRunMillis: uint64(a.MaxRun.Milliseconds()),
 		Model: a.Model, Pins: pins(a.Pins), ParkBytes: uint64(a.ParkBytes),
 	}
 	if a.RshTicket != "" {

@@ -128,7 +128,7 @@ func (h *Health) exclude(uuid string, check cluster.HealthCheck, why string) {
 // AttemptFailed probes the nodes of a gang whose ranks may have been unable to connect. The gang
 // stays in the recovering state until the result is known.
 func (h *Health) AttemptFailed(g *gangs.Gang) {
-	if !g.Failure().MayBeNetwork() || len(g.Members()) < 2 {
+	if !g.Failure().MayBeNetwork() || len(nodesOf(g.Members())) < 2 {
 		return
 	}
 	h.probe(nodesOf(g.Members()))
@@ -168,7 +168,7 @@ func nodesOf(p gang.Placement) []string {
 	for i, m := range p {
 		ids[i] = m.Node
 	}
-	return ids
+	return slices.Compact(ids) // members that share a node are adjacent
 }
 
 func (h *Health) reviewStrikes() {

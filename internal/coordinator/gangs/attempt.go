@@ -43,6 +43,8 @@ type attempt struct {
 	wrongFrom    int          // the first step with wrong results
 	teardown     teardown
 
+	memberZeroDone bool // its ranks have succeeded
+
 	storeOutage bool // a member has had to wait for the blob store
 	publication Publication
 }

@@ -42,6 +42,7 @@ func (q *Queue) learnFromAttempt(g *Gang) {
 // someNodes picks the nodes to leave after a failure without a culprit. A wide gang leaves
 // other ones after each attempt.
 func someNodes(p gang.Placement, attempt int) (nodes []string) {
+	p = slices.CompactFunc(slices.Clone(p), func(a, b gang.Member) bool { return a.Node == b.Node })
 	n := min(len(p), gang.MaxAvoided/2)
 	for i := range n {
 		nodes = append(nodes, p[(attempt*n+i)%len(p)].Node)

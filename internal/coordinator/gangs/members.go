@@ -36,6 +36,14 @@ func (g *Gang) MemberRun(l *lanes.Lane, member int) msg.StartRun {
 // Unfinished reports whether the gang still needs the lane.
 func (g *Gang) Unfinished(l *lanes.Lane) bool { return l.Run() == g.Run() && l.Stage() < lanes.Done }
 
+// MemberZeroSucceeded records that member 0 has only its output left to store.
+func (t *Table) MemberZeroSucceeded(g *Gang) { g.memberZeroDone = true }
+
+// EndedByMemberZero reports whether an active gang ends with member 0, and that has succeeded.
+func (g *Gang) EndedByMemberZero() bool {
+	return g.spec.EndWithMemberZero && (g.memberZeroDone || !g.Unfinished(g.lanes[0]))
+}
+
 // AllKeepers reports whether all members' keepers have a capability.
 func (g *Gang) AllKeepers(c gang.Capability) bool {
 	return !slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return !l.Capabilities().Has(c) })

@@ -225,7 +225,7 @@ func (w *writer) answer(group []msg.Effects, committed int) {
 func (w *writer) do(a msg.Action) {
 	log := w.loop.cfg.Log
 	switch a := a.(type) {
-	case msg.AdmitLane, msg.RefuseLane, msg.StartRun, msg.SaveRun, msg.CommitRun, msg.YieldRun, msg.CancelRun, msg.CloseLane,
+	case msg.AdmitLane, msg.RefuseLane, msg.StartRun, msg.SaveRun, msg.CommitRun, msg.CompleteRun, msg.YieldRun, msg.CancelRun, msg.CloseLane,
 		msg.SwitchModel, msg.PreloadModel:
 		if !w.loop.cfg.Nodes.Order(a) {
 			log.Debug("keeper is disconnected; its state will be reconciled on reconnect", "order", fmt.Sprintf("%T", a))

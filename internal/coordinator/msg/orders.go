@@ -33,11 +33,13 @@ type (
 		Params        []byte
 		Inputs        map[string]gang.Artifact
 		Tenant, Tier  string
-		RunAs         gang.UnixUser
-		Overrides     *gang.Overrides
-		Pins          gang.Pins
-		Pipeline      *gang.PipelineRun
-		Checkpoint    gang.CheckpointOptions
+		// MemberZeroWait is 0 unless the gang ends with member 0.
+		MemberZeroWait time.Duration
+		RunAs          gang.UnixUser
+		Overrides      *gang.Overrides
+		Pins           gang.Pins
+		Pipeline       *gang.PipelineRun
+		Checkpoint     gang.CheckpointOptions
 		// LostAfter and MaxRun are the limits that the keeper applies while it has no leader.
 		LostAfter, MaxRun time.Duration
 		// Accepted is the gang's time of acceptance, which locates its logs.
@@ -86,6 +88,11 @@ type (
 		AddOwn bool // member 0's own shards are not among Shards; its keeper adds them
 		Keep   []gang.Saved
 	}
+	// CompleteRun stops a member's program and stores its output, because member 0 has succeeded.
+	CompleteRun struct {
+		To  Keeper
+		Run Run
+	}
 	// YieldRun ends a run and keeps the lane.
 	YieldRun struct {
 		To     Keeper
@@ -124,6 +131,7 @@ func (CancelRun) action()    {}
 func (CloseLane) action()    {}
 func (SaveRun) action()      {}
 func (CommitRun) action()    {}
+func (CompleteRun) action()  {}
 func (YieldRun) action()     {}
 func (SwitchModel) action()  {}
 func (PreloadModel) action() {}

@@ -261,6 +261,12 @@ type KeeperSaveStatus struct {
 	Evidence *saves.Report
 }
 
+// KeeperRanksDone says that all ranks of member 0 have succeeded. Their output is not stored yet.
+type KeeperRanksDone struct {
+	Keeper
+	Run Run
+}
+
 // KeeperInterrupted says that a rank has exited in response to a checkpoint signal.
 type KeeperInterrupted struct {
 	Keeper

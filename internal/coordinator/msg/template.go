@@ -30,6 +30,8 @@ type Template struct {
 	Image string
 	// Overrides is nil if gangs may override nothing.
 	Overrides *gang.OverridePolicy
+	// StaticPorts is true if it reserves a port number, so that a node can have only one of its lanes.
+	StaticPorts bool
 	// RunAsTenant is true if its ranks run as their tenant's Unix user.
 	RunAsTenant bool
 	// User is the task's, or empty.
@@ -59,10 +61,25 @@ func (t Template) Admit(s *gang.Spec) error {
 	if s.Overrides != nil && s.Overrides.Jobspec.BindsHostPaths() && t.Image != "" { // other templates show the host anyway
 		return gang.RefuseField(gang.FieldJobspec, "template %s keeps gangs in a container, so they cannot mount the host's paths: use a host volume", s.Template)
 	}
-	if err := t.Overrides.Admit(s); err != nil || !t.RunAsTenant {
+	if err := cmp.Or(t.Overrides.Admit(s), t.admitShape(s)); err != nil || !t.RunAsTenant {
 		return err
 	}
 	return admitRunAs(s)
+}
+
+// admitShape checks members_per_node and end_with_member_0.
+func (t Template) admitShape(s *gang.Spec) error {
+	switch {
+	case t.RunnerProtocol && s.EndWithMemberZero:
+		return gang.RefuseField("end_with_member_0", `requires a template with protocol = "none"; remove it`)
+	case t.StaticPorts && s.Sharing() > 1:
+		return gang.RefuseField(gang.FieldMembersPerNode, "template %s has a static port, so members cannot share a node; remove it", s.Template)
+	case t.StaticPorts && s.MayShareNodes():
+		s.MembersPerNode = 1
+	case s.Sharing() > 1:
+		s.Reuse = gang.ReuseNever // placement looks for one warm lane on each node
+	}
+	return nil
 }
 
 // admitRunAs checks a gang whose template runs as the tenant's user, and keeps its lanes to its tenant.

@@ -47,6 +47,8 @@ func (u *users) anyGang() *wish {
 	}
 	if x.spec.GPUs > x.spec.GPUsPerNode && w.rng.IntN(2) == 0 {
 		x.spec.Elastic = []gang.Size{{GPUs: x.spec.GPUs / 2, Run: 20 * time.Second}, {GPUs: x.spec.GPUs, Run: 10 * time.Second}}
+	} else if x.spec.GPUs == 8 && x.spec.GPUsPerNode == 4 && x.steps%2 == 0 {
+		x.spec.GPUsPerNode, x.spec.MembersPerNode = 2, 3
 	}
 	if x.spec.Template == "ddim" && w.rng.IntN(2) == 0 {
 		x.spec.Checkpoint = &gang.Checkpoint{Retain: new(10 * time.Second)}

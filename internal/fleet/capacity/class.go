@@ -25,8 +25,8 @@ type classKey struct {
 func keyOf(g *scheduler.GangDemand) classKey {
 	s := g.Spec
 	k := classKey{
-		template: s.Template, model: s.Model, gpu: s.GPU, gpus: g.GPUs, perNode: s.GPUsPerNode,
-		memoryMiB: s.GPUMemoryMiB, need: s.MemberNeed, topology: s.Topology, requirements: s.Overrides.RequirementsKey(),
+		template: s.Template, model: s.Model, gpu: s.GPU, gpus: g.GPUs, perNode: s.GPUsPerNode * s.Sharing(),
+		memoryMiB: s.GPUMemoryMiB, need: s.NodeNeed(), topology: s.Topology, requirements: s.Overrides.RequirementsKey(),
 	}
 	if s.Checkpoint != nil {
 		k.spot, k.saveEvery = true, s.Checkpoint.Every
@@ -38,7 +38,7 @@ func keyOf(g *scheduler.GangDemand) classKey {
 type class struct {
 	classKey
 	sample *scheduler.GangDemand
-	// width is the GPUs of each member.
+	// width is the GPUs of each member. Members that share a node count as one.
 	width int
 	// offers are the sources that fit, cheapest first.
 	offers []offer
@@ -79,7 +79,7 @@ func (r *round) classFor(key classKey, g *scheduler.GangDemand) *class {
 			largest = max(largest, s.shape.GPUs)
 		}
 	}
-	c.width = max(1, min(g.GPUs, g.Spec.PerNode(largest)))
+	c.width = max(1, min(g.GPUs, g.Spec.PerNode(largest)*g.Spec.Sharing()))
 	for _, s := range r.sources {
 		if o, fits := c.offerOf(s, r.Now); fits && (s.pool == nil || r.Allows == nil || r.Allows(g.Spec, s.pool.Name)) {
 			c.offers, c.boot = append(c.offers, o), max(c.boot, s.boot)
@@ -90,7 +90,7 @@ func (r *round) classFor(key classKey, g *scheduler.GangDemand) *class {
 	return c
 }
 
-func (c *class) members() int { return max(1, c.gpus/c.width) }
+func (c *class) members() int { return max(1, (c.gpus+c.width-1)/c.width) }
 
 func (c *class) accepts(s Shape) bool {
 	return gang.GPUMatches(c.gpu, s.GPU) && c.memoryMiB <= gang.NominalGPUMemory(s.GPUMemoryMiB)

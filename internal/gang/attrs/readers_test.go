@@ -21,6 +21,9 @@ var upload = "sha256:" + strings.Repeat("0", 64)
 // samples has a value for each attribute, as JSON and as a meta key, and the part of the stored
 // specification that it must produce. Without a meta value, the key must be refused.
 var samples = map[string]struct{ value, meta, stored string }{
+	"end_with_member_0": {`true`, "true", `"end_with_member_0":true`},
+	"members_per_node":  {`1`, "1", `"members_per_node":1`},
+
 	"after":          {`["a-3o0im9bc", "b-3o0im9bc"]`, "a-3o0im9bc, b-3o0im9bc", `"after":[{"gang":"a-3o0im9bc"},{"gang":"b-3o0im9bc"}]`},
 	"after_any":      {`["a-3o0im9bc"]`, "a-3o0im9bc", `{"gang":"a-3o0im9bc","any_outcome":true}`},
 	"args":           {`[1]`, "", `"args":["1"]`},
@@ -34,7 +37,7 @@ var samples = map[string]struct{ value, meta, stored string }{
 	"env":            {`{"A": true}`, "", `"env":{"A":"true"}`},
 	"estimate":       {`"1s"`, "1s", `"estimate_ns":1000000000`},
 	"files":          {`{"a.py": "` + upload + `"}`, "a.py", `"files":{"a.py":`},
-	"finish_timeout": {`"1s"`, "", `"finish_ns":1000000000`},
+	"finish_timeout": {`"1s"`, "1s", `"finish_ns":1000000000`},
 	"gpu":            {`"H100"`, "H100", `"gpu":"H100"`},
 	"gpu_memory":     {`"1GiB"`, "1GiB", `"gpu_memory_mib":1024`},
 	"gpus":           {`4`, "", `"gpus":4`},

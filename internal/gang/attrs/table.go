@@ -140,6 +140,13 @@ func (d *Draft) Attributes() []Attribute {
 		{Name: "gpus_per_node", Form: Integer, Scenario: true, Set: decode.Into(&s.GPUsPerNode, decode.Int),
 			Default: "the largest divisor of `gpus` that fits a node", NoMeta: inCounts,
 			Doc: "The number of GPUs of each member. It must divide `gpus`."},
+		{Name: gang.FieldMembersPerNode, Form: Integer, Set: decode.Into(&s.MembersPerNode, decode.Between(decode.Int, 1, gang.MaxGPUs)),
+			Default: "1, or more for a Nomad job with too few nodes",
+			Doc: "How many members [share a node](../guides/gangs.md#share-nodes), each with its own `gpus_per_node` GPUs, CPU and " +
+				"memory. Their lanes are not reused. It excludes static ports, `elastic`, `nodes` and `topology.segment`."},
+		{Name: "end_with_member_0", Form: Bool, Set: decode.Into(&s.EndWithMemberZero, decode.Bool), Default: "false",
+			Doc: "When member 0 succeeds, stops the other members and keeps their output, for a [head with " +
+				"workers](../guides/gangs.md#a-head-with-workers). The template needs `protocol = \"none\"`."},
 		{Name: "gpu", Scenario: true, Set: decode.Into(&s.GPU, decode.Text), Default: "any one model",
 			Doc: "The [GPU model](#gpu-models), such as `H100-80GB`."},
 		{Name: "gpu_memory", Scenario: true, Set: decode.Into(&s.GPUMemoryMiB, decode.Size),
@@ -250,6 +257,6 @@ func StepTimeout(into *time.Duration) Attribute {
 // FinishTimeout is shared with video models.
 func FinishTimeout(into *time.Duration) Attribute {
 	return Attribute{Name: "finish_timeout", Set: decode.Into(into, hangTimeout), Default: "15 minutes, or `step_timeout` if that is longer",
-		NoMeta: "it needs the runner protocol, which a job does not use: set gangd_step_timeout",
-		Doc:    "How long a runner may report no progress after its last step, and in the stages `decode` and `write`."}
+		Doc: "How long a runner may report no progress after its last step, and in the stages `decode` and `write`. In a gang with " +
+			"`end_with_member_0`, it is how long member 0 may outlive a failed member, 30 seconds by default."}
 }

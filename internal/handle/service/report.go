@@ -140,7 +140,7 @@ func withReason(state, reason string) string {
 
 func nodesOf(g client.Gang) string {
 	if len(g.Lanes) == 0 || len(g.Lanes) > maxNamedNodes {
-		return fmt.Sprintf("%d nodes", len(g.Members))
+		return fmt.Sprintf("%d members", len(g.Members))
 	}
 	var names []string
 	for _, member := range g.Lanes {

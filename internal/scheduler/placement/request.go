@@ -9,10 +9,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Request is what placement needs to know of a gang.
+// Request is what placement needs to know of a gang. Members that share a node count as one here.
 type Request struct {
 	Members   int
 	PerNode   int
+	Spare     int    // GPUs of the last node that the gang does not take
 	GPU       string // empty for any one model
 	MemoryMiB int
 	Need      gang.Need // of each member, beside GPUs
@@ -114,4 +115,6 @@ func (t Timing) warmModel() string {
 	return ""
 }
 
-func (z Size) GPUs() int { return z.Members * z.PerNode }
+// GPUs is the number that the gang takes, and Footprint the number that must be free for it to start.
+func (r *Request) GPUs() int      { return r.Footprint() - r.Spare }
+func (r *Request) Footprint() int { return r.Members * r.PerNode }

@@ -34,7 +34,7 @@ func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation 
 		return nil
 	}
 	if !slices.ContainsFunc(sizes, func(z placement.Size) bool {
-		return z.GPUs() == c.gpus() && Satisfies(z.Request, c.Holds, z.GPU)
+		return z.Footprint() == c.gpus() && Satisfies(z.Request, c.Holds, z.GPU)
 	}) {
 		return nil // that would break its tenant's cap by now, or a node is another
 	}
@@ -65,7 +65,7 @@ func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation 
 
 // Keep returns a copy of an earlier reservation if it still holds, or nil. It must lie in the future.
 func (cal *Calendar) Keep(c *Reservation, sizes []placement.Size) *Reservation {
-	at := slices.IndexFunc(sizes, func(z placement.Size) bool { return z.GPUs() == c.gpus() })
+	at := slices.IndexFunc(sizes, func(z placement.Size) bool { return z.Footprint() == c.gpus() })
 	if at < 0 || c.From <= cal.now.UnixNano() {
 		return nil
 	}

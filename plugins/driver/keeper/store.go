@@ -30,7 +30,7 @@ func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 	e := machine.Stored{Attempt: machine.AttemptOf(a.Run)}
 	if k.cfg.Resident() {
 		e.Artifact, e.Thumbnail, e.Err = storeResults(k.awaitStore(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)
-	} else if e.Err = k.ranks.stop(ctx, 0); e.Err == nil { // children that the ranks left
+	} else if e.Err = k.ranks.stop(ctx, a.Grace); e.Err == nil { // workers, or children that the ranks left
 		e.Artifact, e.Err = storeOutput(k.awaitStore(ctx, a.Run, true), a.Run, k.hooks.Latest().OutputDirs(), k.cfg.TaskDir)
 	}
 	if warning := e.Artifact.GetWarning(); warning != "" {

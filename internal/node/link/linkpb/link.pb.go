@@ -1728,6 +1728,7 @@ type KeeperReport struct {
 	//	*KeeperReport_Warning
 	//	*KeeperReport_Parking
 	//	*KeeperReport_SwitchFailed
+	//	*KeeperReport_RanksDone
 	Report        isKeeperReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1995,6 +1996,15 @@ func (x *KeeperReport) GetSwitchFailed() *SwitchFailed {
 	return nil
 }
 
+func (x *KeeperReport) GetRanksDone() *RunRef {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_RanksDone); ok {
+			return x.RanksDone
+		}
+	}
+	return nil
+}
+
 type isKeeperReport_Report interface {
 	isKeeperReport_Report()
 }
@@ -2099,6 +2109,11 @@ type KeeperReport_SwitchFailed struct {
 	SwitchFailed *SwitchFailed `protobuf:"bytes,231,opt,name=switch_failed,json=switchFailed,proto3,oneof"`
 }
 
+type KeeperReport_RanksDone struct {
+	// All ranks of member 0 have succeeded, in a run with member_zero_wait_millis. It precedes the upload.
+	RanksDone *RunRef `protobuf:"bytes,270,opt,name=ranks_done,json=ranksDone,proto3,oneof"`
+}
+
 func (*KeeperReport_Admit) isKeeperReport_Report() {}
 
 func (*KeeperReport_Beat) isKeeperReport_Report() {}
@@ -2148,6 +2163,8 @@ func (*KeeperReport_Warning) isKeeperReport_Report() {}
 func (*KeeperReport_Parking) isKeeperReport_Report() {}
 
 func (*KeeperReport_SwitchFailed) isKeeperReport_Report() {}
+
+func (*KeeperReport_RanksDone) isKeeperReport_Report() {}
 
 // Admit asks to be let in, as the first message of every stream; on a
 // reconnect it tells what the lane is doing.
@@ -4679,6 +4696,7 @@ type KeeperOrder struct {
 	//	*KeeperOrder_OpenExec
 	//	*KeeperOrder_Switch
 	//	*KeeperOrder_Preload
+	//	*KeeperOrder_Complete
 	Order         isKeeperOrder_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4854,6 +4872,15 @@ func (x *KeeperOrder) GetPreload() *Preload {
 	return nil
 }
 
+func (x *KeeperOrder) GetComplete() *RunRef {
+	if x != nil {
+		if x, ok := x.Order.(*KeeperOrder_Complete); ok {
+			return x.Complete
+		}
+	}
+	return nil
+}
+
 type isKeeperOrder_Order interface {
 	isKeeperOrder_Order()
 }
@@ -4918,6 +4945,11 @@ type KeeperOrder_Preload struct {
 	Preload *Preload `protobuf:"bytes,231,opt,name=preload,proto3,oneof"`
 }
 
+type KeeperOrder_Complete struct {
+	// Member 0 has succeeded: stop the program, and end the run as succeeded. Needs the capability "shapes".
+	Complete *RunRef `protobuf:"bytes,270,opt,name=complete,proto3,oneof"`
+}
+
 func (*KeeperOrder_Leader) isKeeperOrder_Order() {}
 
 func (*KeeperOrder_Admitted) isKeeperOrder_Order() {}
@@ -4946,6 +4978,60 @@ func (*KeeperOrder_Switch) isKeeperOrder_Order() {}
 
 func (*KeeperOrder_Preload) isKeeperOrder_Order() {}
 
+func (*KeeperOrder_Complete) isKeeperOrder_Order() {}
+
+type RunRef struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunRef) Reset() {
+	*x = RunRef{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunRef) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunRef) ProtoMessage() {}
+
+func (x *RunRef) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunRef.ProtoReflect.Descriptor instead.
+func (*RunRef) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *RunRef) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *RunRef) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
 // Switch makes a run's model the active one in a lane that runs no gang. The lane is in
 // LANE_STATE_LOADING until it answers with LaneReady or SwitchFailed. A later Switch replaces an
 // unfinished one, and repeating it is harmless. Close, and Cancel for its run, close the lane meanwhile.
@@ -4962,7 +5048,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4974,7 +5060,7 @@ func (x *Switch) String() string {
 func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4987,7 +5073,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Switch) GetRun() *Run {
@@ -5018,7 +5104,7 @@ type Preload struct {
 
 func (x *Preload) Reset() {
 	*x = Preload{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5030,7 +5116,7 @@ func (x *Preload) String() string {
 func (*Preload) ProtoMessage() {}
 
 func (x *Preload) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5043,7 +5129,7 @@ func (x *Preload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preload.ProtoReflect.Descriptor instead.
 func (*Preload) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Preload) GetEvict() []string {
@@ -5084,7 +5170,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5096,7 +5182,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5109,7 +5195,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -5151,7 +5237,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5163,7 +5249,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5176,7 +5262,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Refused) GetReason() string {
@@ -5196,7 +5282,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5208,7 +5294,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5221,7 +5307,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -5274,6 +5360,9 @@ type Run struct {
 	CheckpointOptions []byte `protobuf:"bytes,100,opt,name=checkpoint_options,json=checkpointOptions,proto3" json:"checkpoint_options,omitempty"`
 	// The tenant's Unix user: an account name, or UID:GID. Requires the capability "run_as".
 	RunAs string `protobuf:"bytes,110,opt,name=run_as,json=runAs,proto3" json:"run_as,omitempty"`
+	// If set, the gang ends with member 0. Another member reports a rank's failure only if it is not told to
+	// complete within this time. Requires the capability "shapes".
+	MemberZeroWaitMillis uint64 `protobuf:"varint,270,opt,name=member_zero_wait_millis,json=memberZeroWaitMillis,proto3" json:"member_zero_wait_millis,omitempty"`
 	// For the lane's task events.
 	Tier string `protobuf:"bytes,191,opt,name=tier,proto3" json:"tier,omitempty"`
 	// The lane serves no other gang, and this one is not a video's. Further processes require it.
@@ -5293,7 +5382,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5305,7 +5394,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5318,7 +5407,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Run) GetGang() string {
@@ -5468,6 +5557,13 @@ func (x *Run) GetRunAs() string {
 	return ""
 }
 
+func (x *Run) GetMemberZeroWaitMillis() uint64 {
+	if x != nil {
+		return x.MemberZeroWaitMillis
+	}
+	return 0
+}
+
 func (x *Run) GetTier() string {
 	if x != nil {
 		return x.Tier
@@ -5520,7 +5616,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5532,7 +5628,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5545,7 +5641,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Pin) GetKind() string {
@@ -5598,7 +5694,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5610,7 +5706,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5623,7 +5719,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Save) GetGang() string {
@@ -5736,7 +5832,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5748,7 +5844,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5761,7 +5857,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Commit) GetGang() string {
@@ -5819,7 +5915,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5831,7 +5927,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5844,7 +5940,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Cancel) GetGang() string {
@@ -5884,7 +5980,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5896,7 +5992,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5909,7 +6005,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Yield) GetGang() string {
@@ -5953,7 +6049,7 @@ type OpenExec struct {
 
 func (x *OpenExec) Reset() {
 	*x = OpenExec{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5965,7 +6061,7 @@ func (x *OpenExec) String() string {
 func (*OpenExec) ProtoMessage() {}
 
 func (x *OpenExec) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5978,7 +6074,7 @@ func (x *OpenExec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExec.ProtoReflect.Descriptor instead.
 func (*OpenExec) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *OpenExec) GetSession() string {
@@ -6022,7 +6118,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6034,7 +6130,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6047,7 +6143,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ExecOutput) GetSession() string {
@@ -6117,7 +6213,7 @@ type ExecInput struct {
 
 func (x *ExecInput) Reset() {
 	*x = ExecInput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6129,7 +6225,7 @@ func (x *ExecInput) String() string {
 func (*ExecInput) ProtoMessage() {}
 
 func (x *ExecInput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6142,7 +6238,7 @@ func (x *ExecInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecInput.ProtoReflect.Descriptor instead.
 func (*ExecInput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ExecInput) GetCommand() [][]byte {
@@ -6204,7 +6300,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6216,7 +6312,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6229,7 +6325,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Close) GetReason() string {
@@ -6249,7 +6345,7 @@ type HandleReport struct {
 
 func (x *HandleReport) Reset() {
 	*x = HandleReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6261,7 +6357,7 @@ func (x *HandleReport) String() string {
 func (*HandleReport) ProtoMessage() {}
 
 func (x *HandleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6274,7 +6370,7 @@ func (x *HandleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleReport.ProtoReflect.Descriptor instead.
 func (*HandleReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *HandleReport) GetQuery() *HandleQuery {
@@ -6304,7 +6400,7 @@ type HandleQuery struct {
 
 func (x *HandleQuery) Reset() {
 	*x = HandleQuery{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6316,7 +6412,7 @@ func (x *HandleQuery) String() string {
 func (*HandleQuery) ProtoMessage() {}
 
 func (x *HandleQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6329,7 +6425,7 @@ func (x *HandleQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleQuery.ProtoReflect.Descriptor instead.
 func (*HandleQuery) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *HandleQuery) GetId() uint64 {
@@ -6387,7 +6483,7 @@ type HandleOrder struct {
 
 func (x *HandleOrder) Reset() {
 	*x = HandleOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6399,7 +6495,7 @@ func (x *HandleOrder) String() string {
 func (*HandleOrder) ProtoMessage() {}
 
 func (x *HandleOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6412,7 +6508,7 @@ func (x *HandleOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleOrder.ProtoReflect.Descriptor instead.
 func (*HandleOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *HandleOrder) GetOrder() isHandleOrder_Order {
@@ -6482,7 +6578,7 @@ type HandleStatus struct {
 
 func (x *HandleStatus) Reset() {
 	*x = HandleStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6494,7 +6590,7 @@ func (x *HandleStatus) String() string {
 func (*HandleStatus) ProtoMessage() {}
 
 func (x *HandleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6507,7 +6603,7 @@ func (x *HandleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleStatus.ProtoReflect.Descriptor instead.
 func (*HandleStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *HandleStatus) GetId() uint64 {
@@ -6735,7 +6831,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\funresponsive\x18\x84\x01 \x01(\bR\funresponsive\"G\n" +
 	"\vDeviceOrder\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leaderB\a\n" +
-	"\x05order\"\x8b\v\n" +
+	"\x05order\"\xc4\v\n" +
 	"\fKeeperReport\x12,\n" +
 	"\x05admit\x18\x01 \x01(\v2\x14.gangd.link.v1.AdmitH\x00R\x05admit\x12/\n" +
 	"\x04beat\x18\x02 \x01(\v2\x19.gangd.link.v1.KeeperBeatH\x00R\x04beat\x120\n" +
@@ -6766,7 +6862,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\bactivity\x18d \x01(\v2\x17.gangd.link.v1.ActivityH\x00R\bactivity\x129\n" +
 	"\awarning\x18\x96\x01 \x01(\v2\x1c.gangd.link.v1.RunnerWarningH\x00R\awarning\x123\n" +
 	"\aparking\x18\xe6\x01 \x01(\v2\x16.gangd.link.v1.ParkingH\x00R\aparking\x12C\n" +
-	"\rswitch_failed\x18\xe7\x01 \x01(\v2\x1b.gangd.link.v1.SwitchFailedH\x00R\fswitchFailedB\b\n" +
+	"\rswitch_failed\x18\xe7\x01 \x01(\v2\x1b.gangd.link.v1.SwitchFailedH\x00R\fswitchFailed\x127\n" +
+	"\n" +
+	"ranks_done\x18\x8e\x02 \x01(\v2\x15.gangd.link.v1.RunRefH\x00R\tranksDoneB\b\n" +
 	"\x06report\"\xf1\x04\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
@@ -6988,7 +7086,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\fOrderRefused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xf8\x05\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xae\x06\n" +
 	"\vKeeperOrder\x12*\n" +
 	"\x05fence\x18\x01 \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12/\n" +
 	"\x06leader\x18\x02 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leader\x125\n" +
@@ -7005,8 +7103,12 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\bprefetch\x18( \x01(\v2\x12.gangd.link.v1.RunH\x00R\bprefetch\x127\n" +
 	"\topen_exec\x18\xdc\x01 \x01(\v2\x17.gangd.link.v1.OpenExecH\x00R\bopenExec\x120\n" +
 	"\x06switch\x18\xe6\x01 \x01(\v2\x15.gangd.link.v1.SwitchH\x00R\x06switch\x123\n" +
-	"\apreload\x18\xe7\x01 \x01(\v2\x16.gangd.link.v1.PreloadH\x00R\apreloadB\a\n" +
-	"\x05order\"H\n" +
+	"\apreload\x18\xe7\x01 \x01(\v2\x16.gangd.link.v1.PreloadH\x00R\apreload\x124\n" +
+	"\bcomplete\x18\x8e\x02 \x01(\v2\x15.gangd.link.v1.RunRefH\x00R\bcompleteB\a\n" +
+	"\x05order\"6\n" +
+	"\x06RunRef\x12\x12\n" +
+	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"H\n" +
 	"\x06Switch\x12$\n" +
 	"\x03run\x18\x01 \x01(\v2\x12.gangd.link.v1.RunR\x03run\x12\x18\n" +
 	"\aranking\x18\x02 \x03(\tR\aranking\"]\n" +
@@ -7026,7 +7128,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\x89\a\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xc1\a\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -7052,7 +7154,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x11lost_after_millis\x18P \x01(\x04R\x0flostAfterMillis\x12$\n" +
 	"\x0emax_run_millis\x18Q \x01(\x04R\fmaxRunMillis\x12-\n" +
 	"\x12checkpoint_options\x18d \x01(\fR\x11checkpointOptions\x12\x15\n" +
-	"\x06run_as\x18n \x01(\tR\x05runAs\x12\x13\n" +
+	"\x06run_as\x18n \x01(\tR\x05runAs\x126\n" +
+	"\x17member_zero_wait_millis\x18\x8e\x02 \x01(\x04R\x14memberZeroWaitMillis\x12\x13\n" +
 	"\x04tier\x18\xbf\x01 \x01(\tR\x04tier\x12\x1e\n" +
 	"\n" +
 	"single_use\x18\xd2\x01 \x01(\bR\tsingleUse\x12\x1e\n" +
@@ -7193,7 +7296,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -7248,27 +7351,28 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*LaneClosed)(nil),          // 50: gangd.link.v1.LaneClosed
 	(*OrderRefused)(nil),        // 51: gangd.link.v1.OrderRefused
 	(*KeeperOrder)(nil),         // 52: gangd.link.v1.KeeperOrder
-	(*Switch)(nil),              // 53: gangd.link.v1.Switch
-	(*Preload)(nil),             // 54: gangd.link.v1.Preload
-	(*Admitted)(nil),            // 55: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 56: gangd.link.v1.Refused
-	(*Lease)(nil),               // 57: gangd.link.v1.Lease
-	(*Run)(nil),                 // 58: gangd.link.v1.Run
-	(*Pin)(nil),                 // 59: gangd.link.v1.Pin
-	(*Save)(nil),                // 60: gangd.link.v1.Save
-	(*Commit)(nil),              // 61: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 62: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 63: gangd.link.v1.Yield
-	(*OpenExec)(nil),            // 64: gangd.link.v1.OpenExec
-	(*ExecOutput)(nil),          // 65: gangd.link.v1.ExecOutput
-	(*ExecInput)(nil),           // 66: gangd.link.v1.ExecInput
-	(*Close)(nil),               // 67: gangd.link.v1.Close
-	(*HandleReport)(nil),        // 68: gangd.link.v1.HandleReport
-	(*HandleQuery)(nil),         // 69: gangd.link.v1.HandleQuery
-	(*HandleOrder)(nil),         // 70: gangd.link.v1.HandleOrder
-	(*HandleStatus)(nil),        // 71: gangd.link.v1.HandleStatus
-	nil,                         // 72: gangd.link.v1.Admit.PortsEntry
-	nil,                         // 73: gangd.link.v1.Run.InputsEntry
+	(*RunRef)(nil),              // 53: gangd.link.v1.RunRef
+	(*Switch)(nil),              // 54: gangd.link.v1.Switch
+	(*Preload)(nil),             // 55: gangd.link.v1.Preload
+	(*Admitted)(nil),            // 56: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 57: gangd.link.v1.Refused
+	(*Lease)(nil),               // 58: gangd.link.v1.Lease
+	(*Run)(nil),                 // 59: gangd.link.v1.Run
+	(*Pin)(nil),                 // 60: gangd.link.v1.Pin
+	(*Save)(nil),                // 61: gangd.link.v1.Save
+	(*Commit)(nil),              // 62: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 63: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 64: gangd.link.v1.Yield
+	(*OpenExec)(nil),            // 65: gangd.link.v1.OpenExec
+	(*ExecOutput)(nil),          // 66: gangd.link.v1.ExecOutput
+	(*ExecInput)(nil),           // 67: gangd.link.v1.ExecInput
+	(*Close)(nil),               // 68: gangd.link.v1.Close
+	(*HandleReport)(nil),        // 69: gangd.link.v1.HandleReport
+	(*HandleQuery)(nil),         // 70: gangd.link.v1.HandleQuery
+	(*HandleOrder)(nil),         // 71: gangd.link.v1.HandleOrder
+	(*HandleStatus)(nil),        // 72: gangd.link.v1.HandleStatus
+	nil,                         // 73: gangd.link.v1.Admit.PortsEntry
+	nil,                         // 74: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -7313,56 +7417,58 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	47, // 39: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
 	25, // 40: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
 	27, // 41: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
-	0,  // 42: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 43: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	72, // 44: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
-	26, // 45: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
-	32, // 46: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	31, // 47: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	32, // 48: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	34, // 49: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	34, // 50: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	36, // 51: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 52: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 53: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 54: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	55, // 55: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	56, // 56: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	57, // 57: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	58, // 58: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	62, // 59: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	67, // 60: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	60, // 61: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	61, // 62: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	63, // 63: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	58, // 64: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	64, // 65: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
-	53, // 66: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
-	54, // 67: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
-	58, // 68: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
-	59, // 69: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
-	58, // 70: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	73, // 71: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	59, // 72: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	69, // 73: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
-	3,  // 74: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
-	71, // 75: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
-	34, // 76: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 77: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	18, // 78: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	21, // 79: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	65, // 80: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
-	68, // 81: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
-	11, // 82: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	20, // 83: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	52, // 84: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	66, // 85: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
-	70, // 86: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
-	82, // [82:87] is the sub-list for method output_type
-	77, // [77:82] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	77, // [77:77] is the sub-list for extension extendee
-	0,  // [0:77] is the sub-list for field type_name
+	53, // 42: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
+	0,  // 43: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 44: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	73, // 45: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
+	26, // 46: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
+	32, // 47: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	31, // 48: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	32, // 49: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	34, // 50: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	34, // 51: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	36, // 52: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 53: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 54: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 55: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	56, // 56: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	57, // 57: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	58, // 58: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	59, // 59: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	63, // 60: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	68, // 61: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	61, // 62: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	62, // 63: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	64, // 64: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	59, // 65: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	65, // 66: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
+	54, // 67: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
+	55, // 68: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
+	53, // 69: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
+	59, // 70: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
+	60, // 71: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
+	59, // 72: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	74, // 73: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	60, // 74: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	70, // 75: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
+	3,  // 76: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
+	72, // 77: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
+	34, // 78: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 79: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	18, // 80: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	21, // 81: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	66, // 82: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
+	69, // 83: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
+	11, // 84: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	20, // 85: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	52, // 86: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	67, // 87: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
+	71, // 88: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
+	84, // [84:89] is the sub-list for method output_type
+	79, // [79:84] is the sub-list for method input_type
+	79, // [79:79] is the sub-list for extension type_name
+	79, // [79:79] is the sub-list for extension extendee
+	0,  // [0:79] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -7405,6 +7511,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_Warning)(nil),
 		(*KeeperReport_Parking)(nil),
 		(*KeeperReport_SwitchFailed)(nil),
+		(*KeeperReport_RanksDone)(nil),
 	}
 	file_internal_node_link_linkpb_link_proto_msgTypes[44].OneofWrappers = []any{}
 	file_internal_node_link_linkpb_link_proto_msgTypes[50].OneofWrappers = []any{
@@ -7422,11 +7529,12 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_OpenExec)(nil),
 		(*KeeperOrder_Switch)(nil),
 		(*KeeperOrder_Preload)(nil),
+		(*KeeperOrder_Complete)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[53].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[58].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[63].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[68].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[54].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[59].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[64].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[69].OneofWrappers = []any{
 		(*HandleOrder_Leader)(nil),
 		(*HandleOrder_Status)(nil),
 	}
@@ -7436,7 +7544,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   72,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -132,8 +132,12 @@ func (d *RunDraft) addJobspecEnv(env map[string]string) {
 		}
 	}
 	maps.Copy(env, j.Env)
-	env["NOMAD_ALLOC_INDEX"] = strconv.Itoa(int(run.GetMember()))
-	env["NOMAD_ALLOC_NAME"] = fmt.Sprintf("%s.%s[%d]", j.Env["NOMAD_JOB_ID"], j.Env["NOMAD_GROUP_NAME"], run.GetMember())
+	index := int(run.GetMember())
+	if a := d.Pipeline.Array; a != nil && j.IndexFromArray {
+		index = a.Index
+	}
+	env["NOMAD_ALLOC_INDEX"] = strconv.Itoa(index)
+	env["NOMAD_ALLOC_NAME"] = fmt.Sprintf("%s.%s[%d]", j.Env["NOMAD_JOB_ID"], j.Env["NOMAD_GROUP_NAME"], index)
 }
 
 // envMap parses NAME=VALUE pairs. The last value of a variable wins.

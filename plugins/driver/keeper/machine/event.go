@@ -122,6 +122,7 @@ type (
 	Store struct {
 		Run     *linkpb.Run
 		Results []runner.Result // by local rank
+		Grace   time.Duration   // for a program that is still running
 	}
 	// Ask hands an order about saving to all ranks.
 	Ask struct{ Order runner.CheckpointOrder }

@@ -97,6 +97,7 @@ type run struct {
 	// exitedEarly are the ranks whose success waits for memberZeroEnded.
 	exitedEarly     []int
 	memberZeroEnded bool
+	worker          worker
 }
 
 // peerLost is a rank that said that a peer is gone.

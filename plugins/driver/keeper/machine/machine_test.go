@@ -46,6 +46,8 @@ func orderOf(index uint64, o any) Ordered {
 		k.Order = &linkpb.KeeperOrder_Commit{Commit: o}
 	case *linkpb.Yield:
 		k.Order = &linkpb.KeeperOrder_Yield{Yield: o}
+	case *linkpb.RunRef:
+		k.Order = &linkpb.KeeperOrder_Complete{Complete: o}
 	case *linkpb.Leader:
 		k.Order = &linkpb.KeeperOrder_Leader{Leader: o}
 	}
@@ -136,6 +138,8 @@ func describe(a Action) string {
 			return fmt.Sprintf("Ended/%s/%v", strings.TrimPrefix(r.Ended.Outcome.String(), "OUTCOME_"), r.Ended.ProcessesGone)
 		case *linkpb.KeeperReport_Closed:
 			return fmt.Sprintf("Closed/nomad=%v/failed=%v", r.Closed.StoppedByNomad, r.Closed.RunnerFailed)
+		case *linkpb.KeeperReport_RanksDone:
+			return "RanksDone"
 		case *linkpb.KeeperReport_Interrupted:
 			return "Interrupted"
 		case *linkpb.KeeperReport_Refused:

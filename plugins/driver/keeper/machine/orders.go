@@ -24,6 +24,7 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 		return
 	case *linkpb.KeeperOrder_Lease: // any agent may renew, and orders nothing
 		m.renew(o.Lease.GetLeaseMillis(), term.Fence == m.term.Fence)
+		m.releaseFailure()
 		return
 	}
 	if stale {
@@ -51,6 +52,8 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 		m.save(order, o.Save)
 	case *linkpb.KeeperOrder_Commit:
 		m.commit(order, o.Commit)
+	case *linkpb.KeeperOrder_Complete:
+		m.complete(AttemptOf(o.Complete))
 	case *linkpb.KeeperOrder_Prefetch:
 		m.prefetch(o.Prefetch)
 	case *linkpb.KeeperOrder_Yield:
@@ -103,6 +106,9 @@ func (m *Machine) admitted(a *linkpb.Admitted) {
 	}
 	if m.run != nil && a != nil && a.MaxRunMillis != nil {
 		m.run.maxRun = time.Duration(a.GetMaxRunMillis()) * time.Millisecond
+	}
+	if m.run != nil && !m.contact.confirmed {
+		m.run.worker.since = m.now // member 0 may also have to reconnect
 	}
 	m.contact.autonomous, m.contact.confirmed = a.GetAutonomous(), true
 	m.renew(a.GetLeaseMillis(), true)

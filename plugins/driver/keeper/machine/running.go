@@ -58,7 +58,9 @@ func (m *Machine) rank(e Event) {
 	case Broke:
 		m.broke(e)
 	case Exited:
-		m.exited(e)
+		if !m.excuse(e) {
+			m.exited(e, "")
+		}
 	}
 }
 
@@ -166,6 +168,7 @@ func (m *Machine) result(local int, msg runner.Result) {
 	if !m.run.whole() {
 		return
 	}
+	m.announceSuccess()
 	if m.giveUp(); m.run.moving == 0 {
 		m.store()
 	}
@@ -180,7 +183,7 @@ func (m *Machine) store() {
 		results = append(results, *r)
 	}
 	m.run.storing = true
-	m.do(Store{Run: m.run.order, Results: results})
+	m.do(Store{Run: m.run.order, Results: results, Grace: m.run.worker.grace})
 }
 
 // failure takes a runner's own word that it failed, in a run or before it was
@@ -253,8 +256,8 @@ func (m *Machine) broke(e Broke) {
 	m.lose(e.Local, lane.Exit{Code: 1}, fmt.Sprintf("lost its runner protocol connection: %v", e.Err), &linkpb.RankExit{})
 }
 
-func (m *Machine) exited(e Exited) {
-	how := e.Exit.String()
+func (m *Machine) exited(e Exited, detail string) {
+	how := e.Exit.String() + detail
 	if e.OutOfMemory {
 		how += ", out of memory: increase the task's memory"
 	}

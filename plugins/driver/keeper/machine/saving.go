@@ -19,7 +19,7 @@ type saving struct {
 // save passes on gangd's order to save the state after one step.
 func (m *Machine) save(order *linkpb.KeeperOrder, s *linkpb.Save) {
 	attempt := AttemptOf(s)
-	if !m.runs(attempt) || m.ending != nil || !m.run.accepted || m.run.leaving != nil || m.run.whole() {
+	if !m.runs(attempt) || m.ending != nil || !m.run.accepted || m.run.leaving != nil || m.run.whole() || m.run.worker.failure != nil {
 		m.refuse(order, fmt.Sprintf("the lane has no run of %v to checkpoint", attempt))
 		return
 	}

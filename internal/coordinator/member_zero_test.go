@@ -1,0 +1,42 @@
+package coordinator
+
+import (
+	"testing"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestEndWithMemberZero_CompletesTheWorker(t *testing.T) {
+	for name, story := range map[string]func(w *world, head, worker *simKeeper){
+		"before the head's upload ends": func(w *world, head, worker *simKeeper) {
+			w.tell(msg.KeeperRanksDone{Keeper: head.id(), Run: head.run})
+			w.until(2, "the worker stops", func() bool { return worker.state != msg.KeeperBusy })
+			w.succeed(head)
+		},
+		"after a lost order and a failover": func(w *world, head, worker *simKeeper) {
+			worker.cut = true
+			w.tell(msg.KeeperRanksDone{Keeper: head.id(), Run: head.run})
+			w.succeed(head)
+			head.replay = append(head.replay, msg.KeeperRanksDone{Keeper: head.id(), Run: head.run})
+			g := w.core.gangs.OfRun(head.run)
+			w.until(2, "the head is done", func() bool { return !g.Unfinished(g.Lanes()[0]) })
+			worker.cut = false
+			w.restart(2)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, spec := ready(t, 1, 2, 2), simSpec(16, 8)
+			w.mute, w.runSteps, spec.EndWithMemberZero = true, 1<<30, true
+			id := w.submit(spec)
+			w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
+			g := w.core.gangs.Get(id)
+			head, worker := w.keepers[g.Members()[0].Lane], w.keepers[g.Members()[1].Lane]
+			if w.tell(msg.KeeperRanksDone{Keeper: worker.id(), Run: worker.run}); g.EndedByMemberZero() {
+				t.Fatal("a worker ended the gang")
+			}
+			story(w, head, worker)
+			w.until(2, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
+		})
+	}
+}

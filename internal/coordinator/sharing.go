@@ -1,0 +1,40 @@
+package coordinator
+
+import (
+	"github.com/gangd/gangd/internal/coordinator/nodesets"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// shareNodes lets a Nomad job's members share nodes if it may use too few. It counts the nodes that pools can add.
+// Without pools it counts those in service, or all if those do not suffice.
+func (ad *admitter) shareNodes(spec *gang.Spec, sets nodesets.Sets) {
+	if !spec.MayShareNodes() {
+		return
+	}
+	inService := func(s gang.Spec) bool { return ad.engine.FitsOn(&s, cluster.Usable, sets.Has) }
+	known := func(s gang.Spec) bool { return ad.engine.FitsOn(&s, cluster.Total, sets.Has) }
+	acceptable := func(s gang.Spec) bool { _, err := ad.pools.Check(s); return err == nil }
+	if poolGPUs, _ := ad.pools.LargestPoolNode(spec); poolGPUs > 0 || !pack(spec, inService) && !pack(spec, known) {
+		pack(spec, acceptable)
+	}
+}
+
+// pack reports whether a gang fits. If its members must share nodes for that, it sets MembersPerNode for the
+// fewest nodes: spread over all of them, the gang would wait for every one.
+func pack(spec *gang.Spec, fits func(gang.Spec) bool) bool {
+	if fits(*spec) {
+		return true
+	}
+	for s, nodes := *spec, 1; nodes < s.Members(); nodes++ {
+		each := (s.Members() + nodes - 1) / nodes
+		if each == s.MembersPerNode || each*s.GPUsPerNode > cluster.MaxGPUsPerNode {
+			continue
+		}
+		if s.MembersPerNode = each; fits(s) {
+			*spec = s
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,61 @@
+package coordinator
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/feasibility"
+)
+
+func TestShareNodes_OnTwoNodes(t *testing.T) {
+	for name, c := range map[string]struct {
+		count, gpus, asks      int
+		overrides              gang.Overrides
+		distinct, templatePort bool
+		want                   []int // members by node, ascending; nil for a refusal
+	}{
+		"enough nodes":      {count: 2, gpus: 1, want: []int{1, 1}},
+		"on request":        {count: 2, gpus: 1, asks: 8, want: []int{2}},
+		"fewest nodes":      {count: 5, gpus: 1, want: []int{5}},
+		"prime count":       {count: 11, gpus: 1, want: []int{5, 6}},
+		"wide members":      {count: 3, gpus: 4, want: []int{1, 2}},
+		"one eligible node": {count: 2, gpus: 1, overrides: *specIn("b").Overrides, want: []int{2}},
+		"dynamic port":      {count: 3, gpus: 1, overrides: gang.Overrides{Ports: map[string]int{"a": 0}}, want: []int{3}},
+		"static port":       {count: 3, gpus: 1, overrides: gang.Overrides{Ports: map[string]int{"a": 6006}}},
+		"template's port":   {count: 3, gpus: 1, templatePort: true},
+		"distinct hosts":    {count: 3, gpus: 1, distinct: true},
+		"no packing":        {count: 3, gpus: 5},
+		"request too large": {count: 100, gpus: 1, asks: 100},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, spec := ready(t, 1, 2, 2), simSpec(c.count*c.gpus, c.gpus)
+			w.inDatacenters("a", "b")
+			c.overrides.Jobspec = &gang.Jobspec{ShareNodes: !c.distinct}
+			spec.Overrides, spec.MembersPerNode = &c.overrides, c.asks
+			template := msg.Template{Version: w.version, Requirements: new(feasibility.Requirements), StaticPorts: c.templatePort}
+			template.Overrides = &gang.OverridePolicy{Allow: gang.OverrideNames}
+			w.must(template.Admit(&spec))
+			in := msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1}
+			_, planned := w.core.View().DryRun(in)
+			w.tell(in)
+			if err := w.answers[1].Err; (err != nil) != (c.want == nil) || (planned != nil) != (c.want == nil) {
+				t.Fatalf("submit: %v; plan: %v", err, planned)
+			} else if c.want == nil {
+				return
+			}
+			id, on := w.answers[1].Statuses[0].ID, make(map[string]int)
+			w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
+			for _, m := range w.core.gangs.Get(id).Members() {
+				on[m.Node]++
+			}
+			if got := slices.Sorted(maps.Values(on)); !slices.Equal(got, c.want) {
+				t.Errorf("got %v members on the nodes, want %v", got, c.want)
+			}
+			w.restart(2)
+			w.until(2, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
+		})
+	}
+}
