@@ -53,6 +53,7 @@ type Overrides struct {
 	Env         map[string]string   `json:"env,omitempty" jsonschema:"Merged into the template's environment"`
 	SecretNames []string            `json:"secret_names,omitempty" jsonschema:"Names of the variables in secret_env; their values are never returned"`
 	Files       map[string]Artifact `json:"files,omitempty" jsonschema:"Uploaded files by relative path"`
+	Project     []Artifact          `json:"project,omitempty" jsonschema:"Parts of the project's archive"`
 	WorkDir     string              `json:"work_dir,omitempty" jsonschema:"Working directory of the ranks"`
 	Image       string              `json:"image,omitempty" jsonschema:"OCI image"`
 

@@ -49,6 +49,7 @@ type GangRequest struct {
 	Env       map[string]string `json:"env,omitempty" jsonschema:"Merged into the template's environment, if the template allows it"`
 	SecretEnv map[string]string `json:"secret_env,omitempty" jsonschema:"Like env, but the values are never returned or archived, and are erased when the gang ends"`
 	Files     map[string]string `json:"files,omitempty" jsonschema:"Upload IDs by relative path, if the template allows it; up to 128"`
+	Project   []string          `json:"project,omitempty" jsonschema:"Up to 128 upload IDs whose contents, concatenated, are a .tar.gz archive of up to 10,000 files and 1 GiB; the ranks start in a copy of it"`
 	WorkDir   string            `json:"work_dir,omitempty" jsonschema:"Working directory of the ranks"`
 
 	Image     string        `json:"image,omitempty" jsonschema:"OCI image to run in; command then replaces its ENTRYPOINT, and args its CMD"`

@@ -5,7 +5,7 @@ import (
 	"net/http"
 )
 
-// Upload is a file that gangs can name in GangRequest.Files.
+// Upload is a file that gangs can name in GangRequest.Files and GangRequest.Project.
 type Upload struct {
 	ID    string `json:"id" jsonschema:"sha256: and the content's digest in hexadecimal; valid in the uploader's submissions for at least 24 hours"`
 	Bytes int64  `json:"bytes" jsonschema:"Size in bytes"`
@@ -14,4 +14,14 @@ type Upload struct {
 // Upload stores a file of up to 64 MiB. It is idempotent.
 func (c *Client) Upload(ctx context.Context, content []byte) (Upload, error) {
 	return fetch[Upload](ctx, c, request{method: http.MethodPost, path: "/v1/uploads", contentType: "application/octet-stream", body: content})
+}
+
+// Uploads is a list of uploads.
+type Uploads struct {
+	Uploads []Upload `json:"uploads" jsonschema:"Uploads, ordered by ID"`
+}
+
+// Uploads lists the caller's uploads that stay valid for at least 24 hours, and so need not be sent again.
+func (c *Client) Uploads(ctx context.Context) (Uploads, error) {
+	return call[Uploads](ctx, c, http.MethodGet, "/v1/uploads", nil)
 }

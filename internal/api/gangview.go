@@ -128,6 +128,7 @@ func overridesView(o gang.Overrides) client.Overrides {
 	return client.Overrides{
 		Command: o.Command, Args: o.Args, Env: o.Env, SecretNames: o.SecretEnv.Names(), Files: filesView(o.Files), WorkDir: o.WorkDir,
 		Image: o.Image, Resources: client.MemberResources(o.Resources), MemoryMaxMiB: o.MemoryMaxMiB, Processes: o.Processes, Ports: o.Ports,
+		Project:     viewAll(o.Project, artifactView),
 		Constraints: viewAll(o.Constraints, func(c gang.Constraint) client.Constraint { return client.Constraint(c) }),
 		Volumes:     viewAll(o.Volumes, volumeView), Jobspec: viewOptional(o.Jobspec, jobspecView),
 	}

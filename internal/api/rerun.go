@@ -55,6 +55,7 @@ func repeated(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
 	if spec.Overrides != nil {
 		spec.Overrides = new(*spec.Overrides)
 		spec.Overrides.Files, spec.Overrides.SecretEnv = maps.Clone(spec.Overrides.Files), body.SecretEnv
+		spec.Overrides.Project = slices.Clone(spec.Overrides.Project)
 	}
 	if spec.Checkpoint != nil {
 		spec.Checkpoint = new(*spec.Checkpoint)

@@ -65,8 +65,10 @@ func (s *Server) gangRoutes() []rest.Route {
 			Summary:   "Run a command in a member's lane, over a WebSocket",
 			Responses: rest.Responses{101: nil}, Params: "command exec_member tty term rows columns", Errors: []int{400, 404, 409, 422}},
 		{Method: "POST", Path: uploadsPath, Serve: limitConcurrency(maxUploads, s.upload), Access: rest.Tenants, Mode: rest.Local, ID: "createUpload",
-			Summary: "Upload a file of up to 64 MiB for a gang's files attribute",
+			Summary: "Upload a file of up to 64 MiB for a gang's files or project attribute",
 			Request: rest.File{"application/octet-stream"}, Responses: rest.Responses{201: client.Upload{}}, Errors: []int{400, 413}},
+		{Method: "GET", Path: uploadsPath, Serve: limitConcurrency(maxUploads, s.listUploads), Access: rest.Tenants, Mode: rest.Local, ID: "listUploads",
+			Summary: "List the caller's uploads that stay valid for at least 24 hours", Responses: rest.Responses{200: client.Uploads{}}},
 	}
 }
 

@@ -56,6 +56,19 @@ func (s *Server) upload(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
+func (s *Server) listUploads(w http.ResponseWriter, r *http.Request) error {
+	lasting, err := s.uploads.Available(r.Context(), time.Now().Add(24*time.Hour), rest.VisitOf(r).Who.Tenant)
+	if err != nil {
+		return storeProblem("list uploads", err)
+	}
+	out := client.Uploads{Uploads: []client.Upload{}}
+	for _, sum := range slices.Sorted(maps.Keys(lasting)) {
+		out.Uploads = append(out.Uploads, client.Upload{ID: "sha256:" + sum, Bytes: lasting[sum].Bytes})
+	}
+	rest.WriteJSON(w, http.StatusOK, out)
+	return nil
+}
+
 // uploadBody tells the sender's errors from the store's.
 type uploadBody struct {
 	io.Reader
@@ -71,8 +84,8 @@ func (b *uploadBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// bindUploads replaces the digests in the gangs' files with the uploads of some owners.
-func (s *Server) bindUploads(r *http.Request, specs []gang.Spec, owners []string) error {
+// bindUploads replaces the digests in the gangs' files and projects with the uploads of some owners.
+func (s *Server) bindUploads(r *http.Request, specs []gang.Spec, owners []string) (err error) {
 	available := sync.OnceValues(func() (map[string]gang.Artifact, error) {
 		all := make(map[string]gang.Artifact)
 		for _, owner := range slices.Compact(owners) {
@@ -88,17 +101,26 @@ func (s *Server) bindUploads(r *http.Request, specs []gang.Spec, owners []string
 		if spec.Overrides == nil {
 			continue
 		}
-		files := spec.Overrides.Files
-		for _, name := range slices.Sorted(maps.Keys(files)) {
+		bind := func(a gang.Artifact, field, name string) (gang.Artifact, error) {
 			uploads, err := available()
 			if err != nil {
-				return storeProblem("list uploads", err)
+				return a, storeProblem("list uploads", err)
 			}
-			a, found := uploads[files[name].SHA256]
-			if !found {
-				return gang.NameRefused(spec.Name, gang.RefuseField(gang.OverrideFiles, "the upload for %q is unknown or has expired: upload it again", name))
+			if stored, found := uploads[a.SHA256]; found {
+				return stored, nil
 			}
-			files[name] = a
+			return a, gang.NameRefused(spec.Name, gang.RefuseField(field, "the upload for %q is unknown or has expired: upload it again", name))
+		}
+		files, project := spec.Overrides.Files, spec.Overrides.Project
+		for _, name := range slices.Sorted(maps.Keys(files)) {
+			if files[name], err = bind(files[name], gang.OverrideFiles, name); err != nil {
+				return err
+			}
+		}
+		for i, part := range project {
+			if project[i], err = bind(part, gang.FieldProject, "sha256:"+part.SHA256); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

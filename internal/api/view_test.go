@@ -164,7 +164,7 @@ func fullRequest() client.GangRequest {
 		Array: "0-3%2", After: []string{"a-3o0im9bc"}, AfterAny: []string{"b-3o0im9bc"}, Inputs: map[string]string{"image": "c-3o0im9bc[i].thumbnail"},
 
 		Command: "python", Args: []string{"a.py"}, Env: map[string]string{"A": "b"}, SecretEnv: map[string]string{"B": "c"},
-		Files: map[string]string{"a.py": fmt.Sprintf("sha256:%064d", 0)},
+		Files: map[string]string{"a.py": fmt.Sprintf("sha256:%064d", 0)}, Project: []string{fmt.Sprintf("sha256:%064d", 0)},
 
 		WorkDir: "/app", Image: "registry.example/train:1", ImageAuth: &client.RegistryAuth{Username: "ci", Password: "secret"},
 		CPU: 500, Memory: "1GiB", MemoryMax: "2GiB", Processes: "node", Ports: map[string]int{"tensorboard": 6006},

@@ -82,7 +82,7 @@ var layers = []layer{
 		"model", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",
 		"consul", "nomad", "link", "blob", "api", "leader", "registry", "handle service", "video service",
 	}},
-	{name: "command", packages: []string{"command", "command/checkpointdir"}, uses: []string{
+	{name: "command", packages: []string{"command", "command/checkpointdir", "command/project"}, uses: []string{
 		"durations", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
 	}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},

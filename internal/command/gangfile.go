@@ -50,7 +50,7 @@ func (t *terminal) loadGangFile(ctx context.Context, path string, vars *fileInpu
 	f := gangFile{uploads: newLocalFiles(path)}
 	f.source, err = config.ExpandVariables(fileName(path), src, vars.VariableInputs)
 	if err == nil {
-		f.request, err = config.ResolveFiles(fileName(path), f.source, f.uploads.resolve)
+		f.request, err = t.resolveUploads(ctx, path, f)
 	}
 	if err == nil {
 		f.specs, err = parseGangs(path, f.request)

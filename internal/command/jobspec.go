@@ -44,7 +44,7 @@ func (t *terminal) loadJobspec(ctx context.Context, path string, src []byte, in 
 		return gangFile{}, exitUsage
 	}
 	f := gangFile{source: translated.File, uploads: newLocalFiles(path), job: &translated}
-	if f.request, err = config.ResolveFiles(fileName(path), f.source, f.uploads.resolve); err == nil {
+	if f.request, err = t.resolveUploads(ctx, path, f); err == nil {
 		f.specs, err = parseGangs(path, f.request)
 	}
 	if err != nil {

@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/project"
+	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -22,17 +24,47 @@ type localFiles struct {
 	// dir is the base of relative paths.
 	dir   string
 	paths map[string]string // by upload ID
+	parts map[string][]byte // of projects, by upload ID
 }
 
 func newLocalFiles(gangFile string) *localFiles {
-	return &localFiles{dir: filepath.Dir(gangFile), paths: make(map[string]string)}
+	return &localFiles{dir: filepath.Dir(gangFile), paths: make(map[string]string), parts: make(map[string][]byte)}
+}
+
+func uploadID(content []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(content)) }
+
+func (l *localFiles) locate(local string) string {
+	if filepath.IsAbs(local) {
+		return local
+	}
+	return filepath.Join(l.dir, local)
+}
+
+// resolveUploads returns the source of f with upload IDs in place of local paths.
+func (t *terminal) resolveUploads(ctx context.Context, path string, f gangFile) ([]byte, error) {
+	src, err := config.ResolveFiles(fileName(path), f.source, f.uploads.resolve)
+	if err != nil {
+		return nil, err
+	}
+	ids := make(map[string][]string) // the gangs of a file often share a project
+	return config.ResolveProjects(fileName(path), src, func(dir string) ([]string, error) {
+		if ids[dir] != nil {
+			return ids[dir], nil
+		}
+		parts, err := project.Pack(ctx, f.uploads.locate(dir), func(format string, args ...any) {
+			fmt.Fprintf(t.err, "%s: warning: project: %s\n", clean(fileName(path)), fmt.Sprintf(format, args...))
+		})
+		for _, part := range parts {
+			id := uploadID(part)
+			ids[dir], f.uploads.parts[id] = append(ids[dir], id), part
+		}
+		return ids[dir], err
+	})
 }
 
 // resolve implements config.FileResolver.
 func (l *localFiles) resolve(name, local string) (map[string]string, error) {
-	if !filepath.IsAbs(local) {
-		local = filepath.Join(l.dir, local)
-	}
+	local = l.locate(local)
 	entries, err := listUploads(local)
 	if err != nil {
 		return nil, err
@@ -44,7 +76,7 @@ func (l *localFiles) resolve(name, local string) (map[string]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		id := fmt.Sprintf("sha256:%x", sha256.Sum256(content))
+		id := uploadID(content)
 		ids[path.Join(name, entry)], l.paths[id] = id, file
 	}
 	return ids, nil
@@ -69,7 +101,7 @@ func listUploads(root string) ([]string, error) {
 		case !d.Type().IsRegular():
 			return fmt.Errorf("%s is not a regular file; links inside a directory are not followed", filepath.Join(root, entry))
 		case len(entries) == gang.MaxFiles:
-			return fmt.Errorf("%s has more than %d files; upload an archive", root, gang.MaxFiles)
+			return fmt.Errorf("%s has more than %d files; upload a source tree with project (gangd_project in a Nomad job)", root, gang.MaxFiles)
 		}
 		entries = append(entries, entry)
 		return nil
@@ -108,5 +140,28 @@ func (l *localFiles) upload(ctx context.Context, c *client.Client) error {
 			return fmt.Errorf("%s changed during the submission", file)
 		}
 	}
+	return nil
+}
+
+// uploadProjects sends the parts that the cluster does not have yet.
+func (t *terminal) uploadProjects(ctx context.Context, c *client.Client, parts map[string][]byte) error {
+	if len(parts) == 0 {
+		return nil
+	}
+	stored, err := c.Uploads(ctx)
+	if err != nil {
+		return fmt.Errorf("upload the project: %w", err)
+	}
+	var sent, total int64
+	for id, part := range parts {
+		if total += int64(len(part)); slices.ContainsFunc(stored.Uploads, func(u client.Upload) bool { return u.ID == id }) {
+			continue
+		}
+		if _, err := c.Upload(ctx, part); err != nil {
+			return fmt.Errorf("upload the project: %w", err)
+		}
+		sent += int64(len(part))
+	}
+	fmt.Fprintf(t.err, "==> project uploaded (%s, %s new). Files written in it are not kept: write results to $GANGD_OUTPUT_DIR\n", bytesText(total), bytesText(sent))
 	return nil
 }

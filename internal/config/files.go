@@ -33,11 +33,36 @@ func ResolveFiles(filename string, src []byte, resolve FileResolver) ([]byte, er
 		if err != nil {
 			return nil, unreadable(hcl.Diagnostics{fault(gang.OverrideFiles, at, "Invalid files", err.Error()+".")}, r.sources)
 		}
-		// A JSON object is also an HCL expression.
-		padding := bytes.Repeat([]byte("\n"), at.End.Line-at.Start.Line)
-		src = slices.Concat(src[:at.Start.Byte], []byte("{"), padding, gang.Encode(ids)[1:], src[at.End.Byte:])
+		src = splice(src, at, gang.Encode(ids))
 	}
 	return src, nil
+}
+
+// ResolveProjects is like ResolveFiles, for the directories in project attributes.
+func ResolveProjects(filename string, src []byte, resolve func(dir string) (ids []string, err error)) ([]byte, error) {
+	r, err := readGangFile(filename, src)
+	if err != nil {
+		return nil, err
+	}
+	src = r.sources[filename].Bytes
+	for _, g := range slices.Backward(r.gangs) {
+		if g.project == "" {
+			continue
+		}
+		at := g.at[gang.FieldProject]
+		ids, err := resolve(g.project)
+		if err != nil {
+			return nil, unreadable(hcl.Diagnostics{fault(gang.FieldProject, at, "Invalid project", err.Error()+".")}, r.sources)
+		}
+		src = splice(src, at, gang.Encode(ids))
+	}
+	return src, nil
+}
+
+// splice replaces an expression with a JSON object or list, which is also valid HCL, on as many lines.
+func splice(src []byte, at hcl.Range, value []byte) []byte {
+	padding := bytes.Repeat([]byte("\n"), at.End.Line-at.Start.Line)
+	return slices.Concat(src[:at.Start.Byte], value[:1], padding, value[1:], src[at.End.Byte:])
 }
 
 func resolveSources(sources map[string]string, resolve FileResolver) (map[string]string, error) {

@@ -119,7 +119,7 @@ func (r *gangReader) gang(body hcl.Body, d *attrs.Draft, whole, name hcl.Range, 
 		found.at["name"] = name
 	}
 	r.check(d.Spec.Validate(), found, whole)
-	r.gangs = append(r.gangs, located{d.Spec.Name, whole, found.at, d.FileSources})
+	r.gangs = append(r.gangs, located{d.Spec.Name, whole, found.at, d.FileSources, d.ProjectDir})
 }
 
 // readTable reads a body that has rows of the table of gang attributes, and further attributes and blocks.
@@ -138,10 +138,11 @@ func (r *gangReader) readTable(body hcl.Body, rows []attrs.Attribute, more []att
 
 // located is where a gang and its attributes were read.
 type located struct {
-	name  string
-	whole hcl.Range
-	at    map[string]hcl.Range
-	files map[string]string // the files attribute, as written
+	name    string
+	whole   hcl.Range
+	at      map[string]hcl.Range
+	files   map[string]string // the files attribute, as written
+	project string            // the project attribute, if it is a local path
 }
 
 func refused(name, why string) attribute {

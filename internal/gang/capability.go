@@ -42,6 +42,8 @@ const (
 	CapabilityMounts Capability = "mounts"
 	// CapabilityShapes means that the keeper applies EndWithMemberZero and IndexFromArray.
 	CapabilityShapes Capability = "shapes"
+	// CapabilityProject means that the keeper extracts a gang's project.
+	CapabilityProject Capability = "project"
 	// CapabilityPromptYield means that the keeper applies a Yield's time limit, and keeps its lane
 	// after an error that all ranks survive.
 	CapabilityPromptYield Capability = "prompt_yield"
@@ -68,6 +70,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityJobspec,
 		CapabilityJobspecRuntime,
 		CapabilityMounts,
+		CapabilityProject,
 		CapabilityGPUsNotFree,
 		CapabilityExec,
 		CapabilityShapes,
@@ -90,6 +93,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 		if j := s.Overrides.Jobspec; j.Interpolated || j.KillSignal != "" {
 			required = append(required, CapabilityJobspecRuntime)
 		}
+	}
+	if s.Overrides != nil && len(s.Overrides.Project) > 0 {
+		required = append(required, CapabilityProject)
 	}
 	if len(s.Pins) > 0 {
 		required = append(required, CapabilityPins)

@@ -42,6 +42,8 @@ type Overrides struct {
 	SecretEnv Secrets `json:"secret_env,omitempty"`
 	// Files are uploads, by relative path. A user gives the SHA-256; the API fills in the rest.
 	Files map[string]Artifact `json:"files,omitempty"`
+	// Project holds the uploads that, concatenated, are a gzip-compressed tar archive. The ranks start in its content.
+	Project []Artifact `json:"project,omitempty"`
 	// WorkDir is the ranks' working directory. The override "command" governs it.
 	WorkDir string `json:"work_dir,omitempty"`
 
@@ -74,10 +76,10 @@ func (o *Overrides) Names() []string {
 		return nil
 	}
 	set := map[string]bool{
-		OverrideCommand:     o.Command != "" || o.WorkDir != "",
+		OverrideCommand:     o.Command != "" || o.WorkDir != "" || len(o.Project) > 0,
 		OverrideArgs:        o.Args != nil,
 		OverrideEnv:         len(o.Env)+len(o.SecretEnv) > 0 || o.Jobspec != nil,
-		OverrideFiles:       len(o.Files) > 0 || o.Jobspec != nil && len(o.Jobspec.Files) > 0,
+		OverrideFiles:       len(o.Files)+len(o.Project) > 0 || o.Jobspec != nil && len(o.Jobspec.Files) > 0,
 		OverrideImage:       o.Image != "" || o.ImageAuth != nil,
 		OverrideCPU:         o.Resources.CPUMHz != 0 || o.Resources.Cores != 0,
 		OverrideMemory:      o.Resources.MemoryMiB != 0 || o.MemoryMaxMiB != 0,
@@ -149,8 +151,11 @@ func (f *faults) variableNames(field string, names []string) {
 }
 
 func (o *Overrides) validateFiles(f *faults) {
+	if len(o.Project) > MaxProjectParts {
+		f.bad(FieldProject, "%d uploads exceed the limit of %d", len(o.Project), MaxProjectParts)
+	}
 	if len(o.Files) > MaxFiles {
-		f.bad(OverrideFiles, "%d files exceed the limit of %d; upload an archive", len(o.Files), MaxFiles)
+		f.bad(OverrideFiles, "%d files exceed the limit of %d; upload a source tree with project", len(o.Files), MaxFiles)
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.Files)) {

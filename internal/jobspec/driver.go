@@ -30,9 +30,21 @@ func (t *translation) executable(config block, driver string) {
 	}
 	t.set(gang.OverrideCommand, command, config.at("command"))
 	t.set(gang.OverrideArgs, append([]string{}, args...), config.at("args"))
-	t.set("work_dir", cmp.Or(t.path(config.text("work_dir"), config, "work_dir"), "."), config.at("work_dir"))
+	t.set("work_dir", t.workDir(config), config.at("work_dir"))
 	dropModes(config, "ipc_mode", "pid_mode")
 	config.finish()
+}
+
+// workDir translates the work_dir of exec and raw_exec. With a project, a relative path is in the project.
+func (t *translation) workDir(config block) string {
+	written := config.text("work_dir")
+	dir := cmp.Or(t.path(written, config, "work_dir"), ".")
+	for _, variable := range taskDirectories {
+		if t.attributes[gang.FieldProject] != nil && strings.HasPrefix(written, "${"+variable+"}") {
+			return "${NOMAD_TASK_DIR}/../" + dir
+		}
+	}
+	return dir
 }
 
 // container translates the config of docker and podman. Their command and args are the image's CMD.

@@ -145,6 +145,9 @@ func (v *Reader) References() References {
 			for _, file := range g.Spec().Overrides.Files {
 				refs.Uploads[file.Key] = true
 			}
+			for _, part := range g.Spec().Overrides.Project {
+				refs.Uploads[part.Key] = true
+			}
 		}
 	}
 	return refs

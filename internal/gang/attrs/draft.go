@@ -17,6 +17,8 @@ type Draft struct {
 	Spec *gang.Spec
 	// FileSources maps each name in the files attribute to an upload ID or a local path.
 	FileSources map[string]string
+	// ProjectDir is the project attribute, if it is a local path.
+	ProjectDir string
 
 	overrides gang.Overrides
 }
@@ -42,6 +44,26 @@ func (d *Draft) setFiles(v any) error {
 			return fmt.Errorf("must map %q to an ID from POST /v1/uploads; only `gangd submit` reads local paths", name)
 		}
 		d.overrides.Files[name] = gang.Artifact{SHA256: id[1]}
+	}
+	return nil
+}
+
+func (d *Draft) setProject(v any) error {
+	ids, err := decode.Texts(v)
+	if text, single := v.(string); single && text != "" {
+		if ids, err = []string{text}, nil; !UploadID.MatchString(text) {
+			d.ProjectDir = text
+		}
+	}
+	if err != nil || len(ids) == 0 {
+		return errors.New(`must be a directory in quotes, such as "."`)
+	}
+	for _, text := range ids {
+		id := UploadID.FindStringSubmatch(text)
+		if id == nil {
+			return errors.New("must list IDs from POST /v1/uploads; only `gangd submit` reads a local directory, given as one string")
+		}
+		d.overrides.Project = append(d.overrides.Project, gang.Artifact{SHA256: id[1]})
 	}
 	return nil
 }

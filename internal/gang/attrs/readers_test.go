@@ -60,6 +60,7 @@ var samples = map[string]struct{ value, meta, stored string }{
 	"ports":          {`{"web": 0}`, "", `"ports":{"web":0}`},
 	"preemptible":    {`false`, "false", `"pinned":true`},
 	"processes":      {`"gpu"`, "gpu", `"processes":"gpu"`},
+	"project":        {`["` + upload + `"]`, upload, `"project":[{`},
 	"reuse":          {`"never"`, "", `"reuse":"never"`},
 	"secret_env":     {`{"KEY": "k"}`, "KEY", `"secret_env":{"KEY":"k"}`},
 	"start_timeout":  {`"1s"`, "1s", `"start_ns":1000000000`},
@@ -133,7 +134,7 @@ func checkReaders(t *testing.T, path string, a attrs.Attribute) {
 	if inLane == slices.Contains(taskconfig.HandleAttributes, name) && name != "jobspec" {
 		t.Error("the driver's schema must have the attribute exactly once")
 	}
-	if slices.Contains([]string{"array", "files", "name", "nodes", "tenant"}, name) {
+	if slices.Contains([]string{"array", "files", "project", "name", "nodes", "tenant"}, name) {
 		expect("handle", fromHandle(name, value, ""), "is not supported")
 		return
 	}

@@ -46,9 +46,15 @@ func (d *Draft) Attributes() []Attribute {
 			Doc: "Up to 128 files of 64 MiB each, which every node gets in `$GANGD_FILES_DIR`: a list of paths relative to the gang " +
 				"file, or an object that maps new names to paths or upload IDs. Directories are uploaded recursively, without hidden " +
 				"entries and `__pycache__`, and cannot contain symbolic links. Override: `files`."},
+		{Name: gang.FieldProject, Set: d.setProject,
+			NoHandle: "Nomad uploads no files; use an image, a volume or `gangd submit`",
+			Doc: "A [source tree](../guides/gangs.md#upload-a-project), relative to the gang file, of up to 10,000 files and 1 GiB without " +
+				"those that git ignores. Every member gets a writable copy in `$GANGD_FILES_DIR`, and starts there. In the API, it is a list " +
+				"of upload IDs whose contents, concatenated, are a `.tar.gz` archive. It cannot be set if the template has a `launcher`. " +
+				"Overrides: `files` and `command`."},
 		{Name: gang.FieldWorkDir, Set: decode.Into(&o.WorkDir, decode.NonEmpty),
-			Default: "the image's `WORKDIR`, or `$GANGD_FILES_DIR` if the gang sets `command` or `args`", NoMeta: inConfig,
-			Doc: "The ranks' working directory, absolute or relative to the task's directory, of up to 1 KiB. It cannot be set if the " +
+			Default: "the `project`, the image's `WORKDIR`, or `$GANGD_FILES_DIR` if the gang sets `command` or `args`", NoMeta: inConfig,
+			Doc: "The ranks' working directory, absolute or relative to the `project` or else the task's directory, of up to 1 KiB. It cannot be set if the " +
 				"template has a `launcher`. Override: `command`."},
 		{Name: gang.FieldJobspec, Form: Object,
 			Set:    decode.Into(&o.Jobspec, decode.Struct[*gang.Jobspec]("that `gangd submit` derives from a Nomad job")),

@@ -64,14 +64,15 @@ func (h Inputs) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 	})
 }
 
-// fetchFiles downloads the gang's uploaded files. The user gets their directory only when it is complete.
-func fetchFiles(ctx context.Context, run *linkpb.Run, task taskdir.Dir, files map[string]gang.Artifact) error {
+// fetchFiles downloads the gang's files and project. The user gets their directory only when it is complete.
+func fetchFiles(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft) error {
+	task, o := d.Task, &d.Overrides
 	return task.Fill(taskdir.Files, func(dir *os.Root) error {
-		err := fetchEach(ctx, run, dir, files, func(ctx context.Context, store *blob.Store, name string) error {
+		err := fetchEach(ctx, run, dir, o.Files, func(ctx context.Context, store *blob.Store, name string) error {
 			if err := dir.MkdirAll(path.Dir(name), 0o700); err != nil {
 				return err
 			}
-			if err := fetchFile(ctx, store, files[name], dir, name); err != nil {
+			if err := fetchFile(ctx, store, o.Files[name], dir, name); err != nil {
 				return fmt.Errorf("download file %s: %w", name, blameInput(err))
 			}
 			err := dir.Chmod(name, 0o700) // any file may be the command
@@ -80,6 +81,9 @@ func fetchFiles(ctx context.Context, run *linkpb.Run, task taskdir.Dir, files ma
 			}
 			return err
 		})
+		if err == nil && len(o.Project) > 0 {
+			err = fetchProject(ctx, run, d, dir)
+		}
 		if err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -40,7 +41,7 @@ func (h Overrides) PrepareLane(ctx context.Context, a machine.Prepare, d *launch
 		return fmt.Errorf("%w: %w", machine.ErrInput, err)
 	}
 	d.Overrides = *o
-	if err := fetchFiles(h.AwaitStore(ctx, a.For), a.For, d.Task, o.Files); err != nil {
+	if err := fetchFiles(h.AwaitStore(ctx, a.For), a.For, d); err != nil {
 		return err
 	}
 	if err := createJobspecFiles(d, o.Jobspec); err != nil {
@@ -85,7 +86,7 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 	dir := workDir(c, o)
 	if len(launcher) > 0 {
 		if p.ContainerDir = dir; dir != "" && c.Container == nil {
-			return p, errors.New("work_dir cannot be used with a template that has a launcher")
+			return p, errors.New("work_dir and project cannot be used with a template that has a launcher")
 		}
 		// A launcher may be a sandbox, so the gang controls neither its environment nor its directory.
 		p.Argv, p.InnerEnv = slices.Concat(launcher, []string{command}, args), o.Environ()
@@ -98,8 +99,10 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 	p.Dir = cmp.Or(dir, p.Dir)
 	if o.Command != "" {
 		base := p.Dir
-		if o.Jobspec != nil { // as in Nomad, whatever work_dir is
+		if o.Jobspec != nil && len(o.Project) == 0 { // as in Nomad, whatever work_dir is
 			base = c.TaskDir
+		} else if _, missing := os.Lstat(filepath.Join(base, command)); missing != nil && len(o.Project) > 0 {
+			base = files
 		}
 		if !launch.HasTree(c, o) {
 			command, err = process.LookPath(command, p.Env["PATH"], base)
@@ -111,9 +114,15 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 	return p, err
 }
 
-// workDir returns the gang's work_dir as an absolute path, or "".
+// workDir returns the gang's work_dir or project as an absolute path, or "".
 func workDir(c lane.Config, o *gang.Overrides) string {
 	dir := strings.ReplaceAll(o.WorkDir, "${"+envFilesDir+"}", filepath.Join(c.TaskDir, taskdir.Files))
+	if len(o.Project) > 0 && !filepath.IsAbs(dir) {
+		if rest, below := strings.CutPrefix(dir, "${NOMAD_TASK_DIR}"); below {
+			return filepath.Join(c.TaskDir, "local", rest)
+		}
+		return filepath.Join(c.TaskDir, taskdir.Files, dir)
+	}
 	if dir == "" || filepath.IsAbs(dir) {
 		return dir
 	}

@@ -17,7 +17,7 @@ import (
 func TestOverrideProgram(t *testing.T) {
 	env := map[string]string{"A": "gang"}
 	direct := lane.Config{Command: "/run", Args: []string{"x"}, Env: map[string]string{"A": "template"}, TaskDir: "/task"}
-	launched := direct
+	launched, project := direct, make([]gang.Artifact, 1)
 	launched.Args, launched.LauncherLen = []string{"image", "python", "x"}, 2
 	for name, c := range map[string]struct {
 		cfg          lane.Config
@@ -28,6 +28,9 @@ func TestOverrideProgram(t *testing.T) {
 		"args":       {direct, gang.Overrides{Args: []string{"a b", "$HOME"}}, "/run|a b|$HOME", "/task/" + taskdir.Files, "template"},
 		"empty args": {direct, gang.Overrides{Args: []string{}}, "/run", "/task/" + taskdir.Files, "template"},
 		"command":    {direct, gang.Overrides{Command: "/bin/sh"}, "/bin/sh", "/task/" + taskdir.Files, "template"},
+		"project":    {direct, gang.Overrides{Project: project}, "/run|x", "/task/" + taskdir.Files, "template"},
+		"in project": {direct, gang.Overrides{Project: project, WorkDir: "src"}, "/run|x", "/task/" + taskdir.Files + "/src", "template"},
+		"elsewhere":  {direct, gang.Overrides{Project: project, WorkDir: "${NOMAD_TASK_DIR}/../../alloc/data"}, "/run|x", "/alloc/data", "template"},
 		"launcher":   {launched, gang.Overrides{Command: "own", Env: env}, "/run|image|own", "/task", "template"},
 	} {
 		p, err := overrideProgram(c.cfg, &c.overrides)

@@ -1,0 +1,104 @@
+package project
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math/bits"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Pack returns the parts of a gzip-compressed tar archive of dir. After an edit, most parts stay the
+// same: each is compressed separately, and a file's own name and size decide whether a part starts with it.
+func Pack(ctx context.Context, dir string, warn func(format string, args ...any)) ([][]byte, error) {
+	root, err := filepath.Abs(dir)
+	if err == nil {
+		root, err = filepath.EvalSymlinks(root + "/.") // the dot requires a directory
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open directory %s: %w", dir, err)
+	}
+	t := &tree{root: root, warn: warn}
+	if err := t.list(ctx, "."); err != nil {
+		return nil, err
+	}
+	if err := t.checkLimits(); err != nil {
+		return nil, err
+	}
+	return t.pack(ctx)
+}
+
+func (t *tree) pack(ctx context.Context) (parts [][]byte, err error) {
+	buffer := new(bytes.Buffer)
+	compressor, _ := gzip.NewWriterLevel(buffer, gzip.BestSpeed) // the level is valid
+	archive := tar.NewWriter(compressor)
+	cut := func() {
+		_ = compressor.Close() // a buffer cannot fail
+		parts, buffer = slices.AppendSeq(parts, slices.Chunk(buffer.Bytes(), gang.MaxFileBytes/2)), new(bytes.Buffer)
+		compressor.Reset(buffer)
+	}
+	mean := max(int64(1)<<bits.Len64(uint64(t.bytes/16)), 1<<20) // of a part; a power of two rarely changes
+	for i, f := range t.files {
+		starts := i > 0 && (int64(crc32.ChecksumIEEE([]byte(f.name)))%mean < f.Size() || t.files[i-1].Size() >= mean)
+		if starts && len(parts) < gang.MaxProjectParts/2 {
+			cut()
+		}
+		if err := errors.Join(ctx.Err(), t.write(archive, f)); err != nil {
+			return nil, fmt.Errorf("pack %q: %w", f.name, err)
+		}
+	}
+	err = archive.Close()
+	cut()
+	return parts, err
+}
+
+func (t *tree) write(archive *tar.Writer, f file) error {
+	if !f.Mode().IsRegular() {
+		return t.writeLink(archive, f.name)
+	}
+	content, err := os.Open(filepath.Join(t.root, f.name))
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	info, err := content.Stat() // it may have been saved again since it was listed
+	if err != nil {
+		return err
+	}
+	if err := archive.WriteHeader(&tar.Header{Name: f.name, Size: info.Size(), Mode: 0o644 | int64(info.Mode()&0o111)}); err != nil {
+		return err
+	}
+	if _, err := io.CopyN(archive, content, info.Size()); err != nil {
+		return err
+	}
+	return archive.Flush()
+}
+
+// writeLink keeps a link's target, except that an absolute path into the project becomes relative.
+func (t *tree) writeLink(archive *tar.Writer, name string) error {
+	local := filepath.Join(t.root, name)
+	target, err := os.Readlink(local)
+	if err != nil {
+		return err
+	}
+	resolved, _ := filepath.EvalSymlinks(local) // empty if the link dangles
+	within, inside := strings.CutPrefix(resolved+"/", t.root+"/")
+	if inside && (filepath.IsAbs(target) || !filepath.IsLocal(filepath.Join(filepath.Dir(name), target))) {
+		target, _ = filepath.Rel(filepath.Dir(local), resolved) // both are absolute
+	}
+	exact := strings.TrimSuffix(within, "/")
+	if !inside || !slices.ContainsFunc(t.files, func(f file) bool { return f.name == exact || strings.HasPrefix(f.name, within) }) {
+		t.warn("%q links to %q, which is not uploaded", name, target)
+	}
+	return archive.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target})
+}

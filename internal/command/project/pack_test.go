@@ -1,0 +1,112 @@
+package project
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// shell runs a script in a new directory, without the user's git configuration.
+func shell(t *testing.T, script string, stdin []byte) (dir, out string) {
+	t.Helper()
+	t.Setenv("HOME", t.TempDir())
+	t.Setenv("XDG_CONFIG_HOME", "")
+	cmd := exec.Command("bash", "-ec", `git() { command git -c user.name=a -c user.email=a@example.com -c protocol.file.allow=always "$@"; }
+		repo() { git init -q; git add .; git commit -qm a; }; export LC_ALL=C; `+script)
+	cmd.Dir, cmd.Stdin = t.TempDir(), bytes.NewReader(stdin)
+	text, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, text)
+	}
+	return cmd.Dir, string(text)
+}
+
+func TestPack_Content(t *testing.T) {
+	const submodule = "mkdir lib p; (cd lib; touch a; echo b >.gitignore; repo); cd p; git init -q; git submodule -q add ../lib; "
+	for name, c := range map[string]struct{ script, dir, want, warning string }{
+		"no repository":     {script: "echo b >.gitignore; touch a b", want: ".gitignore a"},
+		"nested negation":   {script: "mkdir d; echo '*.pt' >.gitignore; echo '!b.pt' >d/.gitignore; repo; touch b.pt d/{a,b}.pt", want: ".gitignore d/.gitignore d/b.pt"},
+		"info/exclude":      {script: "git init -q; echo b >.git/info/exclude; touch a b", want: "a"},
+		"global excludes":   {script: "mkdir -p ~/.config/git; echo b >~/.config/git/ignore; touch a b", want: "a"},
+		"Windows editor":    {script: `printf '\xef\xbb\xbfb\r\nc\r\n' >.gitignore; touch b c`, want: ".gitignore"},
+		"tracked wins":      {script: "touch a; repo; echo '*' >.gitignore", want: "a"},
+		"subdirectory":      {script: "mkdir -p r/d; ln -s r/d link; cd r; echo d/b >.gitignore; touch d/{a,b}; repo", dir: "link", want: "a"},
+		"deleted":           {script: "mkdir d; touch a b d/c; repo; rm -r a b d; mkdir b; touch b/c d", want: "b/c d"},
+		"replaced by link":  {script: "mkdir d; touch d/a; echo e >.gitignore; repo; mv d e; ln -s e d", want: ".gitignore d>e", warning: `"d" links`},
+		"submodule":         {script: submodule + "touch lib/{b,c}", dir: "p", want: ".gitmodules lib/.gitignore lib/a lib/c"},
+		"absent submodule":  {script: submodule + "git submodule -q deinit -f lib", dir: "p", want: ".gitmodules", warning: `"lib" is left out`},
+		"nested repository": {script: "mkdir d; cd d; touch a; repo", want: "d/a"},
+		"executable":        {script: "touch a b; chmod 700 a", want: "a* b"},
+		"links":             {script: "mkdir d; touch a; ln -s $PWD/a d/b; ln -s d e", want: "a d/b>../a e>d"},
+		"link to outside":   {script: "ln -s /mnt/data d", want: "d>/mnt/data", warning: `"d" links`},
+		"names":             {script: `touch -- -a '[b] "c"' $'d\ne' é $'\xff'`, want: "-a [b] \"c\" d\ne é \xff"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, _ := shell(t, c.script, nil)
+			t.Setenv("GIT_DIR", "/of/a/hook")
+			var warned string
+			parts, err := Pack(t.Context(), filepath.Join(dir, c.dir), func(format string, args ...any) { warned += fmt.Sprintf(format, args...) })
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, got := shell(t, `tar xzm; find . -type d -o -type l -printf '%P>%l\0' -o -perm -100 -printf '%P*\0' -o -printf '%P\0' | sort -z | tr '\0' ' '`, slices.Concat(parts...))
+			if got != c.want+" " || !strings.HasPrefix(warned, c.warning) || c.warning == "" && warned != "" {
+				t.Errorf("got %q and warning %q, want %q and %q", got, warned, c.want, c.warning)
+			}
+		})
+	}
+}
+
+func TestPack_Refusals(t *testing.T) {
+	for script, want := range map[string]string{
+		"true":    "no such file",
+		"touch p": "not a directory",
+		"mkdir p; touch p/a; echo p >.gitignore; repo":   "ignores all",
+		"mkdir p; touch p/a; repo; echo bad >.git/index": "git cannot tell",
+		"mkdir p; echo 'gitdir: gone' >.git; touch p/a":  "git cannot tell",
+		"mkdir p; echo a >p/a; ln -s a p/.gitignore":     "git cannot tell",
+		"mkdir -p p/venv; touch p/a p/venv/{1..10000}":   `10001 files exceed the limit of 10000; "venv"`,
+		"mkdir p; echo >p/a; truncate -s 1G p/model.pt":  `1024 MiB; "model.pt"`,
+	} {
+		dir, _ := shell(t, script, nil)
+		if _, err := Pack(t.Context(), filepath.Join(dir, "p"), t.Errorf); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", script, err, want)
+		}
+	}
+	t.Setenv("PATH", "")
+	if _, err := Pack(t.Context(), ".", t.Errorf); !strings.Contains(fmt.Sprint(err), "git is required") {
+		t.Errorf("without git: %v", err)
+	}
+}
+
+func TestPack_AnEditChangesOnePart(t *testing.T) {
+	dir, _ := shell(t, "true", nil)
+	random := rand.NewChaCha8([32]byte{})
+	rewrite := func(from, to, size int) [][]byte {
+		for i, content := from, make([]byte, size); i < to; i++ {
+			random.Read(content)
+			if err := os.WriteFile(fmt.Sprintf("%s/%d.py", dir, i), content, 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		parts, err := Pack(t.Context(), dir, t.Errorf)
+		if err != nil {
+			t.Fatal(err)
+		}
+		shell(t, "tar xzm; diff -r . "+dir, slices.Concat(parts...))
+		return parts
+	}
+	before := rewrite(0, 200, 50_000)
+	changed := slices.DeleteFunc(rewrite(100, 101, 51_000), func(part []byte) bool {
+		return slices.ContainsFunc(before, func(old []byte) bool { return bytes.Equal(old, part) })
+	})
+	if len(before) < 4 || len(changed) != 1 {
+		t.Errorf("%d of %d parts changed, want one of several", len(changed), len(before))
+	}
+}

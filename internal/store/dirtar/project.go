@@ -1,0 +1,130 @@
+package dirtar
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const maxProjectDirs = 10 * gang.MaxProjectFiles
+
+// nodeFaults are the errors of an extraction that another node might not have.
+var nodeFaults = []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EIO, syscall.EROFS, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE}
+
+// ErrProject is wrapped if a project's archive is malformed or exceeds a limit.
+var ErrProject = errors.New("invalid project archive")
+
+// Project extracts a gang's project, which is a gzip-compressed tar archive from a tenant. Unlike an
+// output, it never reaches another user, so its links may point anywhere. Nothing is written outside Dir.
+type Project struct {
+	Dir *os.Root
+	// Skip holds the names to leave out, with everything below them.
+	Skip map[string]bool
+	// Created is called for each new file, link and directory.
+	Created func(name string) error
+
+	files, dirs int
+	bytes       int64
+}
+
+// Unpack extracts the archive while fetch streams it. An error of fetch is returned unchanged.
+func (p *Project) Unpack(fetch func(io.Writer) error) error {
+	r, w := io.Pipe()
+	go func() { w.CloseWithError(fetch(w)) }()
+	err := p.read(r)
+	if _, fetchErr := io.Copy(io.Discard, r); fetchErr != nil {
+		return fetchErr
+	}
+	if errno, _ := errors.AsType[syscall.Errno](err); err == nil || slices.Contains(nodeFaults, errno) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrProject, err)
+}
+
+// Link creates a symbolic link that takes the place of the archive's entry, unless name is in Skip.
+func (p *Project) Link(target, name string) error {
+	if p.skips(name) {
+		return nil
+	}
+	p.Skip[name] = true
+	return errors.Join(p.mkdirAll(path.Dir(name)), p.Dir.Symlink(target, name), p.Created(name))
+}
+
+func (p *Project) skips(name string) bool {
+	return name != "." && (p.Skip[name] || p.skips(path.Dir(name)))
+}
+
+func (p *Project) read(compressed io.Reader) error {
+	plain, err := gzip.NewReader(compressed)
+	if err != nil {
+		return err
+	}
+	limited := &io.LimitedReader{R: plain, N: 2 * gang.MaxProjectBytes} // also bounds the headers that create nothing
+	for archive := tar.NewReader(limited); ; {
+		header, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return err
+		}
+		if err := p.entry(archive, header); err != nil {
+			return fmt.Errorf("%.200q: %w", header.Name, err)
+		}
+	}
+	if _, err = io.Copy(io.Discard, limited); limited.N == 0 { // gzip's checksum comes last
+		return errors.New("too many headers or too much padding")
+	}
+	return err
+}
+
+func (p *Project) entry(content io.Reader, header *tar.Header) error {
+	name := path.Clean(header.Name)
+	switch {
+	case header.Typeflag == tar.TypeXGlobalHeader: // git archive writes such a header
+		return nil
+	case !filepath.IsLocal(name) || len(name) > maxPathBytes:
+		return fmt.Errorf("must be a path inside the project, of at most %d bytes", maxPathBytes)
+	case p.skips(name):
+		return nil
+	case header.Typeflag == tar.TypeDir:
+		return p.mkdirAll(name)
+	case p.files == gang.MaxProjectFiles || header.Size > gang.MaxProjectBytes-p.bytes:
+		return fmt.Errorf("the limit is %d files and %d MiB", gang.MaxProjectFiles, gang.MaxProjectBytes>>20)
+	}
+	p.files, p.bytes = p.files+1, p.bytes+max(header.Size, 0)
+	err := p.mkdirAll(path.Dir(name))
+	if err == nil && header.Typeflag == tar.TypeSymlink {
+		err = p.Dir.Symlink(header.Linkname, name)
+	} else if err == nil {
+		err = create(content, header, p.Dir, name)
+	}
+	if err != nil {
+		return err
+	}
+	return p.Created(name)
+}
+
+func (p *Project) mkdirAll(name string) error {
+	if info, err := p.Dir.Lstat(name); name == "." || err == nil && info.IsDir() {
+		return nil
+	}
+	if p.dirs++; p.dirs > maxProjectDirs {
+		return fmt.Errorf("the limit is %d directories", maxProjectDirs)
+	}
+	if err := p.mkdirAll(path.Dir(name)); err != nil {
+		return err
+	}
+	if err := p.Dir.Mkdir(name, 0o755); err != nil {
+		return err
+	}
+	return p.Created(name)
+}

@@ -1,0 +1,65 @@
+package hooks
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+)
+
+// fetchProject adds the gang's project to the directory of its files. Those, volumes and a job's templates
+// take precedence. The latter two are linked, so that a relative path such as local/run.sh still works.
+func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir *os.Root) error {
+	store, err := blob.Open(ctx, run.GetBlobUrl())
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	project := dirtar.Project{Dir: dir, Skip: make(map[string]bool), Created: func(name string) error { return d.Task.User.Chown(dir, name) }}
+	for name := range d.Overrides.Files {
+		project.Skip[name] = true
+	}
+	for _, name := range destinations(d) {
+		if filepath.IsLocal(name) && err == nil {
+			target, _ := filepath.Rel(filepath.Dir(filepath.Join(taskdir.Files, name)), name) // both are local
+			err = project.Link(target, name)
+		}
+	}
+	if err == nil {
+		err = project.Unpack(func(w io.Writer) error {
+			for _, part := range d.Overrides.Project {
+				if err := store.Fetch(ctx, part, w); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("download the project: %w", blameInput(err, dirtar.ErrProject, os.ErrExist))
+	}
+	return nil
+}
+
+// destinations lists where the gang has volumes and templates. Relative paths are in the task directory.
+func destinations(d *launch.LaneDraft) (names []string) {
+	o := &d.Overrides
+	if d.Lane.Container == nil { // a container's volumes start at its root
+		for _, v := range o.Destinations() {
+			names = append(names, v.Destination)
+		}
+	}
+	if o.Jobspec != nil {
+		for _, file := range o.Jobspec.Files {
+			names = append(names, file.Destination)
+		}
+	}
+	return names
+}
