@@ -275,13 +275,17 @@ func shards(all []*linkpb.Shard) []msg.Shard {
 }
 
 func exitSentence(m *linkpb.RankExit) string {
+	last := ""
+	if m.LastLine != "" {
+		last = fmt.Sprintf(" (its last line: %s)", m.LastLine)
+	}
 	switch {
 	case m.OutOfMemory:
 		return `OOM-killed: increase the template's "memory", which all ranks of a member share`
 	case m.Signal != 0:
-		return fmt.Sprintf("killed by signal %d", m.Signal)
+		return fmt.Sprintf("killed by signal %d%s", m.Signal, last)
 	default:
-		return fmt.Sprintf("exit code %d", m.ExitCode)
+		return fmt.Sprintf("exit code %d%s", m.ExitCode, last)
 	}
 }
 

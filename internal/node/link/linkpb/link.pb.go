@@ -4364,13 +4364,15 @@ func (x *RunnerWarning) GetMessage() string {
 
 // RankExit: a runner process ended by itself, or was killed by a stranger.
 type RankExit struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
-	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Rank          uint32                 `protobuf:"varint,3,opt,name=rank,proto3" json:"rank,omitempty"`
-	ExitCode      int32                  `protobuf:"varint,4,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
-	Signal        int32                  `protobuf:"varint,5,opt,name=signal,proto3" json:"signal,omitempty"`
-	OutOfMemory   bool                   `protobuf:"varint,6,opt,name=out_of_memory,json=outOfMemory,proto3" json:"out_of_memory,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Gang        string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt     uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Rank        uint32                 `protobuf:"varint,3,opt,name=rank,proto3" json:"rank,omitempty"`
+	ExitCode    int32                  `protobuf:"varint,4,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
+	Signal      int32                  `protobuf:"varint,5,opt,name=signal,proto3" json:"signal,omitempty"`
+	OutOfMemory bool                   `protobuf:"varint,6,opt,name=out_of_memory,json=outOfMemory,proto3" json:"out_of_memory,omitempty"`
+	// The line of the rank's standard error that best explains the exit.
+	LastLine      string `protobuf:"bytes,7,opt,name=last_line,json=lastLine,proto3" json:"last_line,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4445,6 +4447,13 @@ func (x *RankExit) GetOutOfMemory() bool {
 		return x.OutOfMemory
 	}
 	return false
+}
+
+func (x *RankExit) GetLastLine() string {
+	if x != nil {
+		return x.LastLine
+	}
+	return ""
 }
 
 // Ended: the gang no longer runs in this lane. Sent once for each run, after
@@ -7061,14 +7070,15 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
 	"\asuspect\x18\x03 \x01(\rR\asuspect\x12\x14\n" +
 	"\x05class\x18\x04 \x01(\tR\x05class\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage\"\xa5\x01\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"\xc2\x01\n" +
 	"\bRankExit\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
 	"\x04rank\x18\x03 \x01(\rR\x04rank\x12\x1b\n" +
 	"\texit_code\x18\x04 \x01(\x05R\bexitCode\x12\x16\n" +
 	"\x06signal\x18\x05 \x01(\x05R\x06signal\x12\"\n" +
-	"\rout_of_memory\x18\x06 \x01(\bR\voutOfMemory\"\xe9\x01\n" +
+	"\rout_of_memory\x18\x06 \x01(\bR\voutOfMemory\x12\x1b\n" +
+	"\tlast_line\x18\a \x01(\tR\blastLine\"\xe9\x01\n" +
 	"\x05Ended\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x120\n" +

@@ -290,7 +290,7 @@ func (m *Machine) toBlame(e Exited) bool {
 }
 
 func KilledBy(e Exited) *linkpb.RankExit {
-	return &linkpb.RankExit{ExitCode: int32(e.Exit.Code), Signal: int32(e.Exit.Signal), OutOfMemory: e.OutOfMemory}
+	return &linkpb.RankExit{ExitCode: int32(e.Exit.Code), Signal: int32(e.Exit.Signal), OutOfMemory: e.OutOfMemory, LastLine: Clip(e.LastLine, MaxMessageBytes)}
 }
 
 // rankExit is the report on a rank that ended in the midst of the run.
