@@ -75,6 +75,15 @@ func TestUploadsBelongToTheirTenant(t *testing.T) {
 	if _, err := acme.Submit(ctx, request); err != nil {
 		t.Error(err)
 	}
+	request.Files, request.Project = nil, []string{file.ID}
+	for token, owner := range map[string]bool{a.acme: true, a.other: false} {
+		if list, err := a.client(t, token).Uploads(ctx); err != nil || slices.Contains(list.Uploads, file) != owner {
+			t.Errorf("owner %t: listed %v, %v", owner, list, err)
+		}
+		if _, err := a.client(t, token).Submit(ctx, request); (err == nil) != owner {
+			t.Errorf("owner %t: as a project: %v", owner, err)
+		}
+	}
 	if _, err := acme.Upload(ctx, make([]byte, 3<<20)); client.ErrorCode(err) != client.CodeUploadQuota {
 		t.Errorf("over the quota: %v", err)
 	}

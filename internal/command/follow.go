@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -20,6 +21,8 @@ type follower struct {
 	c     *client.Client
 	quiet bool
 	gangs []*followed
+	// streamed are the gangs whose logs are shown.
+	streamed []client.Gang
 	// drawn says that the cursor is on a live line.
 	drawn bool
 }
@@ -85,7 +88,10 @@ func (f *follower) follow(ctx context.Context) ([]client.Gang, error) {
 			if u.err != nil {
 				return nil, u.err
 			}
-			if f.apply(u) {
+			if u.aside != "" && ctx.Err() == nil {
+				f.erase()
+				fmt.Fprintln(f.t.err, cleanLines(u.aside))
+			} else if f.apply(u) {
 				left--
 			}
 			f.draw()
@@ -110,6 +116,8 @@ type update struct {
 	id    string
 	array *client.Array
 	err   error
+	// aside is text for standard error.
+	aside string
 }
 
 func (f *follower) watch(ctx context.Context, g client.Gang, updates chan<- update) {
@@ -120,11 +128,30 @@ func (f *follower) watch(ctx context.Context, g client.Gang, updates chan<- upda
 		case <-ctx.Done():
 		}
 	}
+	var logs sync.WaitGroup
+	failure := earlyFailure{done: f.quiet, examined: make(map[string]int)}
+	for _, each := range f.streamed {
+		if groupID(each) == id {
+			failure.done = failure.done || g.Array == nil // its log has the traceback
+			logs.Go(func() { f.streamLogs(ctx, each.ID, send) })
+		}
+	}
+	relay := func(u update) {
+		switch {
+		case u.array != nil && u.array.State.Terminal(), u.Gang != nil && u.Gang.State.Terminal():
+			logs.Wait() // the outcome follows the last line
+		case u.array != nil:
+			failure.report(ctx, f.c, u.array.Gangs, send)
+		case u.Gang != nil:
+			failure.report(ctx, f.c, []client.Gang{*u.Gang}, send)
+		}
+		send(u)
+	}
 	if g.Array != nil {
-		f.pollArray(ctx, id, send)
+		f.pollArray(ctx, id, relay)
 		return
 	}
-	if _, err := f.c.Watch(ctx, id, func(u client.Update) { send(update{Update: u, id: id}) }); err != nil {
+	if _, err := f.c.Watch(ctx, id, func(u client.Update) { relay(update{Update: u, id: id}) }); err != nil {
 		send(update{id: id, err: err})
 	}
 }

@@ -115,17 +115,28 @@ func formatFailure(id string, f client.RankFailure) string {
 	return strings.ReplaceAll(cleanLines(strings.Join(append([]string{heading}, f.Traceback...), "\n")), "\n", "\n  ")
 }
 
-// showTraceback adds the first failure to the report of a gang that has had one. The report stands
-// without it, so errors are ignored.
+// showTraceback adds the first failure to the report of a gang that has had one.
 func (t *terminal) showTraceback(ctx context.Context, c *client.Client, g client.Gang) {
-	retrying := g.Failures > 0 && !g.State.Terminal()
-	if g.State != client.Failed && !retrying {
-		return
+	if text := traceback(ctx, c, g); text != "" {
+		t.section("First failure", text)
 	}
-	if n := len(g.Attempts); retrying && n > 0 && g.Attempts[n-1].Failure == "node_lost" {
-		return // no rank is at fault, and the request would wait for the lost node's logs
+}
+
+// hasFailed reports whether a gang has ended in failure, or is being retried.
+func hasFailed(g client.Gang) bool {
+	return g.State == client.Failed || g.Failures > 0 && !g.State.Terminal()
+}
+
+// traceback describes the first failure of a gang's last finished attempt. A report stands without it, so errors give "".
+func traceback(ctx context.Context, c *client.Client, g client.Gang) string {
+	if !hasFailed(g) {
+		return ""
+	}
+	if n := len(g.Attempts); !g.State.Terminal() && n > 0 && g.Attempts[n-1].Failure == "node_lost" {
+		return "" // no rank is at fault, and the request would wait for the lost node's logs
 	}
 	if f, err := c.Failure(ctx, g.ID, 0); err == nil && len(f.Traceback) > 0 {
-		t.section("First failure", formatFailure(g.ID, f))
+		return formatFailure(g.ID, f)
 	}
+	return ""
 }

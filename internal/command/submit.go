@@ -19,10 +19,23 @@ import (
 // submission is the command line of one submit.
 type submission struct {
 	detach, asJSON bool
+	logs           bool
 	output         string
 	final          int // position of the gang whose artifact is downloaded
 	vars           *fileInputs
 	labels         labelFlag
+}
+
+const logsUsage = "Stream the ranks' output to standard error."
+
+func (s *submission) check() error {
+	switch {
+	case s.detach && s.output != "":
+		return errors.New("-o cannot be used with -detach")
+	case s.detach && s.logs:
+		return errors.New("-logs cannot be used with -detach")
+	}
+	return nil
 }
 
 func submitCommand(t *terminal) *command {
@@ -30,6 +43,7 @@ func submitCommand(t *terminal) *command {
 	s := submission{vars: t.variableFlags(flags), labels: labelFlag{}}
 	flags.Var(s.labels, "label", "Add a label to every gang, as `KEY=VALUE`. May be repeated.")
 	flags.BoolVar(&s.detach, "detach", false, "Print the gang IDs and exit as soon as the gangs are accepted.")
+	flags.BoolVar(&s.logs, "logs", false, logsUsage)
 	flags.BoolVar(&s.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
 	flags.StringVar(&s.output, "o", "", "Download the artifact to `FILE` when the gang succeeds.")
 	return &command{
@@ -46,10 +60,7 @@ func submitCommand(t *terminal) *command {
 			if len(args) != 1 {
 				return errors.New("submit takes one FILE, or - for standard input")
 			}
-			if s.detach && s.output != "" {
-				return errors.New("-o cannot be used with -detach")
-			}
-			return nil
+			return s.check()
 		},
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			return t.submit(ctx, c, args[0], s)
@@ -133,6 +144,9 @@ func (t *terminal) printIDs(accepted client.Gangs, asJSON bool) int {
 // await follows the gangs to their end.
 func (t *terminal) await(ctx context.Context, c *client.Client, accepted client.Gangs, s submission) int {
 	f := newFollower(t, c, accepted.Gangs, s.asJSON)
+	if s.logs {
+		f.selectLogs(accepted.Gangs)
+	}
 	ended, err := f.follow(ctx)
 	if err != nil {
 		f.goesOn()

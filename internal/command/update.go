@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -67,6 +68,7 @@ func rerunCommand(t *terminal) *command {
 		return nil
 	})
 	flags.BoolVar(&s.detach, "detach", false, "Print the new gang's ID and exit as soon as it is accepted.")
+	flags.BoolVar(&s.logs, "logs", false, logsUsage)
 	flags.BoolVar(&s.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
 	return &command{
 		name: "rerun", arguments: " ID", flags: flags,
@@ -74,7 +76,7 @@ func rerunCommand(t *terminal) *command {
 		text: "Submits a new gang with the specification and model version of a finished one, and\n" +
 			"follows it. Current policy applies. ID may be a name, a prefix or an array element.\n" +
 			"Exit codes are those of submit.",
-		check: exactArgs(1, "rerun takes one ID"),
+		check: func(args []string) error { return cmp.Or(exactArgs(1, "rerun takes one ID")(args), s.check()) },
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			accepted, err := t.awaitImages(ctx, nil, func() (client.Gangs, error) { return rerunNamed(ctx, c, args[0], rerun) })
 			switch {
