@@ -40,7 +40,7 @@ func dependantRun(t *testing.T) (*linkpb.Run, string) {
 		w := tar.NewWriter(&packed)
 		err := errors.Join(w.AddFS(fstest.MapFS{"sub/shard": {Data: []byte(content)}}), w.Close())
 		last = put(packed.Bytes(), ".tar")
-		if err := errors.Join(err, directory.AddOutput(gang.Output{Member: member, SHA256: last.SHA256, Bytes: last.Bytes})); err != nil {
+		if directory.AddOutput(gang.Output{Member: member, SHA256: last.SHA256, Bytes: last.Bytes}); err != nil {
 			t.Fatal(err)
 		}
 	}
