@@ -59,7 +59,7 @@ if "--block" in sys.argv:
 
 func headWithWorkers(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
-	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
+	c.run("nomad", "job", "run", "-detach", "-var", "program="+torchPython(t), "jobspecs/jobspec/jobspec.nomad.hcl")
 	page, err := os.ReadFile("../docs/guides/gangs.md")
 	blocks := slices.DeleteFunc(pageBlocks(string(page)), func(b pageBlock) bool { return !strings.Contains(b.text, "ray start") })
 	if len(blocks) != 1 {

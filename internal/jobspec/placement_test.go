@@ -16,6 +16,7 @@ func TestTranslate_Shape(t *testing.T) {
 		{2, distinct, `"gpus":2`, "share_nodes"},
 		{2, `"Constraints": [{"Operand": "distinct_hosts", "RTarget": "false"}],`, "share_nodes", "constraints"},
 		{2, distinct + `"Meta": {"gangd_members_per_node": "2"},`, "contradicts", `"gpus"`},
+		{2, `"Meta": {"gangd_checkpoint": "true"},`, "per_rank", "index_from_array"},
 		{1, array, "index_from_array", "share_nodes"},
 		{2, array, "NOMAD_ALLOC_INDEX 0 to 1", "index_from_array"},
 	} {

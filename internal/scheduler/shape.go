@@ -85,10 +85,13 @@ func newShapeTable(f feasibility, models *modelTable) *shapeTable {
 func (t *shapeTable) of(g Gang) (*shape, error) {
 	s, gpus := g.Spec, gpuCounts(g)
 	lane, loadMatters := t.models.laneKey(s.LaneKey()), t.models.loadMatters(g)
-	key := fmt.Sprintf("%v %d %d %d %q %d %v %v %q %q %q %t %t %t",
-		gpus, s.GPUs, s.GPUsPerNode, s.Sharing(), s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, lane, g.Avoid, g.Within, s.Checkpoint != nil, s.Warmup, loadMatters)
+	key := fmt.Sprintf("%v %d %d %q %d %v %v %q %q %q %t %t %t",
+		gpus, s.GPUs, s.GPUsPerNode, s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, lane, g.Avoid, g.Within, s.Checkpoint != nil, s.Warmup, loadMatters)
 	if s.Topology.Require == "" && t.require.level >= 0 {
 		key += " in " + t.require.name
+	}
+	if s.Sharing() > 1 { // other keys stay as they are in recorded snapshots
+		key += fmt.Sprint(" shared by ", s.Sharing())
 	}
 	known := t.byKey[key]
 	if known != nil && !known.unresolved() {

@@ -265,6 +265,7 @@ func everything(t *testing.T) []byte {
 		aSubmit("asks", 10, "low", "sure", 2, nil), aSubmit("mighty", 15, "high", "t", 12, nil),
 		aSubmit("absent", 11, "low", "t", 2, func(g *scheduler.Gang) {
 			g.Accepted, g.Spec.Topology.Require, g.Spec.IdleTimeout = true, "pod", time.Hour
+			g.Spec.MembersPerNode, g.Spec.EndWithMemberZero = 2, true
 		}),
 		aSubmit("rests", 12, "low", "t", 2, func(g *scheduler.Gang) { g.NotBefore, g.Avoid, g.Only = noon.Add(time.Hour), []string{"n1"}, 2 }),
 		aSubmit("held", 13, "low", "t", 2, func(g *scheduler.Gang) {

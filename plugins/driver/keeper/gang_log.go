@@ -101,6 +101,10 @@ func (g *gangLog) observe(ctx context.Context, a machine.Action) {
 		g.switchTo(ctx, a.Run)
 	case machine.Dispatch:
 		g.switchTo(ctx, a.Run)
+	case machine.LogExit:
+		if kind, text := describeExit(machine.KilledBy(a.Exited)); g.writer != nil {
+			g.writer.Event(int(g.run.GetFirstRank())+a.Local, kind, text)
+		}
 	case machine.Report:
 		if g.writer != nil {
 			g.recordFailure(a.KeeperReport)

@@ -101,7 +101,7 @@ func describe(a Action) string {
 		return fmt.Sprintf("end/%v", a.Grace)
 	case Finish:
 		return fmt.Sprintf("finish/%d", a.Exit.Code)
-	case Tell, Clear:
+	case Tell, Clear, LogExit:
 		return ""
 	case Ask:
 		return fmt.Sprintf("ask/%d/%v", a.Order.AtStep, a.Order.Hold)

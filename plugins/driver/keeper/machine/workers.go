@@ -17,6 +17,9 @@ type worker struct {
 	grace   time.Duration // set once member 0 has succeeded
 }
 
+// LogExit is the action that records a withheld failure in the gang's log.
+type LogExit struct{ Exited }
+
 func (r *run) memberZeroWait() time.Duration {
 	return time.Duration(r.order.GetMemberZeroWaitMillis()) * time.Millisecond
 }
@@ -39,6 +42,7 @@ func (m *Machine) excuse(e Exited) bool {
 		return false
 	case r.worker.failure == nil:
 		r.worker = worker{failure: &e, since: m.now}
+		m.do(LogExit{e})
 		m.giveUp() // the rank may have left half a save
 		m.tell("Rank %d %s; the attempt fails unless member 0 succeeds within %v (finish_timeout)", m.global(e.Local), e.Exit, r.memberZeroWait())
 	}
