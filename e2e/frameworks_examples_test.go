@@ -38,7 +38,7 @@ func (c *testCluster) trainingExamples(python string) examples {
 	user := c.unprivilegedUser()
 	paced := filepath.Join(filepath.Dir(c.dir), "paced") // the user may be unable to read the repository
 	must(c.t, os.WriteFile(paced, []byte("#!"+python+"\n"+c.readFile(c.root, "e2e/testdata/frameworks/paced.py")), 0o755))
-	c.run("nomad", "job", "run", "-var", "python="+paced, "-var", "user="+user, "-var", "interface=lo", "jobspecs/training/training.nomad.hcl")
+	c.run("nomad", "job", "run", "-var", "python="+paced, "-var", "user="+user, "jobspecs/training/training.nomad.hcl")
 
 	perNode, dir := scaled(1, 2), c.t.TempDir()
 	return examples{perNode, sync.OnceValues(func() (string, error) {

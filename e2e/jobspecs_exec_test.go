@@ -39,7 +39,7 @@ func (c *testCluster) awaitMarked(mark string, n int) {
 func execInLanes(t *testing.T, c *testCluster) {
 	custom, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	must(t, err)
-	template := strings.NewReplacer(`job "custom"`, `job "exec"`, `"id"]`, `"exec sleep 600"]`, "4096", "256").Replace(string(custom))
+	template := strings.NewReplacer(`job "custom"`, `job "exec"`, `"id"]`, `"exec sleep 600"]`, "14336", "0").Replace(string(custom))
 	defer c.run("nomad", "job", "stop", "-purge", "-detach", "exec")
 	c.run("nomad", "job", "run", "-detach", c.write("exec.nomad.hcl", template))
 	owner := c.tenant("debugger")

@@ -80,7 +80,7 @@ func gangImages(t *testing.T, c *testCluster) {
 	job, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	must(t, err)
 	c.run("nomad", "job", "run", c.write("own-image.nomad.hcl", strings.NewReplacer(
-		`job "custom"`, `job "own-image"`, `allow_overrides = [`, "checkpoint_signal = \"SIGUSR1\"\nallow_overrides = [\"image\", ", "4096", "256").Replace(string(job))))
+		`job "custom"`, `job "own-image"`, `allow_overrides = [`, "checkpoint_signal = \"SIGUSR1\"\nallow_overrides = [\"image\", ", "14336", "0").Replace(string(job))))
 	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "own-image") })
 
 	origin := startPasswordRegistry(t)

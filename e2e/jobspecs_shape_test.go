@@ -16,7 +16,7 @@ const shapedGang = `gang "shaped" {
   memory      = "300MiB"
   processes   = "node"
   constraints = [{ attribute = "$${meta.shape}", value = "round" }]
-  volumes     = [{ source = "data", destination = "/mnt/shaped/data", read_only = true }]
+  volumes     = [{ source = "data", destination = "/mnt/shaped/data", read_only = true, access_mode = "single-node-writer", attachment_mode = "file-system" }]
   ports       = { board = 0, fixed = 6006 }
   args        = ["-c", "echo ranks=$WORLD_SIZE port=$${GANGD_PORT_board} $(cat /mnt/shaped/data/data); sleep 600"]
 }`
@@ -59,7 +59,7 @@ func laneOverrides(t *testing.T, c *testCluster) {
 func registerShapesTemplate(t *testing.T, c *testCluster) {
 	job, err := os.ReadFile("../jobspecs/custom/custom.nomad.hcl")
 	must(t, err)
-	config := "allow_volumes = [\"data\"]\n" + `allow_overrides = ["cpu", "memory", "processes", "constraints", "volumes", "ports", `
+	config := "allow_volumes = [\"data\"]\n" + `allow_overrides = ["processes", "constraints", "volumes", "ports", `
 	c.run("nomad", "job", "run", c.write("shapes.nomad.hcl", strings.NewReplacer(`job "custom"`, `job "shapes"`, "allow_overrides = [", config).Replace(string(job))))
 	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "shapes") })
 	allowDataVolume(t, c)

@@ -87,7 +87,7 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 	wantOutput(t, user.run("gangd", "exec", string(container), "-member", "1", "--", "sh", "-c", `[ -f /opt/run.sh ] && echo "in $NOMAD_ALLOC_NAME"`), "in Container_Job.workers[1]")
 
 	// A job of the same tier waits, and one of a higher tier preempts.
-	training := []string{"-var", "python=" + torchPython(t), "-var", "gpus_per_node=8", "-var", "steps=150", "-var", "interface=lo", "jobspecs/jobspec/train.nomad.hcl"}
+	training := []string{"-var", "python=" + torchPython(t), "-var", "gpus_per_node=8", "-var", "steps=150", "jobspecs/jobspec/train.nomad.hcl"}
 	wantOutput(t, user.run("gangd", append([]string{"plan"}, training...)...), "Would preempt", string(container))
 	waiting := submit(append([]string{"-meta", "gangd_tier=background", "-meta", "gangd_checkpoint_every=2s"}, training...)...)
 	neverHalfEach := func() {

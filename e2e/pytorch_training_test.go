@@ -127,7 +127,7 @@ func (c trainingCase) finetuneTemplate(name, launcher string) string {
 	file := filepath.Join(c.dir, name+".nomad.hcl")
 	must(c.t, os.WriteFile(file, []byte(strings.Replace(string(source), `job "finetune"`, fmt.Sprintf("job %q", name), 1)), 0o644))
 	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "script="+filepath.Join(c.root, "jobspecs/finetune/train.py"),
-		"-var", "launcher="+launcher, "-var", "interface=lo", file)
+		"-var", "launcher="+launcher, file)
 	return name
 }
 

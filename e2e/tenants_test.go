@@ -19,6 +19,7 @@ func TestTenants(t *testing.T) {
 	c.tell(t,
 		part{"videos are not available as gangs", 0, videosAreNotGangs},
 		part{"policy bounds a greedy tenant", 0, greedyTenant},
+		part{"the packaged policy runs the README job", 0, readmeJobWithPackagedPolicy},
 		part{"budgets and holds", 0, budgetsAndHolds},
 		part{"private lanes and load times", 0, privateLanesAndLoadTimes},
 		part{"Nomad tokens log in", 0, nomadTokensLogIn},

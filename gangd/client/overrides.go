@@ -18,6 +18,9 @@ type Volume struct {
 	Source      string `json:"source" jsonschema:"Name of the host volume"`
 	Destination string `json:"destination" jsonschema:"Mount point"`
 	ReadOnly    bool   `json:"read_only,omitempty" jsonschema:"Mount it read-only"`
+
+	AccessMode     string `json:"access_mode,omitempty" jsonschema:"Nomad's access mode, for a dynamic host volume"`
+	AttachmentMode string `json:"attachment_mode,omitempty" jsonschema:"Nomad's attachment mode, for a dynamic host volume"`
 }
 
 // Jobspec makes a member look like the task of the Nomad job that the gang was translated from.

@@ -169,7 +169,7 @@ func fullRequest() client.GangRequest {
 		WorkDir: "/app", Image: "registry.example/train:1", ImageAuth: &client.RegistryAuth{Username: "ci", Password: "secret"},
 		CPU: 500, Memory: "1GiB", MemoryMax: "2GiB", Processes: "node", Ports: map[string]int{"tensorboard": 6006},
 		Constraints: []client.Constraint{{Attribute: "${meta.rack}", Operator: "=", Value: "r1"}},
-		Volumes:     []client.Volume{{Source: "datasets", Destination: "/data", ReadOnly: true}},
+		Volumes:     []client.Volume{{Source: "datasets", Destination: "/data", ReadOnly: true, AccessMode: "single-node-reader-only", AttachmentMode: "file-system"}},
 		Jobspec: &client.Jobspec{
 			Interpolated: true, ShareNodes: true, IndexFromArray: true, KillSignal: "SIGINT", KillTimeoutMillis: 9000,
 			Chroot: true, User: "acme", Env: map[string]string{"NOMAD_JOB_ID": "sea"}, Files: []client.JobspecFile{{Destination: "local/a"}}, Binds: []client.Volume{{Source: "local/a", Destination: "/a"}},

@@ -18,6 +18,8 @@ const (
 	// maxPortCollisions is how many consecutive attempts may find a fixed port taken. Each may
 	// preempt other gangs, and the scheduler cannot tell whether the port will ever be free.
 	maxPortCollisions = 5
+	// maxVolumeMismatches is the same for a host volume: nodes do not list their volumes' capabilities.
+	maxVolumeMismatches = 5
 
 	variableRemedy = `lanes lack the template's workload identity: use the path nomad/jobs, ` +
 		`or grant the path with "nomad acl policy apply -namespace"; see docs/operate/templates.md#secrets`
@@ -86,7 +88,7 @@ func (ln *launcher) notPlaced(l *lanes.Lane) {
 	if port := ln.takenPort(l); port != "" {
 		kind, why = ln.portFailure(g, l, port)
 	} else if g != nil && g.Spec().Overrides.ChangesAllocation() {
-		kind = failure.NodeUnfit
+		kind, why = overridesFailure(g, why)
 	} else if l.Mismatch() {
 		kind = failure.TemplateMismatch
 		ln.templates.RecordFault(l.Template(), why, "correct the template, or add a constraint that selects suitable nodes")
@@ -94,6 +96,22 @@ func (ln *launcher) notPlaced(l *lanes.Lane) {
 		ln.nodes.BackOff(l.Node(), noRoomFor, "Nomad could not place a lane on this node: "+l.BlockedWhy())
 	}
 	ln.stopper.failLane(l, kind, why)
+}
+
+// overridesFailure classifies an attempt that Nomad could not place with the gang's overrides.
+func overridesFailure(g *gangs.Gang, why string) (failure.Kind, string) {
+	o := g.Spec().Overrides
+	if len(o.Volumes) == 0 || !strings.Contains(why, "missing compatible host volumes") {
+		return failure.NodeUnfit, why
+	}
+	why += "; a dynamic host volume must be ready, in gangd's namespace, and have a capability with the gang's access_mode and attachment_mode"
+	switch {
+	case o.HasExclusiveVolume(): // the other writer will end
+		why += ", and no other writer"
+	case failure.NodeUnfit.Streak(g.Attempts())+1 >= maxVolumeMismatches:
+		return failure.Fatal, why
+	}
+	return failure.NodeUnfit, why
 }
 
 // takenPort returns the name of the gang's fixed port for which Nomad has blocked the lane, or "".

@@ -26,6 +26,7 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 		"dynamic port":      {count: 3, gpus: 1, overrides: gang.Overrides{Ports: map[string]int{"a": 0}}, want: []int{3}},
 		"static port":       {count: 3, gpus: 1, overrides: gang.Overrides{Ports: map[string]int{"a": 6006}}},
 		"template's port":   {count: 3, gpus: 1, templatePort: true},
+		"single writer":     {count: 3, gpus: 1, overrides: gang.Overrides{Volumes: []gang.Volume{{Source: "d", AccessMode: gang.AccessSingleWriter}}}},
 		"distinct hosts":    {count: 3, gpus: 1, distinct: true},
 		"no packing":        {count: 3, gpus: 5},
 		"request too large": {count: 100, gpus: 1, asks: 100},
@@ -36,7 +37,7 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 			c.overrides.Jobspec = &gang.Jobspec{ShareNodes: !c.distinct}
 			spec.Overrides, spec.MembersPerNode = &c.overrides, c.asks
 			template := msg.Template{Version: w.version, Requirements: new(feasibility.Requirements), StaticPorts: c.templatePort}
-			template.Overrides = &gang.OverridePolicy{Allow: gang.OverrideNames}
+			template.Overrides = &gang.OverridePolicy{Allow: gang.OverrideNames, Volumes: []string{"d:rw"}}
 			w.must(template.Admit(&spec))
 			in := msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1}
 			_, planned := w.core.View().DryRun(in)

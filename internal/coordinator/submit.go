@@ -59,7 +59,7 @@ func (ad *admitter) accept(in msg.SubmitRequest) ([]*gangs.Gang, error) {
 			return nil, gang.NameRefused(spec.Name, gang.Refuse(
 				"the gang already exists, but its records in Consul are corrupt; repair or delete gangs/%s and specs/%[1]s, then restart the leader", g.ID()))
 		}
-		if err := ad.checkGang(g, spec, in.Specs[:i]); err != nil {
+		if err := ad.checkGang(g, spec, in.Templates[spec.Template], in.Specs[:i]); err != nil {
 			return nil, err
 		}
 		if err := ad.checkUser(spec, in.Templates[spec.Template]); err != nil {
@@ -101,18 +101,23 @@ func (ad *admitter) checkLimits(specs []gang.Spec) error {
 
 // checkGang refuses a new gang that could never run or that policy forbids, and otherwise completes
 // its record. earlier are the gangs before it in its submission.
-func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, earlier []gang.Spec) error {
+func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, t msg.Template, earlier []gang.Spec) error {
 	if err := ad.namedNodes.Check(&spec); err != nil {
 		return gang.NameRefused(spec.Name, err)
 	}
 	perNode, err := ad.pools.Check(spec)
+	if err == nil && t.NeedPerGPU != (gang.Need{}) {
+		spec.GPUsPerNode = perNode
+		spec.MemberNeed = t.MemberNeed(&spec)
+		_, err = ad.pools.Check(spec)
+	}
 	if err = cmp.Or(ad.applyPolicy(g.Spec(), earlier), ad.gangs.OwnSets().Check(ad.cfg.Policy, g.Spec(), earlier), err); err == nil {
 		err = ad.gangs.Inherit(g)
 	}
 	if err != nil {
 		return gang.NameRefused(spec.Name, err)
 	}
-	ad.gangs.Shape(g, perNode)
+	ad.gangs.Shape(g, perNode, spec.MemberNeed)
 	return gang.NameRefused(spec.Name, ad.checkResources(g.Spec()))
 }
 
@@ -152,7 +157,7 @@ func (ad *admitter) prepare(spec *gang.Spec, read msg.Template) {
 		return
 	}
 	ad.templateNodes.SetsOf(&gang.Spec{Template: spec.Template}) // the gang's own set waits until it is accepted
-	ad.templateNodes.Update(msg.TemplatePlacement{Name: spec.Template, Version: read.Version, Need: read.Need, Requirements: *read.Requirements})
+	ad.templateNodes.Update(msg.TemplatePlacement{Name: spec.Template, Version: read.Version, Need: read.Need, NeedPerGPU: read.NeedPerGPU, Requirements: *read.Requirements})
 	if spec.GPUsPerNode == 0 {
 		ad.derivePerNode(spec, ad.templateNodes.PeekAll(spec))
 	} else if spec.MayShareNodes() {

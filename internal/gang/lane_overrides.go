@@ -37,6 +37,16 @@ func (o *Overrides) Need(template Need) Need {
 	return template
 }
 
+// ScaleNeed raises a template's resources to its amounts per GPU. Memory grows only up to the gang's memory_max.
+func (o *Overrides) ScaleNeed(template, perGPU Need, gpus int) Need {
+	memory := gpus * perGPU.MemoryMiB
+	if o != nil && o.MemoryMaxMiB > 0 {
+		memory = min(memory, o.MemoryMaxMiB)
+	}
+	template.CPUMHz, template.MemoryMiB = max(template.CPUMHz, gpus*perGPU.CPUMHz), max(template.MemoryMiB, memory)
+	return template
+}
+
 func (o *Overrides) validateLane(f *faults) {
 	switch r := o.Resources; {
 	case r.CPUMHz < 0 || r.Cores < 0:

@@ -2,6 +2,7 @@ package gang
 
 import (
 	"errors"
+	"strings"
 	"testing"
 )
 
@@ -37,6 +38,7 @@ func TestOverridePolicy_Volumes(t *testing.T) {
 	for v, allowed := range map[Volume]bool{
 		{Source: "data", ReadOnly: true}: true, {Source: "data"}: false, {Source: "other", ReadOnly: true}: false,
 		{Source: "scratch", ReadOnly: true}: true, {Source: "scratch"}: true,
+		{Source: "data", ReadOnly: true, AccessMode: AccessSingleWriter}: false,
 	} {
 		if err := p.Check("acme", &Overrides{Volumes: []Volume{v}}); (err == nil) != allowed {
 			t.Errorf("%+v: %v", v, err)
@@ -63,6 +65,19 @@ func TestRequiredCapabilities_Mounts(t *testing.T) {
 		s := Spec{Overrides: &c.overrides, Derived: Derived{Pins: c.pins}}
 		if got := s.RequiredCapabilities().Has(CapabilityMounts); got != c.want {
 			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
+
+func TestOverrides_ValidateVolumeModes(t *testing.T) {
+	for want, volumes := range map[string][]Volume{
+		"requires read_only": {{Source: "a", AccessMode: "single-node-reader-only"}},
+		"access_mode":        {{Source: "a", AccessMode: "multi-node-multi-writer"}},
+		"attachment_mode":    {{Source: "a", AttachmentMode: "${meta.x}"}},
+		"the same":           {{Source: "a"}, {Source: "a", AccessMode: "single-node-writer"}},
+	} {
+		if err := (&Overrides{Volumes: volumes}).Validate(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }

@@ -48,6 +48,8 @@ func (s *Spec) sharingConflict() string {
 		return "topology.segment"
 	case len(s.Nodes) > 0:
 		return "nodes"
+	case s.Overrides.HasExclusiveVolume():
+		return "a volume with the access_mode " + AccessSingleWriter
 	case s.Overrides != nil && slices.ContainsFunc(slices.Collect(maps.Values(s.Overrides.Ports)), func(port int) bool { return port != 0 }):
 		return "a static port"
 	}

@@ -17,7 +17,18 @@ const (
 	writableSuffix = ":rw"
 )
 
+// Nomad's access modes for host volumes.
+const (
+	AccessReader       = "single-node-reader-only"
+	AccessWriter       = "single-node-writer"
+	AccessSingleWriter = "single-node-single-writer"
+	AccessMultiWriter  = "single-node-multi-writer"
+)
+
 var (
+	accessModes     = []string{AccessReader, AccessWriter, AccessSingleWriter, AccessMultiWriter}
+	attachmentModes = []string{"file-system", "block-device"}
+
 	volumeName = regexp.MustCompile(`^\w[\w.-]{0,127}$`)
 	// kernelDirs matches what a container needs from the kernel and from its runtime.
 	kernelDirs = regexp.MustCompile(`^/(proc|sys|dev|\.singularity\.d|run/gangd-[^/]*)(/|$)`)
@@ -29,6 +40,9 @@ type Volume struct {
 	// Destination is empty, absolute, or relative to the task directory or a container's root. The volume is also at VolumePath.
 	Destination string `json:"destination"`
 	ReadOnly    bool   `json:"read_only,omitempty"`
+	// AccessMode and AttachmentMode select a capability of a dynamic host volume.
+	AccessMode     string `json:"access_mode,omitempty"`
+	AttachmentMode string `json:"attachment_mode,omitempty"`
 }
 
 // VolumePath is where ranks find a gang's volume, with or without a container.
@@ -53,9 +67,17 @@ func (o *Overrides) validateVolumes(f *faults) {
 	for _, v := range o.Volumes {
 		destination, clean := path.Join("/", v.Destination), path.Clean(v.Destination)
 		escapes := strings.HasPrefix(clean, "../") && !strings.HasPrefix(clean, "../alloc/")
-		switch {
+		switch access, attachment := o.VolumeModes(v.Source); {
 		case !volumeName.MatchString(v.Source):
 			f.bad(OverrideVolumes, "source %q must be the name of a Nomad host volume, not a path", v.Source)
+		case v.AccessMode != access || v.AttachmentMode != attachment:
+			f.bad(OverrideVolumes, "all mounts of %s must have the same access_mode and attachment_mode", v.Source)
+		case access != "" && !slices.Contains(accessModes, access):
+			f.bad(OverrideVolumes, "access_mode %.80q must be one of %q", access, accessModes)
+		case attachment != "" && !slices.Contains(attachmentModes, attachment):
+			f.bad(OverrideVolumes, "attachment_mode %.80q must be one of %q", attachment, attachmentModes)
+		case access == AccessReader && !v.ReadOnly:
+			f.bad(OverrideVolumes, "access_mode %q requires read_only = true", access)
 		case !v.hasDestination():
 		case escapes || len(v.Destination) > maxPathBytes || !filePath.MatchString(destination[1:]):
 			f.bad(OverrideVolumes, "destination %q must be a path below / or the task directory, of at most %d letters, digits, spaces and ._+=,@-", v.Destination, maxPathBytes)
@@ -68,16 +90,31 @@ func (o *Overrides) validateVolumes(f *faults) {
 	}
 }
 
+// VolumeModes returns the modes in which the gang requests a host volume.
+func (o *Overrides) VolumeModes(source string) (access, attachment string) {
+	for _, v := range o.Volumes {
+		if v.Source == source {
+			return v.AccessMode, v.AttachmentMode
+		}
+	}
+	return "", ""
+}
+
+// HasExclusiveVolume reports whether Nomad lets only one lane on each node mount one of the gang's volumes.
+func (o *Overrides) HasExclusiveVolume() bool {
+	return o != nil && slices.ContainsFunc(o.Volumes, func(v Volume) bool { return v.AccessMode == AccessSingleWriter })
+}
+
 // CheckVolumes returns a RefusedError unless the policy permits all volumes of a gang.
 func (p *OverridePolicy) CheckVolumes(o *Overrides) error {
 	for _, v := range o.Requirements().Volumes {
 		grant := v.Name
-		if !v.ReadOnly {
+		if access, _ := o.VolumeModes(v.Name); !v.ReadOnly || access == AccessSingleWriter { // that mode locks others out
 			grant += writableSuffix
 		}
 		switch {
 		case p != nil && (slices.Contains(p.Volumes, grant) || slices.Contains(p.Volumes, v.Name+writableSuffix)):
-		case p != nil && slices.Contains(p.Volumes, v.Name):
+		case p != nil && slices.Contains(p.Volumes, v.Name) && !v.ReadOnly:
 			return forbiddenOverride(OverrideVolumes, "the template permits volume "+v.Name+` only for reading; set read_only = true, or an operator can add "`+grant+`" to its allow_volumes`)
 		default:
 			return forbiddenOverride(OverrideVolumes, "the template does not permit volume "+v.Name+`; an operator can add "`+grant+`" to its allow_volumes`)

@@ -16,9 +16,11 @@ func (t *translation) volumes(group, task block) {
 		v := block{group.findings, group.at("Volumes") + ` "` + name + `"`, byName[name]}
 		if kind := v.text("Type"); kind != "host" {
 			v.refuse("Type", "%q is not supported: use a host volume", kind)
-			v.drop("AccessMode", "AttachmentMode", "MountOptions")
+			v.drop("MountOptions")
 		}
-		declared[name] = gang.Volume{Source: v.text("Source"), ReadOnly: take[bool](v, "ReadOnly")}
+		volume := gang.Volume{Source: v.text("Source"), AccessMode: v.text("AccessMode"), AttachmentMode: v.text("AttachmentMode")}
+		volume.ReadOnly = take[bool](v, "ReadOnly") || volume.AccessMode == gang.AccessReader
+		declared[name] = volume
 		v.drop("Name")
 		v.finish()
 	}

@@ -33,6 +33,10 @@ func (c *Client) registerLane(ctx context.Context, parent *api.Job) error {
 		return err
 	}
 	err := register(new(laneLostAfter))
+	if err != nil && strings.Contains(err.Error(), "host volumes cannot have an a") { // access mode, or attachment mode
+		dropVolumeModes(group)
+		err = register(new(laneLostAfter))
+	}
 	if err != nil && strings.Contains(err.Error(), "max_client_disconnect") {
 		return register(nil)
 	}

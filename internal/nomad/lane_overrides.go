@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/nomad/api"
@@ -40,6 +41,16 @@ func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 	overrideResources(task.Resources, o)
 }
 
+// scaleResources applies the template's CPU and memory per GPU.
+func scaleResources(r *api.Resources, perGPU gang.Need, o LaneOrder) {
+	if n := o.Overrides.ScaleNeed(need(r), perGPU, len(o.UUIDs)); n != need(r) {
+		r.CPU, r.MemoryMB = new(n.CPUMHz), new(n.MemoryMiB)
+		if value(r.MemoryMaxMB) > 0 {
+			r.MemoryMaxMB = new(max(*r.MemoryMaxMB, n.MemoryMiB))
+		}
+	}
+}
+
 func overrideResources(r *api.Resources, o *gang.Overrides) {
 	n := o.Need(need(r))
 	if o.Resources.CPUMHz > 0 || o.Resources.Cores > 0 {
@@ -67,8 +78,21 @@ func addVolumes(group *api.TaskGroup, o *gang.Overrides) {
 			group.Volumes = make(map[string]*api.VolumeRequest)
 		}
 		label := labelPrefix + v.Name
-		group.Volumes[label] = &api.VolumeRequest{Name: label, Type: "host", Source: v.Name, ReadOnly: v.ReadOnly}
+		access, attachment := o.VolumeModes(v.Name)
+		group.Volumes[label] = &api.VolumeRequest{
+			Name: label, Type: "host", Source: v.Name, AccessMode: access, AttachmentMode: attachment,
+			ReadOnly: v.ReadOnly && access != gang.AccessWriter, // Nomad would never place that; the mount stays read-only
+		}
 		task.VolumeMounts = append(task.VolumeMounts, &api.VolumeMount{Volume: &label, Destination: new(gang.VolumePath(v.Name)), ReadOnly: &v.ReadOnly})
+	}
+}
+
+// dropVolumeModes suits a lane to Nomad before 1.10. That has only static host volumes, whose modes later versions ignore.
+func dropVolumeModes(group *api.TaskGroup) {
+	for _, m := range group.Tasks[0].VolumeMounts {
+		if v := group.Volumes[value(m.Volume)]; v != nil && strings.HasPrefix(v.Name, labelPrefix) {
+			v.AccessMode, v.AttachmentMode, v.ReadOnly = "", "", value(m.ReadOnly)
+		}
 	}
 }
 

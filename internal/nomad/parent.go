@@ -114,6 +114,7 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 	if task.Resources == nil {
 		task.Resources = new(api.Resources)
 	}
+	scaleResources(task.Resources, new(reviewer).needPerGPU(job), o)
 	applyOverrides(group, o.Overrides)
 	task.Resources.Devices = nil
 	for _, uuid := range o.UUIDs {

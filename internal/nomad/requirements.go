@@ -20,6 +20,7 @@ type TemplatePlacement struct {
 	Name         string
 	Version      uint64
 	Need         gang.Need
+	NeedPerGPU   gang.Need
 	Requirements feasibility.Requirements
 }
 
@@ -70,7 +71,7 @@ func (c *Client) placement(ctx context.Context, name string) (*TemplatePlacement
 	if err != nil {
 		return nil, err
 	}
-	return &TemplatePlacement{Name: name, Version: t.Version, Need: t.Need, Requirements: *t.Requirements}, nil
+	return &TemplatePlacement{Name: name, Version: t.Version, Need: t.Need, NeedPerGPU: t.NeedPerGPU, Requirements: *t.Requirements}, nil
 }
 
 // awaitVersion waits until reads return at least this version of a job. Nomad

@@ -1,11 +1,13 @@
 package nomad
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -25,6 +27,9 @@ const (
 	// MetaEstimate is the template's own metadata for how long a gang of it
 	// usually runs, e.g. "5m".
 	MetaEstimate = "gangd_estimate"
+	// MetaCPUPerGPU, in MHz, and MetaMemoryPerGPU, in MiB, scale a member's resources with its GPUs.
+	MetaCPUPerGPU    = "gangd_cpu_per_gpu"
+	MetaMemoryPerGPU = "gangd_memory_per_gpu"
 )
 
 // ErrNoTemplate is wrapped where no job that runs has the template's name.
@@ -47,6 +52,8 @@ type Template struct {
 	ReadyTimeout time.Duration
 	// Need is what each member takes of its node beside GPUs.
 	Need gang.Need
+	// NeedPerGPU raises Need in proportion to a member's GPUs.
+	NeedPerGPU gang.Need
 	// Requirements restrict its nodes.
 	Requirements *feasibility.Requirements
 	// Training is true if it requires gang.CapabilityTraining.
@@ -102,7 +109,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 		return Template{}, err
 	}
 	// What follows was checked.
-	t := Template{Version: value(job.JobModifyIndex)}
+	t := Template{Version: value(job.JobModifyIndex), NeedPerGPU: new(reviewer).needPerGPU(job)}
 	t.Requirements = new(requirements(job, job.TaskGroups[0]))
 	t.Estimate, _ = timespan.Parse(job.Meta[MetaEstimate])
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
@@ -176,6 +183,7 @@ func (c *Client) earlierTemplate(ctx context.Context, name string, version uint6
 func checkTemplate(job *api.Job, driver string) error {
 	r := &reviewer{driver: driver}
 	r.job(job)
+	r.perGPU = r.needPerGPU(job)
 	r.parameterized(job.ParameterizedJob)
 	if len(job.TaskGroups) != 1 {
 		r.fault("job", "has %d groups: keep one, which describes a single member; gangd runs it once per node", len(job.TaskGroups))
@@ -192,6 +200,7 @@ func checkTemplate(job *api.Job, driver string) error {
 // reviewer collects faults.
 type reviewer struct {
 	driver string
+	perGPU gang.Need
 	faults []Fault
 }
 
@@ -217,6 +226,17 @@ func (r *reviewer) job(job *api.Job) {
 			r.fault("job > meta", "%s = %q is not a valid duration: use a value such as \"5m\" or \"90s\"", MetaEstimate, text)
 		}
 	}
+}
+
+func (r *reviewer) needPerGPU(job *api.Job) gang.Need {
+	amount := func(key, unit string) int {
+		n, err := strconv.ParseUint(cmp.Or(job.Meta[key], "0"), 10, 24)
+		if err != nil {
+			r.fault("job > meta", "%s = %q is not valid: use a whole number of %s, such as 8000", key, job.Meta[key], unit)
+		}
+		return int(n)
+	}
+	return gang.Need{CPUMHz: amount(MetaCPUPerGPU, "MHz"), MemoryMiB: amount(MetaMemoryPerGPU, "MiB")}
 }
 
 func (r *reviewer) parameterized(p *api.ParameterizedJobConfig) {
@@ -295,6 +315,9 @@ func (r *reviewer) task(group string, t *api.Task) {
 		for _, f := range faults {
 			r.fault(where+" > config", "%v", f)
 		}
+	}
+	if r.perGPU.CPUMHz > 0 && need(t.Resources).Cores > 0 {
+		r.fault(where+" > resources", "cores cannot be combined with %s: remove one of them", MetaCPUPerGPU)
 	}
 	if t.Lifecycle != nil {
 		r.fault(where+" > lifecycle", "a member must be a main task: remove the block")

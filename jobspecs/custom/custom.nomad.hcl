@@ -3,9 +3,26 @@
 #
 #   nomad job run jobspecs/custom/custom.nomad.hcl
 
+variable "cpu_per_gpu" {
+  type        = number
+  default     = 2000
+  description = "MHz for each GPU of a member."
+}
+
+variable "memory_per_gpu" {
+  type        = number
+  default     = 14336
+  description = "MiB of host memory for each GPU of a member."
+}
+
 job "custom" {
   type        = "batch"
   datacenters = ["*"]
+
+  meta {
+    gangd_cpu_per_gpu    = var.cpu_per_gpu
+    gangd_memory_per_gpu = var.memory_per_gpu
+  }
 
   parameterized {
     payload       = "forbidden"
@@ -30,16 +47,17 @@ job "custom" {
         args            = ["-c", "id"]
         protocol        = "none"
         run_as          = "tenant"
-        allow_overrides = ["command", "args", "env", "files"]
+        allow_overrides = ["command", "args", "env", "files", "cpu", "memory"]
 
         env {
           PATH = "/usr/local/bin:/usr/bin:/bin"
         }
       }
 
+      # The minimum. The amounts per GPU in meta raise it.
       resources {
         cpu    = 100
-        memory = 4096
+        memory = 256
       }
     }
   }

@@ -1,6 +1,6 @@
 # A template for an unmodified PyTorch training script. See docs/guides/training.md.
 # train.py uses DDP or FSDP, and saves on a signal. Under torchrun or accelerate, a rank in gangd's logs
-# is a node's launcher with all of its workers. On `gangd dev`, add -var interface=lo.
+# is a node's launcher with all of its workers.
 #
 #   nomad job run -var python=/opt/venv/bin/python -var script=/opt/train.py jobspecs/finetune/finetune.nomad.hcl
 #   gangd submit -o model jobspecs/finetune/finetune.gang.hcl
@@ -23,17 +23,37 @@ variable "launcher" {
 
 variable "interface" {
   type        = string
-  default     = "eth0"
-  description = "The network interface between nodes; lo in the development cluster."
+  default     = ""
+  description = "The network interface between nodes. If empty, gloo uses the one with the node's address, and NCCL chooses."
 }
 
 variable "memory" {
   type        = number
-  default     = 2048
-  description = "MiB for all workers of a node together."
+  default     = 0
+  description = "MiB for all ranks of a member together, in place of memory_per_gpu."
+}
+
+variable "cpu_per_gpu" {
+  type        = number
+  default     = 2000
+  description = "MHz for each GPU of a member."
+}
+
+variable "memory_per_gpu" {
+  type        = number
+  default     = 14336
+  description = "MiB of host memory for each GPU of a member."
+}
+
+variable "run_as" {
+  type        = string
+  default     = ""
+  description = "With tenant, each tenant runs as its own Unix user, and a gang can set cpu and memory."
 }
 
 locals {
+  interfaces = { for name in ["GLOO_SOCKET_IFNAME", "NCCL_SOCKET_IFNAME"] : name => var.interface if var.interface != "" }
+
   launchers = {
     direct = []
     torchrun = [
@@ -52,6 +72,11 @@ locals {
 job "finetune" {
   type        = "batch"
   datacenters = ["*"]
+
+  meta {
+    gangd_cpu_per_gpu    = var.cpu_per_gpu
+    gangd_memory_per_gpu = var.memory > 0 ? 0 : var.memory_per_gpu
+  }
 
   parameterized {
     payload       = "forbidden"
@@ -85,26 +110,29 @@ job "finetune" {
           "--step-seconds=${GANGD_PARAM_step_seconds}",
         ])
 
+        # Overrides need an unprivileged user.
+        run_as          = var.run_as
+        allow_overrides = var.run_as == "" ? [] : ["cpu", "memory"]
+
         checkpoint_layout = "merged"
         checkpoint_signal = "SIGUSR1"
         stop_signal       = "SIGTERM"
 
-        env {
-          GLOO_SOCKET_IFNAME = var.interface
-          NCCL_SOCKET_IFNAME = var.interface
-          OMP_NUM_THREADS    = "1"
+        env = merge(local.interfaces, {
+          OMP_NUM_THREADS = "1"
 
           # Defaults for params that a gang omits.
           GANGD_PARAM_strategy     = "ddp"
           GANGD_PARAM_format       = "dcp"
           GANGD_PARAM_steps        = "200"
           GANGD_PARAM_step_seconds = "0"
-        }
+        })
       }
 
+      # The minimum. The amounts per GPU in meta raise it.
       resources {
         cpu    = 100
-        memory = var.memory
+        memory = var.memory > 0 ? var.memory : 256
       }
     }
   }

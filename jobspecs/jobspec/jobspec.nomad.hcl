@@ -16,9 +16,26 @@ variable "volumes" {
   default     = []
 }
 
+variable "cpu_per_gpu" {
+  type        = number
+  default     = 2000
+  description = "MHz for each GPU of a member."
+}
+
+variable "memory_per_gpu" {
+  type        = number
+  default     = 14336
+  description = "MiB of host memory for each GPU of a member."
+}
+
 job "jobspec" {
   type        = "batch"
   datacenters = ["*"]
+
+  meta {
+    gangd_cpu_per_gpu    = var.cpu_per_gpu
+    gangd_memory_per_gpu = var.memory_per_gpu
+  }
 
   parameterized {
     payload       = "forbidden"
@@ -56,10 +73,10 @@ job "jobspec" {
         }
       }
 
-      # For jobs that set none.
+      # The minimum. The amounts per GPU in meta raise it.
       resources {
         cpu    = 100
-        memory = 4096
+        memory = 256
       }
     }
   }

@@ -2,7 +2,7 @@
 #
 #   python=$(command -v python3) # with PyTorch, and readable by all users
 #   nomad job run -var program="$python" jobspecs/jobspec/jobspec.nomad.hcl # if it is below /tmp or /var/tmp
-#   gangd submit -var python="$python" -var interface=lo -o model jobspecs/jobspec/train.nomad.hcl
+#   gangd submit -var python="$python" -o model jobspecs/jobspec/train.nomad.hcl
 
 variable "python" {
   description = "An interpreter with PyTorch, on every node."
@@ -20,8 +20,8 @@ variable "steps" {
 }
 
 variable "interface" {
-  description = "The network interface for gloo, which the CPU uses."
-  default     = "eth0"
+  description = "The network interface for gloo, which the CPU uses. If empty, the one with the node's address."
+  default     = ""
 }
 
 job "train" {
@@ -48,14 +48,11 @@ job "train" {
         ]
       }
 
-      env {
-        GLOO_SOCKET_IFNAME = var.interface
-        OMP_NUM_THREADS    = 1
-      }
+      env = merge({ OMP_NUM_THREADS = "1" }, var.interface == "" ? {} : { GLOO_SOCKET_IFNAME = var.interface })
 
       resources {
-        cpu    = 200
-        memory = 2048
+        cpu    = 200 * var.gpus_per_node
+        memory = 2048 * var.gpus_per_node
 
         device "nvidia/gpu" {
           count = var.gpus_per_node

@@ -13,9 +13,26 @@ variable "prefix" {
   default     = "/usr"
 }
 
+variable "cpu_per_gpu" {
+  type        = number
+  default     = 2000
+  description = "MHz for each GPU of a member."
+}
+
+variable "memory_per_gpu" {
+  type        = number
+  default     = 14336
+  description = "MiB of host memory for each GPU of a member."
+}
+
 job "mpi" {
   type        = "batch"
   datacenters = ["*"]
+
+  meta {
+    gangd_cpu_per_gpu    = var.cpu_per_gpu
+    gangd_memory_per_gpu = var.memory_per_gpu
+  }
 
   parameterized {
     payload       = "forbidden"
@@ -41,16 +58,17 @@ job "mpi" {
         protocol        = "none"
         processes       = "node"
         run_as          = "tenant"
-        allow_overrides = ["command", "args", "env", "files"]
+        allow_overrides = ["command", "args", "env", "files", "cpu", "memory"]
 
         env {
           PATH = "${var.prefix}/bin:/usr/local/bin:/usr/bin:/bin"
         }
       }
 
+      # The minimum. The amounts per GPU in meta raise it.
       resources {
         cpu    = 100
-        memory = 4096
+        memory = 256
       }
     }
   }

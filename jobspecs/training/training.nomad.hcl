@@ -17,19 +17,36 @@ variable "user" {
 
 variable "interface" {
   type        = string
-  default     = "eth0"
-  description = "The network interface between nodes; lo in the development cluster."
+  default     = ""
+  description = "The network interface between nodes. If empty, gloo uses the one with the node's address, and NCCL chooses."
 }
 
 variable "memory" {
   type        = number
-  default     = 4096
-  description = "MiB for all ranks of a node together."
+  default     = 0
+  description = "MiB for all ranks of a member together, in place of memory_per_gpu."
+}
+
+variable "cpu_per_gpu" {
+  type        = number
+  default     = 2000
+  description = "MHz for each GPU of a member."
+}
+
+variable "memory_per_gpu" {
+  type        = number
+  default     = 14336
+  description = "MiB of host memory for each GPU of a member."
 }
 
 job "training" {
   type        = "batch"
   datacenters = ["*"]
+
+  meta {
+    gangd_cpu_per_gpu    = var.cpu_per_gpu
+    gangd_memory_per_gpu = var.memory > 0 ? 0 : var.memory_per_gpu
+  }
 
   parameterized {
     payload       = "forbidden"
@@ -55,20 +72,18 @@ job "training" {
         processes       = "gpu"
         run_as          = var.user == "" ? "tenant" : ""
         command         = var.python
-        allow_overrides = ["args", "env", "files"]
+        allow_overrides = ["args", "env", "files", "cpu", "memory"]
 
         # Frameworks expect all ranks to see the same directory.
         checkpoint_layout = "merged"
 
-        env {
-          GLOO_SOCKET_IFNAME = var.interface
-          NCCL_SOCKET_IFNAME = var.interface
-        }
+        env = { for name in ["GLOO_SOCKET_IFNAME", "NCCL_SOCKET_IFNAME"] : name => var.interface if var.interface != "" }
       }
 
+      # The minimum. The amounts per GPU in meta raise it.
       resources {
         cpu    = 100
-        memory = var.memory
+        memory = var.memory > 0 ? var.memory : 256
       }
     }
   }

@@ -75,6 +75,7 @@ func TestTree_ExecDriver(t *testing.T) {
 		"cd "+host+" && ls a/ro/wait a/ro/inner/wait existing/wait private/cache/wait nfs/wait",
 		"cd "+host+" && ! touch a/ro/wait && ! touch lost && ! touch /lost && ! ls private/secret && ! touch /alloc/logs/x",
 		"touch /tree-data/result /local/a /alloc/a /tmp/a",
+		"test $NOMAD_TASK_DIR$NOMAD_ALLOC_DIR$NOMAD_SECRETS_DIR = /local/alloc/secrets",
 		"unshare --user true", // as Apptainer does
 	)
 	l.cancel()

@@ -29,6 +29,8 @@ func TestReference_PageIsCurrent(t *testing.T) {
 		"overrides":    configtest.Wrap(configtest.Names(gang.OverrideNames) + "."),
 		"metaLane":     nomad.MetaLane,
 		"metaEstimate": nomad.MetaEstimate,
+		"metaCPU":      nomad.MetaCPUPerGPU,
+		"metaMemory":   nomad.MetaMemoryPerGPU,
 		"variables":    configtest.List(t, variables),
 		"runVariables": configtest.Wrap(configtest.Names(runVariables) + "."),
 		"common":       settingList(t, common),

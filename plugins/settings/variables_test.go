@@ -93,6 +93,8 @@ var rankVariables = []struct{ names, scope, doc string }{
 		"Those of the ranks' user, unless the template sets them. If the user has no home directory, `HOME` is `NOMAD_TASK_DIR`."},
 	{"TMPDIR", "",
 		"A directory that is private to the lane, unless the template sets the variable or has a `launcher`."},
+	{"GLOO_SOCKET_IFNAME", "",
+		"The network interface with the node's `advertise_addr`, unless the variable is set or the ranks run in the template's `image`."},
 	{"ROLE_NAME PYTHONUNBUFFERED OMP_NUM_THREADS", "",
 		"`default`, `1`, and `1` if the member has several ranks, unless the template sets them."},
 	{"TORCHELASTIC_RESTART_COUNT TORCHELASTIC_MAX_RESTARTS TORCHELASTIC_USE_AGENT_STORE TORCH_NCCL_ASYNC_ERROR_HANDLING", onlyPrograms,

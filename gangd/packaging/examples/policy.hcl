@@ -7,7 +7,8 @@ tenant_defaults {
   tiers = ["production", "background"]
 
   # Add your own templates, but not those of video models: their gangs would skip moderation and billing.
-  templates = ["custom", "training"]
+  # A template can be used only once an operator has registered it.
+  templates = ["custom", "training", "jobspec"]
 
   max_non_preemptible_gpus = 0
   submissions_per_minute   = 600

@@ -109,7 +109,8 @@ func (b *Tracker) roomOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes
 	}
 	slices.SortStableFunc(idle, func(x, y *lanes.Lane) int { return y.IdleUntil().Compare(x.IdleUntil()) })
 	for _, l := range idle {
-		after := left.Less(n.Cost(b.templateNodes.Placement(l.Template()).Need))
+		t := b.templateNodes.Placement(l.Template())
+		after := left.Less(n.Cost(new(gang.Overrides).ScaleNeed(t.Need, t.NeedPerGPU, len(l.GPUs()))))
 		if len(l.GPUs()) <= gpus && n.Holds(after, group.Need) {
 			left, gpus = after, gpus-len(l.GPUs())
 		} else {

@@ -48,10 +48,10 @@ func (t *Table) Inherit(g *Gang) error {
 	return nil
 }
 
-// Shape fixes the GPUs per member of a gang that is being accepted.
-func (t *Table) Shape(g *Gang, perNode int) {
+// Shape fixes the GPUs, CPU and memory of each member of a gang that is being accepted.
+func (t *Table) Shape(g *Gang, perNode int, need gang.Need) {
 	if t.isCandidate(g) {
-		g.rec.PerNode, g.spec.GPUsPerNode = perNode, perNode
+		g.rec.PerNode, g.spec.GPUsPerNode, g.spec.MemberNeed = perNode, perNode, need
 	}
 }
 

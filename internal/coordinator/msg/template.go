@@ -20,6 +20,8 @@ type Template struct {
 	ReadyTimeout time.Duration
 	// Need is each member's resources other than GPUs.
 	Need gang.Need
+	// NeedPerGPU raises Need in proportion to a member's GPUs.
+	NeedPerGPU gang.Need
 	// Requirements restrict its nodes.
 	Requirements *feasibility.Requirements
 	// Training is true if it requires gang.CapabilityTraining.
@@ -43,8 +45,13 @@ type Template struct {
 // Fill copies the template's settings and defaults into a specification.
 func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
-	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, s.Overrides.Need(t.Need), t.Training
+	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, t.MemberNeed(s), t.Training
 	s.RunAs = "" // only the core sets it
+}
+
+// MemberNeed returns the CPU and memory of a gang's members. It is a lower bound until GPUsPerNode is set.
+func (t Template) MemberNeed(s *gang.Spec) gang.Need {
+	return s.Overrides.Need(s.Overrides.ScaleNeed(t.Need, t.NeedPerGPU, s.GPUsPerNode))
 }
 
 // Admit refuses a gang that sets what the template does not allow or would ignore.
@@ -105,6 +112,7 @@ type TemplatePlacement struct {
 	Name         string
 	Version      uint64
 	Need         gang.Need
+	NeedPerGPU   gang.Need
 	Requirements feasibility.Requirements
 }
 

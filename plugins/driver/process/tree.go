@@ -138,7 +138,7 @@ func (t *Tree) mount(namespace *os.File) error {
 		err := points.bind(sources[i], b)
 		switch errno, _ := errors.AsType[unix.Errno](err); {
 		case err == nil || b.Optional:
-		case slices.Contains([]unix.Errno{unix.EIO, unix.ESTALE, unix.ENOSYS, unix.ENOMEM, unix.ENOSPC}, errno): // the node's fault
+		case slices.Contains([]unix.Errno{unix.EIO, unix.ESTALE, unix.ENOSYS, unix.ENOMEM}, errno): // the node's fault
 			return fmt.Errorf("mount %s: %w", b.Target, err)
 		default:
 			return fmt.Errorf("%w %s: %w", ErrTree, b.Target, err)

@@ -65,7 +65,7 @@ func checkOverrides(d *launch.LaneDraft, run *linkpb.Run) (*gang.Overrides, erro
 	}
 	if d.Lane.Container == nil && o.NeedsMounts(false) && !launch.HasTree(d.Lane, o) {
 		return nil, errors.New("volume destinations, /local, /alloc and /secrets need a template without a launcher, and a Nomad client that runs as root: " +
-			"use " + gang.VolumePath("SOURCE") + " and ${NOMAD_TASK_DIR}")
+			"use /run/gangd-volumes/SOURCE and ${NOMAD_TASK_DIR}")
 	}
 	return o, errors.Join(o.Validate(), d.Lane.Overrides.Check(run.GetTenant(), o))
 }

@@ -31,7 +31,7 @@ func (d *RunDraft) env(local int, more map[string]string) map[string]string {
 		lane.EnvDir:        string(d.LaneDir),
 	}
 	env := d.defaultEnv()
-	for _, layer := range []map[string]string{d.IsolationEnv, d.Localities[local].Env, d.Program.Env, identity, d.DeviceEnv(), d.ModelEnv, more} {
+	for _, layer := range []map[string]string{d.IsolationEnv, d.Localities[local].Env, d.Program.Env, d.chrootEnv(), identity, d.DeviceEnv(), d.ModelEnv, more} {
 		maps.Copy(env, layer)
 	}
 	return env
@@ -41,6 +41,9 @@ func (d *RunDraft) env(local int, more map[string]string) map[string]string {
 func (d *RunDraft) defaultEnv() map[string]string {
 	env := map[string]string{"ROLE_NAME": "default"}
 	env["PYTHONUNBUFFERED"] = "1" // buffered output would end up in the log of the lane's next gang
+	if name := d.glooInterface(); name != "" {
+		env["GLOO_SOCKET_IFNAME"] = name
+	}
 	if d.Lane.Ranks() > 1 {
 		env["OMP_NUM_THREADS"] = "1"
 	}

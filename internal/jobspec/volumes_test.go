@@ -1,0 +1,19 @@
+package jobspec
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestTranslate_VolumeModes(t *testing.T) {
+	job := fmt.Sprintf(minimalJob, "", `"Config": {"command": "/local/a"}, "VolumeMounts": [{"Volume": "v", "Destination": "/data"}]`)
+	job = strings.Replace(job, `"Tasks"`,
+		`"Volumes": {"v": {"Type": "host", "Source": "d", "AccessMode": "single-node-reader-only", "AttachmentMode": "file-system"}}, "Tasks"`, 1)
+	translated, err := Translate([]byte(job), Options{})
+	for _, want := range []string{`"/data","read_only":true,"access_mode":"single-node-reader-only","attachment_mode":"file-system"`, `"chroot":true`} {
+		if !strings.Contains(string(translated.File), want) {
+			t.Errorf("missing %s in %s (%v)", want, translated.File, err)
+		}
+	}
+}

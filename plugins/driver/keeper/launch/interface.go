@@ -1,0 +1,22 @@
+package launch
+
+import "net"
+
+// glooInterface returns the network interface with the member's address, or "". By itself gloo uses the
+// address of the host name, which many distributions map to loopback. NCCL needs no such help.
+func (d *LaneDraft) glooInterface() string {
+	if d.Lane.Container != nil && d.Program.Image == nil { // it would replace a setting in the template's image
+		return ""
+	}
+	ip := net.ParseIP(d.Lane.Node.AdvertiseAddress)
+	interfaces, _ := net.Interfaces() // without any, gloo chooses
+	for _, i := range interfaces {
+		addresses, _ := i.Addrs()
+		for _, a := range addresses {
+			if own, ok := a.(*net.IPNet); ok && own.IP.Equal(ip) && (ip.IsLoopback() || i.Flags&net.FlagLoopback == 0) {
+				return i.Name
+			}
+		}
+	}
+	return ""
+}
