@@ -28,6 +28,7 @@ var jobspecParts = []part{
 	{"translation", 0, translatedJobspecs},
 	{"exec", 0, execInLanes},
 	{name: "image", run: gangImages},
+	{name: "project", run: projectsRunAsTenant},
 	{name: "mpi", run: mpiRunsAcrossLanes},
 	{name: "shape", run: laneOverrides},
 	{name: "head", run: headWithWorkers},

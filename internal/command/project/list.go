@@ -64,7 +64,7 @@ func (t *tree) lstat(name string) (fs.FileInfo, error) {
 }
 
 func (t *tree) checkLimits() error {
-	const advice = "add it to .gitignore, and keep data and packages on a volume or in an image"
+	const advice = "have git ignore data and packages, and put them on a volume or in an image"
 	switch {
 	case len(t.files) == 0:
 		return fmt.Errorf("%s is empty, or git ignores all of its files", t.root)
