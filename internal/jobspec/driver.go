@@ -18,10 +18,13 @@ func (t *translation) executable(config block, driver string) {
 	if driver == "exec" && strings.HasPrefix(command, "/local/") {
 		command = command[1:]
 	}
-	for _, file := range t.context.Files { // Nomad looks here before PATH
-		if file.Destination == path.Join("local", command) || file.Destination == command {
-			command = "./" + file.Destination
+	for i, file := range t.context.Files { // Nomad looks here before PATH, and makes the file executable
+		if file.Destination == path.Join("local", command) || file.Destination == path.Join(".", command) {
+			command, t.context.Files[i].Mode = "./"+file.Destination, file.Mode|0o555
 		}
+	}
+	if t.env.values["PATH"] != "" && !strings.Contains(command, "/") {
+		config.note("command", "gangd searches the PATH in env, whereas Nomad searches the node's")
 	}
 	args := t.arguments(config, "args")
 	t.context.Chroot = driver == "exec"

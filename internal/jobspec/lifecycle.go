@@ -79,13 +79,16 @@ func (t *translation) stopping(task block) {
 
 // noteRuntime names the differences that depend on what the program does, and so concern every job.
 func (t *translation) noteRuntime(task block, driver string) {
-	runs := "runs as your tenant's user"
+	runs := "runs as your tenant's user, with umask 027"
 	if driver == "raw_exec" {
-		runs += ", with a memory limit and a private /tmp"
+		runs += ", a memory limit and a private /tmp"
 	}
 	if t.context.KillSignal == "" {
 		runs += "; a stop sends SIGTERM to its process group"
 	}
 	task.note("", "%s", runs)
-	task.note("", "only the files in ${NOMAD_ALLOC_DIR}/data and $GANGD_OUTPUT_DIR are kept after the gang ends")
+	task.note("", "only $GANGD_OUTPUT_DIR and alloc/data are kept, without links to the outside; alloc/data itself cannot be replaced")
+	if t.attributes[gang.OverrideMemory] == nil || t.attributes[gang.OverrideCPU] == nil && t.attributes["cores"] == nil {
+		task.note("Resources", "cpu and memory default to the operator's values")
+	}
 }

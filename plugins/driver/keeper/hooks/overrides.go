@@ -14,6 +14,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
@@ -105,7 +106,8 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 			base = files
 		}
 		if !launch.HasTree(c, o) {
-			command, err = process.LookPath(command, p.Env["PATH"], base)
+			searchPath, _ := taskconfig.ExpandRunVariables(p.Env["PATH"], p.Env) // the run's directories hold no program yet
+			command, err = process.LookPath(command, searchPath, base)
 		} else if strings.Contains(command, "/") && !filepath.IsAbs(command) { // the spawner looks it up among the mounts
 			command = filepath.Join(base, command)
 		}
