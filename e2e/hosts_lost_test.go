@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -50,16 +51,21 @@ func (c hostCluster) lostNodes() {
 	run("writable volume", func(c hostCluster) { c.neverWritesTwice(writer, first[2].ID) })
 	cases.Wait()
 
-	published := c.blobFiles("gangs", "artifacts")
+	published := c.resultFiles()
 	c.restore()
 	c.cancelGangs()
 	c.requireFreeGPUs(first, off, cutOff, writer)
-	now := c.blobFiles("gangs", "artifacts")
+	now := c.resultFiles()
 	for _, id := range ids {
 		if was, is := containing(published, id), containing(now, id); !slices.Equal(was, is) {
 			c.t.Errorf("the nodes' return changed the results of %s from %v to %v", id, was, is)
 		}
 	}
+}
+
+// resultFiles omits partial output, which a stale attempt may store: its manifests, and objects without an extension.
+func (c hostCluster) resultFiles() []string {
+	return slices.DeleteFunc(c.blobFiles("gangs", "artifacts"), regexp.MustCompile(`/partial/|/[0-9a-f]{64}@`).MatchString)
 }
 
 func (c hostCluster) makeIneligible(h *host) (undo func()) {
@@ -135,7 +141,7 @@ func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 	}
 	c.ranks(second)[0].kill(c.t)
 	third := c.await(id, "a checkpoint of a third attempt", func(s gang.Status) bool { return hasCheckpoint(s) && s.Saved[0].Attempt == 3 })
-	if files := containing(c.blobFiles("gangs", "artifacts"), string(id)); len(files) > 0 && isRunning(c.status(id)) {
+	if files := containing(c.resultFiles(), string(id)); len(files) > 0 && isRunning(c.status(id)) {
 		c.t.Errorf("the cut-off attempt stored its result: %v", files)
 	}
 	if third.Saved[0].Step <= second.Saved[0].Step {

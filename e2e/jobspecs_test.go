@@ -27,6 +27,7 @@ func TestJobspecs(t *testing.T) {
 var jobspecParts = []part{
 	{"translation", 0, translatedJobspecs},
 	{"exec", 0, execInLanes},
+	{name: "output", run: cancelledJobKeepsItsOutput},
 	{name: "image", run: gangImages},
 	{name: "project", run: projectsRunAsTenant},
 	{name: "mpi", run: mpiRunsAcrossLanes},

@@ -52,7 +52,7 @@ job "Container_Job" {
         data        = <<-END
           [ {{ env "NOMAD_PORT_board" }} = "$NOMAD_PORT_board" ] && [ -f /local/run.sh ] && [ -s /data/data ] && [ -s /host/release ] || exit 1
           state=$GANGD_CHECKPOINT_DIR/state-{{ env "NOMAD_ALLOC_INDEX" }}
-          [ -e "$state" ] && echo "$NOMAD_ALLOC_NAME resumed: $* of $WORLD_SIZE" && exit 0
+          echo "attempt $GANGD_ATTEMPT" >/alloc/data/note && [ -e "$state" ] && echo "$NOMAD_ALLOC_NAME resumed: $* of $WORLD_SIZE" && exit 0
           trap 'echo saved >"$state"' USR1
           echo "member $NOMAD_ALLOC_INDEX is ready"
           while :; do sleep 0.2; done
@@ -122,6 +122,11 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 	}
 	wantOutput(t, user.run("gangd", "logs", string(container)),
 		"Container_Job.workers[0] resumed: index=0 hello client-", "Container_Job.workers[1] resumed: index=1 hello client-", " of 2")
+	preempted, result := t.TempDir(), t.TempDir()
+	user.run("gangd", "download", "-attempt", "1", string(container), preempted)
+	user.run("gangd", "download", string(container), result)
+	wantOutput(t, c.readFile(preempted, "note"), "attempt 1")
+	wantOutput(t, c.readFile(result, "note"), fmt.Sprint("attempt ", c.status(container).Attempt))
 	model := filepath.Join(t.TempDir(), "model")
 	user.run("gangd", "download", string(waiting), model)
 	if from := strings.TrimSpace(c.readFile(model, "resumed_from.txt")); slices.Contains([]string{"", "0"}, from) {

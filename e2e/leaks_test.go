@@ -148,6 +148,7 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 
 	c.reaches(gang.ID(succeeded.ID), patience, gang.Succeeded)
 	c.reaches(gang.ID(failed.ID), patience, gang.Failed)
+	must(t, c.get("/v1/gangs/"+succeeded.ID, &succeeded))
 	owner.ended(finishedVideo.ID, patience)
 
 	// This gang fills the node, so that neither its events nor those of the next video end.
@@ -179,6 +180,7 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 		"/gangs/{id}/exec", "/gangs/"+running.ID+"/exec?command=sh&command=-c&command=echo%3Bsleep+infinity",
 		"/gangs/{id}/checkpoint/content", "/gangs/"+running.ID+"/checkpoint/content?key="+saved.Files[0].Key,
 		"/gangs/{id}/checkpoint", "/gangs/"+running.ID+"/checkpoint",
+		"/gangs/{id}/partial-output/content", "/gangs/"+succeeded.ID+"/partial-output/content?key="+succeeded.Artifact.Key,
 		"/gangs/{id}/events", "/gangs/"+running.ID+"/events",
 		"/gangs/{id}/failure", "/gangs/"+failed.ID+"/failure",
 		"/gangs/{id}", "/gangs/"+succeeded.ID,

@@ -36,7 +36,7 @@ type lanesSeen struct {
 }
 
 func (l *lanesSeen) look(c *testCluster) (present int) {
-	found, _ := filepath.Glob(filepath.Join(c.dir, "client-*/state/*"))
+	found, _ := filepath.Glob(filepath.Join(c.dir, "client-*/state/[0-9a-f]*"))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.names == nil {

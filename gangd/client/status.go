@@ -35,6 +35,7 @@ type Gang struct {
 	Attempts          []Attempt         `json:"attempts,omitempty" jsonschema:"Most recent finished attempts, oldest first"`
 	Artifact          *Artifact         `json:"artifact,omitempty" jsonschema:"The result, once it is stored"`
 	Thumbnail         *Artifact         `json:"thumbnail,omitempty" jsonschema:"The result's thumbnail, if any"`
+	PartialAttempts   []int             `json:"partial_attempts,omitempty" jsonschema:"Attempts that did not succeed and have reported partial output, the newest first"`
 	Outputs           []Output          `json:"outputs,omitempty" jsonschema:"Output directories by member; the first is also the artifact"`
 	Target            State             `json:"target,omitempty" jsonschema:"Terminal state that a stopping gang will enter"`
 	Spec              *Spec             `json:"spec,omitempty" jsonschema:"The submission with defaults; omitted from lists"`

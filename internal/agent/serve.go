@@ -32,6 +32,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/consul"
+	"github.com/gangd/gangd/internal/store/partial"
 	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/internal/ui"
 	"github.com/gangd/gangd/internal/video/service"
@@ -208,7 +209,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 		Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models,
 		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs}, History: historyPort{&archive.Archive{Store: a.blobs}, a.loop},
 		Gate: a.guards.httpGate, Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(), Execs: execPort{a.link},
-		Checkpoints: checkpoint.Reader{Store: a.blobs, SharedDir: a.nomad.CheckpointDir},
+		Checkpoints: checkpoint.Reader{Store: a.blobs, SharedDir: a.nomad.CheckpointDir}, PartialOutputs: partial.Reader{Store: a.blobs},
 	}
 	if cfg.Videos != nil {
 		shown := service.NewMetrics()

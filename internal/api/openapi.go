@@ -23,7 +23,7 @@ var parameters = map[string]object{
 	"limit":           query("limit", "Page size", object{"type": "integer", "minimum": 1, "maximum": videoapi.MaxPage, "default": videoapi.DefaultPage}),
 	"order":           query("order", "Sort order by creation time", object{"type": "string", "enum": []string{"asc", "desc"}, "default": "desc"}),
 	"member":          query("member", "Download the output directory of this member", object{"type": "integer", "minimum": 0}),
-	"key":             {"name": "key", "in": "query", "required": true, "description": "The key of a file in the checkpoint's list", "schema": object{"type": "string"}},
+	"key":             {"name": "key", "in": "query", "required": true, "description": "A key from the list of files or parts", "schema": object{"type": "string"}},
 	"phase":           query("phase", "Filter by group of states", object{"type": "string", "enum": []string{"placed", "pending", "finished"}}),
 	"search":          query("search", "A state, or part of an ID, template or model", object{"type": "string"}),
 	"page":            query("page", "Page number", object{"type": "integer", "minimum": 1}),

@@ -132,6 +132,7 @@ type Server struct {
 	scheduler    Scheduler
 	blobs        Blobs
 	checkpoints  Checkpoints
+	partial      PartialOutputs
 	logs         Logs
 	uploads      Uploads
 	arrays       Arrays
@@ -191,7 +192,8 @@ type Options struct {
 	History   History
 	Execs     Execs
 	// Checkpoints serves downloads of checkpoints.
-	Checkpoints Checkpoints
+	Checkpoints    Checkpoints
+	PartialOutputs PartialOutputs
 	// Registry takes the server's metrics, and is served under /metrics.
 	Registry Registry
 	Log      hclog.Logger
@@ -236,6 +238,7 @@ func New(o Options) (*Server, error) {
 		archive:       o.Archive,
 		history:       o.History,
 		checkpoints:   o.Checkpoints,
+		partial:       o.PartialOutputs,
 		execs:         o.Execs,
 		execLimits:    newExecLimits(),
 

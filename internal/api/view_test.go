@@ -26,6 +26,7 @@ var omitted = map[string]string{
 	"gang.Spec.Warmup":           "shown in the name of the gang",
 
 	"gang.Derived.Submission":  "only detects retries",
+	"gang.Record.Partial":      "has a route of its own",
 	"gang.Record.FailedAtStep": "only resets failures",
 	"gang.Record.Rejected":     "shown by the attempts that refused them",
 	"gang.Record.Unlisted":     "shown as the reason for waiting",

@@ -60,7 +60,7 @@ var layers = []layer{
 	{name: "nomad", uses: []string{"durations", "model", "base"}, packages: []string{"nomad"}},
 	{name: "link", uses: []string{"model", "base"}, packages: []string{"node/link", "node/link/linkpb"}},
 	{name: "blob", uses: []string{"model", "video", "base"}, packages: []string{
-		"store/archive", "store/blob", "store/checkpoint", "store/ranklog", "store/upload",
+		"store/archive", "store/blob", "store/checkpoint", "store/partial", "store/ranklog", "store/upload",
 		"fleet/weights/cache", "fleet/weights/transfer",
 	}},
 	{name: "api", uses: []string{"model", "video", "client", "base", "config", "doctor"}, packages: []string{"api", "api/console", "api/rest", "api/videoapi", "ui"}},
@@ -113,7 +113,7 @@ var layers = []layer{
 		"plugins/device", "plugins/driver", "plugins/driver/allocdir", "plugins/driver/cgroup", "plugins/driver/handle", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/rsh", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task", "plugins/driver/topology",
 		"plugins/driver/keeper/checkpoints", "plugins/driver/keeper/gpus", "plugins/driver/keeper/hooks", "plugins/driver/keeper/launch",
-		"plugins/driver/keeper/models", "plugins/driver/keeper/taskdir",
+		"plugins/driver/keeper/models", "plugins/driver/keeper/taskdir", "plugins/driver/spool",
 		"plugins/settings",
 	}},
 	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget"}},

@@ -3,8 +3,6 @@ package command
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -75,6 +73,7 @@ func (t *terminal) showArray(a *client.Array, asJSON bool) {
 		rows = append(rows, []string{strconv.Itoa(g.Array.Index), g.ID, stateText(g), stepText(g.Progress), t.runText(g), whyText(g)})
 	}
 	t.section("Elements", t.fit(table(rows)))
+	t.section("Output", arrayOutputNote(*a))
 }
 
 // unsuccessfulIndexes lists the failed and cancelled elements in the syntax of the array attribute.
@@ -110,27 +109,4 @@ func (t *terminal) changeArray(ctx context.Context, c *client.Client, prefix str
 	}
 	fmt.Fprintf(t.out, "%s %s: %s\n", a.ID, done, countsText(*a))
 	return exitOK, true
-}
-
-// downloadArray writes the output of each element that has succeeded to dir/INDEX.
-func downloadArray(ctx context.Context, c *client.Client, a client.Array, dir string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	for _, g := range a.Gangs {
-		if g.State != client.Succeeded {
-			continue
-		}
-		name := strconv.Itoa(g.Array.Index)
-		if g.Artifact != nil && len(g.Outputs) == 0 {
-			name += filepath.Ext(g.Artifact.Key)
-		}
-		if err := download(ctx, c, g, filepath.Join(dir, name)); err != nil {
-			return err
-		}
-	}
-	if a.State != client.Succeeded {
-		return fmt.Errorf("%s is incomplete: %s has %s", dir, a.ID, countsText(a))
-	}
-	return nil
 }

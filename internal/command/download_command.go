@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"syscall"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -16,19 +17,28 @@ import (
 func downloadCommand(t *terminal) *command {
 	flags := newFlags("download")
 	checkpoint := flags.Bool("checkpoint", false, "Download the newest checkpoint instead of the output.")
+	d := &downloader{t: t}
+	flags.BoolVar(&d.acceptPartial, "partial", false, "Exit with 0 also if the output is partial.")
+	flags.IntVar(&d.attempt, "attempt", 0, "Download the partial output of attempt `N`, also of a gang that is active or has succeeded since.")
 	return &command{
 		name: "download", arguments: " ID PATH", flags: flags,
 		synopsis: "Download the output or checkpoint of a gang",
-		text: "Writes the output of a gang that has succeeded to PATH. If the output is a directory,\n" +
+		text: "Writes the output of a gang that has ended to PATH. If the output is a directory,\n" +
 			"PATH must be new or empty, and receives the files of all members. Where members wrote\n" +
 			"different content under one name, later ones get the suffix .member-N.\n" +
 			"For an array, PATH is a directory with an entry for each index. ID may be a prefix.\n\n" +
+			"The output of a failed or cancelled gang is partial: what its newest attempt with any\n" +
+			"files had written. The command waits for the upload, writes PATH, and exits with 1 unless\n" +
+			"you pass -partial or -attempt. In an array, such an element is named INDEX.partial.\n\n" +
 			"With -checkpoint, PATH receives the newest checkpoint directory of a gang that is active,\n" +
 			"or whose checkpoint is retained. PATH appears only when it is complete and verified.\n" +
 			"Until then the data is in PATH.gangd-partial, and repeating the command continues.",
 		check: exactArgs(2, "download takes an ID and a path"),
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			fetch := t.downloadByID
+			if *checkpoint && (d.acceptPartial || d.attempt != 0) {
+				return t.fail(ctx, errors.New("-checkpoint cannot be combined with -partial or -attempt"))
+			}
+			fetch := d.byID
 			if *checkpoint {
 				fetch = t.downloadCheckpoint
 			}
@@ -40,12 +50,21 @@ func downloadCommand(t *terminal) *command {
 	}
 }
 
-func (t *terminal) downloadByID(ctx context.Context, c *client.Client, prefix, path string) error {
+// downloader writes the output of gangs, arrays and videos.
+type downloader struct {
+	t             *terminal
+	acceptPartial bool
+	attempt       int
+}
+
+func (d *downloader) byID(ctx context.Context, c *client.Client, prefix, path string) error {
 	found, err := lookup(ctx, c, prefix, toRead)
 	if err != nil {
 		return err
+	} else if d.attempt != 0 && (found.array != nil || found.video != nil) {
+		return errors.New("-attempt needs the ID of a single gang")
 	} else if found.array != nil {
-		return downloadArray(ctx, c, *found.array, path)
+		return d.array(ctx, c, *found.array, path)
 	} else if found.video != nil {
 		return downloadVideo(ctx, c, *found.video, path)
 	}
@@ -54,18 +73,79 @@ func (t *terminal) downloadByID(ctx context.Context, c *client.Client, prefix, p
 		return err
 	}
 	g, err := c.Gang(ctx, id)
-	if err != nil {
+	if err == nil {
+		g, err = awaitStop(ctx, c, g)
+	}
+	switch {
+	case err != nil:
+		return err
+	case g.State == client.Succeeded && (d.attempt == 0 || d.attempt == g.Attempt):
+		return d.result(ctx, c, g, path)
+	case !g.State.Terminal() && d.attempt == 0:
+		return fmt.Errorf("%s is %s and has no output yet (for its checkpoint, use -checkpoint; for an earlier attempt, -attempt)", id, g.State)
+	}
+	if err := d.partial(ctx, c, g, path); err != nil || d.acceptPartial || d.attempt != 0 {
 		return err
 	}
-	if g.State != client.Succeeded {
-		return fmt.Errorf("%s is %s; only a gang that has succeeded has an output (for its checkpoint, use -checkpoint)", id, g.State)
+	return fmt.Errorf("%s was written, but the output is partial (pass -partial to exit with 0)", path)
+}
+
+// awaitStop waits for a gang that is stopping, as it is right after a cancel.
+func awaitStop(ctx context.Context, c *client.Client, g client.Gang) (client.Gang, error) {
+	if g.State != client.Stopping {
+		return g, nil
 	}
-	t.warnOfOutput(g, outputNotes(g))
+	return c.Wait(ctx, g.ID)
+}
+
+func (d *downloader) result(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+	d.t.warnOfOutput(g, outputNotes(g))
 	return download(ctx, c, g, path)
+}
+
+// array writes the output of each element that has ended to dir/INDEX or dir/INDEX.partial.
+func (d *downloader) array(ctx context.Context, c *client.Client, a client.Array, dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	ended := true
+	for _, g := range a.Gangs {
+		path := filepath.Join(dir, strconv.Itoa(g.Array.Index))
+		g, err := awaitStop(ctx, c, g)
+		switch {
+		case err != nil:
+		case g.State == client.Succeeded:
+			if g.Artifact != nil && len(g.Outputs) == 0 {
+				path += filepath.Ext(g.Artifact.Key)
+			}
+			err = d.result(ctx, c, g, path)
+		case g.State.Terminal() && g.Attempt > 0:
+			err = d.partial(ctx, c, g, path+".partial")
+		}
+		if err != nil && !errors.Is(err, errNoPartialOutput) {
+			return err
+		}
+		ended = ended && g.State.Terminal()
+	}
+	if a.State != client.Succeeded && !(d.acceptPartial && ended) {
+		return fmt.Errorf("%s is incomplete: %s has %s", dir, a.ID, countsText(a))
+	}
+	return nil
 }
 
 // downloadDirectory atomically creates path with the outputs of all members.
 func downloadDirectory(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+	return writeDirectory(g, path, func(dir *os.Root) error {
+		for _, o := range g.Outputs {
+			if err := dirtar.UnpackMember(dir, o.Member, func(w io.Writer) error { return c.DownloadOutput(ctx, g, o, w) }); err != nil {
+				return fmt.Errorf("output of member %d: %w", o.Member, err)
+			}
+		}
+		return nil
+	})
+}
+
+func writeDirectory(g client.Gang, path string, fill func(*os.Root) error) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return err
@@ -83,11 +163,8 @@ func downloadDirectory(ctx context.Context, c *client.Client, g client.Gang, pat
 		return err
 	}
 	defer dir.Close()
-	for _, o := range g.Outputs {
-		fetch := func(w io.Writer) error { return c.DownloadOutput(ctx, g, o, w) }
-		if err := dirtar.UnpackMember(dir, o.Member, fetch); err != nil {
-			return fmt.Errorf("output of member %d: %w", o.Member, err)
-		}
+	if err := fill(dir); err != nil {
+		return err
 	}
 	// Unlike os.Rename, the system call replaces an empty directory.
 	if err := errors.Join(os.Chmod(staging, 0o755), syscall.Rename(staging, path)); err != nil {

@@ -47,5 +47,8 @@ func (f *follower) applyArray(g *followed, a client.Array) bool {
 			break
 		}
 	}
+	if note := arrayOutputNote(a); note != "" {
+		f.print("    output    %s", note)
+	}
 	return true
 }

@@ -90,6 +90,8 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 func (c *Core) result(l *lanes.Lane, in msg.KeeperResult) {
 	if g := c.gangs.Active(in.Run); g != nil {
 		c.gangs.AddResult(g, l.Member(), in)
+	} else if l.Run() == in.Run {
+		c.gangs.KeepAsPartial(in.Run, l.Member(), in.Artifact, in.Warning)
 	}
 }
 
@@ -122,6 +124,9 @@ func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
 	if l.Run() != in.Run {
 		return
+	}
+	if in.PartialOutput {
+		c.gangs.ExpectPartial(in.Run, l.Member())
 	}
 	if in.Closing {
 		c.lanes.Retire(l)

@@ -11,8 +11,8 @@ const (
 	DirectoryType = "application/x-tar; content=directory"
 	// MaxOutputs limits the members that leave an output directory, since the record lists them.
 	MaxOutputs = 256
-	// maxWarnings is how many members have their whole warning in the record.
-	maxWarnings = 4
+	// MaxOutputWarnings is how many members have their whole warning in the record.
+	MaxOutputWarnings = 4
 )
 
 // Output is the output directory of one member.
@@ -39,7 +39,7 @@ func (r *Record) AddOutput(o Output) {
 	r.Outputs = slices.Concat(r.Outputs[:i], []Output{o}, r.Outputs[i:])
 	warnings := 0
 	for i := range r.Outputs {
-		r.Outputs[i].limitWarning(&warnings)
+		limitWarning(&r.Outputs[i].Warning, &warnings)
 	}
 	if len(r.Outputs) > MaxOutputs {
 		r.Outputs = r.Outputs[:MaxOutputs]
@@ -49,10 +49,10 @@ func (r *Record) AddOutput(o Output) {
 }
 
 // limitWarning counts a warning, and shortens those after the first few.
-func (o *Output) limitWarning(count *int) {
-	if o.Warning != "" {
-		if *count++; *count > maxWarnings {
-			o.Warning = "skipped entries (see its log)"
+func limitWarning(warning *string, count *int) {
+	if *warning != "" {
+		if *count++; *count > MaxOutputWarnings {
+			*warning = "skipped entries (see its log)"
 		}
 	}
 }

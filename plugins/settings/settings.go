@@ -15,6 +15,9 @@ const (
 	StateDir   = "/run/gangd"
 	WeightsDir = "/var/lib/gangd-weights"
 	Grouping   = "gpu"
+
+	PartialOutputMaxMiB  = 256 << 10
+	PartialOutputTimeout = "30m"
 )
 
 const stringList = "list(string)"
@@ -92,6 +95,12 @@ var Driver = []Setting{
 		Doc: "The size of the cache, in MiB. It also holds at most 256 versions."},
 	{Name: "weights_port", Type: schema.Number, Implied: "a free port of `port_range`",
 		Doc: "The port on which other nodes read the cache. It must be outside `port_range`."},
+	{Name: "partial_output_max_mib", Type: schema.Number, Default: PartialOutputMaxMiB,
+		Doc: "How much [partial output](../guides/gangs.md#partial-output) is uploaded for one member and attempt, in MiB. The largest " +
+			"files are omitted first."},
+	{Name: "partial_output_timeout", Type: schema.String, Default: PartialOutputTimeout,
+		Doc: "How long that upload may take, including an outage of the blob store. The files wait in Nomad's `alloc_dir`, and are then " +
+			"deleted. A node runs eight such uploads at once."},
 	{Name: "rails", Type: stringList, Implied: "derived from sysfs",
 		Doc: "The RDMA adapter of each GPU, by index, such as `[\"mlx5_0\", \"mlx5_3\"]`. It sets a lane's `NCCL_IB_HCA`, unless the " +
 			"template does."},

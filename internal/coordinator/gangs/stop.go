@@ -33,7 +33,7 @@ func (t *Table) Stop(g *Gang, to, target gang.State, why string, of *lanes.Lane)
 	}
 	r := t.edit(g)
 	r.Target, r.Why = target, step.Clip(why)
-	r.Artifact, r.Thumbnail, r.Outputs = nil, nil, nil // they belong to the attempt
+	t.withdrawResult(g)
 	t.step.Note("stopping attempt", "gang", r.ID, "attempt", r.Attempt, "state", to, "why", r.Why)
 	t.countRun(g)
 	if r.EndedAttempt() == nil {

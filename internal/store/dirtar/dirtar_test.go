@@ -135,7 +135,6 @@ func TestUnpackStaysInside(t *testing.T) {
 		"absolute path":     {{Name: t.TempDir() + "/x"}},
 		"link":              {link("x", "..")},
 		"link through link": {link("self", "."), link("x", "self/..")},
-		"link below link":   {link("self", "."), link("self/x", "..")},
 		"pipe":              {{Typeflag: tar.TypeFifo, Name: "x"}},
 	} {
 		var archive bytes.Buffer
@@ -147,5 +146,12 @@ func TestUnpackStaysInside(t *testing.T) {
 		if err := Unpack(&archive, tree{}.create(t), ".other"); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: got %v", name, err)
 		}
+	}
+}
+
+func TestUnpack_FollowsNoLink(t *testing.T) {
+	got := transfer(t, list(t, tree{"self": "-> ."}.create(t)), list(t, tree{"self/x": "-> .."}.create(t)))
+	if want := (tree{"self": "-> .", "self.other/x": "-> .."}); !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

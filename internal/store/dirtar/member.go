@@ -1,6 +1,8 @@
 package dirtar
 
 import (
+	"archive/tar"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -16,4 +18,12 @@ func UnpackMember(dir *os.Root, member int, fetch func(io.Writer) error) error {
 	}
 	_, err := io.Copy(io.Discard, r) // a checksum error follows the last byte
 	return err
+}
+
+// UnpackFile is UnpackMember for a single file.
+func UnpackFile(dir *os.Root, member int, name string, size int64, fetch func(io.Writer) error) error {
+	return UnpackMember(dir, member, func(w io.Writer) error {
+		archive := tar.NewWriter(w)
+		return cmp.Or(archive.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size}), fetch(archive), archive.Close())
+	})
 }

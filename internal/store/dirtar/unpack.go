@@ -43,10 +43,10 @@ func unpackEntry(content io.Reader, header *tar.Header, dir *os.Root, suffix str
 	}
 	parent := "."
 	for part := range strings.SplitSeq(path.Dir(name), "/") {
-		parent = directory(path.Join(parent, part))
-		if _, err := dir.Lstat(parent); err != nil {
-			return fmt.Errorf("%w: %q is not a directory", ErrInvalid, parent)
-		}
+		parent = directory(path.Join(parent, part)) // never a link
+	}
+	if err := dir.MkdirAll(parent, 0o755); err != nil {
+		return err
 	}
 	if name = path.Join(parent, path.Base(name)); header.Typeflag == tar.TypeDir {
 		return dir.MkdirAll(directory(name), 0o755)

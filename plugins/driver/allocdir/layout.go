@@ -20,6 +20,9 @@ func (d Dir) Shared() string { return filepath.Join(string(d), sharedName) }
 // Logs is where Nomad writes the task's logs.
 func (d Dir) Logs() string { return filepath.Join(d.Shared(), logsName) }
 
+// CurrentRun is a directory for what must outlast the keeper of a run.
+func (d Dir) CurrentRun() string { return filepath.Join(string(d), privateName, "run") }
+
 // ProtectLogs keeps the lane's user from placing symbolic links where Nomad writes logs as root.
 func (d Dir) ProtectLogs() error {
 	uid := os.Geteuid()

@@ -32,7 +32,7 @@ func (d Dir) Purge(task string) error {
 // RemoveAll deletes base/name. Unlike os.RemoveAll it neither follows symbolic links in name nor
 // enters mount points, so ranks cannot redirect it. A missing path is not an error.
 func RemoveAll(base, name string) error {
-	parent, err := openBelow(base, filepath.Dir(name))
+	parent, err := Open(base, filepath.Dir(name))
 	if err != nil {
 		return ignoreMissing(err)
 	}
@@ -41,7 +41,7 @@ func RemoveAll(base, name string) error {
 }
 
 func emptyBelow(base, name, except string) error {
-	dir, err := openBelow(base, name)
+	dir, err := Open(base, name)
 	if err != nil {
 		return ignoreMissing(err)
 	}
@@ -56,7 +56,8 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-func openBelow(base, name string) (*os.File, error) {
+// Open opens the directory base/name, and follows no symbolic link in name.
+func Open(base, name string) (*os.File, error) {
 	dir, err := os.Open(base)
 	for part := range strings.SplitSeq(name, "/") {
 		if err != nil {

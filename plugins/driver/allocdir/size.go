@@ -19,7 +19,7 @@ const (
 // Size returns the length of all files below base/name. Like RemoveAll it follows no symbolic
 // links. Sparse files count in full, since they can grow without notice.
 func Size(base, name string) (int64, error) {
-	dir, err := openBelow(base, name)
+	dir, err := Open(base, name)
 	if err != nil {
 		return 0, err
 	}

@@ -57,6 +57,7 @@ func TestHooks_Order(t *testing.T) {
 		"isolation hides the cache, and must follow the tmpfs": "models.Pins models.Parking hooks.Isolation",
 		"files belong to the tenant's user":                    "hooks.Isolation hooks.Overrides hooks.Directories hooks.Inputs",
 		"GPU variables and adapters depend on the program":     "hooks.Overrides hooks.Image gpus.Hook hooks.NUMA",
+		"links in the output may use MPI's mount":              "hooks.Directories hooks.MPI hooks.PartialOutput",
 		"a job's files may use any variable":                   "hooks.MasterPort hooks.Directories hooks.MPI hooks.NUMA hooks.JobspecFiles",
 	} {
 		want := strings.Fields(sequence)

@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/store/partial"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/spot"
 	"github.com/gangd/gangd/plugins/settings"
@@ -52,10 +53,14 @@ type nodeConfig struct {
 	WeightsDir    string `codec:"weights_dir"`
 	WeightsMaxMiB int    `codec:"weights_max_mib"`
 	WeightsPort   int    `codec:"weights_port"`
+
+	PartialOutputMaxMiB  int    `codec:"partial_output_max_mib"`
+	PartialOutputTimeout string `codec:"partial_output_timeout"`
 }
 
 // nodeDefaults is the block with nothing in it.
-var nodeDefaults = nodeConfig{StateDir: settings.StateDir, WeightsDir: settings.WeightsDir, BeatMillis: int(link.BeatInterval.Milliseconds()), NVML: gpu.NVMLReal}
+var nodeDefaults = nodeConfig{StateDir: settings.StateDir, WeightsDir: settings.WeightsDir, BeatMillis: int(link.BeatInterval.Milliseconds()), NVML: gpu.NVMLReal,
+	PartialOutputMaxMiB: settings.PartialOutputMaxMiB, PartialOutputTimeout: settings.PartialOutputTimeout}
 
 var nodeSchema = settings.Schema(settings.Driver)
 
@@ -66,7 +71,8 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 		return c, err
 	}
 	errs := []error{lane.CheckStateDir(c.StateDir), c.gpus().Validate(), checkDevices(c.Devices), checkRails(c.Rails), checkSpot(c.Spot), c.credentials().Validate()}
-	errs = append(errs, c.checkWeights(), c.checkPorts())
+	_, limitsErr := c.partialOutputLimits()
+	errs = append(errs, c.checkWeights(), c.checkPorts(), limitsErr)
 	for _, address := range c.GangdAddrs {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			errs = append(errs, fmt.Errorf("gangd_addrs: %q is not host:port: %w", address, err))
@@ -79,6 +85,17 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 		c.ConsulAddr = usualConsul
 	}
 	return c, errors.Join(errs...)
+}
+
+func (c nodeConfig) partialOutputLimits() (partial.Limits, error) {
+	const maxMiB = 8 << 20
+	timeout, err := time.ParseDuration(c.PartialOutputTimeout)
+	if err != nil || timeout <= 0 {
+		err = fmt.Errorf(`partial_output_timeout: %q is not a positive duration such as "30m"`, c.PartialOutputTimeout)
+	} else if c.PartialOutputMaxMiB < 0 || c.PartialOutputMaxMiB > maxMiB {
+		err = fmt.Errorf("partial_output_max_mib: %d is not between 0 and %d", c.PartialOutputMaxMiB, maxMiB)
+	}
+	return partial.Limits{MaxBytes: int64(c.PartialOutputMaxMiB) << 20, Timeout: timeout}, err
 }
 
 func (c nodeConfig) checkPorts() error {

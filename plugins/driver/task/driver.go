@@ -16,6 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 	"github.com/gangd/gangd/plugins/driver/handle"
+	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 // Name is the driver's name in jobs.
@@ -73,6 +74,8 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 	d.begun.Do(func() {
 		c := d.node()
 		go collect(c.StateDir, d.log)
+		limits, _ := c.partialOutputLimits() // decodeNodeConfig has checked them
+		go spool.Serve(context.WithoutCancel(ctx), c.StateDir, limits, d.log)
 		go d.check.watch(context.WithoutCancel(ctx), c.StateDir)
 		go d.beat(context.WithoutCancel(ctx), c)
 	})

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 // purgeWait bounds how long deleting a lane's files delays Nomad, which frees the GPUs only afterwards.
@@ -12,6 +14,9 @@ const purgeWait = 2 * time.Second
 // purge revokes the user's access to the files of a lane without processes, and deletes them.
 // Nomad's garbage collection removes what an interrupted purge leaves.
 func (t *task) purge(log hclog.Logger) {
+	if _, err := spool.Keep(t.allocDir, t.dir); err != nil { // a keeper that was killed has not done so
+		log.Warn("failed to keep a closed lane's partial output", "dir", t.allocDir, "error", err)
+	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

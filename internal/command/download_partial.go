@@ -1,0 +1,60 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/dirtar"
+)
+
+var errNoPartialOutput = errors.New("no partial output")
+
+// partial writes the partial output of one attempt to path, once the nodes have uploaded it.
+func (d *downloader) partial(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+	p, err := c.PartialOutput(ctx, g.ID, d.attempt)
+	if p.UploadingUntil != 0 {
+		fmt.Fprintf(d.t.err, "Waiting for the nodes to upload the output of %s (limited by their partial_output_timeout)\n", g.ID)
+	}
+	for delays := retry.Exponential(100*time.Millisecond, 5*time.Second); err == nil && p.UploadingUntil != 0; {
+		if err = retry.Sleep(ctx, delays.NextBackOff()); err == nil {
+			p, err = c.PartialOutput(ctx, g.ID, d.attempt)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if others := slices.DeleteFunc(p.Attempts, func(n int) bool { return n == p.Attempt }); len(others) > 0 {
+		p.Warnings = append(p.Warnings, "attempt "+attemptList(others)+" left files too, which are not included; use -attempt N")
+	}
+	if d.t.warnOfOutput(g, p.Warnings); len(p.Parts) == 0 {
+		return fmt.Errorf("%s (%s): %w (for its checkpoint, use -checkpoint)", g.ID, g.State, errNoPartialOutput)
+	}
+	var members []int
+	err = writeDirectory(g, path, func(dir *os.Root) (err error) {
+		for _, part := range p.Parts {
+			members = append(members, part.Member)
+			fetch := func(w io.Writer) error { return c.DownloadOutputPart(ctx, g.ID, part, w) }
+			if part.File == "" {
+				err = dirtar.UnpackMember(dir, part.Member, fetch)
+			} else {
+				err = dirtar.UnpackFile(dir, part.Member, part.File, part.Bytes, fetch)
+			}
+			if err != nil {
+				return fmt.Errorf("output of member %d: %w", part.Member, err)
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		fmt.Fprintf(d.t.err, "Wrote partial output of %s (%s) to %s: attempt %d of %d, member %s\n",
+			g.ID, g.State, path, p.Attempt, g.Attempt, ranges(slices.Compact(members)))
+	}
+	return err
+}

@@ -1,0 +1,103 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/internal/store/partial"
+)
+
+var ampleLimits = partial.Limits{MaxBytes: 1 << 30, Timeout: time.Hour}
+
+// leave uploads files of the given sizes as a member's partial output.
+func (g *savingGang) leave(attempt, member int, limits partial.Limits, sizes map[string]int64) {
+	dir, err := os.OpenRoot(g.t.TempDir())
+	g.must(err)
+	g.must(dir.Mkdir("sub", 0o755))
+	for name, size := range sizes {
+		g.must(errors.Join(dir.WriteFile(name, nil, 0o644), os.Truncate(filepath.Join(dir.Name(), name), size)))
+	}
+	staging, err := os.CreateTemp(g.t.TempDir(), "")
+	g.must(err)
+	defer staging.Close()
+	u := partial.Upload{Limits: limits, Store: g.store, Gang: g.ID, Attempt: attempt, Member: member, Staging: staging}
+	g.must(u.Run(g.t.Context(), func(context.Context) *dirtar.Listing {
+		files := new(dirtar.Listing)
+		files.Add(g.t.Context(), dirtar.Source{Root: dir})
+		return files
+	}))
+}
+
+func TestDownload_PartialOutput(t *testing.T) {
+	type sizes = map[string]int64
+	retried := func(g *savingGang) {
+		g.leave(1, 0, ampleLimits, sizes{"model": 7})
+		g.leave(2, 0, ampleLimits, sizes{"log": 1})
+		g.leave(2, 1, ampleLimits, sizes{"log": 2})
+		g.leave(3, 0, ampleLimits, nil)
+	}
+	for name, c := range map[string]struct {
+		prepare    func(*savingGang)
+		flag, says string
+		code       int
+		want       sizes
+	}{
+		"is no success":             {retried, "-partial=false", "output is partial", exitRefused, sizes{"log": 1, "log.member-1": 2}},
+		"newest attempt with files": {retried, "-partial", "attempt 1 left files too", exitOK, sizes{"log": 1, "log.member-1": 2}},
+		"earlier attempt":           {retried, "-attempt=1", "attempt 1 of 4", exitOK, sizes{"model": 7}},
+		"attempt without files":     {retried, "-attempt=4", "no partial output", exitRefused, nil},
+		"size limit": {func(g *savingGang) {
+			g.leave(1, 0, ampleLimits, sizes{"core": 1 << 40, "sub/model": 129 << 20, "z": 1})
+		}, "-partial", `"core" (over the node's partial_output_max_mib of 1024)`, exitOK, sizes{"sub/model": 129 << 20, "z": 1}},
+		"time limit": {func(g *savingGang) {
+			g.leave(1, 0, partial.Limits{MaxBytes: 1 << 20}, sizes{"model": 7})
+		}, "-partial", `"model" (over the node's partial_output_timeout`, exitRefused, nil},
+		"node down": {func(g *savingGang) {
+			g.leave(1, 1, ampleLimits, sizes{"model": 7})
+			g.AddPartial(gang.PartialMember{Attempt: 1, Ended: 1})
+		}, "-partial", "member 0: files are missing", exitOK, sizes{"model": 7}},
+		"another gang's object": {func(g *savingGang) {
+			a, err := g.store.PutContent(g.t.Context(), gang.ResultPrefix("other-00000000"), strings.NewReader("x"), "", "")
+			g.must(err)
+			g.AddPartial(gang.PartialMember{Attempt: 1, OutputPart: gang.OutputPart{Key: a.Key, SHA256: a.SHA256, Bytes: 1, File: "x"}})
+		}, "-partial", "no output with this key", exitRefused, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newSavingGang(t)
+			g.State, g.Attempt = gang.Failed, 4
+			c.prepare(g)
+			code, _, said := play(t.Context(), session{address: g.address, args: []string{"download", c.flag, string(g.ID), g.target}})
+			got := sizes{}
+			_ = filepath.Walk(g.target, func(path string, info fs.FileInfo, err error) error { // it may be absent
+				if err == nil && !info.IsDir() {
+					got[strings.TrimPrefix(path, g.target+"/")] = info.Size()
+				}
+				return err
+			})
+			if code != c.code || !strings.Contains(said, c.says) || !maps.Equal(got, c.want) {
+				t.Errorf("exit code %d, files %v:\n%s", code, got, said)
+			}
+		})
+	}
+}
+
+func TestArrayOutputNote(t *testing.T) {
+	var a client.Array
+	for i, warning := range []string{"", "skipped a", "skipped b", "skipped c"} {
+		a.Gangs = append(a.Gangs, client.Gang{ID: fmt.Sprint("sweep-", i), Array: &client.ArrayElement{Index: i}, Outputs: []client.Output{{Warning: warning}}})
+	}
+	if got, want := arrayOutputNote(a), "sweep-1: member 0: skipped a; see also the status of index 2-3"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,126 @@
+// Package partial stores what the members of a gang wrote in attempts that did not succeed.
+// All objects are below the gang's result prefix, so they expire with it.
+package partial
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/dirtar"
+)
+
+const (
+	// batchBytes limits an archive. A larger file is uploaded by itself, without a copy.
+	batchBytes = 128 << 20
+	// entryBytes estimates an entry's header and padding in an archive.
+	entryBytes = 1 << 10
+	// manifestTimeout is the time for the last manifest, after the upload's own limit.
+	manifestTimeout = 30 * time.Second
+)
+
+// manifest lists what one member has uploaded so far.
+type manifest struct {
+	Parts   []gang.OutputPart `json:"parts"`
+	Warning string            `json:"warning,omitempty"`
+	// Deadline is in Unix milliseconds. It is 0 once the upload has ended.
+	Deadline int64 `json:"deadline_ms,omitempty"`
+}
+
+const manifestName = "%d-%d.json" // attempt and member
+
+func manifestPrefix(id gang.ID) string { return gang.ResultPrefix(id) + "partial/" }
+
+// Limits bound the upload of one member in one attempt.
+type Limits struct {
+	MaxBytes int64
+	Timeout  time.Duration
+}
+
+// Upload stores the files of one member.
+type Upload struct {
+	Limits
+	Store           *blob.Store
+	Gang            gang.ID
+	Attempt, Member int
+	// Staging holds one archive at a time.
+	Staging *os.File
+}
+
+// Run uploads the smallest files first, and updates the manifest as it goes, so that a limit or
+// the loss of the node costs as few files as possible. Repeating it skips the stored objects.
+func (u Upload) Run(ctx context.Context, list func(context.Context) *dirtar.Listing) error {
+	ctx, cancel := context.WithTimeout(blob.WithOutageWait(ctx, func(error) {}), u.Timeout+manifestTimeout)
+	defer cancel()
+	limited, cancel := context.WithTimeoutCause(ctx, u.Timeout, fmt.Errorf("over the node's partial_output_timeout of %v", u.Timeout))
+	defer cancel()
+	m := manifest{Deadline: gang.Millis(time.Now().Add(u.Timeout + manifestTimeout))}
+	write := func() error {
+		return u.Store.Replace(ctx, manifestPrefix(u.Gang)+fmt.Sprintf(manifestName, u.Attempt, u.Member), gang.Encode(m), "application/json")
+	}
+	if err := write(); err != nil {
+		return err
+	}
+	files := list(limited)
+	defer files.Close()
+	for _, batch := range u.batches(files) {
+		part, err := u.put(limited, files, batch)
+		if err != nil {
+			for _, e := range batch {
+				files.Skip(e.Name, cmp.Or(context.Cause(limited), err))
+			}
+			continue
+		}
+		m.Parts = append(m.Parts, part)
+		_ = write() // the last one counts
+	}
+	m.Warning, m.Deadline = files.Warning(), 0
+	return write()
+}
+
+func (u Upload) batches(files *dirtar.Listing) (batches [][]*dirtar.Entry) {
+	if !slices.ContainsFunc(files.Entries, func(e *dirtar.Entry) bool { return !e.Type.IsDir() }) {
+		return nil
+	}
+	slices.SortStableFunc(files.Entries, func(a, b *dirtar.Entry) int { return cmp.Compare(a.Bytes, b.Bytes) })
+	left, room := u.MaxBytes, int64(0)
+	for _, e := range files.Entries {
+		if e.Bytes > left-entryBytes {
+			files.Skip(e.Name, fmt.Errorf("over the node's partial_output_max_mib of %d", u.MaxBytes>>20))
+			continue
+		}
+		size := e.Bytes + entryBytes + int64(len(e.Name))
+		if size > room {
+			batches, room = append(batches, nil), batchBytes
+		}
+		batches[len(batches)-1] = append(batches[len(batches)-1], e)
+		left, room = left-size, room-size
+	}
+	return batches
+}
+
+func (u Upload) put(ctx context.Context, files *dirtar.Listing, batch []*dirtar.Entry) (part gang.OutputPart, err error) {
+	content := u.Staging
+	if e := batch[0]; e.Bytes > batchBytes {
+		if content, err = e.Open(); err != nil {
+			return part, err
+		}
+		defer content.Close()
+		part.File = e.Name
+	} else {
+		_, err := content.Seek(0, io.SeekStart)
+		if err := errors.Join(err, content.Truncate(0), files.Pack(ctx, content, batch)); err != nil {
+			return part, err
+		}
+	}
+	a, err := u.Store.PutContent(ctx, gang.ResultPrefix(u.Gang), content, "", "application/octet-stream")
+	part.Member, part.Key, part.SHA256, part.Bytes = u.Member, a.Key, a.SHA256, a.Bytes
+	return part, err
+}

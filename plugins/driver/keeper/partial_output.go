@@ -1,0 +1,27 @@
+package keeper
+
+import (
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/spool"
+)
+
+// keepPartialOutput spools the output of a run that actions end without success, and notes that in
+// the report. It must precede the actions, which delete the run's files.
+func (k *keeper) keepPartialOutput(actions []machine.Action) {
+	for _, a := range actions {
+		report, _ := a.(machine.Report)
+		var kept bool
+		var err error
+		if ended := report.GetEnded(); ended == nil {
+			continue
+		} else if ended.GetOutcome() == linkpb.Outcome_OUTCOME_SUCCEEDED {
+			err = spool.Unregister(k.cfg.AllocDir)
+		} else if kept, err = spool.Keep(k.cfg.AllocDir, k.dir); kept {
+			ended.PartialOutput = true
+		}
+		if err != nil {
+			k.output.warn("failed to keep partial output: " + err.Error())
+		}
+	}
+}

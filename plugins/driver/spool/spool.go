@@ -1,0 +1,115 @@
+// Package spool keeps the output of runs that did not succeed on the node until it is uploaded.
+//
+// When such a run ends, its output directories are renamed out of the allocation. That takes the
+// same time for any size, so the lane closes and frees its GPUs at once. The driver plugin uploads them.
+package spool
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+const (
+	// spoolName is beside the allocations: on their file system, but beyond Nomad's garbage collection.
+	spoolName = ".gangd-partial-output"
+	// linkName, in state_dir, leads a restarted driver plugin to the spool.
+	linkName = "partial-output"
+	// runName is the file that describes a run. Its output directories are beside it, named by their index.
+	runName = "run.json"
+)
+
+type run struct {
+	Gang    gang.ID             `json:"gang"`
+	Attempt int                 `json:"attempt"`
+	Member  int                 `json:"member"`
+	BlobURL string              `json:"blob_url"`
+	Dirs    []taskdir.OutputDir `json:"dirs"`
+}
+
+func readRun(dir string) (r run, err error) {
+	content, err := os.ReadFile(filepath.Join(dir, runName))
+	if err == nil {
+		err = json.Unmarshal(content, &r)
+	}
+	return r, err
+}
+
+// Register describes a run before it starts, so that Keep also works after its keeper was killed or the disk has filled up.
+func Register(alloc allocdir.Dir, laneDir lane.Dir, r *linkpb.Run, dirs []taskdir.OutputDir) error {
+	if err := Unregister(alloc); err != nil || alloc == "" || r.GetVideo() {
+		return err
+	}
+	content := gang.Encode(run{gang.ID(r.GetGang()), int(r.GetAttempt()), int(r.GetMember()), r.GetBlobUrl(), dirs})
+	_, err := open(alloc, laneDir)
+	return cmp.Or(err, os.MkdirAll(alloc.CurrentRun(), 0o700), os.WriteFile(filepath.Join(alloc.CurrentRun(), runName), content, 0o600))
+}
+
+// Unregister forgets a run whose output need not be kept.
+func Unregister(alloc allocdir.Dir) error {
+	if alloc == "" {
+		return nil
+	}
+	return allocdir.RemoveAll(filepath.Split(alloc.CurrentRun()))
+}
+
+// open creates the spool and the link to it, and returns its path.
+func open(alloc allocdir.Dir, laneDir lane.Dir) (string, error) {
+	spool, link := filepath.Join(filepath.Dir(string(alloc)), spoolName), filepath.Join(filepath.Dir(string(laneDir)), linkName)
+	err := os.MkdirAll(spool, 0o700)
+	if target, _ := os.Readlink(link); err == nil && target != spool {
+		next := link + rand.Text()
+		err = cmp.Or(os.MkdirAll(filepath.Dir(link), 0o711), os.Symlink(spool, next), os.Rename(next, link))
+	}
+	return spool, err
+}
+
+// Keep moves the output of the registered run, if any, to the spool. It reports whether there was output.
+func Keep(alloc allocdir.Dir, laneDir lane.Dir) (bool, error) {
+	current := alloc.CurrentRun()
+	r, err := readRun(current)
+	if alloc == "" || errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	for i, d := range r.Dirs {
+		if moveErr := moveUnlessEmpty(d, filepath.Join(current, strconv.Itoa(i))); !errors.Is(moveErr, fs.ErrNotExist) {
+			err = errors.Join(err, moveErr)
+		}
+	}
+	if entries, _ := os.ReadDir(current); len(entries) == 1 {
+		return false, errors.Join(err, Unregister(alloc))
+	}
+	spool, openErr := open(alloc, laneDir)
+	return true, errors.Join(err, openErr, os.Rename(current, filepath.Join(spool, fmt.Sprintf("%d-%s", time.Now().UnixNano(), laneDir.Name()))))
+}
+
+func moveUnlessEmpty(d taskdir.OutputDir, to string) error {
+	if dir, err := allocdir.Open(d.Base, d.Name); err == nil {
+		defer dir.Close()
+		if _, err := dir.Readdirnames(1); errors.Is(err, io.EOF) {
+			return nil
+		}
+	}
+	parent, err := allocdir.Open(d.Base, filepath.Dir(d.Name))
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	return os.NewSyscallError("move "+d.Name, unix.Renameat(int(parent.Fd()), filepath.Base(d.Name), unix.AT_FDCWD, to))
+}
