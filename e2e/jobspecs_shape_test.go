@@ -16,7 +16,7 @@ const shapedGang = `gang "shaped" {
   memory      = "300MiB"
   processes   = "node"
   constraints = [{ attribute = "$${meta.shape}", value = "round" }]
-  volumes     = [{ source = "data", destination = "/mnt/shaped/data", read_only = true, access_mode = "single-node-writer", attachment_mode = "file-system" }]
+  volumes     = [{ source = "data", destination = "/mnt/shaped/data", read_only = true, access_mode = "single-node-multi-writer", attachment_mode = "file-system" }]
   ports       = { board = 0, fixed = 6006 }
   args        = ["-c", "echo ranks=$WORLD_SIZE port=$${GANGD_PORT_board} $(cat /mnt/shaped/data/data); sleep 600"]
 }`

@@ -33,7 +33,9 @@ func readmeJobWithPackagedPolicy(t *testing.T, c *testCluster) {
 	defer c.run("nomad", "job", "stop", "-purge", "-detach", "jobspec")
 
 	tenant := c.tenant("reader")
-	id := tenant.submit(extract("README.md", "title=\"hello.nomad.hcl\"\n(.*?)```"))
+	job := c.write("hello.nomad.hcl", extract("README.md", "title=\"hello.nomad.hcl\"\n(.*?)```"))
+	words := strings.Fields(tenant.run("gangd", "submit", "-detach", job))
+	id := gang.ID(words[len(words)-1]) // notes precede it
 	c.reaches(id, patience, gang.Succeeded)
 	if status := tenant.run("gangd", "status", "-json", string(id)); !strings.Contains(status, strconv.Itoa(8*14<<10)) {
 		t.Errorf("a member does not have 14 GiB for each of its GPUs:\n%s", status)
