@@ -82,12 +82,14 @@ func (t *translation) noteRuntime(task block, driver string) {
 	runs := "runs as your tenant's user, with umask 027"
 	if driver == "raw_exec" {
 		runs += ", a memory limit and a private /tmp"
+	} else if driver == "exec" {
+		runs += ", in the task directory and with a read-only /"
 	}
 	if t.context.KillSignal == "" {
 		runs += "; a stop sends SIGTERM to its process group"
 	}
 	task.note("", "%s", runs)
-	task.note("", "only $GANGD_OUTPUT_DIR and alloc/data are kept, without links to the outside; alloc/data itself cannot be replaced")
+	task.note("", "only $GANGD_OUTPUT_DIR and $NOMAD_ALLOC_DIR/data are kept, without links to the outside; data/ itself cannot be replaced")
 	if t.attributes[gang.OverrideMemory] == nil || t.attributes[gang.OverrideCPU] == nil && t.attributes["cores"] == nil {
 		task.note("Resources", "cpu and memory default to the operator's values")
 	}
