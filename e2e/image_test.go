@@ -87,22 +87,12 @@ task "runner" {
 func imageLayer(t *testing.T, programs ...string) []byte {
 	var layer bytes.Buffer
 	w := tar.NewWriter(&layer)
-	sources := make(map[string]string)
-	for _, program := range programs {
-		path, err := exec.LookPath(program)
-		must(t, err)
-		sources["/bin/"+filepath.Base(path)] = path
-		libraries, _ := exec.Command("ldd", path).Output() // fails for a static program
-		for _, library := range regexp.MustCompile(`/\S+`).FindAllString(string(libraries), -1) {
-			sources[library] = library
-		}
-	}
 	add := func(path string, content []byte) {
 		must(t, w.WriteHeader(&tar.Header{Name: path[1:], Mode: 0o755, Size: int64(len(content))}))
 		_, err := w.Write(content)
 		must(t, err)
 	}
-	for path, source := range sources {
+	for path, source := range programFiles(t, programs...) {
 		content, err := os.ReadFile(source)
 		must(t, err)
 		add(path, content)
@@ -237,4 +227,19 @@ func (c *testCluster) imageIsGone() {
 		}
 		return strings.Join(left, ", ")
 	})
+}
+
+// programFiles maps paths in a new root directory to programs of this machine and their libraries.
+func programFiles(t *testing.T, programs ...string) map[string]string {
+	sources := make(map[string]string)
+	for _, program := range programs {
+		path, err := exec.LookPath(program)
+		must(t, err)
+		sources["/bin/"+filepath.Base(path)] = path
+		libraries, _ := exec.Command("ldd", path).Output() // fails for a static program
+		for _, library := range regexp.MustCompile(`/\S+`).FindAllString(string(libraries), -1) {
+			sources[library] = library
+		}
+	}
+	return sources
 }

@@ -17,15 +17,16 @@ func TestJobspecs(t *testing.T) {
 	if !inPrivateNetwork(t) { // Open MPI's daemons refuse the loopback interface
 		return
 	}
-	c := start(t, options{base: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainer}, vars: map[string]string{
+	c := start(t, options{base: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainer, "NODE_SETTING=inherited"}, vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "protected": "1s",
-		"client_config": imageVolume(t, 2), "tenant_images": "true",
+		"client_config": withSmallChroot(t, imageVolume(t, 2)), "tenant_images": "true",
 	}})
 	c.tell(t, jobspecParts...)
 }
 
 var jobspecParts = []part{
 	{"translation", 0, translatedJobspecs},
+	{"differential", 0, agreesWithNomad},
 	{"exec", 0, execInLanes},
 	{name: "output", run: cancelledJobKeepsItsOutput},
 	{name: "image", run: gangImages},
