@@ -64,6 +64,7 @@ func GangView(g gang.Status) client.Gang {
 		RetainedUntil:     g.RetainedUntil,
 		CheckpointError:   g.CheckpointError,
 		CheckpointWarning: g.CheckpointWarning,
+		OutputWarning:     g.OutputWarning,
 		Attempts:          viewAll(g.Attempts, attemptView),
 		Artifact:          viewOptional(g.Artifact, artifactView),
 		Thumbnail:         viewOptional(g.Thumbnail, artifactView),

@@ -10,6 +10,9 @@ import (
 
 // outputNotes says what a gang's output lacks, and where partial output is.
 func outputNotes(g client.Gang) (notes []string) {
+	if g.OutputWarning != "" {
+		notes = append(notes, clean(g.OutputWarning))
+	}
 	for _, o := range g.Outputs {
 		if o.Warning != "" {
 			notes = append(notes, fmt.Sprintf("member %d: %s", o.Member, clean(o.Warning)))

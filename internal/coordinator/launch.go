@@ -173,6 +173,7 @@ func (ln *launcher) accepted(l *lanes.Lane, in msg.KeeperAccepted) {
 	if g != nil && in.Mute {
 		ln.checkpoints.RunsPlainProgram(g)
 		ln.lanes.RunsPlainProgram(l, in.KillGrace)
+		ln.gangs.WarnOfReleasedKeeper(g, l.Capabilities())
 	}
 	if g == nil || l.Stage() >= lanes.Accepted || g.State() != gang.Launching || l.Run() != in.Run {
 		return

@@ -36,7 +36,7 @@ const (
 	CapabilityImages Capability = "images"
 	// CapabilityJobspec means that the keeper applies a Jobspec.
 	CapabilityJobspec Capability = "jobspec"
-	// CapabilityJobspecRuntime means that the keeper applies a Jobspec's Interpolated and KillSignal.
+	// CapabilityJobspecRuntime means that the keeper applies a Jobspec's Interpolated and KillSignal, and stores alloc/data.
 	CapabilityJobspecRuntime Capability = "jobspec_runtime"
 	// CapabilityMounts means that the keeper applies Jobspec.Chroot, and volume destinations without an image.
 	CapabilityMounts Capability = "mounts"
@@ -90,7 +90,7 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	}
 	if s.Overrides != nil && s.Overrides.Jobspec != nil {
 		required = append(required, CapabilityJobspec)
-		if j := s.Overrides.Jobspec; j.Interpolated || j.KillSignal != "" {
+		if j := s.Overrides.Jobspec; j.Interpolated || j.KillSignal != "" || slices.ContainsFunc(s.Overrides.jobspecTexts(), allocData.MatchString) {
 			required = append(required, CapabilityJobspecRuntime)
 		}
 	}

@@ -63,6 +63,20 @@ func ChrootDirectory(texts []string) string {
 	return ""
 }
 
+// jobspecTexts returns the values in which a translated job can name a path.
+func (o *Overrides) jobspecTexts() []string {
+	texts := slices.Concat([]string{o.Command, o.WorkDir}, o.Args, o.Environ())
+	for _, file := range o.Jobspec.Files {
+		texts = append(texts, file.Data)
+	}
+	for _, bind := range o.Jobspec.Binds {
+		texts = append(texts, bind.Source)
+	}
+	return texts
+}
+
+var allocData = regexp.MustCompile(`(alloc|NOMAD_ALLOC_DIR\W{0,2})/data\b`)
+
 // BindsHostPaths reports whether a bind's source is outside the task directory. The override "volumes" governs that.
 func (j *Jobspec) BindsHostPaths() bool {
 	return j != nil && slices.ContainsFunc(j.Binds, func(bind Volume) bool { return path.IsAbs(bind.Source) })

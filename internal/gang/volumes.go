@@ -143,12 +143,5 @@ func (o *Overrides) NeedsMounts(inContainer bool) bool {
 	if slices.ContainsFunc(o.Destinations(), func(v Volume) bool { return !inContainer || !path.IsAbs(v.Destination) }) {
 		return true
 	}
-	if inContainer || !o.Jobspec.HasChroot() {
-		return false
-	}
-	texts := slices.Concat([]string{o.Command, o.WorkDir}, o.Args, o.Environ())
-	for _, file := range o.Jobspec.Files {
-		texts = append(texts, file.Data)
-	}
-	return ChrootDirectory(texts) != ""
+	return !inContainer && o.Jobspec.HasChroot() && ChrootDirectory(o.jobspecTexts()) != ""
 }

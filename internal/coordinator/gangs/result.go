@@ -3,6 +3,7 @@ package gangs
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
@@ -26,6 +27,13 @@ func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
 	default:
 		r := t.edit(g)
 		r.Artifact, r.Thumbnail = in.Artifact, in.Thumbnail
+	}
+}
+
+// WarnOfReleasedKeeper records that a job has started on a node that deletes files that submit promised to keep.
+func (t *Table) WarnOfReleasedKeeper(g *Gang, has gang.Capabilities) {
+	if o := g.spec.Overrides; o != nil && o.Jobspec != nil && g.rec.OutputWarning == "" && !has.Has(gang.CapabilityJobspecRuntime) {
+		t.edit(g).OutputWarning = fmt.Sprintf("attempt %d used a node with an older driver, which keeps neither alloc/data nor partial output", g.rec.Attempt)
 	}
 }
 
