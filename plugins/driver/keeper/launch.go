@@ -41,7 +41,7 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 		&hooks.MasterPort{},
 		gpus.Hook{NVML: k.nvml, Group: group, Warn: warn},
 		models.FileCheck{Pins: pins},
-		hooks.Directories{Checkpoints: k.checkpoints, Spawner: spawner},
+		hooks.Directories{Checkpoints: k.checkpoints, Spawner: spawner, Warn: warn},
 		hooks.Inputs{AwaitStore: awaitStore},
 		hooks.MPI{Spawner: spawner, Shell: k.spawns.shellRunner, Post: k.post, Warn: warn},
 		hooks.NUMA{Root: "/"},

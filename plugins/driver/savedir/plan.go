@@ -50,6 +50,8 @@ func (m Member) Dirs() (ranks []int) {
 type Plan struct {
 	// Downloads has each needed copy of a regular file, with its path relative to the run's directory.
 	Downloads []checkpoint.File
+	// Warning names a file of this member that another member's version replaces, or is empty.
+	Warning string
 
 	placements map[int][]placement // by directory, parents first
 	// histories is nil if another number of ranks saved the checkpoint.
@@ -75,7 +77,7 @@ func (m Member) Plan(trees []checkpoint.Tree, savedAt time.Time) (Plan, error) {
 	if err != nil {
 		return p, err
 	}
-	if len(trees) == m.World {
+	if p.Warning = m.replacedFile(files, view(m.First)); len(trees) == m.World {
 		p.histories = m.histories(trees, savedAt)
 	}
 	for _, dir := range m.Dirs() {

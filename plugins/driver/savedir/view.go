@@ -27,6 +27,18 @@ func (m Member) views(trees []checkpoint.Tree, files []checkpoint.File) (func(di
 	return func(rank int) map[string]checkpoint.File { return rankView(rank, files, shared) }, nil
 }
 
+// replacedFile describes a file that the member saved, but whose content a merged view takes from another.
+// That is no error, because replicas of one model rarely serialize to equal bytes.
+func (m Member) replacedFile(files []checkpoint.File, view map[string]checkpoint.File) string {
+	for _, f := range files {
+		if got, ok := view[f.Path]; ok && f.Rank == m.First && got.SHA256 != f.SHA256 && !f.Log && !isLog(f.Path) && !isTemporary(f.Path) {
+			return fmt.Sprintf(`rank %d resumed with the %s of rank %d, which differs from its own; `+
+				`if each has its own state, use distinct file names or the checkpoint layout "per_rank"`, f.Rank, shorten(f.Path), got.Rank)
+		}
+	}
+	return ""
+}
+
 // rankView returns a rank's own files, and the shared files at paths that it lacks.
 func rankView(rank int, files, shared []checkpoint.File) map[string]checkpoint.File {
 	view := make(map[string]checkpoint.File)

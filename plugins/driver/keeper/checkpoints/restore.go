@@ -27,6 +27,9 @@ type Restored struct {
 	manifest checkpoint.Manifest
 }
 
+// Warning says how the restored files differ from what this member saved, or is empty.
+func (r Restored) Warning() string { return r.plan.Warning }
+
 // member is a lane's part in one run.
 type member struct {
 	savedir.Member

@@ -16,6 +16,7 @@ import (
 type Directories struct {
 	Checkpoints *checkpoints.Uploader
 	Spawner     *process.Spawner
+	Warn        func(string)
 }
 
 func (Directories) PrepareLane(_ context.Context, _ machine.Prepare, d *launch.LaneDraft) error {
@@ -36,6 +37,9 @@ func (h Directories) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 		return err
 	}
 	d.OnCleanup(h.Checkpoints.CloseDirs)
+	if warning := d.Restored.Warning(); warning != "" {
+		h.Warn(warning)
+	}
 	d.EnterRank = func(local int) map[string]string { return dirs.Expose(h.Spawner, local, d.Program.Env["TMPDIR"] == "") }
 	return nil
 }
