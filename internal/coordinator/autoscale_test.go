@@ -268,6 +268,31 @@ func TestPoolKeepsANodeWithAnotherJob(t *testing.T) {
 	}
 }
 
+func TestPool_KeepsANodeUntilItsOutputIsUploaded(t *testing.T) {
+	w, id, keepers := runningOn(t, "demand")
+	k := keepers[0]
+	w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeStoreFailed, PartialOutput: true})
+	w.until(2, "it fails", func() bool { return w.state(id) == gang.Failed })
+	w.until(2, "its lanes close", func() bool {
+		for _, l := range w.core.lanes.All() {
+			if !l.Freed() {
+				return false
+			}
+		}
+		return true
+	})
+	for _, wanted := range []int{2, 1} { // the other node waits too, but not forever
+		w.pass(20 * time.Minute)
+		if p := w.pool("demand"); p.Wanted != wanted {
+			t.Fatalf("pool: %+v", p)
+		}
+		for _, n := range w.nodes {
+			w.tell(msg.DriverUp{UUIDs: n.uuids, Uploading: wanted == 2 && slices.Contains(n.uuids, k.uuids[0])})
+		}
+	}
+	w.awaitWanted("demand", 0)
+}
+
 // runningOn starts a gang without retries on two new nodes.
 func runningOn(t *testing.T, class string) (*world, gang.ID, []*simKeeper) {
 	w := withPools(t, onDemandPool(), spotPool())

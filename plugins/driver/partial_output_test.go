@@ -45,10 +45,13 @@ func TestPartialOutput_OutlivesItsLane(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer store.Close()
+			if !spool.Pending(l.stateDir) {
+				t.Error("no upload is pending")
+			}
 			go spool.Serve(t.Context(), l.stateDir, partial.Limits{MaxBytes: 1 << 20, Timeout: patience}, hclog.NewNullLogger())
 			eventually(t, "the spool is empty", func() bool {
 				left, err := os.ReadDir(filepath.Join(l.stateDir, "partial-output"))
-				return err == nil && len(left) == 0
+				return err == nil && len(left) == 0 && !spool.Pending(l.stateDir)
 			})
 			got, err := partial.Reader{Store: store}.List(t.Context(), &gang.Record{ID: "sea-1"}, 0)
 			if err != nil || len(got.Parts) != 1 || got.Warnings != nil || got.UploadingUntil != 0 {

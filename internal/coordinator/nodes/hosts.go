@@ -14,6 +14,8 @@ type host struct {
 	gpus   []GPU
 	driver bool // its driver plugin can be reached
 	silent bool
+	// uploading is Driver.Uploading.
+	uploading bool
 	// problem is why its self-check fails, or empty.
 	problem    string
 	exclusions []exclusion
@@ -73,7 +75,7 @@ const noticeSlack = time.Second
 // is reckoned anew, and stands as it was first told if that is about the same.
 func (r *Registry) DriverUp(in Driver) {
 	h := r.host(in.UUIDs)
-	h.driver, h.spot, h.problem = true, in.Spot, in.Problem
+	h.driver, h.spot, h.problem, h.uploading = true, in.Spot, in.Problem, in.Uploading
 	h.address, h.certificate, h.ca = in.Address, in.Certificate, in.CA
 	if len(h.gpus) == 0 && h.inventory == inventoryNotDue {
 		h.inventory, h.inventoryDueSince = inventoryAwaited, r.hooks.Now()
@@ -85,6 +87,13 @@ func (r *Registry) DriverUp(in Driver) {
 		h.goneAt, h.notice = goneAt, in.Notice.Reason
 	}
 	r.Refresh(in.UUIDs)
+}
+
+// ExpectUpload marks a node as uploading until its driver plugin's next report.
+func (r *Registry) ExpectUpload(id string) {
+	if n := r.nodes[id]; n != nil && r.hostOf(n) != nil {
+		r.hostOf(n).uploading = true
+	}
 }
 
 // SetInventory applies a device plugin's report and returns the newly failed GPUs.

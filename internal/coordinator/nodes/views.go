@@ -69,6 +69,8 @@ type Driver struct {
 	Problem string
 	// LiveLanes are the lanes that have processes on the host; nil if the plugin does not say.
 	LiveLanes []gang.LaneID
+	// Uploading is true while the host has partial output left to upload.
+	Uploading bool
 	// Checks is true if the plugin answers the leader's checks. Address is where ranks reach the host.
 	Checks  bool
 	Address string

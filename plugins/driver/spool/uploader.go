@@ -3,6 +3,7 @@ package spool
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -54,6 +55,12 @@ func Serve(ctx context.Context, stateDir string, limits partial.Limits, log hclo
 		}
 		started = present
 	}
+}
+
+// Pending reports whether any run has yet to be uploaded.
+func Pending(stateDir string) bool {
+	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", runName)) // the pattern is valid
+	return len(runs) > 0
 }
 
 func upload(ctx context.Context, dir string, limits partial.Limits) error {

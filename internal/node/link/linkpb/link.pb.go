@@ -527,8 +527,10 @@ type NodeHello struct {
 	// It has a port for probes if the node sets port_range.
 	Address string `protobuf:"bytes,91,opt,name=address,proto3" json:"address,omitempty"`
 	// Those of the node's client certificate and of its CA file.
-	Certificate   *Validity `protobuf:"bytes,92,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	Ca            *Validity `protobuf:"bytes,93,opt,name=ca,proto3" json:"ca,omitempty"`
+	Certificate *Validity `protobuf:"bytes,92,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Ca          *Validity `protobuf:"bytes,93,opt,name=ca,proto3" json:"ca,omitempty"`
+	// Whether the node has partial output left to upload.
+	Uploading     bool `protobuf:"varint,94,opt,name=uploading,proto3" json:"uploading,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -666,6 +668,13 @@ func (x *NodeHello) GetCa() *Validity {
 		return x.Ca
 	}
 	return nil
+}
+
+func (x *NodeHello) GetUploading() bool {
+	if x != nil {
+		return x.Uploading
+	}
+	return false
 }
 
 // Validity is a certificate's lifetime in Unix milliseconds, or zero without one.
@@ -6733,7 +6742,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x10_memory_used_mibB\n" +
 	"\n" +
 	"\b_celsiusB\b\n" +
-	"\x06_watts\"\x81\x04\n" +
+	"\x06_watts\"\x9f\x04\n" +
 	"\tNodeHello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x17\n" +
@@ -6750,7 +6759,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06checks\x18Z \x01(\bR\x06checks\x12\x18\n" +
 	"\aaddress\x18[ \x01(\tR\aaddress\x129\n" +
 	"\vcertificate\x18\\ \x01(\v2\x17.gangd.link.v1.ValidityR\vcertificate\x12'\n" +
-	"\x02ca\x18] \x01(\v2\x17.gangd.link.v1.ValidityR\x02ca\"N\n" +
+	"\x02ca\x18] \x01(\v2\x17.gangd.link.v1.ValidityR\x02ca\x12\x1c\n" +
+	"\tuploading\x18^ \x01(\bR\tuploading\"N\n" +
 	"\bValidity\x12\x1f\n" +
 	"\vfrom_millis\x18\x01 \x01(\x03R\n" +
 	"fromMillis\x12!\n" +
