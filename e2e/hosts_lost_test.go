@@ -63,9 +63,9 @@ func (c hostCluster) lostNodes() {
 	}
 }
 
-// resultFiles omits partial output, which a stale attempt may store: its manifests, and objects without an extension.
+// resultFiles omits partial output, which a stale attempt may store: its manifests and parts.
 func (c hostCluster) resultFiles() []string {
-	return slices.DeleteFunc(c.blobFiles("gangs", "artifacts"), regexp.MustCompile(`/partial/|/[0-9a-f]{64}@`).MatchString)
+	return slices.DeleteFunc(c.blobFiles("gangs", "artifacts"), regexp.MustCompile(`/partial/|/parts/`).MatchString)
 }
 
 func (c hostCluster) makeIneligible(h *host) (undo func()) {

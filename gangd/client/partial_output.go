@@ -20,11 +20,12 @@ type PartialOutput struct {
 
 // OutputPart is a tar archive or a single file of a PartialOutput.
 type OutputPart struct {
-	Member int    `json:"member" jsonschema:"Member index, starting at 0"`
-	Key    string `json:"key" jsonschema:"Key for the download"`
-	SHA256 string `json:"sha256" jsonschema:"SHA-256 digest in hexadecimal"`
-	Bytes  int64  `json:"bytes" jsonschema:"Size in bytes"`
-	File   string `json:"file,omitempty" jsonschema:"Relative path of a single file; absent for a tar archive"`
+	Member     int    `json:"member" jsonschema:"Member index, starting at 0"`
+	Key        string `json:"key" jsonschema:"Key for the download"`
+	SHA256     string `json:"sha256" jsonschema:"SHA-256 digest in hexadecimal"`
+	Bytes      int64  `json:"bytes" jsonschema:"Size in bytes"`
+	File       string `json:"file,omitempty" jsonschema:"Relative path of a single file; absent for a tar archive"`
+	Executable bool   `json:"executable,omitempty" jsonschema:"Whether the single file is executable"`
 }
 
 // PartialOutput lists the partial output of an attempt or, for 0, of the newest that has any.

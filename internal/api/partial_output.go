@@ -56,7 +56,7 @@ func (s *Server) outputPart(w http.ResponseWriter, r *http.Request) error {
 	a := &gang.Artifact{Key: r.URL.Query().Get("key"), ContentType: "application/octet-stream"}
 	a.SHA256, _, _ = strings.Cut(path.Base(a.Key), ".")
 	return s.object(w, r, "output with this key", func(g gang.Status) *gang.Artifact {
-		if !a.IsResultOf(g.ID) {
+		if !a.IsResultOf(g.ID) && !a.IsPartOf(g.ID) {
 			return nil
 		}
 		return a

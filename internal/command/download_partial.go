@@ -33,7 +33,7 @@ func (d *downloader) partial(ctx context.Context, c *client.Client, g client.Gan
 	if others := slices.DeleteFunc(p.Attempts, func(n int) bool { return n == p.Attempt }); len(others) > 0 {
 		p.Warnings = append(p.Warnings, "attempt "+attemptList(others)+" left files too, which are not included; use -attempt N")
 	}
-	if d.t.warnOfOutput(g, p.Warnings); len(p.Parts) == 0 {
+	if d.t.warnOfOutput(g, append(p.Warnings, d.absences(g, p)...)); len(p.Parts) == 0 {
 		return fmt.Errorf("%s (%s): %w (for its checkpoint, use -checkpoint)", g.ID, g.State, errNoPartialOutput)
 	}
 	var members []int
@@ -44,7 +44,7 @@ func (d *downloader) partial(ctx context.Context, c *client.Client, g client.Gan
 			if part.File == "" {
 				err = dirtar.UnpackMember(dir, part.Member, fetch)
 			} else {
-				err = dirtar.UnpackFile(dir, part.Member, part.File, part.Bytes, fetch)
+				err = dirtar.UnpackFile(dir, part.Member, part.File, part.Bytes, part.Executable, fetch)
 			}
 			if err != nil {
 				return fmt.Errorf("output of member %d: %w", part.Member, err)
@@ -57,4 +57,22 @@ func (d *downloader) partial(ctx context.Context, c *client.Client, g client.Gan
 			g.ID, g.State, path, p.Attempt, g.Attempt, ranges(slices.Compact(members)))
 	}
 	return err
+}
+
+// absences names the members and attempts without files. A node that is lost cannot report whether it had any.
+func (d *downloader) absences(g client.Gang, p client.PartialOutput) (notes []string) {
+	const why = " wrote no files, or lost them, for example with a node"
+	var absent []int
+	for member := range g.Size() / max(1, g.PerNode) {
+		if !slices.ContainsFunc(p.Parts, func(part client.OutputPart) bool { return part.Member == member }) {
+			absent = append(absent, member)
+		}
+	}
+	if absent != nil && g.Attempt > 0 {
+		notes = append(notes, "member "+ranges(absent)+why)
+	}
+	if d.attempt == 0 && p.Attempt > 0 && p.Attempt < g.Attempt {
+		notes = append(notes, fmt.Sprint("attempts after ", p.Attempt, why))
+	}
+	return notes
 }

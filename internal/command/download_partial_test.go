@@ -8,12 +8,14 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/dirtar"
 	"github.com/gangd/gangd/internal/store/partial"
 )
@@ -26,7 +28,7 @@ func (g *savingGang) leave(attempt, member int, limits partial.Limits, sizes map
 	g.must(err)
 	g.must(dir.Mkdir("sub", 0o755))
 	for name, size := range sizes {
-		g.must(errors.Join(dir.WriteFile(name, nil, 0o644), os.Truncate(filepath.Join(dir.Name(), name), size)))
+		g.must(errors.Join(dir.WriteFile(name, nil, 0o755), os.Truncate(filepath.Join(dir.Name(), name), size)))
 	}
 	staging, err := os.CreateTemp(g.t.TempDir(), "")
 	g.must(err)
@@ -47,6 +49,18 @@ func TestDownload_PartialOutput(t *testing.T) {
 		g.leave(2, 1, ampleLimits, sizes{"log": 2})
 		g.leave(3, 0, ampleLimits, nil)
 	}
+	oneMiB := partial.Limits{MaxBytes: 1 << 20, Timeout: time.Hour}
+	preempted := func(g *savingGang) {
+		g.leave(1, 1, oneMiB, sizes{"other": 1})
+		for attempt := range 3 {
+			g.leave(attempt+1, 0, oneMiB, sizes{"model": 400 << 10})
+		}
+		objects, err := g.store.Objects(g.t.Context(), gang.ResultPrefix(g.ID))
+		g.must(err)
+		if models := slices.DeleteFunc(objects, func(o blob.Object) bool { return o.Bytes < 400<<10 }); len(models) != 2 {
+			g.t.Errorf("the store has %v, want the two models that fit", models)
+		}
+	}
 	for name, c := range map[string]struct {
 		prepare    func(*savingGang)
 		flag, says string
@@ -60,6 +74,14 @@ func TestDownload_PartialOutput(t *testing.T) {
 		"size limit": {func(g *savingGang) {
 			g.leave(1, 0, ampleLimits, sizes{"core": 1 << 40, "sub/model": 129 << 20, "z": 1})
 		}, "-partial", `"core" (over the node's partial_output_max_mib of 1024)`, exitOK, sizes{"sub/model": 129 << 20, "z": 1}},
+		"size limit across attempts": {preempted, "-attempt=1", "member 0: its files were deleted", exitOK, sizes{"other": 1}},
+		"attempt within that limit":  {preempted, "-attempt=2", "attempt 2 of 4", exitOK, sizes{"model": 400 << 10}},
+		"upload after a later attempt's": {func(g *savingGang) {
+			g.leave(2, 0, ampleLimits, sizes{"model": 2 << 20})
+			g.leave(1, 0, oneMiB, sizes{"model": 7})
+		}, "-partial", "attempt 2 of 4", exitOK, sizes{"model": 2 << 20}},
+		"member lost unannounced":  {retried, "-attempt=1", "member 1 wrote no files, or lost them", exitOK, sizes{"model": 7}},
+		"attempt lost unannounced": {retried, "-partial", "attempts after 2 wrote no files, or lost them", exitOK, sizes{"log": 1, "log.member-1": 2}},
 		"time limit": {func(g *savingGang) {
 			g.leave(1, 0, partial.Limits{MaxBytes: 1 << 20}, sizes{"model": 7})
 		}, "-partial", `"model" (over the node's partial_output_timeout`, exitRefused, nil},
@@ -68,20 +90,23 @@ func TestDownload_PartialOutput(t *testing.T) {
 			g.AddPartial(gang.PartialMember{Attempt: 1, Ended: 1})
 		}, "-partial", "member 0: files are missing", exitOK, sizes{"model": 7}},
 		"another gang's object": {func(g *savingGang) {
-			a, err := g.store.PutContent(g.t.Context(), gang.ResultPrefix("other-00000000"), strings.NewReader("x"), "", "")
+			a, err := g.store.PutContent(g.t.Context(), gang.PartialPrefix("other-00000000", 0)+"1/", strings.NewReader("x"), "", "")
 			g.must(err)
 			g.AddPartial(gang.PartialMember{Attempt: 1, OutputPart: gang.OutputPart{Key: a.Key, SHA256: a.SHA256, Bytes: 1, File: "x"}})
 		}, "-partial", "no output with this key", exitRefused, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newSavingGang(t)
-			g.State, g.Attempt = gang.Failed, 4
+			g.State, g.Attempt, g.GPUs, g.PerNode = gang.Failed, 4, 16, 8
 			c.prepare(g)
 			code, _, said := play(t.Context(), session{address: g.address, args: []string{"download", c.flag, string(g.ID), g.target}})
 			got := sizes{}
 			_ = filepath.Walk(g.target, func(path string, info fs.FileInfo, err error) error { // it may be absent
 				if err == nil && !info.IsDir() {
 					got[strings.TrimPrefix(path, g.target+"/")] = info.Size()
+					if info.Mode()&0o100 == 0 {
+						t.Errorf("%s is no longer executable", path)
+					}
 				}
 				return err
 			})

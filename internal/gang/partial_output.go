@@ -3,7 +3,9 @@ package gang
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 )
 
 // OutputPart is one object of a partial output: a tar archive, or a single file.
@@ -13,7 +15,21 @@ type OutputPart struct {
 	SHA256 string `json:"sha256,omitempty"`
 	Bytes  int64  `json:"bytes,omitempty"`
 	// File is the path of a single file in the output. It is empty for an archive.
-	File string `json:"file,omitempty"`
+	File       string `json:"file,omitempty"`
+	Executable bool   `json:"executable,omitempty"`
+}
+
+// PartialPrefix is the folder of a member's partial output. Its objects are named ATTEMPT/SHA256.
+func PartialPrefix(id ID, member int) string {
+	return fmt.Sprintf("%sparts/%d/", ResultPrefix(id), member)
+}
+
+var partRule = regexp.MustCompile(`^parts/[0-9]+/[0-9]+/[0-9a-f]{64}$`)
+
+// IsPartOf reports whether it is an object below a PartialPrefix of the gang.
+func (a *Artifact) IsPartOf(id ID) bool {
+	name, of := strings.CutPrefix(a.Key, ResultPrefix(id))
+	return of && partRule.MatchString(name)
 }
 
 // PartialMember is what the leader knows of a member's output in an attempt that did not succeed.

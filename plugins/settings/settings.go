@@ -96,8 +96,8 @@ var Driver = []Setting{
 	{Name: "weights_port", Type: schema.Number, Implied: "a free port of `port_range`",
 		Doc: "The port on which other nodes read the cache. It must be outside `port_range`."},
 	{Name: "partial_output_max_mib", Type: schema.Number, Default: PartialOutputMaxMiB,
-		Doc: "How much [partial output](../guides/gangs.md#partial-output) is uploaded for one member and attempt, in MiB. The largest " +
-			"files are omitted first."},
+		Doc: "How much [partial output](../guides/gangs.md#partial-output) is kept for one member, in MiB. An attempt that exceeds " +
+			"it omits its largest files, and the oldest attempts are deleted until the rest fit."},
 	{Name: "partial_output_timeout", Type: schema.String, Default: PartialOutputTimeout,
 		Doc: "How long that upload may take, including an outage of the blob store. The files wait in Nomad's `alloc_dir`, and are then " +
 			"deleted. A node runs eight such uploads at once."},

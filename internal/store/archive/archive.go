@@ -103,11 +103,12 @@ func (a *Archive) remove(ctx context.Context, id gang.ID, hour string) error {
 	}
 	// What was made for a video goes when that does.
 	if _, is := video.OfGang(id); a.Results && !is {
-		results, err := a.Store.Keys(ctx, gang.ResultPrefix(id))
+		// Partial output can have more objects than Keys lists.
+		err := a.Store.Walk(ctx, gang.ResultPrefix(id), func(o blob.Object) error { return a.Store.Remove(ctx, o.Key) })
 		if err != nil {
 			return err
 		}
-		keys = append(append(results, "gangs/"+string(id)+".json"), keys...)
+		keys = append([]string{"gangs/" + string(id) + ".json"}, keys...)
 	}
 	return a.Store.Remove(ctx, keys...)
 }

@@ -70,7 +70,8 @@ func TestWhatLeavesTheArchive(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			a := open(t, c.results)
 			g := a.ended(t, "sea", end, "a sea")
-			if err := a.Keep(t.Context(), g); err != nil {
+			part, err := a.Store.PutContent(t.Context(), gang.PartialPrefix(g.ID, 0)+"1/", strings.NewReader("a wave"), "", "")
+			if err := errors.Join(err, a.Keep(t.Context(), g)); err != nil {
 				t.Fatal(err)
 			}
 			if more, err := a.Expire(t.Context(), c.before, func(id gang.ID) bool { return c.lives && id == g.ID }); more || err != nil {
@@ -81,6 +82,9 @@ func TestWhatLeavesTheArchive(t *testing.T) {
 			}
 			if _, err := a.Store.Stat(t.Context(), g.Artifact.Key); (err == nil) != c.left {
 				t.Errorf("its result: %v", err)
+			}
+			if _, err := a.Store.Stat(t.Context(), part.Key); (err == nil) != c.left {
+				t.Errorf("its partial output: %v", err)
 			}
 			if left, err := a.Store.Keys(t.Context(), "ended-in/"); err != nil || len(left) != btoi(!c.gone) {
 				t.Errorf("by the hour there are %v, %v", left, err)

@@ -21,9 +21,13 @@ func UnpackMember(dir *os.Root, member int, fetch func(io.Writer) error) error {
 }
 
 // UnpackFile is UnpackMember for a single file.
-func UnpackFile(dir *os.Root, member int, name string, size int64, fetch func(io.Writer) error) error {
+func UnpackFile(dir *os.Root, member int, name string, size int64, executable bool, fetch func(io.Writer) error) error {
+	header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size}
+	if executable {
+		header.Mode = 0o755
+	}
 	return UnpackMember(dir, member, func(w io.Writer) error {
 		archive := tar.NewWriter(w)
-		return cmp.Or(archive.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size}), fetch(archive), archive.Close())
+		return cmp.Or(archive.WriteHeader(header), fetch(archive), archive.Close())
 	})
 }

@@ -26,22 +26,22 @@ type Reader struct{ Store *blob.Store }
 // List returns the partial output of an attempt or, for 0, of the newest that has any. It lists
 // the manifests, because the record lacks those of keepers that were killed or cut off.
 func (r Reader) List(ctx context.Context, g *gang.Record, attempt int) (out gang.PartialOutput, err error) {
-	keys, err := r.Store.Keys(ctx, manifestPrefix(g.ID))
-	if err != nil {
-		return out, err
-	}
 	manifests := make(map[int]map[int]string) // keys by attempt and member
 	for _, n := range g.PartialAttempts() {
 		manifests[n] = make(map[int]string)
 	}
-	for _, key := range keys {
+	err = r.Store.Walk(ctx, manifestPrefix(g.ID), func(o blob.Object) error {
 		var n, member int
-		if _, err := fmt.Sscanf(path.Base(key), manifestName, &n, &member); err == nil {
+		if _, err := fmt.Sscanf(path.Base(o.Key), manifestName, &n, &member); err == nil {
 			if manifests[n] == nil {
 				manifests[n] = make(map[int]string)
 			}
-			manifests[n][member] = key
+			manifests[n][member] = o.Key
 		}
+		return nil
+	})
+	if err != nil {
+		return out, err
 	}
 	for _, n := range slices.Backward(slices.Sorted(maps.Keys(manifests))) {
 		if out.Attempt == 0 && (attempt == 0 || attempt == n) {

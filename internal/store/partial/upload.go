@@ -9,7 +9,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -38,7 +40,7 @@ const manifestName = "%d-%d.json" // attempt and member
 
 func manifestPrefix(id gang.ID) string { return gang.ResultPrefix(id) + "partial/" }
 
-// Limits bound the upload of one member in one attempt.
+// Limits bound what is kept of one member over all attempts, and the duration of each upload.
 type Limits struct {
 	MaxBytes int64
 	Timeout  time.Duration
@@ -62,10 +64,7 @@ func (u Upload) Run(ctx context.Context, list func(context.Context) *dirtar.List
 	limited, cancel := context.WithTimeoutCause(ctx, u.Timeout, fmt.Errorf("over the node's partial_output_timeout of %v", u.Timeout))
 	defer cancel()
 	m := manifest{Deadline: gang.Millis(time.Now().Add(u.Timeout + manifestTimeout))}
-	write := func() error {
-		return u.Store.Replace(ctx, manifestPrefix(u.Gang)+fmt.Sprintf(manifestName, u.Attempt, u.Member), gang.Encode(m), "application/json")
-	}
-	if err := write(); err != nil {
+	if err := u.write(ctx, u.Attempt, m); err != nil {
 		return err
 	}
 	files := list(limited)
@@ -79,10 +78,39 @@ func (u Upload) Run(ctx context.Context, list func(context.Context) *dirtar.List
 			continue
 		}
 		m.Parts = append(m.Parts, part)
-		_ = write() // the last one counts
+		_ = u.write(ctx, u.Attempt, m) // the last one counts
 	}
 	m.Warning, m.Deadline = files.Warning(), 0
-	return write()
+	if err := u.write(ctx, u.Attempt, m); err != nil || m.Parts == nil {
+		return err
+	}
+	return u.prune(ctx)
+}
+
+func (u Upload) write(ctx context.Context, attempt int, m manifest) error {
+	return u.Store.Replace(ctx, manifestPrefix(u.Gang)+fmt.Sprintf(manifestName, attempt, u.Member), gang.Encode(m), "application/json")
+}
+
+// prune deletes the member's oldest attempts until the rest fit MaxBytes. It disregards later attempts,
+// so that a stale upload cannot harm them.
+func (u Upload) prune(ctx context.Context) error {
+	prefix := gang.PartialPrefix(u.Gang, u.Member)
+	keys, sizes := make(map[int][]string), make(map[int]int64)
+	err := u.Store.Walk(ctx, prefix, func(o blob.Object) error {
+		if n, err := strconv.Atoi(path.Base(path.Dir(o.Key))); err == nil {
+			keys[n], sizes[n] = append(keys[n], o.Key), sizes[n]+o.Bytes
+		}
+		return nil
+	})
+	deleted := manifest{Warning: fmt.Sprintf("its files were deleted, because later attempts filled the partial_output_max_mib of %d", u.MaxBytes>>20)}
+	for n, total := u.Attempt-1, sizes[u.Attempt]; n > 0 && err == nil; n-- {
+		if total += sizes[n]; total > u.MaxBytes && keys[n] != nil {
+			if err = u.write(ctx, n, deleted); err == nil {
+				err = u.Store.Remove(ctx, keys[n]...)
+			}
+		}
+	}
+	return err
 }
 
 func (u Upload) batches(files *dirtar.Listing) (batches [][]*dirtar.Entry) {
@@ -113,14 +141,15 @@ func (u Upload) put(ctx context.Context, files *dirtar.Listing, batch []*dirtar.
 			return part, err
 		}
 		defer content.Close()
-		part.File = e.Name
+		info, err := content.Stat()
+		part.File, part.Executable = e.Name, err == nil && info.Mode()&0o100 != 0
 	} else {
 		_, err := content.Seek(0, io.SeekStart)
 		if err := errors.Join(err, content.Truncate(0), files.Pack(ctx, content, batch)); err != nil {
 			return part, err
 		}
 	}
-	a, err := u.Store.PutContent(ctx, gang.ResultPrefix(u.Gang), content, "", "application/octet-stream")
+	a, err := u.Store.PutContent(ctx, fmt.Sprintf("%s%d/", gang.PartialPrefix(u.Gang, u.Member), u.Attempt), content, "", "application/octet-stream")
 	part.Member, part.Key, part.SHA256, part.Bytes = u.Member, a.Key, a.SHA256, a.Bytes
 	return part, err
 }
