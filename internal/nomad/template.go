@@ -62,6 +62,8 @@ type Template struct {
 	RunnerProtocol bool
 	// Image is the OCI reference of the container that its ranks run in, or empty.
 	Image string
+	// Launcher is true if a program of the operator's starts its command.
+	Launcher bool
 	// Overrides is nil if gangs may override nothing.
 	Overrides *gang.OverridePolicy
 	// StaticPorts is true if it reserves a port number, so that a node can have only one of its lanes.
@@ -113,7 +115,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	t.Requirements = new(requirements(job, job.TaskGroups[0]))
 	t.Estimate, _ = timespan.Parse(job.Meta[MetaEstimate])
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
-	t.ReadyTimeout, t.Overrides, t.Image = settings.ReadyTimeout, settings.Overrides, settings.Image
+	t.ReadyTimeout, t.Overrides, t.Image, t.Launcher = settings.ReadyTimeout, settings.Overrides, settings.Image, settings.Launcher
 	task := job.TaskGroups[0].Tasks[0]
 	networks := slices.Concat(job.TaskGroups[0].Networks, task.Resources.Networks)
 	t.StaticPorts = slices.ContainsFunc(networks, func(n *api.NetworkResource) bool { return len(n.ReservedPorts) > 0 })

@@ -30,6 +30,8 @@ type Template struct {
 	RunnerProtocol bool
 	// Image is the OCI reference of the container that its ranks run in, or empty.
 	Image string
+	// Launcher is true if a program of the operator's starts its command.
+	Launcher bool
 	// Overrides is nil if gangs may override nothing.
 	Overrides *gang.OverridePolicy
 	// StaticPorts is true if it reserves a port number, so that a node can have only one of its lanes.
@@ -68,10 +70,25 @@ func (t Template) Admit(s *gang.Spec) error {
 	if s.Overrides != nil && s.Overrides.Jobspec.BindsHostPaths() && t.Image != "" { // other templates show the host anyway
 		return gang.RefuseField(gang.FieldJobspec, "template %s keeps gangs in a container, so they cannot mount the host's paths: use a host volume", s.Template)
 	}
-	if err := cmp.Or(t.Overrides.Admit(s), t.admitShape(s)); err != nil || !t.RunAsTenant {
+	if err := cmp.Or(t.Overrides.Admit(s), t.admitLauncher(s.Overrides), t.admitShape(s)); err != nil || !t.RunAsTenant {
 		return err
 	}
 	return admitRunAs(s)
+}
+
+// admitLauncher refuses directories and mounts that a launcher would not pass on.
+func (t Template) admitLauncher(o *gang.Overrides) error {
+	const reason = "cannot be used with a template that has a launcher"
+	switch {
+	case !t.Launcher || o == nil:
+	case len(o.Project) > 0:
+		return gang.RefuseField(gang.FieldProject, reason+"; use files")
+	case o.WorkDir != "":
+		return gang.RefuseField(gang.FieldWorkDir, reason+"; change the directory in the command")
+	case len(o.Destinations()) > 0:
+		return gang.RefuseField(gang.OverrideVolumes, "a destination "+reason+"; use %s", gang.VolumePath(o.Destinations()[0].Source))
+	}
+	return nil
 }
 
 // admitShape checks members_per_node and end_with_member_0.

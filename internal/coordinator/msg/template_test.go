@@ -17,3 +17,20 @@ func TestTemplateAdmit_ImagesNeedTheRunnerProtocol(t *testing.T) {
 		t.Errorf(`with protocol "none": got %v, want a refusal`, err)
 	}
 }
+
+func TestTemplateAdmit_LauncherOwnsDirectoriesAndMounts(t *testing.T) {
+	policy := &gang.OverridePolicy{Allow: gang.OverrideNames, Volumes: []string{"data:rw"}}
+	for field, o := range map[string]gang.Overrides{
+		"project":  {Project: make([]gang.Artifact, 1)},
+		"work_dir": {WorkDir: "src"},
+		"volumes":  {Volumes: []gang.Volume{{Source: "data", Destination: "/data"}}},
+		"":         {Volumes: []gang.Volume{{Source: "data"}}},
+	} {
+		for launcher, want := range map[bool]string{true: field, false: ""} {
+			err := Template{Overrides: policy, Launcher: launcher}.Admit(&gang.Spec{Overrides: &o})
+			if refused, ok := errors.AsType[*gang.RefusedError](err); ok != (want != "") || ok && refused.Field != want {
+				t.Errorf("%q with launcher %t: got %v", field, launcher, err)
+			}
+		}
+	}
+}

@@ -160,6 +160,7 @@ type Settings struct {
 	Overrides    *gang.OverridePolicy
 	Checkpoint   Checkpoint
 	Image        string
+	Launcher     bool
 	RunAsTenant  bool
 	// ParkBytes is 0 if lanes park no models.
 	ParkBytes int64
@@ -186,7 +187,7 @@ func (c Config) Settings() (Settings, []Fault) {
 		check("command", "is required: set it to the runner's path, or to a program in the node's PATH")
 	}
 	check("env", variables(c.Env))
-	s.Image = c.Image
+	s.Image, s.Launcher = c.Image, len(c.Launcher) > 0
 	check("image", c.imageProblem())
 	var problem string
 	s.KillGrace, problem = duration(c.KillGrace, 0, MaxGrace)
