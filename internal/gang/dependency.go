@@ -13,9 +13,6 @@ const (
 	MaxSubmissionGangs = 4 * MaxArraySize
 	// CodeDependency means that a gang which this one depends on has not ended.
 	CodeDependency Code = "dependency"
-	// PipelineSchemaVersion marks the record of a live array element or dependant. An agent
-	// that would start such a gang too early, or without its inputs, then refuses to lead.
-	PipelineSchemaVersion = 2
 )
 
 // Dependency is a gang or array that must end before another gang starts.

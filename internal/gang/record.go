@@ -378,7 +378,7 @@ func checkVersion(key string, value []byte) error {
 	}
 	supported := SchemaVersion
 	if strings.HasPrefix(key, RecordKey("")) {
-		supported = PipelineSchemaVersion
+		supported = jobSchemaVersion
 	}
 	if head.Version > supported {
 		return fmt.Errorf("read record %s: schema version %d is newer than the supported version %d: %w", key, head.Version, supported, ErrLaterSchema)

@@ -89,10 +89,10 @@ func TestUnreadableRecordsAreRefused(t *testing.T) {
 	}
 	for kind, read := range readers {
 		for _, c := range []struct{ name, value, words string }{
-			{"of a later schema", `{"v":3,"id":"a-1"}`, "schema version 3"},
+			{"of a later schema", `{"v":99,"id":"a-1"}`, "schema version 99"},
 			// A later schema may have other types: the version must be told, not
 			// the first field that does not fit.
-			{"of a later schema with other types", `{"v":3,"id":{"name":"a"}}`, "schema version 3"},
+			{"of a later schema with other types", `{"v":99,"id":{"name":"a"}}`, "schema version 99"},
 			{"without a version", `{"id":"a-1"}`, "schema version 0"},
 			{"that is cut off", `{"v":1,"id":"a-`, "unexpected end"},
 			{"that is empty", ``, "unexpected end"},

@@ -108,9 +108,6 @@ func (g *Gang) elements() []*Gang {
 }
 
 func (x *Expansion) bind(g *Gang) error {
-	if g.spec.InPipeline() {
-		g.rec.Version = gang.PipelineSchemaVersion
-	}
 	g.spec.After = slices.Clone(g.spec.After)
 	for i, d := range g.spec.After {
 		id, err := x.resolve(g, d)

@@ -127,7 +127,7 @@ func TestWhatIsRepairedIsWritten(t *testing.T) {
 // gone.
 func TestAnOlderGangdDoesNotLeadOverNewerRecords(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		b.set(func() { b.kv["gangs/new-00000000"] = []byte(`{"v":3}`) })
+		b.set(func() { b.kv["gangs/new-00000000"] = []byte(`{"v":99}`) })
 		b.loses()
 		before := b.campaigns()
 		time.Sleep(time.Minute) // virtual

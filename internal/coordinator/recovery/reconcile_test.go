@@ -161,7 +161,7 @@ func TestADamagedLaneHoldsNoGPUsThatOthersHave(t *testing.T) {
 // but a part of the truth.
 func TestARecordOfALaterSchemaStopsTheTakeOver(t *testing.T) {
 	for _, key := range []string{"gangs/b-00000000", "specs/b-00000000", aLane("b")} {
-		_, err := Reconcile(records(aGang("b", gang.Running, gang.LaneBusy), map[string][]byte{key: []byte(`{"v":3,"id":{"name":"b"}}`)}))
+		_, err := Reconcile(records(aGang("b", gang.Running, gang.LaneBusy), map[string][]byte{key: []byte(`{"v":99,"id":{"name":"b"}}`)}))
 		if !errors.Is(err, gang.ErrLaterSchema) || !strings.Contains(err.Error(), key) {
 			t.Errorf("%s: %v", key, err)
 		}
