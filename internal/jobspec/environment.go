@@ -14,6 +14,8 @@ import (
 // environment holds the task's variables. Values that only a node knows are left as references for the keeper.
 type environment struct {
 	values map[string]string
+	// rendered holds the variables of templates with env = true.
+	rendered map[string]string
 	// secret names the variables that go into secret_env.
 	secret []string
 	// inSecrets are the variables that those refer to.

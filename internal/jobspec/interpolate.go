@@ -45,15 +45,19 @@ func (t *translation) interpolate(text string, b block, field string) string {
 		return value
 	})
 	if hasExpression {
-		checkExpression(text, b, field)
+		t.checkExpression(text, b, field)
 	}
 	t.protect(result)
 	return result
 }
 
-// checkExpression tells HCL expressions from the syntax of other programs, such as ${NAME:-default}.
-func checkExpression(text string, b block, field string) {
-	if _, problems := hclsyntax.ParseTemplate([]byte(text), "", hcl.InitialPos); problems.HasErrors() {
+// checkExpression tells HCL expressions from the syntax of other programs, such as ${NAME:-default} or ${PIPESTATUS[0]}.
+func (t *translation) checkExpression(text string, b block, field string) {
+	undefined := func(v hcl.Traversal) bool {
+		_, known := t.lookup(v.RootName())
+		return !known && !slices.Contains(alwaysInherited, v.RootName()) && !slices.Contains([]string{"attr", "env", "meta", "node"}, v.RootName())
+	}
+	if parsed, problems := hclsyntax.ParseTemplate([]byte(text), "", hcl.InitialPos); problems.HasErrors() || slices.ContainsFunc(parsed.Variables(), undefined) {
 		b.note(field, "Nomad would reject a ${ or %%{ in this value, but gangd passes it to the program")
 	} else {
 		b.refuse(field, "a node evaluates only plain ${NAME} references: compute the value in a shell, whose own ${...} is written $$${...}")

@@ -20,8 +20,8 @@ import (
 // templates renders the task's template blocks here, so that no tenant's template runs on a node.
 // Only variables that the node knows are left for the keeper to insert.
 func (t *translation) templates(task block) {
-	env := make(map[string]string)
-	defer maps.Copy(t.env.values, env) // as in Nomad, one template does not see the variables of another
+	t.env.rendered = make(map[string]string)
+	defer maps.Copy(t.env.values, t.env.rendered) // as in Nomad, templates see the values of the env block
 	for _, b := range task.children("Templates", "DestPath") {
 		if b.text("SourcePath") != "" {
 			b.refuse("SourcePath", `not supported: use data = file("PATH")`)
@@ -37,7 +37,7 @@ func (t *translation) templates(task block) {
 		if file.Data, err = t.render(b); err != nil {
 			b.refuse("EmbeddedTmpl", "%v; a gang's template can read only the environment, with env and envOrDefault", strings.TrimPrefix(err.Error(), "template: "))
 		}
-		if !take[bool](b, "Envvars") || !t.addEnv(env, file.Data, b) {
+		if !take[bool](b, "Envvars") || !t.addEnv(file.Data, b) {
 			t.context.Files = append(t.context.Files, file)
 		}
 		t.origins[gang.FieldJobspec] = task.at("Templates")
@@ -47,12 +47,12 @@ func (t *translation) templates(task block) {
 }
 
 // addEnv adds the variables of a template with env = true, and reports whether one of them is secret.
-func (t *translation) addEnv(env map[string]string, data string, b block) (secret bool) {
+func (t *translation) addEnv(data string, b block) (secret bool) {
 	variables, err := envparse.Parse(strings.NewReader(data))
 	if err != nil {
 		b.refuse("EmbeddedTmpl", "must be NAME=VALUE lines: %v", err)
 	}
-	maps.Copy(env, variables)
+	maps.Copy(t.env.rendered, variables)
 	t.protect(data)
 	if secret = slices.ContainsFunc(t.env.secret, func(name string) bool { return variables[name] != "" }); secret {
 		b.note("DestPath", "not written, because it has a secret: read the environment instead")
@@ -65,7 +65,7 @@ const insertFunction = "insertEnv"
 
 func (t *translation) render(b block) (string, error) {
 	tmpl, err := template.New("data").Delims(b.text("LeftDelim"), b.text("RightDelim")).Funcs(template.FuncMap{
-		insertFunction: t.insertedVariable,
+		insertFunction: func(name string) (string, error) { return t.insertedVariable(name, b) },
 		"env":          func(name string) (string, error) { return t.staticVariable(name, "", b) },
 		"envOrDefault": func(name, fallback string) (string, error) { return t.staticVariable(name, fallback, b) },
 		"toLower":      strings.ToLower, "toUpper": strings.ToUpper, "trimSpace": strings.TrimSpace,
@@ -104,19 +104,22 @@ func markInsertions(list *parse.ListNode) {
 }
 
 // templateVariable fails for an unknown variable that a Nomad client might have set.
-func (t *translation) templateVariable(name string) (value string, known bool, err error) {
+func (t *translation) templateVariable(name string, b block) (value string, known bool, err error) {
 	value, known = t.lookup(name)
 	switch {
 	case slices.Contains(t.env.secret, name):
 		err = fmt.Errorf("%s is secret, and the file would show it", name)
+	case !known && t.env.rendered[name] != "":
+		b.note("EmbeddedTmpl", "%s comes from an earlier template, whose variables Nomad would not show here", name)
+		return t.env.rendered[name], true, nil
 	case !known && (strings.Contains(name, ".") || gang.IsReservedEnv(name) && !strings.HasPrefix(name, "NOMAD_META_")):
 		err = fmt.Errorf("%s is not available in a gang", name)
 	}
 	return value, known, err
 }
 
-func (t *translation) insertedVariable(name string) (string, error) {
-	value, known, err := t.templateVariable(name)
+func (t *translation) insertedVariable(name string, b block) (string, error) {
+	value, known, err := t.templateVariable(name, b)
 	if !known && t.mayInherit(name) {
 		value = t.inherit(name, true)
 	}
@@ -125,9 +128,9 @@ func (t *translation) insertedVariable(name string) (string, error) {
 
 // staticVariable returns a value that the template computes with.
 func (t *translation) staticVariable(name, fallback string, b block) (string, error) {
-	value, known, err := t.templateVariable(name)
+	value, known, err := t.templateVariable(name, b)
 	switch inherited := !known && t.mayInherit(name); {
-	case taskconfig.HasDeferred(value) || inherited && slices.Contains(alwaysInherited, name):
+	case taskconfig.HasDeferred(value) || inherited && fallback == "" && slices.Contains(alwaysInherited, name):
 		return "", fmt.Errorf("%s differs between members, so it can only be inserted, as {{ env %[1]q }}", name)
 	case known:
 		return value, err

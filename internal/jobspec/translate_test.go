@@ -82,6 +82,7 @@ func TestTranslate_Refusals(t *testing.T) {
 		"config > args: has the wrong type":                     {"", `"Config": {"command": "cat", "args": [{}]}`},
 		"config > args: KEY is secret":                          {`"Meta": {"gangd_secret_env": "KEY"},`, `"Config": {"command": "a", "args": ["${KEY}"]}`},
 		"${NOMAD_META_typo} is not set":                         {"", `"Config": {"command": "a", "args": ["${NOMAD_META_typo}"]}`},
+		"only plain ${NAME}":                                    {"", `"Config": {"command": "a", "args": ["${NOMAD_ALLOC_INDEX + 1}"]}`},
 		"write the file to local/":                              {"", command + `, "Templates": [{"DestPath": "${NOMAD_ALLOC_DIR}/a"}]`},
 		"a secret refers to NOMAD_META_a":                       {`"Meta": {"gangd_secret_env": "KEY", "a": "b"},`, command + `, "Env": {"KEY": "${NOMAD_META_a}"}`},
 		"OTHER has no value":                                    {`"Meta": {"gangd_secret_env": "OTHER"},`, command},

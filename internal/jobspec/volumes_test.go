@@ -17,3 +17,10 @@ func TestTranslate_VolumeModes(t *testing.T) {
 		}
 	}
 }
+
+func TestTranslate_NotesUnmountedVolume(t *testing.T) {
+	job := strings.Replace(fmt.Sprintf(minimalJob, "", `"Config": {"command": "a"}`), `"Tasks"`, `"Volumes": {"v": {"Type": "host", "Source": "d"}}, "Tasks"`, 1)
+	if translated, err := Translate([]byte(job), Options{}); !strings.Contains(fmt.Sprint(translated.Notes), "nodes that lack it") {
+		t.Errorf("got %v, %v", translated.Notes, err)
+	}
+}
