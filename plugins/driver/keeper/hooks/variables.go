@@ -19,8 +19,9 @@ func markVariables(d *launch.LaneDraft, o *gang.Overrides) (err error) {
 		maps.Copy(env, d.Lane.Env)
 		rewrite = func(text string) string {
 			expanded := taskconfig.ExpandInherited(text, env)
-			if expanded != text && d.Lane.LauncherLen > 0 {
-				err = errors.New("the job refers to the node's environment, which the template's image or launcher hides: define the variable in env")
+			// The template's variables may be secret, unless the gang's own command gets them anyway.
+			if (o.Command == "" || d.Lane.LauncherLen > 0) && expanded != taskconfig.ExpandInherited(text, nil) {
+				err = errors.New("only a job with its own command, and without an image or launcher, can read the node's environment: define the variable in env")
 			}
 			return expanded
 		}
