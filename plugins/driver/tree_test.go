@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -100,6 +101,29 @@ func TestTree_FixedUser(t *testing.T) {
 	l.runFor(c, run)
 	l.awaitOutput(c.ID, "waiting", 2)
 	l.requireInLane(c, "grep 'NoNewPrivs:.1' /proc/self/status", "! test /local -ef local", "touch $PWD/local/a", "ls "+filepath.Dir(c.AllocDir)+"/wait")
+}
+
+// Nomad's data_dir may be in /data, where a job mounts its volume.
+func TestTree_HiddenAllocDir(t *testing.T) {
+	for _, root := range []string{"/", ""} {
+		l := newLab(t)
+		c, _ := l.volumeTask(runAsTenant)
+		script := gang.JobspecFile{Destination: "local/run", Mode: 0o755, Data: "#!/bin/sh\ntouch ${gangd.GANGD_OUTPUT_DIR}/result; echo status $?; sleep 600"}
+		o := gang.Overrides{Command: "local/run", Jobspec: &gang.Jobspec{Chroot: true, Files: []gang.JobspecFile{script}}}
+		l.runFor(c, l.volumeRun(o, root+filepath.Dir(c.AllocDir)[1:]))
+		l.awaitOutput(c.ID, "status 0", 2)
+		l.destroy(c.ID)
+	}
+}
+
+// The links in /proc lead into the directories of other users' processes.
+func TestTree_ResolvesProcLinksAsTheUser(t *testing.T) {
+	l := newLab(t)
+	c, _ := l.volumeTask(runAsTenant)
+	l.runFor(c, l.volumeRun(gang.Overrides{Command: fmt.Sprintf("/proc/%d/root/etc/passwd", os.Getpid())}, "/tree-data"))
+	if ended := l.await("the end", isEnded).String(); !strings.Contains(ended, "stat /proc/") {
+		t.Errorf("got %s, want that the file cannot be examined", ended)
+	}
 }
 
 func TestTree_Refusals(t *testing.T) {

@@ -58,8 +58,7 @@ func (s *Spawner) buildTree(c *Command) (namespace *os.File, err error) {
 		if namespace, err = os.Open(threadNamespace); err != nil {
 			return err
 		}
-		// This thread loses root's access to files, but can still mount. See capabilities(7).
-		if err := errors.Join(unix.Setgroups(c.Credential.Groups), unix.Setfsgid(c.Credential.GID), unix.Setfsuid(c.Credential.UID)); err != nil {
+		if err := mountAs(c.Credential); err != nil {
 			return err
 		}
 		if err := c.Tree.mount(namespace); err != nil {
@@ -81,6 +80,15 @@ func (s *Spawner) buildTree(c *Command) (namespace *os.File, err error) {
 		namespace.Close()
 	}
 	return namespace, err
+}
+
+// mountAs leaves this thread with a user's access to files, and the right to mount and to enter namespaces.
+// setfsuid alone would keep CAP_SYS_PTRACE, with which a path can follow any process's links in /proc.
+func mountAs(user *Credential) error {
+	const kept = 1<<unix.CAP_SYS_ADMIN | 1<<unix.CAP_SYS_CHROOT
+	sets := [2]unix.CapUserData{{Effective: kept, Permitted: kept}}
+	return errors.Join(unix.Setgroups(user.Groups), unix.Setfsgid(user.GID), unix.Setfsuid(user.UID),
+		unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0]))
 }
 
 // enter moves this thread to the topmost root mount of a namespace.

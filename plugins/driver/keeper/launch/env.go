@@ -19,7 +19,9 @@ import (
 var paramName = regexp.MustCompile(`^\w+$`)
 
 // Environ returns all variables of a rank, before expansion. It calls EnterRank.
-func (d *RunDraft) Environ(local int) map[string]string { return d.env(local, d.runEnv(local)) }
+func (d *RunDraft) Environ(local int) map[string]string {
+	return envMap(d.sharedPaths(envList(d.env(local, d.runEnv(local)))...))
+}
 
 // env merges a rank's variables, from the lowest precedence to the highest. As with torchrun, every
 // rank sees all GPUs of its lane, and LOCAL_RANK selects one.

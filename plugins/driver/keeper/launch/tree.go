@@ -18,11 +18,12 @@ func HasTree(c lane.Config, o *gang.Overrides) bool {
 	return c.LauncherLen == 0 && os.Geteuid() == 0 && (o.Jobspec.HasChroot() || len(o.Destinations()) > 0)
 }
 
-// HidesAllocDir reports whether a volume covers the allocation directory, as /data does if that
+// HidesAllocDir reports whether a mount covers the allocation directory, as /data or /local does if that
 // holds Nomad's data_dir. The ranks then need AllocMount.
-func (d *LaneDraft) HidesAllocDir() bool {
-	return HasTree(d.Lane, &d.Overrides) && slices.ContainsFunc(d.Overrides.Destinations(), func(v gang.Volume) bool {
-		return strings.HasPrefix(string(d.Lane.AllocDir), v.Destination+"/")
+func (d *RunDraft) HidesAllocDir() bool {
+	tree := d.tree(d.Task.Path, d.Lane.AllocDir.Shared())
+	return tree != nil && slices.ContainsFunc(tree.Binds, func(b process.TreeBind) bool {
+		return strings.HasPrefix(string(d.Lane.AllocDir), b.Target+"/")
 	})
 }
 
