@@ -54,6 +54,8 @@ const projectScript = `#!/bin/sh -e
 start=${PWD##*/}
 cd "$GANGD_FILES_DIR"
 echo edited >>local/own && echo new >local/new && echo new >new || exit 1
+echo kept >../alloc/data/result && test -s "$NOMAD_ALLOC_DIR/data/result" || exit 1
+test "$start" = pkg -o -s alloc/data/result # raw_exec has only ../alloc
 echo "in $start:" *.txt $(sh local/run.sh) $(cat local/own data/data)
 `
 

@@ -32,6 +32,9 @@ func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir
 			err = project.Link(target, name)
 		}
 	}
+	if err == nil && d.Overrides.Jobspec != nil {
+		err = linkAlloc(d, &project)
+	}
 	if err == nil {
 		err = project.Unpack(func(w io.Writer) error {
 			for _, part := range d.Overrides.Project {
@@ -46,6 +49,20 @@ func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir
 		return fmt.Errorf("download the project: %w", blameInput(err, dirtar.ErrProject, os.ErrExist))
 	}
 	return nil
+}
+
+// linkAlloc keeps the relative paths by which a Nomad task writes its results: ../alloc and, except
+// with raw_exec, alloc/data. The project is in local/.
+func linkAlloc(d *launch.LaneDraft, project *dirtar.Project) error {
+	local, err := taskdir.Open(d.Task.Path, "local")
+	if err != nil {
+		return err
+	}
+	defer local.Close()
+	if err := local.Symlink("../../alloc", "alloc"); err != nil || !d.Overrides.Jobspec.Chroot && d.Lane.Container == nil {
+		return err
+	}
+	return project.Link("../../alloc/data", "alloc/data")
 }
 
 // destinations lists where the gang has volumes and templates. Relative paths are in the task directory.
