@@ -2,6 +2,7 @@ package dirtar
 
 import (
 	"archive/tar"
+	"bytes"
 	"compress/gzip"
 	"errors"
 	"fmt"
@@ -80,10 +81,20 @@ func (p *Project) read(compressed io.Reader) error {
 			return fmt.Errorf("%.200q: %w", header.Name, err)
 		}
 	}
-	if _, err = io.Copy(io.Discard, limited); limited.N == 0 { // gzip's checksum comes last
+	if _, err = io.Copy(padding{}, limited); limited.N == 0 { // gzip's checksum comes last
 		return errors.New("too many headers or too much padding")
 	}
 	return err
+}
+
+// padding accepts only the zeros that follow a tar archive.
+type padding struct{}
+
+func (padding) Write(data []byte) (int, error) {
+	if len(bytes.Trim(data, "\x00")) > 0 {
+		return 0, errors.New("data follows the end of the archive: the uploads must be parts of a single one")
+	}
+	return len(data), nil
 }
 
 func (p *Project) entry(content io.Reader, header *tar.Header) error {

@@ -81,3 +81,11 @@ func TestProject_IsNotBlamedForAFailedDownload(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestProject_RefusesASecondArchive(t *testing.T) {
+	cmd := exec.Command("sh", "-ec", "touch a b; tar cz a; tar cz b")
+	cmd.Dir = t.TempDir()
+	if err := emptyProject(t).Unpack(func(w io.Writer) error { cmd.Stdout = w; return cmd.Run() }); !errors.Is(err, ErrProject) {
+		t.Errorf("got %v", err)
+	}
+}
