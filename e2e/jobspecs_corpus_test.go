@@ -55,7 +55,7 @@ var comparedJobs = []comparedJob{
 		for d in . local secrets tmp ../alloc ../alloc/tmp $NOMAD_SECRETS_DIR; do echo x >$d/f; cat $d/f; done`},
 	{name: "exec-directories", driver: "exec", script: `for d in /local /secrets /alloc /alloc/tmp /alloc/data /tmp; do echo $d >$d/f; done
 		cat local/f secrets/f alloc/f ${NOMAD_TASK_DIR}/f $NOMAD_ALLOC_DIR/f $NOMAD_SECRETS_DIR/f; echo x >alloc/data/relative`},
-	{name: "exec-variables", driver: "exec", script: "echo ${NOMAD_TASK_DIR} $NOMAD_ALLOC_DIR $NOMAD_SECRETS_DIR"},
+	{name: "exec-variables", driver: "exec", note: "hold host paths", script: "echo ${NOMAD_TASK_DIR} $NOMAD_ALLOC_DIR $NOMAD_SECRETS_DIR"},
 	{name: "exec-root", driver: "exec", note: "in the task directory and with a read-only /", script: "pwd; mkdir /work"},
 	{name: "exec-script", driver: "exec", config: `command = "/local/run.sh"`,
 		task: templateBlock("local/run.sh", "#!/bin/sh\ncat /local/input >/alloc/data/copy", `perms = "755"`) + templateBlock("local/input", "text")},

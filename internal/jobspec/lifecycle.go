@@ -83,7 +83,7 @@ func (t *translation) noteRuntime(task block, driver string) {
 	if driver == "raw_exec" {
 		runs += ", a memory limit and a private /tmp"
 	} else if driver == "exec" {
-		runs += ", in the task directory and with a read-only /"
+		runs += ", in the task directory and with a read-only /; NOMAD_*_DIR hold host paths"
 	}
 	if t.context.KillSignal == "" {
 		runs += "; a stop sends SIGTERM to its process group"

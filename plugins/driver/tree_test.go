@@ -57,6 +57,7 @@ func (l *lab) requireInLane(c plugin.TaskConfig, conditions ...string) {
 func TestTree_ExecDriver(t *testing.T) {
 	l := newLab(t)
 	c, volume := l.volumeTask(runAsTenant)
+	c.Env["NOMAD_TASK_DIR"] = filepath.Join(c.TaskDir(), "local")
 	host := l.hostDir()
 	l.must(unix.Mount("tmpfs", host, "tmpfs", 0, "mode=777"))
 	t.Cleanup(func() { l.must(unix.Unmount(host, unix.MNT_DETACH)) })
@@ -76,8 +77,8 @@ func TestTree_ExecDriver(t *testing.T) {
 		"cd "+host+" && ls a/ro/wait a/ro/inner/wait existing/wait private/cache/wait nfs/wait",
 		"cd "+host+" && ! touch a/ro/wait && ! touch lost && ! touch /lost && ! ls private/secret && ! touch /alloc/logs/x",
 		"touch /tree-data/result /local/a /alloc/a /tmp/a",
-		"test $NOMAD_TASK_DIR$NOMAD_ALLOC_DIR$NOMAD_SECRETS_DIR = /local/alloc/secrets",
-		"unshare --user true", // as Apptainer does
+		"ln $NOMAD_TASK_DIR/a local/b", // like rename, this needs one mount
+		"unshare --user true",          // as Apptainer does
 	)
 	l.cancel()
 	l.wait(c.ID)

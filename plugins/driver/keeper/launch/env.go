@@ -33,7 +33,7 @@ func (d *RunDraft) env(local int, more map[string]string) map[string]string {
 		lane.EnvDir:        string(d.LaneDir),
 	}
 	env := d.defaultEnv()
-	for _, layer := range []map[string]string{d.IsolationEnv, d.Localities[local].Env, d.Program.Env, d.chrootEnv(), identity, d.DeviceEnv(), d.ModelEnv, more} {
+	for _, layer := range []map[string]string{d.IsolationEnv, d.Localities[local].Env, d.Program.Env, identity, d.DeviceEnv(), d.ModelEnv, more} {
 		maps.Copy(env, layer)
 	}
 	return env

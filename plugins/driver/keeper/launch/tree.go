@@ -63,14 +63,6 @@ func (d *RunDraft) tree(task, alloc string) *process.Tree {
 	return &process.Tree{Binds: slices.Concat(inTask, ofChroot, atRoot), Own: append([]string{task, alloc}, d.TempDirs...), Keep: keep}
 }
 
-// chrootEnv names the task's directories as Nomad's exec driver does.
-func (d *LaneDraft) chrootEnv() map[string]string {
-	if !d.Overrides.Jobspec.HasChroot() || !HasTree(d.Lane, &d.Overrides) {
-		return nil
-	}
-	return map[string]string{"NOMAD_TASK_DIR": "/local", "NOMAD_ALLOC_DIR": "/alloc", "NOMAD_SECRETS_DIR": "/secrets"}
-}
-
 // chrootBinds shows a task's directories and templates at the root.
 func chrootBinds(task, alloc string, files []gang.JobspecFile) []process.TreeBind {
 	binds := []process.TreeBind{
