@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -57,6 +58,7 @@ echo edited >>local/own && echo new >local/new && echo new >new || exit 1
 echo kept >../alloc/data/result && test -s "$NOMAD_ALLOC_DIR/data/result" || exit 1
 test "$start" = pkg -o -s alloc/data/result # raw_exec has only ../alloc
 echo "in $start:" *.txt $(sh local/run.sh) $(cat local/own data/data)
+test "$start" != alloc # this job leaves partial output
 `
 
 // projectsRunAsTenant starts an uploaded project under each kind of driver.
@@ -84,8 +86,21 @@ func projectsRunAsTenant(t *testing.T, c *testCluster) {
 		wants[words[len(words)-1]] = fmt.Sprintf("in %s: added.txt rendered 0 edited %s", job.start, job.data)
 	}
 	for id, want := range wants {
-		c.reaches(gang.ID(id), patience, gang.Succeeded)
+		state, output := gang.Succeeded, filepath.Join(c.dir, id)
+		if strings.HasPrefix(want, "in alloc") {
+			state = gang.Failed
+		}
+		c.reaches(gang.ID(id), patience, state)
 		wantOutput(t, user.run("gangd", "logs", id), want)
+		user.run("gangd", "download", "-partial", id, output)
+		var names []string
+		must(t, fs.WalkDir(os.DirFS(output), ".", func(name string, _ fs.DirEntry, err error) error {
+			names = append(names, name)
+			return err
+		}))
+		if got := strings.Join(names, " "); got != ". local local/new local/own new result" {
+			t.Errorf("%s: the output has %s, want only what the script wrote", want, got)
+		}
 	}
 	c.idle(patience)
 	c.run("gangd", "model", "remove", "-all", "tenant-image:project-user:"+strings.TrimSuffix(image, ":1"))

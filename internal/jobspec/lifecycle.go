@@ -50,9 +50,9 @@ func (t *translation) noteRestarts(group block) {
 	switch {
 	case fmt.Sprint(t.attributes[attrs.InfraRetries]) == "0":
 	case t.attributes["checkpoint"] == nil:
-		group.note("RestartPolicy", "%s: to resume, set the meta key gangd_checkpoint and save in $GANGD_CHECKPOINT_DIR", empty)
+		group.note("", "%s: to resume, set the meta key gangd_checkpoint and save in $GANGD_CHECKPOINT_DIR", empty)
 	default:
-		group.note("RestartPolicy", "%s, and keeps $GANGD_CHECKPOINT_DIR", empty)
+		group.note("", "%s, and keeps $GANGD_CHECKPOINT_DIR", empty)
 	}
 }
 
@@ -79,18 +79,32 @@ func (t *translation) stopping(task block) {
 
 // noteRuntime names the differences that depend on what the program does, and so concern every job.
 func (t *translation) noteRuntime(task block, driver string) {
+	start, kept := "task directory", "$GANGD_OUTPUT_DIR and alloc/data"
+	if t.attributes[gang.FieldProject] != nil {
+		start, kept = "project", "the project, "+kept
+	}
 	runs := "runs as your tenant's user, with umask 027"
 	if driver == "raw_exec" {
 		runs += ", a memory limit and a private /tmp"
 	} else if driver == "exec" {
-		runs += ", in the task directory and with a read-only /; NOMAD_*_DIR hold host paths"
+		runs += ", in the " + start + " and with a read-only /; NOMAD_*_DIR hold host paths"
 	}
 	if t.context.KillSignal == "" {
 		runs += "; a stop sends SIGTERM to its process group"
 	}
 	task.note("", "%s", runs)
-	task.note("", "only $GANGD_OUTPUT_DIR and $NOMAD_ALLOC_DIR/data are kept, without links to the outside; data/ itself cannot be replaced")
+	task.note("", "only files written in %s are kept, without links to the outside; the directory alloc/data cannot be replaced", kept)
 	if t.attributes[gang.OverrideMemory] == nil || t.attributes[gang.OverrideCPU] == nil && t.attributes["cores"] == nil {
 		task.note("Resources", "cpu and memory default to the operator's values")
+	}
+}
+
+// noteLauncher warns that torchrun's default is one node. A project's scripts are not read, so any may call it.
+func (t *translation) noteLauncher(group block) {
+	job := strings.ToLower(string(gang.Encode([]any{t.attributes, t.context})))
+	mayLaunch := t.attributes[gang.FieldProject] != nil || strings.Contains(job, "torchrun")
+	if t.members > 1 && t.attributes["processes"] == "node" && mayLaunch && !strings.Contains(job, "nnodes") {
+		group.note("Count", "torchrun would train %d separate copies unless it gets --nnodes=$WORLD_SIZE, --node-rank, --master-addr and "+
+			"--master-port, or PET_NNODES and its other variables", t.members)
 	}
 }

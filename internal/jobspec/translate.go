@@ -171,6 +171,7 @@ func (t *translation) task(group, task block) {
 	t.user(task)
 	t.stopping(task)
 	t.noteRuntime(task, driver)
+	t.noteLauncher(group)
 	if len(t.ports) > 0 {
 		t.attributes[gang.OverridePorts] = t.ports
 	}

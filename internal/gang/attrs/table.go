@@ -49,9 +49,9 @@ func (d *Draft) Attributes() []Attribute {
 		{Name: gang.FieldProject, Set: d.setProject,
 			NoHandle: "Nomad uploads no files; use an image, a volume or `gangd submit`",
 			Doc: "A [source tree](../guides/gangs.md#upload-a-project), relative to the gang file, of up to 10,000 files and 1 GiB without " +
-				"those that git ignores. Every member gets a writable copy in `$GANGD_FILES_DIR`, and starts there. In the API, it is a list " +
-				"of upload IDs whose contents, concatenated, are a `.tar.gz` archive. It cannot be set if the template has a `launcher`. " +
-				"Overrides: `files` and `command`."},
+				"those that git ignores. Every member gets a writable copy in `$GANGD_FILES_DIR`, and starts there. What it writes there " +
+				"is output. In the API, it is a list of upload IDs whose contents, concatenated, are a `.tar.gz` archive. " +
+				"It cannot be set if the template has a `launcher`. Overrides: `files` and `command`."},
 		{Name: gang.FieldWorkDir, Set: decode.Into(&o.WorkDir, decode.NonEmpty),
 			Default: "the `project`, the image's `WORKDIR`, or `$GANGD_FILES_DIR` if the gang sets `command` or `args`", NoMeta: inConfig,
 			Doc: "The ranks' working directory, absolute or relative to the `project` or else the task's directory, of up to 1 KiB. It cannot be set if the " +

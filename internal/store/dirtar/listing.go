@@ -1,7 +1,6 @@
 package dirtar
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +24,8 @@ type Source struct {
 	Paths []string
 	// Suffix is appended to a name under which an earlier source has different content.
 	Suffix string
+	// Baseline, if set, limits the listing to what is new or changed.
+	Baseline Baseline
 }
 
 // Entry is a file, link or directory.
@@ -67,7 +68,11 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 		}
 		for _, child := range children {
 			e := &Entry{Name: path.Join(dir.Name, child.Name()), root: s.Root, path: path.Join(dir.path, child.Name())}
-			if err := cmp.Or(context.Cause(ctx), e.inspect(s.Paths)); err != nil {
+			if ctx.Err() != nil {
+				l.Skip(e.Name, context.Cause(ctx))
+			} else if s.Baseline.omits(s.Root, e.path) {
+				continue
+			} else if err := e.inspect(s.Paths); err != nil {
 				l.Skip(e.Name, err)
 			} else if len(l.Entries) == MaxEntries {
 				l.Skip(e.Name, fmt.Errorf("more than %d entries", MaxEntries))
@@ -75,6 +80,9 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 				queue = append(queue, e)
 			}
 		}
+	}
+	if s.Baseline != nil {
+		l.dropUnchanged(s)
 	}
 }
 
@@ -130,6 +138,9 @@ func (l *Listing) Warning() string {
 	}
 	return ""
 }
+
+// Empty reports whether nothing was listed or skipped.
+func (l *Listing) Empty() bool { return len(l.Entries) == 0 && l.skipped == 0 }
 
 // Close closes the sources.
 func (l *Listing) Close() {

@@ -100,7 +100,7 @@ func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, a
 func storeOutput(ctx context.Context, run *linkpb.Run, dirs []taskdir.OutputDir, taskDir string) (*linkpb.Artifact, error) {
 	files := taskdir.ListOutput(ctx, dirs)
 	defer files.Close()
-	if len(files.Entries) == 0 && files.Warning() == "" {
+	if files.Empty() {
 		return nil, nil
 	}
 	to, err := blob.Open(ctx, run.GetBlobUrl())

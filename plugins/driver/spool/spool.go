@@ -6,6 +6,7 @@ package spool
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -33,6 +34,8 @@ const (
 	linkName = "partial-output"
 	// runName is the file that describes a run. Its output directories are beside it, named by their index.
 	runName = "run.json"
+	// scanTimeout bounds how long the search for changes in a project delays its lane. The uploader searches again.
+	scanTimeout = 200 * time.Millisecond
 )
 
 type run struct {
@@ -99,7 +102,20 @@ func Keep(alloc allocdir.Dir, laneDir lane.Dir) (bool, error) {
 	return true, errors.Join(err, openErr, os.Rename(current, filepath.Join(spool, fmt.Sprintf("%d-%s", time.Now().UnixNano(), laneDir.Name()))))
 }
 
+// unchanged reports whether a project is known to have no output.
+func unchanged(d taskdir.OutputDir) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), scanTimeout)
+	defer cancel()
+	files := taskdir.ListOutput(ctx, []taskdir.OutputDir{d})
+	defer files.Close()
+	return files.Empty()
+}
+
 func moveUnlessEmpty(d taskdir.OutputDir, to string) error {
+	if d.Baseline != nil && unchanged(d) {
+		return nil
+	}
+
 	if dir, err := allocdir.Open(d.Base, d.Name); err == nil {
 		defer dir.Close()
 		if _, err := dir.Readdirnames(1); errors.Is(err, io.EOF) {

@@ -45,6 +45,9 @@ func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir
 			return nil
 		})
 	}
+	if err == nil {
+		d.Project, err = dirtar.NewBaseline(dir)
+	}
 	if err != nil {
 		return fmt.Errorf("download the project: %w", blameInput(err, dirtar.ErrProject, os.ErrExist))
 	}

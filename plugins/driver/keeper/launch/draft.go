@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/dirtar"
 	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
@@ -25,6 +26,8 @@ type LaneDraft struct {
 	Task      taskdir.Dir
 	Program   Program
 	Overrides gang.Overrides
+	// Project is the gang's project as it was unpacked, or nil.
+	Project dirtar.Baseline
 	// The directories of the pinned versions, and those of a lane that parks. Each may be empty.
 	ModelDir, ImageDir, ParkingDir, VersionsDir string
 	ModelEnv                                    map[string]string

@@ -9,11 +9,16 @@ import (
 // OutputDirs returns the directories that are merged into the run's output.
 func (c *Config) OutputDirs() []taskdir.OutputDir { return c.d.OutputDirs() }
 
-// OutputDirs returns GANGD_OUTPUT_DIR and, for a jobspec, alloc/data.
+// OutputDirs returns GANGD_OUTPUT_DIR, a jobspec's alloc/data, and the changes to a project.
 func (d *RunDraft) OutputDirs() []taskdir.OutputDir {
 	dirs := []taskdir.OutputDir{d.outputDir(d.Task.Path, taskdir.RunOutput(d.Run), "")}
 	if d.Overrides.Jobspec != nil {
 		dirs = append(dirs, d.outputDir(string(d.Lane.AllocDir), "alloc/data", ".alloc-data"))
+	}
+	if d.Project != nil && !d.Lane.Resident() { // a runner names its own results
+		changes := d.outputDir(d.Task.Path, taskdir.Files, ".project")
+		changes.Baseline = d.Project
+		dirs = append(dirs, changes)
 	}
 	return dirs
 }

@@ -13,9 +13,10 @@ type OutputDir struct {
 	// Name is relative to Base, which the ranks cannot replace.
 	Base string `json:"base"`
 	Name string `json:"name"`
-	// Paths and Suffix are those of dirtar.Source.
-	Paths  []string `json:"paths"`
-	Suffix string   `json:"suffix"`
+	// The other fields are those of dirtar.Source.
+	Paths    []string        `json:"paths"`
+	Suffix   string          `json:"suffix"`
+	Baseline dirtar.Baseline `json:"baseline,omitempty"`
 }
 
 // ListOutput merges output directories. The caller closes the listing.
@@ -23,7 +24,7 @@ func ListOutput(ctx context.Context, dirs []OutputDir) *dirtar.Listing {
 	l := new(dirtar.Listing)
 	for _, d := range dirs {
 		if root, err := Open(d.Base, d.Name); err == nil {
-			l.Add(ctx, dirtar.Source{Root: root, Paths: d.Paths, Suffix: d.Suffix})
+			l.Add(ctx, dirtar.Source{Root: root, Paths: d.Paths, Suffix: d.Suffix, Baseline: d.Baseline})
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			l.Skip(d.Name, err)
 		}

@@ -1,0 +1,82 @@
+package dirtar
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"time"
+)
+
+// Baseline records a directory before a program runs in it, so that only what the program wrote is archived.
+type Baseline map[string]stamp
+
+// stamp is zero for a directory, whose entries are compared one by one.
+type stamp struct {
+	Bytes    int64 `json:"b,omitempty"`
+	Modified int64 `json:"m,omitempty"` // Unix nanoseconds
+}
+
+func stampOf(info fs.FileInfo) stamp {
+	if info.IsDir() {
+		return stamp{}
+	}
+	return stamp{info.Size(), info.ModTime().UnixNano()}
+}
+
+// cacheMarkers identify a cache (https://bford.info/cachedir/), a virtual environment and a conda environment.
+var cacheMarkers = []string{"CACHEDIR.TAG", "pyvenv.cfg", "conda-meta"}
+
+// NewBaseline records dir. It gives each file a past modification time of its own, so that neither a write
+// within the clock's resolution nor a rename over another file goes unnoticed.
+func NewBaseline(dir *os.Root) (Baseline, error) {
+	b, past := make(Baseline), time.Now().Add(-2*time.Second)
+	return b, fs.WalkDir(dir.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+		if !fs.ValidPath(name) {
+			return nil // it could not be archived either
+		}
+		if err == nil && entry.Type().IsRegular() {
+			past = past.Add(time.Microsecond)
+			err = dir.Chtimes(name, past, past)
+		}
+		if err != nil {
+			return err
+		}
+		info, err := dir.Lstat(name)
+		if err == nil {
+			b[name] = stampOf(info)
+		}
+		return err
+	})
+}
+
+// omits reports whether name is an unchanged file or link, or a new cache directory.
+func (b Baseline) omits(dir *os.Root, name string) bool {
+	if b == nil {
+		return false
+	}
+	info, err := dir.Lstat(name)
+	if err != nil {
+		return false
+	}
+	if before, existed := b[name]; existed || !info.IsDir() {
+		return existed && !info.IsDir() && before == stampOf(info)
+	}
+	return path.Base(name) == "__pycache__" || slices.ContainsFunc(cacheMarkers, func(marker string) bool {
+		_, err := dir.Lstat(path.Join(name, marker))
+		return err == nil
+	})
+}
+
+// dropUnchanged removes the directories of a source's baseline in which nothing is listed.
+func (l *Listing) dropUnchanged(s Source) {
+	occupied := make(map[string]bool)
+	for _, e := range slices.Backward(l.Entries) {
+		if _, existed := s.Baseline[e.path]; existed && e.root == s.Root && e.Type.IsDir() && !occupied[e.Name] {
+			delete(l.byName, e.Name)
+		} else {
+			occupied[path.Dir(e.Name)] = true
+		}
+	}
+	l.Entries = slices.DeleteFunc(l.Entries, func(e *Entry) bool { return l.byName[e.Name] == nil })
+}

@@ -1,0 +1,37 @@
+package dirtar
+
+import (
+	"maps"
+	"os/exec"
+	"testing"
+)
+
+func TestBaseline_ListsOnlyChanges(t *testing.T) {
+	for script, want := range map[string]tree{
+		"cat src/a; chmod +x src/a; rm src/b":  {},
+		"printf m >runs/model":                 {"runs/model": "m"},
+		"printf 3 >src/a":                      {"src/a": "3"},
+		"cp -p src/a runs/":                    {"runs/a": "1"},
+		"cp -p src/a src/b":                    {"src/b": "1"},
+		"mv src old":                           {"old/a": "1", "old/b": "2"},
+		"rm -r src; touch src":                 {"src": ""},
+		"rm data; mkdir data; touch data/x":    {"data/x": ""},
+		"touch runs/7; ln -s $PWD/runs/7 last": {"runs/7": "", "last": "-> runs/7"},
+		"touch runs/CACHEDIR.TAG":              {"runs/CACHEDIR.TAG": ""},
+		"touch src/b":                          {"src/b": "2"},
+		"mkdir -p a b c/conda-meta __pycache__; touch a/CACHEDIR.TAG b/pyvenv.cfg c/x __pycache__/x": {},
+	} {
+		dir := tree{"src/a": "1", "src/b": "2", "runs/.gitkeep": "", "data": "-> /datasets"}.create(t)
+		baseline, err := NewBaseline(dir)
+		must(t, err)
+		program := exec.Command("sh", "-ec", script)
+		program.Dir = dir.Name()
+		must(t, program.Run())
+
+		l := new(Listing)
+		l.Add(t.Context(), Source{Root: dir, Paths: []string{dir.Name()}, Baseline: baseline})
+		if got := transfer(t, l); !maps.Equal(got, want) || l.Warning() != "" || l.Empty() != (len(want) == 0) {
+			t.Errorf("%s: got %v in %d entries, and warning %q; want %v", script, got, len(l.Entries), l.Warning(), want)
+		}
+	}
+}
