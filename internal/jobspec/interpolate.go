@@ -40,7 +40,7 @@ func (t *translation) interpolate(text string, b block, field string) string {
 		if !known && t.mayInherit(name) && slices.Contains(alwaysInherited, name) {
 			return t.inherit(name, true)
 		} else if !known {
-			b.refuse(field, "%s is not set: define it in env, or write $%s for a shell to expand", match, name)
+			b.refuse(field, "%s is not set: define it in env, or write $%s or, in HCL, $$${%[2]s} for a shell to expand", match, name)
 		}
 		return value
 	})

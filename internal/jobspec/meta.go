@@ -1,11 +1,14 @@
 package jobspec
 
 import (
+	"cmp"
 	"maps"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/agext/levenshtein"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/attrs"
@@ -98,10 +101,26 @@ func dispatchMeta(job block, o Options) map[string]string {
 	}
 	for _, key := range slices.Sorted(maps.Keys(o.Meta)) {
 		if !slices.Contains(allowed, key) && !strings.HasPrefix(key, metaPrefix) {
-			job.refuse("ParameterizedJob", "does not allow -meta %s: list it in meta_optional", key)
+			job.refuse("ParameterizedJob", "does not allow -meta %s: %s", key, cmp.Or(suggestMeta(key, allowed), "list it in meta_optional"))
 		}
 	}
 	return values
+}
+
+// suggestMeta names the key, of the job's or gangd's, that differs only by the prefix or two edits. It returns "" if there is none.
+func suggestMeta(key string, allowed []string) string {
+	key, keys := strings.ToLower(key), slices.Clone(allowed)
+	for _, name := range MetaKeys() {
+		keys = append(keys, metaPrefix+name)
+	}
+	distance := func(to string) int { return levenshtein.Distance(key, strings.ToLower(to), nil) }
+	if slices.Contains(keys, metaPrefix+key) {
+		return "did you mean " + metaPrefix + key + "?"
+	}
+	if closest := slices.MinFunc(keys, func(a, b string) int { return distance(a) - distance(b) }); distance(closest) <= min(2, len(key)/2) {
+		return "did you mean " + closest + "?"
+	}
+	return ""
 }
 
 var notInVariable = regexp.MustCompile(`\W`)
@@ -126,7 +145,7 @@ func (t *translation) metaAttribute(attribute string, v metaValue) {
 	a, known := metaKeys[attribute]
 	switch value, err := a.Form.Parse(v.text); {
 	case !known:
-		v.in.refuse(key, "unknown key: after %s, use one of %s", metaPrefix, strings.Join(MetaKeys(), ", "))
+		v.in.refuse(key, "unknown key: %s", cmp.Or(suggestMeta(key, nil), "after "+metaPrefix+", use one of "+strings.Join(MetaKeys(), ", ")))
 	case a.NoMeta != "":
 		v.in.refuse(key, "not supported, because %s", a.NoMeta)
 	case err != nil:

@@ -9,7 +9,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
@@ -82,11 +84,26 @@ func Parse(ctx context.Context, s Source) ([]byte, error) {
 	})
 	out, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return nil, fmt.Errorf("nomad cannot parse the job: %s", bytes.TrimSpace(exit.Stderr))
+		return nil, fmt.Errorf("nomad cannot parse the job: %s%s", bytes.TrimSpace(exit.Stderr), escapeHint(exit.Stderr, content))
 	} else if errors.Is(err, exec.ErrNotFound) {
 		return nil, errors.New("a Nomad job requires the nomad command on PATH; or pass the JSON from `nomad job run -output`")
 	}
 	return out, err
+}
+
+// errorPosition matches the line number in an HCL diagnostic, as in "job.hcl:14,3-9: ".
+var errorPosition = regexp.MustCompile(`:(\d+),[\d,-]+: `)
+
+// escapeHint says how to pass ${...} to a shell, if Nomad's error concerns an interpolation or a line that has one.
+func escapeHint(diagnostics, src []byte) string {
+	n, lines := 0, strings.Split("\n"+string(src), "\n") // they count from 1
+	if at := errorPosition.FindSubmatch(diagnostics); at != nil {
+		n, _ = strconv.Atoi(string(at[1]))
+	}
+	if bytes.Contains(diagnostics, []byte("interpolation")) || n < len(lines) && strings.Contains(lines[n], "${") {
+		return "\nIf a ${...} is meant for a shell, write it as $$${...} in args, or as $${...} in a template block."
+	}
+	return ""
 }
 
 // argument names the file if Nomad can read it again, so that its errors and file() refer to the right place.
