@@ -76,6 +76,9 @@ func consoleResponses() map[string]any {
 		"/v1/console/gangs":                      json.RawMessage(`{"gangs": [], "page": 1, "page_size": 50, "total": 0}`),
 		"/v1/console/gangs?search=" + queuedGang: json.RawMessage(`{"gangs": [{"id": "` + queuedGang + `", "state": "queued", "gpus": 8}], "page": 1, "page_size": 50, "total": 1}`),
 		"/v1/usage/gpu":                          json.RawMessage(`{"rows": [], "total": {"gpu_ms": 0, "cost": 0}}`),
+		"/v1/gangs/gang-76/explain": client.Explanation{Gang: client.Gang{
+			ID: "gang-76", State: client.Failed, Tenant: "film", PartialAttempts: []int{2, 1}, OutputWarning: "attempt 3 used a node with an older driver",
+		}},
 		"/v1/pools": client.Pools{HourlyCost: 1179.6, MaxHourlyCost: 2000, Pools: []client.PoolStatus{
 			{Name: "h100", GPU: "H100-80GB", GPUsPerNode: 8, Spot: true, Max: 20, Ready: 10, Pending: 2, Wanted: 12, HourlyCost: 1179.6, Reason: "2 gangs are queued"},
 		}},
@@ -131,6 +134,7 @@ func TestConsole(t *testing.T) {
 	step("refocus", 0, uitest.Until(`["focus", "blur", "focus"].every((type) => document.querySelector("canvas").dispatchEvent(new Event(type)))`),
 		uitest.Shows(".tooltip", "node-76"))
 	step("click", 0, uitest.ClickAt(".cursor"), uitest.Until(`location.pathname.endsWith("/gangs/gang-76")`))
+	step("partial-output", 0, uitest.Shows("main", "gangd download -attempt 2 gang-76 PATH"), uitest.Shows(".notice", "older driver"))
 	step("paging", 0, uitest.Click("nav", "Nodes"), uitest.Click("main", "Next"), uitest.Shows("tbody tr:first-child", "node-50"))
 	step("node-parking", 0, uitest.Click("tbody", "node-50"), uitest.Shows("[data-key=Parking]", "128 GiB of 512 GiB"), uitest.Shows("[data-key=Parking]", "mochi loading"))
 	step("organizations", 0, uitest.Click("nav", "Shares"), uitest.Shows("[data-key=Organizations]", "320"), uitest.Shows("[data-key=film]", "studio"))

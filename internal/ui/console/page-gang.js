@@ -29,7 +29,7 @@ export function gangPage(id) {
       // Long after its end, nothing more is charged, and each request might read the archive.
       if (isFinished(gang) && summary.now_ms - (gang.times?.ended ?? 0) > 60_000) final = gang;
       render(details, heading([gang.id, gangBadge(gang)], gangActions(gang, summary)), notices(gang), gangFacts(gang, summary),
-        timeline(gang, summary.now_ms), dependencies(gang), ahead(gang), attempts(gang),
+        timeline(gang, summary.now_ms), dependencies(gang), ahead(gang), attempts(gang), summary.role !== "viewer" && partialOutput(gang),
         !!gang.attempt && h("div", { class: "pair" }, placement(gang, summary), checkpoints(gang, summary)));
       render(spec, JSON.stringify(gang.spec, null, 2));
       if (summary.role === "viewer") return; // who may read neither
@@ -46,6 +46,8 @@ const notices = (gang) => [
   gang.idle_warning && h("p", { class: "notice warn" }, h("strong", {}, "Idle timeout: "), gang.idle_warning),
   gang.checkpoint_error && h("p", { class: "notice warn" }, h("strong", {}, "Checkpoint: "), gang.checkpoint_error),
   gang.checkpoint_warning && h("p", { class: "notice warn" }, h("strong", {}, "Checkpoint: "), gang.checkpoint_warning),
+  gang.output_warning && h("p", { class: "notice warn" }, h("strong", {}, "Output: "), gang.output_warning),
+  ...(gang.outputs ?? []).map((o) => o.warning && h("p", { class: "notice warn" }, h("strong", {}, `Output of member ${o.member}: `), o.warning)),
 ];
 
 /** @param {API.Gang} gang @param {API.Summary} summary */
@@ -94,6 +96,12 @@ const attempts = (gang) => gang.attempts && card("Finished attempts", table(gang
   ["GPU time lost", (a) => duration(a.lost_gpu_ms ?? 0), "number"],
   ["Reason", (a) => [a.why, a.for && [" (", gangLink(a.for), ")"]], "wide"],
 ]));
+
+/** @param {API.Gang} gang */
+const partialOutput = (gang) => gang.partial_attempts && card("Partial output", table(gang.partial_attempts, (n) => n, [
+  ["Attempt", (n) => n, "number"],
+  ["Fetch it with", (n) => code(`gangd download -attempt ${n} ${gang.id} PATH`), "wide"],
+]), muted("Files may be missing or cut short"));
 
 /** @param {API.Gang} gang @param {API.Summary} summary */
 const placement = (gang, { tenant }) => card("Placement", table(gang.lanes, (m) => m.member, [

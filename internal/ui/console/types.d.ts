@@ -59,7 +59,7 @@ declare namespace API {
     lanes?: { member: number; node: string; node_name: string; gpus: number[]; allocation?: string; ports?: Record<string, string>; telemetry?: Telemetry }[];
     ahead?: { id: string; tier: string; gpus: number }[];
     artifact?: { key: string; bytes: number; type?: string };
-    outputs?: { member: number; bytes: number }[];
+    outputs?: { member: number; bytes: number; warning?: string }[]; output_warning?: string; partial_attempts?: number[];
     spec?: { model?: string; video?: string; submitter?: string; labels?: Record<string, string> };
     array?: { id: string; index: number; size: number };
     dependencies?: { gang: string; state?: string }[];
