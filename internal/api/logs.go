@@ -28,11 +28,7 @@ type Logs interface {
 }
 
 func (s *Server) readLogs(w http.ResponseWriter, r *http.Request) error {
-	g, err := s.gang(r)
-	if err != nil {
-		return err
-	}
-	q, err := logQuery(r.URL.Query(), g, "attempt", "rank", "cursor")
+	g, q, err := s.gangQuery(r, "attempt", "rank", "cursor")
 	if err != nil {
 		return err
 	}
@@ -52,11 +48,7 @@ func (s *Server) readLogs(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *Server) firstFailure(w http.ResponseWriter, r *http.Request) error {
-	g, err := s.gang(r)
-	if err != nil {
-		return err
-	}
-	q, err := logQuery(r.URL.Query(), g, "attempt")
+	g, q, err := s.gangQuery(r, "attempt")
 	if err != nil {
 		return err
 	}
@@ -73,6 +65,14 @@ func (s *Server) firstFailure(w http.ResponseWriter, r *http.Request) error {
 	}
 	rest.WriteJSON(w, http.StatusOK, client.RankFailure{Attempt: q.Attempt, Rank: f.Rank, Time: f.Time.UnixMilli(), Message: f.Message, Traceback: f.Traceback})
 	return nil
+}
+
+// gangQuery returns the request's gang, and the attempt, rank or cursor that it selects.
+func (s *Server) gangQuery(r *http.Request, allowed ...string) (g gang.Status, q gang.LogQuery, err error) {
+	if g, err = s.gang(r); err == nil {
+		q, err = logQuery(r.URL.Query(), g, allowed...)
+	}
+	return g, q, err
 }
 
 func logQuery(values url.Values, g gang.Status, allowed ...string) (q gang.LogQuery, err error) {

@@ -31,11 +31,7 @@ func (s *Server) partialOutputRoutes() []rest.Route {
 }
 
 func (s *Server) listPartialOutput(w http.ResponseWriter, r *http.Request) error {
-	g, err := s.gang(r)
-	if err != nil {
-		return err
-	}
-	q, err := logQuery(r.URL.Query(), g, "attempt")
+	g, q, err := s.gangQuery(r, "attempt")
 	if err != nil {
 		return err
 	}
