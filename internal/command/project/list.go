@@ -21,6 +21,7 @@ type tree struct {
 	warn  func(format string, args ...any)
 	files []file
 	bytes int64
+	crlf  []string // scripts with Windows line endings
 }
 
 type file struct {
@@ -64,7 +65,7 @@ func (t *tree) lstat(name string) (fs.FileInfo, error) {
 }
 
 func (t *tree) checkLimits() error {
-	const advice = "have git ignore data and packages, and put them on a volume or in an image"
+	const advice = "list data and packages in .gitignore (if tracked, also git rm -r --cached them), and put them on a host volume or in an image"
 	switch {
 	case len(t.files) == 0:
 		return fmt.Errorf("%s is empty, or git ignores all of its files", t.root)

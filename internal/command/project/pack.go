@@ -57,6 +57,9 @@ func (t *tree) pack(ctx context.Context) (parts [][]byte, err error) {
 			return nil, fmt.Errorf("pack %q: %w", f.name, err)
 		}
 	}
+	if len(t.crlf) > 0 {
+		t.warn("CRLF line endings break shell scripts and #! lines: run dos2unix on %q (%d in all)", t.crlf[:min(len(t.crlf), 5)], len(t.crlf))
+	}
 	err = archive.Close()
 	cut()
 	return parts, err
@@ -75,6 +78,9 @@ func (t *tree) write(archive *tar.Writer, f file) error {
 	if err != nil {
 		return err
 	}
+	if isCRLFScript(content, info) {
+		t.crlf = append(t.crlf, f.name)
+	}
 	if err := archive.WriteHeader(&tar.Header{Name: f.name, Size: info.Size(), Mode: 0o644 | int64(info.Mode()&0o111)}); err != nil {
 		return err
 	}
@@ -82,6 +88,14 @@ func (t *tree) write(archive *tar.Writer, f file) error {
 		return err
 	}
 	return archive.Flush()
+}
+
+// isCRLFScript goes by the first line. A node cannot explain such a script's failure once env or a shell has started.
+func isCRLFScript(content io.ReaderAt, info os.FileInfo) bool {
+	head := make([]byte, 256)
+	n, _ := content.ReadAt(head, 0) // the copy reports errors
+	line, _, _ := strings.Cut(string(head[:n]), "\n")
+	return strings.HasSuffix(line, "\r") && (filepath.Ext(info.Name()) == ".sh" || info.Mode()&0o111 != 0 && strings.HasPrefix(line, "#!"))
 }
 
 // writeLink keeps a link's target, except that an absolute path into the project becomes relative.

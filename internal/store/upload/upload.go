@@ -78,7 +78,8 @@ func (s Store) checkQuota(ctx context.Context, prefix, sum string, size int64) e
 		size += o.Bytes
 	}
 	if size > s.DailyBytes || len(objects) >= maxDailyFiles {
-		return fmt.Errorf("%w: the limit is %d MiB (limits.uploads_per_day) in %d files", gang.ErrUploadQuota, s.DailyBytes>>20, maxDailyFiles)
+		return fmt.Errorf("%w: the limit is %d MiB (limits.uploads_per_day) in %d files; wait for the next UTC day, or ask an operator",
+			gang.ErrUploadQuota, s.DailyBytes>>20, maxDailyFiles)
 	}
 	return nil
 }

@@ -89,7 +89,7 @@ func (r *ranks) start(c *launch.Config, local int, of runner.Attempt) (*process.
 	}
 	reached, err := r.spawner.Reach(command)
 	if err != nil {
-		return nil, fmt.Errorf("start rank %d: %w: %w", local, machine.ErrNotStarted, c.BlameOverrides(err))
+		return nil, c.StartError(local, err)
 	}
 	stdout, out, err := r.output.attach(local, "stdout")
 	if err != nil {
@@ -109,7 +109,7 @@ func (r *ranks) start(c *launch.Config, local int, of runner.Attempt) (*process.
 	kills := r.group.OOMKills()
 	child, err := reached.Start(out, errOut)
 	if err != nil {
-		return nil, fmt.Errorf("start rank %d: %w: %w", local, machine.ErrNotStarted, c.BlameOverrides(err))
+		return nil, c.StartError(local, err)
 	}
 	if child.BindErr != nil {
 		r.log.Warn("failed to bind a rank to its NUMA node", "rank", local, "error", child.BindErr)

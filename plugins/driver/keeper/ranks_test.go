@@ -175,7 +175,7 @@ func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 	}
 	awaitGone(t, k.events)
 	defer writer.Close()
-	if _, err := writer.WriteString("go"); err != nil { // a byte for each
+	if _, err := writer.Write(make([]byte, 4096)); err != nil { // enough for both
 		t.Fatal(err)
 	}
 	for range 2 {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -25,6 +26,9 @@ type Command struct {
 	Binding     Binding
 	// Tree, if set, holds mounts for this command alone. Path is then looked up in it, as by LookPath.
 	Tree *Tree
+
+	// firstLine is that of the program, if touch found it and Dir. Errors must not quote it: the user may have no right to read it.
+	firstLine string
 }
 
 // Stdio holds the standard files of a process. A nil file stands for /dev/null.
@@ -61,12 +65,28 @@ func (c Command) String() string {
 }
 
 // touch returns once the command's file systems have answered, whatever they said.
-func (c Command) touch() {
-	_, _ = os.Stat(c.Dir)
+func (c *Command) touch() {
+	_, dirErr := os.Stat(c.Dir)
 	if f, err := os.Open(c.Path); err == nil {
-		_, _ = f.Read(make([]byte, 1))
+		head := make([]byte, 256) // what the kernel reads of a #! line
+		if n, _ := f.Read(head); dirErr == nil {
+			c.firstLine, _, _ = strings.Cut(string(head[:n]), "\n")
+		}
 		f.Close()
 	}
+}
+
+// hint explains an error of execve, which reports a missing interpreter as if the script were missing.
+func (c Command) hint(err error) string {
+	switch {
+	case errors.Is(err, syscall.ENOEXEC):
+		return ": a script needs a #! line"
+	case !errors.Is(err, syscall.ENOENT) || !strings.HasPrefix(c.firstLine, "#!"):
+		return ""
+	case strings.HasSuffix(c.firstLine, "\r"):
+		return ": the script has CRLF line endings; convert it with dos2unix"
+	}
+	return ": the interpreter in its #! line is not on the node"
 }
 
 func (c Command) attr(stdio Stdio) *syscall.ProcAttr {

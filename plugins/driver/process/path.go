@@ -46,8 +46,11 @@ func executable(path string) error {
 	if err != nil {
 		return err
 	}
-	if !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
-		return &fs.PathError{Op: "execute", Path: path, Err: fs.ErrPermission}
+	if !info.Mode().IsRegular() {
+		return fmt.Errorf("execute %s: %w: it is not a regular file", path, fs.ErrPermission)
+	}
+	if info.Mode()&0o111 == 0 {
+		return fmt.Errorf("execute %s: %w: run chmod +x on it, or make its interpreter the command", path, fs.ErrPermission)
 	}
 	return nil
 }

@@ -192,7 +192,7 @@ func (s *Spawner) Reach(c Command) (Reached, error) {
 	go func() {
 		var err error
 		if c.Tree == nil {
-			c.touch()
+			r.command.touch()
 		} else {
 			r.tree, err = s.buildTree(&r.command)
 		}
@@ -238,7 +238,7 @@ func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 	}
 	<-forked
 	if err != nil {
-		return nil, fmt.Errorf("start %v: %w", c, err)
+		return nil, fmt.Errorf("start %v: %w%s", c, err, c.hint(err))
 	}
 	return child, nil
 }

@@ -1,10 +1,8 @@
 package launch
 
 import (
-	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -80,25 +78,6 @@ func (c *Config) Started() (masterPort uint32, rshTicket []byte) {
 		return 0, nil
 	}
 	return c.d.MasterPort, c.d.RshTicket
-}
-
-// BlameOverrides marks an error of execve as bad input if the gang chose the program.
-func (c *Config) BlameOverrides(err error) error {
-	if errors.Is(err, process.ErrTree) {
-		return fmt.Errorf("%w: %w", machine.ErrInput, err)
-	}
-	unusable := errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOEXEC)
-	d, p := &c.d, c.d.Program
-	if ownDir := p.Dir != d.Lane.TaskDir && p.Dir != d.Task.Join(taskdir.Files); ownDir && (unusable || errors.Is(err, syscall.ENOTDIR)) {
-		return fmt.Errorf("%w: in work_dir %s: %w", machine.ErrInput, p.Dir, err)
-	}
-	if unusable && p.Argv[0] != d.Lane.Command {
-		if errors.Is(err, syscall.ENOEXEC) {
-			err = fmt.Errorf("a script needs a #! line: %w", err)
-		}
-		return fmt.Errorf("%w: %w", machine.ErrInput, err)
-	}
-	return err
 }
 
 func (d *RunDraft) command(local int, env map[string]string) process.Command {

@@ -1,0 +1,29 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestStart_ExplainsBrokenScripts(t *testing.T) {
+	for content, want := range map[string]string{"#!/bin/sh\r\n": "CRLF", "#!/no/such/python\n": "interpreter", "true\n": "needs a #! line"} {
+		script := filepath.Join(t.TempDir(), "run.sh")
+		if err := os.WriteFile(script, []byte(content), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := LookPath(script, "", ""); !errors.Is(err, os.ErrPermission) || !strings.Contains(err.Error(), "chmod +x") {
+			t.Errorf("without the executable bit: %v", err)
+		}
+		if err := os.Chmod(script, 0o755); err != nil {
+			t.Fatal(err)
+		}
+		a, _, _ := spawn(t, request{Commands: []Command{{Path: script, Argv: []string{script}, Dir: "/"}}})
+		if !strings.Contains(fmt.Sprint(a.Errors), want) {
+			t.Errorf("%q: got %q, want %q", content, a.Errors, want)
+		}
+	}
+}
