@@ -116,6 +116,7 @@ type MemberStatus struct {
 	LaneState  string   `json:"lane_state,omitempty" jsonschema:"opening, idle, busy, closing, lost or closed"`
 	Job        string   `json:"job,omitempty" jsonschema:"Nomad job ID"`
 	Allocation string   `json:"allocation,omitempty" jsonschema:"Nomad allocation ID"`
+	Done       bool     `json:"done,omitempty" jsonschema:"The member has succeeded, and the gang is still running"`
 
 	Ports     map[string]string `json:"ports,omitempty" jsonschema:"HOST:PORT of each port that the gang declared, by label, while the member runs"`
 	Telemetry *Telemetry        `json:"telemetry,omitempty" jsonschema:"Current load of the member's GPUs"`

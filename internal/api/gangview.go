@@ -170,7 +170,7 @@ func memberView(m gang.Member) client.Member {
 
 func memberStatusView(m gang.MemberStatus) client.MemberStatus {
 	return client.MemberStatus{
-		Member: m.Member, Node: m.Node, NodeName: m.NodeName, GPUs: m.GPUs, UUIDs: m.UUIDs,
+		Member: m.Member, Node: m.Node, NodeName: m.NodeName, GPUs: m.GPUs, UUIDs: m.UUIDs, Done: m.Done,
 		Lane: string(m.Lane), LaneState: string(m.LaneState), Job: m.Job, Allocation: m.Allocation, Ports: m.Ports, Telemetry: telemetryView(m.Telemetry),
 	}
 }

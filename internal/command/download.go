@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/gangd/gangd/gangd/client"
 )
@@ -46,4 +47,18 @@ func writeAtomically(path string, fetch func(io.Writer) error) error {
 		return fmt.Errorf("write artifact: %w", err)
 	}
 	return nil
+}
+
+// checkDestination returns the errors of a download to path that can be known before the gang runs.
+// An existing file is replaced, unless the output is a directory.
+func checkDestination(path string, directory bool) error {
+	if entries, err := os.ReadDir(path); len(entries) > 0 || directory && errors.Is(err, syscall.ENOTDIR) {
+		return errors.New("it exists and is not an empty directory; remove it, or choose another path")
+	}
+	parent := filepath.Join(path, "..")
+	probe, err := os.MkdirTemp(parent, ".gangd-*")
+	if err != nil {
+		return fmt.Errorf("%s: %w", parent, errors.Unwrap(err)) // without the probe's name
+	}
+	return os.Remove(probe)
 }

@@ -82,12 +82,24 @@ func (d *downloader) byID(ctx context.Context, c *client.Client, prefix, path st
 	case g.State == client.Succeeded && (d.attempt == 0 || d.attempt == g.Attempt):
 		return d.result(ctx, c, g, path)
 	case !g.State.Terminal() && d.attempt == 0:
-		return fmt.Errorf("%s is %s and has no output yet (for its checkpoint, use -checkpoint; for an earlier attempt, -attempt)", id, g.State)
+		hint := checkpointHint(g)
+		if len(g.PartialAttempts) > 0 {
+			hint += "; for the partial output of attempt " + attemptList(g.PartialAttempts) + ", use -attempt N"
+		}
+		return fmt.Errorf("%s is %s and has no output yet%s", id, g.State, hint)
 	}
 	if err := d.partial(ctx, c, g, path); err != nil || d.acceptPartial || d.attempt != 0 {
 		return err
 	}
-	return fmt.Errorf("%s was written, but the output is partial (pass -partial to exit with 0)", path)
+	return fmt.Errorf("the output is partial, so the exit code is 1. The files are in %s, and need no second download; -partial changes only the exit code", path)
+}
+
+// checkpointHint ends an error about missing output, if the gang has a checkpoint to download.
+func checkpointHint(g client.Gang) string {
+	if g.LatestCheckpoint() == nil || g.State.Terminal() && g.RetainedUntil == 0 {
+		return ""
+	}
+	return "; for its checkpoint, use -checkpoint"
 }
 
 // awaitStop waits for a gang that is stopping, as it is right after a cancel.

@@ -71,6 +71,8 @@ func TestDownload_PartialOutput(t *testing.T) {
 		"newest attempt with files": {retried, "-partial", "attempt 1 left files too", exitOK, sizes{"log": 1, "log.member-1": 2}},
 		"earlier attempt":           {retried, "-attempt=1", "attempt 1 of 4", exitOK, sizes{"model": 7}},
 		"attempt without files":     {retried, "-attempt=4", "no partial output", exitRefused, nil},
+		"older driver":              {func(g *savingGang) { g.OutputWarning = "older driver" }, "-partial", "older driver", exitRefused, nil},
+		"no checkpoint":             {func(g *savingGang) { g.Saved = nil }, "-partial", "no partial output\n", exitRefused, nil},
 		"size limit": {func(g *savingGang) {
 			g.leave(1, 0, ampleLimits, sizes{"core": 1 << 40, "sub/model": 129 << 20, "z": 1})
 		}, "-partial", `"core" (over the node's partial_output_max_mib of 1024)`, exitOK, sizes{"sub/model": 129 << 20, "z": 1}},

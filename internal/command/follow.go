@@ -23,6 +23,8 @@ type follower struct {
 	gangs []*followed
 	// streamed are the gangs whose logs are shown.
 	streamed []client.Gang
+	// tracebacks is the set of those shown, without their runDetails.
+	tracebacks sync.Map
 	// drawn says that the cursor is on a live line.
 	drawn bool
 }
@@ -118,6 +120,8 @@ type update struct {
 	err   error
 	// aside is text for standard error.
 	aside string
+	// note is a line about the gang that is no change of its state.
+	note string
 }
 
 func (f *follower) watch(ctx context.Context, g client.Gang, updates chan<- update) {
@@ -129,14 +133,18 @@ func (f *follower) watch(ctx context.Context, g client.Gang, updates chan<- upda
 		}
 	}
 	var logs sync.WaitGroup
-	failure := earlyFailure{done: f.quiet, examined: make(map[string]int)}
+	failure := earlyFailure{done: f.quiet, format: f.formatFailure, examined: make(map[string]int)}
 	for _, each := range f.streamed {
 		if groupID(each) == id {
-			failure.done = failure.done || g.Array == nil // its log has the traceback
 			logs.Go(func() { f.streamLogs(ctx, each.ID, send) })
 		}
 	}
+	note := delayedNote{show: func(text string) { send(update{id: id, note: text}) }}
+	defer note.set("")
 	relay := func(u update) {
+		if u.Gang != nil {
+			note.set(memberZeroNote(*u.Gang))
+		}
 		switch {
 		case u.array != nil && u.array.State.Terminal(), u.Gang != nil && u.Gang.State.Terminal():
 			logs.Wait() // the outcome follows the last line
@@ -177,6 +185,10 @@ func (f *follower) apply(u update) bool {
 	}
 	if u.array != nil {
 		return f.applyArray(g, *u.array)
+	}
+	if u.note != "" {
+		f.say(g, u.note)
+		return false
 	}
 	if u.Reconnecting != nil {
 		f.say(g, fmt.Sprintf("connection lost, retrying: %v", u.Reconnecting))

@@ -3,6 +3,9 @@ package command
 import (
 	"context"
 	"fmt"
+	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -41,9 +44,24 @@ func (f *follower) streamLogs(ctx context.Context, id string, send func(update))
 	}
 }
 
+// runDetails matches what differs between two runs of one crash: allocation IDs, addresses, times and process IDs.
+var runDetails = regexp.MustCompile(`[0-9a-f-]{36}|0x[0-9a-f]+|\d+`)
+
+// formatFailure leaves out a traceback that the command has shown before, or streams with the log.
+func (f *follower) formatFailure(id string, failure client.RankFailure) string {
+	command := fmt.Sprintf("gangd logs -failure -attempt %d %s", failure.Attempt, id)
+	if slices.ContainsFunc(f.streamed, func(g client.Gang) bool { return g.ID == id }) {
+		failure.Traceback = []string{"The traceback is in the log. To see it alone: " + command}
+	} else if _, shown := f.tracebacks.LoadOrStore(runDetails.ReplaceAllString(strings.Join(failure.Traceback, "\n"), ""), true); shown {
+		failure.Traceback = []string{"The traceback is like an earlier one. To see it: " + command}
+	}
+	return formatFailure(id, failure)
+}
+
 // earlyFailure finds the first traceback of a gang or array that has not ended.
 type earlyFailure struct {
-	done bool
+	done   bool
+	format failureFormat
 	// examined holds each gang's count of failures when its logs were last requested.
 	examined map[string]int
 }
@@ -56,7 +74,7 @@ func (e *earlyFailure) report(ctx context.Context, c *client.Client, gangs []cli
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, tracebackTimeout)
-		text := traceback(ctx, c, g)
+		text := traceback(ctx, c, g, e.format)
 		cancel()
 		if e.examined[g.ID], e.done = g.Failures, text != ""; e.done {
 			send(update{aside: fmt.Sprintf("\n%s\nTo stop here: gangd cancel %s\n", text, groupID(g))})

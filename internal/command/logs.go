@@ -111,14 +111,17 @@ func (t *terminal) printFailure(ctx context.Context, c *client.Client, id string
 }
 
 func formatFailure(id string, f client.RankFailure) string {
-	heading := strings.TrimSpace(fmt.Sprintf("Rank %d of %s failed first in attempt %d: %s", f.Rank, id, f.Attempt, f.Message))
+	heading := strings.TrimSpace(fmt.Sprintf("Attempt %d of %s failed, starting with rank %d: %s", f.Attempt, id, f.Rank, f.Message))
 	return strings.ReplaceAll(cleanLines(strings.Join(append([]string{heading}, f.Traceback...), "\n")), "\n", "\n  ")
 }
 
-// showTraceback adds the first failure to the report of a gang that has had one.
-func (t *terminal) showTraceback(ctx context.Context, c *client.Client, g client.Gang) {
-	if text := traceback(ctx, c, g); text != "" {
-		t.section("First failure", text)
+// failureFormat renders the failure of a gang's attempt.
+type failureFormat func(id string, f client.RankFailure) string
+
+// showTraceback adds the last failure to the report of a gang that has had one.
+func (t *terminal) showTraceback(ctx context.Context, c *client.Client, g client.Gang, format failureFormat) {
+	if text := traceback(ctx, c, g, format); text != "" {
+		t.section("Last failure", text)
 	}
 }
 
@@ -128,7 +131,7 @@ func hasFailed(g client.Gang) bool {
 }
 
 // traceback describes the first failure of a gang's last finished attempt. A report stands without it, so errors give "".
-func traceback(ctx context.Context, c *client.Client, g client.Gang) string {
+func traceback(ctx context.Context, c *client.Client, g client.Gang, format failureFormat) string {
 	if !hasFailed(g) {
 		return ""
 	}
@@ -136,7 +139,7 @@ func traceback(ctx context.Context, c *client.Client, g client.Gang) string {
 		return "" // no rank is at fault, and the request would wait for the lost node's logs
 	}
 	if f, err := c.Failure(ctx, g.ID, 0); err == nil && len(f.Traceback) > 0 {
-		return formatFailure(g.ID, f)
+		return format(g.ID, f)
 	}
 	return ""
 }

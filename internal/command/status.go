@@ -101,7 +101,7 @@ func (t *terminal) showGangByID(ctx context.Context, c *client.Client, id string
 	t.section("Ports", portTable(g))
 	t.section(startTitle(g), startTable(g))
 	t.section("Attempts", t.attemptTable(g))
-	t.showTraceback(ctx, c, g)
+	t.showTraceback(ctx, c, g, formatFailure)
 	t.section("Output", strings.Join(outputNotes(g), "\n"))
 	t.section("Artifact", artifactText(g.Artifact))
 	t.section("Thumbnail", artifactText(g.Thumbnail))
@@ -136,7 +136,7 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 	}
 	return slices.Concat(pairs, utilizationFacts(g), [][2]string{
 		{"Accepted", t.moment(g.Accepted)}, {"Ended", t.moment(endOf(g))}, {"Attempt", attemptText(g)}, {"Run time", t.runText(g)}, {"Checkpoint", t.savedText(g)},
-		{"Warning", checkpointWarning(g)},
+		{"Warning", checkpointWarning(g)}, {"Note", memberZeroNote(g)},
 		{"Avoided nodes", strings.Join(g.AvoidNames, ", ")}, {"Params", paramsText(g.Spec)}, {"Secret env", secretNamesText(g.Spec)},
 	})
 }

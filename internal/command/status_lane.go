@@ -36,7 +36,7 @@ func laneFacts(o *client.Overrides) [][2]string {
 		}
 		volumes = append(volumes, text)
 	}
-	processes := map[string]string{"gpu": "one per GPU", "node": "one per node"}[o.Processes]
+	processes := map[string]string{"gpu": "one per GPU", "node": "one per member"}[o.Processes]
 	return [][2]string{
 		{"Per member", strings.Join(resources, ", ")}, {"Processes", processes},
 		{"Constraints", strings.Join(constraints, "; ")}, {"Volumes", strings.Join(volumes, ", ")},

@@ -45,7 +45,7 @@ func submitCommand(t *terminal) *command {
 	flags.BoolVar(&s.detach, "detach", false, "Print the gang IDs and exit as soon as the gangs are accepted.")
 	flags.BoolVar(&s.logs, "logs", false, logsUsage)
 	flags.BoolVar(&s.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
-	flags.StringVar(&s.output, "o", "", "Download the artifact to `FILE` when the gang succeeds.")
+	flags.StringVar(&s.output, "o", "", "Download the output to `PATH` when the gang succeeds. A directory must be new or empty.")
 	return &command{
 		name: "submit", arguments: " FILE", flags: flags,
 		synopsis: "Submit gangs and follow their progress",
@@ -81,8 +81,8 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 		fmt.Fprintf(t.err, "Error: -o requires a single gang, or a pipeline that ends in one, but %s defines %d\n", path, gang.CountGangs(f.specs))
 		return exitUsage
 	}
-	if dir := filepath.Dir(filepath.Clean(s.output)); s.output != "" { // found out now, and not once the gang has run
-		if _, err := os.Stat(dir); err != nil {
+	if s.output != "" { // found out now, and not once the gang has run
+		if err := checkDestination(s.output, f.job != nil); err != nil {
 			fmt.Fprintf(t.err, "Error: cannot write to %s: %v\n", s.output, err)
 			return exitUsage
 		}
@@ -158,7 +158,7 @@ func (t *terminal) await(ctx context.Context, c *client.Client, accepted client.
 	for _, g := range ended {
 		if g.State != client.Succeeded {
 			if !s.asJSON {
-				t.showTraceback(ctx, c, g)
+				t.showTraceback(ctx, c, g, f.formatFailure)
 			}
 			return exitRefused
 		}

@@ -22,7 +22,7 @@ func TestShowTraceback_DoesNotWaitForALostNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		g := client.Gang{ID: "sea-k3v9qd2m", State: client.Running, Failures: 1, Attempts: []client.Attempt{{Failure: failure}}}
-		new(terminal).showTraceback(t.Context(), c, g)
+		new(terminal).showTraceback(t.Context(), c, g, formatFailure)
 		if asked.Load() != want {
 			t.Errorf("after %s, the logs were requested: %t, want %t", failure, asked.Load(), want)
 		}

@@ -166,6 +166,9 @@ func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
 
 // doneEarly frees the lane of a member that finishes before its peers, as while member 0 decodes a video.
 func (c *Core) doneEarly(g *gangs.Gang, l *lanes.Lane) {
+	if g.State() == gang.Running && l.Member() == 0 {
+		c.step.Notify(g.ID()) // its workers may never exit
+	}
 	if g.State() == gang.Running && c.lanes.Reusable(l) {
 		c.engine.Ending(g.Run()) // its other GPUs will soon be free too
 		c.stopper.vacated(l)
@@ -239,7 +242,7 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 	if g == nil || c.gangs.Active(in.Run) == nil && !g.CauseGuessed() {
 		return
 	}
-	why := fmt.Sprintf("rank %d: %s: %s", in.Rank, in.Class, in.Message)
+	why := fmt.Sprintf("rank %d: %s", in.Rank, gang.RankErrorText(in.Class, in.Message))
 	switch {
 	case in.Class == msg.ClassBadCheckpoint && g.Resumed() != nil:
 		c.stopper.checkpointRejected(g, l, why)

@@ -40,3 +40,21 @@ func TestEndWithMemberZero_CompletesTheWorker(t *testing.T) {
 		})
 	}
 }
+
+func TestStatus_HeadDoneAndWorkerExit(t *testing.T) {
+	w := ready(t, 1, 2, 2)
+	w.mute, w.runSteps = true, 1<<30
+	id := w.submit(simSpec(16, 8))
+	w.until(2, "it runs", func() bool { return w.state(id) == gang.Running })
+	g := w.core.gangs.Get(id)
+	w.succeed(w.keepers[g.Members()[0].Lane])
+	w.until(2, "only the head is done", func() bool {
+		members := w.core.View().Gang(id).Lanes
+		return members[0].Done && !members[1].Done
+	})
+	worker := w.keepers[g.Members()[1].Lane]
+	w.tell(msg.KeeperError{Keeper: worker.id(), Run: worker.run, Rank: 8, Class: "exit", Retryable: true, Message: "exited with code 1"})
+	if want := "rank 8: exited with code 1"; g.Why() != want {
+		t.Errorf("got %q, want %q", g.Why(), want)
+	}
+}

@@ -48,6 +48,8 @@ type MemberStatus struct {
 	LaneState  LaneState `json:"lane_state,omitempty"`
 	Job        string    `json:"job,omitempty"`
 	Allocation string    `json:"allocation,omitempty"`
+	// Done is set if the member has succeeded and the gang is still running.
+	Done bool `json:"done,omitempty"`
 	// Ports maps the labels of the gang's ports to HOST:PORT, while the member runs.
 	Ports map[string]string `json:"ports,omitempty"`
 	// Telemetry is nil without a current sample.

@@ -197,7 +197,7 @@ func (g *gangLog) recordFailure(r *linkpb.KeeperReport) {
 	case e.GetClass() == runner.ClassPeerLost:
 		g.writer.Event(int(e.GetRank()), gang.LogPeerLost, e.GetMessage())
 	case e != nil:
-		g.writer.Event(int(e.GetRank()), gang.LogFailed, e.GetClass()+": "+e.GetMessage())
+		g.writer.Event(int(e.GetRank()), gang.LogFailed, gang.RankErrorText(e.GetClass(), e.GetMessage()))
 	case exit != nil:
 		kind, text := describeExit(exit)
 		g.writer.Event(int(exit.GetRank()), kind, text)

@@ -18,7 +18,6 @@ import (
 
 // Classes of errors that a keeper gives itself.
 const (
-	classExit     = "exit"     // a program without protocol exited with another code than 0
 	classDispatch = "dispatch" // the order did not reach all ranks
 	classInput    = "bad_input"
 	classOutput   = "bad_output"
@@ -275,7 +274,7 @@ func (m *Machine) exited(e Exited, detail string) {
 		}
 		// Of a program that says no more it cannot be known whether it is to
 		// blame: when one rank of a collective is lost, the others exit like this.
-		m.failRun(e.Local, runner.Error{Class: classExit, Retryable: true, Message: how})
+		m.failRun(e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: how})
 		return
 	}
 	exit := lane.Exit{Code: e.Exit.Code, Signal: int(e.Exit.Signal), OutOfMemory: e.OutOfMemory}

@@ -231,7 +231,7 @@ func (m *Machine) interrupt(e Exited, how string) {
 	s := &m.run.signals
 	message := fmt.Sprintf("rank %d %s after a checkpoint signal", m.global(e.Local), how)
 	if !s.order.GetBarrier() { // this leader does not know Interrupted
-		m.failRun(e.Local, runner.Error{Class: classExit, Retryable: true, Message: message})
+		m.failRun(e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: message})
 		return
 	}
 	if signal := m.fatalSignal(e); !s.interrupted || signal != 0 {
