@@ -41,13 +41,19 @@ func (d *downloader) partial(ctx context.Context, c *client.Client, g client.Gan
 	}
 	var members []int
 	err = writeDirectory(g, path, func(dir *os.Root) (err error) {
-		for _, part := range p.Parts {
-			members = append(members, part.Member)
+		var member *dirtar.Member
+		for i, part := range p.Parts { // sorted by member
+			if member == nil {
+				member, members = dirtar.NewMember(dir, part.Member), append(members, part.Member)
+			}
 			fetch := func(w io.Writer) error { return c.DownloadOutputPart(ctx, g.ID, part, w) }
 			if part.File == "" {
-				err = dirtar.UnpackMember(dir, part.Member, fetch)
+				err = member.Unpack(fetch)
 			} else {
-				err = dirtar.UnpackFile(dir, part.Member, part.File, part.Bytes, part.Executable, fetch)
+				err = member.UnpackFile(part.File, part.Bytes, part.Executable, fetch)
+			}
+			if err == nil && (i+1 == len(p.Parts) || p.Parts[i+1].Member != part.Member) {
+				member, err = nil, member.Finish()
 			}
 			if err != nil {
 				return fmt.Errorf("output of member %d: %w", part.Member, err)
@@ -57,7 +63,7 @@ func (d *downloader) partial(ctx context.Context, c *client.Client, g client.Gan
 	})
 	if err == nil {
 		fmt.Fprintf(d.t.err, "Wrote partial output of %s (%s) to %s: attempt %d of %d, member %s\n",
-			g.ID, g.State, path, p.Attempt, g.Attempt, ranges(slices.Compact(members)))
+			g.ID, g.State, path, p.Attempt, g.Attempt, ranges(members))
 	}
 	return err
 }

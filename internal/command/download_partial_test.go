@@ -22,12 +22,16 @@ import (
 
 var ampleLimits = partial.Limits{MaxBytes: 1 << 30, Timeout: time.Hour}
 
-// leave uploads files of the given sizes as a member's partial output.
+// leave uploads files of the given sizes as a member's partial output. A negative size makes a link to "model".
 func (g *savingGang) leave(attempt, member int, limits partial.Limits, sizes map[string]int64) {
 	dir, err := os.OpenRoot(g.t.TempDir())
 	g.must(err)
 	g.must(dir.Mkdir("sub", 0o755))
 	for name, size := range sizes {
+		if size < 0 {
+			g.must(dir.Symlink("model", name))
+			continue
+		}
 		g.must(errors.Join(dir.WriteFile(name, nil, 0o755), os.Truncate(filepath.Join(dir.Name(), name), size)))
 	}
 	staging, err := os.CreateTemp(g.t.TempDir(), "")
@@ -87,6 +91,14 @@ func TestDownload_PartialOutput(t *testing.T) {
 		"time limit": {func(g *savingGang) {
 			g.leave(1, 0, partial.Limits{MaxBytes: 1 << 20}, sizes{"model": 7})
 		}, "-partial", `"model" (over the node's partial_output_timeout`, exitRefused, nil},
+		"later attempt with only a warning": {func(g *savingGang) {
+			g.leave(1, 0, ampleLimits, sizes{"model": 7})
+			g.leave(2, 0, oneMiB, sizes{"core": 2 << 20})
+		}, "-partial", `attempt 2 left no files: member 0: skipped "core"`, exitOK, sizes{"model": 7}},
+		"links of both members": {func(g *savingGang) {
+			g.leave(1, 0, ampleLimits, sizes{"model": 7, "best": -1})
+			g.leave(1, 1, ampleLimits, sizes{"model": 129 << 20, "best": -1})
+		}, "-partial", "member 0-1", exitOK, sizes{"model": 7, "best": 7, "model.member-1": 129 << 20, "best.member-1": 129 << 20}},
 		"node down": {func(g *savingGang) {
 			g.leave(1, 1, ampleLimits, sizes{"model": 7})
 			g.AddPartial(gang.PartialMember{Attempt: 1, Ended: 1})
@@ -103,7 +115,8 @@ func TestDownload_PartialOutput(t *testing.T) {
 			c.prepare(g)
 			code, _, said := play(t.Context(), session{address: g.address, args: []string{"download", c.flag, string(g.ID), g.target}})
 			got := sizes{}
-			_ = filepath.Walk(g.target, func(path string, info fs.FileInfo, err error) error { // it may be absent
+			_ = filepath.Walk(g.target, func(path string, _ fs.FileInfo, _ error) error { // it may be absent
+				info, err := os.Stat(path)
 				if err == nil && !info.IsDir() {
 					got[strings.TrimPrefix(path, g.target+"/")] = info.Size()
 					if info.Mode()&0o100 == 0 {

@@ -162,6 +162,6 @@ func (t *terminal) uploadProjects(ctx context.Context, c *client.Client, parts m
 		}
 		sent += int64(len(part))
 	}
-	fmt.Fprintf(t.err, "==> project uploaded (%s, %s new). Files written in it are not kept: write results to $GANGD_OUTPUT_DIR\n", bytesText(total), bytesText(sent))
+	fmt.Fprintf(t.err, "==> project uploaded (%s, %s new)\n", bytesText(total), bytesText(sent))
 	return nil
 }

@@ -2,6 +2,7 @@ package jobspec
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -99,10 +100,12 @@ func (t *translation) noteRuntime(task block, driver string) {
 	}
 }
 
-// noteLauncher warns that torchrun's default is one node. A project's scripts are not read, so any may call it.
+var torchLauncher = regexp.MustCompile(`torchrun|torch\.distributed\.(run|launch)`)
+
+// noteLauncher warns that torchrun's default is one node. Uploaded scripts are not read, so any may call it.
 func (t *translation) noteLauncher(group block) {
 	job := strings.ToLower(string(gang.Encode([]any{t.attributes, t.context})))
-	mayLaunch := t.attributes[gang.FieldProject] != nil || strings.Contains(job, "torchrun")
+	mayLaunch := t.attributes[gang.FieldProject] != nil || t.attributes[gang.OverrideFiles] != nil || torchLauncher.MatchString(job)
 	if t.members > 1 && t.attributes["processes"] == "node" && mayLaunch && !strings.Contains(job, "nnodes") {
 		group.note("Count", "torchrun would train %d separate copies unless it gets --nnodes=$WORLD_SIZE, --node-rank, --master-addr and "+
 			"--master-port, or PET_NNODES and its other variables", t.members)

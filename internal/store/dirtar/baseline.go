@@ -24,8 +24,8 @@ func stampOf(info fs.FileInfo) stamp {
 	return stamp{info.Size(), info.ModTime().UnixNano()}
 }
 
-// cacheMarkers identify a cache (https://bford.info/cachedir/), a virtual environment and a conda environment.
-var cacheMarkers = []string{"CACHEDIR.TAG", "pyvenv.cfg", "conda-meta"}
+// toolDirs are made by tools, and hold no results. A clone's .git may hold credentials.
+var toolDirs = []string{".git", ".pixi", ".pytest_cache", ".venv", "__pycache__", "node_modules", "venv"}
 
 // NewBaseline records dir. It gives each file a past modification time of its own, so that neither a write
 // within the clock's resolution nor a rename over another file goes unnoticed.
@@ -50,22 +50,19 @@ func NewBaseline(dir *os.Root) (Baseline, error) {
 	})
 }
 
-// omits reports whether name is an unchanged file or link, or a new cache directory.
+// omits reports whether name is an unchanged file or link, a tool's new directory, or the place of a Nomad task's secrets.
 func (b Baseline) omits(dir *os.Root, name string) bool {
 	if b == nil {
 		return false
+	} else if name == "secrets" {
+		return true
+	}
+	before, existed := b[name]
+	if !existed {
+		return slices.Contains(toolDirs, path.Base(name))
 	}
 	info, err := dir.Lstat(name)
-	if err != nil {
-		return false
-	}
-	if before, existed := b[name]; existed || !info.IsDir() {
-		return existed && !info.IsDir() && before == stampOf(info)
-	}
-	return path.Base(name) == "__pycache__" || slices.ContainsFunc(cacheMarkers, func(marker string) bool {
-		_, err := dir.Lstat(path.Join(name, marker))
-		return err == nil
-	})
+	return err == nil && !info.IsDir() && before == stampOf(info)
 }
 
 // dropUnchanged removes the directories of a source's baseline in which nothing is listed.

@@ -1,8 +1,10 @@
 package dirtar
 
 import (
+	"errors"
 	"maps"
 	"os/exec"
+	"strings"
 	"testing"
 )
 
@@ -17,9 +19,9 @@ func TestBaseline_ListsOnlyChanges(t *testing.T) {
 		"rm -r src; touch src":                 {"src": ""},
 		"rm data; mkdir data; touch data/x":    {"data/x": ""},
 		"touch runs/7; ln -s $PWD/runs/7 last": {"runs/7": "", "last": "-> runs/7"},
-		"touch runs/CACHEDIR.TAG":              {"runs/CACHEDIR.TAG": ""},
+		"mkdir secrets; touch secrets/key":     {},
 		"touch src/b":                          {"src/b": "2"},
-		"mkdir -p a b c/conda-meta __pycache__; touch a/CACHEDIR.TAG b/pyvenv.cfg c/x __pycache__/x": {},
+		"mkdir .git .venv src/__pycache__":     {},
 	} {
 		dir := tree{"src/a": "1", "src/b": "2", "runs/.gitkeep": "", "data": "-> /datasets"}.create(t)
 		baseline, err := NewBaseline(dir)
@@ -33,5 +35,15 @@ func TestBaseline_ListsOnlyChanges(t *testing.T) {
 		if got := transfer(t, l); !maps.Equal(got, want) || l.Warning() != "" || l.Empty() != (len(want) == 0) {
 			t.Errorf("%s: got %v in %d entries, and warning %q; want %v", script, got, len(l.Entries), l.Warning(), want)
 		}
+	}
+}
+
+func TestBaseline_WarnsOfLinkToUnchangedFile(t *testing.T) {
+	dir := tree{"base.pt": "1"}.create(t)
+	baseline, err := NewBaseline(dir)
+	must(t, errors.Join(err, dir.Symlink("base.pt", "best.pt")))
+	l := new(Listing)
+	if l.Add(t.Context(), Source{Root: dir, Baseline: baseline}); len(l.Entries) > 0 || !strings.Contains(l.Warning(), "best.pt") {
+		t.Errorf("got %d entries, and warning %q", len(l.Entries), l.Warning())
 	}
 }

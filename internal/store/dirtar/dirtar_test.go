@@ -54,7 +54,7 @@ func transfer(t *testing.T, listings ...*Listing) tree {
 		archive, err := tree{}.create(t).Create("archive")
 		must(t, err)
 		must(t, l.Pack(t.Context(), archive, l.Entries))
-		must(t, errors.Join(Unpack(io.NewSectionReader(archive, 0, 1<<30), into, ".other"), archive.Close()))
+		must(t, errors.Join(unpack(io.NewSectionReader(archive, 0, 1<<30), into, ".other"), archive.Close()))
 	}
 	must(t, fs.WalkDir(into.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
 		if target, err := into.Readlink(name); err == nil {
@@ -143,7 +143,7 @@ func TestUnpackStaysInside(t *testing.T) {
 			must(t, w.WriteHeader(&h))
 		}
 		must(t, w.Close())
-		if err := Unpack(&archive, tree{}.create(t), ".other"); !errors.Is(err, ErrInvalid) {
+		if err := unpack(&archive, tree{}.create(t), ".other"); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -153,5 +153,25 @@ func TestUnpack_FollowsNoLink(t *testing.T) {
 	got := transfer(t, list(t, tree{"self": "-> ."}.create(t)), list(t, tree{"self/x": "-> .."}.create(t)))
 	if want := (tree{"self": "-> .", "self.other/x": "-> .."}); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func unpack(r io.Reader, dir *os.Root, suffix string) error {
+	m := NewMember(dir, 0)
+	m.suffix = suffix
+	return errors.Join(m.read(r), m.Finish())
+}
+
+func TestMerge_LinksFollowRenamedTargets(t *testing.T) {
+	a := tree{"model": "a", "best": "-> model", "f": ""}.create(t)
+	b := tree{"model": "b", "best": "-> model", "alias": "-> best", "f/x": "x", "f/y": "-> x", "f/m": "-> ../model", "x": "-> f/x", "loop": "-> loop"}.create(t)
+	want := tree{
+		"model": "a", "best": "-> model", "f": "", "model.other": "b", "best.other": "-> model.other", "alias": "-> best.other",
+		"f.other/x": "x", "f.other/y": "-> x", "f.other/m": "-> ../model.other", "x": "-> f.other/x", "loop": "-> loop",
+	}
+	for name, got := range map[string]tree{"members": transfer(t, list(t, a), list(t, b)), "sources": transfer(t, list(t, a, b))} {
+		if !maps.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", name, got, want)
+		}
 	}
 }

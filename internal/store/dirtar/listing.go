@@ -33,6 +33,8 @@ type Entry struct {
 	Name  string // in the archive
 	Bytes int64
 	Type  fs.FileMode
+	// Incidental marks a change to a baseline, which may be a download rather than a result.
+	Incidental bool
 
 	root         *os.Root
 	path, target string
@@ -60,6 +62,12 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 	if l.roots = append(l.roots, s.Root); l.byName == nil {
 		l.byName = make(map[string]*Entry)
 	}
+	links := newPendingLinks()
+	insert := func(e *Entry) {
+		e.Incidental = s.Baseline != nil
+		l.insert(ctx, e, s.Suffix)
+		links.record(e.path, e.Name)
+	}
 	for queue := []*Entry{{Name: ".", path: "."}}; len(queue) > 0; queue = queue[1:] {
 		dir := queue[0]
 		children, err := fs.ReadDir(s.Root.FS(), dir.path)
@@ -74,13 +82,22 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 				continue
 			} else if err := e.inspect(s.Paths); err != nil {
 				l.Skip(e.Name, err)
-			} else if len(l.Entries) == MaxEntries {
+			} else if len(l.Entries)+len(links.targets) == MaxEntries {
 				l.Skip(e.Name, fmt.Errorf("more than %d entries", MaxEntries))
-			} else if l.insert(ctx, e, s.Suffix); e.Type.IsDir() {
+			} else if e.Type == fs.ModeSymlink {
+				links.targets[e.path] = e.target
+			} else if insert(e); e.Type.IsDir() {
 				queue = append(queue, e)
 			}
 		}
 	}
+	links.flush(func(name, target string) {
+		if s.Baseline.omits(s.Root, path.Join(path.Dir(name), target)) {
+			l.Skip(name, errors.New("a link to an unchanged file of the project"))
+		} else {
+			insert(&Entry{Name: links.mergedName(name), Type: fs.ModeSymlink, root: s.Root, path: name, target: target})
+		}
+	})
 	if s.Baseline != nil {
 		l.dropUnchanged(s)
 	}

@@ -109,7 +109,7 @@ func (p *Project) entry(content io.Reader, header *tar.Header) error {
 	case header.Typeflag == tar.TypeDir:
 		return p.mkdirAll(name)
 	case p.files == gang.MaxProjectFiles || header.Size > gang.MaxProjectBytes-p.bytes:
-		return fmt.Errorf("the limit is %d files and %d MiB", gang.MaxProjectFiles, gang.MaxProjectBytes>>20)
+		return fmt.Errorf("the limit is %d files and %d MiB: put data on a host volume, and packages in an image", gang.MaxProjectFiles, gang.MaxProjectBytes>>20)
 	}
 	p.files, p.bytes = p.files+1, p.bytes+max(header.Size, 0)
 	err := p.mkdirAll(path.Dir(name))

@@ -12,9 +12,9 @@ import (
 	"strings"
 )
 
-// Unpack merges an archive into dir. If an entry exists with different content,
-// the new one is kept beside it, with suffix appended to its name.
-func Unpack(r io.Reader, dir *os.Root, suffix string) error {
+// read merges an archive. If an entry exists with different content,
+// the new one is kept beside it, with the member's suffix appended to its name.
+func (m *Member) read(r io.Reader) error {
 	archive := tar.NewReader(r)
 	for range MaxEntries + 1 {
 		header, err := archive.Next()
@@ -23,15 +23,17 @@ func Unpack(r io.Reader, dir *os.Root, suffix string) error {
 		} else if err != nil {
 			return fmt.Errorf("read archive: %w", err)
 		}
-		if err := unpackEntry(archive, header, dir, suffix); err != nil {
+		if header.Typeflag == tar.TypeSymlink && fs.ValidPath(header.Name) && StaysInside(header.Name, header.Linkname) {
+			m.links.targets[header.Name] = header.Linkname
+		} else if err := m.unpackEntry(archive, header); err != nil {
 			return fmt.Errorf("unpack %q: %w", header.Name, err)
 		}
 	}
 	return fmt.Errorf("%w: more than %d files", ErrInvalid, MaxEntries)
 }
 
-func unpackEntry(content io.Reader, header *tar.Header, dir *os.Root, suffix string) error {
-	name := strings.TrimSuffix(header.Name, "/")
+func (m *Member) unpackEntry(content io.Reader, header *tar.Header) error {
+	dir, suffix, name := m.dir, m.suffix, strings.TrimSuffix(header.Name, "/")
 	if !fs.ValidPath(name) {
 		return fmt.Errorf("%w: path must be relative and clean", ErrInvalid)
 	}
@@ -49,6 +51,7 @@ func unpackEntry(content io.Reader, header *tar.Header, dir *os.Root, suffix str
 		return err
 	}
 	if name = path.Join(parent, path.Base(name)); header.Typeflag == tar.TypeDir {
+		m.links.record(path.Clean(header.Name), directory(name))
 		return dir.MkdirAll(directory(name), 0o755)
 	}
 	free := firstName(name, suffix, func(name string) bool {
@@ -61,6 +64,7 @@ func unpackEntry(content io.Reader, header *tar.Header, dir *os.Root, suffix str
 	if free != name && sameContent(context.Background(), dir, name, dir, free) {
 		return dir.Remove(free)
 	}
+	m.links.record(header.Name, free)
 	return nil
 }
 

@@ -44,20 +44,31 @@ func (r Reader) List(ctx context.Context, g *gang.Record, attempt int) (out gang
 		return out, err
 	}
 	for _, n := range slices.Backward(slices.Sorted(maps.Keys(manifests))) {
-		if out.Attempt == 0 && (attempt == 0 || attempt == n) {
-			if err := r.read(ctx, g, n, manifests[n], &out); err != nil {
+		if !hasFiles(out) && (attempt == 0 || attempt == n) {
+			older := gang.PartialOutput{Attempt: n, Attempts: out.Attempts}
+			if err := r.read(ctx, g, n, manifests[n], &older); err != nil {
 				return out, err
 			}
-			if out.Parts == nil && out.Warnings == nil && out.UploadingUntil == 0 {
+			if !hasFiles(older) && older.Warnings == nil {
 				continue // it left only empty directories
 			}
-			out.Attempt = n
+			if hasFiles(older) || out.Attempt == 0 {
+				for _, warning := range out.Warnings {
+					older.Warnings = append(older.Warnings, fmt.Sprintf("attempt %d left no files: %s", out.Attempt, warning))
+				}
+				if attempt == 0 {
+					older.Attempts = nil // the later ones have no files
+				}
+				out = older
+			}
 		}
 		out.Attempts = append(out.Attempts, n)
 	}
 	slices.SortStableFunc(out.Parts, func(a, b gang.OutputPart) int { return cmp.Compare(a.Member, b.Member) })
 	return out, nil
 }
+
+func hasFiles(o gang.PartialOutput) bool { return o.Parts != nil || o.UploadingUntil != 0 }
 
 func (r Reader) read(ctx context.Context, g *gang.Record, attempt int, manifests map[int]string, out *gang.PartialOutput) error {
 	add := func(member int, m manifest) {

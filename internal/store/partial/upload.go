@@ -114,11 +114,11 @@ func (u Upload) prune(ctx context.Context) error {
 }
 
 func (u Upload) batches(files *dirtar.Listing) (batches [][]*dirtar.Entry) {
-	if !slices.ContainsFunc(files.Entries, func(e *dirtar.Entry) bool { return !e.Type.IsDir() }) {
-		return nil
-	}
-	slices.SortStableFunc(files.Entries, func(a, b *dirtar.Entry) int { return cmp.Compare(a.Bytes, b.Bytes) })
-	left, room := u.MaxBytes, int64(0)
+	rank := map[bool]int{true: 1}
+	slices.SortStableFunc(files.Entries, func(a, b *dirtar.Entry) int {
+		return cmp.Or(rank[a.Incidental]-rank[b.Incidental], cmp.Compare(a.Bytes, b.Bytes))
+	})
+	left, room, anyFile := u.MaxBytes, int64(0), false
 	for _, e := range files.Entries {
 		if e.Bytes > left-entryBytes {
 			files.Skip(e.Name, fmt.Errorf("over the node's partial_output_max_mib of %d", u.MaxBytes>>20))
@@ -129,7 +129,10 @@ func (u Upload) batches(files *dirtar.Listing) (batches [][]*dirtar.Entry) {
 			batches, room = append(batches, nil), batchBytes
 		}
 		batches[len(batches)-1] = append(batches[len(batches)-1], e)
-		left, room = left-size, room-size
+		left, room, anyFile = left-size, room-size, anyFile || !e.Type.IsDir()
+	}
+	if !anyFile {
+		return nil
 	}
 	return batches
 }

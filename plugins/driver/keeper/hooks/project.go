@@ -2,8 +2,10 @@ package hooks
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -32,9 +34,6 @@ func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir
 			err = project.Link(target, name)
 		}
 	}
-	if err == nil && d.Overrides.Jobspec != nil {
-		err = linkAlloc(d, &project)
-	}
 	if err == nil {
 		err = project.Unpack(func(w io.Writer) error {
 			for _, part := range d.Overrides.Project {
@@ -44,6 +43,9 @@ func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir
 			}
 			return nil
 		})
+	}
+	if err == nil && d.Overrides.Jobspec != nil {
+		err = linkAlloc(d, &project)
 	}
 	if err == nil {
 		d.Project, err = dirtar.NewBaseline(dir)
@@ -64,6 +66,10 @@ func linkAlloc(d *launch.LaneDraft, project *dirtar.Project) error {
 	defer local.Close()
 	if err := local.Symlink("../../alloc", "alloc"); err != nil || !d.Overrides.Jobspec.Chroot && d.Lane.Container == nil {
 		return err
+	}
+	_, err = project.Dir.Lstat("alloc/data")
+	if _, notLink := project.Dir.Readlink("alloc"); notLink == nil || !errors.Is(err, fs.ErrNotExist) {
+		return nil // the project has its own, whose changes are output too
 	}
 	return project.Link("../../alloc/data", "alloc/data")
 }
