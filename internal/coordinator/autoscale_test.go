@@ -269,28 +269,39 @@ func TestPoolKeepsANodeWithAnotherJob(t *testing.T) {
 }
 
 func TestPool_KeepsANodeUntilItsOutputIsUploaded(t *testing.T) {
-	w, id, keepers := runningOn(t, "demand")
-	k := keepers[0]
-	w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeStoreFailed, PartialOutput: true})
-	w.until(2, "it fails", func() bool { return w.state(id) == gang.Failed })
-	w.until(2, "its lanes close", func() bool {
-		for _, l := range w.core.lanes.All() {
-			if !l.Freed() {
-				return false
+	for name, c := range map[string]struct {
+		end      func(*world, *simKeeper)
+		reported time.Duration // when the driver plugin first reports the upload
+	}{
+		"run failed": {func(w *world, k *simKeeper) {
+			w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeStoreFailed, PartialOutput: true})
+		}, time.Second},
+		"keeper killed": {func(w *world, k *simKeeper) {
+			w.tell(msg.KeeperGone{Keeper: k.id()})
+			w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+		}, 20 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, _, keepers := runningOn(t, "demand")
+			w.deliver("demand", 1)
+			w.pass(time.Minute)
+			if p := w.pool("demand"); p.Wanted != 2 {
+				t.Fatalf("the spare node is not released: %+v", p)
 			}
-		}
-		return true
-	})
-	for _, wanted := range []int{2, 1} { // the other node waits too, but not forever
-		w.pass(20 * time.Minute)
-		if p := w.pool("demand"); p.Wanted != wanted {
-			t.Fatalf("pool: %+v", p)
-		}
-		for _, n := range w.nodes {
-			w.tell(msg.DriverUp{UUIDs: n.uuids, Uploading: wanted == 2 && slices.Contains(n.uuids, k.uuids[0])})
-		}
+			node := keepers[0].node
+			c.end(w, keepers[0])
+			w.tell(msg.DriverUp{UUIDs: node.uuids}) // sent before the output was spooled
+			for _, wait := range []time.Duration{c.reported, time.Minute} {
+				w.pass(wait)
+				if p := w.pool("demand"); p.Wanted != 3 {
+					t.Fatalf("after %s: %+v", wait, p)
+				}
+				w.tell(msg.DriverUp{UUIDs: node.uuids, Uploading: true})
+			}
+			w.tell(msg.DriverUp{UUIDs: node.uuids})
+			w.awaitWanted("demand", 0)
+		})
 	}
-	w.awaitWanted("demand", 0)
 }
 
 // runningOn starts a gang without retries on two new nodes.

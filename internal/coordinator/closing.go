@@ -34,6 +34,7 @@ func (st *stopper) loseLane(l *lanes.Lane, why string) {
 	if !st.lanes.Lose(l, why) {
 		return
 	}
+	st.pools.LaneInterrupted(l)
 	st.nodes.AddFaults(l.UUIDs())
 	if g := st.gangs.OfRun(l.Run()); g != nil && g.CauseGuessed() && g.Unfinished(l) {
 		st.gangs.CorrectCause(g, l, failure.NodeLost, st.describeLoss(l, why)+"; its peers reported "+msg.ClassPeerLost)

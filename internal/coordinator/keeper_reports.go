@@ -127,7 +127,7 @@ func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
 	}
 	if in.PartialOutput {
 		c.gangs.ExpectPartial(in.Run, l.Member())
-		c.nodes.ExpectUpload(l.Node())
+		c.pools.OutputSpooled(l)
 	}
 	if in.Closing {
 		c.lanes.Retire(l)

@@ -96,6 +96,7 @@ func (c *Core) laneJob(j msg.LaneJob) {
 	default:
 		c.stopper.lost(l, why)
 	}
+	c.pools.LaneInterrupted(l)
 	c.stopper.closed(l)
 }
 
@@ -108,6 +109,7 @@ func (c *Core) laneJobGone(l *lanes.Lane) {
 		c.stopper.closeIdle(l, why) // Nomad may give its GPUs to others
 		return
 	}
+	c.pools.LaneInterrupted(l)
 	c.stopper.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.Member(), c.nodes.Name(l.Node()), why))
 	if l.Allocation() == "" {
 		c.stopper.closed(l)

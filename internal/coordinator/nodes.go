@@ -106,6 +106,7 @@ func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 		}
 		if l.Allocation() != "" && !l.Connected() && !slices.Contains(live, l.ID()) {
 			c.lanes.Retire(l)
+			c.pools.LaneInterrupted(l)
 			c.stopper.lost(l, "its processes are gone from the node")
 			c.stopper.closed(l)
 		}

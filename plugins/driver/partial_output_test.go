@@ -48,11 +48,16 @@ func TestPartialOutput_OutlivesItsLane(t *testing.T) {
 			if !spool.Pending(l.stateDir) {
 				t.Error("no upload is pending")
 			}
-			go spool.Serve(t.Context(), l.stateDir, partial.Limits{MaxBytes: 1 << 20, Timeout: patience}, hclog.NewNullLogger())
+			pending := make(chan bool, 2)
+			report := func() { pending <- spool.Pending(l.stateDir) }
+			go spool.Serve(t.Context(), l.stateDir, partial.Limits{MaxBytes: 1 << 20, Timeout: patience}, report, hclog.NewNullLogger())
 			eventually(t, "the spool is empty", func() bool {
 				left, err := os.ReadDir(filepath.Join(l.stateDir, "partial-output"))
-				return err == nil && len(left) == 0 && !spool.Pending(l.stateDir)
+				return err == nil && len(left) == 0 && len(pending) == 2
 			})
+			if before, after := <-pending, <-pending; !before || after {
+				t.Errorf("pending before the upload: %t, after it: %t", before, after)
+			}
 			got, err := partial.Reader{Store: store}.List(t.Context(), &gang.Record{ID: "sea-1"}, 0)
 			if err != nil || len(got.Parts) != 1 || got.Warnings != nil || got.UploadingUntil != 0 {
 				t.Fatalf("got %+v, %v", got, err)

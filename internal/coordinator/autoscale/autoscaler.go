@@ -153,7 +153,7 @@ func (a *Autoscaler) members() (out []capacity.Node) {
 		}
 		o := a.nodes.Observe(id)
 		n := capacity.Node{ID: id, Pool: pool.Name, Phase: a.phase(o, pool), Foreign: o.OtherJobs || len(o.HeldBy) > 0 || a.hasStrays(id), CachedBytes: a.cachedBytes(id)}
-		n.Occupied, n.Uploading = n.Foreign || hasLane[id], o.Uploading
+		n.Occupied, n.Uploading, n.Ineligible = n.Foreign || hasLane[id], o.Uploading, !o.Eligible
 		if seen := a.engine.Cluster().Node(id); seen != nil && a.unchecked(seen) {
 			n.Grace = check.MaxRun
 		}

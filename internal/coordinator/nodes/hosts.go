@@ -14,8 +14,9 @@ type host struct {
 	gpus   []GPU
 	driver bool // its driver plugin can be reached
 	silent bool
-	// uploading is Driver.Uploading.
-	uploading bool
+	// uploading is Driver.Uploading. Before uploadExpectedBy, the plugin may not know of an upload yet.
+	uploading        bool
+	uploadExpectedBy time.Time
 	// problem is why its self-check fails, or empty.
 	problem    string
 	exclusions []exclusion
@@ -89,10 +90,11 @@ func (r *Registry) DriverUp(in Driver) {
 	r.Refresh(in.UUIDs)
 }
 
-// ExpectUpload marks a node as uploading until its driver plugin's next report.
-func (r *Registry) ExpectUpload(id string) {
-	if n := r.nodes[id]; n != nil && r.hostOf(n) != nil {
-		r.hostOf(n).uploading = true
+// ExpectUpload marks a node as uploading for a time, whatever its driver plugin reports.
+func (r *Registry) ExpectUpload(id string, within time.Duration) {
+	by := r.hooks.Now().Add(within)
+	if n := r.nodes[id]; n != nil && r.hostOf(n) != nil && by.After(r.hostOf(n).uploadExpectedBy) {
+		r.hostOf(n).uploadExpectedBy = by
 	}
 }
 

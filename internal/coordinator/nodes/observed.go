@@ -14,7 +14,7 @@ type Observed struct {
 	Heard bool
 	// Connected is true while its driver plugin has a stream. Noticed is true after a spot notice.
 	Connected, Silent, Noticed bool
-	// Uploading is true while it has partial output left to upload, unless it is silent.
+	// Uploading is true while it may have partial output left to upload, unless it is silent.
 	Uploading bool
 }
 
@@ -38,7 +38,7 @@ func (r *Registry) Observe(id string) Observed {
 	o, h := Observed{View: n.view, Removed: n.gone, Superseded: r.superseded(n)}, r.hostOf(n)
 	o.State, _ = n.state(h)
 	if h != nil {
-		o.Heard, o.Uploading = true, h.uploading && !h.silent
+		o.Heard, o.Uploading = true, !h.silent && (h.uploading || r.hooks.Now().Before(h.uploadExpectedBy))
 		o.Connected, o.Silent, o.Noticed = h.driver, h.silent, !h.goneAt.IsZero() || r.hooks.Now().Before(n.terminatedUntil)
 	}
 	return o

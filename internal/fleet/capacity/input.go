@@ -32,8 +32,10 @@ type Node struct {
 	Grace time.Duration
 	// Occupied is true while it has a lane, even an idle one, or another job's allocation.
 	Occupied bool
-	// Uploading is true while it has partial output left to upload.
+	// Uploading is true while it may have partial output left to upload.
 	Uploading bool
+	// Ineligible is true if Nomad places nothing on it, as from the moment that the autoscaler chooses it for removal.
+	Ineligible bool
 	// Foreign is true if it runs another job, other than a system job. It is then not drained.
 	Foreign bool
 	// CachedBytes is the size of the weights on its disk.

@@ -47,6 +47,12 @@ func (r *round) report(s *source) {
 		v.drainReason = ""
 	}
 	p.Reason = r.reason(s, &p)
+	if node := r.uploader(v); node != "" {
+		p.Wanted = v.committed() - v.countMembers(released) // even above a lowered maximum
+		if p.Draining > 0 {
+			p.Reason = fmt.Sprintf("scale-in waits for node %.8s to upload partial output", node)
+		}
+	}
 	r.plan.Pools = append(r.plan.Pools, p)
 }
 

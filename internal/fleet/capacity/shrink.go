@@ -149,24 +149,33 @@ func (r *round) evictWhile(s *source, reason string, tooLarge func(size int) boo
 	}
 }
 
-// uploadWait bounds how long the uploads of other nodes delay a node's release.
-const uploadWait = 30 * time.Minute
+// uploader returns a node of the pool that has output to upload, or "". The pool must then keep its
+// size, because the autoscaler removes any node without allocations, not only a released one.
+func (r *round) uploader(v *inventory) string {
+	for _, n := range r.nodes[v.Name] {
+		if n.Uploading {
+			return n.ID
+		}
+	}
+	return ""
+}
 
 // release lowers the wanted count for each node that is empty a round after its drain began.
 func (r *round) release(s *source) {
 	v := s.pool
 	// A lower count would cancel an order that the autoscaler has not seen yet.
 	unseen := slices.ContainsFunc(v.Orders, func(o Order) bool { return o.Status == placed && r.Now.Sub(o.At) < actuatorDelay })
-	// The autoscaler removes any node without allocations, not only a released one.
-	exposed := slices.ContainsFunc(r.nodes[v.Name], func(n Node) bool { return n.Uploading && !n.Occupied })
+	held := r.uploader(v) != ""
 	for _, n := range r.nodes[v.Name] {
 		m, seen := v.Members[n.ID], r.Demand.Cluster.Node(n.ID)
+		if held && m.Stage == released && !n.Ineligible {
+			v.setStage(n.ID, draining, r.Now)
+		}
 		if m.Stage != draining && m.Stage != evicting || !r.Now.After(m.Since) {
 			continue
 		}
 		switch empty := !n.Occupied && (seen == nil || seen.Used() == 0); {
-		case empty && (n.Uploading || exposed && r.Now.Sub(m.Since) < uploadWait):
-		case empty && !unseen:
+		case empty && !unseen && !held:
 			v.setStage(n.ID, released, r.Now)
 		case !empty && m.Stage == draining && r.Now.Sub(m.Since) > r.horizon:
 			v.setStage(n.ID, evicting, r.Now)

@@ -27,8 +27,8 @@ const (
 	maxUploads   = 8
 )
 
-// Serve uploads the spooled runs, the oldest first, and deletes them, until ctx ends.
-func Serve(ctx context.Context, stateDir string, limits partial.Limits, log hclog.Logger) {
+// Serve uploads the spooled runs, the oldest first, and deletes them, until ctx ends. It calls changed before and after each.
+func Serve(ctx context.Context, stateDir string, limits partial.Limits, changed func(), log hclog.Logger) {
 	var uploads errgroup.Group
 	uploads.SetLimit(maxUploads)
 	defer uploads.Wait()
@@ -42,6 +42,8 @@ func Serve(ctx context.Context, stateDir string, limits partial.Limits, log hclo
 		for _, entry := range entries {
 			name := entry.Name()
 			present[name] = started[name] || uploads.TryGo(func() error {
+				changed()
+				defer changed()
 				err := upload(ctx, filepath.Join(spool, name), limits)
 				if ctx.Err() != nil {
 					return nil // the next call repeats it
@@ -57,10 +59,11 @@ func Serve(ctx context.Context, stateDir string, limits partial.Limits, log hclo
 	}
 }
 
-// Pending reports whether any run has yet to be uploaded.
+// Pending reports whether any run has yet to be uploaded. On a disk that has become read-only, runs
+// cannot be deleted, and would suspend scale-in forever.
 func Pending(stateDir string) bool {
 	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", runName)) // the pattern is valid
-	return len(runs) > 0
+	return len(runs) > 0 && unix.Access(filepath.Join(stateDir, linkName), unix.W_OK) == nil
 }
 
 func upload(ctx context.Context, dir string, limits partial.Limits) error {

@@ -75,7 +75,7 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 		c := d.node()
 		go collect(c.StateDir, d.log)
 		limits, _ := c.partialOutputLimits() // decodeNodeConfig has checked them
-		go spool.Serve(context.WithoutCancel(ctx), c.StateDir, limits, d.log)
+		go spool.Serve(context.WithoutCancel(ctx), c.StateDir, limits, func() { mailbox.Notify(d.changed) }, d.log)
 		go d.check.watch(context.WithoutCancel(ctx), c.StateDir)
 		go d.beat(context.WithoutCancel(ctx), c)
 	})
