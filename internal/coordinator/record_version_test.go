@@ -13,7 +13,7 @@ func TestRecordVersion_KeepsOldAgentsFromDroppingOverrides(t *testing.T) {
 		array     string
 		want      int
 	}{
-		"plain job":        {gang.Overrides{Args: []string{"alloc/data"}, Jobspec: &gang.Jobspec{}}, "", 1},
+		"plain job":        {gang.Overrides{Jobspec: &gang.Jobspec{}}, "", 1},
 		"interpolated job": {gang.Overrides{Jobspec: &gang.Jobspec{Interpolated: true}}, "", 3},
 		"project":          {gang.Overrides{Project: make([]gang.Artifact, 1)}, "", 3},
 		"project in array": {gang.Overrides{Project: make([]gang.Artifact, 1)}, "0-1", 3},

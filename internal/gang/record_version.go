@@ -1,20 +1,26 @@
 package gang
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // Versions of a live gang's record. An agent that would run the gang incorrectly does not know its version, and refuses to lead.
 const (
 	// PipelineSchemaVersion marks an array element or a dependant.
 	PipelineSchemaVersion = 2
-	// jobSchemaVersion marks a gang with settings that release 3bb55ab6 would drop. That release's clients send none.
+	// jobSchemaVersion marks a gang with settings that release 3bb55ab6 would drop, or send to a node that ignores them.
 	jobSchemaVersion = 3
 )
 
 // RecordVersion returns the schema version that the gang's record has until it ends.
 func (s *Spec) RecordVersion() int {
 	o := cmp.Or(s.Overrides, &Overrides{})
+	added := Capabilities{CapabilityJobspecRuntime, CapabilityMounts, CapabilityShapes, CapabilityProject, CapabilitySaveNumbers}
+	hasMode := func(v Volume) bool { return v.AccessMode != "" || v.AttachmentMode != "" }
 	switch j := cmp.Or(o.Jobspec, &Jobspec{}); {
-	case s.MembersPerNode > 1, s.EndWithMemberZero, len(o.Project) > 0, j.Interpolated, j.IndexFromArray, j.KillSignal != "":
+	case slices.ContainsFunc(s.RequiredCapabilities(), added.Has),
+		s.MembersPerNode > 1, j.Chroot, j.KillTimeoutMillis > 0, slices.ContainsFunc(o.Volumes, hasMode):
 		return jobSchemaVersion
 	case s.InPipeline():
 		return PipelineSchemaVersion
