@@ -29,6 +29,7 @@ var jobspecParts = []part{
 	{"differential", 0, agreesWithNomad},
 	{"exec", 0, execInLanes},
 	{name: "output", run: cancelledJobKeepsItsOutput},
+	{name: "shards", run: shardsResumeTheirOwnState},
 	{name: "image", run: gangImages},
 	{name: "project", run: projectsRunAsTenant},
 	{name: "mpi", run: mpiRunsAcrossLanes},

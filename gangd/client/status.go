@@ -36,7 +36,7 @@ type Gang struct {
 	Artifact          *Artifact         `json:"artifact,omitempty" jsonschema:"The result, once it is stored"`
 	Thumbnail         *Artifact         `json:"thumbnail,omitempty" jsonschema:"The result's thumbnail, if any"`
 	PartialAttempts   []int             `json:"partial_attempts,omitempty" jsonschema:"Attempts that did not succeed and have reported partial output, the newest first"`
-	OutputWarning     string            `json:"output_warning,omitempty" jsonschema:"Why files may be missing from the output"`
+	OutputWarning     string            `json:"output_warning,omitempty" jsonschema:"Why the output may be incomplete or wrong"`
 	Outputs           []Output          `json:"outputs,omitempty" jsonschema:"Output directories by member; the first is also the artifact"`
 	Target            State             `json:"target,omitempty" jsonschema:"Terminal state that a stopping gang will enter"`
 	Spec              *Spec             `json:"spec,omitempty" jsonschema:"The submission with defaults; omitted from lists"`

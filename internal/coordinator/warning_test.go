@@ -37,3 +37,16 @@ func TestRunnerWarning_NamesTheGPUAndStopsNothing(t *testing.T) {
 		t.Errorf("the gang is %s, or its GPU was blamed", w.state(id))
 	}
 }
+
+func TestAmbiguousResume_StaysInTheStatus(t *testing.T) {
+	w := ready(t, 405, 2, 2)
+	id, keepers := w.running(2, simSpec(16, 8))
+	for _, k := range keepers {
+		w.tell(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: msg.ClassAmbiguousResume, Message: "set per_rank"})
+	}
+	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
+	w.failOver()
+	if got := w.core.View().Gang(id).OutputWarning; got != "set per_rank" {
+		t.Errorf("the warning is %q", got)
+	}
+}

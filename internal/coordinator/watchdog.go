@@ -231,6 +231,10 @@ func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
 	if g == nil || l.Run() != in.Run {
 		return
 	}
+	if in.Class == msg.ClassAmbiguousResume {
+		wd.gangs.WarnOfOutput(g, in.Message)
+		return
+	}
 	args := []any{"gang", g.ID(), "class", step.Clip(in.Class), "rank", in.Suspect}
 	if suspect, uuids := g.LocateRank(in.Suspect); suspect != nil {
 		args = append(args, "node", wd.nodes.Name(suspect.Node()), "gpus", uuids)

@@ -12,6 +12,7 @@ func TestClassesOfErrorsAreThoseOfTheProtocol(t *testing.T) {
 	for ours, theirs := range map[string]string{
 		msg.ClassPeerLost: runner.ClassPeerLost, msg.ClassBadCheckpoint: runner.ClassBadCheckpoint,
 		msg.ClassCorrupt: runner.ClassCorrupt, msg.ClassDisputed: runner.ClassDisputed, msg.ClassNotFinite: runner.ClassNotFinite,
+		msg.ClassAmbiguousResume: runner.ClassAmbiguousResume,
 	} {
 		if ours != theirs {
 			t.Errorf("the core calls %q what the protocol calls %q", ours, theirs)

@@ -184,7 +184,7 @@ type Record struct {
 	Thumbnail *Artifact `json:"thumbnail,omitempty"`
 	// Outputs are the output directories, by member.
 	Outputs []Output `json:"outputs,omitempty"`
-	// OutputWarning says why files may be missing from the output, whichever member wrote them.
+	// OutputWarning says why the output may be incomplete or wrong, whichever member wrote it.
 	OutputWarning string `json:"output_warning,omitempty"`
 	// Partial is the output of attempts that did not succeed, the newest first. It is never a result.
 	Partial []PartialMember `json:"partial,omitempty"`

@@ -14,6 +14,7 @@ func (r *Record) RedactMessages() {
 	redact(&r.Why)
 	redact(&r.CheckpointError)
 	redact(&r.CheckpointWarning)
+	redact(&r.OutputWarning)
 	r.Attempts = slices.Clone(r.Attempts)
 	for i := range r.Attempts {
 		redact(&r.Attempts[i].Why)

@@ -44,7 +44,7 @@ func (t *translation) shape(job, group block) {
 		group.note("Count", "every element of the array runs NOMAD_ALLOC_INDEX 0 to %d; GANGD_ARRAY_INDEX tells the elements apart", t.members-1)
 	}
 	if checkpoint, saves := t.attributes["checkpoint"].(map[string]any); saves && t.members > 1 && checkpoint["layout"] == nil {
-		group.note("Count", `the allocations' checkpoints are merged by default: use distinct file names, or gangd_checkpoint_layout = "per_rank"`)
+		group.note("Count", `by default, an allocation also resumes with the others' checkpoint files: if they are independent, set gangd_checkpoint_layout = "per_rank"`)
 	}
 	if t.attributes["finish_timeout"] != nil && t.attributes["end_with_member_0"] != true {
 		job.note("Meta", "gangd_finish_timeout is not used without gangd_end_with_member_0; gangd_step_timeout detects a hang")

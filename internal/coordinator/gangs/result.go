@@ -3,7 +3,7 @@ package gangs
 import (
 	"cmp"
 	"errors"
-	"fmt"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
@@ -32,8 +32,19 @@ func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
 
 // WarnOfReleasedKeeper records that a job has started on a node that deletes files that submit promised to keep.
 func (t *Table) WarnOfReleasedKeeper(g *Gang, has gang.Capabilities) {
-	if o := g.spec.Overrides; o != nil && o.Jobspec != nil && g.rec.OutputWarning == "" && !has.Has(gang.CapabilityJobspecRuntime) {
-		t.edit(g).OutputWarning = fmt.Sprintf("attempt %d used a node with an older driver, which keeps neither alloc/data nor partial output", g.rec.Attempt)
+	if o := g.spec.Overrides; o != nil && o.Jobspec != nil && !has.Has(gang.CapabilityJobspecRuntime) {
+		t.WarnOfOutput(g, "an attempt used a node with an older driver, which keeps neither alloc/data nor partial output")
+	}
+}
+
+// maxOutputWarning bounds the warnings of a record, in bytes. The newest come first.
+const maxOutputWarning = 1 << 10
+
+// WarnOfOutput adds a warning that outlasts the attempt and the gang, once.
+func (t *Table) WarnOfOutput(g *Gang, warning string) {
+	if warning = step.Clip(warning); !strings.Contains(g.rec.OutputWarning, warning) {
+		t.edit(g).OutputWarning = step.Elide(strings.TrimSuffix(warning+"; "+g.rec.OutputWarning, "; "), maxOutputWarning)
+		t.step.Notify(g.rec.ID)
 	}
 }
 

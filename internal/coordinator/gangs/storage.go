@@ -68,7 +68,7 @@ func (g *Gang) maxRecordBytes() int {
 	const fixed, perMember, perGPU, perOutput, perPartial, perAttempt, perAttemptMember = 3 << 10, 90, 3, 160, 350, 900, 200
 	members := max(g.rec.GPUs/max(1, g.rec.PerNode), len(g.rec.Members))
 	attempts := (len(g.rec.Attempts) + 1) * (perAttempt + perAttemptMember*min(members, gang.MaxAttemptMembers))
-	return fixed + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
+	return fixed + 2*len(g.rec.OutputWarning) + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
 }
 
 // outputBytes estimates a list of outputs, of which a few have long warnings.

@@ -205,6 +205,9 @@ const (
 	ClassBadModel      = "bad_model"      // the model is missing or invalid
 )
 
+// ClassAmbiguousResume is the class of a warning that ranks may have resumed with each other's state.
+const ClassAmbiguousResume = "ambiguous_resume"
+
 // Outcome is how a run ended in one lane.
 type Outcome int
 

@@ -32,6 +32,9 @@ const (
 	// ClassBadCheckpoint says that the checkpoint to resume from cannot be used. gangd tries it on another node, and then the one before it.
 	ClassBadCheckpoint = "bad_checkpoint"
 
+	// ClassAmbiguousResume is a keeper's warning that ranks may have resumed with each other's state.
+	ClassAmbiguousResume = "ambiguous_resume"
+
 	// ClassCorrupt is for programs: a rank computed another result than it should have, without any error of its device.
 	// Error.Rank says which one, if it is not the one that reports.
 	ClassCorrupt = "corrupt"

@@ -16,6 +16,9 @@ func combine(trees []Tree) (dir map[string]File, perRank bool) {
 	if IsMerged(trees) {
 		dir = Merge(trees, files)
 		maps.DeleteFunc(dir, func(name string, _ File) bool { return Shadowed(dir, name) })
+		if slices.ContainsFunc(trees, func(t Tree) bool { return t.MaybeShard }) {
+			addConflicts(dir, files)
+		}
 		return dir, false
 	}
 	dir = make(map[string]File)
@@ -32,6 +35,20 @@ func combine(trees []Tree) (dir map[string]File, perRank bool) {
 		dir[fmt.Sprintf("rank-%d/%s", f.Rank, f.Path)] = f
 	}
 	return dir, true
+}
+
+// addConflicts adds the versions that a merged directory hides as PATH.rank-N.
+func addConflicts(dir map[string]File, files []File) {
+	for _, f := range files {
+		if latest, kept := dir[f.Path]; !kept || !f.Mode.IsRegular() || latest.SHA256 == f.SHA256 {
+			continue
+		}
+		name := f.Path
+		for dir[name].Path != "" {
+			name += fmt.Sprintf(".rank-%d", f.Rank)
+		}
+		dir[name] = f
+	}
 }
 
 // Shadowed reports whether a parent of name is a file or a link in dir.

@@ -68,6 +68,8 @@ type Tree struct {
 	Files []File `json:"files,omitempty"`
 	// Merged is true if the ranks' trees are parts of one directory.
 	Merged bool `json:"merged,omitempty"`
+	// MaybeShard is true if the gang has not chosen to be merged, so that its members may be independent.
+	MaybeShard bool `json:"maybe_shard,omitempty"`
 	// Removed is what this rank has deleted from that directory.
 	Removed Removals `json:"removed,omitempty"`
 	// Writer is true if the rank is expected to take part in every save.

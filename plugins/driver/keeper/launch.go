@@ -69,6 +69,7 @@ func (k *keeper) dispatch(ctx context.Context, a machine.Dispatch) machine.Dispa
 	e := machine.Dispatched{Attempt: machine.AttemptOf(a.Run), Err: err}
 	if err == nil {
 		e.MasterPort, e.RshTicket = c.Started()
+		e.RestoreWarning = c.RestoreWarning()
 	}
 	return e
 }

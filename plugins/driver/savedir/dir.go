@@ -30,6 +30,8 @@ type Dir struct {
 	ranks    int
 	settings taskconfig.Checkpoint
 	entries  map[string]*entry
+	// preferOwn is Member.PreferOwn.
+	preferOwn bool
 	// removed is the Removed of the next tree.
 	removed checkpoint.Removals
 	// clock is the Seen of the latest scan. It never falls behind that of restored files.

@@ -34,6 +34,8 @@ type testGang struct {
 	writes   int
 	// largeFiles restores every file as if it exceeded privateCopyBytes.
 	largeFiles bool
+	preferOwn  bool
+	warning    string // of the last member
 
 	attempt, step, world int
 	dirs                 map[int]*Dir // by first rank
@@ -60,12 +62,12 @@ func (g *testGang) start(members, ranks int) error {
 	must(g, err)
 	g.attempt, g.world, g.dirs = g.attempt+1, members*ranks, make(map[int]*Dir)
 	for i := range members {
-		m, plan := Member{First: i * ranks, Ranks: ranks, World: g.world, Settings: g.settings}, Plan{}
+		m, plan := Member{First: i * ranks, Ranks: ranks, World: g.world, Settings: g.settings, PreferOwn: g.preferOwn}, Plan{}
 		if len(trees) > 0 {
 			if plan, err = m.Plan(trees, g.now); err != nil {
 				return err
 			}
-			if g.largeFiles {
+			if g.warning = plan.Warning; g.largeFiles {
 				plan.Downloads = nil
 				plan.chooseSources(m.Dirs(), 0)
 			}

@@ -22,6 +22,8 @@ type Member struct {
 	First, Ranks, World int
 	GPUs                int
 	Settings            taskconfig.Checkpoint
+	// PreferOwn restores the member's own versions in the merged layout, if members wrote different contents to one path in the same save.
+	PreferOwn bool
 }
 
 // DirOf returns the first of the ranks that share a directory with the given one, or -1 if
@@ -50,7 +52,7 @@ func (m Member) Dirs() (ranks []int) {
 type Plan struct {
 	// Downloads has each needed copy of a regular file, with its path relative to the run's directory.
 	Downloads []checkpoint.File
-	// Warning names a file of this member that another member's version replaces, or is empty.
+	// Warning names a path of a merged checkpoint whose content differs between members, or is empty.
 	Warning string
 
 	placements map[int][]placement // by directory, parents first
@@ -73,11 +75,11 @@ type placement struct {
 func (m Member) Plan(trees []checkpoint.Tree, savedAt time.Time) (Plan, error) {
 	p := Plan{placements: make(map[int][]placement)}
 	files := withDefaults(checkpoint.Files(trees), savedAt)
-	view, err := m.views(trees, files)
+	view, warning, err := m.views(trees, files)
 	if err != nil {
 		return p, err
 	}
-	if p.Warning = m.replacedFile(files, view(m.First)); len(trees) == m.World {
+	if p.Warning = warning; len(trees) == m.World {
 		p.histories = m.histories(trees, savedAt)
 	}
 	for _, dir := range m.Dirs() {

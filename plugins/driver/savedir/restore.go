@@ -136,7 +136,7 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 	}
 	d := &Dir{
 		Rank: rank, files: parent, ranks: m.ranksPerDir(), series: make(map[string]*series),
-		settings: m.Settings, history: p.histories[rank], settled: true,
+		settings: m.Settings, preferOwn: m.PreferOwn, history: p.histories[rank], settled: true,
 		entries: make(map[string]*entry, len(files)), removed: checkpoint.Removals{}, shared: make(map[process.FileID]sharedFile),
 	}
 	if m.Settings.SharedDir != "" && m.First == 0 { // it reports the markers of all members

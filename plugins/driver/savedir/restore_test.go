@@ -228,31 +228,3 @@ func TestRestore_FormatOfRelease6e0c557(t *testing.T) {
 	g.expectFiles(0, "tree")
 	g.expectFiles(1, "other")
 }
-
-func TestPlan_WarnsOfAReplacedFile(t *testing.T) {
-	for name, c := range map[string]struct {
-		layout        gang.CheckpointLayout
-		first, second string
-		warnings      int
-	}{
-		"one name":          {gang.LayoutMerged, "state", "state", 1},
-		"own directories":   {gang.LayoutPerRank, "state", "state", 0},
-		"only logs collide": {gang.LayoutMerged, "c/state0 train.log .heartbeat", "c/state1 train.log .heartbeat", 0},
-	} {
-		t.Run(name, func(t *testing.T) {
-			g := newGang(t, layout(c.layout), 2, 1)
-			g.save(0, c.first, c.second)
-			trees, err := g.newest.Trees(t.Context(), g.store)
-			must(t, err)
-			said := ""
-			for _, n := range g.nodes {
-				plan, err := n.Plan(trees, g.now)
-				must(t, err)
-				said += plan.Warning
-			}
-			if strings.Count(said, "per_rank") != c.warnings {
-				t.Errorf("got %q, want %d warnings", said, c.warnings)
-			}
-		})
-	}
-}

@@ -65,7 +65,7 @@ func (d *Dir) Seal(step int) checkpoint.Tree {
 		return tree
 	}
 	if tree.Ranks, tree.Histories = d.ranks, d.storedHistories(); tree.Merged {
-		tree.Removed = maps.Clone(d.removed)
+		tree.Removed, tree.MaybeShard = maps.Clone(d.removed), d.preferOwn
 	}
 	for _, name := range d.savedPaths() {
 		e := d.entries[name]

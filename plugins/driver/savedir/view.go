@@ -10,33 +10,21 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// views returns a function that gives the content of a directory, by path.
-func (m Member) views(trees []checkpoint.Tree, files []checkpoint.File) (func(dir int) map[string]checkpoint.File, error) {
+// views returns a function that gives the content of a directory, by path, and the plan's Warning.
+func (m Member) views(trees []checkpoint.Tree, files []checkpoint.File) (func(dir int) map[string]checkpoint.File, string, error) {
 	if m.Settings.Layout == gang.LayoutMerged || checkpoint.IsMerged(trees) {
-		merged := dropShadowed(checkpoint.Merge(trees, files))
-		return func(int) map[string]checkpoint.File { return merged }, nil
+		merged, warning := m.mergedView(trees, files)
+		return func(int) map[string]checkpoint.File { return merged }, warning, nil
 	}
 	state := slices.DeleteFunc(slices.Clone(files), func(f checkpoint.File) bool { return f.Mode.IsDir() || f.Log || isLog(f.Path) })
 	isPrivate := privateFiles(state, len(trees), m.Settings.Layout)
 	needsOwner := func(f checkpoint.File) bool { return isPrivate(f) && !isTemporary(f.Path) }
 	if i := slices.IndexFunc(state, needsOwner); i >= 0 && len(trees) != m.World {
-		return nil, fmt.Errorf(`%w: %d ranks each saved a file like %s, and this attempt has %d; set checkpoint_layout = "merged" if the program can load that`,
+		return nil, "", fmt.Errorf(`%w: %d ranks each saved a file like %s, and this attempt has %d; set checkpoint_layout = "merged" if the program can load that`,
 			checkpoint.ErrUnusable, len(trees), state[i].Path, m.World)
 	}
 	shared := slices.DeleteFunc(state, isPrivate)
-	return func(rank int) map[string]checkpoint.File { return rankView(rank, files, shared) }, nil
-}
-
-// replacedFile describes a file that the member saved, but whose content a merged view takes from another.
-// That is no error, because replicas of one model rarely serialize to equal bytes.
-func (m Member) replacedFile(files []checkpoint.File, view map[string]checkpoint.File) string {
-	for _, f := range files {
-		if got, ok := view[f.Path]; ok && f.Rank == m.First && got.SHA256 != f.SHA256 && !f.Log && !isLog(f.Path) && !isTemporary(f.Path) {
-			return fmt.Sprintf(`rank %d resumed with the %s of rank %d, which differs from its own; `+
-				`if each has its own state, use distinct file names or the checkpoint layout "per_rank"`, f.Rank, shorten(f.Path), got.Rank)
-		}
-	}
-	return ""
+	return func(rank int) map[string]checkpoint.File { return rankView(rank, files, shared) }, "", nil
 }
 
 // rankView returns a rank's own files, and the shared files at paths that it lacks.

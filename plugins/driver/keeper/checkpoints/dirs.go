@@ -48,8 +48,6 @@ type Dirs struct {
 	node savedir.Node
 	// lock is nil unless the directory is on a shared file system.
 	lock *os.File
-	// replaced is the warning of the restore.
-	replaced string
 	// removalsStep is the last checkpoint whose removals were applied.
 	removalsStep int
 	// restUntil is when the next scan may begin.
@@ -67,7 +65,7 @@ func (m member) parent(rank int) (base, name string) {
 // OpenDirs prepares the directories of a run, once its checkpoint is downloaded.
 func (u *Uploader) OpenDirs(ctx context.Context, task taskdir.Dir, run *linkpb.Run, from Restored) (_ *Dirs, err error) {
 	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
-	c := &Dirs{member: newMember(u.Lane, task, run), processes: u.Processes, stopWatching: stop, replaced: from.Warning()}
+	c := &Dirs{member: newMember(u.Lane, task, run), processes: u.Processes, stopWatching: stop}
 	defer func() {
 		if err != nil {
 			c.close()

@@ -69,6 +69,9 @@ func (c *Config) Order(local int) runner.Order {
 	}
 }
 
+// RestoreWarning says how the run's restored files may differ from what it saved, or is empty.
+func (c *Config) RestoreWarning() string { return c.d.Restored.Warning() }
+
 // Started is called once all ranks have the run. On member 0, it returns what the others need to join.
 func (c *Config) Started() (masterPort uint32, rshTicket []byte) {
 	if c.d.Serve != nil {

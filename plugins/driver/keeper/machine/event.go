@@ -44,10 +44,11 @@ type (
 	}
 	// Dispatched: after the action Dispatch, all ranks have the order to run.
 	Dispatched struct {
-		Attempt    runner.Attempt
-		MasterPort uint32 // of member 0
-		RshTicket  []byte // of member 0, if it can run mpirun
-		Err        error
+		Attempt        runner.Attempt
+		MasterPort     uint32 // of member 0
+		RshTicket      []byte // of member 0, if it can run mpirun
+		RestoreWarning string
+		Err            error
 	}
 	// Stored: after the action Store.
 	Stored struct {

@@ -350,6 +350,9 @@ func (m *Machine) dispatched(e Dispatched) {
 		Gang: r.order.GetGang(), Attempt: r.order.GetAttempt(), MasterPort: e.MasterPort, RshTicket: e.RshTicket, Mute: !m.resident,
 		KillGraceMillis: uint32(m.stopGrace().Milliseconds()),
 	}}})
+	if e.RestoreWarning != "" {
+		m.warn(0, runner.Warning{Attempt: e.Attempt, Class: runner.ClassAmbiguousResume, Message: e.RestoreWarning})
+	}
 	m.do(Tell{fmt.Sprintf("Gang %s attempt %d started (member %d, %s)%s",
 		r.order.GetGang(), r.order.GetAttempt(), r.order.GetMember(), span(r.order.GetFirstRank(), m.ranks), owner(r.order)), TellBusy})
 	yielded := r.leaving != nil
