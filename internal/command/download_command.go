@@ -84,7 +84,7 @@ func (d *downloader) byID(ctx context.Context, c *client.Client, prefix, path st
 	case !g.State.Terminal() && d.attempt == 0:
 		hint := checkpointHint(g)
 		if len(g.PartialAttempts) > 0 {
-			hint += "; for the partial output of attempt " + attemptList(g.PartialAttempts) + ", use -attempt N"
+			hint += "; for the partial output of " + attemptList(g.PartialAttempts) + ", use -attempt N"
 		}
 		return fmt.Errorf("%s is %s and has no output yet%s", id, g.State, hint)
 	}

@@ -34,7 +34,7 @@ func (d *downloader) partial(ctx context.Context, c *client.Client, g client.Gan
 		p.Warnings = append(p.Warnings, g.OutputWarning)
 	}
 	if others := slices.DeleteFunc(p.Attempts, func(n int) bool { return n == p.Attempt }); len(others) > 0 {
-		p.Warnings = append(p.Warnings, "attempt "+attemptList(others)+" left files too, which are not included; use -attempt N")
+		p.Warnings = append(p.Warnings, attemptList(others)+" left files too, which are not included; use -attempt N")
 	}
 	if d.t.warnOfOutput(g, append(p.Warnings, d.absences(g, p)...)); len(p.Parts) == 0 {
 		return fmt.Errorf("%s (%s): %w%s", g.ID, g.State, errNoPartialOutput, checkpointHint(g))

@@ -23,12 +23,17 @@ func outputNotes(g client.Gang) (notes []string) {
 		if g.State.Terminal() && g.State != client.Succeeded {
 			option = "-partial"
 		}
-		notes = append(notes, fmt.Sprintf("attempt %s left partial output: gangd download %s %s PATH", attemptList(g.PartialAttempts), option, g.ID))
+		notes = append(notes, fmt.Sprintf("%s left partial output: gangd download %s %s PATH", attemptList(g.PartialAttempts), option, g.ID))
 	}
 	return notes
 }
 
-func attemptList(attempts []int) string { return ranges(slices.Sorted(slices.Values(attempts))) }
+func attemptList(attempts []int) string {
+	if len(attempts) == 1 {
+		return fmt.Sprint("attempt ", attempts[0])
+	}
+	return "attempts " + ranges(slices.Sorted(slices.Values(attempts)))
+}
 
 func (t *terminal) warnOfOutput(g client.Gang, warnings []string) {
 	for _, warning := range warnings {

@@ -107,7 +107,7 @@ func (t *translation) noteLauncher(group block) {
 	job := strings.ToLower(string(gang.Encode([]any{t.attributes, t.context})))
 	mayLaunch := t.attributes[gang.FieldProject] != nil || t.attributes[gang.OverrideFiles] != nil || torchLauncher.MatchString(job)
 	if t.members > 1 && t.attributes["processes"] == "node" && mayLaunch && !strings.Contains(job, "nnodes") {
-		group.note("Count", "torchrun would train %d separate copies unless it gets --nnodes=$WORLD_SIZE, --node-rank, --master-addr and "+
+		group.note("Count", "if the job uses torchrun, it trains %d separate copies unless it gets --nnodes=$WORLD_SIZE, --node-rank, --master-addr and "+
 			"--master-port, or PET_NNODES and its other variables", t.members)
 	}
 }

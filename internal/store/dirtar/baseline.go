@@ -15,17 +15,27 @@ type Baseline map[string]stamp
 type stamp struct {
 	Bytes    int64 `json:"b,omitempty"`
 	Modified int64 `json:"m,omitempty"` // Unix nanoseconds
+	Changed  int64 `json:"c,omitempty"` // the ctime, which a program cannot set back
 }
 
 func stampOf(info fs.FileInfo) stamp {
 	if info.IsDir() {
 		return stamp{}
 	}
-	return stamp{info.Size(), info.ModTime().UnixNano()}
+	return stamp{info.Size(), info.ModTime().UnixNano(), changeTime(info)}
 }
 
-// toolDirs are made by tools, and hold no results. A clone's .git may hold credentials.
-var toolDirs = []string{".git", ".pixi", ".pytest_cache", ".venv", "__pycache__", "node_modules", "venv"}
+// isToolDir reports whether a tool made the directory for itself. A clone's .git may hold credentials.
+func isToolDir(dir *os.Root, name string) bool {
+	switch path.Base(name) {
+	case ".git", ".pixi", ".pytest_cache", "__pycache__", "node_modules":
+		return true
+	case ".venv", "venv", "env": // under another name, it may also hold results
+		_, err := dir.Lstat(path.Join(name, "pyvenv.cfg"))
+		return err == nil
+	}
+	return false
+}
 
 // NewBaseline records dir. It gives each file a past modification time of its own, so that neither a write
 // within the clock's resolution nor a rename over another file goes unnoticed.
@@ -59,7 +69,7 @@ func (b Baseline) omits(dir *os.Root, name string) bool {
 	}
 	before, existed := b[name]
 	if !existed {
-		return slices.Contains(toolDirs, path.Base(name))
+		return isToolDir(dir, name)
 	}
 	info, err := dir.Lstat(name)
 	return err == nil && !info.IsDir() && before == stampOf(info)

@@ -10,7 +10,7 @@ import (
 
 func TestBaseline_ListsOnlyChanges(t *testing.T) {
 	for script, want := range map[string]tree{
-		"cat src/a; chmod +x src/a; rm src/b":  {},
+		"cat src/a; rm src/b":                  {},
 		"printf m >runs/model":                 {"runs/model": "m"},
 		"printf 3 >src/a":                      {"src/a": "3"},
 		"cp -p src/a runs/":                    {"runs/a": "1"},
@@ -21,7 +21,11 @@ func TestBaseline_ListsOnlyChanges(t *testing.T) {
 		"touch runs/7; ln -s $PWD/runs/7 last": {"runs/7": "", "last": "-> runs/7"},
 		"mkdir secrets; touch secrets/key":     {},
 		"touch src/b":                          {"src/b": "2"},
-		"mkdir .git .venv src/__pycache__":     {},
+		"mkdir .git env src/__pycache__; touch env/pyvenv.cfg": {},
+		"mkdir venv; touch venv/result":                        {"venv/result": ""},
+		// The loop waits for the file system's clock to tick.
+		`m=$(stat -c %y src/a) c=$(stat -c %z src/a)
+		while [ "$(stat -c %z src/a)" = "$c" ]; do printf 3 >src/a; touch -d "$m" src/a; done`: {"src/a": "3"},
 	} {
 		dir := tree{"src/a": "1", "src/b": "2", "runs/.gitkeep": "", "data": "-> /datasets"}.create(t)
 		baseline, err := NewBaseline(dir)

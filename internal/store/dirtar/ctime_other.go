@@ -1,0 +1,8 @@
+//go:build !linux
+
+package dirtar
+
+import "io/fs"
+
+// changeTime is needed only on nodes, which run Linux.
+func changeTime(fs.FileInfo) int64 { return 0 }
