@@ -35,6 +35,8 @@ type inventory struct {
 	surplus lowWater
 	// superseded counts the replaced members as of this round.
 	superseded int
+	// uploadsSince is when an unbroken series of uploads began, or zero.
+	uploadsSince time.Time
 	// orderReason and drainReason explain the latest order and drain, while any is in progress.
 	orderReason, drainReason string
 }

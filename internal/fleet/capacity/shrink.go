@@ -149,11 +149,21 @@ func (r *round) evictWhile(s *source, reason string, tooLarge func(size int) boo
 	}
 }
 
+// occupiedUploadWait bounds how long the uploads of occupied nodes delay scale-in. Such a node is at risk
+// only if it empties just as the autoscaler acts, and a busy pool may always have one.
+const occupiedUploadWait = 30 * time.Minute
+
 // uploader returns a node of the pool that has output to upload, or "". The pool must then keep its
 // size, because the autoscaler removes any node without allocations, not only a released one.
 func (r *round) uploader(v *inventory) string {
-	for _, n := range r.nodes[v.Name] {
-		if n.Uploading {
+	nodes := r.nodes[v.Name]
+	if !slices.ContainsFunc(nodes, func(n Node) bool { return n.Uploading }) {
+		v.uploadsSince = time.Time{}
+	} else if v.uploadsSince.IsZero() {
+		v.uploadsSince = r.Now
+	}
+	for _, n := range nodes {
+		if n.Uploading && (!n.Occupied || r.Now.Sub(v.uploadsSince) < occupiedUploadWait) {
 			return n.ID
 		}
 	}

@@ -44,3 +44,13 @@ func withReleasedNode(t *testing.T) *rig {
 	r.expect(r.plan.Drains[0].Node == r.in.Nodes[1].ID, "the second node released")
 	return r
 }
+
+func TestUpload_BusyNodeDelaysScaleInForALimitedTime(t *testing.T) {
+	r := withReleasedNode(t)
+	r.in.Nodes[0].Uploading, r.in.Nodes[0].Occupied = true, true
+	r.wants(2)
+	r.pass(occupiedUploadWait)
+	r.wants(1)
+	r.in.Nodes[0].Occupied = false
+	r.wants(2)
+}
