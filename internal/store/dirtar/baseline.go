@@ -27,12 +27,14 @@ func stampOf(info fs.FileInfo) stamp {
 
 // isToolDir reports whether a tool made the directory for itself. A clone's .git may hold credentials.
 func isToolDir(dir *os.Root, name string) bool {
-	switch path.Base(name) {
-	case ".git", ".pixi", ".pytest_cache", "__pycache__", "node_modules":
+	switch base := path.Base(name); {
+	case slices.Contains([]string{".git", ".pixi", "__pycache__", "node_modules"}, base):
 		return true
-	case ".venv", "venv", "env": // under another name, it may also hold results
-		_, err := dir.Lstat(path.Join(name, "pyvenv.cfg"))
-		return err == nil
+	case base[0] == '.' || base == "venv" || base == "env": // under another name, it may also hold results
+		return slices.ContainsFunc([]string{"pyvenv.cfg", "conda-meta", "CACHEDIR.TAG"}, func(marker string) bool {
+			_, err := dir.Lstat(path.Join(name, marker))
+			return err == nil
+		})
 	}
 	return false
 }

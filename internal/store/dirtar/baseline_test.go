@@ -22,6 +22,7 @@ func TestBaseline_ListsOnlyChanges(t *testing.T) {
 		"mkdir secrets; touch secrets/key":     {},
 		"touch src/b":                          {"src/b": "2"},
 		"mkdir .git env src/__pycache__; touch env/pyvenv.cfg": {},
+		"mkdir -p env/conda-meta .uv; touch .uv/CACHEDIR.TAG":  {},
 		"mkdir venv; touch venv/result":                        {"venv/result": ""},
 		// The loop waits for the file system's clock to tick.
 		`m=$(stat -c %y src/a) c=$(stat -c %z src/a)

@@ -175,3 +175,18 @@ func TestMerge_LinksFollowRenamedTargets(t *testing.T) {
 		}
 	}
 }
+
+// The right answer is what each link read before the merge.
+func TestMerge_LinksThroughDirectoryLinks(t *testing.T) {
+	a := tree{"ck/m": "a", "old/n": "a", "last": "-> old"}.create(t)
+	b := tree{"ck/m": "b", "ck/n": "c", "last": "-> ck", "latest": "-> ck", "m": "-> latest/m", "n": "-> last/n", "loop": "-> loop/x"}.create(t)
+	for _, merged := range []tree{transfer(t, list(t, a), list(t, b)), transfer(t, list(t, a, b))} {
+		for _, link := range []string{"m", "n"} {
+			want, err := b.ReadFile(link)
+			must(t, err)
+			if got, _ := merged.create(t).ReadFile(link); !bytes.Equal(got, want) {
+				t.Errorf("%s reads %q, want %q, in %v", link, got, want, merged)
+			}
+		}
+	}
+}

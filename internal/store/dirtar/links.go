@@ -34,20 +34,41 @@ func (p pendingLinks) mergedName(name string) string {
 	return path.Join(p.mergedName(path.Dir(name)), path.Base(name))
 }
 
+// maxHops is Linux's limit on the links in one path.
+const maxHops = 40
+
+// resolveParents returns name without links among its parents.
+func (p pendingLinks) resolveParents(name string) string {
+	for range maxHops {
+		parent := path.Dir(name)
+		for parent != "." && p.targets[parent] == "" {
+			parent = path.Dir(parent)
+		}
+		if parent == "." {
+			break
+		}
+		name = path.Join(path.Dir(parent), p.targets[parent], name[len(parent):])
+	}
+	return name
+}
+
 // flush calls create with each link's corrected target. A link comes after those that it leads through.
 func (p pendingLinks) flush(create func(name, target string)) {
+	created := make(map[string]bool)
 	var visit func(name string)
 	visit = func(name string) {
-		target, pending := p.targets[name]
-		if !pending {
+		target, isLink := p.targets[name]
+		if !isLink || created[name] {
 			return
 		}
-		delete(p.targets, name)
-		to := path.Join(path.Dir(name), target)
-		for through := to; through != "."; through = path.Dir(through) {
+		created[name] = true
+		written := path.Join(path.Dir(name), target)
+		to := p.resolveParents(written)
+		visit(to)
+		for through := written; through != "."; through = path.Dir(through) {
 			visit(through)
 		}
-		if merged := p.mergedName(to); merged != to {
+		if merged := p.mergedName(to); merged != to || p.mergedName(written) != written {
 			target, _ = filepath.Rel(p.mergedName(path.Dir(name)), merged) // both are local
 		}
 		create(name, target)
