@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
 func TestMerge_ShardsGetTheirOwnFilesBack(t *testing.T) {
@@ -16,9 +17,8 @@ func TestMerge_ShardsGetTheirOwnFilesBack(t *testing.T) {
 		}
 		return all
 	}
-	g.save(0, "state best", "state best", "state best")
 	for range 3 {
-		g.save(0, "state", "state best", "state")
+		g.save(0, "state best", "state best", "state best")
 		want := contents()
 		must(t, g.start(3, 1))
 		if got := contents(); got != want || !strings.Contains(g.warning, "its own") {
@@ -33,10 +33,11 @@ func TestMerge_WarnsIfAllGetOneVersion(t *testing.T) {
 		members          int
 		preferOwn, warns bool
 	}{
-		"chosen layout":     {[][]string{{"state", "state"}}, 2, false, true},
+		"template's layout": {[][]string{{"state", "state"}}, 2, false, true},
 		"more members":      {[][]string{{"state", "state"}}, 3, true, true},
 		"fewer members":     {[][]string{{"state", "state"}}, 1, true, true},
 		"replaced later":    {[][]string{{"state", "state"}, {"state"}}, 2, true, true},
+		"beside own files":  {[][]string{{"state rng", "state rng"}, {"state rng", "rng"}}, 2, true, true},
 		"only logs collide": {[][]string{{"state train.log .heartbeat", "rng1 train.log .heartbeat"}}, 2, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -63,6 +64,17 @@ func TestMerge_WarnsAJobOfOthersFiles(t *testing.T) {
 		must(t, g.start(len(files), 1))
 		if strings.Contains(g.warning, "per_rank") != (len(files) > 1) {
 			t.Errorf("%q: the warning is %q", files, g.warning)
+		}
+	}
+}
+
+func TestMerge_NoWarningIfChosen(t *testing.T) {
+	trees := []checkpoint.Tree{{Merged: true}, {Merged: true}}
+	files := []checkpoint.File{{Path: "state"}, {Path: "state", Rank: 1}}
+	files[0].SHA256, files[1].SHA256 = "a", "b"
+	for _, chosen := range []bool{false, true} {
+		if _, warning := (Member{World: 2, ChoseMerged: chosen}).mergedView(trees, files); (warning == "") != chosen {
+			t.Errorf("chosen %v: the warning is %q", chosen, warning)
 		}
 	}
 }

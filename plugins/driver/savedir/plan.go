@@ -22,8 +22,10 @@ type Member struct {
 	First, Ranks, World int
 	GPUs                int
 	Settings            taskconfig.Checkpoint
-	// PreferOwn restores the member's own versions in the merged layout, if members wrote different contents to one path in the same save.
+	// PreferOwn restores the member's own version of each file that it wrote in the last save, in the merged layout.
 	PreferOwn bool
+	// ChoseMerged is true if the gang itself, and not its template, set that layout.
+	ChoseMerged bool
 }
 
 // DirOf returns the first of the ranks that share a directory with the given one, or -1 if

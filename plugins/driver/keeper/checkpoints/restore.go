@@ -42,7 +42,13 @@ type member struct {
 
 func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
 	m := savedir.Member{First: int(run.GetFirstRank()), Ranks: c.Ranks(), GPUs: len(c.GPUs), World: int(run.GetWorld()), Settings: machine.CheckpointSettings(c, run)}
-	m.PreferOwn = m.Settings.SharedDir == "" && isJobWithoutLayout(run)
+	var overrides gang.Overrides
+	var options gang.CheckpointOptions
+	_ = json.Unmarshal(run.GetOverrides(), &overrides) // each is empty if the gang sets none
+	_ = json.Unmarshal(run.GetCheckpointOptions(), &options)
+	// The allocations of a Nomad job may be independent.
+	m.PreferOwn = m.Settings.SharedDir == "" && overrides.Jobspec != nil && options.Layout == ""
+	m.ChoseMerged = options.Layout == string(gang.LayoutMerged)
 	return member{m, c, task, run}
 }
 
@@ -130,15 +136,6 @@ func (r *Restored) downloadShards(ctx context.Context, from *blob.Store, task ta
 
 func isExternal(trees []checkpoint.Tree) bool {
 	return slices.ContainsFunc(trees, func(t checkpoint.Tree) bool { return t.External })
-}
-
-// isJobWithoutLayout reports whether a run is of a Nomad job, whose allocations may be independent, and has left the layout to its template.
-func isJobWithoutLayout(run *linkpb.Run) bool {
-	var overrides gang.Overrides
-	var options gang.CheckpointOptions
-	_ = json.Unmarshal(run.GetOverrides(), &overrides) // each is empty if the gang sets none
-	_ = json.Unmarshal(run.GetCheckpointOptions(), &options)
-	return overrides.Jobspec != nil && options.Layout == ""
 }
 
 // downloadDirs downloads the files of a member's checkpoint directories.
