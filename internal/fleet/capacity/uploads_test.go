@@ -33,6 +33,18 @@ func TestUpload_DoesNotReplaceANodeThatIsBeingRemoved(t *testing.T) {
 	r.wants(1)
 }
 
+// The provider's count includes machines that are booting.
+func TestUpload_KeepsOrdersAboveALoweredMaximum(t *testing.T) {
+	p := onDemand()
+	p.Min = 3
+	r := newRig(t, p)
+	r.join(p, 1)
+	r.wants(3)
+	r.in.Nodes[0].Uploading = true
+	r.configure(func(c *Config) { c.Pools[0].Min, c.Pools[0].Max = 0, 1 })
+	r.wants(3)
+}
+
 // withReleasedNode returns a pool of two nodes, of which the second awaits its removal.
 func withReleasedNode(t *testing.T) *rig {
 	p := onDemand()

@@ -44,7 +44,7 @@ func (p pendingLinks) resolveParents(name string) string {
 		for parent != "." && p.targets[parent] == "" {
 			parent = path.Dir(parent)
 		}
-		if parent == "." {
+		if parent == "." || len(name) > maxPathBytes {
 			break
 		}
 		name = path.Join(path.Dir(parent), p.targets[parent], name[len(parent):])
