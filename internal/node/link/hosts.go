@@ -144,14 +144,10 @@ func (s *Server) watchHosts(ctx context.Context) {
 	defer tick.Stop()
 	last := time.Now()
 	grace := last
-	restart := s.restarted()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-restart:
-			restart, grace = s.restarted(), time.Now().Add(reconnectWithin+s.silentAfter)
-			continue
 		case <-tick.C:
 		}
 		now := time.Now()
@@ -159,6 +155,9 @@ func (s *Server) watchHosts(ctx context.Context) {
 			grace = later(grace, now.Add(s.silentAfter))
 		}
 		last = now
+		s.mu.Lock()
+		grace = later(grace, s.ledSince.Add(reconnectWithin+s.silentAfter))
+		s.mu.Unlock()
 		s.askKeepers(now) // also during the grace period, which ends with a verdict
 		if now.Before(grace) {
 			continue

@@ -329,3 +329,16 @@ func TestAChangedHelloIsToldAgain(t *testing.T) {
 		t.Errorf("its stream ended: %v", gone)
 	}
 }
+
+func TestWatchHosts_GraceIfLeadingBeforeItStarts(t *testing.T) {
+	began := time.Now()
+	a := startAgent(t, "", func(s *Server) {
+		quiet(s)
+		s.join([]string{"u0"})
+		s.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
+	})
+	await[HostSilent](t, a.recorder, 1)
+	if after := time.Since(began); after < reconnectWithin {
+		t.Errorf("the host was reported silent after %s, before it could reconnect", after)
+	}
+}

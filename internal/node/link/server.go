@@ -95,6 +95,8 @@ type Server struct {
 	execs   map[string]pendingExec // by session
 	// heardInTerm is when any host was last heard; zero if none was since this agent began to lead.
 	heardInTerm time.Time
+	// ledSince is when the agent last became the leader.
+	ledSince time.Time
 	// changed is closed and replaced when leader changes, restart when this
 	// agent begins to lead.
 	changed, restart chan struct{}
@@ -174,7 +176,7 @@ func (s *Server) SetLeader(self bool, address string, term gang.Sealed) {
 	close(s.changed)
 	s.changed = make(chan struct{})
 	if self {
-		s.heardInTerm = time.Time{}
+		s.heardInTerm, s.ledSince = time.Time{}, time.Now()
 		close(s.restart)
 		s.restart = make(chan struct{})
 	}
