@@ -20,9 +20,9 @@ const defaultGrace = 10 * time.Second
 // BuiltInTiers are there without being declared, highest priority first.
 func BuiltInTiers() []scheduler.Tier {
 	return []scheduler.Tier{
-		{Name: "interactive", Priority: 300, Preempts: []string{"production", "background"}, Grace: defaultGrace, ScaledProtection: true},
-		{Name: "production", Priority: 200, Preempts: []string{"background"}, Grace: defaultGrace, ScaledProtection: true},
-		{Name: "background", Priority: 100, Grace: defaultGrace, ScaledProtection: true, MinShare: 0.05},
+		{Name: "interactive", Priority: 300, Preempts: []string{"production", "background"}, Grace: defaultGrace, ScaledGrace: true, ScaledProtection: true},
+		{Name: "production", Priority: 200, Preempts: []string{"background"}, Grace: defaultGrace, ScaledGrace: true, ScaledProtection: true},
+		{Name: "background", Priority: 100, Grace: defaultGrace, ScaledGrace: true, ScaledProtection: true, MinShare: 0.05},
 	}
 }
 
@@ -41,6 +41,7 @@ type rulesReader struct {
 
 func newRulesReader(in *bodyReader, rules *scheduler.Config) rulesReader {
 	rules.Tiers, rules.HalfLife, rules.FloodLimit = BuiltInTiers(), time.Hour, 5*time.Minute
+	rules.Reclaim, rules.Consolidate = scheduler.ReclaimCheckpointed, true
 	return rulesReader{in: in, rules: rules, named: map[string]map[string]hcl.Range{}}
 }
 
@@ -80,7 +81,7 @@ func (r *rulesReader) tierNamed(name string) scheduler.Tier {
 			return t
 		}
 	}
-	return scheduler.Tier{Name: name, Grace: defaultGrace, ScaledProtection: true}
+	return scheduler.Tier{Name: name, Grace: defaultGrace, ScaledGrace: true, ScaledProtection: true}
 }
 
 // tier replaces a built-in tier, or adds one. What a block leaves out of a
@@ -112,6 +113,9 @@ func (r *rulesReader) tier(b *hcl.Block) {
 		{name: "lost_after", set: durationBetween(&t.LostAfter, gang.MinLostAfter, gang.MaxLostAfter), def: "15 seconds for `interactive`, 10 minutes for `background`, otherwise 2 minutes",
 			doc: "How long the tier's gangs keep running on a [silent node](../operate/recovery.md#silent-nodes)."},
 	})
+	if _, given := found.at["grace"]; given {
+		t.ScaledGrace = false
+	}
 	if _, given := found.at["protected"]; given {
 		t.ScaledProtection = false
 	}

@@ -29,6 +29,8 @@ type WaitReason struct {
 	// PreemptsInMillis is the time until a protected gang becomes preemptible, if
 	// that is not after the start.
 	PreemptsInMillis int64 `json:"preempts_in_ms,omitempty"`
+	// Blocker is the running gang that it waits for longest, if that is known.
+	Blocker Blocker `json:"blocker,omitzero"`
 }
 
 // String renders the reason as one line.

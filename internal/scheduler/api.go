@@ -17,6 +17,8 @@ type Tier struct {
 	// Grace is the longest that a gang of this tier waits for a victim to
 	// checkpoint and stop, or for a guarantee to be given back.
 	Grace time.Duration `json:"grace_ns,omitempty"`
+	// ScaledGrace stretches Grace to a victim's save time if a hard stop would lose far more.
+	ScaledGrace bool `json:"scaled_grace,omitempty"`
 	// MinShare of the cluster's GPUs is what the tier gets under contention,
 	// whatever the priorities above it want.
 	MinShare float64 `json:"min_share,omitempty"`
@@ -74,10 +76,26 @@ type Config struct {
 	FloodLimit time.Duration `json:"flood_limit_ns,omitempty"`
 	// HalfLife of past use; 0 counts only what runs.
 	HalfLife time.Duration `json:"half_life_ns,omitempty"`
+	// Reclaim selects the gangs that fair share may preempt within a tier.
+	Reclaim Reclaim `json:"reclaim,omitempty"`
+	// Consolidate lets gangs be moved, to start a blocked gang or to reach faster GPUs.
+	Consolidate bool `json:"consolidate,omitempty"`
+	// MinRun is how long an attempt runs before it is reclaimed or moved; 0 scales it with the restart cost.
+	MinRun time.Duration `json:"min_run_ns,omitempty"`
 	// PlansPerMinute bounds preemption plans; 0 means no bound.
 	PlansPerMinute int    `json:"plans_per_minute,omitempty"`
 	Policy         Policy `json:"policy,omitempty"`
 }
+
+// Reclaim selects the victims of fair share.
+type Reclaim string
+
+// Fair share preempts no gangs, those that have saved a checkpoint, or all with a checkpoint block.
+const (
+	ReclaimNone           Reclaim = ""
+	ReclaimCheckpointed   Reclaim = "checkpointed"
+	ReclaimCheckpointable Reclaim = "checkpointable"
+)
 
 // Policy takes parts of the rules away, to compare with and without them. Its
 // zero value is all of them.
@@ -127,6 +145,9 @@ type Gang struct {
 	// Done is the run time that need not be done again, at the preferred size
 	// and at speed 1.
 	Done time.Duration `json:"done_ns,omitempty"`
+	// Lost is the longest run time that a preemption has destroyed since the gang last saved progress.
+	// The engine tracks it too, so it is needed only after a failover or a resubmission.
+	Lost time.Duration `json:"lost_ns,omitempty"`
 	// NotBefore ends its rest after a failure.
 	NotBefore time.Time `json:"not_before,omitzero"`
 	// Held gangs wait until their user releases them.
@@ -264,6 +285,8 @@ type Saved struct {
 	ID      gang.ID       `json:"id"`
 	Attempt int           `json:"attempt"`
 	Done    time.Duration `json:"done_ns,omitempty"`
+	// Cost is the expected time from an order to stop until the next checkpoint is durable; 0 if unknown.
+	Cost time.Duration `json:"cost_ns,omitempty"`
 }
 
 // Tick: time has passed.
@@ -301,6 +324,7 @@ type Cause string
 const (
 	Preempted  Cause = "preempted"
 	Resized    Cause = "resized"
+	Moved      Cause = "moved"
 	Drained    Cause = "drained"
 	Maintained Cause = "maintenance"
 	Spot       Cause = "spot"
@@ -326,7 +350,7 @@ type Stop struct {
 	Mode    Mode    `json:"mode,omitempty"`
 	// For names the preemptor.
 	For gang.ID `json:"for,omitempty"`
-	// To is the size after a resize, in GPUs.
+	// To is the size after a resize or a move, in GPUs.
 	To int `json:"to,omitempty"`
 	// By is the end of the grace.
 	By time.Time `json:"by,omitzero"`

@@ -1,0 +1,29 @@
+package gang
+
+// Blocker is a running gang whose GPUs a pending gang needs and cannot take.
+type Blocker struct {
+	ID         ID         `json:"id,omitempty"`
+	Protection Protection `json:"protection"`
+	// ForMillis is the time until the protection expires; 0 if time alone does not end it.
+	ForMillis int64 `json:"for_ms,omitempty"`
+	// EndsInMillis is the time until the gang is expected to end.
+	EndsInMillis int64 `json:"ends_in_ms,omitempty"`
+}
+
+// Protection is the rule that keeps a pending gang from preempting a running one.
+type Protection string
+
+// The protections.
+const (
+	ProtectedPinned       Protection = "not_preemptible" // it has preemptible = false
+	ProtectedTier         Protection = "tier"            // the pending gang's tier does not preempt its tier
+	ProtectedGuarantee    Protection = "guarantee"       // its owner is within its guarantee
+	ProtectedMinShare     Protection = "min_share"       // its tier is within its min_share
+	ProtectedCredit       Protection = "credit"          // it runs on its tier's credit, or in a slice during a flood
+	ProtectedStartup      Protection = "startup"         // it started recently (the tier's protected setting)
+	ProtectedLostWork     Protection = "lost_work"       // an earlier preemption destroyed its work
+	ProtectedNoCheckpoint Protection = "no_checkpoint"   // it has saved no checkpoint, so fair share leaves it alone
+	ProtectedMinRun       Protection = "min_run"         // it is within its minimum run
+	ProtectedFairShare    Protection = "fair_share"      // its owner would have less than the pending gang's
+	ProtectedSameTenant   Protection = "same_tenant"     // it has the pending gang's tenant and tier
+)
