@@ -8,13 +8,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
-// adjust moves a start away from the GPUs that a kept gang has reserved, and from the gang's
+// adjust moves a start away from the GPUs that other gangs need or a kept gang has reserved, and from the gang's
 // disfavored nodes.
 func (c *chooser) adjust(f *placement.Result) *placement.Result {
 	if c.gang.Spec.Warmup {
 		return f
 	}
-	return c.avoidDisfavored(c.avoidKept(f))
+	return c.avoidDisfavored(c.avoidKept(c.leaveWanted(f)))
 }
 
 // avoidKept leaves the GPUs of kept gangs in lower tiers alone if another placement is as

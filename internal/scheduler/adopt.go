@@ -53,10 +53,13 @@ func (ev Adopt) apply(e *Engine) error {
 		gpu = n.Model
 	}
 	r := newRun(w, ev.Placement, sizeOf(w.sizes, ev.Placement), gpu)
-	r.began, r.ready, r.owed = ev.Began, ev.Ready, ev.Owed
+	if r.began, r.ready = ev.Began, ev.Ready; ev.Owed && r.tier.MinShare > 0 {
+		r.slice = w.slice()
+	}
 	if r.ready.IsZero() {
 		r.ready, r.unconfirmed, r.cold = ev.Began.Add(w.timing(e.now).Startup(false)), true, w.shape.loadMatters
 	}
+	r.estimate = byAge(r.spec, r.estimate, r.progress(e.now))
 	if r.end = r.nextEnd(e.now); ev.Ending {
 		r.stop = &Stop{ID: r.id, Attempt: r.attempt, Mode: Hard}
 		r.end = r.nextEnd(e.now)

@@ -309,8 +309,8 @@ type Start struct {
 	// Warm counts the members that find their model's weights in GPU memory.
 	Warm int           `json:"warm,omitempty"`
 	Done time.Duration `json:"done_ns,omitempty"`
-	// Owed: it starts under a min_share or within a guarantee, so that the tiers
-	// above do not stop it.
+	// Owed: it starts under a min_share or within a guarantee, which protects it
+	// only for as long as that holds.
 	Owed bool `json:"owed,omitempty"`
 	// Rankings has an entry for each member if any of them switches a lane's model. The entry of such
 	// a member lists the lane keys of the lane's other models, most valuable first.

@@ -48,7 +48,7 @@ func (b *backfill) rank(w *pending) rank { return b.p.order.rankAt(w.tenant, 0, 
 func (b *backfill) head(c *class, rewind bool) (first *pending) {
 	p, cache := b.p, b.p.e.cache
 	limit, accept := cache.longestStart(c), func(w *pending) bool { return cache.mayStart(w) && p.order.remains(w) }
-	if !p.searched[searchKey{class: c}] && cache.mayPreempt(c) {
+	if p.atFront(c.tier, c.shape) || !p.searched[searchKey{class: c}] && cache.mayPreempt(c) {
 		limit, accept = math.MaxInt64, p.order.remains
 	}
 	if limit < 0 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
@@ -23,7 +24,7 @@ type cache struct {
 	off bool
 
 	// nodesChanged
-	stuckShapes map[*shape]bool
+	models map[*shape][]string
 
 	// eventApplied
 	victimBounds map[*tier]*victimBound
@@ -34,6 +35,8 @@ type cache struct {
 	pools     map[cluster.Pool]*poolValue
 	idle      []lane
 	idleKnown bool
+	held      map[*fairshare.Account]holdings
+	released  map[*tier]int
 
 	// reservationsChanged
 	barriers []int64
@@ -57,14 +60,14 @@ type horizon struct {
 	preempts bool
 }
 
-// maxStuckShapes limits the cache on a cluster whose nodes never change.
-const maxStuckShapes = 4096
+// maxShapes limits the cache on a cluster whose nodes never change.
+const maxShapes = 4096
 
 func newCache(e *Engine) *cache {
 	return &cache{
-		e: e, stuckShapes: make(map[*shape]bool), victimBounds: make(map[*tier]*victimBound),
+		e: e, models: make(map[*shape][]string), victimBounds: make(map[*tier]*victimBound),
 		pools: make(map[cluster.Pool]*poolValue), horizons: make(map[*class]*horizon),
-		victims: make(map[*tier][]poolGPUs),
+		victims: make(map[*tier][]poolGPUs), held: make(map[*fairshare.Account]holdings), released: make(map[*tier]int),
 	}
 }
 
@@ -73,7 +76,7 @@ func (e *Engine) DisableCache() { e.cache.off = true }
 
 // nodesChanged follows a change of nodes, node sets or rules.
 func (c *cache) nodesChanged() {
-	clear(c.stuckShapes)
+	clear(c.models)
 	clear(c.victimBounds)
 	c.eventApplied()
 }
@@ -91,6 +94,8 @@ func (c *cache) eventApplied() {
 func (c *cache) allocationChanged() {
 	c.demand = nil
 	clear(c.pools)
+	clear(c.held)
+	clear(c.released)
 	c.idleKnown = false
 	c.reservationsChanged()
 }
@@ -112,12 +117,30 @@ func memoize[K comparable, V any](c *cache, values map[K]V, key K, compute func(
 }
 
 // stuck reports whether even the idle cluster, as it is now, could not run a shape.
-func (c *cache) stuck(s *shape) bool {
-	if len(c.stuckShapes) > maxStuckShapes+len(c.e.shapes.byKey) {
-		clear(c.stuckShapes)
+func (c *cache) stuck(s *shape) bool { return len(c.usableModels(s)) == 0 }
+
+func (c *cache) usableModels(s *shape) []string {
+	if len(c.models) > maxShapes+len(c.e.shapes.byKey) {
+		clear(c.models)
 	}
-	return memoize(c, c.stuckShapes, s, func() bool {
-		return !slices.ContainsFunc(s.sizes, func(z placement.Size) bool { return c.e.placer.CouldRun(z.Request) })
+	return memoize(c, c.models, s, func() []string { return usableModels(c.e, s) })
+}
+
+func (c *cache) holdings(a *fairshare.Account) holdings {
+	return memoize(c, c.held, a, func() holdings { return countHoldings(c.e, a) })
+}
+
+// releasing counts the GPUs that preemptions are taking from a tier.
+func (c *cache) releasing(t *tier) int {
+	return memoize(c, c.released, t, func() (gpus int) {
+		for _, p := range c.e.plans.all {
+			for _, v := range p.victims {
+				if v.tier == t && v.stop != nil {
+					gpus += max(0, v.heldGPUs()-v.stop.To)
+				}
+			}
+		}
+		return gpus
 	})
 }
 
@@ -311,7 +334,7 @@ func (c *cache) hasVictims(claim *laneClaim, z *placement.Size) bool {
 	}
 	gpus, fragments := 0, z.Require >= 0
 	for _, p := range c.preemptibleGPUs(claim.tier) {
-		if claim.reaches(p.pool, z) {
+		if claim.reaches(p.pool, z) && c.e.entitlements().surplus(p.tier, z.GPUs()) > 0 {
 			gpus, fragments = gpus+p.gpus, fragments || p.pool.Width < z.PerNode
 		}
 	}
@@ -330,7 +353,7 @@ func (c *cache) hasVictims(claim *laneClaim, z *placement.Size) bool {
 const manyGPUs = 64
 
 type poolGPUs struct {
-	pool cluster.Pool
+	*runGroup
 	gpus int
 }
 
@@ -345,7 +368,7 @@ func (c *cache) preemptibleGPUs(t *tier) []poolGPUs {
 				}
 			}
 			if gpus > 0 {
-				out = append(out, poolGPUs{g.pool, gpus})
+				out = append(out, poolGPUs{g, gpus})
 			}
 		}
 		return out

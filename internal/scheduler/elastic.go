@@ -28,7 +28,7 @@ func (p *pass) grow(tiers []*tier) {
 			return
 		}
 		if f := p.larger(r); f != nil {
-			p.commit(&plan{owner: r.id, resizes: true, target: f, holds: e.calendar.HoldsOf(f.Members), tenant: r.tenant, more: f.Size.GPUs() - r.size.GPUs()}, nil)
+			p.holdFor(r, f, time.Time{})
 			e.stop(r, Stop{Cause: Resized, Mode: Graceful, To: f.Size.GPUs(), By: e.now.Add(r.spec.Checkpoint.Cost)})
 			p.repeat = true
 		}

@@ -15,7 +15,9 @@ import (
 // Engine holds the cluster, the queue and the running gangs.
 type Engine struct {
 	cfg Config
-	now time.Time
+	// capped is set if any tenant or organization has a quota.
+	capped bool
+	now    time.Time
 
 	cluster  *cluster.Cluster
 	placer   *placement.Placer
@@ -50,6 +52,8 @@ type step struct {
 	// gainedCapacity and lostCapacity are set if the events added or removed usable GPUs.
 	gainedCapacity, lostCapacity bool
 	reconfigured                 bool
+	// newPeriod is set in the first decision of a review period.
+	newPeriod bool
 	// evacuate is set if an event has marked a node that its gangs must leave.
 	evacuate bool
 	// overran is set if a run outlasted its estimate. If all such runs were backfilled,
@@ -120,12 +124,16 @@ func (e *Engine) Take(event Event, now time.Time) error {
 
 // advance begins a decision, and updates everything that depends on time alone.
 func (e *Engine) advance(now time.Time) error {
+	period := e.periodStart()
 	if now.After(e.now) || e.now.IsZero() {
 		e.now = now
 	}
-	e.step = step{open: true}
+	e.step = step{open: true, newPeriod: e.periodStart().After(period)}
 	e.cache.eventApplied()
 	e.accrue(e.ledger.Advance(e.now))
+	if e.step.newPeriod {
+		e.settleDebts(e.periodStart().Sub(period))
+	}
 	e.sampleDemand()
 	if e.windows.expire(e.now) {
 		return e.applyWindows()
@@ -138,6 +146,7 @@ func (e *Engine) Decide() []Decision {
 	e.resolveShapes()
 	e.cluster.Relax()
 	e.extendOverruns()
+	e.extendGuesses()
 	e.completePlans()
 	e.evacuate()
 	e.cache.eventApplied()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // entitlements holds the rules under which a gang passes higher tiers: its tenant's
@@ -24,7 +25,38 @@ func (en entitlements) withinGuarantee(w *pending, gpus int) bool {
 	if w.plan != nil { // the accounts already include it
 		gpus -= w.plan.more
 	}
-	return w.tenant.WithinGuarantee(gpus) && !en.e.cfg.Policy.Arrival
+	return en.guarantees(w.tenant, w.tier, gpus)
+}
+
+func (en entitlements) guarantees(tenant *fairshare.Account, t *tier, gpus int) bool {
+	return tenant.Top().Guaranteed > 0 && (en.covers(tenant, t, gpus) || en.covers(tenant.Top(), t, gpus))
+}
+
+// covers reports whether an account's guarantee has room for so many GPUs more in a tier. Its lower tiers do not count.
+func (en entitlements) covers(a *fairshare.Account, t *tier, gpus int) bool {
+	if a.Guaranteed < max(1, a.Planned+gpus) || en.e.cfg.Policy.Arrival {
+		return false
+	}
+	if a.Covers(gpus) {
+		return true
+	}
+	h := en.e.cache.holdings(a)
+	return a.Covers(gpus + h.downTo(t) - h.downTo(nil))
+}
+
+// owed reports whether a run's tier is within its min_share, or one of its owners within its guarantee.
+func (en entitlements) owed(r *run) bool {
+	return !en.e.cfg.Policy.Arrival && (en.shortfall(r.tier) >= 0 || r.tenant.Covers(0) || r.tenant.Top().Covers(0))
+}
+
+// surplus is how many of a tier's GPUs its min_share leaves to a preemptor of so many GPUs. The share does
+// not hold against a wider one, because the tier would then withhold more than that. It earns credit instead.
+func (en entitlements) surplus(t *tier, gpus int) int {
+	share := int(t.MinShare * float64(en.e.capacity()))
+	if gpus > share || en.e.cfg.Policy.Arrival {
+		return t.running
+	}
+	return t.running - en.e.cache.releasing(t) - share
 }
 
 // shortfall is how many GPUs a tier holds below its min_share. It is negative above it.
@@ -85,51 +117,79 @@ func (w *pending) slice() time.Duration {
 	return min(max(tuning.minSlice, tuning.sliceRestarts*restart), tuning.maxProtection)
 }
 
-// creditCost is what a start on credit costs, in GPU-seconds. A gang that can checkpoint
-// pays for one slice at a time.
-func (en entitlements) creditCost(w *pending) float64 {
+// leastPaid is the least time that a start on credit pays for: a slice if the gang can checkpoint, and
+// otherwise its estimate. It includes the protection that lost work has earned.
+func (en entitlements) leastPaid(w *pending) time.Duration {
 	work := w.estimate - w.Done
 	if en.e.cfg.Policy.checkpoints(w.Spec) {
 		work = min(work, w.slice())
 	}
-	return float64(w.Spec.GPUs) * work.Seconds()
+	return max(work, w.tier.earnedBy(w.Lost))
 }
 
-// grant returns how a gang that starts with so many GPUs is protected from higher tiers:
-// until it ends, or for a slice. It charges any credit that the start uses.
-func (en entitlements) grant(w *pending, gpus int, ph phase) (owed bool, slice time.Duration) {
-	switch {
-	case en.e.cfg.Policy.Arrival:
-	case float64(gpus) <= en.shortfall(w.tier), en.withinGuarantee(w, gpus):
-		return true, 0
+// creditCost is the credit that a start requires, in GPU-seconds.
+func (en entitlements) creditCost(w *pending) float64 {
+	return float64(w.Spec.GPUs) * en.leastPaid(w).Seconds()
+}
+
+// grant returns the slice and the credit that protect a gang that passes higher tiers with so many GPUs.
+func (en entitlements) grant(w *pending, gpus int, ph phase) (slice time.Duration, credit float64) {
+	switch t := w.tier; {
 	case ph == byFlood:
-		if float64(w.tier.running+gpus) > tuning.floodShare*float64(en.e.capacity()) {
-			w.tier.blockedFor = -w.slice() // the higher tiers get a turn after this slice
+		if float64(t.running+gpus) > tuning.floodShare*float64(en.e.capacity()) {
+			t.blockedFor = -w.slice() // the higher tiers get a turn after this slice
 		}
-		return false, w.slice()
-	case ph == byMinShare && w.tier.credit >= en.creditCost(w):
-		if w.tier.credit -= en.creditCost(w); en.e.cfg.Policy.checkpoints(w.Spec) {
-			return false, w.slice()
-		}
-		return true, 0
+		return w.slice(), 0
+	case ph != byMinShare:
+	case t.credit >= en.creditCost(w) && float64(gpus) > en.shortfall(t):
+		return max(w.slice(), en.leastPaid(w)), t.credit
+	case float64(gpus) <= en.shortfall(t):
+		return w.slice(), t.credit
 	}
-	return false, 0
+	return 0, 0
+}
+
+// paidFor is how long a run's credit protects it from a gang of so many GPUs. It pays for its own
+// GPUs or for those that it blocks, whichever are more. A brief gang waits only for the slice.
+func (r *run) paidFor(w *pending, gpus int) time.Duration {
+	if r.credit == 0 || w.shortest <= tuning.briefRun {
+		return r.slice
+	}
+	return max(r.slice, time.Duration(min(r.credit/float64(max(gpus, r.size.GPUs())), maxEstimate.Seconds())*float64(time.Second)))
+}
+
+// chargeBlocking charges a victim's tier for the other GPUs that its credit withheld from a wider gang.
+func (r *run) chargeBlocking(w *pending, gpus int, now time.Time) {
+	if r.credit > 0 && w.tier != r.tier {
+		blocked := min(r.paidFor(w, gpus), r.ran(now)) - max(0, w.Submitted.Sub(r.ready))
+		r.tier.credit = max(0, r.tier.credit-float64(max(0, gpus-r.size.GPUs()))*max(0, blocked).Seconds())
+	}
+}
+
+// funds reports whether a tier's credit justifies a reservation ahead of the higher tiers. Draining
+// GPUs for days to run one slice would cost them far more than the min_share.
+func (en entitlements) funds(w *pending, r *reservation.Reservation) bool {
+	now, idle := en.e.now.UnixNano(), 0.0
+	if w.funded || r.Start-now <= int64(tuning.longWait) {
+		return true
+	}
+	for _, h := range r.Holds {
+		for _, gpu := range h.GPUs.Indexes() {
+			idle += time.Duration(max(0, r.Start-max(now, h.Timeline.BusyUntil(gpu)))).Seconds()
+		}
+	}
+	w.funded = w.tier.credit >= idle-en.shortfall(w.tier)*time.Duration(r.Start-now).Seconds()
+	return w.funded
 }
 
 // saver returns the gang for which a tier accumulates credit.
 func (en entitlements) saver(t *tier) *pending { return newOrdering(en.e, en.e.runnable).first(t) }
 
-// accrueCredit adds a tier's shortfall over some time to its credit.
+// accrueCredit credits a tier for the time below its min_share with a blocked gang, and charges it for the time above.
 func (en entitlements) accrueCredit(t *tier, elapsed time.Duration) {
-	shortfall := en.shortfall(t)
-	if shortfall <= 0 {
-		return
+	if shortfall := en.shortfall(t); shortfall < 0 || t.leader.queued() {
+		t.credit = max(0, t.credit+shortfall*elapsed.Seconds())
 	}
-	limit := t.MinShare * float64(en.e.capacity()) * tuning.creditCap.Seconds()
-	if w := en.saver(t); w != nil {
-		limit = max(limit, en.creditCost(w))
-	}
-	t.credit = min(t.credit+shortfall*elapsed.Seconds(), max(limit, t.credit))
 }
 
 // entitledAt returns when time alone may let a tier's first gang pass, or the zero time.

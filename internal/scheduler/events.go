@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -85,7 +86,7 @@ func (ev Submit) apply(e *Engine) error {
 	if err != nil {
 		return err
 	}
-	w.setbacks = e.runs.setbacks(g)
+	w.Lost = e.runs.lost(g, e.now)
 	e.queue.add(w)
 	e.preloader.restart()
 	return nil
@@ -158,7 +159,11 @@ func (ev Release) apply(e *Engine) error {
 func (ev Saved) apply(e *Engine) error {
 	r, err := e.runs.attempt(ev.ID, ev.Attempt, "a checkpoint")
 	if err == nil {
-		r.saved, r.reportsSaves = max(r.saved, ev.Done), true
+		r.saved, r.reportsSaves, r.saveCost = max(r.saved, ev.Done), true, cmp.Or(ev.Cost, r.saveCost)
+		if r.saved > r.done {
+			r.lost = 0
+		}
+		r.reprotect()
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -93,6 +94,7 @@ func (x *Explainer) reason(w *pending) gang.WaitReason {
 		r.Model, r.SavesMillis = w.shape.model, w.shape.load.Milliseconds()
 	}
 	x.addParking(w, &r)
+	r.Blocker = x.runningBlocker(w)
 	if start := w.reservedStart(); !start.IsZero() {
 		r.StartsInMillis = max(1, start.Sub(x.now).Milliseconds())
 		next := wakeup{now: x.now}
@@ -179,6 +181,10 @@ func (x *Explainer) detail(w *pending) string {
 		return "the free GPUs are reserved for a gang ahead in the queue"
 	case gang.CodeWarmLane:
 		return fmt.Sprintf("waiting for a warm lane of model %s, which saves %s of loading", w.shape.model, tenths(w.shape.load))
+	case gang.CodeGPUModel:
+		if w.reservation != nil && x.e.shapes.fitsFree(w.sizes) {
+			return "waiting for " + w.reservation.Holds[0].Timeline.Node.Model + " GPUs, on which it ends much sooner than on the free ones"
+		}
 	case gang.CodeMaintenance:
 		return x.windowDetail(w)
 	case gang.CodeFairShare:
@@ -199,12 +205,12 @@ func (x *Explainer) detail(w *pending) string {
 }
 
 func quotaDetail(w *pending) string {
-	t, org := w.tenant, w.tenant.Parent()
-	if org == nil || t.Exceeded(w.fewestGPUs()) == t {
-		return fmt.Sprintf("tenant %s uses %d GPUs of its quota of %d (max_gpus)", t.Name, t.Running, t.MaxGPUs)
+	kind, a := "tenant", cmp.Or(w.tenant.Exceeded(w.fewestGPUs()+w.heldBack()), w.tenant.Top())
+	if a != w.tenant {
+		kind = "organization"
 	}
-	detail := fmt.Sprintf("organization %s uses %d GPUs of its quota of %d (max_gpus)", org.Name, org.Running, org.MaxGPUs)
-	if org.Running+org.Planned+w.fewestGPUs() <= org.MaxGPUs {
+	detail := fmt.Sprintf("%s %s uses %d GPUs of its quota of %d (max_gpus)", kind, a.Name, a.Running, a.MaxGPUs)
+	if a.Running+a.Planned+w.fewestGPUs() <= a.MaxGPUs {
 		detail += ", and the rest is held for a gang ahead in the queue"
 	}
 	return detail
@@ -219,7 +225,7 @@ func (x *Explainer) planDetail(p *plan) string {
 	case p == nil: // a plan is gone between an event and its decision
 		return "starts once its GPUs are released"
 	case len(p.victims) == 0:
-		return fmt.Sprintf("resizing; restarts within %s", x.until(p.by))
+		return fmt.Sprintf("resizing or moving; restarts within %s", x.until(p.by))
 	}
 	return fmt.Sprintf("starts within %s, once its GPUs are released", x.until(p.by))
 }

@@ -125,7 +125,7 @@ func (f *Follower) start(d Start) error {
 
 	// The recording overrides what the current rules conclude about the run.
 	r.tier.removeRun(r)
-	r.owed, r.ready = d.Owed, e.now.Add(w.timing(e.now).Startup(d.Warm == len(d.Placement)))
+	r.ready = e.now.Add(w.timing(e.now).Startup(d.Warm == len(d.Placement)))
 	r.tier.addRun(r)
 	e.runs.setEnd(r, r.expectedEnd())
 	return nil
@@ -286,7 +286,7 @@ func (f *Follower) noteOvertaking() {
 func (f *Follower) Finish() *Engine {
 	e := f.e
 	for _, r := range e.runs.byEnd { // protection had a fixed length, and counted from the start
-		r.ready, r.setbacks, r.slice = r.began, 0, 0
+		r.ready, r.lost, r.slice = r.began, 0, 0
 		r.reprotect()
 	}
 	for _, t := range e.tiers { // deadlines did not affect the order

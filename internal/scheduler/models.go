@@ -117,7 +117,7 @@ func (t *modelTable) loadMatters(g Gang) bool {
 		return false
 	}
 	return t.keepsWarm() && !g.Spec.Warmup && g.Spec.Reuse != gang.ReuseNever &&
-		load > t.opening && load.Seconds() >= tuning.negligibleLoad*estimateOf(g.Spec).Seconds()
+		load > t.opening && load.Seconds() >= tuning.negligibleLoad*cmp.Or(g.Spec.Estimate, tuning.defaultEstimate).Seconds()
 }
 
 // laneKey reduces a gang.Spec.LaneKey to its LoadKey under the policy without warm pools.
@@ -142,7 +142,8 @@ func (e *Engine) sampleDemand() {
 		sample.Add(rank, tenant, pool, gpus)
 	}
 	for _, r := range e.runs.byEnd {
-		add(r.tier.rank*btoi(!r.owed), r.tenant, r.shape, &r.size, r.size.GPUs()) // no tier can take an owed run's lanes
+		owed := e.entitlements().owed(r) // no tier can take its lanes
+		add(r.tier.rank*btoi(!owed), r.tenant, r.shape, &r.size, r.size.GPUs())
 	}
 	for _, t := range e.tiers {
 		for _, c := range t.classes {

@@ -64,13 +64,11 @@ func (x *Explainer) Occupants(tier string) []Occupant {
 	t, out := x.e.tier(tier), make([]Occupant, len(x.e.runs.byEnd))
 	for i, r := range x.e.runs.byEnd {
 		out[i] = Occupant{r.heldGPUs(), r.gpu, r.end, nameOf(r.tenant, r.tenant), nameOf(r.tenant.Top(), r.tenant)}
-		if t == nil || !t.outranks(r) || r.spec.Pinned || r.stop != nil {
+		if t == nil || !t.outranks(r) || x.e.entitlements().owed(r) || r.spec.Pinned || r.stop != nil {
 			continue
 		}
 		at := slices.MaxFunc([]time.Time{x.now, r.protectedUntil(false)}, time.Time.Compare)
-		if cost, mode := r.stopCost(at, t.Grace, x.e.cfg.Policy); mode == Graceful {
-			at = at.Add(cost)
-		}
+		at = at.Add(r.haltFor(t, byTier, at, x.e.cfg.Policy).takes())
 		if at.Before(r.end) {
 			out[i].Until = at
 		}

@@ -47,7 +47,7 @@ type option struct {
 	// delay is the time until the gang holds the GPUs.
 	delay time.Duration
 	// victims is set for a preemption, with what stopping them wastes in GPU-seconds.
-	victims []*run
+	victims []*victim
 	loss    float64
 	// reservation is set for a wait.
 	reservation *reservation.Reservation
@@ -79,7 +79,7 @@ type chooser struct {
 // choices returns the chooser for a turn. It is valid until the next turn.
 func (p *pass) choices(w *pending, ph phase) *chooser {
 	c := &p.chooser
-	*c = chooser{pass: p, phase: ph, front: p.atFront(w.tier), sizes: w.allowedSizes()}
+	*c = chooser{pass: p, phase: ph, front: p.atFront(w.tier, w.shape), sizes: w.allowedSizes()}
 	if w.leadsOrganization() {
 		c.front, c.insists = p.e.cfg.Policy.reservations() > 0, !p.e.now.Before(w.insistsAt())
 	}
@@ -144,6 +144,10 @@ func (c *chooser) choose() *option {
 	if mayWait && (c.best == nil || c.best.action == wait && c.best.delay > w.shape.load && late == nil) {
 		c.offerColdWait(late)
 	}
+	if mayWait {
+		c.review()
+		c.awaitFaster()
+	}
 	return c.best
 }
 
@@ -151,7 +155,7 @@ func (c *chooser) choose() *option {
 // period and still holds. A large cluster makes dozens of decisions in each period.
 func (c *chooser) keepWaiting() bool {
 	w, now := c.gang, c.e.now
-	if w.reservation == nil || !now.After(w.pricedAt) || !now.Before(w.repriceAt()) {
+	if w.reservation == nil || w.draining || !now.After(w.pricedAt) || !now.Before(w.repriceAt()) {
 		return false
 	}
 	if r := c.e.calendar.Keep(w.reservation, c.sizes); r != nil {

@@ -133,7 +133,7 @@ func (o *ordering) entitled(t *tier) (*pending, phase) {
 // guaranteed returns a tier's first gang that is within a guarantee.
 func (o *ordering) guaranteed(t *tier) *pending {
 	return o.firstAmong(t, func(l *line) *pending {
-		if !l.tenant.BelowGuarantee() {
+		if !o.guarantees(l.tenant, t, 1) {
 			return nil
 		}
 		return o.firstIn(l, func(w *pending) bool { return o.withinGuarantee(w, smallest(w.Spec)) })
@@ -143,12 +143,16 @@ func (o *ordering) guaranteed(t *tier) *pending {
 // kept returns the gang that keeps its position, after the older gangs of its tenant.
 func (o *ordering) kept(t *tier) *pending {
 	k := t.kept
-	if !k.queued() || k.turn == o.id || o.e.cfg.Policy.Arrival {
+	if !k.queued() || k.turn == o.id || k.inDebt() || o.e.cfg.Policy.Arrival {
 		return nil
 	}
 	at, _ := t.findLine(k.tenant.Name)
 	return o.firstIn(t.lines[at], func(w *pending) bool { return w.Seq <= k.Seq })
 }
+
+// inDebt reports whether the gang's owner has been ahead of its share. It then keeps no position, or
+// wide gangs would alternate whatever their weights. Waiting repays the debt.
+func (w *pending) inDebt() bool { return w.tenant.Bias() > 0 }
 
 // ahead returns a gang that precedes the fair-share order of its tier.
 func (o *ordering) ahead(t *tier) *pending {
@@ -166,12 +170,12 @@ func (o *ordering) all() (out []*pending) {
 		}
 	}
 	for _, t := range o.e.tiers {
-		if w, _ := o.entitled(t); w != nil {
+		for w := o.guaranteed(t); w != nil; w = o.guaranteed(t) {
 			out = append(out, o.take(w))
 		}
 	}
 	for _, t := range o.e.tiers {
-		for w := o.guaranteed(t); w != nil; w = o.guaranteed(t) {
+		if w, _ := o.entitled(t); w != nil {
 			out = append(out, o.take(w))
 		}
 	}
@@ -222,15 +226,15 @@ func (e *Engine) noteLeaders() {
 // accrue credits the time since the last decision to the tiers and their leaders.
 func (e *Engine) accrue(elapsed time.Duration) {
 	for _, t := range e.tiers {
+		e.entitlements().accrueCredit(t, max(0, elapsed))
 		w := t.leader
 		if !w.queued() {
 			t.blockedFor = 0
 			continue
 		}
 		t.blockedFor += max(0, elapsed)
-		if w.leading += max(0, elapsed); w.leading >= tuning.keepPosition && !(t.kept.queued() && e.runnable(t.kept)) {
+		if w.leading += max(0, elapsed); w.leading >= tuning.keepPosition && !(t.kept.queued() && e.runnable(t.kept) && !t.kept.inDebt()) {
 			t.kept = w
 		}
-		e.entitlements().accrueCredit(t, max(0, elapsed))
 	}
 }

@@ -12,13 +12,9 @@ import (
 
 // pass is one run of the pipeline over the queue. Reservations last for one pass.
 type pass struct {
-	e     *Engine
-	order *ordering
-	// blocked counts the blocked gangs of each tier, by rank. The first few are the tier's
-	// front: they may reserve, and pay to evict weights. The others only backfill.
-	blocked []int
-	// extra counts the front gangs that blocked omits, because their reservations gain no share.
-	extra []int
+	e      *Engine
+	order  *ordering
+	fronts []front // by the rank of the tier
 	// actions counts the starts, preemptions and resizes.
 	actions int
 	// passedOver is set once a gang has been left waiting, and repeat if an action may
@@ -61,7 +57,7 @@ func newPass(e *Engine, number int) *pass {
 	e.holdQuotas()
 	return &pass{
 		e: e, last: number == tuning.maxPasses, order: newOrdering(e, e.runnable),
-		blocked: make([]int, len(e.tiers)), extra: make([]int, len(e.tiers)),
+		fronts:   make([]front, len(e.tiers)),
 		searched: make(map[searchKey]bool), obstacles: make(map[*pending]obstacle),
 	}
 }
@@ -71,20 +67,22 @@ func (p *pass) run() (repeat bool) {
 	o := p.order
 	p.serveOrganizations()
 	for _, t := range p.e.tiers {
+		for w := o.guaranteed(t); w != nil && p.head == nil; w = o.guaranteed(t) {
+			p.turn(o.take(w), byGuarantee)
+		}
+	}
+	for _, t := range p.e.tiers {
 		for w, ph := o.entitled(t); w != nil && p.head == nil; w, ph = o.entitled(t) {
 			if blocked := p.turn(o.take(w), ph); blocked {
 				break
 			}
 		}
 	}
-	for _, t := range p.e.tiers {
-		for w := o.guaranteed(t); w != nil && p.head == nil; w = o.guaranteed(t) {
-			p.turn(o.take(w), byGuarantee)
-		}
-	}
 	served := p.e.tiers
 	for i, t := range p.e.tiers {
-		if p.serve(t); p.repeat && !p.last {
+		p.preemptForQuotas(t)
+		p.serve(t)
+		if p.reviewRest(t); p.repeat && !p.last {
 			return true // the lower tiers get their turns in the next pass
 		}
 		if p.declinesFreeGPUs(t) {
@@ -93,6 +91,7 @@ func (p *pass) run() (repeat bool) {
 		}
 	}
 	p.grow(served)
+	p.moveToFaster(served)
 	return p.repeat
 }
 
@@ -103,10 +102,12 @@ func (p *pass) serve(t *tier) {
 		w := p.order.take(p.order.ahead(t))
 		switch {
 		case w != nil:
-		case p.atFront(t):
+		case p.frontOpen(t):
 			w = p.order.take(p.order.first(t))
 		default:
-			p.passedOver, w = true, rest.next()
+			if p.passedOver, w = true, rest.next(); w != nil && p.atFront(t, w.shape) {
+				p.order.take(w)
+			}
 		}
 		if w == nil {
 			return
@@ -114,8 +115,6 @@ func (p *pass) serve(t *tier) {
 		p.turn(w, byShare)
 	}
 }
-
-func (p *pass) atFront(t *tier) bool { return p.blocked[t.rank] < p.e.cfg.Policy.reservations() }
 
 // turn takes a gang's cheapest option, and reports whether the gang is blocked.
 func (p *pass) turn(w *pending, ph phase) (blocked bool) {
@@ -132,6 +131,10 @@ func (p *pass) turn(w *pending, ph phase) (blocked bool) {
 	if p.passedOver = true; w.Spec.Warmup {
 		return false
 	}
+	if ph == byMinShare && best != nil && !p.order.funds(w, best.reservation) {
+		w.turn = 0 // it gets another turn in its tier
+		return true
+	}
 	if c.front {
 		p.obstacles[w] = c.reason()
 		w.flag()
@@ -140,12 +143,12 @@ func (p *pass) turn(w *pending, ph phase) (blocked bool) {
 		if p.reserve(w, best.reservation); w.leadsOrganization() {
 			return true // it uses none of its tier's reservations
 		}
-		if p.extra[w.tier.rank] < tuning.extraReservations && p.e.gainsNoShare(w) {
-			p.extra[w.tier.rank]++
+		if p.fronts[w.tier.rank].extra < tuning.extraReservations && p.e.gainsNoShare(w) {
+			p.fronts[w.tier.rank].extra++
 			return true
 		}
 	}
-	if p.blocked[w.tier.rank]++; p.e.cfg.Policy.NoBackfill {
+	if p.countBlocked(w); p.e.cfg.Policy.NoBackfill {
 		p.head = w
 	}
 	return true
@@ -167,29 +170,6 @@ func (p *pass) launch(w *pending, f *placement.Result, ph phase) {
 		}
 	}
 	p.acted()
-}
-
-// preempt plans a gang's start, and stops or shrinks its victims.
-func (p *pass) preempt(w *pending, o *option, ph phase) {
-	e, grace := p.e, w.tier.Grace
-	o.target.End = reservation.After(o.target.End, grace)
-	made := &plan{owner: w.ID, phase: ph, target: o.target, holds: o.holds, victims: o.victims, by: e.now.Add(grace), tenant: w.tenant, more: o.target.Size.GPUs()}
-	w.setPlan(made)
-	p.commit(made, w)
-	e.plans.notePreemption(e.now)
-	for _, v := range o.victims {
-		s := Stop{Cause: Preempted, For: w.ID, By: made.by}
-		_, s.Mode = v.stopCost(e.now, grace, e.cfg.Policy)
-		if smaller := p.shrink(v, o.target.Size.Need, o.holds); smaller != nil {
-			s.Cause, s.To = Resized, smaller.Size.GPUs()
-			p.commit(&plan{owner: v.id, resizes: true, target: smaller, holds: e.calendar.HoldsOf(smaller.Members), by: made.by, tenant: v.tenant}, nil)
-		}
-		v.plan = made
-		e.stop(v, s)
-	}
-	if !p.repeat {
-		e.resetCalendar() // reservations hide that the victims now end sooner
-	}
 }
 
 // commit adds a plan. w is its owner, unless that is running.

@@ -27,9 +27,11 @@ type pending struct {
 	// estimate covers the whole run, at the preferred size and speed 1. shortest is a lower
 	// bound on the remaining run time, at any size and on any GPU model.
 	estimate, shortest time.Duration
-	// setbacks counts its consecutive attempts that were preempted without progress.
-	setbacks int
-
+	// reviewedAt is the time of its last review. draining is set if that reserved GPUs whose runs it will displace.
+	reviewedAt time.Time
+	draining   bool
+	// funded is set once its tier's credit has sufficed for the GPU time that its reservation leaves idle.
+	funded bool
 	// leading is how long it has been the first blocked gang of its tier.
 	leading time.Duration
 	// orgLeaderSince is zero unless it is its organization's leader.
@@ -83,24 +85,8 @@ func (w *pending) timing(now time.Time) placement.Timing {
 	return t
 }
 
-// withinQuota reports whether a tenant may take so many GPUs more.
-func withinQuota(t *fairshare.Account, gpus int) bool { return t.Exceeded(gpus) == nil }
-
-// overQuota reports whether the gang would exceed the quota of its tenant or organization at every size.
-func (w *pending) overQuota() bool {
-	return w.tenant.Capped() && !withinQuota(w.tenant, w.fewestGPUs())
-}
-
 func (w *pending) fewestGPUs() int {
 	return min(w.sizes[0].GPUs(), w.sizes[len(w.sizes)-1].GPUs())
-}
-
-// allowedSizes lists the sizes that the quotas allow.
-func (w *pending) allowedSizes() []placement.Size {
-	if !w.tenant.Capped() {
-		return w.sizes
-	}
-	return slices.DeleteFunc(slices.Clone(w.sizes), func(z placement.Size) bool { return !withinQuota(w.tenant, z.GPUs()) })
 }
 
 // deferred returns the code of a gang that waits for something other than free GPUs, and
@@ -159,7 +145,7 @@ func (q *pendingQueue) admit(g Gang, t *tier, tenant *fairshare.Account) (*pendi
 	if err != nil {
 		return nil, err
 	}
-	w := &pending{Gang: g, tier: t, tenant: tenant, estimate: outlasting(estimateOf(g.Spec), g.Done)}
+	w := &pending{Gang: g, tier: t, tenant: tenant, estimate: estimateOf(g.Spec, g.Done)}
 	w.setShape(s)
 	if quota := tenant.MaxGPUs; quota > 0 && !g.Accepted && w.fewestGPUs() > quota {
 		return nil, gang.OverQuota.Refuse("gpus", "%d requested, but tenant %q has a quota of %d (max_gpus)", w.fewestGPUs(), g.Spec.Tenant, quota)

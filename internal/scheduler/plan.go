@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -16,13 +17,13 @@ import (
 // plan holds GPUs for a gang until its victims, or its own old size, have released them.
 type plan struct {
 	owner gang.ID
-	// resizes is set if the owner is running, and will continue at another size.
-	resizes bool
-	phase   phase // of the turn in which it was made
-	target  *placement.Result
-	holds   []reservation.Hold
-	victims []*run
-	by      time.Time // the end of the grace period
+	// resizes is set if the owner is running, and will continue at another size or on other GPUs.
+	resizes  bool
+	phase    phase // of the turn in which it was made
+	target   *placement.Result
+	holds    []reservation.Hold
+	victims  []*run
+	made, by time.Time // the start and the end of the grace period
 	// more is the number of GPUs that the tenant will gain.
 	tenant *fairshare.Account
 	more   int
@@ -101,7 +102,7 @@ func (e *Engine) completePlans() {
 			e.Counts.BrokenPlans++
 			e.callOff(p)
 		case w == nil:
-		case p.vacated() && p.hasResources():
+		case p.vacated() && p.hasResources() && !p.awaitsQuota():
 			e.plans.remove(p, w)
 			e.start(w, p.target, p.phase)
 		case w.plan == nil:
@@ -144,7 +145,7 @@ func (e *Engine) callOff(p *plan) {
 			continue
 		}
 		if v.stop = nil; w != nil {
-			v.ready = v.ready.Add(e.now.Sub(p.by.Add(-w.tier.Grace))) // it has been paused since the plan was made
+			v.ready = v.ready.Add(e.now.Sub(cmp.Or(p.made, p.by.Add(-w.tier.Grace)))) // it has been paused since the plan was made
 			v.reprotect()
 		}
 		e.runs.reestimate(v, e.now)
@@ -165,7 +166,7 @@ func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
 	holds := e.calendar.HoldsOf(f.Members)
 	r := newRun(w, f.Members, f.Size, f.GPU)
 	r.began, r.ready, r.unconfirmed = e.now, e.now.Add(w.startup(holds, e.now)), true
-	r.owed, r.slice = e.entitlements().grant(w, f.Size.GPUs(), ph)
+	r.slice, r.credit = e.entitlements().grant(w, f.Size.GPUs(), ph)
 	r.end = r.expectedEnd()
 	e.preloader.restart()
 	e.preloader.note(w.shape, &f.Size, len(holds), 0)
@@ -188,7 +189,7 @@ func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
 	e.queue.remove(w)
 	e.step.started = append(e.step.started, r)
 	e.cache.allocationChanged()
-	e.emit(Start{ID: w.ID, Attempt: w.Attempt, Placement: f.Members, GPUs: f.Size.GPUs(), Warm: warm, Done: w.Done, Owed: r.owed, Rankings: rankings})
+	e.emit(Start{ID: w.ID, Attempt: w.Attempt, Placement: f.Members, GPUs: f.Size.GPUs(), Warm: warm, Done: w.Done, Owed: r.credit > 0 || e.entitlements().owed(r), Rankings: rankings})
 	return r
 }
 
@@ -198,7 +199,7 @@ func (e *Engine) stop(r *run, s Stop) {
 	r.stop = &s
 	end := e.now.Add(time.Nanosecond)
 	if s.Mode == Graceful && r.spec.Checkpoint != nil {
-		end = end.Add(r.spec.Checkpoint.Cost)
+		end = end.Add(r.saveTime())
 	}
 	e.runs.setEnd(r, end)
 	e.cache.allocationChanged()

@@ -21,6 +21,7 @@ func (ev Progress) apply(e *Engine) error {
 		return err
 	}
 	before := r.end
+	r.paced = true
 	r.estimate = r.progress(e.now) + time.Duration(min(float64(ev.Remaining)*r.rate, float64(gang.MaxDuration)))
 	if e.runs.reestimate(r, e.now); r.end.After(before) {
 		e.step.noteOverrun(r)

@@ -150,8 +150,10 @@ func (p *player) checkStop(t *rapid.T, d Stop) {
 	lower := rank[g.Spec.Tier] < rank[by.Spec.Tier]
 	org := p.e.ledger.Account(by.Spec.Tenant).Parent()
 	ofOrganization := org != nil && org.Guaranteed > 0
-	if r := p.e.runs.byID[d.ID]; lower && r != nil && r.owed && !ofOrganization {
-		t.Fatalf("%s was started under a min_share or a guarantee, and is stopped for %s of a tier above", d.ID, d.For)
+	unhurried := d.Cause == Moved && p.cfg.Consolidate && rank[g.Spec.Tier] <= rank[by.Spec.Tier] ||
+		p.cfg.Reclaim != ReclaimNone && g.Spec.Tier == by.Spec.Tier && g.Spec.Tenant != by.Spec.Tenant
+	if unhurried && g.Spec.Checkpoint != nil && p.now.Sub(p.began[d.ID]) >= p.cfg.MinRun {
+		return
 	}
 	returned := (by.Spec.Tenant == "b" || ofOrganization) && g.Spec.Tenant != by.Spec.Tenant && rank[g.Spec.Tier] <= rank[by.Spec.Tier]
 	if !lower && !returned {

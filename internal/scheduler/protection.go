@@ -6,6 +6,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
@@ -14,24 +15,31 @@ import (
 // that uses the same weights, so that the run would not lose its load.
 type protection struct{ until, sameLanesUntil int64 }
 
-// protect sets a run's protection, which counts from the first step, so that a load is never
-// interrupted. By default it doubles with each attempt that was preempted without saving any progress,
-// so every gang eventually advances, even one that cannot checkpoint.
 func (r *run) protect() {
 	until := func(keepsLanes bool) int64 {
-		d := r.tier.Protected
-		if r.tier.ScaledProtection {
-			d = min(tuning.protection*r.restartCost(keepsLanes), tuning.maxProtection)
-		}
-		if d = max(d, r.slice); r.setbacks > 0 && r.tier.ScaledProtection {
-			d = max(d, tuning.stalledProtection)
-			for i := 0; i < r.setbacks && d < maxEstimate/2; i++ {
-				d *= 2
-			}
-		}
-		return reservation.After(r.ready.UnixNano(), d)
+		_, at := r.progressProtection(keepsLanes)
+		return reservation.After(r.ready.UnixNano(), max(at.Sub(r.ready), r.slice))
 	}
 	r.protection = protection{until(false), until(true)}
+}
+
+// progressProtection holds against every gang. It counts from the first step, so that a load is never
+// interrupted. By default it lasts twice as long as the run that a preemption destroyed, so every gang
+// eventually advances, and one without checkpoints loses less than twice its run time.
+func (r *run) progressProtection(keepsLanes bool) (gang.Protection, time.Time) {
+	d := r.tier.Protected
+	if r.tier.ScaledProtection {
+		d = min(tuning.protection*r.restartCost(keepsLanes), tuning.maxProtection)
+	}
+	if earned := r.tier.earnedBy(r.lost); earned > d {
+		return gang.ProtectedLostWork, r.ready.Add(earned)
+	}
+	return gang.ProtectedStartup, r.ready.Add(d)
+}
+
+// earnedBy is the protection of a gang that has lost so much run time.
+func (t *tier) earnedBy(lost time.Duration) time.Duration {
+	return 2 * min(lost, maxEstimate/2) * time.Duration(btoi(t.ScaledProtection))
 }
 
 func (r *run) protectedUntil(keepsLanes bool) time.Time {
@@ -43,6 +51,7 @@ func (r *run) protectedUntil(keepsLanes bool) time.Time {
 
 // runGroup is a tier's runs in one pool that higher tiers may preempt, now or later.
 type runGroup struct {
+	tier *tier
 	pool cluster.Pool
 	runs []*run // by the end of their protection
 }
@@ -62,12 +71,12 @@ func (t *tier) findGroup(r *run) (int, bool) {
 
 // addRun protects a run and indexes it.
 func (t *tier) addRun(r *run) {
-	if r.protect(); r.owed || r.spec.Pinned {
+	if r.protect(); r.spec.Pinned {
 		return
 	}
 	at, found := t.findGroup(r)
 	if !found {
-		t.groups = slices.Insert(t.groups, at, &runGroup{pool: r.shape.pool(&r.size)})
+		t.groups = slices.Insert(t.groups, at, &runGroup{tier: t, pool: r.shape.pool(&r.size)})
 	}
 	g := t.groups[at]
 	at, _ = slices.BinarySearchFunc(g.runs, r, byProtection)
@@ -75,7 +84,7 @@ func (t *tier) addRun(r *run) {
 }
 
 func (t *tier) removeRun(r *run) {
-	if r.owed || r.spec.Pinned {
+	if r.spec.Pinned {
 		return
 	}
 	at, _ := t.findGroup(r)
@@ -98,8 +107,8 @@ func (r *run) restartCost(keepsLanes bool) time.Duration {
 	if r.cold && keepsLanes {
 		startup = max(0, startup-r.shape.load)
 	}
-	if c := r.spec.Checkpoint; c != nil {
-		return startup + min(c.Cost, r.tier.Grace) // a longer save is never waited for
+	if r.spec.Checkpoint != nil {
+		return startup + min(r.saveTime(), r.tier.Grace) // a longer save is not worth it this early
 	}
 	return startup
 }
@@ -109,12 +118,36 @@ func (r *run) starting(c *Config, now time.Time) bool {
 	return c.ConfirmsStarts && r.unconfirmed && !now.Before(r.ready)
 }
 
-// stopCost returns the cheapest way to stop a run within a grace period, and the run time
-// that this loses.
-func (r *run) stopCost(now time.Time, grace time.Duration, policy Policy) (time.Duration, Mode) {
-	lost := r.unsaved(now)
-	if c := r.spec.Checkpoint; policy.checkpoints(r.spec) && c.Cost <= min(grace, lost) {
-		return c.Cost, Graceful
-	}
-	return lost, Hard
+// saveTime is how long a run with checkpoints takes to save on demand.
+func (r *run) saveTime() time.Duration { return max(r.spec.Checkpoint.Cost, r.saveCost) }
+
+// unhurriedGrace is the time to save for a reclaim or a move, which can wait for a slow save.
+func (r *run) unhurriedGrace() time.Duration { return 2*r.saveTime() + time.Minute }
+
+// halt is a way to stop a run.
+type halt struct {
+	mode Mode
+	// wasted is the run time that it loses, or spends saving. grace is the time that it gets.
+	wasted, grace time.Duration
 }
+
+// haltFor returns the cheapest way to stop a run for a gang of a tier.
+func (r *run) haltFor(t *tier, on ground, now time.Time, policy Policy) halt {
+	hard := halt{Hard, r.unsaved(now), t.Grace}
+	if !policy.checkpoints(r.spec) {
+		return hard
+	}
+	saves := halt{Graceful, r.saveTime(), t.Grace}
+	if on >= byMove {
+		saves.grace = max(t.Grace, r.unhurriedGrace())
+	} else if t.ScaledGrace && hard.wasted/tuning.lossPerSave >= saves.wasted {
+		saves.grace = max(t.Grace, min(2*saves.wasted, tuning.maxGrace))
+	}
+	if saves.wasted > min(saves.grace, hard.wasted) {
+		return hard
+	}
+	return saves
+}
+
+// takes is the time until the run's GPUs are free.
+func (h halt) takes() time.Duration { return h.wasted * time.Duration(btoi(h.mode == Graceful)) }

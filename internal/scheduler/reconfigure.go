@@ -35,6 +35,8 @@ func (e *Engine) configure() {
 	e.ledger.Configure(e.cfg.Organizations, e.cfg.Tenants, e.cfg.HalfLife)
 	e.pools.SetMinimum(e.models.configure(e.cfg.Models))
 
+	e.capped = slices.ContainsFunc(e.cfg.Tenants, func(t Tenant) bool { return t.MaxGPUs > 0 }) ||
+		slices.ContainsFunc(e.cfg.Organizations, func(o Organization) bool { return o.MaxGPUs > 0 })
 	var tiers []*tier
 	for _, c := range slices.SortedStableFunc(slices.Values(e.cfg.Tiers), byPriority) {
 		t := e.tier(c.Name)

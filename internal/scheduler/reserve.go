@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
@@ -15,8 +14,7 @@ import (
 // Backfill relies on estimates, and a run that outlasts its estimate is not stopped. A gang
 // is therefore due at its reserved start, and becomes due later whenever that start moves,
 // unless the cause is an overrun by a gang that backfilled past it. Once it has been due for
-// its own run time it is late: it keeps the GPUs that it has reserved, and nothing backfills
-// on them. It then starts within the longest run on those GPUs.
+// a few minutes it is late, and keeps the GPUs that it has reserved (mustClose).
 type promise struct {
 	// since is when it first held a reservation.
 	start, since, due time.Time
@@ -44,14 +42,6 @@ func (s *step) noteOverrun(r *run) {
 	s.overran = true
 }
 
-// extendOverruns moves the expected ends that have passed.
-func (e *Engine) extendOverruns() {
-	for len(e.runs.byEnd) > 0 && !e.runs.byEnd[0].end.After(e.now) {
-		e.step.noteOverrun(e.runs.byEnd[0])
-		e.runs.reestimate(e.runs.byEnd[0], e.now)
-	}
-}
-
 // startOf is when the owner of a reservation should start.
 func startOf(r *reservation.Reservation, now time.Time) time.Time {
 	return time.Unix(0, max(r.Start, now.UnixNano())).In(now.Location())
@@ -68,10 +58,7 @@ func (w *pending) reservedStart() time.Time {
 // reserve enters a blocked gang's reservation in the calendar.
 func (p *pass) reserve(w *pending, r *reservation.Reservation) {
 	e := p.e
-	if !w.promise.start.IsZero() && e.now.Sub(w.promise.dueAt(startOf(r, e.now), &e.step)) >= w.estimate-w.Done {
-		r.From = math.MinInt64 // it is late
-	}
-	if e.mustClose(w, r) {
+	if !w.draining && e.mustClose(w, r) {
 		// Its options change once it keeps these GPUs, so it needs another turn.
 		r.From, p.repeat = math.MinInt64, p.repeat || w.reservation == nil || w.reservation.From != math.MinInt64
 	}
@@ -84,6 +71,28 @@ func (p *pass) reserve(w *pending, r *reservation.Reservation) {
 	e.cache.reservationsChanged()
 }
 
+// mustClose reports whether backfill on a gang's reserved GPUs must stop, so that it starts within the longest run
+// on them. That holds for a gang that backfill has delayed, and for an organization's leader. But backfill is not
+// the obstacle beside a run that was there before the gang, and that the gang cannot stop.
+func (e *Engine) mustClose(w *pending, r *reservation.Reservation) bool {
+	since, late := w.orgLeaderSince, w.leadsOrganization()
+	if !late {
+		if since = w.promise.since; since.IsZero() {
+			return false
+		}
+		late = e.now.Sub(w.promise.dueAt(startOf(r, e.now), &e.step)) >= min(w.estimate-w.Done, tuning.defaultEstimate)
+	}
+	c := claim{e: e, w: w, gpus: smallest(w.Spec), guaranteed: w.leadsOrganization()}
+	for v := range e.runs.on(r.Holds) {
+		older := v.began.Before(since) || v.began.Equal(since) && !v.backfilled && !c.guaranteed
+		if older && v.stop == nil && (!c.guaranteed || c.judge(v, false).ground == noGround) {
+			return false
+		}
+		late = late || v.ran(e.now) > tuning.longWait && v.overran(e.now)
+	}
+	return late
+}
+
 // gainsNoShare reports whether a gang has only reserved its own tenant's GPUs, while a heavier
 // tenant queues in its tier. If such gangs used up the reservations, the heavier tenant would
 // backfill everywhere else and keep its excess. Distant reservations are excluded, because
@@ -93,7 +102,7 @@ func (e *Engine) gainsNoShare(w *pending) bool {
 		return false
 	}
 	for a := w.tenant; a != nil; a = a.Parent() {
-		within := func(t *fairshare.Account) bool { return t == a || t.Parent() == a }
+		within := a.Includes
 		foreign := func(h reservation.Hold) bool {
 			return !slices.ContainsFunc(e.runs.byNode[h.Timeline.Node], func(s *seat) bool { return s.run != nil && within(s.run.tenant) && s.GPUs&h.GPUs != 0 })
 		}

@@ -64,6 +64,7 @@ func (x *restoration) tenants() error {
 	x.e.ledger.Advance(x.snapshot.Accounted)
 	for _, t := range x.snapshot.Tenants {
 		x.e.ledger.Account(t.Name).SetPast(t.Past)
+		x.e.ledger.Account(t.Name).SetDebt(t.Debt)
 	}
 	for i, t := range x.snapshot.Tiers {
 		of := x.e.tierFor(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
@@ -138,8 +139,8 @@ func (x *restoration) runs() error {
 		of := &run{
 			id: r.ID, seq: r.Seq, attempt: r.Attempt, spec: r.Spec, tier: e.tier(r.Spec.Tier), tenant: e.ledger.Account(r.Spec.Tenant), shape: sh,
 			place: r.Place, size: r.Size.size(x.e.cluster), seats: make([]*seat, len(r.Place)), gpu: r.GPU, began: r.Began, ready: r.Ready, done: r.Done, rate: r.Rate,
-			saved: r.Saved, reportsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, owed: r.Owed, cold: r.Cold, backfilled: r.Passing,
-			unconfirmed: r.Unconfirmed, slice: r.Slice, setbacks: r.Setbacks,
+			saved: r.Saved, reportsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, cold: r.Cold, backfilled: r.Passing,
+			unconfirmed: r.Unconfirmed, slice: r.Slice, lost: r.Lost, credit: r.Credit, saveCost: r.SaveCost, paced: r.Paced,
 		}
 		if of.tier == nil {
 			return fmt.Errorf("attempt %d of gang %s: tier %q is not among the tiers", r.Attempt, r.ID, r.Spec.Tier)
@@ -184,6 +185,7 @@ func (x *restoration) seats() error {
 			return fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errPlace)
 		}
 		x.e.runs.occupy(s.Seat, r, h, r.end)
+		r.seats[s.Seat.Member].setSurcharge(s.Surcharge)
 	}
 	return nil
 }
@@ -234,7 +236,8 @@ func (x *restoration) waiter(s WaiterState) error {
 		return fmt.Errorf("tier %q is not among the tiers", s.Gang.Spec.Tier)
 	}
 	w := &pending{
-		Gang: s.Gang, tier: e.tier(s.Gang.Spec.Tier), tenant: e.ledger.Account(s.Gang.Spec.Tenant), estimate: s.Estimate, setbacks: s.Setbacks,
+		Gang: s.Gang, tier: e.tier(s.Gang.Spec.Tier), tenant: e.ledger.Account(s.Gang.Spec.Tenant), estimate: s.Estimate,
+		reviewedAt: s.ReviewedAt, draining: s.Draining, funded: s.Funded,
 		promise: promise{s.Start, s.Since, s.Due}, pricedAt: s.PricedAt, passed: s.Passed, leading: s.Leading, wait: waitState{obstacle: obstacle{s.Code, s.For}},
 	}
 	w.setShape(sh)
@@ -265,7 +268,7 @@ func (x *restoration) plans() error {
 		}
 		of := &plan{
 			owner: p.Owner, resizes: p.Resizes, phase: phase(p.Phase), target: &placement.Result{Members: p.Place, Size: p.Size.size(x.e.cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
-			holds: at, by: p.By, tenant: x.e.ledger.Account(p.Tenant), more: p.More,
+			holds: at, made: p.Made, by: p.By, tenant: x.e.ledger.Account(p.Tenant), more: p.More,
 		}
 		for _, v := range p.Victims {
 			if v < 0 || v >= len(x.running) {

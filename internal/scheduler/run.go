@@ -41,11 +41,16 @@ type run struct {
 	end                   time.Time // expected
 	heapIndex             int
 
-	// owed runs started within a min_share or a guarantee, and higher tiers do not preempt them.
-	owed bool
-	// slice is the protection of a run that passed higher tiers. For setbacks, see pending.
-	slice    time.Duration
-	setbacks int
+	// saveCost is the time to save that it last reported.
+	saveCost time.Duration
+	// paced is set if its estimate comes from its reported progress.
+	paced bool
+
+	// slice is the protection of a run that passed higher tiers, and credit its tier's credit at that time.
+	slice  time.Duration
+	credit float64
+	// lost is Gang.Lost.
+	lost time.Duration
 	// backfilled is set if it started ahead of a reservation. overtook lists the older gangs
 	// of its organization that held one.
 	backfilled bool
@@ -58,12 +63,12 @@ type run struct {
 type seat struct {
 	run *run
 	preemption.Holding
+	surcharge int
 }
 
 // These methods implement preemption.Run.
 
 func (r *run) Started() (time.Time, uint64) { return r.began, r.seq }
-func (r *run) Account() *fairshare.Account  { return r.tenant }
 func (r *run) Placement() gang.Placement    { return r.place }
 func (r *run) Holding(member int) *preemption.Holding {
 	if s := r.seats[member]; s != nil {
@@ -77,7 +82,7 @@ func newRun(w *pending, place gang.Placement, z placement.Size, gpu string) *run
 	return &run{
 		id: w.ID, seq: w.Seq, attempt: w.Attempt, spec: w.Spec, tier: w.tier, tenant: w.tenant, shape: w.shape,
 		place: place, size: z, gpu: gpu, seats: make([]*seat, len(place)),
-		done: w.Done, saved: w.Done, estimate: w.estimate, rate: w.shape.speedOn(gpu) / z.Slower, setbacks: w.setbacks,
+		done: w.Done, saved: w.Done, estimate: w.estimate, rate: w.shape.speedOn(gpu) / z.Slower, lost: w.Lost,
 	}
 }
 
@@ -135,42 +140,4 @@ func (r *run) unsaved(now time.Time) time.Duration {
 
 func (r *run) expectedEnd() time.Time {
 	return r.ready.Add(time.Duration(math.Ceil(float64(r.estimate-r.done) / r.rate)))
-}
-
-// stopOverdue is how much longer a run is expected to take once its stop is overdue.
-const stopOverdue = time.Second
-
-// nextEnd returns a future time at which the run should end, extending its estimate if necessary.
-func (r *run) nextEnd(now time.Time) time.Time {
-	if r.stop != nil {
-		return now.Add(stopOverdue)
-	}
-	for !r.expectedEnd().After(now) {
-		if r.estimate >= maxEstimate {
-			return now.Add(tuning.defaultEstimate)
-		}
-		r.estimate = extended(r.estimate)
-	}
-	return r.expectedEnd()
-}
-
-// maxEstimate prevents overflow if a clock or a record is wrong.
-const maxEstimate = 100 * 365 * 24 * time.Hour
-
-// extended is an estimate after an overrun.
-func extended(d time.Duration) time.Duration { return d + max(d/2, time.Second) }
-
-// outlasting extends an estimate until it exceeds the progress made.
-func outlasting(estimate, done time.Duration) time.Duration {
-	for estimate <= done && estimate < maxEstimate {
-		estimate = extended(estimate)
-	}
-	return estimate
-}
-
-func estimateOf(s *gang.Spec) time.Duration {
-	if s.Estimate > 0 {
-		return s.Estimate
-	}
-	return tuning.defaultEstimate
 }

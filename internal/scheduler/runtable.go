@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"container/heap"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
@@ -19,12 +21,13 @@ type runTable struct {
 	calendar *reservation.Calendar
 	shapes   *shapeTable
 
-	byID    map[gang.ID]*run // the newest attempt that holds GPUs
-	seats   map[Seat]*seat
-	byNode  map[*cluster.Node][]*seat
-	byEnd   endHeap
-	elastic []*run // those below their preferred size, by start
-	// preempted holds the victims that have ended in the current decision.
+	byID     map[gang.ID]*run // the newest attempt that holds GPUs
+	seats    map[Seat]*seat
+	byNode   map[*cluster.Node][]*seat
+	byTenant map[*fairshare.Account][]*run
+	byEnd    endHeap
+	elastic  []*run // those below their preferred size, by start
+	// preempted holds the present and former victims that have ended in the current decision.
 	preempted map[gang.ID]*run
 }
 
@@ -32,7 +35,7 @@ func newRunTable(c *cluster.Cluster, cal *reservation.Calendar, shapes *shapeTab
 	return &runTable{
 		cluster: c, calendar: cal, shapes: shapes,
 		byID: make(map[gang.ID]*run), seats: make(map[Seat]*seat), byNode: make(map[*cluster.Node][]*seat),
-		preempted: make(map[gang.ID]*run),
+		preempted: make(map[gang.ID]*run), byTenant: make(map[*fairshare.Account][]*run),
 	}
 }
 
@@ -50,6 +53,7 @@ func (t *runTable) add(r *run) {
 		t.byID[r.id] = r
 	}
 	heap.Push(&t.byEnd, r)
+	t.byTenant[r.tenant] = append(t.byTenant[r.tenant], r)
 	if r.size.GPUs() < r.spec.GPUs {
 		at, _ := slices.BinarySearchFunc(t.elastic, r, func(a, b *run) int {
 			return cmp.Or(a.began.Compare(b.began), cmp.Compare(a.seq, b.seq), cmp.Compare(a.attempt, b.attempt))
@@ -65,19 +69,23 @@ func (t *runTable) remove(r *run) {
 		delete(t.byID, r.id)
 	}
 	heap.Remove(&t.byEnd, r.heapIndex)
+	at := slices.Index(t.byTenant[r.tenant], r)
+	if t.byTenant[r.tenant] = slices.Delete(t.byTenant[r.tenant], at, at+1); len(t.byTenant[r.tenant]) == 0 {
+		delete(t.byTenant, r.tenant)
+	}
 	if r.size.GPUs() < r.spec.GPUs {
 		t.elastic = slices.DeleteFunc(t.elastic, func(o *run) bool { return o == r })
 	}
 	r.tier.removeRun(r)
 	t.shapes.release(r.shape)
-	if r.stop != nil && r.stop.For != "" {
+	if r.stop != nil && r.stop.For != "" || r.lost > 0 {
 		t.preempted[r.id] = r
 	}
 }
 
 // occupy gives GPUs to a seat until an expected time. r may be nil.
 func (t *runTable) occupy(at Seat, r *run, h preemption.Holding, until time.Time) {
-	s, gpus := &seat{r, h}, h.GPUs.Count()
+	s, gpus := &seat{run: r, Holding: h}, h.GPUs.Count()
 	t.seats[at], t.byNode[h.Node] = s, append(t.byNode[h.Node], s)
 	t.cluster.Expect(h.Need, max(1, gpus))
 	t.cluster.Take(h.Node, h.GPUs, h.Need)
@@ -86,6 +94,7 @@ func (t *runTable) occupy(at Seat, r *run, h preemption.Holding, until time.Time
 		r.seats[at.Member] = s
 		r.held++
 		r.tenant.AddRunning(gpus)
+		s.setSurcharge(surcharge(h.Node, gpus, h.Need))
 		r.tier.running += gpus
 	}
 }
@@ -116,6 +125,7 @@ func (t *runTable) release(at Seat, now time.Time) bool {
 	}
 	r.tenant.AddBackfilled(-gpus * btoi(len(r.overtook) > 0))
 	r.tenant.AddRunning(-gpus)
+	s.setSurcharge(0)
 	r.tier.running -= gpus
 	r.seats[at.Member] = nil
 	if r.held--; r.held == 0 {
@@ -137,13 +147,46 @@ func (t *runTable) setEnd(r *run, end time.Time) {
 
 func (t *runTable) reestimate(r *run, now time.Time) { t.setEnd(r, r.nextEnd(now)) }
 
-// setbacks counts the consecutive attempts of a requeued gang that were preempted without progress.
-func (t *runTable) setbacks(g Gang) int {
+// lost returns Gang.Lost for a gang that is queued again.
+func (t *runTable) lost(g Gang, now time.Time) time.Duration {
 	r := cmp.Or(t.byID[g.ID], t.preempted[g.ID])
-	if r == nil || r.stop == nil || r.stop.For == "" || g.Done > r.done {
-		return 0
+	switch {
+	case r == nil || g.Done > r.done:
+		return g.Lost
+	case r.stop == nil || r.stop.For == "":
+		return max(g.Lost, r.lost)
 	}
-	return r.setbacks + 1
+	return max(g.Lost, r.lost, r.ran(now), tuning.stalledProtection)
+}
+
+// of yields the runs of a tenant or organization, in no order.
+func (t *runTable) of(a *fairshare.Account) iter.Seq[*run] {
+	return func(yield func(*run) bool) {
+		tenants := a.Members()
+		if tenants == nil {
+			tenants = []*fairshare.Account{a}
+		}
+		for _, tenant := range tenants {
+			for _, r := range t.byTenant[tenant] {
+				if !yield(r) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// on yields the run of each seat on some GPUs, in no order.
+func (t *runTable) on(holds []reservation.Hold) iter.Seq[*run] {
+	return func(yield func(*run) bool) {
+		for _, h := range holds {
+			for _, s := range t.byNode[h.Timeline.Node] {
+				if s.run != nil && s.GPUs&h.GPUs != 0 && !yield(s.run) {
+					return
+				}
+			}
+		}
+	}
 }
 
 func (t *runTable) forgetPreempted() { clear(t.preempted) }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/warmpool"
@@ -59,8 +60,9 @@ type TierState struct {
 
 // TenantState is a tenant's decayed use in GPUs.
 type TenantState struct {
-	Name string  `json:"name"`
-	Past float64 `json:"past,omitempty"`
+	Name string         `json:"name"`
+	Past float64        `json:"past,omitempty"`
+	Debt fairshare.Debt `json:"debt,omitzero"`
 }
 
 // ShapeState is where the gangs of one shape may run.
@@ -98,17 +100,20 @@ type WaiterState struct {
 	Gang     Gang          `json:"gang"`
 	Estimate time.Duration `json:"estimate_ns"`
 	Shape    int           `json:"shape"`
-	Setbacks int           `json:"setbacks,omitempty"`
+	Setbacks int           `json:"setbacks,omitempty"` // only under earlier rules
 	// Code is why it waits, and For the gang ahead of it, if the code is about one.
 	Code gang.Code `json:"code,omitempty"`
 	For  gang.ID   `json:"for,omitempty"`
 	// Start, Since and Due describe its last reservation.
-	Start    time.Time     `json:"start,omitzero"`
-	Since    time.Time     `json:"since,omitzero"`
-	Due      time.Time     `json:"due,omitzero"`
-	PricedAt time.Time     `json:"priced_at,omitzero"`
-	Passed   int           `json:"passed,omitempty"`
-	Leading  time.Duration `json:"leading_ns,omitempty"`
+	Start      time.Time     `json:"start,omitzero"`
+	Since      time.Time     `json:"since,omitzero"`
+	Due        time.Time     `json:"due,omitzero"`
+	PricedAt   time.Time     `json:"priced_at,omitzero"`
+	Passed     int           `json:"passed,omitempty"`
+	Leading    time.Duration `json:"leading_ns,omitempty"`
+	ReviewedAt time.Time     `json:"reviewed_at,omitzero"`
+	Draining   bool          `json:"draining,omitempty"`
+	Funded     bool          `json:"funded,omitempty"`
 	// LeadsOrganization is since when it has been its organization's first blocked gang within a guarantee.
 	LeadsOrganization time.Time `json:"leads_organization,omitzero"`
 }
@@ -132,11 +137,15 @@ type RunState struct {
 	TellsSaves  bool           `json:"tells_saves,omitempty"`
 	Estimate    time.Duration  `json:"estimate_ns"`
 	End         time.Time      `json:"end"`
-	Owed        bool           `json:"owed,omitempty"`
+	Owed        bool           `json:"owed,omitempty"` // only under earlier rules
 	Cold        bool           `json:"cold,omitempty"`
 	Unconfirmed bool           `json:"unconfirmed,omitempty"`
 	Slice       time.Duration  `json:"slice_ns,omitempty"`
-	Setbacks    int            `json:"setbacks,omitempty"`
+	Setbacks    int            `json:"setbacks,omitempty"` // only under earlier rules
+	Lost        time.Duration  `json:"lost_ns,omitempty"`
+	Credit      float64        `json:"credit,omitempty"`
+	SaveCost    time.Duration  `json:"save_cost_ns,omitempty"`
+	Paced       bool           `json:"paced,omitempty"`
 	Passing     bool           `json:"passing,omitempty"` // it was let go before others
 	Behind      []gang.ID      `json:"behind,omitempty"`
 	Stop        *Stop          `json:"stop,omitempty"`
@@ -146,12 +155,13 @@ type RunState struct {
 // SeatState is the GPUs of a member; its run is nil where nothing is known of it,
 // and then Until is when it is supposed to end.
 type SeatState struct {
-	Seat  Seat         `json:"seat"`
-	Run   *int         `json:"run,omitempty"`
-	Node  string       `json:"node"`
-	GPUs  cluster.Mask `json:"gpus"`
-	Need  gang.Need    `json:"need,omitzero"`
-	Until int64        `json:"until_unix_ns,omitempty"`
+	Seat      Seat         `json:"seat"`
+	Run       *int         `json:"run,omitempty"`
+	Node      string       `json:"node"`
+	GPUs      cluster.Mask `json:"gpus"`
+	Need      gang.Need    `json:"need,omitzero"`
+	Until     int64        `json:"until_unix_ns,omitempty"`
+	Surcharge int          `json:"surcharge,omitempty"`
 }
 
 // PlanState is GPUs that are held until all of them are free.
@@ -166,6 +176,7 @@ type PlanState struct {
 	Warm    bool           `json:"warm,omitempty"`
 	End     int64          `json:"end_unix_ns"`
 	Victims []int          `json:"victims,omitempty"` // those of the runs that are left
+	Made    time.Time      `json:"made,omitzero"`
 	By      time.Time      `json:"by,omitzero"`
 	Tenant  string         `json:"tenant"`
 	More    int            `json:"more,omitempty"`
@@ -247,7 +258,7 @@ func copyState(e *Engine, waiting iter.Seq[*pending]) Snapshot {
 		s.Tiers = append(s.Tiers, TierState{Name: t.Name, Credit: t.credit, BlockedFor: int64(t.blockedFor), First: queuedID(t.leader), Kept: queuedID(t.kept)})
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.ledger.Accounts())) {
-		s.Tenants = append(s.Tenants, TenantState{name, e.ledger.Accounts()[name].Past})
+		s.Tenants = append(s.Tenants, TenantState{name, e.ledger.Accounts()[name].Past, e.ledger.Accounts()[name].Debt()})
 	}
 	for at, held := range e.runs.seats {
 		s.Seats = append(s.Seats, x.seat(at, held))
@@ -300,7 +311,8 @@ func (x *capture) shape(s *shape) int {
 
 func (x *capture) waiter(w *pending) WaiterState {
 	return WaiterState{
-		Gang: w.Gang, Estimate: w.estimate, Shape: x.shape(w.shape), Setbacks: w.setbacks, Code: w.wait.code, For: w.wait.by,
+		Gang: w.Gang, Estimate: w.estimate, Shape: x.shape(w.shape), Code: w.wait.code, For: w.wait.by,
+		ReviewedAt: w.reviewedAt, Draining: w.draining, Funded: w.funded,
 		Start: w.promise.start, Since: w.promise.since, Due: w.promise.due, PricedAt: w.pricedAt, Passed: w.passed, Leading: w.leading, LeadsOrganization: w.orgLeaderSince,
 	}
 }
@@ -309,8 +321,8 @@ func (x *capture) run(r *run) RunState {
 	out := RunState{
 		ID: r.id, Seq: r.seq, Attempt: r.attempt, Newest: x.e.runs.byID[r.id] == r, Spec: r.spec, Shape: x.shape(r.shape), Place: r.place, Size: sizeState(r.size),
 		GPU: r.gpu, Began: r.began, Ready: r.ready, Done: r.done, Rate: r.rate, Saved: r.saved, TellsSaves: r.reportsSaves,
-		Estimate: r.estimate, End: r.end, Owed: r.owed, Cold: r.cold, Passing: r.backfilled,
-		Unconfirmed: r.unconfirmed, Slice: r.slice, Setbacks: r.setbacks,
+		Estimate: r.estimate, End: r.end, Cold: r.cold, Passing: r.backfilled,
+		Unconfirmed: r.unconfirmed, Slice: r.slice, Lost: r.lost, Credit: r.credit, SaveCost: r.saveCost, Paced: r.paced,
 	}
 	for _, w := range r.overtook {
 		if w.queued() {
@@ -328,7 +340,7 @@ func (x *capture) run(r *run) RunState {
 }
 
 func (x *capture) seat(at Seat, s *seat) SeatState {
-	out := SeatState{Seat: at, Node: s.Node.ID, GPUs: s.GPUs, Need: s.Need}
+	out := SeatState{Seat: at, Node: s.Node.ID, GPUs: s.GPUs, Need: s.Need, Surcharge: s.surcharge}
 	if run, has := x.runs[s.run]; has {
 		out.Run = &run
 	} else if s.GPUs != 0 {
@@ -340,7 +352,7 @@ func (x *capture) seat(at Seat, s *seat) SeatState {
 func (x *capture) plan(p *plan) PlanState {
 	out := PlanState{
 		Owner: p.owner, Resizes: p.resizes, Place: p.target.Members, Size: sizeState(p.target.Size), GPU: p.target.GPU, Warm: p.target.Warm, End: p.target.End,
-		Phase: int(p.phase), By: p.by, Tenant: p.tenant.Name, More: p.more,
+		Phase: int(p.phase), Made: p.made, By: p.by, Tenant: p.tenant.Name, More: p.more,
 	}
 	if w := x.e.queue.byID[p.owner]; w != nil {
 		out.Begun = w.plan == p

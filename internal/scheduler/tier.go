@@ -57,7 +57,9 @@ type subqueue struct {
 	tenant *fairshare.Account
 	queue.Queue[*pending]
 	gpus int // requested by the gangs that are not held
-	wait tenantWait
+	// heldBack is the part of the tenant's quotas that its gangs may not use.
+	heldBack int
+	wait     tenantWait
 }
 
 func (t *tier) findLine(tenant string) (int, bool) {
@@ -132,7 +134,7 @@ func (t *tier) remove(w *pending) {
 }
 
 // outranks reports whether the tier may preempt a run by priority.
-func (t *tier) outranks(r *run) bool { return !r.owed && slices.Contains(t.Preempts, r.tier.Name) }
+func (t *tier) outranks(r *run) bool { return slices.Contains(t.Preempts, r.tier.Name) }
 
 func (e *Engine) tier(name string) *tier {
 	for _, t := range e.tiers {

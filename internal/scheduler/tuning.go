@@ -18,9 +18,23 @@ var tuning = struct {
 	overtakenTargets time.Duration
 	// missedDeadline is the run time that a victim is taken to lose if it would miss its deadline.
 	missedDeadline time.Duration
-	// creditCap limits a tier's credit to this much time at its min_share, or to what its
-	// next gang needs. A tier of wide gangs can therefore average less than its share.
-	creditCap time.Duration
+	// lastResort is the run time that a victim is taken to lose if others should go first.
+	lastResort time.Duration
+	// A gang that would wait for longWait is reviewed every reviewPeriod, as are up to maxReviews
+	// gangs behind each tier's front. A review waits for runs that should end within maxDrain.
+	longWait, reviewPeriod, maxDrain time.Duration
+	maxReviews                       int
+	// The minimum run is minRunRestarts restart costs, which keeps the overhead under 2 %, and at least longWait.
+	minRunRestarts time.Duration
+	// briefRun is the longest estimate of a gang that is known to be short. It is below defaultEstimate.
+	briefRun time.Duration
+	// idleUsage is the past usage, as a share of its next gang, below which a tenant counts as new.
+	idleUsage float64
+	// muchFaster is the speedup that is worth a move, or a wait of one part in savedPerWait of the time saved.
+	muchFaster   float64
+	savedPerWait time.Duration
+	// The default grace stretches up to maxGrace if a hard stop would lose lossPerSave save times.
+	maxGrace, lossPerSave time.Duration
 	// floodShare is the share of the cluster up to which a tier may pass a flood above it.
 	floodShare float64
 
@@ -61,13 +75,13 @@ var tuning = struct {
 	protection time.Duration
 	// maxProtection limits the default protection and slices.
 	maxProtection time.Duration
-	// stalledProtection is the least protection that doubles after a fruitless attempt.
+	// stalledProtection is the least run time that a fruitless attempt counts as having lost.
 	stalledProtection time.Duration
 	// A gang that passes higher tiers is protected for minSlice, or sliceRestarts restart
 	// costs if that is longer.
 	minSlice, sliceRestarts time.Duration
 
-	// defaultEstimate is assumed for a gang without an estimate.
+	// defaultEstimate is assumed for a gang with neither an estimate nor a max_run.
 	defaultEstimate time.Duration
 
 	// These limit the work of one decision: passes over the queue, gangs examined in one
@@ -82,8 +96,13 @@ var tuning = struct {
 	urgentWithin:     10 * time.Minute,
 	overtakenTargets: 4,
 	missedDeadline:   time.Hour,
-	creditCap:        10 * time.Minute,
+	lastResort:       30 * 24 * time.Hour,
 	floodShare:       0.25,
+
+	longWait: 15 * time.Minute, reviewPeriod: 5 * time.Minute, maxDrain: time.Hour, maxReviews: 32,
+	minRunRestarts: 60, briefRun: 5 * time.Minute, idleUsage: 0.1,
+	muchFaster: 1.25, savedPerWait: 10,
+	maxGrace: 10 * time.Minute, lossPerSave: 4,
 
 	wasteBase: 0.3, wastePerBacklog: 8, wasteMax: 32,
 	spanSlowdown: 0.02,

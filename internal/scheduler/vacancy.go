@@ -115,7 +115,7 @@ func (b *Backlog) releases(e *Engine, now time.Time) map[*cluster.Node][]gpuRele
 	out := make(map[*cluster.Node][]gpuRelease)
 	for _, r := range e.runs.byEnd {
 		in := max(0, r.end.Sub(now))
-		if !e.cfg.Policy.NoPreemption && b.tier.outranks(r) && !r.spec.Pinned {
+		if !e.cfg.Policy.NoPreemption && b.tier.outranks(r) && !e.entitlements().owed(r) && !r.spec.Pinned {
 			// The extra second makes a free node the better choice.
 			in = min(in, max(0, r.protectedUntil(r.shape.lane == b.shape.lane).Sub(now))+b.tier.Grace+time.Second)
 		}

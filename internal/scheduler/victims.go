@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
-	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
@@ -17,8 +16,7 @@ import (
 func (c *chooser) mayPreempt() bool {
 	w, e, key := c.gang, c.e, searchKey{class: c.gang.subqueue.class}
 	reclaims := c.reclaims(smallest(w.Spec))
-	if e.cfg.Policy.NoPreemption || len(w.tier.Preempts) == 0 && !reclaims ||
-		e.now.Before(e.plans.nextPreemption(e.cfg.PlansPerMinute)) || c.declinesDisfavored() {
+	if len(w.tier.Preempts) == 0 && !reclaims || !c.allowedToPreempt() {
 		return false
 	}
 	if c.front {
@@ -30,6 +28,11 @@ func (c *chooser) mayPreempt() bool {
 	first := !c.searched[key]
 	c.searched[key] = true
 	return first && (c.phase != byShare || e.cache.mayPreempt(key.class))
+}
+
+func (c *chooser) allowedToPreempt() bool {
+	e := c.e
+	return !e.cfg.Policy.NoPreemption && !e.now.Before(e.plans.nextPreemption(e.cfg.PlansPerMinute)) && !c.declinesDisfavored()
 }
 
 // reclaims reports whether the gang may take so many GPUs from the tenants that borrow them.
@@ -50,37 +53,53 @@ func (c *chooser) declinesDisfavored() bool {
 // victimSearch finds the victims that let one gang start at one size with the least loss.
 type victimSearch struct {
 	*chooser
-	size placement.Size
+	size   placement.Size
+	rights claim
 	// patient is how long the gang would wait for a victim's protection to end.
 	patient time.Duration
 }
 
+func (c *chooser) newSearch(z placement.Size, upTo ground) victimSearch {
+	z.Request = c.e.placer.Relax(z.Request)
+	return victimSearch{chooser: c, size: z, rights: claim{
+		e: c.e, w: c.gang, gpus: z.GPUs(), guaranteed: c.reclaims(z.GPUs()), atQuota: c.gang.overQuota(), upTo: upTo,
+	}}
+}
+
 // offerPreemption offers a preemption, or a wait if a victim is still protected.
 func (c *chooser) offerPreemption(z placement.Size) {
-	z.Request = c.e.placer.Relax(z.Request)
-	s := victimSearch{chooser: c, size: z}
+	s := c.newSearch(z, asOwner)
 	if z.Warm != "" && c.front && !c.insists {
 		s.patient = c.gang.shape.load
 	}
-	chosen, f := s.choose()
-	if len(chosen) == 0 {
-		return
+	if o := s.option(); o != nil {
+		c.offer(o)
 	}
-	o := &option{action: preempt, target: f, holds: c.e.calendar.HoldsOf(f.Members)}
-	for _, candidate := range chosen {
-		v := candidate.Run.(*run)
-		lost, mode := v.stopCost(c.e.now, c.gang.tier.Grace, c.e.cfg.Policy)
-		protected := s.protectedFor(v)
-		o.victims, o.loss = append(o.victims, v), o.loss+s.loss(v, lost)
-		if o.delay = max(o.delay, protected+lost*time.Duration(btoi(mode == Graceful))); protected > 0 {
+}
+
+// option returns the result of the search, or nil.
+func (s *victimSearch) option() *option {
+	chosen, f := s.choose()
+	if f == nil {
+		return nil
+	}
+	e := s.e
+	o := &option{action: preempt, target: f, holds: e.calendar.HoldsOf(f.Members)}
+	if o.victims, _ = s.arrange(chosen, f); !slices.ContainsFunc(o.victims, func(v *victim) bool { return v.ground != byEnd }) {
+		return nil
+	}
+	for _, v := range o.victims {
+		protected := max(0, v.from.Sub(e.now))
+		o.loss += s.loss(v.run, v.wasted)
+		if o.delay = max(o.delay, protected+v.takes()); protected > 0 {
 			o.action = wait
 		}
 	}
 	if o.action == wait {
-		start := c.e.now.Add(o.delay).UnixNano()
+		start := e.now.Add(o.delay).UnixNano()
 		o.reservation = &reservation.Reservation{From: start, Start: start, Until: reservation.After(f.End, o.delay), Holds: o.holds}
 	}
-	c.offer(o)
+	return o
 }
 
 func (s *victimSearch) sameLanes(r *run) bool {
@@ -101,8 +120,40 @@ func (s *victimSearch) parks(r *run) bool {
 	})
 }
 
-func (s *victimSearch) protectedFor(r *run) time.Duration {
-	return max(0, r.protectedUntil(s.sameLanes(r) || s.parks(r)).Sub(s.e.now))
+// victim says on what ground, when and how the gang could displace a run.
+func (s *victimSearch) victim(r *run) victim {
+	e, v := s.e, victim{run: r}
+	if r.stop == nil && !r.starting(&e.cfg, e.now) {
+		v.verdict = s.rights.judge(r, s.sameLanes(r) || s.parks(r))
+	}
+	switch {
+	case s.rights.upTo == byEnd && r.end.After(e.now) && (v.ground == noGround && r.end.Sub(e.now) <= tuning.maxDrain || v.from.After(r.end)):
+		v.verdict = verdict{ground: byEnd, from: r.end}
+	case v.ground != noGround:
+		v.halt = r.haltFor(s.gang.tier, v.ground, e.now, e.cfg.Policy)
+	}
+	return v
+}
+
+// appendCandidate adds a run if the gang may displace it.
+func (s *victimSearch) appendCandidate(out []preemption.Candidate, r *run) []preemption.Candidate {
+	w, v := s.gang, s.victim(r)
+	if v.ground == noGround {
+		return out
+	}
+	protected := max(0, v.from.Sub(s.e.now))
+	if protected > s.patient {
+		return out
+	}
+	delay := protected + max(0, v.takes()-w.tier.Grace)
+	c := preemption.Candidate{Run: r, Draws: v.draws, Loss: s.loss(r, v.wasted) + float64(s.size.GPUs())*delay.Seconds()/tuning.wasteBase}
+	if by := deadlineOf(r.spec); !by.IsZero() && !r.end.After(by) && r.end.Add(v.wasted+w.shape.load+w.shortest).After(by) {
+		c.Loss += float64(r.size.GPUs()) * tuning.missedDeadline.Seconds()
+	}
+	if s.rights.lastResort(&v) {
+		c.Loss += float64(r.size.GPUs()) * tuning.lastResort.Seconds()
+	}
+	return append(out, c)
 }
 
 // loss is what stopping a run wastes, in GPU-seconds: lost run time, and its next startup.
@@ -156,37 +207,22 @@ func (c *laneClaim) reaches(pool cluster.Pool, z *placement.Size) bool {
 // each group, youngest first, and reports whether that left any out.
 func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more bool) {
 	w, e := s.gang, s.e
+	general, horizon := s.rights.general(), e.now.UnixNano()+int64(s.patient)
 	add := func(r *run) {
-		if r.stop != nil || r.protection.sameLanesUntil > e.now.UnixNano()+int64(s.patient) {
-			return
+		if (!general || r.stop == nil && r.protection.sameLanesUntil <= horizon) && (!s.size.Parked || r.hasLane(s.size.Lanes())) {
+			out = s.appendCandidate(out, r)
 		}
-		if s.size.Parked && !r.hasLane(s.size.Lanes()) {
-			return
-		}
-		protected := s.protectedFor(r)
-		if protected > s.patient || r.starting(&e.cfg, e.now) {
-			return
-		}
-		lost, _ := r.stopCost(e.now, w.tier.Grace, e.cfg.Policy)
-		c := preemption.Candidate{Run: r, Loss: s.loss(r, lost) + float64(s.size.GPUs())*protected.Seconds()/tuning.wasteBase}
-		if by := deadlineOf(r.spec); !by.IsZero() && !r.end.After(by) && r.end.Add(lost+w.shape.load+w.shortest).After(by) {
-			c.Loss += float64(r.size.GPUs()) * tuning.missedDeadline.Seconds()
-		}
-		if !w.tier.outranks(r) {
-			c.Gives = r.leastGiven()
-		}
-		out = append(out, c)
 	}
-	if s.reclaims(s.size.GPUs()) {
+	if !general {
 		for _, r := range e.runs.byEnd {
-			if r.yieldsTo(w, s.size.GPUs()) && s.lanes.reaches(r.shape.pool(&r.size), &s.size) {
+			if (r.tier.Priority <= w.tier.Priority || w.tier.outranks(r) || s.rights.upTo == byEnd) && s.lanes.reaches(r.shape.pool(&r.size), &s.size) {
 				add(r)
 			}
 		}
 		return out, false
 	}
 	for g := range lowerGroups(w.tier, e.tiers) {
-		if !s.lanes.reaches(g.pool, &s.size) {
+		if !s.lanes.reaches(g.pool, &s.size) || s.order.surplus(g.tier, s.size.GPUs()) <= 0 {
 			continue
 		}
 		protected := g.protected(e.now)
@@ -201,44 +237,15 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 	return out, more
 }
 
-// yieldsTo reports whether a run may be stopped, once its protection ends, for a gang that starts
-// with so many GPUs within a guarantee.
-func (r *run) yieldsTo(w *pending, gpus int) bool {
-	return !r.spec.Pinned && (w.tier.outranks(r) || r.borrowsFrom(w, gpus))
-}
-
-// borrowsFrom reports whether a run may be stopped to return a guarantee. An organization reclaims
-// from other organizations, and a tenant from the other tenants of its own. Their guarantees take
-// precedence over a lower tier's min_share.
-func (r *run) borrowsFrom(w *pending, gpus int) bool {
-	org := w.tenant.Parent()
-	lower := r.tier.Priority < w.tier.Priority && (!r.owed || org != nil)
-	if r.tenant == w.tenant || !lower && r.tier.Priority != w.tier.Priority || !w.tenant.Against(r.tenant).Covers(gpus) {
-		return false
-	}
-	for a := r.tenant; a != nil && a != org; a = a.Parent() {
-		if a.Running-r.leastGiven() < a.Guaranteed {
-			return false
-		}
-	}
-	return true
-}
-
-// leastGiven is the fewest GPUs that a victim gives up, by shrinking or stopping.
-func (r *run) leastGiven() int {
-	least := r.size.GPUs()
-	for i := range r.shape.sizes {
-		if fewer := r.size.GPUs() - r.shape.sizes[i].GPUs(); fewer > 0 {
-			least = min(least, fewer)
-		}
-	}
-	return least
-}
-
 // choose returns the victims and the placement that they free. If the gang's load matters,
 // the victims need not be the very cheapest, and it first tries a shortlist.
 func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Result) {
 	e, z := s.e, &s.size
+	if s.rights.atQuota {
+		if f = s.unreservedFit(); f != nil {
+			return nil, f
+		}
+	}
 	few, domains := z.Members+tuning.spareVictims, func(model string) []*cluster.Domain { return e.shapes.usableDomains(z, model) }
 	if s.gang.shape.loadMatters && z.Require < 0 {
 		some, more := s.candidates(tuning.sampledVictims + z.Members)
@@ -249,7 +256,7 @@ func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Res
 			return chosen, f
 		}
 	}
-	bounded := s.patient == 0 && !s.reclaims(z.GPUs())
+	bounded := s.patient == 0 && s.rights.general()
 	if bounded && !e.cache.hasVictims(&s.lanes, z) {
 		return nil, nil
 	}
@@ -273,7 +280,7 @@ func (s *victimSearch) search(candidates []preemption.Candidate, domains func(mo
 	}
 	chosen, f, truncated := e.selector.ChooseVictims(&preemption.Query{
 		Timing: s.timing, Size: *z, End: e.shapes.latestEnd(s.timing, z, s.gang.tier.Grace),
-		Candidates: func() []preemption.Candidate { return candidates }, Domains: domains, Borrowed: s.borrowed, Organization: s.gang.tenant.Parent(), Veto: s.veto,
+		Candidates: func() []preemption.Candidate { return candidates }, Domains: domains, Veto: s.veto,
 	})
 	e.Counts.CutSearches += truncated
 	return chosen, f
@@ -301,50 +308,24 @@ func (r *run) hasLane(lanes cluster.Lanes) bool {
 func (r *run) unreservedGPUs(cal *reservation.Calendar) (gpus int) {
 	for _, s := range r.seats {
 		if s != nil {
-			gpus += (s.GPUs &^ cal.Timeline(s.Node).Reserved()).Count()
+			gpus += (s.GPUs &^ cal.Timeline(s.Node).ReservedBefore(cal.Binding(0))).Count()
 		}
 	}
 	return gpus
 }
 
-// borrowed is how many GPUs a tenant or organization holds beyond its guarantee once the ordered stops are done.
-func (s *victimSearch) borrowed(t *fairshare.Account) int {
-	return t.Running - t.Guaranteed - s.releasing(func(r *run) bool { return r.tenant == t || r.tenant.Parent() == t })
+// unreservedFit places the gang on free GPUs that a plan may hold.
+func (s *victimSearch) unreservedFit() *placement.Result {
+	e := s.e
+	defer e.cluster.Rollback(e.cluster.Mark())
+	e.fence(e.calendar.Binding(e.shapes.latestEnd(s.timing, &s.size, s.gang.tier.Grace)))
+	return e.placer.Place(s.timing, s.size)
 }
 
-// releasing counts the GPUs that the matching runs have been ordered to release.
-func (s *victimSearch) releasing(match func(*run) bool) (gpus int) {
-	for _, r := range s.e.runs.byEnd {
-		if r.stop != nil && match(r) {
-			gpus += max(0, r.size.GPUs()-r.stop.To)
-		}
-	}
-	return gpus
-}
-
-// veto returns a victim that must not be stopped, or nil: one whose tenant or organization would fall
-// below its own guarantee, or an elastic gang that would lose what its tenant or tier is owed.
-func (s *victimSearch) veto(victims []preemption.Candidate, f *placement.Result) preemption.Run {
-	holds := s.e.calendar.HoldsOf(f.Members)
-	byAccount, byTier := make(map[*fairshare.Account]int), make(map[*tier]int)
-	for _, c := range victims {
-		r := c.Run.(*run)
-		given, least, smaller := r.size.GPUs(), smallest(r.spec), s.shrink(r, f.Size.Need, holds)
-		if smaller != nil {
-			given -= smaller.Size.GPUs()
-		}
-		byTier[r.tier] += given
-		lends := !s.gang.tier.outranks(r)
-		losesAll := !lends && smaller == nil && least != r.size.GPUs() && !s.e.cfg.Policy.Arrival && r.slice == 0
-		for a := r.tenant; a != nil && a != s.gang.tenant.Parent(); a = a.Parent() {
-			byAccount[a] += given
-			if lends && a.Guaranteed > 0 && byAccount[a] > s.borrowed(a) || losesAll && least <= byAccount[a]-s.borrowed(a) {
-				return r
-			}
-		}
-		if losesAll && float64(least-byTier[r.tier]-s.releasing(func(o *run) bool { return o.tier == r.tier })) <= s.order.shortfall(r.tier) {
-			return r
-		}
+// veto returns a run that must not be among the victims, or nil.
+func (s *victimSearch) veto(chosen []preemption.Candidate, f *placement.Result) preemption.Run {
+	if _, without := s.arrange(chosen, f); without != nil {
+		return without
 	}
 	return nil
 }

@@ -60,8 +60,7 @@ func (t *waitTracker) update(p *pass) {
 	for _, w := range e.queue.backoff {
 		w.flag()
 	}
-	quotas := e.step.reconfigured || slices.ContainsFunc(e.cfg.Tenants, func(t Tenant) bool { return t.MaxGPUs > 0 }) ||
-		slices.ContainsFunc(e.cfg.Organizations, func(o Organization) bool { return o.MaxGPUs > 0 })
+	quotas := e.step.reconfigured || e.capped
 	losers := t.findLosers()
 	for _, tier := range e.tiers {
 		for _, c := range tier.classes {

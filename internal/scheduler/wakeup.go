@@ -25,12 +25,18 @@ func (e *Engine) Next() (at time.Time, any bool) {
 	if len(e.runs.byEnd) > 0 && len(e.queue.byID) > 0 {
 		next.add(e.runs.byEnd[0].end)
 	}
+	if len(e.runs.byEnd) > 0 && (len(e.queue.byID) > 0 || e.cfg.consolidates() && len(e.cluster.Models()) > 1) {
+		next.add(e.periodStart().Add(e.cfg.reviewPeriod()))
+	}
 	for _, w := range e.queue.backoff {
 		next.add(w.NotBefore)
 	}
 	for _, w := range e.queue.reserved {
 		if w.pricedAt.Before(e.now) {
 			next.add(w.repriceAt())
+		}
+		if w.draining {
+			next.add(startOf(w.reservation, e.now))
 		}
 	}
 	for _, w := range e.queue.orgLeaders {
@@ -39,12 +45,15 @@ func (e *Engine) Next() (at time.Time, any bool) {
 		}
 	}
 	for _, t := range e.tiers {
+		if e.capped && slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.Capped() }) {
+			next.addProtections(e, t, false, nil)
+		}
 		if t.leader.queued() {
 			next.add(e.entitlements().entitledAt(t))
 			for _, l := range t.lines {
 				next.add(l.deadlines.urgentAt(e.now))
 			}
-			reclaims := slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.BelowGuarantee() })
+			reclaims := slices.ContainsFunc(t.lines, func(l *line) bool { return e.entitlements().guarantees(l.tenant, t, 1) })
 			next.addProtections(e, t, reclaims, nil)
 			next.addLanes(e, t)
 		}
@@ -62,6 +71,10 @@ func (w *wakeup) addProtections(e *Engine, t *tier, reclaims bool, only *shape) 
 	add := func(runs []*run) {
 		for _, r := range runs {
 			if r.stop == nil && r.protection.until > w.now.UnixNano() {
+				for i := 0; i < 2 && r.slice > 0 && (reclaims || e.capped); i++ { // a guarantee or quota overrides the slice
+					_, until := r.progressProtection(i > 0)
+					w.add(until)
+				}
 				w.add(r.protectedUntil(false))
 				w.add(r.protectedUntil(only == nil || only.loadMatters && only.uses(r.shape.pool(&r.size))))
 			}

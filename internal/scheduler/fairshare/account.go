@@ -42,7 +42,7 @@ func (l *Ledger) Configure(organizations []Organization, tenants []Tenant, halfL
 			l.unconfigured = append(l.unconfigured, t)
 		}
 		if halfLife == 0 {
-			t.Past = 0 // it would never decay
+			t.Past, t.debt, t.bias = 0, Debt{}, 0 // it would never decay
 		}
 	}
 	l.organize(organizations, all)
@@ -68,12 +68,16 @@ type Account struct {
 	Waiting int // gangs
 	Running int // GPUs
 	Planned int // GPUs more that plans hold for it
+	// Surcharge is what its runs are charged beyond their GPUs, because CPU or memory is their dominant resource.
+	Surcharge int
 	// Backfilled counts the running GPUs that started ahead of one of its older gangs.
 	Backfilled int
 	// Past is its decayed use in GPUs: ln 2 / half_life times the integral of its
 	// GPUs x 2^(-age / half_life). While it runs r GPUs it approaches r.
 	Past float64
 
+	debt   Debt
+	bias   float64
 	parent *Account
 	group
 }
@@ -165,7 +169,8 @@ func (l *Ledger) kept(passed time.Duration) float64 {
 // fades is the past of a tenant of which a part is kept, while it ran what it
 // runs.
 func (t *Account) fades(kept float64) float64 {
-	return float64(t.Running) + (t.Past-float64(t.Running))*kept
+	charged := float64(t.Running + t.Surcharge)
+	return charged + (t.Past-charged)*kept
 }
 
 // PastAt is the past of a tenant at a time since the last event.
@@ -176,9 +181,13 @@ func (l *Ledger) PastAt(t *Account, now time.Time) float64 {
 	return t.Past
 }
 
-// Usage is current plus decayed past use per unit of weight, leaving out some running GPUs.
+// Usage is current plus decayed past use and the bias of its debt, per unit of weight, leaving out some running GPUs.
 func (t *Account) Usage(excluded int) float64 {
-	return (float64(t.Running-excluded) + t.Past) / t.Weight
+	usage := float64(t.Running+t.Surcharge-excluded) + t.Past
+	if t.bias != 0 {
+		usage = max(usage+t.bias, leastUsage*usage)
+	}
+	return usage / t.Weight
 }
 
 // Advance decays past use up to now and returns the time since the last call.

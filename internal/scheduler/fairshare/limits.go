@@ -5,28 +5,25 @@ func (t *Account) Covers(gpus int) bool {
 	return t.Guaranteed > 0 && t.Running+t.Planned+gpus <= t.Guaranteed
 }
 
-// WithinGuarantee reports whether the guarantee of a tenant, or that of its organization, has
-// room for so many GPUs more.
-func (t *Account) WithinGuarantee(gpus int) bool {
-	return t.Covers(gpus) || t.parent != nil && t.parent.Covers(gpus)
-}
-
-// BelowGuarantee reports whether a tenant or its organization runs fewer GPUs than it is guaranteed.
-func (t *Account) BelowGuarantee() bool {
-	return t.Running < t.Guaranteed || t.parent != nil && t.parent.Running < t.parent.Guaranteed
-}
-
 // Capped reports whether a tenant or its organization has a quota.
 func (t *Account) Capped() bool { return t.MaxGPUs > 0 || t.parent != nil && t.parent.MaxGPUs > 0 }
 
 // Exceeded returns the account whose quota has no room for so many GPUs more of a tenant, or nil.
 func (t *Account) Exceeded(gpus int) *Account {
 	for a := t; a != nil; a = a.parent {
-		if a.MaxGPUs > 0 && a.Running+a.Planned+a.heldFrom(t, gpus)+gpus > a.MaxGPUs {
+		if a.Excess(t, gpus) > 0 {
 			return a
 		}
 	}
 	return nil
+}
+
+// Excess is how far so many GPUs more of a tenant would exceed the account's own quota.
+func (t *Account) Excess(tenant *Account, gpus int) int {
+	if t.MaxGPUs == 0 {
+		return 0
+	}
+	return max(0, t.Running+t.Planned+t.heldFrom(tenant, gpus)+gpus-t.MaxGPUs)
 }
 
 // HoldQuota keeps GPUs of an organization's quota for one tenant, which may be nil, in place of

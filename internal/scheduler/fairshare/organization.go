@@ -46,11 +46,13 @@ func (l *Ledger) organize(organizations []Organization, tenants []*Account) {
 		}
 		o.members = append(o.members, t)
 		o.Waiting, o.Running, o.Planned, o.Backfilled = o.Waiting+t.Waiting, o.Running+t.Running, o.Planned+t.Planned, o.Backfilled+t.Backfilled
+		o.Surcharge += t.Surcharge
 		guaranteed[o] += t.Guaranteed
 	}
 	for _, o := range l.organizations {
 		o.Guaranteed = max(o.Guaranteed, guaranteed[o])
 		o.sumPast()
+		o.sumDebt()
 	}
 }
 
@@ -63,6 +65,12 @@ func (l *Ledger) Organizations() []*Account { return l.organizations }
 
 // Parent returns the account of a tenant's organization, or nil.
 func (t *Account) Parent() *Account { return t.parent }
+
+// Members returns an organization's tenants. The caller must not change the slice.
+func (t *Account) Members() []*Account { return t.members }
+
+// Includes reports whether the account is a tenant's own or its organization's.
+func (t *Account) Includes(tenant *Account) bool { return t == tenant || t == tenant.parent }
 
 // Top returns the account that competes for the cluster: the organization's, or else the tenant's own.
 func (t *Account) Top() *Account {
@@ -126,6 +134,13 @@ func (t *Account) AddWaiting(gangs int) {
 func (t *Account) AddRunning(gpus int) {
 	for a := t; a != nil; a = a.parent {
 		a.Running, a.lightestKnown = a.Running+gpus, false
+	}
+}
+
+// AddSurcharge changes the surcharge of a tenant and its organization.
+func (t *Account) AddSurcharge(gpus int) {
+	for a := t; a != nil; a = a.parent {
+		a.Surcharge, a.lightestKnown = a.Surcharge+gpus, false
 	}
 }
 

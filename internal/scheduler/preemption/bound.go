@@ -148,13 +148,13 @@ func (tr *tree) add(level int, b branch) []int {
 func (sel *Selector) takeOff(p *Bound) {
 	if p.round != sel.calendar.Generation() { // all were dropped, and some may have come again
 		for _, b := range p.touched {
-			p.recount(b)
+			p.recount(b, sel.calendar.Binding(0))
 		}
 		p.round, p.claims, p.touched = sel.calendar.Generation(), 0, p.touched[:0]
 	}
 	for _, c := range sel.calendar.All()[p.claims:] {
 		for _, h := range c.Holds {
-			p.recount(h.Timeline)
+			p.recount(h.Timeline, sel.calendar.Binding(0))
 			p.touched = append(p.touched, h.Timeline)
 		}
 	}
@@ -162,12 +162,12 @@ func (sel *Selector) takeOff(p *Bound) {
 }
 
 // recount counts a node with what it would have beside what is claimed.
-func (p *Bound) recount(b *reservation.Timeline) {
+func (p *Bound) recount(b *reservation.Timeline, binding int64) {
 	i := b.Node.Index()
 	if p.at[i] < 0 {
 		return
 	}
-	before, after := p.counted[i], (p.free[i] &^ b.Reserved()).Count()
+	before, after := p.counted[i], (p.free[i] &^ b.ReservedBefore(binding)).Count()
 	if before == after {
 		return
 	}

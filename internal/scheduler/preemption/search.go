@@ -8,7 +8,6 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
-	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
@@ -32,11 +31,10 @@ type search struct {
 	// at lists, for each candidate, where its end frees something.
 	at   [][]*host
 	gone []bool // of the candidates, those that are chosen
-	// lent is how many GPUs more tenants can give back, as far as that was asked.
-	lent         map[*fairshare.Account]int
-	borrowed     func(*fairshare.Account) int
-	organization *fairshare.Account // the preemptor's
-
+	// spent is what the chosen candidates have drawn.
+	spent map[*Budget]float64
+	// binding is the time before which reserved GPUs are of no use.
+	binding int64
 	// all, where and occupants are what hosts, at and on are parts of; byNode has the
 	// hosts by the index of their nodes, first to last, while they are found.
 	all         []host
@@ -92,7 +90,7 @@ func (s *search) suffices(y *host, v vacancy) bool {
 // before an end would not do. It ends the last search.
 func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []leaving) *search {
 	s, z, end := &sel.search, q.Size, q.End
-	s.borrowed, s.organization = q.Borrowed, q.Organization
+	s.binding = sel.calendar.Binding(end)
 	s.sel, s.want, s.k, s.segment, s.need, s.scarce = sel, z.Members, z.PerNode, z.Segment, z.Need, sel.placer.Scarce(&z.Request, model)
 	free := sel.placer.Eligible(d, z.Request, model, cluster.Free)
 	nodes, _ := sel.calendar.Extent()
@@ -127,14 +125,14 @@ func (s *search) begin(hosts, nodes int) {
 	s.hosts, s.crowded, s.room = s.hosts[:0], s.crowded[:0], 0
 	s.cands, s.at, s.where, s.gone = s.cands[:0], s.at[:0], s.where[:0], s.gone[:0]
 	s.first, s.last = nodes, -1
-	clear(s.lent)
+	clear(s.spent)
 }
 
 // hostOf finds or makes the host of a node.
 func (s *search) hostOf(n *cluster.Node) *host {
 	i := n.Index()
 	if s.byNode[i] == nil {
-		s.all = append(s.all, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).Reserved(), left: n.Left(cluster.Free)})
+		s.all = append(s.all, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).ReservedBefore(s.binding), left: n.Left(cluster.Free)})
 		s.byNode[i] = &s.all[len(s.all)-1]
 		s.first, s.last = min(s.first, i), max(s.last, i)
 	}
@@ -265,38 +263,16 @@ func (s *search) vacant(y *host) vacancy {
 	return v
 }
 
-// may reports whether the tenant and the organization of a candidate keep their guarantees
-// if it is stopped too.
+// may reports whether a candidate's budgets allow it to be stopped too.
 func (s *search) may(c int) bool {
-	gives := s.cands[c].Gives
-	if gives == 0 {
-		return true
-	}
-	for a := s.cands[c].Run.Account(); a != nil && a != s.organization; a = a.Parent() {
-		if a.Guaranteed == 0 {
-			continue
-		}
-		if _, known := s.lent[a]; !known {
-			if s.lent == nil {
-				s.lent = make(map[*fairshare.Account]int)
-			}
-			s.lent[a] = s.borrowed(a)
-		}
-		if gives > s.lent[a] {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(s.cands[c].Draws, func(d Draw) bool { return d.From.GPUs-s.spent[d.From] < d.Needs })
 }
 
 // choose has a candidate go, or stay after all.
 func (s *search) choose(c int, gone bool) {
 	s.gone[c] = gone
-	gives := s.cands[c].Gives
-	for a := s.cands[c].Run.Account(); gives > 0 && a != nil && a != s.organization; a = a.Parent() {
-		if a.Guaranteed > 0 {
-			s.lent[a] -= gives * (2*btoi(gone) - 1)
-		}
+	for _, d := range s.cands[c].Draws {
+		s.spent[d.From] += d.GPUs * float64(2*btoi(gone)-1)
 	}
 }
 

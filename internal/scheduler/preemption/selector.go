@@ -23,7 +23,7 @@ type Selector struct {
 
 // NewSelector returns a selector that avoids the calendar's reservations.
 func NewSelector(c *cluster.Cluster, p *placement.Placer, cal *reservation.Calendar) *Selector {
-	return &Selector{cluster: c, placer: p, calendar: cal}
+	return &Selector{cluster: c, placer: p, calendar: cal, search: search{spent: make(map[*Budget]float64)}}
 }
 
 func btoi(b bool) int {

@@ -7,9 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
-	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
-	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 const (
@@ -24,11 +22,18 @@ const (
 
 // Candidate is a run that may be stopped for another gang.
 type Candidate struct {
-	Run  Run
-	Loss float64 // GPU-seconds
-	// Gives is how many GPUs, or more, its tenant gives back with it; 0 where it
-	// may be stopped whatever that tenant is left with.
-	Gives int
+	Run   Run
+	Loss  float64 // GPU-seconds
+	Draws []Draw
+}
+
+// Budget is the number of GPUs that a group of candidates may give up together.
+type Budget struct{ GPUs float64 }
+
+// Draw takes GPUs from a budget, which must have at least Needs left.
+type Draw struct {
+	From        *Budget
+	GPUs, Needs float64
 }
 
 // victimSet is a set of candidates with what it costs.
@@ -47,10 +52,6 @@ type Query struct {
 	Domains func(model string) []*cluster.Domain
 	// Candidates lists the preemptible runs, cheapest first.
 	Candidates func() []Candidate
-	// Borrowed returns how many GPUs a tenant or organization holds beyond its guarantee.
-	Borrowed func(*fairshare.Account) int
-	// Organization is the preemptor's, or nil. It loses no GPUs by a victim among its own tenants.
-	Organization *fairshare.Account
 	// Veto returns a victim that the proposed plan must not stop, or nil.
 	Veto func([]Candidate, *placement.Result) Run
 }
@@ -73,7 +74,6 @@ type Holding struct {
 type Run interface {
 	// Started returns the start time and the arrival number, which break ties.
 	Started() (time.Time, uint64)
-	Account() *fairshare.Account
 	Placement() gang.Placement
 	// Holding returns nil for a member that has released its GPUs.
 	Holding(member int) *Holding
@@ -168,6 +168,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 			places[d.First()] = int32(i + 1)
 		}
 	}
+	binding := sel.calendar.Binding(end)
 	for i := range all {
 		for member := range all[i].Run.Placement() {
 			s := all[i].Run.Holding(member)
@@ -182,7 +183,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 				continue
 			}
 			timeline := sel.calendar.Timeline(n)
-			if gpus := s.GPUs & n.Usable() &^ timeline.Reserved(); gpus != 0 && !timeline.HitsWindow(end) {
+			if gpus := s.GPUs & n.Usable() &^ timeline.ReservedBefore(binding); gpus != 0 && !timeline.HitsWindow(end) {
 				out[d] = append(out[d], leaving{&all[i], s, gpus})
 			}
 		}
@@ -199,7 +200,7 @@ func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Resu
 		for _, c := range v.runs {
 			sel.Vacate(c.Run)
 		}
-		sel.calendar.Fence(reservation.Never)
+		sel.calendar.Fence(sel.calendar.Binding(q.End))
 		sel.calendar.FenceWindows(q.End)
 		f = sel.placer.Place(q.Timing, q.Size)
 		sel.cluster.Rollback(mark)

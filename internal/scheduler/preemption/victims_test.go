@@ -1,7 +1,7 @@
 package preemption
 
 import (
-	"slices"
+	"reflect"
 	"testing"
 	"time"
 
@@ -39,7 +39,7 @@ func TestVictimsAreTheCheapestSetWithinOneDomain(t *testing.T) {
 		Candidates: func() []Candidate { return candidates },
 		Veto:       func([]Candidate, *placement.Result) Run { return nil },
 	})
-	if !slices.Equal(chosen, candidates[1:3]) || at.Members[0].Node != "n1" {
+	if !reflect.DeepEqual(chosen, candidates[1:3]) || at.Members[0].Node != "n1" {
 		t.Errorf("chose %+v for %+v", chosen, at)
 	}
 }

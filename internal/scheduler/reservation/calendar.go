@@ -302,6 +302,25 @@ func (cal *Calendar) Extent() (nodes, gpus int) { return len(cal.timelines), len
 // Reserved returns the GPUs that any reservation covers.
 func (b *Timeline) Reserved() cluster.Mask { return b.claimed }
 
+// ReservedBefore returns the GPUs whose reservations begin before a time.
+func (b *Timeline) ReservedBefore(at int64) (gpus cluster.Mask) {
+	if b.lastStart < at {
+		return b.claimed
+	}
+	for _, o := range b.bookings {
+		if o.by.From < at {
+			gpus |= o.gpus
+		}
+	}
+	return gpus
+}
+
+// imminent is how long before its start a reservation keeps even the shortest preemptor off its GPUs.
+const imminent = 15 * time.Minute
+
+// Binding returns the time before which reservations bind a preemptor with an expected end.
+func (cal *Calendar) Binding(end int64) int64 { return max(end, cal.now.UnixNano()+int64(imminent)) }
+
 // BusyUntil returns when a GPU's current holder is expected to end, or 0 if it is free.
 func (b *Timeline) BusyUntil(gpu int) int64 { return b.until[gpu] }
 

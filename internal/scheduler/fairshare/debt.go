@@ -1,0 +1,119 @@
+package fairshare
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+)
+
+// Usage alone divides a cluster well among narrow, short gangs. Wide or long ones must take turns,
+// which can outlast any half-life. A tenant's debt therefore adds up the GPU time that it held beyond
+// its share while it competed with others, and biases its usage until that is repaid. The bias is at
+// most twice the tenant's widest gang, so it decides only what rounding to whole gangs leaves open.
+const (
+	// A debt of turn times the tenant's widest gang biases its usage by that gang's GPUs. One below
+	// negligibleDebt times that gang has no effect, and none exceeds maxDebt times that gang.
+	turn           = 2 * time.Hour
+	negligibleDebt = 15 * time.Minute
+	maxDebt        = 14 * 24 * time.Hour
+	// leastUsage is the part of its usage that a creditor keeps, so that it stays behind a new tenant.
+	leastUsage = 0.01
+)
+
+// Debt is how far a tenant is ahead of its share.
+type Debt struct {
+	// GPUSeconds is negative if the tenant is behind.
+	GPUSeconds float64 `json:"gpu_seconds,omitempty"`
+	// Width is the size of its widest gang when it last competed, in GPUs.
+	Width int `json:"width,omitempty"`
+}
+
+func (d Debt) bias() float64 {
+	width := float64(d.Width)
+	beyond := max(0, math.Abs(d.GPUSeconds)-width*negligibleDebt.Seconds())
+	return math.Copysign(min(beyond/turn.Seconds(), 2*width), d.GPUSeconds)
+}
+
+// Debt returns an account's debt. An organization's is the sum of its tenants'.
+func (t *Account) Debt() Debt { return t.debt }
+
+// Bias is the number of GPUs that the account's debt adds to its usage.
+func (t *Account) Bias() float64 { return t.bias }
+
+// SetDebt replaces a tenant's debt.
+func (t *Account) SetDebt(d Debt) {
+	if t.debt, t.bias = d, d.bias(); t.parent != nil {
+		t.parent.sumDebt()
+	}
+}
+
+func (t *Account) sumDebt() {
+	t.debt, t.lightestKnown = Debt{}, false
+	for _, member := range t.members {
+		t.debt = Debt{t.debt.GPUSeconds + member.debt.GPUSeconds, max(t.debt.Width, member.debt.Width)}
+	}
+	t.bias = t.debt.bias()
+}
+
+// Stake is what a tenant holds and requests in one tier, and its widest gang there, all in GPUs.
+type Stake struct{ Held, Requested, Width int }
+
+// Contest is the stakes in a tier that has blocked gangs.
+type Contest map[*Account]Stake
+
+// Add counts more of a tenant's gangs.
+func (c Contest) Add(t *Account, s Stake) {
+	old := c[t]
+	c[t] = Stake{old.Held + s.Held, old.Requested + s.Requested, max(old.Width, s.Width)}
+}
+
+// excess returns how many GPUs each tenant holds beyond its share. The free GPUs, which none of them
+// can use, reduce all shares in proportion. What a guarantee covers is never excess.
+func (c Contest) excess(free int) map[*Account]float64 {
+	for tenants := slices.SortedFunc(maps.Keys(c), ByName); len(tenants) > 1; {
+		demands, held, total := make([]float64, len(tenants)), 0.0, 0.0
+		for i, t := range tenants {
+			demands[i], held = float64(c[t].Held+c[t].Requested), held+float64(c[t].Held)
+		}
+		shares := Divide(tenants, demands, held+float64(free), make(map[*Account]float64))
+		for _, share := range shares {
+			total += share
+		}
+		out := make(map[*Account]float64)
+		for i, t := range tenants {
+			out[t] = float64(c[t].Held) - shares[i]*held/max(1, total)
+		}
+		tenants = slices.DeleteFunc(tenants, func(t *Account) bool { return out[t] > 0 && t.Covers(0) })
+		if len(tenants) == len(out) {
+			return out
+		}
+	}
+	return nil
+}
+
+// Settle updates the debts for a time in which some contests lasted, beside so many free GPUs.
+// The debt of a tenant that competed with no other decays like past usage.
+func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
+	if l.halfLife == 0 {
+		return
+	}
+	added := make(map[*Account]Debt)
+	for _, c := range contests {
+		for t, gpus := range c.excess(free) {
+			added[t] = Debt{added[t].GPUSeconds + gpus*elapsed.Seconds(), max(added[t].Width, c[t].Width)}
+		}
+	}
+	for _, t := range l.tenants {
+		if d, competed := added[t]; competed {
+			limit := float64(d.Width) * maxDebt.Seconds()
+			t.debt = Debt{max(-limit, min(t.debt.GPUSeconds+d.GPUSeconds, limit)), d.Width}
+		} else {
+			t.debt.GPUSeconds *= l.kept(elapsed)
+		}
+		t.bias = t.debt.bias()
+	}
+	for _, o := range l.organizations {
+		o.sumDebt()
+	}
+}
