@@ -107,6 +107,11 @@ func factText(f sim.Fact) string {
 		return startedText(f)
 	case sim.Preempting:
 		return fmt.Sprintf("for %s, %s", f.For, f.Mode)
+	case sim.Moving:
+		if f.For == "" {
+			return "to faster GPUs"
+		}
+		return "for " + string(f.For)
 	case sim.CalledOff:
 		return "keeps running"
 	case sim.Checkpointed:
@@ -160,6 +165,9 @@ func (l *simLog) summary(s *sim.Summary) error {
 		{"Loading", gpuAmount(g.Loading)}, {"Saving", gpuAmount(g.Saving)},
 		{"Idle with gangs pending", gpuAmount(g.IdleWhilePending)},
 		{"Preemptions", fmt.Sprint(s.Preemptions)},
+	}
+	if s.Moves > 0 {
+		totals = append(totals, [2]string{"Of which moves", fmt.Sprint(s.Moves)})
 	}
 	if d := s.Deadlines; d != nil {
 		totals = append(totals, [2]string{"Deadlines missed", fmt.Sprintf("%d of %d", d.Missed, d.Gangs)})

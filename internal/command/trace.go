@@ -39,6 +39,7 @@ func (o *traceFlags) declare(f *flag.FlagSet) {
 		"node events. Its gangs are ignored. Required.")
 	f.StringVar(&o.estimates, "estimates", "given", "The `SOURCE` of the run time estimates that the scheduler sees:\n"+
 		"  given         the estimate column, or the true run time if it is missing\n"+
+		"  none          no estimate, as for a job that is submitted without one\n"+
 		"  exact         the true run time\n"+
 		"  factor:N      the true run time multiplied by N\n"+
 		"  class-median  the median of the last 101 finished gangs with the same tenant,\n"+

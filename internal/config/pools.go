@@ -88,10 +88,7 @@ func (r *poolsReader) attributes(p *capacity.Pool, parts *map[string]int) []attr
 		{name: "gpu_memory", set: size(&p.GPUMemoryMiB), def: "the size in `gpu`, such as `80GB`",
 			doc: "The memory of one GPU, required if the model's name has no size. GB are decimal, so set `80GiB` for an H100 pool whose " +
 				"gangs request that much."},
-		{name: "cpu", set: numberBetween(&p.Room.CPUMHz, 1, 100*maxCount), def: "unlimited",
-			doc: "The allocatable CPU of each node, in MHz."},
-		{name: "memory", set: decode.Into(&p.Room.MemoryMiB, decode.MiB(maxHostMemoryMiB)), def: "unlimited",
-			doc: "The allocatable memory of each node."},
+		nodeCPU(&p.Room), nodeMemory(&p.Room),
 		{name: "fanout", set: decode.Into(parts, fanout), def: "one domain",
 			doc: "The expected topology: `{ leaf = 16, spine = 8 }` means 16 nodes per leaf and 8 leaves per spine. Pools share no " +
 				"domain below the datacenter."},
@@ -180,4 +177,14 @@ func (r *poolsReader) limits(b *hcl.Block) {
 	if c.MaxHourlyCost > 0 && least-c.MaxHourlyCost > minHourlyPrice/2 { // allow for rounding
 		r.fault("max_hourly_cost", found.at["max_hourly_cost"], "The pools cost %.2f an hour at their minimum sizes, which is over the limit.", least)
 	}
+}
+
+func nodeCPU(into *cluster.Room) attribute {
+	return attribute{name: "cpu", set: numberBetween(&into.CPUMHz, 1, 100*maxCount), def: "unlimited",
+		doc: "The allocatable CPU of each node, in MHz."}
+}
+
+func nodeMemory(into *cluster.Room) attribute {
+	return attribute{name: "memory", set: decode.Into(&into.MemoryMiB, decode.MiB(maxHostMemoryMiB)), def: "unlimited",
+		doc: "The allocatable memory of each node."}
 }

@@ -98,18 +98,19 @@ func (r *rulesReader) tier(b *hcl.Block) {
 			doc: "Tiers with a higher priority are served first. A new tier must set it."},
 		{name: "preempts", set: texts(&t.Preempts), def: "for a built-in tier, the built-in tiers below it",
 			doc: "The tiers whose gangs this tier may [preempt](../internals/scheduling.md#preemption)."},
-		{name: "grace", set: duration(&t.Grace), def: `"10s"`,
-			doc: "The time that gangs preempted by this tier get to save and upload a checkpoint."},
+		{name: "grace", set: duration(&t.Grace), def: "10 seconds, or longer for a slow save",
+			doc: "The time that gangs preempted by this tier get to save and upload a checkpoint. The default stretches to twice the " +
+				"victim's save time, up to 10 minutes, if a hard stop would lose at least four times the save time. A value that you set is fixed."},
 		{name: "min_share", set: fraction(&t.MinShare, 0, 1), def: "0.05 for `background`, otherwise 0",
-			doc: "The fraction of the healthy GPUs that the tier gets when it has demand, although higher tiers are waiting. A wider " +
-				"gang waits until the unused share has added up to enough credit. Without a share, only `fairness.flood_limit` keeps a " +
-				"lower tier from starving."},
+			doc: "The fraction of the healthy GPUs that the tier gets over time while it has demand, although higher tiers are waiting. " +
+				"Guarantees come first. Unused share adds up to credit, which starts a wider gang and protects it for the time that it " +
+				"paid for. Without a share, only `fairness.flood_limit` keeps a lower tier from starving."},
 		{name: "target_wait", set: duration(&t.TargetWait),
 			doc: "The target time from submission to the first step. It steers queue order, elastic size and preemption, and is the goal " +
 				"of autoscaling. `gangd shares` reports how often it is met."},
-		{name: "protected", set: duration(&t.Protected), def: "twice the gang's restart cost",
-			doc: "The run time, from the first step, before a gang of this tier can be preempted. The default doubles after each " +
-				"preempted attempt that saved no progress. A value that you set is fixed."},
+		{name: "protected", set: duration(&t.Protected), def: "twice the gang's restart cost, up to 15 minutes",
+			doc: "The run time, from the first step, before a gang of this tier can be preempted. After a preemption that " +
+				"destroyed work, the default is at least twice the run time lost. A value that you set is fixed."},
 		{name: "lost_after", set: durationBetween(&t.LostAfter, gang.MinLostAfter, gang.MaxLostAfter), def: "15 seconds for `interactive`, 10 minutes for `background`, otherwise 2 minutes",
 			doc: "How long the tier's gangs keep running on a [silent node](../operate/recovery.md#silent-nodes)."},
 	})
@@ -141,9 +142,11 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 			doc: "The name of an `organization` block. A tenant without one competes as an organization of its own."},
 		{name: "weight", set: factor(&t.Weight), def: "1", doc: "The tenant's fair-share weight, within its organization if it has one."},
 		{name: "guaranteed", set: numberBetween(&t.Guaranteed, 0, maxCount), def: "0",
-			doc: "The number of GPUs that the tenant can reclaim from others by preemption."},
+			doc: "The number of GPUs that the tenant can reclaim from others by preemption. A gang that borrows any GPU beyond " +
+				"its owner's guarantee can be reclaimed whole. A guarantee does not protect a tenant's gangs from its own higher tiers."},
 		{name: "max_gpus", set: numberBetween(&t.MaxGPUs, 1, maxCount), def: "unlimited",
-			doc: "The quota of GPUs that the tenant's gangs use at once. Further gangs wait with the code `quota`."},
+			doc: "The quota of GPUs that the tenant's gangs use at once. Further gangs wait with the code `quota`, unless they can " +
+				"preempt the tenant's own gangs of a lower tier."},
 	})
 	r.rules.Tenants = append(r.rules.Tenants, t)
 	if t.Organization != "" {
@@ -152,6 +155,7 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 }
 
 func (r *rulesReader) fairness(b *hcl.Block) {
+	reclaim := string(r.rules.Reclaim)
 	r.in.read(b.Body, []attribute{
 		{name: "half_life", set: duration(&r.rules.HalfLife), def: `"1h"`, doc: "The time after which past usage counts half."},
 		{name: "flood_limit", set: duration(&r.rules.FloodLimit), def: `"5m"`,
@@ -159,7 +163,18 @@ func (r *rulesReader) fairness(b *hcl.Block) {
 				"limit."},
 		{name: "preemption_plans_per_minute", set: numberBetween(&r.rules.PlansPerMinute, 0, maxCount), def: "0",
 			doc: "The maximum number of preemptions that may begin per minute. 0 is unlimited."},
+		{name: "reclaim", set: oneOf(&reclaim, string(scheduler.ReclaimCheckpointed), string(scheduler.ReclaimCheckpointable), "none"), def: `"checkpointed"`,
+			doc: "The gangs that fair share may preempt for another tenant of their tier: those that have saved a checkpoint, all that " +
+				"have a `checkpoint` block, or none. It does not affect tiers or guarantees."},
+		{name: "consolidate", set: boolean(&r.rules.Consolidate), def: "true",
+			doc: "Moves gangs that have saved a checkpoint, if that starts a blocked gang much sooner or puts them on much faster GPUs."},
+		{name: "min_run", set: durationBetween(&r.rules.MinRun, time.Second, maxDuration), def: "60 times the gang's save and restart time, and at least 15 minutes",
+			doc: "How long an attempt runs before fair share can preempt it, or consolidation can move it. The default keeps the overhead " +
+				"below 2%."},
 	})
+	if r.rules.Reclaim = scheduler.Reclaim(reclaim); reclaim == "none" {
+		r.rules.Reclaim = scheduler.ReclaimNone
+	}
 }
 
 func (r *rulesReader) model(b *hcl.Block) {

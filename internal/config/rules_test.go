@@ -68,15 +68,39 @@ func TestFairness_RejectsInvalidFloodLimit(t *testing.T) {
 	}
 }
 
-// An explicit zero differs from the default for both settings.
-func TestPlanReload_AppliesZeroProtectedAndFloodLimit(t *testing.T) {
+// An explicit zero differs from the default.
+func TestPlanReload_AppliesTierAndFairnessSettings(t *testing.T) {
 	for setting, block := range map[string]string{
 		"tier":                 `tier "production" { protected = "0s" }`,
 		"fairness.flood_limit": `fairness { flood_limit = "0s" }`,
+		"fairness.reclaim":     `fairness { reclaim = "none" }`,
+		"fairness.consolidate": `fairness { consolidate = false }`,
+		"fairness.min_run":     `fairness { min_run = "1h" }`,
 	} {
 		got, err := PlanReload(agentWithBlocks(t), agentWithBlocks(t, block))
 		if err != nil || !slices.Equal(got.Applied, []string{setting}) {
 			t.Errorf("%s: applied %v, error %v", block, got.Applied, err)
+		}
+	}
+}
+
+func TestFairness_ReclaimAndConsolidate(t *testing.T) {
+	for setting, want := range map[string]scheduler.Config{
+		``:                           {Reclaim: scheduler.ReclaimCheckpointed, Consolidate: true},
+		`reclaim = "none"`:           {Reclaim: scheduler.ReclaimNone, Consolidate: true},
+		`reclaim = "checkpointable"`: {Reclaim: scheduler.ReclaimCheckpointable, Consolidate: true},
+		`consolidate = false`:        {Reclaim: scheduler.ReclaimCheckpointed},
+		`min_run = "2h"`:             {Reclaim: scheduler.ReclaimCheckpointed, Consolidate: true, MinRun: 2 * time.Hour},
+	} {
+		for format, got := range rulesByFormat(t, "fairness { "+setting+" }") {
+			if got.Reclaim != want.Reclaim || got.Consolidate != want.Consolidate || got.MinRun != want.MinRun {
+				t.Errorf("%s with %q: got %q, %t, %s", format, setting, got.Reclaim, got.Consolidate, got.MinRun)
+			}
+		}
+	}
+	for _, setting := range []string{`reclaim = ""`, `reclaim = false`, `consolidate = "no"`, `min_run = "0s"`} {
+		if _, err := ParseScenario("s.hcl", []byte(oneNodeCluster+"fairness { "+setting+" }")); err == nil {
+			t.Errorf("%s was accepted", setting)
 		}
 	}
 }

@@ -124,7 +124,7 @@ func TestScenario(t *testing.T) {
 		Name: "night", Priority: 50, Preempts: []string{"background"}, Grace: time.Minute, TargetWait: 5 * time.Second, Protected: 30 * time.Second,
 	})
 	rules := scheduler.Config{
-		Levels: []string{"spine", "leaf"}, Tiers: tiers, FloodLimit: 90 * time.Second, PlansPerMinute: 3,
+		Levels: []string{"spine", "leaf"}, Tiers: tiers, FloodLimit: 90 * time.Second, PlansPerMinute: 3, Reclaim: scheduler.ReclaimCheckpointed, Consolidate: true,
 		Tenants: []scheduler.Tenant{{Name: "acme", Weight: 2.5, Guaranteed: 8, MaxGPUs: 64}},
 		Models:  []scheduler.Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"L40S-48GB": 0.5}}},
 	}
@@ -185,7 +185,8 @@ func TestNodesOfAScenario(t *testing.T) {
 // The defaults that the format promises.
 func TestDefaultsOfAScenario(t *testing.T) {
 	s := readScenario(t, "cluster {\n node \"n\" {}\n}\ngang \"a\" {\n gpus = 8\n duration = \"60s\"\n}\n")
-	if got := s.Rules; !reflect.DeepEqual(got, scheduler.Config{Levels: []string{"leaf"}, Tiers: BuiltInTiers(), HalfLife: time.Hour, FloodLimit: 5 * time.Minute}) {
+	if got := s.Rules; !reflect.DeepEqual(got, scheduler.Config{Levels: []string{"leaf"}, Tiers: BuiltInTiers(), HalfLife: time.Hour, FloodLimit: 5 * time.Minute,
+		Reclaim: scheduler.ReclaimCheckpointed, Consolidate: true}) {
 		t.Errorf("rules %+v", got)
 	}
 	if n := s.Nodes[0]; n.ID != "n" || len(n.GPUs) != 8 || n.GPUs[7].Model != "H100-80GB" || n.GPUs[7].MemoryMiB != 80<<10 || n.GPUs[0].Island != n.GPUs[7].Island {
@@ -262,5 +263,14 @@ cluster {
 	}
 	if got := strings.Join(names, " "); got != "gold interactive background production late" {
 		t.Errorf("the tiers are %s", got)
+	}
+}
+
+func TestScenario_Estimate(t *testing.T) {
+	for setting, want := range map[string]time.Duration{``: time.Hour, `estimate = "0s"`: time.Hour, `estimate = "1m"`: time.Minute, `estimate = "none"`: 0} {
+		s := readScenario(t, oneNodeCluster+"gang \"a\" {\n gpus = 1\n duration = \"1h\"\n"+setting+"\n}")
+		if got := s.Gangs[0].Spec.Estimate; got != want {
+			t.Errorf("%q: got %s, want %s", setting, got, want)
+		}
 	}
 }

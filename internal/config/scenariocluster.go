@@ -47,6 +47,7 @@ type nodeBlock struct {
 	gpus      int
 	model     string
 	memoryMiB int
+	capacity  cluster.Room
 	islands   [][]int
 	numaNodes int
 	at        map[string]string // domain by level
@@ -63,6 +64,7 @@ func (r *scenarioReader) node(b *hcl.Block) {
 		{name: "gpus", set: numberBetween(&n.gpus, 1, cluster.MaxGPUsPerNode), def: "8", doc: "The number of GPUs in the node."},
 		{name: "gpu", set: nameOf(&n.model), def: `"H100-80GB"`, doc: "The GPU model."},
 		{name: "gpu_memory", set: size(&n.memoryMiB), def: `"80GiB"`, doc: "The memory of each GPU."},
+		nodeCPU(&n.capacity), nodeMemory(&n.capacity),
 		{name: "nvlink", set: decode.Into(&n.islands, islands), def: "one island",
 			doc: "The NVLink islands, as lists of GPU indexes, such as `[[0, 1], [2, 3]]`. A GPU that is not listed is an island of its " +
 				"own."},
@@ -122,7 +124,7 @@ func (r *scenarioReader) checkNode(n nodeBlock, found places) {
 // spec makes the ith node of the block.
 func (n nodeBlock) spec(id string, i int, levels []string) cluster.Spec {
 	s := cluster.Spec{
-		ID: id, Name: id, Schedulable: true, Spot: n.spot, Warm: n.warm,
+		ID: id, Name: id, Schedulable: true, Spot: n.spot, Warm: n.warm, Capacity: n.capacity,
 		Domains: n.domains(i, levels), GPUs: make([]cluster.GPU, n.gpus),
 	}
 	for g := range s.GPUs {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/attrs"
 )
@@ -20,6 +21,7 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 	var exits places
 	draft := attrs.Draft{Spec: &spec}
 	rows := slices.DeleteFunc(draft.Attributes(), func(a attrs.Attribute) bool { return !a.Scenario })
+	unestimated := false
 	found := r.readTable(b.Body, rows, []attribute{
 		{name: "count", set: numberBetween(&count, 1, maxGangs), def: "1",
 			doc: "The number of gangs. If there are several, they are named `NAME-0`, `NAME-1` and so on. A scenario can have 200,000 " +
@@ -27,6 +29,17 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 		{name: "every", set: duration(&every), def: `"0s"`, doc: "The time between their arrivals."},
 		{name: "at", set: duration(&g.At), def: `"0s"`, doc: "The time of the first arrival, from the start of the simulation."},
 		{name: "duration", required: true, set: duration(&g.Duration), doc: "The true run time, on `gpus` GPUs at speed 1."},
+		{name: "estimate", def: "`duration`",
+			doc: "The run time that the scheduler expects, or `\"none\"` for a gang that is submitted without an estimate.",
+			set: func(v any) error {
+				if unestimated = v == "none"; unestimated {
+					return nil
+				}
+				return duration(&spec.Estimate)(v)
+			}},
+		{name: "cpu", set: numberBetween(&spec.MemberNeed.CPUMHz, 1, maxCount), def: "none", doc: "The CPU of each member, in MHz."},
+		{name: "memory", set: decode.Into(&spec.MemberNeed.MemoryMiB, decode.MiB(attrs.MaxMemberMiB)), def: "none",
+			doc: "The host memory of each member. Like `cpu`, it limits placement and counts toward fair share on nodes that declare theirs."},
 		{name: "deadline", set: durationBetween(&g.Deadline, time.Millisecond, maxDuration), def: "none",
 			doc: "The time after its arrival by which a gang should have finished. The scheduler sees it, but a late gang is not " +
 				"cancelled."},
@@ -37,7 +50,9 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 		{name: "reuse", set: ignored, doc: "Ignored, so that a block can be copied from a gang file."},
 	}, nested{kind: "exit", read: func(b *hcl.Block) { g.Exit, exits = r.exit(b) }, doc: "Makes the gang's program fail once."})
 	r.check(spec.ValidateDemand(), found, b.DefRange)
-	spec.Estimate = cmp.Or(spec.Estimate, g.Duration)
+	if !unestimated {
+		spec.Estimate = cmp.Or(spec.Estimate, g.Duration)
+	}
 	r.checkPlaces(&spec, found)
 	r.later = append(r.later, func() { r.checkMembers(g, found, exits) })
 	if len(r.scenario.Gangs)+count > maxGangs {

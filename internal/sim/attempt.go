@@ -189,7 +189,10 @@ func (w *world) close(a *attempt, cause scheduler.Cause, kept, lost time.Duratio
 	a.job.ran += a.ran
 	a.job.attempt = nil
 	w.account.charge(a, w.now, kept)
-	if cause == scheduler.Preempted {
+	if cause == scheduler.Moved {
+		w.account.moves++
+	}
+	if cause == scheduler.Preempted || cause == scheduler.Moved {
 		w.account.preemptions++
 	}
 	w.vacate(a)

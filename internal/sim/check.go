@@ -25,8 +25,8 @@ type Checker struct {
 	ground   *ground
 	tenants  map[string]int // GPUs held
 	// charged is what attempts held, in GPU-seconds.
-	charged     map[string]float64
-	preemptions int
+	charged            map[string]float64
+	preemptions, moves int
 }
 
 // watched is a gang as the records show it.
@@ -140,6 +140,10 @@ func (c *Checker) whileRunning(g *watched, f Fact) error {
 		if g.Spec.Pinned {
 			return errors.New("gang is not preemptible")
 		}
+	case Moving:
+		if g.Spec.Pinned || g.Spec.Checkpoint == nil || !c.scenario.Rules.Consolidate {
+			return errors.New("a move requires consolidation, and a preemptible gang that checkpoints")
+		}
 	case CalledOff:
 		g.calledOff = true
 	case Resizing:
@@ -229,9 +233,12 @@ func (c *Checker) stopped(g *watched, f Stopped) error {
 	g.run, g.cause = nil, f.Cause
 	c.tenants[g.Spec.Tenant] -= run.GPUs
 	c.charged[g.Spec.Tenant] += float64(run.GPUs) * (c.at - g.began).Seconds()
-	c.ground.release(*run)
-	if f.Cause == scheduler.Preempted {
+	c.ground.release(g.Spec, *run)
+	if f.Cause == scheduler.Preempted || f.Cause == scheduler.Moved {
 		c.preemptions++
+	}
+	if f.Cause == scheduler.Moved {
+		c.moves++
 	}
 	if f.Lost < 0 {
 		return errors.New("lost work is negative")
@@ -318,6 +325,9 @@ func (c *Checker) summary(s *Summary) error {
 		if part < -1e-3 {
 			return fmt.Errorf("negative value in %+v", g)
 		}
+	}
+	if s.Moves != c.moves {
+		return fmt.Errorf("%d moves reported, but %d occurred", s.Moves, c.moves)
 	}
 	if s.Preemptions != c.preemptions {
 		return fmt.Errorf("%d preemptions reported, but %d occurred", s.Preemptions, c.preemptions)

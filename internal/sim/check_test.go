@@ -107,6 +107,8 @@ func TestCheckerFindsWhatMustNotBe(t *testing.T) {
 		{"B", "finished", 1, twice, "already finished"},
 		{"B", "stopped", 1, gone, "still running"},
 		{"B", "started", 1, gone, "not running"},
+		{"B", "stopped", 1, instead(Moving{}), "a move requires"},
+		{"A", "stopped", 1, instead(Stopped{scheduler.Moved, 0}), "0 moves"},
 		{"", "summary", 1, twice, "after the summary"},
 		{"", "summary", 1, summary(func(s *Summary) { s.Preemptions = 0 }), "0 preemptions"},
 		{"", "summary", 1, summary(func(s *Summary) { s.GPUSeconds.Lost++ }), "are accounted for"},
@@ -157,6 +159,22 @@ func TestCheckerFindsWhatIsHeldTooLong(t *testing.T) {
 		}
 		if err == nil {
 			t.Errorf("%s: nothing was found", name)
+		}
+	}
+}
+
+func TestChecker_CPUAndMemory(t *testing.T) {
+	for need, want := range map[string]string{`cpu = 3000`: "6000 MHz", `memory = "3GiB"`: "6144 MiB"} {
+		s := read(t, "cluster {\n node \"n\" {\n cpu = 5000\n memory = \"5GiB\"\n }\n}\n"+
+			"gang \"A\" {\n count = 2\n gpus = 1\n duration = \"1m\"\n"+need+"\n}\n")
+		if out, _, err := play(s, scheduler.New(s.Rules), Forever); err != nil || !strings.Contains(out, `"makespan":120`) {
+			t.Errorf("%s: the gangs did not run one after the other: %v\n%s", need, err, out)
+		}
+		second := start("A-1", 1, 1, "n")
+		second.Placement[0].GPUs = []int{1}
+		_, _, err := play(s, &puppet{[]order{{0, start("A-0", 1, 1, "n")}, {0, second}}, new(bytes.Buffer)}, Forever)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", need, err, want)
 		}
 	}
 }

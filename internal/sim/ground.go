@@ -37,6 +37,7 @@ type plot struct {
 	goneAt time.Duration
 	bad    cluster.Mask
 	held   cluster.Mask
+	need   gang.Need // of all members here
 	// uses are what ran here, oldest first.
 	uses []use
 }
@@ -159,6 +160,13 @@ func (g *ground) take(s *gang.Spec, f Started) error {
 		case gang.NominalGPUMemory(p.spec.GPUs[0].MemoryMiB) < s.GPUMemoryMiB:
 			return fmt.Errorf("the GPUs of node %s have too little memory", m.Node)
 		}
+		p.need = p.need.Plus(s.MemberNeed)
+		switch has := p.spec.Capacity; {
+		case has.CPUMHz > 0 && p.need.CPUMHz > has.CPUMHz:
+			return fmt.Errorf("members need %d MHz of CPU on node %s, which has %d", p.need.CPUMHz, m.Node, has.CPUMHz)
+		case has.MemoryMiB > 0 && p.need.MemoryMiB > has.MemoryMiB:
+			return fmt.Errorf("members need %d MiB of memory on node %s, which has %d", p.need.MemoryMiB, m.Node, has.MemoryMiB)
+		}
 		if p.warm(s.Model, gpus) && !g.timedOut(p, s.Model, gpus) {
 			warm++
 		}
@@ -177,10 +185,11 @@ func (g *ground) take(s *gang.Spec, f Started) error {
 	return g.near(s, f)
 }
 
-func (g *ground) release(f Started) {
+func (g *ground) release(s *gang.Spec, f Started) {
 	for _, m := range f.Members {
 		p, gpus := g.plots[m.Node], cluster.MaskOf(m.GPUs)
 		p.held &^= gpus
+		p.need = p.need.Less(s.MemberNeed)
 		p.lastUse(gpus).ended = g.at
 	}
 }

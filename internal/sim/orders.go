@@ -73,6 +73,8 @@ func (w *world) stop(a *attempt, d scheduler.Stop) {
 	switch d.Cause {
 	case scheduler.Preempted:
 		w.tell(d.ID, Preempting{d.For, d.Mode})
+	case scheduler.Moved:
+		w.tell(d.ID, Moving{d.For, d.Mode})
 	case scheduler.Resized:
 		w.tell(d.ID, Resizing{a.gpus, d.To})
 	}

@@ -146,6 +146,8 @@ func TestWorld(t *testing.T) {
 			{0, start("A", 1, 8, "n-0", "n-1")},
 			{seconds(25), scheduler.Stop{ID: "A", Attempt: 1, Cause: scheduler.Resized, Mode: scheduler.Graceful, To: 8}}, {seconds(27), start("A", 2, 8, "n-1")},
 			{seconds(47), scheduler.Stop{ID: "A", Attempt: 2, Cause: scheduler.Resized, Mode: scheduler.Hard, To: 16}}, {seconds(47), start("A", 3, 8, "n-0", "n-1")}}},
+		"moved": {one(saves), []order{first,
+			{seconds(25), scheduler.Stop{ID: "A", Attempt: 1, Cause: scheduler.Moved, Mode: scheduler.Graceful, For: "B", To: 8}}, {seconds(27), start("A", 2, 8, "n-1")}}},
 		"speed": {model("0s", `speed = { "H100-80GB" = 0.3 }`) + one("model = \"wan\"\n"+saves),
 			[]order{first, {seconds(25), preempt(scheduler.Hard, by(25))}, {seconds(25), start("A", 2, 8, "n-1")}}},
 		"slow": {one(saves) + happens("15s", "slow", on("n-0")+"\n factor = 3") + happens("45s", "slow", on("n-0")+"\n factor = 1"), []order{

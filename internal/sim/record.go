@@ -101,6 +101,9 @@ type Preempting struct {
 	Mode scheduler.Mode `json:"mode"`
 }
 
+// Moving: an attempt is to end, and the next runs on other GPUs. For is empty in a move to faster GPUs.
+type Moving Preempting
+
 // CalledOff: an attempt that was to end carries on.
 type CalledOff struct{}
 
@@ -154,6 +157,7 @@ func (Pending) Event() string      { return "pending" }
 func (Reserved) Event() string     { return "reserved" }
 func (Started) Event() string      { return "started" }
 func (Preempting) Event() string   { return "preempting" }
+func (Moving) Event() string       { return "moving" }
 func (CalledOff) Event() string    { return "called_off" }
 func (Checkpointed) Event() string { return "checkpointed" }
 func (Resizing) Event() string     { return "resizing" }

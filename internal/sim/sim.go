@@ -60,7 +60,7 @@ type Options struct {
 // Estimator stands for what people and services know of run times.
 type Estimator interface {
 	// Estimate is that of a gang that arrives, at its preferred size and at speed
-	// 1.
+	// 1, or 0 for none.
 	Estimate(g *config.ScenarioGang) time.Duration
 	// Finished tells of a gang that has succeeded.
 	Finished(g *config.ScenarioGang)

@@ -12,8 +12,9 @@ import (
 type Summary struct {
 	GPUSeconds  GPUSeconds `json:"gpu_seconds"`
 	Utilization Amount     `json:"utilization"` // held, of the capacity
-	// Preemptions counts the attempts that were stopped for another gang.
+	// Preemptions counts the attempts that were stopped for another gang or moved. Moves counts the latter.
 	Preemptions int                      `json:"preemptions"`
+	Moves       int                      `json:"moves,omitempty"`
 	PerTenant   map[string]TenantSummary `json:"per_tenant"`
 	PerTier     map[string]TierSummary   `json:"per_tier"`
 	// PerOrganization has the totals of the declared organizations that had gangs.
@@ -90,7 +91,7 @@ type account struct {
 
 	offered, idled                        float64
 	useful, lost, wasted, loading, saving float64
-	preemptions                           int
+	preemptions, moves                    int
 	arrivals                              uint64
 }
 
@@ -142,8 +143,8 @@ func (w *world) summary() *Summary {
 			Capacity: Amount(c.offered), Useful: Amount(c.useful), Lost: Amount(c.lost), Wasted: Amount(c.wasted),
 			Loading: Amount(c.loading), Saving: Amount(c.saving), IdleWhilePending: Amount(c.idled),
 		},
-		Preemptions: c.preemptions,
-		PerTenant:   make(map[string]TenantSummary), PerTier: make(map[string]TierSummary),
+		Preemptions: c.preemptions, Moves: c.moves,
+		PerTenant: make(map[string]TenantSummary), PerTier: make(map[string]TierSummary),
 		Makespan: Seconds(makespan),
 	}
 	if c.offered > 0 {

@@ -49,7 +49,7 @@ tier "interactive" {
   priority = 300
   # The tiers that this one may preempt, and the time its victims get to checkpoint.
   preempts = ["production", "background"]
-  grace    = "10s"
+  # grace = "10s" # if omitted, it stretches for a victim that saves slowly
   # Run time after the first step before a gang of this tier can be preempted.
   # If omitted, it is twice the gang's restart cost.
   # protected = "60s"
@@ -61,11 +61,9 @@ tier "interactive" {
 tier "production" {
   priority = 200
   preempts = ["background"]
-  grace    = "10s"
 }
 tier "background" {
   priority  = 100
-  grace     = "10s"
   min_share = 0.05
 }
 
@@ -75,6 +73,10 @@ fairness {
   # How long one tenant's backlog may block other tenants in a lower tier that
   # has no min_share; "0s" disables the limit.
   flood_limit = "5m"
+  # Fair share preempts gangs that have saved a checkpoint; or "checkpointable", or "none".
+  reclaim = "checkpointed"
+  # Such gangs are also moved, to start a blocked gang or to reach faster GPUs.
+  consolidate = true
   # Preemptions a minute; 0 is no bound.
   preemption_plans_per_minute = 0
 }

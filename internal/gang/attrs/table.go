@@ -164,10 +164,10 @@ func (d *Draft) Attributes() []Attribute {
 			Doc:      "The tenant that the gang belongs to."},
 		{Name: "tier", Scenario: true, Set: decode.Into(&s.Tier, decode.NonEmpty), Default: `"production"`,
 			Doc: "The priority [tier](configuration.md#tier)."},
-		{Name: "estimate", Scenario: true, Set: decode.Into(&s.Estimate, decode.Duration),
-			Default: "the template's `gangd_estimate`, else learned, else 10 minutes",
+		{Name: "estimate", Set: decode.Into(&s.Estimate, decode.Duration),
+			Default: "the template's `gangd_estimate`, else learned, else `max_run`, else 10 minutes",
 			Doc: "The expected run time, which [reservations and backfill](../internals/scheduling.md#reservations-and-backfill) rely " +
-				"on."},
+				"on. A gang that is past its estimate and older than 15 minutes is expected to run as long again."},
 		{Name: "max_run", Scenario: true, Set: decode.Into(&s.MaxRun, decode.Duration), Default: "the tier's `default_max_run`, or else unlimited",
 			Doc: "Fails the gang when its run time, summed over all attempts, reaches this limit."},
 		{Name: InfraRetries, Form: Integer, Scenario: true, Set: decode.Into(&s.InfraRetries, decode.Int), Default: "3",

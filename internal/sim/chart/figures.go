@@ -414,6 +414,10 @@ func (r *Recorder) tiles(rep report.Report) []tile {
 	if rep.All.Unfinished > 0 {
 		unfinished = number(float64(rep.All.Unfinished)) + " unfinished"
 	}
+	stopped := "gangs stopped for others"
+	if rep.Moves > 0 {
+		stopped = number(float64(rep.Moves)) + " of them to move a gang"
+	}
 	return []tile{
 		{"Gangs", number(float64(rep.All.Gangs)), unfinished},
 		{"GPU time allocated", percent(rep.Utilization), "of healthy GPU time"},
@@ -422,6 +426,6 @@ func (r *Recorder) tiles(rep report.Report) []tile {
 		{"Time to first step, mean", seconds(rep.All.FirstStep.Mean), "median " + seconds(rep.All.FirstStep.P50)},
 		{"Delay, mean", seconds(rep.All.Delay.Mean), "p99 " + seconds(rep.All.Delay.P99)},
 		{"Slowdown, mean", short(rep.All.Slowdown.Mean), "bounded"},
-		{"Preemptions", number(float64(rep.Preemptions)), "gangs stopped for others"},
+		{"Preemptions", number(float64(rep.Preemptions)), stopped},
 	}
 }

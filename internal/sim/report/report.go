@@ -22,6 +22,7 @@ type Report struct {
 	// Goodput, it falls when an elastic gang runs at an inefficient size, and ignores idle GPUs.
 	WorkPerGPUHour float64 `json:"work_per_gpu_hour"`
 	Preemptions    int     `json:"preemptions"`
+	Moves          int     `json:"moves,omitempty"` // included in Preemptions
 	// MakespanSeconds is when the last gang ended.
 	MakespanSeconds float64 `json:"makespan_s"`
 	All             Row     `json:"all"`
@@ -108,7 +109,7 @@ const shortest = 10 * time.Second
 // New makes a report of what became of the gangs of a scenario.
 func New(policy string, s *config.Scenario, lives []sim.Life, sum *sim.Summary, took time.Duration) Report {
 	r := Report{
-		Policy: policy, Utilization: float64(sum.Utilization), Preemptions: sum.Preemptions,
+		Policy: policy, Utilization: float64(sum.Utilization), Preemptions: sum.Preemptions, Moves: sum.Moves,
 		MakespanSeconds: time.Duration(sum.Makespan).Seconds(), TookSeconds: took.Seconds(),
 	}
 	if g := sum.GPUSeconds; g.Capacity > 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 )
 
-// NewEstimator makes the estimator of a name: given, exact, class-median or
+// NewEstimator makes the estimator of a name: given, none, exact, class-median or
 // factor:N. Each play needs one of its own. It is nil for given, which leaves
 // gangs the estimates of their users.
 func NewEstimator(name string) (sim.Estimator, error) {
@@ -20,6 +20,8 @@ func NewEstimator(name string) (sim.Estimator, error) {
 	switch {
 	case name == "given":
 		return nil, nil
+	case name == "none":
+		return scaled(0), nil
 	case name == "exact":
 		return scaled(1), nil
 	case name == "class-median":
@@ -31,14 +33,17 @@ func NewEstimator(name string) (sim.Estimator, error) {
 		}
 		return scaled(f), nil
 	}
-	return nil, fmt.Errorf("invalid estimates %q: must be given, exact, class-median or factor:N", name)
+	return nil, fmt.Errorf("invalid estimates %q: must be given, none, exact, class-median or factor:N", name)
 }
 
-// scaled knows true run times, and is wrong by a factor.
+// scaled knows true run times, and is wrong by a factor. A factor of 0 gives no estimate.
 type scaled float64
 
 // Estimate is part of sim.Estimator.
 func (f scaled) Estimate(g *config.ScenarioGang) time.Duration {
+	if f == 0 {
+		return 0
+	}
 	return max(time.Duration(math.Round(float64(g.Duration)*float64(f))), time.Millisecond)
 }
 

@@ -129,3 +129,10 @@ func TestMediansAreOfThePast(t *testing.T) {
 		t.Errorf("the first is estimated as %s, the last as %s", one[0], one[11])
 	}
 }
+
+func TestNewEstimator_None(t *testing.T) {
+	e, err := NewEstimator("none")
+	if err != nil || e.Estimate(&config.ScenarioGang{Duration: time.Hour}) != 0 {
+		t.Errorf("got %v, %v; want no estimate", e, err)
+	}
+}

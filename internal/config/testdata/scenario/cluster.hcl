@@ -20,7 +20,7 @@ cluster {
   }
   node "b c" {
     fanout = { leaf = 0 }
-    memory = "80GiB"
+    ram    = "80GiB"
   }
 }
 cluster {
