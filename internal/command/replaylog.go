@@ -213,6 +213,9 @@ func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 		if g.Done > 0 {
 			text += ", resuming from " + clockText(g.Done)
 		}
+		if g.Lost > 0 {
+			text += ", after losing " + clockText(g.Lost)
+		}
 		return g.ID, text
 	case scheduler.Withdraw:
 		return ev.ID, ""
@@ -248,7 +251,11 @@ func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 	case scheduler.WindowGone:
 		return "", ev.Name
 	case scheduler.Saved:
-		return ev.ID, fmt.Sprintf("attempt %d, %s done", ev.Attempt, clockText(ev.Done))
+		text := fmt.Sprintf("attempt %d, %s done", ev.Attempt, clockText(ev.Done))
+		if ev.Cost > 0 {
+			text += ", saves in " + clockText(ev.Cost)
+		}
+		return ev.ID, text
 	}
 	return "", ""
 }
@@ -347,8 +354,10 @@ func (l *replayLog) decisionText(d scheduler.Decision) (gang.ID, string) {
 		text := fmt.Sprintf("%s, %s", d.Cause, d.Mode)
 		if d.For != "" {
 			text += ", for " + string(d.For)
+		} else if d.Cause == scheduler.Moved {
+			text += ", to faster GPUs"
 		}
-		if d.To > 0 {
+		if d.To > 0 && d.Cause != scheduler.Moved {
 			text += fmt.Sprintf(", to %s", counted(d.To, "GPU"))
 		}
 		return d.ID, text
@@ -357,7 +366,11 @@ func (l *replayLog) decisionText(d scheduler.Decision) (gang.ID, string) {
 	case scheduler.CallOff:
 		return d.ID, "keeps running"
 	case scheduler.Reserve:
-		text := "to start at " + d.Start.UTC().Format("15:04:05.000")
+		layout := "15:04:05.000"
+		if d.Start.Sub(l.last.At) >= 24*time.Hour {
+			layout = "01-02 " + layout
+		}
+		text := "to start at " + d.Start.UTC().Format(layout)
 		if d.MovedBy != "" {
 			text += ", moved by " + d.MovedBy
 		}

@@ -182,7 +182,7 @@ func (x *Explainer) detail(w *pending) string {
 	case gang.CodeWarmLane:
 		return fmt.Sprintf("waiting for a warm lane of model %s, which saves %s of loading", w.shape.model, tenths(w.shape.load))
 	case gang.CodeGPUModel:
-		if w.reservation != nil && x.e.shapes.fitsFree(w.sizes) {
+		if w.reservation != nil && len(w.reservation.Holds) > 0 && x.e.shapes.fitsFree(w.sizes) {
 			return "waiting for " + w.reservation.Holds[0].Timeline.Node.Model + " GPUs, on which it ends much sooner than on the free ones"
 		}
 	case gang.CodeMaintenance:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
@@ -32,23 +33,25 @@ func RestoreEarlier(c Config, s Snapshot) (*Engine, error) {
 // Follower reconstructs the state of an engine that ran under earlier rules. It takes the
 // recorded events and imposes the recorded decisions, and decides nothing itself.
 type Follower struct {
-	e *Engine
+	e     *Engine
+	rules earlierRules
 	// promised lists the gangs whose last reserved start may still hold.
 	promised []*pending
 }
 
-// NewFollower starts from a snapshot that was taken under earlier rules.
-func NewFollower(c Config, s Snapshot) (*Follower, error) {
-	c.Policy.NoCheckpoints = true // a start on credit paid for the whole run, not for a slice
+// NewFollower starts from a snapshot that was taken under an earlier revision of the rules.
+func NewFollower(revision int, c Config, s Snapshot) (*Follower, error) {
 	e, err := Restore(c, s)
 	if err != nil {
 		return nil, err
 	}
-	return &Follower{e: e, promised: e.queue.where(func(w *pending) bool { return !w.promise.start.IsZero() })}, nil
+	return &Follower{e: e, rules: newEarlierRules(e, revision, s), promised: e.queue.where(func(w *pending) bool { return !w.promise.start.IsZero() })}, nil
 }
 
 // Take is Engine.Take.
-func (f *Follower) Take(event Event, now time.Time) error { return f.e.Take(event, now) }
+func (f *Follower) Take(event Event, now time.Time) error {
+	return errors.Join(f.rules.advance(now), f.rules.take(event))
+}
 
 // Impose replaces Engine.Decide. An error describes a decision that contradicts the state,
 // and leaves the follower unusable.
@@ -64,6 +67,7 @@ func (f *Follower) Impose(decisions []Decision) error {
 		}
 	}
 	f.updatePlans()
+	e.holdQuotas()
 	f.inferReservations(decisions)
 	f.noteOvertaking()
 	e.cache.eventApplied()
@@ -83,6 +87,8 @@ func (f *Follower) impose(d Decision) error {
 		return decisionError("call off the stop of", d.ID, f.callOff(d))
 	case Reserve:
 		return decisionError("reserve GPUs for", d.ID, f.reserve(d))
+	case Preload:
+		return f.preload(d)
 	case Wait:
 		for _, id := range d.IDs {
 			w := f.e.queue.byID[id]
@@ -115,20 +121,28 @@ func (f *Follower) start(d Start) error {
 	if err := f.checkStart(w, d); err != nil {
 		return err
 	}
-	ph, gpu := byShare, e.cluster.Node(d.Placement[0].Node).Model
-	if d.Owed {
-		ph = byMinShare
+	planned, gpu := f.dropPlans(w.ID), e.cluster.Node(d.Placement[0].Node).Model
+	slice := f.rules.grant(w, d)
+	r := e.start(w, &placement.Result{Members: d.Placement, Size: sizeOf(w.sizes, d.Placement), GPU: gpu}, byShare)
+	r.backfilled, r.slice = !planned, slice
+	if f.rules.revision < 2 {
+		r.ready = e.now.Add(w.timing(e.now).Startup(d.Warm == len(d.Placement)))
 	}
-	planned := f.dropPlans(w.ID)
-	r := e.start(w, &placement.Result{Members: d.Placement, Size: sizeOf(w.sizes, d.Placement), GPU: gpu}, ph)
-	r.backfilled = !planned
-
-	// The recording overrides what the current rules conclude about the run.
-	r.tier.removeRun(r)
-	r.ready = e.now.Add(w.timing(e.now).Startup(d.Warm == len(d.Placement)))
-	r.tier.addRun(r)
-	e.runs.setEnd(r, r.expectedEnd())
+	f.rules.amend(r, d.Owed)
+	f.park(r, d.Rankings)
 	return nil
+}
+
+// park keeps the recorded models in the host RAM of the lanes that a start has switched.
+func (f *Follower) park(r *run, rankings [][]string) {
+	for i, ranking := range rankings[:min(len(rankings), len(r.seats))] {
+		s := r.seats[i]
+		if l := s.Node.Lane(s.GPUs); l != nil && l.RAM != nil && len(ranking) > 0 {
+			ram := *l.RAM
+			ram.Parked = ranking[:min(len(ranking), len(ram.Parked))]
+			s.Node.SetRAM(s.GPUs, &ram)
+		}
+	}
 }
 
 // checkStart ensures that a start is the gang's next attempt, on GPUs that exist and are free.
@@ -186,6 +200,15 @@ func (f *Follower) stop(d Stop) error {
 		e.plans.add(resize)
 	}
 	e.stop(r, d)
+	return nil
+}
+
+func (f *Follower) preload(d Preload) error {
+	n, gpus := f.e.cluster.Node(d.Place.Node), cluster.MaskOf(d.Place.GPUs)
+	if n == nil || n.Lane(gpus) == nil || !n.Lane(gpus).Switches(d.Model, gpus) {
+		return fmt.Errorf("cannot preload model %s: node %s has no lane for it on GPUs %v", gang.ModelOfLaneKey(d.Model), d.Place.Node, d.Place.GPUs)
+	}
+	(&preloadRound{preloader: f.e.preloader}).order(n, n.Lane(gpus), d.Model, d.Evict)
 	return nil
 }
 
@@ -285,15 +308,7 @@ func (f *Follower) noteOvertaking() {
 // rules did. The engine is for queries only, and must not take events.
 func (f *Follower) Finish() *Engine {
 	e := f.e
-	for _, r := range e.runs.byEnd { // protection had a fixed length, and counted from the start
-		r.ready, r.lost, r.slice = r.began, 0, 0
-		r.reprotect()
-	}
-	for _, t := range e.tiers { // deadlines did not affect the order
-		for _, l := range t.lines {
-			l.deadlines = nil
-		}
-	}
+	f.rules.finish()
 	resizing := make(map[gang.ID]bool)
 	for _, p := range e.plans.all {
 		resizing[p.owner] = p.resizes
@@ -301,6 +316,9 @@ func (f *Follower) Finish() *Engine {
 	for _, w := range e.queue.byID { // a blocker is recorded only when the code changes
 		if !e.Waits(w.wait.by) && !resizing[w.wait.by] {
 			w.wait.by = ""
+		}
+		if w.reservation != nil { // the current rules must not explain what protects the runs on its GPUs
+			w.reservation = &reservation.Reservation{Owner: w.ID}
 		}
 	}
 	return e

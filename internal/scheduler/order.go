@@ -133,7 +133,7 @@ func (o *ordering) entitled(t *tier) (*pending, phase) {
 // guaranteed returns a tier's first gang that is within a guarantee.
 func (o *ordering) guaranteed(t *tier) *pending {
 	return o.firstAmong(t, func(l *line) *pending {
-		if !o.guarantees(l.tenant, t, 1) {
+		if !o.guarantees(l.tenant, t, 1-l.tenant.Planned) { // a gang with a plan keeps its position
 			return nil
 		}
 		return o.firstIn(l, func(w *pending) bool { return o.withinGuarantee(w, smallest(w.Spec)) })

@@ -45,6 +45,10 @@ func within(v reflect.Value) error {
 		return nil
 	case reflect.TypeFor[gang.Member]():
 		return indexes(v.Interface().(gang.Member).GPUs)
+	case reflect.TypeFor[scheduler.Reclaim]():
+		if r := v.Interface(); r != scheduler.ReclaimNone && r != scheduler.ReclaimCheckpointed && r != scheduler.ReclaimCheckpointable {
+			return fmt.Errorf("unknown value %q", r)
+		}
 	case reflect.TypeFor[scheduler.Config]():
 		if limit := v.Interface().(scheduler.Config).PlansPerMinute; limit < 0 {
 			return fmt.Errorf("plans_per_minute: %d is negative", limit)

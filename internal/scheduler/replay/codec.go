@@ -18,7 +18,7 @@ const Format = 1
 
 // Revision numbers the scheduling rules. Raise it when they decide differently from those of
 // the last release. Release 6e0c557 has revision 0, 2957c51d has revision 1, and 3bb55ab6 has revision 2.
-const Revision = 2
+const Revision = 3
 
 // Head begins a file.
 type Head struct {

@@ -82,7 +82,7 @@ func eventful(t testing.TB) []byte {
 // stands, or found to come out otherwise: nothing panics, and all of it ends.
 func TestReplay_DamageNeverPanics(t *testing.T) {
 	t.Run("current rules", func(t *testing.T) { damageEachValue(t, eventful(t)) })
-	t.Run("earlier rules", func(t *testing.T) { damageEachValue(t, []byte(relabeled(eventful(t), 1))) })
+	t.Run("earlier rules", func(t *testing.T) { damageEachValue(t, []byte(relabeled(eventful(t), 2))) })
 }
 
 func damageEachValue(t *testing.T, recording []byte) {

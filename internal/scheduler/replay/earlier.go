@@ -16,7 +16,7 @@ func decodeHead(text []byte) (Head, error) {
 		Revision int `json:"rules_revision"`
 	}
 	var h Head
-	if json.Unmarshal(text, &peek) != nil || peek.Revision >= Revision {
+	if json.Unmarshal(text, &peek) != nil || peek.Revision >= 2 {
 		err := strict(text, &h)
 		return h, err
 	}

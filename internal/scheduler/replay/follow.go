@@ -22,11 +22,11 @@ type Divergence struct {
 // follow replays a recording of earlier rules. A second engine decides under the current
 // rules until it diverges; the later events would not have happened to it.
 func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
-	f, err := scheduler.NewFollower(r.Head.Rules, r.Head.Snapshot)
+	f, err := scheduler.NewFollower(r.Head.Revision, r.Head.Rules, r.Head.Snapshot)
 	if err != nil {
 		return nil, unreadable(1, err)
 	}
-	current, err := scheduler.RestoreEarlier(r.Head.Rules, r.Head.Snapshot)
+	current, err := scheduler.RestoreEarlier(withDefaults(r.Head.Rules), r.Head.Snapshot)
 	if err != nil {
 		return nil, unreadable(1, err)
 	}
@@ -36,7 +36,7 @@ func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
 			return &ContradictionError{N: s.N, err: unreadable(r.line, err)}
 		}
 		if r.Divergence == nil {
-			decisions, _ := current.Apply(s.Event, s.At) // impose has checked the refusal
+			decisions, _ := current.Apply(reloadWithDefaults(s.Event), s.At) // impose has checked the refusal
 			r.Divergence = s.divergence(decisions)
 		}
 		return nil
@@ -45,6 +45,26 @@ func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
 		return nil, err
 	}
 	return f.Finish(), nil
+}
+
+// withDefaults enables reclaims and moves, as an upgrade does for a configuration that predates them.
+func withDefaults(c scheduler.Config) scheduler.Config {
+	c.Reclaim, c.Consolidate = scheduler.ReclaimCheckpointed, true
+	return c
+}
+
+func reloadWithDefaults(event scheduler.Event) scheduler.Event {
+	switch ev := event.(type) {
+	case scheduler.Reconfigure:
+		return scheduler.Reconfigure{Rules: withDefaults(ev.Rules)}
+	case scheduler.Together:
+		all := make(scheduler.Together, len(ev))
+		for i, one := range ev {
+			all[i] = reloadWithDefaults(one)
+		}
+		return all
+	}
+	return event
 }
 
 // ContradictionError is a step that can be decoded, but contradicts the steps before it.

@@ -6,14 +6,16 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// released returns a recording of revision 1 from testdata.
+// released returns a recording from testdata. It has revision 1, unless its name says otherwise.
 func released(t testing.TB, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", "format1-"+name+".jsonl"))
@@ -81,6 +83,69 @@ func TestFollow_ReleasedState(t *testing.T) {
 	}
 }
 
+// states describes the state after each event of a recording.
+func states(t *testing.T, text string) (lines []string) {
+	for n := 1; n < strings.Count(text, "\n"); n++ {
+		_, e, err := replayUntil(text, uint64(n))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var parts []string
+		s := e.Snapshot()
+		for _, r := range s.Runs {
+			_, end, protected := e.Expect(r.ID, s.Now)
+			parts = append(parts, fmt.Sprintf("%s ends in %s, protected %s", r.ID, max(0, end.Sub(s.Now)), max(0, protected.Sub(s.Now))))
+		}
+		for _, w := range s.Waiting {
+			code, _, position, _ := e.Explainer(s.Now).Explain(w.Gang.ID)
+			parts = append(parts, fmt.Sprintf("%s #%d %s", w.Gang.ID, position, code))
+		}
+		for _, node := range e.Cluster().Nodes() {
+			for _, l := range node.Loaded() {
+				if l.RAM != nil {
+					parts = append(parts, fmt.Sprintf("%s parks %q, loads %q", node.ID, l.RAM.Parked, l.RAM.Loading))
+				}
+			}
+		}
+		slices.Sort(parts)
+		lines = append(lines, fmt.Sprintf("%d: %s\n", n, strings.Join(parts, "; ")))
+	}
+	return lines
+}
+
+// Release 3bb55ab6 wrote both the recording and its states, so neither may be regenerated. They cover parking, preloads,
+// an organization's quota, a deadline, a slice, setbacks, and a long gang with only a max_run.
+func TestFollow_Revision2(t *testing.T) {
+	text, err := os.ReadFile("testdata/format1-revision2.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := slices.Collect(strings.Lines(string(text)))
+	for i, got := range states(t, released(t, "revision2")) {
+		if got != want[i] {
+			t.Errorf("got\n%swant\n%s", got, want[i])
+		}
+	}
+}
+
+func TestFollow_ComparesWithReclaimsEnabled(t *testing.T) {
+	rules := scheduler.Config{Levels: []string{"spine", "leaf"}, Tiers: []scheduler.Tier{{Name: "low"}}}
+	saves := func(g *scheduler.Gang) {
+		g.Spec.Checkpoint, g.Spec.Estimate = &gang.Checkpoint{Every: time.Minute}, 24*time.Hour
+	}
+	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
+	b.begin(rules, b.e.Snapshot())
+	b.then(time.Hour, scheduler.Together{twoGPUs("n1", "l0", nil), scheduler.Reconfigure{Rules: rules}},
+		aSubmit("g", 1, "low", "t", 1, saves), aSubmit("h", 2, "low", "t", 1, saves), aSubmit("new", 3, "low", "u", 1, nil))
+	r, _, err := replayUntil(relabeled(b.out.Bytes(), 2), 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if d := r.Divergence; d == nil || d.N != 4 {
+		t.Errorf("the divergence is %+v, want a reclaim at event 4", d)
+	}
+}
+
 func TestFollow_Agreement(t *testing.T) {
 	for revision := range Revision {
 		r, _, err := replayUntil(relabeled(recorded(t), revision), 0)
@@ -112,6 +177,9 @@ func TestFollow_Damage(t *testing.T) {
 		"unknown field":             {old, `"called_off":`, `"called":`, `line 1: json: unknown field "called"`},
 		"removed field, wrong type": {old, `"own":true`, `"own":1`, "line 1: json: cannot unmarshal"},
 		"removed field, new rules":  {old, `"rules_revision":1`, fmt.Sprint(`"rules_revision":`, Revision), "line 1: json: unknown field"},
+		"removed field, revision 2": {old, `"rules_revision":1`, `"rules_revision":2`, "line 1: json: unknown field"},
+		"unknown reclaim":           {fresh, `"rules":{`, `"rules":{"reclaim":"all",`, `line 1: rules: reclaim: unknown value "all"`},
+		"unknown lane":              {released(t, "revision2"), `{"preload":{"place":{"node":"n`, `{"preload":{"place":{"node":"x`, "cannot preload model"},
 		"negative revision":         {old, `"rules_revision":1`, `"rules_revision":-1`, "line 1: invalid rules revision -1"},
 		"negative limit":            {old, `"plans_per_minute":60`, `"plans_per_minute":-1`, "line 1: rules: plans_per_minute: -1 is negative"},
 		"held GPUs":                 {old, `"placement":[{"node":"n2"`, `"placement":[{"node":"n1"`, "are held by others"},

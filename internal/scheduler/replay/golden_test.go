@@ -37,7 +37,7 @@ func TestRecording_RoundTrip(t *testing.T) {
 		}
 	}
 	var steps []byte
-	files := map[string][]byte{"new parking": parking(t)}
+	files := map[string][]byte{"new parking": parking(t), "new moves": moves(t), "released revision 2": []byte(released(t, "revision2"))}
 	for name, record := range stories {
 		files["released "+name], files["new "+name] = []byte(released(t, name)), record(t)
 	}
@@ -369,5 +369,28 @@ func nodeSets(t *testing.T) []byte {
 	b.begin(rules, b.e.Snapshot())
 	b.then(time.Second, set, scheduler.Restrict{ID: "h", Within: []string{"s", "other"}},
 		scheduler.UpdateSet{Name: "s", Add: []string{"n1"}, Remove: []string{"n2"}}, scheduler.DeleteSet{Name: "s"})
+	return b.out.Bytes()
+}
+
+// moves begins while one gang is moved to free a node for another.
+func moves(t *testing.T) []byte {
+	rules := withDefaults(rules)
+	rules.Levels, rules.MinRun, rules.Tiers = []string{"spine", "leaf"}, time.Minute, []scheduler.Tier{{Name: "low", ScaledGrace: true}}
+	saves := func(g *scheduler.Gang) {
+		g.Spec.Checkpoint, g.Spec.Estimate = &gang.Checkpoint{Cost: time.Second}, 24*time.Hour
+	}
+	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
+	b.then(time.Minute, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil),
+		aSubmit("g", 1, "low", "t", 1, saves), aSubmit("filler", 2, "low", "t", 1, nil), aSubmit("h", 3, "low", "t", 1, saves),
+		scheduler.Release{Seat: scheduler.Seat{ID: "filler", Attempt: 1}}, scheduler.Saved{ID: "g", Attempt: 1, Done: time.Minute},
+		aSubmit("wide", 4, "low", "u", 2, func(g *scheduler.Gang) { g.Lost = time.Hour }))
+	b.begin(rules, b.e.Snapshot())
+	b.then(time.Second, scheduler.Saved{ID: "g", Attempt: 1, Done: 5 * time.Minute, Cost: time.Second}, scheduler.Together{
+		scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}},
+		aSubmit("g", 1, "low", "t", 1, func(g *scheduler.Gang) { saves(g); g.Attempt, g.Done = 2, 5*time.Minute }),
+	})
+	if !bytes.Contains(b.out.Bytes(), []byte(`"cause":"moved"`)) {
+		t.Error("no gang was moved")
+	}
 	return b.out.Bytes()
 }
