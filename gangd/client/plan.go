@@ -28,13 +28,14 @@ type PlannedGang struct {
 	Downloads bool           `json:"downloads,omitempty" jsonschema:"Nodes must first fetch its weights or image, which starts does not include"`
 }
 
-// Victim is a gang that would be preempted or shrunk.
+// Victim is a gang that would be preempted, shrunk or moved.
 type Victim struct {
 	ID        string `json:"id,omitempty" jsonschema:"Hidden from other tenants"`
 	Tenant    string `json:"tenant,omitempty" jsonschema:"Hidden from other tenants"`
 	Tier      string `json:"tier" jsonschema:"Priority tier"`
 	GPUs      int    `json:"gpus" jsonschema:"Number of GPUs"`
 	ShrinksTo int    `json:"shrinks_to,omitempty" jsonschema:"GPUs that an elastic gang would keep"`
+	Moves     bool   `json:"moves,omitempty" jsonschema:"It would continue on other GPUs"`
 	Mode      string `json:"mode" jsonschema:"graceful (with a checkpoint) or hard"`
 	At        int64  `json:"at" jsonschema:"When it would be stopped, in Unix milliseconds"`
 }

@@ -34,7 +34,7 @@ func planView(p gang.Plan, who auth.Token) client.Plan {
 		if who.Role == auth.Tenant && v.Tenant != who.Tenant {
 			v.ID, v.Tenant = "", ""
 		}
-		return client.Victim{ID: string(v.ID), Tenant: v.Tenant, Tier: v.Tier, GPUs: v.GPUs, ShrinksTo: v.ShrinksTo, Mode: v.Mode, At: v.At}
+		return client.Victim{ID: string(v.ID), Tenant: v.Tenant, Tier: v.Tier, GPUs: v.GPUs, ShrinksTo: v.ShrinksTo, Moves: v.Moves, Mode: v.Mode, At: v.At}
 	}
 	return client.Plan{At: p.At, CutOff: p.CutOff, Gangs: viewAll(p.Gangs, func(g gang.PlannedGang) client.PlannedGang {
 		return client.PlannedGang{

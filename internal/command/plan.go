@@ -116,6 +116,8 @@ func victimTable(p client.Plan) string {
 			stop := v.Mode
 			if v.ShrinksTo > 0 {
 				stop += fmt.Sprintf(", shrinks to %d", v.ShrinksTo)
+			} else if v.Moves {
+				stop += ", moves"
 			}
 			rows = append(rows, []string{cmp.Or(v.ID, "(another tenant's)"), v.Tenant, v.Tier, fmt.Sprint(v.GPUs), stop, plannedTime(p, v.At), g.Name})
 		}

@@ -34,6 +34,8 @@ type Victim struct {
 	GPUs         int
 	// ShrinksTo is its size after a resize; 0 if it is preempted.
 	ShrinksTo int
-	Mode      string
-	At        int64
+	// Moves is set if it continues on other GPUs.
+	Moves bool
+	Mode  string
+	At    int64
 }

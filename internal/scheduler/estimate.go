@@ -60,6 +60,9 @@ func estimateOf(s *gang.Spec, done time.Duration) time.Duration {
 	return outlasting(estimate, done)
 }
 
+// Remaining is the run time that the engine would expect of the gang, at its preferred size and speed 1.
+func (g Gang) Remaining() time.Duration { return estimateOf(g.Spec, g.Done) - g.Done }
+
 func statedEstimate(s *gang.Spec) time.Duration {
 	return cmp.Or(s.Estimate, s.MaxRun, tuning.defaultEstimate)
 }

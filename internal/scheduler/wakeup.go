@@ -9,7 +9,11 @@ import (
 )
 
 // wakeup finds the earliest of some future times.
-type wakeup struct{ now, at time.Time }
+type wakeup struct {
+	now, at time.Time
+	// skip is how long periodic timers are postponed.
+	skip time.Duration
+}
 
 func (w *wakeup) add(t time.Time) {
 	if t.After(w.now) && (w.at.IsZero() || t.Before(w.at)) {
@@ -17,16 +21,25 @@ func (w *wakeup) add(t time.Time) {
 	}
 }
 
+func (w *wakeup) addPeriodic(t time.Time) {
+	if t.After(w.now) {
+		w.add(t.Add(max(0, w.skip-t.Sub(w.now))))
+	}
+}
+
 // Next returns when time alone may change a decision.
-func (e *Engine) Next() (at time.Time, any bool) {
-	next := wakeup{now: e.now}
+func (e *Engine) Next() (at time.Time, any bool) { return e.NextCoarse(0) }
+
+// NextCoarse is Next with reviews and demand samples postponed until skip has passed, so that a forecast can cover weeks.
+func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, any bool) {
+	next := wakeup{now: e.now, skip: skip}
 	next.add(e.windows.nextChange)
 	next.add(e.preloader.next())
 	if len(e.runs.byEnd) > 0 && len(e.queue.byID) > 0 {
 		next.add(e.runs.byEnd[0].end)
 	}
 	if len(e.runs.byEnd) > 0 && (len(e.queue.byID) > 0 || e.cfg.consolidates() && len(e.cluster.Models()) > 1) {
-		next.add(e.periodStart().Add(e.cfg.reviewPeriod()))
+		next.addPeriodic(e.periodStart().Add(e.cfg.reviewPeriod()))
 	}
 	for _, w := range e.queue.backoff {
 		next.add(w.NotBefore)
@@ -112,7 +125,7 @@ func (w *wakeup) addLanes(e *Engine, t *tier) {
 	if len(loads) == 0 {
 		return
 	}
-	w.add(e.pools.NextSample())
+	w.addPeriodic(e.pools.NextSample())
 	now, first := e.now.UnixNano(), reservation.Never
 	for n := range e.cluster.FreeNodes() {
 		unreserved := n.Free() &^ e.calendar.Timeline(n).Reserved()

@@ -72,7 +72,7 @@ func quotaPools(rules scheduler.Config, now time.Time) map[string][]*pool {
 func (q *queueForecast) throughput(tiers []scheduler.Tier, capacity int) map[string]float64 {
 	gpus := make(map[string]float64) // mean use, by tier
 	for _, a := range q.recent {
-		gpus[a.gang.Spec.Tier] += float64(a.gang.Spec.GPUs) * a.gang.Spec.Estimate.Seconds() / period.Seconds()
+		gpus[a.gang.Spec.Tier] += float64(a.gang.Spec.GPUs) * a.gang.Remaining().Seconds() / period.Seconds()
 	}
 	out := make(map[string]float64)
 	for _, t := range tiers {

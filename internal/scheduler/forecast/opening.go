@@ -21,7 +21,7 @@ func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupa
 	}
 	out.Parallel, out.Slowdown = min(cluster.size, quota.size)/n.GPUs, 1/spec.SpeedAt(n.GPUs)
 	slots := min(out.Parallel, gang.MaxOpenings)
-	serveRivals(n, scale(spec.Estimate, out.Slowdown), cluster, quota)
+	serveRivals(n, scale(scheduler.Gang{Spec: spec}.Remaining(), out.Slowdown), cluster, quota)
 	backlog := scale(time.Second, max(n.Backlog/float64(cluster.size), n.QuotaBacklog/float64(quota.size)))
 	for i := range slots {
 		byCluster, byQuota := cluster.await(n.GPUs), quota.await(n.GPUs)

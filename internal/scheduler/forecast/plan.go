@@ -166,8 +166,12 @@ func (p *planner) started(d scheduler.Start) {
 
 func (p *planner) stopped(d scheduler.Stop) {
 	if result, r := p.unstarted[d.For], p.runs[d.ID]; result != nil {
+		if d.Cause == scheduler.Moved {
+			d.To = 0 // it keeps its size
+		}
 		result.Victims = append(result.Victims, gang.Victim{
-			ID: d.ID, Tenant: r.gang.Spec.Tenant, Tier: r.gang.Spec.Tier, GPUs: r.place.GPUs(), ShrinksTo: d.To, Mode: string(d.Mode), At: gang.Millis(p.now),
+			ID: d.ID, Tenant: r.gang.Spec.Tenant, Tier: r.gang.Spec.Tier, GPUs: r.place.GPUs(), ShrinksTo: d.To,
+			Moves: d.Cause == scheduler.Moved, Mode: string(d.Mode), At: gang.Millis(p.now),
 		})
 	}
 }

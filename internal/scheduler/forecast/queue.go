@@ -78,7 +78,7 @@ func (r *Result) Moved(earlier *Result, limit int) (ids []gang.ID) {
 // Provisional guesses the wait of a gang that the forecast does not cover, or returns 0. It uses
 // the gang's reservation or earliest preemption, or else the forecast for its queue position.
 func (r *Result) Provisional(tier string, position int, reason gang.WaitReason) time.Duration {
-	if millis := cmp.Or(reason.PreemptsInMillis, reason.StartsInMillis); millis > 0 {
+	if millis := cmp.Or(reason.PreemptsInMillis, min(reason.Blocker.ForMillis, reason.StartsInMillis), reason.StartsInMillis); millis > 0 {
 		return time.Duration(millis) * time.Millisecond
 	}
 	if r == nil || len(r.waits[tier]) == 0 || !predictable(reason) {
@@ -167,7 +167,7 @@ func (q *queueForecast) list(snapshot scheduler.Snapshot, retries []scheduler.Ga
 	slices.SortFunc(q.pending, func(a, b pending) int { return cmp.Compare(a.position, b.position) })
 	for i, g := range retries {
 		if q.submit(g) == nil && !g.Held {
-			q.pending = append(q.pending, pending{&retries[i], len(snapshot.Waiting) + 1, g.Spec.Estimate - g.Done, true})
+			q.pending = append(q.pending, pending{&retries[i], len(snapshot.Waiting) + 1, g.Remaining(), true})
 		}
 	}
 	for _, r := range snapshot.Runs {

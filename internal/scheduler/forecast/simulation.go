@@ -1,6 +1,6 @@
 // Package forecast predicts when gangs start, by running a copy of the scheduler into the future.
 //
-// Every simulated gang succeeds after its estimate. Preemptions, protection and model loads are
+// Every simulated gang succeeds after the run time that the engine first expects of it. Preemptions, protection and model loads are
 // whatever the engine decides, so the package repeats none of its rules. Plan predicts a
 // submission that has not been made, and Queue every queued gang. Neither has a clock: the caller
 // limits their CPU time with a function that reports when it is used up.
@@ -9,6 +9,7 @@ package forecast
 import (
 	"container/heap"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -17,6 +18,10 @@ import (
 
 // horizon ends a simulation in which only timers fire.
 const horizon = 365 * 24 * time.Hour
+
+// Periodic timers fire at most once in 1/resolution of the time simulated so far. A quiet week then takes
+// under 200 decisions instead of 2,000 reviews, and a reclaim is predicted at most 3 % late.
+const resolution = 32
 
 // State is where a forecast starts.
 type State struct {
@@ -28,12 +33,15 @@ type State struct {
 
 // simulation stands in for the coordinator: it ends the engine's runs and obeys its stops.
 type simulation struct {
-	engine *scheduler.Engine
-	now    time.Time
+	engine     *scheduler.Engine
+	began, now time.Time
 	// queued has every gang in the engine's queue, runs the newest attempt of each placed gang.
 	queued map[gang.ID]*scheduler.Gang
 	runs   map[gang.ID]*run
 	ends   runHeap
+	// work is the total run time of each gang that has run. It is fixed, because the engine's estimate
+	// grows with a gang's age, so that one that takes turns would never end.
+	work map[gang.ID]time.Duration
 }
 
 // run is an attempt that holds GPUs.
@@ -44,18 +52,23 @@ type run struct {
 	// stop is nil unless the attempt is stopping. saved is the run time that survives the stop.
 	stop  *scheduler.Stop
 	saved time.Duration
-	index int // in the heap
+	// saveCost is the time to save that it last reported.
+	saveCost time.Duration
+	index    int // in the heap
 }
 
 func newSimulation(from State) (*simulation, error) {
-	from.Rules.ConfirmsStarts = false // every start takes as long as expected
+	if from.Rules.ConfirmsStarts {
+		from.Snapshot.Runs = withoutMissedCheckpoints(from.Snapshot.Runs, from.Now)
+	}
+	from.Rules.ConfirmsStarts = false // starts and periodic checkpoints happen as expected
 	engine, err := scheduler.Restore(from.Rules, from.Snapshot)
 	if err != nil {
 		return nil, err
 	}
 	engine.OmitPreloads() // a load in progress is still priced by its remaining time
 	s := &simulation{
-		engine: engine, now: from.Now,
+		engine: engine, began: from.Now, now: from.Now, work: make(map[gang.ID]time.Duration, len(from.Snapshot.Runs)),
 		queued: make(map[gang.ID]*scheduler.Gang, len(from.Snapshot.Waiting)), runs: make(map[gang.ID]*run, len(from.Snapshot.Runs)),
 	}
 	for i := range from.Snapshot.Waiting {
@@ -64,13 +77,30 @@ func newSimulation(from State) (*simulation, error) {
 	}
 	for _, state := range from.Snapshot.Runs {
 		g := scheduler.Gang{ID: state.ID, Seq: state.Seq, Attempt: state.Attempt, Spec: state.Spec, Within: state.Size.Within, Done: state.Saved}
-		r := &run{gang: g, place: state.Place, end: state.End, stop: state.Stop}
+		r := &run{gang: g, place: state.Place, end: state.End, stop: state.Stop, saveCost: state.SaveCost}
+		if s.queued[g.ID] == nil && state.Newest {
+			s.work[g.ID] = state.Estimate
+		}
 		if r.stop != nil {
 			r.saved = s.savedBy(r)
 		}
 		s.add(r)
 	}
 	return s, nil
+}
+
+// withoutMissedCheckpoints expects no periodic checkpoints of a run that has missed its first two. The
+// forecast would otherwise keep predicting a reclaim that does not happen.
+func withoutMissedCheckpoints(runs []scheduler.RunState, now time.Time) []scheduler.RunState {
+	runs = slices.Clone(runs)
+	for i, r := range runs {
+		if c := r.Spec.Checkpoint; c != nil && !r.TellsSaves && now.Sub(r.Ready) > 2*c.Every+c.Cost {
+			runs[i].Spec = new(*r.Spec)
+			runs[i].Spec.Checkpoint = new(*c)
+			runs[i].Spec.Checkpoint.Every = 0
+		}
+	}
+	return runs
 }
 
 func (s *simulation) add(r *run) {
@@ -82,7 +112,7 @@ func (s *simulation) add(r *run) {
 
 // next returns when a run ends or a timer of the engine fires.
 func (s *simulation) next() (time.Time, bool) {
-	at, ok := s.engine.Next()
+	at, ok := s.engine.NextCoarse(s.now.Sub(s.began) / resolution)
 	if len(s.ends) > 0 && (!ok || s.ends[0].end.Before(at)) {
 		return s.ends[0].end, true
 	}
@@ -120,7 +150,7 @@ func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
 		switch {
 		case s.queued[g.ID] != nil: // it was requeued before its GPUs were free
 		case r.stop != nil && r.stop.Cause != "":
-			g.Attempt, g.Done, g.Accepted = g.Attempt+1, r.saved, true
+			g.Attempt, g.Done, g.Accepted, g.Lost = g.Attempt+1, r.saved, true, 0 // the engine tracks lost work
 			err = errors.Join(err, s.submit(g))
 		default:
 			finished = append(finished, g.ID)
@@ -155,16 +185,23 @@ func (s *simulation) begin() ([]scheduler.Decision, error) {
 	decisions, err := s.decide()
 	for _, r := range s.ends {
 		if _, end, _ := s.engine.Expect(r.gang.ID, s.now); r.stop == nil && !end.IsZero() {
-			r.end = end
+			r.end, s.work[r.gang.ID] = end, s.engine.Done(r.gang.ID, end)
 		}
 	}
 	heap.Init(&s.ends)
 	return decisions, err
 }
 
-// expect gives a run the end that the engine expects, unless the same decision stops it.
+// expect sets the end of a run that starts or continues, unless the same decision stops it.
 func (s *simulation) expect(r *run) {
-	_, r.end, _ = s.engine.Expect(r.gang.ID, s.now)
+	id := r.gang.ID
+	_, r.end, _ = s.engine.Expect(id, s.now)
+	from := latest(s.now, s.engine.FirstStep(id))
+	if done, expected := s.engine.Done(id, from), s.engine.Done(id, r.end); min(s.work[id], expected) > done {
+		r.end = from.Add(scale(r.end.Sub(from), float64(s.work[id]-done)/float64(expected-done)))
+	} else {
+		s.work[id] = expected
+	}
 	heap.Fix(&s.ends, r.index)
 }
 
@@ -172,7 +209,7 @@ func (s *simulation) stop(r *run, order scheduler.Stop) {
 	r.stop, r.end = &order, s.now
 	r.saved = s.savedBy(r)
 	if c := r.gang.Spec.Checkpoint; c != nil && order.Mode == scheduler.Graceful {
-		r.end = s.now.Add(c.Cost)
+		r.end = s.now.Add(max(c.Cost, r.saveCost))
 	}
 	heap.Fix(&s.ends, r.index)
 }

@@ -1,0 +1,139 @@
+package forecast
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	day  = 24 * time.Hour
+	week = 7 * day
+)
+
+// longSite has an agent's default rules for long gangs.
+func longSite(t *testing.T, nodes int) *site {
+	rules := testRules()
+	rules.Reclaim, rules.Consolidate, rules.ConfirmsStarts, rules.HalfLife = scheduler.ReclaimCheckpointed, true, true, time.Hour
+	rules.Tiers[0].ScaledGrace = true
+	rules.Models = []scheduler.Model{{Name: "wan", Load: time.Minute}}
+	return newSite(t, rules, nodes)
+}
+
+// training is a gang that saves every 10 minutes, in 5 s.
+func (s *site) training(tenant string, gpus int, estimate time.Duration) scheduler.Gang {
+	g := s.gang("low", tenant, gpus, estimate)
+	g.Spec.Checkpoint = &gang.Checkpoint{Every: 10 * time.Minute, Cost: 5 * time.Second}
+	return g
+}
+
+// run starts a gang, and lets some time pass.
+func (s *site) run(g scheduler.Gang, age time.Duration) gang.ID {
+	s.apply(scheduler.Began{ID: s.submit(g), Attempt: 1})
+	s.now = s.now.Add(age)
+	return g.ID
+}
+
+// requireWait fails unless a simulation of at most 500 decisions predicts a wait within a range.
+func (s *site) requireWait(id gang.ID, from, to time.Duration) {
+	s.tb.Helper()
+	decisions := 0
+	r := s.forecast(func() bool { decisions++; return decisions > 500 })
+	if got := s.wait(r, id); got < from || got > to || r.Extrapolated > 0 {
+		s.tb.Errorf("waits %s after %d decisions, want %s to %s", got, decisions, from, to)
+	}
+}
+
+func TestQueue_WithoutEstimate(t *testing.T) {
+	for name, c := range map[string]struct{ maxRun, age, from, to time.Duration }{
+		"max_run": {week, time.Hour, week - time.Hour, week - time.Hour},
+		"age":     {0, 3 * day, 3 * day, 6 * day},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := longSite(t, 1)
+			first, next := s.gang("low", "a", 4, 0), s.gang("low", "b", 8, time.Minute)
+			first.Spec.MaxRun, next.Spec.Model = c.maxRun, "wan" // beside free GPUs, a model adds the timer for demand samples
+			s.run(first, c.age)
+			s.requireWait(s.submit(next), c.from, c.to)
+			if a, b := s.wait(s.forecast(simulated), next.ID), s.wait(s.forecast(extrapolated), next.ID); a != b {
+				t.Errorf("simulated %s, extrapolated %s", a, b)
+			}
+		})
+	}
+}
+
+func TestQueue_RetryWithoutEstimate(t *testing.T) {
+	bothMethods(t, func(t *testing.T, method func() bool) {
+		s := longSite(t, 1)
+		g := s.training("a", 8, 0)
+		g.Spec.MaxRun, g.Done, g.NotBefore = week, day, s.now.Add(time.Minute)
+		s.traffic.Retries = []scheduler.Gang{g}
+		if times, _ := s.forecast(method).Of(g.ID, 1); times.End.Sub(times.Start) != 6*day {
+			t.Errorf("got %+v, want a run of 6 days", times)
+		}
+	})
+}
+
+func TestQueue_Reclaim(t *testing.T) {
+	for name, c := range map[string]struct{ cost, age, from, to time.Duration }{
+		"after the minimum run": {5 * time.Second, time.Minute, 14 * time.Minute, 20 * time.Minute},
+		"slow saves":            {9 * time.Minute, time.Minute, 9*time.Hour - time.Minute, 9*time.Hour + 30*time.Minute},
+		"missed checkpoints":    {5 * time.Second, day, 6 * day, 6 * day},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := longSite(t, 1)
+			for _, age := range []time.Duration{0, c.age} {
+				victim := s.training("a", 4, week)
+				victim.Spec.Checkpoint.Cost = c.cost
+				s.run(victim, age)
+			}
+			s.requireWait(s.submit(s.gang("low", "b", 1, time.Hour)), c.from, c.to)
+		})
+	}
+}
+
+func TestQueue_StretchedGrace(t *testing.T) {
+	s := longSite(t, 1)
+	g := s.training("a", 8, week)
+	g.Spec.Checkpoint.Every = day
+	s.apply(scheduler.Saved{ID: s.run(g, time.Hour), Attempt: 1, Done: time.Minute, Cost: 2 * time.Minute})
+	urgent := s.gang("high", "b", 8, time.Hour)
+	urgent.NotBefore = s.now.Add(time.Minute)
+	s.requireWait(s.submit(urgent), 3*time.Minute, 3*time.Minute)
+}
+
+func TestQueue_RestartDoesNotExtendAGuess(t *testing.T) {
+	s := longSite(t, 1)
+	old := s.run(s.training("a", 8, 0), day)
+	s.apply(scheduler.Saved{ID: old, Attempt: 1, Done: day})
+	last := s.submit(s.training("a", 8, 0))
+	undisturbed := s.wait(s.forecast(simulated), last)
+	urgent := s.gang("high", "b", 8, time.Hour)
+	urgent.NotBefore = s.now.Add(undisturbed - time.Hour)
+	s.submit(urgent)
+	s.requireWait(last, undisturbed+time.Hour, undisturbed+time.Hour+time.Minute)
+}
+
+func TestPlan_Move(t *testing.T) {
+	s := longSite(t, 2)
+	s.run(s.training("a", 1, week), 0)
+	filler := s.run(s.gang("low", "a", 7, time.Minute), 0)
+	s.run(s.training("a", 1, week), time.Minute)
+	s.apply(scheduler.Release{Seat: scheduler.Seat{ID: filler, Attempt: 1}})
+	wide := Candidate{Gang: s.gang("low", "a", 8, time.Hour), Result: new(gang.PlannedGang)}
+	if _, err := Plan(s.state(), Submission{Candidates: []Candidate{wide}}, simulated); err != nil {
+		t.Fatal(err)
+	}
+	if r := wide.Result; r.Starts == 0 || r.Starts > gang.Millis(s.now.Add(20*time.Minute)) || len(r.Victims) != 1 || !r.Victims[0].Moves || r.Victims[0].ShrinksTo != 0 {
+		t.Errorf("got %+v, want a start after one move", r)
+	}
+}
+
+func TestResult_ProvisionalUsesTheBlocker(t *testing.T) {
+	reason := gang.WaitReason{StartsInMillis: week.Milliseconds(), Blocker: gang.Blocker{ForMillis: 60_000}}
+	if got := new(Result).Provisional("low", 1, reason); got != time.Minute {
+		t.Errorf("got %s, want the end of the blocker's protection", got)
+	}
+}
