@@ -116,7 +116,7 @@ func (c *testCluster) simulateArrivals(trace []arrival) report.Row {
 	out := c.run("gangd", "trace", "-cluster", clusterFile, "-until", overloadFor.String(), "-json",
 		"-checkpoint-every", "10s", "-checkpoint-cost", "500ms", "-checkpoint-restore", "100ms", traceFile)
 	var reports []report.Report
-	must(c.t, json.Unmarshal([]byte(out), &reports))
+	must(c.t, json.Unmarshal([]byte(out[strings.Index(out, "["):]), &reports)) // after the warnings
 	return reports[0].All
 }
 

@@ -28,6 +28,8 @@ const (
 
 	// columnJobID identifies job steps in sacct output.
 	columnJobID = "id"
+	// columnGPUMilli is the share of a single GPU, in thousandths, in Alibaba's 2023 trace.
+	columnGPUMilli = "gpu_milli"
 )
 
 var (
@@ -89,6 +91,7 @@ func newHeader(titles []string, mapped map[string]string) (*header, error) {
 	if _, ok := mapped[ColumnWorkers]; !ok && h.perNode() {
 		h.infer(ColumnWorkers, nodeCountTitles...)
 	}
+	h.find(columnGPUMilli, columnGPUMilli)
 	if h.slurm() && !h.find(columnJobID, "jobid") {
 		h.find(columnJobID, "jobidraw")
 	}

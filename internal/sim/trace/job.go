@@ -44,6 +44,7 @@ func (r *reader) job() (j Job, err error) {
 		return j, err
 	}
 	if j.Duration, err = r.runTime(j.At); err != nil {
+		r.countUnfinished(j.At, gpus)
 		return j, err
 	}
 	if j.Estimate, err = r.estimate(); err != nil {
@@ -55,6 +56,7 @@ func (r *reader) job() (j Job, err error) {
 	if j.GPUs = int(math.Ceil(gpus)); float64(j.GPUs) != gpus {
 		r.adjusted.add("fraction of a GPU rounded up", r.line)
 	}
+	r.countJob(&j, gpus)
 	if len(r.row) < len(r.titles) && filled(r.titles[len(r.row):]) > 0 {
 		r.adjusted.add("fewer fields than the header, the rest read as empty", r.line)
 	}
@@ -127,6 +129,11 @@ func (r *reader) gpus() (float64, error) {
 	}
 	if r.titled(ColumnGPUs, "plangpu") { // percent
 		n /= 100
+	}
+	if text := r.text(columnGPUMilli); n == 1 && text != "" {
+		if milli, err := r.locale.number(text); err == nil && milli > 1 && milli < 1000 {
+			n = milli / 1000
+		}
 	}
 	switch {
 	case n == 0:

@@ -113,6 +113,7 @@ type reader struct {
 	clock             clock
 	labels            map[string]string
 	skipped, adjusted tally
+	gpuTime           gpuTime
 }
 
 func (r *reader) jobs(head, limit int) ([]Job, error) {

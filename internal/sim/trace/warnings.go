@@ -1,0 +1,79 @@
+package trace
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// unfinishedShare is the share of the GPU time from which skipping unfinished jobs is worth a warning.
+const unfinishedShare = 0.05
+
+// gpuTime compares the load that is simulated with the load that the file records.
+type gpuTime struct {
+	// recorded and added are the GPU-seconds of the jobs that were read, and of rounding them up.
+	recorded, added float64
+	// last is the latest time in the trace.
+	last       time.Duration
+	unfinished int
+	// unfinishedGPUs and unfinishedStarts are sums over those jobs, of GPUs and of GPUs x start in seconds.
+	unfinishedGPUs, unfinishedStarts float64
+}
+
+// countJob adds the current row, which asked for gpus before rounding.
+func (r *reader) countJob(j *Job, gpus float64) {
+	t := &r.gpuTime
+	t.recorded += gpus * j.Duration.Seconds()
+	t.added += (float64(j.GPUs) - gpus) * j.Duration.Seconds()
+	start, _ := r.instant(ColumnStart, skipNoRun) // optional if there is a duration
+	t.last = max(t.last, max(j.At, start)+j.Duration)
+}
+
+// countUnfinished adds the current row, which has no run time, if its job may have been running when the trace ended.
+func (r *reader) countUnfinished(start time.Duration, gpus float64) {
+	end := ColumnDuration
+	if r.has(ColumnEnd) {
+		end = ColumnEnd
+	}
+	if r.swf || !missing(r.text(end)) { // SWF omits the run time of jobs that were cancelled in the queue
+		return
+	}
+	if r.has(ColumnStart) {
+		var err error
+		if start, err = r.instant(ColumnStart, skipNoRun); err != nil {
+			return
+		}
+	}
+	t := &r.gpuTime
+	t.unfinished++
+	t.unfinishedGPUs += gpus
+	t.unfinishedStarts += gpus * start.Seconds()
+	t.last = max(t.last, start)
+}
+
+func (t *gpuTime) warnings() (out []string) {
+	if t.added > 0 {
+		out = append(out, fmt.Sprintf("Warning: gangd allocates whole GPUs. Rounding up fractional GPUs adds %.1f%% to the trace's GPU time.",
+			100*t.added/t.recorded))
+	}
+	skipped := t.unfinishedGPUs*t.last.Seconds() - t.unfinishedStarts
+	if share := skipped / (skipped + t.recorded); share >= unfinishedShare {
+		out = append(out, fmt.Sprintf("Warning: skipped unfinished jobs (%d) hold up to %.0f%% of the trace's GPU time, so waits may be too short. "+
+			"To include them, fill in their end or duration.", t.unfinished, 100*share))
+	}
+	return out
+}
+
+// tenantWarning suggests a title if there is no tenant column.
+func (h *header) tenantWarning(jobs int) []string {
+	if h.has(ColumnTenant) || jobs < 2 {
+		return nil
+	}
+	title := "TITLE"
+	for _, alias := range slices.Backward(aliases[ColumnTenant]) {
+		if slices.Contains(h.folded, alias) {
+			title = alias
+		}
+	}
+	return []string{"Warning: no tenant column, so all jobs have one tenant and fair share has no effect. Map one with -column tenant=" + title + "."}
+}
