@@ -188,7 +188,7 @@ soak: setup ## Run all tests repeatedly, with the long cases, fuzzing and fresh 
 # Each property prints its first seed and the number of its events; -rapid.seed=SEED begins there again.
 .PHONY: properties
 properties: cc ## Run the scheduler and control plane property tests with a fresh seed: make properties SOAK=1h
-	go test -count=1 -timeout 0 -v ./internal/scheduler ./internal/sim ./internal/coordinator/simtest -soak=$(SOAK)
+	go test -count=1 -timeout 0 -v ./internal/scheduler ./internal/sim ./internal/sim/longrun ./internal/coordinator/simtest -soak=$(SOAK)
 
 .PHONY: clean
 clean: ## Remove build output; keep tools and videos

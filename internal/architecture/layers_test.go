@@ -136,6 +136,7 @@ var layers = []layer{
 		"nomad/plugin/plugintest",
 		"plugins/driver/topology/topologytest",
 		"scheduler/cluster/clustertest",
+		"sim/longrun",
 		"sim/soak",
 		"sim/targets",
 		"store/blob/blobtest",

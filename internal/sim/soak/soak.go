@@ -2,6 +2,7 @@ package soak
 
 import (
 	"flag"
+	"iter"
 	"strconv"
 	"testing"
 	"time"
@@ -55,6 +56,20 @@ func Check(t *testing.T, least int, property func(*rapid.T) int) {
 		rapid.Check(t, func(t *rapid.T) { events += property(t) })
 		if rounds++; events == before {
 			t.Fatal("a round of simulations produced no events")
+		}
+	}
+}
+
+// Seeds yields consecutive seeds from Seed, for cases that are too slow for Check: at
+// least so many, and more until the time of -soak is over.
+func Seeds(t testing.TB, least uint64) iter.Seq[uint64] {
+	t.Helper()
+	first, began := Seed(t), time.Now()
+	return func(yield func(uint64) bool) {
+		for i := uint64(0); i < least || time.Since(began) < *duration; i++ {
+			if !yield(first + i) {
+				return
+			}
 		}
 	}
 }
