@@ -71,6 +71,13 @@ func Restore(levels []string, s Snapshot) (*Cluster, error) {
 		if err := c.Set(n.Spec); err != nil {
 			return nil, err
 		}
+		var lanes Mask
+		for _, l := range n.Ran {
+			if lanes&l.GPUs != 0 {
+				return nil, fmt.Errorf("GPUs %v of node %s are in two lanes", (lanes & l.GPUs).Indexes(), n.Spec.ID)
+			}
+			lanes |= l.GPUs
+		}
 		c.byID[n.Spec.ID].setWarmth(warmth{slices.Clone(n.Ran), slices.Clone(n.Declared)})
 		if err := c.byID[n.Spec.ID].checkRAM(); err != nil {
 			return nil, err

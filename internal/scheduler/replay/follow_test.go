@@ -180,6 +180,7 @@ func TestFollow_Damage(t *testing.T) {
 		"removed field, revision 2": {old, `"rules_revision":1`, `"rules_revision":2`, "line 1: json: unknown field"},
 		"unknown reclaim":           {fresh, `"rules":{`, `"rules":{"reclaim":"all",`, `line 1: rules: reclaim: unknown value "all"`},
 		"unknown lane":              {released(t, "revision2"), `{"preload":{"place":{"node":"n`, `{"preload":{"place":{"node":"x`, "cannot preload model"},
+		"overlapping lanes":         {released(t, "revision2"), `"ran":[`, `"ran":[{"model":"a","gpus":3},`, "are in two lanes"},
 		"negative revision":         {old, `"rules_revision":1`, `"rules_revision":-1`, "line 1: invalid rules revision -1"},
 		"negative limit":            {old, `"plans_per_minute":60`, `"plans_per_minute":-1`, "line 1: rules: plans_per_minute: -1 is negative"},
 		"held GPUs":                 {old, `"placement":[{"node":"n2"`, `"placement":[{"node":"n1"`, "are held by others"},
