@@ -273,8 +273,8 @@ func TestBaselines_NeitherReclaimNorMove(t *testing.T) {
 		s := scenario{policy: policy.Rules}
 		s.block("cluster", mixed, 1)
 		s.block("model video", `speed = { "A100-80GB" = 0.5 }`)
-		s.gang("first", "red", 8, 0, 3*time.Hour, onH100)
-		s.gang("moved", "red", 8, time.Minute, 7*day, `model = "video"`, saves)
+		s.gang("first", "red", 8, 0, 3*time.Hour, onH100, noEstimate)
+		s.gang("moved", "red", 8, time.Minute, 7*day, `model = "video"`, saves, noEstimate)
 		s.gang("second", "red", 8, day, 7*day, saves)
 		s.gang("newcomer", "blue", 1, 2*day, time.Hour)
 		got, want := s.run(t, 3*day).summary, name == report.Ours
