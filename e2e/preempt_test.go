@@ -21,6 +21,7 @@ const worthPreempting = `estimate = "1h"`
 var preemptionStories = []story{
 	{"an interactive gang starts on a cluster full of background work", (*testCluster).makesRoom},
 	{"an elastic gang shrinks to make room, and both run", (*testCluster).shrinks},
+	{"gangs are moved and reclaimed, and resume", (*testCluster).movesAndReclaims},
 	{"a gang that would run into maintenance waits", (*testCluster).maintenance},
 	{"a gang that is held waits, and gangs change their places", (*testCluster).wishes},
 }

@@ -68,4 +68,14 @@ type WaitReason struct {
 	SavesMillis      int64    `json:"saves_ms,omitempty" jsonschema:"With warm_lane: the load time that waiting avoids"`
 	StartsInMillis   int64    `json:"starts_in_ms,omitempty" jsonschema:"Time until the expected start"`
 	PreemptsInMillis int64    `json:"preempts_in_ms,omitempty" jsonschema:"Time until preemption may allow an earlier start"`
+	Blocker          Blocker  `json:"blocker,omitzero" jsonschema:"Running gang that it waits for longest, if known"`
+}
+
+// Blocker is a running gang whose GPUs a pending gang needs and cannot take.
+type Blocker struct {
+	ID           string `json:"id,omitempty" jsonschema:"Gang ID; hidden from other tenants"`
+	Protection   string `json:"protection" jsonschema:"Rule that prevents its preemption, such as not_preemptible, tier, guarantee, no_checkpoint or min_run"`
+	Detail       string `json:"detail" jsonschema:"Human-readable protection"`
+	ForMillis    int64  `json:"for_ms,omitempty" jsonschema:"Time until the protection expires; absent if time alone does not end it"`
+	EndsInMillis int64  `json:"ends_in_ms,omitempty" jsonschema:"Time until its expected end"`
 }

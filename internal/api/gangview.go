@@ -213,6 +213,16 @@ func waitView(r gang.WaitReason) client.WaitReason {
 		Code: client.WaitCode(r.Code), Detail: r.Detail, BlockedBy: string(r.BlockedBy),
 		Victims: viewAll(r.Victims, func(id gang.ID) string { return string(id) }),
 		Model:   r.Model, SavesMillis: r.SavesMillis, StartsInMillis: r.StartsInMillis, PreemptsInMillis: r.PreemptsInMillis,
+		Blocker: blockerView(r.Blocker),
+	}
+}
+
+func blockerView(b gang.Blocker) client.Blocker {
+	if b == (gang.Blocker{}) {
+		return client.Blocker{}
+	}
+	return client.Blocker{
+		ID: string(b.ID), Protection: string(b.Protection), Detail: "it " + b.Protection.Describe(), ForMillis: b.ForMillis, EndsInMillis: b.EndsInMillis,
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
 	a := newGuarded(t)
 	stored := &a.gangs[0]
-	stored.SetWait(&gang.WaitReason{Code: gang.CodeVictims, BlockedBy: theirs, Victims: []gang.ID{theirs, ours, fresh}})
+	stored.SetWait(&gang.WaitReason{Code: gang.CodeVictims, BlockedBy: theirs, Victims: []gang.ID{theirs, ours, fresh},
+		Blocker: gang.Blocker{ID: theirs, Protection: gang.ProtectedMinRun, ForMillis: 3_600_000}})
 	stored.Attempts = []gang.Attempt{{N: 1, For: fresh}, {N: 2, For: theirs}, {N: 3, For: ours}}
 	original, last := gang.Encode(stored), *stored
 	check := func(route string, g client.Gang, err error) {
@@ -48,7 +49,7 @@ func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
 	g, err = c.Wait(ctx, id)
 	check("events", g, err)
 
-	if g, err := a.client(t, a.operator).Gang(ctx, id); err != nil || g.Wait.BlockedBy != string(theirs) || g.Attempts[1].For != string(theirs) {
+	if g, err := a.client(t, a.operator).Gang(ctx, id); err != nil || g.Wait.BlockedBy != string(theirs) || g.Wait.Blocker.ID != string(theirs) || g.Attempts[1].For != string(theirs) {
 		t.Errorf("an operator gets %s, %v", gang.Encode(g), err)
 	}
 	if !bytes.Equal(gang.Encode(stored), original) {

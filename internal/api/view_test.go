@@ -16,6 +16,7 @@ import (
 // "package.Type.Field", with the reason.
 var omitted = map[string]string{
 	"gang.Record.FatalSignals":   "the attempt's reason says it",
+	"gang.Record.SaveSeconds":    "only the scheduler needs it",
 	"gang.Saved.FileLists":       "storage format",
 	"gang.Saved.Trees":           "storage format",
 	"gang.Saved.Unrequested":     "only shortens the next stop",

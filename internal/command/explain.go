@@ -18,12 +18,13 @@ func explainCommand(t *terminal) *command {
 		synopsis: "Explain why a gang is pending or was stopped",
 		text: "For a pending gang, shows the reason, the gangs ahead of it and its expected start. It\n" +
 			"also shows where the gang's model is: on the GPUs of lanes that the gang could use,\n" +
-			"parked in their host RAM, or on the disks of nodes.\n\n" +
+			"parked in their host RAM, or on the disks of nodes. If a running gang blocks it, shows\n" +
+			"what protects that gang from preemption, and until when.\n\n" +
 			"For a running gang, shows its expected end. For each finished attempt, shows why it\n" +
 			"stopped, which gang preempted it, and the GPU time lost. A graceful stop takes a\n" +
 			"checkpoint first; a hard stop does not.\n\n" +
 			"Expected times are based on each gang's estimate, which defaults to the run time\n" +
-			"learned from similar gangs, or else 10 minutes.\n\n" +
+			"learned from similar gangs, else its own max_run, else 10 minutes.\n\n" +
 			"See \"gangd help ids\" for the forms of ID.",
 		check: exactArgs(1, "explain takes one ID"),
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
@@ -71,6 +72,7 @@ func (t *terminal) showOutlook(o client.Explanation) {
 		{"Position", ofWaiting(o)}, {"Code", string(o.Code)}, {"Expected start", t.ahead(o.Starts)},
 		{"Blocked by", wait.BlockedBy}, {"Preempting", strings.Join(wait.Victims, ", ")},
 	}))
+	t.section("Blocker", t.blockerDetails(wait.Blocker))
 	t.section("Model", modelLocationText(o.ModelLocation))
 	t.section("Dependencies", dependencyTable(o.Gang))
 	if len(o.Ahead) > 0 {
@@ -89,6 +91,22 @@ func (t *terminal) showOutlook(o client.Explanation) {
 	t.section("Checkpoint", t.checkpointDetails(o.Gang))
 	t.section("Last save", clean(o.StopError))
 	t.section("Attempts", t.priceTable(o.Gang))
+}
+
+func (t *terminal) blockerDetails(b client.Blocker) string {
+	if b.Protection == "" {
+		return ""
+	}
+	in := func(ms int64) string {
+		if ms == 0 {
+			return ""
+		}
+		return t.ahead(t.now().UnixMilli() + ms)
+	}
+	return keyValues([][2]string{
+		{"Gang", cmp.Or(b.ID, "another tenant's")}, {"Protection", b.Protection + ": " + b.Detail},
+		{"Protection ends", cmp.Or(in(b.ForMillis), "at no fixed time")}, {"Expected end", in(b.EndsInMillis)},
+	})
 }
 
 // verdict is the one sentence that says most.
@@ -126,7 +144,11 @@ func (t *terminal) ahead(at int64) string {
 	if left <= 0 {
 		return "now"
 	}
-	return fmt.Sprintf("in %s, at %s", duration(left), millis(at).UTC().Format("15:04:05 UTC"))
+	layout := time.TimeOnly
+	if left >= 24*time.Hour {
+		layout = time.DateTime
+	}
+	return fmt.Sprintf("in %s, at %s UTC", duration(left), millis(at).UTC().Format(layout))
 }
 
 func (t *terminal) started(o client.Explanation) string {

@@ -50,11 +50,17 @@ func (w *world) reportSteps(k *simKeeper, steps, of int, each time.Duration) {
 }
 
 func (w *world) setTiers(change func(*scheduler.Tier)) {
+	w.setRules(func(rules *scheduler.Config) {
+		rules.Tiers = slices.Clone(rules.Tiers)
+		for i := range rules.Tiers {
+			change(&rules.Tiers[i])
+		}
+	})
+}
+
+func (w *world) setRules(change func(*scheduler.Config)) {
 	rules := w.core.engine.Rules()
-	rules.Tiers = slices.Clone(rules.Tiers)
-	for i := range rules.Tiers {
-		change(&rules.Tiers[i])
-	}
+	change(&rules)
 	w.core.cfg.Rules = rules
 	w.must(w.core.engine.Tell(scheduler.Reconfigure{Rules: rules}))
 	w.tell(msg.Tick{})

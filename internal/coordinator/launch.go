@@ -187,6 +187,7 @@ func (ln *launcher) accepted(l *lanes.Lane, in msg.KeeperAccepted) {
 			ln.stats.Stepped(g) // it will report no step
 		}
 		ln.engine.Report(scheduler.Began{ID: g.ID(), Attempt: g.Attempt()}, "report gang start to scheduler")
+		ln.checkpoints.Report(g)
 	}
 }
 

@@ -42,3 +42,15 @@ func TestProtection_CoversASlowLaunch(t *testing.T) {
 		t.Errorf("the attempts are %+v, want a preemption once the protection has ended", got)
 	}
 }
+
+func TestProtection_OfLostWorkSurvivesAFailover(t *testing.T) {
+	w := ready(t, 30, 2, 2)
+	low, _ := w.running(2, tiered("background", 16, 8))
+	w.now = w.now.Add(3 * time.Second)
+	w.awaitSuccess(w.submit(tiered("interactive", 16, 8)))
+	w.await(low, gang.Running)
+	w.restart(2)
+	if lost := lastEvent[scheduler.Adopt](w).Gang.Lost; lost < 3*time.Second {
+		t.Errorf("the new leader knows of %v of lost work", lost)
+	}
+}

@@ -93,6 +93,8 @@ func (c *Core) restorePlaced(g *gangs.Gang) {
 				c.lanes.OpenWhenFree(l, c.stopper.closeIdle)
 			}
 		}
+	case gang.Running:
+		c.checkpoints.Report(g)
 	case gang.Finishing:
 		for _, l := range g.Lanes() {
 			c.lanes.Succeeded(l)

@@ -68,7 +68,7 @@ func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *la
 // Preempt carries out a stop decision, and requeues the gang.
 func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode) {
 	// The engine counts on a victim's weights staying loaded. The keeper kills ranks that do not yield.
-	keepWarm := !g.Plain() && (d.Cause == scheduler.Preempted || d.Cause == scheduler.Resized)
+	keepWarm := !g.Plain() && (d.Cause == scheduler.Preempted || d.Cause == scheduler.Resized || d.Cause == scheduler.Moved)
 	if mode == scheduler.Hard && !keepWarm {
 		st.gangs.KillOnStop(g)
 	}
@@ -79,9 +79,24 @@ func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
 	}
 }
 
+// CallOff makes the engine drop the plan that a stop is part of.
+func (st *stopper) CallOff(d scheduler.Stop) {
+	if by := st.gangs.Get(d.For); by != nil && by.InEngine() {
+		st.queue.Resubmit(by)
+	}
+}
+
 func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
-	why := "preempted"
+	why, by := "preempted", st.gangs.Get(d.For)
 	switch d.Cause {
+	case scheduler.Preempted:
+		if by != nil && by.Tier() == g.Tier() && by.Tenant() != g.Tenant() {
+			why = "preempted for another tenant's share"
+		}
+	case scheduler.Moved:
+		if why = "moved"; d.For == "" {
+			why = "moved to faster GPUs"
+		}
 	case scheduler.Resized:
 		why = fmt.Sprintf("stopped to resize to %d GPUs", d.To)
 	case scheduler.Drained:
@@ -99,7 +114,7 @@ func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
 	case checkpoints.CauseSignalExit, checkpoints.CauseStraggler:
 		why = st.checkpoints.StopReason(g)
 	}
-	if by := st.gangs.Get(d.For); by != nil {
+	if by != nil {
 		// Tenants read this text, so the ID goes in Attempt.For, where it can be redacted.
 		why += fmt.Sprintf(", to free GPUs for another gang (tier %s, %d GPUs)", by.Tier(), by.GPUs())
 	}

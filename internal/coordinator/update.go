@@ -97,8 +97,8 @@ func (ad *admitter) respecify(g *gangs.Gang, spec *gang.Spec) {
 	if ad.gangs.Active(g.Run()) == nil {
 		return
 	}
-	if spec.Estimate != old.Estimate && spec.Estimate > 0 {
-		remaining := max(0, spec.Estimate-ad.engine.Done(g.ID(), ad.step.Now()))
+	if run := ad.estimator.Complete(spec).ExpectedRun(); run > 0 && run != ad.estimator.Complete(old).ExpectedRun() {
+		remaining := max(0, run-ad.engine.Done(g.ID(), ad.step.Now()))
 		ad.engine.TellLater(scheduler.Progress{ID: g.ID(), Attempt: g.Attempt(), Remaining: remaining})
 	}
 	for _, l := range g.Lanes() {

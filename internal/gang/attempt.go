@@ -1,6 +1,9 @@
 package gang
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // What a record keeps of attempts that have ended. A record that keeps as much
 // as it may is still far from MaxBatchBytes.
@@ -32,7 +35,7 @@ type Attempt struct {
 	// WrongFrom is the first step whose results were wrong; 0 where none are known to
 	// be.
 	WrongFrom int `json:"wrong_from,omitempty"`
-	// Cause is a word for why gangd itself ended it: preempted, resized, drained, spot
+	// Cause is a word for why gangd itself ended it: preempted, moved, resized, drained, spot
 	// or slow; For names the gang that it made room for.
 	Cause string `json:"cause,omitempty"`
 	For   ID     `json:"for,omitempty"`
@@ -95,4 +98,14 @@ func (a *Attempt) Allocation(member int) string {
 		}
 	}
 	return ""
+}
+
+// Lost is the longest run time that a preemption has destroyed since the attempt of the newest checkpoint.
+func (r *Record) Lost() (longest time.Duration) {
+	for _, a := range r.Attempts {
+		if s := r.Newest(); a.For != "" && a.Started != 0 && (s == nil || s.Attempt < a.N) {
+			longest = max(longest, time.Duration(a.Ended-a.Started)*time.Millisecond)
+		}
+	}
+	return longest
 }

@@ -1,5 +1,7 @@
 package gang
 
+import "cmp"
+
 // Blocker is a running gang whose GPUs a pending gang needs and cannot take.
 type Blocker struct {
 	ID         ID         `json:"id,omitempty"`
@@ -27,3 +29,20 @@ const (
 	ProtectedFairShare    Protection = "fair_share"      // its owner would have less than the pending gang's
 	ProtectedSameTenant   Protection = "same_tenant"     // it has the pending gang's tenant and tier
 )
+
+var protectionTexts = map[Protection]string{
+	ProtectedPinned:       "is not preemptible",
+	ProtectedTier:         "is in a tier that this gang cannot preempt",
+	ProtectedGuarantee:    "is within its owner's guarantee",
+	ProtectedMinShare:     "is within its tier's min_share",
+	ProtectedCredit:       "is within its time slice",
+	ProtectedStartup:      "started too recently to be preempted",
+	ProtectedLostWork:     "is protected after losing work to a preemption",
+	ProtectedNoCheckpoint: "has saved no checkpoint",
+	ProtectedMinRun:       "is within its minimum run",
+	ProtectedFairShare:    "is within its owner's fair share",
+	ProtectedSameTenant:   "has the same tenant and tier",
+}
+
+// Describe completes a sentence whose subject is the blocker.
+func (p Protection) Describe() string { return cmp.Or(protectionTexts[p], "is protected") }

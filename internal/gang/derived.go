@@ -1,6 +1,9 @@
 package gang
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Derived is what acceptance adds to a request. No attribute sets it.
 type Derived struct {
@@ -32,3 +35,6 @@ func (s Spec) Request() Spec {
 	s.Version, s.Derived = 0, Derived{}
 	return s
 }
+
+// ExpectedRun is the estimate, or else max_run. It is 0 if the gang has neither.
+func (s *Spec) ExpectedRun() time.Duration { return cmp.Or(s.Estimate, s.MaxRun) }

@@ -1,6 +1,7 @@
 package gang
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,7 +11,7 @@ import (
 // CodeWarmLane means that the gang waits for lanes that have its model loaded.
 const CodeWarmLane Code = "warm_lane"
 
-// WaitReason explains why a gang is pending. Only BlockedBy and Victims identify
+// WaitReason explains why a gang is pending. Only BlockedBy, Victims and Blocker identify
 // other gangs, and no field names another tenant.
 type WaitReason struct {
 	Code Code `json:"code"`
@@ -33,6 +34,9 @@ type WaitReason struct {
 	Blocker Blocker `json:"blocker,omitzero"`
 }
 
+// longWait is the shortest wait for which the one-line reason describes the blocker.
+const longWait = 5 * time.Minute
+
 // String renders the reason as one line.
 func (r WaitReason) String() string {
 	text := r.Detail
@@ -45,6 +49,9 @@ func (r WaitReason) String() string {
 			names[i] = string(id)
 		}
 		text += "; preempting " + strings.Join(names, ", ")
+	}
+	if b := r.Blocker; b.Protection != "" && cmp.Or(r.StartsInMillis, b.ForMillis, b.EndsInMillis) > longWait.Milliseconds() {
+		text += "; " + cmp.Or(string(b.ID), "a running gang") + " " + b.Protection.Describe()
 	}
 	if r.StartsInMillis > 0 {
 		text += fmt.Sprintf("; expected to start in %s", wholeSeconds(r.StartsInMillis))
@@ -65,6 +72,9 @@ func (r WaitReason) Gangs() []ID {
 	if r.BlockedBy != "" {
 		ids = append(ids, r.BlockedBy)
 	}
+	if r.Blocker.ID != "" {
+		ids = append(ids, r.Blocker.ID)
+	}
 	return ids
 }
 
@@ -72,6 +82,9 @@ func (r WaitReason) Gangs() []ID {
 func (r WaitReason) Redacted(hidden func(ID) bool) WaitReason {
 	if r.BlockedBy != "" && hidden(r.BlockedBy) {
 		r.BlockedBy = ""
+	}
+	if r.Blocker.ID != "" && hidden(r.Blocker.ID) {
+		r.Blocker.ID = ""
 	}
 	r.Victims = slices.DeleteFunc(slices.Clone(r.Victims), hidden)
 	return r

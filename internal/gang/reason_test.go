@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestRedactedReasonNamesNoHiddenGang(t *testing.T) {
@@ -14,5 +15,14 @@ func TestRedactedReasonNamesNoHiddenGang(t *testing.T) {
 	}
 	if !slices.Equal(full.Gangs(), []ID{"theirs-2", "ours", "theirs-1"}) {
 		t.Errorf("the original changed to %v", full.Gangs())
+	}
+}
+
+func TestWaitReason_NamesTheBlockerOfALongWait(t *testing.T) {
+	for startsIn, want := range map[time.Duration]bool{0: true, time.Minute: false, time.Hour: true} {
+		r := WaitReason{StartsInMillis: startsIn.Milliseconds(), Blocker: Blocker{ID: "train", Protection: ProtectedPinned, EndsInMillis: 3_600_000}}
+		if strings.Contains(r.String(), "train is not preemptible") != want {
+			t.Errorf("with a start in %v: %s", startsIn, r)
+		}
 	}
 }

@@ -163,6 +163,8 @@ type Record struct {
 	// as the gang runs, and are written with what else changes: when it stops, at
 	// the latest.
 	Saved []Saved `json:"saved,omitempty"`
+	// SaveSeconds is the measured time from an order to stop until a checkpoint is durable.
+	SaveSeconds int `json:"save_s,omitempty"`
 	// Rejected are intact checkpoints that an attempt refused. They stay in the blob store.
 	Rejected []Rejection `json:"rejected,omitempty"`
 	// Unlisted is an attempt that may have committed checkpoints which Saved lacks, or 0.

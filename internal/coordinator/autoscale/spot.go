@@ -16,7 +16,7 @@ const (
 
 // Enqueued restricts a gang until the next plan, before a free spot node can take it.
 func (a *Autoscaler) Enqueued(g scheduler.Gang) {
-	if at := g.Spec.DeadlineMillis; at > 0 && a.AvoidsSpot(a.step.Now(), time.UnixMilli(at), max(0, g.Spec.Estimate-g.Done)) {
+	if at := g.Spec.DeadlineMillis; at > 0 && a.AvoidsSpot(a.step.Now(), time.UnixMilli(at), max(0, g.Spec.ExpectedRun()-g.Done)) {
 		a.restricted[g.ID] = true
 	}
 }

@@ -26,7 +26,9 @@ type saveBarrier struct {
 	verdict *saves.Verdict
 	// quietFrom is when the verdict's quiet period began.
 	quietFrom time.Time
-	released  bool
+	// urgentQuiet is the quiet period that a preemption would need.
+	urgentQuiet time.Duration
+	released    bool
 }
 
 type memberStatus struct {
@@ -223,6 +225,9 @@ func (g *tracked) judge(now time.Time) {
 		}
 	}
 	b.verdict = new(saves.Judge(reports, g.mustStop()))
+	if b.urgentQuiet = b.verdict.Quiet; b.urgentQuiet > 0 {
+		b.urgentQuiet = saves.Judge(reports, true).Quiet
+	}
 }
 
 // lingerVerdict waits for as long as any member of a gang with an older keeper expects more files.

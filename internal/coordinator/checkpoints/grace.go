@@ -31,7 +31,7 @@ type graceKind int
 
 const (
 	graceDeadline  graceKind = iota // the GPUs are needed: the attempt is killed
-	gracePatient                    // nothing waits for the GPUs: it ends at a later checkpoint
+	gracePatient                    // nothing urgent waits for the GPUs: it ends at a later checkpoint
 	graceStraggler                  // it is leaving a slow GPU: the move is abandoned
 	graceGPUFailed                  // a GPU of the lane grace.lost failed: the attempt fails
 	graceMaxRun                     // max_run is over: the gang fails
@@ -43,7 +43,8 @@ func (g *grace) is(kind graceKind) bool { return g != nil && g.kind == kind }
 // SaveAndStop carries out the engine's stop after a last checkpoint, if there is time for one.
 func (k *Manager) SaveAndStop(of *gangs.Gang, d scheduler.Stop) {
 	g := k.track(of)
-	patient := d.Cause == scheduler.Drained || d.Cause == scheduler.Maintained || d.Cause == scheduler.Resized && d.For == ""
+	optional := k.optional(g, d)
+	patient := optional || d.Cause == scheduler.Drained || d.Cause == scheduler.Maintained || d.Cause == scheduler.Resized && d.For == ""
 	if g.grace.is(graceMaxRun) && !patient && d.By.Before(g.grace.by) {
 		g.grace.by = d.By
 	}
@@ -59,7 +60,9 @@ func (k *Manager) SaveAndStop(of *gangs.Gang, d scheduler.Stop) {
 		return // all its steps are done: it ends sooner than it would elsewhere
 	}
 	if !g.CanSave() || !k.saveLast(g) || !patient && g.savedBy(k.step.Now()).After(d.By) {
-		k.stopper.Preempt(of, d, scheduler.Hard)
+		if !optional { // otherwise a later checkpoint ends it
+			k.stopper.Preempt(of, d, scheduler.Hard)
+		}
 		return
 	}
 	if patient {

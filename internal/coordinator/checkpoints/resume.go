@@ -51,6 +51,7 @@ func (k *Manager) SavedFound(in msg.SavedFound) *gangs.Gang {
 	g.listing.cause = ""
 	k.noteCommitted(g, in.Saved...)
 	k.gangs.Listed(g.Gang)
+	k.Report(g.Gang)
 	if waited {
 		return g.Gang
 	}

@@ -234,7 +234,8 @@ func (k *Manager) Committed(in msg.KeeperCommitted) {
 	g.saveAt = k.step.Now().Add(savePause * took)
 	g.schedulePassive(s, k.step.Now().Add(max(saveAgain, savePause*took)))
 	step.Postpone(&g.saveAt, s.began.Add(g.saveEvery()))
-	k.engine.TellLater(scheduler.Saved{ID: g.ID(), Attempt: g.Attempt(), Done: time.Duration(s.of.RunMillis) * time.Millisecond})
+	k.gangs.SetSaveCost(g.Gang, g.saveCost(s, k.step.Now()))
+	k.Report(g.Gang)
 	k.step.Notify(g.ID())
 	if g.grace != nil && (s.hold || g.grace.is(gracePatient) || g.grace.is(graceGPUFailed)) {
 		k.endGrace(g, scheduler.Graceful)
@@ -252,6 +253,7 @@ func (k *Manager) noteCommitted(g *tracked, saved ...gang.Saved) {
 func (k *Manager) Deadlines(of *gangs.Gang) {
 	g := k.track(of)
 	k.advanceBarrier(g)
+	k.callOffOverdue(g)
 	switch left := g.grace; {
 	case left == nil || k.step.Now().Before(left.by):
 	case left.kind == graceStraggler:
@@ -290,7 +292,7 @@ func (k *Manager) Progressed(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
 		return
 	}
 	step.Postpone(&s.by, deadline)
-	if g.grace.is(gracePatient) || g.grace.is(graceStraggler) { // no other gang waits for the GPUs
+	if g.grace.is(gracePatient) || g.grace.is(graceStraggler) { // nothing urgent waits for the GPUs
 		step.Postpone(&g.grace.by, deadline)
 	}
 	k.gangs.SaveProgressed(g.Gang)

@@ -46,8 +46,15 @@ func (e *Estimator) ReportLoads() {
 // Expire forgets the history that is older than before.
 func (e *Estimator) Expire(before time.Time) { e.history.Expire(before) }
 
-// Complete returns the specification with learned values for the times that it omits.
-func (e *Estimator) Complete(spec *gang.Spec) *gang.Spec { return e.history.Complete(spec) }
+// Complete returns the specification with learned values for the times that it omits. It drops a
+// tier's default max_run, which says nothing about the gang, but which the engine would take as its estimate.
+func (e *Estimator) Complete(spec *gang.Spec) *gang.Spec {
+	if spec = e.history.Complete(spec); spec.DefaultMaxRun && spec.Estimate == 0 {
+		spec = new(*spec)
+		spec.MaxRun = 0
+	}
+	return spec
+}
 
 // Loaded records a lane's load once it has accepted a run. Only then is it known whether
 // its ranks speak the runner protocol, without which no weights stay loaded.

@@ -71,7 +71,7 @@ func (f *Engine) TellDeferred() {
 	deferred := f.deferred
 	f.deferred = nil
 	for _, ev := range deferred {
-		f.Report(ev, "report to scheduler")
+		f.ReportIfKnown(ev, "report to scheduler") // unknown: its records were too damaged to adopt it
 	}
 }
 

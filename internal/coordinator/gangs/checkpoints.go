@@ -144,3 +144,18 @@ func (g *Gang) FatalSignals() uint64 { return g.rec.FatalSignals }
 
 // WithholdSignals replaces the gang's FatalSignals.
 func (t *Table) WithholdSignals(g *Gang, signals uint64) { t.edit(g).FatalSignals = signals }
+
+// SaveCost is the measured time from an order to stop until a checkpoint is durable, or 0.
+func (g *Gang) SaveCost() time.Duration { return time.Duration(g.rec.SaveSeconds) * time.Second }
+
+// slowSave is the least SaveCost that a default grace period may be too short for.
+const slowSave = 5 * time.Second
+
+// SetSaveCost replaces SaveCost. Only a slow save that has doubled is worth a write of its own.
+func (t *Table) SetSaveCost(g *Gang, cost time.Duration) {
+	edit := t.editLazily
+	if cost > max(slowSave, 2*g.storedSaveCost) {
+		edit, g.storedSaveCost = t.edit, cost
+	}
+	edit(g).SaveSeconds = int(cost / time.Second)
+}

@@ -27,6 +27,8 @@ type Gang struct {
 	firstInvalid invalidStart
 	// firstStepCounted is set once the time to first step is measured, or was in an earlier term.
 	firstStepCounted bool
+	// storedSaveCost is the last SaveCost for which this leader wrote the record.
+	storedSaveCost time.Duration
 
 	attempt
 }
@@ -50,7 +52,7 @@ func (g *Gang) place() uint64 { return cmp.Or(g.rec.Order, g.rec.Seq) }
 func (g *Gang) ForEngine() scheduler.Gang {
 	out := scheduler.Gang{
 		ID: g.rec.ID, Seq: g.place(), Attempt: g.rec.Attempt + 1, Spec: g.spec,
-		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true,
+		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true, Lost: g.rec.Lost(),
 	}
 	out.Avoid, out.Disfavor = g.rec.NodePreferences()
 	if g.resumed != nil {

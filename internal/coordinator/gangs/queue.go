@@ -99,6 +99,12 @@ func (q *Queue) Dequeue(g *Gang) {
 	}
 }
 
+// Resubmit makes the engine decide afresh on a gang in its queue.
+func (q *Queue) Resubmit(g *Gang) {
+	q.Dequeue(g)
+	q.enqueue(g)
+}
+
 // EndBackoffs enqueues the gangs whose backoff has expired.
 func (q *Queue) EndBackoffs() {
 	for _, id := range step.SortedKeys(q.delayed) {
@@ -146,8 +152,7 @@ func (q *Queue) Reestimate(like *gang.Spec, preempts map[gang.ID]bool) {
 	}
 	for _, g := range stale {
 		if starts, _, _ := q.engine.Expect(g.rec.ID, q.step.Now()); starts.IsZero() && !preempts[g.rec.ID] {
-			q.Dequeue(g)
-			q.enqueue(g)
+			q.Resubmit(g)
 		}
 	}
 }

@@ -36,7 +36,7 @@ func newWorkloadMetrics() *workloadMetrics {
 		tenants: newTenantLabels(), seen: make(map[msg.Workload]bool),
 		wait:        histogram("gangd_wait_seconds", "Time in the queue before each attempt."),
 		firstStep:   histogram("gangd_first_step_seconds", "Time from a gang's acceptance, or from the end of its dependencies, to its first completed step. With protocol none, to its start."),
-		preemptions: counter("gangd_preemptions_total", "Attempts that gangd stopped and requeued, by cause, such as preempted, resized, drained or spot.", "cause"),
+		preemptions: counter("gangd_preemptions_total", "Attempts that gangd stopped and requeued, by cause, such as preempted, moved, resized, drained or spot.", "cause"),
 		finished:    counter("gangd_gangs_finished_total", "Gangs that reached a terminal state.", "state"),
 		gpuTime:     counter("gangd_tenant_gpu_seconds_total", "Allocated GPU time by use: overhead or running. It is sampled, so use gangd usage for billing.", "use"),
 		lost:        counter("gangd_tenant_lost_gpu_seconds_total", "Running GPU time that has to be repeated."),

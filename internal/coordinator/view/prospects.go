@@ -148,7 +148,7 @@ func (b *prospectBuilder) waiting(g *gangs.Gang, wait *gang.WaitReason, p *gang.
 			b.classes[class] = b.opening(g)
 		}
 		next := b.src.Demand.ForForecast(g)
-		b.job.guesses = append(b.job.guesses, guess{g.ID(), b.classes[class], starts, max(time.Second, next.Spec.Estimate-next.Done)})
+		b.job.guesses = append(b.job.guesses, guess{g.ID(), b.classes[class], starts, max(time.Second, next.Spec.ExpectedRun()-next.Done)})
 	}
 }
 

@@ -1,0 +1,65 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// reclaimFor runs a checkpointed gang until it is ordered to stop for another tenant of its tier.
+func reclaimFor(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
+	w := startMuteGang(t, func(s *gang.Spec) {
+		s.Tier, s.Estimate, s.Checkpoint.Every = "production", 24*time.Hour, 10*time.Minute
+	})
+	w.setRules(func(rules *scheduler.Config) { rules.Reclaim = scheduler.ReclaimCheckpointed })
+	w.awaitSignal()
+	w.savesIn(0)
+	w.runFor(6 * time.Minute)
+	spec := tiered("production", 8, 8)
+	spec.Tenant = tenant
+	id := w.submit(spec)
+	w.until(2, "the order to stop", func() bool { return w.order.Hold })
+	return w, id
+}
+
+func TestReclaim_WaitsForASlowSave(t *testing.T) {
+	w, newcomer := reclaimFor(t, "b")
+	for range 12 {
+		w.tell(msg.KeeperCheckpointProgress{Keeper: w.members[0].id(), Run: w.entry().Run()})
+		w.runFor(10 * time.Second)
+	}
+	w.savesIn(0)
+	w.await(newcomer, gang.Running)
+	if a := w.entry().Attempts()[0]; a.Mode != string(scheduler.Graceful) || a.SavedStep != w.order.Step {
+		t.Errorf("the attempt ended as %+v", a)
+	}
+}
+
+func TestReclaim_OnlyAGuaranteeStopsAGangWhoseSaveFails(t *testing.T) {
+	for tenant, want := range map[string]gang.State{"a": gang.Queued, "b": gang.Running} {
+		w, newcomer := reclaimFor(t, tenant)
+		w.tell(msg.KeeperCommitted{Keeper: w.members[0].id(), Run: w.entry().Run(), Step: w.order.Step, Err: "disk full"})
+		w.runFor(2 * time.Minute)
+		s := w.statusOf(w.core.gangs.Get(newcomer), false)
+		if w.state(w.id) != want || w.core.checkpoints.InGrace(w.entry()) || want == gang.Running && s.Wait.Blocker.Protection != gang.ProtectedMinRun {
+			t.Errorf("the victim is %s, and the gang of tenant %s is %s: %s", w.state(w.id), tenant, s.State, s.Reason)
+		}
+	}
+}
+
+func TestPreemption_StretchesTheGraceToAMeasuredSave(t *testing.T) {
+	w := newBarrierWorld(t, 4*time.Minute, 0)
+	w.setTiers(func(tier *scheduler.Tier) { tier.ScaledGrace = true })
+	w.savesIn(20 * time.Second)
+	w.runFor(2 * time.Minute)
+	urgent := w.submit(tiered("interactive", 16, 8))
+	w.until(2, "the order to stop", func() bool { return w.order.Urgent })
+	w.savesIn(30 * time.Second)
+	w.await(urgent, gang.Running)
+	if a := w.entry().Attempts()[0]; a.Mode != string(scheduler.Graceful) || a.SavedStep != w.order.Step {
+		t.Errorf("the attempt ended as %+v", a)
+	}
+}
