@@ -35,16 +35,12 @@ func startMuteGang(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 // newBarrierWorld runs a program with a signal handler until it is first signalled.
 func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
 	w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every, s.MaxRun = every, maxRun })
-	w.awaitSignal()
-	return w
-}
-
-func (w *barrierWorld) awaitSignal() {
 	w.until(2, "the order to save", func() bool { return w.members[0] != nil && w.members[1] != nil })
 	if w.order.Passive {
 		w.status(0, msg.KeeperSaveStatus{HasHandler: true})
 		w.until(2, "the signal", func() bool { return !w.order.Passive })
 	}
+	return w
 }
 
 func (w *barrierWorld) entry() *gangs.Gang { return w.core.gangs.Get(w.id) }

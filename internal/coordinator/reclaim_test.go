@@ -12,16 +12,21 @@ import (
 // reclaimFor runs a checkpointed gang until it is ordered to stop for another tenant of its tier.
 func reclaimFor(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
 	w := startMuteGang(t, func(s *gang.Spec) {
-		s.Tier, s.Estimate, s.Checkpoint.Every = "production", 24*time.Hour, 10*time.Minute
+		s.Tier, s.Estimate, s.Checkpoint.Every = "production", 24*time.Hour, 30*time.Minute
 	})
-	w.setRules(func(rules *scheduler.Config) { rules.Reclaim = scheduler.ReclaimCheckpointed })
-	w.awaitSignal()
+	w.setRules(func(rules *scheduler.Config) {
+		rules.Reclaim, rules.Tenants = scheduler.ReclaimCheckpointed, []scheduler.Tenant{{Name: "a", Guaranteed: 8}, {Name: "b", Weight: 1000}}
+	})
+	w.setTiers(func(tier *scheduler.Tier) { tier.Grace = time.Minute })
+	w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
+	w.status(0, msg.KeeperSaveStatus{HasHandler: true})
+	w.pass(30 * time.Minute)
 	w.savesIn(0)
-	w.runFor(6 * time.Minute)
+	w.pass(time.Minute)
 	spec := tiered("production", 8, 8)
 	spec.Tenant = tenant
 	id := w.submit(spec)
-	w.until(2, "the order to stop", func() bool { return w.order.Hold })
+	w.until(2, "the order to stop", func() bool { w.pass(time.Second); return w.order.Hold })
 	return w, id
 }
 

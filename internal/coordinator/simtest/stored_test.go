@@ -115,6 +115,7 @@ func ignoreDeferredOfGang(memory, stored *gang.Record) {
 	}
 	memory.Saved, memory.Rejected, memory.Unlisted = stored.Saved, stored.Rejected, stored.Unlisted
 	memory.CheckpointError, memory.CheckpointWarning = stored.CheckpointError, stored.CheckpointWarning
+	memory.SaveSeconds = stored.SaveSeconds
 	m, s := &memory.Times, stored.Times
 	m.Dispatched, m.Allocated, m.Admitted, m.Ready, m.Stepped = s.Dispatched, s.Allocated, s.Admitted, s.Ready, s.Stepped
 }

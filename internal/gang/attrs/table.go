@@ -165,7 +165,7 @@ func (d *Draft) Attributes() []Attribute {
 		{Name: "tier", Scenario: true, Set: decode.Into(&s.Tier, decode.NonEmpty), Default: `"production"`,
 			Doc: "The priority [tier](configuration.md#tier)."},
 		{Name: "estimate", Set: decode.Into(&s.Estimate, decode.Duration),
-			Default: "the template's `gangd_estimate`, else learned, else `max_run`, else 10 minutes",
+			Default: "the template's `gangd_estimate`, else learned, else its own `max_run`, else 10 minutes",
 			Doc: "The expected run time, which [reservations and backfill](../internals/scheduling.md#reservations-and-backfill) rely " +
 				"on. A gang that is past its estimate and older than 15 minutes is expected to run as long again."},
 		{Name: "max_run", Scenario: true, Set: decode.Into(&s.MaxRun, decode.Duration), Default: "the tier's `default_max_run`, or else unlimited",
