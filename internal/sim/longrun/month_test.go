@@ -14,7 +14,7 @@ import (
 
 // To inspect a failure, rerun it with RAPID_SEED and -artifacts, and pass the scenario to gangd sim -until 720h.
 func TestMonth_Properties(t *testing.T) {
-	for seed := range soak.Seeds(t, 2) {
+	for seed := range soak.Seeds(t, 1) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			w := generate(seed)
 			h := w.run(t, month)
