@@ -70,6 +70,9 @@ func newPlayer(t *rapid.T) *player {
 		nodes: make(map[string]cluster.Spec), gangs: make(map[gang.ID]*Gang), held: make(map[Seat]gang.Member), was: make(map[Seat]gang.Member),
 		began: make(map[gang.ID]time.Time), waiting: make(map[gang.ID]bool), stopping: make(map[gang.ID]Stop),
 	}
+	if rapid.Bool().Draw(t, "reviews") {
+		p.cfg.Reclaim, p.cfg.Consolidate, p.cfg.MinRun = ReclaimCheckpointable, true, 10*time.Second
+	}
 	p.cfg = drawOrganizations(t, p.cfg)
 	p.e = New(p.cfg)
 	return p
