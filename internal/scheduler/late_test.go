@@ -86,6 +86,7 @@ func TestForAGangThatIsLateGPUsAreHeld(t *testing.T) {
 func TestALateGangThatIsPutOffByAWindow(t *testing.T) {
 	b := aTown(t)
 	wide := b.e.queue.byID["wide"]
+	wide.promise.since = b.now.Add(-time.Second)               // as if the running gang had backfilled
 	wide.promise.due = wide.promise.due.Add(-90 * time.Minute) // as if others had put it off for so long
 	b.apply(Tick{})
 	b.submitOf("honest", "short", 1, time.Second)
@@ -113,6 +114,7 @@ func TestALateGangInAGap(t *testing.T) {
 	if in() != time.Hour {
 		t.Fatalf("it should start in %s", in())
 	}
+	w.promise.since = b.now.Add(-time.Second)         // as if the running gangs had backfilled
 	w.promise.due = w.promise.due.Add(-2 * time.Hour) // as if others had put it off for so long
 	for range 2 {
 		b.apply(Tick{})

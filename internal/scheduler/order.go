@@ -116,7 +116,31 @@ func (o *ordering) firstAmong(t *tier, pick func(*line) *pending) (first *pendin
 
 // first returns a tier's first remaining gang by fair share.
 func (o *ordering) first(t *tier) *pending {
-	return o.firstAmong(t, func(l *line) *pending { return o.firstIn(l, nil) })
+	return o.firstAmong(t, func(l *line) *pending { return o.nextIn(l) })
+}
+
+// overdue is the GPU time for which a gang has waited beyond longQueue, in GPU-seconds.
+func (o *ordering) overdue(w *pending) float64 {
+	return float64(smallest(w.Spec)) * max(0, o.e.now.Sub(w.Submitted)-tuning.longQueue).Seconds()
+}
+
+// nextIn returns a line's next gang: by arrival, or in a queue of days the most overdue. Narrow gangs
+// leave such a queue by backfill, and wide ones only from its front.
+func (o *ordering) nextIn(l *line) *pending {
+	first := o.firstIn(l, nil)
+	if first == nil || o.e.cfg.Policy.Arrival || o.overdue(first) == 0 {
+		return first
+	}
+	next := first
+	for _, w := range l.Rest()[:min(len(l.Rest()), tuning.maxLookahead)] {
+		if w.Submitted.Before(first.Submitted) { // its user moved it to the front
+			return first
+		}
+		if smallest(w.Spec) > smallest(next.Spec) && o.overdue(w) > o.overdue(next) && o.remains(w) {
+			next = w
+		}
+	}
+	return next
 }
 
 // entitled returns a tier's first gang if it may pass the tiers above.
@@ -147,7 +171,7 @@ func (o *ordering) kept(t *tier) *pending {
 		return nil
 	}
 	at, _ := t.findLine(k.tenant.Name)
-	return o.firstIn(t.lines[at], func(w *pending) bool { return w.Seq <= k.Seq })
+	return o.firstIn(t.lines[at], func(w *pending) bool { return w.Seq <= k.Seq && o.overdue(w) >= o.overdue(k) })
 }
 
 // inDebt reports whether the gang's owner has been ahead of its share. It then keeps no position, or

@@ -62,6 +62,9 @@ func (c *chooser) review() {
 	if w.draining = false; expected <= e.cfg.longWait() && !urgent || !c.allowedToPreempt() {
 		return
 	}
+	if !slices.ContainsFunc(e.runs.byEnd, func(r *run) bool { return urgent || w.tier.outranks(r) || r.spec.Checkpoint != nil }) {
+		return
+	}
 	for upTo := byMove; upTo <= byFairShare+ground(btoi(c.front)); upTo++ {
 		for _, z := range c.sizes {
 			if z.PerNode == 0 || z.Missing != "" {

@@ -11,6 +11,8 @@ var tuning = struct {
 	reservations, extraReservations int
 	// keepPosition is how long a gang must lead its tier to keep that position.
 	keepPosition time.Duration
+	// longQueue is the wait after which width counts in the order of a tenant's gangs.
+	longQueue time.Duration
 	// urgentWithin is the slack below which a deadline or target_wait affects the order.
 	urgentWithin time.Duration
 	// An urgent gang passes gangs that have waited less than keepPosition, and less than
@@ -93,6 +95,7 @@ var tuning = struct {
 }{
 	reservations: 4, extraReservations: 32,
 	keepPosition:     5 * time.Minute,
+	longQueue:        24 * time.Hour,
 	urgentWithin:     10 * time.Minute,
 	overtakenTargets: 4,
 	missedDeadline:   time.Hour,
