@@ -35,9 +35,13 @@ func (p *pass) frontOpen(t *tier) bool {
 }
 
 func (p *pass) atFront(t *tier, s *shape) bool {
-	byModel := p.fronts[t.rank].byModel
-	return p.frontOpen(t) || byModel != nil &&
-		slices.ContainsFunc(p.e.cache.usableModels(s), func(model string) bool { return byModel[model] < p.e.cfg.Policy.reservations() })
+	return p.amongFirst(p.e.cfg.Policy.reservations(), t, s)
+}
+
+// amongFirst reports whether fewer than n of a tier's gangs are blocked so far on some GPU model that a shape can use.
+func (p *pass) amongFirst(n int, t *tier, s *shape) bool {
+	f := &p.fronts[t.rank]
+	return f.blocked < n || f.byModel != nil && slices.ContainsFunc(p.e.cache.usableModels(s), func(model string) bool { return f.byModel[model] < n })
 }
 
 func (p *pass) countBlocked(w *pending) {

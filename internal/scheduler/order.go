@@ -119,9 +119,9 @@ func (o *ordering) first(t *tier) *pending {
 	return o.firstAmong(t, func(l *line) *pending { return o.nextIn(l) })
 }
 
-// overdue is the GPU time for which a gang has waited beyond longQueue, in GPU-seconds.
+// overdue is how long a gang has waited beyond longQueue, in seconds, times its nodes.
 func (o *ordering) overdue(w *pending) float64 {
-	return float64(smallest(w.Spec)) * max(0, o.e.now.Sub(w.Submitted)-tuning.longQueue).Seconds()
+	return float64(w.fewestNodes()) * max(0, o.e.now.Sub(w.Submitted)-tuning.longQueue).Seconds()
 }
 
 // nextIn returns a line's next gang: by arrival, or in a queue of days the most overdue. Narrow gangs
@@ -136,7 +136,7 @@ func (o *ordering) nextIn(l *line) *pending {
 		if w.Submitted.Before(first.Submitted) { // its user moved it to the front
 			return first
 		}
-		if smallest(w.Spec) > smallest(next.Spec) && o.overdue(w) > o.overdue(next) && o.remains(w) {
+		if w.fewestNodes() > next.fewestNodes() && o.overdue(w) > o.overdue(next) && o.remains(w) {
 			next = w
 		}
 	}

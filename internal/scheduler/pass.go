@@ -140,7 +140,7 @@ func (p *pass) turn(w *pending, ph phase) (blocked bool) {
 		w.flag()
 	}
 	if best != nil {
-		if p.reserve(w, best.reservation); w.leadsOrganization() {
+		if p.reserve(w, best.reservation, ph); w.leadsOrganization() {
 			return true // it uses none of its tier's reservations
 		}
 		if p.fronts[w.tier.rank].extra < tuning.extraReservations && p.e.gainsNoShare(w) {

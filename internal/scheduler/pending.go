@@ -85,6 +85,8 @@ func (w *pending) timing(now time.Time) placement.Timing {
 	return t
 }
 
+func (w *pending) fewestNodes() int { return min(w.sizes[0].Members, w.sizes[len(w.sizes)-1].Members) }
+
 func (w *pending) fewestGPUs() int {
 	return min(w.sizes[0].GPUs(), w.sizes[len(w.sizes)-1].GPUs())
 }

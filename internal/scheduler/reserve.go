@@ -56,9 +56,9 @@ func (w *pending) reservedStart() time.Time {
 }
 
 // reserve enters a blocked gang's reservation in the calendar.
-func (p *pass) reserve(w *pending, r *reservation.Reservation) {
+func (p *pass) reserve(w *pending, r *reservation.Reservation, ph phase) {
 	e := p.e
-	if !w.draining && e.mustClose(w, r) {
+	if !w.draining && (ph != byShare || p.amongFirst(1, w.tier, w.shape)) && e.mustClose(w, r) {
 		// Its options change once it keeps these GPUs, so it needs another turn.
 		r.From, p.repeat = math.MinInt64, p.repeat || w.reservation == nil || w.reservation.From != math.MinInt64
 	}
@@ -72,7 +72,7 @@ func (p *pass) reserve(w *pending, r *reservation.Reservation) {
 }
 
 // mustClose reports whether backfill on a gang's reserved GPUs must stop, so that it starts within the longest run
-// on them. That holds for a gang that backfill has delayed, and for an organization's leader. But backfill is not
+// on them. That holds for a first blocked gang that backfill has delayed, and for an organization's leader. But backfill is not
 // the obstacle beside a run that was there before the gang, and that the gang cannot stop.
 func (e *Engine) mustClose(w *pending, r *reservation.Reservation) bool {
 	since, late := w.orgLeaderSince, w.leadsOrganization()

@@ -47,10 +47,19 @@ func (r *run) moveCost() time.Duration {
 	return r.saveTime() + max(r.spec.Checkpoint.Restore, r.shape.load, r.ready.Sub(r.began))
 }
 
+// reviewDue reports whether a gang gets a review now. One that has waited for hours gets fewer, unless it has a guarantee.
+func (e *Engine) reviewDue(w *pending, ph phase) bool {
+	period := e.cfg.reviewPeriod()
+	if ph != byGuarantee && e.now.Sub(w.Submitted) > tuning.slowReviewsAfter {
+		period *= tuning.slowReviews
+	}
+	return w.draining || w.reviewedAt.Equal(e.now) || w.reviewedAt.Before(e.now.Truncate(period))
+}
+
 // review replaces a long wait with the least disruptive option that starts the gang much sooner.
 func (c *chooser) review() {
 	w, e := c.gang, c.e
-	if c.best != nil && c.best.action != wait || !e.cfg.displaces() || !w.draining && w.reviewedAt.Before(e.now) && !w.reviewedAt.Before(e.periodStart()) {
+	if c.best != nil && c.best.action != wait || !e.cfg.displaces() || !e.reviewDue(w, c.phase) {
 		return
 	}
 	expected := e.now.Sub(w.Submitted) // estimates have been wrong for that long
@@ -105,13 +114,17 @@ func (p *pass) reviewRest(t *tier) {
 	var gangs []*pending
 	for _, c := range t.classes {
 		for _, q := range c.subqueues {
-			if at := slices.IndexFunc(q.All(), func(w *pending) bool { return !w.Held }); at >= 0 && !c.shape.warmup && p.order.remains(q.All()[at]) {
+			if at := slices.IndexFunc(q.All(), func(w *pending) bool { return !w.Held }); at >= 0 && !c.shape.warmup &&
+				p.order.remains(q.All()[at]) && e.reviewDue(q.All()[at], byShare) {
 				gangs = append(gangs, q.All()[at])
 			}
 		}
 	}
 	slices.SortFunc(gangs, func(a, b *pending) int { return p.order.rankOf(a).compare(p.order.rankOf(b)) })
 	for _, w := range gangs[:min(len(gangs), tuning.maxReviews)] {
+		if !e.runnable(w) { // another gang has taken its quota
+			continue
+		}
 		c := p.choices(w, byShare)
 		c.front = false
 		if c.review(); c.best != nil {

@@ -26,6 +26,8 @@ var tuning = struct {
 	// gangs behind each tier's front. A review waits for runs that should end within maxDrain.
 	longWait, reviewPeriod, maxDrain time.Duration
 	maxReviews                       int
+	// A gang that is older than slowReviewsAfter is reviewed once in slowReviews periods.
+	slowReviewsAfter, slowReviews time.Duration
 	// The minimum run is minRunRestarts restart costs, which keeps the overhead under 2 %, and at least longWait.
 	minRunRestarts time.Duration
 	// briefRun is the longest estimate of a gang that is known to be short. It is below defaultEstimate.
@@ -103,6 +105,7 @@ var tuning = struct {
 	floodShare:       0.25,
 
 	longWait: 15 * time.Minute, reviewPeriod: 5 * time.Minute, maxDrain: time.Hour, maxReviews: 32,
+	slowReviewsAfter: 6 * time.Hour, slowReviews: 6,
 	minRunRestarts: 60, briefRun: 5 * time.Minute, idleUsage: 0.1,
 	muchFaster: 1.25, savedPerWait: 10,
 	maxGrace: 10 * time.Minute, lossPerSave: 4,

@@ -57,6 +57,8 @@ type victimSearch struct {
 	rights claim
 	// patient is how long the gang would wait for a victim's protection to end.
 	patient time.Duration
+	// moving counts the GPUs of the candidates that would move.
+	moving int
 }
 
 func (c *chooser) newSearch(z placement.Size, upTo ground) victimSearch {
@@ -153,6 +155,7 @@ func (s *victimSearch) appendCandidate(out []preemption.Candidate, r *run) []pre
 	if s.rights.lastResort(&v) {
 		c.Loss += float64(r.size.GPUs()) * tuning.lastResort.Seconds()
 	}
+	s.moving += r.size.GPUs() * btoi(v.ground == byMove)
 	return append(out, c)
 }
 
@@ -213,9 +216,11 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 			out = s.appendCandidate(out, r)
 		}
 	}
-	if !general {
+	if s.moving = 0; !general {
+		models := e.cache.usableModels(w.shape)
 		for _, r := range e.runs.byEnd {
-			if (r.tier.Priority <= w.tier.Priority || w.tier.outranks(r) || s.rights.upTo == byEnd) && s.lanes.reaches(r.shape.pool(&r.size), &s.size) {
+			if (r.tier.Priority <= w.tier.Priority || w.tier.outranks(r) || s.rights.upTo == byEnd) &&
+				slices.Contains(models, r.gpu) && s.lanes.reaches(r.shape.pool(&r.size), &s.size) {
 				add(r)
 			}
 		}
@@ -247,7 +252,7 @@ func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Res
 		}
 	}
 	few, domains := z.Members+tuning.spareVictims, func(model string) []*cluster.Domain { return e.shapes.usableDomains(z, model) }
-	if s.gang.shape.loadMatters && z.Require < 0 {
+	if s.gang.shape.loadMatters && z.Require < 0 && s.rights.upTo < byMove {
 		some, more := s.candidates(tuning.sampledVictims + z.Members)
 		if !more && !s.mayFree(some) {
 			return nil, nil
@@ -261,7 +266,7 @@ func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Res
 		return nil, nil
 	}
 	all, _ := s.candidates(math.MaxInt)
-	if !s.mayFree(all) {
+	if !s.mayFree(all) || s.rights.upTo >= byMove && !s.withinBudgets(all) {
 		return nil, nil
 	}
 	if bounded && z.Require >= 0 {
@@ -299,6 +304,24 @@ func (s *victimSearch) mayFree(candidates []preemption.Candidate) bool {
 		return gpus > 0 && s.e.shapes.hasFreeLanes(z.Lanes(), z.Members-members)
 	}
 	return gpus > 0 && gpus+s.e.cluster.GPUs(cluster.Free) >= z.GPUs()
+}
+
+// withinBudgets is false if the candidates' budgets certainly allow too few GPUs. A move frees none.
+func (s *victimSearch) withinBudgets(candidates []preemption.Candidate) bool {
+	type total struct{ all, limit int }
+	gpus, totals := s.e.cluster.GPUs(cluster.Free)-s.moving, make(map[*preemption.Budget]total)
+	for _, c := range candidates {
+		if size := c.Run.(*run).size.GPUs(); len(c.Draws) == 0 {
+			gpus += size
+		} else {
+			d, t := c.Draws[0], totals[c.Draws[0].From]
+			totals[d.From] = total{t.all + size, max(t.limit, int(d.From.GPUs-d.Needs)+max(size, int(d.GPUs)))}
+		}
+	}
+	for _, t := range totals {
+		gpus += min(t.all, t.limit)
+	}
+	return gpus >= s.size.GPUs()
 }
 
 func (r *run) hasLane(lanes cluster.Lanes) bool {

@@ -184,7 +184,7 @@ func (s *search) line() {
 
 // victims is the cheapest set that frees enough, if it is better than another.
 func (s *search) victims(than *victimSet) *victimSet {
-	if !s.enoughOfAll() {
+	if !s.enoughFrom(0) {
 		return nil
 	}
 	if len(s.cands) <= maxExact {
@@ -194,14 +194,13 @@ func (s *search) victims(than *victimSet) *victimSet {
 	return s.oneByOne()
 }
 
-// enoughOfAll reports whether the end of all candidates frees room for all
-// members.
-func (s *search) enoughOfAll() bool {
-	for i := range s.gone {
-		s.gone[i] = true
+// enoughFrom reports whether there might be room for all members if the candidates from an index on went too.
+func (s *search) enoughFrom(first int) bool {
+	for c := first; c < len(s.gone); c++ {
+		s.gone[c] = s.may(c)
 	}
 	enough := s.enough()
-	clear(s.gone)
+	clear(s.gone[first:])
 	return enough
 }
 
@@ -296,7 +295,7 @@ func (s *search) exact(than *victimSet) *victimSet {
 			}
 			return
 		}
-		for c := i; c < len(s.cands); c++ {
+		for c := i; c < len(s.cands) && (best != nil || s.enoughFrom(c)); c++ {
 			if !s.may(c) {
 				continue
 			}

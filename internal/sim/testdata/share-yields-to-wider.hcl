@@ -1,5 +1,5 @@
 # Half of the GPUs are the share of background. Its elastic gang has all of them, and
-# can go on with half: a gang that needs all has to wait.
+# can go on with half: a gang that needs all is wider than that share, and preempts it.
 cluster {
   node "n" {}
 }
