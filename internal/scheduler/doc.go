@@ -8,9 +8,9 @@
 //
 //  1. Order the queue (order.go, deadline.go, entitlement.go).
 //  2. List the next gang's options: start, load, preempt or wait (options.go, victims.go).
-//     Running elastic gangs have one more, resize (elastic.go).
+//     A long wait adds moves and reclaims (review.go). Runs may resize or move (elastic.go, move.go).
 //  3. Price each option as delay plus wasted GPU time (price.go, lanes.go).
-//  4. Take the cheapest option that the invariants allow (protection.go, reserve.go).
+//  4. Take the cheapest option that the invariants allow (claim.go, protection.go, quota.go, reserve.go).
 //
 // tuning.go holds the constants. cache.go holds everything that only saves time, and
 // can be switched off without changing a decision.
