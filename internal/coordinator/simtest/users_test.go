@@ -21,6 +21,8 @@ type users struct {
 	asks  int
 	// longer is how many steps more than others their gangs have.
 	longer int
+	// edit, if set, changes each gang.
+	edit func(*gang.Spec)
 
 	pipelines []*pipeline
 }
@@ -52,6 +54,9 @@ func (u *users) anyGang() *wish {
 	}
 	if x.spec.Template == "ddim" && w.rng.IntN(2) == 0 {
 		x.spec.Checkpoint = &gang.Checkpoint{Retain: new(10 * time.Second)}
+	}
+	if u.edit != nil {
+		u.edit(&x.spec)
 	}
 	return x
 }

@@ -58,7 +58,6 @@ var rules = scheduler.Config{
 	},
 	Tenants:  []scheduler.Tenant{{Name: "a", Weight: 2, Guaranteed: 8}, {Name: "b", MaxGPUs: 16}},
 	HalfLife: time.Hour,
-	Reclaim:  scheduler.ReclaimCheckpointed, Consolidate: true, MinRun: 2 * time.Second,
 }
 
 func newWorld(seed uint64, p planted) *world {
