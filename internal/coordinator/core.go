@@ -260,7 +260,7 @@ func (c *Core) carryOut(d scheduler.Decision) {
 	case scheduler.Stop:
 		switch g := c.gangs.Active(msg.Run{Gang: d.ID, Attempt: d.Attempt}); {
 		case g == nil: // it is already ending, which frees its GPUs
-		case d.Mode == scheduler.Graceful || c.checkpoints.SavesUnasked(g):
+		case c.checkpoints.WorthSaving(g, d):
 			c.checkpoints.SaveAndStop(g, d)
 		default:
 			c.stopper.Preempt(g, d, scheduler.Hard)

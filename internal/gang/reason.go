@@ -50,7 +50,7 @@ func (r WaitReason) String() string {
 		}
 		text += "; preempting " + strings.Join(names, ", ")
 	}
-	if b := r.Blocker; b.Protection != "" && cmp.Or(r.StartsInMillis, b.ForMillis, b.EndsInMillis) > longWait.Milliseconds() {
+	if b := r.Blocker; b.Protection != "" && r.StartsInMillis > longWait.Milliseconds() {
 		text += "; " + cmp.Or(string(b.ID), "a running gang") + " " + b.Protection.Describe()
 	}
 	if r.StartsInMillis > 0 {

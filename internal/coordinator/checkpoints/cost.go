@@ -41,6 +41,9 @@ func (k *Manager) report(g *gangs.Gang, cost time.Duration) {
 	k.engine.TellLater(scheduler.Saved{ID: g.ID(), Attempt: g.Attempt(), Done: done, Cost: cost})
 }
 
-// SavesUnasked reports whether the program saves on its own schedule. Whatever that costs, it may have a save
-// to collect, or answer SIGTERM with one.
-func (k *Manager) SavesUnasked(g *gangs.Gang) bool { return k.track(g).selfSaving() }
+// WorthSaving reports whether to try a last save before a stop. A plain program's measured cost is too rough to
+// rule out one that fits the grace period. One that saves by itself may have a save to collect, or answer SIGTERM.
+func (k *Manager) WorthSaving(g *gangs.Gang, d scheduler.Stop) bool {
+	fits := g.Plain() && g.SaveCost() > 0 && k.step.Now().Add(g.SaveCost()).Before(d.By)
+	return d.Mode == scheduler.Graceful || fits || k.track(g).selfSaving()
+}
