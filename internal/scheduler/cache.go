@@ -244,7 +244,7 @@ var nothing = &horizon{longest: -1}
 
 func (c *cache) horizon(class *class) *horizon {
 	s := class.shape
-	if s.unresolved() || !c.e.shapes.hasNodes(s.sizes) && len(c.preemptibleGPUs(class.tier)) == 0 {
+	if s.unresolved() || !c.e.shapes.hasNodes(s.sizes) && !c.anyVictims(class) {
 		return nothing
 	}
 	return memoize(c, c.horizons, class, func() *horizon {
@@ -257,6 +257,18 @@ func (c *cache) horizon(class *class) *horizon {
 		}
 		return h
 	})
+}
+
+// anyVictims is false if a class's tier may preempt nothing, or only what a min_share protects.
+func (c *cache) anyVictims(class *class) bool {
+	sizes := class.shape.sizes
+	widest, pools := max(sizes[0].GPUs(), sizes[min(1, len(sizes)-1)].GPUs()), c.preemptibleGPUs(class.tier)
+	for i, p := range pools {
+		if (i == 0 || p.tier != pools[i-1].tier) && c.e.entitlements().surplus(p.tier, widest) > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // longestRun bounds the run time with which a gang starts at a size, from any source.
@@ -334,7 +346,7 @@ func (c *cache) hasVictims(claim *laneClaim, z *placement.Size) bool {
 	}
 	gpus, fragments := 0, z.Require >= 0
 	for _, p := range c.preemptibleGPUs(claim.tier) {
-		if claim.reaches(p.pool, z) && c.e.entitlements().surplus(p.tier, z.GPUs()) > 0 {
+		if c.e.entitlements().surplus(p.tier, z.GPUs()) > 0 && claim.reaches(p.pool, z) {
 			gpus, fragments = gpus+p.gpus, fragments || p.pool.Width < z.PerNode
 		}
 	}

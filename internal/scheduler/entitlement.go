@@ -56,6 +56,9 @@ func (en entitlements) surplus(t *tier, gpus int) int {
 	if gpus > share || en.e.cfg.Policy.Arrival {
 		return t.running
 	}
+	if t.running <= share {
+		return 0
+	}
 	return t.running - en.e.cache.releasing(t) - share
 }
 

@@ -128,7 +128,7 @@ func (o *ordering) overdue(w *pending) float64 {
 // leave such a queue by backfill, and wide ones only from its front.
 func (o *ordering) nextIn(l *line) *pending {
 	first := o.firstIn(l, nil)
-	if first == nil || o.e.cfg.Policy.Arrival || o.overdue(first) == 0 {
+	if first == nil || o.e.cfg.Policy.Arrival || first.Submitted.Unix()+int64(tuning.longQueue/time.Second) > o.e.now.Unix() {
 		return first
 	}
 	next := first

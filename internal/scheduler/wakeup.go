@@ -88,6 +88,9 @@ func (w *wakeup) addProtections(e *Engine, t *tier, reclaims bool, only *shape) 
 					_, until := r.progressProtection(i > 0)
 					w.add(until)
 				}
+				if !w.at.IsZero() && r.protection.sameLanesUntil >= w.at.UnixNano() {
+					continue
+				}
 				w.add(r.protectedUntil(false))
 				w.add(r.protectedUntil(only == nil || only.loadMatters && only.uses(r.shape.pool(&r.size))))
 			}
