@@ -27,6 +27,8 @@ const (
 	ProtectedNoCheckpoint Protection = "no_checkpoint"   // it has saved no checkpoint, so fair share leaves it alone
 	ProtectedMinRun       Protection = "min_run"         // it is within its minimum run
 	ProtectedFairShare    Protection = "fair_share"      // its owner would have less than the pending gang's
+	ProtectedReclaimOff   Protection = "reclaim_off"     // fairness.reclaim is "none"
+	ProtectedNearlyDone   Protection = "nearly_done"     // it is about to end, and would lose hours of work
 	ProtectedSameTenant   Protection = "same_tenant"     // it has the pending gang's tenant and tier
 )
 
@@ -40,7 +42,9 @@ var protectionTexts = map[Protection]string{
 	ProtectedLostWork:     "is protected after losing work to a preemption",
 	ProtectedNoCheckpoint: "has saved no checkpoint",
 	ProtectedMinRun:       "is within its minimum run",
-	ProtectedFairShare:    "is within its owner's fair share",
+	ProtectedFairShare:    "has an owner that is not far enough above its fair share",
+	ProtectedReclaimOff:   "cannot be reclaimed, because fairness.reclaim is \"none\"",
+	ProtectedNearlyDone:   "is about to end",
 	ProtectedSameTenant:   "has the same tenant and tier",
 }
 

@@ -352,6 +352,8 @@ type Stop struct {
 	For gang.ID `json:"for,omitempty"`
 	// To is the size after a resize or a move, in GPUs.
 	To int `json:"to,omitempty"`
+	// Optional is set for a move or a reclaim for fair share, which is not worth losing unsaved work.
+	Optional bool `json:"optional,omitempty"`
 	// By is the end of the grace.
 	By time.Time `json:"by,omitzero"`
 }

@@ -29,6 +29,7 @@ type cache struct {
 	// eventApplied
 	victimBounds map[*tier]*victimBound
 	order        []*pending
+	surcharges   map[*shape]int
 
 	// allocationChanged
 	demand    *contention
@@ -66,7 +67,7 @@ const maxShapes = 4096
 func newCache(e *Engine) *cache {
 	return &cache{
 		e: e, models: make(map[*shape][]string), victimBounds: make(map[*tier]*victimBound),
-		pools: make(map[cluster.Pool]*poolValue), horizons: make(map[*class]*horizon),
+		pools: make(map[cluster.Pool]*poolValue), horizons: make(map[*class]*horizon), surcharges: make(map[*shape]int),
 		victims: make(map[*tier][]poolGPUs), held: make(map[*fairshare.Account]holdings), released: make(map[*tier]int),
 	}
 }
@@ -87,6 +88,7 @@ func (c *cache) eventApplied() {
 		b.valid = false
 	}
 	c.order = nil
+	clear(c.surcharges)
 	c.allocationChanged()
 }
 

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -17,7 +18,7 @@ const (
 	byTier             // its tier preempts the run's
 	asOwner            // the run borrows GPUs of its guarantee
 	byMove             // the run continues on other GPUs
-	byFairShare        // the run's owner has more than its share of their tier
+	byFairShare        // the run's owner has more than its share of their tier, or the run has leased its GPUs
 	byEnd              // the run is about to end by itself
 )
 
@@ -39,6 +40,7 @@ type budgetKey struct {
 	rule    gang.Protection
 	account *fairshare.Account
 	tier    *tier
+	gpu     string // that the victims require
 }
 
 // verdict says whether and from when a run may be displaced.
@@ -90,7 +92,10 @@ func (c *claim) judge(r *run, keepsLanes bool) verdict {
 	if v.ground == noGround {
 		return v
 	}
-	v.postpone(r.progressProtection(keepsLanes))
+	v.postpone(r.progressProtection(keepsLanes, v.ground == asOwner))
+	if v.ground == byTier && r.nearlyDone(c.w.tier, c.e.now, c.e.cfg.Policy) {
+		v.postpone(gang.ProtectedNearlyDone, r.end)
+	}
 	if v.ground >= byMove {
 		v.postpone(gang.ProtectedMinRun, r.matureAt(&c.e.cfg))
 	}
@@ -107,10 +112,14 @@ func (c *claim) mayStop(r *run) (v verdict) {
 		if v.ground = byTier; !c.ownsLower(r) || !c.guaranteed && !c.atQuota {
 			c.spareMinShare(&v, r)
 		}
+	case c.upTo >= byFairShare && r.leasedFrom(w) && c.e.cfg.reclaims() && !r.matureAt(&c.e.cfg).IsZero():
+		v.ground = byFairShare
 	case r.tier == w.tier && r.tenant == w.tenant:
 		v.rule = gang.ProtectedSameTenant
-	case r.tier != w.tier || c.upTo < byFairShare || !c.e.cfg.reclaims():
+	case r.tier != w.tier || c.upTo < byFairShare:
 		v.rule = gang.ProtectedTier
+	case !c.e.cfg.reclaims():
+		v.rule = gang.ProtectedReclaimOff
 	case r.matureAt(&c.e.cfg).IsZero():
 		v.rule = gang.ProtectedNoCheckpoint
 	default:
@@ -130,22 +139,36 @@ func (c *claim) ownsLower(r *run) bool {
 // the gang do not count. If a tier is given, the owners' lower tiers are the ones that borrow first.
 func (c *claim) spareGuarantees(v *verdict, r *run, t *tier) {
 	for a := r.tenant; a != nil && !a.Includes(c.w.tenant) && v.ground != noGround; a = a.Parent() {
-		if a.Guaranteed > 0 && !c.e.cfg.Policy.Arrival {
-			borrowed := c.budget(budgetKey{gang.ProtectedGuarantee, a, t}, func() float64 {
-				return float64(c.e.cache.holdings(a).downTo(t) - a.Guaranteed)
-			})
-			v.draw(gang.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.leastGiven()), Needs: 1})
+		if a.Guaranteed == 0 || c.e.cfg.Policy.Arrival {
+			continue
 		}
+		// CPU and memory count as borrowed too, but only against a gang that could not be accused of the same.
+		mine := c.w.tenant.Against(r.tenant)
+		dominant := btoi(v.ground == asOwner && a.Surcharge > 0 && mine.Covers(c.gpus+mine.Surcharge+c.e.surchargeOf(c.w)))
+		borrowed := c.budget(budgetKey{rule: gang.ProtectedGuarantee, account: a, tier: t}, func() float64 {
+			h := c.e.cache.holdings(a)
+			return float64(h.downTo(t) + dominant*h.surcharge() - a.Guaranteed)
+		})
+		v.draw(gang.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.leastGiven() + dominant*r.surcharge()), Needs: 1})
 	}
 }
 
 // spareMinShare protects a run while its tier is within its min_share, and for the time that its credit paid for.
 func (c *claim) spareMinShare(v *verdict, r *run) {
 	v.postpone(gang.ProtectedCredit, r.ready.Add(r.paidFor(c.w, c.gpus)))
-	if surplus := c.e.entitlements().surplus(r.tier, c.gpus); surplus < r.tier.running {
-		b := c.budget(budgetKey{gang.ProtectedMinShare, nil, r.tier}, func() float64 { return float64(surplus) })
+	if surplus := c.e.entitlements().surplus(r.tier, c.gpus); surplus < r.tier.running && !(c.upTo >= byMove && c.withholdsMore(r)) {
+		b := c.budget(budgetKey{rule: gang.ProtectedMinShare, tier: r.tier}, func() float64 { return float64(surplus) })
 		v.draw(gang.ProtectedMinShare, preemption.Draw{From: b, GPUs: float64(r.leastGiven()), Needs: 1})
 	}
+}
+
+// withholdsMore reports whether a run costs the gang more than its tier's min_share: it keeps as many
+// GPUs idle as it uses, the share is free elsewhere, or the gang needs more than that share of a GPU model.
+func (c *claim) withholdsMore(r *run) bool {
+	nodes, share := c.e.cluster, r.tier.MinShare
+	return slices.ContainsFunc(r.seats, func(s *seat) bool { return s != nil && s.Node.Free().Count() >= r.size.GPUs() }) ||
+		float64(nodes.GPUs(cluster.Free)) >= share*float64(c.e.capacity()) ||
+		len(c.e.cache.usableModels(c.w.shape)) == 1 && float64(c.gpus) > share*float64(nodes.Root().GPUs(cluster.Usable, r.gpu))
 }
 
 // spareFairShare protects a run unless its owner would still have as much of the tier, for its weight, as
@@ -153,22 +176,41 @@ func (c *claim) spareMinShare(v *verdict, r *run) {
 func (c *claim) spareFairShare(v *verdict, r *run) {
 	e, mine, other := c.e, c.w.tenant.Against(r.tenant), r.tenant.Against(c.w.tenant)
 	ratio := other.Weight / mine.Weight
-	lead := c.budget(budgetKey{gang.ProtectedFairShare, other, r.tier}, func() float64 {
-		held, bias := e.cache.holdings(mine)[r.tier.rank].charged+mine.Planned, other.Bias()
-		if held == 0 && mine.Past < tuning.idleUsage*float64(c.gpus) && mine.Bias() <= 0 {
+	lead := c.budget(budgetKey{gang.ProtectedFairShare, other, r.tier, r.spec.GPU}, func() float64 {
+		held, myBias, bias := e.contested(mine, r)+mine.Planned, mine.Bias(), other.Bias()
+		if !c.returnsTurn() {
+			myBias, bias = max(0, myBias), min(0, bias)
+		}
+		if held == 0 && mine.Past < tuning.idleUsage*float64(c.gpus) && myBias <= 0 {
 			bias = max(0, bias) // a new tenant owes it nothing
 		}
-		return float64(e.cache.holdings(other)[r.tier.rank].charged) + bias - ratio*(float64(held)+mine.Bias())
+		return float64(e.contested(other, r)) + bias - ratio*(float64(held)+myBias)
 	})
-	given := r.leastGiven() + r.surcharge()
-	gain := min(c.gpus+c.w.surchargeBeside(r), max(given, c.gpus-e.cluster.Root().GPUs(cluster.Free, r.gpu)))
+	given, free := r.leastGiven()+r.surcharge(), e.cluster.Root().GPUs(cluster.Free, r.gpu)*btoi(!c.atQuota && other.Surcharge == 0)
+	wanted := c.gpus + e.surchargeOf(c.w)
+	gain := min(wanted, max(given, wanted-free))
 	v.draw(gang.ProtectedFairShare, preemption.Draw{From: lead, GPUs: float64(given), Needs: float64(given) + ratio*float64(gain)})
+}
+
+// returnsTurn reports whether the tenant's next gangs would give back what exceeds its share, by a checkpoint or by ending.
+func (c *claim) returnsTurn() bool {
+	keeps := func(w *pending) bool {
+		return !w.Held && !c.e.cfg.reclaimable(w.Spec) && (w.shortest > tuning.turn || w.Spec.Estimate == 0 && w.Spec.MaxRun == 0)
+	}
+	at, _ := c.w.tier.findLine(c.w.tenant.Name)
+	next := c.w.tier.lines[at].All()
+	return !keeps(c.w) && !slices.ContainsFunc(next[:min(len(next), tuning.reservations)], keeps)
 }
 
 // mayMove is true if a run might continue elsewhere. The victim search finds out where.
 func (c *claim) mayMove(r *run) bool {
-	return c.e.cfg.consolidates() && r.tier.Priority <= c.w.tier.Priority && !r.matureAt(&c.e.cfg).IsZero() &&
-		(c.guaranteed || r.size.GPUs() <= c.e.cluster.GPUs(cluster.Free))
+	e := c.e
+	if !e.cfg.consolidates() || r.tier.Priority > c.w.tier.Priority || r.matureAt(&e.cfg).IsZero() {
+		return false
+	}
+	return c.guaranteed || slices.ContainsFunc(e.placer.ModelsFor(r.size.Request), func(model string) bool {
+		return r.shape.speedOn(model) >= r.shape.speedOn(r.gpu) && e.cluster.Root().NodesWith(cluster.Free, model, r.size.PerNode) > 0
+	})
 }
 
 // lastResort reports whether other runs should go first: the gang's own, if they fill its quota or guarantee,
@@ -176,7 +218,7 @@ func (c *claim) mayMove(r *run) bool {
 func (c *claim) lastResort(v *victim) bool {
 	switch mine := c.w.tenant.Against(v.tenant); {
 	case c.atQuota:
-		return !c.ownsLower(v.run)
+		return v.tenant.Top() != c.w.tenant.Top()
 	case v.ground == asOwner:
 		return !mine.Covers(c.gpus) || c.e.entitlements().guarantees(v.tenant, v.tier, 0) && v.tenant.Top() != mine.Top()
 	}

@@ -84,7 +84,7 @@ func overdrawn(victims []*victim) *run {
 	return nil
 }
 
-// addOwn adds the cheapest runs of an account's lower tiers, until the victims release so many of its
+// addOwn adds the cheapest of an account's runs that the gang may stop, until the victims release so many of its
 // GPUs. It also returns how many are still missing.
 func (s *victimSearch) addOwn(victims []*victim, a *fairshare.Account, gpus int) ([]*victim, int) {
 	for _, v := range victims {
@@ -95,14 +95,14 @@ func (s *victimSearch) addOwn(victims []*victim, a *fairshare.Account, gpus int)
 	}
 	var own []preemption.Candidate
 	for r := range s.e.runs.of(a) {
-		if s.gang.tier.outranks(r) && !slices.ContainsFunc(victims, func(v *victim) bool { return v.run == r }) {
+		if !slices.ContainsFunc(victims, func(v *victim) bool { return v.run == r }) {
 			own = s.appendCandidate(own, r)
 		}
 	}
 	slices.SortFunc(own, preemption.Candidate.Compare)
 	placed := len(victims)
 	for i := 0; i < len(own) && gpus > 0; i++ {
-		if v := s.victim(own[i].Run.(*run)); v.ground != byMove && overdrawn(append(victims, &v)) == nil {
+		if v := s.victim(own[i].Run.(*run)); v.ground != byMove && v.ground != byEnd && overdrawn(append(victims, &v)) == nil {
 			victims, gpus = append(victims, &v), gpus-v.given()
 		}
 	}
@@ -126,7 +126,7 @@ func (p *pass) preempt(w *pending, o *option, ph phase) {
 	p.commit(made, w)
 	e.plans.notePreemption(e.now)
 	for _, v := range o.victims {
-		s := Stop{Cause: Preempted, Mode: v.mode, For: w.ID, By: made.by}
+		s := Stop{Cause: Preempted, Mode: v.mode, For: w.ID, Optional: v.ground >= byMove, By: made.by}
 		if v.next != nil {
 			if s.Cause, s.To = Resized, v.next.Size.GPUs(); v.ground == byMove {
 				s.Cause = Moved

@@ -139,10 +139,11 @@ func (en entitlements) creditCost(w *pending) float64 {
 func (en entitlements) grant(w *pending, gpus int, ph phase) (slice time.Duration, credit float64) {
 	switch t := w.tier; {
 	case ph == byFlood:
+		credit = tuning.floodShare * float64(gpus) * max(0, min(t.blockedFor, en.e.now.Sub(w.Submitted))).Seconds()
 		if float64(t.running+gpus) > tuning.floodShare*float64(en.e.capacity()) {
 			t.blockedFor = -w.slice() // the higher tiers get a turn after this slice
 		}
-		return w.slice(), 0
+		return w.slice(), credit
 	case ph != byMinShare:
 	case t.credit >= en.creditCost(w) && float64(gpus) > en.shortfall(t):
 		return max(w.slice(), en.leastPaid(w)), t.credit
@@ -153,9 +154,10 @@ func (en entitlements) grant(w *pending, gpus int, ph phase) (slice time.Duratio
 }
 
 // paidFor is how long a run's credit protects it from a gang of so many GPUs. It pays for its own
-// GPUs or for those that it blocks, whichever are more. A brief gang waits only for the slice.
+// GPUs or for those that it blocks, whichever are more. A brief gang waits only for the slice, as does one
+// from beyond the next higher tier.
 func (r *run) paidFor(w *pending, gpus int) time.Duration {
-	if r.credit == 0 || w.shortest <= tuning.briefRun {
+	if r.credit == 0 || w.shortest <= tuning.briefRun || w.tier.rank < r.tier.rank-1 {
 		return r.slice
 	}
 	return max(r.slice, time.Duration(min(r.credit/float64(max(gpus, r.size.GPUs())), maxEstimate.Seconds())*float64(time.Second)))

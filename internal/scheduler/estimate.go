@@ -83,12 +83,13 @@ func (r *run) guessed(now time.Time) bool {
 
 func (r *run) overran(now time.Time) bool { return r.progress(now) > statedEstimate(r.spec) }
 
-// extendGuesses applies byAge to the runs, once in each review period.
+// extendGuesses applies byAge to the runs and renews their leases, once in each review period.
 func (e *Engine) extendGuesses() {
 	if !e.step.newPeriod {
 		return
 	}
 	for _, r := range slices.Clone(e.runs.byEnd) {
+		e.renewLease(r)
 		if estimate := byAge(r.spec, r.estimate, r.progress(e.periodStart())); r.guessed(e.now) && estimate > r.estimate {
 			r.estimate = estimate
 			e.runs.reestimate(r, e.now)

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -10,9 +11,7 @@ import (
 
 // holdings is what an account runs in each tier, by rank, once the ordered stops are done.
 type holdings []struct {
-	gpus, pinned int
-	// charged counts the dominant resource, in GPUs.
-	charged int
+	gpus, pinned, surcharge int
 }
 
 func countHoldings(e *Engine, a *fairshare.Account) holdings {
@@ -22,7 +21,7 @@ func countHoldings(e *Engine, a *fairshare.Account) holdings {
 		if r.stop != nil {
 			gpus = min(gpus, r.stop.To)
 		}
-		h.gpus, h.pinned, h.charged = h.gpus+gpus, h.pinned+gpus*btoi(r.spec.Pinned), h.charged+gpus+r.surcharge()*btoi(gpus > 0)
+		h.gpus, h.pinned, h.surcharge = h.gpus+gpus, h.pinned+gpus*btoi(r.spec.Pinned), h.surcharge+r.surcharge()*btoi(gpus > 0)
 	}
 	return out
 }
@@ -65,38 +64,71 @@ func (r *run) surcharge() (gpus int) {
 	return gpus
 }
 
-// surchargeBeside is the gang's surcharge on nodes like those of a run.
-func (w *pending) surchargeBeside(r *run) int {
-	z := &w.sizes[0]
-	for _, s := range r.seats {
-		if s != nil {
-			return z.Members * surcharge(s.Node, z.PerNode, z.Need)
-		}
+func (h holdings) surcharge() (gpus int) {
+	for _, in := range h {
+		gpus += in.surcharge
 	}
-	return 0
+	return gpus
 }
 
-// settleDebts charges the tenants of each tier with blocked gangs for what they held over some time.
-func (e *Engine) settleDebts(elapsed time.Duration) {
-	contests := make([]fairshare.Contest, len(e.tiers))
-	for _, t := range e.tiers {
-		if !t.leader.queued() {
-			continue
+// surchargeOf is a pending gang's surcharge on the first node that could run it.
+func (e *Engine) surchargeOf(w *pending) int {
+	z := &w.sizes[0]
+	if z.Need == (gang.Need{}) {
+		return 0
+	}
+	return memoize(e.cache, e.cache.surcharges, w.shape, func() int {
+		for _, n := range e.cluster.Nodes() {
+			if gang.GPUMatches(z.GPU, n.Model) && len(n.GPUs) >= z.PerNode && z.Accepts(n, cluster.Total) {
+				return z.Members * surcharge(n, z.PerNode, z.Need)
+			}
 		}
-		contests[t.rank] = make(fairshare.Contest)
+		return 0
+	})
+}
+
+// wantedModels lists the GPU models that a tier's pending gangs can use.
+func (e *Engine) wantedModels(t *tier) []string {
+	return slices.DeleteFunc(slices.Clone(e.cluster.Models()), func(model string) bool {
+		return !slices.ContainsFunc(t.classes, func(c *class) bool { return c.gpus > 0 && slices.Contains(e.cache.usableModels(c.shape), model) })
+	})
+}
+
+// contested is what an account is charged in a victim's tier, on the GPU models that the victim or a pending gang can use.
+func (e *Engine) contested(a *fairshare.Account, victim *run) int {
+	in := e.cache.holdings(a)[victim.tier.rank]
+	gpus := in.gpus + in.surcharge
+	if victim.spec.GPU != "" {
+		wanted := e.wantedModels(victim.tier)
+		for r := range e.runs.of(a) {
+			if r.tier == victim.tier && r.stop == nil && !slices.Contains(wanted, r.gpu) && !gang.GPUMatches(victim.spec.GPU, r.gpu) {
+				gpus -= r.size.GPUs() + r.surcharge()
+			}
+		}
+	}
+	return gpus
+}
+
+// settleDebts charges the tenants of each tier for what they held, over some time, of the GPUs that its pending gangs can use.
+func (e *Engine) settleDebts(elapsed time.Duration) {
+	contests, wanted, free := make([]fairshare.Contest, len(e.tiers)), make([][]string, len(e.tiers)), e.cluster.GPUs(cluster.Free)
+	for _, t := range e.tiers {
+		contests[t.rank], wanted[t.rank] = make(fairshare.Contest), e.wantedModels(t)
 		for _, c := range t.classes {
 			for _, q := range c.subqueues {
-				if w := q.All()[0]; q.gpus > 0 && !c.shape.warmup && !e.cache.stuck(c.shape) && !w.overQuota() {
-					contests[t.rank].Add(q.tenant, fairshare.Stake{Requested: q.gpus, Width: w.Spec.GPUs})
+				if w := q.All()[0]; q.gpus > 0 && !c.shape.warmup && !e.cache.stuck(c.shape) && w.quotaExcess(w.tenant, w.fewestGPUs()) == 0 {
+					charged := w.Spec.GPUs + e.surchargeOf(w)
+					contests[t.rank].Add(q.tenant, fairshare.Stake{Requested: q.gpus / w.Spec.GPUs * charged, Width: charged})
 				}
 			}
 		}
 	}
 	for _, r := range e.runs.byEnd {
-		if c := contests[r.tier.rank]; c != nil {
+		free -= r.surcharge()
+		if c := contests[r.tier.rank]; len(c) > 0 && slices.Contains(wanted[r.tier.rank], r.gpu) {
 			charged := r.heldGPUs() + r.surcharge()
 			c.Add(r.tenant, fairshare.Stake{Held: charged, Width: charged})
 		}
 	}
-	e.ledger.Settle(elapsed, e.cluster.GPUs(cluster.Free), contests)
+	e.ledger.Settle(elapsed, max(0, free), contests)
 }

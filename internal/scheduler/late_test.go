@@ -114,8 +114,7 @@ func TestALateGangInAGap(t *testing.T) {
 	if in() != time.Hour {
 		t.Fatalf("it should start in %s", in())
 	}
-	w.promise.since = b.now.Add(-time.Second)         // as if the running gangs had backfilled
-	w.promise.due = w.promise.due.Add(-2 * time.Hour) // as if others had put it off for so long
+	w.reservation.From = math.MinInt64 // as if it had been late while it was first
 	for range 2 {
 		b.apply(Tick{})
 		if in() != time.Hour || w.reservation.From != math.MinInt64 {

@@ -20,7 +20,12 @@ func (e *Engine) destination(r *run, speed float64) (best *placement.Result) {
 	}
 	z, timing := w.sizes[at], w.timing(e.now.Add(r.saveTime()))
 	defer e.cluster.Rollback(e.cluster.Mark())
-	e.fence(e.calendar.Binding(e.shapes.latestEnd(timing, &z, 0)))
+	end := e.calendar.Binding(e.shapes.latestEnd(timing, &z, 0))
+	e.calendar.FenceWindows(end)
+	e.calendar.FenceWhere(func(res *reservation.Reservation) bool { // one that waits for the run anyway loses little
+		return res.From < e.calendar.Binding(0) || res.From < end && !res.Overlaps(r.place)
+	})
+	z.Avoid = slices.Concat(z.Avoid, r.disfavor)
 	for _, model := range e.placer.ModelsFor(z.Request) {
 		on := z
 		on.GPU = model
@@ -73,13 +78,15 @@ func (p *pass) holdFor(r *run, f *placement.Result, by time.Time) {
 	p.commit(&plan{owner: r.id, resizes: true, target: f, holds: p.e.calendar.HoldsOf(f.Members), by: by, tenant: r.tenant, more: more}, nil)
 }
 
-// moveToFaster moves runs, oldest first, to much faster GPUs that no pending gang can use.
+// moveToFaster moves runs to much faster GPUs that no pending gang can use. Each period begins with other runs.
 func (p *pass) moveToFaster(tiers []*tier) {
 	e, tried := p.e, 0
 	if !e.step.newPeriod || !e.cfg.consolidates() || len(e.cluster.Models()) < 2 {
 		return
 	}
-	for _, r := range e.runs.byArrival() {
+	runs := e.runs.byArrival()
+	first := int(uint64(e.now.UnixNano()/int64(e.cfg.reviewPeriod())) * uint64(tuning.maxReviews) % uint64(max(1, len(runs))))
+	for _, r := range slices.Concat(runs[first:], runs[:first]) {
 		at, speed := r.matureAt(&e.cfg), tuning.muchFaster*r.shape.speedOn(r.gpu)
 		hasRoom := func(model string) bool {
 			return r.shape.speedOn(model) >= speed && e.cluster.Root().NodesWith(cluster.Free, model, r.size.PerNode) >= r.shape.sizes[len(r.shape.sizes)-1].Members
@@ -94,7 +101,7 @@ func (p *pass) moveToFaster(tiers []*tier) {
 		if f := e.destination(r, speed); f != nil && reservation.After(f.End, e.cfg.longWait()) < r.end.UnixNano() {
 			by := e.now.Add(r.unhurriedGrace())
 			p.holdFor(r, f, by)
-			e.stop(r, Stop{Cause: Moved, Mode: Graceful, To: r.size.GPUs(), By: by})
+			e.stop(r, Stop{Cause: Moved, Mode: Graceful, Optional: true, To: r.size.GPUs(), By: by})
 			p.repeat = true
 		}
 	}

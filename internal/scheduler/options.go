@@ -80,6 +80,9 @@ type chooser struct {
 func (p *pass) choices(w *pending, ph phase) *chooser {
 	c := &p.chooser
 	*c = chooser{pass: p, phase: ph, front: p.atFront(w.tier, w.shape), sizes: w.allowedSizes()}
+	if len(c.sizes) == 0 && !w.Spec.Warmup { // it must free its quota
+		c.sizes = w.sizes
+	}
 	if w.leadsOrganization() {
 		c.front, c.insists = p.e.cfg.Policy.reservations() > 0, !p.e.now.Before(w.insistsAt())
 	}
@@ -113,6 +116,9 @@ func (c *chooser) choose() *option {
 	if w.Spec.Warmup {
 		c.offerWarmup()
 		return c.best
+	}
+	if w.overQuota() {
+		return c.chooseAtQuota()
 	}
 	mayStart, mayPreempt := c.front || c.phase == byGuarantee || e.cache.mayStart(w), c.mayPreempt()
 	mayWait, warm := c.front && !e.cfg.Policy.NoBackfill, w.shape.loadMatters

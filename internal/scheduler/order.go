@@ -35,8 +35,15 @@ func newOrdering(e *Engine, include func(*pending) bool) *ordering {
 	return &ordering{entitlements: e.entitlements(), id: e.queue.orderings, include: include}
 }
 
-// runnable reports whether a gang waits only for GPUs, which the idle cluster would have.
-func (e *Engine) runnable(w *pending) bool { return w.deferred(e.now) == "" && !e.cache.stuck(w.shape) }
+// waitsForGPUs reports whether a gang waits only for its quota, or for GPUs that the idle cluster would have.
+func (e *Engine) waitsForGPUs(w *pending) bool {
+	return !w.Held && w.plan == nil && !e.now.Before(w.NotBefore) && !e.cache.stuck(w.shape)
+}
+
+// runnable reports whether a gang gets turns.
+func (e *Engine) runnable(w *pending) bool {
+	return e.waitsForGPUs(w) && (!w.overQuota() || e.mayFreeQuota(w))
+}
 
 func (o *ordering) remains(w *pending) bool { return w.turn != o.id && o.include(w) }
 

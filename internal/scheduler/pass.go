@@ -80,7 +80,6 @@ func (p *pass) run() (repeat bool) {
 	}
 	served := p.e.tiers
 	for i, t := range p.e.tiers {
-		p.preemptForQuotas(t)
 		p.serve(t)
 		if p.reviewRest(t); p.repeat && !p.last {
 			return true // the lower tiers get their turns in the next pass
@@ -167,6 +166,7 @@ func (p *pass) launch(w *pending, f *placement.Result, ph phase) {
 	for _, res := range p.e.calendar.All() {
 		if holder := p.e.queue.holder(res); holder != nil {
 			r.overtake(holder)
+			p.e.noteLease(r, res)
 		}
 	}
 	p.acted()

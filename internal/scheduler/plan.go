@@ -189,7 +189,7 @@ func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
 	e.queue.remove(w)
 	e.step.started = append(e.step.started, r)
 	e.cache.allocationChanged()
-	e.emit(Start{ID: w.ID, Attempt: w.Attempt, Placement: f.Members, GPUs: f.Size.GPUs(), Warm: warm, Done: w.Done, Owed: r.credit > 0 || e.entitlements().owed(r), Rankings: rankings})
+	e.emit(Start{ID: w.ID, Attempt: w.Attempt, Placement: f.Members, GPUs: f.Size.GPUs(), Warm: warm, Done: w.Done, Owed: ph == byMinShare || e.entitlements().owed(r), Rankings: rankings})
 	return r
 }
 

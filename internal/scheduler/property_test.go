@@ -151,7 +151,7 @@ func (p *player) checkStop(t *rapid.T, d Stop) {
 	org := p.e.ledger.Account(by.Spec.Tenant).Parent()
 	ofOrganization := org != nil && org.Guaranteed > 0
 	unhurried := d.Cause == Moved && p.cfg.Consolidate && rank[g.Spec.Tier] <= rank[by.Spec.Tier] ||
-		p.cfg.Reclaim != ReclaimNone && g.Spec.Tier == by.Spec.Tier && g.Spec.Tenant != by.Spec.Tenant
+		p.cfg.Reclaim != ReclaimNone && (g.Spec.Tier == by.Spec.Tier && g.Spec.Tenant != by.Spec.Tenant || slices.Contains(p.e.runs.byID[d.ID].lease.Holders, d.For))
 	if unhurried && g.Spec.Checkpoint != nil && p.now.Sub(p.began[d.ID]) >= p.cfg.MinRun {
 		return
 	}

@@ -17,7 +17,7 @@ type protection struct{ until, sameLanesUntil int64 }
 
 func (r *run) protect() {
 	until := func(keepsLanes bool) int64 {
-		_, at := r.progressProtection(keepsLanes)
+		_, at := r.progressProtection(keepsLanes, false)
 		return reservation.After(r.ready.UnixNano(), max(at.Sub(r.ready), r.slice))
 	}
 	r.protection = protection{until(false), until(true)}
@@ -26,15 +26,28 @@ func (r *run) protect() {
 // progressProtection holds against every gang. It counts from the first step, so that a load is never
 // interrupted. By default it lasts twice as long as the run that a preemption destroyed, so every gang
 // eventually advances, and one without checkpoints loses less than twice its run time.
-func (r *run) progressProtection(keepsLanes bool) (gang.Protection, time.Time) {
+// A borrower gets no more than maxProtection against the owner.
+func (r *run) progressProtection(keepsLanes, borrows bool) (gang.Protection, time.Time) {
 	d := r.tier.Protected
 	if r.tier.ScaledProtection {
 		d = min(tuning.protection*r.restartCost(keepsLanes), tuning.maxProtection)
 	}
-	if earned := r.tier.earnedBy(r.lost); earned > d {
+	earned := r.tier.earnedBy(r.lost)
+	if borrows {
+		earned = min(earned, tuning.maxProtection)
+	}
+	if earned > d {
 		return gang.ProtectedLostWork, r.ready.Add(earned)
 	}
 	return gang.ProtectedStartup, r.ready.Add(d)
+}
+
+// nearlyDone reports whether a run's known end is minutes away, and a gang of a tier would destroy hours of it.
+func (r *run) nearlyDone(t *tier, now time.Time, policy Policy) bool {
+	if !r.tier.ScaledProtection || r.ran(now) < tuning.maxDrain || r.overran(now) || r.guessed(now) {
+		return false
+	}
+	return r.end.Sub(now) <= min(tuning.maxProtection, r.haltFor(t, byTier, now, policy).wasted/tuning.lossPerRemainder)
 }
 
 // earnedBy is the protection of a gang that has lost so much run time.

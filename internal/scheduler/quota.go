@@ -48,7 +48,7 @@ func (e *Engine) holdQuotas() (changed bool) {
 // organization's quota: by its tenant's guarantee, tier, usage and arrival.
 func (e *Engine) nextInQuota(org *fairshare.Account) (first *pending) {
 	waits := func(w *pending) bool {
-		return !w.Held && w.plan == nil && !e.now.Before(w.NotBefore) && !e.cache.stuck(w.shape) &&
+		return e.waitsForGPUs(w) &&
 			w.fewestGPUs() <= org.MaxGPUs && w.tenant.Exceeded(w.fewestGPUs()) != w.tenant
 	}
 	unguaranteed := func(w *pending) int { return btoi(!e.entitlements().covers(w.tenant, w.tier, w.fewestGPUs())) }
@@ -86,29 +86,28 @@ func (w *pending) quotaExcess(a *fairshare.Account, gpus int) int {
 // firstInQuota returns a line's first gang that waits only for GPUs or for room in a quota, or nil.
 func (e *Engine) firstInQuota(l *line) *pending {
 	for _, w := range l.All()[:min(len(l.All()), tuning.maxLookahead)] {
-		if !w.Held && w.plan == nil && !e.now.Before(w.NotBefore) && !e.cache.stuck(w.shape) {
+		if e.waitsForGPUs(w) {
 			return w
 		}
 	}
 	return nil
 }
 
-// holdTenantQuotas keeps room for each capped tenant's first gang: from its lower tiers, and from its own
-// while there is too little.
+// holdTenantQuotas keeps room for each capped tenant's first gang.
 func (e *Engine) holdTenantQuotas() (changed bool) {
 	first := make(map[*fairshare.Account]*pending)
 	for _, t := range e.tiers {
 		for _, l := range t.lines {
 			if l.tenant.Capped() && first[l.tenant] == nil {
 				if w := e.firstInQuota(l); w != nil && l.tenant.Waiting > len(w.subqueue.All()) && e.fitsBesideOlder(w) {
-					first[l.tenant] = w
+					first[l.tenant], changed, w.subqueue.heldBack = w, changed || w.heldBack() > 0, 0
 				}
 			}
 		}
 		for _, c := range t.classes {
 			for _, q := range c.subqueues {
 				gpus := 0
-				if w := first[q.tenant]; w != nil && w.subqueue != q && (w.tier != t || !withinQuota(w.tenant, w.fewestGPUs())) {
+				if w := first[q.tenant]; w != nil && w.subqueue != q && e.holdsQuotaFrom(w, q.All()[0]) {
 					gpus = w.fewestGPUs()
 				}
 				changed, q.heldBack = changed || gpus != q.heldBack, gpus
@@ -116,6 +115,14 @@ func (e *Engine) holdTenantQuotas() (changed bool) {
 		}
 	}
 	return changed
+}
+
+// holdsQuotaFrom reports whether a later gang of the tenant could keep a gang waiting for quota.
+func (e *Engine) holdsQuotaFrom(w, later *pending) bool {
+	if later.tier == w.tier {
+		return w.overQuota() && !e.mayFreeQuota(w)
+	}
+	return later.Spec.Pinned || !slices.Contains(w.tier.Preempts, later.tier.Name) || !e.cfg.displaces()
 }
 
 // fitsBesideOlder reports whether the gang's quotas have room beside the long runs that preceded it.
@@ -135,35 +142,41 @@ func (e *Engine) fitsBesideOlder(w *pending) bool {
 	return true
 }
 
-// preemptForQuotas lets each tenant's first gang in a tier preempt the lower tiers that fill its quotas.
-func (p *pass) preemptForQuotas(t *tier) {
-	e := p.e
-	if len(t.Preempts) == 0 || !e.capped || !e.cfg.displaces() {
-		return
+// chooseAtQuota returns the option of a gang that can start only if it preempts within its quotas, or nil.
+func (c *chooser) chooseAtQuota() *option {
+	c.insists, c.gang.draining = true, false
+	c.eachSize((c.front || c.phase == byGuarantee) && c.allowedToPreempt(), anywhere, c.offerPreemption)
+	if c.best == nil && c.front && !c.e.cfg.Policy.NoBackfill && !c.e.shapes.fitsFree(c.sizes) {
+		c.offerColdWait(nil)
+		c.review()
 	}
-	for _, l := range t.lines {
-		if !l.tenant.Capped() {
-			continue
-		}
-		w := e.firstInQuota(l)
-		if w == nil || !w.overQuota() || !e.lowerTiersFillQuota(w) {
-			continue
-		}
-		c := p.choices(w, byGuarantee)
-		c.sizes, c.insists = w.sizes, true
-		if c.eachSize(c.allowedToPreempt(), anywhere, c.offerPreemption); c.best != nil {
-			p.preempt(w, c.best, byShare)
-		}
-	}
+	return c.best
 }
 
-// lowerTiersFillQuota is false while a preemption for the same quota is in progress, so that no release is counted twice.
-func (e *Engine) lowerTiersFillQuota(w *pending) bool {
+// mayFreeQuota reports whether a gang exceeds its quotas only because of their owners' lower tiers, or
+// because other tenants of its organization borrow its guarantee.
+func (e *Engine) mayFreeQuota(w *pending) bool {
 	for a := w.tenant; a != nil; a = a.Parent() {
-		if excess := w.quotaExcess(a, w.fewestGPUs()); excess > 0 {
-			if h := e.cache.holdings(a); a.Planned > 0 || h.downTo(nil)-h.downTo(w.tier) < excess || a.Running-h.downTo(nil) >= excess {
-				return false
-			}
+		excess := w.quotaExcess(a, w.fewestGPUs())
+		if excess == 0 || a != w.tenant && e.entitlements().covers(w.tenant, w.tier, w.fewestGPUs()) {
+			continue
+		}
+		for rank, in := range e.cache.holdings(a) {
+			excess -= (in.gpus - in.pinned) * btoi(in.gpus > 0 && slices.Contains(w.tier.Preempts, e.tiers[rank].Name))
+		}
+		if excess > 0 {
+			return false
+		}
+	}
+	return e.cfg.displaces()
+}
+
+// quotaSettled is false while a preemption for a gang's quota is in progress, so that no release is counted
+// twice, and if the runs that are stopping will free enough.
+func (e *Engine) quotaSettled(w *pending) bool {
+	for a := w.tenant; a != nil; a = a.Parent() {
+		if excess := w.quotaExcess(a, w.fewestGPUs()); excess > 0 && (a.Planned > 0 || a.Running-e.cache.holdings(a).downTo(nil) >= excess) {
+			return false
 		}
 	}
 	return true

@@ -55,6 +55,9 @@ type run struct {
 	// of its organization that held one.
 	backfilled bool
 	overtook   []*pending
+	lease      lease
+	// disfavor is Gang.Disfavor.
+	disfavor []string
 
 	plan *plan // the plan whose victim it is
 }
@@ -82,7 +85,7 @@ func newRun(w *pending, place gang.Placement, z placement.Size, gpu string) *run
 	return &run{
 		id: w.ID, seq: w.Seq, attempt: w.Attempt, spec: w.Spec, tier: w.tier, tenant: w.tenant, shape: w.shape,
 		place: place, size: z, gpu: gpu, seats: make([]*seat, len(place)),
-		done: w.Done, saved: w.Done, estimate: w.estimate, rate: w.shape.speedOn(gpu) / z.Slower, lost: w.Lost,
+		done: w.Done, saved: w.Done, estimate: w.estimate, rate: w.shape.speedOn(gpu) / z.Slower, lost: w.Lost, disfavor: w.Disfavor,
 	}
 }
 

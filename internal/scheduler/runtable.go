@@ -140,7 +140,7 @@ func (t *runTable) setEnd(r *run, end time.Time) {
 	heap.Fix(&t.byEnd, r.heapIndex)
 	for _, s := range r.seats {
 		if s != nil {
-			t.calendar.SetUntil(s.Node, s.GPUs, end)
+			t.calendar.SetUntil(s.Node, s.GPUs, r.freeAt())
 		}
 	}
 }
@@ -151,7 +151,11 @@ func (t *runTable) reestimate(r *run, now time.Time) { t.setEnd(r, r.nextEnd(now
 func (t *runTable) lost(g Gang, now time.Time) time.Duration {
 	r := cmp.Or(t.byID[g.ID], t.preempted[g.ID])
 	switch {
-	case r == nil || g.Done > r.done:
+	case r == nil:
+		return g.Lost
+	case g.Done > r.done && r.stop != nil && r.stop.For != "" && r.stop.Mode == Hard && r.unsaved(now) > tuning.maxDrain:
+		return max(g.Lost, r.unsaved(now))
+	case g.Done > r.done:
 		return g.Lost
 	case r.stop == nil || r.stop.For == "":
 		return max(g.Lost, r.lost)

@@ -145,6 +145,8 @@ type RunState struct {
 	Lost        time.Duration  `json:"lost_ns,omitempty"`
 	Credit      float64        `json:"credit,omitempty"`
 	SaveCost    time.Duration  `json:"save_cost_ns,omitempty"`
+	Lease       lease          `json:"lease,omitzero"`
+	Disfavor    []string       `json:"disfavor,omitempty"`
 	Paced       bool           `json:"paced,omitempty"`
 	Passing     bool           `json:"passing,omitempty"` // it was let go before others
 	Behind      []gang.ID      `json:"behind,omitempty"`
@@ -323,6 +325,7 @@ func (x *capture) run(r *run) RunState {
 		GPU: r.gpu, Began: r.began, Ready: r.ready, Done: r.done, Rate: r.rate, Saved: r.saved, TellsSaves: r.reportsSaves,
 		Estimate: r.estimate, End: r.end, Cold: r.cold, Passing: r.backfilled,
 		Unconfirmed: r.unconfirmed, Slice: r.slice, Lost: r.lost, Credit: r.credit, SaveCost: r.saveCost, Paced: r.paced,
+		Lease: r.lease, Disfavor: r.disfavor,
 	}
 	for _, w := range r.overtook {
 		if w.queued() {

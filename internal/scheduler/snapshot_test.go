@@ -98,7 +98,7 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 			kept: "Gang shape estimate reviewedAt draining funded leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
 		},
 		reflect.TypeFor[run](): {
-			kept:    "id seq attempt spec shape place size gpu began ready unconfirmed cold done saved estimate rate reportsSaves end slice credit lost saveCost paced backfilled overtook stop plan",
+			kept:    "id seq attempt spec shape place size gpu began ready unconfirmed cold done saved estimate rate reportsSaves end slice credit lost saveCost paced lease disfavor backfilled overtook stop plan",
 			derived: "tier tenant seats held heapIndex protection",
 		},
 		reflect.TypeFor[seat]():             {kept: "run Holding surcharge"},

@@ -30,6 +30,10 @@ var tuning = struct {
 	slowReviewsAfter, slowReviews time.Duration
 	// The minimum run is minRunRestarts restart costs, which keeps the overhead under 2 %, and at least longWait.
 	minRunRestarts time.Duration
+	// turn is about how long wide gangs hold the cluster when they take turns.
+	turn time.Duration
+	// A gang is left to finish if a stop would destroy lossPerRemainder times its remaining run time.
+	lossPerRemainder time.Duration
 	// briefRun is the longest estimate of a gang that is known to be short. It is below defaultEstimate.
 	briefRun time.Duration
 	// idleUsage is the past usage, as a share of its next gang, below which a tenant counts as new.
@@ -107,6 +111,7 @@ var tuning = struct {
 	longWait: 15 * time.Minute, reviewPeriod: 5 * time.Minute, maxDrain: time.Hour, maxReviews: 32,
 	slowReviewsAfter: 6 * time.Hour, slowReviews: 6,
 	minRunRestarts: 60, briefRun: 5 * time.Minute, idleUsage: 0.1,
+	turn: 4 * time.Hour, lossPerRemainder: 100,
 	muchFaster: 1.25, savedPerWait: 10,
 	maxGrace: 10 * time.Minute, lossPerSave: 4,
 

@@ -32,7 +32,8 @@ func (c *chooser) mayPreempt() bool {
 
 func (c *chooser) allowedToPreempt() bool {
 	e := c.e
-	return !e.cfg.Policy.NoPreemption && !e.now.Before(e.plans.nextPreemption(e.cfg.PlansPerMinute)) && !c.declinesDisfavored()
+	return !e.cfg.Policy.NoPreemption && !e.now.Before(e.plans.nextPreemption(e.cfg.PlansPerMinute)) && !c.declinesDisfavored() &&
+		(!c.gang.overQuota() || e.quotaSettled(c.gang))
 }
 
 // reclaims reports whether the gang may take so many GPUs from the tenants that borrow them.
@@ -93,7 +94,7 @@ func (s *victimSearch) option() *option {
 	for _, v := range o.victims {
 		protected := max(0, v.from.Sub(e.now))
 		o.loss += s.loss(v.run, v.wasted)
-		if o.delay = max(o.delay, protected+v.takes()); protected > 0 {
+		if o.delay = max(o.delay, protected+v.takes()*time.Duration(btoi(s.rights.upTo != byEnd))); protected > 0 {
 			o.action = wait
 		}
 	}
@@ -219,7 +220,7 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 	if s.moving = 0; !general {
 		models := e.cache.usableModels(w.shape)
 		for _, r := range e.runs.byEnd {
-			if (r.tier.Priority <= w.tier.Priority || w.tier.outranks(r) || s.rights.upTo == byEnd) &&
+			if (r.tier.Priority <= w.tier.Priority || w.tier.outranks(r) || r.leasedFrom(w) || s.rights.upTo == byEnd) &&
 				slices.Contains(models, r.gpu) && s.lanes.reaches(r.shape.pool(&r.size), &s.size) {
 				add(r)
 			}

@@ -58,9 +58,6 @@ func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, any bool) {
 		}
 	}
 	for _, t := range e.tiers {
-		if e.capped && slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.Capped() }) {
-			next.addProtections(e, t, false, nil)
-		}
 		if t.leader.queued() {
 			next.add(e.entitlements().entitledAt(t))
 			for _, l := range t.lines {
@@ -84,8 +81,8 @@ func (w *wakeup) addProtections(e *Engine, t *tier, reclaims bool, only *shape) 
 	add := func(runs []*run) {
 		for _, r := range runs {
 			if r.stop == nil && r.protection.until > w.now.UnixNano() {
-				for i := 0; i < 2 && r.slice > 0 && (reclaims || e.capped); i++ { // a guarantee or quota overrides the slice
-					_, until := r.progressProtection(i > 0)
+				for i := 0; i < 2 && (r.slice > 0 || r.lost > 0) && (reclaims || e.capped); i++ { // a guarantee or quota shortens the protection
+					_, until := r.progressProtection(i > 0, reclaims)
 					w.add(until)
 				}
 				if !w.at.IsZero() && r.protection.sameLanesUntil >= w.at.UnixNano() {

@@ -17,6 +17,8 @@ const (
 	turn           = 2 * time.Hour
 	negligibleDebt = 15 * time.Minute
 	maxDebt        = 14 * 24 * time.Hour
+	// lastingDebt, times the tenant's widest gang, is more than taking turns explains.
+	lastingDebt = 24 * time.Hour
 	// leastUsage is the part of its usage that a creditor keeps, so that it stays behind a new tenant.
 	leastUsage = 0.01
 )
@@ -84,12 +86,27 @@ func (c Contest) excess(free int) map[*Account]float64 {
 		for i, t := range tenants {
 			out[t] = float64(c[t].Held) - shares[i]*held/max(1, total)
 		}
-		tenants = slices.DeleteFunc(tenants, func(t *Account) bool { return out[t] > 0 && t.Covers(0) })
+		tenants = slices.DeleteFunc(tenants, func(t *Account) bool { return out[t] > 0 && (t.Covers(0) || c.fillsGaps(t)) })
 		if len(tenants) == len(out) {
 			return out
 		}
 	}
 	return nil
+}
+
+// fillsGaps reports whether a tenant stays ahead of its share in the gaps that the wider gangs of several others
+// leave. It cannot repay them, and their growing credit would hide what they owe each other.
+func (c Contest) fillsGaps(t *Account) bool {
+	if t.debt.GPUSeconds < float64(c[t].Width)*lastingDebt.Seconds() {
+		return false
+	}
+	wider := 0
+	for _, s := range c {
+		if s.Width > c[t].Width {
+			wider++
+		}
+	}
+	return wider > 1
 }
 
 // Settle updates the debts for a time in which some contests lasted, beside so many free GPUs.

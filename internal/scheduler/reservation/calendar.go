@@ -329,8 +329,13 @@ func (cal *Calendar) Generation() uint64 { return cal.resets }
 
 // Fence takes, within a trial, what others have a reservation on before a time.
 func (cal *Calendar) Fence(end int64) {
+	cal.FenceWhere(func(c *Reservation) bool { return c.From < end })
+}
+
+// FenceWhere takes, within a trial, the GPUs of the reservations that match.
+func (cal *Calendar) FenceWhere(match func(*Reservation) bool) {
 	for _, c := range cal.reservations {
-		if c.From >= end {
+		if !match(c) {
 			continue
 		}
 		for _, h := range c.Holds {
