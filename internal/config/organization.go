@@ -20,7 +20,8 @@ func (r *rulesReader) organization(b *hcl.Block) {
 			doc: "The fair-share weight among organizations and the tenants that belong to none."},
 		{name: "guaranteed", set: numberBetween(&o.Guaranteed, 0, maxCount), def: "the total of its tenants",
 			doc: "The number of GPUs that its tenants together can reclaim from others. It includes their own guarantees, so it cannot " +
-				"be less than their total, and it cannot exceed `max_gpus`. It does not protect their gangs from their own higher tiers."},
+				"be less than their total, and it cannot exceed `max_gpus`. It does not protect their gangs from their own higher tiers. " +
+				"It cannot reclaim from a higher tier, or from a gang with `preemptible = false`."},
 		{name: "max_gpus", set: numberBetween(&o.MaxGPUs, 1, maxCount), def: "unlimited",
 			doc: "The quota of GPUs that all its tenants use at once. At the quota, a gang can preempt the organization's lower tiers."},
 	})

@@ -100,17 +100,21 @@ func (r *rulesReader) tier(b *hcl.Block) {
 			doc: "The tiers whose gangs this tier may [preempt](../internals/scheduling.md#preemption)."},
 		{name: "grace", set: duration(&t.Grace), def: "10 seconds, or longer for a slow save",
 			doc: "The time that gangs preempted by this tier get to save and upload a checkpoint. The default stretches to twice the " +
-				"victim's save time, up to 10 minutes, if a hard stop would lose at least four times the save time. A value that you set is fixed."},
+				"victim's save time, up to 10 minutes, if a hard stop would lose at least four times the save time. " +
+				"A gang that takes over 10 minutes to save gets a hard stop by default. A value that you set is fixed."},
 		{name: "min_share", set: fraction(&t.MinShare, 0, 1), def: "0.05 for `background`, otherwise 0",
 			doc: "The fraction of the healthy GPUs that the tier gets over time while it has demand, although higher tiers are waiting. " +
 				"Guarantees come first. Unused share adds up to credit, which starts a wider gang and protects it for the time that it " +
-				"paid for. Without a share, only `fairness.flood_limit` keeps a lower tier from starving."},
+				"paid for. It preempts nothing, so the tier waits for running gangs to end. " +
+				"Without a share, only `fairness.flood_limit` keeps a lower tier from starving."},
 		{name: "target_wait", set: duration(&t.TargetWait),
 			doc: "The target time from submission to the first step. It steers queue order, elastic size and preemption, and is the goal " +
 				"of autoscaling. `gangd shares` reports how often it is met."},
 		{name: "protected", set: duration(&t.Protected), def: "twice the gang's restart cost, up to 15 minutes",
-			doc: "The run time, from the first step, before a gang of this tier can be preempted. After a preemption that " +
-				"destroyed work, the default is at least twice the run time lost. A value that you set is fixed."},
+			doc: "The run time, from the first step, before a gang of this tier can be preempted. By default, if a preemption destroys " +
+				"a whole attempt or over an hour of it, the next is protected for twice the time lost, and a gang is left its last " +
+				"15 minutes if it would lose 100 times its remaining time. Against a guarantee, the default is at most 15 minutes. " +
+				"A value that you set replaces these rules, so a gang that cannot checkpoint may never finish."},
 		{name: "lost_after", set: durationBetween(&t.LostAfter, gang.MinLostAfter, gang.MaxLostAfter), def: "15 seconds for `interactive`, 10 minutes for `background`, otherwise 2 minutes",
 			doc: "How long the tier's gangs keep running on a [silent node](../operate/recovery.md#silent-nodes)."},
 	})
@@ -143,7 +147,8 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 		{name: "weight", set: factor(&t.Weight), def: "1", doc: "The tenant's fair-share weight, within its organization if it has one."},
 		{name: "guaranteed", set: numberBetween(&t.Guaranteed, 0, maxCount), def: "0",
 			doc: "The number of GPUs that the tenant can reclaim from others by preemption. A gang that borrows any GPU beyond " +
-				"its owner's guarantee can be reclaimed whole. A guarantee does not protect a tenant's gangs from its own higher tiers."},
+				"its owner's guarantee can be reclaimed whole. A guarantee does not protect a tenant's gangs from its own higher tiers. " +
+				"It cannot reclaim from a higher tier, or from a gang with `preemptible = false`."},
 		{name: "max_gpus", set: numberBetween(&t.MaxGPUs, 1, maxCount), def: "unlimited",
 			doc: "The quota of GPUs that the tenant's gangs use at once. Further gangs wait with the code `quota`, unless they can " +
 				"preempt the tenant's own gangs of a lower tier."},
@@ -157,15 +162,17 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 func (r *rulesReader) fairness(b *hcl.Block) {
 	reclaim := string(r.rules.Reclaim)
 	r.in.read(b.Body, []attribute{
-		{name: "half_life", set: duration(&r.rules.HalfLife), def: `"1h"`, doc: "The time after which past usage counts half."},
+		{name: "half_life", set: duration(&r.rules.HalfLife), def: `"1h"`,
+			doc: "The time after which past usage counts half. With `0s`, only current usage counts, and wide gangs do not take turns."},
 		{name: "flood_limit", set: duration(&r.rules.FloodLimit), def: `"5m"`,
 			doc: "How long one tenant's backlog may block other tenants in a lower tier that has no `min_share`. `0s` disables the " +
-				"limit."},
+				"limit. It preempts nothing, so the lower tier still waits for running gangs to end."},
 		{name: "preemption_plans_per_minute", set: numberBetween(&r.rules.PlansPerMinute, 0, maxCount), def: "0",
 			doc: "The maximum number of preemptions that may begin per minute. 0 is unlimited."},
 		{name: "reclaim", set: oneOf(&reclaim, string(scheduler.ReclaimCheckpointed), string(scheduler.ReclaimCheckpointable), "none"), def: `"checkpointed"`,
 			doc: "The gangs that fair share may preempt for another tenant of their tier: those that have saved a checkpoint, all that " +
-				"have a `checkpoint` block, or none. It does not affect tiers or guarantees."},
+				"have a `checkpoint` block, or none. A gang that saves only on request needs `\"checkpointable\"`. " +
+				"This setting does not affect tiers or guarantees."},
 		{name: "consolidate", set: boolean(&r.rules.Consolidate), def: "true",
 			doc: "Moves gangs that have saved a checkpoint, if that starts a blocked gang much sooner or puts them on much faster GPUs."},
 		{name: "min_run", set: durationBetween(&r.rules.MinRun, time.Second, maxDuration), def: "60 times the gang's save and restart time, and at least 15 minutes",
