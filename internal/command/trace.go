@@ -200,9 +200,9 @@ func (t *terminal) traced(path string, o *traceFlags) (*config.Scenario, error) 
 		fmt.Fprintln(t.err, note)
 	}
 	if widened > 0 {
-		fmt.Fprintf(t.err, "Read %d jobs; rounded up the GPU count of %d to divide evenly among nodes.\n", len(read.Jobs), widened)
+		fmt.Fprintf(t.err, "Read %s; rounded up the GPU count of %d to divide evenly among nodes.\n", counted(len(read.Jobs), "job"), widened)
 	} else if len(notes) > 0 {
-		fmt.Fprintf(t.err, "Read %d jobs.\n", len(read.Jobs))
+		fmt.Fprintf(t.err, "Read %s.\n", counted(len(read.Jobs), "job"))
 	}
 	o.failures.Befall(s)
 	return s, nil

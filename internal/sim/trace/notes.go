@@ -76,7 +76,7 @@ func (r *reader) notes(jobs []Job) []string {
 		}
 	}
 	return slices.Concat(notes, listing("Columns", inferred), listing("Unused columns", r.unused()), listing("Renamed", renamed),
-		r.skipped.sentences("Skipped"), r.adjusted.sentences("Adjusted"), r.gpuTime.warnings(), r.tenantWarning(len(jobs)))
+		r.skipped.sentences("Skipped"), r.adjusted.sentences("Adjusted"), r.gpuTime.warnings(), r.tenantWarning(jobs))
 }
 
 // serialDates reports whether all arrivals, taken as days since 1900, fall in the years 2000 to 2049.

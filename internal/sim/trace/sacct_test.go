@@ -55,7 +55,7 @@ func TestRead_ReqGRES(t *testing.T) {
 }
 
 func TestRead_ReqGRESTotals(t *testing.T) {
-	if got := readSacct("Submit|Elapsed|ReqGRES|NNodes\n@|gpu:32|4\n", map[string]string{ColumnWorkers: "none"}); got != "0 32 60 0 ; Columns: submit_s=Submit, gpus=ReqGRES, duration_s=Elapsed. Unused columns: NNodes." {
+	if got := readSacct("Submit|Elapsed|ReqGRES|NNodes\n@|gpu:32|4\n", map[string]string{ColumnWorkers: "none"}); !strings.HasPrefix(got, "0 32 60 0 ; Columns: submit_s=Submit, gpus=ReqGRES, duration_s=Elapsed. Unused columns: NNodes.") {
 		t.Errorf("got %s", got)
 	}
 }

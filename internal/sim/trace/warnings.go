@@ -64,10 +64,14 @@ func (t *gpuTime) warnings() (out []string) {
 	return out
 }
 
-// tenantWarning suggests a title if there is no tenant column.
-func (h *header) tenantWarning(jobs int) []string {
-	if h.has(ColumnTenant) || jobs < 2 {
+// tenantWarning suggests a title if no job has a tenant.
+func (h *header) tenantWarning(jobs []Job) []string {
+	if len(jobs) == 0 || slices.ContainsFunc(jobs, func(j Job) bool { return j.Tenant != "" }) {
 		return nil
+	}
+	const effect = ", so all jobs have one tenant and fair share has no effect. "
+	if h.has(ColumnTenant) {
+		return []string{"Warning: the tenant column is empty" + effect + "Map another with -column tenant=TITLE."}
 	}
 	title := "TITLE"
 	for _, alias := range slices.Backward(aliases[ColumnTenant]) {
@@ -75,5 +79,5 @@ func (h *header) tenantWarning(jobs int) []string {
 			title = alias
 		}
 	}
-	return []string{"Warning: no tenant column, so all jobs have one tenant and fair share has no effect. Map one with -column tenant=" + title + "."}
+	return []string{"Warning: no tenant column" + effect + "Map one with -column tenant=" + title + "."}
 }

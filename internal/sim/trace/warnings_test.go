@@ -20,6 +20,9 @@ func TestRead_Warnings(t *testing.T) {
 		"ended at once":   {intervals + "a,0,8,5,5\n", ""},
 		"zero duration":   {durations + "a,0,8,0\n", ""},
 		"no tenant":       {"submit_s,gpus,duration_s\n0,1,1\n0,1,1\n", "-column tenant=TITLE."},
+		"single job":      {"start_time,end_time,plan_gpu\n0,10,100\n", "no tenant column"},
+		"empty tenants":   {"submit_s,gpus,duration_s,tenant\n0,1,1,\n", "tenant column is empty"},
+		"some tenants":    {durations + ",0,1,1\n", ""},
 		"unmapped tenant": {"submit_s,gpus,duration_s,user,VC\n0,1,1,a,b\n0,1,1,a,c\n", "-column tenant=vc."},
 		"running in sacct": {"Account|Submit|Start|End|AllocTRES\n" +
 			"a|2024-03-01T09:00:00|2024-03-01T09:00:00|Unknown|gres/gpu=2\n" +
