@@ -1,0 +1,75 @@
+package scheduler
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// One gang holds the only node for a day. Another tenant's gang arrives later, and is explained a minute after that.
+func TestExplainer_BlockerProtection(t *testing.T) {
+	const day = 24 * time.Hour
+	type setup struct {
+		Config
+		low     *Tier
+		running Gang
+		queued  time.Duration // before the running gang starts
+		age     time.Duration // of the running gang, when the other is explained
+	}
+	for want, c := range map[gang.Protection]struct {
+		tier    string // of the pending gang
+		change  func(*setup)
+		expires time.Duration
+	}{
+		gang.ProtectedPinned:       {"high", func(s *setup) { s.running.Spec.Pinned = true }, 0},
+		gang.ProtectedTier:         {"low", func(s *setup) { s.running.Spec.Tier = "high" }, 0},
+		gang.ProtectedGuarantee:    {"high", func(s *setup) { s.Tenants = []Tenant{{Name: "red", Weight: 1, Guaranteed: 8}} }, 0},
+		gang.ProtectedMinShare:     {"high", func(s *setup) { s.low.MinShare = 1 }, 0},
+		gang.ProtectedCredit:       {"high", func(s *setup) { s.low.MinShare, s.queued = 0.25, 4*time.Hour }, 55 * time.Minute},
+		gang.ProtectedStartup:      {"high", func(s *setup) { s.low.ScaledProtection, s.low.Protected = false, 20*time.Minute }, 15 * time.Minute},
+		gang.ProtectedLostWork:     {"high", func(s *setup) { s.running.Lost = time.Hour }, 115 * time.Minute},
+		gang.ProtectedNearlyDone:   {"high", func(s *setup) { s.running.Spec.Checkpoint, s.age = nil, day-3*time.Minute }, 3 * time.Minute},
+		gang.ProtectedNoCheckpoint: {"low", func(s *setup) { s.running.Spec.Checkpoint.Every = 0 }, 0},
+		gang.ProtectedMinRun:       {"low", func(s *setup) { s.running.Spec.GPUs, s.running.Spec.GPUsPerNode = 4, 4 }, 25 * time.Minute},
+		gang.ProtectedFairShare:    {"low", func(s *setup) { s.age = time.Hour }, 0},
+		gang.ProtectedReclaimOff:   {"low", func(s *setup) { s.Reclaim = ReclaimNone }, 0},
+		gang.ProtectedSameTenant:   {"low", func(s *setup) { s.running.Spec.Tenant = "blue" }, 0},
+	} {
+		t.Run(string(want), func(t *testing.T) {
+			b := scaledBout(t, 0, false)
+			s := setup{Config: b.e.cfg, running: needing("running", "low", 8, gang.Need{}, day), age: 5 * time.Minute}
+			s.Reclaim, s.low = ReclaimCheckpointed, &s.Tiers[1]
+			s.running.Spec.Tenant = "red"
+			s.running.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: 30 * time.Second} // a minimum run of 30 minutes
+			c.change(&s)
+			b.e = New(s.Config)
+			b.apply(NodeSet{benchNode("n-0", "l0")})
+
+			b.submit(needing("earlier", "high", 8, gang.Need{}, s.queued))
+			if s.queued > 0 {
+				b.submit(s.running)
+				b.pass(s.queued)
+			}
+			if b.apply(Release{Seat{"earlier", 1, 0}}); s.queued == 0 {
+				b.submit(s.running)
+			}
+			if rest := 8 - s.running.Spec.GPUs; rest > 0 {
+				sibling := needing("sibling", "low", rest, gang.Need{}, 2*day)
+				sibling.Spec.Tenant = "red"
+				b.submit(sibling)
+			}
+			b.pass(s.age - time.Minute)
+			blocked := needing("blocked", c.tier, 4, gang.Need{}, time.Hour)
+			blocked.Spec.Tenant = "blue"
+			b.submit(blocked)
+			b.pass(time.Minute)
+
+			got, _, _ := b.e.Explainer(b.now).Reason("blocked")
+			blocker := gang.Blocker{ID: "running", Protection: want, ForMillis: c.expires.Milliseconds(), EndsInMillis: (day - s.age).Milliseconds()}
+			if got.Blocker != blocker {
+				t.Errorf("got %+v (%s), want %+v", got.Blocker, got.Code, blocker)
+			}
+		})
+	}
+}

@@ -1,0 +1,270 @@
+package longrun
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// These tests cover cases in which one rule could defeat another. Each simulates only as long as its outcome needs.
+
+const (
+	week = 7 * day
+	// reviewed is ample time for a reclaim or a move.
+	reviewed  = 30 * time.Minute
+	allMemory = `memory = "512GiB"`
+)
+
+func onNodes(count int, more ...string) *scenario {
+	s := new(scenario)
+	s.block("cluster", "node n {; count = %d; %s; }", count, strings.Join(more, ";"))
+	return s
+}
+
+func onOneH100Node(a100Nodes int) *scenario {
+	s := new(scenario)
+	s.block("cluster", "node h { count = 1 }; node a {; count = %d; %s; }", a100Nodes, onA100)
+	return s
+}
+
+// fragment leaves a movable gang on each of some nodes, whose other GPUs are free after half an hour.
+func (s *scenario) fragment(nodes, gpus int, more ...string) {
+	for i := range nodes {
+		at := time.Duration(2*i) * time.Second
+		s.gang(fmt.Sprint("straggler", i), "red", gpus, at, week, append(more, saves)...)
+		s.gang(fmt.Sprint("filler", i), "red", 8-gpus, at+time.Second, 30*time.Minute)
+	}
+}
+
+func TestFairShare_NoTurnForAGangThatCannotReturnIt(t *testing.T) {
+	for _, c := range []struct{ incumbent, newcomer int }{{32, 1}, {8, 32}} {
+		s := onNodes(4)
+		s.gang("incumbent", "red", c.incumbent, 0, 10*time.Hour, series(32/c.incumbent, 0), saves)
+		s.gang("newcomer", "blue", c.newcomer, time.Hour, week)
+		h := s.run(t, day)
+		h.stops("red", scheduler.Preempted, 0)
+		h.startsWithin("newcomer", 9*time.Hour)
+	}
+}
+
+func TestFairShare_ShortGangDoesNotLetALongOneIn(t *testing.T) {
+	s := onNodes(4)
+	s.gang("incumbent", "red", 32, 0, 10*time.Hour, saves)
+	s.gang("short", "blue", 1, time.Hour, 5*time.Minute, saves)
+	s.gang("long", "blue", 1, 61*time.Minute, week)
+	s.run(t, day).finishesWithin("incumbent", 11*time.Hour)
+}
+
+func TestFairShare_ReclaimsBehindABlockedGang(t *testing.T) {
+	s := onNodes(4)
+	s.gang("obstacle", "red", 8, 0, week)
+	s.gang("incumbent", "red", 8, 0, week, series(3, 0), saves)
+	s.gang("wide", "blue", 32, time.Hour, time.Hour)
+	s.gang("small", "blue", 1, 2*time.Hour, time.Hour)
+	s.run(t, 3*time.Hour).startsWithin("small", reviewed)
+}
+
+func TestFairShare_IgnoresGPUModelsWithoutDemand(t *testing.T) {
+	for _, c := range []struct{ elsewhere, incumbents int }{{2, 8}, {4, 16}} {
+		s := onOneH100Node(4)
+		s.gang("elsewhere", "blue", 8, 0, week, series(c.elsewhere, 0), onA100, saves)
+		s.gang("incumbent", "red", 1, 0, week, series(c.incumbents, 0), onH100, saves)
+		s.gang("newcomer", "blue", 1, time.Hour, time.Hour, onH100, saves)
+		s.run(t, 2*time.Hour).startsWithin("newcomer", reviewed)
+	}
+}
+
+func TestFairShare_EqualDominantSharesAreStable(t *testing.T) {
+	s := onNodes(4, allMemory)
+	s.gang("narrow", "red", 1, 0, week, series(4, 0), allMemory, saves)
+	s.gang("wide", "blue", 8, 0, week, series(4, 0), `memory = "1GiB"`, saves)
+	h := s.run(t, 2*day)
+	h.stops("red", scheduler.Preempted, 0)
+	h.stops("blue", scheduler.Preempted, 0)
+	if got := h.held("red") / (h.held("red") + h.held("blue")/8); math.Abs(got-0.5) > 0.05 {
+		t.Errorf("red has %.2f of the node time, want half", got)
+	}
+}
+
+func TestGuarantee_OverridesProtectionForLostWork(t *testing.T) {
+	for _, preemptor := range []string{"red", "blue"} {
+		s := onNodes(4)
+		s.block("tenant blue", "guaranteed = 16")
+		s.gang("borrower", "red", 32, 0, week)
+		s.gang("first", preemptor, 1, day, time.Minute, interactive)
+		s.gang("owner", "blue", 8, day+time.Hour, time.Hour)
+		h := s.run(t, day+2*time.Hour)
+		h.startsWithin("first", grace)
+		h.startsWithin("owner", grace)
+	}
+}
+
+func TestGuarantee_ReclaimsBorrowedMemory(t *testing.T) {
+	for _, guaranteed := range []int{4, 16} {
+		s := onNodes(4, allMemory)
+		s.block("tenant red", "guaranteed = %d", guaranteed)
+		s.block("tenant blue", "guaranteed = 16")
+		s.gang("borrower", "red", 1, 0, week, series(4, 0), allMemory, saves)
+		s.gang("owner", "blue", 8, time.Hour, time.Hour, `memory = "50GiB"`)
+		h := s.run(t, 2*time.Hour)
+		h.startsWithin("owner", grace)
+		h.stops("red", scheduler.Preempted, 1)
+	}
+}
+
+func TestProtection_SparesAGangThatIsNearlyDone(t *testing.T) {
+	s := onNodes(4)
+	s.gang("training", "red", 32, 0, week)
+	s.gang("preview", "blue", 1, week-time.Minute, 30*time.Second, interactive)
+	h := s.run(t, week+time.Hour)
+	h.losesNothing()
+	h.startsWithin("preview", time.Minute)
+}
+
+func TestMinShare_DoesNotWithholdTheLastNode(t *testing.T) {
+	s := onNodes(20)
+	s.gang("rest", "green", 152, 0, week)
+	s.gang("small", "red", 1, 0, week, background, saves)
+	s.gang("node", "blue", 8, time.Hour, time.Hour)
+	s.run(t, 2*time.Hour).startsWithin("node", reviewed)
+}
+
+func TestMinShare_DoesNotFragmentEveryNode(t *testing.T) {
+	s := onNodes(20)
+	s.block("tier background", "min_share = 0.2")
+	s.gang("spread", "red", 20, 0, week, "gpus_per_node = 1", background, saves)
+	s.gang("node", "blue", 8, time.Hour, time.Hour)
+	s.run(t, 2*time.Hour).startsWithin("node", reviewed)
+}
+
+func TestMinShare_DoesNotWithholdAGPUModel(t *testing.T) {
+	for _, tenant := range []string{"red", "blue"} {
+		s := onOneH100Node(20)
+		s.gang("training", "red", 8, 0, week, onH100, background, saves)
+		s.gang("preview", tenant, 1, time.Hour, 30*time.Second, onH100, interactive)
+		s.run(t, 2*time.Hour).startsWithin("preview", review+grace)
+	}
+}
+
+func TestMinShare_CreditYieldsToTwoTiersUp(t *testing.T) {
+	for _, estimate := range []string{"", noEstimate} {
+		s := onNodes(4)
+		s.gang("first", "blue", 32, 0, 3*day)
+		s.gang("training", "red", 32, time.Minute, week, background, saves)
+		s.gang("preview", "blue", 8, 3*day+time.Hour, 6*time.Minute, interactive, estimate)
+		s.run(t, 4*day).startsWithin("preview", grace)
+	}
+}
+
+func TestFlood_PassesTheBacklogWithoutPreempting(t *testing.T) {
+	s := onNodes(4)
+	s.gang("flood", "red", 8, 0, 2*day, series(8, 0), interactive, saves)
+	s.gang("lower", "blue", 1, time.Hour, time.Hour)
+	h := s.run(t, 2*day+2*time.Hour)
+	h.finishesWithin("lower", 2*day)
+	h.stops("red", scheduler.Preempted, 0)
+}
+
+func TestQuota_SiblingReclaimsWithinAnOrganization(t *testing.T) {
+	for name, c := range map[string]struct {
+		guaranteed, gpus int
+		wait             time.Duration
+	}{"guarantee": {8, 8, grace}, "fair share": {0, 1, reviewed}} {
+		t.Run(name, func(t *testing.T) {
+			s := onNodes(4)
+			s.block("organization lab", "max_gpus = 16")
+			s.block("tenant red", `organization = "lab"`)
+			s.block("tenant blue", `organization = "lab"; guaranteed = %d`, c.guaranteed)
+			s.gang("incumbent", "red", 8, 0, week, series(2, 0), saves)
+			s.gang("sibling", "blue", c.gpus, time.Hour, time.Hour)
+			h := s.run(t, 3*time.Hour)
+			h.startsWithin("sibling", c.wait)
+			h.stops("red", scheduler.Preempted, 1)
+		})
+	}
+}
+
+func TestQuota_NotHeldForAGangThatWaitsForCapacity(t *testing.T) {
+	for _, guaranteed := range []int{0, 8} {
+		s := onNodes(4)
+		s.block("tenant red", "max_gpus = 16; guaranteed = %d", guaranteed)
+		s.gang("obstacle", "blue", 24, 0, day)
+		s.gang("wide", "red", 16, time.Hour, time.Hour)
+		s.gang("short", "red", 1, 2*time.Hour, 10*time.Minute, background, saves)
+		h := s.run(t, 2*day)
+		h.startsWithin("short", 0)
+		h.startsWithin("wide", day-time.Hour)
+	}
+}
+
+func TestQuota_PreemptsBehindABlockedGang(t *testing.T) {
+	s := onNodes(4)
+	s.block("tenant red", "max_gpus = 16")
+	s.gang("obstacle", "red", 8, 0, week)
+	s.gang("training", "red", 8, 0, week, background, saves)
+	s.gang("wide", "red", 16, time.Hour, time.Hour)
+	s.gang("short", "red", 1, 2*time.Hour, 30*time.Second)
+	s.run(t, 3*time.Hour).startsWithin("short", grace)
+}
+
+func TestConsolidation_MovesBehindBlockedGangs(t *testing.T) {
+	for estimate, blocked := range map[string]int{"": 5, noEstimate: 1} {
+		s := onNodes(4)
+		s.fragment(4, 1, estimate)
+		s.gang("wide", "red", 32, 90*time.Minute, time.Hour, series(blocked, 0), estimate)
+		s.gang("node", "red", 8, 2*time.Hour, time.Hour, estimate)
+		h := s.run(t, 3*time.Hour)
+		h.startsWithin("node", reviewed)
+		h.stops("red", scheduler.Moved, 1)
+	}
+}
+
+func TestConsolidation_SkipsGangsWithoutADestination(t *testing.T) {
+	s := onNodes(41)
+	s.fragment(40, 5)
+	s.gang("movable", "red", 2, 2*time.Minute, week, series(3, 0), saves)
+	s.gang("node", "red", 8, time.Hour, time.Hour)
+	h := s.run(t, 2*time.Hour)
+	h.startsWithin("node", review+grace)
+	h.stops("red", scheduler.Moved, 3)
+}
+
+func TestReservation_ReclaimsTheTenantsOwnBackfill(t *testing.T) {
+	s := onNodes(4)
+	s.gang("obstacle", "red", 8, 0, 2*time.Hour)
+	s.gang("wide", "red", 32, time.Hour, time.Hour)
+	s.gang("backfill", "red", 1, 61*time.Minute, week, noEstimate, saves)
+	h := s.run(t, 4*time.Hour)
+	h.startsWithin("backfill", 0)
+	h.startsWithin("wide", time.Hour+reviewed)
+	h.losesNothing()
+}
+
+func TestReservation_BackfillContinuesBehindAProtectedGang(t *testing.T) {
+	s := onNodes(4)
+	s.gang("protected", "red", 8, 0, week, background)
+	s.gang("preview", "red", 32, day, 30*time.Second, interactive)
+	s.gang("wide", "blue", 32, day+time.Hour, time.Hour)
+	s.gang("short", "green", 1, day+2*time.Hour, 10*time.Minute)
+	s.run(t, day+3*time.Hour).startsWithin("short", 0)
+}
+
+func TestOrder_WideGangAdvancesAfterADay(t *testing.T) {
+	for blocked, passes := range map[time.Duration]bool{12 * time.Hour: false, 3 * day: true} {
+		s := onNodes(2)
+		s.gang("obstacle", "red", 16, 0, blocked)
+		s.gang("narrow", "red", 8, time.Minute, time.Hour, series(10, 0))
+		s.gang("wide", "red", 16, time.Hour, time.Hour)
+		want := blocked + 5*time.Hour
+		if passes {
+			want = blocked + time.Hour // the first blocked gang keeps its position
+		}
+		if got := s.run(t, week).gangs["wide"].waits[0].to; got > want || !passes && got < want {
+			t.Errorf("behind a run of %s, the wide gang starts at %s, want %s", blocked, got, want)
+		}
+	}
+}
