@@ -59,11 +59,11 @@ func TestFairShare_ShortGangDoesNotLetALongOneIn(t *testing.T) {
 	s.run(t, day).finishesWithin("incumbent", 11*time.Hour)
 }
 
-func TestFairShare_ReclaimsBehindABlockedGang(t *testing.T) {
+func TestFairShare_ReclaimsBehindBlockedGangs(t *testing.T) {
 	s := onNodes(4)
 	s.gang("obstacle", "red", 8, 0, week)
 	s.gang("incumbent", "red", 8, 0, week, series(3, 0), saves)
-	s.gang("wide", "blue", 32, time.Hour, time.Hour)
+	s.gang("wide", "blue", 32, time.Hour, time.Hour, series(5, 0))
 	s.gang("small", "blue", 1, 2*time.Hour, time.Hour)
 	s.run(t, 3*time.Hour).startsWithin("small", reviewed)
 }
