@@ -225,6 +225,8 @@ func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 		return ev.Seat.ID, l.placedText(ev.Seat.Attempt, gang.Placement{ev.Place})
 	case scheduler.Began:
 		return ev.ID, attempt(ev.Attempt)
+	case scheduler.Unsaved:
+		return ev.ID, attempt(ev.Attempt)
 	case scheduler.Ending:
 		return ev.ID, attempt(ev.Attempt)
 	case scheduler.Hold:

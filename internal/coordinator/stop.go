@@ -79,13 +79,6 @@ func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
 	}
 }
 
-// CallOff makes the engine drop the plan that a stop is part of.
-func (st *stopper) CallOff(d scheduler.Stop) {
-	if by := st.gangs.Get(d.For); by != nil && by.InEngine() {
-		st.queue.Resubmit(by)
-	}
-}
-
 func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
 	why, by := "preempted", st.gangs.Get(d.For)
 	switch d.Cause {

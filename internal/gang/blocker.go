@@ -28,7 +28,7 @@ const (
 	ProtectedMinRun       Protection = "min_run"         // it is within its minimum run
 	ProtectedFairShare    Protection = "fair_share"      // its owner would have less than the pending gang's
 	ProtectedReclaimOff   Protection = "reclaim_off"     // fairness.reclaim is "none"
-	ProtectedNearlyDone   Protection = "nearly_done"     // it is about to end, and would lose hours of work
+	ProtectedNearlyDone   Protection = "nearly_done"     // it is about to end
 	ProtectedSameTenant   Protection = "same_tenant"     // it has the pending gang's tenant and tier
 )
 

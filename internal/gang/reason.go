@@ -51,7 +51,7 @@ func (r WaitReason) String() string {
 		text += "; preempting " + strings.Join(names, ", ")
 	}
 	if b := r.Blocker; b.Protection != "" && r.StartsInMillis > longWait.Milliseconds() {
-		text += "; " + cmp.Or(string(b.ID), "a running gang") + " " + b.Protection.Describe()
+		text += "; blocked by " + cmp.Or(string(b.ID), "a running gang") + ", which " + b.Protection.Describe()
 	}
 	if r.StartsInMillis > 0 {
 		text += fmt.Sprintf("; expected to start in %s", wholeSeconds(r.StartsInMillis))

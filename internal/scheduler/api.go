@@ -140,7 +140,7 @@ type Gang struct {
 	// Attempt is the number that its next start will have.
 	Attempt int        `json:"attempt"`
 	Spec    *gang.Spec `json:"spec,omitempty"`
-	// Submitted is when it was accepted. If zero, it is the time of the Submit event.
+	// Submitted is when it was accepted. If zero, or after the first attempt, it is the time of the Submit event.
 	Submitted time.Time `json:"submitted,omitzero"`
 	// Done is the run time that need not be done again, at the preferred size
 	// and at speed 1.

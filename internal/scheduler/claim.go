@@ -98,6 +98,9 @@ func (c *claim) judge(r *run, keepsLanes bool) verdict {
 	}
 	if v.ground >= byMove {
 		v.postpone(gang.ProtectedMinRun, r.matureAt(&c.e.cfg))
+		if !r.guessed(c.e.now) && r.end.Sub(c.e.now) <= c.e.cfg.reviewPeriod() {
+			v.postpone(gang.ProtectedNearlyDone, r.end)
+		}
 	}
 	return v
 }
@@ -165,7 +168,10 @@ func (c *claim) spareMinShare(v *verdict, r *run) {
 // withholdsMore reports whether a run costs the gang more than its tier's min_share: it keeps as many
 // GPUs idle as it uses, the share is free elsewhere, or the gang needs more than that share of a GPU model.
 func (c *claim) withholdsMore(r *run) bool {
-	nodes, share := c.e.cluster, r.tier.MinShare
+	nodes, share, lost := c.e.cluster, r.tier.MinShare, r.haltFor(c.w.tier, byTier, c.e.now, c.e.cfg.Policy).wasted
+	if float64(tuning.lossPerSave)*lost.Seconds()*float64(r.size.GPUs()) > r.end.Sub(c.e.now).Seconds()*float64(c.gpus) {
+		return false // a stop would destroy too much for what it gains
+	}
 	return slices.ContainsFunc(r.seats, func(s *seat) bool { return s != nil && s.Node.Free().Count() >= r.size.GPUs() }) ||
 		float64(nodes.GPUs(cluster.Free)) >= share*float64(c.e.capacity()) ||
 		len(c.e.cache.usableModels(c.w.shape)) == 1 && float64(c.gpus) > share*float64(nodes.Root().GPUs(cluster.Usable, r.gpu))
@@ -181,7 +187,7 @@ func (c *claim) spareFairShare(v *verdict, r *run) {
 		if !c.returnsTurn() {
 			myBias, bias = max(0, myBias), min(0, bias)
 		}
-		if held == 0 && mine.Past < tuning.idleUsage*float64(c.gpus) && myBias <= 0 {
+		if held == 0 && mine.Past < tuning.idleUsage*float64(c.gpus) && myBias <= 0 && e.now.Sub(c.w.Submitted) < 2*tuning.turn {
 			bias = max(0, bias) // a new tenant owes it nothing
 		}
 		return float64(e.contested(other, r)) + bias - ratio*(float64(held)+myBias)
@@ -195,7 +201,7 @@ func (c *claim) spareFairShare(v *verdict, r *run) {
 // returnsTurn reports whether the tenant's next gangs would give back what exceeds its share, by a checkpoint or by ending.
 func (c *claim) returnsTurn() bool {
 	keeps := func(w *pending) bool {
-		return !w.Held && !c.e.cfg.reclaimable(w.Spec) && (w.shortest > tuning.turn || w.Spec.Estimate == 0 && w.Spec.MaxRun == 0)
+		return !w.Held && !c.e.cfg.reclaimable(w.Spec) && w.shortest > tuning.turn
 	}
 	at, _ := c.w.tier.findLine(c.w.tenant.Name)
 	next := c.w.tier.lines[at].All()

@@ -79,7 +79,7 @@ func (ev Submit) apply(e *Engine) error {
 			return err
 		}
 	}
-	if g.Submitted.IsZero() {
+	if g.Submitted.IsZero() || g.Attempt > 1 {
 		g.Submitted = e.now
 	}
 	w, err := e.queue.admit(g, t, e.ledger.Account(g.Spec.Tenant))

@@ -15,11 +15,14 @@ type lease struct {
 	Holders []gang.ID `json:"holders,omitempty"`
 	// Until is when it is expected to yield, or zero if it was expected to end first.
 	Until time.Time `json:"until,omitzero"`
+	// Overdue counts the review periods in which a holder was due, and did not reclaim it.
+	Overdue int `json:"overdue,omitempty"`
 }
 
 // leasedFrom reports whether a run backfilled on a gang's reservation during the gang's present wait.
 func (r *run) leasedFrom(w *pending) bool {
-	return w.queued() && w.reservation != nil && slices.Contains(r.lease.Holders, w.ID) && !r.began.Before(w.promise.since)
+	return w.queued() && w.reservation != nil && slices.Contains(r.lease.Holders, w.ID) &&
+		(!r.lease.Until.IsZero() || !r.began.Before(w.promise.since))
 }
 
 // freeAt is when reservations expect a run's GPUs.
@@ -42,14 +45,37 @@ func (e *Engine) noteLease(r *run, res *reservation.Reservation) {
 	}
 }
 
-// renewLease extends a lease by a review period if it is due, and ends it if no holder has a reservation.
+// inheritLeases makes a gang a holder of the leases on which its new reservation is the first to count. It reports whether there were any.
+func (e *Engine) inheritLeases(w *pending, res *reservation.Reservation) (any bool) {
+	for r := range e.runs.on(res.Holds) {
+		overlaps := func(o *reservation.Reservation) bool { return o.Overlaps(r.place) }
+		if r.freeAt().Before(r.end) && !slices.Contains(r.lease.Holders, w.ID) && !slices.ContainsFunc(e.calendar.All(), overlaps) {
+			waiting := slices.DeleteFunc(slices.Clone(r.lease.Holders), func(id gang.ID) bool { return !e.Waits(id) })
+			r.lease.Holders, any = append(waiting, w.ID), true
+		}
+	}
+	return any
+}
+
+// maxOverdue is the number of review periods after which reservations no longer count on a lease that is due.
+const maxOverdue = 3
+
+// renewLease extends a lease by a review period if it is due, for as long as a holder can be expected to reclaim the run.
 func (e *Engine) renewLease(r *run) {
-	switch next := e.periodStart().Add(e.cfg.reviewPeriod()); {
-	case r.lease.Until.IsZero():
+	if r.lease.Until.IsZero() {
 		return
-	case !slices.ContainsFunc(r.lease.Holders, func(id gang.ID) bool { return r.leasedFrom(e.queue.byID[id]) }):
+	}
+	reclaimable, due := false, false
+	for _, id := range r.lease.Holders {
+		if w := e.queue.byID[id]; r.leasedFrom(w) {
+			c := claim{e: e, w: w, gpus: smallest(w.Spec), upTo: byFairShare}
+			reclaimable, due = reclaimable || c.mayStop(r).ground != noGround, due || w.reservation.Start <= e.now.UnixNano()
+		}
+	}
+	next := e.periodStart().Add(e.cfg.reviewPeriod())
+	if r.lease.Overdue += btoi(due); !reclaimable || r.lease.Overdue > maxOverdue {
 		r.lease.Until = time.Time{}
-	case r.lease.Until.Before(next):
+	} else if r.lease.Until.Before(next) {
 		r.lease.Until = next
 	}
 	e.runs.setEnd(r, r.end)

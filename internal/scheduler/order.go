@@ -45,7 +45,14 @@ func (e *Engine) runnable(w *pending) bool {
 	return e.waitsForGPUs(w) && (!w.overQuota() || e.mayFreeQuota(w))
 }
 
-func (o *ordering) remains(w *pending) bool { return w.turn != o.id && o.include(w) }
+// blocked reports whether a gang waited for GPUs in the last decision, rather than for its quota.
+func (e *Engine) blocked(w *pending) bool {
+	return e.runnable(w) && (w.reservation != nil || !w.overQuota())
+}
+
+func (o *ordering) remains(w *pending) bool {
+	return w.turn != o.id && w.queued() && w.subqueue.skipped != o.id && o.include(w)
+}
 
 // take marks a gang, which may be nil, as yielded.
 func (o *ordering) take(w *pending) *pending {
@@ -140,7 +147,7 @@ func (o *ordering) nextIn(l *line) *pending {
 	}
 	next := first
 	for _, w := range l.Rest()[:min(len(l.Rest()), tuning.maxLookahead)] {
-		if w.Submitted.Before(first.Submitted) { // its user moved it to the front
+		if w.Submitted.Before(first.Submitted) { // it was requeued, or its user moved it to the front
 			return first
 		}
 		if w.fewestNodes() > next.fewestNodes() && o.overdue(w) > o.overdue(next) && o.remains(w) {
@@ -178,7 +185,9 @@ func (o *ordering) kept(t *tier) *pending {
 		return nil
 	}
 	at, _ := t.findLine(k.tenant.Name)
-	return o.firstIn(t.lines[at], func(w *pending) bool { return w.Seq <= k.Seq && o.overdue(w) >= o.overdue(k) })
+	return o.firstIn(t.lines[at], func(w *pending) bool {
+		return w.Seq <= k.Seq && (w.fewestNodes() >= k.fewestNodes() || o.overdue(w) >= o.overdue(k))
+	})
 }
 
 // inDebt reports whether the gang's owner has been ahead of its share. It then keeps no position, or
@@ -246,7 +255,7 @@ func (o *ordering) appendRest(out []*pending, t *tier) []*pending {
 // noteLeaders finds each tier's first blocked gang after a decision. Deadlines do not count,
 // so that urgent gangs cannot starve the others.
 func (e *Engine) noteLeaders() {
-	o := newOrdering(e, func(w *pending) bool { return !w.Spec.Warmup && e.runnable(w) })
+	o := newOrdering(e, func(w *pending) bool { return !w.Spec.Warmup && e.blocked(w) })
 	for _, t := range e.tiers {
 		if t.leader = o.kept(t); t.leader == nil {
 			t.leader = o.first(t)
@@ -264,7 +273,7 @@ func (e *Engine) accrue(elapsed time.Duration) {
 			continue
 		}
 		t.blockedFor += max(0, elapsed)
-		if w.leading += max(0, elapsed); w.leading >= tuning.keepPosition && !(t.kept.queued() && e.runnable(t.kept) && !t.kept.inDebt()) {
+		if w.leading += max(0, elapsed); w.leading >= tuning.keepPosition && !(t.kept.queued() && e.blocked(t.kept) && !t.kept.inDebt()) {
 			t.kept = w
 		}
 	}

@@ -130,6 +130,10 @@ func (p *pass) turn(w *pending, ph phase) (blocked bool) {
 	if p.passedOver = true; w.Spec.Warmup {
 		return false
 	}
+	if best == nil && (c.front || ph == byGuarantee) && w.overQuota() { // it blocks no gang, and those like it would fare no better
+		w.subqueue.skipped = p.order.id
+		return false
+	}
 	if ph == byMinShare && best != nil && !p.order.funds(w, best.reservation) {
 		w.turn = 0 // it gets another turn in its tier
 		return true

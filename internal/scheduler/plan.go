@@ -144,17 +144,23 @@ func (e *Engine) callOff(p *plan) {
 		if v.plan != p || e.runs.byID[v.id] != v || v.stop == nil || v.stop.Mode != Graceful {
 			continue
 		}
-		if v.stop = nil; w != nil {
+		if w != nil {
 			v.ready = v.ready.Add(e.now.Sub(cmp.Or(p.made, p.by.Add(-w.tier.Grace)))) // it has been paused since the plan was made
 			v.reprotect()
 		}
-		e.runs.reestimate(v, e.now)
-		e.emit(CallOff{ID: v.id, Attempt: v.attempt})
-		if at := slices.IndexFunc(e.plans.all, func(o *plan) bool { return o.resizes && o.owner == v.id }); at >= 0 {
-			e.plans.remove(e.plans.all[at], e.queue.byID[v.id])
-		}
+		e.resume(v)
 	}
 	e.plans.remove(p, w)
+}
+
+// resume withdraws a run's order to stop, and the plan for where it would have continued.
+func (e *Engine) resume(r *run) {
+	r.stop = nil
+	e.runs.reestimate(r, e.now)
+	e.emit(CallOff{ID: r.id, Attempt: r.attempt})
+	if at := slices.IndexFunc(e.plans.all, func(o *plan) bool { return o.resizes && o.owner == r.id }); at >= 0 {
+		e.plans.remove(e.plans.all[at], e.queue.byID[r.id])
+	}
 }
 
 // start gives a pending gang its GPUs.

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
@@ -147,10 +148,24 @@ func (c *chooser) chooseAtQuota() *option {
 	c.insists, c.gang.draining = true, false
 	c.eachSize((c.front || c.phase == byGuarantee) && c.allowedToPreempt(), anywhere, c.offerPreemption)
 	if c.best == nil && c.front && !c.e.cfg.Policy.NoBackfill && !c.e.shapes.fitsFree(c.sizes) {
-		c.offerColdWait(nil)
+		if c.offerColdWait(nil); c.best != nil && !c.freesQuotaIn(c.best.delay) {
+			c.best = nil
+		}
 		c.review()
 	}
 	return c.best
+}
+
+// freesQuotaIn reports whether the gang could make room in its quotas after some time.
+func (c *chooser) freesQuotaIn(d time.Duration) bool {
+	s := c.newSearch(c.sizes[len(c.sizes)-1], asOwner)
+	s.patient = d + tuning.maxProtection
+	for a := c.gang.tenant; a != nil; a = a.Parent() {
+		if _, missing := s.addOwn(nil, a, c.gang.quotaExcess(a, c.gang.fewestGPUs())); missing > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // mayFreeQuota reports whether a gang exceeds its quotas only because of their owners' lower tiers, or

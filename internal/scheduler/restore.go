@@ -141,7 +141,7 @@ func (x *restoration) runs() error {
 			place: r.Place, size: r.Size.size(x.e.cluster), seats: make([]*seat, len(r.Place)), gpu: r.GPU, began: r.Began, ready: r.Ready, done: r.Done, rate: r.Rate,
 			saved: r.Saved, reportsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, cold: r.Cold, backfilled: r.Passing,
 			unconfirmed: r.Unconfirmed, slice: r.Slice, lost: r.Lost, credit: r.Credit, saveCost: r.SaveCost, paced: r.Paced,
-			lease: r.Lease, disfavor: r.Disfavor,
+			unsavedAfter: r.UnsavedAfter, lease: r.Lease, disfavor: r.Disfavor,
 		}
 		if of.tier == nil {
 			return fmt.Errorf("attempt %d of gang %s: tier %q is not among the tiers", r.Attempt, r.ID, r.Spec.Tier)

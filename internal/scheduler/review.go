@@ -42,7 +42,7 @@ func (r *run) matureAt(c *Config) time.Time {
 	if !c.Policy.checkpoints(r.spec) {
 		return time.Time{}
 	}
-	minRun := c.minRun(r.moveCost())
+	minRun := max(c.minRun(r.moveCost()), 2*r.unsavedAfter)
 	switch every := r.spec.Checkpoint.Every; {
 	case r.reportsSaves || r.done > 0 || c.Reclaim == ReclaimCheckpointable:
 		return r.ready.Add(minRun)
@@ -73,9 +73,11 @@ func (c *chooser) review() {
 		return
 	}
 	expected, leaseDue := c.expectedWait()
-	if !e.reviewDue(w, c.phase) && !leaseDue && (!w.draining || c.keepDraining()) {
+	due := e.reviewDue(w, c.phase)
+	if w.draining && (!due || w.reviewedAt.Equal(e.now)) && c.keepDraining() || !w.draining && !due && !leaseDue {
 		return
 	}
+	defer func(was bool) { c.repeat = c.repeat || w.draining != was }(w.draining) // that changes its options
 	urgent := w.draining || leaseDue || c.reclaims(smallest(w.Spec)) && !w.shape.loadMatters
 	if w.reviewedAt, w.draining = e.now, false; expected <= e.cfg.longWait() && !urgent {
 		return

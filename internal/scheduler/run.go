@@ -43,6 +43,8 @@ type run struct {
 
 	// saveCost is the time to save that it last reported.
 	saveCost time.Duration
+	// unsavedAfter is how long it had run at its last Unsaved event.
+	unsavedAfter time.Duration
 	// paced is set if its estimate comes from its reported progress.
 	paced bool
 

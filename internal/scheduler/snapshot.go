@@ -120,38 +120,39 @@ type WaiterState struct {
 
 // RunState is an attempt that holds GPUs.
 type RunState struct {
-	ID          gang.ID        `json:"id"`
-	Seq         uint64         `json:"seq"`
-	Attempt     int            `json:"attempt"`
-	Newest      bool           `json:"newest"`
-	Spec        *gang.Spec     `json:"spec"`
-	Shape       int            `json:"shape"`
-	Place       gang.Placement `json:"place"`
-	Size        SizeState      `json:"size"`
-	GPU         string         `json:"gpu,omitempty"`
-	Began       time.Time      `json:"began"`
-	Ready       time.Time      `json:"ready"`
-	Done        time.Duration  `json:"done_ns,omitempty"`
-	Rate        float64        `json:"rate"`
-	Saved       time.Duration  `json:"saved_ns,omitempty"`
-	TellsSaves  bool           `json:"tells_saves,omitempty"`
-	Estimate    time.Duration  `json:"estimate_ns"`
-	End         time.Time      `json:"end"`
-	Owed        bool           `json:"owed,omitempty"` // only under earlier rules
-	Cold        bool           `json:"cold,omitempty"`
-	Unconfirmed bool           `json:"unconfirmed,omitempty"`
-	Slice       time.Duration  `json:"slice_ns,omitempty"`
-	Setbacks    int            `json:"setbacks,omitempty"` // only under earlier rules
-	Lost        time.Duration  `json:"lost_ns,omitempty"`
-	Credit      float64        `json:"credit,omitempty"`
-	SaveCost    time.Duration  `json:"save_cost_ns,omitempty"`
-	Lease       lease          `json:"lease,omitzero"`
-	Disfavor    []string       `json:"disfavor,omitempty"`
-	Paced       bool           `json:"paced,omitempty"`
-	Passing     bool           `json:"passing,omitempty"` // it was let go before others
-	Behind      []gang.ID      `json:"behind,omitempty"`
-	Stop        *Stop          `json:"stop,omitempty"`
-	Plan        *int           `json:"plan,omitempty"`
+	ID           gang.ID        `json:"id"`
+	Seq          uint64         `json:"seq"`
+	Attempt      int            `json:"attempt"`
+	Newest       bool           `json:"newest"`
+	Spec         *gang.Spec     `json:"spec"`
+	Shape        int            `json:"shape"`
+	Place        gang.Placement `json:"place"`
+	Size         SizeState      `json:"size"`
+	GPU          string         `json:"gpu,omitempty"`
+	Began        time.Time      `json:"began"`
+	Ready        time.Time      `json:"ready"`
+	Done         time.Duration  `json:"done_ns,omitempty"`
+	Rate         float64        `json:"rate"`
+	Saved        time.Duration  `json:"saved_ns,omitempty"`
+	TellsSaves   bool           `json:"tells_saves,omitempty"`
+	Estimate     time.Duration  `json:"estimate_ns"`
+	End          time.Time      `json:"end"`
+	Owed         bool           `json:"owed,omitempty"` // only under earlier rules
+	Cold         bool           `json:"cold,omitempty"`
+	Unconfirmed  bool           `json:"unconfirmed,omitempty"`
+	Slice        time.Duration  `json:"slice_ns,omitempty"`
+	Setbacks     int            `json:"setbacks,omitempty"` // only under earlier rules
+	Lost         time.Duration  `json:"lost_ns,omitempty"`
+	Credit       float64        `json:"credit,omitempty"`
+	SaveCost     time.Duration  `json:"save_cost_ns,omitempty"`
+	Lease        lease          `json:"lease,omitzero"`
+	Disfavor     []string       `json:"disfavor,omitempty"`
+	UnsavedAfter time.Duration  `json:"unsaved_after_ns,omitempty"`
+	Paced        bool           `json:"paced,omitempty"`
+	Passing      bool           `json:"passing,omitempty"` // it was let go before others
+	Behind       []gang.ID      `json:"behind,omitempty"`
+	Stop         *Stop          `json:"stop,omitempty"`
+	Plan         *int           `json:"plan,omitempty"`
 }
 
 // SeatState is the GPUs of a member; its run is nil where nothing is known of it,
@@ -325,7 +326,7 @@ func (x *capture) run(r *run) RunState {
 		GPU: r.gpu, Began: r.began, Ready: r.ready, Done: r.done, Rate: r.rate, Saved: r.saved, TellsSaves: r.reportsSaves,
 		Estimate: r.estimate, End: r.end, Cold: r.cold, Passing: r.backfilled,
 		Unconfirmed: r.unconfirmed, Slice: r.slice, Lost: r.lost, Credit: r.credit, SaveCost: r.saveCost, Paced: r.paced,
-		Lease: r.lease, Disfavor: r.disfavor,
+		UnsavedAfter: r.unsavedAfter, Lease: r.lease, Disfavor: r.disfavor,
 	}
 	for _, w := range r.overtook {
 		if w.queued() {

@@ -59,7 +59,9 @@ type subqueue struct {
 	gpus int // requested by the gangs that are not held
 	// heldBack is the part of the tenant's quotas that its gangs may not use.
 	heldBack int
-	wait     tenantWait
+	// skipped identifies the last ordering of the queue that left out its gangs.
+	skipped uint64
+	wait    tenantWait
 }
 
 func (t *tier) findLine(tenant string) (int, bool) {

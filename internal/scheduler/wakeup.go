@@ -58,6 +58,9 @@ func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, any bool) {
 		}
 	}
 	for _, t := range e.tiers {
+		if e.capped && slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.Capped() }) {
+			next.addProtections(e, t, len(e.cfg.Organizations) > 0, nil)
+		}
 		if t.leader.queued() {
 			next.add(e.entitlements().entitledAt(t))
 			for _, l := range t.lines {

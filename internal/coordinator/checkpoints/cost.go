@@ -28,16 +28,13 @@ func (g *tracked) saveCost(s *saving, now time.Time) time.Duration {
 
 // Report tells the engine of a running attempt's newest checkpoint, if it has one, and of what the next will cost.
 func (k *Manager) Report(g *gangs.Gang) {
-	k.report(g, max(g.SaveCost(), time.Nanosecond)) // 0 would keep the previous cost
-}
-
-func (k *Manager) report(g *gangs.Gang, cost time.Duration) {
 	s := g.Newest()
 	if s == nil || !g.CanSave() || s.FromGang != "" || s.Attempt == g.Attempt() && s.Step == k.StartupStep(g) {
 		return
 	}
 	// Not s.RunMillis: after a failover, the engine may count the earlier attempts differently.
 	done := k.engine.Done(g.ID(), time.UnixMilli(s.At))
+	cost := max(g.SaveCost(), time.Nanosecond) // 0 would keep the previous cost
 	k.engine.TellLater(scheduler.Saved{ID: g.ID(), Attempt: g.Attempt(), Done: done, Cost: cost})
 }
 

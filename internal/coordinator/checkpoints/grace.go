@@ -43,7 +43,7 @@ func (g *grace) is(kind graceKind) bool { return g != nil && g.kind == kind }
 // SaveAndStop carries out the engine's stop after a last checkpoint, if there is time for one.
 func (k *Manager) SaveAndStop(of *gangs.Gang, d scheduler.Stop) {
 	g := k.track(of)
-	optional := k.optional(g, d)
+	optional := d.Optional && d.Mode == scheduler.Graceful
 	patient := optional || d.Cause == scheduler.Drained || d.Cause == scheduler.Maintained || d.Cause == scheduler.Resized && d.For == ""
 	if g.grace.is(graceMaxRun) && !patient && d.By.Before(g.grace.by) {
 		g.grace.by = d.By

@@ -20,7 +20,6 @@ import (
 type Stopper interface {
 	Fail(g *gangs.Gang, kind failure.Kind, why string, of *lanes.Lane)
 	Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
-	CallOff(d scheduler.Stop)
 }
 
 // Manager orders and commits saves, and finds and deletes checkpoints in the blob store.

@@ -63,7 +63,7 @@ var (
 		scheduler.NodeSet{}, scheduler.NodeGone{}, scheduler.Submit{}, scheduler.Withdraw{}, scheduler.Adopt{}, scheduler.Occupy{},
 		scheduler.Began{}, scheduler.Ending{}, scheduler.Hold{}, scheduler.Reorder{}, scheduler.Past{}, scheduler.Release{},
 		scheduler.Saved{}, scheduler.Warm{}, scheduler.WindowSet{}, scheduler.WindowGone{}, scheduler.Tick{}, scheduler.Together{},
-		scheduler.ModelLoad{}, scheduler.Reconfigure{}, scheduler.Progress{}, scheduler.Parked{}, scheduler.ModelWake{},
+		scheduler.ModelLoad{}, scheduler.Reconfigure{}, scheduler.Progress{}, scheduler.Parked{}, scheduler.ModelWake{}, scheduler.Unsaved{},
 	)
 	decisions = kindsOf(scheduler.Start{}, scheduler.Stop{}, scheduler.CallOff{}, scheduler.Wait{}, scheduler.Reserve{}, scheduler.Preload{})
 )

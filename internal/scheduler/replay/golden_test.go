@@ -389,6 +389,7 @@ func moves(t *testing.T) []byte {
 		scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}},
 		aSubmit("g", 1, "low", "t", 1, func(g *scheduler.Gang) { saves(g); g.Attempt, g.Done = 2, 5*time.Minute }),
 	})
+	b.then(time.Second, scheduler.Unsaved{ID: "h", Attempt: 1})
 	if !bytes.Contains(b.out.Bytes(), []byte(`"cause":"moved"`)) {
 		t.Error("no gang was moved")
 	}

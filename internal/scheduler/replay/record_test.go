@@ -96,7 +96,7 @@ func TestEachKindIsReadAsItWasWritten(t *testing.T) {
 		scheduler.WindowSet{Window: scheduler.Window{Name: "w", From: noon, Until: noon.Add(time.Hour), Nodes: []string{"n"}, Level: "leaf", Domain: "l0"}},
 		scheduler.WindowGone{Name: "w"},
 		scheduler.Reconfigure{Rules: scheduler.Config{Tenants: []scheduler.Tenant{{Name: "t", MaxGPUs: 8}}}},
-		scheduler.ModelLoad{Model: "wan", Load: time.Minute}, scheduler.Progress{ID: "g", Attempt: 2, Remaining: time.Minute},
+		scheduler.Unsaved{ID: "g", Attempt: 2}, scheduler.ModelLoad{Model: "wan", Load: time.Minute}, scheduler.Progress{ID: "g", Attempt: 2, Remaining: time.Minute},
 		scheduler.DefineSet{Name: "s", Nodes: []string{"n"}, Invert: true, Reason: "r"}, scheduler.UpdateSet{Name: "s", Add: []string{"m"}, Remove: []string{"n"}},
 		scheduler.DeleteSet{Name: "s"}, scheduler.Restrict{ID: "g", Within: []string{"s"}},
 		scheduler.Parked{Place: place[0], Models: []string{"a"}, Loading: "b", Slots: 2, NoPreload: true}, scheduler.ModelWake{Model: "wan", Wake: time.Second},
