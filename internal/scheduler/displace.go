@@ -120,6 +120,9 @@ func (p *pass) preempt(w *pending, o *option, ph phase) {
 	made := &plan{owner: w.ID, phase: ph, target: o.target, holds: o.holds, made: e.now, tenant: w.tenant, more: o.target.Size.GPUs()}
 	for _, v := range o.victims {
 		made.victims, grace = append(made.victims, v.run), max(grace, v.grace)
+		if v.ground == byFairShare && v.tier.Priority > w.tier.Priority {
+			made.phase = byLease
+		}
 	}
 	made.by, o.target.End = e.now.Add(grace), reservation.After(o.target.End, grace)
 	w.setPlan(made)

@@ -144,6 +144,8 @@ func (en entitlements) grant(w *pending, gpus int, ph phase) (slice time.Duratio
 			t.blockedFor = -w.slice() // the higher tiers get a turn after this slice
 		}
 		return w.slice(), credit
+	case ph == byLease: // or its victim would preempt it at once
+		return en.e.cfg.minRun(w.restartCost()), t.credit
 	case ph != byMinShare:
 	case t.credit >= en.creditCost(w) && float64(gpus) > en.shortfall(t):
 		return max(w.slice(), en.leastPaid(w)), t.credit

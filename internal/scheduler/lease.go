@@ -9,8 +9,8 @@ import (
 )
 
 // lease records that a run backfilled on reserved GPUs. Once it can be reclaimed, the holders of those
-// reservations may stop it, whatever its share. A gang that has saved before can therefore use
-// reserved GPUs although it would not end in time.
+// reservations may stop it, whatever its share. A gang that has saved before can
+// therefore use reserved GPUs although it would not end in time.
 type lease struct {
 	Holders []gang.ID `json:"holders,omitempty"`
 	// Until is when it is expected to yield, or zero if it was expected to end first.
@@ -22,7 +22,7 @@ type lease struct {
 // leasedFrom reports whether a run backfilled on a gang's reservation during the gang's present wait.
 func (r *run) leasedFrom(w *pending) bool {
 	return w.queued() && w.reservation != nil && slices.Contains(r.lease.Holders, w.ID) &&
-		(!r.lease.Until.IsZero() || !r.began.Before(w.promise.since))
+		(!r.lease.Until.IsZero() || !r.began.Before(w.promise.since) && w.tier.Priority >= r.tier.Priority)
 }
 
 // freeAt is when reservations expect a run's GPUs.
@@ -46,10 +46,11 @@ func (e *Engine) noteLease(r *run, res *reservation.Reservation) {
 }
 
 // inheritLeases makes a gang a holder of the leases on which its new reservation is the first to count. It reports whether there were any.
-func (e *Engine) inheritLeases(w *pending, res *reservation.Reservation) (any bool) {
+func (e *Engine) inheritLeases(w *pending, res *reservation.Reservation, ph phase) (any bool) {
 	for r := range e.runs.on(res.Holds) {
 		overlaps := func(o *reservation.Reservation) bool { return o.Overlaps(r.place) }
-		if r.freeAt().Before(r.end) && !slices.Contains(r.lease.Holders, w.ID) && !slices.ContainsFunc(e.calendar.All(), overlaps) {
+		if r.freeAt().Before(r.end) && (ph != byShare || w.tier.Priority >= r.tier.Priority) &&
+			!slices.Contains(r.lease.Holders, w.ID) && !slices.ContainsFunc(e.calendar.All(), overlaps) {
 			waiting := slices.DeleteFunc(slices.Clone(r.lease.Holders), func(id gang.ID) bool { return !e.Waits(id) })
 			r.lease.Holders, any = append(waiting, w.ID), true
 		}
@@ -87,15 +88,17 @@ func (c *chooser) leaseOption() *option {
 	if w.Done == 0 || !e.cfg.reclaimable(w.Spec) || c.phase != byShare || w.overQuota() || c.order.withinGuarantee(w, smallest(w.Spec)) {
 		return nil
 	}
-	startup := c.timing.Startup(false)
-	until := e.now.Add(startup + max(e.cfg.minRun(startup+w.Spec.Checkpoint.Cost), w.tier.Protected, w.tier.earnedBy(w.Lost))).UnixNano()
+	until := e.now.Add(c.timing.Startup(false) + max(e.cfg.minRun(w.restartCost()), w.tier.Protected, w.tier.earnedBy(w.Lost))).UnixNano()
 	for _, z := range c.sizes {
 		if !e.shapes.fits(&z) {
 			continue
 		}
 		mark := e.cluster.Mark()
 		c.lanes.hideForbidden(&z)
-		e.calendar.Fence(until)
+		e.calendar.FenceWhere(func(r *reservation.Reservation) bool {
+			holder := e.queue.holder(r)
+			return r.From < until || holder == nil || holder.tier.Priority < w.tier.Priority
+		})
 		e.calendar.FenceWindows(e.shapes.latestEnd(c.timing, &z, 0))
 		f := e.placer.Place(c.timing, z)
 		if e.cluster.Rollback(mark); f != nil {

@@ -17,6 +17,8 @@ const (
 	byGuarantee
 	byMinShare
 	byFlood
+	// byLease is only for plans that reclaim leased GPUs from a higher tier.
+	byLease
 )
 
 // ordering yields each pending gang at most once, in the order in which gangs may start.

@@ -66,7 +66,7 @@ func (p *pass) reserve(w *pending, r *reservation.Reservation, ph phase) {
 	if w.reservation == nil {
 		e.queue.reserved = append(e.queue.reserved, w)
 	}
-	w.reservation, p.repeat = r, e.inheritLeases(w, r) || p.repeat
+	w.reservation, p.repeat = r, e.inheritLeases(w, r, ph) || p.repeat
 	e.calendar.Add(r)
 	e.cache.reservationsChanged()
 }

@@ -57,6 +57,14 @@ func (r *run) moveCost() time.Duration {
 	return r.saveTime() + max(r.spec.Checkpoint.Restore, r.shape.load, r.ready.Sub(r.began))
 }
 
+// restartCost is moveCost for a gang that has not started.
+func (w *pending) restartCost() time.Duration {
+	if c := w.Spec.Checkpoint; c != nil {
+		return c.Cost + max(c.Restore, w.shape.load)
+	}
+	return w.shape.load
+}
+
 // reviewDue reports whether a gang gets a review now. One that has waited for hours gets fewer, unless it has a guarantee.
 func (e *Engine) reviewDue(w *pending, ph phase) bool {
 	period := e.cfg.reviewPeriod()

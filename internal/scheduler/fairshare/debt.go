@@ -88,6 +88,11 @@ func (c Contest) excess(free int) map[*Account]float64 {
 		}
 		tenants = slices.DeleteFunc(tenants, func(t *Account) bool { return out[t] > 0 && (t.Covers(0) || c.fillsGaps(t)) })
 		if len(tenants) == len(out) {
+			for t := range c {
+				if _, in := out[t]; !in && !t.Covers(0) {
+					out[t] = 0
+				}
+			}
 			return out
 		}
 	}

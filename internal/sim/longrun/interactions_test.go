@@ -90,6 +90,19 @@ func TestFairShare_EqualDominantSharesAreStable(t *testing.T) {
 	}
 }
 
+func TestFairShare_WideGangsTakeTurnsBesideANarrowOne(t *testing.T) {
+	s := onNodes(4)
+	s.block("tenant red", "weight = 10")
+	s.block("tenant blue", "weight = 5")
+	s.gang("red", "red", 24, 0, 5*week, series(2, 0), saves)
+	s.gang("green", "green", 8, 0, 5*week, series(2, 0), saves)
+	s.gang("blue", "blue", 24, 0, 5*week, series(2, 0), saves)
+	h := s.run(t, 10*day)
+	if got := h.held("blue") / (h.held("red") + h.held("blue")); math.Abs(got-1.0/3) > 0.05 {
+		t.Errorf("blue has %.2f of the wide gangs' time, want a third", got)
+	}
+}
+
 func TestGuarantee_OverridesProtectionForLostWork(t *testing.T) {
 	for _, preemptor := range []string{"red", "blue"} {
 		s := onNodes(4)
@@ -267,4 +280,48 @@ func TestOrder_WideGangAdvancesAfterADay(t *testing.T) {
 			t.Errorf("behind a run of %s, the wide gang starts at %s, want %s", blocked, got, want)
 		}
 	}
+}
+
+// leasing has a gang with checkpoints restart on GPUs that a wide gang has reserved for hour 11.
+func leasing(previews string) *scenario {
+	s := onNodes(4)
+	s.gang("lessee", "red", 8, 0, week, saves)
+	s.gang("burst", previews, 32, time.Hour, 10*time.Minute, interactive)
+	s.gang("obstacle", previews, 8, 61*time.Minute, 10*time.Hour, interactive)
+	s.gang("holder", "blue", 32, 62*time.Minute, 10*time.Hour)
+	return s
+}
+
+func TestLease_PassesToAGangThatOvertakesTheHolder(t *testing.T) {
+	s := leasing("green")
+	s.gang("backfill", "blue", 16, 2*time.Hour, 8*time.Hour)
+	s.gang("lighter", "yellow", 32, 3*time.Hour, 10*time.Hour)
+	s.run(t, day).startsWithin("lighter", 8*time.Hour+reviewed)
+}
+
+func TestLease_EndsOnceAGuaranteeProtectsIt(t *testing.T) {
+	s := leasing("red")
+	s.block("tenant red", "guaranteed = 8")
+	s.gang("small", "yellow", 1, 20*time.Hour, time.Hour)
+	s.run(t, day).startsWithin("small", 0)
+}
+
+func TestQuota_GangsThatCannotFreeItReserveNothing(t *testing.T) {
+	s := onNodes(4)
+	s.block("organization o", "max_gpus = 16")
+	s.block("tenant red", `organization = "o"`)
+	s.block("tenant blue", `organization = "o"; guaranteed = 8`)
+	s.gang("sibling", "red", 16, 0, week, interactive)
+	s.gang("capped", "blue", 1, time.Minute, time.Hour, series(8, 0))
+	s.gang("stream", "green", 1, 0, time.Hour, series(60, 10*time.Minute))
+	s.gang("wide", "yellow", 16, 2*time.Hour, time.Hour)
+	s.run(t, 12*time.Hour).startsWithin("wide", time.Hour)
+}
+
+func TestMinShare_KeepsARunThatWouldLoseMoreThanItBlocks(t *testing.T) {
+	s := onNodes(20)
+	s.gang("small", "red", 1, 0, 20*time.Hour, background)
+	s.gang("busy", "blue", 8, time.Hour, day, series(19, 0))
+	s.gang("next", "blue", 8, 19*time.Hour, time.Hour)
+	s.run(t, day).stops("red", scheduler.Preempted, 0)
 }
