@@ -90,6 +90,10 @@ func (c *chooser) review() {
 	if w.reviewedAt, w.draining = e.now, false; expected <= e.cfg.longWait() && !urgent {
 		return
 	}
+	long := func(r *run) bool { return r.end.Sub(r.began) > cmp.Or(e.cfg.MinRun, tuning.maxDrain) }
+	if w.shape.loadMatters && !slices.ContainsFunc(e.runs.byEnd, long) {
+		return // among short gangs, the rules for warm lanes bound its wait with fewer loads
+	}
 	if o := c.leaseOption(); o != nil {
 		c.best = o
 		return
@@ -155,7 +159,8 @@ func (c *chooser) drain(r *reservation.Reservation) {
 // keepDraining keeps the reservation of the last review, unless it is due or something is in its way.
 func (c *chooser) keepDraining() bool {
 	e, last := c.e, c.gang.reservation
-	if last == nil || last.Start <= e.now.UnixNano() || e.step.lostCapacity || e.step.reconfigured || e.calendar.Conflict(gang.Need{}, last.Holds, last.Until) != nil {
+	if last == nil || last.Start <= e.now.UnixNano() || e.step.lostCapacity || e.step.reconfigured ||
+		reservation.HitsWindow(last.Holds, last.Until) || e.calendar.Conflict(gang.Need{}, last.Holds, last.Until) != nil {
 		return false
 	}
 	r := &reservation.Reservation{From: last.Start, Start: last.Start, Until: last.Until, Holds: last.Holds}

@@ -101,6 +101,9 @@ func (s *victimSearch) option() *option {
 	if o.action == wait {
 		start := e.now.Add(o.delay).UnixNano()
 		o.reservation = &reservation.Reservation{From: start, Start: start, Until: reservation.After(f.End, o.delay), Holds: o.holds}
+		if reservation.HitsWindow(o.holds, o.reservation.Until) {
+			return nil
+		}
 	}
 	return o
 }
