@@ -39,8 +39,7 @@ func (k *Manager) Report(g *gangs.Gang) {
 }
 
 // WorthSaving reports whether to try a last save before a stop. A plain program's measured cost is too rough to
-// rule out one that fits the grace period. One that saves by itself may have a save to collect, or answer SIGTERM.
+// rule that out: it may have a finished save to collect, or answer SIGTERM. The grace period bounds the attempt.
 func (k *Manager) WorthSaving(g *gangs.Gang, d scheduler.Stop) bool {
-	fits := g.Plain() && g.SaveCost() > 0 && k.step.Now().Add(g.SaveCost()).Before(d.By)
-	return d.Mode == scheduler.Graceful || fits || k.track(g).selfSaving()
+	return d.Mode == scheduler.Graceful || g.Plain() && g.SaveCost() > 0 || k.track(g).selfSaving()
 }
