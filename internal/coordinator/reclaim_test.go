@@ -68,3 +68,61 @@ func TestPreemption_StretchesTheGraceToAMeasuredSave(t *testing.T) {
 		t.Errorf("the attempt ended as %+v", a)
 	}
 }
+
+// A save in an attempt's first minute does not show that the program saves by itself, but its cost is measured.
+func TestPreemption_CollectsAFinishedSaveWhoseCostExceedsTheGrace(t *testing.T) {
+	w := newPassiveWorld(t, func(*gang.Spec) {})
+	g := w.entry()
+	w.runFor(35 * time.Second)
+	w.savesOnItsOwn(0)
+	first := w.submit(tiered("interactive", 16, 8))
+	w.await(first, gang.Running)
+	w.tell(w.cancelRequest(first))
+	w.await(w.id, gang.Running)
+	w.runFor(38 * time.Second)
+	before := *g.Newest()
+	if cost := lastEvent[scheduler.Saved](w.world).Cost; g.Attempt() != 2 || before.Unrequested || cost < 20*time.Second {
+		t.Fatalf("attempt %d resumed from %+v, whose cost is %s", g.Attempt(), before, cost)
+	}
+
+	w.submit(tiered("interactive", 16, 8))
+	w.until(2, "the stop", func() bool { return w.order.Urgent || g.State() != gang.Running })
+	w.status(0, msg.KeeperSaveStatus{Written: true, SettledFor: 5 * time.Second})
+	w.status(1, noHandler)
+	w.await(w.id, gang.Queued)
+	if a := g.Attempts()[1]; a.Mode != string(scheduler.Graceful) || a.SavedStep <= before.Step {
+		t.Errorf("the second stop was %s, and left checkpoint %d; the first left %d", a.Mode, a.SavedStep, before.Step)
+	}
+}
+
+func TestLosses_SurviveAFailover(t *testing.T) {
+	w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint = nil })
+	const losses = gang.MaxAttempts + 2
+	for range losses {
+		w.await(w.id, gang.Running)
+		urgent := w.submit(tiered("interactive", 16, 8))
+		w.await(urgent, gang.Running)
+		w.tell(w.cancelRequest(urgent))
+	}
+	w.await(w.id, gang.Running)
+	w.restart(1)
+	if g := lastEvent[scheduler.Adopt](w.world).Gang; g.ID != w.id || g.Losses != losses {
+		t.Errorf("the new leader adopted %+v, want %d losses", g, losses)
+	}
+}
+
+func TestPreemption_WritesAtStartupAreNoProgress(t *testing.T) {
+	w := newPassiveWorld(t, func(*gang.Spec) {})
+	w.setTiers(func(tier *scheduler.Tier) { tier.ScaledProtection = true })
+	w.runFor(10 * time.Second)
+	w.savesOnItsOwn(0)
+	w.runFor(5 * time.Minute)
+	first := w.submit(tiered("interactive", 16, 8))
+	w.await(first, gang.Running)
+	w.tell(w.cancelRequest(first))
+	w.await(w.id, gang.Running)
+	w.submit(tiered("interactive", 16, 8))
+	if w.runFor(9 * time.Minute); w.state(w.id) != gang.Running {
+		t.Errorf("after losing 5 minutes, it is %s within 10", w.state(w.id))
+	}
+}

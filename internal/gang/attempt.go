@@ -50,6 +50,8 @@ type Attempt struct {
 	// LostGPUMillis is the GPU time of which nothing was kept: from the decision, or
 	// from the last step that was saved, to the end.
 	LostGPUMillis int64 `json:"lost_gpu_ms,omitempty"`
+	// EarlierLosses is set on the oldest attempt: what the forgotten ones contributed to Record.Losses.
+	EarlierLosses int `json:"earlier_losses,omitempty"`
 	// Members are its members, up to MaxAttemptMembers: the one that its end came
 	// from first, then the others in rank order.
 	Members []AttemptMember `json:"members,omitempty"`
@@ -75,7 +77,9 @@ func (r *Record) Keep(a Attempt) {
 	a.Members = a.Members[:min(len(a.Members), MaxAttemptMembers)]
 	kept := slices.DeleteFunc(slices.Clone(r.Attempts), func(b Attempt) bool { return b.N == a.N })
 	kept = append(kept, a)
-	r.Attempts = kept[max(0, len(kept)-MaxAttempts):]
+	forgotten := max(0, len(kept)-MaxAttempts)
+	kept[forgotten].EarlierLosses += r.lossesIn(kept[:forgotten])
+	r.Attempts = kept[forgotten:]
 }
 
 // EndedAttempt returns what is kept of the present attempt, once it has ended; nil
@@ -103,9 +107,28 @@ func (a *Attempt) Allocation(member int) string {
 // Lost is the longest run time that a preemption has destroyed since the attempt of the newest checkpoint.
 func (r *Record) Lost() (longest time.Duration) {
 	for _, a := range r.Attempts {
-		if s := r.Newest(); a.For != "" && a.Started != 0 && (s == nil || s.Attempt < a.N) {
+		if a.displaced() && !r.savedSince(a) {
 			longest = max(longest, time.Duration(a.Ended-a.Started)*time.Millisecond)
 		}
 	}
 	return longest
 }
+
+// Losses counts the attempts that preemptions have destroyed since the attempt of the newest checkpoint.
+func (r *Record) Losses() int { return r.lossesIn(r.Attempts) }
+
+func (r *Record) lossesIn(attempts []Attempt) (n int) {
+	for _, a := range attempts {
+		if r.savedSince(a) {
+			continue
+		}
+		if n += a.EarlierLosses; a.displaced() {
+			n++
+		}
+	}
+	return n
+}
+
+func (a *Attempt) displaced() bool { return a.For != "" && a.Started != 0 }
+
+func (r *Record) savedSince(a Attempt) bool { return r.Newest() != nil && r.Newest().Attempt >= a.N }

@@ -27,6 +27,7 @@ const (
 	ProtectedNoCheckpoint Protection = "no_checkpoint"   // it has saved no checkpoint, so fair share leaves it alone
 	ProtectedMinRun       Protection = "min_run"         // it is within its minimum run
 	ProtectedFairShare    Protection = "fair_share"      // its owner would have less than the pending gang's
+	ProtectedNoTurn       Protection = "no_turn"         // the same, and the pending gang's tenant would not give a turn back
 	ProtectedReclaimOff   Protection = "reclaim_off"     // fairness.reclaim is "none"
 	ProtectedNearlyDone   Protection = "nearly_done"     // it is about to end
 	ProtectedSameTenant   Protection = "same_tenant"     // it has the pending gang's tenant and tier
@@ -43,6 +44,7 @@ var protectionTexts = map[Protection]string{
 	ProtectedNoCheckpoint: "has saved no checkpoint",
 	ProtectedMinRun:       "is within its minimum run",
 	ProtectedFairShare:    "has an owner that is not far enough above its fair share",
+	ProtectedNoTurn:       "has an owner that would fall below its fair share, and this tenant gets no turn while it queues long gangs without checkpoints",
 	ProtectedReclaimOff:   "cannot be reclaimed, because fairness.reclaim is \"none\"",
 	ProtectedNearlyDone:   "is about to end",
 	ProtectedSameTenant:   "has the same tenant and tier",

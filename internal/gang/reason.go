@@ -21,6 +21,8 @@ type WaitReason struct {
 	BlockedBy ID `json:"blocked_by,omitempty"`
 	// Victims are being preempted for this gang.
 	Victims []ID `json:"victims,omitempty"`
+	// Moves is set if all the victims continue on other GPUs.
+	Moves bool `json:"moves,omitempty"`
 	// Model and SavesMillis accompany CodeWarmLane: the load time that waiting avoids.
 	Model       string `json:"model,omitempty"`
 	SavesMillis int64  `json:"saves_ms,omitempty"`
@@ -48,7 +50,11 @@ func (r WaitReason) String() string {
 		for i, id := range r.Victims {
 			names[i] = string(id)
 		}
-		text += "; preempting " + strings.Join(names, ", ")
+		verb := "; preempting "
+		if r.Moves {
+			verb = "; moving "
+		}
+		text += verb + strings.Join(names, ", ")
 	}
 	if b := r.Blocker; b.Protection != "" && r.StartsInMillis > longWait.Milliseconds() {
 		text += "; blocked by " + cmp.Or(string(b.ID), "a running gang") + ", which " + b.Protection.Describe()

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // runningBlocker describes the run that keeps a gang from its reserved GPUs longest. For a gang without a
@@ -20,10 +22,17 @@ func (x *Explainer) runningBlocker(w *pending) (b gang.Blocker) {
 	}
 	gpus := smallest(w.Spec)
 	c, last := claim{e: e, w: w, gpus: gpus, guaranteed: e.entitlements().withinGuarantee(w, gpus), upTo: byFairShare}, x.now
+	var drawn map[*preemption.Budget]float64
 	for r := range e.runs.on(reserved.Holds) {
 		v, until := c.judge(r, false), r.end
 		if v.ground != noGround && !v.from.After(x.now) { // there is nowhere to move it, or it cannot go with the others
-			v = c.withOthers(r)
+			if drawn == nil {
+				drawn = c.drawnBy(reserved.Holds)
+			}
+			v = c.withOthers(r, drawn)
+		}
+		if v.rule == gang.ProtectedFairShare && !c.returnsTurn() {
+			v.rule = gang.ProtectedNoTurn
 		}
 		if v.ground != noGround && v.from.Before(until) {
 			until = v.from
@@ -39,15 +48,31 @@ func (x *Explainer) runningBlocker(w *pending) (b gang.Blocker) {
 	return b
 }
 
-// withOthers names the rule that keeps a run from being stopped together with its owner's other runs, if any.
-func (c *claim) withOthers(r *run) verdict {
+// drawnBy adds up what stopping all runs on some GPUs would take from each budget.
+func (c *claim) drawnBy(holds []reservation.Hold) map[*preemption.Budget]float64 {
+	drawn, seen := make(map[*preemption.Budget]float64), make(map[*run]bool)
+	for r := range c.e.runs.on(holds) {
+		if !seen[r] {
+			seen[r] = true
+			for _, d := range c.mayStop(r).draws {
+				drawn[d.From] += d.GPUs
+			}
+		}
+	}
+	return drawn
+}
+
+// withOthers names the rule that keeps a run from being stopped together with the others in the gang's way, if any.
+func (c *claim) withOthers(r *run, drawn map[*preemption.Budget]float64) verdict {
 	v := c.mayStop(r)
 	if v.ground == noGround {
 		return v
 	}
-	for key, budget := range c.budgets {
-		if len(v.draws) > 0 && budget == v.draws[0].From {
-			return verdict{rule: key.rule}
+	for _, d := range v.draws {
+		for key, budget := range c.budgets {
+			if budget == d.From && budget.GPUs-drawn[budget]+d.GPUs < d.Needs {
+				return verdict{rule: key.rule}
+			}
 		}
 	}
 	return verdict{}

@@ -15,6 +15,7 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 		low     *Tier
 		running Gang
 		queued  time.Duration // before the running gang starts
+		wanted  time.Duration // the pending gang's estimate
 		age     time.Duration // of the running gang, when the other is explained
 	}
 	for want, c := range map[gang.Protection]struct {
@@ -33,12 +34,13 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 		gang.ProtectedNoCheckpoint: {"low", func(s *setup) { s.running.Spec.Checkpoint.Every = 0 }, 0},
 		gang.ProtectedMinRun:       {"low", func(s *setup) { s.running.Spec.GPUs, s.running.Spec.GPUsPerNode = 4, 4 }, 25 * time.Minute},
 		gang.ProtectedFairShare:    {"low", func(s *setup) { s.age = time.Hour }, 0},
+		gang.ProtectedNoTurn:       {"low", func(s *setup) { s.age, s.wanted = time.Hour, day }, 0},
 		gang.ProtectedReclaimOff:   {"low", func(s *setup) { s.Reclaim = ReclaimNone }, 0},
 		gang.ProtectedSameTenant:   {"low", func(s *setup) { s.running.Spec.Tenant = "blue" }, 0},
 	} {
 		t.Run(string(want), func(t *testing.T) {
 			b := scaledBout(t, 0, false)
-			s := setup{Config: b.e.cfg, running: needing("running", "low", 8, gang.Need{}, day), age: 5 * time.Minute}
+			s := setup{Config: b.e.cfg, running: needing("running", "low", 8, gang.Need{}, day), wanted: time.Hour, age: 5 * time.Minute}
 			s.Reclaim, s.low = ReclaimCheckpointed, &s.Tiers[1]
 			s.running.Spec.Tenant = "red"
 			s.running.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: 30 * time.Second} // a minimum run of 30 minutes
@@ -60,7 +62,7 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 				b.submit(sibling)
 			}
 			b.pass(s.age - time.Minute)
-			blocked := needing("blocked", c.tier, 4, gang.Need{}, time.Hour)
+			blocked := needing("blocked", c.tier, 4, gang.Need{}, s.wanted)
 			blocked.Spec.Tenant = "blue"
 			b.submit(blocked)
 			b.pass(time.Minute)
@@ -71,5 +73,28 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 				t.Errorf("got %+v (%s), want %+v", got.Blocker, got.Code, blocker)
 			}
 		})
+	}
+}
+
+func TestExplainer_BlamesNoShareThatWouldAllowTheReclaim(t *testing.T) {
+	const week = 7 * 24 * time.Hour
+	b := newBout(t, benchNode("n-0", "l0"))
+	rules := b.e.Rules()
+	rules.Reclaim = ReclaimCheckpointable
+	b.apply(Reconfigure{rules})
+	submit := func(id, tenant string, gpus int, checkpoint *gang.Checkpoint) {
+		g := needing(id, "low", gpus, gang.Need{}, week)
+		g.Spec.Tenant, g.Spec.Checkpoint = tenant, checkpoint
+		b.submit(g)
+		b.pass(time.Hour)
+	}
+	submit("running-0", "red", 4, &gang.Checkpoint{Every: time.Minute})
+	submit("running-1", "red", 4, &gang.Checkpoint{Every: time.Minute})
+	submit("whole", "blue", 8, nil)
+	submit("half", "blue", 4, nil) // it would delay the reservation of whole
+	for id, want := range map[gang.ID]gang.Protection{"whole": gang.ProtectedNoTurn, "half": ""} {
+		if got, _, _ := b.e.Explainer(b.now).Reason(id); !b.e.Waits(id) || got.Blocker.Protection != want {
+			t.Errorf("%s: got %+v, want it pending with the protection %q", id, got.Blocker, want)
+		}
 	}
 }

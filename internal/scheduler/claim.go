@@ -115,7 +115,8 @@ func (c *claim) mayStop(r *run) (v verdict) {
 		if v.ground = byTier; !c.ownsLower(r) || !c.guaranteed && !c.atQuota {
 			c.spareMinShare(&v, r)
 		}
-	case c.upTo >= byFairShare && r.leasedFrom(w) && c.e.cfg.reclaims() && !r.matureAt(&c.e.cfg).IsZero():
+	case c.upTo >= byFairShare && r.leasedFrom(w) && c.e.cfg.reclaims() && !r.matureAt(&c.e.cfg).IsZero() &&
+		r.tier.rank >= w.tier.rank-1: // credit would not keep a run from further up from returning, without its lease
 		v.ground = byFairShare
 	case r.tier == w.tier && r.tenant == w.tenant:
 		v.rule = gang.ProtectedSameTenant

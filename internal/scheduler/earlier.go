@@ -75,12 +75,12 @@ func (old earlierRules) take(event Event) (err error) {
 	switch ev := event.(type) {
 	case Submit:
 		w := e.queue.byID[ev.Gang.ID]
-		if w.Lost > 0 {
+		if r := cmp.Or(e.runs.byID[w.ID], e.runs.preempted[w.ID]); w.Lost > 0 && (r == nil || w.Done <= r.done) {
 			old.setbacks[w.ID]++
 		} else {
 			delete(old.setbacks, w.ID)
 		}
-		w.Lost, w.estimate = 0, old.estimate(w.Spec, w.Done)
+		w.Lost, w.Losses, w.estimate = 0, 0, old.estimate(w.Spec, w.Done)
 	case Adopt:
 		if r := e.runs.byID[ev.Gang.ID]; r != nil && r.attempt == ev.Gang.Attempt {
 			r.slice = 0

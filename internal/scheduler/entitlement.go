@@ -144,8 +144,8 @@ func (en entitlements) grant(w *pending, gpus int, ph phase) (slice time.Duratio
 			t.blockedFor = -w.slice() // the higher tiers get a turn after this slice
 		}
 		return w.slice(), credit
-	case ph == byLease: // or its victim would preempt it at once
-		return en.e.cfg.minRun(w.restartCost()), t.credit
+	case ph == byLease: // credit for a minimum run, or its victim would preempt it after the slice
+		return w.slice(), max(t.credit, float64(gpus)*en.e.cfg.minRun(w.restartCost()).Seconds())
 	case ph != byMinShare:
 	case t.credit >= en.creditCost(w) && float64(gpus) > en.shortfall(t):
 		return max(w.slice(), en.leastPaid(w)), t.credit

@@ -86,7 +86,7 @@ func (ev Submit) apply(e *Engine) error {
 	if err != nil {
 		return err
 	}
-	w.Lost = e.runs.lost(g, e.now)
+	w.Lost, w.Losses = e.runs.lost(g, e.now)
 	e.queue.add(w)
 	e.preloader.restart()
 	return nil
@@ -159,9 +159,12 @@ func (ev Release) apply(e *Engine) error {
 func (ev Saved) apply(e *Engine) error {
 	r, err := e.runs.attempt(ev.ID, ev.Attempt, "a checkpoint")
 	if err == nil {
+		if r.unsavedAfter > 0 && ev.Done > r.saved {
+			r.unsavedAfter = min(r.unsavedAfter, (r.ran(e.now)+e.cfg.minRun(r.moveCost()))/2)
+		}
 		r.saved, r.reportsSaves, r.saveCost = max(r.saved, ev.Done), true, cmp.Or(ev.Cost, r.saveCost)
 		if r.saved > r.done {
-			r.lost = 0
+			r.lost, r.losses = 0, 0
 		}
 		r.reprotect()
 	}

@@ -85,7 +85,8 @@ func (x *Explainer) reason(w *pending) gang.WaitReason {
 		return r
 	case gang.CodeVictims:
 		for i := 0; w.plan != nil && i < len(w.plan.victims); i++ {
-			r.Victims = append(r.Victims, w.plan.victims[i].id)
+			v := w.plan.victims[i]
+			r.Victims, r.Moves = append(r.Victims, v.id), (i == 0 || r.Moves) && v.stop != nil && v.stop.Cause == Moved
 		}
 		return r
 	case gang.CodeReservedOther:

@@ -53,7 +53,7 @@ func (e *Engine) blocked(w *pending) bool {
 }
 
 func (o *ordering) remains(w *pending) bool {
-	return w.turn != o.id && w.queued() && w.subqueue.skipped != o.id && o.include(w)
+	return w.turn != o.id && w.queued() && (w.subqueue.skipped != o.id || w.shortest < w.subqueue.skippedFrom) && o.include(w)
 }
 
 // take marks a gang, which may be nil, as yielded.

@@ -131,7 +131,7 @@ func (p *pass) turn(w *pending, ph phase) (blocked bool) {
 		return false
 	}
 	if best == nil && (c.front || ph == byGuarantee) && w.overQuota() { // it blocks no gang, and those like it would fare no better
-		w.subqueue.skipped = p.order.id
+		w.subqueue.skipped, w.subqueue.skippedFrom = p.order.id, w.shortest/2
 		return false
 	}
 	if ph == byMinShare && best != nil && !p.order.funds(w, best.reservation) {

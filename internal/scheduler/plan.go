@@ -155,7 +155,7 @@ func (e *Engine) callOff(p *plan) {
 
 // resume withdraws a run's order to stop, and the plan for where it would have continued.
 func (e *Engine) resume(r *run) {
-	r.stop = nil
+	r.stop, e.step.evacuate = nil, true // a drain may have begun during the stop
 	e.runs.reestimate(r, e.now)
 	e.emit(CallOff{ID: r.id, Attempt: r.attempt})
 	if at := slices.IndexFunc(e.plans.all, func(o *plan) bool { return o.resizes && o.owner == r.id }); at >= 0 {

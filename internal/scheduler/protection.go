@@ -26,7 +26,7 @@ func (r *run) protect() {
 // progressProtection holds against every gang. It counts from the first step, so that a load is never
 // interrupted. By default it lasts twice as long as the run that a preemption destroyed, so every gang
 // eventually advances, and one without checkpoints loses less than twice its run time.
-// A borrower gets no more than maxProtection against the owner.
+// Against the owner, a borrower gets at most maxProtection, doubled for each loss beyond toleratedLosses.
 func (r *run) progressProtection(keepsLanes, borrows bool) (gang.Protection, time.Time) {
 	d := r.tier.Protected
 	if r.tier.ScaledProtection {
@@ -34,7 +34,8 @@ func (r *run) progressProtection(keepsLanes, borrows bool) (gang.Protection, tim
 	}
 	earned := r.tier.earnedBy(r.lost)
 	if borrows {
-		earned = min(earned, tuning.maxProtection)
+		const maxDoublings = 20 // 30 years, which does not overflow
+		earned = min(earned, tuning.maxProtection<<min(max(0, r.losses-tuning.toleratedLosses), maxDoublings))
 	}
 	if earned > d {
 		return gang.ProtectedLostWork, r.ready.Add(earned)

@@ -140,7 +140,7 @@ func (x *restoration) runs() error {
 			id: r.ID, seq: r.Seq, attempt: r.Attempt, spec: r.Spec, tier: e.tier(r.Spec.Tier), tenant: e.ledger.Account(r.Spec.Tenant), shape: sh,
 			place: r.Place, size: r.Size.size(x.e.cluster), seats: make([]*seat, len(r.Place)), gpu: r.GPU, began: r.Began, ready: r.Ready, done: r.Done, rate: r.Rate,
 			saved: r.Saved, reportsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, cold: r.Cold, backfilled: r.Passing,
-			unconfirmed: r.Unconfirmed, slice: r.Slice, lost: r.Lost, credit: r.Credit, saveCost: r.SaveCost, paced: r.Paced,
+			unconfirmed: r.Unconfirmed, slice: r.Slice, lost: r.Lost, losses: r.Losses, credit: r.Credit, saveCost: r.SaveCost, paced: r.Paced,
 			unsavedAfter: r.UnsavedAfter, lease: r.Lease, disfavor: r.Disfavor,
 		}
 		if of.tier == nil {

@@ -82,7 +82,7 @@ func (c *chooser) review() {
 	}
 	expected, leaseDue := c.expectedWait()
 	due := e.reviewDue(w, c.phase)
-	if w.draining && (!due || w.reviewedAt.Equal(e.now)) && c.keepDraining() || !w.draining && !due && !leaseDue {
+	if w.draining && (!due || w.reviewedAt.Equal(e.now)) && c.front && c.keepDraining() || !w.draining && !due && !leaseDue {
 		return
 	}
 	defer func(was bool) { c.repeat = c.repeat || w.draining != was }(w.draining) // that changes its options

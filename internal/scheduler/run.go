@@ -43,7 +43,7 @@ type run struct {
 
 	// saveCost is the time to save that it last reported.
 	saveCost time.Duration
-	// unsavedAfter is how long it had run at its last Unsaved event.
+	// unsavedAfter is half the run time for which an Unsaved event protects it.
 	unsavedAfter time.Duration
 	// paced is set if its estimate comes from its reported progress.
 	paced bool
@@ -51,8 +51,9 @@ type run struct {
 	// slice is the protection of a run that passed higher tiers, and credit its tier's credit at that time.
 	slice  time.Duration
 	credit float64
-	// lost is Gang.Lost.
-	lost time.Duration
+	// lost and losses are Gang.Lost and Gang.Losses.
+	lost   time.Duration
+	losses int
 	// backfilled is set if it started ahead of a reservation. overtook lists the older gangs
 	// of its organization that held one.
 	backfilled bool
@@ -87,7 +88,7 @@ func newRun(w *pending, place gang.Placement, z placement.Size, gpu string) *run
 	return &run{
 		id: w.ID, seq: w.Seq, attempt: w.Attempt, spec: w.Spec, tier: w.tier, tenant: w.tenant, shape: w.shape,
 		place: place, size: z, gpu: gpu, seats: make([]*seat, len(place)),
-		done: w.Done, saved: w.Done, estimate: w.estimate, rate: w.shape.speedOn(gpu) / z.Slower, lost: w.Lost, disfavor: w.Disfavor,
+		done: w.Done, saved: w.Done, estimate: w.estimate, rate: w.shape.speedOn(gpu) / z.Slower, lost: w.Lost, losses: w.Losses, disfavor: w.Disfavor,
 	}
 }
 

@@ -147,20 +147,23 @@ func (t *runTable) setEnd(r *run, end time.Time) {
 
 func (t *runTable) reestimate(r *run, now time.Time) { t.setEnd(r, r.nextEnd(now)) }
 
-// lost returns Gang.Lost for a gang that is queued again.
-func (t *runTable) lost(g Gang, now time.Time) time.Duration {
+// lost returns Gang.Lost and Gang.Losses for a gang that is queued again.
+func (t *runTable) lost(g Gang, now time.Time) (time.Duration, int) {
 	r := cmp.Or(t.byID[g.ID], t.preempted[g.ID])
-	switch {
-	case r == nil:
-		return g.Lost
-	case g.Done > r.done && r.stop != nil && r.stop.For != "" && r.stop.Mode == Hard && r.unsaved(now) > tuning.maxDrain:
-		return max(g.Lost, r.unsaved(now))
-	case g.Done > r.done:
-		return g.Lost
-	case r.stop == nil || r.stop.For == "":
-		return max(g.Lost, r.lost)
+	if r == nil {
+		return g.Lost, g.Losses
 	}
-	return max(g.Lost, r.lost, r.ran(now), tuning.stalledProtection)
+	// An unreported save in the first minute and the first half of a run may be only what the program writes at every start.
+	startupOnly := r.saved == r.done && g.Done-r.done < time.Minute && r.ran(now) > 2*(g.Done-r.done)
+	switch progressed := g.Done > r.done && !startupOnly; {
+	case progressed && r.stop != nil && r.stop.For != "" && r.stop.Mode == Hard && r.unsaved(now) > tuning.maxDrain:
+		return max(g.Lost, r.unsaved(now)), g.Losses
+	case progressed:
+		return g.Lost, g.Losses
+	case r.stop == nil || r.stop.For == "":
+		return max(g.Lost, r.lost), max(g.Losses, r.losses)
+	}
+	return max(g.Lost, r.lost, r.ran(now), tuning.stalledProtection), max(g.Losses, r.losses+1)
 }
 
 // of yields the runs of a tenant or organization, in no order.

@@ -143,6 +143,7 @@ type RunState struct {
 	Slice        time.Duration  `json:"slice_ns,omitempty"`
 	Setbacks     int            `json:"setbacks,omitempty"` // only under earlier rules
 	Lost         time.Duration  `json:"lost_ns,omitempty"`
+	Losses       int            `json:"losses,omitempty"`
 	Credit       float64        `json:"credit,omitempty"`
 	SaveCost     time.Duration  `json:"save_cost_ns,omitempty"`
 	Lease        lease          `json:"lease,omitzero"`
@@ -325,7 +326,7 @@ func (x *capture) run(r *run) RunState {
 		ID: r.id, Seq: r.seq, Attempt: r.attempt, Newest: x.e.runs.byID[r.id] == r, Spec: r.spec, Shape: x.shape(r.shape), Place: r.place, Size: sizeState(r.size),
 		GPU: r.gpu, Began: r.began, Ready: r.ready, Done: r.done, Rate: r.rate, Saved: r.saved, TellsSaves: r.reportsSaves,
 		Estimate: r.estimate, End: r.end, Cold: r.cold, Passing: r.backfilled,
-		Unconfirmed: r.unconfirmed, Slice: r.slice, Lost: r.lost, Credit: r.credit, SaveCost: r.saveCost, Paced: r.paced,
+		Unconfirmed: r.unconfirmed, Slice: r.slice, Lost: r.lost, Losses: r.losses, Credit: r.credit, SaveCost: r.saveCost, Paced: r.paced,
 		UnsavedAfter: r.unsavedAfter, Lease: r.lease, Disfavor: r.disfavor,
 	}
 	for _, w := range r.overtook {

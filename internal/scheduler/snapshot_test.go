@@ -90,7 +90,7 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 		reflect.TypeFor[fairshare.Account]():       {kept: "Tenant Past debt", derived: "Waiting Running Planned Backfilled Surcharge bias parent group"},
 		reflect.TypeFor[fairshare.Ledger]():        {kept: "tenants accounted", derived: "unconfigured organizations halfLife"},
 		reflect.TypeFor[class]():                   {derived: "shape tier Queue subqueues gpus wait"},
-		reflect.TypeFor[subqueue]():                {derived: "class tenant Queue gpus heldBack wait", passing: "skipped"},
+		reflect.TypeFor[subqueue]():                {derived: "class tenant Queue gpus heldBack wait", passing: "skipped skippedFrom"},
 		reflect.TypeFor[shape]():                   {kept: "key loadMatters warmup sizes model lane", derived: "load read wake speed queued users"},
 		reflect.TypeFor[placement.Size]():          {kept: "Request Slower"},
 		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode Spare GPU MemoryMiB Need Require Narrowest Warm Parked Within Avoid Segment NoSpot Missing"},
@@ -98,7 +98,7 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 			kept: "Gang shape estimate reviewedAt draining funded leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
 		},
 		reflect.TypeFor[run](): {
-			kept:    "id seq attempt spec shape place size gpu began ready unconfirmed cold done saved estimate rate reportsSaves end slice credit lost saveCost unsavedAfter paced lease disfavor backfilled overtook stop plan",
+			kept:    "id seq attempt spec shape place size gpu began ready unconfirmed cold done saved estimate rate reportsSaves end slice credit lost losses saveCost unsavedAfter paced lease disfavor backfilled overtook stop plan",
 			derived: "tier tenant seats held heapIndex protection",
 		},
 		reflect.TypeFor[seat]():             {kept: "run Holding surcharge"},

@@ -59,9 +59,11 @@ type subqueue struct {
 	gpus int // requested by the gangs that are not held
 	// heldBack is the part of the tenant's quotas that its gangs may not use.
 	heldBack int
-	// skipped identifies the last ordering of the queue that left out its gangs.
-	skipped uint64
-	wait    tenantWait
+	// skipped identifies the last ordering of the queue that left out its gangs, except those shorter than
+	// skippedFrom, which may still end before a reservation. That halves with each failed search.
+	skipped     uint64
+	skippedFrom time.Duration
+	wait        tenantWait
 }
 
 func (t *tier) findLine(tenant string) (int, bool) {

@@ -83,6 +83,8 @@ var tuning = struct {
 	protection time.Duration
 	// maxProtection limits the default protection and slices.
 	maxProtection time.Duration
+	// toleratedLosses is how many attempts in a row a borrower loses before it may delay a guarantee for longer.
+	toleratedLosses int
 	// stalledProtection is the least run time that a fruitless attempt counts as having lost.
 	stalledProtection time.Duration
 	// A gang that passes higher tiers is protected for minSlice, or sliceRestarts restart
@@ -130,6 +132,7 @@ var tuning = struct {
 
 	protection:        2,
 	maxProtection:     15 * time.Minute,
+	toleratedLosses:   3,
 	stalledProtection: 15 * time.Second,
 	minSlice:          3 * time.Minute, sliceRestarts: 4,
 

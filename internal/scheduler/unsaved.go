@@ -7,7 +7,7 @@ import (
 )
 
 // Unsaved calls off an optional stop, because the attempt could not save. It is neither reclaimed nor
-// moved until it has run as long again.
+// moved until it has run as long again, or for a minimum run after its next checkpoint.
 type Unsaved struct {
 	ID      gang.ID `json:"id"`
 	Attempt int     `json:"attempt"`

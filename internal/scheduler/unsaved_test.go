@@ -7,7 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestUnsaved_CallsOffAMoveToFasterGPUs(t *testing.T) {
+// movingAfter runs a gang for some time, and then has it ordered to move to faster GPUs.
+func movingAfter(t *testing.T, ran time.Duration) (*bout, func() bool) {
 	b := newBout(t, benchNode("slow", "l0"))
 	rules := b.e.Rules()
 	rules.Consolidate, rules.Models = true, []Model{{Name: "m", Speed: map[string]float64{"B200": 2}}}
@@ -15,6 +16,7 @@ func TestUnsaved_CallsOffAMoveToFasterGPUs(t *testing.T) {
 	g := needing("train", "low", 8, gang.Need{}, 48*time.Hour)
 	g.Spec.Model, g.Spec.Checkpoint = "m", &gang.Checkpoint{Every: time.Minute, Cost: time.Second}
 	b.submit(g)
+	b.pass(ran)
 	fast := benchNode("fast", "l0")
 	for i := range fast.GPUs {
 		fast.GPUs[i].Model = "B200"
@@ -24,11 +26,39 @@ func TestUnsaved_CallsOffAMoveToFasterGPUs(t *testing.T) {
 	if b.pass(21 * time.Minute); !moving() {
 		t.Fatal("the gang was not moved after its minimum run")
 	}
+	return b, moving
+}
+
+func TestUnsaved_CallsOffAMoveToFasterGPUs(t *testing.T) {
+	b, moving := movingAfter(t, 0)
 	b.apply(Unsaved{ID: "train", Attempt: 1})
 	if b.pass(20 * time.Minute); moving() {
 		t.Fatal("the move was not called off, or was repeated too early")
 	}
 	if b.pass(10 * time.Minute); !moving() {
 		t.Error("the move was not tried again")
+	}
+}
+
+func TestUnsaved_ExpiresAMinimumRunAfterTheNextCheckpoint(t *testing.T) {
+	b, moving := movingAfter(t, 20*time.Hour)
+	b.apply(Unsaved{ID: "train", Attempt: 1})
+	b.apply(Saved{ID: "train", Attempt: 1, Done: 20 * time.Hour})
+	if b.pass(14 * time.Minute); moving() {
+		t.Fatal("the move was repeated too early")
+	}
+	if b.pass(10 * time.Minute); !moving() {
+		t.Error("one failed save still protects a gang that has saved since")
+	}
+}
+
+func TestUnsaved_KeepsADrainThatBeganDuringTheStop(t *testing.T) {
+	b, _ := movingAfter(t, 0)
+	node := benchNode("slow", "l0")
+	node.Draining, node.Schedulable = true, false
+	b.apply(NodeSet{node})
+	b.apply(Unsaved{ID: "train", Attempt: 1})
+	if stop := b.e.runs.byID["train"].stop; stop == nil || stop.Cause != Drained {
+		t.Errorf("the gang on the draining node has the order %+v", stop)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -383,7 +384,10 @@ func moves(t *testing.T) []byte {
 	b.then(time.Minute, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil),
 		aSubmit("g", 1, "low", "t", 1, saves), aSubmit("filler", 2, "low", "t", 1, nil), aSubmit("h", 3, "low", "t", 1, saves),
 		scheduler.Release{Seat: scheduler.Seat{ID: "filler", Attempt: 1}}, scheduler.Saved{ID: "g", Attempt: 1, Done: time.Minute},
-		aSubmit("wide", 4, "low", "u", 2, func(g *scheduler.Gang) { g.Lost = time.Hour }))
+		aSubmit("wide", 4, "low", "u", 2, func(g *scheduler.Gang) { g.Lost, g.Losses = time.Hour, 1 }))
+	if reason, _, _ := b.e.Explainer(b.at).Reason("wide"); !strings.HasSuffix(reason.String(), "; moving g") {
+		t.Errorf("the reason does not name the move: %s", reason)
+	}
 	b.begin(rules, b.e.Snapshot())
 	b.then(time.Second, scheduler.Saved{ID: "g", Attempt: 1, Done: 5 * time.Minute, Cost: time.Second}, scheduler.Together{
 		scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}},

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -114,6 +115,39 @@ func TestGuarantee_OverridesProtectionForLostWork(t *testing.T) {
 		h.startsWithin("first", grace)
 		h.startsWithin("owner", grace)
 	}
+}
+
+func TestGuarantee_BorrowerWithoutCheckpointsFinishes(t *testing.T) {
+	for _, fixed := range []bool{false, true} {
+		s := onNodes(4)
+		s.block("tenant blue", "guaranteed = 16")
+		if fixed {
+			s.block("tier production", `protected = "5m"`)
+		}
+		s.gang("borrower", "red", 32, 0, 6*time.Hour)
+		s.gang("owner", "blue", 8, time.Hour, time.Minute, series(23, time.Hour))
+		h, prompt := s.run(t, day), 23
+		if !fixed {
+			h.finishesWithin("borrower", 20*time.Hour)
+			prompt = 5
+		}
+		for i := range prompt {
+			h.startsWithin(gang.ID(fmt.Sprint("owner-", i)), grace)
+		}
+	}
+}
+
+func TestGuarantee_TakesAnotherVictimThanAProtectedBorrower(t *testing.T) {
+	s := onNodes(2)
+	s.block("tenant blue", "guaranteed = 8")
+	s.gang("obstacle", "green", 8, 0, 9*time.Hour, interactive)
+	s.gang("borrower", "red", 8, 0, week)
+	s.gang("owner", "blue", 8, time.Hour, time.Minute, series(7, time.Hour))
+	s.gang("other", "green", 8, 9*time.Hour, week)
+	s.gang("last", "blue", 8, 10*time.Hour, time.Minute)
+	h := s.run(t, 11*time.Hour)
+	h.startsWithin("last", grace)
+	h.stops("green", scheduler.Preempted, 1)
 }
 
 func TestGuarantee_ReclaimsBorrowedMemory(t *testing.T) {
@@ -299,6 +333,30 @@ func TestLease_PassesToAGangThatOvertakesTheHolder(t *testing.T) {
 	s.run(t, day).startsWithin("lighter", 8*time.Hour+reviewed)
 }
 
+func TestLease_TakenByALowerTierDelaysOthersOnlyByItsCredit(t *testing.T) {
+	const minRun = 5 * time.Hour
+	for _, gpus := range []int{24, 32} {
+		s := leasing("green")
+		s.gang("sweep", "yellow", gpus, 2*time.Hour, week, background, checkpoint(time.Hour, 2*time.Minute, 3*time.Minute))
+		s.run(t, day).startsWithin("holder", 10*time.Hour+minRun+reviewed)
+		s.gang("draft", "pink", 16, 11*time.Hour+30*time.Minute, 30*time.Second, interactive)
+		s.run(t, day).startsWithin("draft", 5*time.Minute)
+	}
+}
+
+func TestLease_IsNotTakenFromTwoTiersDown(t *testing.T) {
+	for _, gpus := range []int{24, 32} {
+		s := onNodes(4)
+		s.block("tenant green", "guaranteed = 32")
+		s.gang("lessee", "red", 8, 0, week, interactive, saves)
+		s.gang("burst", "green", 32, time.Hour, 10*time.Minute, interactive)
+		s.gang("obstacle", "green", 8, 61*time.Minute, 10*time.Hour, interactive)
+		s.gang("holder", "blue", 32, 62*time.Minute, 10*time.Hour, interactive)
+		s.gang("sweep", "yellow", gpus, 2*time.Hour, week, background, checkpoint(time.Hour, 2*time.Minute, 3*time.Minute))
+		s.run(t, day).startsWithin("holder", 11*time.Hour)
+	}
+}
+
 func TestLease_EndsOnceAGuaranteeProtectsIt(t *testing.T) {
 	s := leasing("red")
 	s.block("tenant red", "guaranteed = 8")
@@ -324,4 +382,15 @@ func TestMinShare_KeepsARunThatWouldLoseMoreThanItBlocks(t *testing.T) {
 	s.gang("busy", "blue", 8, time.Hour, day, series(19, 0))
 	s.gang("next", "blue", 8, 19*time.Hour, time.Hour)
 	s.run(t, day).stops("red", scheduler.Preempted, 0)
+}
+
+func TestQuota_ShortGangPreemptsBehindALongOneOfItsShape(t *testing.T) {
+	s := onNodes(4)
+	s.block("tenant red", "max_gpus = 8")
+	s.gang("obstacle", "blue", 16, 0, day, interactive)
+	s.gang("training", "red", 8, 0, day, background, saves)
+	s.gang("wide", "blue", 32, time.Hour, time.Hour, interactive)
+	s.gang("long", "red", 8, 2*time.Hour, week)
+	s.gang("short", "red", 8, 3*time.Hour, time.Minute)
+	s.run(t, 4*time.Hour).startsWithin("short", grace)
 }

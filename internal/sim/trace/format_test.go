@@ -42,6 +42,7 @@ var formats = map[string]struct{ text, jobs, note string }{
 		"0 1 80 0 ;", "Skipped 2 rows: no run time (first on line 3)."},
 	"alibaba spot": {"organization,gpu_request,worker_num,submit_time,duration\n13,8.0,2,5.0,60.0\n13,8.0,999,5.0,60.0\n",
 		"0 16 60 0 13;", "more GPUs than a gang can have"},
+	"summed times": {"name,submit,gpus,duration\ntotal,0,8,60\nsum,5,1,30\nTotal,5,9,90\n", "0 8 60 0 ;5 1 30 0 ;", "total or repeated header (line 4)"},
 	"german spreadsheet": {"sep=;\r\nM\xe4rz;;\r\n\r\nSubmit;GPUs;\"Duration\n(s)\"\r\n01.03.2024 09:00;8;3.600\r\n02.03.2024 09:00;1;1,5\r\n;;\r\nTotal;9;3.601,5\r\n",
 		"0 8 3600 0 ;86400 1 1.5 0 ;", "total or repeated header (line 9)"},
 	"us spreadsheet": {"Start,End,GPUs\n3/12/24 11:00 PM,3/13/24 12:30 AM,2\n", "0 2 5400 0 ;", "submit_s=Start"},

@@ -85,7 +85,8 @@ func (r *reader) checkRow() error {
 
 func (r *reader) isText() bool {
 	if submit := r.text(ColumnSubmit); submit != "" && '0' <= submit[0] && submit[0] <= '9' {
-		return false
+		// A spreadsheet also sums numeric times. But a tenant or a job may be named "sum" or "total".
+		return slices.Contains([]string{"Total", "TOTAL", "Totals", "Subtotal", "Grand Total"}, strings.TrimRight(r.row[0], ": "))
 	}
 	hasDigits := slices.ContainsFunc(r.row, func(cell string) bool { return strings.ContainsAny(cell, "0123456789") })
 	return !hasDigits || filled(r.row) == 1 || strings.HasPrefix(r.row[0], "#") || r.titled(ColumnGPUs, fold(r.text(ColumnGPUs))) ||

@@ -1,0 +1,42 @@
+package scheduler
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestReview_DrainingGangLeavesTheFront(t *testing.T) {
+	b := newBout(t, benchNode("n0", "l0"), benchNode("n1", "l0"), benchNode("n2", "l0"), benchNode("n3", "l0"))
+	rules := b.e.Rules()
+	rules.Reclaim = ReclaimCheckpointable
+	b.apply(Reconfigure{rules})
+	owned := func(id, tenant, tier string, gpus int, d time.Duration) Gang {
+		g := needing(id, tier, gpus, gang.Need{}, d)
+		g.Spec.Tenant, g.Spec.GPUsPerNode = tenant, min(8, gpus)
+		return g
+	}
+	b.submit(owned("run-0", "c", "high", 8, 20*time.Hour))
+	b.submit(owned("run-1", "c", "high", 8, 20*time.Hour))
+	b.submit(owned("run-2", "c", "high", 7, 200*time.Hour))
+	victim := owned("victim", "c", "high", 8, 100*time.Hour)
+	victim.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: time.Minute}
+	b.submit(victim)
+	b.pass(21 * time.Minute)
+	b.submit(owned("draining", "a", "high", 8, time.Hour))
+	for i := range tuning.reservations {
+		b.submit(owned(fmt.Sprint("wide-", i), "b", "high", 16, time.Hour))
+	}
+	if !b.e.queue.byID["draining"].draining {
+		t.Fatal("the gang does not wait for the victim's minimum run")
+	}
+
+	// Its tenant's start puts it behind the wide gangs, in the decision that reviews it.
+	b.pass(4 * time.Minute)
+	b.submit(owned("small", "a", "low", 1, time.Minute))
+	if b.e.runs.byID["small"] == nil || b.e.runs.byID["victim"].stop != nil {
+		t.Error("the small gang should start, and the victim finish its minimum run")
+	}
+}
