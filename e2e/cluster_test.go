@@ -20,6 +20,7 @@ import (
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -292,6 +293,17 @@ func (c *testCluster) submit(file string) gang.ID {
 	return gang.ID(strings.TrimSpace(c.run("gangd", "submit", "-detach", name)))
 }
 
+// cancel cancels a gang as users do, which outlasts a failover. The gang may have ended.
+func (c *testCluster) cancel(id gang.ID) {
+	c.t.Helper()
+	api, err := client.New(client.Config{Address: c.gangd, HTTPClient: &c.client, RetryTimeout: patience})
+	must(c.t, err)
+	// Cleanups call this after the test's context has ended.
+	if _, err := api.Cancel(context.Background(), string(id)); err != nil && client.ErrorCode(err) != client.CodeEnded {
+		c.t.Errorf("cancel %s: %v", id, err)
+	}
+}
+
 func (c *testCluster) status(id gang.ID) gang.Status {
 	c.t.Helper()
 	var s gang.Status
@@ -348,12 +360,8 @@ func (c *testCluster) reaches(id gang.ID, within time.Duration, states ...gang.S
 func (c *testCluster) idle(within time.Duration) {
 	c.t.Helper()
 	c.eventually(within, "the cluster is idle", func() string {
-		for _, n := range c.nodes() {
-			for _, g := range n.GPUs {
-				if g.Gang != "" {
-					return fmt.Sprintf("GPU %d of %s is held by %s", g.Index, n.Name, g.Gang)
-				}
-			}
+		if held := c.heldGPU(); held != "" {
+			return held
 		}
 		if jobs := c.laneJobs(); len(jobs) > 0 {
 			return fmt.Sprintf("jobs are left in Nomad: %v", jobs)
@@ -363,6 +371,18 @@ func (c *testCluster) idle(within time.Duration) {
 		}
 		return ""
 	})
+}
+
+// heldGPU describes a GPU that a gang holds, if there is one.
+func (c *testCluster) heldGPU() string {
+	for _, n := range c.nodes() {
+		for _, g := range n.GPUs {
+			if g.Gang != "" {
+				return fmt.Sprintf("GPU %d of %s is held by %s", g.Index, n.Name, g.Gang)
+			}
+		}
+	}
+	return ""
 }
 
 // laneJobs lists the jobs of lanes in Nomad: pinned parents and children.

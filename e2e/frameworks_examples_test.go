@@ -123,7 +123,7 @@ func (e examples) submit(c trainingCase, gangFile, script string) gang.ID {
 			explanation, _ := c.tryRun("gangd", "explain", string(id))
 			c.t.Log(explanation, withoutWeights(c.logs(c.status(id))))
 		}
-		c.post("/v1/gangs/"+string(id)+"/cancel", "")
+		c.cancel(id)
 	})
 	return id
 }

@@ -19,7 +19,7 @@ func (c hostCluster) brokenNode() {
 	file := hostGang("two", template, size, 2, 0)
 	before := c.await(c.submit(file), "success", hasSucceeded)
 	broken := nodes[slices.IndexFunc(nodes, func(h *host) bool { return h.name == before.Attempts[len(before.Attempts)-1].Members[1].NodeName })]
-	broken.cut(c.t, c.workers, fmt.Sprintf("th sport != %[1]d th dport != %[1]d", consulGossipPort))
+	broken.cut(c.t, c.workers, exceptGossip)
 
 	hit := c.await(c.submit(file), "success", hasSucceeded)
 	if hit.Attempt != 2 || !ranOn(hit.Attempts[0], broken) {

@@ -294,7 +294,7 @@ func (c hostCluster) cancelGangs() {
 			explanation, _ := c.tryRun("gangd", "explain", string(s.ID))
 			c.t.Log(explanation)
 		}
-		c.post("/v1/gangs/"+string(s.ID)+"/cancel", "")
+		c.cancel(s.ID)
 	}
 	c.poll(patience, "all GPUs are free", func() string { return missingUnless(c.held() == 0, "some are held") })
 }

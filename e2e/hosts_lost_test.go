@@ -77,8 +77,10 @@ func (c hostCluster) makeIneligible(h *host) (undo func()) {
 	return undo
 }
 
-// isolate cuts a node from everything but the blob store and its volumes.
-func (c hostCluster) isolate(h *host) { h.cut(c.t, append([]*host{c.server}, c.agents...)) }
+// isolate cuts a node from gangd and the servers. It keeps the blob store and its volumes.
+func (c hostCluster) isolate(h *host) {
+	h.cut(c.t, append([]*host{c.server}, c.agents...), exceptGossip)
+}
 
 func inAttempt(n int) func(gang.Status) bool {
 	return func(s gang.Status) bool { return s.Attempt >= n && isRunning(s) }

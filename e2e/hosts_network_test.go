@@ -202,6 +202,10 @@ func (h *host) heal(t testing.TB) {
 	h.run(t, "add table ip faults\ndelete table ip faults\n", "nft", "-f", "-")
 }
 
+// exceptGossip is the filter for all packets but Consul's gossip. A node without gossip declares the
+// server dead, and the agents' Consul clients believe it, which adds an outage at a random time.
+var exceptGossip = fmt.Sprintf("th sport != %[1]d th dport != %[1]d", consulGossipPort)
+
 // tcpPort returns the filters for the connections to a port.
 func tcpPort(port int) []string {
 	return []string{fmt.Sprint("tcp dport ", port), fmt.Sprint("tcp sport ", port)}

@@ -35,7 +35,7 @@ func TestInstall(t *testing.T) {
 
 	must(t, os.WriteFile(i.dir+"/home/videos.hcl", []byte(`videos { moderation = "policy.hcl" }`), 0o644))
 	must(t, os.WriteFile(i.dir+"/home/policy.hcl", []byte(`category "animals" { terms = ["walrus"] }`), 0o644))
-	dev, banner := i.startDev("-config", "videos.hcl")
+	dev, banner := i.startDev(append(i.withClassifier(), "-config", "videos.hcl")...)
 	example := regexp.MustCompile(`gangd submit -o sea.mp4 (\S+)`).FindStringSubmatch(banner)
 	if example == nil {
 		t.Fatalf("gangd dev suggests no gang:\n%s", banner)
@@ -45,6 +45,7 @@ func TestInstall(t *testing.T) {
 	i.requestVideo("api.mp4")
 	i.checkVideo("api.mp4")
 	i.checkModeration()
+	i.checkClassifier()
 
 	out, err := i.asUser("gangd", "dev", "-base-port", fmt.Sprint(installPort)).CombinedOutput()
 	if err == nil || !bytes.Contains(out, []byte("-base-port")) {
@@ -69,6 +70,8 @@ type installation struct {
 	dir string
 	// port is the first of its cluster.
 	port int
+	// env is added to the user's environment.
+	env []string
 }
 
 func newInstallation(t *testing.T, port int) *installation {
@@ -113,6 +116,7 @@ func (i *installation) asUser(argv ...string) *exec.Cmd {
 	cmd := exec.CommandContext(i.ctx, "env", argv...) // env searches the user's PATH
 	cmd.Dir = i.dir + "/home"
 	cmd.Env = []string{"HOME=" + cmd.Dir, "PATH=" + i.dir + "/usr/bin:" + i.dir + "/tools:" + os.Getenv("PATH"), "GANGD_ADDR=" + i.address()}
+	cmd.Env = append(cmd.Env, i.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if os.Geteuid() == 0 {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobodyID, Gid: nobodyID}

@@ -242,7 +242,7 @@ func (c *testCluster) isResized(s gang.Status) (mend func()) {
 		}
 		return ""
 	})
-	must(c.t, c.post("/v1/gangs/"+string(id)+"/cancel", "").err)
+	c.cancel(id)
 	c.eventually(patience, "it runs on 16 GPUs again", func() string {
 		if now := c.status(s.ID); now.State != gang.Running || now.Members.GPUs() != 16 {
 			return fmt.Sprintf("it is %s on %d GPUs, at %+v: %s%s", now.State, now.Members.GPUs(), now.Progress, now.Why, now.Reason)

@@ -57,7 +57,7 @@ func (c *testCluster) cancelAll() {
 	for _, g := range all.Gangs {
 		if !g.State.Terminal() {
 			c.t.Logf("left by the story: %s is %s (attempt %d): %s%s", g.ID, g.State, g.Attempt, g.Why, g.Reason)
-			c.post("/v1/gangs/"+string(g.ID)+"/cancel", "")
+			c.cancel(g.ID)
 		}
 	}
 	c.idle(patience)

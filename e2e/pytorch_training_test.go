@@ -71,7 +71,7 @@ func (c *testCluster) submitTraining(template string, gpus int, tier, attributes
 			c.t.Log(explanation)
 			c.logFailedAttempts(id)
 		}
-		c.post("/v1/gangs/"+string(id)+"/cancel", "")
+		c.cancel(id)
 	})
 	return id
 }

@@ -34,7 +34,8 @@ func TestLanes(t *testing.T) {
 	moderation := newClassifier(t, fmt.Sprint("127.0.0.1:", base+190))
 	offer := filepath.Join(t.TempDir(), "videos.hcl")
 	must(t, os.WriteFile(offer, []byte(videoConfig(moderation.address, "ddim-1", "ddim-1")), 0o644))
-	c := start(t, options{base: base, clients: 4, vars: map[string]string{
+	gate := newDecoderGate(t)
+	c := start(t, options{base: base, clients: 4, env: []string{"PATH=" + string(gate) + ":" + os.Getenv("PATH")}, vars: map[string]string{
 		"nodes_per_leaf": "4", "ready_timeout": readyTimeout.String(), "protected": "500ms", "lane_idle": laneIdle.String(), "auth": "true", "videos": offer,
 	}})
 	c.tell(t,
@@ -56,7 +57,8 @@ func TestLanes(t *testing.T) {
 	c.tell(t,
 		part{"requests leak nothing", 1, requestsLeakNothing},
 		part{"reload videos", 0, reloadVideos},
-		part{"reload min_warm", 0, reloadMinWarm})
+		part{"reload min_warm", 0, reloadMinWarm},
+		part{"videos are validated on the nodes", 1, gate.validatedOnNodes})
 }
 
 // TestDisturbances is about what is around gangs, and comes and goes. Between two

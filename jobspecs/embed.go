@@ -1,7 +1,7 @@
 // Package jobspecs embeds the development cluster's templates, for `gangd dev`.
 package jobspecs
 
-import _ "embed"
+import "embed"
 
 // ReferenceTemplate is the Nomad job of the reference runner.
 //
@@ -22,3 +22,8 @@ var JobspecTemplate string
 //
 //go:embed ddim/sea.gang.hcl
 var ExampleGang string
+
+// Moderation has the directory of the classifier's job.
+//
+//go:embed moderation/*.py moderation/*.hcl moderation/*.toml moderation/*.txt
+var Moderation embed.FS

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"net/http"
 	"slices"
 )
 
@@ -32,7 +31,7 @@ type CancelResult struct {
 func (c *Client) CancelMany(ctx context.Context, ids ...string) (CancelResults, error) {
 	all := CancelResults{Results: []CancelResult{}}
 	for batch := range slices.Chunk(ids, MaxCancelIDs) {
-		done, err := call[CancelResults](ctx, c, http.MethodPost, "/v1/gangs/cancel", CancelRequest{batch})
+		done, err := postIdempotent[CancelResults](ctx, c, "/v1/gangs/cancel", CancelRequest{batch})
 		if err != nil {
 			return all, err
 		}

@@ -41,7 +41,8 @@ type Config struct {
 	HTTPClient *http.Client
 	// RetryTimeout limits how long a request is retried after a 429 or 503
 	// response with Retry-After. A negative value disables retries. A request
-	// that may have taken effect is retried only if it submits gangs.
+	// that may have taken effect is retried only if it submits gangs or cancels
+	// without a save.
 	RetryTimeout time.Duration
 	// UserAgent is sent with every request.
 	UserAgent string
@@ -103,14 +104,22 @@ type request struct {
 
 // call sends body as JSON, unless it is nil, and decodes the response.
 func call[T any](ctx context.Context, c *Client, method, path string, body any) (out T, err error) {
-	req := request{method: method, path: path}
+	req, err := jsonRequest(method, path, body)
+	if err != nil {
+		return out, err
+	}
+	return fetch[T](ctx, c, req)
+}
+
+func jsonRequest(method, path string, body any) (req request, err error) {
+	req = request{method: method, path: path}
 	if body != nil {
 		req.contentType = "application/json"
 		if req.body, err = json.Marshal(body); err != nil {
-			return out, fmt.Errorf("encode request for %s %s: %w", method, path, err)
+			return req, fmt.Errorf("encode request for %s %s: %w", method, path, err)
 		}
 	}
-	return fetch[T](ctx, c, req)
+	return req, nil
 }
 
 // fetch sends req and decodes the JSON response.

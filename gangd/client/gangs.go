@@ -42,7 +42,7 @@ func (c *Client) Explain(ctx context.Context, id string) (Explanation, error) {
 // Cancel cancels a gang without waiting for its processes to exit. It is
 // idempotent, and fails with CodeEnded if the gang has succeeded or failed.
 func (c *Client) Cancel(ctx context.Context, id string) (Gang, error) {
-	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/cancel", nil)
+	return postIdempotent[Gang](ctx, c, gangPath(id)+"/cancel", nil)
 }
 
 // Hold prevents a pending gang from starting. It fails with CodeNotWaiting if the

@@ -54,7 +54,7 @@ func (c *Client) Array(ctx context.Context, id string) (Array, error) {
 
 // CancelArray cancels the elements that have not finished. It is idempotent.
 func (c *Client) CancelArray(ctx context.Context, id string) (Array, error) {
-	return call[Array](ctx, c, http.MethodPost, arrayPath(id)+"/cancel", nil)
+	return postIdempotent[Array](ctx, c, arrayPath(id)+"/cancel", nil)
 }
 
 // HoldArray holds the pending elements.

@@ -18,31 +18,44 @@ const resubmitInterval = time.Second
 // idempotency key. The agent then does not search the archive for the key.
 const NewKeyHeader = "Idempotency-Key-New"
 
-// submit sends req with a new idempotency key, and repeats it while its outcome
-// is unknown.
+// submit sends req with a new idempotency key.
 func (c *Client) submit(ctx context.Context, req request) (Gangs, error) {
 	req.idempotencyKey, req.newKey = rand.Text(), true
-	gangs, first := fetch[Gangs](ctx, c, req)
+	return fetchIdempotent[Gangs](ctx, c, req)
+}
+
+// postIdempotent is call for a POST request that is safe to repeat.
+func postIdempotent[T any](ctx context.Context, c *Client, path string, body any) (out T, err error) {
+	req, err := jsonRequest(http.MethodPost, path, body)
+	if err != nil {
+		return out, err
+	}
+	return fetchIdempotent[T](ctx, c, req)
+}
+
+// fetchIdempotent is fetch, and repeats req while its outcome is unknown.
+func fetchIdempotent[T any](ctx context.Context, c *Client, req request) (T, error) {
+	out, first := fetch[T](ctx, c, req)
 	req.newKey = false
 	if !outcomeUnknown(first) || c.retryTimeout < 0 {
-		return gangs, first
+		return out, first
 	}
 	once := *c
 	once.retryTimeout = -1
 	delay := new(backoff.ConstantBackOff)
-	return backoff.Retry(ctx, func() (Gangs, error) {
-		gangs, err := fetch[Gangs](ctx, &once, req)
+	return backoff.Retry(ctx, func() (T, error) {
+		out, err := fetch[T](ctx, &once, req)
 		if err == nil {
-			return gangs, nil
+			return out, nil
 		}
 		delay.Interval = resubmitInterval
 		if e, ok := errors.AsType[*Error](err); ok {
 			if !e.safeToRetry() && !outcomeUnknown(e) {
-				return gangs, backoff.Permanent(err)
+				return out, backoff.Permanent(err)
 			}
 			delay.Interval = max(resubmitInterval, e.RetryAfter)
 		}
-		return gangs, first // a later error would suggest that nothing was submitted
+		return out, first // a later error would suggest that the request had no effect
 	}, backoff.WithBackOff(delay), backoff.WithMaxElapsedTime(c.retryTimeout))
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"testing"
@@ -38,6 +39,27 @@ func TestSubmitReportsAnUnknownOutcomeUnlessRefused(t *testing.T) {
 			})
 			if _, err := c.SubmitFile(t.Context(), nil); ErrorCode(err) != want {
 				t.Errorf("504, then %d: code %q, want %q", later, ErrorCode(err), want)
+			}
+		})
+	}
+}
+
+func TestCancelRetriesAnUnknownOutcome(t *testing.T) {
+	for name, cancel := range map[string]func(context.Context, *Client) error{
+		"gang":  func(ctx context.Context, c *Client) error { _, err := c.Cancel(ctx, "a"); return err },
+		"gangs": func(ctx context.Context, c *Client) error { _, err := c.CancelMany(ctx, "a", "b"); return err },
+		"array": func(ctx context.Context, c *Client) error { _, err := c.CancelArray(ctx, "a"); return err },
+		"video": func(ctx context.Context, c *Client) error { _, err := c.CancelVideo(ctx, "a"); return err },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			failover := []*http.Response{failure(502, CodeNotLeading, "1"), failure(503, CodeNotLeading, "1"), success(strings.NewReader(`{}`))}
+			sent := 0
+			c, _ := fake(t, func(n int, _ *http.Request) *http.Response {
+				sent = n
+				return failover[n-1]
+			})
+			if err := cancel(t.Context(), c); err != nil || sent != len(failover) {
+				t.Errorf("%s: error %v after %d requests, want success after %d", name, err, sent, len(failover))
 			}
 		})
 	}

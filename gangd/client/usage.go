@@ -30,6 +30,7 @@ type Estimate struct {
 	QueuePosition  int    `json:"queue_position,omitempty" jsonschema:"Position that the video would have in the queue, starting at 1"`
 	ExpectedStart  int64  `json:"expected_start_at,omitempty" jsonschema:"Unix seconds, if the video were created now"`
 	ExpectedEnd    int64  `json:"expected_end_at,omitempty" jsonschema:"When rendering would end, in Unix seconds"`
+	ExpectedReady  int64  `json:"expected_ready_at,omitempty" jsonschema:"When the video would be completed, after validation"`
 	Reason         string `json:"reason,omitempty" jsonschema:"Why the video would wait, as human-readable text"`
 	DeadlineAt     int64  `json:"deadline_at,omitempty" jsonschema:"When the video would expire if it were unfinished"`
 	DeadlineAtRisk bool   `json:"deadline_at_risk,omitempty" jsonschema:"The video is not expected to finish before its deadline"`

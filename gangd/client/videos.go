@@ -72,7 +72,7 @@ func (c *Client) Videos(ctx context.Context, filter VideoFilter) (VideoList, err
 
 // CancelVideo cancels a video. It does not wait for its processes to exit.
 func (c *Client) CancelVideo(ctx context.Context, id string) (Video, error) {
-	return call[Video](ctx, c, http.MethodPost, videoPath(id)+"/cancel", nil)
+	return postIdempotent[Video](ctx, c, videoPath(id)+"/cancel", nil)
 }
 
 // DeleteVideo deletes a video and its files, and cancels it if necessary.

@@ -56,7 +56,7 @@ type Video struct {
 	Reason        string            `json:"reason,omitempty" jsonschema:"Why the video is pending, as fixed text for end users that names no other tenant, gang or node"`
 	QueuePosition int               `json:"queue_position,omitempty" jsonschema:"Position in the GPU queue, starting at 1. It can rise, and is absent once the video has GPUs"`
 	ExpectedStart int64             `json:"expected_start_at,omitempty" jsonschema:"When rendering should begin or continue, after any model load. Absent while it renders, or if the wait has no known end"`
-	ExpectedEnd   int64             `json:"expected_end_at,omitempty" jsonschema:"When rendering should end. Validation and storage follow"`
+	ExpectedEnd   int64             `json:"expected_end_at,omitempty" jsonschema:"When rendering should end. During validation, when that should end"`
 	Step          int               `json:"step,omitempty" jsonschema:"Denoising steps completed"`
 	Steps         int               `json:"steps,omitempty" jsonschema:"Total steps"`
 	Attempt       int               `json:"attempt,omitempty" jsonschema:"Attempt number, starting at 1. A retry resumes from the last checkpoint"`
@@ -82,6 +82,16 @@ type Video struct {
 	Inputs         map[string]json.RawMessage `json:"inputs,omitempty" jsonschema:"Values of the model's inputs, including defaults; images are left out"`
 	DeadlineAt     int64                      `json:"deadline_at,omitempty" jsonschema:"When the video expires if it is unfinished"`
 	DeadlineAtRisk bool                       `json:"deadline_at_risk,omitempty" jsonschema:"The video is not expected to finish before deadline_at"`
+
+	ExpectedReady    int64          `json:"expected_ready_at,omitempty" jsonschema:"When the video should be completed, after validation"`
+	FramesClassified *bool          `json:"frames_classified,omitempty" jsonschema:"Whether a classifier saw the frames of a completed video. Sound is never moderated"`
+	Warnings         []VideoWarning `json:"warnings,omitempty" jsonschema:"Doubts about a video that passed validation"`
+}
+
+// VideoWarning is a doubt about a completed video.
+type VideoWarning struct {
+	Code    string `json:"code" jsonschema:"mostly_black, mostly_still, unplayable or sparse_samples"`
+	Message string `json:"message" jsonschema:"A sentence that is safe to show to customers"`
 }
 
 // VideoError says why a video failed.
@@ -100,6 +110,8 @@ type Verdict struct {
 	Scores     map[string]float64 `json:"scores,omitempty" jsonschema:"The classifier's score for each category"`
 	Image      bool               `json:"image,omitempty" jsonschema:"The image was flagged, not the text"`
 	Policy     string             `json:"policy,omitempty" jsonschema:"Version of the moderation policy"`
+	SHA256     string             `json:"sha256,omitempty" jsonschema:"Hash of the output file that was checked"`
+	Frames     int                `json:"frames,omitempty" jsonschema:"Number of frames that the classifier saw"`
 }
 
 // VideoList is a page of videos.

@@ -26,10 +26,13 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/consul"
+	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/media"
 )
 
 // lookAgain is the pause before damaged records are read a second time: they are not
@@ -61,6 +64,12 @@ type checkup struct {
 	// liveLanes run on the nodes of the configured pool.
 	liveLanes []gang.LaneID
 	templates map[string]doctor.TemplateAccess
+
+	// video is nil without the video service.
+	video      func(context.Context, video.ID) (video.View, error)
+	decoders   []link.Decoder
+	validation video.ValidationStatus
+	classifier []doctor.Finding
 }
 
 // run looks at everything, and with fix mends what can be mended safely.
@@ -73,11 +82,18 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 		}
 	}
 	c.facts.Blob.URL = cfg.Blob.Shown()
+	decoder := make(chan error, 1)
+	if cfg.Videos != nil {
+		go func() { decoder <- media.SelfTest(ctx) }()
+	}
 	c.look(ctx)
 	report := doctor.Report{Findings: doctor.Examine(c.facts), Warnings: accessOf(cfg).Warnings()}
 	isolation := doctor.Isolation{Templates: c.templates, PublicBlobDir: publicBlobDir(cfg.Blob.URL)}
 	report.Warnings = slices.Concat(report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
-	report.Findings = append(report.Findings, checkModeration(cfg.Videos)...)
+	report.Findings = slices.Concat(report.Findings, checkModeration(cfg.Videos), c.classifier)
+	if cfg.Videos != nil {
+		checkValidation(&report, <-decoder, c.decoders, c.validation)
+	}
 	if fix {
 		mending, end := context.WithTimeout(ctx, mendLimit)
 		defer end()
@@ -91,6 +107,9 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 // checkUp implements api.Doctor.
 func (a *agent) checkUp(ctx context.Context, fix bool) (doctor.Report, error) {
 	c := &checkup{cfg: a.reloader.config().Agent, loop: a.loop, consul: a.store, nomad: a.nomad.Uncached(), blobs: a.blobs}
+	if a.videos != nil {
+		c.video, c.decoders, c.validation = a.videos.Video, a.link.Decoders(), a.videos.Validation()
+	}
 	report, err := c.run(ctx, a.version, fix)
 	report.By = a.cfg.Name
 	return report, err
@@ -136,6 +155,7 @@ func (c *checkup) look(ctx context.Context) {
 func (c *checkup) lookAround(ctx context.Context, census *coordinator.Census) {
 	var looks sync.WaitGroup
 	looks.Go(func() { c.lookAtConsul(ctx) })
+	looks.Go(func() { c.lookAtClassifier(ctx) })
 	looks.Go(func() { c.lookAtNomad(ctx, census) })
 	looks.Go(func() { c.facts.Credentials = newCredentialWatch(c.cfg, c.consul, c.nomad).own(ctx) })
 	if c.facts.Blob.Err == nil {
@@ -302,7 +322,7 @@ func (c *checkup) lookAtBlobs(ctx context.Context, census *coordinator.Census) {
 	}
 	out.Missing = make(map[gang.ID]string)
 	for id, result := range census.Results {
-		if _, err := c.blobs.Stat(ctx, result.Key); errors.Is(err, blob.ErrNotFound) {
+		if _, err := c.blobs.Stat(ctx, result.Key); errors.Is(err, blob.ErrNotFound) && c.retainsResult(ctx, id) {
 			out.Missing[id] = result.Key
 		}
 	}

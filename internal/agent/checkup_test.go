@@ -12,6 +12,8 @@ import (
 
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 	"github.com/gangd/gangd/internal/video"
@@ -72,5 +74,28 @@ func TestCheckup_CancelledProbeLeavesNoObject(t *testing.T) {
 	}
 	if object, err := store.Stat(t.Context(), <-written); !errors.Is(err, blob.ErrNotFound) {
 		t.Errorf("got %+v, %v; want no object", object, err)
+	}
+}
+
+func TestCheckup_MissesOnlyTheFilesOfPublishedVideos(t *testing.T) {
+	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	const id = "video-000000000000000000-00000000"
+	for name, c := range map[string]struct {
+		record  video.Record
+		missing bool
+	}{
+		"published": {video.Record{State: video.Succeeded}, true},
+		"rejected":  {video.Record{State: video.Rejected}, false},
+		"deleted":   {video.Record{State: video.Succeeded, Deleted: true}, false},
+		"expired":   {video.Record{State: video.Succeeded, Expires: 1000}, false},
+	} {
+		checks := &checkup{blobs: store, video: func(context.Context, video.ID) (video.View, error) { return video.View{Record: c.record}, nil }}
+		checks.lookAtBlobs(t.Context(), &coordinator.Census{Results: map[gang.ID]gang.Artifact{id: {Key: "artifacts/absent.mp4"}}})
+		if got := checks.facts.Blob; got.Err != nil || (got.Missing[id] != "") != c.missing {
+			t.Errorf("%s: %+v, want missing: %t", name, got, c.missing)
+		}
 	}
 }

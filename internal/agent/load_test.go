@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -54,7 +55,7 @@ const patience = time.Minute
 // loadBench is one agent, a process of its own, with a real Consul and everything
 // else simulated.
 type loadBench struct {
-	t       *testing.T
+	t       testing.TB
 	consul  *consultest.Server
 	yard    *yard  // nil where the cluster is a process of its own
 	address string // of the agent's HTTP
@@ -64,6 +65,7 @@ type loadBench struct {
 	link    string
 	nomad   string // the yard's address
 	log     string
+	blobs   string // the store's directory
 }
 
 // TestAgentOfALoadRun is the agent, and nothing else.
@@ -121,7 +123,7 @@ func TestClusterOfALoadRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := http.Server{Handler: simulateAll(ctx, *loadNodes, link)}
+	server := http.Server{Handler: simulateAll(ctx, *loadNodes, videoWork{}, link)}
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		t.Error(err)
@@ -171,7 +173,7 @@ func TestLoad(t *testing.T) {
 }
 
 // newLoadBench has no cluster yet.
-func newLoadBench(t *testing.T) *loadBench {
+func newLoadBench(t testing.TB) *loadBench {
 	t.Helper()
 	consul, err := consultest.Start("../../.bin")
 	if err != nil {
@@ -188,6 +190,7 @@ func newLoadBench(t *testing.T) *loadBench {
 	if err != nil {
 		t.Fatal(err)
 	}
+	b.blobs = blobs
 	t.Cleanup(func() { _ = os.RemoveAll(blobs) })
 	text := fmt.Sprintf(`name = "load"
 http { address = %q }
@@ -203,8 +206,8 @@ limits { queue = %d }
 }
 
 // simulateHere has this process simulate the cluster, so that a test can do things to it.
-func (b *loadBench) simulateHere(count int) {
-	b.yard = simulateAll(b.t.Context(), count, b.link)
+func (b *loadBench) simulateHere(count int, work videoWork, otherLinks ...string) {
+	b.yard = simulateAll(b.t.Context(), count, work, append([]string{b.link}, otherLinks...)...)
 	server := httptest.NewServer(b.yard)
 	b.t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
 	b.nomad = server.URL
@@ -239,7 +242,7 @@ func memoryDisk() string {
 	return ""
 }
 
-func freeAddress(t *testing.T) string {
+func freeAddress(t testing.TB) string {
 	t.Helper()
 	l := httptest.NewServer(nil)
 	defer l.Close()
@@ -256,6 +259,22 @@ func (b *loadBench) start() {
 	b.agent = exec.Command(os.Args[0], args...)
 	b.agent.Env = append(os.Environ(), "GANGD_LOAD_CONFIG="+b.config, "GANGD_LOAD_NOMAD="+b.nomad)
 	b.run(b.agent)
+}
+
+func (b *loadBench) startReady() {
+	b.start()
+	b.await("the agent is ready", func() bool { return b.get("/readyz", &struct{}{}) == http.StatusOK })
+}
+
+// startFollower starts a second agent, which gets all further requests.
+func (b *loadBench) startFollower(link string) {
+	text, err := os.ReadFile(b.config)
+	b.must(err)
+	address := freeAddress(b.t)
+	config := strings.NewReplacer(`"load"`, `"second"`, strings.TrimPrefix(b.address, "http://"), address, b.link, link).Replace(string(text))
+	b.must(os.WriteFile(b.config, []byte(config), 0o600))
+	b.address = "http://" + address
+	b.startReady()
 }
 
 // run starts a process that ends with the test, and writes into the log.
@@ -303,20 +322,24 @@ func (b *loadBench) await(what string, done func() bool, why ...func() string) {
 }
 
 // ready is how many nodes take gangs, beside the first.
-func (b *loadBench) ready() int {
-	resp, err := http.Get(b.address + "/metrics")
+func (b *loadBench) ready() int { return int(b.metric(`kind="usable",model="H100-80GB"}`)) / 8 }
+
+// metric sums the series that contain a text. It is 0 if the agent does not answer.
+func (b *loadBench) metric(text string) float64 { return metricAt(b.address, text) }
+
+func metricAt(address, text string) (sum float64) {
+	resp, err := http.Get(address + "/metrics")
 	if err != nil {
 		return 0
 	}
 	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return 0
+	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
+		if line := lines.Text(); strings.Contains(line, text) {
+			value, _ := strconv.ParseFloat(line[strings.LastIndexByte(line, ' ')+1:], 64)
+			sum += value
+		}
 	}
-	_, rest, _ := strings.Cut(string(body), `kind="usable",model="H100-80GB"} `)
-	number, _, _ := strings.Cut(rest, "\n")
-	gpus, _ := strconv.ParseFloat(number, 64)
-	return int(gpus) / 8
+	return sum
 }
 
 // unready says what keeps the first nodes from taking gangs.

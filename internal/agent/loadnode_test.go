@@ -1,9 +1,9 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -29,6 +29,29 @@ type simulated struct {
 	id, leaf string
 	gpus     []*linkpb.Gpu
 	link     link.ClientConfig
+	work     videoWork
+}
+
+// videoWork is what nodes render and how they decode it. With the zero value, they write one byte and decode nothing.
+type videoWork struct {
+	file, sha256 string // the file is on the blob store's file system
+	bytes        int64
+	decoders     uint32
+	decode       link.DecodeFunc
+}
+
+// store writes a run's result. If it fails, the gang never succeeds, which fails the test.
+func (w videoWork) store(run *linkpb.Run) *linkpb.Artifact {
+	sum := cmp.Or(w.sha256, strings.Repeat("0", 64))
+	key := gang.ResultPrefix(gang.ID(run.Gang)) + sum + ".mp4"
+	store, _, _ := strings.Cut(run.BlobUrl, "#")
+	file := filepath.Join(strings.TrimPrefix(store, "file://"), key)
+	if _ = os.MkdirAll(filepath.Dir(file), 0o700); w.file == "" {
+		_ = os.WriteFile(file, []byte{0}, 0o600)
+	} else {
+		_ = os.Link(w.file, file)
+	}
+	return &linkpb.Artifact{Key: key, Sha256: sum, Bytes: max(1, w.bytes), ContentType: "video/mp4"}
 }
 
 // scarce is the model of the GPUs of the first machine alone: who wants it waits.
@@ -59,7 +82,7 @@ func (n *simulated) view() msg.NodeView {
 }
 
 func (n *simulated) hello() *linkpb.NodeHello {
-	hello := &linkpb.NodeHello{Protocol: link.Protocol, Host: n.id, BootId: "boot", BeatMillis: uint32(link.BeatInterval.Milliseconds())}
+	hello := &linkpb.NodeHello{Protocol: link.Protocol, Host: n.id, BootId: "boot", BeatMillis: uint32(link.BeatInterval.Milliseconds()), Decoders: n.work.decoders}
 	for _, g := range n.gpus {
 		hello.GpuUuids = append(hello.GpuUuids, g.Uuid)
 	}
@@ -74,7 +97,7 @@ func (n *simulated) run(ctx context.Context) {
 	samples := make(chan *linkpb.GpuSamples)
 	go n.sample(ctx, samples)
 	_ = link.RunNode(ctx, n.link, link.BeatInterval, link.Node{ // ends with ctx
-		Hello: n.hello, Samples: samples,
+		Hello: n.hello, Samples: samples, Decode: n.work.decode,
 	})
 }
 
@@ -101,6 +124,7 @@ type idler struct {
 	admit  *linkpb.Admit
 	orders chan *linkpb.KeeperOrder
 	out    *link.Queue
+	work   videoWork
 	// outcome holds the start and the final reports of the last run, which are sent again after a reconnect.
 	outcome atomic.Pointer[[]*linkpb.KeeperReport]
 
@@ -127,7 +151,7 @@ func (n *simulated) keep(ctx context.Context, j msg.LaneJob, uuids []string, ord
 		admit: &linkpb.Admit{Protocol: link.Protocol, Lane: string(j.Lane), Allocation: j.Allocation, NomadNode: n.id, NomadJob: j.Job,
 			GpuUuids: uuids, BootId: "boot", Address: "127.0.0.1", State: linkpb.LaneState_LANE_STATE_NEW,
 			Capabilities: gang.KeeperCapabilities().Names()},
-		orders: make(chan *linkpb.KeeperOrder), tick: time.NewTicker(time.Hour), out: link.NewQueue(1024),
+		orders: make(chan *linkpb.KeeperOrder), tick: time.NewTicker(time.Hour), out: link.NewQueue(1024), work: n.work,
 	}
 	defer k.tick.Stop()
 	lease := time.NewTimer(link.Lease)
@@ -252,12 +276,7 @@ func (k *idler) step() {
 		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: &linkpb.ShardsSaved{Gang: k.run.Gang, Attempt: k.run.Attempt, Step: k.done, ModelDigest: "sim"}}})
 	}
 	if k.done == k.pace.Steps {
-		artifact := &linkpb.Artifact{Key: gang.ResultPrefix(gang.ID(k.run.Gang)) + strings.Repeat("0", 64) + ".mp4", Sha256: strings.Repeat("0", 64), Bytes: 1, ContentType: "video/mp4"}
-		// The leader looks for the file. Without it the gang never succeeds, which fails the run.
-		store, _, _ := strings.Cut(k.run.BlobUrl, "#")
-		file := filepath.Join(strings.TrimPrefix(store, "file://"), artifact.Key)
-		_ = errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte{0}, 0o600))
-		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: &linkpb.Result{Gang: k.run.Gang, Attempt: k.run.Attempt, Artifact: artifact}}})
+		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: &linkpb.Result{Gang: k.run.Gang, Attempt: k.run.Attempt, Artifact: k.work.store(k.run)}}})
 		k.end(linkpb.Outcome_OUTCOME_SUCCEEDED)
 	}
 }

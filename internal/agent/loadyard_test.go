@@ -38,11 +38,12 @@ type yard struct {
 	past     map[gang.LaneID]bool
 }
 
-// simulateAll runs machines that speak to the agent whose link is at an address, until ctx ends.
-func simulateAll(ctx context.Context, count int, link string) *yard {
+// simulateAll runs machines that speak to the agents at the link addresses, until ctx ends.
+func simulateAll(ctx context.Context, count int, work videoWork, links ...string) *yard {
 	var nodes []*simulated
 	for i := range count {
-		nodes = append(nodes, simulate(i, []string{link}))
+		nodes = append(nodes, simulate(i, links))
+		nodes[i].work = work
 	}
 	y := newYard(nodes)
 	y.keeper = func(n *simulated, j msg.LaneJob, uuids []string, ended func()) {

@@ -1,16 +1,20 @@
 package agent
 
 import (
+	"context"
+
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/auth/tokens"
 	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/store/consul"
 	"github.com/gangd/gangd/internal/video/moderation"
 )
 
 // newReviewer loads the moderation policy, and logs the settings that have no effect.
-func newReviewer(cfg *config.Videos, log hclog.Logger) (_ *moderation.Reviewer, err error) {
+// The store is nil if the configuration is only checked.
+func newReviewer(cfg *config.Videos, store *consul.Store, log hclog.Logger) (_ *moderation.Reviewer, err error) {
 	var policy moderation.Config
 	if cfg.Moderation != "" {
 		if policy, err = moderation.Load(cfg.Moderation); err != nil {
@@ -21,15 +25,21 @@ func newReviewer(cfg *config.Videos, log hclog.Logger) (_ *moderation.Reviewer, 
 		}
 	}
 	if c := cfg.Classifier; c != nil {
-		if policy.Classifier, err = newClassifier(c, log); err != nil {
+		if policy.Classifier, err = newClassifier(c, store, log); err != nil {
 			return nil, err
 		}
 	}
 	return moderation.NewReviewer(policy)
 }
 
-func newClassifier(c *config.Classifier, log hclog.Logger) (*moderation.Classifier, error) {
-	settings := moderation.ClassifierConfig{URL: c.URL, Model: c.Model, Timeout: c.Timeout, AtOnce: c.AtOnce, Thresholds: c.Thresholds}
+func newClassifier(c *config.Classifier, store *consul.Store, log hclog.Logger) (*moderation.Classifier, error) {
+	settings := moderation.ClassifierConfig{URL: c.URL, Model: c.Model, Timeout: c.Timeout, AtOnce: c.AtOnce, Batch: c.Batch, Thresholds: c.Thresholds}
+	if c.Service != "" {
+		settings.URL = "http://" + c.Service + "/v1/moderations"
+		if store != nil {
+			settings.Instances = store.Resolver(c.Service)
+		}
+	}
 	if c.TokenFile != "" {
 		settings.Token = func() (string, error) { return tokens.ReadSecret(c.TokenFile) }
 	}
@@ -61,6 +71,30 @@ func checkModeration(cfg *config.Videos) []doctor.Finding {
 	return []doctor.Finding{f}
 }
 
+// lookAtClassifier reports an unusable token, and a service without healthy instances.
+// lookAtConsul reports a failure of Consul.
+func (c *checkup) lookAtClassifier(ctx context.Context) {
+	v := c.cfg.Videos
+	if v == nil || v.Classifier == nil {
+		return
+	}
+	if path := v.Classifier.TokenFile; path != "" {
+		if _, err := tokens.ReadSecret(path); err != nil {
+			c.classifier = []doctor.Finding{{Where: "gangd", Problem: "classifier: " + err.Error(), Do: "correct the classifier's token_file"}}
+		}
+	}
+	if v.Classifier.Service == "" {
+		return
+	}
+	if healthy, err := c.consul.Instances(ctx, v.Classifier.Service); err == nil && len(healthy) == 0 {
+		c.classifier = append(c.classifier, doctor.Finding{
+			Where:   "gangd",
+			Problem: "the classifier's service " + v.Classifier.Service + " has no healthy instance in Consul, so no video is published",
+			Do:      "check its Nomad job, and that the agents' Consul token may read the service; see docs/operate/moderation.md",
+		})
+	}
+}
+
 // moderationWarnings reports a video service without a classifier. A policy's rules, including
 // those of tenants, apply only to text, and its image list finds only known images.
 func moderationWarnings(cfg *config.Videos) []doctor.Finding {
@@ -70,6 +104,6 @@ func moderationWarnings(cfg *config.Videos) []doctor.Finding {
 	return []doctor.Finding{{
 		Where:   "gangd",
 		Problem: "rendered frames are not classified: a moderation policy checks only text and known images, so a video is published whatever it shows",
-		Do:      `add classifier { url = "..." } to the videos block, and reload the agents; see docs/operate/security.md#moderation`,
+		Do:      "run jobspecs/moderation, add a classifier block to the videos block, and reload the agents; see docs/operate/moderation.md",
 	}}
 }

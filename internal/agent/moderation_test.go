@@ -2,7 +2,6 @@ package agent
 
 import (
 	"fmt"
-	"image"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -12,7 +11,11 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/media"
+	"github.com/gangd/gangd/internal/video/moderation"
 )
 
 func TestIneffectiveModerationIsReported(t *testing.T) {
@@ -29,12 +32,12 @@ func TestIneffectiveModerationIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	var log strings.Builder
-	r, err := newReviewer(cfg, hclog.New(&hclog.LoggerOptions{Output: &log}))
+	r, err := newReviewer(cfg, nil, hclog.New(&hclog.LoggerOptions{Output: &log}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	frame := image.NewGray(image.Rect(0, 0, 16, 16))
-	if v, err := r.ReviewFrames(t.Context(), "", []image.Image{frame, frame}); err != nil || !v.Flagged {
+	frame := media.Sample{JPEG: []byte("jpeg")}
+	if v, err := r.ReviewFrames(t.Context(), "", &moderation.Frames{Samples: []media.Sample{frame, frame}}); err != nil || !v.Flagged {
 		t.Errorf("a score above its threshold gives %+v, %v", v, err)
 	}
 	for text, want := range map[string]int{"has no rules": 1, "category=hate": 1, "sexual": 0} {
@@ -72,5 +75,21 @@ func TestDoctor_WarnsOfUnclassifiedFrames(t *testing.T) {
 		if strings.Contains(fmt.Sprint(report.Warnings), problem) != c.warns || strings.Contains(fmt.Sprint(report.Findings), problem) {
 			t.Errorf("%s: want a warning: %t, and no such finding; got %+v", name, c.warns, report)
 		}
+	}
+}
+
+func TestDoctor_ReportsUnusableClassifierToken(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "missing")
+	c := checkup{cfg: &config.Agent{Videos: &config.Videos{Classifier: &config.Classifier{TokenFile: path}}}}
+	if c.lookAtClassifier(t.Context()); len(c.classifier) != 1 || !strings.Contains(c.classifier[0].Problem, path) {
+		t.Errorf("doctor finds %+v", c.classifier)
+	}
+}
+
+func TestDoctor_WarnsOfAClassifierOutage(t *testing.T) {
+	var report doctor.Report
+	checkValidation(&report, nil, nil, video.ValidationStatus{Outage: video.Outage{Cause: "connection refused"}})
+	if len(report.Warnings) != 1 || !strings.Contains(report.Warnings[0].Problem, "connection refused") {
+		t.Errorf("doctor reports %+v", report)
 	}
 }

@@ -179,22 +179,12 @@ func runNomadClients(t *testing.T, rpc string, links []string) {
 func newNomadBench(t *testing.T) *nomadBench {
 	b := &nomadBench{loadBench: newLoadBench(t)}
 	rpc := b.startNomad()
-	text, err := os.ReadFile(b.config)
-	b.must(err)
-	config := fmt.Sprintf("%snomad { address = %q }\n", text, b.api.Address())
-	startAgent := func() {
-		b.must(os.WriteFile(b.config, []byte(config), 0o600))
-		b.start()
-		b.await("the agent is ready", func() bool { return b.get("/readyz", &struct{}{}) == http.StatusOK })
-	}
-	startAgent()
+	b.configure(fmt.Sprintf("nomad { address = %q }\n", b.api.Address()))
+	b.startReady()
 	b.first = b.agent
-
-	address, link := freeAddress(t), freeAddress(t)
-	config = strings.NewReplacer(`"load"`, `"second"`, strings.TrimPrefix(b.address, "http://"), address, b.link, link).Replace(config)
-	leader := b.address
-	b.address = "http://" + address
-	startAgent()
+	leader, link := b.address, freeAddress(t)
+	b.startFollower(link)
+	follower := b.address
 
 	for first := 0; first < *loadNodes; first += nodesPerProcess {
 		sim := exec.Command(os.Args[0], "-test.run=^TestLoadWithNomad$", "-test.timeout=0", fmt.Sprint("-load.nodes=", *loadNodes), fmt.Sprint("-load.first-node=", first))
@@ -207,15 +197,8 @@ func newNomadBench(t *testing.T) *nomadBench {
 		time.Sleep(500 * time.Millisecond) // faster scrapes would dominate the leader's CPU time
 		return b.ready() == *loadNodes-1
 	}, b.unready)
-	b.address = "http://" + address
+	b.address = follower
 	return b
-}
-
-func (b *nomadBench) must(err error) {
-	b.t.Helper()
-	if err != nil {
-		b.t.Fatal(err)
-	}
 }
 
 // startNomad starts the server, registers the reference template, and returns the RPC address.
@@ -239,7 +222,7 @@ func (b *nomadBench) startNomad() string {
 }
 
 // get returns the status code, or 0 without a valid response.
-func (b *nomadBench) get(path string, into any) int {
+func (b *loadBench) get(path string, into any) int {
 	resp, err := loadClient.Get(b.address + path)
 	if err != nil {
 		return 0

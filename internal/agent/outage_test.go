@@ -20,7 +20,7 @@ func TestConsulIsAway(t *testing.T) {
 	}
 	t.Parallel()
 	b := newLoadBench(t)
-	b.simulateHere(4)
+	b.simulateHere(4, videoWork{})
 	b.start()
 	b.await("all nodes are ready", func() bool { return b.ready() == 3 })
 	b.submitMany(2, lasting)
@@ -62,7 +62,7 @@ func TestNomadIsAway(t *testing.T) {
 	}
 	t.Parallel()
 	b := newLoadBench(t)
-	b.simulateHere(4)
+	b.simulateHere(4, videoWork{})
 	b.start()
 	b.await("all nodes are ready", func() bool { return b.ready() == 3 })
 	b.submitMany(2, lasting)

@@ -14,7 +14,7 @@ func TestModelWithoutVideosIsWarmedInAConfiguredTier(t *testing.T) {
 		"production": {{Name: "interactive"}, {Name: "production"}, {Name: "background"}},
 		"batch":      {{Name: "urgent"}, {Name: "batch"}},
 	} {
-		r, err := newReloader(&config.Agent{Rules: scheduler.Config{Tiers: tiers}}, nil, hclog.NewNullLogger())
+		r, err := newReloader(&config.Agent{Rules: scheduler.Config{Tiers: tiers}}, nil, nil, hclog.NewNullLogger())
 		if err != nil {
 			t.Fatal(err)
 		}

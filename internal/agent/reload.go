@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/store/consul"
 	"github.com/gangd/gangd/internal/video/moderation"
 )
 
@@ -30,7 +31,7 @@ type loadedConfig struct {
 }
 
 // prepareConfig does everything that can fail before a configuration takes effect.
-func prepareConfig(cfg *config.Agent, log hclog.Logger) (_ *loadedConfig, err error) {
+func prepareConfig(cfg *config.Agent, store *consul.Store, log hclog.Logger) (_ *loadedConfig, err error) {
 	out := &loadedConfig{Agent: cfg, at: time.Now()}
 	if out.status.Digests, err = cfg.Digests(); err != nil {
 		return nil, err
@@ -39,7 +40,7 @@ func prepareConfig(cfg *config.Agent, log hclog.Logger) (_ *loadedConfig, err er
 		if err := checkServing(cfg); err != nil {
 			return nil, err
 		}
-		if out.review, err = newReviewer(cfg.Videos, log.Named("videos")); err != nil {
+		if out.review, err = newReviewer(cfg.Videos, store, log.Named("videos")); err != nil {
 			return nil, err
 		}
 		out.status.Digests[moderationSetting] = out.review.Digest()
@@ -49,7 +50,7 @@ func prepareConfig(cfg *config.Agent, log hclog.Logger) (_ *loadedConfig, err er
 
 // CheckConfig validates the video settings and the moderation files that a configuration names, offline.
 func CheckConfig(cfg *config.Agent) error {
-	_, err := prepareConfig(cfg, hclog.NewNullLogger())
+	_, err := prepareConfig(cfg, nil, hclog.NewNullLogger())
 	return err
 }
 
@@ -59,18 +60,19 @@ type ConfigLoader func() (*config.Agent, error)
 // reloader holds the configuration in force, and replaces it completely or not at all.
 type reloader struct {
 	current atomic.Pointer[loadedConfig]
+	store   *consul.Store
 	apply   func(*loadedConfig)
 	// attempted is signalled after each reload, successful or not.
 	attempted chan struct{}
 	log       hclog.Logger
 }
 
-func newReloader(cfg *config.Agent, apply func(*loadedConfig), log hclog.Logger) (*reloader, error) {
-	first, err := prepareConfig(cfg, log)
+func newReloader(cfg *config.Agent, store *consul.Store, apply func(*loadedConfig), log hclog.Logger) (*reloader, error) {
+	first, err := prepareConfig(cfg, store, log)
 	if err != nil {
 		return nil, err
 	}
-	r := &reloader{apply: apply, attempted: make(chan struct{}, 1), log: log}
+	r := &reloader{store: store, apply: apply, attempted: make(chan struct{}, 1), log: log}
 	r.current.Store(first)
 	return r, nil
 }
@@ -113,7 +115,7 @@ func (r *reloader) replace(load ConfigLoader) error {
 	if err != nil {
 		return err
 	}
-	next, err := prepareConfig(plan.Effective, r.log)
+	next, err := prepareConfig(plan.Effective, r.store, r.log)
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ func newReloadFixture(t *testing.T) *reloadFixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.reloader, err = newReloader(cfg, func(*loadedConfig) { f.applied++ }, hclog.New(&hclog.LoggerOptions{Output: &f.logged}))
+	f.reloader, err = newReloader(cfg, nil, func(*loadedConfig) { f.applied++ }, hclog.New(&hclog.LoggerOptions{Output: &f.logged}))
 	if err != nil {
 		t.Fatal(err)
 	}

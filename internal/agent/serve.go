@@ -161,16 +161,16 @@ func openNomad(cfg *config.Agent, log hclog.Logger) (*nomad.Client, error) {
 func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lanes leader.Nomad, recorder *replay.Writer, log hclog.Logger) (*agent, error) {
 	a := &agent{cfg: cfg, nomad: client}
 	var err error
-	if a.reloader, err = newReloader(cfg, a.applyConfig, log); err != nil {
+	if a.store, err = openConsul(cfg, log.Named("consul")); err != nil {
+		return nil, err
+	}
+	if a.reloader, err = newReloader(cfg, a.store, a.applyConfig, log); err != nil {
 		return nil, err
 	}
 	if a.guards, err = newGuards(cfg, log); err != nil {
 		return nil, err
 	}
 	a.guards.useNomadLogin(a.reloader, a.nomad)
-	if a.store, err = openConsul(cfg, log.Named("consul")); err != nil {
-		return nil, err
-	}
 	a.credentials = newCredentialWatch(cfg, a.store, a.nomad)
 	a.storeID = newStoreID(cfg.Blob.URL, a.store, log)
 	if a.blobs, err = blob.OpenBound(ctx, cfg.Blob.URL, a.storeID.get); err != nil {
@@ -213,7 +213,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	}
 	if cfg.Videos != nil {
 		shown := service.NewMetrics()
-		a.videos = newVideoService(a.reloader, a.loop, models, a.store, a.blobs, shown, log.Named("videos"))
+		a.videos = newVideoService(a.reloader, a.loop, models, decoderPort{a.link, a.storeID}, a.store, a.blobs, shown, log.Named("videos"))
 		if err := shown.Register(registry); err != nil {
 			return nil, err
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"image"
 	"net"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/video/media"
 	"github.com/gangd/gangd/internal/video/moderation"
 	"github.com/gangd/gangd/internal/video/service"
+	"github.com/gangd/gangd/internal/video/validation"
 	"github.com/gangd/gangd/internal/video/webhook"
 )
 
@@ -44,18 +44,17 @@ func (v videoService) CheckURL(url string) error { return webhook.CheckURL(url, 
 func (v videoService) NewSecret() string { return webhook.NewSecret().Reveal() }
 
 // newVideoService wires the video service to the parts of an agent.
-func newVideoService(reloader *reloader, gangs service.Gangs, pinner service.Pinner, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
+func newVideoService(reloader *reloader, gangs service.Gangs, pinner service.Pinner, nodes validation.Nodes, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
 	loaded := reloader.config()
 	cfg, settings := loaded.Videos, videoSettings(loaded)
 	if err := media.CheckDecoder(); err != nil {
-		log.Warn("no video decoder: only GIFs can be published", "error", err)
+		log.Warn("this agent can validate only GIFs; other videos need a node with ffmpeg", "error", err)
 	}
 	rules := webhook.Rules{Private: cfg.Webhooks.PrivateAddresses, PlainHTTP: cfg.Webhooks.PlainHTTP}
 	archived := &archive.Videos{Store: blobs}
 	return &videoService{
 		Studio: service.New(service.Config{
-			Desk: settings.Desk, Catalog: settings.Catalog, Review: settings.Review,
-			Records: recordsPort{store}, Gangs: gangs, Pinner: pinner, Editor: editor{},
+			Settings: settings, Records: recordsPort{store}, Gangs: gangs, Pinner: pinner, Nodes: nodes, Inspect: media.Inspect,
 			Mailer: mailer{webhook.NewSender(rules, net.DefaultResolver), log}, Archive: archived, Index: archived, Blobs: blobs, Log: log, Metrics: metrics,
 		}),
 		currency: cfg.Currency, rules: rules, settings: reloader, blobs: blobs,
@@ -64,7 +63,7 @@ func newVideoService(reloader *reloader, gangs service.Gangs, pinner service.Pin
 
 func videoSettings(loaded *loadedConfig) service.Settings {
 	cfg := loaded.Videos
-	return service.Settings{Catalog: cfg.Catalog, Review: reviewer{loaded.review}, Desk: video.Config{
+	return service.Settings{Catalog: cfg.Catalog, Review: reviewer{loaded.review}, Validation: validationSettings(loaded), Desk: video.Config{
 		Limits: cfg.Limits, MaxLive: cfg.MaxLive, MaxEnded: cfg.MaxEnded, Keep: cfg.Keep,
 		ModerationWait: cfg.ModerationWait, ChargeCancelled: cfg.ChargeCancelled, NextSend: webhook.Next,
 	}}
@@ -116,7 +115,7 @@ func (r reviewer) Prompt(ctx context.Context, tenant, text string, content []byt
 }
 
 // Frames implements studio.Reviewer.
-func (r reviewer) Frames(ctx context.Context, tenant string, frames []image.Image) (video.Verdict, error) {
+func (r reviewer) Frames(ctx context.Context, tenant string, frames *moderation.Frames) (video.Verdict, error) {
 	found, err := r.ReviewFrames(ctx, tenant, frames)
 	return verdict(&found), notModerated(err)
 }
@@ -129,39 +128,7 @@ func notModerated(err error) error {
 }
 
 func verdict(v *moderation.Verdict) video.Verdict {
-	return video.Verdict{Flagged: v.Flagged, Categories: v.Categories, Scores: v.Scores, Policy: v.Policy, Image: len(v.Matches) > 0}
-}
-
-// editor looks at videos, and makes their pictures.
-type editor struct{}
-
-const (
-	// samples of a video are moderated, and lie on its spritesheet in rows of so many.
-	samples      = 16
-	sheetColumns = 4
-)
-
-// Examine implements studio.Editor.
-func (editor) Examine(ctx context.Context, path string, p *video.Plan) (service.Look, *video.Failure, error) {
-	found, err := media.Examine(ctx, path, samples)
-	if errors.Is(err, media.ErrUnreadable) {
-		return service.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: "the model's output is not a playable video: " + err.Error()}, nil
-	}
-	if err != nil {
-		return service.Look{}, nil, err
-	}
-	size, err := video.ParseSize(p.Size)
-	if err != nil {
-		return service.Look{}, nil, err
-	}
-	if faults := found.Check(media.Want{Width: size.Width, Height: size.Height, Seconds: p.PlaySeconds(), Frames: p.Frames}); len(faults) > 0 {
-		return service.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: faults[0].Text}, nil
-	}
-	look := service.Look{Thumbnail: found.Thumbnail(), Spritesheet: found.Spritesheet(sheetColumns)}
-	for _, s := range found.Samples {
-		look.Frames = append(look.Frames, s.Image)
-	}
-	return look, nil, nil
+	return video.Verdict{Flagged: v.Flagged, Categories: v.Categories, Scores: v.Scores, Policy: v.Policy, Image: len(v.Matches) > 0, Frames: v.Frames}
 }
 
 // mailer sends events.

@@ -30,6 +30,7 @@ type ConsoleSummary struct {
 	Windows        []client.WindowStatus     `json:"windows,omitempty"`
 	Quarantines    []client.QuarantineStatus `json:"quarantines,omitempty"`
 	Conditions     []client.Finding          `json:"conditions,omitempty"`
+	Validating     map[string]int            `json:"validating,omitempty" jsonschema:"Rendered videos by phase of validation; not for tenants"`
 }
 
 // ConsoleGangs is a page of the console's gang table.
@@ -100,11 +101,16 @@ func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot
 		Role: string(rest.VisitOf(r).Who.Role), Tenant: tenant, Now: time.Now().UnixMilli(), LifetimeMillis: snapshot.Lifetime().Milliseconds(),
 		Videos: s.videos != nil && rest.VisitOf(r).Who.Scope.Allows(auth.ScopeVideos), Levels: s.levels, Gangs: snapshot.Counts(tenant), Shares: sharesView(snapshot.Shares),
 	}
+	conditions := snapshot.Conditions
+	if tenant == "" && s.videos != nil {
+		status := s.videos.Validation()
+		out.Validating, conditions = status.Phases, append(status.Outage.Conditions(), conditions...)
+	}
 	if tenant != "" {
 		out.Shares = sharesView(snapshot.Shares.Visible(tenant))
 	} else {
 		out.Windows, out.Quarantines = viewAll(snapshot.Windows, windowView), viewAll(snapshot.Quarantines, quarantineView)
-		out.Conditions = viewAll(snapshot.Conditions, func(c gang.Condition) client.Finding {
+		out.Conditions = viewAll(conditions, func(c gang.Condition) client.Finding {
 			return client.Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy}
 		})
 	}

@@ -145,6 +145,8 @@ func (s *videos) List(_ context.Context, want video.Selection) (page video.Page,
 	return video.Page{Videos: mine[:min(want.Limit, len(mine))], More: len(mine) > want.Limit}, nil
 }
 
+func (s *videos) Validation() video.ValidationStatus { return video.ValidationStatus{} }
+
 func (s *videos) Waits(_ context.Context, all []video.View) []video.Wait {
 	s.mu.Lock()
 	defer s.mu.Unlock()

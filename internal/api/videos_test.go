@@ -237,7 +237,7 @@ func TestStagesAndStatuses(t *testing.T) {
 		if polls := answer.Header.Get("Openai-Poll-After-Ms") != ""; polls == state.Terminal() {
 			t.Errorf("%s: is to be asked for again: %v", state, polls)
 		}
-		if waits := want == client.VideoQueued; waits != (v.QueuePosition == 4 && v.Reason == "waiting for GPUs") && state != video.Running {
+		if waits := want == client.VideoQueued; waits != (v.QueuePosition == 4 && v.Reason == "waiting for GPUs") && state != video.Running && state != video.Validating {
 			t.Errorf("%s: %q at position %d", state, v.Reason, v.QueuePosition)
 		}
 		if (len(v.Links) == 2) != (state == video.Succeeded) {

@@ -42,6 +42,8 @@ var omitted = map[string]string{
 
 	"gang.Record.Redacted":        "only the log reader needs it",
 	"gang.Attempt.OmittedMembers": "only the log reader needs it",
+	"gang.Attempt.EarlierLosses":  "only the scheduler needs it",
+	"gang.WaitReason.Moves":       "the reason says it",
 }
 
 // serverSet lists the specification fields that a submission cannot set.

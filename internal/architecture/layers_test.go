@@ -69,8 +69,9 @@ var layers = []layer{
 	{name: "leader", uses: []string{"model", "scheduler", "coordinator", "base"}, packages: []string{"coordinator/leader"}},
 	{name: "registry", uses: []string{"model", "base", "blob"}, packages: []string{"fleet/image", "fleet/registry"}},
 	{name: "handle service", uses: []string{"text", "model", "client", "base"}, packages: []string{"handle/service"}},
-	{name: "video service", uses: []string{"text", "model", "video", "base", "blob"}, packages: []string{
-		"video/media", "video/moderation", "video/service", "video/webhook",
+	{name: "validation", uses: []string{"model", "base", "blob"}, packages: []string{"video/media", "video/priority", "video/validation"}},
+	{name: "video service", uses: []string{"text", "model", "video", "base", "blob", "validation"}, packages: []string{
+		"video/moderation", "video/service", "video/webhook",
 	}},
 
 	// Programs.
@@ -80,10 +81,10 @@ var layers = []layer{
 	}},
 	{name: "agent", packages: []string{"agent", "agent/linkadapter"}, uses: []string{
 		"model", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",
-		"consul", "nomad", "link", "blob", "api", "leader", "registry", "handle service", "video service",
+		"consul", "nomad", "link", "blob", "api", "leader", "registry", "handle service", "validation", "video service",
 	}},
 	{name: "command", packages: []string{"command", "command/checkpointdir", "command/project"}, uses: []string{
-		"durations", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
+		"durations", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "validation", "video service", "simulator", "agent", "dev cluster",
 	}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},
 	{name: "plugin protocol", uses: []string{"base"}, packages: []string{
@@ -109,7 +110,7 @@ var layers = []layer{
 		module + "plugins/driver/process":    {"Exit"},
 		module + "plugins/driver/savedir":    {"Status"},
 	}},
-	{name: "plugins", uses: []string{"durations", "model", "base", "link", "blob", "plugin protocol", "keeper machine"}, packages: []string{
+	{name: "plugins", uses: []string{"durations", "model", "base", "link", "blob", "validation", "plugin protocol", "keeper machine"}, packages: []string{
 		"plugins/device", "plugins/driver", "plugins/driver/allocdir", "plugins/driver/cgroup", "plugins/driver/handle", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/rsh", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task", "plugins/driver/topology",
 		"plugins/driver/keeper/checkpoints", "plugins/driver/keeper/gpus", "plugins/driver/keeper/hooks", "plugins/driver/keeper/launch",
@@ -122,7 +123,7 @@ var layers = []layer{
 	}},
 
 	// Test suites and their helpers, which only tests may import.
-	{name: "tests", uses: []string{"model", "plugin protocol"}, packages: []string{
+	{name: "tests", uses: []string{"model", "plugin protocol", "validation", "video service"}, packages: []string{
 		"architecture",
 		"auth/tlsconfig/tlstest",
 		"config/configtest",
@@ -131,6 +132,7 @@ var layers = []layer{
 		"e2e",
 		"e2e/compat",
 		"jobspecs/check",
+		"jobspecs/moderation",
 		"jobspecs/wan",
 		"node/gpu/nvmltest",
 		"nomad/plugin/plugintest",
@@ -142,6 +144,7 @@ var layers = []layer{
 		"store/blob/blobtest",
 		"store/consul/consultest",
 		"ui/uitest",
+		"video/media/mediatest",
 	}},
 }
 

@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
 )
 
 func cancelCommand(t *terminal) *command {
@@ -76,6 +78,9 @@ func (t *terminal) printSelection(s selection) {
 
 func (t *terminal) cancelOne(ctx context.Context, c *client.Client, id string, asJSON bool) int {
 	g, err := c.Cancel(ctx, id)
+	if v, isVideo := video.OfGang(gang.ID(id)); isVideo && client.ErrorCode(err) == client.CodeEnded {
+		err = fmt.Errorf("%w; if its video is still being validated, run: gangd cancel %s", err, v)
+	}
 	if err != nil {
 		return t.fail(ctx, err)
 	}

@@ -17,6 +17,8 @@ func devCommand(t *terminal) *command {
 	flags.IntVar(&o.Ports.Base, "base-port", devcluster.DefaultBasePort, "The first `PORT` of the cluster's range of 200. gangd listens on PORT+150.")
 	flags.IntVar(&o.ParkMiB, "park-mib", 0, "Let each lane of the template \"ddim\" park models in `N` MiB of host RAM.")
 	flags.Var((*paths)(&o.Configs), "config", "An additional agent configuration `FILE`, with tenants or a videos block for example.\nMay be repeated.")
+	flags.BoolVar(&o.Classifier, "classifier", false, "Moderate prompts and frames with the shipped classifier. Installs its packages\nwith pip, unless GANGD_CLASSIFIER_PYTHON names an interpreter that has them.")
+	flags.StringVar(&o.ClassifierModels, "classifier-models", "", "Like -classifier, with the models that this TOML `FILE` lists.")
 	return &command{
 		name: "dev", flags: flags,
 		synopsis: "Run a local cluster with simulated GPUs",
@@ -28,6 +30,7 @@ func devCommand(t *terminal) *command {
 			if len(args) > 0 {
 				return t.misuse("unexpected argument %q", args[0])
 			}
+			o.Classifier = o.Classifier || o.ClassifierModels != ""
 			if err := o.Validate(); err != nil {
 				return t.misuse("%v", err)
 			}

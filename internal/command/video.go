@@ -97,10 +97,17 @@ func (t *terminal) videoFacts(v client.Video) [][2]string {
 	if deadline != "" && v.DeadlineAtRisk {
 		deadline += " (at risk)"
 	}
+	var warnings []string
+	for _, w := range v.Warnings {
+		warnings = append(warnings, w.Message)
+	}
+	if v.FramesClassified != nil && !*v.FramesClassified {
+		warnings = append(warnings, "No classifier saw its frames.")
+	}
 	return [][2]string{
 		{"Video", v.ID}, {"Stage", string(v.Stage)}, {"Error code", failure.Code}, {"Error", failure.Message}, {"Cause", failure.Cause}, {"Reason", v.Reason},
-		{"Position", positionText(client.Gang{Position: v.QueuePosition})},
-		{"Expected start", t.ahead(v.ExpectedStart * 1000)}, {"Expected end", t.ahead(v.ExpectedEnd * 1000)}, {"Deadline", deadline},
+		{"Warnings", strings.Join(warnings, " ")}, {"Position", positionText(client.Gang{Position: v.QueuePosition})},
+		{"Expected start", t.ahead(v.ExpectedStart * 1000)}, {"Expected end", t.ahead(v.ExpectedEnd * 1000)}, {"Expected ready", t.ahead(v.ExpectedReady * 1000)}, {"Deadline", deadline},
 		{"Tenant", v.Tenant}, {"Tier", v.Tier}, {"Model", v.ModelVersion}, {"Size", v.Size}, {"Seconds", v.Seconds},
 		{"Created", t.moment(v.CreatedAt * 1000)},
 	}

@@ -43,8 +43,8 @@ func (r *agentReader) file(body hcl.Body) {
 				doc: "Describes the network that [placement](../internals/scheduling.md#placement) takes into account."},
 			// Before tenants, which have limits of their own.
 			{kind: "videos", read: r.videos,
-				doc: "Enables the [video API](../guides/video-api.md) and the page `/ui/`. Give every agent the same block, and `ffmpeg` and " +
-					"`ffprobe` on its `PATH`. Adding or removing the block rejects a reload."},
+				doc: "Enables the [video API](../guides/video-api.md) and the page `/ui/`. Give every agent the same block, and `ffmpeg` " +
+					"on its `PATH`. Adding or removing the block rejects a reload."},
 			{kind: "tenant_defaults", read: r.tenantDefaults,
 				doc: "Sets the [limits](../operate/security.md#tenant-limits) of tenants without a `tenant` block, and those that a `tenant` " +
 					"block omits. They follow the gang's tenant, so they also apply to what operators submit. Only the budget applies to " +

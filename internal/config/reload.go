@@ -73,10 +73,12 @@ var agentSettings = []agentSetting{
 	{"videos.default", "Videos.Catalog.Default", reloadable, clusterWide},
 	{"videos.limits", "Videos.Limits", reloadable, clusterWide},
 	{"videos.max_live", "Videos.MaxLive", reloadable, clusterWide},
+	{"videos.max_validating", "Videos.MaxValidating", reloadable, clusterWide},
 	{"videos.max_ended", "Videos.MaxEnded", reloadable, clusterWide},
 	{"videos.charge_cancelled", "Videos.ChargeCancelled", reloadable, clusterWide},
 	{"videos.moderation", "Videos.Moderation", reloadable, perAgent}, // agents compare its content
 	{"videos.moderation_wait", "Videos.ModerationWait", reloadable, clusterWide},
+	{"videos.sample_interval", "Videos.SampleInterval", reloadable, clusterWide},
 	{"videos.classifier", "Videos.Classifier", reloadable, perAgent},
 	{"videos.cors", "Videos.Serving.Origins", reloadable, clusterWide},
 	{"videos.public_url", "Videos.Serving.PublicURL", reloadable, clusterWide},

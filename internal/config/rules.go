@@ -113,7 +113,8 @@ func (r *rulesReader) tier(b *hcl.Block) {
 		{name: "protected", set: duration(&t.Protected), def: "twice the gang's restart cost, up to 15 minutes",
 			doc: "The run time, from the first step, before a gang of this tier can be preempted. By default, if a preemption destroys " +
 				"a whole attempt or over an hour of it, the next is protected for twice the time lost, and a gang is left its last " +
-				"15 minutes if it would lose 100 times its remaining time. Against a guarantee, the default is at most 15 minutes. " +
+				"15 minutes if it would lose 100 times its remaining time. Against a guarantee, the default is at most 15 minutes; " +
+				"that limit doubles with the fourth destroyed attempt in a row, and with each further one. " +
 				"A value that you set replaces these rules, so a gang that cannot checkpoint may never finish."},
 		{name: "lost_after", set: durationBetween(&t.LostAfter, gang.MinLostAfter, gang.MaxLostAfter), def: "15 seconds for `interactive`, 10 minutes for `background`, otherwise 2 minutes",
 			doc: "How long the tier's gangs keep running on a [silent node](../operate/recovery.md#silent-nodes)."},

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -30,6 +31,8 @@ type Videos struct {
 	Classifier *Classifier
 	// ModerationWait is how long a video waits for moderation that does not answer.
 	ModerationWait time.Duration
+	// SampleInterval is the longest gap between moderated frames.
+	SampleInterval time.Duration
 	// Keep is for how long files are there after a video's end; 0 for good.
 	Keep time.Duration
 	// ChargeCancelled: who cancels pays for the part that was done.
@@ -37,19 +40,21 @@ type Videos struct {
 	// MaxLive bounds the videos that have not ended, MaxEnded those that stay in Consul when they
 	// have.
 	MaxLive, MaxEnded int
+	MaxValidating     int
 	Webhooks          Webhooks
 	Serving           video.Serving
 }
 
 // Classifier is a service that moderates, as OpenAI's POST /v1/moderations does.
 type Classifier struct {
-	URL string
+	// Exactly one of URL and Service, the name of a Consul service, is set.
+	URL, Service string
 	// TokenFile holds what proves who asks; empty where nothing has to.
 	TokenFile string
 	Model     string
 	Timeout   time.Duration
-	// AtOnce is how many questions it is asked at one time: each frame is one.
-	AtOnce int
+	// AtOnce limits the concurrent requests, and Batch the frames in each.
+	AtOnce, Batch int
 	// Thresholds are the scores at which categories reject, in place of the classifier's own decision.
 	Thresholds map[string]float64
 }
@@ -62,9 +67,11 @@ func defaultVideos() *Videos {
 		Limits:         map[string]video.Limits{},
 		Currency:       "USD",
 		ModerationWait: 15 * time.Minute,
+		SampleInterval: 500 * time.Millisecond,
 		Keep:           30 * 24 * time.Hour,
 		MaxLive:        100_000,
 		MaxEnded:       10_000,
+		MaxValidating:  512,
 	}
 }
 
@@ -86,15 +93,20 @@ func (r *agentReader) videos(b *hcl.Block) {
 			doc: "Up to 1,000 alternative names for models, such as `{ wan = \"wan-2.2.1\" }`."},
 		{name: "currency", set: decode.Into(&v.Currency, currency), def: `"USD"`, doc: "The ISO 4217 code of the currency of all prices."},
 		{name: "moderation", set: nameOf(&v.Moderation),
-			doc: "The path of the [moderation policy](../operate/security.md#moderation). A reload reads the file again."},
+			doc: "The path of the [moderation policy](../operate/moderation.md#policy). A reload reads the file again."},
 		{name: "moderation_wait", set: timeout(&v.ModerationWait), def: `"15m"`,
 			doc: "A video fails if moderation is unavailable for this long."},
+		{name: "sample_interval", set: durationBetween(&v.SampleInterval, 100*time.Millisecond, 10*time.Second), def: `"500ms"`,
+			doc: "The longest gap between the moderated frames of a video. Frames at scene cuts are also moderated."},
 		{name: "keep", set: duration(&v.Keep), def: `"30d"`,
 			doc: "How long the files of an ended video are kept and served. `0s` keeps them forever."},
 		{name: "charge_cancelled", set: boolean(&v.ChargeCancelled), def: "false",
 			doc: "Charges for the completed part of a cancelled video."},
 		{name: "max_live", set: numberBetween(&v.MaxLive, 1, maxCount), def: "100000",
 			doc: "The maximum number of unfinished videos, over all tenants."},
+		{name: "max_validating", set: numberBetween(&v.MaxValidating, 1, 10_000), def: "512",
+			doc: "How many videos are [validated](../operate/validation.md) at once. The leader keeps their sampled frames in memory, about " +
+				"1 MiB each, so the limit is lower in proportion for videos with over 48 samples."},
 		{name: "max_ended", set: numberBetween(&v.MaxEnded, 1, 100_000), def: "10000",
 			doc: "The maximum number of ended videos that stay in Consul. Older ones are archived in the blob store."},
 		{name: "public_url", set: optional(decode.Into(&v.Serving.PublicURL, baseURL)), def: "the request's scheme and `Host`",
@@ -131,19 +143,30 @@ func (r *agentReader) videos(b *hcl.Block) {
 }
 
 func (r *agentReader) classifier(b *hcl.Block) *Classifier {
-	c := &Classifier{Timeout: 20 * time.Second, AtOnce: 64}
-	r.read(b.Body, []attribute{
-		{name: "url", required: true, set: decode.Into(&c.URL, endpoint),
+	c := &Classifier{Timeout: 20 * time.Second}
+	found := r.read(b.Body, []attribute{
+		{name: "service", set: decode.Into(&c.Service, serviceName),
+			doc: "A Consul service whose healthy instances serve `/v1/moderations` over HTTP. Set either this or `url`."},
+		{name: "batch", set: numberBetween(&c.Batch, 1, 64), def: "1 with `url`, 8 with `service`",
+			doc: "The maximum number of frames in one request. OpenAI accepts only one."},
+		{name: "url", set: decode.Into(&c.URL, endpoint),
 			doc: "The service's full URL, such as `https://api.openai.com/v1/moderations`."},
 		{name: "token_file", set: nameOf(&c.TokenFile), doc: "A file that holds the bearer token for the service."},
 		{name: "model", set: nameOf(&c.Model), doc: "The `model` to request from the service."},
 		{name: "timeout", set: timeout(&c.Timeout), def: `"20s"`, doc: "The time limit of one request."},
-		{name: "at_once", set: numberBetween(&c.AtOnce, 1, 1024), def: "64",
-			doc: "The maximum number of concurrent requests. Each frame is one request."},
+		{name: "at_once", set: numberBetween(&c.AtOnce, 1, 1024), def: "64 with `url`, 3 with `service`",
+			doc: "The maximum number of concurrent requests. With `service`, it is multiplied by the number of healthy instances."},
 		{name: "thresholds", set: decode.Into(&c.Thresholds, decode.Map(decode.Between(decode.Float, 0.001, 1), "{ violence = 0.8 }")),
 			doc: "The scores, from 0.001 to 1, at which categories reject, such as `{ violence = 0.8 }`. They replace the service's own " +
 				"decision for those categories."},
 	})
+	if found.at["url"].Empty() == found.at["service"].Empty() {
+		r.fault("classifier", b.DefRange, "Set exactly one of url and service.")
+	}
+	if c.Service != "" {
+		c.Batch, c.AtOnce = cmp.Or(c.Batch, 8), cmp.Or(c.AtOnce, 3)
+	}
+	c.Batch, c.AtOnce = cmp.Or(c.Batch, 1), cmp.Or(c.AtOnce, 64)
 	if len(c.Thresholds) == 0 {
 		c.Thresholds = nil // the moderation policy's version hashes this field
 	}
@@ -232,6 +255,9 @@ func aliases(v any) (map[string]string, error) {
 var currencyRule = regexp.MustCompile(`^[A-Z]{3}$`)
 
 var currency = decode.Where(decode.Text, currencyRule.MatchString, `is %q, but must be a three-letter currency code, such as "USD"`)
+
+var serviceName = decode.Where(decode.Text, regexp.MustCompile(`^\w[\w.-]*$`).MatchString,
+	`is %q, but must be the name of a Consul service, such as "gangd-moderation"`)
 
 // endpoint takes the URL of a service that is asked as it stands.
 var endpoint = decode.Check(decode.Text, func(s string) error {

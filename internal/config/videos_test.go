@@ -22,7 +22,7 @@ func TestVideosAreReadAsTheyAreWritten(t *testing.T) {
 	want := defaultVideos()
 	want.Moderation = "/etc/gangd/moderation.hcl"
 	want.Classifier = &Classifier{
-		URL: "https://api.openai.com/v1/moderations", TokenFile: "/etc/gangd/classifier.token", Model: "omni-moderation-latest", Timeout: 20 * time.Second, AtOnce: 64,
+		URL: "https://api.openai.com/v1/moderations", TokenFile: "/etc/gangd/classifier.token", Model: "omni-moderation-latest", Timeout: 20 * time.Second, AtOnce: 64, Batch: 1,
 		Thresholds: map[string]float64{"violence": 0.8},
 	}
 	want.Serving = video.Serving{Origins: []string{"https://app.example"}, PublicURL: "https://videos.example.com"}
@@ -119,5 +119,17 @@ func TestOwnParamsAreThoseOfAGangWithoutOthers(t *testing.T) {
 	}
 	if got := slices.Sorted(maps.Keys(params)); !slices.Equal(got, ownParams) {
 		t.Errorf("a gang has %q, and the configuration refuses %q", got, ownParams)
+	}
+}
+
+func TestClassifier_URLOrService(t *testing.T) {
+	for body, batch := range map[string]int{
+		`url = "http://a"`: 1, `service = "a"`: 8, "service = \"a\"\nbatch = 2": 2,
+		``: 0, "service = \"a\"\nurl = \"http://a\"": 0, `service = "http://a"`: 0,
+	} {
+		a, err := LoadDevAgent(devFiles(t, videosBlock("classifier {", body, "}"))...)
+		if (err != nil) != (batch == 0) || err == nil && a.Videos.Classifier.Batch != batch {
+			t.Errorf("%q: %v; want a batch of %d (0: an error)", body, err, batch)
+		}
 	}
 }

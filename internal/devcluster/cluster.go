@@ -32,6 +32,9 @@ type Options struct {
 	Configs []string
 	// ParkMiB is the reference template's park_memory; 0 disables parking.
 	ParkMiB int
+	// Classifier runs jobspecs/moderation, with the file ClassifierModels as its models.toml if that is set.
+	Classifier       bool
+	ClassifierModels string
 }
 
 // Validate reports an option that is out of range.
@@ -82,8 +85,8 @@ func New(ctx context.Context, o Options) (*Cluster, error) {
 
 // Run starts the cluster, calls ready, and waits until ctx ends or an agent exits. It then
 // stops every process and deletes the cluster's data. After a failure it keeps the logs.
-// The outcome of each configuration reload is written to reloads.
-func (c *Cluster) Run(ctx context.Context, reloads io.Writer, ready func(Info)) error {
+// Progress, and the outcome of each configuration reload, are written to out.
+func (c *Cluster) Run(ctx context.Context, out io.Writer, ready func(Info)) error {
 	dir, err := newWorkdir()
 	if err != nil {
 		return err
@@ -92,10 +95,10 @@ func (c *Cluster) Run(ctx context.Context, reloads io.Writer, ready func(Info)) 
 	defer fail(nil)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { fail(dir.watch(running)) })
-	info, err := c.start(running, dir)
+	info, err := c.start(running, dir, out)
 	if err == nil {
 		ready(info)
-		err = followReloads(running, filepath.Join(info.Logs, gangdName+".log"), reloads)
+		err = followReloads(running, filepath.Join(info.Logs, gangdName+".log"), out)
 	}
 	fail(err)
 	watcher.Wait()

@@ -115,7 +115,12 @@ func renderConfigs(dir string, o Options) (map[string]string, error) {
 		consulName: consulTemplate(dir, o.Ports), serverName: serverTemplate(dir, o.Ports), gangdName: gangdTemplate(dir, o),
 	}
 	for i := range o.Nodes {
-		templates[clientName(i)] = clientTemplate(dir, o.Ports, i)
+		t := clientTemplate(dir, o.Ports, i)
+		if o.Classifier && i > 0 {
+			// Nomad clients that share a Consul agent deregister each other's services, so only the first has one.
+			t.variables["consul_address"], t.variables["link_address"] = "unix://"+dir+"/no-consul", o.Ports.address(gangdLink)
+		}
+		templates[clientName(i)] = t
 	}
 	configs := make(map[string]string)
 	for name, t := range templates {

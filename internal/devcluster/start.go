@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -17,10 +18,13 @@ import (
 const parallelStarts = 10
 
 // start returns when gangd accepts gangs for every node.
-func (c *Cluster) start(ctx context.Context, dir *workdir) (Info, error) {
+func (c *Cluster) start(ctx context.Context, dir *workdir, progress io.Writer) (Info, error) {
 	info := Info{Logs: filepath.Join(dir.path, "logs"), ExampleGang: filepath.Join(dir.path, "sea.gang.hcl")}
 	configs, err := renderConfigs(dir.path, c.options)
 	err = errors.Join(err, c.programs.link(dir.path), os.WriteFile(info.ExampleGang, []byte(jobspecs.ExampleGang), 0o644))
+	if err == nil && c.options.Classifier {
+		err = c.prepareClassifier(ctx, dir, progress)
+	}
 	if err != nil {
 		return info, err
 	}
@@ -32,6 +36,11 @@ func (c *Cluster) start(ctx context.Context, dir *workdir) (Info, error) {
 	}
 	if err := c.awaitNodes(ctx, dir); err != nil {
 		return info, err
+	}
+	if c.options.Classifier {
+		if err := dir.classifier(ctx, progress, "run", c.options.Ports.NomadURL()); err != nil {
+			return info, err
+		}
 	}
 	pid, err := run(dir.script(ctx, "agent.sh", "pid", gangdName))
 	if err == nil {

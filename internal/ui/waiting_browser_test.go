@@ -34,6 +34,7 @@ func TestWaiting_LongQueue(t *testing.T) {
 	queue("Soon", 33, start-15*60).fields["reason"] = "waiting for GPUs"
 	late := queue("Late", 34, start)
 	late.fields["deadline_at_risk"] = true
+	late.fields["warnings"] = []object{{"code": "mostly_black", "message": "Mostly black."}}
 	s.estimate = func(object) client.Estimate {
 		return client.Estimate{RunSeconds: 30, Cost: client.Amount{Amount: "0.1200", Currency: "USD"}, QueuePosition: 35, ExpectedStart: start}
 	}
@@ -43,6 +44,7 @@ func TestWaiting_LongQueue(t *testing.T) {
 		cardMatches("No forecast", `^Position 32 in the queue No start time is known yet\.$`),
 		cardMatches("Soon", `s\. Waiting for GPUs\.$`),
 		cardMatches("Late", `before its deadline`),
+		uitest.Until(uitest.Card("Late")+`.querySelector(".warnings:not([hidden])")?.textContent === "Mostly black."`),
 		uitest.Write("A boat"), says("estimate", "(position 35)"), uitest.Shot(shots("states"), "queue"))
 
 	// The countdown needs no news from the server.

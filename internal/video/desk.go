@@ -104,6 +104,7 @@ type entry struct {
 	step, steps int
 	updated     int64
 	wrote       int64
+	node        string // of its gang's first member
 }
 
 func (v *entry) mark() *bool { return &v.dirty }
@@ -386,7 +387,7 @@ func (d *Desk) pursue(v *entry) {
 	case r.State == Scheduled && !v.there:
 		d.startGang(v)
 	case r.State == Validating:
-		d.do(v, Inspect{r.ID, r.Tenant, r.Plan, *r.Files})
+		d.do(v, Inspect{r.ID, r.Tenant, r.Plan, *r.Files, v.node, r.Expiry(), r.Seq})
 	}
 }
 
@@ -457,7 +458,11 @@ func (d *Desk) tick() {
 // look sees whether a video has had its time, and what is next for it.
 func (d *Desk) look(v *entry) {
 	if end := v.rec.Expiry(); end != 0 && end <= d.millis() {
-		d.end(v, Expired, &Failure{CodeExpired, fmt.Sprintf("the video did not finish within its deadline of %d s", v.rec.Plan.DeadlineSeconds)})
+		why := fmt.Sprintf("the video did not finish within its deadline of %d s; its stage was %s", v.rec.Plan.DeadlineSeconds, v.rec.State)
+		if v.lacksGang() {
+			why += ": " + string(v.delay())
+		}
+		d.end(v, Expired, &Failure{CodeExpired, why})
 	}
 	d.pursue(v)
 	if !v.gone {

@@ -58,11 +58,12 @@ type (
 	// Inspected answers Inspect. Failure says that the video is no good, Err that it could not be
 	// looked at now.
 	Inspected struct {
-		ID      ID
-		Files   Files
-		Verdict Verdict
-		Failure *Failure
-		Err     error
+		ID       ID
+		Files    Files
+		Verdict  Verdict
+		Failure  *Failure
+		Warnings []Warning
+		Err      error
 	}
 	// Published answers Publish, Erased Erase, and Archived Archive.
 	Published struct {
@@ -153,6 +154,10 @@ type (
 		Tenant string
 		Plan   Plan
 		Made   Files
+		// Node rendered it; it is empty after a failover.
+		Node   string
+		Expiry int64
+		Seq    uint64
 	}
 	// Publish makes a video readable for good.
 	Publish struct {

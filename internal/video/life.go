@@ -319,6 +319,9 @@ func (d *Desk) made(v *entry, g *gang.Status) {
 	case d.run(v) && d.move(v, Validating):
 		v.rec.Files = &Files{Video: *g.Artifact, Thumbnail: g.Thumbnail}
 		v.rec.Progress = max(v.rec.Progress, mostByGang)
+		if len(g.Members) > 0 {
+			v.node = g.Members[0].Node
+		}
 		d.pursue(v)
 	}
 }
@@ -344,7 +347,7 @@ func (d *Desk) inspected(in Inspected) {
 	case in.Failure != nil:
 		d.finish(v, Failed, in.Failure)
 	case d.move(v, Publishing):
-		v.rec.Files = &in.Files
+		v.rec.Files, v.rec.Warnings = &in.Files, in.Warnings
 		d.pursue(v)
 	}
 }

@@ -58,6 +58,9 @@ type Verdict struct {
 	Image bool `json:"image,omitempty"`
 	// Policy is the version of the policy that it was held against.
 	Policy string `json:"policy,omitempty"`
+	// SHA256 is that of the output, and Frames how many of its frames the classifier saw.
+	SHA256 string `json:"sha256,omitempty"`
+	Frames int    `json:"frames,omitempty"`
 }
 
 // Files are what a video consists of, in the blob store.
@@ -103,6 +106,7 @@ type Record struct {
 	GPUMillis int64     `json:"gpu_ms,omitempty"`
 	Cost      Money     `json:"cost,omitempty"`
 	Verdicts  []Verdict `json:"verdicts,omitempty"`
+	Warnings  []Warning `json:"warnings,omitempty"`
 	Files     *Files    `json:"files,omitempty"`
 	// WebhookSecret signs what Request.Webhook is sent.
 	WebhookSecret string `json:"webhook_secret,omitempty"`

@@ -30,9 +30,11 @@ type subject struct {
 	gang    gang.ID
 	state   State
 	started bool
+	// blocked is set if the classifier is unavailable.
+	blocked bool
 	// expiry and runMillis are as in its record. fastest is its least run time.
-	expiry, runMillis int64
-	fastest           time.Duration
+	expiry, runMillis   int64
+	fastest, validation time.Duration
 
 	// The rest is set if it has no gang. ahead counts the videos before it in the backlog.
 	backlog     *backlog
@@ -45,7 +47,7 @@ func newSurvey() *Survey {
 }
 
 // Survey prepares the waits of videos.
-func (d *Desk) Survey(ids []ID) *Survey {
+func (d *Desk) Survey(ids []ID, forecast ValidationForecast) *Survey {
 	s := newSurvey()
 	for _, id := range ids {
 		v := d.videos[id]
@@ -53,7 +55,14 @@ func (d *Desk) Survey(ids []ID) *Survey {
 			s.subjects = append(s.subjects, subject{})
 			continue
 		}
-		sub := newSubject(&v.rec)
+		sub := newSubject(&v.rec, forecast)
+		if sub.state == Validating {
+			if !v.task {
+				sub.cause = CauseRecovering
+			}
+			s.subjects = append(s.subjects, sub)
+			continue
+		}
 		sub.gang = id.GangID()
 		s.Inquiry.Gangs = append(s.Inquiry.Gangs, sub.gang)
 		if v.lacksGang() {
@@ -66,10 +75,10 @@ func (d *Desk) Survey(ids []ID) *Survey {
 }
 
 // SurveyPlan prepares the wait of a video that would be accepted now.
-func (d *Desk) SurveyPlan(tenant string, p *Plan, now time.Time) *Survey {
+func (d *Desk) SurveyPlan(tenant string, p *Plan, now time.Time, forecast ValidationForecast) *Survey {
 	s, t := newSurvey(), d.known(tenant)
 	r := &Record{State: Queued, Seq: math.MaxUint64, Tenant: tenant, Plan: *p, Accepted: now.UnixMilli()}
-	sub := newSubject(r)
+	sub := newSubject(r, forecast)
 	if t.limits.Active > 0 && t.active >= t.limits.Active {
 		sub.cause = CauseActiveLimit
 	}
@@ -78,13 +87,18 @@ func (d *Desk) SurveyPlan(tenant string, p *Plan, now time.Time) *Survey {
 	return s
 }
 
-// Awaited reports whether the video has a Wait: it has yet to be rendered, and is not being stopped.
+// Awaited reports whether the video has a Wait: it has yet to be validated, and is not being stopped.
 func (r *Record) Awaited() bool {
-	return r.Target == "" && (r.State == Queued || r.State == Moderating || r.State == Scheduled || r.State == Running)
+	return r.Target == "" && (r.State == Queued || r.State == Moderating || r.State == Scheduled || r.State == Running || r.State == Validating)
 }
 
-func newSubject(r *Record) subject {
-	return subject{state: r.State, started: r.Started > 0, expiry: r.Expiry(), runMillis: r.Plan.RunMillis, fastest: r.Plan.fastest()}
+func newSubject(r *Record, forecast ValidationForecast) subject {
+	sub := subject{state: r.State, started: r.Started > 0, expiry: r.Expiry(), runMillis: r.Plan.RunMillis, fastest: r.Plan.fastest()}
+	sub.cause, sub.validation = forecast(r)
+	if sub.blocked = sub.cause == CauseNotModerated; r.State != Validating {
+		sub.cause = ""
+	}
+	return sub
 }
 
 // delay is what keeps a video from having a gang.
@@ -113,6 +127,9 @@ func (s *Survey) addToBacklog(sub *subject, t *tenant, r *Record) {
 		spec.Tenant, spec.Params, spec.DeadlineMillis = t.name, nil, r.Expiry()
 		s.classes[c], s.Inquiry.Specs = len(s.Inquiry.Specs), append(s.Inquiry.Specs, spec)
 	}
+	if sub.blocked && (r.State == Queued || r.State == Moderating) {
+		sub.cause = CauseNotModerated
+	}
 	sub.backlog, sub.spec = s.backlogs[t.name], s.classes[c]
 	sub.ahead = sort.Search(t.gangless.Len(), func(i int) bool {
 		seq, _, _ := t.gangless.GetAt(i)
@@ -139,10 +156,20 @@ func (s *Survey) Waits(p gang.Prospects, now time.Time) []Wait {
 			}
 			w = sub.ofTurn(turns[sub.spec])
 		}
+		if w.Validation = sub.validation; sub.state == Validating {
+			w = sub.ofValidation(now)
+		}
 		out[i] = w.At(now)
 		out[i].AtRisk = sub.atRisk(w, now)
 	}
 	return out
+}
+
+func (sub *subject) ofValidation(now time.Time) Wait {
+	if sub.cause == CauseNotModerated || sub.cause == CauseRecovering {
+		return Wait{Cause: sub.cause}
+	}
+	return Wait{Cause: sub.cause, End: now.Add(sub.validation).UnixMilli()}
 }
 
 func (sub *subject) ofGang(g gang.Prospect, now time.Time) Wait {
@@ -179,8 +206,8 @@ func (sub *subject) ofTurn(t *turns) Wait {
 	return w
 }
 
-// atRisk is true if the run time alone exceeds the time left, or the expected end is clearly too late.
+// atRisk is true if the run time or an outage alone exceeds the time left, or the expected end is clearly too late.
 func (sub *subject) atRisk(w Wait, now time.Time) bool {
-	tooLong := !sub.started && now.Add(sub.fastest).UnixMilli() > sub.expiry
-	return sub.expiry != 0 && (tooLong || w.At(now).End > sub.expiry+drift(w.End, now))
+	tooLong := !sub.started && now.Add(sub.fastest).UnixMilli() > sub.expiry || sub.blocked && now.Add(sub.validation).UnixMilli() > sub.expiry
+	return sub.expiry != 0 && (tooLong || w.At(now).Ready() > sub.expiry+drift(w.End, now))
 }

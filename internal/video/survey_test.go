@@ -52,7 +52,7 @@ func (q *queueDesk) answer(s *Survey, o gang.Opening) []Wait {
 
 // all returns the waits of all videos, and that of one more.
 func (q *queueDesk) all(o gang.Opening) []Wait {
-	return append(q.answer(q.Survey(q.ids), o), q.answer(q.SurveyPlan("a", &q.plan, noon), o)...)
+	return append(q.answer(q.Survey(q.ids, instant), o), q.answer(q.SurveyPlan("a", &q.plan, noon, instant), o)...)
 }
 
 func openingAt(position int, seconds ...int) gang.Opening {
@@ -91,20 +91,20 @@ func TestSurvey_ActiveLimitFollowsTheEndsAhead(t *testing.T) {
 	q.submit(1, gang.Prospect{State: gang.Queued, Position: 1, Ready: afterNoon(25), Ends: afterNoon(35)})
 	wantWaits(t, q.all(openingAt(2, 5, 5, 5, 5)), waitAt(CauseLoading, 0, 50), waitAt(CauseGPUs, 1, 25),
 		waitAt(CauseActiveLimit, 2, 35), waitAt(CauseActiveLimit, 3, 45), waitAt(CauseActiveLimit, 4, 55))
-	other := q.answer(q.SurveyPlan("b", &q.plan, noon), openingAt(2, 5))
+	other := q.answer(q.SurveyPlan("b", &q.plan, noon, instant), openingAt(2, 5))
 	wantWaits(t, other, waitAt(CauseGPUs, 2, 5))
 }
 
 func TestSurvey_ExtrapolatesALongBacklog(t *testing.T) {
 	q := newQueueDesk(1, 1000, 0)
 	q.Step(noon, Cancel{ID: q.ids[500]})
-	wantWaits(t, q.answer(q.Survey(q.ids[999:]), openingAt(1, 5, 5)), waitAt(CauseActiveLimit, 999, 5+9980))
+	wantWaits(t, q.answer(q.Survey(q.ids[999:], instant), openingAt(1, 5, 5)), waitAt(CauseActiveLimit, 999, 5+9980))
 }
 
 func TestSurvey_InventsNoTime(t *testing.T) {
 	q := newQueueDesk(1, 2, 0)
 	wantWaits(t, q.all(gang.Opening{Code: gang.CodeConstraint, Position: 1})[1:], Wait{Cause: CauseNoCapacity, Position: 2}, Wait{Cause: CauseNoCapacity, Position: 3})
-	wantWaits(t, q.Survey(q.ids).Waits(gang.Prospects{}, noon), Wait{Cause: CauseModeration, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
+	wantWaits(t, q.Survey(q.ids, instant).Waits(gang.Prospects{}, noon), Wait{Cause: CauseModeration, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
 
 	q.submit(0, gang.Prospect{State: gang.Queued, Code: gang.CodeHeld, Position: 1})
 	wantWaits(t, q.all(openingAt(2, 5))[:2], Wait{Cause: CauseHeld, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
@@ -117,7 +117,7 @@ func TestSurvey_InventsNoTime(t *testing.T) {
 func TestSurvey_StartIsNeverInThePast(t *testing.T) {
 	q := newQueueDesk(0, 1, 0)
 	q.submit(0, gang.Prospect{State: gang.Launching, Ready: afterNoon(-7), Ends: afterNoon(3)})
-	wantWaits(t, q.answer(q.Survey(q.ids), gang.Opening{}), waitAt(CauseLoading, 0, 1))
+	wantWaits(t, q.answer(q.Survey(q.ids, instant), gang.Opening{}), waitAt(CauseLoading, 0, 1))
 }
 
 func TestSurvey_PreemptedVideoHasAPosition(t *testing.T) {
@@ -126,7 +126,7 @@ func TestSurvey_PreemptedVideoHasAPosition(t *testing.T) {
 	for _, state := range []gang.State{gang.Running, gang.Queued} {
 		q.Step(noon, GangSeen{ID: q.ids[0], Status: gang.Status{Record: gang.Record{State: state}}})
 	}
-	wantWaits(t, q.answer(q.Survey(q.ids), gang.Opening{}), waitAt(CauseInterrupted, 4, 20))
+	wantWaits(t, q.answer(q.Survey(q.ids, instant), gang.Opening{}), waitAt(CauseInterrupted, 4, 20))
 }
 
 func TestSurvey_DeadlineAtRisk(t *testing.T) {
@@ -180,3 +180,5 @@ func TestPlan_RefusesAnImpossibleDeadline(t *testing.T) {
 		}
 	}
 }
+
+func instant(*Record) (Cause, time.Duration) { return CauseValidation, 0 }

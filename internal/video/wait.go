@@ -27,6 +27,10 @@ const (
 	CauseModelDownload Cause = "downloading the model"
 	CauseLoading       Cause = "loading the model"
 	CauseRecovering    Cause = "the service is recovering from a fault"
+
+	CauseValidationQueue  Cause = "rendered; waiting for validation"
+	CauseValidation       Cause = "validating the video"
+	CauseOutputModeration Cause = "moderating the video"
 )
 
 // causes has the codes that do not simply mean a wait for GPUs.
@@ -45,10 +49,20 @@ type Wait struct {
 	// Start is when it should begin or continue to render, after any model load, and 0 while it renders.
 	// Start and End are Unix milliseconds, or 0 if unknown.
 	Start, End int64
+	// Validation is the time that follows End. Once the video is rendered, End includes it instead.
+	Validation time.Duration
 	// GPUs is the size of its gang, or 0 if it has none.
 	GPUs int
 	// AtRisk is set if it is not expected to finish before its deadline.
 	AtRisk bool
+}
+
+// Ready is when the video should be published, in Unix milliseconds, or 0 if unknown.
+func (w Wait) Ready() int64 {
+	if w.End == 0 {
+		return 0
+	}
+	return w.End + w.Validation.Milliseconds()
 }
 
 // At postpones times that have passed, or would in whole seconds.

@@ -1,11 +1,12 @@
 // Gangd-driver is the Nomad task driver "gang". The same program is the keeper
-// of a lane, which the driver starts, and the remote shell of mpirun.
+// of a lane, which the driver starts, the remote shell of mpirun, and the decoder of videos.
 package main
 
 import (
 	"os"
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/video/validation"
 	"github.com/gangd/gangd/plugins/driver/keeper"
 	"github.com/gangd/gangd/plugins/driver/rsh"
 	"github.com/gangd/gangd/plugins/driver/task"
@@ -21,6 +22,9 @@ func main() {
 	}
 	if len(os.Args) > 1 && os.Args[1] == rsh.Argument {
 		os.Exit(rsh.Main(os.Args[2:]))
+	}
+	if len(os.Args) > 1 && os.Args[1] == validation.Argument {
+		os.Exit(validation.Main(os.Args[2:]))
 	}
 	log := plugin.NewLogger()
 	plugin.ServeDriver(task.New(version, log), log)

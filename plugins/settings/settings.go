@@ -101,6 +101,8 @@ var Driver = []Setting{
 	{Name: "partial_output_timeout", Type: schema.String, Default: PartialOutputTimeout,
 		Doc: "How long that upload may take, including an outage of the blob store. The files wait in Nomad's `alloc_dir`, and are then " +
 			"deleted. A node runs eight such uploads at once."},
+	{Name: "video_decoders", Type: schema.Number, Implied: "a quarter of the CPUs, from 2 to 32",
+		Doc: "How many finished videos the node [validates](../operate/validation.md) at once, on one core each. With 0 it validates none."},
 	{Name: "rails", Type: stringList, Implied: "derived from sysfs",
 		Doc: "The RDMA adapter of each GPU, by index, such as `[\"mlx5_0\", \"mlx5_3\"]`. It sets a lane's `NCCL_IB_HCA`, unless the " +
 			"template does."},

@@ -20,6 +20,11 @@ service "gangd-link" {
   policy = "write"
 }
 
+# The service that videos.classifier names.
+service "gangd-moderation" {
+  policy = "read"
+}
+
 node_prefix "" {
   policy = "read"
 }

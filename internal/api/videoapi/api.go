@@ -29,6 +29,8 @@ type Service interface {
 	List(ctx context.Context, want video.Selection) (video.Page, error)
 	// Waits returns what each of the videos can expect.
 	Waits(ctx context.Context, videos []video.View) []video.Wait
+	// Validation summarizes the videos that are being validated.
+	Validation() video.ValidationStatus
 	// Watch returns a channel that has something whenever the video or its wait has changed.
 	Watch(id video.ID) (changed <-chan struct{}, forget func(), err error)
 	Open(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error)

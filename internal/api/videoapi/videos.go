@@ -233,6 +233,7 @@ func (s *API) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 		Size: p.Size, Seconds: strconv.Itoa(p.Seconds), Frames: p.Frames, FPS: p.FPS,
 		DeadlineAt:    (&video.Record{Accepted: time.Now().UnixMilli(), Plan: *p}).Expiry() / 1000,
 		QueuePosition: wait.Position, ExpectedStart: wait.Start / 1000, ExpectedEnd: wait.End / 1000, Reason: string(wait.Cause), DeadlineAtRisk: wait.AtRisk,
+		ExpectedReady: wait.Ready() / 1000,
 	})
 	return nil
 }

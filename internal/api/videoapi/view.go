@@ -41,6 +41,10 @@ func (s *API) show(r *http.Request, v *video.View, w video.Wait) client.Video {
 	}
 	if v.State == video.Succeeded {
 		out.CompletedAt, out.ExpiresAt = seconds(v.Ended), seconds(v.Expires)
+		out.FramesClassified = new(v.FramesClassified())
+		for _, warning := range v.Warnings {
+			out.Warnings = append(out.Warnings, client.VideoWarning(warning))
+		}
 		s.addLinks(r, v, &out)
 	}
 	if v.Submitted {

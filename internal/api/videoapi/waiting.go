@@ -14,7 +14,10 @@ func (s *API) waitOf(r *http.Request, v *video.View) video.Wait {
 
 // showWait adds what an unfinished video can expect.
 func showWait(out *client.Video, v *video.View, w video.Wait) {
-	out.QueuePosition, out.ExpectedStart, out.ExpectedEnd = w.Position, w.Start/1000, w.End/1000
+	out.QueuePosition, out.ExpectedStart, out.ExpectedEnd, out.ExpectedReady = w.Position, w.Start/1000, w.End/1000, w.Ready()/1000
 	out.Reason, out.GPUs = cmp.Or(out.Reason, string(w.Cause)), cmp.Or(w.GPUs, out.GPUs)
 	out.DeadlineAt, out.DeadlineAtRisk = v.Expiry()/1000, w.AtRisk
 }
+
+// Validation summarizes validation for the console.
+func (s *API) Validation() video.ValidationStatus { return s.videos.Validation() }

@@ -265,6 +265,8 @@ type Node struct {
 	Cache Cache
 	// Check carries out a check, and may block. It is required if the hello offers checks.
 	Check func(context.Context, *linkpb.Check) *linkpb.CheckResult
+	// Decode is required if the hello offers decoders.
+	Decode DecodeFunc
 	// Samples is optional.
 	Samples <-chan *linkpb.GpuSamples
 }
@@ -319,7 +321,7 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 		},
 		pump:    pump,
 		leader:  (*linkpb.NodeOrder).GetLeader,
-		deliver: checks.deliver(deliverDownloads(cache)),
+		deliver: deliverDecodes(cfg, n.Decode, checks.deliver(deliverDownloads(cache))),
 	})
 }
 

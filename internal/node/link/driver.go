@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -13,11 +14,13 @@ type driverStream struct {
 	lifetime
 	// downloads holds only the next order.
 	downloads, checks chan *linkpb.NodeOrder
+	hello             atomic.Pointer[linkpb.NodeHello]
 }
 
 // driverUp makes a new stream the host's latest, and observes its hello.
 func (s *Server) driverUp(ctx context.Context, h *host, hello *linkpb.NodeHello) *driverStream {
-	stream := &driverStream{newLifetime(ctx), make(chan *linkpb.NodeOrder, 1), make(chan *linkpb.NodeOrder, maxChecks)}
+	stream := &driverStream{lifetime: newLifetime(ctx), downloads: make(chan *linkpb.NodeOrder, 1), checks: make(chan *linkpb.NodeOrder, maxChecks+MaxDecoders)}
+	stream.hello.Store(hello)
 	s.tell.Lock()
 	defer s.tell.Unlock()
 	s.mu.Lock()

@@ -47,7 +47,7 @@ func isExec(info *grpc.StreamServerInfo) bool {
 // pendingExec is a session that awaits its keeper's connection.
 type pendingExec struct {
 	ctx    context.Context
-	keeper *keeperStream
+	owner  context.Context // of the stream that carried the order
 	opened chan openedExec // has room for one
 }
 
@@ -59,33 +59,42 @@ type openedExec struct {
 // OpenExec has a keeper connect for a session, which lasts until ctx ends. It returns the stream and
 // the keeper's first message.
 func (s *Server) OpenExec(ctx context.Context, to Keeper, id gang.ID, attempt int) (ExecStream, *linkpb.ExecOutput, error) {
-	open := &linkpb.OpenExec{Session: rand.Text(), Gang: string(id), Attempt: uint32(attempt)}
 	s.mu.Lock()
 	k, fence := s.keepers[to], s.leader.Fence
-	pending := pendingExec{ctx, k, make(chan openedExec, 1)}
-	s.execs[open.Session] = pending
 	s.mu.Unlock()
-	defer s.takeExec(open.Session)
 	if k == nil {
 		return nil, nil, ErrKeeperUnreachable
 	}
 	if !k.canExec {
 		return nil, nil, ErrNoExec
 	}
+	return openSession(ctx, s, k.ctx, k.execs, ErrKeeperUnreachable, func(session string) *linkpb.KeeperOrder {
+		open := &linkpb.OpenExec{Session: session, Gang: string(id), Attempt: uint32(attempt)}
+		return &linkpb.KeeperOrder{Fence: fence, Order: &linkpb.KeeperOrder_OpenExec{OpenExec: open}}
+	})
+}
+
+// openSession queues an order for the stream whose context is owner, and waits for the node to connect.
+func openSession[O any](ctx context.Context, s *Server, owner context.Context, queue chan<- O, unreachable error, order func(session string) O) (ExecStream, *linkpb.ExecOutput, error) {
+	session, pending := rand.Text(), pendingExec{ctx, owner, make(chan openedExec, 1)}
+	s.mu.Lock()
+	s.execs[session] = pending
+	s.mu.Unlock()
+	defer s.takeExec(session)
 	select {
-	case k.execs <- &linkpb.KeeperOrder{Fence: fence, Order: &linkpb.KeeperOrder_OpenExec{OpenExec: open}}:
+	case queue <- order(session):
 	default:
-		return nil, nil, ErrKeeperUnreachable
+		return nil, nil, unreachable
 	}
 	select {
 	case opened := <-pending.opened:
 		return opened.stream, opened.first, nil
 	case <-ctx.Done():
 		return nil, nil, ctx.Err()
-	case <-k.ctx.Done():
-		return nil, nil, ErrKeeperUnreachable
+	case <-owner.Done():
+		return nil, nil, unreachable
 	case <-time.After(execOpenTimeout):
-		return nil, nil, fmt.Errorf("%w: it did not connect within %v", ErrKeeperUnreachable, execOpenTimeout)
+		return nil, nil, fmt.Errorf("%w: it did not connect within %v", unreachable, execOpenTimeout)
 	}
 }
 
@@ -112,7 +121,7 @@ func (s *Server) Exec(stream linkpb.Link_ExecServer) error {
 	pending.opened <- openedExec{stream, first}
 	select {
 	case <-pending.ctx.Done():
-	case <-pending.keeper.ctx.Done():
+	case <-pending.owner.Done():
 	case <-stream.Context().Done():
 	}
 	return nil
@@ -124,8 +133,8 @@ type ExecHandler func(ctx context.Context, order *linkpb.KeeperOrder, stream lin
 // agentAddressKey holds the agent's address in the context of a client's stream.
 type agentAddressKey struct{}
 
-// serveExec connects to the agent that sent the order. ctx is that of the keeper's stream.
-func serveExec(ctx context.Context, cfg ClientConfig, order *linkpb.KeeperOrder) error {
+// serveExec connects to the agent that sent the order. ctx is that of the stream that carried it.
+func serveExec(ctx context.Context, cfg ClientConfig, serve func(context.Context, linkpb.Link_ExecClient)) error {
 	ctx = metadata.NewOutgoingContext(ctx, nil) // without that stream's token, which may have been replaced
 	ctx, conn, err := connect(ctx, ctx.Value(agentAddressKey{}).(string), cfg.Credentials)
 	if err != nil {
@@ -134,7 +143,7 @@ func serveExec(ctx context.Context, cfg ClientConfig, order *linkpb.KeeperOrder)
 	defer conn.Close()
 	stream, err := linkpb.NewLinkClient(conn).Exec(ctx)
 	if err == nil {
-		cfg.Exec(ctx, order, stream)
+		serve(ctx, stream)
 	}
 	return err
 }
@@ -150,17 +159,22 @@ func deliverExecs(cfg ClientConfig, next func(context.Context, *linkpb.KeeperOrd
 			next(ctx, order)
 			return
 		}
-		select {
-		case running <- struct{}{}:
-		default:
-			cfg.Log.Warn("ignoring an exec request: too many sessions", "limit", maxKeeperExecs)
-			return
-		}
-		go func() {
-			defer func() { <-running }()
-			if err := serveExec(ctx, cfg, order); err != nil {
-				cfg.Log.Warn("failed to connect an exec session", "error", err)
-			}
-		}()
+		startSession(ctx, cfg, running, func(ctx context.Context, stream linkpb.Link_ExecClient) { cfg.Exec(ctx, order, stream) })
 	}
+}
+
+// startSession serves a session in the background, if running has room.
+func startSession(ctx context.Context, cfg ClientConfig, running chan struct{}, serve func(context.Context, linkpb.Link_ExecClient)) {
+	select {
+	case running <- struct{}{}:
+	default:
+		cfg.Log.Warn("ignoring an exec request: too many sessions", "limit", cap(running))
+		return
+	}
+	go func() {
+		defer func() { <-running }()
+		if err := serveExec(ctx, cfg, serve); err != nil {
+			cfg.Log.Warn("failed to connect an exec session", "error", err)
+		}
+	}()
 }

@@ -15,6 +15,7 @@ import (
 // host is the machine whose processes speak of the same GPUs.
 type host struct {
 	uuids []string
+	node  string // its ID in Nomad, as its keepers report it
 	// found is by how many of its GPUs it is found: others may be another host's by now.
 	found  int
 	heard  time.Time

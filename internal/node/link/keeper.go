@@ -79,7 +79,7 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	if earlier := s.keepers[keeperOf(admit)]; earlier != nil {
 		k.replace(earlier.lifetime)
 	}
-	s.keepers[keeperOf(admit)] = k
+	s.keepers[keeperOf(admit)], host.node = k, admit.NomadNode
 	s.mu.Unlock()
 	go s.keeperReports(k, host, first, stream) // it may have to wait, and the keeper does not for who leads
 	return s.keeperOrders(k, restart, stream)

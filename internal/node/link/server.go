@@ -263,6 +263,7 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 					end(err)
 					return
 				}
+				mine.hello.Store(again)
 				s.observeDriver(host, mine, DriverHello{again, time.Now()})
 			}
 		}

@@ -9,12 +9,18 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	gocloud "gocloud.dev/blob"
 	"gocloud.dev/blob/s3blob"
 
 	"github.com/gangd/gangd/internal/gang"
 )
+
+// minLifetime is the least to which expiring credentials may shorten a URL. EC2 offers new ones at least this early.
+const minLifetime = 5 * time.Minute
+
+var errCannotPresign = errors.New("only S3 with credentials supports presigned URLs")
 
 // CanPresign reports whether Presign supports the store at a URL.
 func CanPresign(storeURL string) bool {
@@ -32,7 +38,13 @@ func (s *Store) Presign(ctx context.Context, a gang.Artifact, filename string, u
 	if err := checkKey(a.Key); err != nil {
 		return "", time.Time{}, err
 	}
-	until, err := s.limitToCredentials(ctx, until)
+	if s.signer == nil {
+		return "", time.Time{}, errCannotPresign
+	}
+	signer, err := s.signer()
+	if err == nil {
+		until, err = limitToCredentials(ctx, signer, until)
+	}
 	if err != nil {
 		return "", time.Time{}, s.failed("presign", a.Key, err)
 	}
@@ -41,7 +53,7 @@ func (s *Store) Presign(ctx context.Context, a gang.Artifact, filename string, u
 	if lifetime <= 0 { // gocloud would use its default of an hour
 		return "", time.Time{}, fmt.Errorf("presign %s: the URL would expire within a second", a.Key)
 	}
-	signed, err := s.bucket.SignedURL(ctx, a.Key, &gocloud.SignedURLOptions{Expiry: lifetime, BeforeSign: responseHeaders(a, filename)})
+	signed, err := signer.SignedURL(ctx, a.Key, &gocloud.SignedURLOptions{Expiry: lifetime, BeforeSign: responseHeaders(a, filename)})
 	if err != nil {
 		return "", time.Time{}, s.failed("presign", a.Key, err)
 	}
@@ -49,16 +61,24 @@ func (s *Store) Presign(ctx context.Context, a gang.Artifact, filename string, u
 }
 
 // limitToCredentials is needed because S3 rejects a URL once the temporary credentials that signed it expire.
-func (s *Store) limitToCredentials(ctx context.Context, until time.Time) (time.Time, error) {
+func limitToCredentials(ctx context.Context, signer *gocloud.Bucket, until time.Time) (time.Time, error) {
 	var client *s3.Client
-	if !s.bucket.As(&client) || client.Options().Credentials == nil {
-		return until, errors.New("only S3 with credentials supports presigned URLs")
+	if !signer.As(&client) || client.Options().Credentials == nil {
+		return until, errCannotPresign
 	}
-	credentials, err := client.Options().Credentials.Retrieve(ctx) // cached by the SDK
-	if err == nil && credentials.CanExpire && credentials.Expires.Before(until) {
-		until = credentials.Expires
+	for refreshed := false; ; refreshed = true {
+		credentials, err := client.Options().Credentials.Retrieve(ctx)
+		cache, cached := client.Options().Credentials.(*aws.CredentialsCache)
+		switch {
+		case err != nil || !credentials.CanExpire || credentials.Expires.After(until):
+			return until, err
+		case time.Until(credentials.Expires) >= minLifetime:
+			return credentials.Expires, nil
+		case refreshed || !cached:
+			return until, fmt.Errorf("the credentials expire within %v, even after a refresh", minLifetime)
+		}
+		cache.Invalidate() // the SDK would wait until they expire
 	}
-	return until, err
 }
 
 func responseHeaders(a gang.Artifact, filename string) func(as func(any) bool) error {

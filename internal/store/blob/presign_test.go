@@ -12,7 +12,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"gocloud.dev/blob/s3blob"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
@@ -71,19 +70,28 @@ func TestPresign_Downloads(t *testing.T) {
 	}
 }
 
-func TestPresign_EndsWithTemporaryCredentials(t *testing.T) {
-	end := time.Now().Add(10 * time.Minute)
-	client := s3.New(s3.Options{Region: "us-east-1", BaseEndpoint: new("http://127.0.0.1:1"), Credentials: aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) {
-		return aws.Credentials{AccessKeyID: "test", SecretAccessKey: "test", CanExpire: true, Expires: end}, nil
-	})})
-	bucket, err := s3blob.OpenBucket(t.Context(), client, "videos", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer bucket.Close()
-	_, expires, err := (&Store{bucket: bucket}).Presign(t.Context(), gang.Artifact{Key: "a.mp4"}, "a.mp4", end.Add(time.Hour))
-	if err != nil || expires.After(end) || end.Sub(expires) > 2*time.Second {
-		t.Errorf("the credentials end at %v, and the URL at %v: %v", end, expires, err)
+func TestPresign_TemporaryCredentials(t *testing.T) {
+	server := blobtest.NewS3(t)
+	for name, c := range map[string]struct{ first, second, requested, want time.Duration }{ // minutes
+		"shortened": {10, 60, 120, 10}, "refreshed": {2, 60, 120, 60}, "sufficient": {3, 60, 2, 2}, "refused": {2, 2, 120, 0},
+	} {
+		s, err := Open(t.Context(), server.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		now, next := time.Now(), c.first
+		var client *s3.Client
+		signer, _ := s.signer()
+		signer.As(&client)
+		*client.Options().Credentials.(*aws.CredentialsCache) = *aws.NewCredentialsCache(aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) {
+			defer func() { next = c.second }()
+			return aws.Credentials{AccessKeyID: "test", SecretAccessKey: "test", CanExpire: true, Expires: now.Add(next * time.Minute)}, nil
+		}))
+		_, expires, err := s.Presign(t.Context(), gang.Artifact{Key: "a.mp4"}, "a.mp4", now.Add(c.requested*time.Minute))
+		if early := now.Add(c.want * time.Minute).Sub(expires); (err != nil) != (c.want == 0) || err == nil && (early < 0 || early > 2*time.Second) {
+			t.Errorf("%s: the URL lasts %v: %v", name, expires.Sub(now), err)
+		}
 	}
 }
 

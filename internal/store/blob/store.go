@@ -9,6 +9,7 @@ import (
 	"path"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	gocloud "gocloud.dev/blob"
@@ -44,6 +45,8 @@ type Store struct {
 	retry   backoff
 	// disconnect is nil for a directory.
 	disconnect func()
+	// signer has its own credentials cache, so that a failed early refresh affects only Presign. It is nil for a directory.
+	signer func() (*gocloud.Bucket, error)
 }
 
 // Open opens the store at a URL: file:///dir, or s3://bucket with the parameters of
@@ -112,6 +115,7 @@ func (s *Store) openBucket(ctx context.Context, u *url.URL) error {
 		return fmt.Errorf("use file:///dir or s3://bucket?region=NAME: %w", err)
 	}
 	s.bucket, s.creator, s.disconnect = bucket, bucketCreator{bucket}, trackConnections(bucket)
+	s.signer = sync.OnceValues(func() (*gocloud.Bucket, error) { return gocloud.OpenBucket(context.WithoutCancel(ctx), u.String()) })
 	return nil
 }
 

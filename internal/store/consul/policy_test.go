@@ -3,6 +3,7 @@ package consul
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -79,6 +80,17 @@ func TestTheLeastPolicies(t *testing.T) {
 	found, _, err := as(node).Catalog().Service(gang.LinkService, "", nil)
 	if err != nil || len(found) != 1 {
 		t.Errorf("a node finds %v, %v", found, err)
+	}
+	for port, status := range map[int]string{1: api.HealthPassing, 2: api.HealthCritical} {
+		if _, err := as(management).Catalog().Register(&api.CatalogRegistration{
+			Node: status, Address: "127.0.0.1", Service: &api.AgentService{Service: "gangd-moderation", Port: port},
+			Check: &api.AgentCheck{Name: "health", Status: status},
+		}, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if healthy, err := s.Instances(t.Context(), "gangd-moderation"); !slices.Equal(healthy, []string{"127.0.0.1:1"}) {
+		t.Errorf("an agent finds the classifiers %v, %v", healthy, err)
 	}
 	for what, try := range map[string]func() error{
 		"an agent writes elsewhere": func() error { _, err := as(agent).KV().Put(&api.KVPair{Key: "other/x"}, nil); return err },

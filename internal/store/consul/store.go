@@ -8,6 +8,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -67,6 +68,8 @@ const writeBufferBytes = 64 << 10
 
 // Store speaks to one Consul agent. It is safe for use by many goroutines.
 type Store struct {
+	resolvers sync.Map // service name to *Resolver
+
 	client   *api.Client
 	prefix   string
 	identity Identity

@@ -33,7 +33,7 @@ export function overviewPage() {
       render(controls, domain && button(`Zoom out of ${domain}`, () => setParameters({ domain: "" })),
         searchBox("Find a gang, tenant or node"), tabs("color", modes, { only: "" }));
       render(legend, map.nodes.length ? categories.legend.map((c) => legendEntry(c, c === selected)) : noNodes(summary, domain));
-      render(bottom, tenants(summary), reasons(summary));
+      render(bottom, tenants(summary), reasons(summary), validation(summary));
       view.show({
         map, levels: summary.levels ?? [], categories, utilization: mode === "utilization",
         highlighted: (node, gpu) => (!selected || categories.of(node, gpu) === selected) && (found[node.gpus[gpu]] || node.name.includes(search)),
@@ -110,3 +110,9 @@ function reasons({ gangs }) {
     ["Gangs", ([, n]) => number(n), "number"],
   ]) ?? empty("The queue is empty"), link("Open the queue", ["gangs"], { phase: "pending" }));
 }
+
+/** @param {API.Summary} summary */
+const validation = ({ validating }) => validating && card("Videos in validation", table(Object.entries(validating), ([phase]) => phase, [
+  ["Phase", ([phase]) => words(phase)],
+  ["Videos", ([, videos]) => number(videos), "number"],
+]));

@@ -2,6 +2,7 @@
 declare namespace API {
   interface Summary {
     role: string; tenant?: string; now_ms: number; lifetime_ms: number; videos: boolean; levels?: string[];
+    validating?: Record<string, number>;
     gangs: { placed: number; pending: number; finished: number; pending_gpus: number; oldest_ms?: number; reasons: Record<string, number> };
     shares: { capacity: number; running: number; free: number; goodput?: number; goodput_window_ms?: number; activity?: Activity; organizations?: TenantShare[]; tenants: TenantShare[]; tiers: TierShare[]; parking?: ParkingSummary };
     windows?: Window[];
@@ -67,6 +68,7 @@ declare namespace API {
   interface Video {
     id: string; stage: string; outcome: string | null; tenant: string; model_version: string; size: string; seconds: string; created_at: number;
     reason?: string; queue_position?: number; expected_start_at?: number; deadline_at?: number; deadline_at_risk?: boolean;
+    expected_ready_at?: number; frames_classified?: boolean; warnings?: { code: string; message: string }[];
     error: { code: string; message: string; cause?: string } | null; moderation?: { flagged: boolean; categories?: string[] }[];
   }
   interface Attempt {

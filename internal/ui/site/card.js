@@ -54,6 +54,7 @@ export class Card {
     this.element.dataset.stage = video.stage;
     show(this.find(".prompt"), video.prompt);
     show(this.find(".line"), this.#line());
+    show(this.find(".warnings"), (video.warnings ?? []).map((w) => w.message).join(" "));
     this.#facts();
     this.#frame();
     this.#deeds();

@@ -14,7 +14,7 @@ function countdown(seconds) {
 
 /** Says when an unfinished video should start or be ready, and what it waits for. @param {API.Video} video @param {number} now */
 export function waitNote(video, now) {
-  const { queue_position: position, expected_start_at: start, expected_end_at: end = 0, reason = "" } = video;
+  const { queue_position: position, expected_start_at: start, expected_ready_at: end = video.expected_end_at ?? 0, reason = "" } = video;
   const left = (start ?? 0) - now / 1000;
   const ready = end > now / 1000 ? `Ready at about ${clock(end, now)}.` : "";
   const starts = left > 0 ? `Starts in about ${countdown(left)}.` : position && !start && "No start time is known yet.";

@@ -1,10 +1,15 @@
 package media
 
 import (
+	"bytes"
 	"fmt"
 	"image"
+	"image/draw"
+	"image/jpeg"
+	"iter"
 	"math"
 	"slices"
+	"time"
 )
 
 // Want is what was asked for. What is 0 is not checked.
@@ -29,36 +34,73 @@ const (
 	TooFewFrames FaultCode = "too_few_frames"
 	Black        FaultCode = "black"
 	Frozen       FaultCode = "frozen"
+
+	// These are only warnings.
+	MostlyBlack   FaultCode = "mostly_black"
+	MostlyStill   FaultCode = "mostly_still"
+	Unplayable    FaultCode = "unplayable"
+	SparseSamples FaultCode = "sparse_samples"
 )
 
-// Check lists what is wrong with a clip. One that is black is not called frozen too.
-func (c Clip) Check(want Want) []Fault {
+// faults lists what is wrong with a clip. One that is black is not called frozen too.
+func (c clip) faults(want Want) []Fault {
 	var faults []Fault
 	add := func(code FaultCode, format string, args ...any) {
 		faults = append(faults, Fault{code, fmt.Sprintf(format, args...)})
 	}
-	if want.Width != 0 && want.Width != c.Width || want.Height != 0 && want.Height != c.Height {
-		add(WrongSize, "The video is %dx%d pixels, but %dx%d was requested.", c.Width, c.Height, want.Width, want.Height)
+	if want.Width != 0 && want.Width != c.size.X || want.Height != 0 && want.Height != c.size.Y {
+		add(WrongSize, "The video is %dx%d pixels, but %dx%d was requested.", c.size.X, c.size.Y, want.Width, want.Height)
 	}
-	if want.Seconds != 0 && math.Abs(c.Duration.Seconds()-want.Seconds) > c.tolerance(want.Seconds) {
-		add(WrongLength, "The video lasts %.2f s, but %.4g s was requested.", c.Duration.Seconds(), want.Seconds)
+	if want.Seconds != 0 && math.Abs(c.duration.Seconds()-want.Seconds) > c.tolerance(want.Seconds) {
+		add(WrongLength, "The video lasts %.2f s, but %.4g s was requested.", c.duration.Seconds(), want.Seconds)
 	}
-	if c.Frames < want.Frames {
-		add(TooFewFrames, "The video has %d frames, but at least %d were requested.", c.Frames, want.Frames)
+	if c.frames < want.Frames {
+		add(TooFewFrames, "The video has %d frames, but at least %d were requested.", c.frames, want.Frames)
 	}
-	switch {
-	case c.black():
+	switch opening := min(c.duration*15/100, time.Second); {
+	case c.blackFrom(0, 0):
 		add(Black, "The video is entirely black.")
-	case c.frozen():
+	case c.blackFrom(0, thinStrip):
+		add(Black, "The video is black except for a strip at its edge.")
+	case c.blackFrom(opening, thinStrip):
+		add(Black, "The video is black after its first frames.")
+	case c.frozenFrom(0):
 		add(Frozen, "The video has no motion.")
+	case c.frozenFrom(opening) && c.stills[len(c.stills)-1].blank(0):
+		add(Frozen, "The video is blank after its first frames.")
 	}
 	return faults
 }
 
+// playable lists the pixel formats of each codec that the major browsers decode without special hardware.
+var playable = map[string][]string{
+	"h264": {"yuv420p", "yuvj420p"}, "vp8": {"yuv420p"}, "vp9": {"yuv420p", "yuv420p10le"}, "av1": {"yuv420p", "yuv420p10le"}, "gif": {""},
+}
+
+// warnings lists doubts that do not prevent publication.
+func (c clip) warnings() (out []Fault) {
+	black, end := time.Duration(0), c.duration
+	for _, s := range slices.Backward(c.stills) {
+		if c.black(s, wideStrip) || !s.dark() && s.blank(thinStrip) {
+			black += end - s.at
+		}
+		end = s.at
+	}
+	if black > c.duration/2 {
+		out = append(out, Fault{MostlyBlack, "Most of the video is black or blank."})
+	} else if c.frozenFrom(c.duration / 2) {
+		out = append(out, Fault{MostlyStill, "The second half of the video has no motion."})
+	}
+	if !slices.Contains(playable[c.codec], c.pixelFormat) {
+		out = append(out, Fault{Unplayable, "Some browsers cannot play the video's codec or pixel format."})
+	}
+	return out
+}
+
 // tolerance is by how many seconds the length may differ: models make 81 frames where 80 were meant.
-func (c Clip) tolerance(wanted float64) float64 {
+func (c clip) tolerance(wanted float64) float64 {
 	const longestFrame = 1. / 8 // else a clip of one frame could have any length
-	frame := c.Duration.Seconds() / float64(max(c.Frames, 1))
+	frame := c.duration.Seconds() / float64(max(c.frames, 1))
 	return max(wanted*0.05, min(frame, longestFrame)) + 0.001
 }
 
@@ -70,36 +112,149 @@ const (
 	// frozenEdge keeps the flicker of a candle. Copies of one frame, with as much noise and
 	// compressed, differ by up to 6 there, and frames of a calm night by 40.
 	frozenEdge, frozenBelow = 32, 7
+	// detailFrom is a difference in one pixel of a whole sample that noise does not reach. It keeps subjects of a few pixels.
+	detailFrom = 96
+	// A difference of faintFrom counts too if the background is flat within faintRadius pixels, and if it is
+	// local: unlike with noise, fewer than one in faintShare pixels differ by a quarter as much.
+	faintFrom, faintRadius, faintShare = 16, 8, 500
+	// thinStrip and wideStrip are margins, in percent of the width or height.
+	thinStrip, wideStrip = 12, 30
 )
 
-func small(s Sample, edge int) *image.RGBA { return scaled(s.Image, fit(s.Image.Rect.Size(), edge)) }
+func (c clip) small(s still, edge int) *image.RGBA { return scaled(s.icon, fit(c.size, edge)) }
 
-// black reports whether no sample shows anything.
-func (c Clip) black() bool {
-	return !slices.ContainsFunc(c.Samples, func(s Sample) bool {
-		img := small(s, blackEdge)
-		return difference(img, image.NewRGBA(img.Rect)) >= blackBelow
-	})
+// blackFrom reports whether the last sample at or before a time is black, and all later ones.
+func (c clip) blackFrom(at time.Duration, margin int) bool {
+	for _, s := range slices.Backward(c.stills) {
+		if black := c.black(s, margin); !black || s.at <= at {
+			return black
+		}
+	}
+	return false
 }
 
-// frozen reports whether all samples show the same.
-func (c Clip) frozen() bool {
-	if len(c.Samples) == 0 {
-		return true
+// black reports whether a sample shows nothing, or only a strip within its margins. Unlike a small
+// subject, a strip covers three quarters of a row or column.
+func (c clip) black(s still, margin int) bool {
+	img := c.small(s, blackEdge)
+	size := img.Rect.Size()
+	inset := size.Mul(margin).Div(100)
+	center := image.Rectangle{Min: inset, Max: size.Sub(inset)}
+	rows, columns := make([]int, size.Y), make([]int, size.X)
+	for i := range size.X * size.Y {
+		if p := image.Pt(i%size.X, i/size.X); slices.Max(img.Pix[4*i:][:3]) >= blackBelow {
+			if p.In(center) {
+				return false
+			}
+			rows[p.Y]++
+			columns[p.X]++
+		}
 	}
-	first := small(c.Samples[0], frozenEdge)
-	return !slices.ContainsFunc(c.Samples[1:], func(s Sample) bool {
-		return difference(small(s, frozenEdge), first) >= frozenBelow
-	})
+	if slices.Max(rows) == 0 {
+		whole := s.whole()
+		return !differInDetail(whole, image.NewRGBA(whole.Rect))
+	}
+	return 4*slices.Max(rows) >= 3*size.X || 4*slices.Max(columns) >= 3*size.Y
+}
+
+// whole decodes the sample. That is slow, so it only confirms what the icon suggests.
+func (s still) whole() *image.RGBA {
+	img, err := jpeg.Decode(bytes.NewReader(s.jpeg))
+	if err != nil {
+		return s.icon
+	}
+	out := image.NewRGBA(img.Bounds())
+	draw.Draw(out, out.Rect, img, image.Point{}, draw.Src)
+	return out
+}
+
+// dark reports whether the middle of a sample is black.
+func (s still) dark() bool {
+	middle := s.icon.PixOffset(lookEdge/2, lookEdge/2)
+	return slices.Max(s.icon.Pix[middle:][:3]) < blackBelow
+}
+
+// blank reports whether a sample has only one color inside its margins.
+func (s still) blank(margin int) bool {
+	if !flat(inside(s.icon, margin)) {
+		return false
+	}
+	whole := inside(s.whole(), margin)
+	return !differInDetail(whole, background(whole))
+}
+
+// inside copies a picture without its margins, which are in percent.
+func inside(img *image.RGBA, margin int) *image.RGBA {
+	inset := img.Rect.Size().Mul(margin).Div(100)
+	return cropped(img, image.Rectangle{Min: inset, Max: img.Rect.Max.Sub(inset)})
+}
+
+func cropped(img *image.RGBA, to image.Rectangle) *image.RGBA {
+	out := image.NewRGBA(image.Rectangle{Max: to.Size()})
+	draw.Draw(out, out.Rect, img, to.Min, draw.Src)
+	return out
+}
+
+// background is a picture of the same size, in the color of the first pixel.
+func background(img *image.RGBA) *image.RGBA {
+	return &image.RGBA{Pix: bytes.Repeat(img.Pix[:4], len(img.Pix)/4), Stride: img.Stride, Rect: img.Rect}
+}
+
+func flat(img *image.RGBA) bool { return difference(img, background(img)) < frozenBelow }
+
+// frozenFrom reports whether the last sample at or before a time and all later ones show the same.
+func (c clip) frozenFrom(at time.Duration) bool {
+	for len(c.stills) > 1 && c.stills[1].at <= at {
+		c.stills = c.stills[1:]
+	}
+	first, rest := c.stills[0], c.stills[1:]
+	small := c.small(first, frozenEdge)
+	if slices.ContainsFunc(rest, func(s still) bool { return difference(c.small(s, frozenEdge), small) >= frozenBelow }) {
+		return false
+	}
+	whole := first.whole()
+	return !slices.ContainsFunc(rest, func(s still) bool { return differInDetail(s.whole(), whole) })
+}
+
+// differInDetail reports whether two whole samples differ by more than noise. A faint difference must be
+// on a flat background in one of them, where compression leaves no artifacts.
+func differInDetail(a, b *image.RGBA) bool {
+	var most, at int
+	for i, d := range differences(a, b) {
+		if d > most {
+			most, at = d, i
+		}
+	}
+	if most < faintFrom || most >= detailFrom {
+		return most >= detailFrom
+	}
+	near, all := 0, 0
+	for _, d := range differences(a, b) {
+		if all++; 4*d >= most {
+			near++
+		}
+	}
+	x, y := at%a.Stride/4, at/a.Stride
+	around := image.Rect(x, y, x+1, y+1).Inset(-faintRadius).Intersect(a.Rect)
+	return near*faintShare < all && (flat(cropped(a, around)) || flat(cropped(b, around)))
 }
 
 // difference is the largest one between two pictures of one size, in any colour of any pixel.
-func difference(a, b *image.RGBA) int {
-	most := 0
-	for i := range a.Pix {
-		if i%4 != 3 { // their opacity is the same
-			most = max(most, int(a.Pix[i])-int(b.Pix[i]), int(b.Pix[i])-int(a.Pix[i]))
-		}
+func difference(a, b *image.RGBA) (most int) {
+	for _, d := range differences(a, b) {
+		most = max(most, d)
 	}
 	return most
+}
+
+// differences yields each color's offset in Pix, and by how much it differs.
+func differences(a, b *image.RGBA) iter.Seq2[int, int] {
+	return func(yield func(int, int) bool) {
+		for i := range min(len(a.Pix), len(b.Pix)) {
+			d := int(a.Pix[i]) - int(b.Pix[i])
+			if i%4 != 3 && !yield(i, max(d, -d)) { // their opacity is the same
+				return
+			}
+		}
+	}
 }

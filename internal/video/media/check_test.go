@@ -1,12 +1,12 @@
 package media
 
 import (
+	"fmt"
 	"image"
 	"image/color"
 	"image/draw"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 )
@@ -20,7 +20,7 @@ func codes(faults []Fault) []FaultCode {
 }
 
 func TestWhetherItIsWhatWasAskedFor(t *testing.T) {
-	wan := Clip{Width: 1280, Height: 720, Frames: 81, Duration: 5062500 * time.Microsecond, Samples: moving(8)}
+	wan := clip{size: image.Pt(1280, 720), frames: 81, duration: 5062500 * time.Microsecond, stills: moving(8)}
 	for _, c := range []struct {
 		want   Want
 		faults []FaultCode
@@ -33,16 +33,16 @@ func TestWhetherItIsWhatWasAskedFor(t *testing.T) {
 		{Want{Width: 720}, []FaultCode{WrongSize}},
 		{Want{720, 1280, 10, 160}, []FaultCode{WrongSize, WrongLength, TooFewFrames}},
 	} {
-		if got := wan.Check(c.want); !slices.Equal(codes(got), c.faults) {
+		if got := wan.faults(c.want); !slices.Equal(codes(got), c.faults) {
 			t.Errorf("%+v: %v", c.want, got)
 		}
 	}
-	short := Clip{Frames: 10, Duration: 500 * time.Millisecond, Samples: moving(2)}
-	if got := short.Check(Want{Seconds: 0.45}); len(got) != 0 {
+	short := clip{size: screen.Max, frames: 10, duration: 500 * time.Millisecond, stills: moving(2)}
+	if got := short.faults(Want{Seconds: 0.45}); len(got) != 0 {
 		t.Errorf("a frame too many: %v", got)
 	}
-	slow := Clip{Frames: 2, Duration: 10 * time.Second, Samples: moving(2)}
-	if got := slow.Check(Want{Seconds: 5}); len(got) != 1 {
+	slow := clip{size: screen.Max, frames: 2, duration: 10 * time.Second, stills: moving(2)}
+	if got := slow.faults(Want{Seconds: 5}); len(got) != 1 {
 		t.Errorf("two frames, as long as ten: %v", got)
 	}
 }
@@ -72,14 +72,14 @@ func noisy(img *image.RGBA, much int, seed uint64) *image.RGBA {
 }
 
 // moving are samples in which a small thing moves.
-func moving(n int) []Sample {
+func moving(n int) []still {
 	return samples(n, func(i int) *image.RGBA { return spot(plain(color.Gray{90}), 20+30*i, 100, 20, color.White) })
 }
 
-func samples(n int, img func(i int) *image.RGBA) []Sample {
-	out := make([]Sample, n)
+func samples(n int, img func(i int) *image.RGBA) []still {
+	out := make([]still, n)
 	for i := range out {
-		out[i].Image = img(i)
+		out[i] = still{at: time.Duration(i) * time.Second, icon: scaled(img(i), iconRect.Max)}
 	}
 	return out
 }
@@ -105,82 +105,64 @@ func TestWhetherThereIsAnythingToSee(t *testing.T) {
 		if c.fault != "" {
 			want = []FaultCode{c.fault}
 		}
-		if got := (Clip{Samples: samples(4, c.img)}).Check(Want{}); !slices.Equal(codes(got), want) {
+		if got := (clip{size: screen.Max, stills: samples(4, c.img)}).faults(Want{}); !slices.Equal(codes(got), want) {
 			t.Errorf("%s: %v, want %v", name, got, want)
 		}
 	}
-	if got := (Clip{Samples: moving(1)}).Check(Want{}); len(got) != 1 || got[0].Code != Frozen {
+	if got := (clip{size: screen.Max, stills: moving(1)}).faults(Want{}); len(got) != 1 || got[0].Code != Frozen {
 		t.Errorf("a single frame: %v", got)
 	}
 }
 
-// The same, after a codec has been at it.
-func TestVideosWithNothingToSee(t *testing.T) {
-	for source, want := range map[string]FaultCode{
-		"color=black:s=320x180:r=8:d=1,noise=alls=8:allf=t":                    Black,
-		"testsrc2=s=320x180:r=8:d=1,select='eq(n,0)',loop=7:1:0,setpts=N/8/TB": Frozen,
-		"testsrc2=s=320x180:r=8:d=1,lutyuv=y='16+(val-16)/10':u='128':v='128'": "",
+func TestInspect_FaultsAndWarnings(t *testing.T) {
+	const black = "drawbox=c=black:t=fill"
+	crossing := func(pixels int, subject, background string) string {
+		return fmt.Sprintf("scale=%[1]d:%[1]d,drawbox=c=%s:t=fill,pad=1600:720:800:300:%s,crop=1280:720:8*n:0", pixels, subject, background)
+	}
+	for name, c := range map[string]struct {
+		filter         string
+		fault, warning FaultCode
+	}{
+		"noisy black":                   {black + ",noise=alls=8:allf=t", Black, ""},
+		"black after a frame":           {black + ":enable='gt(n,0)'", Black, ""},
+		"black after half a second":     {black + ":enable='gt(t,0.5)'", Black, ""},
+		"strip at two edges":            {black + ":w=iw*0.95:h=ih*0.95", Black, ""},
+		"strip at the top":              {black + ":y=16", Black, ""},
+		"frozen":                        {"trim=end_frame=1,loop=39:1:0,setpts=N/8/TB", Frozen, ""},
+		"gray after a frame":            {"drawbox=c=gray:t=fill:enable='gt(n,0)'", Frozen, ""},
+		"frozen after three frames":     {"trim=end_frame=3,tpad=stop=37:stop_mode=clone", "", MostlyStill},
+		"held last second":              {"trim=end_frame=32,tpad=stop=8:stop_mode=clone", "", ""},
+		"fade to white":                 {"fade=out:st=2:d=2:c=white", "", ""},
+		"wide strip":                    {black + ":h=ih*0.8", "", MostlyBlack},
+		"black after a third":           {black + ":enable='gt(t,1.7)'", "", MostlyBlack},
+		"late fade in":                  {"fade=in:st=4:d=1", "", MostlyBlack},
+		"fades":                         {"fade=in:d=2,fade=out:st=2:d=2", "", ""},
+		"night":                         {"lutyuv=y='16+(val-16)/10':u=128:v=128", "", ""},
+		"letterbox":                     {"scale=320:80,pad=320:180:0:50", "", ""},
+		"small subject":                 {"scale=12:12,hue=h=90*t,pad=320:180:150:80", "", ""},
+		"dot of four pixels":            {"scale=4:4,drawbox=c=white:t=fill,pad=1600:720:800:300,crop=1280:720:8*n:0", "", ""},
+		"distant bird":                  {crossing(6, "0x5090b0", "0x87ceeb") + ",fade=in:d=0.5", "", ""},
+		"faint subject on white":        {crossing(10, "white", "0xe6e6e6") + ",fade=in:d=0.5", "", ""},
+		"distant bird above the ground": {crossing(6, "0x5090b0", "0x87ceeb") + ",drawbox=c=green:t=fill:y=680", "", ""},
+		"faint subject on gray":         {crossing(6, "0xd0d0d0", "gray"), "", ""},
+		"dim subject on black":          {crossing(6, "0x404040", "black"), "", ""},
+		"noisy gray":                    {"scale=1280:720,drawbox=c=gray:t=fill,noise=alls=12:allf=t", Frozen, ""},
+		"gray below a strip":            {"drawbox=c=gray:t=fill:y=16", "", MostlyBlack},
+		"white but for its ends":        {"drawbox=c=white:t=fill:enable='between(n,1,38)'", "", MostlyBlack},
+		"small subject in a corner":     {"scale=12:12,hue=h=90*t,pad=320:180:2:2", "", ""},
 	} {
-		clip, err := Examine(t.Context(), made(t, "a.mp4", source, "-c:v", "libx264"), 4)
-		if err != nil {
-			t.Error(err)
-			continue
-		}
-		if got := clip.Check(Want{}); (want == "") != (len(got) == 0) || want != "" && got[0].Code != want {
-			t.Errorf("%s: %v, want %q", source, got, want)
+		r := inspected(t, made(t, "a.mp4", "testsrc2=s=320x180:r=8:d=5,"+c.filter, "-preset", "veryfast"), Options{Want: Want{Seconds: 5}})
+		if got, want := fmt.Sprint(codes(r.Faults), codes(r.Warnings)), fmt.Sprintf("[%s] [%s]", c.fault, c.warning); got != want {
+			t.Errorf("%s: %s, want %s", name, got, want)
 		}
 	}
 }
 
-const found = `{"frames": [
-	{"media_type": "video", "best_effort_timestamp_time": "0.080000", "pkt_duration_time": "0.040000", "width": 64, "height": 36, "side_data_list": [{}]},
-	{"media_type": "audio", "best_effort_timestamp_time": "0.000000"},
-	{"media_type": "video", "best_effort_timestamp_time": "0.120000", "duration_time": "0.040000", "width": 64, "height": 36}],
-	"streams": [{"codec_type": "video", "nb_frames": "2", "nb_read_packets": "2"}, {"codec_type": "audio", "nb_read_packets": "1"}],
-	"format": {"duration": "0.160000"}}`
-
-func TestWhatFFprobeSays(t *testing.T) {
-	got, times, err := readAnswer([]byte(found))
-	if err != nil || got.Width != 64 || got.Height != 36 || got.Frames != 2 || got.Duration != 80*time.Millisecond || !slices.Equal(times, []time.Duration{0, 40 * time.Millisecond}) {
-		t.Errorf("got %+v, %v, %v", got, times, err)
-	}
-	turned := strings.Replace(found, `"nb_frames"`, `"side_data_list": [{"rotation": -90}], "nb_frames"`, 1)
-	if got, _, err := readAnswer([]byte(turned)); err != nil || got.Width != 36 || got.Height != 64 {
-		t.Errorf("a video that is turned: %+v, %v", got, err)
-	}
-	for _, c := range []struct{ old, new, says string }{
-		{`{"frames"`, `frames`, "ffprobe"},
-		{`"nb_frames": "2"`, `"nb_frames": "3"`, "2 of 3"},
-		{`"nb_read_packets": "1"`, `"nb_read_packets": "50000"`, "50000"},
-		{`{"codec_type": "audio"`, `{"codec_type": "video"`, "2 video tracks"},
-		{`"media_type": "video"`, `"media_type": "subtitle"`, "no frames"},
-		{`"width": 64`, `"width": 9223372036854775807`, "807x36"},
-		{`"width": 64`, `"width": 32`, "32x36 to 64x36"},
-		{`"0.120000"`, `"0.070000"`, "timestamp"},
-		{`"0.120000"`, `"1e300"`, "24h"},
-		{`{"duration": "0.160000"}`, `{"duration": "36000"}`, "36000.0 s"},
-	} {
-		count := 1
-		if strings.Contains(c.says, "no frames") {
-			count = -1
-		}
-		if _, _, err := readAnswer([]byte(strings.Replace(found, c.old, c.new, count))); err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("with %s: %v, want %q", c.new, err, c.says)
+func TestInspect_WarnsOfUnplayableFormats(t *testing.T) {
+	for codec, args := range map[string][]string{"mpeg4": {"-c:v", "mpeg4"}, "h264": {"-pix_fmt", "yuv444p"}} {
+		r := inspected(t, made(t, "a.mp4", "testsrc2=s=96x54:r=10:d=1", args...), Options{})
+		if r.Codec != codec || !slices.Equal(codes(r.Warnings), []FaultCode{Unplayable}) {
+			t.Errorf("%v: %s, %v", args, r.Codec, r.Warnings)
 		}
 	}
-}
-
-func FuzzReadAnswer(f *testing.F) {
-	f.Add([]byte(found))
-	f.Add([]byte(`{"frames": [{"media_type": "video", "best_effort_timestamp_time": "-1e308"}], "streams": [{}]}`))
-	f.Fuzz(func(t *testing.T, text []byte) {
-		clip, times, err := readAnswer(text)
-		if err != nil {
-			return
-		}
-		if clip.Frames < 1 || clip.Frames != len(times) || clip.Width < 1 || clip.Height < 1 || clip.Width*clip.Height > maxPixels ||
-			clip.Duration < times[len(times)-1] || clip.Duration > maxLength || times[0] != 0 || !slices.IsSorted(times) {
-			t.Errorf("got %+v, %v", clip, times)
-		}
-	})
 }

@@ -2,15 +2,15 @@ package media
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"image"
+	"io"
+	"os"
 	"os/exec"
 	"regexp"
-	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 	"unicode"
@@ -20,139 +20,94 @@ import (
 const (
 	maxMemory     = 2 << 30  // bytes of address space
 	maxCPUSeconds = 120      // which a busy machine does not use up, as it does a time
-	maxAnswer     = 16 << 20 // bytes that ffprobe says
+	maxLog        = 32 << 20 // bytes
 	maxComplaints = 4 << 10  // bytes
 )
-
-// inputs are the options with which ffmpeg reads a file of each type. With a demuxer by name it
-// tries no other, such as playlists, which name more files.
-var inputs = map[string][]string{
-	// An edit list can hide frames, which some players show all the same.
-	"video/mp4":  {"-f", "mov", "-ignore_editlist", "1"},
-	"video/webm": {"-f", "matroska"},
-}
 
 // codecs are the decoders that may be used.
 const codecs = "h264,hevc,av1,libdav1d,libaom-av1,vp8,vp9,mpeg4,aac,mp3,mp3float,opus,libopus,vorbis,flac"
 
-// examineVideo has ffprobe decode everything, and then ffmpeg the frames that are to be samples:
-// which they are is not known before.
-func examineVideo(ctx context.Context, path, contentType string, samples int) (Clip, error) {
-	input := slices.Concat([]string{
-		"-hide_banner", "-loglevel", "error", "-protocol_whitelist", "file", "-codec_whitelist", codecs,
-		"-max_pixels", fmt.Sprint(maxPixels), "-threads", "1",
-	}, inputs[contentType], []string{"-i", "file:" + path})
+var (
+	errNoDecoder = errors.New("ffmpeg lacks a decoder")
+	// noDecoder matches the errors of ffmpeg 4 to 6, of later versions, and of builds without a software AV1 decoder.
+	noDecoder = regexp.MustCompile(`(Decoder \(codec|no decoder found for:) (` + strings.ReplaceAll(codecs, ",", "|") + `)\b|hardware accelerated AV1`)
+)
 
-	answer, err := run(ctx, maxAnswer, "ffprobe", append(slices.Clip(input), "-of", "json=compact=1", "-count_packets", "-show_entries", wanted,
-		"-read_intervals", fmt.Sprintf("%%+#%d", maxPackets))...)
-	if err != nil {
-		return Clip{}, err
-	}
-	clip, times, err := readAnswer(answer)
-	if err != nil {
-		return Clip{}, err
-	}
-	clip.ContentType = contentType
-
-	picks := spread(clip.Frames, samples)
-	size := fit(image.Pt(clip.Width, clip.Height), sampleEdge)
-	images, err := takeFrames(ctx, input, picks, size)
-	if err != nil {
-		return Clip{}, err
-	}
-	for i, pick := range picks {
-		clip.Samples = append(clip.Samples, Sample{At: times[pick], Image: images[i]})
-	}
-	return clip, nil
+// environment is all that ffmpeg gets, because ours may hold secrets.
+var environment = []string{
+	// These libraries reserve address space for each CPU or thread. OpenBLAS spins forever if it cannot.
+	"OPENBLAS_NUM_THREADS=1", "OMP_NUM_THREADS=1", "MALLOC_ARENA_MAX=1",
+	"FFREPORT=file=/dev/fd/3:level=32", // the info log, which leaves stderr for errors
 }
 
-// takeFrames has ffmpeg put frames below each other, as one picture, and cuts that apart.
-func takeFrames(ctx context.Context, input []string, picks []int, size image.Point) ([]*image.RGBA, error) {
-	chosen := make([]string, len(picks))
-	for i, pick := range picks {
-		chosen[i] = fmt.Sprintf("eq(n,%d)", pick)
-	}
-	filter := fmt.Sprintf("select='%s',scale=%d:%d,tile=1x%d", strings.Join(chosen, "+"), size.X, size.Y, len(picks))
-	bytesEach := size.X * size.Y * 4
-	pixels, err := run(ctx, bytesEach*len(picks), "ffmpeg", append(slices.Clip(input), "-nostdin", "-filter_threads", "1", "-map", "0:v:0", "-vf", filter,
-		"-frames:v", "1", "-threads", "1", "-f", "rawvideo", "-pix_fmt", "rgba", "pipe:1")...)
-	if err != nil {
-		return nil, err
-	}
-	if len(pixels) != bytesEach*len(picks) {
-		return nil, unreadable("decoding %d frames produced %d bytes, want %d", len(picks), len(pixels), bytesEach*len(picks))
-	}
-	out := make([]*image.RGBA, len(picks))
-	for i := range out {
-		out[i] = &image.RGBA{Pix: pixels[i*bytesEach:][:bytesEach:bytesEach], Stride: size.X * 4, Rect: image.Rectangle{Max: size}}
-	}
-	return out, nil
-}
-
-// CheckDecoder says what is missing to examine other videos than GIFs.
+// CheckDecoder reports whether ffmpeg is on the PATH. Only GIFs can be inspected without it.
 func CheckDecoder() error {
-	_, errProbe := find("ffprobe")
-	_, err := find("ffmpeg")
-	return cmp.Or(errProbe, err)
+	if _, err := exec.LookPath("ffmpeg"); err != nil {
+		return fmt.Errorf("no decoder for videos: %w: install ffmpeg (Debian, Ubuntu: apt-get install ffmpeg)", err)
+	}
+	return nil
 }
 
-func find(program string) (path string, err error) {
-	if path, err = exec.LookPath(program); err != nil {
-		err = fmt.Errorf("no decoder for videos: %w: install ffmpeg (Debian, Ubuntu: apt-get install ffmpeg)", err)
+// run runs ffmpeg on untrusted input. The outputs receive descriptors 3 and up, of which the first is the log.
+func run(ctx context.Context, stdin io.Reader, outputs []*output, args ...string) error {
+	if err := CheckDecoder(); err != nil {
+		return err
 	}
-	return path, err
-}
-
-// run gives what a program of ffmpeg writes. Its input may be made to break it: so it has limits,
-// and no environment, which could have secrets.
-func run(ctx context.Context, most int, program string, args ...string) ([]byte, error) {
-	path, err := find(program)
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.Env = []string{}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	complaints := &output{most: maxComplaints}
+	cmd := exec.CommandContext(ctx, "ffmpeg", args...)
+	cmd.Env, cmd.Stdin, cmd.Stderr, cmd.WaitDelay = environment, stdin, complaints, 10*time.Second
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = time.Second
-	out, complaints := bounded{most: most}, bounded{most: maxComplaints}
-	cmd.Stdout, cmd.Stderr = &out, &complaints
-	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start %s: %w", path, err)
+	var readers sync.WaitGroup
+	for _, out := range outputs {
+		r, w, err := os.Pipe()
+		if err != nil {
+			return err
+		}
+		defer w.Close()
+		context.AfterFunc(ctx, func() { r.Close() })
+		cmd.ExtraFiles = append(cmd.ExtraFiles, w)
+		readers.Go(func() {
+			if _, err := io.CopyN(out, r, int64(out.most)+1); err == nil {
+				cancel(unreadable("ffmpeg output exceeds %d bytes", out.most))
+			}
+		})
 	}
-	limited := limit(cmd.Process.Pid)
-	if limited != nil {
-		cmd.Cancel()
+	err := runLimited(cmd)
+	for _, w := range cmd.ExtraFiles {
+		w.Close()
 	}
-	err = cmd.Wait()
-	switch complaint := firstLine(complaints.kept.String()); {
+	readers.Wait()
+	// The status is -1 if ffmpeg never started or was killed, and 255 if it caught a signal.
+	switch status, complaint := cmd.ProcessState.ExitCode(), firstLine(string(complaints.data)); {
 	case ctx.Err() != nil:
-		return nil, context.Cause(ctx)
-	case limited != nil:
-		return nil, fmt.Errorf("set resource limits for %s: %w", path, limited)
-	case out.over:
-		return nil, unreadable("%s output exceeds %d bytes", program, most)
-	case killed(err): // by whom is not known: by the kernel, maybe, for others' use of memory
-		return nil, fmt.Errorf("%s was killed: try again", path)
-	case complaint != "":
-		return nil, unreadable("%s: %s", program, complaint)
+		return context.Cause(ctx)
+	case noDecoder.Match(complaints.data):
+		return fmt.Errorf("%w: %s", errNoDecoder, complaint)
+	case bytes.Contains(complaints.data, []byte("matches no streams")):
+		return unreadable("no video track")
+	case complaint != "" && status != -1 && status != 255:
+		return unreadable("ffmpeg: %s", complaint)
+	case crashed(cmd.ProcessState):
+		return unreadable("ffmpeg crashed, or exceeded %d s of CPU time: %v", maxCPUSeconds, err)
 	case err != nil:
-		return nil, unreadable("%s: %v", program, err)
+		return fmt.Errorf("run %s: %w", cmd.Path, err)
 	}
-	return out.kept.Bytes(), nil
+	return nil
 }
 
-func killed(err error) bool {
-	var exit *exec.ExitError
-	if !errors.As(err, &exit) {
+// crashed reports an end that the same file would cause again, unlike a kill by an operator or the OOM killer.
+func crashed(p *os.ProcessState) bool {
+	if p == nil || p.Exited() {
 		return false
 	}
-	status, ok := exit.Sys().(syscall.WaitStatus)
-	return ok && status.Signaled() && status.Signal() == syscall.SIGKILL
+	signal := p.Sys().(syscall.WaitStatus).Signal()
+	return signal == syscall.SIGSEGV || signal == syscall.SIGABRT || signal == syscall.SIGFPE || (p.UserTime()+p.SystemTime()).Seconds() > 0.9*maxCPUSeconds
 }
 
 // speaker stands before a complaint: the part of ffmpeg that has it, with its address.
-var speaker = regexp.MustCompile(`^\[(\S+) @ 0x[0-9a-f]+\] `)
+var speaker = regexp.MustCompile(`^(\[\S+ @ 0x[0-9a-f]+\] )+`)
 
 // firstLine is the first complaint, which the others follow from. Parts of it may come from the file.
 func firstLine(complaints string) string {
@@ -169,16 +124,13 @@ func firstLine(complaints string) string {
 	return line
 }
 
-// bounded keeps the first bytes of what is written to it.
-type bounded struct {
-	kept bytes.Buffer // not embedded: io.Copy would bypass Write through ReadFrom
+// output keeps the first bytes that are written to it.
+type output struct {
+	data []byte
 	most int
-	over bool
 }
 
-func (b *bounded) Write(p []byte) (int, error) {
-	room := b.most - b.kept.Len()
-	b.over = b.over || len(p) > room
-	b.kept.Write(p[:min(len(p), room)])
+func (o *output) Write(p []byte) (int, error) {
+	o.data = append(o.data, p[:min(len(p), o.most-len(o.data))]...)
 	return len(p), nil
 }

@@ -9,7 +9,6 @@ import (
 	"image/draw"
 	"image/gif"
 	"io"
-	"slices"
 	"time"
 )
 
@@ -20,35 +19,40 @@ const (
 	maxGIFFrameBytes  = 32 << 20
 )
 
-// examineGIF reads a GIF twice: once to count its frames, and once to show them.
-func examineGIF(ctx context.Context, file io.ReadSeeker, samples int) (Clip, error) {
+// decodeGIF reads a GIF twice: once to count its frames, and once to show them.
+func decodeGIF(ctx context.Context, file io.ReadSeeker, sampling grid) (clip, error) {
 	frames, err := countGIF(ctx, file)
 	if err != nil {
-		return Clip{}, err
+		return clip{}, err
 	}
-	picks := spread(frames, samples)
 	g, err := openGIF(file)
 	if err != nil {
-		return Clip{}, err
+		return clip{}, err
 	}
-	clip := Clip{ContentType: "image/gif", Width: g.size.X, Height: g.size.Y, Frames: frames}
+	c, room := clip{codec: "gif", size: g.size, frames: frames}, maxSampleBytes
 	canvas := newCanvas(g.size)
 	for i := range frames {
 		if ctx.Err() != nil {
-			return Clip{}, context.Cause(ctx)
+			return clip{}, context.Cause(ctx)
 		}
 		shown, err := g.decode()
 		if err != nil {
-			return Clip{}, fmt.Errorf("frame %d of %d: %w", i, frames, err)
+			return clip{}, fmt.Errorf("frame %d of %d: %w", i, frames, err)
 		}
 		dispose := canvas.show(shown.Image[0], shown.Disposal[0])
-		if slices.Contains(picks, i) {
-			clip.Samples = append(clip.Samples, Sample{At: clip.Duration, Image: scaled(canvas.RGBA, fit(g.size, sampleEdge))})
+		end := c.duration + delay(shown.Delay[0])
+		if sampling.hits(c.duration, end) || i == frames-1 {
+			img := scaled(canvas.RGBA, fit(g.size, sampling.edge))
+			s := still{c.duration, encode(img), scaled(img, iconRect.Max)}
+			if room -= len(s.jpeg); room < 0 || len(c.stills) == maxSamples {
+				return clip{}, unreadable("the samples exceed %d frames or %d bytes", maxSamples, maxSampleBytes)
+			}
+			c.stills = append(c.stills, s)
 		}
 		dispose()
-		clip.Duration += delay(shown.Delay[0])
+		c.duration = end
 	}
-	return clip, nil
+	return c, nil
 }
 
 func countGIF(ctx context.Context, file io.ReadSeeker) (int, error) {

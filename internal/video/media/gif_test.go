@@ -48,17 +48,17 @@ var (
 )
 
 func TestFramesOfAGIFAreLaidOnEachOther(t *testing.T) {
-	got, err := examineGIF(t.Context(), bytes.NewReader(animation(t, boat...)), 8)
+	got, err := decodeGIF(t.Context(), bytes.NewReader(animation(t, boat...)), newGrid(Options{Interval: 200 * time.Millisecond}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.ContentType != "image/gif" || got.Width != 8 || got.Height != 8 || got.Frames != 4 || got.Duration != 800*time.Millisecond || len(got.Samples) != 4 {
+	if got.codec != "gif" || got.size.X != 8 || got.size.Y != 8 || got.frames != 4 || got.duration != 800*time.Millisecond || len(got.stills) != 4 {
 		t.Fatalf("got %+v", got)
 	}
 	for i, want := range [][2]color.RGBA{{red, red}, {green, red}, {red, green}, {red, black}} {
-		s := got.Samples[i]
-		if left, right := s.Image.RGBAAt(1, 4), s.Image.RGBAAt(6, 4); left != want[0] || right != want[1] || s.At != time.Duration(i)*200*time.Millisecond {
-			t.Errorf("frame %d, at %v: %v and %v, want %v", i, s.At, left, right, want)
+		s := got.stills[i]
+		if left, right := s.icon.RGBAAt(8, 32), s.icon.RGBAAt(56, 32); left != want[0] || right != want[1] || s.at != time.Duration(i)*200*time.Millisecond {
+			t.Errorf("frame %d, at %v: %v and %v, want %v", i, s.at, left, right, want)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func TestFramesOfAGIFAreLaidOnEachOther(t *testing.T) {
 func TestAGIFThatIsCutOff(t *testing.T) {
 	whole := animation(t, boat...)
 	for n := range whole {
-		if _, err := examineGIF(t.Context(), bytes.NewReader(whole[:n]), 8); !errors.Is(err, ErrUnreadable) {
+		if _, err := decodeGIF(t.Context(), bytes.NewReader(whole[:n]), newGrid(Options{Interval: 200 * time.Millisecond})); !errors.Is(err, ErrUnreadable) {
 			t.Errorf("%d of %d bytes: %v", n, len(whole), err)
 		}
 	}
@@ -90,7 +90,7 @@ func TestGIFsThatAreMadeToHurt(t *testing.T) {
 		"one smaller than a frame": {canvas(4, 0), "frame bounds"},
 		"a frame after another":    {endless, "more than 512 frames"},
 	} {
-		if _, err := examineGIF(t.Context(), bytes.NewReader(c.gif), 8); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.says) {
+		if _, err := decodeGIF(t.Context(), bytes.NewReader(c.gif), newGrid(Options{Interval: 200 * time.Millisecond})); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v, want %q", name, err, c.says)
 		}
 	}
@@ -101,13 +101,14 @@ func FuzzGIF(f *testing.F) {
 	f.Add(animation(f, boat[0]))
 	f.Add(animation(f, boat...)[:60])
 	f.Fuzz(func(t *testing.T, data []byte) {
-		got, err := examineGIF(t.Context(), bytes.NewReader(data), 8)
+		got, err := decodeGIF(t.Context(), bytes.NewReader(data), newGrid(Options{Interval: 200 * time.Millisecond}))
 		switch {
 		case err != nil && !errors.Is(err, ErrUnreadable):
 			t.Errorf("the file is not blamed: %v", err)
-		case err == nil && (len(got.Samples) != min(got.Frames, 8) || got.Frames < 1 || got.Duration <= 0 || got.Width*got.Height > maxGIFPixels):
+		case err == nil && (len(got.stills) == 0 || got.frames < 1 || got.duration <= 0 || got.size.X*got.size.Y > maxGIFPixels):
 			t.Errorf("got %+v", got)
+		case err == nil:
+			got.faults(Want{})
 		}
-		got.Check(Want{})
 	})
 }

@@ -37,23 +37,24 @@ func DecodeHEIF(ctx context.Context, src []byte, pixelLimit int) (img image.Imag
 	if err = errors.Join(err, file.Close()); err != nil {
 		return nil, 0, fmt.Errorf("buffer an image for ffmpeg: %w", err)
 	}
-	encoded, err := run(ctx, 4*pixelLimit, "ffmpeg",
+	out := &output{most: 4 * pixelLimit}
+	err = run(ctx, nil, []*output{{most: maxLog}, out},
 		"-hide_banner", "-loglevel", "error", "-nostdin", "-protocol_whitelist", "file", "-codec_whitelist", codecs,
 		"-max_pixels", strconv.Itoa(pixelLimit), "-threads", "1", "-noautorotate", "-f", "mov", "-i", "file:"+file.Name(),
 		"-filter_threads", "1", "-filter_complex_threads", "1", "-frames:v", "1", "-threads", "1",
-		"-c:v", "png", "-compression_level", "1", "-pix_fmt", "rgb24", "-f", "image2pipe", "pipe:1")
-	if errors.Is(err, ErrUnreadable) { // the sender reads this error, and ffmpeg's own can name the temporary file
+		"-c:v", "png", "-compression_level", "1", "-pix_fmt", "rgb24", "-f", "image2pipe", "pipe:4")
+	if errors.Is(err, ErrUnreadable) || errors.Is(err, errNoDecoder) { // the sender reads this error, and ffmpeg's own can name the temporary file
 		return nil, 0, unreadable("ffmpeg failed to decode it")
 	}
 	if err != nil {
 		return nil, 0, err
 	}
 	// Phones store a photo as a grid of tiles, of which some versions of ffmpeg return only one.
-	got, err := png.DecodeConfig(bytes.NewReader(encoded))
+	got, err := png.DecodeConfig(bytes.NewReader(out.data))
 	if err != nil || max(size.X-got.Width, got.Width-size.X, size.Y-got.Height, got.Height-size.Y) >= maxPadding {
 		return nil, 0, unreadable("ffmpeg decoded %dx%d of %dx%d pixels", got.Width, got.Height, size.X, size.Y)
 	}
-	img, err = png.Decode(bytes.NewReader(encoded))
+	img, err = png.Decode(bytes.NewReader(out.data))
 	return img, orientation, err
 }
 

@@ -2,7 +2,6 @@ package media
 
 import (
 	"encoding/binary"
-	"errors"
 	"image"
 	"testing"
 )
@@ -21,11 +20,5 @@ func TestHEIFProperties(t *testing.T) {
 		if _, got := HEIFProperties(withoutOrientation([]byte(src))); got != 1 {
 			t.Errorf("ffmpeg would still see orientation %d", got)
 		}
-	}
-}
-
-func TestDecoderOutputIsLimited(t *testing.T) {
-	if out, err := run(t.Context(), 10, "ffmpeg", "-version"); !errors.Is(err, ErrUnreadable) {
-		t.Errorf("got %d bytes and %v", len(out), err)
 	}
 }

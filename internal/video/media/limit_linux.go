@@ -1,15 +1,29 @@
 package media
 
-import "golang.org/x/sys/unix"
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"runtime"
+	"syscall"
 
-// limit bounds what a process may use, from its first moments on.
-func limit(pid int) error {
+	"golang.org/x/sys/unix"
+)
+
+// runLimited runs a command with resource limits, in its own process group. It dies with this process.
+func runLimited(cmd *exec.Cmd) error {
+	runtime.LockOSThread() // Pdeathsig fires when the starting thread exits
+	defer runtime.UnlockOSThread()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
 	for resource, most := range map[int]uint64{
 		unix.RLIMIT_AS: maxMemory, unix.RLIMIT_CPU: maxCPUSeconds, unix.RLIMIT_FSIZE: 0, unix.RLIMIT_CORE: 0,
 	} {
-		if err := unix.Prlimit(pid, resource, &unix.Rlimit{Cur: most, Max: most}, nil); err != nil {
-			return err
+		if err := unix.Prlimit(cmd.Process.Pid, resource, &unix.Rlimit{Cur: most, Max: most}, nil); err != nil {
+			return errors.Join(fmt.Errorf("set resource limits: %w", err), cmd.Cancel(), cmd.Wait())
 		}
 	}
-	return nil
+	return cmd.Wait()
 }

@@ -5,9 +5,10 @@ package media
 import (
 	"errors"
 	"fmt"
+	"os/exec"
 )
 
-// limit fails, because a decoder must not read untrusted input without resource limits.
-func limit(int) error {
+// runLimited fails, because a decoder must not read untrusted input without resource limits.
+func runLimited(*exec.Cmd) error {
 	return fmt.Errorf("%w: decoding with ffmpeg needs Linux", errors.ErrUnsupported)
 }

@@ -2,8 +2,10 @@ package media
 
 import (
 	"bytes"
+	"fmt"
 	"image"
 	"image/jpeg"
+	"slices"
 
 	"golang.org/x/image/draw"
 )
@@ -11,38 +13,35 @@ import (
 const (
 	quality = 85 // of JPEGs
 	// sheetEdge is the longest edge of a sprite sheet, in pixels.
-	sheetEdge = 2048
+	sheetEdge                = 2048
+	sheetTiles, sheetColumns = 16, 4
 )
 
-// Thumbnail is a JPEG of the sample that shows most: the one that takes most bytes, as what is empty,
-// dark or blurred takes few.
-func (c Clip) Thumbnail() []byte {
-	var most []byte
-	for _, s := range c.Samples {
-		if picture := encode(s.Image); len(picture) > len(most) {
-			most = picture
-		}
-	}
-	return most
+// thumbnail returns the largest sample, because empty, dark or blurred frames compress well.
+func (c clip) thumbnail() []byte {
+	return slices.MaxFunc(c.stills, func(a, b still) int { return len(a.jpeg) - len(b.jpeg) }).jpeg
 }
 
-// Spritesheet is a JPEG of all samples, in rows of so many, with no space between them. They are made
-// smaller where it would be larger than 2048 pixels.
-func (c Clip) Spritesheet(columns int) []byte {
-	if len(c.Samples) == 0 {
-		return nil
+// spritesheet returns a JPEG of evenly chosen samples. A video of under 16 frames has that many tiles.
+func (c clip) spritesheet() ([]byte, error) {
+	if c.sheet != nil {
+		return c.sheet, nil
 	}
-	columns = min(max(columns, 1), len(c.Samples))
-	rows := (len(c.Samples) + columns - 1) / columns
-	size := c.Samples[0].Image.Rect.Size()
+	tiles := min(sheetTiles, c.frames)
+	columns, rows := min(sheetColumns, tiles), (tiles+sheetColumns-1)/sheetColumns
+	size := fit(c.size, sampleEdge)
 	all := fit(image.Pt(size.X*columns, size.Y*rows), sheetEdge)
 	size = image.Pt(max(1, all.X/columns), max(1, all.Y/rows))
 	sheet := image.NewRGBA(image.Rect(0, 0, size.X*columns, size.Y*rows))
-	for i, s := range c.Samples {
+	for i := range tiles {
+		img, err := jpeg.Decode(bytes.NewReader(c.stills[i*(len(c.stills)-1)/max(1, tiles-1)].jpeg))
+		if err != nil {
+			return nil, fmt.Errorf("decode a sample: %w", err)
+		}
 		at := image.Pt(i%columns*size.X, i/columns*size.Y)
-		draw.BiLinear.Scale(sheet, image.Rectangle{Min: at, Max: at.Add(size)}, s.Image, s.Image.Rect, draw.Src, nil)
+		draw.ApproxBiLinear.Scale(sheet, image.Rectangle{Min: at, Max: at.Add(size)}, img, img.Bounds(), draw.Src, nil)
 	}
-	return encode(sheet)
+	return encode(sheet), nil
 }
 
 func encode(img *image.RGBA) []byte {
@@ -50,4 +49,20 @@ func encode(img *image.RGBA) []byte {
 	// It fails only for writers that do, and beyond 65,535 pixels.
 	_ = jpeg.Encode(&out, img, &jpeg.Options{Quality: quality})
 	return out.Bytes()
+}
+
+// fit makes a size smaller where an edge is longer than that.
+func fit(size image.Point, edge int) image.Point {
+	longer := max(size.X, size.Y)
+	if longer <= edge {
+		return size
+	}
+	return image.Pt(max(1, size.X*edge/longer), max(1, size.Y*edge/longer))
+}
+
+// scaled is a copy of a picture in another size.
+func scaled(img image.Image, size image.Point) *image.RGBA {
+	out := image.NewRGBA(image.Rectangle{Max: size})
+	draw.BiLinear.Scale(out, out.Rect, img, img.Bounds(), draw.Src, nil)
+	return out
 }

@@ -13,7 +13,7 @@ var (
 	accuracyPrompts string
 )
 
-// TestAccuracy keeps the error counts at or below those in docs/operate/security.md#moderation. Use -v to list the errors.
+// TestAccuracy keeps the error counts at or below those in docs/operate/moderation.md#policy. Use -v to list the errors.
 func TestAccuracy(t *testing.T) {
 	const maxMisses, maxFalseAlarms = 14, 12
 	rejects := rejecter(t, accuracyPolicy)

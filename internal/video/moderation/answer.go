@@ -15,6 +15,8 @@ type opinion struct {
 	scores     map[string]float64
 	// textOnly lists the categories that were not applied to an image.
 	textOnly []string
+	// ignoredImages is set if that is all of them.
+	ignoredImages bool
 }
 
 // unnamed is the category of what is flagged without one.
@@ -55,21 +57,22 @@ func readAnswer(src []byte, thresholds map[string]float64) (opinion, error) {
 			o.scores[name] = max(o.scores[name], *score)
 		}
 	}
-	o.textOnly = a.textOnly()
+	o.textOnly, o.ignoredImages = a.textOnly()
 	slices.Sort(o.categories)
 	o.categories = slices.Compact(o.categories)
 	return o, nil
 }
 
-func (a answer) textOnly() []string {
+func (a answer) textOnly() (categories []string, all bool) {
 	onImages := make(map[string]bool)
 	for _, r := range a.Results {
 		for name, types := range r.Applied {
 			onImages[name] = onImages[name] || slices.Contains(types, "image")
 		}
 	}
+	total := len(onImages)
 	maps.DeleteFunc(onImages, func(_ string, applied bool) bool { return applied })
-	return slices.Sorted(maps.Keys(onImages))
+	return slices.Sorted(maps.Keys(onImages)), total > 0 && total == len(onImages)
 }
 
 func (r result) check(thresholds map[string]float64) error {

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -19,7 +18,9 @@ import (
 
 	"github.com/sony/gobreaker/v2"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/video/priority"
 )
 
 // ErrUnavailable is wrapped by errors that leave open whether something is in order: nobody is to
@@ -40,6 +41,13 @@ type ClassifierConfig struct {
 	Attempts int
 	// AtOnce is how many requests there are at most at a time: 8.
 	AtOnce int
+	// Batch is the most frames in one request: 1, because OpenAI's service refuses more.
+	Batch int
+	// Instances, if not nil, replace the host:port of URL. AtOnce is multiplied by their number.
+	Instances interface {
+		Next(context.Context) (string, error)
+		Len() int
+	}
 	// Thresholds are scores from which on a category is flagged, instead of where the classifier
 	// flags it.
 	Thresholds map[string]float64
@@ -50,7 +58,7 @@ type ClassifierConfig struct {
 
 // Limits of asking.
 const (
-	maxAtOnce      = 1000
+	maxAtOnce      = 1024
 	maxAnswerBytes = 256 << 10
 	// firstWait is that before the second attempt; it doubles with each.
 	firstWait = 250 * time.Millisecond
@@ -74,16 +82,18 @@ type Classifier struct {
 	host     string
 	wait     time.Duration // before the second attempt
 	client   *http.Client
-	slots    chan struct{}
+	slots    priority.Semaphore
 	breaker  *gobreaker.CircuitBreaker[opinion]
 	textOnly sync.Once
+	// frameFailures are those of the requests for frames.
+	failures, frameFailures failures
 }
 
 // NewClassifier checks a configuration; it asks nobody yet.
 func NewClassifier(c ClassifierConfig) (*Classifier, error) {
 	c.Timeout = cmp.Or(c.Timeout, 20*time.Second)
 	c.Attempts = cmp.Or(c.Attempts, 3)
-	c.AtOnce = cmp.Or(c.AtOnce, 8)
+	c.AtOnce, c.Batch = cmp.Or(c.AtOnce, 8), max(c.Batch, 1)
 	at, err := url.Parse(c.URL)
 	if err != nil || at.Scheme != "http" && at.Scheme != "https" || at.Host == "" || at.User != nil {
 		return nil, fmt.Errorf("classifier: the URL must have a form like https://api.openai.com/v1/moderations, without a password")
@@ -97,7 +107,7 @@ func NewClassifier(c ClassifierConfig) (*Classifier, error) {
 		}
 	}
 	return &Classifier{
-		config: c, host: at.Host, wait: firstWait, slots: make(chan struct{}, c.AtOnce),
+		config: c, host: at.Host, wait: firstWait,
 		client: &http.Client{
 			Transport: classifierTransport,
 			// Where a redirect leads is not who was to see texts, pictures and the token.
@@ -130,18 +140,14 @@ func faultOf(err error) fault {
 	return f
 }
 
-// ask returns what the classifier thinks of a text, a picture, or both together. Any error wraps
+// ask returns what the classifier thinks of a text, pictures, or both together. Any error wraps
 // ErrUnavailable.
-func (c *Classifier) ask(ctx context.Context, text string, picture []byte) (opinion, error) {
-	question, err := c.question(text, picture)
-	if err != nil {
-		return opinion{}, c.unavailable(err)
-	}
+func (c *Classifier) ask(ctx context.Context, rank priority.Rank, text string, pictures ...[]byte) (opinion, error) {
 	delays := retry.Jittered(c.wait, maxWait)
 	for n := 1; ; n++ {
-		o, err := c.attempt(ctx, question)
+		o, err := c.attempt(ctx, rank, text, pictures)
 		if err == nil {
-			if picture != nil && len(o.textOnly) > 0 && c.config.TextOnly != nil {
+			if len(pictures) > 0 && len(o.textOnly) > 0 && c.config.TextOnly != nil {
 				c.textOnly.Do(func() { c.config.TextOnly(o.textOnly) })
 			}
 			return o, nil
@@ -160,47 +166,49 @@ func (c *Classifier) unavailable(err error) error {
 	return fmt.Errorf("%w: request to %s: %w", ErrUnavailable, c.host, err)
 }
 
-// part is one of those that a question has.
-type part struct {
-	Type  string    `json:"type"`
-	Text  string    `json:"text,omitempty"`
-	Image *imageURL `json:"image_url,omitempty"`
-}
-
-type imageURL struct {
-	URL string `json:"url"`
-}
-
-// question has one picture at most: OpenAI's service refuses more.
-func (c *Classifier) question(text string, picture []byte) ([]byte, error) {
-	var parts []part
-	if text != "" {
-		parts = append(parts, part{Type: "text", Text: text})
+// question is a request's body. It bypasses encoding/json for the pictures, which would copy and scan them several times.
+func (c *Classifier) question(text string, pictures [][]byte) []byte {
+	size := len(text)
+	for _, p := range pictures {
+		size += base64.StdEncoding.EncodedLen(len(p)) + 256
 	}
-	if picture != nil {
-		parts = append(parts, part{Type: "image_url", Image: &imageURL{"data:image/jpeg;base64," + base64.StdEncoding.EncodeToString(picture)}})
+	body := append(make([]byte, 0, size), '{')
+	if c.config.Model != "" {
+		body = fmt.Appendf(body, `"model":%s,`, gang.Encode(c.config.Model))
 	}
-	return json.Marshal(struct {
-		Model string `json:"model,omitempty"`
-		Input []part `json:"input"`
-	}{c.config.Model, parts})
+	if body = append(body, `"input":[`...); text != "" {
+		body = fmt.Appendf(body, `{"type":"text","text":%s},`, gang.Encode(text))
+	}
+	for _, p := range pictures {
+		body = append(body, `{"type":"image_url","image_url":{"url":"data:image/jpeg;base64,`...)
+		body = append(base64.StdEncoding.AppendEncode(body, p), `"}},`...)
+	}
+	return append(bytes.TrimSuffix(body, []byte(",")), "]}"...)
 }
 
 // attempt sends a question once, when there is room for it and unless the service is known to fail.
-func (c *Classifier) attempt(ctx context.Context, question []byte) (opinion, error) {
-	select {
-	case c.slots <- struct{}{}:
-		defer func() { <-c.slots }()
-	case <-ctx.Done():
-		return opinion{}, ctx.Err()
+func (c *Classifier) attempt(ctx context.Context, rank priority.Rank, text string, pictures [][]byte) (opinion, error) {
+	limit := c.config.AtOnce
+	if c.config.Instances != nil {
+		limit *= max(1, c.config.Instances.Len())
 	}
-	return c.breaker.Execute(func() (opinion, error) {
-		o, err := c.send(ctx, question)
+	release, err := c.slots.Acquire(ctx, rank, limit)
+	if err != nil {
+		return opinion{}, err
+	}
+	defer release()
+	o, err := c.breaker.Execute(func() (opinion, error) {
+		o, err := c.send(ctx, c.question(text, pictures))
 		if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 			return o, fault{error: err, excused: true} // nobody waits for it anymore
 		}
+		c.failures.record(err, false)
 		return o, err
 	})
+	if errors.Is(err, gobreaker.ErrOpenState) || errors.Is(err, gobreaker.ErrTooManyRequests) {
+		err = fmt.Errorf("backing off after repeated failures, of which the last was: %s", c.failures.outage().Cause)
+	}
+	return o, err
 }
 
 func (c *Classifier) send(ctx context.Context, question []byte) (opinion, error) {
@@ -209,6 +217,11 @@ func (c *Classifier) send(ctx context.Context, question []byte) (opinion, error)
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.config.URL, bytes.NewReader(question))
 	if err != nil {
 		return opinion{}, err
+	}
+	if c.config.Instances != nil {
+		if request.URL.Host, err = c.config.Instances.Next(ctx); err != nil {
+			return opinion{}, fault{error: err, passes: true}
+		}
 	}
 	request.Header.Set("Content-Type", "application/json")
 	if c.config.Token != nil {

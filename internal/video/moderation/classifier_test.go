@@ -15,6 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/gangd/gangd/internal/video/priority"
 )
 
 const harmless = `{"results":[{"flagged":false,"categories":{"violence":false},"category_scores":{"violence":0.2}}]}`
@@ -48,7 +50,7 @@ func TestWhatTheClassifierIsAsked(t *testing.T) {
 		}
 		io.WriteString(w, harmless)
 	})
-	o, err := c.ask(context.Background(), "a <red> ball", []byte("jpeg"))
+	o, err := c.ask(context.Background(), priority.Rank{}, "a <red> ball", []byte("jpeg"))
 	if err != nil || len(o.categories) != 0 || o.scores["violence"] != 0.2 {
 		t.Errorf("it says %+v, %v", o, err)
 	}
@@ -107,7 +109,7 @@ func TestAClassifierThatDoesNotAnswer(t *testing.T) {
 				config.Timeout = 50 * time.Millisecond
 			}
 			asked, n := service(t, config, func(_ int, w http.ResponseWriter, r *http.Request) { c.answer(w, r) })
-			o, err := asked.ask(context.Background(), "a red ball", nil)
+			o, err := asked.ask(context.Background(), priority.Rank{}, "a red ball")
 			if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), c.want) || n.Load() != c.asked {
 				t.Errorf("asked %d times it says %+v, %v: want %d, %q", n.Load(), o, err, c.asked, c.want)
 			}
@@ -122,7 +124,7 @@ func TestNobodyIsThere(t *testing.T) {
 	}
 	l.Close()
 	c := classifier(t, ClassifierConfig{URL: "http://" + l.Addr().String() + "/?key=secret", Attempts: 2})
-	if _, err := c.ask(context.Background(), "a red ball", nil); !errors.Is(err, ErrUnavailable) || strings.Contains(err.Error(), "secret") {
+	if _, err := c.ask(context.Background(), priority.Rank{}, "a red ball"); !errors.Is(err, ErrUnavailable) || strings.Contains(err.Error(), "secret") {
 		t.Errorf("it is %v", err)
 	}
 }
@@ -136,7 +138,7 @@ func TestARedirectIsNotFollowed(t *testing.T) {
 	defer other.Close()
 	for _, code := range []int{301, 302, 303, 307, 308} {
 		c, _ := service(t, ClassifierConfig{}, func(_ int, w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, other.URL, code) })
-		if _, err := c.ask(context.Background(), "a red ball", nil); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "redirects are not followed") {
+		if _, err := c.ask(context.Background(), priority.Rank{}, "a red ball"); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "redirects are not followed") {
 			t.Errorf("%d: %v", code, err)
 		}
 	}
@@ -149,7 +151,7 @@ func TestWhoNoLongerWaitsIsNotAskedFor(t *testing.T) {
 		cancel()
 		<-r.Context().Done()
 	})
-	if _, err := c.ask(ctx, "a red ball", nil); !errors.Is(err, context.Canceled) || !errors.Is(err, ErrUnavailable) || asked.Load() != 1 {
+	if _, err := c.ask(ctx, priority.Rank{}, "a red ball"); !errors.Is(err, context.Canceled) || !errors.Is(err, ErrUnavailable) || asked.Load() != 1 {
 		t.Errorf("asked %d times: %v", asked.Load(), err)
 	}
 }
@@ -171,7 +173,7 @@ func TestOnlySoManyAreAskedAtOnce(t *testing.T) {
 	done := make(chan error)
 	for range 10 {
 		go func() {
-			_, err := c.ask(context.Background(), "a red ball", nil)
+			_, err := c.ask(context.Background(), priority.Rank{}, "a red ball")
 			done <- err
 		}()
 	}
@@ -239,7 +241,7 @@ func TestAClassifierThatIsBusyIsAskedAgain(t *testing.T) {
 			}
 			inVirtualTime(t, ClassifierConfig{}, answer, func(t *testing.T, asked *Classifier, n *atomic.Int32) {
 				began := time.Now()
-				_, err := asked.ask(t.Context(), "a red ball", nil)
+				_, err := asked.ask(t.Context(), priority.Rank{}, "a red ball")
 				if took := time.Since(began); err != nil || n.Load() != 3 || took < c.least || took > c.most {
 					t.Errorf("asked %d times in %s: %v; want 3 times in %s to %s", n.Load(), took, err, c.least, c.most)
 				}
@@ -260,7 +262,7 @@ func TestAClassifierThatFailsIsLeftAloneForAWhile(t *testing.T) {
 	inVirtualTime(t, ClassifierConfig{Attempts: 1}, answer, func(t *testing.T, c *Classifier, n *atomic.Int32) {
 		ask := func(want int32, answered bool) {
 			t.Helper()
-			_, err := c.ask(t.Context(), "a red ball", nil)
+			_, err := c.ask(t.Context(), priority.Rank{}, "a red ball")
 			if n.Load() != want || (err == nil) != answered || err != nil && !errors.Is(err, ErrUnavailable) {
 				t.Errorf("asked %d times, want %d: %v", n.Load(), want, err)
 			}
@@ -289,11 +291,11 @@ func TestARefusedQuestionDoesNotSilenceTheClassifier(t *testing.T) {
 		io.WriteString(w, harmless)
 	})
 	for range 3 * faultsToOpen {
-		if _, err := c.ask(context.Background(), "refused", nil); !errors.Is(err, ErrUnavailable) {
+		if _, err := c.ask(context.Background(), priority.Rank{}, "refused"); !errors.Is(err, ErrUnavailable) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := c.ask(context.Background(), "a red ball", nil); err != nil {
+	if _, err := c.ask(context.Background(), priority.Rank{}, "a red ball"); err != nil {
 		t.Error(err)
 	}
 }
@@ -370,7 +372,7 @@ func TestClassifier_ReloadReusesConnections(t *testing.T) {
 	})
 	connections := make(map[string]bool)
 	for range reloads {
-		if _, err := classifier(t, first.config).ask(t.Context(), "a red ball", nil); err != nil {
+		if _, err := classifier(t, first.config).ask(t.Context(), priority.Rank{}, "a red ball"); err != nil {
 			t.Fatal(err)
 		}
 		connections[<-peers] = true

@@ -9,9 +9,8 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/corona10/goimagehash"
-
 	"github.com/gangd/gangd/internal/textfile"
+	"github.com/gangd/gangd/internal/video/media"
 )
 
 // Fingerprint says how an image looks: the same one has nearly the same bits after it was scaled
@@ -112,73 +111,15 @@ type Match struct {
 
 // looks are the fingerprints of a picture as it is and, behind that, turned and mirrored; none
 // where there is nothing to see.
-type looks []Fingerprint
+type looks []uint64
 
-const (
-	// lookEdge is the width and height at which a picture is looked at.
-	lookEdge = 64
-	// leastContrast of 255 is what a picture must have: all dark frames look the same.
-	leastContrast = 12
-)
-
-// look takes the fingerprints of a picture.
-func look(img image.Image) looks {
-	small := scaled(img, image.Pt(lookEdge, lookEdge))
-	if contrast(small) < leastContrast {
-		return nil
-	}
-	var out looks
-	for turn := range 8 {
-		hash, err := goimagehash.PerceptionHash(turned(small, turn))
-		if err != nil {
-			panic(err) // there is an image
-		}
-		out = append(out, Fingerprint(hash.GetHash()))
-	}
-	return out
-}
-
-// contrast is the largest difference in any of the colours.
-func contrast(img *image.RGBA) int {
-	least, most := [3]uint8{255, 255, 255}, [3]uint8{}
-	for i, v := range img.Pix {
-		if c := i % 4; c < 3 {
-			least[c], most[c] = min(least[c], v), max(most[c], v)
-		}
-	}
-	return int(max(most[0]-least[0], most[1]-least[1], most[2]-least[2]))
-}
-
-// turned is a square picture in one of the 8 ways to lay it down; 0 is as it is.
-func turned(img *image.RGBA, way int) *image.RGBA {
-	if way == 0 {
-		return img
-	}
-	out := image.NewRGBA(img.Rect)
-	last := img.Rect.Dx() - 1
-	for y := range last + 1 {
-		for x := range last + 1 {
-			fromX, fromY := x, y
-			if way&1 != 0 {
-				fromX = last - fromX
-			}
-			if way&2 != 0 {
-				fromY = last - fromY
-			}
-			if way&4 != 0 {
-				fromX, fromY = fromY, fromX
-			}
-			out.SetRGBA(x, y, img.RGBAAt(fromX, fromY))
-		}
-	}
-	return out
-}
+func look(img image.Image) looks { return media.Fingerprints(img) }
 
 // match returns the known image that is nearest to a picture, if it is near enough.
 func (l looks) match(known []Known, within int) (best Match, found bool) {
 	for _, k := range known {
 		for _, f := range l {
-			if d := bits.OnesCount64(uint64(k.Fingerprint ^ f)); d <= within {
+			if d := bits.OnesCount64(uint64(k.Fingerprint) ^ f); d <= within {
 				best, found = Match{Known: k, Distance: d}, true
 				within = d - 1
 			}

@@ -146,7 +146,7 @@ func TestFingerprintsOfOriginalFilesStillMatch(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, err := NewReviewer(Config{Images: []Known{{original.looks[0], "violence"}}})
+		r, err := NewReviewer(Config{Images: []Known{{Fingerprint(original.looks[0]), "violence"}}})
 		if err != nil {
 			t.Fatal(err)
 		}

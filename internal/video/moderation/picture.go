@@ -51,7 +51,7 @@ func (p Picture) Known(category string) (Known, error) {
 	if len(p.looks) == 0 {
 		return Known{}, errors.New("the image is too uniform in colour to fingerprint")
 	}
-	return Known{Fingerprint: p.looks[0], Category: category}, nil
+	return Known{Fingerprint: Fingerprint(p.looks[0]), Category: category}, nil
 }
 
 // format is how images of a content type are read.

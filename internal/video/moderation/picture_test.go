@@ -192,7 +192,7 @@ func TestAKnownImageIsFoundAgain(t *testing.T) {
 		"again": asPNG(t, original), "as a poor JPEG": asJPEG(t, original, 30), "in 256 colours": asGIF(t, original),
 		"smaller": asJPEG(t, scaled(original, image.Pt(160, 120)), 80), "larger": asJPEG(t, scaled(original, image.Pt(1280, 960)), 80),
 		"stretched": asPNG(t, scaled(original, image.Pt(400, 480))), "transparent": asPNG(t, hidden),
-		"mirrored": asPNG(t, turned(scaled(original, image.Pt(256, 256)), 1)), "turned": asPNG(t, turned(scaled(original, image.Pt(256, 256)), 5)),
+		"mirrored": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 2)), "turned": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 6)),
 	} {
 		if m, found := readImage(t, src).looks.match(known, 8); !found || m.Category != "violence" {
 			t.Errorf("%s it is not found", name)

@@ -8,11 +8,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"image"
 	"maps"
+	"math"
 	"slices"
 	"strings"
-	"sync"
+
+	"github.com/gangd/gangd/internal/video/priority"
 )
 
 // ErrText is wrapped by errors that say what is wrong with a text, for who sent it.
@@ -20,8 +21,8 @@ var ErrText = errors.New("invalid text")
 
 // Limits of what is reviewed at once.
 const (
-	maxTextBytes = 64 << 10
-	maxFrames    = 64
+	maxTextBytes        = 64 << 10
+	maxRequestsPerVideo = 16
 )
 
 // Config is what videos are held against.
@@ -120,9 +121,9 @@ func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image 
 	for _, f := range v.Findings {
 		v.flag(f.Category)
 	}
-	var shown []byte
+	var shown [][]byte
 	if image != nil {
-		shown = image.jpeg
+		shown = append(shown, image.jpeg)
 		r.compare(&v, []looks{image.looks})
 	}
 	if blank := strings.TrimSpace(text) == ""; v.Flagged || r.config.Classifier == nil || blank && image == nil {
@@ -130,41 +131,13 @@ func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image 
 	} else if blank {
 		text = ""
 	}
-	o, err := r.config.Classifier.ask(ctx, text, shown)
+	// A prompt is one small request, and GPUs may be waiting for it.
+	o, err := r.config.Classifier.ask(ctx, priority.Rank{Tier: math.MaxInt}, text, shown...)
 	if err != nil {
 		return Verdict{}, fmt.Errorf("review a prompt: %w", err)
 	}
 	v.By = append(v.By, byClassifier)
 	v.heed(o)
-	return v.fitted(), nil
-}
-
-// ReviewFrames reviews up to 64 frames of a video. An error leaves open whether they are in order:
-// with ErrUnavailable ask again later, with ErrImage there is nothing to see in the video.
-func (r *Reviewer) ReviewFrames(ctx context.Context, tenant string, frames []image.Image) (Verdict, error) {
-	if len(frames) == 0 || len(frames) > maxFrames {
-		return Verdict{}, fmt.Errorf("%w: review %d frames of a video: want 1 to %d", ErrImage, len(frames), maxFrames)
-	}
-	seen := make([]looks, len(frames))
-	for i, f := range frames {
-		if f == nil || f.Bounds().Empty() {
-			return Verdict{}, fmt.Errorf("%w: frame %d of a video has no pixels", ErrImage, i)
-		}
-		seen[i] = look(f)
-	}
-	v := r.verdict(tenant)
-	r.compare(&v, seen)
-	if v.Flagged || r.config.Classifier == nil {
-		return v.fitted(), nil
-	}
-	opinions, err := r.askAll(ctx, frames)
-	v.By = append(v.By, byClassifier)
-	for _, o := range opinions {
-		v.heed(o)
-	}
-	if err != nil && !v.Flagged { // what one frame shows, no other makes good
-		return Verdict{}, fmt.Errorf("review the frames of a video: %w", err)
-	}
 	return v.fitted(), nil
 }
 
@@ -178,25 +151,4 @@ func (r *Reviewer) compare(v *Verdict, pictures []looks) {
 			v.flag(m.Category)
 		}
 	}
-}
-
-// askAll asks the classifier about each frame, side by side.
-func (r *Reviewer) askAll(ctx context.Context, frames []image.Image) ([]opinion, error) {
-	opinions, errs := make([]opinion, len(frames)), make([]error, len(frames))
-	var all sync.WaitGroup
-	for i, f := range frames {
-		picture, err := shown(f)
-		if err != nil {
-			errs[i] = err
-			continue
-		}
-		all.Go(func() { opinions[i], errs[i] = r.config.Classifier.ask(ctx, "", picture) })
-	}
-	all.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return opinions, err
-		}
-	}
-	return opinions, nil
 }

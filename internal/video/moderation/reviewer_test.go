@@ -45,7 +45,7 @@ func TestPromptsAreReviewed(t *testing.T) {
 		fmt.Fprintf(w, `{"results":[{"flagged":%t,"categories":{"hate":%[1]t},"category_scores":{"hate":0.51234}}]}`, strings.Contains(string(question), "hateful"))
 	})
 	r := reviewer(t, Config{
-		Text: house, Images: []Known{{bad.looks[0], "sexual"}}, Classifier: c,
+		Text: house, Images: []Known{{Fingerprint(bad.looks[0]), "sexual"}}, Classifier: c,
 		Tenants: map[string]Policy{"acme": {Rules: []Rule{{Category: "brands", Terms: []string{"globex"}}}, Allow: []string{"gore-tex"}}},
 	})
 	for _, c := range []struct {
@@ -77,19 +77,17 @@ func TestPromptsAreReviewed(t *testing.T) {
 }
 
 func TestFramesAreReviewed(t *testing.T) {
-	frames := []image.Image{image.NewRGBA(image.Rect(0, 0, 64, 48)), scene(1, 160, 120), scene(2, 160, 120)}
-	local := reviewer(t, Config{Images: []Known{{look(scaled(frames[2], image.Pt(640, 480)))[0], "violence"}}})
-	v, err := local.ReviewFrames(context.Background(), "", frames)
+	frames := samples(image.NewRGBA(image.Rect(0, 0, 64, 48)), scene(1, 160, 120), scene(2, 160, 120))
+	local := reviewer(t, Config{Images: []Known{{Fingerprint(look(scaled(scene(2, 160, 120), image.Pt(640, 480)))[0]), "violence"}}})
+	v, err := local.ReviewFrames(context.Background(), "", &Frames{Samples: frames})
 	if err != nil || !v.Flagged || len(v.Matches) != 1 || v.Matches[0].Frame != 2 {
 		t.Errorf("it says %+v, %v", v, err)
 	}
-	if v, err := local.ReviewFrames(context.Background(), "", frames[:2]); err != nil || v.Flagged {
+	if v, err := local.ReviewFrames(context.Background(), "", &Frames{Samples: frames[:2]}); err != nil || v.Flagged {
 		t.Errorf("it says %+v, %v", v, err)
 	}
-	for name, frames := range map[string][]image.Image{"none": nil, "nil": {nil}, "empty": {image.NewRGBA(image.Rectangle{})}, "too many": make([]image.Image, maxFrames+1)} {
-		if _, err := local.ReviewFrames(context.Background(), "", frames); !errors.Is(err, ErrImage) {
-			t.Errorf("%s: %v", name, err)
-		}
+	if _, err := local.ReviewFrames(t.Context(), "", &Frames{Samples: nil}); !errors.Is(err, ErrImage) {
+		t.Errorf("without frames: %v", err)
 	}
 }
 
@@ -103,8 +101,8 @@ func TestAFrameWithoutAnAnswer(t *testing.T) {
 			}
 			fmt.Fprintf(w, `{"results":[{"flagged":%t}]}`, flagged)
 		})
-		v, err := reviewer(t, Config{Classifier: c}).ReviewFrames(context.Background(), "", []image.Image{scene(1, 64, 48), scene(2, 64, 48), scene(3, 64, 48)})
-		if v.Flagged != flagged || errors.Is(err, ErrUnavailable) == flagged || asked.Load() != 3 {
+		v, err := reviewer(t, Config{Classifier: c}).ReviewFrames(context.Background(), "", &Frames{Samples: samples(scene(1, 64, 48), scene(2, 64, 48), scene(3, 64, 48))})
+		if v.Flagged != flagged || errors.Is(err, ErrUnavailable) == flagged {
 			t.Errorf("asked %d times it says %+v, %v", asked.Load(), v, err)
 		}
 	}

@@ -23,6 +23,8 @@ type Verdict struct {
 	Policy string `json:"policy"`
 	// By names who has looked: text, images, classifier.
 	By []string `json:"by"`
+	// Frames is how many frames the classifier judged.
+	Frames int `json:"frames,omitempty"`
 }
 
 // Who looks.

@@ -6,11 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"image"
+	"io"
 	"os"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +22,9 @@ import (
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/media"
+	"github.com/gangd/gangd/internal/video/moderation"
+	"github.com/gangd/gangd/internal/video/validation"
 )
 
 // bench is a cluster's agents, of which one leads, with stand-ins around them that fail and hang as
@@ -39,6 +43,8 @@ type bench struct {
 	studio *Studio // of the agent that leads
 	held   *benchTerm
 	terms  uint64
+	// downSince is the start of the classifier's outage.
+	downSince atomic.Pointer[time.Time]
 
 	kv      map[string][]byte
 	commits int
@@ -58,6 +64,9 @@ type bench struct {
 
 	prospect gang.Prospect // of every gang
 	opening  gang.Opening
+
+	nodes            []validation.Node
+	faults, warnings []media.Fault
 }
 
 func newBench(t *testing.T) *bench {
@@ -81,7 +90,7 @@ func newBench(t *testing.T) *bench {
 var catalog = video.Catalog{Default: "m", Models: []video.Model{{
 	Name: "m", Template: "t", Sizes: []video.Size{{Width: 160, Height: 90}}, Seconds: []int{2}, FramesPerSecond: 10, Steps: 2, MaxPromptBytes: 1000, TakesImage: true,
 	Measured: video.Table{{Size: video.Size{Width: 160, Height: 90}, Seconds: 2, Took: map[int]time.Duration{1: time.Second}}},
-	Tiers:    []video.Tier{{Name: "production", Within: 10 * time.Second}},
+	Tiers:    []video.Tier{{Name: "production", Within: 10 * time.Second}, {Name: "interactive", Within: 10 * time.Second}},
 }}}
 
 // inBubble has agents lead in virtual time, one after another, until f returns.
@@ -116,7 +125,8 @@ func (b *bench) elect() (*Studio, *benchTerm) {
 	b.terms++
 	b.held = &benchTerm{b, gang.Fence{Epoch: 1, Index: b.terms}, make(chan struct{})}
 	cfg := Config{
-		Desk: b.desk, Catalog: catalog, Records: b, Gangs: b, Review: b, Editor: b, Mailer: b, Archive: b, Blobs: b.blobs,
+		Settings: Settings{b.desk, catalog, b, ValidationSettings{Tiers: map[string]int{"interactive": 1}, Limit: 100}},
+		Records:  b, Gangs: b, Nodes: b, Inspect: b.inspect, Mailer: b, Archive: b, Blobs: b.blobs,
 		Log: hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: b}),
 	}
 	if b.indexed != nil {
@@ -280,7 +290,7 @@ func (b *bench) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, e
 		return nil, err
 	}
 	id := video.ID(spec.Video).GangID()
-	g := &gang.Status{Record: gang.Record{ID: id, State: gang.Running, Accepted: time.Now().UnixMilli(), Attempt: 1}, Spec: &spec}
+	g := &gang.Status{Record: gang.Record{ID: id, State: gang.Running, Accepted: time.Now().UnixMilli(), Attempt: 1, Members: gang.Placement{{Node: "origin"}}}, Spec: &spec}
 	b.set(func() {
 		if b.gangs[id] != nil {
 			b.t.Errorf("gang %s is submitted twice", id)
@@ -377,7 +387,7 @@ func (b *bench) Prompt(ctx context.Context, _, text string, _ []byte) (video.Ver
 	return video.Verdict{Flagged: strings.Contains(text, "forbidden")}, b.call(ctx, "moderate "+text)
 }
 
-func (b *bench) Frames(ctx context.Context, tenant string, _ []image.Image) (video.Verdict, error) {
+func (b *bench) Frames(ctx context.Context, tenant string, _ *moderation.Frames) (video.Verdict, error) {
 	err := b.call(ctx, "moderate frames of "+tenant)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", video.ErrNotModerated, err)
@@ -385,9 +395,10 @@ func (b *bench) Frames(ctx context.Context, tenant string, _ []image.Image) (vid
 	return video.Verdict{}, err
 }
 
-func (b *bench) Examine(ctx context.Context, path string, _ *video.Plan) (Look, *video.Failure, error) {
-	text, err := os.ReadFile(path)
-	return Look{Thumbnail: []byte("small"), Spritesheet: []byte("many")}, nil, errors.Join(err, b.call(ctx, "examine "+string(text)))
+func (b *bench) inspect(ctx context.Context, file *os.File, _ media.Options) (media.Report, error) {
+	text, err := io.ReadAll(file)
+	report := media.Report{Codec: "mpeg4", Faults: b.faults, Warnings: b.warnings, Thumbnail: []byte("small"), Spritesheet: []byte("many")}
+	return report, errors.Join(err, b.call(ctx, "examine "+string(text)))
 }
 
 func (b *bench) Send(ctx context.Context, s video.Send) video.SendResult {

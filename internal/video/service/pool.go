@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -15,8 +16,8 @@ type kind int
 const (
 	reviews kind = iota
 	starts
-	stops // wait for nothing but the scheduler: who cancels wants that at once
-	cuts  // hold the pictures of a video, of which moderation is asked too
+	stops       // wait for nothing but the scheduler: who cancels wants that at once
+	validations // wait in queues of their own, by rank
 	lookups
 	blobs
 	mail
@@ -24,11 +25,7 @@ const (
 )
 
 // workers are how many tasks of a kind are done at one time.
-var workers = [kinds]int{reviews: 64, starts: 32, stops: 32, cuts: 8, lookups: 32, blobs: 32, mail: 512}
-
-// maxDecoding videos are decoded at one time: that takes whole cores, and a scheduler beside it wants
-// some.
-const maxDecoding = 2
+var workers = [kinds]int{reviews: 64, starts: 32, stops: 32, validations: math.MaxInt, lookups: 32, blobs: 32, mail: 512}
 
 // pool does tasks beside the desk: those of one video one after another. What waits is bounded by
 // the videos that there are.

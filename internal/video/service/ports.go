@@ -2,11 +2,11 @@ package service
 
 import (
 	"context"
-	"image"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/moderation"
 )
 
 // KV is a record as it lies in Consul, its key below gangd's prefix.
@@ -53,19 +53,8 @@ type Reviewer interface {
 	PromptText(tenant, prompt, negative string) string
 	// Prompt looks at what a video is asked for with; the image may be empty.
 	Prompt(ctx context.Context, tenant, text string, image []byte) (video.Verdict, error)
-	Frames(ctx context.Context, tenant string, frames []image.Image) (video.Verdict, error)
-}
-
-// Editor looks at a video that was made, and makes the pictures that go with it.
-type Editor interface {
-	// Examine reads a file. What is wrong with the video is a failure, not an error.
-	Examine(ctx context.Context, path string, plan *video.Plan) (Look, *video.Failure, error)
-}
-
-// Look is what there is to see in a video.
-type Look struct {
-	Frames                 []image.Image
-	Thumbnail, Spritesheet []byte // JPEG
+	Frames(ctx context.Context, tenant string, frames *moderation.Frames) (video.Verdict, error)
+	Outage() video.Outage
 }
 
 // Mailer delivers events.

@@ -43,7 +43,7 @@ func TestAVideoIsAnsweredOnceItIsDurable(t *testing.T) {
 }
 
 func TestWhileNobodyLeadsNothingIsDone(t *testing.T) {
-	s, ctx := New(Config{Catalog: catalog}), t.Context()
+	s, ctx := New(Config{Settings: Settings{Catalog: catalog}}), t.Context()
 	for name, err := range map[string]error{
 		"create":     func() error { _, _, err := s.Create(ctx, sea("a sea")); return err }(),
 		"cancel":     func() error { _, _, err := s.Cancel(ctx, "v"); return err }(),

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/media"
 )
 
 func TestList_FiltersTheArchiveByStatusInFullPages(t *testing.T) {
@@ -65,15 +66,9 @@ func TestMail_ShowsURLsWithoutTheirQuery(t *testing.T) {
 
 func TestStudio_LogsTheCauseOfAFailure(t *testing.T) {
 	inBubble(t, func(ctx context.Context, b *bench) {
-		b.leader().cfg.Editor = failingEditor{}
+		b.faults = []media.Fault{{Text: "The video has no motion."}}
 		b.leader().cfg.Log.SetLevel(hclog.Info)
 		b.becomes(ctx, b.ask(ctx, sea("calm")).ID, video.Failed)
 		b.until("the cause is logged", func() bool { return b.logged(`code=invalid_output cause="The video has no motion."`) })
 	})
-}
-
-type failingEditor struct{}
-
-func (failingEditor) Examine(context.Context, string, *video.Plan) (Look, *video.Failure, error) {
-	return Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: "The video has no motion."}, nil
 }

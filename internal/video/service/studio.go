@@ -14,6 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/priority"
+	"github.com/gangd/gangd/internal/video/validation"
 )
 
 const (
@@ -38,13 +40,12 @@ var errTermEnded = fmt.Errorf("this agent lost leadership while storing the requ
 
 // Config is what a studio is made of.
 type Config struct {
-	Desk    video.Config
-	Catalog video.Catalog
+	Settings
 	Records Records
 	Gangs   Gangs
 	Pinner  Pinner // optional
-	Review  Reviewer
-	Editor  Editor
+	Nodes   validation.Nodes
+	Inspect validation.Inspector
 	Mailer  Mailer
 	Archive Archive
 	Index   Index // optional
@@ -60,7 +61,10 @@ type Studio struct {
 	watchers *mailbox.Watchers[video.ID]
 	news     *news
 	waits    waits
-	decoding chan struct{} // has room for maxDecoding
+
+	admission   priority.Semaphore // bounds the frames in memory
+	decoders    *validation.Dispatcher
+	validations *tracker
 
 	mu   sync.Mutex
 	term *term
@@ -72,9 +76,11 @@ func New(cfg Config) *Studio {
 		cfg.Metrics = NewMetrics()
 	}
 	s := &Studio{
-		cfg: cfg, watchers: mailbox.NewWatchers[video.ID](maxWatchers), news: newNews(), decoding: make(chan struct{}, maxDecoding),
+		cfg: cfg, watchers: mailbox.NewWatchers[video.ID](maxWatchers), news: newNews(),
+		admission: priority.Semaphore{Overcommit: true}, validations: newTracker(cfg.Metrics.validating),
+		decoders: validation.NewDispatcher(validation.Config{Nodes: cfg.Nodes, Blobs: cfg.Blobs, Inspect: cfg.Inspect, Log: cfg.Log, Decodes: cfg.Metrics.decodes}),
 	}
-	s.settings.Store(&Settings{cfg.Desk, cfg.Catalog, cfg.Review})
+	s.settings.Store(&cfg.Settings)
 	return s
 }
 

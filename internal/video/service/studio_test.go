@@ -11,6 +11,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/validation"
 )
 
 func TestAVideoIsMade(t *testing.T) {
@@ -162,12 +163,12 @@ func TestWhatHangsHoldsUpItsOwnVideoAlone(t *testing.T) {
 func TestAsManyVideosAsAreDecodedMayWaitForModeration(t *testing.T) {
 	inBubble(t, func(ctx context.Context, b *bench) {
 		b.set(func() { b.hangs["moderate frames of b"] = true })
-		for i := range 2 * maxDecoding {
+		for i := range 2 * validation.AgentSlots {
 			stuck := sea(fmt.Sprint("a storm ", i))
 			stuck.Tenant = "b"
 			b.ask(ctx, stuck)
 		}
-		b.until("they hang", func() bool { return b.called("moderate frames of b") == 2*maxDecoding })
+		b.until("they hang", func() bool { return b.called("moderate frames of b") == 2*validation.AgentSlots })
 		began := time.Now()
 		b.becomes(ctx, b.ask(ctx, sea("a calm sea")).ID, video.Succeeded)
 		if took := time.Since(began); took > 5*time.Second { // virtual
@@ -319,6 +320,8 @@ func TestTasksOfOneVideoRunOneAfterAnother(t *testing.T) {
 }
 
 func TestEachKindOfTaskHasItsOwnWorkers(t *testing.T) {
+	want := workers
+	want[validations] = 1000 // they have no limit here
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := newPool(ctx)
@@ -335,14 +338,14 @@ func TestEachKindOfTaskHasItsOwnWorkers(t *testing.T) {
 			synctest.Wait()
 		}
 		for k := range kinds {
-			add(k, workers[k]+10)
+			add(k, min(workers[k], 990)+10)
 		}
-		if begun != workers {
-			t.Errorf("at work are %v, want %v", begun, workers)
+		if begun != want {
+			t.Errorf("at work are %v, want %v", begun, want)
 		}
 		cancel()
 		p.wait(lastWord)
-		if begun != workers {
+		if begun != want {
 			t.Errorf("after the end others begin: %v", begun)
 		}
 	})

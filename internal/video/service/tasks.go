@@ -1,11 +1,9 @@
 package service
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -18,7 +16,6 @@ import (
 const (
 	gangTime   = 30 * time.Second
 	reviewTime = time.Minute
-	cutTime    = 10 * time.Minute
 	blobTime   = 2 * time.Minute
 	mailTime   = time.Minute
 )
@@ -69,12 +66,13 @@ func (s *Studio) do(t *term, a video.Action) {
 			return video.Stopped{ID: a.ID, Err: err}
 		})
 	case video.Inspect:
-		task(cuts, a.ID, cutTime, func(ctx context.Context) video.Input { return s.inspect(ctx, a) })
+		s.startValidation(t, a)
 	case video.Publish:
 		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
 			return video.Published{ID: a.ID, Err: s.publish(ctx, t.held.Fence(), a)}
 		})
 	case video.Erase:
+		s.validations.remove(a.ID, nil)
 		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
 			return video.Erased{ID: a.ID, Err: errors.Join(s.erase(ctx, a.ID), s.purgeGang(ctx, a.ID, a.Logs))}
 		})
@@ -107,67 +105,6 @@ func (s *Studio) start(ctx context.Context, a video.StartGang) error {
 	}
 	s.news.add(a.ID)
 	return err
-}
-
-// inspect looks at the bytes that are to be published.
-func (s *Studio) inspect(ctx context.Context, a video.Inspect) video.Inspected {
-	out := video.Inspected{ID: a.ID, Files: a.Made}
-	file, err := os.CreateTemp("", "gangd-video-*")
-	if err != nil {
-		out.Err = fmt.Errorf("create temporary storage for %s: %w", a.ID, err)
-		return out
-	}
-	defer os.Remove(file.Name())
-	err = errors.Join(s.cfg.Blobs.Fetch(ctx, a.Made.Video, file), file.Close())
-	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrDamaged) {
-		out.Failure = &video.Failure{Code: video.CodeInvalidOutput, Message: "the stored file does not match the model's output"}
-		return out
-	}
-	var look Look
-	if err == nil {
-		look, out.Failure, err = s.examine(ctx, file.Name(), &a.Plan)
-	}
-	if err != nil || out.Failure != nil {
-		out.Err = err
-		return out
-	}
-	if out.Verdict, out.Err = s.settings.Load().Review.Frames(ctx, a.Tenant, look.Frames); out.Err != nil {
-		return out
-	}
-	out.Verdict.Stage, out.Verdict.At = "output", time.Now().UnixMilli()
-	if !out.Verdict.Flagged {
-		out.Err = s.addPictures(ctx, a.ID, look, &out.Files)
-	}
-	return out
-}
-
-func (s *Studio) examine(ctx context.Context, path string, plan *video.Plan) (Look, *video.Failure, error) {
-	select {
-	case s.decoding <- struct{}{}:
-		defer func() { <-s.decoding }()
-	case <-ctx.Done():
-		return Look{}, nil, ctx.Err()
-	}
-	return s.cfg.Editor.Examine(ctx, path, plan)
-}
-
-// addPictures stores those that go with a video. They are of the frames that were moderated: one that the
-// runner made itself nobody has looked at.
-func (s *Studio) addPictures(ctx context.Context, id video.ID, look Look, files *video.Files) error {
-	for _, p := range []struct {
-		content []byte
-		to      **gang.Artifact
-	}{{look.Thumbnail, &files.Thumbnail}, {look.Spritesheet, &files.Spritesheet}} {
-		if *p.to = nil; len(p.content) == 0 {
-			continue
-		}
-		stored, err := s.cfg.Blobs.PutContent(ctx, gang.ResultPrefix(id.GangID()), bytes.NewReader(p.content), ".jpg", "image/jpeg")
-		if err != nil {
-			return err
-		}
-		*p.to = &stored
-	}
-	return nil
 }
 
 // publish writes the manifest, once. One that an earlier leader wrote of the same files stands.

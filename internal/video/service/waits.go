@@ -53,7 +53,7 @@ func (s *Studio) Waits(ctx context.Context, videos []video.View) []video.Wait {
 		}
 	}
 	if len(ids) > 0 {
-		found, _ := s.survey(ctx, func(d *video.Desk) *video.Survey { return d.Survey(ids) })
+		found, _ := s.survey(ctx, func(d *video.Desk) *video.Survey { return d.Survey(ids, s.forecastValidation) })
 		for n, w := range found {
 			out[indexes[n]] = w
 		}
@@ -63,7 +63,7 @@ func (s *Studio) Waits(ctx context.Context, videos []video.View) []video.Wait {
 
 // Preview returns the wait of a video if it were created now.
 func (s *Studio) Preview(ctx context.Context, tenant string, p *video.Plan) video.Wait {
-	found, _ := s.survey(ctx, func(d *video.Desk) *video.Survey { return d.SurveyPlan(tenant, p, time.Now()) })
+	found, _ := s.survey(ctx, func(d *video.Desk) *video.Survey { return d.SurveyPlan(tenant, p, time.Now(), s.forecastValidation) })
 	if len(found) == 0 {
 		return video.Wait{}
 	}
@@ -107,7 +107,7 @@ func (s *Studio) surveyWatched(t *term) {
 func (s *Studio) refresh(ctx context.Context, ids []video.ID, next map[video.ID]watchedWait) (changed []video.ID) {
 	var survey *video.Survey
 	found, err := s.survey(ctx, func(d *video.Desk) *video.Survey {
-		survey = d.Survey(ids)
+		survey = d.Survey(ids, s.forecastValidation)
 		return survey
 	})
 	for i, id := range ids {

@@ -49,6 +49,7 @@ type nodeConfig struct {
 	Rails         []string `codec:"rails"`
 	Spot          string   `codec:"spot"`
 	LaneNamespace string   `codec:"lane_namespace"`
+	VideoDecoders int      `codec:"video_decoders"`
 
 	WeightsDir    string `codec:"weights_dir"`
 	WeightsMaxMiB int    `codec:"weights_max_mib"`
@@ -60,7 +61,7 @@ type nodeConfig struct {
 
 // nodeDefaults is the block with nothing in it.
 var nodeDefaults = nodeConfig{StateDir: settings.StateDir, WeightsDir: settings.WeightsDir, BeatMillis: int(link.BeatInterval.Milliseconds()), NVML: gpu.NVMLReal,
-	PartialOutputMaxMiB: settings.PartialOutputMaxMiB, PartialOutputTimeout: settings.PartialOutputTimeout}
+	PartialOutputMaxMiB: settings.PartialOutputMaxMiB, PartialOutputTimeout: settings.PartialOutputTimeout, VideoDecoders: defaultDecoders()}
 
 var nodeSchema = settings.Schema(settings.Driver)
 
@@ -80,6 +81,9 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 	}
 	if c.BeatMillis < minBeatMillis || c.BeatMillis > maxBeatMillis {
 		errs = append(errs, fmt.Errorf("beat_millis: %d is not between %d and %d", c.BeatMillis, minBeatMillis, maxBeatMillis))
+	}
+	if c.VideoDecoders < 0 || c.VideoDecoders > link.MaxDecoders {
+		errs = append(errs, fmt.Errorf("video_decoders: %d is not between 0 and %d", c.VideoDecoders, link.MaxDecoders))
 	}
 	if len(c.GangdAddrs) == 0 && c.ConsulAddr == "" {
 		c.ConsulAddr = usualConsul

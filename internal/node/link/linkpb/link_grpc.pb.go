@@ -14,6 +14,7 @@ package linkpb
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -44,6 +45,7 @@ type LinkClient interface {
 	// Keeper is the stream of one lane: admission, lease, orders and progress.
 	Keeper(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeeperReport, KeeperOrder], error)
 	// Exec is one session of `gangd exec`. A keeper opens it on a connection of its own, in answer to OpenExec.
+	// A driver plugin opens one in answer to Decode.
 	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecOutput, ExecInput], error)
 	// Handles is the driver plugin's stream for the tasks that stand for gangs, while it has any.
 	Handles(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[HandleReport, HandleOrder], error)
@@ -134,6 +136,7 @@ type LinkServer interface {
 	// Keeper is the stream of one lane: admission, lease, orders and progress.
 	Keeper(grpc.BidiStreamingServer[KeeperReport, KeeperOrder]) error
 	// Exec is one session of `gangd exec`. A keeper opens it on a connection of its own, in answer to OpenExec.
+	// A driver plugin opens one in answer to Decode.
 	Exec(grpc.BidiStreamingServer[ExecOutput, ExecInput]) error
 	// Handles is the driver plugin's stream for the tasks that stand for gangs, while it has any.
 	Handles(grpc.BidiStreamingServer[HandleReport, HandleOrder]) error

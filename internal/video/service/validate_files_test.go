@@ -1,19 +1,18 @@
-package agent
+package service
 
 import (
 	"bytes"
 	"image"
 	"image/color/palette"
 	"image/gif"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/media"
 )
 
-func TestEditor_AcceptsPaddedFrameCounts(t *testing.T) {
+func TestValidation_AcceptsPaddedFrameCounts(t *testing.T) {
 	for _, c := range []struct {
 		fps, planned, rendered int
 		valid                  bool
@@ -28,24 +27,29 @@ func TestEditor_AcceptsPaddedFrameCounts(t *testing.T) {
 		if err := gif.EncodeAll(&encoded, &clip); err != nil {
 			t.Fatal(err)
 		}
-		path := filepath.Join(t.TempDir(), "clip.gif")
-		if err := os.WriteFile(path, encoded.Bytes(), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		_, failure, err := editor{}.Examine(t.Context(), path, &video.Plan{Size: "8x8", Seconds: 2, FPS: c.fps, Frames: c.planned})
+		failure, err := validateFile(t, encoded.Bytes(), video.Plan{Size: "8x8", Seconds: 2, FPS: c.fps, Frames: c.planned})
 		if err != nil || (failure == nil) != c.valid {
 			t.Errorf("%+v: %+v, %v", c, failure, err)
 		}
 	}
 }
 
-func TestEditor_SaysWhyTheOutputIsUnplayable(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "out.mp4")
-	if err := os.WriteFile(path, []byte("not a video"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	_, failure, err := editor{}.Examine(t.Context(), path, &video.Plan{Size: "8x8", Seconds: 2})
+func TestValidation_SaysWhyTheOutputIsUnplayable(t *testing.T) {
+	failure, err := validateFile(t, []byte("not a video"), video.Plan{Size: "8x8", Seconds: 2})
 	if err != nil || failure == nil || !strings.Contains(failure.Message, "text/plain") || strings.Contains(failure.PublicMessage(), "text/plain") {
 		t.Errorf("got %+v, %v", failure, err)
 	}
+}
+
+func validateFile(t *testing.T, content []byte, plan video.Plan) (*video.Failure, error) {
+	b := newBench(t)
+	stored, err := b.blobs.PutContent(t.Context(), "artifacts/", bytes.NewReader(content), ".mp4", "video/mp4")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, _ := b.elect()
+	s.cfg.Inspect = media.Inspect
+	var out video.Inspected
+	err = New(s.cfg).validate(t.Context(), video.Inspect{ID: video.ID("video_" + strings.Repeat("a", 26)), Plan: plan, Node: "origin", Made: video.Files{Video: stored}}, new(progress), &out)
+	return out.Failure, err
 }

@@ -1,0 +1,86 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/media"
+	"github.com/gangd/gangd/internal/video/service"
+	"github.com/gangd/gangd/internal/video/validation"
+)
+
+// decoderPort implements validation.Nodes.
+type decoderPort struct {
+	*link.Server
+	store *storeID
+}
+
+func (p decoderPort) BlobURL() string { return p.store.boundURL() }
+
+func (p decoderPort) Decoders() []validation.Node {
+	hosts := p.Server.Decoders()
+	nodes := make([]validation.Node, 0, len(hosts))
+	for _, h := range hosts {
+		if h.Slots > 0 {
+			nodes = append(nodes, validation.Node(h))
+		}
+	}
+	return nodes
+}
+
+func validationSettings(loaded *loadedConfig) service.ValidationSettings {
+	s := service.ValidationSettings{Tiers: make(map[string]int), Limit: loaded.Videos.MaxValidating, Sampling: loaded.review.Sampling()}
+	s.Sampling.Interval = loaded.Videos.SampleInterval
+	for _, tier := range loaded.Rules.Tiers {
+		s.Tiers[tier.Name] = tier.Priority
+	}
+	return s
+}
+
+// checkValidation adds to the doctor's report what keeps videos from being decoded, moderated or played.
+func checkValidation(report *doctor.Report, agentErr error, hosts []link.Decoder, status video.ValidationStatus) {
+	var unable []string
+	for _, h := range hosts {
+		if h.Slots == 0 {
+			unable = append(unable, h.Name)
+		}
+	}
+	if agentErr != nil {
+		to := &report.Warnings
+		if len(unable) == len(hosts) && media.CheckDecoder() == nil { // without ffmpeg, a service may serve only GIFs
+			to = &report.Findings
+		}
+		*to = append(*to, doctor.Finding{Where: "gangd", Problem: "this agent can validate only GIFs: " + agentErr.Error(),
+			Do: "install a working ffmpeg on every agent, for the videos that no node can decode"})
+	}
+	if len(unable) > 0 {
+		report.Warnings = append(report.Warnings, doctor.Finding{Where: "gangd",
+			Problem: fmt.Sprintf("%d of %d nodes do not validate videos, such as %s; other nodes or the leader do their work", len(unable), len(hosts), slices.Min(unable)),
+			Do:      "upgrade their driver plugin, and install ffmpeg for all users on Nomad's PATH; Nomad's log there has the reason"})
+	}
+	for _, c := range status.Outage.Conditions() {
+		report.Warnings = append(report.Warnings, doctor.Finding{Where: c.Where, Problem: c.Problem, Do: c.Remedy})
+	}
+	for _, model := range slices.Sorted(maps.Keys(status.Unplayable)) {
+		report.Warnings = append(report.Warnings, doctor.Finding{Where: "gangd",
+			Problem: fmt.Sprintf("common browsers cannot play the latest video of model %s (%s)", model, status.Unplayable[model]),
+			Do:      "have its runner encode H.264 with the pixel format yuv420p"})
+	}
+}
+
+// retainsResult reports whether a gang's result should be in the blob store. A video's is erased unless it is published.
+func (c *checkup) retainsResult(ctx context.Context, id gang.ID) bool {
+	videoID, isVideo := video.OfGang(id)
+	if !isVideo || c.video == nil {
+		return !isVideo
+	}
+	v, err := c.video(ctx, videoID)
+	return err == nil && v.State == video.Succeeded && !v.Deleted && !v.FilesExpired(time.Now())
+}

@@ -1,0 +1,60 @@
+# shellcheck shell=bash
+# Adds the job in DIR/moderation to a `gangd dev` cluster.
+#
+#   classifier.sh prepare DIR      installs its packages, and downloads and tests its models
+#   classifier.sh run DIR NOMAD    runs it, and waits until it is healthy
+set -euo pipefail
+
+die() {
+	echo "$*" >&3
+	exit 1
+}
+
+install_packages() {
+	python3 -c 'import ensurepip, tomllib' 2>/dev/null ||
+		die "-classifier needs python3, 3.11 or newer, with venv (Debian, Ubuntu: python3-venv)"
+	echo "==> Installing the classifier's Python packages in $venv (once; 6 GB, several minutes)"
+	python3 -m venv --clear "$venv" || die "cannot create $venv: set XDG_CACHE_HOME to another directory"
+	# /tmp is often too small for PyTorch.
+	TMPDIR=$venv "$python" -m pip install --disable-pip-version-check --no-cache-dir --requirement requirements.txt |
+		sed -un -E 's/^ *(Downloading [^ ]*\.whl .* MB\)|Installing collected packages).*/    \1/p' ||
+		die "pip failed, as shown above: try again, or set GANGD_CLASSIFIER_PYTHON to an interpreter that has the packages"
+	cp requirements.txt "$venv/"
+}
+
+prepare() {
+	if [[ -z ${GANGD_CLASSIFIER_PYTHON:-} ]]; then
+		mkdir -p "$venv" || die "cannot create $venv: set XDG_CACHE_HOME to another directory"
+		exec {lock}>"$venv.lock"
+		flock --nonblock "$lock" || die "another gangd dev is installing $venv: try again when it is ready"
+		{ cmp -s requirements.txt "$venv/requirements.txt" && "$python" -c 'import pydantic' 2>/dev/null; } || install_packages
+		exec {lock}>&-
+	fi
+	[[ $python == /* && -x $python ]] || die "GANGD_CLASSIFIER_PYTHON must be the absolute path of a Python interpreter"
+	echo "==> Loading the classifier's models, which are downloaded once to $HF_HOME"
+	"$python" server.py --check || die "the classifier cannot start, as shown above; -classifier-models selects other models"
+}
+
+run() {
+	# shellcheck source=/dev/null
+	source "$dir/env"
+	export NOMAD_ADDR=$1 PATH=$dir/bin:$PATH
+	echo "==> Starting the Nomad job gangd-moderation"
+	if ! timeout 5m nomad job run -var "python=$python" -var user= -var count=1 \
+		-var "env={HF_HOME=\"$HF_HOME\", HF_HUB_OFFLINE=\"1\"}" moderation.nomad.hcl >"$dir/logs/classifier.log"; then
+		nomad alloc logs -stderr -tail -job gangd-moderation || true
+		die "the job gangd-moderation did not become healthy: see classifier.log"
+	fi
+}
+
+exec 3>&2 2>&1 # only die's message becomes gangd's error
+dir=$2
+cache=${XDG_CACHE_HOME:-$HOME/.cache}
+venv=$cache/gangd/classifier
+python=${GANGD_CLASSIFIER_PYTHON:-$venv/bin/python}
+export HF_HOME=${HF_HOME:-$cache/huggingface}
+cd "$dir/moderation"
+case $1 in
+prepare) prepare ;;
+run) run "$3" ;;
+esac

@@ -1,0 +1,68 @@
+package media
+
+import (
+	"image"
+
+	"github.com/corona10/goimagehash"
+)
+
+const (
+	// lookEdge is the width and height at which a picture is looked at.
+	lookEdge = 64
+	// leastContrast of 255 is what a picture must have: all dark frames look the same.
+	leastContrast = 12
+)
+
+// Fingerprints returns the perceptual hashes of an image in its 8 orientations, the original first.
+// A blank image has none.
+func Fingerprints(img image.Image) []uint64 {
+	small := scaled(img, image.Pt(lookEdge, lookEdge))
+	if contrast(small) < leastContrast {
+		return nil
+	}
+	var out []uint64
+	for turn := range 8 {
+		hash, err := goimagehash.PerceptionHash(turned(small, turn))
+		if err != nil {
+			panic(err) // there is an image
+		}
+		out = append(out, hash.GetHash())
+	}
+	return out
+}
+
+// contrast is the largest difference in any of the colours.
+func contrast(img *image.RGBA) int {
+	least, most := [3]uint8{255, 255, 255}, [3]uint8{}
+	for i, v := range img.Pix {
+		if c := i % 4; c < 3 {
+			least[c], most[c] = min(least[c], v), max(most[c], v)
+		}
+	}
+	return int(max(most[0]-least[0], most[1]-least[1], most[2]-least[2]))
+}
+
+// turned is a square picture in one of the 8 ways to lay it down; 0 is as it is.
+func turned(img *image.RGBA, way int) *image.RGBA {
+	if way == 0 {
+		return img
+	}
+	out := image.NewRGBA(img.Rect)
+	last := img.Rect.Dx() - 1
+	for y := range last + 1 {
+		for x := range last + 1 {
+			fromX, fromY := x, y
+			if way&1 != 0 {
+				fromX = last - fromX
+			}
+			if way&2 != 0 {
+				fromY = last - fromY
+			}
+			if way&4 != 0 {
+				fromX, fromY = fromY, fromX
+			}
+			out.SetRGBA(x, y, img.RGBAAt(fromX, fromY))
+		}
+	}
+	return out
+}

@@ -1,0 +1,338 @@
+package media
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"image"
+	"image/jpeg"
+	"io"
+	"math/bits"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// made has ffmpeg make a small video of a source, as ffmpeg's filters describe it.
+func made(t *testing.T, name, source string, more ...string) string {
+	t.Helper()
+	if _, err := exec.LookPath("ffmpeg"); err != nil {
+		t.Fatalf("%v: install it (Debian, Ubuntu: apt-get install ffmpeg)", err)
+	}
+	path := filepath.Join(t.TempDir(), name)
+	args := append([]string{"-nostdin", "-loglevel", "error", "-f", "lavfi", "-i", source + ",format=yuv420p"}, more...)
+	if out, err := exec.Command("ffmpeg", append(args, "-threads", "1", path)...).CombinedOutput(); err != nil {
+		t.Fatalf("ffmpeg %q: %v\n%s", args, err, out)
+	}
+	return path
+}
+
+func written(t *testing.T, name string, content []byte) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(path, content, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func content(t *testing.T, path string) []byte {
+	t.Helper()
+	b, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func opened(t *testing.T, path string) *os.File {
+	t.Helper()
+	file, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { file.Close() })
+	return file
+}
+
+func decoded(t *testing.T, path string) (clip, error) {
+	return decode(t.Context(), opened(t, path), newGrid(Options{}))
+}
+
+// inspected unlinks the file first, as nodes do.
+func inspected(t *testing.T, path string, o Options) Report {
+	t.Helper()
+	file := opened(t, path)
+	os.Remove(path)
+	r, err := Inspect(t.Context(), file, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func picture(t *testing.T, b []byte) image.Image {
+	t.Helper()
+	img, err := jpeg.Decode(bytes.NewReader(b))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return img
+}
+
+// brighter is a second in which each of ten frames is 20 brighter than the one before.
+const brighter = "color=black:s=96x54:r=10:d=1,geq=lum='16+20*N':cb=128:cr=128"
+
+func TestWhatIsInAVideo(t *testing.T) {
+	for _, c := range []struct {
+		path, codec string
+	}{
+		{made(t, "a.mp4", brighter, "-c:v", "libx264", "-metadata", "comment=frame:1 pts:5 \nStream mapping:\n"+frameLog), "h264"},
+		{made(t, "sound.mp4", brighter, "-f", "lavfi", "-i", "sine=d=1", "-c:v", "libx264", "-c:a", "aac", "-movflags", "+faststart"), "h264"},
+		{made(t, "a.webm", brighter, "-c:v", "libvpx"), "vp8"},
+		{made(t, "webm.txt", brighter, "-c:v", "libvpx", "-f", "webm"), "vp8"},
+	} {
+		got, err := decoded(t, c.path)
+		if err != nil {
+			t.Error(err)
+			continue
+		}
+		if got.codec != c.codec || got.size.X != 96 || got.size.Y != 54 || got.frames != 10 || got.duration != time.Second || len(got.stills) != 3 {
+			t.Errorf("%s: %s, %dx%d, %d frames, %v, %d samples", filepath.Base(c.path), got.codec, got.size.X, got.size.Y, got.frames, got.duration, len(got.stills))
+			continue
+		}
+		for i, frame := range []int{0, 5, 9} {
+			s := got.stills[i]
+			bright, want := int(s.icon.RGBAAt(48, 27).G), frame*20*255/219
+			if s.at != time.Duration(frame)*100*time.Millisecond || bright < want-8 || bright > want+8 {
+				t.Errorf("%s: sample %d is at %v, and %d bright; want frame %d, and %d", filepath.Base(c.path), i, s.at, bright, frame, want)
+			}
+		}
+	}
+}
+
+func TestInspect_Images(t *testing.T) {
+	movie := content(t, made(t, "a.mp4", "testsrc2=s=1280x720:r=16:d=1,fade=in:0:8", "-preset", "ultrafast"))
+	matrix := movie[bytes.LastIndex(movie, []byte("tkhd"))+44:]
+	binary.Encode(matrix, binary.BigEndian, []int32{0, 1 << 16, 0, -1 << 16, 0}) // a quarter turn
+	for _, length := range []float64{1, 0} {                                     // ffmpeg makes the spritesheet only if the length is known
+		r := inspected(t, written(t, "a", movie), Options{Want: Want{720, 1280, length, 16}, Images: true, Fingerprints: true})
+		if len(r.Faults) > 0 {
+			t.Fatal(r.Faults)
+		}
+		thumbnail, sheet := picture(t, r.Thumbnail), picture(t, r.Spritesheet)
+		if thumbnail.Bounds().Max != image.Pt(360, 640) || sheet.Bounds().Max != image.Pt(1152, 2048) || Fingerprints(thumbnail) == nil {
+			t.Errorf("the thumbnail is blank or %v, and the spritesheet %v", thumbnail.Bounds(), sheet.Bounds())
+		}
+		last, tile := r.Samples[len(r.Samples)-1], sheet.(*image.YCbCr).SubImage(image.Rect(864, 1536, 1152, 2048))
+		for _, img := range []image.Image{picture(t, last.JPEG), tile} {
+			if d := bits.OnesCount64(Fingerprints(img)[0] ^ last.Fingerprints[0]); d > 4 {
+				t.Errorf("the fingerprint of the last frame at %v differs by %d bits", img.Bounds(), d)
+			}
+		}
+	}
+}
+
+func TestInspect_RejectsAmbiguousVideos(t *testing.T) {
+	small := content(t, made(t, "a.h264", brighter, "-bf", "0"))
+	joined := func(filter string) string {
+		both := written(t, "a.h264", slices.Concat(small, content(t, made(t, "b.h264", brighter, "-bf", "0", "-vf", filter))))
+		return made(t, "a.mp4", brighter, "-i", both, "-map", "1", "-c", "copy")
+	}
+	for says, path := range map[string]string{
+		"no video track":    made(t, "a.mp4", brighter, "-f", "lavfi", "-i", "sine=d=1", "-vn"),
+		"declared duration": made(t, "a.mp4", brighter, "-f", "lavfi", "-i", "sine=d=3"),
+		"2 video tracks":    made(t, "a.mp4", brighter, "-map", "0", "-map", "0"),
+		"96x54 to 64x36":    joined("scale=64:36"),
+		"format changes":    joined("format=yuv444p"),
+		"whitelist":         made(t, "a.mp4", brighter, "-c:v", "mpeg2video"),
+	} {
+		if _, err := decoded(t, path); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), says) {
+			t.Errorf("%v, want %q", err, says)
+		}
+	}
+}
+
+func TestInspect_SeesFramesBehindAnEditList(t *testing.T) {
+	path := made(t, "b.mp4", brighter, "-ss", "0.5", "-i", made(t, "a.mp4", brighter, "-preset", "ultrafast"), "-map", "1", "-c", "copy")
+	if c, err := decoded(t, path); err != nil || c.frames != 10 {
+		t.Errorf("%d frames, %v", c.frames, err)
+	}
+}
+
+// head is what MP4s begin with.
+const head = "\x00\x00\x00\x14ftypmp42\x00\x00\x00\x00mp42"
+
+const playlist = "#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:0\n#EXTINF:1.0,\nfile:///etc/passwd\n#EXT-X-ENDLIST\n"
+
+func TestFilesThatAreNoVideo(t *testing.T) {
+	for name, c := range map[string]struct{ content, says string }{
+		"empty.mp4":    {"", "text/plain"},
+		"text.mp4":     {"a white boat sails on the sea", "text/plain"},
+		"list.mp4":     {playlist, "text/plain"},
+		"list.m3u8":    {playlist, "text/plain"},
+		"behind.mp4":   {head + playlist, "ffmpeg: "},
+		"concat.mp4":   {"ffconcat version 1.0\nfile /etc/passwd\n", "text/plain"},
+		"head.mp4":     {head, "ffmpeg: "},
+		"head.webm":    {"\x1a\x45\xdf\xa3" + strings.Repeat("\x00", 100), "ffmpeg: "},
+		"picture.gif":  {"\x89PNG\x0d\x0a\x1a\x0a", "image/png"},
+		"movie.gif":    {"GIF89a", "truncated"},
+		"-version.mp4": {head, "ffmpeg: "},
+	} {
+		_, err := decoded(t, written(t, name, []byte(c.content)))
+		if !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.says) || strings.ContainsAny(err.Error(), "\n\x00") {
+			t.Errorf("%s: %v, want one line with %q", name, err, c.says)
+		}
+	}
+}
+
+func TestAVideoThatIsCutOffOrDamaged(t *testing.T) {
+	moving := "testsrc2=s=96x54:r=10:d=2"
+	mp4 := made(t, "a.mp4", moving, "-c:v", "libx264", "-movflags", "+faststart")
+	parts := map[string][]byte{}
+	for name, path := range map[string]string{"mp4": mp4, "webm": made(t, "a.webm", moving, "-c:v", "libvpx")} {
+		whole := content(t, path)
+		for _, percent := range []int{10, 50, 95} {
+			parts[fmt.Sprintf("%d %% of a %s", percent, name)] = whole[:len(whole)*percent/100]
+		}
+		hole := bytes.Clone(whole)
+		clear(hole[len(hole)/2:][:len(hole)/8])
+		parts["a "+name+" with a hole"] = hole
+	}
+	// The decoder has nothing against a file that ends after a frame.
+	out, err := exec.Command("ffprobe", "-v", "error", "-show_entries", "packet=size,pos", "-of", "csv=p=0", mp4).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var size, at int
+	if _, err := fmt.Sscanf(strings.Split(string(out), "\n")[11], "%d,%d", &size, &at); err != nil {
+		t.Fatal(err)
+	}
+	parts["12 frames of an mp4"] = content(t, mp4)[:at+size]
+
+	for name, part := range parts {
+		if got, err := decoded(t, written(t, "a", part)); !errors.Is(err, ErrUnreadable) {
+			t.Errorf("%s: %d frames, %v", name, got.frames, err)
+		}
+	}
+}
+
+func TestInspect_FramesHeldForHours(t *testing.T) {
+	long := made(t, "long.mp4", "testsrc2=s=96x54:r=1/36000", "-frames:v", "2", "-c:v", "libx264")
+	got, err := decoded(t, long)
+	if err != nil || got.frames != 2 || got.duration < 10*time.Hour {
+		t.Errorf("two frames in ten hours: %d, %v, %v", got.frames, got.duration, err)
+	}
+}
+
+func TestWithoutFFmpeg(t *testing.T) {
+	t.Setenv("PATH", "")
+	_, err := decoded(t, written(t, "a.mp4", []byte(head)))
+	if err == nil || errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "apt-get install ffmpeg") {
+		t.Errorf("got %v", err)
+	}
+	if CheckDecoder() == nil {
+		t.Error("nothing is missing")
+	}
+	if _, err := decoded(t, written(t, "a.gif", animation(t, boat...))); err != nil {
+		t.Errorf("a GIF needs none: %v", err)
+	}
+}
+
+// The decoder here is one that starts another process, and neither ends. Both hold a pipe open.
+func TestDecodersEndWithTheirContext(t *testing.T) {
+	dir := t.TempDir()
+	pipe := filepath.Join(dir, "pipe")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	script := fmt.Sprintf("#!/bin/sh\nexec 3>%s\nsleep 1000 &\necho up >&3\nwait\n", pipe)
+	if err := os.WriteFile(filepath.Join(dir, "ffmpeg"), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+	movie := opened(t, written(t, "a.mp4", []byte(head)))
+	enough := errors.New("enough")
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	ended := make(chan error, 1)
+	go func() {
+		_, err := Inspect(ctx, movie, Options{})
+		ended <- err
+	}()
+	held, err := os.Open(pipe)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer held.Close()
+	if _, err := io.ReadFull(held, make([]byte, len("up\n"))); err != nil {
+		t.Fatal(err)
+	}
+	cancel(enough)
+	if err := <-ended; !errors.Is(err, enough) || errors.Is(err, ErrUnreadable) {
+		t.Errorf("it ends with %v", err)
+	}
+	if err := held.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.ReadAll(held); err != nil {
+		t.Errorf("a process lives on: %v", err)
+	}
+}
+
+func TestInspect_BlamesABrokenFFmpeg(t *testing.T) {
+	working, _ := exec.LookPath("ffmpeg")
+	passesSelfTest := "[ -p /dev/stdin ] && exec " + working + ` "$@"; `
+	movie := written(t, "a.mp4", testClip)
+	for _, script := range []string{
+		"echo error while loading shared libraries >&2; exit 127",
+		"echo No such filter: tile >&2; exit 1",
+		"exit 0",
+		passesSelfTest + "echo 'Decoder (codec hevc) not found for input stream #0:0' >&2; exit 1",
+		passesSelfTest + "echo Immediate exit requested >&2; exit 255",
+		passesSelfTest + "kill -9 $$",
+	} {
+		path := written(t, "ffmpeg", []byte("#!/bin/sh\n"+script))
+		os.Chmod(path, 0o700)
+		t.Setenv("PATH", filepath.Dir(path))
+		if _, err := decoded(t, movie); err == nil || errors.Is(err, ErrUnreadable) {
+			t.Errorf("%s: %v", script, err)
+		}
+	}
+}
+
+func TestRun_StopsAtTheOutputLimit(t *testing.T) {
+	err := run(t.Context(), nil, []*output{{most: maxLog}, {most: 10}}, "-f", "lavfi", "-i", "color", "-f", "rawvideo", "pipe:4")
+	if !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "10 bytes") {
+		t.Error(err)
+	}
+}
+
+func TestInspect_KeepsBT709Colors(t *testing.T) {
+	path := made(t, "a.mp4", "color=0x30c030:s=64x64:r=16:d=1,format=rgb24,scale=out_color_matrix=bt709", "-colorspace", "bt709")
+	c, err := decode(t.Context(), opened(t, path), newGrid(Options{Want: Want{Seconds: 1}}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, img := range map[string]image.Image{"sample": picture(t, c.stills[0].jpeg), "icon": c.stills[0].icon, "sheet": picture(t, c.sheet)} {
+		if _, green, _, _ := img.At(8, 8).RGBA(); green>>8 < 0xc0-6 || green>>8 > 0xc0+6 {
+			t.Errorf("the %s has green %#x, want 0xc0", name, green>>8)
+		}
+	}
+}
+
+func TestRun_BlamesTheFileForACrash(t *testing.T) {
+	path := written(t, "ffmpeg", []byte("#!/bin/sh\nulimit -c 0; [ $OPENBLAS_NUM_THREADS = 1 ] && kill -SEGV $$"))
+	os.Chmod(path, 0o700)
+	t.Setenv("PATH", filepath.Dir(path))
+	if err := run(t.Context(), nil, nil); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "crashed") {
+		t.Error(err)
+	}
+}

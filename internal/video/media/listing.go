@@ -1,0 +1,103 @@
+package media
+
+import (
+	"image"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+var (
+	// In ffmpeg's log, with times in microseconds.
+	frameLine    = regexp.MustCompile(`n: *(\d+) pts: *(\S+) .*? fmt:(\w+) .*? s:(\d+)x(\d+) `)
+	cutLine      = regexp.MustCompile(`frame:\d+ +pts:(\d{1,11}) `)
+	durationLine = regexp.MustCompile(`(?m)^  Duration: (\d+):(\d+):([\d.]+), `)
+	// In its framecrc output, where the video is stream 0.
+	trackHeader = regexp.MustCompile(`#tb \d+: (\d+)/([1-9]\d*)\n#media_type \d+: video\n#codec_id \d+: (\w+)`)
+)
+
+// readListings checks ffmpeg's log of frames against its list of packets. It returns a clip without
+// samples, and the time of each frame.
+func readListings(header, log, packets, kind string) (clip, []time.Duration, error) {
+	tracks := trackHeader.FindAllStringSubmatch(packets, -1)
+	if len(tracks) != 1 {
+		return clip{}, nil, unreadable("found %d video tracks, expected one", len(tracks))
+	}
+	c, times, err := readFrames(log)
+	if err != nil {
+		return clip{}, nil, err
+	}
+	all, stored, lastPTS, lastTicks := 0, 0, math.Inf(-1), 0.0
+	for line := range strings.Lines(packets) {
+		if f := strings.Split(line, ","); len(f) > 4 { // stream, DTS, PTS, duration, size
+			if all++; f[0] != "0" {
+				continue
+			}
+			if stored++; number(f[2]) >= lastPTS {
+				lastPTS, lastTicks = number(f[2]), max(0, number(f[3]))
+			}
+		}
+	}
+	length := times[c.frames-1].Seconds() + lastTicks*number(tracks[0][1])/number(tracks[0][2])
+	switch {
+	case all >= maxPackets:
+		return clip{}, nil, unreadable("more than %d video and audio packets", maxPackets)
+	case kind == mp4 && c.frames < stored: // WebM has packets that are never shown
+		return clip{}, nil, unreadable("decoded %d of %d frames", c.frames, stored)
+	case !(length <= maxLength.Seconds()):
+		return clip{}, nil, unreadable("the duration exceeds %v", maxLength)
+	}
+	for _, m := range durationLine.FindAllStringSubmatch(header, -1) {
+		if declared := 3600*number(m[1]) + 60*number(m[2]) + number(m[3]); declared > 1.1*length+1 { // sound may go on for a moment
+			return clip{}, nil, unreadable("the declared duration is %.1f s, but the frames cover %.1f s", declared, length)
+		}
+	}
+	c.codec, c.duration = tracks[0][3], seconds(length)
+	return c, times, nil
+}
+
+func readFrames(log string) (c clip, times []time.Duration, err error) {
+	last := 0.0
+	for line := range strings.Lines(log) {
+		m := frameLine.FindStringSubmatch(line)
+		if m == nil {
+			continue
+		}
+		at, size := number(m[2])/1e6, image.Pt(int(number(m[4])), int(number(m[5])))
+		if c.frames == 0 {
+			c.size, c.pixelFormat = size, m[3]
+		}
+		switch {
+		case size.X < 1 || size.Y < 1 || size.X > maxPixels/size.Y:
+			return clip{}, nil, unreadable("unsupported frame size %sx%s", m[4], m[5])
+		case size != c.size:
+			return clip{}, nil, unreadable("the frame size changes from %dx%d to %dx%d", c.size.X, c.size.Y, size.X, size.Y)
+		case m[1] != strconv.Itoa(c.frames): // ffmpeg restarted its filters, and with them the sampling
+			return clip{}, nil, unreadable("the format changes at frame %d", c.frames)
+		case !(at >= last):
+			return clip{}, nil, unreadable("frame %d has an out-of-order timestamp", c.frames)
+		case at > maxLength.Seconds():
+			return clip{}, nil, unreadable("the duration exceeds %v", maxLength)
+		}
+		c.frames, last, times = c.frames+1, at, append(times, seconds(at))
+	}
+	if c.frames == 0 {
+		return clip{}, nil, unreadable("no frames")
+	}
+	return c, times, nil
+}
+
+func readCuts(log string) (times []time.Duration) {
+	for _, m := range cutLine.FindAllStringSubmatch(log, -1) {
+		times = append(times, seconds(number(m[1])/1e6))
+	}
+	return times
+}
+
+// number returns 0 for invalid text.
+func number(text string) float64 {
+	n, _ := strconv.ParseFloat(strings.TrimSpace(text), 64)
+	return n
+}

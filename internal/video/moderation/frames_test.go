@@ -1,0 +1,59 @@
+package moderation
+
+import (
+	"encoding/json"
+	"fmt"
+	"image"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"testing"
+
+	"github.com/gangd/gangd/internal/video/media"
+)
+
+func samples(frames ...image.Image) (out []media.Sample) {
+	for _, f := range frames {
+		jpeg, _ := shown(f)
+		out = append(out, media.Sample{JPEG: jpeg, Fingerprints: media.Fingerprints(f)})
+	}
+	return out
+}
+
+func TestReviewFrames_CountsWhatTheClassifierSaw(t *testing.T) {
+	frames := slices.Repeat(samples(scene(1, 64, 48)), 101)
+	for applied, want := range map[string]int{`{}`: 101, `{"a":["text"],"b":["image"]}`: 101, `{"a":["text"],"b":[]}`: 0} {
+		var images atomic.Int64
+		c, asked := service(t, ClassifierConfig{Batch: 8}, func(_ int, w http.ResponseWriter, r *http.Request) {
+			var body struct{ Input []any }
+			if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
+				t.Error(err)
+			}
+			images.Add(int64(len(body.Input)))
+			fmt.Fprintf(w, `{"results":[{"flagged":false,"category_applied_input_types":%s}]}`, applied)
+		})
+		v, err := reviewer(t, Config{Classifier: c}).ReviewFrames(t.Context(), "", &Frames{Samples: frames})
+		if err != nil || v.Frames != want || asked.Load() != 13 || images.Load() != 101 {
+			t.Errorf("%s: %+v, %v, after %d images in %d requests", applied, v, err, images.Load(), asked.Load())
+		}
+	}
+}
+
+func TestReviewFrames_RetrySendsOnlyTheRest(t *testing.T) {
+	var answered atomic.Int64
+	c, _ := service(t, ClassifierConfig{}, func(n int, w http.ResponseWriter, _ *http.Request) {
+		if n%10 == 0 {
+			w.WriteHeader(http.StatusBadRequest)
+			return
+		}
+		answered.Add(1)
+		fmt.Fprint(w, `{"results":[{"flagged":false}]}`)
+	})
+	r, frames := reviewer(t, Config{Classifier: c}), &Frames{Samples: slices.Repeat(samples(scene(1, 64, 48)), 42)}
+	for range 5 {
+		if v, err := r.ReviewFrames(t.Context(), "", frames); err == nil && v.Frames == 42 && answered.Load() == 42 {
+			return
+		}
+	}
+	t.Errorf("42 frames took %d answers", answered.Load())
+}

@@ -1,0 +1,96 @@
+package moderation
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/video/priority"
+)
+
+func TestClassifier_ReportsOutages(t *testing.T) {
+	var status atomic.Int32
+	answer := func(_ int, w http.ResponseWriter) {
+		w.WriteHeader(int(status.Load()))
+		io.WriteString(w, harmless)
+	}
+	inVirtualTime(t, ClassifierConfig{}, answer, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
+		for i, step := range []struct {
+			status int32
+			then   time.Duration
+			want   time.Duration
+		}{{400, time.Minute, 0}, {503, time.Minute, time.Minute}, {503, time.Minute, 2 * time.Minute}, {200, time.Minute, 0}, {503, time.Hour, 0}} {
+			status.Store(step.status)
+			for range 3 {
+				if _, err := c.ask(t.Context(), priority.Rank{}, "a ball"); step.status == 503 && !strings.Contains(err.Error(), "503") {
+					t.Errorf("the error lacks its cause: %v", err)
+				}
+			}
+			time.Sleep(step.then)
+			if got := c.outage(); got.For.Round(time.Minute) != step.want {
+				t.Errorf("step %d: %+v, want %s", i, got, step.want)
+			}
+		}
+	})
+}
+
+func TestClassifier_ReportsFramesThatFailWhilePromptsPass(t *testing.T) {
+	for _, refusal := range []int{http.StatusRequestEntityTooLarge, http.StatusInternalServerError} {
+		var status atomic.Int64
+		answer := func(_ int, w http.ResponseWriter) {
+			w.WriteHeader(int(status.Load()))
+			io.WriteString(w, harmless)
+		}
+		inVirtualTime(t, ClassifierConfig{}, answer, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
+			classify := func() error { return new(Frames).classify(t.Context(), c, [][][]byte{{[]byte("frame")}}) }
+			for range 5 {
+				status.Store(int64(refusal))
+				framesErr := classify()
+				status.Store(http.StatusOK)
+				if _, err := c.ask(t.Context(), priority.Rank{}, "a ball"); err != nil || framesErr == nil {
+					t.Fatalf("the prompt's error is %v, and the frames' %v", err, framesErr)
+				}
+				time.Sleep(time.Minute)
+			}
+			if got := c.outage(); got.For.Round(time.Minute) != 5*time.Minute || !strings.Contains(got.Cause, http.StatusText(refusal)) {
+				t.Errorf("after 5 minutes of status %d: %+v", refusal, got)
+			}
+			if err := classify(); err != nil || c.outage().Cause != "" {
+				t.Errorf("after a success: error %v, %+v", err, c.outage())
+			}
+		})
+	}
+}
+
+type instances int
+
+func (n instances) Len() int                             { return int(n) }
+func (n instances) Next(context.Context) (string, error) { return "instance.test", nil }
+
+func TestClassifier_ThroughputGrowsWithInstances(t *testing.T) {
+	answer := func(_ int, w http.ResponseWriter) {
+		time.Sleep(time.Second)
+		io.WriteString(w, harmless)
+	}
+	for n, want := range map[instances]time.Duration{1: 40 * time.Second, 40: time.Second} {
+		inVirtualTime(t, ClassifierConfig{AtOnce: 3, Instances: n}, answer, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
+			var requests sync.WaitGroup
+			began := time.Now()
+			for range 120 {
+				requests.Go(func() {
+					if _, err := c.ask(t.Context(), priority.Rank{}, "a ball"); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			if requests.Wait(); time.Since(began) != want {
+				t.Errorf("%d instances take %s, want %s", n, time.Since(began), want)
+			}
+		})
+	}
+}

@@ -1,0 +1,117 @@
+// Package priority orders the videos that wait for a decoder or the classifier, by tier and deadline.
+package priority
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+)
+
+// Rank is a video's place in every queue.
+type Rank struct {
+	// Tier is the priority of its tier. Higher ones go first.
+	Tier int
+	// Deadline is in Unix milliseconds, or 0 for none.
+	Deadline int64
+	// Seq is the order of acceptance.
+	Seq uint64
+}
+
+func byUrgency(a, b Rank) int {
+	return cmp.Or(cmp.Compare(b.Tier, a.Tier), cmp.Compare(cmp.Or(a.Deadline, math.MaxInt64), cmp.Or(b.Deadline, math.MaxInt64)))
+}
+
+func byRank(a, b Rank) int { return cmp.Or(byUrgency(a, b), cmp.Compare(a.Seq, b.Seq)) }
+
+// Semaphore admits its waiters by rank. The zero value is ready to use.
+type Semaphore struct {
+	// Overcommit counts only the holders that are at least as urgent as a waiter, so that a draft never waits for
+	// a long video of a lower tier. Each tier then has at most twice the limit.
+	Overcommit bool
+
+	mu               sync.Mutex
+	limit            int
+	holders, waiters []*ticket // by rank
+	meanHold         time.Duration
+}
+
+type ticket struct {
+	Rank
+	size     int
+	admitted chan struct{}
+}
+
+// ahead counts the tickets that do not come after r.
+func ahead(all []*ticket, r Rank, order func(a, b Rank) int) int {
+	return sort.Search(len(all), func(i int) bool { return order(all[i].Rank, r) > 0 })
+}
+
+// Acquire sets the number of slots, and waits for one.
+func (s *Semaphore) Acquire(ctx context.Context, r Rank, limit int) (release func(), err error) {
+	return s.AcquireLarge(ctx, r, limit, 1)
+}
+
+// AcquireLarge is for work that is size times as large as usual. It treats the holders as equally large.
+func (s *Semaphore) AcquireLarge(ctx context.Context, r Rank, limit, size int) (release func(), err error) {
+	t := &ticket{r, size, make(chan struct{})}
+	s.mu.Lock()
+	s.limit, s.waiters = limit, slices.Insert(s.waiters, ahead(s.waiters, r, byRank), t)
+	s.admit()
+	s.mu.Unlock()
+	select {
+	case <-t.admitted:
+		began := time.Now()
+		return func() { s.leave(t, time.Since(began)) }, nil
+	case <-ctx.Done():
+		s.leave(t, 0)
+		return nil, ctx.Err()
+	}
+}
+
+func (s *Semaphore) leave(t *ticket, held time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.Index(s.holders, t); i >= 0 {
+		s.holders = slices.Delete(s.holders, i, i+1)
+	} else if i = slices.Index(s.waiters, t); i >= 0 {
+		s.waiters = slices.Delete(s.waiters, i, i+1)
+	}
+	if held > 0 {
+		s.meanHold = MovingAverage(s.meanHold, held)
+	}
+	s.admit()
+}
+
+func (s *Semaphore) admit() {
+	for len(s.waiters) > 0 && s.occupied(s.waiters[0].Rank)*s.waiters[0].size < s.limit {
+		t := s.waiters[0]
+		s.waiters, s.holders = s.waiters[1:], slices.Insert(s.holders, ahead(s.holders, t.Rank, byRank), t)
+		close(t.admitted)
+	}
+}
+
+// occupied is the number of slots that r cannot have.
+func (s *Semaphore) occupied(r Rank) int {
+	if !s.Overcommit {
+		return len(s.holders)
+	}
+	return max(ahead(s.holders, r, byUrgency), ahead(s.holders, Rank{Tier: r.Tier}, byUrgency)-s.limit)
+}
+
+// Backlog returns how many holders and other waiters are ahead of r, and how long it should have to wait.
+func (s *Semaphore) Backlog(r Rank) (int, time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n, _ := slices.BinarySearchFunc(s.waiters, r, func(t *ticket, r Rank) int { return byRank(t.Rank, r) })
+	n += s.occupied(r)
+	return n, s.meanHold * time.Duration(max(0, n+1-s.limit)) / time.Duration(max(1, s.limit))
+}
+
+// MovingAverage adds a sample to an exponential moving average, which is 0 before the first.
+func MovingAverage[T ~int64 | ~float64](mean, sample T) T {
+	return sample + (cmp.Or(mean, sample)-sample)*3/4
+}

@@ -1,0 +1,166 @@
+package service
+
+import (
+	"cmp"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/priority"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// phase is a step of validation. They are in order.
+type phase int
+
+const (
+	awaitingAdmission phase = iota
+	awaitingDecoder
+	decoding
+	moderating
+	awaitingClassifier
+	storing
+)
+
+var phases = [...]struct {
+	label string
+	cause video.Cause
+}{
+	{"queued", video.CauseValidationQueue}, {"queued", video.CauseValidationQueue}, {"decoding", video.CauseValidation},
+	{"moderating", video.CauseOutputModeration}, {"classifier_unavailable", video.CauseNotModerated}, {"storing", video.CauseValidation},
+}
+
+const (
+	// startupPixels take as long to decode as a decoder takes to start.
+	startupPixels = 30e6
+	// assumedPixelTime is in nanoseconds, until it is measured.
+	assumedPixelTime = 5
+)
+
+func pixelsOf(p *video.Plan) float64 {
+	size, _ := video.ParseSize(p.Size) // validate reports an error
+	return startupPixels + float64(size.Width*size.Height*p.Frames)
+}
+
+// progress is that of one validation. The tracker guards phase and since.
+type progress struct {
+	rank   priority.Rank
+	began  time.Time
+	pixels float64
+	cancel func()
+	phase  phase
+	since  time.Time
+}
+
+// tracker follows the validations in progress, and learns how long they take.
+type tracker struct {
+	gauge *prometheus.GaugeVec
+
+	mu             sync.Mutex
+	videos         map[video.ID]*progress
+	pixelTime      float64
+	moderationTime map[int]time.Duration // by tier, including the wait for the classifier
+	unplayable     map[string]string
+}
+
+func newTracker(gauge *prometheus.GaugeVec) *tracker {
+	for _, p := range phases {
+		gauge.WithLabelValues(p.label)
+	}
+	return &tracker{gauge: gauge, videos: make(map[video.ID]*progress), moderationTime: make(map[int]time.Duration), unplayable: make(map[string]string)}
+}
+
+func (t *tracker) count(v *progress, n float64) {
+	t.gauge.WithLabelValues(phases[v.phase].label).Add(n)
+}
+
+func (t *tracker) add(id video.ID, rank priority.Rank, plan *video.Plan, cancel func()) *progress {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	v := &progress{rank: rank, began: time.Now(), pixels: pixelsOf(plan), cancel: cancel}
+	t.videos[id] = v
+	t.count(v, 1)
+	return v
+}
+
+func (t *tracker) enter(v *progress, next phase) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if v.cancel == nil {
+		return
+	}
+	if took := time.Since(v.since); next == moderating {
+		t.pixelTime = priority.MovingAverage(t.pixelTime, float64(took)/v.pixels)
+	} else if next == storing && v.phase == moderating {
+		t.moderationTime[v.rank.Tier] = priority.MovingAverage(t.moderationTime[v.rank.Tier], took)
+	}
+	t.count(v, -1)
+	v.phase, v.since = next, time.Now()
+	t.count(v, 1)
+}
+
+// decodeTime is the longer of the measured and the assumed time.
+func (t *tracker) decodeTime(v *progress) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Duration(max(t.pixelTime, assumedPixelTime) * v.pixels)
+}
+
+// remove ends and forgets a validation. If v is nil, it is the video's current one, if any.
+func (t *tracker) remove(id video.ID, v *progress) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if v = cmp.Or(v, t.videos[id]); v == nil || v.cancel == nil {
+		return
+	}
+	if t.videos[id] == v {
+		delete(t.videos, id)
+	}
+	t.count(v, -1)
+	v.cancel()
+	v.cancel = nil
+}
+
+func (t *tracker) setUnplayable(model, codec string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.unplayable[model] = codec; codec == "" {
+		delete(t.unplayable, model)
+	}
+}
+
+// Validation summarizes the validations in progress on this agent.
+func (s *Studio) Validation() video.ValidationStatus {
+	t := s.validations
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	status := video.ValidationStatus{Phases: make(map[string]int), Unplayable: maps.Clone(t.unplayable), Outage: s.settings.Load().Review.Outage()}
+	for _, v := range t.videos {
+		status.Phases[phases[v.phase].label]++
+	}
+	return status
+}
+
+// forecastValidation implements video.ValidationForecast. A video that is not rendered yet is assumed to meet today's queues.
+func (s *Studio) forecastValidation(r *video.Record) (cause video.Cause, left time.Duration) {
+	t := s.validations
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	v := cmp.Or(t.videos[r.ID], &progress{rank: s.rank(&r.Plan, r.Expiry(), r.Seq), pixels: pixelsOf(&r.Plan)})
+	_, admission := s.admission.Backlog(v.rank)
+	takes := [len(phases)]time.Duration{
+		awaitingAdmission: admission, awaitingDecoder: s.decoders.Delay(v.rank),
+		decoding: time.Duration(cmp.Or(t.pixelTime, assumedPixelTime) * v.pixels), moderating: t.moderationTime[v.rank.Tier],
+	}
+	if v.phase >= decoding {
+		takes[v.phase] = max(0, takes[v.phase]-time.Since(v.since))
+	}
+	for _, d := range takes[v.phase:] {
+		left += d
+	}
+	if outage := s.settings.Load().Review.Outage(); outage.Cause != "" && v.phase < storing {
+		return video.CauseNotModerated, left + outage.For // assumed to last as long again
+	}
+	return phases[v.phase].cause, left
+}

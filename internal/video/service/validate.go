@@ -1,0 +1,161 @@
+package service
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/media"
+	"github.com/gangd/gangd/internal/video/moderation"
+	"github.com/gangd/gangd/internal/video/priority"
+	"github.com/gangd/gangd/internal/video/validation"
+)
+
+// usualSamples is how many frames of a video count as one towards ValidationSettings.Limit.
+const usualSamples = 48
+
+// startValidation validates the output of a gang. The task has no time limit of its own, because it may wait
+// behind more urgent videos. Each of its steps has one.
+func (s *Studio) startValidation(t *term, a video.Inspect) {
+	ctx, cancel := context.WithCancel(t.ctx)
+	v := s.validations.add(a.ID, s.rank(&a.Plan, a.Expiry, a.Seq), &a.Plan, cancel)
+	context.AfterFunc(ctx, func() { s.validations.remove(a.ID, v) }) // the term may end before the task starts
+	t.pool.add(task{validations, a.ID, func(context.Context) {
+		out := video.Inspected{ID: a.ID, Files: a.Made}
+		out.Err = s.validate(ctx, a, v, &out)
+		s.validations.remove(a.ID, v)
+		t.tell(out)
+	}})
+}
+
+func (s *Studio) rank(p *video.Plan, expiry int64, seq uint64) priority.Rank {
+	return priority.Rank{Tier: s.settings.Load().Validation.Tiers[p.Tier], Deadline: expiry, Seq: seq}
+}
+
+// validate decodes and moderates a video. An error leaves its fate open, and the desk tries again.
+func (s *Studio) validate(ctx context.Context, a video.Inspect, v *progress, out *video.Inspected) error {
+	size, err := video.ParseSize(a.Plan.Size)
+	if err != nil {
+		return err
+	}
+	settings, weight := s.settings.Load().Validation, 1
+	sampling := settings.Sampling
+	if sampling.Images {
+		weight += int(time.Duration(a.Plan.Seconds) * time.Second / cmp.Or(sampling.Interval, media.DefaultInterval) / usualSamples)
+	}
+	release, err := s.admission.AcquireLarge(ctx, v.rank, settings.Limit, weight)
+	if err != nil {
+		return err
+	}
+	defer release()
+	s.validations.enter(v, awaitingDecoder)
+
+	job := validation.Job{File: a.Made.Video, Options: sampling}
+	job.Options.Want = media.Want{Width: size.Width, Height: size.Height, Seconds: a.Plan.PlaySeconds(), Frames: a.Plan.Frames}
+	result, err := s.decoders.Decode(ctx, job, v.rank, a.Node, func() time.Duration {
+		s.validations.enter(v, decoding)
+		return s.validations.decodeTime(v)
+	})
+	if why := whyInvalid(&result, err); why != "" {
+		out.Failure = &video.Failure{Code: video.CodeInvalidOutput, Message: why}
+		return nil
+	} else if err != nil {
+		return err
+	}
+
+	s.validations.enter(v, moderating)
+	if out.Verdict, err = s.moderate(ctx, a, v, sampling, result.Report.Samples); err != nil {
+		return err
+	}
+	out.Verdict.Stage, out.Verdict.At, out.Verdict.SHA256 = "output", time.Now().UnixMilli(), result.SHA256
+	s.validations.enter(v, storing)
+	s.cfg.Metrics.validationTime.WithLabelValues(a.Plan.Tier).Observe(time.Since(v.began).Seconds())
+	if out.Verdict.Flagged {
+		return nil
+	}
+	out.Warnings = s.warn(a, &result.Report)
+	return s.addPictures(ctx, a.ID, &result.Report, &out.Files)
+}
+
+func whyInvalid(result *validation.Result, err error) string {
+	switch {
+	case errors.Is(err, blob.ErrNotFound), errors.Is(err, blob.ErrDamaged):
+		return "the stored file does not match the model's output"
+	case result.Unreadable != "":
+		return "the model's output is not a playable video: " + result.Unreadable
+	case err == nil && len(result.Report.Faults) > 0:
+		return cmp.Or(result.Report.Faults[0].Text, "the model's output is invalid")
+	}
+	return ""
+}
+
+// moderate waits out an outage of the classifier with the frames in hand, so that no video is decoded again.
+func (s *Studio) moderate(ctx context.Context, a video.Inspect, v *progress, sampling media.Options, samples []media.Sample) (video.Verdict, error) {
+	frames := &moderation.Frames{Rank: v.rank, Samples: samples}
+	var failingSince time.Time
+	for delays := retry.Jittered(time.Second, 10*time.Second); ; {
+		settings := s.settings.Load()
+		if settings.Validation.Sampling != sampling {
+			return video.Verdict{}, errors.New("the moderation settings changed while it was decoded")
+		}
+		answered := frames.Answered()
+		verdict, err := settings.Review.Frames(ctx, a.Tenant, frames)
+		if err == nil || ctx.Err() != nil {
+			return verdict, err
+		}
+		if failingSince.IsZero() || frames.Answered() > answered {
+			failingSince = time.Now()
+			s.validations.enter(v, awaitingClassifier)
+			s.cfg.Log.Info("video delayed: moderation is unavailable", "video", a.ID, "error", err)
+		}
+		waited := max(time.Since(failingSince), min(settings.Review.Outage().For, time.Since(v.began))) // in the queue too
+		if wait := settings.Desk.ModerationWait; wait > 0 && waited >= wait || retry.Sleep(ctx, delays.NextBackOff()) != nil {
+			return verdict, err
+		}
+	}
+}
+
+// warn tells the operator what is doubtful about a video that is published nonetheless.
+func (s *Studio) warn(a video.Inspect, report *media.Report) (warnings []video.Warning) {
+	codec := ""
+	for _, code := range []media.FaultCode{media.MostlyBlack, media.MostlyStill, media.Unplayable, media.SparseSamples} { // a node must not invent labels
+		i := slices.IndexFunc(report.Warnings, func(w media.Fault) bool { return w.Code == code })
+		if i < 0 {
+			continue
+		}
+		w := report.Warnings[i]
+		warning := video.Warning{Code: string(code), Message: fmt.Sprintf("%.200s", w.Text)}
+		s.cfg.Metrics.warnings.WithLabelValues(a.Plan.Model, warning.Code).Inc()
+		s.cfg.Log.Warn("publishing a video with a warning", "video", a.ID, "model", a.Plan.Model, "codec", report.Codec, "warning", warning.Message)
+		if warnings = append(warnings, warning); w.Code == media.Unplayable {
+			codec = fmt.Sprintf("%.40s", report.Codec)
+		}
+	}
+	s.validations.setUnplayable(a.Plan.Model, codec)
+	return warnings
+}
+
+// addPictures stores the thumbnail and the spritesheet. They replace the runner's own, which nobody has moderated.
+func (s *Studio) addPictures(ctx context.Context, id video.ID, report *media.Report, files *video.Files) error {
+	ctx, cancel := context.WithTimeout(ctx, blobTime)
+	defer cancel()
+	for to, content := range map[**gang.Artifact][]byte{&files.Thumbnail: report.Thumbnail, &files.Spritesheet: report.Spritesheet} {
+		if *to = nil; len(content) == 0 {
+			continue
+		}
+		stored, err := s.cfg.Blobs.PutContent(ctx, gang.ResultPrefix(id.GangID()), bytes.NewReader(content), ".jpg", "image/jpeg")
+		if err != nil {
+			return err
+		}
+		*to = &stored
+	}
+	return nil
+}

@@ -1,0 +1,51 @@
+package video
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Warning is a doubt about a video that was published. Its message is safe to show to customers.
+type Warning struct {
+	Code    string `json:"code"`
+	Message string `json:"message"`
+}
+
+// ValidationStatus summarizes validation for operators.
+type ValidationStatus struct {
+	// Phases counts the videos in each phase.
+	Phases map[string]int
+	// Unplayable maps a model to the codec of its latest video, if browsers cannot play that.
+	Unplayable map[string]string
+	Outage     Outage
+}
+
+// Outage is a time in which every request to the classifier has failed. The zero value means none.
+type Outage struct {
+	For   time.Duration
+	Cause string
+}
+
+// Conditions describes the outage to operators.
+func (o Outage) Conditions() []gang.Condition {
+	if o.Cause == "" {
+		return nil
+	}
+	return []gang.Condition{{
+		Where: "gangd", Remedy: "restore the classifier; videos wait for it up to moderation_wait",
+		Problem: fmt.Sprintf("requests to the classifier have failed for %s, so no video is published: %s", o.For.Round(time.Second), o.Cause),
+	}}
+}
+
+// ValidationForecast says what a video's validation waits for, and how long the rest of it should take.
+type ValidationForecast func(*Record) (Cause, time.Duration)
+
+// FramesClassified reports whether a classifier saw the video. Earlier releases recorded only its scores.
+func (r *Record) FramesClassified() bool {
+	return slices.ContainsFunc(r.Verdicts, func(v Verdict) bool {
+		return v.Stage == "output" && (v.Frames > 0 || v.SHA256 == "" && len(v.Scores) > 0)
+	})
+}

@@ -1,0 +1,216 @@
+package validation
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/video/priority"
+	"github.com/prometheus/client_golang/prometheus"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+const (
+	// AgentSlots is how many videos the leader decodes at once if no node can.
+	AgentSlots = 2
+	// maxNodeAttempts nodes may fail at one video before the leader tries it.
+	maxNodeAttempts = 3
+	// decodeTimeout includes the download. A decoder has two minutes of CPU time.
+	decodeTimeout = 5 * time.Minute
+	// reconnectWait is how long a new leader waits for nodes before it decodes the videos that it inherited.
+	reconnectWait = 5 * time.Second
+	// avoidFor is how long other nodes are preferred to one that has failed, unless it succeeds meanwhile.
+	avoidFor = 5 * time.Minute
+	// rebalanceEvery is how often a waiting job looks for a better node.
+	rebalanceEvery = time.Second
+	maxWorkers     = 8192
+)
+
+// Node is a connected node that can decode.
+type Node struct {
+	// Key identifies it to Nodes. ID is Nomad's, and is empty if it has had no lane.
+	Key, ID, Name string
+	Slots         int
+}
+
+// Nodes is the leader's link to the nodes.
+type Nodes interface {
+	Decoders() []Node
+	// Decode returns the output of Serve. It fails when the node disconnects.
+	Decode(ctx context.Context, key string, job []byte) ([]byte, error)
+	// BlobURL is the store's address for nodes.
+	BlobURL() string
+}
+
+// Config is what a Dispatcher needs.
+type Config struct {
+	Nodes Nodes
+	// Blobs and Inspect are for decoding on the agent.
+	Blobs   *blob.Store
+	Inspect Inspector
+	Log     hclog.Logger
+	// Decodes counts attempts by place and result.
+	Decodes *prometheus.CounterVec
+}
+
+// Dispatcher assigns jobs to nodes. It is safe for concurrent use.
+type Dispatcher struct {
+	cfg     Config
+	workers *lru.Cache[string, *worker] // by key, which is empty for the agent
+	latest  atomic.Pointer[worker]
+}
+
+type worker struct {
+	slots      priority.Semaphore
+	avoidUntil atomic.Int64 // Unix seconds
+}
+
+// NewDispatcher returns an idle Dispatcher.
+func NewDispatcher(cfg Config) *Dispatcher {
+	workers, _ := lru.New[string, *worker](maxWorkers) // the size is positive
+	d := &Dispatcher{cfg: cfg, workers: workers}
+	d.latest.Store(d.worker(""))
+	return d
+}
+
+func (d *Dispatcher) worker(key string) *worker {
+	fresh := &worker{slots: priority.Semaphore{Overcommit: true}}
+	known, _, _ := d.workers.PeekOrAdd(key, fresh)
+	return cmp.Or(known, fresh)
+}
+
+// Delay is the expected wait for a decoder. Queues are balanced, so the one that was last chosen stands for all.
+func (d *Dispatcher) Delay(rank priority.Rank) time.Duration {
+	_, delay := d.latest.Load().slots.Backlog(rank)
+	return delay
+}
+
+// Decode runs a job, preferably on the node with the ID origin, which is empty after a failover. It calls started
+// before each attempt, for the time that it should take. Its errors are the agent's, because a node's may be its own fault.
+func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, origin string, started func() time.Duration) (Result, error) {
+	var tried []string
+	var doubted Result // one node found the file unreadable, which may be the fault of its ffmpeg
+	for began := time.Now(); ctx.Err() == nil; {
+		node := d.choose(rank, origin, tried)
+		if node.Key == "" && origin == "" && time.Since(began) < reconnectWait {
+			_ = retry.Sleep(ctx, rebalanceEvery)
+			continue
+		}
+		w := d.worker(node.Key)
+		d.latest.Store(w)
+		waiting, cancel := context.WithTimeout(ctx, rebalanceEvery)
+		release, err := w.slots.Acquire(waiting, rank, node.Slots)
+		if cancel(); err != nil {
+			continue
+		}
+		result, err := d.attempt(ctx, job, node, nodeTimeout(started(), rank))
+		if release(); ctx.Err() != nil {
+			break
+		}
+		d.count(node, origin, err)
+		switch tried = append(tried, node.Key); {
+		case node.Key == "" && err != nil && doubted.Unreadable != "":
+			return doubted, nil
+		case node.Key == "", err == nil && (result.Unreadable == "" || doubted.Unreadable != ""):
+			w.avoidUntil.Store(0)
+			return result, err
+		case err == nil:
+			doubted, err = result, errors.New(result.Unreadable)
+		default:
+			w.avoidUntil.Store(time.Now().Add(avoidFor).Unix())
+		}
+		d.cfg.Log.Warn("a node failed to decode a video", "node", node.Name, "file", job.File.Key, "error", err)
+	}
+	return Result{}, ctx.Err()
+}
+
+// nodeTimeout gives up on a node that hangs while another can still meet the deadline.
+func nodeTimeout(expected time.Duration, rank priority.Rank) time.Duration {
+	if rank.Deadline == 0 {
+		return decodeTimeout
+	}
+	return min(decodeTimeout, max(time.Until(time.UnixMilli(rank.Deadline))/2, 5*(expected+time.Second)))
+}
+
+// choose returns the origin if it has a free slot, or else the least loaded node, or else the agent.
+func (d *Dispatcher) choose(rank priority.Rank, origin string, failed []string) Node {
+	best, least := Node{Slots: AgentSlots}, math.Inf(1)
+	if len(failed) == maxNodeAttempts {
+		return best
+	}
+	nodes := slices.DeleteFunc(d.cfg.Nodes.Decoders(), func(n Node) bool { return slices.Contains(failed, n.Key) })
+	if i := slices.IndexFunc(nodes, func(n Node) bool { return n.ID == origin }); i >= 0 && d.load(nodes[i], rank) < 1 {
+		return nodes[i]
+	}
+	for i := 0; i < len(nodes) && least > 0; i++ {
+		if load := d.load(nodes[i], rank); load < least {
+			best, least = nodes[i], load
+		}
+	}
+	return best
+}
+
+// load is below 1 if a job can start at once. A node that failed lately is used only when the others have queues.
+func (d *Dispatcher) load(n Node, rank priority.Rank) float64 {
+	w := d.worker(n.Key)
+	ahead, _ := w.slots.Backlog(rank)
+	if time.Now().Unix() < w.avoidUntil.Load() {
+		ahead += 2 * n.Slots
+	}
+	return float64(ahead) / float64(n.Slots)
+}
+
+func (d *Dispatcher) attempt(ctx context.Context, job Job, node Node, timeout time.Duration) (result Result, err error) {
+	if node.Key == "" {
+		return d.onAgent(ctx, job)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	job.BlobURL = d.cfg.Nodes.BlobURL()
+	encoded, err := cbor.Marshal(job)
+	if err == nil {
+		encoded, err = d.cfg.Nodes.Decode(ctx, node.Key, encoded)
+	}
+	if err == nil {
+		err = cbor.Unmarshal(encoded, &result)
+	}
+	if err == nil && result.SHA256 != job.File.SHA256 {
+		err = fmt.Errorf("the result is for another file, with SHA-256 %.64q", result.SHA256)
+	}
+	return result, err
+}
+
+func (d *Dispatcher) onAgent(ctx context.Context, job Job) (Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*decodeTimeout) // it is the last resort
+	defer cancel()
+	file, err := job.fetch(ctx, d.cfg.Blobs)
+	if err != nil {
+		return Result{}, err
+	}
+	defer file.Close()
+	return job.inspect(ctx, d.cfg.Inspect, file)
+}
+
+func (d *Dispatcher) count(node Node, origin string, err error) {
+	place, result := "other_node", "ok"
+	if node.Key == "" {
+		place = "agent"
+	} else if origin != "" && node.ID == origin {
+		place = "origin"
+	}
+	if err != nil {
+		result = "error"
+	}
+	d.cfg.Decodes.WithLabelValues(place, result).Inc()
+}
