@@ -52,7 +52,9 @@ func cancelled(t *testing.T, c *testCluster) {
 	} {
 		t.Run("in "+s.part, func(t *testing.T) { c.with(t).cancelsIn(s.gang, s.is, s.killed) })
 	}
-	t.Run("at random moments", func(t *testing.T) { c.with(t).races(seen) })
+	t.Run("at random moments", func(t *testing.T) {
+		c.with(t).doctorFindsNoOrphans(func() { c.with(t).races(seen) })
+	})
 	c.leavesNothing(before, seen, laneIdle+patience)
 	t.Run("the doctor finds nothing, and mends what somebody left", func(t *testing.T) { c.with(t).seesDoctor() })
 }

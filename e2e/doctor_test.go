@@ -1,14 +1,18 @@
 package e2e
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // installation is the stamp of the cluster's lanes.
@@ -44,6 +48,23 @@ func (c *testCluster) doctorFixes(n int) {
 	if strings.Count(out, `"mended":`) != n || strings.Count(out, `"problem":`) != n+silent || (err == nil) != (silent == 0) {
 		c.t.Errorf("doctor -fix should repair %d findings, but says, with %v:\n%s", n, err, out)
 	}
+}
+
+// doctorFindsNoOrphans runs gangd doctor repeatedly during churn, in which nothing needs a repair.
+func (c *testCluster) doctorFindsNoOrphans(churn func()) {
+	ctx, stop := context.WithCancel(c.t.Context())
+	var doctor sync.WaitGroup
+	defer doctor.Wait()
+	defer stop()
+	doctor.Go(func() {
+		for retry.Sleep(ctx, 200*time.Millisecond) == nil {
+			if out, _ := c.tryRun("gangd", "doctor"); strings.Contains(out, "doctor -fix") {
+				c.t.Errorf("doctor suggests a repair:\n%s", withoutWarnings(out))
+				return
+			}
+		}
+	})
+	churn()
 }
 
 // seesDoctor leaves the job of a lane that never was, and a checkpoint of no gang.

@@ -47,6 +47,8 @@ const maxReadinessBytes = 64 << 10
 const (
 	lookLimit = 20 * time.Second
 	mendLimit = 5 * time.Second
+	// confirmLimit is for the second listing of jobs and checkpoints.
+	confirmLimit = 4 * time.Second
 	// cleanupLimit is for the removal of the test object.
 	cleanupLimit = 4 * time.Second
 	// agentsLimit is for the questions to the other agents.
@@ -91,6 +93,9 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	isolation := doctor.Isolation{Templates: c.templates, PublicBlobDir: publicBlobDir(cfg.Blob.URL)}
 	report.Warnings = slices.Concat(report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
 	report.Findings = slices.Concat(report.Findings, checkModeration(cfg.Videos), c.classifier)
+	if len(c.classifier) > 0 {
+		c.validation.Outage = video.Outage{} // the finding names its cause
+	}
 	if cfg.Videos != nil {
 		checkValidation(&report, <-decoder, c.decoders, c.validation)
 	}
@@ -148,6 +153,7 @@ func (c *checkup) look(ctx context.Context) {
 	c.facts.Credentials = append(c.facts.Credentials, shared...)
 	c.facts.Nodes, _ = c.loop.Nodes(ctx) // an error is that of one who no longer leads
 	c.noteOwnership(after)
+	c.confirmOrphans(ctx)
 }
 
 // lookAround looks at all three at one time: one that does not answer is not to take

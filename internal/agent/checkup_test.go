@@ -99,3 +99,40 @@ func TestCheckup_MissesOnlyTheFilesOfPublishedVideos(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckup_OrphansMustOutlastTheCensus(t *testing.T) {
+	jobOf := func(lane gang.LaneID) string { return gang.LaneJobID("ddim", "00000000", lane) }
+	const installation gang.Installation = "aaaaaa"
+	stray, closed := installation.LaneID("stray", gang.Fence{}, 1, 0), installation.LaneID("closed", gang.Fence{}, 1, 0)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `[{"ID": %q}]`, jobOf(stray))
+	}))
+	defer server.Close()
+	client, err := openNomad(&config.Agent{Nomad: config.Nomad{Address: server.URL}}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := store.Publish(t.Context(), "checkpoints/left-00000000/x", "x"); err != nil {
+		t.Fatal(err)
+	}
+	c := &checkup{nomad: client, blobs: store, facts: doctor.Facts{
+		Leads:     true,
+		Ownership: doctor.Ownership{Installation: installation},
+		Nomad:     doctor.Nomad{Jobs: map[gang.LaneID]string{stray: jobOf(stray), closed: jobOf(closed)}},
+		Blob:      doctor.Blob{Checkpoints: []gang.ID{"expired-00000000", "left-00000000"}},
+	}}
+	c.confirmOrphans(t.Context())
+	var orphans []string
+	for _, f := range doctor.Examine(c.facts) {
+		if name := f.Job + string(f.Checkpoints); name != "" {
+			orphans = append(orphans, name)
+		}
+	}
+	if want := []string{jobOf(stray), "left-00000000"}; !slices.Equal(orphans, want) {
+		t.Errorf("got %v, want %v", orphans, want)
+	}
+}

@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"context"
+	"maps"
 	"slices"
 
 	"github.com/gangd/gangd/internal/agent/doctor"
@@ -43,4 +45,23 @@ func (c *checkup) noteOwnership(census *coordinator.Census) {
 	c.facts.Nodes = slices.DeleteFunc(c.facts.Nodes, func(n cluster.NodeStatus) bool {
 		return n.State == cluster.NodeFull && slices.Contains(census.Withheld, n.ID)
 	})
+}
+
+// confirmOrphans lists jobs and checkpoints again if some have no record. A record is created before
+// them and deleted after them, so only those that exist before and after the census are orphans.
+func (c *checkup) confirmOrphans(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
+	defer cancel()
+	f := &c.facts
+	unknownLane := func(id gang.LaneID) bool { return !f.Known[id] }
+	if slices.ContainsFunc(slices.Collect(maps.Keys(f.Nomad.Jobs)), unknownLane) {
+		var jobs map[gang.LaneID]string
+		jobs, f.Nomad.Err = c.nomad.LaneJobIDs(ctx)
+		maps.DeleteFunc(f.Nomad.Jobs, func(id gang.LaneID, _ string) bool { return unknownLane(id) && jobs[id] == "" })
+	}
+	if f.Blob.Err == nil && slices.ContainsFunc(f.Blob.Checkpoints, func(id gang.ID) bool { return !f.Gangs[id] }) {
+		var stored []gang.ID
+		stored, f.Blob.Err = gangsWithCheckpoints(ctx, c.blobs)
+		f.Blob.Checkpoints = slices.DeleteFunc(f.Blob.Checkpoints, func(id gang.ID) bool { return f.Gangs[id] || !slices.Contains(stored, id) })
+	}
 }

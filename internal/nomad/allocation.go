@@ -176,6 +176,16 @@ func (c *Client) lanes(ctx context.Context) (lanes []LaneJob, at indexes, err er
 	return lanes, at, nil
 }
 
+// LaneJobIDs returns the ID of each lane's parent job.
+func (c *Client) LaneJobIDs(ctx context.Context) (map[gang.LaneID]string, error) {
+	lanes, _, err := c.laneJobs(ctx)
+	ids := make(map[gang.LaneID]string, len(lanes))
+	for _, l := range lanes {
+		ids[l.Lane] = l.Job
+	}
+	return ids, err
+}
+
 func (c *Client) laneJobs(ctx context.Context) ([]LaneJob, uint64, error) {
 	var found []laneJobs
 	// IDs come sorted, so that the children of a parent follow it.
