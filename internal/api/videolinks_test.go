@@ -141,6 +141,20 @@ func TestContent_ExpiredFilesAreNotServed(t *testing.T) {
 	}
 }
 
+func TestContent_LostFileIsReportedAsMissing(t *testing.T) {
+	s := newStudio(t)
+	s.becomes(t, s.mine, video.Succeeded, func(v *video.View) {
+		v.Expires = time.Now().Add(time.Hour).UnixMilli()
+		v.Files.Video.Key, v.Request.Image = "lost", &gang.Artifact{Key: "lost"}
+	})
+	for _, r := range [][3]string{{"GET", "/content", ""}, {"POST", "/remix", `{"prompt": "a ship"}`}} {
+		body, got := ask[client.ErrorBody](t, s, r[0], "/v1/videos/"+string(s.mine)+r[1], r[2])
+		if got.StatusCode != 404 || body.Error.Code != client.CodeExpired || !strings.Contains(body.Error.Message, "missing from the blob store") {
+			t.Errorf("%s: %s %+v", r[1], got.Status, body)
+		}
+	}
+}
+
 func TestRemix_AfterTheFilesExpired(t *testing.T) {
 	s := newStudio(t)
 	remix := "/v1/videos/" + string(s.mine) + "/remix"

@@ -26,7 +26,7 @@ func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 	now := time.Now()
 	switch {
 	case err == nil && v.FilesExpired(now): // rather than errLink, which suggests that a new link would work
-		return fileProblem(v.ID, "content", video.ErrNotFound)
+		return expired(v.ID, "content")
 	case lapsed:
 		return errLink
 	case err != nil:
@@ -38,7 +38,7 @@ func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 	}
 	body, err := s.videos.Open(r.Context(), *a)
 	if err != nil {
-		return fileProblem(v.ID, variant, err)
+		return s.readProblem(r, v.ID, variant, err)
 	}
 	defer body.Close()
 	maxAge := max(0, time.Until(v.ServedUntil(now, linkFor)))
@@ -47,11 +47,22 @@ func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func fileProblem(id video.ID, what string, err error) *rest.Problem {
-	if errors.Is(err, video.ErrNotFound) {
-		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeExpired, Param: "id", Message: fmt.Sprintf("the %s of %s is no longer available", what, id)}
+func expired(id video.ID, what string) *rest.Problem {
+	return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeExpired, Param: "id", Message: fmt.Sprintf("the %s of %s is no longer available", what, id)}
+}
+
+// readProblem explains a failed read of a file. A missing one is lost, unless the video has just expired
+// or been deleted. Its code is the same, because clients decide by that whether to retry.
+func (s *API) readProblem(r *http.Request, id video.ID, what string, err error) *rest.Problem {
+	if !errors.Is(err, video.ErrNotFound) {
+		return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: 1, Message: fmt.Sprintf("cannot read the %s of %s from the blob store", what, id)}
 	}
-	return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: 1, Message: fmt.Sprintf("cannot read the %s of %s from the blob store", what, id)}
+	p := expired(id, what)
+	if v, unknown := s.video(r); unknown == nil && !v.FilesExpired(time.Now()) {
+		s.log.Error("a published file is missing from the blob store", "video", id, "error", err)
+		p.Message = fmt.Sprintf("the %s of %s is missing from the blob store, although it has not expired: ask the operator to restore it", what, id)
+	}
+	return p
 }
 
 // fileOf is a file of a video that is done. Of any other nothing is readable, whatever was made.

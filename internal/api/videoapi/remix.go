@@ -76,16 +76,16 @@ func (s *API) loadImages(r *http.Request, v *video.View, into *video.Ask) (err e
 
 func (s *API) loadImage(r *http.Request, v *video.View, a gang.Artifact) ([]byte, error) {
 	if v.FilesExpired(time.Now()) {
-		return nil, fileProblem(v.ID, "image", video.ErrNotFound)
+		return nil, expired(v.ID, "image")
 	}
 	body, err := s.videos.Open(r.Context(), a)
 	if err != nil {
-		return nil, fileProblem(v.ID, "image", err)
+		return nil, s.readProblem(r, v.ID, "image", err)
 	}
 	defer body.Close()
 	content, err := io.ReadAll(io.LimitReader(body, maxImageBytes))
 	if err != nil {
-		return nil, fileProblem(v.ID, "image", err)
+		return nil, s.readProblem(r, v.ID, "image", err)
 	}
 	return content, nil
 }
