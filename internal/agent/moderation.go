@@ -51,6 +51,9 @@ func newClassifier(c *config.Classifier, store *consul.Store, log hclog.Logger) 
 			}
 		}
 	}
+	settings.IgnoresText = func() {
+		log.Warn("the classifier has no text model, so only the moderation policy checks prompts")
+	}
 	return moderation.NewClassifier(settings)
 }
 

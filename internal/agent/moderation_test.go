@@ -40,7 +40,15 @@ func TestIneffectiveModerationIsReported(t *testing.T) {
 	if v, err := r.ReviewFrames(t.Context(), "", &moderation.Frames{Samples: []media.Sample{frame, frame}}); err != nil || !v.Flagged {
 		t.Errorf("a score above its threshold gives %+v, %v", v, err)
 	}
-	for text, want := range map[string]int{"has no rules": 1, "category=hate": 1, "sexual": 0} {
+	if strings.Contains(log.String(), "no text model") {
+		t.Errorf("frames say nothing of the text model:\n%s", &log)
+	}
+	for _, prompt := range []string{"a boat", "a ship"} {
+		if _, err := r.ReviewPrompt(t.Context(), "", prompt, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for text, want := range map[string]int{"no text model": 1, "has no rules": 1, "category=hate": 1, "sexual": 0} {
 		if strings.Count(log.String(), text) != want {
 			t.Errorf("want %q %d times in:\n%s", text, want, &log)
 		}

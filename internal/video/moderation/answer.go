@@ -15,8 +15,8 @@ type opinion struct {
 	scores     map[string]float64
 	// textOnly lists the categories that were not applied to an image.
 	textOnly []string
-	// ignoredImages is set if that is all of them.
-	ignoredImages bool
+	// ignoredImages is set if that is all of them, and ignoredText if none was applied to a text.
+	ignoredImages, ignoredText bool
 }
 
 // unnamed is the category of what is flagged without one.
@@ -57,22 +57,24 @@ func readAnswer(src []byte, thresholds map[string]float64) (opinion, error) {
 			o.scores[name] = max(o.scores[name], *score)
 		}
 	}
-	o.textOnly, o.ignoredImages = a.textOnly()
+	o.textOnly, o.ignoredImages = a.notAppliedTo("image")
+	_, o.ignoredText = a.notAppliedTo("text")
 	slices.Sort(o.categories)
 	o.categories = slices.Compact(o.categories)
 	return o, nil
 }
 
-func (a answer) textOnly() (categories []string, all bool) {
-	onImages := make(map[string]bool)
+// notAppliedTo lists the categories whose scores do not cover an input type.
+func (a answer) notAppliedTo(input string) (categories []string, all bool) {
+	covered := make(map[string]bool)
 	for _, r := range a.Results {
 		for name, types := range r.Applied {
-			onImages[name] = onImages[name] || slices.Contains(types, "image")
+			covered[name] = covered[name] || slices.Contains(types, input)
 		}
 	}
-	total := len(onImages)
-	maps.DeleteFunc(onImages, func(_ string, applied bool) bool { return applied })
-	return slices.Sorted(maps.Keys(onImages)), total > 0 && total == len(onImages)
+	total := len(covered)
+	maps.DeleteFunc(covered, func(_ string, applied bool) bool { return applied })
+	return slices.Sorted(maps.Keys(covered)), total > 0 && total == len(covered)
 }
 
 func (r result) check(thresholds map[string]float64) error {

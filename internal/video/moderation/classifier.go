@@ -54,6 +54,8 @@ type ClassifierConfig struct {
 	// TextOnly, if not nil, is called once, when the classifier first says that it did not apply
 	// some categories to an image.
 	TextOnly func(categories []string)
+	// IgnoresText, if not nil, is called once, when the classifier first says that it applied no category to a text.
+	IgnoresText func()
 }
 
 // Limits of asking.
@@ -78,13 +80,14 @@ var classifierTransport = func() *http.Transport {
 
 // Classifier asks a service what it thinks of texts and pictures. It may be used by many at once.
 type Classifier struct {
-	config   ClassifierConfig
-	host     string
-	wait     time.Duration // before the second attempt
-	client   *http.Client
-	slots    priority.Semaphore
-	breaker  *gobreaker.CircuitBreaker[opinion]
-	textOnly sync.Once
+	config  ClassifierConfig
+	host    string
+	wait    time.Duration // before the second attempt
+	client  *http.Client
+	slots   priority.Semaphore
+	breaker *gobreaker.CircuitBreaker[opinion]
+	// textOnly and ignoresText guard the callbacks.
+	textOnly, ignoresText sync.Once
 	// frameFailures are those of the requests for frames.
 	failures, frameFailures failures
 }
@@ -149,6 +152,9 @@ func (c *Classifier) ask(ctx context.Context, rank priority.Rank, text string, p
 		if err == nil {
 			if len(pictures) > 0 && len(o.textOnly) > 0 && c.config.TextOnly != nil {
 				c.textOnly.Do(func() { c.config.TextOnly(o.textOnly) })
+			}
+			if text != "" && o.ignoredText && c.config.IgnoresText != nil {
+				c.ignoresText.Do(c.config.IgnoresText)
 			}
 			return o, nil
 		}
