@@ -22,7 +22,7 @@ categories.traffic = ["traffic light, traffic signal, stoplight"]
 
 const sceneVideos = `videos {
   default         = "ddim"
-  moderation_wait = "2s"
+  moderation_wait = "15m"
   classifier { timeout = "2m" }
 
   model "scenes" {
@@ -55,8 +55,8 @@ func (i *installation) withClassifier() []string {
 }
 
 // checkClassifier requires that half a second of a 20 s video rejects it, and that nothing is
-// published without the classifier, which it stops.
-func (i *installation) checkClassifier() {
+// published without the classifier, which it stops. banner is that of `gangd dev`.
+func (i *installation) checkClassifier(banner string) {
 	t, shipped, hold := i.t, i.dir+"/usr/share/gangd/jobspecs/wan/", i.dir+"/home/hold"
 	nomad := fmt.Sprint("NOMAD_ADDR=http://127.0.0.1:", i.port+10)
 	i.run(i.asUser("cp", shipped+"gangrun.py", "."))
@@ -95,6 +95,13 @@ func (i *installation) checkClassifier() {
 			return fmt.Sprint(v.Stage, " ", err)
 		}
 		return ""
+	})
+	// Until here, a short wait would fail a video whenever a busy classifier misses a health check.
+	must(t, os.WriteFile(i.dir+"/home/scenes.hcl", []byte(strings.Replace(sceneVideos, `"15m"`, `"2s"`, 1)), 0o644))
+	i.run(i.asUser("sh", "-c", regexp.MustCompile(`kill -HUP \d+`).FindString(banner)))
+	waits.eventually(time.Minute, "the agent reloads", func() string {
+		log, err := os.ReadFile(i.dir + "/dev.log")
+		return missingUnless(strings.Contains(string(log), "videos.moderation_wait"), "%v: %s", err, log)
 	})
 	i.run(i.asUser(nomad, "nomad", "job", "stop", "-detach", "-no-shutdown-delay", "gangd-moderation"))
 	waits.eventually(time.Minute, "doctor reports the classifier", func() string {

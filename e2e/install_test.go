@@ -45,7 +45,7 @@ func TestInstall(t *testing.T) {
 	i.requestVideo("api.mp4")
 	i.checkVideo("api.mp4")
 	i.checkModeration()
-	i.checkClassifier()
+	i.checkClassifier(banner)
 
 	out, err := i.asUser("gangd", "dev", "-base-port", fmt.Sprint(installPort)).CombinedOutput()
 	if err == nil || !bytes.Contains(out, []byte("-base-port")) {
