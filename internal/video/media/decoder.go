@@ -28,7 +28,8 @@ const (
 const codecs = "h264,hevc,av1,libdav1d,libaom-av1,vp8,vp9,mpeg4,aac,mp3,mp3float,opus,libopus,vorbis,flac"
 
 var (
-	errNoDecoder = errors.New("ffmpeg lacks a decoder")
+	// ErrNoDecoder means that ffmpeg is missing, or was built without the file's codec.
+	ErrNoDecoder = errors.New("no decoder for videos")
 	// noDecoder matches the errors of ffmpeg 4 to 6, of later versions, and of builds without a software AV1 decoder.
 	noDecoder = regexp.MustCompile(`(Decoder \(codec|no decoder found for:) (` + strings.ReplaceAll(codecs, ",", "|") + `)\b|hardware accelerated AV1`)
 )
@@ -43,7 +44,7 @@ var environment = []string{
 // CheckDecoder reports whether ffmpeg is on the PATH. Only GIFs can be inspected without it.
 func CheckDecoder() error {
 	if _, err := exec.LookPath("ffmpeg"); err != nil {
-		return fmt.Errorf("no decoder for videos: %w: install ffmpeg (Debian, Ubuntu: apt-get install ffmpeg)", err)
+		return fmt.Errorf("%w: %w: install ffmpeg (Debian, Ubuntu: apt-get install ffmpeg)", ErrNoDecoder, err)
 	}
 	return nil
 }
@@ -84,7 +85,7 @@ func run(ctx context.Context, stdin io.Reader, outputs []*output, args ...string
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case noDecoder.Match(complaints.data):
-		return fmt.Errorf("%w: %s", errNoDecoder, complaint)
+		return fmt.Errorf("%w of this codec: ffmpeg: %s", ErrNoDecoder, complaint)
 	case bytes.Contains(complaints.data, []byte("matches no streams")):
 		return unreadable("no video track")
 	case complaint != "" && status != -1 && status != 255:

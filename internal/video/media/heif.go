@@ -43,7 +43,7 @@ func DecodeHEIF(ctx context.Context, src []byte, pixelLimit int) (img image.Imag
 		"-max_pixels", strconv.Itoa(pixelLimit), "-threads", "1", "-noautorotate", "-f", "mov", "-i", "file:"+file.Name(),
 		"-filter_threads", "1", "-filter_complex_threads", "1", "-frames:v", "1", "-threads", "1",
 		"-c:v", "png", "-compression_level", "1", "-pix_fmt", "rgb24", "-f", "image2pipe", "pipe:4")
-	if errors.Is(err, ErrUnreadable) || errors.Is(err, errNoDecoder) { // the sender reads this error, and ffmpeg's own can name the temporary file
+	if errors.Is(err, ErrUnreadable) || errors.Is(err, ErrNoDecoder) { // the sender reads this error, and ffmpeg's own can name the temporary file
 		return nil, 0, unreadable("ffmpeg failed to decode it")
 	}
 	if err != nil {

@@ -31,6 +31,7 @@ import (
 // they are told; but for the blob store, which is a real one. A gang runs for a second, and makes a
 // file in which its prompt is written.
 type bench struct {
+	inspectErr error
 	// indexed, if set, replaces the bench's own archive.
 	indexed *archive.Videos
 
@@ -398,7 +399,7 @@ func (b *bench) Frames(ctx context.Context, tenant string, _ *moderation.Frames)
 func (b *bench) inspect(ctx context.Context, file *os.File, _ media.Options) (media.Report, error) {
 	text, err := io.ReadAll(file)
 	report := media.Report{Codec: "mpeg4", Faults: b.faults, Warnings: b.warnings, Thumbnail: []byte("small"), Spritesheet: []byte("many")}
-	return report, errors.Join(err, b.call(ctx, "examine "+string(text)))
+	return report, errors.Join(err, b.inspectErr, b.call(ctx, "examine "+string(text)))
 }
 
 func (b *bench) Send(ctx context.Context, s video.Send) video.SendResult {

@@ -44,6 +44,9 @@ func (b *bench) Decode(ctx context.Context, key string, encoded []byte) ([]byte,
 	if b.call(ctx, "read on "+key) != nil {
 		return cbor.Marshal(validation.Result{SHA256: job.File.SHA256, Unreadable: "out of memory"})
 	}
+	if b.call(ctx, "see on "+key) != nil {
+		return cbor.Marshal(validation.Result{SHA256: job.File.SHA256, Report: media.Report{Faults: []media.Fault{{Code: media.Black}}}})
+	}
 	return cbor.Marshal(validation.Result{SHA256: job.File.SHA256})
 }
 
@@ -74,13 +77,15 @@ func TestValidation_MovesOnFromAFailedNode(t *testing.T) {
 		hangs string
 		want  [3]int // decodes on the origin, the other node and the agent
 	}{
-		"healthy":                             {want: [3]int{1, 0, 0}},
-		"lost":                                {fails: map[string]int{"decode on origin": 1}, want: [3]int{1, 1, 0}},
-		"hung":                                {hangs: "decode on origin", want: [3]int{1, 1, 0}},
-		"wrong hash":                          {fails: map[string]int{"hash on origin": 1}, want: [3]int{1, 1, 0}},
-		"bad ffmpeg":                          {fails: map[string]int{"read on origin": 1}, want: [3]int{1, 1, 0}},
-		"bad ffmpeg, and the other node lost": {fails: map[string]int{"read on origin": 1, "decode on other": 1}, want: [3]int{1, 1, 1}},
-		"all lost":                            {fails: map[string]int{"decode on origin": 1, "decode on other": 1}, want: [3]int{1, 1, 1}},
+		"healthy":                              {want: [3]int{1, 0, 0}},
+		"lost":                                 {fails: map[string]int{"decode on origin": 1}, want: [3]int{1, 1, 0}},
+		"hung":                                 {hangs: "decode on origin", want: [3]int{1, 1, 0}},
+		"wrong hash":                           {fails: map[string]int{"hash on origin": 1}, want: [3]int{1, 1, 0}},
+		"bad ffmpeg":                           {fails: map[string]int{"read on origin": 1}, want: [3]int{1, 1, 0}},
+		"bad ffmpeg, and the other node lost":  {fails: map[string]int{"read on origin": 1, "decode on other": 1}, want: [3]int{1, 1, 1}},
+		"ffmpeg yields black frames":           {fails: map[string]int{"see on origin": 1}, want: [3]int{1, 1, 0}},
+		"bad ffmpeg, and the agent fails once": {fails: map[string]int{"read on origin": 2, "decode on other": 2, "examine waves": 1}, want: [3]int{2, 2, 2}},
+		"all lost":                             {fails: map[string]int{"decode on origin": 1, "decode on other": 1}, want: [3]int{1, 1, 1}},
 	} {
 		inBubbleWith(t, withNodes("other", "origin"), func(ctx context.Context, b *bench) {
 			b.set(func() { maps.Copy(b.fails, c.fails); b.hangs[c.hangs] = true })
@@ -117,6 +122,21 @@ func TestValidation_NodeIsUsedAgainOnceItSucceeds(t *testing.T) {
 			t.Error("the origin is still avoided")
 		}
 	})
+}
+
+func TestValidation_FailingNodeIsAvoidedForLonger(t *testing.T) {
+	for failures, want := range map[int][2]int{1: {15, 30}, 1000: {3, 5}} {
+		inBubbleWith(t, withNodes("origin", "other"), func(ctx context.Context, b *bench) {
+			b.set(func() { b.fails["decode on origin"] = failures })
+			for i := range 30 {
+				b.becomes(ctx, b.ask(ctx, sea(fmt.Sprint("waves ", i))).ID, video.Succeeded)
+				time.Sleep(5 * time.Second)
+			}
+			if got := b.called("decode on origin"); got < want[0] || got > want[1] {
+				t.Errorf("with %d failures, the origin got %d of 30 videos, want %d to %d", failures, got, want[0], want[1])
+			}
+		})
+	}
 }
 
 func TestValidation_QueueSpreadsToNewNodes(t *testing.T) {
@@ -190,6 +210,15 @@ func TestValidation_TwoNodesFindAFileUnreadable(t *testing.T) {
 		b.set(func() { b.fails["read on origin"], b.fails["read on other"] = 1, 1 })
 		if v := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Failed); v.Failure.Code != video.CodeInvalidOutput || b.called("examine waves") > 0 {
 			t.Errorf("it failed with %+v, after %d decodes on the agent", v.Failure, b.called("examine waves"))
+		}
+	})
+}
+
+func TestValidation_OneNodeDecidesIfTheAgentHasNoDecoder(t *testing.T) {
+	inBubbleWith(t, withNodes("origin"), func(ctx context.Context, b *bench) {
+		b.set(func() { b.fails["read on origin"], b.inspectErr = 1, media.ErrNoDecoder })
+		if v := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Failed); v.Failure.Code != video.CodeInvalidOutput {
+			t.Errorf("it failed with %+v", v.Failure)
 		}
 	})
 }

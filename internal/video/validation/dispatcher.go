@@ -13,6 +13,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/video/media"
 	"github.com/gangd/gangd/internal/video/priority"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -30,8 +31,8 @@ const (
 	decodeTimeout = 5 * time.Minute
 	// reconnectWait is how long a new leader waits for nodes before it decodes the videos that it inherited.
 	reconnectWait = 5 * time.Second
-	// avoidFor is how long other nodes are preferred to one that has failed, unless it succeeds meanwhile.
-	avoidFor = 5 * time.Minute
+	// Other nodes are preferred to one that has failed: for minAvoid, and four times as long after each further failure.
+	minAvoid, maxAvoid = 15 * time.Second, 5 * time.Minute
 	// rebalanceEvery is how often a waiting job looks for a better node.
 	rebalanceEvery = time.Second
 	maxWorkers     = 8192
@@ -72,8 +73,25 @@ type Dispatcher struct {
 }
 
 type worker struct {
-	slots      priority.Semaphore
-	avoidUntil atomic.Int64 // Unix seconds
+	slots   priority.Semaphore
+	avoided atomic.Pointer[avoidance] // nil after a success
+}
+
+type avoidance struct {
+	since  time.Time
+	length time.Duration
+}
+
+func (a *avoidance) active() bool { return a != nil && time.Since(a.since) < a.length }
+
+// failed starts an avoidance. The jobs that fail during it, as after a disconnect, count as one failure.
+func (w *worker) failed() {
+	switch last := w.avoided.Load(); {
+	case last == nil:
+		w.avoided.Store(&avoidance{time.Now(), minAvoid})
+	case !last.active():
+		w.avoided.Store(&avoidance{time.Now(), min(4*last.length, maxAvoid)})
+	}
 }
 
 // NewDispatcher returns an idle Dispatcher.
@@ -100,7 +118,8 @@ func (d *Dispatcher) Delay(rank priority.Rank) time.Duration {
 // before each attempt, for the time that it should take. Its errors are the agent's, because a node's may be its own fault.
 func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, origin string, started func() time.Duration) (Result, error) {
 	var tried []string
-	var doubted Result // one node found the file unreadable, which may be the fault of its ffmpeg
+	var doubted Result // one node rejected the file, which may be the fault of its ffmpeg
+	var doubter Node
 	for began := time.Now(); ctx.Err() == nil; {
 		node := d.choose(rank, origin, tried)
 		if node.Key == "" && origin == "" && time.Since(began) < reconnectWait {
@@ -120,17 +139,22 @@ func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, or
 		}
 		d.count(node, origin, err)
 		switch tried = append(tried, node.Key); {
-		case node.Key == "" && err != nil && doubted.Unreadable != "":
+		case node.Key == "" && errors.Is(err, media.ErrNoDecoder) && doubted.rejects():
 			return doubted, nil
-		case node.Key == "", err == nil && (result.Unreadable == "" || doubted.Unreadable != ""):
-			w.avoidUntil.Store(0)
+		case node.Key == "", err == nil && (!result.rejects() || doubted.rejects()):
+			w.avoided.Store(nil)
+			if err == nil && doubted.rejects() && !result.rejects() {
+				d.worker(doubter.Key).failed()
+				d.cfg.Log.Warn("a node rejected a valid video: check its ffmpeg", "node", doubter.Name, "file", job.File.Key,
+					"unreadable", doubted.Unreadable, "faults", doubted.Report.Faults)
+			}
 			return result, err
 		case err == nil:
-			doubted, err = result, errors.New(result.Unreadable)
+			doubted, doubter = result, node
 		default:
-			w.avoidUntil.Store(time.Now().Add(avoidFor).Unix())
+			w.failed()
+			d.cfg.Log.Warn("a node failed to decode a video", "node", node.Name, "file", job.File.Key, "error", err)
 		}
-		d.cfg.Log.Warn("a node failed to decode a video", "node", node.Name, "file", job.File.Key, "error", err)
 	}
 	return Result{}, ctx.Err()
 }
@@ -165,7 +189,7 @@ func (d *Dispatcher) choose(rank priority.Rank, origin string, failed []string) 
 func (d *Dispatcher) load(n Node, rank priority.Rank) float64 {
 	w := d.worker(n.Key)
 	ahead, _ := w.slots.Backlog(rank)
-	if time.Now().Unix() < w.avoidUntil.Load() {
+	if w.avoided.Load().active() {
 		ahead += 2 * n.Slots
 	}
 	return float64(ahead) / float64(n.Slots)

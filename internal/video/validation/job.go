@@ -32,6 +32,9 @@ type Result struct {
 	Report     media.Report
 }
 
+// rejects reports whether the result fails its video.
+func (r Result) rejects() bool { return r.Unreadable != "" || len(r.Report.Faults) > 0 }
+
 // Inspector decodes a file, as media.Inspect does.
 type Inspector func(context.Context, *os.File, media.Options) (media.Report, error)
 
