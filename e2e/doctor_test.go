@@ -57,9 +57,10 @@ func (c *testCluster) doctorFindsNoOrphans(churn func()) {
 	defer doctor.Wait()
 	defer stop()
 	doctor.Go(func() {
-		for retry.Sleep(ctx, 200*time.Millisecond) == nil {
-			if out, _ := c.tryRun("gangd", "doctor"); strings.Contains(out, "doctor -fix") {
-				c.t.Errorf("doctor suggests a repair:\n%s", withoutWarnings(out))
+		for ok := true; ok; ok = retry.Sleep(ctx, 200*time.Millisecond) == nil {
+			out, err := c.tryRun("gangd", "doctor", "-json")
+			if !strings.Contains(out, `"findings":`) || strings.Contains(out, "doctor -fix") {
+				c.t.Errorf("want a report without repairs, got %v:\n%s", err, withoutWarnings(out))
 				return
 			}
 		}

@@ -47,8 +47,6 @@ const maxReadinessBytes = 64 << 10
 const (
 	lookLimit = 20 * time.Second
 	mendLimit = 5 * time.Second
-	// confirmLimit is for the second listing of jobs and checkpoints.
-	confirmLimit = 4 * time.Second
 	// cleanupLimit is for the removal of the test object.
 	cleanupLimit = 4 * time.Second
 	// agentsLimit is for the questions to the other agents.
@@ -66,6 +64,8 @@ type checkup struct {
 	// liveLanes run on the nodes of the configured pool.
 	liveLanes []gang.LaneID
 	templates map[string]doctor.TemplateAccess
+	// skipped are warnings about checks that could not be completed.
+	skipped []doctor.Finding
 
 	// video is nil without the video service.
 	video      func(context.Context, video.ID) (video.View, error)
@@ -91,7 +91,7 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	c.look(ctx)
 	report := doctor.Report{Findings: doctor.Examine(c.facts), Warnings: accessOf(cfg).Warnings()}
 	isolation := doctor.Isolation{Templates: c.templates, PublicBlobDir: publicBlobDir(cfg.Blob.URL)}
-	report.Warnings = slices.Concat(report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
+	report.Warnings = slices.Concat(c.skipped, report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
 	report.Findings = slices.Concat(report.Findings, checkModeration(cfg.Videos), c.classifier)
 	if len(c.classifier) > 0 {
 		c.validation.Outage = video.Outage{} // the finding names its cause
@@ -153,7 +153,7 @@ func (c *checkup) look(ctx context.Context) {
 	c.facts.Credentials = append(c.facts.Credentials, shared...)
 	c.facts.Nodes, _ = c.loop.Nodes(ctx) // an error is that of one who no longer leads
 	c.noteOwnership(after)
-	c.confirmOrphans(ctx)
+	c.confirmOrphans(limited)
 }
 
 // lookAround looks at all three at one time: one that does not answer is not to take

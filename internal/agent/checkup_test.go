@@ -135,4 +135,10 @@ func TestCheckup_OrphansMustOutlastTheCensus(t *testing.T) {
 	if want := []string{jobOf(stray), "left-00000000"}; !slices.Equal(orphans, want) {
 		t.Errorf("got %v, want %v", orphans, want)
 	}
+
+	server.Close()
+	c.confirmOrphans(t.Context())
+	if len(c.skipped) != 1 || c.facts.Nomad.Err != nil || len(c.facts.UnrecordedLanes()) > 0 {
+		t.Errorf("a failed second listing should only warn: %+v, %+v", c.skipped, c.facts.Nomad)
+	}
 }

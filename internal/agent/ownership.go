@@ -2,7 +2,7 @@ package agent
 
 import (
 	"context"
-	"maps"
+	"fmt"
 	"slices"
 
 	"github.com/gangd/gangd/internal/agent/doctor"
@@ -50,18 +50,26 @@ func (c *checkup) noteOwnership(census *coordinator.Census) {
 // confirmOrphans lists jobs and checkpoints again if some have no record. A record is created before
 // them and deleted after them, so only those that exist before and after the census are orphans.
 func (c *checkup) confirmOrphans(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
-	defer cancel()
 	f := &c.facts
-	unknownLane := func(id gang.LaneID) bool { return !f.Known[id] }
-	if slices.ContainsFunc(slices.Collect(maps.Keys(f.Nomad.Jobs)), unknownLane) {
-		var jobs map[gang.LaneID]string
-		jobs, f.Nomad.Err = c.nomad.LaneJobIDs(ctx)
-		maps.DeleteFunc(f.Nomad.Jobs, func(id gang.LaneID, _ string) bool { return unknownLane(id) && jobs[id] == "" })
+	if suspects := f.UnrecordedLanes(); len(suspects) > 0 {
+		jobs, err := c.nomad.LaneJobIDs(ctx)
+		c.noteUnconfirmed("nomad", "jobs", err)
+		for _, id := range suspects {
+			if jobs[id] == "" {
+				delete(f.Nomad.Jobs, id)
+			}
+		}
 	}
-	if f.Blob.Err == nil && slices.ContainsFunc(f.Blob.Checkpoints, func(id gang.ID) bool { return !f.Gangs[id] }) {
-		var stored []gang.ID
-		stored, f.Blob.Err = gangsWithCheckpoints(ctx, c.blobs)
-		f.Blob.Checkpoints = slices.DeleteFunc(f.Blob.Checkpoints, func(id gang.ID) bool { return f.Gangs[id] || !slices.Contains(stored, id) })
+	suspects := slices.DeleteFunc(f.Blob.Checkpoints, func(id gang.ID) bool { return f.Gangs[id] })
+	if f.Blob.Checkpoints = nil; len(suspects) > 0 {
+		stored, err := gangsWithCheckpoints(ctx, c.blobs)
+		c.noteUnconfirmed("blob", "checkpoints", err)
+		f.Blob.Checkpoints = slices.DeleteFunc(suspects, func(id gang.ID) bool { return !slices.Contains(stored, id) })
+	}
+}
+
+func (c *checkup) noteUnconfirmed(where, what string, err error) {
+	if err != nil {
+		c.skipped = append(c.skipped, doctor.Finding{Where: where, Problem: fmt.Sprintf("could not check for orphaned %s: %v", what, err), Do: "run `gangd doctor` again"})
 	}
 }

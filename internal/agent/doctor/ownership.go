@@ -15,21 +15,23 @@ type Ownership struct {
 	Orphans map[gang.LaneID]gang.ID
 }
 
-// strays finds this installation's jobs that have no record. Those of others are never purged.
+// UnrecordedLanes lists this installation's lanes that have a job but no record. Those of others are never purged.
+func (f Facts) UnrecordedLanes() []gang.LaneID {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.Nomad.Jobs)), func(lane gang.LaneID) bool {
+		_, orphan := f.Ownership.Orphans[lane]
+		return f.Known[lane] || !orphan && lane.Installation() != f.Ownership.Installation
+	})
+}
+
 func (f Facts) strays() (out []Finding) {
-	for _, lane := range slices.Sorted(maps.Keys(f.Nomad.Jobs)) {
+	for _, lane := range f.UnrecordedLanes() {
 		job := f.Nomad.Jobs[lane]
-		switch id, orphan := f.Ownership.Orphans[lane]; {
-		case f.Known[lane]:
-		case orphan && id != "":
-			out = append(out, Finding{
-				Where: "nomad", Job: job,
-				Problem: fmt.Sprintf("job %s runs gang %s, but Consul has no record of that run, as after the restore of an older snapshot; its node takes no gangs", job, id),
-				Do:      "restore a newer snapshot, wait for the run to end, or stop it with `gangd doctor -fix`; without its record, its result is not published",
-			})
-		case orphan || lane.Installation() == f.Ownership.Installation:
-			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("job %s belongs to a lane that does not exist", job), Do: "`gangd doctor -fix` purges it", Job: job})
+		stray := Finding{Where: "nomad", Problem: fmt.Sprintf("job %s belongs to a lane that does not exist", job), Do: "`gangd doctor -fix` purges it", Job: job}
+		if id := f.Ownership.Orphans[lane]; id != "" {
+			stray.Problem = fmt.Sprintf("job %s runs gang %s, but Consul has no record of that run, as after the restore of an older snapshot; its node takes no gangs", job, id)
+			stray.Do = "restore a newer snapshot, wait for the run to end, or stop it with `gangd doctor -fix`, which also deletes the checkpoints of unknown gangs; without its record, its result is not published"
 		}
+		out = append(out, stray)
 	}
 	return out
 }
