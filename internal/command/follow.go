@@ -198,6 +198,9 @@ func (f *follower) apply(u update) bool {
 		g.Progress = u.Progress
 	}
 	if u.Gang != nil {
+		if g.missedLaunch(*u.Gang) {
+			f.say(g, "launching on "+placementText(*u.Gang))
+		}
 		g.Gang = *u.Gang
 	}
 	g.heard = f.t.now()
@@ -214,6 +217,13 @@ func (f *follower) apply(u update) bool {
 	f.warnIdle(g)
 	f.plainProgress(g)
 	return false
+}
+
+// missedLaunch reports whether a gang has launched without a line about it, because events are coalesced.
+func (g *followed) missedLaunch(next client.Gang) bool {
+	waited := g.State == client.Queued || g.State == client.Reserved || g.State == client.Launching
+	started := next.State == client.Running || next.State == client.Finishing || next.State == client.Succeeded
+	return waited && started && g.said.state != client.Launching
 }
 
 // warn prints each new checkpoint warning, and its end.

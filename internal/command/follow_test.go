@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -52,6 +53,17 @@ func TestSeveralGangsAreFollowedAtOnce(t *testing.T) {
 	for _, want := range []string{"==> sea-00000000 succeeded", "==> lake-00000000 failed", "    lake-00000000    +2m10s  running\n", "    sea-00000000     +2m10s  running\n"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in:\n%s", want, out)
+		}
+	}
+}
+
+func TestSubmit_NamesThePlacementOnceEvenIfItMissesTheLaunch(t *testing.T) {
+	for _, missed := range [][]gang.State{nil, {gang.Launching}, {gang.Launching, gang.Running, gang.Finishing}} {
+		seen := slices.DeleteFunc(life("sea", gang.Succeeded), func(s gang.Status) bool { return slices.Contains(missed, s.State) })
+		w := &world{life: map[string][]gang.Status{"sea": seen}}
+		_, out, _ := play(t.Context(), session{args: []string{"submit", "-"}, stdin: seaHCL, address: start(t, w)})
+		if strings.Count(out, "launching on") != 1 {
+			t.Errorf("without %v:\n%s", missed, out)
 		}
 	}
 }
