@@ -44,7 +44,7 @@ var protectionTexts = map[Protection]string{
 	ProtectedNoCheckpoint: "has saved no checkpoint",
 	ProtectedMinRun:       "is within its minimum run",
 	ProtectedFairShare:    "has an owner that is not far enough above its fair share",
-	ProtectedNoTurn:       "has an owner that would fall below its fair share, and this tenant gets no turn while it queues long gangs without checkpoints",
+	ProtectedNoTurn:       "has an owner that would fall below its fair share, and this tenant gets no turn while it queues long gangs that cannot be reclaimed, such as those without checkpoints",
 	ProtectedReclaimOff:   "cannot be reclaimed, because fairness.reclaim is \"none\"",
 	ProtectedNearlyDone:   "is about to end",
 	ProtectedSameTenant:   "has the same tenant and tier",

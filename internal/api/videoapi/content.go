@@ -59,8 +59,8 @@ func (s *API) readProblem(r *http.Request, id video.ID, what string, err error) 
 	}
 	p := expired(id, what)
 	if v, unknown := s.video(r); unknown == nil && !v.FilesExpired(time.Now()) {
-		s.log.Error("a published file is missing from the blob store", "video", id, "error", err)
-		p.Message = fmt.Sprintf("the %s of %s is missing from the blob store, although it has not expired: ask the operator to restore it", what, id)
+		s.log.Error("a published file is missing from the blob store; it is lost unless its video is being deleted", "video", id, "error", err)
+		p.Message = fmt.Sprintf("the %s of %s is missing from the blob store, although it has not expired: unless the video is being deleted, ask the operator to restore it", what, id)
 	}
 	return p
 }
