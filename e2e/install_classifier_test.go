@@ -104,6 +104,10 @@ func (i *installation) checkClassifier(banner string) {
 		return missingUnless(strings.Contains(string(log), "videos.moderation_wait"), "%v: %s", err, log)
 	})
 	i.run(i.asUser(nomad, "nomad", "job", "stop", "-detach", "-no-shutdown-delay", "gangd-moderation"))
+	waits.eventually(time.Minute, "the classifier has exited", func() string {
+		states := i.run(i.asUser(nomad, "nomad", "job", "allocs", "-t", "{{range .}}{{.ClientStatus}} {{end}}", "gangd-moderation"))
+		return missingUnless(strings.Contains(states, "complete") && !strings.Contains(states, "running"), "its allocations are %s", states)
+	})
 	waits.eventually(time.Minute, "doctor reports the classifier", func() string {
 		if out, err := i.asUser("gangd", "doctor").CombinedOutput(); !strings.Contains(string(out), "gangd-moderation") {
 			return fmt.Sprintf("%v: %s", err, out)

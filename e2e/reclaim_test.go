@@ -10,7 +10,8 @@ import (
 // their tenant, and the other is reclaimed for a second tenant, which makes the same video undisturbed.
 func (c *testCluster) movesAndReclaims() {
 	c.configOf("gangd-0").reload(`fairness { min_run = "1s" }`)
-	const film = small + "seed = 6\nsampler = \"dpmpp_2m_sde\"\nsteps = 40\n"
+	// A first attempt takes 900 ms a step, and so outlasts the wait for the moved gang.
+	const film = small + "seed = 6\nsampler = \"dpmpp_2m_sde\"\nsteps = 140\n"
 	victim := func(name, nodes string) gang.ID {
 		return c.submit(gangFile(name, shape(2, 2, `tenant = "first"`, worthPreempting, `checkpoint { every = "1h" }`, nodes),
 			film+"slow = { all = true, step = 1, attempt = 1, ms = 900 }"))
