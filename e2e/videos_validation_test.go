@@ -142,21 +142,20 @@ func (c *testCluster) countDecodes(place string) func() float64 {
 	return func() float64 { return c.metric(0, series) - before }
 }
 
-// decodersOf checks the user of all ffmpeg processes, and returns those of a node, with its driver plugin's PID.
+// decodersOf returns the ffmpeg processes of a node with its driver plugin's PID, and checks their user.
 func (c *testCluster) decodersOf(node string, all []process) (driver int, own []process) {
 	nomad, err := strconv.Atoi(c.agent("pid", node))
 	must(c.t, err)
 	for _, p := range all {
+		plugin := parentOf(fmt.Sprint("/proc/", p.parent))
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.pid))
-		if err != nil {
-			continue // its node has reconnected
+		if err != nil || parentOf(fmt.Sprint("/proc/", plugin)) != nomad {
+			continue
 		}
 		if ids := strings.Repeat("\t65533", 4); os.Geteuid() == 0 && !strings.Contains(string(status), "Uid:"+ids+"\nGid:"+ids) {
 			c.t.Errorf("ffmpeg does not run as user and group 65533:\n%s", status)
 		}
-		if plugin := parentOf(fmt.Sprint("/proc/", p.parent)); parentOf(fmt.Sprint("/proc/", plugin)) == nomad {
-			driver, own = plugin, append(own, p)
-		}
+		driver, own = plugin, append(own, p)
 	}
 	return driver, own
 }

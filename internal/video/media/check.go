@@ -152,7 +152,7 @@ func (c clip) black(s still, margin int) bool {
 	}
 	if slices.Max(rows) == 0 {
 		whole := s.whole()
-		return !differInDetail(whole, background(whole))
+		return !differInDetail(whole, background(whole)) && !differInDetail(whole, image.NewRGBA(whole.Rect))
 	}
 	return 4*slices.Max(rows) >= 3*size.X || 4*slices.Max(columns) >= 3*size.Y
 }

@@ -147,6 +147,7 @@ func TestInspect_FaultsAndWarnings(t *testing.T) {
 		"faint subject on gray":         {crossing(6, "0xd0d0d0", "gray"), "", ""},
 		"dim subject on black":          {crossing(6, "0x404040", "black"), "", ""},
 		"dim subject on near black":     {crossing(4, "0x282828", "0x0b0b0b"), "", ""},
+		"dim subject below a dark band": {crossing(6, "0x303030", "black") + ",drawbox=c=0x0b0b0b:t=fill:h=200", "", ""},
 		"noisy gray":                    {"scale=1280:720,drawbox=c=gray:t=fill,noise=alls=12:allf=t", Frozen, ""},
 		"gray below a strip":            {"drawbox=c=gray:t=fill:y=16", "", MostlyBlack},
 		"white but for its ends":        {"drawbox=c=white:t=fill:enable='between(n,1,38)'", "", MostlyBlack},

@@ -28,7 +28,7 @@ const (
 const codecs = "h264,hevc,av1,libdav1d,libaom-av1,vp8,vp9,mpeg4,aac,mp3,mp3float,opus,libopus,vorbis,flac"
 
 var (
-	// ErrNoDecoder means that ffmpeg is missing, or was built without the file's codec.
+	// ErrNoDecoder means that ffmpeg is missing or broken, or was built without the file's codec.
 	ErrNoDecoder = errors.New("no decoder for videos")
 	// noDecoder matches the errors of ffmpeg 4 to 6, of later versions, and of builds without a software AV1 decoder.
 	noDecoder = regexp.MustCompile(`(Decoder \(codec|no decoder found for:) (` + strings.ReplaceAll(codecs, ",", "|") + `)\b|hardware accelerated AV1`)

@@ -302,7 +302,8 @@ func TestInspect_BlamesABrokenFFmpeg(t *testing.T) {
 		path := written(t, "ffmpeg", []byte("#!/bin/sh\n"+script))
 		os.Chmod(path, 0o700)
 		t.Setenv("PATH", filepath.Dir(path))
-		if _, err := decoded(t, movie); err == nil || errors.Is(err, ErrUnreadable) {
+		killed := strings.HasSuffix(script, "255") || strings.HasSuffix(script, "$$") // a retry may succeed
+		if _, err := decoded(t, movie); err == nil || errors.Is(err, ErrUnreadable) || errors.Is(err, ErrNoDecoder) == killed {
 			t.Errorf("%s: %v", script, err)
 		}
 	}

@@ -19,11 +19,13 @@ func SelfTest(ctx context.Context) error {
 	defer cancel()
 	want := Want{Width: 32, Height: 32, Seconds: 1, Frames: 4}
 	c, err := decodeVideo(ctx, bytes.NewReader(testClip), mp4, newGrid(Options{Want: want}))
-	if err != nil {
-		return fmt.Errorf("decode a test video: %v", err) // never ErrUnreadable: the host is at fault
+	if errors.Is(err, ErrUnreadable) { // the host is at fault
+		return fmt.Errorf("%w: decode a test video: %v", ErrNoDecoder, err)
+	} else if err != nil {
+		return fmt.Errorf("decode a test video: %w", err)
 	}
 	if faults := c.faults(want); len(faults) > 0 {
-		return fmt.Errorf("ffmpeg decoded a test video incorrectly: %s", faults[0].Text)
+		return fmt.Errorf("%w: ffmpeg decoded a test video incorrectly: %s", ErrNoDecoder, faults[0].Text)
 	}
 	return nil
 }
