@@ -16,7 +16,7 @@ type Readiness struct {
 type Report struct {
 	By       string    `json:"by,omitempty" jsonschema:"Agent that ran the checks"`
 	Findings []Finding `json:"findings" jsonschema:"Problems that were found"`
-	Warnings []Finding `json:"warnings,omitempty" jsonschema:"Ways in which a tenant could harm others; not faults"`
+	Warnings []Finding `json:"warnings,omitempty" jsonschema:"Risks, such as ways in which a tenant could harm others, and checks that were skipped; not faults"`
 }
 
 // Finding is a problem that the diagnostics found.

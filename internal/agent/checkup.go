@@ -153,7 +153,10 @@ func (c *checkup) look(ctx context.Context) {
 	c.facts.Credentials = append(c.facts.Credentials, shared...)
 	c.facts.Nodes, _ = c.loop.Nodes(ctx) // an error is that of one who no longer leads
 	c.noteOwnership(after)
-	c.confirmOrphans(limited)
+	// A service that hangs has used up the limit, but must not disable the check of the other.
+	confirming, cancel := context.WithTimeout(ctx, max(lookLimit-time.Since(began), time.Second))
+	defer cancel()
+	c.confirmOrphans(confirming)
 }
 
 // lookAround looks at all three at one time: one that does not answer is not to take
