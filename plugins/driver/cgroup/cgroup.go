@@ -109,6 +109,8 @@ type Group struct {
 	Base   string `json:"base,omitempty"`
 	// V1 is a group of version 1 that holds the ranks where there is no V2.
 	V1 string `json:"v1,omitempty"`
+	// Freezer is version 1's freezer, where there is no V2.
+	Freezer string `json:"freezer,omitempty"`
 	// Memory is the group that limits memory; it may be V2.
 	Memory string `json:"memory,omitempty"`
 	// Devices is the group of version 1 that limits devices; without it V2 can.
@@ -161,19 +163,22 @@ func (g *Group) createV2(mount, name string) error {
 }
 
 func (g *Group) createV1(v1 map[string]string, name string) error {
-	err := errors.New("cgroup v1 has neither pids nor freezer mounted")
-	for _, controller := range []string{"pids", "freezer"} {
-		own, ok := v1[controller]
-		if !ok {
-			continue
-		}
-		dir := filepath.Join(own, parent, name)
-		if err = os.MkdirAll(dir, 0o755); err == nil {
-			g.V1 = dir
-			return nil
-		}
+	var pidsErr, freezerErr error
+	g.V1, pidsErr = makeV1(v1, "pids", name)
+	g.Freezer, freezerErr = makeV1(v1, "freezer", name)
+	return errors.Join(pidsErr, freezerErr)
+}
+
+func makeV1(v1 map[string]string, controller, name string) (string, error) {
+	own, ok := v1[controller]
+	if !ok {
+		return "", fmt.Errorf("create cgroup: no hierarchy has the %s controller", controller)
 	}
-	return fmt.Errorf("create cgroup: %w", err)
+	dir := filepath.Join(own, parent, name)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return "", fmt.Errorf("create cgroup: %w", err)
+	}
+	return dir, nil
 }
 
 func (g *Group) limitMemory(h Hierarchies, name string, bytes int64) error {
@@ -249,7 +254,7 @@ func canStartInV2() error {
 // there to start them.
 func (g Group) PIDs() ([]int, error) {
 	var pids []int
-	for _, dir := range withBelow(cmp.Or(g.V2, g.V1)) {
+	for _, dir := range withBelow(cmp.Or(g.V2, g.V1, g.Freezer)) {
 		more, err := processes(dir)
 		if err != nil {
 			return nil, fmt.Errorf("list cgroup: %w", err)
@@ -296,23 +301,33 @@ func withBelow(dir string) []string {
 	return append(all, dir)
 }
 
-// Kill sends SIGKILL to all processes in the group. One that forks at that
-// moment can leave a child with version 1: call again until PIDs is empty.
+// Kill sends SIGKILL to all processes in the group, and thaws it. Nothing can be started in it afterwards,
+// because Linux 6.18 kills whatever is later started in a cgroup that was killed as a whole.
 func (g Group) Kill() error {
-	if g.V2 != "" {
-		err := os.WriteFile(filepath.Join(g.V2, "cgroup.kill"), []byte("1"), 0)
-		if err == nil {
-			return nil
-		}
-		// Linux before 5.14 has no such file.
+	if write(g.V2, "cgroup.kill", "1") == nil { // since Linux 5.14
+		return g.Thaw()
 	}
-	pids, err := g.PIDs()
-	for _, pid := range pids {
-		if killErr := syscall.Kill(pid, syscall.SIGKILL); killErr != nil && !errors.Is(killErr, syscall.ESRCH) {
-			err = errors.Join(err, fmt.Errorf("kill process %d: %w", pid, killErr))
+	return g.KillEach()
+}
+
+// KillEach is Kill for a group that is used again. Version 1's frozen processes die only when they are thawed,
+// so it thaws once every process has the signal, and none runs its own code again.
+func (g Group) KillEach() error {
+	killed := make(map[int]bool)
+	for before := -1; before < len(killed); {
+		before = len(killed)
+		pids, err := g.PIDs()
+		for _, pid := range pids {
+			killed[pid] = true
+			if killErr := syscall.Kill(pid, syscall.SIGKILL); killErr != nil && !errors.Is(killErr, syscall.ESRCH) {
+				err = errors.Join(err, fmt.Errorf("kill process %d: %w", pid, killErr))
+			}
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return err
+	return g.Thaw()
 }
 
 // OOMKills counts the processes that the kernel killed for the memory limit.
@@ -340,7 +355,7 @@ func (g Group) OOMKills() int {
 // those of a keeper are therefore removed by whoever comes after it.
 func (g Group) Remove() error {
 	var errs []error
-	for _, dir := range []string{g.V2, g.Keeper, g.Base, g.V1, g.Memory, g.Devices} {
+	for _, dir := range []string{g.V2, g.Keeper, g.Base, g.V1, g.Freezer, g.Memory, g.Devices} {
 		for _, group := range withBelow(dir) {
 			if err := os.Remove(group); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				errs = append(errs, fmt.Errorf("remove cgroup: %w", err))
@@ -348,7 +363,7 @@ func (g Group) Remove() error {
 		}
 	}
 	// The parents stay while other lanes are in them.
-	for _, dir := range []string{g.Base, g.V1, g.Memory, g.Devices} {
+	for _, dir := range []string{g.Base, g.V1, g.Freezer, g.Memory, g.Devices} {
 		if dir != "" && filepath.Base(filepath.Dir(dir)) == parent {
 			_ = os.Remove(filepath.Dir(dir))
 		}

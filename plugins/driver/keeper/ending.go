@@ -137,6 +137,9 @@ func (r *ranks) kill(pids []int) {
 }
 
 func (r *ranks) killEach(pids []int) {
+	if err := r.group.KillEach(); err != nil {
+		r.log.Warn("failed to kill the lane's processes", "error", err)
+	}
 	if err := r.signal(syscall.SIGKILL); err != nil {
 		r.log.Warn("failed to kill a rank", "error", err)
 	}

@@ -21,6 +21,8 @@ import (
 // before it is started.
 const reachTimeout = 20 * time.Second
 
+const thawPoll = 50 * time.Millisecond
+
 // firstOtherFD is the first descriptor after the standard ones.
 const firstOtherFD = 3
 
@@ -76,9 +78,10 @@ func (c *Child) Signal(s syscall.Signal) error {
 // children that lost their parent. A process has at most one, and starts
 // nothing by other means.
 type Spawner struct {
-	group *os.File // of version 2, or nil
-	forks chan func()
-	limit time.Duration // reachTimeout
+	cgroup cgroup.Group
+	group  *os.File // of version 2, or nil
+	forks  chan func()
+	limit  time.Duration // reachTimeout
 
 	mu       sync.Mutex // held from fork to the entry in children
 	children map[int]*Child
@@ -95,7 +98,7 @@ func NewSpawner(group cgroup.Group) (*Spawner, error) {
 	// What this process inherited open is not its children's. Linux before 5.11
 	// cannot say so, and leaves it to them.
 	_ = unix.CloseRange(firstOtherFD, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC)
-	s := &Spawner{forks: make(chan func()), limit: reachTimeout, children: make(map[int]*Child)}
+	s := &Spawner{cgroup: group, forks: make(chan func()), limit: reachTimeout, children: make(map[int]*Child)}
 	var err error
 	if s.group, err = group.Open(); err != nil {
 		return nil, err
@@ -186,7 +189,8 @@ type Reached struct {
 // Reach asks the command's file systems for an answer, for up to 20 s. Nobody
 // who orders the end of a lane is to wait for that: it is done without a lock.
 // From the fork to the exec, Go's runtime stands still with the child, so one
-// that hung on a network file system would take this process with it.
+// that hung on a network file system would take this process with it. For the
+// same reason, it then waits for as long as the group is frozen.
 func (s *Spawner) Reach(c Command) (Reached, error) {
 	r, answered := Reached{spawner: s, command: c}, make(chan error, 1)
 	go func() {
@@ -200,6 +204,9 @@ func (s *Spawner) Reach(c Command) (Reached, error) {
 	}()
 	select {
 	case err := <-answered:
+		for err == nil && s.cgroup.Frozen() {
+			time.Sleep(thawPoll)
+		}
 		return r, err
 	case <-time.After(s.limit):
 		return Reached{}, fmt.Errorf("start %v: the file systems of %s and %s did not respond within %v", c, c.Dir, c.Path, s.limit)
@@ -234,7 +241,10 @@ func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 	forked := make(chan struct{})
 	s.forks <- func() {
 		defer close(forked)
-		child, err = s.fork(c, attr, r.tree)
+		err = s.cgroup.Fork(func() (err error) {
+			child, err = s.fork(c, attr, r.tree)
+			return err
+		})
 	}
 	<-forked
 	if err != nil {

@@ -1,0 +1,172 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/plugins/driver/cgroup"
+)
+
+// eachVersion runs a test in a process of its own, once for each cgroup version of this machine. The
+// other version is unmounted in that process's mount namespace. The test may create one Spawner.
+func eachVersion(t *testing.T, test func(t *testing.T, name string)) {
+	const variable = "GANGD_TEST_CGROUP"
+	if name := os.Getenv(variable); name != "" {
+		test(t, name)
+		return
+	}
+	mode := cgroup.Detect().Mode()
+	if mode == cgroup.ModeNone || os.Getuid() != 0 {
+		t.Fatal("this test needs root and cgroups")
+	}
+	unmounts := []string{"nothing"}
+	if mode == cgroup.ModeHybrid {
+		unmounts = append(unmounts, "cgroup2")
+	}
+	for _, kind := range unmounts {
+		name := fmt.Sprintf("test-%d-%s-%s", os.Getpid(), t.Name(), kind)
+		cmd := exec.Command("/bin/sh", "-ec", `
+			for at in $(awk -v kind="$1" '$3 == kind { print $2 }' /proc/self/mounts); do umount "$at"; done
+			exec "$0" -test.v -test.run "^$2\$"`, os.Args[0], kind, t.Name())
+		cmd.Env = append(os.Environ(), variable+"="+name)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+		if output, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("%s, with %s unmounted: %v\n%s", mode, kind, err, output)
+		}
+		removeGroups(t, name)
+	}
+}
+
+// removeGroups removes what a test's process could not, because it was a member.
+func removeGroups(t *testing.T, name string) {
+	var dirs []string
+	_ = filepath.WalkDir("/sys/fs/cgroup", func(path string, d os.DirEntry, err error) error {
+		if err == nil && d.IsDir() && d.Name() == name {
+			dirs = append(dirs, path)
+		}
+		return nil
+	})
+	for _, dir := range dirs {
+		eventually(t, "remove "+dir, func() bool { return cgroup.Group{Base: dir}.Remove() == nil })
+	}
+}
+
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); !done(); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out: %s", what)
+		}
+	}
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func freeze(t *testing.T, g cgroup.Group) {
+	t.Helper()
+	eventually(t, "freeze", func() bool {
+		err := g.Freeze()
+		if err != nil && !errors.Is(err, cgroup.ErrFreezing) {
+			t.Fatal(err)
+		}
+		return err == nil
+	})
+}
+
+// appender is a shell whose children append to a file as fast as they can.
+func appender(t *testing.T) (c Command, size func() int64) {
+	path := filepath.Join(t.TempDir(), "log")
+	must(os.Create(path)).Close()
+	script := fmt.Sprintf(`for i in 1 2 3; do (while :; do echo $i >>%s; done) & done; wait`, path)
+	return shell(script, nil), func() int64 { return must(os.Stat(path)).Size() }
+}
+
+func isEmpty(g cgroup.Group) func() bool {
+	return func() bool { return len(must(g.PIDs())) == 0 }
+}
+
+func TestFreeze_SuspendsRanksButNotTheirParent(t *testing.T) {
+	eachVersion(t, func(t *testing.T, name string) {
+		g, _ := cgroup.Detect().Create(name, 0)
+		s := must(NewSpawner(g))
+		defer g.Kill()
+		command, size := appender(t)
+		must(start(s, command))
+		eventually(t, "a first write", func() bool { return size() > 0 })
+		early := must(s.Reach(shell("true", nil)))
+
+		freeze(t, g)
+		frozenAt := size()
+		if _, err := early.Start(os.Stdout, os.Stderr); !errors.Is(err, cgroup.ErrFrozen) {
+			t.Errorf("a start in a frozen group: %v", err)
+		}
+		runtime.GC() // would wait for a frozen thread
+		late := make(chan *Child)
+		go func() { late <- must(start(s, shell("exit 7", nil))) }()
+		time.Sleep(20 * time.Millisecond) // can only expose a fault, not cause a failure
+		if got := size(); got != frozenAt {
+			t.Errorf("frozen processes wrote %d bytes", got-frozenAt)
+		}
+
+		if err := g.Thaw(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "a write after the thaw", func() bool { return size() > frozenAt })
+		child := <-late
+		if <-child.Done(); child.Exit().Code != 7 {
+			t.Errorf("the command that waited for the thaw %v", child.Exit())
+		}
+
+		for _, kill := range []func() error{g.KillEach, g.Kill} {
+			freeze(t, g)
+			frozenAt = size()
+			if err := kill(); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, "the end of frozen processes", isEmpty(g))
+			if got := size(); got != frozenAt || g.Frozen() {
+				t.Errorf("killed processes wrote %d bytes; still frozen: %v", got-frozenAt, g.Frozen())
+			}
+			must(start(s, command))
+		}
+	})
+}
+
+func TestFreeze_OutlivesTheKeeper(t *testing.T) {
+	eachVersion(t, func(t *testing.T, name string) {
+		command, size := appender(t)
+		a, _, keeper := spawn(t, request{Group: name, Commands: []Command{command}})
+		defer a.Group.Kill()
+		eventually(t, "a first write", func() bool { return size() > 0 })
+		freeze(t, a.Group)
+		frozenAt := size()
+		keeper.Process.Kill()
+		keeper.Process.Wait() // would wait for a frozen thread
+		if err := a.Group.Kill(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the end of frozen processes", isEmpty(a.Group))
+		if got := size(); got != frozenAt {
+			t.Errorf("killed processes wrote %d bytes", got-frozenAt)
+		}
+	})
+}
+
+func TestFreeze_WithoutCgroups(t *testing.T) {
+	var g cgroup.Group
+	if err := g.Freeze(); err == nil || errors.Is(err, cgroup.ErrFreezing) || g.Frozen() || g.Thaw() != nil {
+		t.Errorf("Freeze: %v; Frozen: %v; Thaw: %v", err, g.Frozen(), g.Thaw())
+	}
+}
