@@ -127,6 +127,7 @@ func (i *installation) asUser(argv ...string) *exec.Cmd {
 func (i *installation) checkFiles() {
 	for name, want := range map[string]string{
 		"lib/systemd/system/gangd.service":            `ExecStart="/usr/bin/gangd" agent`,
+		"lib/systemd/system/gangd-shutdown.service":   `"/usr/lib/gangd/plugins/gangd-driver" shutdown`,
 		"share/bash-completion/completions/gangd":     "complete ",
 		"share/gangd/examples/nomad-client.hcl":       `"/usr/lib/gangd/plugins"`,
 		"share/gangd/jobspecs/wan/wan.nomad.hcl":      `job "`,

@@ -66,7 +66,9 @@ func (c *Core) deadlines() {
 		// Visit the gang through any lane, because member 0 may have finished and left.
 		if g := c.gangs.Active(l.Run()); g != nil && !c.swept[g] {
 			c.swept[g] = true
-			c.gangDeadlines(g)
+			if c.stopper.leaveShutdown(g); c.gangs.Active(l.Run()) == g {
+				c.gangDeadlines(g)
+			}
 		}
 	}
 }

@@ -50,6 +50,9 @@ func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, of *l
 	if g.PastMaxRun(st.step.Now()) && (kind.Verdict().Response == failure.Retry && kind != failure.ResultLost || kind == failure.LeaderUnavailable) {
 		return failure.Fatal, fmt.Sprintf("exceeded max_run of %s; %s", g.Spec().MaxRun, why), of
 	}
+	if l, _ := st.shuttingDown(g); l != nil && kind.Verdict().Response == failure.Retry {
+		return failure.NodeShutdown, fmt.Sprintf("%s is shutting down; %s", st.nodes.Name(l.Node()), why), l
+	}
 	if l := st.liveness.SuspectMember(g); l != nil && mayBeSymptom(kind) {
 		kind, why, of = st.lossKind(l), st.describeLoss(l, st.liveness.DescribeSilence(l))+"; "+why, l
 		if l.Allocation() == "" {
@@ -137,6 +140,9 @@ func (st *stopper) lost(l *lanes.Lane, why string) {
 // endedByNomad requeues the gang of a lane that Nomad or an operator stopped. That spends no retry,
 // even if a peer reported the loss first. Stops that gangd itself requested are ignored.
 func (st *stopper) endedByNomad(l *lanes.Lane, why string) {
+	if !st.nodes.ShutdownBy(l.UUIDs()).IsZero() { // the host stops lanes as Nomad does
+		why = fmt.Sprintf("member %d on %s was stopped because the node is shutting down", l.Member(), st.nodes.Name(l.Node()))
+	}
 	g := st.gangs.OfRun(l.Run())
 	switch {
 	case g == nil || l.Stage() >= lanes.Done:

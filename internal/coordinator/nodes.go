@@ -22,6 +22,9 @@ func (c *Core) driverUp(in msg.DriverUp) {
 		in.Notice = &msg.SpotNotice{Left: n.Left, Reason: step.Clip(n.Reason)}
 	}
 	in.Problem = step.Clip(in.Problem)
+	if in.LiveLanes != nil && !c.nodes.ShutdownBy(in.UUIDs).IsZero() {
+		c.closeVanished(in.UUIDs, in.LiveLanes) // while the shutdown still explains their loss
+	}
 	c.nodes.DriverUp(nodes.Driver(in))
 	c.health.DriverUp(in)
 	c.strays.Expect(in.LiveLanes)

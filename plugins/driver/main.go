@@ -1,5 +1,6 @@
 // Gangd-driver is the Nomad task driver "gang". The same program is the keeper
-// of a lane, which the driver starts, the remote shell of mpirun, and the decoder of videos.
+// of a lane, which the driver starts, the remote shell of mpirun, the decoder of videos,
+// and the command that drains a host at shutdown.
 package main
 
 import (
@@ -8,6 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/video/validation"
 	"github.com/gangd/gangd/plugins/driver/keeper"
+	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/rsh"
 	"github.com/gangd/gangd/plugins/driver/task"
 )
@@ -18,13 +20,19 @@ var version = "0.0.0-dev"
 
 func main() {
 	if len(os.Args) == 3 && os.Args[1] == keeper.Argument {
+		process.SetName("gangd-keeper")
 		os.Exit(keeper.Main(os.Args[2]))
 	}
 	if len(os.Args) > 1 && os.Args[1] == rsh.Argument {
+		process.SetName("gangd-rsh")
 		os.Exit(rsh.Main(os.Args[2:]))
 	}
 	if len(os.Args) > 1 && os.Args[1] == validation.Argument {
+		process.SetName("gangd-decoder")
 		os.Exit(validation.Main(os.Args[2:]))
+	}
+	if len(os.Args) > 1 && os.Args[1] == task.ShutdownArgument {
+		os.Exit(task.ShutdownMain(os.Args[2:]))
 	}
 	log := plugin.NewLogger()
 	plugin.ServeDriver(task.New(version, log), log)

@@ -79,7 +79,8 @@ var common = []Setting{
 // Driver has the settings that only gangd-driver takes.
 var Driver = []Setting{
 	{Name: "state_dir", Type: schema.String, Default: StateDir,
-		Doc: "The absolute path of the lanes' directories, which hold sockets and logs. It must be short enough for Unix socket paths."},
+		Doc: "The absolute path of the lanes' directories, which hold sockets and logs. It must be short enough for Unix socket paths. " +
+			"If you change it, also set [`GANGD_STATE_DIR`](../operate/nodes.md#reboots)."},
 	{Name: "advertise_addr", Type: schema.String, Implied: "the source address of the link",
 		Doc: "The address at which other nodes reach this node's ranks and weights cache."},
 	{Name: "port_range", Type: schema.String, Implied: "ephemeral ports",

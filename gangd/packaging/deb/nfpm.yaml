@@ -23,6 +23,9 @@ contents:
   - src: usr
     dst: /usr
     type: tree
+  - src: ../gangd-shutdown.service
+    dst: /usr/lib/systemd/system/multi-user.target.wants/gangd-shutdown.service
+    type: symlink
   - src: usr/share/gangd/examples/agent.hcl
     dst: /etc/gangd.d/agent.hcl
     type: config|noreplace

@@ -93,6 +93,9 @@ func driverUp(e link.DriverHello) msg.DriverUp {
 	if hello.ClockMillis != 0 {
 		up.ClockAhead = time.UnixMilli(hello.ClockMillis).Sub(e.At)
 	}
+	if s := hello.Shutdown; s != nil {
+		up.ShuttingDown, up.ShutdownIn = true, time.Duration(min(s.LeftMillis, maxMillis))*time.Millisecond
+	}
 	if n := hello.Notice; n != nil {
 		up.Notice = &msg.SpotNotice{Left: time.Duration(min(n.LeftMillis, maxMillis)) * time.Millisecond, Reason: n.Reason}
 	}

@@ -122,6 +122,9 @@ func (k *Manager) releaseRanks(g *tracked) {
 // InGrace reports whether the attempt ends after its next checkpoint.
 func (k *Manager) InGrace(g *gangs.Gang) bool { return k.peek(g).grace != nil }
 
+// MustStop reports whether the attempt ends at a deadline, saved or not.
+func (k *Manager) MustStop(g *gangs.Gang) bool { return k.peek(g).mustStop() }
+
 // SavingAtMaxRun reports whether the attempt is in the grace period after max_run.
 func (k *Manager) SavingAtMaxRun(g *gangs.Gang) bool { return k.peek(g).grace.is(graceMaxRun) }
 

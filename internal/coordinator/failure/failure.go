@@ -45,6 +45,7 @@ const (
 	GPUsNotFree     Kind = gang.ClassGPUsNotFree // something else uses its GPUs, or NVML cannot tell
 	GPUUnresponsive Kind = "gpu_unresponsive"    // it crashed or stalled while NVML timed out for a GPU
 	NodeReclaimed   Kind = "node_reclaimed"      // the cloud or the autoscaler took it from its pool
+	NodeShutdown    Kind = "node_shutdown"       // it crashed or was lost while its host was shutting down
 	NodeUnreachable Kind = "node_unreachable"    // a probe found it cut off from other nodes
 
 	CheckpointUnreadable Kind = "checkpoint_unreadable" // it found the checkpoint missing or corrupt
@@ -122,6 +123,7 @@ var verdicts = map[Kind]Verdict{
 	NodeFull:     {Party: gang.PartyNode, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
 
 	NodeReclaimed:   {Party: gang.PartyNode, Response: Requeue},
+	NodeShutdown:    {Party: gang.PartyNode, Response: Requeue},
 	NodeUnreachable: {Party: gang.PartyNode, Response: Requeue},
 	WeightsUnusable: {Party: gang.PartyNode, Response: BackOff},
 	GPUUnresponsive: {Party: gang.PartyNode, Response: Requeue, AvoidNode: true},

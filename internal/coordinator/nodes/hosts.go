@@ -32,6 +32,8 @@ type host struct {
 	spot   bool
 	goneAt time.Time
 	notice string
+	// shutdownBy is when a host that is shutting down stops its lanes, or zero.
+	shutdownBy time.Time
 	// plugin and clockAhead are as DriverUp has them.
 	plugin     string
 	clockAhead time.Duration
@@ -82,6 +84,9 @@ func (r *Registry) DriverUp(in Driver) {
 		h.inventory, h.inventoryDueSince = inventoryAwaited, r.hooks.Now()
 	}
 	h.plugin, h.clockAhead = in.Plugin, in.ClockAhead
+	if h.shutdownBy = (time.Time{}); in.ShuttingDown {
+		h.shutdownBy = r.hooks.Now().Add(in.ShutdownIn)
+	}
 	if in.Notice == nil {
 		h.goneAt, h.notice = time.Time{}, ""
 	} else if goneAt := r.hooks.Now().Add(in.Notice.Left); in.Notice.Reason != h.notice || goneAt.Sub(h.goneAt).Abs() > noticeSlack {
@@ -239,6 +244,15 @@ func (r *Registry) Leaving(uuids []string) bool {
 		}
 	}
 	return false
+}
+
+// ShutdownBy returns when the host with these GPUs stops its lanes to shut down, or the zero time.
+// Unlike Leaving, it does not say that a silent host's processes are gone.
+func (r *Registry) ShutdownBy(uuids []string) time.Time {
+	if len(uuids) == 0 || r.hosts[uuids[0]] == nil {
+		return time.Time{}
+	}
+	return r.hosts[uuids[0]].shutdownBy
 }
 
 // Plugin returns a node's driver plugin version and how far its clock is ahead,

@@ -39,7 +39,7 @@ func (r *Registry) WidespreadSilence(since time.Time) bool {
 			continue // it died before this term
 		case h == nil:
 			silent++
-		case !h.goneAt.IsZero() || h.silent && h.silentSince.Before(since):
+		case !h.goneAt.IsZero() || !h.shutdownBy.IsZero() || h.silent && h.silentSince.Before(since):
 			continue
 		case h.silent:
 			silent++

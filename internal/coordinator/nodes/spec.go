@@ -110,6 +110,8 @@ func (n *node) state(h *host) (state cluster.NodeState, why string) {
 		return cluster.NodeSilent, "suspect: no heartbeat from its plugins or keepers"
 	case !h.goneAt.IsZero():
 		return cluster.NodeLeaving, fmt.Sprintf("spot termination at %s: %s", h.goneAt.UTC().Format("15:04:05 UTC"), h.notice)
+	case !h.shutdownBy.IsZero():
+		return cluster.NodeDraining, "the host is shutting down"
 	case !h.driver:
 		return cluster.NodeUnknown, "driver plugin is not connected; check the Nomad client's logs"
 	case h.problem != "":

@@ -79,6 +79,9 @@ type Driver struct {
 	// Spot hosts may be taken away. Notice is there once it is known when.
 	Spot   bool
 	Notice *SpotNotice
+	// ShuttingDown is true while the host reboots or powers off. Its gangs have ShutdownIn left to save.
+	ShuttingDown bool
+	ShutdownIn   time.Duration
 	// Plugin is the version of the driver plugin; ClockAhead how far the host's clock
 	// is before gangd's. They are for people to see.
 	Plugin     string

@@ -343,8 +343,8 @@ var stateNames = map[linkpb.LaneState]string{
 	linkpb.LaneState_LANE_STATE_NEW:     "waiting for admission",
 	linkpb.LaneState_LANE_STATE_LOADING: "loading",
 	linkpb.LaneState_LANE_STATE_IDLE:    "idle",
-	linkpb.LaneState_LANE_STATE_BUSY:    "busy",
-	linkpb.LaneState_LANE_STATE_CLOSING: "closing",
+	linkpb.LaneState_LANE_STATE_BUSY:    lane.StateBusy,
+	linkpb.LaneState_LANE_STATE_CLOSING: lane.StateClosing,
 }
 
 func (k *keeper) status() lane.Status {

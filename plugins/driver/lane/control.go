@@ -51,6 +51,12 @@ type Reply struct {
 	Exec   *Exec   `json:"exec,omitempty"`
 }
 
+// The values of Status.State in which a lane may hold a gang's work.
+const (
+	StateBusy    = "busy"
+	StateClosing = "closing"
+)
+
 // Status is what a lane is doing.
 type Status struct {
 	Keeper Keeper `json:"keeper"`

@@ -45,9 +45,11 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
 			Problem: d.check.result(), Live: liveLanes(c.StateDir), Checks: true, Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
 			Certificate: validity(tlsconfig.ChainValidity(c.CertFile)), Ca: validity(tlsconfig.CAValidity(c.CAFile)), Decoders: decoders.Load(),
+			Shutdown: announcedShutdown(c.StateDir),
 		}
 	}
 	go d.repeatHello(ctx)
+	go d.watchShutdown(ctx, c.StateDir)
 	interval := time.Duration(c.BeatMillis) * time.Millisecond
 	err = link.RunNode(ctx, link.ClientConfig{Resolver: c.resolver(), Credentials: c.credentials(), Log: d.log}, interval,
 		link.Node{Hello: hello, Cache: d.startCache(ctx, c), Changed: notices.changed, Check: checks.run, Decode: validation.Serve, Samples: d.startSampling(ctx, c, uuids)})

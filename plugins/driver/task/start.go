@@ -73,6 +73,9 @@ func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []l
 	c.Mounts = mounts
 	dir := lane.DirOf(node.StateDir, config.ID)
 	k, err := d.startKeeper(ctx, dir, c)
+	if err == nil && announcedShutdown(node.StateDir) != nil { // only now, so that either this or drainHost sees the other
+		err = errShuttingDown
+	}
 	if err != nil {
 		d.check.afterFailedStart(ctx, node.StateDir)
 		// Nomad forgets the task: nothing may be left.

@@ -1,0 +1,102 @@
+package coordinator
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+func (w *world) shutsDown(n *simNode) {
+	w.tell(msg.DriverUp{UUIDs: n.uuids, ShuttingDown: true, ShutdownIn: 5 * time.Minute})
+}
+
+func TestShutdown_GangsLeaveAtOnceForFree(t *testing.T) {
+	for name, spec := range map[string]gang.Spec{
+		"with checkpoints":    saver("production", 16, 8),
+		"without checkpoints": simSpec(16, 8),
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := autonomousWorld(t, 4)
+			spec.InfraRetries = 0
+			id, keepers := w.running(2, spec)
+			w.steps(id, 1)
+			g, node, began := w.core.gangs.Get(id), keepers[1].node, w.now
+			reached := g.Progress().Step
+			w.shutsDown(node)
+			w.until(2, "the second attempt runs", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
+			w.until(2, "the lane has closed", func() bool { return w.keepers[keepers[1].lane] == nil })
+
+			w.wantFailures(id, 0)
+			if first := g.Attempts()[0]; first.Cause != "shutdown" || first.SavedStep > reached != (spec.Checkpoint != nil) {
+				t.Errorf("the shutdown began at step %d, and the first attempt is %+v", reached, first)
+			}
+			if took := w.now.Sub(began); took > time.Minute {
+				t.Errorf("the gang held up the shutdown for %v", took)
+			}
+			for _, m := range g.Members() {
+				if m.Node == node.id {
+					t.Errorf("the gang returned to %s", node.id)
+				}
+			}
+		})
+	}
+}
+
+func TestShutdown_AnyEndOfTheAttemptIsFree(t *testing.T) {
+	for name, end := range map[string]func(w *world, here, peer *simKeeper){
+		"the host stops the lane": func(w *world, here, _ *simKeeper) { w.stopTask(here, "Nomad stopped the task") },
+		"a peer crashes":          func(w *world, _, peer *simKeeper) { w.failAttempt(peer, "crash") },
+		"the host is back without the lane": func(w *world, here, _ *simKeeper) {
+			w.tell(msg.KeeperGone{Keeper: here.id()})
+			delete(w.keepers, here.lane)
+			w.tell(msg.DriverUp{UUIDs: here.node.uuids, LiveLanes: []gang.LaneID{}})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := autonomousWorld(t, 4)
+			id, keepers := w.running(2, saver("production", 16, 8))
+			w.steps(id, 1)
+			keepers[0].hung, keepers[1].hung = true, true // the save never completes
+			w.shutsDown(keepers[1].node)
+			w.wait(time.Second)
+			w.wantRunning(id)
+			end(w, keepers[1], keepers[0])
+			g := w.core.gangs.Get(id)
+			w.until(2, "a second attempt", func() bool { return g.Attempt() == 2 })
+			w.wantFailures(id, 0)
+			if first := g.Attempts()[0]; !strings.Contains(first.Why, "is shutting down") {
+				t.Errorf("the first attempt is %+v", first)
+			}
+		})
+	}
+}
+
+// A silent host may still be waiting for its gangs, so they are not replaced any sooner.
+func TestShutdown_SilenceReplacesNothingEarly(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	id, keepers := w.running(2, saver("production", 8, 8))
+	w.steps(id, 1)
+	w.shutsDown(keepers[0].node)
+	w.disconnect(keepers...)
+	w.wait(30 * time.Second)
+	w.wantRunning(id)
+}
+
+func TestShutdown_TheNodeReturnsByItself(t *testing.T) {
+	w := autonomousWorld(t, 1)
+	w.shutsDown(w.nodes[0])
+	id := w.submit(simSpec(8, 8))
+	w.wait(5 * time.Second)
+	if n := w.firstNode(); n.State != cluster.NodeDraining || w.state(id) != gang.Queued {
+		t.Fatalf("the node is %s, and the gang %s", n.State, w.state(id))
+	}
+	w.powerOff(w.nodes[0])
+	w.rejoin(w.nodes[0])
+	w.await(id, gang.Running)
+	w.wait(5 * time.Second)
+	w.wantRunning(id)
+}

@@ -1,0 +1,129 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/mailbox"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/spool"
+	"github.com/gangd/gangd/plugins/settings"
+)
+
+// ShutdownArgument, as the program's first argument, selects ShutdownMain.
+const ShutdownArgument = "shutdown"
+
+const (
+	// shutdownFile in state_dir announces a shutdown to the plugin. It holds the boot ID, and the
+	// deadline for saves in Unix milliseconds. gangd-shutdown.service deletes it when it starts.
+	shutdownFile = "shutdown"
+	shutdownPoll = 200 * time.Millisecond
+	// shutdownGrace limits kill_timeout, and shutdownMargin all that follows the deadline for saves.
+	shutdownGrace  = 30 * time.Second
+	shutdownMargin = shutdownGrace + 15*time.Second
+)
+
+var errShuttingDown = errors.New("the host is shutting down")
+
+// ShutdownMain drains this host before it shuts down, and returns the exit code. The plugin tells the
+// leader, which saves and requeues the gangs. Lanes are stopped here, so they end without either.
+func ShutdownMain(args []string) int {
+	flags := flag.NewFlagSet("gangd-driver "+ShutdownArgument, flag.ExitOnError)
+	stateDir := flags.String("state-dir", settings.StateDir, "The driver plugin's state_dir.")
+	timeout := flags.Duration("timeout", 5*time.Minute, "How long gangs may take to save.")
+	_ = flags.Parse(args) // exits on an error
+	log := hclog.New(&hclog.LoggerOptions{DisableTime: true})
+	saveBy := time.Now().Add(max(0, *timeout))
+	ctx, cancel := context.WithDeadline(context.Background(), saveBy.Add(shutdownMargin))
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- drainHost(ctx, *stateDir, saveBy, log) }()
+	var err error
+	select {
+	case err = <-done:
+	case <-ctx.Done(): // reading /proc can hang
+		err = errors.New("timed out waiting for lanes to exit, or for partial output to be uploaded")
+	}
+	if err != nil {
+		log.Error("failed to drain the host", "error", err)
+		return 1
+	}
+	return 0
+}
+
+func drainHost(ctx context.Context, stateDir string, saveBy time.Time, log hclog.Logger) error {
+	announceErr := os.WriteFile(filepath.Join(stateDir, shutdownFile), fmt.Appendln(nil, link.BootID(), saveBy.UnixMilli()), 0o644)
+	if errors.Is(announceErr, fs.ErrNotExist) {
+		return nil // the plugin has never run here
+	}
+	dirs, listErr := lane.List(stateDir)
+	var lanes errgroup.Group
+	for _, dir := range dirs {
+		// The plugin itself ends a keeper that is recorded after this.
+		if k, err := dir.Keeper(); err == nil {
+			lanes.Go(func() error { return (&task{dir: dir, keeper: k.Ref}).drain(ctx, saveBy, log) })
+		}
+	}
+	err := errors.Join(announceErr, listErr, lanes.Wait())
+	for spool.Pending(stateDir) {
+		if sleepErr := retry.Sleep(ctx, shutdownPoll); sleepErr != nil {
+			return errors.Join(err, fmt.Errorf("wait for the upload of partial output: %w", sleepErr))
+		}
+	}
+	return err
+}
+
+// drain ends a lane once its gang has left, or at saveBy.
+func (t *task) drain(ctx context.Context, saveBy time.Time, log hclog.Logger) error {
+	saving, cancel := context.WithDeadline(ctx, saveBy)
+	defer cancel()
+	for logged := false; t.keeper.Alive(); {
+		reply, _ := t.dir.Ask(saving, lane.Request{Op: lane.OpStatus})
+		s := reply.Status // nil while the keeper exits or hangs
+		if s != nil && s.State != lane.StateBusy && s.State != lane.StateClosing {
+			break
+		}
+		if s != nil && !logged {
+			logged = true
+			log.Info("waiting for a gang to save and leave", "gang", s.Gang, "lane", s.Lane)
+		}
+		if retry.Sleep(saving, shutdownPoll) != nil {
+			log.Warn("stopping a lane whose gang has not left in time", "dir", t.dir)
+			break
+		}
+	}
+	return errors.Join(t.stop(ctx, shutdownGrace, ""), t.kill(), t.clear())
+}
+
+// announcedShutdown returns the shutdown of this boot as gangd is told of it, or nil.
+func announcedShutdown(stateDir string) *linkpb.Shutdown {
+	content, _ := os.ReadFile(filepath.Join(stateDir, shutdownFile))
+	var bootID string
+	var saveBy int64
+	if _, err := fmt.Sscanf(string(content), "%s %d\n", &bootID, &saveBy); err != nil || bootID != link.BootID() {
+		return nil
+	}
+	return &linkpb.Shutdown{LeftMillis: uint64(max(0, saveBy-time.Now().UnixMilli()))}
+}
+
+// watchShutdown has the hello sent again when a shutdown is announced or called off, until ctx ends.
+func (d *Driver) watchShutdown(ctx context.Context, stateDir string) {
+	for was := false; retry.Sleep(ctx, shutdownPoll) == nil; {
+		if is := announcedShutdown(stateDir) != nil; is != was {
+			was = is
+			mailbox.Notify(d.changed)
+		}
+	}
+}
