@@ -23,6 +23,7 @@ func TestGangs(t *testing.T) {
 		part{"run in images", 1, containerImages},
 		part{"are watched", 2, watched},
 		part{"leave GPUs idle", 1, idleTimeout},
+		part{"fill the disk", 1, diskPressure},
 		part{"are accounted", 1, accounting})
 }
 

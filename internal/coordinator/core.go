@@ -60,6 +60,7 @@ type Core struct {
 	reader        *view.Reader
 	caches        *caches.Caches
 	health        *checks.Health
+	disks         *checks.Disks
 	checks        *checks.Required
 	strays        *strays.Tracker
 	budgets       *budgets
@@ -162,6 +163,7 @@ func (c *Core) dispatch(in msg.Input) {
 		c.caches.Disconnect(in.UUIDs)
 		c.nodes.DriverDown(in.UUIDs)
 		c.health.DriverDown(in.UUIDs)
+		c.disks.SetHost(in.UUIDs, msg.DiskPressure{}, nil)
 	case msg.NodeChecked:
 		c.health.NodeChecked(in)
 	case msg.HostSilent:

@@ -25,6 +25,7 @@ func (c *Core) tick() {
 	c.lanes.ExpireDeleted()
 	c.nodes.SweepHosts()
 	c.health.CheckNodes(c.stopper.probed)
+	c.disks.Expire()
 	c.queue.ExpireAvoidance()
 	c.queue.EndBackoffs()
 	c.checks.Run(c.launcher.startCheck, c.stopper.endQueued)

@@ -68,6 +68,10 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 		c.storeWaitChanged(l, in)
 	case msg.KeeperClocks:
 		c.lanes.ObserveClocks(l, in)
+	case msg.KeeperDiskPressure:
+		if c.disks.Observe(l, in.Pressure) {
+			c.lanes.Retire(l) // only closing it deletes its files
+		}
 	case msg.KeeperResult:
 		c.result(l, in)
 	case msg.KeeperError:
@@ -243,6 +247,9 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 		return
 	}
 	why := fmt.Sprintf("rank %d: %s", in.Rank, gang.RankErrorText(in.Class, in.Message))
+	if kind, _, _ := c.disks.Explain(g); kind != "" && !in.Refusal {
+		in.Retryable = true // runners report ENOSPC like any uncaught exception
+	}
 	switch {
 	case in.Class == msg.ClassBadCheckpoint && g.Resumed() != nil:
 		c.stopper.checkpointRejected(g, l, why)

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -28,9 +29,10 @@ func (c *Core) driverUp(in msg.DriverUp) {
 	c.nodes.DriverUp(nodes.Driver(in))
 	c.health.DriverUp(in)
 	c.strays.Expect(in.LiveLanes)
-	if in.Problem != "" {
-		c.leaveExcludedNode(in.UUIDs, in.Problem)
+	if problem := cmp.Or(in.Disk.Problem, in.Problem); problem != "" {
+		c.leaveExcludedNode(in.UUIDs, problem)
 	}
+	c.stopper.relieveDisk(in.UUIDs, in.Disk)
 	if in.LiveLanes != nil {
 		c.closeVanished(in.UUIDs, in.LiveLanes)
 	}
@@ -117,8 +119,8 @@ func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 }
 
 // leaveExcludedNode requeues the gangs that were about to start on a node whose self-check
-// has failed. Once a keeper is admitted, the gang's own code may be what fills the disk, so
-// its failures count as usual.
+// has failed, or that is under disk pressure. Once a keeper is admitted, the gang's own code may
+// be what fills the disk, so blameDisk decides.
 func (c *Core) leaveExcludedNode(uuids []string, problem string) {
 	for _, l := range c.lanes.Holding(uuids) {
 		if l.State() == gang.LaneOpening && l.Allocation() == "" {

@@ -36,6 +36,7 @@ type stopper struct {
 	quarantine  *quarantine.Set
 	liveness    *liveness.Monitor
 	health      *checks.Health
+	disks       *checks.Disks
 	checks      *checks.Required
 	stats       *stats.Stats
 	pools       *autoscale.Autoscaler
@@ -215,7 +216,7 @@ func (st *stopper) settle(g *gangs.Gang) {
 	case gang.Recovering:
 		st.gangs.BlameHang(g)
 		switch {
-		case st.health.Holds(g):
+		case st.blameDisk(g), st.health.Holds(g):
 		case g.Failures() <= g.Spec().InfraRetries:
 			st.requeue(g)
 		case !st.reclaims.MayRefund(g):

@@ -66,6 +66,7 @@ func (c *Core) createOwners() {
 	c.liveness = liveness.New(c.step, &c.gangs.Index, c.nodes, cfg.Lease)
 	c.strays = strays.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index, cfg.Lease, c.nodes.RefreshNodes, cfg.SealKey.Installation())
 	c.health = checks.NewHealth(c.step, c.engine, c.nodes)
+	c.disks = checks.NewDisks(c.step, c.nodes)
 	c.checks = checks.NewRequired(c.step, c.engine, &c.lanes.Index, c.nodes, c.caches, c.templateNodes, cfg.RequiredCheck.Interval, c.gate)
 	c.pools = autoscale.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index, c.templates, c.nodes, c.caches, c.templateNodes,
 		c.demand.nodeSets, c.strays.Occupies, c.checks.WithholdsAll)
@@ -88,7 +89,7 @@ func (c *Core) connect() {
 	}
 	*c.stopper = stopper{
 		cfg: c.cfg, step: c.step, engine: c.engine, gangs: c.gangs, queue: c.queue, lanes: c.lanes, checkpoints: c.checkpoints,
-		results: c.results, nodes: c.nodes, quarantine: c.quarantine, liveness: c.liveness, health: c.health, checks: c.checks,
+		results: c.results, nodes: c.nodes, quarantine: c.quarantine, liveness: c.liveness, health: c.health, disks: c.disks, checks: c.checks,
 		stats: c.stats, pools: c.pools, estimator: c.estimator, retention: c.retention, reclaims: c.reclaims, warmups: c.warmups,
 	}
 	c.launcher = &launcher{
@@ -108,7 +109,7 @@ func (c *Core) connect() {
 	c.reader = view.New(view.Sources{
 		Step: c.step, Engine: c.engine, Gangs: &c.gangs.Index, Queue: c.queue, Lanes: &c.lanes.Index, Checkpoints: c.checkpoints,
 		Templates: c.templates, Nodes: c.nodes, Ledger: c.ledger, Quarantine: c.quarantine, Telemetry: samples, Liveness: c.liveness,
-		Demand: c.demand, Caches: c.caches, Health: c.health, Checks: c.checks, Strays: c.strays, Budgets: c.budgets, Stats: c.stats,
+		Demand: c.demand, Caches: c.caches, Health: c.health, Disks: c.disks, Checks: c.checks, Strays: c.strays, Budgets: c.budgets, Stats: c.stats,
 		Pools: c.pools, Forecasts: c.forecasts, Rules: &c.cfg.Rules, Policy: &c.cfg.Policy,
 	})
 }

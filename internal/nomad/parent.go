@@ -102,6 +102,9 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 	job.Meta[metaVersion] = strconv.FormatUint(version, 10)
 
 	group := job.TaskGroups[0]
+	if group.EphemeralDisk != nil {
+		job.Meta[taskconfig.MetaDiskMiB] = strconv.Itoa(value(group.EphemeralDisk.SizeMB))
+	}
 	group.Count = new(1)
 	group.Constraints = append(group.Constraints, api.NewConstraint("${node.unique.id}", "=", o.Node))
 	group.RestartPolicy.Attempts = new(0)

@@ -96,6 +96,11 @@ var Driver = []Setting{
 		Doc: "The size of the cache, in MiB. It also holds at most 256 versions."},
 	{Name: "weights_port", Type: schema.Number, Implied: "a free port of `port_range`",
 		Doc: "The port on which other nodes read the cache. It must be outside `port_range`."},
+	{Name: "disk_min_free_mib", Type: schema.Number, Implied: "a tenth of the file system, at most `2048`",
+		Doc: "The free space in Nomad's `alloc_dir` below which the node is under [disk pressure](../operate/nodes.md#disk-pressure), " +
+			"in MiB. The weights cache leaves a quarter more than this free. `0` disables both, and the check of inodes."},
+	{Name: "alloc_dir", Type: schema.String, Implied: "that of the first lane",
+		Doc: "The absolute path of Nomad's `alloc_dir`. With it, the driver detects disk pressure even before its first lane after a reboot."},
 	{Name: "partial_output_max_mib", Type: schema.Number, Default: PartialOutputMaxMiB,
 		Doc: "How much [partial output](../guides/gangs.md#partial-output) is kept for one member, in MiB. An attempt that exceeds " +
 			"it omits its largest files, and the oldest attempts are deleted until the rest fit."},

@@ -130,6 +130,7 @@ func (f Facts) blob() (out []Finding) {
 
 var remedies = map[cluster.HealthCheck]string{
 	cluster.CheckStateDir:     "free space or repair the file system; the node is probed every 5s and returns by itself",
+	cluster.CheckDisk:         "free space on that file system, unless gangd has stopped the gang that filled it; the node returns by itself 10s later",
 	cluster.CheckNetwork:      "check its network, firewall and advertise_addr: ranks need TCP on ephemeral ports and in port_range; the node is probed every 10s and returns by itself",
 	cluster.CheckBlobStore:    "mount the shared file system of a file:// store at the same path as on the agents, or check the credentials in its Nomad client's environment; the node is probed every 10s and returns by itself",
 	cluster.CheckGangFailures: "read the logs of the failed attempts; to keep the node out of service, run `nomad node eligibility -disable`",

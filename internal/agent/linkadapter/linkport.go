@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/saves"
 	"github.com/gangd/gangd/internal/node/link"
@@ -86,6 +87,7 @@ func driverUp(e link.DriverHello) msg.DriverUp {
 			up.LiveLanes[i] = gang.LaneID(id)
 		}
 	}
+	up.Disk = diskPressure(hello.DiskPressure)
 	up.Certificate, up.CA = validity(hello.Certificate), validity(hello.Ca)
 	if up.Checks = hello.Checks; up.Checks && len(hello.Address) <= maxHostName {
 		up.Address = hello.Address
@@ -100,6 +102,10 @@ func driverUp(e link.DriverHello) msg.DriverUp {
 		up.Notice = &msg.SpotNotice{Left: time.Duration(min(n.LeftMillis, maxMillis)) * time.Millisecond, Reason: n.Reason}
 	}
 	return up
+}
+
+func diskPressure(m *linkpb.DiskPressure) msg.DiskPressure {
+	return msg.DiskPressure{Problem: step.Clip(m.GetProblem()), Lane: gang.LaneID(step.Clip(m.GetLane())), Use: step.Clip(m.GetUse()), Offender: m.GetOffender()}
 }
 
 func inventory(gpus []*linkpb.Gpu) msg.Inventory {
@@ -174,6 +180,8 @@ func keeperEnd(from msg.Keeper, report any) msg.Input {
 		m := r.Error
 		return msg.KeeperError{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Class: m.Class, Retryable: m.Retryable, Message: m.Message,
 			Culprit: culprit(m), GoodStep: int(m.GoodStep), Refusal: m.Refusal}
+	case *linkpb.KeeperReport_DiskPressure:
+		return msg.KeeperDiskPressure{Keeper: from, Pressure: diskPressure(r.DiskPressure)}
 	case *linkpb.KeeperReport_SwitchFailed:
 		return switchFailed(from, r.SwitchFailed)
 	case *linkpb.KeeperReport_Warning:

@@ -21,6 +21,7 @@ const (
 	NotReady     Kind = "not_ready"     // a member ended or timed out before it ran
 	Fatal        Kind = "fatal"         // a retry would fail in the same way
 	GPUsIdle     Kind = "gpus_idle"     // it reached its idle timeout
+	DiskExceeded Kind = "disk_exceeded" // it exceeded its ephemeral_disk, and filled the node's disk
 )
 
 // Failures of the template.
@@ -47,6 +48,7 @@ const (
 	NodeReclaimed   Kind = "node_reclaimed"      // the cloud or the autoscaler took it from its pool
 	NodeShutdown    Kind = "node_shutdown"       // it crashed or was lost while its host was shutting down
 	NodeUnreachable Kind = "node_unreachable"    // a probe found it cut off from other nodes
+	DiskFull        Kind = "disk_full"           // it failed while something else had filled the node's disk
 
 	CheckpointUnreadable Kind = "checkpoint_unreadable" // it found the checkpoint missing or corrupt
 	CheckpointRejected   Kind = "checkpoint_rejected"   // it was the first to refuse an intact checkpoint
@@ -108,6 +110,7 @@ var verdicts = map[Kind]Verdict{
 	NotReady:     {Party: gang.PartyGang, Response: Retry, AvoidNode: true, Suspicion: gang.Blamed},
 	Fatal:        {Party: gang.PartyGang, Response: Fail},
 	GPUsIdle:     {Party: gang.PartyGang, Response: Fail},
+	DiskExceeded: {Party: gang.PartyGang, Response: Fail},
 
 	TemplateChanged:     {Party: gang.PartyTemplate, Response: Requeue},
 	TemplateUnavailable: {Party: gang.PartyTemplate, Response: HoldTemplate},
@@ -125,6 +128,7 @@ var verdicts = map[Kind]Verdict{
 	NodeReclaimed:   {Party: gang.PartyNode, Response: Requeue},
 	NodeShutdown:    {Party: gang.PartyNode, Response: Requeue},
 	NodeUnreachable: {Party: gang.PartyNode, Response: Requeue},
+	DiskFull:        {Party: gang.PartyNode, Response: Requeue},
 	WeightsUnusable: {Party: gang.PartyNode, Response: BackOff},
 	GPUUnresponsive: {Party: gang.PartyNode, Response: Requeue, AvoidNode: true},
 	GPUsNotFree:     {Party: gang.PartyNode, Response: BackOff},

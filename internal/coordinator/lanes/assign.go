@@ -43,11 +43,15 @@ func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 		l.parking.change = &modelSwitch{began: p.step.Now(), fromParked: l.HasParked(model)}
 	}
 	p.assign(l, g, member)
+	l.reused = true
 	l.stage, l.port, l.rshTicket, l.order = Ready, 0, "", OrderNone
 	if !l.Switching() && g.PreviousFailure() == failure.ParkingOOM {
 		p.reportParked(l) // no preloads
 	}
 }
+
+// Reused reports whether the lane is known to have served an earlier run.
+func (l *Lane) Reused() bool { return l.reused }
 
 // Create adds a lane for a member. It holds its GPUs from now on, and needs OpenWhenFree.
 func (p *Pool) Create(g Gang, member int, m gang.Member, nodeName string) *Lane {

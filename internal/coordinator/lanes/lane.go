@@ -19,6 +19,7 @@ type Lane struct {
 	health    laneHealth
 	tenure    tenure
 	inherited bool      // an earlier term opened it
+	reused    bool      // it was given to a gang while idle, in this term
 	idleUntil time.Time // when it closes unless a gang reuses it
 	closeBy   time.Time // the deadline of an order to close or yield
 

@@ -75,3 +75,6 @@ func (GPUsSampled) input()     {}
 func (CacheReported) input()   {}
 func (CheckNode) action()      {}
 func (OrderDownloads) action() {}
+
+// DiskPressure is part of DriverUp and KeeperDiskPressure.
+type DiskPressure = nodes.DiskPressure

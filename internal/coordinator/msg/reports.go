@@ -146,6 +146,11 @@ type (
 		GPU    string
 		HeldBy []string
 	}
+	// KeeperDiskPressure precedes the report of a failure on a nearly full disk.
+	KeeperDiskPressure struct {
+		Keeper
+		Pressure DiskPressure
+	}
 	KeeperResult struct {
 		Keeper
 		Run                 Run

@@ -38,6 +38,8 @@ func (r *Registry) Exclude(uuid string, check cluster.HealthCheck, why string) b
 func (r *Registry) FailedCheck(uuid string) cluster.HealthCheck {
 	switch h := r.hosts[uuid]; {
 	case h == nil:
+	case h.diskPressure != "":
+		return cluster.CheckDisk
 	case h.problem != "":
 		return cluster.CheckStateDir
 	case len(h.exclusions) > 0:

@@ -20,6 +20,8 @@ type host struct {
 	// problem is why its self-check fails, or empty.
 	problem    string
 	exclusions []exclusion
+	// diskPressure is DiskPressure.Problem.
+	diskPressure string
 	// address is empty unless it answers probes.
 	address         string
 	certificate, ca auth.Validity
@@ -79,6 +81,7 @@ const noticeSlack = time.Second
 func (r *Registry) DriverUp(in Driver) {
 	h := r.host(in.UUIDs)
 	h.driver, h.spot, h.problem, h.uploading = true, in.Spot, in.Problem, in.Uploading
+	h.diskPressure = in.Disk.Problem
 	h.address, h.certificate, h.ca = in.Address, in.Certificate, in.CA
 	if len(h.gpus) == 0 && h.inventory == inventoryNotDue {
 		h.inventory, h.inventoryDueSince = inventoryAwaited, r.hooks.Now()

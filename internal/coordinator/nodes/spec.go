@@ -114,6 +114,8 @@ func (n *node) state(h *host) (state cluster.NodeState, why string) {
 		return cluster.NodeDraining, "the host is shutting down"
 	case !h.driver:
 		return cluster.NodeUnknown, "driver plugin is not connected; check the Nomad client's logs"
+	case h.diskPressure != "":
+		return cluster.NodeUnhealthy, h.diskPressure
 	case h.problem != "":
 		return cluster.NodeUnhealthy, h.problem
 	case len(h.exclusions) > 0:

@@ -62,11 +62,22 @@ type SpotNotice struct {
 	Reason string
 }
 
+// DiskPressure describes a nearly full file system of allocation directories. It is zero without pressure.
+type DiskPressure struct {
+	Problem string
+	// Lane is the offender or the largest user, and Use what it holds. A Use without a Lane is partial output.
+	Lane gang.LaneID
+	Use  string
+	// Offender is true if Lane exceeds its reservation, and has filled the disk.
+	Offender bool
+}
+
 // Driver is what a host's driver plugin reports.
 type Driver struct {
 	UUIDs []string
 	// Problem is why the plugin's self-check fails, or empty.
 	Problem string
+	Disk    DiskPressure
 	// LiveLanes are the lanes that have processes on the host; nil if the plugin does not say.
 	LiveLanes []gang.LaneID
 	// Uploading is true while the host has partial output left to upload.

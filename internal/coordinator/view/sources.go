@@ -80,6 +80,7 @@ type Sources struct {
 	Telemetry interface {
 		Host(now time.Time, uuid string) *telemetry.Host
 	}
+	Disks     interface{ ExplainWait(*gang.WaitReason) }
 	Templates interface{ Problem(name string) string }
 	Liveness  interface{ SuspectDetail(*gangs.Gang) string }
 	Budgets   interface{ Exhausted(*gangs.Gang) string }

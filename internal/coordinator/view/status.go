@@ -47,6 +47,7 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 			*wait = reason
 			v.src.Caches.Explain(g.ID(), wait)
 			v.src.Pools.Explain(g, wait)
+			v.src.Disks.ExplainWait(wait)
 			v.explainRules(g, wait)
 			v.explainHold(g, wait)
 			v.expectStart(g, position, wait)

@@ -17,6 +17,8 @@ const (
 	SharedAttribute = "gangd_shared"
 	// PinnedVariable lists the UUIDs that a lane must get from a shared group.
 	PinnedVariable = "GANGD_PINNED_GPUS"
+	// MetaDiskMiB is the meta key of a lane's ephemeral_disk size, which Nomad does not tell drivers.
+	MetaDiskMiB = "gangd_disk_mib"
 	// WrongGPUs is in the driver's error if it got others. Nomad passes on only text.
 	WrongGPUs = "wrong GPUs assigned"
 )

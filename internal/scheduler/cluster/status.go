@@ -28,6 +28,7 @@ type HealthCheck string
 // The health checks.
 const (
 	CheckStateDir     HealthCheck = "state_dir"
+	CheckDisk         HealthCheck = "disk"
 	CheckNetwork      HealthCheck = "network"
 	CheckBlobStore    HealthCheck = "blob_store"
 	CheckGangFailures HealthCheck = "gang_failures"
@@ -35,7 +36,7 @@ const (
 
 // HealthChecks lists all checks.
 func HealthChecks() []HealthCheck {
-	return []HealthCheck{CheckStateDir, CheckNetwork, CheckBlobStore, CheckGangFailures}
+	return []HealthCheck{CheckStateDir, CheckDisk, CheckNetwork, CheckBlobStore, CheckGangFailures}
 }
 
 // NodeStatus is a node as an operator sees it.

@@ -219,6 +219,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 			k.output.gangLog.observeStartup(e)
 		}
 		actions := k.machine.Apply(now, e)
+		k.reportDiskPressure(ctx, now, actions)
 		k.keepPartialOutput(actions)
 		k.publish() // before gangd can hear of it
 		for _, a := range actions {

@@ -61,11 +61,20 @@ type Config struct {
 	MemoryBytes int64 `json:"memory_bytes,omitempty"` // 0 is no limit
 	OOMScoreAdj int64 `json:"oom_score_adj,omitempty"`
 
+	Disk Disk `json:"disk,omitzero"`
+
 	// The FIFOs of Nomad's log collector.
 	StdoutPath string `json:"stdout_path"`
 	StderrPath string `json:"stderr_path"`
 
 	Node Node `json:"node"`
+}
+
+// Disk is what tells whether a lane has filled the file system of its allocation.
+type Disk struct {
+	// ReservedBytes is the size of its ephemeral_disk, or 0 if that is unknown.
+	ReservedBytes int64          `json:"reserved_bytes"`
+	FreeAtStart   allocdir.Space `json:"free_at_start"`
 }
 
 // Mount is a bind mount. Both paths are absolute.
@@ -119,6 +128,8 @@ type Node struct {
 	FaultFile        string `json:"fault_file,omitempty"`
 	// Devices are patterns of device files that ranks may open beside the usual.
 	Devices []string `json:"devices,omitempty"`
+	// DiskMinFreeMiB is nil for the default.
+	DiskMinFreeMiB *int64 `json:"disk_min_free_mib,omitempty"`
 	// WeightsDir is the directory of the weights cache.
 	WeightsDir string `json:"weights_dir,omitempty"`
 	// Rails are the names of the RDMA adapters next to the GPUs, by index.

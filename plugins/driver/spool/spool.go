@@ -72,6 +72,9 @@ func Unregister(alloc allocdir.Dir) error {
 	return allocdir.RemoveAll(filepath.Split(alloc.CurrentRun()))
 }
 
+// Dir returns a symbolic link to the spool, which is missing before the first run.
+func Dir(stateDir string) string { return filepath.Join(stateDir, linkName) }
+
 // open creates the spool and the link to it, and returns its path.
 func open(alloc allocdir.Dir, laneDir lane.Dir) (string, error) {
 	spool, link := filepath.Join(filepath.Dir(string(alloc)), spoolName), filepath.Join(filepath.Dir(string(laneDir)), linkName)

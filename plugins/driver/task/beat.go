@@ -39,20 +39,22 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	host = strings.ToValidUTF8(host, "?") // Linux takes any bytes, a message does not
 	notices := d.watchNotices(ctx, c)
 	checks, decoders := d.startChecker(ctx, c), d.offerDecoders(ctx, c)
+	cache := d.startCache(ctx, c)
+	go d.watchDisk(ctx, c, cache.Trim)
 	hello := func() *linkpb.NodeHello {
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
 			Problem: d.check.result(), Live: liveLanes(c.StateDir), Checks: true, Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
 			Certificate: validity(tlsconfig.ChainValidity(c.CertFile)), Ca: validity(tlsconfig.CAValidity(c.CAFile)), Decoders: decoders.Load(),
-			Shutdown: announcedShutdown(c.StateDir),
+			Shutdown: announcedShutdown(c.StateDir), DiskPressure: d.disk.Report(),
 		}
 	}
 	go d.repeatHello(ctx)
 	go d.watchShutdown(ctx, c.StateDir)
 	interval := time.Duration(c.BeatMillis) * time.Millisecond
 	err = link.RunNode(ctx, link.ClientConfig{Resolver: c.resolver(), Credentials: c.credentials(), Log: d.log}, interval,
-		link.Node{Hello: hello, Cache: d.startCache(ctx, c), Changed: notices.changed, Check: checks.run, Decode: validation.Serve, Samples: d.startSampling(ctx, c, uuids)})
+		link.Node{Hello: hello, Cache: cache, Changed: notices.changed, Check: checks.run, Decode: validation.Serve, Samples: d.startSampling(ctx, c, uuids)})
 	d.log.Info("node heartbeat stopped", "error", err)
 }
 

@@ -55,6 +55,9 @@ type nodeConfig struct {
 	WeightsMaxMiB int    `codec:"weights_max_mib"`
 	WeightsPort   int    `codec:"weights_port"`
 
+	AllocDir       string `codec:"alloc_dir"`
+	DiskMinFreeMiB *int64 `codec:"disk_min_free_mib"`
+
 	PartialOutputMaxMiB  int    `codec:"partial_output_max_mib"`
 	PartialOutputTimeout string `codec:"partial_output_timeout"`
 }
@@ -73,7 +76,7 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 	}
 	errs := []error{lane.CheckStateDir(c.StateDir), c.gpus().Validate(), checkDevices(c.Devices), checkRails(c.Rails), checkSpot(c.Spot), c.credentials().Validate()}
 	_, limitsErr := c.partialOutputLimits()
-	errs = append(errs, c.checkWeights(), c.checkPorts(), limitsErr)
+	errs = append(errs, c.checkWeights(), c.checkPorts(), c.checkDisk(), limitsErr)
 	for _, address := range c.GangdAddrs {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			errs = append(errs, fmt.Errorf("gangd_addrs: %q is not host:port: %w", address, err))
@@ -149,6 +152,6 @@ func (c nodeConfig) keeper() lane.Node {
 		GangdAddresses: c.GangdAddrs, ConsulAddress: c.ConsulAddr, ConsulToken: c.ConsulToken, AdvertiseAddress: c.AdvertiseAddr,
 		Credentials: c.credentials(),
 		NVML:        c.NVML, MockNode: c.MockNode, MockGPUs: c.MockGPUs, FaultFile: c.FaultFile,
-		Devices: c.Devices, Rails: c.Rails, WeightsDir: c.WeightsDir, Ports: c.ports(),
+		Devices: c.Devices, Rails: c.Rails, WeightsDir: c.WeightsDir, Ports: c.ports(), DiskMinFreeMiB: c.DiskMinFreeMiB,
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
+	"github.com/gangd/gangd/plugins/driver/diskpressure"
 	"github.com/gangd/gangd/plugins/driver/handle"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
@@ -30,6 +31,7 @@ type Driver struct {
 	events  *eventQueue
 	handles *handle.Set
 	check   *selfCheck
+	disk    diskpressure.Monitor
 	changed chan struct{} // signals that the hello must be sent again
 	begun   sync.Once     // what SetConfig must not begin, as Nomad calls it to try a configuration
 

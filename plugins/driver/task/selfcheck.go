@@ -52,8 +52,8 @@ func (s *selfCheck) watch(ctx context.Context, stateDir string) {
 
 // afterFailedStart delays Nomad's report if the node is at fault. The leader would charge
 // the gang if it heard of the failure before its cause.
-func (s *selfCheck) afterFailedStart(ctx context.Context, stateDir string) {
-	if s.run(stateDir); s.result() != "" {
+func (s *selfCheck) afterFailedStart(ctx context.Context, stateDir string, diskLow bool) {
+	if s.run(stateDir); s.result() != "" || diskLow {
 		_ = retry.Sleep(ctx, reportLead)
 	}
 }

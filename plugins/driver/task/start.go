@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -70,14 +71,16 @@ func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []l
 	if err != nil {
 		return plugin.Started{}, err
 	}
-	c.Mounts = mounts
+	volume := node.volume(filepath.Dir(config.AllocDir))
+	d.disk.Watch(volume.Dir)
+	c.Mounts, c.Disk = mounts, laneDisk(config, volume)
 	dir := lane.DirOf(node.StateDir, config.ID)
 	k, err := d.startKeeper(ctx, dir, c)
 	if err == nil && announcedShutdown(node.StateDir) != nil { // only now, so that either this or drainHost sees the other
 		err = errShuttingDown
 	}
 	if err != nil {
-		d.check.afterFailedStart(ctx, node.StateDir)
+		d.check.afterFailedStart(ctx, node.StateDir, volume.Low())
 		// Nomad forgets the task: nothing may be left.
 		leftover := &task{id: config.ID, dir: dir, keeper: k.Ref}
 		return plugin.Started{}, errors.Join(fmt.Errorf("start the keeper of lane %s: %w", c.Lane, err), leftover.destroy(d.log))
@@ -175,6 +178,7 @@ func (d *Driver) RecoverTask(_ context.Context, handle plugin.TaskHandle) error 
 	if s.Dir == "" {
 		return fmt.Errorf("recover task %s: the driver state has no lane", handle.Config.ID)
 	}
+	d.disk.Watch(filepath.Dir(handle.Config.AllocDir))
 	d.add(newTask(handle.Config, s.Dir, s.Keeper, s.StartedAt))
 	return nil
 }

@@ -171,6 +171,8 @@ func TestNodeConfig(t *testing.T) {
 		`state_dir = "run"`: "state_dir: ",
 		`state_dir = "/` + strings.Repeat("x", 90) + `"`:     "state_dir: ",
 		`gangd_addrs = ["gangd"]`:                            "gangd_addrs: ",
+		`disk_min_free_mib = -1`:                             "disk_min_free_mib: ",
+		`alloc_dir = "alloc"`:                                "alloc_dir: ",
 		`beat_millis = 5000`:                                 "beat_millis: ",
 		`rails = ["mlx5_0,mlx5_1"]`:                          `rails: "mlx5_0,mlx5_1", of GPU 0, is not the name of one`,
 		`rails = ["mlx5_0", ""]`:                             `rails: "", of GPU 1, is not`,

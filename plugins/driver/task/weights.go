@@ -28,8 +28,9 @@ func (c nodeConfig) checkWeights() error {
 func (d *Driver) startCache(ctx context.Context, c nodeConfig) *transfer.Node {
 	node := transfer.New(transfer.Config{
 		Dir: c.WeightsDir, LimitBytes: int64(c.WeightsMaxMiB) << 20,
-		Host: func(ctx context.Context) (string, error) { return d.peerHost(ctx, c) },
-		Port: c.WeightsPort, Ports: c.ports(), TLS: c.CAFile != "", Log: d.log.Named("weights"),
+		Reserve: c.volume(c.WeightsDir).Reserve,
+		Host:    func(ctx context.Context) (string, error) { return d.peerHost(ctx, c) },
+		Port:    c.WeightsPort, Ports: c.ports(), TLS: c.CAFile != "", Log: d.log.Named("weights"),
 	})
 	go node.Run(ctx)
 	return node

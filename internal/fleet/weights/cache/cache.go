@@ -63,6 +63,12 @@ func Open(dir string, limitBytes int64) (*Cache, error) {
 	return c, nil
 }
 
+// LeaveFree keeps the cache from using the last bytes of its file system. Call it before the first download.
+func (c *Cache) LeaveFree(reserve func() int64) {
+	free := c.freeBytes
+	c.freeBytes = func() int64 { return free() - reserve() }
+}
+
 // Close releases the directory to another process.
 func (c *Cache) Close() error { return c.owner.Close() }
 

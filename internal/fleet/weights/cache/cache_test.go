@@ -170,6 +170,27 @@ func TestAFullDiskEvictsOnlyIfThatHelps(t *testing.T) {
 	wantUsable(t, c, false, old)
 }
 
+func TestTrimFreesTheReserve(t *testing.T) {
+	c := open(t, t.TempDir(), 100)
+	leased, old, recent := newModel("aaaa"), newModel("bbbb"), newModel("cccc")
+	for _, m := range []model{leased, old, recent} {
+		fill(t, c, m, 4)
+	}
+	lease, err := Acquire(string(c.dir), leased.digest)
+	must(t, err)
+	defer lease.Close()
+	for i, m := range []model{leased, old, recent} {
+		must(t, os.Chtimes(c.dir.version(m.digest), time.Time{}, time.Unix(int64(i+1), 0)))
+	}
+	c.freeBytes = func() int64 { return 12 - 4*int64(len(c.versions)) }
+	c.LeaveFree(func() int64 { return 3 })
+	if evicted, err := c.Trim(); !evicted || err != nil {
+		t.Fatalf("evicted: %t, %v", evicted, err)
+	}
+	wantUsable(t, c, false, old)
+	wantUsable(t, c, true, leased, recent)
+}
+
 func TestDamageIsRepaired(t *testing.T) {
 	for _, silent := range []bool{false, true} {
 		c, m, other := open(t, t.TempDir(), 0), newModel("shared", "one"), newModel("shared", "two")

@@ -97,6 +97,25 @@ func (c *Cache) evictFor(v *version, keep []string) error {
 	return err
 }
 
+// Trim evicts unused versions, the least recently used first, until the reserve of LeaveFree is free.
+// It reports whether it evicted any.
+func (c *Cache) Trim() (evicted bool, err error) {
+	c.structure.Lock()
+	defer c.structure.Unlock()
+	for _, v := range c.byLastUse() {
+		if c.freeBytes() >= 0 {
+			break
+		}
+		if read(c, func() bool { return v.downloads > 0 }) {
+			continue
+		}
+		if locked, lockErr := lock(c.dir.version(v.digest), syscall.LOCK_EX|syscall.LOCK_NB); lockErr == nil {
+			evicted, err = true, errors.Join(err, c.remove(v), locked.Close())
+		}
+	}
+	return evicted, err
+}
+
 func (c *Cache) byLastUse() []*version {
 	var all []*version
 	used := make(map[*version]time.Time)

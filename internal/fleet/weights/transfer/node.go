@@ -38,6 +38,8 @@ type Config struct {
 	// Dir and LimitBytes are those of cache.Open.
 	Dir        string
 	LimitBytes int64
+	// Reserve returns how many bytes of the file system the cache leaves free. It is optional.
+	Reserve func() int64
 	// Host returns where peers reach the node. It is called when there is something to serve,
 	// and again after an error. A Port of 0 selects a free one of Ports.
 	Host  func(context.Context) (string, error)
@@ -89,6 +91,20 @@ func (n *Node) Changed() <-chan struct{} { return n.changed }
 func (n *Node) Order(o weights.Order) {
 	n.order.Store(&o)
 	n.wake()
+}
+
+// Trim evicts unused versions until Config.Reserve is free.
+func (n *Node) Trim() {
+	n.mu.Lock()
+	store := n.cache
+	n.mu.Unlock()
+	if store == nil {
+		return
+	}
+	if evicted, err := store.Trim(); evicted {
+		n.cfg.Log.Info("evicted weights because the disk is nearly full", "error", err)
+		n.wake()
+	}
 }
 
 func (n *Node) wake() { mailbox.Notify(n.wakeUp) }
@@ -194,6 +210,9 @@ func (n *Node) open(serve bool) (_ *cache.Cache, err error) {
 	if n.cache == nil {
 		if n.cache, err = cache.Open(n.cfg.Dir, n.cfg.LimitBytes); err != nil {
 			return nil, err
+		}
+		if n.cfg.Reserve != nil {
+			n.cache.LeaveFree(n.cfg.Reserve)
 		}
 	}
 	if serve {

@@ -533,6 +533,8 @@ type NodeHello struct {
 	Uploading bool `protobuf:"varint,94,opt,name=uploading,proto3" json:"uploading,omitempty"`
 	// How many videos the node decodes at once.
 	Decoders uint32 `protobuf:"varint,95,opt,name=decoders,proto3" json:"decoders,omitempty"`
+	// Absent unless the node is under disk pressure.
+	DiskPressure *DiskPressure `protobuf:"bytes,330,opt,name=disk_pressure,json=diskPressure,proto3" json:"disk_pressure,omitempty"`
 	// Present while the host reboots or powers off.
 	Shutdown      *Shutdown `protobuf:"bytes,120,opt,name=shutdown,proto3" json:"shutdown,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -688,6 +690,13 @@ func (x *NodeHello) GetDecoders() uint32 {
 	return 0
 }
 
+func (x *NodeHello) GetDiskPressure() *DiskPressure {
+	if x != nil {
+		return x.DiskPressure
+	}
+	return nil
+}
+
 func (x *NodeHello) GetShutdown() *Shutdown {
 	if x != nil {
 		return x.Shutdown
@@ -740,6 +749,79 @@ func (x *Shutdown) GetLeftMillis() uint64 {
 	return 0
 }
 
+// DiskPressure says that the file system of the allocation directories is nearly full.
+type DiskPressure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Names no gang, because all tenants can read it.
+	Problem string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The offender or the largest user, and what it uses. Without a lane, that is partial output.
+	// Both are empty until the node has measured them.
+	Lane string `protobuf:"bytes,2,opt,name=lane,proto3" json:"lane,omitempty"`
+	Use  string `protobuf:"bytes,3,opt,name=use,proto3" json:"use,omitempty"`
+	// The lane exceeds its ephemeral_disk, and has filled the disk.
+	Offender      bool `protobuf:"varint,4,opt,name=offender,proto3" json:"offender,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskPressure) Reset() {
+	*x = DiskPressure{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskPressure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskPressure) ProtoMessage() {}
+
+func (x *DiskPressure) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskPressure.ProtoReflect.Descriptor instead.
+func (*DiskPressure) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *DiskPressure) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *DiskPressure) GetLane() string {
+	if x != nil {
+		return x.Lane
+	}
+	return ""
+}
+
+func (x *DiskPressure) GetUse() string {
+	if x != nil {
+		return x.Use
+	}
+	return ""
+}
+
+func (x *DiskPressure) GetOffender() bool {
+	if x != nil {
+		return x.Offender
+	}
+	return false
+}
+
 // Validity is a certificate's lifetime in Unix milliseconds, or zero without one.
 type Validity struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -751,7 +833,7 @@ type Validity struct {
 
 func (x *Validity) Reset() {
 	*x = Validity{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -763,7 +845,7 @@ func (x *Validity) String() string {
 func (*Validity) ProtoMessage() {}
 
 func (x *Validity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -776,7 +858,7 @@ func (x *Validity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validity.ProtoReflect.Descriptor instead.
 func (*Validity) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{7}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Validity) GetFromMillis() int64 {
@@ -803,7 +885,7 @@ type LiveLanes struct {
 
 func (x *LiveLanes) Reset() {
 	*x = LiveLanes{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -815,7 +897,7 @@ func (x *LiveLanes) String() string {
 func (*LiveLanes) ProtoMessage() {}
 
 func (x *LiveLanes) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -828,7 +910,7 @@ func (x *LiveLanes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveLanes.ProtoReflect.Descriptor instead.
 func (*LiveLanes) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LiveLanes) GetLanes() []string {
@@ -850,7 +932,7 @@ type SpotNotice struct {
 
 func (x *SpotNotice) Reset() {
 	*x = SpotNotice{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +944,7 @@ func (x *SpotNotice) String() string {
 func (*SpotNotice) ProtoMessage() {}
 
 func (x *SpotNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +957,7 @@ func (x *SpotNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpotNotice.ProtoReflect.Descriptor instead.
 func (*SpotNotice) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SpotNotice) GetLeftMillis() uint64 {
@@ -907,7 +989,7 @@ type NodeOrder struct {
 
 func (x *NodeOrder) Reset() {
 	*x = NodeOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -919,7 +1001,7 @@ func (x *NodeOrder) String() string {
 func (*NodeOrder) ProtoMessage() {}
 
 func (x *NodeOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -932,7 +1014,7 @@ func (x *NodeOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeOrder.ProtoReflect.Descriptor instead.
 func (*NodeOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *NodeOrder) GetOrder() isNodeOrder_Order {
@@ -1021,7 +1103,7 @@ type Decode struct {
 
 func (x *Decode) Reset() {
 	*x = Decode{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1033,7 +1115,7 @@ func (x *Decode) String() string {
 func (*Decode) ProtoMessage() {}
 
 func (x *Decode) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1046,7 +1128,7 @@ func (x *Decode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decode.ProtoReflect.Descriptor instead.
 func (*Decode) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Decode) GetSession() string {
@@ -1079,7 +1161,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1091,7 +1173,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1104,7 +1186,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Check) GetId() uint64 {
@@ -1149,7 +1231,7 @@ type CheckResult struct {
 
 func (x *CheckResult) Reset() {
 	*x = CheckResult{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1161,7 +1243,7 @@ func (x *CheckResult) String() string {
 func (*CheckResult) ProtoMessage() {}
 
 func (x *CheckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1174,7 +1256,7 @@ func (x *CheckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResult.ProtoReflect.Descriptor instead.
 func (*CheckResult) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CheckResult) GetId() uint64 {
@@ -1212,7 +1294,7 @@ type CacheReport struct {
 
 func (x *CacheReport) Reset() {
 	*x = CacheReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1224,7 +1306,7 @@ func (x *CacheReport) String() string {
 func (*CacheReport) ProtoMessage() {}
 
 func (x *CacheReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1237,7 +1319,7 @@ func (x *CacheReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheReport.ProtoReflect.Descriptor instead.
 func (*CacheReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CacheReport) GetAddress() string {
@@ -1293,7 +1375,7 @@ type CachedCopy struct {
 
 func (x *CachedCopy) Reset() {
 	*x = CachedCopy{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1387,7 @@ func (x *CachedCopy) String() string {
 func (*CachedCopy) ProtoMessage() {}
 
 func (x *CachedCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1400,7 @@ func (x *CachedCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CachedCopy.ProtoReflect.Descriptor instead.
 func (*CachedCopy) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CachedCopy) GetDigest() string {
@@ -1404,7 +1486,7 @@ type Downloads struct {
 
 func (x *Downloads) Reset() {
 	*x = Downloads{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1498,7 @@ func (x *Downloads) String() string {
 func (*Downloads) ProtoMessage() {}
 
 func (x *Downloads) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1511,7 @@ func (x *Downloads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Downloads.ProtoReflect.Descriptor instead.
 func (*Downloads) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Downloads) GetBlobUrl() string {
@@ -1483,7 +1565,7 @@ type Fetch struct {
 
 func (x *Fetch) Reset() {
 	*x = Fetch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1577,7 @@ func (x *Fetch) String() string {
 func (*Fetch) ProtoMessage() {}
 
 func (x *Fetch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1590,7 @@ func (x *Fetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fetch.ProtoReflect.Descriptor instead.
 func (*Fetch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Fetch) GetDigest() string {
@@ -1579,7 +1661,7 @@ type DeviceReport struct {
 
 func (x *DeviceReport) Reset() {
 	*x = DeviceReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1673,7 @@ func (x *DeviceReport) String() string {
 func (*DeviceReport) ProtoMessage() {}
 
 func (x *DeviceReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1686,7 @@ func (x *DeviceReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceReport.ProtoReflect.Descriptor instead.
 func (*DeviceReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeviceReport) GetGpus() []*Gpu {
@@ -1654,7 +1736,7 @@ type Gpu struct {
 
 func (x *Gpu) Reset() {
 	*x = Gpu{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1748,7 @@ func (x *Gpu) String() string {
 func (*Gpu) ProtoMessage() {}
 
 func (x *Gpu) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1761,7 @@ func (x *Gpu) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gpu.ProtoReflect.Descriptor instead.
 func (*Gpu) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Gpu) GetUuid() string {
@@ -1785,7 +1867,7 @@ type DeviceOrder struct {
 
 func (x *DeviceOrder) Reset() {
 	*x = DeviceOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +1879,7 @@ func (x *DeviceOrder) String() string {
 func (*DeviceOrder) ProtoMessage() {}
 
 func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +1892,7 @@ func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceOrder.ProtoReflect.Descriptor instead.
 func (*DeviceOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeviceOrder) GetOrder() isDeviceOrder_Order {
@@ -1872,6 +1954,7 @@ type KeeperReport struct {
 	//	*KeeperReport_Parking
 	//	*KeeperReport_SwitchFailed
 	//	*KeeperReport_RanksDone
+	//	*KeeperReport_DiskPressure
 	Report        isKeeperReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1879,7 +1962,7 @@ type KeeperReport struct {
 
 func (x *KeeperReport) Reset() {
 	*x = KeeperReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1891,7 +1974,7 @@ func (x *KeeperReport) String() string {
 func (*KeeperReport) ProtoMessage() {}
 
 func (x *KeeperReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1904,7 +1987,7 @@ func (x *KeeperReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperReport.ProtoReflect.Descriptor instead.
 func (*KeeperReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *KeeperReport) GetReport() isKeeperReport_Report {
@@ -2148,6 +2231,15 @@ func (x *KeeperReport) GetRanksDone() *RunRef {
 	return nil
 }
 
+func (x *KeeperReport) GetDiskPressure() *DiskPressure {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_DiskPressure); ok {
+			return x.DiskPressure
+		}
+	}
+	return nil
+}
+
 type isKeeperReport_Report interface {
 	isKeeperReport_Report()
 }
@@ -2257,6 +2349,11 @@ type KeeperReport_RanksDone struct {
 	RanksDone *RunRef `protobuf:"bytes,270,opt,name=ranks_done,json=ranksDone,proto3,oneof"`
 }
 
+type KeeperReport_DiskPressure struct {
+	// Precedes the report of a failure on a disk under pressure.
+	DiskPressure *DiskPressure `protobuf:"bytes,330,opt,name=disk_pressure,json=diskPressure,proto3,oneof"`
+}
+
 func (*KeeperReport_Admit) isKeeperReport_Report() {}
 
 func (*KeeperReport_Beat) isKeeperReport_Report() {}
@@ -2309,6 +2406,8 @@ func (*KeeperReport_SwitchFailed) isKeeperReport_Report() {}
 
 func (*KeeperReport_RanksDone) isKeeperReport_Report() {}
 
+func (*KeeperReport_DiskPressure) isKeeperReport_Report() {}
+
 // Admit asks to be let in, as the first message of every stream; on a
 // reconnect it tells what the lane is doing.
 type Admit struct {
@@ -2343,7 +2442,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2355,7 +2454,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2368,7 +2467,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Admit) GetProtocol() uint32 {
@@ -2498,7 +2597,7 @@ type KeeperBeat struct {
 
 func (x *KeeperBeat) Reset() {
 	*x = KeeperBeat{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2609,7 @@ func (x *KeeperBeat) String() string {
 func (*KeeperBeat) ProtoMessage() {}
 
 func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2622,7 @@ func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperBeat.ProtoReflect.Descriptor instead.
 func (*KeeperBeat) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
 }
 
 // LaneReady: all ranks of the lane said that they are ready.
@@ -2542,7 +2641,7 @@ type LaneReady struct {
 
 func (x *LaneReady) Reset() {
 	*x = LaneReady{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2554,7 +2653,7 @@ func (x *LaneReady) String() string {
 func (*LaneReady) ProtoMessage() {}
 
 func (x *LaneReady) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2567,7 +2666,7 @@ func (x *LaneReady) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneReady.ProtoReflect.Descriptor instead.
 func (*LaneReady) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LaneReady) GetModelDigest() string {
@@ -2620,7 +2719,7 @@ type Parking struct {
 
 func (x *Parking) Reset() {
 	*x = Parking{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2632,7 +2731,7 @@ func (x *Parking) String() string {
 func (*Parking) ProtoMessage() {}
 
 func (x *Parking) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2645,7 +2744,7 @@ func (x *Parking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parking.ProtoReflect.Descriptor instead.
 func (*Parking) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Parking) GetBudgetBytes() uint64 {
@@ -2701,7 +2800,7 @@ type ParkedModel struct {
 
 func (x *ParkedModel) Reset() {
 	*x = ParkedModel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2713,7 +2812,7 @@ func (x *ParkedModel) String() string {
 func (*ParkedModel) ProtoMessage() {}
 
 func (x *ParkedModel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2726,7 +2825,7 @@ func (x *ParkedModel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParkedModel.ProtoReflect.Descriptor instead.
 func (*ParkedModel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ParkedModel) GetModel() string {
@@ -2766,7 +2865,7 @@ type SwitchFailed struct {
 
 func (x *SwitchFailed) Reset() {
 	*x = SwitchFailed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2778,7 +2877,7 @@ func (x *SwitchFailed) String() string {
 func (*SwitchFailed) ProtoMessage() {}
 
 func (x *SwitchFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2791,7 +2890,7 @@ func (x *SwitchFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchFailed.ProtoReflect.Descriptor instead.
 func (*SwitchFailed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SwitchFailed) GetGang() string {
@@ -2849,7 +2948,7 @@ type RunAccepted struct {
 
 func (x *RunAccepted) Reset() {
 	*x = RunAccepted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2861,7 +2960,7 @@ func (x *RunAccepted) String() string {
 func (*RunAccepted) ProtoMessage() {}
 
 func (x *RunAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2874,7 +2973,7 @@ func (x *RunAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunAccepted.ProtoReflect.Descriptor instead.
 func (*RunAccepted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RunAccepted) GetGang() string {
@@ -2931,7 +3030,7 @@ type Stage struct {
 
 func (x *Stage) Reset() {
 	*x = Stage{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2943,7 +3042,7 @@ func (x *Stage) String() string {
 func (*Stage) ProtoMessage() {}
 
 func (x *Stage) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2956,7 +3055,7 @@ func (x *Stage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stage.ProtoReflect.Descriptor instead.
 func (*Stage) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Stage) GetGang() string {
@@ -3011,7 +3110,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3023,7 +3122,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3036,7 +3135,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Step) GetGang() string {
@@ -3124,7 +3223,7 @@ type RankStep struct {
 
 func (x *RankStep) Reset() {
 	*x = RankStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3136,7 +3235,7 @@ func (x *RankStep) String() string {
 func (*RankStep) ProtoMessage() {}
 
 func (x *RankStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3149,7 +3248,7 @@ func (x *RankStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankStep.ProtoReflect.Descriptor instead.
 func (*RankStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RankStep) GetRank() uint32 {
@@ -3206,7 +3305,7 @@ type PastStep struct {
 
 func (x *PastStep) Reset() {
 	*x = PastStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3218,7 +3317,7 @@ func (x *PastStep) String() string {
 func (*PastStep) ProtoMessage() {}
 
 func (x *PastStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3231,7 +3330,7 @@ func (x *PastStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastStep.ProtoReflect.Descriptor instead.
 func (*PastStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PastStep) GetI() uint32 {
@@ -3276,7 +3375,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3288,7 +3387,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3301,7 +3400,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Result) GetGang() string {
@@ -3346,7 +3445,7 @@ type Artifact struct {
 
 func (x *Artifact) Reset() {
 	*x = Artifact{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3358,7 +3457,7 @@ func (x *Artifact) String() string {
 func (*Artifact) ProtoMessage() {}
 
 func (x *Artifact) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3371,7 +3470,7 @@ func (x *Artifact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifact.ProtoReflect.Descriptor instead.
 func (*Artifact) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Artifact) GetKey() string {
@@ -3425,7 +3524,7 @@ type ShardsSaved struct {
 
 func (x *ShardsSaved) Reset() {
 	*x = ShardsSaved{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3437,7 +3536,7 @@ func (x *ShardsSaved) String() string {
 func (*ShardsSaved) ProtoMessage() {}
 
 func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3450,7 +3549,7 @@ func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsSaved.ProtoReflect.Descriptor instead.
 func (*ShardsSaved) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ShardsSaved) GetGang() string {
@@ -3503,7 +3602,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3515,7 +3614,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3528,7 +3627,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Shard) GetRank() uint32 {
@@ -3608,7 +3707,7 @@ type SaveStatus struct {
 
 func (x *SaveStatus) Reset() {
 	*x = SaveStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3620,7 +3719,7 @@ func (x *SaveStatus) String() string {
 func (*SaveStatus) ProtoMessage() {}
 
 func (x *SaveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3633,7 +3732,7 @@ func (x *SaveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveStatus.ProtoReflect.Descriptor instead.
 func (*SaveStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SaveStatus) GetGang() string {
@@ -3772,7 +3871,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3784,7 +3883,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3797,7 +3896,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Activity) GetGang() string {
@@ -3850,7 +3949,7 @@ type Interrupted struct {
 
 func (x *Interrupted) Reset() {
 	*x = Interrupted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3862,7 +3961,7 @@ func (x *Interrupted) String() string {
 func (*Interrupted) ProtoMessage() {}
 
 func (x *Interrupted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3875,7 +3974,7 @@ func (x *Interrupted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
 func (*Interrupted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Interrupted) GetGang() string {
@@ -3919,7 +4018,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3931,7 +4030,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3944,7 +4043,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -3982,7 +4081,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3994,7 +4093,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4007,7 +4106,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -4057,7 +4156,7 @@ type Prefetched struct {
 
 func (x *Prefetched) Reset() {
 	*x = Prefetched{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4069,7 +4168,7 @@ func (x *Prefetched) String() string {
 func (*Prefetched) ProtoMessage() {}
 
 func (x *Prefetched) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4082,7 +4181,7 @@ func (x *Prefetched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
 func (*Prefetched) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Prefetched) GetGang() string {
@@ -4139,7 +4238,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4151,7 +4250,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4164,7 +4263,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CheckpointProgress) GetGang() string {
@@ -4198,7 +4297,7 @@ type StoreWait struct {
 
 func (x *StoreWait) Reset() {
 	*x = StoreWait{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4210,7 +4309,7 @@ func (x *StoreWait) String() string {
 func (*StoreWait) ProtoMessage() {}
 
 func (x *StoreWait) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4223,7 +4322,7 @@ func (x *StoreWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
 func (*StoreWait) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *StoreWait) GetGang() string {
@@ -4274,7 +4373,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4286,7 +4385,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4299,7 +4398,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -4336,7 +4435,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4348,7 +4447,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4361,7 +4460,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -4442,7 +4541,7 @@ type RunnerWarning struct {
 
 func (x *RunnerWarning) Reset() {
 	*x = RunnerWarning{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4454,7 +4553,7 @@ func (x *RunnerWarning) String() string {
 func (*RunnerWarning) ProtoMessage() {}
 
 func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4467,7 +4566,7 @@ func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerWarning.ProtoReflect.Descriptor instead.
 func (*RunnerWarning) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RunnerWarning) GetGang() string {
@@ -4522,7 +4621,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4534,7 +4633,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4547,7 +4646,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RankExit) GetGang() string {
@@ -4619,7 +4718,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4631,7 +4730,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4644,7 +4743,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Ended) GetGang() string {
@@ -4711,7 +4810,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4723,7 +4822,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4736,7 +4835,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -4780,7 +4879,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4792,7 +4891,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4805,7 +4904,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -4856,7 +4955,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4868,7 +4967,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4881,7 +4980,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -5142,7 +5241,7 @@ type RunRef struct {
 
 func (x *RunRef) Reset() {
 	*x = RunRef{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5154,7 +5253,7 @@ func (x *RunRef) String() string {
 func (*RunRef) ProtoMessage() {}
 
 func (x *RunRef) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5167,7 +5266,7 @@ func (x *RunRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRef.ProtoReflect.Descriptor instead.
 func (*RunRef) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RunRef) GetGang() string {
@@ -5200,7 +5299,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5212,7 +5311,7 @@ func (x *Switch) String() string {
 func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5225,7 +5324,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Switch) GetRun() *Run {
@@ -5256,7 +5355,7 @@ type Preload struct {
 
 func (x *Preload) Reset() {
 	*x = Preload{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5268,7 +5367,7 @@ func (x *Preload) String() string {
 func (*Preload) ProtoMessage() {}
 
 func (x *Preload) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5281,7 +5380,7 @@ func (x *Preload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preload.ProtoReflect.Descriptor instead.
 func (*Preload) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Preload) GetEvict() []string {
@@ -5322,7 +5421,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5334,7 +5433,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5347,7 +5446,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -5389,7 +5488,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5401,7 +5500,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5414,7 +5513,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Refused) GetReason() string {
@@ -5434,7 +5533,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5446,7 +5545,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5459,7 +5558,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -5534,7 +5633,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5546,7 +5645,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5559,7 +5658,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Run) GetGang() string {
@@ -5768,7 +5867,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5780,7 +5879,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5793,7 +5892,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Pin) GetKind() string {
@@ -5846,7 +5945,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5858,7 +5957,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5871,7 +5970,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Save) GetGang() string {
@@ -5984,7 +6083,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5996,7 +6095,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6009,7 +6108,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Commit) GetGang() string {
@@ -6067,7 +6166,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6079,7 +6178,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6092,7 +6191,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Cancel) GetGang() string {
@@ -6132,7 +6231,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6144,7 +6243,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6157,7 +6256,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Yield) GetGang() string {
@@ -6201,7 +6300,7 @@ type OpenExec struct {
 
 func (x *OpenExec) Reset() {
 	*x = OpenExec{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6213,7 +6312,7 @@ func (x *OpenExec) String() string {
 func (*OpenExec) ProtoMessage() {}
 
 func (x *OpenExec) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6226,7 +6325,7 @@ func (x *OpenExec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExec.ProtoReflect.Descriptor instead.
 func (*OpenExec) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *OpenExec) GetSession() string {
@@ -6270,7 +6369,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6282,7 +6381,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6295,7 +6394,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ExecOutput) GetSession() string {
@@ -6365,7 +6464,7 @@ type ExecInput struct {
 
 func (x *ExecInput) Reset() {
 	*x = ExecInput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6377,7 +6476,7 @@ func (x *ExecInput) String() string {
 func (*ExecInput) ProtoMessage() {}
 
 func (x *ExecInput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6390,7 +6489,7 @@ func (x *ExecInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecInput.ProtoReflect.Descriptor instead.
 func (*ExecInput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ExecInput) GetCommand() [][]byte {
@@ -6452,7 +6551,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6464,7 +6563,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6477,7 +6576,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Close) GetReason() string {
@@ -6497,7 +6596,7 @@ type HandleReport struct {
 
 func (x *HandleReport) Reset() {
 	*x = HandleReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6509,7 +6608,7 @@ func (x *HandleReport) String() string {
 func (*HandleReport) ProtoMessage() {}
 
 func (x *HandleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6522,7 +6621,7 @@ func (x *HandleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleReport.ProtoReflect.Descriptor instead.
 func (*HandleReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *HandleReport) GetQuery() *HandleQuery {
@@ -6552,7 +6651,7 @@ type HandleQuery struct {
 
 func (x *HandleQuery) Reset() {
 	*x = HandleQuery{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6564,7 +6663,7 @@ func (x *HandleQuery) String() string {
 func (*HandleQuery) ProtoMessage() {}
 
 func (x *HandleQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6577,7 +6676,7 @@ func (x *HandleQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleQuery.ProtoReflect.Descriptor instead.
 func (*HandleQuery) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *HandleQuery) GetId() uint64 {
@@ -6635,7 +6734,7 @@ type HandleOrder struct {
 
 func (x *HandleOrder) Reset() {
 	*x = HandleOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6647,7 +6746,7 @@ func (x *HandleOrder) String() string {
 func (*HandleOrder) ProtoMessage() {}
 
 func (x *HandleOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6660,7 +6759,7 @@ func (x *HandleOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleOrder.ProtoReflect.Descriptor instead.
 func (*HandleOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *HandleOrder) GetOrder() isHandleOrder_Order {
@@ -6730,7 +6829,7 @@ type HandleStatus struct {
 
 func (x *HandleStatus) Reset() {
 	*x = HandleStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6742,7 +6841,7 @@ func (x *HandleStatus) String() string {
 func (*HandleStatus) ProtoMessage() {}
 
 func (x *HandleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6755,7 +6854,7 @@ func (x *HandleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleStatus.ProtoReflect.Descriptor instead.
 func (*HandleStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *HandleStatus) GetId() uint64 {
@@ -6876,7 +6975,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x10_memory_used_mibB\n" +
 	"\n" +
 	"\b_celsiusB\b\n" +
-	"\x06_watts\"\xf0\x04\n" +
+	"\x06_watts\"\xb3\x05\n" +
 	"\tNodeHello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x17\n" +
@@ -6895,11 +6994,17 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\vcertificate\x18\\ \x01(\v2\x17.gangd.link.v1.ValidityR\vcertificate\x12'\n" +
 	"\x02ca\x18] \x01(\v2\x17.gangd.link.v1.ValidityR\x02ca\x12\x1c\n" +
 	"\tuploading\x18^ \x01(\bR\tuploading\x12\x1a\n" +
-	"\bdecoders\x18_ \x01(\rR\bdecoders\x123\n" +
+	"\bdecoders\x18_ \x01(\rR\bdecoders\x12A\n" +
+	"\rdisk_pressure\x18\xca\x02 \x01(\v2\x1b.gangd.link.v1.DiskPressureR\fdiskPressure\x123\n" +
 	"\bshutdown\x18x \x01(\v2\x17.gangd.link.v1.ShutdownR\bshutdown\"+\n" +
 	"\bShutdown\x12\x1f\n" +
 	"\vleft_millis\x18\x01 \x01(\x04R\n" +
-	"leftMillis\"N\n" +
+	"leftMillis\"j\n" +
+	"\fDiskPressure\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x12\n" +
+	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x10\n" +
+	"\x03use\x18\x03 \x01(\tR\x03use\x12\x1a\n" +
+	"\boffender\x18\x04 \x01(\bR\boffender\"N\n" +
 	"\bValidity\x12\x1f\n" +
 	"\vfrom_millis\x18\x01 \x01(\x03R\n" +
 	"fromMillis\x12!\n" +
@@ -6993,7 +7098,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\funresponsive\x18\x84\x01 \x01(\bR\funresponsive\"G\n" +
 	"\vDeviceOrder\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leaderB\a\n" +
-	"\x05order\"\xc4\v\n" +
+	"\x05order\"\x89\f\n" +
 	"\fKeeperReport\x12,\n" +
 	"\x05admit\x18\x01 \x01(\v2\x14.gangd.link.v1.AdmitH\x00R\x05admit\x12/\n" +
 	"\x04beat\x18\x02 \x01(\v2\x19.gangd.link.v1.KeeperBeatH\x00R\x04beat\x120\n" +
@@ -7026,7 +7131,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aparking\x18\xe6\x01 \x01(\v2\x16.gangd.link.v1.ParkingH\x00R\aparking\x12C\n" +
 	"\rswitch_failed\x18\xe7\x01 \x01(\v2\x1b.gangd.link.v1.SwitchFailedH\x00R\fswitchFailed\x127\n" +
 	"\n" +
-	"ranks_done\x18\x8e\x02 \x01(\v2\x15.gangd.link.v1.RunRefH\x00R\tranksDoneB\b\n" +
+	"ranks_done\x18\x8e\x02 \x01(\v2\x15.gangd.link.v1.RunRefH\x00R\tranksDone\x12C\n" +
+	"\rdisk_pressure\x18\xca\x02 \x01(\v2\x1b.gangd.link.v1.DiskPressureH\x00R\fdiskPressureB\b\n" +
 	"\x06report\"\xf1\x04\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
@@ -7459,7 +7565,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -7470,172 +7576,175 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*GpuSample)(nil),           // 6: gangd.link.v1.GpuSample
 	(*NodeHello)(nil),           // 7: gangd.link.v1.NodeHello
 	(*Shutdown)(nil),            // 8: gangd.link.v1.Shutdown
-	(*Validity)(nil),            // 9: gangd.link.v1.Validity
-	(*LiveLanes)(nil),           // 10: gangd.link.v1.LiveLanes
-	(*SpotNotice)(nil),          // 11: gangd.link.v1.SpotNotice
-	(*NodeOrder)(nil),           // 12: gangd.link.v1.NodeOrder
-	(*Decode)(nil),              // 13: gangd.link.v1.Decode
-	(*Check)(nil),               // 14: gangd.link.v1.Check
-	(*CheckResult)(nil),         // 15: gangd.link.v1.CheckResult
-	(*CacheReport)(nil),         // 16: gangd.link.v1.CacheReport
-	(*CachedCopy)(nil),          // 17: gangd.link.v1.CachedCopy
-	(*Downloads)(nil),           // 18: gangd.link.v1.Downloads
-	(*Fetch)(nil),               // 19: gangd.link.v1.Fetch
-	(*DeviceReport)(nil),        // 20: gangd.link.v1.DeviceReport
-	(*Gpu)(nil),                 // 21: gangd.link.v1.Gpu
-	(*DeviceOrder)(nil),         // 22: gangd.link.v1.DeviceOrder
-	(*KeeperReport)(nil),        // 23: gangd.link.v1.KeeperReport
-	(*Admit)(nil),               // 24: gangd.link.v1.Admit
-	(*KeeperBeat)(nil),          // 25: gangd.link.v1.KeeperBeat
-	(*LaneReady)(nil),           // 26: gangd.link.v1.LaneReady
-	(*Parking)(nil),             // 27: gangd.link.v1.Parking
-	(*ParkedModel)(nil),         // 28: gangd.link.v1.ParkedModel
-	(*SwitchFailed)(nil),        // 29: gangd.link.v1.SwitchFailed
-	(*RunAccepted)(nil),         // 30: gangd.link.v1.RunAccepted
-	(*Stage)(nil),               // 31: gangd.link.v1.Stage
-	(*Step)(nil),                // 32: gangd.link.v1.Step
-	(*RankStep)(nil),            // 33: gangd.link.v1.RankStep
-	(*PastStep)(nil),            // 34: gangd.link.v1.PastStep
-	(*Result)(nil),              // 35: gangd.link.v1.Result
-	(*Artifact)(nil),            // 36: gangd.link.v1.Artifact
-	(*ShardsSaved)(nil),         // 37: gangd.link.v1.ShardsSaved
-	(*Shard)(nil),               // 38: gangd.link.v1.Shard
-	(*SaveStatus)(nil),          // 39: gangd.link.v1.SaveStatus
-	(*Activity)(nil),            // 40: gangd.link.v1.Activity
-	(*Interrupted)(nil),         // 41: gangd.link.v1.Interrupted
-	(*SaveMissed)(nil),          // 42: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 43: gangd.link.v1.CheckpointCommitted
-	(*Prefetched)(nil),          // 44: gangd.link.v1.Prefetched
-	(*CheckpointProgress)(nil),  // 45: gangd.link.v1.CheckpointProgress
-	(*StoreWait)(nil),           // 46: gangd.link.v1.StoreWait
-	(*Clocks)(nil),              // 47: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 48: gangd.link.v1.RunnerError
-	(*RunnerWarning)(nil),       // 49: gangd.link.v1.RunnerWarning
-	(*RankExit)(nil),            // 50: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 51: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 52: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 53: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 54: gangd.link.v1.KeeperOrder
-	(*RunRef)(nil),              // 55: gangd.link.v1.RunRef
-	(*Switch)(nil),              // 56: gangd.link.v1.Switch
-	(*Preload)(nil),             // 57: gangd.link.v1.Preload
-	(*Admitted)(nil),            // 58: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 59: gangd.link.v1.Refused
-	(*Lease)(nil),               // 60: gangd.link.v1.Lease
-	(*Run)(nil),                 // 61: gangd.link.v1.Run
-	(*Pin)(nil),                 // 62: gangd.link.v1.Pin
-	(*Save)(nil),                // 63: gangd.link.v1.Save
-	(*Commit)(nil),              // 64: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 65: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 66: gangd.link.v1.Yield
-	(*OpenExec)(nil),            // 67: gangd.link.v1.OpenExec
-	(*ExecOutput)(nil),          // 68: gangd.link.v1.ExecOutput
-	(*ExecInput)(nil),           // 69: gangd.link.v1.ExecInput
-	(*Close)(nil),               // 70: gangd.link.v1.Close
-	(*HandleReport)(nil),        // 71: gangd.link.v1.HandleReport
-	(*HandleQuery)(nil),         // 72: gangd.link.v1.HandleQuery
-	(*HandleOrder)(nil),         // 73: gangd.link.v1.HandleOrder
-	(*HandleStatus)(nil),        // 74: gangd.link.v1.HandleStatus
-	nil,                         // 75: gangd.link.v1.Admit.PortsEntry
-	nil,                         // 76: gangd.link.v1.Run.InputsEntry
+	(*DiskPressure)(nil),        // 9: gangd.link.v1.DiskPressure
+	(*Validity)(nil),            // 10: gangd.link.v1.Validity
+	(*LiveLanes)(nil),           // 11: gangd.link.v1.LiveLanes
+	(*SpotNotice)(nil),          // 12: gangd.link.v1.SpotNotice
+	(*NodeOrder)(nil),           // 13: gangd.link.v1.NodeOrder
+	(*Decode)(nil),              // 14: gangd.link.v1.Decode
+	(*Check)(nil),               // 15: gangd.link.v1.Check
+	(*CheckResult)(nil),         // 16: gangd.link.v1.CheckResult
+	(*CacheReport)(nil),         // 17: gangd.link.v1.CacheReport
+	(*CachedCopy)(nil),          // 18: gangd.link.v1.CachedCopy
+	(*Downloads)(nil),           // 19: gangd.link.v1.Downloads
+	(*Fetch)(nil),               // 20: gangd.link.v1.Fetch
+	(*DeviceReport)(nil),        // 21: gangd.link.v1.DeviceReport
+	(*Gpu)(nil),                 // 22: gangd.link.v1.Gpu
+	(*DeviceOrder)(nil),         // 23: gangd.link.v1.DeviceOrder
+	(*KeeperReport)(nil),        // 24: gangd.link.v1.KeeperReport
+	(*Admit)(nil),               // 25: gangd.link.v1.Admit
+	(*KeeperBeat)(nil),          // 26: gangd.link.v1.KeeperBeat
+	(*LaneReady)(nil),           // 27: gangd.link.v1.LaneReady
+	(*Parking)(nil),             // 28: gangd.link.v1.Parking
+	(*ParkedModel)(nil),         // 29: gangd.link.v1.ParkedModel
+	(*SwitchFailed)(nil),        // 30: gangd.link.v1.SwitchFailed
+	(*RunAccepted)(nil),         // 31: gangd.link.v1.RunAccepted
+	(*Stage)(nil),               // 32: gangd.link.v1.Stage
+	(*Step)(nil),                // 33: gangd.link.v1.Step
+	(*RankStep)(nil),            // 34: gangd.link.v1.RankStep
+	(*PastStep)(nil),            // 35: gangd.link.v1.PastStep
+	(*Result)(nil),              // 36: gangd.link.v1.Result
+	(*Artifact)(nil),            // 37: gangd.link.v1.Artifact
+	(*ShardsSaved)(nil),         // 38: gangd.link.v1.ShardsSaved
+	(*Shard)(nil),               // 39: gangd.link.v1.Shard
+	(*SaveStatus)(nil),          // 40: gangd.link.v1.SaveStatus
+	(*Activity)(nil),            // 41: gangd.link.v1.Activity
+	(*Interrupted)(nil),         // 42: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 43: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 44: gangd.link.v1.CheckpointCommitted
+	(*Prefetched)(nil),          // 45: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 46: gangd.link.v1.CheckpointProgress
+	(*StoreWait)(nil),           // 47: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 48: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 49: gangd.link.v1.RunnerError
+	(*RunnerWarning)(nil),       // 50: gangd.link.v1.RunnerWarning
+	(*RankExit)(nil),            // 51: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 52: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 53: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 54: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 55: gangd.link.v1.KeeperOrder
+	(*RunRef)(nil),              // 56: gangd.link.v1.RunRef
+	(*Switch)(nil),              // 57: gangd.link.v1.Switch
+	(*Preload)(nil),             // 58: gangd.link.v1.Preload
+	(*Admitted)(nil),            // 59: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 60: gangd.link.v1.Refused
+	(*Lease)(nil),               // 61: gangd.link.v1.Lease
+	(*Run)(nil),                 // 62: gangd.link.v1.Run
+	(*Pin)(nil),                 // 63: gangd.link.v1.Pin
+	(*Save)(nil),                // 64: gangd.link.v1.Save
+	(*Commit)(nil),              // 65: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 66: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 67: gangd.link.v1.Yield
+	(*OpenExec)(nil),            // 68: gangd.link.v1.OpenExec
+	(*ExecOutput)(nil),          // 69: gangd.link.v1.ExecOutput
+	(*ExecInput)(nil),           // 70: gangd.link.v1.ExecInput
+	(*Close)(nil),               // 71: gangd.link.v1.Close
+	(*HandleReport)(nil),        // 72: gangd.link.v1.HandleReport
+	(*HandleQuery)(nil),         // 73: gangd.link.v1.HandleQuery
+	(*HandleOrder)(nil),         // 74: gangd.link.v1.HandleOrder
+	(*HandleStatus)(nil),        // 75: gangd.link.v1.HandleStatus
+	nil,                         // 76: gangd.link.v1.Admit.PortsEntry
+	nil,                         // 77: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
 	7,  // 1: gangd.link.v1.NodeReport.hello:type_name -> gangd.link.v1.NodeHello
-	16, // 2: gangd.link.v1.NodeReport.cache:type_name -> gangd.link.v1.CacheReport
-	15, // 3: gangd.link.v1.NodeReport.checked:type_name -> gangd.link.v1.CheckResult
+	17, // 2: gangd.link.v1.NodeReport.cache:type_name -> gangd.link.v1.CacheReport
+	16, // 3: gangd.link.v1.NodeReport.checked:type_name -> gangd.link.v1.CheckResult
 	5,  // 4: gangd.link.v1.NodeReport.samples:type_name -> gangd.link.v1.GpuSamples
 	6,  // 5: gangd.link.v1.GpuSamples.gpus:type_name -> gangd.link.v1.GpuSample
-	11, // 6: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
-	10, // 7: gangd.link.v1.NodeHello.live:type_name -> gangd.link.v1.LiveLanes
-	9,  // 8: gangd.link.v1.NodeHello.certificate:type_name -> gangd.link.v1.Validity
-	9,  // 9: gangd.link.v1.NodeHello.ca:type_name -> gangd.link.v1.Validity
-	8,  // 10: gangd.link.v1.NodeHello.shutdown:type_name -> gangd.link.v1.Shutdown
-	3,  // 11: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
-	18, // 12: gangd.link.v1.NodeOrder.downloads:type_name -> gangd.link.v1.Downloads
-	14, // 13: gangd.link.v1.NodeOrder.check:type_name -> gangd.link.v1.Check
-	13, // 14: gangd.link.v1.NodeOrder.decode:type_name -> gangd.link.v1.Decode
-	17, // 15: gangd.link.v1.CacheReport.copies:type_name -> gangd.link.v1.CachedCopy
-	19, // 16: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
-	21, // 17: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
-	3,  // 18: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
-	24, // 19: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
-	25, // 20: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
-	26, // 21: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
-	30, // 22: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
-	31, // 23: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
-	32, // 24: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
-	35, // 25: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	48, // 26: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	50, // 27: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	51, // 28: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	52, // 29: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	53, // 30: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
-	37, // 31: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	42, // 32: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	43, // 33: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
-	39, // 34: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
-	41, // 35: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	47, // 36: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	44, // 37: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
-	45, // 38: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	46, // 39: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
-	40, // 40: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
-	49, // 41: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
-	27, // 42: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
-	29, // 43: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
-	55, // 44: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
-	0,  // 45: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 46: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	75, // 47: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
-	28, // 48: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
-	34, // 49: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	33, // 50: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	34, // 51: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	36, // 52: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	36, // 53: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	38, // 54: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 55: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 56: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 57: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	58, // 58: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	59, // 59: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	60, // 60: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	61, // 61: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	65, // 62: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	70, // 63: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	63, // 64: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	64, // 65: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	66, // 66: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	61, // 67: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	67, // 68: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
-	56, // 69: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
-	57, // 70: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
-	55, // 71: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
-	61, // 72: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
-	62, // 73: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
-	61, // 74: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	76, // 75: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	62, // 76: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	72, // 77: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
-	3,  // 78: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
-	74, // 79: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
-	36, // 80: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 81: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	20, // 82: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	23, // 83: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	68, // 84: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
-	71, // 85: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
-	12, // 86: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	22, // 87: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	54, // 88: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	69, // 89: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
-	73, // 90: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
-	86, // [86:91] is the sub-list for method output_type
-	81, // [81:86] is the sub-list for method input_type
-	81, // [81:81] is the sub-list for extension type_name
-	81, // [81:81] is the sub-list for extension extendee
-	0,  // [0:81] is the sub-list for field type_name
+	12, // 6: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
+	11, // 7: gangd.link.v1.NodeHello.live:type_name -> gangd.link.v1.LiveLanes
+	10, // 8: gangd.link.v1.NodeHello.certificate:type_name -> gangd.link.v1.Validity
+	10, // 9: gangd.link.v1.NodeHello.ca:type_name -> gangd.link.v1.Validity
+	9,  // 10: gangd.link.v1.NodeHello.disk_pressure:type_name -> gangd.link.v1.DiskPressure
+	8,  // 11: gangd.link.v1.NodeHello.shutdown:type_name -> gangd.link.v1.Shutdown
+	3,  // 12: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
+	19, // 13: gangd.link.v1.NodeOrder.downloads:type_name -> gangd.link.v1.Downloads
+	15, // 14: gangd.link.v1.NodeOrder.check:type_name -> gangd.link.v1.Check
+	14, // 15: gangd.link.v1.NodeOrder.decode:type_name -> gangd.link.v1.Decode
+	18, // 16: gangd.link.v1.CacheReport.copies:type_name -> gangd.link.v1.CachedCopy
+	20, // 17: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
+	22, // 18: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
+	3,  // 19: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
+	25, // 20: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
+	26, // 21: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
+	27, // 22: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
+	31, // 23: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
+	32, // 24: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
+	33, // 25: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
+	36, // 26: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
+	49, // 27: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	51, // 28: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	52, // 29: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	53, // 30: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	54, // 31: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	38, // 32: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
+	43, // 33: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	44, // 34: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	40, // 35: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
+	42, // 36: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	48, // 37: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	45, // 38: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	46, // 39: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	47, // 40: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	41, // 41: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
+	50, // 42: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
+	28, // 43: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
+	30, // 44: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
+	56, // 45: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
+	9,  // 46: gangd.link.v1.KeeperReport.disk_pressure:type_name -> gangd.link.v1.DiskPressure
+	0,  // 47: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 48: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	76, // 49: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
+	29, // 50: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
+	35, // 51: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	34, // 52: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	35, // 53: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	37, // 54: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	37, // 55: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	39, // 56: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 57: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 58: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 59: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	59, // 60: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	60, // 61: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	61, // 62: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	62, // 63: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	66, // 64: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	71, // 65: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	64, // 66: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	65, // 67: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	67, // 68: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	62, // 69: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	68, // 70: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
+	57, // 71: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
+	58, // 72: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
+	56, // 73: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
+	62, // 74: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
+	63, // 75: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
+	62, // 76: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	77, // 77: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	63, // 78: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	73, // 79: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
+	3,  // 80: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
+	75, // 81: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
+	37, // 82: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 83: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	21, // 84: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	24, // 85: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	69, // 86: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
+	72, // 87: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
+	13, // 88: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	23, // 89: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	55, // 90: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	70, // 91: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
+	74, // 92: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
+	88, // [88:93] is the sub-list for method output_type
+	83, // [83:88] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -7644,16 +7753,16 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		return
 	}
 	file_internal_node_link_linkpb_link_proto_msgTypes[4].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[10].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[11].OneofWrappers = []any{
 		(*NodeOrder_Leader)(nil),
 		(*NodeOrder_Downloads)(nil),
 		(*NodeOrder_Check)(nil),
 		(*NodeOrder_Decode)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[20].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[21].OneofWrappers = []any{
 		(*DeviceOrder_Leader)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[21].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[22].OneofWrappers = []any{
 		(*KeeperReport_Admit)(nil),
 		(*KeeperReport_Beat)(nil),
 		(*KeeperReport_Ready)(nil),
@@ -7680,9 +7789,10 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_Parking)(nil),
 		(*KeeperReport_SwitchFailed)(nil),
 		(*KeeperReport_RanksDone)(nil),
+		(*KeeperReport_DiskPressure)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[46].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[52].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[47].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[53].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -7699,10 +7809,10 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_Preload)(nil),
 		(*KeeperOrder_Complete)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[56].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[61].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[66].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[71].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[57].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[62].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[67].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[72].OneofWrappers = []any{
 		(*HandleOrder_Leader)(nil),
 		(*HandleOrder_Status)(nil),
 	}
@@ -7712,7 +7822,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   75,
+			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

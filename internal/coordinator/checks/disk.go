@@ -1,0 +1,131 @@
+package checks
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	// diskEvidenceFor is how long a report of disk pressure explains failures. Nodes repeat it every 20 s.
+	diskEvidenceFor = time.Minute
+	// maxDiskFull consecutive attempts spend no retry. The next does, because a program can fill a disk undetected.
+	maxDiskFull = 3
+)
+
+// Disks remembers the attempts that met disk pressure, and attributes their failures.
+type Disks struct {
+	step  *step.Step
+	nodes *nodes.Registry
+
+	runs map[msg.Run]diskEvidence
+	// hosts has the largest user of each host under pressure, by its first GPU.
+	hosts map[string]diskUser
+}
+
+type diskEvidence struct {
+	lane     *lanes.Lane
+	pressure nodes.DiskPressure
+	offender bool
+	until    time.Time
+}
+
+type diskUser struct {
+	lane      gang.LaneID
+	name, use string
+}
+
+// NewDisks returns a Disks without evidence.
+func NewDisks(s *step.Step, registry *nodes.Registry) *Disks {
+	return &Disks{step: s, nodes: registry, runs: make(map[msg.Run]diskEvidence), hosts: make(map[string]diskUser)}
+}
+
+// Observe records pressure on the node of a lane. It reports whether that lane is the offender.
+func (d *Disks) Observe(l *lanes.Lane, p nodes.DiskPressure) bool {
+	e, offender := d.runs[l.Run()], p.Offender && p.Lane == l.ID()
+	if offender || !e.offender {
+		e = diskEvidence{lane: l, pressure: p, offender: offender}
+	}
+	if e.until = d.step.Now().Add(diskEvidenceFor); l.Gang() != "" {
+		d.runs[l.Run()] = e
+	}
+	return offender
+}
+
+// Explain returns the cause of a failure of the gang's attempt, or "" unless that is disk pressure.
+func (d *Disks) Explain(g *gangs.Gang) (kind failure.Kind, why string, of *lanes.Lane) {
+	e, found := d.runs[g.Run()]
+	if !found {
+		return "", "", nil
+	}
+	earlier := g.Attempts()
+	if g.EndedAttempt() != nil {
+		earlier = earlier[:len(earlier)-1]
+	}
+	streak, where := failure.DiskFull.Streak(earlier), fmt.Sprintf("member %d on %s", e.lane.Member(), d.nodes.Name(e.lane.Node()))
+	switch {
+	case e.offender && e.lane.Reused() && streak == 0: // earlier gangs may have left the files
+		return failure.DiskFull, fmt.Sprintf("the reused lane of %s held %s; %s", where, e.pressure.Use, e.pressure.Problem), e.lane
+	case e.offender:
+		return failure.DiskExceeded, fmt.Sprintf("%s filled the node's disk: it used %s; write less to TMPDIR and the task's directories, "+
+			"use a volume, or increase the template's ephemeral_disk; %s", where, e.pressure.Use, e.pressure.Problem), e.lane
+	case streak < maxDiskFull:
+		return failure.DiskFull, fmt.Sprintf("%s met %s", where, e.pressure.Problem), e.lane
+	}
+	return "", "", nil
+}
+
+// SetHost records the report of the host with these GPUs. l is the lane that it names, or nil.
+func (d *Disks) SetHost(uuids []string, p nodes.DiskPressure, l *lanes.Lane) {
+	if len(uuids) == 0 {
+		return
+	}
+	last, u := d.hosts[uuids[0]], diskUser{lane: p.Lane, name: "lane " + string(p.Lane), use: p.Use}
+	switch {
+	case p.Lane == "":
+		u.name = "partial output that waits for its upload"
+	case l != nil && l.Gang() != "":
+		u.name = fmt.Sprintf("gang %s in %s", l.Gang(), u.name)
+	case last.lane == p.Lane: // its gang has left
+		u.name = last.name
+	}
+	if d.hosts[uuids[0]] = u; p.Problem == "" {
+		delete(d.hosts, uuids[0])
+	}
+}
+
+// Expire forgets old evidence.
+func (d *Disks) Expire() {
+	maps.DeleteFunc(d.runs, func(_ msg.Run, e diskEvidence) bool { return d.step.Now().After(e.until) })
+}
+
+// ExplainWait adds disk pressure to the reason of a gang that lacks nodes.
+func (d *Disks) ExplainWait(wait *gang.WaitReason) {
+	lacksNodes := []gang.Code{gang.CodeCapacity, gang.CodeConstraint, gang.CodeFragmented, gang.CodeTopology, gang.CodeGPUModel}
+	if len(d.hosts) > 0 && slices.Contains(lacksNodes, wait.Code) {
+		shortage := strings.TrimSuffix(wait.Detail, scheduler.AwaitsRecovery) // which must stay last
+		wait.Detail = fmt.Sprintf("%s; disk pressure excludes %d of the cluster's nodes%s", shortage, len(d.hosts), wait.Detail[len(shortage):])
+	}
+}
+
+// Conditions names the largest users. A node's own reason cannot, because all tenants read it.
+func (d *Disks) Conditions() (out []gang.Condition) {
+	for _, uuid := range step.SortedKeys(d.hosts) {
+		if _, node, _ := d.nodes.Locate(uuid); node != "" && d.hosts[uuid].use != "" {
+			out = append(out, gang.Condition{Where: node, Problem: fmt.Sprintf("under disk pressure, gangd's largest user is %s: %s", d.hosts[uuid].name, d.hosts[uuid].use),
+				Remedy: "gangd stops a gang only if it exceeds its ephemeral_disk and has filled the disk; see docs/operate/nodes.md#disk-pressure"})
+		}
+	}
+	return out
+}

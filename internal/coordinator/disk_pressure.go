@@ -1,0 +1,42 @@
+package coordinator
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// relieveDisk applies a driver plugin's report on its disk, and stops the offender.
+func (st *stopper) relieveDisk(uuids []string, p nodes.DiskPressure) {
+	if st.disks.SetHost(uuids, p, st.lanes.Get(p.Lane)); p.Problem == "" {
+		return
+	}
+	onNode := st.lanes.Holding(uuids)
+	// Idle lanes close with the next tick, which may free enough. The node reports again.
+	p.Offender = p.Offender && !slices.ContainsFunc(onNode, func(l *lanes.Lane) bool {
+		return l.Gang() == "" && l.Connected() && !l.Abandoned() && (l.State() == gang.LaneIdle || l.State() == gang.LaneClosing)
+	})
+	for _, l := range onNode {
+		if g := st.gangs.Active(l.Run()); st.disks.Observe(l, p) && g != nil {
+			kind, why, _ := st.disks.Explain(g)
+			st.Fail(g, kind, why, l)
+		}
+	}
+}
+
+// blameDisk corrects the cause of a failed attempt that met disk pressure, once all its lanes have
+// reported. It reports whether that has ended the gang.
+func (st *stopper) blameDisk(g *gangs.Gang) bool {
+	kind, why, l := st.disks.Explain(g)
+	if kind == "" || !g.SpentRetry() {
+		return false
+	}
+	if st.gangs.Acquit(g, l, kind, why+"; "+g.Why()); kind == failure.DiskExceeded {
+		st.end(g, gang.Failed, g.Why())
+	}
+	return kind == failure.DiskExceeded
+}

@@ -1,0 +1,190 @@
+package coordinator
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+var fullDisk = msg.DiskPressure{Problem: "disk pressure: 3 MiB free"}
+
+func filledBy(k *simKeeper) msg.DiskPressure {
+	return msg.DiskPressure{Problem: fullDisk.Problem, Lane: k.id().Lane, Use: "900 GiB", Offender: true}
+}
+
+func noRetries(gpus, perNode int) gang.Spec {
+	spec := simSpec(gpus, perNode)
+	spec.InfraRetries = 0
+	return spec
+}
+
+// left waits until the gang is past the attempt of a run.
+func (w *world) left(run msg.Run) {
+	w.t.Helper()
+	g := w.core.gangs.Get(run.Gang)
+	w.until(2, "the attempt is over", func() bool { return g.Attempt() > run.Attempt || !g.State().Placed() })
+}
+
+func TestDiskPressure_NodeTakesNoGangsUntilItEnds(t *testing.T) {
+	w := modelWorld(t, 1)
+	w.succeedsIn(w.submit(simSpec(8, 8)), 1) // leaves a warm lane
+	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: fullDisk})
+	id := w.submit(simSpec(8, 8))
+	w.until(2, "the idle lane is closed", func() bool { return w.core.lanes.Count() == 0 })
+	if n := w.firstNode(); n.State != cluster.NodeUnhealthy || n.FailedCheck != cluster.CheckDisk || n.Why != fullDisk.Problem {
+		t.Errorf("the node is %+v", n)
+	}
+	w.wantWaitReason(id, gang.CodeCapacity, "disk pressure")
+	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids})
+	w.succeedsIn(id, 1)
+}
+
+func TestDiskPressure_StopsOnlyTheOffender(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	w.runSteps = 300
+	bystander, _ := w.running(2, noRetries(2, 2))
+	id, keepers := w.running(2, saver("production", 4, 4))
+	w.until(2, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).Saved()) > 0 })
+
+	large := filledBy(keepers[0])
+	large.Offender = false
+	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: large})
+	w.wantProblem(string(id), "900 GiB")
+	w.wantRunning(id)
+
+	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: filledBy(keepers[0])})
+	w.await(id, gang.Failed)
+	w.wantVerdict(id, failure.DiskExceeded, gang.PartyGang, 0)
+	if why := w.core.gangs.Get(id).Why(); !mentions(why, "900 GiB", "3 MiB", "ephemeral_disk") {
+		t.Errorf("why = %q", why)
+	}
+	w.succeedsIn(bystander, 1)
+
+	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids})
+	w.wantNoConditions()
+	next := saver("production", 4, 4)
+	next.Checkpoint.ResumeFrom = id
+	if w.succeedsIn(w.submit(next), 1); w.counts["resumed"] != 1 {
+		t.Errorf("%d members resumed", w.counts["resumed"])
+	}
+}
+
+func TestDiskPressure_IdleLanesCloseBeforeAGangIsStopped(t *testing.T) {
+	w := modelWorld(t, 1)
+	w.runSteps = 1000
+	id, keepers := w.running(2, simSpec(4, 4))
+	idle := w.still(simSpec(2, 2))
+	w.tell(w.cancelRequest(idle))
+	w.await(idle, gang.Cancelled)
+	report := msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: filledBy(keepers[0])}
+	w.tell(report)
+	w.until(2, "the idle lane is closed", func() bool { return w.core.lanes.Count() == 1 })
+	w.wantRunning(id)
+	w.tell(report)
+	w.await(id, gang.Failed)
+}
+
+// The files of a reused lane may be an earlier gang's.
+func TestDiskPressure_ReusedLaneGivesOneMoreAttempt(t *testing.T) {
+	w := modelWorld(t, 1)
+	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
+	id := w.still(noRetries(8, 8))
+	for range 2 {
+		w.await(id, gang.Running)
+		k := w.keepers[w.core.gangs.Get(id).Members()[0].Lane]
+		run := k.run
+		w.tell(msg.DriverUp{UUIDs: k.node.uuids, Disk: filledBy(k)})
+		w.left(run)
+		w.tell(msg.DriverUp{UUIDs: k.node.uuids})
+	}
+	w.wantVerdict(id, failure.DiskFull, gang.PartyNode, 0)
+	if g := w.core.gangs.Get(id); g.State() != gang.Failed || g.Attempts()[1].Failure != string(failure.DiskExceeded) {
+		t.Errorf("the gang is %+v", g.Record())
+	}
+}
+
+func TestDiskPressure_AttributesFailures(t *testing.T) {
+	crash := func(k *simKeeper) msg.Input { return msg.KeeperRankExit{Keeper: k.id(), Run: k.run} }
+	byKeeper := func(k *simKeeper, p msg.DiskPressure) msg.Input {
+		return msg.KeeperDiskPressure{Keeper: k.id(), Pressure: p}
+	}
+	byDriver := func(k *simKeeper, p msg.DiskPressure) msg.Input { return msg.DriverUp{UUIDs: k.node.uuids, Disk: p} }
+	for name, c := range map[string]struct {
+		reports func(k, peer *simKeeper) []msg.Input
+		want    failure.Kind
+	}{
+		"no pressure": {func(k, _ *simKeeper) []msg.Input { return []msg.Input{crash(k)} }, failure.RunnerFailed},
+		"before the driver's sample": {func(k, _ *simKeeper) []msg.Input {
+			return []msg.Input{byKeeper(k, fullDisk), crash(k)}
+		}, failure.DiskFull},
+		"after the space was freed": {func(k, _ *simKeeper) []msg.Input {
+			return []msg.Input{byDriver(k, fullDisk), byDriver(k, msg.DiskPressure{}), crash(k)}
+		}, failure.DiskFull},
+		"a peer reports first": {func(k, peer *simKeeper) []msg.Input {
+			return []msg.Input{crash(peer), byKeeper(k, fullDisk)}
+		}, failure.DiskFull},
+		"an uncaught exception": {func(k, _ *simKeeper) []msg.Input {
+			return []msg.Input{byKeeper(k, fullDisk), msg.KeeperError{Keeper: k.id(), Run: k.run, Class: "internal"}}
+		}, failure.DiskFull},
+		"its result cannot be staged": {func(k, _ *simKeeper) []msg.Input {
+			return []msg.Input{byKeeper(k, fullDisk), msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeStoreFailed}}
+		}, failure.DiskFull},
+		"the offender dies by itself": {func(k, _ *simKeeper) []msg.Input {
+			return []msg.Input{byKeeper(k, filledBy(k)), crash(k), byDriver(k, fullDisk)}
+		}, failure.DiskExceeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := ready(t, 1, 2, 2)
+			id, keepers := w.running(2, noRetries(16, 8))
+			run := keepers[1].run
+			for _, in := range c.reports(keepers[1], keepers[0]) {
+				w.tell(in)
+			}
+			w.left(run)
+			g := w.core.gangs.Get(id)
+			if g.Attempts()[0].Failure != string(c.want) || (g.State() == gang.Failed) == (c.want == failure.DiskFull) {
+				t.Errorf("want %s; the gang is %+v", c.want, g.Record())
+			}
+		})
+	}
+}
+
+func TestDiskPressure_LaneThatCannotStartSpendsNoRetry(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	id := w.submit(noRetries(8, 8))
+	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: fullDisk})
+	w.wantVerdict(id, failure.NodeExcluded, gang.PartyNode, 0)
+}
+
+func TestDiskPressure_OldEvidenceExplainsNothing(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	spec := noRetries(8, 8)
+	w.runSteps = 1000
+	id, keepers := w.running(2, spec)
+	w.tell(msg.KeeperDiskPressure{Keeper: keepers[0].id(), Pressure: fullDisk})
+	w.pass(2 * time.Minute)
+	w.failAttempt(keepers[0], "crash")
+	w.wantVerdict(id, failure.RunnerFailed, gang.PartyGang, 1)
+}
+
+// A program can fill a disk where nobody measures it.
+func TestDiskPressure_FreeAttemptsAreLimited(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	g := w.core.gangs.Get(w.still(noRetries(8, 8)))
+	var got []failure.Kind
+	for !g.State().Terminal() && len(got) < 10 {
+		w.await(g.ID(), gang.Running)
+		k := w.keepers[g.Members()[0].Lane]
+		w.tell(msg.KeeperDiskPressure{Keeper: k.id(), Pressure: fullDisk})
+		w.failAttempt(k, "crash")
+		got = append(got, failure.Kind(g.Attempts()[len(got)].Failure))
+	}
+	if want := []failure.Kind{failure.DiskFull, failure.DiskFull, failure.DiskFull, failure.RunnerFailed}; !slices.Equal(got, want) {
+		t.Errorf("attempts ended with %v, want %v", got, want)
+	}
+}

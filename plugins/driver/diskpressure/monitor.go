@@ -1,0 +1,93 @@
+package diskpressure
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/plugins/driver/spool"
+)
+
+const (
+	// sampleInterval is short, because a program that fills the disk often deletes its files as it fails.
+	sampleInterval = 100 * time.Millisecond
+	// settleTime is how long a volume must have enough space to end the pressure, and how long
+	// the space of one offender gets to become free before another is named.
+	settleTime = 10 * time.Second
+	// measureLimit bounds one measurement of the lanes, and the pause after it.
+	measureLimit = time.Minute
+)
+
+// Monitor follows the pressure of a node. The zero value is ready to use.
+type Monitor struct {
+	dir    atomic.Pointer[string]
+	report atomic.Pointer[linkpb.DiskPressure]
+
+	// Only Run uses these.
+	shortAt, offenderAt time.Time
+	offender            string
+}
+
+// Watch sets the directory that holds the allocations. Nomad does not tell it before the first task.
+func (m *Monitor) Watch(dir string) { m.dir.Store(&dir) }
+
+// Report returns the current pressure, or nil. It does not touch the disk.
+func (m *Monitor) Report() *linkpb.DiskPressure { return m.report.Load() }
+
+// Run samples the volume until ctx ends. It calls reclaim to free caches, and changed for each new Report.
+func (m *Monitor) Run(ctx context.Context, stateDir string, minFreeMiB *int64, reclaim, changed func()) {
+	if target, err := os.Readlink(spool.Dir(stateDir)); err == nil { // an earlier process had tasks
+		m.dir.CompareAndSwap(nil, new(filepath.Dir(target)))
+	}
+	publish := func(report *linkpb.DiskPressure) {
+		if !proto.Equal(m.report.Swap(report), report) {
+			changed()
+		}
+	}
+	for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; {
+		began := time.Now()
+		pause = sampleInterval
+		if dir := m.dir.Load(); dir != nil && m.sample(ctx, began, Volume{*dir, minFreeMiB}, stateDir, reclaim, publish) {
+			pause = min(max(time.Second, 4*time.Since(began)), measureLimit)
+		}
+	}
+}
+
+// sample reports whether it measured the lanes.
+func (m *Monitor) sample(ctx context.Context, now time.Time, v Volume, stateDir string, reclaim func(), publish func(*linkpb.DiskPressure)) bool {
+	last := m.Report()
+	isShort := func(l level) bool { return l.low() || last != nil && l.free < l.enough() }
+	if _, short := v.find(isShort); short {
+		reclaim()
+	}
+	l, short := v.find(isShort)
+	if short {
+		m.shortAt = now
+	}
+	if !short || !l.low() {
+		if last != nil && now.Sub(m.shortAt) < settleTime {
+			publish(&linkpb.DiskPressure{Problem: last.Problem, Lane: last.Lane, Use: last.Use})
+		} else {
+			publish(nil)
+		}
+		return false
+	}
+	if last == nil {
+		publish(v.report(l)) // measuring can take long
+	}
+	ctx, cancel := context.WithTimeout(ctx, measureLimit)
+	defer cancel()
+	if report := v.Examine(ctx, stateDir); report != nil {
+		if report.Offender = report.Offender && (report.Lane == m.offender || now.Sub(m.offenderAt) >= settleTime); report.Offender {
+			m.offender, m.offenderAt = report.Lane, now
+		}
+		publish(report)
+	}
+	return true
+}

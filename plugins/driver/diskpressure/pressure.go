@@ -1,0 +1,183 @@
+// Package diskpressure detects that the file system of Nomad's allocation directories is nearly full,
+// and finds the lane that filled it. It only reports: the leader decides what to stop.
+package diskpressure
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
+	"github.com/gangd/gangd/plugins/driver/spool"
+)
+
+// By default, a tenth of a file system must be free, but no more than these amounts.
+const (
+	defaultMinBytes  = 2 << 30
+	defaultMinInodes = 10_000
+)
+
+// Volume is the file system that holds a directory.
+type Volume struct {
+	Dir string
+	// MinFreeMiB is the setting disk_min_free_mib, or nil for the default.
+	MinFreeMiB *int64
+}
+
+// level is the state of one resource of a Volume.
+type level struct {
+	total, free, minimum int64
+	inodes               bool
+}
+
+func (l level) of(s allocdir.Space) int64 {
+	if l.inodes {
+		return s.Inodes
+	}
+	return s.Bytes
+}
+
+func (l level) format(n int64) string {
+	if l.inodes {
+		return fmt.Sprintf("%d inodes", n)
+	}
+	return weights.FormatBytes(n)
+}
+
+// enough is what ends the pressure. The margin keeps a node from flapping.
+func (l level) enough() int64 { return l.minimum + l.minimum/4 }
+
+func (l level) low() bool { return l.free < l.minimum }
+
+// levels returns the bytes and the inodes. Neither is low if the file system does not report it.
+func (v Volume) levels() [2]level {
+	var fs unix.Statfs_t
+	if unix.Statfs(v.Dir, &fs) != nil || v.MinFreeMiB != nil && *v.MinFreeMiB == 0 {
+		return [2]level{}
+	}
+	clamp := func(n uint64) int64 { return int64(min(n, math.MaxInt64)) }
+	bytes := level{total: clamp(fs.Blocks) * fs.Frsize, free: clamp(fs.Bavail) * fs.Frsize}
+	if bytes.minimum = min(bytes.total/10, defaultMinBytes); v.MinFreeMiB != nil && bytes.total > 0 {
+		bytes.minimum = *v.MinFreeMiB << 20
+	}
+	return [2]level{bytes, {total: clamp(fs.Files), free: clamp(fs.Ffree), minimum: min(clamp(fs.Files)/10, defaultMinInodes), inodes: true}}
+}
+
+func (v Volume) find(is func(level) bool) (level, bool) {
+	for _, l := range v.levels() {
+		if is(l) {
+			return l, true
+		}
+	}
+	return level{}, false
+}
+
+// Free returns what users other than root can still allocate.
+func (v Volume) Free() allocdir.Space {
+	l := v.levels()
+	return allocdir.Space{Bytes: l[0].free, Inodes: l[1].free}
+}
+
+// Reserve returns how many bytes a cache must leave free.
+func (v Volume) Reserve() int64 { return v.levels()[0].enough() }
+
+// Low reports whether free bytes or inodes are below their minimum.
+func (v Volume) Low() bool {
+	_, low := v.find(level.low)
+	return low
+}
+
+func (v Volume) report(l level) *linkpb.DiskPressure {
+	problem := fmt.Sprintf("disk pressure: %s has %s of %s free, and needs %s", v.Dir, l.format(l.free), l.format(l.total), l.format(l.enough()))
+	return &linkpb.DiskPressure{Problem: strings.ToValidUTF8(problem, "?")}
+}
+
+// Examine measures the lanes of stateDir, until ctx ends. It returns nil unless the volume is low.
+func (v Volume) Examine(ctx context.Context, stateDir string) *linkpb.DiskPressure {
+	l, low := v.find(level.low)
+	if !low {
+		return nil
+	}
+	report := v.report(l)
+	if u, offends := l.judge(measure(ctx, stateDir)); l.of(u.used) > 0 {
+		// If space was freed meanwhile, the measurement may have missed the lane that had it.
+		report.Lane, report.Use, report.Offender = u.lane, l.format(l.of(u.used)), offends && v.Low()
+		if !l.inodes && u.disk.ReservedBytes > 0 {
+			report.Use += ", with an ephemeral_disk of " + l.format(u.disk.ReservedBytes)
+		}
+	}
+	return report
+}
+
+// user is a lane or, without a name, the partial output that waits for its upload.
+type user struct {
+	lane string
+	disk lane.Disk
+	used allocdir.Space
+}
+
+// measure walks all lanes at once, so that one with many files does not hide the others.
+func measure(ctx context.Context, stateDir string) []*user {
+	var walks sync.WaitGroup
+	defer walks.Wait()
+	users := []*user{{used: allocdir.Measure(ctx, spool.Dir(stateDir), nil)}}
+	dirs, _ := lane.List(stateDir) // the self-check reports an unreadable directory
+	for _, dir := range dirs {
+		if cfg, err := dir.Config(); err == nil {
+			u := &user{lane: cfg.Lane, disk: cfg.Disk}
+			users = append(users, u)
+			walks.Go(func() { u.used = allocdir.Measure(ctx, string(cfg.AllocDir), pidsOf(dir)) })
+		}
+	}
+	return users
+}
+
+// pidsOf includes the keeper, which stages results in deleted files.
+func pidsOf(dir lane.Dir) []int {
+	k, err := dir.Keeper()
+	if err != nil || !k.Alive() {
+		return nil
+	}
+	pids := []int{k.PID}
+	below, _ := process.Descendants(k.PID)
+	for _, s := range below {
+		pids = append(pids, s.PID)
+	}
+	return pids
+}
+
+// excess is a user's use beyond its reservation. One that the volume could never honor does not count.
+func (l level) excess(u *user) int64 {
+	if l.inodes || u.disk.ReservedBytes > l.total-l.minimum {
+		return l.of(u.used)
+	}
+	return u.used.Bytes - u.disk.ReservedBytes
+}
+
+// judge returns the offender, or else the largest user. The offender is the lane that exceeds its
+// reservation the most. It must hold at least the minimum of free space, and the lanes that exceed
+// their reservations must hold half of what the volume has lost since it started: otherwise something
+// else has filled the disk. A lane whose reservation is unknown never offends.
+func (l level) judge(users []*user) (u *user, offends bool) {
+	var held int64
+	for _, u := range users {
+		if u.lane != "" && l.excess(u) > 0 {
+			held += l.of(u.used)
+		}
+	}
+	u = slices.MaxFunc(users, func(a, b *user) int { return cmp.Compare(l.excess(a), l.excess(b)) })
+	if u.disk.ReservedBytes > 0 && l.excess(u) > 0 && l.of(u.used) >= l.minimum && held >= (l.of(u.disk.FreeAtStart)-l.free)/2 {
+		return u, true
+	}
+	return slices.MaxFunc(users, func(a, b *user) int { return cmp.Compare(l.of(a.used), l.of(b.used)) }), false
+}

@@ -1,0 +1,184 @@
+package diskpressure
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+const (
+	mib = 1 << 20
+	gib = 1 << 30
+)
+
+func TestJudge(t *testing.T) {
+	const standard = 300 * mib
+	of := func(name string, used, reserved, freeAtStart int64) *user {
+		return &user{name, lane.Disk{ReservedBytes: reserved, FreeAtStart: allocdir.Space{Bytes: freeAtStart}}, allocdir.Space{Bytes: used}}
+	}
+	for name, c := range map[string]struct {
+		users   []*user
+		want    string
+		offends bool
+	}{
+		"one lane filled it":          {[]*user{of("a", 3*gib, standard, 900*gib), of("b", 890*gib, standard, 900*gib)}, "b", true},
+		"many lanes filled it":        {[]*user{of("a", 290*gib, standard, 900*gib), of("b", 310*gib, standard, 900*gib), of("c", 299*gib, standard, 900*gib)}, "b", true},
+		"it was mostly full before":   {[]*user{of("a", 39*gib, standard, 40*gib)}, "a", true},
+		"excess counts, not use":      {[]*user{of("a", 500*gib, 450*gib, 900*gib), of("b", 399*gib, standard, 900*gib)}, "b", true},
+		"something else filled it":    {[]*user{of("a", 200*gib, standard, 900*gib)}, "a", false},
+		"a small lane took the rest":  {[]*user{of("a", 1500*mib, standard, 2600*mib)}, "a", false},
+		"the filler has reserved it":  {[]*user{of("a", 890*gib, 900*gib, 900*gib), of("b", 9*gib, standard, 900*gib)}, "a", false},
+		"a reservation cannot be met": {[]*user{of("a", 899*gib, 5000*gib, 900*gib)}, "a", true},
+		"an older agent opened it":    {[]*user{of("a", 899*gib, 0, 900*gib)}, "a", false},
+		"partial output is draining":  {[]*user{of("", 460*gib, 0, 0), of("a", 439*gib, standard, 500*gib)}, "", false},
+	} {
+		if u, offends := (level{total: 1000 * gib, free: gib, minimum: 2 * gib}).judge(c.users); u.lane != c.want || offends != c.offends {
+			t.Errorf("%s: got %q, offends = %t", name, u.lane, offends)
+		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// node has a small file system of its own.
+type node struct {
+	t        *testing.T
+	volume   Volume
+	stateDir string
+}
+
+func newNode(t *testing.T, options string) node {
+	n := node{t, Volume{Dir: t.TempDir()}, t.TempDir()}
+	must(t, unix.Mount("tmpfs", n.volume.Dir, "tmpfs", 0, options))
+	t.Cleanup(func() { must(t, unix.Unmount(n.volume.Dir, unix.MNT_DETACH)) })
+	return n
+}
+
+// open adds a lane that reserves 1 MiB.
+func (n node) open(name string) lane.Dir {
+	dir, alloc := lane.DirOf(n.stateDir, name), filepath.Join(n.volume.Dir, name)
+	must(n.t, errors.Join(os.Mkdir(string(dir), 0o700), os.Mkdir(alloc, 0o700)))
+	must(n.t, dir.Prepare(lane.Config{Lane: name, AllocDir: allocdir.Dir(alloc), Disk: lane.Disk{ReservedBytes: mib, FreeAtStart: n.volume.Free()}}))
+	return dir
+}
+
+func (n node) path(name string) string { return filepath.Join(n.volume.Dir, name) }
+
+func (n node) write(name string, size int) {
+	must(n.t, os.WriteFile(n.path(name), make([]byte, size), 0o600))
+}
+
+func TestVolume_DefaultMinimum(t *testing.T) {
+	for options, want := range map[string]int64{"size=200m": 20 * mib, "size=4t": 2 * gib, "size=0": 0} {
+		if v := newNode(t, options).volume; v.levels()[0].minimum != want || v.Low() {
+			t.Errorf("%s: levels are %+v", options, v.levels())
+		}
+	}
+}
+
+func TestVolume_ConfiguredMinimum(t *testing.T) {
+	n := newNode(t, "size=20m")
+	if n.volume.MinFreeMiB = new(int64(21)); !n.volume.Low() {
+		t.Error("20 MiB are enough for a minimum of 21")
+	}
+	n.write("file", 20*mib)
+	if n.volume.MinFreeMiB = new(int64(0)); n.volume.Low() || n.volume.Reserve() != 0 {
+		t.Error("0 did not disable the check")
+	}
+}
+
+func TestExamine_CountsWhatALaneOccupies(t *testing.T) {
+	n := newNode(t, "size=20m")
+	self, err := process.Find(os.Getpid())
+	must(t, errors.Join(err, n.open("hog").SetKeeper(lane.Keeper{Ref: self})))
+	n.open("other")
+	n.write("hog/file", 9*mib)
+	if p := n.volume.Examine(t.Context(), n.stateDir); p != nil {
+		t.Fatalf("pressure with half of the disk free: %v", p)
+	}
+	n.write("hog/deleted", 8*mib)
+	open, err := os.Open(n.path("hog/deleted"))
+	must(t, err)
+	defer open.Close()
+	n.write("other/file", 2*mib)
+	n.write("other/sparse", 0)
+	must(t, errors.Join(
+		os.Remove(open.Name()), os.Link(n.path("hog/file"), n.path("hog/link")), os.Truncate(n.path("other/sparse"), gib),
+		os.Symlink(n.path("hog"), n.path("other/symlink")), os.Mkdir(n.path("other/mount"), 0o700),
+		unix.Mount(n.path("hog"), n.path("other/mount"), "", unix.MS_BIND, ""),
+	))
+	p := n.volume.Examine(t.Context(), n.stateDir)
+	if p.GetLane() != "hog" || !p.GetOffender() || !strings.HasPrefix(p.GetUse(), "17.0 MiB") || !strings.Contains(p.GetProblem(), "1.0 MiB of 20.0 MiB") {
+		t.Errorf("got %v", p)
+	}
+	if got := allocdir.Measure(t.Context(), n.path("other"), nil); got.Bytes != 2*mib {
+		t.Errorf("the other lane uses %+v", got)
+	}
+}
+
+func TestExamine_Inodes(t *testing.T) {
+	n := newNode(t, "size=20m,nr_inodes=200")
+	n.open("hog")
+	n.open("other")
+	n.write("other/file", 10*mib)
+	for i := range 190 {
+		n.write(fmt.Sprint("hog/", i), 0)
+	}
+	if p := n.volume.Examine(t.Context(), n.stateDir); p.GetLane() != "hog" || !p.GetOffender() || p.GetUse() != "190 inodes" {
+		t.Errorf("got %v", p)
+	}
+}
+
+func TestMonitor(t *testing.T) {
+	n := newNode(t, "size=40m") // 4 MiB must be free, and 5 MiB end the pressure
+	var m Monitor
+	now := time.Now()
+	after := func(d time.Duration) *linkpb.DiskPressure {
+		now = now.Add(d)
+		m.sample(t.Context(), now, n.volume, n.stateDir, func() { os.Remove(n.path("cache")) }, m.report.Store)
+		return m.Report()
+	}
+	n.open("a")
+	n.write("a/file", 20*mib)
+	n.open("b")
+	n.write("cache", 18*mib)
+	if p := after(0); p != nil {
+		t.Fatalf("although the cache could be reclaimed: %v", p)
+	}
+	n.write("b/file", 17*mib)
+	if p := after(time.Second); p.GetLane() != "a" || !p.GetOffender() {
+		t.Fatalf("on a full disk: %v", p)
+	}
+	must(t, os.Rename(n.path("a/file"), n.path("being freed")))
+	n.write("b/file", 19*mib+mib/2)
+	if p := after(time.Second); p.GetLane() != "b" || p.GetOffender() {
+		t.Fatalf("while the first offender's space is being freed: %v", p)
+	}
+	if p := after(settleTime); p.GetLane() != "b" || !p.GetOffender() {
+		t.Fatalf("after it was not freed: %v", p)
+	}
+	n.write("b/file", 15*mib+mib/2)
+	if p := after(time.Hour); p == nil || p.GetOffender() {
+		t.Fatalf("just above the minimum: %v", p)
+	}
+	n.write("b/file", 0)
+	if after(time.Second) == nil || after(settleTime) != nil {
+		t.Fatalf("the pressure did not end after %v: %v", settleTime, m.Report())
+	}
+}

@@ -1,0 +1,35 @@
+package keeper
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/diskpressure"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+)
+
+// examineLimit bounds how long measuring a full disk delays the report of a failure.
+const examineLimit = 5 * time.Second
+
+// reportDiskPressure tells the leader of a full disk ahead of a failure. It must precede the actions,
+// which delete the run's files: the driver plugin's next sample may find the disk empty.
+func (k *keeper) reportDiskPressure(ctx context.Context, now time.Time, actions []machine.Action) {
+	if k.cfg.AllocDir == "" || !slices.ContainsFunc(actions, reportsFailure) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, examineLimit)
+	defer cancel()
+	volume := diskpressure.Volume{Dir: filepath.Dir(string(k.cfg.AllocDir)), MinFreeMiB: k.cfg.Node.DiskMinFreeMiB}
+	if p := volume.Examine(ctx, filepath.Dir(string(k.dir))); p != nil {
+		k.relay.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_DiskPressure{DiskPressure: p}})
+	}
+}
+
+func reportsFailure(a machine.Action) bool {
+	r, _ := a.(machine.Report)
+	return r.GetError() != nil || r.GetRankExit() != nil || r.GetPrefetched().GetError() != "" || r.GetClosed().GetRunnerFailed() ||
+		r.GetEnded().GetOutcome() == linkpb.Outcome_OUTCOME_STORE_FAILED
+}
