@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"k8s.io/utils/cpuset"
 
@@ -29,10 +30,11 @@ func (s Sysfs) Bindings(ranks [][]string, cpu lane.CPU, usable cpuset.CPUSet) []
 	for i, gpus := range ranks {
 		nodes[i] = s.nodesOf(gpus)
 	}
+	cpusNear := s.cpusNear()
 	for i, own := range nodes {
 		cpus, sharing, complete := cpuset.New(), 0, own.IsSubsetOf(withMemory)
 		for _, node := range own.List() {
-			all := parseList(readText(dir, fmt.Sprint("node", node), "cpulist"))
+			all := cpusNear[node]
 			local := all.Intersection(allowed)
 			crowded := cpu.Cores == "" && 2*local.Size() < all.Intersection(usable).Size()
 			cpus, complete = cpus.Union(local), complete && !local.IsEmpty() && !crowded
@@ -47,6 +49,45 @@ func (s Sysfs) Bindings(ranks [][]string, cpu lane.CPU, usable cpuset.CPUSet) []
 		}
 	}
 	return bindings
+}
+
+// cpusNear returns the CPUs of each NUMA node. A socket's nodes without GPUs are dealt out among
+// those with GPUs: a DGX A100 has GPUs on every other node, and the rest would be idle.
+func (s Sysfs) cpusNear() map[int]cpuset.CPUSet {
+	system, hasGPU := filepath.Join(string(s), "devices/system"), s.nodesWithGPUs()
+	near, with, without := make(map[int]cpuset.CPUSet), make(map[string][]int), make(map[string][]int)
+	for _, node := range parseList(readText(system, "node/has_cpu")).List() {
+		near[node] = parseList(readText(system, fmt.Sprint("node/node", node), "cpulist"))
+		if near[node].IsEmpty() {
+			continue
+		}
+		if socket := readText(system, fmt.Sprint("cpu/cpu", near[node].List()[0]), "topology/physical_package_id"); hasGPU[node] {
+			with[socket] = append(with[socket], node)
+		} else if socket != "" && socket != "-1" {
+			without[socket] = append(without[socket], node)
+		}
+	}
+	for socket, takers := range with {
+		for i, node := range without[socket] {
+			taker := takers[i%len(takers)]
+			near[taker] = near[taker].Union(near[node])
+		}
+	}
+	return near
+}
+
+// nodesWithGPUs finds NVIDIA's display controllers, whichever lane has them.
+func (s Sysfs) nodesWithGPUs() map[int]bool {
+	nodes := make(map[int]bool)
+	links, _ := filepath.Glob(filepath.Join(string(s), "bus/pci/devices/*"))
+	for _, link := range links {
+		if readText(link, "vendor") == "0x10de" && strings.HasPrefix(readText(link, "class"), "0x03") {
+			if d, found := deviceAt(link); found {
+				nodes[d.node] = true
+			}
+		}
+	}
+	return nodes
 }
 
 // nodesOf returns the NUMA nodes of GPUs, or none unless all are known.
