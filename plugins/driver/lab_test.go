@@ -55,7 +55,7 @@ type lab struct {
 	hosts   []*linkpb.NodeHello
 }
 
-func newLab(t *testing.T) *lab {
+func newLab(t *testing.T, settings ...string) *lab {
 	t.Helper()
 	stateDir, err := os.MkdirTemp("", "gangd")
 	if err != nil {
@@ -82,7 +82,8 @@ func newLab(t *testing.T) *lab {
 		mock_node = "n1"
 		fault_file = %q
 		weights_dir = %q
-	`, stateDir, listener.Addr(), l.faults, l.weights))
+		%s
+	`, stateDir, listener.Addr(), l.faults, l.weights, strings.Join(settings, "\n")))
 	if err := l.driver.SetConfig(l.config); err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,8 @@ const (
 	WeightsDir = "/var/lib/gangd-weights"
 	Grouping   = "gpu"
 
+	MaxProcessesPerGPU = 16384
+
 	PartialOutputMaxMiB  = 256 << 10
 	PartialOutputTimeout = "30m"
 )
@@ -109,6 +111,8 @@ var Driver = []Setting{
 			"deleted. A node runs eight such uploads at once."},
 	{Name: "video_decoders", Type: schema.Number, Implied: "a quarter of the CPUs, from 2 to 32",
 		Doc: "How many finished videos the node [validates](../operate/validation.md) at once, on one core each. With 0 it validates none."},
+	{Name: "max_processes_per_gpu", Type: schema.Number, Default: MaxProcessesPerGPU,
+		Doc: "How many processes and threads a lane may have for each of its GPUs. With 0 there is no limit."},
 	{Name: "rails", Type: stringList, Implied: "derived from sysfs",
 		Doc: "The RDMA adapter of each GPU, by index, such as `[\"mlx5_0\", \"mlx5_3\"]`. It sets a lane's `NCCL_IB_HCA`, unless the " +
 			"template does."},

@@ -186,7 +186,7 @@ remove_cgroups() {
 	done
 	for record in "$1"/state/*/keeper.json; do
 		[[ -f $record ]] || continue
-		for part in v2 keeper base v1 memory devices; do
+		for part in v2 keeper base v1 freezer memory devices cpu; do
 			top=$(recorded "$record" "$part")
 			[[ $top != /sys/fs/cgroup/?* ]] || rmdir "$top" 2>/dev/null || true
 		done

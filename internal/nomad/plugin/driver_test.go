@@ -48,8 +48,8 @@ func sentTask(t *testing.T) (*driverpb.TaskConfig, plugin.TaskConfig) {
 		Resources: plugin.Resources{
 			MemoryMiB: 512, MemoryMaxMiB: 1024,
 			Linux: plugin.LinuxResources{
-				OOMScoreAdj: 5,
-				CPUSet:      "0-3", CPUSetCgroup: "/sys/fs/cgroup/nomad.slice/x", CPUFraction: 0.5,
+				OOMScoreAdj: 5, CPUShares: 3,
+				CPUSet: "0-3", CPUSetCgroup: "/sys/fs/cgroup/nomad.slice/x", CPUFraction: 0.5,
 			},
 		},
 		Mounts: []plugin.TaskMount{{TaskPath: "/m", HostPath: "/h", ReadOnly: true, Propagation: "private"}},

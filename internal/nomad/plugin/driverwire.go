@@ -35,8 +35,8 @@ func resourcesFromWire(wire *driverpb.Resources) Resources {
 		MemoryMiB:    wire.GetAllocatedResources().GetMemory().GetMemoryMb(),
 		MemoryMaxMiB: wire.GetAllocatedResources().GetMemory().GetMemoryMaxMb(),
 		Linux: LinuxResources{
-			OOMScoreAdj: linux.GetOomScoreAdj(),
-			CPUSet:      linux.GetCpusetCpus(), CPUSetCgroup: linux.GetCpusetCgroup(), CPUFraction: linux.GetPercentTicks(),
+			OOMScoreAdj: linux.GetOomScoreAdj(), CPUShares: linux.GetCpuShares(),
+			CPUSet: linux.GetCpusetCpus(), CPUSetCgroup: linux.GetCpusetCgroup(), CPUFraction: linux.GetPercentTicks(),
 		},
 	}
 }

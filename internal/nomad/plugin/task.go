@@ -43,6 +43,7 @@ type Resources struct {
 // Zero and empty are not set.
 type LinuxResources struct {
 	OOMScoreAdj  int64
+	CPUShares    int64   // MHz
 	CPUSet       string  // cores, as in cpuset.cpus
 	CPUSetCgroup string  // path of the cgroup that Nomad made
 	CPUFraction  float64 // of the node's CPU

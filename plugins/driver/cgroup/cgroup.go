@@ -1,15 +1,17 @@
 // Package cgroup holds the processes of a lane together in Linux control
-// groups, so that none of them gets away, and limits their memory and the
-// devices that they can open.
+// groups, so that none of them gets away, and limits their memory, number, CPU
+// and the devices that they can open.
 //
 // Version 2 is used where it is mounted, beside version 1 too (hybrid), if the
 // kernel can start processes in its groups; else version 1's pids or freezer
-// hierarchy. Memory is limited by whichever version has the controller, and
-// devices by version 1 where that has it, else by a program of version 2.
+// hierarchy. Each limit uses whichever version has its controller.
+//
+// It uses parts of opencontainers/cgroups, but not its managers. They move a
+// whole process after its start, use one version for all controllers, and thaw
+// a group that is slow to freeze.
 package cgroup
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -17,9 +19,11 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/opencontainers/cgroups"
 )
 
 // parent is the directory of all our groups.
@@ -102,12 +106,12 @@ func (h Hierarchies) Mode() string {
 // Group is the control groups of one lane, as directories. The zero Group
 // holds nothing together.
 type Group struct {
-	// V2 holds the ranks. Its sibling Keeper holds the keeper, since only
-	// leaves have processes; both are below Base.
+	// V2 holds the ranks, below Nomad's group for the task or else below Base.
+	// Keeper, below Base, holds the keeper outside all of their limits.
 	V2     string `json:"v2,omitempty"`
 	Keeper string `json:"keeper,omitempty"`
 	Base   string `json:"base,omitempty"`
-	// V1 is a group of version 1 that holds the ranks where there is no V2.
+	// V1 is version 1's pids group. It holds the ranks where there is no V2.
 	V1 string `json:"v1,omitempty"`
 	// Freezer is version 1's freezer, where there is no V2.
 	Freezer string `json:"freezer,omitempty"`
@@ -115,99 +119,70 @@ type Group struct {
 	Memory string `json:"memory,omitempty"`
 	// Devices is the group of version 1 that limits devices; without it V2 can.
 	Devices string `json:"devices,omitempty"`
+	// CPU and CPUSet are of version 1. CPUSet belongs to Nomad, and is only joined.
+	CPU    string `json:"cpu,omitempty"`
+	CPUSet string `json:"cpuset,omitempty"`
 }
 
 // Create makes the groups of a lane. What this machine does not permit is left
 // out and told of; the group then holds what it can.
-func (h Hierarchies) Create(name string, memoryBytes int64) (Group, error) {
+func (h Hierarchies) Create(name string, l Limits) (Group, error) {
 	var g Group
-	var errs []error
+	var v2Err, pidsErr, freezerErr error
 	if h.v2 != "" {
-		errs = append(errs, g.createV2(h.v2, name))
+		v2Err = g.createV2(h.v2, name, l.Task)
+	}
+	if g.V2 == "" || h.v1["pids"] != "" {
+		g.V1, pidsErr = h.makeV1("pids", name)
 	}
 	if g.V2 == "" {
-		errs = append(errs, g.createV1(h.v1, name))
+		g.Freezer, freezerErr = h.makeV1("freezer", name)
 	}
-	if memoryBytes > 0 {
-		errs = append(errs, g.limitMemory(h, name, memoryBytes))
-	}
-	if own, ok := h.v1["devices"]; ok {
-		if dir := filepath.Join(own, parent, name); os.MkdirAll(dir, 0o755) == nil {
-			g.Devices = dir // AllowDevices tells where there is none
-		}
-	}
-	return g, errors.Join(errs...)
+	g.Devices, _ = h.makeV1("devices", name) // AllowDevices tells where there is none
+	err := g.limit(h, name, l)
+	return g, errors.Join(v2Err, pidsErr, freezerErr, err)
 }
 
-func (g *Group) createV2(mount, name string) error {
+func (g *Group) createV2(mount, name, task string) error {
 	if err := canStartInV2(); err != nil {
 		return fmt.Errorf("create cgroup: %w", err)
 	}
 	base := filepath.Join(mount, parent, name)
-	keeper, ranks := filepath.Join(base, "keeper"), filepath.Join(base, "ranks")
-	for _, dir := range []string{keeper, ranks} {
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return fmt.Errorf("create cgroup: %w", err)
-		}
+	made := Group{Base: base, Keeper: filepath.Join(base, "keeper"), V2: filepath.Join(base, "ranks")}
+	if strings.HasPrefix(task, mount+"/") && read(task, "cgroup.type") != "" {
+		made.V2 = filepath.Join(task, name)
 	}
-	// The keeper must not end with the service that its plugin belongs to.
-	if err := os.WriteFile(filepath.Join(keeper, "cgroup.procs"), []byte("0"), 0); err != nil {
-		errs := []error{fmt.Errorf("join cgroup: %w", err)}
-		for _, dir := range []string{ranks, keeper, base} {
-			errs = append(errs, os.Remove(dir))
-		}
-		return errors.Join(errs...)
+	_, keeperErr := makeGroup(made.Keeper)
+	_, err := makeGroup(made.V2)
+	if err = cmp.Or(keeperErr, err); err == nil {
+		// The keeper must not end with the service that its plugin belongs to.
+		err = write(made.Keeper, "cgroup.procs", "0")
 	}
-	g.V2, g.Keeper, g.Base = ranks, keeper, base
+	if err != nil {
+		_ = made.Remove()
+		return err
+	}
+	*g = made
 	return nil
 }
 
-func (g *Group) createV1(v1 map[string]string, name string) error {
-	var pidsErr, freezerErr error
-	g.V1, pidsErr = makeV1(v1, "pids", name)
-	g.Freezer, freezerErr = makeV1(v1, "freezer", name)
-	return errors.Join(pidsErr, freezerErr)
-}
-
-func makeV1(v1 map[string]string, controller, name string) (string, error) {
-	own, ok := v1[controller]
-	if !ok {
+func (h Hierarchies) makeV1(controller, name string) (string, error) {
+	if h.v1[controller] == "" {
 		return "", fmt.Errorf("create cgroup: no hierarchy has the %s controller", controller)
 	}
-	dir := filepath.Join(own, parent, name)
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	return makeGroup(filepath.Join(h.v1[controller], parent, name))
+}
+
+// makeGroup returns dir, or "" with an error.
+func makeGroup(dir string) (string, error) {
+	err := os.MkdirAll(dir, 0o755)
+	if errors.Is(err, fs.ErrNotExist) { // the last lane before it has just removed their parent
+		err = os.MkdirAll(dir, 0o755)
+	}
+	if err != nil {
 		return "", fmt.Errorf("create cgroup: %w", err)
 	}
 	return dir, nil
-}
-
-func (g *Group) limitMemory(h Hierarchies, name string, bytes int64) error {
-	limit := []byte(strconv.FormatInt(bytes, 10))
-	if own, ok := h.v1["memory"]; ok {
-		dir := filepath.Join(own, parent, name)
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return fmt.Errorf("limit memory: %w", err)
-		}
-		g.Memory = dir
-		if err := os.WriteFile(filepath.Join(dir, "memory.limit_in_bytes"), limit, 0); err != nil {
-			return fmt.Errorf("limit memory: %w", err)
-		}
-		return nil
-	}
-	if g.V2 == "" {
-		return errors.New("limit memory: no hierarchy has the memory controller")
-	}
-	// A controller is handed down from the top.
-	for _, dir := range []string{h.v2, filepath.Dir(g.Base), g.Base} {
-		if err := os.WriteFile(filepath.Join(dir, "cgroup.subtree_control"), []byte("+memory"), 0); err != nil {
-			return fmt.Errorf("limit memory: %w", err)
-		}
-	}
-	g.Memory = g.V2
-	if err := os.WriteFile(filepath.Join(g.V2, "memory.max"), limit, 0); err != nil {
-		return fmt.Errorf("limit memory: %w", err)
-	}
-	return nil
 }
 
 // Open opens the group of version 2, in which the kernel can start a process
@@ -228,11 +203,11 @@ func (g Group) Open() (*os.File, error) {
 // belong to its goroutine (runtime.LockOSThread), and not be the first one,
 // which stands for the process.
 func (g Group) JoinThread() error {
-	for _, dir := range []string{g.V1, g.Memory, g.Devices} {
+	for _, dir := range []string{g.V1, g.Memory, g.Devices, g.CPU, g.CPUSet} {
 		if dir == "" || dir == g.V2 {
 			continue
 		}
-		if err := os.WriteFile(filepath.Join(dir, "tasks"), []byte("0"), 0); err != nil {
+		if err := write(dir, "tasks", "0"); err != nil {
 			return fmt.Errorf("join cgroup: %w", err)
 		}
 	}
@@ -253,52 +228,11 @@ func canStartInV2() error {
 // containers made below it. The calling one is left out: a thread of it may be
 // there to start them.
 func (g Group) PIDs() ([]int, error) {
-	var pids []int
-	for _, dir := range withBelow(cmp.Or(g.V2, g.V1, g.Freezer)) {
-		more, err := processes(dir)
-		if err != nil {
-			return nil, fmt.Errorf("list cgroup: %w", err)
-		}
-		pids = append(pids, more...)
+	pids, err := cgroups.GetAllPids(cmp.Or(g.V2, g.V1, g.Freezer))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENODEV) { // else it was removed
+		return nil, fmt.Errorf("list cgroup: %w", err)
 	}
-	return pids, nil
-}
-
-func processes(dir string) ([]int, error) {
-	f, err := os.Open(filepath.Join(dir, "cgroup.procs"))
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENODEV) {
-		return nil, nil // removed
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	var pids []int
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		if pid, err := strconv.Atoi(lines.Text()); err == nil && pid > 0 && pid != os.Getpid() {
-			pids = append(pids, pid)
-		}
-	}
-	if err := lines.Err(); err != nil && !errors.Is(err, syscall.ENODEV) {
-		return nil, err
-	}
-	return pids, nil
-}
-
-// withBelow returns a group and all below it, each after what is below it.
-func withBelow(dir string) []string {
-	if dir == "" {
-		return nil
-	}
-	var all []string
-	entries, _ := os.ReadDir(dir) // it may be gone
-	for _, e := range entries {
-		if e.IsDir() {
-			all = append(all, withBelow(filepath.Join(dir, e.Name()))...)
-		}
-	}
-	return append(all, dir)
+	return slices.DeleteFunc(pids, func(pid int) bool { return pid == 0 || pid == os.Getpid() }), nil
 }
 
 // Kill sends SIGKILL to all processes in the group, and thaws it. Nothing can be started in it afterwards,
@@ -330,43 +264,17 @@ func (g Group) KillEach() error {
 	return g.Thaw()
 }
 
-// OOMKills counts the processes that the kernel killed for the memory limit.
-func (g Group) OOMKills() int {
-	if g.Memory == "" {
-		return 0
-	}
-	for _, name := range []string{"memory.events", "memory.oom_control"} {
-		content, err := os.ReadFile(filepath.Join(g.Memory, name))
-		if err != nil {
-			continue
-		}
-		for line := range strings.Lines(string(content)) {
-			if fields := strings.Fields(line); len(fields) == 2 && fields[0] == "oom_kill" {
-				if n, err := strconv.Atoi(fields[1]); err == nil {
-					return n
-				}
-			}
-		}
-	}
-	return 0
-}
-
-// Remove deletes the groups. It fails while a process is in one, or a thread;
-// those of a keeper are therefore removed by whoever comes after it.
+// Remove deletes the groups, and waits a second for the kernel to take dead
+// processes out. It fails while a process is in one, or a thread; those of a
+// keeper are therefore removed by whoever comes after it.
 func (g Group) Remove() error {
-	var errs []error
-	for _, dir := range []string{g.V2, g.Keeper, g.Base, g.V1, g.Freezer, g.Memory, g.Devices} {
-		for _, group := range withBelow(dir) {
-			if err := os.Remove(group); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				errs = append(errs, fmt.Errorf("remove cgroup: %w", err))
-			}
+	for _, dir := range []string{g.V2, g.Base, g.V1, g.Freezer, g.Memory, g.Devices, g.CPU} {
+		if err := cgroups.RemovePath(dir); err != nil {
+			return fmt.Errorf("remove cgroup: %w", err)
+		}
+		if filepath.Base(filepath.Dir(dir)) == parent {
+			_ = os.Remove(filepath.Dir(dir)) // it stays while other lanes are in it
 		}
 	}
-	// The parents stay while other lanes are in them.
-	for _, dir := range []string{g.Base, g.V1, g.Freezer, g.Memory, g.Devices} {
-		if dir != "" && filepath.Base(filepath.Dir(dir)) == parent {
-			_ = os.Remove(filepath.Dir(dir))
-		}
-	}
-	return errors.Join(errs...)
+	return nil
 }

@@ -48,7 +48,7 @@ func TestModes(t *testing.T) {
 }
 
 func TestWithoutControlGroupsNothingIsHeld(t *testing.T) {
-	g, err := Hierarchies{}.Create("x", 1<<20)
+	g, err := Hierarchies{}.Create("x", Limits{MemoryBytes: 1 << 20})
 	if err == nil || g != (Group{}) {
 		t.Errorf("group %+v, %v", g, err)
 	}
@@ -68,7 +68,7 @@ func TestWithoutControlGroupsNothingIsHeld(t *testing.T) {
 func TestAProcessStartsInTheGroupOfItsThread(t *testing.T) {
 	h := Detect()
 	h.v2 = "" // as on a machine of version 1 alone
-	g, err := h.Create(fmt.Sprintf("test-%d", os.Getpid()), 0)
+	g, err := h.Create(fmt.Sprintf("test-%d", os.Getpid()), Limits{})
 	if err != nil {
 		t.Skipf("no group of version 1 can be made here: %v", err)
 	}
@@ -118,7 +118,7 @@ func TestGroupsOfLaunchers(t *testing.T) {
 	all := Detect()
 	for name, h := range map[string]Hierarchies{"version 1": {v1: all.v1}, "version 2": {v2: all.v2}} {
 		t.Run(name, func(t *testing.T) {
-			g, err := h.Create(fmt.Sprintf("test-%d-below", os.Getpid()), 0)
+			g, err := h.Create(fmt.Sprintf("test-%d-below", os.Getpid()), Limits{})
 			if err != nil {
 				t.Skipf("no such group can be made here: %v", err)
 			}

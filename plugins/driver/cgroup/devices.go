@@ -4,14 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
-	"path/filepath"
-	"strconv"
 
-	"github.com/cilium/ebpf"
-	"github.com/cilium/ebpf/asm"
-	"github.com/cilium/ebpf/link"
-	"golang.org/x/sys/unix"
+	"github.com/moby/sys/userns"
+	"github.com/opencontainers/cgroups"
+	_ "github.com/opencontainers/cgroups/devices" // sets DevicesSetV1 and DevicesSetV2
+	"github.com/opencontainers/cgroups/devices/config"
 )
 
 // AnyMinor stands for all devices of a major number.
@@ -24,28 +21,32 @@ type Device struct {
 	Major, Minor uint32
 }
 
-// String is the form that version 1 takes.
-func (d Device) String() string {
-	kind, minor := "c", strconv.FormatUint(uint64(d.Minor), 10)
-	if d.Block {
-		kind = "b"
-	}
-	if d.Minor == AnyMinor {
-		minor = "*"
-	}
-	return fmt.Sprintf("%s %d:%s", kind, d.Major, minor)
-}
-
 // AllowDevices lets the processes of the group open these devices and no
 // others, from now on; what is open stays so. Device files may be made as ever:
 // launchers do that, and making one opens nothing. It is called once.
 func (g Group) AllowDevices(devices []Device) error {
+	rules := []*config.Rule{
+		{Type: config.CharDevice, Major: config.Wildcard, Minor: config.Wildcard, Permissions: "m", Allow: true},
+		{Type: config.BlockDevice, Major: config.Wildcard, Minor: config.Wildcard, Permissions: "m", Allow: true},
+	}
+	for _, d := range devices {
+		rule := &config.Rule{Type: config.CharDevice, Major: int64(d.Major), Minor: int64(d.Minor), Permissions: "rwm", Allow: true}
+		if d.Block {
+			rule.Type = config.BlockDevice
+		}
+		if d.Minor == AnyMinor {
+			rule.Minor = config.Wildcard
+		}
+		rules = append(rules, rule)
+	}
 	var err error
 	switch {
+	case userns.RunningInUserNS(): // where the library does nothing, and reports success
+		err = errors.New("not possible in a user namespace")
 	case g.Devices != "":
-		err = allowV1(g.Devices, devices)
+		err = cgroups.DevicesSetV1(g.Devices, &cgroups.Resources{Devices: rules})
 	case g.V2 != "":
-		err = allowV2(g.V2, devices)
+		err = cgroups.DevicesSetV2(g.V2, &cgroups.Resources{Devices: rules})
 	default:
 		err = errors.New("no cgroup hierarchy supports it")
 	}
@@ -53,72 +54,4 @@ func (g Group) AllowDevices(devices []Device) error {
 		return fmt.Errorf("restrict cgroup device access: %w", err)
 	}
 	return nil
-}
-
-func allowV1(dir string, devices []Device) error {
-	if err := os.WriteFile(filepath.Join(dir, "devices.deny"), []byte("a"), 0); err != nil {
-		return err
-	}
-	rules := []string{"c *:* m", "b *:* m"}
-	for _, d := range devices {
-		rules = append(rules, d.String()+" rwm")
-	}
-	for _, rule := range rules { // the file takes one at a time
-		if err := os.WriteFile(filepath.Join(dir, "devices.allow"), []byte(rule), 0); err != nil {
-			return fmt.Errorf("allow %s: %w", rule, err)
-		}
-	}
-	return nil
-}
-
-// allowV2 attaches a program that the kernel asks at each open. It goes with
-// the group.
-func allowV2(dir string, devices []Device) error {
-	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{
-		Name: "gangd_devices", Type: ebpf.CGroupDevice, Instructions: filter(devices), License: "MIT",
-	})
-	if err != nil {
-		return err
-	}
-	defer program.Close() // the group holds it
-	group, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer group.Close()
-	return link.RawAttachProgram(link.RawAttachProgramOptions{
-		Target: int(group.Fd()), Program: program, Attach: ebpf.AttachCGroupDevice,
-		Flags: unix.BPF_F_ALLOW_MULTI, // those of groups above count too
-	})
-}
-
-// filter answers 1 to what is allowed. It is asked with a struct
-// bpf_cgroup_dev_ctx of three words: kind of device in the lower half and
-// access in the upper half of the first, major and minor number.
-func filter(devices []Device) asm.Instructions {
-	const kind, access, major, minor = asm.R2, asm.R3, asm.R4, asm.R5
-	code := asm.Instructions{
-		asm.LoadMem(kind, asm.R1, 0, asm.Word),
-		asm.Mov.Reg(access, kind),
-		asm.And.Imm(kind, 0xffff),
-		asm.RSh.Imm(access, 16),
-		asm.LoadMem(major, asm.R1, 4, asm.Word),
-		asm.LoadMem(minor, asm.R1, 8, asm.Word),
-		asm.JEq.Imm(access, unix.BPF_DEVCG_ACC_MKNOD, "allow"),
-	}
-	for i, d := range devices {
-		of, next := int32(unix.BPF_DEVCG_DEV_CHAR), fmt.Sprintf("after %d", i)
-		if d.Block {
-			of = unix.BPF_DEVCG_DEV_BLOCK
-		}
-		code = append(code, asm.JNE.Imm(kind, of, next), asm.JNE.Imm(major, int32(d.Major), next))
-		if d.Minor != AnyMinor {
-			code = append(code, asm.JNE.Imm(minor, int32(d.Minor), next))
-		}
-		code = append(code, asm.Ja.Label("allow"), asm.Mov.Reg(asm.R0, kind).WithSymbol(next)) // a jump needs an instruction to go to
-	}
-	return append(code,
-		asm.Mov.Imm(asm.R0, 0), asm.Return(),
-		asm.Mov.Imm(asm.R0, 1).WithSymbol("allow"), asm.Return(),
-	)
 }

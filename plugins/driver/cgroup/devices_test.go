@@ -23,7 +23,7 @@ func TestOnlyAllowedDevicesCanBeOpened(t *testing.T) {
 		"version 2": {v2: all.v2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g, err := h.Create(fmt.Sprintf("test-%d-devices", os.Getpid()), 0)
+			g, err := h.Create(fmt.Sprintf("test-%d-devices", os.Getpid()), Limits{})
 			if err != nil {
 				t.Skipf("no such group can be made here: %v", err)
 			}

@@ -135,11 +135,7 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 		return nil, err
 	}
 	hierarchies := cgroup.Detect()
-	group, err := hierarchies.Create(dir.Name(), cfg.MemoryBytes)
-	if err != nil {
-		log.Warn("cgroup support is incomplete; also tracking processes by ancestry",
-			"mode", hierarchies.Mode(), "error", err)
-	}
+	group, groupErr := hierarchies.Create(dir.Name(), cfg.Limits())
 	log = log.With("lane", cfg.Lane)
 	k := &keeper{
 		dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), journal: newJournal(log), ports: reservedPorts(cfg.Env),
@@ -150,6 +146,10 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 		signals: make(chan os.Signal, 1),
 		ended:   make(chan struct{}), unlinked: make(chan struct{}),
 		cancelRun: func() {}, cancelStore: func() {},
+	}
+	if groupErr != nil {
+		log.Warn("cgroup support is incomplete; also tracking processes by ancestry", "mode", hierarchies.Mode(), "error", groupErr)
+		k.journal.tell(time.Now(), machine.Tell{Message: "The lane runs without some of its limits: " + strings.ReplaceAll(groupErr.Error(), "\n", "; ")})
 	}
 	k.relay = newRelay(k.queue.Put)
 	k.machine = machine.New(cfg, time.Now())

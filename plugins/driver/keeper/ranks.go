@@ -52,6 +52,7 @@ type ranks struct {
 	// gang, and no result comes from damaged weights.
 	postDiscards func()
 	killSignal   atomic.Int32 // of the current run, or 0
+	refusedForks atomic.Int64 // before the current run
 
 	mu       sync.Mutex
 	children map[int]*process.Child // by local rank
@@ -135,8 +136,12 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 	if unasked {
 		r.postDiscards()
 	}
+	lastLine := outputs[len(outputs)-1].lastLine()
+	if exit.Code != 0 {
+		lastLine = r.explain(lastLine)
+	}
 	r.post(machine.Exited{
-		Local: local, Exit: exit, LastLine: outputs[len(outputs)-1].lastLine(),
+		Local: local, Exit: exit, LastLine: lastLine,
 		OutOfMemory: exit.Code != 0 && r.group.OOMKills() > oomKills, Unasked: unasked, Of: of,
 		HasState: checkpoints.LocalBytes(r.cfg.TaskDir) > 0,
 	})
@@ -181,6 +186,10 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 		case runner.Result, runner.Failure, runner.Loaded, runner.ModelError, runner.Ready:
 			r.postDiscards()
 		}
+		if failure, is := message.(runner.Failure); is {
+			failure.Message = r.explain(failure.Message)
+			message = failure
+		}
 		r.post(machine.Said{Local: local, Message: message})
 	}
 }
@@ -189,6 +198,7 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 func (r *ranks) run(c *launch.Config, run *linkpb.Run) error {
 	r.output.first.Store(int64(run.GetFirstRank()))
 	r.output.activity.last.Store(nil)
+	r.refusedForks.Store(int64(r.group.RefusedForks()))
 	r.killSignal.Store(int32(c.KillSignal()))
 	for local := range r.cfg.Ranks() {
 		if r.cfg.Resident() {

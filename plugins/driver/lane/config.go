@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/cgroup"
 )
 
 // Config is all that a keeper is told at its start.
@@ -110,6 +111,8 @@ type CPU struct {
 	Cgroup string `json:"cgroup,omitempty"`
 	// Fraction is the requested share of the node's CPU, from 0 to 1.
 	Fraction float64 `json:"fraction,omitempty"`
+	// Shares is the lane's CPU weight, in cgroup v1's unit.
+	Shares int64 `json:"shares,omitempty"`
 }
 
 // Node is what the operator set for all lanes of the node.
@@ -130,12 +133,22 @@ type Node struct {
 	Devices []string `json:"devices,omitempty"`
 	// DiskMinFreeMiB is nil for the default.
 	DiskMinFreeMiB *int64 `json:"disk_min_free_mib,omitempty"`
+	// MaxProcessesPerGPU is 0 for no limit.
+	MaxProcessesPerGPU int `json:"max_processes_per_gpu,omitempty"`
 	// WeightsDir is the directory of the weights cache.
 	WeightsDir string `json:"weights_dir,omitempty"`
 	// Rails are the names of the RDMA adapters next to the GPUs, by index.
 	Rails []string `json:"rails,omitempty"`
 	// Ports is zero without port_range, and if an older driver plugin wrote the config.
 	Ports portrange.Range `json:"ports,omitzero"`
+}
+
+// Limits returns those of the lane's cgroup.
+func (c Config) Limits() cgroup.Limits {
+	return cgroup.Limits{
+		MemoryBytes: c.MemoryBytes, Processes: c.Node.MaxProcessesPerGPU * len(c.GPUs),
+		CPUShares: c.CPU.Shares, Cores: c.CPU.Cores, Task: c.CPU.Cgroup,
+	}
 }
 
 // Ranks returns how many processes the lane's runner has.

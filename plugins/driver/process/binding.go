@@ -21,9 +21,11 @@ type Binding struct {
 }
 
 // UsableCPUs returns the CPUs that this process may run on; none on error.
-func UsableCPUs() cpuset.CPUSet {
+func UsableCPUs() cpuset.CPUSet { return cpusOf(unix.Getpid()) }
+
+func cpusOf(pid int) cpuset.CPUSet {
 	mask := unix.NewCPUSet(maxCPUs)
-	_ = unix.SchedGetaffinityDynamic(unix.Getpid(), mask)
+	_ = unix.SchedGetaffinityDynamic(pid, mask)
 	var cpus []int
 	for cpu := range maxCPUs {
 		if mask.IsSet(cpu) {
@@ -48,11 +50,25 @@ func (b Binding) apply() (restore func(), err error) {
 	return func() { restoreMemory(); restoreCPUs() }, err
 }
 
-func setAffinity(cpus cpuset.CPUSet) (restore func(), err error) {
-	previous, mask := unix.NewCPUSet(maxCPUs), unix.NewCPUSet(maxCPUs)
+// reapply binds a new child again if it has lost its CPUs. Linux before 6.2 resets the affinity of a
+// process that starts in another cpuset than its parent's.
+func (b Binding) reapply(pid int) error {
+	if b.CPUs.IsEmpty() || cpusOf(pid).IsSubsetOf(b.CPUs) {
+		return nil
+	}
+	return unix.SchedSetaffinityDynamic(pid, maskOf(b.CPUs))
+}
+
+func maskOf(cpus cpuset.CPUSet) unix.CPUSetDynamic {
+	mask := unix.NewCPUSet(maxCPUs)
 	for _, cpu := range cpus.List() {
 		mask.Set(cpu)
 	}
+	return mask
+}
+
+func setAffinity(cpus cpuset.CPUSet) (restore func(), err error) {
+	previous, mask := unix.NewCPUSet(maxCPUs), maskOf(cpus)
 	if err = unix.SchedGetaffinityDynamic(0, previous); err == nil {
 		err = unix.SchedSetaffinityDynamic(0, mask)
 	}

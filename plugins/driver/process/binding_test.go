@@ -50,3 +50,16 @@ func TestBinding_Apply(t *testing.T) {
 		}
 	}
 }
+
+func TestBinding_ReapplyAfterACpusetResetIt(t *testing.T) {
+	unbound := exec.Command("sleep", "600")
+	if err := unbound.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer unbound.Wait()
+	defer unbound.Process.Kill()
+	b := Binding{CPUs: cpuset.New(UsableCPUs().List()[0])}
+	if err := b.reapply(unbound.Process.Pid); err != nil || !cpusOf(unbound.Process.Pid).Equals(b.CPUs) {
+		t.Errorf("it runs on %v, want %v: %v", cpusOf(unbound.Process.Pid), b.CPUs, err)
+	}
+}

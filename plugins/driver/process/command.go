@@ -79,6 +79,8 @@ func (c *Command) touch() {
 // hint explains an error of execve, which reports a missing interpreter as if the script were missing.
 func (c Command) hint(err error) string {
 	switch {
+	case errors.Is(err, syscall.EAGAIN):
+		return ": the lane may be at its process limit (max_processes_per_gpu)"
 	case errors.Is(err, syscall.ENOEXEC):
 		return ": a script needs a #! line"
 	case !errors.Is(err, syscall.ENOENT) || !strings.HasPrefix(c.firstLine, "#!"):

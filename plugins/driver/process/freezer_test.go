@@ -99,7 +99,7 @@ func isEmpty(g cgroup.Group) func() bool {
 
 func TestFreeze_SuspendsRanksButNotTheirParent(t *testing.T) {
 	eachVersion(t, func(t *testing.T, name string) {
-		g, _ := cgroup.Detect().Create(name, 0)
+		g, _ := cgroup.Detect().Create(name, cgroup.Limits{})
 		s := must(NewSpawner(g))
 		defer g.Kill()
 		command, size := appender(t)

@@ -268,7 +268,7 @@ func (s *Spawner) fork(c Command, attr *syscall.ProcAttr, tree *os.File) (*Child
 	if err != nil {
 		return nil, err
 	}
-	child := &Child{PID: pid, BindErr: bindErr, done: make(chan struct{})}
+	child := &Child{PID: pid, BindErr: cmp.Or(bindErr, c.Binding.reapply(pid)), done: make(chan struct{})}
 	// A child that leaves its mount namespace after this thread has would lose the mounts in the
 	// path of its /proc/self/exe, by which Apptainer finds its installation.
 	namespace := threadNamespace

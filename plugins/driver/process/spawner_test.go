@@ -63,7 +63,7 @@ func runSpawner(asked string) int {
 	err := json.Unmarshal([]byte(asked), &r)
 	if err == nil && r.Group != "" {
 		// Where not all is permitted, the group holds what it can.
-		a.Group, _ = cgroup.Detect().Create(r.Group, 256<<20)
+		a.Group, _ = cgroup.Detect().Create(r.Group, cgroup.Limits{MemoryBytes: 256 << 20})
 	}
 	for resource, soft := range map[int]uint64{unix.RLIMIT_NOFILE: 1 << 10, unix.RLIMIT_MEMLOCK: 1 << 16} {
 		var limit unix.Rlimit

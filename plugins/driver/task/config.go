@@ -13,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/store/partial"
+	"github.com/gangd/gangd/plugins/driver/cgroup"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/spot"
 	"github.com/gangd/gangd/plugins/settings"
@@ -51,6 +52,8 @@ type nodeConfig struct {
 	LaneNamespace string   `codec:"lane_namespace"`
 	VideoDecoders int      `codec:"video_decoders"`
 
+	MaxProcessesPerGPU int `codec:"max_processes_per_gpu"`
+
 	WeightsDir    string `codec:"weights_dir"`
 	WeightsMaxMiB int    `codec:"weights_max_mib"`
 	WeightsPort   int    `codec:"weights_port"`
@@ -64,7 +67,8 @@ type nodeConfig struct {
 
 // nodeDefaults is the block with nothing in it.
 var nodeDefaults = nodeConfig{StateDir: settings.StateDir, WeightsDir: settings.WeightsDir, BeatMillis: int(link.BeatInterval.Milliseconds()), NVML: gpu.NVMLReal,
-	PartialOutputMaxMiB: settings.PartialOutputMaxMiB, PartialOutputTimeout: settings.PartialOutputTimeout, VideoDecoders: defaultDecoders()}
+	PartialOutputMaxMiB: settings.PartialOutputMaxMiB, PartialOutputTimeout: settings.PartialOutputTimeout, MaxProcessesPerGPU: settings.MaxProcessesPerGPU,
+	VideoDecoders: defaultDecoders()}
 
 var nodeSchema = settings.Schema(settings.Driver)
 
@@ -87,6 +91,9 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 	}
 	if c.VideoDecoders < 0 || c.VideoDecoders > link.MaxDecoders {
 		errs = append(errs, fmt.Errorf("video_decoders: %d is not between 0 and %d", c.VideoDecoders, link.MaxDecoders))
+	}
+	if c.MaxProcessesPerGPU < 0 || c.MaxProcessesPerGPU > cgroup.MaxProcesses {
+		errs = append(errs, fmt.Errorf("max_processes_per_gpu: %d is not between 0 and %d", c.MaxProcessesPerGPU, cgroup.MaxProcesses))
 	}
 	if len(c.GangdAddrs) == 0 && c.ConsulAddr == "" {
 		c.ConsulAddr = usualConsul
@@ -153,5 +160,6 @@ func (c nodeConfig) keeper() lane.Node {
 		Credentials: c.credentials(),
 		NVML:        c.NVML, MockNode: c.MockNode, MockGPUs: c.MockGPUs, FaultFile: c.FaultFile,
 		Devices: c.Devices, Rails: c.Rails, WeightsDir: c.WeightsDir, Ports: c.ports(), DiskMinFreeMiB: c.DiskMinFreeMiB,
+		MaxProcessesPerGPU: c.MaxProcessesPerGPU,
 	}
 }

@@ -204,11 +204,7 @@ func (t *task) destroy(log hclog.Logger) error {
 	}
 	t.purge(log)
 	if k, err := t.dir.Keeper(); err == nil {
-		err := k.Group.Remove()
-		for deadline := time.Now().Add(time.Second); errors.Is(err, syscall.EBUSY) && time.Now().Before(deadline); err = k.Group.Remove() {
-			time.Sleep(clearPoll) // the kernel takes the dead out a little later
-		}
-		if err != nil {
+		if err := k.Group.Remove(); err != nil {
 			return err
 		}
 	}

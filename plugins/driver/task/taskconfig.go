@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/cgroup"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -49,6 +51,15 @@ func attribute(a taskconfig.Attribute) *schema.Spec {
 	return schema.Default(spec, schema.Literal(strconv.Quote(a.Default)))
 }
 
+// cpuShares follows Nomad's exec driver: one share for each MHz, scaled down on a node that has
+// more MHz than the kernel has shares.
+func cpuShares(r plugin.LinuxResources) int64 {
+	if r.CPUFraction > 0 {
+		return min(r.CPUShares, int64(math.Ceil(min(r.CPUFraction, 1)*cgroup.MaxCPUShares)))
+	}
+	return r.CPUShares
+}
+
 // laneConfig makes what a keeper is told from what Nomad told the driver. Its
 // errors name the field, all of them at once.
 func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
@@ -64,7 +75,7 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 		Processes: own.Processes, Protocol: own.Protocol, VisibleDevices: own.VisibleDevices,
 		MemoryBytes: memoryLimit(task.Resources), OOMScoreAdj: linux.OOMScoreAdj,
 		NoNUMA:     own.NUMA == taskconfig.NUMAOff,
-		CPU:        lane.CPU{Cores: linux.CPUSet, Cgroup: linux.CPUSetCgroup, Fraction: linux.CPUFraction},
+		CPU:        lane.CPU{Cores: linux.CPUSet, Cgroup: linux.CPUSetCgroup, Fraction: linux.CPUFraction, Shares: cpuShares(linux)},
 		StdoutPath: task.StdoutPath, StderrPath: task.StderrPath, Node: node,
 	}
 	c.Env = make(map[string]string)

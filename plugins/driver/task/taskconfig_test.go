@@ -208,7 +208,7 @@ func TestKeepersAreToldHowToFindGangd(t *testing.T) {
 		port_range     = "61000-61099"
 	`))
 	want := lane.Node{WeightsDir: nodeDefaults.WeightsDir, GangdAddresses: []string{"10.0.0.1:4751"}, ConsulAddress: "10.0.0.2:8500", ConsulToken: "secret", AdvertiseAddress: "10.0.0.3", NVML: "real"}
-	want.Ports.First, want.Ports.Last = 61000, 61099
+	want.Ports.First, want.Ports.Last, want.MaxProcessesPerGPU = 61000, 61099, 16384
 	if err != nil || !reflect.DeepEqual(c.keeper(), want) {
 		t.Errorf("keepers are told %+v, %v", c.keeper(), err)
 	}
@@ -233,6 +233,19 @@ func TestFaultsOfGPUsAreToldInOneOrder(t *testing.T) {
 		}
 		if _, err := laneConfig(task, lane.Node{}); err == nil || !strings.Contains(err.Error(), "the variable GANGD_GPU_a ") {
 			t.Fatalf("got %v", err)
+		}
+	}
+}
+
+// The values are those of Nomad's exec driver, on nodes of 10,000 and 524,288 MHz.
+func TestCPUShares(t *testing.T) {
+	for want, r := range map[int64]plugin.LinuxResources{
+		2500: {CPUShares: 2500, CPUFraction: 0.25},
+		2048: {CPUShares: 4096, CPUFraction: 4096.0 / 524288},
+		100:  {CPUShares: 100},
+	} {
+		if got := cpuShares(r); got != want {
+			t.Errorf("%+v: got %d, want %d", r, got, want)
 		}
 	}
 }

@@ -1,0 +1,16 @@
+package keeper
+
+import (
+	"fmt"
+	"strings"
+)
+
+// explain adds the process limit to a failure's text if the current run has reached it. Programs
+// report that only as "Resource temporarily unavailable" or "can't start new thread".
+func (r *ranks) explain(text string) string {
+	if int64(r.group.RefusedForks()) <= r.refusedForks.Load() {
+		return text
+	}
+	return strings.TrimSpace(fmt.Sprintf("[the lane reached its limit of %d processes and threads, set by the driver plugin's max_processes_per_gpu] %s",
+		r.cfg.Limits().Processes, text))
+}
