@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -53,6 +52,10 @@ func (c hostCluster) lostNodes() {
 
 	published := c.resultFiles()
 	c.restore()
+	c.poll(patience, "the paused attempt is killed", func() string {
+		return missingUnless(len(rankPIDs(first[2])) == 0, "it has the processes %v", rankPIDs(first[2]))
+	})
+	c.requireOneWriterAtATime(first[2].ID)
 	c.cancelGangs()
 	c.requireFreeGPUs(first, off, cutOff, writer)
 	now := c.resultFiles()
@@ -150,32 +153,6 @@ func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 		c.t.Errorf("the third attempt did not resume from step %d: %s", second.Saved[0].Step, describe(third))
 	}
 	c.requireResult(id, 3, want)
-}
-
-// volumeWriterOn registers a template whose attempts keep appending their number to a file on a host volume.
-func (c hostCluster) volumeWriterOn(nodes ...*host) string {
-	return c.scriptOn("writer", nodes, "while sleep 0.5; do printf $GANGD_ATTEMPT >>shared/$GANGD_GANG_ID; done",
-		`task "runner" {`, "volume \"shared\" {\ntype = \"host\"\nsource = \"shared\"\n}\n"+
-			"task \"runner\" {\nvolume_mount {\nvolume = \"shared\"\ndestination = \"shared\"\n}")
-}
-
-func (c hostCluster) neverWritesTwice(h *host, id gang.ID) {
-	var written string
-	wrote := func(want string) func(gang.Status) bool {
-		return func(gang.Status) bool {
-			text, _ := os.ReadFile(filepath.Join(c.dir, "volume", string(id))) // absent before the first write
-			written = string(text)
-			return strings.Contains(written, want)
-		}
-	}
-	first := c.await(id, "a write", wrote("1"))
-	// Otherwise one late heartbeat of the spare node would make four silent nodes, which delays every loss.
-	c.makeIneligible(h)
-	c.isolate(h)
-	c.await(id, "a write of the second attempt", wrote("2"))
-	if ranks := rankPIDs(first); len(ranks) > 0 || strings.Contains(written, "21") {
-		c.t.Errorf("two attempts ran at once: they wrote %s, and the first has the processes %v", written, ranks)
-	}
 }
 
 // requireFreeGPUs requires that the lost attempts' ranks are gone, and runs a gang on all GPUs of their nodes.

@@ -39,9 +39,10 @@ videos {
 }
 `
 
-// longOutage stops all agents while a two-node PyTorch gang trains and a video renders.
+// longOutage stops all agents while a two-node PyTorch gang trains, a video renders and a gang appends to a shared file.
 func (c hostCluster) longOutage() {
 	training := c.watch(c.await(c.submitOutageTraining(), "a checkpoint", hasCheckpoint))
+	writer := c.startWriter("production")
 	c.template("video", []string{})
 	viewer := user{testCluster: c.testCluster}
 	video := viewer.ask("", "a red ball bounces over a blue sea")
@@ -70,6 +71,7 @@ func (c hostCluster) longOutage() {
 	})
 	c.restore()
 
+	c.finishWriter(writer)
 	c.requireDelivered(viewer, video.ID)
 	if s := c.status(rendering.ID); s.Attempt != 1 {
 		c.t.Errorf("the video was rendered again: %s", describe(s))

@@ -70,10 +70,14 @@ func (c hostCluster) stopAgents() {
 
 func (c hostCluster) agentsStopped() {
 	survivors := c.startSurvivors()
+	writer := c.startWriter("interactive")
 	c.stopAgents()
-	faultLasts()()
+	wait := faultLasts()
+	c.awaitPause(writer)
+	wait()
 	c.restore()
 	c.requireUnharmed(survivors)
+	c.finishWriter(writer)
 }
 
 // leaderCutFromConsul leaves the leader its Consul client agent, its gossip and its nodes.

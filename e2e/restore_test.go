@@ -18,7 +18,13 @@ func TestRestore(t *testing.T) {
 	snapshot := filepath.Join(c.t.TempDir(), "backup.snap")
 	old := c.reaches(c.submit(gangFile("old", shape(8, 8), long)), patience, gang.Running)
 	c.run("consul", "snapshot", "save", snapshot)
-	newer := c.reaches(c.submit(gangFile("newer", shape(8, 8), long)), patience, gang.Running)
+	submitNewer := func() gang.ID { // with the same idempotency key each time, as a handle does
+		var accepted struct{ Gangs []gang.Status }
+		request := `{"name": "newer", "template": "ddim", "gpus": 8, "gpus_per_node": 8, "params": {"frames": 8, "clips": 2, "width": 64, "height": 64, "prompt": "a boat", "steps": 1000, "step_ms": 300}}`
+		must(c.t, user{testCluster: c}.once("POST", "/v1/gangs", "newer", []byte(request), &accepted))
+		return accepted.Gangs[0].ID
+	}
+	newer := c.reaches(submitNewer(), patience, gang.Running)
 	requireRanks := func(s gang.Status, want int) {
 		c.t.Helper()
 		c.eventually(patience, "the ranks of "+string(s.ID), func() string {
@@ -32,8 +38,15 @@ func TestRestore(t *testing.T) {
 	c.run("consul", "snapshot", "restore", snapshot)
 	c.awaitFindings(true, "runs gang "+string(newer.ID))
 	requireRanks(newer, 8)
+	again := submitNewer()
+	c.eventually(patience, "the resubmitted gang waits for the unrecorded attempt", func() string {
+		s := c.status(again)
+		return missingUnless(strings.Contains(s.Reason, "no record"), "%s", describe(s))
+	})
 	c.doctorFixes(1)
 	requireRanks(newer, 0)
+	c.reaches(again, patience, gang.Running)
+	c.cancel(again)
 	requireRanks(old, 8)
 	c.reaches(c.submit(gangFile("next", shape(8, 8), brief)), patience, gang.Succeeded)
 	if s := c.status(old.ID); s.State != gang.Running || s.Attempt != 1 {

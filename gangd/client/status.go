@@ -133,6 +133,9 @@ type Times struct {
 	Started    int64 `json:"started,omitempty" jsonschema:"Members started"`
 	Stepped    int64 `json:"stepped,omitempty" jsonschema:"First step reported"`
 	Ended      int64 `json:"ended,omitempty" jsonschema:"Attempt ended"`
+
+	Resumed      int64 `json:"resumed,omitempty" jsonschema:"End of the last pause for lack of a leader"`
+	PausedMillis int64 `json:"paused_ms,omitempty" jsonschema:"Duration of all such pauses, which is not run time"`
 }
 
 // Progress is the latest progress that a gang's ranks reported.

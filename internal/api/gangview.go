@@ -179,6 +179,7 @@ func timesView(t gang.Times) client.Times {
 	return client.Times{
 		Queued: t.Queued, Decided: t.Decided, Dispatched: t.Dispatched, Allocated: t.Allocated,
 		Admitted: t.Admitted, Ready: t.Ready, Started: t.Started, Stepped: t.Stepped, Ended: t.Ended,
+		Resumed: t.Resumed, PausedMillis: t.PausedMillis,
 	}
 }
 

@@ -204,7 +204,7 @@ func endOf(g client.Gang) int64 {
 func (t *terminal) runText(g client.Gang) string {
 	run := time.Duration(g.RunMillis) * time.Millisecond
 	if g.Times.Started != 0 && g.Times.Ended == 0 {
-		run += max(0, t.now().Sub(millis(g.Times.Started)))
+		run += max(0, t.now().Sub(millis(g.Times.Started+g.Times.PausedMillis)))
 	}
 	if run == 0 {
 		return ""

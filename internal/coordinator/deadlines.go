@@ -82,6 +82,8 @@ func (c *Core) laneDeadlines(l *lanes.Lane) {
 		c.stopper.release(l)
 	case c.liveness.Overdue(l):
 		c.silentTooLong(l)
+	case !l.PausedAt().IsZero() && c.gangs.Active(l.Run()) != nil:
+		c.resumeLane(l)
 	case l.State() == gang.LaneOpening && l.WaitsForNomad() && c.step.Now().Sub(l.BlockedSince()) > blockedAfter:
 		c.launcher.notPlaced(l)
 	case c.lanes.TakeVariableTimeout(l):

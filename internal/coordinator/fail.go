@@ -59,6 +59,9 @@ func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, of *l
 			kind = failure.NodeExcluded
 		}
 	}
+	if g.JustResumed(st.step.Now()) && mayBeSymptom(kind) {
+		kind, why = failure.LeaderUnavailable, why+"; the gang had been paused for lack of a leader, which can trigger a program's own timeouts"
+	}
 	if l := g.UnresponsiveMember(); l != nil && mayBeSymptom(kind) {
 		kind, why, of = st.blameUnresponsive(g, l, why)
 	}

@@ -48,6 +48,20 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 	}
 }
 
+// resumeLane thaws the ranks of an active attempt, unless it has a successor that a snapshot restore
+// has erased from the records. It first waits for such lanes to report.
+func (c *Core) resumeLane(l *lanes.Lane) {
+	switch g := c.gangs.Active(l.Run()); {
+	case !c.step.Deciding() && c.step.Now().Sub(c.restoredAt) < lanes.FailoverGrace:
+	case c.strays.Runs(g):
+		c.stopper.stop(g, gang.Preempting, "", "a later attempt is running, of which Consul has no record", l)
+	default:
+		c.step.Note("resuming a paused lane", "lane", l.ID(), "gang", g.ID(), "since", l.PausedAt())
+		c.gangs.Resumed(g, l.PausedAt()) // the order follows this write, so a deposed leader cannot send it
+		c.lanes.Resume(l, g.KeeperMaxRun())
+	}
+}
+
 // outrank raises the epoch if a keeper has seen a later term, and so would refuse this one's orders. That
 // happens after a Consul snapshot is restored to new servers, whose indexes are lower. The write ends this
 // term, and makes the next one the latest. A leader that was merely deposed cannot commit it.

@@ -66,6 +66,8 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 		c.gangs.ObserveActivity(l, in)
 	case msg.KeeperStoreWait:
 		c.storeWaitChanged(l, in)
+	case msg.KeeperPaused:
+		c.lanes.ObservePause(l, in)
 	case msg.KeeperClocks:
 		c.lanes.ObserveClocks(l, in)
 	case msg.KeeperDiskPressure:

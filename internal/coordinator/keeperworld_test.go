@@ -13,7 +13,9 @@ import (
 )
 
 type simKeeper struct {
-	maxRun time.Duration // as of its last admission
+	submission string
+	resumed    bool
+	maxRun     time.Duration // as of its last admission
 
 	lane    gang.LaneID
 	job     string
@@ -80,11 +82,12 @@ func (w *world) order(a msg.Action) {
 		if a.MaxRun != nil {
 			k.maxRun = *a.MaxRun
 		}
+		k.resumed = k.resumed || a.Resume
 		if k.state == msg.KeeperNew {
 			k.state = msg.KeeperLoading
 		}
 	case msg.StartRun:
-		if !a.Prefetch {
+		if k.submission = a.Submission; !a.Prefetch {
 			w.startRun(k, a)
 		} else if !w.slowPrefetch {
 			w.post(string(lane), msg.KeeperPrefetched{Keeper: k.id(), Run: a.Run})
@@ -202,7 +205,7 @@ func (w *world) reconnect(k *simKeeper) {
 	k.saving.hold = false // it was another term's
 	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume}
 	if k.state == msg.KeeperBusy || k.state == msg.KeeperIdle {
-		in.Run = k.run
+		in.Run, in.Submission = k.run, k.submission
 	}
 	w.post(string(k.lane), in)
 	for _, r := range k.replay {

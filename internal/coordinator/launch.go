@@ -100,8 +100,8 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 		admit.OpenedFor = new(g.MemberRun(l, l.Member()))
 		admit.OpenedFor.ParkBytes = l.ParkBytes()
 	}
-	if in.State == msg.KeeperBusy && !g.SpecLost() {
-		admit.MaxRun = new(g.RunTimeLeft()) // it may have missed an update
+	if in.State == msg.KeeperBusy {
+		admit.MaxRun = g.KeeperMaxRun() // it may have missed an update
 	}
 	ln.step.Act(admit)
 	switch in.State {

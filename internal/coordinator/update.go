@@ -103,7 +103,7 @@ func (ad *admitter) respecify(g *gangs.Gang, spec *gang.Spec) {
 	}
 	for _, l := range g.Lanes() {
 		if spec.MaxRun != old.MaxRun && l.Connected() && l.Run() == g.Run() && l.Order() == lanes.OrderRun {
-			ad.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: new(g.RunTimeLeft())}) // others are told when they reconnect
+			ad.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // others are told when they reconnect
 		}
 	}
 }

@@ -77,6 +77,19 @@ func (o *Overrides) jobspecTexts() []string {
 
 var allocData = regexp.MustCompile(`(alloc|NOMAD_ALLOC_DIR\W{0,2})/data\b`)
 
+// SharedPaths returns the sources of the writable binds outside the task directory, which may be shared storage.
+func (o *Overrides) SharedPaths() (paths []string) {
+	if o == nil || o.Jobspec == nil {
+		return nil
+	}
+	for _, bind := range o.Jobspec.Binds {
+		if path.IsAbs(bind.Source) && !bind.ReadOnly {
+			paths = append(paths, bind.Source)
+		}
+	}
+	return paths
+}
+
 // BindsHostPaths reports whether a bind's source is outside the task directory. The override "volumes" governs that.
 func (j *Jobspec) BindsHostPaths() bool {
 	return j != nil && slices.ContainsFunc(j.Binds, func(bind Volume) bool { return path.IsAbs(bind.Source) })

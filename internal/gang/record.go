@@ -106,6 +106,9 @@ type Times struct {
 	// Stepped is when a rank told of its first step.
 	Stepped int64 `json:"stepped,omitempty"`
 	Ended   int64 `json:"ended,omitempty"`
+	// Resumed is when the attempt's last pause ended, and PausedMillis the duration of all its pauses.
+	Resumed      int64 `json:"resumed,omitempty"`
+	PausedMillis int64 `json:"paused_ms,omitempty"`
 }
 
 // Record is what Consul keeps of a gang under gangs/<id>.
@@ -246,7 +249,7 @@ type Lane struct {
 	Allocation string `json:"alloc,omitempty"`
 	// Autonomous is true if its keeper runs on without gangd. Otherwise it stops when its lease expires.
 	Autonomous bool `json:"autonomous,omitempty"`
-	// WritesVolume is true if an autonomous keeper stops its run after LostAfterMillis without the leader.
+	// WritesVolume is true if an autonomous keeper pauses or kills its ranks after LostAfterMillis without the leader.
 	WritesVolume bool `json:"writes_volume,omitempty"`
 	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.
 	LostAfterMillis int64 `json:"lost_after_ms,omitempty"`

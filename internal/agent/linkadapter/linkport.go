@@ -125,7 +125,8 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 	case *linkpb.KeeperReport_Admit:
 		m := r.Admit
 		return msg.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
-			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities), WritesVolume: m.WritesVolume, Ports: m.Ports}
+			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities), WritesVolume: m.WritesVolume, Ports: m.Ports,
+			Submission: m.Submission}
 	case *linkpb.KeeperReport_Ready:
 		return readyReport(from, r.Ready)
 	case *linkpb.KeeperReport_Parking:
@@ -159,6 +160,8 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 	case *linkpb.KeeperReport_Activity:
 		m := r.Activity
 		return msg.KeeperActivity{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), LastLine: m.LastLine, Storing: m.Storing}
+	case *linkpb.KeeperReport_Paused:
+		return msg.KeeperPaused{Keeper: from, Run: runOf(r.Paused.GetGang(), r.Paused.GetAttempt()), Since: time.UnixMilli(r.Paused.GetSinceUnixMillis())}
 	case *linkpb.KeeperReport_Clocks:
 		return msg.KeeperClocks{Keeper: from, GPU: r.Clocks.GpuUuid, HeldBy: r.Clocks.Reasons}
 	case *linkpb.KeeperReport_Result:
@@ -368,7 +371,8 @@ func commit(a msg.CommitRun) *linkpb.Commit {
 func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOrder) {
 	switch a := a.(type) {
 	case msg.AdmitLane:
-		admitted := &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds()), Autonomous: true, OpenedFor: runOrder(a.OpenedFor, blobURL)}
+		admitted := &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds()), Autonomous: true, OpenedFor: runOrder(a.OpenedFor, blobURL),
+			AllowsPause: true, Resume: a.Resume}
 		if a.MaxRun != nil {
 			admitted.MaxRunMillis = new(uint64(a.MaxRun.Milliseconds()))
 		}
@@ -420,7 +424,7 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 		Tier: a.Tier, Inputs: inputs(a.Inputs), Resume: resumeKey(*a), LogPrefix: ranklog.Prefix(a.Run.Gang, a.Accepted, a.Run.Attempt),
 		MemberZeroWaitMillis: uint64(a.MemberZeroWait.Milliseconds()),
 		LostAfterMillis:      uint64(a.LostAfter.Milliseconds()), MaxRunMillis: uint64(a.MaxRun.Milliseconds()),
-		Model: a.Model, Pins: pins(a.Pins), ParkBytes: uint64(a.ParkBytes),
+		Model: a.Model, Pins: pins(a.Pins), ParkBytes: uint64(a.ParkBytes), WritesVolume: a.WritesVolume, Submission: a.Submission,
 	}
 	if a.RshTicket != "" {
 		run.RshTicket = []byte(a.RshTicket)

@@ -109,16 +109,13 @@ func (x *Index) OwnSets() nodesets.Own { return x.ownSets }
 type submissions map[string][]*Gang
 
 func (s submissions) add(g *Gang) {
-	if g.spec != nil && g.spec.Submission != nil {
-		s[g.spec.Submission.Key] = insertBySeq(s[g.spec.Submission.Key], g)
+	if key := g.SubmissionKey(); key != "" {
+		s[key] = insertBySeq(s[key], g)
 	}
 }
 
 func (s submissions) remove(g *Gang) {
-	if g.spec == nil || g.spec.Submission == nil {
-		return
-	}
-	key := g.spec.Submission.Key
+	key := g.SubmissionKey()
 	if s[key] = slices.DeleteFunc(s[key], func(e *Gang) bool { return e == g }); len(s[key]) == 0 {
 		delete(s, key)
 	}
@@ -139,6 +136,14 @@ func (x *Index) Replay(specs []gang.Spec) ([]*Gang, error) {
 	default:
 		return slices.Clone(earlier), nil
 	}
+}
+
+// SubmissionKey is empty unless the gang was submitted with an idempotency key.
+func (g *Gang) SubmissionKey() string {
+	if g.spec == nil || g.spec.Submission == nil {
+		return ""
+	}
+	return g.spec.Submission.Key
 }
 
 // WithKey lists the gangs of a submission, in order of acceptance.

@@ -122,7 +122,7 @@ func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
 	g.firstStepCounted = rec.Times.Started != 0 || slices.ContainsFunc(rec.Attempts, func(a gang.Attempt) bool { return a.Started != 0 })
 	if g.rec.State == gang.Running {
 		// Derived from the monotonic clock, so that a later clock change does not count as run time.
-		g.runBegan = t.step.Now().Add(-max(0, t.step.Now().Sub(time.UnixMilli(g.rec.Times.Started))))
+		g.runBegan = t.step.Now().Add(-max(0, t.step.Now().Sub(time.UnixMilli(g.rec.Times.Started+g.rec.Times.PausedMillis))))
 	}
 	g.resumed = g.rec.NewestBefore(g.rec.Attempt)
 	if !g.rec.State.Placed() {

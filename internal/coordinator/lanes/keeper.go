@@ -39,6 +39,8 @@ type keeperConn struct {
 	since time.Time
 	// resumed is true if the keeper was already running its gang when it opened the stream.
 	resumed bool
+	// pausedAt is zero unless the keeper has reported on this stream that its ranks are frozen.
+	pausedAt time.Time
 }
 
 func (l *Lane) Connected() bool { return l.conn.state == connUp }
@@ -90,6 +92,22 @@ func (p *Pool) Disconnect(l *Lane) {
 	}
 }
 
+// ObservePause records that a connected keeper waits for the order to resume.
+func (p *Pool) ObservePause(l *Lane, in msg.KeeperPaused) {
+	if l.Connected() && l.Run() == in.Run {
+		l.conn.pausedAt = in.Since
+	}
+}
+
+// PausedAt is zero unless the lane's ranks are known to be frozen.
+func (l *Lane) PausedAt() time.Time { return l.conn.pausedAt }
+
+// Resume orders a paused lane to continue, with the given max_run.
+func (p *Pool) Resume(l *Lane, maxRun *time.Duration) {
+	l.conn = keeperConn{state: connUp, since: p.step.Now(), resumed: true}
+	p.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: maxRun, Resume: true})
+}
+
 // LostAfter is the lost_after of the lane's current attempt.
 func (l *Lane) LostAfter() time.Duration {
 	return time.Duration(l.rec.LostAfterMillis) * time.Millisecond
@@ -133,7 +151,7 @@ func (l *Lane) Awaited() bool { return l.conn.state == connAwaited }
 // ConnChanged is when the keeper last connected or disconnected.
 func (l *Lane) ConnChanged() time.Time { return l.conn.since }
 
-// Replaying reports whether a keeper may still be reporting what happened while it was disconnected.
+// Replaying reports whether a keeper may still be catching up after it was disconnected.
 func (l *Lane) Replaying(now time.Time) bool {
-	return l.conn.resumed && now.Sub(l.conn.since) < replayTime
+	return !l.conn.pausedAt.IsZero() || l.conn.resumed && now.Sub(l.conn.since) < replayTime
 }

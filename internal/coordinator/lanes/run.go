@@ -68,6 +68,9 @@ func (p *Pool) EndPrefetch(l *Lane) { l.prefetch = PrefetchDone }
 // Start completes and sends a member's order. leader is the lane of member 0.
 func (p *Pool) Start(l, leader *Lane, order msg.StartRun) {
 	l.order, order.Prefetch, order.LostAfter = OrderRun, l.Prefetching(), l.LostAfter()
+	if order.WritesVolume && !l.rec.WritesVolume {
+		p.edit(l).WritesVolume = true
+	}
 	if order.Member > 0 {
 		order.MasterAddress, order.MasterPort, order.RshTicket = leader.address, leader.port, leader.rshTicket
 	}

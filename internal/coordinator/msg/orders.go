@@ -14,6 +14,8 @@ type (
 		OpenedFor *StartRun
 		// MaxRun, if set, replaces that of the run in progress.
 		MaxRun *time.Duration
+		// Resume thaws paused ranks.
+		Resume bool
 	}
 	// RefuseLane ends a keeper that may not run.
 	RefuseLane struct {
@@ -52,6 +54,10 @@ type (
 		SingleUse bool
 		// Video is true if the gang generates a video.
 		Video bool
+		// WritesVolume is true if the gang's own mounts include writable paths of the host.
+		WritesVolume bool
+		// Submission is the gang's gang.Submission.Key, if it has one.
+		Submission string
 		// Model is the gang's Spec.Model.
 		Model string
 		// ParkBytes is set in AdmitLane.OpenedFor, if the lane may park models.

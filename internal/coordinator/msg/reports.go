@@ -93,6 +93,8 @@ type (
 		Capabilities gang.Capabilities
 		WritesVolume bool
 		Ports        map[string]uint32
+		// Submission is the StartRun.Submission of Run. Older keepers omit it.
+		Submission string
 	}
 	KeeperGone  struct{ Keeper }
 	KeeperReady struct{ Keeper }
@@ -267,6 +269,13 @@ type KeeperSaveStatus struct {
 	Version int64
 	// Evidence replaces Linger if all members have gang.CapabilitySaveNumbers.
 	Evidence *saves.Report
+}
+
+// KeeperPaused says that the ranks are frozen until AdmitLane.Resume. Since is by the node's clock.
+type KeeperPaused struct {
+	Keeper
+	Run   Run
+	Since time.Time
 }
 
 // KeeperRanksDone says that all ranks of member 0 have succeeded. Their output is not stored yet.

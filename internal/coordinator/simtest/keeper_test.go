@@ -52,6 +52,7 @@ type keeper struct {
 	waited       bool
 	// ending: its processes are to end; over: they have, and the machine knows.
 	ending, over bool
+	frozen       bool
 }
 
 func startKeeper(n *node, al *allocation) {
@@ -222,6 +223,11 @@ func (k *keeper) perform(a real.Action) {
 		}
 	case real.Sweep:
 		k.sweep(real.Swept{Attempt: runner.Attempt{Gang: a.Run.GetGang(), Number: int(a.Run.GetAttempt())}})
+	case real.Pause:
+		k.frozen = true
+		k.w.counts["writers paused"]++
+	case real.Resume:
+		k.thaw()
 	case real.Clear:
 	case real.End:
 		k.end(a)

@@ -188,7 +188,7 @@ func (c *computation) isHeard() bool {
 func (c *computation) whole() bool {
 	ranks := 0
 	for _, s := range c.shares {
-		if s.over || len(s.keeper.ranks) < len(s.ranks) || s.done != c.from+len(c.states)-1 || s.hold && s.asked == s.done {
+		if s.over || s.keeper.frozen || len(s.keeper.ranks) < len(s.ranks) || s.done != c.from+len(c.states)-1 || s.hold && s.asked == s.done {
 			return false
 		}
 		for _, r := range s.ranks {

@@ -73,7 +73,7 @@ func (w *world) checkVolume(k *keeper, run runner.Attempt) {
 	for _, n := range w.nodes {
 		for _, other := range n.keepers {
 			s := other.run
-			if s == nil || s.over || !slices.ContainsFunc(s.ranks, (*rank).lives) || other.ending || other.released || s.run.Gang != run.Gang || s.run.Number >= run.Number || w.lane(other.lane).damaged {
+			if s == nil || s.over || !slices.ContainsFunc(s.ranks, (*rank).lives) || other.ending || other.frozen || other.released || s.run.Gang != run.Gang || s.run.Number >= run.Number || w.lane(other.lane).damaged {
 				continue
 			}
 			w.broken("%s starts %v while %s runs %v on the same volume", k, run, other, s.run)
@@ -81,10 +81,21 @@ func (w *world) checkVolume(k *keeper, run runner.Attempt) {
 	}
 }
 
+// thaw: a paused attempt never continues after its successor has begun.
+func (k *keeper) thaw() {
+	k.w.counts["writers resumed"]++
+	run := k.run.run
+	if latest := k.w.known[run.Gang].run; latest.Number > run.Number && !k.w.undone.gangs[gang.ID(run.Gang)] {
+		k.w.broken("%s resumes %v after %v has begun on the same volume", k, run, latest)
+	}
+	k.frozen = false
+	k.w.after(k.w.delay(), k.run.goOn)
+}
+
 // Neither silence shorter than lost_after nor an outage of the agents restarts a running gang.
 func TestSilence_RestartsNothing(t *testing.T) {
 	counts := make(map[string]int)
-	for _, seed := range []uint64{2, 3, 4, 6, 7, 8, 11, 12} { // no released keepers, and no volumes
+	for _, seed := range []uint64{1, 2, 3, 4, 6, 7, 8, 9, 13, 17} { // no released keepers
 		w := newWorld(seed, planted{})
 		w.calm()
 		if broken := w.breaks(w.runWithSilence); broken != "" {
@@ -94,7 +105,7 @@ func TestSilence_RestartsNothing(t *testing.T) {
 			counts[what] += n
 		}
 	}
-	for _, what := range []string{"nodes isolated", "all agents stopped", "writes that wait for the leader"} {
+	for _, what := range []string{"nodes isolated", "all agents stopped", "writes that wait for the leader", "writers resumed"} {
 		if counts[what] == 0 {
 			t.Errorf("never simulated: %s", what)
 		}
@@ -102,7 +113,9 @@ func TestSilence_RestartsNothing(t *testing.T) {
 }
 
 func (w *world) runWithSilence() {
-	w.users.longer = 100
+	if w.users.longer = 100; w.seed%4 == 1 { // writers must outlast lost_after
+		w.users.longer = 1500
+	}
 	w.pass(10 * time.Second)
 	for range 5 {
 		w.users.submit()

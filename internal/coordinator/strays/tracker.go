@@ -39,9 +39,12 @@ type Tracker struct {
 // orphan is a lane of this installation that has no record, and may hold work.
 type orphan struct {
 	job string // empty unless Nomad runs it
-	// keeper and run are set once a keeper has said that it is busy.
-	keeper msg.Keeper
-	run    msg.Run
+	// keeper, run and submission are set once a keeper has said that it is busy.
+	keeper     msg.Keeper
+	run        msg.Run
+	submission string
+	// paused is true if its ranks are frozen. They stay so, because a later attempt may have run.
+	paused bool
 	// silentSince is zero while that keeper is connected.
 	silentSince time.Time
 }
@@ -132,7 +135,7 @@ func (s *Tracker) Admit(in msg.KeeperAdmit) {
 	_, purging := s.purging[in.Lane]
 	if in.State == msg.KeeperBusy && !deleted && !purging {
 		o := s.orphan(in.Lane)
-		o.keeper, o.run, o.silentSince = in.Keeper, in.Run, time.Time{}
+		o.keeper, o.run, o.submission, o.silentSince = in.Keeper, in.Run, in.Submission, time.Time{}
 		s.review(in.Lane)
 		return
 	}
@@ -178,6 +181,8 @@ func (s *Tracker) ObserveReport(in msg.KeeperReport) {
 		if in.Run == o.run {
 			s.stop(id, "its run has ended, and it has no record in Consul")
 		}
+	case msg.KeeperPaused:
+		o.paused = true
 	case msg.KeeperGone:
 		o.silentSince = s.step.Now()
 	case msg.KeeperClosed:
@@ -235,7 +240,7 @@ func (s *Tracker) Purged(in msg.LanePurged) {
 	s.purging[in.Lane] = strayPurge{p.job, s.step.Now().Add(lanes.PurgeBackoff)}
 }
 
-// Tick retries failed purges, and stops the orphans that hold back a gang if it was cancelled or they are lost.
+// Tick retries failed purges, and stops the orphans that hold back a gang if it was cancelled, or they are paused or lost.
 func (s *Tracker) Tick() {
 	for _, id := range step.SortedKeys(s.purging) {
 		if p := s.purging[id]; !p.again.IsZero() && !s.step.Now().Before(p.again) {
@@ -244,10 +249,15 @@ func (s *Tracker) Tick() {
 	}
 	for _, id := range step.SortedKeys(s.orphans) {
 		o := s.orphans[id]
-		switch g := s.gangs.Get(o.run.Gang); {
+		switch held := s.gangsOf(o); {
 		case s.Superseded(o.run):
 			s.review(id)
-		case g != nil && !o.silentSince.IsZero() && s.step.Now().Sub(o.silentSince) > max(s.lanes.LostAfter(g), s.lease)+lanes.LeaseMargin:
+		case len(held) == 0:
+		case !slices.ContainsFunc(held, func(g *gangs.Gang) bool { return g.State() != gang.Cancelled }):
+			s.stop(id, "its gang was submitted again, and cancelled")
+		case o.paused:
+			s.stop(id, "it is paused, and its attempt has no record in Consul")
+		case !o.silentSince.IsZero() && s.step.Now().Sub(o.silentSince) > max(s.lanes.LostAfter(held[0]), s.lease)+lanes.LeaseMargin:
 			s.stop(id, "it was silent for longer than lost_after")
 		}
 	}
@@ -283,33 +293,6 @@ func (s *Tracker) Unreported() string {
 		}
 	}
 	return ""
-}
-
-// Runs reports whether an orphan runs a gang.
-func (s *Tracker) Runs(id gang.ID) bool {
-	for _, o := range s.orphans {
-		if o.run.Gang == id {
-			return true
-		}
-	}
-	return false
-}
-
-// orphanRecheck is how long a gang that an orphan runs stays out of the queue at a time.
-const orphanRecheck = time.Second
-
-// HoldGangs keeps the gangs that orphans run from starting a second time. It precedes each decision.
-func (s *Tracker) HoldGangs(delay func(*gangs.Gang, time.Duration)) {
-	var ids []gang.ID
-	for _, o := range s.orphans {
-		if g := s.gangs.Get(o.run.Gang); g != nil && g.InEngine() {
-			ids = append(ids, g.ID())
-		}
-	}
-	slices.Sort(ids)
-	for _, id := range ids {
-		delay(s.gangs.Get(id), orphanRecheck)
-	}
 }
 
 // OrphanRuns maps each orphan to its run, if that is known.

@@ -86,5 +86,5 @@ type Sources struct {
 	Budgets   interface{ Exhausted(*gangs.Gang) string }
 	Ledger    interface{ Totals() map[string]int64 }
 	Stats     interface{ AddTo(*gang.Shares) }
-	Strays    interface{ Runs(gang.ID) bool }
+	Strays    interface{ Runs(*gangs.Gang) bool }
 }

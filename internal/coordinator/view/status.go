@@ -35,7 +35,7 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 		v.src.Gangs.DescribeBlocked(g, &s)
 	case g.State() == gang.Queued && !g.InEngine() && v.src.Templates.Problem(g.Template()) != "":
 		s.SetWait(&gang.WaitReason{Code: gang.CodeTemplateUnavailable, Detail: v.src.Templates.Problem(g.Template())})
-	case g.State() == gang.Queued && !g.InEngine() && v.src.Strays.Runs(g.ID()):
+	case g.State() == gang.Queued && !g.InEngine() && v.src.Strays.Runs(g):
 		s.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: "an attempt that Consul has no record of is still running; `gangd doctor -fix` stops it"})
 	case g.State() == gang.Queued && !g.InEngine():
 		detail := fmt.Sprintf("backing off until %s: %s", g.NotBefore().UTC().Format(time.TimeOnly), g.Why())

@@ -85,6 +85,7 @@ type keeper struct {
 	// Only the loop uses these.
 	machine                *machine.Machine
 	cancelRun, cancelStore context.CancelFunc
+	freezer                freezer
 
 	mu          sync.Mutex // what other goroutines see of the machine
 	hello       *linkpb.Admit
@@ -297,7 +298,13 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.stopRun()
 		k.cancelStore() // frees its context
 		k.clearing.Go(k.hooks.CleanUpRun)
+	case machine.Pause:
+		k.pause(a)
+	case machine.Resume:
+		k.resume(a)
 	case machine.End:
+		k.freezer.killStopped()
+		k.checkpoints.Resume()
 		k.ranks.end(ctx, a.Signal, a.Grace, func() {
 			k.checkpoints.Close() // gangd deletes a gang's checkpoints once its lanes have closed
 			k.post(machine.Gone{})

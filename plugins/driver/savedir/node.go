@@ -70,6 +70,20 @@ func (n *Node) Busy(now time.Time, isOpen func(process.FileID) bool) string {
 	return ""
 }
 
+// Skip accounts for a period without scans in which the program was frozen. That is no sign that a
+// save has ended, so a save in progress continues as if it had begun so much later.
+func (n *Node) Skip(frozen time.Duration) {
+	for _, d := range n.Dirs {
+		if !d.changedAt.IsZero() {
+			d.changedAt = d.changedAt.Add(frozen)
+		}
+		d.scannedAt += frozen.Milliseconds()
+		for name, w := range d.unrecorded {
+			d.unrecorded[name] = saves.Write{Begin: w.Begin + frozen.Milliseconds(), End: w.End + frozen.Milliseconds()}
+		}
+	}
+}
+
 // Begin starts a save. committed is the step of the attempt's newest checkpoint, or -1 if that is unknown.
 func (n *Node) Begin(committed int) {
 	n.signalled = time.Time{}

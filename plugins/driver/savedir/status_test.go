@@ -269,3 +269,24 @@ func TestBusy_UntilQuietAndClosed(t *testing.T) {
 		t.Errorf("busy: recent %t, open %t, done %t", recent, open, done)
 	}
 }
+
+// A program that is frozen between two files must be judged like one that was not.
+func TestNode_SkipHidesAPauseWithinASave(t *testing.T) {
+	for _, frozen := range []time.Duration{0, time.Hour} {
+		g := newGang(t, gang.CheckpointOptions{}, 1, 1)
+		n := g.nodes[0]
+		g.play("m1 m2 ; m3 m4 ;")
+		g.write(0, "m5")
+		_, err := n.Scan(g.now, noneOpen)
+		must(t, err)
+		g.now = g.now.Add(frozen)
+		n.Skip(frozen)
+		if n.Busy(g.now, noneOpen) == "" {
+			t.Errorf("after a pause of %v, half a save has settled", frozen)
+		}
+		g.play("m6")
+		if s := n.summarize(); len(s) != 1 || s[0].Number != 3 || s[0].Stalled {
+			t.Errorf("after a pause of %v, the saves are %+v, want three", frozen, s)
+		}
+	}
+}

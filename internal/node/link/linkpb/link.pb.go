@@ -1955,6 +1955,7 @@ type KeeperReport struct {
 	//	*KeeperReport_SwitchFailed
 	//	*KeeperReport_RanksDone
 	//	*KeeperReport_DiskPressure
+	//	*KeeperReport_Paused
 	Report        isKeeperReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2240,6 +2241,15 @@ func (x *KeeperReport) GetDiskPressure() *DiskPressure {
 	return nil
 }
 
+func (x *KeeperReport) GetPaused() *Paused {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_Paused); ok {
+			return x.Paused
+		}
+	}
+	return nil
+}
+
 type isKeeperReport_Report interface {
 	isKeeperReport_Report()
 }
@@ -2354,6 +2364,10 @@ type KeeperReport_DiskPressure struct {
 	DiskPressure *DiskPressure `protobuf:"bytes,330,opt,name=disk_pressure,json=diskPressure,proto3,oneof"`
 }
 
+type KeeperReport_Paused struct {
+	Paused *Paused `protobuf:"bytes,340,opt,name=paused,proto3,oneof"`
+}
+
 func (*KeeperReport_Admit) isKeeperReport_Report() {}
 
 func (*KeeperReport_Beat) isKeeperReport_Report() {}
@@ -2408,6 +2422,70 @@ func (*KeeperReport_RanksDone) isKeeperReport_Report() {}
 
 func (*KeeperReport_DiskPressure) isKeeperReport_Report() {}
 
+func (*KeeperReport_Paused) isKeeperReport_Report() {}
+
+// Paused says that the keeper has frozen its ranks, which write shared storage, after lost_after without
+// a leader. It is repeated on every stream until Admitted.resume.
+type Paused struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Gang            string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt         uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	SinceUnixMillis int64                  `protobuf:"varint,3,opt,name=since_unix_millis,json=sinceUnixMillis,proto3" json:"since_unix_millis,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Paused) Reset() {
+	*x = Paused{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Paused) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Paused) ProtoMessage() {}
+
+func (x *Paused) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Paused.ProtoReflect.Descriptor instead.
+func (*Paused) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Paused) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *Paused) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Paused) GetSinceUnixMillis() int64 {
+	if x != nil {
+		return x.SinceUnixMillis
+	}
+	return 0
+}
+
 // Admit asks to be let in, as the first message of every stream; on a
 // reconnect it tells what the lane is doing.
 type Admit struct {
@@ -2436,13 +2514,15 @@ type Admit struct {
 	Ports map[string]uint32 `protobuf:"bytes,190,rep,name=ports,proto3" json:"ports,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The namespace of nomad_job. Older keepers omit it.
 	NomadNamespace string `protobuf:"bytes,200,opt,name=nomad_namespace,json=nomadNamespace,proto3" json:"nomad_namespace,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Run.submission of gang.
+	Submission    string `protobuf:"bytes,340,opt,name=submission,proto3" json:"submission,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2454,7 +2534,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2467,7 +2547,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Admit) GetProtocol() uint32 {
@@ -2589,6 +2669,13 @@ func (x *Admit) GetNomadNamespace() string {
 	return ""
 }
 
+func (x *Admit) GetSubmission() string {
+	if x != nil {
+		return x.Submission
+	}
+	return ""
+}
+
 type KeeperBeat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2597,7 +2684,7 @@ type KeeperBeat struct {
 
 func (x *KeeperBeat) Reset() {
 	*x = KeeperBeat{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2696,7 @@ func (x *KeeperBeat) String() string {
 func (*KeeperBeat) ProtoMessage() {}
 
 func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2709,7 @@ func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperBeat.ProtoReflect.Descriptor instead.
 func (*KeeperBeat) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
 }
 
 // LaneReady: all ranks of the lane said that they are ready.
@@ -2641,7 +2728,7 @@ type LaneReady struct {
 
 func (x *LaneReady) Reset() {
 	*x = LaneReady{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2653,7 +2740,7 @@ func (x *LaneReady) String() string {
 func (*LaneReady) ProtoMessage() {}
 
 func (x *LaneReady) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2666,7 +2753,7 @@ func (x *LaneReady) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneReady.ProtoReflect.Descriptor instead.
 func (*LaneReady) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LaneReady) GetModelDigest() string {
@@ -2719,7 +2806,7 @@ type Parking struct {
 
 func (x *Parking) Reset() {
 	*x = Parking{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2731,7 +2818,7 @@ func (x *Parking) String() string {
 func (*Parking) ProtoMessage() {}
 
 func (x *Parking) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2744,7 +2831,7 @@ func (x *Parking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parking.ProtoReflect.Descriptor instead.
 func (*Parking) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Parking) GetBudgetBytes() uint64 {
@@ -2800,7 +2887,7 @@ type ParkedModel struct {
 
 func (x *ParkedModel) Reset() {
 	*x = ParkedModel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +2899,7 @@ func (x *ParkedModel) String() string {
 func (*ParkedModel) ProtoMessage() {}
 
 func (x *ParkedModel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +2912,7 @@ func (x *ParkedModel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParkedModel.ProtoReflect.Descriptor instead.
 func (*ParkedModel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ParkedModel) GetModel() string {
@@ -2865,7 +2952,7 @@ type SwitchFailed struct {
 
 func (x *SwitchFailed) Reset() {
 	*x = SwitchFailed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2877,7 +2964,7 @@ func (x *SwitchFailed) String() string {
 func (*SwitchFailed) ProtoMessage() {}
 
 func (x *SwitchFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2890,7 +2977,7 @@ func (x *SwitchFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchFailed.ProtoReflect.Descriptor instead.
 func (*SwitchFailed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SwitchFailed) GetGang() string {
@@ -2948,7 +3035,7 @@ type RunAccepted struct {
 
 func (x *RunAccepted) Reset() {
 	*x = RunAccepted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2960,7 +3047,7 @@ func (x *RunAccepted) String() string {
 func (*RunAccepted) ProtoMessage() {}
 
 func (x *RunAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2973,7 +3060,7 @@ func (x *RunAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunAccepted.ProtoReflect.Descriptor instead.
 func (*RunAccepted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RunAccepted) GetGang() string {
@@ -3030,7 +3117,7 @@ type Stage struct {
 
 func (x *Stage) Reset() {
 	*x = Stage{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3129,7 @@ func (x *Stage) String() string {
 func (*Stage) ProtoMessage() {}
 
 func (x *Stage) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3142,7 @@ func (x *Stage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stage.ProtoReflect.Descriptor instead.
 func (*Stage) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Stage) GetGang() string {
@@ -3110,7 +3197,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3122,7 +3209,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3135,7 +3222,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Step) GetGang() string {
@@ -3223,7 +3310,7 @@ type RankStep struct {
 
 func (x *RankStep) Reset() {
 	*x = RankStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3235,7 +3322,7 @@ func (x *RankStep) String() string {
 func (*RankStep) ProtoMessage() {}
 
 func (x *RankStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3248,7 +3335,7 @@ func (x *RankStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankStep.ProtoReflect.Descriptor instead.
 func (*RankStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RankStep) GetRank() uint32 {
@@ -3305,7 +3392,7 @@ type PastStep struct {
 
 func (x *PastStep) Reset() {
 	*x = PastStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3317,7 +3404,7 @@ func (x *PastStep) String() string {
 func (*PastStep) ProtoMessage() {}
 
 func (x *PastStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3330,7 +3417,7 @@ func (x *PastStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastStep.ProtoReflect.Descriptor instead.
 func (*PastStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PastStep) GetI() uint32 {
@@ -3375,7 +3462,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3387,7 +3474,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3400,7 +3487,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Result) GetGang() string {
@@ -3445,7 +3532,7 @@ type Artifact struct {
 
 func (x *Artifact) Reset() {
 	*x = Artifact{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3457,7 +3544,7 @@ func (x *Artifact) String() string {
 func (*Artifact) ProtoMessage() {}
 
 func (x *Artifact) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3557,7 @@ func (x *Artifact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifact.ProtoReflect.Descriptor instead.
 func (*Artifact) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Artifact) GetKey() string {
@@ -3524,7 +3611,7 @@ type ShardsSaved struct {
 
 func (x *ShardsSaved) Reset() {
 	*x = ShardsSaved{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3536,7 +3623,7 @@ func (x *ShardsSaved) String() string {
 func (*ShardsSaved) ProtoMessage() {}
 
 func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3549,7 +3636,7 @@ func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsSaved.ProtoReflect.Descriptor instead.
 func (*ShardsSaved) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ShardsSaved) GetGang() string {
@@ -3602,7 +3689,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3614,7 +3701,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3627,7 +3714,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Shard) GetRank() uint32 {
@@ -3707,7 +3794,7 @@ type SaveStatus struct {
 
 func (x *SaveStatus) Reset() {
 	*x = SaveStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3719,7 +3806,7 @@ func (x *SaveStatus) String() string {
 func (*SaveStatus) ProtoMessage() {}
 
 func (x *SaveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3732,7 +3819,7 @@ func (x *SaveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveStatus.ProtoReflect.Descriptor instead.
 func (*SaveStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SaveStatus) GetGang() string {
@@ -3871,7 +3958,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3883,7 +3970,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3896,7 +3983,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Activity) GetGang() string {
@@ -3949,7 +4036,7 @@ type Interrupted struct {
 
 func (x *Interrupted) Reset() {
 	*x = Interrupted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3961,7 +4048,7 @@ func (x *Interrupted) String() string {
 func (*Interrupted) ProtoMessage() {}
 
 func (x *Interrupted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3974,7 +4061,7 @@ func (x *Interrupted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
 func (*Interrupted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Interrupted) GetGang() string {
@@ -4018,7 +4105,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4030,7 +4117,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4043,7 +4130,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -4081,7 +4168,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4093,7 +4180,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4106,7 +4193,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -4156,7 +4243,7 @@ type Prefetched struct {
 
 func (x *Prefetched) Reset() {
 	*x = Prefetched{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4168,7 +4255,7 @@ func (x *Prefetched) String() string {
 func (*Prefetched) ProtoMessage() {}
 
 func (x *Prefetched) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4181,7 +4268,7 @@ func (x *Prefetched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
 func (*Prefetched) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Prefetched) GetGang() string {
@@ -4238,7 +4325,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +4337,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +4350,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CheckpointProgress) GetGang() string {
@@ -4297,7 +4384,7 @@ type StoreWait struct {
 
 func (x *StoreWait) Reset() {
 	*x = StoreWait{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4309,7 +4396,7 @@ func (x *StoreWait) String() string {
 func (*StoreWait) ProtoMessage() {}
 
 func (x *StoreWait) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4322,7 +4409,7 @@ func (x *StoreWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
 func (*StoreWait) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *StoreWait) GetGang() string {
@@ -4373,7 +4460,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4385,7 +4472,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4398,7 +4485,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -4435,7 +4522,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4447,7 +4534,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4460,7 +4547,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -4541,7 +4628,7 @@ type RunnerWarning struct {
 
 func (x *RunnerWarning) Reset() {
 	*x = RunnerWarning{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4553,7 +4640,7 @@ func (x *RunnerWarning) String() string {
 func (*RunnerWarning) ProtoMessage() {}
 
 func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4566,7 +4653,7 @@ func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerWarning.ProtoReflect.Descriptor instead.
 func (*RunnerWarning) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RunnerWarning) GetGang() string {
@@ -4621,7 +4708,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4633,7 +4720,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4646,7 +4733,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RankExit) GetGang() string {
@@ -4718,7 +4805,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4730,7 +4817,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4743,7 +4830,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Ended) GetGang() string {
@@ -4810,7 +4897,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +4909,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +4922,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -4879,7 +4966,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4891,7 +4978,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4904,7 +4991,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -4955,7 +5042,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4967,7 +5054,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4980,7 +5067,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -5241,7 +5328,7 @@ type RunRef struct {
 
 func (x *RunRef) Reset() {
 	*x = RunRef{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5253,7 +5340,7 @@ func (x *RunRef) String() string {
 func (*RunRef) ProtoMessage() {}
 
 func (x *RunRef) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5266,7 +5353,7 @@ func (x *RunRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRef.ProtoReflect.Descriptor instead.
 func (*RunRef) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RunRef) GetGang() string {
@@ -5299,7 +5386,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5311,7 +5398,7 @@ func (x *Switch) String() string {
 func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5324,7 +5411,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Switch) GetRun() *Run {
@@ -5355,7 +5442,7 @@ type Preload struct {
 
 func (x *Preload) Reset() {
 	*x = Preload{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5367,7 +5454,7 @@ func (x *Preload) String() string {
 func (*Preload) ProtoMessage() {}
 
 func (x *Preload) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5380,7 +5467,7 @@ func (x *Preload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preload.ProtoReflect.Descriptor instead.
 func (*Preload) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Preload) GetEvict() []string {
@@ -5414,14 +5501,18 @@ type Admitted struct {
 	// A keeper with the capability "autonomy" ignores its lease until it is admitted without this.
 	Autonomous bool `protobuf:"varint,80,opt,name=autonomous,proto3" json:"autonomous,omitempty"`
 	// Replaces Run.max_run_millis of the run in progress. The leader admits a lane again when max_run changes.
-	MaxRunMillis  *uint64 `protobuf:"varint,120,opt,name=max_run_millis,json=maxRunMillis,proto3,oneof" json:"max_run_millis,omitempty"`
+	MaxRunMillis *uint64 `protobuf:"varint,120,opt,name=max_run_millis,json=maxRunMillis,proto3,oneof" json:"max_run_millis,omitempty"`
+	// Whether the leader understands Paused. If not, the keeper kills its ranks instead.
+	AllowsPause bool `protobuf:"varint,340,opt,name=allows_pause,json=allowsPause,proto3" json:"allows_pause,omitempty"`
+	// Ends a pause. The leader sends it after a write to Consul, which a deposed one cannot commit.
+	Resume        bool `protobuf:"varint,341,opt,name=resume,proto3" json:"resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5433,7 +5524,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5446,7 +5537,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -5477,6 +5568,20 @@ func (x *Admitted) GetMaxRunMillis() uint64 {
 	return 0
 }
 
+func (x *Admitted) GetAllowsPause() bool {
+	if x != nil {
+		return x.AllowsPause
+	}
+	return false
+}
+
+func (x *Admitted) GetResume() bool {
+	if x != nil {
+		return x.Resume
+	}
+	return false
+}
+
 // Refused: this lane may not run. The keeper ends its runner, if it has one,
 // and itself.
 type Refused struct {
@@ -5488,7 +5593,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5500,7 +5605,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5513,7 +5618,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Refused) GetReason() string {
@@ -5533,7 +5638,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5545,7 +5650,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5558,7 +5663,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -5626,14 +5731,18 @@ type Run struct {
 	// for another model than its active one.
 	Model string `protobuf:"bytes,230,opt,name=model,proto3" json:"model,omitempty"`
 	// In Admitted.opened_for: the template's park_memory, or 0 if the lane is not to park.
-	ParkBytes     uint64 `protobuf:"varint,231,opt,name=park_bytes,json=parkBytes,proto3" json:"park_bytes,omitempty"`
+	ParkBytes uint64 `protobuf:"varint,231,opt,name=park_bytes,json=parkBytes,proto3" json:"park_bytes,omitempty"`
+	// Whether the gang's own mounts include writable paths of the host.
+	WritesVolume bool `protobuf:"varint,340,opt,name=writes_volume,json=writesVolume,proto3" json:"writes_volume,omitempty"`
+	// Identifies the request that created the gang, if that had an idempotency key.
+	Submission    string `protobuf:"bytes,341,opt,name=submission,proto3" json:"submission,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5645,7 +5754,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5658,7 +5767,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Run) GetGang() string {
@@ -5857,6 +5966,20 @@ func (x *Run) GetParkBytes() uint64 {
 	return 0
 }
 
+func (x *Run) GetWritesVolume() bool {
+	if x != nil {
+		return x.WritesVolume
+	}
+	return false
+}
+
+func (x *Run) GetSubmission() string {
+	if x != nil {
+		return x.Submission
+	}
+	return ""
+}
+
 type Pin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -5867,7 +5990,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5879,7 +6002,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5892,7 +6015,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Pin) GetKind() string {
@@ -5945,7 +6068,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5957,7 +6080,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5970,7 +6093,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Save) GetGang() string {
@@ -6083,7 +6206,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6095,7 +6218,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6108,7 +6231,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Commit) GetGang() string {
@@ -6166,7 +6289,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6178,7 +6301,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6191,7 +6314,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Cancel) GetGang() string {
@@ -6231,7 +6354,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6243,7 +6366,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6256,7 +6379,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Yield) GetGang() string {
@@ -6300,7 +6423,7 @@ type OpenExec struct {
 
 func (x *OpenExec) Reset() {
 	*x = OpenExec{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6312,7 +6435,7 @@ func (x *OpenExec) String() string {
 func (*OpenExec) ProtoMessage() {}
 
 func (x *OpenExec) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6325,7 +6448,7 @@ func (x *OpenExec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExec.ProtoReflect.Descriptor instead.
 func (*OpenExec) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *OpenExec) GetSession() string {
@@ -6369,7 +6492,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6381,7 +6504,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6394,7 +6517,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ExecOutput) GetSession() string {
@@ -6464,7 +6587,7 @@ type ExecInput struct {
 
 func (x *ExecInput) Reset() {
 	*x = ExecInput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6476,7 +6599,7 @@ func (x *ExecInput) String() string {
 func (*ExecInput) ProtoMessage() {}
 
 func (x *ExecInput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6489,7 +6612,7 @@ func (x *ExecInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecInput.ProtoReflect.Descriptor instead.
 func (*ExecInput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ExecInput) GetCommand() [][]byte {
@@ -6551,7 +6674,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6563,7 +6686,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6576,7 +6699,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Close) GetReason() string {
@@ -6596,7 +6719,7 @@ type HandleReport struct {
 
 func (x *HandleReport) Reset() {
 	*x = HandleReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6608,7 +6731,7 @@ func (x *HandleReport) String() string {
 func (*HandleReport) ProtoMessage() {}
 
 func (x *HandleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6621,7 +6744,7 @@ func (x *HandleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleReport.ProtoReflect.Descriptor instead.
 func (*HandleReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *HandleReport) GetQuery() *HandleQuery {
@@ -6651,7 +6774,7 @@ type HandleQuery struct {
 
 func (x *HandleQuery) Reset() {
 	*x = HandleQuery{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6663,7 +6786,7 @@ func (x *HandleQuery) String() string {
 func (*HandleQuery) ProtoMessage() {}
 
 func (x *HandleQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6676,7 +6799,7 @@ func (x *HandleQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleQuery.ProtoReflect.Descriptor instead.
 func (*HandleQuery) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *HandleQuery) GetId() uint64 {
@@ -6734,7 +6857,7 @@ type HandleOrder struct {
 
 func (x *HandleOrder) Reset() {
 	*x = HandleOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6746,7 +6869,7 @@ func (x *HandleOrder) String() string {
 func (*HandleOrder) ProtoMessage() {}
 
 func (x *HandleOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6759,7 +6882,7 @@ func (x *HandleOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleOrder.ProtoReflect.Descriptor instead.
 func (*HandleOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *HandleOrder) GetOrder() isHandleOrder_Order {
@@ -6829,7 +6952,7 @@ type HandleStatus struct {
 
 func (x *HandleStatus) Reset() {
 	*x = HandleStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6841,7 +6964,7 @@ func (x *HandleStatus) String() string {
 func (*HandleStatus) ProtoMessage() {}
 
 func (x *HandleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6854,7 +6977,7 @@ func (x *HandleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleStatus.ProtoReflect.Descriptor instead.
 func (*HandleStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{73}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *HandleStatus) GetId() uint64 {
@@ -7098,7 +7221,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\funresponsive\x18\x84\x01 \x01(\bR\funresponsive\"G\n" +
 	"\vDeviceOrder\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leaderB\a\n" +
-	"\x05order\"\x89\f\n" +
+	"\x05order\"\xbb\f\n" +
 	"\fKeeperReport\x12,\n" +
 	"\x05admit\x18\x01 \x01(\v2\x14.gangd.link.v1.AdmitH\x00R\x05admit\x12/\n" +
 	"\x04beat\x18\x02 \x01(\v2\x19.gangd.link.v1.KeeperBeatH\x00R\x04beat\x120\n" +
@@ -7132,8 +7255,13 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\rswitch_failed\x18\xe7\x01 \x01(\v2\x1b.gangd.link.v1.SwitchFailedH\x00R\fswitchFailed\x127\n" +
 	"\n" +
 	"ranks_done\x18\x8e\x02 \x01(\v2\x15.gangd.link.v1.RunRefH\x00R\tranksDone\x12C\n" +
-	"\rdisk_pressure\x18\xca\x02 \x01(\v2\x1b.gangd.link.v1.DiskPressureH\x00R\fdiskPressureB\b\n" +
-	"\x06report\"\xf1\x04\n" +
+	"\rdisk_pressure\x18\xca\x02 \x01(\v2\x1b.gangd.link.v1.DiskPressureH\x00R\fdiskPressure\x120\n" +
+	"\x06paused\x18\xd4\x02 \x01(\v2\x15.gangd.link.v1.PausedH\x00R\x06pausedB\b\n" +
+	"\x06report\"b\n" +
+	"\x06Paused\x12\x12\n" +
+	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12*\n" +
+	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\x92\x05\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -7156,7 +7284,10 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\fcapabilities\x18\x0e \x03(\tR\fcapabilities\x12#\n" +
 	"\rwrites_volume\x18P \x01(\bR\fwritesVolume\x126\n" +
 	"\x05ports\x18\xbe\x01 \x03(\v2\x1f.gangd.link.v1.Admit.PortsEntryR\x05ports\x12(\n" +
-	"\x0fnomad_namespace\x18\xc8\x01 \x01(\tR\x0enomadNamespace\x1a8\n" +
+	"\x0fnomad_namespace\x18\xc8\x01 \x01(\tR\x0enomadNamespace\x12\x1f\n" +
+	"\n" +
+	"submission\x18\xd4\x02 \x01(\tR\n" +
+	"submission\x1a8\n" +
 	"\n" +
 	"PortsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -7384,7 +7515,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aPreload\x12\x14\n" +
 	"\x05evict\x18\x01 \x03(\tR\x05evict\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12&\n" +
-	"\x04pins\x18\x03 \x03(\v2\x12.gangd.link.v1.PinR\x04pins\"\xbe\x01\n" +
+	"\x04pins\x18\x03 \x03(\v2\x12.gangd.link.v1.PinR\x04pins\"\xfb\x01\n" +
 	"\bAdmitted\x12!\n" +
 	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\x121\n" +
 	"\n" +
@@ -7392,12 +7523,14 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"autonomous\x18P \x01(\bR\n" +
 	"autonomous\x12)\n" +
-	"\x0emax_run_millis\x18x \x01(\x04H\x00R\fmaxRunMillis\x88\x01\x01B\x11\n" +
+	"\x0emax_run_millis\x18x \x01(\x04H\x00R\fmaxRunMillis\x88\x01\x01\x12\"\n" +
+	"\fallows_pause\x18\xd4\x02 \x01(\bR\vallowsPause\x12\x17\n" +
+	"\x06resume\x18\xd5\x02 \x01(\bR\x06resumeB\x11\n" +
 	"\x0f_max_run_millis\"!\n" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xc1\a\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\x88\b\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -7433,7 +7566,11 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x05video\x18\xdc\x01 \x01(\bR\x05video\x12\x15\n" +
 	"\x05model\x18\xe6\x01 \x01(\tR\x05model\x12\x1e\n" +
 	"\n" +
-	"park_bytes\x18\xe7\x01 \x01(\x04R\tparkBytes\x1aR\n" +
+	"park_bytes\x18\xe7\x01 \x01(\x04R\tparkBytes\x12$\n" +
+	"\rwrites_volume\x18\xd4\x02 \x01(\bR\fwritesVolume\x12\x1f\n" +
+	"\n" +
+	"submission\x18\xd5\x02 \x01(\tR\n" +
+	"submission\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
@@ -7565,7 +7702,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -7592,59 +7729,60 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*Gpu)(nil),                 // 22: gangd.link.v1.Gpu
 	(*DeviceOrder)(nil),         // 23: gangd.link.v1.DeviceOrder
 	(*KeeperReport)(nil),        // 24: gangd.link.v1.KeeperReport
-	(*Admit)(nil),               // 25: gangd.link.v1.Admit
-	(*KeeperBeat)(nil),          // 26: gangd.link.v1.KeeperBeat
-	(*LaneReady)(nil),           // 27: gangd.link.v1.LaneReady
-	(*Parking)(nil),             // 28: gangd.link.v1.Parking
-	(*ParkedModel)(nil),         // 29: gangd.link.v1.ParkedModel
-	(*SwitchFailed)(nil),        // 30: gangd.link.v1.SwitchFailed
-	(*RunAccepted)(nil),         // 31: gangd.link.v1.RunAccepted
-	(*Stage)(nil),               // 32: gangd.link.v1.Stage
-	(*Step)(nil),                // 33: gangd.link.v1.Step
-	(*RankStep)(nil),            // 34: gangd.link.v1.RankStep
-	(*PastStep)(nil),            // 35: gangd.link.v1.PastStep
-	(*Result)(nil),              // 36: gangd.link.v1.Result
-	(*Artifact)(nil),            // 37: gangd.link.v1.Artifact
-	(*ShardsSaved)(nil),         // 38: gangd.link.v1.ShardsSaved
-	(*Shard)(nil),               // 39: gangd.link.v1.Shard
-	(*SaveStatus)(nil),          // 40: gangd.link.v1.SaveStatus
-	(*Activity)(nil),            // 41: gangd.link.v1.Activity
-	(*Interrupted)(nil),         // 42: gangd.link.v1.Interrupted
-	(*SaveMissed)(nil),          // 43: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 44: gangd.link.v1.CheckpointCommitted
-	(*Prefetched)(nil),          // 45: gangd.link.v1.Prefetched
-	(*CheckpointProgress)(nil),  // 46: gangd.link.v1.CheckpointProgress
-	(*StoreWait)(nil),           // 47: gangd.link.v1.StoreWait
-	(*Clocks)(nil),              // 48: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 49: gangd.link.v1.RunnerError
-	(*RunnerWarning)(nil),       // 50: gangd.link.v1.RunnerWarning
-	(*RankExit)(nil),            // 51: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 52: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 53: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 54: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 55: gangd.link.v1.KeeperOrder
-	(*RunRef)(nil),              // 56: gangd.link.v1.RunRef
-	(*Switch)(nil),              // 57: gangd.link.v1.Switch
-	(*Preload)(nil),             // 58: gangd.link.v1.Preload
-	(*Admitted)(nil),            // 59: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 60: gangd.link.v1.Refused
-	(*Lease)(nil),               // 61: gangd.link.v1.Lease
-	(*Run)(nil),                 // 62: gangd.link.v1.Run
-	(*Pin)(nil),                 // 63: gangd.link.v1.Pin
-	(*Save)(nil),                // 64: gangd.link.v1.Save
-	(*Commit)(nil),              // 65: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 66: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 67: gangd.link.v1.Yield
-	(*OpenExec)(nil),            // 68: gangd.link.v1.OpenExec
-	(*ExecOutput)(nil),          // 69: gangd.link.v1.ExecOutput
-	(*ExecInput)(nil),           // 70: gangd.link.v1.ExecInput
-	(*Close)(nil),               // 71: gangd.link.v1.Close
-	(*HandleReport)(nil),        // 72: gangd.link.v1.HandleReport
-	(*HandleQuery)(nil),         // 73: gangd.link.v1.HandleQuery
-	(*HandleOrder)(nil),         // 74: gangd.link.v1.HandleOrder
-	(*HandleStatus)(nil),        // 75: gangd.link.v1.HandleStatus
-	nil,                         // 76: gangd.link.v1.Admit.PortsEntry
-	nil,                         // 77: gangd.link.v1.Run.InputsEntry
+	(*Paused)(nil),              // 25: gangd.link.v1.Paused
+	(*Admit)(nil),               // 26: gangd.link.v1.Admit
+	(*KeeperBeat)(nil),          // 27: gangd.link.v1.KeeperBeat
+	(*LaneReady)(nil),           // 28: gangd.link.v1.LaneReady
+	(*Parking)(nil),             // 29: gangd.link.v1.Parking
+	(*ParkedModel)(nil),         // 30: gangd.link.v1.ParkedModel
+	(*SwitchFailed)(nil),        // 31: gangd.link.v1.SwitchFailed
+	(*RunAccepted)(nil),         // 32: gangd.link.v1.RunAccepted
+	(*Stage)(nil),               // 33: gangd.link.v1.Stage
+	(*Step)(nil),                // 34: gangd.link.v1.Step
+	(*RankStep)(nil),            // 35: gangd.link.v1.RankStep
+	(*PastStep)(nil),            // 36: gangd.link.v1.PastStep
+	(*Result)(nil),              // 37: gangd.link.v1.Result
+	(*Artifact)(nil),            // 38: gangd.link.v1.Artifact
+	(*ShardsSaved)(nil),         // 39: gangd.link.v1.ShardsSaved
+	(*Shard)(nil),               // 40: gangd.link.v1.Shard
+	(*SaveStatus)(nil),          // 41: gangd.link.v1.SaveStatus
+	(*Activity)(nil),            // 42: gangd.link.v1.Activity
+	(*Interrupted)(nil),         // 43: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 44: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 45: gangd.link.v1.CheckpointCommitted
+	(*Prefetched)(nil),          // 46: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 47: gangd.link.v1.CheckpointProgress
+	(*StoreWait)(nil),           // 48: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 49: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 50: gangd.link.v1.RunnerError
+	(*RunnerWarning)(nil),       // 51: gangd.link.v1.RunnerWarning
+	(*RankExit)(nil),            // 52: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 53: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 54: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 55: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 56: gangd.link.v1.KeeperOrder
+	(*RunRef)(nil),              // 57: gangd.link.v1.RunRef
+	(*Switch)(nil),              // 58: gangd.link.v1.Switch
+	(*Preload)(nil),             // 59: gangd.link.v1.Preload
+	(*Admitted)(nil),            // 60: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 61: gangd.link.v1.Refused
+	(*Lease)(nil),               // 62: gangd.link.v1.Lease
+	(*Run)(nil),                 // 63: gangd.link.v1.Run
+	(*Pin)(nil),                 // 64: gangd.link.v1.Pin
+	(*Save)(nil),                // 65: gangd.link.v1.Save
+	(*Commit)(nil),              // 66: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 67: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 68: gangd.link.v1.Yield
+	(*OpenExec)(nil),            // 69: gangd.link.v1.OpenExec
+	(*ExecOutput)(nil),          // 70: gangd.link.v1.ExecOutput
+	(*ExecInput)(nil),           // 71: gangd.link.v1.ExecInput
+	(*Close)(nil),               // 72: gangd.link.v1.Close
+	(*HandleReport)(nil),        // 73: gangd.link.v1.HandleReport
+	(*HandleQuery)(nil),         // 74: gangd.link.v1.HandleQuery
+	(*HandleOrder)(nil),         // 75: gangd.link.v1.HandleOrder
+	(*HandleStatus)(nil),        // 76: gangd.link.v1.HandleStatus
+	nil,                         // 77: gangd.link.v1.Admit.PortsEntry
+	nil,                         // 78: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -7667,84 +7805,85 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	20, // 17: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
 	22, // 18: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
 	3,  // 19: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
-	25, // 20: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
-	26, // 21: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
-	27, // 22: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
-	31, // 23: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
-	32, // 24: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
-	33, // 25: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
-	36, // 26: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	49, // 27: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	51, // 28: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	52, // 29: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	53, // 30: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	54, // 31: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
-	38, // 32: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	43, // 33: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	44, // 34: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
-	40, // 35: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
-	42, // 36: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	48, // 37: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	45, // 38: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
-	46, // 39: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	47, // 40: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
-	41, // 41: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
-	50, // 42: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
-	28, // 43: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
-	30, // 44: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
-	56, // 45: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
+	26, // 20: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
+	27, // 21: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
+	28, // 22: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
+	32, // 23: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
+	33, // 24: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
+	34, // 25: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
+	37, // 26: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
+	50, // 27: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	52, // 28: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	53, // 29: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	54, // 30: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	55, // 31: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	39, // 32: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
+	44, // 33: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	45, // 34: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	41, // 35: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
+	43, // 36: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	49, // 37: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	46, // 38: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	47, // 39: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	48, // 40: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	42, // 41: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
+	51, // 42: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
+	29, // 43: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
+	31, // 44: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
+	57, // 45: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
 	9,  // 46: gangd.link.v1.KeeperReport.disk_pressure:type_name -> gangd.link.v1.DiskPressure
-	0,  // 47: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 48: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	76, // 49: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
-	29, // 50: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
-	35, // 51: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	34, // 52: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	35, // 53: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	37, // 54: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	37, // 55: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	39, // 56: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 57: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 58: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 59: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	59, // 60: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	60, // 61: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	61, // 62: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	62, // 63: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	66, // 64: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	71, // 65: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	64, // 66: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	65, // 67: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	67, // 68: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	62, // 69: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	68, // 70: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
-	57, // 71: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
-	58, // 72: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
-	56, // 73: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
-	62, // 74: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
-	63, // 75: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
-	62, // 76: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	77, // 77: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	63, // 78: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	73, // 79: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
-	3,  // 80: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
-	75, // 81: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
-	37, // 82: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 83: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	21, // 84: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	24, // 85: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	69, // 86: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
-	72, // 87: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
-	13, // 88: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	23, // 89: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	55, // 90: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	70, // 91: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
-	74, // 92: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
-	88, // [88:93] is the sub-list for method output_type
-	83, // [83:88] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	25, // 47: gangd.link.v1.KeeperReport.paused:type_name -> gangd.link.v1.Paused
+	0,  // 48: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 49: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	77, // 50: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
+	30, // 51: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
+	36, // 52: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	35, // 53: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	36, // 54: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	38, // 55: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	38, // 56: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	40, // 57: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 58: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 59: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 60: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	60, // 61: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	61, // 62: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	62, // 63: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	63, // 64: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	67, // 65: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	72, // 66: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	65, // 67: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	66, // 68: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	68, // 69: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	63, // 70: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	69, // 71: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
+	58, // 72: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
+	59, // 73: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
+	57, // 74: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
+	63, // 75: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
+	64, // 76: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
+	63, // 77: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	78, // 78: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	64, // 79: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	74, // 80: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
+	3,  // 81: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
+	76, // 82: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
+	38, // 83: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 84: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	21, // 85: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	24, // 86: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	70, // 87: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
+	73, // 88: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
+	13, // 89: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	23, // 90: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	56, // 91: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	71, // 92: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
+	75, // 93: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
+	89, // [89:94] is the sub-list for method output_type
+	84, // [84:89] is the sub-list for method input_type
+	84, // [84:84] is the sub-list for extension type_name
+	84, // [84:84] is the sub-list for extension extendee
+	0,  // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -7790,9 +7929,10 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_SwitchFailed)(nil),
 		(*KeeperReport_RanksDone)(nil),
 		(*KeeperReport_DiskPressure)(nil),
+		(*KeeperReport_Paused)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[47].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[53].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[48].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[54].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -7809,10 +7949,10 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_Preload)(nil),
 		(*KeeperOrder_Complete)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[57].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[62].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[67].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[72].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[58].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[63].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[68].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[73].OneofWrappers = []any{
 		(*HandleOrder_Leader)(nil),
 		(*HandleOrder_Status)(nil),
 	}
@@ -7822,7 +7962,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   76,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

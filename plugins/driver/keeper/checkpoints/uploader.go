@@ -41,6 +41,8 @@ type Uploader struct {
 	dirs atomic.Pointer[Dirs]
 	// release lets the latest collection upload. Only the keeper's loop uses the field.
 	release chan machine.Release
+	// resumed is nil unless the ranks are frozen. Only the loop uses it too.
+	resumed chan struct{}
 }
 
 // Upload stores a runner's shard. The file is removed once it is durable, or of no use.

@@ -18,8 +18,10 @@ const writeWindow = 3 * time.Second
 type contact struct {
 	// autonomous is true if the leader lets it run without a lease.
 	autonomous bool
-	lease      time.Duration
-	agentAt    time.Time // the last renewal by any agent
+	// allowsPause is true if the leader resumes paused ranks.
+	allowsPause bool
+	lease       time.Duration
+	agentAt     time.Time // the last renewal by any agent
 	// confirmed is true if the agent on the current stream has admitted it, and still leads.
 	confirmed bool
 	leaderAt  time.Time // the last message while it was confirmed
@@ -51,8 +53,8 @@ func (m *Machine) HoldsResult() bool {
 // working reports whether ranks are busy with a run.
 func (m *Machine) working() bool { return m.run != nil && len(m.run.results) > 0 && !m.run.whole() }
 
-// leaseEnd is when the lane is killed for lack of contact; zero for never. A run with a writable
-// volume ends before the leader starts its successor, so a follower's renewals do not count for it.
+// leaseEnd is when the lane is paused or killed for lack of contact; zero for never. A run with a writable
+// volume stops before the leader starts its successor, so a follower's renewals do not count for it.
 func (m *Machine) leaseEnd() time.Time {
 	switch c := m.contact; {
 	case m.admittedAt.IsZero():
@@ -70,6 +72,10 @@ func (m *Machine) lostAfter() time.Duration {
 }
 
 func (m *Machine) leaseExpired() {
+	if m.canPause() {
+		m.pause()
+		return
+	}
 	reason := fmt.Sprintf("the lease expired: no contact with gangd for %v", m.contact.lease)
 	if m.contact.autonomous {
 		reason = fmt.Sprintf("no contact with gangd's leader for %v (lost_after), and the gang has a writable volume", m.lostAfter())

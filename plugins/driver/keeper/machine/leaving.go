@@ -44,6 +44,8 @@ func (m *Machine) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
 	}
 	switch {
 	case m.ending != nil:
+	case m.paused():
+		m.terminate(y.GetReason())
 	case y.GetWithinMillis() > 0:
 		m.yieldWithin(time.Duration(y.GetWithinMillis())*time.Millisecond, y.GetReason())
 	case !m.run.whole(): // else it ends soon by itself

@@ -48,6 +48,7 @@ type Machine struct {
 	run        *run // the present one
 	health     health
 	last       runner.Attempt // the newest that was begun
+	submission string         // of last
 	critical   []*linkpb.KeeperReport
 	ending     *ending
 	// stopRequested is true once Nomad or a signal has stopped the task.
@@ -98,6 +99,7 @@ type run struct {
 	exitedEarly     []int
 	memberZeroEnded bool
 	worker          worker
+	pause           *pause // nil unless the ranks are frozen
 }
 
 // peerLost is a rank that said that a peer is gone.
@@ -136,7 +138,7 @@ func New(c lane.Config, now time.Time) *Machine {
 		killGrace:    c.KillGrace,
 		readyTimeout: c.ReadyTimeout,
 		checkpoints:  CheckpointSettings(c, nil),
-		writesVolume: c.Checkpoint.SharedDir != "" || slices.ContainsFunc(c.Mounts, func(m lane.Mount) bool { return !m.ReadOnly }),
+		writesVolume: len(c.SharedPaths()) > 0,
 		state:        linkpb.LaneState_LANE_STATE_NEW,
 		admitBy:      now.Add(admitTimeout),
 		ready:        make([]bool, c.Ranks()),
@@ -146,8 +148,13 @@ func New(c lane.Config, now time.Time) *Machine {
 // Apply takes one event at a time.
 func (m *Machine) Apply(now time.Time, e Event) []Action {
 	m.now, m.actions = now, nil
-	if m.applyToModels(e) {
-		return m.actions
+	m.apply(e)
+	return m.actions
+}
+
+func (m *Machine) apply(e Event) {
+	if m.postpone(e) || m.applyToModels(e) {
+		return
 	}
 	switch e := e.(type) {
 	case Ordered:
@@ -185,10 +192,11 @@ func (m *Machine) Apply(now time.Time, e Event) []Action {
 		m.close(ending{outcome: linkpb.Outcome_OUTCOME_TASK_STOPPED, byNomad: e.ByNomad, reason: e.Reason}, e.Signal, e.Grace)
 	case Gone:
 		m.gone()
+	case PauseFailed:
+		m.pauseFailed(e.Err)
 	case Tick:
 		m.tick()
 	}
-	return m.actions
 }
 
 func (m *Machine) do(a Action) { m.actions = append(m.actions, a) }
@@ -229,6 +237,9 @@ func (m *Machine) Replay() []*linkpb.KeeperReport {
 	}
 	if m.run != nil && m.run.saved != nil {
 		out = append(out, m.run.saved)
+	}
+	if m.paused() {
+		out = append(out, m.run.pause.report)
 	}
 	if m.storeWait != nil {
 		out = append(out, m.storeWait)
@@ -296,6 +307,9 @@ func (m *Machine) fail(e ending) {
 // close ends the lane's processes. The first reason stands; a later one can
 // only hasten the end.
 func (m *Machine) close(e ending, signal syscall.Signal, grace time.Duration) {
+	if m.run != nil && m.run.pause != nil { // frozen ranks must never run again
+		signal, grace = syscall.SIGKILL, 0
+	}
 	if m.ending == nil {
 		e.reason = Clip(e.reason, MaxMessageBytes)
 		m.interruptSwitch(e)

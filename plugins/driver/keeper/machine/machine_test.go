@@ -138,6 +138,8 @@ func describe(a Action) string {
 			return fmt.Sprintf("Ended/%s/%v", strings.TrimPrefix(r.Ended.Outcome.String(), "OUTCOME_"), r.Ended.ProcessesGone)
 		case *linkpb.KeeperReport_Closed:
 			return fmt.Sprintf("Closed/nomad=%v/failed=%v", r.Closed.StoppedByNomad, r.Closed.RunnerFailed)
+		case *linkpb.KeeperReport_Paused:
+			return "Paused"
 		case *linkpb.KeeperReport_RanksDone:
 			return "RanksDone"
 		case *linkpb.KeeperReport_Interrupted:

@@ -110,8 +110,13 @@ func (m *Machine) admitted(a *linkpb.Admitted) {
 	if m.run != nil && !m.contact.confirmed {
 		m.run.worker.since = m.now // member 0 may also have to reconnect
 	}
-	m.contact.autonomous, m.contact.confirmed = a.GetAutonomous(), true
+	m.contact.autonomous, m.contact.allowsPause, m.contact.confirmed = a.GetAutonomous(), a.GetAllowsPause(), true
 	m.renew(a.GetLeaseMillis(), true)
+	if m.paused() && a.GetResume() {
+		m.resume()
+	} else if m.paused() && !a.GetAllowsPause() {
+		m.leaseExpired()
+	}
 }
 
 // begin takes the order to run.
@@ -131,6 +136,7 @@ func (m *Machine) begin(order *linkpb.KeeperOrder, r *linkpb.Run) {
 	m.run = &run{order: ofProcesses(r, m.gpusPerRank), began: m.now, results: make([]*runner.Result, m.ranks), steps: make([]int, m.ranks)}
 	m.run.maxRun = time.Duration(r.GetMaxRunMillis()) * time.Millisecond
 	m.prefetching, m.storeWait, m.parking.failed = nil, nil, nil
+	m.submission, m.writesVolume = r.GetSubmission(), m.writesVolume || r.GetWritesVolume()
 	m.do(Dispatch{m.run.order, m.digest, m.resumeShards})
 }
 

@@ -27,6 +27,9 @@ func (m *Machine) nextTimer() (next timer) {
 		}
 		return next
 	}
+	if m.paused() {
+		return next
+	}
 	add(m.leaseEnd(), (*Machine).leaseExpired)
 	if models := m.parking.models; models != nil {
 		add(models.deadline(), (*Machine).advanceModels)

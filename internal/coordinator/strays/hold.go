@@ -1,0 +1,42 @@
+package strays
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/step"
+)
+
+// orphanRecheck is how long a gang that an orphan runs stays out of the queue at a time.
+const orphanRecheck = time.Second
+
+// gangsOf returns the recorded gangs whose work an orphan does. A gang that the records lack may
+// have been submitted again under a new ID, as a handle does.
+func (s *Tracker) gangsOf(o *orphan) []*gangs.Gang {
+	if g := s.gangs.Get(o.run.Gang); g != nil {
+		return []*gangs.Gang{g}
+	}
+	return s.gangs.WithKey(o.submission)
+}
+
+// Runs reports whether an orphan does the work of a gang.
+func (s *Tracker) Runs(g *gangs.Gang) bool {
+	for _, o := range s.orphans {
+		if slices.Contains(s.gangsOf(o), g) {
+			return true
+		}
+	}
+	return false
+}
+
+// HoldGangs keeps the gangs that orphans run from starting a second time. It precedes each decision.
+func (s *Tracker) HoldGangs(delay func(*gangs.Gang, time.Duration)) {
+	for _, id := range step.SortedKeys(s.orphans) {
+		for _, g := range s.gangsOf(s.orphans[id]) {
+			if g.InEngine() {
+				delay(g, orphanRecheck)
+			}
+		}
+	}
+}

@@ -1,0 +1,136 @@
+package keeper
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/plugins/driver/cgroup"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+func (k *keeper) pause(a machine.Pause) {
+	if err := k.freezer.freeze(k.self.Group, k.dir, !k.cfg.SeesMounts()); err != nil {
+		go k.post(machine.PauseFailed{Err: err})
+		return
+	}
+	k.output.gangLog.note("paused: " + a.Why)
+	var overrides gang.Overrides
+	_ = json.Unmarshal(a.Run.GetOverrides(), &overrides) // empty if the gang has none
+	k.checkpoints.Pause(flush(slices.Concat(k.cfg.SharedPaths(), overrides.SharedPaths())))
+}
+
+func (k *keeper) resume(a machine.Resume) {
+	k.output.gangLog.note("resumed after " + a.After.String())
+	if err := k.freezer.thaw(k.self.Group); err != nil {
+		go k.post(machine.PauseFailed{Err: err})
+	}
+	k.checkpoints.Resume()
+}
+
+// flush writes back the file systems of paths. The kernel would otherwise do so up to 30 s later,
+// over the data of a successor.
+func flush(paths []string) <-chan struct{} {
+	var flushing sync.WaitGroup
+	for _, path := range paths {
+		flushing.Go(func() {
+			if f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil {
+				_ = unix.Syncfs(int(f.Fd())) // the program gets any write error itself
+				f.Close()
+			}
+		})
+	}
+	done := make(chan struct{})
+	go func() {
+		flushing.Wait()
+		close(done)
+	}()
+	return done
+}
+
+// freezer suspends a lane's processes. It prefers the cgroup's freezer, which programs cannot observe.
+type freezer struct {
+	// stopped are the processes that got SIGSTOP instead, parents first.
+	stopped []process.Ref
+}
+
+// freeze also looks outside the cgroup if the lane has a launcher, which may have a daemon start the ranks.
+func (f *freezer) freeze(group cgroup.Group, dir lane.Dir, launcher bool) error {
+	err := group.Freeze()
+	frozen := err == nil || errors.Is(err, cgroup.ErrFreezing)
+	if frozen && !launcher {
+		return nil
+	}
+	seen := make(map[int]bool)
+	if frozen {
+		pids, err := group.PIDs()
+		if err != nil {
+			return err
+		}
+		for _, pid := range pids {
+			seen[pid] = true
+		}
+	}
+	for before := -1; before < len(seen); { // until none has forked meanwhile
+		before = len(seen)
+		roots, err := dir.Strays()
+		if err == nil {
+			err = f.stopTrees(append([]int{os.Getpid()}, roots...), seen)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stopTrees stops the roots, other than this process, and their descendants, unless they were seen before.
+func (f *freezer) stopTrees(roots []int, seen map[int]bool) error {
+	for _, root := range roots {
+		if seen[root] {
+			continue
+		}
+		tree, err := process.Descendants(root)
+		if err != nil {
+			return err
+		}
+		if stat, err := process.Read(root); err == nil && root != os.Getpid() {
+			tree = slices.Insert(tree, 0, stat)
+		}
+		for _, stat := range tree {
+			if seen[stat.PID] {
+				continue
+			}
+			ref := process.Ref{PID: stat.PID, Started: stat.Started}
+			seen[ref.PID], f.stopped = true, append(f.stopped, ref)
+			if err := ref.Signal(syscall.SIGSTOP); err != nil && ref.Alive() {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (f *freezer) thaw(group cgroup.Group) error {
+	f.signalStopped(syscall.SIGCONT)
+	return group.Thaw()
+}
+
+// killStopped precedes the lane's end, which would miss a descendant outside the cgroup that has changed its environment.
+func (f *freezer) killStopped() { f.signalStopped(syscall.SIGKILL) }
+
+// signalStopped signals children first, so that no parent sees one stopped.
+func (f *freezer) signalStopped(signal syscall.Signal) {
+	for _, ref := range slices.Backward(f.stopped) {
+		_ = ref.Signal(signal) // it was allowed before, so the process is gone
+	}
+	f.stopped = nil
+}

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+func (l *lab) admitWriter(lease time.Duration, resume bool) {
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: &linkpb.Admitted{
+		LeaseMillis: uint32(lease.Milliseconds()), Autonomous: true, AllowsPause: true, Resume: resume}}})
+}
+
+// pause lets the lease expire. It repeats that, because the link's own renewal may come first.
+func (l *lab) pause() {
+	l.t.Helper()
+	l.mu.Lock()
+	l.reports = nil
+	l.mu.Unlock()
+	eventually(l.t, "the lane pauses", func() bool {
+		l.admitWriter(time.Millisecond, false)
+		return l.find(func(r *linkpb.KeeperReport) bool { return r.GetPaused() != nil }) != nil
+	})
+}
+
+func fileSize(path string) int64 {
+	info, err := os.Stat(path)
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
+func TestPause_NothingWritesUntilTheLeaderResumes(t *testing.T) {
+	l, shared := newLab(t), t.TempDir()
+	appendTo := func(name string) string {
+		return fmt.Sprintf("trap 'echo terminated >>%s' TERM; while :; do echo >>%[1]s; sleep 0.01; done", filepath.Join(shared, name))
+	}
+	c := l.task("writer", fmt.Sprintf("protocol = \"none\"\nlauncher = [\"/bin/sh\", \"-c\", %q]\ncheckpoint_dir = %q", appendTo("rank"), shared))
+	l.running(c, "")
+	// As under Docker, this process is outside the cgroup. Its child does not inherit the lane's variable.
+	container := exec.Command("/bin/sh", "-c", `env -i /bin/sh -c "$0" & wait`, appendTo("container"))
+	container.Env, container.SysProcAttr = []string{lane.EnvDir + "=" + string(l.dir(c.ID))}, &syscall.SysProcAttr{Setpgid: true}
+	if err := container.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		syscall.Kill(-container.Process.Pid, syscall.SIGKILL)
+		container.Wait()
+	})
+	sizes := func() [2]int64 {
+		return [2]int64{fileSize(filepath.Join(shared, "rank")), fileSize(filepath.Join(shared, "container"))}
+	}
+	grow := func(from [2]int64) {
+		eventually(t, "both write", func() bool { return sizes()[0] > from[0] && sizes()[1] > from[1] })
+	}
+	locked := func() bool {
+		f, err := os.Open(filepath.Join(shared, ".locks/sea-1/1"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		return syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil
+	}
+	pause := func() [2]int64 {
+		l.pause()
+		eventually(t, "a successor could lock checkpoint_dir", func() bool { return !locked() })
+		return sizes()
+	}
+	grow(sizes())
+
+	before := pause()
+	l.admitWriter(patience, false)
+	time.Sleep(200 * time.Millisecond)
+	if now := sizes(); now != before {
+		t.Errorf("the files grew from %v to %v during the pause", before, now)
+	}
+	l.admitWriter(patience, true)
+	grow(before)
+	eventually(t, "the attempt holds its lock again", locked)
+
+	before = pause()
+	l.cancel()
+	if ended := l.await("the end", isEnded).GetEnded(); !ended.ProcessesGone || sizes() != before {
+		t.Errorf("the files grew from %v to %v after the pause; %v", before, sizes(), ended)
+	}
+	if output, _ := os.ReadFile(l.dir(c.ID).Output("stderr")); !strings.Contains(string(output), "Paused: no contact") {
+		t.Errorf("the log does not explain the pause:\n%s", output)
+	}
+}
