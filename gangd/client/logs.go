@@ -80,7 +80,9 @@ func (c *Client) Failure(ctx context.Context, id string, attempt int) (RankFailu
 func (c *Client) LogPage(ctx context.Context, id string, q LogQuery) (LogPage, error) {
 	return backoff.Retry(ctx, func() (LogPage, error) {
 		page, err := call[LogPage](ctx, c, http.MethodGet, q.path(id, "logs"), nil)
-		if e, ok := errors.AsType[*Error](err); ok && e.RetryAfter == 0 || c.retryTimeout < 0 {
+		e, answered := errors.AsType[*Error](err)
+		// A long outage fails the first page at once, but a reader that has begun waits for a while.
+		if answered && (e.RetryAfter == 0 || e.RetryAfter > c.retryTimeout && q.Cursor == "") || c.retryTimeout < 0 {
 			return page, backoff.Permanent(err)
 		}
 		return page, err

@@ -64,6 +64,8 @@ type checkup struct {
 	// liveLanes run on the nodes of the configured pool.
 	liveLanes []gang.LaneID
 	templates map[string]doctor.TemplateAccess
+	// publicBlobDir is the store's directory if every user can enter it.
+	publicBlobDir string
 	// skipped are warnings about checks that could not be completed.
 	skipped []doctor.Finding
 
@@ -90,7 +92,7 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	}
 	c.look(ctx)
 	report := doctor.Report{Findings: doctor.Examine(c.facts), Warnings: accessOf(cfg).Warnings()}
-	isolation := doctor.Isolation{Templates: c.templates, PublicBlobDir: publicBlobDir(cfg.Blob.URL)}
+	isolation := doctor.Isolation{Templates: c.templates, PublicBlobDir: c.publicBlobDir}
 	report.Warnings = slices.Concat(c.skipped, report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
 	report.Findings = slices.Concat(report.Findings, checkModeration(cfg.Videos), c.classifier)
 	if len(c.classifier) > 0 {
@@ -326,7 +328,10 @@ func (c *checkup) lookAtTemplate(ctx context.Context, template, by string, wrong
 
 func (c *checkup) lookAtBlobs(ctx context.Context, census *coordinator.Census) {
 	out := &c.facts.Blob
-	if out.Err = c.probeBlobs(ctx); out.Err != nil || census == nil {
+	if out.Err = c.probeBlobs(ctx); out.Err != nil {
+		return
+	}
+	if c.publicBlobDir, _ = c.blobs.PublicDir(ctx); census == nil { // the probe has covered its errors
 		return
 	}
 	out.Missing = make(map[gang.ID]string)
@@ -397,6 +402,11 @@ func Diagnose(ctx context.Context, cfg *config.Agent, version string, fix bool) 
 	}
 	if c.blobs, c.facts.Blob.Err = blob.Open(ctx, blob.WithID(cfg.Blob.URL, recordedStoreID(ctx, c.consul))); c.blobs != nil {
 		defer c.blobs.Close()
+		monitor := blob.NewMonitor(c.blobs)
+		monitoring, stop := context.WithCancel(ctx)
+		defer stop()
+		go monitor.Run(monitoring, func(error) {})
+		ctx = monitor.FailFast(ctx)
 	}
 	return c.run(ctx, version, fix)
 }

@@ -33,7 +33,10 @@ func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error
 	for {
 		record := statusRecord{gang.SchemaVersion, gang.Millis(time.Now()), a.reloader.config().status}
 		record.Version, record.Credentials = a.version, a.sampleCredentials(ctx)
-		record.StoreID, record.StoreError = a.storeID.get(), a.storeID.mountProblem()
+		record.StoreID = a.storeID.get()
+		if err := a.storeMonitor.Err(); err != nil {
+			record.StoreError = err.Error()
+		}
 		wait, err := statusInterval, a.store.PutStatus(ctx, gang.Encode(record))
 		if err == nil && a.loop.Leading() {
 			err = pruneStatuses(ctx, a.store)
@@ -46,7 +49,7 @@ func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-a.reloader.attempted:
-		case <-a.storeID.changed:
+		case <-a.storeChanged:
 		case <-time.After(wait):
 		}
 	}

@@ -91,11 +91,13 @@ func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lan
 		if err := a.storeID.establish(ctx); err != nil { // orders to nodes and the status carry it
 			return err
 		}
-		go a.storeID.watch(ctx, a.blobs) // outside the group, so that a hung mount cannot block the shutdown
+		go a.storeID.watch(ctx)
+		go a.monitorStore(ctx, log)
+		go a.yieldWithoutStore(ctx)
 		group.Go(func() error { return a.publishConfigStatus(ctx, log) })
 		return a.loop.Run(ctx)
 	})
-	group.Go(func() error { return a.http.Serve(ctx, httpListener) })
+	group.Go(func() error { return a.http.Serve(a.storeMonitor.FailFast(ctx), httpListener) })
 	group.Go(func() error { return a.followLeader(ctx) })
 	group.Go(func() error { return a.runCheckpointSweep(ctx, log.Named("checkpoints")) })
 	group.Go(func() error { return a.runExpiry(ctx, log.Named("expiry")) })
@@ -141,6 +143,9 @@ type agent struct {
 	reloader    *reloader
 	credentials *credentialWatch
 
+	storeMonitor *blob.Monitor
+	storeChanged chan struct{} // signalled when an outage begins or ends
+
 	mu     sync.Mutex
 	leader consul.Leadership // as Consul tells it
 	leads  bool              // as the loop tells it, with its term
@@ -176,6 +181,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	if a.blobs, err = blob.OpenBound(ctx, cfg.Blob.URL, a.storeID.get); err != nil {
 		return nil, err
 	}
+	a.storeMonitor, a.storeChanged = blob.NewMonitor(a.blobs), make(chan struct{}, 1)
 	a.guards.link.Owns = func(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
 		return a.loop.Owns(ctx, node, lane, uuids)
 	}

@@ -13,13 +13,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/consul"
 )
 
-// storeIDInterval is how soon an agent notices a change of the ID in Consul, or of its mount.
+// storeIDInterval is how soon an agent notices a change of the ID in Consul.
 const storeIDInterval = 5 * time.Second
 
 var errStoreUnidentified = errors.New("cannot identify the blob store")
@@ -31,13 +30,11 @@ type storeID struct {
 	consul *consul.Store
 	log    hclog.Logger
 
-	id, problem atomic.Value // string
-	// changed is signalled when problem changes.
-	changed chan struct{}
+	id atomic.Value // string
 }
 
 func newStoreID(url string, store *consul.Store, log hclog.Logger) *storeID {
-	return &storeID{url: url, consul: store, log: log, changed: make(chan struct{}, 1)}
+	return &storeID{url: url, consul: store, log: log}
 }
 
 // get is empty for a bucket, and until establish has returned.
@@ -49,20 +46,15 @@ func (s *storeID) get() string {
 // boundURL is the URL with which nodes open this store and no other.
 func (s *storeID) boundURL() string { return blob.WithID(s.url, s.get()) }
 
-// mountProblem says why this agent does not see the store, or is empty.
-func (s *storeID) mountProblem() string {
-	problem, _ := s.problem.Load().(string)
-	return problem
-}
-
-// establish waits for Consul. It needs the store only if Consul does not know its ID yet.
+// establish waits for Consul. It needs the store only if Consul does not know its ID yet, and then
+// also waits for one that hangs.
 func (s *storeID) establish(ctx context.Context) error {
 	for pauses := retry.Exponential(100*time.Millisecond, time.Second); blob.HasID(s.url); {
 		err := s.refresh(ctx)
-		if err == nil || errors.Is(err, errStoreUnidentified) {
+		if err == nil || errors.Is(err, errStoreUnidentified) && !errors.Is(err, blob.ErrUnavailable) {
 			return err
 		}
-		s.log.Warn("failed to read the ID of the blob store from Consul; will retry", "error", err)
+		s.log.Warn("failed to establish the ID of the blob store; will retry", "error", err)
 		if err := retry.Sleep(ctx, pauses.NextBackOff()); err != nil {
 			return err
 		}
@@ -70,31 +62,13 @@ func (s *storeID) establish(ctx context.Context) error {
 	return nil
 }
 
-// watch follows the ID in Consul, and compares this agent's directory with it, until ctx ends.
-func (s *storeID) watch(ctx context.Context, store *blob.Store) {
-	for blob.HasID(s.url) {
-		s.report(store.CheckID())
-		if retry.Sleep(ctx, storeIDInterval) != nil {
-			return
-		}
+// watch follows the ID in Consul until ctx ends.
+func (s *storeID) watch(ctx context.Context) {
+	for blob.HasID(s.url) && retry.Sleep(ctx, storeIDInterval) == nil {
 		if err := s.refresh(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn("failed to read the ID of the blob store from Consul; keeping the last one", "error", err)
 		}
 	}
-}
-
-func (s *storeID) report(err error) {
-	switch previous := s.mountProblem(); {
-	case err != nil && err.Error() != previous:
-		s.problem.Store(err.Error())
-		s.log.Error("the blob store is unavailable", "error", err)
-	case err == nil && previous != "":
-		s.problem.Store("")
-		s.log.Info("the blob store is available again")
-	default:
-		return
-	}
-	mailbox.Notify(s.changed)
 }
 
 // refresh reads the ID from Consul, and records it first if it is not there.

@@ -107,5 +107,5 @@ func intParameter(values url.Values, name string, low, high int) (int, error) {
 }
 
 func storeProblem(action string, err error) *rest.Problem {
-	return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: 1, Message: action + ": the blob store is unavailable"}
+	return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: retryAfter(err), Message: action + ": the blob store is unavailable"}
 }

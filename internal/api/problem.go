@@ -17,6 +17,15 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
+// retryAfter is in seconds. For a known outage of the blob store it exceeds
+// client.DefaultRetryTimeout, so that commands report the outage at once.
+func retryAfter(err error) int {
+	if errors.Is(err, gang.ErrStoreUnavailable) {
+		return 30
+	}
+	return 1
+}
+
 func internalProblem() *rest.Problem {
 	return &rest.Problem{Status: http.StatusInternalServerError, Code: client.CodeInternal, Message: "internal server error; see the agent's log"}
 }
@@ -65,11 +74,13 @@ func problemOf(err error) *rest.Problem {
 	case errors.Is(err, gang.ErrOverloaded):
 		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeOverloaded, Message: err.Error(), RetryAfter: 1}
 	case errors.Is(err, gang.ErrNotNow):
-		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeNotNow, Message: err.Error(), RetryAfter: 1}
+		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeNotNow, Message: err.Error(), RetryAfter: retryAfter(err)}
 	case errors.Is(err, gang.ErrOutcomeUnknown):
 		return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeNotLeading, Message: err.Error(), RetryAfter: 1}
 	case errors.Is(err, gang.ErrNotLeading):
 		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeNotLeading, Message: err.Error(), RetryAfter: 1}
+	case errors.Is(err, gang.ErrStoreUnavailable):
+		return storeProblem("serve the request", err)
 	case errors.Is(err, context.DeadlineExceeded):
 		return &rest.Problem{Status: http.StatusGatewayTimeout, Code: client.CodeTimeout, Cause: err, RetryAfter: 1,
 			Message: fmt.Sprintf("the request timed out after %s and may still take effect", requestTimeout)}

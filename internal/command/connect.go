@@ -8,6 +8,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net"
 	"net/http"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -64,6 +65,15 @@ func connectionHint(err error) string {
 		return "Set GANGD_TLS_SERVER_NAME to a name in the agent's certificate."
 	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, new(tls.RecordHeaderError)):
 		return "The agent may not have TLS enabled. Try an http:// address."
+	case timedOutConnected(err):
+		return "The agent accepted the connection, but did not answer in time. Check its log, or run \"gangd doctor -config FILE\" on its host."
 	}
 	return `Set the address with -address or GANGD_ADDR, start an agent with "gangd agent", or start a dev cluster with "gangd dev".`
+}
+
+// timedOutConnected reports whether a request timed out after its connection was established.
+func timedOutConnected(err error) bool {
+	op, _ := errors.AsType[*net.OpError](err)
+	timeout, _ := errors.AsType[net.Error](err)
+	return timeout != nil && timeout.Timeout() && (op == nil || op.Op == "read" || op.Op == "write")
 }

@@ -104,6 +104,9 @@ var ErrOverloaded = errors.New("overloaded, retry later")
 // passes: the caller should try again in a moment.
 var ErrNotNow = errors.New("temporarily unavailable")
 
+// ErrStoreUnavailable is wrapped if the blob store is known to be unresponsive or down.
+var ErrStoreUnavailable = errors.New("the blob store is unavailable")
+
 // RefusedError is the answer to a request that was understood and is not
 // granted.
 type RefusedError struct {

@@ -147,6 +147,15 @@ groups:
           summary: Some nodes fail the {{ $labels.check }} check and take no gangs.
           runbook: docs/operate/troubleshooting.md#a-node-is-unhealthy
 
+      - alert: GangdBlobStoreDown
+        expr: gangd_blob_store_up == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: The blob store is hung, unreachable or not mounted on {{ $labels.instance }}.
+          runbook: docs/operate/troubleshooting.md#the-blob-store-is-down
+
       - alert: GangdNodeCannotWriteBlobs
         expr: sum by (job) (gangd_blob_unwritable_nodes) > 0
         for: 5m

@@ -22,11 +22,11 @@ type ConfigStatus struct {
 	Credentials []auth.Credential `json:"credentials,omitempty"`
 	// StoreID identifies the directory of its file:// blob store. It is empty if that is unknown.
 	StoreID string `json:"store_id,omitempty"`
-	// StoreError says why it does not find that store.
+	// StoreError says why it cannot use the blob store.
 	StoreError string `json:"store_error,omitempty"`
 }
 
-const mountRemedy = "mount the store's file system at that path, or correct blob.url; if the store is lost, see \"Replace the store\" in docs/operate/recovery.md"
+const mountRemedy = "restore the store's server or this host's access to it, mount a file:// store at that path, or correct blob.url; if the store is lost, see \"Replace the store\" in docs/operate/recovery.md"
 
 func (f Facts) configuration() (out []Finding) {
 	leader := f.Consul.Configs[f.Consul.Leader]

@@ -119,7 +119,7 @@ func (f Facts) nomad() (out []Finding) {
 func (f Facts) blob() (out []Finding) {
 	if err := f.Blob.Err; err != nil {
 		return []Finding{{Where: "blob", Problem: fmt.Sprintf("gangd cannot write, read and delete objects in %s: %v", f.Blob.URL, err),
-			Do: "check the url, the mount of a file:// store, and the permissions of gangd's user or credentials"}}
+			Do: "check the store's server, the url, the mount of a file:// store, and the permissions of gangd's user or credentials"}}
 	}
 	for _, id := range slices.Sorted(maps.Keys(f.Blob.Missing)) {
 		out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("the result of gang %s is missing: %s", id, f.Blob.Missing[id]),

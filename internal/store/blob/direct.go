@@ -1,7 +1,6 @@
 package blob
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,16 +16,13 @@ func (s *Store) OpenOnce(ctx context.Context, key string) (io.ReadCloser, error)
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
-	if err := s.CheckID(); err != nil {
-		return nil, err
-	}
-	r, err := s.bucket.NewReader(ctx, key, nil)
+	r, err := attempt(ctx, s, 0, func(context.Context) (body, error) { return s.openBody(ctx, key, 0, -1) })
 	var answer smithy.APIError
 	if errors.As(err, &answer) { // without the SDK's request details, which would bury the cause
 		return nil, fmt.Errorf("open %s: %w", key, answer)
 	}
 	if err != nil {
-		return nil, s.failed("open", key, cmp.Or(s.CheckID(), err))
+		return nil, s.failed("open", key, err)
 	}
 	return r, nil
 }

@@ -21,6 +21,8 @@ const (
 	partialDir = ".partial"
 	// partialAge is after how long a partial file is one whose writer died.
 	partialAge = 24 * time.Hour
+	// sweepWait is how long opening a store waits for the removal of such files.
+	sweepWait = time.Second
 	// syncBytes bounds the unsynced data of a file. A GPU node can cache a whole checkpoint, and
 	// a single sync at the end would show no progress for minutes.
 	syncBytes = 256 << 20
@@ -35,15 +37,13 @@ type directory struct {
 }
 
 // prepare creates a store that is not bound to an ID, and removes what dead writers left.
-func (d directory) prepare() error {
+func (d directory) prepare(context.Context) error {
 	if d.expectedID == nil {
 		if err := cmp.Or(createRoot(d.root), d.mkdirAll(filepath.Join(d.root, partialDir))); err != nil {
 			return err
 		}
 	}
-	if d.checkID() == nil {
-		d.sweep(time.Now())
-	}
+	d.sweep(time.Now())
 	return nil
 }
 
@@ -67,7 +67,7 @@ func (d directory) create(ctx context.Context, key string, content io.Reader, _ 
 		return err
 	}
 	defer os.Remove(partial)
-	if err := d.link(partial, name); errors.Is(err, fs.ErrExist) {
+	if err := d.link(ctx, partial, name); errors.Is(err, fs.ErrExist) {
 		return errExists
 	} else if err != nil {
 		return err
@@ -76,30 +76,32 @@ func (d directory) create(ctx context.Context, key string, content io.Reader, _ 
 }
 
 // readSmall reads a manifest with a third of the work of fileblob, which matters to lists. It
-// leaves every failure for fileblob to report.
-func (d directory) readSmall(key string) (content []byte, ok bool) {
+// returns nil after any failure, which is left for fileblob to report.
+func (d directory) readSmall(key string) []byte {
 	f, err := os.Open(filepath.Join(d.root, filepath.FromSlash(key)))
 	if err != nil {
-		return nil, false
+		return nil
 	}
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil || !info.Mode().IsRegular() || info.Size() > maxManifestBytes {
-		return nil, false
+		return nil
 	}
-	content = make([]byte, info.Size())
-	_, err = io.ReadFull(f, content)
-	return content, err == nil && d.checkID() == nil
+	content := make([]byte, info.Size())
+	if _, err = io.ReadFull(f, content); err != nil || d.checkID() != nil {
+		return nil
+	}
+	return content
 }
 
 // link gives a file its name. The folder may be taken for one that was left, and
 // removed, before it holds anything.
-func (d directory) link(partial, name string) (err error) {
+func (d directory) link(ctx context.Context, partial, name string) (err error) {
 	for range 3 {
 		if err = d.mkdirAll(filepath.Dir(name)); err != nil {
 			return err
 		}
-		if err = os.Link(partial, name); !errors.Is(err, fs.ErrNotExist) {
+		if err = d.change(ctx, func() error { return os.Link(partial, name) }); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -124,6 +126,8 @@ func (d directory) writePartial(ctx context.Context, content io.Reader) (name st
 			os.Remove(f.Name())
 		}
 	}()
+	// The process of a cancelled request may exit before a slow sync returns.
+	defer context.AfterFunc(ctx, func() { os.Remove(f.Name()) })()
 	// Keepers and agents are different users. The root directory keeps all others out.
 	if err := f.Chmod(0o644); err != nil {
 		return "", err

@@ -55,12 +55,15 @@ func (s *Store) Remove(ctx context.Context, keys ...string) error {
 		if err := checkKey(key); err != nil {
 			return err
 		}
-		err := s.mutate(ctx, s.retry.patience, func(ctx context.Context) error { return s.bucket.Delete(ctx, key) })
+		err := s.mutate(ctx, s.retry.patience, func(ctx context.Context) error {
+			if d, local := s.creator.(directory); local {
+				defer d.tidy(key)
+				return d.change(ctx, func() error { return s.bucket.Delete(ctx, key) })
+			}
+			return s.bucket.Delete(ctx, key)
+		})
 		if err != nil && gcerrors.Code(err) != gcerrors.NotFound {
 			return s.failed("remove", key, err)
-		}
-		if d, is := s.creator.(directory); is {
-			d.tidy(key)
 		}
 	}
 	return nil
@@ -68,15 +71,15 @@ func (s *Store) Remove(ctx context.Context, keys ...string) error {
 
 // Tidy removes what writers that died left below a prefix that ends with a '/', where no
 // object lies: folders of a directory. An object store has none.
-func (s *Store) Tidy(prefix string) error {
+func (s *Store) Tidy(ctx context.Context, prefix string) error {
 	if err := checkKey(strings.TrimSuffix(prefix, "/")); err != nil || !strings.HasSuffix(prefix, "/") {
 		return errors.Join(fmt.Errorf("clean up %q in %s: the prefix must be a valid key followed by '/'", prefix, s.url), err)
 	}
 	if d, is := s.creator.(directory); is {
-		if err := d.checkID(); err != nil {
-			return err
-		}
-		d.tidyBelow(prefix)
+		return s.once(ctx, 0, func(context.Context) error {
+			d.tidyBelow(prefix)
+			return nil
+		})
 	}
 	return nil
 }

@@ -1,9 +1,6 @@
 package blob
 
-import (
-	"context"
-	"time"
-)
+import "context"
 
 type gateKey struct{}
 
@@ -20,14 +17,4 @@ func awaitGate(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// mutate is do for a request that changes the store.
-func (b backoff) mutate(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
-	return b.do(ctx, 0, func(ctx context.Context) error {
-		if err := awaitGate(ctx); err != nil {
-			return err
-		}
-		return attempt(ctx, timeout, try)
-	})
 }

@@ -1,7 +1,6 @@
 package blob
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -13,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"gocloud.dev/blob/fileblob"
 )
@@ -72,19 +70,23 @@ func Identify(ctx context.Context, storeURL string, expected ...string) (string,
 	if !local {
 		return "", nil
 	}
-	if id, err := d.readID(); !errors.Is(err, fs.ErrNotExist) {
+	readID := func(context.Context) (string, error) { return d.readID() }
+	if id, err := attempt(ctx, s, 0, readID); !errors.Is(err, fs.ErrNotExist) {
 		return id, err
 	}
-	if len(expected) > 0 && !slices.ContainsFunc(expected, d.has) {
-		return "", fmt.Errorf("%s: %w", s.url, ErrNoStore)
-	}
-	if err := createRoot(d.root); err != nil {
+	err = s.once(ctx, 0, func(context.Context) error {
+		if len(expected) > 0 && !slices.ContainsFunc(expected, d.has) {
+			return fmt.Errorf("%s: %w", s.url, ErrNoStore)
+		}
+		return createRoot(d.root)
+	})
+	if err != nil {
 		return "", err
 	}
 	if err := s.Publish(ctx, IDKey, rand.Text()); err != nil && !errors.Is(err, ErrAlreadyPublished) {
 		return "", err
 	}
-	return d.readID()
+	return attempt(ctx, s, 0, readID)
 }
 
 func (d directory) has(name string) bool {
@@ -92,14 +94,7 @@ func (d directory) has(name string) bool {
 	return err == nil
 }
 
-// CheckID returns an error that wraps ErrWrongStore unless the store is the one that it is bound to.
-func (s *Store) CheckID() error {
-	if d, local := s.creator.(directory); local {
-		return d.checkID()
-	}
-	return nil
-}
-
+// checkID returns an error that wraps ErrWrongStore unless the store is the one that it is bound to.
 func (d directory) checkID() error {
 	if d.expectedID == nil {
 		return nil
@@ -120,26 +115,4 @@ func (d directory) readID() (string, error) {
 		return "", err
 	}
 	return ParseID(content)
-}
-
-// do makes a request, with retries.
-func (s *Store) do(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
-	return s.retry.do(ctx, timeout, s.guarded(try))
-}
-
-// mutate is do for a request that changes the store.
-func (s *Store) mutate(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
-	return s.retry.mutate(ctx, timeout, s.guarded(try))
-}
-
-// guarded checks the ID before and after a request, because a mount can come or go during it. A
-// request that succeeded may therefore be repeated.
-func (s *Store) guarded(try func(context.Context) error) func(context.Context) error {
-	return func(ctx context.Context) error {
-		if err := s.CheckID(); err != nil {
-			return err
-		}
-		err := try(ctx)
-		return cmp.Or(s.CheckID(), err)
-	}
 }

@@ -60,9 +60,8 @@ func TestIdentify_TellsDirectoriesApart(t *testing.T) {
 	}
 }
 
-func TestStore_WrongDirectoryIsAnOutage(t *testing.T) {
-	ctx := t.Context()
-	requests := map[string]func(*Store) error{
+func everyRequest(ctx context.Context) map[string]func(*Store) error {
+	return map[string]func(*Store) error{
 		"Stat":         func(s *Store) error { return second(s.Stat(ctx, "a/b")) },
 		"Open":         func(s *Store) error { return second(s.Open(ctx, "a/b")) },
 		"OpenOnce":     func(s *Store) error { return second(s.OpenOnce(ctx, "a/b")) },
@@ -78,8 +77,12 @@ func TestStore_WrongDirectoryIsAnOutage(t *testing.T) {
 		"Replace":      func(s *Store) error { return s.Replace(ctx, "c/replaced", nil, "text/plain") },
 		"Mark":         func(s *Store) error { return s.Mark(ctx, "c/marked") },
 		"Remove":       func(s *Store) error { return s.Remove(ctx, "a/c") },
-		"Tidy":         func(s *Store) error { return s.Tidy("a/") },
+		"Tidy":         func(s *Store) error { return s.Tidy(ctx, "a/") },
 	}
+}
+
+func TestStore_WrongDirectoryIsAnOutage(t *testing.T) {
+	requests := everyRequest(t.Context())
 	for name, replace := range map[string]func(root string){
 		"no directory":      func(string) {},
 		"empty mount point": func(root string) { check(t, os.Mkdir(root, 0o700)) },

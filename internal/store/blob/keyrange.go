@@ -52,10 +52,7 @@ func (s *Store) Range(ctx context.Context, r Range) (keys []string, err error) {
 	}
 	switch d, local := s.creator.(directory); {
 	case local:
-		err = s.do(ctx, 0, func(ctx context.Context) (err error) {
-			keys, err = d.keys(ctx, r)
-			return err
-		})
+		keys, err = query(ctx, s, 0, func(ctx context.Context) ([]string, error) { return d.keys(ctx, r) })
 	case r.Reverse:
 		keys, err = r.walk(ctx, "", nil, func(sub string) ([]string, error) { return s.reversible(ctx, r.Folder+sub) })
 	default:
@@ -74,11 +71,7 @@ func (s *Store) Subfolders(ctx context.Context, prefix string) ([]string, error)
 	if !local || !isFolder(prefix) || checkKey(strings.TrimSuffix(prefix, "/")) != nil {
 		return s.Folders(ctx, prefix)
 	}
-	var names []string
-	err := s.do(ctx, 0, func(context.Context) (err error) {
-		names, err = d.children(prefix)
-		return err
-	})
+	names, err := query(ctx, s, 0, func(context.Context) ([]string, error) { return d.children(prefix) })
 	if err != nil {
 		return nil, s.failed("list", prefix, err)
 	}
@@ -150,23 +143,19 @@ func (s *Store) ascend(ctx context.Context, r Range, delimiter string) (keys []s
 		}
 		return nil
 	}}
-	for token := gocloud.FirstPageToken; len(token) > 0 && len(keys) < r.Limit; {
-		err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
-			page, next, err := s.bucket.ListPage(ctx, token, min(bucketPageSize, r.Limit), options)
-			if err != nil {
-				return err
-			}
-			for _, o := range page {
-				if key := strings.TrimPrefix(o.Key, r.Folder); !r.skips(key) {
-					keys = append(keys, key)
-				}
-			}
-			token = next
-			return nil
+	for from, more := "", true; more && len(keys) < r.Limit; {
+		p, err := query(ctx, s, s.retry.patience, func(ctx context.Context) (page, error) {
+			return s.listPage(ctx, options, from, min(bucketPageSize, r.Limit))
 		})
 		if err != nil {
 			return nil, err
 		}
+		for _, o := range p.objects {
+			if key := strings.TrimPrefix(o.Key, r.Folder); !r.skips(key) {
+				keys = append(keys, key)
+			}
+		}
+		from, more = p.next, p.next != ""
 	}
 	return keys[:min(len(keys), r.Limit)], nil
 }

@@ -51,7 +51,7 @@ func (d directory) mark(ctx context.Context, keys []string) error {
 	defer os.Remove(partial)
 	folders := map[string]bool{".": true}
 	for _, key := range keys {
-		if err := d.link(partial, filepath.Join(d.root, filepath.FromSlash(key))); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err := d.link(ctx, partial, filepath.Join(d.root, filepath.FromSlash(key))); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 		for folder := path.Dir(key); !folders[folder]; folder = path.Dir(folder) {

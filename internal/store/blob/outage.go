@@ -56,8 +56,18 @@ func (o *outage) update(waiting int, cause error) {
 	}
 }
 
+// move reports that the cause for which one request waits has changed, and returns the new one. Nil means that it does not wait.
+func (o *outage) move(from, to error) error {
+	if from == nil && to != nil {
+		o.update(1, to)
+	} else if from != nil && to == nil {
+		o.update(-1, nil)
+	}
+	return to
+}
+
 // fileSystemOutages are the errors of a shared file system that is unmounted, full or disconnected.
-var fileSystemOutages = []error{ErrWrongStore, syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.ESTALE, syscall.ENOTCONN, syscall.ETIMEDOUT}
+var fileSystemOutages = []error{ErrWrongStore, ErrUnavailable, syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.ESTALE, syscall.ENOTCONN, syscall.ETIMEDOUT}
 
 // unavailable reports whether a request can succeed once the store or its credentials are repaired.
 func unavailable(err error) bool {

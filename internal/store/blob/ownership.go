@@ -1,6 +1,7 @@
 package blob
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -34,6 +35,26 @@ func createRoot(dir string) error {
 		return err
 	}
 	return os.MkdirAll(dir, 0o700)
+}
+
+// PublicDir returns the directory of a file:// store if every user can enter it, or "".
+func (s *Store) PublicDir(ctx context.Context) (string, error) {
+	d, local := s.creator.(directory)
+	if !local {
+		return "", nil
+	}
+	return bounded(ctx, s, 0, func(context.Context) (string, error) {
+		dir, err := filepath.EvalSymlinks(d.root)
+		if err != nil {
+			return "", err
+		}
+		for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+			if info, err := os.Stat(dir); err != nil || info.Mode()&0o001 == 0 {
+				return "", err
+			}
+		}
+		return d.root, nil
+	})
 }
 
 // inheritOwner gives a new directory the owner, group and group permissions of

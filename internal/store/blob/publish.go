@@ -92,23 +92,23 @@ func (s *Store) manifest(ctx context.Context, key string) ([]byte, error) {
 	if err := checkKey(key); err != nil {
 		return nil, fmt.Errorf("read manifest: %w", err)
 	}
-	if d, local := s.creator.(directory); local && ctx.Err() == nil {
-		if content, ok := d.readSmall(key); ok {
+	if d, local := s.creator.(directory); local {
+		if content, err := bounded(ctx, s, 0, func(context.Context) ([]byte, error) { return d.readSmall(key), nil }); err != nil {
+			return nil, s.failed("read manifest", key, err)
+		} else if content != nil {
 			return content, nil
 		}
 	}
-	var content []byte
-	err := s.do(ctx, s.retry.patience, func(ctx context.Context) error {
+	content, err := query(ctx, s, s.retry.patience, func(ctx context.Context) ([]byte, error) {
 		r, err := s.bucket.NewReader(ctx, key, nil)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		defer r.Close()
 		if r.Size() > maxManifestBytes {
-			return permanent(fmt.Errorf("%w: the manifest limit is %d bytes, got %d", ErrDamaged, maxManifestBytes, r.Size()))
+			return nil, permanent(fmt.Errorf("%w: the manifest limit is %d bytes, got %d", ErrDamaged, maxManifestBytes, r.Size()))
 		}
-		content, err = io.ReadAll(r)
-		return err
+		return io.ReadAll(r)
 	})
 	if err != nil {
 		return nil, s.failed("read manifest", key, err)

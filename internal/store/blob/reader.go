@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io"
 	"time"
-
-	gocloud "gocloud.dev/blob"
 )
 
 // reader reads an object from any offset, and goes on where a connection broke: objects never
@@ -20,38 +18,50 @@ type reader struct {
 	// end limits the requested range; 0 is the end of the object.
 	end int64
 
-	body *gocloud.Reader
-	// at is the offset from which body reads on; -1 where it broke. stop ends it.
-	at   int64
-	stop context.CancelFunc
+	body *stoppableBody
+	// at is the offset from which body reads on; -1 where it broke.
+	at int64
 	// barren counts the connections in a row that broke before they brought anything.
 	barren int
 }
 
+// stoppableBody has a function that interrupts its reads.
+type stoppableBody struct {
+	body
+	stop context.CancelFunc
+}
+
+func (b *stoppableBody) Close() error {
+	defer b.stop()
+	return b.body.Close()
+}
+
 // open has the body begin at the offset.
 func (r *reader) open() error {
-	return r.store.do(r.ctx, 0, func(ctx context.Context) error {
-		ctx, stop := context.WithCancel(ctx) // the body needs it for as long as it is read
-		var body *gocloud.Reader
+	offset, length := r.offset, int64(-1)
+	if r.end > 0 {
+		length = r.end - offset
+	}
+	opened, err := query(r.ctx, r.store, 0, func(attempt context.Context) (*stoppableBody, error) {
+		ctx, stop := context.WithCancel(r.ctx) // the body needs it for as long as it is read
+		defer context.AfterFunc(attempt, stop)()
+		var b body
 		err := r.inTime(stop, func() (err error) {
-			length := int64(-1)
-			if r.end > 0 {
-				length = r.end - r.offset
-			}
-			body, err = r.store.bucket.NewRangeReader(ctx, r.key, r.offset, length, nil)
+			b, err = r.store.openBody(ctx, r.key, offset, length)
 			return err
 		})
 		if err != nil {
 			stop()
-			if body != nil {
-				body.Close()
-			}
-			return err
+			discard(b, nil)
+			return nil, err
 		}
-		r.Close()
-		r.size, r.body, r.at, r.stop = body.Size(), body, r.offset, stop
-		return nil
+		return &stoppableBody{b, stop}, nil
 	})
+	if err == nil {
+		r.Close()
+		r.size, r.body, r.at = opened.Size(), opened, offset
+	}
+	return err
 }
 
 // inTime has something done, and stopped where the store is silent for longer than it may be.
@@ -73,7 +83,7 @@ func (r *reader) Read(p []byte) (n int, err error) {
 				return 0, r.store.failed("read", r.key, err)
 			}
 		}
-		err := r.inTime(r.stop, func() (err error) { n, err = r.body.Read(p); return err })
+		err := r.inTime(r.body.stop, func() (err error) { n, err = r.body.Read(p); return err })
 		r.offset += int64(n)
 		if r.at = r.offset; err != nil {
 			r.at = -1
@@ -112,6 +122,5 @@ func (r *reader) Close() error {
 	if r.body == nil {
 		return nil
 	}
-	defer r.stop()
 	return r.body.Close()
 }

@@ -37,8 +37,8 @@ func (d directory) replace(ctx context.Context, key string, content []byte) erro
 	}
 	defer os.Remove(partial)
 	name := filepath.Join(d.root, filepath.FromSlash(key))
-	if err = d.link(partial, name); errors.Is(err, fs.ErrExist) {
-		return os.Rename(partial, name)
+	if err = d.link(ctx, partial, name); errors.Is(err, fs.ErrExist) {
+		return d.change(ctx, func() error { return os.Rename(partial, name) })
 	}
 	return err
 }
@@ -49,15 +49,13 @@ func (s *Store) ReadRange(ctx context.Context, key string, offset, length int64)
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
-	var content []byte
-	err := s.do(ctx, s.retry.patience, func(ctx context.Context) error {
+	content, err := query(ctx, s, s.retry.patience, func(ctx context.Context) ([]byte, error) {
 		r, err := s.bucket.NewRangeReader(ctx, key, offset, length, nil)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		defer r.Close()
-		content, err = io.ReadAll(r)
-		return err
+		return io.ReadAll(r)
 	})
 	if err != nil {
 		return nil, s.failed("read", key, err)

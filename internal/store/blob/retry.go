@@ -36,30 +36,23 @@ func (s *Store) Persistent() *Store {
 	return &view
 }
 
+// tolerance is how long a directory may be unresponsive before its requests fail.
+func (b backoff) tolerance() time.Duration { return max(b.patience, b.persist) }
+
 // do calls try until it succeeds, fails for good, or the attempts are spent.
-// Each attempt ends after timeout; 0 sets none.
-func (b backoff) do(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
+func (b backoff) do(ctx context.Context, try func() error) error {
 	if o, ok := ctx.Value(outageKey{}).(*outage); ok {
-		return o.do(ctx, b.first, func() error { return attempt(ctx, timeout, try) })
+		return o.do(ctx, b.first, try)
 	}
-	err := attempt(ctx, timeout, try)
+	err := try()
 	failed, pauses := time.Now(), retry.Exponential(b.first, b.limit)
 	for n := 1; err != nil && transient(err) && (n < b.attempts || time.Since(failed) < b.persist); n++ {
 		if retry.Sleep(ctx, pauses.NextBackOff()) != nil {
 			break // err says more than the context's error
 		}
-		err = attempt(ctx, timeout, try)
+		err = try()
 	}
 	return err
-}
-
-func attempt(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
-	if timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
-	return try(ctx)
 }
 
 // transient reports whether the same call may succeed a little later. Object
@@ -68,7 +61,7 @@ func attempt(ctx context.Context, timeout time.Duration, try func(context.Contex
 func transient(err error) bool {
 	var never permanentError
 	switch {
-	case errors.As(err, &never), errors.Is(err, errExists), errors.Is(err, ErrDamaged), errors.Is(err, ErrWrongStore):
+	case errors.As(err, &never), errors.Is(err, errExists), errors.Is(err, ErrDamaged), errors.Is(err, ErrWrongStore), errors.Is(err, ErrUnavailable):
 		return false
 	}
 	var path *fs.PathError

@@ -16,6 +16,8 @@ import (
 	"gocloud.dev/blob/fileblob"
 	"gocloud.dev/blob/s3blob"
 	"gocloud.dev/gcerrors"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // validateResponses is a parameter of an s3:// URL.
@@ -27,6 +29,9 @@ var (
 	// ErrDamaged is wrapped where an object is not what its name or its record
 	// says.
 	ErrDamaged = errors.New("object is corrupt")
+	// ErrUnavailable is wrapped if the store is known to be unresponsive or down. As with any
+	// timeout, a change that fails with it may still take effect.
+	ErrUnavailable = gang.ErrStoreUnavailable
 	// errExists is what a creator answers where an object lies at the key.
 	errExists = errors.New("object exists")
 )
@@ -61,10 +66,16 @@ func Open(ctx context.Context, storeURL string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if d, local := s.creator.(directory); local {
-		if err := d.prepare(); err != nil {
-			return nil, errors.Join(fmt.Errorf("open blob store %s: %w", s.url, err), s.Close())
+	d, local := s.creator.(directory)
+	switch {
+	case local && id == nil:
+		if err := s.once(ctx, 0, d.prepare); err != nil {
+			return nil, fmt.Errorf("open blob store %s: %w", s.url, err)
 		}
+	case local:
+		ctx, cancel := context.WithTimeout(ctx, sweepWait)
+		defer cancel()
+		_ = s.once(ctx, 0, d.prepare) // only cleans up; requests report an outage
 	}
 	return s, nil
 }
@@ -121,9 +132,10 @@ func (s *Store) openBucket(ctx context.Context, u *url.URL) error {
 
 // Close releases the store's connections, including those of open readers.
 func (s *Store) Close() error {
-	if s.disconnect != nil {
-		defer s.disconnect()
+	if s.disconnect == nil {
+		return nil // a directory holds nothing, and its bucket would wait for abandoned calls
 	}
+	defer s.disconnect()
 	return s.bucket.Close()
 }
 
@@ -140,19 +152,13 @@ func (s *Store) Stat(ctx context.Context, key string) (Object, error) {
 	if err := checkKey(key); err != nil {
 		return Object{}, err
 	}
-	var o Object
-	err := s.do(ctx, s.retry.patience, func(ctx context.Context) error {
-		attrs, err := s.bucket.Attributes(ctx, key)
-		if err != nil {
-			return err
-		}
-		o = Object{Key: key, Bytes: attrs.Size, Modified: attrs.ModTime}
-		return nil
+	attrs, err := query(ctx, s, s.retry.patience, func(ctx context.Context) (*gocloud.Attributes, error) {
+		return s.bucket.Attributes(ctx, key)
 	})
 	if err != nil {
 		return Object{}, s.failed("stat", key, err)
 	}
-	return o, nil
+	return Object{Key: key, Bytes: attrs.Size, Modified: attrs.ModTime}, nil
 }
 
 // Open reads the object at key, from any offset, without checking its
@@ -173,7 +179,7 @@ func (s *Store) Open(ctx context.Context, key string) (io.ReadSeekCloser, error)
 // failed names the attempt in an error of the store, and wraps ErrNotFound
 // where that is the reason. Where there is no bucket nothing is known of its objects.
 func (s *Store) failed(action, key string, err error) error {
-	if errors.Is(err, ErrWrongStore) {
+	if errors.Is(err, ErrWrongStore) || errors.Is(err, ErrUnavailable) {
 		return err // the key is irrelevant, and users see a truncated message
 	}
 	if s3Code(err) == "NoSuchBucket" {

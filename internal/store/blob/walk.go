@@ -43,15 +43,14 @@ func (s *Store) walk(ctx context.Context, prefix, delimiter string, limit int, v
 		return fmt.Errorf("list %q in %s: the prefix must be a valid key followed by '/'", prefix, s.url)
 	}
 	for p, more := (page{}), true; more && limit > 0; more, limit = p.next != "", limit-len(p.objects) {
-		from := p.next
-		err := s.do(ctx, s.retry.patience, func(attempt context.Context) (err error) {
+		from, size := p.next, limit
+		var err error
+		p, err = query(ctx, s, s.retry.patience, func(ctx context.Context) (page, error) {
 			if d, local := s.creator.(directory); local && delimiter == "" {
-				// Each page reads whole directories again, so pages are large and have no timeout.
-				p, err = d.listPage(ctx, Range{Folder: prefix, From: from, Limit: min(limit, maxListed)})
-			} else {
-				p, err = s.listPage(attempt, &gocloud.ListOptions{Prefix: prefix, Delimiter: delimiter}, from, min(limit, bucketPageSize))
+				// Each page reads whole directories again, so pages are large.
+				return d.listPage(ctx, Range{Folder: prefix, From: from, Limit: min(size, maxListed)})
 			}
-			return err
+			return s.listPage(ctx, &gocloud.ListOptions{Prefix: prefix, Delimiter: delimiter}, from, min(size, bucketPageSize))
 		})
 		if err != nil {
 			return s.failed("list", prefix, err)

@@ -80,7 +80,7 @@ func remove(ctx context.Context, in *blob.Store, id gang.ID, which func(Point) b
 	if err == nil && l.hasPool {
 		err = cleanPool(slices.DeleteFunc(l.committed, which))
 	}
-	if err = errors.Join(err, in.Tidy(home(id))); err != nil {
+	if err = errors.Join(err, in.Tidy(ctx, home(id))); err != nil {
 		return fmt.Errorf("remove checkpoints of gang %s: %w", id, err)
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"net"
 	"strconv"
 	"strings"
@@ -25,7 +24,7 @@ const (
 	probeTimeout = 2 * time.Second
 
 	storeCheckPrefix  = "node-checks/"
-	storeCheckTimeout = 20 * time.Second
+	storeCheckTimeout = 19 * time.Second
 )
 
 // checker carries out the checks that the leader orders.
@@ -37,7 +36,6 @@ type checker struct {
 	ports   portrange.Range
 
 	address atomic.Value // string
-	writing atomic.Bool
 }
 
 func (d *Driver) startChecker(ctx context.Context, c nodeConfig) *checker {
@@ -76,7 +74,7 @@ func (k *checker) run(ctx context.Context, check *linkpb.Check) *linkpb.CheckRes
 	result := &linkpb.CheckResult{Reached: make([]bool, len(check.Peers))}
 	go k.refreshAddress(ctx) // a stale address would fail every probe
 	if check.BlobUrl != "" {
-		if err := k.checkStore(ctx, check.BlobUrl, check.StoreId); err != nil {
+		if err := checkStore(ctx, check.BlobUrl, check.StoreId); err != nil {
 			result.BlobError = err.Error()
 		}
 	}
@@ -102,30 +100,11 @@ func (k *checker) reaches(ctx context.Context, peer string) bool {
 	return err == nil || errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// checkStore returns in time even if a hung mount blocks the write, and then starts no other.
-func (k *checker) checkStore(ctx context.Context, url, id string) error {
-	if !k.writing.CompareAndSwap(false, true) {
-		return errors.New("the previous write has not returned")
-	}
-	done := make(chan error, 1)
-	go func() {
-		// It outlives the stream, so that it deletes what it wrote.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeCheckTimeout-time.Second)
-		defer cancel()
-		err := useStore(ctx, url, id)
-		k.writing.Store(false)
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(storeCheckTimeout):
-		return fmt.Errorf("no response within %s", storeCheckTimeout)
-	}
-}
-
-// useStore compares the store with that of the leader, unless its ID is empty, and writes and deletes an object.
-func useStore(ctx context.Context, url, leaderID string) error {
+// checkStore compares the store with that of the leader, unless its ID is empty, and writes and deletes an object.
+func checkStore(ctx context.Context, url, leaderID string) error {
+	// It outlives the stream, so that it deletes what it wrote.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeCheckTimeout)
+	defer cancel()
 	store, err := blob.Open(ctx, blob.WithID(url, leaderID))
 	if err != nil {
 		return err

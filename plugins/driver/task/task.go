@@ -27,6 +27,9 @@ const (
 	// clearTimeout bounds how long killed processes may take to be gone.
 	clearTimeout = 10 * time.Second
 	clearPoll    = 10 * time.Millisecond
+	// lingerTimeout bounds the wait for a keeper that has recorded its lane's end, and so holds no
+	// GPU. A thread that syncs a file to a hung NFS server cannot be killed.
+	lingerTimeout = time.Second
 )
 
 // task is a lane as Nomad sees it.
@@ -146,8 +149,11 @@ func (t *task) kill() error {
 	if err := t.keeper.Signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) && !errors.Is(err, syscall.ESRCH) {
 		return fmt.Errorf("kill the keeper, process %d: %w", t.keeper.PID, err)
 	}
-	deadline := time.Now().Add(clearTimeout)
+	deadline, linger := time.Now().Add(clearTimeout), time.Now().Add(lingerTimeout)
 	for t.keeper.Alive() {
+		if _, err := t.dir.Exit(); err == nil && time.Now().After(linger) {
+			return nil
+		}
 		if time.Now().After(deadline) {
 			return fmt.Errorf("the keeper, process %d, did not exit after SIGKILL", t.keeper.PID)
 		}

@@ -313,6 +313,23 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gangd_blob_store_up{job="gangd",instance="a"}
+        values: 1 1 0 1 1 0+0x5 1+0x5
+      - series: gangd_blob_store_up{job="gangd",instance="b"}
+        values: 1+0x16
+    alert_rule_test:
+      - {alertname: GangdBlobStoreDown, eval_time: 2m, exp_alerts: []}
+      - alertname: GangdBlobStoreDown
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: gangd, instance: a, severity: critical}
+            exp_annotations:
+              summary: The blob store is hung, unreachable or not mounted on a.
+              runbook: docs/operate/troubleshooting.md#the-blob-store-is-down
+      - {alertname: GangdBlobStoreDown, eval_time: 12m, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
       - series: gangd_blob_unwritable_nodes{job="gangd",instance="a"}
         values: 0+0x10 1+0x20
     alert_rule_test:

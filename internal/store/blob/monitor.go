@@ -1,0 +1,126 @@
+package blob
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	gocloud "gocloud.dev/blob"
+	"gocloud.dev/gcerrors"
+
+	"github.com/gangd/gangd/internal/retry"
+)
+
+// outageAfter is how long probes must fail, or one stay unanswered, to count as an outage.
+const outageAfter = 5 * time.Second
+
+type monitorKey struct{}
+
+// Monitor probes a store, so that interactive requests need not each discover an outage.
+type Monitor struct {
+	store *Store
+	limit time.Duration
+
+	mu sync.Mutex
+	// up ends with the cause of an outage, and is replaced after it.
+	up   context.Context
+	fail context.CancelCauseFunc
+}
+
+// NewMonitor returns a monitor that assumes a healthy store until Run finds otherwise.
+func NewMonitor(s *Store) *Monitor {
+	m := &Monitor{store: s, limit: outageAfter}
+	m.up, m.fail = context.WithCancelCause(context.Background())
+	return m
+}
+
+// FailFast returns a context whose requests fail with ErrUnavailable during an outage, including
+// those in progress. Background work should not use it: it can wait for a store that is only slow.
+func (m *Monitor) FailFast(ctx context.Context) context.Context {
+	return context.WithValue(ctx, monitorKey{}, m)
+}
+
+// Err returns the cause of the current outage, or nil.
+func (m *Monitor) Err() error { return context.Cause(m.period()) }
+
+func (m *Monitor) period() context.Context {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.up
+}
+
+// Run probes until ctx ends. It calls changed when Err has a new value.
+func (m *Monitor) Run(ctx context.Context, changed func(error)) {
+	for healthy := time.Now(); ; {
+		err, pause := m.probe(ctx), m.limit/10
+		if ctx.Err() != nil {
+			return
+		}
+		if err == nil {
+			pause = m.limit * 2 / 5
+			healthy = time.Now().Add(pause)
+		}
+		if err == nil || errors.Is(err, ErrWrongStore) || time.Since(healthy) >= m.limit {
+			if m.set(err) {
+				changed(err)
+			}
+		}
+		_ = retry.Sleep(ctx, pause) // the next round notices the end of ctx
+	}
+}
+
+func (m *Monitor) set(err error) (changed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if fmt.Sprint(err) == fmt.Sprint(context.Cause(m.up)) {
+		return false
+	}
+	if m.up.Err() != nil {
+		m.up, m.fail = context.WithCancelCause(context.Background())
+	}
+	if err != nil {
+		m.fail(err)
+	}
+	return true
+}
+
+// probe returns the same message for as long as the cause is the same.
+func (m *Monitor) probe(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, m.limit)
+	defer cancel()
+	err := m.store.once(ctx, 0, m.store.ping)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrWrongStore):
+		return fmt.Errorf("%w: %w", ErrUnavailable, err)
+	case ctx.Err() != nil || errors.Is(err, ErrUnavailable):
+		return fmt.Errorf("%w: %s does not respond", ErrUnavailable, m.store.url)
+	}
+	for errors.Unwrap(err) != nil { // without request IDs and port numbers
+		err = errors.Unwrap(err)
+	}
+	return fmt.Errorf("%w: %s: %v", ErrUnavailable, m.store.url, err)
+}
+
+// ping asks a bucket for an object that it need not have.
+func (s *Store) ping(ctx context.Context) error {
+	if d, local := s.creator.(directory); local {
+		touch(d.root)
+		return nil
+	}
+	r, err := s.bucket.NewReader(ctx, IDKey, &gocloud.ReaderOptions{BeforeRead: func(as func(any) bool) error {
+		var options *[]func(*s3.Options)
+		if as(&options) { // the SDK's retries would turn every failure into a timeout
+			*options = append(*options, func(o *s3.Options) { o.RetryMaxAttempts = 1 })
+		}
+		return nil
+	}})
+	if discard(r, err); errorCode(err) == gcerrors.NotFound && s3Code(err) != "NoSuchBucket" {
+		return nil
+	}
+	return err
+}
