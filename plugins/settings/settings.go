@@ -108,7 +108,7 @@ var Driver = []Setting{
 			"it omits its largest files, and the oldest attempts are deleted until the rest fit."},
 	{Name: "partial_output_timeout", Type: schema.String, Default: PartialOutputTimeout,
 		Doc: "How long that upload may take, including an outage of the blob store. The files wait in Nomad's `alloc_dir`, and are then " +
-			"deleted. A node runs eight such uploads at once."},
+			"deleted. It also limits the upload of a log that outlasts its lane. A node runs eight such uploads at once."},
 	{Name: "video_decoders", Type: schema.Number, Implied: "a quarter of the CPUs, from 2 to 32",
 		Doc: "How many finished videos the node [validates](../operate/validation.md) at once, on one core each. With 0 it validates none."},
 	{Name: "max_processes_per_gpu", Type: schema.Number, Default: MaxProcessesPerGPU,

@@ -29,6 +29,12 @@ func awaitsUploads(g *gang.Record, attempt, logs int, unfinished bool) bool {
 	return !g.Redacted && (unfinished || logs < members) && time.Since(time.UnixMilli(a.Ended)) < settledAfter
 }
 
+// mayBeUploading reports whether the end of an attempt's log is more likely slow than lost.
+func mayBeUploading(g *gang.Record, attempt int) bool {
+	a, _ := endedAttempt(g, attempt)
+	return a.Started != 0 && a.Party != gang.PartyNode && time.Since(time.UnixMilli(a.Ended)) < slowStoreWait
+}
+
 // gaps returns notices for the output of an ended attempt that is not in the store. The reader
 // derives them, because a keeper that cannot upload a log cannot upload a notice either.
 func (r Reader) gaps(g *gang.Record, attempt int, rank *int, stored, unfinished []member) (notices []gang.LogLine) {

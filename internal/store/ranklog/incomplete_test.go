@@ -114,3 +114,20 @@ func TestRead_AttemptWithoutAllocations(t *testing.T) {
 		}
 	})
 }
+
+func TestRead_WaitsForASlowStore(t *testing.T) {
+	for party, want := range map[gang.Party]gang.LogKind{"": gang.LogStdout, gang.PartyNode: gang.LogDropped} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t)
+			w := NewWriter(f.prefix(), 0)
+			w.Event(0, gang.LogStdout, "last")
+			w.Close()
+			f.endAttempt(gang.Failed, 1)
+			f.gang.Attempts[0].Party = party
+			defer time.AfterFunc(20*time.Second, func() { f.flush(w) }).Stop()
+			if lines, _ := f.drain(&gang.LogQuery{}); len(lines) != 1 || lines[0].Kind != want {
+				t.Errorf("party %q: got %v, want one %s line", party, lines, want)
+			}
+		})
+	}
+}

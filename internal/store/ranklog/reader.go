@@ -26,6 +26,8 @@ const (
 	uploadWait   = 5 * time.Second
 	uploadPoll   = 200 * time.Millisecond
 	settledAfter = 15 * time.Minute
+	// slowStoreWait, from the end of an attempt, extends that wait if its nodes are not at fault.
+	slowStoreWait = 30 * time.Second
 )
 
 // Reader reads logs. It holds no state, so a cursor works on any agent.
@@ -76,7 +78,7 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 	unfinished := slices.DeleteFunc(slices.Clone(holding(members, q.Rank)), func(m member) bool { return c.Positions[m.firstRank] == finished })
 	switch {
 	case page.More || !isOver(g, c.Attempt):
-	case awaitsUploads(g, c.Attempt, len(members), len(unfinished) > 0) && c.keepWaiting():
+	case awaitsUploads(g, c.Attempt, len(members), len(unfinished) > 0) && (c.keepWaiting() || mayBeUploading(g, c.Attempt)):
 		page.More, err = true, pause(ctx)
 	default:
 		if !c.GapsReported {

@@ -149,6 +149,15 @@ func (w *Writer) flush(ctx context.Context, sink Sink) error {
 	return nil
 }
 
+// Unsent returns the segments that Run has not fully uploaded, by key. They must not be modified.
+func (w *Writer) Unsent() map[string][]byte {
+	segments := make(map[string][]byte)
+	for _, s := range w.unsent() {
+		segments[segmentKey(w.prefix, w.firstRank, s.number)] = s.data
+	}
+	return segments
+}
+
 func (w *Writer) unsent() []segment {
 	w.mu.Lock()
 	defer w.mu.Unlock()

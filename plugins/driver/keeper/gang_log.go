@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -17,23 +18,27 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 const (
 	// maxLogUploads limits the logs held in memory while the blob store is slow.
 	maxLogUploads = 8
-	// logFlushTimeout limits how long a closing lane holds its GPUs to upload logs.
-	logFlushTimeout = 3 * time.Second
+	// logFlushTimeout limits how long a closing lane holds its GPUs to upload logs. The driver plugin uploads the rest.
+	logFlushTimeout = 2 * time.Second
 )
 
 // gangLog stores the output of a lane's ranks as the log of the gang that has the lane.
 type gangLog struct {
 	log hclog.Logger
+	// keep takes over what an upload has not stored.
+	keep    func(spool.Log) error
+	running sync.WaitGroup
 
 	// Only the keeper's loop uses these. An upload's context ends when the upload does.
 	uploads  []logUpload
 	storeURL string
-	store    func() (*blob.Store, error)
+	store    func(context.Context) (*blob.Store, error)
 
 	mu     sync.Mutex
 	taps   map[*tap]logSource
@@ -53,8 +58,8 @@ type logUpload struct {
 	cancel context.CancelFunc
 }
 
-func newGangLog(log hclog.Logger) *gangLog {
-	return &gangLog{log: log, taps: make(map[*tap]logSource)}
+func newGangLog(log hclog.Logger, keep func(spool.Log) error) *gangLog {
+	return &gangLog{log: log, keep: keep, taps: make(map[*tap]logSource)}
 }
 
 // attach starts copying a pipe into the logs of the current run and later ones.
@@ -157,7 +162,7 @@ func (g *gangLog) switchTo(ctx context.Context, run *linkpb.Run) {
 
 func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.Writer) {
 	if url := run.GetBlobUrl(); g.store == nil || url != g.storeURL {
-		g.storeURL, g.store = url, lazyStore(ctx, url)
+		g.storeURL, g.store = url, lazyStore(url)
 	}
 	g.uploads = slices.DeleteFunc(g.uploads, func(u logUpload) bool { return u.ctx.Err() != nil })
 	if len(g.uploads) >= maxLogUploads {
@@ -166,27 +171,29 @@ func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.W
 	ctx, cancel := context.WithCancel(ctx)
 	g.uploads = append(g.uploads, logUpload{ctx, cancel})
 	open := g.store
-	go func() {
+	g.running.Go(func() {
 		defer cancel()
-		store, err := open()
+		store, err := open(ctx)
 		if err == nil && w.Run(ctx, store) != nil { // Run retries every upload but the last
 			err = w.Run(blob.WithOutageWait(ctx, func(error) {}), store)
 		}
-		if err != nil {
-			g.log.Warn("failed to store a gang's log", "gang", run.GetGang(), "attempt", run.GetAttempt(), "error", err)
+		if unsent := w.Unsent(); err != nil && len(unsent) > 0 {
+			if keepErr := g.keep(spool.Log{BlobURL: run.GetBlobUrl(), Segments: unsent}); keepErr != nil {
+				g.log.Warn("failed to store a gang's log", "gang", run.GetGang(), "attempt", run.GetAttempt(), "error", errors.Join(err, keepErr))
+			}
 		}
-	}()
+	})
 }
 
 // lazyStore opens a store on first use and keeps it, so that short gangs share its connections.
-func lazyStore(ctx context.Context, url string) func() (*blob.Store, error) {
+func lazyStore(url string) func(context.Context) (*blob.Store, error) {
 	var mu sync.Mutex
 	var store *blob.Store
-	return func() (_ *blob.Store, err error) {
+	return func(ctx context.Context) (_ *blob.Store, err error) {
 		mu.Lock()
 		defer mu.Unlock()
 		if store == nil {
-			store, err = blob.Open(ctx, url)
+			store, err = blob.Open(blob.WithOutageWait(ctx, func(error) {}), url)
 		}
 		return store, err
 	}
@@ -221,15 +228,12 @@ func describeExit(exit *linkpb.RankExit) (gang.LogKind, string) {
 	}
 }
 
-// flush waits for the uploads of a closed lane.
+// flush ends the uploads of a closed lane.
 func (g *gangLog) flush() {
-	timeout := time.After(logFlushTimeout)
-	for _, u := range g.uploads {
-		select {
-		case <-u.ctx.Done():
-		case <-timeout:
-			g.log.Warn("timed out storing a gang's log", "timeout", logFlushTimeout)
-			return
+	defer time.AfterFunc(logFlushTimeout, func() {
+		for _, u := range g.uploads {
+			u.cancel()
 		}
-	}
+	}).Stop()
+	g.running.Wait()
 }

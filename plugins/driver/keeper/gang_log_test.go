@@ -74,7 +74,7 @@ func TestGangLog_FollowsASwitch(t *testing.T) {
 	failed := func(closing bool) machine.Action {
 		return machine.Report{KeeperReport: &linkpb.KeeperReport{Report: &linkpb.KeeperReport_SwitchFailed{SwitchFailed: &linkpb.SwitchFailed{Closing: closing}}}}
 	}
-	g := newGangLog(hclog.NewNullLogger())
+	g := newGangLog(hclog.NewNullLogger(), nil)
 	for i, step := range []struct {
 		action machine.Action
 		want   string
@@ -93,7 +93,7 @@ func TestGangLog_FollowsASwitch(t *testing.T) {
 func TestGangLog_AttemptEndsDuringOutage(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		g := newGangLog(hclog.NewNullLogger())
+		g := newGangLog(hclog.NewNullLogger(), nil)
 		g.observe(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "a", Attempt: 1, LogPrefix: "logs/", BlobUrl: blob.WithID("file://"+dir, "A")}})
 		g.note("last words")
 		g.switchTo(t.Context(), nil)

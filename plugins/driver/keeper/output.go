@@ -18,6 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/store/logfile"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 const (
@@ -67,7 +68,8 @@ func (s *stream) write(line []byte) {
 }
 
 func newOutput(dir lane.Dir, c lane.Config, log hclog.Logger) *output {
-	return &output{log: log, gangLog: newGangLog(log), streams: map[string]*stream{
+	keep := func(l spool.Log) error { return spool.KeepLog(c.AllocDir, dir, l) }
+	return &output{log: log, gangLog: newGangLog(log, keep), streams: map[string]*stream{
 		"stdout": newStream(dir.Output("stdout"), c.StdoutPath, log),
 		"stderr": newStream(dir.Output("stderr"), c.StderrPath, log),
 	}}

@@ -1,4 +1,5 @@
-// Package spool keeps the output of runs that did not succeed on the node until it is uploaded.
+// Package spool keeps the output of runs that did not succeed, and the unsent logs of closed lanes,
+// on the node until they are uploaded.
 //
 // When such a run ends, its output directories are renamed out of the allocation. That takes the
 // same time for any size, so the lane closes and frees its GPUs at once. The driver plugin uploads them.
@@ -102,7 +103,11 @@ func Keep(alloc allocdir.Dir, laneDir lane.Dir) (bool, error) {
 		return false, errors.Join(err, Unregister(alloc))
 	}
 	spool, openErr := open(alloc, laneDir)
-	return true, errors.Join(err, openErr, os.Rename(current, filepath.Join(spool, fmt.Sprintf("%d-%s", time.Now().UnixNano(), laneDir.Name()))))
+	return true, errors.Join(err, openErr, os.Rename(current, entryPath(spool, laneDir)))
+}
+
+func entryPath(spool string, laneDir lane.Dir) string {
+	return filepath.Join(spool, fmt.Sprintf("%d-%s", time.Now().UnixNano(), laneDir.Name()))
 }
 
 // unchanged reports whether a project is known to have no output.

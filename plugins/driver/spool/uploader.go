@@ -49,8 +49,8 @@ func Serve(ctx context.Context, stateDir string, limits partial.Limits, changed 
 					return nil // the next call repeats it
 				}
 				// The description goes first, so that a half-deleted run is never uploaded again.
-				if err := errors.Join(err, os.Remove(filepath.Join(spool, name, runName)), allocdir.RemoveAll(spool, name)); err != nil {
-					log.Warn("failed to upload or delete partial output", "dir", name, "error", err)
+				if err := errors.Join(err, os.RemoveAll(filepath.Join(spool, name, runName)), allocdir.RemoveAll(spool, name)); err != nil {
+					log.Warn("failed to upload or delete partial output or a log", "dir", name, "error", err)
 				}
 				return nil
 			})
@@ -62,11 +62,14 @@ func Serve(ctx context.Context, stateDir string, limits partial.Limits, changed 
 // Pending reports whether any run has yet to be uploaded. On a disk that has become read-only, runs
 // cannot be deleted, and would suspend scale-in forever.
 func Pending(stateDir string) bool {
-	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", runName)) // the pattern is valid
+	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", "*.json")) // the pattern is valid
 	return len(runs) > 0 && unix.Access(filepath.Join(stateDir, linkName), unix.W_OK) == nil
 }
 
 func upload(ctx context.Context, dir string, limits partial.Limits) error {
+	if content, err := os.ReadFile(filepath.Join(dir, logName)); err == nil {
+		return uploadLog(ctx, content, limits.Timeout)
+	}
 	r, err := readRun(dir)
 	if err != nil {
 		return err

@@ -1,0 +1,48 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
+	"github.com/gangd/gangd/internal/store/partial"
+	"github.com/gangd/gangd/plugins/driver/spool"
+)
+
+func TestHungStore_LaneClosesAndItsLogFollows(t *testing.T) {
+	l := newLab(t)
+	id, err := blob.Identify(t.Context(), "file://"+l.blobDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resume := blobtest.Hang(t, l.blobDir)
+	c := l.task("serve", "")
+	l.start(c)
+	l.admit(time.Minute)
+	l.await("that it is ready", isReady)
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
+		Gang: "sea-1", Attempt: 1, World: 2, Peers: []string{"127.0.0.1", "127.0.0.1"}, Params: []byte(`{"do":"crash"}`),
+		BlobUrl: blob.WithID("file://"+l.blobDir, id), LogPrefix: "logs/",
+	}}})
+	l.await("that the lane has closed", isClosed)
+	l.wait(c.ID)
+	l.destroy(c.ID)
+	if !spool.Pending(l.stateDir) {
+		t.Fatal("no upload is pending")
+	}
+
+	resume()
+	go spool.Serve(t.Context(), l.stateDir, partial.Limits{Timeout: patience}, func() {}, hclog.NewNullLogger())
+	eventually(t, "the spool is empty", func() bool { return !spool.Pending(l.stateDir) })
+	log, err := os.ReadFile(filepath.Join(l.blobDir, "logs/0000.0000000000"))
+	if !strings.Contains(string(log), "it makes no sense") || !strings.HasSuffix(string(log), " end \n") {
+		t.Errorf("the log is %q: %v", log, err)
+	}
+}
