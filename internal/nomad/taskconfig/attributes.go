@@ -35,7 +35,7 @@ var Attributes = []Attribute{
 	{Name: "checkpoint_dir", Kind: Text, Implied: "the blob store",
 		Doc: "The absolute path of a shared file system that holds the checkpoints, for `protocol = \"none\"`. All ranks of a gang share " +
 			"`GANG/checkpoint` below it, so `checkpoint_layout` and `checkpoint_keep` do not apply. Root must be able to write there " +
-			"on every node, and gangd deletes nothing from it."},
+			"on every node, or with `root_squash` the task's user must own it. gangd deletes nothing from it."},
 	{Name: "checkpoint_keep", Kind: Text, Implied: `"all"`,
 		Doc: "Which files a checkpoint includes, for `protocol = \"none\"`. `newest` leaves out older entries whose name differs from a " +
 			"new one only in its numbers, such as `step-100` beside `step-200`. With it, if one worker answers a signal with a single " +

@@ -30,6 +30,11 @@ func bindReadOnly(dir string) error {
 // It needs CAP_SYS_ADMIN. The kernel mounts only what was opened in the same namespace, so Mount
 // calls open itself.
 func (s *Spawner) Mount(open func() (*os.Root, error), target string) error {
+	return s.MountAs(nil, open, target)
+}
+
+// MountAs is Mount for a directory that only user may open.
+func (s *Spawner) MountAs(user *Credential, open func() (*os.Root, error), target string) error {
 	err := s.inNewNamespace(func() error {
 		if err := os.MkdirAll(target, 0o755); err != nil {
 			return err
@@ -37,12 +42,16 @@ func (s *Spawner) Mount(open func() (*os.Root, error), target string) error {
 		if err := unix.Unmount(target, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
 			return err
 		}
-		root, err := open()
-		if err != nil {
+		var source *os.File
+		err := user.Do(func() error {
+			root, err := open()
+			if err != nil {
+				return err
+			}
+			defer root.Close()
+			source, err = root.Open(".")
 			return err
-		}
-		defer root.Close()
-		source, err := root.Open(".")
+		})
 		if err != nil {
 			return err
 		}

@@ -65,11 +65,11 @@ func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) error {
 		return errors.New("the attempt has ended")
 	}
 	c.node.Begin(c.CommittedStep)
-	if err := c.signal(ctx); err != nil {
+	if err := c.member.accessor.Do(func() error { return c.signal(ctx) }); err != nil {
 		return err
 	}
 	c.applyRemovals(ctx)
-	if err := c.awaitComplete(ctx); err != nil {
+	if err := c.member.accessor.Do(func() error { return c.awaitComplete(ctx) }); err != nil {
 		return err
 	}
 	return c.upload(ctx, shards)

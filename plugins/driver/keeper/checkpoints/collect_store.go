@@ -21,7 +21,11 @@ const removalsTimeout = 2 * time.Second
 func (c *collection) upload(ctx context.Context, shards []*linkpb.Shard) (err error) {
 	snapshots := make(map[int]*savedir.Snapshot)
 	for _, dir := range c.node.Dirs {
-		snapshot, err := dir.Snapshot(c.Step)
+		var snapshot *savedir.Snapshot
+		err := c.member.accessor.Do(func() (err error) {
+			snapshot, err = dir.Snapshot(c.Step)
+			return err
+		})
 		if err != nil {
 			return fmt.Errorf("rank %d: %w", dir.Rank, err)
 		}
@@ -49,7 +53,11 @@ func (c *collection) store(ctx context.Context, snapshots map[int]*savedir.Snaps
 		group.Go(func() (err error) {
 			var tree checkpoint.Tree
 			if snapshot := snapshots[rank]; snapshot != nil {
-				if tree, err = snapshot.Upload(ctx, pool); err != nil {
+				err = c.member.accessor.Do(func() (err error) { // it reads the directory once more
+					tree, err = snapshot.Upload(ctx, pool)
+					return err
+				})
+				if err != nil {
 					return fmt.Errorf("rank %d: %w", rank, err)
 				}
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/savedir"
@@ -71,30 +72,38 @@ func (u *Uploader) OpenDirs(ctx context.Context, task taskdir.Dir, run *linkpb.R
 			c.close()
 		}
 	}()
-	if c.member.Settings.SharedDir != "" {
-		from = Restored{}
-		c.lock, err = c.member.lockSharedDir(ctx, u.Post)
-	} else {
-		err = task.Fill(taskdir.RunCheckpoints(run), func(root *os.Root) error { return c.member.restoreDirs(root, from.plan) })
-	}
-	if err != nil {
+	if err := c.member.setUpDirs(func() error { return c.open(ctx, from, u.Post) }); err != nil {
 		return nil, err
-	}
-	for _, rank := range c.member.Dirs() {
-		parent, err := taskdir.Open(c.member.parent(rank))
-		if err != nil {
-			return nil, fmt.Errorf("open the checkpoint directory: %w", err)
-		}
-		dir, err := c.member.Track(rank, parent.FS(), from.plan, string(from.manifest.Gang) == run.GetGang())
-		if err != nil {
-			return nil, errors.Join(err, parent.Close())
-		}
-		dir.Parent, c.node.Dirs = parent, append(c.node.Dirs, dir)
 	}
 	c.node.Member, c.node.Started = c.member.Member, time.Now()
 	u.dirs.Store(c)
 	go c.watch(watching)
 	return c, nil
+}
+
+func (c *Dirs) open(ctx context.Context, from Restored, post func(machine.Event)) (err error) {
+	run := c.member.run
+	if c.member.Settings.SharedDir != "" {
+		from = Restored{}
+		c.lock, err = c.member.lockSharedDir(ctx, post)
+	} else {
+		err = c.member.task.Fill(taskdir.RunCheckpoints(run), func(root *os.Root) error { return c.member.restoreDirs(root, from.plan) })
+	}
+	if err != nil {
+		return err
+	}
+	for _, rank := range c.member.Dirs() {
+		parent, err := taskdir.Open(c.member.parent(rank))
+		if err != nil {
+			return fmt.Errorf("open the checkpoint directory: %w", err)
+		}
+		dir, err := c.member.Track(rank, parent.FS(), from.plan, string(from.manifest.Gang) == run.GetGang())
+		if err != nil {
+			return errors.Join(err, parent.Close())
+		}
+		dir.Parent, c.node.Dirs = parent, append(c.node.Dirs, dir)
+	}
+	return nil
 }
 
 // CloseDirs undoes a successful OpenDirs.
@@ -108,7 +117,7 @@ func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[str
 	parent, unstable := checkpointMount, ""
 	if !c.member.lane.SeesMounts() {
 		unstable = "the template's launcher may not see gangd's mounts"
-	} else if err := spawner.Mount(func() (*os.Root, error) { return taskdir.Open(base, name) }, checkpointMount); err != nil {
+	} else if err := spawner.MountAs(c.member.accessor, func() (*os.Root, error) { return taskdir.Open(base, name) }, checkpointMount); err != nil {
 		unstable = fmt.Sprintf("the node cannot %v", err)
 	}
 	if unstable != "" {
@@ -157,7 +166,10 @@ func (c *Dirs) watch(ctx context.Context) {
 	for retry.Sleep(ctx, c.scanInterval()) == nil {
 		c.mu.Lock()
 		if now := time.Now(); !now.Before(c.restUntil) {
-			_, _ = c.scan(now)
+			_ = c.member.accessor.Do(func() error {
+				_, err := c.scan(now)
+				return err
+			})
 		}
 		c.mu.Unlock()
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
@@ -38,6 +39,8 @@ type member struct {
 	lane lane.Config
 	task taskdir.Dir
 	run  *linkpb.Run
+	// accessor is nil unless the keeper must use the checkpoint_dir as the task's user.
+	accessor *process.Credential
 }
 
 func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
@@ -49,14 +52,14 @@ func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
 	// The allocations of a Nomad job may be independent.
 	m.PreferOwn = m.Settings.SharedDir == "" && overrides.Jobspec != nil && options.Layout == ""
 	m.ChoseMerged = options.Layout == string(gang.LayoutMerged)
-	return member{m, c, task, run}
+	return member{m, c, task, run, accessor(m.Settings.SharedDir, task.User)}
 }
 
 // Restore downloads the part of a run's checkpoint that a lane needs.
 func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dispatch) (r Restored, err error) {
 	m := newMember(c, task, a.Run)
 	shared := m.Settings.SharedDir != ""
-	if a.Run.GetResume() == "" || shared && (a.Run.GetMember() != 0 || m.hasSharedDir()) {
+	if a.Run.GetResume() == "" || shared && (a.Run.GetMember() != 0 || m.accessor.Do(m.statSharedDir) == nil) {
 		return r, nil
 	}
 	from, err := blob.Open(ctx, a.Run.GetBlobUrl())
@@ -71,7 +74,7 @@ func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dis
 	switch {
 	case err != nil:
 	case shared:
-		err = m.restoreSharedDir(ctx, from, r.manifest, trees)
+		err = m.setUpDirs(func() error { return m.restoreSharedDir(ctx, from, r.manifest, trees) })
 	case c.Resident():
 		r.Dir = taskdir.RunResume(a.Run)
 		err = r.downloadShards(ctx, from, task, selectShards(checkpoint.Files(trees), a.Shards, a.Run, m.Ranks))

@@ -42,10 +42,10 @@ func openSharedDir(dir string) (*os.Root, error) {
 	return root, nil
 }
 
-// hasSharedDir reports whether a gang's directory exists below a checkpoint_dir.
-func (m member) hasSharedDir() bool {
+// statSharedDir fails unless a gang's directory exists below a checkpoint_dir.
+func (m member) statSharedDir() error {
 	_, err := os.Lstat(filepath.Join(m.Settings.SharedDir, filepath.Base(m.run.GetGang())))
-	return err == nil
+	return err
 }
 
 // createSharedDir creates the gang's directory with what fill puts into a new root, or not at all.
@@ -88,7 +88,7 @@ func (m member) lockSharedDir(ctx context.Context, post func(machine.Event)) (*o
 	locks, flags := path.Join(sharedLocks, filepath.Base(run.GetGang())), os.O_RDWR
 	if run.GetMember() == 0 {
 		flags |= os.O_CREATE
-		if !m.hasSharedDir() {
+		if m.statSharedDir() != nil {
 			err = m.createSharedDir(func(*os.Root) (savedir.Plan, error) { return savedir.Plan{}, nil })
 		}
 		if err = errors.Join(err, shared.MkdirAll(locks, 0o700)); err == nil {
