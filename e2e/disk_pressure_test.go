@@ -1,9 +1,11 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -21,8 +23,12 @@ func diskPressure(t *testing.T, c *testCluster) {
 	t.Cleanup(func() { must(t, unix.Unmount(allocs, unix.MNT_DETACH)) })
 	t.Cleanup(c.cancelAll)
 	c.run("nomad", "job", "run", "-detach", filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
-	submit := func(tenant string, retries int, script string) gang.ID {
-		return c.submit(fmt.Sprintf("gang %q {\ntemplate = \"custom\"\ntenant = %[1]q\ngpus = 1\ninfra_retries = %d\nargs = [\"-c\", %q]\n}", tenant, retries, script))
+	submit := func(tenant string, retries int, script string, blocks ...string) gang.ID {
+		return c.submit(fmt.Sprintf("gang %q {\ntemplate = \"custom\"\ntenant = %[1]q\ngpus = 1\ninfra_retries = %d\nargs = [\"-c\", %q]\n%s\n}",
+			tenant, retries, script, strings.Join(blocks, "\n")))
+	}
+	proceed := func(id gang.ID) { // creates $TMPDIR/go
+		must(t, os.WriteFile(filepath.Join(allocs, c.status(id).Lanes[0].Allocation, ".gangd", "tmp", "go"), nil, 0o644))
 	}
 	wantAttempts := func(s gang.Status, first string, n int) {
 		t.Helper()
@@ -32,26 +38,29 @@ func diskPressure(t *testing.T, c *testCluster) {
 	}
 
 	// Something else fills the disk. That stops no gang, and the one that fails spends no retry.
-	victim := submit("victim", 0, `[ $GANGD_ATTEMPT = 1 ] || exit 0; while head -c 1M /dev/zero >$TMPDIR/x; do rm $TMPDIR/x; sleep 0.1; done; exit 1`)
+	victim := submit("victim", 0, `[ $GANGD_ATTEMPT = 1 ] || exit 0; until [ -e $TMPDIR/go ]; do sleep 0.1; done; head -c 1M /dev/zero >$TMPDIR/x`)
 	bystander := submit("bystander", 0, `exec sleep 900`)
 	c.reaches(victim, patience, gang.Running)
 	c.reaches(bystander, patience, gang.Running)
 	filler := filepath.Join(allocs, "filler")
-	c.eventually(patience, "the victim runs out of space", func() string {
-		_ = os.WriteFile(filler, make([]byte, 64<<20), 0o600) // ends with ENOSPC
-		s := c.status(victim)
-		return missingUnless(s.State != gang.Running, "it is %s", s.State)
-	})
-	c.awaitWaitCode(victim, gang.CodeCapacity, "disk pressure")
+	if err := os.WriteFile(filler, make([]byte, 64<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
+		t.Fatalf("filling the disk: %v", err)
+	}
 	c.awaitFindings(true, "disk pressure: "+allocs, "largest user")
+	proceed(victim)
+	c.awaitWaitCode(victim, gang.CodeCapacity, "disk pressure")
 	if n := c.node(node); n.State != cluster.NodeUnhealthy || n.FailedCheck != cluster.CheckDisk {
 		t.Errorf("the node is %s: %s", n.State, n.Why)
 	}
 	must(t, os.Remove(filler))
 	wantAttempts(c.reaches(victim, 2*patience, gang.Succeeded, gang.Failed), "disk_full", 2)
 
-	// A gang fills it. It fails for good, its output is kept, and the node recovers.
-	hog := submit("hog", 3, `echo kept >$GANGD_OUTPUT_DIR/result; head -c 100M /dev/zero >$TMPDIR/x; sleep 900`)
+	// A gang fills it. It fails for good, its output and checkpoint are kept, and the node recovers.
+	hog := submit("hog", 3, `cd $GANGD_CHECKPOINT_DIR; trap 'echo saved >state' USR1; echo kept >$GANGD_OUTPUT_DIR/result; `+
+		`until [ -e $TMPDIR/go ]; do sleep 0.1; done; head -c 100M /dev/zero >$TMPDIR/x; sleep 900`, `checkpoint { every = "1s" }`)
+	c.reaches(hog, patience, gang.Running)
+	c.eventually(patience, "a checkpoint", func() string { return missingUnless(len(c.status(hog).Saved) > 0, "none is committed") })
+	proceed(hog)
 	wantAttempts(c.reaches(hog, patience, gang.Failed), "disk_exceeded", 1)
 	c.contains(c.run("gangd", "status", string(hog)), "filled the node's disk", "ephemeral_disk")
 	output := filepath.Join(t.TempDir(), "output")
@@ -59,6 +68,8 @@ func diskPressure(t *testing.T, c *testCluster) {
 	if kept, err := os.ReadFile(filepath.Join(output, "result")); string(kept) != "kept\n" {
 		t.Errorf("its output is %q, %v", kept, err)
 	}
+	resumed := submit("hog", 0, `grep saved $GANGD_CHECKPOINT_DIR/state`, fmt.Sprintf("checkpoint { resume_from = %q }", hog))
+	c.reaches(resumed, 2*patience, gang.Succeeded)
 	c.awaitFindings(false, "disk pressure")
 	if s := c.status(bystander); s.State != gang.Running || s.Attempt != 1 {
 		t.Errorf("the bystander is %s: %+v", s.State, s.Attempts)

@@ -62,7 +62,7 @@ var Substitutes = map[string]string{
 	"region":             "the gang runs in the cluster of GANGD_ADDR",
 	"shm_size":           "only the member's memory limits /dev/shm",
 	"shutdown_delay":     "a gang has no services to deregister",
-	"size":               "gangd reserves no disk space",
+	"size":               "the template's ephemeral_disk applies",
 	"ui":                 "the gang appears in gangd's console",
 	"ulimit":             "the limits of the node's Nomad client apply",
 }

@@ -249,4 +249,7 @@ func TestPinnedParent(t *testing.T) {
 	if p.Meta[metaVersion] != "42" || p.JobModifyIndex != nil || p.Version != nil || p.Status != nil {
 		t.Errorf("meta %v, version %v", p.Meta, p.Version)
 	}
+	if got := p.Meta["gangd_disk_mib"]; got != "10" {
+		t.Errorf("the driver is told of %q MiB of disk", got)
+	}
 }

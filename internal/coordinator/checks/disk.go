@@ -124,7 +124,7 @@ func (d *Disks) Conditions() (out []gang.Condition) {
 	for _, uuid := range step.SortedKeys(d.hosts) {
 		if _, node, _ := d.nodes.Locate(uuid); node != "" && d.hosts[uuid].use != "" {
 			out = append(out, gang.Condition{Where: node, Problem: fmt.Sprintf("under disk pressure, gangd's largest user is %s: %s", d.hosts[uuid].name, d.hosts[uuid].use),
-				Remedy: "gangd stops a gang only if it exceeds its ephemeral_disk and has filled the disk; see docs/operate/nodes.md#disk-pressure"})
+				Remedy: "if that is little, something else has filled the disk, and gangd stops nothing; see docs/operate/nodes.md#disk-pressure"})
 		}
 	}
 	return out

@@ -67,15 +67,14 @@ func (m *Monitor) sample(ctx context.Context, now time.Time, v Volume, stateDir 
 		reclaim()
 	}
 	l, short := v.find(isShort)
-	if short {
+	switch {
+	case short:
 		m.shortAt = now
-	}
-	if !short || !l.low() {
-		if last != nil && now.Sub(m.shortAt) < settleTime {
-			publish(&linkpb.DiskPressure{Problem: last.Problem, Lane: last.Lane, Use: last.Use})
-		} else {
-			publish(nil)
-		}
+	case last != nil && now.Sub(m.shortAt) < settleTime:
+		publish(&linkpb.DiskPressure{Problem: last.Problem, Lane: last.Lane, Use: last.Use})
+		return false
+	default:
+		publish(nil)
 		return false
 	}
 	if last == nil {
@@ -83,11 +82,10 @@ func (m *Monitor) sample(ctx context.Context, now time.Time, v Volume, stateDir 
 	}
 	ctx, cancel := context.WithTimeout(ctx, measureLimit)
 	defer cancel()
-	if report := v.Examine(ctx, stateDir); report != nil {
-		if report.Offender = report.Offender && (report.Lane == m.offender || now.Sub(m.offenderAt) >= settleTime); report.Offender {
-			m.offender, m.offenderAt = report.Lane, now
-		}
-		publish(report)
+	report := v.examine(ctx, l, stateDir)
+	if report.Offender = report.Offender && (report.Lane == m.offender || now.Sub(m.offenderAt) >= settleTime); report.Offender {
+		m.offender, m.offenderAt = report.Lane, now
 	}
+	publish(report)
 	return true
 }

@@ -73,8 +73,13 @@ func (v Volume) levels() [2]level {
 	return [2]level{bytes, {total: clamp(fs.Files), free: clamp(fs.Ffree), minimum: min(clamp(fs.Files)/10, defaultMinInodes), inodes: true}}
 }
 
+// find returns a level that matches, preferably a low one.
 func (v Volume) find(is func(level) bool) (level, bool) {
-	for _, l := range v.levels() {
+	levels := v.levels()
+	if !levels[0].low() {
+		slices.Reverse(levels[:])
+	}
+	for _, l := range levels {
 		if is(l) {
 			return l, true
 		}
@@ -104,14 +109,17 @@ func (v Volume) report(l level) *linkpb.DiskPressure {
 
 // Examine measures the lanes of stateDir, until ctx ends. It returns nil unless the volume is low.
 func (v Volume) Examine(ctx context.Context, stateDir string) *linkpb.DiskPressure {
-	l, low := v.find(level.low)
-	if !low {
-		return nil
+	if l, low := v.find(level.low); low {
+		return v.examine(ctx, l, stateDir)
 	}
+	return nil
+}
+
+func (v Volume) examine(ctx context.Context, l level, stateDir string) *linkpb.DiskPressure {
 	report := v.report(l)
 	if u, offends := l.judge(measure(ctx, stateDir)); l.of(u.used) > 0 {
 		// If space was freed meanwhile, the measurement may have missed the lane that had it.
-		report.Lane, report.Use, report.Offender = u.lane, l.format(l.of(u.used)), offends && v.Low()
+		report.Lane, report.Use, report.Offender = u.lane, l.format(l.of(u.used)), offends && l.low() && v.Low()
 		if !l.inodes && u.disk.ReservedBytes > 0 {
 			report.Use += ", with an ephemeral_disk of " + l.format(u.disk.ReservedBytes)
 		}

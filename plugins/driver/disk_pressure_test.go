@@ -1,0 +1,48 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// No driver samples the disk here, as when a rank fails between two samples.
+func TestDiskPressure_KeeperReportsItBeforeAFailure(t *testing.T) {
+	for file, offender := range map[string]bool{"alloc/member/local/output/sea-1-1/large": true, "foreign": false} {
+		t.Run(filepath.Base(file), func(t *testing.T) {
+			l, disk := newLab(t), t.TempDir()
+			if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=16m"); err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = unix.Unmount(disk, unix.MNT_DETACH) })
+			c := l.task("serve", "")
+			c.AllocDir, c.Env["NOMAD_META_gangd_disk_mib"] = filepath.Join(disk, "alloc"), "10"
+			if err := os.MkdirAll(filepath.Join(c.AllocDir, "member", "local"), 0o777); err != nil {
+				t.Fatal(err)
+			}
+			l.running(c, "wait")
+			if err := os.WriteFile(filepath.Join(disk, file), make([]byte, 17<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+				t.Fatalf("filling the disk: %v", err)
+			}
+			if err := syscall.Kill(l.pids(c.ID)[0], syscall.SIGKILL); err != nil {
+				t.Fatal(err)
+			}
+			l.await("that the lane closed", isClosed)
+			first := l.find(func(r *linkpb.KeeperReport) bool {
+				return r.GetDiskPressure() != nil || r.GetError() != nil || isRankExit(r) || isEnded(r)
+			})
+			if p := first.GetDiskPressure(); p == nil || p.GetOffender() != offender {
+				t.Errorf("the first report of the failure is %v", first)
+			}
+			if kept := l.find(isEnded).GetEnded().GetPartialOutput(); kept != offender {
+				t.Errorf("partial output was kept: %t", kept)
+			}
+		})
+	}
+}
