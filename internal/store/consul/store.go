@@ -36,8 +36,9 @@ const (
 	// loadTimeout bounds the reading of a whole prefix: 100,000 records take
 	// 10 to 18 s.
 	loadTimeout = 60 * time.Second
-	// watchTime is how long Consul holds a query that waits for a change.
-	watchTime = 30 * time.Second
+	// watchTime is how long Consul holds a query that waits for a change. With Consul's jitter of a
+	// sixteenth, it stays below 30 s, the HTTP write timeout of some 1.22 releases and of common proxies.
+	watchTime = 20 * time.Second
 	retryMin  = 100 * time.Millisecond
 	retryMax  = 2 * time.Second
 )
