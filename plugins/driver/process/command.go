@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -29,6 +31,8 @@ type Command struct {
 
 	// firstLine is that of the program, if touch found it and Dir. Errors must not quote it: the user may have no right to read it.
 	firstLine string
+	// closedDir is the first directory on the way to Dir that the user may not enter, if touch found one.
+	closedDir string
 }
 
 // Stdio holds the standard files of a process. A nil file stands for /dev/null.
@@ -55,6 +59,26 @@ type Credential struct {
 	Groups []int
 }
 
+// firstClosed returns the topmost directory of a path whose mode keeps the user out, or "". It ignores ACLs.
+func (u *Credential) firstClosed(dir string) (closed string) {
+	for ; u != nil && u.UID != 0 && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		var stat unix.Stat_t
+		search := uint32(unix.S_IXOTH)
+		switch {
+		case unix.Stat(dir, &stat) != nil:
+			continue
+		case int(stat.Uid) == u.UID:
+			search = unix.S_IXUSR
+		case int(stat.Gid) == u.GID || slices.Contains(u.Groups, int(stat.Gid)):
+			search = unix.S_IXGRP
+		}
+		if stat.Mode&search == 0 {
+			closed = dir
+		}
+	}
+	return closed
+}
+
 // String names a command in errors: of a start that fails, the kernel does not
 // say whether the directory or the program is at fault.
 func (c Command) String() string {
@@ -67,6 +91,7 @@ func (c Command) String() string {
 // touch returns once the command's file systems have answered, whatever they said.
 func (c *Command) touch() {
 	_, dirErr := os.Stat(c.Dir)
+	c.closedDir = c.Credential.firstClosed(c.Dir)
 	if f, err := os.Open(c.Path); err == nil {
 		head := make([]byte, 256) // what the kernel reads of a #! line
 		if n, _ := f.Read(head); dirErr == nil {
@@ -83,6 +108,8 @@ func (c Command) hint(err error) string {
 		return ": the lane may be at its process limit (max_processes_per_gpu)"
 	case errors.Is(err, syscall.ENOEXEC):
 		return ": a script needs a #! line"
+	case errors.Is(err, syscall.EACCES) && c.closedDir != "":
+		return fmt.Sprintf(": the user may not enter %s; if that is Nomad's data_dir or a directory above it, run chmod 711 on it", c.closedDir)
 	case !errors.Is(err, syscall.ENOENT) || !strings.HasPrefix(c.firstLine, "#!"):
 		return ""
 	case strings.HasSuffix(c.firstLine, "\r"):

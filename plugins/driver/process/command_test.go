@@ -27,3 +27,21 @@ func TestStart_ExplainsBrokenScripts(t *testing.T) {
 		}
 	}
 }
+
+func TestStart_NamesTheDirectoryThatKeepsTheUserOut(t *testing.T) {
+	base, err := os.MkdirTemp("", "closed") // t.TempDir is private
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(base)
+	dataDir := filepath.Join(base, "data")
+	taskDir := filepath.Join(dataDir, "alloc", "task")
+	if err := errors.Join(os.Chmod(base, 0o711), os.MkdirAll(taskDir, 0o755), os.Chmod(dataDir, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	command := Command{Path: "/bin/true", Argv: []string{"true"}, Dir: taskDir, Credential: &Credential{UID: 65534, GID: 65534}}
+	a, _, _ := spawn(t, request{Commands: []Command{command}})
+	if got := fmt.Sprint(a.Errors); !strings.Contains(got, "may not enter "+dataDir+";") || !strings.Contains(got, "chmod 711") {
+		t.Errorf("got %s", got)
+	}
+}
