@@ -52,6 +52,7 @@ func (c hostCluster) nodesCutOff() {
 		c.t.Errorf("the idle lane %s did not survive its Nomad client's restart: the next gang ran in %s", cold.Members[0].Lane, warm.Members[0].Lane)
 	}
 	c.requireUnharmed(survivors)
+	c.doctorPurgesLeftover(survivors, withoutNomad)
 }
 
 func (c hostCluster) awaitNodeState(h *host, want cluster.NodeState) {
@@ -90,6 +91,8 @@ func (c hostCluster) leaderCutFromConsul() {
 		name := c.leaderName()
 		return missingUnless(name == follower.name, "the lock's holder is %q", name)
 	})
+	c.doctorReports(follower, leader.name+": the agent could not take over")
+	c.doctorReports(leader, leader.name+" cannot use Consul")
 	c.requireUnharmed(survivors)
 	wait()
 	c.restore()

@@ -34,6 +34,7 @@ func TestHosts(t *testing.T) {
 	run("lost nodes", hostCluster.lostNodes)
 	run("broken node", hostCluster.brokenNode)
 	run("unmounted store", hostCluster.unmountedStore)
+	c.requireNoLeftovers()
 	if *hostOutage > 0 {
 		run("long outage", hostCluster.longOutage)
 	}

@@ -7,9 +7,17 @@ import (
 
 // Readiness is the status of an agent that can serve requests.
 type Readiness struct {
-	Status  string `json:"status" jsonschema:"Always ready"`
-	Leading bool   `json:"leading" jsonschema:"Whether this agent is the leader"`
-	Leader  string `json:"leader" jsonschema:"HTTP address of the leader"`
+	Status  string       `json:"status" jsonschema:"Always ready"`
+	Leading bool         `json:"leading" jsonschema:"Whether this agent is the leader"`
+	Leader  string       `json:"leader" jsonschema:"HTTP address of the leader"`
+	Failing FailingTasks `json:"failing,omitzero" jsonschema:"Absent unless a background task is failing"`
+}
+
+// FailingTasks are faults that leave an agent ready, because it still serves requests.
+type FailingTasks struct {
+	Election bool `json:"election,omitempty" jsonschema:"It cannot stand for election"`
+	Mirror   bool `json:"mirror,omitempty" jsonschema:"It cannot update its copy of the records"`
+	Nomad    bool `json:"nomad,omitempty" jsonschema:"It cannot watch Nomad"`
 }
 
 // Report is the result of the cluster diagnostics.

@@ -4,13 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -18,7 +14,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator"
@@ -39,9 +34,6 @@ import (
 // read in one moment, and what changes meanwhile may look damaged.
 const lookAgain = time.Second
 
-// maxReadinessBytes bounds the readiness response of another agent.
-const maxReadinessBytes = 64 << 10
-
 // Limits of a checkup. A request to the API lasts 30 s: before that the answer is to be
 // there, which says who does not answer.
 const (
@@ -49,8 +41,6 @@ const (
 	mendLimit = 5 * time.Second
 	// cleanupLimit is for the removal of the test object.
 	cleanupLimit = 4 * time.Second
-	// agentsLimit is for the questions to the other agents.
-	agentsLimit = 3 * time.Second
 )
 
 // checkup gathers the facts for the doctor, as an agent of a configuration sees them.
@@ -68,6 +58,9 @@ type checkup struct {
 	publicBlobDir string
 	// skipped are warnings about checks that could not be completed.
 	skipped []doctor.Finding
+	// leftovers are warnings about stopped jobs that Nomad will not collect.
+	leftovers    []doctor.Finding
+	leftoversErr error
 
 	// video is nil without the video service.
 	video      func(context.Context, video.ID) (video.View, error)
@@ -107,7 +100,11 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 		for i := range report.Findings {
 			c.mend(mending, &report.Findings[i])
 		}
+		for i := range c.leftovers {
+			c.mend(mending, &c.leftovers[i])
+		}
 	}
+	report.Warnings = append(c.leftovers, report.Warnings...)
 	return report, ctx.Err()
 }
 
@@ -155,6 +152,7 @@ func (c *checkup) look(ctx context.Context) {
 	c.facts.Credentials = append(c.facts.Credentials, shared...)
 	c.facts.Nodes, _ = c.loop.Nodes(ctx) // an error is that of one who no longer leads
 	c.noteOwnership(after)
+	c.noteUnconfirmed("nomad", "stopped jobs", c.leftoversErr)
 	// A service that hangs has used up the limit, but must not disable the check of the other.
 	confirming, cancel := context.WithTimeout(ctx, max(lookLimit-time.Since(began), time.Second))
 	defer cancel()
@@ -216,58 +214,6 @@ func (c *checkup) lookAtConsul(ctx context.Context) {
 	}
 }
 
-// lookAtAgents asks all agents for the time, which HTTP tells to the second, and the one
-// that holds the lock whether it leads. Those that do not answer, nobody can ask.
-func (c *checkup) lookAtAgents(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, agentsLimit)
-	defer cancel()
-	out := &c.facts.Consul
-	out.ClocksAhead = make(map[string]time.Duration)
-	agents, _ := c.consul.Agents(ctx) // Consul has answered before
-	out.Configs, _, _ = loadStatuses(ctx, c.consul)
-	maps.DeleteFunc(out.Configs, func(name string, _ doctor.ConfigStatus) bool { return !agents[name].Alive })
-	for _, name := range slices.Sorted(maps.Keys(agents)) {
-		if !agents[name].Alive { // to ask it could take the others' time
-			out.Silent = append(out.Silent, name)
-			continue
-		}
-		var ready client.Readiness
-		if at, err := askAgent(ctx, c.cfg.TLS, agents[name].HTTPAddr, &ready); err == nil {
-			out.ClocksAhead[name] = time.Until(at)
-			out.Idle = out.Idle || name == out.Leader && !ready.Leading
-		}
-	}
-}
-
-// askAgent asks an agent for the time, and whether it leads. It needs no token for that.
-func askAgent(ctx context.Context, over config.TLS, address string, ready *client.Readiness) (time.Time, error) {
-	scheme, transport := "http://", &http.Transport{DisableKeepAlives: true}
-	if over.CertFile != "" {
-		host, _, err := net.SplitHostPort(address)
-		if err != nil {
-			return time.Time{}, err
-		}
-		if transport.TLSClientConfig, err = agentFiles(over).Client(host); err != nil {
-			return time.Time{}, err
-		}
-		scheme = "https://"
-	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+address+"/readyz", nil)
-	if err != nil {
-		return time.Time{}, err
-	}
-	answer, err := transport.RoundTrip(r)
-	if err != nil {
-		return time.Time{}, err
-	}
-	defer answer.Body.Close()
-	// One that is not ready answers with an error, which has no such fields.
-	if err := json.NewDecoder(io.LimitReader(answer.Body, maxReadinessBytes)).Decode(ready); err != nil {
-		return time.Time{}, err
-	}
-	return http.ParseTime(answer.Header.Get("Date"))
-}
-
 func (c *checkup) damages(ctx context.Context) ([]recovery.Damage, error) {
 	var all []recovery.KV
 	for _, prefix := range recovery.Prefixes() {
@@ -317,6 +263,9 @@ func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
 		}
 	}
 	c.templates = c.templateAccess(ctx, all.Templates)
+	if census != nil {
+		c.leftovers, c.leftoversErr = findLeftovers(ctx, c.nomad, c.loop.Census)
+	}
 }
 
 // lookAtTemplate notes why Nomad's job will not do for what needs it, if it will not.
@@ -370,7 +319,9 @@ var errOverwritten = errors.New("the second write was accepted")
 func (c *checkup) mend(ctx context.Context, f *doctor.Finding) {
 	var err error
 	var done string
-	switch {
+	switch parent, _, _ := nomad.LaneOf(f.Job); {
+	case f.Job != parent:
+		done, err = "purged", c.nomad.PurgeLeftover(ctx, f.Job)
 	case f.Job != "":
 		done, err = "purged", c.nomad.PurgeLane(ctx, f.Job)
 	case f.Checkpoints != "":

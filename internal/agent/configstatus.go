@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/consul"
 )
@@ -25,13 +26,15 @@ const (
 type statusRecord struct {
 	Schema  int   `json:"v"`
 	Updated int64 `json:"updated_ms"`
+	// HTTPAddr lets doctor ask an agent that is missing from the catalog.
+	HTTPAddr string `json:"http,omitempty"`
 	doctor.ConfigStatus
 }
 
 // publishConfigStatus keeps this agent's status in Consul, for doctor, until ctx ends.
 func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error {
 	for {
-		record := statusRecord{gang.SchemaVersion, gang.Millis(time.Now()), a.reloader.config().status}
+		record := statusRecord{gang.SchemaVersion, gang.Millis(time.Now()), a.cfg.HTTP.Advertise, a.reloader.config().status}
 		record.Version, record.Credentials = a.version, a.sampleCredentials(ctx)
 		record.StoreID = a.storeID.get()
 		if err := a.storeMonitor.Err(); err != nil {
@@ -39,7 +42,7 @@ func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error
 		}
 		wait, err := statusInterval, a.store.PutStatus(ctx, gang.Encode(record))
 		if err == nil && a.loop.Leading() {
-			err = pruneStatuses(ctx, a.store)
+			err = pruneStatuses(ctx, a.store, a.cfg.TLS)
 		}
 		if err != nil {
 			log.Debug("failed to update the agent statuses in Consul; will retry", "error", err)
@@ -55,26 +58,29 @@ func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error
 	}
 }
 
-// loadStatuses returns the current statuses by agent, and the agents whose status is stale or unreadable.
-func loadStatuses(ctx context.Context, store *consul.Store) (current map[string]doctor.ConfigStatus, stale []string, err error) {
+// loadStatuses returns the statuses that are neither stale nor unreadable, and every agent's HTTP address, which may be empty.
+func loadStatuses(ctx context.Context, store *consul.Store) (current map[string]doctor.ConfigStatus, addresses map[string]string, err error) {
 	found, err := store.Load(ctx, consul.StatusPrefix)
-	current = make(map[string]doctor.ConfigStatus)
+	current, addresses = make(map[string]doctor.ConfigStatus), make(map[string]string)
 	for _, kv := range found {
 		var record statusRecord
 		name := strings.TrimPrefix(kv.Key, consul.StatusPrefix)
-		if json.Unmarshal(kv.Value, &record) != nil || time.Since(time.UnixMilli(record.Updated)) > statusLifetime {
-			stale = append(stale, name)
-			continue
+		if json.Unmarshal(kv.Value, &record) == nil && time.Since(time.UnixMilli(record.Updated)) <= statusLifetime {
+			current[name] = record.ConfigStatus
 		}
-		current[name] = record.ConfigStatus
+		addresses[name] = record.HTTPAddr
 	}
-	return current, stale, err
+	return current, addresses, err
 }
 
-func pruneStatuses(ctx context.Context, store *consul.Store) error {
-	_, stale, err := loadStatuses(ctx, store)
-	for _, name := range stale {
-		err = errors.Join(err, store.DeleteStatus(ctx, name))
+// pruneStatuses deletes stale statuses. It keeps that of an agent that runs but is not ready:
+// if it is cut off from Consul, nothing else may show that it exists.
+func pruneStatuses(ctx context.Context, store *consul.Store, over config.TLS) error {
+	current, addresses, err := loadStatuses(ctx, store)
+	for name, address := range addresses {
+		if _, ok := current[name]; !ok && awaitHealth(ctx, over, address, false).Unready == "" {
+			err = errors.Join(err, store.DeleteStatus(ctx, name))
+		}
 	}
 	return err
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
 	"github.com/gangd/gangd/internal/config"
 )
@@ -61,8 +60,7 @@ func TestTheTimeOverTLS(t *testing.T) {
 	agent.TLS = g.http.Server
 	agent.StartTLS()
 	defer agent.Close()
-	var ready client.Readiness
-	if at, err := askAgent(t.Context(), cfg, agent.Listener.Addr().String(), &ready); err != nil || !at.Equal(clock) || !ready.Leading {
-		t.Errorf("it is %v, %v, leading %t", at, err, ready.Leading)
+	if h := askAgent(t.Context(), cfg, agent.Listener.Addr().String()); h.Err != nil || (h.ClockAhead-time.Until(clock)).Abs() > time.Hour || !h.Leading {
+		t.Errorf("got %+v", h)
 	}
 }

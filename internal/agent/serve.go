@@ -101,6 +101,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lan
 	group.Go(func() error { return a.followLeader(ctx) })
 	group.Go(func() error { return a.runCheckpointSweep(ctx, log.Named("checkpoints")) })
 	group.Go(func() error { return a.runExpiry(ctx, log.Named("expiry")) })
+	group.Go(func() error { return a.runLeftoverSweep(ctx, log.Named("nomad")) })
 	group.Go(func() error { return a.runHealthChecks(ctx, log.Named("health_check")) })
 	group.Go(func() error { return a.reloader.run(ctx, opts.Reload, opts.LoadConfig) })
 	// The link ends last: this agent sends the nodes on to the next leader.
@@ -210,7 +211,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	}
 	options := api.Options{
 		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
-		Doctor: a.checkUp, InFlight: cfg.Limits.SubmissionsInFlight,
+		Doctor: a.checkUp, Failing: a.failing, InFlight: cfg.Limits.SubmissionsInFlight,
 		Logs:    ranklog.Reader{Store: a.blobs, Retention: a.cfg.Retention.Logs},
 		Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models,
 		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs}, History: historyPort{&archive.Archive{Store: a.blobs}, a.loop},

@@ -185,7 +185,11 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
 		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeNotReady, Message: err.Error(), RetryAfter: 1}
 	}
 	leader, self := s.scheduler.Leader()
-	rest.WriteJSON(w, http.StatusOK, client.Readiness{Status: "ready", Leading: self, Leader: leader})
+	ready := client.Readiness{Status: "ready", Leading: self, Leader: leader}
+	if s.failing != nil {
+		ready.Failing = s.failing()
+	}
+	rest.WriteJSON(w, http.StatusOK, ready)
 	return nil
 }
 

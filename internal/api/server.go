@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/console"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/api/videoapi"
@@ -139,6 +140,7 @@ type Server struct {
 	log          hclog.Logger
 	levels       []string
 	doctor       Doctor
+	failing      func() client.FailingTasks
 	videos       *videoapi.API // nil without the video service
 	metrics      *metrics
 	proxy        http.Handler
@@ -198,6 +200,8 @@ type Options struct {
 	Registry Registry
 	Log      hclog.Logger
 	Doctor   Doctor
+	// Failing, if set, returns the failing background tasks for /readyz.
+	Failing func() client.FailingTasks
 	// Videos is nil where there is no video service, and Page nil without its page.
 	Videos videoapi.Service
 	Page   http.Handler
@@ -227,6 +231,7 @@ func New(o Options) (*Server, error) {
 		log:       o.Log,
 		levels:    o.Levels,
 		doctor:    o.Doctor,
+		failing:   o.Failing,
 		metrics:   m,
 
 		eventStreams: &rest.Streams{Ping: pingInterval, Closing: make(chan struct{}), Count: m.streams},

@@ -22,8 +22,8 @@ func doctorCommand(t *terminal) *command {
 		text: "Checks Consul, Nomad, the nodes and the blob store, and prints each problem with a\n" +
 			"recommended action. gangd reconciles most inconsistencies automatically within\n" +
 			"seconds. Exits with 0 if no problems remain. Warnings name the ways in which a tenant\n" +
-			"could still harm others or publish unchecked videos, and checks that were skipped.\n" +
-			"They do not affect the exit code.",
+			"could still harm others or publish unchecked videos, stopped jobs that are yet to be\n" +
+			"purged, and checks that were skipped. They do not affect the exit code.",
 		check: exactArgs(0, "doctor takes no arguments"),
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, _ []string) int {
 			var err error

@@ -45,6 +45,8 @@ type Client struct {
 	namespace string
 	// narrowed: the token may read the allocations of that one alone.
 	narrowed atomic.Bool
+	// watchFails is set from a failure of Watch until its next Resync.
+	watchFails atomic.Bool
 	// pool is Config.NodePool.
 	pool     string
 	agentURL string

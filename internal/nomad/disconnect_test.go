@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -42,6 +43,17 @@ func serverAndClient(t *testing.T) (server, client *agent) {
 	return server, client
 }
 
+func awaitLeftover(t *testing.T, c *Client, want Leftover) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("%+v is listed", want), func() bool {
+		found, err := c.Leftovers(t.Context())
+		if err != nil || slices.ContainsFunc(found, func(l Leftover) bool { return l.Lane == "kept" }) {
+			t.Fatalf("got %+v, %v", found, err)
+		}
+		return slices.Contains(found, want)
+	})
+}
+
 func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 	server, client := serverAndClient(t)
 	c, dir := open(t, server), t.TempDir()
@@ -73,6 +85,7 @@ func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	awaitLeftover(t, c, Leftover{Job: lanes["stopped"].Child, Lane: "stopped", MayRun: true})
 	if err := c.deregister(t.Context(), lanes["collected"].Child, true); err != nil {
 		t.Fatal(err)
 	}
@@ -84,6 +97,13 @@ func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 	reaches("kept", api.AllocClientStatusRunning)
 	for _, name := range []string{"stopped", "collected"} {
 		eventually(t, name+" has exited", func() bool { return syscall.Kill(pids[name], 0) != nil })
+	}
+	awaitLeftover(t, c, Leftover{Job: lanes["stopped"].Child, Lane: "stopped"})
+	if err := c.PurgeLeftover(t.Context(), lanes["stopped"].Child); err != nil {
+		t.Fatal(err)
+	}
+	if _, exists, err := c.info(t.Context(), lanes["stopped"].Child); exists || err != nil {
+		t.Errorf("the leftover job still exists: %v", err)
 	}
 	eventually(t, "the node is ready, and Nomad has evaluated its return", func() bool {
 		pending, _, err := c.api.Evaluations().List(&api.QueryOptions{Filter: `Status == "pending" and TriggeredBy != "max-disconnect-timeout"`})

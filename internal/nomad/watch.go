@@ -93,6 +93,7 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 		synced := false
 		err := c.follow(ctx, func(e Event) {
 			synced = true
+			c.watchFails.Store(false)
 			c.trackShared(e)
 			emit(e)
 		})
@@ -102,11 +103,15 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 		if synced {
 			delays.Reset()
 		}
+		c.watchFails.Store(true)
 		wait := delays.NextBackOff()
 		c.log.Warn("Nomad watch failed; retrying", "error", err, "wait", wait)
 		_ = retry.Sleep(ctx, wait) // the loop checks ctx
 	}
 }
+
+// WatchFails reports whether Watch has lost Nomad.
+func (c *Client) WatchFails() bool { return c.watchFails.Load() }
 
 // follow emits what is there and then what changes, until the stream breaks.
 func (c *Client) follow(ctx context.Context, emit func(Event)) error {

@@ -71,13 +71,10 @@ type Consul struct {
 	Err error
 	// Leading says why nobody could lead with gangd's token.
 	Leading error
-	// ClocksAhead are how far the clocks of agents are before that of the one that looks.
-	ClocksAhead map[string]time.Duration
 	// Leader is the agent that holds the lock; empty for none. Idle: it does not lead.
 	Leader string
 	Idle   bool
-	// Silent are agents that have not taken their leave, and of which Consul hears nothing.
-	Silent []string
+	Agents []Agent
 	// Configs are those of the live agents, by name.
 	Configs map[string]ConfigStatus
 	// Damaged are records that the next leader will set aside: by key, with what to do.

@@ -45,7 +45,7 @@ func (f Facts) conditions() (out []Finding) {
 func (f Facts) consul() (out []Finding) {
 	add := func(problem, do string) { out = append(out, Finding{Where: "consul", Problem: problem, Do: do}) }
 	if err := f.Consul.Err; err != nil {
-		add(err.Error(), "start Consul, or correct address and token in the consul block of gangd's configuration")
+		add(fmt.Sprintf("%s cannot use Consul: %v", f.Agent, err), checkConsul+"; or correct address and token in its consul block")
 		return out
 	}
 	if err := f.Consul.Leading; err != nil {
@@ -59,15 +59,7 @@ func (f Facts) consul() (out []Finding) {
 		add(fmt.Sprintf("%s holds the leader lock but is not serving as leader", f.Consul.Leader), "wait a few seconds in case a failover is in progress; "+
 			"otherwise a previous agent process still holds the lock: the agent's log names the Consul session to destroy")
 	}
-	for _, name := range f.Consul.Silent {
-		out = append(out, Finding{Where: name, Problem: "the agent's Consul health check is failing", Do: fmt.Sprintf(
-			"read the agent's log for the cause, or start it if it is not running; if it was decommissioned, run `consul services deregister -id gangd:%s` on its host, and again with gangd-link:%[1]s", name)})
-	}
-	for _, name := range slices.Sorted(maps.Keys(f.Consul.ClocksAhead)) {
-		if problem := clock(f.Consul.ClocksAhead[name]); problem != "" {
-			out = append(out, Finding{Where: name, Problem: problem, Do: setClocks})
-		}
-	}
+	out = append(out, f.agents()...)
 	for _, d := range f.Consul.Damaged {
 		add(fmt.Sprintf("record %s is corrupt: %s", d.Key, d.Problem), d.Do)
 	}

@@ -14,7 +14,7 @@ import (
 // well is a cluster in which all agrees.
 func well() Facts {
 	return Facts{
-		Version: "1.2", Keys: []string{"gangd_leaf"}, Leads: true,
+		Version: "1.2", Agent: "gangd-0", Keys: []string{"gangd_leaf"}, Leads: true,
 		Consul: Consul{Leader: "gangd-0"},
 		Nomad: Nomad{
 			Nodes: []Node{{Name: "n", Ready: true, GPUs: 8, Meta: map[string]string{"gangd_leaf": "l0"}}},
@@ -30,12 +30,12 @@ func well() Facts {
 func TestWhatIsFound(t *testing.T) {
 	broken := errors.New("connection refused")
 	for want, spoil := range map[string]func(f *Facts){
-		"":                           func(*Facts) {},
-		"consul: connection refused": func(f *Facts) { f.Consul.Err = broken },
-		"consul: leader election is unavailable: 403":    func(f *Facts) { f.Consul.Leading = errors.New("403") },
+		"": func(*Facts) {},
+		"consul: gangd-0 cannot use Consul: connection refused": func(f *Facts) { f.Consul.Err = broken },
+		"consul: leader election is unavailable: 403":           func(f *Facts) { f.Consul.Leading = errors.New("403") },
 		"consul: no leader":                              func(f *Facts) { f.Consul.Leader = "" },
 		"consul: gangd-0 holds the leader lock":          func(f *Facts) { f.Consul.Idle = true },
-		"gangd-2: the agent's Consul health check":       func(f *Facts) { f.Consul.Silent = []string{"gangd-2"} },
+		"gangd-2: the agent's Consul health check":       func(f *Facts) { f.Consul.Agents = []Agent{{Name: "gangd-2", Silent: true}} },
 		"consul: record gangs/x is corrupt: it is empty": func(f *Facts) { f.Consul.Damaged = []Damage{{"gangs/x", "it is empty", "delete it"}} },
 		"nomad: connection refused":                      func(f *Facts) { f.Nomad = Nomad{Err: broken} },
 		"nomad: Nomad lets batch jobs preempt":           func(f *Facts) { f.Nomad.Warnings = []string{"Nomad lets batch jobs preempt: run `it`"} },
@@ -54,7 +54,10 @@ func TestWhatIsFound(t *testing.T) {
 		"n: node is down: Nomad calls it down":           func(f *Facts) { f.Nodes[0].State, f.Nodes[0].Why = cluster.NodeDown, "Nomad calls it down" },
 		"n: plugin version 1.1":                          func(f *Facts) { f.Nodes[0].Plugin = "1.1" },
 		"gangd-1: its clock is 1h0m0s ahead of gangd's": func(f *Facts) {
-			f.Consul.ClocksAhead = map[string]time.Duration{"gangd-1": time.Hour, "gangd-2": time.Second}
+			f.Consul.Agents = []Agent{{Name: "gangd-1", Health: Health{ClockAhead: time.Hour}}, {Name: "gangd-2", Health: Health{ClockAhead: time.Second}}}
+		},
+		"gangd-1: the agent is healthy in Consul's catalog, but does not answer": func(f *Facts) {
+			f.Consul.Agents = []Agent{{Name: "gangd-1", Expected: true, Health: Health{Err: broken}}, {Name: "stopped", Health: Health{Err: broken}}}
 		},
 		"n: its clock is 1m0s behind": func(f *Facts) { f.Nodes[0].ClockAheadMillis = -60_000 },
 		"n: GPU 0 is unhealthy: ECC":  func(f *Facts) { f.Nodes[0].GPUs[0] = cluster.GPUStatus{Reason: "ECC"} },

@@ -32,11 +32,15 @@ func (s *Store) Campaign(ctx context.Context) (*Term, error) {
 		if err == nil {
 			return term, nil
 		}
+		s.electionFails.Store(true)
 		if err := again.failed(ctx, err); err != nil {
 			return nil, fmt.Errorf("leader election: %w", err)
 		}
 	}
 }
+
+// ElectionFails reports whether the last attempt to stand for the lock failed.
+func (s *Store) ElectionFails() bool { return s.electionFails.Load() }
 
 // candidacy is a session that stands for the lock: what it takes to lead but
 // the lock itself.
@@ -88,6 +92,7 @@ func (c *candidacy) win(ctx, alive context.Context) (*Term, error) {
 	go c.renewSession(alive)
 	for {
 		term, err := c.tryLock(ctx)
+		c.store.electionFails.Store(err != nil)
 		if term != nil || err != nil {
 			return term, err
 		}

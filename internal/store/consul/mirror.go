@@ -79,9 +79,11 @@ func (m *Mirror) Fill(ctx context.Context) error {
 // Follow keeps the copy up to date until ctx ends.
 func (m *Mirror) Follow(ctx context.Context) {
 	again := m.store.backoff("failed to watch records")
+	defer m.store.mirrorFails.Store(false)
 	var index uint64
 	for ctx.Err() == nil {
 		err := m.catchUp(ctx)
+		m.store.mirrorFails.Store(err != nil)
 		if err == nil {
 			opts := &api.QueryOptions{WaitIndex: index, WaitTime: watchTime}
 			var meta *api.QueryMeta
@@ -96,6 +98,9 @@ func (m *Mirror) Follow(ctx context.Context) {
 		_ = again.failed(ctx, err) // only ends early
 	}
 }
+
+// MirrorFails reports whether a Mirror that follows the records cannot catch up.
+func (s *Store) MirrorFails() bool { return s.mirrorFails.Load() }
 
 // Take returns all records as they are now, by key, and forgets them. The caller has
 // the lock, so that nobody writes: only what the copy lacks is read.

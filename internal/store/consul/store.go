@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -70,6 +71,8 @@ const writeBufferBytes = 64 << 10
 // Store speaks to one Consul agent. It is safe for use by many goroutines.
 type Store struct {
 	resolvers sync.Map // service name to *Resolver
+
+	electionFails, mirrorFails atomic.Bool
 
 	client   *api.Client
 	prefix   string

@@ -1,0 +1,55 @@
+package e2e
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	nomadapi "github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// doctorReports asks an agent until its findings contain the text.
+func (c hostCluster) doctorReports(agent *host, want string) {
+	c.t.Helper()
+	defer c.asked.Store(c.asked.Swap(agent))
+	c.poll(patience, fmt.Sprintf("doctor on %s reports %q", agent.name, want), func() string {
+		report, err := c.tryRun("gangd", "doctor")
+		return missingUnless(err != nil && strings.Contains(withoutWarnings(report), want), "it prints %s", report)
+	})
+}
+
+// scriptJobs lists the dispatched jobs of the survivors' scripts that match a filter.
+func (c hostCluster) scriptJobs(filter string) (ids []string) {
+	c.t.Helper()
+	jobs, _, err := c.nomad.Jobs().List(&nomadapi.QueryOptions{Prefix: gang.LanePrefix + "tick-", Filter: `ParentID != "" and ` + filter})
+	must(c.t, err)
+	for _, j := range jobs {
+		ids = append(ids, j.ID)
+	}
+	return ids
+}
+
+// doctorPurgesLeftover cancels the script of a node that Nomad had marked disconnected.
+// Nomad may keep the job of such a lane pending for a year.
+func (c hostCluster) doctorPurgesLeftover(survivors []survivor, h *host) {
+	s := survivors[slices.IndexFunc(survivors, func(s survivor) bool { return s.Name() == "script-"+h.name })]
+	alive := fmt.Sprintf(`Status != "dead" and ID matches %q`, s.Members[0].Lane)
+	if jobs := c.scriptJobs(alive); len(jobs) != 1 {
+		c.t.Fatalf("the lane of %s has the jobs %v", s.ID, jobs)
+	}
+	c.cancel(s.ID)
+	c.poll(patience, "the lane's job is dead or purged", func() string {
+		report, _ := c.tryRun("gangd", "doctor", "-fix")
+		return missingUnless(len(c.scriptJobs(alive)) == 0, "doctor prints %s", report)
+	})
+}
+
+// requireNoLeftovers requires that the leader purges the other such jobs of nodesCutOff by itself.
+func (c hostCluster) requireNoLeftovers() {
+	c.poll(2*patience, "no stopped lane job is pending", func() string {
+		jobs := c.scriptJobs(`Stop == true and Status == "pending"`)
+		return missingUnless(len(jobs) == 0, "found %v", jobs)
+	})
+}

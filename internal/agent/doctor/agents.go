@@ -1,0 +1,58 @@
+package doctor
+
+import (
+	"fmt"
+	"time"
+)
+
+// Agent is a gangd agent that is in Consul's catalog, or has left a status in Consul.
+type Agent struct {
+	Name string
+	// Silent: its Consul health check fails. Expected: the check passes, and it is this installation's.
+	Silent, Expected bool
+	Health
+}
+
+// Health is an agent's own answer. Err is set if there was none.
+type Health struct {
+	Err error
+	// ClockAhead is relative to the host that runs the checks.
+	ClockAhead time.Duration
+	Leading    bool
+	// Unready is why it could not take over, or empty.
+	Unready string
+	Failing Failing
+}
+
+// Failing are the background tasks that fail although the agent is ready.
+type Failing struct{ Election, Mirror, Nomad bool }
+
+const checkConsul = "on its host, check that the Consul agent runs and reaches the servers (`consul catalog services`), and read gangd's log"
+
+func (f Facts) agents() (out []Finding) {
+	for _, a := range f.Consul.Agents {
+		add := func(problem, do string) { out = append(out, Finding{Where: a.Name, Problem: problem, Do: do}) }
+		switch {
+		case a.Unready != "" && f.Consul.Leader != "" && !f.Consul.Idle: // without a leader, none is ready
+			add(fmt.Sprintf("the agent could not take over from %s, and answers %q", f.Consul.Leader, a.Unready), "it may be cut off from Consul: "+checkConsul)
+		case a.Silent:
+			add("the agent's Consul health check is failing", fmt.Sprintf("read the agent's log for the cause, or start it if it is not running; "+
+				"if it was decommissioned, run `consul services deregister -id gangd:%s` on its host, and again with gangd-link:%[1]s", a.Name))
+		case a.Err != nil && a.Expected:
+			add(fmt.Sprintf("the agent is healthy in Consul's catalog, but does not answer: %v", a.Err), "check that it runs, and that the other agents reach its http.advertise address")
+		}
+		if a.Failing.Election {
+			add("the agent cannot stand for election", `check its Consul token, and search its log for "leader election failed"`)
+		}
+		if a.Failing.Mirror {
+			add("the agent's copy of the records is stale", `check its Consul token, and search its log for "failed to watch records"`)
+		}
+		if a.Failing.Nomad && f.Nomad.Err == nil {
+			add("the agent cannot watch Nomad", `check its nomad block and its network, and search its log for "Nomad watch failed"`)
+		}
+		if problem := clock(a.ClockAhead); problem != "" {
+			add(problem, setClocks)
+		}
+	}
+	return out
+}

@@ -1,0 +1,65 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad"
+	"github.com/gangd/gangd/internal/retry"
+)
+
+const leftoverSweepInterval = time.Minute
+
+// runLeftoverSweep purges the lane jobs that Nomad will not collect whenever this agent leads, until ctx ends.
+func (a *agent) runLeftoverSweep(ctx context.Context, log hclog.Logger) error {
+	for retry.Sleep(ctx, leftoverSweepInterval) == nil {
+		if !a.loop.Leading() {
+			continue
+		}
+		found, err := findLeftovers(ctx, a.nomad, a.loop.Census)
+		for _, f := range found {
+			if f.Job != "" {
+				log.Info("purging the stopped job of a lane whose node was disconnected", "job", f.Job)
+				err = errors.Join(err, a.nomad.PurgeLeftover(ctx, f.Job))
+			}
+		}
+		if err != nil && ctx.Err() == nil {
+			log.Warn("failed to purge stopped lane jobs; will retry", "error", err)
+		}
+	}
+	return ctx.Err()
+}
+
+// findLeftovers describes this installation's leftover jobs, and sets Job for those that can be purged.
+// A lost lane keeps its record, and needs its allocation, until its processes are known to be gone.
+func findLeftovers(ctx context.Context, client *nomad.Client, takeCensus func(context.Context) (coordinator.Census, error)) (out []doctor.Finding, _ error) {
+	leftovers, err := client.Leftovers(ctx)
+	if len(leftovers) == 0 {
+		return nil, err
+	}
+	census, err := takeCensus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range leftovers {
+		f := doctor.Finding{Where: "nomad", Problem: fmt.Sprintf("job %s was stopped, but stays pending because its node was disconnected", l.Job)}
+		switch {
+		case l.Lane.Installation() != census.Installation:
+			continue
+		case l.MayRun || slices.ContainsFunc(census.Lanes, func(known gang.Lane) bool { return known.ID == l.Lane }):
+			f.Do = "its processes may still run; gangd purges it after the node has returned, or was purged from Nomad"
+		default:
+			f.Job, f.Do = l.Job, "gangd purges it within a minute, and `gangd doctor -fix` at once"
+		}
+		out = append(out, f)
+	}
+	return out, nil
+}

@@ -1,0 +1,187 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/consul/consultest"
+)
+
+// breakable is an HTTP server that can refuse some requests.
+type breakable struct {
+	*httptest.Server
+	refused     atomic.Value // func(*http.Request) bool
+	connections atomic.Int32
+}
+
+func newBreakable(t *testing.T, next http.Handler) *breakable {
+	b := new(breakable)
+	b.refused.Store(noRequest)
+	b.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if b.refused.Load().(func(*http.Request) bool)(r) {
+			http.Error(w, "refused by the test", http.StatusInternalServerError)
+			return
+		}
+		next.ServeHTTP(w, r)
+	}))
+	b.Config.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
+		b.connections.Add(1)
+		return ctx
+	}
+	b.Start()
+	t.Cleanup(b.Close)
+	return b
+}
+
+func noRequest(*http.Request) bool    { return false }
+func everyRequest(*http.Request) bool { return true }
+
+// refuse also ends the requests in progress.
+func (b *breakable) refuse(which func(*http.Request) bool) {
+	b.refused.Store(which)
+	b.CloseClientConnections()
+}
+
+func emptyNomad(w http.ResponseWriter, r *http.Request) {
+	switch r.URL.Path {
+	case "/v1/event/stream":
+		fmt.Fprintln(w, "{}")
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	case "/v1/nodes", "/v1/jobs", "/v1/allocations", "/v1/evaluations":
+		fmt.Fprint(w, "[]")
+	default:
+		http.NotFound(w, r)
+	}
+}
+
+// peer is an agent in this process, with its own ways to Consul and Nomad.
+type peer struct {
+	*client.Client
+	cfg           *config.Agent
+	consul, nomad *breakable
+	stop          func()
+}
+
+func startPeer(t *testing.T, name, consul, blobs string) *peer {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: consul})
+	proxy.ErrorLog = hclog.NewNullLogger().StandardLogger(nil)
+	p := &peer{consul: newBreakable(t, proxy), nomad: newBreakable(t, http.HandlerFunc(emptyNomad))}
+	file, b := filepath.Join(t.TempDir(), "agent.hcl"), &loadBench{t: t}
+	b.must(os.WriteFile(file, fmt.Appendf(nil, "name = %q\nhttp { address = %q }\nlink { address = %q }\nconsul { address = %q }\nnomad { address = %q }\nblob { url = %q }\n",
+		name, freeAddress(t), freeAddress(t), p.consul.URL, p.nomad.URL, "file://"+blobs), 0o600))
+	var err error
+	p.cfg, err = config.LoadAgent(file)
+	b.must(err)
+	p.Client, err = client.New(client.Config{Address: "http://" + p.cfg.HTTP.Address})
+	b.must(err)
+	ctx, cancel := context.WithCancel(t.Context())
+	var served sync.WaitGroup
+	served.Go(func() {
+		_ = Serve(ctx, p.cfg, Options{}, hclog.New(&hclog.LoggerOptions{Name: name, Output: t.Output(), Level: hclog.Error}))
+	})
+	p.stop = func() { cancel(); served.Wait() }
+	t.Cleanup(p.stop)
+	b.await(name+" is ready", func() bool { _, err := p.Ready(ctx); return err == nil })
+	return p
+}
+
+func TestDoctor_FaultsOfAFollower(t *testing.T) {
+	t.Parallel()
+	b := &loadBench{t: t}
+	server, err := consultest.Start("../../.bin")
+	b.must(err)
+	t.Cleanup(server.Remove)
+	blobs := t.TempDir()
+	leader := startPeer(t, "first", server.Addr, blobs)
+	follower := startPeer(t, "second", server.Addr, blobs)
+	// reports waits until the findings that name the follower contain each text; without texts, until there are none.
+	reports := func(asked *peer, want ...string) {
+		t.Helper()
+		var got string
+		b.await(fmt.Sprintf("%s reports %q", asked.cfg.Name, want), func() bool {
+			report, err := asked.Diagnose(t.Context())
+			got = ""
+			for _, f := range report.Findings {
+				if line := fmt.Sprintf("%s: %s. %s\n", f.Where, f.Problem, f.Advice); strings.Contains(line, "second") {
+					got += line
+				}
+			}
+			missing := slices.ContainsFunc(want, func(text string) bool { return !strings.Contains(got, text) })
+			return err == nil && !missing && (len(want) == 0) == (got == "")
+		}, func() string { return got })
+	}
+	under := func(prefix string) func(*http.Request) bool {
+		return func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, prefix) }
+	}
+	reports(leader)
+
+	// Nomad accepts 100 connections from a host.
+	const runs = 40
+	before := leader.nomad.connections.Load()
+	for range runs {
+		reports(leader)
+	}
+	if opened := leader.nomad.connections.Load() - before; opened >= runs/2 {
+		t.Errorf("%d runs opened %d connections to Nomad", runs, opened)
+	}
+
+	// A Consul agent without servers still serves /v1/agent, and the catalog does not change.
+	follower.consul.refuse(func(r *http.Request) bool { return !under("/v1/agent/")(r) })
+	reports(leader, "second: the agent could not take over from first")
+	reports(follower, "second cannot use Consul")
+
+	// It finds the leader again, but can neither stand for election nor read the records.
+	follower.consul.refuse(under("/v1/txn"))
+	follower.nomad.refuse(everyRequest)
+	b.await("the follower's tasks fail", func() bool {
+		ready, _ := follower.Ready(t.Context())
+		return ready.Failing == client.FailingTasks{Election: true, Mirror: true, Nomad: true}
+	})
+	reports(leader, "cannot stand for election", "copy of the records is stale", "cannot watch Nomad")
+	follower.nomad.refuse(noRequest)
+
+	// A Consul agent that leaves takes its services out of the catalog. The status goes stale later.
+	follower.consul.refuse(everyRequest)
+	direct := *follower.cfg
+	direct.Consul.Address = server.Addr
+	store, err := openConsul(&direct, nil)
+	b.must(err)
+	b.must(store.Deregister(t.Context()))
+	ageAndPrune := func() (kept bool) {
+		stale := statusRecord{Updated: gang.Millis(time.Now().Add(-2 * statusLifetime)), HTTPAddr: direct.HTTP.Advertise}
+		b.must(store.PutStatus(t.Context(), gang.Encode(stale)))
+		b.must(pruneStatuses(t.Context(), store, config.TLS{}))
+		_, kept, err := store.Get(t.Context(), "agents/second")
+		b.must(err)
+		return kept
+	}
+	reports(leader, "second: the agent could not take over from first")
+	b.await("the status of a cut-off agent is kept", ageAndPrune)
+
+	follower.consul.refuse(noRequest)
+	reports(leader)
+	follower.stop()
+	reports(leader)
+	if ageAndPrune() {
+		t.Error("the stale status of a stopped agent was kept")
+	}
+}

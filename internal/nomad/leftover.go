@@ -1,0 +1,71 @@
+package nomad
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Leftover is a lane's dispatched job that was stopped, but that Nomad will not collect. When a
+// client disconnects, Nomad schedules an evaluation for the end of laneLostAfter. Stopping the
+// job does not cancel it, so the job stays pending until then, even if the client returns.
+type Leftover struct {
+	Job  string
+	Lane gang.LaneID
+	// MayRun is true while its node is registered and has not reported the end of its allocation.
+	// A purge would make Nomad count its GPUs as free.
+	MayRun bool
+}
+
+// Leftovers lists those of all installations.
+func (c *Client) Leftovers(ctx context.Context) (found []Leftover, err error) {
+	_, err = pages(ctx, api.QueryOptions{Prefix: gang.LanePrefix, Filter: `Stop == true and Status == "pending"`}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+		stubs, meta, err := c.api.Jobs().List(opts)
+		opts = new(api.QueryOptions).WithContext(opts.Context())
+		for _, stub := range stubs {
+			evaluations, _, err := c.api.Jobs().Evaluations(stub.ID, opts)
+			if err != nil {
+				return nil, err
+			}
+			// Any stopped job is pending until Nomad has evaluated the stop.
+			if _, lane, ok := LaneOf(stub.ID); ok && slices.ContainsFunc(evaluations, awaitsLostAfter) {
+				mayRun, err := c.mayRun(stub.ID, opts)
+				if err != nil {
+					return nil, err
+				}
+				found = append(found, Leftover{stub.ID, lane, mayRun})
+			}
+		}
+		return meta, err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list stopped lane jobs: %w", err)
+	}
+	return found, nil
+}
+
+func awaitsLostAfter(e *api.Evaluation) bool {
+	return e.Status == api.EvalStatusPending && e.TriggeredBy == "max-disconnect-timeout"
+}
+
+func (c *Client) mayRun(job string, opts *api.QueryOptions) (bool, error) {
+	allocations, _, err := c.api.Jobs().Allocations(job, true, opts)
+	for _, a := range allocations {
+		if (Allocation{ClientStatus: a.ClientStatus}).Ended() {
+			continue
+		}
+		if _, _, err := c.api.Nodes().Info(a.NodeID, opts); !isNotFound(err) {
+			return true, err
+		}
+	}
+	return false, err
+}
+
+// PurgeLeftover removes the job of a Leftover. Absence is success.
+func (c *Client) PurgeLeftover(ctx context.Context, job string) error {
+	return c.deregister(ctx, job, true)
+}
