@@ -25,7 +25,7 @@ func (k *keeper) pause(a machine.Pause) {
 	k.output.gangLog.note("paused: " + a.Why)
 	var overrides gang.Overrides
 	_ = json.Unmarshal(a.Run.GetOverrides(), &overrides) // empty if the gang has none
-	k.checkpoints.Pause(flush(slices.Concat(k.cfg.SharedPaths(), overrides.SharedPaths())))
+	k.checkpoints.Pause(flush(slices.Concat(k.cfg.SharedPaths(), overrides.SharedPaths()), k.hooks.Latest().Task().User))
 }
 
 func (k *keeper) resume(a machine.Resume) {
@@ -38,13 +38,20 @@ func (k *keeper) resume(a machine.Resume) {
 
 // flush writes back the file systems of paths. The kernel would otherwise do so up to 30 s later,
 // over the data of a successor.
-func flush(paths []string) <-chan struct{} {
+func flush(paths []string, user *process.Credential) <-chan struct{} {
 	var flushing sync.WaitGroup
 	for _, path := range paths {
 		flushing.Go(func() {
-			if f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil {
+			writeBack := func() error {
+				f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+				if err != nil {
+					return err
+				}
 				_ = unix.Syncfs(int(f.Fd())) // the program gets any write error itself
-				f.Close()
+				return f.Close()
+			}
+			if errors.Is(writeBack(), os.ErrPermission) { // as with root_squash
+				_ = user.Do(writeBack)
 			}
 		})
 	}
