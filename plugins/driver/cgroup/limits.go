@@ -130,6 +130,9 @@ func (g *Group) limitCores(h Hierarchies, _ string, l Limits) error {
 	if read(l.Task, "cpuset.cpus") == "" || read(l.Task, "cpuset.mems") == "" { // it could not be joined
 		return fmt.Errorf("the cpuset %q is missing or empty", l.Task)
 	}
+	if err := unix.Access(filepath.Join(l.Task, "tasks"), unix.W_OK); err != nil {
+		return fmt.Errorf("join the cpuset %q: %w", l.Task, err)
+	}
 	g.CPUSet = l.Task
 	return nil
 }
