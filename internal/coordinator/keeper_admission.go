@@ -18,7 +18,7 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 	}
 	c.outrank(in)
 	if c.lanes.Get(in.Lane) == nil {
-		c.strays.Admit(in)
+		c.admitStray(in)
 		return
 	}
 	l := c.lanes.Admit(in)
@@ -48,18 +48,24 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 	}
 }
 
-// resumeLane thaws the ranks of an active attempt, unless it has a successor that a snapshot restore
-// has erased from the records. It first waits for such lanes to report.
-func (c *Core) resumeLane(l *lanes.Lane) {
-	switch g := c.gangs.Active(l.Run()); {
-	case !c.step.Deciding() && c.step.Now().Sub(c.restoredAt) < lanes.FailoverGrace:
-	case c.strays.Runs(g):
-		c.stopper.stop(g, gang.Preempting, "", "a later attempt is running, of which Consul has no record", l)
-	default:
-		c.step.Note("resuming a paused lane", "lane", l.ID(), "gang", g.ID(), "since", l.PausedAt())
-		c.gangs.Resumed(g, l.PausedAt()) // the order follows this write, so a deposed leader cannot send it
-		c.lanes.Resume(l, g.KeeperMaxRun())
+// admitStray answers a keeper whose run has no record. If a snapshot restore has brought back an
+// earlier attempt of its gang, that one ends.
+func (c *Core) admitStray(in msg.KeeperAdmit) {
+	c.strays.Admit(in)
+	if g := c.gangs.Get(in.Run.Gang); g != nil && c.gangs.Active(g.Run()) != nil && c.strays.Runs(g) {
+		c.stopper.stop(g, gang.Preempting, "", "a later attempt is running, of which Consul has no record", nil)
 	}
+}
+
+// resumeLane thaws the ranks of an active attempt, once any successor without a record has had time to report.
+func (c *Core) resumeLane(l *lanes.Lane) {
+	if (!c.strays.Listed() || c.strays.Unreported() != "") && c.step.Now().Sub(c.restoredAt) < lanes.FailoverGrace {
+		return
+	}
+	g := c.gangs.Active(l.Run())
+	c.step.Note("resuming a paused lane", "lane", l.ID(), "gang", g.ID(), "since", l.PausedAt())
+	c.gangs.Resumed(g, l.PausedAt()) // the order follows this write, so a deposed leader cannot send it
+	c.lanes.Resume(l, g.KeeperMaxRun())
 }
 
 // outrank raises the epoch if a keeper has seen a later term, and so would refuse this one's orders. That
@@ -100,6 +106,6 @@ func (c *Core) runsAnother(l *lanes.Lane, in msg.KeeperAdmit) {
 	if newer {
 		c.strays.Adopt(l)
 		c.lanes.Disown(l, c.stopper.closed)
-		c.strays.Admit(in)
+		c.admitStray(in)
 	}
 }

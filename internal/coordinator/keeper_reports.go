@@ -249,8 +249,8 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 		return
 	}
 	why := fmt.Sprintf("rank %d: %s", in.Rank, gang.RankErrorText(in.Class, in.Message))
-	if kind, _, _ := c.disks.Explain(g); kind != "" && !in.Refusal {
-		in.Retryable = true // runners report ENOSPC like any uncaught exception
+	if kind, _, _ := c.disks.Explain(g); (kind != "" || g.JustResumed(c.step.Now())) && !in.Refusal {
+		in.Retryable = true // runners report ENOSPC and timeouts like any uncaught exception
 	}
 	switch {
 	case in.Class == msg.ClassBadCheckpoint && g.Resumed() != nil:

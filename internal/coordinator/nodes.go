@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/checkpoints"
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/step"
@@ -79,10 +80,11 @@ func (c *Core) beginDeciding() {
 		return
 	}
 	if missing := c.unreported(); missing != "" {
-		if c.step.Now().Sub(c.restoredAt) < warmUp {
+		// The gang of a lane without a record would run twice.
+		if waited := c.step.Now().Sub(c.restoredAt); waited < warmUp || waited < lanes.FailoverGrace && c.strays.Unreported() != "" {
 			return
 		}
-		c.step.Note("warm-up timed out; scheduling without reports from all nodes", "after", warmUp, "missing", missing)
+		c.step.Note("warm-up timed out; scheduling without reports from all nodes", "after", c.step.Now().Sub(c.restoredAt), "missing", missing)
 	}
 	c.step.BeginDeciding()
 	c.queue.EnqueueAll()

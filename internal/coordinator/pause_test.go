@@ -1,140 +1,299 @@
 package coordinator
 
 import (
-	"maps"
-	"slices"
+	"errors"
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
 )
 
-func (w *world) reportPause(since time.Time, keepers ...*simKeeper) {
-	for _, k := range keepers {
-		k.replay = append(k.replay, msg.KeeperPaused{Keeper: k.id(), Run: k.run, Since: since})
-	}
+var (
+	plainPause   = gang.StopOptions{Action: gang.StopPause}
+	forcedPause  = gang.StopOptions{Action: gang.StopPause, Force: true}
+	savingCancel = gang.StopOptions{Action: gang.StopCancel}
+)
+
+func (w *world) requestStop(id gang.ID, o gang.StopOptions) error {
+	return w.asks(msg.StopRequest{ID: id, StopOptions: o, By: gang.ByTenant, Reply: 901})
 }
 
-// pauseFor has the agents away for so long that the keepers pause, and waits until they resume.
-func (w *world) pauseFor(d time.Duration, keepers []*simKeeper) {
-	w.reportPause(w.now, keepers...)
-	w.now = w.now.Add(d)
-	w.restart(2)
-	w.until(2, "the order to resume", func() bool { return !slices.ContainsFunc(keepers, func(k *simKeeper) bool { return !k.resumed }) })
-	for _, k := range keepers {
-		k.replay, k.resumed = k.replay[:len(k.replay)-1], false
-	}
+func (w *world) releaseGang(id gang.ID) error {
+	return w.asks(msg.HoldRequest{ID: id, By: gang.ByTenant, Reply: 901})
 }
 
-func TestPause_DoesNotCountAsRunTime(t *testing.T) {
-	w := autonomousWorld(t, 2)
-	w.writesVolume = true
-	spec := simSpec(16, 8)
-	spec.MaxRun = 10 * time.Minute
-	id, keepers := w.running(2, spec)
-	w.pauseFor(time.Hour, keepers)
-	w.pauseFor(time.Hour, keepers)
-	w.restart(2)
-	w.pass(5 * time.Second)
-	w.wantRunning(id)
-	if ran := w.core.gangs.Get(id).RanFor(w.now); ran < 0 || ran > time.Minute {
-		t.Errorf("it has run for %s", ran)
-	}
-	if got, want := keepers[0].maxRun, 2*time.Hour+spec.MaxRun; got < want || got > want+time.Minute {
-		t.Errorf("the keeper stops it %s after its start, want %s", got, want)
-	}
+func ignoreSave(*simKeeper, msg.SaveRun) {}
+
+// unsavedRunner fills the cluster with a runner at step 30 of 200, whose next periodic save is far off.
+func unsavedRunner(t *testing.T) (*world, gang.ID) {
+	w := ready(t, 48, 2, 2)
+	w.runSteps = 200
+	spec := saver("background", 16, 8)
+	spec.Checkpoint.Every, spec.InfraRetries = 24*time.Hour, 0
+	id := w.submit(spec)
+	w.steps(id, 30)
+	return w, id
 }
 
-func TestPause_AProgramsOwnTimeoutSpendsNoRetry(t *testing.T) {
-	for later, want := range map[time.Duration]int{0: 0, 6 * time.Minute: 1} {
-		w := autonomousWorld(t, 2)
-		w.writesVolume = true
-		id, keepers := w.running(2, simSpec(8, 8))
-		w.pauseFor(time.Hour, keepers)
-		w.pass(later)
-		w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: gang.ClassExit, Retryable: true})
-		w.runSteps = 5
-		w.succeedsIn(id, 2)
-		w.wantFailures(id, want)
-		if kind := w.core.View().Gang(id).Attempts[0].Failure; (string(kind) == string(failure.LeaderUnavailable)) != (want == 0) {
-			t.Errorf("a crash %s after the pause is %s", later, kind)
-		}
+// awaitPaused checks that the first attempt ends without a failure, and that no other begins.
+func (w *world) awaitPaused(id gang.ID, saved bool) *gangs.Gang {
+	w.t.Helper()
+	w.await(id, gang.Queued)
+	w.runFor(5 * time.Second)
+	g := w.core.gangs.Get(id)
+	if r := g.Record(); !r.Held || r.Attempt != 1 || r.Failures != 0 || r.PendingStop.Action != "" || (r.StopError == "") != saved {
+		w.t.Fatalf("want it paused with saved=%t, got %+v", saved, r)
 	}
+	return g
 }
 
-func TestPause_ALostLaneNeverResumes(t *testing.T) {
-	w := autonomousWorld(t, 2)
-	w.writesVolume = true
-	id, keepers := w.running(2, simSpec(8, 8))
-	k := keepers[0]
-	w.disconnect(k)
-	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
-	w.heal(k)
-	w.tell(msg.KeeperPaused{Keeper: k.id(), Run: k.run, Since: w.now})
-	w.until(2, "its end", func() bool { return w.keepers[k.lane] == nil })
-	if k.resumed {
-		t.Error("it was resumed beside its successor")
-	}
-}
-
-func TestPause_AnUnrecordedAttemptYieldsToItsGang(t *testing.T) {
-	w := ready(t, 700, 2, 2)
-	id, keepers := w.forgetAttempt()
-	w.stillRun(keepers)
-	w.tell(msg.KeeperPaused{Keeper: keepers[0].id(), Run: keepers[0].run, Since: w.now})
-	w.until(2, "its end", func() bool { return w.keepers[keepers[0].lane] != keepers[0] })
-	w.succeedsIn(id, 1)
-	if keepers[0].resumed {
-		t.Error("it was resumed, although a later attempt may have run")
-	}
-}
-
-func TestWritableBinds_DelayTheSuccessor(t *testing.T) {
-	for bind, shared := range map[gang.Volume]bool{
-		{Source: "/nfs/runs", Destination: "/runs"}:                 true,
-		{Source: "/nfs/data", Destination: "/data", ReadOnly: true}: false,
-		{Source: "local/out", Destination: "/out"}:                  false,
+func TestPause_SavesAndResumes(t *testing.T) {
+	for name, disturb := range map[string]func(*world, gang.ID){
+		"undisturbed": func(*world, gang.ID) {},
+		"repeated":    func(w *world, id gang.ID) { w.must(w.requestStop(id, plainPause)) },
+		"forced":      func(w *world, id gang.ID) { w.must(w.requestStop(id, forcedPause)) },
+		"failover":    func(w *world, _ gang.ID) { w.failOver() },
+		"preemption":  func(w *world, _ gang.ID) { w.submit(tiered("interactive", 8, 8)) },
+		"preemption called off": func(w *world, _ gang.ID) {
+			w.tell(msg.CancelRequest{ID: w.submit(tiered("interactive", 8, 8))})
+		},
+		"failed save": func(w *world, id gang.ID) {
+			w.storeDown = true
+			w.until(2, "the failure", func() bool { return w.core.gangs.Get(id).CheckpointError() != "" })
+			w.storeDown = false
+		},
 	} {
-		w := autonomousWorld(t, 4)
-		spec := simSpec(16, 8)
-		spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{Binds: []gang.Volume{bind}}}
-		id, keepers := w.running(2, spec)
-		w.disconnect(keepers[1])
-		w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
-		paused := w.now.Add(2 * time.Minute)
-		w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
-		if w.now.After(paused) != shared {
-			t.Errorf("%+v: the successor began %s after the cut-off member's lease ended", bind, w.now.Sub(paused))
+		t.Run(name, func(t *testing.T) {
+			w, id := unsavedRunner(t)
+			w.must(w.requestStop(id, plainPause))
+			w.wantWaitReason(id, gang.CodeLastSave, "pause")
+			disturb(w, id)
+			g := w.awaitPaused(id, true)
+			w.must(w.releaseGang(id))
+			if w.await(id, gang.Succeeded); g.Resumed().Step <= 30 {
+				t.Errorf("resumed from %+v", g.Resumed())
+			}
+		})
+	}
+}
+
+func TestPause_ReleaseDuringTheSave(t *testing.T) {
+	for options, attempts := range map[gang.StopOptions]int{plainPause: 1, forcedPause: 2} {
+		w, id := unsavedRunner(t)
+		w.must(w.requestStop(id, options))
+		w.must(w.releaseGang(id))
+		w.succeedsIn(id, attempts)
+	}
+}
+
+func TestPause_SuccessComesFirst(t *testing.T) {
+	w, id := unsavedRunner(t)
+	w.onSave = ignoreSave
+	w.must(w.requestStop(id, plainPause))
+	w.succeedsIn(id, 1)
+	if r := w.core.gangs.Get(id).Record(); r.Held || r.PendingStop.Action != "" || r.StopError != "" {
+		t.Errorf("%+v", r)
+	}
+	if err := w.requestStop(id, plainPause); !errors.Is(err, gang.ErrTerminal) {
+		t.Errorf("pause after the end: %v", err)
+	}
+}
+
+func TestPause_LaunchingGangStopsAtOnce(t *testing.T) {
+	w := ready(t, 48, 2, 2)
+	id := w.submit(simSpec(16, 8))
+	w.must(w.requestStop(id, plainPause))
+	w.awaitPaused(id, true)
+	w.must(w.releaseGang(id))
+	w.succeedsIn(id, 2)
+}
+
+func TestPause_WithoutCheckpointsNeedsForce(t *testing.T) {
+	w := ready(t, 48, 2, 2)
+	id, _ := w.running(2, simSpec(16, 8))
+	if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, plainPause)); !refused || w.core.gangs.Get(id).Held() {
+		t.Fatal("the pause was not refused")
+	}
+	w.must(w.requestStop(id, forcedPause))
+	w.awaitPaused(id, false)
+}
+
+func TestPause_RefusesAVideo(t *testing.T) {
+	w, id := unsavedRunner(t)
+	w.core.gangs.Get(id).Spec().Video = "video_1"
+	if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, forcedPause)); !refused {
+		t.Error("the pause was not refused")
+	}
+}
+
+func TestPause_ProgramThatNeverSaves(t *testing.T) {
+	w := startMuteGang(t, func(*gang.Spec) {})
+	w.await(w.id, gang.Running)
+	w.must(w.requestStop(w.id, gang.StopOptions{Action: gang.StopPause, Timeout: 5 * time.Minute}))
+	if w.runFor(4 * time.Minute); w.order.Urgent {
+		t.Error("an unforced pause allows SIGTERM")
+	}
+	w.failOver()
+	w.runFor(61 * time.Second)
+	if r := w.entry().Record(); r.State != gang.Running || r.Attempt != 1 || r.Held || !mentions(r.StopError, "abandoned") {
+		t.Fatalf("after the timeout: %+v", r)
+	}
+	w.must(w.requestStop(w.id, forcedPause))
+	if w.awaitPaused(w.id, false); !w.order.Urgent {
+		t.Error("a forced pause does not allow SIGTERM")
+	}
+}
+
+func TestPause_WaitsForAnOwnSaveAfterTheRequest(t *testing.T) {
+	w := newPassiveWorld(t, func(*gang.Spec) {})
+	w.runFor(2 * time.Minute)
+	w.must(w.requestStop(w.id, plainPause))
+	w.status(1, noHandler)
+	w.savesOnItsOwn(time.Minute)
+	w.status(0, noHandler)
+	w.status(1, noHandler)
+	w.runFor(5 * time.Minute)
+	w.wantRunning(w.id)
+	w.status(0, msg.KeeperSaveStatus{Written: true, Unhandled: noHandler.Unhandled})
+	if g := w.awaitPaused(w.id, true); len(g.Saved()) != 2 {
+		t.Errorf("checkpoints: %+v", g.Saved())
+	}
+}
+
+func TestPause_WaitsForALongUpload(t *testing.T) {
+	for _, options := range []gang.StopOptions{plainPause, forcedPause} {
+		w, id := unsavedRunner(t)
+		g := w.core.gangs.Get(id)
+		w.must(w.requestStop(id, options))
+		ordered := w.saving[g.Run()].step
+		w.elapse(40*time.Minute, msg.KeeperCheckpointProgress{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
+		if w.awaitPaused(id, true); g.Newest().Step != ordered {
+			t.Errorf("%+v: ordered step %d, saved %+v", options, ordered, g.Newest())
 		}
 	}
 }
 
-// resubmitForgotten restores a snapshot from before a running gang, and repeats its request, as a handle does.
-func (w *world) resubmitForgotten() (gang.ID, []*simKeeper) {
-	snapshot, spec := maps.Clone(w.kv), simSpec(8, 8)
-	spec.Submission = &gang.Submission{Key: "job", Digest: "d", Nonce: "n"}
-	w.runSteps = 1 << 30
-	_, keepers := w.running(2, spec)
-	w.now = w.now.Add(time.Second)
-	w.setBack(snapshot)
-	return w.submit(spec), keepers
-}
-
-func TestStrays_AResubmittedGangWaitsForItsUnrecordedAttempt(t *testing.T) {
-	w := ready(t, 700, 2, 2)
-	id, keepers := w.resubmitForgotten()
-	w.stillRun(keepers)
-	if s := w.core.View().Gang(id); id == keepers[0].run.Gang || s.Attempt != 0 || !mentions(s.Reason, "doctor -fix") {
-		t.Errorf("beside a free node, %s is %s in attempt %d: %s", id, s.State, s.Attempt, s.Reason)
+func TestPause_ExtendsNoLimit(t *testing.T) {
+	for name, impose := range map[string]func(*world, *gangs.Gang){
+		"max_run":    func(w *world, g *gangs.Gang) { g.Spec().MaxRun = g.RanFor(w.now) },
+		"preemption": func(w *world, _ *gangs.Gang) { w.submit(tiered("interactive", 8, 8)) },
+		"budget": func(w *world, _ *gangs.Gang) {
+			w.setPolicy(policy.Rules{Defaults: policy.Tenant{Budget: policy.Budget{Period: policy.Month, Limit: policy.Amount{GPUHours: 0.001}}}})
+		},
+	} {
+		for _, options := range []gang.StopOptions{plainPause, forcedPause} {
+			w, id := unsavedRunner(t)
+			g := w.core.gangs.Get(id)
+			w.must(w.requestStop(id, options))
+			impose(w, g)
+			w.elapse(checkpoints.MaxLastSave+time.Minute, msg.KeeperCheckpointProgress{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
+			if r := g.Record(); r.State == gang.Running || !mentions(r.StopError, "without a last save") {
+				t.Errorf("%s, %+v: %s: %q", name, options, r.State, r.StopError)
+			}
+		}
 	}
-	w.succeedsIn(id, 1)
 }
 
-func TestStrays_CancellingAResubmittedGangStopsItsUnrecordedAttempt(t *testing.T) {
-	w := ready(t, 700, 2, 2)
-	id, _ := w.resubmitForgotten()
-	w.tell(msg.CancelRequest{ID: id})
-	w.until(2, "nothing is left", func() bool { return len(w.jobs)+len(w.keepers) == 0 })
+func TestPause_TenantCannotUndoAnOperators(t *testing.T) {
+	w, id := unsavedRunner(t)
+	w.must(w.asks(msg.StopRequest{ID: id, StopOptions: plainPause, By: gang.ByOperator, Reply: 901}))
+	for _, err := range []error{w.releaseGang(id), w.requestStop(id, gang.StopOptions{Action: gang.StopPause, Timeout: 1})} {
+		if !errors.Is(err, gang.ErrOperatorHold) {
+			t.Errorf("a tenant's request: %v", err)
+		}
+	}
+	w.awaitPaused(id, true)
+}
+
+func TestPause_ArrayElement(t *testing.T) {
+	w := ready(t, 48, 2, 2)
+	w.runSteps = 200
+	spec := saver("background", 8, 8)
+	spec.Array = "0-1%1"
+	elements := w.trySubmit(spec).Statuses
+	first, second := elements[0].ID, elements[1].ID
+	change := func(action gang.ArrayAction) {
+		w.must(w.asks(msg.ArrayRequest{ID: elements[0].Array.ID, Action: action, Reply: 901}))
+	}
+	w.steps(first, 1)
+	if change(gang.HoldArray); w.core.gangs.Get(first).Held() {
+		t.Fatal("a hold of the array affects a running element")
+	}
+	change(gang.ReleaseArray)
+	w.must(w.requestStop(first, plainPause))
+	w.steps(second, 1) // in the slot of the first
+	w.must(w.requestStop(second, plainPause))
+	change(gang.ReleaseArray)
+	w.succeedsIn(second, 1)
+	w.succeedsIn(first, 2)
+}
+
+func TestSaveAndCancel_RetainsTheLastSave(t *testing.T) {
+	for name, disturb := range map[string]func(*world, gang.ID){
+		"undisturbed": func(*world, gang.ID) {},
+		"failover":    func(w *world, _ gang.ID) { w.failOver() },
+		"preemption":  func(w *world, _ gang.ID) { w.submit(tiered("interactive", 8, 8)) },
+		"paused first": func(w *world, id gang.ID) {
+			w.must(w.requestStop(id, plainPause))
+			w.awaitPaused(id, true)
+			w.must(w.requestStop(id, savingCancel))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, id := unsavedRunner(t)
+			w.must(w.requestStop(id, savingCancel))
+			disturb(w, id)
+			w.await(id, gang.Cancelled)
+			w.must(w.requestStop(id, savingCancel))
+			next := w.core.gangs.Get(w.submit(resuming(id)))
+			if w.await(next.ID(), gang.Succeeded); next.Resumed().Step <= 30 {
+				t.Errorf("resumed from %+v", next.Resumed())
+			}
+		})
+	}
+}
+
+func TestSaveAndCancel_NeedsRetention(t *testing.T) {
+	w, id := unsavedRunner(t)
+	w.core.gangs.Get(id).Spec().Checkpoint.Retain = new(time.Duration)
+	if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, savingCancel)); !refused {
+		t.Error("the cancel was not refused")
+	}
+}
+
+func TestCancel_OverridesAPendingStop(t *testing.T) {
+	for options, retains := range map[gang.StopOptions]bool{plainPause: false, savingCancel: true} {
+		w, id := unsavedRunner(t)
+		w.must(w.requestStop(id, options))
+		if w.tell(msg.CancelRequest{ID: id}); w.state(id) != gang.Stopping {
+			t.Fatalf("%+v: it is %s", options, w.state(id))
+		}
+		w.await(id, gang.Cancelled)
+		if r := w.core.gangs.Get(id).Record(); (r.RetainedUntil != 0) != retains || r.StopError == "" {
+			t.Errorf("%+v: %+v", options, r)
+		}
+	}
+}
+
+func TestPause_FailedSaveOfTheLastStepReleasesTheRanks(t *testing.T) {
+	w, id := unsavedRunner(t)
+	g := w.core.gangs.Get(id)
+	w.steps(id, 100)
+	w.runSteps = 0
+	for _, k := range w.keepers {
+		w.runSteps = max(w.runSteps, k.steps+3)
+	}
+	w.until(2, "the new total", func() bool { return g.Progress().Steps == w.runSteps })
+	w.storeDown = true
+	w.must(w.requestStop(id, plainPause))
+	if s := w.saving[g.Run()]; s.step != w.runSteps || !s.hold {
+		t.Fatalf("ordered %+v of %d steps", s, w.runSteps)
+	}
+	w.until(2, "the failure", func() bool { return g.CheckpointError() != "" })
+	w.storeDown = false
+	w.succeedsIn(id, 1)
 }

@@ -41,6 +41,10 @@ func fileSize(path string) int64 {
 
 func TestPause_NothingWritesUntilTheLeaderResumes(t *testing.T) {
 	l, shared := newLab(t), t.TempDir()
+	if err := syscall.Mount("tmpfs", shared, "tmpfs", 0, ""); err != nil { // flushing a busy disk takes any time
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { syscall.Unmount(shared, syscall.MNT_DETACH) })
 	appendTo := func(name string) string {
 		return fmt.Sprintf("trap 'echo terminated >>%s' TERM; while :; do echo >>%[1]s; sleep 0.01; done", filepath.Join(shared, name))
 	}

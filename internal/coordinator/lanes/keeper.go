@@ -99,6 +99,9 @@ func (p *Pool) ObservePause(l *Lane, in msg.KeeperPaused) {
 	}
 }
 
+// WritesVolume reports whether the keeper pauses its ranks after LostAfter without a leader.
+func (l *Lane) WritesVolume() bool { return l.rec.WritesVolume }
+
 // PausedAt is zero unless the lane's ranks are known to be frozen.
 func (l *Lane) PausedAt() time.Time { return l.conn.pausedAt }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // orphanRecheck is how long a gang that an orphan runs stays out of the queue at a time.
@@ -18,6 +19,12 @@ func (s *Tracker) gangsOf(o *orphan) []*gangs.Gang {
 		return []*gangs.Gang{g}
 	}
 	return s.gangs.WithKey(o.submission)
+}
+
+// replaced reports whether an orphan's gang was submitted again, and has since started or been cancelled.
+func (s *Tracker) replaced(o *orphan) bool {
+	return s.gangs.Get(o.run.Gang) == nil &&
+		slices.ContainsFunc(s.gangsOf(o), func(g *gangs.Gang) bool { return g.Attempt() > 0 || g.State() == gang.Cancelled })
 }
 
 // Runs reports whether an orphan does the work of a gang.

@@ -152,7 +152,7 @@ func (s *Tracker) Admit(in msg.KeeperAdmit) {
 func (s *Tracker) review(id gang.LaneID) {
 	switch o := s.orphans[id]; {
 	case o.keeper == msg.Keeper{}:
-	case s.Superseded(o.run):
+	case s.Superseded(o.run) || s.replaced(o):
 		s.stop(id, "its attempt is over")
 	case o.job != "":
 		s.step.Note("leaving a lane without a record running; `gangd doctor -fix` stops it", "lane", id, "gang", o.run.Gang, "attempt", o.run.Attempt)
@@ -250,11 +250,9 @@ func (s *Tracker) Tick() {
 	for _, id := range step.SortedKeys(s.orphans) {
 		o := s.orphans[id]
 		switch held := s.gangsOf(o); {
-		case s.Superseded(o.run):
+		case s.Superseded(o.run) || s.replaced(o):
 			s.review(id)
 		case len(held) == 0:
-		case !slices.ContainsFunc(held, func(g *gangs.Gang) bool { return g.State() != gang.Cancelled }):
-			s.stop(id, "its gang was submitted again, and cancelled")
 		case o.paused:
 			s.stop(id, "it is paused, and its attempt has no record in Consul")
 		case !o.silentSince.IsZero() && s.step.Now().Sub(o.silentSince) > max(s.lanes.LostAfter(held[0]), s.lease)+lanes.LeaseMargin:

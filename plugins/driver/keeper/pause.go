@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -16,6 +17,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
+
+// freezeLimit bounds retries, because a successor may start 3 s after the lease has ended.
+const freezeLimit = 2 * time.Second
 
 func (k *keeper) pause(a machine.Pause) {
 	if err := k.freezer.freeze(k.self.Group, k.dir, !k.cfg.SeesMounts()); err != nil {
@@ -71,6 +75,7 @@ type freezer struct {
 
 // freeze also looks outside the cgroup if the lane has a launcher, which may have a daemon start the ranks.
 func (f *freezer) freeze(group cgroup.Group, dir lane.Dir, launcher bool) error {
+	deadline := time.Now().Add(freezeLimit)
 	err := group.Freeze()
 	frozen := err == nil || errors.Is(err, cgroup.ErrFreezing)
 	if frozen && !launcher {
@@ -89,6 +94,10 @@ func (f *freezer) freeze(group cgroup.Group, dir lane.Dir, launcher bool) error 
 	for before := -1; before < len(seen); { // until none has forked meanwhile
 		before = len(seen)
 		roots, err := dir.Strays()
+		for err != nil && time.Now().Before(deadline) { // the search times out on a busy host
+			time.Sleep(endPollLimit)
+			roots, err = dir.Strays()
+		}
 		if err == nil {
 			err = f.stopTrees(append([]int{os.Getpid()}, roots...), seen)
 		}

@@ -1,6 +1,7 @@
 package gangs
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/step"
@@ -21,6 +22,28 @@ func (t *Table) Resumed(g *Gang, pausedAt time.Time) {
 	}
 	times.Resumed = max(gang.Millis(now), times.Resumed+1)
 	t.GPUWatch(g).Excuse(now)
+}
+
+// DeductPause precedes the end of an attempt that may be paused. If no member has reached this leader, the
+// outage began at an unknown time, so only the run time up to the last checkpoint and its lease counts.
+func (t *Table) DeductPause(g *Gang) {
+	if g.rec.State != gang.Running {
+		return
+	}
+	unheard, known := true, g.rec.Times.Started
+	if saved := g.rec.Newest(); saved != nil {
+		known = max(known, saved.At)
+	}
+	for _, l := range g.lanes {
+		if !l.PausedAt().IsZero() {
+			t.Resumed(g, l.PausedAt())
+			return
+		}
+		unheard = unheard && (l.Awaited() && l.WritesVolume() || !g.Unfinished(l))
+	}
+	if since := time.UnixMilli(known).Add(g.lanes[0].LostAfter()); unheard && slices.ContainsFunc(g.lanes, g.Unfinished) && since.Before(t.step.Now()) {
+		t.Resumed(g, since)
+	}
 }
 
 // JustResumed reports whether the attempt was paused a short time ago.

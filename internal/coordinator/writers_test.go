@@ -1,0 +1,231 @@
+package coordinator
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func (w *world) reportPause(since time.Time, keepers ...*simKeeper) {
+	for _, k := range keepers {
+		k.replay = append(k.replay, msg.KeeperPaused{Keeper: k.id(), Run: k.run, Since: since})
+	}
+}
+
+// pauseFor has the agents away for so long that the keepers pause, and waits until they resume.
+func (w *world) pauseFor(d time.Duration, keepers []*simKeeper) {
+	w.reportPause(w.now, keepers...)
+	w.now = w.now.Add(d)
+	w.restart(2)
+	w.until(2, "the order to resume", func() bool { return !slices.ContainsFunc(keepers, func(k *simKeeper) bool { return !k.resumed }) })
+	for _, k := range keepers {
+		k.replay, k.resumed = k.replay[:len(k.replay)-1], false
+	}
+}
+
+func TestPausedWriter_DoesNotCountAsRunTime(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.writesVolume = true
+	spec := simSpec(16, 8)
+	spec.MaxRun = 10 * time.Minute
+	id, keepers := w.running(2, spec)
+	w.pauseFor(time.Hour, keepers)
+	w.pauseFor(time.Hour, keepers)
+	w.restart(2)
+	w.pass(5 * time.Second)
+	w.wantRunning(id)
+	if ran := w.core.gangs.Get(id).RanFor(w.now); ran < 0 || ran > time.Minute {
+		t.Errorf("it has run for %s", ran)
+	}
+	if got, want := keepers[0].maxRun, 2*time.Hour+spec.MaxRun; got < want || got > want+time.Minute {
+		t.Errorf("the keeper stops it %s after its start, want %s", got, want)
+	}
+}
+
+func TestPausedWriter_AProgramsOwnTimeoutSpendsNoRetry(t *testing.T) {
+	for later, want := range map[time.Duration]int{0: 0, 6 * time.Minute: 1} {
+		w := autonomousWorld(t, 2)
+		w.writesVolume = true
+		id, keepers := w.running(2, simSpec(8, 8))
+		w.pauseFor(time.Hour, keepers)
+		w.pass(later)
+		w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: gang.ClassExit, Retryable: true})
+		w.runSteps = 5
+		w.succeedsIn(id, 2)
+		w.wantFailures(id, want)
+		if kind := w.core.View().Gang(id).Attempts[0].Failure; (string(kind) == string(failure.LeaderUnavailable)) != (want == 0) {
+			t.Errorf("a crash %s after the pause is %s", later, kind)
+		}
+	}
+}
+
+func TestPausedWriter_ALostLaneNeverResumes(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.writesVolume = true
+	id, keepers := w.running(2, simSpec(8, 8))
+	k := keepers[0]
+	w.disconnect(k)
+	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
+	w.heal(k)
+	w.tell(msg.KeeperPaused{Keeper: k.id(), Run: k.run, Since: w.now})
+	w.until(2, "its end", func() bool { return w.keepers[k.lane] == nil })
+	if k.resumed {
+		t.Error("it was resumed beside its successor")
+	}
+}
+
+func TestPausedWriter_AnUnrecordedAttemptYieldsToItsGang(t *testing.T) {
+	w := ready(t, 700, 2, 2)
+	id, keepers := w.forgetAttempt()
+	w.stillRun(keepers)
+	w.tell(msg.KeeperPaused{Keeper: keepers[0].id(), Run: keepers[0].run, Since: w.now})
+	w.until(2, "its end", func() bool { return w.keepers[keepers[0].lane] != keepers[0] })
+	w.succeedsIn(id, 1)
+	if keepers[0].resumed {
+		t.Error("it was resumed, although a later attempt may have run")
+	}
+}
+
+func TestWritableBinds_DelayTheSuccessor(t *testing.T) {
+	for bind, shared := range map[gang.Volume]bool{
+		{Source: "/nfs/runs", Destination: "/runs"}:                 true,
+		{Source: "/nfs/data", Destination: "/data", ReadOnly: true}: false,
+		{Source: "local/out", Destination: "/out"}:                  false,
+	} {
+		w := autonomousWorld(t, 4)
+		spec := simSpec(16, 8)
+		spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{Binds: []gang.Volume{bind}}}
+		id, keepers := w.running(2, spec)
+		w.disconnect(keepers[1])
+		w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
+		paused := w.now.Add(2 * time.Minute)
+		w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
+		if w.now.After(paused) != shared {
+			t.Errorf("%+v: the successor began %s after the cut-off member's lease ended", bind, w.now.Sub(paused))
+		}
+	}
+}
+
+// resubmitForgotten restores a snapshot from before a running gang, and repeats its request, as a handle does.
+func (w *world) resubmitForgotten() (gang.ID, []*simKeeper) {
+	snapshot, spec := maps.Clone(w.kv), simSpec(8, 8)
+	spec.Submission = &gang.Submission{Key: "job", Digest: "d", Nonce: "n"}
+	w.runSteps = 1 << 30
+	_, keepers := w.running(2, spec)
+	w.now = w.now.Add(time.Second)
+	w.setBack(snapshot)
+	return w.submit(spec), keepers
+}
+
+func TestStrays_AResubmittedGangWaitsForItsUnrecordedAttempt(t *testing.T) {
+	w := ready(t, 700, 2, 2)
+	id, keepers := w.resubmitForgotten()
+	w.stillRun(keepers)
+	if s := w.core.View().Gang(id); id == keepers[0].run.Gang || s.Attempt != 0 || !mentions(s.Reason, "doctor -fix") {
+		t.Errorf("beside a free node, %s is %s in attempt %d: %s", id, s.State, s.Attempt, s.Reason)
+	}
+	w.succeedsIn(id, 1)
+}
+
+func TestStrays_CancellingAResubmittedGangStopsItsUnrecordedAttempt(t *testing.T) {
+	w := ready(t, 700, 2, 2)
+	id, _ := w.resubmitForgotten()
+	w.tell(msg.CancelRequest{ID: id})
+	w.until(2, "nothing is left", func() bool { return len(w.jobs)+len(w.keepers) == 0 })
+}
+
+func TestPausedWriter_YieldsToASuccessorThatARestoreErased(t *testing.T) {
+	for name, late := range map[string]bool{"the successor is paused too": false, "the successor reports late": true} {
+		w := autonomousWorld(t, 2)
+		w.writesVolume = true
+		id, keepers := w.running(2, simSpec(8, 8))
+		old, snapshot := keepers[0], maps.Clone(w.kv)
+		w.disconnect(old)
+		w.reportPause(w.now, old)
+		w.until(2, "attempt 2", func() bool { g := w.core.gangs.Get(id); return g.Attempt() == 2 && g.State() == gang.Running })
+		next := w.keepers[w.core.gangs.Get(id).Lanes()[0].ID()]
+		if next.cut = late; !late {
+			w.reportPause(w.now, next)
+		}
+		w.kv, w.wasSetBack, old.cut, old.node.silent = snapshot, true, false, false
+		w.restart(2)
+		if w.runFor(5 * time.Second); late {
+			w.heal(next)
+		}
+		if w.runFor(time.Minute); old.resumed || w.keepers[old.lane] == old && old.run.Attempt == 1 && old.state == msg.KeeperBusy {
+			t.Errorf("%s: the first attempt was resumed, or still waits", name)
+		}
+	}
+}
+
+func TestPausedWriter_ThatNeverResumesKeepsItsMaxRun(t *testing.T) {
+	for name, lose := range map[string]func(*world, *simKeeper){
+		"a member cannot freeze": func(_ *world, k *simKeeper) {
+			k.replay = append(k.replay, msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeLeaseExpired})
+		},
+		"no member returns": func(w *world, _ *simKeeper) {
+			for _, k := range w.keepers {
+				k.cut = true
+			}
+		},
+	} {
+		w := autonomousWorld(t, 4)
+		w.writesVolume = true
+		spec := simSpec(16, 8)
+		spec.MaxRun = 10 * time.Minute
+		id, keepers := w.running(2, spec)
+		w.reportPause(w.now, keepers...)
+		lose(w, keepers[1])
+		w.now = w.now.Add(time.Hour)
+		w.restart(2)
+		w.until(2, "the end of the attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 || w.state(id).Terminal() })
+		if g := w.core.gangs.Get(id); g.State().Terminal() || g.RunTimeLeft() < 7*time.Minute {
+			t.Errorf("%s: it is %s with %s left: %s", name, g.State(), g.RunTimeLeft(), g.Why())
+		}
+	}
+}
+
+func TestPausedWriter_AnUncaughtTimeoutIsNotFatal(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.writesVolume = true
+	id, keepers := w.running(2, simSpec(16, 8))
+	w.pauseFor(time.Hour, keepers)
+	w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: msg.ClassPeerLost, Retryable: true})
+	w.tell(msg.KeeperError{Keeper: keepers[1].id(), Run: keepers[1].run, Rank: 8, Class: "internal", Message: "TimeoutError"})
+	w.runSteps = 5
+	w.succeedsIn(id, 2)
+	w.wantFailures(id, 0)
+}
+
+func TestStrays_AnUnrecordedAttemptThatReportsLateDoesNotRunBesideItsGang(t *testing.T) {
+	for late, survives := range map[time.Duration]bool{5 * time.Second: true, 30 * time.Second: false} {
+		w := autonomousWorld(t, 2)
+		snapshot, spec := maps.Clone(w.kv), simSpec(8, 8)
+		spec.Submission = &gang.Submission{Key: "job", Digest: "d", Nonce: "n"}
+		_, keepers := w.running(2, spec)
+		k := keepers[0]
+		k.cut, w.now = true, w.now.Add(time.Second)
+		w.kv, w.wasSetBack = snapshot, true
+		w.restart(2)
+		w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
+		var id gang.ID
+		for second := range 40 {
+			if time.Duration(second)*time.Second == late {
+				k.cut = false
+				w.reconnect(k)
+			}
+			if id == "" && w.core.step.Deciding() {
+				id = w.submit(spec)
+			}
+			w.runFor(time.Second)
+		}
+		if runs := w.keepers[k.lane] == k; runs != survives || (w.state(id) == gang.Queued) != survives {
+			t.Errorf("%s late: it runs: %t, and its gang is %s", late, runs, w.state(id))
+		}
+	}
+}
