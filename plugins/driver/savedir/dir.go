@@ -44,6 +44,8 @@ type Dir struct {
 	burst int
 	// settled is true once the current burst has ended.
 	settled bool
+	// fullBurst is the last burst during which the disk was full, or 0.
+	fullBurst int
 	// committed is the last burst of the newest checkpoint. Only bursts after baseline belong to the current save.
 	committed, baseline int
 	changedAt           time.Time
@@ -143,7 +145,9 @@ func (d *Dir) Scan(now time.Time) (Changes, error) {
 			note(name)
 		}
 	}
-	d.checkShared(files, found == Changes{})
+	if d.checkShared(files, found == Changes{}); now.Before(d.SettledAt()) {
+		d.noteFull()
+	}
 	d.settled, d.scannedAt = now.Sub(d.changedAt) >= d.settings.Settle, now.UnixMilli()
 	return found, nil
 }

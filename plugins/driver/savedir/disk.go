@@ -36,10 +36,22 @@ func freeBytes(dir *os.Root) (int64, error) {
 	return int64(fs.Bavail) * int64(fs.Bsize), nil
 }
 
-func checkNotFull(dir *os.Root) error {
-	free, err := freeBytes(dir)
-	if err == nil && free < fullBytes {
-		return fmt.Errorf("%w, so the new files may be truncated; keep fewer checkpoints", ErrDiskFull)
+// noteFull marks the current burst if the disk is full. A neighbour may free the space before the snapshot.
+func (d *Dir) noteFull() {
+	if d.Parent == nil {
+		return
+	}
+	if free, err := freeBytes(d.Parent); err == nil && free < fullBytes {
+		d.fullBurst = d.burst
+	}
+}
+
+// checkNotFull fails if a write of the latest save has probably failed.
+func (d *Dir) checkNotFull() error {
+	free, err := freeBytes(d.Parent)
+	wasFull := d.fullBurst > 0 && len(d.changedSince(d.fullBurst-1)) > 0 && len(d.changedSince(d.fullBurst)) == 0
+	if err == nil && (free < fullBytes || wasFull) {
+		return fmt.Errorf("%w, or was during the save, so the new files may be truncated; keep fewer checkpoints", ErrDiskFull)
 	}
 	return err
 }

@@ -81,7 +81,7 @@ func (d *Dir) Seal(step int) checkpoint.Tree {
 
 // Snapshot seals the directory and opens its new files. The caller closes it.
 func (d *Dir) Snapshot(step int) (*Snapshot, error) {
-	if err := checkNotFull(d.Parent); err != nil {
+	if err := d.checkNotFull(); err != nil {
 		return nil, err
 	}
 	s := &Snapshot{dir: d, tree: d.Seal(step), folders: withParents(d.written()), kinds: make(map[string]bool)}

@@ -1,0 +1,39 @@
+package savedir
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestSnapshot_RefusesASaveThatMetAFullDisk(t *testing.T) {
+	g := newGang(t, gang.CheckpointOptions{}, 1, 1)
+	d := g.dirs[0]
+	disk := filepath.Dir(d.Path)
+	must(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=4m"))
+	t.Cleanup(func() { syscall.Unmount(disk, syscall.MNT_DETACH) })
+	must(t, os.Mkdir(d.Path, 0o755))
+	parent, err := os.OpenRoot(disk)
+	must(t, err)
+	defer parent.Close()
+	d.Parent, d.files = parent, parent.FS()
+
+	neighbour := filepath.Join(disk, "neighbour")
+	must(t, os.WriteFile(neighbour, make([]byte, 3<<20), 0o600))
+	if os.WriteFile(g.path(0, "model"), make([]byte, 2<<20), 0o600) == nil {
+		t.Fatal("the save fits")
+	}
+	g.settle()
+	must(t, os.Remove(neighbour))
+	g.settle()
+	if _, err := d.Snapshot(1); !errors.Is(err, ErrDiskFull) {
+		t.Errorf("the truncated save: %v", err)
+	}
+	g.write(0, "model")
+	g.settle()
+	g.snapshot(0)
+}
