@@ -34,7 +34,7 @@ func (f Facts) agents() (out []Finding) {
 		add := func(problem, do string) { out = append(out, Finding{Where: a.Name, Problem: problem, Do: do}) }
 		switch {
 		case a.Unready != "" && f.Consul.Leader != "" && !f.Consul.Idle: // without a leader, none is ready
-			add(fmt.Sprintf("the agent could not take over from %s, and answers %q", f.Consul.Leader, a.Unready), "it may be cut off from Consul: "+checkConsul)
+			add(fmt.Sprintf("the agent could not take over from %s, and answers %q", f.Consul.Leader, a.Unready), "if it finds no leader, it is cut off from Consul: "+checkConsul)
 		case a.Silent:
 			add("the agent's Consul health check is failing", fmt.Sprintf("read the agent's log for the cause, or start it if it is not running; "+
 				"if it was decommissioned, run `consul services deregister -id gangd:%s` on its host, and again with gangd-link:%[1]s", a.Name))
