@@ -65,11 +65,11 @@ func (b *fileBody) Read(p []byte) (int, error) {
 // Close does not wait, because closing a file also needs an NFS server.
 func (b *fileBody) Close() error {
 	go func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
 		slots := mountOf(b.root).slots
 		_ = slots.Acquire(context.Background(), 1) // cannot fail
 		defer slots.Release(1)
+		b.mu.Lock() // after the slot, as in Read
+		defer b.mu.Unlock()
 		b.file.Close()
 	}()
 	return nil

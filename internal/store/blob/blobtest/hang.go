@@ -1,12 +1,15 @@
 package blobtest
 
 import (
+	"crypto/rand"
 	"errors"
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Hang blocks every request to the file:// store in dir inside the kernel, in all processes, until
@@ -17,17 +20,24 @@ import (
 func Hang(t testing.TB, dir string) (resume func()) {
 	t.Helper()
 	id := filepath.Join(dir, "store-id")
-	saved, fifo, next := id+".saved", id+".fifo", id+".next"
-	if err := errors.Join(os.Link(id, saved), syscall.Mkfifo(fifo, 0o666), os.Link(fifo, next), os.Rename(next, id)); err != nil {
+	saved, fifo, next := id+".saved", id+"."+rand.Text(), id+".next"
+	if err := errors.Join(os.Link(id, saved), unix.Mkfifo(fifo, 0o666), os.Link(fifo, next), os.Rename(next, id)); err != nil {
 		t.Fatal(err)
 	}
 	resume = sync.OnceFunc(func() {
-		err := os.Rename(saved, id)
-		// Opening wakes the blocked readers. They read no ID, as after a remount.
-		f, openErr := os.OpenFile(fifo, os.O_RDWR, 0)
-		if err := errors.Join(err, openErr, f.Close(), os.Remove(fifo)); err != nil {
+		if err := os.Rename(saved, id); err != nil {
 			t.Error(err)
 		}
+		// Opening the FIFO wakes its readers, which find no ID, as during a remount. It is repeated
+		// for a reader that had found the FIFO, but was not waiting yet.
+		go func() {
+			for ended := false; !ended; time.Sleep(10 * time.Millisecond) {
+				ended = t.Context().Err() != nil
+				if f, err := os.OpenFile(fifo, os.O_RDWR, 0); err == nil {
+					f.Close()
+				}
+			}
+		}()
 	})
 	t.Cleanup(resume)
 	return resume
