@@ -28,15 +28,14 @@ func (st *stopper) relieveDisk(uuids []string, p nodes.DiskPressure) {
 	}
 }
 
-// blameDisk corrects the cause of a failed attempt that met disk pressure, once all its lanes have
-// reported. It reports whether that has ended the gang.
-func (st *stopper) blameDisk(g *gangs.Gang) bool {
-	kind, why, l := st.disks.Explain(g)
-	if kind == "" || !g.SpentRetry() {
-		return false
+// blameDisk corrects the cause of a failed attempt that met disk pressure, once all its lanes have reported.
+func (st *stopper) blameDisk(g *gangs.Gang) {
+	switch kind, why, l := st.disks.Explain(g); {
+	case kind == "" || !g.SpentRetry() || g.EndedAttempt().Failure == string(failure.DiskExceeded):
+	case kind == failure.DiskExceeded:
+		st.gangs.CorrectCause(g, l, kind, why+"; "+g.Why())
+		st.gangs.Avoid(g, l.Node())
+	default:
+		st.gangs.Acquit(g, l, kind, why+"; "+g.Why())
 	}
-	if st.gangs.Acquit(g, l, kind, why+"; "+g.Why()); kind == failure.DiskExceeded {
-		st.end(g, gang.Failed, g.Why())
-	}
-	return kind == failure.DiskExceeded
 }

@@ -48,7 +48,9 @@ func TestDiskPressure_StopsOnlyTheOffender(t *testing.T) {
 	w := ready(t, 1, 1, 2)
 	w.runSteps = 300
 	bystander, _ := w.running(2, noRetries(2, 2))
-	id, keepers := w.running(2, saver("production", 4, 4))
+	spec := saver("production", 4, 4)
+	spec.InfraRetries = 0
+	id, keepers := w.running(2, spec)
 	w.until(2, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).Saved()) > 0 })
 
 	large := filledBy(keepers[0])
@@ -59,7 +61,7 @@ func TestDiskPressure_StopsOnlyTheOffender(t *testing.T) {
 
 	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids, Disk: filledBy(keepers[0])})
 	w.await(id, gang.Failed)
-	w.wantVerdict(id, failure.DiskExceeded, gang.PartyGang, 0)
+	w.wantVerdict(id, failure.DiskExceeded, gang.PartyGang, 1)
 	if why := w.core.gangs.Get(id).Why(); !mentions(why, "900 GiB", "3 MiB", "ephemeral_disk") {
 		t.Errorf("why = %q", why)
 	}
@@ -74,10 +76,23 @@ func TestDiskPressure_StopsOnlyTheOffender(t *testing.T) {
 	}
 }
 
+// The largest user may be an ordinary training on a node that was nearly full.
+func TestDiskPressure_OffenderRetriesElsewhere(t *testing.T) {
+	w := ready(t, 1, 2, 2)
+	id, keepers := w.running(2, simSpec(8, 8))
+	full := keepers[0].node
+	w.tell(msg.DriverUp{UUIDs: full.uuids, Disk: filledBy(keepers[0])})
+	w.tell(msg.DriverUp{UUIDs: full.uuids})
+	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
+	if g := w.core.gangs.Get(id); g.Failures() != 1 || g.Members()[0].Node == full.id {
+		t.Errorf("the gang is %+v", g.Record())
+	}
+}
+
 func TestDiskPressure_IdleLanesCloseBeforeAGangIsStopped(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.runSteps = 1000
-	id, keepers := w.running(2, simSpec(4, 4))
+	id, keepers := w.running(2, noRetries(4, 4))
 	idle := w.still(simSpec(2, 2))
 	w.tell(w.cancelRequest(idle))
 	w.await(idle, gang.Cancelled)
@@ -102,7 +117,7 @@ func TestDiskPressure_ReusedLaneGivesOneMoreAttempt(t *testing.T) {
 		w.left(run)
 		w.tell(msg.DriverUp{UUIDs: k.node.uuids})
 	}
-	w.wantVerdict(id, failure.DiskFull, gang.PartyNode, 0)
+	w.wantVerdict(id, failure.DiskFull, gang.PartyNode, 1)
 	if g := w.core.gangs.Get(id); g.State() != gang.Failed || g.Attempts()[1].Failure != string(failure.DiskExceeded) {
 		t.Errorf("the gang is %+v", g.Record())
 	}

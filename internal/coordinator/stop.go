@@ -216,8 +216,9 @@ func (st *stopper) settle(g *gangs.Gang) {
 	switch g.State() {
 	case gang.Recovering:
 		st.gangs.BlameHang(g)
+		st.blameDisk(g)
 		switch {
-		case st.blameDisk(g), st.health.Holds(g):
+		case st.health.Holds(g):
 		case g.Failures() <= g.Spec().InfraRetries:
 			st.requeue(g)
 		case !st.reclaims.MayRefund(g):

@@ -110,7 +110,7 @@ var verdicts = map[Kind]Verdict{
 	NotReady:     {Party: gang.PartyGang, Response: Retry, AvoidNode: true, Suspicion: gang.Blamed},
 	Fatal:        {Party: gang.PartyGang, Response: Fail},
 	GPUsIdle:     {Party: gang.PartyGang, Response: Fail},
-	DiskExceeded: {Party: gang.PartyGang, Response: Fail},
+	DiskExceeded: {Party: gang.PartyGang, Response: Retry, AvoidNode: true}, // another node may have more space
 
 	TemplateChanged:     {Party: gang.PartyTemplate, Response: Requeue},
 	TemplateUnavailable: {Party: gang.PartyTemplate, Response: HoldTemplate},

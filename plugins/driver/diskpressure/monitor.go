@@ -50,11 +50,18 @@ func (m *Monitor) Run(ctx context.Context, stateDir string, minFreeMiB *int64, r
 			changed()
 		}
 	}
-	for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; {
-		began := time.Now()
-		pause = sampleInterval
-		if dir := m.dir.Load(); dir != nil && m.sample(ctx, began, Volume{*dir, minFreeMiB}, stateDir, reclaim, publish) {
-			pause = min(max(time.Second, 4*time.Since(began)), measureLimit)
+	var restUntil time.Time
+	for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; pause = sampleInterval {
+		began, dir := time.Now(), m.dir.Load()
+		if dir == nil {
+			continue
+		}
+		v := Volume{*dir, minFreeMiB}
+		if began.Before(restUntil) && (v.Low() || !m.Report().GetOffender()) { // an offender is withdrawn at once
+			continue
+		}
+		if m.sample(ctx, began, v, stateDir, reclaim, publish) {
+			restUntil = time.Now().Add(min(max(time.Second, 4*time.Since(began)), measureLimit))
 		}
 	}
 }

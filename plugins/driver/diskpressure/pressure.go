@@ -174,17 +174,17 @@ func (l level) excess(u *user) int64 {
 
 // judge returns the offender, or else the largest user. The offender is the lane that exceeds its
 // reservation the most. It must hold at least the minimum of free space, and the lanes that exceed
-// their reservations must hold half of what the volume has lost since it started: otherwise something
+// their reservations must hold half of what the volume has lost since they started: otherwise something
 // else has filled the disk. A lane whose reservation is unknown never offends.
 func (l level) judge(users []*user) (u *user, offends bool) {
-	var held int64
+	var held, freeBefore int64
 	for _, u := range users {
 		if u.lane != "" && l.excess(u) > 0 {
-			held += l.of(u.used)
+			held, freeBefore = held+l.of(u.used), max(freeBefore, l.of(u.disk.FreeAtStart))
 		}
 	}
 	u = slices.MaxFunc(users, func(a, b *user) int { return cmp.Compare(l.excess(a), l.excess(b)) })
-	if u.disk.ReservedBytes > 0 && l.excess(u) > 0 && l.of(u.used) >= l.minimum && held >= (l.of(u.disk.FreeAtStart)-l.free)/2 {
+	if u.disk.ReservedBytes > 0 && l.excess(u) > 0 && l.of(u.used) >= l.minimum && held >= (freeBefore-l.free)/2 {
 		return u, true
 	}
 	return slices.MaxFunc(users, func(a, b *user) int { return cmp.Compare(l.of(a.used), l.of(b.used)) }), false

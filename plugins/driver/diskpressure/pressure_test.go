@@ -37,6 +37,7 @@ func TestJudge(t *testing.T) {
 		"it was mostly full before":   {[]*user{of("a", 39*gib, standard, 40*gib)}, "a", true},
 		"excess counts, not use":      {[]*user{of("a", 500*gib, 450*gib, 900*gib), of("b", 399*gib, standard, 900*gib)}, "b", true},
 		"something else filled it":    {[]*user{of("a", 200*gib, standard, 900*gib)}, "a", false},
+		"older lanes hold the rest":   {[]*user{of("a", 90*gib, standard, 900*gib), of("b", 90*gib, standard, 900*gib), of("c", 200*gib, standard, 720*gib)}, "c", false},
 		"a small lane took the rest":  {[]*user{of("a", 1500*mib, standard, 2600*mib)}, "a", false},
 		"the filler has reserved it":  {[]*user{of("a", 890*gib, 900*gib, 900*gib), of("b", 9*gib, standard, 900*gib)}, "a", false},
 		"a reservation cannot be met": {[]*user{of("a", 899*gib, 5000*gib, 900*gib)}, "a", true},

@@ -44,8 +44,6 @@ type Dir struct {
 	burst int
 	// settled is true once the current burst has ended.
 	settled bool
-	// fullBurst is the last burst during which the disk was full, or 0.
-	fullBurst int
 	// committed is the last burst of the newest checkpoint. Only bursts after baseline belong to the current save.
 	committed, baseline int
 	changedAt           time.Time
@@ -95,6 +93,8 @@ type entry struct {
 	copyOf string
 	// superseded is true if keep = "newest" has left this version out of a checkpoint.
 	superseded bool
+	// fullBurst is the last burst in which it was written while the disk was full, or 0.
+	fullBurst int
 }
 
 // origin says which directory saves an entry.
@@ -179,7 +179,7 @@ func (d *Dir) update(name string, v version) bool {
 		if e.file != v.file || e.bytes != v.bytes {
 			e.copyOf = ""
 		}
-		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed, copyOf: e.copyOf}
+		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed, copyOf: e.copyOf, fullBurst: e.fullBurst}
 		return true
 	}
 	return false

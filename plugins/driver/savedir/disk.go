@@ -36,20 +36,28 @@ func freeBytes(dir *os.Root) (int64, error) {
 	return int64(fs.Bavail) * int64(fs.Bsize), nil
 }
 
-// noteFull marks the current burst if the disk is full. A neighbour may free the space before the snapshot.
+// noteFull marks the files of the current burst if the disk is full. A neighbour may free the space before the snapshot.
 func (d *Dir) noteFull() {
 	if d.Parent == nil {
 		return
 	}
 	if free, err := freeBytes(d.Parent); err == nil && free < fullBytes {
-		d.fullBurst = d.burst
+		for _, name := range d.changedSince(d.burst - 1) {
+			d.entries[name].fullBurst = d.burst
+		}
 	}
 }
 
 // checkNotFull fails if a write of the latest save has probably failed.
 func (d *Dir) checkNotFull() error {
 	free, err := freeBytes(d.Parent)
-	wasFull := d.fullBurst > 0 && len(d.changedSince(d.fullBurst-1)) > 0 && len(d.changedSince(d.fullBurst)) == 0
+	wasFull := false
+	for _, s := range d.series {
+		for _, name := range s.current { // until it is written again, or has a successor
+			e := d.entries[name]
+			wasFull = wasFull || e != nil && e.fullBurst > 0 && e.fullBurst == e.burst
+		}
+	}
 	if err == nil && (free < fullBytes || wasFull) {
 		return fmt.Errorf("%w, or was during the save, so the new files may be truncated; keep fewer checkpoints", ErrDiskFull)
 	}

@@ -29,6 +29,7 @@ func TestSnapshot_RefusesASaveThatMetAFullDisk(t *testing.T) {
 	}
 	g.settle()
 	must(t, os.Remove(neighbour))
+	g.write(0, "optimizer")
 	g.settle()
 	if _, err := d.Snapshot(1); !errors.Is(err, ErrDiskFull) {
 		t.Errorf("the truncated save: %v", err)
