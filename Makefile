@@ -161,6 +161,15 @@ test-e2e: setup ## Tests against real Nomad and Consul, with real clients
 	@$(GO_TEST) -count=1 -tags=browser ./internal/ui
 	@$(GO_TEST) -count=1 -parallel=32 -timeout=1h $(E2E_FLAGS) ./e2e/...
 
+.PHONY: test-vm
+test-vm: ## Test the .deb in a Debian VM with systemd, cgroup v2 and NFS: make test-vm VM_FLAGS='-run TestVM/reboot'
+	@.tools/packages vm
+	@$(MAKE) --no-print-directory VERSION='$(VERSION)' dist
+	@.tools/provide nomad consul
+	@.tools/release-binaries --deb
+	@image=$$(.tools/vm-image) && go test ./e2e/vm -count=1 -timeout=2h -v -vm.image="$$image" -vm.release='$(CURDIR)/.bin/release/gangd.deb' \
+		-vm.deb='$(abspath $(DIST))/gangd_$(VERSION)_amd64.deb' $(VM_FLAGS)
+
 .PHONY: lint
 lint: tools lint-scripts ## gofmt, go vet, staticcheck, terraform fmt, and lint-scripts
 	@.tools/compile .tools/lint/run

@@ -131,6 +131,7 @@ var layers = []layer{
 		"docs",
 		"e2e",
 		"e2e/compat",
+		"e2e/vm",
 		"jobspecs/check",
 		"jobspecs/moderation",
 		"jobspecs/wan",

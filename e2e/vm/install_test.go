@@ -1,0 +1,147 @@
+package vm
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const installPage = "../../docs/operate/install.md"
+
+var (
+	fencedBlock = regexp.MustCompile("(?ms)^```(\\w+)\n(.*?)^```$")
+	debCommand  = regexp.MustCompile("(?m)^\\| \\.deb \\| `(.*?)` \\|")
+	// oneHost adapts the page to a cluster of one host, and shrinks the video for an emulated CPU.
+	oneHost = strings.NewReplacer("10.0.0.5", guestIP, "10.0.0.2", guestIP, "gpus_per_node = 1", "gpus_per_node = 2",
+		"{ prompt =", "{ steps = 2, frames = 2, clips = 1, width = 64, height = 64, prompt =")
+)
+
+// inProse has commands for what the page asks for in words. Each follows the blocks of its section.
+var inProse = map[string]string{
+	"Blob store": `install -d -o gangd -g gangd -m 700 /mnt/shared/gangd`,
+	"Configure the GPU nodes": `sed -i -e '/# meta {/,/# }/s/# //' -e '/^  config {/a nvml = "mock:dgxh100"\nmock_node = "vm"' /etc/nomad.d/gangd.hcl
+chmod 711 /opt/nomad`,
+	"Secure and start the cluster": `systemctl restart nomad
+until gangd nodes -json 2>&1 | tr -d ' \n' | grep -q '"state":"ready".*"free":8'; do sleep 2; done`,
+}
+
+// installScript turns the installation page into a script, which ends before the section until, if that is set.
+func installScript(t *testing.T, until string) string {
+	page, err := os.ReadFile(installPage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	install := debCommand.FindSubmatch(page)
+	if install == nil {
+		t.Fatalf("%s has no command for the .deb", installPage)
+	}
+	script := string(install[1]) + "\n"
+	for section := range strings.SplitSeq(string(page), "\n## ") {
+		heading, _, _ := strings.Cut(section, "\n")
+		if heading == until {
+			break
+		}
+		for _, block := range fencedBlock.FindAllStringSubmatch(section, -1) {
+			switch language, text := block[1], oneHost.Replace(block[2]); {
+			case language == "hcl":
+				script += editCommands(t, text)
+			case language == "sh" && !strings.Contains(text, "systemd-sysusers"): // which is for hosts without the .deb
+				script += text
+			}
+		}
+		if commands := inProse[heading]; commands != "" {
+			script += commands + "\n"
+		}
+	}
+	return script
+}
+
+// editCommands puts each line of an HCL block in place of the block or attribute of the same name in /etc/gangd.d.
+func editCommands(t *testing.T, text string) (commands string) {
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		switch name, rest, _ := strings.Cut(line, " "); {
+		case strings.HasPrefix(rest, "{"):
+			commands += fmt.Sprintf("sed -i '/^%s {/,/^}/c %s' /etc/gangd.d/agent.hcl\n", name, line)
+		case strings.HasPrefix(rest, "="):
+			commands += fmt.Sprintf("sed -i '/^tenant_defaults {/,/^}/{/^ *%s *=/c %s\n}' /etc/gangd.d/policy.hcl\n", name, line)
+		default:
+			t.Fatalf("%s: cannot tell where this line belongs: %s", installPage, line)
+		}
+	}
+	return commands
+}
+
+// This runs without a VM, so that CI notices when the page and the script drift apart.
+func TestInstallScript_CoversThePage(t *testing.T) {
+	script := installScript(t, "")
+	wanted := []string{"apt-get install", "/mnt/shared/gangd\" }", "systemctl enable --now gangd\n", "gangd doctor", "gpus_per_node = 2", "steps = 2"}
+	for _, commands := range inProse {
+		wanted = append(wanted, commands)
+	}
+	for _, want := range wanted {
+		if !strings.Contains(script, want) {
+			t.Errorf("the script lacks %q:\n%s", want, script)
+		}
+	}
+}
+
+// prepareHost installs Nomad, Consul and the NFS export, once.
+func (m machine) prepareHost() {
+	if _, err := m.try("test -e /etc/systemd/system/nomad.service"); err == nil {
+		return
+	}
+	m.run("systemctl is-system-running --wait || true")
+	m.upload(*nomad, "/usr/bin/nomad")
+	m.upload("../../.bin/consul", "/usr/bin/consul")
+	m.upload("testdata/host.sh", "/root/host.sh")
+	m.run("bash /root/host.sh")
+}
+
+// uploadPackage makes a .deb the only one in root's home directory.
+func (m machine) uploadPackage(deb string) {
+	m.run("rm -f /root/gangd_*.deb")
+	m.upload(deb, "/root/gangd_test.deb")
+}
+
+// install erases the cluster, and follows the installation page up to a section. It returns the output.
+func (m machine) install(deb, until string) string {
+	m.run(`rm -f /root/installed
+if [[ -e /usr/bin/gangd ]]; then
+	[[ ! -e /lib/systemd/system/gangd-shutdown.service ]] || /usr/lib/gangd/plugins/gangd-driver shutdown -timeout 0s
+	dpkg --purge gangd
+fi
+systemctl stop nomad consul
+findmnt --list --noheadings --output TARGET | sed -n '\,^/srv/alloc/,p' | xargs -r umount
+find /opt /srv/alloc /mnt/shared -mindepth 1 -delete
+rm -rf /etc/gangd.d /etc/nomad.d/gangd.hcl /run/gangd
+systemctl start consul nomad`)
+	m.awaitSuccess("curl -fsS $NOMAD_ADDR/v1/operator/scheduler/configuration")
+	m.uploadPackage(deb)
+	out := m.run(installScript(m.T, until))
+	m.run(`sed -i 's/templates = \["custom"/&, "jobspec", "on-nfs", "parking"/' /etc/gangd.d/policy.hcl
+systemctl reload gangd
+nomad job run -var cpu_per_gpu=100 -var memory_per_gpu=128 /usr/share/gangd/jobspecs/jobspec/jobspec.nomad.hcl`)
+	return out
+}
+
+// installCurrent installs this tree's package in a new VM, and updates it in one that was kept.
+func (m machine) installCurrent() {
+	info, err := os.Stat(*currentDeb)
+	m.must(err)
+	stamp := fmt.Sprint(info.ModTime().UnixNano())
+	switch installed, err := m.try("cat /root/installed"); {
+	case err != nil:
+		m.prepareHost()
+		out := m.install(*currentDeb, "")
+		m.Log(out)
+		m.wantText("the output", out, "No problems found.")
+		m.wantText("boat.mp4", m.run("ffprobe boat.mp4"), "Video: h264")
+	case installed != stamp:
+		m.uploadPackage(*currentDeb)
+		m.run("dpkg --install gangd_*.deb; systemctl restart gangd nomad")
+	}
+	m.run("echo " + stamp + " >/root/installed")
+}

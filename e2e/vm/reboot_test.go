@@ -1,0 +1,102 @@
+package vm
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+// restartNomad returns when the new driver plugin has reached the agent.
+func (m machine) restartNomad() {
+	m.run("systemctl restart nomad")
+	m.awaitSuccess(`nomad node status -self -json | grep '"Status": "ready"' && pgrep -x gangd-driver`)
+	m.awaitHealthy()
+}
+
+// reboot requires a shutdown within limit, which unmounts everything and leaves no lane to systemd.
+func (m machine) reboot(limit time.Duration) {
+	const bootID = "cat /proc/sys/kernel/random/boot_id"
+	previous, seen := m.run(bootID), len(m.read("console"))
+	began := m.seconds(m.run("read -r up _ </proc/uptime; echo $up"))
+	_, _ = m.try("systemctl reboot") // the connection may end first
+	m.await("the VM restarts", func() error {
+		if !strings.Contains(m.read("console")[seen:], "reboot: Restarting system") {
+			return errors.New("it is still shutting down")
+		}
+		return nil
+	})
+	console := m.read("console")[seen:]
+	took := time.Duration(m.lastNumber(console, `\[ *(\d+)\.\d+\] reboot: Restarting system`))*time.Second - began
+	if m.Logf("the shutdown took %v", took); took > limit {
+		m.Errorf("the shutdown should take at most %v", limit)
+	}
+	m.onHost("sh", "-c", `"$0" -O exit || true`, m.path("ssh")) // the shared connection is dead
+	m.awaitSuccess(fmt.Sprintf("[[ $(%s) != %s ]]", bootID, previous))
+	m.Log(m.run("journalctl --boot -1 --unit gangd-shutdown --output short-monotonic"))
+	for _, trouble := range []string{"Failed unmounting", "Waiting for process", "failed to drain"} {
+		if log := console + m.run("journalctl --boot -1 --unit gangd-shutdown --unit '*.mount'"); strings.Contains(log, trouble) {
+			m.Errorf("the shutdown logged %q:\n%s", trouble, log)
+		}
+	}
+}
+
+func (m machine) registerOnNFS() {
+	m.run(`install -d -m 711 /mnt/shared/checkpoints
+sed -e 's/^job "jobspec"/job "on-nfs"/' -e 's,checkpoint_layout = "merged",checkpoint_dir = "/mnt/shared/checkpoints",' \
+	/usr/share/gangd/jobspecs/jobspec/jobspec.nomad.hcl | nomad job run -var cpu_per_gpu=100 -var memory_per_gpu=128 -`)
+}
+
+func reboot(m machine) {
+	// No periodic save is due during the test, and any charged failure ends a gang.
+	const saving = "checkpoint { every = \"1h\" }\ninfra_retries = 0"
+	m.registerOnNFS()
+	savers := []string{m.startCounter("in-store", "jobspec", saving), m.startCounter("on-nfs", "on-nfs", saving)}
+	all := append([]string{m.startCounter("unsaved", "jobspec", "infra_retries = 0")}, savers...)
+
+	keepers := m.run("pgrep -x gangd-keeper")
+	if len(strings.Fields(keepers)) != len(all) {
+		m.Errorf("the processes called gangd-keeper are %q, want one for each gang", keepers)
+	}
+	m.run("systemctl restart gangd-shutdown")
+	m.restartNomad()
+	if after := m.run("pgrep -x gangd-keeper"); after != keepers {
+		m.Errorf("restarts changed the keepers from %q to %q", keepers, after)
+	}
+	reached := make(map[string]int)
+	for _, id := range all {
+		m.wantUndisturbed(m.awaitState(id, client.Running))
+		reached[id] = m.lastNumber(m.awaitLog(id, "reached"), `reached (\d+)`)
+	}
+
+	m.reboot(time.Minute)
+	for _, id := range all {
+		m.awaitLog(id, "attempt 2 starts")
+		if g := m.awaitState(id, client.Running); g.Attempt != 2 || g.Failures != 0 || g.Attempts[0].Cause != "shutdown" {
+			m.Errorf("%s has spent %d retries in the attempts %+v", id, g.Failures, g.Attempts)
+		}
+	}
+	for _, id := range savers {
+		saved := m.lastNumber(m.run("gangd logs -attempt 1 "+id), `saved (\d+)`)
+		if resumed := m.lastNumber(m.run("gangd logs "+id), `starts at (\d+)`); saved < reached[id] || resumed != saved {
+			m.Errorf("%s reached %d before the reboot, saved %d, and resumed at %d", id, reached[id], saved, resumed)
+		}
+	}
+	for _, id := range all {
+		m.finishCounter(id)
+	}
+}
+
+// rebootWithoutAgent has nobody to order a save, so the lane is stopped at the configured limit.
+func rebootWithoutAgent(m machine) {
+	m.registerOnNFS()
+	id := m.startCounter("alone", "on-nfs", "checkpoint {}")
+	m.write("/run/systemd/system/gangd-shutdown.service.d/limit.conf", "[Service]\nEnvironment=GANGD_SHUTDOWN_TIMEOUT=10s")
+	m.run("systemctl daemon-reload; systemctl stop gangd")
+	m.reboot(time.Minute)
+	m.wantText("the journal", m.run("journalctl --boot -1 --unit gangd-shutdown"), id, "has not left in time")
+	m.awaitLog(id, "attempt 2 starts")
+	m.Logf("attempts: %+v", m.finishCounter(id).Attempts)
+}

@@ -1,0 +1,209 @@
+package vm
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+var (
+	imageDir   = flag.String("vm.image", "", "the `directory` that .tools/vm-image prints")
+	currentDeb = flag.String("vm.deb", "", "the .deb `file` to test")
+	releaseDeb = flag.String("vm.release", "", "the .deb `file` to upgrade from")
+	nomad      = flag.String("vm.nomad", "../../.bin/nomad", "the Nomad `binary` for a new VM")
+	keepDir    = flag.String("vm.keep", "", "use the VM in this `directory`, or create it there, and leave it running")
+)
+
+// TestVM installs a cluster of one host. Each subtest can run alone, and leaves the cluster healthy and idle.
+func TestVM(t *testing.T) {
+	if *imageDir == "" {
+		t.Skip("it takes minutes: run make test-vm")
+	}
+	dir := *keepDir
+	if dir == "" {
+		var err error
+		if dir, err = os.MkdirTemp("/var/tmp", "gangd-vm-"); err != nil { // the disks are too large for a tmpfs
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { os.RemoveAll(dir) })
+	}
+	m := startMachine(t, *imageDir, dir, *keepDir != "")
+	t.Cleanup(m.logJournalOnFailure)
+	m.installCurrent()
+	for _, s := range []struct {
+		name string
+		test func(machine)
+	}{
+		{"limits", limits},
+		{"parking", parking},
+		{"full disk", fullDisk},
+		{"NFS outage", nfsOutage},
+		{"reboot", reboot},
+		{"reboot without an agent", rebootWithoutAgent},
+		{"upgrade", upgrade},
+	} {
+		m.subtest(s.name, func(m machine) {
+			m.awaitHealthy()
+			s.test(m)
+			m.awaitHealthy()
+		})
+	}
+	m.run("sync")
+}
+
+func (m machine) subtest(name string, test func(machine)) {
+	m.Run(name, func(t *testing.T) { test(machine{t, m.dir, m.api}) })
+}
+
+// lastNumber returns the group in the last match of a pattern.
+func (m machine) lastNumber(text, pattern string) int {
+	m.Helper()
+	matches := regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1)
+	if matches == nil {
+		m.Fatalf("nothing matches %s in:\n%s", pattern, text)
+	}
+	n, err := strconv.Atoi(matches[len(matches)-1][1])
+	m.must(err)
+	return n
+}
+
+func (m machine) logJournalOnFailure() {
+	if m.Failed() {
+		console := m.read("console")
+		journal, _ := m.try("journalctl --no-pager --lines 100 -u gangd -u nomad")
+		m.Logf("console:\n%s\njournal:\n%s", console[max(0, len(console)-4000):], journal)
+	}
+}
+
+func (m machine) wantText(what, text string, parts ...string) {
+	m.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			m.Errorf("%s lacks %q:\n%s", what, part, text)
+		}
+	}
+}
+
+// call makes an API request. QEMU accepts connections even if the VM does not answer.
+func call[T any](request func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	return request(ctx)
+}
+
+func (m machine) awaitNode(what string, is func(client.NodeStatus) bool) (n client.NodeStatus) {
+	m.Helper()
+	m.await("the node "+what, func() error {
+		cluster, err := call(func(ctx context.Context) (client.Cluster, error) { return m.api.Cluster(ctx) })
+		if i := slices.IndexFunc(cluster.Nodes, is); i >= 0 {
+			n = cluster.Nodes[i]
+			return nil
+		}
+		return fmt.Errorf("%+v (%v)", cluster.Nodes, err)
+	})
+	return n
+}
+
+func (m machine) awaitHealthy() {
+	m.Helper()
+	m.awaitNode("is ready", func(n client.NodeStatus) bool { return n.State == "ready" })
+	m.await("doctor finds no problem", func() error {
+		report, err := call(m.api.Diagnose)
+		if len(report.Findings) > 0 {
+			return fmt.Errorf("%+v", report.Findings)
+		}
+		return err
+	})
+}
+
+// submit submits a gang of one GPU, and cancels it at the end of the test.
+func (m machine) submit(name, attributes string) string {
+	m.Helper()
+	m.write("/root/"+name+".hcl", fmt.Sprintf("gang %q {\ngpus = 1\n%s\n}", name, attributes))
+	id := m.run("gangd submit -detach " + name + ".hcl 2>/tmp/stderr || { cat /tmp/stderr; false; }")
+	m.Cleanup(func() {
+		_, _ = call(func(ctx context.Context) (client.Gang, error) { return m.api.Cancel(ctx, id) }) // most have ended
+	})
+	return id
+}
+
+// submitScript submits a gang that runs a bash script.
+func (m machine) submitScript(name, template, script, attributes string) string {
+	m.Helper()
+	m.write("/root/"+name+".sh", script)
+	return m.submit(name, fmt.Sprintf("template = %q\ncommand = \"bash\"\nargs = [\"%s.sh\"]\nfiles = [\"%[2]s.sh\"]\n%s", template, name, attributes))
+}
+
+// startCounter returns a gang of testdata/count.sh once its program runs.
+func (m machine) startCounter(name, template, attributes string) string {
+	m.Helper()
+	script, err := os.ReadFile("testdata/count.sh")
+	m.must(err)
+	id := m.submitScript(name, template, string(script), attributes)
+	m.awaitLog(id, "attempt 1 starts")
+	return id
+}
+
+// finishCounter has a gang of startCounter succeed.
+func (m machine) finishCounter(id string) client.Gang {
+	m.Helper()
+	m.run("touch /run/finish-" + id)
+	return m.awaitState(id, client.Succeeded)
+}
+
+// awaitGang fails the test if the gang ends without meeting the condition.
+func (m machine) awaitGang(id, what string, is func(client.Gang) bool) (g client.Gang) {
+	m.Helper()
+	m.await(id+" "+what, func() (err error) {
+		g, err = call(func(ctx context.Context) (client.Gang, error) { return m.api.Gang(ctx, id) })
+		if err != nil || is(g) {
+			return err
+		}
+		err = fmt.Errorf("it is %s in attempt %d (%s%s), after %+v", g.State, g.Attempt, g.Why, g.Reason, g.Attempts)
+		if g.State.Terminal() {
+			m.Fatalf("waiting until %s %s: %v\n%s", id, what, err, m.run("gangd logs "+id+" || true"))
+		}
+		return err
+	})
+	return g
+}
+
+func (m machine) awaitState(id string, state client.State) client.Gang {
+	m.Helper()
+	return m.awaitGang(id, "is "+string(state), func(g client.Gang) bool { return g.State == state })
+}
+
+// awaitLog returns the output of the latest attempt once that contains text.
+func (m machine) awaitLog(id, text string) (log string) {
+	m.Helper()
+	m.awaitGang(id, "prints "+text, func(client.Gang) bool {
+		log, _ = call(func(ctx context.Context) (log string, err error) { // cheaper than the CLI in the VM
+			for line, err := range m.api.Logs(ctx, id, client.LogQuery{}, false) {
+				if err != nil {
+					return "", err
+				}
+				log += line.Text + "\n"
+			}
+			return log, nil
+		})
+		return strings.Contains(log, text)
+	})
+	return log
+}
+
+// wantUndisturbed requires that a gang is in its first attempt, or ended in it.
+func (m machine) wantUndisturbed(g client.Gang) {
+	m.Helper()
+	if g.Attempt != 1 {
+		m.Errorf("%s is in attempt %d: %+v", g.ID, g.Attempt, g.Attempts)
+	}
+}
