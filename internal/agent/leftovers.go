@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -41,25 +41,26 @@ func (a *agent) runLeftoverSweep(ctx context.Context, log hclog.Logger) error {
 // findLeftovers describes this installation's leftover jobs, and sets Job for those that can be purged.
 // A lost lane keeps its record, and needs its allocation, until its processes are known to be gone.
 func findLeftovers(ctx context.Context, client *nomad.Client, takeCensus func(context.Context) (coordinator.Census, error)) (out []doctor.Finding, _ error) {
-	leftovers, err := client.Leftovers(ctx)
-	if len(leftovers) == 0 {
-		return nil, err
-	}
-	census, err := takeCensus(ctx)
-	if err != nil {
-		return nil, err
-	}
+	var censusErr error
+	var own gang.Installation
+	recorded := sync.OnceValue(func() map[gang.LaneID]bool { // after the first listing, and only if that has a job
+		census, err := takeCensus(ctx)
+		ids := make(map[gang.LaneID]bool, len(census.Lanes))
+		for _, l := range census.Lanes {
+			ids[l.ID] = true
+		}
+		own, censusErr = census.Installation, err
+		return ids
+	})
+	leftovers, err := client.Leftovers(ctx, func(id gang.LaneID) bool { return !recorded()[id] && censusErr == nil && id.Installation() == own })
 	for _, l := range leftovers {
 		f := doctor.Finding{Where: "nomad", Problem: fmt.Sprintf("job %s was stopped, but stays pending because its node was disconnected", l.Job)}
-		switch {
-		case l.Lane.Installation() != census.Installation:
-			continue
-		case l.MayRun || slices.ContainsFunc(census.Lanes, func(known gang.Lane) bool { return known.ID == l.Lane }):
+		if l.MayRun {
 			f.Do = "its processes may still run; gangd purges it after the node has returned, or was purged from Nomad"
-		default:
+		} else {
 			f.Job, f.Do = l.Job, "gangd purges it within a minute, and `gangd doctor -fix` at once"
 		}
 		out = append(out, f)
 	}
-	return out, nil
+	return out, errors.Join(err, censusErr)
 }

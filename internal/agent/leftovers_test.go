@@ -30,7 +30,7 @@ func TestFindLeftovers_PurgesOnlyOwnLanesThatHaveEnded(t *testing.T) {
 		"returned":    {own, false, timer, "complete", "registered", "purge"},
 		"node-purged": {own, false, timer, "unknown", "absent", "purge"},
 		"node-down":   {own, false, timer, "unknown", "registered", "wait"},
-		"recorded":    {own, true, timer, "complete", "registered", "wait"},
+		"recorded":    {own, true, timer, "complete", "registered", ""},
 		"foreign":     {other, false, timer, "complete", "registered", ""},
 		"just-closed": {own, false, stop, "complete", "registered", ""},
 	} {

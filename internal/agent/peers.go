@@ -45,7 +45,7 @@ func (c *checkup) lookAtAgents(ctx context.Context) {
 		entry, listed := registered[name]
 		_, hasStatus := configs[name]
 		a := &out.Agents[i]
-		*a = doctor.Agent{Name: name, Silent: listed && !entry.Alive, Expected: entry.Alive && hasStatus}
+		*a = doctor.Agent{Name: name, Silent: listed && !entry.Alive, Expected: entry.Alive && hasStatus && (c.loop == nil || name != c.cfg.Name)}
 		asked.Go(func() { a.Health = awaitHealth(ctx, c.cfg.TLS, addresses[name], entry.Alive) })
 	}
 	asked.Wait()

@@ -46,7 +46,7 @@ func serverAndClient(t *testing.T) (server, client *agent) {
 func awaitLeftover(t *testing.T, c *Client, want Leftover) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%+v is listed", want), func() bool {
-		found, err := c.Leftovers(t.Context())
+		found, err := c.Leftovers(t.Context(), func(gang.LaneID) bool { return true })
 		if err != nil || slices.ContainsFunc(found, func(l Leftover) bool { return l.Lane == "kept" }) {
 			t.Fatalf("got %+v, %v", found, err)
 		}

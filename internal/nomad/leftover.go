@@ -21,18 +21,22 @@ type Leftover struct {
 	MayRun bool
 }
 
-// Leftovers lists those of all installations.
-func (c *Client) Leftovers(ctx context.Context) (found []Leftover, err error) {
+// Leftovers lists those of the wanted lanes. With an error, it returns what it has found so far.
+func (c *Client) Leftovers(ctx context.Context, wanted func(gang.LaneID) bool) (found []Leftover, err error) {
 	_, err = pages(ctx, api.QueryOptions{Prefix: gang.LanePrefix, Filter: `Stop == true and Status == "pending"`}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		stubs, meta, err := c.api.Jobs().List(opts)
 		opts = new(api.QueryOptions).WithContext(opts.Context())
 		for _, stub := range stubs {
+			_, lane, ok := LaneOf(stub.ID)
+			if !ok || !wanted(lane) {
+				continue
+			}
 			evaluations, _, err := c.api.Jobs().Evaluations(stub.ID, opts)
-			if err != nil {
+			if err != nil && !isNotFound(err) {
 				return nil, err
 			}
 			// Any stopped job is pending until Nomad has evaluated the stop.
-			if _, lane, ok := LaneOf(stub.ID); ok && slices.ContainsFunc(evaluations, awaitsLostAfter) {
+			if slices.ContainsFunc(evaluations, awaitsLostAfter) {
 				mayRun, err := c.mayRun(stub.ID, opts)
 				if err != nil {
 					return nil, err
@@ -43,7 +47,7 @@ func (c *Client) Leftovers(ctx context.Context) (found []Leftover, err error) {
 		return meta, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list stopped lane jobs: %w", err)
+		return found, fmt.Errorf("list stopped lane jobs: %w", err)
 	}
 	return found, nil
 }

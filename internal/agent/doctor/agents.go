@@ -8,7 +8,7 @@ import (
 // Agent is a gangd agent that is in Consul's catalog, or has left a status in Consul.
 type Agent struct {
 	Name string
-	// Silent: its Consul health check fails. Expected: the check passes, and it is this installation's.
+	// Silent: its Consul health check fails. Expected: the check passes, and it is another agent of this installation.
 	Silent, Expected bool
 	Health
 }
@@ -34,7 +34,8 @@ func (f Facts) agents() (out []Finding) {
 		add := func(problem, do string) { out = append(out, Finding{Where: a.Name, Problem: problem, Do: do}) }
 		switch {
 		case a.Unready != "" && f.Consul.Leader != "" && !f.Consul.Idle: // without a leader, none is ready
-			add(fmt.Sprintf("the agent could not take over from %s, and answers %q", f.Consul.Leader, a.Unready), "if it finds no leader, it is cut off from Consul: "+checkConsul)
+			add(fmt.Sprintf("the agent could not take over from %s, and answers %q", f.Consul.Leader, a.Unready),
+				"wait a minute if it has just started; if it finds no leader, it is cut off from Consul: "+checkConsul)
 		case a.Silent:
 			add("the agent's Consul health check is failing", fmt.Sprintf("read the agent's log for the cause, or start it if it is not running; "+
 				"if it was decommissioned, run `consul services deregister -id gangd:%s` on its host, and again with gangd-link:%[1]s", a.Name))

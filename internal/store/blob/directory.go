@@ -135,7 +135,7 @@ func (d directory) writePartial(ctx context.Context, content io.Reader) (name st
 	if memory, is := content.(*bytes.Reader); is {
 		_, err = memory.WriteTo(f) // at once, without a buffer
 	} else {
-		err = copySyncing(f, contextReader{ctx, content})
+		err = copySyncing(f, contextReader{ctx, content}, mountOf(d.root).noteAnswer)
 	}
 	if err != nil {
 		return "", err
@@ -144,7 +144,7 @@ func (d directory) writePartial(ctx context.Context, content io.Reader) (name st
 }
 
 // copySyncing syncs after every syncBytes, but not at the end.
-func copySyncing(to *os.File, from io.Reader) error {
+func copySyncing(to *os.File, from io.Reader, synced func()) error {
 	for {
 		if n, err := io.Copy(to, io.LimitReader(from, syncBytes)); err != nil || n < syncBytes {
 			return err
@@ -152,6 +152,7 @@ func copySyncing(to *os.File, from io.Reader) error {
 		if err := to.Sync(); err != nil {
 			return err
 		}
+		synced()
 	}
 }
 

@@ -17,7 +17,10 @@ import (
 // outageAfter is how long probes must fail, or one stay unanswered, to count as an outage.
 const outageAfter = 5 * time.Second
 
-type monitorKey struct{}
+type (
+	monitorKey struct{}
+	pingKey    struct{}
+)
 
 // Monitor probes a store, so that interactive requests need not each discover an outage.
 type Monitor struct {
@@ -54,8 +57,14 @@ func (m *Monitor) period() context.Context {
 
 // Run probes until ctx ends. It calls changed when Err has a new value.
 func (m *Monitor) Run(ctx context.Context, changed func(error)) {
-	for healthy := time.Now(); ; {
-		err, pause := m.probe(ctx), m.limit/10
+	_, local := m.store.creator.(directory)
+	for healthy, failed := time.Now(), false; ; {
+		timeout := m.limit
+		if !local && !failed { // one stalled connection is no outage
+			timeout /= 2
+		}
+		err, pause := m.probe(ctx, timeout), m.limit/10
+		failed = err != nil
 		if ctx.Err() != nil {
 			return
 		}
@@ -88,8 +97,8 @@ func (m *Monitor) set(err error) (changed bool) {
 }
 
 // probe returns the same message for as long as the cause is the same.
-func (m *Monitor) probe(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, m.limit)
+func (m *Monitor) probe(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, pingKey{}, true), timeout)
 	defer cancel()
 	err := m.store.once(ctx, 0, m.store.ping)
 	switch {
@@ -109,7 +118,7 @@ func (m *Monitor) probe(ctx context.Context) error {
 // ping asks a bucket for an object that it need not have.
 func (s *Store) ping(ctx context.Context) error {
 	if d, local := s.creator.(directory); local {
-		touch(d.root)
+		touch(d.root, func() {})
 		return nil
 	}
 	r, err := s.bucket.NewReader(ctx, IDKey, &gocloud.ReaderOptions{BeforeRead: func(as func(any) bool) error {

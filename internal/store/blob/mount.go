@@ -24,12 +24,15 @@ var mounts sync.Map
 // mount is the only way to a store's directory. On a hard NFS mount, a system call blocks its thread
 // until the server is back, so calls run on other goroutines, which their callers can abandon.
 //
-// A call may take any time while the file system answers a cheap probe.
+// A call may take any time while the file system answers a cheap probe, or completes writes.
 type mount struct {
 	root  string
 	slots *semaphore.Weighted
 	// probing is the unanswered probe, if there is one.
 	probing atomic.Pointer[probe]
+	// answered is when the server last completed a sync, a change or a step of the probe. Reads and
+	// plain writes prove nothing, because a cache can serve them.
+	answered atomic.Pointer[time.Time]
 	// changes has the context of each change in progress, keyed by a channel that its end closes.
 	changes sync.Map
 }
@@ -80,9 +83,16 @@ func call[T any](ctx context.Context, root string, b backoff, f func(context.Con
 	var err error
 	done, left := make(chan struct{}), make(chan struct{})
 	defer close(left)
+	slots := int64(1)
+	if ctx.Value(pingKey{}) != nil { // a long queue is no outage, and few pings start before the probe is overdue
+		slots = 0
+	}
 	go func() {
-		if err = m.slots.Acquire(ctx, 1); err == nil {
-			defer m.slots.Release(1)
+		if slots > 0 {
+			err = m.slots.Acquire(ctx, slots)
+		}
+		if err == nil {
+			defer m.slots.Release(slots)
 			m.awaitAbandoned()
 			value, err = f(ctx)
 		}
@@ -111,7 +121,9 @@ func call[T any](ctx context.Context, root string, b backoff, f func(context.Con
 			return none, ctx.Err()
 		case <-tick.C:
 			m.startProbe()
-			if patient {
+			if patient && mountOf(root) != m {
+				return none, fmt.Errorf("%w: %s was mounted again", ErrUnavailable, root)
+			} else if patient {
 				reported = outage.move(reported, m.silentFor(b.patience/3))
 			} else if silent := m.silentFor(b.tolerance()); silent != nil {
 				return none, silent
@@ -127,8 +139,13 @@ func discard(value any, err error) {
 	}
 }
 
-// silentFor returns an error if the probe has been unanswered for that long.
+func (m *mount) noteAnswer() { m.answered.Store(new(time.Now())) }
+
+// silentFor returns an error if the probe has been unanswered for that long, and nothing else was answered.
 func (m *mount) silentFor(d time.Duration) error {
+	if at := m.answered.Load(); at != nil && time.Since(*at) < d {
+		return nil
+	}
 	if p := m.probing.Load(); p != nil && time.Since(p.began) >= d {
 		return fmt.Errorf("%w: the file system of %s does not respond", ErrUnavailable, m.root)
 	}
@@ -141,15 +158,17 @@ func (m *mount) startProbe() {
 		go func() {
 			defer m.probing.Store(nil)
 			m.awaitAbandoned()
-			touch(m.root)
+			touch(m.root, m.noteAnswer)
 		}()
 	}
 }
 
-// touch returns once the file system has responded, even with an error.
-func touch(root string) {
-	_ = syscall.Statfs(root, new(syscall.Statfs_t))         // which an NFS client does not cache
+// touch returns once the file system has responded, even with an error. It calls progress between its requests.
+func touch(root string, progress func()) {
+	_ = syscall.Statfs(root, new(syscall.Statfs_t)) // which an NFS client does not cache
+	progress()
 	_ = syscall.Unlink(filepath.Join(root, ".gangd-probe")) // never exists, but blocks if writes are frozen
+	progress()
 	_, _ = os.ReadFile(filepath.Join(root, IDKey))
 }
 
@@ -166,6 +185,7 @@ func (d directory) change(ctx context.Context, f func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	defer m.noteAnswer()
 	return f()
 }
 

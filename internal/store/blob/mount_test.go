@@ -181,9 +181,62 @@ func TestRemount_EndsAnOutage(t *testing.T) {
 	s := openStore(t, newBound(t, root))
 	stuck := &probe{time.Now().Add(-time.Hour), mountedAt(root)}
 	mountOf(root).probing.Store(stuck)
+	mountOf(root).answered.Store(nil)
 	if _, err := s.Stat(t.Context(), "a/b"); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("got %v before the remount", err)
 	}
 	stuck.mounted += "detached"
 	check(t, second(s.Stat(t.Context(), "a/b")))
+}
+
+func TestRemount_ResumesARequestThatWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		root, hung := t.TempDir(), make(chan struct{})
+		defer close(hung)
+		s := openStore(t, newBound(t, root))
+		stuck := &probe{time.Now(), mountedAt(root)}
+		mountOf(root).probing.Store(stuck)
+		ctx, cancel := context.WithTimeout(WithOutageWait(t.Context(), func(error) {}), time.Hour)
+		defer cancel()
+		var attempts atomic.Int32
+		time.AfterFunc(time.Minute, func() { mountOf(root).probing.Store(&probe{stuck.began, "detached"}) })
+		check(t, s.mutate(ctx, 0, func(context.Context) error {
+			if attempts.Add(1) == 1 {
+				<-hung
+			}
+			return nil
+		}))
+	})
+}
+
+func TestBusyDirectory_IsNoOutageWhileWritesComplete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		root := t.TempDir()
+		s := openStore(t, newBound(t, root))
+		mountOf(root).probing.Store(&probe{time.Now(), mountedAt(root)}) // it is queued behind the data
+		check(t, s.mutate(t.Context(), 0, func(ctx context.Context) error {
+			for range 100 {
+				time.Sleep(s.retry.patience / 2)
+				if err := s.creator.(directory).change(ctx, func() error { return nil }); err != nil {
+					return err
+				}
+			}
+			return nil
+		}))
+	})
+}
+
+func TestMonitor_AQueueOfSlowCallsIsNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openStore(t, newBound(t, t.TempDir()))
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var calls sync.WaitGroup
+		for range 2 * maxCalls {
+			calls.Go(func() { s.once(ctx, 0, func(context.Context) error { time.Sleep(2 * outageAfter); return nil }) })
+		}
+		synctest.Wait()
+		go NewMonitor(s).Run(ctx, func(err error) { t.Errorf("it reports %v", err) })
+		calls.Wait()
+	})
 }
