@@ -86,6 +86,9 @@ func (c *Core) laneJob(j msg.LaneJob) {
 		c.stopper.Fail(g, failure.NodeFull, why, l)
 	case j.Stopped:
 		c.stopper.endedByNomad(l, why)
+	case !j.Failed && !j.Lost && l.State() == gang.LaneBusy && l.Awaited():
+		// A busy lane exits with 0 only if it is stopped, as by a shutdown that no leader heard of.
+		c.stopper.endedByNomad(l, why)
 	case j.Lost && g != nil:
 		c.stopper.Fail(g, failure.NodeExcluded, why, l)
 	case l.Inherited() && l.Allocation() == "" && g != nil:

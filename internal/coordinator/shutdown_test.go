@@ -75,6 +75,19 @@ func TestShutdown_AnyEndOfTheAttemptIsFree(t *testing.T) {
 	}
 }
 
+func TestShutdown_DuringAnOutageOfTheAgentsIsFree(t *testing.T) {
+	for failed, retries := range map[bool]int{false: 0, true: 1} {
+		w := autonomousWorld(t, 2)
+		id, keepers := w.running(2, simSpec(8, 8))
+		k := keepers[0]
+		delete(w.keepers, k.lane)
+		w.restart(2)
+		w.tell(msg.LaneJobsListed{Jobs: []msg.LaneJob{{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Failed: failed}}})
+		w.until(2, "a second attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
+		w.wantFailures(id, retries)
+	}
+}
+
 // A silent host may still be waiting for its gangs, so they are not replaced any sooner.
 func TestShutdown_SilenceReplacesNothingEarly(t *testing.T) {
 	w := autonomousWorld(t, 2)

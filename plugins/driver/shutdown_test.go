@@ -94,6 +94,12 @@ func TestShutdown_StopsLanesWithoutALeader(t *testing.T) {
 	if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_TASK_STOPPED {
 		t.Errorf("ended with %v, which spends a retry", ended)
 	}
+	if exit := l.wait(c.ID); exit.Code != 0 { // all that an absent leader learns later
+		t.Errorf("Nomad is told %+v", exit)
+	}
+	if closed := l.await("closed", isClosed).GetClosed(); closed.Reason != "the host is shutting down" {
+		t.Errorf("closed with %v", closed)
+	}
 	l.wantNoProcesses(c.ID)
 }
 

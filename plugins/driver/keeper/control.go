@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -158,7 +159,7 @@ func (k *keeper) admitted() bool {
 }
 
 func (k *keeper) stop(r lane.Request) error {
-	e := machine.Stopped{ByNomad: true, Reason: "Nomad stopped the task", Grace: min(k.cfg.KillGrace, r.Timeout), Signal: syscall.SIGTERM}
+	e := machine.Stopped{ByNomad: true, Reason: cmp.Or(r.Reason, "Nomad stopped the task"), Grace: min(k.cfg.KillGrace, r.Timeout), Signal: syscall.SIGTERM}
 	if r.Signal != "" {
 		s, err := signalOf(r.Signal)
 		if err != nil {

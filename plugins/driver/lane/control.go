@@ -38,6 +38,7 @@ type Request struct {
 	Op      string        `json:"op"`
 	Timeout time.Duration `json:"timeout_ns,omitempty"` // stop: until KILL; exec
 	Signal  string        `json:"signal,omitempty"`     // stop, signal: as "SIGTERM"
+	Reason  string        `json:"reason,omitempty"`     // stop: why, unless it is Nomad's request
 	Command []string      `json:"command,omitempty"`
 }
 

@@ -54,7 +54,7 @@ func ShutdownMain(args []string) int {
 	select {
 	case err = <-done:
 	case <-ctx.Done(): // reading /proc can hang
-		err = errors.New("timed out waiting for lanes to exit, or for partial output to be uploaded")
+		err = errors.New("timed out waiting for lanes to exit, or for their output to be uploaded")
 	}
 	if err != nil {
 		log.Error("failed to drain the host", "error", err)
@@ -73,13 +73,14 @@ func drainHost(ctx context.Context, stateDir string, saveBy time.Time, log hclog
 	for _, dir := range dirs {
 		// The plugin itself ends a keeper that is recorded after this.
 		if k, err := dir.Keeper(); err == nil {
-			lanes.Go(func() error { return (&task{dir: dir, keeper: k.Ref}).drain(ctx, saveBy, log) })
+			t := &task{dir: dir, keeper: k.Ref, stopReason: errShuttingDown.Error()}
+			lanes.Go(func() error { return t.drain(ctx, saveBy, log) })
 		}
 	}
 	err := errors.Join(announceErr, listErr, lanes.Wait())
 	for spool.Pending(stateDir) {
 		if sleepErr := retry.Sleep(ctx, shutdownPoll); sleepErr != nil {
-			return errors.Join(err, fmt.Errorf("wait for the upload of partial output: %w", sleepErr))
+			return errors.Join(err, fmt.Errorf("wait for the upload of partial output and logs: %w", sleepErr))
 		}
 	}
 	return err

@@ -40,6 +40,7 @@ type task struct {
 	keeper            process.Ref
 	startedAt         time.Time
 	forget            context.CancelFunc // ends follow
+	stopReason        string             // empty if it is Nomad that stops it
 
 	mu   sync.Mutex
 	lost *lane.Exit // once the keeper is known to be gone without a word
@@ -132,7 +133,7 @@ func (t *task) stop(ctx context.Context, timeout time.Duration, signal string) e
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout+stopMargin)
 	defer cancel()
-	_, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpStop, Timeout: timeout, Signal: signal})
+	_, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpStop, Timeout: timeout, Signal: signal, Reason: t.stopReason})
 	if err == nil || errors.Is(err, lane.ErrNoKeeper) {
 		if _, err = t.wait(ctx); err == nil {
 			return nil
