@@ -112,6 +112,7 @@ func (d directory) link(ctx context.Context, partial, name string) (err error) {
 // file remains if it fails.
 func (d directory) writePartial(ctx context.Context, content io.Reader) (name string, err error) {
 	dir := filepath.Join(d.root, partialDir)
+	awaitServer(d.root)
 	f, err := os.CreateTemp(dir, "")
 	if errors.Is(err, fs.ErrNotExist) {
 		if err = d.mkdirAll(dir); err == nil {
@@ -127,7 +128,10 @@ func (d directory) writePartial(ctx context.Context, content io.Reader) (name st
 		}
 	}()
 	// The process of a cancelled request may exit before a slow sync returns.
-	defer context.AfterFunc(ctx, func() { os.Remove(f.Name()) })()
+	defer context.AfterFunc(ctx, func() {
+		awaitServer(d.root)
+		os.Remove(f.Name())
+	})()
 	// Keepers and agents are different users. The root directory keeps all others out.
 	if err := f.Chmod(0o644); err != nil {
 		return "", err

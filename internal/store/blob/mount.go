@@ -165,16 +165,23 @@ func (m *mount) startProbe() {
 
 // touch returns once the file system has responded, even with an error. It calls progress between its requests.
 func touch(root string, progress func()) {
-	_ = syscall.Statfs(root, new(syscall.Statfs_t)) // which an NFS client does not cache
+	awaitServer(root)
 	progress()
 	_ = syscall.Unlink(filepath.Join(root, ".gangd-probe")) // never exists, but blocks if writes are frozen
 	progress()
 	_, _ = os.ReadFile(filepath.Join(root, IDKey))
 }
 
+// awaitServer blocks while an NFS server is away, in a way that lets the process exit. It must precede changes
+// to a directory. Those hold the directory's lock in the kernel, and even SIGKILL cannot end a process that waits for it.
+func awaitServer(root string) {
+	_ = syscall.Statfs(root, new(syscall.Statfs_t)) // which takes no lock, and is not cached
+}
+
 // change runs the system call that makes an object appear or disappear, unless its request was
 // abandoned or the write gate has closed since it began.
 func (d directory) change(ctx context.Context, f func() error) error {
+	awaitServer(d.root)
 	if err := awaitGate(ctx); err != nil {
 		return err
 	}
