@@ -123,7 +123,7 @@ systemctl start consul nomad`)
 	out := m.run(installScript(m.T, until))
 	m.run(`sed -i 's/templates = \["custom"/&, "jobspec", "on-nfs", "parking"/' /etc/gangd.d/policy.hcl
 systemctl reload gangd
-nomad job run -var cpu_per_gpu=100 -var memory_per_gpu=128 /usr/share/gangd/jobspecs/jobspec/jobspec.nomad.hcl`)
+NOMAD_VAR_cpu_per_gpu=100 NOMAD_VAR_memory_per_gpu=128 nomad job run /usr/share/gangd/jobspecs/jobspec/jobspec.nomad.hcl`)
 	return out
 }
 

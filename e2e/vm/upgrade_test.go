@@ -11,7 +11,7 @@ func upgrade(m machine) {
 	installed := m.run("cat /root/installed")
 	m.install(*releaseDeb, "Verify")
 	old := m.awaitNode("is ready", func(n client.NodeStatus) bool { return n.State == "ready" }).Plugin
-	id := m.startCounter("upgraded", "jobspec", "checkpoint { every = \"5s\" }\ninfra_retries = 0")
+	id := m.startCounter("upgraded", "jobspec", "cpu = 100\nmemory = \"256MiB\"\ncheckpoint { every = \"5s\" }\ninfra_retries = 0")
 	rank := m.run("echo " + rankPID(id))
 
 	m.uploadPackage(*currentDeb)
