@@ -135,7 +135,7 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 		pairs = append(pairs, laneFacts(s.Overrides)...)
 	}
 	return slices.Concat(pairs, utilizationFacts(g), [][2]string{
-		{"Accepted", t.moment(g.Accepted)}, {"Ended", t.moment(endOf(g))}, {"Attempt", attemptText(g)}, {"Run time", t.runText(g)}, {"Checkpoint", t.savedText(g)},
+		{"Accepted", t.moment(g.Accepted)}, {"Ended", t.moment(endOf(g))}, {"Attempt", attemptText(g)}, {"Run time", t.runText(g)}, {"Paused", pausedText(g)}, {"Checkpoint", t.savedText(g)},
 		{"Warning", checkpointWarning(g)}, {"Note", memberZeroNote(g)},
 		{"Avoided nodes", strings.Join(g.AvoidNames, ", ")}, {"Params", paramsText(g.Spec)}, {"Secret env", secretNamesText(g.Spec)},
 	})
@@ -210,6 +210,13 @@ func (t *terminal) runText(g client.Gang) string {
 		return ""
 	}
 	return duration(run)
+}
+
+func pausedText(g client.Gang) string {
+	if g.Times.PausedMillis == 0 {
+		return ""
+	}
+	return duration(time.Duration(g.Times.PausedMillis)*time.Millisecond) + " of this attempt, while it had no leader"
 }
 
 // savedText is the checkpoint that the next attempt would go on from.

@@ -78,7 +78,7 @@ func (d *Disks) Explain(g *gangs.Gang) (kind failure.Kind, why string, of *lanes
 	case e.offender && e.lane.Reused() && streak == 0: // earlier gangs may have left the files
 		return failure.DiskFull, fmt.Sprintf("the reused lane of %s held %s; %s", where, e.pressure.Use, e.pressure.Problem), e.lane
 	case e.offender:
-		return failure.DiskExceeded, fmt.Sprintf("%s filled the node's disk: it used %s; write less to TMPDIR and the task's directories, "+
+		return failure.DiskExceeded, fmt.Sprintf("%s filled the node's disk: it used %s; write less output, checkpoints and temporary files, "+
 			"use a volume, or increase the template's ephemeral_disk; %s", where, e.pressure.Use, e.pressure.Problem), e.lane
 	case streak < maxDiskFull:
 		return failure.DiskFull, fmt.Sprintf("%s met %s", where, e.pressure.Problem), e.lane
@@ -124,7 +124,7 @@ func (d *Disks) Conditions() (out []gang.Condition) {
 	for _, uuid := range step.SortedKeys(d.hosts) {
 		if _, node, _ := d.nodes.Locate(uuid); node != "" && d.hosts[uuid].use != "" {
 			out = append(out, gang.Condition{Where: node, Problem: fmt.Sprintf("under disk pressure, gangd's largest user is %s: %s", d.hosts[uuid].name, d.hosts[uuid].use),
-				Remedy: "if that is little, something else has filled the disk, and gangd stops nothing; see docs/operate/nodes.md#disk-pressure"})
+				Remedy: "gangd stops a gang that has filled the disk; if something else has, free that space; see docs/operate/nodes.md#disk-pressure"})
 		}
 	}
 	return out

@@ -109,10 +109,7 @@ func (m *Monitor) probe(ctx context.Context, timeout time.Duration) error {
 	case ctx.Err() != nil || errors.Is(err, ErrUnavailable):
 		return fmt.Errorf("%w: %s does not respond", ErrUnavailable, m.store.url)
 	}
-	for errors.Unwrap(err) != nil { // without request IDs and port numbers
-		err = errors.Unwrap(err)
-	}
-	return fmt.Errorf("%w: %s: %v", ErrUnavailable, m.store.url, err)
+	return fmt.Errorf("%w: %s: %v", ErrUnavailable, m.store.url, withoutRequest(err))
 }
 
 // ping asks a bucket for an object that it need not have.

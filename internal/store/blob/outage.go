@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/aws/smithy-go"
 	"gocloud.dev/gcerrors"
 
 	"github.com/gangd/gangd/internal/retry"
@@ -52,8 +53,22 @@ func (o *outage) update(waiting int, cause error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.waiting += waiting; cause != nil || o.waiting == 0 {
-		o.notify(cause)
+		o.notify(withoutRequest(cause))
 	}
+}
+
+// withoutRequest reduces an error of the S3 client to its cause, without request IDs and port numbers.
+func withoutRequest(err error) error {
+	if !errors.As(err, new(*smithy.OperationError)) {
+		return err
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return errors.New("the S3 server does not respond")
+	}
+	for errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return err
 }
 
 // move reports that the cause for which one request waits has changed, and returns the new one. Nil means that it does not wait.

@@ -175,20 +175,20 @@ func TestReaderWaitsForTheFinalUpload(t *testing.T) {
 type flakySink struct {
 	Sink
 	uploads int
-	last    string
+	objects map[string]string
 }
 
-func (s *flakySink) Replace(_ context.Context, _ string, content []byte, _ string) error {
+func (s *flakySink) Replace(_ context.Context, key string, content []byte, _ string) error {
 	if s.uploads++; s.uploads == 1 {
 		return io.ErrUnexpectedEOF
 	}
-	s.last = string(content)
+	s.objects[key] = string(content)
 	return nil
 }
 
 func TestUploadsAreRateLimitedAndRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, sink := NewWriter("logs/a/", 0), new(flakySink)
+		w, sink := NewWriter("logs/a/", 0), &flakySink{objects: make(map[string]string)}
 		go func() {
 			defer w.Close()
 			for range 3600 {
@@ -198,7 +198,7 @@ func TestUploadsAreRateLimitedAndRetried(t *testing.T) {
 			time.Sleep(time.Hour) // silence costs nothing
 		}()
 		err := w.Run(t.Context(), sink)
-		if lines := strings.Count(sink.last, "step"); err != nil || lines != 3600 || sink.uploads < 360 || sink.uploads > 375 {
+		if lines := strings.Count(fmt.Sprint(sink.objects), "step"); err != nil || lines != 3600 || sink.uploads < 360 || sink.uploads > 375 {
 			t.Errorf("%d lines in %d uploads, %v; want 3600 in about 370", lines, sink.uploads, err)
 		}
 	})

@@ -23,6 +23,9 @@ const (
 	flushInterval = 10 * time.Second
 )
 
+// retriedAfter is how long a successful upload must take to have had a request that timed out.
+const retriedAfter = 10 * time.Second
+
 // Sink is the part of the blob store that a Writer uses.
 type Sink interface {
 	Replace(ctx context.Context, key string, content []byte, contentType string) error
@@ -135,7 +138,10 @@ func (w *Writer) flush(ctx context.Context, sink Sink) error {
 		if s.number > 0 && !slices.Contains(w.stored, s.number) {
 			w.stored = append(w.stored, s.number)
 		}
-		if err := sink.Replace(ctx, segmentKey(w.prefix, w.firstRank, s.number), s.data, "text/plain"); err != nil {
+		began := time.Now()
+		err := sink.Replace(ctx, segmentKey(w.prefix, w.firstRank, s.number), s.data, "text/plain")
+		split := (err != nil || time.Since(began) >= retriedAfter) && w.seal(s)
+		if err != nil {
 			return err
 		}
 		w.markSent(s)
@@ -145,8 +151,29 @@ func (w *Writer) flush(ctx context.Context, sink Sink) error {
 			}
 			w.stored = w.stored[1:]
 		}
+		if split {
+			return w.flush(ctx, sink)
+		}
 	}
 	return nil
+}
+
+// seal ends a segment at the content that was sent, and reports whether that has renumbered the later ones.
+// The store may still carry out an abandoned request, which would overwrite a longer version.
+func (w *Writer) seal(sent segment) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	i := slices.IndexFunc(w.pending, func(s *segment) bool { return s.number == sent.number })
+	if i < 0 || i < len(w.pending)-1 && len(w.pending[i].data) == len(sent.data) {
+		return false
+	}
+	s := w.pending[i]
+	rest := &segment{number: s.number, data: slices.Clone(s.data[len(sent.data):])}
+	s.data, w.pending = sent.data, slices.Insert(w.pending, i+1, rest)
+	for _, later := range w.pending[i+1:] {
+		later.number++
+	}
+	return true
 }
 
 // Unsent returns the segments that Run has not fully uploaded, by key. They must not be modified.

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -66,7 +67,8 @@ func ShutdownMain(args []string) int {
 func drainHost(ctx context.Context, stateDir string, saveBy time.Time, log hclog.Logger) error {
 	announceErr := os.WriteFile(filepath.Join(stateDir, shutdownFile), fmt.Appendln(nil, link.BootID(), saveBy.UnixMilli()), 0o644)
 	if errors.Is(announceErr, fs.ErrNotExist) {
-		return nil // the plugin has never run here
+		log.Info("nothing to drain: the driver plugin has not run here, or has another state_dir", "state_dir", stateDir)
+		return nil
 	}
 	dirs, listErr := lane.List(stateDir)
 	var lanes errgroup.Group
@@ -78,6 +80,14 @@ func drainHost(ctx context.Context, stateDir string, saveBy time.Time, log hclog
 		}
 	}
 	err := errors.Join(announceErr, listErr, lanes.Wait())
+	if len(dirs) == 0 {
+		log.Info("found no lanes; if gangs run here, the driver plugin has another state_dir", "state_dir", stateDir)
+	} else if err == nil {
+		log.Info("all lanes have ended", "lanes", len(dirs))
+	}
+	if spool.Pending(stateDir) {
+		log.Info("waiting for the driver plugin to upload partial output and logs to the blob store")
+	}
 	for spool.Pending(stateDir) {
 		if sleepErr := retry.Sleep(ctx, shutdownPoll); sleepErr != nil {
 			return errors.Join(err, fmt.Errorf("wait for the upload of partial output and logs: %w", sleepErr))
@@ -101,7 +111,7 @@ func (t *task) drain(ctx context.Context, saveBy time.Time, log hclog.Logger) er
 			log.Info("waiting for a gang to save and leave", "gang", s.Gang, "lane", s.Lane)
 		}
 		if retry.Sleep(saving, shutdownPoll) != nil {
-			log.Warn("stopping a lane whose gang has not left in time", "dir", t.dir)
+			log.Warn("stopping a lane whose gang has not left in time", "gang", cmp.Or(s, new(lane.Status)).Gang, "dir", t.dir)
 			break
 		}
 	}

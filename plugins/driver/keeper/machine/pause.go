@@ -39,7 +39,7 @@ func (m *Machine) pause() {
 	r := m.run
 	report := &linkpb.Paused{Gang: r.order.GetGang(), Attempt: r.order.GetAttempt(), SinceUnixMillis: m.now.UnixMilli()}
 	r.pause = &pause{since: m.now, report: &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Paused{Paused: report}}}
-	why := fmt.Sprintf("no contact with gangd's leader for %v (lost_after), and the gang can write shared storage", m.lostAfter())
+	why := fmt.Sprintf("no contact with gangd's leader for %v (lost_after, at least 15s), and the gang can write shared storage", m.lostAfter())
 	m.do(Pause{r.order, why})
 	m.giveUp() // frozen files would look settled
 	m.do(Report{r.pause.report})

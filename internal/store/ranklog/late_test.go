@@ -1,0 +1,63 @@
+package ranklog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// stalledSink keeps its first request, as a suspended server does, while more lines are written.
+type stalledSink struct {
+	Sink
+	stall func() error
+	late  func() error
+}
+
+func (s *stalledSink) Replace(ctx context.Context, key string, content []byte, contentType string) error {
+	replace := func() error { return s.Sink.Replace(ctx, key, content, contentType) }
+	if s.late == nil {
+		s.late = replace
+		if err := s.stall(); err != nil {
+			return err
+		}
+	}
+	return replace()
+}
+
+func TestWriter_ALateRequestLosesNoLines(t *testing.T) {
+	for _, meanwhile := range []int{0, 3, 100} { // the last fills further segments
+		for _, outcome := range []error{nil, errors.New("timeout")} {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t)
+				w := NewWriter(f.prefix(), 0)
+				var want []string
+				write := func() {
+					want = append(want, fmt.Sprint(len(want), strings.Repeat(".", 8000)))
+					w.Event(0, gang.LogStdout, want[len(want)-1])
+				}
+				sink := &stalledSink{Sink: f.Store, stall: func() error {
+					for range meanwhile {
+						write()
+					}
+					time.Sleep(time.Minute)
+					return outcome
+				}}
+				write()
+				if err := w.flush(t.Context(), sink); err != outcome {
+					t.Fatal(err)
+				}
+				write()
+				w.Close()
+				f.check(w.Run(t.Context(), sink))
+				f.check(sink.late())
+				f.expect(new(gang.LogQuery), false, want...)
+			})
+		}
+	}
+}
