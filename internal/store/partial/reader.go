@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -36,7 +37,9 @@ func (r Reader) List(ctx context.Context, g *gang.Record, attempt int) (out gang
 			if manifests[n] == nil {
 				manifests[n] = make(map[int]string)
 			}
-			manifests[n][member] = o.Key
+			if manifests[n][member] == "" || !strings.HasSuffix(o.Key, progressSuffix) {
+				manifests[n][member] = o.Key
+			}
 		}
 		return nil
 	})

@@ -36,7 +36,11 @@ type manifest struct {
 	Deadline int64 `json:"deadline_ms,omitempty"`
 }
 
-const manifestName = "%d-%d.json" // attempt and member
+const (
+	manifestName = "%d-%d.json" // attempt and member
+	// progressSuffix keeps a late request for an earlier version from overwriting the final manifest.
+	progressSuffix = ".progress"
+)
 
 func manifestPrefix(id gang.ID) string { return gang.ResultPrefix(id) + "partial/" }
 
@@ -88,7 +92,11 @@ func (u Upload) Run(ctx context.Context, list func(context.Context) *dirtar.List
 }
 
 func (u Upload) write(ctx context.Context, attempt int, m manifest) error {
-	return u.Store.Replace(ctx, manifestPrefix(u.Gang)+fmt.Sprintf(manifestName, attempt, u.Member), gang.Encode(m), "application/json")
+	key := manifestPrefix(u.Gang) + fmt.Sprintf(manifestName, attempt, u.Member)
+	if m.Deadline != 0 {
+		key += progressSuffix
+	}
+	return u.Store.Replace(ctx, key, gang.Encode(m), "application/json")
 }
 
 // prune deletes the member's oldest attempts until the rest fit MaxBytes. It disregards later attempts,
