@@ -229,3 +229,16 @@ func TestStrays_AnUnrecordedAttemptThatReportsLateDoesNotRunBesideItsGang(t *tes
 		}
 	}
 }
+
+func TestWriter_AnOrdinaryFailoverIsNoPause(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.writesVolume = true
+	id, _ := w.running(2, simSpec(8, 8))
+	w.runFor(5 * time.Minute)
+	w.restart(2)
+	w.tell(msg.CancelRequest{ID: id})
+	w.await(id, gang.Cancelled)
+	if g := w.core.gangs.Get(id); g.RunMillis() < (5*time.Minute).Milliseconds() || g.Times().PausedMillis != 0 {
+		t.Errorf("it ran for %d ms, and was paused for %d ms", g.RunMillis(), g.Times().PausedMillis)
+	}
+}

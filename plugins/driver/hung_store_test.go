@@ -41,7 +41,12 @@ func TestHungStore_LaneClosesAndItsLogFollows(t *testing.T) {
 	resume()
 	go spool.Serve(t.Context(), l.stateDir, partial.Limits{Timeout: patience}, func() {}, hclog.NewNullLogger())
 	eventually(t, "the spool is empty", func() bool { return !spool.Pending(l.stateDir) })
-	log, err := os.ReadFile(filepath.Join(l.blobDir, "logs/0000.0000000000"))
+	var log []byte
+	segments, err := filepath.Glob(filepath.Join(l.blobDir, "logs/0000.*"))
+	for _, segment := range segments {
+		content, _ := os.ReadFile(segment)
+		log = append(log, content...)
+	}
 	if !strings.Contains(string(log), "it makes no sense") || !strings.HasSuffix(string(log), " end \n") {
 		t.Errorf("the log is %q: %v", log, err)
 	}

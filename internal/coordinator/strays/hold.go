@@ -23,8 +23,10 @@ func (s *Tracker) gangsOf(o *orphan) []*gangs.Gang {
 
 // replaced reports whether an orphan's gang was submitted again, and has since started or been cancelled.
 func (s *Tracker) replaced(o *orphan) bool {
-	return s.gangs.Get(o.run.Gang) == nil &&
-		slices.ContainsFunc(s.gangsOf(o), func(g *gangs.Gang) bool { return g.Attempt() > 0 || g.State() == gang.Cancelled })
+	again := s.gangsOf(o)
+	started := slices.ContainsFunc(again, func(g *gangs.Gang) bool { return g.Attempt() > 0 })
+	wanted := slices.ContainsFunc(again, func(g *gangs.Gang) bool { return g.State() != gang.Cancelled })
+	return s.gangs.Get(o.run.Gang) == nil && len(again) > 0 && (started || !wanted)
 }
 
 // Runs reports whether an orphan does the work of a gang.

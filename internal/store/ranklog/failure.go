@@ -62,7 +62,7 @@ func (r Reader) FirstFailure(ctx context.Context, g *gang.Record, attempt int) (
 	}
 }
 
-// findSuspects examines the last two segments of each member.
+// findSuspects examines the end of each member's log: about one or two full segments.
 func (r Reader) findSuspects(ctx context.Context, members []member) ([]suspect, bool, error) {
 	found := make([][]suspect, len(members))
 	var unfinished atomic.Bool
@@ -70,7 +70,11 @@ func (r Reader) findSuspects(ctx context.Context, members []member) ([]suspect, 
 	group.SetLimit(parallelReads)
 	for i, m := range members {
 		group.Go(func() error {
-			b, err := m.read(ctx, r.Store, m.segments[max(0, len(m.segments)-2)].start, 2*segmentBytes)
+			first := len(m.segments)
+			for bytes := int64(0); first > 0 && bytes < segmentBytes-minReadBytes; bytes += m.segments[first].end - m.segments[first].start {
+				first--
+			}
+			b, err := m.read(ctx, r.Store, m.segments[first].start, 2*segmentBytes)
 			if len(b.lines) == 0 || b.lines[len(b.lines)-1].Kind != end {
 				unfinished.Store(true)
 			}

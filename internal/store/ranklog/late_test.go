@@ -61,3 +61,28 @@ func TestWriter_ALateRequestLosesNoLines(t *testing.T) {
 		}
 	}
 }
+
+type slowSink struct{ Sink }
+
+func (s slowSink) Replace(ctx context.Context, key string, content []byte, contentType string) error {
+	time.Sleep(retriedAfter)
+	return s.Sink.Replace(ctx, key, content, contentType)
+}
+
+func TestWriter_ASlowStoreKeepsASmallLogWhole(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		w := NewWriter(f.prefix(), 0)
+		var want []string
+		go func() {
+			defer w.Close()
+			for i := range 900 {
+				want = append(want, fmt.Sprint("step ", i))
+				w.Event(0, gang.LogStdout, want[i])
+				time.Sleep(time.Second)
+			}
+		}()
+		f.check(w.Run(t.Context(), slowSink{f.Store}))
+		f.expect(new(gang.LogQuery), false, want...)
+	})
+}

@@ -48,8 +48,10 @@ type Writer struct {
 	users int
 
 	// stored lists the segments after the first that may exist in the store. Only Run uses it.
-	stored []int
+	stored []sizedSegment
 }
+
+type sizedSegment struct{ number, bytes int }
 
 type segment struct {
 	number   int
@@ -135,8 +137,8 @@ func (w *Writer) Run(ctx context.Context, sink Sink) error {
 // flush uploads in order, so a segment is final once a later one exists.
 func (w *Writer) flush(ctx context.Context, sink Sink) error {
 	for _, s := range w.unsent() {
-		if s.number > 0 && !slices.Contains(w.stored, s.number) {
-			w.stored = append(w.stored, s.number)
+		if s.number > 0 {
+			w.stored = append(slices.DeleteFunc(w.stored, func(old sizedSegment) bool { return old.number == s.number }), sizedSegment{s.number, len(s.data)})
 		}
 		began := time.Now()
 		err := sink.Replace(ctx, segmentKey(w.prefix, w.firstRank, s.number), s.data, "text/plain")
@@ -145,8 +147,8 @@ func (w *Writer) flush(ctx context.Context, sink Sink) error {
 			return err
 		}
 		w.markSent(s)
-		for len(w.stored) >= maxSegments {
-			if err := sink.Remove(ctx, segmentKey(w.prefix, w.firstRank, w.stored[0])); err != nil {
+		for w.overLimit() {
+			if err := sink.Remove(ctx, segmentKey(w.prefix, w.firstRank, w.stored[0].number)); err != nil {
 				return err
 			}
 			w.stored = w.stored[1:]
@@ -156,6 +158,16 @@ func (w *Writer) flush(ctx context.Context, sink Sink) error {
 		}
 	}
 	return nil
+}
+
+// overLimit leaves room for the first segment and for the growth of the newest. A segment that seal has
+// left short counts for less than a full one, but not for nothing, which bounds their number.
+func (w *Writer) overLimit() bool {
+	total := 2 * segmentBytes
+	for _, s := range w.stored[:max(0, len(w.stored)-1)] {
+		total += min(segmentBytes, s.bytes+minReadBytes)
+	}
+	return total > maxSegments*segmentBytes
 }
 
 // seal ends a segment at the content that was sent, and reports whether that has renumbered the later ones.

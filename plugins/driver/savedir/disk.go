@@ -10,8 +10,12 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// fullBytes is the free space below which a write has probably failed.
-const fullBytes = 1 << 20
+const (
+	// fullBytes is the free space below which a write has probably failed.
+	fullBytes = 1 << 20
+	// blockBytes divides the block size of every file system.
+	blockBytes = 512
+)
 
 // ErrDiskFull is wrapped if the file system of a checkpoint directory has no space left.
 var ErrDiskFull = errors.New("the disk of GANGD_CHECKPOINT_DIR is full")
@@ -36,14 +40,17 @@ func freeBytes(dir *os.Root) (int64, error) {
 	return int64(fs.Bavail) * int64(fs.Bsize), nil
 }
 
-// noteFull marks the files of the current burst if the disk is full. A neighbour may free the space before the snapshot.
+// noteFull marks the files of the current burst that a full disk may have truncated: those that end at
+// a block boundary. A neighbour may free the space before the snapshot.
 func (d *Dir) noteFull() {
 	if d.Parent == nil {
 		return
 	}
 	if free, err := freeBytes(d.Parent); err == nil && free < fullBytes {
 		for _, name := range d.changedSince(d.burst - 1) {
-			d.entries[name].fullBurst = d.burst
+			if e := d.entries[name]; e.bytes%blockBytes == 0 {
+				e.fullBurst = d.burst
+			}
 		}
 	}
 }
@@ -51,15 +58,15 @@ func (d *Dir) noteFull() {
 // checkNotFull fails if a write of the latest save has probably failed.
 func (d *Dir) checkNotFull() error {
 	free, err := freeBytes(d.Parent)
-	wasFull := false
+	if err == nil && free < fullBytes {
+		return fmt.Errorf("%w, so the new files may be truncated; keep fewer checkpoints", ErrDiskFull)
+	}
 	for _, s := range d.series {
 		for _, name := range s.current { // until it is written again, or has a successor
-			e := d.entries[name]
-			wasFull = wasFull || e != nil && e.fullBurst > 0 && e.fullBurst == e.burst
+			if e := d.entries[name]; e != nil && e.fullBurst > 0 && e.fullBurst == e.burst {
+				return fmt.Errorf("%s may be truncated, because it was written while the disk was full; write it again or delete it", name)
+			}
 		}
-	}
-	if err == nil && (free < fullBytes || wasFull) {
-		return fmt.Errorf("%w, or was during the save, so the new files may be truncated; keep fewer checkpoints", ErrDiskFull)
 	}
 	return err
 }

@@ -1,9 +1,9 @@
 package savedir
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -22,6 +22,7 @@ func TestSnapshot_RefusesASaveThatMetAFullDisk(t *testing.T) {
 	defer parent.Close()
 	d.Parent, d.files = parent, parent.FS()
 
+	g.write(0, "config.json") // whole, and never written again
 	neighbour := filepath.Join(disk, "neighbour")
 	must(t, os.WriteFile(neighbour, make([]byte, 3<<20), 0o600))
 	if os.WriteFile(g.path(0, "model"), make([]byte, 2<<20), 0o600) == nil {
@@ -31,7 +32,7 @@ func TestSnapshot_RefusesASaveThatMetAFullDisk(t *testing.T) {
 	must(t, os.Remove(neighbour))
 	g.write(0, "optimizer")
 	g.settle()
-	if _, err := d.Snapshot(1); !errors.Is(err, ErrDiskFull) {
+	if _, err := d.Snapshot(1); err == nil || !strings.Contains(err.Error(), "model may be truncated") {
 		t.Errorf("the truncated save: %v", err)
 	}
 	g.write(0, "model")

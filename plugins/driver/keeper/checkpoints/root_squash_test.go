@@ -30,7 +30,7 @@ func squashRoot(t *testing.T, owner int, mode os.FileMode) string {
 	if dir := os.Getenv(variable); dir != "" {
 		return dir
 	}
-	dir, err := os.MkdirTemp("", "squashed")
+	dir, err := os.MkdirTemp("/tmp", "squashed") // TMPDIR may be private
 	check(t, err)
 	defer os.RemoveAll(dir)
 	check(t, errors.Join(os.Chown(dir, owner, owner), os.Chmod(dir, mode)))
