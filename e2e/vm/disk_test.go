@@ -11,7 +11,7 @@ if [[ -e $GANGD_CHECKPOINT_DIR/state ]]; then echo "resumed $(<"$GANGD_CHECKPOIN
 trap 'echo "with its state" >"$GANGD_CHECKPOINT_DIR/state"' USR1
 until [[ -e /run/fill ]]; do sleep 1; done
 cat /dev/zero >"$TMPDIR/zeros"
-while :; do sleep 1; done`, "tenant = \"hog\"\ncheckpoint { every = \"5s\" }")
+while :; do sleep 1; done`, "tenant = \"hog\"\ninfra_retries = 0\ncheckpoint { every = \"5s\" }")
 	victim := m.submitScript("victim", "jobspec", `
 until [[ -e /run/write ]]; do sleep 0.2; done
 head -c 200M /dev/zero >"$TMPDIR/data"`, "tenant = \"victim\"\ninfra_retries = 0")
