@@ -122,9 +122,14 @@ systemctl start consul nomad`)
 	m.uploadPackage(deb)
 	out := m.run(installScript(m.T, until))
 	m.run(`sed -i 's/templates = \["custom"/&, "jobspec", "on-nfs", "parking"/' /etc/gangd.d/policy.hcl
-systemctl reload gangd
-NOMAD_VAR_cpu_per_gpu=100 NOMAD_VAR_memory_per_gpu=128 nomad job run /usr/share/gangd/jobspecs/jobspec/jobspec.nomad.hcl`)
+systemctl reload gangd`)
+	m.registerJobspec()
 	return out
+}
+
+// registerJobspec sets variables through the environment, because the last release's template has none.
+func (m machine) registerJobspec() {
+	m.run("NOMAD_VAR_cpu_per_gpu=100 NOMAD_VAR_memory_per_gpu=128 nomad job run /usr/share/gangd/jobspecs/jobspec/jobspec.nomad.hcl")
 }
 
 // installCurrent installs this tree's package in a new VM, and updates it in one that was kept.

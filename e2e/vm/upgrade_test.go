@@ -31,5 +31,6 @@ func upgrade(m machine) {
 		m.Errorf("the rank was process %q, and is now %q", rank, now)
 	}
 	m.wantUndisturbed(m.finishCounter(id))
+	m.registerJobspec() // for later tests in a kept VM
 	m.run("echo " + installed + " >/root/installed")
 }
