@@ -1,16 +1,38 @@
 package vm
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// restartNomad returns when the new driver plugin has reached the agent.
+// restartNomad returns when the new driver plugin has reached the agent. It first lets Nomad record the
+// end of closed lanes: version 1.6 would reserve their cores forever, and the VM has only one.
 func (m machine) restartNomad() {
+	m.await("Nomad has recorded the end of all closed lanes", func() error {
+		cluster, err := call(func(ctx context.Context) (client.Cluster, error) { return m.api.Cluster(ctx) })
+		if err != nil {
+			return err
+		}
+		allocations := m.run(`curl -fsS -G $NOMAD_ADDR/v1/allocations --data-urlencode 'filter=ClientStatus == "running"' | grep -o '"JobID":"gangd[^"]*"' || true`)
+		for job := range strings.FieldsSeq(allocations) {
+			i := slices.IndexFunc(cluster.Nodes[0].GPUs, func(g client.GPUStatus) bool { return g.Lane != "" && strings.Contains(job, g.Lane) })
+			if i < 0 {
+				return fmt.Errorf("%s is running without a lane", job)
+			}
+			if id := cluster.Nodes[0].GPUs[i].Gang; id != "" {
+				if g, err := call(func(ctx context.Context) (client.Gang, error) { return m.api.Gang(ctx, id) }); g.State != client.Running {
+					return fmt.Errorf("%s is running, and its gang is %s (%v)", job, g.State, err)
+				}
+			}
+		}
+		return nil
+	})
 	m.run("systemctl restart nomad")
 	m.awaitSuccess(`nomad node status -self -json | grep '"Status": "ready"' && pgrep -x gangd-driver`)
 	m.awaitHealthy()

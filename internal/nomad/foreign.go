@@ -8,12 +8,13 @@ import (
 	"maps"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/nomad/api"
 )
 
 // Foreign is what allocations hold of a node that are of no lane: those of
-// other jobs, in every namespace that gangd's token may read.
+// other jobs, in every namespace that gangd's token may read, and stuck ones of closed lanes.
 type Foreign struct {
 	CPUMHz, MemoryMiB int
 	// Devices has the job that holds each device, by the device's ID; nil where
@@ -29,6 +30,8 @@ const (
 	everywhere = "*"
 	// maxForeign bounds the foreign allocations that are counted.
 	maxForeign = 1 << 20
+	// stuckAfter exceeds the time that Nomad normally takes to report the end of a stopped lane.
+	stuckAfter = time.Minute
 	// foreignFilter leaves out, in Nomad's filter language, what holds nothing
 	// any more.
 	foreignFilter = `ClientStatus != "complete" and ClientStatus != "failed" and ClientStatus != "lost"`
@@ -38,6 +41,8 @@ const (
 type foreignWire struct {
 	ID, Namespace, JobID, NodeID string
 	ClientStatus, JobType        string
+	DesiredStatus                string
+	ModifyTime                   int64 // in Unix nanoseconds
 	AllocatedResources           *struct {
 		Tasks          map[string]taskUse
 		TaskLifecycles map[string]*struct {
@@ -78,6 +83,13 @@ func (w *foreignWire) uses() (cpuMHz, memoryMiB int) {
 	}
 	return beside.Cpu.CpuShares + max(before.Cpu.CpuShares, main.Cpu.CpuShares, after.Cpu.CpuShares),
 		beside.Memory.MemoryMB + max(before.Memory.MemoryMB, main.Memory.MemoryMB, after.Memory.MemoryMB)
+}
+
+// stuck reports whether a stopped allocation has long been running. A Nomad 1.6 client that restarts as a
+// task ends never reports that, and the server keeps its resources reserved (hashicorp/nomad#23684).
+func (w *foreignWire) stuck() bool {
+	return w.DesiredStatus == api.AllocDesiredStatusStop && w.ClientStatus == api.AllocClientStatusRunning &&
+		time.Since(time.Unix(0, w.ModifyTime)) > stuckAfter
 }
 
 // census counts what foreign allocations hold. It keeps a few words of each.
@@ -123,14 +135,14 @@ func newCensus(home string) *census {
 // held there has changed, and else nothing. Allocations do not change what they
 // hold, nor where.
 func (c *census) take(w *foreignWire) (node string) {
-	if _, _, lane := LaneOf(w.JobID); lane && w.Namespace == c.home {
-		return ""
-	}
 	id, ok := parseID(w.ID)
 	if !ok {
 		return ""
 	}
 	old, known := c.at[id]
+	if _, _, lane := LaneOf(w.JobID); lane && w.Namespace == c.home && !known && !w.stuck() {
+		return ""
+	}
 	switch ended := (Allocation{ClientStatus: w.ClientStatus}).Ended(); {
 	case known && ended:
 		c.drop(id, old)
@@ -219,7 +231,7 @@ func parseID(text string) (id allocationID, ok bool) {
 // that is complete.
 func (c *Client) foreign(ctx context.Context) (*census, uint64, error) {
 	found := newCensus(c.namespace)
-	notLanes := fmt.Sprintf(` and (Namespace != %q or JobID not matches "^gangd[.].*[.][^.]+$")`, c.namespace)
+	notLanes := fmt.Sprintf(` and (Namespace != %q or JobID not matches "^gangd[.].*[.][^.]+$" or DesiredStatus == "stop")`, c.namespace)
 	opts := api.QueryOptions{Namespace: c.scope(), Filter: foreignFilter + notLanes, Params: map[string]string{"resources": "true", "task_states": "false"}}
 	index, err := unpaged(ctx, opts, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		var page []foreignWire

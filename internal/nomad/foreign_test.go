@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/nomad/api"
 
@@ -80,6 +81,21 @@ func TestOwnLanesAreNotForeign(t *testing.T) {
 		c.take(&foreignWire{ID: fmt.Sprintf("6a8f1d9e-1c2b-4d3e-8f90-0123456789a%d", i), Namespace: w.namespace, JobID: lane, NodeID: "n1", ClientStatus: "running"})
 		if len(c.at) != w.want {
 			t.Errorf("after a lane in namespace %q %d are counted, want %d", w.namespace, len(c.at), w.want)
+		}
+	}
+}
+
+func TestCensus_CountsALaneThatNomadNeverSawEnd(t *testing.T) {
+	c := newCensus("default")
+	w := &foreignWire{ID: "6a8f1d9e-1c2b-4d3e-8f90-0123456789a0", Namespace: "default", JobID: gang.LaneJobID("wan", "n1", "0l") + "/dispatch-1-2", NodeID: "n1"}
+	for _, step := range []struct {
+		desired, status string
+		age             time.Duration
+		want            int
+	}{{"run", "running", time.Hour, 0}, {"stop", "running", 0, 0}, {"stop", "unknown", time.Hour, 0}, {"stop", "running", time.Hour, 1}, {"stop", "lost", 0, 0}} {
+		w.DesiredStatus, w.ClientStatus, w.ModifyTime = step.desired, step.status, time.Now().Add(-step.age).UnixNano()
+		if c.take(w); len(c.at) != step.want {
+			t.Errorf("%+v: %d are counted", step, len(c.at))
 		}
 	}
 }

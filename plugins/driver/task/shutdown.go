@@ -31,6 +31,8 @@ const (
 	// deadline for saves in Unix milliseconds. gangd-shutdown.service deletes it when it starts.
 	shutdownFile = "shutdown"
 	shutdownPoll = 200 * time.Millisecond
+	// nomadReportTime lets the client report the lanes' ends before it stops. Nomad 1.6 would not do so afterwards.
+	nomadReportTime = 2 * time.Second
 	// shutdownGrace limits kill_timeout, and shutdownMargin all that follows the deadline for saves.
 	shutdownGrace  = 30 * time.Second
 	shutdownMargin = shutdownGrace + 15*time.Second
@@ -84,6 +86,7 @@ func drainHost(ctx context.Context, stateDir string, saveBy time.Time, log hclog
 		log.Info("found no lanes; if gangs run here, the driver plugin has another state_dir", "state_dir", stateDir)
 	} else if err == nil {
 		log.Info("all lanes have ended", "lanes", len(dirs))
+		_ = retry.Sleep(ctx, nomadReportTime)
 	}
 	if spool.Pending(stateDir) {
 		log.Info("waiting for the driver plugin to upload partial output and logs to the blob store")
