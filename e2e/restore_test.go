@@ -21,7 +21,10 @@ func TestRestore(t *testing.T) {
 	submitNewer := func() gang.ID { // with the same idempotency key each time, as a handle does
 		var accepted struct{ Gangs []gang.Status }
 		request := `{"name": "newer", "template": "ddim", "gpus": 8, "gpus_per_node": 8, "params": {"frames": 8, "clips": 2, "width": 64, "height": 64, "prompt": "a boat", "steps": 1000, "step_ms": 300}}`
-		must(c.t, user{testCluster: c}.once("POST", "/v1/gangs", "newer", []byte(request), &accepted))
+		c.eventually(patience, "the leader accepts the gang", func() string { // a new one first reconciles
+			err := user{testCluster: c}.once("POST", "/v1/gangs", "newer", []byte(request), &accepted)
+			return missingUnless(err == nil, "%v", err)
+		})
 		return accepted.Gangs[0].ID
 	}
 	newer := c.reaches(submitNewer(), patience, gang.Running)
