@@ -250,6 +250,6 @@ func TestPinnedParent(t *testing.T) {
 		t.Errorf("meta %v, version %v", p.Meta, p.Version)
 	}
 	if got := p.Meta["gangd_disk_mib"]; got != "10" {
-		t.Errorf("the driver is told of %q MiB of disk", got)
+		t.Errorf("the driver receives a disk size of %q MiB", got)
 	}
 }

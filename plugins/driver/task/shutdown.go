@@ -121,7 +121,7 @@ func (t *task) drain(ctx context.Context, saveBy time.Time, log hclog.Logger) er
 	return errors.Join(t.stop(ctx, shutdownGrace, ""), t.kill(), t.clear())
 }
 
-// announcedShutdown returns the shutdown of this boot as gangd is told of it, or nil.
+// announcedShutdown returns the shutdown notice for the current boot, or nil.
 func announcedShutdown(stateDir string) *linkpb.Shutdown {
 	content, _ := os.ReadFile(filepath.Join(stateDir, shutdownFile))
 	var bootID string
