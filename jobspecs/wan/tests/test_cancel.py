@@ -21,14 +21,21 @@ class CancelTest(unittest.TestCase):
         order = {"gang": "test", "attempt": 1, "rank": 1, "world": 2, "output_dir": "", "checkpoint_dir": ""}
         self.current = server.current = gangrun.Run(server, order)
         self.addCleanup(signal.signal, signal.SIGURG, signal.signal(signal.SIGURG, server._interrupt))
+        self.enterContext(mock.patch.dict(os.environ))
+        self.addCleanup(self.join_new_threads, set(threading.enumerate()))
+
+    def join_new_threads(self, earlier):
+        """They must not see the environment change, and later tests fork."""
+        for thread in set(threading.enumerate()) - earlier:
+            thread.join()
 
     def interrupt(self):
         self.current.cancelled = True
         signal.raise_signal(signal.SIGURG)
 
     def rendezvous(self, port, timeout):
-        with mock.patch.dict(os.environ, MASTER_ADDR="127.0.0.1", MASTER_PORT=str(port)):
-            return gangrun._ProcessGroup(self.current, "gloo", timeout).rendezvous()
+        os.environ.update(MASTER_ADDR="127.0.0.1", MASTER_PORT=str(port))
+        return gangrun._ProcessGroup(self.current, "gloo", timeout).rendezvous()
 
     def test_cleanup_after_an_error_completes(self):
         hooks = ["installed"]
@@ -60,13 +67,28 @@ class CancelTest(unittest.TestCase):
             self.current.cancelled = True
             return True
 
-        earlier = set(threading.enumerate())
         closed = self.enterContext(socket.socket())
         closed.bind(("127.0.0.1", 0))
         with mock.patch("gangrun._is_listening", was_listening), self.assertRaises(gangrun.Cancelled):
             self.rendezvous(closed.getsockname()[1], datetime.timedelta(seconds=20))
-        for thread in set(threading.enumerate()) - earlier:  # later tests fork
-            thread.join()
+
+    def test_environment_outlasts_an_abandoned_connection(self):
+        answered, seen = threading.Event(), []
+
+        def unanswered(*_, **__):
+            self.current.cancelled = True
+            assert answered.wait(60)
+            seen.append(os.environ.get("MASTER_PORT"))
+
+        port = str(self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1])
+        self.current.env = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": port}
+        server = self.current._server
+        server.loaded, server.render = None, lambda _, run: run.init_process_group("gloo")
+        server.keeper.send = lambda *_, **__: answered.set()
+        with mock.patch.object(dist, "TCPStore", unanswered), mock.patch("gangrun.ABANDONED_CONNECT_SECONDS", 60):
+            self.assertFalse(server._carry_out(self.current))
+        self.assertEqual(seen, [port])
+        self.assertNotIn("MASTER_PORT", os.environ)
 
     def test_cancel_does_not_wait_for_a_connection(self):
         released = threading.Event()
