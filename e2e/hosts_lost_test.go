@@ -21,17 +21,19 @@ const (
 	lostSteps = 30
 )
 
-// lostNodes loses three nodes at once, each under an interactive one-node gang, which only the
-// timeout can move. All three resume on the fourth node.
+// lostNodes loses three nodes at once, each under interactive one-node gangs, which only the
+// timeout can move. All resume on the fourth node.
 func (c hostCluster) lostNodes() {
 	off, cutOff, writer, spare := c.workers[0], c.workers[1], c.workers[2], c.workers[3]
 	want := c.await(c.submit(hostGang("undisturbed", c.ddimOn(off), "gpus = 1", lostSteps, 0)), "success", hasSucceeded).Artifact.SHA256
 
 	const attributes = "gpus = 1\ntier = \"interactive\"\ncheckpoint { every = \"1s\" }"
+	writes := c.volumeWriterOn(writer, spare)
 	files := []string{
 		hostGang("powered-off", c.ddimOn(off, spare), attributes, lostSteps, time.Second),
 		hostGang("cut-off", c.ddimOn(cutOff, spare), attributes, lostSteps, time.Second),
-		scriptGang("writer", c.volumeWriterOn(writer, spare), "gpus = 1\ntier = \"interactive\""),
+		scriptGang("writer", writes, "gpus = 1\ntier = \"interactive\""),
+		lockingWriter(writes),
 	}
 	eligible := c.makeIneligible(spare)
 	ids := strings.Fields(string(c.submit(strings.Join(files, ""))))
@@ -47,7 +49,7 @@ func (c hostCluster) lostNodes() {
 	}
 	run("powered off", func(c hostCluster) { c.resumesAfterPowerOff(off, first[0].ID, want) })
 	run("cut-off attempt", func(c hostCluster) { c.outlivesCutOffAttempt(cutOff, first[1].ID, want) })
-	run("writable volume", func(c hostCluster) { c.neverWritesTwice(writer, first[2].ID) })
+	run("writable volume", func(c hostCluster) { c.neverWritesTwice(writer, first[2].ID, first[3].ID) })
 	cases.Wait()
 
 	published := c.resultFiles()

@@ -39,8 +39,9 @@ videos {
 }
 `
 
-// longOutage stops all agents while a two-node PyTorch gang trains, a video renders and a gang appends to a shared file.
+// longOutage stops all agents while two PyTorch gangs train, a video renders and a gang appends to a shared file.
 func (c hostCluster) longOutage() {
+	finishPausedTraining := c.startPausedTraining()
 	training := c.watch(c.await(c.submitOutageTraining(), "a checkpoint", hasCheckpoint))
 	writer := c.startWriter("production")
 	c.template("video", []string{})
@@ -85,6 +86,7 @@ func (c hostCluster) longOutage() {
 	if s := c.reaches(training.ID, trainingPatience, gang.Succeeded); s.Attempt != 1 || s.Failures != 0 {
 		c.t.Error(describe(s))
 	}
+	finishPausedTraining()
 }
 
 var savedStepLine = regexp.MustCompile(`saved step (\d+),`)

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"strings"
 	"syscall"
 	"time"
 
@@ -72,13 +73,20 @@ func (c hostCluster) stopAgents() {
 func (c hostCluster) agentsStopped() {
 	survivors := c.startSurvivors()
 	writer := c.startWriter("interactive")
+	locking := c.awaitWrite(c.submit(lockingWriter(writer.Template)), "1")
 	c.stopAgents()
 	wait := faultLasts()
 	c.awaitPause(writer)
+	c.poll(patience, "the lock's holder is killed", func() string {
+		return missingUnless(len(rankPIDs(locking)) == 0, "its log is:\n%s", c.rankLog(locking))
+	})
 	wait()
 	c.restore()
 	c.requireUnharmed(survivors)
 	c.finishWriter(writer)
+	if s := c.awaitWrite(locking.ID, "2"); s.Failures != 0 || !strings.Contains(s.Attempts[0].Why, ".lock could block") {
+		c.t.Errorf("want a free requeue that names the lock: %s", describe(s))
+	}
 }
 
 // leaderCutFromConsul leaves the leader its Consul client agent, its gossip and its nodes.

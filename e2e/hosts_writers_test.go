@@ -10,7 +10,8 @@ import (
 
 // volumeWriterOn registers a template whose attempts keep appending their number to a file on a host volume.
 func (c hostCluster) volumeWriterOn(nodes ...*host) string {
-	return c.scriptOn("writer", nodes, "until [ -e shared/$GANGD_GANG_ID.end ]; do printf $GANGD_ATTEMPT >>shared/$GANGD_GANG_ID; sleep 0.2; done",
+	return c.scriptOn("writer", nodes, `[ -z "$GANGD_PARAM_lock" ] || { exec 9>shared/$GANGD_GANG_ID.lock; flock 9; }
+until [ -e shared/$GANGD_GANG_ID.end ]; do printf $GANGD_ATTEMPT >>shared/$GANGD_GANG_ID; sleep 0.2; done`,
 		`task "runner" {`, "volume \"shared\" {\ntype = \"host\"\nsource = \"shared\"\n}\n"+
 			"task \"runner\" {\nvolume_mount {\nvolume = \"shared\"\ndestination = \"shared\"\n}")
 }
@@ -29,6 +30,11 @@ func (c hostCluster) awaitWrite(id gang.ID, attempt string) gang.Status {
 
 func (c hostCluster) startWriter(tier string) gang.Status {
 	return c.awaitWrite(c.submit(scriptGang("writer", c.volumeWriterOn(c.workers...), "gpus = 2\ngpus_per_node = 1\ntier = \""+tier+"\"")), "1")
+}
+
+// lockingWriter is a gang whose attempts each wait for an exclusive lock on the volume before they write.
+func lockingWriter(template string) string {
+	return scriptGang("locking", template, "gpus = 1\ntier = \"interactive\"\nparams = { lock = true }")
 }
 
 func (c hostCluster) awaitPause(s gang.Status) {
@@ -52,14 +58,18 @@ func (c hostCluster) finishWriter(writer gang.Status) {
 	c.t.Logf("the writer was paused for %d ms, and ran for %d ms", s.Times.PausedMillis, s.RunMillis)
 }
 
-func (c hostCluster) neverWritesTwice(h *host, id gang.ID) {
+func (c hostCluster) neverWritesTwice(h *host, id, locking gang.ID) {
 	first := c.awaitWrite(id, "1")
+	c.awaitWrite(locking, "1")
 	// Otherwise one late heartbeat of the spare node would make four silent nodes, which delays every loss.
 	c.makeIneligible(h)
 	c.isolate(h)
-	c.awaitWrite(id, "22222")
+	if s := c.awaitWrite(id, "22222"); !strings.Contains(s.OutputWarning, "attempt 1 was lost on "+h.name) {
+		c.t.Errorf("no warning of unflushed writes: %q", s.OutputWarning)
+	}
 	c.awaitPause(first)
 	c.requireOneWriterAtATime(id)
+	c.awaitWrite(locking, "2")
 }
 
 func (c hostCluster) requireOneWriterAtATime(id gang.ID) {

@@ -62,6 +62,7 @@ func (st *stopper) lostDeadlines(l *lanes.Lane) {
 		st.lanes.AllocationEnded(l)
 		st.closed(l)
 	case l.Gang() != "":
+		st.warnOfLateWrites(l)
 		st.lanes.Detach(l, st.settleRun)
 	}
 }
@@ -95,7 +96,18 @@ func (st *stopper) abandon(l *lanes.Lane) {
 	st.lanes.Abandon(l, fmt.Sprintf("processes did not exit after being killed; check for hung processes on %s", st.nodes.Name(l.Node())))
 	st.step.Note("lane did not close; its GPUs remain reserved", "lane", l.ID(), "gang", l.Gang(), "node", st.nodes.Name(l.Node()))
 	st.isolate(l.UUIDs(), gang.Quarantine{Why: l.Why(), Gang: l.Gang(), Attempt: l.Attempt(), Lane: l.ID()})
+	st.warnOfLateWrites(l)
 	st.settleRun(l.Run())
+}
+
+// warnOfLateWrites precedes the successor of a writer whose end is unconfirmed. If its node has lost the
+// file server too, only a reboot keeps the kernel from sending its dirty pages later.
+func (st *stopper) warnOfLateWrites(l *lanes.Lane) {
+	if g := st.gangs.OfRun(l.Run()); g != nil && l.WritesVolume() && l.Allocation() != "" && g.Unfinished(l) {
+		node := st.nodes.Name(l.Node())
+		st.step.Note("a lost lane may have unflushed writes to shared storage; reboot its node before it reconnects", "lane", l.ID(), "gang", g.ID(), "node", node)
+		st.gangs.WarnOfOutput(g, fmt.Sprintf("attempt %d was lost on %s: unless that node reboots, its unflushed writes can overwrite newer data on shared storage", l.Attempt(), node))
+	}
 }
 
 // dropNode forgets a node that has left Nomad, once none of its GPUs is in use. Its host's reports

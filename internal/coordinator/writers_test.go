@@ -79,6 +79,21 @@ func TestPausedWriter_ALostLaneNeverResumes(t *testing.T) {
 	}
 }
 
+func TestLostWriter_WarnsOfUnflushedWrites(t *testing.T) {
+	for _, c := range []struct{ writes, failover bool }{{true, false}, {true, true}, {false, false}} {
+		w := autonomousWorld(t, 2)
+		w.writesVolume = c.writes
+		id, keepers := w.running(2, simSpec(8, 8))
+		if w.disconnect(keepers[0]); c.failover {
+			w.restart(2)
+		}
+		w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
+		if warning := w.core.View().Gang(id).OutputWarning; mentions(warning, "attempt 1 was lost") != c.writes {
+			t.Errorf("%+v: the warning is %q", c, warning)
+		}
+	}
+}
+
 func TestPausedWriter_AnUnrecordedAttemptYieldsToItsGang(t *testing.T) {
 	w := ready(t, 700, 2, 2)
 	id, keepers := w.forgetAttempt()

@@ -192,6 +192,8 @@ func (m *Machine) apply(e Event) {
 		m.close(ending{outcome: linkpb.Outcome_OUTCOME_TASK_STOPPED, byNomad: e.ByNomad, reason: e.Reason}, e.Signal, e.Grace)
 	case Gone:
 		m.gone()
+	case LockHeld:
+		m.lockHeld(e)
 	case PauseFailed:
 		m.pauseFailed(e.Err)
 	case Tick:

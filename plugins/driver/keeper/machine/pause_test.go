@@ -17,6 +17,7 @@ var (
 
 func TestMachine_PausedWriter(t *testing.T) {
 	const paused, expired = "Pause Paused", " end/0s Ended/LEASE_EXPIRED/true Closed/nomad=false/failed=false finish/1"
+	exclusive, shared := LockHeld{t0.Add(2 * time.Minute), "/nfs/a", true}, LockHeld{t0.Add(2 * time.Minute), "/nfs/b", false}
 	for name, c := range map[string]struct {
 		events []Event
 		want   string
@@ -30,6 +31,10 @@ func TestMachine_PausedWriter(t *testing.T) {
 		"is killed by a yield":              {[]Event{yield, resumeIt}, " end/0s"},
 		"gets no grace period":              {[]Event{Stopped{ByNomad: true, Signal: syscall.SIGTERM, Grace: time.Minute}, resumeIt}, " end/0s"},
 		"ends under a leader that is older": {[]Event{newStream, admitAutonomous, Gone{}}, expired},
+		"ends with an exclusive lock":       {[]Event{exclusive, shared, time.Duration(0), Gone{}}, expired},
+		"keeps a shared lock for a time":    {[]Event{shared, 9 * time.Minute, resumeIt}, " Resume"},
+		"ends with a shared lock later":     {[]Event{shared, 10 * time.Minute, Gone{}}, expired},
+		"ignores an earlier pause's lock":   {[]Event{resumeIt, 2 * time.Minute, exclusive, time.Hour}, " Resume " + paused},
 		"ends if it cannot be frozen":       {[]Event{PauseFailed{errors.New("no")}, Gone{}}, expired},
 	} {
 		events := append([]Event{admitWithPause, 2 * time.Minute}, c.events...)

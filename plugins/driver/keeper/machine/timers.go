@@ -28,6 +28,7 @@ func (m *Machine) nextTimer() (next timer) {
 		return next
 	}
 	if m.paused() {
+		add(m.run.pause.killAt(), (*Machine).releaseLock)
 		return next
 	}
 	add(m.leaseEnd(), (*Machine).leaseExpired)

@@ -1,0 +1,53 @@
+package process
+
+import (
+	"bufio"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+)
+
+func TestFindLock(t *testing.T) {
+	const fcntl = `exec python3 -c 'import fcntl, sys; f = open("volume/db", "w"); fcntl.lockf(f, fcntl.LOCK_EX); print(flush=True); sys.stdin.read()'`
+	for name, c := range map[string]struct {
+		script string
+		want   FileLock
+	}{
+		"an open file":             {"exec 3>volume/a", FileLock{}},
+		"a released lock":          {"exec 3>volume/a; flock 3; flock -u 3", FileLock{}},
+		"a lock elsewhere":         {"exec 3>volume.lock; flock 3", FileLock{}},
+		"a shared lock":            {"exec 3>volume/a; flock -s 3", FileLock{"volume/a", false}},
+		"both kinds":               {"exec 3>volume/a 4>volume/b 5>volume/c; flock -s 3; flock 4; flock -s 5", FileLock{"volume/b", true}},
+		"a record lock":            {fcntl, FileLock{"volume/db", true}},
+		"through a bind mount":     {"mkdir in volume/sub; mount --bind volume/sub in; exec 3>in/a; flock 3", FileLock{"volume/sub/a", true}},
+		"on a mount that hides it": {"mount -t tmpfs tmpfs volume; exec 3>volume/a; flock 3", FileLock{}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			volume := filepath.Join(dir, "volume")
+			holder := exec.Command("sh", "-ec", c.script+"; echo; read line")
+			holder.Dir, holder.Stderr, holder.SysProcAttr = dir, os.Stderr, &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+			stdin, _ := holder.StdinPipe()
+			stdout, _ := holder.StdoutPipe()
+			if err := os.Mkdir(volume, 0o755); err != nil {
+				t.Fatal(err)
+			}
+			if err := holder.Start(); err != nil {
+				t.Fatal(err)
+			}
+			defer holder.Wait()
+			defer stdin.Close()
+			if _, err := bufio.NewReader(stdout).ReadString('\n'); err != nil {
+				t.Fatal(err)
+			}
+			if c.want.Path != "" {
+				c.want.Path = filepath.Join(dir, c.want.Path)
+			}
+			if got := FindLock([]int{holder.Process.Pid}, volume); got != c.want {
+				t.Errorf("got %+v, want %+v", got, c.want)
+			}
+		})
+	}
+}
