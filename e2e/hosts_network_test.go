@@ -32,6 +32,8 @@ if mountpoint -q /sys/fs/cgroup; then umount --lazy /sys/fs/cgroup; fi
 echo "$1" >/proc/sys/kernel/hostname
 echo "$2" >/proc/sys/kernel/ns_last_pid
 cat /proc/sys/kernel/random/uuid >boot_id
+mount -t tmpfs tmpfs /proc/fs/nfsd
+echo 8 >/proc/fs/nfsd/threads # other hosts see its files, as on an NFS server
 mount --bind boot_id /proc/sys/kernel/random/boot_id
 ip link set lo up
 echo booted

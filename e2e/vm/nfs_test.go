@@ -57,3 +57,25 @@ func nfsOutage(m machine) {
 		m.Errorf("quarantine: %+v, %v", q, err)
 	}
 }
+
+// writersWithoutAgent pauses two gangs on NFS. Only the one that holds a lock there is restarted.
+func writersWithoutAgent(m machine) {
+	const attributes = "checkpoint { every = \"1h\" }\nlost_after = \"15s\"\ninfra_retries = 0"
+	m.registerOnNFS()
+	paused := m.startCounter("paused", "on-nfs", attributes)
+	locking := m.submitScript("locking", "on-nfs", `exec 9>$GANGD_CHECKPOINT_DIR/job.lock
+flock 9
+echo "attempt $GANGD_ATTEMPT has the lock"
+exec sleep 4321`, attributes)
+	m.awaitLog(locking, "attempt 1 has the lock")
+	m.awaitSuccess("pgrep -xf 'sleep 4321'")
+
+	m.run("systemctl stop gangd")
+	m.Cleanup(func() { m.run("systemctl start gangd") })
+	m.awaitSuccess("! pgrep -xf 'sleep 4321'")
+	m.awaitSuccess("grep -rqx --include cgroup.freeze 1 /sys/fs/cgroup")
+	m.run("systemctl start gangd")
+
+	m.awaitLog(locking, "attempt 2 has the lock")
+	m.wantUndisturbed(m.finishCounter(paused))
+}

@@ -47,6 +47,7 @@ func TestVM(t *testing.T) {
 		{"parking", parking},
 		{"full disk", fullDisk},
 		{"NFS outage", nfsOutage},
+		{"writers without an agent", writersWithoutAgent},
 		{"reboot", reboot},
 		{"reboot without an agent", rebootWithoutAgent},
 		{"upgrade", upgrade},

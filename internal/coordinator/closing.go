@@ -103,10 +103,11 @@ func (st *stopper) abandon(l *lanes.Lane) {
 // warnOfLateWrites precedes the successor of a writer whose end is unconfirmed. If its node has lost the
 // file server too, only a reboot keeps the kernel from sending its dirty pages later.
 func (st *stopper) warnOfLateWrites(l *lanes.Lane) {
-	if g := st.gangs.OfRun(l.Run()); g != nil && l.WritesVolume() && l.Allocation() != "" && g.Unfinished(l) {
-		node := st.nodes.Name(l.Node())
-		st.step.Note("a lost lane may have unflushed writes to shared storage; reboot its node before it reconnects", "lane", l.ID(), "gang", g.ID(), "node", node)
-		st.gangs.WarnOfOutput(g, fmt.Sprintf("attempt %d was lost on %s: unless that node reboots, its unflushed writes can overwrite newer data on shared storage", l.Attempt(), node))
+	g := st.gangs.OfRun(l.Run())
+	if g != nil && g.State() != gang.Stopping && g.Unfinished(l) && l.WritesVolume() && l.Order() != lanes.OrderNone {
+		st.step.Note("a lost lane may have unflushed writes to shared storage; reboot its node before it reconnects",
+			"lane", l.ID(), "gang", g.ID(), "node", st.nodes.Name(l.Node()))
+		st.gangs.WarnOfOutput(g, "an attempt was lost with its node: if that node returns without a reboot, its unflushed writes can overwrite newer data on shared storage")
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 // failure was observed, and may be nil. Whether retries are exhausted is decided once the
 // processes are gone, because later reports can still correct the cause.
 func (st *stopper) Fail(g *gangs.Gang, kind failure.Kind, why string, of *lanes.Lane) {
-	st.gangs.DeductPause(g)
+	st.gangs.DeductPause(g, of != nil)
 	if mayBeSymptom(kind) && st.checkpoints.RestartKilled(g) {
 		return
 	}

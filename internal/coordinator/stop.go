@@ -49,7 +49,7 @@ type stopper struct {
 // stop ends a gang's current attempt. Preempting and Recovering lead back to the queue, and
 // Stopping leads to target. of is the lane that caused the stop, or nil.
 func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *lanes.Lane) {
-	st.gangs.DeductPause(g)
+	st.gangs.DeductPause(g, of != nil)
 	if g.PendingStop().Action == gang.StopCancel && to != gang.Stopping {
 		to, target = gang.Stopping, gang.Cancelled
 	}

@@ -88,7 +88,7 @@ func TestLostWriter_WarnsOfUnflushedWrites(t *testing.T) {
 			w.restart(2)
 		}
 		w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
-		if warning := w.core.View().Gang(id).OutputWarning; mentions(warning, "attempt 1 was lost") != c.writes {
+		if warning := w.core.View().Gang(id).OutputWarning; mentions(warning, "unflushed writes") != c.writes {
 			t.Errorf("%+v: the warning is %q", c, warning)
 		}
 	}
@@ -183,24 +183,31 @@ func TestPausedWriter_ThatNeverResumesKeepsItsMaxRun(t *testing.T) {
 		"a member cannot freeze": func(_ *world, k *simKeeper) {
 			k.replay = append(k.replay, msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeLeaseExpired})
 		},
+		"all members were killed": func(w *world, _ *simKeeper) {
+			for _, k := range w.keepers {
+				delete(w.keepers, k.lane)
+			}
+		},
 		"no member returns": func(w *world, _ *simKeeper) {
 			for _, k := range w.keepers {
 				k.cut = true
 			}
 		},
 	} {
-		w := autonomousWorld(t, 4)
-		w.writesVolume = true
-		spec := simSpec(16, 8)
-		spec.MaxRun = 10 * time.Minute
-		id, keepers := w.running(2, spec)
-		w.reportPause(w.now, keepers...)
-		lose(w, keepers[1])
-		w.now = w.now.Add(time.Hour)
-		w.restart(2)
-		w.until(2, "the end of the attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 || w.state(id).Terminal() })
-		if g := w.core.gangs.Get(id); g.State().Terminal() || g.RunTimeLeft() < 7*time.Minute {
-			t.Errorf("%s: it is %s with %s left: %s", name, g.State(), g.RunTimeLeft(), g.Why())
+		for _, maxRun := range []time.Duration{10 * time.Minute, 65 * time.Minute} {
+			w := autonomousWorld(t, 4)
+			w.writesVolume = true
+			spec := simSpec(16, 8)
+			spec.MaxRun = maxRun
+			id, keepers := w.running(2, spec)
+			w.reportPause(w.now, keepers...)
+			lose(w, keepers[1])
+			w.now = w.now.Add(time.Hour)
+			w.restart(2)
+			w.until(2, "the end of the attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 || w.state(id).Terminal() })
+			if g := w.core.gangs.Get(id); g.State().Terminal() || g.RunTimeLeft() < maxRun-3*time.Minute {
+				t.Errorf("%s: it is %s with %s of %s left: %s", name, g.State(), g.RunTimeLeft(), maxRun, g.Why())
+			}
 		}
 	}
 }

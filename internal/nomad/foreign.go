@@ -20,8 +20,8 @@ type Foreign struct {
 	// Devices has the job that holds each device, by the device's ID; nil where
 	// none is held.
 	Devices map[string]string
-	// Occupied is true if any of them is not of a system job. Events lack the job type,
-	// so a new allocation counts only from the next list.
+	// Occupied is true if any of them, other than a lane's, holds a device or is not of a system job.
+	// Events lack the job type, so a new allocation without a device counts only from the next list.
 	Occupied bool
 }
 
@@ -85,6 +85,18 @@ func (w *foreignWire) uses() (cpuMHz, memoryMiB int) {
 		beside.Memory.MemoryMB + max(before.Memory.MemoryMB, main.Memory.MemoryMB, after.Memory.MemoryMB)
 }
 
+func (w *foreignWire) devices() (ids []string) {
+	if w.AllocatedResources == nil {
+		return nil
+	}
+	for _, task := range w.AllocatedResources.Tasks {
+		for _, group := range task.Devices {
+			ids = append(ids, group.DeviceIDs...)
+		}
+	}
+	return ids
+}
+
 // stuck reports whether a stopped allocation has long been running. A Nomad 1.6 client that restarts as a
 // task ends never reports that, and the server keeps its resources reserved (hashicorp/nomad#23684).
 func (w *foreignWire) stuck() bool {
@@ -140,7 +152,7 @@ func (c *census) take(w *foreignWire) (node string) {
 		return ""
 	}
 	old, known := c.at[id]
-	if _, _, lane := LaneOf(w.JobID); lane && w.Namespace == c.home && !known && !w.stuck() {
+	if c.isLane(w) && !known && !w.stuck() {
 		return ""
 	}
 	switch ended := (Allocation{ClientStatus: w.ClientStatus}).Ended(); {
@@ -157,6 +169,11 @@ func (c *census) take(w *foreignWire) (node string) {
 	return w.NodeID
 }
 
+func (c *census) isLane(w *foreignWire) bool {
+	_, _, lane := LaneOf(w.JobID)
+	return lane && w.Namespace == c.home
+}
+
 func (c *census) add(id allocationID, w *foreignWire) {
 	h := c.nodes[w.NodeID]
 	if h == nil {
@@ -164,7 +181,8 @@ func (c *census) add(id allocationID, w *foreignWire) {
 		c.nodes[w.NodeID] = h
 	}
 	cpu, memory := w.uses()
-	s := share{h, int32(cpu), int32(memory), w.JobType != "" && w.JobType != api.JobTypeSystem}
+	devices := w.devices()
+	s := share{h, int32(cpu), int32(memory), !c.isLane(w) && (devices != nil || w.JobType != "" && w.JobType != api.JobTypeSystem)}
 	if s.occupies {
 		h.occupants++
 	}
@@ -172,18 +190,11 @@ func (c *census) add(id allocationID, w *foreignWire) {
 	h.allocations++
 	h.cpuMHz += int(s.cpuMHz)
 	h.memoryMiB += int(s.memoryMiB)
-	if w.AllocatedResources == nil {
-		return
-	}
-	for _, task := range w.AllocatedResources.Tasks {
-		for _, group := range task.Devices {
-			for _, device := range group.DeviceIDs {
-				if h.devices == nil {
-					h.devices = make(map[string]tenant)
-				}
-				h.devices[device] = tenant{w.JobID, id}
-			}
+	for _, device := range devices {
+		if h.devices == nil {
+			h.devices = make(map[string]tenant)
 		}
+		h.devices[device] = tenant{w.JobID, id}
 	}
 }
 

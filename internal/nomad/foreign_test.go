@@ -40,7 +40,7 @@ func TestForeignAllocationsAreCountedFromRecordedEvents(t *testing.T) {
 	if n, ok := node.(NodeChanged); err != nil || !ok || n.CPUMHz != 4700 || n.CoreMHz != 2400 || n.MemoryMiB != 24000 || !reflect.DeepEqual(n.Foreign, Foreign{}) {
 		t.Fatalf("the node: %+v, %v", node, err)
 	}
-	want := Foreign{CPUMHz: 950, MemoryMiB: 2080, Devices: map[string]string{"GPU-0": "notebook"}}
+	want := Foreign{CPUMHz: 950, MemoryMiB: 2080, Devices: map[string]string{"GPU-0": "notebook"}, Occupied: true}
 	for _, step := range []struct {
 		what, status string
 		index        uint64
@@ -87,7 +87,7 @@ func TestOwnLanesAreNotForeign(t *testing.T) {
 
 func TestCensus_CountsALaneThatNomadNeverSawEnd(t *testing.T) {
 	c := newCensus("default")
-	w := &foreignWire{ID: "6a8f1d9e-1c2b-4d3e-8f90-0123456789a0", Namespace: "default", JobID: gang.LaneJobID("wan", "n1", "0l") + "/dispatch-1-2", NodeID: "n1"}
+	w := &foreignWire{ID: "6a8f1d9e-1c2b-4d3e-8f90-0123456789a0", Namespace: "default", JobID: gang.LaneJobID("wan", "n1", "0l") + "/dispatch-1-2", NodeID: "n1", JobType: "batch"}
 	for _, step := range []struct {
 		desired, status string
 		age             time.Duration
@@ -96,6 +96,9 @@ func TestCensus_CountsALaneThatNomadNeverSawEnd(t *testing.T) {
 		w.DesiredStatus, w.ClientStatus, w.ModifyTime = step.desired, step.status, time.Now().Add(-step.age).UnixNano()
 		if c.take(w); len(c.at) != step.want {
 			t.Errorf("%+v: %d are counted", step, len(c.at))
+		}
+		if c.on("n1").Occupied {
+			t.Errorf("%+v: the autoscaler would keep the node", step)
 		}
 	}
 }

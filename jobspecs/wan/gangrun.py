@@ -84,7 +84,7 @@ CLEANUP_NUDGES = 2  # the attempts that a run may skip because it is handling an
 GROUP_TIMEOUT = datetime.timedelta(minutes=30)  # of a rendezvous or a collective; longer than gangd's default step_timeout
 RENDEZVOUS_POLL_SECONDS = 0.005
 STORE_CONNECT_SECONDS = 0.25  # for the first attempt to connect to rank 0's store
-ABANDONED_CONNECT_SECONDS = 3  # how long the next run waits for such an attempt of a stopped run
+ABANDONED_CONNECT_SECONDS = 3  # how long past its timeout the next run waits for such an attempt of a stopped run
 NCCL_STARTUP_SECONDS = 15  # for NCCL to connect, which cannot be interrupted; the keeper waits so long for an early cancel
 ABORT_SECONDS = 0.25  # for the main thread of a cancelled run to abort NCCL itself
 UNSAFE_ABORT_SECONDS = 1.5  # the same while it is inside NCCL; less than the 2 s after which the keeper may close the lane
@@ -646,7 +646,7 @@ class _ProcessGroup:
         self.aborted = False
         self.blocked_since: float | None = None  # when unblock first found a group
         self.name = f"{run.gang}/{run.attempt}"  # of the run that connected it
-        self.connecting: threading.Thread | None = None
+        self.join_connection: Callable[[], None] = lambda: None  # waits for the latest thread of connect
 
     def open(self) -> None:
         if self.nccl and isinstance(self.run._server.keeper, _Keeper):
@@ -703,8 +703,9 @@ class _ProcessGroup:
         while True:
             self.poll(lambda: _is_listening(host, port), f"rank 0 did not listen on {host}:{port}")
             result: concurrent.futures.Future[Any] = concurrent.futures.Future()
-            self.connecting = threading.Thread(target=attempt, args=(result, limit))  # a daemon would abort the process at exit
-            self.connecting.start()
+            thread = threading.Thread(target=attempt, args=(result, limit))  # a daemon thread would abort the process at exit
+            thread.start()
+            self.join_connection = functools.partial(thread.join, limit.total_seconds() + ABANDONED_CONNECT_SECONDS)
             self.poll(result.done, f"rank 0 did not answer on {host}:{port}")
             try:
                 store = result.result()
@@ -1568,8 +1569,8 @@ class _Server:
             run._send(kind, **outcome, **({"retire": True} if self.retired else {}))
         if collect_later:
             _free_memory()
-        if run._group and run._group.connecting:  # it calls getenv, which can crash during a setenv
-            run._group.connecting.join(ABANDONED_CONNECT_SECONDS)
+        if run._group:
+            run._group.join_connection()  # it calls getenv, which can crash during a setenv
         for name in run.env:
             os.environ.pop(name, None)
         os.environ.update(environment)

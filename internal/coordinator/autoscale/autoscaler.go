@@ -152,7 +152,7 @@ func (a *Autoscaler) members() (out []capacity.Node) {
 			continue
 		}
 		o := a.nodes.Observe(id)
-		n := capacity.Node{ID: id, Pool: pool.Name, Phase: a.phase(o, pool), Foreign: o.OtherJobs || len(o.HeldBy) > 0 || a.hasStrays(id), CachedBytes: a.cachedBytes(id)}
+		n := capacity.Node{ID: id, Pool: pool.Name, Phase: a.phase(o, pool), Foreign: o.OtherJobs || a.hasStrays(id), CachedBytes: a.cachedBytes(id)}
 		n.Occupied, n.Uploading, n.Ineligible = n.Foreign || hasLane[id], o.Uploading, !o.Eligible
 		if seen := a.engine.Cluster().Node(id); seen != nil && a.unchecked(seen) {
 			n.Grace = check.MaxRun

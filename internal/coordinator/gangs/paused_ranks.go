@@ -24,13 +24,13 @@ func (t *Table) Resumed(g *Gang, pausedAt time.Time) {
 	t.GPUWatch(g).Excuse(now)
 }
 
-// DeductPause precedes the end of an attempt that may be paused. If no member has reached this leader, and
-// nobody has enforced max_run, an outage began at an unknown time: only the time to the last checkpoint and a lease counts.
-func (t *Table) DeductPause(g *Gang) {
+// DeductPause precedes the end of an attempt that may be paused. If no member has reached this leader, and a lane
+// is gone or nobody has enforced max_run, an outage began at an unknown time: only the time to the last checkpoint and a lease counts.
+func (t *Table) DeductPause(g *Gang, laneGone bool) {
 	if g.rec.State != gang.Running {
 		return
 	}
-	unheard, known := g.PastMaxRun(t.step.Now()), g.rec.Times.Started
+	unheard, known := laneGone || g.PastMaxRun(t.step.Now()), g.rec.Times.Started
 	if saved := g.rec.Newest(); saved != nil {
 		known = max(known, saved.At)
 	}

@@ -15,7 +15,7 @@ type View struct {
 	Name string
 	// Class is its Nomad node class.
 	Class string
-	// OtherJobs is true if it runs allocations other than lanes and system jobs.
+	// OtherJobs is true if it runs allocations other than lanes and system jobs without devices.
 	OtherJobs bool
 	// Ready: Nomad's status is ready. Down: Nomad has given the node up.
 	Ready, Down, Eligible, Draining bool

@@ -46,7 +46,7 @@ func (k *keeper) reportLock(a machine.Pause, pids []int, path string) {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
-	if lock := process.FindLock(pids, path); lock.Path != "" {
+	if lock := process.FindLock(pids, path, process.ServesNFS()); lock.Path != "" {
 		k.post(machine.LockHeld{PausedAt: a.At, Path: lock.Path, Exclusive: lock.Exclusive})
 	}
 }

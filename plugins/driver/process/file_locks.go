@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/moby/sys/mountinfo"
 )
@@ -22,9 +23,18 @@ var (
 	lockLine  = regexp.MustCompile(`(?m)^lock:.* ADVISORY +(READ|WRITE) `)
 )
 
-// FindLock returns a lock that the processes hold below dir, preferably an exclusive one. The processes may have
-// other mount namespaces. Those that have ended or cannot be inspected hold none. It makes no request to a file server.
-func FindLock(pids []int, dir string) (found FileLock) {
+var localFileSystems = []string{"btrfs", "devtmpfs", "ext2", "ext3", "ext4", "f2fs", "hugetlbfs", "overlay", "ramfs", "tmpfs", "xfs", "zfs"}
+
+// ServesNFS reports whether the kernel's NFS server is running.
+func ServesNFS() bool {
+	threads, err := os.ReadFile("/proc/fs/nfsd/threads")
+	return err == nil && strings.TrimSpace(string(threads)) != "0"
+}
+
+// FindLock returns a lock that the processes hold below dir, preferably an exclusive one. Local file systems
+// count only if withLocal is true. The processes may have other mount namespaces. Those that have ended or
+// cannot be inspected hold none. It makes no request to a file server.
+func FindLock(pids []int, dir string, withLocal bool) (found FileLock) {
 	for _, pid := range pids {
 		proc := fmt.Sprintf("/proc/%d/", pid)
 		descriptors, _ := os.ReadDir(proc + "fdinfo")
@@ -36,8 +46,8 @@ func FindLock(pids []int, dir string) (found FileLock) {
 				continue
 			}
 			mountID, _ := strconv.Atoi(string(mount[1]))
-			for _, path := range ownPaths(proc, fd.Name(), mountID) {
-				if _, inside := relative(dir, path); inside {
+			for _, path := range ownPaths(proc, fd.Name(), mountID, withLocal) {
+				if _, inside := relative(dir, path); inside && !strings.HasSuffix(path, " (deleted)") {
 					found = FileLock{path, exclusive}
 				}
 			}
@@ -50,13 +60,16 @@ func FindLock(pids []int, dir string) (found FileLock) {
 }
 
 // ownPaths returns the paths at which this process sees a file that another has open.
-func ownPaths(proc, fd string, mountID int) (paths []string) {
+func ownPaths(proc, fd string, mountID int, withLocal bool) (paths []string) {
 	path, _ := os.Readlink(proc + "fd/" + fd)
 	root, _ := os.Readlink(proc + "root") // the table's mount points are relative to it
 	theirs := mountTable(proc)
 	i := slices.IndexFunc(theirs, func(m *mountinfo.Info) bool { return m.ID == mountID })
 	if i < 0 { // as for the mount that contains a chroot
 		return []string{path}
+	}
+	if !withLocal && slices.Contains(localFileSystems, theirs[i].FSType) {
+		return nil
 	}
 	name, inside := relative(filepath.Join(root, theirs[i].Mountpoint), path)
 	if !inside {

@@ -18,6 +18,7 @@ func TestFindLock(t *testing.T) {
 		"an open file":             {"exec 3>volume/a", FileLock{}},
 		"a released lock":          {"exec 3>volume/a; flock 3; flock -u 3", FileLock{}},
 		"a lock elsewhere":         {"exec 3>volume.lock; flock 3", FileLock{}},
+		"a deleted file":           {"exec 3>volume/a; flock 3; rm volume/a", FileLock{}},
 		"a shared lock":            {"exec 3>volume/a; flock -s 3", FileLock{"volume/a", false}},
 		"both kinds":               {"exec 3>volume/a 4>volume/b 5>volume/c; flock -s 3; flock 4; flock -s 5", FileLock{"volume/b", true}},
 		"a record lock":            {fcntl, FileLock{"volume/db", true}},
@@ -26,6 +27,10 @@ func TestFindLock(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
+			if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil {
+				t.Fatal(err)
+			}
+			defer syscall.Unmount(dir, syscall.MNT_DETACH)
 			volume := filepath.Join(dir, "volume")
 			holder := exec.Command("sh", "-ec", c.script+"; echo; read line")
 			holder.Dir, holder.Stderr, holder.SysProcAttr = dir, os.Stderr, &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
@@ -45,8 +50,11 @@ func TestFindLock(t *testing.T) {
 			if c.want.Path != "" {
 				c.want.Path = filepath.Join(dir, c.want.Path)
 			}
-			if got := FindLock([]int{holder.Process.Pid}, volume); got != c.want {
+			if got := FindLock([]int{holder.Process.Pid}, volume, true); got != c.want {
 				t.Errorf("got %+v, want %+v", got, c.want)
+			}
+			if got := FindLock([]int{holder.Process.Pid}, volume, false); got.Path != "" {
+				t.Errorf("got %+v on a local file system", got)
 			}
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path"
 	"syscall"
 
 	"github.com/gangd/gangd/internal/store/checkpoint"
@@ -14,7 +15,8 @@ const (
 	// fullBytes is the free space below which a write has probably failed.
 	fullBytes = 1 << 20
 	// blockBytes divides the block size of every file system.
-	blockBytes = 512
+	blockBytes  = 512
+	inlineBytes = 4096
 )
 
 // ErrDiskFull is wrapped if the file system of a checkpoint directory has no space left.
@@ -41,18 +43,25 @@ func freeBytes(dir *os.Root) (int64, error) {
 }
 
 // noteFull marks the files of the current burst that a full disk may have truncated: those that end at
-// a block boundary. A neighbour may free the space before the snapshot.
+// a block boundary or have holes. A neighbour may free the space before the snapshot.
 func (d *Dir) noteFull() {
 	if d.Parent == nil {
 		return
 	}
 	if free, err := freeBytes(d.Parent); err == nil && free < fullBytes {
 		for _, name := range d.changedSince(d.burst - 1) {
-			if e := d.entries[name]; e.bytes%blockBytes == 0 {
+			if e := d.entries[name]; e.bytes%blockBytes == 0 || d.hasHoles(name) {
 				e.fullBurst = d.burst
 			}
 		}
 	}
+}
+
+// hasHoles detects a failed write into a file whose size was set beforehand. Some file systems
+// keep small files in the inode, without blocks.
+func (d *Dir) hasHoles(name string) bool {
+	info, err := d.Parent.Lstat(path.Join(Base, name))
+	return err == nil && info.Size() > inlineBytes && info.Sys().(*syscall.Stat_t).Blocks*blockBytes < info.Size()
 }
 
 // checkNotFull fails if a write of the latest save has probably failed.

@@ -11,6 +11,11 @@ import (
 )
 
 func TestSnapshot_RefusesASaveThatMetAFullDisk(t *testing.T) {
+	t.Run("appended", func(t *testing.T) { testFullDisk(t, 0) })
+	t.Run("sized first", func(t *testing.T) { testFullDisk(t, 2<<20+100) })
+}
+
+func testFullDisk(t *testing.T, size int64) {
 	g := newGang(t, gang.CheckpointOptions{}, 1, 1)
 	d := g.dirs[0]
 	disk := filepath.Dir(d.Path)
@@ -25,9 +30,13 @@ func TestSnapshot_RefusesASaveThatMetAFullDisk(t *testing.T) {
 	g.write(0, "config.json") // whole, and never written again
 	neighbour := filepath.Join(disk, "neighbour")
 	must(t, os.WriteFile(neighbour, make([]byte, 3<<20), 0o600))
-	if os.WriteFile(g.path(0, "model"), make([]byte, 2<<20), 0o600) == nil {
+	model, err := os.Create(g.path(0, "model"))
+	must(t, err)
+	must(t, model.Truncate(size))
+	if _, err := model.Write(make([]byte, 2<<20)); err == nil {
 		t.Fatal("the save fits")
 	}
+	must(t, model.Close())
 	g.settle()
 	must(t, os.Remove(neighbour))
 	g.write(0, "optimizer")
