@@ -105,9 +105,9 @@ func (st *stopper) abandon(l *lanes.Lane) {
 func (st *stopper) warnOfLateWrites(l *lanes.Lane) {
 	g := st.gangs.OfRun(l.Run())
 	if g != nil && g.State() != gang.Stopping && g.Unfinished(l) && l.WritesVolume() && l.Order() != lanes.OrderNone {
-		st.step.Note("a lost lane may have unflushed writes to shared storage; reboot its node before it reconnects",
+		st.step.Note("a replaced lane may have unflushed writes to shared storage; reboot its node to discard them",
 			"lane", l.ID(), "gang", g.ID(), "node", st.nodes.Name(l.Node()))
-		st.gangs.WarnOfOutput(g, "an attempt was lost with its node: if that node returns without a reboot, its unflushed writes can overwrite newer data on shared storage")
+		st.gangs.WarnOfOutput(g, "an attempt was replaced before its node confirmed its end: unless that node reboots, its unflushed writes can overwrite newer data on shared storage")
 	}
 }
 

@@ -68,6 +68,7 @@ func (c *Core) deadlines() {
 		if g := c.gangs.Active(l.Run()); g != nil && !c.swept[g] {
 			c.swept[g] = true
 			if c.stopper.leaveShutdown(g); c.gangs.Active(l.Run()) == g {
+				c.gangs.NoteRunning(g)
 				c.gangDeadlines(g)
 			}
 		}

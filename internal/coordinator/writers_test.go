@@ -264,3 +264,18 @@ func TestWriter_AnOrdinaryFailoverIsNoPause(t *testing.T) {
 		t.Errorf("it ran for %d ms, and was paused for %d ms", g.RunMillis(), g.Times().PausedMillis)
 	}
 }
+
+func TestWriter_LostWithItsLeaderIsChargedForItsRunTime(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.writesVolume = true
+	spec := simSpec(8, 8)
+	spec.MaxRun = time.Hour
+	id, keepers := w.running(2, spec)
+	w.pass(29 * time.Minute)
+	w.disconnect(keepers[0])
+	w.restart(2)
+	w.until(2, "the next attempt", func() bool { return w.core.gangs.Get(id).Attempt() == 2 })
+	if left := w.core.gangs.Get(id).RunTimeLeft(); left < 28*time.Minute || left > 34*time.Minute {
+		t.Errorf("after 29 minutes and a lease, it has %s of an hour left", left)
+	}
+}

@@ -189,6 +189,8 @@ type Record struct {
 	Thumbnail *Artifact `json:"thumbnail,omitempty"`
 	// Outputs are the output directories, by member.
 	Outputs []Output `json:"outputs,omitempty"`
+	// SeenRunning is a recent time at which a gang that can be paused was not, in Unix milliseconds.
+	SeenRunning int64 `json:"seen_running,omitempty"`
 	// OutputWarning says why the output may be incomplete or wrong, whichever member wrote it.
 	OutputWarning string `json:"output_warning,omitempty"`
 	// Partial is the output of attempts that did not succeed, the newest first. It is never a result.

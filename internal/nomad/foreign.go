@@ -128,7 +128,7 @@ type share struct {
 type holding struct {
 	node              string
 	allocations       int
-	occupants         int // allocations known not to be of system jobs
+	occupants         int // allocations that make it Occupied
 	cpuMHz, memoryMiB int
 	devices           map[string]tenant
 }

@@ -84,7 +84,7 @@ CLEANUP_NUDGES = 2  # the attempts that a run may skip because it is handling an
 GROUP_TIMEOUT = datetime.timedelta(minutes=30)  # of a rendezvous or a collective; longer than gangd's default step_timeout
 RENDEZVOUS_POLL_SECONDS = 0.005
 STORE_CONNECT_SECONDS = 0.25  # for the first attempt to connect to rank 0's store
-ABANDONED_CONNECT_SECONDS = 3  # how long past its timeout the next run waits for such an attempt of a stopped run
+ABANDONED_CONNECT_SECONDS = 3  # added to the wait for such an attempt of a stopped run
 NCCL_STARTUP_SECONDS = 15  # for NCCL to connect, which cannot be interrupted; the keeper waits so long for an early cancel
 ABORT_SECONDS = 0.25  # for the main thread of a cancelled run to abort NCCL itself
 UNSAFE_ABORT_SECONDS = 1.5  # the same while it is inside NCCL; less than the 2 s after which the keeper may close the lane
@@ -705,7 +705,8 @@ class _ProcessGroup:
             result: concurrent.futures.Future[Any] = concurrent.futures.Future()
             thread = threading.Thread(target=attempt, args=(result, limit))  # a daemon thread would abort the process at exit
             thread.start()
-            self.join_connection = functools.partial(thread.join, limit.total_seconds() + ABANDONED_CONNECT_SECONDS)
+            # With its retries, torch takes up to three times the timeout.
+            self.join_connection = functools.partial(thread.join, 4 * limit.total_seconds() + ABANDONED_CONNECT_SECONDS)
             self.poll(result.done, f"rank 0 did not answer on {host}:{port}")
             try:
                 store = result.result()

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -11,6 +12,9 @@ import (
 // resumeGrace is how long after a pause a crash is attributed to it. PyTorch's watchdog fires at
 // once, but writes debug data for minutes before it aborts.
 const resumeGrace = 5 * time.Minute
+
+// seenInterval bounds the run time that DeductPause can mistake for a pause.
+const seenInterval = 5 * time.Minute
 
 // Resumed ends a member's pause, and deducts it from the run time. The pauses of members overlap.
 func (t *Table) Resumed(g *Gang, pausedAt time.Time) {
@@ -25,12 +29,12 @@ func (t *Table) Resumed(g *Gang, pausedAt time.Time) {
 }
 
 // DeductPause precedes the end of an attempt that may be paused. If no member has reached this leader, and a lane
-// is gone or nobody has enforced max_run, an outage began at an unknown time: only the time to the last checkpoint and a lease counts.
+// is gone or nobody has enforced max_run, an outage began at an unknown time: only the time until it was last seen, and a lease, count.
 func (t *Table) DeductPause(g *Gang, laneGone bool) {
 	if g.rec.State != gang.Running {
 		return
 	}
-	unheard, known := laneGone || g.PastMaxRun(t.step.Now()), g.rec.Times.Started
+	unheard, known := laneGone && g.spec.MaxRun > 0 || g.PastMaxRun(t.step.Now()), max(g.rec.Times.Started, g.rec.Times.Resumed, g.rec.SeenRunning)
 	if saved := g.rec.Newest(); saved != nil {
 		known = max(known, saved.At)
 	}
@@ -43,6 +47,19 @@ func (t *Table) DeductPause(g *Gang, laneGone bool) {
 	}
 	if since := time.UnixMilli(known).Add(g.lanes[0].LostAfter()); unheard && slices.ContainsFunc(g.lanes, g.Unfinished) && since.Before(t.step.Now()) {
 		t.Resumed(g, since)
+	}
+}
+
+// NoteRunning occasionally stores that a writer with max_run is not paused, for DeductPause in a later term.
+func (t *Table) NoteRunning(g *Gang) {
+	now := t.step.Now()
+	if g.rec.State != gang.Running || g.spec.MaxRun == 0 || now.Sub(time.UnixMilli(max(g.rec.Times.Started, g.rec.SeenRunning))) < seenInterval {
+		return
+	}
+	if slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool {
+		return g.Unfinished(l) && l.WritesVolume() && l.Connected() && !l.Replaying(now)
+	}) {
+		t.edit(g).SeenRunning = gang.Millis(now)
 	}
 }
 

@@ -21,6 +21,8 @@ type FileLock struct {
 var (
 	mountLine = regexp.MustCompile(`(?m)^mnt_id:\s+(\d+)`)
 	lockLine  = regexp.MustCompile(`(?m)^lock:.* ADVISORY +(READ|WRITE) `)
+	// deletedFile also matches the name under which an NFS client keeps an open file.
+	deletedFile = regexp.MustCompile(` \(deleted\)$|/\.nfs[0-9a-f]+$`)
 )
 
 var localFileSystems = []string{"btrfs", "devtmpfs", "ext2", "ext3", "ext4", "f2fs", "hugetlbfs", "overlay", "ramfs", "tmpfs", "xfs", "zfs"}
@@ -47,7 +49,7 @@ func FindLock(pids []int, dir string, withLocal bool) (found FileLock) {
 			}
 			mountID, _ := strconv.Atoi(string(mount[1]))
 			for _, path := range ownPaths(proc, fd.Name(), mountID, withLocal) {
-				if _, inside := relative(dir, path); inside && !strings.HasSuffix(path, " (deleted)") {
+				if _, inside := relative(dir, path); inside && !deletedFile.MatchString(path) {
 					found = FileLock{path, exclusive}
 				}
 			}

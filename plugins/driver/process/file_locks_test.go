@@ -19,6 +19,7 @@ func TestFindLock(t *testing.T) {
 		"a released lock":          {"exec 3>volume/a; flock 3; flock -u 3", FileLock{}},
 		"a lock elsewhere":         {"exec 3>volume.lock; flock 3", FileLock{}},
 		"a deleted file":           {"exec 3>volume/a; flock 3; rm volume/a", FileLock{}},
+		"a deleted file on NFS":    {"exec 3>volume/a; flock 3; mv volume/a volume/.nfs000000000a1b00000001", FileLock{}},
 		"a shared lock":            {"exec 3>volume/a; flock -s 3", FileLock{"volume/a", false}},
 		"both kinds":               {"exec 3>volume/a 4>volume/b 5>volume/c; flock -s 3; flock 4; flock -s 5", FileLock{"volume/b", true}},
 		"a record lock":            {fcntl, FileLock{"volume/db", true}},
@@ -55,6 +56,11 @@ func TestFindLock(t *testing.T) {
 			}
 			if got := FindLock([]int{holder.Process.Pid}, volume, false); got.Path != "" {
 				t.Errorf("got %+v on a local file system", got)
+			}
+			defer func(saved []string) { localFileSystems = saved }(localFileSystems)
+			localFileSystems = nil
+			if got := FindLock([]int{holder.Process.Pid}, volume, false); got != c.want {
+				t.Errorf("got %+v on a network file system, want %+v", got, c.want)
 			}
 		})
 	}

@@ -8,6 +8,8 @@ import (
 	"path"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
@@ -15,8 +17,7 @@ const (
 	// fullBytes is the free space below which a write has probably failed.
 	fullBytes = 1 << 20
 	// blockBytes divides the block size of every file system.
-	blockBytes  = 512
-	inlineBytes = 4096
+	blockBytes = 512
 )
 
 // ErrDiskFull is wrapped if the file system of a checkpoint directory has no space left.
@@ -50,18 +51,22 @@ func (d *Dir) noteFull() {
 	}
 	if free, err := freeBytes(d.Parent); err == nil && free < fullBytes {
 		for _, name := range d.changedSince(d.burst - 1) {
-			if e := d.entries[name]; e.bytes%blockBytes == 0 || d.hasHoles(name) {
+			if e := d.entries[name]; e.bytes%blockBytes == 0 || e.mode.IsRegular() && d.hasHoles(name, e.bytes) {
 				e.fullBurst = d.burst
 			}
 		}
 	}
 }
 
-// hasHoles detects a failed write into a file whose size was set beforehand. Some file systems
-// keep small files in the inode, without blocks.
-func (d *Dir) hasHoles(name string) bool {
-	info, err := d.Parent.Lstat(path.Join(Base, name))
-	return err == nil && info.Size() > inlineBytes && info.Sys().(*syscall.Stat_t).Blocks*blockBytes < info.Size()
+// hasHoles detects a failed write into a file whose size was set beforehand.
+func (d *Dir) hasHoles(name string, size int64) bool {
+	f, err := d.Parent.OpenFile(path.Join(Base, name), os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	hole, err := f.Seek(0, unix.SEEK_HOLE)
+	return err == nil && hole < size
 }
 
 // checkNotFull fails if a write of the latest save has probably failed.

@@ -309,6 +309,9 @@ func (m *Machine) fail(e ending) {
 // close ends the lane's processes. The first reason stands; a later one can
 // only hasten the end.
 func (m *Machine) close(e ending, signal syscall.Signal, grace time.Duration) {
+	if m.paused() { // the leader deducts the pause from the run time
+		m.critical = append(m.critical, m.run.pause.report)
+	}
 	if m.run != nil && m.run.pause != nil { // frozen ranks must never run again
 		signal, grace = syscall.SIGKILL, 0
 	}

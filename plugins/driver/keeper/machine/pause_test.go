@@ -55,6 +55,9 @@ func TestMachine_ReplaysAPauseUntilItEnds(t *testing.T) {
 	if play(t, m, []Event{resumeIt}); replayed() {
 		t.Error("a new leader would deduct the pause again")
 	}
+	if play(t, m, []Event{2 * time.Minute, PauseFailed{errors.New("no")}, Gone{}}); !replayed() {
+		t.Error("a new leader would count the last pause as run time")
+	}
 }
 
 func TestMachine_AGangsOwnBindsMakeItAWriter(t *testing.T) {
