@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -30,25 +29,16 @@ func (k *keeper) pause(a machine.Pause) {
 	k.output.gangLog.note("paused: " + a.Why)
 	var overrides gang.Overrides
 	_ = json.Unmarshal(a.Run.GetOverrides(), &overrides) // empty if the gang has none
-	paths := slices.Concat(k.cfg.SharedPaths(), overrides.SharedPaths())
-	k.checkpoints.Pause(flush(paths, k.hooks.Latest().Task().User))
+	k.checkpoints.Pause(flush(slices.Concat(k.cfg.SharedPaths(), overrides.SharedPaths()), k.hooks.Latest().Task().User))
 	pids, _ := k.self.Group.PIDs() // without a cgroup, all were stopped
 	for _, ref := range k.freezer.stopped {
 		pids = append(pids, ref.PID)
 	}
-	for _, path := range paths {
-		go k.reportLock(a, pids, path)
-	}
-}
-
-// reportLock may hang with the file server of path.
-func (k *keeper) reportLock(a machine.Pause, pids []int, path string) {
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		path = target
-	}
-	if lock := process.FindLock(pids, path, process.ServesNFS()); lock.Path != "" {
-		k.post(machine.LockHeld{PausedAt: a.At, Path: lock.Path, Exclusive: lock.Exclusive})
-	}
+	go func() {
+		if lock := process.FindLock(pids, process.ServesNFS()); lock.Path != "" {
+			k.post(machine.LockHeld{PausedAt: a.At, Path: lock.Path, Exclusive: lock.Exclusive})
+		}
+	}()
 }
 
 func (k *keeper) resume(a machine.Resume) {

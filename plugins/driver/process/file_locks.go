@@ -3,7 +3,6 @@ package process
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -12,7 +11,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
-// FileLock is a lock taken with flock or fcntl. The zero value is none.
+// FileLock is a lock taken with flock or fcntl, on a path as its holder sees it. The zero value is none.
 type FileLock struct {
 	Path      string
 	Exclusive bool
@@ -23,9 +22,9 @@ var (
 	lockLine  = regexp.MustCompile(`(?m)^lock:.* ADVISORY +(READ|WRITE) `)
 	// deletedFile also matches the name under which an NFS client keeps an open file.
 	deletedFile = regexp.MustCompile(` \(deleted\)$|/\.nfs[0-9a-f]+$`)
-)
 
-var localFileSystems = []string{"btrfs", "devtmpfs", "ext2", "ext3", "ext4", "f2fs", "hugetlbfs", "overlay", "ramfs", "tmpfs", "xfs", "zfs"}
+	localFileSystems = []string{"btrfs", "devtmpfs", "ext2", "ext3", "ext4", "f2fs", "fuse.fuse-overlayfs", "hugetlbfs", "overlay", "ramfs", "tmpfs", "xfs", "zfs"}
+)
 
 // ServesNFS reports whether the kernel's NFS server is running.
 func ServesNFS() bool {
@@ -33,69 +32,47 @@ func ServesNFS() bool {
 	return err == nil && strings.TrimSpace(string(threads)) != "0"
 }
 
-// FindLock returns a lock that the processes hold below dir, preferably an exclusive one. Local file systems
-// count only if withLocal is true. The processes may have other mount namespaces. Those that have ended or
-// cannot be inspected hold none. It makes no request to a file server.
-func FindLock(pids []int, dir string, withLocal bool) (found FileLock) {
+// FindLock returns a lock that the processes hold on a writable mount, preferably an exclusive one. Local file
+// systems count only if withLocal is true. Processes that have ended or cannot be inspected hold none.
+// It makes no request to a file server.
+func FindLock(pids []int, withLocal bool) (found FileLock) {
 	for _, pid := range pids {
 		proc := fmt.Sprintf("/proc/%d/", pid)
 		descriptors, _ := os.ReadDir(proc + "fdinfo")
 		for _, fd := range descriptors {
 			info, _ := os.ReadFile(proc + "fdinfo/" + fd.Name())
-			locks, mount := lockLine.FindAllStringSubmatch(string(info), -1), mountLine.FindSubmatch(info)
+			locks := lockLine.FindAllStringSubmatch(string(info), -1)
 			exclusive := slices.ContainsFunc(locks, func(l []string) bool { return l[1] == "WRITE" })
-			if locks == nil || mount == nil || found.Path != "" && !exclusive {
+			if locks == nil || found.Path != "" && !exclusive {
 				continue
 			}
-			mountID, _ := strconv.Atoi(string(mount[1]))
-			for _, path := range ownPaths(proc, fd.Name(), mountID, withLocal) {
-				if _, inside := relative(dir, path); inside && !deletedFile.MatchString(path) {
-					found = FileLock{path, exclusive}
-				}
+			m := mountOf(proc, string(info))
+			if slices.Contains(strings.Split(m.Options, ","), "ro") || !withLocal && slices.Contains(localFileSystems, m.FSType) {
+				continue
 			}
-			if found.Exclusive {
-				return found
+			if path, err := os.Readlink(proc + "fd/" + fd.Name()); err == nil && !deletedFile.MatchString(path) {
+				if found = (FileLock{path, exclusive}); exclusive {
+					return found
+				}
 			}
 		}
 	}
 	return found
 }
 
-// ownPaths returns the paths at which this process sees a file that another has open.
-func ownPaths(proc, fd string, mountID int, withLocal bool) (paths []string) {
-	path, _ := os.Readlink(proc + "fd/" + fd)
-	root, _ := os.Readlink(proc + "root") // the table's mount points are relative to it
-	theirs := mountTable(proc)
-	i := slices.IndexFunc(theirs, func(m *mountinfo.Info) bool { return m.ID == mountID })
-	if i < 0 { // as for the mount that contains a chroot
-		return []string{path}
+// mountOf returns the mount that a descriptor's fdinfo names, or the zero value.
+func mountOf(proc, fdinfo string) mountinfo.Info {
+	id := mountLine.FindStringSubmatch(fdinfo)
+	table, err := os.Open(proc + "mountinfo")
+	if err != nil {
+		return mountinfo.Info{}
 	}
-	if !withLocal && slices.Contains(localFileSystems, theirs[i].FSType) {
-		return nil
-	}
-	name, inside := relative(filepath.Join(root, theirs[i].Mountpoint), path)
-	if !inside {
-		return []string{path}
-	}
-	for _, own := range mountTable("/proc/self/") {
-		if rest, inside := relative(own.Root, filepath.Join(theirs[i].Root, name)); inside && own.Major == theirs[i].Major && own.Minor == theirs[i].Minor {
-			paths = append(paths, filepath.Join(own.Mountpoint, rest))
+	defer table.Close()
+	mounts, _ := mountinfo.GetMountsFromReader(table, nil)
+	for _, m := range mounts {
+		if id != nil && strconv.Itoa(m.ID) == id[1] {
+			return *m
 		}
 	}
-	return paths
-}
-
-func mountTable(proc string) []*mountinfo.Info {
-	f, err := os.Open(proc + "mountinfo")
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	mounts, _ := mountinfo.GetMountsFromReader(f, nil)
-	return mounts
-}
-
-func relative(dir, path string) (name string, inside bool) {
-	name, err := filepath.Rel(dir, path)
-	return name, err == nil && filepath.IsLocal(name)
+	return mountinfo.Info{}
 }

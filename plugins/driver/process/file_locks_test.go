@@ -15,16 +15,15 @@ func TestFindLock(t *testing.T) {
 		script string
 		want   FileLock
 	}{
-		"an open file":             {"exec 3>volume/a", FileLock{}},
-		"a released lock":          {"exec 3>volume/a; flock 3; flock -u 3", FileLock{}},
-		"a lock elsewhere":         {"exec 3>volume.lock; flock 3", FileLock{}},
-		"a deleted file":           {"exec 3>volume/a; flock 3; rm volume/a", FileLock{}},
-		"a deleted file on NFS":    {"exec 3>volume/a; flock 3; mv volume/a volume/.nfs000000000a1b00000001", FileLock{}},
-		"a shared lock":            {"exec 3>volume/a; flock -s 3", FileLock{"volume/a", false}},
-		"both kinds":               {"exec 3>volume/a 4>volume/b 5>volume/c; flock -s 3; flock 4; flock -s 5", FileLock{"volume/b", true}},
-		"a record lock":            {fcntl, FileLock{"volume/db", true}},
-		"through a bind mount":     {"mkdir in volume/sub; mount --bind volume/sub in; exec 3>in/a; flock 3", FileLock{"volume/sub/a", true}},
-		"on a mount that hides it": {"mount -t tmpfs tmpfs volume; exec 3>volume/a; flock 3", FileLock{}},
+		"an open file":          {"exec 3>volume/a", FileLock{}},
+		"a released lock":       {"exec 3>volume/a; flock 3; flock -u 3", FileLock{}},
+		"a deleted file":        {"exec 3>volume/a; flock 3; rm volume/a", FileLock{}},
+		"a deleted file on NFS": {"exec 3>volume/a; flock 3; mv volume/a volume/.nfs000000000a1b00000001", FileLock{}},
+		"a shared lock":         {"exec 3>volume/a; flock -s 3", FileLock{"volume/a", false}},
+		"both kinds":            {"exec 3>volume/a 4>volume/b 5>volume/c; flock -s 3; flock 4; flock -s 5", FileLock{"volume/b", true}},
+		"a record lock":         {fcntl, FileLock{"volume/db", true}},
+		"through a bind mount":  {"mkdir in; mount --bind volume in; exec 3>in/a; flock 3", FileLock{"in/a", true}},
+		"a read-only mount":     {"touch volume/a; mount --bind -o ro volume volume; exec 3<volume/a; flock -s 3", FileLock{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -51,15 +50,15 @@ func TestFindLock(t *testing.T) {
 			if c.want.Path != "" {
 				c.want.Path = filepath.Join(dir, c.want.Path)
 			}
-			if got := FindLock([]int{holder.Process.Pid}, volume, true); got != c.want {
+			if got := FindLock([]int{holder.Process.Pid}, true); got != c.want {
 				t.Errorf("got %+v, want %+v", got, c.want)
 			}
-			if got := FindLock([]int{holder.Process.Pid}, volume, false); got.Path != "" {
+			if got := FindLock([]int{holder.Process.Pid}, false); got.Path != "" {
 				t.Errorf("got %+v on a local file system", got)
 			}
 			defer func(saved []string) { localFileSystems = saved }(localFileSystems)
 			localFileSystems = nil
-			if got := FindLock([]int{holder.Process.Pid}, volume, false); got != c.want {
+			if got := FindLock([]int{holder.Process.Pid}, false); got != c.want {
 				t.Errorf("got %+v on a network file system, want %+v", got, c.want)
 			}
 		})

@@ -88,7 +88,7 @@ func (m *Machine) postpone(e Event) bool {
 }
 
 func (m *Machine) lockHeld(e LockHeld) {
-	if m.paused() && e.PausedAt.Equal(m.run.pause.since) && !m.run.pause.lock.Exclusive {
+	if m.paused() && e.PausedAt.Equal(m.run.pause.since) {
 		m.run.pause.lock = e
 	}
 }

@@ -31,7 +31,7 @@ func TestMachine_PausedWriter(t *testing.T) {
 		"is killed by a yield":              {[]Event{yield, resumeIt}, " end/0s"},
 		"gets no grace period":              {[]Event{Stopped{ByNomad: true, Signal: syscall.SIGTERM, Grace: time.Minute}, resumeIt}, " end/0s"},
 		"ends under a leader that is older": {[]Event{newStream, admitAutonomous, Gone{}}, expired},
-		"ends with an exclusive lock":       {[]Event{exclusive, shared, time.Duration(0), Gone{}}, expired},
+		"ends with an exclusive lock":       {[]Event{exclusive, time.Duration(0), Gone{}}, expired},
 		"keeps a shared lock for a time":    {[]Event{shared, 9 * time.Minute, resumeIt}, " Resume"},
 		"ends with a shared lock later":     {[]Event{shared, 10 * time.Minute, Gone{}}, expired},
 		"ignores an earlier pause's lock":   {[]Event{resumeIt, 2 * time.Minute, exclusive, time.Hour}, " Resume " + paused},
