@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"regexp"
@@ -46,7 +47,7 @@ func FindLock(pids []int, withLocal bool) (found FileLock) {
 			if locks == nil || found.Path != "" && !exclusive {
 				continue
 			}
-			m := mountOf(proc, string(info))
+			m := cmp.Or(mountOf(proc, string(info)), mountOf("/proc/self/", string(info))) // it may predate a chroot or a namespace
 			if slices.Contains(strings.Split(m.Options, ","), "ro") || !withLocal && slices.Contains(localFileSystems, m.FSType) {
 				continue
 			}

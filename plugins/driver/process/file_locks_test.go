@@ -2,6 +2,7 @@ package process
 
 import (
 	"bufio"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -62,5 +63,29 @@ func TestFindLock(t *testing.T) {
 				t.Errorf("got %+v on a network file system, want %+v", got, c.want)
 			}
 		})
+	}
+}
+
+func TestFindLock_KnowsTheMountOfAnInheritedDescriptor(t *testing.T) {
+	dir := t.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Unmount(dir, syscall.MNT_DETACH)
+	f, err := os.Create(filepath.Join(dir, "a"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	holder := exec.Command("sleep", "600")
+	holder.ExtraFiles, holder.SysProcAttr = []*os.File{f}, &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	if err := errors.Join(syscall.Flock(int(f.Fd()), syscall.LOCK_EX), holder.Start()); err != nil {
+		t.Fatal(err)
+	}
+	defer holder.Wait()
+	defer holder.Process.Kill()
+	pids := []int{holder.Process.Pid}
+	if local, remote := FindLock(pids, true), FindLock(pids, false); !local.Exclusive || remote.Path != "" {
+		t.Errorf("got %+v with local file systems, and %+v without", local, remote)
 	}
 }

@@ -18,6 +18,8 @@ const (
 	fullBytes = 1 << 20
 	// blockBytes divides the block size of every file system.
 	blockBytes = 512
+	// inlineBytes may be stored in the inode, without blocks.
+	inlineBytes = 4096
 )
 
 // ErrDiskFull is wrapped if the file system of a checkpoint directory has no space left.
@@ -65,6 +67,13 @@ func (d *Dir) hasHoles(name string, size int64) bool {
 		return false
 	}
 	defer f.Close()
+	var fs unix.Statfs_t
+	var stat unix.Stat_t
+	// These may lack SEEK_HOLE. Elsewhere, blocks would mistake compression for holes.
+	if unix.Fstatfs(int(f.Fd()), &fs) == nil && (fs.Type == unix.NFS_SUPER_MAGIC || fs.Type == unix.FUSE_SUPER_MAGIC) &&
+		unix.Fstat(int(f.Fd()), &stat) == nil && size > stat.Blocks*blockBytes+inlineBytes {
+		return true
+	}
 	hole, err := f.Seek(0, unix.SEEK_HOLE)
 	return err == nil && hole < size
 }
