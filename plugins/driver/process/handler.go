@@ -41,6 +41,8 @@ func handlerOf(pid int, signal syscall.Signal) handler {
 	switch trapped, err := bashTraps(pid, signal); {
 	case err == nil && !trapped:
 		return handler{}
+	case !caughtSignals(pid).has(signal): // a shell's new child has dropped its inherited handlers meanwhile
+		return handler{}
 	case err != nil && caught.indiscriminate():
 		return handler{doubtful, fmt.Sprintf("%q catches signals indiscriminately (%v)", name, err)}
 	}
