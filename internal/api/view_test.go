@@ -15,6 +15,7 @@ import (
 // omitted lists the stored fields that the API deliberately does not serve, as
 // "package.Type.Field", with the reason.
 var omitted = map[string]string{
+	"gang.Record.SeenRunning":    "only for the next leader",
 	"gang.Record.FatalSignals":   "the attempt's reason says it",
 	"gang.Record.SaveSeconds":    "only the scheduler needs it",
 	"gang.Saved.FileLists":       "storage format",
