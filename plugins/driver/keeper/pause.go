@@ -35,7 +35,7 @@ func (k *keeper) pause(a machine.Pause) {
 		pids = append(pids, ref.PID)
 	}
 	go func() {
-		if lock := process.FindLock(pids, process.ServesNFS()); lock.Path != "" {
+		if lock := process.FindLock(pids, process.ServesFiles()); lock.Path != "" {
 			k.post(machine.LockHeld{PausedAt: a.At, Path: lock.Path, Exclusive: lock.Exclusive})
 		}
 	}()

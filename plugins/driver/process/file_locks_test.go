@@ -89,3 +89,38 @@ func TestFindLock_KnowsTheMountOfAnInheritedDescriptor(t *testing.T) {
 		t.Errorf("got %+v with local file systems, and %+v without", local, remote)
 	}
 }
+
+func TestFindLock_KeptOnlyByAMapping(t *testing.T) {
+	dir := t.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Unmount(dir, syscall.MNT_DETACH)
+	f, err := os.Create(filepath.Join(dir, "a b"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	mapping, err := syscall.Mmap(int(f.Fd()), 0, 4096, syscall.PROT_READ, syscall.MAP_SHARED)
+	if err := errors.Join(err, syscall.Flock(int(f.Fd()), syscall.LOCK_EX), f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Munmap(mapping)
+	pids := []int{os.Getpid()}
+	if local, remote := FindLock(pids, true), FindLock(pids, false); local != (FileLock{f.Name(), true}) || remote.Path != "" {
+		t.Errorf("got %+v with local file systems, and %+v without", local, remote)
+	}
+}
+
+func TestServesFiles_InUserSpace(t *testing.T) {
+	server := exec.Command("sh", "-c", "printf ganesha.nfsd >/proc/$$/comm; echo; read line")
+	stdin, _ := server.StdinPipe()
+	stdout, _ := server.StdoutPipe()
+	if err := server.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer server.Wait()
+	defer stdin.Close()
+	if _, err := bufio.NewReader(stdout).ReadString('\n'); err != nil || !ServesFiles() {
+		t.Errorf("the server was not found: %v", err)
+	}
+}
