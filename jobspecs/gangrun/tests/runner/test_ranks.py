@@ -14,10 +14,11 @@ from unittest import mock
 import torch
 
 import gangrun
-import render
-import tiny_model
+from gangrun.diffusers import render
+from gangrun.diffusers import tiny_model
 
-PATIENCE = 120  # seconds
+from ..rank import Rank
+
 RANKS = 5  # one more than the model has heads
 TOLERANCE = 1e-4  # of float32 latents: matrix products of other shapes round differently
 
@@ -45,35 +46,6 @@ def serve(path):
     gangrun.serve(render.load, observed)
 
 
-class Rank:
-    def __init__(self, path, program=serve):
-        with socket.create_server(path, family=socket.AF_UNIX) as listener:
-            gc.freeze()  # or each collection in the child would copy the libraries' objects
-            # Forking saves the imports, and is safe with OMP_NUM_THREADS=1.
-            self.process = multiprocessing.get_context("fork").Process(target=program, args=(path,))
-            self.process.start()
-            listener.settimeout(PATIENCE)
-            self.socket = listener.accept()[0]
-        self.socket.settimeout(PATIENCE)
-        self.lines = self.socket.makefile()
-
-    def send(self, kind, **fields):
-        self.socket.sendall(json.dumps({"type": kind, **fields}).encode() + b"\n")
-
-    def until(self, *kinds):
-        for message in map(json.loads, self.lines):
-            if message["type"] in kinds:
-                return message
-            assert message["type"] not in ("result", "error"), message
-        raise EOFError(f"the rank exited before it sent one of {kinds}")
-
-    def close(self):
-        self.process.kill()
-        self.process.join()
-        self.lines.close()
-        self.socket.close()
-
-
 class RanksTest(unittest.TestCase):
     numbers = itertools.count(1)
 
@@ -85,7 +57,7 @@ class RanksTest(unittest.TestCase):
 
     @classmethod
     def spawn(cls):
-        rank = Rank(f"{cls.dir}/{next(cls.numbers)}.sock")
+        rank = Rank(f"{cls.dir}/{next(cls.numbers)}.sock", serve)
         cls.addClassCleanup(rank.close)
         rank.until("ready")
         return rank

@@ -9,13 +9,13 @@ from unittest import mock
 import numpy
 
 import gangrun
-import render
+from gangrun.diffusers import render
 
 PARAMS = {"prompt": "a cat", "width": 32, "height": 32, "frames": 9, "steps": 2}
 
 
 def load(directory: pathlib.Path) -> render.Loaded:
-    with mock.patch("render.gc"):  # a collection takes longer than the load
+    with mock.patch("gangrun.diffusers.render.gc"):  # a collection takes longer than the load
         return render.load(gangrun.Model(directory.name, dir=str(directory)))
 
 
@@ -36,7 +36,7 @@ class RunnerTest(unittest.TestCase):
         })
         self.server.current, self.current._ordered = self.current, (checkpoint_at, False)
         gangrun._seed("test")
-        with mock.patch("render.write_video") as write:
+        with mock.patch("gangrun.diffusers.render.write_video") as write:
             render.render(loaded, self.current)
         self.current._await_writer()
         return write.call_args.args[1]

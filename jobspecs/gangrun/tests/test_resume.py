@@ -13,7 +13,7 @@ import torch
 from PIL import Image
 
 import gangrun
-import tiny_model
+from gangrun.diffusers import tiny_model
 
 IMAGE = Image.radial_gradient("L").resize((32, 32)).convert("RGB")
 

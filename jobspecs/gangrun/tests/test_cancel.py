@@ -12,7 +12,7 @@ from unittest import mock
 import torch.distributed as dist
 
 import gangrun
-import sequence_parallel
+from gangrun.diffusers import sequence_parallel
 
 
 class CancelTest(unittest.TestCase):

@@ -9,7 +9,7 @@ from unittest import mock
 import torch
 
 import gangrun
-import sequence_parallel
+from gangrun.diffusers import sequence_parallel
 
 
 class Device:

@@ -18,10 +18,10 @@ import torch
 from torch.distributed.tensor import Shard, distribute_tensor, init_device_mesh
 
 import gangrun
-import tiny_model
+from gangrun.diffusers import tiny_model
 
 from .lane import Lane
-from .test_ranks import PATIENCE
+from .rank import PATIENCE
 
 Render = Callable[[Any, gangrun.Run], str]
 OTHER = {"prompt": "a fox", "width": 32}

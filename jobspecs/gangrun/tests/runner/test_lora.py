@@ -10,9 +10,9 @@ import safetensors.torch
 import torch
 
 import gangrun
-import tiny_model
+from gangrun.diffusers import tiny_model
 
-from .runner import RunnerTest, load
+from .harness import RunnerTest, load
 
 
 class LoraTest(RunnerTest):
@@ -78,7 +78,7 @@ class LoraTest(RunnerTest):
             self.assert_refused("must be a name", self.model, lora=name)
         shutil.copy(self.loras / "film.safetensors", self.dir / "shared.safetensors")
         self.assert_refused("no LoRA named shared", self.model, lora="shared")
-        with mock.patch("render.LORA_DIR", str(self.dir)):
+        with mock.patch("gangrun.diffusers.render.LORA_DIR", str(self.dir)):
             numpy.testing.assert_array_equal(self.video(lora="shared"), self.video(lora="film"))
 
     def test_other_families(self):

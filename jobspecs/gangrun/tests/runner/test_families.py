@@ -9,10 +9,10 @@ import torch
 from PIL import Image
 
 import gangrun
-import render
-import tiny_model
+from gangrun.diffusers import render
+from gangrun.diffusers import tiny_model
 
-from .runner import RunnerTest, load
+from .harness import RunnerTest, load
 
 EVERYTHING = bool(os.environ.get("GANGD_EVERYTHING"))
 KINDS = {
@@ -129,7 +129,7 @@ class FamiliesTest(RunnerTest):
 
     def test_cuda_dtypes(self):
         for kind, vae in (("ltx", torch.bfloat16), ("hunyuan", torch.float16), ("skyreels", torch.float32)):
-            with self.subTest(kind), mock.patch("pipelines.DiffusionPipeline") as pipeline:
+            with self.subTest(kind), mock.patch("gangrun.diffusers.pipelines.DiffusionPipeline") as pipeline:
                 render.load_pipeline(str(self.dir / kind), "cuda", in_ram=True)
                 dtypes = pipeline.from_pretrained.call_args.kwargs["torch_dtype"]
                 self.assertEqual([dtypes.get(name, dtypes["default"]) for name in ("transformer", "vae")], [torch.bfloat16, vae])

@@ -13,7 +13,7 @@ import unittest
 from collections.abc import Callable
 from typing import Any
 
-from .test_ranks import PATIENCE, Rank
+from .rank import PATIENCE, Rank
 
 MIB = 1 << 20
 ANSWERS = ("hello", "loaded", "ready", "evicted", "model_error", "result", "error")

@@ -24,7 +24,7 @@ import gangrun_loader
 import gangrun_weights
 
 from .lane import MIB, Lane, descendants, is_running, wait_for
-from .test_ranks import PATIENCE
+from .rank import PATIENCE
 
 LEAKED = []
 

@@ -15,8 +15,8 @@ import torch
 from PIL import Image
 
 import gangrun
-import render
-import tiny_model
+from gangrun.diffusers import render
+from gangrun.diffusers import tiny_model
 
 
 def load(model):
@@ -74,7 +74,7 @@ class RenderTest(unittest.TestCase):
 
         pipe = render.load_pipeline(str(self.dir / "text"), "cpu", in_ram=False)
         pipe.text_encoder.encoder.embed_tokens = torch.nn.Embedding(*stored["shared.weight"].shape)  # as in transformers 5.2
-        with mock.patch("render.load_pipeline", return_value=pipe):
+        with mock.patch("gangrun.diffusers.render.load_pipeline", return_value=pipe):
             table = load(self.dir / "text")[0].text_encoder.encoder.embed_tokens
         self.assertTrue(torch.equal(table.weight, stored["shared.weight"]))
 
@@ -82,18 +82,18 @@ class RenderTest(unittest.TestCase):
         for device, given, want in (("cuda", "", "report"), ("cpu", "", "enforce"), ("cuda", "enforce", "enforce")):
             with mock.patch.dict("os.environ", WAN_DEVICE=device, WAN_VERIFY=given):
                 self.assertEqual(runpy.run_path(render.__file__)["VERIFY"], want)
-        with mock.patch("render.VERIFY", "yes"), self.assertRaisesRegex(ValueError, "WAN_VERIFY"):
+        with mock.patch("gangrun.diffusers.render.VERIFY", "yes"), self.assertRaisesRegex(ValueError, "WAN_VERIFY"):
             load("")
 
     def test_weights_go_straight_to_the_gpu_unless_they_are_parked(self):
         for in_ram, device_map in ((False, "cuda"), (True, None)):
-            with mock.patch("pipelines.DiffusionPipeline") as pipeline:
+            with mock.patch("gangrun.diffusers.pipelines.DiffusionPipeline") as pipeline:
                 render.load_pipeline(str(self.dir / "text"), "cuda", in_ram)
             pipeline.from_pretrained.assert_called_once()
             self.assertEqual(pipeline.from_pretrained.call_args.kwargs.get("device_map"), device_map)
 
     def test_model_name_is_not_a_path(self):
-        with mock.patch("render.MODEL", str(self.dir / "missing")):
+        with mock.patch("gangrun.diffusers.render.MODEL", str(self.dir / "missing")):
             self.assert_refused("bad_model", render.load, gangrun.Model(str(self.dir / "text")))
 
     def test_video_depends_on_its_image(self):

@@ -15,7 +15,7 @@ import torch.distributed as dist
 
 import gangrun
 
-from .test_ranks import Rank
+from .rank import Rank
 
 
 def serve(path):

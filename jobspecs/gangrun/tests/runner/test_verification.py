@@ -17,12 +17,12 @@ from PIL import Image
 from torch.utils.flop_counter import FlopCounterMode
 
 import gangrun
-import render
-import sequence_parallel
-import tiny_model
-import verification
+from gangrun.diffusers import render
+from gangrun.diffusers import sequence_parallel
+from gangrun.diffusers import tiny_model
+from gangrun.diffusers import verification
 
-from .test_ranks import Rank
+from ..rank import Rank
 
 EVERYTHING = bool(os.environ.get("GANGD_EVERYTHING"))
 STEPS = 2
@@ -42,7 +42,7 @@ def injected(pipe, part="blocks.1", factor=1.01, since=0, only_tokens=None):
             stack.enter_context(transformer.register_forward_pre_hook(lambda *_: passes.append(1)))
         if part == "attention":
             attention = sequence_parallel.dispatch_attention_fn
-            stack.enter_context(mock.patch("sequence_parallel.dispatch_attention_fn", lambda *args: distort(attention(*args))))
+            stack.enter_context(mock.patch("gangrun.diffusers.sequence_parallel.dispatch_attention_fn", lambda *args: distort(attention(*args))))
         else:
             component, _, name = part.rpartition(":")
             for model in [getattr(pipe, component)] if component else render.transformers_of(pipe):

@@ -13,10 +13,10 @@ import unittest
 
 import imageio
 
-import render
-import tiny_model
+from gangrun.diffusers import render
+from gangrun.diffusers import tiny_model
 
-from .lane import Lane
+from ..lane import Lane
 
 PARAMS = {"prompt": "a cat", "width": 32, "height": 32, "frames": 5, "steps": 3}
 

@@ -1,0 +1,1 @@
+"""The general runner for diffusers video pipelines."""
