@@ -133,6 +133,7 @@ var layers = []layer{
 		"e2e/compat",
 		"e2e/vm",
 		"jobspecs/check",
+		"jobspecs/gangrun",
 		"jobspecs/moderation",
 		"jobspecs/wan",
 		"node/gpu/nvmltest",

@@ -73,6 +73,9 @@ func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, of *l
 	if l := g.WaitingForStore(); l != nil && g.State() == gang.Launching && mayBeSymptom(kind) { // its peers gave up on the rendezvous
 		return failure.BlobUnavailable, why + "; " + l.DescribeStoreWait(st.nodes.Name), l
 	}
+	if of != nil && of.EndedIdle() && !g.BadModel() && mayBeSymptom(kind) && failure.LaneEnded.Streak(g.Attempts()) < maxEndedLanes {
+		kind = failure.LaneEnded
+	}
 	return kind, why, of
 }
 

@@ -20,6 +20,8 @@ const (
 	maxPortCollisions = 5
 	// maxVolumeMismatches is the same for a host volume: nodes do not list their volumes' capabilities.
 	maxVolumeMismatches = 5
+	// maxEndedLanes is how many consecutive attempts may find their warm lane dead without spending a retry.
+	maxEndedLanes = 3
 
 	variableRemedy = `lanes lack the template's workload identity: use the path nomad/jobs, ` +
 		`or grant the path with "nomad acl policy apply -namespace"; see docs/operate/templates.md#secrets`

@@ -106,6 +106,9 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, t msg.Template, ear
 		return gang.NameRefused(spec.Name, err)
 	}
 	perNode, err := ad.pools.Check(spec)
+	if err == nil {
+		err = t.AdmitMembers(&spec, perNode)
+	}
 	if err == nil && t.NeedPerGPU != (gang.Need{}) {
 		spec.GPUsPerNode = perNode
 		spec.MemberNeed = t.MemberNeed(&spec)

@@ -41,6 +41,11 @@ func requirements(job *api.Job, group *api.TaskGroup) feasibility.Requirements {
 		if task.Driver == Driver && (task.Config["numa"] != nil || task.Config["visible_devices"] != nil) {
 			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.BindingAttribute+"}", "is_set", ""))
 		}
+		if private := task.Config["private_network"]; task.Driver == Driver && fmt.Sprint(private) == "true" {
+			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.PrivateNetworkAttribute+"}", "=", "true"))
+		} else if task.Driver == Driver && (private != nil || task.Config["stop_timeout"] != nil) {
+			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.PrivateNetworkAttribute+"}", "is_set", ""))
+		}
 		if task.Driver == Driver && taskconfig.AllowsLaneOverrides(task.Config) {
 			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.LaneOverridesAttribute+"}", "is_set", ""))
 		}

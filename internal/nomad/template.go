@@ -74,6 +74,8 @@ type Template struct {
 	User string
 	// ParkBytes is its park_memory, or 0.
 	ParkBytes int64
+	// PrivateNetwork is true if its members cannot reach each other.
+	PrivateNetwork bool
 }
 
 // Fault is one thing that keeps a job from being a template.
@@ -119,7 +121,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	task := job.TaskGroups[0].Tasks[0]
 	networks := slices.Concat(job.TaskGroups[0].Networks, task.Resources.Networks)
 	t.StaticPorts = slices.ContainsFunc(networks, func(n *api.NetworkResource) bool { return len(n.ReservedPorts) > 0 })
-	t.RunAsTenant, t.User, t.ParkBytes = settings.RunAsTenant, task.User, settings.ParkBytes
+	t.RunAsTenant, t.User, t.ParkBytes, t.PrivateNetwork = settings.RunAsTenant, task.User, settings.ParkBytes, settings.PrivateNetwork
 	t.RunnerProtocol = task.Config["protocol"] != taskconfig.ProtocolNone
 	t.Need, t.Training = need(task.Resources), taskconfig.UsesTraining(task.Config, task.Env)
 	return t, nil

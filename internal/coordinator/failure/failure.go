@@ -71,6 +71,9 @@ const (
 // AfterRefusal is the failure of a lane that refused a run, before the first step of its next one.
 const AfterRefusal Kind = "after_refusal"
 
+// LaneEnded is the failure of a warm lane whose runner ended before it received the run.
+const LaneEnded Kind = "lane_ended"
+
 // Response is what happens to the gang.
 type Response int
 
@@ -144,6 +147,7 @@ var verdicts = map[Kind]Verdict{
 
 	SwitchFailed: {Party: gang.PartyService, Response: Requeue},
 	ParkingOOM:   {Party: gang.PartyService, Response: Requeue},
+	LaneEnded:    {Party: gang.PartyService, Response: Requeue},
 	AfterRefusal: {Party: gang.PartyService, Response: Requeue},
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // promptYield is how long the ranks of a cancelled gang have to stop before they are killed. It leaves
-// time to store the cancel and to kill them, within one second in all.
+// time to store the cancel and to kill them, within one second in all. A template's stop_timeout replaces it.
 const promptYield = 700 * time.Millisecond
 
 // teardown is how the ranks of a stopped attempt end.

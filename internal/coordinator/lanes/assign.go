@@ -53,6 +53,9 @@ func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 // Reused reports whether the lane is known to have served an earlier run.
 func (l *Lane) Reused() bool { return l.reused }
 
+// EndedIdle reports whether a warm lane is closing without having accepted its gang's run.
+func (l *Lane) EndedIdle() bool { return l.reused && l.retired() && l.stage < Accepted }
+
 // Create adds a lane for a member. It holds its GPUs from now on, and needs OpenWhenFree.
 func (p *Pool) Create(g Gang, member int, m gang.Member, nodeName string) *Lane {
 	l := &Lane{rec: gang.Lane{

@@ -67,6 +67,7 @@ type Lane struct {
 	storeWait     StoreWait
 	yieldReason   string        // the reason for OrderYield
 	ignoredStop   bool          // its ranks ignored an order to yield
+	stopTimeout   time.Duration // the template's limit for a yield, or 0
 	killGrace     time.Duration // between SIGTERM and SIGKILL
 }
 

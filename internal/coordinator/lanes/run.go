@@ -97,7 +97,7 @@ func (p *Pool) Succeeded(l *Lane) { p.reach(l, Done) }
 // BeginYield records the order to end the run and stay open.
 func (p *Pool) BeginYield(l *Lane, why string) {
 	l.order, l.yieldReason = OrderYield, step.Clip(why)
-	l.closeBy = p.step.Now().Add(closeWithin + l.killGrace)
+	l.closeBy = p.step.Now().Add(closeWithin + l.killGrace + l.stopTimeout)
 }
 
 // RunEnded records whether the ranks ignored an order to yield, and had to be killed.

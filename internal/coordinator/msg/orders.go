@@ -104,7 +104,7 @@ type (
 		To     Keeper
 		Run    Run
 		Reason string
-		// Within, if set, is when the keeper kills ranks that have not stopped.
+		// Within, if set, is when the keeper kills ranks that have not stopped, unless it has a stop_timeout.
 		Within time.Duration
 	}
 	CancelRun struct {

@@ -95,6 +95,8 @@ type (
 		Ports        map[string]uint32
 		// Submission is the StartRun.Submission of Run. Older keepers omit it.
 		Submission string
+		// StopTimeout is its template's stop_timeout, or 0.
+		StopTimeout time.Duration
 	}
 	KeeperGone  struct{ Keeper }
 	KeeperReady struct{ Keeper }

@@ -42,6 +42,8 @@ type Template struct {
 	User string
 	// ParkBytes is its park_memory, or 0.
 	ParkBytes int64
+	// PrivateNetwork is true if its members cannot reach each other.
+	PrivateNetwork bool
 }
 
 // Fill copies the template's settings and defaults into a specification.
@@ -74,6 +76,18 @@ func (t Template) Admit(s *gang.Spec) error {
 		return err
 	}
 	return admitRunAs(s)
+}
+
+// AdmitMembers refuses a gang that would have several members in private networks at any of its sizes.
+func (t Template) AdmitMembers(s *gang.Spec, perNode int) error {
+	field, gpus := "gpus", s.GPUs
+	if gpus <= perNode && len(s.Elastic) > 0 {
+		field, gpus = "elastic", s.Elastic[len(s.Elastic)-1].GPUs
+	}
+	if t.PrivateNetwork && gpus > perNode {
+		return gang.RefuseField(field, "%d GPUs need several members, but template %s has private_network = true, which allows only one; use at most %d GPUs", gpus, s.Template, perNode)
+	}
+	return nil
 }
 
 // admitLauncher refuses directories and mounts that a launcher would not pass on.

@@ -76,6 +76,9 @@ var Attributes = []Attribute{
 		Doc: "The part of the task's `memory` in which a lane [parks models](../guides/models.md#parking), such as `200GiB`. It must " +
 			"be a literal size below `memory`, and needs `protocol = \"gangd\"`. The active model's copy counts too, and a lane parks " +
 			"at most 16 others."},
+	{Name: "private_network", Kind: Text, Implied: `"false"`,
+		Doc: "With `true`, a lane's ranks share a [network with only loopback](../operate/templates.md#private-network), and gangs " +
+			"are limited to one member. It excludes `launcher` and the override `ports`."},
 	{Name: "processes", Kind: Text, Default: PerGPU,
 		Doc: "`gpu` starts one rank for each GPU. `node` starts one rank for each member, with all its GPUs, as launchers such as " +
 			"torchrun and mpirun need."},
@@ -91,6 +94,9 @@ var Attributes = []Attribute{
 	{Name: "stop_signal", Kind: Text, Implied: "`checkpoint_signal`",
 		Doc: "The signal that requests the last save of an attempt. If it is unset, a program that handles only SIGTERM gets that " +
 			"instead, provided that the stop has a deadline."},
+	{Name: "stop_timeout", Kind: Text, Implied: "0.7 s for a cancel, otherwise 2 s plus two steps",
+		Doc: "How long a runner may take to [stop a run](runner-protocol.md#cancellation-and-failures) before its lane is killed, " +
+			"from `100ms` to `10m`. It needs `protocol = \"gangd\"`."},
 	{Name: "visible_devices", Kind: Text, Implied: "indexes where gangd can tell them, otherwise UUIDs",
 		Doc: "The [format of `CUDA_VISIBLE_DEVICES`](../operate/templates.md#gpus-and-rdma): `index` or `uuid`."},
 }

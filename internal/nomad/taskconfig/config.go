@@ -41,6 +41,7 @@ const (
 // Bounds of the durations.
 const (
 	MaxGrace        = 10 * time.Minute
+	MinStopTimeout  = 100 * time.Millisecond
 	MinReadyTimeout = time.Second
 	MaxReadyTimeout = 24 * time.Hour
 )
@@ -56,9 +57,11 @@ type Config struct {
 	KillGrace    string            `codec:"kill_grace"`
 	Launcher     []string          `codec:"launcher"`
 	ReadyTimeout string            `codec:"ready_timeout"`
+	StopTimeout  string            `codec:"stop_timeout"`
 	ParkMemory   string            `codec:"park_memory"`
 
 	NUMA           string `codec:"numa"`
+	PrivateNetwork string `codec:"private_network"`
 	VisibleDevices string `codec:"visible_devices"`
 
 	AllowOverrides  []string `codec:"allow_overrides"`
@@ -107,6 +110,10 @@ func (c *Config) text(name string) *string {
 		return &c.CheckpointSignal
 	case "stop_signal":
 		return &c.StopSignal
+	case "stop_timeout":
+		return &c.StopTimeout
+	case "private_network":
+		return &c.PrivateNetwork
 	case "numa":
 		return &c.NUMA
 	case ParkMemory:
@@ -164,6 +171,9 @@ type Settings struct {
 	RunAsTenant  bool
 	// ParkBytes is 0 if lanes park no models.
 	ParkBytes int64
+	// StopTimeout is 0 for the default limits.
+	StopTimeout    time.Duration
+	PrivateNetwork bool
 }
 
 // Fault is what is wrong with one attribute, and what to write instead.
@@ -200,6 +210,14 @@ func (c Config) Settings() (Settings, []Fault) {
 	}
 	s.ParkBytes, problem = c.parkBytes()
 	check(ParkMemory, problem)
+	if c.PrivateNetwork != "" {
+		check("private_network", oneOf(c.PrivateNetwork, "true", "false"))
+	}
+	if s.PrivateNetwork = c.PrivateNetwork == "true"; s.PrivateNetwork && s.Launcher {
+		check("private_network", "cannot be combined with launcher, which may start ranks outside the lane's network: use image")
+	} else if s.PrivateNetwork && slices.Contains(c.AllowOverrides, gang.OverridePorts) {
+		check("private_network", `makes ports unreachable: remove "ports" from allow_overrides`)
+	}
 	check("processes", oneOf(c.Processes, PerGPU, PerNode))
 	check("protocol", oneOf(c.Protocol, ProtocolGangd, ProtocolNone))
 	if c.ReadyTimeout != "" {
@@ -208,6 +226,12 @@ func (c Config) Settings() (Settings, []Fault) {
 	}
 	if s.RunAsTenant = c.RunAs == RunAsTenant; c.RunAs != "" && !s.RunAsTenant {
 		check("run_as", fmt.Sprintf("%q must be %q; for a fixed account, set the task's user", c.RunAs, RunAsTenant))
+	}
+	if c.StopTimeout != "" && c.Protocol == ProtocolNone {
+		check("stop_timeout", `requires protocol = "gangd": use kill_grace`)
+	} else if c.StopTimeout != "" {
+		s.StopTimeout, problem = duration(c.StopTimeout, MinStopTimeout, MaxGrace)
+		check("stop_timeout", problem)
 	}
 	if c.VisibleDevices != "" {
 		check("visible_devices", oneOf(c.VisibleDevices, DevicesIndex, DevicesUUID))

@@ -12,6 +12,9 @@ const (
 	BindingAttribute = "driver.gang.binding"
 	// LaneOverridesAttribute is set on nodes whose driver knows the overrides that change a lane's job.
 	LaneOverridesAttribute = "driver.gang.lane_overrides"
+	// PrivateNetworkAttribute is set on nodes whose driver knows private_network and stop_timeout.
+	// It is "true", or else the reason why the node cannot provide a private network.
+	PrivateNetworkAttribute = "driver.gang.private_network"
 	// SharedAttribute marks a device group that both lanes and ordinary jobs use. Such a
 	// group describes each GPU in attributes named UUID.ATTRIBUTE.
 	SharedAttribute = "gangd_shared"

@@ -156,6 +156,9 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 	k.machine = machine.New(cfg, time.Now())
 	k.nvml = gpus.Opener(cfg.Node, log)
 	spawner, err := process.NewSpawner(group)
+	if err == nil && cfg.PrivateNetwork { // not a hook, because Nomad's commands can start before those
+		err = spawner.IsolateNetwork()
+	}
 	k.hooks = launch.NewChain(dir, cfg, user, log, k.assemble(spawner)...)
 	return k, err
 }

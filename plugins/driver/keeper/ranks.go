@@ -220,9 +220,9 @@ func (r *ranks) run(c *launch.Config, run *linkpb.Run) error {
 
 func (r *ranks) send(local int, m runner.Message) error {
 	r.mu.Lock()
-	conn := r.conns[local]
+	conn, child := r.conns[local], r.children[local]
 	r.mu.Unlock()
-	if conn == nil {
+	if conn == nil || child.Exited() { // its children may keep the socket open
 		return net.ErrClosed
 	}
 	return conn.Send(m)

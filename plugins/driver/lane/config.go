@@ -48,6 +48,9 @@ type Config struct {
 	Protocol     string        `json:"protocol"`
 	KillGrace    time.Duration `json:"kill_grace_ns"`
 	ReadyTimeout time.Duration `json:"ready_timeout_ns"`
+	// StopTimeout is 0 for the default limits.
+	StopTimeout    time.Duration `json:"stop_timeout_ns,omitempty"`
+	PrivateNetwork bool          `json:"private_network,omitempty"`
 
 	// VisibleDevices is the template's attribute; empty for its default.
 	VisibleDevices string `json:"visible_devices,omitempty"`

@@ -17,6 +17,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 	"github.com/gangd/gangd/plugins/driver/diskpressure"
 	"github.com/gangd/gangd/plugins/driver/handle"
+	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
@@ -81,6 +82,10 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 		go d.check.watch(context.WithoutCancel(ctx), c.StateDir)
 		go d.beat(context.WithoutCancel(ctx), c)
 	})
+	privateNetwork := "true"
+	if err := process.CheckPrivateNetwork(); err != nil {
+		privateNetwork = err.Error()
+	}
 	report(plugin.Fingerprint{
 		Health: plugin.HealthHealthy, Description: "Healthy",
 		Attributes: map[string]plugin.Attribute{
@@ -92,7 +97,8 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 			taskconfig.BindingAttribute: plugin.BoolAttribute(true),
 			"driver.gang.cgroup":        plugin.StringAttribute(cgroup.Detect().Mode()),
 
-			taskconfig.LaneOverridesAttribute: plugin.BoolAttribute(true),
+			taskconfig.PrivateNetworkAttribute: plugin.StringAttribute(privateNetwork),
+			taskconfig.LaneOverridesAttribute:  plugin.BoolAttribute(true),
 		},
 	})
 	<-ctx.Done()

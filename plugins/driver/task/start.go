@@ -120,6 +120,9 @@ func (d *Driver) startKeeper(ctx context.Context, dir lane.Dir, c lane.Config) (
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", log, log
 	cmd.ExtraFiles = []*os.File{lock} // becomes keeper.LockFD
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if c.PrivateNetwork {
+		process.AllowPrivateNetwork(cmd.SysProcAttr)
+	}
 	if err := cmd.Start(); err != nil {
 		return lane.Keeper{}, err
 	}

@@ -110,7 +110,11 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 		check("config."+f.Attribute, errors.New(f.Problem))
 	}
 	c.KillGrace, c.Checkpoint = settings.KillGrace, settings.Checkpoint
-	c.Overrides = settings.Overrides
+	c.Overrides, c.StopTimeout = settings.Overrides, settings.StopTimeout
+	if c.PrivateNetwork = settings.PrivateNetwork; c.PrivateNetwork {
+		c.Node.AdvertiseAddress = "127.0.0.1" // for MASTER_ADDR, peers and host files
+		check("config.private_network", process.CheckPrivateNetwork())
+	}
 	// A gang whose template does not say how long it may load has its end from gangd.
 	c.ReadyTimeout = cmp.Or(settings.ReadyTimeout, taskconfig.MaxReadyTimeout)
 	_, err = process.Lookup(task.User)

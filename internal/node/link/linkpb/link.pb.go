@@ -2515,9 +2515,11 @@ type Admit struct {
 	// The namespace of nomad_job. Older keepers omit it.
 	NomadNamespace string `protobuf:"bytes,200,opt,name=nomad_namespace,json=nomadNamespace,proto3" json:"nomad_namespace,omitempty"`
 	// Run.submission of gang.
-	Submission    string `protobuf:"bytes,340,opt,name=submission,proto3" json:"submission,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Submission string `protobuf:"bytes,340,opt,name=submission,proto3" json:"submission,omitempty"`
+	// The template's stop_timeout, which replaces the time limit of every Yield; 0 if it has none.
+	StopTimeoutMillis uint32 `protobuf:"varint,350,opt,name=stop_timeout_millis,json=stopTimeoutMillis,proto3" json:"stop_timeout_millis,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Admit) Reset() {
@@ -2674,6 +2676,13 @@ func (x *Admit) GetSubmission() string {
 		return x.Submission
 	}
 	return ""
+}
+
+func (x *Admit) GetStopTimeoutMillis() uint32 {
+	if x != nil {
+		return x.StopTimeoutMillis
+	}
+	return 0
 }
 
 type KeeperBeat struct {
@@ -7261,7 +7270,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06Paused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12*\n" +
-	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\x92\x05\n" +
+	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\xc3\x05\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -7287,7 +7296,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x0fnomad_namespace\x18\xc8\x01 \x01(\tR\x0enomadNamespace\x12\x1f\n" +
 	"\n" +
 	"submission\x18\xd4\x02 \x01(\tR\n" +
-	"submission\x1a8\n" +
+	"submission\x12/\n" +
+	"\x13stop_timeout_millis\x18\xde\x02 \x01(\rR\x11stopTimeoutMillis\x1a8\n" +
 	"\n" +
 	"PortsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
 // MasterPort finds a port for the first rank to listen on, and keeps other lanes away from it
@@ -17,6 +18,9 @@ type MasterPort struct {
 }
 
 func (h *MasterPort) PrepareRun(ctx context.Context, d *launch.RunDraft) (err error) {
+	if d.Lane.PrivateNetwork && int(d.Run.GetWorld()) > d.Lane.Ranks() {
+		return fmt.Errorf("%w: the template now has private_network = true, which allows only one member", machine.ErrInput)
+	}
 	if d.Run.GetMember() > 0 {
 		d.MasterAddress, d.MasterPort = d.Run.GetMasterAddress(), d.Run.GetMasterPort()
 		return nil

@@ -123,10 +123,10 @@ func (d *RunDraft) resolve(c process.Command, local int) (process.Command, error
 	if err != nil {
 		return c, err
 	}
-	devices := d.DeviceEnv()
+	fixed := d.fixedEnv()
 	for i, variable := range inner.Argv {
-		if name, _, _ := strings.Cut(variable, "="); devices[name] != "" {
-			inner.Argv[i] = name + "=" + devices[name]
+		if name, _, _ := strings.Cut(variable, "="); fixed[name] != "" {
+			inner.Argv[i] = name + "=" + fixed[name]
 		}
 	}
 	if d.Program.Image != nil { // it may have no shell; the prefix keeps the variables from configuring Apptainer

@@ -35,7 +35,7 @@ type Image struct {
 }
 
 // inContainer completes the Apptainer command of a lane with an image. The container shares
-// the lane's cgroup, and the host's network, PID and IPC namespaces. checkpoints is the rank's
+// the lane's cgroup and network, and the host's PID and IPC namespaces. checkpoints is the rank's
 // GANGD_CHECKPOINT_DIR, if it has one.
 func (d *RunDraft) inContainer(c process.Command, checkpoints string) (process.Command, error) {
 	if d.Lane.Container == nil {

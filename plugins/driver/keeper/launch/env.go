@@ -27,14 +27,27 @@ func (d *RunDraft) Environ(local int) map[string]string {
 // rank sees all GPUs of its lane, and LOCAL_RANK selects one.
 func (d *RunDraft) env(local int, more map[string]string) map[string]string {
 	identity := map[string]string{
-		"LOCAL_RANK":       strconv.Itoa(local),
-		"LOCAL_WORLD_SIZE": strconv.Itoa(d.Lane.Ranks()),
-		"GANGD_LANE":       d.Lane.Lane,
-		lane.EnvDir:        string(d.LaneDir),
+		"LOCAL_RANK":          strconv.Itoa(local),
+		"LOCAL_WORLD_SIZE":    strconv.Itoa(d.Lane.Ranks()),
+		"GANGD_GPUS_PER_NODE": strconv.Itoa(len(d.Lane.GPUs)),
+		"GANGD_LANE":          d.Lane.Lane,
+		lane.EnvDir:           string(d.LaneDir),
+	}
+	if d.Lane.StopTimeout > 0 {
+		identity["GANGD_STOP_TIMEOUT_MS"] = fmt.Sprint(d.Lane.StopTimeout.Milliseconds())
 	}
 	env := d.defaultEnv()
-	for _, layer := range []map[string]string{d.IsolationEnv, d.Localities[local].Env, d.Program.Env, identity, d.DeviceEnv(), d.ModelEnv, more} {
+	for _, layer := range []map[string]string{d.IsolationEnv, d.Localities[local].Env, d.Program.Env, identity, d.fixedEnv(), d.ModelEnv, more} {
 		maps.Copy(env, layer)
+	}
+	return env
+}
+
+// fixedEnv describes the lane's GPUs and network. Templates, gangs and images cannot override it.
+func (d *RunDraft) fixedEnv() map[string]string {
+	env := d.DeviceEnv()
+	if d.Lane.PrivateNetwork {
+		env["GANGD_PRIVATE_NETWORK"], env["GLOO_SOCKET_IFNAME"], env["NCCL_SOCKET_IFNAME"] = "1", "lo", "lo"
 	}
 	return env
 }
@@ -106,7 +119,6 @@ func (d *RunDraft) addPipelineEnv(env map[string]string) {
 func (d *RunDraft) addProgramEnv(env map[string]string) {
 	env["NODE_RANK"] = strconv.Itoa(int(d.Run.GetMember()))
 	env["GANGD_GPUS"] = strconv.Itoa(int(d.Run.GetWorld()) * d.Lane.GPUsPerRank())
-	env["GANGD_GPUS_PER_NODE"] = strconv.Itoa(len(d.Lane.GPUs))
 	env["GANGD_OUTPUT_DIR"] = d.Task.Join(taskdir.RunOutput(d.Run))
 	env["GANGD_PARAMS"] = cmp.Or(string(d.Run.GetParams()), "{}")
 	var params map[string]json.RawMessage

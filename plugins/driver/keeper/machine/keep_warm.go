@@ -67,7 +67,7 @@ func (m *Machine) yieldWithin(limit time.Duration, reason string) {
 	if m.leave(reason); m.run != r {
 		return
 	}
-	if l, by := r.leaving, m.now.Add(limit); !l.gaveUp && by.Before(l.by) {
+	if l, by := r.leaving, m.now.Add(limit); !l.gaveUp && !by.After(l.by) {
 		l.reason, l.limit, l.by, l.prompt = reason, limit, by, true
 	}
 }
@@ -76,6 +76,9 @@ func (m *Machine) yieldWithin(limit time.Duration, reason string) {
 func (m *Machine) killLateRanks() {
 	l := m.run.leaving
 	reason := fmt.Sprintf("%s; its ranks did not stop within %v", l.reason, l.limit)
+	if m.resident {
+		reason += " (stop_timeout)"
+	}
 	if l.prompt {
 		m.terminate(reason)
 		return

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -47,7 +48,7 @@ func (m *Machine) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
 	case m.paused():
 		m.terminate(y.GetReason())
 	case y.GetWithinMillis() > 0:
-		m.yieldWithin(time.Duration(y.GetWithinMillis())*time.Millisecond, y.GetReason())
+		m.yieldWithin(cmp.Or(m.stopTimeout, time.Duration(y.GetWithinMillis())*time.Millisecond), y.GetReason())
 	case !m.run.whole(): // else it ends soon by itself
 		m.leave(y.GetReason())
 	}
@@ -76,7 +77,7 @@ func (m *Machine) leave(reason string, finished ...int) {
 }
 
 func (m *Machine) beginLeaving(reason string) {
-	limit := m.stopGrace() + m.stepWait() + leaveTimeout
+	limit := cmp.Or(m.stopTimeout, m.stopGrace()+m.stepWait()+leaveTimeout)
 	m.run.leaving = &leaving{reason: reason, limit: limit, by: m.now.Add(limit), out: make([]bool, m.ranks)}
 }
 

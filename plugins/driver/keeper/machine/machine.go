@@ -32,6 +32,7 @@ type Machine struct {
 	gpusPerRank  int
 	resident     bool // the runner speaks the protocol and stays between runs
 	killGrace    time.Duration
+	stopTimeout  time.Duration // replaces the limit of every yield, unless it is 0
 	readyTimeout time.Duration
 	checkpoints  taskconfig.Checkpoint
 	writesVolume bool
@@ -136,6 +137,7 @@ func New(c lane.Config, now time.Time) *Machine {
 		gpusPerRank:  c.GPUsPerRank(),
 		resident:     c.Protocol != taskconfig.ProtocolNone,
 		killGrace:    c.KillGrace,
+		stopTimeout:  c.StopTimeout,
 		readyTimeout: c.ReadyTimeout,
 		checkpoints:  CheckpointSettings(c, nil),
 		writesVolume: len(c.SharedPaths()) > 0,

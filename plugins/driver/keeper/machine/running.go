@@ -403,6 +403,7 @@ func (m *Machine) stored(e Stored) {
 // Hello is what a keeper says of itself at the start of each stream.
 func (m *Machine) Hello() *linkpb.Admit {
 	admit := &linkpb.Admit{State: m.state, Fence: link.FenceOf(m.term), WritesVolume: m.writesVolume, Submission: m.submission}
+	admit.StopTimeoutMillis = uint32(m.stopTimeout.Milliseconds())
 	if m.run != nil || m.state == linkpb.LaneState_LANE_STATE_IDLE {
 		admit.Gang, admit.Attempt = m.last.Gang, uint32(m.last.Number)
 	}
