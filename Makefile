@@ -55,6 +55,18 @@ tools: cc ## Install nomad, consul and terraform in .bin, from PATH, a package o
 torch: ## Install pinned PyTorch and diffusers for the tests (2 minutes, once), and print the interpreter's path
 	@.tools/python/provide torch
 
+WHEEL := .bin/gangrun-$(shell sed -n 's/^__version__ = "\(.*\)"/\1/p' jobspecs/gangrun/src/gangrun/__init__.py)-py3-none-any.whl
+
+.PHONY: wheel
+wheel: $(WHEEL) ## Build the wheel of the Python package gangrun into .bin
+$(WHEEL): jobspecs/gangrun/pyproject.toml $(shell find jobspecs/gangrun/src -name '*.py')
+	@rm -f $(@D)/gangrun-*.whl && mkdir -p $(@D)
+	@python=$$(.tools/python/provide build) && "$$python" -m flit_core.wheel jobspecs/gangrun --outdir $(@D)
+
+.PHONY: gangrun-generate
+gangrun-generate: ## Regenerate gangrun's reference page, and its bundle in jobspecs/wan
+	@python=$$(.tools/python/provide build) && "$$python" -B jobspecs/gangrun/tools/generate.py
+
 .PHONY: programs
 programs: ## Install the pinned programs that tests run, such as a current Nomad and SeaweedFS, and print their paths
 	@.tools/conda
@@ -72,6 +84,7 @@ build: cc ## Build gangd, its plugins and the reference runner into .bin
 # sudo's PATH often has no Go: install what the user has built.
 .PHONY: install
 install: $(if $(shell command -v go),build) ## Install binaries, systemd unit and examples: make install PREFIX=~/.local
+	@$(MAKE) --no-print-directory --silent wheel || echo "no gangrun wheel: pip can install share/gangd/jobspecs/gangrun instead" >&2
 	@PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' .tools/install
 
 .PHONY: uninstall
@@ -79,7 +92,7 @@ uninstall: ## Remove what make install put under PREFIX
 	@PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' .tools/install --remove
 
 .PHONY: dist
-dist: build ## Write a tarball, a .deb and their checksums to .dist
+dist: build wheel ## Write a tarball, a .deb, gangrun's wheel and their checksums to .dist
 	@VERSION='$(VERSION)' DIST='$(DIST)' .tools/dist packages
 
 .PHONY: dist-cli
@@ -126,6 +139,8 @@ setup: cc
 	@$(MAKE) --no-print-directory --jobs 2 setup-packaged setup-compiled
 setup-packaged:
 	@.tools/python/provide torch >/dev/null
+	@.tools/python/provide gangrun >/dev/null
+	@$(MAKE) --no-print-directory --silent wheel
 	@.tools/clients
 setup-compiled:
 	@MAKEFLAGS= $(MAKE) --no-print-directory VERSION='$(VERSION)' build tools autoscaler release-binaries
@@ -202,4 +217,4 @@ properties: cc ## Run the scheduler and control plane property tests with a fres
 .PHONY: clean
 clean: ## Remove build output; keep tools and videos
 	rm -f $(addprefix .bin/,$(COMMANDS) gangd-dev-target testrun staticcheck govulncheck judge-vulnerabilities)
-	rm -rf .bin/vulndb .bin/release .dist
+	rm -rf .bin/vulndb .bin/release .bin/gangrun-*.whl .dist

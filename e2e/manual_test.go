@@ -34,6 +34,13 @@ other_terminal() {
 }
 `
 
+// installGangrun stands in for a page's installation of gangrun. It takes the requirements from the tests' environment.
+const installGangrun = `/mnt/requirements/bin/python -m venv --without-pip venv && . venv/bin/activate
+unset PYTHONPATH
+echo /mnt/requirements/lib/python*/site-packages >"$(echo venv/lib/python*)/site-packages/requirements.pth"
+python3 -m pip install --quiet --no-index "$(echo /mnt/usr/share/gangd/python/gangrun-*.whl)[diffusers,engine]"
+`
+
 // TestManual runs the README, the quick start and each guide as written, from installed files. They
 // run on a simulated host, so they use the default ports. pageBlock describes the markup.
 func TestManual(t *testing.T) {
@@ -65,8 +72,9 @@ func newManualReader(t *testing.T) manualReader {
 	}}
 	t.Cleanup(h.halt)
 	h.powerOn(t)
-	i.run(h.nsenter("--pid", "--mount", "--wd", "sh", "-ec", `mkdir -m 1777 tmp; mkdir python; mount --bind "$0" python; mount --rbind . `+manualRoot,
-		filepath.Dir(filepath.Dir(torchPython(t)))))
+	i.run(h.nsenter("--pid", "--mount", "--wd", "sh", "-ec", `mkdir -m 1777 tmp; mkdir python requirements
+		mount --bind "$0" python; mount --bind "$1" requirements; mount --rbind . `+manualRoot,
+		filepath.Dir(filepath.Dir(torchPython(t))), filepath.Dir(filepath.Dir(gangrunPython(t)))))
 	return manualReader{i, h}
 }
 
@@ -83,6 +91,9 @@ func (r manualReader) follow(t *testing.T, page, name string) {
 	must(t, os.MkdirAll(filepath.Join(r.dir, name), 0o755))
 	must(t, os.Chown(filepath.Join(r.dir, name), nobodyID, nobodyID))
 	script := pagePrelude + fmt.Sprintf("export HOME=%s/%s; cd\n", manualRoot, name)
+	if strings.Contains(string(text), "gangrun-*.whl") {
+		script += installGangrun
+	}
 	for _, b := range blocks {
 		if commands := b.script(); commands != "" {
 			script += fmt.Sprintf("{\n%s\n} >%s/%s.out/%d 2>&1\n", commands, manualRoot, name, b.line)

@@ -206,7 +206,7 @@ func TestGoClient_KeepsExportedAPI(t *testing.T) {
 }
 
 func TestGangrun_KeepsPublicAPI(t *testing.T) {
-	current := output(t, "python3", "record/gangrun_api.py", root+"/jobspecs/wan")
+	current := output(t, "python3", "record/gangrun_api.py", root+"/jobspecs/gangrun/src/gangrun")
 	eachRelease(t, "gangrun.txt", func(t *testing.T, dir string) {
 		requireAll(t, lines(read(t, dir, "gangrun.txt")), lines(current))
 	})

@@ -2,7 +2,8 @@
 
 Usage: python3 gangrun_api.py DIRECTORY
 
-Programs import only gangrun.py. Its other modules count for their flags and environment variables.
+DIRECTORY is the package, or a release's jobspecs/wan. There, programs import only gangrun.py, and the other modules count for
+their flags and environment variables.
 """
 
 import ast
@@ -16,7 +17,7 @@ def function_facts(name: str, node: ast.FunctionDef) -> Iterator[str]:
     positional = node.args.posonlyargs + node.args.args
     required = len(positional) - len(node.args.defaults)
     keywords = list(zip(node.args.kwonlyargs, node.args.kw_defaults, strict=True))
-    is_property = any(ast.unparse(decorator) == "property" for decorator in node.decorator_list)
+    is_property = any(ast.unparse(decorator) in ("property", f"{node.name}.setter") for decorator in node.decorator_list)
     if is_property:
         yield name
         return
@@ -54,8 +55,10 @@ def facts(module: ast.Module) -> Iterator[str]:
 
 
 def main(directory: Path) -> None:
-    found = set(facts(ast.parse((directory / "gangrun.py").read_text())))
-    for module in directory.glob("gangrun*.py"):
+    is_package = (directory / "__init__.py").exists()
+    public = directory.glob("*.py" if is_package else "gangrun.py")
+    found = set(facts(ast.parse("\n".join(module.read_text() for module in public))))
+    for module in directory.glob("**/*.py" if is_package else "gangrun*.py"):
         found.update(re.findall(r'"(--[a-z-]+|GANG(?:RUN|D)_[A-Z_]+)"', module.read_text()))
     print("\n".join(sorted(found)))
 

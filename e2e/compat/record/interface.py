@@ -137,5 +137,6 @@ def record_interface(release: Release) -> None:
         shutil.copy(release.checkout / example, release.out / "config" / Path(example).name)
     record_names(release)
     release.write_list("commands.json", [release.invocation(line) for line in COMMAND_LINES])
-    release.write("gangrun.txt", release.run(sys.executable, str(HERE / "gangrun_api.py"), "jobspecs/wan"))
+    gangrun = next(path for path in ("jobspecs/gangrun/src/gangrun", "jobspecs/wan") if (release.checkout / path).exists())
+    release.write("gangrun.txt", release.run(sys.executable, str(HERE / "gangrun_api.py"), gangrun))
     record_go_values(release)

@@ -12,15 +12,20 @@ from unittest import mock
 import torch.distributed as dist
 
 import gangrun
+from gangrun._distributed import rendezvous
+from gangrun._executor import Executor
+from gangrun._interrupt import interruptible
 from gangrun.diffusers import sequence_parallel
+
+from .direct import DirectRun
 
 
 class CancelTest(unittest.TestCase):
     def setUp(self):
-        server = gangrun._Server(mock.Mock(), None, None, "", "all")
-        order = {"gang": "test", "attempt": 1, "rank": 1, "world": 2, "output_dir": "", "checkpoint_dir": ""}
-        self.current = server.current = gangrun.Run(server, order)
-        self.addCleanup(signal.signal, signal.SIGURG, signal.signal(signal.SIGURG, server._interrupt))
+        self.direct = DirectRun(rank=1, world=2)
+        self.current = self.direct.run
+        self.addCleanup(signal.signal, signal.SIGURG, signal.getsignal(signal.SIGURG))
+        self.direct.interrupter.install()
         self.enterContext(mock.patch.dict(os.environ))
         self.addCleanup(self.join_new_threads, set(threading.enumerate()))
 
@@ -35,7 +40,7 @@ class CancelTest(unittest.TestCase):
 
     def rendezvous(self, port, timeout):
         os.environ.update(MASTER_ADDR="127.0.0.1", MASTER_PORT=str(port))
-        return gangrun._ProcessGroup(self.current, "gloo", timeout).rendezvous()
+        return rendezvous.Rendezvous(dist, self.direct.attempt, timeout).meet()
 
     def test_cleanup_after_an_error_completes(self):
         hooks = ["installed"]
@@ -48,7 +53,7 @@ class CancelTest(unittest.TestCase):
                 hooks.clear()
 
         with contextlib.suppress(ConnectionError, gangrun.Cancelled):
-            gangrun._user_code(render, None, self.current)
+            interruptible(render, None, self.current)
         self.assertEqual(hooks, [])
 
     def test_program_that_keeps_handling_errors_is_interrupted(self):
@@ -60,7 +65,22 @@ class CancelTest(unittest.TestCase):
                     self.interrupt()
 
         with self.assertRaises(gangrun.Cancelled):
-            gangrun._user_code(render, None, self.current)
+            interruptible(render, None, self.current)
+
+    def test_uninterrupted_block_completes(self):
+        reached = []
+
+        def render(run):
+            with run.uninterrupted():
+                with run.uninterrupted():
+                    self.interrupt()
+                self.interrupt()
+                reached.append(run.cancelled)
+            self.interrupt()
+
+        with self.assertRaises(gangrun.Cancelled):
+            interruptible(render, self.current)
+        self.assertEqual(reached, [True])
 
     def test_rank_zero_leaves_while_a_rank_connects(self):
         def was_listening(*_):
@@ -69,7 +89,7 @@ class CancelTest(unittest.TestCase):
 
         closed = self.enterContext(socket.socket())
         closed.bind(("127.0.0.1", 0))
-        with mock.patch("gangrun._is_listening", was_listening), self.assertRaises(gangrun.Cancelled):
+        with mock.patch.object(rendezvous, "_is_listening", was_listening), self.assertRaises(gangrun.Cancelled):
             self.rendezvous(closed.getsockname()[1], datetime.timedelta(seconds=20))
 
     def test_environment_outlasts_an_abandoned_connection(self):
@@ -81,12 +101,11 @@ class CancelTest(unittest.TestCase):
             seen.append(os.environ.get("MASTER_PORT"))
 
         port = str(self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1])
-        self.current.env = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": port}
-        server = self.current._server
-        server.loaded, server.render = None, lambda _, run: run.init_process_group("gloo")
-        server.keeper.send = lambda *_, **__: answered.set()
-        with mock.patch.object(dist, "TCPStore", unanswered), mock.patch("gangrun.ABANDONED_CONNECT_SECONDS", 60):
-            self.assertFalse(server._carry_out(self.current))
+        self.direct.attempt.env = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": port}
+        executor = Executor(lambda _, run: run.init_process_group("gloo"), "", "all", in_lane=True)
+        self.direct.send.side_effect = lambda *_, **__: answered.set()
+        with mock.patch.object(dist, "TCPStore", unanswered), mock.patch.object(rendezvous, "ABANDONED_CONNECT_SECONDS", 60):
+            self.assertFalse(executor.execute(self.direct.attempt, self.direct.writer))
         self.assertEqual(seen, [port])
         self.assertNotIn("MASTER_PORT", os.environ)
 

@@ -1,18 +1,16 @@
 """A step's CRC depends only on the values, because gangd quarantines a GPU whose CRC differs from its peers'."""
 
 import unittest
-from unittest import mock
 
 import torch
 
-import gangrun
+from .direct import DirectRun
 
 
 def reported_crc(check: object) -> int:
-    server = mock.MagicMock()
-    run = gangrun.Run(server, {"gang": "test", "attempt": 1, "rank": 0, "world": 1, "output_dir": "", "checkpoint_dir": ""})
-    run.step(1, 2, {}, check=check)
-    return server.send.call_args.kwargs["crc"]
+    direct = DirectRun()
+    direct.run.step(1, 2, {}, check=check)
+    return direct.sent("step")[0]["crc"]
 
 
 class CrcTest(unittest.TestCase):

@@ -9,7 +9,12 @@ from unittest import mock
 import torch
 
 import gangrun
+from gangrun._distributed.group import ProcessGroup
+from gangrun._distributed.rendezvous import Rendezvous
+from gangrun._timer import MAX_PENDING_WAITS
 from gangrun.diffusers import sequence_parallel
+
+from .direct import DirectRun
 
 
 class Device:
@@ -46,19 +51,15 @@ class Event:
         return 1000 * (end.time - self.time)
 
 
-def new_run():
-    order = {"gang": "test", "attempt": 1, "rank": 0, "world": 1, "output_dir": "", "checkpoint_dir": ""}
-    return gangrun.Run(mock.MagicMock(), order)
-
-
 class StepTimeTest(unittest.TestCase):
     def setUp(self):
         self.gpu, self.capturing = Device(), False
-        self.enterContext(mock.patch("gangrun.time", monotonic=lambda: self.gpu.now))
+        self.enterContext(mock.patch("gangrun._timer.time", monotonic=lambda: self.gpu.now))
         self.enterContext(mock.patch.multiple(
             torch.cuda, Event=self.gpu.event, is_initialized=lambda: True, current_stream=lambda: None,
             is_current_stream_capturing=lambda: self.capturing, synchronize=None))
-        self.rank = new_run()
+        self.direct = DirectRun()
+        self.rank = self.direct.run
 
     def blocks(self, count, work, wait):
         for _ in range(count):
@@ -68,7 +69,7 @@ class StepTimeTest(unittest.TestCase):
 
     def step(self):
         self.rank.step(1, 9, {})
-        return self.rank._server.send.call_args.kwargs["ms"]
+        return self.direct.send.call_args.kwargs["ms"]
 
     def test_straggler_stands_out_in_steps_of_equal_length(self):
         for work, wait, want in ((0.05, 0.05, 2000), (0.1, 0, 4000)):
@@ -82,9 +83,10 @@ class StepTimeTest(unittest.TestCase):
             self.gpu.enqueue(seconds_per_head * query.shape[sequence_parallel.HEADS])
             return query
 
+        self.enterContext(mock.patch("gangrun.diffusers.collectives.dist"))
         parallel = sequence_parallel.SequenceParallel([mock.MagicMock()])
         parallel.configure(rank, world, mock.Mock(), self.rank.waiting)
-        with mock.patch.multiple(sequence_parallel, attend=attend, dist=mock.Mock(), project_output=mock.Mock(),
+        with mock.patch.multiple(sequence_parallel, attend=attend, project_output=mock.Mock(),
                                  project_qkv=lambda *_: torch.zeros(3, 1, 1, heads)):
             parallel.tokens = world
             parallel(mock.Mock(heads=heads), None, None, None, None)
@@ -121,8 +123,8 @@ class StepTimeTest(unittest.TestCase):
         self.assertEqual(self.step(), 3000)
 
     def test_pending_waits_are_limited(self):
-        self.blocks(gangrun.MAX_PENDING_WAITS + 1, 1, 1)
-        self.assertEqual(len(self.rank._timer.pending), gangrun.MAX_PENDING_WAITS)
+        self.blocks(MAX_PENDING_WAITS + 1, 1, 1)
+        self.assertEqual(len(self.rank._timer.pending), MAX_PENDING_WAITS)
 
     def test_graph_capture_records_no_events(self):
         self.capturing = True
@@ -133,8 +135,8 @@ class StepTimeTest(unittest.TestCase):
 class NCCLTest(unittest.TestCase):
     def setUp(self):
         self.enterContext(mock.patch("torch.cuda.current_device", return_value=0))
-        self.clock = self.enterContext(mock.patch("gangrun.time", wraps=time))
-        self.group = gangrun._ProcessGroup(new_run(), "nccl", gangrun.GROUP_TIMEOUT)
+        self.clock = self.enterContext(mock.patch("gangrun._distributed.group.time", wraps=time))
+        self.group = ProcessGroup(DirectRun().attempt, "nccl", gangrun.GROUP_TIMEOUT)
         self.group.dist = mock.Mock()
 
     def aborts_after(self, seconds, module=__name__):
@@ -162,10 +164,10 @@ class NCCLTest(unittest.TestCase):
 
     def test_watchdog_sleeps_briefly_unless_configured(self):
         name = "TORCH_NCCL_WAIT_TIMEOUT_DUMP_MILSEC"
-        self.group.run._server.keeper = mock.Mock(spec=gangrun._Keeper)
+        self.enterContext(mock.patch("gangrun._distributed.groups.ProcessGroup", return_value=self.group))
         for given, want in (({}, "100"), ({name: "5000"}, "5000")):
             with mock.patch.dict(os.environ, given, clear=True):
-                self.group.open()
+                DirectRun().run.init_process_group("nccl")
                 self.assertEqual(os.environ[name], want)
 
     def test_ranks_connect_or_leave_together(self):
@@ -176,10 +178,10 @@ class NCCLTest(unittest.TestCase):
             if decision:
                 store.set("decision", decision)
             self.group.dist.PrefixStore.return_value = store
-            self.group.run.world, self.group.run.cancelled = 2, cancelled
+            self.group.attempt.world, self.group.attempt.cancelled = 2, cancelled
             try:
                 with mock.patch.dict(os.environ, MASTER_ADDR="127.0.0.1", MASTER_PORT="0"):
-                    self.group.rendezvous()
+                    Rendezvous(self.group.dist, self.group.attempt, self.group.timeout).meet()
             except (gangrun.Cancelled, gangrun.Error) as e:
                 return getattr(e, "kind", "cancelled"), store.get("decision")
             return "connects", store.get("decision")

@@ -18,6 +18,9 @@ import torch
 from torch.distributed.tensor import Shard, distribute_tensor, init_device_mesh
 
 import gangrun
+from gangrun._isolation.search import Budget, find_models
+from gangrun._isolation.state import CHECKSUM_WORDS, ModelState
+from gangrun._pipeline.attach import CallConfigs
 from gangrun.diffusers import tiny_model
 
 from .lane import Lane
@@ -49,7 +52,7 @@ class Trap(torch.overrides.TorchFunctionMode):
         self.run = run
 
     def __torch_function__(self, function: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
-        if function is torch.nn.functional.scaled_dot_product_attention and self.run._done:
+        if function is torch.nn.functional.scaled_dot_product_attention and self.run._writer.done:
             if self.run.params.get("end") == "bad_params":
                 raise gangrun.Error("bad_params", "refused")
             if self.run.params.get("end"):
@@ -191,7 +194,7 @@ class IsolationTest(unittest.TestCase):
 
     def test_change_for_one_request(self) -> None:
         self.lora(adapted := wan())()
-        self.assert_retires(self.lane(adapted), call={"attention_kwargs": {"scale": 0.3}})
+        self.assert_isolated(self.lane(adapted), call={"attention_kwargs": {"scale": 0.5}})  # diffusers undoes it
         pipe = wan()
         for change in (self.lora(pipe), adapted.fuse_lora, pipe.text_encoder.double,
                        lambda: pipe.transformer.proj_out.weight.data.add_(0.1),
@@ -221,7 +224,7 @@ class IsolationTest(unittest.TestCase):
         model.weight.quantization = torch.ones(2)
         model.table, model.objects, model.flags = numpy.zeros((4, 4))[:, 1], numpy.array([[], None], dtype=object), bytearray(2)
         model.history = [0] * 20_000
-        model.ring = torch.arange(2 * gangrun.CHECKSUM_WORDS)
+        model.ring = torch.arange(2 * CHECKSUM_WORDS)
         model.window = numpy.lib.stride_tricks.sliding_window_view(samples := numpy.zeros(4), 2)
         model.active = [model.table]
         self.assertFalse(self.retires(model, lambda: None))
@@ -230,7 +233,7 @@ class IsolationTest(unittest.TestCase):
             "buffer": lambda: model.scale.data.add_(1),
             "one element": lambda: model.weight.data[3, 5].add_(1),
             "order of rows": lambda: model.weight.data[:2].copy_(model.weight.data[:2].flip(0)),
-            "same checksum": lambda: model.ring.copy_(model.ring.roll(gangrun.CHECKSUM_WORDS)),
+            "same checksum": lambda: model.ring.copy_(model.ring.roll(CHECKSUM_WORDS)),
             "strides": lambda: setattr(model.weight, "data", model.weight.data.t()),
             "inference tensor": torch.inference_mode()(lambda: model.residual.add_(1)),
             "attribute of a tensor": lambda: model.weight.quantization.data.add_(1),
@@ -272,13 +275,13 @@ class IsolationTest(unittest.TestCase):
     def test_state_keeps_no_weights_alive(self) -> None:
         model = torch.nn.Linear(2, 2)
         model.view, model.optimizer = model.bias.detach().numpy(), torch.optim.SGD(model.parameters())
-        references, state = [weakref.ref(model.weight), weakref.ref(model.view)], gangrun._ModelState([model])
+        references, state = [weakref.ref(model.weight), weakref.ref(model.view)], ModelState([model])
         del model
         gc.collect()
         self.assertEqual(([r() is None for r in references], state.incomplete), ([True, True], ""))
 
     def test_setting_that_a_call_adds(self) -> None:
-        configs = gangrun._CallConfigs([model := wan().transformer])
+        configs = CallConfigs([model := wan().transformer])
         expected = {**model.config, "by_program": 2}
         model.register_to_config(by_call=1)
         configs.before_step()
@@ -288,14 +291,14 @@ class IsolationTest(unittest.TestCase):
 
     def test_every_byte_of_a_tensor_is_compared(self) -> None:
         model = torch.nn.Module()
-        for size in (1, 9, 8 * gangrun.CHECKSUM_WORDS, 16 * gangrun.CHECKSUM_WORDS + 11):
+        for size in (1, 9, 8 * CHECKSUM_WORDS, 16 * CHECKSUM_WORDS + 11):
             model.state = torch.zeros(size, dtype=torch.uint8)
-            before = gangrun._ModelState([model]).values
+            before = ModelState([model]).values
             for byte in model.state.data:
                 byte ^= 128
-                self.assertNotEqual(gangrun._ModelState([model]).values, before)
+                self.assertNotEqual(ModelState([model]).values, before)
                 byte ^= 128
-            self.assertEqual(gangrun._ModelState([model]).values, before)
+            self.assertEqual(ModelState([model]).values, before)
 
     def test_stop_between_two_merged_adapters(self) -> None:
         def render(model: Any, run: gangrun.Run) -> str:
@@ -332,7 +335,7 @@ class IsolationTest(unittest.TestCase):
     def test_nested_data_set_hides_no_model(self) -> None:
         shards = [[[[[], []] for _ in range(32)] for _ in range(50)] for _ in range(30)]
         variables = {f"other_{i}": [] for i in range(60)} | {"models": {"a": (model := torch.nn.Module())}}
-        self.assertEqual(gangrun._find_models([shards, variables], None, gangrun._Budget(gangrun.COMPARE_LIMITS)), [model])
+        self.assertEqual(find_models([shards, variables], None, Budget()), [model])
 
     def test_change_that_the_program_undoes(self) -> None:
         def render(pipe: Any, run: gangrun.Run) -> str:

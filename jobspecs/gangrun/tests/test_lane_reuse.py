@@ -14,7 +14,9 @@ import torch
 import torch.distributed as dist
 
 import gangrun
+from gangrun._executor import Executor
 
+from .direct import DirectRun
 from .rank import Rank
 
 
@@ -108,19 +110,18 @@ class LaneReuseTest(unittest.TestCase):
             run.cancelled = True
             raise gangrun.Cancelled
 
-        calls = mock.Mock()
-        server = gangrun._Server(calls, None, render, "", "all")
-        server.loaded = None
-        order = {"gang": "test", "attempt": 1, "rank": 0, "world": 1, "output_dir": "", "checkpoint_dir": ""}
+        direct, calls = DirectRun(), mock.Mock()
+        direct.send.side_effect = calls.send
         with mock.patch.object(gc, "collect", calls.collect):
-            server._carry_out(gangrun.Run(server, order))
+            Executor(render, "", "all", in_lane=True).execute(direct.attempt, direct.writer)
         self.assertEqual([name for name, *_ in calls.mock_calls], ["send", "collect"])
 
     def test_late_shard_writer_is_silent(self):
-        order = {"gang": "ended", "attempt": 1, "rank": 0, "world": 1, "output_dir": "", "checkpoint_dir": ""}
-        run = gangrun.Run(mock.MagicMock(), order)
+        direct = DirectRun()
+        direct.attempt.end("result", {})
         deleted = self.enterContext(tempfile.TemporaryDirectory()) + "/shard"
         for outcome in (FileNotFoundError(), ["digest"]):
-            with mock.patch("gangrun._write_synced", side_effect=outcome), contextlib.redirect_stderr(io.StringIO()) as log:
-                run._write(1, deleted, [], 0)
+            with (mock.patch("gangrun._checkpoint.writer.write_synced", side_effect=outcome),
+                  contextlib.redirect_stderr(io.StringIO()) as log):
+                direct.writer._write(1, deleted, [], 0)
             self.assertEqual(log.getvalue(), "")

@@ -20,8 +20,9 @@ import safetensors.torch
 import torch
 
 import gangrun
-import gangrun_loader
-import gangrun_weights
+from gangrun._parking import loader
+from gangrun._parking import weights as stored
+from gangrun._serve import _takes_model
 
 from .lane import MIB, Lane, descendants, is_running, wait_for
 from .rank import PATIENCE
@@ -74,7 +75,7 @@ def render(module, run):
 
 
 def program():
-    gangrun_loader.WORKING_MEMORY = 32 * MIB
+    loader.WORKING_MEMORY = 32 * MIB
     gangrun.serve(load, render, park=functools.partial(hook, "park"), wake=functools.partial(hook, "wake"))
 
 
@@ -261,9 +262,9 @@ class WithoutParkingTest(unittest.TestCase):
 
     def test_which_functions_take_a_model(self):
         for function in (load, torch.no_grad()(load), lambda model, other=1: None):
-            self.assertTrue(gangrun._takes_model(function))
+            self.assertTrue(_takes_model(function))
         for function in (dict, functools.partial(load, None), functools.wraps(load)(lambda: None), lambda *args: None):
-            self.assertFalse(gangrun._takes_model(function))
+            self.assertFalse(_takes_model(function))
         with self.assertRaisesRegex(ValueError, r"load\(model\)"):
             gangrun.serve(dict, render, wake=print)
 
@@ -273,11 +274,11 @@ class MemoryTest(unittest.TestCase):
     PAUSES = 2
 
     def program(self):
-        chunks, discard = itertools.count(1), gangrun_weights._discard_pages
+        chunks, discard = itertools.count(1), stored._discard_pages
 
         def pause_and_discard(address, size):
             """Lets the test measure when memory is highest: a chunk is written, but not yet freed."""
-            if size == gangrun_weights.CHUNK and next(chunks) % (self.SIZE // size // self.PAUSES) == 0:
+            if size == stored.CHUNK and next(chunks) % (self.SIZE // size // self.PAUSES) == 0:
                 self.pause.send(b".")
                 self.pause.recv(1)
             discard(address, size)
@@ -286,7 +287,7 @@ class MemoryTest(unittest.TestCase):
             stored = safetensors.torch.load_file(model.dir + "/model.safetensors")
             return torch.nn.ParameterList(tensor.to(torch.float32) for tensor in stored.values())
 
-        gangrun_weights._discard_pages = pause_and_discard
+        stored._discard_pages = pause_and_discard
         gangrun.serve(load, lambda model, _: str(int(sum(weight.sum() for weight in model))))
 
     def used(self, lane):

@@ -13,6 +13,7 @@ import torch
 from PIL import Image
 
 import gangrun
+from gangrun._checkpoint.shard import pack_shard, read_shard, write_synced
 from gangrun.diffusers import tiny_model
 
 IMAGE = Image.radial_gradient("L").resize((32, 32)).convert("RGB")
@@ -102,10 +103,18 @@ class ResumeTest(unittest.TestCase):
         for step in ("1", "6"):
             self.assert_verdict("exact", sampler(cogvideo(diffusers.CogVideoXDPMScheduler)), "--checkpoint-at", step)
 
-    def test_step_cache_is_refused(self):
-        pipe = tiny_model.wan()
-        pipe.transformer_2.enable_cache(diffusers.FirstBlockCacheConfig(threshold=0.5))
-        self.assert_verdict("refused", sampler(pipe))
+    def test_variables_that_the_first_step_creates(self):
+        pipe = tiny_model.ltx2()
+
+        def render(_, run):
+            video = pipe(prompt="a cat", width=32, height=32, num_frames=9, num_inference_steps=3, max_sequence_length=128,
+                         modality_scale=3.0, output_type="latent", **run.diffusers(pipe, torch.Generator().manual_seed(1)))
+            torch.cat([video.frames.flatten(), video.audio.flatten()]).numpy().tofile(path := f"{run.output_dir}/latents")
+            return path
+
+        self.assert_verdict("exact", render)
+        saved = read_shard({"path": str(next(self.out.glob("*/*.gangrun")))})[1]["locals"]
+        self.assertEqual(("video_prompt_embeds" in saved, "noise_pred_video" in saved), (True, False))
 
     def test_state_on_a_model_is_refused(self):
         pipe = tiny_model.wan()
@@ -125,9 +134,9 @@ class ResumeTest(unittest.TestCase):
             self.serve(render, "--checkpoint-at", "3")
             undisturbed = (self.out / "latents").read_bytes()
             path = str(next(self.out.glob("*.gangrun")))
-            header, state = gangrun._read_shard({"path": path})
+            header, state = read_shard({"path": path})
             released = {name: state[name] for name in ("latents", "solver", "rng", "generators")}
-            gangrun._write_synced(path, gangrun._pack_shard(header, released)[0])
+            write_synced(path, pack_shard(header, released)[0])
             code, log = self.serve(render, "--resume", path)
             self.assertEqual((self.out / "latents").read_bytes(), undisturbed)
             return code, "class=bad_checkpoint" in log

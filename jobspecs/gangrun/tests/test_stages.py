@@ -17,6 +17,7 @@ from diffusers.pipelines.ltx.modeling_latent_upsampler import LTXLatentUpsampler
 from PIL import Image
 
 import gangrun
+from gangrun._pipeline import history
 
 EVERYTHING = bool(os.environ.get("GANGD_EVERYTHING"))
 TEXT = torch.randn(1, 4, 16, generator=torch.Generator().manual_seed(0))
@@ -217,7 +218,7 @@ class StagesTest(unittest.TestCase):
         for output_type, options, limit, calls in (
             ("np", {}, 1 << 20, 1), ("pil", {}, 1 << 20, 1), ("np", {}, 100, 2), ("np", {"world": 2}, 1 << 20, 2),
         ):
-            with self.subTest(output_type, limit=limit, **options), mock.patch("gangrun_stages.MAX_OUTPUT_BYTES", limit):
+            with self.subTest(output_type, limit=limit, **options), mock.patch.object(history, "MAX_OUTPUT_BYTES", limit):
                 program = functools.partial(decoded, output_type=output_type)
                 first = Attempt(self, wan, program, at=4, **options)
                 resumed = Attempt(self, wan, program, resume=first.shard, **options)
@@ -255,15 +256,3 @@ class StagesTest(unittest.TestCase):
     def test_verify_resume_reaches_the_last_chunk(self):
         attempt = Attempt(self, wan, chunk_per_call, flags=["--verify-resume"])
         self.assertIn("exact: the run resumed after step 7 of 9", attempt.log)
-
-    def test_gangrun_alone(self):
-        one, two = (functools.partial(chunk_per_call, chunks=chunks) for chunks in (1, 2))
-        whole, staged = Attempt(self, wan, one, plain, at=2), Attempt(self, wan, two, plain, at=4)
-        with mock.patch.dict("sys.modules", gangrun_stages=None):
-            alone = Attempt(self, wan, one, plain, at=2)
-            self.assertEqual((alone.steps, alone.result), (whole.steps, whole.result), alone.log)
-            self.assertEqual(Attempt(self, wan, one, plain, resume=whole.shard).result, whole.result)
-            self.assertIn("class=bad_checkpoint", Attempt(self, wan, two, plain, resume=staged.shard).log)
-            for form in (plain, through_call):
-                self.assertIn("need gangrun_stages.py", Attempt(self, wan, two, form).log)
-        self.assertEqual(Attempt(self, wan, one, resume=alone.shard).result, whole.result)

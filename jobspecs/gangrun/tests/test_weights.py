@@ -10,7 +10,7 @@ import torch
 import transformers
 
 import gangrun
-import gangrun_weights
+from gangrun._parking.weights import Snapshot, move_to_gpu, remember_placement, restore
 
 
 def double(_module, _args, output):
@@ -20,7 +20,7 @@ def double(_module, _args, output):
 class SnapshotTest(unittest.TestCase):
     def write(self, loaded):
         path = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "model")
-        snapshot = gangrun_weights.Snapshot(loaded)
+        snapshot = Snapshot(loaded)
         snapshot.move_to(path)
         self.assertEqual(path.stat().st_size, snapshot.size)
         return path
@@ -37,7 +37,7 @@ class SnapshotTest(unittest.TestCase):
             return t.tolist(), t.dtype, t.shape, t.stride(), alignment, t.requires_grad
 
         want = list(map(describe, tensors))
-        restored = gangrun_weights.restore(self.write(tensors))[0]
+        restored = restore(self.write(tensors))[0]
         self.assertEqual(list(map(describe, restored)), want)
         restored[0].zero_()
         self.assertFalse(restored[2].any())
@@ -50,7 +50,7 @@ class SnapshotTest(unittest.TestCase):
         handle = model.register_forward_hook(double)
         want, path = model(torch.ones(4)), self.write({"model": model})
         with mock.patch.object(type(handle), "next_id", handle.id):  # as in a process that has not built the model
-            restored = gangrun_weights.restore(path)[0]["model"]
+            restored = restore(path)[0]["model"]
             restored.register_forward_hook(lambda *_: None)
         self.assertTrue(torch.equal(restored(torch.ones(4)), want))
         self.assertIs(restored[0].weight, restored[1].weight)
@@ -62,7 +62,7 @@ class SnapshotTest(unittest.TestCase):
                                                image_size=4, patch_size=2)
         path = self.write(transformers.CLIPVisionModel(config))
         with mock.patch.dict(transformers.modeling_utils._CAN_RECORD_REGISTRY, clear=True):
-            restored = gangrun_weights.restore(path)[0]
+            restored = restore(path)[0]
             self.assertEqual(len(restored(torch.ones(1, 3, 4, 4), output_hidden_states=True).hidden_states), 3)
 
 
@@ -82,9 +82,9 @@ class PlacementTest(unittest.TestCase):
         def weights():
             return [*first.state_dict().values(), *second.state_dict().values()]
 
-        addresses, reset = [weight.data_ptr() for weight in weights()], gangrun_weights.remember_placement(loaded)
+        addresses, reset = [weight.data_ptr() for weight in weights()], remember_placement(loaded)
         for _ in range(2):
-            gangrun_weights.move_to_gpu(loaded)
+            move_to_gpu(loaded)
         self.assertEqual(self.devices, [torch.device("cuda", 2)] * 2)
         self.assertTrue(all(weight.is_meta for weight in weights()) and pipe.sigmas.is_cpu)
         reset()

@@ -5,7 +5,7 @@ import math
 import random
 import sys
 
-import gangrun
+from gangrun._checkpoint import shard
 
 try:
     import numpy
@@ -46,7 +46,7 @@ def same(a, b):
 
 
 want = copy.deepcopy(values)
-parts, size = gangrun._pack_shard({"step": 1, "rank": 0}, values)
+parts, size = shard.pack_shard({"step": 1, "rank": 0}, values)
 for value in values.values():  # the next step, while the shard is being written
     if isinstance(value, torch.Tensor):
         value.zero_()
@@ -54,13 +54,13 @@ for value in values.values():  # the next step, while the shard is being written
         value[:] = value.flat[0]
     elif isinstance(value, list):
         value.clear()
-digest = gangrun._write_synced(path, parts)
-header, got = gangrun._read_shard({"rank": 0, "path": path, "bytes": size, "sha256": digest})
+digest = shard.write_synced(path, parts)
+header, got = shard.read_shard({"rank": 0, "path": path, "bytes": size, "sha256": digest})
 wrong = [name for name in want if not same(want[name], got[name])]
 if wrong or list(got) != list(want):
     sys.exit(f"these came back otherwise: {wrong}")
 try:
-    gangrun._pack_shard({}, {"solver": {"noise": object()}})
+    shard.pack_shard({}, {"solver": {"noise": object()}})
     sys.exit("an object was packed")
 except TypeError as e:
     if str(e) != 'state "solver": a checkpoint cannot hold a builtins.object':

@@ -1,4 +1,4 @@
-"""Stores a loaded model in one file that all ranks of a lane map, and moves its weights to the GPU. Part of gangrun.
+"""Stores a loaded model in one file that all ranks of a lane map, and moves its weights to the GPU.
 
 The file holds the tensors' memory, then a pickle of everything else, then that pickle's offset.
 """
@@ -15,8 +15,8 @@ import pickle
 import struct
 import sys
 import types
-from collections.abc import Iterator
-from typing import Any, Callable, NamedTuple  # noqa: UP035
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
 
 ALIGN = 64  # a tensor keeps its address modulo this, because CPU kernels choose their order of summation by alignment
 CHUNK = 16 << 20  # bytes that exist twice while the file is written
@@ -77,7 +77,7 @@ class Snapshot:
         self._regions: list[_Region] = []
         layouts = {}
         for tensor in sorted(self._tensors, key=lambda tensor: tensor.data_ptr()):
-            span = 1 + sum((size - 1) * stride for size, stride in zip(tensor.shape, tensor.stride()))  # noqa: B905
+            span = 1 + sum((size - 1) * stride for size, stride in zip(tensor.shape, tensor.stride()))
             offset = self._place(tensor.data_ptr(), span * tensor.element_size())
             layouts[id(tensor)] = (tensor.dtype, span, offset, tuple(tensor.shape), tensor.stride(), tensor.requires_grad)
         hooks = pickler.torch.utils.hooks.RemovableHandle.next_id if pickler.torch else 0
@@ -146,7 +146,7 @@ def _restore_globals(loaded: Any, hooks: int) -> None:
     registry = getattr(sys.modules.get("transformers.modeling_utils"), "_CAN_RECORD_REGISTRY", {})
     for module in modules_of(loaded):
         if hasattr(type(module), "_can_record_outputs"):
-            registry[str(type(module))] = module._can_record_outputs
+            dict.__setitem__(registry, str(type(module)), module._can_record_outputs)  # its own method varies by version
 
 
 def _parts(loaded: Any) -> Iterator[Any]:
@@ -219,7 +219,7 @@ def count_stored(directory: str) -> tuple[int, int]:
     """
     sizes: dict[tuple[str, str], tuple[int, int]] = {}
     paths = (os.path.join(parent, name) for parent, _, names in os.walk(directory) for name in names)
-    for _, path in zip(range(MAX_FILES), paths):  # noqa: B905
+    for _, path in zip(range(MAX_FILES), paths):
         for name, size in _stored_tensors(path).items() if path.endswith(".safetensors") else ():
             key = (os.path.dirname(path), name)
             sizes[key] = min(size, sizes.get(key, size))

@@ -1,4 +1,4 @@
-"""Carries out the keeper's orders to load, wake and evict models. Part of gangrun; see internal/node/runner/parking.go."""
+"""Carries out the keeper's orders to load, wake and evict models."""
 
 from __future__ import annotations
 
@@ -10,25 +10,43 @@ import threading
 import traceback
 import weakref
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Protocol
 
-import gangrun
-import gangrun_loader
-import gangrun_weights
+from .._cleanup import flush_output, free_memory
+from .._errors import MAX_MESSAGE, ProtocolError, describe, load_failure
+from .._executor import Executor
+from .._keeper import LEAVE_SECONDS
+from .._model import Model
+from . import weights
+from .loader import MODEL_FILE, Loader, Loading, Outcome, model_of
+
+
+class Server(Protocol):
+    changed: threading.Condition  # also guards the copies
+
+    def send(self, kind: str, **fields: Any) -> None: ...
+
+    def between_runs(self, chore: Callable[[], None]) -> None: ...
+
+    def fail(self, why: str) -> None: ...
 
 
 @dataclasses.dataclass
 class Program:
-    """The functions that were passed to gangrun.serve."""
+    """What was passed to gangrun.serve."""
 
-    load: Callable[[gangrun.Model], Any]
+    load: Callable[[Model], Any]
     park: Callable[[Any], Any] | None
     wake: Callable[[Any], Any] | None
+    model: str
+
+    def digest(self, model: Model) -> str:
+        return model.version or self.model or model.name
 
     def to_gpu(self, loaded: Any) -> None:
-        (self.wake or gangrun_weights.move_to_gpu)(loaded)
+        (self.wake or weights.move_to_gpu)(loaded)
 
-    def load_and_wake(self, model: gangrun.Model) -> Any:
+    def load_and_wake(self, model: Model) -> Any:
         """Loads the only model of a lane that does not park."""
         loaded = self.load(model)
         self.to_gpu(loaded)
@@ -40,8 +58,8 @@ class _Copy:
 
     def __init__(self, order: dict[str, Any]) -> None:
         self.id, self.order = order["id"], order
-        self.model = gangrun_loader.model_of(order, in_ram=order["max_bytes"] > 0)
-        self.loading: gangrun_loader.Loading | None = None
+        self.model = model_of(order, in_ram=order["max_bytes"] > 0)
+        self.loading: Loading | None = None
         self.evicted = False
         self.is_loaded = False
         self.path = ""  # of the shared file
@@ -55,11 +73,8 @@ class _Copy:
 class Parking:
     """The models of one rank. The program's functions run in the main thread, between runs; all else may overlap a run."""
 
-    server: Any  # the gangrun._Server, whose condition `changed` also guards the copies
-
-    def __init__(self, program: Program) -> None:
-        self.program = program
-        self.loader = gangrun_loader.Loader(program.load)
+    def __init__(self, program: Program, loader: Loader, server: Server, executor: Executor) -> None:
+        self.program, self.loader, self.server, self.executor = program, loader, server, executor
         self.copies: dict[int, _Copy] = {}
         self.active: _Copy | None = None
         self.bytes_per_element = 0.0  # in RAM, of the stored tensors: the least of the models so far
@@ -75,13 +90,12 @@ class Parking:
                 copy.evicted = True
                 if copy.loading:
                     copy.loading.abandon()
-            self.server.changed.wait_for(lambda: not any(c.loading for c in self.copies.values()), gangrun.LEAVE_SECONDS)
-        self.loader.close()
+            self.server.changed.wait_for(lambda: not any(c.loading for c in self.copies.values()), LEAVE_SECONDS)
 
     def _load(self, order: dict[str, Any]) -> None:
         copy = _Copy(order)
         if copy.id in self.copies:
-            raise gangrun.ProtocolError(f"model {copy.id} was loaded twice")
+            raise ProtocolError(f"model {copy.id} was loaded twice")
         self.copies[copy.id] = copy
         if copy.model.in_ram:
             copy.loading = self.loader.start({**order, "bytes_per_element": self.bytes_per_element})
@@ -91,7 +105,7 @@ class Parking:
         else:
             self._in_main_thread(copy, lambda: self._load_here(copy, 0))
 
-    def _await_load(self, copy: _Copy, loading: gangrun_loader.Loading) -> None:
+    def _await_load(self, copy: _Copy, loading: Loading) -> None:
         outcome = loading.wait()
         with self.server.changed:
             copy.loading = None
@@ -105,15 +119,15 @@ class Parking:
             else:
                 self._accept(copy, outcome)
 
-    def _accept(self, copy: _Copy, outcome: gangrun_loader.Outcome) -> None:
+    def _accept(self, copy: _Copy, outcome: Outcome) -> None:
         if outcome["elements"]:
             ratio = outcome["bytes"] / outcome["elements"]
             self.bytes_per_element = min(ratio, self.bytes_per_element or ratio)
-        copy.path = os.path.join(copy.order["shared_dir"], gangrun_loader.MODEL_FILE)
+        copy.path = os.path.join(copy.order["shared_dir"], MODEL_FILE)
         copy.output, copy.is_loaded = outcome["output"], True
         self.server.send("loaded", id=copy.id, bytes=0)
 
-    def _load_unshared(self, copy: _Copy, outcome: gangrun_loader.Outcome) -> None:
+    def _load_unshared(self, copy: _Copy, outcome: Outcome) -> None:
         size, ranks = outcome["bytes"], int(os.environ.get("LOCAL_WORLD_SIZE") or 1)
         why = f"each of {ranks} ranks needs its own {size} bytes, because {outcome['message']}"
         if size * ranks > copy.order["max_bytes"]:
@@ -126,16 +140,16 @@ class Parking:
         try:
             copy.loaded = self.program.load(copy.model)
             if copy.model.in_ram:
-                copy.reset = gangrun_weights.remember_placement(copy.loaded)
+                copy.reset = weights.remember_placement(copy.loaded)
         except Exception as e:
-            failure = gangrun._load_failure(e)
+            failure = load_failure(e)
         else:
             copy.is_loaded = True
-            gangrun._flush_output()
+            flush_output()
             self.server.send("loaded", id=copy.id, bytes=size)
             return
-        gangrun._free_memory()
-        gangrun._flush_output()
+        free_memory()
+        flush_output()
         self._fail(copy.id, *failure)
 
     def _wake(self, order: dict[str, Any]) -> None:
@@ -151,12 +165,12 @@ class Parking:
             failure = self._park() or self._activate(copy)
         if failure:
             self._release()
-        gangrun._flush_output()
+        flush_output()
         if failure:
             self._fail(copy.id, "wake", failure)
         else:
-            self.server.activate(copy.loaded, copy.model)
-            self.server.report_ready(id=copy.id)
+            self.executor.activate(copy.loaded, self.program.digest(copy.model))
+            self.server.send("ready", **self.executor.ready_fields(), id=copy.id)
 
     def _activate(self, copy: _Copy) -> str:
         """Returns why it failed, or nothing."""
@@ -167,12 +181,12 @@ class Parking:
             print(copy.output, end="", flush=True)
             copy.output = ""
             if copy.path:
-                copy.loaded, mapping = gangrun_weights.restore(copy.path)
+                copy.loaded, mapping = weights.restore(copy.path)
                 copy.mappings.add(mapping)
             self.program.to_gpu(copy.loaded)
         except Exception as e:
             traceback.print_exc()
-            return f"wake: {gangrun._words(e)}"
+            return f"wake: {describe(e)}"
         return ""
 
     def _park(self) -> str:
@@ -183,7 +197,7 @@ class Parking:
                 self.program.park(self.active.loaded)
         except Exception as e:
             traceback.print_exc()
-            failure = f"park: {gangrun._words(e)}"
+            failure = f"park: {describe(e)}"
         self._release()
         return failure
 
@@ -192,17 +206,17 @@ class Parking:
         copy, self.active = self.active, None
         if not copy:
             return
-        self.server.activate(None, None)
+        self.executor.activate(None, "")
         modules: weakref.WeakSet[Any] = weakref.WeakSet()
         if copy.reset:
             copy.reset()
         else:
-            modules.update(gangrun_weights.modules_of(copy.loaded))
+            modules.update(weights.modules_of(copy.loaded))
             copy.loaded, copy.is_loaded = None, bool(copy.path)
-        gangrun._free_memory()
+        free_memory()
         if modules or copy.mappings or not copy.is_loaded:
             _collect_frozen()
-            gangrun._free_memory()
+            free_memory()
 
     def _evict(self, order: dict[str, Any]) -> None:
         copy = self.copies.get(order["id"])
@@ -222,7 +236,7 @@ class Parking:
             self.server.changed.wait_for(lambda: not copy.loading)
         if copy is self.active:
             self._park()  # the model goes even if the hook fails
-            gangrun._flush_output()
+            flush_output()
         if copy.loaded is not None or copy.mappings:
             copy.loaded = copy.reset = None
             _collect_frozen()
@@ -230,7 +244,7 @@ class Parking:
             self.copies.pop(copy.id, None)
             self.server.send("evicted", id=copy.id)
             if copy.mappings:  # the keeper now counts this memory as free
-                self.server.retire("the program still refers to an evicted model: drop such references in park")
+                self.server.fail("the program still refers to an evicted model: drop such references in park")
 
     def _in_main_thread(self, copy: _Copy, work: Callable[[], None]) -> None:
         def chore() -> None:
@@ -239,12 +253,11 @@ class Parking:
                 copy.chores -= 1
 
         copy.chores += 1
-        self.server.chores.append(chore)
-        self.server.changed.notify_all()
+        self.server.between_runs(chore)
 
     def _fail(self, model_id: int, kind: str, message: str, size: int = 0) -> None:
         needed = {"bytes": size} if kind == "too_large" else {}
-        self.server.send("model_error", id=model_id, **{"class": kind}, message=message[:gangrun.MAX_MESSAGE], **needed)
+        self.server.send("model_error", id=model_id, **{"class": kind}, message=message[:MAX_MESSAGE], **needed)
 
 
 def _collect_frozen() -> None:

@@ -1,4 +1,4 @@
-"""Calls a program's load(model) in a separate process, once for all ranks of a lane. Part of gangrun.
+"""Calls a program's load(model) in a separate process, once for all ranks of a lane.
 
 A thread would disturb a run, because from_pretrained patches torch and draws from its global generator. A process can also be
 killed, when it is evicted or outgrows its budget.
@@ -28,8 +28,11 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
-import gangrun
-import gangrun_weights
+from .._cleanup import flush_output
+from .._errors import MAX_MESSAGE, describe, load_failure
+from .._keeper import MAX_LINE
+from .._model import Model
+from . import weights
 
 MODEL_FILE, OUTCOME_FILE = "model", "outcome"
 POLL_SECONDS = 0.01
@@ -44,7 +47,7 @@ Outcome = dict[str, Any]  # "bytes", "elements" and "output"; after a failure al
 class Loader:
     """A rank's handle on its fork server. Create it in the main thread, before any other thread or socket."""
 
-    def __init__(self, load: Callable[[gangrun.Model], Any]) -> None:
+    def __init__(self, load: Callable[[Model], Any]) -> None:
         self._socket, theirs = socket.socketpair()
         gc.freeze()  # a collection would write to the pages that both processes share
 
@@ -92,7 +95,7 @@ class Loading:
 
 def _fork(function: Callable[[], None], orphan_signal: int) -> int:
     """Calls function in a child that gets a signal when this process dies, and runs none of the program's exit handlers."""
-    gangrun._flush_output()
+    flush_output()
     parent = os.getpid()
     if pid := os.fork():
         return pid
@@ -106,11 +109,11 @@ def _fork(function: Callable[[], None], orphan_signal: int) -> int:
     except Exception:
         traceback.print_exc()
     finally:
-        gangrun._flush_output()
+        flush_output()
         os._exit(0)
 
 
-def _serve_forks(rank: socket.socket, load: Callable[[gangrun.Model], Any]) -> None:
+def _serve_forks(rank: socket.socket, load: Callable[[Model], Any]) -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the supervisors
     signal.signal(signal.SIGTERM, signal.SIG_DFL)  # not the program's handler
     while descriptors := socket.recv_fds(rank, 1, 1)[1]:
@@ -123,7 +126,7 @@ class _Abandoned(BaseException):
 
 
 class _Supervisor:
-    def __init__(self, rank: socket.socket, load: Callable[[gangrun.Model], Any]) -> None:
+    def __init__(self, rank: socket.socket, load: Callable[[Model], Any]) -> None:
         self.rank, self.load = rank, load
         self.output = b""
         self.terminated = False
@@ -137,7 +140,7 @@ class _Supervisor:
         try:
             outcome = self.share()
         except OSError as e:
-            outcome = _failure("load", gangrun._words(e))
+            outcome = _failure("load", describe(e))
         with contextlib.suppress(OSError):  # the rank has died
             self.rank.sendall(json.dumps({**outcome, "output": self.output.decode(errors="replace")}).encode())
 
@@ -173,7 +176,7 @@ class _Supervisor:
         return outcome
 
     def produce(self) -> Outcome:
-        elements, stored = gangrun_weights.count_stored(self.order["model"].get("dir") or "")
+        elements, stored = weights.count_stored(self.order["model"].get("dir") or "")
         # load may convert the weights to a smaller type: assume 16 bits until the lane has loaded a model.
         estimate = min(stored, int((self.order["bytes_per_element"] or 2) * elements))
         if estimate > self.order["max_bytes"]:
@@ -196,7 +199,7 @@ class _Supervisor:
         """Calls work in a worker process, which it kills if that uses too much memory. stored is the size on disk."""
         limit = _anonymous_bytes(os.getpid()) + self.order["max_bytes"] + WORKING_MEMORY
         output, their_output = os.pipe()
-        with mmap.mmap(-1, gangrun.MAX_LINE) as result:
+        with mmap.mmap(-1, MAX_LINE) as result:
             pid = _fork(lambda: self.work(work, their_output, result), signal.SIGKILL)
             os.setpgid(pid, pid)
             try:
@@ -240,12 +243,12 @@ class _Supervisor:
         try:
             loaded = self.load(model_of(self.order, in_ram=True))
         except Exception as e:
-            return _failure(*gangrun._load_failure(e))
+            return _failure(*load_failure(e))
         used = _anonymous_bytes(os.getpid()) - before
         try:
-            snapshot = gangrun_weights.Snapshot(loaded)
+            snapshot = weights.Snapshot(loaded)
         except Exception as e:
-            return {**_unshareable(e), "bytes": max(used, gangrun_weights.weight_bytes(loaded))}
+            return {**_unshareable(e), "bytes": max(used, weights.weight_bytes(loaded))}
         size = snapshot.size + -snapshot.size % mmap.PAGESIZE + mmap.PAGESIZE  # the last page is the outcome's
         if size > self.order["max_bytes"]:
             return self.too_large(size)
@@ -257,23 +260,23 @@ class _Supervisor:
 
     def check(self) -> Outcome:
         try:
-            gangrun_weights.restore(self.path)
+            weights.restore(self.path)
         except Exception as e:
             return _unshareable(e)
         return {}
 
 
-def model_of(order: dict[str, Any], in_ram: bool) -> gangrun.Model:
+def model_of(order: dict[str, Any], in_ram: bool) -> Model:
     model = order["model"]
-    return gangrun.Model(model["name"], model.get("version", ""), model.get("dir", ""), in_ram)
+    return Model(model["name"], model.get("version", ""), model.get("dir", ""), in_ram)
 
 
 def _failure(kind: str, message: str, size: int = 0) -> Outcome:
-    return {"class": kind, "message": message[:gangrun.MAX_MESSAGE], **({"bytes": size} if size else {})}
+    return {"class": kind, "message": message[:MAX_MESSAGE], **({"bytes": size} if size else {})}
 
 
 def _unshareable(error: Exception) -> Outcome:
-    return _failure("unsupported", f"the result of load cannot be pickled: {gangrun._words(error)}")
+    return _failure("unsupported", f"the result of load cannot be pickled: {describe(error)}")
 
 
 def _remove(path: str) -> None:

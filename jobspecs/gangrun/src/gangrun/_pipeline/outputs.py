@@ -1,4 +1,4 @@
-"""Converts the output of a diffusers pipeline to values that a checkpoint can hold, and back. Part of gangrun."""
+"""Converts the output of a pipeline to values that a checkpoint can hold, and back."""
 
 from __future__ import annotations
 

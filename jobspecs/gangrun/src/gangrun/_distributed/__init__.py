@@ -1,0 +1,1 @@
+"""torch.distributed's default process group, in a process that serves many gangs."""

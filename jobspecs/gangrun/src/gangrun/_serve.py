@@ -1,0 +1,84 @@
+"""The entry point, which chooses between a lane, a lane that parks, and a run without a cluster."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+import os
+import sys
+from collections.abc import Callable
+from typing import Any, NoReturn
+
+from ._executor import Executor, Render
+from ._keeper import Keeper
+from ._model import Model
+from ._parking.loader import Loader
+from ._parking.models import Parking, Program
+from ._server import Server
+from ._settings import DEFAULTS, limit
+from ._standalone import command
+
+
+def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shards: str = "all", *,
+          park: Callable[[Any], Any] | None = None, wake: Callable[[Any], Any] | None = None) -> NoReturn:
+    """Calls `load()` once, and then `render(loaded, run)` for each gang until the lane closes. Call it from the main thread.
+
+    `render` returns the path of a result inside `run.output_dir`, a dict with `path`, `thumbnail` and `content_type`, or `None`
+    on a rank without a result. The global random generators are seeded from the gang's ID before each run.
+
+    `model` identifies the weights. A checkpoint records them and the params, and a run with others refuses it. If `load` takes a
+    `Model`, the checkpoint records its version, or else `model`, or else its name.
+
+    `resume_shards` selects what a node downloads to resume: `"all"` shards, those of its `"own"` ranks (all of them if the world
+    size has changed), or `"any"` single shard, if every rank saves the same state.
+
+    `wake` and `park` require a `load` that takes a `Model`. `wake(loaded)` replaces the default copy to the GPU, also in a lane
+    that does not park. `park(loaded)` is called before the model is dropped, and must release the program's references to it.
+
+    **Stopped runs.** gangrun resets diffusers' step caches between runs. After a run that is stopped or fails, it also compares
+    the torch modules and pipelines that `render` can reach with their state before the run: their attributes and hooks, the
+    variables that those use, and a checksum of each tensor. If they differ, as with a LoRA that is still loaded, a handwritten
+    cache or accelerate's offloading, it logs that and closes the lane. To keep the lane warm, undo your changes in a `finally`
+    block. An in-place operation such as `load_state_dict` counts even if it is undone, so write through `Tensor.data` instead.
+    What a successful `render` changes stays, as do the program's other variables.
+
+    A stop also closes the lane if the comparison is incomplete: with sparse tensors, with more than `GANGRUN_COMPARE_MIB`
+    (1024) of tensors in host memory, or with more than `GANGRUN_COMPARE_OBJECTS` (100000) objects in containers. Set these in the
+    template's `env`. Higher limits delay every start and cancel.
+    """
+    if resume_shards not in ("all", "own", "any"):
+        raise ValueError(f'resume_shards must be "all", "own" or "any", not {resume_shards!r}')
+    for setting in DEFAULTS:
+        limit(setting)  # an invalid one must fail before the weights are loaded
+    path = os.environ.get("GANGD_RUNNER_SOCKET")
+    if _takes_model(load):
+        program = Program(load, park, wake, model)
+        if path and os.environ.get("GANGD_PARKING") == "1":
+            sys.exit(_serve_parked(path, program, Executor(render, "", resume_shards, in_lane=True)))
+        name, version, directory = (os.environ.get(v, "") for v in ("GANGD_MODEL", "GANGD_MODEL_VERSION", "GANGD_MODEL_DIR"))
+        only = Model(name, version, directory)
+        load, model = functools.partial(program.load_and_wake, only), program.digest(only)
+    elif park or wake:
+        raise ValueError("park and wake require a load function with a parameter: load(model)")
+    executor = Executor(render, model, resume_shards, in_lane=bool(path))
+    sys.exit(Server(Keeper(path), executor).serve(load) if path else command.main(executor, load))
+
+
+def _serve_parked(path: str, program: Program, executor: Executor) -> int:
+    with contextlib.closing(Loader(program.load)) as loader:  # it forks, so it precedes all threads and sockets
+        server = Server(Keeper(path), executor)
+        with contextlib.closing(Parking(program, loader, server, executor)) as parking:
+            return server.serve(parking)
+
+
+def _takes_model(load: Callable[..., Any]) -> bool:
+    """Whether load requires an argument. A decorator may pass it on, or supply it."""
+    def accepts(follow_wrapped: bool, *args: Any) -> bool:
+        try:
+            inspect.signature(load, follow_wrapped=follow_wrapped).bind(*args)
+        except (TypeError, ValueError):  # ValueError: a built-in without a signature
+            return False
+        return True
+
+    return accepts(False, None) and accepts(True, None) and not accepts(True)

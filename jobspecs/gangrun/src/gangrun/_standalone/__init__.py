@@ -1,0 +1,1 @@
+"""Runs a program without a cluster."""
