@@ -183,3 +183,22 @@ func TestVacate_MaxRunKeepsLanesWarm(t *testing.T) {
 		t.Error("the next gang opened new lanes")
 	}
 }
+
+func TestVacate_ALaneThatDiedIdleSpendsNoRetry(t *testing.T) {
+	for _, dispatched := range []bool{false, true} {
+		w, spec := modelWorld(t, 1), simSpec(8, 8)
+		spec.InfraRetries = 0
+		w.await(w.submit(spec), gang.Succeeded)
+		k := w.keepersInOrder()[0]
+		delete(w.keepers, k.lane) // it is killing its engine, which the leader does not know yet
+		g := w.core.gangs.Get(w.submit(spec))
+		if w.await(g.ID(), gang.Launching); dispatched {
+			w.tell(msg.KeeperError{Keeper: k.id(), Run: g.Run(), Class: "dispatch", Retryable: true})
+		}
+		w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "rank 0 exited while the lane was idle"})
+		w.await(g.ID(), gang.Succeeded)
+		if rec := g.Record(); rec.Failures > 0 || len(rec.Avoid) > 0 || rec.Attempts[0].Failure != string(failure.LaneEnded) {
+			t.Errorf("dispatched %t: %+v", dispatched, rec)
+		}
+	}
+}

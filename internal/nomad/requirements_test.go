@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/nomad/feasibility"
 )
 
 // TestFeasibilityAgreesWithNomad compares each prediction with the plan of a real scheduler.
@@ -89,6 +91,25 @@ func TestSharedGroupsNeedANomadThatPinsByID(t *testing.T) {
 		n := wire.node()
 		if usable != (len(n.Devices) == 2) || usable && n.Devices[1].Attributes["index"].Int != 1 || n.DuplicateGroups != nil {
 			t.Errorf("Nomad %s: %+v", version, n)
+		}
+	}
+}
+
+func TestRequirements_StopTimeoutAndPrivateNetwork(t *testing.T) {
+	const attribute = "driver.gang.private_network"
+	nodes := []map[string]string{nil, {attribute: "no user namespaces"}, {attribute: "true"}}
+	for _, c := range []struct {
+		name      string
+		value     any
+		firstNode int
+	}{{"kill_grace", "1s", 0}, {"stop_timeout", "30s", 1}, {"private_network", false, 1}, {"private_network", true, 2}} {
+		job := gangTemplate()
+		job.TaskGroups[0].Tasks[0].Config[c.name] = c.value
+		r := feasibility.Requirements{Datacenters: []string{"*"}, Constraints: requirements(job, job.TaskGroups[0]).Constraints}
+		for i, attributes := range nodes {
+			if unmet := r.Compile().Unmet(&feasibility.Node{Attributes: attributes}); (unmet == "") != (i >= c.firstNode) {
+				t.Errorf("%s = %v on a node with %v: unmet %q", c.name, c.value, attributes, unmet)
+			}
 		}
 	}
 }

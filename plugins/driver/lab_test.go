@@ -73,11 +73,13 @@ func newLab(t *testing.T, settings ...string) *lab {
 	t.Cleanup(cancel)
 	go l.server.Serve(ctx, listener)
 
+	if !strings.Contains(strings.Join(settings, ""), "advertise_addr") {
+		settings = append(settings, `advertise_addr = "127.0.0.1"`)
+	}
 	l.driver = task.New("0.0.0-test", hclog.NewNullLogger())
 	l.config = plugintest.Config(t, l.driver.ConfigSchema(), fmt.Sprintf(`
 		state_dir = %q
 		gangd_addrs = [%q]
-		advertise_addr = "127.0.0.1"
 		nvml = "mock:dgxh100"
 		mock_node = "n1"
 		fault_file = %q

@@ -96,6 +96,10 @@ func runTestRunner(character string) int {
 	case "dies": // before it is ready
 		fmt.Fprintln(os.Stderr, "the weights are on the moon")
 		return 3
+	case "engine":
+		return exitCode(serveEngine())
+	case "loopback":
+		return exitCode(useLoopback())
 	case "parking":
 		return serveParking()
 	case "newer": // speaks a protocol that this keeper does not know
@@ -124,7 +128,11 @@ func sayHello(protocol int) int {
 
 func serve() int {
 	fmt.Println("runner up")
-	if err := runner.Serve(context.Background(), program{}); err != nil {
+	return exitCode(runner.Serve(context.Background(), program{}))
+}
+
+func exitCode(err error) int {
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}

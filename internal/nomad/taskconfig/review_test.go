@@ -118,3 +118,19 @@ func TestTheTableAndTheFieldsAgree(t *testing.T) {
 		t.Errorf("the defaults are %+v, with the faults %v", c, faults)
 	}
 }
+
+func TestReview_StopTimeoutAndPrivateNetwork(t *testing.T) {
+	s, faults := review(t, `{"command": "sh", "stop_timeout": "30s", "private_network": true, "image": "engine:1"}`)
+	if s.StopTimeout.Seconds() != 30 || !s.PrivateNetwork || len(faults) > 0 {
+		t.Errorf("settings %+v, faults %v", s, faults)
+	}
+	for _, attributes := range []string{
+		`"stop_timeout": "0s"`, `"stop_timeout": "11m"`, `"stop_timeout": 30`, `"stop_timeout": "30s", "protocol": "none"`,
+		`"private_network": "yes"`, `"private_network": "${meta.private}"`,
+		`"private_network": true, "launcher": ["docker"]`, `"private_network": true, "allow_overrides": ["ports"]`,
+	} {
+		if _, faults := review(t, `{"command": "sh", `+attributes+`}`); len(faults) != 1 || !strings.HasPrefix(attributes, `"`+faults[0].Attribute) {
+			t.Errorf("%s: faults %v", attributes, faults)
+		}
+	}
+}

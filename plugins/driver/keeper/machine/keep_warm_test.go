@@ -158,3 +158,28 @@ func TestPromptYield_CancelsWithoutProtocol(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestStopTimeout_ReplacesTheLimitOfEveryYield(t *testing.T) {
+	const (
+		limit  = 10 * time.Second
+		kept   = "Ended/YIELDED/false dispatch"
+		killed = "end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/"
+	)
+	for name, c := range map[string]struct {
+		events []Event
+		want   string
+	}{
+		"cancel in time":     {[]Event{promptYield, limit - 1, stoppedA, stoppedB, runNext}, kept},
+		"preemption in time": {[]Event{yield, limit - 1, stoppedA, stoppedB, runNext}, kept},
+		"no run meanwhile":   {[]Event{promptYield, stoppedA, limit - 1, runNext}, "Refused"},
+		"late cancel":        {[]Event{promptYield, limit, Gone{}}, killed + "0"},
+		"is not extended":    {[]Event{yield, limit / 2, promptYield, yield, limit / 2, Gone{}}, killed + "1"},
+	} {
+		m := orderedLane(t, "", runOf("sea-1", 1))
+		m.stopTimeout = limit
+		play(t, m, []Event{onAll})
+		if got := play(t, m, c.events); got != "dismiss "+c.want || m.Hello().GetStopTimeoutMillis() != 10_000 {
+			t.Errorf("%s: got %q, want %q; hello %v", name, got, c.want, m.Hello())
+		}
+	}
+}

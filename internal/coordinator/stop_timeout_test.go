@@ -1,0 +1,78 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const longStop = 5 * time.Minute
+
+// stoppingSlowly returns a gang that has used nearly all of its stop_timeout, and one that needs its GPUs.
+func stoppingSlowly(t *testing.T, cause string) (w *world, k *simKeeper, id, next gang.ID) {
+	w = modelWorld(t, 1)
+	w.runSteps = 1000
+	first, second := simSpec(8, 8), simSpec(8, 8)
+	switch cause {
+	case "max_run":
+		first.MaxRun = 2 * time.Second
+	case "preemption":
+		first.Tier, second.Tier = "background", "interactive"
+	}
+	id, keepers := w.running(2, first)
+	k = keepers[0]
+	k.hung = true
+	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities(), StopTimeout: longStop})
+	if next = w.submit(second); cause == "cancel" {
+		w.tell(w.cancelRequest(id))
+	}
+	w.until(2, "the yield", w.core.lanes.Get(k.lane).Yielding)
+	w.pass(longStop - time.Second)
+	if !w.state(id).Placed() || w.state(next) != gang.Queued {
+		t.Fatalf("during the stop, the gangs are %s and %s", w.state(id), w.state(next))
+	}
+	return w, k, id, next
+}
+
+func TestStopTimeout_TheNextGangWaitsAndStarts(t *testing.T) {
+	for _, cause := range []string{"cancel", "max_run", "preemption"} {
+		for name, end := range map[string]func(*world, *simKeeper){
+			"answer": nil,
+			"retire": func(w *world, k *simKeeper) {
+				w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeYielded, Closing: true})
+			},
+			"exit":     func(w *world, k *simKeeper) { w.tell(msg.KeeperRankExit{Keeper: k.id(), Run: k.run}) },
+			"failover": func(w *world, _ *simKeeper) { w.failOver() },
+		} {
+			t.Run(cause+"/"+name, func(t *testing.T) {
+				w, k, id, next := stoppingSlowly(t, cause)
+				if end == nil {
+					k.hung = false
+					w.yields(k, msg.YieldRun{Run: k.run})
+				} else {
+					end(w, k)
+					if w.runFor(closeWithin / 2); w.state(next) != gang.Queued {
+						t.Fatalf("the next gang is %s while processes remain", w.state(next))
+					}
+					w.wake(k)
+				}
+				w.await(next, gang.Running)
+				if warm := w.core.gangs.Get(next).Members()[0].Lane == k.lane; warm != (end == nil) {
+					t.Errorf("warm start: %t", warm)
+				}
+				if rec := w.core.gangs.Get(id).Record(); rec.Failures > 0 || len(rec.Avoid) > 0 || rec.GPUMillis < 8*(longStop-time.Second).Milliseconds() {
+					t.Errorf("the stop was blamed on something, or not charged: %+v", rec)
+				}
+			})
+		}
+	}
+}
+
+func TestStopTimeout_ALaneThatOutlivesItIsAbandoned(t *testing.T) {
+	w, _, id, next := stoppingSlowly(t, "cancel")
+	if w.pass(closeWithin + 2*time.Second); w.state(id) != gang.Cancelled || w.state(next) != gang.Queued {
+		t.Errorf("the gangs are %s and %s", w.state(id), w.state(next))
+	}
+}
