@@ -79,7 +79,7 @@ class StepTimeTest(unittest.TestCase):
 
     def attention_step(self, heads, world, rank, seconds_per_head=1):
         """Returns the time that a rank reports for one self-attention, and half a second of other work."""
-        def attend(query, *_):
+        def attend(query, *_, **__):
             self.gpu.enqueue(seconds_per_head * query.shape[sequence_parallel.HEADS])
             return query
 

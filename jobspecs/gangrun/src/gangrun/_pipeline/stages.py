@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 from collections.abc import Callable
 from types import FrameType
 from typing import Any
@@ -27,18 +26,21 @@ class Stages:
         self.loop: Loop | None = None
         self.call_count = 0
         self.schedulers: list[Any] = []  # this run's copies
-        attempt.cleanup.callback(vars(self).clear)  # the loop's frame refers back to this object, and holds GPU memory
+        self._history: History | None = None
+        attempt.cleanup.callback(self._release)
 
-    @functools.cached_property
+    @property
     def history(self) -> History:
-        history = History()
-        if saved := self.reader.state():
-            history.read(saved, self.reader.step, with_calls=self.attempt.world == 1)
-            self.reader.release()
-        return history
+        if not self._history:
+            history = History()
+            if saved := self.reader.state():
+                history.read(saved, self.reader.step, with_calls=self.attempt.world == 1)
+                self.reader.release()
+            self._history = history
+        return self._history
 
     def arguments(self, pipe: Any, generator: Any) -> dict[str, Any]:
-        is_first = not self.schedulers and "history" not in vars(self)
+        is_first = not self.schedulers and not self._history
         if is_first and (saved := self.reader.state()) and not is_from_pipeline(saved):
             return self._skip_all(pipe, generator)
         return self._follow(pipe, generator, None)
@@ -118,6 +120,10 @@ class Stages:
         loop, self.loop = self.loop, None
         if loop:
             loop.leave()
+
+    def _release(self) -> None:
+        """Frees GPU memory without a garbage collection: the run and the loop's frame refer back to this object."""
+        del self.run, self.loop, self.schedulers, self.inspected, self._history
 
     def _save_output(self, call: Call, output: Any) -> None:
         """Saves nothing on several ranks: their outputs may differ, and a rank that skips a call would miss its collectives."""
