@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 )
 
@@ -33,19 +32,21 @@ func TestPyTorch(t *testing.T) {
 	c.tell(t, pytorchParts...)
 }
 
-var provideTorch = sync.OnceValues(func() ([]byte, error) {
-	cmd := exec.Command("../.tools/python/provide", "torch")
-	cmd.Stderr = os.Stderr
-	return cmd.Output()
-})
+// torchPython returns the path of an interpreter with PyTorch and the diffusers of earlier releases.
+// torchrun and accelerate are in the same directory.
+func torchPython(t testing.TB) string { return providePython(t, "torch") }
 
-// torchPython returns the path of an interpreter with PyTorch and diffusers, installing them on
-// first use. torchrun and accelerate are in the same directory.
-func torchPython(t testing.TB) string {
+// providePython returns the interpreter of an environment of .tools/python, installing it on first use.
+func providePython(t testing.TB, name string) string {
 	t.Helper()
-	out, err := provideTorch()
+	cmd := exec.Command("../.tools/python/provide", name)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("provide PyTorch: %v", err)
+		t.Fatalf("provide the Python environment %s: %v", name, err)
 	}
 	return strings.TrimSpace(string(out))
 }
+
+// gangrunPython returns the path of an interpreter with the current versions of gangrun's requirements.
+func gangrunPython(t testing.TB) string { return providePython(t, "gangrun") }

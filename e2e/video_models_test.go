@@ -32,37 +32,50 @@ func (r videoRequest) with(name string, value any) videoRequest {
 	return out
 }
 
-// TestVideoModels serves tiny models of each kind from `gangd dev`, without root and at its defaults, and
-// preempts each once. One SDK renders the undisturbed video, and the other the preempted one.
+// TestVideoModels serves tiny models with the current diffusers from `gangd dev`, without root and at its
+// defaults, and preempts each once. One SDK renders the undisturbed video, and the other the preempted one.
 func TestVideoModels(t *testing.T) {
 	computeSlots.run(t)
-	kinds := []string{"wan-lora", "ltx", "ltx-two-stage", "skyreels"}
-	m := startModelServer(t, kinds)
-	sdks := []sdk{pythonRenderer(t), nodeRenderer(t)}
-	for n, kind := range kinds {
-		t.Run(kind, func(t *testing.T) {
-			m := m.with(t)
-			request := videoRequest{"model": kind, "prompt": "a cat", "seed": fmt.Sprint(longSeed), "tier": "production"}
-			draft := request.with("tier", "interactive")
-			if kind != "wan-lora" {
-				m.checkPreemption(sdks[n%2], sdks[1-n%2], request, draft)
-				return
-			}
-			plain := m.render(sdks[0], draft).wait()
-			// The preempting video has no LoRA, and runs in the same process.
-			between := m.checkPreemption(sdks[0], sdks[1], request.with("lora", "anime"), draft)
-			styled := m.render(sdks[1], draft.with("lora", "anime")).wait()
-			if !bytes.Equal(between.content, plain.content) || bytes.Equal(styled.content, plain.content) {
-				t.Error("want the LoRA to change its own video, and no other")
-			}
-			if lane := plain.gang.Members[0].Lane; between.gang.Members[0].Lane != lane || styled.gang.Members[0].Lane != lane {
-				t.Errorf("want all videos in lane %s: %+v, %+v", lane, between.gang.Members, styled.gang.Members)
-			}
-		})
+	m := startModelServer(t, []string{"wan-lora", "ltx2", "skyreels", "ltx-two-stage"})
+	python, node := pythonRenderer(t), nodeRenderer(t)
+	request := func(model string) videoRequest {
+		return videoRequest{"model": model, "prompt": "a cat", "seed": fmt.Sprint(longSeed), "tier": "production"}
 	}
+	m.occupy(6)
+	t.Run("two stages of LTX on two ranks", func(t *testing.T) {
+		got, _ := m.with(t).checkPreemption(python, node, request("ltx-two-stage"))
+		if gpus := got.gang.Members[0].GPUs; len(gpus) != 2 {
+			t.Errorf("the video ran on %v, want two GPUs", gpus)
+		}
+	})
+	m.occupy(1)
+	t.Run("Wan with a step cache and a LoRA pair", func(t *testing.T) {
+		m, draft := m.with(t), request("wan-lora").with("tier", "interactive")
+		plain := m.create(draft).wait()
+		// The preempting video has no LoRA, and runs in the same process.
+		_, between := m.checkPreemption(python, node, request("wan-lora").with("lora", "lightning"))
+		styled := m.render(node, draft.with("lora", "lightning")).wait()
+		if !bytes.Equal(between.content, plain.content) || bytes.Equal(styled.content, plain.content) {
+			t.Error("want the LoRA to change its own video, and no other")
+		}
+		if lane := plain.gang.Members[0].Lane; between.gang.Members[0].Lane != lane || styled.gang.Members[0].Lane != lane {
+			t.Errorf("want all videos in lane %s: %+v, %+v", lane, between.gang.Members, styled.gang.Members)
+		}
+	})
+	t.Run("LTX-2 with sound", func(t *testing.T) {
+		got, _ := m.with(t).checkPreemption(node, python, request("ltx2"))
+		probe := exec.CommandContext(t.Context(), "ffprobe", "-show_entries", "stream=codec_name,start_time,duration", "-of", "csv=p=0", "-")
+		probe.Stdin = bytes.NewReader(got.content)
+		streams, err := probe.Output()
+		must(t, err)
+		if want := "h264,0.000000,2.125000\naac,0.000000,2.125000\n"; string(streams) != want {
+			t.Errorf("the streams are %q, want %q", streams, want)
+		}
+	})
+	t.Run("SkyReels in chunks", func(t *testing.T) { m.with(t).checkPreemption(node, python, request("skyreels")) })
 }
 
-// modelServer is a `gangd dev` cluster with one free GPU.
+// modelServer is a `gangd dev` cluster with one node of eight GPUs.
 type modelServer struct {
 	*installation
 	api *client.Client
@@ -77,27 +90,35 @@ func (m modelServer) with(t *testing.T) modelServer {
 // startModelServer follows docs/guides/video-model.md.
 func startModelServer(t *testing.T, kinds []string) modelServer {
 	i := newInstallation(t, videoModelsPort)
-	python, shipped := torchPython(t), i.dir+"/usr/share/gangd/jobspecs/wan/"
-	build := []string{python, shipped + "tiny_model.py"}
+	python, shipped := gangrunPython(t), i.dir+"/usr/share/gangd/jobspecs/"
+	// The shared environment has gangrun's requirements, but not gangrun.
+	sources, command := i.dir+"/gangrun-src", i.dir+"/gangrun-diffusers"
+	must(t, os.CopyFS(sources, os.DirFS("../jobspecs/gangrun/src")))
+	must(t, os.WriteFile(command, fmt.Appendf(nil, "#!/bin/sh\nPYTHONPATH=%q exec %q -m gangrun.diffusers\n", sources, python), 0o755))
+	build := []string{"env", "PYTHONPATH=" + sources, python, "-m", "gangrun.diffusers.tiny_model"}
 	for _, kind := range kinds {
 		build = append(build, "--kind", kind)
 	}
 	i.run(i.asUser(append(build, "models")...))
-	dev, _ := i.startDev("-nodes", "1", "-config", shipped+"models.videos.hcl")
+	dev, _ := i.startDev("-nodes", "1", "-config", shipped+"wan/models.videos.hcl")
 	t.Cleanup(func() { must(t, dev.Process.Signal(syscall.SIGTERM)) })
 	i.run(i.asUser("nomad", "job", "run", fmt.Sprint("-address=http://127.0.0.1:", videoModelsPort+10),
-		"-var", "python="+python, "-var", "script="+shipped+"render.py", "-var", `env={WAN_DEVICE="cpu", OMP_NUM_THREADS="1", HF_HUB_OFFLINE="1"}`, shipped+"wan.nomad.hcl"))
+		"-var", "command="+command, "-var", `env={GANGRUN_DEVICE="cpu", GLOO_SOCKET_IFNAME="lo", OMP_NUM_THREADS="1", HF_HUB_OFFLINE="1"}`,
+		shipped+"diffusers/diffusers.nomad.hcl"))
 	for _, kind := range kinds {
 		i.run(i.asUser("gangd", "model", "push", kind, "models/"+kind))
 	}
 	api, err := client.New(client.Config{Address: i.address()})
 	must(t, err)
-	m := modelServer{i, api}
-	occupant := gangFile("occupant", shape(7, 7, `tier = "interactive"`, `estimate = "2h"`), small+"steps = 1000\nstep_ms = 5000")
-	made, err := api.SubmitFile(i.ctx, []byte(occupant))
-	must(t, err)
+	return modelServer{i, api}
+}
+
+// occupy holds GPUs until the cluster stops.
+func (m modelServer) occupy(gpus int) {
+	occupant := gangFile("occupant", shape(gpus, gpus, `tier = "interactive"`, `estimate = "2h"`), small+"steps = 1000\nstep_ms = 5000")
+	made, err := m.api.SubmitFile(m.ctx, []byte(occupant))
+	must(m.t, err)
 	m.await(made.Gangs[0].ID, "the occupant runs", func(g client.Gang) bool { return g.Progress != nil })
-	return m
 }
 
 func (m modelServer) await(id, what string, done func(client.Gang) bool) {
@@ -116,9 +137,9 @@ func (m modelServer) await(id, what string, done func(client.Gang) bool) {
 	})
 }
 
-// checkPreemption lets draft preempt request halfway, and compares the result with an undisturbed
-// video. It returns the draft.
-func (m modelServer) checkPreemption(first, second sdk, request, draft videoRequest) rendered {
+// checkPreemption lets a draft of the same model preempt request halfway, and compares the result
+// with an undisturbed video.
+func (m modelServer) checkPreemption(first, second sdk, request videoRequest) (got, draft rendered) {
 	var want rendered
 	for steps := 30; ; steps = min(1000, steps*int(1+minWanRun.Milliseconds()/max(1, want.gang.RunMillis))) {
 		request = request.with("num_inference_steps", steps)
@@ -131,8 +152,8 @@ func (m modelServer) checkPreemption(first, second sdk, request, draft videoRequ
 	m.await(victim.gangID(), "the video is half done", func(g client.Gang) bool {
 		return g.Progress != nil && g.Progress.Step*2 > g.Progress.Steps
 	})
-	preemptor := m.create(draft)
-	got := victim.wait()
+	preemptor := m.create(request.with("tier", "interactive"))
+	got = victim.wait()
 	if got.gang.Attempt != 2 || got.gang.Attempts[0].SavedStep == 0 {
 		m.t.Fatalf("the attempts are %+v, want one resume from a checkpoint", got.gang.Attempts)
 	}
@@ -140,7 +161,7 @@ func (m modelServer) checkPreemption(first, second sdk, request, draft videoRequ
 	if !bytes.Equal(got.content, want.content) {
 		m.t.Error("the resumed video differs from the undisturbed one")
 	}
-	return preemptor.wait()
+	return got, preemptor.wait()
 }
 
 // sdk returns the command that renders a request into a file.

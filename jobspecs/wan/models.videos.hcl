@@ -2,14 +2,15 @@
 # The times are nominal.
 videos {
   model "wan-lora" {
-    description  = "Tiny Wan with two LoRAs"
-    template     = "wan"
+    description  = "Tiny Wan with LoRAs and a step cache"
+    template     = "diffusers"
     weights      = "wan-lora"
     sizes        = ["64x64", "128x64"]
     seconds      = [2, 1]
     fps          = 8
     frame_counts = "4n+1"
     steps        = 8
+    params       = { step_cache = "first_block threshold=0.05" }
 
     checkpoint {}
 
@@ -26,7 +27,7 @@ videos {
     }
     input "lora" {
       type    = "choice"
-      choices = ["anime", "film"]
+      choices = ["anime", "film", "lightning"]
     }
     input "lora_scale" {
       type = "number"
@@ -48,9 +49,48 @@ videos {
     }
   }
 
+  model "wan-ti2v" {
+    description  = "Tiny Wan 2.2 TI2V"
+    template     = "diffusers"
+    weights      = "wan-ti2v"
+    sizes        = ["64x64", "128x64"]
+    seconds      = [2, 1]
+    fps          = 8
+    frame_counts = "4n+1"
+    steps        = 8
+    takes_image  = true
+
+    checkpoint {}
+
+    input "num_inference_steps" {
+      type  = "integer"
+      min   = 2
+      max   = 100
+      param = "steps"
+    }
+    input "guidance_scale" {
+      type = "number"
+      min  = 1
+      max  = 10
+    }
+
+    measured "64x64" {
+      seconds = 2
+      took    = { "1" = "3s" }
+    }
+    tier "production" {
+      within = "5m"
+      price  = "0.0005"
+    }
+    tier "interactive" {
+      within = "1m"
+      price  = "0.001"
+    }
+  }
+
   model "ltx" {
     description  = "Tiny LTX-Video"
-    template     = "wan"
+    template     = "diffusers"
     weights      = "ltx"
     sizes        = ["64x64", "128x64"]
     seconds      = [2, 1]
@@ -88,8 +128,8 @@ videos {
   }
 
   model "ltx-two-stage" {
-    description  = "Tiny LTX-Video, refined after upsampling"
-    template     = "wan"
+    description  = "Tiny LTX-Video on two GPUs, refined after upsampling"
+    template     = "diffusers"
     weights      = "ltx-two-stage"
     sizes        = ["64x64", "128x64"]
     seconds      = [2, 1]
@@ -118,6 +158,45 @@ videos {
 
     measured "64x64" {
       seconds = 2
+      took    = { "2" = "3s" }
+    }
+    tier "production" {
+      within = "5m"
+      price  = "0.0005"
+    }
+    tier "interactive" {
+      within = "1m"
+      price  = "0.001"
+    }
+  }
+
+  model "ltx2" {
+    description  = "Tiny LTX-2, with sound"
+    template     = "diffusers"
+    weights      = "ltx2"
+    sizes        = ["64x64", "128x64"]
+    seconds      = [2, 1]
+    fps          = 8
+    frame_counts = "8n+1"
+    steps        = 8
+    takes_image  = true
+
+    checkpoint {}
+
+    input "num_inference_steps" {
+      type  = "integer"
+      min   = 2
+      max   = 1000
+      param = "steps"
+    }
+    input "guidance_scale" {
+      type = "number"
+      min  = 1
+      max  = 10
+    }
+
+    measured "64x64" {
+      seconds = 2
       took    = { "1" = "3s" }
     }
     tier "production" {
@@ -132,7 +211,7 @@ videos {
 
   model "hunyuan" {
     description  = "Tiny HunyuanVideo"
-    template     = "wan"
+    template     = "diffusers"
     weights      = "hunyuan"
     sizes        = ["64x64", "128x64"]
     seconds      = [2, 1]
@@ -170,7 +249,7 @@ videos {
 
   model "cogvideox" {
     description  = "Tiny CogVideoX"
-    template     = "wan"
+    template     = "diffusers"
     weights      = "cogvideox"
     sizes        = ["64x64", "128x64"]
     seconds      = [2, 1]
@@ -208,7 +287,7 @@ videos {
 
   model "skyreels" {
     description  = "Tiny SkyReels V2, generated in chunks"
-    template     = "wan"
+    template     = "diffusers"
     weights      = "skyreels"
     sizes        = ["64x64", "128x64"]
     seconds      = [2, 1]

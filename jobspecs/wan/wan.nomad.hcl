@@ -5,11 +5,7 @@
 #
 # gangd derives a job from it for each lane, pinned to a node and to GPUs, and dispatches that. This one never runs.
 #
-# render.py lists the params and inputs. Set these variables with, for example, -var 'env={WAN_DEVICE="cpu"}':
-#
-#   WAN_DEVICE    cuda (NCCL, 16-bit) or cpu (gloo, float32). The default is cuda, unless PyTorch is a CPU build.
-#   WAN_LORA_DIR  A directory of LoRAs for all models.
-#   WAN_VERIFY    The response to silent corruption: enforce (the default on the CPU), report (the default on CUDA) or off.
+# New installations should use ../diffusers/diffusers.nomad.hcl. docs/reference/diffusers.md lists the settings of both.
 #
 # Each GPU holds the whole model, about 69 GB for Wan 2.2 A14B. A lane that parks keeps one more copy of each model in host RAM,
 # the active one included. The defaults hold one A14B model. For three, add -var memory=262144 -var park_memory=200GiB.

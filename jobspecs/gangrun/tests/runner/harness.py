@@ -11,6 +11,8 @@ import numpy
 import gangrun
 from gangrun.diffusers import render
 
+from ..direct import DirectRun
+
 PARAMS = {"prompt": "a cat", "width": 32, "height": 32, "frames": 9, "steps": 2}
 
 
@@ -29,21 +31,17 @@ class RunnerTest(unittest.TestCase):
     def frames(self, loaded: render.Loaded, order: dict[str, Any] | None = None, checkpoint_at: int = 0,
                **params: Any) -> numpy.ndarray:
         """Returns the frames before they are encoded. A param that is ... is left out."""
-        self.server = mock.MagicMock(model="test")
-        self.current = gangrun.Run(self.server, {
-            "gang": "test", "attempt": 1, "rank": 0, "world": 1, "output_dir": str(self.dir), "checkpoint_dir": str(self.dir),
-            "params": {name: value for name, value in (PARAMS | params).items() if value is not ...}, **(order or {}),
-        })
-        self.server.current, self.current._ordered = self.current, (checkpoint_at, False)
-        gangrun._seed("test")
-        with mock.patch("gangrun.diffusers.render.write_video") as write:
-            render.render(loaded, self.current)
-        self.current._await_writer()
-        return write.call_args.args[1]
+        params = {name: value for name, value in (PARAMS | params).items() if value is not ...}
+        self.direct = DirectRun(output_dir=str(self.dir), checkpoint_dir=str(self.dir), checkpoint_at=checkpoint_at,
+                                params=params, **order or {})
+        with self.direct as run, mock.patch("gangrun.diffusers.render.write_video") as write:
+            render.render(loaded, run)
+        _, frames, _, self.sound = write.call_args.args
+        return numpy.stack(list(frames))
 
     def sent(self, kind: str) -> list[dict[str, Any]]:
         """Returns the last run's messages of a type."""
-        return [call.kwargs for call in self.server.send.call_args_list if call.args[0] == kind]
+        return self.direct.sent(kind)
 
     def assert_resumes(self, loaded: render.Loaded, step: int, order: dict[str, Any] | None = None,
                        **params: Any) -> numpy.ndarray:

@@ -9,15 +9,14 @@ import torch
 from PIL import Image
 
 import gangrun
-from gangrun.diffusers import render
-from gangrun.diffusers import tiny_model
+from gangrun.diffusers import render, tiny_model
 
 from .harness import RunnerTest, load
 
 EVERYTHING = bool(os.environ.get("GANGD_EVERYTHING"))
 KINDS = {
     "ltx": {}, "ltx-two-stage": {"two_stage": True, "refine_steps": 5}, "hunyuan": {}, "cogvideox": {},
-    "skyreels": {"base_num_frames": 9, "overlap_history": 5},
+    "skyreels": {"base_num_frames": 9, "overlap_history": 5}, "ltx2": {"max_sequence_length": 128}, "wan-ti2v": {},
 }
 
 
@@ -53,7 +52,7 @@ class FamiliesTest(RunnerTest):
         for kind, params in KINDS.items():
             for step in range(1, 4) if EVERYTHING else (3,):  # step 3 is in the second stage or chunk, if there is one
                 with self.subTest(kind, step=step):
-                    steps = 2 if params else 4
+                    steps = 2 if kind in ("ltx-two-stage", "skyreels") else 4
                     video = self.assert_resumes(self.models[kind], step, width=40, height=18, frames=12, steps=steps, **params)
                     self.assertEqual(video.shape, (12, 18, 40, 3))
                     self.assertEqual([self.sent("step")[-1][field] for field in "in"], [4, 4])
@@ -91,6 +90,7 @@ class FamiliesTest(RunnerTest):
         for model, name, params in (
             (self.models["ltx"], "image", {}), (from_image, "image", {}), (self.models["skyreels"], "image", {}),
             (self.models["ltx-two-stage"], "last_frame", KINDS["ltx-two-stage"]), (wan, "last_frame", {}),
+            (self.models["ltx2"], "image", {}), (self.models["wan-ti2v"], "image", {}),
         ):
             with self.subTest(model.name):
                 red = self.frames(model, self.inputs(**{"image": "red", name: "red"}), frames=4, **params)
@@ -101,12 +101,58 @@ class FamiliesTest(RunnerTest):
                 self.assertFalse(numpy.array_equal(video, red))
 
     def test_last_frame_that_the_pipeline_would_ignore(self):
-        ti2v = self.saved("ti2v", tiny_model.wan(image_to_video=True, expand_timesteps=True))
-        self.assert_refused("takes no last_frame", ti2v, self.inputs(image="red", last_frame="blue"))
+        self.assert_refused("takes no last_frame", self.models["wan-ti2v"], self.inputs(image="red", last_frame="blue"))
+
+    def test_image_and_sound_equal_diffusers_own(self):
+        for kind, pipeline in (("wan-ti2v", diffusers.WanImageToVideoPipeline), ("ltx2", diffusers.LTX2ImageToVideoPipeline)):
+            want = pipeline.from_pretrained(self.dir / kind)(
+                image=Image.new("RGB", (64, 64), "red"), prompt="a cat", width=64, height=64, num_frames=9, guidance_scale=2,
+                num_inference_steps=2, generator=torch.Generator().manual_seed(0), output_type="np")
+            video = self.frames(self.models[kind], self.inputs(image="red"), width=64, height=64, frames=6, guidance_scale=2)
+            numpy.testing.assert_array_equal(video, want.frames[0, :6])
+        self.assertEqual(self.sound.rate, 24000)
+        numpy.testing.assert_array_equal(self.sound.samples, want.audio[0, :, :6000])  # 6 frames at 24 fps
+
+    def test_step_caches_skip_work_and_resume(self):
+        caches = ("first_block threshold=9", "mag mag_ratios=[1,0.99]", "taylorseer disable_cache_before_step=1")
+        for kind in ("wan-ti2v", "ltx", "ltx2", "hunyuan", "cogvideox", "ltx-two-stage"):
+            model, params = self.models[kind], {"steps": 5, "frames": 1, **KINDS[kind]}
+            plain = self.frames(model, **params)
+            for cache in {"ltx2": caches[2:], "ltx-two-stage": caches[::2]}.get(kind, caches):
+                with self.subTest(kind, cache=cache):
+                    self.assertFalse(numpy.array_equal(self.assert_resumes(model, 3, step_cache=cache, **params), plain))
+            with mock.patch.object(render, "STEP_CACHE", caches[2]):
+                self.assertFalse(numpy.array_equal(self.frames(model, **params), plain))
+                numpy.testing.assert_array_equal(self.frames(model, step_cache="off", **params), plain)
+
+    def test_bad_step_cache(self):
+        for kind, cache, message in (
+            ("ltx", "tea", "must begin with"), ("ltx", "first_block 0.2", "no option"), ("ltx", "mag", "needs the model's"),
+            ("ltx", "first_block threshold=NaN", "non-negative"), ("ltx", "taylorseer cache_interval=0", "positive integer"),
+            ("ltx", "mag mag_ratios=[1, 1]", "without spaces"), ("ltx2", "first_block", "off or taylorseer"),
+            ("skyreels", "taylorseer", "must be off for"), ("ltx-two-stage", "mag mag_ratios=[1]", "two stages"),
+        ):
+            self.assert_refused(message, self.models[kind], step_cache=cache, **KINDS[kind])
+
+    def test_old_diffusers_refuses_new_features(self):
+        with mock.patch.object(diffusers, "__version__", "0.35.2"):
+            self.assert_refused("needs diffusers", self.models["ltx"], step_cache="first_block")
+            self.assert_refused("needs diffusers", self.models["ltx"], {"world": 2})
+
+    def test_long_video_is_decoded_in_tiles_unless_that_is_off(self):
+        for kind, tiling, longest in (("ltx", "on", 49), ("ltx2", "on", 49), ("ltx", "off", 73)):
+            with mock.patch.dict(os.environ, GANGRUN_VAE_TILING=tiling, GANGRUN_VAE_TILE_FRAMES="48"):
+                model, tiles = load(self.dir / kind), mock.Mock(return_value=None)
+            model.pipe.vae.decoder.register_forward_hook(tiles)
+            self.assertEqual(len(self.frames(model, frames=73)), 73)
+            self.assertEqual(max(call.args[2].shape[2] for call in tiles.call_args_list), longest)
+
+    def test_size_whose_last_tile_would_have_one_latent(self):
+        self.assertEqual(self.frames(self.models["ltx2"], width=928, frames=1).shape, (1, 32, 928, 3))
 
     def test_trimming_keeps_a_given_last_frame(self):
         numbered = numpy.arange(9).reshape(9, 1, 1, 1)
-        self.assertEqual(render.trim(numbered, {"num_frames": 5}, keep_last=True).ravel().tolist(), [0, 2, 4, 6, 8])
+        self.assertEqual(numpy.ravel(render.trim(numbered, {"num_frames": 5}, keep_last=True)).tolist(), [0, 2, 4, 6, 8])
 
     def test_bad_params(self):
         ltx = self.models["ltx"]
@@ -114,7 +160,8 @@ class FamiliesTest(RunnerTest):
             self.assert_refused("unknown param", ltx, **{name: value})
         for value in ("1", True, [1]):
             self.assert_refused("must be a number", ltx, guidance_rescale=value)
-        self.assert_refused("runs on one GPU", ltx, {"world": 2})
+        self.assert_refused("runs on one GPU", self.models["hunyuan"], {"world": 2})
+        self.assert_refused("must divide the model's 4 attention heads", ltx, {"world": 3})
         self.assert_refused("latent_upsampler", ltx, two_stage=True)
         self.assert_refused("takes no last_frame", ltx, self.inputs(image="red", last_frame="red"))
         self.assert_refused("cannot be read", ltx, self.inputs(image="missing"))

@@ -49,6 +49,31 @@ class LoraTest(RunnerTest):
             self.model.pipe.register_to_config(boundary_ratio=boundary)
             self.assertGreater(abs(self.video(lora="anime") - self.video()).max(), 0.02)
 
+    def test_pair_equals_weights_merged_into_each_expert(self):
+        self.model.pipe.register_to_config(boundary_ratio=0.6)
+        video = self.video(lora="lightning", steps=4)
+        for expert, level in ((self.model.pipe.transformer, "high"), (self.model.pipe.transformer_2, "low")):
+            weights = safetensors.torch.load_file(self.loras / f"lightning/{level}_noise_model.safetensors")
+            for path, layer in expert.named_modules(prefix="transformer"):
+                if f"{path}.lora_A.weight" in weights:
+                    layer.weight.data += weights[f"{path}.lora_B.weight"] @ weights[f"{path}.lora_A.weight"]
+        numpy.testing.assert_allclose(video, self.video(steps=4), atol=1e-3)
+
+    def test_half_of_a_pair_is_refused(self):
+        weights = safetensors.torch.load_file(self.loras / "anime.safetensors")
+        (self.loras / "half").mkdir()
+        halves = ("high_noise_model", "x-LowNoise", "style_HIGH_fp16", "style_LOW_fp16")
+        for name in (*halves, "half/high_noise_model", "low_poly"):
+            self.save(name, weights)
+        for name in halves:
+            self.assert_refused("one of the model's two experts", self.model, lora=name)
+        self.video(lora="low_poly")
+        self.assert_refused("not one complete pair", self.model, lora="half")
+        self.save("half/low_noise_model", {key.replace("transformer.", "unet."): value for key, value in weights.items()})
+        self.assert_refused("does not fit", self.model, lora="half")
+        self.model.pipe.transformer_2 = None
+        self.assert_refused("does not have two experts", self.model, lora="lightning")
+
     def test_interrupted_run(self):
         for target, method in ((peft, "set_peft_model_state_dict"), (gangrun.Run, "step"), (self.model.pipe.vae, "decode")):
             for error in (gangrun.Cancelled, torch.OutOfMemoryError):

@@ -1,20 +1,15 @@
 """render.py with three parked pipelines on two ranks. Its results are the raw frames."""
 
-import contextlib
 import hashlib
+import importlib
 import os
 import pathlib
 import re
-import runpy
 import signal
 import tempfile
-import types
 import unittest
 
-import imageio
-
-from gangrun.diffusers import render
-from gangrun.diffusers import tiny_model
+from gangrun.diffusers import render, tiny_model
 
 from ..lane import Lane
 
@@ -22,13 +17,9 @@ PARAMS = {"prompt": "a cat", "width": 32, "height": 32, "frames": 5, "steps": 3}
 
 
 def program():
-    @contextlib.contextmanager
-    def get_writer(path, **_):
-        with open(path, "wb") as file:
-            yield types.SimpleNamespace(append_data=lambda frame: file.write(frame.tobytes()))
-
-    imageio.get_writer = get_writer
-    runpy.run_path(render.__file__, run_name="__main__")
+    importlib.reload(render)  # reads the lane's environment
+    render.write_video = lambda path, frames, *_: pathlib.Path(path).write_bytes(frames.numpy().tobytes())
+    render.main()
 
 
 class ParkedWanTest(unittest.TestCase):
@@ -109,4 +100,4 @@ class ParkedWanTest(unittest.TestCase):
         lane = Lane(self, program, WAN_MODEL=self.dirs[0])
         self.assertEqual(lane.wake(lane.load(self.dirs[1]))["model_digest"], self.dirs[0])
         self.assertEqual(re.findall(r"^loaded (\S+)", lane.log, re.MULTILINE), self.dirs[:1])
-        self.assertIn(f"using WAN_MODEL={self.dirs[0]}", lane.log)
+        self.assertIn(f"using the template's model {self.dirs[0]}", lane.log)

@@ -1,9 +1,6 @@
 """render.py on several ranks over gloo. The test plays the keeper, and the same processes serve every run."""
 
-import gc
 import itertools
-import json
-import multiprocessing
 import os
 import signal
 import socket
@@ -14,8 +11,7 @@ from unittest import mock
 import torch
 
 import gangrun
-from gangrun.diffusers import render
-from gangrun.diffusers import tiny_model
+from gangrun.diffusers import render, tiny_model
 
 from ..rank import Rank
 

@@ -8,15 +8,15 @@ import tempfile
 import unittest
 from unittest import mock
 
-import diffusers
 import imageio
 import safetensors.torch
 import torch
 from PIL import Image
 
 import gangrun
-from gangrun.diffusers import render
-from gangrun.diffusers import tiny_model
+from gangrun.diffusers import render, tiny_model
+
+from ..direct import DirectRun
 
 
 def load(model):
@@ -32,11 +32,9 @@ class RenderTest(unittest.TestCase):
         cls.from_text, cls.from_image = load(cls.dir / "text"), load(cls.dir / "image")
 
     def render(self, model, image=None, **params):
-        run = gangrun.Run(mock.MagicMock(), {
-            "gang": "test", "attempt": 1, "rank": 0, "world": 1, "output_dir": self.dir, "checkpoint_dir": self.dir,
-            "inputs": {"image": image and str(image)}, "params": {"width": 32, "height": 32, "frames": 5, "steps": 2, **params},
-        })
-        return pathlib.Path(render.render(model, run))
+        params = {"width": 32, "height": 32, "frames": 5, "steps": 2, **params}
+        with DirectRun(output_dir=self.dir, inputs={"image": image and str(image)}, params=params) as run:
+            return pathlib.Path(render.render(model, run))
 
     def assert_shape(self, path, frames, height, width):
         self.assertEqual([frame.shape for frame in imageio.mimread(path)], [(height, width, 3)] * frames)
@@ -59,10 +57,7 @@ class RenderTest(unittest.TestCase):
         self.assertEqual(max(widths), 256)
 
     def test_patched_vae(self):
-        vae = diffusers.AutoencoderKLWan(
-            base_dim=4, dim_mult=[1, 1, 1, 1], num_res_blocks=1, is_residual=True, in_channels=12, out_channels=12,
-            patch_size=2, scale_factor_spatial=16)
-        tiny_model.wan(vae=vae, expand_timesteps=True).save_pretrained(self.dir / "ti2v")
+        tiny_model.save("wan-ti2v", str(self.dir / "ti2v"))
         self.assert_shape(self.render(load(self.dir / "ti2v"), width=560, height=16), 5, 16, 560)
 
     def test_text_encoder_uses_the_stored_embeddings(self):
@@ -80,10 +75,17 @@ class RenderTest(unittest.TestCase):
 
     def test_verification_only_reports_on_cuda_by_default(self):
         for device, given, want in (("cuda", "", "report"), ("cpu", "", "enforce"), ("cuda", "enforce", "enforce")):
-            with mock.patch.dict("os.environ", WAN_DEVICE=device, WAN_VERIFY=given):
+            with mock.patch.dict("os.environ", GANGRUN_DEVICE="", WAN_DEVICE=device, WAN_VERIFY=given):
                 self.assertEqual(runpy.run_path(render.__file__)["VERIFY"], want)
-        with mock.patch("gangrun.diffusers.render.VERIFY", "yes"), self.assertRaisesRegex(ValueError, "WAN_VERIFY"):
-            load("")
+
+    def test_new_variable_overrides_the_old_one(self):
+        with mock.patch.dict("os.environ", GANGRUN_MODEL="new", WAN_MODEL="old"):
+            self.assertEqual(runpy.run_path(render.__file__)["MODEL"], "new")
+
+    def test_invalid_setting_fails_before_the_first_video(self):
+        for name in ("DEVICE", "VERIFY", "STEP_CACHE", "COMPILE", "ATTENTION_BACKEND"):
+            with mock.patch.object(render, name, "yes"), self.assertRaisesRegex(ValueError, f"GANGRUN_{name}"):
+                render.wake(load(self.dir / "text"))
 
     def test_weights_go_straight_to_the_gpu_unless_they_are_parked(self):
         for in_ram, device_map in ((False, "cuda"), (True, None)):

@@ -17,10 +17,7 @@ from PIL import Image
 from torch.utils.flop_counter import FlopCounterMode
 
 import gangrun
-from gangrun.diffusers import render
-from gangrun.diffusers import sequence_parallel
-from gangrun.diffusers import tiny_model
-from gangrun.diffusers import verification
+from gangrun.diffusers import render, sequence_parallel, tiny_model, verification
 
 from ..rank import Rank
 
@@ -42,7 +39,8 @@ def injected(pipe, part="blocks.1", factor=1.01, since=0, only_tokens=None):
             stack.enter_context(transformer.register_forward_pre_hook(lambda *_: passes.append(1)))
         if part == "attention":
             attention = sequence_parallel.dispatch_attention_fn
-            stack.enter_context(mock.patch("gangrun.diffusers.sequence_parallel.dispatch_attention_fn", lambda *args: distort(attention(*args))))
+            stack.enter_context(mock.patch.object(sequence_parallel, "dispatch_attention_fn",
+                                                  lambda *args, **options: distort(attention(*args, **options))))
         else:
             component, _, name = part.rpartition(":")
             for model in [getattr(pipe, component)] if component else render.transformers_of(pipe):
@@ -66,12 +64,11 @@ def serve(path):
         loaded[0].register_to_config(expand_timesteps=run.params.pop("expand_timesteps", False))
         render.VERIFY = run.params.pop("mode", "enforce")
         fault = run.params.pop("faults", {}).get(str(run.rank))
-        run._ordered = (run.params.pop("checkpoint_at", 0), False)
         with contextlib.nullcontext() if fault is None else injected(loaded[0], **fault):
             return render.render(loaded, run)
 
-    def write_frames(path, frames, _):
-        pathlib.Path(path).write_bytes(frames.tobytes() + torch.get_rng_state().numpy().tobytes())
+    def write_frames(path, frames, *_):
+        pathlib.Path(path).write_bytes(frames.numpy().tobytes() + torch.get_rng_state().numpy().tobytes())
 
     os.environ["GANGD_RUNNER_SOCKET"] = path
     render.write_video = write_frames
@@ -92,7 +89,7 @@ class VerificationTest(unittest.TestCase):
             cls.addClassCleanup(rank.close)
             rank.until("ready")
 
-    def run_gang(self, world, order=None, **params):
+    def run_gang(self, world, order=None, checkpoint_at=0, **params):
         """Returns each rank's last message, and keeps the warnings and checkpoints in self.reports."""
         with socket.create_server(("127.0.0.1", 0)) as free:
             env = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(free.getsockname()[1])}
@@ -101,7 +98,7 @@ class VerificationTest(unittest.TestCase):
         order = {"gang": "test", "attempt": next(self.attempts), "warnings": True, "inputs": inputs, **(order or {})}
         for i, rank in enumerate(self.ranks[:world]):
             rank.send("run", **order, rank=i, world=world, env=env, params=params, output_dir=str(self.dir),
-                      checkpoint_dir=str(self.dir))
+                      checkpoint_dir=str(self.dir), checkpoint_at=checkpoint_at)
         self.reports, ends = [], []
         for rank in self.ranks[:world]:
             while (message := rank.until("result", "error", "warning", "checkpoint"))["type"] in ("warning", "checkpoint"):
@@ -143,6 +140,10 @@ class VerificationTest(unittest.TestCase):
         for i, part in enumerate(parts):
             with self.subTest(part):
                 self.assertEqual(self.blamed(3, faults={i % 3: {"part": part}}), {("corrupt", i % 3)})
+
+    def test_fault_is_found_after_steps_that_a_cache_skipped(self):
+        cache = "taylorseer disable_cache_before_step=1"
+        self.assertEqual(self.blamed(3, steps=8, step_cache=cache, faults={1: {"since": 3}}), {("corrupt", 1)})
 
     def test_fault_in_the_decoder(self):
         self.assertEqual(self.blamed(3, faults={0: {"part": "vae:decoder"}}), {("corrupt", 0)})

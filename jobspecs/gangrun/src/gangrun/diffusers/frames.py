@@ -4,13 +4,14 @@ import math
 import sys
 from typing import Any
 
-import imageio
 import numpy
 from diffusers import DiffusionPipeline
 from diffusers.utils import load_image
 from PIL import Image, ImageOps
 
 import gangrun
+from gangrun.diffusers.decoding import min_latents
+from gangrun.diffusers.mp4 import write_video as write_video  # custom runners import it from here
 from gangrun.diffusers.pipelines import arguments_of, transformers_of
 
 # Pipelines have no common name for the VAE's compression.
@@ -39,7 +40,8 @@ def padded_shape(pipe: DiffusionPipeline, params: dict[str, Any]) -> dict[str, i
             limit = (config.get("rope_max_seq_len", math.inf) - offset) * stride + offset
             if params[name] > limit:
                 raise gangrun.Error("bad_params", f"{name} must be at most {limit} for this model, not {params[name]}")
-            shape[name] = math.ceil((params[name] - offset) / stride) * stride + offset
+            fewest = 0 if name == "num_frames" else min_latents(pipe.vae)
+            shape[name] = max(fewest, math.ceil((params[name] - offset) / stride)) * stride + offset
     return shape
 
 
@@ -51,7 +53,8 @@ def image_arguments(pipe: DiffusionPipeline, inputs: dict[str, str], shape: dict
     takes_last = "last_image" in arguments and not pipe.config.get("expand_timesteps")  # Wan 2.2 TI2V ignores the argument
     if first and "image" not in arguments:
         raise gangrun.Error("bad_params", "the model takes no image")
-    if last and not has_keyframes and not takes_last:
+    has_sound = hasattr(pipe, "audio_vae")  # trimming for a last frame would put it out of sync
+    if last and (has_sound or not (has_keyframes or takes_last)):
         raise gangrun.Error("bad_params", "the model takes no last_frame")
     if not first and "image" in arguments:
         if arguments["image"].default is not None or "ImageToVideo" in type(pipe).__name__:
@@ -72,22 +75,16 @@ def _read_image(path: str, shape: dict[str, int]) -> Image.Image:
         raise gangrun.Error("bad_params", "an input image cannot be read") from e
 
 
-def trim(frames: numpy.ndarray, params: dict[str, Any], keep_last: bool) -> numpy.ndarray:
-    """Cuts the padding off. To keep the last frame, it drops evenly spaced frames instead of those at the end."""
+def trim(frames: Any, params: dict[str, Any], keep_last: bool) -> Any:
+    """Cuts the padding off an array or tensor, without copying it.
+
+    To keep the last frame, it drops evenly spaced frames instead of those at the end, and returns a list.
+    """
     rendered = frames.shape[:3]
     count, height, width = (params.get(name, rendered[i]) for i, name in enumerate(("num_frames", "height", "width")))
     if count > rendered[0] or height > rendered[1] or width > rendered[2]:
         raise gangrun.Error("bad_params", f"the model rendered {rendered[0]} frames of {rendered[2]}x{rendered[1]} "
                                           f"for a request of {count} frames of {width}x{height}")
     top, left = (rendered[1] - height) // 2, (rendered[2] - width) // 2
-    kept = numpy.linspace(0, rendered[0] - 1, count).round().astype(int) if keep_last else slice(count)
-    return frames[kept, top:top + height, left:left + width]
-
-
-def write_video(path: str, frames: numpy.ndarray, fps: float) -> None:
-    """Encodes the frames as H.264."""
-    height, width = frames.shape[1:3]
-    pixel_format = "yuv444p" if width % 2 or height % 2 else "yuv420p"  # chroma subsampling needs even dimensions
-    with imageio.get_writer(path, fps=fps, macro_block_size=1, pixelformat=pixel_format) as writer:
-        for frame in frames:
-            writer.append_data((frame * 255).astype(numpy.uint8))
+    cropped = frames[:, top:top + height, left:left + width]
+    return [cropped[round(i)] for i in numpy.linspace(0, rendered[0] - 1, count)] if keep_last else cropped[:count]

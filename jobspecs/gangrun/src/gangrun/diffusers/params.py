@@ -11,7 +11,10 @@ from gangrun.diffusers.pipelines import arguments_of
 
 ALIASES = {"frames": "num_frames", "steps": "num_inference_steps"}  # the names that the video service uses
 # The params that the runner interprets, and their defaults. The others are arguments of the pipeline.
-OWN = {"seed": 0, "fps": 16, "lora": "", "lora_scale": 1.0, "two_stage": False, "refine_steps": 10, "refine_strength": 0.4}
+OWN = {
+    "seed": 0, "fps": 16, "lora": "", "lora_scale": 1.0, "two_stage": False, "refine_steps": 10, "refine_strength": 0.4,
+    "step_cache": "",
+}
 FPS_ARGUMENTS = ("fps", "frame_rate")
 # Arguments that the runner sets, or that would break its assumption of one video from noise.
 CONTROLLED = {

@@ -1,40 +1,4 @@
-"""A gangd runner for diffusers video pipelines, on CUDA with NCCL or on the CPU with gloo. See docs/guides/video-model.md.
-
-The model's model_index.json names the pipeline. It must have a transformer, an interrupt property and the arguments in
-pipelines.REQUIRED_ARGUMENTS, or else the runner reports bad_model. On CUDA, weights are bfloat16, except as families.py says.
-
-Params, whose defaults are the pipeline's unless stated:
-
-    prompt, seed                Empty, and 0.
-    width, height               Rendered at the next size that the model supports, then cropped. Odd sizes are encoded as
-                                4:4:4, which some players lack.
-    num_frames, frames          Rendered at the next count that the model supports, then trimmed.
-    num_inference_steps, steps  The number of denoising steps.
-    fps                         The file's frame rate, and the pipeline's fps or frame_rate. 16 if the pipeline has neither.
-    lora, lora_scale            A LoRA's name, and its weight (1).
-    two_stage                   Generate at half the size, upsample, and refine in refine_steps (10) x refine_strength (0.4)
-                                more steps. For LTX-Video 0.9.7 or newer: copy latent_upsampler/ from Lightricks' spatial
-                                upscaler into the model's directory.
-
-Any other param, such as negative_prompt or guidance_scale, is passed on if __call__ has such a number, boolean or string
-argument. Otherwise it is bad_params, as are the arguments in params.CONTROLLED. Some pipelines, such as EasyAnimate, fail unless
-negative_prompt is set, if only to "". SkyReels V2 Diffusion Forcing renders in chunks of `steps` steps each if you set, for
-example, base_num_frames = 97 and overlap_history = 17.
-
-Inputs, which are cropped to the video's shape:
-
-    image       The first frame, for pipelines with an image argument. LTXPipeline and SkyReelsV2DiffusionForcingPipeline
-                switch to their image-to-video class. In a video model, set takes_image or requires_image.
-    last_frame  For pipelines with a last_image argument, except Wan 2.2 TI2V, and for LTXConditionPipeline. Padding is then
-                trimmed evenly. In a video model, declare input "last_frame" { type = "image" }.
-
-A LoRA is loras/NAME.safetensors in the model's directory, or else NAME.safetensors in WAN_LORA_DIR. gangd does not distribute or
-version the latter: keep it equal on all nodes, and give a changed file a new name. Wan 2.2 applies a LoRA to both experts. An
-unknown name, or a file that does not fit the model, is bad_params.
-
-Wan defaults to 1280x720, 81 frames at 16 fps, 40 steps and a guidance_scale of 4. It renders 4n + 1 frames, and multiples of 16
-pixels (32 for TI2V). Only Wan runs on several ranks: see sequence_parallel.py. Only rank 0 decodes, in 256-pixel tiles.
-"""
+"""A gangd runner for diffusers video pipelines, on CUDA with NCCL or on the CPU with gloo. See docs/reference/diffusers.md."""
 
 import gc
 import os
@@ -46,44 +10,62 @@ import torch
 from diffusers import DiffusionPipeline
 
 import gangrun
+from gangrun.diffusers.collectives import Ranks
+from gangrun.diffusers.context_parallel import ContextParallel, require_splittable
+from gangrun.diffusers.decoding import OUTPUT_TYPE, fit_tiles, frames_of, sound_of
 from gangrun.diffusers.families import family_of
-from gangrun.diffusers.frames import compression, image_arguments, padded_shape, trim, write_video
+from gangrun.diffusers.frames import compression, image_arguments, padded_shape, trim
+from gangrun.diffusers.kernels import compile_blocks, interrupted_compiler, require_compilable, set_attention_backend
 from gangrun.diffusers.lora import apply_lora, find_lora, require_same_file
+from gangrun.diffusers.mp4 import write_video
 from gangrun.diffusers.params import pipeline_arguments, read_params
-from gangrun.diffusers.pipelines import copy_for_run, load_pipeline, locate, prepare, transformers_of
+from gangrun.diffusers.pipelines import TRANSFORMERS, copy_for_run, copy_layers, load_pipeline, locate, prepare, transformers_of
 from gangrun.diffusers.sequence_parallel import SequenceParallel
+from gangrun.diffusers.settings import require_choice, setting
+from gangrun.diffusers.step_cache import cache_config, enable_cache, parse_step_cache
 from gangrun.diffusers.two_stage import generate_in_two_stages, load_upsampler, refining_pipeline
 from gangrun.diffusers.verification import MODES, Verifier
 
 # A Hub name or a directory, for models that are not in gangd's registry.
-MODEL = os.environ.get("WAN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")
+MODEL = setting("GANGRUN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")
 # The default follows the build of PyTorch, so that a node with a broken GPU driver fails instead of rendering on its CPU.
-DEVICE = os.environ.get("WAN_DEVICE") or ("cuda" if torch.backends.cuda.is_built() else "cpu")
+DEVICE = setting("GANGRUN_DEVICE", "cuda" if torch.backends.cuda.is_built() else "cpu")
 # The tolerance has not been tested on GPUs, where a false alarm would quarantine a healthy one.
-VERIFY = os.environ.get("WAN_VERIFY") or ("report" if DEVICE == "cuda" else "enforce")
+VERIFY = setting("GANGRUN_VERIFY", "report" if DEVICE == "cuda" else "enforce")
 # LoRAs for all models, besides those in a model's own directory.
-LORA_DIR = os.environ.get("WAN_LORA_DIR", "")
-BACKENDS = {"cuda": "nccl", "cpu": "gloo"}
+LORA_DIR = setting("GANGRUN_LORA_DIR")
+STEP_CACHE = setting("GANGRUN_STEP_CACHE", "off")
+COMPILE = setting("GANGRUN_COMPILE", "off")
+ATTENTION_BACKEND = setting("GANGRUN_ATTENTION_BACKEND")
+BACKENDS = {"cuda": "nccl", "cpu": "cpu:gloo"}  # unless the name has "cpu", diffusers exchanges sizes on a GPU
 
 
 class Loaded(NamedTuple):
     pipe: DiffusionPipeline
-    parallel: SequenceParallel | None  # None if the model runs on one rank only
+    parallel: SequenceParallel | None  # for Wan
     upsampler: torch.nn.Module | None
     name: str
     directory: str
 
 
+def check_settings() -> None:
+    require_choice("GANGRUN_DEVICE", DEVICE, list(BACKENDS))
+    require_choice("GANGRUN_VERIFY", VERIFY, MODES)
+    try:
+        parse_step_cache(STEP_CACHE)
+    except gangrun.Error as e:
+        raise ValueError(f"GANGRUN_STEP_CACHE: {e}") from e
+    if "sage" in ATTENTION_BACKEND.lower() and VERIFY != "off":
+        raise ValueError("SageAttention quantizes, which verification would take for a faulty GPU: set GANGRUN_VERIFY=off")
+
+
 def load(model: gangrun.Model) -> Loaded:
-    if DEVICE not in BACKENDS:
-        raise ValueError(f"WAN_DEVICE must be cuda or cpu, not {DEVICE!r}")
-    if VERIFY not in MODES:
-        raise ValueError(f"WAN_VERIFY must be one of {', '.join(MODES)}, not {VERIFY!r}")
+    check_settings()
     if not model.in_ram:
         require_device()
     source = model.dir or MODEL
     if not model.dir:
-        print(f"no weights from gangd's registry for model {model.name!r}: using WAN_MODEL={MODEL}", flush=True)
+        print(f"no weights from gangd's registry for model {model.name!r}: using the template's model {MODEL}", flush=True)
     directory = locate(source)
     pipe = load_pipeline(directory, DEVICE, model.in_ram)
     prepare(pipe)
@@ -101,24 +83,51 @@ def wake(loaded: Loaded) -> None:
     for part in (loaded.pipe, loaded.upsampler):
         if part is not None and part.device.type != DEVICE:
             part.to(DEVICE)
+    for model in transformers_of(loaded.pipe):
+        if ATTENTION_BACKEND:  # not in load, because each process must import the kernels
+            set_attention_backend(model, ATTENTION_BACKEND)
+        if COMPILE != "off":
+            require_compilable(model, COMPILE)
     print(f"woke {loaded.name} on {DEVICE}", flush=True)
 
 
 def require_device() -> None:
     if DEVICE == "cuda" and not torch.cuda.is_available():
-        raise RuntimeError("CUDA is not available: check the driver, or set WAN_DEVICE=cpu")
+        raise RuntimeError("CUDA is not available: check the driver, or set GANGRUN_DEVICE=cpu")
 
 
 def pipeline_for(loaded: Loaded, run: gangrun.Run) -> type:
     """Returns the class that serves this run with the loaded weights."""
     own = type(loaded.pipe)
-    if run.world > 1 and not loaded.parallel:
-        raise gangrun.Error("bad_params", f"{own.__name__} runs on one GPU, but the gang has {run.world}: request one, "
-                                          "and list only one in the video model's measured block")
     if run.params.get("two_stage") is True:
         return refining_pipeline(loaded.upsampler)
-    image_pipeline = family_of(own.__name__).image_pipeline
-    return getattr(diffusers, image_pipeline) if image_pipeline and run.inputs.get("image") else own
+    family = family_of(own.__name__)
+    can_switch = family.image_pipeline and (not family.image_config or loaded.pipe.config.get(family.image_config))
+    return getattr(diffusers, family.image_pipeline) if can_switch and run.inputs.get("image") else own
+
+
+def configure_models(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: dict[str, Any]) -> None:
+    """Connects the ranks, and applies the LoRA, compilation, step cache and context parallelism to the run's pipeline."""
+    ranks, splits_context = Ranks(run.rank, run.world, run.wait), run.world > 1 and not loaded.parallel
+    if splits_context:
+        require_splittable(transformers_of(pipe)[0], run.world)
+    cache = cache_config(params["step_cache"] or STEP_CACHE, pipe, params)
+    lora = params["lora"] and find_lora(params["lora"], [os.path.join(loaded.directory, "loras"), LORA_DIR])
+    if run.world > 1:
+        run.init_process_group(BACKENDS[DEVICE])
+    if lora:
+        apply_lora(pipe, lora, params["lora_scale"], loaded.parallel)
+        if run.world > 1:
+            require_same_file(lora, ranks, pipe.device)
+    elif splits_context or cache or COMPILE != "off":
+        copy_layers(pipe, TRANSFORMERS, keep=loaded.parallel)
+    for model in transformers_of(pipe):  # each wraps the one before
+        if COMPILE != "off":
+            compile_blocks(model, COMPILE)
+        if cache:
+            enable_cache(model, cache, ranks)
+        if splits_context:
+            ContextParallel(model, ranks)
 
 
 def generate(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: dict[str, Any], arguments: dict[str, Any],
@@ -153,25 +162,24 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
     params = read_params(run.params, pipeline, family_of(pipeline.__name__))
     pipe = copy_for_run(loaded.pipe, pipeline)
     shape = padded_shape(pipe, params)
+    fit_tiles(pipe, shape)
     arguments = pipeline_arguments(params, pipeline) | shape | image_arguments(pipe, run.inputs, shape)
-    arguments["output_type"] = "np" if run.rank == 0 else "latent"  # only rank 0 decodes
-    lora = params["lora"] and find_lora(params["lora"], [os.path.join(loaded.directory, "loras"), LORA_DIR])
-    if run.world > 1:
-        run.init_process_group(BACKENDS[DEVICE])
-    if lora:
-        apply_lora(pipe, lora, params["lora_scale"], parallel)
+    arguments["output_type"] = OUTPUT_TYPE if run.rank == 0 else "latent"  # only rank 0 decodes
     try:
+        configure_models(pipe, loaded, run, params)
         if parallel:
             parallel.configure(run.rank, run.world, run.wait, run.waiting)
-            if lora and run.world > 1:
-                require_same_file(lora, parallel, pipe.device)
             verifier = Verifier(parallel, run, VERIFY, transformers_of(loaded.pipe)[0].patch_embedding.weight.dtype)
             verifier.agree_on_decoder(pipe.vae, *(shape[side] // compression(pipe, "spatial") for side in ("height", "width")))
         video = generate(pipe, loaded, run, params, arguments, verifier)
+    except gangrun.Cancelled as e:
+        if COMPILE != "off" and interrupted_compiler(e):
+            run.retire("a stop interrupted torch.compile")
+        raise
     finally:
         if parallel:
             parallel.reset()
-    if lora:
+    if params["lora"]:
         pipe.unload_lora_weights()  # frees its GPU memory now: the copy waits for a garbage collection
     if run.rank != 0:
         return None  # gangd gives this lane to another gang while rank 0 decodes
@@ -179,9 +187,14 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
         verifier.verify_decoder(pipe.vae)
     run.stage("write")
     path = os.path.join(run.output_dir, "video.mp4")
-    write_video(path, trim(video.frames[0], params, keep_last=bool(run.inputs.get("last_frame"))), params["fps"])
+    frames, sound = trim(frames_of(video), params, keep_last=bool(run.inputs.get("last_frame"))), sound_of(video, pipe)
+    write_video(path, frames, params["fps"], sound.fit(len(frames) / params["fps"]) if sound else None)
     return path
 
 
+def main() -> None:
+    gangrun.serve(load, render, model=MODEL, resume_shards="own", wake=wake)  # a step cache differs between ranks
+
+
 if __name__ == "__main__":
-    gangrun.serve(load, render, model=MODEL, resume_shards="any", wake=wake)
+    main()

@@ -9,18 +9,23 @@ more head. They leave its time out of their step time, so that they are not take
 Rounding may depend on the world size. The tests allow 1e-4 in float32 latents, and require a PSNR of 35 dB in the video of a
 gang that shrank from 4 to 2 ranks. Expect larger differences in bfloat16.
 
-diffusers' own context parallelism is not used, because it binds a loaded model to one process group.
+diffusers' context parallelism (0.44) gives the same result for Wan, but cannot replace this module:
+
+- Its exchanges and attention are one function, so verification.py cannot sample a rank's heads, and the waits for peers cannot
+  be left out of the step time, which straggler detection needs.
+- It cannot split 40 heads over 12, 16, 32 or 64 ranks, because it pads only the last rank's heads.
+- diffusers 0.35, which existing installations have, lacks it.
 """
 
 import contextlib
 import functools
-import math
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 
 import torch
-import torch.distributed as dist
 from diffusers.models.attention_dispatch import dispatch_attention_fn
+
+from gangrun.diffusers.collectives import Ranks
 
 # Dimensions of (batch, tokens, heads, channels), counted from the end so that they also fit a stack of such tensors.
 TOKENS, HEADS = -3, -2
@@ -46,7 +51,7 @@ class Observer(Protocol):
         """Receives the inputs and the result for this rank's tokens, and the query, key, value and result for its heads."""
 
 
-class SequenceParallel:
+class SequenceParallel(Ranks):
     """A self-attention processor and hooks on the blocks, whose arguments are (tokens, text, timesteps, rotary).
 
     They are installed once and configured for each run.
@@ -64,6 +69,18 @@ class SequenceParallel:
                 for layer in filter(None, (block.attn2.to_k, block.attn2.to_v, block.attn2.add_k_proj, block.attn2.add_v_proj)):
                     layer.register_forward_pre_hook(self.before_text_projection)
                     layer.register_forward_hook(self.after_text_projection)
+
+    @property
+    def _attention_backend(self) -> Any:
+        """The attribute through which diffusers sets a processor's backend."""
+        return self.own_processor._attention_backend
+
+    @_attention_backend.setter
+    def _attention_backend(self, backend: Any) -> None:
+        self.own_processor._attention_backend = backend
+
+    def attend(self, query: torch.Tensor, key: torch.Tensor, value: torch.Tensor, *rotaries: Rotary) -> torch.Tensor:
+        return attend(query, key, value, *rotaries, backend=self._attention_backend)
 
     def reset(self) -> None:
         """Returns to the state between runs, which also frees the sample of an interrupted step."""
@@ -90,10 +107,6 @@ class SequenceParallel:
             if self.known_projections is known_projections:  # a cancel can delay this until after reset
                 vars(self).update(saved)
 
-    def share(self, total: int, rank: int) -> int:
-        """Returns the size of a rank's share, as tensor_split divides."""
-        return total // self.world + (rank < total % self.world)
-
     def split_tokens(self, blocks: Sequence[torch.nn.Module], _block: torch.nn.Module, args: tuple) -> tuple:
         self.tokens = args[0].shape[1]
         if self.observer:
@@ -109,12 +122,12 @@ class SequenceParallel:
         return tokens, text, timesteps, rotary
 
     def before_text_projection(self, layer: torch.nn.Module, args: tuple) -> tuple:
-        return (args[0][:, :0],) if layer in self.known_projections else args
+        return (args[0][:, :0],) if self.known_projections and layer in self.known_projections else args
 
     def after_text_projection(self, layer: torch.nn.Module, _args: tuple, output: torch.Tensor) -> torch.Tensor:
         if self.observer:
             self.observer.on_text_projection(layer, output)
-        return self.known_projections.get(layer, output)
+        return self.known_projections.get(layer, output) if self.known_projections else output
 
     def gather_tokens(self, _block: torch.nn.Module, _args: tuple, output: torch.Tensor) -> torch.Tensor:
         if self.observer:
@@ -124,28 +137,21 @@ class SequenceParallel:
     def __call__(self, attn: torch.nn.Module, tokens: torch.Tensor, text: None, mask: None, rotary: Rotary) -> torch.Tensor:
         if self.world == 1:
             return self.single_rank_processor(attn, tokens, text, mask, rotary)
+        return self.attend_across_ranks(attn, tokens, rotary)
+
+    @torch.compiler.disable
+    def attend_across_ranks(self, attn: torch.nn.Module, tokens: torch.Tensor, rotary: Rotary) -> torch.Tensor:
         qkv = project_qkv(attn, tokens)
         by_head = qkv.unflatten(-1, (attn.heads, -1))
         query, key, value = self.exchange(by_head.tensor_split(self.world, HEADS), TOKENS, self.tokens)
         heads = value.shape[HEADS]
         # The time of a head that other ranks lack is not reported, or gangd would take this rank for a straggler.
         with self.waiting(1 / heads) if heads > attn.heads // self.world else contextlib.nullcontext():
-            result = attend(query, key, value, rotary, rotary) if heads > 0 else value
+            result = self.attend(query, key, value, rotary, rotary) if heads > 0 else value
         attended = self.exchange(result.tensor_split(self.world, TOKENS), HEADS, attn.heads).flatten(HEADS)
         if self.observer:
             self.observer.on_attention(qkv, (query, key, value, result), attended)
         return project_output(attn, attended)
-
-    def exchange(self, parts: Sequence[torch.Tensor], dim: int, total: int) -> torch.Tensor:
-        """Sends parts[r] to rank r, and concatenates what arrives along dim, where the ranks' shares add up to total."""
-        shapes = [list(parts[self.rank].shape) for _ in parts]
-        for rank, shape in enumerate(shapes):
-            shape[dim] = self.share(total, rank)
-        sizes = [math.prod(shape) for shape in shapes]
-        sent = torch.cat([part.flatten() for part in parts])
-        received = sent.new_empty(sum(sizes))
-        self.wait(dist.all_to_all_single(received, sent, sizes, [part.numel() for part in parts], async_op=True))
-        return torch.cat([part.view(shape) for part, shape in zip(received.split(sizes), shapes, strict=True)], dim)
 
 
 def _wait(work: Any) -> None:
@@ -156,8 +162,9 @@ def project_qkv(attn: torch.nn.Module, tokens: torch.Tensor) -> torch.Tensor:
     return torch.stack([attn.norm_q(attn.to_q(tokens)), attn.norm_k(attn.to_k(tokens)), attn.to_v(tokens)])
 
 
-def attend(query: torch.Tensor, key: torch.Tensor, value: torch.Tensor, query_rotary: Rotary, key_rotary: Rotary) -> torch.Tensor:
-    return dispatch_attention_fn(_rotate(query, query_rotary), _rotate(key, key_rotary), value).type_as(query)
+def attend(query: torch.Tensor, key: torch.Tensor, value: torch.Tensor, query_rotary: Rotary, key_rotary: Rotary, *,
+           backend: Any = None) -> torch.Tensor:
+    return dispatch_attention_fn(_rotate(query, query_rotary), _rotate(key, key_rotary), value, backend=backend).type_as(query)
 
 
 def project_output(attn: torch.nn.Module, attended: torch.Tensor) -> torch.Tensor:

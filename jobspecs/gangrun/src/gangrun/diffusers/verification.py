@@ -17,6 +17,7 @@ about 1 GB of GPU memory. The host waits for the GPU once a step.
 It does not detect:
 
 - anything in a gang of one rank;
+- a fault in a step whose blocks a step cache skips, until a later step computes them;
 - an error below TOLERANCES, even if it accumulates over blocks and steps;
 - a large error in a sublayer with a small output. A block's error is relative to the token's whole residual stream, so in
   bfloat16 a sublayer that contributes a tenth of it can be 30% wrong. Only self-attention is measured against its own norms;
@@ -28,6 +29,7 @@ It does not detect:
 - a fault that an earlier attempt missed and saved in a checkpoint.
 """
 
+import copy
 import functools
 import math
 from collections.abc import Callable, Sequence
@@ -39,7 +41,7 @@ import torch.distributed as dist
 from torch import Tensor
 
 import gangrun
-from gangrun.diffusers.sequence_parallel import Rotary, SequenceParallel, attend, project_output, project_qkv
+from gangrun.diffusers.sequence_parallel import Rotary, SequenceParallel, project_output, project_qkv
 
 MODES = ("enforce", "report", "off")
 SAMPLED_TOKENS = 16  # of each rank, in every block
@@ -72,6 +74,11 @@ class ForwardPass:
     heads: list[Tensor] = field(default_factory=list)  # query, key, value and result of one head, for each of attention_blocks
     text_projections: dict[torch.nn.Module, Tensor] = field(default_factory=dict)
 
+    @property
+    def is_complete(self) -> bool:
+        """False if a step cache has skipped blocks."""
+        return len(self.qkv) == len(self.blocks)
+
 
 class Verifier:
     """Observes SequenceParallel for one run, and compares the ranks' results. All ranks must make the same collective calls."""
@@ -82,6 +89,7 @@ class Verifier:
         self.step = run.resumed_step + 1
         self.inputs: list[Tensor] = []  # of this step's forward passes; every rank computes the same
         self.last: ForwardPass
+        self.complete: ForwardPass | None = None  # the step's last pass that ran all blocks
         self.probe_shape: tuple[int, ...]
         self.decoded_probe: Tensor
         parallel.observer = self if self.enabled else None
@@ -101,6 +109,7 @@ class Verifier:
     def on_tokens(self, tokens: Tensor) -> None:
         self.last.tokens.append(_select(tokens, 1, self.last.rows))
 
+    @torch.compiler.disable
     def on_text_projection(self, layer: torch.nn.Module, output: Tensor) -> None:
         self.last.text_projections[layer] = output
 
@@ -113,6 +122,8 @@ class Verifier:
             query, key, value, result = (_select(tensor, 2, head) for tensor in heads)
             rows = self.positions(last.length, qkv.device)
             last.heads += [query[:, rows], key, value, result[:, rows]]
+        if last.is_complete:
+            self.complete = last
 
     def positions(self, length: int, device: torch.device) -> Tensor:
         """Spreads the sample evenly. It is computed on the device, because a copy from the host would synchronize."""
@@ -121,12 +132,12 @@ class Verifier:
 
     def verify_step(self) -> None:
         """Must precede Run.step, so that no checkpoint holds a step that is not verified."""
-        if self.enabled:
-            last = self.last
+        if self.enabled and self.complete:
+            last = self.last = self.complete
             blocks = [torch.stack(tensors) for tensors in (last.tokens, last.qkv, last.attended)]
             self.verify([last.timesteps, *blocks, *last.heads, *self.inputs], self.recompute_step, f"in step {self.step}")
-            self.step, self.inputs = self.step + 1, []
             del self.last
+        self.step, self.inputs, self.complete = self.step + 1, [], None
 
     def agree_on_decoder(self, vae: Any, height: int, width: int) -> None:
         """Has all ranks decode the same latents, at most of this size, so that none has to wait for the video's decode."""
@@ -163,7 +174,7 @@ class Verifier:
         cos, sin = self.last.rotary
         for n, i in enumerate(self.last.attention_blocks):
             query, key, value, result = heads[4 * n:4 * n + 4]
-            own = attend(query, key, value, (cos[:, rows], sin[:, rows]), self.last.rotary)
+            own = self.parallel.attend(query, key, value, (cos[:, rows], sin[:, rows]), self.last.rotary)
             errors[f"the self-attention of block {i}"] = _relative_error(result, own)
         return errors
 
@@ -176,6 +187,8 @@ class Verifier:
             qkv.append(project_qkv(attn, normalized))
             return project_output(attn, attended)
 
+        block = copy.copy(block)
+        vars(block).pop("forward", None)  # a step cache's or the compiler's wrapper
         # Projecting the text costs as much for a sample as for a whole share, so this rank reuses its own results.
         with self.parallel.suspended(processor, self.last.text_projections):
             output = block(tokens, self.last.text, timesteps, self.last.rotary)
@@ -205,8 +218,7 @@ class Verifier:
 
     def gather(self, errors: Errors) -> list[dict[str, float]]:
         """Returns every rank's errors. It is the only place where verification waits for the GPU."""
-        own = torch.stack(list(errors.values()))[None]
-        table = self.parallel.exchange([own] * self.run.world, 0, self.run.world)
+        table = self.parallel.gather(torch.stack(list(errors.values())))
         return [dict(zip(errors, row, strict=True)) for row in table.tolist()]
 
     def report_vote(self, mismatch: "Mismatch", culprit: int | None, when: str) -> None:
@@ -220,7 +232,7 @@ class Verifier:
             self.enabled, self.parallel.observer = False, None  # one report for each attempt
             if self.run.rank == mismatch.checker:
                 self.run.warn("disputed" if culprit is None else "corrupt",
-                              f"{message}; the run continues, and its video may be wrong (WAN_VERIFY=report)",
+                              f"{message}; the run continues, and its video may be wrong (GANGRUN_VERIFY=report)",
                               culprit=mismatch.rank if culprit is None else culprit)
             return
         # Earlier samples may have missed the fault, so no step of this attempt is known to be good.

@@ -1,0 +1,96 @@
+# The template of the runner for diffusers video models. Install gangrun[diffusers] in /opt/gangrun on every GPU node, and
+# register the template once:
+#
+#   nomad job run jobspecs/diffusers/diffusers.nomad.hcl
+#
+# docs/reference/diffusers.md lists the settings. Set them with, for example, -var 'env={GANGRUN_DEVICE="cpu"}'.
+#
+# Each GPU holds the whole model, about 69 GB for Wan 2.2 A14B. A lane that parks keeps one more copy of each model in host RAM,
+# the active one included. The defaults hold one A14B model. For three, add -var memory=262144 -var park_memory=200GiB.
+
+variable "command" {
+  type        = string
+  default     = "/opt/gangrun/bin/gangrun-diffusers"
+  description = "The runner, at the same path on every node."
+}
+
+variable "args" {
+  type        = list(string)
+  default     = []
+  description = "The arguments of command, such as the script of a custom runner."
+}
+
+variable "model" {
+  type        = string
+  default     = "Wan-AI/Wan2.2-T2V-A14B-Diffusers"
+  description = "The weights, unless they are in gangd's model registry: a directory on every node, or a name that diffusers downloads."
+}
+
+variable "env" {
+  type        = map(string)
+  default     = {}
+  description = "More environment variables for the ranks, such as GANGRUN_DEVICE, GANGRUN_COMPILE, HF_HOME or NCCL_SOCKET_IFNAME."
+}
+
+variable "memory" {
+  type        = number
+  default     = 131072
+  description = "MiB of host RAM for all ranks of a lane together, park_memory included."
+}
+
+variable "park_memory" {
+  type        = string
+  default     = "72GiB"
+  description = "The part of memory that holds models, the active one included. A14B needs 65 GiB. Empty disables parking."
+}
+
+variable "datacenters" {
+  type    = list(string)
+  default = ["*"]
+}
+
+job "diffusers" {
+  type        = "batch"
+  datacenters = var.datacenters
+
+  parameterized {
+    payload       = "forbidden"
+    meta_required = ["gangd_lane"]
+  }
+
+  # Wan 2.2 at 720p, with 81 frames and 40 steps, on eight H100.
+  meta {
+    gangd_estimate = "160s"
+  }
+
+  group "member" {
+    # gangd decides what happens after a failure: Nomad must not start a member by itself.
+    restart {
+      attempts = 0
+      mode     = "fail"
+    }
+    reschedule {
+      attempts  = 0
+      unlimited = false
+    }
+
+    task "runner" {
+      driver = "gang"
+      env    = merge({ GANGRUN_MODEL = var.model, PYTHONUNBUFFERED = "1" }, var.env)
+
+      config {
+        command       = var.command
+        args          = var.args
+        processes     = "gpu"
+        ready_timeout = "15m" # A14B reads about 120 GB from disk
+        park_memory   = var.park_memory == "" ? null : var.park_memory
+      }
+
+      # For all ranks of a member together.
+      resources {
+        cpu    = 8000
+        memory = var.memory
+      }
+    }
+  }
+}

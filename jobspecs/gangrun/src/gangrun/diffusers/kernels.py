@@ -1,0 +1,47 @@
+"""Selects how transformers compute: diffusers' attention backend, and torch.compile."""
+
+import traceback
+
+import torch
+
+import gangrun
+from gangrun.diffusers.settings import require_current_diffusers
+
+# Compiled versions of one function. Beyond PyTorch's default of 8, further video sizes would run uncompiled.
+RECOMPILE_LIMIT = 256
+
+
+def set_attention_backend(model: torch.nn.Module, backend: str) -> None:
+    require_current_diffusers("GANGRUN_ATTENTION_BACKEND", "bad_model")
+    if not any(hasattr(getattr(layer, "processor", None), "_attention_backend") for layer in model.modules()):
+        raise gangrun.Error("bad_model", f"{type(model).__name__} does not support GANGRUN_ATTENTION_BACKEND")
+    try:
+        model.set_attention_backend(backend)
+    except (ValueError, RuntimeError, ImportError) as e:
+        raise ValueError(f"GANGRUN_ATTENTION_BACKEND: {e}") from e
+
+
+def require_compilable(model: torch.nn.Module, backend: str) -> None:
+    if backend not in torch.compiler.list_backends(exclude_tags=()):
+        raise ValueError(f"GANGRUN_COMPILE must be off or a backend of torch.compile, such as inductor, not {backend!r}")
+    require_current_diffusers("GANGRUN_COMPILE", "bad_model")
+    if not model._repeated_blocks:
+        raise gangrun.Error("bad_model", f"{type(model).__name__} does not support GANGRUN_COMPILE")
+
+
+def compile_blocks(model: torch.nn.Module, backend: str) -> None:
+    """Compiles the repeated blocks of a run's own copy of the layers. All blocks and later runs share the compiled code.
+
+    Unlike compile_repeated_blocks, it leaves the blocks' hooks out, whose state would cause recompilations. Shapes are static,
+    because otherwise a video's rounding would depend on the sizes that the lane rendered before.
+    """
+    torch._dynamo.config.recompile_limit = RECOMPILE_LIMIT
+    for block in model.modules():
+        if type(block).__name__ in model._repeated_blocks:
+            block.forward = torch.compile(block.forward, backend=backend, dynamic=False)
+
+
+def interrupted_compiler(error: BaseException) -> bool:
+    """Whether the error was raised inside the compiler, which patches PyTorch while it works."""
+    modules = (frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__))
+    return any(module.startswith(("torch._dynamo.convert_frame", "importlib")) for module in modules)

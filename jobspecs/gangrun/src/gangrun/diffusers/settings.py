@@ -1,0 +1,30 @@
+"""Reads the runner's environment variables. docs/reference/diffusers.md describes them."""
+
+import os
+from collections.abc import Sequence
+
+import diffusers
+from packaging.version import Version
+
+import gangrun
+
+OLD_NAMES = {f"GANGRUN_{name}": f"WAN_{name}" for name in ("MODEL", "DEVICE", "VERIFY", "LORA_DIR")}
+CURRENT_DIFFUSERS = "0.44"
+
+
+def setting(name: str, default: str = "") -> str:
+    return os.environ.get(name) or os.environ.get(OLD_NAMES.get(name, name)) or default
+
+
+def require_choice(name: str, value: str, choices: Sequence[str]) -> str:
+    if value not in choices:
+        names = f"{name} (or {OLD_NAMES[name]})" if name in OLD_NAMES else name
+        raise ValueError(f"{names} must be one of {', '.join(choices)}, not {value!r}")
+    return value
+
+
+def require_current_diffusers(feature: str, kind: str = "bad_params") -> None:
+    """Refuses a feature that older versions lack, or implement differently."""
+    if Version(diffusers.__version__) < Version(CURRENT_DIFFUSERS):
+        raise gangrun.Error(kind, f"{feature} needs diffusers {CURRENT_DIFFUSERS}, but the node has {diffusers.__version__}: "
+                                  "install gangrun[diffusers]")
