@@ -1,0 +1,58 @@
+"""Prepares an engine's command line, environment, port and directories."""
+
+import os
+import re
+import socket
+from pathlib import Path
+
+from .config import Config
+from .errors import ConfigError
+from .lane import Lane
+
+# An engine that saw these would take itself for a rank of torchrun or of the keeper.
+_RANK_VARIABLES = ("GANGD_RUNNER_SOCKET", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "RANK", "WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT")
+
+
+class Launch:
+    def __init__(self, config: Config, lane: Lane, directory: Path) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self.port: int = free.getsockname()[1]
+        self.scratch, files = directory / "scratch", directory / "files"
+        for path in (self.scratch / "input", self.scratch / "output", files):
+            path.mkdir(parents=True)
+        model = lane.model_dir or config.model
+        self._values = {
+            "port": self.port, "gpus": lane.gpus, "scratch": self.scratch, "files": files,
+            "model": os.path.abspath(model) if os.path.exists(model) else model,
+        }
+        self.argv = [self._expand(word) for word in (*config.command, *config.args)]
+        self.env = _inherited_environment(lane) | {name: self._expand(value) for name, value in config.env.items()}
+        for name, text in config.files.items():
+            (files / name).write_text(self._expand(text), encoding="utf-8")
+
+    def clear_scratch(self) -> None:
+        """Deletes a video's files. Directories stay, because engines create some of them only at startup."""
+        for directory, _, names in os.walk(self.scratch):
+            for name in names:
+                Path(directory, name).unlink(missing_ok=True)
+
+    def _expand(self, text: str) -> str:
+        def value(match: re.Match[str]) -> str:
+            if match[1] not in self._values:
+                raise ConfigError(f"unknown placeholder {match[0]}; use one of {', '.join(self._values)}")
+            if not self._values[match[1]]:
+                raise ConfigError("no weights: push the gang's model to gangd's registry, or set model")
+            return str(self._values[match[1]])
+
+        return re.sub(r"(?<!\$)\{([A-Za-z_]+)\}", value, text)
+
+
+def _inherited_environment(lane: Lane) -> dict[str, str]:
+    env = {"PYTHONUNBUFFERED": "1", "DO_NOT_TRACK": "1", "HF_HUB_DISABLE_TELEMETRY": "1"}
+    env |= {name: value for name, value in os.environ.items() if name not in _RANK_VARIABLES}
+    direct = env.get("no_proxy") or env.get("NO_PROXY") or ""
+    if direct != "*":  # engines call their own API to warm up
+        env["no_proxy"] = env["NO_PROXY"] = f"{direct},127.0.0.1,localhost".lstrip(",")
+    if lane.private_network:
+        env |= {"HF_HUB_OFFLINE": "1", "GLOO_SOCKET_IFNAME": "lo", "NCCL_SOCKET_IFNAME": "lo"}
+    return env
