@@ -63,6 +63,19 @@ class ParkedWanTest(unittest.TestCase):
         lane.wake(model)
         self.assertEqual((self.video(lane), stored()), (plain, weights))
 
+    def test_compiled_model_with_a_cache_resumes_after_parking(self):
+        lane = Lane(self, program, ranks=2, GANGRUN_COMPILE="eager", GANGRUN_STEP_CACHE="first_block threshold=9")
+        tiny_model.save("ltx", str(lane.dir / "ltx"))
+        ltx, wan = lane.load("ltx", dir=str(lane.dir / "ltx")), lane.load("wan", dir=self.dirs[0])
+        lane.wake(ltx)
+        run, resume = self.hold(lane)
+        lane.send("checkpoint", **run, at_step=1)
+        want = self.finish(lane)
+        lane.wake(wan)
+        self.assertEqual(lane.mapped_files(), {f"{lane.shared}/{wan}/model"})
+        lane.wake(ltx)
+        self.assertEqual(self.video(lane, resume), want)
+
     def test_cancel_keeps_the_lane(self):
         lane = Lane(self, program, ranks=2)
         lane.wake(lane.load("wan", dir=self.dirs[0]))

@@ -18,6 +18,8 @@ class PublishedTest(RunnerTest):
     def test_real_t5_with_only_a_sentencepiece_file(self):
         with mock.patch.object(huggingface_hub.constants, "HF_HUB_OFFLINE", False):
             tiny_model.save("ltx", str(self.dir / "t5"), t5="google-t5/t5-small")
+            with self.assertRaisesRegex(gangrun.Error, "cannot download"):
+                pipelines.locate("google-t5/t5-small")  # it has no model_index.json
         self.assertCountEqual(os.listdir(self.dir / "t5/tokenizer"), ["spiece.model", "tokenizer_config.json"])
         model, prompt = load(self.dir / "t5"), "A white boat near the café"
         reference = sentencepiece.SentencePieceProcessor(str(self.dir / "t5/tokenizer/spiece.model"))

@@ -6,13 +6,14 @@ import json
 import os
 import sys
 from collections.abc import Iterable, Mapping
+from http import HTTPStatus
 from typing import Any
 
 import diffusers
 import torch
 from diffusers import DiffusionPipeline
 from huggingface_hub import hf_hub_download
-from huggingface_hub.errors import EntryNotFoundError, HFValidationError, OfflineModeIsEnabled, RepositoryNotFoundError
+from huggingface_hub.errors import HFValidationError, OfflineModeIsEnabled, RepositoryNotFoundError
 from safetensors import SafetensorError
 from transformers.utils import is_protobuf_available, is_sentencepiece_available
 
@@ -43,9 +44,10 @@ def locate(source: str) -> str:
         supported_pipeline(hf_hub_download(source, "model_index.json"))
         return str(DiffusionPipeline.download(source))
     except LOAD_ERRORS as e:
-        has_no_index = isinstance(e, EntryNotFoundError) and not isinstance(e, FileNotFoundError)  # the latter: not in the cache
-        causes = HFValidationError | OfflineModeIsEnabled | RepositoryNotFoundError
-        if has_no_index or isinstance(e, causes) or isinstance(e.__cause__, causes):
+        cause = e.__cause__ or e
+        is_missing = getattr(getattr(cause, "response", None), "status_code", None) == HTTPStatus.NOT_FOUND
+        final = HFValidationError | OfflineModeIsEnabled | RepositoryNotFoundError
+        if is_missing or isinstance(e, final) or isinstance(cause, final):
             raise bad_model(f"cannot download the template's model {source}", e) from e
         raise  # a download may succeed next time
 

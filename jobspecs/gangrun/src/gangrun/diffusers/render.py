@@ -1,5 +1,6 @@
 """A gangd runner for diffusers video pipelines, on CUDA with NCCL or on the CPU with gloo. See docs/reference/diffusers.md."""
 
+import atexit
 import gc
 import os
 import traceback
@@ -193,6 +194,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
 
 
 def main() -> None:
+    atexit.register(gc.unfreeze)  # or Triton's bindings end the log with a page of leak warnings
     gangrun.serve(load, render, model=MODEL, resume_shards="own", wake=wake)  # a step cache differs between ranks
 
 
