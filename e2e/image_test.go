@@ -140,7 +140,8 @@ func containerImages(t *testing.T, c *testCluster) {
 	origin.Close() // nothing needs it from here on
 
 	script := c.startImageScript(image)
-	c.registerImageTemplate("boxed", image, `command = "/bin/gangd-ddim"`)
+	c.registerImageTemplate("boxed", image, `command = "/bin/gangd-ddim"
+		private_network = true`)
 	const params = small + "steps = 75\n"
 	runner := c.submitForTest(ofTemplate("boxed", gangFile("boxed", preemptible(2), params+"step_ms = 200"+awaitsInterruption(55))))
 	c.steps(runner)
@@ -204,7 +205,11 @@ func (c *testCluster) confinedContainers(atLeast int) []process {
 	if len(inside) < atLeast {
 		c.t.Errorf("%d processes run in containers, want at least %d", len(inside), atLeast)
 	}
+	hostNetwork, _ := os.Readlink("/proc/self/ns/net")
 	for _, p := range inside {
+		if own, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", p.pid)); own == hostNetwork && p.getenv("GANGD_PRIVATE_NETWORK") != "" {
+			c.t.Errorf("%q is in the host's network", p.cmdline)
+		}
 		groups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", p.pid))
 		if err == nil && !strings.HasPrefix(p.cmdline, "sleep") && !bytes.Contains(groups, []byte(filepath.Base(p.getenv("GANGD_LANE_DIR")))) {
 			c.t.Errorf("%q is outside its lane's cgroup:\n%s", p.cmdline, groups)
