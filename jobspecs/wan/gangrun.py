@@ -3092,7 +3092,6 @@ _SOURCES["_pipeline/stages.py"] = r'''"""Drives the pipeline calls of one run.""
 from __future__ import annotations
 
 import contextlib
-import functools
 from collections.abc import Callable
 from types import FrameType
 from typing import Any
@@ -3116,18 +3115,21 @@ class Stages:
         self.loop: Loop | None = None
         self.call_count = 0
         self.schedulers: list[Any] = []  # this run's copies
-        attempt.cleanup.callback(vars(self).clear)  # the loop's frame refers back to this object, and holds GPU memory
+        self._history: History | None = None
+        attempt.cleanup.callback(self._release)
 
-    @functools.cached_property
+    @property
     def history(self) -> History:
-        history = History()
-        if saved := self.reader.state():
-            history.read(saved, self.reader.step, with_calls=self.attempt.world == 1)
-            self.reader.release()
-        return history
+        if not self._history:
+            history = History()
+            if saved := self.reader.state():
+                history.read(saved, self.reader.step, with_calls=self.attempt.world == 1)
+                self.reader.release()
+            self._history = history
+        return self._history
 
     def arguments(self, pipe: Any, generator: Any) -> dict[str, Any]:
-        is_first = not self.schedulers and "history" not in vars(self)
+        is_first = not self.schedulers and not self._history
         if is_first and (saved := self.reader.state()) and not is_from_pipeline(saved):
             return self._skip_all(pipe, generator)
         return self._follow(pipe, generator, None)
@@ -3207,6 +3209,10 @@ class Stages:
         loop, self.loop = self.loop, None
         if loop:
             loop.leave()
+
+    def _release(self) -> None:
+        """Frees GPU memory without a garbage collection: the run and the loop's frame refer back to this object."""
+        del self.run, self.loop, self.schedulers, self.inspected, self._history
 
     def _save_output(self, call: Call, output: Any) -> None:
         """Saves nothing on several ranks: their outputs may differ, and a rank that skips a call would miss its collectives."""
@@ -3555,7 +3561,7 @@ class Run:
         hardware, the result is identical. This is tested on the CPU with Wan, CogVideoX, LTX, LTX-2, SkyReels V2 and FramePack.
 
         diffusers' step caches are saved too. They hold activations, so a checkpoint can be a hundred times larger. It resumes
-        only with the same cache settings and world size, and each rank needs its own shard. Otherwise the gang starts over.
+        only with the same cache settings and each rank's own shard, so an elastic gang returns to the size at which it saved.
 
         If some state cannot be saved, gangrun logs the cause and writes no checkpoint, so a stopped gang starts over. That
         applies to:
@@ -4910,13 +4916,14 @@ import json
 import os
 import sys
 from collections.abc import Iterable, Mapping
+from http import HTTPStatus
 from typing import Any
 
 import diffusers
 import torch
 from diffusers import DiffusionPipeline
 from huggingface_hub import hf_hub_download
-from huggingface_hub.errors import EntryNotFoundError, HFValidationError, OfflineModeIsEnabled, RepositoryNotFoundError
+from huggingface_hub.errors import HFValidationError, OfflineModeIsEnabled, RepositoryNotFoundError
 from safetensors import SafetensorError
 from transformers.utils import is_protobuf_available, is_sentencepiece_available
 
@@ -4947,9 +4954,10 @@ def locate(source: str) -> str:
         supported_pipeline(hf_hub_download(source, "model_index.json"))
         return str(DiffusionPipeline.download(source))
     except LOAD_ERRORS as e:
-        has_no_index = isinstance(e, EntryNotFoundError) and not isinstance(e, FileNotFoundError)  # the latter: not in the cache
-        causes = HFValidationError | OfflineModeIsEnabled | RepositoryNotFoundError
-        if has_no_index or isinstance(e, causes) or isinstance(e.__cause__, causes):
+        cause = e.__cause__ or e
+        is_missing = getattr(getattr(cause, "response", None), "status_code", None) == HTTPStatus.NOT_FOUND
+        final = HFValidationError | OfflineModeIsEnabled | RepositoryNotFoundError
+        if is_missing or isinstance(e, final) or isinstance(cause, final):
             raise bad_model(f"cannot download the template's model {source}", e) from e
         raise  # a download may succeed next time
 
@@ -5033,6 +5041,7 @@ def copy_layers(pipe: DiffusionPipeline, components: Iterable[str], keep: object
 
 _SOURCES["diffusers/render.py"] = r'''"""A gangd runner for diffusers video pipelines, on CUDA with NCCL or on the CPU with gloo. See docs/reference/diffusers.md."""
 
+import atexit
 import gc
 import os
 import traceback
@@ -5226,6 +5235,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
 
 
 def main() -> None:
+    atexit.register(gc.unfreeze)  # or Triton's bindings end the log with a page of leak warnings
     gangrun.serve(load, render, model=MODEL, resume_shards="own", wake=wake)  # a step cache differs between ranks
 
 
@@ -5787,7 +5797,7 @@ def save(kind: str, directory: str, seed: int = 0, t5: str = "") -> None:
         for name in ("anime", "film", "lightning/high_noise_model", "lightning/low_noise_model"):
             save_lora(pipe, directory, name)
     if kind == "ltx-two-stage":
-        upsampler = LTXLatentUpsamplerModel(in_channels=LTX_CHANNELS, mid_channels=32, num_blocks_per_stage=1)
+        upsampler = LTXLatentUpsamplerModel(in_channels=LTX_CHANNELS, mid_channels=64, num_blocks_per_stage=1)
         upsampler.save_pretrained(os.path.join(directory, "latent_upsampler"))
 
 

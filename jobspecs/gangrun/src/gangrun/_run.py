@@ -191,7 +191,7 @@ class Run:
         hardware, the result is identical. This is tested on the CPU with Wan, CogVideoX, LTX, LTX-2, SkyReels V2 and FramePack.
 
         diffusers' step caches are saved too. They hold activations, so a checkpoint can be a hundred times larger. It resumes
-        only with the same cache settings and world size, and each rank needs its own shard. Otherwise the gang starts over.
+        only with the same cache settings and each rank's own shard, so an elastic gang returns to the size at which it saved.
 
         If some state cannot be saved, gangrun logs the cause and writes no checkpoint, so a stopped gang starts over. That
         applies to:
