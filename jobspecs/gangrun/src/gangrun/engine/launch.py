@@ -1,22 +1,25 @@
 """Prepares an engine's command line, environment, port and directories."""
 
+import contextlib
 import os
+import random
 import re
 import socket
 from pathlib import Path
 
 from .config import Config
-from .errors import ConfigError
+from .errors import ConfigError, EngineFailed
 from .lane import Lane
 
 # An engine that saw these would take itself for a rank of torchrun or of the keeper.
 _RANK_VARIABLES = ("GANGD_RUNNER_SOCKET", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "RANK", "WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT")
+# Above Linux's ephemeral ports, which any connection could take while the engine loads. SGLang also binds the next port.
+_PORTS = range(61000, 65000, 2)
 
 
 class Launch:
     def __init__(self, config: Config, lane: Lane, directory: Path) -> None:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.port: int = free.getsockname()[1]
+        self.port = _free_port()
         self.scratch, files = directory / "scratch", directory / "files"
         for path in (self.scratch / "input", self.scratch / "output", files):
             path.mkdir(parents=True)
@@ -45,6 +48,13 @@ class Launch:
             return str(self._values[match[1]])
 
         return re.sub(r"(?<!\$)\{([A-Za-z_]+)\}", value, text)
+
+
+def _free_port() -> int:
+    for port in random.sample(_PORTS, len(_PORTS)):
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    raise EngineFailed(f"no free port on 127.0.0.1 from {_PORTS.start} to {_PORTS.stop}")
 
 
 def _inherited_environment(lane: Lane) -> dict[str, str]:
