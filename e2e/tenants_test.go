@@ -25,6 +25,7 @@ func TestTenants(t *testing.T) {
 		part{"Nomad tokens log in", 0, nomadTokensLogIn},
 		part{"secrets reach only ranks", 0, secretsReachOnlyRanks},
 		part{"isolation on the node", 1, tenantsAreIsolatedOnNodes},
+		part{"an engine serves videos", 1, engineServesVideos},
 		part{"history and names", 0, historyAndNames},
 	)
 }

@@ -1,0 +1,135 @@
+package e2e
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const engineModel = `videos {
+  model "engine" {
+    template = "sglang"
+    sizes    = ["160x90"]
+    seconds  = [2]
+    fps      = 8
+    steps    = 4
+    measured "160x90" {
+      seconds = 2
+      took    = { "2" = "10s" }
+    }
+    tier "production" { within = "5m" }
+  }
+`
+
+// engineStart is what the stand-in engine records when it starts.
+type engineStart struct{ PID, Worker, Port, GPUs int }
+
+// engineServesVideos runs SGLang's shipped template with its stand-in, whose faults are selected by the prompt.
+func engineServesVideos(t *testing.T, c *testCluster) {
+	starts := c.registerStandInEngine()
+	c.configOf("gangd-0").reload("", "\nvideos {\n", "\n"+engineModel)
+	c.run("nomad", "job", "run", "-detach", filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
+	director := c.tenant("director")
+	call := func(method, path, body string) (v client.Video) {
+		request, err := http.NewRequest(method, c.gangd+"/v1/videos"+path, strings.NewReader(body))
+		must(t, err)
+		request.Header.Set("Content-Type", "application/json")
+		answer, err := director.client.Do(request)
+		must(t, err)
+		defer answer.Body.Close()
+		if err := json.NewDecoder(answer.Body).Decode(&v); err != nil || answer.StatusCode != http.StatusOK {
+			t.Fatalf("%s %s: %s, %+v, %v", method, request.URL, answer.Status, v.Error, err)
+		}
+		return v
+	}
+	runUntil := func(prompt string, done func(client.Video) bool) client.Video {
+		v := call("POST", "", fmt.Sprintf(`{"model": "engine", "prompt": %q}`, prompt))
+		c.eventually(2*patience, prompt, func() string {
+			v = call("GET", "/"+v.ID, "")
+			return missingUnless(done(v), "the video is %s at %d%%", v.Stage, v.Progress)
+		})
+		return v
+	}
+	ends := func(prompt string, want client.VideoStatus, wantStarts int) {
+		t.Helper()
+		v := runUntil(prompt, func(v client.Video) bool { return v.Status == client.VideoCompleted || v.Status == client.VideoFailed })
+		if v.Status != want || len(starts()) != wantStarts {
+			t.Fatalf("%q is %s (%+v) after %d engine starts, want %s after %d", prompt, v.Status, v.Error, len(starts()), want, wantStarts)
+		}
+		c.eventually(patience, "the GPUs are free", c.heldGPU)
+	}
+	hasStepped := func(client.Video) bool { // the video's own progress omits a step within its first seconds
+		for _, n := range c.nodes() {
+			for _, gpu := range n.GPUs {
+				if gpu.Gang != "" {
+					progress := c.status(gang.ID(gpu.Gang)).Progress
+					return progress != nil && progress.Step == 1
+				}
+			}
+		}
+		return false
+	}
+	cancel := func(prompt string) {
+		call("DELETE", "/"+runUntil(prompt, hasStepped).ID, "")
+		c.eventually(patience, "the GPUs are free", c.heldGPU)
+	}
+
+	ends("a crash", client.VideoCompleted, 2)
+	ends("refuse this", client.VideoFailed, 2)
+	cancel("an endless sea")
+	ends("a boat", client.VideoCompleted, 2)
+
+	warm := starts()[1]
+	if warm.GPUs != 2 {
+		t.Errorf("the engine got %d GPUs, want 2", warm.GPUs)
+	}
+	connect := fmt.Sprintf("exec 3<>/dev/tcp/127.0.0.1/%d", warm.Port)
+	must(t, exec.Command("nsenter", "--net", "--target", fmt.Sprint(warm.PID), "bash", "-c", connect).Run())
+	other := c.tenant("bystander")
+	job := other.submitCustom("bystander", fmt.Sprintf("LC_ALL=C bash -c '%s' 2>&1 || true", connect))
+	c.reaches(job, patience, gang.Succeeded)
+	wantOutput(t, other.run("gangd", "logs", string(job)), "Connection refused")
+	ends("a fox", client.VideoCompleted, 2)
+
+	cancel("a held step")
+	for _, p := range processes() {
+		if slices.ContainsFunc(starts(), func(s engineStart) bool { return p.pid == s.PID || p.pid == s.Worker }) {
+			t.Errorf("the GPUs are free while %q runs", p.cmdline)
+		}
+	}
+}
+
+// registerStandInEngine registers the template "sglang", and returns a function that lists its engines' starts.
+func (c *testCluster) registerStandInEngine() func() []engineStart {
+	t, dir := c.t, c.t.TempDir()
+	python, jobspecs := providePython(t, "gangrun"), filepath.Join(c.root, "jobspecs")
+	adapter := fmt.Sprintf("#!/bin/sh\nSTANDIN_DIR=%q PYTHONPATH=%q exec %q -Bm gangrun.engine \"$@\"\n", dir, jobspecs+"/gangrun/src", python)
+	must(t, os.WriteFile(dir+"/adapter", []byte(adapter), 0o755))
+	example, err := os.ReadFile(jobspecs + "/engines/sglang.toml")
+	must(t, err)
+	standIn := fmt.Sprintf(`%q, "-B", %q, "sglang"`, python, jobspecs+"/gangrun/tests/engine/standins/videos.py")
+	config := strings.NewReplacer(`"/opt/sglang/bin/sglang"`, standIn, "# model =", "model =").Replace(string(example))
+	must(t, os.WriteFile(dir+"/engine.toml", []byte(config), 0o644))
+	c.run("nomad", "job", "run", "-detach", "-var", "adapter="+dir+"/adapter", "-var", "config="+dir+"/engine.toml",
+		"-var", "stop_timeout=8s", "-var", "memory=1024", jobspecs+"/engines/sglang.nomad.hcl")
+	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "sglang") })
+	return func() (starts []engineStart) {
+		lines, _ := os.ReadFile(dir + "/starts.jsonl") // missing until the first start
+		for line := range bytes.Lines(lines) {
+			var s engineStart
+			must(t, json.Unmarshal(line, &s))
+			starts = append(starts, s)
+		}
+		return starts
+	}
+}
