@@ -9,7 +9,9 @@ import torch
 from PIL import Image
 
 import gangrun
+from gangrun._checkpoint.shard import read_shard
 from gangrun.diffusers import render, tiny_model
+from gangrun.diffusers.mp4 import Sound
 
 from .harness import RunnerTest, load
 
@@ -147,6 +149,67 @@ class FamiliesTest(RunnerTest):
             self.assertEqual(len(self.frames(model, frames=73)), 73)
             self.assertEqual(max(call.args[2].shape[2] for call in tiles.call_args_list), longest)
 
+    def test_tiles_keep_every_frame_at_its_time(self):
+        def number_frames(latents, *_, **__):
+            return torch.arange(latents.min(), latents.max() + 1).reshape(1, 1, -1, 1, 1)
+
+        for kind in ("ltx", "ltx2"):
+            pipe = render.copy_for_run(self.models[kind].pipe, type(self.models[kind].pipe))
+            render.fit_tiles(pipe, {})
+            for frames in range(257, 1202, 8):
+                with mock.patch.object(pipe.vae.decoder, "forward", number_frames):
+                    video = pipe.vae.decode(torch.arange(0.0, frames, 8).reshape(1, 1, -1, 1, 1), return_dict=False)[0]
+                self.assertEqual(video.flatten().tolist(), list(range(frames)))
+
+    def test_schedule_of_large_videos_is_that_of_exact_arithmetic(self):
+        scheduler = render.copy_for_run(self.models["ltx2"].pipe, diffusers.LTX2Pipeline).scheduler
+        sigmas = numpy.linspace(1, 1 / 30, 30)
+        for mu in (2, 9, 19, 111):  # the last is 20 s of 1080p at 60 fps
+            odds = 1 / sigmas - 1
+            remainders = odds / (numpy.exp(mu) + odds)  # one minus the shifted sigma, without cancellation
+            scheduler.set_timesteps(sigmas=sigmas, mu=mu)
+            numpy.testing.assert_allclose(scheduler.sigmas[:-1], 1 - 0.9 * remainders / remainders[-1], atol=1e-5)
+        scheduler.register_to_config(shift_terminal=None)
+        self.assertRaisesRegex(ValueError, "too large", scheduler.set_timesteps, sigmas=sigmas, mu=19)
+        self.assertTrue(numpy.isfinite(self.frames(self.models["ltx"], steps=1)).all())
+
+    def test_schedule_of_a_distilled_model(self):
+        ltx2 = self.models["ltx2"]
+        own = self.assert_resumes(ltx2, 1, steps=..., sigmas=[1, 0.9, 0.4], max_sequence_length=128)
+        self.assertFalse(numpy.array_equal(own, self.frames(ltx2, steps=3, max_sequence_length=128)))
+        self.assert_refused("steps must be 3", ltx2, sigmas=[1, 0.9, 0.4])
+        for sigmas in ([], [0.4, 1], [1, 0], "1,0.5", [1, None]):
+            self.assert_refused("decreasing list", ltx2, sigmas=sigmas)
+
+    def test_backend_without_masks(self):
+        model = load(self.dir / "ltx")
+        self.addCleanup(model.pipe.transformer.set_attention_backend, "native")  # it is also diffusers' global default
+        want = self.frames(model)
+        with mock.patch.object(render, "ATTENTION_BACKEND", "_native_flash"):
+            render.wake(model)
+            numpy.testing.assert_allclose(self.frames(model), want, atol=1e-3)
+
+    def test_finished_caches_are_freed(self):
+        tiny_model.save("wan-lora", self.dir / "experts")
+        model, params, held = load(self.dir / "experts"), {"steps": 8, "step_cache": "first_block threshold=0.5"}, []
+        with mock.patch.object(render, "free_finished_caches"):
+            want = self.frames(model, **params)
+        for step in (1, 7, 8):
+            numpy.testing.assert_array_equal(self.assert_resumes(model, step, **params), want)
+            shard = read_shard({"path": self.dir / f"attempt-1-step-{step:04d}-rank-000.gangrun"})[1]
+            held.append([name.split()[-1] for name, state in shard["gangrun_caches"]["states"].items() if state])
+        self.assertEqual(held, [["transformer.blocks.0"], ["transformer_2.blocks.0"], []])
+
+    def test_image_of_16_bits(self):
+        Image.fromarray(numpy.full((32, 32), 100 * 257, numpy.uint16)).save(self.dir / "deep.png")
+        Image.new("L", (32, 32), 100).save(self.dir / "plain.png")
+        orders = ({"inputs": {"image": f"{self.dir}/{name}.png"}} for name in ("deep", "plain"))
+        numpy.testing.assert_array_equal(*(self.frames(self.models["ltx"], order) for order in orders))
+
+    def test_overflow_in_the_decoder_is_not_written(self):
+        for frames, sound in ((torch.full((1, 2, 2, 3), torch.nan), None), (torch.zeros(1, 2, 2, 3), Sound([numpy.nan], 8000))):
+            self.assertRaisesRegex(ValueError, "NaN", render.write_video, str(self.dir / "nan.mp4"), frames, 8, sound)
+
     def test_size_whose_last_tile_would_have_one_latent(self):
         self.assertEqual(self.frames(self.models["ltx2"], width=928, frames=1).shape, (1, 32, 928, 3))
 
@@ -156,7 +219,7 @@ class FamiliesTest(RunnerTest):
 
     def test_bad_params(self):
         ltx = self.models["ltx"]
-        for name, value in (("output_type", "pil"), ("num_videos_per_prompt", 2), ("timesteps", 1), ("eta", 1), ("image", "a")):
+        for name, value in (("output_type", "pil"), ("num_videos_per_prompt", 2), ("prompt_embeds", 1), ("eta", 1), ("image", "a")):
             self.assert_refused("unknown param", ltx, **{name: value})
         for value in ("1", True, [1]):
             self.assert_refused("must be a number", ltx, guidance_rescale=value)

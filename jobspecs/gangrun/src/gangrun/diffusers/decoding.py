@@ -1,11 +1,13 @@
 """Limits the memory of a pipeline's decode, and takes the frames and the sound from its output."""
 
 import copy
+import functools
 from typing import Any
 
 import diffusers
 import torch
 from diffusers import DiffusionPipeline
+from diffusers.models.autoencoders.vae import DecoderOutput
 from diffusers.video_processor import VideoProcessor
 
 import gangrun
@@ -39,14 +41,34 @@ def min_latents(vae: Any) -> int:
 
 
 def fit_tiles(pipe: DiffusionPipeline, shape: dict[str, int]) -> None:
-    """Moves the tiles of a run's pipeline closer together if the last one would be too narrow, as at a height of 480."""
-    if min_latents(pipe.vae) == 1:
+    """Corrects the tiling of an LTX decoder in a run's pipeline."""
+    if not type(pipe.vae).__name__.startswith("AutoencoderKLLTX"):
         return
     vae = vars(pipe)["vae"] = copy.copy(pipe.vae)
     pixels = vae.spatial_compression_ratio
-    for side in shape.keys() & {"height", "width"}:
+    # The tiles move closer together if the last one would be too narrow, as at a height of 480.
+    for side in shape.keys() & {"height", "width"} if min_latents(vae) > 1 else ():
         strides = range(getattr(vae, name := f"tile_sample_stride_{side}"), 0, -pixels)
         setattr(vae, name, next(stride for stride in strides if shape[side] % stride != pixels))
+    undivided = copy.copy(vae)
+    undivided.use_framewise_decoding = False
+    vae._temporal_tiled_decode = functools.partial(_decode_in_pieces, undivided)
+
+
+def _decode_in_pieces(vae: Any, latents: torch.Tensor, *args: Any, return_dict: bool = True, **options: Any) -> Any:
+    """Replaces diffusers' temporal tiling, which puts later tiles one frame late, and holds the video twice."""
+    ratio, length, stride = vae.temporal_compression_ratio, vae.tile_sample_min_num_frames, vae.tile_sample_stride_num_frames
+    frames, overlap = (latents.shape[2] - 1) * ratio + 1, length - stride
+    for start in range(0, frames - 1 - overlap, stride):
+        piece = vae._decode(latents[:, :, start // ratio:(start + length) // ratio + 1], *args, **options).sample
+        if start == 0:
+            video = piece.new_empty(*piece.shape[:2], frames, *piece.shape[3:])
+        else:
+            for i in range(overlap):
+                piece[:, :, i].lerp_(video[:, :, start + i], 1 - i / overlap)
+        video[:, :, start:start + piece.shape[2]] = piece
+        del piece
+    return DecoderOutput(sample=video) if return_dict else (video,)
 
 
 class InPlaceVideoProcessor(VideoProcessor):

@@ -68,11 +68,16 @@ def image_arguments(pipe: DiffusionPipeline, inputs: dict[str, str], shape: dict
 
 def _read_image(path: str, shape: dict[str, int]) -> Image.Image:
     try:
-        image = load_image(path)
+        image = load_image(path, _to_rgb)
         return ImageOps.fit(image, (shape["width"], shape["height"])) if {"width", "height"} <= shape.keys() else image
     except Exception as e:  # Pillow's decoders raise many types
         print(f"cannot read {path}: {e}", file=sys.stderr, flush=True)
         raise gangrun.Error("bad_params", "an input image cannot be read") from e
+
+
+def _to_rgb(image: Image.Image) -> Image.Image:
+    is_16_bit = image.mode.startswith("I")  # convert would clip it to white
+    return (image.point(lambda level: level / 257) if is_16_bit else image).convert("RGB")
 
 
 def trim(frames: Any, params: dict[str, Any], keep_last: bool) -> Any:

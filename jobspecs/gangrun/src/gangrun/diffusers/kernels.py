@@ -19,6 +19,13 @@ def set_attention_backend(model: torch.nn.Module, backend: str) -> None:
         model.set_attention_backend(backend)
     except (ValueError, RuntimeError, ImportError) as e:
         raise ValueError(f"GANGRUN_ATTENTION_BACKEND: {e}") from e
+    for path, layer in model.named_modules() if type(model).__name__.startswith("LTX") else ():
+        if path.endswith("attn2"):  # attention to the text has a mask, which flash and sage reject
+            layer.set_attention_backend("native")
+
+
+def is_from_attention_backend(error: BaseException) -> bool:
+    return _passed_through(error, "diffusers.models.attention_dispatch")
 
 
 def require_compilable(model: torch.nn.Module, backend: str) -> None:
@@ -43,5 +50,8 @@ def compile_blocks(model: torch.nn.Module, backend: str) -> None:
 
 def interrupted_compiler(error: BaseException) -> bool:
     """Whether the error was raised inside the compiler, which patches PyTorch while it works."""
-    modules = (frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__))
-    return any(module.startswith(("torch._dynamo.convert_frame", "importlib")) for module in modules)
+    return _passed_through(error, "torch._dynamo.convert_frame", "importlib")
+
+
+def _passed_through(error: BaseException, *modules: str) -> bool:
+    return any(frame.f_globals.get("__name__", "").startswith(modules) for frame, _ in traceback.walk_tb(error.__traceback__))

@@ -49,6 +49,7 @@ def write_video(path: str, frames: Iterable[Any], fps: float, sound: Sound | Non
     with tempfile.NamedTemporaryFile() as track:
         if sound:
             samples = _channels(sound)
+            _refuse_nan(samples, "the sound")
             track.write(samples.clip(-1, 1).T.astype("<f4").tobytes())
             track.flush()
             command += ["-f", "f32le", "-ar", str(sound.rate), "-ac", str(len(samples)), "-i", track.name, "-c:a", "aac"]
@@ -62,9 +63,16 @@ def _channels(sound: Sound) -> numpy.ndarray:
     return numpy.atleast_2d(sound.samples.detach().float().cpu().numpy() if hasattr(sound.samples, "cpu") else sound.samples)
 
 
+def _refuse_nan(values: Any, what: str) -> None:
+    """An overflow in a decoder would otherwise become black or silence."""
+    if hasattr(values, "dtype") and (values != values).any():
+        raise ValueError(f"{what} contains NaN")
+
+
 def _pictures(frames: Iterable[Any]) -> Iterator[numpy.ndarray]:
     shape = None
-    for frame in frames:
+    for number, frame in enumerate(frames):
+        _refuse_nan(frame, f"frame {number}")
         if hasattr(frame, "cpu"):  # a tensor is converted on its own device
             frame = (frame.float().clamp(0, 1).mul(255).round().byte() if frame.is_floating_point() else frame).cpu().numpy()
         picture = numpy.asarray(frame)

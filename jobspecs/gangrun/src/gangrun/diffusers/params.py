@@ -26,6 +26,7 @@ RANGES = {
     "num_inference_steps": (1, 10_000), "guidance_scale": (0, 1000), "lora_scale": (-100, 100), "refine_steps": (1, 10_000),
     "refine_strength": (0, 1),
 }
+SCHEDULES = {"sigmas": 1, "timesteps": 1000}  # the lists that distilled models need, and their highest values
 PLAIN = {bool: "true or false", int: "an integer", float: "a number", str: "a string"}
 
 
@@ -41,7 +42,9 @@ def read_params(given: dict[str, Any], pipeline: type, family: Family) -> dict[s
     params |= family.defaults
     for alias, value in given.items():
         name = ALIASES.get(alias, alias)
-        if name in accepted:
+        if name in SCHEDULES and name in arguments:
+            params |= _schedule(name, given)
+        elif name in accepted:
             if value is not None or name in RANGES:
                 params[name] = _checked(alias, value, accepted[name])
         elif name != "negative_prompt" or value:  # the video service always sends one
@@ -52,6 +55,18 @@ def read_params(given: dict[str, Any], pipeline: type, family: Family) -> dict[s
 def pipeline_arguments(params: dict[str, Any], pipeline: type) -> dict[str, Any]:
     rates = {name: params["fps"] for name in FPS_ARGUMENTS if name in arguments_of(pipeline)}
     return {name: value for name, value in params.items() if name not in OWN} | rates
+
+
+def _schedule(name: str, given: dict[str, Any]) -> dict[str, Any]:
+    values = given[name]
+    is_valid = type(values) is list and values and all(type(v) in (int, float) and 0 < v <= SCHEDULES[name] for v in values)
+    if not is_valid or values != sorted(set(values), reverse=True):
+        raise gangrun.Error("bad_params", f"{name} must be a decreasing list of numbers above 0 and up to {SCHEDULES[name]}")
+    if any(given.get(steps, len(values)) != len(values) for steps in ("steps", "num_inference_steps")):
+        raise gangrun.Error("bad_params", f"steps must be {len(values)}, the length of {name}")
+    if given.get("two_stage"):
+        raise gangrun.Error("bad_params", f"two_stage does not support {name}")
+    return {name: values, "num_inference_steps": len(values)}
 
 
 def _kinds(argument: inspect.Parameter) -> set[type]:

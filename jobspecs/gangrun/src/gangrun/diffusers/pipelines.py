@@ -20,6 +20,7 @@ from transformers.utils import is_protobuf_available, is_sentencepiece_available
 import gangrun
 from gangrun.diffusers.decoding import avoid_copies, configure_tiling
 from gangrun.diffusers.families import family_of
+from gangrun.diffusers.schedule import keep_precision
 
 REQUIRED_ARGUMENTS = ("prompt", "width", "height", "num_frames", "num_inference_steps", "generator", "callback_on_step_end")
 LOAD_ERRORS = (OSError, ValueError, SafetensorError)
@@ -110,6 +111,7 @@ def copy_for_run(pipe: DiffusionPipeline, pipeline: type) -> DiffusionPipeline:
         given = {**pipe.config, **pipe.components}
         own = pipeline(**{name: given[name] for name in inspect.signature(pipeline).parameters if name in given})
     avoid_copies(own)
+    keep_precision(own)
     vars(own).update({name: copy.copy(model) for name, model in vars(own).items() if name in TRANSFORMERS and model})
     own.set_progress_bar_config(disable=True)
     return own

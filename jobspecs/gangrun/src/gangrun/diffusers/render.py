@@ -16,14 +16,20 @@ from gangrun.diffusers.context_parallel import ContextParallel, require_splittab
 from gangrun.diffusers.decoding import OUTPUT_TYPE, fit_tiles, frames_of, sound_of
 from gangrun.diffusers.families import family_of
 from gangrun.diffusers.frames import compression, image_arguments, padded_shape, trim
-from gangrun.diffusers.kernels import compile_blocks, interrupted_compiler, require_compilable, set_attention_backend
+from gangrun.diffusers.kernels import (
+    compile_blocks,
+    interrupted_compiler,
+    is_from_attention_backend,
+    require_compilable,
+    set_attention_backend,
+)
 from gangrun.diffusers.lora import apply_lora, find_lora, require_same_file
 from gangrun.diffusers.mp4 import write_video
 from gangrun.diffusers.params import pipeline_arguments, read_params
 from gangrun.diffusers.pipelines import TRANSFORMERS, copy_for_run, copy_layers, load_pipeline, locate, prepare, transformers_of
 from gangrun.diffusers.sequence_parallel import SequenceParallel
 from gangrun.diffusers.settings import require_choice, setting
-from gangrun.diffusers.step_cache import cache_config, enable_cache, parse_step_cache
+from gangrun.diffusers.step_cache import cache_config, enable_cache, free_finished_caches, parse_step_cache
 from gangrun.diffusers.two_stage import generate_in_two_stages, load_upsampler, refining_pipeline
 from gangrun.diffusers.verification import MODES, Verifier
 
@@ -136,11 +142,12 @@ def generate(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: 
     generator = torch.Generator().manual_seed(params["seed"])  # on the CPU, for the same noise on every GPU
     has_stepped = False
 
-    def after_step(*_: Any) -> dict[str, Any]:
+    def after_step(_pipe: DiffusionPipeline, index: int, *_: Any) -> dict[str, Any]:
         nonlocal has_stepped
         has_stepped = True
         if verifier:
             verifier.verify_step()
+        free_finished_caches(pipe, index)
         return {}
 
     def call(**stage: Any) -> Any:
@@ -152,6 +159,8 @@ def generate(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: 
             return generate_in_two_stages(call, upsample, run, params, arguments)
         return call(**arguments)
     except ValueError as e:
+        if ATTENTION_BACKEND and is_from_attention_backend(e):
+            raise gangrun.Error("bad_model", f"GANGRUN_ATTENTION_BACKEND does not suit {type(pipe).__name__}: {e}") from e
         if has_stepped or run.resumed_step:
             raise
         traceback.print_exc()

@@ -83,6 +83,16 @@ def enable_cache(model: torch.nn.Module, config: Any, ranks: Ranks) -> None:
                 hook._should_compute_remaining_blocks = functools.partial(_has_changed, hook, ranks)
 
 
+def free_finished_caches(pipe: DiffusionPipeline, index: int) -> None:
+    """After a step, frees the caches that no later step reads. Each holds gigabytes, which diffusers keeps during the decode."""
+    cached = [model for model in transformers_of(pipe) if getattr(model, "is_cache_enabled", False)]
+    if cached and index + 1 < pipe._num_timesteps:
+        boundary = (pipe.config.get("boundary_ratio") or 0) * pipe.scheduler.config.num_train_timesteps
+        cached = cached[:1] if len(cached) == 2 and pipe.scheduler.timesteps[index + 1] < boundary else []
+    for model in cached:
+        model._reset_stateful_cache()
+
+
 def _has_changed(hook: FBCHeadBlockHook, ranks: Ranks, residual: torch.Tensor) -> bool:
     """Applies FirstBlockCache's test to all ranks' tokens. A rank that skipped blocks alone would miss their collectives."""
     previous = hook.state_manager.get_state().head_block_residual
