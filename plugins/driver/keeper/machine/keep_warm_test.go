@@ -159,7 +159,16 @@ func TestPromptYield_CancelsWithoutProtocol(t *testing.T) {
 	}
 }
 
-func TestStopTimeout_ReplacesTheLimitOfEveryYield(t *testing.T) {
+func TestStopTimeout_DoesNotShortenAPreemption(t *testing.T) {
+	m := orderedLane(t, "", runOf("sea-1", 1))
+	m.stopTimeout = 100 * time.Millisecond
+	play(t, m, []Event{onAll})
+	if got := play(t, m, []Event{yield, time.Second, stoppedA, stoppedB, runNext}); got != "dismiss Ended/YIELDED/false dispatch" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestStopTimeout_ExtendsEveryYield(t *testing.T) {
 	const (
 		limit  = 10 * time.Second
 		kept   = "Ended/YIELDED/false dispatch"

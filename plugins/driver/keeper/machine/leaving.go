@@ -77,7 +77,7 @@ func (m *Machine) leave(reason string, finished ...int) {
 }
 
 func (m *Machine) beginLeaving(reason string) {
-	limit := cmp.Or(m.stopTimeout, m.stopGrace()+m.stepWait()+leaveTimeout)
+	limit := max(m.stopTimeout, m.stopGrace()+m.stepWait()+leaveTimeout) // a shorter one could abandon a checkpoint's upload
 	m.run.leaving = &leaving{reason: reason, limit: limit, by: m.now.Add(limit), out: make([]bool, m.ranks)}
 }
 

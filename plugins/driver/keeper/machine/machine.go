@@ -32,7 +32,7 @@ type Machine struct {
 	gpusPerRank  int
 	resident     bool // the runner speaks the protocol and stays between runs
 	killGrace    time.Duration
-	stopTimeout  time.Duration // replaces the limit of every yield, unless it is 0
+	stopTimeout  time.Duration // replaces the limit of a cancel unless it is 0, and extends that of other yields
 	readyTimeout time.Duration
 	checkpoints  taskconfig.Checkpoint
 	writesVolume bool
