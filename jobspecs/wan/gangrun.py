@@ -59,7 +59,8 @@ class Attempt:
         self.params: dict[str, Any] = order.get("params") or {}
         self.env: dict[str, str] = order.get("env") or {}
         self.output_dir: str = order["output_dir"]
-        self.model = ""  # its digest, which is known once the attempt starts
+        self.model = self.resume_shards = ""  # the program's, which are known once the attempt starts
+        self.has_skipped_steps = False  # of a pipeline, in order to resume
         self.cancelled = self.ended = False
         self.retire_reason: str | None = None  # why the program wants the lane closed
         self.cleanup = contextlib.ExitStack()  # closed when render has returned
@@ -157,6 +158,7 @@ import hashlib
 import json
 import os
 import struct
+from collections.abc import Callable
 from typing import Any
 
 from .._errors import Error, describe
@@ -169,11 +171,11 @@ State = dict[str, Any]
 Parts = list[tuple[Any, Any]]  # the owner of some memory, and the memory
 
 
-def pack_shard(header: dict[str, Any], state: State) -> tuple[Parts, int]:
+def pack_shard(header: dict[str, Any], state: State, after_copy: Callable[[], None] = lambda: None) -> tuple[Parts, int]:
     """Returns the shard's parts and its size. The state may change as soon as this returns."""
     if not isinstance(state, dict):
         raise TypeError(f"the state passed to step() must be a dict, not a {type(state).__name__}")
-    packer = Packer()
+    packer = Packer(after_copy=after_copy)
     tree = {}
     for name, value in state.items():
         try:
@@ -265,6 +267,7 @@ from __future__ import annotations
 
 import ctypes
 import sys
+from collections.abc import Callable
 from typing import Any
 
 ALIGN = 64  # each piece of data begins at a multiple of this many bytes
@@ -273,8 +276,8 @@ ALIGN = 64  # each piece of data begins at a multiple of this many bytes
 class Packer:
     """Converts values to JSON, and copies their data."""
 
-    def __init__(self, with_strides: bool = True) -> None:
-        self.with_strides = with_strides
+    def __init__(self, with_strides: bool = True, after_copy: Callable[[], None] = lambda: None) -> None:
+        self.with_strides, self.after_copy = with_strides, after_copy
         self.blobs: list[tuple[Any, Any]] = []  # the owner of some memory, and the memory
         self.size = 0
 
@@ -311,6 +314,7 @@ class Packer:
         raise TypeError(f"a checkpoint cannot hold a {type(value).__module__}.{type(value).__qualname__}")
 
     def _blob(self, owner: Any, data: Any, size: int) -> dict[str, int]:
+        self.after_copy()
         at = self.size
         self.blobs.append((owner, data))
         self.size += size + -size % ALIGN
@@ -438,7 +442,7 @@ class Writer:
         attempt = self.attempt
         header = {"step": step, "rank": attempt.rank, "world": attempt.world, **identity(attempt)}
         try:
-            parts, size = pack_shard(header, state() if callable(state) else state)
+            parts, size = pack_shard(header, state() if callable(state) else state, attempt.check_cancelled)
         except TypeError as e:
             self._decline(step, e)
             return
@@ -1036,7 +1040,7 @@ class Executor:
     def execute(self, attempt: Attempt, writer: Writer) -> bool:
         """Returns whether the attempt succeeded."""
         self._runs += 1
-        attempt.model = self.model
+        attempt.model, attempt.resume_shards = self.model, self._resume_shards
         self._interrupter.watch(attempt)
         with _environment(attempt.env):
             seed_all(attempt.gang)
@@ -1103,7 +1107,7 @@ class Executor:
             return error_fields("peer_lost", describe(error), retryable=True)
         if attempt.world > 1 and type(error) is RuntimeError and "gloo/transport" in str(error):  # gloo has no class of its own
             return error_fields("peer_lost", describe(error), retryable=True)
-        if attempt.order.get("resume") and isinstance(error, UnboundLocalError):  # only a skipped step would have set it
+        if attempt.has_skipped_steps and isinstance(error, NameError):  # only a skipped step would have set it
             return error_fields("bad_checkpoint", describe(error))
         return error_fields("internal", describe(error), retryable=self._groups.had_leftover)  # a retry gets a new process
 
@@ -1164,15 +1168,16 @@ class Interrupter:
         signal.signal(signal.SIGURG, self._handle)
 
     def watch(self, attempt: Attempt | None) -> None:
-        self._attempt, self._ignored, self._shields = attempt, 0, 0
+        self._attempt, self._ignored = attempt, 0
+        self._shields: list[None] = []  # a new list, because a thread of an earlier run may still be in its block
 
     @contextlib.contextmanager
     def shield(self) -> Iterator[None]:
-        self._shields += 1
+        (shields := self._shields).append(None)
         try:
             yield
         finally:
-            self._shields -= 1
+            shields.pop()
 
     def interrupt(self, attempt: Attempt, unblock: Callable[[Attempt], None]) -> None:
         """Signals the main thread until the attempt has ended, because a library may swallow Cancelled."""
@@ -2440,7 +2445,11 @@ def attach(attempt: Attempt, inspected: ModelState, pipe: Any, skips: Callable[[
 
     def before_step(frame: FrameType, interrupted: bool) -> bool:
         configs.before_step()
-        return interrupted or skips(frame)
+        if interrupted:
+            return True
+        skipped = skips(frame)
+        attempt.has_skipped_steps |= skipped
+        return skipped
 
     vars(pipe)[ATTRIBUTE] = before_step
 
@@ -2496,6 +2505,7 @@ from __future__ import annotations
 
 import dataclasses
 import math
+import os
 import sys
 from typing import Any
 
@@ -2516,14 +2526,16 @@ def save(pipe: Any, attempt: Attempt) -> dict[str, Any] | None:
     hooks = _hooks(pipe)
     if not hooks:
         return None
+    if attempt.world > 1 and attempt.resume_shards == "any":
+        raise TypeError('each rank has a step cache of its own: pass resume_shards="own" to serve')
     states = {}
     for name, hook in hooks.items():
         if type(hook).__module__ not in SUPPORTED or not (hasattr(hook, "state_manager") or hasattr(hook, "state")):
             raise TypeError(f"the step cache {name} cannot be saved")
         contexts = hook.state_manager._state_cache if hasattr(hook, "state_manager") else {"": hook.state}
         states[name] = {context: vars(state) for context, state in contexts.items()}
-    if (size := _bytes(states)) > limit(SETTING) * MIB:
-        raise TypeError(f"the step caches hold {math.ceil(size / MIB)} MiB, more than {SETTING} ({limit(SETTING)})")
+    if (size := _bytes(states) * int(os.environ.get("LOCAL_WORLD_SIZE") or 1)) > limit(SETTING) * MIB:
+        raise TypeError(f"the lane's step caches hold {math.ceil(size / MIB)} MiB, more than {SETTING} ({limit(SETTING)})")
     return {"settings": _settings(hooks), "place": (attempt.rank, attempt.world), "states": states}
 
 
@@ -2536,7 +2548,7 @@ def restore(pipe: Any, attempt: Attempt, saved: dict[str, Any] | None) -> None:
     rank, world = saved["place"]
     if (rank, world) != (attempt.rank, attempt.world):  # a cache holds its rank's share of the tokens
         raise Error("bad_checkpoint", f"the checkpoint has the step cache of rank {rank} of {world}, not of rank {attempt.rank} "
-                                      f'of {attempt.world}: step caches need the same GPU count, and resume_shards="own"')
+                                      f"of {attempt.world}")
     for name, contexts in saved["states"].items():
         for context, attributes in contexts.items():
             if manager := getattr(hooks[name], "state_manager", None):
@@ -2565,7 +2577,9 @@ def _settings(hooks: dict[str, Any]) -> dict[str, str]:
 
 def _plain(value: Any) -> Any:
     """Returns what is comparable between processes in a hook's configuration."""
-    if dataclasses.is_dataclass(value):
+    if hasattr(value, "_state_cache"):
+        value = (value._init_args, value._init_kwargs)
+    elif dataclasses.is_dataclass(value):
         value = vars(value)
     if isinstance(value, dict):
         return sorted((str(name), _plain(member)) for name, member in value.items() if not str(name).startswith("_"))
@@ -2774,7 +2788,8 @@ def live_variables(code: CodeType, offset: int) -> frozenset[str]:
             if instruction.opcode in JUMPS:
                 after |= live[index[instruction.argval]]
             live[i] = _live_before(instruction, after)
-    return live[max(i for start, i in index.items() if start <= offset)]  # offset may be in an inline cache
+    current = max(i for start, i in index.items() if start <= offset)  # offset may be in an inline cache
+    return live[current].union(code.co_cellvars)  # any call may run a closure
 
 
 def _live_before(instruction: dis.Instruction, live: frozenset[str]) -> frozenset[str]:
@@ -2938,6 +2953,7 @@ _SOURCES["_pipeline/loop_state.py"] = r'''"""Saves and restores the state of one
 
 from __future__ import annotations
 
+import collections
 import ctypes
 import sys
 from types import FrameType
@@ -2948,7 +2964,7 @@ from .._checkpoint.values import Packer
 from .._errors import Error
 from .._rng import get_rng_state, set_rng_state
 from .liveness import live_variables
-from .variables import Variables, is_scalar, solver_state
+from .variables import FINGERPRINT_DEPTH, Variables, is_scalar, solver_state
 
 
 class LoopState:
@@ -2978,16 +2994,26 @@ class LoopState:
         variables = {**self.frame.f_locals, **replaced}
         if not any(value is latents for value in variables.values()):
             raise TypeError(f"{type(self.pipe).__name__} does not keep its latents in the function that reads self.interrupt")
-        live = live_variables(self.frame.f_code, self.step_offset)
-        # The analysis overestimates. If an omitted variable is needed after all, it is unbound, and the checkpoint is refused.
-        variables = {name: value for name, value in variables.items()
-                     if name in self.locals.before or name in live and _can_pack(value)}
+        variables = {**self.locals.without_new(variables), **self._created(variables)}
         latents = variables.pop("latents", None)
         return {
             "latents": latents, "solver": solver_state(self.pipe.scheduler), "rng": get_rng_state(),
             "generators": [g.get_state() for g in self.generators],
             "locals": self.locals.save(variables), "attributes": self.attributes.save(vars(self.pipe)),
         }
+
+    def _created(self, variables: dict[str, Any]) -> dict[str, Any]:
+        """Returns the live variables that the loop has created, except those that a copy cannot replace.
+
+        The analysis overestimates. If an omitted variable is needed after all, it is unbound, and the checkpoint is refused.
+        """
+        live = live_variables(self.frame.f_code, self.step_offset)
+        created = {name: value for name, value in variables.items() if name in live and name not in self.locals.before}
+        changed = (*self.locals.changed(self.locals.without_new(variables)).values(),
+                   *self.attributes.changed(vars(self.pipe)).values(), vars(self.pipe.scheduler), *created.values())
+        owners = collections.Counter(part for value in changed for part in _mutable_parts(value))
+        return {name: value for name, value in created.items()
+                if all(owners[part] == 1 for part in _mutable_parts(value)) and _can_pack(value)}
 
     def restore(self, saved: State) -> None:
         variables = self.frame.f_locals
@@ -3005,6 +3031,18 @@ class LoopState:
         set_rng_state(saved["rng"])
         for generator, state in zip(self.generators, saved["generators"]):
             generator.set_state(state)
+
+
+def _mutable_parts(value: Any, depth: int = FINGERPRINT_DEPTH) -> set[int]:
+    """Returns the addresses of the containers, arrays and in-place tensors through which two variables can be aliases."""
+    if hasattr(value, "untyped_storage"):
+        is_written = not value.is_sparse and (value.is_inference() or value._version > 0)
+        return {value.untyped_storage().data_ptr()} if is_written else set()
+    if type(value).__name__ == "ndarray":
+        return {id(value if value.base is None else value.base)}
+    parts = {id(value)} if isinstance(value, (list, dict, bytearray)) else set()
+    members = value.values() if isinstance(value, dict) else value if isinstance(value, (list, tuple)) else ()
+    return parts.union(*(_mutable_parts(member, depth - 1) for member in members if depth))
 
 
 def _can_pack(value: Any) -> bool:
@@ -3513,12 +3551,13 @@ class Run:
 
         With NCCL:
 
-        - Connecting cannot be interrupted, so a stop before the first step may take 17 s. - The main thread aborts the
-        communicator of a stopped run. If it is blocked, another thread does so after 0.25 s, or after 1.5 s if it is blocked
-        inside torch.distributed. NCCL does not guarantee that the latter is safe. If it hangs or crashes, the lane closes. -
-        gangrun sets `TORCH_NCCL_ASYNC_ERROR_HANDLING=0`, because the watchdog would kill ranks that lose a peer. -
-        `TORCH_NCCL_WAIT_TIMEOUT_DUMP_MILSEC` defaults to 100, because the watchdog otherwise sleeps for a minute after an error.
-        Raise it if you need flight recorder dumps.
+        - Connecting cannot be interrupted, so a stop before the first step may take 17 s.
+        - The main thread aborts the communicator of a stopped run. If it is blocked, another thread does so after 0.25 s, or
+          after 1.5 s if it is blocked inside torch.distributed. NCCL does not guarantee that the latter is safe. If it hangs or
+          crashes, the lane closes.
+        - gangrun sets `TORCH_NCCL_ASYNC_ERROR_HANDLING=0`, because the watchdog would kill ranks that lose a peer.
+        - `TORCH_NCCL_WAIT_TIMEOUT_DUMP_MILSEC` defaults to 100, because the watchdog otherwise sleeps for a minute after an
+          error. Raise it if you need flight recorder dumps.
         """
         self._groups.open(self._attempt, backend, timeout)
 
@@ -3561,12 +3600,12 @@ class Run:
         hardware, the result is identical. This is tested on the CPU with Wan, CogVideoX, LTX, LTX-2, SkyReels V2 and FramePack.
 
         diffusers' step caches are saved too. They hold activations, so a checkpoint can be a hundred times larger. It resumes
-        only with the same cache settings and each rank's own shard, so an elastic gang returns to the size at which it saved.
+        only with the same cache settings and each rank's own shard, so an elastic gang goes back to its size and stays there.
 
         If some state cannot be saved, gangrun logs the cause and writes no checkpoint, so a stopped gang starts over. That
         applies to:
 
-        - step caches that exceed `GANGRUN_MAX_CACHE_MIB` (default 16384) on a rank, and stateful hooks of your own;
+        - step caches that exceed `GANGRUN_MAX_CACHE_MIB` (default 16384) in a lane, and stateful hooks of your own;
         - public attributes of a model that change between steps;
         - schedulers that hold objects, such as the noise tree of `DPMSolverSDEScheduler`;
         - a generator that the loop draws from and that was not passed here;
@@ -3886,7 +3925,7 @@ DEFAULTS = {
     "GANGRUN_COMPARE_MIB": 1024,  # a cancel waits for the comparison of the models
     "GANGRUN_COMPARE_OBJECTS": 100_000,
     "GANGRUN_MAX_HISTORY_MIB": 4096,  # the final states of all completed loops
-    "GANGRUN_MAX_CACHE_MIB": 16384,  # the step caches in one shard
+    "GANGRUN_MAX_CACHE_MIB": 16384,  # the step caches of a lane's ranks, which all copy theirs to host RAM at once
 }
 MIB = 1 << 20
 
@@ -4343,11 +4382,13 @@ class ContextParallel:
 _SOURCES["diffusers/decoding.py"] = r'''"""Limits the memory of a pipeline's decode, and takes the frames and the sound from its output."""
 
 import copy
+import functools
 from typing import Any
 
 import diffusers
 import torch
 from diffusers import DiffusionPipeline
+from diffusers.models.autoencoders.vae import DecoderOutput
 from diffusers.video_processor import VideoProcessor
 
 import gangrun
@@ -4381,14 +4422,34 @@ def min_latents(vae: Any) -> int:
 
 
 def fit_tiles(pipe: DiffusionPipeline, shape: dict[str, int]) -> None:
-    """Moves the tiles of a run's pipeline closer together if the last one would be too narrow, as at a height of 480."""
-    if min_latents(pipe.vae) == 1:
+    """Corrects the tiling of an LTX decoder in a run's pipeline."""
+    if not type(pipe.vae).__name__.startswith("AutoencoderKLLTX"):
         return
     vae = vars(pipe)["vae"] = copy.copy(pipe.vae)
     pixels = vae.spatial_compression_ratio
-    for side in shape.keys() & {"height", "width"}:
+    # The tiles move closer together if the last one would be too narrow, as at a height of 480.
+    for side in shape.keys() & {"height", "width"} if min_latents(vae) > 1 else ():
         strides = range(getattr(vae, name := f"tile_sample_stride_{side}"), 0, -pixels)
         setattr(vae, name, next(stride for stride in strides if shape[side] % stride != pixels))
+    undivided = copy.copy(vae)
+    undivided.use_framewise_decoding = False
+    vae._temporal_tiled_decode = functools.partial(_decode_in_pieces, undivided)
+
+
+def _decode_in_pieces(vae: Any, latents: torch.Tensor, *args: Any, return_dict: bool = True, **options: Any) -> Any:
+    """Replaces diffusers' temporal tiling, which puts later tiles one frame late, and holds the video twice."""
+    ratio, length, stride = vae.temporal_compression_ratio, vae.tile_sample_min_num_frames, vae.tile_sample_stride_num_frames
+    frames, overlap = (latents.shape[2] - 1) * ratio + 1, length - stride
+    for start in range(0, frames - 1 - overlap, stride):
+        piece = vae._decode(latents[:, :, start // ratio:(start + length) // ratio + 1], *args, **options).sample
+        if start == 0:
+            video = piece.new_empty(*piece.shape[:2], frames, *piece.shape[3:])
+        else:
+            for i in range(overlap):
+                piece[:, :, i].lerp_(video[:, :, start + i], 1 - i / overlap)
+        video[:, :, start:start + piece.shape[2]] = piece
+        del piece
+    return DecoderOutput(sample=video) if return_dict else (video,)
 
 
 class InPlaceVideoProcessor(VideoProcessor):
@@ -4536,11 +4597,16 @@ def image_arguments(pipe: DiffusionPipeline, inputs: dict[str, str], shape: dict
 
 def _read_image(path: str, shape: dict[str, int]) -> Image.Image:
     try:
-        image = load_image(path)
+        image = load_image(path, _to_rgb)
         return ImageOps.fit(image, (shape["width"], shape["height"])) if {"width", "height"} <= shape.keys() else image
     except Exception as e:  # Pillow's decoders raise many types
         print(f"cannot read {path}: {e}", file=sys.stderr, flush=True)
         raise gangrun.Error("bad_params", "an input image cannot be read") from e
+
+
+def _to_rgb(image: Image.Image) -> Image.Image:
+    is_16_bit = image.mode.startswith("I")  # convert would clip it to white
+    return (image.point(lambda level: level / 257) if is_16_bit else image).convert("RGB")
 
 
 def trim(frames: Any, params: dict[str, Any], keep_last: bool) -> Any:
@@ -4579,6 +4645,13 @@ def set_attention_backend(model: torch.nn.Module, backend: str) -> None:
         model.set_attention_backend(backend)
     except (ValueError, RuntimeError, ImportError) as e:
         raise ValueError(f"GANGRUN_ATTENTION_BACKEND: {e}") from e
+    for path, layer in model.named_modules() if type(model).__name__.startswith("LTX") else ():
+        if path.endswith("attn2"):  # attention to the text has a mask, which flash and sage reject
+            layer.set_attention_backend("native")
+
+
+def is_from_attention_backend(error: BaseException) -> bool:
+    return _passed_through(error, "diffusers.models.attention_dispatch")
 
 
 def require_compilable(model: torch.nn.Module, backend: str) -> None:
@@ -4603,8 +4676,11 @@ def compile_blocks(model: torch.nn.Module, backend: str) -> None:
 
 def interrupted_compiler(error: BaseException) -> bool:
     """Whether the error was raised inside the compiler, which patches PyTorch while it works."""
-    modules = (frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__))
-    return any(module.startswith(("torch._dynamo.convert_frame", "importlib")) for module in modules)
+    return _passed_through(error, "torch._dynamo.convert_frame", "importlib")
+
+
+def _passed_through(error: BaseException, *modules: str) -> bool:
+    return any(frame.f_globals.get("__name__", "").startswith(modules) for frame, _ in traceback.walk_tb(error.__traceback__))
 '''
 
 _SOURCES["diffusers/lora.py"] = r'''"""Finds a LoRA, which is a file or a directory with one file for each of Wan 2.2's experts, and applies it to one run."""
@@ -4785,6 +4861,7 @@ def write_video(path: str, frames: Iterable[Any], fps: float, sound: Sound | Non
     with tempfile.NamedTemporaryFile() as track:
         if sound:
             samples = _channels(sound)
+            _refuse_nan(samples, "the sound")
             track.write(samples.clip(-1, 1).T.astype("<f4").tobytes())
             track.flush()
             command += ["-f", "f32le", "-ar", str(sound.rate), "-ac", str(len(samples)), "-i", track.name, "-c:a", "aac"]
@@ -4798,9 +4875,16 @@ def _channels(sound: Sound) -> numpy.ndarray:
     return numpy.atleast_2d(sound.samples.detach().float().cpu().numpy() if hasattr(sound.samples, "cpu") else sound.samples)
 
 
+def _refuse_nan(values: Any, what: str) -> None:
+    """An overflow in a decoder would otherwise become black or silence."""
+    if hasattr(values, "dtype") and (values != values).any():
+        raise ValueError(f"{what} contains NaN")
+
+
 def _pictures(frames: Iterable[Any]) -> Iterator[numpy.ndarray]:
     shape = None
-    for frame in frames:
+    for number, frame in enumerate(frames):
+        _refuse_nan(frame, f"frame {number}")
         if hasattr(frame, "cpu"):  # a tensor is converted on its own device
             frame = (frame.float().clamp(0, 1).mul(255).round().byte() if frame.is_floating_point() else frame).cpu().numpy()
         picture = numpy.asarray(frame)
@@ -4860,6 +4944,7 @@ RANGES = {
     "num_inference_steps": (1, 10_000), "guidance_scale": (0, 1000), "lora_scale": (-100, 100), "refine_steps": (1, 10_000),
     "refine_strength": (0, 1),
 }
+SCHEDULES = {"sigmas": 1, "timesteps": 1000}  # the lists that distilled models need, and their highest values
 PLAIN = {bool: "true or false", int: "an integer", float: "a number", str: "a string"}
 
 
@@ -4875,7 +4960,9 @@ def read_params(given: dict[str, Any], pipeline: type, family: Family) -> dict[s
     params |= family.defaults
     for alias, value in given.items():
         name = ALIASES.get(alias, alias)
-        if name in accepted:
+        if name in SCHEDULES and name in arguments:
+            params |= _schedule(name, given)
+        elif name in accepted:
             if value is not None or name in RANGES:
                 params[name] = _checked(alias, value, accepted[name])
         elif name != "negative_prompt" or value:  # the video service always sends one
@@ -4886,6 +4973,18 @@ def read_params(given: dict[str, Any], pipeline: type, family: Family) -> dict[s
 def pipeline_arguments(params: dict[str, Any], pipeline: type) -> dict[str, Any]:
     rates = {name: params["fps"] for name in FPS_ARGUMENTS if name in arguments_of(pipeline)}
     return {name: value for name, value in params.items() if name not in OWN} | rates
+
+
+def _schedule(name: str, given: dict[str, Any]) -> dict[str, Any]:
+    values = given[name]
+    is_valid = type(values) is list and values and all(type(v) in (int, float) and 0 < v <= SCHEDULES[name] for v in values)
+    if not is_valid or values != sorted(set(values), reverse=True):
+        raise gangrun.Error("bad_params", f"{name} must be a decreasing list of numbers above 0 and up to {SCHEDULES[name]}")
+    if any(given.get(steps, len(values)) != len(values) for steps in ("steps", "num_inference_steps")):
+        raise gangrun.Error("bad_params", f"steps must be {len(values)}, the length of {name}")
+    if given.get("two_stage"):
+        raise gangrun.Error("bad_params", f"two_stage does not support {name}")
+    return {name: values, "num_inference_steps": len(values)}
 
 
 def _kinds(argument: inspect.Parameter) -> set[type]:
@@ -4930,6 +5029,7 @@ from transformers.utils import is_protobuf_available, is_sentencepiece_available
 import gangrun
 from gangrun.diffusers.decoding import avoid_copies, configure_tiling
 from gangrun.diffusers.families import family_of
+from gangrun.diffusers.schedule import keep_precision
 
 REQUIRED_ARGUMENTS = ("prompt", "width", "height", "num_frames", "num_inference_steps", "generator", "callback_on_step_end")
 LOAD_ERRORS = (OSError, ValueError, SafetensorError)
@@ -5020,6 +5120,7 @@ def copy_for_run(pipe: DiffusionPipeline, pipeline: type) -> DiffusionPipeline:
         given = {**pipe.config, **pipe.components}
         own = pipeline(**{name: given[name] for name in inspect.signature(pipeline).parameters if name in given})
     avoid_copies(own)
+    keep_precision(own)
     vars(own).update({name: copy.copy(model) for name, model in vars(own).items() if name in TRANSFORMERS and model})
     own.set_progress_bar_config(disable=True)
     return own
@@ -5057,14 +5158,20 @@ from gangrun.diffusers.context_parallel import ContextParallel, require_splittab
 from gangrun.diffusers.decoding import OUTPUT_TYPE, fit_tiles, frames_of, sound_of
 from gangrun.diffusers.families import family_of
 from gangrun.diffusers.frames import compression, image_arguments, padded_shape, trim
-from gangrun.diffusers.kernels import compile_blocks, interrupted_compiler, require_compilable, set_attention_backend
+from gangrun.diffusers.kernels import (
+    compile_blocks,
+    interrupted_compiler,
+    is_from_attention_backend,
+    require_compilable,
+    set_attention_backend,
+)
 from gangrun.diffusers.lora import apply_lora, find_lora, require_same_file
 from gangrun.diffusers.mp4 import write_video
 from gangrun.diffusers.params import pipeline_arguments, read_params
 from gangrun.diffusers.pipelines import TRANSFORMERS, copy_for_run, copy_layers, load_pipeline, locate, prepare, transformers_of
 from gangrun.diffusers.sequence_parallel import SequenceParallel
 from gangrun.diffusers.settings import require_choice, setting
-from gangrun.diffusers.step_cache import cache_config, enable_cache, parse_step_cache
+from gangrun.diffusers.step_cache import cache_config, enable_cache, free_finished_caches, parse_step_cache
 from gangrun.diffusers.two_stage import generate_in_two_stages, load_upsampler, refining_pipeline
 from gangrun.diffusers.verification import MODES, Verifier
 
@@ -5177,11 +5284,12 @@ def generate(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: 
     generator = torch.Generator().manual_seed(params["seed"])  # on the CPU, for the same noise on every GPU
     has_stepped = False
 
-    def after_step(*_: Any) -> dict[str, Any]:
+    def after_step(_pipe: DiffusionPipeline, index: int, *_: Any) -> dict[str, Any]:
         nonlocal has_stepped
         has_stepped = True
         if verifier:
             verifier.verify_step()
+        free_finished_caches(pipe, index)
         return {}
 
     def call(**stage: Any) -> Any:
@@ -5193,6 +5301,8 @@ def generate(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: 
             return generate_in_two_stages(call, upsample, run, params, arguments)
         return call(**arguments)
     except ValueError as e:
+        if ATTENTION_BACKEND and is_from_attention_backend(e):
+            raise gangrun.Error("bad_model", f"GANGRUN_ATTENTION_BACKEND does not suit {type(pipe).__name__}: {e}") from e
         if has_stepped or run.resumed_step:
             raise
         traceback.print_exc()
@@ -5241,6 +5351,41 @@ def main() -> None:
 
 if __name__ == "__main__":
     main()
+'''
+
+_SOURCES["diffusers/schedule.py"] = r'''"""Keeps the noise schedule of large videos from collapsing.
+
+LTX extrapolates its shift, mu, from the number of tokens without a limit. From about 6 s of 1080p, float32 rounds the shifted
+sigmas to 1, and most steps do nothing. The exact schedule converges, because it is then stretched to end at shift_terminal.
+"""
+
+import copy
+
+import numpy
+from diffusers import DiffusionPipeline, FlowMatchEulerDiscreteScheduler
+
+MAX_FLOAT32_MU = 8  # up to here, the schedule equals diffusers' bit for bit
+CONVERGED_MU = 20
+
+
+class PreciseScheduler(FlowMatchEulerDiscreteScheduler):
+    def time_shift(self, mu: float, sigma: float, t: numpy.ndarray) -> numpy.ndarray:
+        if mu <= MAX_FLOAT32_MU or self.config.time_shift_type != "exponential":
+            return super().time_shift(mu, sigma, t)
+        shifted = super().time_shift(min(mu, CONVERGED_MU), sigma, t.astype(numpy.float64))
+        if not self.config.shift_terminal and len(numpy.unique(shifted.astype(numpy.float32))) < len(numpy.unique(t)):
+            raise ValueError("the video is too large for the model's noise schedule")
+        return shifted
+
+    def stretch_shift_to_terminal(self, t: numpy.ndarray) -> numpy.ndarray:
+        return t if len(t) == 1 else super().stretch_shift_to_terminal(t)  # it would divide by zero
+
+
+def keep_precision(pipe: DiffusionPipeline) -> None:
+    """The pipeline must be the run's own copy."""
+    if type(pipe.scheduler) is FlowMatchEulerDiscreteScheduler and pipe.scheduler.config.use_dynamic_shifting:
+        vars(pipe)["scheduler"] = copy.copy(pipe.scheduler)
+        pipe.scheduler.__class__ = PreciseScheduler
 '''
 
 _SOURCES["diffusers/sequence_parallel.py"] = r'''"""Sequence parallelism for Wan's transformer, after DeepSpeed-Ulysses.
@@ -5540,6 +5685,16 @@ def enable_cache(model: torch.nn.Module, config: Any, ranks: Ranks) -> None:
         for hook in layer._diffusers_hook.hooks.values() if hasattr(layer, "_diffusers_hook") else ():
             if isinstance(hook, FBCHeadBlockHook):  # the other caches decide by the step's number
                 hook._should_compute_remaining_blocks = functools.partial(_has_changed, hook, ranks)
+
+
+def free_finished_caches(pipe: DiffusionPipeline, index: int) -> None:
+    """After a step, frees the caches that no later step reads. Each holds gigabytes, which diffusers keeps during the decode."""
+    cached = [model for model in transformers_of(pipe) if getattr(model, "is_cache_enabled", False)]
+    if cached and index + 1 < pipe._num_timesteps:
+        boundary = (pipe.config.get("boundary_ratio") or 0) * pipe.scheduler.config.num_train_timesteps
+        cached = cached[:1] if len(cached) == 2 and pipe.scheduler.timesteps[index + 1] < boundary else []
+    for model in cached:
+        model._reset_stateful_cache()
 
 
 def _has_changed(hook: FBCHeadBlockHook, ranks: Ranks, residual: torch.Tensor) -> bool:

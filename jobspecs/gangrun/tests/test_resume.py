@@ -5,6 +5,7 @@ import io
 import os
 import pathlib
 import tempfile
+import types
 import unittest
 from unittest import mock
 
@@ -115,6 +116,32 @@ class ResumeTest(unittest.TestCase):
         self.assert_verdict("exact", render)
         saved = read_shard({"path": str(next(self.out.glob("*/*.gangrun")))})[1]["locals"]
         self.assertEqual(("video_prompt_embeds" in saved, "noise_pred_video" in saved), (True, False))
+
+    def test_created_variable_that_is_an_alias_is_refused(self):
+        class Pipeline:
+            interrupt = property(lambda _: False)
+            scheduler = types.SimpleNamespace(timesteps=[0, 1, 2, 3])
+
+            def __call__(self, shared, derive, callback_on_step_end):
+                def read():
+                    return own[0] + shared[0]
+
+                latents = torch.zeros(1)
+                for i in range(4):
+                    if self.interrupt:
+                        continue
+                    if i == 0:
+                        own = derive(shared)
+                    own[0] += 1
+                    latents = latents + read()
+                    callback_on_step_end(self, i, i, {"latents": latents})
+
+        def program(create, derive):
+            return lambda _, run: (pipe := Pipeline())(create(), derive, **run.diffusers(pipe))
+
+        self.assert_verdict("exact", program(lambda: torch.ones(2), torch.clone))
+        for alias in (program(lambda: torch.ones(2), lambda x: x[:1]), program(lambda: [1], lambda x: x)):
+            self.assertIn("class=bad_checkpoint", self.serve(alias, "--verify-resume")[1])
 
     def test_state_on_a_model_is_refused(self):
         pipe = tiny_model.wan()

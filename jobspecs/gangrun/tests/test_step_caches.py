@@ -1,5 +1,7 @@
 """A run with one of diffusers' step caches resumes to what diffusers alone computes, or refuses its checkpoint."""
 
+import dataclasses
+
 import diffusers
 import pytest
 import torch
@@ -40,10 +42,11 @@ def plain(pipe, calls=1):
 
 @pytest.fixture
 def attempt(tmp_path):
-    def run_once(pipe, calls=1, **order):
+    def run_once(pipe, calls=1, resume_shards="own", **order):
         """Returns the latents, and the order's field to resume from the checkpoint."""
         generator = torch.Generator().manual_seed(1)
         with (direct := DirectRun(checkpoint_dir=str(tmp_path), **order)) as run:
+            direct.attempt.resume_shards = resume_shards
             latents = torch.cat([pipe(**CALL, **run.diffusers(pipe, generator)).frames for _ in range(calls)])
         shards = [shard | {"rank": run.rank} for shard in direct.sent("checkpoint") if "path" in shard]
         return latents, shards and {"step": shards[0]["i"], "shards": shards}
@@ -73,6 +76,7 @@ def test_resumes_in_a_later_stage(attempt):
     (None, CACHES["first block"], {}),
     (CACHES["first block"], lambda: diffusers.FirstBlockCacheConfig(threshold=0.4), {}),
     (CACHES["magnitude"], lambda: diffusers.MagCacheConfig(num_inference_steps=STEPS, mag_ratios=[0.9] * STEPS), {}),
+    (CACHES["Taylor"], lambda: dataclasses.replace(CACHES["Taylor"](), max_order=2), {}),
     (CACHES["first block"], CACHES["first block"], {"world": 4}),
     (CACHES["first block"], CACHES["first block"], {"rank": 1}),
 ])
@@ -89,9 +93,15 @@ def test_checkpoint_has_a_variable_that_older_versions_refuse(attempt):
 
 
 def test_cache_over_the_limit_is_not_saved(attempt, monkeypatch, capsys):
-    monkeypatch.setenv("GANGRUN_MAX_CACHE_MIB", "0")
+    monkeypatch.setenv("GANGRUN_MAX_CACHE_MIB", "1")
+    assert attempt(wan(CACHES["first block"]), checkpoint_at=3)[1]
+    monkeypatch.setenv("LOCAL_WORLD_SIZE", "10000")
     assert not attempt(wan(CACHES["first block"]), checkpoint_at=3)[1]
     assert "GANGRUN_MAX_CACHE_MIB" in capsys.readouterr().err
+
+
+def test_cache_that_other_ranks_could_not_restore_is_not_saved(attempt):
+    assert not attempt(wan(CACHES["first block"]), checkpoint_at=3, world=2, resume_shards="any")[1]
 
 
 def test_unknown_stateful_hook_is_not_saved(attempt):

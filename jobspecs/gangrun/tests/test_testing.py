@@ -18,9 +18,9 @@ def test_correct_runner(ranks, tmp_path):
         assert lane.assert_cancels(TWO, then=ONE).path.read_text() == RESULT
         with pytest.raises(RunFailed, match="bad_params: x is required"):
             lane.run()
-        assert lane.starts == 1
+        assert lane.starts == 2
         resumed = lane.assert_resumes(ONE, inputs={"text": text})
-        assert (resumed.path.read_text(), list(resumed.steps), lane.starts) == (RESULT + "!", [4, 5, 6], 2)
+        assert (resumed.path.read_text(), list(resumed.steps), lane.starts) == (RESULT + "!", [4, 5, 6], 3)
 
 
 def test_repeated_preemption_on_changing_ranks():
@@ -37,11 +37,13 @@ def test_repeated_preemption_on_changing_ranks():
     ("starts over", lambda lane: lane.assert_resumes(ONE), r"not \[4, 5, 6\]"),
     ("no state", lambda lane: lane.assert_resumes(ONE), "no checkpoint of step 3"),
     ("no cleanup", lambda lane: lane.assert_cancels(TWO, then=ONE), "after a cancellation differs"),
+    ("set once", lambda lane: lane.assert_cancels(TWO, then=ONE), "after a cancellation differs"),
+    ("unbound", lambda lane: lane.assert_resumes(ONE), "internal: UnboundLocalError"),  # no fault of the checkpoint
     ("retires", lambda lane: lane.assert_cancels(TWO, then=ONE), "closed the lane"),
     ("crashes", lambda lane: lane.run(ONE), "exited with status 3"),
     ("no weights", lambda lane: lane.run(ONE), "bad_model: nothing in /models/a"),
     ("", lambda lane: lane.preempt(ONE, after_step=7), "without reporting step 7"),
-    ("", lambda lane: lane.cancel(ONE, after_step=7), "more than 7 steps"),
+    ("", lambda lane: lane.cancel(ONE, after_step=7), "did not report step 7"),
 ])
 def test_flaw_is_named(flaw, check, message):
     with Lane(RUNNER, model_dir="/models/a", env={"FLAW": flaw}) as lane, pytest.raises(AssertionError, match=message):
@@ -51,6 +53,12 @@ def test_flaw_is_named(flaw, check, message):
 def test_ranks_that_disagree():
     with Lane(RUNNER, ranks=2, env={"FLAW": "ranks differ"}) as lane, pytest.raises(AssertionError, match="between the ranks"):
         lane.run(ONE)
+
+
+def test_stop_timeout(monkeypatch):
+    monkeypatch.setattr("gangrun.testing.ranks.EXIT_SECONDS", 0)
+    with Lane(RUNNER, env={"FLAW": "slow to stop"}, stop_timeout=0.1) as lane, pytest.raises(RunFailed, match="did not stop"):
+        lane.cancel(ONE)
 
 
 def test_program_that_never_connects():

@@ -25,7 +25,8 @@ class Attempt:
         self.params: dict[str, Any] = order.get("params") or {}
         self.env: dict[str, str] = order.get("env") or {}
         self.output_dir: str = order["output_dir"]
-        self.model = ""  # its digest, which is known once the attempt starts
+        self.model = self.resume_shards = ""  # the program's, which are known once the attempt starts
+        self.has_skipped_steps = False  # of a pipeline, in order to resume
         self.cancelled = self.ended = False
         self.retire_reason: str | None = None  # why the program wants the lane closed
         self.cleanup = contextlib.ExitStack()  # closed when render has returned

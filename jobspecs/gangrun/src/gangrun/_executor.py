@@ -78,7 +78,7 @@ class Executor:
     def execute(self, attempt: Attempt, writer: Writer) -> bool:
         """Returns whether the attempt succeeded."""
         self._runs += 1
-        attempt.model = self.model
+        attempt.model, attempt.resume_shards = self.model, self._resume_shards
         self._interrupter.watch(attempt)
         with _environment(attempt.env):
             seed_all(attempt.gang)
@@ -145,7 +145,7 @@ class Executor:
             return error_fields("peer_lost", describe(error), retryable=True)
         if attempt.world > 1 and type(error) is RuntimeError and "gloo/transport" in str(error):  # gloo has no class of its own
             return error_fields("peer_lost", describe(error), retryable=True)
-        if attempt.order.get("resume") and isinstance(error, UnboundLocalError):  # only a skipped step would have set it
+        if attempt.has_skipped_steps and isinstance(error, NameError):  # only a skipped step would have set it
             return error_fields("bad_checkpoint", describe(error))
         return error_fields("internal", describe(error), retryable=self._groups.had_leftover)  # a retry gets a new process
 

@@ -36,15 +36,16 @@ class Interrupter:
         signal.signal(signal.SIGURG, self._handle)
 
     def watch(self, attempt: Attempt | None) -> None:
-        self._attempt, self._ignored, self._shields = attempt, 0, 0
+        self._attempt, self._ignored = attempt, 0
+        self._shields: list[None] = []  # a new list, because a thread of an earlier run may still be in its block
 
     @contextlib.contextmanager
     def shield(self) -> Iterator[None]:
-        self._shields += 1
+        (shields := self._shields).append(None)
         try:
             yield
         finally:
-            self._shields -= 1
+            shields.pop()
 
     def interrupt(self, attempt: Attempt, unblock: Callable[[Attempt], None]) -> None:
         """Signals the main thread until the attempt has ended, because a library may swallow Cancelled."""

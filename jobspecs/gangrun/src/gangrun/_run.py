@@ -143,12 +143,13 @@ class Run:
 
         With NCCL:
 
-        - Connecting cannot be interrupted, so a stop before the first step may take 17 s. - The main thread aborts the
-        communicator of a stopped run. If it is blocked, another thread does so after 0.25 s, or after 1.5 s if it is blocked
-        inside torch.distributed. NCCL does not guarantee that the latter is safe. If it hangs or crashes, the lane closes. -
-        gangrun sets `TORCH_NCCL_ASYNC_ERROR_HANDLING=0`, because the watchdog would kill ranks that lose a peer. -
-        `TORCH_NCCL_WAIT_TIMEOUT_DUMP_MILSEC` defaults to 100, because the watchdog otherwise sleeps for a minute after an error.
-        Raise it if you need flight recorder dumps.
+        - Connecting cannot be interrupted, so a stop before the first step may take 17 s.
+        - The main thread aborts the communicator of a stopped run. If it is blocked, another thread does so after 0.25 s, or
+          after 1.5 s if it is blocked inside torch.distributed. NCCL does not guarantee that the latter is safe. If it hangs or
+          crashes, the lane closes.
+        - gangrun sets `TORCH_NCCL_ASYNC_ERROR_HANDLING=0`, because the watchdog would kill ranks that lose a peer.
+        - `TORCH_NCCL_WAIT_TIMEOUT_DUMP_MILSEC` defaults to 100, because the watchdog otherwise sleeps for a minute after an
+          error. Raise it if you need flight recorder dumps.
         """
         self._groups.open(self._attempt, backend, timeout)
 
@@ -191,12 +192,12 @@ class Run:
         hardware, the result is identical. This is tested on the CPU with Wan, CogVideoX, LTX, LTX-2, SkyReels V2 and FramePack.
 
         diffusers' step caches are saved too. They hold activations, so a checkpoint can be a hundred times larger. It resumes
-        only with the same cache settings and each rank's own shard, so an elastic gang returns to the size at which it saved.
+        only with the same cache settings and each rank's own shard, so an elastic gang goes back to its size and stays there.
 
         If some state cannot be saved, gangrun logs the cause and writes no checkpoint, so a stopped gang starts over. That
         applies to:
 
-        - step caches that exceed `GANGRUN_MAX_CACHE_MIB` (default 16384) on a rank, and stateful hooks of your own;
+        - step caches that exceed `GANGRUN_MAX_CACHE_MIB` (default 16384) in a lane, and stateful hooks of your own;
         - public attributes of a model that change between steps;
         - schedulers that hold objects, such as the noise tree of `DPMSolverSDEScheduler`;
         - a generator that the loop draws from and that was not passed here;

@@ -19,7 +19,11 @@ def render(_, run):
     if "x" not in run.params:
         raise gangrun.Error("bad_params", "x is required")
     x, start = run.params["x"], 0
-    if run.resumed and FLAW != "starts over":
+    if FLAW == "set once":
+        x = carried.setdefault("first", x)
+    if FLAW == "unbound" and run.resumed:
+        del x
+    elif run.resumed and FLAW != "starts over":
         x, start = run.resumed["x"], run.resumed_step
         if FLAW != "unsaved global":
             carried["momentum"] = run.resumed["momentum"]
@@ -40,6 +44,13 @@ def render(_, run):
         return path
 
 
+def slow_to_stop(loaded, run):
+    try:
+        render(loaded, run)
+    finally:
+        time.sleep(3600)
+
+
 if FLAW == "hangs":
     time.sleep(3600)
-gangrun.serve(load, render)
+gangrun.serve(load, slow_to_stop if FLAW == "slow to stop" else render)

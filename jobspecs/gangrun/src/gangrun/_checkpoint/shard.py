@@ -6,6 +6,7 @@ import hashlib
 import json
 import os
 import struct
+from collections.abc import Callable
 from typing import Any
 
 from .._errors import Error, describe
@@ -18,11 +19,11 @@ State = dict[str, Any]
 Parts = list[tuple[Any, Any]]  # the owner of some memory, and the memory
 
 
-def pack_shard(header: dict[str, Any], state: State) -> tuple[Parts, int]:
+def pack_shard(header: dict[str, Any], state: State, after_copy: Callable[[], None] = lambda: None) -> tuple[Parts, int]:
     """Returns the shard's parts and its size. The state may change as soon as this returns."""
     if not isinstance(state, dict):
         raise TypeError(f"the state passed to step() must be a dict, not a {type(state).__name__}")
-    packer = Packer()
+    packer = Packer(after_copy=after_copy)
     tree = {}
     for name, value in state.items():
         try:

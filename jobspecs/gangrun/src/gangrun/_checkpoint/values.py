@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ctypes
 import sys
+from collections.abc import Callable
 from typing import Any
 
 ALIGN = 64  # each piece of data begins at a multiple of this many bytes
@@ -15,8 +16,8 @@ ALIGN = 64  # each piece of data begins at a multiple of this many bytes
 class Packer:
     """Converts values to JSON, and copies their data."""
 
-    def __init__(self, with_strides: bool = True) -> None:
-        self.with_strides = with_strides
+    def __init__(self, with_strides: bool = True, after_copy: Callable[[], None] = lambda: None) -> None:
+        self.with_strides, self.after_copy = with_strides, after_copy
         self.blobs: list[tuple[Any, Any]] = []  # the owner of some memory, and the memory
         self.size = 0
 
@@ -53,6 +54,7 @@ class Packer:
         raise TypeError(f"a checkpoint cannot hold a {type(value).__module__}.{type(value).__qualname__}")
 
     def _blob(self, owner: Any, data: Any, size: int) -> dict[str, int]:
+        self.after_copy()
         at = self.size
         self.blobs.append((owner, data))
         self.size += size + -size % ALIGN

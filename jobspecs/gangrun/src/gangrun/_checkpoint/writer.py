@@ -65,7 +65,7 @@ class Writer:
         attempt = self.attempt
         header = {"step": step, "rank": attempt.rank, "world": attempt.world, **identity(attempt)}
         try:
-            parts, size = pack_shard(header, state() if callable(state) else state)
+            parts, size = pack_shard(header, state() if callable(state) else state, attempt.check_cancelled)
         except TypeError as e:
             self._decline(step, e)
             return

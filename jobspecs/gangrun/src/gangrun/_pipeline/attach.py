@@ -28,7 +28,11 @@ def attach(attempt: Attempt, inspected: ModelState, pipe: Any, skips: Callable[[
 
     def before_step(frame: FrameType, interrupted: bool) -> bool:
         configs.before_step()
-        return interrupted or skips(frame)
+        if interrupted:
+            return True
+        skipped = skips(frame)
+        attempt.has_skipped_steps |= skipped
+        return skipped
 
     vars(pipe)[ATTRIBUTE] = before_step
 

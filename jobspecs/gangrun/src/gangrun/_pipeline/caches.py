@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import math
+import os
 import sys
 from typing import Any
 
@@ -24,14 +25,16 @@ def save(pipe: Any, attempt: Attempt) -> dict[str, Any] | None:
     hooks = _hooks(pipe)
     if not hooks:
         return None
+    if attempt.world > 1 and attempt.resume_shards == "any":
+        raise TypeError('each rank has a step cache of its own: pass resume_shards="own" to serve')
     states = {}
     for name, hook in hooks.items():
         if type(hook).__module__ not in SUPPORTED or not (hasattr(hook, "state_manager") or hasattr(hook, "state")):
             raise TypeError(f"the step cache {name} cannot be saved")
         contexts = hook.state_manager._state_cache if hasattr(hook, "state_manager") else {"": hook.state}
         states[name] = {context: vars(state) for context, state in contexts.items()}
-    if (size := _bytes(states)) > limit(SETTING) * MIB:
-        raise TypeError(f"the step caches hold {math.ceil(size / MIB)} MiB, more than {SETTING} ({limit(SETTING)})")
+    if (size := _bytes(states) * int(os.environ.get("LOCAL_WORLD_SIZE") or 1)) > limit(SETTING) * MIB:
+        raise TypeError(f"the lane's step caches hold {math.ceil(size / MIB)} MiB, more than {SETTING} ({limit(SETTING)})")
     return {"settings": _settings(hooks), "place": (attempt.rank, attempt.world), "states": states}
 
 
@@ -44,7 +47,7 @@ def restore(pipe: Any, attempt: Attempt, saved: dict[str, Any] | None) -> None:
     rank, world = saved["place"]
     if (rank, world) != (attempt.rank, attempt.world):  # a cache holds its rank's share of the tokens
         raise Error("bad_checkpoint", f"the checkpoint has the step cache of rank {rank} of {world}, not of rank {attempt.rank} "
-                                      f'of {attempt.world}: step caches need the same GPU count, and resume_shards="own"')
+                                      f"of {attempt.world}")
     for name, contexts in saved["states"].items():
         for context, attributes in contexts.items():
             if manager := getattr(hooks[name], "state_manager", None):
@@ -73,7 +76,9 @@ def _settings(hooks: dict[str, Any]) -> dict[str, str]:
 
 def _plain(value: Any) -> Any:
     """Returns what is comparable between processes in a hook's configuration."""
-    if dataclasses.is_dataclass(value):
+    if hasattr(value, "_state_cache"):
+        value = (value._init_args, value._init_kwargs)
+    elif dataclasses.is_dataclass(value):
         value = vars(value)
     if isinstance(value, dict):
         return sorted((str(name), _plain(member)) for name, member in value.items() if not str(name).startswith("_"))

@@ -28,7 +28,8 @@ def live_variables(code: CodeType, offset: int) -> frozenset[str]:
             if instruction.opcode in JUMPS:
                 after |= live[index[instruction.argval]]
             live[i] = _live_before(instruction, after)
-    return live[max(i for start, i in index.items() if start <= offset)]  # offset may be in an inline cache
+    current = max(i for start, i in index.items() if start <= offset)  # offset may be in an inline cache
+    return live[current].union(code.co_cellvars)  # any call may run a closure
 
 
 def _live_before(instruction: dis.Instruction, live: frozenset[str]) -> frozenset[str]:

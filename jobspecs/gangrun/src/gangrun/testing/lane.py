@@ -48,20 +48,23 @@ class Lane:
     """A context manager that runs a gangrun program on `ranks` local ranks.
 
     `program` is the path of a Python script, or a command as a list. `model_dir` becomes `Model.dir`, and `env` adds environment
-    variables. `timeout` limits the wait for each message and for a stop, in seconds.
+    variables. `timeout` limits the wait for each message, in seconds. `stop_timeout` limits a stop, like the template's
+    setting. Without it, a stop passes even if it is too slow for gangd.
 
     The processes start with the first run, and again whenever gangd would have closed the lane. `starts` counts that.
     """
 
     def __init__(self, program: PathLike | Sequence[PathLike], *, ranks: int = 1, model_dir: PathLike | None = None,
-                 env: Mapping[str, str] | None = None, timeout: float = 300) -> None:
+                 env: Mapping[str, str] | None = None, timeout: float = 300, stop_timeout: float | None = None) -> None:
         if ranks < 1:
             raise ValueError(f"ranks must be at least 1, not {ranks}")
         command = [sys.executable, "-u", program] if isinstance(program, (str, os.PathLike)) else program
         self._command = [os.fspath(part) for part in command]
         model = {"GANGD_MODEL": Path(model_dir).name, "GANGD_MODEL_DIR": os.path.abspath(model_dir)} if model_dir else {}
         self._env = {**os.environ, **model, **(env or {}), "LOCAL_WORLD_SIZE": str(ranks), "GANGD_PARKING": ""}
-        self._world, self._timeout = ranks, timeout
+        if stop_timeout:
+            self._env["GANGD_STOP_TIMEOUT_MS"] = str(round(1000 * stop_timeout))
+        self._world, self._timeout, self._stop_timeout = ranks, timeout, stop_timeout or timeout
         self._directory = tempfile.TemporaryDirectory(prefix="gangrun-")
         self._ranks: list[Rank] = []
         self._attempt: Message = {"gang": "test", "attempt": 0}  # one gang, because its ID seeds the random generators
@@ -93,6 +96,7 @@ class Lane:
         """Cancels a run. The lane must stay warm, and the next run, with the params `then`, must equal that of new processes."""
         self.restart()
         reference = self.run(then, inputs=inputs)
+        self.restart()  # the cancelled run must be the first to set any state
         self.cancel(params, inputs=inputs, after_step=after_step)
         if not self._ranks:
             raise AssertionError("the cancellation closed the lane, so gangd would reload the weights; the program logs why")
@@ -120,10 +124,10 @@ class Lane:
         return Checkpoint(after_step, [shard for _, shard in sorted(reports.shards.items())])
 
     def cancel(self, params: Params = None, *, after_step: int = 1, inputs: Inputs = None) -> None:
-        """Cancels a run during the step that follows `after_step`."""
-        reports = self._execute(params, inputs, None, after_step + 1, lambda reports: any(i >= after_step for i in reports.steps))
+        """Cancels a run right after a step, so that tests are repeatable. gangd can also interrupt it within a step."""
+        reports = self._execute(params, inputs, None, after_step, lambda reports: any(i >= after_step for i in reports.steps))
         if not reports.errors():
-            raise AssertionError(f"the run ended before it could be cancelled: it needs more than {after_step} steps")
+            raise AssertionError(f"the run ended before it could be cancelled: it did not report step {after_step}")
 
     def restart(self) -> None:
         """Ends the processes, so that the next run gets new ones."""
@@ -142,7 +146,7 @@ class Lane:
             self._order(params, inputs, resume, hold_at)
             reports = _Reports()
             while len(reports.ends) < self._world and not reports.errors() and not stops(reports):
-                reports.add(*self._receive(self._timeout, "no message from any rank"))
+                reports.add(*self._receive(self._timeout, f"no message from any rank for {self._timeout} s"))
             has_failed = bool(reports.errors())
             self._stop(reports)
         # A rank that is cancelled first can make its peers fail.
@@ -168,7 +172,7 @@ class Lane:
             self._ranks.append(Rank(index, self._command, self._env, self._inbox))
         ready = 0
         while ready < self._world:
-            _, message = self._receive(self._timeout, "the program did not load")
+            _, message = self._receive(self._timeout, f"the program did not load within {self._timeout} s")
             if message["type"] == "error":
                 raise failure(message)
             if message["type"] == "ready":
@@ -192,15 +196,15 @@ class Lane:
         for index, rank in enumerate(self._ranks):
             if index not in reports.ends:
                 rank.send("cancel", **self._attempt)
-        deadline = time.monotonic() + self._timeout
+        deadline = time.monotonic() + self._stop_timeout
         while len(reports.ends) < self._world:
-            reports.add(*self._receive(deadline - time.monotonic(), "the run did not stop"))
+            reports.add(*self._receive(deadline - time.monotonic(), f"the run did not stop within {self._stop_timeout} s"))
 
     def _receive(self, seconds: float, problem: str) -> tuple[int, Message]:
         with contextlib.suppress(queue.Empty):
             if seconds > 0:
                 return self._inbox.get(timeout=seconds)
-        raise RunFailed("timeout", f"{problem} within {self._timeout} s (timeout)", retryable=True)
+        raise RunFailed("timeout", problem, retryable=True)
 
     def _path(self, name: str) -> str:
         """Returns a directory of the current attempt."""
