@@ -14,6 +14,7 @@ class Lane:
     ranks: int
     gpus: int
     model_dir: str
+    registry_name: str  # empty unless model_dir is from gangd's registry
     stop_seconds: float
 
     @classmethod
@@ -24,6 +25,7 @@ class Lane:
             ranks=int(env.get("LOCAL_WORLD_SIZE") or 1),
             gpus=int(env.get("GANGD_GPUS_PER_NODE") or len(env.get("CUDA_VISIBLE_DEVICES", "").split(","))),
             model_dir=env.get("GANGD_MODEL_DIR", ""),
+            registry_name=env.get("GANGD_MODEL", "") if env.get("GANGD_MODEL_VERSION") else "",
             stop_seconds=int(env.get("GANGD_STOP_TIMEOUT_MS") or 700) / 1000,
         )
 

@@ -23,7 +23,7 @@ class Launch:
         self.scratch, files = directory / "scratch", directory / "files"
         for path in (self.scratch / "input", self.scratch / "output", files):
             path.mkdir(parents=True)
-        model = lane.model_dir or config.model
+        model = _model_path(config, lane, directory / "models")
         self._values = {
             "port": self.port, "gpus": lane.gpus, "scratch": self.scratch, "files": files,
             "model": os.path.abspath(model) if os.path.exists(model) else model,
@@ -48,6 +48,19 @@ class Launch:
             return str(self._values[match[1]])
 
         return re.sub(r"(?<!\$)\{([A-Za-z_]+)\}", value, text)
+
+
+def _model_path(config: Config, lane: Lane, links: Path) -> str:
+    """Engines select a model's configuration by its directory's name. Given a digest, they silently use another model's."""
+    if config.published_names is None or not lane.registry_name:
+        return lane.model_dir or config.model
+    if lane.registry_name not in config.published_names:
+        raise ConfigError(f'the engine identifies weights by name: set published_names."{lane.registry_name}" to the '
+                          "Hugging Face name of the model, or of its base model")
+    link = links / config.published_names[lane.registry_name]
+    link.parent.mkdir(parents=True)
+    link.symlink_to(lane.model_dir)
+    return str(link)
 
 
 def _free_port() -> int:

@@ -23,6 +23,7 @@ _COMFYUI_FOLDERS = (
 PRESETS: dict[str, dict[str, Any]] = {
     # SGLang 1.0.1, multimodal_gen/runtime/entrypoints/openai/video_api.py.
     "sglang": {
+        "published_names": {},
         "args": [
             "--model-path", "{model}", "--num-gpus", "{gpus}", "--host", "127.0.0.1", "--port", "{port}",
             "--output-path", "{scratch}/output", "--input-save-path", "{scratch}/input",
@@ -43,6 +44,7 @@ PRESETS: dict[str, dict[str, Any]] = {
     # vLLM-Omni 0.30.0, entrypoints/openai/api_server.py. DELETE is no abort here: it forgets the job, and nothing tells
     # when the batch on the GPUs has drained.
     "vllm-omni": {
+        "published_names": {},
         "args": ["--omni", "--num-gpus", "{gpus}", "--host", "127.0.0.1", "--port", "{port}"],
         "env": {"VLLM_OMNI_SERVER_STORAGE__PATH": "{scratch}/output", "VLLM_HOST_IP": "127.0.0.1", "VLLM_NO_USAGE_STATS": "1"},
         "api": _VIDEOS_API | {"encoding": "form"},
@@ -51,6 +53,7 @@ PRESETS: dict[str, dict[str, Any]] = {
     },
     # FastVideo 0.2.1, entrypoints/openai/video_api.py. It cannot abort, and reads fewer fields from a form than from JSON.
     "fastvideo": {
+        "published_names": {},
         "args": ["--config", "{files}/serve.json"],
         "env": {"FASTVIDEO_HOST_IP": "127.0.0.1"},
         "files": {

@@ -1,0 +1,29 @@
+"""SGLang and FastVideo look the last part of a model's path up in their table of published models."""
+
+import pathlib
+
+import pytest
+
+from gangrun.engine.config import read_config
+from gangrun.engine.errors import ConfigError
+from gangrun.engine.lane import Lane
+from gangrun.engine.launch import Launch
+
+EXAMPLES = pathlib.Path(__file__).parents[3] / "engines"
+
+
+def launch(engine, model, directory):
+    lane = Lane.from_environment({"GANGD_MODEL": model, "GANGD_MODEL_VERSION": "f4899352", "GANGD_MODEL_DIR": str(directory)})
+    return Launch(read_config(EXAMPLES / f"{engine}.toml"), lane, directory / "lane")
+
+
+def test_pushed_weights_appear_under_their_published_name(tmp_path):
+    argv = launch("sglang", "wan-1.3b", tmp_path).argv
+    model = pathlib.Path(argv[argv.index("--model-path") + 1])
+    assert (model.name, model.resolve()) == ("Wan2.1-T2V-1.3B-Diffusers", tmp_path)
+
+
+@pytest.mark.parametrize("engine", ["sglang", "vllm-omni", "fastvideo"])
+def test_pushed_weights_without_a_published_name_are_refused(engine, tmp_path):
+    with pytest.raises(ConfigError, match='published_names."wan-14b"'):
+        launch(engine, "wan-14b", tmp_path)
