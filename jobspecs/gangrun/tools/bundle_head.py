@@ -10,7 +10,7 @@ import sys
 _SOURCES: dict[str, str] = {}  # by path within the package
 
 
-class _Importer(importlib.abc.MetaPathFinder, importlib.abc.SourceLoader):
+class _Importer(importlib.abc.SourceLoader):
     """Imports from _SOURCES as if this file were the package's directory."""
 
     def find_spec(self, name: str, path: object, target: object = None) -> importlib.machinery.ModuleSpec | None:

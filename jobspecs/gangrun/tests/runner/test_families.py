@@ -219,7 +219,7 @@ class FamiliesTest(RunnerTest):
 
     def test_bad_params(self):
         ltx = self.models["ltx"]
-        for name, value in (("output_type", "pil"), ("num_videos_per_prompt", 2), ("prompt_embeds", 1), ("eta", 1), ("image", "a")):
+        for name, value in (("output_type", "pil"), ("num_videos_per_prompt", 2), ("latents", 1), ("eta", 1), ("image", "a")):
             self.assert_refused("unknown param", ltx, **{name: value})
         for value in ("1", True, [1]):
             self.assert_refused("must be a number", ltx, guidance_rescale=value)
