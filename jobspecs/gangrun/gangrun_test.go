@@ -52,14 +52,16 @@ func TestInstall(t *testing.T) {
 	for name, source := range map[string]string{
 		"wheel": `make -sC ../.. wheel; source=$(echo ../../.bin/gangrun-*.whl)`,
 		"git URL": `mkdir -p "$1/clone/jobspecs"; cp -r . "$1/clone/jobspecs/gangrun"
-			(cd "$1/clone"; git init -q; git add .; git -c user.name=test -c user.email=test@example.com commit -qm test --no-gpg-sign)
-			source="gangrun @ git+file://$1/clone#subdirectory=jobspecs/gangrun"`,
+			(cd "$1/clone"; git init -q; git config uploadpack.allowFilter true; git add .
+				git -c user.name=test -c user.email=test@example.com commit -qm test --no-gpg-sign)
+			source="gangrun @ git+file://localhost$1/clone#subdirectory=jobspecs/gangrun"`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			shell(t, source+`
 				"$(../../.tools/python/provide build)" -m pip install --no-index --no-build-isolation --target "$1/site" "$source"
-				ls "$1"/site/{gangrun/py.typed,bin/gangrun-diffusers,bin/gangrun-engine}`, dir)
+				ls "$1"/site/{gangrun/py.typed,bin/gangrun-engine}
+				PYTHONPATH=$1/site "$python" -S "$1/site/bin/gangrun-diffusers" 2>&1 | grep -F 'its extra [diffusers]'`, dir)
 			out := shell(t, `PYTHONPATH=$1 "$python" -S tests/testdata/flawed.py --params '{"x": 1}' --out "$2" --verify-resume`,
 				filepath.Join(dir, "site"), dir)
 			if !strings.Contains(out, "exact:") {

@@ -2415,6 +2415,58 @@ checkpoint covers, so all indexes stay as in an undisturbed run.
 """
 '''
 
+_SOURCES["_pipeline/aliases.py"] = r'''"""Finds variables that share memory. Restored as separate copies, they would no longer see each other's writes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from .._errors import Error
+from .variables import FINGERPRINT_DEPTH
+
+View = dict[str, Any]
+
+
+def mutable_parts(value: Any, depth: int = FINGERPRINT_DEPTH) -> set[int]:
+    """Returns the addresses of the containers, arrays and tensor storages in a value."""
+    if _is_tensor(value):
+        return {value.untyped_storage().data_ptr()}
+    if type(value).__name__ == "ndarray":
+        return {id(value if value.base is None else value.base)}
+    parts = {id(value)} if isinstance(value, (list, dict, bytearray)) else set()
+    members = value.values() if isinstance(value, dict) else value if isinstance(value, (list, tuple)) else ()
+    return parts.union(*(mutable_parts(member, depth - 1) for member in members if depth))
+
+
+def find_view(value: Any, variables: dict[str, Any]) -> View | None:
+    """Describes a tensor as a part of one of the variables, which must be dense so that a copy has its layout."""
+    for name, owner in variables.items() if _is_tensor(value) else ():
+        if _is_tensor(owner) and owner.dtype == value.dtype and mutable_parts(owner) == mutable_parts(value):
+            offset = value.storage_offset() - owner.storage_offset()
+            if offset >= 0 and offset + _span(value) <= _span(owner) == owner.numel():
+                return {"owner": name, "owner_layout": _layout(owner), "layout": _layout(value), "offset": offset}
+    return None
+
+
+def restore_view(view: View, variables: Any) -> Any:
+    owner = variables.get(view["owner"])
+    if not _is_tensor(owner) or _layout(owner) != view["owner_layout"]:
+        raise Error("bad_checkpoint", f"the checkpoint is from a denoising loop with a different {view['owner']}")
+    return owner.as_strided(*view["layout"], owner.storage_offset() + view["offset"])
+
+
+def _is_tensor(value: Any) -> bool:
+    return type(value).__name__ in ("Tensor", "Parameter") and str(getattr(value, "layout", "")) == "torch.strided"
+
+
+def _layout(tensor: Any) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    return tuple(tensor.shape), tensor.stride()
+
+
+def _span(tensor: Any) -> int:
+    return 1 + sum((size - 1) * stride for size, stride in zip(*_layout(tensor)))
+'''
+
 _SOURCES["_pipeline/attach.py"] = r'''"""Connects a pipeline to a run, and undoes that when the run ends."""
 
 from __future__ import annotations
@@ -2963,8 +3015,9 @@ from .._checkpoint.shard import State
 from .._checkpoint.values import Packer
 from .._errors import Error
 from .._rng import get_rng_state, set_rng_state
+from .aliases import View, find_view, mutable_parts, restore_view
 from .liveness import live_variables
-from .variables import FINGERPRINT_DEPTH, Variables, is_scalar, solver_state
+from .variables import Variables, is_scalar, solver_state
 
 
 class LoopState:
@@ -2994,26 +3047,28 @@ class LoopState:
         variables = {**self.frame.f_locals, **replaced}
         if not any(value is latents for value in variables.values()):
             raise TypeError(f"{type(self.pipe).__name__} does not keep its latents in the function that reads self.interrupt")
-        variables = {**self.locals.without_new(variables), **self._created(variables)}
+        copies, views = self._created(variables)
+        variables = {**self.locals.without_new(variables), **copies}
         latents = variables.pop("latents", None)
         return {
             "latents": latents, "solver": solver_state(self.pipe.scheduler), "rng": get_rng_state(),
             "generators": [g.get_state() for g in self.generators],
-            "locals": self.locals.save(variables), "attributes": self.attributes.save(vars(self.pipe)),
+            "locals": self.locals.save(variables), "attributes": self.attributes.save(vars(self.pipe)), "views": views,
         }
 
-    def _created(self, variables: dict[str, Any]) -> dict[str, Any]:
-        """Returns the live variables that the loop has created, except those that a copy cannot replace.
+    def _created(self, variables: dict[str, Any]) -> tuple[dict[str, Any], dict[str, View]]:
+        """Returns the live variables that the loop has created: those that a copy can replace, and views of older ones.
 
         The analysis overestimates. If an omitted variable is needed after all, it is unbound, and the checkpoint is refused.
         """
         live = live_variables(self.frame.f_code, self.step_offset)
         created = {name: value for name, value in variables.items() if name in live and name not in self.locals.before}
-        changed = (*self.locals.changed(self.locals.without_new(variables)).values(),
-                   *self.attributes.changed(vars(self.pipe)).values(), vars(self.pipe.scheduler), *created.values())
-        owners = collections.Counter(part for value in changed for part in _mutable_parts(value))
-        return {name: value for name, value in created.items()
-                if all(owners[part] == 1 for part in _mutable_parts(value)) and _can_pack(value)}
+        older = self.locals.without_new(variables)
+        values = (*older.values(), *created.values(), vars(self.pipe), vars(self.pipe.scheduler))
+        owners = collections.Counter(part for value in values for part in mutable_parts(value))
+        copies = {name: value for name, value in created.items()
+                  if all(owners[part] == 1 for part in mutable_parts(value)) and _can_pack(value)}
+        return copies, {name: view for name, value in created.items() if (view := find_view(value, older))}
 
     def restore(self, saved: State) -> None:
         variables = self.frame.f_locals
@@ -3024,6 +3079,8 @@ class LoopState:
         if unknown := ", ".join(sorted(state.keys() - {*variables, *code.co_varnames, *code.co_cellvars})):
             raise Error("bad_checkpoint", f"the checkpoint is from a different denoising loop: this one has no {unknown}")
         Variables.restore(variables, state)
+        for name, view in saved.get("views", {}).items():
+            variables[name] = restore_view(view, variables)
         if sys.version_info < (3, 13):  # from then on f_locals writes through (PEP 667)
             ctypes.pythonapi.PyFrame_LocalsToFast(ctypes.py_object(self.frame), ctypes.c_int(0))
         Variables.restore(vars(self.pipe), saved.get("attributes", {}))
@@ -3031,18 +3088,6 @@ class LoopState:
         set_rng_state(saved["rng"])
         for generator, state in zip(self.generators, saved["generators"]):
             generator.set_state(state)
-
-
-def _mutable_parts(value: Any, depth: int = FINGERPRINT_DEPTH) -> set[int]:
-    """Returns the addresses of the containers, arrays and in-place tensors through which two variables can be aliases."""
-    if hasattr(value, "untyped_storage"):
-        is_written = not value.is_sparse and (value.is_inference() or value._version > 0)
-        return {value.untyped_storage().data_ptr()} if is_written else set()
-    if type(value).__name__ == "ndarray":
-        return {id(value if value.base is None else value.base)}
-    parts = {id(value)} if isinstance(value, (list, dict, bytearray)) else set()
-    members = value.values() if isinstance(value, dict) else value if isinstance(value, (list, tuple)) else ()
-    return parts.union(*(_mutable_parts(member, depth - 1) for member in members if depth))
 
 
 def _can_pack(value: Any) -> bool:
@@ -4235,9 +4280,18 @@ class StepTimer:
 _SOURCES["diffusers/__init__.py"] = r'''"""The general runner for diffusers video pipelines."""
 '''
 
-_SOURCES["diffusers/__main__.py"] = r'''"""Starts the runner as `python -m gangrun.diffusers`."""
+_SOURCES["diffusers/__main__.py"] = r'''"""The command gangrun-diffusers."""
 
-from gangrun.diffusers.render import main
+import sys
+
+
+def main() -> None:
+    try:
+        from gangrun.diffusers import render
+    except ModuleNotFoundError as e:
+        sys.exit(f"gangrun-diffusers: {e}; install gangrun with its extra [diffusers]")
+    render.main()
+
 
 if __name__ == "__main__":
     main()
@@ -4606,7 +4660,7 @@ def _read_image(path: str, shape: dict[str, int]) -> Image.Image:
 
 def _to_rgb(image: Image.Image) -> Image.Image:
     is_16_bit = image.mode.startswith("I")  # convert would clip it to white
-    return (image.point(lambda level: level / 257) if is_16_bit else image).convert("RGB")
+    return (image.convert("I").point(lambda level: level / 257) if is_16_bit else image).convert("RGB")
 
 
 def trim(frames: Any, params: dict[str, Any], keep_last: bool) -> Any:
@@ -4960,13 +5014,13 @@ def read_params(given: dict[str, Any], pipeline: type, family: Family) -> dict[s
     params |= family.defaults
     for alias, value in given.items():
         name = ALIASES.get(alias, alias)
-        if name in SCHEDULES and name in arguments:
-            params |= _schedule(name, given)
+        if name in SCHEDULES:
+            params |= {} if value is None else _schedule(name, given, pipeline)
         elif name in accepted:
             if value is not None or name in RANGES:
                 params[name] = _checked(alias, value, accepted[name])
         elif name != "negative_prompt" or value:  # the video service always sends one
-            raise gangrun.Error("bad_params", f"unknown param {alias}: use {', '.join(sorted(accepted))}")
+            raise gangrun.Error("bad_params", f"unknown param {alias}: use {', '.join(sorted({*accepted, *ALIASES}))}")
     return params
 
 
@@ -4975,7 +5029,11 @@ def pipeline_arguments(params: dict[str, Any], pipeline: type) -> dict[str, Any]
     return {name: value for name, value in params.items() if name not in OWN} | rates
 
 
-def _schedule(name: str, given: dict[str, Any]) -> dict[str, Any]:
+def _schedule(name: str, given: dict[str, Any], pipeline: type) -> dict[str, Any]:
+    # These have the argument, but pass sigmas of their own with it, which diffusers then refuses.
+    has_own_sigmas = pipeline.__name__.startswith(("LTXPipeline", "LTXImageToVideo", "LTX2"))
+    if name not in arguments_of(pipeline) or name == "timesteps" and has_own_sigmas:
+        raise gangrun.Error("bad_params", f"{pipeline.__name__} does not support {name}")
     values = given[name]
     is_valid = type(values) is list and values and all(type(v) in (int, float) and 0 < v <= SCHEDULES[name] for v in values)
     if not is_valid or values != sorted(set(values), reverse=True):
@@ -5170,7 +5228,7 @@ from gangrun.diffusers.mp4 import write_video
 from gangrun.diffusers.params import pipeline_arguments, read_params
 from gangrun.diffusers.pipelines import TRANSFORMERS, copy_for_run, copy_layers, load_pipeline, locate, prepare, transformers_of
 from gangrun.diffusers.sequence_parallel import SequenceParallel
-from gangrun.diffusers.settings import require_choice, setting
+from gangrun.diffusers.settings import require_choice, setting, warn_of_unknown_settings
 from gangrun.diffusers.step_cache import cache_config, enable_cache, free_finished_caches, parse_step_cache
 from gangrun.diffusers.two_stage import generate_in_two_stages, load_upsampler, refining_pipeline
 from gangrun.diffusers.verification import MODES, Verifier
@@ -5213,7 +5271,7 @@ def load(model: gangrun.Model) -> Loaded:
     if not model.in_ram:
         require_device()
     source = model.dir or MODEL
-    if not model.dir:
+    if model.name and not model.dir:
         print(f"no weights from gangd's registry for model {model.name!r}: using the template's model {MODEL}", flush=True)
     directory = locate(source)
     pipe = load_pipeline(directory, DEVICE, model.in_ram)
@@ -5345,6 +5403,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
 
 
 def main() -> None:
+    warn_of_unknown_settings()
     atexit.register(gc.unfreeze)  # or Triton's bindings end the log with a page of leak warnings
     gangrun.serve(load, render, model=MODEL, resume_shards="own", wake=wake)  # a step cache differs between ranks
 
@@ -5573,6 +5632,7 @@ def _rotate(x: torch.Tensor, rotary: Rotary) -> torch.Tensor:
 _SOURCES["diffusers/settings.py"] = r'''"""Reads the runner's environment variables. docs/reference/diffusers.md describes them."""
 
 import os
+import sys
 from collections.abc import Sequence
 
 import diffusers
@@ -5582,6 +5642,10 @@ import gangrun
 
 OLD_NAMES = {f"GANGRUN_{name}": f"WAN_{name}" for name in ("MODEL", "DEVICE", "VERIFY", "LORA_DIR")}
 CURRENT_DIFFUSERS = "0.44"
+KNOWN = {
+    "MODEL", "DEVICE", "LORA_DIR", "VERIFY", "STEP_CACHE", "COMPILE", "ATTENTION_BACKEND", "VAE_TILING", "VAE_TILE_FRAMES",
+    "COMPARE_MIB", "COMPARE_OBJECTS", "MAX_HISTORY_MIB", "MAX_CACHE_MIB",  # the library's
+}
 
 
 def setting(name: str, default: str = "") -> str:
@@ -5600,6 +5664,12 @@ def require_current_diffusers(feature: str, kind: str = "bad_params") -> None:
     if Version(diffusers.__version__) < Version(CURRENT_DIFFUSERS):
         raise gangrun.Error(kind, f"{feature} needs diffusers {CURRENT_DIFFUSERS}, but the node has {diffusers.__version__}: "
                                   "install gangrun[diffusers]")
+
+
+def warn_of_unknown_settings() -> None:
+    for name in sorted(os.environ):
+        if name.startswith("GANGRUN_") and name.removeprefix("GANGRUN_") not in KNOWN:
+            print(f"gangrun: warning: unknown setting {name}", file=sys.stderr, flush=True)
 '''
 
 _SOURCES["diffusers/step_cache.py"] = r'''"""Enables one of diffusers' step caches for one run. gangrun saves its state in checkpoints."""

@@ -96,7 +96,7 @@ var Attributes = []Attribute{
 			"instead, provided that the stop has a deadline."},
 	{Name: "stop_timeout", Kind: Text, Implied: "0.7 s for a cancel, otherwise 2 s plus two steps",
 		Doc: "How long a runner may take to [stop a run](runner-protocol.md#cancellation-and-failures) before its lane is killed, " +
-			"from `100ms` to `10m`. It needs `protocol = \"gangd\"`."},
+			"from `100ms` to `10m`. A preemption gets at least the default. It needs `protocol = \"gangd\"`."},
 	{Name: "visible_devices", Kind: Text, Implied: "indexes where gangd can tell them, otherwise UUIDs",
 		Doc: "The [format of `CUDA_VISIBLE_DEVICES`](../operate/templates.md#gpus-and-rdma): `index` or `uuid`."},
 }

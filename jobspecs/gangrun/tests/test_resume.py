@@ -114,10 +114,11 @@ class ResumeTest(unittest.TestCase):
             return path
 
         self.assert_verdict("exact", render)
-        saved = read_shard({"path": str(next(self.out.glob("*/*.gangrun")))})[1]["locals"]
-        self.assertEqual(("video_prompt_embeds" in saved, "noise_pred_video" in saved), (True, False))
+        saved = read_shard({"path": str(next(self.out.glob("*/*.gangrun")))})[1]
+        self.assertEqual(("video_prompt_embeds" in saved["views"], "noise_pred_video" in saved["locals"]), (True, False))
+        self.assert_verdict("exact", torch.inference_mode()(render))
 
-    def test_created_variable_that_is_an_alias_is_refused(self):
+    def test_created_variable_that_is_an_alias(self):
         class Pipeline:
             interrupt = property(lambda _: False)
             scheduler = types.SimpleNamespace(timesteps=[0, 1, 2, 3])
@@ -132,16 +133,19 @@ class ResumeTest(unittest.TestCase):
                         continue
                     if i == 0:
                         own = derive(shared)
-                    own[0] += 1
+                    if i > 1:
+                        own[0] += 1
                     latents = latents + read()
                     callback_on_step_end(self, i, i, {"latents": latents})
 
         def program(create, derive):
             return lambda _, run: (pipe := Pipeline())(create(), derive, **run.diffusers(pipe))
 
-        self.assert_verdict("exact", program(lambda: torch.ones(2), torch.clone))
-        for alias in (program(lambda: torch.ones(2), lambda x: x[:1]), program(lambda: [1], lambda x: x)):
-            self.assertIn("class=bad_checkpoint", self.serve(alias, "--verify-resume")[1])
+        for step in ("1", "3"):  # before and after the first write
+            for derive in (torch.clone, lambda x: x[:1], lambda x: x[1:]):
+                self.assert_verdict("exact", program(lambda: torch.arange(4.0)[1:], derive), "--checkpoint-at", step)
+            for alias in (program(lambda: [torch.ones(1)], lambda x: x[0]), program(lambda: [1], lambda x: x)):
+                self.assertIn("class=bad_checkpoint", self.serve(alias, "--verify-resume", "--checkpoint-at", step)[1])
 
     def test_state_on_a_model_is_refused(self):
         pipe = tiny_model.wan()

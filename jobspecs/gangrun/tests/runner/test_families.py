@@ -177,6 +177,9 @@ class FamiliesTest(RunnerTest):
         ltx2 = self.models["ltx2"]
         own = self.assert_resumes(ltx2, 1, steps=..., sigmas=[1, 0.9, 0.4], max_sequence_length=128)
         self.assertFalse(numpy.array_equal(own, self.frames(ltx2, steps=3, max_sequence_length=128)))
+        self.frames(self.models["ltx-two-stage"], steps=..., timesteps=[1000, 900, 400])
+        self.assertEqual(len(self.sent("step")), 3)
+        self.assert_refused("does not support timesteps", self.models["ltx"], timesteps=[1000, 400])
         self.assert_refused("steps must be 3", ltx2, sigmas=[1, 0.9, 0.4])
         for sigmas in ([], [0.4, 1], [1, 0], "1,0.5", [1, None]):
             self.assert_refused("decreasing list", ltx2, sigmas=sigmas)

@@ -12,8 +12,9 @@ from .._checkpoint.shard import State
 from .._checkpoint.values import Packer
 from .._errors import Error
 from .._rng import get_rng_state, set_rng_state
+from .aliases import View, find_view, mutable_parts, restore_view
 from .liveness import live_variables
-from .variables import FINGERPRINT_DEPTH, Variables, is_scalar, solver_state
+from .variables import Variables, is_scalar, solver_state
 
 
 class LoopState:
@@ -43,26 +44,28 @@ class LoopState:
         variables = {**self.frame.f_locals, **replaced}
         if not any(value is latents for value in variables.values()):
             raise TypeError(f"{type(self.pipe).__name__} does not keep its latents in the function that reads self.interrupt")
-        variables = {**self.locals.without_new(variables), **self._created(variables)}
+        copies, views = self._created(variables)
+        variables = {**self.locals.without_new(variables), **copies}
         latents = variables.pop("latents", None)
         return {
             "latents": latents, "solver": solver_state(self.pipe.scheduler), "rng": get_rng_state(),
             "generators": [g.get_state() for g in self.generators],
-            "locals": self.locals.save(variables), "attributes": self.attributes.save(vars(self.pipe)),
+            "locals": self.locals.save(variables), "attributes": self.attributes.save(vars(self.pipe)), "views": views,
         }
 
-    def _created(self, variables: dict[str, Any]) -> dict[str, Any]:
-        """Returns the live variables that the loop has created, except those that a copy cannot replace.
+    def _created(self, variables: dict[str, Any]) -> tuple[dict[str, Any], dict[str, View]]:
+        """Returns the live variables that the loop has created: those that a copy can replace, and views of older ones.
 
         The analysis overestimates. If an omitted variable is needed after all, it is unbound, and the checkpoint is refused.
         """
         live = live_variables(self.frame.f_code, self.step_offset)
         created = {name: value for name, value in variables.items() if name in live and name not in self.locals.before}
-        changed = (*self.locals.changed(self.locals.without_new(variables)).values(),
-                   *self.attributes.changed(vars(self.pipe)).values(), vars(self.pipe.scheduler), *created.values())
-        owners = collections.Counter(part for value in changed for part in _mutable_parts(value))
-        return {name: value for name, value in created.items()
-                if all(owners[part] == 1 for part in _mutable_parts(value)) and _can_pack(value)}
+        older = self.locals.without_new(variables)
+        values = (*older.values(), *created.values(), vars(self.pipe), vars(self.pipe.scheduler))
+        owners = collections.Counter(part for value in values for part in mutable_parts(value))
+        copies = {name: value for name, value in created.items()
+                  if all(owners[part] == 1 for part in mutable_parts(value)) and _can_pack(value)}
+        return copies, {name: view for name, value in created.items() if (view := find_view(value, older))}
 
     def restore(self, saved: State) -> None:
         variables = self.frame.f_locals
@@ -73,6 +76,8 @@ class LoopState:
         if unknown := ", ".join(sorted(state.keys() - {*variables, *code.co_varnames, *code.co_cellvars})):
             raise Error("bad_checkpoint", f"the checkpoint is from a different denoising loop: this one has no {unknown}")
         Variables.restore(variables, state)
+        for name, view in saved.get("views", {}).items():
+            variables[name] = restore_view(view, variables)
         if sys.version_info < (3, 13):  # from then on f_locals writes through (PEP 667)
             ctypes.pythonapi.PyFrame_LocalsToFast(ctypes.py_object(self.frame), ctypes.c_int(0))
         Variables.restore(vars(self.pipe), saved.get("attributes", {}))
@@ -80,18 +85,6 @@ class LoopState:
         set_rng_state(saved["rng"])
         for generator, state in zip(self.generators, saved["generators"]):
             generator.set_state(state)
-
-
-def _mutable_parts(value: Any, depth: int = FINGERPRINT_DEPTH) -> set[int]:
-    """Returns the addresses of the containers, arrays and in-place tensors through which two variables can be aliases."""
-    if hasattr(value, "untyped_storage"):
-        is_written = not value.is_sparse and (value.is_inference() or value._version > 0)
-        return {value.untyped_storage().data_ptr()} if is_written else set()
-    if type(value).__name__ == "ndarray":
-        return {id(value if value.base is None else value.base)}
-    parts = {id(value)} if isinstance(value, (list, dict, bytearray)) else set()
-    members = value.values() if isinstance(value, dict) else value if isinstance(value, (list, tuple)) else ()
-    return parts.union(*(_mutable_parts(member, depth - 1) for member in members if depth))
 
 
 def _can_pack(value: Any) -> bool:

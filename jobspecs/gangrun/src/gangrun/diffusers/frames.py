@@ -77,7 +77,7 @@ def _read_image(path: str, shape: dict[str, int]) -> Image.Image:
 
 def _to_rgb(image: Image.Image) -> Image.Image:
     is_16_bit = image.mode.startswith("I")  # convert would clip it to white
-    return (image.point(lambda level: level / 257) if is_16_bit else image).convert("RGB")
+    return (image.convert("I").point(lambda level: level / 257) if is_16_bit else image).convert("RGB")
 
 
 def trim(frames: Any, params: dict[str, Any], keep_last: bool) -> Any:

@@ -42,13 +42,13 @@ def read_params(given: dict[str, Any], pipeline: type, family: Family) -> dict[s
     params |= family.defaults
     for alias, value in given.items():
         name = ALIASES.get(alias, alias)
-        if name in SCHEDULES and name in arguments:
-            params |= _schedule(name, given)
+        if name in SCHEDULES:
+            params |= {} if value is None else _schedule(name, given, pipeline)
         elif name in accepted:
             if value is not None or name in RANGES:
                 params[name] = _checked(alias, value, accepted[name])
         elif name != "negative_prompt" or value:  # the video service always sends one
-            raise gangrun.Error("bad_params", f"unknown param {alias}: use {', '.join(sorted(accepted))}")
+            raise gangrun.Error("bad_params", f"unknown param {alias}: use {', '.join(sorted({*accepted, *ALIASES}))}")
     return params
 
 
@@ -57,7 +57,11 @@ def pipeline_arguments(params: dict[str, Any], pipeline: type) -> dict[str, Any]
     return {name: value for name, value in params.items() if name not in OWN} | rates
 
 
-def _schedule(name: str, given: dict[str, Any]) -> dict[str, Any]:
+def _schedule(name: str, given: dict[str, Any], pipeline: type) -> dict[str, Any]:
+    # These have the argument, but pass sigmas of their own with it, which diffusers then refuses.
+    has_own_sigmas = pipeline.__name__.startswith(("LTXPipeline", "LTXImageToVideo", "LTX2"))
+    if name not in arguments_of(pipeline) or name == "timesteps" and has_own_sigmas:
+        raise gangrun.Error("bad_params", f"{pipeline.__name__} does not support {name}")
     values = given[name]
     is_valid = type(values) is list and values and all(type(v) in (int, float) and 0 < v <= SCHEDULES[name] for v in values)
     if not is_valid or values != sorted(set(values), reverse=True):

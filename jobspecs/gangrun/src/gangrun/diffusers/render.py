@@ -28,7 +28,7 @@ from gangrun.diffusers.mp4 import write_video
 from gangrun.diffusers.params import pipeline_arguments, read_params
 from gangrun.diffusers.pipelines import TRANSFORMERS, copy_for_run, copy_layers, load_pipeline, locate, prepare, transformers_of
 from gangrun.diffusers.sequence_parallel import SequenceParallel
-from gangrun.diffusers.settings import require_choice, setting
+from gangrun.diffusers.settings import require_choice, setting, warn_of_unknown_settings
 from gangrun.diffusers.step_cache import cache_config, enable_cache, free_finished_caches, parse_step_cache
 from gangrun.diffusers.two_stage import generate_in_two_stages, load_upsampler, refining_pipeline
 from gangrun.diffusers.verification import MODES, Verifier
@@ -71,7 +71,7 @@ def load(model: gangrun.Model) -> Loaded:
     if not model.in_ram:
         require_device()
     source = model.dir or MODEL
-    if not model.dir:
+    if model.name and not model.dir:
         print(f"no weights from gangd's registry for model {model.name!r}: using the template's model {MODEL}", flush=True)
     directory = locate(source)
     pipe = load_pipeline(directory, DEVICE, model.in_ram)
@@ -203,6 +203,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
 
 
 def main() -> None:
+    warn_of_unknown_settings()
     atexit.register(gc.unfreeze)  # or Triton's bindings end the log with a page of leak warnings
     gangrun.serve(load, render, model=MODEL, resume_shards="own", wake=wake)  # a step cache differs between ranks
 

@@ -1,6 +1,7 @@
 """Reads the runner's environment variables. docs/reference/diffusers.md describes them."""
 
 import os
+import sys
 from collections.abc import Sequence
 
 import diffusers
@@ -10,6 +11,10 @@ import gangrun
 
 OLD_NAMES = {f"GANGRUN_{name}": f"WAN_{name}" for name in ("MODEL", "DEVICE", "VERIFY", "LORA_DIR")}
 CURRENT_DIFFUSERS = "0.44"
+KNOWN = {
+    "MODEL", "DEVICE", "LORA_DIR", "VERIFY", "STEP_CACHE", "COMPILE", "ATTENTION_BACKEND", "VAE_TILING", "VAE_TILE_FRAMES",
+    "COMPARE_MIB", "COMPARE_OBJECTS", "MAX_HISTORY_MIB", "MAX_CACHE_MIB",  # the library's
+}
 
 
 def setting(name: str, default: str = "") -> str:
@@ -28,3 +33,9 @@ def require_current_diffusers(feature: str, kind: str = "bad_params") -> None:
     if Version(diffusers.__version__) < Version(CURRENT_DIFFUSERS):
         raise gangrun.Error(kind, f"{feature} needs diffusers {CURRENT_DIFFUSERS}, but the node has {diffusers.__version__}: "
                                   "install gangrun[diffusers]")
+
+
+def warn_of_unknown_settings() -> None:
+    for name in sorted(os.environ):
+        if name.startswith("GANGRUN_") and name.removeprefix("GANGRUN_") not in KNOWN:
+            print(f"gangrun: warning: unknown setting {name}", file=sys.stderr, flush=True)
