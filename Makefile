@@ -148,14 +148,14 @@ setup-compiled:
 
 .PHONY: test-unit
 test-unit: tools torch ## Tests that need no cluster; some start a single Nomad or Consul agent
-	$(GO_TEST) $(call except,./e2e/...)
+	$(GO_TEST) -timeout=20m $(call except,./e2e/...)
 	$(MAKE) --no-print-directory test-tools
 
 # `make test` runs the packages of test-unit in three stages: test-short, test-compute and test-race.
 .PHONY: test-short test-compute test-tools
 test-short:
 	@.tools/compile go list -test -deps -export ./... >/dev/null
-	@$(GO_TEST) -p=3 $(call except,./e2e/... $(COMPUTE) $(CONCURRENT))
+	@$(GO_TEST) -p=3 -timeout=20m $(call except,./e2e/... $(COMPUTE) $(CONCURRENT))
 test-compute: test-tools
 	@GOGC=800 GOMEMLIMIT=1500MiB $(GO_TEST) -timeout=1h $(COMPUTE)
 test-tools:

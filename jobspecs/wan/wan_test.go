@@ -1,5 +1,5 @@
 // Package wan tests render.py and gangrun.py. In the protocol tests, the test is the keeper at the other end of a real socket,
-// and an imitation of diffusers (testdata) injects the faults. The tests with real diffusers are in Python (tests).
+// and an imitation of diffusers (testdata) injects the faults. The tests with real diffusers are in ../gangrun.
 package wan
 
 import (

@@ -1,4 +1,4 @@
-"""A forked rank. The test plays its keeper."""
+"""A forked rank. The test acts as its keeper."""
 
 import gc
 import json

@@ -21,7 +21,7 @@ func TestDurationsHaveTheirUnit(t *testing.T) {
 			}
 		}
 	}
-	if found != 5 {
-		t.Errorf("%d durations were looked at, want 5", found)
+	if found != 6 {
+		t.Errorf("%d durations were looked at, want 6", found)
 	}
 }

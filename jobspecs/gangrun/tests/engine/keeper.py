@@ -1,4 +1,4 @@
-"""Plays the keeper of gangrun-engine. Unlike gangrun.testing, it can cancel at any instant."""
+"""Acts as the keeper of gangrun-engine. Unlike gangrun.testing, it can cancel at any instant."""
 
 import json
 import os
