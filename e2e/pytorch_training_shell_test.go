@@ -119,8 +119,18 @@ func (c trainingCase) runsToItsEnd() {
 }
 
 func (c trainingCase) resumesAfterExit() {
-	shared := c.shellTemplate("train-exit", countingScript(`trap 'save; exit 0' USR2`, "[ $GANGD_ATTEMPT = 3 ]"), `checkpoint_signal = "SIGUSR2"`)
-	c.resumedFromLastSave(c.submitTraining("train-exit", 2, "background", "infra_retries = 0\ncheckpoint { every = \"2s\" }"), shared)
+	// Rank 1 has no handler yet when the first signal is due.
+	const traps = `until [ $RANK = 0 ] || [ -e $SHARED/loaded ]; do sleep 0.5; done; trap 'save; exit 0' USR2`
+	shared := c.shellTemplate("train-exit", countingScript(traps, "[ $GANGD_ATTEMPT -ge 3 ]"), `checkpoint_signal = "SIGUSR2"`)
+	id := c.submitTraining("train-exit", 2, "background", "infra_retries = 0\ncheckpoint { every = \"2s\" }")
+	c.await(id, "a report of the missing handler", func(s gang.Status) bool { return s.CheckpointError != "" })
+	must(c.t, os.WriteFile(filepath.Join(shared, "loaded"), nil, 0o644))
+	c.resumedFromLastSave(id, shared)
+	for _, attempt := range c.status(id).Attempts[:2] {
+		if attempt.Cause != "checkpoint_exit" || attempt.Mode != "graceful" {
+			c.t.Errorf("want an exit with a checkpoint: %+v", attempt)
+		}
+	}
 }
 
 func (c trainingCase) savesUnasked() {

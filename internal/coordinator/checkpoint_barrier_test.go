@@ -37,7 +37,7 @@ func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
 	w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every, s.MaxRun = every, maxRun })
 	w.until(2, "the order to save", func() bool { return w.members[0] != nil && w.members[1] != nil })
 	if w.order.Passive {
-		w.status(0, msg.KeeperSaveStatus{HasHandler: true})
+		w.installHandlers()
 		w.until(2, "the signal", func() bool { return !w.order.Passive })
 	}
 	return w
@@ -55,6 +55,13 @@ func (w *barrierWorld) status(member int, s msg.KeeperSaveStatus) {
 	s.Keeper, s.Run, s.Step = k.id(), k.run, w.order.Step
 	w.post(string(k.lane), s)
 	w.runFor(time.Second)
+}
+
+var hasHandler = msg.KeeperSaveStatus{Idle: true, HasHandler: true}
+
+func (w *barrierWorld) installHandlers() {
+	w.status(0, hasHandler)
+	w.status(1, hasHandler)
 }
 
 func TestUploadWaitsUntilAllMembersHaveSettled(t *testing.T) {
@@ -96,26 +103,59 @@ func TestStalledSaveKeepsTheKeepersReason(t *testing.T) {
 	}
 }
 
+func TestPeriodicSignal_WaitsForAMemberThatStartsLate(t *testing.T) {
+	for _, every := range []time.Duration{2 * time.Second, time.Minute} {
+		w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
+		w.until(2, "the first order", func() bool { return w.members[0] != nil && w.members[1] != nil })
+		first := w.order
+		w.status(0, hasHandler)
+		w.status(1, noHandler)
+		w.runFor(3 * every)
+		if problem := w.entry().CheckpointError(); !first.Passive || w.order != first || !mentions(problem, noHandler.Unhandled) {
+			t.Errorf("every %v: orders %+v and %+v: %q", every, first, w.order, problem)
+		}
+		if w.status(1, hasHandler); w.order.Passive || w.entry().CheckpointError() != "" {
+			t.Errorf("every %v: with all handlers, the order is %+v: %q", every, w.order, w.entry().CheckpointError())
+		}
+	}
+}
+
 func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
-	for written, interval := range map[bool]time.Duration{true: 20 * time.Second, false: longestInterval} {
-		w := newBarrierWorld(t, 10*time.Second, 0)
-		for member, k := range w.members {
-			w.post(string(k.lane), msg.KeeperInterrupted{Keeper: k.id(), Run: k.run})
-			w.status(member, msg.KeeperSaveStatus{Written: written, Exited: true})
-		}
-		g := w.entry()
-		w.until(1, "the second attempt", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
-		if (g.Resumed() != nil) != written || g.Failures() != 0 {
-			t.Errorf("written=%t: resumed from %v after %d failures", written, g.Resumed(), g.Failures())
-		}
-		w.until(1, "the first look", func() bool { return w.order.Run == g.Run() })
-		w.status(0, msg.KeeperSaveStatus{HasHandler: true})
-		if w.jump(g.RunBegan().Add(interval - time.Second).Sub(w.now)); !w.order.Passive {
-			t.Errorf("written=%t: signalled before %v", written, interval)
-		}
-		if w.jump(time.Second); w.order.Passive {
-			t.Errorf("written=%t: not signalled after %v", written, interval)
-		}
+	type exit struct {
+		saves bool
+		next  time.Duration // until the next attempt's signal
+	}
+	for name, exits := range map[string][]exit{
+		"always saves":         {{true, 20 * time.Second}, {true, 40 * time.Second}},
+		"the first save fails": {{false, 20 * time.Second}, {true, 40 * time.Second}},
+		"later saves fail":     {{true, 20 * time.Second}, {false, 40 * time.Second}, {false, 80 * time.Second}},
+		"never saves":          {{false, 20 * time.Second}, {false, longestInterval}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newBarrierWorld(t, 10*time.Second, 0)
+			g, saved := w.entry(), false
+			for i, e := range exits {
+				for member, k := range w.members {
+					w.post(string(k.lane), msg.KeeperInterrupted{Keeper: k.id(), Run: k.run})
+					w.status(member, msg.KeeperSaveStatus{Written: e.saves, Exited: true})
+				}
+				w.until(1, "the next attempt", func() bool { return g.Attempt() == i+2 && g.State() == gang.Running })
+				if saved = saved || e.saves; (g.Resumed() != nil) != saved || g.Failures() != 0 {
+					t.Errorf("attempt %d resumed from %v after %d failures", g.Attempt(), g.Resumed(), g.Failures())
+				}
+				w.until(1, "the first look", func() bool { return w.members[0].run == g.Run() && w.members[1].run == g.Run() })
+				w.installHandlers()
+				if mentions(g.CheckpointError(), "no periodic checkpoint signal") != (e.next == longestInterval) {
+					t.Errorf("attempt %d: checkpoint error %q", g.Attempt(), g.CheckpointError())
+				}
+				if w.jump(g.RunBegan().Add(e.next - time.Second).Sub(w.now)); !w.order.Passive {
+					t.Errorf("attempt %d was signalled before %v", g.Attempt(), e.next)
+				}
+				if w.jump(time.Second); w.order.Passive {
+					t.Fatalf("attempt %d was not signalled after %v", g.Attempt(), e.next)
+				}
+			}
+		})
 	}
 }
 

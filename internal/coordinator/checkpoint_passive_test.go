@@ -71,7 +71,7 @@ func TestPassiveSave_WarnsEarlyOfADirectoryThatNeverSettles(t *testing.T) {
 
 func TestPassiveSave_EndsWhenAHandlerAppears(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
-	w.status(1, msg.KeeperSaveStatus{Idle: true, HasHandler: true})
+	w.installHandlers()
 	g := w.entry()
 	w.until(2, "the signal", func() bool { return !w.order.Passive })
 	if g.CheckpointError() != "" || g.RanFor(w.core.step.Now()) < plainEvery-time.Second {

@@ -19,7 +19,7 @@ func reclaimFor(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
 	})
 	w.setTiers(func(tier *scheduler.Tier) { tier.Grace = time.Minute })
 	w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
-	w.status(0, msg.KeeperSaveStatus{HasHandler: true})
+	w.installHandlers()
 	w.pass(30 * time.Minute)
 	w.savesIn(0)
 	w.pass(time.Minute)

@@ -20,8 +20,10 @@ import (
 // saveBarrier collects the members' status for one checkpoint.
 type saveBarrier struct {
 	members []*memberStatus // nil until the member reports
-	// passive is true if the order requests no signal.
+	// passive is true if no signal is due yet.
 	passive bool
+	// probing is true if the members only report their handlers, even if a signal is due.
+	probing bool
 	// verdict is on the members' latest reports; nil until all have settled.
 	verdict *saves.Verdict
 	// quietFrom is when the verdict's quiet period began.
@@ -35,6 +37,8 @@ type memberStatus struct {
 	msg.KeeperSaveStatus
 	settledAt time.Time
 }
+
+func (m *memberStatus) lacksHandler() bool { return m.Unhandled != "" && !m.Exited }
 
 // find returns the first member that has reported a matching status, or nil.
 func (b *saveBarrier) find(match func(*memberStatus) bool) *memberStatus {
@@ -61,7 +65,7 @@ func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 	s := g.saving
 	order := msg.SaveRun{To: l.Keeper(), Run: g.Run(), Step: s.step, Hold: s.hold}
 	if b := s.barrier; b != nil {
-		order.Barrier, order.Collect, order.Urgent, order.Passive = true, b.released, g.mustStop(), b.passive
+		order.Barrier, order.Collect, order.Urgent, order.Passive = true, b.released, g.mustStop(), b.passive || b.probing
 		order.SelfSaving, order.WithheldSignals = g.selfSaving(), g.FatalSignals()
 		if own := g.OwnCheckpoint(); own != nil {
 			order.CommittedStep = own.Step
@@ -137,7 +141,7 @@ func (b *saveBarrier) inconsistency() string {
 	if crashed != nil && b.find(func(m *memberStatus) bool { return m.Written && !m.Unanswered }) != nil {
 		return crashed.Crash + " during the save, so its files may be incomplete"
 	}
-	skipped := b.find(func(m *memberStatus) bool { return m.Unhandled != "" && !m.Exited })
+	skipped := b.find((*memberStatus).lacksHandler)
 	if skipped != nil && b.find(func(m *memberStatus) bool { return m.Signalled && !m.Exited }) != nil {
 		return skipped.Unhandled + `, but other ranks do; unless it is still starting, handle the signal on all ranks, or set signal = "none"`
 	}

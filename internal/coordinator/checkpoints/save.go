@@ -70,7 +70,11 @@ func (k *Manager) save(g *tracked, hold bool) bool {
 	if g.Plain() {
 		k.gangs.CountSave(g.Gang, step)
 		g.passiveAt = time.Time{}
-		g.saving.barrier = &saveBarrier{members: make([]*memberStatus, len(g.Lanes())), passive: !hold && k.step.Now().Before(g.saveAt)}
+		g.saving.barrier = &saveBarrier{
+			members: make([]*memberStatus, len(g.Lanes())),
+			passive: !hold && k.step.Now().Before(g.saveAt),
+			probing: !hold && !g.handlersReady && g.AllKeepers(gang.CapabilityCheckpointTrees),
+		}
 		k.noteSaved(g, k.step.Now())
 	}
 	for _, l := range g.Lanes() {

@@ -1,6 +1,7 @@
 package checkpoints
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -16,9 +17,12 @@ const (
 	CauseSignalExit scheduler.Cause = "checkpoint_exit"
 	// longestInterval stands for no periodic checkpoints.
 	longestInterval = 365 * 24 * time.Hour
+	// maxUnsavedExits is how many attempts are spent to find out whether a program's handler saves.
+	maxUnsavedExits = 2
 
-	exitedPrefix = "restarted: "
-	killedPrefix = "the program does not handle the checkpoint signal, which is not sent again: "
+	suspendedPrefix = "this attempt gets no periodic checkpoint signal, because the program has only exited on it without a checkpoint: "
+	exitedPrefix    = "restarted: "
+	killedPrefix    = "the program does not handle the checkpoint signal, which is not sent again: "
 )
 
 // Interrupted records that a rank has exited in response to a checkpoint signal. A signal that
@@ -69,17 +73,40 @@ func (k *Manager) restartInterrupted(g *tracked) bool {
 	return true
 }
 
-// signalInterval backs off the periodic signal for a program that exits on it: the
-// interval doubles with each such attempt. After one that saved nothing, the next
-// attempt gets no periodic signal, so that it can finish.
-func (g *tracked) signalInterval(every time.Duration) time.Duration {
+// signalExits counts the attempts that exited on a periodic signal, with and without a checkpoint, and returns the number of the last.
+func (g *tracked) signalExits() (saved, unsaved, last int) {
 	for _, a := range g.Attempts() {
-		if a.Cause != string(CauseSignalExit) || g.FatalSignals() != 0 && a.Mode == string(scheduler.Hard) { // that signal is withheld instead
-			continue
+		switch {
+		case a.Cause != string(CauseSignalExit):
+		case a.Mode != string(scheduler.Hard):
+			saved, last = saved+1, a.N
+		case g.FatalSignals() == 0: // otherwise that signal is withheld instead
+			unsaved, last = unsaved+1, a.N
 		}
-		if a.N == g.Attempt()-1 && a.Mode == string(scheduler.Hard) {
-			return longestInterval
-		}
+	}
+	return saved, unsaved, last
+}
+
+// signalsSuspended reports whether the attempt gets no periodic signal, so that a program whose handler
+// only exits can finish. One failed save is no evidence of that, and must not leave a long run unprotected.
+func (g *tracked) signalsSuspended() bool {
+	saved, unsaved, last := g.signalExits()
+	return saved == 0 && unsaved >= maxUnsavedExits && last == g.Attempt()-1
+}
+
+func (k *Manager) warnOfSuspendedSignals(g *tracked) {
+	if g.signalsSuspended() && !strings.HasPrefix(g.CheckpointError(), suspendedPrefix) {
+		k.gangs.CheckpointFailed(g.Gang, "%s%s", suspendedPrefix, cmp.Or(g.CheckpointError(), "nothing was saved"))
+	}
+}
+
+// signalInterval doubles the interval with each attempt that exited on the signal.
+func (g *tracked) signalInterval(every time.Duration) time.Duration {
+	if g.signalsSuspended() {
+		return longestInterval
+	}
+	saved, unsaved, _ := g.signalExits()
+	for range saved + unsaved {
 		every = 2 * min(every, longestInterval)
 	}
 	return every
