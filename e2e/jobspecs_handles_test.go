@@ -80,7 +80,9 @@ func handlesSubmitGangs(t *testing.T, c *testCluster) {
 	user.sees(film, first[:8], "continues without this task")
 	c.run("nomad", "node", "drain", "-disable", node)
 
-	user.run("nomad", "job", "run", "-detach", "jobspecs/ddim/sea.nomad.hcl")
+	// At its default size, the example's video needs more CPU than a cluster gets beside the other tests.
+	example := strings.Replace(c.readFile(c.root, "jobspecs/ddim/sea.nomad.hcl"), "params = {\n", "params = {\n"+small, 1)
+	user.run("nomad", "job", "run", "-detach", c.write("sea.nomad.hcl", example))
 	sea, _ := user.sees("sea", "at position")
 	followed := user.follow(sea)
 	user.run("nomad", "job", "stop", "-detach", film)

@@ -19,6 +19,8 @@ import (
 
 const (
 	videoModelsPort = 21600
+	// paceRequest is the file that makes testdata/paced_diffusers.py slow down the next video.
+	paceRequest = "/home/pace"
 	// longSeed is too large for a JavaScript number.
 	longSeed int64 = 1234567890123456789
 )
@@ -94,7 +96,9 @@ func startModelServer(t *testing.T, kinds []string) modelServer {
 	// The shared environment has gangrun's requirements, but not gangrun.
 	sources, command := i.dir+"/gangrun-src", i.dir+"/gangrun-diffusers"
 	must(t, os.CopyFS(sources, os.DirFS("../jobspecs/gangrun/src")))
-	must(t, os.WriteFile(command, fmt.Appendf(nil, "#!/bin/sh\nPYTHONPATH=%q exec %q -m gangrun.diffusers\n", sources, python), 0o755))
+	i.run(exec.Command("install", "testdata/paced_diffusers.py", sources))
+	script := fmt.Appendf(nil, "#!/bin/sh\nexec %q %q %q\n", python, sources+"/paced_diffusers.py", i.dir+paceRequest)
+	must(t, os.WriteFile(command, script, 0o755))
 	build := []string{"env", "PYTHONPATH=" + sources, python, "-m", "gangrun.diffusers.tiny_model"}
 	for _, kind := range kinds {
 		build = append(build, "--kind", kind)
@@ -140,13 +144,9 @@ func (m modelServer) await(id, what string, done func(client.Gang) bool) {
 // checkPreemption lets a draft of the same model preempt request halfway, and compares the result
 // with an undisturbed video.
 func (m modelServer) checkPreemption(first, second sdk, request videoRequest) (got, draft rendered) {
-	var want rendered
-	for steps := 30; ; steps = min(1000, steps*int(1+minWanRun.Milliseconds()/max(1, want.gang.RunMillis))) {
-		request = request.with("num_inference_steps", steps)
-		if want = m.render(first, request).wait(); want.gang.RunMillis >= minWanRun.Milliseconds() || steps == 1000 {
-			break
-		}
-	}
+	request = request.with("num_inference_steps", 30)
+	want := m.render(first, request).wait()
+	must(m.t, os.WriteFile(m.dir+paceRequest, nil, 0o644))
 	victim := m.render(second, request)
 	// In a pipeline with stages or chunks, this is after the first one.
 	m.await(victim.gangID(), "the video is half done", func(g client.Gang) bool {
@@ -157,7 +157,7 @@ func (m modelServer) checkPreemption(first, second sdk, request videoRequest) (g
 	if got.gang.Attempt != 2 || got.gang.Attempts[0].SavedStep == 0 {
 		m.t.Fatalf("the attempts are %+v, want one resume from a checkpoint", got.gang.Attempts)
 	}
-	m.t.Logf("%v steps, %d ms; resumed after step %d: %s", request["num_inference_steps"], want.gang.RunMillis, got.gang.Attempts[0].SavedStep, got.gang.Attempts[0].Why)
+	m.t.Logf("resumed after step %d: %s", got.gang.Attempts[0].SavedStep, got.gang.Attempts[0].Why)
 	if !bytes.Equal(got.content, want.content) {
 		m.t.Error("the resumed video differs from the undisturbed one")
 	}

@@ -190,7 +190,7 @@ func (o *weightsOrigin) outageAndDamage(t *testing.T, c *testCluster) {
 	id := m.use(8)
 	m.waitsWith(id, "cannot read the blob store")
 	t.Log(c.run("gangd", "explain", string(id)))
-	m.succeeds(c.submit(gangFile("meanwhile", "gpus = 1", "steps = 2")))
+	m.succeeds(c.submit(gangFile("meanwhile", "gpus = 1", brief)))
 	o.down.Store(false)
 	m.succeeds(id)
 
