@@ -1,4 +1,4 @@
-"""Runs gangrun-diffusers. The next video after the file argv[1] appears runs slowly, so that a test can preempt it on any machine."""
+"""Runs gangrun-diffusers. The next video after the file argv[1] appears runs slowly, so that a test can preempt it."""
 
 import sys
 import time

@@ -108,15 +108,38 @@ func TestPeriodicSignal_WaitsForAMemberThatStartsLate(t *testing.T) {
 		w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
 		w.until(2, "the first order", func() bool { return w.members[0] != nil && w.members[1] != nil })
 		first := w.order
-		w.status(0, hasHandler)
+		w.status(0, msg.KeeperSaveStatus{HasHandler: true, Written: true}) // its configuration, which is no checkpoint
+		w.runFor(2 * firstLook)
 		w.status(1, noHandler)
-		w.runFor(3 * every)
-		if problem := w.entry().CheckpointError(); !first.Passive || w.order != first || !mentions(problem, noHandler.Unhandled) {
+		w.runFor(2 * w.entry().Spec().StallTimeout())
+		if problem := w.entry().CheckpointError(); !first.Passive || w.order != first || !mentions(problem, "other ranks do") {
 			t.Errorf("every %v: orders %+v and %+v: %q", every, first, w.order, problem)
 		}
 		if w.status(1, hasHandler); w.order.Passive || w.entry().CheckpointError() != "" {
 			t.Errorf("every %v: with all handlers, the order is %+v: %q", every, w.order, w.entry().CheckpointError())
 		}
+	}
+}
+
+func TestPeriodicSignal_KeepsItsIntervalIfAMemberNeverAnswers(t *testing.T) {
+	const every = 10 * time.Minute
+	w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
+	w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
+	w.status(0, hasHandler)
+	w.until(2, "the signal", func() bool { w.pass(time.Second); return !w.order.Passive })
+	if ran := w.entry().RanFor(w.now); ran < every-time.Second || ran > 2*every {
+		t.Errorf("signalled after %v", ran)
+	}
+}
+
+func TestMissingHandler_IsReportedAfterALateAnswer(t *testing.T) {
+	w := startMuteGang(t, func(*gang.Spec) {})
+	w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
+	w.status(0, noHandler)
+	w.runFor(2 * firstLook)
+	w.status(1, noHandler)
+	if g := w.entry(); !mentions(g.CheckpointError(), noHandler.Unhandled) || g.CheckpointWarning() != "" {
+		t.Errorf("error %q, warning %q", g.CheckpointError(), g.CheckpointWarning())
 	}
 }
 
@@ -154,6 +177,12 @@ func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
 				if w.jump(time.Second); w.order.Passive {
 					t.Fatalf("attempt %d was not signalled after %v", g.Attempt(), e.next)
 				}
+			}
+			last, k := g.Attempt(), w.members[0]
+			w.tell(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: "exit", Retryable: true})
+			w.until(1, "the retry", func() bool { return g.Attempt() > last && g.State() == gang.Running })
+			if mentions(g.CheckpointError(), "no periodic checkpoint signal") {
+				t.Errorf("after a failure: %q", g.CheckpointError())
 			}
 		})
 	}

@@ -38,8 +38,6 @@ type memberStatus struct {
 	settledAt time.Time
 }
 
-func (m *memberStatus) lacksHandler() bool { return m.Unhandled != "" && !m.Exited }
-
 // find returns the first member that has reported a matching status, or nil.
 func (b *saveBarrier) find(match func(*memberStatus) bool) *memberStatus {
 	for _, status := range b.members {
@@ -143,7 +141,7 @@ func (b *saveBarrier) inconsistency() string {
 	}
 	skipped := b.find((*memberStatus).lacksHandler)
 	if skipped != nil && b.find(func(m *memberStatus) bool { return m.Signalled && !m.Exited }) != nil {
-		return skipped.Unhandled + `, but other ranks do; unless it is still starting, handle the signal on all ranks, or set signal = "none"`
+		return skipped.Unhandled + mixedHandlerHint
 	}
 	return ""
 }
@@ -151,7 +149,7 @@ func (b *saveBarrier) inconsistency() string {
 // advanceBarrier starts the upload once all members have settled.
 func (k *Manager) advanceBarrier(g *tracked) {
 	s := g.saving
-	if s == nil || s.barrier == nil || s.barrier.released || k.awaitOwnSave(g) {
+	if s == nil || s.barrier == nil || s.barrier.released || k.awaitHandlers(g) || k.awaitOwnSave(g) {
 		return
 	}
 	if s.barrier.verdict == nil { // an older keeper may have uploaded without a report
@@ -170,7 +168,7 @@ func (k *Manager) advanceBarrier(g *tracked) {
 	case b.all(func(m *memberStatus) bool { return m.Exited }):
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: the program exited, and %s", why)
 		k.retrySave(g)
-	case g.Newest() == nil && g.CheckpointWarning() == "" && k.step.Now().Sub(s.began) > firstLook:
+	case g.Newest() == nil && g.CheckpointWarning() == "" && b.allAnswered() && k.step.Now().Sub(s.began) > firstLook:
 		k.warnOfSlowFirstSave(g, why)
 	case (g.CheckpointError() == "" || g.warnedOfNoCheckpoint()) && k.step.Now().Sub(s.began) > g.Spec().StallTimeout():
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint is still incomplete: %s", why) // endless writes count as progress

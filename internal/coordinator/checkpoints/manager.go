@@ -66,8 +66,7 @@ type checkpointState struct {
 	interruption string
 	// killedBy has bit N set if that signal, N, killed it.
 	killedBy uint64
-	// handlersReady is true once all members have had a handler. They may start minutes apart, and
-	// a signal to only some of them saves nothing.
+	// handlersReady is true once all members have had a handler.
 	handlersReady bool
 	// answered is true once a signal has led to a checkpoint.
 	answered bool
@@ -125,7 +124,7 @@ func (k *Manager) RunsPlainProgram(of *gangs.Gang) {
 	if g := k.track(of); !g.Plain() {
 		k.gangs.RunsPlainProgram(of)
 		g.saveAt, g.passiveAt = k.step.Now().Add(g.saveEvery()), k.step.Now().Add(firstLook)
-		k.warnOfSuspendedSignals(g)
+		k.reportSuspension(g)
 	}
 }
 

@@ -53,12 +53,6 @@ func (g *tracked) schedulePassive(ended *saving, earliest time.Time) {
 // the barrier has nothing more to do.
 func (k *Manager) awaitOwnSave(g *tracked) bool {
 	s, b := g.saving, g.saving.barrier
-	if !s.hold && b.canSignal() {
-		if g.saving, g.handlersReady = nil, true; g.warnedOfNoCheckpoint() { // the next periodic signal requests a save
-			k.gangs.CheckpointFailed(g.Gang, "")
-		}
-		return true
-	}
 	if !b.all(func(m *memberStatus) bool { return m.Idle }) {
 		return false
 	}
@@ -76,11 +70,6 @@ func (k *Manager) awaitOwnSave(g *tracked) bool {
 		step.Postpone(&s.by, k.step.Now().Add(g.Spec().StallTimeout()))
 	}
 	return true
-}
-
-// canSignal reports whether every member that still runs handles a signal that has not been sent.
-func (b *saveBarrier) canSignal() bool {
-	return b.find(func(m *memberStatus) bool { return m.HasHandler }) != nil && b.all(func(m *memberStatus) bool { return !m.lacksHandler() })
 }
 
 func (b *saveBarrier) missingHandler() string {

@@ -274,10 +274,23 @@ func (k *Manager) Deadlines(of *gangs.Gang) {
 	if g.saving != nil && !k.step.Now().Before(g.saving.by) {
 		k.step.Note("checkpoint timed out", "gang", g.ID(), "attempt", g.Attempt(), "step", g.saving.step)
 		k.gangs.CheckpointFailed(of, "checkpoint save made no progress for %s (stall_timeout)%s", g.Spec().StallTimeout(), g.saving.detail())
-		g.saving, g.saveAt = nil, k.step.Now().Add(saveAgain)
+		g.abandonStalledSave(k.step.Now().Add(saveAgain))
 	}
 	if g.State() == gang.Running && !k.restartInterrupted(g) {
 		k.saveIfDue(g)
+	}
+}
+
+// abandonStalledSave repeats the checkpoint at the given time, with a signal only if one was due.
+func (g *tracked) abandonStalledSave(retryAt time.Time) {
+	b := g.saving.barrier
+	if g.saving = nil; b != nil && b.passive {
+		g.passiveAt = retryAt
+	} else {
+		g.saveAt = retryAt
+	}
+	if b != nil && b.foundHandlers() { // a member that has finished never answers
+		g.handlersReady = true
 	}
 }
 

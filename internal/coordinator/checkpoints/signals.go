@@ -94,9 +94,14 @@ func (g *tracked) signalsSuspended() bool {
 	return saved == 0 && unsaved >= maxUnsavedExits && last == g.Attempt()-1
 }
 
-func (k *Manager) warnOfSuspendedSignals(g *tracked) {
-	if g.signalsSuspended() && !strings.HasPrefix(g.CheckpointError(), suspendedPrefix) {
-		k.gangs.CheckpointFailed(g.Gang, "%s%s", suspendedPrefix, cmp.Or(g.CheckpointError(), "nothing was saved"))
+// reportSuspension adds or removes that notice, and keeps the last save's error.
+func (k *Manager) reportSuspension(g *tracked) {
+	switch cause, reported := strings.CutPrefix(g.CheckpointError(), suspendedPrefix); {
+	case reported == g.signalsSuspended():
+	case reported:
+		k.gangs.CheckpointFailed(g.Gang, "%s", cause)
+	default:
+		k.gangs.CheckpointFailed(g.Gang, "%s%s", suspendedPrefix, cmp.Or(cause, "nothing was saved"))
 	}
 }
 

@@ -1,0 +1,56 @@
+package checkpoints
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/coordinator/step"
+)
+
+// Members may start minutes apart, and a signal to only some of them saves nothing. So an attempt's
+// periodic checkpoints only probe for signal handlers until all members have one.
+
+const (
+	unsentPrefix     = "the checkpoint signal is not sent: "
+	mixedHandlerHint = `, but other ranks do; unless it is still starting, handle the signal on all ranks, or set signal = "none"`
+)
+
+func (m *memberStatus) lacksHandler() bool { return m.Unhandled != "" && !m.Exited }
+
+// runsWithHandler is false while the member's directories are busy, because it then does not report exits.
+func (m *memberStatus) runsWithHandler() bool {
+	return m.HasHandler && !m.Exited && (m.Idle || m.Written)
+}
+
+func (b *saveBarrier) allAnswered() bool { return !slices.Contains(b.members, nil) }
+
+// foundHandlers reports whether the members that have answered can take a signal that has not been sent.
+func (b *saveBarrier) foundHandlers() bool {
+	return b.find(func(m *memberStatus) bool { return m.HasHandler }) != nil && b.find((*memberStatus).lacksHandler) == nil
+}
+
+// awaitHandlers closes a checkpoint that sent no signal once all members have a handler, and holds it
+// while only some do. It reports whether the barrier has nothing more to do.
+func (k *Manager) awaitHandlers(g *tracked) bool {
+	s, b, now := g.saving, g.saving.barrier, k.step.Now()
+	if s.hold {
+		return false
+	}
+	if b.allAnswered() && b.foundHandlers() {
+		g.saving, g.handlersReady = nil, true
+		if g.warnedOfNoCheckpoint() || strings.HasPrefix(g.CheckpointError(), unsentPrefix) {
+			k.gangs.CheckpointFailed(g.Gang, "")
+		}
+		return true
+	}
+	late := b.find((*memberStatus).lacksHandler)
+	if late == nil || b.find((*memberStatus).runsWithHandler) == nil || g.interruption != "" {
+		return false
+	}
+	if why := step.Clip(unsentPrefix + late.Unhandled + mixedHandlerHint); !now.Before(g.saveAt) && g.CheckpointError() != why {
+		k.gangs.CheckpointFailed(g.Gang, "%s", why)
+	}
+	s.began = now
+	step.Postpone(&s.by, now.Add(g.Spec().StallTimeout()))
+	return true
+}
