@@ -121,14 +121,39 @@ func TestPeriodicSignal_WaitsForAMemberThatStartsLate(t *testing.T) {
 	}
 }
 
-func TestPeriodicSignal_KeepsItsIntervalIfAMemberNeverAnswers(t *testing.T) {
-	const every = 10 * time.Minute
-	w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
-	w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
+func TestPeriodicSignal_WaitsForASilentMemberAndKeepsItsInterval(t *testing.T) {
+	for every, due := range map[time.Duration]bool{2 * time.Second: true, time.Hour: false} {
+		w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
+		w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
+		w.status(0, hasHandler)
+		if w.runFor(w.entry().Spec().StallTimeout() + 2*saveAgain); !w.order.Passive {
+			t.Errorf("every %v: signalled without an answer", every)
+		}
+		if w.installHandlers(); w.order.Passive == due {
+			t.Errorf("every %v: the order is %+v", every, w.order)
+		}
+	}
+}
+
+func TestPeriodicSignal_DoesNotWaitForAFinishedMember(t *testing.T) {
+	w := newPassiveWorld(t, func(*gang.Spec) {})
 	w.status(0, hasHandler)
-	w.until(2, "the signal", func() bool { w.pass(time.Second); return !w.order.Passive })
-	if ran := w.entry().RanFor(w.now); ran < every-time.Second || ran > 2*every {
-		t.Errorf("signalled after %v", ran)
+	w.succeed(w.members[1])
+	if w.runFor(plainEvery); w.order.Passive {
+		t.Errorf("not signalled: %q", w.entry().CheckpointError())
+	}
+}
+
+func TestMixedHandlers_AreReportedUntilAllHaveOne(t *testing.T) {
+	w := newPassiveWorld(t, func(s *gang.Spec) { s.Checkpoint.Every = time.Hour })
+	w.status(0, msg.KeeperSaveStatus{HasHandler: true, Waiting: "config.json changed"})
+	w.runFor(plainEvery)
+	g := w.entry()
+	if w.status(0, hasHandler); !mentions(g.CheckpointError(), "other ranks do") {
+		t.Errorf("checkpoint error: %q", g.CheckpointError())
+	}
+	if w.status(1, hasHandler); g.CheckpointError() != "" || g.CheckpointWarning() != "" {
+		t.Errorf("error %q, warning %q", g.CheckpointError(), g.CheckpointWarning())
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/step"
 )
 
@@ -24,9 +25,15 @@ func (m *memberStatus) runsWithHandler() bool {
 
 func (b *saveBarrier) allAnswered() bool { return !slices.Contains(b.members, nil) }
 
-// foundHandlers reports whether the members that have answered can take a signal that has not been sent.
-func (b *saveBarrier) foundHandlers() bool {
-	return b.find(func(m *memberStatus) bool { return m.HasHandler }) != nil && b.find((*memberStatus).lacksHandler) == nil
+// canSignal reports whether every member that still runs handles a signal that has not been sent.
+func (g *tracked) canSignal() bool {
+	b := g.saving.barrier
+	for member, l := range g.Lanes() {
+		if status := b.members[member]; l.Stage() < lanes.Done && (status == nil || status.lacksHandler()) {
+			return false
+		}
+	}
+	return b.find(func(m *memberStatus) bool { return m.HasHandler }) != nil
 }
 
 // awaitHandlers closes a checkpoint that sent no signal once all members have a handler, and holds it
@@ -36,8 +43,12 @@ func (k *Manager) awaitHandlers(g *tracked) bool {
 	if s.hold {
 		return false
 	}
-	if b.allAnswered() && b.foundHandlers() {
+	if g.canSignal() {
 		g.saving, g.handlersReady = nil, true
+		if g.warnedOfSlowFirstSave() {
+			k.gangs.WarnOfCheckpoint(g.Gang, "")
+			k.step.Notify(g.ID())
+		}
 		if g.warnedOfNoCheckpoint() || strings.HasPrefix(g.CheckpointError(), unsentPrefix) {
 			k.gangs.CheckpointFailed(g.Gang, "")
 		}
@@ -47,7 +58,8 @@ func (k *Manager) awaitHandlers(g *tracked) bool {
 	if late == nil || b.find((*memberStatus).runsWithHandler) == nil || g.interruption != "" {
 		return false
 	}
-	if why := step.Clip(unsentPrefix + late.Unhandled + mixedHandlerHint); !now.Before(g.saveAt) && g.CheckpointError() != why {
+	overdue := !now.Before(g.saveAt) || now.Sub(g.RunBegan()) >= plainEvery && !g.signalsSuspended()
+	if why := step.Clip(unsentPrefix + late.Unhandled + mixedHandlerHint); overdue && g.CheckpointError() != why {
 		k.gangs.CheckpointFailed(g.Gang, "%s", why)
 	}
 	s.began = now

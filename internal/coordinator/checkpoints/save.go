@@ -274,6 +274,7 @@ func (k *Manager) Deadlines(of *gangs.Gang) {
 	if g.saving != nil && !k.step.Now().Before(g.saving.by) {
 		k.step.Note("checkpoint timed out", "gang", g.ID(), "attempt", g.Attempt(), "step", g.saving.step)
 		k.gangs.CheckpointFailed(of, "checkpoint save made no progress for %s (stall_timeout)%s", g.Spec().StallTimeout(), g.saving.detail())
+		k.reportSuspension(g)
 		g.abandonStalledSave(k.step.Now().Add(saveAgain))
 	}
 	if g.State() == gang.Running && !k.restartInterrupted(g) {
@@ -288,9 +289,6 @@ func (g *tracked) abandonStalledSave(retryAt time.Time) {
 		g.passiveAt = retryAt
 	} else {
 		g.saveAt = retryAt
-	}
-	if b != nil && b.foundHandlers() { // a member that has finished never answers
-		g.handlersReady = true
 	}
 }
 
