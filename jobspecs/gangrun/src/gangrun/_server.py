@@ -19,6 +19,8 @@ from ._keeper import LEAVE_SECONDS, PROTOCOL, Keeper
 from ._parking.models import Parking
 
 RECENT_ATTEMPTS = 64  # remembered, to recognize stale orders
+# A signal does not wake the main thread if it comes just before a wait, or reaches another thread. Its handler would never run.
+SIGNAL_CHECK_SECONDS = 1
 
 
 class _Accepted(NamedTuple):
@@ -77,7 +79,8 @@ class Server:
 
     def _await_work(self) -> Callable[[], None] | None:
         with self.changed:
-            self.changed.wait_for(lambda: self._next or self._chores or self._draining or self._lost or self._failed)
+            while not (self._next or self._chores or self._draining or self._lost or self._failed):
+                self.changed.wait(SIGNAL_CHECK_SECONDS)
             if self._draining or self._lost or self._failed:
                 return None
             if self._chores:

@@ -42,19 +42,25 @@ def main() -> None:
 
 @contextlib.contextmanager
 def _closed_at_exit() -> Iterator[contextlib.ExitStack]:
-    """A signal closes the stack in a thread, because its handler may interrupt a finalizer, which would swallow SystemExit."""
+    """A signal closes the stack in a thread. A handler would wait for the main thread, and may interrupt it under a lock."""
     resources, closing = contextlib.ExitStack(), threading.Lock()
+    fatal = [number for number in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(number) != signal.SIG_IGN]
+    received, wakeup = os.pipe()
 
-    def leave(number: int) -> None:
+    def leave() -> None:
+        while (number := os.read(received, 1)[0]) not in fatal:
+            pass
         try:
             with closing:
                 resources.close()
         finally:
             os._exit(128 + number)
 
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(number) != signal.SIG_IGN:
-            signal.signal(number, lambda received, _: threading.Thread(target=leave, args=(received,)).start())
+    os.set_blocking(wakeup, False)
+    signal.set_wakeup_fd(wakeup)
+    for number in fatal:
+        signal.signal(number, lambda *_: None)
+    threading.Thread(target=leave, daemon=True).start()
     try:
         yield resources
     finally:
