@@ -129,18 +129,30 @@ func TestPeriodicSignal_WaitsForASilentMemberAndKeepsItsInterval(t *testing.T) {
 		if w.runFor(w.entry().Spec().StallTimeout() + 2*saveAgain); !w.order.Passive {
 			t.Errorf("every %v: signalled without an answer", every)
 		}
-		if w.installHandlers(); w.order.Passive == due {
-			t.Errorf("every %v: the order is %+v", every, w.order)
+		if w.installHandlers(); w.order.Passive == due || w.entry().CheckpointError() != "" {
+			t.Errorf("every %v: the order is %+v: %q", every, w.order, w.entry().CheckpointError())
 		}
 	}
 }
 
-func TestPeriodicSignal_DoesNotWaitForAFinishedMember(t *testing.T) {
-	w := newPassiveWorld(t, func(*gang.Spec) {})
-	w.status(0, hasHandler)
-	w.succeed(w.members[1])
-	if w.runFor(plainEvery); w.order.Passive {
-		t.Errorf("not signalled: %q", w.entry().CheckpointError())
+func TestPeriodicSignal_EndsWhenAMemberHasFinished(t *testing.T) {
+	for _, laneIdle := range []time.Duration{0, time.Hour} {
+		for _, hadHandler := range []bool{false, true} {
+			w := newPassiveWorld(t, func(*gang.Spec) {})
+			w.laneIdle = laneIdle
+			if w.status(0, hasHandler); hadHandler {
+				w.status(1, hasHandler)
+			}
+			g, last := w.entry(), w.order
+			w.succeed(w.members[1])
+			if w.runFor(firstLook); mentions(g.CheckpointError(), "has finished") {
+				t.Errorf("lane_idle %v, handler %t: member 0 had no time to finish too: %q", laneIdle, hadHandler, g.CheckpointError())
+			}
+			w.runFor(3 * g.Spec().StallTimeout())
+			if w.order != last || g.State() != gang.Running || !mentions(g.CheckpointError(), "member 1 has finished") {
+				t.Errorf("lane_idle %v, handler %t: %s, with the order %+v: %q", laneIdle, hadHandler, g.State(), w.order, g.CheckpointError())
+			}
+		}
 	}
 }
 

@@ -1,6 +1,8 @@
 package checkpoints
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -25,15 +27,28 @@ func (m *memberStatus) runsWithHandler() bool {
 
 func (b *saveBarrier) allAnswered() bool { return !slices.Contains(b.members, nil) }
 
-// canSignal reports whether every member that still runs handles a signal that has not been sent.
-func (g *tracked) canSignal() bool {
-	b := g.saving.barrier
-	for member, l := range g.Lanes() {
-		if status := b.members[member]; l.Stage() < lanes.Done && (status == nil || status.lacksHandler()) {
-			return false
-		}
+// canSignal reports whether every member handles a signal that has not been sent.
+func (b *saveBarrier) canSignal() bool {
+	return b.allAnswered() && b.find((*memberStatus).lacksHandler) == nil && b.find(func(m *memberStatus) bool { return m.HasHandler }) != nil
+}
+
+// suspendForFinishedMember ends a plain program's periodic checkpoints once a member has finished, because no
+// save is whole without it. It reports whether they have ended.
+func (k *Manager) suspendForFinishedMember(g *tracked) bool {
+	member := slices.IndexFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.Unfinished(l) })
+	if member < 0 || !g.Plain() {
+		return false
 	}
-	return b.find(func(m *memberStatus) bool { return m.HasHandler }) != nil
+	if s := g.saving; s != nil && !s.hold && !s.barrier.released {
+		g.saving = nil
+	}
+	// The other members usually finish soon after, which is no error.
+	g.memberFinishedAt = cmp.Or(g.memberFinishedAt, k.step.Now())
+	why := fmt.Sprintf("%smember %d has finished, and a checkpoint needs all members", unsentPrefix, member)
+	if k.step.Now().Sub(g.memberFinishedAt) >= g.Spec().StallTimeout() && g.CheckpointError() != why {
+		k.gangs.CheckpointFailed(g.Gang, "%s", why)
+	}
+	return true
 }
 
 // awaitHandlers closes a checkpoint that sent no signal once all members have a handler, and holds it
@@ -43,7 +58,7 @@ func (k *Manager) awaitHandlers(g *tracked) bool {
 	if s.hold {
 		return false
 	}
-	if g.canSignal() {
+	if b.canSignal() {
 		g.saving, g.handlersReady = nil, true
 		if g.warnedOfSlowFirstSave() {
 			k.gangs.WarnOfCheckpoint(g.Gang, "")

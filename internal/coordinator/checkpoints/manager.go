@@ -68,6 +68,8 @@ type checkpointState struct {
 	killedBy uint64
 	// handlersReady is true once all members have had a handler.
 	handlersReady bool
+	// memberFinishedAt is when a member of a plain program was first found to have finished.
+	memberFinishedAt time.Time
 	// answered is true once a signal has led to a checkpoint.
 	answered bool
 }

@@ -49,7 +49,10 @@ type saving struct {
 
 // saveIfDue begins a periodic checkpoint, as often as savePause and the gang's interval allow.
 func (k *Manager) saveIfDue(g *tracked) {
-	if g.CanSave() && g.saving == nil && (g.grace == nil || g.grace.is(gracePatient)) && (!k.step.Now().Before(g.saveAt) || g.passiveDue(k.step.Now())) {
+	if !g.CanSave() || k.suspendForFinishedMember(g) {
+		return
+	}
+	if g.saving == nil && (g.grace == nil || g.grace.is(gracePatient)) && (!k.step.Now().Before(g.saveAt) || g.passiveDue(k.step.Now())) {
 		k.save(g, false)
 	}
 }
@@ -273,7 +276,11 @@ func (k *Manager) Deadlines(of *gangs.Gang) {
 	}
 	if g.saving != nil && !k.step.Now().Before(g.saving.by) {
 		k.step.Note("checkpoint timed out", "gang", g.ID(), "attempt", g.Attempt(), "step", g.saving.step)
-		k.gangs.CheckpointFailed(of, "checkpoint save made no progress for %s (stall_timeout)%s", g.Spec().StallTimeout(), g.saving.detail())
+		what := "checkpoint save made no progress"
+		if b := g.saving.barrier; b != nil && b.probing && !b.allAnswered() {
+			what = unsentPrefix + "no status from some members" // withdrawn when they report a handler
+		}
+		k.gangs.CheckpointFailed(of, "%s for %s (stall_timeout)%s", what, g.Spec().StallTimeout(), g.saving.detail())
 		k.reportSuspension(g)
 		g.abandonStalledSave(k.step.Now().Add(saveAgain))
 	}

@@ -4,6 +4,7 @@ reaches another thread, as here."""
 import ctypes
 import signal
 import sys
+import tempfile
 
 import psutil
 
@@ -26,13 +27,15 @@ def test_idle_adapter_exits_with_its_engine(start):
     assert lane.process.wait(PATIENCE) == 128 + signal.SIGTERM and not lane.survivors()
 
 
-def test_idle_runner_calls_its_handler(tmp_path, monkeypatch, request):
+def test_idle_runner_calls_its_handler(monkeypatch, request):
     def program(path):
         monkeypatch.setenv("GANGD_RUNNER_SOCKET", path)
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
         gangrun.serve(lambda: None, lambda *_: None)
 
-    rank = Rank(str(tmp_path / "socket"), program)
+    directory = tempfile.TemporaryDirectory()  # tmp_path can be too long for a Unix socket
+    request.addfinalizer(directory.cleanup)
+    rank = Rank(f"{directory.name}/socket", program)
     request.addfinalizer(rank.close)
     rank.until("ready")
     terminate_through_another_thread(rank.process.pid)
