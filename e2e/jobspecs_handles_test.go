@@ -71,6 +71,13 @@ func handlesSubmitGangs(t *testing.T, c *testCluster) {
 	user := nomadUser{new(*c)}
 	user.env = append(slices.Clone(c.env), "GANGD_TOKEN_FILE=", "NOMAD_NAMESPACE=gangs", "NOMAD_TOKEN="+token)
 
+	t.Cleanup(func() {
+		if t.Failed() {
+			gangs, _ := c.tryRun("gangd", "status", "-tenant", "nomads")
+			t.Log(gangs)
+		}
+	})
+
 	user.run("nomad", "job", "run", c.write("sweep.nomad.hcl", dispatchedGang))
 	film, invalid := user.dispatch("16", `{"steps": 1000, "step_ms": 300}`), user.dispatch("many", "{}")
 	first, node := user.sees(film, "is running on 16 GPUs")
