@@ -9,6 +9,7 @@ SOAK    ?= 30m
 FUZZ    ?= 5s
 SEED    ?= $(or $(RAPID_SEED),1)
 E2E_FLAGS ?= -v
+COMPUTE_TIMEOUT ?= 1h
 GO_TEST ?= go test
 PREFIX  ?= /usr/local
 DIST    ?= .dist
@@ -157,7 +158,7 @@ test-short:
 	@.tools/compile go list -test -deps -export ./... >/dev/null
 	@$(GO_TEST) -p=3 -timeout=20m $(call except,./e2e/... $(COMPUTE) $(CONCURRENT))
 test-compute: test-tools
-	@GOGC=800 GOMEMLIMIT=1500MiB $(GO_TEST) -timeout=1h $(COMPUTE)
+	@GOGC=800 GOMEMLIMIT=1500MiB $(GO_TEST) -timeout=$(COMPUTE_TIMEOUT) $(COMPUTE)
 test-tools:
 	go -C .tools/vulndb test .
 	go -C .tools/testrun test .
