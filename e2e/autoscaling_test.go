@@ -22,7 +22,7 @@ const (
 
 // TestAutoscaling runs the Nomad Autoscaler against the dev cluster's simulated cloud.
 func TestAutoscaling(t *testing.T) {
-	waitSlots.run(t)
+	waitInQueue(t)
 	c := &scalingCluster{testCluster: start(t, options{base: 21000, agents: 2, vars: map[string]string{
 		"autoscaling": "true", "auth": "true", "lane_idle": "1h", "heartbeat_grace": "20s",
 		"boot_timeout": "30m", // no order becomes overdue, however slow the machine is

@@ -22,7 +22,7 @@ var frameworksPort = flag.Int("frameworks.port", 7600, "first of the 200 ports o
 // directory: the examples in jobspecs/training, and shell scripts. The cases run concurrently and
 // share their preemptions, each of which moves all gangs to the other pair of four nodes.
 func TestFrameworks(t *testing.T) {
-	computeSlots.run(t)
+	waitInQueue(t)
 	python := torchPython(t)
 	c := start(t, options{base: *frameworksPort, clients: 4, vars: map[string]string{"nodes_per_leaf": "2", "protected": "1s"}})
 	e := c.trainingExamples(python)

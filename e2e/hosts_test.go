@@ -14,7 +14,7 @@ var (
 // TestHosts breaks the network and the control plane of a cluster whose hosts have their own
 // namespaces, at default settings. Each part begins and ends with a healthy cluster without gangs.
 func TestHosts(t *testing.T) {
-	hostSlots.run(t)
+	waitInQueue(t)
 	c := startHosts(t)
 	run := func(name string, test func(hostCluster)) {
 		t.Run(name, func(t *testing.T) {

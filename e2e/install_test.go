@@ -29,7 +29,7 @@ const (
 // TestInstall follows a new user who has the installed files, Nomad and Consul, and no privileges.
 // With -everything, the files come from the .deb.
 func TestInstall(t *testing.T) {
-	computeSlots.run(t)
+	waitInQueue(t)
 	i := newInstallation(t, installPort)
 	i.checkFiles()
 

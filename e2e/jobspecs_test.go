@@ -10,7 +10,7 @@ var jobspecsPort = flag.Int("jobspecs.port", 17400, "first of the 200 ports of T
 
 // TestJobspecs submits work as Nomad users do, on the production profile, with ACLs and tokens.
 func TestJobspecs(t *testing.T) {
-	waitSlots.run(t)
+	waitInQueue(t)
 	apptainer := apptainerDir(t)
 	torchPython(t)
 	mpiDir(t)

@@ -44,7 +44,7 @@ python3 -m pip install --quiet --no-index "$(echo /mnt/usr/share/gangd/python/ga
 // TestManual runs the README, the quick start and each guide as written, from installed files. They
 // run on a simulated host, so they use the default ports. pageBlock describes the markup.
 func TestManual(t *testing.T) {
-	computeSlots.run(t)
+	waitInQueue(t)
 	guides, err := filepath.Glob("../docs/guides/*.md")
 	must(t, err)
 	if len(guides) == 0 {

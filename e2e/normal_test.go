@@ -20,7 +20,7 @@ func TestNoFalseAlarm(t *testing.T) {
 	if !*everything {
 		t.Skip("it takes minutes: make soak tells it")
 	}
-	computeSlots.run(t)
+	waitInQueue(t)
 	c := start(t, options{base: 8000, clients: 2, vars: map[string]string{"nodes_per_leaf": "2", "lane_idle": "5s"}})
 	gangs, until := 0, time.Now().Add(*normalFor)
 	var sha string

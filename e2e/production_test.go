@@ -26,7 +26,7 @@ var productionPort = flag.Int("production.port", 13000, "first of the 200 ports 
 // ACLs, mutual TLS, a namespace, a node pool, a Consul quorum and S3.
 // Each part begins and ends with an idle, healthy cluster.
 func TestProduction(t *testing.T) {
-	waitSlots.run(t)
+	waitInQueue(t)
 	volume, err := json.Marshal(map[string]string{"client-0": fmt.Sprintf("host_volume \"data\" {\n  path = %q\n}", t.TempDir())})
 	must(t, err)
 	wires, links := proxyAgentLinks(t, *productionPort)

@@ -21,7 +21,7 @@ var pytorchParts []part
 // authentication, warm lanes and default timeouts. Only the minimum run time before a preemption
 // is shortened.
 func TestPyTorch(t *testing.T) {
-	computeSlots.run(t)
+	waitInQueue(t)
 	torchPython(t)
 	videos, err := filepath.Abs("../jobspecs/wan/tiny.videos.hcl")
 	must(t, err)

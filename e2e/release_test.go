@@ -22,7 +22,7 @@ var releaseNodes = []string{"client-0", "client-1"}
 // TestRelease starts a cluster with the newest release's binaries and upgrades it under
 // running gangs. Then it restores the state that each release stored.
 func TestRelease(t *testing.T) {
-	waitSlots.run(t)
+	waitInQueue(t)
 	binaries, err := filepath.Abs("../.bin/release")
 	must(t, err)
 	if _, err := os.Stat(filepath.Join(binaries, "gangd")); err != nil {

@@ -13,7 +13,7 @@ import (
 // TestRestore loses the records of running gangs, in part and then entirely. Their ranks run
 // until the operator does what gangd doctor advises.
 func TestRestore(t *testing.T) {
-	waitSlots.run(t)
+	waitInQueue(t)
 	c := start(t, options{base: 9600, clients: 2, agents: 2})
 	snapshot := filepath.Join(c.t.TempDir(), "backup.snap")
 	old := c.reaches(c.submit(gangFile("old", shape(8, 8), long)), patience, gang.Running)

@@ -1,62 +1,52 @@
 package e2e
 
 import (
-	"sync"
+	"flag"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 )
 
-// A cluster needs a tenth of a core while idle, and misses heartbeats when it is starved. So
-// only three run at once: one that mostly computes, beside two that mostly wait. -parallel
-// cannot say that, because it also counts parallel subtests. TestHosts sleeps through its faults,
-// and runs beside the first three. When only computing tests are left, two of them run at once.
-var (
-	computeSlots = make(slots, 1)
-	waitSlots    = make(slots, 2)
-	hostSlots    = make(slots, 1)
-)
-
-// waitingTests counts the unfinished tests that do not use computeSlots. All have been added before any
-// test returns from t.Parallel.
-var waitingTests sync.WaitGroup
-
-// spareSlot is the second compute slot.
-var spareSlot = make(slots, 1)
-
-type slots chan struct{}
-
-// run makes a top-level test parallel, and returns when it has a slot. It comes first in the
-// test, so that the slot is released after the cluster is destroyed.
-func (s slots) run(t *testing.T) {
-	if s != computeSlots {
-		waitingTests.Add(1)
-		t.Cleanup(waitingTests.Done)
-	}
-	t.Parallel()
-	since := time.Now()
-	s = s.acquire()
-	t.Attr("queued", time.Since(since).String())
-	t.Cleanup(func() { <-s })
+// Two clusters saturate two cores. More finish no sooner, and their ranks, which share one CPU weight
+// for each node, miss deadlines. So the tests with a cluster form two queues of about equal length. The
+// order is fixed, so that the same tests overlap in every run, and those that start PyTorch do not.
+var queues = [][]string{
+	{"TestPyTorch", "TestFrameworks", "TestLanes", "TestVideoModels", "TestManual", "TestInstall", "TestWeights", "TestNoFalseAlarm"},
+	{"TestGangs", "TestDisturbances", "TestAutoscaling", "TestTenants", "TestRestore", "TestRelease", "TestJobspecs", "TestProduction", "TestHosts", "TestChaos"},
 }
 
-// acquire returns the slots of which it has taken one.
-func (s slots) acquire() slots {
-	othersEnded := make(chan struct{})
-	if s == computeSlots {
-		go func() {
-			waitingTests.Wait()
-			close(othersEnded)
-		}()
+// testEnded has a channel for each selected test. All are added before any test returns from t.Parallel.
+var testEnded = make(map[string]chan struct{})
+
+// minParallel leaves room for parallel subtests, because a queued test counts toward -parallel.
+const minParallel = 32
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	parallel := flag.Lookup("test.parallel").Value.(flag.Getter)
+	if err := parallel.Set(fmt.Sprint(max(parallel.Get().(int), minParallel))); err != nil {
+		panic(err)
 	}
-	var spare slots
-	for {
-		select {
-		case s <- struct{}{}:
-			return s
-		case spare <- struct{}{}:
-			return spare
-		case <-othersEnded:
-			spare, othersEnded = spareSlot, nil
+	m.Run()
+}
+
+// waitInQueue makes a top-level test parallel, and returns when those before it in its queue have
+// ended. It comes first in the test, so that the next one starts after the cluster is destroyed.
+func waitInQueue(t *testing.T) {
+	i := slices.IndexFunc(queues, func(queue []string) bool { return slices.Contains(queue, t.Name()) })
+	if i < 0 {
+		t.Fatal("add this test to one of the queues in schedule_test.go")
+	}
+	ended := make(chan struct{})
+	testEnded[t.Name()] = ended
+	t.Cleanup(func() { close(ended) })
+	t.Parallel()
+	since := time.Now()
+	for _, name := range queues[i][:slices.Index(queues[i], t.Name())] {
+		if earlier, selected := testEnded[name]; selected {
+			<-earlier
 		}
 	}
+	t.Attr("queued", time.Since(since).String())
 }

@@ -12,7 +12,7 @@ import (
 // TestGangs is about gangs whose lanes close when they end, on four nodes of 8 GPUs in
 // two leaves.
 func TestGangs(t *testing.T) {
-	waitSlots.run(t)
+	waitInQueue(t)
 	c := start(t, options{base: 5000, clients: 4, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainerDir(t)}, vars: map[string]string{
 		"client_config":  imageVolume(t, 1),
 		"nodes_per_leaf": "2", "ready_timeout": readyTimeout.String(), "protected": protected.String(),
@@ -30,7 +30,7 @@ func TestGangs(t *testing.T) {
 // TestLanes is about lanes that outlive their gangs, on four nodes in one leaf, and about the videos
 // that are made in them. Everybody needs a token there.
 func TestLanes(t *testing.T) {
-	computeSlots.run(t)
+	waitInQueue(t)
 	const base = 6200
 	moderation := newClassifier(t, fmt.Sprint("127.0.0.1:", base+190))
 	offer := filepath.Join(t.TempDir(), "videos.hcl")
@@ -65,7 +65,7 @@ func TestLanes(t *testing.T) {
 // TestDisturbances is about what is around gangs, and comes and goes. Between two
 // heartbeats Nomad gives an agent the grace alone.
 func TestDisturbances(t *testing.T) {
-	waitSlots.run(t)
+	waitInQueue(t)
 	const base = 5200
 	wires := make(map[string]*wire)
 	addresses := make(map[string]string)
@@ -84,7 +84,7 @@ func TestDisturbances(t *testing.T) {
 // TestChaos is about three agents, three Nomad servers and four nodes that may be taken
 // away, all of which die and come back while gangs come without end.
 func TestChaos(t *testing.T) {
-	waitSlots.run(t)
+	waitInQueue(t)
 	const base = 8400
 	wires, links := proxyAgentLinks(t, base)
 	c := start(t, options{base: base, clients: chaosClients, agents: chaosAgents, vars: map[string]string{

@@ -12,7 +12,7 @@ import (
 // TestTenants runs tenants against each other on the production profile, with ACLs and tokens.
 // Each part creates its own tenants, and sets policy through a reload.
 func TestTenants(t *testing.T) {
-	waitSlots.run(t)
+	waitInQueue(t)
 	c := start(t, options{base: 13800, clients: scaled(2, 4), vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "lane_idle": "1m",
 	}})

@@ -37,7 +37,7 @@ func (r videoRequest) with(name string, value any) videoRequest {
 // TestVideoModels serves tiny models with the current diffusers from `gangd dev`, without root and at its
 // defaults, and preempts each once. One SDK renders the undisturbed video, and the other the preempted one.
 func TestVideoModels(t *testing.T) {
-	computeSlots.run(t)
+	waitInQueue(t)
 	m := startModelServer(t, []string{"wan-lora", "ltx2", "skyreels", "ltx-two-stage"})
 	python, node := pythonRenderer(t), nodeRenderer(t)
 	request := func(model string) videoRequest {

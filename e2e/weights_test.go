@@ -29,7 +29,7 @@ func weightsBytes() int64 { return scaled[int64](64, 256) << 20 }
 
 // TestWeights distributes models from S3 to eight nodes.
 func TestWeights(t *testing.T) {
-	computeSlots.run(t)
+	waitInQueue(t)
 	origin := newWeightsOrigin(t)
 	c := start(t, options{base: 16000, clients: 8, agents: 2, env: blobtest.Credentials, vars: map[string]string{"blob_url": origin.url, "gpus_per_node": "1", "ready_timeout": "4m"}})
 	c.run("nomad", "job", "run", "e2e/testdata/compare-weights.nomad.hcl")
