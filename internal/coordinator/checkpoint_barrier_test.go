@@ -152,6 +152,11 @@ func TestPeriodicSignal_EndsWhenAMemberHasFinished(t *testing.T) {
 			if w.order != last || g.State() != gang.Running || !mentions(g.CheckpointError(), "member 1 has finished") {
 				t.Errorf("lane_idle %v, handler %t: %s, with the order %+v: %q", laneIdle, hadHandler, g.State(), w.order, g.CheckpointError())
 			}
+			w.failAttempt(w.members[0], "crashed")
+			w.until(2, "the next attempt", func() bool { w.pass(time.Second); return g.Attempt() == 2 })
+			if g.CheckpointError() != "" {
+				t.Errorf("lane_idle %v, handler %t: the next attempt has the error %q", laneIdle, hadHandler, g.CheckpointError())
+			}
 		}
 	}
 }

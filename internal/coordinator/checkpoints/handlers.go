@@ -39,7 +39,7 @@ func (k *Manager) suspendForFinishedMember(g *tracked) bool {
 	if member < 0 || !g.Plain() {
 		return false
 	}
-	if s := g.saving; s != nil && !s.hold && !s.barrier.released {
+	if s := g.saving; s != nil && s.barrier != nil && !s.hold && !s.barrier.released {
 		g.saving = nil
 	}
 	// The other members usually finish soon after, which is no error.

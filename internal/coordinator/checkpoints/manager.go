@@ -3,6 +3,7 @@ package checkpoints
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/estimates"
@@ -99,7 +100,12 @@ var untracked tracked
 func (k *Manager) Forget(g *gangs.Gang) { delete(k.byGang, g) }
 
 // Launched begins a new attempt.
-func (k *Manager) Launched(g *gangs.Gang) { k.track(g).checkpointState = checkpointState{} }
+func (k *Manager) Launched(g *gangs.Gang) {
+	k.track(g).checkpointState = checkpointState{}
+	if strings.HasPrefix(g.CheckpointError(), unsentPrefix) { // about the last attempt's members
+		k.gangs.CheckpointFailed(g, "")
+	}
+}
 
 // Stopped ends the attempt's grace period.
 func (k *Manager) Stopped(g *gangs.Gang) { k.track(g).grace = nil }
