@@ -160,8 +160,8 @@ test-short:
 test-compute: test-tools
 	@GOGC=800 GOMEMLIMIT=1500MiB $(GO_TEST) -timeout=$(COMPUTE_TIMEOUT) $(COMPUTE)
 test-tools:
-	go -C .tools/vulndb test .
-	go -C .tools/testrun test .
+	go -C .tools/vulndb test -timeout=$(COMPUTE_TIMEOUT) .
+	go -C .tools/testrun test -timeout=$(COMPUTE_TIMEOUT) .
 
 .PHONY: test-race
 test-race: tools ## Tests of the concurrent packages, with the race detector
