@@ -23,6 +23,8 @@ type Pin struct {
 	Digest string `json:"digest"`
 	// Bytes is the disk space that the files take.
 	Bytes int64 `json:"bytes"`
+	// Layered marks an image that is stored as OCI layers. Releases stored SIF files.
+	Layered bool `json:"layered,omitempty"`
 }
 
 // shortDigestLen is how much of a digest is displayed.

@@ -37,7 +37,10 @@ type ImageConfig struct {
 	Cmd        []string `json:"cmd,omitempty"`
 	Env        []string `json:"env,omitempty"`
 	WorkDir    string   `json:"work_dir,omitempty"`
-	// Home is the home directory of the image's USER.
+	User       string   `json:"user,omitempty"`
+	// Layers are paths in the version, lowest first, and may repeat. An image that a release stored has ImageFile instead.
+	Layers []string `json:"layers,omitempty"`
+	// Home is the home directory of the image's USER. Only releases set it.
 	Home string `json:"home,omitempty"`
 	// Shell is the path of sh, if the image has one.
 	Shell string `json:"shell,omitempty"`

@@ -60,6 +60,8 @@ type File struct {
 	Bytes int64  `json:"bytes"`
 	// Pieces has a hash for every PieceBytes of the file; the last piece may be shorter.
 	Pieces []string `json:"pieces,omitempty"`
+	// Unpacked is positive for an OCI layer, which nodes unpack. It bounds the disk space of the result, in bytes.
+	Unpacked int64 `json:"unpacked,omitempty"`
 }
 
 // ID identifies the content. It derives from the pieces, so verifying them verifies it.

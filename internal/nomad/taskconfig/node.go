@@ -6,6 +6,8 @@ import "strings"
 const (
 	// VolumesAttribute is set on nodes whose driver supports volume_mount.
 	VolumesAttribute = "driver.gang.volumes"
+	// ImagesAttribute is "true" on nodes that can run images, and otherwise the reason. Released drivers do not set it.
+	ImagesAttribute = "driver.gang.images"
 	// RunAsAttribute is set on nodes whose driver knows run_as.
 	RunAsAttribute = "driver.gang.run_as"
 	// BindingAttribute is set on nodes whose driver knows numa and visible_devices.
