@@ -62,7 +62,7 @@ func (ad *admitter) accept(in msg.SubmitRequest) ([]*gangs.Gang, error) {
 		if err := ad.checkGang(g, spec, in.Templates[spec.Template], in.Specs[:i]); err != nil {
 			return nil, err
 		}
-		if err := ad.checkUser(spec, in.Templates[spec.Template]); err != nil {
+		if err := ad.checkUser(spec, in.Templates[spec.Template], i); err != nil {
 			return nil, err
 		}
 		accepted = append(accepted, g)
@@ -182,8 +182,11 @@ func (ad *admitter) derivePerNode(spec *gang.Spec, sets nodesets.Sets) {
 	spec.GPUsPerNode = spec.PerNode(largest)
 }
 
-// checkUser refuses a gang that needs a Unix user and cannot get it.
-func (ad *admitter) checkUser(s gang.Spec, t msg.Template) error {
+// checkUser refuses a gang that needs a Unix user and cannot get it. earlier counts the gangs before it in its submission.
+func (ad *admitter) checkUser(s gang.Spec, t msg.Template, earlier int) error {
+	if _, own := s.OwnImage(); own {
+		return gang.NameRefused(s.Name, ad.userIDs.CheckRange(s.Tenant, earlier))
+	}
 	if o := s.Overrides; o != nil && o.Jobspec != nil && o.Jobspec.User != "" && (!t.RunAsTenant || o.Jobspec.User != ad.configuredUser(s.Tenant)) {
 		return gang.NameRefused(s.Name, gang.RefuseField("user",
 			"a gang runs as its tenant's user, which is not %.80q: remove it, or ask an operator to set user for tenant %s", o.Jobspec.User, s.Tenant))
@@ -197,14 +200,18 @@ func (ad *admitter) checkUser(s gang.Spec, t msg.Template) error {
 // assignUsers fixes the Unix user of accepted gangs, so that all attempts can use the same files.
 func (ad *admitter) assignUsers(accepted []*gangs.Gang, templates map[string]msg.Template) {
 	for _, g := range accepted {
-		if !templates[g.Spec().Template].RunAsTenant {
-			continue
+		var user gang.UnixUser
+		var first uint32
+		var newUser, newRange bool
+		if _, own := g.Spec().OwnImage(); own {
+			first, newRange = ad.userIDs.AssignRange(g.Tenant())
 		}
-		user, created := ad.configuredUser(g.Tenant()), false
-		if user == "" {
-			user, created = ad.userIDs.Assign(g.Tenant())
+		if templates[g.Spec().Template].RunAsTenant {
+			if user = ad.configuredUser(g.Tenant()); user == "" {
+				user, newUser = ad.userIDs.Assign(g.Tenant())
+			}
 		}
-		if ad.gangs.AssignUser(g, user); created {
+		if ad.gangs.AssignUser(g, user, first); newUser || newRange {
 			ad.step.Cut() // the assignment is durable before the gang
 		}
 	}

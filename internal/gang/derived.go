@@ -19,6 +19,8 @@ type Derived struct {
 	DefaultMaxRun bool `json:"default_max_run,omitempty"`
 	// RunAs is the tenant's Unix user, if the template has run_as = "tenant".
 	RunAs UnixUser `json:"run_as,omitempty"`
+	// SubordinateIDs is the first of the tenant's subordinate IDs, if the gang has its own image.
+	SubordinateIDs uint32 `json:"subordinate_ids,omitempty"`
 	// Pins are the versions of the gang's weights and image.
 	Pins Pins `json:"pins,omitempty"`
 	// Submission is nil for a gang that was submitted without an idempotency key.

@@ -14,6 +14,13 @@ const (
 	AssignedIDs     = 10_000_000
 )
 
+// A container's users and groups, other than its own, map to a range of SubordinateIDs host IDs. The range
+// at FirstSubordinateID belongs to no tenant.
+const (
+	SubordinateIDs     = 65536
+	FirstSubordinateID = 1 << 31
+)
+
 // IsAssignedID reports whether a user or group ID is in gangd's range.
 func IsAssignedID(id int) bool { return id >= FirstAssignedID && id < FirstAssignedID+AssignedIDs }
 

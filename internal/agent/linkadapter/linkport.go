@@ -425,6 +425,7 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 		MemberZeroWaitMillis: uint64(a.MemberZeroWait.Milliseconds()),
 		LostAfterMillis:      uint64(a.LostAfter.Milliseconds()), MaxRunMillis: uint64(a.MaxRun.Milliseconds()),
 		Model: a.Model, Pins: pins(a.Pins), ParkBytes: uint64(a.ParkBytes), WritesVolume: a.WritesVolume, Submission: a.Submission,
+		SubordinateIds: a.SubordinateIDs,
 	}
 	if a.RshTicket != "" {
 		run.RshTicket = []byte(a.RshTicket)

@@ -55,10 +55,10 @@ func (t *Table) Shape(g *Gang, perNode int, need gang.Need) {
 	}
 }
 
-// AssignUser fixes the Unix user of a gang that is being accepted.
-func (t *Table) AssignUser(g *Gang, user gang.UnixUser) {
+// AssignUser fixes the Unix user and subordinate IDs of a gang that is being accepted.
+func (t *Table) AssignUser(g *Gang, user gang.UnixUser, subordinateIDs uint32) {
 	if t.isCandidate(g) {
-		g.spec.RunAs = user
+		g.spec.RunAs, g.spec.SubordinateIDs = user, subordinateIDs
 	}
 }
 

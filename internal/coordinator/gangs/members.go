@@ -30,7 +30,7 @@ func (g *Gang) MemberRun(l *lanes.Lane, member int) msg.StartRun {
 		To: l.Keeper(), Run: g.Run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
 		Tenant: g.rec.Tenant, Tier: g.rec.Tier, RunAs: g.spec.RunAs, Overrides: g.spec.Overrides, Pins: g.spec.Pins, Accepted: g.rec.Accepted,
 		SingleUse: g.spec.Reuse == gang.ReuseNever && g.spec.Video == "", Video: g.spec.Video != "", Model: g.spec.Model,
-		WritesVolume: len(g.spec.Overrides.SharedPaths()) > 0, Submission: g.SubmissionKey(),
+		WritesVolume: len(g.spec.Overrides.SharedPaths()) > 0, Submission: g.SubmissionKey(), SubordinateIDs: g.spec.SubordinateIDs,
 	}
 }
 

@@ -38,6 +38,7 @@ type (
 		// MemberZeroWait is 0 unless the gang ends with member 0.
 		MemberZeroWait time.Duration
 		RunAs          gang.UnixUser
+		SubordinateIDs uint32
 		Overrides      *gang.Overrides
 		Pins           gang.Pins
 		Pipeline       *gang.PipelineRun

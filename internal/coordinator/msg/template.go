@@ -50,7 +50,7 @@ type Template struct {
 func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
 	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, t.MemberNeed(s), t.Training
-	s.RunAs = "" // only the core sets it
+	s.RunAs, s.SubordinateIDs = "", 0 // only the core sets them
 }
 
 // MemberNeed returns the CPU and memory of a gang's members. It is a lower bound until GPUsPerNode is set.

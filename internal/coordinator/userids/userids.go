@@ -1,4 +1,4 @@
-// Package userids assigns each tenant a Unix user ID of its own. An ID is never
+// Package userids assigns each tenant a Unix user ID and subordinate IDs of its own. An ID is never
 // reassigned, because the tenant's files on shared storage outlive its gangs.
 package userids
 
@@ -17,6 +17,9 @@ const (
 	Prefix = "userids/"
 	// MaxTenants limits the records.
 	MaxTenants = 100_000
+	// MaxRanges omits the first range of subordinate IDs, which is reserved, and the last, which contains -1 and -2.
+	MaxRanges  = (1<<32-gang.FirstSubordinateID)/gang.SubordinateIDs - 2
+	firstRange = gang.FirstSubordinateID + gang.SubordinateIDs
 )
 
 // Record is one assignment. Its key ends with the ID.
@@ -24,6 +27,8 @@ type Record struct {
 	Version int    `json:"v"`
 	ID      int    `json:"id"`
 	Tenant  string `json:"tenant"`
+	// SubordinateIDs is the first ID of the tenant's range, or 0. Releases ignore it, and never rewrite a record.
+	SubordinateIDs uint32 `json:"subordinate_ids,omitempty"`
 }
 
 // Decode reads a stored record.
@@ -36,6 +41,8 @@ func Decode(key string, value []byte) (*Record, error) {
 		return nil, fmt.Errorf("decode %s: %w", key, gang.ErrLaterSchema)
 	case key != Prefix+strconv.Itoa(r.ID) || !gang.IsAssignedID(r.ID) || !gang.IsLabel(r.Tenant):
 		return nil, fmt.Errorf("decode %s: invalid ID or tenant", key)
+	case r.SubordinateIDs != 0 && (r.SubordinateIDs%gang.SubordinateIDs != 0 || (r.SubordinateIDs-firstRange)/gang.SubordinateIDs >= MaxRanges):
+		return nil, fmt.Errorf("decode %s: invalid subordinate IDs", key)
 	}
 	return r, nil
 }
@@ -44,11 +51,12 @@ func Decode(key string, value []byte) (*Record, error) {
 type Table struct {
 	records  *writeset.Table[Record]
 	byTenant map[string]int
+	ranges   map[uint32]bool
 }
 
 // New returns an empty table.
 func New(writes *writeset.Set) *Table {
-	return &Table{writeset.NewTable[Record](writes, writeset.UserID, func(id string) string { return Prefix + id }), make(map[string]int)}
+	return &Table{writeset.NewTable[Record](writes, writeset.UserID, func(id string) string { return Prefix + id }), make(map[string]int), make(map[uint32]bool)}
 }
 
 // Restore loads stored records.
@@ -56,6 +64,9 @@ func (t *Table) Restore(records []*Record) {
 	for _, r := range records {
 		t.records.Load(strconv.Itoa(r.ID), *r)
 		t.byTenant[r.Tenant] = r.ID
+		if r.SubordinateIDs != 0 {
+			t.ranges[r.SubordinateIDs] = true
+		}
 	}
 }
 
@@ -82,4 +93,28 @@ func (t *Table) Assign(tenant string) (user gang.UnixUser, created bool) {
 		t.byTenant[tenant] = id
 	}
 	return gang.UnixUser(fmt.Sprintf("%d:%[1]d", id)), !known
+}
+
+// CheckRange refuses a tenant that needs subordinate IDs, if pending other requests could take the last range.
+func (t *Table) CheckRange(tenant string, pending int) error {
+	if r, _ := t.records.Get(strconv.Itoa(t.byTenant[tenant])); r.SubordinateIDs == 0 && (len(t.ranges)+pending >= MaxRanges || t.Check(tenant) != nil) {
+		return gang.RefuseField("tenant", "no subordinate IDs are left for this tenant (at most %d tenants can run their own images); use a template's image", MaxRanges)
+	}
+	return nil
+}
+
+// AssignRange returns the tenant's first subordinate ID, and whether it has written a record. CheckRange must have passed.
+func (t *Table) AssignRange(tenant string) (first uint32, created bool) {
+	t.Assign(tenant)
+	key := strconv.Itoa(t.byTenant[tenant])
+	r, _ := t.records.Get(key)
+	if r.SubordinateIDs != 0 {
+		return r.SubordinateIDs, false
+	}
+	for n := r.ID; r.SubordinateIDs == 0 || t.ranges[r.SubordinateIDs]; n++ {
+		r.SubordinateIDs = firstRange + uint32(n%MaxRanges)*gang.SubordinateIDs
+	}
+	t.records.Put(key, r)
+	t.ranges[r.SubordinateIDs] = true
+	return r.SubordinateIDs, true
 }

@@ -2,6 +2,8 @@
 //
 //	partial/ID                    a file being downloaded
 //	files/ID                      a complete file, shared by versions
+//	layers/NAME                   an unpacked OCI layer, or a file that says why it is invalid
+//	scratch/                      layers being unpacked or deleted
 //	versions/DIGEST               locked by the lanes that use it; its time is the last use
 //	versions/DIGEST/manifest
 //	versions/DIGEST/discards      grows whenever one of its files is discarded as damaged
@@ -30,6 +32,8 @@ const (
 	partialDir  = "partial"
 	filesDir    = "files"
 	versionsDir = "versions"
+	layersDir   = "layers"
+	scratchDir  = "scratch"
 )
 
 // layout is the cache's directory.
@@ -44,6 +48,13 @@ func (l layout) version(digest string) string  { return l.path(versionsDir, dige
 func (l layout) manifest(digest string) string { return l.path(versionsDir, digest, "manifest") }
 func (l layout) data(digest string) string     { return l.path(versionsDir, digest, "data") }
 func (l layout) discards(digest string) string { return l.path(versionsDir, digest, "discards") }
+
+func (l layout) layer(name string) string { return l.path(layersDir, name) }
+
+// layerName includes the limit, because that decides whether the layer is valid.
+func layerName(f weights.File) string {
+	return weights.Sum(fmt.Appendf(nil, "%s:%d", f.ID(), f.Unpacked))
+}
 
 // discardMark returns a number that grows with every markDiscard.
 func (l layout) discardMark(digest string) int64 {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -49,6 +51,26 @@ func VersionsDir(dir string) string { return layout(dir).path(versionsDir) }
 
 // Bytes is the size of the version's files.
 func (l *Lease) Bytes() int64 { return l.manifest.Bytes() }
+
+// ErrBadLayer means that a layer's content cannot be unpacked. The node is not at fault.
+var ErrBadLayer = errors.New("invalid image layer")
+
+// Layer returns the directory of the unpacked layer with this manifest path. Only root can reach it.
+func (l *Lease) Layer(path string) (dir string, err error) {
+	i := slices.IndexFunc(l.manifest.Files, func(f weights.File) bool { return f.Path == path && f.Unpacked > 0 })
+	if i < 0 {
+		return "", fmt.Errorf("%w: the version has no layer %.200q", ErrBadLayer, path)
+	}
+	dir = l.cache.layer(layerName(l.manifest.Files[i]))
+	cause, err := os.ReadFile(dir)
+	switch {
+	case errors.Is(err, syscall.EISDIR):
+		return dir, nil
+	case err != nil:
+		return "", err
+	}
+	return "", fmt.Errorf("%w %.12s: %s", ErrBadLayer, filepath.Base(path), cause)
+}
 
 // CheckFiles fails if a file is missing or was modified.
 func (l *Lease) CheckFiles() error { return l.cache.checkData(l.Digest, l.manifest) }

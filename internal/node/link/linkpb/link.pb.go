@@ -1358,17 +1358,20 @@ func (x *CacheReport) GetCopies() []*CachedCopy {
 }
 
 type CachedCopy struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Digest        string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
-	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Total         int64                  `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
-	Received      int64                  `protobuf:"varint,5,opt,name=received,proto3" json:"received,omitempty"`
-	Source        string                 `protobuf:"bytes,6,opt,name=source,proto3" json:"source,omitempty"`
-	Assignment    uint64                 `protobuf:"varint,7,opt,name=assignment,proto3" json:"assignment,omitempty"`
-	Verified      uint64                 `protobuf:"varint,8,opt,name=verified,proto3" json:"verified,omitempty"`
-	FaultCode     string                 `protobuf:"bytes,9,opt,name=fault_code,json=faultCode,proto3" json:"fault_code,omitempty"`
-	FaultMessage  string                 `protobuf:"bytes,10,opt,name=fault_message,json=faultMessage,proto3" json:"fault_message,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Digest       string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	State        string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	Bytes        int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Total        int64                  `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
+	Received     int64                  `protobuf:"varint,5,opt,name=received,proto3" json:"received,omitempty"`
+	Source       string                 `protobuf:"bytes,6,opt,name=source,proto3" json:"source,omitempty"`
+	Assignment   uint64                 `protobuf:"varint,7,opt,name=assignment,proto3" json:"assignment,omitempty"`
+	Verified     uint64                 `protobuf:"varint,8,opt,name=verified,proto3" json:"verified,omitempty"`
+	FaultCode    string                 `protobuf:"bytes,9,opt,name=fault_code,json=faultCode,proto3" json:"fault_code,omitempty"`
+	FaultMessage string                 `protobuf:"bytes,10,opt,name=fault_message,json=faultMessage,proto3" json:"fault_message,omitempty"`
+	// Once all files have arrived: the compressed size of the layers to unpack, and how much of it has been read.
+	UnpackTotal   int64 `protobuf:"varint,350,opt,name=unpack_total,json=unpackTotal,proto3" json:"unpack_total,omitempty"`
+	UnpackBytes   int64 `protobuf:"varint,351,opt,name=unpack_bytes,json=unpackBytes,proto3" json:"unpack_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1471,6 +1474,20 @@ func (x *CachedCopy) GetFaultMessage() string {
 		return x.FaultMessage
 	}
 	return ""
+}
+
+func (x *CachedCopy) GetUnpackTotal() int64 {
+	if x != nil {
+		return x.UnpackTotal
+	}
+	return 0
+}
+
+func (x *CachedCopy) GetUnpackBytes() int64 {
+	if x != nil {
+		return x.UnpackBytes
+	}
+	return 0
 }
 
 type Downloads struct {
@@ -5744,9 +5761,12 @@ type Run struct {
 	// Whether the gang's own mounts include writable paths of the host.
 	WritesVolume bool `protobuf:"varint,340,opt,name=writes_volume,json=writesVolume,proto3" json:"writes_volume,omitempty"`
 	// Identifies the request that created the gang, if that had an idempotency key.
-	Submission    string `protobuf:"bytes,341,opt,name=submission,proto3" json:"submission,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Submission string `protobuf:"bytes,341,opt,name=submission,proto3" json:"submission,omitempty"`
+	// The first of the tenant's gang.SubordinateIDs host IDs. It is 0 if the gang has no image of its own,
+	// or a release accepted it.
+	SubordinateIds uint32 `protobuf:"varint,350,opt,name=subordinate_ids,json=subordinateIds,proto3" json:"subordinate_ids,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
@@ -5987,6 +6007,13 @@ func (x *Run) GetSubmission() string {
 		return x.Submission
 	}
 	return ""
+}
+
+func (x *Run) GetSubordinateIds() uint32 {
+	if x != nil {
+		return x.SubordinateIds
+	}
+	return 0
 }
 
 type Pin struct {
@@ -7172,7 +7199,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\vcertificate\x18\x02 \x01(\tR\vcertificate\x12\x16\n" +
 	"\x06secret\x18\x03 \x01(\tR\x06secret\x12%\n" +
 	"\x0ecapacity_bytes\x18\x04 \x01(\x03R\rcapacityBytes\x121\n" +
-	"\x06copies\x18\x05 \x03(\v2\x19.gangd.link.v1.CachedCopyR\x06copies\"\x9a\x02\n" +
+	"\x06copies\x18\x05 \x03(\v2\x19.gangd.link.v1.CachedCopyR\x06copies\"\xe2\x02\n" +
 	"\n" +
 	"CachedCopy\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
@@ -7188,7 +7215,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"fault_code\x18\t \x01(\tR\tfaultCode\x12#\n" +
 	"\rfault_message\x18\n" +
-	" \x01(\tR\ffaultMessage\"\xae\x01\n" +
+	" \x01(\tR\ffaultMessage\x12\"\n" +
+	"\funpack_total\x18\xde\x02 \x01(\x03R\vunpackTotal\x12\"\n" +
+	"\funpack_bytes\x18\xdf\x02 \x01(\x03R\vunpackBytes\"\xae\x01\n" +
 	"\tDownloads\x12\x19\n" +
 	"\bblob_url\x18\x01 \x01(\tR\ablobUrl\x12\x14\n" +
 	"\x05proxy\x18\x02 \x01(\tR\x05proxy\x12\x16\n" +
@@ -7540,7 +7569,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\x88\b\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xb2\b\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -7580,7 +7609,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\rwrites_volume\x18\xd4\x02 \x01(\bR\fwritesVolume\x12\x1f\n" +
 	"\n" +
 	"submission\x18\xd5\x02 \x01(\tR\n" +
-	"submission\x1aR\n" +
+	"submission\x12(\n" +
+	"\x0fsubordinate_ids\x18\xde\x02 \x01(\rR\x0esubordinateIds\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
