@@ -48,7 +48,7 @@ while :; do sleep 0.2; done
 `
 
 // apptainerDir provides Apptainer, and returns the directory for a cluster's PATH.
-func apptainerDir(t *testing.T) string {
+func apptainerDir(t testing.TB) string {
 	cmd := exec.Command("../.tools/conda", "apptainer")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
