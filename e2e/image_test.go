@@ -47,15 +47,6 @@ echo "handlers installed"
 while :; do sleep 0.2; done
 `
 
-// apptainerDir provides Apptainer, and returns the directory for a cluster's PATH.
-func apptainerDir(t testing.TB) string {
-	cmd := exec.Command("../.tools/conda", "apptainer")
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
-	must(t, err)
-	return filepath.Dir(strings.TrimSpace(string(out)))
-}
-
 // imageVolume returns a client_config that gives the first nodes the host volume of imageScript.
 func imageVolume(t *testing.T, nodes int) string {
 	dir := t.TempDir()
@@ -79,12 +70,11 @@ task "runner" {
     destination = "volume"
   }
   env {
-    APPTAINER_NO_MOUNT = "tmp"
-    FROM_TEMPLATE      = "template"
+    FROM_TEMPLATE = "template"
   }`
 
 // imageLayer returns a tar file with programs of this machine, their libraries, and imageScript.
-func imageLayer(t *testing.T, programs ...string) []byte {
+func imageLayer(t testing.TB, programs ...string) []byte {
 	var layer bytes.Buffer
 	w := tar.NewWriter(&layer)
 	add := func(path string, content []byte) {
@@ -102,7 +92,7 @@ func imageLayer(t *testing.T, programs ...string) []byte {
 	return layer.Bytes()
 }
 
-func pushImage(t *testing.T, reference string, content []byte) {
+func pushImage(t testing.TB, reference string, content []byte) {
 	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil })
 	must(t, err)
 	img, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{Type: "layers"},
@@ -115,8 +105,6 @@ func pushImage(t *testing.T, reference string, content []byte) {
 	must(t, remote.Write(ref, img))
 }
 
-// registerImageTemplate registers a template. It hides the host's /tmp, which would
-// expose the cluster's directories even if gangd did not mount them.
 func (c *testCluster) registerImageTemplate(id, image, config string) {
 	job, err := os.ReadFile(filepath.Join(c.root, "jobspecs/ddim/ddim.nomad.hcl"))
 	must(c.t, err)
@@ -129,6 +117,9 @@ func (c *testCluster) registerImageTemplate(id, image, config string) {
 
 // containerImages runs gangs from an OCI image on one node, and preempts them.
 func containerImages(t *testing.T, c *testCluster) {
+	if os.Geteuid() != 0 && os.Getenv("CI") == "" {
+		t.Skip("images need root")
+	}
 	origin := httptest.NewServer(ociregistry.New(ociregistry.Logger(log.New(io.Discard, "", 0))))
 	defer origin.Close()
 	image := origin.Listener.Addr().String() + "/team/runner:1"
@@ -196,10 +187,12 @@ func (c *testCluster) awaitFirstAttemptLog(id gang.ID, text string) {
 }
 
 func (c *testCluster) containerProcesses() []process {
-	return slices.DeleteFunc(processes(), func(p process) bool { return !strings.Contains(p.getenv("APPTAINER_CONTAINER"), c.dir) })
+	return slices.DeleteFunc(processes(), func(p process) bool {
+		return p.getenv("FROM_IMAGE") == "" || !strings.Contains(p.getenv("NOMAD_TASK_DIR"), c.dir)
+	})
 }
 
-// confinedContainers checks that containers stay in the cgroups in which the keeper started Apptainer.
+// confinedContainers checks that containers stay in their lanes' cgroups and networks.
 func (c *testCluster) confinedContainers(atLeast int) []process {
 	inside := c.containerProcesses()
 	if len(inside) < atLeast {
@@ -221,12 +214,6 @@ func (c *testCluster) confinedContainers(atLeast int) []process {
 func (c *testCluster) imageIsGone() {
 	c.eventually(patience, "nothing is left of the image", func() string {
 		left, _ := filepath.Glob(filepath.Join(filepath.Dir(c.dir), "blob/weights/*/*"))
-		loops, _ := filepath.Glob("/sys/block/loop*/loop/backing_file")
-		for _, loop := range loops {
-			if file, _ := os.ReadFile(loop); bytes.Contains(file, []byte(c.dir)) {
-				left = append(left, loop)
-			}
-		}
 		for _, p := range c.containerProcesses() {
 			left = append(left, p.cmdline)
 		}
@@ -235,7 +222,7 @@ func (c *testCluster) imageIsGone() {
 }
 
 // programFiles maps paths in a new root directory to programs of this machine and their libraries.
-func programFiles(t *testing.T, programs ...string) map[string]string {
+func programFiles(t testing.TB, programs ...string) map[string]string {
 	sources := make(map[string]string)
 	for _, program := range programs {
 		path, err := exec.LookPath(program)

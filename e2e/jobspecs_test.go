@@ -11,13 +11,12 @@ var jobspecsPort = flag.Int("jobspecs.port", 17400, "first of the 200 ports of T
 // TestJobspecs submits work as Nomad users do, on the production profile, with ACLs and tokens.
 func TestJobspecs(t *testing.T) {
 	waitInQueue(t)
-	apptainer := apptainerDir(t)
 	torchPython(t)
 	mpiDir(t)
 	if !inPrivateNetwork(t) { // Open MPI's daemons refuse the loopback interface
 		return
 	}
-	c := start(t, options{base: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainer, "NODE_SETTING=inherited"}, vars: map[string]string{
+	c := start(t, options{base: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH"), "NODE_SETTING=inherited"}, vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "protected": "1s",
 		"client_config": withSmallChroot(t, imageVolume(t, 2)), "tenant_images": "true",
 	}})
@@ -31,6 +30,7 @@ var jobspecParts = []part{
 	{name: "output", run: cancelledJobKeepsItsOutput},
 	{name: "shards", run: shardsResumeTheirOwnState},
 	{name: "image", run: gangImages},
+	{name: "docker", run: dockerHabits},
 	{name: "project", run: projectsRunAsTenant},
 	{name: "mpi", run: mpiRunsAcrossLanes},
 	{name: "shape", run: laneOverrides},

@@ -33,14 +33,11 @@ func TestRelease(t *testing.T) {
 	}
 	newest, err := filepath.Abs(filepath.Join("compat/testdata", newestRelease))
 	must(t, err)
-	c := start(t, options{base: 11200, clients: len(releaseNodes), vars: map[string]string{
+	c := start(t, options{base: 11200, clients: len(releaseNodes), env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainerDir(t)}, vars: map[string]string{
 		"bin_dir": binaries, "gpus_per_node": "4", "auth": "true", "protected": "500ms", "heartbeat_grace": "60s",
 		"videos": filepath.Join(newest, "cluster.hcl"),
 	}})
 	must(t, os.Chmod(filepath.Dir(c.dir), 0o711)) // for the user of the script template
-	for _, node := range releaseNodes {
-		c.write(filepath.Join(node, "env"), fmt.Sprintf("PATH=$PATH:%q\n", apptainerDir(t))) // read when the node is upgraded
-	}
 	c.run("nomad", "namespace", "apply", "gangs")
 	baseConfig := strings.TrimSuffix(c.readText(c.dir, "gangd-0/agent.hcl"), c.readText(newest, "cluster.hcl"))
 
@@ -114,7 +111,7 @@ func (c *testCluster) upgradeUnderRunningGangs() {
 	const steps = 20
 	c.run("nomad", "job", "run", "-detach", c.write("survivor.nomad.hcl", survivorJob))
 	want := film{sha256: c.reaches(c.submit(upgradeGang("undisturbed", steps, 0)), patience, gang.Succeeded).Artifact.SHA256}
-	id := c.survivorGang()
+	id, imageRunsOnBoth := c.survivorGang(), c.storeReleasedImage()
 	survivor := c.onTheWay(id)
 	ranks, released := c.ranks(survivor), c.servedInterface()
 	survives := func() {
@@ -141,6 +138,7 @@ func (c *testCluster) upgradeUnderRunningGangs() {
 		c.t.Errorf("the preempted attempt left no checkpoint: %+v", first)
 	}
 
+	imageRunsOnBoth()
 	c.resumesMixedCheckpoint(func() { c.upgradeNode(members[0].NodeName) })
 	survives()
 	c.survivorGang()

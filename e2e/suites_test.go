@@ -13,7 +13,7 @@ import (
 // two leaves.
 func TestGangs(t *testing.T) {
 	waitInQueue(t)
-	c := start(t, options{base: 5000, clients: 4, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainerDir(t)}, vars: map[string]string{
+	c := start(t, options{base: 5000, clients: 4, vars: map[string]string{
 		"client_config":  imageVolume(t, 1),
 		"nodes_per_leaf": "2", "ready_timeout": readyTimeout.String(), "protected": protected.String(),
 	}})

@@ -1,6 +1,6 @@
 // Gangd-driver is the Nomad task driver "gang". The same program is the keeper
 // of a lane, which the driver starts, the remote shell of mpirun, the decoder of videos,
-// and the command that drains a host at shutdown.
+// the set-up of containers, and the command that drains a host at shutdown.
 package main
 
 import (
@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/video/validation"
+	"github.com/gangd/gangd/plugins/driver/container"
 	"github.com/gangd/gangd/plugins/driver/keeper"
 	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/rsh"
@@ -22,6 +23,9 @@ func main() {
 	if len(os.Args) == 3 && os.Args[1] == keeper.Argument {
 		process.SetName("gangd-keeper")
 		os.Exit(keeper.Main(os.Args[2]))
+	}
+	if len(os.Args) == 4 && os.Args[1] == container.Argument {
+		os.Exit(container.Main())
 	}
 	if len(os.Args) > 1 && os.Args[1] == rsh.Argument {
 		process.SetName("gangd-rsh")

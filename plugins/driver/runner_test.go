@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 		os.Exit(runTests(m))
 	}
 	switch os.Args[1] {
-	case "keeper", "validate", "shutdown":
+	case "keeper", "container-create", "validate", "shutdown":
 		main()
 	case "runner":
 		os.Exit(runTestRunner(os.Args[2]))

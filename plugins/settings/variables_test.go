@@ -94,9 +94,10 @@ var rankVariables = []struct{ names, scope, doc string }{
 		"With `park_memory`: `1`, the directory of the models' shared copies in RAM, and that of their files on disk. A " +
 			"`launcher` that starts a container must pass on the first, and mount both directories at their host paths."},
 	{"HOME USER LOGNAME", "",
-		"Those of the ranks' user, unless the template sets them. If the user has no home directory, `HOME` is `NOMAD_TASK_DIR`."},
+		"Those of the ranks' user, unless the template sets them. If the user has no home directory, `HOME` is `NOMAD_TASK_DIR`. " +
+			"A gang's own image gets only `HOME`, from its `/etc/passwd`."},
 	{"TMPDIR", "",
-		"A directory that is private to the lane, unless the template sets the variable or has a `launcher`."},
+		"A directory that is private to the lane, unless the template sets the variable or has a `launcher`. Containers use their `/tmp`."},
 	{"GLOO_SOCKET_IFNAME", "",
 		"The network interface with the node's `advertise_addr`, unless the variable is set or the ranks run in the template's `image`."},
 	{"GANGD_PRIVATE_NETWORK NCCL_SOCKET_IFNAME", "",

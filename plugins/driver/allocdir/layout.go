@@ -23,6 +23,9 @@ func (d Dir) Logs() string { return filepath.Join(d.Shared(), logsName) }
 // CurrentRun is a directory for what must outlast the keeper of a run.
 func (d Dir) CurrentRun() string { return filepath.Join(string(d), privateName, "run") }
 
+// Containers is a directory for the ranks' writable layers.
+func (d Dir) Containers() string { return filepath.Join(string(d), privateName, "containers") }
+
 // ProtectLogs keeps the lane's user from placing symbolic links where Nomad writes logs as root.
 func (d Dir) ProtectLogs() error {
 	uid := os.Geteuid()

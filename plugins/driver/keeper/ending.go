@@ -174,8 +174,8 @@ func (r *ranks) requestStop(signal syscall.Signal, endGrace func()) {
 	}
 	children := r.processes()
 	for _, child := range children {
-		if pid := r.tree.programPID(child.PID); !child.Exited() {
-			_ = syscall.Kill(pid, own) // SIGKILL follows in any case
+		if !child.Exited() {
+			_ = syscall.Kill(child.PID, own) // SIGKILL follows in any case
 		}
 	}
 	go func() {

@@ -286,7 +286,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 			k.cancelStore()
 		}
 	case machine.Collect:
-		k.checkpoints.Collect(ctx, a, checkpoints.Processes{Ranks: k.ranks.processes(), ProgramPID: k.ranks.tree.programPID})
+		k.checkpoints.Collect(ctx, a, k.ranks.processes())
 	case machine.Release:
 		k.checkpoints.Release(a)
 	case machine.Commit:

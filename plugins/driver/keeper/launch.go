@@ -24,10 +24,9 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 	k.parking = &models.Parking{Lane: k.cfg, Pins: pins, Spawner: spawner, Group: group, Post: k.post, Warn: warn, Log: log}
 	k.downloads = &hooks.Downloads{Lane: k.cfg, AwaitStore: awaitStore, Log: log}
 	k.checkpoints = &checkpoints.Uploader{Lane: k.cfg, Post: k.post, Log: log, Processes: func() []int { return k.ranks.remaining() }}
-	tree := processTree{container: k.cfg.Container != nil}
-	k.spawns = &spawns{spawner: spawner, tree: tree}
+	k.spawns = &spawns{spawner: spawner}
 	k.ranks = &ranks{
-		dir: k.dir, cfg: k.cfg, group: group, spawner: spawner, tree: tree, spawns: k.spawns,
+		dir: k.dir, cfg: k.cfg, group: group, spawner: spawner, spawns: k.spawns,
 		output: k.output, post: k.post, postDiscards: k.parking.PostDiscards, log: log,
 		children: make(map[int]*process.Child), conns: make(map[int]*runner.Conn),
 	}
@@ -47,6 +46,7 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 		hooks.NUMA{Root: "/"},
 		hooks.PartialOutput{},
 		hooks.JobspecFiles{}, // needs the complete environment
+		hooks.Containers{},   // needs all mounts and files
 	}
 }
 

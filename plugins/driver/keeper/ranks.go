@@ -43,7 +43,6 @@ type ranks struct {
 	cfg     lane.Config
 	group   cgroup.Group
 	spawner *process.Spawner
-	tree    processTree
 	spawns  *spawns
 	output  *output
 	log     hclog.Logger
@@ -246,7 +245,7 @@ func (r *ranks) signal(s syscall.Signal) error {
 	defer r.mu.Unlock()
 	var errs []error
 	for _, local := range slices.Sorted(maps.Keys(r.children)) {
-		err := r.tree.signal(r.children[local], s)
+		err := r.children[local].Signal(s)
 		if err != nil && !errors.Is(err, os.ErrProcessDone) && !errors.Is(err, syscall.ESRCH) {
 			errs = append(errs, fmt.Errorf("signal rank %d: %w", local, err))
 		}
@@ -270,9 +269,9 @@ func (r *ranks) heldBytes(parks bool) uint64 {
 	sum := uint64(0)
 	for _, child := range r.processes() {
 		if parks {
-			bytes, _ := process.AnonymousBytes(r.tree.programPID(child.PID))
+			bytes, _ := process.AnonymousBytes(child.PID)
 			sum += bytes
-		} else if stat, err := process.Read(r.tree.programPID(child.PID)); err == nil {
+		} else if stat, err := process.Read(child.PID); err == nil {
 			sum += stat.RSSBytes
 		}
 	}

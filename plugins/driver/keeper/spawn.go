@@ -39,17 +39,12 @@ type spawnRequest struct {
 // spawned is a process that spawn started. Its exit does not affect the gang.
 type spawned struct {
 	*process.Child
-	tree     processTree
 	terminal bool
 }
-
-// Signal signals its process group.
-func (s *spawned) Signal(signal syscall.Signal) error { return s.tree.signal(s.Child, signal) }
 
 // spawns owns the further processes of the current attempt: those of `gangd exec` and mpirun.
 type spawns struct {
 	spawner *process.Spawner
-	tree    processTree
 
 	// mu is held from the check of the attempt to the fork, so nothing starts after close.
 	mu      sync.Mutex
@@ -83,7 +78,7 @@ func (s *spawns) spawn(request spawnRequest) (*spawned, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &spawned{Child: child, tree: s.tree, terminal: request.Stdio.Terminal}
+	p := &spawned{Child: child, terminal: request.Stdio.Terminal}
 	s.running[p] = true
 	return p, nil
 }
@@ -100,7 +95,7 @@ func (s *spawns) command(request spawnRequest) (c process.Command, err error) {
 	case len(request.Argv) == 0:
 		return c, errors.New("no command specified")
 	}
-	return exec(request.Argv, request.Term)
+	return exec(request.Argv, request.Term), nil
 }
 
 // canSpawn returns the error that spawn would have for any command.

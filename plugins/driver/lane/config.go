@@ -40,7 +40,7 @@ type Config struct {
 	// LauncherLen is how many words of Command and Args belong to the launcher.
 	LauncherLen int                  `json:"launcher_len,omitempty"`
 	Overrides   *gang.OverridePolicy `json:"overrides,omitempty"`
-	// Container is set if the template has an image. Apptainer is then the launcher.
+	// Container is set if the lane has an image, in which Command is then looked up.
 	Container *Container `json:"container,omitempty"`
 
 	// Processes and Protocol are of the constants of internal/nomad/taskconfig.
@@ -94,8 +94,6 @@ type Mount struct {
 type Container struct {
 	// HostEnv names the variables of Env that come from the node rather than the template.
 	HostEnv []string `json:"host_env,omitempty"`
-	// HostPath is the PATH on which Apptainer and its helpers are found.
-	HostPath string `json:"host_path"`
 }
 
 // GPU is one GPU of a lane.
@@ -181,6 +179,9 @@ func (c Config) UUIDs() []string {
 
 // Resident reports whether the ranks speak the runner protocol, and stay between runs.
 func (c Config) Resident() bool { return c.Protocol != taskconfig.ProtocolNone }
+
+// Wrapped reports whether the program runs in an image or behind a launcher.
+func (c Config) Wrapped() bool { return c.LauncherLen > 0 || c.Container != nil }
 
 // SeesMounts is false behind a launcher, which may have a daemon start the ranks, as Docker does.
 func (c Config) SeesMounts() bool { return c.LauncherLen == 0 || c.Container != nil }

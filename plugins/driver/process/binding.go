@@ -37,7 +37,7 @@ func cpusOf(pid int) cpuset.CPUSet {
 
 // apply binds the calling thread, which must be locked, until restore is called. A child inherits
 // the binding at the fork, so it covers the first allocation, and survives a change of user and
-// Apptainer. restore is valid after an error too.
+// of namespaces. restore is valid after an error too.
 func (b Binding) apply() (restore func(), err error) {
 	if b.CPUs.IsEmpty() {
 		return func() {}, nil

@@ -23,6 +23,10 @@ type Command struct {
 	Env        []string
 	Dir        string
 	Credential *Credential // nil: whose this process is
+	// ChangesUser starts the program as root, with Credential's supplementary groups. It assumes the IDs itself.
+	ChangesUser bool
+	// Files become the descriptors from 3 on.
+	Files []*os.File
 	// OOMScoreAdj is as in /proc/PID/oom_score_adj. It is never inherited.
 	OOMScoreAdj int64
 	Binding     Binding
@@ -129,6 +133,12 @@ func (c Command) attr(stdio Stdio) *syscall.ProcAttr {
 		for _, g := range c.Credential.Groups {
 			a.Sys.Credential.Groups = append(a.Sys.Credential.Groups, uint32(g))
 		}
+		if c.ChangesUser {
+			a.Sys.Credential.Uid, a.Sys.Credential.Gid = 0, 0
+		}
+	}
+	for _, file := range c.Files {
+		a.Files = append(a.Files, file.Fd())
 	}
 	return a
 }

@@ -19,6 +19,8 @@ type Isolation struct {
 	Replace []Bind
 	// Keep lists paths that stay visible in any case, parents first.
 	Keep []string
+	// AllowSetuid omits no_new_privs, for children that enter a user namespace. The host's setuid programs have no effect there.
+	AllowSetuid bool
 }
 
 // Bind shows Source at Target.
@@ -43,10 +45,12 @@ func (s *Spawner) Isolate(view Isolation) error {
 		if err := unix.Unshare(unix.CLONE_NEWIPC); err != nil {
 			return fmt.Errorf("create an IPC namespace: %w", err)
 		}
+		if unix.Umask(0o027); view.AllowSetuid {
+			return nil
+		}
 		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 			return fmt.Errorf("set no_new_privs: %w", err)
 		}
-		unix.Umask(0o027)
 		return nil
 	})
 }

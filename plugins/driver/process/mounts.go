@@ -77,6 +77,30 @@ func (s *Spawner) inNewNamespace(f func() error) error {
 	return <-result
 }
 
+// NewMountNamespace returns a copy of this process's mount namespace, in which it has called f.
+func NewMountNamespace(f func() error) (namespace *os.File, err error) {
+	err = OnDisposableThread(func() (err error) {
+		if err := unshareMounts(); err != nil {
+			return err
+		}
+		if err = f(); err == nil {
+			namespace, err = os.Open(threadNamespace)
+		}
+		return err
+	})
+	return namespace, err
+}
+
+// InMountNamespace calls f on a thread in the namespace, with a working directory and umask of its own.
+func InMountNamespace(namespace *os.File, f func() error) error {
+	return OnDisposableThread(func() error {
+		if err := enter(namespace); err != nil {
+			return err
+		}
+		return f()
+	})
+}
+
 // unshareMounts gives this thread a copy of its mount namespace, which receives mounts and sends none.
 func unshareMounts() error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {

@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// usualPath is searched where no PATH is set.
-const usualPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+// UsualPath is searched where no PATH is set.
+const UsualPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // LookPath finds the program of a command: an absolute path, a name in the
 // search path, or a path relative to dir. The error wraps fs.ErrNotExist where
@@ -26,7 +26,7 @@ func LookPath(command, searchPath, dir string) (path string, err error) {
 		return command, executable(command)
 	}
 	if !strings.ContainsRune(command, '/') {
-		searchPath = cmp.Or(searchPath, usualPath)
+		searchPath = cmp.Or(searchPath, UsualPath)
 		for _, in := range filepath.SplitList(searchPath) {
 			if path := filepath.Join(in, command); filepath.IsAbs(in) && executable(path) == nil {
 				return path, nil

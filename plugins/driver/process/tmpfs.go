@@ -51,10 +51,7 @@ func (t *Tmpfs) Path() string { return descriptorPath(t.root) }
 // MountReadOnly shows all children a directory under a new name in the tmpfs.
 func (t *Tmpfs) MountReadOnly(dir, name string) error {
 	target := filepath.Join(t.target, name)
-	err := OnDisposableThread(func() error {
-		if err := enter(t.namespace); err != nil {
-			return err
-		}
+	err := InMountNamespace(t.namespace, func() error {
 		// A remount does not propagate, so the source has to be read-only already.
 		if err := bindReadOnly(dir); err != nil {
 			return err

@@ -48,10 +48,7 @@ func (s *Spawner) buildTree(c *Command) (namespace *os.File, err error) {
 		return nil, err
 	}
 	defer base.Close()
-	err = OnDisposableThread(func() (err error) {
-		if err := enter(base); err != nil {
-			return err
-		}
+	err = InMountNamespace(base, func() (err error) {
 		if err := unshareMounts(); err != nil {
 			return err
 		}

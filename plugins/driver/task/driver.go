@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
+	"github.com/gangd/gangd/plugins/driver/container"
 	"github.com/gangd/gangd/plugins/driver/diskpressure"
 	"github.com/gangd/gangd/plugins/driver/handle"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -82,10 +83,6 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 		go d.check.watch(context.WithoutCancel(ctx), c.StateDir)
 		go d.beat(context.WithoutCancel(ctx), c)
 	})
-	privateNetwork := "true"
-	if err := process.CheckPrivateNetwork(); err != nil {
-		privateNetwork = err.Error()
-	}
 	report(plugin.Fingerprint{
 		Health: plugin.HealthHealthy, Description: "Healthy",
 		Attributes: map[string]plugin.Attribute{
@@ -97,12 +94,21 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 			taskconfig.BindingAttribute: plugin.BoolAttribute(true),
 			"driver.gang.cgroup":        plugin.StringAttribute(cgroup.Detect().Mode()),
 
-			taskconfig.PrivateNetworkAttribute: plugin.StringAttribute(privateNetwork),
+			taskconfig.PrivateNetworkAttribute: supported(process.CheckPrivateNetwork()),
+			taskconfig.ImagesAttribute:         supported(container.Check(d.node().WeightsDir)),
 			taskconfig.LaneOverridesAttribute:  plugin.BoolAttribute(true),
 		},
 	})
 	<-ctx.Done()
 	return ctx.Err()
+}
+
+// supported returns "true", or why the node lacks a feature.
+func supported(err error) plugin.Attribute {
+	if err != nil {
+		return plugin.StringAttribute(err.Error())
+	}
+	return plugin.StringAttribute("true")
 }
 
 // TaskEvents implements nomadplugin.DriverPlugin.

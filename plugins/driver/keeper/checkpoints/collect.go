@@ -40,12 +40,12 @@ type collection struct {
 func (u *Uploader) Release(a machine.Release) { u.release <- a }
 
 // Collect starts a collection.
-func (u *Uploader) Collect(ctx context.Context, a machine.Collect, p Processes) {
+func (u *Uploader) Collect(ctx context.Context, a machine.Collect, ranks []*process.Child) {
 	u.release = make(chan machine.Release, 1)
-	request := saveRequest{Processes: p, order: a, gone: make([]bool, len(p.Ranks)), chosen: machine.CheckpointSettings(u.Lane, a.Run).Chosen}
+	request := saveRequest{ranks: ranks, order: a, gone: make([]bool, len(ranks)), chosen: machine.CheckpointSettings(u.Lane, a.Run).Chosen}
 	c := &collection{Collect: a, Dirs: u.dirs.Load(), post: u.Post, log: u.Log, release: u.release, request: request}
 	u.uploads.begin(ctx, func(ctx context.Context) {
-		shards := make([]*linkpb.Shard, len(p.Ranks))
+		shards := make([]*linkpb.Shard, len(ranks))
 		err := c.run(ctx, shards)
 		for local, shard := range shards {
 			u.Post(machine.Uploaded{

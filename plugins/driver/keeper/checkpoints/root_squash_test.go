@@ -94,7 +94,7 @@ func TestRootSquash_WorksInTheUsersOwnDirectory(t *testing.T) {
 		for dirs.fileChanges.Load()+dirs.logChanges.Load() == 0 && !rank.Exited() { // until the background scan sees the write
 			time.Sleep(time.Millisecond)
 		}
-		u.Collect(t.Context(), machine.Collect{Run: run, Step: 1}, Processes{Ranks: []*process.Child{rank}, ProgramPID: func(pid int) int { return pid }})
+		u.Collect(t.Context(), machine.Collect{Run: run, Step: 1}, []*process.Child{rank})
 		if e := <-uploaded; e.Err != nil || e.Shard == nil {
 			t.Errorf("attempt %d saved %v: %v", i+1, e.Shard, e.Err)
 		}

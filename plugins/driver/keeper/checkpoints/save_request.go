@@ -24,17 +24,10 @@ const (
 	fallbackPatience = 3 * time.Second
 )
 
-// Processes are those of the program that is to save.
-type Processes struct {
-	Ranks []*process.Child // by local rank
-	// ProgramPID finds the program below a rank's process, which may be a container runtime.
-	ProgramPID func(rankPID int) int
-}
-
 // saveRequest asks the processes of a member to save, and follows their exits. Its slices
 // are indexed by local rank.
 type saveRequest struct {
-	Processes
+	ranks []*process.Child
 	order machine.Collect
 	gone  []bool
 	// chosen is as in taskconfig.Checkpoint.
@@ -53,7 +46,7 @@ type saveRequest struct {
 func (q *saveRequest) rank(local int) int { return int(q.order.Run.GetFirstRank()) + local }
 
 func (q *saveRequest) noteExits() {
-	for local, child := range q.Ranks {
+	for local, child := range q.ranks {
 		exited := child.Exited()
 		if exited && !q.gone[local] && q.state.Signalled {
 			q.endedAt = cmp.Or(q.endedAt, time.Now().UnixMilli())
@@ -80,13 +73,13 @@ func (q *saveRequest) findWorkers(signal syscall.Signal) ([][]process.Ref, error
 	if q.chosen&(1<<signal) != 0 {
 		find = process.WorkersForExplicitSignal
 	}
-	found := make([][]process.Ref, len(q.Ranks))
-	for local, child := range q.Ranks {
+	found := make([][]process.Ref, len(q.ranks))
+	for local, child := range q.ranks {
 		if q.gone[local] {
 			continue
 		}
 		var err error
-		if found[local], err = find(q.ProgramPID(child.PID), signal); err != nil {
+		if found[local], err = find(child.PID, signal); err != nil {
 			return nil, fmt.Errorf("rank %d: %w", q.rank(local), err)
 		}
 	}
@@ -162,12 +155,12 @@ func (q *saveRequest) finished() bool {
 		exit := c.Exit()
 		return exit.Code != 0 && exit.Code != 128+int(q.signal) || exit.Signal != 0 && exit.Signal != syscall.SIGTERM
 	}
-	return q.exited() && !(q.fallback && q.order.SelfSaving) && !slices.ContainsFunc(q.Ranks, abnormal)
+	return q.exited() && !(q.fallback && q.order.SelfSaving) && !slices.ContainsFunc(q.ranks, abnormal)
 }
 
 // crash describes an exit by an uncaught exception (code 1) or an unexpected signal, or returns "".
 func (q *saveRequest) crash() string {
-	for local, child := range q.Ranks {
+	for local, child := range q.ranks {
 		if !q.gone[local] {
 			continue
 		}

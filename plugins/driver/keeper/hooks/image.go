@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -13,66 +14,109 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights/cache"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/container"
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// imageMount shows a lane its gang's image, which only root can reach in the node's cache.
-const imageMount = "/run/gangd-image"
+var (
+	// hostPathEnv are the variables with which a template points to software of the node.
+	hostPathEnv = []string{"PATH", "LD_LIBRARY_PATH", "LD_PRELOAD", "PYTHONPATH", "PYTHONHOME", "VIRTUAL_ENV", "CONDA_PREFIX", "CUDA_HOME", "CUDA_PATH"}
+	// containerEnv holds defaults. Triton would need the image's ldconfig, and Open MPI refuses even an unprivileged root.
+	containerEnv = []string{
+		"PATH=" + process.UsualPath, "TRITON_LIBCUDA_PATH=" + container.DriverDir, "OMPI_ALLOW_RUN_AS_ROOT=1", "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1",
+	}
+)
 
-// hostPathEnv are the variables with which a template points to software of the node.
-var hostPathEnv = []string{"PATH", "LD_LIBRARY_PATH", "LD_PRELOAD", "PYTHONPATH", "PYTHONHOME", "VIRTUAL_ENV", "CONDA_PREFIX", "CUDA_HOME", "CUDA_PATH"}
-
-// Image applies the gang's own image, if it has one, and lets an unprivileged Apptainer mount images.
+// Image mounts the lane's image. If that is the gang's own, it also applies the image's program and user.
 type Image struct {
 	launch.LaneOnly
 	Spawner *process.Spawner
 }
 
-func (h Image) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {
-	if d.Overrides.Image != "" {
-		image, err := h.open(d, a.For.GetTenant())
-		if err != nil {
-			return err
-		}
-		if err := applyImage(image, &d.Program, d.Lane.LauncherLen, &d.Overrides); err != nil {
-			return fmt.Errorf("%w: command: %w", machine.ErrInput, err)
-		}
-	}
-	if d.Lane.Container == nil || !d.UsesUserNamespace() {
+func (h Image) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.LaneDraft) error {
+	own := d.Overrides.Image != ""
+	if d.Lane.Container == nil && !own {
 		return nil
+	} else if d.Lane.Container == nil || d.ImageFiles == nil {
+		return fmt.Errorf("%w: the template had no image when the gang was accepted: submit it again", machine.ErrInput)
 	}
-	return h.Spawner.AllowFUSE()
+	c := container.Config{
+		Dir: d.Lane.AllocDir.Containers(), Host: d.Task.User, Log: d.Log, SubordinateIDs: gang.FirstSubordinateID,
+		HostUser: true, Name: cmp.Or(d.IsolationEnv["USER"], d.Lane.Env["USER"]), Home: d.Task.Join("local"),
+	}
+	config, err := readImage(d.ImageFiles, &c)
+	if errors.Is(err, cache.ErrBadLayer) {
+		return fmt.Errorf("%w: image: %w", machine.ErrInput, err)
+	} else if err != nil {
+		return fmt.Errorf("image %.12s: %w: %v", d.ImageFiles.Digest, machine.ErrPinUnusable, err)
+	}
+	image := &launch.Image{Env: containerEnv}
+	if image.Binds, err = applyApptainerSettings(d, c.SIF != nil && !own); err != nil {
+		return err
+	}
+	if !own {
+		image.Env = slices.Concat(image.Env, config.Env)
+	} else if config.Tenant != a.For.GetTenant() {
+		return fmt.Errorf("%w: the image belongs to another tenant", machine.ErrInput)
+	} else if err := cmp.Or(applyImage(config, &d.Program, &d.Overrides), chooseUser(&c, config, d.Overrides.Jobspec, a.For)); err != nil {
+		return fmt.Errorf("%w: %w", machine.ErrInput, err)
+	}
+	d.Image, image.ManyUsers = image, !c.HostUser
+	image.Runtime, err = container.Open(ctx, h.Spawner, c)
+	return containerError(d, err)
 }
 
-// open makes the gang's image available to the lane's user.
-func (h Image) open(d *launch.LaneDraft, tenant string) (*launch.Image, error) {
-	if d.Lane.Container == nil || d.ImageDir == "" {
-		return nil, fmt.Errorf("%w: the lane was not opened for the gang's image: submit it again", machine.ErrInput)
+// readImage returns an image's configuration, and adds its files to c.
+func readImage(files *cache.Lease, c *container.Config) (config catalog.ImageConfig, err error) {
+	dir := filepath.Join(files.Dir, catalog.TenantImageDir)
+	text, err := os.ReadFile(filepath.Join(dir, catalog.ImageConfigFile))
+	if errors.Is(err, fs.ErrNotExist) { // a template's image, as releases stored it
+		if c.SIF, err = container.ReadSIF(filepath.Join(files.Dir, catalog.ImageFile)); err == nil {
+			config.Env = c.SIF.Env
+		}
+		return config, err
 	}
-	image := &launch.Image{Dir: filepath.Join(d.ImageDir, catalog.TenantImageDir)}
-	config, err := os.ReadFile(filepath.Join(image.Dir, catalog.ImageConfigFile))
-	if err == nil {
-		err = json.Unmarshal(config, &image.ImageConfig)
+	if err := cmp.Or(err, json.Unmarshal(text, &config)); err != nil {
+		return config, err
 	}
-	if err != nil {
-		return nil, fmt.Errorf("read the image's configuration: %w", err)
+	config.Env = slices.DeleteFunc(config.Env, func(variable string) bool {
+		return strings.Index(variable, "=") < 1 || strings.ContainsRune(variable, 0)
+	})
+	for _, path := range config.Layers {
+		layer, err := files.Layer(path)
+		if err != nil {
+			return config, err
+		}
+		c.Layers = append(c.Layers, layer)
 	}
-	if image.Tenant != tenant {
-		return nil, fmt.Errorf("%w: the image belongs to another tenant", machine.ErrInput)
+	if c.SIF, err = container.ReadSIF(filepath.Join(dir, catalog.ImageFile)); errors.Is(err, fs.ErrNotExist) {
+		err = nil
 	}
-	if os.Geteuid() != 0 { // the ranks' user owns the cache
-		return image, nil
+	return config, err
+}
+
+// chooseUser applies the job's user, or else the image's. The ranks keep the host's if the job names
+// that, or if a release has stored the image, without its USER and its files' owners.
+func chooseUser(c *container.Config, image catalog.ImageConfig, job *gang.Jobspec, run *linkpb.Run) error {
+	named := string(cmp.Or(job, &gang.Jobspec{}).User)
+	switch {
+	case named == "" && c.SIF != nil, named != "" && named == run.GetRunAs():
+		c.Home = cmp.Or(image.Home, "/root")
+	case run.GetSubordinateIds() <= gang.FirstSubordinateID:
+		return errors.New("an earlier release accepted the gang, and cannot apply the image's user: upgrade all agents, and submit it again")
+	default:
+		c.HostUser, c.User, c.SubordinateIDs = false, cmp.Or(named, image.User), int(run.GetSubordinateIds())
 	}
-	cached := image.Dir
-	image.Dir = imageMount
-	return image, h.Spawner.Mount(func() (*os.Root, error) { return os.OpenRoot(cached) }, imageMount)
+	return nil
 }
 
 // applyImage replaces the template's program with the image's, by the rules of Kubernetes.
-func applyImage(image *launch.Image, p *launch.Program, launcherLen int, o *gang.Overrides) error {
+func applyImage(image catalog.ImageConfig, p *launch.Program, o *gang.Overrides) error {
 	command, args := image.Entrypoint, image.Cmd
 	if o.Command != "" {
 		command, args = []string{o.Command}, nil
@@ -83,16 +127,42 @@ func applyImage(image *launch.Image, p *launch.Program, launcherLen int, o *gang
 	if slices.Equal(command, []string{""}) { // ENTRYPOINT [""] clears that of the base image
 		command = nil
 	}
-	if len(command)+len(args) == 0 {
-		return errors.New("the image has no ENTRYPOINT or CMD: set command")
+	if p.Argv = slices.Concat(command, args); len(p.Argv) == 0 {
+		return errors.New("command: the image has no ENTRYPOINT or CMD: set command")
 	}
-	p.Image, p.Argv = image, slices.Concat(p.Argv[:launcherLen], command, args)
 	p.ContainerDir = cmp.Or(p.ContainerDir, filepath.Join("/", image.WorkDir))
 	maps.DeleteFunc(p.Env, func(name, _ string) bool { return slices.Contains(hostPathEnv, name) })
 	// Later values win, so the gang's come last.
-	p.InnerEnv = slices.Concat(slices.DeleteFunc(slices.Clone(image.Env), func(variable string) bool {
-		name, _, found := strings.Cut(variable, "=")
-		return !found || !launch.ShellName.MatchString(name) || gang.IsReservedEnv(name) || strings.ContainsRune(variable, 0)
+	p.InnerEnv = slices.Concat(slices.DeleteFunc(image.Env, func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return gang.IsReservedEnv(name)
 	}), p.InnerEnv)
 	return nil
+}
+
+// Containers creates the ranks' containers: a runner's for the lane, and a program's for each run.
+type Containers struct{}
+
+func (Containers) PrepareLane(ctx context.Context, _ machine.Prepare, d *launch.LaneDraft) error {
+	if d.Image == nil || !d.Lane.Resident() {
+		return nil
+	}
+	idle := launch.RunDraft{LaneDraft: *d}
+	err := idle.CreateContainers(ctx)
+	d.Containers = idle.Containers
+	return containerError(d, err)
+}
+
+func (Containers) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
+	if d.Image == nil || d.Lane.Resident() {
+		return nil
+	}
+	return containerError(&d.LaneDraft, d.CreateContainers(ctx))
+}
+
+func containerError(d *launch.LaneDraft, err error) error {
+	if errors.As(err, new(*container.InputError)) {
+		return launch.BadProgram(d.Lane.TaskDir, err, machine.ErrNotStarted)
+	}
+	return err
 }

@@ -35,7 +35,7 @@ func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.L
 	if err != nil {
 		return fmt.Errorf("create the lane's temporary directory: %w", err)
 	}
-	if d.Lane.SeesMounts() {
+	if d.Lane.SeesMounts() && d.Lane.Container == nil { // a container has its own /tmp
 		if err := h.Spawner.Mount(func() (*os.Root, error) { return os.OpenRoot(temp) }, tempMount); err != nil {
 			d.Log.Warn("the lane has no private TMPDIR", "error", err)
 		} else {
@@ -76,7 +76,7 @@ func (h Isolation) becomeTenant(d *launch.LaneDraft, run *linkpb.Run, temp strin
 	if err != nil {
 		return a, fmt.Errorf(`this node cannot isolate tenants: run_as = "tenant" requires a Nomad client that runs as root, and Linux 5.8 or newer: %w`, err)
 	}
-	d.Task.User = a.credential
+	d.Task.User, d.HiddenDirs = a.credential, view.Hide
 	return a, d.Lane.AllocDir.Restrict(d.Task.User)
 }
 
@@ -86,8 +86,9 @@ func tenantView(d *launch.LaneDraft, a account, temp string) (process.Isolation,
 		Hide: []string{filepath.Dir(string(d.Lane.AllocDir)), d.Lane.Node.WeightsDir},
 		Keep: []string{
 			installation(d.Lane.Command), string(d.Lane.AllocDir), string(d.LaneDir),
-			d.Lane.Checkpoint.SharedDir, d.ModelDir, d.ImageDir,
+			d.Lane.Checkpoint.SharedDir, d.ModelDir,
 		},
+		AllowSetuid: d.Lane.Container != nil,
 	}
 	for _, dir := range hostTempDirs {
 		view.Replace = append(view.Replace, process.Bind{Source: temp, Target: dir})

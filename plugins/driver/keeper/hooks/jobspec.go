@@ -49,7 +49,7 @@ func createJobspecFiles(d *launch.LaneDraft, j *gang.Jobspec) error {
 			return fmt.Errorf("%w: template %q: %w", machine.ErrInput, file.Destination, err)
 		}
 	}
-	for _, bind := range j.Binds { // Docker creates a missing source; for any other fault, Apptainer reports it
+	for _, bind := range j.Binds { // Docker creates a missing source; the container's set-up reports any other fault
 		if source := d.Task.Join(bind.Source); source == d.BindSource(bind) && !onVolume(d, source) {
 			if dir, err := d.Task.Create(bind.Source, d.Task.User); err == nil {
 				dir.Close()

@@ -85,7 +85,7 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 		delete(p.Env, "NOMAD_JOB_PARENT_ID") // it describes the lane
 	}
 	dir := workDir(c, o)
-	if len(launcher) > 0 {
+	if c.Wrapped() {
 		if p.ContainerDir = dir; dir != "" && c.Container == nil {
 			return p, errors.New("work_dir and project cannot be used with a template that has a launcher")
 		}

@@ -20,7 +20,7 @@ func markVariables(d *launch.LaneDraft, o *gang.Overrides) (err error) {
 		rewrite = func(text string) string {
 			expanded := taskconfig.ExpandInherited(text, env)
 			// The template's variables may be secret, unless the gang's own command gets them anyway.
-			if (o.Command == "" || d.Lane.LauncherLen > 0) && expanded != taskconfig.ExpandInherited(text, nil) {
+			if (o.Command == "" || d.Lane.Wrapped()) && expanded != taskconfig.ExpandInherited(text, nil) {
 				err = errors.New("only a job with its own command, and without an image or launcher, can read the node's environment: define the variable in env")
 			}
 			return expanded

@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -13,7 +14,6 @@ import (
 
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
-	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -40,16 +40,18 @@ func (c *Config) KillSignal() syscall.Signal {
 // Rank returns a rank's command: from the lane's configuration a resident one, and otherwise one for
 // the run. It also makes the rank's mounts, so the command must be started before the next call.
 func (c *Config) Rank(local int) (process.Command, error) {
-	d, env := &c.d, map[string]string{runner.EnvSocket: c.d.LaneDir.RunnerSocket(local)}
-	if d.Run != nil {
-		env = d.runEnv(local)
-	}
-	command, err := d.resolve(d.command(local, env), local)
-	if err != nil {
-		return command, err
-	}
+	d := &c.d
+	command, err := d.resolve(d.command(local, d.rankEnv(local)), local)
 	command.Binding = d.Localities[local].Binding
-	return d.inContainer(command, env[checkpoints.EnvDir])
+	return d.inContainer(command, local), err
+}
+
+// rankEnv returns a rank's own variables, and makes its mounts.
+func (d *RunDraft) rankEnv(local int) map[string]string {
+	if d.Run == nil {
+		return map[string]string{runner.EnvSocket: d.LaneDir.RunnerSocket(local)}
+	}
+	return d.runEnv(local)
 }
 
 // Order returns the message that gives the run to a resident rank.
@@ -116,7 +118,7 @@ const sourceAndExec = `. "$0" && exec "$@"`
 // environment is not the gang's to set.
 func (d *RunDraft) resolve(c process.Command, local int) (process.Command, error) {
 	c, err := expandCommand(c)
-	if err != nil || len(d.Program.InnerEnv) == 0 {
+	if err != nil || len(d.Program.InnerEnv) == 0 && d.Image == nil {
 		return c, err
 	}
 	inner, err := expandCommand(process.Command{Argv: d.Program.InnerEnv, Env: c.Env})
@@ -129,10 +131,8 @@ func (d *RunDraft) resolve(c process.Command, local int) (process.Command, error
 			inner.Argv[i] = name + "=" + fixed[name]
 		}
 	}
-	if d.Program.Image != nil { // it may have no shell; the prefix keeps the variables from configuring Apptainer
-		for _, variable := range inner.Argv {
-			c.Env = append(c.Env, containerPrefix+variable)
-		}
+	if d.Image != nil {
+		c.Env, c.Dir = d.containerEnv(c.Env, inner.Argv), cmp.Or(d.sharedPaths(d.Program.ContainerDir)[0], c.Dir)
 		return c, nil
 	}
 	var script strings.Builder

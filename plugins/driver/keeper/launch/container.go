@@ -2,113 +2,109 @@ package launch
 
 import (
 	"cmp"
-	"fmt"
+	"context"
+	"maps"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"sync/atomic"
 
-	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/container"
+	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-const (
-	// layersDir holds the containers' writable layers, below the task's directory.
-	layersDir = "container-layers"
-	// enterAndExec creates the working directory in $0 if necessary, as Docker does.
-	enterAndExec = `{ [ -d "$0" ] || mkdir -p "$0"; } && cd "$0" && exec "$@"`
-	// containerPrefix marks the variables that Apptainer sets in the container.
-	containerPrefix = "APPTAINERENV_"
-)
-
-// ShellName matches the names of the variables that can be set in a container.
-var ShellName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
-
-// Image is an image that the gang names, rather than its template. It runs as Docker would run it.
+// Image is the mounted image of a lane.
 type Image struct {
-	catalog.ImageConfig
-	Dir    string // holds the SIF file, as the ranks see it
-	layers atomic.Int32
+	*container.Runtime
+	// Env holds defaults, which all other variables override.
+	Env []string
+	// Binds are those of a template that was written for Apptainer.
+	Binds []container.Bind
+	// ManyUsers is true if the ranks may change to other users of the image.
+	ManyUsers bool
 }
 
-// inContainer completes the Apptainer command of a lane with an image. The container shares
-// the lane's cgroup and network, and the host's PID and IPC namespaces. checkpoints is the rank's
-// GANGD_CHECKPOINT_DIR, if it has one.
-func (d *RunDraft) inContainer(c process.Command, checkpoints string) (process.Command, error) {
-	if d.Lane.Container == nil {
-		return c, nil
-	}
-	if d.ImageDir == "" {
-		return c, fmt.Errorf("%w: the template had no image when the gang was accepted: submit it again", machine.ErrInput)
-	}
-	p := d.Program
-	p.ContainerDir = d.sharedPaths(p.ContainerDir)[0]
-	last := []string{"--home", d.Task.Join("local"), "--pwd", cmp.Or(p.ContainerDir, c.Dir), filepath.Join(d.ImageDir, catalog.ImageFile)}
-	if p.Image != nil {
-		var err error
-		if last, err = d.ownImageArgs(p); err != nil {
-			return c, err
+// CreateContainers creates a container for each rank, which lasts as long as the draft's lane or run.
+func (d *RunDraft) CreateContainers(ctx context.Context) error {
+	d.OnCleanup(func() {
+		if err := d.Image.Clear(); err != nil {
+			d.Log.Warn("failed to delete the ranks' containers", "error", err)
 		}
+	})
+	for local := range d.Lane.Ranks() {
+		more := d.rankEnv(local)
+		command, err := d.resolve(d.command(local, more), local)
+		if err != nil {
+			return err
+		}
+		spec := d.containerSpec(more)
+		spec.Dir, spec.Program, spec.SearchPath = command.Dir, command.Argv[0], envMap(command.Env)["PATH"]
+		created, err := d.Image.Create(ctx, spec)
+		if err != nil {
+			return err
+		}
+		d.Containers = append(d.Containers, created)
 	}
-	argv := []string{
-		c.Path, "--silent", "exec", "--nv", "--no-privs", "--cleanenv",
-		"--no-eval", // otherwise a shell would evaluate the gang's params
-	}
-	if d.UsesUserNamespace() {
-		argv = append(argv, "--userns")
-	}
-	c.Argv = slices.Concat(argv, d.containerMounts(checkpoints), last, c.Argv[1:])
-	c.Env = d.containerEnv(c.Env)
-	return c, nil
+	return nil
 }
 
-// UsesUserNamespace reports whether Apptainer must not use a setuid installation: no_new_privs
-// disables that, and it would have the kernel mount a tenant's image.
-func (d *LaneDraft) UsesUserNamespace() bool { return d.Lane.RunAsTenant || d.Program.Image != nil }
+// inContainer moves a resolved command into a rank's container, if the lane has an image.
+func (d *RunDraft) inContainer(c process.Command, local int) process.Command {
+	if d.Image == nil {
+		return c
+	}
+	return d.Containers[local].Command(c)
+}
 
-// containerMounts returns Apptainer's arguments for all bind mounts, which it makes as the lane's user.
-func (d *RunDraft) containerMounts(checkpoints string) (args []string) {
-	bindAt := func(source, target string, readOnly bool) {
-		// The CSV syntax of --mount allows any character in a path.
-		spec := fmt.Sprintf(`type=bind,"src=%s","dst=%s"`, strings.ReplaceAll(source, `"`, `""`), strings.ReplaceAll(target, `"`, `""`))
-		if readOnly {
-			spec += ",ro"
+// containerSpec shows gangd's directories at the same paths as outside. env holds a rank's own variables.
+func (d *RunDraft) containerSpec(env map[string]string) (s container.Spec) {
+	var saves string
+	if dir := env[checkpoints.EnvDir]; dir != "" {
+		saves = filepath.Dir(dir)
+	}
+	task := []string{d.Task.Path, d.Lane.AllocDir.Shared()}
+	s.Hide, s.Keep = d.HiddenDirs, append(d.sharedPaths(task...), saves, d.ModelDir, d.ParkingDir, d.VersionsDir)
+	for _, dir := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(task, s.Keep, []string{string(d.LaneDir)})))) {
+		if dir != "" {
+			s.Binds = append(s.Binds, container.Bind{Source: dir, Target: dir, ReadOnly: dir == d.ModelDir || dir == d.VersionsDir})
 		}
-		if source != "" {
-			args = append(args, "--mount", spec)
+	}
+	s.Binds = append(s.Binds, d.volumeBinds()...)
+	if d.Lane.Resident() {
+		s.Keep = append(s.Keep, string(d.LaneDir))
+	}
+	if d.Image.ManyUsers { // the allocation directory keeps the host's other users out
+		s.Share = []string{d.Task.Join(taskdir.Files), d.Task.Join(taskdir.Output), env["GANGD_OUTPUT_DIR"]}
+		if d.Lane.Checkpoint.SharedDir == "" {
+			s.Share = append(s.Share, saves, env[checkpoints.EnvDir], env["TMPDIR"])
 		}
 	}
-	bind := func(path string, readOnly bool) { bindAt(path, path, readOnly) }
-	bind(string(d.LaneDir), false)
-	bind(d.Task.Path, false)
-	bind(d.Lane.Env["NOMAD_ALLOC_DIR"], false)
-	bind(d.ModelDir, true)
-	bind(d.ParkingDir, false)
-	bind(d.VersionsDir, true)
-	if d.AllocMounted {
-		bind(d.sharedPaths(d.Task.Path)[0], false)
-		bind(d.sharedPaths(d.Lane.AllocDir.Shared())[0], false)
-	}
-	bind(d.IsolationEnv["TMPDIR"], false)
-	if checkpoints != "" {
-		bind(filepath.Dir(checkpoints), false)
-	}
+	return s
+}
+
+// volumeBinds returns the mounts at paths that the template or the gang has chosen, parents first.
+func (d *RunDraft) volumeBinds() []container.Bind {
+	binds := slices.Clone(d.Image.Binds)
 	for _, v := range d.Overrides.Destinations() { // as in Docker, a relative one starts at the root
-		bindAt(gang.VolumePath(v.Source), filepath.Join("/", v.Destination), v.ReadOnly)
+		binds = append(binds, container.Bind{Source: gang.VolumePath(v.Source), Target: filepath.Join("/", v.Destination), ReadOnly: v.ReadOnly})
 	}
 	for _, m := range d.Lane.Mounts {
-		bind(m.Target, m.ReadOnly)
-	}
-	if j := d.Overrides.Jobspec; j != nil { // what Nomad's container drivers mount, and the job's own binds
-		binds := []gang.Volume{{Source: "local", Destination: "/local"}, {Source: "alloc", Destination: "/alloc"}, {Source: "secrets", Destination: "/secrets"}}
-		for _, v := range append(binds, j.Binds...) {
-			bindAt(d.BindSource(v), v.Destination, v.ReadOnly)
+		if !strings.HasPrefix(m.Target, d.Task.Path+"/") { // those come with the task directory
+			binds = append(binds, container.Bind{Source: m.Target, Target: m.Target, ReadOnly: m.ReadOnly})
 		}
 	}
-	return args
+	if j := d.Overrides.Jobspec; j != nil { // what Nomad's container drivers mount, and the job's own binds
+		usual := []gang.Volume{{Source: "local", Destination: "/local"}, {Source: "alloc", Destination: "/alloc"}, {Source: "secrets", Destination: "/secrets"}}
+		for _, v := range append(usual, j.Binds...) {
+			binds = append(binds, container.Bind{
+				Source: d.BindSource(v), Target: filepath.Clean(v.Destination), ReadOnly: v.ReadOnly, OfHost: filepath.IsAbs(v.Source), Create: true,
+			})
+		}
+	}
+	slices.SortStableFunc(binds, func(a, b container.Bind) int { return cmp.Compare(a.Target, b.Target) })
+	return binds
 }
 
 // BindSource returns the host path of a jobspec's bind mount.
@@ -122,61 +118,12 @@ func (d *LaneDraft) BindSource(bind gang.Volume) string {
 	return d.Task.Join(bind.Source)
 }
 
-// containerEnv returns Apptainer's environment. Variables with the prefix APPTAINERENV_ reach the
-// container and override the image's, such as NVIDIA_VISIBLE_DEVICES=all in CUDA images.
-func (d *RunDraft) containerEnv(env []string) []string {
-	out := []string{"APPTAINER_CONFIGDIR=" + d.Task.Join("local/.apptainer"), "PATH=" + d.Lane.Container.HostPath}
-	var explicit []string // these win
-	for _, variable := range env {
-		name, value, _ := strings.Cut(variable, "=")
-		if strings.HasPrefix(name, containerPrefix) && d.Program.Image != nil {
-			if name != containerPrefix+"HOME" {
-				explicit = append(explicit, variable)
-			}
-			continue
-		}
-		hostOnly := strings.HasPrefix(name, "APPTAINER") || slices.Contains(d.Lane.Container.HostEnv, name) && value == d.Lane.Env[name]
-		if name != "PATH" && (hostOnly || !strings.HasPrefix(name, "LD_")) {
-			out = append(out, variable)
-		}
-		if !hostOnly && name != "HOME" && ShellName.MatchString(name) {
-			out = append(out, containerPrefix+variable)
-		}
-	}
-	// Triton looks for libcuda in the image's linker cache, which --nv does not update.
-	const tritonPath = "APPTAINERENV_TRITON_LIBCUDA_PATH="
-	if !slices.ContainsFunc(out, func(variable string) bool { return strings.HasPrefix(variable, tritonPath) }) {
-		out = append(out, tritonPath+"/.singularity.d/libs")
-	}
-	if explicit == nil {
-		return out
-	}
-	return envList(envMap(append(out, explicit...)))
-}
-
-// ownImageArgs returns the end of Apptainer's command line, up to the program. Each call creates
-// a writable layer, because two mounts cannot share one.
-func (d *RunDraft) ownImageArgs(p Program) ([]string, error) {
-	layer := fmt.Sprintf("%s/%d", layersDir, p.Image.layers.Add(1))
-	if err := d.Task.MakePrivate(layersDir, layer, layer+"/upper", layer+"/work"); err != nil {
-		return nil, err
-	}
-	args := []string{"--overlay", d.Task.Join(layer), "--no-mount", "home,cwd", "--home", p.home()}
-	file := filepath.Join(p.Image.Dir, catalog.ImageFile)
-	if p.Image.Shell == "" {
-		return append(args, "--pwd", p.ContainerDir, file), nil
-	}
-	return append(args, "--pwd", "/", file, p.Image.Shell, "-c", enterAndExec, p.ContainerDir), nil
-}
-
-// home returns HOME in a gang's own image. Apptainer takes it only as an option, in which a colon is a separator.
-func (p Program) home() string {
-	home, set := envMap(p.InnerEnv)["HOME"]
-	if !set {
-		home = p.Image.Home
-	}
-	if !filepath.IsAbs(home) || strings.ContainsAny(home, ":\x00") {
-		return "/root"
-	}
-	return home
+// containerEnv removes the node's variables from the lane's, and adds the image's and the gang's.
+func (d *RunDraft) containerEnv(ofLane, ofGang []string) []string {
+	env := envMap(ofLane)
+	maps.DeleteFunc(env, func(name, value string) bool {
+		return slices.Contains(d.Lane.Container.HostEnv, name) && value == d.Lane.Env[name] || d.Image.ManyUsers && (name == "USER" || name == "LOGNAME")
+	})
+	env["HOME"] = d.sharedPaths(d.Image.Home())[0]
+	return envList(envMap(slices.Concat(d.Image.Env, envList(env), ofGang)))
 }

@@ -6,8 +6,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/fleet/weights/cache"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/plugins/driver/container"
 	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
@@ -28,12 +30,17 @@ type LaneDraft struct {
 	Overrides gang.Overrides
 	// Project is the gang's project as it was unpacked, or nil.
 	Project dirtar.Baseline
-	// The directories of the pinned versions, and those of a lane that parks. Each may be empty.
-	ModelDir, ImageDir, ParkingDir, VersionsDir string
-	ModelEnv                                    map[string]string
+	// The directory of the pinned model, and those of a lane that parks. Each may be empty.
+	ModelDir, ParkingDir, VersionsDir string
+	ModelEnv                          map[string]string
+	// These are nil without an image. Containers is indexed by local rank.
+	ImageFiles *cache.Lease
+	Image      *Image
+	Containers []*container.Container
 	// IsolationEnv holds defaults. It is nil until the lane is isolated.
 	IsolationEnv map[string]string
 	TempDirs     []string // the host's temporary directories that the lane has its own of
+	HiddenDirs   []string // the host's directories that the lane must not see
 	CgroupView   GPUView
 	Localities   map[int]Locality // by local rank
 }
@@ -60,14 +67,13 @@ type RunDraft struct {
 
 // Program is what the ranks execute.
 type Program struct {
-	Argv []string // Argv[0] is an absolute path
+	Argv []string // Argv[0] is an absolute path, except in an image
 	Env  map[string]string
 	Dir  string
-	// InnerEnv holds the gang's NAME=VALUE pairs if a launcher is in front of the command.
+	// InnerEnv holds the gang's NAME=VALUE pairs in an image or behind a launcher.
 	InnerEnv []string
 	// ContainerDir is the working directory in a container, if that is not Dir.
 	ContainerDir string
-	Image        *Image // nil unless the gang has its own
 }
 
 // Locality keeps a rank near its GPUs.

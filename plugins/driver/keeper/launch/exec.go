@@ -4,10 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -27,32 +25,28 @@ func (d *RunDraft) CheckExec() error {
 }
 
 // Exec builds a further command of a run. term is the value of TERM, unless it is empty.
-type Exec func(argv []string, term string) (process.Command, error)
+type Exec func(argv []string, term string) process.Command
 
-// Exec restores the mounts of local rank 0. The commands also have its user, environment, and image or launcher.
+// Exec restores the mounts of local rank 0. The commands also have its user, environment, and container or launcher.
 func (c *Config) Exec() (Exec, error) {
 	d := &c.d
 	if err := d.CheckExec(); err != nil {
 		return nil, err
 	}
-	env := d.runEnv(0)
-	prefix, termPrefix := d.command(0, env), containerPrefix+"TERM="
-	prefix.Argv = slices.Clone(prefix.Argv[:d.Lane.LauncherLen])
-	if d.Lane.Container == nil {
+	prefix := d.command(0, d.runEnv(0))
+	prefix.Argv, prefix.Binding = slices.Clone(prefix.Argv[:d.Lane.LauncherLen]), d.Localities[0].Binding
+	if d.Image == nil {
 		// The shell searches PATH with the lane's user and mounts, and hides the arguments from a launcher.
-		prefix.Argv, termPrefix = append(prefix.Argv, "/bin/sh", "-c", `exec "$@"`, "gangd"), "TERM="
+		prefix.Argv = append(prefix.Argv, "/bin/sh", "-c", `exec "$@"`, "gangd")
+		prefix.Path = prefix.Argv[0]
 	}
-	prefix.Path, prefix.Binding = prefix.Argv[0], d.Localities[0].Binding
 	prefix, err := d.resolve(prefix, d.Lane.Ranks()) // no rank has this number, or reads its file
-	return func(argv []string, term string) (process.Command, error) {
+	return func(argv []string, term string) process.Command {
 		c := prefix
-		c.Argv = slices.Concat(c.Argv, argv)
-		c, err := d.inContainer(c, env[checkpoints.EnvDir]) // each time, since two containers cannot share a writable layer
-		if term != "" {
-			c.Env = slices.DeleteFunc(slices.Clone(c.Env), func(variable string) bool { return strings.HasPrefix(variable, termPrefix) })
-			c.Env = append(c.Env, termPrefix+term)
+		if c.Argv = slices.Concat(c.Argv, argv); term != "" {
+			c.Env = envList(envMap(slices.Concat(c.Env, []string{"TERM=" + term})))
 		}
-		return c, err
+		return d.inContainer(c, 0)
 	}, err
 }
 
@@ -70,5 +64,9 @@ func (c *Config) Script(argv []string, modelEnv map[string]string) (command proc
 	command = d.command(0, nil)
 	command.Argv = argv
 	command.Path, err = process.LookPath(argv[0], d.Lane.Env["PATH"], d.Task.Path)
+	if err == nil && d.Lane.RunAsTenant && d.Lane.Container != nil { // such a lane allows setuid programs, for its containers
+		command.Argv = slices.Concat([]string{"setpriv", "--no-new-privs", command.Path}, argv[1:])
+		command.Path, err = process.LookPath("setpriv", "", "/")
+	}
 	return command, err
 }

@@ -5,7 +5,7 @@ import "net"
 // glooInterface returns the network interface with the member's address, or "". By itself gloo uses the
 // address of the host name, which many distributions map to loopback. NCCL needs no such help.
 func (d *LaneDraft) glooInterface() string {
-	if d.Lane.Container != nil && d.Program.Image == nil { // it would replace a setting in the template's image
+	if d.Lane.Container != nil && d.Overrides.Image == "" { // it would replace a setting in the template's image
 		return ""
 	}
 	ip := net.ParseIP(d.Lane.Node.AdvertiseAddress)

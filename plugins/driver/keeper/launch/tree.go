@@ -7,24 +7,27 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/plugins/driver/container"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 // HasTree reports whether a gang's processes get mounts of their own. A launcher may be a sandbox or
-// a setuid program, so it never does. Apptainer makes a container's mounts.
+// a setuid program, so it never does. A container has its own.
 func HasTree(c lane.Config, o *gang.Overrides) bool {
-	return c.LauncherLen == 0 && os.Geteuid() == 0 && (o.Jobspec.HasChroot() || len(o.Destinations()) > 0)
+	return !c.Wrapped() && os.Geteuid() == 0 && (o.Jobspec.HasChroot() || len(o.Destinations()) > 0)
 }
 
 // HidesAllocDir reports whether a mount covers the allocation directory, as /data or /local does if that
 // holds Nomad's data_dir. The ranks then need AllocMount.
 func (d *RunDraft) HidesAllocDir() bool {
+	hides := func(target string) bool { return strings.HasPrefix(string(d.Lane.AllocDir), target+"/") }
+	if d.Image != nil {
+		return slices.ContainsFunc(d.volumeBinds(), func(b container.Bind) bool { return hides(b.Target) })
+	}
 	tree := d.tree(d.Task.Path, d.Lane.AllocDir.Shared())
-	return tree != nil && slices.ContainsFunc(tree.Binds, func(b process.TreeBind) bool {
-		return strings.HasPrefix(string(d.Lane.AllocDir), b.Target+"/")
-	})
+	return tree != nil && slices.ContainsFunc(tree.Binds, func(b process.TreeBind) bool { return hides(b.Target) })
 }
 
 // tree returns the mounts of a process, or nil. task and alloc are the host paths of its task directory and NOMAD_ALLOC_DIR.

@@ -41,7 +41,7 @@ func (p *Pins) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 	if len(a.For.GetPins()) > 0 {
 		go p.watch(ctx)
 	}
-	d.ModelDir, d.ImageDir = p.dir(gang.PinModel), p.dir(gang.PinImage)
+	d.ModelDir, d.ImageFiles = p.dir(gang.PinModel), p.leases.snapshot()[gang.PinImage]
 	return nil
 }
 

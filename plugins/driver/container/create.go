@@ -1,0 +1,146 @@
+package container
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	securejoin "github.com/cyphar/filepath-securejoin"
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+const (
+	// createTimeout covers ldconfig on a cold disk, and ends the wait for a hung file server.
+	createTimeout   = 5 * time.Minute
+	maxMessageBytes = 2000
+)
+
+var tempDirs = []string{"/tmp", "/var/tmp"}
+
+// Bind shows the file or directory Source at Target.
+type Bind struct {
+	Source, Target string
+	ReadOnly       bool
+	// OfHost selects the host's /tmp, /var/tmp or /dev/shm for a Source there, instead of the lane's.
+	OfHost bool
+	// Create makes a directory for a missing Source, as Docker does.
+	Create bool
+}
+
+// Spec describes one container.
+type Spec struct {
+	// Binds are mounted in order, with the rights of the lane's user.
+	Binds []Bind
+	// Keep lists paths that must lead to the same files as outside.
+	Keep []string
+	// Hide lists directories of the host that no bind with OfHost shows.
+	Hide []string
+	// Share lists directories that all users of the container may write to.
+	Share []string
+	// Dir is created if it is missing. Program must be found from there, or in SearchPath.
+	Dir, Program, SearchPath string
+}
+
+// order is the input of Main. Its descriptors from rootFD on are detached mounts: the root, SharedDirs, then HostDirs.
+type order struct {
+	Spec
+	SharedDirs, HostDirs []string
+	Entries              map[string]string
+	HostUser             bool
+}
+
+// Create adds a container with a new writable layer. It shares the first one's /tmp and /var/tmp.
+// No command may run in any container until all are created.
+func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c, o := &Container{runtime: r}, order{Spec: spec, Entries: r.user.entries, HostUser: r.cfg.HostUser}
+	r.containers = append(r.containers, c)
+	var mounts []*os.File
+	err := r.inMountsDir(func() (err error) {
+		mounts, err = r.mountRoot(len(r.containers)-1, &o)
+		return err
+	})
+	if err == nil {
+		c.mounts, err = r.runMain(ctx, o, mounts)
+	}
+	for _, mount := range mounts {
+		mount.Close()
+	}
+	return c, err
+}
+
+// mountRoot returns the mounts of an order, and lists them in it.
+func (r *Runtime) mountRoot(number int, o *order) (mounts []*os.File, err error) {
+	root := rootName(number)
+	if err := r.image.mount(root, filepath.Join("..", ranksDir, root)); err != nil {
+		return nil, err
+	}
+	err = os.Chown(root, r.user.uids.onHost(0), r.user.gids.onHost(0))
+	add := func(path string) {
+		mount, cloneErr := clone(path)
+		mounts, err = append(mounts, mount), cmp.Or(err, cloneErr)
+	}
+	add(root)
+	for _, dir := range tempDirs {
+		if first, _ := securejoin.SecureJoin(rootName(0), dir); number > 0 && exists(first) {
+			add(first)
+			o.SharedDirs = append(o.SharedDirs, dir)
+		}
+	}
+	for _, dir := range append([]string{"/dev/shm"}, tempDirs...) {
+		if exists(dir) {
+			add(dir)
+			o.HostDirs = append(o.HostDirs, dir)
+		}
+	}
+	return mounts, err
+}
+
+// runMain returns the mount namespace that Main has built.
+func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.File, error) {
+	reached, err := r.spawner.Reach(r.command(Argument, mounts...))
+	if err != nil {
+		return nil, err
+	}
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	_ = unix.SetNonblock(pair[0], true) // for the deadline; the descriptor is valid
+	near, far := os.NewFile(uintptr(pair[0]), "container"), os.NewFile(uintptr(pair[1]), "keeper")
+	defer near.Close()
+	child, err := reached.StartWith(process.Stdio{In: far, Err: far})
+	if far.Close(); err != nil {
+		return nil, err
+	}
+	defer child.Signal(unix.SIGKILL)
+	ctx, cancel := context.WithTimeoutCause(ctx, createTimeout, fmt.Errorf("its file systems did not respond within %v", createTimeout))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { near.Close() })()
+	_ = json.NewEncoder(near).Encode(o) // the answer tells why it was not read
+	answer, _ := io.ReadAll(io.LimitReader(near, maxMessageBytes))
+	switch kind, message, _ := strings.Cut(string(answer), "\n"); {
+	case kind == answerReady:
+		return os.Open(fmt.Sprintf("/proc/%d/ns/mnt", child.PID))
+	case kind == answerBadInput:
+		return nil, &InputError{strings.ToValidUTF8(message, "?")}
+	default:
+		cause := cmp.Or(strings.ToValidUTF8(kind, "?"), "its set-up was killed, possibly at the memory limit")
+		return nil, fmt.Errorf("create the container: %w", cmp.Or(context.Cause(ctx), errors.New(cause)))
+	}
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}

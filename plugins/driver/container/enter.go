@@ -1,0 +1,82 @@
+package container
+
+import "C" // for enter.c
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// The first arguments of this program's child processes. IDs are the host's.
+const (
+	// namespaceArgument OWNER creates a user namespace, closes stderr, and exits at the end of stdin.
+	namespaceArgument = "container-namespace"
+	// Argument UID GID joins a user namespace, creates a mount namespace, and continues in Main.
+	Argument = "container-create"
+	// execArgument UID GID HOST_USER DIR PROGRAM... joins both namespaces, and executes a program.
+	execArgument = "container-exec"
+)
+
+const (
+	ownBinary = "/proc/self/exe"
+	// envShield precedes each variable until the process is in its container. Otherwise LD_PRELOAD would run as root.
+	envShield = "+"
+)
+
+// Container is the file system of one rank.
+type Container struct {
+	runtime *Runtime
+	mounts  *os.File
+}
+
+// Command returns a command that runs inner in the container, with no process in between.
+func (c *Container) Command(inner process.Command) process.Command {
+	outer := c.runtime.command(execArgument, c.mounts)
+	outer.Argv = slices.Concat(outer.Argv, []string{strconv.FormatBool(c.runtime.cfg.HostUser), inner.Dir}, inner.Argv)
+	outer.OOMScoreAdj, outer.Binding = inner.OOMScoreAdj, inner.Binding
+	for _, variable := range inner.Env {
+		outer.Env = append(outer.Env, envShield+variable)
+	}
+	return outer
+}
+
+func (r *Runtime) command(argument string, files ...*os.File) process.Command {
+	host := r.user.host
+	return process.Command{
+		Path: ownBinary, Argv: []string{"gangd-container", argument, strconv.Itoa(host.UID), strconv.Itoa(host.GID)}, Dir: "/",
+		Credential: &host, ChangesUser: true, Files: append([]*os.File{r.users}, files...),
+	}
+}
+
+// newUserNamespace takes the contents of uid_map and gid_map. The kernel charges the namespace's
+// inotify instances and other limited objects to its owner, who must therefore not be root.
+func newUserNamespace(owner int, uids, gids string) (*os.File, error) {
+	cmd := exec.Command(ownBinary, namespaceArgument, strconv.Itoa(owner))
+	cmd.Env = []string{}
+	stdin, inErr := cmd.StdinPipe()
+	stderr, outErr := cmd.StderrPipe()
+	if err := cmp.Or(inErr, outErr); err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	defer func() { _, _ = stdin.Close(), cmd.Wait() }() // a Spawner may reap it first
+	if problem, _ := io.ReadAll(stderr); len(problem) > 0 {
+		return nil, errors.New(strings.TrimSpace(string(problem)))
+	}
+	dir := fmt.Sprintf("/proc/%d/", cmd.Process.Pid)
+	if err := cmp.Or(os.WriteFile(dir+"uid_map", []byte(uids), 0), os.WriteFile(dir+"gid_map", []byte(gids), 0)); err != nil {
+		return nil, fmt.Errorf("map subordinate IDs: %w", errors.Unwrap(err))
+	}
+	return os.Open(dir + "ns/user")
+}

@@ -1,0 +1,183 @@
+package container
+
+import (
+	"bytes"
+	"cmp"
+	"debug/elf"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/hashicorp/go-version"
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// Paths in a container.
+const (
+	// DriverDir has the libraries of the host's NVIDIA driver.
+	DriverDir = "/run/gangd-driver/lib"
+	// fallbackDir has the host's vendor-neutral libraries, behind the image's own.
+	fallbackDir  = "/run/gangd-driver/fallback"
+	hostLdconfig = "/run/gangd-driver/ldconfig"
+	compatDir    = "/usr/local/cuda/compat"
+)
+
+var (
+	// cacheEntry matches the 64-bit libraries in the output of ldconfig -p.
+	cacheEntry = regexp.MustCompile(`(?m)^\s+(\S+) \(libc6,[^)]*64[^)]*\) => (.+)$`)
+	// otherVersion matches the driver's libraries whose file names lack its version.
+	otherVersion  = regexp.MustCompile(`^libnvidia-(nvvm70|egl-\w+)\.so\.`)
+	vendorNeutral = regexp.MustCompile(`^lib(EGL|GL|GLdispatch|GLESv1_CM|GLESv2|GLX|OpenCL|OpenGL)\.so\.`)
+
+	driverPrograms = []string{"nvidia-smi", "nvidia-debugdump", "nvidia-cuda-mps-control", "nvidia-cuda-mps-server"}
+	driverFiles    = []string{
+		"/usr/share/glvnd/egl_vendor.d/*nvidia*.json", "/usr/share/egl/egl_external_platform.d/*nvidia*.json",
+		"/usr/share/vulkan/*.d/nvidia*.json", "/etc/vulkan/*.d/nvidia*.json", "/usr/share/nvidia/nvoptix.bin",
+		"/run/nvidia-persistenced/socket", "/run/nvidia-fabricmanager/socket",
+	}
+)
+
+// driver is the part of the host's NVIDIA driver that containers need. As with the NVIDIA Container
+// Toolkit, those are the libraries with its version in their names, and the linker's cache lists them.
+type driver struct {
+	ldconfig string
+	version  string // empty without a driver
+	cuda     string // the host's path of libcuda.so.1
+	// libraries maps paths in the container to the host's, and links maps further names to the former.
+	libraries, links map[string]string
+}
+
+// findDriver reads the host's linker cache. Images that ran under Apptainer may rely on the fallback.
+func findDriver(withFallback bool) driver {
+	d := driver{ldconfig: "/sbin/ldconfig", libraries: make(map[string]string), links: make(map[string]string)}
+	if exists(d.ldconfig + ".real") { // Ubuntu wraps the static program in a script
+		d.ldconfig += ".real"
+	}
+	cache, _ := exec.Command(d.ldconfig, "-p").Output() // without it, NVML would not be found either
+	paths := make(map[string]string)
+	for _, entry := range slices.Backward(cacheEntry.FindAllStringSubmatch(string(cache), -1)) {
+		paths[entry[1]] = entry[2]
+	}
+	d.cuda = paths["libcuda.so.1"]
+	if file, err := filepath.EvalSymlinks(d.cuda); err == nil && d.cuda != "" {
+		d.version = strings.TrimPrefix(filepath.Base(file), "libcuda.so.")
+		paths["libcuda.so"] = file // not the stub of a CUDA installation
+	}
+	for name, path := range paths {
+		file, err := filepath.EvalSymlinks(path)
+		dir := DriverDir
+		switch {
+		case err != nil:
+			continue
+		case withFallback && vendorNeutral.MatchString(name):
+			dir = fallbackDir
+		case strings.HasPrefix(name, "libcuda.so") && d.version != "", otherVersion.MatchString(name):
+		case !strings.Contains(d.version, ".") || !strings.HasSuffix(file, ".so."+d.version):
+			continue
+		}
+		if d.libraries[filepath.Join(dir, filepath.Base(file))] = file; name != filepath.Base(file) {
+			d.links[filepath.Join(dir, name)] = filepath.Base(file)
+		}
+	}
+	return d
+}
+
+func (d driver) binds() (binds []Bind) {
+	add := func(source, target string) {
+		if exists(source) {
+			binds = append(binds, Bind{Source: source, Target: target, ReadOnly: true})
+		}
+	}
+	add(d.ldconfig, hostLdconfig)
+	for target, source := range d.libraries {
+		add(source, target)
+	}
+	for _, name := range driverPrograms {
+		if path, err := process.LookPath(name, "", "/"); err == nil {
+			add(path, "/usr/bin/"+name)
+		}
+	}
+	for _, pattern := range driverFiles {
+		paths, _ := filepath.Glob(pattern)
+		for _, path := range paths {
+			add(path, path)
+		}
+	}
+	return binds
+}
+
+// install updates the container's linker cache, once the binds are mounted.
+func (d driver) install() error {
+	err := os.MkdirAll(DriverDir, 0o755)
+	if len(d.libraries) == 0 {
+		return err
+	}
+	for link, target := range d.links {
+		err = cmp.Or(err, os.RemoveAll(link), os.Symlink(target, link))
+	}
+	first := DriverDir + "\n"
+	if prefersCompat(d.version) {
+		first = compatDir + "\n" + first
+	}
+	// The host's ldconfig knows only its own distribution's default directories.
+	defaults, _ := filepath.Glob("/usr/lib/*-linux-gnu")
+	all := first + "include /etc/ld.so.conf\n" + strings.Join(append(defaults, "/lib64", "/usr/lib64", "/lib", "/usr/lib", fallbackDir), "\n")
+	err = cmp.Or(err, os.WriteFile(hostLdconfig+".conf", []byte(all), 0o644), os.MkdirAll("/etc/ld.so.conf.d", 0o755),
+		os.WriteFile("/etc/ld.so.conf.d/00-gangd.conf", []byte(first), 0o644)) // for the image's ldconfig, which package managers run
+	if err != nil {
+		return err
+	}
+	cmd := exec.Command(hostLdconfig, "-f", hostLdconfig+".conf", "-C", "/etc/ld.so.cache")
+	cmd.SysProcAttr = &syscall.SysProcAttr{AmbientCaps: []uintptr{unix.CAP_DAC_OVERRIDE}}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("ldconfig: %v: %.500s", err, out)
+	}
+	if d.version != "" { // for cc -lcuda, if the image has the host's layout and no such file
+		_ = os.Symlink(DriverDir+"/libcuda.so", filepath.Join(filepath.Dir(d.cuda), "libcuda.so"))
+	}
+	return nil
+}
+
+// prefersCompat applies the rule of the toolkit's hook enable-cuda-compat. The image's forward compatibility
+// library must be newer than the host's driver, and list its branch. One without a list must be of a later branch.
+func prefersCompat(hostVersion string) bool {
+	paths, _ := filepath.Glob(compatDir + "/libcuda.so.*.*")
+	if len(paths) != 1 {
+		return false
+	}
+	host, hostErr := version.NewVersion(hostVersion)
+	compat, compatErr := version.NewVersion(strings.TrimPrefix(filepath.Base(paths[0]), "libcuda.so."))
+	if hostErr != nil || compatErr != nil {
+		return false
+	}
+	if branches, listed := compatibleBranches(paths[0]); listed {
+		return slices.Contains(branches, host.Segments()[0]) && compat.GreaterThan(host)
+	}
+	return compat.Segments()[0] > host.Segments()[0]
+}
+
+// compatibleBranches reads an ELF note whose description is JSON.
+func compatibleBranches(path string) (branches []int, listed bool) {
+	library, err := elf.Open(path)
+	if err != nil {
+		return nil, false
+	}
+	defer library.Close()
+	section := library.Section(".note.cuda.fwd_compatibility")
+	if section == nil {
+		return nil, false
+	}
+	data, _ := section.Data()
+	_, description, _ := bytes.Cut(data, []byte("NVIDIA Corporation"))
+	var note struct{ Driver []int }
+	err = json.Unmarshal(bytes.Trim(description, "\x00"), &note)
+	return note.Driver, err == nil
+}

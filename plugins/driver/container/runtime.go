@@ -1,0 +1,147 @@
+package container
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// Directories in Config.Dir.
+const (
+	mountsDir = "mounts" // a tmpfs in the runtime's namespace, with the layers and each container's root
+	ownersDir = "owners" // the layer of changeOwners
+	ranksDir  = "ranks"  // the writable layers
+)
+
+// Config describes a lane's image and user.
+type Config struct {
+	// Layers are directories in the format of overlayfs, lowest first. SIF replaces them.
+	Layers []string
+	SIF    *SIF
+	// Dir is created for the writable layers. Only root may be able to reach it.
+	Dir string
+	// Host is the lane's user, or nil for root.
+	Host *process.Credential
+	// SubordinateIDs is the first of the host's IDs for the image's other users and groups.
+	SubordinateIDs int
+	// User is as in a Dockerfile.
+	User string
+	// HostUser replaces User. The ranks keep Host's IDs, and cannot change them. They own root's files in
+	// the image, and can access all others. Name and Home describe them in /etc/passwd.
+	HostUser   bool
+	Name, Home string
+	Log        hclog.Logger
+}
+
+// InputError is a fault of the image, the command or a bind, rather than of the node.
+type InputError struct{ Message string }
+
+func (e *InputError) Error() string { return e.Message }
+
+// Runtime creates the containers of one lane. Its mounts end with this process.
+type Runtime struct {
+	cfg     Config
+	spawner *process.Spawner
+	user    identity
+	users   *os.File // the user namespace
+	mounts  *os.File // the namespace of mountsDir, in which nothing of the host is hidden
+	image   stack
+
+	mu         sync.Mutex
+	containers []*Container
+}
+
+// Open mounts an image. It needs root.
+func Open(ctx context.Context, spawner *process.Spawner, c Config) (*Runtime, error) {
+	r, dir := &Runtime{cfg: c, spawner: spawner}, filepath.Join(c.Dir, mountsDir)
+	err := os.MkdirAll(dir, 0o700)
+	if err == nil {
+		r.mounts, err = process.NewMountNamespace(func() error { return unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=700") })
+	}
+	if err == nil {
+		err = r.inMountsDir(r.readImage)
+	}
+	if err != nil {
+		return nil, err
+	}
+	owner := c.SubordinateIDs + gang.SubordinateIDs - 1
+	if r.users, err = newUserNamespace(owner, r.user.uids.forProcesses(), r.user.gids.forProcesses()); err != nil {
+		return nil, err
+	}
+	owners, err := newUserNamespace(owner, r.user.uids.forFiles(), r.user.gids.forFiles())
+	if err != nil {
+		return nil, err
+	}
+	defer owners.Close()
+	return r, r.inMountsDir(func() error {
+		image, err := r.image.mapOwners(owners)
+		if err != nil {
+			c.Log.Info("changing the owners of the image's files, because ID-mapped mounts are not available", "error", err)
+			image, err = r.image.changeOwners(ctx, r.user, "../"+ownersDir)
+		}
+		r.image = image
+		return err
+	})
+}
+
+func (r *Runtime) readImage() (err error) {
+	layers := r.cfg.Layers
+	if r.cfg.SIF != nil {
+		layers = []string{"sif"}
+		if err := r.cfg.SIF.mount(layers[0]); err != nil {
+			return err
+		}
+	}
+	if len(layers) == 0 {
+		return &InputError{"the image has no layers"}
+	}
+	if r.image, err = newStack(layers); err != nil {
+		return err
+	}
+	if err := r.image.mount("image", ""); err != nil {
+		return err
+	}
+	r.user, err = findUser("image", r.cfg)
+	return err
+}
+
+func (r *Runtime) inMountsDir(f func() error) error {
+	return process.InMountNamespace(r.mounts, func() error {
+		unix.Umask(0o022) // of this thread only, like the directory
+		if err := unix.Chdir(filepath.Join(r.cfg.Dir, mountsDir)); err != nil {
+			return err
+		}
+		return f()
+	})
+}
+
+// Home returns the home directory of the containers' user.
+func (r *Runtime) Home() string { return r.user.home }
+
+func rootName(container int) string { return fmt.Sprint("root-", container) }
+
+// Clear deletes all containers, whose processes must have ended.
+func (r *Runtime) Clear() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	err := r.inMountsDir(func() (err error) {
+		for i, c := range r.containers {
+			c.mounts.Close()
+			_ = unix.Unmount(rootName(i), unix.MNT_DETACH) // Create may have failed before the mount
+			err = cmp.Or(err, ignoreMissing(os.Remove(rootName(i))))
+		}
+		return err
+	})
+	r.containers = nil
+	return cmp.Or(err, allocdir.RemoveAll(r.cfg.Dir, ranksDir))
+}

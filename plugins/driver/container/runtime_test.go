@@ -1,0 +1,134 @@
+package container
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// withAndWithoutIDMapping also runs a test with its layers on ramfs, which has no ID-mapped mounts.
+func withAndWithoutIDMapping(t *testing.T, test func(lab)) {
+	t.Run("mapped", func(t *testing.T) { test(newLab(t)) })
+	t.Run("changed", func(t *testing.T) {
+		l := newLab(t)
+		l.host("mv base disk; mkdir base; mount -t ramfs ramfs base; cp -a disk/. base")
+		if !l.open(Config{}).image.metacopy {
+			t.Fatal("ramfs has ID-mapped mounts")
+		}
+		test(l)
+	})
+}
+
+func TestRuntime_Users(t *testing.T) {
+	withAndWithoutIDMapping(t, func(l lab) {
+		l.host("mkdir -m 1777 volume")
+		for _, c := range []struct {
+			Config
+			script, want string
+		}{
+			{Config{}, "id -un; chown app:video /root/file; stat -c %U:%G / /root/file /home/app; setpriv --reuid app --regid app --init-groups id -G",
+				"root root:root app:video app:app 1000 44"},
+			{Config{User: "app"}, "id -u; cat /home/app/file; denied cat /root/file; denied touch /bin/x; chown :video /home/app; sudo-id -u", "1000 app 0"},
+			{Config{User: "app:video"}, "id -g", "44"},
+			{Config{User: "1000680000"}, "id -u; id -g; id -un; id -u app", "1000680000 0 gangd 1000"},
+			{Config{HostUser: true, Name: "acme"}, "id -un; stat -c %U /root; cat /home/app/file; touch /bin/x; denied chown 5 /bin/x", "acme acme app"},
+			{Config{HostUser: true, Host: &process.Credential{UID: 1000, GID: 1000}}, "id -u; cat /root/file /home/app/file", "1000 root app"},
+			{Config{HostUser: true, Host: &process.Credential{}}, "id -u; cat /home/app/file; denied chown 5 /bin/sh", "0 app"},
+		} {
+			r := l.open(c.Config)
+			l.want(l.create(r, Bind{Source: l.path("volume"), Target: "/volume"}), c.script+"; touch /volume/new", c.want)
+			if got, host := l.host("stat -c %u:%g volume/new; rm volume/new"), r.cfg.Host; got != fmt.Sprintf("%d:%d", host.UID, host.GID) {
+				l.Errorf("%+v: on the host, its file belongs to %s", c.Config, got)
+			}
+		}
+		if got := l.host("stat -c %u base/root/file; [ ! -e base/bin/x ]"); got != "0" {
+			l.Errorf("a container has changed the layer's owner to %s", got)
+		}
+	})
+}
+
+func TestRuntime_RootHasOnlyItsTenantsRights(t *testing.T) {
+	l := newLab(t)
+	l.host(fmt.Sprintf(`mkdir -m 1777 volume; echo public >private/file; cp base/bin/id volume; chmod 4755 volume/id
+		umask 027; cd volume; echo secret >of-root; echo shared >of-group; chgrp %d of-group; echo own >own; chown %d own`, tenantGroup, tenantID))
+	volume := Bind{Source: l.path("volume"), Target: "/volume", OfHost: true}
+	other := l.open(Config{Host: &process.Credential{UID: tenantID + 1, GID: tenantID + 1}, SubordinateIDs: subordinate + gang.SubordinateIDs})
+	l.want(l.create(other, volume), "umask 027; cd /volume; echo secret >of-tenant; echo secret >of-app; chown app:app of-app", "")
+
+	r := l.open(Config{})
+	l.want(l.create(r, volume, Bind{Source: volume.Source, Target: "/ro", ReadOnly: true}), `cd /volume; cat own of-group; ./id -u
+		for f in of-root of-tenant of-app; do
+			denied cat $f; denied chown root $f; denied rm -f $f; denied setpriv --reuid app --regid app --clear-groups cat $f
+		done
+		denied touch /ro/new; denied mount -o remount,bind,rw /ro; denied ls /proc/$PPID/root/; denied ls /../..`+l.dir+`
+		ls /proc/self/fd`, "own shared 0 0 1 2 3")
+	// The file is readable, but its directory is not.
+	_, err := r.Create(t.Context(), Spec{Binds: []Bind{{Source: l.path("private/file"), Target: "/file", OfHost: true, Create: true}}, Dir: "/", Program: "sh"})
+	if !errors.As(err, new(*InputError)) {
+		t.Errorf("a bind below a closed directory: %v", err)
+	}
+}
+
+func TestContainer_VariablesApplyOnlyInside(t *testing.T) {
+	l := newLab(t)
+	// The host's loader would complain that it cannot find the library.
+	l.host("gcc -shared -nostdlib -xc /dev/null -o base/inside.so")
+	l.want(l.create(l.open(Config{})), "echo $LD_PRELOAD", "/inside.so", "LD_PRELOAD=/inside.so")
+}
+
+func TestRuntime_RanksShareOnlyTemporaryFiles(t *testing.T) {
+	l := newLab(t)
+	r := l.open(Config{})
+	first, second := l.create(r), l.create(r)
+	l.want(first, "echo own >/own; echo shared >/tmp/new; echo too >/var/tmp/new; readlink /proc/self/ns/user >/tmp/users", "")
+	l.want(second, `cat /tmp/file /tmp/new /var/tmp/new; [ ! -e /own ]; [ "$(readlink /proc/self/ns/user)" = "$(cat /tmp/users)" ]`, "image shared too")
+	l.want(first, "cat /own", "own")
+	l.must(r.Clear())
+	l.want(l.create(r), "ls /tmp /var/tmp; [ ! -e /own ]", "/tmp: file /var/tmp:")
+}
+
+func TestRuntime_ManyLayers(t *testing.T) {
+	withAndWithoutIDMapping(t, func(l lab) {
+		// Each layer replaces one file, adds one, and deletes the one that the layer below has added.
+		l.host(`for i in $(seq 250); do mkdir -p $i/d; echo $i >$i/d/last; : >$i/d/$i; mknod $i/d/$((i-1)) c 0 0; done`)
+		layers := append([]string{"250"}, strings.Fields(l.host("seq 250"))...)
+		l.want(l.create(l.open(Config{}, layers...)), "ls /d; cat /d/last", "250 last 250")
+	})
+}
+
+func TestRuntime_LinksStayInTheImage(t *testing.T) {
+	l := newLab(t)
+	l.host(`mkdir -m 777 outside; echo data >file; echo 'host:x:5:5::/:' >passwd
+		ln -s $PWD/outside base/mnt; ln -s $PWD/outside/hosts base/etc/hosts; ln -sf $PWD/passwd base/etc/passwd`)
+	l.want(l.create(l.open(Config{}), Bind{Source: l.path("file"), Target: "/mnt/file"}), "cat /mnt/file; id -un", "data root")
+	if got := l.host("ls outside"); got != "" {
+		t.Errorf("the set-up created %s on the host", got)
+	}
+	if _, err := Open(t.Context(), spawner, l.config(Config{User: "host"})); !errors.As(err, new(*InputError)) {
+		t.Errorf("a user of the host's file: %v", err)
+	}
+}
+
+func TestRuntime_RefusesWhatCannotWork(t *testing.T) {
+	l := newLab(t)
+	l.host("mkdir task empty; touch file; ln -s / base/top")
+	r, task := l.open(Config{}), Bind{Source: l.path("task"), Target: l.path("task")}
+	for name, spec := range map[string]Spec{
+		"missing program":       {Program: "python"},
+		"working directory":     {Dir: "/bin/sh"},
+		"missing source":        {Binds: []Bind{{Source: l.path("missing"), Target: "/x", Create: true}}},
+		"file over a directory": {Binds: []Bind{{Source: l.path("file"), Target: "/home"}}},
+		"over the root":         {Binds: []Bind{{Source: l.path("empty"), Target: "/top"}}},
+		"over the task":         {Binds: []Bind{task, {Source: l.path("empty"), Target: l.dir}}, Keep: []string{task.Target}},
+	} {
+		spec.Program, spec.Dir = cmp.Or(spec.Program, "sh"), cmp.Or(spec.Dir, "/")
+		if _, err := r.Create(t.Context(), spec); !errors.As(err, new(*InputError)) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -1,0 +1,234 @@
+package container
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	securejoin "github.com/cyphar/filepath-securejoin"
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+const (
+	rootFD = 4 // after the user namespace
+	// The first line of Main's answer is one of these, or else a fault of the node.
+	answerReady    = "ready"
+	answerBadInput = "bad input"
+)
+
+// inputErrors can be caused by the paths of a job or an image.
+var inputErrors = []error{fs.ErrNotExist, fs.ErrExist, fs.ErrPermission, unix.ENOTDIR, unix.EISDIR, unix.ELOOP, unix.EROFS, unix.ENAMETOOLONG, unix.EINVAL}
+
+// Main builds a container's mount namespace, and holds it until the keeper hangs up. It runs as the
+// lane's user, with capabilities only in the lane's user namespace.
+func Main() int {
+	var o order
+	err := json.NewDecoder(os.Stdin).Decode(&o)
+	if err == nil {
+		err = o.build()
+	}
+	switch {
+	case err == nil:
+		fmt.Fprint(os.Stderr, answerReady)
+	case errors.As(err, new(*InputError)):
+		fmt.Fprint(os.Stderr, answerBadInput, "\n", err)
+	default:
+		fmt.Fprint(os.Stderr, err)
+	}
+	_ = unix.Shutdown(unix.Stderr, unix.SHUT_WR)
+	_, _ = io.Copy(io.Discard, os.Stdin)
+	return 0
+}
+
+func blameInput(err error) error {
+	if slices.ContainsFunc(inputErrors, func(kind error) bool { return errors.Is(err, kind) }) {
+		return &InputError{err.Error()}
+	}
+	return err
+}
+
+// mount is a bind whose source is open.
+type mount struct {
+	Bind
+	source *os.File
+}
+
+// build collects all that it needs from the host, and then changes the root. The image's symbolic links thus cannot lead out.
+func (o order) build() error {
+	var passed []mount
+	for i, target := range slices.Concat([]string{"/"}, o.SharedDirs, o.HostDirs) {
+		unix.CloseOnExec(rootFD + i)
+		passed = append(passed, mount{Bind{Source: target, Target: target}, os.NewFile(uintptr(rootFD+i), target)})
+	}
+	root, shared, hostDirs := passed[0], passed[1:1+len(o.SharedDirs)], passed[1+len(o.SharedDirs):]
+	kept := make(map[string]fs.FileInfo)
+	for _, path := range o.Keep {
+		kept[path], _ = os.Stat(path)
+	}
+	for _, dir := range o.Share {
+		_ = os.Chmod(dir, 0o777) // a directory that is not the user's is open already
+	}
+	network := make(map[string][]byte)
+	for _, path := range []string{"/etc/hostname", "/etc/hosts", "/etc/resolv.conf"} {
+		network[path], _ = os.ReadFile(path)
+	}
+	driver := findDriver(o.HostUser)
+	system, err := openSources(append([]Bind{{Source: "/dev", Target: "/dev"}, {Source: "/sys", Target: "/sys"}, {Source: "/proc", Target: "/proc"}}, driver.binds()...))
+	if err != nil {
+		return err
+	}
+	binds, err := o.openBinds(hostDirs)
+	if err != nil {
+		return err
+	}
+	if err := changeRoot(root.source); err != nil {
+		return fmt.Errorf("change the root: %w", err)
+	}
+	unix.Umask(0o022)
+	for _, step := range []func() error{
+		func() error { return o.writeFiles(network) },
+		func() error { return attachAll(slices.Concat(system, shared)) },
+		driver.install,
+		func() error { return attachAll(binds) },
+		func() error { return o.check(kept) },
+	} {
+		if err := step(); err != nil {
+			return blameInput(err)
+		}
+	}
+	return nil
+}
+
+func (b Bind) open() (mount, error) {
+	if b.Create && !exists(b.Source) {
+		if err := os.MkdirAll(b.Source, 0o755); err != nil {
+			return mount{}, blameInput(fmt.Errorf("mount %s: the tenant's user cannot reach or create it on this node: %w", b.Source, err))
+		}
+	}
+	source, err := clone(b.Source)
+	if errors.Is(err, fs.ErrPermission) {
+		err = fmt.Errorf("%w: the ranks' user must be able to enter all directories above it", err)
+	}
+	return mount{b, source}, err
+}
+
+func openSources(binds []Bind) (mounts []mount, err error) {
+	mounts = make([]mount, len(binds))
+	for i, b := range binds {
+		if !b.OfHost && err == nil {
+			mounts[i], err = b.open()
+		}
+	}
+	return mounts, err
+}
+
+// openBinds opens the lane's sources, puts the host's temporary directories back, and opens the rest.
+func (o order) openBinds(hostDirs []mount) ([]mount, error) {
+	mounts, err := openSources(o.Binds)
+	for _, dir := range hostDirs {
+		err = cmp.Or(err, attach(dir.source, dir.Target))
+	}
+	for _, dir := range o.Hide {
+		if exists(dir) {
+			err = cmp.Or(err, unix.Mount("tmpfs", dir, "tmpfs", unix.MS_RDONLY, ""))
+		}
+	}
+	for i, b := range o.Binds {
+		if b.OfHost && err == nil {
+			mounts[i], err = b.open()
+		}
+	}
+	return mounts, err
+}
+
+// changeRoot follows the notes of pivot_root(2).
+func changeRoot(root *os.File) error {
+	if err := cmp.Or(attach(root, "/"), root.Chdir()); err != nil {
+		return err
+	}
+	err := unix.PivotRoot(".", ".")
+	if errors.Is(err, unix.EINVAL) { // the host runs from an initramfs, which stays below the new root
+		return unix.Chroot(".")
+	} else if err != nil {
+		return err
+	}
+	return cmp.Or(unix.Unmount(".", unix.MNT_DETACH), unix.Chdir("/"))
+}
+
+// writeFiles adds what programs expect of any system.
+func (o order) writeFiles(files map[string][]byte) error {
+	err := os.MkdirAll("/etc", 0o755)
+	for path, content := range files {
+		err = cmp.Or(err, os.RemoveAll(path), os.WriteFile(path, content, 0o644))
+	}
+	for path, entry := range o.Entries {
+		content := strings.TrimLeft(strings.TrimRight(readInRoot("/", path), "\n")+"\n"+entry+"\n", "\n")
+		err = cmp.Or(err, os.RemoveAll(path), os.WriteFile(path, []byte(content), 0o644))
+	}
+	_ = os.Symlink("/proc/mounts", "/etc/mtab") // unless the image has one
+	for _, dir := range tempDirs {
+		if !exists(dir) && os.MkdirAll(dir, 0o755) == nil {
+			err = cmp.Or(err, os.Chmod(dir, fs.ModeSticky|0o777))
+		}
+	}
+	return err
+}
+
+func attachAll(mounts []mount) error {
+	for _, m := range mounts {
+		if err := m.attach(); err != nil {
+			return fmt.Errorf("mount %s at %s: %w", m.Source, m.Target, err)
+		}
+	}
+	return nil
+}
+
+func (m mount) attach() error {
+	target, err := securejoin.SecureJoin("/", m.Target) // also follows a link to a missing file
+	if err != nil {
+		return err
+	}
+	if target == "/" {
+		return &InputError{"it would hide the image"}
+	}
+	if err := process.MakeMountPoint(m.source, target); err != nil {
+		return err
+	}
+	if err = attach(m.source, target); errors.Is(err, unix.EINVAL) {
+		return &InputError{"one is a directory, and the other is not"}
+	} else if err == nil && m.ReadOnly {
+		return process.MakeReadOnly(target)
+	}
+	return err
+}
+
+// check finds the faults that no retry would fix.
+func (o order) check(kept map[string]fs.FileInfo) error {
+	for path, outside := range kept {
+		if inside, _ := os.Stat(path); outside != nil && !os.SameFile(outside, inside) {
+			return &InputError{fmt.Sprintf("a mount would hide %s; choose another destination", path)}
+		}
+	}
+	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
+		return fmt.Errorf("create the working directory: %w", err)
+	}
+	searchPath := filepath.SplitList(o.SearchPath)
+	for i, dir := range searchPath {
+		if !filepath.IsAbs(dir) {
+			searchPath[i] = filepath.Join(o.Dir, dir)
+		}
+	}
+	if _, err := process.LookPath(o.Program, strings.Join(searchPath, ":"), o.Dir); err != nil {
+		return fmt.Errorf("command, in the container: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,77 @@
+package container
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/sylabs/sif/v2/pkg/sif"
+	"golang.org/x/sys/unix"
+)
+
+// maxLoopTries bounds the races with other processes for a free loop device.
+const maxLoopTries = 100
+
+// SIF is an image in Apptainer's format, as releases up to 3bb55ab6 stored it. Its squashfs was
+// written by an agent, not by a tenant, so the kernel may mount it.
+type SIF struct {
+	// Env is the image's ENV, if it is a template's.
+	Env []string
+
+	path   string
+	offset int64
+}
+
+// ReadSIF reads a file's metadata.
+func ReadSIF(path string) (*SIF, error) {
+	file, err := sif.LoadContainerFromPath(path, sif.OptLoadWithFlag(os.O_RDONLY))
+	if err != nil {
+		return nil, err
+	}
+	defer file.UnloadContainer()
+	partition, err := file.GetDescriptor(sif.WithPartitionType(sif.PartPrimSys))
+	if err != nil {
+		return nil, err
+	}
+	config, err := file.GetDescriptor(func(d sif.Descriptor) (bool, error) { return d.Name() == "oci-config.json", nil })
+	if err != nil {
+		return nil, err
+	}
+	s := &SIF{path: path, offset: partition.Offset()}
+	return s, json.NewDecoder(config.GetReader()).Decode(s)
+}
+
+// mount creates target. Its loop device is freed with the mount.
+func (s *SIF) mount(target string) error {
+	file, fileErr := os.Open(s.path)
+	defer file.Close()
+	control, controlErr := os.Open("/dev/loop-control")
+	defer control.Close()
+	err := cmp.Or(fileErr, controlErr, os.Mkdir(target, 0o700), error(unix.EBUSY))
+	for try := 0; errors.Is(err, unix.EBUSY) && try < maxLoopTries; try++ {
+		err = s.mountOnFreeLoop(control, file, target)
+	}
+	if err != nil {
+		return fmt.Errorf("mount an image of an earlier release, which needs the kernel modules loop and squashfs: %w", err)
+	}
+	return nil
+}
+
+func (s *SIF) mountOnFreeLoop(control, file *os.File, target string) error {
+	number, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
+	if err != nil {
+		return err
+	}
+	loop, err := os.Open(fmt.Sprint("/dev/loop", number))
+	if err != nil {
+		return err
+	}
+	defer loop.Close()
+	info := unix.LoopInfo64{Offset: uint64(s.offset), Flags: unix.LO_FLAGS_READ_ONLY | unix.LO_FLAGS_AUTOCLEAR}
+	if err := unix.IoctlLoopConfigure(int(loop.Fd()), &unix.LoopConfig{Fd: uint32(file.Fd()), Info: info}); err != nil {
+		return err
+	}
+	return unix.Mount(loop.Name(), target, "squashfs", unix.MS_RDONLY|unix.MS_NODEV, "")
+}

@@ -1,0 +1,137 @@
+package container
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	securejoin "github.com/cyphar/filepath-securejoin"
+	"github.com/moby/sys/user"
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+const (
+	// nobody owns the files whose ID is beyond the subordinate range.
+	nobody         = 65534
+	maxPasswdBytes = 16 << 20
+)
+
+// identity is the user of a lane's containers.
+type identity struct {
+	host       process.Credential
+	uids, gids idMap
+	home       string
+	// entries are the lines that the image's /etc/passwd and /etc/group lack, by file.
+	entries map[string]string
+}
+
+// findUser resolves Config.User in an image's root directory.
+func findUser(root string, c Config) (identity, error) {
+	id := identity{host: *cmp.Or(c.Host, &process.Credential{}), entries: make(map[string]string)}
+	passwd, group := readInRoot(root, "/etc/passwd"), readInRoot(root, "/etc/group")
+	inside, owner := &user.ExecUser{Uid: id.host.UID, Gid: id.host.GID, Home: c.Home}, &user.ExecUser{}
+	if !c.HostUser {
+		var err error
+		// An image without these files still has a root.
+		inside, err = user.GetExecUser(c.User, &user.ExecUser{Home: "/"}, strings.NewReader(passwd+"\nroot:x:0:0::/root:"), strings.NewReader(group+"\nroot:x:0:"))
+		if err != nil {
+			return id, &InputError{fmt.Sprintf("user %.80q is not in the image: %.200v", c.User, err)}
+		}
+		owner = inside
+	}
+	id.uids = idMap{owner: fileID(owner.Uid), inside: inside.Uid, host: id.host.UID, first: c.SubordinateIDs}
+	id.gids = idMap{owner: fileID(owner.Gid), inside: inside.Gid, host: id.host.GID, first: c.SubordinateIDs}
+	id.home, id.host.Groups = inside.Home, slices.Clone(id.host.Groups)
+	for _, gid := range inside.Sgids {
+		id.host.Groups = append(id.host.Groups, id.gids.onHost(gid))
+	}
+	if min(inside.Uid, inside.Gid) < 0 || max(inside.Uid, inside.Gid) >= gang.FirstSubordinateID {
+		return id, &InputError{fmt.Sprintf("user %.80q has an invalid ID in the image", c.User)}
+	}
+	name := cmp.Or(c.Name, "gangd")
+	if inside.Uid == 0 {
+		name = "root"
+	}
+	// PyTorch and Open MPI fail for a user without a name.
+	if found, _ := user.ParsePasswdFilter(strings.NewReader(passwd), func(u user.User) bool { return u.Uid == inside.Uid }); len(found) == 0 {
+		id.entries["/etc/passwd"] = fmt.Sprintf("%s:x:%d:%d::%s:/bin/sh", name, inside.Uid, inside.Gid, inside.Home)
+	}
+	if found, _ := user.ParseGroupFilter(strings.NewReader(group), func(g user.Group) bool { return g.Gid == inside.Gid }); len(found) == 0 {
+		id.entries["/etc/group"] = fmt.Sprintf("%s:x:%d:", name, inside.Gid)
+	}
+	return id, nil
+}
+
+// readInRoot returns nothing unless the path leads to a regular file.
+func readInRoot(root, path string) string {
+	f, err := openInRoot(root, path, unix.O_RDONLY|unix.O_NONBLOCK)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	var content bytes.Buffer
+	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+		_, _ = io.CopyN(&content, f, maxPasswdBytes)
+	}
+	return content.String()
+}
+
+// openInRoot resolves symbolic links as in the container. No process may be running in it.
+func openInRoot(root, path string, flags int) (*os.File, error) {
+	resolved, err := securejoin.SecureJoin(root, path)
+	if err != nil {
+		return nil, err
+	}
+	return os.OpenFile(resolved, flags|unix.O_NOFOLLOW, 0)
+}
+
+func fileID(id int) int {
+	if id < 0 || id >= gang.SubordinateIDs {
+		return nobody
+	}
+	return id
+}
+
+// idMap maps either user or group IDs. The lane's ID on the host owns the image's files of owner,
+// and appears as inside. All other IDs are subordinate ones, from first on.
+type idMap struct{ owner, inside, host, first int }
+
+// onHost returns the host's ID for that of a file in the image.
+func (m idMap) onHost(id int) int {
+	if id = fileID(id); id == m.owner {
+		return m.host
+	}
+	return m.first + id
+}
+
+// forFiles returns the map of the layers' mounts, in the format of user_namespaces(7).
+func (m idMap) forFiles() string {
+	m.inside = m.owner
+	return m.forProcesses()
+}
+
+// forProcesses is forFiles with owner and inside exchanged.
+func (m idMap) forProcesses() string {
+	var text strings.Builder
+	add := func(inside, host, count int) {
+		if count > 0 {
+			fmt.Fprintln(&text, inside, host, count)
+		}
+	}
+	low, high := min(m.owner, m.inside), min(max(m.owner, m.inside), gang.SubordinateIDs)
+	add(0, m.first, low)
+	add(low+1, m.first+low+1, high-low-1)
+	add(high+1, m.first+high+1, gang.SubordinateIDs-high-1)
+	add(m.inside, m.host, 1)
+	if m.inside != m.owner && m.inside < gang.SubordinateIDs {
+		add(m.owner, m.first+m.inside, 1)
+	}
+	return text.String()
+}
