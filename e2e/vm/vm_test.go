@@ -45,6 +45,7 @@ func TestVM(t *testing.T) {
 	}{
 		{"limits", limits},
 		{"parking", parking},
+		{"image", image},
 		{"full disk", fullDisk},
 		{"NFS outage", nfsOutage},
 		{"writers without an agent", writersWithoutAgent},
