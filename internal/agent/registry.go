@@ -11,7 +11,6 @@ import (
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator/leader"
 	"github.com/gangd/gangd/internal/fleet/catalog"
-	"github.com/gangd/gangd/internal/fleet/image"
 	"github.com/gangd/gangd/internal/fleet/registry"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
@@ -22,13 +21,7 @@ import (
 // addModelRegistry makes the loop pin submissions, and run the registry in each term.
 func (a *agent) addModelRegistry(loop *leader.LoopConfig, log hclog.Logger) *registry.Registry {
 	port := registryPort{a}
-	images := image.Converter{WorkDir: a.cfg.ImageWorkDir}
-	go func() { // removing an unpacked image can take minutes
-		if err := images.Sweep(); err != nil {
-			log.Warn("failed to remove the files of interrupted image conversions", "error", err)
-		}
-	}()
-	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, Images: images, TenantImages: images, Log: log})
+	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, Log: log})
 	others := loop.Beside
 	loop.Pinner, loop.Images = models, models
 	loop.Beside = func(ctx context.Context, held leader.Term) {

@@ -125,7 +125,9 @@ func (a registryAPI) publish(w http.ResponseWriter, r *http.Request) error {
 	if err := rest.ReadJSON(r, &body, `{"files": [{"path": PATH, "bytes": N, "pieces": [SHA256]}]}`); err != nil {
 		return err
 	}
-	files := viewAll(body.Files, func(f client.ManifestFile) weights.File { return weights.File(f) })
+	files := viewAll(body.Files, func(f client.ManifestFile) weights.File {
+		return weights.File{Path: f.Path, Bytes: f.Bytes, Pieces: f.Pieces}
+	})
 	v, err := a.models.Publish(r.Context(), r.PathValue("name"), body.Source, files)
 	if err != nil {
 		return err

@@ -48,7 +48,7 @@ type Agent struct {
 	RequiredCheck check.Requirement
 	// NomadNamespaces has the tenant of each namespace whose jobs may submit gangs.
 	NomadNamespaces map[string]string
-	// ImageWorkDir is where container images are converted; empty selects the default.
+	// ImageWorkDir is ignored. Releases converted images there.
 	ImageWorkDir string
 	// Videos is nil where no videos are made.
 	Videos *Videos

@@ -130,11 +130,9 @@ func (r *agentReader) resourceBlocks() []nested {
 	a := r.agent
 	return []nested{
 		{kind: "images",
-			doc: "Configures the conversion of [container images](../guides/models.md#container-images).",
+			doc: "Accepted for compatibility. Importing [container images](../guides/models.md#container-images) needs no local disk.",
 			read: r.only(
-				attribute{name: "work_dir", set: decode.Into(&a.ImageWorkDir, absolutePath), def: "`TMPDIR`, or else `/var/tmp`, or `/tmp` if that is not writable",
-					doc: "The absolute path of the directory in which the leader converts images. A conversion starts only if six times the size " +
-						"of the compressed layers is free. Avoid a tmpfs, whose files are held in memory."},
+				attribute{name: "work_dir", set: decode.Into(&a.ImageWorkDir, absolutePath), doc: "An absolute path, which is ignored."},
 			)},
 		{kind: "start",
 			doc: "Configures how lanes open and close.",

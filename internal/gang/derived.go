@@ -23,6 +23,8 @@ type Derived struct {
 	SubordinateIDs uint32 `json:"subordinate_ids,omitempty"`
 	// Pins are the versions of the gang's weights and image.
 	Pins Pins `json:"pins,omitempty"`
+	// ImageWarning says why the gang's own image may be out of date.
+	ImageWarning string `json:"image_warning,omitempty"`
 	// Submission is nil for a gang that was submitted without an idempotency key.
 	Submission *Submission `json:"submission,omitempty"`
 }

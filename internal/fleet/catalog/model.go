@@ -16,7 +16,7 @@ const (
 	Prefix = "models/"
 	// ImagePrefix starts the name of a container image. The OCI reference follows.
 	ImagePrefix = "image:"
-	// ImageFile is the only file of a version of an image.
+	// ImageFile holds an image that a release stored.
 	ImageFile = "image.sif"
 
 	// These limits keep a record within one Consul transaction.
@@ -30,9 +30,7 @@ var (
 	ErrInUse        = errors.New("in use")
 	ErrMissingPiece = errors.New("a piece has not been uploaded")
 	ErrStore        = errors.New("blob store error")
-	ErrConverting   = errors.New("still being converted")
-	// ErrBuild may be the fault of the image or of the agent, such as a full disk.
-	ErrBuild = errors.New("apptainer build failed")
+	ErrConverting   = errors.New("still being imported")
 )
 
 // Version is an immutable set of files.
@@ -55,6 +53,7 @@ type Model struct {
 	Current  string    `json:"current"`
 	Previous string    `json:"previous,omitempty"`
 	Rollout  Rollout   `json:"rollout,omitzero"`
+	Aliases  []Alias   `json:"aliases,omitempty"`
 }
 
 // Usage is what depends on a version, and which nodes have it.
@@ -130,9 +129,10 @@ func (m Model) Find(prefix string) (digest string, err error) {
 
 // Pin returns the pin of one of the model's versions.
 func (m Model) Pin(digest string) gang.Pin {
-	pin := gang.Pin{Kind: gang.PinModel, Name: m.Name, Digest: digest, Bytes: m.Versions[m.index(digest)].Bytes}
+	v := m.Versions[m.index(digest)]
+	pin := gang.Pin{Kind: gang.PinModel, Name: m.Name, Digest: digest, Bytes: v.Bytes}
 	if strings.HasPrefix(m.Name, ImagePrefix) || m.Owner() != "" {
-		pin.Kind = gang.PinImage
+		pin.Kind, pin.Layered = gang.PinImage, strings.HasSuffix(v.Source, layeredSuffix)
 	}
 	return pin
 }

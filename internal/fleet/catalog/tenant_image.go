@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -9,25 +10,64 @@ import (
 )
 
 const (
-	// TenantImageDir holds ImageFile and ImageConfigFile in a version of a tenant's image.
+	// TenantImageDir holds ImageConfigFile and the layers in a version of an image, also the operator's.
 	TenantImageDir = weights.PrivateDir + "/image"
 	// ImageConfigFile holds an ImageConfig as JSON.
 	ImageConfigFile = "config.json"
+
+	maxOperatorImageMiB = 1 << 20
 )
 
-// Pull is a tenant's request for an image.
+// Pull is a request for an image.
 type Pull struct {
+	// Tenant is empty for the operator.
 	Tenant string
 	Ref    gang.ImageRef
 	// Auth is nil for anonymous access.
 	Auth   *gang.RegistryAuth
 	Policy policy.Images
+
+	written string // the operator's reference, as in the template
+}
+
+// OperatorPull returns the request for a template's image.
+func OperatorPull(reference string) (Pull, error) {
+	ref, ok := gang.ParseImage(reference)
+	if !ok {
+		return Pull{}, gang.RefuseField("image", "%.300q is not an OCI reference such as registry.example/wan:1", reference)
+	}
+	return Pull{Ref: ref, Policy: policy.Images{Registries: []string{"*"}, MaxMiB: maxOperatorImageMiB}, written: reference}, nil
 }
 
 // Name returns the name under which the image is stored.
-func (p Pull) Name() string { return gang.TenantImagePrefix + p.Tenant + ":" + p.Ref.Repository() }
+func (p Pull) Name() string {
+	if p.Tenant == "" {
+		return ImagePrefix + p.written
+	}
+	return gang.TenantImagePrefix + p.Tenant + ":" + p.Ref.Repository()
+}
 
-// ImageConfig is how a tenant's image is run.
+// Import is the progress of an unfinished import. As an error, it wraps ErrConverting.
+type Import struct {
+	Name, Image string
+	// Bytes and TotalBytes count compressed layers, including those that were stored before.
+	Bytes, TotalBytes int64
+	Queued            bool
+}
+
+// Error implements error.
+func (i Import) Error() string {
+	progress := weights.FormatBytes(i.Bytes) + " of " + weights.FormatBytes(i.TotalBytes)
+	if i.Queued {
+		progress += ", queued behind other imports"
+	}
+	return fmt.Sprintf("image %s is %v: %s", i.Image, ErrConverting, progress)
+}
+
+// Unwrap returns ErrConverting.
+func (Import) Unwrap() error { return ErrConverting }
+
+// ImageConfig is how an image is run.
 type ImageConfig struct {
 	// Tenant and Source give every stored image a digest and pieces of its own.
 	Tenant string `json:"tenant"`
@@ -42,8 +82,6 @@ type ImageConfig struct {
 	Layers []string `json:"layers,omitempty"`
 	// Home is the home directory of the image's USER. Only releases set it.
 	Home string `json:"home,omitempty"`
-	// Shell is the path of sh, if the image has one.
-	Shell string `json:"shell,omitempty"`
 }
 
 // Owner returns the tenant whose private image m is, or "" for the operator's models and images.

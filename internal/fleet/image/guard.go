@@ -1,15 +1,9 @@
 package image
 
 import (
-	"cmp"
-	"context"
-	"errors"
-	"io"
-	"io/fs"
 	"net"
 	"net/http"
 	"net/netip"
-	"regexp"
 	"syscall"
 	"time"
 
@@ -26,11 +20,9 @@ var (
 
 	// sharedAddresses is the range of RFC 6598, which clouds use internally.
 	sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
-	// echoesResponse matches the library's error that quotes a token service's response.
-	echoesResponse = regexp.MustCompile(`no token in bearer response`)
 )
 
-// guard restricts the requests of a tenant's pull. Registries send clients on to token services and
+// guard restricts the requests of a pull. Registries send clients on to token services and
 // blob storage. Such a host must be one that policy allows, or have HTTPS and a public address.
 type guard struct {
 	registry string
@@ -42,6 +34,9 @@ func (g guard) RoundTrip(r *http.Request) (*http.Response, error) {
 	allowed := r.URL.Host == g.registry || g.policy.AllowsHost(r.URL.Host)
 	if !allowed && r.URL.Scheme != "https" {
 		return nil, forbiddenHost(r.URL.Host)
+	}
+	if a, err := netip.ParseAddr(r.URL.Hostname()); err == nil && (a.IsLinkLocalUnicast() || !allowed && !isPublic(a.Unmap())) {
+		return nil, forbiddenHost(r.URL.Host) // even through a proxy
 	}
 	proxy, err := http.ProxyFromEnvironment(r)
 	switch {
@@ -69,30 +64,10 @@ func newTransport(accept func(netip.Addr) bool) *http.Transport {
 	}}
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.Proxy, t.DialContext, t.ResponseHeaderTimeout = nil, dialer.DialContext, time.Minute
+	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: 30 * time.Second} // a retry must not reuse a dead connection
 	return t
 }
 
 func forbiddenHost(host string) error {
 	return policy.NotAllowed.Refuse("image", "the pull leads to %.100s, which is not a public HTTPS server; unless it is link-local, an operator can add its host to the tenant's image_registries", host)
-}
-
-// transientCause returns the failure of the network or the agent's disk in err, or nil. It omits
-// the URL, which may be signed.
-func transientCause(err error) error {
-	if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
-		return nil
-	}
-	if e, ok := errors.AsType[*net.OpError](err); ok {
-		return e
-	}
-	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		return e
-	}
-	var found error
-	for _, cause := range []error{context.DeadlineExceeded, context.Canceled, io.ErrUnexpectedEOF, io.EOF} {
-		if errors.Is(err, cause) {
-			found = cmp.Or(found, cause)
-		}
-	}
-	return found
 }

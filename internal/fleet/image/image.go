@@ -1,24 +1,19 @@
-// Package image downloads OCI images and converts them to Apptainer's SIF format.
+// Package image reads OCI images from their registries, and validates their layers in a confined process.
+// Errors that a retry cannot fix are *gang.RefusedError.
 package image
 
 import (
+	"bytes"
 	"context"
-	"errors"
-	"fmt"
+	"encoding/json"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"runtime"
-	"strings"
-	"syscall"
+	"slices"
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
-	"github.com/google/go-containerregistry/pkg/v1/empty"
-	"github.com/google/go-containerregistry/pkg/v1/layout"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
@@ -27,117 +22,148 @@ import (
 )
 
 const (
-	resolveTimeout = time.Minute
-	maxErrorBytes  = 1000
+	// MaxLayers bounds the layers of an image.
+	MaxLayers = 256
+	// resolveTimeout is below the API's timeout, because a request waits for it.
+	resolveTimeout = 15 * time.Second
+	maxConfigBytes = 1 << 20
 )
 
-// Converter takes apptainer from PATH, and credentials for the operator's images from Docker's configuration.
-// Errors that a retry cannot fix are *gang.RefusedError.
-type Converter struct {
-	// WorkDir holds the files of conversions. If empty, it is $TMPDIR or /var/tmp.
-	WorkDir string
+// Blob is a compressed layer or a configuration.
+type Blob struct {
+	SHA256 string
+	Bytes  int64
 }
 
-// Resolve returns REPOSITORY@DIGEST. Of a multi-platform image, it selects this machine's architecture.
-func (Converter) Resolve(ctx context.Context, reference string) (string, error) {
+// Path returns where a version holds the layer.
+func (b Blob) Path() string { return catalog.TenantImageDir + "/layers/" + b.SHA256 }
+
+// Image is a resolved reference. It is not safe for concurrent use.
+type Image struct {
+	// Target is the digest that the reference points to. If that is an index, Digest is the one of
+	// its image for this machine's architecture; otherwise they are equal.
+	Target, Digest string
+	// Layers lists each layer once.
+	Layers []Blob
+
+	pull   catalog.Pull
+	repo   name.Repository
+	config Blob
+	stack  []string // see catalog.ImageConfig.Layers
+	// session is nil after a failure, so that the next request logs in again.
+	session http.RoundTripper
+}
+
+// Resolve looks up a reference, and refuses a manifest that breaks a limit. If stored accepts a
+// digest, Resolve stops there and returns no layers: Docker Hub counts each GET of a manifest as a pull.
+func Resolve(ctx context.Context, pull catalog.Pull, stored func(digest string) bool) (*Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	ref, img, err := open(ctx, reference)
-	if err != nil {
-		return "", err
+	ref, err := name.ParseReference(pull.Ref.String())
+	host := pull.Ref.Registry
+	if host == gang.DockerHub {
+		host = name.DefaultRegistry
 	}
-	digest, err := img.Digest()
-	return ref.Context().Digest(digest.String()).Name(), err
+	if err != nil || ref.Context().RegistryStr() != host {
+		return nil, gang.RefuseField("image", "%s is not a valid reference", pull.Ref)
+	}
+	im := &Image{pull: pull, repo: ref.Context()}
+	if err := im.resolve(ctx, ref, stored); err != nil {
+		return nil, pullError(pull, err)
+	}
+	return im, nil
 }
 
-// Convert builds a SIF file, which exists until use returns.
-func (c Converter) Convert(ctx context.Context, resolved string, use func(path string) error) error {
-	apptainer, err := exec.LookPath("apptainer")
-	if err != nil {
-		return gang.RefuseField("image", "install Apptainer on the gangd agents to convert %s: %v", resolved, err)
+// login uses the agent's Docker credentials only for the operator's images.
+func (im *Image) login(ctx context.Context) (err error) {
+	auth := authn.Anonymous
+	if im.pull.Tenant == "" {
+		if auth, err = authn.Resolve(ctx, authn.DefaultKeychain, im.repo); err != nil {
+			return err
+		}
+	} else if a := im.pull.Auth; a != nil {
+		auth = &authn.Basic{Username: a.Username, Password: a.Password}
 	}
-	_, img, err := open(ctx, resolved)
+	im.session, err = transport.NewWithContext(ctx, im.repo.Registry, auth, guard{im.repo.RegistryStr(), im.pull.Policy}, []string{im.repo.Scope(transport.PullScope)})
+	return err
+}
+
+func (im *Image) resolve(ctx context.Context, ref name.Reference, stored func(string) bool) error {
+	if err := im.login(ctx); err != nil {
+		return err
+	}
+	options := []remote.Option{remote.WithContext(ctx), remote.WithTransport(im.session), remote.WithPlatform(v1.Platform{OS: "linux", Architecture: runtime.GOARCH})}
+	switch head, err := remote.Head(ref, options...); {
+	case err == nil && stored(head.Digest.String()):
+		im.Target, im.Digest = head.Digest.String(), head.Digest.String()
+		return nil
+	case !slices.Contains([]int{0, http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}, statusOf(err)):
+		return err // only a server without proper support for HEAD is asked again
+	}
+	target, err := remote.Get(ref, options...)
 	if err != nil {
 		return err
 	}
-	manifest, err := img.Manifest()
-	if err != nil {
-		return fmt.Errorf("download %s: %w", resolved, err)
-	}
-	var layerBytes int64
-	for _, layer := range manifest.Layers {
-		layerBytes += layer.Size
-	}
-	dir, err := c.startConversion(resolved, layerBytes)
+	selected, err := target.Image()
 	if err != nil {
 		return err
 	}
-	defer dir.remove()
-	path := filepath.Join(dir.path(), catalog.ImageFile)
-	if err := build(ctx, apptainer, resolved, img, path); err != nil {
+	digest, err := selected.Digest()
+	if im.Target, im.Digest = target.Digest.String(), digest.String(); err != nil || stored(im.Digest) {
 		return err
 	}
-	return use(path)
-}
-
-func (c Converter) startConversion(resolved string, layerBytes int64) (workDir, error) {
-	_ = c.Sweep() // completes any failed removal; the free space decides whether to go on
-	dir, err := newWorkDir(c.parentDir(), layerBytes)
+	manifest, err := selected.Manifest()
 	if err != nil {
-		return dir, spaceError(resolved, err)
+		return err
 	}
-	return dir, nil
+	return im.setManifest(manifest)
 }
 
-func spaceError(resolved string, err error) error {
-	return fmt.Errorf("convert %s: %w; an operator can free space or change images.work_dir on the agents", resolved, err)
-}
-
-// build writes the SIF file at path, and uses its directory for temporary files.
-func build(ctx context.Context, apptainer, resolved string, img v1.Image, path string) error {
-	source, err := layout.Write(filepath.Join(filepath.Dir(path), "oci"), empty.Index)
-	if err == nil {
-		err = source.AppendImage(img)
+func (im *Image) setManifest(m *v1.Manifest) error {
+	ref, room := im.pull.Ref, im.pull.Policy.Bytes()
+	switch {
+	case !m.Config.MediaType.IsConfig() || len(m.Layers) == 0:
+		return gang.RefuseField("image", "%s is not a container image, or has no layers", ref)
+	case len(m.Layers) > MaxLayers || m.Config.Size <= 0 || m.Config.Size > maxConfigBytes:
+		return gang.RefuseField("image", "%s has more than %d layers, or more than %d bytes of configuration", ref, MaxLayers, maxConfigBytes)
 	}
-	if err != nil {
-		return fmt.Errorf("download %s: %w", resolved, err)
+	for _, d := range append([]v1.Descriptor{m.Config}, m.Layers...) {
+		switch {
+		case len(d.URLs) > 0:
+			return gang.RefuseField("image", "%s has foreign layers, which are stored outside its registry; push all layers to the registry", ref)
+		case d.Size < 0 || d.Size > room:
+			return TooLarge(im.pull, "compressed")
+		case d.Digest.Algorithm != "sha256":
+			return gang.RefuseField("image", "%s has a digest that is not SHA-256", ref)
+		}
+		room -= d.Size
 	}
-	return runBuild(ctx, apptainer, resolved, string(source), path)
-}
-
-func runBuild(ctx context.Context, apptainer, resolved, source, path string) error {
-	if out, err := buildCommand(ctx, apptainer, source, path).CombinedOutput(); err != nil {
-		tail := strings.TrimSpace(string(out[max(0, len(out)-maxErrorBytes):]))
-		return fmt.Errorf("convert %s: %w: %v: %s", resolved, catalog.ErrBuild, err, tail)
+	im.config = Blob{m.Config.Digest.Hex, m.Config.Size}
+	for _, d := range m.Layers {
+		layer := Blob{d.Digest.Hex, d.Size}
+		if im.stack = append(im.stack, layer.Path()); !slices.Contains(im.Layers, layer) {
+			im.Layers = append(im.Layers, layer)
+		}
 	}
 	return nil
 }
 
-func open(ctx context.Context, reference string) (name.Reference, v1.Image, error) {
-	ref, err := name.ParseReference(reference)
-	if err != nil {
-		return nil, nil, gang.RefuseField("image", "%.300q is not an OCI reference such as registry.example/wan:1", reference)
+// Config downloads the image's configuration.
+func (im *Image) Config(ctx context.Context) (none catalog.ImageConfig, _ error) {
+	var data bytes.Buffer
+	if err := im.download(ctx, im.config, &data); err != nil {
+		return none, err
 	}
-	img, err := remote.Image(ref, remote.WithContext(ctx), remote.WithAuthFromKeychain(authn.DefaultKeychain),
-		remote.WithPlatform(v1.Platform{OS: "linux", Architecture: runtime.GOARCH}))
-	if e, ok := errors.AsType[*transport.Error](err); ok {
-		switch e.StatusCode {
-		case http.StatusNotFound:
-			err = gang.RefuseField("image", "%s was not found in its registry", reference)
-		case http.StatusUnauthorized, http.StatusForbidden:
-			err = gang.RefuseField("image", "access to %s was denied: check the name, and the Docker credentials of the gangd agents", reference)
-		}
+	var file v1.ConfigFile
+	if err := json.Unmarshal(data.Bytes(), &file); err != nil {
+		return none, ContentError{gang.RefuseField("image", "%s has an invalid configuration: %.200v", im.pull.Ref, err)}
 	}
-	return ref, img, err
-}
-
-// buildCommand runs at a low priority, because compression uses every core of the leader.
-func buildCommand(ctx context.Context, apptainer, source, path string) *exec.Cmd {
-	dir := filepath.Dir(path)
-	cmd := exec.CommandContext(ctx, "nice", "-n", "10", apptainer, "--quiet", "build", "--disable-cache", "--notest", path, "oci:"+source)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "APPTAINER_CONFIGDIR=" + dir}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = time.Second
-	return cmd
+	if file.OS != "linux" && file.OS != "" { // Docker accepts an image that names no system
+		return none, ContentError{gang.RefuseField("image", "%s is not a Linux image", im.pull.Ref)}
+	}
+	c := file.Config
+	return catalog.ImageConfig{
+		Tenant: im.pull.Tenant, Source: im.pull.Ref.Repository() + "@" + im.Digest, Layers: im.stack,
+		Entrypoint: c.Entrypoint, Cmd: c.Cmd, Env: c.Env, WorkDir: c.WorkingDir, User: c.User,
+	}, nil
 }

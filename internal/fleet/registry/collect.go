@@ -2,6 +2,7 @@ package registry
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -29,6 +30,31 @@ const (
 type tombstone struct {
 	Schema  int      `json:"v"`
 	Digests []string `json:"digests"`
+
+	// The other fields describe a layer of an unpublished image, which is kept until Due.
+	Due   int64  `json:"due_ms,omitempty"`
+	Owner string `json:"owner,omitempty"`
+	Layer string `json:"layer,omitempty"`
+	Bytes int64  `json:"bytes,omitempty"`
+
+	key string
+}
+
+func (t tombstone) isDue() bool { return t.Due <= time.Now().UnixMilli() }
+
+// tombstones returns them in the order in which they become due.
+func (c *content) tombstones(ctx context.Context) (all []tombstone, _ error) {
+	records, err := c.cfg.Load(ctx, tombstonePrefix)
+	for key, value := range records {
+		t := tombstone{key: key}
+		if err := gang.Decode(key, value, &t, func(string) error { return nil }); err != nil || len(t.Digests) == 0 {
+			c.cfg.Log.Error("skipping a corrupt record", "key", key, "error", err)
+			continue
+		}
+		all = append(all, t)
+	}
+	slices.SortFunc(all, func(a, b tombstone) int { return cmp.Compare(a.Due, b.Due) })
+	return all, err
 }
 
 func tombstoneOf(pins gang.Pins) gang.Change {
@@ -39,10 +65,11 @@ func tombstoneOf(pins gang.Pins) gang.Change {
 	return gang.Change{Key: tombstonePrefix + rand.Text(), Value: gang.Encode(t)}
 }
 
-// run collects garbage periodically, and whenever there are tombstones.
+// run collects garbage periodically, and whenever tombstones are due.
 func (c *content) run(ctx context.Context) {
 	for due := false; ; {
-		tombstones, err := c.cfg.Load(ctx, tombstonePrefix)
+		tombstones, err := c.tombstones(ctx)
+		tombstones = slices.DeleteFunc(tombstones, func(t tombstone) bool { return !t.isDue() })
 		if err == nil && (due || len(tombstones) > 0) {
 			err = c.collect(ctx, tombstones)
 		}
@@ -61,7 +88,7 @@ func (c *content) run(ctx context.Context) {
 }
 
 // collect deletes pieces, then manifests, then tombstones, so the next leader can finish the job.
-func (c *content) collect(ctx context.Context, tombstones map[string][]byte) error {
+func (c *content) collect(ctx context.Context, tombstones []tombstone) error {
 	if len(c.table.corrupt) > 0 {
 		return errors.New("a corrupt model record may refer to them")
 	}
@@ -73,25 +100,21 @@ func (c *content) collect(ctx context.Context, tombstones map[string][]byte) err
 	var manifests []string
 	var done []gang.Batch
 	models := c.table.list()
-	for key, value := range tombstones {
-		var t tombstone
-		if err := gang.Decode(key, value, &t, func(string) error { return nil }); err != nil {
-			return err
-		}
+	for _, t := range tombstones {
 		for _, digest := range t.Digests {
 			if !slices.ContainsFunc(models, func(m catalog.Model) bool { return m.Has(digest) }) {
 				manifests = append(manifests, weights.ManifestKey(digest))
 			}
 		}
-		done = append(done, gang.Batch{{Key: key}})
+		done = append(done, gang.Batch{{Key: t.key}})
 	}
 	pieces, err := c.unusedPieces(ctx, manifests)
 	if err != nil {
 		return err
 	}
 	for _, keys := range [][]string{pieces, manifests} {
-		if err := c.delete(ctx, keys); err != nil {
-			return err
+		if deleted, err := c.delete(ctx, keys); err != nil || deleted < len(keys) {
+			return err // the end of the import that holds the rest starts another collection
 		}
 	}
 	return c.table.commit(done...)
@@ -137,18 +160,23 @@ func (c *content) readManifest(ctx context.Context, o blob.Object) (*weights.Man
 }
 
 // delete confirms the leadership before each group, because the next leader may publish these objects again.
-func (c *content) delete(ctx context.Context, keys []string) error {
+// It skips held pieces.
+func (c *content) delete(ctx context.Context, keys []string) (deleted int, _ error) {
 	for chunk := range slices.Chunk(keys, parallelRequests) {
-		if err := c.table.commit(); err != nil {
-			return err
-		}
-		var group errgroup.Group
-		for _, key := range chunk {
-			group.Go(func() error { return c.cfg.Blobs.Remove(ctx, key) })
-		}
-		if err := group.Wait(); err != nil {
-			return err
+		err := c.holds.withUnheld(chunk, func(keys []string) error {
+			if err := c.table.commit(); err != nil {
+				return err
+			}
+			var group errgroup.Group
+			for _, key := range keys {
+				group.Go(func() error { return c.cfg.Blobs.Remove(ctx, key) })
+			}
+			deleted += len(keys)
+			return group.Wait()
+		})
+		if err != nil {
+			return 0, err
 		}
 	}
-	return nil
+	return deleted, nil
 }

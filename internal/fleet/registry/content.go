@@ -26,12 +26,13 @@ type content struct {
 	table   *table
 	removed chan struct{}
 	turn    *semaphore.Weighted
+	holds   holds
 	// sizes remembers the pieces that an interrupted publication has found.
 	sizes sync.Map
 }
 
 func newContent(cfg Config, t *table) *content {
-	return &content{cfg: cfg, table: t, removed: make(chan struct{}, 1), turn: semaphore.NewWeighted(1)}
+	return &content{cfg: cfg, table: t, removed: make(chan struct{}, 1), turn: semaphore.NewWeighted(1), holds: holds{keys: map[string][]*importJob{}}}
 }
 
 func (c *content) publish(ctx context.Context, name, source string, files []weights.File) (catalog.Version, error) {
@@ -45,20 +46,25 @@ func (c *content) publish(ctx context.Context, name, source string, files []weig
 		return v, err
 	}
 	defer c.turn.Release(1)
-	if err := c.checkPieces(ctx, manifest); err != nil {
+	if err := c.checkPieces(ctx, manifest.Distinct()); err != nil {
 		return v, err
 	}
 	c.sizes.Clear()
-	if _, err := c.cfg.Blobs.PutContent(ctx, weights.ManifestPrefix, bytes.NewReader(data), "", "application/json"); err != nil {
-		return v, storeError(err)
+	if err := c.putManifest(ctx, data); err != nil {
+		return v, err
 	}
 	return v, c.table.add(name, v)
 }
 
-func (c *content) checkPieces(ctx context.Context, m *weights.Manifest) error {
+func (c *content) putManifest(ctx context.Context, data []byte) error {
+	_, err := c.cfg.Blobs.PutContent(ctx, weights.ManifestPrefix, bytes.NewReader(data), "", "application/json")
+	return storeError(err)
+}
+
+func (c *content) checkPieces(ctx context.Context, files []weights.File) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelRequests)
-	for _, f := range m.Distinct() {
+	for _, f := range files {
 		for i := range f.Pieces {
 			group.Go(func() error { return c.checkPiece(ctx, f, i) })
 		}

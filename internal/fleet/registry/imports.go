@@ -1,200 +1,193 @@
 package registry
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
+	"reflect"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sync/semaphore"
+
 	"github.com/gangd/gangd/internal/fleet/catalog"
-	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/fleet/image"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 const (
-	maxQueuedImports = 64
-	importTimeout    = 2 * time.Hour
-	// importWait is for how long after its start requests wait for an import. It is below the API's timeout.
-	importWait = 20 * time.Second
+	// parallelImports is how many tenants import at once, each one image. The operator's import runs beside them.
+	parallelImports = 2
+	// maxImports bounds the unfinished imports of all tenants, and separately the operator's.
+	maxImports = 1024
+	// Requests wait until an import is firstWait old, and for at least pollWait, before they report its progress.
+	firstWait = 3 * time.Second
+	pollWait  = time.Second
 	// failureMemory is how long a failure is reported before the import is tried again.
 	failureMemory = 10 * time.Second
-	// Each failed build doubles that time. After maxBuilds in a row, the image is refused.
-	maxBuilds = 5
-	// buildMemory is how long failed builds are counted after the last attempt.
-	buildMemory = time.Hour
 )
 
-// Images reads OCI registries. Errors that a retry cannot fix are *gang.RefusedError.
-type Images interface {
-	// Resolve returns REPOSITORY@DIGEST for a reference.
-	Resolve(ctx context.Context, reference string) (string, error)
-	// Convert builds a SIF file, which exists until use returns.
-	// Its error wraps catalog.ErrBuild if the conversion itself failed.
-	Convert(ctx context.Context, resolved string, use func(path string) error) error
-}
-
-// imports converts container images into versions, one at a time.
+// imports schedules image imports. Each owner has at most one waiting for a slot, and slots are
+// granted in order of arrival, so tenants take turns.
 type imports struct {
-	cfg     Config
-	table   *table
-	content *content
-	queue   chan *importJob
+	log   hclog.Logger
+	queue chan func(context.Context)
+	slots *semaphore.Weighted
+
+	starting sync.Mutex // held from counting a tenant's images until its new job is listed
 
 	mu   sync.Mutex
-	jobs map[string]*importJob // by reference
+	jobs map[pullKey]*importJob
 }
+
+// pullKey has the reference as submitted, so that a repeated request finds its job without resolving a tag.
+type pullKey struct{ name, reference string }
+
+func keyOf(pull catalog.Pull) pullKey { return pullKey{pull.Name(), pull.Ref.String()} }
 
 type importJob struct {
-	image          string
-	started, ended time.Time // ended is guarded by imports.mu
-	done           chan struct{}
-	err            error
-	// failedBuilds includes those of earlier jobs for the image. It is guarded by imports.mu.
-	failedBuilds int
+	pull           catalog.Pull
+	image          *image.Image
+	turn           *semaphore.Weighted // shared by the owner's unfinished jobs
+	started, ended time.Time           // ended is guarded by imports.mu
+	running        atomic.Bool
+	bytes          atomic.Int64
+
+	done    chan struct{}
+	version catalog.Version
+	err     error
 }
 
-// backoff is how long the job's failure is reported.
-func (j *importJob) backoff() time.Duration {
-	if j.failedBuilds == 0 || j.failedBuilds >= maxBuilds {
-		return failureMemory
+func newImports(log hclog.Logger) *imports {
+	return &imports{log: log, jobs: map[pullKey]*importJob{}, queue: make(chan func(context.Context), 2*maxImports), slots: semaphore.NewWeighted(parallelImports)}
+}
+
+func (j *importJob) progress() catalog.Import {
+	p := catalog.Import{Name: j.pull.Name(), Image: j.pull.Ref.String(), Bytes: j.bytes.Load(), Queued: !j.running.Load()}
+	for _, layer := range j.image.Layers {
+		p.TotalBytes += layer.Bytes
 	}
-	return failureMemory << (j.failedBuilds - 1)
+	return p
 }
 
-func newImports(cfg Config, t *table, c *content) *imports {
-	return &imports{cfg: cfg, table: t, content: c, queue: make(chan *importJob, maxQueuedImports), jobs: map[string]*importJob{}}
-}
-
-// ensure imports an image on first use. Later submissions do not contact its registry.
-func (im *imports) ensure(ctx context.Context, image string) error {
-	if _, err := im.table.get(catalog.ImagePrefix + image); !errors.Is(err, catalog.ErrNotFound) {
-		return err
-	}
-	return im.pull(ctx, image)
-}
-
-func (im *imports) pull(ctx context.Context, image string) error {
-	job, err := im.join(image)
-	if err != nil {
-		return err
-	}
+func (j *importJob) wait(ctx context.Context) (none catalog.Version, _ error) {
 	select {
-	case <-job.done:
-		return job.err
+	case <-j.done:
+		return j.version, j.err
 	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(time.Until(job.started.Add(importWait))):
-		return fmt.Errorf("image %s is %w: wait for it with \"gangd model pull %[1]s\"", image, catalog.ErrConverting)
+		return none, ctx.Err()
+	case <-time.After(max(pollWait, time.Until(j.started.Add(firstWait)))):
+		return none, j.progress()
 	}
 }
 
-// join returns the unfinished job for an image, starting one if necessary, or its recent failure.
-func (im *imports) join(image string) (*importJob, error) {
-	im.mu.Lock()
-	defer im.mu.Unlock()
-	maps.DeleteFunc(im.jobs, func(_ string, j *importJob) bool {
-		age := time.Since(j.ended)
-		return !j.ended.IsZero() && (j.err == nil || age > buildMemory || j.failedBuilds == 0 && age > failureMemory)
+// await returns the outcome of an unfinished or recently failed import of the same reference, if there is one.
+func (q *imports) await(ctx context.Context, pull catalog.Pull) (err error) {
+	if job := q.find(pull); job != nil {
+		_, err = job.wait(ctx)
+	}
+	return err
+}
+
+func (q *imports) find(pull catalog.Pull) *importJob {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	own := keyOf(pull)
+	maps.DeleteFunc(q.jobs, func(key pullKey, j *importJob) bool {
+		// Other credentials or another policy may succeed.
+		return !j.ended.IsZero() && (j.err == nil || time.Since(j.ended) > failureMemory || key == own && !reflect.DeepEqual(j.pull, pull))
 	})
-	job := &importJob{image: image, started: time.Now(), done: make(chan struct{})}
-	if last := im.jobs[image]; last != nil {
-		if last.ended.IsZero() || time.Since(last.ended) <= last.backoff() {
-			return last, last.err
-		}
-		job.failedBuilds = last.failedBuilds
-	}
-	select {
-	case im.queue <- job:
-		im.jobs[image] = job
-		return job, nil
-	default:
-		return nil, fmt.Errorf("%d images are waiting for conversion: %w", maxQueuedImports, gang.ErrOverloaded)
-	}
+	return q.jobs[own]
 }
 
-func (im *imports) run(ctx context.Context) {
+// noteFailure makes await report an error that occurred before there was a job.
+func (q *imports) noteFailure(pull catalog.Pull, err error) {
+	job := &importJob{pull: pull, image: new(image.Image), ended: time.Now(), done: make(chan struct{}), err: err}
+	close(job.done)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.jobs[keyOf(pull)] = cmp.Or(q.jobs[keyOf(pull)], job)
+}
+
+// unfinished returns the queued and running jobs, oldest first.
+func (q *imports) unfinished() []*importJob {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	jobs := slices.SortedFunc(maps.Values(q.jobs), func(a, b *importJob) int { return a.started.Compare(b.started) })
+	return slices.DeleteFunc(jobs, func(j *importJob) bool { return !j.ended.IsZero() })
+}
+
+type importFunc func(context.Context, *importJob) (catalog.Version, error)
+
+// start queues a job, provided that admit accepts one more beside so many pending ones of its owner.
+func (q *imports) start(pull catalog.Pull, im *image.Image, admit func(pending int) error, work importFunc) (*importJob, error) {
+	q.starting.Lock()
+	defer q.starting.Unlock()
+	if job := q.find(pull); job != nil {
+		if job.image.Digest != im.Digest {
+			return nil, removedError(pull)
+		}
+		return job, nil
+	}
+	job := &importJob{pull: pull, image: im, turn: semaphore.NewWeighted(1), started: time.Now(), done: make(chan struct{})}
+	all, own := q.unfinished(), 0
+	for _, j := range all {
+		if j.pull.Tenant == pull.Tenant {
+			own, job.turn = own+1, j.turn
+		}
+	}
+	if own >= maxImports || pull.Tenant != "" && len(all) >= maxImports {
+		return nil, fmt.Errorf("%d images are waiting to be imported: %w", len(all), gang.ErrOverloaded)
+	}
+	if err := admit(own); err != nil {
+		return nil, err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.jobs[keyOf(pull)] = job
+	q.queue <- func(ctx context.Context) { // the queue has room for every unfinished job
+		v, err := q.inTurn(ctx, job, work)
+		if ctx.Err() != nil {
+			err = gang.ErrNotLeading
+		} else if err != nil {
+			q.log.Warn("failed to import an image", "tenant", pull.Tenant, "image", pull.Ref, "error", err)
+		}
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		job.ended, job.version, job.err = time.Now(), v, importError(pull, err)
+		close(job.done)
+	}
+	return job, nil
+}
+
+func (q *imports) inTurn(ctx context.Context, job *importJob, work importFunc) (catalog.Version, error) {
+	needed := []*semaphore.Weighted{job.turn}
+	if job.pull.Tenant != "" {
+		needed = append(needed, q.slots)
+	}
+	for _, s := range needed {
+		if err := s.Acquire(ctx, 1); err != nil {
+			return catalog.Version{}, err
+		}
+		defer s.Release(1)
+	}
+	job.running.Store(true)
+	return work(ctx, job)
+}
+
+func (q *imports) run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case job := <-im.queue:
-			err := im.importImage(ctx, job.image)
-			if ctx.Err() != nil {
-				err = gang.ErrNotLeading
-			}
-			im.finish(job, err)
+		case job := <-q.queue:
+			running.Go(func() { job(ctx) })
 		}
 	}
-}
-
-func (im *imports) finish(job *importJob, err error) {
-	im.mu.Lock()
-	defer im.mu.Unlock()
-	if errors.Is(err, catalog.ErrBuild) {
-		if job.failedBuilds++; job.failedBuilds >= maxBuilds {
-			err = gang.RefuseField("image", "%v (%d attempts)", err, job.failedBuilds)
-		}
-	}
-	if err != nil {
-		im.cfg.Log.Warn("failed to import an image", "image", job.image, "error", err)
-	}
-	job.ended, job.err = time.Now(), importError(job.image, err)
-	close(job.done)
-}
-
-func (im *imports) importImage(ctx context.Context, image string) error {
-	ctx, cancel := context.WithTimeout(ctx, importTimeout)
-	defer cancel()
-	resolved, err := im.cfg.Images.Resolve(ctx, image)
-	if err != nil {
-		return err
-	}
-	name := catalog.ImagePrefix + image
-	v, found, err := im.reuse(ctx, name, resolved)
-	if err == nil && !found {
-		v, err = im.convert(ctx, name, resolved)
-	}
-	if err != nil {
-		return err
-	}
-	return im.table.update(name, func(m *catalog.Model) error {
-		if _, err := m.Find(v.Digest); err != nil {
-			return err
-		}
-		if v.Digest == m.Current {
-			return nil // a tag that has not moved leaves a rollout alone
-		}
-		return m.Promote(v.Digest)
-	})
-}
-
-// reuse lists an earlier conversion of the same image under name.
-func (im *imports) reuse(ctx context.Context, name, resolved string) (_ catalog.Version, found bool, _ error) {
-	if err := im.content.turn.Acquire(ctx, 1); err != nil {
-		return catalog.Version{}, false, err
-	}
-	defer im.content.turn.Release(1)
-	for _, m := range im.table.list() {
-		for _, v := range m.Versions {
-			if v.Source == resolved && m.Pin(v.Digest).Kind == gang.PinImage && m.Owner() == "" {
-				return v, true, im.table.add(name, v)
-			}
-		}
-	}
-	return catalog.Version{}, false, nil
-}
-
-func (im *imports) convert(ctx context.Context, name, resolved string) (catalog.Version, error) {
-	im.cfg.Log.Info("converting an image", "image", resolved)
-	var file weights.File
-	err := im.cfg.Images.Convert(ctx, resolved, func(path string) (err error) {
-		file, err = Pieces{im.cfg.Blobs}.putFile(ctx, path)
-		return err
-	})
-	if err != nil {
-		return catalog.Version{}, err
-	}
-	return im.content.publish(ctx, name, resolved, []weights.File{file})
 }

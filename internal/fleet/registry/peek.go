@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Peek is Pin without effects: it converts no image, holds no version, and does not count
-// towards a rollout. An image that has not been converted gets a pin without a digest.
+// Peek is Pin without effects: it imports no image, holds no version, and does not count
+// towards a rollout. An image that has not been imported gets a pin without a digest.
 func (r *Registry) Peek(ctx context.Context, spec *gang.Spec, image string) error {
 	t, err := r.leading(ctx)
 	if err != nil {
@@ -28,7 +28,7 @@ func (r *Registry) Peek(ctx context.Context, spec *gang.Spec, image string) erro
 	if ref, named := spec.OwnImage(); named {
 		var pin gang.Pin // a tag is not resolved
 		pull := catalog.Pull{Tenant: spec.Tenant, Ref: ref}
-		if v, stored := t.table.tenantImage(pull); stored {
+		if v, stored := t.table.image(pull, ref.Digest); stored {
 			pin, _ = t.table.peek(pull.Name(), v.Digest)
 		}
 		spec.Pins = append(spec.Pins, pin)

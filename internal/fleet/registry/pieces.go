@@ -5,11 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -17,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-const parallelUploads = 8
+const pieceType = "application/octet-stream"
 
 // Pieces stores the content-addressed pieces of files.
 type Pieces struct{ blobs *blob.Store }
@@ -44,31 +39,9 @@ func (p Pieces) PutPiece(ctx context.Context, sum string, data []byte) error {
 	if actual := weights.Sum(data); actual != sum {
 		return gang.RefuseField("sha256", "the content has SHA-256 %s", actual)
 	}
-	const contentType = "application/octet-stream"
 	if _, err := p.PieceSize(ctx, sum); err == nil {
-		return storeError(p.blobs.Replace(ctx, weights.PieceKey(sum), data, contentType))
+		return storeError(p.blobs.Replace(ctx, weights.PieceKey(sum), data, pieceType))
 	}
-	_, err := p.blobs.PutContent(ctx, weights.PiecePrefix, bytes.NewReader(data), "", contentType)
+	_, err := p.blobs.PutContent(ctx, weights.PiecePrefix, bytes.NewReader(data), "", pieceType)
 	return storeError(err)
-}
-
-// putFile stores a local file, and returns its manifest entry.
-func (p Pieces) putFile(ctx context.Context, path string) (weights.File, error) {
-	file := weights.File{Path: filepath.Base(path)}
-	f, err := os.Open(path)
-	if err != nil {
-		return file, err
-	}
-	defer f.Close()
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallelUploads)
-	for {
-		data, err := io.ReadAll(io.LimitReader(f, weights.PieceBytes))
-		if err = errors.Join(err, ctx.Err()); err != nil || len(data) == 0 {
-			return file, errors.Join(group.Wait(), err)
-		}
-		sum := weights.Sum(data)
-		file.Pieces, file.Bytes = append(file.Pieces, sum), file.Bytes+int64(len(data))
-		group.Go(func() error { return p.PutPiece(ctx, sum, data) })
-	}
 }

@@ -18,7 +18,7 @@ func (r *Registry) Pin(ctx context.Context, spec *gang.Spec, image string) (rele
 		return nil, err
 	}
 	if image != "" {
-		if err := t.imports.ensure(ctx, image); err != nil {
+		if err := t.images.ensure(ctx, image); err != nil {
 			return nil, err
 		}
 	}

@@ -15,7 +15,7 @@ import (
 const (
 	// minLookupsPerMinute lets one submission name as many images as max_images can allow.
 	minLookupsPerMinute = 300
-	// refusalMemory is how long a refused conversion is not repeated.
+	// refusalMemory is how long a refused import is not repeated.
 	refusalMemory = 5 * time.Minute
 	// maxPullRecords bounds the remembered tenants, and the remembered refusals.
 	maxPullRecords = 4096
@@ -64,18 +64,18 @@ func (p pullLimits) lookUp(now time.Time, tenant string, submissionsPerMinute in
 	}
 }
 
-func refusalKeyOf(pull catalog.Pull) refusalKey {
-	return refusalKey{pull.Tenant, pull.Ref.Digest, fmt.Sprint(pull.Policy)}
+func refusalKeyOf(pull catalog.Pull, digest string) refusalKey {
+	return refusalKey{pull.Tenant, digest, fmt.Sprint(pull.Policy)}
 }
 
-// refuse remembers why a resolved image cannot be converted.
-func (p pullLimits) refuse(now time.Time, pull catalog.Pull, err error) {
-	p.refusals.Add(refusalKeyOf(pull), refusal{err, now.Add(refusalMemory)})
+// refuse remembers why a resolved image cannot be imported.
+func (p pullLimits) refuse(now time.Time, pull catalog.Pull, digest string, err error) {
+	p.refusals.Add(refusalKeyOf(pull, digest), refusal{err, now.Add(refusalMemory)})
 }
 
 // refused returns the recent refusal of a resolved image, if there is one.
-func (p pullLimits) refused(now time.Time, pull catalog.Pull) error {
-	if r, found := p.refusals.Get(refusalKeyOf(pull)); found && now.Before(r.until) {
+func (p pullLimits) refused(now time.Time, pull catalog.Pull, digest string) error {
+	if r, found := p.refusals.Get(refusalKeyOf(pull, digest)); found && now.Before(r.until) {
 		return r.err
 	}
 	return nil

@@ -43,12 +43,10 @@ type Cluster interface {
 // Config holds a registry's dependencies.
 type Config struct {
 	// Load returns the Consul records below a prefix, by key.
-	Load         func(ctx context.Context, prefix string) (map[string][]byte, error)
-	Blobs        *blob.Store
-	Cluster      Cluster
-	Images       Images
-	TenantImages TenantImages
-	Log          hclog.Logger
+	Load    func(ctx context.Context, prefix string) (map[string][]byte, error)
+	Blobs   *blob.Store
+	Cluster Cluster
+	Log     hclog.Logger
 }
 
 // Registry is safe for concurrent use. Every agent stores pieces; the other methods need Lead.
@@ -66,10 +64,7 @@ type term struct {
 	table    *table
 	content  *content
 	rollouts *rollouts
-	imports  *imports
-
-	conversions  *conversions
-	tenantImages *tenantImages
+	images   *images
 }
 
 // New returns a registry that does not lead yet.
@@ -90,15 +85,12 @@ func (r *Registry) Lead(ctx context.Context, held Term) {
 	t := &term{table: newTable(ctx, held, records, r.cfg.Log)}
 	t.content = newContent(r.cfg, t.table)
 	t.rollouts = newRollouts(r.cfg, t.table)
-	t.imports = newImports(r.cfg, t.table, t.content)
-	t.conversions = newConversions(r.cfg, t.table, t.content)
-	t.tenantImages = &tenantImages{cfg: r.cfg, table: t.table, conversions: t.conversions, remove: r.Remove}
+	t.images = &images{cfg: r.cfg, table: t.table, content: t.content, imports: newImports(r.cfg.Log), quota: &imageQuota{r.cfg, t.table, t.content.removed}, limits: newPullLimits()}
 	var workers sync.WaitGroup
 	workers.Go(func() { t.content.run(ctx) })
 	workers.Go(func() { t.rollouts.run(ctx) })
-	workers.Go(func() { t.imports.run(ctx) })
-	workers.Go(func() { t.conversions.run(ctx) })
-	workers.Go(func() { t.tenantImages.run(ctx) })
+	workers.Go(func() { t.images.imports.run(ctx) })
+	workers.Go(func() { t.images.quota.run(ctx) })
 	r.setTerm(t)
 	<-ctx.Done()
 	r.setTerm(nil)

@@ -20,20 +20,18 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// fixture is a registry on a real blob store. It plays Consul, the cluster and an OCI registry.
+// fixture is a registry on a real blob store. It stands in for Consul and the cluster.
 type fixture struct {
 	t      *testing.T
 	r      *Registry
 	dir    string
 	resign func()
 
-	mu          sync.Mutex
-	records     map[string][]byte
-	usage       catalog.Usage
-	warm        int
-	declared    catalog.Declaration
-	tag         string
-	conversions int
+	mu       sync.Mutex
+	records  map[string][]byte
+	usage    catalog.Usage
+	warm     int
+	declared catalog.Declaration
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -47,7 +45,7 @@ func (f *fixture) failOver() {
 	f.resign()
 	blobs, err := blob.Open(f.t.Context(), "file://"+f.dir)
 	f.must(err)
-	f.r = New(Config{Load: f.load, Blobs: blobs, Cluster: f, Images: f, Log: hclog.NewNullLogger()})
+	f.r = New(Config{Load: f.load, Blobs: blobs, Cluster: f, Log: hclog.NewNullLogger()})
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var leading sync.WaitGroup
 	leading.Go(func() { f.r.Lead(ctx, f) })
@@ -100,19 +98,6 @@ func (f *fixture) CheckTemplate(_ context.Context, name string) error {
 		return gang.RefuseField("template", "%s does not exist", name)
 	}
 	return nil
-}
-
-func (f *fixture) Resolve(context.Context, string) (string, error) {
-	if f.tag == "" {
-		return "", errors.New("connection refused")
-	}
-	return f.tag, nil
-}
-
-func (f *fixture) Convert(_ context.Context, resolved string, use func(string) error) error {
-	f.conversions++
-	path := filepath.Join(f.t.TempDir(), catalog.ImageFile)
-	return errors.Join(os.WriteFile(path, []byte(resolved), 0o600), use(path))
 }
 
 func (f *fixture) must(err error) {
@@ -315,28 +300,5 @@ func TestRollout_DeclaresItsLanesUntilItEnds(t *testing.T) {
 		f.eventually("the lanes are declared", declared)
 		f.must(end())
 		f.eventually(name+" withdraws them", func() bool { return !declared() })
-	}
-}
-
-func TestImageIsConvertedOnceAndStaysPinned(t *testing.T) {
-	f := newFixture(t)
-	if _, err := f.r.Pin(t.Context(), new(gang.Spec), "down:1"); !errors.Is(err, gang.ErrNotNow) {
-		t.Errorf("with the OCI registry down: %v", err)
-	}
-	f.tag = "wan@sha256:1"
-	var gangs sync.WaitGroup
-	for i := range 8 {
-		gangs.Go(func() { f.pinned(gang.Spec{}, fmt.Sprint("wan:", i%2)) })
-	}
-	gangs.Wait()
-	first := f.pinned(gang.Spec{}, "wan:0")
-	f.failOver()
-	f.tag = "wan@sha256:2"
-	if got := f.pinned(gang.Spec{}, "wan:1"); got != first || !weights.IsSum(got) || f.conversions != 1 {
-		t.Errorf("got %s after %d conversions, want %s after one", got, f.conversions, first)
-	}
-	f.must(f.r.Pull(t.Context(), "wan:1"))
-	if got := f.pinned(gang.Spec{}, "wan:1"); got == first || !weights.IsSum(got) {
-		t.Errorf("after a pull of the moved tag, a gang got %s", got)
 	}
 }

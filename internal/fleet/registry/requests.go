@@ -79,16 +79,16 @@ func (r *Registry) Remove(ctx context.Context, name, version string) error {
 	if err != nil {
 		return err
 	}
-	if err := t.table.remove(name, version, func(pins gang.Pins) error { return r.checkUnused(ctx, pins) }); err != nil {
+	if err := t.table.remove(name, version, func(pins gang.Pins) error { return checkUnused(ctx, r.cfg.Cluster, pins) }); err != nil {
 		return err
 	}
 	mailbox.Notify(t.content.removed)
 	return nil
 }
 
-func (r *Registry) checkUnused(ctx context.Context, pins gang.Pins) error {
+func checkUnused(ctx context.Context, cluster Cluster, pins gang.Pins) error {
 	for _, pin := range pins {
-		usage, err := r.cfg.Cluster.Usage(ctx, pin.Digest)
+		usage, err := cluster.Usage(ctx, pin.Digest)
 		if err != nil {
 			return err
 		}
@@ -157,12 +157,22 @@ func (r *Registry) change(ctx context.Context, name string, change func(*catalog
 	return t.table.update(name, change)
 }
 
-// Pull resolves an image reference again, converts the image if it is new, and makes it current.
-// The error wraps catalog.ErrConverting while the conversion continues in the background.
+// Pull resolves an image reference again, imports the image if it is new, and makes it current.
+// The error wraps catalog.ErrConverting while the import continues in the background.
 func (r *Registry) Pull(ctx context.Context, image string) error {
 	t, err := r.leading(ctx)
 	if err != nil {
 		return err
 	}
-	return t.imports.pull(ctx, image)
+	return t.images.pull(ctx, image)
+}
+
+// Imports returns the unfinished imports of all owners, oldest first.
+func (r *Registry) Imports() (all []catalog.Import) {
+	if t, _ := r.currentTerm(); t != nil {
+		for _, job := range t.images.imports.unfinished() {
+			all = append(all, job.progress())
+		}
+	}
+	return all
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 
@@ -108,6 +109,15 @@ func (t *table) update(name string, change func(*catalog.Model) error) error {
 	return t.store(m)
 }
 
+// updateIfChanged is update, but does not wait for Consul if the change has no effect.
+func (t *table) updateIfChanged(name string, change func(*catalog.Model) error) error {
+	m, err := t.get(name)
+	if changed := m; err != nil || change(&changed) == nil && reflect.DeepEqual(m, changed) {
+		return err
+	}
+	return t.update(name, change)
+}
+
 // store commits a record, or deletes it if it has no versions. The caller holds writing.
 func (t *table) store(m catalog.Model, also ...gang.Change) error {
 	change := gang.Change{Key: catalog.Key(m.Name)}
@@ -148,6 +158,12 @@ func (t *table) acquire(name, version string) (gang.Pin, error) {
 	}
 	t.accepting[pin]++
 	return pin, nil
+}
+
+func (t *table) isAccepting(pin gang.Pin) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.accepting[pin] > 0
 }
 
 func (t *table) release(pins gang.Pins) {

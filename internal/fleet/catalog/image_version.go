@@ -1,0 +1,55 @@
+package catalog
+
+import (
+	"slices"
+	"strings"
+)
+
+const (
+	// layeredSuffix ends the Source of an image that is stored as layers. A released leader would
+	// drop a new field when it rewrites the record, and would take an unmarked Source for a SIF file's.
+	layeredSuffix = "#layers"
+	// maxAliases keeps a record within one Consul transaction.
+	maxAliases = 128
+)
+
+// Alias is a tag or index digest, with the version that it last pointed to. Losing one costs only a lookup.
+type Alias struct {
+	Name    string `json:"name"`
+	Version string `json:"version"`
+}
+
+// LayeredSource returns the Source of an image that is stored as layers.
+func LayeredSource(repository, digest string) string {
+	return repository + "@" + digest + layeredSuffix
+}
+
+// Origin returns Source for display.
+func (v Version) Origin() string { return strings.TrimSuffix(v.Source, layeredSuffix) }
+
+// OCIDigest returns the digest of an image's manifest in its registry.
+func (v Version) OCIDigest() string {
+	_, digest, _ := strings.Cut(v.Origin(), "@")
+	return digest
+}
+
+// Image returns the version with an OCI digest or an alias.
+func (m Model) Image(id string) (Version, bool) {
+	for _, v := range m.Versions {
+		if id != "" && v.OCIDigest() == id || slices.Contains(m.Aliases, Alias{id, v.Digest}) {
+			return v, true
+		}
+	}
+	return Version{}, false
+}
+
+// SetAlias points a name to a version, or to none if version is empty. It may drop the oldest alias.
+func (m *Model) SetAlias(name, version string) {
+	if slices.Contains(m.Aliases, Alias{name, version}) {
+		return
+	}
+	m.Aliases = slices.DeleteFunc(slices.Clone(m.Aliases), func(a Alias) bool { return a.Name == name || !m.Has(a.Version) })
+	if version != "" {
+		m.Aliases = append(m.Aliases[max(0, len(m.Aliases)+1-maxAliases):], Alias{name, version})
+	}
+}

@@ -1,0 +1,128 @@
+package image
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
+)
+
+// The limits apply to each chunk, so that a download of any size continues while it makes progress.
+const (
+	chunkBytes  = 1 << 20
+	maxAttempts = 10
+	// maxDenials allows for an expired token or signed URL.
+	maxDenials = 3
+)
+
+// Tests shorten these.
+var (
+	stallTimeout = time.Minute
+	firstBackoff = 250 * time.Millisecond
+)
+
+// download copies a blob to w, resuming after failures, and then verifies it.
+func (im *Image) download(ctx context.Context, b Blob, w io.Writer) error {
+	hash := sha256.New()
+	t := &transfer{image: im, blob: b, to: io.MultiWriter(hash, w)}
+	delay, attempts, denials := retry.Exponential(firstBackoff, 30*time.Second), 0, 0
+	for t.offset < b.Bytes {
+		chunk := t.offset / chunkBytes
+		err := t.attempt(ctx)
+		if final := cmp.Or(t.writeErr, ctx.Err()); final != nil {
+			return final
+		} else if err == nil {
+			break
+		}
+		if t.offset/chunkBytes > chunk {
+			attempts, denials = 0, 0
+			delay.Reset()
+		}
+		cause := pullError(im.pull, err)
+		if statusOf(err) != 0 && !errors.Is(cause, ErrUnavailable) {
+			denials++
+		}
+		if denials == maxDenials || errors.As(err, new(*gang.RefusedError)) {
+			return cause
+		}
+		if attempts++; attempts == maxAttempts || retry.Sleep(ctx, delay.NextBackOff()) != nil {
+			return fmt.Errorf("download blob %.12s: %v (%d attempts)", b.SHA256, cause, attempts)
+		}
+		im.session = nil
+	}
+	if hex.EncodeToString(hash.Sum(nil)) != b.SHA256 {
+		return fmt.Errorf("blob %.12s does not match the digest and size in its manifest", b.SHA256)
+	}
+	return nil
+}
+
+// transfer is the state of a download between its requests.
+type transfer struct {
+	image    *Image
+	blob     Blob
+	to       io.Writer
+	offset   int64
+	writeErr error
+}
+
+// attempt requests the rest of the blob, and copies as much as arrives.
+func (t *transfer) attempt(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stall := time.AfterFunc(stallTimeout, func() { cancel(fmt.Errorf("the download stalled: %w", context.DeadlineExceeded)) })
+	defer stall.Stop()
+	response, err := t.request(ctx)
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	defer response.Body.Close()
+	if err := transport.CheckError(response, http.StatusOK, http.StatusPartialContent); err != nil {
+		return err
+	}
+	var position int64 // a server that ignores Range starts at 0
+	if response.StatusCode == http.StatusPartialContent {
+		if _, err := fmt.Sscanf(response.Header.Get("Content-Range"), "bytes %d-", &position); err != nil || position < 0 || position > t.offset {
+			return errors.New("the response has the wrong Content-Range")
+		}
+	}
+	for chunk := make([]byte, min(chunkBytes, t.blob.Bytes)); t.offset < t.blob.Bytes && t.writeErr == nil; {
+		stall.Reset(stallTimeout)
+		n, err := io.ReadFull(response.Body, chunk[:min(chunkBytes, t.blob.Bytes-position)])
+		stall.Stop() // a slow writer is not the registry's fault
+		if end := position + int64(n); end > t.offset {
+			_, t.writeErr = t.to.Write(chunk[t.offset-position : n])
+			t.offset = end
+		}
+		if position += int64(n); err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+	}
+	return nil
+}
+
+func (t *transfer) request(ctx context.Context) (*http.Response, error) {
+	im := t.image
+	url := fmt.Sprintf("%s://%s/v2/%s/blobs/sha256:%s", im.repo.Scheme(), im.repo.RegistryStr(), im.repo.RepositoryStr(), t.blob.SHA256)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err == nil && im.session == nil {
+		err = im.login(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("Accept-Encoding", "identity") // offsets refer to the stored bytes
+	if t.offset > 0 {
+		r.Header.Set("Range", fmt.Sprintf("bytes=%d-", t.offset))
+	}
+	return (&http.Client{Transport: im.session}).Do(r)
+}

@@ -1,0 +1,90 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+
+	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
+)
+
+// ErrUnavailable is wrapped when a registry is unreachable, overloaded or failing.
+var ErrUnavailable = errors.New("the registry is unavailable")
+
+// brokenConnection matches the errors of net/http that have no exported type.
+var brokenConnection = regexp.MustCompile(`stream error: |http2: |TLS handshake timeout|server closed idle connection`)
+
+// ContentError is a refusal that another download of the same digest would repeat.
+type ContentError struct{ error }
+
+// Unwrap returns the *gang.RefusedError.
+func (e ContentError) Unwrap() error { return e.error }
+
+// TooLarge refuses an image whose "compressed" or "unpacked" layers exceed max_image_size.
+func TooLarge(pull catalog.Pull, form string) error {
+	remedy := "use a smaller image"
+	if pull.Tenant != "" {
+		remedy = policy.Remedy("max_image_size", "tenant", pull.Tenant)
+	}
+	return ContentError{policy.OverLimit.Refuse("image", "the %s layers of %s exceed the limit of %d MiB; %s", form, pull.Ref, pull.Policy.Bytes()>>20, remedy)}
+}
+
+// statusOf returns the HTTP status that caused err, or 0.
+func statusOf(err error) int {
+	if e, ok := errors.AsType[*transport.Error](err); ok {
+		return e.StatusCode
+	}
+	return 0
+}
+
+// pullError tells a refusal from a failure that may pass. It drops URLs, which may be signed, and
+// response bodies, which may repeat credentials or come from a server that is not a registry.
+func pullError(pull catalog.Pull, err error) error {
+	if refused, ok := errors.AsType[*gang.RefusedError](err); ok {
+		return refused
+	}
+	if e, ok := err.(*url.Error); ok {
+		return pullError(pull, e.Err)
+	}
+	switch status := statusOf(err); {
+	case status == http.StatusNotFound:
+		return gang.RefuseField("image", "%s was not found in its registry", pull.Ref)
+	case status == http.StatusUnauthorized || status == http.StatusForbidden:
+		credentials := "and the credentials in image_auth"
+		if pull.Tenant == "" {
+			credentials = "and the Docker credentials of the gangd agents"
+		} else if pull.Auth == nil {
+			credentials = "or set image_auth"
+		}
+		return gang.RefuseField("image", "access to %s was denied: check the name, %s", pull.Ref, credentials)
+	case status == http.StatusTooManyRequests || status == http.StatusRequestTimeout || status >= http.StatusInternalServerError:
+		return fmt.Errorf("%w: it answered with status %d", ErrUnavailable, status)
+	case status != 0:
+		return gang.RefuseField("image", "the registry of %s answered with status %d", pull.Ref, status)
+	case strings.Contains(err.Error(), "no token in bearer response"):
+		return gang.RefuseField("image", "the registry of %s did not issue a token", pull.Ref)
+	case isNetworkFailure(err):
+		return fmt.Errorf("%w: %.300v", ErrUnavailable, err)
+	case pull.Tenant == "": // accepted videos wait while the operator repairs a certificate or credential helper
+		return err
+	}
+	return gang.RefuseField("image", "cannot read %s: %.300v", pull.Ref, err)
+}
+
+func isNetworkFailure(err error) bool {
+	if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
+		return false
+	}
+	return errors.As(err, new(*net.OpError)) || brokenConnection.MatchString(err.Error()) ||
+		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF)
+}

@@ -1,0 +1,107 @@
+package image
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+	"runtime/debug"
+	"strconv"
+	"syscall"
+
+	seccomp "github.com/elastic/go-seccomp-bpf"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// scannerName is argv[0] of the child process that parses a layer.
+const scannerName = "gangd-scan-layer"
+
+// verdict is the scanner's output.
+type verdict struct {
+	Unpacked int64
+	Invalid  string
+}
+
+// The scanner starts here rather than in main, so that any program that imports images can be its own scanner.
+func init() {
+	if len(os.Args) != 2 || os.Args[0] != scannerName {
+		return
+	}
+	room, err := strconv.ParseInt(os.Args[1], 10, 64)
+	if err = cmp.Or(err, confine()); err != nil {
+		fmt.Print(err)
+		os.Exit(1)
+	}
+	var v verdict
+	if v.Unpacked, err = scan(os.Stdin, room); err != nil && v.Unpacked <= room {
+		v.Invalid = fmt.Sprintf("%.300v", err)
+		_, _ = io.Copy(io.Discard, os.Stdin) // the digest tells an invalid layer from a corrupt download
+	}
+	_ = json.NewEncoder(os.Stdout).Encode(v)
+	os.Exit(0)
+}
+
+// confine leaves the process one core at the lowest priority and, on Linux, only the system calls
+// that the Go runtime needs. It can then open no file or socket, and signal no other process.
+func confine() error {
+	runtime.GOMAXPROCS(1)
+	debug.SetMemoryLimit(maxTreeBytes + 2*maxWindowBytes)
+	// PRIO_PROCESS would change one thread only.
+	return cmp.Or(syscall.Setpriority(syscall.PRIO_PGRP, os.Getpid(), 19), seccomp.LoadFilter(seccomp.Filter{
+		NoNewPrivs: true, Flag: seccomp.FilterFlagTSync,
+		Policy: seccomp.Policy{DefaultAction: seccomp.ActionErrno, Syscalls: []seccomp.SyscallGroup{{
+			Action: seccomp.ActionAllow,
+			Names: []string{
+				"read", "write", "exit", "exit_group", "brk", "mmap", "munmap", "mprotect", "madvise",
+				"clone", "clone3", "rseq", "set_robust_list", "futex", "sched_yield", "sched_getaffinity", "getpid", "gettid",
+				"rt_sigaction", "rt_sigprocmask", "rt_sigreturn", "sigaltstack", "restart_syscall",
+				"nanosleep", "clock_nanosleep", "clock_gettime", "epoll_create1", "epoll_ctl", "epoll_pwait", "eventfd2",
+			},
+			NamesWithCondtions: []seccomp.NameWithConditions{{Name: "tgkill", Conditions: []seccomp.Condition{{Operation: seccomp.Equal, Value: uint64(os.Getpid())}}}},
+		}}},
+	}))
+}
+
+// scannerCommand returns a process that ends with its input, and therefore with the agent.
+func scannerCommand(ctx context.Context, room int64) *exec.Cmd {
+	self := "/proc/self/exe" // still valid after an upgrade has replaced the file
+	if runtime.GOOS != "linux" {
+		self, _ = os.Executable() // Start reports an empty path
+	}
+	cmd := exec.CommandContext(ctx, self, strconv.FormatInt(room, 10))
+	cmd.Args[0], cmd.Env, cmd.Dir, cmd.SysProcAttr = scannerName, []string{}, "/", &syscall.SysProcAttr{Setpgid: true}
+	return cmd
+}
+
+// CopyLayer writes a compressed layer to w, and returns the disk space that it needs when unpacked,
+// which may not exceed room. After an error, what was written must be discarded.
+func (im *Image) CopyLayer(ctx context.Context, layer Blob, room int64, w io.Writer) (unpacked int64, _ error) {
+	var output bytes.Buffer
+	cmd := scannerCommand(ctx, room)
+	cmd.Stdout = &output
+	input, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		return 0, fmt.Errorf("start the layer scanner: %w", err)
+	}
+	err = im.download(ctx, layer, io.MultiWriter(input, w))
+	input.Close()
+	var v verdict
+	switch failure := cmp.Or(cmd.Wait(), json.Unmarshal(output.Bytes(), &v)); {
+	case failure != nil:
+		return 0, fmt.Errorf("scan layer %.12s: %w %.200s", layer.SHA256, failure, output.Bytes())
+	case v.Unpacked > room:
+		return 0, TooLarge(im.pull, "unpacked")
+	case err == nil && v.Invalid != "":
+		return 0, ContentError{gang.RefuseField("image", "%s has an invalid layer %.12s: %s", im.pull.Ref, layer.SHA256, v.Invalid)}
+	}
+	return v.Unpacked, err
+}

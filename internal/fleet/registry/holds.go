@@ -1,0 +1,49 @@
+package registry
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+// holds keeps garbage collection from deleting the pieces that running imports rely on.
+type holds struct {
+	deleting sync.RWMutex
+
+	mu   sync.Mutex
+	keys map[string][]*importJob // by blob key
+}
+
+// add holds the pieces whose hashes store returns. Nothing is deleted while store runs.
+func (h *holds) add(job *importJob, store func() []string) {
+	h.deleting.RLock()
+	defer h.deleting.RUnlock()
+	sums := store()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, sum := range sums {
+		key := weights.PieceKey(sum)
+		h.keys[key] = append(h.keys[key], job)
+	}
+}
+
+func (h *holds) release(job *importJob) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	maps.DeleteFunc(h.keys, func(key string, jobs []*importJob) bool {
+		h.keys[key] = slices.DeleteFunc(jobs, func(j *importJob) bool { return j == job })
+		return len(h.keys[key]) == 0
+	})
+}
+
+// withUnheld passes remove the keys that are not held. No hold is added while it runs.
+func (h *holds) withUnheld(keys []string, remove func([]string) error) error {
+	h.deleting.Lock()
+	defer h.deleting.Unlock()
+	h.mu.Lock()
+	keys = slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return len(h.keys[key]) > 0 })
+	h.mu.Unlock()
+	return remove(keys)
+}

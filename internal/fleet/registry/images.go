@@ -1,0 +1,184 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/image"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// images turns the OCI references of the operator and of tenants into versions.
+type images struct {
+	cfg     Config
+	table   *table
+	content *content
+	imports *imports
+	quota   *imageQuota
+	limits  pullLimits
+	pulls   singleflight.Group // the operator's, by reference
+}
+
+// ensure imports a template's image on first use. Later submissions do not contact its registry.
+func (is *images) ensure(ctx context.Context, reference string) error {
+	if _, err := is.table.get(catalog.ImagePrefix + reference); !errors.Is(err, catalog.ErrNotFound) {
+		return err
+	}
+	return is.pull(ctx, reference)
+}
+
+// pull updates a template's image. Many videos may wait for it, so they share one lookup and its failure.
+func (is *images) pull(ctx context.Context, reference string) error {
+	pull, err := catalog.OperatorPull(reference)
+	if err != nil {
+		return err
+	}
+	select {
+	case result := <-is.pulls.DoChan(reference, func() (any, error) {
+		ctx := context.WithoutCancel(ctx)
+		if err := is.imports.await(ctx, pull); err != nil {
+			return nil, err
+		}
+		_, err := is.fetch(ctx, pull)
+		if err != nil && !errors.Is(err, catalog.ErrConverting) {
+			is.imports.noteFailure(pull, err)
+		}
+		return nil, err
+	}):
+		return result.Err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// fetch returns the version that a reference points to now, and imports it unless its owner has it.
+// A stored digest needs neither the OCI registry nor credentials.
+func (is *images) fetch(ctx context.Context, pull catalog.Pull) (v catalog.Version, err error) {
+	stored := func(digest string) bool { _, found := is.table.image(pull, digest); return found }
+	im := &image.Image{Target: pull.Ref.Digest, Digest: pull.Ref.Digest}
+	if !stored(im.Digest) {
+		if im, err = image.Resolve(ctx, pull, stored); err != nil {
+			return v, importError(pull, err)
+		}
+	}
+	if len(im.Layers) == 0 {
+		return is.adopt(ctx, pull, im)
+	}
+	if err := is.limits.refused(time.Now(), pull, im.Digest); err != nil {
+		return v, err
+	}
+	job, err := is.imports.start(pull, im,
+		func(pending int) error { return is.quota.checkRoom(ctx, pull, pending) },
+		func(ctx context.Context, job *importJob) (catalog.Version, error) {
+			if !stored(im.Digest) { // another tag may have been imported while the job waited
+				if err := is.importImage(ctx, job); err != nil {
+					return catalog.Version{}, err
+				}
+			}
+			return is.adopt(ctx, pull, im)
+		})
+	if err != nil {
+		return v, err
+	}
+	return job.wait(ctx)
+}
+
+func (is *images) importImage(ctx context.Context, job *importJob) error {
+	pull, im := job.pull, job.image
+	if err := is.limits.refused(time.Now(), pull, im.Digest); err != nil {
+		return err
+	}
+	is.cfg.Log.Info("importing an image", "tenant", pull.Tenant, "image", pull.Ref, "digest", im.Digest)
+	layers := &layerImport{content: is.content, job: job}
+	files, err := layers.store(ctx)
+	if errors.As(err, new(image.ContentError)) {
+		is.limits.refuse(time.Now(), pull, im.Digest, err)
+	}
+	if err == nil { // only now, so that a failed import costs the tenant no stored image
+		err = is.quota.makeRoom(ctx, pull)
+	}
+	if err == nil {
+		_, err = is.content.publish(ctx, pull.Name(), catalog.LayeredSource(pull.Ref.Repository(), im.Digest), files)
+	}
+	if err := layers.finish(ctx, err == nil); err != nil && ctx.Err() == nil {
+		is.cfg.Log.Warn("failed to clean up after an image import", "image", pull.Ref, "error", err)
+	}
+	return err
+}
+
+// adopt records that the reference points to a stored image, and makes the operator's image current.
+func (is *images) adopt(ctx context.Context, pull catalog.Pull, im *image.Image) (catalog.Version, error) {
+	if pull.Tenant == "" { // the version may be another name's, and must not be collected before it is listed
+		if err := is.content.turn.Acquire(ctx, 1); err != nil {
+			return catalog.Version{}, err
+		}
+		defer is.content.turn.Release(1)
+	}
+	v, found := is.table.image(pull, im.Digest)
+	if !found {
+		return v, removedError(pull)
+	}
+	if pull.Tenant == "" {
+		if err := is.table.add(pull.Name(), v); err != nil {
+			return v, err
+		}
+	}
+	err := is.table.updateIfChanged(pull.Name(), func(m *catalog.Model) error {
+		if !m.Has(v.Digest) {
+			return catalog.ErrNotFound
+		}
+		if im.Target != v.OCIDigest() {
+			m.SetAlias(im.Target, v.Digest)
+		}
+		if pull.Ref.Digest == "" { // a tag beside a digest was not looked up
+			m.SetAlias(pull.Ref.Tag, v.Digest)
+		}
+		if pull.Tenant != "" || v.Digest == m.Current { // a tag that has not moved leaves a rollout alone
+			return nil
+		}
+		return m.Promote(v.Digest)
+	})
+	if errors.Is(err, catalog.ErrNotFound) {
+		err = removedError(pull)
+	}
+	return v, err
+}
+
+// image finds the stored image with a tag or OCI digest. The operator's references share their images.
+func (t *table) image(pull catalog.Pull, id string) (catalog.Version, bool) {
+	own, _ := t.get(pull.Name())
+	v, found := own.Image(id)
+	if !found && pull.Tenant == "" {
+		for _, m := range t.imagesOf("") {
+			if v, found = m.Image(id); found {
+				break
+			}
+		}
+	}
+	return v, found
+}
+
+func (t *table) imagesOf(owner string) []catalog.Model {
+	return slices.DeleteFunc(t.list(), func(m catalog.Model) bool { return m.Owner() != owner || m.Pin(m.Current).Kind != gang.PinImage })
+}
+
+func removedError(pull catalog.Pull) error {
+	return fmt.Errorf("image %s has just been replaced or removed: %w", pull.Ref, gang.ErrNotNow)
+}
+
+// importError marks a failure that a retry may fix, and hides causes that the API would report with other codes.
+func importError(pull catalog.Pull, err error) error {
+	if err == nil || errors.As(err, new(*gang.RefusedError)) {
+		return err
+	}
+	if !errors.Is(err, image.ErrUnavailable) {
+		err = errors.New(err.Error())
+	}
+	return fmt.Errorf("import image %s: %w: %w", pull.Ref, err, gang.ErrNotNow)
+}

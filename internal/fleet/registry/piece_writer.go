@@ -1,0 +1,73 @@
+package registry
+
+import (
+	"bytes"
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+const parallelUploads = 8
+
+// pieceWriter stores a stream as pieces, which it holds for an import.
+type pieceWriter struct {
+	ctx     context.Context
+	content *content
+	job     *importJob
+	uploads *errgroup.Group
+	file    weights.File
+	sums    []*string // set by the uploads
+	buffer  []byte
+	spare   chan []byte
+}
+
+func (c *content) newPieceWriter(ctx context.Context, job *importJob, path string) *pieceWriter {
+	w := &pieceWriter{content: c, job: job, file: weights.File{Path: path}, spare: make(chan []byte, parallelUploads+1)}
+	w.uploads, w.ctx = errgroup.WithContext(ctx)
+	for range parallelUploads {
+		w.spare <- nil
+	}
+	return w
+}
+
+// Write implements io.Writer.
+func (w *pieceWriter) Write(p []byte) (int, error) {
+	for rest := p; len(rest) > 0; {
+		n := min(len(rest), weights.PieceBytes-len(w.buffer))
+		if w.buffer, rest = append(w.buffer, rest[:n]...), rest[n:]; len(w.buffer) == weights.PieceBytes {
+			w.flush()
+		}
+	}
+	return len(p), context.Cause(w.ctx)
+}
+
+func (w *pieceWriter) flush() {
+	data, sum := w.buffer, new(string)
+	w.sums, w.file.Bytes = append(w.sums, sum), w.file.Bytes+int64(len(data))
+	w.uploads.Go(func() (err error) {
+		w.content.holds.add(w.job, func() []string {
+			stored, putErr := w.content.cfg.Blobs.PutContent(w.ctx, weights.PiecePrefix, bytes.NewReader(data), "", pieceType)
+			if *sum, err = stored.SHA256, putErr; err != nil {
+				*sum, data = weights.Sum(data), nil // the request may still store the piece, and read the buffer
+			}
+			return []string{*sum}
+		})
+		w.spare <- data[:0]
+		return storeError(err)
+	})
+	w.buffer = <-w.spare
+}
+
+// close returns what was written, also after an error.
+func (w *pieceWriter) close() (weights.File, error) {
+	if len(w.buffer) > 0 {
+		w.flush()
+	}
+	err := w.uploads.Wait()
+	for _, sum := range w.sums {
+		w.file.Pieces = append(w.file.Pieces, *sum)
+	}
+	return w.file, err
+}
