@@ -49,6 +49,8 @@ const (
 	CapabilityPromptYield Capability = "prompt_yield"
 	// CapabilitySaveNumbers means that the keeper numbers its program's saves, and applies a checkpoint marker.
 	CapabilitySaveNumbers Capability = "save_numbers"
+	// CapabilityContainers means that the keeper mounts an image's layers, and applies Jobspec.User in it.
+	CapabilityContainers Capability = "containers"
 )
 
 // Capabilities is a set of capabilities.
@@ -76,6 +78,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityShapes,
 		CapabilityPromptYield,
 		CapabilitySaveNumbers,
+		CapabilityContainers,
 	}
 }
 
@@ -108,6 +111,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	}
 	if o := s.Overrides; s.EndWithMemberZero || o != nil && o.Jobspec != nil && o.Jobspec.IndexFromArray {
 		required = append(required, CapabilityShapes)
+	}
+	if s.Runtime() == BuiltinRuntime {
+		required = append(required, CapabilityContainers)
 	}
 	if s.Training {
 		required = append(required, CapabilityTraining)

@@ -97,6 +97,38 @@ func (s *Spec) PinOwnImage(pin Pin, digest string) {
 	s.Overrides, s.Pins = &o, append(s.Pins[:len(s.Pins):len(s.Pins)], pin)
 }
 
+// ImageRuntime is what a node needs to run an image, in ascending order.
+type ImageRuntime int
+
+// The runtimes.
+const (
+	NoRuntime      ImageRuntime = iota
+	AnyRuntime                  // also that of released drivers, which run SIF files as the tenant's user
+	BuiltinRuntime              // that of keepers with CapabilityContainers
+)
+
+// Runtime returns what a node needs to use the version.
+func (p Pin) Runtime() ImageRuntime {
+	switch {
+	case p.Layered:
+		return BuiltinRuntime
+	case p.Kind == PinImage:
+		return AnyRuntime
+	}
+	return NoRuntime
+}
+
+// Runtime returns what a node needs to run the gang's image.
+func (s *Spec) Runtime() (r ImageRuntime) {
+	if o := s.Overrides; o != nil && o.Image != "" && o.Jobspec != nil && o.Jobspec.User != "" && o.Jobspec.User != s.RunAs {
+		return BuiltinRuntime
+	}
+	for _, pin := range s.Pins {
+		r = max(r, pin.Runtime())
+	}
+	return r
+}
+
 // IsReservedEnv reports whether only gangd and Nomad may set a variable.
 func IsReservedEnv(name string) bool { return reservedEnv.MatchString(name) }
 

@@ -25,7 +25,12 @@ type Pin struct {
 	Bytes int64 `json:"bytes"`
 	// Layered marks an image that is stored as OCI layers. Releases stored SIF files.
 	Layered bool `json:"layered,omitempty"`
+	// Unpacked is the further disk space that its layers take on a node.
+	Unpacked int64 `json:"unpacked,omitempty"`
 }
+
+// DiskBytes is the space that the version takes in an otherwise empty cache.
+func (p Pin) DiskBytes() int64 { return p.Bytes + p.Unpacked }
 
 // shortDigestLen is how much of a digest is displayed.
 const shortDigestLen = 12
@@ -58,10 +63,10 @@ func (ps Pins) Key() string {
 	return strings.Join(digests, "+")
 }
 
-// Bytes is the total size.
+// Bytes is the sum of DiskBytes.
 func (ps Pins) Bytes() (n int64) {
 	for _, p := range ps {
-		n += p.Bytes
+		n += p.DiskBytes()
 	}
 	return n
 }

@@ -16,7 +16,7 @@ const (
 // RecordVersion returns the schema version that the gang's record has until it ends.
 func (s *Spec) RecordVersion() int {
 	o := cmp.Or(s.Overrides, &Overrides{})
-	added := Capabilities{CapabilityJobspecRuntime, CapabilityMounts, CapabilityShapes, CapabilityProject, CapabilitySaveNumbers}
+	added := Capabilities{CapabilityJobspecRuntime, CapabilityMounts, CapabilityShapes, CapabilityProject, CapabilitySaveNumbers, CapabilityContainers}
 	hasMode := func(v Volume) bool { return v.AccessMode != "" || v.AttachmentMode != "" }
 	switch j := cmp.Or(o.Jobspec, &Jobspec{}); {
 	case slices.ContainsFunc(s.RequiredCapabilities(), added.Has),

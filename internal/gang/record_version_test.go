@@ -7,6 +7,8 @@ func TestRecordVersion_CoversWhatTheReleaseWouldIgnore(t *testing.T) {
 	for name, spec := range map[string]Spec{
 		"members_per_node":   {MembersPerNode: 2},
 		"end_with_member_0":  {EndWithMemberZero: true},
+		"layers":             {Derived: Derived{Pins: Pins{{Kind: PinImage, Layered: true}}}},
+		"container user":     {Overrides: &Overrides{Image: "debian", Jobspec: &Jobspec{User: "root"}}},
 		"marker":             {Checkpoint: &Checkpoint{CheckpointOptions: CheckpointOptions{Marker: "done"}}},
 		"array index":        {Overrides: &Overrides{Jobspec: &Jobspec{IndexFromArray: true}}},
 		"exec driver":        {Overrides: &Overrides{Jobspec: &Jobspec{Chroot: true}}},

@@ -196,8 +196,7 @@ func (a *Autoscaler) cachedBytes(node string) (total int64) {
 
 // prefetch fills up to half of a new node's cache with the models in demand.
 func (a *Autoscaler) prefetch(node string, models []capacity.Model) {
-	tree := a.caches.Tree()
-	size, _ := tree.Capacity(node)
+	size, _ := a.caches.Tree().Capacity(node)
 	room := size / 2
 	for _, m := range models {
 		pins := m.Pins.Public() // an older driver would store a tenant's image world-readable
@@ -206,7 +205,7 @@ func (a *Autoscaler) prefetch(node string, models []capacity.Model) {
 		}
 		room -= pins.Bytes()
 		for _, pin := range pins {
-			tree.Want(a.step.Now(), node, pin.Digest, pin.Bytes)
+			a.caches.Want(a.step.Now(), node, pin)
 		}
 	}
 }
@@ -224,9 +223,9 @@ func (a *Autoscaler) AllowedPools(r feasibility.Requirements) (out []*capacity.P
 
 // poolFilter returns a capacity.Input.Allows that evaluates equal requirements once.
 func (a *Autoscaler) poolFilter() func(*gang.Spec, string) bool {
-	allowed := make(map[[2]string][]*capacity.Pool)
+	allowed := make(map[[3]any][]*capacity.Pool)
 	return func(spec *gang.Spec, pool string) bool {
-		key := [2]string{spec.Template, nodesets.OwnName(spec)}
+		key := [3]any{spec.Template, nodesets.OwnName(spec), spec.Runtime()}
 		if _, known := allowed[key]; !known {
 			allowed[key] = a.AllowedPools(a.templateNodes.Requirements(spec))
 		}

@@ -130,7 +130,7 @@ func (r *Required) tryStart(g *gangs.Gang, start func(*gangs.Gang, gang.Placemen
 	}
 	if !g.InEngine() || g.Held() || r.obstacle(g, n, indexes) != "" {
 		for _, pin := range g.Spec().Pins { // no download is planned for a held gang
-			r.caches.Tree().Want(r.step.Now(), n.ID, pin.Digest, pin.Bytes)
+			r.caches.Want(r.step.Now(), n.ID, pin)
 		}
 		return
 	}
@@ -166,6 +166,9 @@ func (r *Required) obstacle(g *gangs.Gang, n *cluster.Node, indexes []int) strin
 		return fmt.Sprintf("node %s does not meet template %s's %s", n.Name, g.Template(), set.Unmet(n.ID))
 	}
 	for _, pin := range g.Spec().Pins {
+		if lacks := r.templateNodes.Lacks(n.ID, pin); lacks != "" {
+			return fmt.Sprintf("node %s lacks the %s", n.Name, lacks)
+		}
 		if state, _ := r.caches.Tree().State(r.step.Now(), n.ID, pin.Digest); state != weights.Ready {
 			return fmt.Sprintf("node %s has not downloaded %s", n.Name, pin)
 		}

@@ -49,11 +49,14 @@ func (t *Constrained) ofTemplate(name string) Restriction {
 	return Restriction{templateSetName(name), name, t.placements[name].Requirements}
 }
 
-// Restrictions returns that of a gang's template, and then any of its own.
+// Restrictions returns that of a gang's template, and then any of its own and of its image.
 func (t *Constrained) Restrictions(spec *gang.Spec) []Restriction {
 	all := []Restriction{t.ofTemplate(spec.Template)}
 	if name := OwnName(spec); name != "" {
 		all = append(all, Restriction{Name: name, Requirements: spec.Overrides.Requirements()})
+	}
+	if runtime := spec.Runtime(); runtime != gang.NoRuntime {
+		all = append(all, Restriction{Name: fmt.Sprint("runtime/", runtime), Requirements: feasibility.Requirements{Features: imageFeatures(runtime)}})
 	}
 	return all
 }
@@ -62,6 +65,7 @@ func (t *Constrained) Restrictions(spec *gang.Spec) []Restriction {
 func (t *Constrained) Requirements(spec *gang.Spec) feasibility.Requirements {
 	r, own := t.placements[spec.Template].Requirements, spec.Overrides.Requirements()
 	r.Constraints, r.Volumes = slices.Concat(r.Constraints, own.Constraints), slices.Concat(r.Volumes, own.Volumes)
+	r.Features = imageFeatures(spec.Runtime())
 	return r
 }
 
@@ -140,13 +144,13 @@ func (t *Constrained) SetNode(id string, n *feasibility.Node) {
 	}
 }
 
-// Prune drops the sets without gangs, once there are many.
+// Prune drops the sets without gangs, once there are many. The two sets for images stay.
 func (t *Constrained) Prune(templates []string, own Own) {
 	if len(t.sets) <= len(templates)+len(own)+spareSets {
 		return
 	}
 	for _, name := range step.SortedKeys(t.sets) {
-		if template := t.sets[name].Template; !slices.Contains(templates, template) && own[name] == nil {
+		if template := t.sets[name].Template; !slices.Contains(templates, template) && own[name] == nil && t.sets[name].Requirements.Features == nil {
 			delete(t.sets, name)
 			t.engine.Report(scheduler.DeleteSet{Name: name}, updateOp)
 			if len(t.placements) > maxPlacements {

@@ -40,3 +40,17 @@ func TestTable_RefusesOnlyNewTenantsWhenFull(t *testing.T) {
 		t.Errorf("known: %v, new: %v", table.Check("t1"), table.Check("new"))
 	}
 }
+
+func TestTable_RangesAreDisjointUntilExhausted(t *testing.T) {
+	table, seen := New(new(writeset.Set)), make(map[uint32]bool)
+	for i := 0; table.CheckRange(fmt.Sprint("t", i), 0) == nil; i++ {
+		first, _ := table.AssignRange(fmt.Sprint("t", i))
+		if seen[first] || first%65536 != 0 || first <= 1<<31 || uint64(first)+65535 >= 1<<32-2 {
+			t.Fatalf("tenant %d got %d", i, first)
+		}
+		seen[first] = true
+	}
+	if err := table.CheckRange("t0", 0); len(seen) != 32766 || err != nil {
+		t.Errorf("%d ranges; for a known tenant: %v", len(seen), err)
+	}
+}

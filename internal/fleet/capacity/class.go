@@ -14,6 +14,7 @@ import (
 type classKey struct {
 	template, model, gpu     string
 	requirements             string
+	runtime                  gang.ImageRuntime
 	gpus, perNode, memoryMiB int
 	need                     gang.Need
 	topology                 gang.Topology
@@ -26,7 +27,7 @@ func keyOf(g *scheduler.GangDemand) classKey {
 	s := g.Spec
 	k := classKey{
 		template: s.Template, model: s.Model, gpu: s.GPU, gpus: g.GPUs, perNode: s.GPUsPerNode * s.Sharing(),
-		memoryMiB: s.GPUMemoryMiB, need: s.NodeNeed(), topology: s.Topology, requirements: s.Overrides.RequirementsKey(),
+		memoryMiB: s.GPUMemoryMiB, need: s.NodeNeed(), topology: s.Topology, requirements: s.Overrides.RequirementsKey(), runtime: s.Runtime(),
 	}
 	if s.Checkpoint != nil {
 		k.spot, k.saveEvery = true, s.Checkpoint.Every

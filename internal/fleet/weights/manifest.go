@@ -29,6 +29,8 @@ const (
 
 	maxPathBytes = 1024
 	maxNameBytes = 255
+	// maxUnpackedBytes keeps sums of sizes from overflowing.
+	maxUnpackedBytes = 1 << 44
 )
 
 // Blob store prefixes. Objects below them are named by their SHA-256, so versions share pieces.
@@ -146,6 +148,9 @@ func (f File) validate() error {
 	if covered := int64(len(f.Pieces)) * PieceBytes; f.Bytes < 0 || f.Bytes > covered || f.Bytes <= covered-PieceBytes {
 		return fmt.Errorf("%d pieces do not match a size of %d bytes", len(f.Pieces), f.Bytes)
 	}
+	if f.Unpacked < 0 || f.Unpacked > maxUnpackedBytes {
+		return fmt.Errorf("an unpacked size of %d bytes is out of range", f.Unpacked)
+	}
 	if slices.ContainsFunc(f.Pieces, func(s string) bool { return !IsSum(s) }) {
 		return errors.New("hashes must be 64 lowercase hexadecimal digits")
 	}
@@ -179,7 +184,20 @@ func (m *Manifest) Distinct() []File {
 	})
 }
 
-// Bytes is the disk space that the version takes: identical files count once.
+// Layers returns the files that nodes unpack.
+func (m *Manifest) Layers() []File {
+	return slices.DeleteFunc(slices.Clone(m.Files), func(f File) bool { return f.Unpacked == 0 })
+}
+
+// Unpacked is the disk space that the layers take on a node, in addition to Bytes.
+func (m *Manifest) Unpacked() (n int64) {
+	for _, f := range m.Files {
+		n += f.Unpacked
+	}
+	return n
+}
+
+// Bytes is the size of the version's files: identical files count once.
 func (m *Manifest) Bytes() (n int64) {
 	for _, f := range m.Distinct() {
 		n += f.Bytes

@@ -44,6 +44,9 @@ type Copy struct {
 	State  State
 	// Bytes of Total are on disk and verified. Received counts only those that were transferred.
 	Bytes, Total, Received int64
+	// UnpackTotal is the compressed size of the layers being unpacked, of which UnpackBytes are done.
+	// It is positive only once all files have arrived.
+	UnpackBytes, UnpackTotal int64
 	// Source and Assignment repeat the Fetch that the node follows.
 	Source     string
 	Assignment uint64

@@ -46,3 +46,9 @@ func FormatBytes(n int64) string {
 	}
 	return fmt.Sprintf("%d bytes", n)
 }
+
+// FormatProgress renders a part of a size, such as "25% (1.0 GiB of 4.0 GiB)".
+func FormatProgress(done, total int64) string {
+	done = min(done, total)
+	return fmt.Sprintf("%d%% (%s of %s)", 100*done/max(1, total), FormatBytes(done), FormatBytes(total))
+}

@@ -74,7 +74,7 @@ func encodeReport(r *weights.Report) *linkpb.CacheReport {
 	m := &linkpb.CacheReport{Address: r.Address, Certificate: r.Certificate, Secret: r.Secret, CapacityBytes: r.CapacityBytes}
 	for _, c := range r.Copies {
 		m.Copies = append(m.Copies, &linkpb.CachedCopy{
-			Digest: c.Digest, State: string(c.State), Bytes: c.Bytes, Total: c.Total, Received: c.Received,
+			Digest: c.Digest, State: string(c.State), Bytes: c.Bytes, Total: c.Total, Received: c.Received, UnpackBytes: c.UnpackBytes, UnpackTotal: c.UnpackTotal,
 			Source: c.Source, Assignment: c.Assignment, Verified: c.Verified,
 			FaultCode: string(c.Fault.Code), FaultMessage: truncate(c.Fault.Message, maxFaultBytes),
 		})
@@ -92,6 +92,7 @@ func decodeReport(m *linkpb.CacheReport) weights.Report {
 		r.Copies = append(r.Copies, weights.Copy{
 			Digest: c.Digest, State: weights.State(id(c.State)),
 			Bytes: boundedSize(c.Bytes), Total: boundedSize(c.Total), Received: boundedSize(c.Received),
+			UnpackBytes: boundedSize(c.UnpackBytes), UnpackTotal: boundedSize(c.UnpackTotal),
 			Source: id(c.Source), Assignment: c.Assignment, Verified: c.Verified,
 			Fault: weights.Fault{Code: weights.FaultCode(id(c.FaultCode)), Message: truncate(c.FaultMessage, maxFaultBytes)},
 		})

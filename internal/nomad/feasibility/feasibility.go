@@ -4,6 +4,7 @@
 package feasibility
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -60,10 +61,29 @@ type Requirements struct {
 	Drivers     []string
 	Volumes     []Volume
 	Constraints []Constraint
+	Features    []Feature
+}
+
+// Feature is a node attribute that gangd's driver sets to "true", or else to the reason why not.
+type Feature struct {
+	Name, Attribute string
+	// Default applies to older drivers, which do not set it.
+	Default bool
+}
+
+func (f Feature) unmet(n *Node) string {
+	value := n.Attributes[f.Attribute]
+	if value == "true" || value == "" && f.Default {
+		return ""
+	}
+	return fmt.Sprintf("%s (unavailable: %.200s)", f.Name, cmp.Or(value, "upgrade gangd-driver"))
 }
 
 // Checker is a compiled form of Requirements.
-type Checker []check
+type Checker struct {
+	checks   []check
+	features []Feature
+}
 
 type check struct {
 	text string
@@ -71,7 +91,8 @@ type check struct {
 }
 
 // Compile prepares the requirements for many nodes.
-func (r Requirements) Compile() (c Checker) {
+func (r Requirements) Compile() Checker {
+	var c []check
 	if len(r.Datacenters) > 0 {
 		c = append(c, check{fmt.Sprintf("datacenters = %q", r.Datacenters), func(n *Node) bool {
 			return slices.ContainsFunc(r.Datacenters, func(pattern string) bool { return glob.Glob(pattern, n.Datacenter) })
@@ -95,12 +116,17 @@ func (r Requirements) Compile() (c Checker) {
 	for _, constraint := range r.Constraints {
 		c = append(c, check{"constraint " + constraint.String(), constraint.compile()})
 	}
-	return c
+	return Checker{c, r.Features}
 }
 
 // Unmet describes the first requirement that a node does not meet, or returns "".
 func (c Checker) Unmet(n *Node) string {
-	for _, one := range c {
+	for _, f := range c.features {
+		if why := f.unmet(n); why != "" {
+			return why
+		}
+	}
+	for _, one := range c.checks {
 		if !one.met(n) {
 			return one.text
 		}

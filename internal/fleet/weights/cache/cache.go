@@ -26,6 +26,7 @@ type Cache struct {
 	mu       sync.Mutex
 	versions map[string]*version
 	files    map[string]*file
+	layers   map[string]*layer
 	changed  chan struct{} // closed and replaced when data arrives
 }
 
@@ -34,7 +35,9 @@ type version struct {
 	manifest *weights.Manifest
 	files    []*file // distinct, in manifest order
 	byID     map[string]*file
-	ready    bool
+	// unpacking lists the layers that Publish found missing, until it returns.
+	layers, unpacking []*layer
+	ready             bool
 	// downloads counts the open Downloads, which prevent eviction.
 	downloads int
 }
@@ -43,7 +46,7 @@ type version struct {
 func Open(dir string, limitBytes int64) (*Cache, error) {
 	c := &Cache{
 		dir: layout(dir), capacity: Capacity(dir, limitBytes),
-		versions: make(map[string]*version), files: make(map[string]*file), changed: make(chan struct{}),
+		versions: make(map[string]*version), files: make(map[string]*file), layers: make(map[string]*layer), changed: make(chan struct{}),
 		freeBytes: func() int64 { _, free := diskSpace(dir); return free },
 	}
 	err := c.dir.create()
@@ -94,6 +97,14 @@ func (c *Cache) load() error {
 		}),
 		c.prune(filesDir, func(id string) bool { return c.files[id] != nil && c.files[id].state == complete }),
 		c.prune(partialDir, func(id string) bool { return c.files[id] != nil && c.files[id].state != complete }),
+		c.prune(layersDir, func(name string) bool {
+			if c.layers[name] == nil {
+				c.retireLayer(name)
+			}
+			return true
+		}),
+		os.RemoveAll(c.dir.path(scratchDir)),
+		c.dir.create(),
 	)
 }
 
@@ -126,6 +137,7 @@ func (c *Cache) index(digest string, m *weights.Manifest) *version {
 		f.versions++
 		v.files, v.byID[id] = append(v.files, f), f
 	}
+	c.indexLayers(v)
 	c.versions[digest] = v
 	return v
 }
@@ -134,7 +146,7 @@ func (v *version) complete() bool {
 	return !slices.ContainsFunc(v.files, func(f *file) bool { return f.state != complete })
 }
 
-// Copies lists the versions by digest, with State, Bytes and Total.
+// Copies lists the versions by digest, with their state and progress.
 func (c *Cache) Copies() []weights.Copy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -146,6 +158,9 @@ func (c *Cache) Copies() []weights.Copy {
 		}
 		for _, f := range v.files {
 			entry.Bytes, entry.Total = entry.Bytes+f.verifiedBytes, entry.Total+f.Bytes
+		}
+		for _, l := range v.unpacking {
+			entry.UnpackBytes, entry.UnpackTotal = entry.UnpackBytes+l.consumed.Load(), entry.UnpackTotal+l.file.Bytes
 		}
 		out = append(out, entry)
 	}

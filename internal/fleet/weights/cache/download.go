@@ -20,6 +20,7 @@ var ErrRestart = errors.New("the download must be restarted")
 type Download struct {
 	cache   *Cache
 	version *version
+	ctx     context.Context
 }
 
 // Manifest returns the encoded manifest of a version, or nil if the cache has no correct one.
@@ -31,13 +32,13 @@ func (c *Cache) Manifest(digest string) []byte {
 }
 
 // Begin reserves space for the version with this encoded manifest, evicting others if necessary,
-// though none in keep. It recovers the pieces of an earlier download.
+// though none in keep. It recovers the pieces of an earlier download. The end of ctx also interrupts Publish.
 func (c *Cache) Begin(ctx context.Context, manifest []byte, keep []string) (*Download, error) {
 	m, err := weights.Decode(manifest)
 	if err != nil {
 		return nil, weights.InvalidManifest.Errorf("%v", err)
 	}
-	d, err := c.reserve(manifest, m, keep)
+	d, err := c.reserve(ctx, manifest, m, keep)
 	if err != nil {
 		return nil, diskFault(err)
 	}
@@ -50,7 +51,7 @@ func (c *Cache) Begin(ctx context.Context, manifest []byte, keep []string) (*Dow
 	return d, nil
 }
 
-func (c *Cache) reserve(encoded []byte, m *weights.Manifest, keep []string) (*Download, error) {
+func (c *Cache) reserve(ctx context.Context, encoded []byte, m *weights.Manifest, keep []string) (*Download, error) {
 	c.structure.Lock()
 	defer c.structure.Unlock()
 	digest := weights.Sum(encoded)
@@ -63,7 +64,7 @@ func (c *Cache) reserve(encoded []byte, m *weights.Manifest, keep []string) (*Do
 		return nil, err
 	}
 	c.update(func() { v.downloads++ })
-	return &Download{c, v}, nil
+	return &Download{c, v, ctx}, nil
 }
 
 func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
@@ -74,6 +75,9 @@ func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
 		if read(c, func() bool { return f.state == complete }) && !intact(c.dir.file(f.id), f.File) {
 			c.discard(f)
 		}
+	}
+	for _, l := range v.missingLayers() {
+		c.withdrawUsers(l)
 	}
 	if err := c.evictFor(v, keep); err != nil {
 		return err
@@ -177,19 +181,22 @@ func (c *Cache) write(p Piece, src io.Reader) error {
 	return errors.Join(p.file.copyPiece(p.index, io.NewOffsetWriter(content, p.Offset), src), content.Close())
 }
 
-// Publish makes the version available to Acquire, after all pieces are stored.
+// Publish unpacks the layers and makes the version available to Acquire, after all pieces are stored.
 func (d *Download) Publish() error {
-	c, v := d.cache, d.version
+	c, v, pending := d.cache, d.version, d.version.missingLayers()
+	c.update(func() { v.unpacking = pending })
+	defer c.update(func() { v.unpacking = nil })
 	for _, f := range v.files {
-		if err := c.seal(f); errors.Is(err, ErrRestart) {
-			return err
-		} else if err != nil {
+		if err := c.seal(f); err != nil {
 			return diskFault(err)
 		}
 	}
+	if err := c.unpackAll(d.ctx, pending); err != nil {
+		return diskFault(err)
+	}
 	c.structure.Lock()
 	defer c.structure.Unlock()
-	if !read(c, v.complete) {
+	if !read(c, v.complete) || len(v.missingLayers()) > 0 {
 		return ErrRestart
 	}
 	for _, f := range v.manifest.Files {

@@ -56,19 +56,30 @@ func (c *Cache) shortfallOf(v *version) shortfall {
 			s.diskBytes += f.Bytes
 		}
 	}
+	promised := slices.Clone(v.layers) // unlike files, layers are not preallocated
+	for _, other := range c.versions {
+		if read(c, func() bool { return other.downloads > 0 }) {
+			promised = append(promised, other.layers...)
+		}
+	}
+	for _, l := range c.layers {
+		if s.cacheBytes += l.bytes; slices.Contains(promised, l) && !l.present() {
+			s.diskBytes += l.bytes
+		}
+	}
 	return s
 }
 
 // evictFor removes the least recently used versions until v fits. It removes nothing if that
 // cannot be enough. The caller holds structure.
 func (c *Cache) evictFor(v *version, keep []string) error {
-	if size := v.manifest.Bytes(); size > c.capacity {
+	if size := v.manifest.Bytes() + v.manifest.Unpacked(); size > c.capacity {
 		return weights.TooLarge.Errorf("the version (%s) is larger than the cache (%s): increase weights_max_mib",
 			weights.FormatBytes(size), weights.FormatBytes(c.capacity))
 	}
 	short := c.shortfallOf(v)
 	var victims []*version
-	released := make(map[*file]int)
+	released, releasedLayers := make(map[*file]int), make(map[*layer]int)
 	for _, other := range c.byLastUse() {
 		if short.err(c) == nil {
 			break
@@ -83,6 +94,13 @@ func (c *Cache) evictFor(v *version, keep []string) error {
 		}
 		victims = append(victims, other)
 		short.versions--
+		for _, l := range other.layers {
+			if releasedLayers[l]++; releasedLayers[l] == l.versions {
+				if short.cacheBytes -= l.bytes; l.present() {
+					short.diskBytes -= l.bytes
+				}
+			}
+		}
 		for _, f := range other.files {
 			if released[f]++; released[f] == f.versions {
 				short.cacheBytes -= f.Bytes
@@ -137,7 +155,7 @@ func (c *Cache) leased(digest string) bool {
 	return errors.Is(err, syscall.EWOULDBLOCK)
 }
 
-// remove deletes a version and the files that only it has. The caller holds structure.
+// remove deletes a version and the files and layers that only it has. The caller holds structure.
 func (c *Cache) remove(v *version) (err error) {
 	// The manifest goes first: without it, the next Open finishes the removal.
 	paths := []string{c.dir.manifest(v.digest), c.dir.version(v.digest)}
@@ -150,6 +168,13 @@ func (c *Cache) remove(v *version) (err error) {
 			}
 		}
 	})
+	for _, l := range v.layers {
+		if l.versions--; l.versions == 0 {
+			name := filepath.Base(l.dir)
+			c.update(func() { delete(c.layers, name) })
+			paths = append(paths, c.retireLayer(name))
+		}
+	}
 	for _, path := range paths {
 		err = errors.Join(err, os.RemoveAll(path))
 	}

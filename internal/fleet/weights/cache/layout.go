@@ -3,7 +3,7 @@
 //	partial/ID                    a file being downloaded
 //	files/ID                      a complete file, shared by versions
 //	layers/NAME                   an unpacked OCI layer, or a file that says why it is invalid
-//	scratch/                      layers being unpacked or deleted
+//	layers/.scratch/              layers being unpacked or deleted
 //	versions/DIGEST               locked by the lanes that use it; its time is the last use
 //	versions/DIGEST/manifest
 //	versions/DIGEST/discards      grows whenever one of its files is discarded as damaged
@@ -33,7 +33,7 @@ const (
 	filesDir    = "files"
 	versionsDir = "versions"
 	layersDir   = "layers"
-	scratchDir  = "scratch"
+	scratchDir  = "layers/.scratch"
 )
 
 // layout is the cache's directory.
@@ -76,7 +76,8 @@ func (l layout) markDiscard(digest string) {
 
 // create makes the directories. Runners can open only the versions whose digests they know.
 func (l layout) create() error {
-	return errors.Join(makeDirs(l.path(versionsDir), 0o711), makeDirs(l.path(filesDir), 0o700), makeDirs(l.path(partialDir), 0o700))
+	return errors.Join(makeDirs(l.path(versionsDir), 0o711), makeDirs(l.path(filesDir), 0o700), makeDirs(l.path(partialDir), 0o700),
+		makeDirs(l.path(layersDir), 0o700), makeDirs(l.path(scratchDir), 0o700))
 }
 
 // protect creates the version's weights.PrivateDir if the file belongs there.
@@ -101,6 +102,11 @@ func (l layout) checkData(digest string, m *weights.Manifest) error {
 	for _, f := range m.Files {
 		if !intact(filepath.Join(l.data(digest), f.Path), f) {
 			return fmt.Errorf("%s is missing or was modified", f.Path)
+		}
+	}
+	for _, f := range m.Layers() {
+		if _, err := os.Lstat(l.layer(layerName(f))); err != nil {
+			return fmt.Errorf("%s is not unpacked: %w", f.Path, err)
 		}
 	}
 	return nil
@@ -152,7 +158,7 @@ func makeDirs(dir string, mode os.FileMode) error {
 // diskFault classifies an error of the file system.
 func diskFault(err error) error {
 	switch {
-	case err == nil || errors.As(err, new(weights.Fault)):
+	case err == nil || errors.Is(err, ErrRestart) || errors.As(err, new(weights.Fault)):
 		return err
 	case errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT):
 		return weights.DiskFull.Errorf("the disk is full: %v", err)

@@ -19,6 +19,7 @@ type Lease struct {
 	Dir string
 
 	lock        *os.File
+	layerLocks  []*os.File
 	cache       layout
 	manifest    *weights.Manifest
 	discardMark int64
@@ -41,6 +42,13 @@ func Acquire(dir, digest string) (*Lease, error) {
 	if err != nil {
 		locked.Close()
 		return nil, err
+	}
+	for _, f := range lease.manifest.Layers() {
+		layerLock, err := lock(l.layer(layerName(f)), syscall.LOCK_SH)
+		if err != nil {
+			return nil, errors.Join(err, lease.Close())
+		}
+		lease.layerLocks = append(lease.layerLocks, layerLock)
 	}
 	touch(locked.Name())
 	return lease, nil
@@ -86,6 +94,9 @@ func (l *Lease) CheckDiscards() error {
 
 // Close ends the lease.
 func (l *Lease) Close() error {
+	for _, f := range l.layerLocks {
+		f.Close()
+	}
 	touch(l.lock.Name())
 	return l.lock.Close()
 }

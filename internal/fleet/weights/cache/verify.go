@@ -2,6 +2,7 @@ package cache
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 )
@@ -18,17 +19,25 @@ func (c *Cache) Verify(ctx context.Context, digest string) error {
 		if c.distrustPartial(f) {
 			continue
 		}
-		good, err := f.scan(ctx, c.dir.file(f.id))
-		if err != nil {
+		if err := c.rehash(ctx, f); err != nil && !errors.Is(err, ErrRestart) {
 			return err
 		}
-		c.structure.Lock()
-		if len(good) < len(f.Pieces) && c.files[f.id] == f {
-			c.discard(f)
-		}
-		c.structure.Unlock()
 	}
 	return nil
+}
+
+// rehash discards a complete file if it is damaged, and then returns ErrRestart.
+func (c *Cache) rehash(ctx context.Context, f *file) error {
+	good, err := f.scan(ctx, c.dir.file(f.id))
+	if err != nil || len(good) == len(f.Pieces) {
+		return err
+	}
+	c.structure.Lock()
+	defer c.structure.Unlock()
+	if c.files[f.id] == f {
+		c.discard(f)
+	}
+	return ErrRestart
 }
 
 // distrustPartial has the next Begin scan a file, and reports false if it is complete.

@@ -59,11 +59,23 @@ func (s *Stager) progress(pin gang.Pin, v *version) string {
 	if v.summary.Downloading == 1 {
 		nodes = "node"
 	}
-	text := fmt.Sprintf("downloading %s (%s) to %d %s: %d%%", pin, weights.FormatBytes(pin.Bytes), v.summary.Downloading, nodes, v.percent())
+	sum, n := v.summary, int64(v.summary.Downloading) // progress is the mean of the nodes
+	if sum.Unpacking == sum.Downloading {
+		return fmt.Sprintf("unpacking %s on %d %s: %s", pin, n, nodes, weights.FormatProgress(sum.UnpackBytes/n, sum.UnpackTotal/n))
+	}
+	text := fmt.Sprintf("downloading %s (%s) to %d %s: %d%% (%s)", pin, weights.FormatBytes(pin.Bytes), n, nodes, v.percent(), weights.FormatBytes(sum.Bytes/n))
+	if sum.Unpacking > 0 {
+		text += fmt.Sprintf(", %d unpacking", sum.Unpacking)
+	}
 	if left := v.summary.Left.Round(time.Second); left > 0 && v.summary.Problem == "" {
 		text += fmt.Sprintf(", about %s left", left)
 	}
 	return text
+}
+
+// milestone changes when watchers should be told of progress.
+func (v *version) milestone() [3]int64 {
+	return [3]int64{v.percent() / 10, min(1, v.summary.UnpackTotal), 10 * v.summary.UnpackBytes / max(1, v.summary.UnpackTotal)}
 }
 
 // percent is the progress of all downloads together.

@@ -23,7 +23,7 @@ func (s *Stager) Prefetch(now time.Time, p weights.Prefetch) error {
 	if reason := s.tooLarge(now, pins); reason != "" {
 		return gang.Refuse("%s", reason)
 	}
-	nodes, err := s.named(p.Nodes)
+	nodes, err := s.named(p.Nodes, p.Pin)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (s *Stager) Prefetch(now time.Time, p weights.Prefetch) error {
 	return nil
 }
 
-func (s *Stager) named(names []string) (nodes []*cluster.Node, err error) {
+func (s *Stager) named(names []string, pin gang.Pin) (nodes []*cluster.Node, err error) {
 	connected := make(map[string]*cluster.Node)
 	for _, n := range s.engine.Cluster().Nodes() {
 		if _, known := s.tree.Capacity(n.ID); known {
@@ -46,6 +46,9 @@ func (s *Stager) named(names []string) (nodes []*cluster.Node, err error) {
 	for _, name := range names {
 		if connected[name] == nil {
 			return nil, gang.RefuseField("nodes", "node %q is unknown, disconnected, or has a gangd-driver without a weights cache", name)
+		}
+		if lacks := s.Lacks(connected[name].ID, pin); lacks != "" {
+			return nil, gang.RefuseField("nodes", "node %q lacks the %s", name, lacks)
 		}
 		nodes = append(nodes, connected[name])
 	}
@@ -58,7 +61,7 @@ func (s *Stager) prefetchTargets(now time.Time, pins gang.Pins, count int) (node
 	missing := count
 	for _, n := range s.engine.Cluster().Nodes() {
 		switch l, _ := s.locate(now, n.ID, pins); {
-		case !n.Schedulable:
+		case !n.Schedulable || s.Lacks(n.ID, pins[0]) != "":
 		case l <= arriving:
 			missing--
 		case l == remote || count == 0: // a node that cannot take the version reports why
@@ -86,9 +89,9 @@ func (s *Stager) prefetchOnJoined(now time.Time) {
 		capacity, _ := s.tree.Capacity(node)
 		room := capacity / 2
 		for _, v := range popular[:min(len(popular), versionsOnJoin)] {
-			if v.gpus > 0 && v.pin.Bytes <= room {
-				room -= v.pin.Bytes
-				s.tree.Want(now, node, v.pin.Digest, v.pin.Bytes)
+			if v.gpus > 0 && v.pin.DiskBytes() <= room {
+				room -= v.pin.DiskBytes()
+				s.Want(now, node, v.pin)
 			}
 		}
 	}

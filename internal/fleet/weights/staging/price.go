@@ -39,7 +39,7 @@ func (s *Stager) locate(now time.Time, node string, pins gang.Pins) (l locality,
 		case weights.Failed:
 			l = unavailable
 		default:
-			l, bytes = max(l, remote), bytes+pin.Bytes
+			l, bytes = max(l, remote), bytes+s.missingBytes(now, node, pin)
 		}
 	}
 	if capacity, known := s.tree.Capacity(node); l == remote && (!known || capacity < pins.Bytes()) {
@@ -187,7 +187,7 @@ func (s *Stager) download(now time.Time, b *scheduler.Backlog, slots []slot) {
 	pins, started := s.gangs[b.Gangs[0]].pins, false
 	for _, chosen := range slots {
 		for _, pin := range pins {
-			started = s.tree.Want(now, chosen.Node.ID, pin.Digest, pin.Bytes) || started
+			started = s.Want(now, chosen.Node.ID, pin) || started
 		}
 	}
 	if !started {

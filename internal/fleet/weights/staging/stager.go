@@ -39,6 +39,9 @@ type Engine interface {
 
 // Stager is not safe for concurrent use.
 type Stager struct {
+	// Lacks returns what a node lacks to use a version, or "". By default every node can.
+	Lacks func(node string, pin gang.Pin) string
+
 	engine Engine
 	tree   *tree.Planner
 	state  func(gang.ID) gang.State
@@ -47,6 +50,8 @@ type Stager struct {
 	arrivals []gang.ID
 	versions map[string]*version
 	events   []scheduler.Event
+	// tags has the sizes of the layered images that gangs have used, by repository and digest.
+	tags map[string]map[string]int64
 
 	// backlogs are those of the last survey that have not been priced yet.
 	backlogs             []*scheduler.Backlog
@@ -73,6 +78,7 @@ type pinned struct {
 type version struct {
 	pin      gang.Pin
 	lastUsed time.Time
+	tags     map[string]int64 // of its repository
 	// gpus and summary are as of the last survey.
 	gpus    int
 	summary tree.Summary
@@ -84,6 +90,7 @@ type version struct {
 // terminal state for a gang that it does not know.
 func New(engine Engine, settings weights.Settings, state func(gang.ID) gang.State) *Stager {
 	s := &Stager{engine: engine, state: state, gangs: make(map[gang.ID]*pinned), versions: make(map[string]*version)}
+	s.tags, s.Lacks = make(map[string]map[string]int64), func(string, gang.Pin) string { return "" }
 	s.tree = tree.New(settings, tree.Hooks{Ready: s.readyChanged, Busy: func(id string) bool {
 		n := engine.Cluster().Node(id)
 		return n != nil && n.Used() != 0
@@ -93,6 +100,11 @@ func New(engine Engine, settings weights.Settings, state func(gang.ID) gang.Stat
 
 // Tree returns the planner of the transfers. Send reports through the Stager.
 func (s *Stager) Tree() *tree.Planner { return s.tree }
+
+// Want is the Want of the tree, but skips a node that cannot use the version.
+func (s *Stager) Want(now time.Time, node string, pin gang.Pin) bool {
+	return s.Lacks(node, pin) == "" && s.tree.Want(now, node, pin.Digest, pin.Bytes)
+}
 
 func setName(digest string) string { return "weights/" + digest }
 
@@ -122,6 +134,7 @@ func (s *Stager) use(now time.Time, pin gang.Pin) {
 			}
 		}
 		s.versions[pin.Digest], s.events, s.nextSurvey = &version{pin: pin}, append(s.events, set), now
+		s.rememberImage(s.versions[pin.Digest])
 	}
 	s.versions[pin.Digest].lastUsed = now
 }
@@ -246,7 +259,7 @@ func (s *Stager) summarize(now time.Time) map[string]bool {
 			s.events = append(s.events, scheduler.DeleteSet{Name: setName(digest)})
 		} else if before := *v; v.gpus > 0 {
 			v.summary = s.tree.Summarize(digest)
-			changed[digest] = v.percent()/10 != before.percent()/10 || v.summary.Problem != before.summary.Problem
+			changed[digest] = v.milestone() != before.milestone() || v.summary.Problem != before.summary.Problem
 		}
 	}
 	return changed

@@ -116,7 +116,7 @@ func TestAGangNeedsAllItsPinsOnOneNode(t *testing.T) {
 	f.submit(model, image)
 	f.downloading("c") // it lacks the fewest bytes
 	f.report("c", ready(model), weights.Copy{Digest: image.Digest, State: weights.Downloading, Bytes: 1 << 28})
-	f.waitsWith("downloading torch@bbbbbbbbbbbb (1.0 GiB) to 1 node: 25%")
+	f.waitsWith("downloading torch@bbbbbbbbbbbb (1.0 GiB) to 1 node: 25% (256.0 MiB)")
 	if f.report("c", ready(model), ready(image)); f.startedOn != "c" {
 		t.Fatalf("started on %q", f.startedOn)
 	}

@@ -189,6 +189,7 @@ func (n *Node) publish() {
 		for _, cached := range store.Copies() {
 			if c, ordered := copies[cached.Digest]; ordered || cached.State == weights.Ready {
 				c.Digest, c.Bytes, c.Total, c.State = cached.Digest, cached.Bytes, cached.Total, cmp.Or(c.State, cached.State)
+				c.UnpackBytes, c.UnpackTotal = cached.UnpackBytes, cached.UnpackTotal
 				copies[c.Digest] = c
 			}
 		}

@@ -77,7 +77,7 @@ func (p *Planner) choose(f *forest, r *replica) string {
 		return weights.Origin
 	}
 	if r.blames < maxBlames {
-		if peer := f.nearest(r); peer != nil {
+		if peer := f.nearest(r); peer != nil && !r.farAhead(peer) {
 			return peer.host.ID
 		}
 	}
@@ -91,7 +91,7 @@ func (p *Planner) choose(f *forest, r *replica) string {
 func waitingReplicas(now time.Time, v *version) []*replica {
 	var out []*replica
 	for _, r := range v.downloading {
-		if r.source == "" && r.verify == 0 && now.Sub(r.hungAt) >= RetryAfter {
+		if r.source == "" && r.verify == 0 && !r.unpacking() && now.Sub(r.hungAt) >= RetryAfter {
 			out = append(out, r)
 		}
 	}
@@ -138,8 +138,8 @@ type forest struct {
 func newForest(now time.Time, v *version, fanout int) *forest {
 	f := &forest{now: now, fanout: fanout, depth: make(map[*replica]int), exports: make(map[string]int)}
 	for _, r := range v.replicas { // nearest does not depend on the order
-		if r.state == weights.Ready || r.source == weights.Origin {
-			f.graft(r, btoi(r.state != weights.Ready))
+		if r.state == weights.Ready || r.unpacking() || r.source == weights.Origin {
+			f.graft(r, btoi(r.source == weights.Origin))
 		}
 	}
 	return f

@@ -25,6 +25,8 @@ const (
 
 	// stallTime is how long a download may go without progress before others are preferred.
 	stallTime = time.Minute
+	// unpackStallTime replaces it during unpacking, where syncing a large layer shows no progress.
+	unpackStallTime = 10 * time.Minute
 
 	// originPause separates attempts to read a failing origin, and originPatience ends them.
 	originPause    = 2 * time.Second
@@ -78,6 +80,8 @@ func (p *Planner) checkHealth(now time.Time, r *replica, c weights.Copy) {
 		p.originFailed(now, r, c.Fault)
 	case c.Fault.Code != "":
 		p.peerFailed(now, r, c.Fault)
+	case r.farAhead(r.parent()):
+		p.setSource(r, "")
 	case p.slow(now, r) && !p.settings.Proxied():
 		p.leaveSlowSource(now, r)
 	}
@@ -85,17 +89,17 @@ func (p *Planner) checkHealth(now time.Time, r *replica, c weights.Copy) {
 
 // noteActivity must precede any other use of a report.
 func (r *replica) noteActivity(now time.Time, c weights.Copy) {
-	if c.Bytes > r.bytes {
+	if c.Bytes > r.bytes || c.UnpackBytes > r.unpackBytes {
 		r.progressed = now
 	}
-	if c.Bytes != r.bytes || c.Received > r.received || c.Fault.Code != "" || c.State == weights.Ready {
+	if c.Bytes != r.bytes || c.Received > r.received || c.Fault.Code != "" || c.State == weights.Ready || c.UnpackTotal > 0 {
 		r.silentSince, r.hungAt = time.Time{}, time.Time{}
 	}
 }
 
 // stalled returns the time since the last progress, or 0 if that is below stallTime.
 func (r *replica) stalled(now time.Time) time.Duration {
-	if idle := min(now.Sub(r.since), now.Sub(r.progressed)); r.state == weights.Downloading && idle >= stallTime {
+	if idle := min(now.Sub(r.since), now.Sub(r.progressed)); r.state == weights.Downloading && idle >= stallTime && (!r.unpacking() || idle >= unpackStallTime) {
 		return idle
 	}
 	return 0

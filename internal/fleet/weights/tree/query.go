@@ -21,6 +21,9 @@ func (p *Planner) Active() bool {
 // Prioritized reports whether Prioritize listed a version.
 func (p *Planner) Prioritized(digest string) bool { return p.rank[digest] != 0 }
 
+// Knows reports whether any node has or is downloading a version.
+func (p *Planner) Knows(digest string) bool { return p.versions[digest] != nil }
+
 // Speed is the measured rate of recent downloads, in bytes per second.
 func (p *Planner) Speed() float64 { return cmp.Or(p.speed, assumedSpeed) }
 
@@ -54,6 +57,9 @@ type Summary struct {
 	Ready, Downloading int
 	// Bytes is the progress of all downloads together.
 	Bytes int64
+	// Unpacking counts the downloads that have all files. UnpackBytes of UnpackTotal is their progress together.
+	Unpacking                int
+	UnpackBytes, UnpackTotal int64
 	// Left estimates the time until the last of them ends; 0 until one has been measured.
 	Left time.Duration
 	// Invalid is set if no node can ever use the version.
@@ -74,6 +80,9 @@ func (p *Planner) Summarize(digest string) Summary {
 		switch {
 		case r.state == weights.Ready:
 			s.Ready++
+		case r.unpacking():
+			s.Unpacking++
+			s.Bytes, s.UnpackBytes, s.UnpackTotal = s.Bytes+r.bytes, s.UnpackBytes+r.unpackBytes, s.UnpackTotal+r.unpackTotal
 		case r.state == weights.Downloading:
 			if s.Bytes += r.bytes; r.rate >= weights.BytesPerMbit {
 				s.Left = max(s.Left, time.Duration(float64(v.total-r.bytes)/r.rate*float64(time.Second)))
@@ -106,6 +115,8 @@ func (p *Planner) Nodes(digest string) []weights.NodeStatus {
 		case peer != nil:
 			s.Source = peer.host.Name
 		case r.state != weights.Downloading:
+		case r.unpacking():
+			s.Reason = "unpacking: " + weights.FormatProgress(r.unpackBytes, r.unpackTotal)
 		case r.verify != 0:
 			s.Reason = "verifying its copy"
 		case v.origin.fault.Code != "":

@@ -38,6 +38,8 @@ type replica struct {
 	since time.Time
 	bytes int64
 	fault weights.Fault
+	// unpackBytes and unpackTotal are those of its last report.
+	unpackBytes, unpackTotal int64
 
 	source     string // a node ID, weights.Origin, or empty
 	assignment uint64
@@ -48,6 +50,17 @@ type replica struct {
 func (r *replica) parent() *replica { return r.version.replicas[r.source] }
 
 func (r *replica) children() []*replica { return r.version.children[r.host.ID] }
+
+// unpacking reports whether a download has all its files. It then needs no source, and can be one.
+func (r *replica) unpacking() bool {
+	return r.state == weights.Downloading && r.unpackTotal > 0 && r.verify == 0
+}
+
+// farAhead reports whether r lacks little, as with a new tag of its image, while the peer lacks most.
+func (r *replica) farAhead(peer *replica) bool {
+	total := r.version.total
+	return peer != nil && peer.state == weights.Downloading && peer.bytes < total/2 && total-r.bytes < total/lagShare
+}
 
 func (r *replica) mayRetry(now time.Time) bool {
 	return r.state == weights.Failed && now.Sub(r.since) >= RetryAfter
@@ -124,7 +137,9 @@ func (p *Planner) fail(now time.Time, r *replica, f weights.Fault) {
 
 func (p *Planner) failAll(now time.Time, v *version, f weights.Fault) {
 	for _, id := range sortedKeys(v.downloading) {
-		p.fail(now, v.downloading[id], f)
+		if r := v.downloading[id]; !r.unpacking() {
+			p.fail(now, r, f)
+		}
 	}
 }
 

@@ -71,6 +71,9 @@ func (p *Planner) update(now time.Time, r *replica, c weights.Copy) {
 	if c.Verified == r.verify {
 		r.verify = 0
 	}
+	if r.unpackBytes, r.unpackTotal = c.UnpackBytes, c.UnpackTotal; r.unpacking() {
+		p.endTransfer(now, r, c)
+	}
 	if c.Assignment != 0 && (c.State == weights.Ready || r.state == weights.Failed) {
 		p.outdated[r.host.ID] = r.host // to end the download
 	}
@@ -96,9 +99,14 @@ func (p *Planner) update(now time.Time, r *replica, c weights.Copy) {
 }
 
 func (p *Planner) complete(now time.Time, r *replica, c weights.Copy) {
-	if r.state == weights.Ready {
-		return
+	if r.state != weights.Ready {
+		p.endTransfer(now, r, c)
+		p.setState(r, weights.Ready)
 	}
+}
+
+// endTransfer measures a download that has all its files, and frees its source. Repeating it has no effect.
+func (p *Planner) endTransfer(now time.Time, r *replica, c weights.Copy) {
 	if bytes, took := c.Received-r.receivedBefore, now.Sub(r.since); bytes >= minMeasuredBytes && took > 0 && r.fault.Code == "" {
 		rate := float64(bytes) / took.Seconds()
 		p.speed = 0.8*cmp.Or(p.speed, rate) + 0.2*rate
@@ -107,5 +115,5 @@ func (p *Planner) complete(now time.Time, r *replica, c weights.Copy) {
 		r.version.origin = originHealth{}
 	}
 	r.fault, r.receivedBefore = weights.Fault{}, c.Received
-	p.setState(r, weights.Ready)
+	p.link(r, "")
 }

@@ -1,0 +1,23 @@
+package nodesets
+
+import (
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/feasibility"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+)
+
+// imageFeatures lists what a node's driver must provide for a gang's image.
+func imageFeatures(runtime gang.ImageRuntime) []feasibility.Feature {
+	if runtime == gang.NoRuntime {
+		return nil
+	}
+	return []feasibility.Feature{{Name: "container runtime", Attribute: taskconfig.ImagesAttribute, Default: runtime == gang.AnyRuntime}}
+}
+
+// Lacks returns what a node lacks to use a version, or "".
+func (t *Constrained) Lacks(node string, pin gang.Pin) string {
+	if t.nodes[node] == nil {
+		return ""
+	}
+	return feasibility.Requirements{Features: imageFeatures(pin.Runtime())}.Compile().Unmet(t.nodes[node])
+}

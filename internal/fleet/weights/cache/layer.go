@@ -1,0 +1,180 @@
+package cache
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+const (
+	// parallelLayers applies to each version, so that a small one does not wait for a large one.
+	parallelLayers = 4
+	// A layer of up to maxFsyncs files is synced file by file, because syncfs also waits for unrelated data.
+	maxFsyncs      = 2000
+	parallelFsyncs = 16
+)
+
+// layer is the unpacked form of a file, which any number of versions share.
+type layer struct {
+	file     *file
+	dir      string
+	bytes    int64
+	versions int
+	// busy is held while it is being unpacked, and consumed counts the bytes of file read for that.
+	busy     *semaphore.Weighted
+	consumed atomic.Int64
+}
+
+func (l *layer) present() bool {
+	_, err := os.Lstat(l.dir)
+	return err == nil
+}
+
+// indexLayers requires mu.
+func (c *Cache) indexLayers(v *version) {
+	for _, f := range v.manifest.Layers() {
+		name := layerName(f)
+		if c.layers[name] == nil {
+			c.layers[name] = &layer{file: v.byID[f.ID()], dir: c.dir.layer(name), bytes: f.Unpacked, busy: semaphore.NewWeighted(1)}
+		}
+		if l := c.layers[name]; !slices.Contains(v.layers, l) {
+			l.versions++
+			v.layers = append(v.layers, l)
+		}
+	}
+}
+
+func (v *version) missingLayers() []*layer {
+	return slices.DeleteFunc(slices.Clone(v.layers), (*layer).present)
+}
+
+// withdrawUsers tells the versions and leases of a layer that it is missing. The caller holds structure.
+func (c *Cache) withdrawUsers(l *layer) {
+	for _, v := range c.versions {
+		if slices.Contains(v.layers, l) {
+			c.update(func() { v.ready = false })
+			c.dir.markDiscard(v.digest)
+		}
+	}
+}
+
+func (c *Cache) unpackAll(ctx context.Context, layers []*layer) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelLayers)
+	for _, l := range layers {
+		group.Go(func() error { return c.unpack(ctx, l) })
+	}
+	return group.Wait()
+}
+
+// unpack creates a layer's directory, or in its place a file that says why its content is invalid.
+func (c *Cache) unpack(ctx context.Context, l *layer) error {
+	if err := l.busy.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer l.busy.Release(1)
+	if l.present() {
+		return nil
+	}
+	scratch, err := os.MkdirTemp(c.dir.path(scratchDir), "")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	result := filepath.Join(scratch, "root")
+	if err := makeDirs(result, 0o755); err != nil {
+		return err
+	}
+	content, err := os.Open(c.dir.file(l.file.id))
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	l.consumed.Store(0)
+	err = extract(progressReader{ctx, content, &l.consumed}, result, l.bytes)
+	if err != nil && !errors.Is(err, syscall.ENOSPC) && untar(strings.NewReader(""), result) != nil { // only the node can fail an empty archive
+		return weights.DiskError.Errorf("cannot unpack images, which requires a Nomad client that runs as root: %v", err)
+	}
+	if cause := err; cause != nil && causedByContent(cause, result) {
+		if err = c.rehash(ctx, l.file); err == nil {
+			result = filepath.Join(scratch, "cause")
+			err = os.WriteFile(result, fmt.Appendf(nil, "%.500s", cause), 0o600)
+		}
+	}
+	if err == nil {
+		err = syncTree(result)
+	}
+	if err != nil {
+		return err
+	}
+	return os.Rename(result, l.dir)
+}
+
+type progressReader struct {
+	ctx   context.Context
+	from  io.Reader
+	count *atomic.Int64
+}
+
+func (r progressReader) Read(p []byte) (int, error) {
+	if err := r.ctx.Err(); err != nil {
+		return 0, err
+	}
+	n, err := r.from.Read(p)
+	r.count.Add(int64(n))
+	return n, err
+}
+
+func syncTree(root string) error {
+	var paths []string
+	err := filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && (e.IsDir() || e.Type().IsRegular()) {
+			paths = append(paths, path)
+		}
+		if len(paths) > maxFsyncs || len(path) >= unix.PathMax {
+			return errors.ErrUnsupported
+		}
+		return err
+	})
+	flush := unix.Fsync
+	if err != nil {
+		paths, flush = []string{root}, unix.Syncfs
+	}
+	var group errgroup.Group
+	group.SetLimit(parallelFsyncs)
+	for _, path := range paths {
+		group.Go(func() error {
+			f, err := os.Open(path)
+			if err != nil {
+				return err
+			}
+			return errors.Join(flush(int(f.Fd())), f.Close())
+		})
+	}
+	return group.Wait()
+}
+
+// retireLayer moves a layer to the returned path for deletion, so that a crash leaves no part of it in place.
+// It stays until a later Open if that fails, or if a lane leases it through a version that the cache has lost.
+func (c *Cache) retireLayer(name string) (trash string) {
+	trash = c.dir.path(scratchDir, name)
+	if locked, err := lock(c.dir.layer(name), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
+		_ = os.Rename(locked.Name(), trash)
+		locked.Close()
+	}
+	return trash
+}

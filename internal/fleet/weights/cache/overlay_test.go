@@ -1,0 +1,113 @@
+package cache
+
+import (
+	"archive/tar"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// tree models an image's files by the rules of the OCI layer specification.
+type tree map[string]inode
+
+type inode struct {
+	mode    fs.FileMode
+	uid     int
+	content string
+	links   int // of a regular file, within its layer
+}
+
+// change edits a directory at random, and returns the entries that record it.
+func (m tree) change(r *rand.Rand, dir string) (layer []tar.Header) {
+	removeAll := func(prefix string) {
+		maps.DeleteFunc(m, func(path string, _ inode) bool { return strings.HasPrefix(path, prefix) })
+	}
+	for _, name := range []string{"a", "b", "c", "d"} {
+		h := tar.Header{Name: dir + name, Mode: r.Int64N(0o1000), Uid: r.IntN(65536)}
+		old, exists := m[h.Name]
+		n := inode{mode: fs.FileMode(h.Mode), uid: h.Uid}
+		switch choice := r.IntN(14); {
+		case choice == 0 && exists:
+			removeAll(h.Name + "/")
+			delete(m, h.Name)
+			layer = append(layer, tar.Header{Name: dir + ".wh." + name})
+		case choice == 1:
+			removeAll(h.Name + "/")
+			h.Typeflag, h.Linkname = tar.TypeSymlink, []string{"a", "/b", ".."}[r.IntN(3)]
+			m[h.Name], layer = inode{fs.ModeSymlink | 0o777, h.Uid, h.Linkname, 0}, append(layer, h)
+		case choice == 2:
+			removeAll(h.Name + "/")
+			link := tar.Header{Name: h.Name + "-link", Typeflag: tar.TypeLink, Linkname: h.Name, Mode: h.Mode, Uid: h.Uid}
+			h.Size = r.Int64N(20)
+			n.content, n.links = strings.Repeat("x", int(h.Size)), 2
+			m[h.Name], m[link.Name], layer = n, n, append(layer, h, link)
+		case choice < 8 && strings.Count(dir, "/") < 3:
+			h.Typeflag, n.mode = tar.TypeDir, n.mode|fs.ModeDir
+			m[h.Name], layer = n, append(layer, h)
+			if choice == 3 && old.mode.IsDir() {
+				removeAll(h.Name + "/")
+				layer = append(layer, tar.Header{Name: h.Name + "/.wh..wh..opq"})
+			}
+			layer = append(layer, m.change(r, h.Name+"/")...)
+		}
+	}
+	return layer
+}
+
+func readTree(t *testing.T, root string) tree {
+	found := make(tree)
+	must(t, fs.WalkDir(os.DirFS(root), ".", func(path string, e fs.DirEntry, err error) error {
+		if err != nil || path == "." {
+			return err
+		}
+		info, err := e.Info()
+		must(t, err)
+		stat := info.Sys().(*syscall.Stat_t)
+		n := inode{mode: info.Mode(), uid: int(stat.Uid)}
+		if n.content, _ = os.Readlink(filepath.Join(root, path)); n.mode.IsRegular() {
+			data, err := os.ReadFile(filepath.Join(root, path))
+			must(t, err)
+			n.content, n.links = string(data), int(stat.Nlink)
+		}
+		found[path] = n
+		return nil
+	}))
+	return found
+}
+
+func TestLayer_GeneratedStacksMatchTheModel(t *testing.T) {
+	c, mountPoint := openAsRoot(t, 0), t.TempDir()
+	runtime.LockOSThread() // the thread and its mounts end with the test
+	must(t, syscall.Unshare(syscall.CLONE_NEWNS))
+	must(t, syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
+	for seed, depth := range []int{5, 10, 60} {
+		r, files := rand.New(rand.NewPCG(uint64(seed), 0)), make(tree)
+		var layers []string
+		var want []tree
+		for i := range depth {
+			compress := []func(string) string{gzipped, zstded, strings.Clone}[i%3]
+			distinct := tar.Header{Name: "./", Uid: i} // overlayfs refuses a repeated directory
+			layers = append(layers, compress(tarOf(t, append(files.change(r, ""), distinct)...)))
+			want = append(want, maps.Clone(files))
+		}
+		lease, lower := leaseImage(t, c, newImage(layers...)), t.TempDir()
+		must(t, os.Chdir(t.TempDir())) // of this thread only; mount options are limited to a page
+		for i := range layers {
+			must(t, os.Symlink(layerDir(t, lease, i), fmt.Sprint(i)))
+			lower = fmt.Sprint(i, ":", lower)
+			must(t, syscall.Mount("overlay", mountPoint, "overlay", syscall.MS_RDONLY, "lowerdir="+lower))
+			got := readTree(t, mountPoint)
+			must(t, syscall.Unmount(mountPoint, syscall.MNT_DETACH))
+			if !maps.Equal(got, want[i]) {
+				t.Fatalf("seed %d, %d layers:\ngot  %v\nwant %v", seed, i+1, got, want[i])
+			}
+		}
+	}
+}
