@@ -43,6 +43,8 @@ type Version struct {
 	Source string `json:"source,omitempty"`
 	// Used is roughly when a tenant's image was last used, if that was after Pushed.
 	Used int64 `json:"used_ms,omitempty"`
+	// Unpacked is the further disk space that an image's layers take on a node.
+	Unpacked int64 `json:"unpacked,omitempty"`
 }
 
 // Model is the stored record of a name. Current and Previous are digests.
@@ -130,7 +132,7 @@ func (m Model) Find(prefix string) (digest string, err error) {
 // Pin returns the pin of one of the model's versions.
 func (m Model) Pin(digest string) gang.Pin {
 	v := m.Versions[m.index(digest)]
-	pin := gang.Pin{Kind: gang.PinModel, Name: m.Name, Digest: digest, Bytes: v.Bytes}
+	pin := gang.Pin{Kind: gang.PinModel, Name: m.Name, Digest: digest, Bytes: v.Bytes, Unpacked: v.Unpacked}
 	if strings.HasPrefix(m.Name, ImagePrefix) || m.Owner() != "" {
 		pin.Kind, pin.Layered = gang.PinImage, strings.HasSuffix(v.Source, layeredSuffix)
 	}

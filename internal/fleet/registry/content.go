@@ -41,7 +41,7 @@ func (c *content) publish(ctx context.Context, name, source string, files []weig
 		return catalog.Version{}, gang.RefuseField("files", "%v", err)
 	}
 	data, digest := manifest.Encode()
-	v := catalog.Version{Digest: digest, Bytes: manifest.Bytes(), Files: len(files), Pushed: time.Now().UnixMilli(), Source: source}
+	v := catalog.Version{Digest: digest, Bytes: manifest.Bytes(), Unpacked: manifest.Unpacked(), Files: len(files), Pushed: time.Now().UnixMilli(), Source: source}
 	if err := c.turn.Acquire(ctx, 1); err != nil {
 		return v, err
 	}
