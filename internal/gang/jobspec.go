@@ -37,7 +37,7 @@ type Jobspec struct {
 	Files []JobspecFile `json:"files,omitempty"`
 	// Binds mount paths in the container, with the rights of the lane's user. A relative source is in the task directory.
 	Binds []Volume `json:"binds,omitempty"`
-	// User is the task's. The gang is refused unless that is its tenant's user.
+	// User is the task's. It must be the tenant's user, or else a user of the gang's own image.
 	User UnixUser `json:"user,omitempty"`
 	// Interpolated means that ${NAME} in args and env is literal text, and that they and the files may refer
 	// to the node's environment. It is set only if that matters, so that other jobs run on released keepers.
@@ -109,12 +109,15 @@ func InTaskDirectory(name string) bool {
 	return len(name) <= maxPathBytes && filePath.MatchString(name) && path.Clean(name) == name && !slices.Contains(strings.Split(name, "/"), "..")
 }
 
-func (j *Jobspec) validate(f *faults) {
+func (j *Jobspec) validate(f *faults, volumes []Volume) {
 	if j == nil {
 		return
 	}
 	if j.KillSignal != "" && !slices.Contains(KillSignals, j.KillSignal) {
 		f.bad(FieldJobspec, "kill_signal must be one of %s", strings.Join(KillSignals, ", "))
+	}
+	if j.User != "" && !j.User.validInImage() {
+		f.bad("user", "%.80q must be NAME, UID, NAME:GROUP or UID:GID", j.User)
 	}
 	var variables []string
 	for _, name := range slices.Sorted(maps.Keys(j.Env)) {
@@ -138,11 +141,19 @@ func (j *Jobspec) validate(f *faults) {
 	}
 	for _, bind := range j.Binds {
 		inside, absolute := strings.CutPrefix(path.Clean(bind.Destination), "/")
-		if !InTaskDirectory(strings.TrimPrefix(bind.Source, "/")) || !absolute || !InTaskDirectory(inside) {
+		switch {
+		case absolute && reservedForBinds.MatchString(inside):
+			f.bad(FieldJobspec, "cannot mount at %.300q, which is reserved for the image, the kernel or gangd; choose another destination", bind.Destination)
+		case !InTaskDirectory(strings.TrimPrefix(bind.Source, "/")) || !absolute || !InTaskDirectory(inside):
 			f.bad(FieldJobspec, "cannot mount %.300q at %.300q: the source must be absolute or in the task directory, and the destination absolute", bind.Source, bind.Destination)
+		case slices.ContainsFunc(volumes, func(v Volume) bool { return path.Join("/", v.Destination) == "/"+inside }):
+			f.bad(FieldJobspec, "two mounts have the destination %q; remove one", "/"+inside)
 		}
+		volumes = append(volumes, bind)
 	}
 }
+
+var reservedForBinds = regexp.MustCompile(`^($|proc(/|$)|run/gangd-)`)
 
 var notInName = regexp.MustCompile(`[^a-z0-9]+`)
 

@@ -108,7 +108,7 @@ func (o *Overrides) Validate() error {
 	o.validateFiles(&f)
 	o.validateImage(&f)
 	o.validateLane(&f)
-	o.Jobspec.validate(&f)
+	o.Jobspec.validate(&f, o.Destinations())
 	return errors.Join(f...)
 }
 

@@ -44,6 +44,16 @@ func (u UnixUser) Same(other UnixUser) bool {
 	return u == other || numeric && otherNumeric && uid == otherUID
 }
 
+// validInImage reports whether u has Docker's form USER[:GROUP], each a name or an ID.
+func (u UnixUser) validInImage() bool {
+	for _, part := range strings.SplitN(string(u), ":", 2) {
+		if _, err := strconv.ParseUint(part, 10, 31); err != nil && !accountName.MatchString(part) {
+			return false
+		}
+	}
+	return true
+}
+
 // Validate checks a user that an operator has configured.
 func (u UnixUser) Validate() error {
 	uid, gid, numeric := u.IDs()

@@ -125,6 +125,15 @@ func dropModes(config block, fields ...string) {
 func (t *translation) binds(config block) {
 	for _, volume := range config.texts("volumes") {
 		parts := append(strings.SplitN(volume, ":", 3), "", "")
+		for option := range strings.SplitSeq(parts[2], ",") {
+			switch option {
+			case "", "ro", "rw", "rbind", "private", "rprivate", "exec", "nocopy", "cached", "delegated", "consistent": // defaults, or without effect on Linux
+			case "z", "Z":
+				config.note("volumes", "option %s is not used: gangd does not relabel files for SELinux", option)
+			default:
+				config.refuse("volumes", "option %q of %s is not supported: remove it", option, parts[1])
+			}
+		}
 		t.bind(gang.Volume{Source: parts[0], Destination: parts[1], ReadOnly: slices.Contains(strings.Split(parts[2], ","), "ro")}, config, "volumes")
 	}
 	for _, mount := range append(config.children("mount", ""), config.children("mounts", "")...) {

@@ -1,6 +1,7 @@
 package jobspec
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -85,7 +86,10 @@ func (t *translation) noteRuntime(task block, driver string) {
 		start, kept = "project", "the project, "+kept
 	}
 	runs := "runs as your tenant's user, with umask 027"
-	if driver == "raw_exec" {
+	if t.inContainer {
+		runs = "runs as " + cmp.Or(string(t.context.User), "the image's USER") + ", which on the host is your tenant's user, with umask 027; " +
+			"root has Docker's default capabilities, but only inside a user namespace"
+	} else if driver == "raw_exec" {
 		runs += ", a memory limit and a private /tmp"
 	} else if driver == "exec" {
 		runs += ", in the " + start + " and with a read-only /; NOMAD_*_DIR hold host paths"

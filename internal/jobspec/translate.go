@@ -183,9 +183,9 @@ func (t *translation) task(group, task block) {
 
 func (t *translation) user(task block) {
 	t.context.User, t.origins["user"] = gang.UnixUser(task.text("User")), task.at("User")
-	switch name, _, _ := strings.Cut(string(t.context.User), ":"); name {
-	case "":
-	case "root", "0":
+	switch name, _, _ := strings.Cut(string(t.context.User), ":"); {
+	case name == "" || t.inContainer:
+	case name == "root" || name == "0":
 		task.refuse("User", "not supported: %s", noPrivileges)
 	default:
 		task.note("User", "an operator must have made %s your tenant's user; otherwise remove it", t.context.User)

@@ -5,7 +5,7 @@ const (
 	useLostAfter   = "set the meta key gangd_lost_after"
 	useRetries     = "gangd restarts the whole gang at once, and counts restarts without progress"
 	usePort        = "remove it; `gangd status` shows the address of each port in the network block"
-	noPrivileges   = "remove it; a gang runs as its tenant's user, without privileges"
+	noPrivileges   = "remove it; a gang runs as its tenant's user, without privileges on the host"
 	useHostNetwork = "remove it; a gang uses the node's network"
 )
 
@@ -46,7 +46,7 @@ var Alternatives = map[string]string{
 var Substitutes = map[string]string{
 	"affinity":           "gangd chooses nodes by topology; a constraint is binding",
 	"auth_soft_fail":     "an image without an auth block is pulled anonymously",
-	"cap_drop":           "a gang has no capabilities",
+	"cap_drop":           "root in a container keeps Docker's default capabilities, but only inside its user namespace; other tasks have none",
 	"delay":              useRetries,
 	"delay_function":     useRetries,
 	"image_pull_timeout": "gangd pulls the image once, before it accepts the gang",

@@ -24,3 +24,13 @@ func TestTranslate_NotesUnmountedVolume(t *testing.T) {
 		t.Errorf("got %v, %v", translated.Notes, err)
 	}
 }
+
+func TestTranslate_BindOptions(t *testing.T) {
+	for options, accepted := range map[string]bool{"": true, ":ro,z": true, ":rw,cached": true, ":rshared": false, ":U": false, ":O": false, ":readonly": false} {
+		job := fmt.Sprintf(minimalJob, "", `"User": "root", "Config": {"image": "a", "volumes": ["/tmp:/x`+options+`"]}`)
+		translated, err := Translate([]byte(strings.Replace(job, `"exec"`, `"docker"`, 1)), Options{})
+		if (err == nil) != accepted || accepted && !strings.Contains(string(translated.File), `"user":"root"`) {
+			t.Errorf("%q: got %s, %v", options, translated.File, err)
+		}
+	}
+}
