@@ -97,6 +97,9 @@ func (s *Spec) PinOwnImage(pin Pin, digest string) {
 	s.Overrides, s.Pins = &o, append(s.Pins[:len(s.Pins):len(s.Pins)], pin)
 }
 
+// ImagesAttribute is the node attribute in which the driver says whether it has BuiltinRuntime.
+const ImagesAttribute = "driver.gang.images"
+
 // ImageRuntime is what a node needs to run an image, in ascending order.
 type ImageRuntime int
 

@@ -3,7 +3,6 @@ package nodesets
 import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
-	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
 // imageFeatures lists what a node's driver must provide for a gang's image.
@@ -11,7 +10,7 @@ func imageFeatures(runtime gang.ImageRuntime) []feasibility.Feature {
 	if runtime == gang.NoRuntime {
 		return nil
 	}
-	return []feasibility.Feature{{Name: "container runtime", Attribute: taskconfig.ImagesAttribute, Default: runtime == gang.AnyRuntime}}
+	return []feasibility.Feature{{Name: "container runtime", Attribute: gang.ImagesAttribute, Default: runtime == gang.AnyRuntime}}
 }
 
 // Lacks returns what a node lacks to use a version, or "".

@@ -104,7 +104,6 @@ func (c *Cache) load() error {
 			return true
 		}),
 		os.RemoveAll(c.dir.path(scratchDir)),
-		c.dir.create(),
 	)
 }
 
