@@ -55,6 +55,7 @@ type Client struct {
 	userAgent    string
 	http         *http.Client
 	retryTimeout time.Duration
+	onImport     func(ImageImport)
 }
 
 // New returns a client. It does not contact the agent.
@@ -156,7 +157,7 @@ func retrying[T any](ctx context.Context, c *Client, try func() (T, error)) (T, 
 	delay := new(backoff.ConstantBackOff) // set by each response
 	return backoff.Retry(ctx, func() (T, error) {
 		result, err := try()
-		if e, ok := errors.AsType[*Error](err); ok && e.safeToRetry() {
+		if e, ok := errors.AsType[*Error](err); ok && e.safeToRetry() && !c.awaits(e) {
 			delay.Interval = e.RetryAfter
 			return result, err
 		}

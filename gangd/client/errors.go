@@ -65,6 +65,8 @@ type ErrorDetail struct {
 	Code    string  `json:"code" jsonschema:"Stable machine-readable code"`
 	Gang    string  `json:"gang,omitempty" jsonschema:"Name of the rejected gang in a submission"`
 	Refusal string  `json:"refusal,omitempty" jsonschema:"With code refused: the refusal code, if the scheduler or policy rejected the gang"`
+
+	Import *ImageImport `json:"import,omitempty" jsonschema:"With code converting: the progress"`
 }
 
 // Error is an error response from an agent.

@@ -10,15 +10,16 @@ import (
 const (
 	CodeInUse        = "in_use"        // the version cannot be removed
 	CodeMissingPiece = "missing_piece" // the manifest names a piece that was not uploaded
-	CodeConverting   = "converting"    // the image is being converted; retry later
+	CodeConverting   = "converting"    // the image is being imported; retry later
 )
 
 // RolloutServing is the phase in which a candidate receives requests.
 const RolloutServing = "serving"
 
-// Registry lists the pushed models and converted images.
+// Registry lists the pushed models and imported images.
 type Registry struct {
-	Models []RegistryModel `json:"models" jsonschema:"Models and images"`
+	Models  []RegistryModel `json:"models" jsonschema:"Models and images"`
+	Imports []ImageImport   `json:"imports,omitempty" jsonschema:"Unfinished image imports"`
 }
 
 // RegistryModel is a name and its versions.
@@ -28,6 +29,7 @@ type RegistryModel struct {
 	Previous string         `json:"previous,omitempty" jsonschema:"Digest that a rollback returns to"`
 	Rollout  *Rollout       `json:"rollout,omitempty" jsonschema:"The rollout in progress, if any"`
 	Versions []ModelVersion `json:"versions" jsonschema:"Oldest first"`
+	Imports  []ImageImport  `json:"imports,omitempty" jsonschema:"Unfinished image imports; omitted from lists. During the first, the name has no version"`
 }
 
 // ModelVersion is an immutable set of files.
@@ -143,8 +145,12 @@ func (c *Client) RemoveModelVersion(ctx context.Context, name, version string) (
 	return call[Registry](ctx, c, http.MethodDelete, registryPath(name)+"/versions/"+url.PathEscape(version), nil)
 }
 
-// PullImage converts the image that a reference points to now, and makes it current. While the
-// conversion runs, the error has CodeConverting.
+// PullImage imports the image that a reference points to now, and makes it current. While the
+// import runs, the error has CodeConverting.
 func (c *Client) PullImage(ctx context.Context, image string) (RegistryModel, error) {
-	return call[RegistryModel](ctx, c, http.MethodPost, "/v1/registry/images", PullRequest{image})
+	req, err := jsonRequest(http.MethodPost, "/v1/registry/images", PullRequest{image})
+	if err != nil {
+		return RegistryModel{}, err
+	}
+	return fetchAfterImports[RegistryModel](ctx, c, req)
 }

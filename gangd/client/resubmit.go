@@ -21,7 +21,7 @@ const NewKeyHeader = "Idempotency-Key-New"
 // submit sends req with a new idempotency key.
 func (c *Client) submit(ctx context.Context, req request) (Gangs, error) {
 	req.idempotencyKey, req.newKey = rand.Text(), true
-	return fetchIdempotent[Gangs](ctx, c, req)
+	return fetchAfterImports[Gangs](ctx, c, req)
 }
 
 // postIdempotent is call for a POST request that is safe to repeat.
@@ -50,7 +50,7 @@ func fetchIdempotent[T any](ctx context.Context, c *Client, req request) (T, err
 		}
 		delay.Interval = resubmitInterval
 		if e, ok := errors.AsType[*Error](err); ok {
-			if !e.safeToRetry() && !outcomeUnknown(e) {
+			if !e.safeToRetry() && !outcomeUnknown(e) || c.awaits(e) {
 				return out, backoff.Permanent(err)
 			}
 			delay.Interval = max(resubmitInterval, e.RetryAfter)

@@ -32,6 +32,7 @@ type Spec struct {
 	Elastic         []Size              `json:"elastic,omitempty" jsonschema:"Allowed sizes in ascending order"`
 	Model           string              `json:"model,omitempty" jsonschema:"Model that the runner loads"`
 	Pins            []Pin               `json:"pins,omitempty" jsonschema:"Registry versions fixed on acceptance"`
+	ImageWarning    string              `json:"image_warning,omitempty" jsonschema:"Set if the image's registry was unavailable, and the image stored for its tag was used"`
 	Checkpoint      *Checkpoint         `json:"checkpoint,omitempty" jsonschema:"Checkpoint settings"`
 	Pinned          bool                `json:"pinned,omitempty" jsonschema:"The gang is not preemptible"`
 	Reuse           string              `json:"reuse,omitempty" jsonschema:"Who may reuse the gang's lanes: any, tenant or never"`

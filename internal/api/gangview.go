@@ -111,6 +111,7 @@ func specView(s gang.Spec) client.Spec {
 		Elastic:         viewAll(s.Elastic, sizeView),
 		Model:           s.Model,
 		Pins:            viewAll(s.Pins, pinView),
+		ImageWarning:    s.ImageWarning,
 		Checkpoint:      viewOptional(s.Checkpoint, checkpointView),
 		Timeouts:        client.HangTimeouts(s.Timeouts),
 		Pinned:          s.Pinned,

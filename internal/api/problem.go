@@ -105,7 +105,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 func writeProblem(w http.ResponseWriter, p *rest.Problem) {
-	detail := client.ErrorDetail{Message: p.Message, Type: "invalid_request_error", Code: p.Code, Gang: p.Gang, Refusal: string(p.Refusal)}
+	detail := client.ErrorDetail{Message: p.Message, Type: "invalid_request_error", Code: p.Code, Gang: p.Gang, Refusal: string(p.Refusal), Import: p.Import}
 	if p.Status >= http.StatusInternalServerError {
 		detail.Type = "server_error"
 	}

@@ -36,6 +36,7 @@ type ModelRegistry interface {
 	Promote(ctx context.Context, name, version string) error
 	RollBack(ctx context.Context, name string) error
 	Pull(ctx context.Context, image string) error
+	Imports() []catalog.Import
 }
 
 type registryAPI struct{ models ModelRegistry }
@@ -44,7 +45,7 @@ func (s *Server) registryRoutes() []rest.Route {
 	a := s.modelRegistry
 	return []rest.Route{
 		{Method: "GET", Path: "/v1/registry/models", Serve: a.list, Access: rest.Readers, ID: "listRegistry",
-			Summary:   "List pushed models and converted images",
+			Summary:   "List pushed models and imported images",
 			Responses: rest.Responses{200: client.Registry{}}},
 		{Method: "GET", Path: "/v1/registry/models/{name}", Serve: a.status, Access: rest.Viewers, ID: "getRegistryModel",
 			Summary:   "Get a model's versions, downloads and rollout",
@@ -71,7 +72,7 @@ func (s *Server) registryRoutes() []rest.Route {
 			Summary:   "End a rollout, or undo the last promotion",
 			Responses: rest.Responses{200: client.RegistryModel{}}, Errors: []int{404, 422}},
 		{Method: "POST", Path: "/v1/registry/images", Serve: a.pull, Access: rest.Operators, ID: "pullImage",
-			Summary: "Convert a container image; repeat while the error code is converting",
+			Summary: "Import a container image; repeat while the error code is converting",
 			Request: client.PullRequest{}, Responses: rest.Responses{200: client.RegistryModel{}}, Errors: []int{400, 422}},
 		{Method: "GET", Path: "/v1/registry/pieces/{sha256}", Serve: a.piece, Access: rest.Operators, Mode: rest.Local, ID: "getPiece",
 			Summary:   "Get the size of a stored piece",
@@ -84,6 +85,7 @@ func (s *Server) registryRoutes() []rest.Route {
 
 // registryProblem returns nil for errors that are not the registry's.
 func registryProblem(err error) *rest.Problem {
+	var progress catalog.Import
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
 		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Message: err.Error()}
@@ -91,8 +93,8 @@ func registryProblem(err error) *rest.Problem {
 		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeInUse, Message: err.Error()}
 	case errors.Is(err, catalog.ErrMissingPiece):
 		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeMissingPiece, Message: err.Error()}
-	case errors.Is(err, catalog.ErrConverting):
-		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeConverting, Message: err.Error(), RetryAfter: 1}
+	case errors.As(err, &progress):
+		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeConverting, Message: err.Error(), Import: new(client.ImageImport(progress)), RetryAfter: 1}
 	case errors.Is(err, catalog.ErrStore):
 		return storeProblem("access model files", err)
 	}
@@ -141,9 +143,19 @@ func (a registryAPI) list(w http.ResponseWriter, r *http.Request) error {
 	models, err := a.models.List(r.Context())
 	models = slices.DeleteFunc(models, func(m catalog.Model) bool { return hiddenFrom(rest.VisitOf(r).Who, m) })
 	if err == nil {
-		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, viewAll(models, registryModelView)...)})
+		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, viewAll(models, registryModelView)...), Imports: a.imports(r, "")})
 	}
 	return err
+}
+
+// imports returns the imports that the caller may see: those of one name, or all if it is empty.
+func (a registryAPI) imports(r *http.Request, name string) (visible []client.ImageImport) {
+	for _, i := range a.models.Imports() {
+		if (name == "" || name == i.Name) && !hiddenFrom(rest.VisitOf(r).Who, catalog.Model{Name: i.Name}) {
+			visible = append(visible, client.ImageImport(i))
+		}
+	}
+	return visible
 }
 
 // hiddenFrom reports whether m is a tenant's image, and the caller neither that tenant nor an operator.
@@ -152,14 +164,19 @@ func hiddenFrom(who auth.Token, m catalog.Model) bool {
 }
 
 func (a registryAPI) status(w http.ResponseWriter, r *http.Request) error {
-	if name := r.PathValue("name"); hiddenFrom(rest.VisitOf(r).Who, catalog.Model{Name: name}) {
+	name := r.PathValue("name")
+	if hiddenFrom(rest.VisitOf(r).Who, catalog.Model{Name: name}) {
 		return fmt.Errorf("model %.300q is %w", name, catalog.ErrNotFound)
 	}
-	status, err := a.models.Status(r.Context(), r.PathValue("name"))
-	if err == nil {
-		rest.WriteJSON(w, http.StatusOK, registryStatusView(status))
+	imports := a.imports(r, name)
+	status, err := a.models.Status(r.Context(), name)
+	if err != nil && (len(imports) == 0 || !errors.Is(err, catalog.ErrNotFound)) {
+		return err
 	}
-	return err
+	view := registryStatusView(status)
+	view.Name, view.Imports = name, imports
+	rest.WriteJSON(w, http.StatusOK, view)
+	return nil
 }
 
 // changed responds to a change with the model's status.

@@ -37,6 +37,10 @@ var omitted = map[string]string{
 	"gang.Status.Elements":  "counted in array_counts",
 	"gang.Record.Avoidance": "its nodes are served as avoid",
 
+	"gang.Pin.Layered":            "only placement and nodes need it",
+	"gang.Pin.Unpacked":           "only placement and nodes need it",
+	"gang.Derived.SubordinateIDs": "only placement and nodes need it",
+
 	"gang.Spec.DeadlineMillis": "a property of the video",
 
 	"gang.Overrides.SecretEnv": "only the names are served",

@@ -39,7 +39,7 @@ func withoutContent(g gang.Status) gang.Status {
 	if g.Spec != nil {
 		spec := *g.Spec // shared with the coordinator
 		spec.Params, spec.Inputs, spec.Overrides = nil, nil, nil
-		spec.Pins = spec.Pins.Public()
+		spec.Pins, spec.ImageWarning = spec.Pins.Public(), ""
 		g.Spec = &spec
 	}
 	return g

@@ -50,7 +50,7 @@ func TestViewerSeesNoSecretsInSpecifications(t *testing.T) {
 	a.gangs[0].Spec = &gang.Spec{
 		Template: "finetune", Params: []byte(`{"prompt":"private"}`),
 		Overrides: &gang.Overrides{Env: map[string]string{"API_KEY": "private"}},
-		Derived:   gang.Derived{Pins: gang.Pins{{Kind: gang.PinImage, Name: gang.TenantImagePrefix + "acme:ghcr.io/private", Digest: "private"}}},
+		Derived:   gang.Derived{ImageWarning: "private", Pins: gang.Pins{{Kind: gang.PinImage, Name: gang.TenantImagePrefix + "acme:ghcr.io/private", Digest: "private"}}},
 	}
 	a.watch = make(chan gang.Status, 1)
 	a.watch <- a.gangs[0]
@@ -61,7 +61,7 @@ func TestViewerSeesNoSecretsInSpecifications(t *testing.T) {
 			t.Errorf("%s: %s", path+suffix, body)
 		}
 	}
-	if _, body := a.call(t, a.acme, "GET", path, ""); strings.Count(body, "private") != 4 {
+	if _, body := a.call(t, a.acme, "GET", path, ""); strings.Count(body, "private") != 5 {
 		t.Errorf("the owner sees %s", body)
 	}
 }

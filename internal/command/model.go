@@ -11,13 +11,9 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/retry"
 )
 
-const (
-	modelPollInterval = 500 * time.Millisecond
-	pullTimeout       = 2 * time.Hour
-)
+const modelPollInterval = 500 * time.Millisecond
 
 // modelCall is one run of a "gangd model" subcommand. Name and version come from its first argument.
 type modelCall struct {
@@ -59,8 +55,8 @@ func modelCommands(t *terminal) []*command {
 			"Sends all new requests to VERSION, by default the one that is being rolled out."),
 		t.modelCommand("rollback", " NAME", modelRollback, "End a rollout, or undo the last promotion", "Accepted gangs and videos keep their version."),
 		t.modelCommand("remove", " NAME[@VERSION]", modelRemove, "Delete a version or a model", "A version that an unfinished gang or video uses cannot be removed."),
-		t.modelCommand("pull", " IMAGE", modelPull, "Convert or update a template's container image",
-			"Resolves the OCI reference IMAGE, converts the image if it is new, and makes it the\ncurrent version of the name image:IMAGE."),
+		t.modelCommand("pull", " IMAGE", modelPull, "Import or update a template's container image",
+			"Resolves the OCI reference IMAGE, imports the image if it is new, and makes it the\ncurrent version of the name image:IMAGE."),
 	}
 }
 
@@ -132,14 +128,6 @@ func modelRemove(flags *flag.FlagSet) modelAction {
 
 func modelPull(*flag.FlagSet) modelAction {
 	return func(ctx context.Context, c *modelCall) (any, error) {
-		ctx, cancel := context.WithTimeout(ctx, pullTimeout)
-		defer cancel()
-		c.report("Pulling and converting " + c.args[0])
-		for {
-			m, err := c.client.PullImage(ctx, c.args[0])
-			if client.ErrorCode(err) != client.CodeConverting || retry.Sleep(ctx, modelPollInterval) != nil {
-				return m, err
-			}
-		}
+		return awaitImports(c.terminal, c.client, func(waiting *client.Client) (any, error) { return waiting.PullImage(ctx, c.args[0]) })
 	}
 }

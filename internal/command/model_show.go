@@ -33,8 +33,10 @@ func (c *modelCall) show(response any) int {
 		fmt.Fprintf(c.out, "%s@%s\n", c.name, shortDigest(r.Digest))
 	case client.Registry:
 		c.showRegistry(r)
+		c.showImports(r.Imports)
 	case client.RegistryModel:
 		c.showModel(r)
+		c.showImports(r.Imports)
 	}
 	return exitOK
 }
@@ -74,7 +76,9 @@ func (c *modelCall) showModel(m client.RegistryModel) {
 			downloads = append(downloads, []string{n.Name, shortDigest(v.Digest), n.State, bytesText(n.Bytes), n.Source, n.Reason})
 		}
 	}
-	c.section("Versions", table(versions))
+	if len(m.Versions) > 0 {
+		c.section("Versions", table(versions))
+	}
 	if total := len(downloads) - 1; total > maxDownloadsShown {
 		c.section(fmt.Sprintf("Downloads (%d of %d; -json lists all)", maxDownloadsShown, total), table(downloads[:1+maxDownloadsShown]))
 	} else if total > 0 {

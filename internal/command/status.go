@@ -130,7 +130,7 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 			{"Video", s.Video}, {"Submitter", s.Submitter}, {"Labels", labelsText(s.Labels)},
 			{"GPU", s.GPU}, {"GPU memory", atLeast(s.GPUMemoryMiB)}, {"Require", s.Topology.Require}, {"Prefer", s.Topology.Prefer}, {"Only on", strings.Join(s.Nodes, ", ")},
 			{"Estimate", set(s.Estimate)}, {"Max run", set(s.MaxRun)}, {"Idle timeout", set(s.IdleTimeout)}, {"Lost after", set(s.LostAfter)},
-			{"Reuse", s.Reuse}, {"Versions", pinsText(s.Pins)},
+			{"Reuse", s.Reuse}, {"Versions", pinsText(s.Pins)}, {"Image warning", s.ImageWarning},
 		}...)
 		pairs = append(pairs, laneFacts(s.Overrides)...)
 	}

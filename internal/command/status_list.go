@@ -31,6 +31,7 @@ func statusCommand(t *terminal) *command {
 			"newest or -sort oldest.\n\n" +
 			"Given an ID, shows that gang or array in detail, with its placement, start phases and\n" +
 			"last 8 attempts. See \"gangd help ids\" for the forms of ID.\n\n" +
+			"Without filters, also lists the image imports that submissions are waiting for.\n" +
 			"Operators and viewers also see the models that lanes have parked in host RAM.",
 		check: func(args []string) error {
 			switch {
@@ -133,6 +134,7 @@ func (t *terminal) listGangs(ctx context.Context, c *client.Client, filter clien
 	default:
 		t.printGangs(list.Gangs)
 		if filter == (client.GangFilter{}) {
+			t.listImports(ctx, c)
 			t.showParkingSummary(ctx, c)
 		}
 	}

@@ -93,7 +93,7 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 	if err := t.uploadProjects(ctx, c, f.uploads.parts); err != nil {
 		return t.fail(ctx, err)
 	}
-	accepted, err := t.awaitImages(ctx, f.specs, func() (client.Gangs, error) { return c.SubmitFile(ctx, f.request) })
+	accepted, err := t.awaitImages(c, func(c *client.Client) (client.Gangs, error) { return c.SubmitFile(ctx, f.request) })
 	if err != nil {
 		return t.refuse(ctx, err, path, f)
 	}

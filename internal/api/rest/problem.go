@@ -15,6 +15,7 @@ type Problem struct {
 	Param   string
 	Gang    string
 	Refusal gang.RefusalCode
+	Import  *client.ImageImport
 	Message string
 	// RetryAfter is in seconds, or 0 if a retry will not help.
 	RetryAfter int

@@ -42,7 +42,7 @@ func (o *origin) wantLayers(spec gang.Spec, want ...[]byte) {
 	}
 	var config catalog.ImageConfig
 	o.must(json.Unmarshal(files[".gangd-private/image/config.json"], &config))
-	if !spec.Pins[0].Layered || config.User != "app" || config.Tenant != spec.Tenant ||
+	if !spec.Pins[0].Layered || spec.Pins[0].Unpacked == 0 || config.User != "app" || config.Tenant != spec.Tenant ||
 		!slices.EqualFunc(config.Layers, want, func(path string, layer []byte) bool { return bytes.Equal(files[path], layer) }) {
 		o.t.Errorf("wrong content in %+v: %+v", spec.Pins[0], config)
 	}

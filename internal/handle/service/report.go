@@ -128,6 +128,9 @@ func describe(g client.Gang) Report {
 	default:
 		message = withReason("is "+string(g.State), cmp.Or(g.Reason, g.Why))
 	}
+	if g.Spec != nil && g.Spec.ImageWarning != "" {
+		message += "; warning: " + g.Spec.ImageWarning
+	}
 	return Report{Gang: g.ID, Topic: fmt.Sprintf("%s/%d/%s", g.State, g.Attempt, g.Code), Message: "Gang " + g.ID + " " + message}
 }
 
@@ -158,6 +161,8 @@ func reportError(err error) Report {
 	if e, ok := errors.AsType[*client.Error](err); ok {
 		if report.RetryAfter = e.RetryAfter; e.Code == client.CodeNotLeading {
 			return Report{}
+		} else if e.Import != nil { // the request itself waits, and ends with the import
+			report.Topic, report.RetryAfter = "importing", 0
 		}
 	}
 	return report

@@ -1,0 +1,42 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+)
+
+// importing is an empty registry that imports an image for each of two tenants.
+type importing struct{ ModelRegistry }
+
+func (importing) List(context.Context) ([]catalog.Model, error) { return nil, nil }
+func (i importing) Pull(context.Context, string) error          { return i.Imports()[0] }
+
+func (importing) Status(context.Context, string) (catalog.Status, error) {
+	return catalog.Status{}, catalog.ErrNotFound
+}
+
+func (importing) Imports() []catalog.Import {
+	return []catalog.Import{{Name: "tenant-image:acme:app", Bytes: 1, TotalBytes: 2}, {Name: "tenant-image:other:app", Bytes: 1, TotalBytes: 2}}
+}
+
+func TestImports_VisibleToOwnerAndOperators(t *testing.T) {
+	a := newGuardedWith(t, Options{Models: importing{}})
+	const list, one, progress = "/v1/registry/models", "/v1/registry/models/tenant-image:acme:app", `"bytes":1,"total_bytes":2`
+	viewer := a.viewer()
+	for i, c := range []struct {
+		secret, path string
+		want         int
+	}{{a.acme, list, 1}, {viewer, list, 0}, {a.operator, list, 2}, {viewer, one, 0}, {a.operator, one, 1}} {
+		if _, body := a.call(t, c.secret, "GET", c.path, ""); strings.Count(body, progress) != c.want || c.want < 2 && strings.Contains(body, "other") {
+			t.Errorf("case %d: %s", i, body)
+		}
+	}
+	status, body := a.call(t, a.operator, "POST", "/v1/registry/images", `{"image": "app"}`)
+	if status != http.StatusServiceUnavailable || !strings.Contains(body, `"converting"`) || !strings.Contains(body, progress) {
+		t.Errorf("%d %s", status, body)
+	}
+}
