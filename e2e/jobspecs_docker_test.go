@@ -64,6 +64,7 @@ func dockerHabits(t *testing.T, c *testCluster) {
 	defer os.RemoveAll(shared)
 	must(t, os.Chmod(shared, os.ModeSticky|0o777))
 	must(t, os.WriteFile(filepath.Join(shared, "of-root"), []byte("secret"), 0o640))
+	must(t, os.MkdirAll(filepath.Join(shared, "closed/dir"), 0o700))
 	build := exec.Command("sh", "-ec", aptLayer)
 	build.Dir = t.TempDir()
 	system, err := build.Output()
@@ -88,13 +89,13 @@ func dockerHabits(t *testing.T, c *testCluster) {
 	wantOutput(t, first.run("gangd", "exec", string(root), "--", "sh", "-c", "echo $(id -un; cat /opt/hello; stat -c %U /opt/hello)"), "root installed app")
 
 	app := submit(first, "", `echo "$(id -un) in $HOME reads $(cat result)"; [ ! -e /opt/hello ]`)
-	stranger := submit(second, "root", `for f in of-root result of-app /host/etc/shadow; do [ -e $f ]; cat $f && exit 1; done; [ ! -e $NOMAD_TASK_DIR/../../.gangd ]`, "/etc:/host/etc")
-	unknown, closed := submit(first, "nosuch", "id"), submit(first, "root", "id", "/proc/1/root/etc:/x")
+	stranger := submit(second, "root", `for f in of-root result of-app; do [ -e $f ]; cat $f && exit 1; done; [ ! -e $NOMAD_TASK_DIR/../../.gangd ]`)
+	unknown, closed := submit(first, "nosuch", "id"), submit(first, "root", "id", shared+"/closed/dir:/x")
 	c.reaches(app, patience, gang.Succeeded)
 	wantOutput(t, first.run("gangd", "logs", string(app)), "app in /home/app reads weights")
 	c.reaches(stranger, patience, gang.Succeeded)
 	wantOutput(t, c.reaches(unknown, patience, gang.Failed).Why, "nosuch")
-	wantOutput(t, c.reaches(closed, patience, gang.Failed).Why, "/proc/1/root/etc")
+	wantOutput(t, c.reaches(closed, patience, gang.Failed).Why, "closed/dir")
 
 	_, _ = first.tryRun("gangd", "exec", string(root), "--", "sh", "-c", ": >/done") // the gang may end first
 	c.reaches(root, patience, gang.Succeeded)

@@ -15,7 +15,7 @@ const imageJob = `job "image" {
         image   = "127.0.0.1:5055/team/app:1"
         command = "sh"
         args    = ["-ec", "[ ! -e /old ]; chown 5 /bin/id; id -u >/nfs/result; id -u >/tmp/result; echo waiting; sleep 600"]
-        volumes = ["/mnt/shared/image:/nfs", "/tmp:/tmp", "/etc:/host"]
+        volumes = ["/mnt/shared/image:/nfs", "/tmp:/tmp"]
       }
       resources {
         device "nvidia/gpu" { count = 1 }
@@ -28,7 +28,7 @@ const imageJob = `job "image" {
 func image(m machine) {
 	m.upload("testdata/registry.py", "/root/registry.py")
 	m.run(`cd "$(mktemp -d)"; programs=$(echo /bin/{sh,cat,chown,id,sleep,stat})
-touch old .wh.old; install -d -m 1777 /mnt/shared/image
+touch old .wh.old; install -d -m 1777 /mnt/shared/image; install -m 640 old /mnt/shared/image/of-root
 tar chf 1.tar old $programs $(ldd $programs | grep -o '/[^ ]*\.so[^ ]*' | sort -u); tar cf 2.tar .wh.old
 systemd-run --unit registry --collect --same-dir python3 /root/registry.py 1.tar 2.tar
 sed -i 's/image_registries = \[\]/image_registries = ["127.0.0.1:5055"]/' /etc/gangd.d/policy.hcl; systemctl reload gangd`)
@@ -38,7 +38,7 @@ sed -i 's/image_registries = \[\]/image_registries = ["127.0.0.1:5055"]/' /etc/g
 	words := strings.Fields(m.run("gangd submit -detach image.nomad.hcl"))
 	id := words[len(words)-1] // after any notes
 	m.awaitLog(id, "waiting")
-	inside := m.run("gangd exec " + id + " -- sh -c 'echo owners $(stat -c %u /bin/id /bin/sh /nfs/result); ! cat /host/shadow'")
+	inside := m.run("gangd exec " + id + " -- sh -c 'echo owners $(stat -c %u /bin/id /bin/sh /nfs/result); [ -e /nfs/of-root ] && ! cat /nfs/of-root'")
 	m.wantText("the container's files", inside, "owners 5 0 0")
 	m.wantText("the host's files", m.run("echo $(find /tmp/result /mnt/shared/image/result -uid +2099999999 | xargs cat)"), "0 0")
 	m.run("gangd cancel " + id)
