@@ -61,7 +61,7 @@ func (im *Image) download(ctx context.Context, b Blob, w io.Writer) error {
 		im.session = nil
 	}
 	if hex.EncodeToString(hash.Sum(nil)) != b.SHA256 {
-		return fmt.Errorf("blob %.12s does not match the digest and size in its manifest", b.SHA256)
+		return fmt.Errorf("%w: blob %.12s does not match the digest and size in its manifest", ErrUnverified, b.SHA256)
 	}
 	return nil
 }

@@ -144,3 +144,15 @@ func TestGuard_RedirectToUnlistedHost(t *testing.T) {
 		wantRefusal(t, err, "")
 	}
 }
+
+func TestResolve_OtherPlatformIsRefusedForTheOperator(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	t.Setenv("DOCKER_CONFIG", t.TempDir())
+	im := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/vnd.oci.image.index.v1+json")
+		fmt.Fprintf(w, `{"manifests": [{"digest": "sha256:%s", "platform": {"os": "unknown", "architecture": "unknown"}}]}`, weights.Sum(nil))
+	})
+	im.pull.Tenant = ""
+	_, err := Resolve(t.Context(), im.pull, nil)
+	wantRefusal(t, err, "platform")
+}

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
 	"github.com/gangd/gangd/internal/fleet/catalog"
@@ -20,6 +21,9 @@ import (
 
 // ErrUnavailable is wrapped when a registry is unreachable, overloaded or failing.
 var ErrUnavailable = errors.New("the registry is unavailable")
+
+// ErrUnverified is wrapped when a blob is corrupt or its scan does not finish, which may or may not recur.
+var ErrUnverified = errors.New("verification failed")
 
 // brokenConnection matches the errors of net/http that have no exported type.
 var brokenConnection = regexp.MustCompile(`stream error: |http2: |TLS handshake timeout|server closed idle connection`)
@@ -75,6 +79,7 @@ func pullError(pull catalog.Pull, err error) error {
 		return gang.RefuseField("image", "the registry of %s did not issue a token", pull.Ref)
 	case isNetworkFailure(err):
 		return fmt.Errorf("%w: %.300v", ErrUnavailable, err)
+	case errors.Is(err, remote.ErrSchema1) || strings.Contains(err.Error(), "no child with platform"): // refused for the operator too
 	case pull.Tenant == "": // accepted videos wait while the operator repairs a certificate or credential helper
 		return err
 	}

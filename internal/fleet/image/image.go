@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"net/http"
 	"runtime"
 	"slices"
@@ -19,14 +21,16 @@ import (
 
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 const (
 	// MaxLayers bounds the layers of an image.
 	MaxLayers = 256
 	// resolveTimeout is below the API's timeout, because a request waits for it.
-	resolveTimeout = 15 * time.Second
-	maxConfigBytes = 1 << 20
+	resolveTimeout  = 15 * time.Second
+	resolveAttempts = 2
+	maxConfigBytes  = 1 << 20
 )
 
 // Blob is a compressed layer or a configuration.
@@ -68,10 +72,22 @@ func Resolve(ctx context.Context, pull catalog.Pull, stored func(digest string) 
 		return nil, gang.RefuseField("image", "%s is not a valid reference", pull.Ref)
 	}
 	im := &Image{pull: pull, repo: ref.Context()}
-	if err := im.resolve(ctx, ref, stored); err != nil {
-		return nil, pullError(pull, err)
+	for attempt := 1; ; attempt++ { // one failed request must not select an outdated image
+		err := im.resolve(ctx, ref, stored)
+		if err == nil {
+			return im, nil
+		}
+		cause := pullError(pull, err)
+		if !errors.Is(cause, ErrUnavailable) {
+			return nil, cause
+		}
+		if attempt == resolveAttempts || statusOf(err) == http.StatusTooManyRequests || retry.Sleep(ctx, firstBackoff) != nil {
+			if im.Target != "" && pull.Ref.Digest == "" {
+				cause = fmt.Errorf("the tag now points to %.19s, but %w", im.Target, cause)
+			}
+			return nil, cause
+		}
 	}
-	return im, nil
 }
 
 // login uses the agent's Docker credentials only for the operator's images.
@@ -97,6 +113,8 @@ func (im *Image) resolve(ctx context.Context, ref name.Reference, stored func(st
 	case err == nil && stored(head.Digest.String()):
 		im.Target, im.Digest = head.Digest.String(), head.Digest.String()
 		return nil
+	case err == nil:
+		im.Target = head.Digest.String()
 	case !slices.Contains([]int{0, http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}, statusOf(err)):
 		return err // only a server without proper support for HEAD is asked again
 	}

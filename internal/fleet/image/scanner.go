@@ -44,7 +44,7 @@ func init() {
 		_, _ = io.Copy(io.Discard, os.Stdin) // the digest tells an invalid layer from a corrupt download
 	}
 	_ = json.NewEncoder(os.Stdout).Encode(v)
-	os.Exit(0)
+	syscall.Exit(0) // os.Exit sleeps for a second under the race detector
 }
 
 // confine leaves the process one core at the lowest priority and, on Linux, only the system calls
@@ -96,8 +96,10 @@ func (im *Image) CopyLayer(ctx context.Context, layer Blob, room int64, w io.Wri
 	input.Close()
 	var v verdict
 	switch failure := cmp.Or(cmd.Wait(), json.Unmarshal(output.Bytes(), &v)); {
+	case ctx.Err() != nil:
+		return 0, context.Cause(ctx)
 	case failure != nil:
-		return 0, fmt.Errorf("scan layer %.12s: %w %.200s", layer.SHA256, failure, output.Bytes())
+		return 0, fmt.Errorf("%w: scan layer %.12s: %w %.200s", ErrUnverified, layer.SHA256, failure, output.Bytes())
 	case v.Unpacked > room:
 		return 0, TooLarge(im.pull, "unpacked")
 	case err == nil && v.Invalid != "":

@@ -30,6 +30,11 @@ func (is *images) ensure(ctx context.Context, reference string) error {
 	if _, err := is.table.get(catalog.ImagePrefix + reference); !errors.Is(err, catalog.ErrNotFound) {
 		return err
 	}
+	for _, job := range is.imports.unfinished() {
+		if job.pull.Name() == catalog.ImagePrefix+reference && time.Since(job.started) > firstWait {
+			return job.progress() // waiting videos would occupy the workers that start all others
+		}
+	}
 	return is.pull(ctx, reference)
 }
 
@@ -95,10 +100,12 @@ func (is *images) importImage(ctx context.Context, job *importJob) error {
 		return err
 	}
 	is.cfg.Log.Info("importing an image", "tenant", pull.Tenant, "image", pull.Ref, "digest", im.Digest)
-	layers := &layerImport{content: is.content, job: job}
+	layers := &layerImport{content: is.content, imports: is.imports, job: job}
 	files, err := layers.store(ctx)
 	if errors.As(err, new(image.ContentError)) {
 		is.limits.refuse(time.Now(), pull, im.Digest, err)
+	} else if errors.Is(err, image.ErrUnverified) {
+		err = is.limits.countUnverified(time.Now(), pull, im.Digest, err)
 	}
 	if err == nil { // only now, so that a failed import costs the tenant no stored image
 		err = is.quota.makeRoom(ctx, pull)

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,9 +12,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/image"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -261,4 +265,56 @@ func TestPin_TemplateImageChangesOnlyWithPull(t *testing.T) {
 	o.wantLayers(pinned(1), base, monday)
 	o.wantLayers(pinned(0), base)
 	o.wantDownloads(base, 1)
+}
+
+func TestPinImages_MovedTagWithFailingRegistry(t *testing.T) {
+	o := newOrigin(newFixture(t))
+	o.tag("app:1", base)
+	o.accepted("acme", "app:1")
+	moved, _ := o.tag("app:1", monday)
+	o.answer("GET /v2/app/manifests/", http.StatusTooManyRequests)
+	if got := o.accepted("acme", "app:1").ImageWarning; !strings.Contains(got, "now points to "+moved[:19]) {
+		t.Errorf("got warning %q", got)
+	}
+	var once atomic.Int64
+	once.Store(http.StatusBadGateway)
+	o.locked(func() { o.match, o.status = "HEAD", func(*http.Request) int { return int(once.Swap(0)) } })
+	o.wantLayers(o.accepted("acme", "app:1"), monday)
+}
+
+func TestImport_SmallLayerPassesLargeOnes(t *testing.T) {
+	o := newOrigin(newFixture(t))
+	term, err := o.r.leading(t.Context())
+	o.must(err)
+	o.must(term.images.imports.large.Acquire(t.Context(), parallelLayers))
+	o.tag("app:1", monday)
+	o.wantLayers(o.accepted("acme", "app:1"), monday)
+}
+
+func TestImport_RepeatedCorruptionIsRefused(t *testing.T) {
+	o, layer := newOrigin(newFixture(t)), layerOf("file", 10)
+	for i := range maxUnverified { // each tag has its own failureMemory
+		o.tag(fmt.Sprint("app:", i), layer)
+	}
+	o.answer(weights.Sum(layer), http.StatusOK)
+	for i := 1; i < maxUnverified; i++ {
+		if _, err := o.submit("acme", fmt.Sprint("app:", i)); !errors.Is(err, gang.ErrNotNow) {
+			t.Fatalf("attempt %d: %v", i, err)
+		}
+	}
+	o.refused("acme", "app:0", "does not match")
+}
+
+func TestPin_DoesNotWaitForALongImport(t *testing.T) {
+	o := newOrigin(newFixture(t))
+	term, err := o.r.leading(t.Context())
+	o.must(err)
+	pull, err := catalog.OperatorPull(o.host + "/wan:1")
+	o.must(err)
+	term.images.imports.jobs[keyOf(pull)] = &importJob{pull: pull, image: new(image.Image), started: time.Now().Add(-time.Minute)}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel() // any wait would return its error
+	if _, err := o.r.Pin(ended, new(gang.Spec), o.host+"/wan:1"); !errors.Is(err, catalog.ErrConverting) {
+		t.Errorf("got %v", err)
+	}
 }

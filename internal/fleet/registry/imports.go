@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"reflect"
 	"slices"
@@ -20,8 +21,12 @@ import (
 )
 
 const (
-	// parallelImports is how many tenants import at once, each one image. The operator's import runs beside them.
-	parallelImports = 2
+	// parallelLayers is how many small layers tenants download at once, and separately how many
+	// large ones, so that a new tag need not wait for whole images. The operator needs no slot.
+	parallelLayers  = 2
+	smallLayerBytes = 64 << 20
+	// slotTimeout keeps a slow registry from holding a slot indefinitely.
+	slotTimeout = 2 * time.Hour
 	// maxImports bounds the unfinished imports of all tenants, and separately the operator's.
 	maxImports = 1024
 	// Requests wait until an import is firstWait old, and for at least pollWait, before they report its progress.
@@ -31,12 +36,12 @@ const (
 	failureMemory = 10 * time.Second
 )
 
-// imports schedules image imports. Each owner has at most one waiting for a slot, and slots are
-// granted in order of arrival, so tenants take turns.
+// imports schedules image imports. Each owner runs one at a time, and slots are granted for one
+// layer in order of arrival, so tenants take turns.
 type imports struct {
-	log   hclog.Logger
-	queue chan func(context.Context)
-	slots *semaphore.Weighted
+	log          hclog.Logger
+	queue        chan func(context.Context)
+	small, large *semaphore.Weighted // slots
 
 	starting sync.Mutex // held from counting a tenant's images until its new job is listed
 
@@ -63,7 +68,10 @@ type importJob struct {
 }
 
 func newImports(log hclog.Logger) *imports {
-	return &imports{log: log, jobs: map[pullKey]*importJob{}, queue: make(chan func(context.Context), 2*maxImports), slots: semaphore.NewWeighted(parallelImports)}
+	return &imports{
+		log: log, jobs: map[pullKey]*importJob{}, queue: make(chan func(context.Context), 2*maxImports),
+		small: semaphore.NewWeighted(parallelLayers), large: semaphore.NewWeighted(parallelLayers),
+	}
 }
 
 func (j *importJob) progress() catalog.Import {
@@ -150,7 +158,7 @@ func (q *imports) start(pull catalog.Pull, im *image.Image, admit func(pending i
 	defer q.mu.Unlock()
 	q.jobs[keyOf(pull)] = job
 	q.queue <- func(ctx context.Context) { // the queue has room for every unfinished job
-		v, err := q.inTurn(ctx, job, work)
+		v, err := job.inTurn(ctx, work)
 		if ctx.Err() != nil {
 			err = gang.ErrNotLeading
 		} else if err != nil {
@@ -164,19 +172,33 @@ func (q *imports) start(pull catalog.Pull, im *image.Image, admit func(pending i
 	return job, nil
 }
 
-func (q *imports) inTurn(ctx context.Context, job *importJob, work importFunc) (catalog.Version, error) {
-	needed := []*semaphore.Weighted{job.turn}
-	if job.pull.Tenant != "" {
-		needed = append(needed, q.slots)
+func (j *importJob) inTurn(ctx context.Context, work importFunc) (catalog.Version, error) {
+	if err := j.turn.Acquire(ctx, 1); err != nil {
+		return catalog.Version{}, err
 	}
-	for _, s := range needed {
-		if err := s.Acquire(ctx, 1); err != nil {
-			return catalog.Version{}, err
-		}
-		defer s.Release(1)
+	defer j.turn.Release(1)
+	j.running.Store(true)
+	return work(ctx, j)
+}
+
+// copyLayer is Image.CopyLayer within a slot.
+func (q *imports) copyLayer(ctx context.Context, job *importJob, layer image.Blob, room int64, w io.Writer) (unpacked int64, _ error) {
+	if job.pull.Tenant == "" {
+		return job.image.CopyLayer(ctx, layer, room, w)
 	}
+	slots := q.large
+	if layer.Bytes <= smallLayerBytes {
+		slots = q.small
+	}
+	job.running.Store(false)
+	if err := slots.Acquire(ctx, 1); err != nil {
+		return 0, err
+	}
+	defer slots.Release(1)
 	job.running.Store(true)
-	return work(ctx, job)
+	ctx, cancel := context.WithTimeoutCause(ctx, slotTimeout, fmt.Errorf("%w: layer %.12s took more than %v", image.ErrUnverified, layer.SHA256, slotTimeout))
+	defer cancel()
+	return job.image.CopyLayer(ctx, layer, room, w)
 }
 
 func (q *imports) run(ctx context.Context) {

@@ -25,6 +25,7 @@ const layerRetention = 24 * time.Hour
 // a manifest of its own, with a tombstone that is not yet due. An owner has one import at a time.
 type layerImport struct {
 	content *content
+	imports *imports
 	job     *importJob
 	// kept are the owner's unpublished layers, oldest first.
 	kept []tombstone
@@ -73,7 +74,7 @@ func (l *layerImport) Write(p []byte) (int, error) {
 
 func (l *layerImport) download(ctx context.Context, layer image.Blob, room int64) (weights.File, error) {
 	w := l.content.newPieceWriter(ctx, l.job, layer.Path())
-	unpacked, copyErr := l.job.image.CopyLayer(ctx, layer, room, io.MultiWriter(w, l))
+	unpacked, copyErr := l.imports.copyLayer(ctx, l.job, layer, room, io.MultiWriter(w, l))
 	f, err := w.close()
 	if err = cmp.Or(err, copyErr); err != nil {
 		l.loose = f

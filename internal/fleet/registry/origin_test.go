@@ -50,6 +50,7 @@ func newOrigin(f *fixture) *origin {
 		})
 		if code := status(r); code != 0 {
 			w.WriteHeader(code)
+			_, _ = w.Write(make([]byte, 4096)) // with status 200, a corrupt blob
 		} else {
 			images.ServeHTTP(w, r)
 		}

@@ -17,6 +17,8 @@ const (
 	minLookupsPerMinute = 300
 	// refusalMemory is how long a refused import is not repeated.
 	refusalMemory = 5 * time.Minute
+	// maxUnverified is how often an image may fail verification before it is refused.
+	maxUnverified = 3
 	// maxPullRecords bounds the remembered tenants, and the remembered refusals.
 	maxPullRecords = 4096
 )
@@ -37,8 +39,9 @@ type (
 )
 
 type refusal struct {
-	err   error
-	until time.Time
+	err        error
+	until      time.Time
+	unverified int
 }
 
 func newPullLimits() pullLimits {
@@ -70,7 +73,19 @@ func refusalKeyOf(pull catalog.Pull, digest string) refusalKey {
 
 // refuse remembers why a resolved image cannot be imported.
 func (p pullLimits) refuse(now time.Time, pull catalog.Pull, digest string, err error) {
-	p.refusals.Add(refusalKeyOf(pull, digest), refusal{err, now.Add(refusalMemory)})
+	p.refusals.Add(refusalKeyOf(pull, digest), refusal{err: err, until: now.Add(refusalMemory)})
+}
+
+// countUnverified turns a repeated failure into a refusal, because videos and Nomad jobs retry all other errors.
+func (p pullLimits) countUnverified(now time.Time, pull catalog.Pull, digest string, err error) error {
+	key := refusalKeyOf(pull, digest)
+	if r, _ := p.refusals.Get(key); r.unverified+1 < maxUnverified {
+		p.refusals.Add(key, refusal{unverified: r.unverified + 1})
+		return err
+	}
+	err = gang.RefuseField("image", "import %s: %v (%d attempts)", pull.Ref, err, maxUnverified)
+	p.refuse(now, pull, digest, err)
+	return err
 }
 
 // refused returns the recent refusal of a resolved image, if there is one.
