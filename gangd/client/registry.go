@@ -29,7 +29,6 @@ type RegistryModel struct {
 	Previous string         `json:"previous,omitempty" jsonschema:"Digest that a rollback returns to"`
 	Rollout  *Rollout       `json:"rollout,omitempty" jsonschema:"The rollout in progress, if any"`
 	Versions []ModelVersion `json:"versions" jsonschema:"Oldest first"`
-	Imports  []ImageImport  `json:"imports,omitempty" jsonschema:"Unfinished image imports; omitted from lists. During the first, the name has no version"`
 }
 
 // ModelVersion is an immutable set of files.

@@ -30,10 +30,13 @@ func TestImports_VisibleToOwnerAndOperators(t *testing.T) {
 	for i, c := range []struct {
 		secret, path string
 		want         int
-	}{{a.acme, list, 1}, {viewer, list, 0}, {a.operator, list, 2}, {viewer, one, 0}, {a.operator, one, 1}} {
+	}{{a.acme, list, 1}, {viewer, list, 0}, {a.operator, list, 2}} {
 		if _, body := a.call(t, c.secret, "GET", c.path, ""); strings.Count(body, progress) != c.want || c.want < 2 && strings.Contains(body, "other") {
 			t.Errorf("case %d: %s", i, body)
 		}
+	}
+	if status, body := a.call(t, a.operator, "GET", one, ""); status != http.StatusNotFound {
+		t.Errorf("a name without a version: %d %s", status, body)
 	}
 	status, body := a.call(t, a.operator, "POST", "/v1/registry/images", `{"image": "app"}`)
 	if status != http.StatusServiceUnavailable || !strings.Contains(body, `"converting"`) || !strings.Contains(body, progress) {

@@ -143,15 +143,15 @@ func (a registryAPI) list(w http.ResponseWriter, r *http.Request) error {
 	models, err := a.models.List(r.Context())
 	models = slices.DeleteFunc(models, func(m catalog.Model) bool { return hiddenFrom(rest.VisitOf(r).Who, m) })
 	if err == nil {
-		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, viewAll(models, registryModelView)...), Imports: a.imports(r, "")})
+		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, viewAll(models, registryModelView)...), Imports: a.imports(r)})
 	}
 	return err
 }
 
-// imports returns the imports that the caller may see: those of one name, or all if it is empty.
-func (a registryAPI) imports(r *http.Request, name string) (visible []client.ImageImport) {
+// imports returns the imports that the caller may see.
+func (a registryAPI) imports(r *http.Request) (visible []client.ImageImport) {
 	for _, i := range a.models.Imports() {
-		if (name == "" || name == i.Name) && !hiddenFrom(rest.VisitOf(r).Who, catalog.Model{Name: i.Name}) {
+		if !hiddenFrom(rest.VisitOf(r).Who, catalog.Model{Name: i.Name}) {
 			visible = append(visible, client.ImageImport(i))
 		}
 	}
@@ -164,19 +164,14 @@ func hiddenFrom(who auth.Token, m catalog.Model) bool {
 }
 
 func (a registryAPI) status(w http.ResponseWriter, r *http.Request) error {
-	name := r.PathValue("name")
-	if hiddenFrom(rest.VisitOf(r).Who, catalog.Model{Name: name}) {
+	if name := r.PathValue("name"); hiddenFrom(rest.VisitOf(r).Who, catalog.Model{Name: name}) {
 		return fmt.Errorf("model %.300q is %w", name, catalog.ErrNotFound)
 	}
-	imports := a.imports(r, name)
-	status, err := a.models.Status(r.Context(), name)
-	if err != nil && (len(imports) == 0 || !errors.Is(err, catalog.ErrNotFound)) {
-		return err
+	status, err := a.models.Status(r.Context(), r.PathValue("name"))
+	if err == nil {
+		rest.WriteJSON(w, http.StatusOK, registryStatusView(status))
 	}
-	view := registryStatusView(status)
-	view.Name, view.Imports = name, imports
-	rest.WriteJSON(w, http.StatusOK, view)
-	return nil
+	return err
 }
 
 // changed responds to a change with the model's status.

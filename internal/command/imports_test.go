@@ -11,7 +11,7 @@ import (
 
 func TestImports_ShowProgressAndWarning(t *testing.T) {
 	const progress = `{"name": "image:app:1", "image": "app:1", "bytes": 1073741824, "total_bytes": 3221225472}`
-	for _, line := range []string{"submit -detach -", "model pull app:1", "status", "model list", "model status image:app:1"} {
+	for _, line := range []string{"submit -detach -", "model pull app:1", "status", "model list"} {
 		for _, live := range []bool{false, true} {
 			t.Run(fmt.Sprint(line, live), func(t *testing.T) {
 				t.Parallel()

@@ -36,7 +36,6 @@ func (c *modelCall) show(response any) int {
 		c.showImports(r.Imports)
 	case client.RegistryModel:
 		c.showModel(r)
-		c.showImports(r.Imports)
 	}
 	return exitOK
 }
@@ -76,9 +75,7 @@ func (c *modelCall) showModel(m client.RegistryModel) {
 			downloads = append(downloads, []string{n.Name, shortDigest(v.Digest), n.State, bytesText(n.Bytes), n.Source, n.Reason})
 		}
 	}
-	if len(m.Versions) > 0 {
-		c.section("Versions", table(versions))
-	}
+	c.section("Versions", table(versions))
 	if total := len(downloads) - 1; total > maxDownloadsShown {
 		c.section(fmt.Sprintf("Downloads (%d of %d; -json lists all)", maxDownloadsShown, total), table(downloads[:1+maxDownloadsShown]))
 	} else if total > 0 {
