@@ -9,7 +9,6 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
-	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/policy"
 )
 
@@ -20,14 +19,15 @@ func imageSpec(layered bool, user gang.UnixUser) gang.Spec {
 	return spec
 }
 
-// imageWorld has a node with an empty cache for each value of the attribute.
+// imageWorld has a node with an empty cache for each value of the attributes, given as IMAGES/SIF.
 func imageWorld(t *testing.T, attributes ...string) *world {
 	w := modelWorld(t, len(attributes))
 	allowed := policy.Tenant{Images: policy.Images{Registries: []string{"*"}}}
 	w.core.cfg.Policy.Tenants = map[string]policy.Tenant{"default": allowed, "acme": allowed, "globex": allowed}
 	for i, value := range attributes {
+		images, sif, _ := strings.Cut(value, "/")
 		v := w.view(i, 2)
-		v.Properties = &feasibility.Node{ID: v.ID, Attributes: map[string]string{taskconfig.ImagesAttribute: value}}
+		v.Properties = &feasibility.Node{ID: v.ID, Attributes: map[string]string{gang.ImagesAttribute: images, gang.SIFAttribute: sif}}
 		w.tell(msg.NodeChanged{Node: v})
 		w.tell(msg.CacheReported{UUIDs: w.nodes[i].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
 	}
@@ -42,6 +42,8 @@ func TestImages_GoOnlyToNodesThatCanRunThem(t *testing.T) {
 		{imageSpec(true, "root"), "true", "downloading"},
 		{imageSpec(true, ""), "", "upgrade gangd-driver"},
 		{imageSpec(true, ""), "no overlayfs", "no overlayfs"},
+		{imageSpec(true, ""), "true/no squashfs", "downloading"},
+		{imageSpec(false, "root"), "true/no squashfs", "no squashfs"},
 		{imageSpec(false, ""), "", "downloading"},
 		{imageSpec(false, ""), "no overlayfs", "no overlayfs"},
 		{imageSpec(false, "root"), "", "upgrade gangd-driver"},

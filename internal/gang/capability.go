@@ -112,7 +112,7 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	if o := s.Overrides; s.EndWithMemberZero || o != nil && o.Jobspec != nil && o.Jobspec.IndexFromArray {
 		required = append(required, CapabilityShapes)
 	}
-	if s.Runtime() == BuiltinRuntime {
+	if s.Runtime()&BuiltinRuntime != 0 {
 		required = append(required, CapabilityContainers)
 	}
 	if s.Training {

@@ -97,17 +97,20 @@ func (s *Spec) PinOwnImage(pin Pin, digest string) {
 	s.Overrides, s.Pins = &o, append(s.Pins[:len(s.Pins):len(s.Pins)], pin)
 }
 
-// ImagesAttribute is the node attribute in which the driver says whether it has BuiltinRuntime.
-const ImagesAttribute = "driver.gang.images"
+// Node attributes that are "true", or else say why the node lacks a runtime. Released drivers set neither.
+const (
+	ImagesAttribute = "driver.gang.images" // for both runtimes
+	SIFAttribute    = "driver.gang.sif_images"
+)
 
-// ImageRuntime is what a node needs to run an image, in ascending order.
+// ImageRuntime is the set of runtimes that a node needs for an image.
 type ImageRuntime int
 
 // The runtimes.
 const (
-	NoRuntime      ImageRuntime = iota
-	AnyRuntime                  // also that of released drivers, which run SIF files as the tenant's user
-	BuiltinRuntime              // that of keepers with CapabilityContainers
+	NoRuntime      ImageRuntime = 0
+	SIFRuntime     ImageRuntime = 1 // released drivers have it too
+	BuiltinRuntime ImageRuntime = 2 // that of keepers with CapabilityContainers
 )
 
 // Runtime returns what a node needs to use the version.
@@ -116,7 +119,7 @@ func (p Pin) Runtime() ImageRuntime {
 	case p.Layered:
 		return BuiltinRuntime
 	case p.Kind == PinImage:
-		return AnyRuntime
+		return SIFRuntime
 	}
 	return NoRuntime
 }
@@ -124,10 +127,10 @@ func (p Pin) Runtime() ImageRuntime {
 // Runtime returns what a node needs to run the gang's image.
 func (s *Spec) Runtime() (r ImageRuntime) {
 	if o := s.Overrides; o != nil && o.Image != "" && o.Jobspec != nil && o.Jobspec.User != "" && o.Jobspec.User != s.RunAs {
-		return BuiltinRuntime
+		r = BuiltinRuntime
 	}
 	for _, pin := range s.Pins {
-		r = max(r, pin.Runtime())
+		r |= pin.Runtime()
 	}
 	return r
 }

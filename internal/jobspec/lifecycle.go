@@ -88,7 +88,7 @@ func (t *translation) noteRuntime(task block, driver string) {
 	runs := "runs as your tenant's user, with umask 027"
 	if t.inContainer {
 		runs = "runs as " + cmp.Or(string(t.context.User), "the image's USER") + ", which on the host is your tenant's user, with umask 027; " +
-			"root has Docker's default capabilities, but only inside a user namespace"
+			"other user IDs in the container are not the host's, so do not chown files on volumes"
 	} else if driver == "raw_exec" {
 		runs += ", a memory limit and a private /tmp"
 	} else if driver == "exec" {

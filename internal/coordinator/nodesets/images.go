@@ -10,7 +10,11 @@ func imageFeatures(runtime gang.ImageRuntime) []feasibility.Feature {
 	if runtime == gang.NoRuntime {
 		return nil
 	}
-	return []feasibility.Feature{{Name: "container runtime", Attribute: gang.ImagesAttribute, Default: runtime == gang.AnyRuntime}}
+	features := []feasibility.Feature{{Name: "container runtime", Attribute: gang.ImagesAttribute, Default: runtime == gang.SIFRuntime}}
+	if runtime&gang.SIFRuntime != 0 {
+		features = append(features, feasibility.Feature{Name: "image format", Attribute: gang.SIFAttribute, Default: true})
+	}
+	return features
 }
 
 // Lacks returns what a node lacks to use a version, or "".

@@ -1,17 +1,11 @@
 package taskconfig
 
-import (
-	"strings"
-
-	"github.com/gangd/gangd/internal/gang"
-)
+import "strings"
 
 // Names that the agent and the node plugins share.
 const (
 	// VolumesAttribute is set on nodes whose driver supports volume_mount.
 	VolumesAttribute = "driver.gang.volumes"
-	// ImagesAttribute is "true" on nodes that can run images, and otherwise the reason. Released drivers do not set it.
-	ImagesAttribute = gang.ImagesAttribute
 	// RunAsAttribute is set on nodes whose driver knows run_as.
 	RunAsAttribute = "driver.gang.run_as"
 	// BindingAttribute is set on nodes whose driver knows numa and visible_devices.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -31,7 +32,7 @@ func Measure(ctx context.Context, dir string, pids []int) Space {
 	if err != nil {
 		return Space{}
 	}
-	m := meter{root: root, seen: make(map[uint64]bool)}
+	m := meter{seen: make(map[[2]uint64]bool), devices: append(containerDevices(pids), deviceOf(root))}
 	for _, pid := range pids {
 		m.addDeleted(pid)
 	}
@@ -40,9 +41,9 @@ func Measure(ctx context.Context, dir string, pids []int) Space {
 }
 
 type meter struct {
-	root  unix.Statx_t
-	total Space
-	seen  map[uint64]bool // the inodes that may be met twice
+	devices []uint64
+	total   Space
+	seen    map[[2]uint64]bool // the devices and inodes that may be met twice
 }
 
 // statAt uses cached attributes, so that a hung network file system does not block it.
@@ -51,15 +52,33 @@ func statAt(dir *os.File, name string, flags int) (s unix.Statx_t, err error) {
 	return s, err
 }
 
+func deviceOf(s unix.Statx_t) uint64 { return unix.Mkdev(s.Dev_major, s.Dev_minor) }
+
+// containerDevices returns the overlays that are the processes' roots. They write to the allocation directory.
+func containerDevices(pids []int) (devices []uint64) {
+	var kind unix.Statfs_t
+	host, _ := statAt(nil, "/", 0)
+	for _, pid := range pids {
+		path := filepath.Join("/proc", strconv.Itoa(pid), "root")
+		s, err := statAt(nil, path, 0)
+		if device := deviceOf(s); err == nil && device != deviceOf(host) && !slices.Contains(devices, device) &&
+			unix.Statfs(path, &kind) == nil && kind.Type == unix.OVERLAYFS_SUPER_MAGIC {
+			devices = append(devices, device)
+		}
+	}
+	return devices
+}
+
 func isDir(s unix.Statx_t) bool { return s.Mode&unix.S_IFMT == unix.S_IFDIR }
 
 // add reports whether it counted the file.
 func (m *meter) add(s unix.Statx_t) bool {
-	if s.Dev_major != m.root.Dev_major || s.Dev_minor != m.root.Dev_minor || s.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 || m.seen[s.Ino] {
+	id := [2]uint64{deviceOf(s), s.Ino}
+	if !slices.Contains(m.devices, id[0]) || s.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 || m.seen[id] {
 		return false
 	}
 	if s.Nlink != 1 && !isDir(s) {
-		m.seen[s.Ino] = true
+		m.seen[id] = true
 	}
 	m.total.Bytes += int64(s.Blocks) * 512
 	m.total.Inodes++

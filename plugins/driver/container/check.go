@@ -12,25 +12,27 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// unsuitable lists the file systems that cannot hold the whiteouts and attributes of layers.
-var unsuitable = []int64{unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.OVERLAYFS_SUPER_MAGIC, unix.RAMFS_MAGIC}
+// suitable lists the file systems that can hold the whiteouts and attributes of layers.
+var suitable = []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, unix.TMPFS_MAGIC, zfsMagic}
 
-// Check returns why this node cannot run images from the cache in dir, which need not exist, or nil.
-func Check(dir string) error {
+const zfsMagic = 0x2fc12fc1
+
+// Check returns why this node cannot run images, or nil. dirs are to hold layers; they may be missing, or empty if unknown.
+func Check(dirs ...string) error {
 	if os.Geteuid() != 0 {
 		return errors.New("images need a Nomad client that runs as root")
 	}
-	overlay, err := unix.Fsopen("overlay", unix.FSOPEN_CLOEXEC)
-	if err != nil {
+	if err := hasFileSystem("overlay"); err != nil {
 		return fmt.Errorf("images need Linux 5.8 with overlayfs: %w", err)
 	}
-	unix.Close(overlay)
-	var disk unix.Statfs_t
-	for unix.Statfs(dir, &disk) != nil && dir != filepath.Dir(dir) {
-		dir = filepath.Dir(dir)
-	}
-	if slices.Contains(unsuitable, disk.Type) {
-		return errors.New("images need weights_dir on a local file system, such as ext4 or XFS")
+	for _, dir := range dirs {
+		var disk unix.Statfs_t
+		for at := dir; unix.Statfs(at, &disk) != nil && at != filepath.Dir(at); {
+			at = filepath.Dir(at)
+		}
+		if dir != "" && !slices.Contains(suitable, disk.Type) {
+			return fmt.Errorf("images need %s on a local file system, such as ext4 or XFS", dir)
+		}
 	}
 	ids := idMap{first: gang.FirstSubordinateID}.forFiles()
 	users, err := newUserNamespace(gang.FirstSubordinateID, ids, ids)
@@ -38,4 +40,21 @@ func Check(dir string) error {
 		return fmt.Errorf("images need user namespaces: %w", err)
 	}
 	return users.Close()
+}
+
+// CheckSIF returns what else this node lacks to mount a SIF file, or nil.
+func CheckSIF() error {
+	if hasFileSystem("squashfs") != nil || !exists(loopControl) {
+		return errors.New("images of earlier releases need the kernel modules loop and squashfs; gangd model remove has one imported again")
+	}
+	return nil
+}
+
+// hasFileSystem loads the kernel module if necessary.
+func hasFileSystem(name string) error {
+	fd, err := unix.Fsopen(name, unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return err
+	}
+	return unix.Close(fd)
 }

@@ -21,7 +21,7 @@ import (
 const (
 	// createTimeout covers ldconfig on a cold disk, and ends the wait for a hung file server.
 	createTimeout   = 5 * time.Minute
-	maxMessageBytes = 2000
+	maxMessageBytes = 8 << 10
 )
 
 var tempDirs = []string{"/tmp", "/var/tmp"}
@@ -55,6 +55,7 @@ type order struct {
 	Spec
 	SharedDirs, HostDirs []string
 	Entries              map[string]string
+	Home                 string
 	HostUser             bool
 }
 
@@ -63,7 +64,7 @@ type order struct {
 func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c, o := &Container{runtime: r}, order{Spec: spec, Entries: r.user.entries, HostUser: r.cfg.HostUser}
+	c, o := &Container{runtime: r}, order{Spec: spec, Entries: r.user.entries, Home: r.user.home, HostUser: r.cfg.HostUser}
 	r.containers = append(r.containers, c)
 	var mounts []*os.File
 	err := r.inMountsDir(func() (err error) {
@@ -129,13 +130,14 @@ func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.
 	defer context.AfterFunc(ctx, func() { near.Close() })()
 	_ = json.NewEncoder(near).Encode(o) // the answer tells why it was not read
 	answer, _ := io.ReadAll(io.LimitReader(near, maxMessageBytes))
-	switch kind, message, _ := strings.Cut(string(answer), "\n"); {
-	case kind == answerReady:
+	line, _, _ := strings.Cut(string(answer), "\n")
+	switch input := new(InputError); {
+	case line == answerReady:
 		return os.Open(fmt.Sprintf("/proc/%d/ns/mnt", child.PID))
-	case kind == answerBadInput:
-		return nil, &InputError{strings.ToValidUTF8(message, "?")}
+	case json.Unmarshal(answer, input) == nil:
+		return nil, input
 	default:
-		cause := cmp.Or(strings.ToValidUTF8(kind, "?"), "its set-up was killed, possibly at the memory limit")
+		cause := cmp.Or(strings.ToValidUTF8(line, "?"), "its set-up was killed, possibly at the memory limit")
 		return nil, fmt.Errorf("create the container: %w", cmp.Or(context.Cause(ctx), errors.New(cause)))
 	}
 }

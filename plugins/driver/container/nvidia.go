@@ -130,7 +130,7 @@ func (d driver) install() error {
 	// The host's ldconfig knows only its own distribution's default directories.
 	defaults, _ := filepath.Glob("/usr/lib/*-linux-gnu")
 	all := first + "include /etc/ld.so.conf\n" + strings.Join(append(defaults, "/lib64", "/usr/lib64", "/lib", "/usr/lib", fallbackDir), "\n")
-	err = cmp.Or(err, os.WriteFile(hostLdconfig+".conf", []byte(all), 0o644), os.MkdirAll("/etc/ld.so.conf.d", 0o755),
+	err = cmp.Or(err, os.RemoveAll("/etc/ld.so.cache"), os.WriteFile(hostLdconfig+".conf", []byte(all), 0o644), os.MkdirAll("/etc/ld.so.conf.d", 0o755),
 		os.WriteFile("/etc/ld.so.conf.d/00-gangd.conf", []byte(first), 0o644)) // for the image's ldconfig, which package managers run
 	if err != nil {
 		return err

@@ -38,7 +38,8 @@ func newStack(dirs []string) (s stack, err error) {
 
 // mount creates target. The overlay keeps its changes in the directory writable, or is read-only if that is empty.
 func (s stack) mount(target, writable string) error {
-	options := "index=off,xino=auto,lowerdir=" + strings.Join(append(slices.Clone(s.layers), emptyLayer), ":")
+	// With xino, all files have the device of the root.
+	options := "index=off,xino=on,lowerdir=" + strings.Join(append(slices.Clone(s.layers), emptyLayer), ":")
 	if s.metacopy {
 		options += ",metacopy=on"
 	}

@@ -44,9 +44,13 @@ type Config struct {
 }
 
 // InputError is a fault of the image, the command or a bind, rather than of the node.
-type InputError struct{ Message string }
+type InputError struct {
+	Message string
+	Errno   unix.Errno // its cause, or 0
+}
 
 func (e *InputError) Error() string { return e.Message }
+func (e *InputError) Unwrap() error { return e.Errno }
 
 // Runtime creates the containers of one lane. Its mounts end with this process.
 type Runtime struct {
@@ -103,7 +107,7 @@ func (r *Runtime) readImage() (err error) {
 		}
 	}
 	if len(layers) == 0 {
-		return &InputError{"the image has no layers"}
+		return &InputError{Message: "the image has no layers"}
 	}
 	if r.image, err = newStack(layers); err != nil {
 		return err

@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -120,6 +123,9 @@ func TestRuntime_RefusesWhatCannotWork(t *testing.T) {
 	r, task := l.open(Config{}), Bind{Source: l.path("task"), Target: l.path("task")}
 	for name, spec := range map[string]Spec{
 		"missing program":       {Program: "python"},
+		"program outside PATH":  {Program: "sh", Dir: "/bin", SearchPath: "/usr/bin"},
+		"not executable":        {Program: "/etc/passwd"},
+		"source is a socket":    {Binds: []Bind{{Source: "/dev/stderr", Target: "/log", Create: true}}},
 		"working directory":     {Dir: "/bin/sh"},
 		"missing source":        {Binds: []Bind{{Source: l.path("missing"), Target: "/x", Create: true}}},
 		"file over a directory": {Binds: []Bind{{Source: l.path("file"), Target: "/home"}}},
@@ -130,5 +136,29 @@ func TestRuntime_RefusesWhatCannotWork(t *testing.T) {
 		if _, err := r.Create(t.Context(), spec); !errors.As(err, new(*InputError)) {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+func TestRuntime_KeepsTheTenantsGroups(t *testing.T) {
+	l := newLab(t)
+	l.host("install -d -m 2770 -g 70000 team")
+	r := l.open(Config{Host: &process.Credential{UID: 1500, GID: 1500, Groups: []int{1500, 44, 70000}}})
+	l.want(l.create(r, Bind{Source: l.path("team"), Target: "/team"}), "cd /team; touch a b; chown app a; chown :44 b", "")
+	if got := l.host("stat -c %g team/a team/b"); got != "70000 44" {
+		t.Errorf("on the host, the files have the groups %s", got)
+	}
+}
+
+func TestContainer_DeletedFilesCountForDiskPressure(t *testing.T) {
+	l := newLab(t)
+	l.host("head -c 8M /dev/urandom >base/large; cp /bin/sleep base/bin")
+	r := l.open(Config{})
+	pid, err := strconv.Atoi(l.output(l.create(r).Command(process.Command{
+		Argv: []string{"sh", "-ec", "exec 3>/tmp/x; rm /tmp/x; cat /large >&3; sleep 600 >&3 2>&3 & echo $!"}, Dir: "/",
+	})))
+	l.must(err)
+	defer syscall.Kill(pid, syscall.SIGKILL)
+	if got := allocdir.Measure(t.Context(), r.cfg.Dir, []int{pid}).Bytes >> 20; got != 8 {
+		t.Errorf("measured %d MiB, want 8", got)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
+	"os/exec"
 	"slices"
 	"strings"
 
@@ -20,13 +20,14 @@ import (
 
 const (
 	rootFD = 4 // after the user namespace
-	// The first line of Main's answer is one of these, or else a fault of the node.
-	answerReady    = "ready"
-	answerBadInput = "bad input"
+	// Main answers with this, an InputError as JSON, or the text of a fault of the node.
+	answerReady = "ready"
 )
 
 // inputErrors can be caused by the paths of a job or an image.
-var inputErrors = []error{fs.ErrNotExist, fs.ErrExist, fs.ErrPermission, unix.ENOTDIR, unix.EISDIR, unix.ELOOP, unix.EROFS, unix.ENAMETOOLONG, unix.EINVAL}
+var inputErrors = []unix.Errno{
+	unix.ENOENT, unix.EACCES, unix.EPERM, unix.EEXIST, unix.ENOTDIR, unix.EISDIR, unix.ELOOP, unix.EROFS, unix.ENAMETOOLONG, unix.EINVAL,
+}
 
 // Main builds a container's mount namespace, and holds it until the keeper hangs up. It runs as the
 // lane's user, with capabilities only in the lane's user namespace.
@@ -36,11 +37,11 @@ func Main() int {
 	if err == nil {
 		err = o.build()
 	}
-	switch {
+	switch input, isInput := errors.AsType[*InputError](err); {
 	case err == nil:
 		fmt.Fprint(os.Stderr, answerReady)
-	case errors.As(err, new(*InputError)):
-		fmt.Fprint(os.Stderr, answerBadInput, "\n", err)
+	case isInput:
+		_ = json.NewEncoder(os.Stderr).Encode(InputError{fmt.Sprintf("%.1000v", err), input.Errno})
 	default:
 		fmt.Fprint(os.Stderr, err)
 	}
@@ -50,8 +51,10 @@ func Main() int {
 }
 
 func blameInput(err error) error {
-	if slices.ContainsFunc(inputErrors, func(kind error) bool { return errors.Is(err, kind) }) {
-		return &InputError{err.Error()}
+	for _, errno := range inputErrors {
+		if errors.Is(err, errno) {
+			return &InputError{err.Error(), errno}
+		}
 	}
 	return err
 }
@@ -75,11 +78,16 @@ func (o order) build() error {
 		kept[path], _ = os.Stat(path)
 	}
 	for _, dir := range o.Share {
-		_ = os.Chmod(dir, 0o777) // a directory that is not the user's is open already
+		if f, err := os.OpenFile(dir, unix.O_DIRECTORY|unix.O_NOFOLLOW, 0); err == nil {
+			_, _ = f.Chmod(0o777), f.Close() // one that is not the user's is open already
+		}
 	}
-	network := make(map[string][]byte)
+	copies := make(map[string][]byte)
 	for _, path := range []string{"/etc/hostname", "/etc/hosts", "/etc/resolv.conf"} {
-		network[path], _ = os.ReadFile(path)
+		copies[path], _ = os.ReadFile(path)
+	}
+	if zone, err := os.ReadFile("/etc/localtime"); err == nil && o.HostUser { // as under Apptainer
+		copies["/etc/localtime"] = zone
 	}
 	driver := findDriver(o.HostUser)
 	system, err := openSources(append([]Bind{{Source: "/dev", Target: "/dev"}, {Source: "/sys", Target: "/sys"}, {Source: "/proc", Target: "/proc"}}, driver.binds()...))
@@ -95,7 +103,7 @@ func (o order) build() error {
 	}
 	unix.Umask(0o022)
 	for _, step := range []func() error{
-		func() error { return o.writeFiles(network) },
+		func() error { return o.writeFiles(copies) },
 		func() error { return attachAll(slices.Concat(system, shared)) },
 		driver.install,
 		func() error { return attachAll(binds) },
@@ -117,6 +125,9 @@ func (b Bind) open() (mount, error) {
 	source, err := clone(b.Source)
 	if errors.Is(err, fs.ErrPermission) {
 		err = fmt.Errorf("%w: the ranks' user must be able to enter all directories above it", err)
+	}
+	if b.Create {
+		err = blameInput(err)
 	}
 	return mount{b, source}, err
 }
@@ -174,12 +185,13 @@ func (o order) writeFiles(files map[string][]byte) error {
 		content := strings.TrimLeft(strings.TrimRight(readInRoot("/", path), "\n")+"\n"+entry+"\n", "\n")
 		err = cmp.Or(err, os.RemoveAll(path), os.WriteFile(path, []byte(content), 0o644))
 	}
-	_ = os.Symlink("/proc/mounts", "/etc/mtab") // unless the image has one
 	for _, dir := range tempDirs {
 		if !exists(dir) && os.MkdirAll(dir, 0o755) == nil {
 			err = cmp.Or(err, os.Chmod(dir, fs.ModeSticky|0o777))
 		}
 	}
+	// Most images have these, and most programs need neither.
+	_, _ = os.Symlink("/proc/mounts", "/etc/mtab"), os.MkdirAll(o.Home, 0o755)
 	return err
 }
 
@@ -198,13 +210,13 @@ func (m mount) attach() error {
 		return err
 	}
 	if target == "/" {
-		return &InputError{"it would hide the image"}
+		return &InputError{Message: "it would hide the image"}
 	}
 	if err := process.MakeMountPoint(m.source, target); err != nil {
 		return err
 	}
 	if err = attach(m.source, target); errors.Is(err, unix.EINVAL) {
-		return &InputError{"one is a directory, and the other is not"}
+		return &InputError{Message: "one is a directory, and the other is not"}
 	} else if err == nil && m.ReadOnly {
 		return process.MakeReadOnly(target)
 	}
@@ -215,20 +227,20 @@ func (m mount) attach() error {
 func (o order) check(kept map[string]fs.FileInfo) error {
 	for path, outside := range kept {
 		if inside, _ := os.Stat(path); outside != nil && !os.SameFile(outside, inside) {
-			return &InputError{fmt.Sprintf("a mount would hide %s; choose another destination", path)}
+			return &InputError{Message: fmt.Sprintf("a mount would hide %s; choose another destination", path)}
 		}
 	}
 	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
 		return fmt.Errorf("create the working directory: %w", err)
 	}
-	searchPath := filepath.SplitList(o.SearchPath)
-	for i, dir := range searchPath {
-		if !filepath.IsAbs(dir) {
-			searchPath[i] = filepath.Join(o.Dir, dir)
-		}
+	if err := cmp.Or(os.Chdir(o.Dir), os.Setenv("PATH", cmp.Or(o.SearchPath, process.UsualPath))); err != nil {
+		return err
 	}
-	if _, err := process.LookPath(o.Program, strings.Join(searchPath, ":"), o.Dir); err != nil {
-		return fmt.Errorf("command, in the container: %w", err)
+	switch _, err := exec.LookPath(o.Program); {
+	case errors.Is(err, exec.ErrNotFound):
+		return &InputError{fmt.Sprintf("command %q is not in the container's PATH (%s): name the program by its path, and put its arguments in args", o.Program, o.SearchPath), unix.ENOENT}
+	case err != nil && !errors.Is(err, exec.ErrDot):
+		return fmt.Errorf("command %q in the container: %w", o.Program, errors.Unwrap(err))
 	}
 	return nil
 }

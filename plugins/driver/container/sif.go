@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+const loopControl = "/dev/loop-control"
+
 // maxLoopTries bounds the races with other processes for a free loop device.
 const maxLoopTries = 100
 
@@ -47,7 +49,7 @@ func ReadSIF(path string) (*SIF, error) {
 func (s *SIF) mount(target string) error {
 	file, fileErr := os.Open(s.path)
 	defer file.Close()
-	control, controlErr := os.Open("/dev/loop-control")
+	control, controlErr := os.Open(loopControl)
 	defer control.Close()
 	err := cmp.Or(fileErr, controlErr, os.Mkdir(target, 0o700), error(unix.EBUSY))
 	for try := 0; errors.Is(err, unix.EBUSY) && try < maxLoopTries; try++ {

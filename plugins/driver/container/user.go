@@ -21,6 +21,8 @@ const (
 	// nobody owns the files whose ID is beyond the subordinate range.
 	nobody         = 65534
 	maxPasswdBytes = 16 << 20
+	// maxHostGroups keeps gid_map within a page. Further groups still grant access.
+	maxHostGroups = 64
 )
 
 // identity is the user of a lane's containers.
@@ -42,18 +44,23 @@ func findUser(root string, c Config) (identity, error) {
 		// An image without these files still has a root.
 		inside, err = user.GetExecUser(c.User, &user.ExecUser{Home: "/"}, strings.NewReader(passwd+"\nroot:x:0:0::/root:"), strings.NewReader(group+"\nroot:x:0:"))
 		if err != nil {
-			return id, &InputError{fmt.Sprintf("user %.80q is not in the image: %.200v", c.User, err)}
+			return id, &InputError{Message: fmt.Sprintf("user %.80q is not in the image: %.200v", c.User, err)}
 		}
 		owner = inside
 	}
 	id.uids = idMap{owner: fileID(owner.Uid), inside: inside.Uid, host: id.host.UID, first: c.SubordinateIDs}
 	id.gids = idMap{owner: fileID(owner.Gid), inside: inside.Gid, host: id.host.GID, first: c.SubordinateIDs}
+	for _, gid := range id.host.Groups { // or chgrp, and chown in a team's setgid directory, would not work
+		if gid != id.host.GID && gid < gang.FirstSubordinateID && len(id.gids.same) < maxHostGroups {
+			id.gids.same = append(id.gids.same, gid)
+		}
+	}
 	id.home, id.host.Groups = inside.Home, slices.Clone(id.host.Groups)
 	for _, gid := range inside.Sgids {
 		id.host.Groups = append(id.host.Groups, id.gids.onHost(gid))
 	}
 	if min(inside.Uid, inside.Gid) < 0 || max(inside.Uid, inside.Gid) >= gang.FirstSubordinateID {
-		return id, &InputError{fmt.Sprintf("user %.80q has an invalid ID in the image", c.User)}
+		return id, &InputError{Message: fmt.Sprintf("user %.80q has an invalid ID in the image", c.User)}
 	}
 	name := cmp.Or(c.Name, "gangd")
 	if inside.Uid == 0 {
@@ -100,13 +107,19 @@ func fileID(id int) int {
 }
 
 // idMap maps either user or group IDs. The lane's ID on the host owns the image's files of owner,
-// and appears as inside. All other IDs are subordinate ones, from first on.
-type idMap struct{ owner, inside, host, first int }
+// and appears as inside. The IDs in same are the host's, and all others are subordinate ones, from first on.
+type idMap struct {
+	owner, inside, host, first int
+	same                       []int
+}
 
 // onHost returns the host's ID for that of a file in the image.
 func (m idMap) onHost(id int) int {
-	if id = fileID(id); id == m.owner {
+	switch id = fileID(id); {
+	case id == m.owner:
 		return m.host
+	case slices.Contains(m.same, id):
+		return id
 	}
 	return m.first + id
 }
@@ -120,18 +133,19 @@ func (m idMap) forFiles() string {
 // forProcesses is forFiles with owner and inside exchanged.
 func (m idMap) forProcesses() string {
 	var text strings.Builder
-	add := func(inside, host, count int) {
-		if count > 0 {
-			fmt.Fprintln(&text, inside, host, count)
+	next := 0
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(append([]int{m.owner, m.inside, gang.SubordinateIDs}, m.same...)))) {
+		if next < id && id <= gang.SubordinateIDs {
+			fmt.Fprintln(&text, next, m.first+next, id-next)
 		}
-	}
-	low, high := min(m.owner, m.inside), min(max(m.owner, m.inside), gang.SubordinateIDs)
-	add(0, m.first, low)
-	add(low+1, m.first+low+1, high-low-1)
-	add(high+1, m.first+high+1, gang.SubordinateIDs-high-1)
-	add(m.inside, m.host, 1)
-	if m.inside != m.owner && m.inside < gang.SubordinateIDs {
-		add(m.owner, m.first+m.inside, 1)
+		switch next = id + 1; {
+		case id == m.inside:
+			fmt.Fprintln(&text, id, m.host, 1)
+		case id == m.owner && m.inside < gang.SubordinateIDs:
+			fmt.Fprintln(&text, id, m.onHost(m.inside), 1)
+		case id != m.owner && slices.Contains(m.same, id):
+			fmt.Fprintln(&text, id, id, 1)
+		}
 	}
 	return text.String()
 }

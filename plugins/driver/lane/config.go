@@ -184,4 +184,4 @@ func (c Config) Resident() bool { return c.Protocol != taskconfig.ProtocolNone }
 func (c Config) Wrapped() bool { return c.LauncherLen > 0 || c.Container != nil }
 
 // SeesMounts is false behind a launcher, which may have a daemon start the ranks, as Docker does.
-func (c Config) SeesMounts() bool { return c.LauncherLen == 0 || c.Container != nil }
+func (c Config) SeesMounts() bool { return c.LauncherLen == 0 }

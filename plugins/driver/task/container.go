@@ -17,7 +17,7 @@ func setProgram(c *lane.Config, own taskconfig.Config) (attribute string, err er
 	c.Command, c.Args, c.LauncherLen = argv[0], argv[1:], len(own.Launcher)
 	if own.Image != "" {
 		c.Container = newContainer(c.Env, own.Env)
-		return "config.image", container.Check(c.Node.WeightsDir)
+		return "config.image", container.Check(c.Node.WeightsDir, string(c.AllocDir))
 	}
 	if c.Command, err = process.LookPath(argv[0], c.Env["PATH"], c.TaskDir); c.LauncherLen > 0 { // which finds the command itself
 		return "config.launcher", err

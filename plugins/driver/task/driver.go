@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
@@ -95,7 +96,8 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 			"driver.gang.cgroup":        plugin.StringAttribute(cgroup.Detect().Mode()),
 
 			taskconfig.PrivateNetworkAttribute: supported(process.CheckPrivateNetwork()),
-			taskconfig.ImagesAttribute:         supported(container.Check(d.node().WeightsDir)),
+			gang.ImagesAttribute:               supported(container.Check(d.node().WeightsDir, d.node().AllocDir)),
+			gang.SIFAttribute:                  supported(container.CheckSIF()),
 			taskconfig.LaneOverridesAttribute:  plugin.BoolAttribute(true),
 		},
 	})

@@ -34,7 +34,6 @@ var (
 
 // Image mounts the lane's image. If that is the gang's own, it also applies the image's program and user.
 type Image struct {
-	launch.LaneOnly
 	Spawner *process.Spawner
 }
 
@@ -69,6 +68,18 @@ func (h Image) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 	d.Image, image.ManyUsers = image, !c.HostUser
 	image.Runtime, err = container.Open(ctx, h.Spawner, c)
 	return containerError(d, err)
+}
+
+// PrepareRun has a program's containers deleted after later hooks have released their locks, because that can take long.
+func (Image) PrepareRun(_ context.Context, d *launch.RunDraft) error {
+	if d.Image != nil && !d.Lane.Resident() {
+		d.OnCleanup(func() {
+			if err := d.Image.Clear(); err != nil {
+				d.Log.Warn("failed to delete the ranks' containers", "error", err)
+			}
+		})
+	}
+	return nil
 }
 
 // readImage returns an image's configuration, and adds its files to c.
@@ -160,9 +171,13 @@ func (Containers) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 	return containerError(&d.LaneDraft, d.CreateContainers(ctx))
 }
 
+// containerError charges an invalid image, command or mount to the gang if that has chosen any, and otherwise to the template.
 func containerError(d *launch.LaneDraft, err error) error {
-	if errors.As(err, new(*container.InputError)) {
+	switch o := d.Overrides; {
+	case !errors.As(err, new(*container.InputError)):
+		return err
+	case o.Image+o.Command+o.WorkDir != "" || o.Jobspec != nil || len(o.Volumes) > 0:
 		return launch.BadProgram(d.Lane.TaskDir, err, machine.ErrNotStarted)
 	}
-	return err
+	return fmt.Errorf("%w: %w", machine.ErrNotStarted, err)
 }

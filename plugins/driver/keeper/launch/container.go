@@ -26,13 +26,8 @@ type Image struct {
 	ManyUsers bool
 }
 
-// CreateContainers creates a container for each rank, which lasts as long as the draft's lane or run.
+// CreateContainers creates a container for each rank.
 func (d *RunDraft) CreateContainers(ctx context.Context) error {
-	d.OnCleanup(func() {
-		if err := d.Image.Clear(); err != nil {
-			d.Log.Warn("failed to delete the ranks' containers", "error", err)
-		}
-	})
 	for local := range d.Lane.Ranks() {
 		more := d.rankEnv(local)
 		command, err := d.resolve(d.command(local, more), local)
