@@ -206,6 +206,14 @@ proto: ## Generate the Go code of the .proto files
 bench: tools build ## Run benchmarks, including those against a real cluster
 	go test -run '^$$' -bench . -benchmem ./...
 
+# /tmp may be a tmpfs.
+.PHONY: bench-images
+bench-images: ## Benchmark a 3 GB container image against the last release, as root: make bench-images ONLY=current/start
+	@.tools/packages images
+	@$(MAKE) --no-print-directory VERSION='$(VERSION)' tools build release-binaries
+	@layers=$$(.tools/bench-image) && TMPDIR=/var/tmp go test ./e2e -v -timeout=2h -run '^$$' -bench '^BenchmarkImages$$/$(ONLY)' \
+		-benchtime=1x -images.layers="$$layers"
+
 .PHONY: soak
 soak: setup ## Run all tests repeatedly, with the long cases, fuzzing and fresh seeds: make soak SOAK=2h
 	@.tools/soak $(SOAK)
