@@ -32,6 +32,7 @@ type follower struct {
 // followed is one gang, as it was last heard of and shown.
 type followed struct {
 	client.Gang
+	lastLine time.Time // when say was last called
 	// heard is when the progress came.
 	heard time.Time
 	// said is what the last line was about, tenths the progress last printed
@@ -216,6 +217,7 @@ func (f *follower) apply(u update) bool {
 	f.warn(g)
 	f.warnIdle(g)
 	f.plainProgress(g)
+	f.plainDownload(g)
 	return false
 }
 
@@ -316,6 +318,7 @@ func (f *follower) plainProgress(g *followed) {
 // say prints a line about a gang, with its age; its ID is of use only where
 // there are several.
 func (f *follower) say(g *followed, line string) {
+	g.lastLine = f.t.now()
 	id := ""
 	if len(f.gangs) > 1 {
 		width := 0

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // importLogInterval spaces the lines of progress that do not go to a terminal.
@@ -47,6 +48,13 @@ func (t *terminal) awaitImages(c *client.Client, submit func(*client.Client) (cl
 		}
 	}
 	return accepted, err
+}
+
+// plainDownload repeats the reason of a gang whose nodes are fetching its files, where there is no live line.
+func (f *follower) plainDownload(g *followed) {
+	if !f.t.live && g.State == client.Queued && string(g.Code) == string(gang.CodeWeights) && g.Reason != "" && f.t.now().Sub(g.lastLine) >= importLogInterval {
+		f.say(g, g.Reason)
+	}
 }
 
 func importText(p client.ImageImport) string {

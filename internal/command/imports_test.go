@@ -7,6 +7,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
 )
 
 func TestImports_ShowProgressAndWarning(t *testing.T) {
@@ -36,5 +39,19 @@ func TestImports_ShowProgressAndWarning(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestFollower_LogsDownloadsWithoutATerminal(t *testing.T) {
+	var out strings.Builder
+	now := time.UnixMilli(0)
+	f := follower{t: &terminal{out: &out, now: func() time.Time { return now }}}
+	g := &followed{Gang: client.Gang{State: client.Queued, Code: "weights", Reason: "downloading"}, lastLine: now}
+	for range 25 {
+		now = now.Add(time.Second)
+		f.plainDownload(g)
+	}
+	if strings.Count(out.String(), "downloading") != 2 {
+		t.Errorf("want a line every 10 s, got:\n%s", &out)
 	}
 }

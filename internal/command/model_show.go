@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 const maxDownloadsShown = 20
@@ -95,6 +96,8 @@ func pinsText(pins []client.Pin) string {
 
 func versionRole(m client.RegistryModel, v client.ModelVersion) string {
 	switch {
+	case strings.HasPrefix(m.Name, gang.TenantImagePrefix): // each gang selects its own
+		return ""
 	case v.Digest == m.Current:
 		return "current"
 	case m.Rollout != nil && v.Digest == m.Rollout.Version:

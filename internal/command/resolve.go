@@ -13,6 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
+var errNoMatch = errors.New("no gang matches the ID prefix")
+
 const (
 	// maxCandidates bounds the gangs that an ambiguous argument's error lists.
 	maxCandidates = 20
@@ -187,7 +189,7 @@ func lookupPrefix(ctx context.Context, c *client.Client, prefix string, list cli
 		if _, invalid := gang.ParseID(prefix); invalid == nil {
 			return target{id: prefix}, nil // the agent reports that it does not exist
 		}
-		return target{unclear: fmt.Errorf("no gang matches the ID prefix %q", prefix)}, nil
+		return target{unclear: fmt.Errorf("%w %q", errNoMatch, prefix)}, nil
 	}
 	first := list.Gangs[0] // active gangs come first
 	other := func(g client.Gang) bool {

@@ -48,8 +48,8 @@ func statusCommand(t *terminal) *command {
 			var err error
 			if len(args) == 0 {
 				err = t.listGangs(ctx, c, *filter, o)
-			} else {
-				err = t.showGang(ctx, c, args[0], o.asJSON)
+			} else if err = t.showGang(ctx, c, args[0], o.asJSON); errors.Is(err, errNoMatch) && !o.asJSON {
+				t.listImports(ctx, c)
 			}
 			if err != nil {
 				return t.failQuery(ctx, err)

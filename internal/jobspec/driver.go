@@ -159,7 +159,7 @@ func (t *translation) bind(v gang.Volume, b block, field string) {
 		v.Source = path.Join("alloc", rest)
 	}
 	if path.IsAbs(v.Source) {
-		b.note(field, "%s must exist on every node, and the tenant's user must have access to it", v.Source)
+		b.note(field, "%s is a path on each node, which the tenant's user must be able to reach or create", v.Source)
 		t.origins[gang.OverrideVolumes] = b.at(field)
 	}
 	t.context.Binds = append(t.context.Binds, v)

@@ -64,11 +64,11 @@ func pullError(pull catalog.Pull, err error) error {
 	case status == http.StatusNotFound:
 		return gang.RefuseField("image", "%s was not found in its registry", pull.Ref)
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
-		credentials := "and the credentials in image_auth"
+		credentials := "and the credentials in image_auth (in a Nomad job, auth)"
 		if pull.Tenant == "" {
 			credentials = "and the Docker credentials of the gangd agents"
 		} else if pull.Auth == nil {
-			credentials = "or set image_auth"
+			credentials = "or set image_auth (in a Nomad job, auth)"
 		}
 		return gang.RefuseField("image", "access to %s was denied: check the name, %s", pull.Ref, credentials)
 	case status == http.StatusTooManyRequests || status == http.StatusRequestTimeout || status >= http.StatusInternalServerError:

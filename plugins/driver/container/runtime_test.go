@@ -34,7 +34,7 @@ func TestRuntime_Users(t *testing.T) {
 			Config
 			script, want string
 		}{
-			{Config{}, "id -un; chown app:video /root/file; stat -c %U:%G / /root/file /home/app; setpriv --reuid app --regid app --init-groups id -G",
+			{Config{}, "id -un; chown app:video /root/file; stat -c %U:%G / /root/file /home/app; setpriv --reuid app --regid app --init-groups sh -c 'id -G >/dev/stderr'",
 				"root root:root app:video app:app 1000 44"},
 			{Config{User: "app"}, "id -u; cat /home/app/file; denied cat /root/file; denied touch /bin/x; chown :video /home/app; sudo-id -u", "1000 app 0"},
 			{Config{User: "app:video"}, "id -g", "44"},

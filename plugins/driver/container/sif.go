@@ -47,16 +47,22 @@ func ReadSIF(path string) (*SIF, error) {
 
 // mount creates target. Its loop device is freed with the mount.
 func (s *SIF) mount(target string) error {
-	file, fileErr := os.Open(s.path)
+	file, err := os.Open(s.path)
+	if err != nil {
+		return err
+	}
 	defer file.Close()
-	control, controlErr := os.Open(loopControl)
+	control, err := os.Open(loopControl)
+	if err != nil {
+		return err
+	}
 	defer control.Close()
-	err := cmp.Or(fileErr, controlErr, os.Mkdir(target, 0o700), error(unix.EBUSY))
+	err = cmp.Or(os.Mkdir(target, 0o700), error(unix.EBUSY))
 	for try := 0; errors.Is(err, unix.EBUSY) && try < maxLoopTries; try++ {
 		err = s.mountOnFreeLoop(control, file, target)
 	}
 	if err != nil {
-		return fmt.Errorf("mount an image of an earlier release, which needs the kernel modules loop and squashfs: %w", err)
+		return fmt.Errorf("mount an image of an earlier release: %w", err)
 	}
 	return nil
 }

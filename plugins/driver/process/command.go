@@ -47,10 +47,14 @@ type Stdio struct {
 }
 
 // giveTo makes the user own the pipes or the terminal, because opening /dev/stdout checks their permissions.
-func (s Stdio) giveTo(user *Credential) (err error) {
+// Pipes can also be opened to all users of a container: only a process that holds one has a path to it.
+func (s Stdio) giveTo(user *Credential, allUsers bool) (err error) {
 	for _, file := range []*os.File{s.In, s.Out, s.Err} {
 		if file != nil && user != nil {
 			err = errors.Join(err, file.Chown(user.UID, -1))
+		}
+		if file != nil && allUsers && !s.Terminal {
+			err = errors.Join(err, file.Chmod(0o666))
 		}
 	}
 	return err

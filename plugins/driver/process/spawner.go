@@ -224,7 +224,7 @@ func (r Reached) Start(stdout, stderr *os.File) (*Child, error) {
 func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 	s, c := r.spawner, r.command
 	defer r.tree.Close()
-	if err := stdio.giveTo(c.Credential); err != nil {
+	if err := stdio.giveTo(c.Credential, c.ChangesUser); err != nil {
 		return nil, fmt.Errorf("start %v: %w", c, err)
 	}
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)

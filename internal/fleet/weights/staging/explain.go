@@ -49,7 +49,7 @@ func (s *Stager) Explain(id gang.ID, reason *gang.WaitReason) {
 			problems = []string{"increase their weights_max_mib, or upgrade their gangd-driver"}
 		}
 	case len(parts) == 0:
-		parts = []string{fmt.Sprintf("waiting to download %s (%s)", g.pins, weights.FormatBytes(g.pins.Bytes()))}
+		parts = []string{fmt.Sprintf("waiting to download %s", g.pins)}
 	}
 	reason.Code, reason.Detail = gang.CodeWeights, strings.Join(append(parts, slices.Compact(problems)...), "; ")
 }
