@@ -48,7 +48,7 @@ func statusCommand(t *terminal) *command {
 			var err error
 			if len(args) == 0 {
 				err = t.listGangs(ctx, c, *filter, o)
-			} else if err = t.showGang(ctx, c, args[0], o.asJSON); errors.Is(err, errNoMatch) && !o.asJSON {
+			} else if err = t.showGang(ctx, c, args[0], o.asJSON); (errors.Is(err, errNoMatch) || isNotFound(err)) && !o.asJSON {
 				t.listImports(ctx, c)
 			}
 			if err != nil {

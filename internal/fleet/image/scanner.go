@@ -47,13 +47,14 @@ func init() {
 	syscall.Exit(0) // os.Exit sleeps for a second under the race detector
 }
 
-// confine leaves the process one core at the lowest priority and, on Linux, only the system calls
+// confine leaves the process one core at a low priority and, on Linux, only the system calls
 // that the Go runtime needs. It can then open no file or socket, and signal no other process.
 func confine() error {
 	runtime.GOMAXPROCS(1)
 	debug.SetMemoryLimit(maxTreeBytes + 2*maxWindowBytes)
-	// PRIO_PROCESS would change one thread only.
-	return cmp.Or(syscall.Setpriority(syscall.PRIO_PGRP, os.Getpid(), 19), seccomp.LoadFilter(seccomp.Filter{
+	// PRIO_PROCESS would change one thread only. At 19, a busy agent would starve imports.
+	_ = syscall.Setpriority(syscall.PRIO_PGRP, os.Getpid(), 10) // fails if the priority is lower already
+	return seccomp.LoadFilter(seccomp.Filter{
 		NoNewPrivs: true, Flag: seccomp.FilterFlagTSync,
 		Policy: seccomp.Policy{DefaultAction: seccomp.ActionErrno, Syscalls: []seccomp.SyscallGroup{{
 			Action: seccomp.ActionAllow,
@@ -65,7 +66,7 @@ func confine() error {
 			},
 			NamesWithCondtions: []seccomp.NameWithConditions{{Name: "tgkill", Conditions: []seccomp.Condition{{Operation: seccomp.Equal, Value: uint64(os.Getpid())}}}},
 		}}},
-	}))
+	})
 }
 
 // scannerCommand returns a process that ends with its input, and therefore with the agent.

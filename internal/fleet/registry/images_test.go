@@ -246,7 +246,7 @@ func TestPin_TemplateImageChangesOnlyWithPull(t *testing.T) {
 		t.Errorf("with the OCI registry down: %v", err)
 	}
 	pinned := func(tag int) (spec gang.Spec) {
-		for err := catalog.ErrConverting; errors.Is(err, catalog.ErrConverting); {
+		for err := catalog.ErrConverting; errors.Is(err, catalog.ErrConverting); time.Sleep(5 * time.Millisecond) {
 			_, err = o.r.Pin(t.Context(), &spec, fmt.Sprint(o.host, "/wan:", tag))
 		}
 		return spec

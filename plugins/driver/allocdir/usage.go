@@ -1,12 +1,14 @@
 package allocdir
 
 import (
+	"bytes"
 	"context"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -56,14 +58,18 @@ func deviceOf(s unix.Statx_t) uint64 { return unix.Mkdev(s.Dev_major, s.Dev_mino
 
 // containerDevices returns the overlays that are the processes' roots. They write to the allocation directory.
 func containerDevices(pids []int) (devices []uint64) {
-	var kind unix.Statfs_t
 	host, _ := statAt(nil, "/", 0)
+	checked := map[uint64]bool{deviceOf(host): true}
 	for _, pid := range pids {
-		path := filepath.Join("/proc", strconv.Itoa(pid), "root")
-		s, err := statAt(nil, path, 0)
-		if device := deviceOf(s); err == nil && device != deviceOf(host) && !slices.Contains(devices, device) &&
-			unix.Statfs(path, &kind) == nil && kind.Type == unix.OVERLAYFS_SUPER_MAGIC {
-			devices = append(devices, device)
+		dir := filepath.Join("/proc", strconv.Itoa(pid))
+		root, err := statAt(nil, dir+"/root", 0)
+		if err != nil || checked[deviceOf(root)] {
+			continue
+		}
+		table, _ := os.ReadFile(dir + "/mountinfo") // statfs would block on a hung network file system
+		overlays, _ := mountinfo.GetMountsFromReader(bytes.NewReader(table), mountinfo.FSTypeFilter("overlay"))
+		if slices.ContainsFunc(overlays, func(m *mountinfo.Info) bool { return m.Mountpoint == "/" }) {
+			devices, checked[deviceOf(root)] = append(devices, deviceOf(root)), true
 		}
 	}
 	return devices

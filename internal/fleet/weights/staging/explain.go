@@ -73,7 +73,7 @@ func (s *Stager) progress(pin gang.Pin, v *version) string {
 	return text
 }
 
-// milestone changes when watchers should be told of progress.
+// milestone changes when watchers need a progress update.
 func (v *version) milestone() [3]int64 {
 	return [3]int64{v.percent() / 10, min(1, v.summary.UnpackTotal), 10 * v.summary.UnpackBytes / max(1, v.summary.UnpackTotal)}
 }

@@ -176,7 +176,7 @@ func containerError(d *launch.LaneDraft, err error) error {
 	switch o := d.Overrides; {
 	case !errors.As(err, new(*container.InputError)):
 		return err
-	case o.Image+o.Command+o.WorkDir != "" || o.Jobspec != nil || len(o.Volumes) > 0:
+	case o.Image+o.Command+o.WorkDir+o.Env["PATH"] != "" || o.Jobspec != nil || len(o.Volumes) > 0:
 		return launch.BadProgram(d.Lane.TaskDir, err, machine.ErrNotStarted)
 	}
 	return fmt.Errorf("%w: %w", machine.ErrNotStarted, err)
