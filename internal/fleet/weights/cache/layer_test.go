@@ -22,7 +22,7 @@ import (
 const layerBytes = 1 << 20
 
 func openAsRoot(t *testing.T, limit int64) *Cache {
-	if os.Geteuid() != 0 {
+	if os.Geteuid() != 0 && os.Getenv("CI") == "" {
 		t.Skip("only root can unpack layers")
 	}
 	return open(t, t.TempDir(), limit)
