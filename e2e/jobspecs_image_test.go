@@ -32,7 +32,8 @@ type passwordRegistry struct {
 	username, password string
 }
 
-func startPasswordRegistry(t *testing.T) passwordRegistry {
+// startPasswordRegistry calls the observers before it answers an authorized request.
+func startPasswordRegistry(t *testing.T, observers ...func(*http.Request)) passwordRegistry {
 	r := passwordRegistry{t: t, username: "ci", password: "correct-horse-battery"}
 	images := ociregistry.New(ociregistry.Logger(log.New(io.Discard, "", 0)))
 	r.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
@@ -40,6 +41,9 @@ func startPasswordRegistry(t *testing.T) passwordRegistry {
 			w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
 			w.WriteHeader(http.StatusUnauthorized)
 			return
+		}
+		for _, observe := range observers {
+			observe(request)
 		}
 		images.ServeHTTP(w, request)
 	}))

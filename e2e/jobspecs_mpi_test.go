@@ -9,7 +9,10 @@ import (
 	"strings"
 	"testing"
 
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
 // mpiDir provides Open MPI, and returns the directory of its programs.
@@ -21,7 +24,13 @@ func mpiDir(t *testing.T) string {
 	return filepath.Dir(strings.TrimSpace(string(mpirun)))
 }
 
-// mpiRunsAcrossLanes runs the example of jobspecs/mpi as a tenant.
+// mpiLayer archives what is needed of the Open MPI whose programs are in $0.
+const mpiLayer = `
+programs=$(ls "$0"/mpirun "$0"/prte{,d,run})
+files=$(realpath -s $programs $(ldd $programs allreduce | grep -o '[[:space:]]/[^ ]*') | sort -u)
+tar ch --hard-dereference $files $(realpath -qse "$0"/../share/{openmpi,pmix,prte})`
+
+// mpiRunsAcrossLanes runs the example of jobspecs/mpi as a tenant, on the host and as root of an image.
 func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	bin, dir := mpiDir(t), t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(c.root, "jobspecs/mpi"))))
@@ -30,7 +39,8 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	if out, err := compile.CombinedOutput(); err != nil {
 		t.Fatalf("mpicc: %v\n%s", err, out)
 	}
-	c.run("nomad", "job", "run", "-detach", "-var", "prefix="+filepath.Dir(bin), filepath.Join(dir, "mpi.nomad.hcl"))
+	template := strings.Replace(c.readFile(dir, "mpi.nomad.hcl"), `allow_overrides = [`, `allow_overrides = ["image", `, 1)
+	c.run("nomad", "job", "run", "-detach", "-var", "prefix="+filepath.Dir(bin), c.write("mpi.nomad.hcl", template))
 	defer c.run("nomad", "job", "stop", "-purge", "-detach", "mpi")
 
 	tenant := c.tenant("mpi-user")
@@ -41,24 +51,38 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 		more := args + "\ninfra_retries = 0\n" + `env = { OMPI_MCA_pml = "ob1", OMPI_MCA_btl = "self,sm,tcp", OMPI_MCA_osc = "^ucx", OMPI_MCA_coll = "^ucc" }`
 		file := filepath.Join(dir, "test.gang.hcl")
 		must(t, os.WriteFile(file, []byte(strings.Replace(string(example), `["./allreduce"]`, more, 1)), 0o644))
-		return gang.ID(strings.TrimSpace(tenant.run("gangd", "submit", "-detach", file)))
+		words := strings.Fields(tenant.run("gangd", "submit", "-detach", file))
+		return gang.ID(words[len(words)-1]) // after any progress
 	}
 
-	id := submit(`["./allreduce"]`)
-	state := c.reaches(id, patience, gang.Succeeded, gang.Failed)
-	logs := tenant.run("gangd", "logs", string(id))
-	lanes := make(map[string]string)
-	for _, match := range regexp.MustCompile(`rank (\d) of 4: sum 6 on member \d in lane (\S+)`).FindAllStringSubmatch(logs, -1) {
-		lanes[match[1]] = match[2]
+	pack := exec.Command("bash", "-ec", mpiLayer, bin)
+	pack.Dir = dir
+	layer, err := pack.Output()
+	must(t, err)
+	origin := startPasswordRegistry(t)
+	image := origin.push("team/mpi:1", v1.Config{Env: []string{"PATH=/bin:" + bin}}, layer, imageLayer(t, "sh", "false"))
+	inImage := fmt.Sprintf(`
+		image      = %q
+		image_auth = { username = %q, password = %q }
+		work_dir   = %q`, image, origin.username, origin.password, taskdir.Files)
+	for _, where := range []string{"", inImage} {
+		id := submit(`["./allreduce"]` + where)
+		state := c.reaches(id, patience, gang.Succeeded, gang.Failed)
+		logs := tenant.run("gangd", "logs", string(id))
+		lanes := make(map[string]string)
+		for _, match := range regexp.MustCompile(`rank (\d) of 4: sum 6 on member \d in lane (\S+)`).FindAllStringSubmatch(logs, -1) {
+			lanes[match[1]] = match[2]
+		}
+		if state.State != gang.Succeeded || len(lanes) != 4 || lanes["0"] != lanes["1"] || lanes["2"] != lanes["3"] || lanes["0"] == lanes["2"] {
+			t.Fatalf("want two ranks in each of two lanes; the gang is %s: %s\n%s", state.State, state.Why, logs)
+		}
+		if len(state.Outputs) != 2 {
+			t.Errorf("want the outputs of both members, got %v", state.Outputs)
+		}
 	}
-	if state.State != gang.Succeeded || len(lanes) != 4 || lanes["0"] != lanes["1"] || lanes["2"] != lanes["3"] || lanes["0"] == lanes["2"] {
-		t.Fatalf("want two ranks in each of two lanes; the gang is %s: %s\n%s", state.State, state.Why, logs)
-	}
-	if len(state.Outputs) != 2 {
-		t.Errorf("want the outputs of both members, got %v", state.Outputs)
-	}
+	c.run("gangd", "model", "remove", "-all", "tenant-image:mpi-user:"+strings.TrimSuffix(image, ":1"))
 
-	id = submit(`["sh", "-c", "setsid sleep 600 >/dev/null 2>&1 & echo up on $NODE_RANK of $(wc -l < $GANGD_HOSTFILE); exec sleep 600"]`)
+	id := submit(`["sh", "-c", "setsid sleep 600 >/dev/null 2>&1 & echo up on $NODE_RANK of $(wc -l < $GANGD_HOSTFILE); exec sleep 600"]`)
 	c.awaitFirstAttemptLog(id, "up on 1 of 2")
 	tenant.run("gangd", "cancel", string(id))
 	c.reaches(id, patience, gang.Cancelled)

@@ -88,12 +88,12 @@ func TestChaos(t *testing.T) {
 	const base = 8400
 	wires, links := proxyAgentLinks(t, base)
 	c := start(t, options{base: base, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
-		"servers": fmt.Sprint(*chaosServers), "agent_link_addresses": links, "nodes_per_leaf": "2", "spot": "true",
+		"servers": fmt.Sprint(*chaosServers), "agent_link_addresses": links, "nodes_per_leaf": "2", "spot": "true", "tenant_images": "true",
 		"ready_timeout": readyTimeout.String(), "protected": "1s", "lane_idle": laneIdle.String(),
 	}})
 	parts := []part{{"gangs save their state", 3, checkpoints}, {"leaders fail", 2, takeOver}, {"gangs outlive it", 0, func(t *testing.T, c *testCluster) { outlives(t, c, wires) }}}
 	parts = append(parts, part{"followers reload", 0, reloadFollowers})
-	parts = slices.Insert(parts, 2, part{"pipelines continue", 0, pipelineAcrossFailover})
+	parts = slices.Insert(parts, 2, part{"pipelines continue", 0, pipelineAcrossFailover}, part{"image imports continue", 0, importAcrossFailover})
 	if *everything {
 		parts = append(parts, part{"all is upgraded", 0, upgraded})
 	}

@@ -1,0 +1,83 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// importAcrossFailover kills the leader while a submission waits for the second of two layers.
+func importAcrossFailover(t *testing.T, c *testCluster) {
+	if os.Geteuid() != 0 && os.Getenv("CI") == "" {
+		t.Skip("images need root")
+	}
+	t.Cleanup(c.cancelAll)
+	job := strings.NewReplacer(`job "custom"`, `job "imported"`, `allow_overrides = [`, `allow_overrides = ["image", `, "14336", "0")
+	c.run("nomad", "job", "run", c.write("imported.nomad.hcl", job.Replace(c.readFile(c.root, "jobspecs/custom/custom.nomad.hcl"))))
+	defer c.run("nomad", "job", "stop", "-purge", "-detach", "imported")
+
+	var mu sync.Mutex
+	var blobs []string // the configuration comes first, then the layers
+	stalled := make(chan struct{})
+	origin := startPasswordRegistry(t, func(r *http.Request) {
+		if r.Method != http.MethodGet || !strings.Contains(r.URL.Path, "/blobs/") {
+			return
+		}
+		mu.Lock()
+		blobs = append(blobs, r.URL.Path)
+		stall := len(blobs) == 3
+		mu.Unlock()
+		if stall {
+			close(stalled)
+			select {
+			case <-r.Context().Done():
+			case <-t.Context().Done():
+			}
+		}
+	})
+	image := origin.push("team/app:1", v1.Config{Cmd: []string{"sh", "-c", "echo member $NODE_RANK is $(id -u)"}}, imageLayer(t, "sh"), imageLayer(t, "id"))
+	file := c.write("imported.hcl", fmt.Sprintf(`gang "imported" {
+		template      = "imported"
+		gpus          = %d
+		gpus_per_node = 1
+		image         = %q
+		image_auth    = { username = %q, password = %q }
+		checkpoint {} # spot nodes require it
+	}`, chaosClients, image, origin.username, origin.password))
+	var out string
+	submitted := make(chan error, 1)
+	go func() {
+		var err error
+		out, err = c.tryRun("gangd", "submit", "-detach", file)
+		submitted <- err
+	}()
+	select {
+	case <-stalled:
+	case err := <-submitted:
+		t.Fatalf("the submission ended before the import: %s, %v", out, err)
+	}
+	c.replaceLeader()
+	must(t, <-submitted)
+
+	words := strings.Fields(out)
+	id := words[len(words)-1] // after the progress
+	c.reaches(gang.ID(id), patience, gang.Succeeded)
+	logs := c.run("gangd", "logs", id)
+	for member := range chaosClients {
+		wantOutput(t, logs, fmt.Sprintf("member %d is 0", member))
+	}
+	c.idle(laneIdle + patience)
+	mu.Lock()
+	defer mu.Unlock()
+	if later := blobs[3:]; slices.Contains(later, blobs[1]) || !slices.Contains(later, blobs[2]) {
+		t.Errorf("the new leader should download only the second layer; all downloads: %q", blobs)
+	}
+}
