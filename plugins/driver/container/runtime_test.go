@@ -139,6 +139,17 @@ func TestRuntime_RefusesWhatCannotWork(t *testing.T) {
 	}
 }
 
+func TestRuntime_ModelStaysReadOnlyBelowAVolume(t *testing.T) {
+	l := newLab(t)
+	l.host("install -d -m 777 scratch scratch/model; touch scratch/model/weights")
+	model, scratch := l.path("scratch/model"), l.path("scratch")
+	c, err := l.open(Config{}).Create(t.Context(), Spec{
+		Binds: []Bind{{Source: model, Target: model, ReadOnly: true}, {Source: scratch, Target: scratch}}, Keep: []string{model}, Dir: "/", Program: "sh",
+	})
+	l.must(err)
+	l.want(c, "cd "+scratch+"; touch result; rm -f model/weights 2>/dev/null || echo model/* result*", "model/weights result")
+}
+
 func TestRuntime_KeepsTheTenantsGroups(t *testing.T) {
 	l := newLab(t)
 	l.host("install -d -m 2770 -g 70000 team")

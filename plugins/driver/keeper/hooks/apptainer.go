@@ -2,62 +2,95 @@ package hooks
 
 import (
 	"cmp"
-	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/gangd/gangd/plugins/driver/container"
-	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
 var (
-	bindPath    = regexp.MustCompile(`(?m)^[ \t]*bind path[ \t]*=[ \t]*(.*\S)`)
-	mountHostFS = regexp.MustCompile(`(?m)^[ \t]*mount hostfs[ \t]*=[ \t]*yes`)
+	bindPath      = regexp.MustCompile(`(?m)^[ \t]*bind path[ \t]*=[ \t]*(.*\S)`)
+	mountHostFS   = regexp.MustCompile(`(?m)^[ \t]*mount hostfs[ \t]*=[ \t]*yes`)
+	listSeparator = regexp.MustCompile(`\s*,\s*`)
 )
 
-// applyApptainerSettings keeps templates working that were written when Apptainer ran their images. It
-// applies APPTAINERENV_*, and returns the mounts, without which a program's files would end with its container.
-func applyApptainerSettings(d *launch.LaneDraft, releasedTemplateImage bool) (binds []container.Bind, _ error) {
-	env, config := d.Lane.Env, readApptainerConfig()
-	if env["APPTAINER_MOUNT"] != "" || mountHostFS.MatchString(config) {
-		return nil, errors.New("images no longer run under Apptainer: replace APPTAINER_MOUNT, or mount hostfs in apptainer.conf, with volumes")
-	}
-	for name, value := range env {
-		if inner, found := strings.CutPrefix(name, "APPTAINERENV_"); found {
-			d.Program.Env[inner] = value
-		}
-	}
-	list := env["APPTAINER_BIND"] + "," + env["APPTAINER_BINDPATH"]
-	skipped := append(strings.Split(env["APPTAINER_NO_MOUNT"], ","), "/etc/hosts", "/etc/localtime")
-	for _, line := range bindPath.FindAllStringSubmatch(config, -1) {
-		if m := lane.ParseBind(line[1]); !slices.Contains(skipped, "bind-paths") && !slices.Contains(skipped, cmp.Or(m.Target, m.Source)) {
-			list += "," + line[1]
-		}
-	}
-	if releasedTemplateImage && !d.Lane.RunAsTenant && !slices.Contains(skipped, "tmp") {
-		list += "," + strings.Join(hostTempDirs, ",")
-	}
-	for text := range strings.SplitSeq(list, ",") {
-		if m := lane.ParseBind(text); m.Source != "" {
-			binds = append(binds, container.Bind{Source: m.Source, Target: cmp.Or(m.Target, m.Source), ReadOnly: m.ReadOnly})
-		}
-	}
-	return binds, nil
+// apptainerEnv holds the variables of a template that was written when Apptainer ran its image.
+type apptainerEnv map[string]string
+
+func (e apptainerEnv) get(name string) string {
+	return cmp.Or(e["APPTAINER_"+name], e["SINGULARITY_"+name])
 }
 
-// readApptainerConfig returns the node's apptainer.conf, if it has one.
-func readApptainerConfig() string {
+func (e apptainerEnv) isTrue(name string) bool {
+	on, _ := strconv.ParseBool(e.get(name))
+	return on
+}
+
+// export copies the variables that are meant for the container.
+func (e apptainerEnv) export(to map[string]string) {
+	for _, prefix := range []string{"SINGULARITYENV_", "APPTAINERENV_"} {
+		for name, value := range e {
+			if inner, found := strings.CutPrefix(name, prefix); found {
+				to[inner] = value
+			}
+		}
+	}
+}
+
+// binds returns the mounts without which a program's files would end with its container. Later ones win.
+func (e apptainerEnv) binds(withHostTemp bool) (binds []container.Bind, _ error) {
+	for _, name := range []string{"MOUNT", "OVERLAY", "OVERLAYIMAGE", "FUSESPEC"} {
+		if e.get(name) != "" {
+			return nil, fmt.Errorf("images no longer run under Apptainer: replace APPTAINER_%s with volumes", name)
+		}
+	}
+	skipped := append(splitList(e.get("NO_MOUNT")), "/etc/hosts", "/etc/localtime")
+	if slices.ContainsFunc([]string{"CONTAIN", "CONTAINALL", "COMPAT"}, e.isTrue) {
+		skipped = append(skipped, "bind-paths", "tmp")
+	}
+	path, config := e.readConfig()
+	if mountHostFS.MatchString(config) && !slices.Contains(skipped, "hostfs") {
+		return nil, fmt.Errorf("images no longer run under Apptainer: replace mount hostfs in %s with volumes, or set APPTAINER_NO_MOUNT=hostfs", path)
+	}
+	for _, line := range bindPath.FindAllStringSubmatch(config, -1) {
+		binds = append(binds, parseBinds(line[1])...)
+	}
+	binds = slices.DeleteFunc(binds, func(b container.Bind) bool {
+		return slices.Contains(skipped, "bind-paths") || slices.Contains(skipped, b.Target) || slices.Contains(skipped, b.Target+"/")
+	})
+	if withHostTemp && !slices.Contains(skipped, "tmp") {
+		binds = append(binds, parseBinds(hostTempDirs...)...)
+	}
+	return append(binds, parseBinds(e.get("BIND"), e.get("BINDPATH"))...), nil
+}
+
+// readConfig returns the node's apptainer.conf, if it has one.
+func (e apptainerEnv) readConfig() (path, text string) {
 	const name = "/etc/apptainer/apptainer.conf"
 	program, _ := exec.LookPath("apptainer")
 	program, _ = filepath.EvalSymlinks(program)
-	text, err := os.ReadFile(filepath.Join("/", program, "../..", name))
-	if err != nil { // packages install below /usr
-		text, _ = os.ReadFile(name)
+	for _, path := range []string{e.get("CONFIG_FILE"), filepath.Join("/", program, "../..", name), name} {
+		if text, err := os.ReadFile(path); err == nil {
+			return path, string(text)
+		}
 	}
-	return string(text)
+	return "", ""
 }
+
+func parseBinds(lists ...string) (binds []container.Bind) {
+	for _, text := range splitList(strings.Join(lists, ",")) {
+		if m := lane.ParseBind(text); m.Source != "" {
+			binds = append(binds, container.Bind{Source: m.Source, Target: filepath.Clean(cmp.Or(m.Target, m.Source)), ReadOnly: m.ReadOnly})
+		}
+	}
+	return binds
+}
+
+func splitList(list string) []string { return listSeparator.Split(strings.TrimSpace(list), -1) }

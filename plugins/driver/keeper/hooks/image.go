@@ -54,8 +54,9 @@ func (h Image) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 	} else if err != nil {
 		return fmt.Errorf("image %.12s: %w: %v", d.ImageFiles.Digest, machine.ErrPinUnusable, err)
 	}
-	image := &launch.Image{Env: containerEnv}
-	if image.Binds, err = applyApptainerSettings(d, c.SIF != nil && !own); err != nil {
+	image, apptainer := &launch.Image{Env: containerEnv}, apptainerEnv(d.Lane.Env)
+	apptainer.export(d.Program.Env)
+	if image.Binds, err = apptainer.binds(c.SIF != nil && !own && !d.Lane.RunAsTenant); err != nil {
 		return err
 	}
 	if !own {
@@ -176,7 +177,7 @@ func containerError(d *launch.LaneDraft, err error) error {
 	switch o := d.Overrides; {
 	case !errors.As(err, new(*container.InputError)):
 		return err
-	case o.Image+o.Command+o.WorkDir+o.Env["PATH"] != "" || o.Jobspec != nil || len(o.Volumes) > 0:
+	case o.Image+o.Command+o.WorkDir != "", o.Jobspec != nil, len(o.Volumes) > 0, o.Env["PATH"] != "" && errors.Is(err, fs.ErrNotExist):
 		return launch.BadProgram(d.Lane.TaskDir, err, machine.ErrNotStarted)
 	}
 	return fmt.Errorf("%w: %w", machine.ErrNotStarted, err)
