@@ -291,6 +291,22 @@ func TestImport_SmallLayerPassesLargeOnes(t *testing.T) {
 	o.wantLayers(o.accepted("acme", "app:1"), monday)
 }
 
+func TestImport_StalledRegistryLosesItsSlot(t *testing.T) {
+	o := newOrigin(newFixture(t))
+	layer := layerOf("stalled", 100)
+	o.tag("app:1", layer)
+	term, err := o.r.leading(t.Context())
+	o.must(err)
+	term.images.imports.slotTimeout = 50 * time.Millisecond
+	defer close(o.block(weights.Sum(layer)))
+	if _, err := o.submit("acme", "app:1"); !errors.Is(err, gang.ErrNotNow) || !strings.Contains(err.Error(), "took more than") {
+		t.Errorf("got %v, want a timeout that may be retried", err)
+	}
+	if !term.images.imports.small.TryAcquire(parallelLayers) {
+		t.Error("the slot is still taken")
+	}
+}
+
 func TestImport_RepeatedCorruptionIsRefused(t *testing.T) {
 	o, layer := newOrigin(newFixture(t)), layerOf("file", 10)
 	for i := range maxUnverified { // each tag has its own failureMemory

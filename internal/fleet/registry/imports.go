@@ -42,6 +42,7 @@ type imports struct {
 	log          hclog.Logger
 	queue        chan func(context.Context)
 	small, large *semaphore.Weighted // slots
+	slotTimeout  time.Duration
 
 	starting sync.Mutex // held from counting a tenant's images until its new job is listed
 
@@ -70,7 +71,7 @@ type importJob struct {
 func newImports(log hclog.Logger) *imports {
 	return &imports{
 		log: log, jobs: map[pullKey]*importJob{}, queue: make(chan func(context.Context), 2*maxImports),
-		small: semaphore.NewWeighted(parallelLayers), large: semaphore.NewWeighted(parallelLayers),
+		small: semaphore.NewWeighted(parallelLayers), large: semaphore.NewWeighted(parallelLayers), slotTimeout: slotTimeout,
 	}
 }
 
@@ -196,7 +197,7 @@ func (q *imports) copyLayer(ctx context.Context, job *importJob, layer image.Blo
 	}
 	defer slots.Release(1)
 	job.running.Store(true)
-	ctx, cancel := context.WithTimeoutCause(ctx, slotTimeout, fmt.Errorf("%w: layer %.12s took more than %v", image.ErrUnverified, layer.SHA256, slotTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, q.slotTimeout, fmt.Errorf("%w: layer %.12s took more than %v", image.ErrUnverified, layer.SHA256, q.slotTimeout))
 	defer cancel()
 	return job.image.CopyLayer(ctx, layer, room, w)
 }
