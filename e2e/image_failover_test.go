@@ -1,12 +1,16 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -26,7 +30,7 @@ func importAcrossFailover(t *testing.T, c *testCluster) {
 
 	var mu sync.Mutex
 	var blobs []string // the configuration comes first, then the layers
-	stalled := make(chan struct{})
+	var stalled atomic.Bool
 	origin := startPasswordRegistry(t, func(r *http.Request) {
 		if r.Method != http.MethodGet || !strings.Contains(r.URL.Path, "/blobs/") {
 			return
@@ -36,7 +40,7 @@ func importAcrossFailover(t *testing.T, c *testCluster) {
 		stall := len(blobs) == 3
 		mu.Unlock()
 		if stall {
-			close(stalled)
+			stalled.Store(true)
 			select {
 			case <-r.Context().Done():
 			case <-t.Context().Done():
@@ -52,23 +56,27 @@ func importAcrossFailover(t *testing.T, c *testCluster) {
 		image_auth    = { username = %q, password = %q }
 		checkpoint {} # spot nodes require it
 	}`, chaosClients, image, origin.username, origin.password))
-	var out string
-	submitted := make(chan error, 1)
-	go func() {
-		var err error
-		out, err = c.tryRun("gangd", "submit", "-detach", file)
-		submitted <- err
-	}()
-	select {
-	case <-stalled:
-	case err := <-submitted:
-		t.Fatalf("the submission ended before the import: %s, %v", out, err)
-	}
+	progress, err := os.Create(filepath.Join(t.TempDir(), "progress"))
+	must(t, err)
+	defer progress.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	defer cancel()
+	var out strings.Builder
+	submit := exec.CommandContext(ctx, filepath.Join(c.bin, "gangd"), "submit", "-detach", file)
+	submit.Env, submit.Stdout, submit.Stderr = c.env, &out, progress
+	must(t, submit.Start())
+	c.eventually(patience, "submit reports the stalled import", func() string {
+		if text := c.readFile(progress.Name()); !stalled.Load() || !strings.Contains(text, "team/app") {
+			return fmt.Sprintf("it printed %q", text)
+		}
+		return ""
+	})
 	c.replaceLeader()
-	must(t, <-submitted)
+	if err := submit.Wait(); err != nil {
+		t.Fatalf("submit: %v\n%s", err, c.readFile(progress.Name()))
+	}
 
-	words := strings.Fields(out)
-	id := words[len(words)-1] // after the progress
+	id := strings.TrimSpace(out.String())
 	c.reaches(gang.ID(id), patience, gang.Succeeded)
 	logs := c.run("gangd", "logs", id)
 	for member := range chaosClients {

@@ -139,15 +139,11 @@ func TestRuntime_RefusesWhatCannotWork(t *testing.T) {
 	}
 }
 
-func TestRuntime_ModelStaysReadOnlyBelowAVolume(t *testing.T) {
+func TestRuntime_WritableBindBelowAReadOnlyOne(t *testing.T) {
 	l := newLab(t)
-	l.host("install -d -m 777 scratch scratch/model; touch scratch/model/weights")
-	model, scratch := l.path("scratch/model"), l.path("scratch")
-	c, err := l.open(Config{}).Create(t.Context(), Spec{
-		Binds: []Bind{{Source: model, Target: model, ReadOnly: true}, {Source: scratch, Target: scratch}}, Keep: []string{model}, Dir: "/", Program: "sh",
-	})
-	l.must(err)
-	l.want(c, "cd "+scratch+"; touch result; rm -f model/weights 2>/dev/null || echo model/* result*", "model/weights result")
+	l.host("install -d -m 777 nfs nfs/saves")
+	nfs, saves := Bind{Source: l.path("nfs"), Target: "/nfs", ReadOnly: true}, Bind{Source: l.path("nfs/saves"), Target: "/nfs/saves"}
+	l.want(l.create(l.open(Config{}), saves, nfs, saves), "cd /nfs; touch saves/a; touch b 2>/dev/null || echo * */*", "saves saves/a")
 }
 
 func TestRuntime_KeepsTheTenantsGroups(t *testing.T) {

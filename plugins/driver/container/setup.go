@@ -108,7 +108,6 @@ func (o order) build() error {
 		driver.install,
 		func() error { return attachAll(binds) },
 		func() error { return o.check(kept) },
-		o.keepReadOnly,
 	} {
 		if err := step(); err != nil {
 			return blameInput(err)
@@ -222,17 +221,6 @@ func (m mount) attach() error {
 		return process.MakeReadOnly(target)
 	}
 	return err
-}
-
-// keepReadOnly protects a read-only directory of gangd again, in case a bind of its parent has covered its mount.
-func (o order) keepReadOnly() error {
-	mounts, err := openSources(slices.DeleteFunc(slices.Clone(o.Binds), func(b Bind) bool {
-		return !b.ReadOnly || b.OfHost || b.Source != b.Target || !slices.Contains(o.Keep, b.Target)
-	}))
-	if err != nil {
-		return err
-	}
-	return attachAll(mounts)
 }
 
 // check finds the faults that no retry would fix.

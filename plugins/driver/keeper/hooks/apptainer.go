@@ -35,11 +35,10 @@ func (e apptainerEnv) isTrue(name string) bool {
 
 // export copies the variables that are meant for the container.
 func (e apptainerEnv) export(to map[string]string) {
-	for _, prefix := range []string{"SINGULARITYENV_", "APPTAINERENV_"} {
-		for name, value := range e {
-			if inner, found := strings.CutPrefix(name, prefix); found {
-				to[inner] = value
-			}
+	for name, value := range e {
+		prefix, inner, found := strings.Cut(name, "ENV_")
+		if found && (prefix == "APPTAINER" || prefix == "SINGULARITY" && e[inner]+e["APPTAINERENV_"+inner] == "") {
+			to[inner] = value
 		}
 	}
 }

@@ -46,3 +46,11 @@ func TestApptainerEnv_Binds(t *testing.T) {
 		}
 	}
 }
+
+func TestApptainerEnv_Export(t *testing.T) {
+	got := map[string]string{"A": "plain"}
+	apptainerEnv{"A": "plain", "SINGULARITYENV_A": "old", "SINGULARITYENV_B": "old", "APPTAINERENV_B": "new", "SINGULARITYENV_C": "old"}.export(got)
+	if len(got) != 3 || got["A"] != "plain" || got["B"] != "new" || got["C"] != "old" {
+		t.Errorf("got %v", got)
+	}
+}

@@ -66,7 +66,7 @@ func (d *RunDraft) containerSpec(env map[string]string) (s container.Spec) {
 			s.Binds = append(s.Binds, container.Bind{Source: dir, Target: dir, ReadOnly: dir == d.ModelDir || dir == d.VersionsDir})
 		}
 	}
-	s.Binds = append(s.Binds, d.volumeBinds()...)
+	s.Binds = mountOrder(s.Binds, d.volumeBinds())
 	if d.Lane.Resident() {
 		s.Keep = append(s.Keep, string(d.LaneDir))
 	}
@@ -79,7 +79,7 @@ func (d *RunDraft) containerSpec(env map[string]string) (s container.Spec) {
 	return s
 }
 
-// volumeBinds returns the mounts at paths that the template or the gang has chosen, parents first.
+// volumeBinds returns the mounts at paths that the template or the gang has chosen.
 func (d *RunDraft) volumeBinds() []container.Bind {
 	binds := slices.Clone(d.Image.Binds)
 	for _, v := range d.Overrides.Destinations() { // as in Docker, a relative one starts at the root
@@ -98,8 +98,20 @@ func (d *RunDraft) volumeBinds() []container.Bind {
 			})
 		}
 	}
-	slices.SortStableFunc(binds, func(a, b container.Bind) int { return cmp.Compare(a.Target, b.Target) })
 	return binds
+}
+
+// mountOrder puts gangd's directories before the volumes, so that it creates no mount point in one. A directory
+// that a read-only volume shows at its own path is mounted again, to stay writable. Parents come first.
+func mountOrder(own, volumes []container.Bind) []container.Bind {
+	covered := slices.DeleteFunc(slices.Clone(own), func(dir container.Bind) bool {
+		return !slices.ContainsFunc(volumes, func(v container.Bind) bool {
+			return v.ReadOnly && filepath.Clean(v.Source) == v.Target && strings.HasPrefix(dir.Target+"/", v.Target+"/")
+		})
+	})
+	volumes = slices.Concat(volumes, covered)
+	slices.SortStableFunc(volumes, func(a, b container.Bind) int { return cmp.Compare(a.Target, b.Target) })
+	return slices.Concat(own, volumes)
 }
 
 // BindSource returns the host path of a jobspec's bind mount.
