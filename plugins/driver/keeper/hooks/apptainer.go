@@ -25,7 +25,7 @@ var (
 type apptainerEnv map[string]string
 
 func (e apptainerEnv) get(name string) string {
-	return cmp.Or(e["APPTAINER_"+name], e["SINGULARITY_"+name])
+	return cmp.Or(e[name], e[strings.Replace(name, "APPTAINER", "SINGULARITY", 1)])
 }
 
 func (e apptainerEnv) isTrue(name string) bool {
@@ -36,8 +36,9 @@ func (e apptainerEnv) isTrue(name string) bool {
 // export copies the variables that are meant for the container.
 func (e apptainerEnv) export(to map[string]string) {
 	for name, value := range e {
-		prefix, inner, found := strings.Cut(name, "ENV_")
-		if found && (prefix == "APPTAINER" || prefix == "SINGULARITY" && e[inner]+e["APPTAINERENV_"+inner] == "") {
+		if inner, found := strings.CutPrefix(name, "APPTAINERENV_"); found {
+			to[inner] = value
+		} else if inner, found := strings.CutPrefix(name, "SINGULARITYENV_"); found && e[inner]+e["APPTAINERENV_"+inner] == "" {
 			to[inner] = value
 		}
 	}
@@ -45,13 +46,13 @@ func (e apptainerEnv) export(to map[string]string) {
 
 // binds returns the mounts without which a program's files would end with its container. Later ones win.
 func (e apptainerEnv) binds(withHostTemp bool) (binds []container.Bind, _ error) {
-	for _, name := range []string{"MOUNT", "OVERLAY", "OVERLAYIMAGE", "FUSESPEC"} {
+	for _, name := range []string{"APPTAINER_MOUNT", "APPTAINER_OVERLAY", "APPTAINER_OVERLAYIMAGE", "APPTAINER_FUSESPEC"} {
 		if e.get(name) != "" {
-			return nil, fmt.Errorf("images no longer run under Apptainer: replace APPTAINER_%s with volumes", name)
+			return nil, fmt.Errorf("images no longer run under Apptainer: replace %s with volumes", name)
 		}
 	}
-	skipped := append(splitList(e.get("NO_MOUNT")), "/etc/hosts", "/etc/localtime")
-	if slices.ContainsFunc([]string{"CONTAIN", "CONTAINALL", "COMPAT"}, e.isTrue) {
+	skipped := append(splitList(e.get("APPTAINER_NO_MOUNT")), "/etc/hosts", "/etc/localtime")
+	if slices.ContainsFunc([]string{"APPTAINER_CONTAIN", "APPTAINER_CONTAINALL", "APPTAINER_COMPAT"}, e.isTrue) {
 		skipped = append(skipped, "bind-paths", "tmp")
 	}
 	path, config := e.readConfig()
@@ -67,7 +68,7 @@ func (e apptainerEnv) binds(withHostTemp bool) (binds []container.Bind, _ error)
 	if withHostTemp && !slices.Contains(skipped, "tmp") {
 		binds = append(binds, parseBinds(hostTempDirs...)...)
 	}
-	return append(binds, parseBinds(e.get("BIND"), e.get("BINDPATH"))...), nil
+	return append(binds, parseBinds(e.get("APPTAINER_BIND"), e.get("APPTAINER_BINDPATH"))...), nil
 }
 
 // readConfig returns the node's apptainer.conf, if it has one.
@@ -75,7 +76,7 @@ func (e apptainerEnv) readConfig() (path, text string) {
 	const name = "/etc/apptainer/apptainer.conf"
 	program, _ := exec.LookPath("apptainer")
 	program, _ = filepath.EvalSymlinks(program)
-	for _, path := range []string{e.get("CONFIG_FILE"), filepath.Join("/", program, "../..", name), name} {
+	for _, path := range []string{e.get("APPTAINER_CONFIG_FILE"), filepath.Join("/", program, "../..", name), name} {
 		if text, err := os.ReadFile(path); err == nil {
 			return path, string(text)
 		}
