@@ -1,0 +1,158 @@
+package e2e
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+)
+
+// batchSystem is a scheduler with two nodes of eight simulated GPUs, driven through its CLI.
+type batchSystem struct {
+	b       *testing.B
+	dir     string
+	env     []string
+	daemons *exec.Cmd
+
+	// wide submits a job of 16 ranks, and returns its ID. With fresh, it can reuse nothing of an earlier job.
+	wide  func(script, tier string, fresh bool) string
+	sweep func(script string, jobs int)
+	// These are command lines. active lists the unfinished jobs.
+	cancel, active string
+}
+
+func newBatchSystem(b *testing.B) *batchSystem {
+	dir, err := os.MkdirTemp("/var/lib", "gangd-bench-") // a gang has a /tmp of its own
+	must(b, err)
+	b.Cleanup(func() { os.RemoveAll(dir) })
+	must(b, os.Chmod(dir, 0o755))
+	bin, err := filepath.Abs("../.bin")
+	must(b, err)
+	return &batchSystem{b: b, dir: dir, env: []string{"HOME=" + dir, "PATH=" + bin + ":" + os.Getenv("PATH") + ":/usr/sbin"}}
+}
+
+// shell runs a command line with input, and returns its output.
+func (s *batchSystem) shell(line, input string) string {
+	cmd := exec.CommandContext(s.b.Context(), "sh", "-c", line)
+	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stderr = s.dir, s.env, strings.NewReader(input), os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		s.b.Fatalf("%s: %v", line, err)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// start runs the daemons below tini, which adopts their orphans and so collects their CPU time.
+func (s *batchSystem) start(daemons, ready string) {
+	s.daemons = exec.Command("tini", "-s", "-g", "--", "sh", "-c", "exec >log 2>&1; "+daemons)
+	s.daemons.Dir, s.daemons.Env, s.daemons.SysProcAttr = s.dir, s.env, &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setsid: true}
+	must(s.b, s.daemons.Start())
+	s.b.Cleanup(func() {
+		_ = s.daemons.Process.Signal(syscall.SIGTERM) // they may have failed
+		_ = s.daemons.Wait()
+	})
+	s.await("the cluster is ready", func() bool { return s.shell(ready+" || true", "") != "" })
+}
+
+func (s *batchSystem) await(what string, done func() bool) {
+	for deadline := time.Now().Add(5 * time.Minute); !done(); time.Sleep(250 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			s.b.Fatalf("timed out before %s:\n%s", what, s.shell("tail -n 40 log", ""))
+		}
+	}
+}
+
+// usage returns the CPU time of the daemons and all their descendants, ended ones included, and their proportional set size.
+func (s *batchSystem) usage() (cpuSeconds, memoryMiB float64) {
+	all, err := procfs.AllProcs()
+	must(s.b, err)
+	stats := make(map[int]procfs.ProcStat)
+	for _, p := range all {
+		stats[p.PID], _ = p.Stat() // zero if it has ended
+	}
+	for _, p := range all {
+		for ancestor := p.PID; ancestor != 0; ancestor = stats[ancestor].PPID {
+			if stat := stats[p.PID]; ancestor == s.daemons.Process.Pid {
+				memory, _ := p.ProcSMapsRollup()
+				cpuSeconds += stat.CPUTime() + float64(stat.CUTime+stat.CSTime)/100
+				memoryMiB += float64(memory.Pss) / (1 << 20)
+			}
+		}
+	}
+	return cpuSeconds, memoryMiB
+}
+
+func startGangd(b *testing.B) *batchSystem {
+	s := newBatchSystem(b)
+	s.start("exec gangd dev", "grep -s Ready log")
+	submit := func(script, attributes string) string {
+		return s.shell("gangd submit -detach -", fmt.Sprintf("gang \"job\" {\ntemplate = \"custom\"\ncommand = \"sh\"\nargs = [\"-c\", %q]\n%s\n}", script, attributes))
+	}
+	s.wide = func(script, tier string, fresh bool) string {
+		attributes := fmt.Sprintf("gpus = 16\ntier = %q", tier)
+		if fresh {
+			attributes += "\ntenant = \"t" + strings.ToLower(rand.Text()[:8]) + `"`
+		}
+		return submit(script, attributes)
+	}
+	s.sweep = func(script string, jobs int) { submit(script, fmt.Sprintf("gpus = 1\narray = \"1-%d\"", jobs)) }
+	s.cancel, s.active = "gangd cancel", "gangd status -quiet -state active"
+	return s
+}
+
+// slurmConfig schedules without delays, and has neither cgroups nor accounting.
+const slurmConfig = `
+ClusterName=bench
+SlurmUser=root
+SlurmctldHost=HOST(127.0.0.1)
+MailProg=/bin/true
+AuthInfo=socket=DIR/munge
+StateSaveLocation=DIR/controller
+SlurmctldPidFile=DIR/controller/pid
+SlurmdSpoolDir=DIR/%n
+SlurmdPidFile=DIR/%n/pid
+
+SchedulerParameters=sched_min_interval=0,batch_sched_delay=0,sched_interval=1,bf_interval=1,bf_continue
+SelectType=select/cons_tres
+SelectTypeParameters=CR_CPU
+PreemptType=preempt/partition_prio
+PreemptMode=REQUEUE
+ProctrackType=proctrack/linuxproc
+
+GresTypes=gpu
+SlurmdParameters=config_overrides
+NodeName=node[1-2] NodeHostname=localhost NodeAddr=127.0.0.1 Port=[6821-6822] CPUs=64 Gres=gpu:8
+PartitionName=production Nodes=ALL PriorityTier=2 Default=YES
+PartitionName=background Nodes=ALL PriorityTier=1
+`
+
+func startSlurm(b *testing.B) *batchSystem {
+	s := newBatchSystem(b)
+	s.env = append(s.env, "SLURM_CONF="+s.dir+"/slurm.conf")
+	for gpu := range 8 { // Slurm requires a device file for each
+		must(b, unix.Mknod(fmt.Sprint(s.dir, "/gpu", gpu), unix.S_IFCHR|0o666, int(unix.Mkdev(1, 3))))
+	}
+	s.shell("cat >slurm.conf", strings.NewReplacer("DIR", s.dir, "HOST", s.shell("hostname -s", "")).Replace(slurmConfig))
+	s.shell(`echo "Name=gpu File=$PWD/gpu[0-7]" >gres.conf; mkdir controller node1 node2; mungekey --keyfile key`, "")
+	s.start(`munged --foreground --socket $PWD/munge --key-file $PWD/key --pid-file $PWD/munge.pid --seed-file $PWD/seed &
+		until [ -S munge ]; do sleep 0.1; done
+		slurmctld -D & slurmd -D -N node1 & slurmd -D -N node2 &
+		trap wait TERM; wait`, "sinfo --noheader --states idle --format %D 2>&1 | grep -x 2")
+	s.wide = func(script, tier string, _ bool) string {
+		return s.shell("sbatch --parsable --nodes 2 --ntasks-per-node 8 --gres gpu:8 --partition "+tier, "#!/bin/sh\nsrun sh -c '"+script+"'\n")
+	}
+	s.sweep = func(script string, jobs int) {
+		s.shell(fmt.Sprint("sbatch --gres gpu:1 --array 1-", jobs), "#!/bin/sh\n"+script+"\n")
+	}
+	s.cancel, s.active = "scancel", "squeue --noheader"
+	b.Log(s.shell("sinfo --version", ""))
+	return s
+}

@@ -1,0 +1,95 @@
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+var slurmTrials = flag.Int("slurm.trials", 0, "starts and preemptions that BenchmarkSlurm measures; see make bench-slurm")
+
+const wideRanks, sweepJobs = 16, 200
+
+// BenchmarkSlurm gives the same jobs to a tuned Slurm and then to gangd, and prints their ratios.
+func BenchmarkSlurm(b *testing.B) {
+	if *slurmTrials == 0 {
+		b.Skip("run make bench-slurm")
+	}
+	var slurm, gangd map[string]float64
+	b.Run("slurm", func(b *testing.B) { slurm = startSlurm(b).measure() })
+	b.Run("gangd", func(b *testing.B) { gangd = startGangd(b).measure() })
+	fmt.Printf("%-44s %8s %8s %6s\n", "", "Slurm", "gangd", "ratio")
+	for _, name := range slices.Sorted(maps.Keys(gangd)) {
+		fmt.Printf("%-44s %8.2f %8.2f %6.2f\n", name, slurm[name], gangd[name], gangd[name]/slurm[name])
+	}
+}
+
+func (s *batchSystem) measure() map[string]float64 {
+	start := func(tier, then string, fresh bool) (id string, seconds float64) {
+		time.Sleep(rand.N(time.Second)) // Slurm schedules once a second
+		seconds = s.timeStamps(wideRanks, func(stamp string) { id = s.wide(stamp+then, tier, fresh) })
+		return id, seconds
+	}
+	figures := make(map[string]float64)
+	for _, whose := range []string{"another", "the same"} {
+		fresh := whose == "another"
+		figures["start after "+whose+" tenant's job, s"] = s.median(func() float64 {
+			_, seconds := start("production", "", fresh)
+			return seconds
+		})
+		figures["preemption of "+whose+" tenant's job, s"] = s.median(func() float64 {
+			victim, startup := start("background", "; exec sleep 600", false)
+			time.Sleep(time.Duration((3 + 2*startup) * float64(time.Second))) // gangd protects a gang that has just started
+			_, seconds := start("production", "", fresh)
+			s.shell(s.cancel+" "+victim, "")
+			return seconds
+		})
+	}
+	before, _ := s.usage()
+	figures["sweep, s"] = s.timeStamps(sweepJobs, func(stamp string) { s.sweep("sleep 1; "+stamp, sweepJobs) })
+	s.drain()
+	after, memory := s.usage()
+	figures["sweep: CPU, s"], figures["sweep: memory afterwards, MiB"] = after-before, memory
+	return figures
+}
+
+func (s *batchSystem) median(trial func() float64) float64 {
+	var all []float64
+	for range *slurmTrials {
+		all = append(all, trial())
+		s.drain()
+	}
+	slices.Sort(all)
+	return all[len(all)/2]
+}
+
+func (s *batchSystem) drain() {
+	s.await("all jobs have ended", func() bool { return s.shell(s.active, "") == "" })
+}
+
+// timeStamps passes submit a command that records the time. It returns the seconds until that has run count times.
+func (s *batchSystem) timeStamps(count int, submit func(stamp string)) float64 {
+	file, err := os.CreateTemp(s.dir, "stamps")
+	must(s.b, err)
+	defer file.Close()
+	must(s.b, file.Chmod(0o666))
+	began := time.Now()
+	submit("date +%s%N >>" + file.Name())
+	var stamps []string
+	s.await("all processes have run", func() bool {
+		text, err := os.ReadFile(file.Name())
+		must(s.b, err)
+		stamps = strings.Fields(string(text))
+		return len(stamps) >= count
+	})
+	last, err := strconv.ParseInt(slices.Max(stamps), 10, 64)
+	must(s.b, err)
+	return time.Unix(0, last).Sub(began).Seconds()
+}
