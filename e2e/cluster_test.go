@@ -50,6 +50,8 @@ type testCluster struct {
 	bin    string // directory of the programs
 	// blobURL locates the blob store.
 	blobURL string
+	// closesIdleLanes has idle stop the lanes instead of waiting for lane_idle.
+	closesIdleLanes bool
 }
 
 // start applies terraform/dev and registers the reference template. The
@@ -364,6 +366,11 @@ func (c *testCluster) idle(within time.Duration) {
 			return held
 		}
 		if jobs := c.laneJobs(); len(jobs) > 0 {
+			for _, job := range jobs {
+				if c.closesIdleLanes && strings.Contains(job, "/dispatch-") {
+					_, _, _ = c.nomad.Jobs().Deregister(job, false, nil) // repeated until it is gone
+				}
+			}
 			return fmt.Sprintf("jobs are left in Nomad: %v", jobs)
 		}
 		if ranks := c.allRanks(); len(ranks) > 0 {

@@ -104,6 +104,7 @@ func (r jobResult) addFiles(t testing.TB, dir string) {
 }
 
 // agreesWithNomad is the differential test: plain Nomad gives the right result of every job in the corpus.
+// Each gang runs in lanes that another has just littered.
 func agreesWithNomad(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "-var", `volumes=["data"]`, "jobspecs/jobspec/jobspec.nomad.hcl")
@@ -112,42 +113,71 @@ func agreesWithNomad(t *testing.T, c *testCluster) {
 	user.env = append(user.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
 	c.awaitWritableStore()
 	var all sync.WaitGroup
+	var lanes sync.Mutex
 	running := make(chan struct{}, 6)
 	for _, j := range comparedJobs {
 		running <- struct{}{}
 		all.Go(func() {
 			defer func() { <-running }()
-			t.Run(j.name, func(t *testing.T) { user.with(t).compareJob(j) })
+			t.Run(j.name, func(t *testing.T) { user.with(t).compareJob(j, &lanes) })
 		})
 	}
 	all.Wait()
 	c.idle(patience)
 }
 
-func (c *testCluster) compareJob(j comparedJob) {
+func (c *testCluster) compareJob(j comparedJob, lanes *sync.Mutex) {
 	want := c.runUnderNomad(j)
 	if want.Outcome != cmp.Or(j.outcome, gang.Succeeded) {
 		c.t.Fatalf("the job does not work as intended under Nomad: %q", want)
 	}
-	args := []string{"submit", "-detach"}
-	if j.meta != "" {
-		args = append(args, "-meta", j.meta)
-	}
-	args = append(args, c.write(rand.Text()+".nomad.hcl", j.hcl(`device "nvidia/gpu" {}`)))
 	if j.refusal != "" {
-		c.refuses(args, j.refusal)
+		c.refuses(c.submitArgs(j), j.refusal)
 		return
 	}
-	submitted := c.run("gangd", args...)
-	words := strings.Fields(submitted)
-	id := gang.ID(words[len(words)-1])
-	got := c.finishGang(j, id)
+	submitted, id := c.runInUsedLanes(j, lanes)
+	got := c.resultOf(id)
 	switch equal := reflect.DeepEqual(got, want); {
 	case equal && j.note != "":
 		c.t.Errorf("the results agree, so the job needs no note: %q", got)
 	case !equal && (j.note == "" || !strings.Contains(submitted, j.note)):
 		c.t.Errorf("silent difference (%s)\nNomad: %q\ngangd: %q", c.status(id).Why, want, got)
 	}
+}
+
+func (c *testCluster) submitArgs(j comparedJob) []string {
+	args := []string{"submit", "-detach"}
+	if j.meta != "" {
+		args = append(args, "-meta", j.meta)
+	}
+	return append(args, c.write(rand.Text()+".nomad.hcl", j.hcl(`device "nvidia/gpu" {}`)))
+}
+
+// submitJob returns the output of `gangd submit`, and the ID after its notes.
+func (c *testCluster) submitJob(j comparedJob) (string, gang.ID) {
+	out := c.run("gangd", c.submitArgs(j)...)
+	words := strings.Fields(out)
+	return out, gang.ID(words[len(words)-1])
+}
+
+// runInUsedLanes runs a job to its end. It holds lanes, because another job could take or close them.
+func (c *testCluster) runInUsedLanes(j comparedJob, lanes *sync.Mutex) (string, gang.ID) {
+	lanes.Lock()
+	defer lanes.Unlock()
+	before := j
+	before.config, before.script = "", "for dir in . $NOMAD_TASK_DIR $NOMAD_SECRETS_DIR $NOMAD_ALLOC_DIR/data /tmp; do echo litter >$dir/litter; done"
+	_, id := c.submitJob(before)
+	c.reaches(id, patience, gang.Succeeded)
+	out, id := c.submitJob(j)
+	if j.outcome == gang.Cancelled {
+		c.awaitFirstAttemptLog(id, "ready")
+		c.run("gangd", "cancel", string(id))
+	}
+	s := c.reaches(id, patience, gang.Succeeded, gang.Failed, gang.Cancelled)
+	if opened, hasPorts := s.Times.Dispatched != 0, strings.Contains(j.group+j.resources, "port "); s.Attempt == 1 && opened != hasPorts {
+		c.t.Errorf("the gang opened a lane: %t; it has ports: %t", opened, hasPorts)
+	}
+	return out, id
 }
 
 func (c *testCluster) runUnderNomad(j comparedJob) jobResult {
@@ -219,12 +249,8 @@ func isOpen(dir string) bool {
 	})
 }
 
-func (c *testCluster) finishGang(j comparedJob, id gang.ID) jobResult {
-	if j.outcome == gang.Cancelled {
-		c.awaitFirstAttemptLog(id, "ready")
-		c.run("gangd", "cancel", string(id))
-	}
-	r, s := newJobResult(), c.reaches(id, patience, gang.Succeeded, gang.Failed, gang.Cancelled)
+func (c *testCluster) resultOf(id gang.ID) jobResult {
+	r, s := newJobResult(), c.status(id)
 	r.Outcome = s.State
 	for attempt := 1; attempt <= s.Attempt; attempt++ {
 		for text := range strings.Lines(c.run("gangd", "logs", "-f", "-json", "-attempt", fmt.Sprint(attempt), string(id))) {

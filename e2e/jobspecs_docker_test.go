@@ -102,6 +102,10 @@ func dockerHabits(t *testing.T, c *testCluster) {
 	output := t.TempDir()
 	first.run("gangd", "download", string(root), output)
 	wantOutput(t, c.readFile(output, "writer"), "app")
+
+	c.idle(patience)
+	c.reaches(submit(first, "root", "for dir in / /etc /tmp /dev/shm /local; do : >$dir/litter; done"), patience, gang.Succeeded)
+	c.succeedsInUsedLanes(submit(first, "", `[ $(id -un) = app ]; for dir in / /etc /tmp /dev/shm /local; do [ ! -e $dir/litter ]; done`))
 	c.idle(patience)
 	for _, tenant := range []string{"docker-first", "docker-second"} {
 		c.run("gangd", "model", "remove", "-all", "tenant-image:"+tenant+":"+strings.TrimSuffix(image, ":1"))

@@ -17,15 +17,17 @@ func TestJobspecs(t *testing.T) {
 		return
 	}
 	c := start(t, options{base: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH"), "NODE_SETTING=inherited"}, vars: map[string]string{
-		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "protected": "1s",
+		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "protected": "1s", "lane_idle": "1h",
 		"client_config": withSmallChroot(t, imageVolume(t, 2)), "tenant_images": "true",
 	}})
+	c.closesIdleLanes = true
 	c.tell(t, jobspecParts...)
 }
 
 var jobspecParts = []part{
 	{"translation", 0, translatedJobspecs},
 	{"differential", 0, agreesWithNomad},
+	{name: "reuse", run: reusedLanesAreClean},
 	{"exec", 0, execInLanes},
 	{name: "output", run: cancelledJobKeepsItsOutput},
 	{name: "shards", run: shardsResumeTheirOwnState},

@@ -115,7 +115,7 @@ func specView(s gang.Spec) client.Spec {
 		Checkpoint:      viewOptional(s.Checkpoint, checkpointView),
 		Timeouts:        client.HangTimeouts(s.Timeouts),
 		Pinned:          s.Pinned,
-		Reuse:           string(s.Reuse),
+		Reuse:           string(s.ReuseScope()),
 		Params:          s.Params,
 		Inputs:          filesView(s.Inputs),
 		Array:           s.Array,

@@ -23,6 +23,7 @@ var omitted = map[string]string{
 	"gang.Saved.Unrequested":     "only shortens the next stop",
 	"gang.Derived.DefaultMaxRun": "only an update needs it",
 	"gang.Derived.RunAs":         "only nodes need it",
+	"gang.Derived.Profile":       "served as reuse",
 	"gang.Derived.Training":      "only selects nodes during an upgrade",
 	"gang.Spec.Checks":           "shown by the GPUs of its member",
 	"gang.Spec.Warmup":           "shown in the name of the gang",

@@ -137,6 +137,8 @@ func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
 	}
 	if in.Closing {
 		c.lanes.Retire(l)
+	} else {
+		c.lanes.RunCleared(l)
 	}
 	where := fmt.Sprintf("member %d on %s", l.Member(), c.nodes.Name(l.Node()))
 	if in.Outcome == msg.OutcomeYielded || l.Yielding() && in.Outcome == msg.OutcomeSucceeded {
@@ -175,7 +177,7 @@ func (c *Core) doneEarly(g *gangs.Gang, l *lanes.Lane) {
 	if g.State() == gang.Running && l.Member() == 0 {
 		c.step.Notify(g.ID()) // its workers may never exit
 	}
-	if g.State() == gang.Running && c.lanes.Reusable(l) {
+	if g.State() == gang.Running && c.lanes.Reusable(l) && !l.Resets() { // a custom command's other members may run for days
 		c.engine.Ending(g.Run()) // its other GPUs will soon be free too
 		c.stopper.vacated(l)
 	}

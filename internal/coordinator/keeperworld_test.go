@@ -83,8 +83,8 @@ func (w *world) order(a msg.Action) {
 			k.maxRun = *a.MaxRun
 		}
 		k.resumed = k.resumed || a.Resume
-		if k.state == msg.KeeperNew {
-			k.state = msg.KeeperLoading
+		if k.state == msg.KeeperNew || k.state == msg.KeeperIdle && a.OpenedFor != nil && a.OpenedFor.Run != k.run {
+			k.state, k.run = msg.KeeperLoading, msg.Run{}
 		}
 	case msg.StartRun:
 		if k.submission = a.Submission; !a.Prefetch {

@@ -62,6 +62,11 @@ func (ln *launcher) launch(d scheduler.Start) {
 	if !ln.queue.Launch(g, d, ln.cfg.Fence, laneFor) {
 		return
 	}
+	for member, l := range g.Lanes() {
+		if l.Reused() && l.Resets() {
+			ln.step.Act(msg.AdmitLane{To: l.Keeper(), OpenedFor: new(g.MemberRun(l, member))})
+		}
+	}
 	ln.gangs.AwaitMembers(g, ln.cfg.readyTimeout(g))
 	ln.checkpoints.Launched(g)
 	ln.stats.Launched(g)
@@ -95,7 +100,7 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 		return
 	}
 	admit := msg.AdmitLane{To: l.Keeper()}
-	if in.State == msg.KeeperNew {
+	if in.State == msg.KeeperNew || in.State == msg.KeeperIdle && l.Resets() { // the latter may have missed its admission
 		ln.lanes.BeginLoad(l, g.Spec())
 		admit.OpenedFor = new(g.MemberRun(l, l.Member()))
 		admit.OpenedFor.ParkBytes = l.ParkBytes()
@@ -107,7 +112,9 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 	switch in.State {
 	case msg.KeeperIdle:
 		ln.lanes.ReturnedIdle(l)
-		ln.ready(l)
+		if vacant := l.Resets() && in.Run.Gang != "" && in.Run != g.Run(); !vacant {
+			ln.ready(l)
+		}
 	case msg.KeeperBusy:
 		ln.checkpoints.ResendSave(g, l)
 	}

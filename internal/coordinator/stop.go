@@ -70,7 +70,7 @@ func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *la
 // Preempt carries out a stop decision, and requeues the gang.
 func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode) {
 	// The engine counts on a victim's weights staying loaded. The keeper kills ranks that do not yield.
-	keepWarm := !g.Plain() && (d.Cause == scheduler.Preempted || d.Cause == scheduler.Resized || d.Cause == scheduler.Moved)
+	keepWarm := (!g.Plain() || g.Spec().Profile != "") && (d.Cause == scheduler.Preempted || d.Cause == scheduler.Resized || d.Cause == scheduler.Moved)
 	if mode == scheduler.Hard && !keepWarm {
 		st.gangs.KillOnStop(g)
 	}

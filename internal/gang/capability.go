@@ -51,6 +51,8 @@ const (
 	CapabilitySaveNumbers Capability = "save_numbers"
 	// CapabilityContainers means that the keeper mounts an image's layers, and applies Jobspec.User in it.
 	CapabilityContainers Capability = "containers"
+	// CapabilityReset means that the keeper resets its lane after a gang with overrides, and can be admitted for another.
+	CapabilityReset Capability = "reset"
 )
 
 // Capabilities is a set of capabilities.
@@ -79,6 +81,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityPromptYield,
 		CapabilitySaveNumbers,
 		CapabilityContainers,
+		CapabilityReset,
 	}
 }
 

@@ -21,6 +21,8 @@ type Derived struct {
 	RunAs UnixUser `json:"run_as,omitempty"`
 	// SubordinateIDs is the first of the tenant's subordinate IDs, if the gang has its own image.
 	SubordinateIDs uint32 `json:"subordinate_ids,omitempty"`
+	// Profile is set if the gang has overrides, and its lanes can be reused.
+	Profile Profile `json:"profile,omitempty"`
 	// Pins are the versions of the gang's weights and image.
 	Pins Pins `json:"pins,omitempty"`
 	// ImageWarning says why the gang's own image may be out of date.
@@ -36,7 +38,7 @@ func (s Spec) Request() Spec {
 	if s.DefaultMaxRun {
 		s.MaxRun = 0
 	}
-	s.Version, s.Derived = 0, Derived{}
+	s.Version, s.Reuse, s.Derived = 0, s.ReuseScope(), Derived{}
 	return s
 }
 

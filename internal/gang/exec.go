@@ -10,7 +10,7 @@ import (
 type ExecLane struct {
 	Tenant string
 	Video  bool
-	// SingleUse means that the lane serves no other gang.
+	// SingleUse means that the lane closes or is reset after this gang.
 	SingleUse bool
 	// Policy is that of the template version that the lane was opened from.
 	Policy *OverridePolicy

@@ -194,9 +194,9 @@ func (p *OverridePolicy) Check(tenant string, o *Overrides) error {
 	return p.CheckVolumes(o)
 }
 
-// Admit checks a submitted gang. A gang with overrides gets lanes of its own, because its code can
-// read what earlier gangs left in a lane and can leave things behind for later ones.
-func (p *OverridePolicy) Admit(s *Spec) error {
+// Admit checks a submitted gang. A gang with overrides shares no process or file with others. It can reuse
+// its tenant's lanes only if they are reset between gangs.
+func (p *OverridePolicy) Admit(s *Spec, resettable bool) error {
 	if s.Overrides == nil {
 		return nil
 	}
@@ -204,7 +204,10 @@ func (p *OverridePolicy) Admit(s *Spec) error {
 		return err
 	}
 	if s.Reuse == ReuseAny {
-		return forbiddenOverride("reuse", "a gang that overrides its template cannot share its lanes; remove reuse")
+		return forbiddenOverride("reuse", "a gang that overrides its template cannot share its lanes with other tenants; remove reuse")
+	}
+	if resettable && s.Reuse != ReuseNever {
+		s.Profile = s.Overrides.Profile()
 	}
 	s.Reuse = ReuseNever
 	return nil

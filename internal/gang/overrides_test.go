@@ -23,7 +23,7 @@ func TestOverridePolicy(t *testing.T) {
 		"shared lane":      {policy: open, spec: Spec{Overrides: args, Reuse: ReuseAny}, refused: "reuse", reuse: ReuseAny},
 	} {
 		refused := new(RefusedError)
-		err := c.policy.Admit(&c.spec)
+		err := c.policy.Admit(&c.spec, true)
 		if errors.As(err, &refused) != (c.refused != "") || refused.Field != c.refused || c.spec.Reuse != c.reuse {
 			t.Errorf("%s: got %v and reuse %q, want field %q refused and reuse %q", name, err, c.spec.Reuse, c.refused, c.reuse)
 		}

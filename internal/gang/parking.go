@@ -46,4 +46,6 @@ func FamilyOfLaneKey(key string) string {
 }
 
 // LaneKeyOf is the key that the lane would have after switching to a model.
-func (l *Lane) LaneKeyOf(model string) string { return laneKey(model, l.Template, l.Tenant, l.Reuse) }
+func (l *Lane) LaneKeyOf(model string) string {
+	return laneKey(model, l.Template, l.Tenant, l.Reuse, l.Profile)
+}

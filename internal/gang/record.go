@@ -234,8 +234,10 @@ type Lane struct {
 	GPUs     []int    `json:"gpus"`
 	UUIDs    []string `json:"uuids"`
 	Template string   `json:"tmpl"`
-	// RunAs is that of the gang that it was opened for.
-	RunAs UnixUser `json:"run_as,omitempty"`
+	// RunAs, Profile and Need are those of the gang that it was opened for. Releases stored no Need.
+	RunAs   UnixUser `json:"run_as,omitempty"`
+	Profile Profile  `json:"profile,omitempty"`
+	Need    Need     `json:"need,omitzero"`
 	// TemplateVersion is Nomad's JobModifyIndex of the template that the lane
 	// was opened from.
 	TemplateVersion uint64 `json:"tmpl_version,omitempty"`

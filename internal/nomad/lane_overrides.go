@@ -1,6 +1,7 @@
 package nomad
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 	"strconv"
@@ -16,7 +17,7 @@ import (
 // labelPrefix separates a gang's volumes and ports from its template's.
 const labelPrefix = "gangd_"
 
-// applyOverrides changes a lane's group as its gang requests. Such a lane serves only that gang.
+// applyOverrides changes a lane's group as its gang requests. gang.Overrides.Profile must cover all that it reads.
 // Nomad interpolates the job with the lane's identity, so no unvalidated text of a tenant may enter it.
 func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 	if o == nil {
@@ -39,6 +40,16 @@ func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 		task.Config["processes"] = o.Processes
 	}
 	overrideResources(task.Resources, o)
+}
+
+// markSingleUse keeps a lane from being reset for another gang if its job has ports, or has Nomad insert
+// the allocation's ID into paths or files, which the gangs would then share.
+func markSingleUse(job *api.Job) {
+	group := job.TaskGroups[0]
+	hasPorts := func(n *api.NetworkResource) bool { return len(n.ReservedPorts)+len(n.DynamicPorts) > 0 }
+	if slices.ContainsFunc(slices.Concat(group.Networks, group.Tasks[0].Resources.Networks), hasPorts) || bytes.Contains(gang.Encode(job), []byte("_ALLOC_ID")) {
+		job.Meta[taskconfig.MetaSingleUse] = "true"
+	}
 }
 
 // scaleResources applies the template's CPU and memory per GPU.

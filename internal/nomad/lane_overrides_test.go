@@ -2,10 +2,12 @@ package nomad
 
 import (
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 
 	"github.com/hashicorp/nomad/api"
+	"pgregory.net/rapid"
 
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -38,6 +40,52 @@ func TestPinned_ResourcesPerGPU(t *testing.T) {
 		_, err := pinned(job, LaneOrder{UUIDs: []string{"a", "b"}, Overrides: overrides})
 		if got := [3]int{*r.CPU, *r.MemoryMB, value(r.MemoryMaxMB)}; err != nil || got != want {
 			t.Errorf("%+v: got %v, %v, want %v", overrides, got, err, want)
+		}
+	}
+}
+
+// Gangs with equal profiles share lanes, so Nomad must get the same job for them.
+func TestPinned_ProfileDeterminesTheJob(t *testing.T) {
+	jobs := make(map[gang.Profile]string)
+	rapid.Check(t, func(t *rapid.T) {
+		o := &gang.Overrides{Jobspec: new(gang.Jobspec), Volumes: []gang.Volume{{Source: "d"}}}
+		random := rapid.Make[gang.Overrides]().Draw(t, "overrides")
+		for _, pair := range [][2]any{{o, random}, {o.Jobspec, rapid.Make[gang.Jobspec]().Draw(t, "jobspec")}, {&o.Volumes[0], rapid.Make[gang.Volume]().Draw(t, "volume")}} {
+			base := reflect.ValueOf(pair[0]).Elem()
+			for i := range base.NumField() { // one field differs at a time
+				before := reflect.ValueOf(base.Field(i).Interface())
+				base.Field(i).Set(reflect.ValueOf(pair[1]).Field(i))
+				job := template("profiled", "true")
+				config := job.TaskGroups[0].Tasks[0].Config
+				config["allow_overrides"], config["allow_volumes"] = []any{"volumes"}, []any{"d:rw"}
+				if _, err := pinned(job, LaneOrder{UUIDs: []string{"a"}, Overrides: o}); err != nil {
+					t.Fatal(err)
+				}
+				profile, text := o.Profile(), string(gang.Encode(job))
+				if known, seen := jobs[profile]; seen && profile != "" && known != text {
+					t.Fatalf("%s changes the job, but not the profile:\n%s\n%s", base.Type().Field(i).Name, known, text)
+				}
+				jobs[profile] = text
+				base.Field(i).Set(before)
+			}
+		}
+	})
+}
+
+func TestPinned_SingleUse(t *testing.T) {
+	for name, change := range map[string]func(*api.TaskGroup){
+		"":    func(*api.TaskGroup) {},
+		"env": func(g *api.TaskGroup) { g.Tasks[0].Env = map[string]string{"OUT": "/nfs/${NOMAD_SHORT_ALLOC_ID}"} },
+		"file": func(g *api.TaskGroup) {
+			g.Tasks[0].Templates = []*api.Template{{EmbeddedTmpl: new(`{{ env "NOMAD_ALLOC_ID" }}`)}}
+		},
+		"port": func(g *api.TaskGroup) { g.Networks = []*api.NetworkResource{{DynamicPorts: []api.Port{{Label: "p"}}}} },
+	} {
+		job := template("single", "true")
+		change(job.TaskGroups[0])
+		_, err := pinned(job, LaneOrder{UUIDs: []string{"a"}, Overrides: &gang.Overrides{Jobspec: new(gang.Jobspec)}})
+		if single := job.Meta["gangd_single_use"] != ""; err != nil || single != (name != "") {
+			t.Errorf("%q: single use is %t: %v", name, single, err)
 		}
 	}
 }

@@ -118,7 +118,9 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 		task.Resources = new(api.Resources)
 	}
 	scaleResources(task.Resources, new(reviewer).needPerGPU(job), o)
-	applyOverrides(group, o.Overrides)
+	if applyOverrides(group, o.Overrides); o.Overrides != nil {
+		markSingleUse(job)
+	}
 	task.Resources.Devices = nil
 	for _, uuid := range o.UUIDs {
 		task.Resources.Devices = append(task.Resources.Devices, &api.RequestedDevice{Name: deviceGroup + uuid, Count: new(uint64(1))})

@@ -103,7 +103,7 @@ func listIdleLanes(e *Engine, lanes []lane) []lane {
 	count := make(map[string]int)
 	for n := range e.cluster.FreeNodes() {
 		for _, s := range n.Loaded() {
-			if !n.Free().Has(s.GPUs) {
+			if !n.Free().Has(s.GPUs) || !gang.KeepsWeights(s.Model) {
 				continue
 			}
 			l := lane{node: n, WarmSet: s, value: e.cache.poolValue(s.Pool())}
@@ -191,12 +191,12 @@ func (c *laneClaim) needsAt(l *lane, idle bool, t takeover, at int64) access {
 	return unheldLanes
 }
 
-// evicted calls visit for each lane that a start on these GPUs would close or switch.
+// evicted calls visit for each lane with weights that a start on these GPUs would close or switch.
 func (c *laneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle bool, t takeover)) {
 	for _, h := range holds {
 		n := h.Timeline.Node
 		for _, s := range n.Loaded() {
-			if s.GPUs&h.GPUs != 0 && (s.GPUs != h.GPUs || s.Model != c.shape.lane) {
+			if s.GPUs&h.GPUs != 0 && (s.GPUs != h.GPUs || s.Model != c.shape.lane) && gang.KeepsWeights(s.Model) {
 				l := &lane{node: n, WarmSet: s, value: c.e.cache.poolValue(s.Pool())}
 				visit(l, n.Free().Has(s.GPUs), c.takeover(l, h.GPUs.Count()*btoi(s.GPUs == h.GPUs)))
 			}

@@ -136,7 +136,7 @@ func (e *Engine) sampleDemand() {
 	sample := warmpool.NewSample(len(e.tiers), e.capacity())
 	add := func(rank int, tenant *fairshare.Account, s *shape, z *placement.Size, gpus int) {
 		var pool cluster.Pool
-		if s.load > e.cfg.Opening {
+		if s.load > e.cfg.Opening && gang.KeepsWeights(s.lane) {
 			pool = s.pool(z)
 		}
 		sample.Add(rank, tenant, pool, gpus)

@@ -177,7 +177,7 @@ func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
 	e.preloader.restart()
 	e.preloader.note(w.shape, &f.Size, len(holds), 0)
 	lane, warm, rankings := w.shape.lane, 0, e.rankings(w.shape.lane, holds)
-	if w.Spec.Reuse == gang.ReuseNever && e.models.keepsWarm() {
+	if w.Spec.ReuseScope() == gang.ReuseNever && e.models.keepsWarm() {
 		lane = "" // its lanes close when it ends
 	}
 	for i, h := range holds {

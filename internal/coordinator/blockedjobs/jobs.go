@@ -110,7 +110,7 @@ func (b *Tracker) roomOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes
 	slices.SortStableFunc(idle, func(x, y *lanes.Lane) int { return y.IdleUntil().Compare(x.IdleUntil()) })
 	for _, l := range idle {
 		t := b.templateNodes.Placement(l.Template())
-		after := left.Less(n.Cost(new(gang.Overrides).ScaleNeed(t.Need, t.NeedPerGPU, len(l.GPUs()))))
+		after := left.Less(n.Cost(cmp.Or(l.Need(), new(gang.Overrides).ScaleNeed(t.Need, t.NeedPerGPU, len(l.GPUs())))))
 		if len(l.GPUs()) <= gpus && n.Holds(after, group.Need) {
 			left, gpus = after, gpus-len(l.GPUs())
 		} else {

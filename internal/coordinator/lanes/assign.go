@@ -27,9 +27,10 @@ func (p *Pool) FindIdle(g Gang, m gang.Member) *Lane {
 	case !slices.Equal(l.rec.UUIDs, uuids) || l.rec.Node != m.Node:
 	case l.rec.Template != g.Template() || version == 0 || l.rec.TemplateVersion != version:
 	case (l.rec.Model != g.Spec().Model || l.rec.Pins != g.Spec().Pins.Key()) && !l.canSwitchFor(g):
-	case l.rec.RunAs != g.Spec().RunAs || g.Spec().Reuse == gang.ReuseNever || len(l.Lacks(g)) > 0 || l.couldRepeatFailure(g):
-	case l.rec.Reuse == gang.ReuseTenant && l.rec.Tenant != g.Tenant():
-	case l.rec.Reuse != gang.ReuseTenant && g.Spec().Reuse == gang.ReuseTenant: // it may have served others
+	case l.rec.RunAs != g.Spec().RunAs || l.rec.Profile != g.Spec().Profile || len(l.Lacks(g)) > 0 || l.couldRepeatFailure(g):
+	case g.Spec().ReuseScope() == gang.ReuseNever || l.rec.ReuseScope() == gang.ReuseNever:
+	case l.rec.ReuseScope() == gang.ReuseTenant && l.rec.Tenant != g.Tenant():
+	case l.rec.ReuseScope() != gang.ReuseTenant && g.Spec().ReuseScope() == gang.ReuseTenant: // it may have served others
 	default:
 		return l
 	}
@@ -37,6 +38,7 @@ func (p *Pool) FindIdle(g Gang, m gang.Member) *Lane {
 }
 
 // Reuse gives an idle lane to a member. If the model differs, the lane then needs OrderSwitch.
+// A lane that Resets needs another admission instead.
 func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 	if model := g.Spec().Model; model != l.rec.Model {
 		l.load = loadTimer{} // that of another model
@@ -45,10 +47,19 @@ func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 	p.assign(l, g, member)
 	l.reused = true
 	l.stage, l.port, l.rshTicket, l.order = Ready, 0, "", OrderNone
+	if l.Resets() {
+		l.stage = Admitted
+	}
 	if !l.Switching() && g.PreviousFailure() == failure.ParkingOOM {
 		p.reportParked(l) // no preloads
 	}
 }
+
+// Resets reports whether the lane is emptied after each gang, and prepared again for the next.
+func (l *Lane) Resets() bool { return l.rec.Profile != "" }
+
+// RunCleared records that the keeper has ended the run, and removed its files.
+func (p *Pool) RunCleared(l *Lane) { l.cleared = true }
 
 // Reused reports whether the lane is known to have served an earlier run.
 func (l *Lane) Reused() bool { return l.reused }
@@ -61,7 +72,7 @@ func (p *Pool) Create(g Gang, member int, m gang.Member, nodeName string) *Lane 
 	l := &Lane{rec: gang.Lane{
 		Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneOpening, Node: m.Node, NodeName: nodeName,
 		GPUs: m.GPUs, UUIDs: p.engine.UUIDs(m), Template: g.Template(), TemplateVersion: p.templates.Version(g.Template()),
-		Job: gang.LaneJobID(g.Template(), m.Node, m.Lane), RunAs: g.Spec().RunAs,
+		Job: gang.LaneJobID(g.Template(), m.Node, m.Lane), RunAs: g.Spec().RunAs, Profile: g.Spec().Profile, Need: g.Spec().MemberNeed,
 	}}
 	p.assign(l, g, member)
 	p.applyParkBudget(l, g.Spec())
@@ -86,12 +97,12 @@ func (p *Pool) assign(l *Lane, g Gang, member int) {
 	}
 	l.since = p.step.Now().Add(-time.Duration(p.step.Now().Nanosecond()) % time.Millisecond) // as stored
 	r.Utilization, l.unsavedMillis = gang.Utilization{}, 0
-	l.ignoredStop, l.prefetch, l.storeWait = false, PrefetchNone, StoreWait{}
+	l.ignoredStop, l.cleared, l.prefetch, l.storeWait = false, false, PrefetchNone, StoreWait{}
 }
 
 // Vacate makes a lane idle once its ranks have stopped. It reports false if the lane must close instead.
 func (p *Pool) Vacate(l *Lane) bool {
-	if !p.Reusable(l) {
+	if !p.Reusable(l) || l.Resets() && !l.cleared { // a gang that never ran has left its files
 		l.order = min(l.order, OrderRun) // no yield is pending any more
 		return false
 	}
@@ -134,10 +145,10 @@ func (l *Lane) Lacks(g Gang) gang.Capabilities {
 
 // Reusable reports whether a lane can serve another gang after its current one.
 func (p *Pool) Reusable(l *Lane) bool {
-	if p.cfg.LaneIdle == 0 || !l.Connected() || l.retired() || l.rec.Reuse == gang.ReuseNever {
+	if p.cfg.LaneIdle == 0 || !l.Connected() || l.retired() || l.rec.ReuseScope() == gang.ReuseNever {
 		return false
 	}
-	if l.rec.State != gang.LaneIdle && l.rec.State != gang.LaneBusy {
+	if l.rec.State != gang.LaneIdle && l.rec.State != gang.LaneBusy || l.Resets() && !l.capabilities.Has(gang.CapabilityReset) {
 		return false
 	}
 	return p.Outdated(l) == ""

@@ -67,11 +67,12 @@ type Lane struct {
 	storeWait     StoreWait
 	yieldReason   string        // the reason for OrderYield
 	ignoredStop   bool          // its ranks ignored an order to yield
+	cleared       bool          // its keeper has reported the end of the run
 	stopTimeout   time.Duration // the template's limit for a yield, or 0
 	killGrace     time.Duration // between SIGTERM and SIGKILL
 }
 
-// Stage is a lane's progress with its member. Only a model switch sets it back.
+// Stage is a lane's progress with its member. Only a model switch or a reset sets it back.
 type Stage int
 
 const (
@@ -210,6 +211,7 @@ func (l *Lane) PlacedAllocation() string        { return l.placedAllocation }
 func (l *Lane) Prefetch() PrefetchState         { return l.prefetch }
 func (l *Lane) Purge() PurgeState               { return l.purge }
 func (l *Lane) Record() gang.Lane               { return l.rec }
+func (l *Lane) Need() gang.Need                 { return l.rec.Need }
 func (l *Lane) Reuse() gang.Reuse               { return l.rec.Reuse }
 func (l *Lane) Stage() Stage                    { return l.stage }
 func (l *Lane) StartedAt() time.Time            { return l.startedAt }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 const (
@@ -30,21 +31,48 @@ type submittedLane struct {
 	deadline time.Time
 }
 
-// OpenWhenFree opens a lane once all other lanes on its GPUs have left Nomad. It closes the idle ones.
+// OpenWhenFree opens a lane once the lanes in its way have left Nomad. It closes the idle ones.
 func (p *Pool) OpenWhenFree(l *Lane, closeIdle func(l *Lane, why string)) {
-	for _, u := range l.rec.UUIDs {
-		for _, o := range p.holders[u] {
-			if o == l || slices.Contains(o.blocks, l) {
-				continue
-			}
+	await := func(o *Lane, why string) {
+		if o != l && !slices.Contains(o.blocks, l) {
 			o.blocks = append(o.blocks, l)
 			l.behind++
-			closeIdle(o, "GPUs are needed for another gang")
+			closeIdle(o, why)
 		}
+	}
+	for _, u := range l.rec.UUIDs {
+		for _, o := range p.holders[u] {
+			await(o, "GPUs are needed for another gang")
+		}
+	}
+	for _, o := range p.overcommitted(l.rec.Node) {
+		await(o, "CPU and memory are needed for another gang")
 	}
 	if l.behind == 0 {
 		p.requestOpen(l)
 	}
+}
+
+// overcommitted returns a node's vacant lanes whose CPU and memory the engine has given to gangs. Lanes
+// with weights are counted first, and close only if Nomad still finds no room.
+func (p *Pool) overcommitted(node string) (excess []*Lane) {
+	n := p.engine.Cluster().Node(node)
+	if n == nil {
+		return nil
+	}
+	left := n.Left(cluster.Free)
+	for _, resets := range []bool{false, true} {
+		for _, gpu := range n.GPUs {
+			switch o := p.Holder(gpu.UUID); {
+			case o == nil || o.rec.UUIDs[0] != gpu.UUID || o.Resets() != resets || o.rec.Gang != "" || o.rec.State != gang.LaneIdle:
+			case resets && o.Connected() && !n.Holds(left, o.rec.Need):
+				excess = append(excess, o)
+			default:
+				left = left.Less(n.Cost(o.rec.Need))
+			}
+		}
+	}
+	return excess
 }
 
 // unblock opens the lanes that were waiting only for l to leave Nomad.

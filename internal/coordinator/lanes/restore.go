@@ -98,7 +98,7 @@ func (p *Pool) RestoreWarmth(l *Lane, active bool) (idle bool) {
 	if idle = l.rec.Gang == "" && l.rec.State == gang.LaneIdle && p.cfg.LaneIdle > 0; idle {
 		l.stage, l.idleUntil = Ready, p.step.Now().Add(p.cfg.LaneIdle)
 	}
-	if idle || active && !l.Freed() && l.rec.Reuse != gang.ReuseNever {
+	if idle || active && !l.Freed() && l.rec.ReuseScope() != gang.ReuseNever {
 		p.reportWarm(l, l.rec.LaneKey())
 	}
 	return idle

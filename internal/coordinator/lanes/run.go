@@ -102,5 +102,5 @@ func (p *Pool) BeginYield(l *Lane, why string) {
 
 // RunEnded records whether the ranks ignored an order to yield, and had to be killed.
 func (p *Pool) RunEnded(l *Lane, outcome msg.Outcome) {
-	l.ignoredStop = l.Yielding() && outcome == msg.OutcomeCancelled
+	l.ignoredStop = l.Yielding() && outcome == msg.OutcomeCancelled && !l.Resets() // that one also closes to abort an upload
 }

@@ -10,7 +10,7 @@ import (
 type (
 	AdmitLane struct {
 		To Keeper
-		// OpenedFor tells a new keeper which member it starts its runner for.
+		// OpenedFor tells a new or reset keeper which member it starts its runner for.
 		OpenedFor *StartRun
 		// MaxRun, if set, replaces that of the run in progress.
 		MaxRun *time.Duration
@@ -51,7 +51,7 @@ type (
 		Resume *gang.Saved
 		// Prefetch only downloads that checkpoint and the inputs of Pipeline. It is answered with KeeperPrefetched.
 		Prefetch bool
-		// SingleUse is true if the lane serves no other gang, and this one is not a video's.
+		// SingleUse is true if the lane closes or is reset after this gang, and this one is not a video's.
 		SingleUse bool
 		// Video is true if the gang generates a video.
 		Video bool

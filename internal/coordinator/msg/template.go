@@ -50,7 +50,7 @@ type Template struct {
 func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
 	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, t.MemberNeed(s), t.Training
-	s.RunAs, s.SubordinateIDs = "", 0 // only the core sets them
+	s.RunAs, s.SubordinateIDs, s.Profile = "", 0, "" // only admission sets them
 }
 
 // MemberNeed returns the CPU and memory of a gang's members. It is a lower bound until GPUsPerNode is set.
@@ -72,7 +72,7 @@ func (t Template) Admit(s *gang.Spec) error {
 	if s.Overrides != nil && s.Overrides.Jobspec.BindsHostPaths() && t.Image != "" { // other templates show the host anyway
 		return gang.RefuseField(gang.FieldJobspec, "template %s keeps gangs in a container, so they cannot mount the host's paths: use a host volume", s.Template)
 	}
-	if err := cmp.Or(t.Overrides.Admit(s), t.admitLauncher(s.Overrides), t.admitShape(s)); err != nil || !t.RunAsTenant {
+	if err := cmp.Or(t.Overrides.Admit(s, !t.RunnerProtocol), t.admitLauncher(s.Overrides), t.admitShape(s)); err != nil || !t.RunAsTenant {
 		return err
 	}
 	return admitRunAs(s)

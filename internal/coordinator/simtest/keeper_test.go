@@ -53,6 +53,9 @@ type keeper struct {
 	// ending: its processes are to end; over: they have, and the machine knows.
 	ending, over bool
 	frozen       bool
+	// preparedFor is the latest admission, and dirty is true until the reset that follows it.
+	preparedFor *linkpb.Run
+	dirty       bool
 }
 
 func startKeeper(n *node, al *allocation) {
@@ -94,7 +97,9 @@ func (k *keeper) after(d time.Duration, do func()) { k.w.after(d, k.mine(do)) }
 // greet asks to be admitted, and says again what the agent may not have heard.
 func (k *keeper) greet(st *stream) {
 	hello := k.machine.Hello()
-	hello.Capabilities = slices.DeleteFunc(gang.KeeperCapabilities(), func(c gang.Capability) bool { return c == gang.CapabilityAutonomy && k.released }).Names()
+	hello.Capabilities = slices.DeleteFunc(gang.KeeperCapabilities(), func(c gang.Capability) bool {
+		return (c == gang.CapabilityAutonomy || c == gang.CapabilityReset) && k.released
+	}).Names()
 	hello.Protocol, hello.Lane, hello.Allocation, hello.Address = link.Protocol, k.cfg.Lane, k.cfg.AllocID, k.node.id
 	name := link.Keeper{Lane: k.lane, Allocation: k.al.id}
 	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: hello}}
@@ -189,6 +194,7 @@ func (k *keeper) perform(a real.Action) {
 		k.w.note("%s: %s", k, a.Message)
 	case real.Prepare:
 		k.w.checkAdmitted(k)
+		k.checkPrepare(a)
 		k.awaitGPUs(k.w.now.Add(freeTimeout), func(err error) { k.prepared(err, a.Parking) })
 	case real.Prefetch:
 		awaitStore(k, a.Run, false, func() (checkpoint.Manifest, error) {
@@ -204,6 +210,7 @@ func (k *keeper) perform(a real.Action) {
 	case real.DiscardPrefetch:
 		k.transferring = nil
 	case real.Dispatch:
+		k.checkPrepared(a.Run)
 		k.dispatch(a)
 	case real.Store:
 		k.store(a)
@@ -229,6 +236,8 @@ func (k *keeper) perform(a real.Action) {
 	case real.Resume:
 		k.thaw()
 	case real.Clear:
+	case real.Reset:
+		k.dirty = false
 	case real.End:
 		k.end(a)
 	case real.Finish:

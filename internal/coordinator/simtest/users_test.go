@@ -55,6 +55,7 @@ func (u *users) anyGang() *wish {
 	if x.spec.Template == "ddim" && w.rng.IntN(2) == 0 {
 		x.spec.Checkpoint = &gang.Checkpoint{Retain: new(10 * time.Second)}
 	}
+	w.addOverrides(&x.spec, x.steps)
 	if u.edit != nil {
 		u.edit(&x.spec)
 	}

@@ -53,7 +53,7 @@ func (s *Stats) Launched(g *gangs.Gang) {
 	if g.Spec().Warmup {
 		return
 	}
-	warm := !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Stage() < lanes.Ready })
+	warm := !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Stage() < lanes.Admitted || l.Switching() })
 	s.warm[g.Tier()] = appendRecent(s.warm[g.Tier()], warm)
 	s.step.Act(msg.StartMeasured{Workload: g.Workload(), Warm: warm, Waited: g.QueuedFor(s.step.Now())})
 }

@@ -61,7 +61,7 @@ var samples = map[string]struct{ value, meta, stored string }{
 	"preemptible":    {`false`, "false", `"pinned":true`},
 	"processes":      {`"gpu"`, "gpu", `"processes":"gpu"`},
 	"project":        {`["` + upload + `"]`, upload, `"project":[{`},
-	"reuse":          {`"never"`, "", `"reuse":"never"`},
+	"reuse":          {`"never"`, "never", `"reuse":"never"`},
 	"secret_env":     {`{"KEY": "k"}`, "KEY", `"secret_env":{"KEY":"k"}`},
 	"start_timeout":  {`"1s"`, "1s", `"start_ns":1000000000`},
 	"step_timeout":   {`"1s"`, "1s", `"step_ns":1000000000`},

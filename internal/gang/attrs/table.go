@@ -116,8 +116,7 @@ func (d *Draft) Attributes() []Attribute {
 
 		{Name: "template", Required: true, Set: decode.Into(&s.Template, decode.Text),
 			Doc: "The ID of the Nomad job that is the [template](template.md) of each member."},
-		{Name: "reuse", Set: decode.Into((*string)(&s.Reuse), decode.Text), Default: "`any`",
-			NoMeta: "a job overrides its template, so its lanes are never reused: remove it",
+		{Name: "reuse", Set: decode.Into((*string)(&s.Reuse), decode.Text), Default: "`any`, or `tenant` with overrides",
 			Doc: "Whose gangs may reuse its [lanes](../start/concepts.md#warm-lanes): `any`, `tenant` or `never`. With `tenant`, it gets " +
 				"only lanes that no other tenant has used or ever will."},
 		{Name: "params", Form: Object, Set: decode.Into(&s.Params, decode.Object),
@@ -150,7 +149,7 @@ func (d *Draft) Attributes() []Attribute {
 		{Name: gang.FieldMembersPerNode, Form: Integer, Set: decode.Into(&s.MembersPerNode, decode.Between(decode.Int, 1, gang.MaxGPUs)),
 			Default: "1, or more for a Nomad job with too few nodes",
 			Doc: "How many members [share a node](../guides/gangs.md#share-nodes), each with its own `gpus_per_node` GPUs, CPU and " +
-				"memory. Their lanes are not reused. It excludes static ports, `elastic`, `nodes` and `topology.segment`."},
+				"memory. Their lanes keep no model loaded. It excludes static ports, `elastic`, `nodes` and `topology.segment`."},
 		{Name: "end_with_member_0", Form: Bool, Set: decode.Into(&s.EndWithMemberZero, decode.Bool), Default: "false",
 			Doc: "When member 0 succeeds, stops the other members and keeps their output, for a [head with " +
 				"workers](../guides/gangs.md#a-head-with-workers). The template needs `protocol = \"none\"`."},

@@ -28,3 +28,6 @@ const (
 
 // PCIVariable names the variable in which the device plugin passes a GPU's PCI address to the driver.
 func PCIVariable(uuid string) string { return "GANGD_PCI_" + strings.ReplaceAll(uuid, "-", "_") }
+
+// MetaSingleUse is set in the job of a lane that must close after a gang with overrides.
+const MetaSingleUse = "gangd_single_use"

@@ -117,7 +117,7 @@ func (c *Cluster) PoolSize(p Pool) int { return c.lanes.pools[p].lanes }
 func (c *Cluster) ModelLanes(model string) int {
 	n := 0
 	for p, entry := range c.lanes.pools {
-		if gang.ModelName(gang.ModelOfLaneKey(p.Model)) == model {
+		if gang.ModelName(gang.ModelOfLaneKey(p.Model)) == model && gang.KeepsWeights(p.Model) {
 			n += entry.lanes
 		}
 	}

@@ -363,6 +363,7 @@ func nodeSets(t *testing.T) []byte {
 	restricted := func(g *scheduler.Gang) {
 		g.Within, g.Spec.Pins = []string{"s"}, gang.Pins{{Kind: gang.PinImage, Name: "torch", Digest: "0123456789abcdef", Bytes: 1, Layered: true, Unpacked: 3}}
 		g.Spec.SubordinateIDs, g.Spec.ImageWarning = gang.FirstSubordinateID+gang.SubordinateIDs, "stale"
+		g.Spec.Profile = "0123"
 	}
 	set := scheduler.DefineSet{Name: "s", Nodes: []string{"n2"}, Invert: true, Reason: "nodes that have the image"}
 	b := &scribe{t: t, e: scheduler.New(rules), at: noon}

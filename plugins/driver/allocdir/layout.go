@@ -14,6 +14,9 @@ const (
 	privateName = ".gangd"
 )
 
+// Directories in privateName.
+const tempName, containersName = "tmp", "containers"
+
 // Shared is NOMAD_ALLOC_DIR.
 func (d Dir) Shared() string { return filepath.Join(string(d), sharedName) }
 
@@ -24,7 +27,7 @@ func (d Dir) Logs() string { return filepath.Join(d.Shared(), logsName) }
 func (d Dir) CurrentRun() string { return filepath.Join(string(d), privateName, "run") }
 
 // Containers is a directory for the ranks' writable layers.
-func (d Dir) Containers() string { return filepath.Join(string(d), privateName, "containers") }
+func (d Dir) Containers() string { return filepath.Join(string(d), privateName, containersName) }
 
 // ProtectLogs keeps the lane's user from placing symbolic links where Nomad writes logs as root.
 func (d Dir) ProtectLogs() error {
@@ -40,7 +43,7 @@ func (d Dir) MakeTemp() (string, error) {
 	if d == "" {
 		return "", errors.New("the task has no allocation directory")
 	}
-	path := filepath.Join(string(d), privateName, "tmp")
+	path := filepath.Join(string(d), privateName, tempName)
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return "", err
 	}

@@ -52,7 +52,7 @@ type InputError struct {
 func (e *InputError) Error() string { return e.Message }
 func (e *InputError) Unwrap() error { return e.Errno }
 
-// Runtime creates the containers of one lane. Its mounts end with this process.
+// Runtime creates the containers of one lane. Its mounts end with Close, or with this process.
 type Runtime struct {
 	cfg     Config
 	spawner *process.Spawner
@@ -133,6 +133,12 @@ func (r *Runtime) inMountsDir(f func() error) error {
 func (r *Runtime) Home() string { return r.user.home }
 
 func rootName(container int) string { return fmt.Sprint("root-", container) }
+
+// Close follows Clear, and unmounts the image.
+func (r *Runtime) Close() {
+	r.mounts.Close()
+	r.users.Close()
+}
 
 // Clear deletes all containers, whose processes must have ended.
 func (r *Runtime) Clear() error {

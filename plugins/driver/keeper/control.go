@@ -136,12 +136,13 @@ func (k *keeper) reply(ctx context.Context, r lane.Request) (lane.Reply, error) 
 		}
 		return lane.Reply{}, k.ranks.signal(s)
 	case lane.OpUsage:
-		usage, err := usageBelow(os.Getpid())
-		return lane.Reply{Usage: usage}, err
+		return lane.Reply{Usage: usageOf(k.ranks.started())}, nil
 	case lane.OpExec:
 		if !k.admitted() { // any job can start a keeper, and Nomad's script checks would run as root
 			return lane.Reply{}, errors.New("gangd has not admitted this lane")
 		}
+		k.resetter.scripts.RLock()
+		defer k.resetter.scripts.RUnlock()
 		command, err := k.hooks.Latest().Script(r.Command, k.parking.Env())
 		if err != nil {
 			return lane.Reply{}, err
@@ -182,13 +183,13 @@ func signalOf(name string) (syscall.Signal, error) {
 	return 0, fmt.Errorf("unknown signal %q", name)
 }
 
-func usageBelow(pid int) ([]lane.Usage, error) {
-	stats, err := process.Descendants(pid)
-	usage := make([]lane.Usage, 0, len(stats))
-	for _, s := range stats {
-		usage = append(usage, lane.Usage{PID: s.PID, User: s.User, System: s.System, RSSBytes: s.RSSBytes})
+func usageOf(pids []int) (usage []lane.Usage) {
+	for _, pid := range pids {
+		if s, err := process.Read(pid); err == nil { // else it has exited
+			usage = append(usage, lane.Usage{PID: pid, User: s.User, System: s.System, RSSBytes: s.RSSBytes})
+		}
 	}
-	return usage, err
+	return usage
 }
 
 // exec runs a command beside the ranks.

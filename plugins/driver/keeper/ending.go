@@ -102,15 +102,13 @@ func killUntilGone(ctx, graceful context.Context, log hclog.Logger, remaining fu
 	}
 }
 
-// remaining returns the processes of the lane: those in its control group; else,
-// since orphans become children of this process, all that descend from it; else
-// those that somebody else started for it.
-func (r *ranks) remaining() []int {
+// started returns the processes in the lane's cgroup or, if there are none, the keeper's descendants, which include orphans.
+func (r *ranks) started() []int {
 	pids, err := r.group.PIDs()
 	if err != nil {
 		r.log.Warn("failed to read the lane's cgroup", "error", err)
 	}
-	if len(pids) > 0 {
+	if len(pids) > 0 || !process.HasChildren() {
 		return pids
 	}
 	stats, err := process.Descendants(os.Getpid())
@@ -120,10 +118,16 @@ func (r *ranks) remaining() []int {
 	for _, s := range stats {
 		pids = append(pids, s.PID)
 	}
-	if len(pids) > 0 {
+	return pids
+}
+
+// remaining returns the started processes or, if there are none, those that a daemon has started for the lane.
+func (r *ranks) remaining() []int {
+	if pids := r.started(); len(pids) > 0 {
 		return pids
 	}
-	if pids, err = r.dir.Strays(); err != nil {
+	pids, err := r.dir.Strays()
+	if err != nil {
 		r.log.Warn("failed to find processes started indirectly by the lane's launcher", "error", err)
 	}
 	return pids

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -51,6 +52,8 @@ const (
 	flushTimeout = 500 * time.Millisecond
 )
 
+var bootID = sync.OnceValue(link.BootID)
+
 // keeper runs a machine in the world.
 type keeper struct {
 	dir     lane.Dir
@@ -81,6 +84,7 @@ type keeper struct {
 	checkpoints *checkpoints.Uploader
 	ranks       *ranks
 	spawns      *spawns
+	resetter    *resetter
 
 	// Only the loop uses these.
 	machine                *machine.Machine
@@ -160,6 +164,7 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 		err = spawner.IsolateNetwork()
 	}
 	k.hooks = launch.NewChain(dir, cfg, user, log, k.assemble(spawner)...)
+	k.resetter = &resetter{hooks: k.hooks, ranks: k.ranks}
 	return k, err
 }
 
@@ -225,6 +230,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 		actions := k.machine.Apply(now, e)
 		k.reportDiskPressure(ctx, now, actions)
 		k.keepPartialOutput(actions)
+		k.resetLane(now, actions)
 		k.publish() // before gangd can hear of it
 		for _, a := range actions {
 			if f, ok := a.(machine.Finish); ok {
@@ -257,9 +263,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.Report:
 		k.relay.send(now, a.KeeperReport)
 	case machine.Tell:
-		k.log.Info(a.Message)
-		k.journal.tell(now, a)
-		k.output.note(now, a.Message)
+		k.tell(now, a)
 	case machine.Prepare:
 		go func() { k.post(machine.Prepared{Err: k.prepare(ctx, a)}) }()
 	case machine.Prefetch:
@@ -315,14 +319,21 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	}
 }
 
+func (k *keeper) tell(now time.Time, t machine.Tell) {
+	k.log.Info(t.Message)
+	k.journal.tell(now, t)
+	k.output.note(now, t.Message)
+}
+
 // publish shows others what the machine is at.
 func (k *keeper) publish() {
 	k.gate.openUntil(k.machine.WritableUntil())
 	hello := k.machine.Hello()
-	hello.Protocol, hello.Capabilities = link.Protocol, gang.KeeperCapabilities().Names()
+	lacks := func(c gang.Capability) bool { return c == gang.CapabilityReset && !k.cfg.Resettable() }
+	hello.Protocol, hello.Capabilities = link.Protocol, slices.DeleteFunc(gang.KeeperCapabilities(), lacks).Names()
 	hello.Lane, hello.Allocation = k.cfg.Lane, k.cfg.AllocID
 	hello.NomadNode, hello.NomadJob, hello.NomadNamespace = k.cfg.NodeID, k.cfg.JobID, k.cfg.Namespace
-	hello.GpuUuids, hello.BootId = k.cfg.UUIDs(), link.BootID()
+	hello.GpuUuids, hello.BootId = k.cfg.UUIDs(), bootID()
 	hello.KeeperPid, hello.Address = int32(k.self.PID), k.cfg.Node.AdvertiseAddress
 	hello.Ports = k.ports
 	late := k.machine.Replay()

@@ -32,13 +32,14 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 	}
 	return []launch.Hook{
 		k.downloads, // may take long, so all checks follow it
+		hooks.AllocID{},
 		pins,
 		k.parking,
 		hooks.Isolation{Spawner: spawner}, // keeps the pins visible, and sets the user for what follows
 		hooks.Overrides{AwaitStore: awaitStore},
 		hooks.Image{Spawner: spawner}, // completes the program
 		&hooks.MasterPort{},
-		gpus.Hook{NVML: k.nvml, Group: group, Warn: warn},
+		&gpus.Hook{NVML: k.nvml, Group: group, Warn: warn},
 		models.FileCheck{Pins: pins},
 		hooks.Directories{Checkpoints: k.checkpoints, Spawner: spawner, Warn: warn},
 		hooks.Inputs{AwaitStore: awaitStore},
@@ -52,6 +53,11 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 
 // prepare prepares the lane, and starts a resident runner.
 func (k *keeper) prepare(ctx context.Context, a machine.Prepare) error {
+	if a.Again && k.resetter.err != nil {
+		return k.resetter.err
+	} else if !a.Again && k.cfg.Resettable() && len(a.For.GetOverrides()) > 0 {
+		k.resetter.remember(k.cfg)
+	}
 	c, err := k.hooks.PrepareLane(ctx, a)
 	for local := 0; err == nil && k.cfg.Resident() && local < k.cfg.Ranks(); local++ {
 		err = k.ranks.startResident(ctx, c, local)

@@ -180,6 +180,11 @@ func (c Config) UUIDs() []string {
 // Resident reports whether the ranks speak the runner protocol, and stay between runs.
 func (c Config) Resident() bool { return c.Protocol != taskconfig.ProtocolNone }
 
+// Resettable reports whether gangs with overrides can follow each other in the lane.
+func (c Config) Resettable() bool {
+	return !c.Resident() && c.Env["NOMAD_META_"+taskconfig.MetaSingleUse] == ""
+}
+
 // Wrapped reports whether the program runs in an image or behind a launcher.
 func (c Config) Wrapped() bool { return c.LauncherLen > 0 || c.Container != nil }
 

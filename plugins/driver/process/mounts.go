@@ -19,6 +19,11 @@ func (s *Spawner) MountReadOnly(dir string) error {
 	return nil
 }
 
+// Hide makes a directory empty and read-only for all later children. It needs CAP_SYS_ADMIN.
+func (s *Spawner) Hide(dir string) error {
+	return s.inNewNamespace(func() error { return unix.Mount("tmpfs", dir, "tmpfs", unix.MS_RDONLY, "mode=755") })
+}
+
 func bindReadOnly(dir string) error {
 	if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
 		return err

@@ -35,6 +35,7 @@ func CheckPrivateNetwork() error {
 // IsolateNetwork gives all later children one network namespace with only loopback. After an error,
 // no child may be started.
 func (s *Spawner) IsolateNetwork() error {
+	s.privateNetwork = true
 	result := make(chan error)
 	s.forks <- func() { result <- unshareNetwork() }
 	if err := <-result; err != nil {

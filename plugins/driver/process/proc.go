@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // ticksPerSecond is USER_HZ, the unit of times in /proc; it is 100 on every
@@ -106,6 +108,11 @@ func parseStat(pid int, content string) (Stat, error) {
 }
 
 func ticks(n uint64) time.Duration { return time.Duration(n) * time.Second / ticksPerSecond }
+
+// HasChildren reports whether this process has any, including zombies. Unlike Descendants, it does not read all of /proc.
+func HasChildren() bool {
+	return !errors.Is(unix.Waitid(unix.P_ALL, 0, new(unix.Siginfo), unix.WEXITED|unix.WNOHANG|unix.WNOWAIT|unix.WALL, nil), unix.ECHILD)
+}
 
 // Descendants returns the living processes below a process, zombies excepted.
 func Descendants(root int) ([]Stat, error) {

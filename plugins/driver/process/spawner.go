@@ -82,6 +82,8 @@ type Spawner struct {
 	group  *os.File // of version 2, or nil
 	forks  chan func()
 	limit  time.Duration // reachTimeout
+	// privateNetwork is true after IsolateNetwork.
+	privateNetwork bool
 
 	mu       sync.Mutex // held from fork to the entry in children
 	children map[int]*Child
@@ -114,10 +116,22 @@ func NewSpawner(group cgroup.Group) (*Spawner, error) {
 	return s, nil
 }
 
+// Reset replaces the forking thread, and with it all mounts, namespaces and restrictions that earlier calls
+// have set up. A private network is replaced by a new one. No child may be running or starting, and none
+// may be started after an error.
+func (s *Spawner) Reset() error {
+	s.forks <- runtime.Goexit // the thread ends with the goroutine that is locked to it
+	joined := make(chan error)
+	go s.forkAll(s.cgroup, joined)
+	if err := <-joined; err != nil || !s.privateNetwork {
+		return err
+	}
+	return s.IsolateNetwork()
+}
+
 // forkAll forks from one thread, for two reasons. A process starts in the
 // version 1 groups of the thread that forks it; and the signal at a parent's
-// death comes at the death of that thread. This one lives as long as the
-// process.
+// death comes at the death of that thread. This one lives until Reset.
 func (s *Spawner) forkAll(group cgroup.Group, joined chan<- error) {
 	runtime.LockOSThread()
 	if unix.Gettid() == os.Getpid() {

@@ -24,15 +24,22 @@ type Hook struct {
 	NVML  func() (NVML, error)
 	Group cgroup.Group
 	Warn  func(string)
+
+	view launch.GPUView
 }
 
-func (h Hook) PrepareLane(ctx context.Context, _ machine.Prepare, d *launch.LaneDraft) error {
-	if err := h.awaitEarlierLanes(ctx, d); err != nil {
+func (h *Hook) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.LaneDraft) error {
+	if !a.Again { // the lane keeps its GPUs and cgroup
+		if err := h.awaitEarlierLanes(ctx, d); err != nil {
+			return err
+		}
+		h.view = h.confine(d)
+		warnOfLimits(d)
+	} else if err := awaitFree(ctx, h.NVML, d.Lane.GPUs); err != nil {
 		return err
 	}
-	d.CgroupView = h.confine(d)
+	d.CgroupView = h.view
 	h.warnOfReplacedEnv(d)
-	warnOfLimits(d)
 	return nil
 }
 

@@ -56,6 +56,11 @@ func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.L
 			d.Log.Warn("failed to protect Nomad's log directory from the ranks", "error", err)
 		}
 	}
+	if a.Again && os.Geteuid() == 0 { // they hold the output of earlier gangs
+		if err := errors.Join(os.Chmod(d.Lane.AllocDir.Logs(), 0o700), h.Spawner.Hide(d.Lane.AllocDir.Logs())); err != nil {
+			d.Log.Warn("failed to hide Nomad's logs from the ranks", "error", err)
+		}
+	}
 	d.IsolationEnv = env
 	return nil
 }

@@ -20,7 +20,7 @@ import (
 // Hook prepares one aspect of a launch. It sees what earlier hooks have put into the draft, and must
 // not change the draft after it has returned.
 type Hook interface {
-	// PrepareLane is called once, before any rank starts. ctx lasts as long as the keeper.
+	// PrepareLane is called before any rank starts, and again after each Chain.Reset. ctx lasts as long as the keeper.
 	PrepareLane(ctx context.Context, a machine.Prepare, d *LaneDraft) error
 	// PrepareRun is called before each run. ctx ends when the ranks have finished or left the run.
 	PrepareRun(ctx context.Context, d *RunDraft) error
@@ -39,6 +39,7 @@ func (RunOnly) PrepareLane(context.Context, machine.Prepare, *LaneDraft) error {
 // Chain calls hooks in order, up to the first that fails. It prepares one run at a time.
 type Chain struct {
 	hooks                     []Hook
+	initial                   *Config
 	lane, run                 atomic.Pointer[Config]
 	laneCleanups, runCleanups cleanups
 }
@@ -47,7 +48,8 @@ type Chain struct {
 func NewChain(dir lane.Dir, c lane.Config, user *process.Credential, log hclog.Logger, hooks ...Hook) *Chain {
 	chain := &Chain{hooks: hooks}
 	d := LaneDraft{Log: log, Lane: c, LaneDir: dir, Task: taskdir.Dir{Path: c.TaskDir, User: user}, Program: TemplateProgram(c)}
-	chain.lane.Store(&Config{RunDraft{LaneDraft: d}})
+	chain.initial = &Config{RunDraft{LaneDraft: d}}
+	chain.lane.Store(chain.initial)
 	return chain
 }
 
@@ -83,6 +85,15 @@ func (c *Chain) CleanUpRun() { c.runCleanups.unwind() }
 
 // CleanUpLane does the same for PrepareLane. It does not wait for a hook that is still running.
 func (c *Chain) CleanUpLane() { c.laneCleanups.unwind() }
+
+// Reset follows CleanUpRun, and discards all that the hooks have prepared. None may be running.
+func (c *Chain) Reset() {
+	c.CleanUpLane()
+	c.run.Store(nil)
+	if image := c.lane.Swap(c.initial).d.Image; image != nil {
+		image.Close()
+	}
+}
 
 type cleanups struct {
 	mu    sync.Mutex

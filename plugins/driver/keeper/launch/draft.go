@@ -21,7 +21,7 @@ import (
 type LaneDraft struct {
 	*cleanups
 	Log hclog.Logger
-	// Lane and LaneDir come from the driver plugin. Hooks only read them.
+	// Lane and LaneDir come from the driver plugin. Hooks must not modify their maps and slices.
 	Lane    lane.Config
 	LaneDir lane.Dir
 

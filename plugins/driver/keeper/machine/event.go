@@ -111,6 +111,8 @@ type (
 		For *linkpb.Run // what the lane was opened for; nil from older agents
 		// Parking offers the runner to park models.
 		Parking bool
+		// Again is true after a Reset.
+		Again bool
 	}
 	// Dispatch hands a run, whose ranks are processes, to them, with the checkpoint to
 	// go on from if the same model made it. Answered by Dispatched.

@@ -45,7 +45,7 @@ func (m *Machine) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
 	}
 	switch {
 	case m.ending != nil:
-	case m.paused():
+	case m.paused(), m.resets() && (m.run.whole() || !m.run.accepted): // such a lane is not worth waiting for a transfer
 		m.terminate(y.GetReason())
 	case y.GetWithinMillis() > 0:
 		m.yieldWithin(cmp.Or(m.stopTimeout, time.Duration(y.GetWithinMillis())*time.Millisecond), y.GetReason())
@@ -140,7 +140,7 @@ func (m *Machine) left() {
 	if slices.Contains(r.leaving.out, false) || r.moving > 0 || r.storing {
 		return
 	}
-	m.do(Clear{r.order})
+	m.clear()
 	m.tellIdle(TellAlways, "Gang %s attempt %d left the lane: %s", r.order.GetGang(), r.order.GetAttempt(), r.leaving.reason)
 	m.ended(linkpb.Outcome_OUTCOME_YIELDED, !m.resident, r.leaving.reason, r.departed != "")
 	m.state = linkpb.LaneState_LANE_STATE_IDLE

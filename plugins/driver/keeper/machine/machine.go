@@ -31,6 +31,7 @@ type Machine struct {
 	ranks        int
 	gpusPerRank  int
 	resident     bool // the runner speaks the protocol and stays between runs
+	resettable   bool
 	killGrace    time.Duration
 	stopTimeout  time.Duration // replaces the limit of a cancel unless it is 0, and extends that of other yields
 	readyTimeout time.Duration
@@ -136,6 +137,7 @@ func New(c lane.Config, now time.Time) *Machine {
 		ranks:        c.Ranks(),
 		gpusPerRank:  c.GPUsPerRank(),
 		resident:     c.Protocol != taskconfig.ProtocolNone,
+		resettable:   c.Resettable(),
 		killGrace:    c.KillGrace,
 		stopTimeout:  c.StopTimeout,
 		readyTimeout: c.ReadyTimeout,
@@ -232,7 +234,7 @@ func (m *Machine) report(r *linkpb.KeeperReport) {
 // Replay returns what gangd may not have heard.
 func (m *Machine) Replay() []*linkpb.KeeperReport {
 	out := slices.Clone(m.critical)
-	if m.state == linkpb.LaneState_LANE_STATE_IDLE {
+	if m.state == linkpb.LaneState_LANE_STATE_IDLE && !m.vacant() {
 		out = slices.Insert(out, 0, m.readyReport())
 	}
 	out = slices.Insert(out, 0, m.parking.replay()...)

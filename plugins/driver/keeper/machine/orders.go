@@ -103,6 +103,8 @@ func (m *Machine) admitted(a *linkpb.Admitted) {
 			m.tell("Admitted by gangd (lane %s)", m.name)
 		}
 		m.do(Prepare{For: m.openedFor, Parking: m.offersParking()})
+	} else if next := a.GetOpenedFor(); next != nil && m.state == linkpb.LaneState_LANE_STATE_IDLE && AttemptOf(next) != AttemptOf(m.openedFor) {
+		m.readmit(next)
 	}
 	if m.run != nil && a != nil && a.MaxRunMillis != nil {
 		m.run.maxRun = time.Duration(a.GetMaxRunMillis()) * time.Millisecond
@@ -126,6 +128,10 @@ func (m *Machine) begin(order *linkpb.KeeperOrder, r *linkpb.Run) {
 		for _, known := range m.critical { // a new leader asks again
 			m.do(Report{known})
 		}
+		return
+	}
+	if m.vacant() { // a released leader would wait for ready_timeout after a refusal
+		m.fail(ending{reason: "the lane was not prepared for gang " + r.GetGang()})
 		return
 	}
 	if why := m.cannotBegin(r); why != "" {

@@ -383,7 +383,7 @@ func (m *Machine) stored(e Stored) {
 		return
 	}
 	ill, processesGone := cmp.Or(m.run.departed, m.health.ranOnce(e.HeldBytes)), !m.resident
-	m.do(Clear{m.run.order})
+	m.clear()
 	if e.Err != nil {
 		m.tellIdle(TellAlways, "Gang %s attempt %d failed: %v", e.Attempt.Gang, e.Attempt.Number, e.Err)
 		m.ended(linkpb.Outcome_OUTCOME_STORE_FAILED, processesGone, e.Err.Error(), ill != "")

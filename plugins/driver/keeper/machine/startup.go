@@ -24,7 +24,7 @@ var ErrGPUsNotFree = errors.New("could not confirm that the lane's GPUs are free
 var ErrNotStarted = errors.New("its program is not running")
 
 // overridesFit reports whether a lane that was opened for one run may take another. Overrides
-// apply to a whole lane, which then serves no other gang.
+// apply to a whole lane, which then serves no other gang until it is reset.
 func overridesFit(openedFor, run *linkpb.Run) bool {
 	return bytes.Equal(openedFor.GetOverrides(), run.GetOverrides()) && (len(run.GetOverrides()) == 0 || openedFor.GetGang() == run.GetGang())
 }

@@ -31,14 +31,17 @@ type Pins struct {
 
 func (p *Pins) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.LaneDraft) error {
 	for _, pin := range a.For.GetPins() {
-		lease, err := cache.Acquire(d.Lane.Node.WeightsDir, pin.GetDigest())
-		if err != nil {
-			return unusablePin(gang.PinKind(pin.GetKind()), pin.GetDigest(), err)
+		kind := gang.PinKind(pin.GetKind())
+		if !a.Again {
+			lease, err := cache.Acquire(d.Lane.Node.WeightsDir, pin.GetDigest())
+			if err != nil {
+				return unusablePin(kind, pin.GetDigest(), err)
+			}
+			p.leases.put(kind, lease)
 		}
-		p.leases.put(gang.PinKind(pin.GetKind()), lease)
-		protect(p.Spawner, lease.Dir, d.Log)
+		protect(p.Spawner, p.dir(kind), d.Log)
 	}
-	if len(a.For.GetPins()) > 0 {
+	if len(a.For.GetPins()) > 0 && !a.Again {
 		go p.watch(ctx)
 	}
 	d.ModelDir, d.ImageFiles = p.dir(gang.PinModel), p.leases.snapshot()[gang.PinImage]

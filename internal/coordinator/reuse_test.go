@@ -1,0 +1,77 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// reuseWorld has one node with 1000 MiB, whose lanes stay open.
+func reuseWorld(t *testing.T) *world {
+	w := ready(t, 1, 1, 1)
+	w.laneIdle = time.Hour
+	w.restart(1)
+	w.until(1, "the leader decides", w.core.View().Deciding)
+	v := w.view(0, 1)
+	v.Capacity = cluster.Room{CPUMHz: 8000, MemoryMiB: 1000}
+	w.tell(msg.NodeChanged{Node: v})
+	return w
+}
+
+func (w *world) submitCommand(memoryMiB int) gang.ID {
+	spec, template := simSpec(1, 1), msg.Template{Overrides: &gang.OverridePolicy{Allow: gang.OverrideNames}}
+	spec.Overrides = &gang.Overrides{Command: "train", Resources: gang.Need{MemoryMiB: memoryMiB}}
+	template.Fill(&spec)
+	w.must(template.Admit(&spec))
+	return w.submit(spec)
+}
+
+// sweep returns the number of lanes that its gangs have used.
+func (w *world) sweep(gangs, memoryMiB int) int {
+	var ids []gang.ID
+	for range gangs {
+		ids = append(ids, w.submitCommand(memoryMiB))
+	}
+	used := make(map[gang.LaneID]bool)
+	for _, id := range ids {
+		w.until(1, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
+		used[w.core.gangs.Get(id).Members()[0].Lane] = true
+	}
+	return len(used)
+}
+
+func TestReuse_SweepOpensOneLaneForEachSlot(t *testing.T) {
+	for memoryMiB, want := range map[int]int{100: 8, 300: 3} {
+		if got := reuseWorld(t).sweep(30, memoryMiB); got != want {
+			t.Errorf("gangs of %d MiB used %d lanes, want %d", memoryMiB, got, want)
+		}
+	}
+}
+
+func TestReuse_NotWithReleasedKeepers(t *testing.T) {
+	w := reuseWorld(t)
+	w.lacking = gang.CapabilityReset
+	if got := w.sweep(12, 100); got != 12 {
+		t.Errorf("12 gangs used %d lanes", got)
+	}
+}
+
+func TestReuse_VacantLanesGiveUpTheirMemory(t *testing.T) {
+	w := reuseWorld(t)
+	w.sweep(8, 100)
+	l := w.core.gangs.Get(w.submitCommand(650)).Lanes()[0]
+	w.until(1, "its lane is dispatched", func() bool { return l.Stage() >= lanes.Dispatched })
+	held := 0
+	for _, l := range w.core.lanes.All() {
+		if !l.Freed() {
+			held += l.Need().MemoryMiB
+		}
+	}
+	if held != 950 {
+		t.Errorf("the lanes hold %d of 1000 MiB", held)
+	}
+}

@@ -1,0 +1,112 @@
+package simtest
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	real "github.com/gangd/gangd/plugins/driver/keeper/machine"
+)
+
+// addOverrides turns a third of the worlds into sweeps: most gangs bring a command, and some need other lanes.
+func (w *world) addOverrides(spec *gang.Spec, steps int) {
+	if w.seed%3 != 2 || spec.Checkpoint != nil || steps%8 == 0 {
+		return
+	}
+	spec.Template, spec.Overrides = "script", &gang.Overrides{Command: fmt.Sprint("train-", steps)}
+	if steps%4 != 1 {
+		spec.GPUs, spec.GPUsPerNode, spec.MembersPerNode, spec.Elastic = 8*(1+steps%2), 8, 0, nil
+	}
+	if steps%7 == 0 {
+		spec.Overrides.Processes = "gpu"
+	}
+	if steps%11 == 0 {
+		spec.Reuse, spec.Overrides.Command = gang.ReuseNever, "alone"
+	}
+	w.must((&gang.OverridePolicy{Allow: gang.OverrideNames}).Admit(spec, true))
+}
+
+// checkPrepare: a lane is prepared again only when it is clean, and only for its tenant.
+func (k *keeper) checkPrepare(a real.Prepare) {
+	if before := k.preparedFor; before != nil {
+		k.w.counts["lanes reset and reused"]++
+		has := func(r *linkpb.Run, text string) bool { return bytes.Contains(r.GetOverrides(), []byte(text)) }
+		if k.dirty || k.released || before.GetTenant() != a.For.GetTenant() ||
+			has(before, "alone") || has(a.For, "alone") || has(before, "processes") != has(a.For, "processes") {
+			k.w.broken("%s was prepared for %v, and now for %v", k, before, a.For)
+		}
+	}
+	k.preparedFor, k.dirty = a.For, true
+}
+
+// checkPrepared: a run has its own overrides, and no other's.
+func (k *keeper) checkPrepared(run *linkpb.Run) {
+	if len(run.GetOverrides())+len(k.preparedFor.GetOverrides()) > 0 && (!k.dirty || real.AttemptOf(run) != real.AttemptOf(k.preparedFor)) {
+		k.w.broken("%s runs %v, but was prepared for %v", k, run, k.preparedFor)
+	}
+}
+
+// sweepWorlds plays worlds in which most gangs can reuse lanes, and returns how many lanes were reused.
+func sweepWorlds(t *testing.T, worlds uint64, play func(*world)) (reused int) {
+	for seed := range worlds {
+		w := newWorld(3*seed+2, planted{})
+		w.rules.LaneIdle, w.rules.MaxFinished = time.Minute, 1000
+		w.users.edit = func(s *gang.Spec) {
+			if s.Tenant == "default" {
+				s.Tenant = "a"
+			}
+			if s.Checkpoint = nil; s.Overrides == nil {
+				w.addOverrides(s, 2+w.rng.IntN(2))
+			}
+		}
+		if broken := w.breaks(func() {
+			play(w)
+			w.calm()
+			w.rest(2 * time.Hour)
+			w.checkEnds()
+		}); broken != "" {
+			t.Fatalf("seed %d: %s\n%s", w.seed, broken, w.story.tail())
+		}
+		reused += w.counts["lanes reset and reused"]
+	}
+	return reused
+}
+
+var sweeps = flag.Uint64("drill.sweeps", 8, "drill: how many worlds each test of lane reuse plays")
+
+func TestReuse_LosesNothingUnderFaults(t *testing.T) {
+	if reused := sweepWorlds(t, *sweeps, func(w *world) { w.trouble(30, 10) }); reused < 50 {
+		t.Errorf("only %d lanes were reused", reused)
+	}
+}
+
+// The leader crashes at any point between the decision and the end of a gang in reused lanes.
+func TestReuse_FailoverSpendsNoRetry(t *testing.T) {
+	reused := sweepWorlds(t, *sweeps, func(w *world) {
+		w.calm()
+		spec := gang.Spec{Name: "g", Template: "script", Tenant: "a", Tier: "production", GPUs: 16, GPUsPerNode: 8, Params: []byte(`{"steps":1}`)}
+		spec.Overrides = &gang.Overrides{Command: "train"}
+		w.must((&gang.OverridePolicy{Allow: gang.OverrideNames}).Admit(&spec, true))
+		for range 10 {
+			w.runToSuccess(spec)
+			leader, before := w.decidingLeader(), w.stored("gangs/")
+			leader.observe(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{"script": {Version: w.nomad.version}}})
+			for w.stored("gangs/") == before {
+				w.step()
+			}
+			for range w.rng.IntN(40) {
+				w.step()
+			}
+			leader.crash()
+			w.eventually("all gangs succeed", func() bool { return w.stored("gangs/", "state", string(gang.Succeeded)) == before+1 })
+		}
+	})
+	if reused < 50 {
+		t.Errorf("only %d lanes were reused", reused)
+	}
+}

@@ -1,0 +1,24 @@
+package hooks
+
+import (
+	"context"
+	"maps"
+
+	"github.com/google/uuid"
+
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+)
+
+// AllocID gives each later gang of a lane a NOMAD_ALLOC_ID of its own, because jobs name their files by it.
+type AllocID struct{ launch.LaneOnly }
+
+func (AllocID) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {
+	if a.Again {
+		id, env := uuid.NewString(), make(map[string]string)
+		maps.Copy(env, d.Lane.Env)
+		env["NOMAD_ALLOC_ID"], env["NOMAD_SHORT_ALLOC_ID"] = id, id[:8]
+		d.Lane.Env, d.Program.Env = env, env
+	}
+	return nil
+}

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+)
+
+// reusableLane starts a lane for custom commands, with a file that Nomad has rendered.
+func (l *lab) reusableLane(config string, mounts ...plugin.TaskMount) plugin.TaskConfig {
+	c := l.reachable(l.shell("reused", "false", runAsTenant+"\nprocesses = \"node\"\nallow_overrides = [\"args\", \"memory\"]\n"+config))
+	c.Mounts = mounts
+	l.must(os.WriteFile(filepath.Join(c.TaskDir(), "local/rendered"), []byte("of the template"), 0o644))
+	l.start(c)
+	l.await("a request to be admitted", isAdmit)
+	return c
+}
+
+func (l *lab) scriptRun(number int, script string) *linkpb.Run {
+	run := l.tenantRun(ids(acmeID))
+	run.Gang, run.Overrides = fmt.Sprint("sea-", number), gang.Encode(gang.Overrides{Args: []string{"-ec", script}})
+	return run
+}
+
+func (l *lab) admitFor(run *linkpb.Run) {
+	l.mu.Lock()
+	l.reports = nil
+	l.mu.Unlock()
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: &linkpb.Admitted{Autonomous: true, OpenedFor: run}}})
+}
+
+// runScript reports whether the lane remains reusable.
+func (l *lab) runScript(number int, script string) bool {
+	l.t.Helper()
+	run := l.scriptRun(number, script)
+	l.admitFor(run)
+	l.await("that the lane is ready", isReady)
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}})
+	ended := l.await("the end of the run", isEnded).GetEnded()
+	if ended.GetOutcome() != linkpb.Outcome_OUTCOME_SUCCEEDED {
+		l.t.Fatalf("%s: %v", script, ended)
+	}
+	return !ended.GetClosing()
+}
+
+func TestReset_KeepsVolumesAndTheTemplatesFiles(t *testing.T) {
+	l, volume := newLab(t), t.TempDir()
+	l.must(os.Chmod(volume, 0o777))
+	l.reusableLane("", plugin.TaskMount{HostPath: volume, TaskPath: "local/volume"})
+	for number := range 3 {
+		if !l.runScript(number, `cd; grep -q template rendered; mkdir own; ln -s ../volume own/link; ln -s volume link; touch volume/$GANGD_GANG_ID`) {
+			t.Fatal("the lane cannot be reused")
+		}
+	}
+	if files := regularFiles(volume); len(files) != 3 {
+		t.Errorf("the volume holds %q", files)
+	}
+}
+
+func TestReset_RetiresALaneThatWasAltered(t *testing.T) {
+	for _, script := range []string{"rm -f rendered", "rm -f rendered; echo other >rendered", "mkdir ../new; mv rendered ../new"} {
+		l := newLab(t)
+		c := l.reusableLane("")
+		if l.runScript(1, "cd; "+script) {
+			t.Errorf("the lane can be reused after %q", script)
+		}
+		l.admitFor(l.scriptRun(2, "true"))
+		l.await("that the lane has closed", isClosed)
+		l.destroy(c.ID)
+	}
+}
+
+func TestReset_ServesOnlyTheSameTenantAndProfile(t *testing.T) {
+	for name, change := range map[string]func(*linkpb.Run){
+		"tenant":       func(r *linkpb.Run) { r.Tenant = "globex" },
+		"user":         func(r *linkpb.Run) { r.RunAs = ids(globexID) },
+		"memory":       func(r *linkpb.Run) { r.Overrides = gang.Encode(gang.Overrides{Resources: gang.Need{MemoryMiB: 100}}) },
+		"no overrides": func(r *linkpb.Run) { r.Overrides = nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLab(t)
+			l.reusableLane("")
+			l.runScript(1, "true")
+			next := l.scriptRun(2, "true")
+			change(next)
+			l.admitFor(next)
+			if closed := l.await("that the lane has closed", isClosed); l.find(isReady) != nil {
+				t.Errorf("the lane was prepared: %v", closed)
+			}
+		})
+	}
+}
+
+func TestReset_KeepsIsolationAndLeaksNothing(t *testing.T) {
+	const runs = 25
+	l := newLab(t)
+	c := l.reusableLane("private_network = true")
+	keeper, err := l.dir(c.ID).Keeper()
+	l.must(err)
+	open := func() int {
+		files, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", keeper.PID))
+		threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", keeper.PID))
+		return len(files) + len(threads)
+	}
+	const view = `echo view $(id -u; cat /proc/self/cgroup; grep NoNew /proc/self/status; grep -c : /proc/net/dev; grep -c " /dev/shm " /proc/mounts) end`
+	l.runScript(0, view)
+	l.awaitOutput(c.ID, " end\n", 1)
+	before := open()
+	for number := range runs {
+		l.runScript(1+number, view)
+	}
+	l.awaitOutput(c.ID, " end\n", 1+runs)
+	_, first, _ := strings.Cut(l.output(c.ID), "view")
+	if first, _, _ = strings.Cut(first, "\n"); strings.Count(l.output(c.ID), first) != 1+runs {
+		t.Errorf("the runs differ:\n%s", l.output(c.ID))
+	}
+	if after := open(); after-before >= runs/2 {
+		t.Errorf("the keeper's descriptors and threads grew from %d to %d", before, after)
+	}
+}
