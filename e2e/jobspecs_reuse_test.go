@@ -69,15 +69,15 @@ func reusedLanesAreClean(t *testing.T, c *testCluster) {
 	}
 
 	var ids []string
-	named := submit(owner, "echo $NOMAD_ALLOC_ID $NOMAD_ALLOC_DIR", "")
+	named := submit(owner, "echo $NOMAD_ALLOC_ID $NOMAD_ALLOC_DIR $NOMAD_JOB_ID", "")
 	for again := range 2 {
 		if again > 0 {
 			named = gang.ID(strings.TrimSpace(owner.run("gangd", "rerun", "-detach", string(named))))
 		}
 		c.succeedsInUsedLanes(named)
-		ids = append(ids, regexp.MustCompile(`[-0-9a-f]{36}`).FindAllString(log(named), -1)...)
+		ids = append(ids, regexp.MustCompile(`[-0-9a-f]{36}|dispatch-.*`).FindAllString(log(named), -1)...)
 	}
-	if slices.Sort(ids); len(slices.Compact(ids)) != 3 {
+	if slices.Sort(ids); len(slices.Compact(ids)) != 5 {
 		t.Errorf("one allocation and two gangs have the IDs %q", ids)
 	}
 

@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -74,4 +75,11 @@ func TestReuse_VacantLanesGiveUpTheirMemory(t *testing.T) {
 	if held != 950 {
 		t.Errorf("the lanes hold %d of 1000 MiB", held)
 	}
+}
+
+func TestReuse_MinWarmKeepsNoVacantLane(t *testing.T) {
+	w := modelWorld(t, 1, scheduler.Model{Name: "ddim", MinWarm: 1})
+	w.sweep(2, 0)
+	w.pass(w.laneIdle + time.Second)
+	w.until(1, "the lanes close", func() bool { return len(w.core.lanes.All()) == 0 })
 }

@@ -93,7 +93,7 @@ func (w *warmupAdapter) closeReason(l *lanes.Lane) string {
 	return warmups.CloseReason(w.lanes.Outdated(l), !w.step.Now().Before(l.IdleUntil()), w.cfg.LaneIdle, func() bool {
 		minWarm := w.engine.Model(l.Model()).MinWarm
 		reconnecting := !l.Connected() && w.step.Now().Sub(l.ConnChanged()) < l.ReconnectGrace()
-		return minWarm > 0 && (reconnecting || w.lanes.Reusable(l)) && w.planner.Keeps(warmupLane(l), minWarm, w.engine.Cluster().ModelLanes)
+		return minWarm > 0 && !l.Resets() && (reconnecting || w.lanes.Reusable(l)) && w.planner.Keeps(warmupLane(l), minWarm, w.engine.Cluster().ModelLanes)
 	})
 }
 

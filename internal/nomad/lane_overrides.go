@@ -1,8 +1,8 @@
 package nomad
 
 import (
-	"bytes"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,12 +42,15 @@ func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 	overrideResources(task.Resources, o)
 }
 
-// markSingleUse keeps a lane from being reset for another gang if its job has ports, or has Nomad insert
-// the allocation's ID into paths or files, which the gangs would then share.
+var uniqueVariable = regexp.MustCompile(`NOMAD_(SHORT_)?(ALLOC|JOB)_(ID|NAME)`)
+
+// markSingleUse keeps a lane from being reset for another gang if its job has ports or services, or has Nomad
+// insert an ID into paths or files, which the gangs would then share.
 func markSingleUse(job *api.Job) {
 	group := job.TaskGroups[0]
 	hasPorts := func(n *api.NetworkResource) bool { return len(n.ReservedPorts)+len(n.DynamicPorts) > 0 }
-	if slices.ContainsFunc(slices.Concat(group.Networks, group.Tasks[0].Resources.Networks), hasPorts) || bytes.Contains(gang.Encode(job), []byte("_ALLOC_ID")) {
+	if slices.ContainsFunc(slices.Concat(group.Networks, group.Tasks[0].Resources.Networks), hasPorts) ||
+		len(group.Services)+len(group.Tasks[0].Services) > 0 || uniqueVariable.Match(gang.Encode(job)) {
 		job.Meta[taskconfig.MetaSingleUse] = "true"
 	}
 }

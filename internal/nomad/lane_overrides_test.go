@@ -79,7 +79,8 @@ func TestPinned_SingleUse(t *testing.T) {
 		"file": func(g *api.TaskGroup) {
 			g.Tasks[0].Templates = []*api.Template{{EmbeddedTmpl: new(`{{ env "NOMAD_ALLOC_ID" }}`)}}
 		},
-		"port": func(g *api.TaskGroup) { g.Networks = []*api.NetworkResource{{DynamicPorts: []api.Port{{Label: "p"}}}} },
+		"check": func(g *api.TaskGroup) { g.Services = []*api.Service{{}} },
+		"port":  func(g *api.TaskGroup) { g.Networks = []*api.NetworkResource{{DynamicPorts: []api.Port{{Label: "p"}}}} },
 	} {
 		job := template("single", "true")
 		change(job.TaskGroups[0])

@@ -99,6 +99,9 @@ func (t *modelTable) wake(key string) time.Duration {
 // measure sets a shape's speed and its startup times.
 func (t *modelTable) measure(s *shape) {
 	s.load, s.speed = t.load(gang.LoadKeyOfLaneKey(s.lane)), t.configured[gang.ModelName(s.model)].Speed
+	if !gang.KeepsWeights(s.lane) {
+		s.load = 0 // a program loads within its run time, in any lane
+	}
 	s.read, s.wake = s.load, t.wake(gang.LoadKeyOfLaneKey(s.lane))
 	if s.model != "" {
 		s.load += t.opening
@@ -136,7 +139,7 @@ func (e *Engine) sampleDemand() {
 	sample := warmpool.NewSample(len(e.tiers), e.capacity())
 	add := func(rank int, tenant *fairshare.Account, s *shape, z *placement.Size, gpus int) {
 		var pool cluster.Pool
-		if s.load > e.cfg.Opening && gang.KeepsWeights(s.lane) {
+		if s.load > e.cfg.Opening {
 			pool = s.pool(z)
 		}
 		sample.Add(rank, tenant, pool, gpus)

@@ -124,3 +124,37 @@ func TestReset_KeepsIsolationAndLeaksNothing(t *testing.T) {
 		t.Errorf("the keeper's descriptors and threads grew from %d to %d", before, after)
 	}
 }
+
+func TestReset_RetiresALaneWhoseMemoryIsHeld(t *testing.T) {
+	l, file := newLab(t), fmt.Sprint("/dev/shm/gangd-test-", os.Getpid())
+	defer os.Remove(file)
+	c := l.reachable(l.shell("shared", "false", "processes = \"node\"\nallow_overrides = [\"args\"]"))
+	c.User, c.Resources.MemoryMiB = "nobody", 256
+	l.start(c)
+	l.await("a request to be admitted", isAdmit)
+	if !l.runScript(1, "head -c 100M /dev/zero >local-file") {
+		t.Fatal("an ordinary file prevents reuse")
+	}
+	if _, err := l.driver.ExecTask(t.Context(), c.ID, []string{"/bin/true"}, patience); err == nil {
+		t.Error("Nomad can run a command between two gangs")
+	}
+	if l.runScript(2, "head -c 100M /dev/zero >"+file) {
+		t.Error("the next gang would have less memory")
+	}
+}
+
+// A released leader gives an idle lane its next order without admitting it again.
+func TestReset_ClosesWithoutAdmission(t *testing.T) {
+	for _, prefetch := range []bool{false, true} {
+		l := newLab(t)
+		c := l.reusableLane("")
+		l.runScript(1, "true")
+		if next := l.scriptRun(2, "true"); prefetch {
+			l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Prefetch{Prefetch: next}})
+		} else {
+			l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: next}})
+		}
+		l.await("that the lane has closed", isClosed)
+		l.destroy(c.ID)
+	}
+}

@@ -65,6 +65,7 @@ func (p *Pool) overcommitted(node string) (excess []*Lane) {
 		for _, gpu := range n.GPUs {
 			switch o := p.Holder(gpu.UUID); {
 			case o == nil || o.rec.UUIDs[0] != gpu.UUID || o.Resets() != resets || o.rec.Gang != "" || o.rec.State != gang.LaneIdle:
+			case !n.Free().Has(cluster.MaskOf(o.rec.GPUs)): // a gang of the same plan reuses or replaces it
 			case resets && o.Connected() && !n.Holds(left, o.rec.Need):
 				excess = append(excess, o)
 			default:

@@ -143,6 +143,9 @@ func (k *keeper) reply(ctx context.Context, r lane.Request) (lane.Reply, error) 
 		}
 		k.resetter.scripts.RLock()
 		defer k.resetter.scripts.RUnlock()
+		if k.resetter.vacant.Load() {
+			return lane.Reply{}, errors.New("the lane is idle, and is kept clean for its next gang")
+		}
 		command, err := k.hooks.Latest().Script(r.Command, k.parking.Env())
 		if err != nil {
 			return lane.Reply{}, err

@@ -58,6 +58,7 @@ func (k *keeper) prepare(ctx context.Context, a machine.Prepare) error {
 	} else if !a.Again && k.cfg.Resettable() && len(a.For.GetOverrides()) > 0 {
 		k.resetter.remember(k.cfg)
 	}
+	k.resetter.vacant.Store(false)
 	c, err := k.hooks.PrepareLane(ctx, a)
 	for local := 0; err == nil && k.cfg.Resident() && local < k.cfg.Ranks(); local++ {
 		err = k.ranks.startResident(ctx, c, local)

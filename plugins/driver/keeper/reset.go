@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gangd/gangd/plugins/driver/allocdir"
@@ -18,12 +19,17 @@ import (
 // resetTimeout bounds how long deleting a gang's files delays its end. A lane that needs longer closes instead.
 const resetTimeout = 3 * time.Second
 
+// memorySlack allows for the kernel's own memory, and for the delay of its statistics.
+const memorySlack = 8 << 20
+
 // resetter returns a lane to its state before its first gang, so that the hooks can prepare it again.
 type resetter struct {
 	hooks *launch.Chain
 	ranks *ranks
 	// scripts is held for reading by Nomad's commands, which can start at any time.
 	scripts sync.RWMutex
+	// vacant refuses them between two gangs.
+	vacant atomic.Bool
 
 	// The machine's states order all access to these.
 	baseline *allocdir.Baseline
@@ -65,7 +71,21 @@ func (r *resetter) restore() error {
 		return errors.New("it still has processes")
 	}
 	r.hooks.Reset()
-	return cmp.Or(r.ranks.spawner.Reset(), r.baseline.Restore())
+	r.vacant.Store(true)
+	return cmp.Or(r.ranks.spawner.Reset(), r.baseline.Restore(), r.checkMemory())
+}
+
+// checkMemory fails if what a gang has left in the host's shared memory would count against the next one's limit.
+func (r *resetter) checkMemory() error {
+	group, limit := r.ranks.group, r.ranks.cfg.MemoryBytes
+	if group.Memory == "" || limit == 0 {
+		return nil
+	}
+	held, err := group.UnreclaimableBytes()
+	if held > max(limit/100, memorySlack) {
+		return fmt.Errorf("%d MiB of its memory are still in use", held>>20)
+	}
+	return err
 }
 
 // resetLane performs a Reset among the actions. It precedes the report of the run's end, and notes

@@ -3,6 +3,7 @@ package hooks
 import (
 	"context"
 	"maps"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -10,7 +11,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// AllocID gives each later gang of a lane a NOMAD_ALLOC_ID of its own, because jobs name their files by it.
+// AllocID gives each later gang of a lane allocation and job IDs of its own, because jobs name their files by them.
 type AllocID struct{ launch.LaneOnly }
 
 func (AllocID) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {
@@ -18,6 +19,9 @@ func (AllocID) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneD
 		id, env := uuid.NewString(), make(map[string]string)
 		maps.Copy(env, d.Lane.Env)
 		env["NOMAD_ALLOC_ID"], env["NOMAD_SHORT_ALLOC_ID"] = id, id[:8]
+		for _, name := range []string{"NOMAD_JOB_ID", "NOMAD_JOB_NAME", "NOMAD_ALLOC_NAME"} {
+			env[name] = strings.Replace(env[name], d.Lane.JobID, d.Lane.JobID+"-"+id[:8], 1)
+		}
 		d.Lane.Env, d.Program.Env = env, env
 	}
 	return nil

@@ -130,8 +130,7 @@ func (m *Machine) begin(order *linkpb.KeeperOrder, r *linkpb.Run) {
 		}
 		return
 	}
-	if m.vacant() { // a released leader would wait for ready_timeout after a refusal
-		m.fail(ending{reason: "the lane was not prepared for gang " + r.GetGang()})
+	if m.closeIfVacant(r) {
 		return
 	}
 	if why := m.cannotBegin(r); why != "" {

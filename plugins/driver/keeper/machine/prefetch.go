@@ -24,7 +24,7 @@ type (
 )
 
 func (m *Machine) prefetch(run *linkpb.Run) {
-	if m.state != linkpb.LaneState_LANE_STATE_IDLE || m.vacant() {
+	if m.state != linkpb.LaneState_LANE_STATE_IDLE || m.closeIfVacant(run) {
 		return
 	}
 	if why := checkWorld(run, m.ranks, m.gpusPerRank); why != "" {

@@ -21,6 +21,15 @@ func (m *Machine) vacant() bool {
 	return m.resets() && m.state == linkpb.LaneState_LANE_STATE_IDLE && m.last != runner.Attempt{}
 }
 
+// closeIfVacant answers a released leader, which skips the admission, and would only time out after a refusal.
+func (m *Machine) closeIfVacant(run *linkpb.Run) bool {
+	vacant := m.vacant()
+	if vacant {
+		m.fail(ending{reason: "the lane was not prepared for gang " + run.GetGang()})
+	}
+	return vacant
+}
+
 // clear removes what the current run has left.
 func (m *Machine) clear() {
 	if m.resets() {

@@ -35,6 +35,9 @@ const (
 // is known to have reached all ranks waits for that.
 func (m *Machine) rank(e Event) {
 	if x, is := e.(Exited); is && x.Of != (runner.Attempt{}) && (!m.runs(x.Of) || m.run.leaving != nil) {
+		if m.runs(x.Of) && x.OutOfMemory { // probably why its peers failed
+			m.do(LogExit{x})
+		}
 		return // it was killed with its run, or is of one before
 	}
 	if m.ending != nil {
