@@ -218,7 +218,7 @@ func (t *terminal) showNode(n client.NodeStatus, levels []string) {
 		}
 		rows = append(rows, append([]string{
 			fmt.Sprint(g.Index), g.UUID, model, memory, fmt.Sprint(g.NUMA), fmt.Sprint(g.Island),
-			gangOn(g), short(g.Lane), faults, health(g),
+			gangOn(g), shortLane(g.Lane), faults, health(g),
 		}, telemetryCells(g.Telemetry)...))
 	}
 	t.section("GPUs", table(rows))

@@ -53,7 +53,7 @@ func parkingTable(lanes []client.LaneParking) string {
 			}
 			parked = append(parked, fmt.Sprintf("%s (%s)", m.Model, size))
 		}
-		rows = append(rows, []string{short(l.Lane), ranges(l.GPUs), budgetText(l.UsedBytes, l.BudgetBytes), activeModelText(l), strings.Join(parked, ", ")})
+		rows = append(rows, []string{shortLane(l.Lane), ranges(l.GPUs), budgetText(l.UsedBytes, l.BudgetBytes), activeModelText(l), strings.Join(parked, ", ")})
 	}
 	return table(rows)
 }

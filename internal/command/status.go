@@ -275,7 +275,7 @@ func placementRows(g client.Gang, domains map[string]string) [][]string {
 	for _, m := range g.Lanes {
 		rows = append(rows, append([]string{
 			fmt.Sprint(m.Member), m.NodeName, domains[m.Node], ranges(m.GPUs),
-			short(m.Lane), m.LaneState, short(m.Allocation),
+			shortLane(m.Lane), m.LaneState, short(m.Allocation),
 		}, telemetryCells(m.Telemetry)...))
 	}
 	return rows

@@ -55,3 +55,6 @@ func portTable(g client.Gang) string {
 	}
 	return table(rows)
 }
+
+// shortLane omits the installation's stamp, with which all lane IDs begin.
+func shortLane(id string) string { return short(id[strings.IndexByte(id, '-')+1:]) }

@@ -83,3 +83,15 @@ func TestReuse_MinWarmKeepsNoVacantLane(t *testing.T) {
 	w.pass(w.laneIdle + time.Second)
 	w.until(1, "the lanes close", func() bool { return len(w.core.lanes.All()) == 0 })
 }
+
+func TestReuse_AlternatingGangsKeepTheirLanes(t *testing.T) {
+	w, used := reuseWorld(t), make(map[gang.LaneID]bool)
+	for i := range 9 {
+		id := w.submitCommand(100 + i%3)
+		w.until(1, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
+		used[w.core.gangs.Get(id).Members()[0].Lane] = true
+	}
+	if len(used) != 3 {
+		t.Errorf("three kinds of gangs used %d lanes", len(used))
+	}
+}

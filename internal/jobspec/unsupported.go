@@ -3,7 +3,7 @@ package jobspec
 const (
 	useSecretEnv   = "pass secrets in env, and list their names in the meta key gangd_secret_env"
 	useLostAfter   = "set the meta key gangd_lost_after"
-	useRetries     = "gangd restarts the whole gang at once, and counts restarts without progress"
+	useRetries     = "gangd restarts the whole gang with its own backoff, and counts restarts without progress"
 	usePort        = "remove it; `gangd status` shows the address of each port in the network block"
 	noPrivileges   = "remove it; a gang runs as its tenant's user, without privileges on the host"
 	useHostNetwork = "remove it; a gang uses the node's network"

@@ -223,7 +223,7 @@ func (c *chooser) offerStart(z placement.Size) {
 		c.offer(&option{action: startNow, target: f, holds: e.calendar.HoldsOf(f.Members)})
 	}
 	if !c.lanes.evicts(e.calendar.HoldsOf(best.Members)) {
-		offer(best)
+		offer(c.besideVacantLanes(z, best))
 		return
 	}
 	c.declined = true
@@ -238,6 +238,32 @@ func (c *chooser) offerStart(z placement.Size) {
 	for _, f := range found {
 		offer(f)
 	}
+}
+
+// besideVacantLanes moves a placement that would close lanes without weights to other GPUs of its nodes, if it can.
+// Such lanes are not worth fragmenting another node.
+func (c *chooser) besideVacantLanes(z placement.Size, f *placement.Result) *placement.Result {
+	nodes, closes := c.e.cluster, false
+	mark := nodes.Mark()
+	for _, h := range c.e.calendar.HoldsOf(f.Members) {
+		n := h.Timeline.Node
+		for _, s := range n.Loaded() {
+			if !gang.KeepsWeights(s.Model) && n.Free().Has(s.GPUs) && s.Pool() != c.gang.shape.pool(&z) {
+				closes = closes || s.GPUs&h.GPUs != 0
+				nodes.Take(n, s.GPUs, gang.Need{})
+			}
+		}
+	}
+	var other *placement.Result
+	if closes {
+		other = c.fit(z)
+	}
+	nodes.Rollback(mark)
+	sameNode := func(a, b gang.Member) bool { return a.Node == b.Node }
+	if other == nil || !slices.EqualFunc(other.Members, f.Members, sameNode) || !c.asGood(other, f) || c.lanes.evicts(c.e.calendar.HoldsOf(other.Members)) {
+		return f
+	}
+	return other
 }
 
 // asGood reports whether a placement is no wider than another, and ends no later.

@@ -118,7 +118,7 @@ func (d *Draft) Attributes() []Attribute {
 			Doc: "The ID of the Nomad job that is the [template](template.md) of each member."},
 		{Name: "reuse", Set: decode.Into((*string)(&s.Reuse), decode.Text), Default: "`any`, or `tenant` with overrides",
 			Doc: "Whose gangs may reuse its [lanes](../start/concepts.md#warm-lanes): `any`, `tenant` or `never`. With `tenant`, it gets " +
-				"only lanes that no other tenant has used or ever will."},
+				"only lanes that no other tenant has used or ever will. A gang with overrides cannot have `any`."},
 		{Name: "params", Form: Object, Set: decode.Into(&s.Params, decode.Object),
 			NoMeta: "a job's program reads args, env and meta: use those",
 			Doc: "Passed unchanged to the runner, or in `GANGD_PARAMS` to a program with `protocol = \"none\"`. It can have 64 KiB as " +

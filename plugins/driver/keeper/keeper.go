@@ -230,7 +230,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 		actions := k.machine.Apply(now, e)
 		k.reportDiskPressure(ctx, now, actions)
 		k.keepPartialOutput(actions)
-		k.resetLane(now, actions)
+		actions = k.resetLane(actions)
 		k.publish() // before gangd can hear of it
 		for _, a := range actions {
 			if f, ok := a.(machine.Finish); ok {
@@ -263,7 +263,9 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.Report:
 		k.relay.send(now, a.KeeperReport)
 	case machine.Tell:
-		k.tell(now, a)
+		k.log.Info(a.Message)
+		k.journal.tell(now, a)
+		k.output.note(now, a.Message)
 	case machine.Prepare:
 		go func() { k.post(machine.Prepared{Err: k.prepare(ctx, a)}) }()
 	case machine.Prefetch:
@@ -317,12 +319,6 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 			k.post(machine.Gone{})
 		})
 	}
-}
-
-func (k *keeper) tell(now time.Time, t machine.Tell) {
-	k.log.Info(t.Message)
-	k.journal.tell(now, t)
-	k.output.note(now, t.Message)
 }
 
 // publish shows others what the machine is at.

@@ -90,9 +90,9 @@ func (r *resetter) checkMemory() error {
 
 // resetLane performs a Reset among the actions. It precedes the report of the run's end, and notes
 // a failure there, so that the leader gives no gang to a lane that is not clean.
-func (k *keeper) resetLane(now time.Time, actions []machine.Action) {
+func (k *keeper) resetLane(actions []machine.Action) []machine.Action {
 	if !slices.Contains(actions, machine.Action(machine.Reset{})) {
-		return
+		return actions
 	}
 	k.stopRun()
 	k.cancelStore() // frees its context
@@ -100,7 +100,8 @@ func (k *keeper) resetLane(now time.Time, actions []machine.Action) {
 	for _, a := range actions {
 		if report, _ := a.(machine.Report); report.GetEnded() != nil && err != nil {
 			report.GetEnded().Closing = true
-			k.tell(now, machine.Tell{Message: machine.Clip("The lane cannot be reused: "+err.Error(), machine.MaxMessageBytes)})
+			return append(actions, machine.Tell{Message: machine.Clip("The lane cannot be reused: "+err.Error(), machine.MaxMessageBytes)})
 		}
 	}
+	return actions
 }
