@@ -39,6 +39,7 @@ bind_addr            = "127.0.0.1"
 data_dir             = %q
 log_level            = "WARN"
 disable_update_check = true
+enable_debug         = true
 advertise {
   http = "127.0.0.1"
   rpc  = "127.0.0.1"
@@ -93,6 +94,9 @@ func TestLoadWithNomad(t *testing.T) {
 		sent     atomic.Int64
 		load     sync.WaitGroup
 	)
+	if *loadProfile != "" {
+		load.Go(func() { b.profileNomad(*loadProfile+".nomad", *loadFor/2) })
+	}
 	began := time.Now()
 	for left := *loadRunning; left > 0; left -= 50 {
 		accepted = append(accepted, b.submitWithRetries(strings.Repeat(timedGang("background"), min(left, 50)))...)
@@ -219,6 +223,17 @@ func (b *nomadBench) startNomad() string {
 		b.t.Fatalf("register the template: %v\n%s", err, out)
 	}
 	return rpc
+}
+
+// profileNomad writes a CPU profile of the server.
+func (b *nomadBench) profileNomad(file string, d time.Duration) {
+	profile, err := b.api.Agent().CPUProfile(nomadapi.PprofOptions{Seconds: int(d.Seconds())}, nil)
+	if err == nil {
+		err = os.WriteFile(file, profile, 0o600)
+	}
+	if err != nil {
+		b.t.Errorf("profile Nomad: %v", err)
+	}
 }
 
 // get returns the status code, or 0 without a valid response.
