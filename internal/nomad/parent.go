@@ -100,13 +100,15 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 		job.Meta = make(map[string]string)
 	}
 	job.Meta[metaVersion] = strconv.FormatUint(version, 10)
+	// Nomad visits every node, and starts with the job's first constraint. With the pin there, it
+	// checks nothing else on other nodes, and any other reason for a failure is the pinned node's.
+	job.Constraints = slices.Insert(job.Constraints, 0, api.NewConstraint("${node.unique.id}", "=", o.Node))
 
 	group := job.TaskGroups[0]
 	if group.EphemeralDisk != nil {
 		job.Meta[taskconfig.MetaDiskMiB] = strconv.Itoa(value(group.EphemeralDisk.SizeMB))
 	}
 	group.Count = new(1)
-	group.Constraints = append(group.Constraints, api.NewConstraint("${node.unique.id}", "=", o.Node))
 	group.RestartPolicy.Attempts = new(0)
 	group.ReschedulePolicy.Attempts = new(0)
 	group.ReschedulePolicy.Unlimited = new(false)

@@ -71,7 +71,8 @@ func TestBlockedLanesAreAttributed(t *testing.T) {
 	disk, memory := template("muchdisk", "true"), template("muchmemory", "true")
 	disk.TaskGroups[0].EphemeralDisk = &api.EphemeralDisk{SizeMB: new(1 << 30)}
 	memory.TaskGroups[0].Tasks[0].Resources.MemoryMB = new(1 << 30)
-	for job, mismatch := range map[*api.Job]bool{disk: true, memory: false} {
+	constrained := template("constrained", "true").Constrain(api.NewConstraint("${meta.leaf}", "=", "another"))
+	for job, mismatch := range map[*api.Job]bool{disk: true, memory: false, constrained: true} {
 		register(t, c, job)
 		opened := openLane(t, c, LaneOrder{Lane: "attributed", Template: *job.ID, Node: theNode(t, c).ID, UUIDs: gpus[:1]})
 		if e := until(w, "block", func(e LaneBlocked) bool { return e.Job == opened.Job }); e.Mismatch != mismatch {

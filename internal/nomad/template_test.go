@@ -243,8 +243,8 @@ func TestPinnedParent(t *testing.T) {
 	if *p.ID != "gangd.wan.4cf8a1b2.0l" || !reflect.DeepEqual(devices, []string{"gangd/gpu/GPU-a", "gangd/gpu/GPU-b"}) {
 		t.Errorf("parent %s with %v", *p.ID, devices)
 	}
-	if last := group.Constraints[len(group.Constraints)-1]; last.LTarget != "${node.unique.id}" || last.RTarget != "4cf8a1b2-77" || len(p.Constraints) != 1 {
-		t.Errorf("constraint %+v", last)
+	if c := p.Constraints; len(c) != 2 || *c[0] != *api.NewConstraint("${node.unique.id}", "=", "4cf8a1b2-77") || c[1].RTarget != "amd64" {
+		t.Errorf("constraints %+v, want the pin and then the template's", c)
 	}
 	if p.Meta[metaVersion] != "42" || p.JobModifyIndex != nil || p.Version != nil || p.Status != nil {
 		t.Errorf("meta %v, version %v", p.Meta, p.Version)
