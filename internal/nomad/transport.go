@@ -23,6 +23,8 @@ func newHTTPClient(conf *api.Config) (*http.Client, error) {
 	}
 	transport := cleanhttp.DefaultPooledTransport()
 	transport.MaxConnsPerHost = maxConnections
+	transport.MaxIdleConnsPerHost = maxConnections / 4 // lanes open in bursts
+	transport.DisableCompression = true
 	transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
 	transport.ForceAttemptHTTP2 = false
 	if address.Scheme == "unix" {
@@ -31,5 +33,17 @@ func newHTTPClient(conf *api.Config) (*http.Client, error) {
 		}
 	}
 	client := &http.Client{Transport: transport}
-	return client, api.ConfigureTLS(client, conf.TLSConfig)
+	err = api.ConfigureTLS(client, conf.TLSConfig)
+	client.Transport = uncompressed{transport}
+	return client, err
+}
+
+// uncompressed withdraws the API client's request for gzip. Nomad would allocate a compressor
+// of about 1 MB for each response, and flush it twice for each batch of events.
+type uncompressed struct{ http.RoundTripper }
+
+func (u uncompressed) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.Header.Del("Accept-Encoding")
+	return u.RoundTripper.RoundTrip(r)
 }

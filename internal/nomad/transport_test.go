@@ -23,7 +23,10 @@ func TestClient_ConnectionLimit(t *testing.T) {
 			var waiting, done sync.WaitGroup
 			waiting.Add(requests)
 			var opened atomic.Int32
-			server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if encoding := r.Header.Get("Accept-Encoding"); encoding != "" {
+					t.Errorf("the client asks for %s", encoding)
+				}
 				waiting.Wait()
 				fmt.Fprint(w, "{}")
 			}))
