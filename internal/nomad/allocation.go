@@ -59,12 +59,11 @@ func (a Allocation) Ended() bool {
 
 // allocationWire is what lists and events have in common.
 type allocationWire struct {
-	ID, JobID, NodeID                 string
-	ClientStatus, ClientDescription   string
-	DesiredStatus, DesiredDescription string
-	PreemptedByAllocation             string
-	TaskStates                        map[string]taskWire
-	CreateIndex                       uint64
+	foreignWire
+	ClientDescription, DesiredDescription string
+	PreemptedByAllocation                 string
+	TaskStates                            map[string]taskWire
+	CreateIndex                           uint64
 }
 
 type taskWire struct {

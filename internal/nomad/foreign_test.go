@@ -1,7 +1,6 @@
 package nomad
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -36,9 +35,12 @@ const recordedAllocation = `{"Allocation": {"ID": "6a8f1d9e-1c2b-4d3e-8f90-01234
 func TestForeignAllocationsAreCountedFromRecordedEvents(t *testing.T) {
 	tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), others: newCensus("default")}
 	tr.told.foreign = 21
-	node, err := tr.translate(rawEvent{Topic: topicNode, Type: "NodeRegistration", Index: 7, Payload: json.RawMessage(recordedNode)})
-	if n, ok := node.(NodeChanged); err != nil || !ok || n.CPUMHz != 4700 || n.CoreMHz != 2400 || n.MemoryMiB != 24000 || !reflect.DeepEqual(n.Foreign, Foreign{}) {
-		t.Fatalf("the node: %+v, %v", node, err)
+	recorded := func(index uint64, payload string) rawEvent {
+		return streamed(fmt.Appendf(nil, `{"Events":[{"Index":%d,"Payload":%s}]}`, index, inLine(payload)))[0]
+	}
+	node := tr.translate(recorded(7, recordedNode))
+	if n, ok := node.(NodeChanged); !ok || n.CPUMHz != 4700 || n.CoreMHz != 2400 || n.MemoryMiB != 24000 || !reflect.DeepEqual(n.Foreign, Foreign{}) {
+		t.Fatalf("the node: %+v", node)
 	}
 	want := Foreign{CPUMHz: 950, MemoryMiB: 2080, Devices: map[string]string{"GPU-0": "notebook"}, Occupied: true}
 	for _, step := range []struct {
@@ -53,10 +55,7 @@ func TestForeignAllocationsAreCountedFromRecordedEvents(t *testing.T) {
 		{"it ends", "complete", 24, true, Foreign{}},
 		{"it is told again", "complete", 25, false, Foreign{}},
 	} {
-		event, err := tr.foreignEvent(rawEvent{Topic: topicAllocation, Index: step.index, Payload: json.RawMessage(fmt.Sprintf(recordedAllocation, step.status))})
-		if err != nil {
-			t.Fatal(err)
-		}
+		event := tr.foreignEvent(recorded(step.index, fmt.Sprintf(recordedAllocation, step.status)))
 		n, told := event.(NodeChanged)
 		if told != step.tells || told && (!reflect.DeepEqual(n.Foreign, step.want) || n.CPUMHz != 4700) {
 			t.Errorf("%s: %+v", step.what, event)

@@ -53,14 +53,10 @@ func FuzzEvents(f *testing.F) {
 		tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), others: newCensus("default")}
 		for _, of := range []struct {
 			lines     []byte
-			translate func(rawEvent) (Event, error)
+			translate func(rawEvent) Event
 		}{{own, tr.translate}, {foreign, tr.foreignEvent}} {
 			for _, raw := range streamed(of.lines) {
-				event, err := of.translate(raw)
-				if err != nil {
-					break // the stream is opened anew
-				}
-				checkEvent(t, event)
+				checkEvent(t, of.translate(raw))
 			}
 		}
 		checkCensus(t, tr.others)
@@ -69,13 +65,13 @@ func FuzzEvents(f *testing.F) {
 
 // streamed are the events of a stream up to where it cannot be read.
 func streamed(lines []byte) (all []rawEvent) {
-	s := &stream{batches: make(chan batch, 1)}
 	for line := range bytes.Lines(lines) {
+		s := &stream{own: make(chan batch, 1), all: make(chan batch, 1)}
 		if s.take(line) != nil {
 			return all
 		}
 		select {
-		case b := <-s.batches:
+		case b := <-s.all:
 			all = append(all, b.Events...)
 		default:
 		}

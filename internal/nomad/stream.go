@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/nomad/api"
@@ -23,8 +23,6 @@ const (
 	typeNodeDeregistration = "NodeDeregistration"
 
 	streamPath = "/v1/event/stream?topic=" + topicNode + "&topic=" + topicAllocation + "&topic=" + topicEvaluation + "&topic=" + topicJob
-	// foreignPath is of what happens to allocations in other namespaces, too.
-	foreignPath = "/v1/event/stream?topic=" + topicAllocation + "&topic=" + topicJob + "&topic=" + topicEvaluation
 )
 
 const (
@@ -41,14 +39,18 @@ const (
 	openPatience = time.Second
 )
 
-// rawEvent is one event of the stream. Payloads are decoded only where they
-// are of interest, and only as far: the types of Nomad's servers are not those
-// of its API.
+// rawEvent is one event of the stream. Payloads have only the fields of interest: the types of
+// Nomad's servers are not those of its API.
 type rawEvent struct {
-	Topic, Type, Key string
-	FilterKeys       []string
-	Index            uint64
-	Payload          json.RawMessage
+	Topic, Type, Key, Namespace string
+	FilterKeys                  []string
+	Index                       uint64
+	Payload                     struct {
+		Node       *nodeWire
+		Allocation *allocationWire
+		Evaluation *evaluationWire
+		Job        *jobWire
+	}
 }
 
 type batch struct {
@@ -58,57 +60,63 @@ type batch struct {
 
 // stream is a subscription that reads ahead.
 type stream struct {
-	// batches is closed when the stream ends; err then says why.
-	batches chan batch
-	err     error
-	opened  chan struct{}
-	once    sync.Once
-	// observe, if set, sees each batch as it arrives.
+	// own has the events of nodes and of the home namespace. It is closed when the stream ends;
+	// err then says why.
+	own  chan batch
+	home string
+	// all has the events of every namespace, so that they can wait without delaying lanes.
+	all chan batch
+	err error
+	// observe, if set, sees each batch of own as it arrives.
 	observe func(batch)
 }
 
 var errTooSlow = errors.New("event buffer overflowed")
 
-// subscribe opens a stream of a namespace in the background; it ends with ctx.
-func (c *Client) subscribe(ctx context.Context, path, namespace string) *stream {
-	s := &stream{batches: make(chan batch, maxBatches), opened: make(chan struct{})}
-	stop := func() {}
-	if path == streamPath {
-		s.observe, stop = c.recent.observe, c.recent.follow()
+// subscribe opens a stream that ends with ctx, and waits briefly for its first line. One stream
+// serves all purposes, because Nomad encodes each event again for each subscriber.
+func (c *Client) subscribe(ctx context.Context) (*stream, error) {
+	namespace, err := c.streamScope(ctx)
+	if err != nil {
+		return nil, err
 	}
+	s := &stream{own: make(chan batch, maxBatches), all: make(chan batch, maxBatches), home: c.namespace, observe: c.recent.observe}
+	opening, opened := context.WithTimeout(ctx, openPatience)
+	stop := c.recent.follow()
 	go func() {
-		defer close(s.batches)
+		defer close(s.own)
 		defer stop()
-		defer s.markOpen() // nobody is to wait for one that failed
-		if s.err = s.read(ctx, c.api, path, namespace); s.err != nil {
-			s.err = fmt.Errorf("read Nomad's events: %w", s.err)
-		}
+		defer opened()
+		s.err = fmt.Errorf("read Nomad's events: %w", s.read(ctx, c.api, namespace, opened))
 	}()
-	return s
+	<-opening.Done()
+	return s, nil
 }
 
-func (s *stream) markOpen() { s.once.Do(func() { close(s.opened) }) }
-
-// awaitOpen waits for the first word of each stream, but not for long.
-func awaitOpen(ctx context.Context, streams ...*stream) {
-	ctx, cancel := context.WithTimeout(ctx, openPatience)
-	defer cancel()
-	for _, s := range streams {
-		select {
-		case <-s.opened:
-		case <-ctx.Done():
+// streamScope names gangd's namespace if that does not exist yet: recent Nomad versions expand
+// the wildcard only once. Other namespaces are then left to the reconciler.
+func (c *Client) streamScope(ctx context.Context) (string, error) {
+	if c.namespace != api.DefaultNamespace {
+		opts, cancel := query(ctx, requestTimeout)
+		defer cancel()
+		if _, _, err := c.api.Namespaces().Info(c.namespace, opts); isNotFound(err) {
+			return c.namespace, nil
+		} else if err != nil {
+			return "", fmt.Errorf("read namespace %q: %w", c.namespace, err)
 		}
 	}
+	return c.scope(), nil
 }
 
-func (s *stream) read(ctx context.Context, client *api.Client, path, namespace string) error {
+// read returns why the stream ended.
+func (s *stream) read(ctx context.Context, client *api.Client, namespace string, opened func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(streamSilence, func() {
 		cancel(fmt.Errorf("no events or heartbeats for %s", streamSilence))
 	})
 	defer silence.Stop()
-	body, err := client.Raw().Response(path, (&api.QueryOptions{Namespace: namespace}).WithContext(ctx))
+	body, err := client.Raw().Response(streamPath, (&api.QueryOptions{Namespace: namespace}).WithContext(ctx))
 	if err != nil {
 		return errors.Join(context.Cause(ctx), err)
 	}
@@ -117,7 +125,7 @@ func (s *stream) read(ctx context.Context, client *api.Client, path, namespace s
 	lines.Buffer(make([]byte, 64<<10), maxBatchBytes)
 	for lines.Scan() {
 		silence.Reset(streamSilence)
-		s.markOpen()
+		opened()
 		if err := s.take(lines.Bytes()); err != nil {
 			return err
 		}
@@ -139,13 +147,14 @@ func (s *stream) take(line []byte) error {
 	if len(b.Events) == 0 {
 		return nil // a heartbeat
 	}
+	if len(s.own) == cap(s.own) || len(s.all) == cap(s.all) {
+		return errTooSlow
+	}
+	s.all <- b
+	b.Events = slices.DeleteFunc(slices.Clone(b.Events), func(e rawEvent) bool { return e.Namespace != "" && e.Namespace != s.home })
 	if s.observe != nil {
 		s.observe(b)
 	}
-	select {
-	case s.batches <- b:
-		return nil
-	default:
-		return errTooSlow
-	}
+	s.own <- b
+	return nil
 }

@@ -173,7 +173,7 @@ func TestMessageTellsTheCause(t *testing.T) {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
-	lost := allocationWire{ClientStatus: ClientLost, ClientDescription: "alloc is lost", TaskStates: map[string]taskWire{"m": {Events: []taskEvent{started}}}}
+	lost := allocationWire{foreignWire: foreignWire{ClientStatus: ClientLost}, ClientDescription: "alloc is lost", TaskStates: map[string]taskWire{"m": {Events: []taskEvent{started}}}}
 	stopped := allocationWire{DesiredDescription: "job stopped"}
 	preempted := allocationWire{
 		DesiredDescription: "Preempted by alloc ID 1f2e", PreemptedByAllocation: "1f2e",

@@ -2,7 +2,6 @@ package nomad
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -117,11 +116,12 @@ func (c *Client) WatchFails() bool { return c.watchFails.Load() }
 func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// The streams are opened before the lists are read, so that no change falls
+	// The stream is opened before the lists are read, so that no change falls
 	// between: Nomad keeps only its last 100 events for those who come late.
-	stream := c.subscribe(ctx, streamPath, c.namespace)
-	foreign := c.subscribe(ctx, foreignPath, c.scope())
-	awaitOpen(ctx, stream, foreign)
+	stream, err := c.subscribe(ctx)
+	if err != nil {
+		return err
+	}
 	t, all, err := c.resync(ctx)
 	if err == nil {
 		_, err = c.complete(ctx, all)
@@ -137,8 +137,9 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 		var open bool
 		translate := t.translate
 		select {
-		case batch, open = <-stream.batches:
+		case batch, open = <-stream.own:
 			if !open {
+				c.narrow(stream.err)
 				return stream.err
 			}
 		case list := <-blocked.lists:
@@ -151,20 +152,13 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 			others.start(ctx)
 		case list := <-others.result:
 			others.finish(list, t, emit)
-		case batch, open = <-others.unlessListing(foreign.batches):
-			if !open {
-				c.narrow(foreign.err)
-				return foreign.err
-			}
+		case batch = <-others.unlessListing(stream.all):
 			others.observe(batch)
 			blocked.observe(batch)
 			translate = t.foreignEvent
 		}
 		for _, raw := range batch.Events {
-			event, err := translate(raw)
-			if err == nil {
-				event, err = c.complete(ctx, event)
-			}
+			event, err := c.complete(ctx, translate(raw))
 			if err != nil {
 				return err
 			}
@@ -243,48 +237,20 @@ type translator struct {
 }
 
 // translate returns nil for what is of no interest.
-func (t *translator) translate(raw rawEvent) (event Event, err error) {
-	var payload struct {
-		Node       *nodeWire
-		Allocation *allocationWire
-		Evaluation *evaluationWire
-		Job        *jobWire
-	}
-	if !t.interesting(raw) {
-		return nil, nil
-	}
-	if err := json.Unmarshal(raw.Payload, &payload); err != nil {
-		return nil, fmt.Errorf("read Nomad's event %s %s at index %d: %w", raw.Topic, raw.Type, raw.Index, err)
-	}
-	switch {
-	case payload.Node != nil:
-		return t.nodeEvent(raw, payload.Node), nil
-	case payload.Allocation != nil:
-		if a, ok := payload.Allocation.allocation(); ok {
-			return AllocationChanged{a}, nil
+func (t *translator) translate(raw rawEvent) Event {
+	switch p := raw.Payload; {
+	case p.Node != nil && raw.Index > t.told.nodes:
+		return t.nodeEvent(raw, p.Node)
+	case p.Allocation != nil && raw.Index > t.told.allocations:
+		if a, ok := p.Allocation.allocation(); ok {
+			return AllocationChanged{a}
 		}
-	case payload.Evaluation != nil:
-		return t.evaluationEvent(raw, payload.Evaluation), nil
-	case payload.Job != nil:
-		return jobEvent(payload.Job), nil
+	case p.Evaluation != nil:
+		return t.evaluationEvent(raw, p.Evaluation)
+	case p.Job != nil && raw.Index > t.told.jobs:
+		return jobEvent(p.Job)
 	}
-	return nil, nil
-}
-
-// interesting tells whether an event is worth decoding: in a shared cluster
-// most are of other jobs.
-func (t *translator) interesting(raw rawEvent) bool {
-	switch raw.Topic {
-	case topicNode:
-		return raw.Index > t.told.nodes
-	case topicJob:
-		return raw.Index > t.told.jobs
-	case topicAllocation:
-		return raw.Index > t.told.allocations && ofLane(raw)
-	case topicEvaluation:
-		return raw.Index > min(t.told.jobs, t.told.evaluations) && ofLane(raw)
-	}
-	return false
+	return nil
 }
 
 func ofLane(raw rawEvent) bool {
@@ -329,24 +295,17 @@ func (t *translator) node(wire *nodeWire) Node {
 
 // foreignEvent returns nil unless what other jobs hold of a node with GPUs has
 // changed.
-func (t *translator) foreignEvent(raw rawEvent) (Event, error) {
-	if raw.Topic != topicAllocation || raw.Index <= t.told.foreign {
-		return nil, nil
+func (t *translator) foreignEvent(raw rawEvent) Event {
+	if raw.Payload.Allocation == nil || raw.Index <= t.told.foreign {
+		return nil
 	}
-	var payload struct{ Allocation *foreignWire }
-	if err := json.Unmarshal(raw.Payload, &payload); err != nil {
-		return nil, fmt.Errorf("read Nomad's event %s %s at index %d: %w", raw.Topic, raw.Type, raw.Index, err)
-	}
-	if payload.Allocation == nil {
-		return nil, nil
-	}
-	n, has := t.withGPUs[t.others.take(payload.Allocation)]
+	n, has := t.withGPUs[t.others.take(&raw.Payload.Allocation.foreignWire)]
 	if !has {
-		return nil, nil
+		return nil
 	}
 	n.Foreign = t.others.on(n.ID)
 	t.withGPUs[n.ID] = n
-	return NodeChanged{n}, nil
+	return NodeChanged{n}
 }
 
 func (t *translator) evaluationEvent(raw rawEvent, e *evaluationWire) Event {

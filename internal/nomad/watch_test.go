@@ -278,3 +278,24 @@ func TestWatchOutlivesTheServer(t *testing.T) {
 		return len(e.Lanes) == 1 && e.Lanes[0].Lane == order.Lane && len(e.Lanes[0].Children) == 1
 	})
 }
+
+func TestWatch_FollowsOnlyItsOwnNamespace(t *testing.T) {
+	home, late := open(t, nomadAgent(t)), open(t, nomadAgent(t))
+	late.namespace = "late"
+	late.api.SetNamespace(late.namespace)
+	before := watch(t, late)
+	until(before, "resync", func(Resync) bool { return true })
+	if _, err := home.api.Namespaces().Register(&api.Namespace{Name: late.namespace}, nil); err != nil {
+		t.Fatal(err)
+	}
+	after := watch(t, late)
+	until(after, "resync", func(Resync) bool { return true })
+
+	register(t, home, template("theirs", "true"))
+	register(t, late, template("ours", "true"))
+	for _, w := range []*watcher{before, after} {
+		if first := until(w, "template", func(TemplateChanged) bool { return true }); first.Name != "ours" {
+			t.Errorf("saw template %q of another namespace", first.Name)
+		}
+	}
+}
