@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"time"
 
@@ -34,8 +35,7 @@ const (
 	// a heartbeat every 30 s; one may be lost.
 	streamSilence = 75 * time.Second
 	// openPatience is how long the first word of a stream is waited for. Nomad
-	// sends nothing, not even headers, before it has an event; it begins with
-	// those that it still has.
+	// sends nothing, not even headers, before it has an event.
 	openPatience = time.Second
 )
 
@@ -65,8 +65,9 @@ type stream struct {
 	own  chan batch
 	home string
 	// all has the events of every namespace, so that they can wait without delaying lanes.
-	all chan batch
-	err error
+	all    chan batch
+	err    error
+	cancel func()
 	// observe, if set, sees each batch of own as it arrives.
 	observe func(batch)
 }
@@ -80,17 +81,31 @@ func (c *Client) subscribe(ctx context.Context) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
+	// By default, a stream starts at Nomad's oldest event, and breaks if that is evicted before
+	// it is sent, which is likely under load. An index beyond the end selects the newest.
+	s, answered := c.openStream(ctx, api.QueryOptions{Namespace: namespace, WaitIndex: math.MaxInt64})
+	if !answered {
+		// The subscription may begin after the caller's lists, so it needs the older events.
+		s.cancel()
+		s, _ = c.openStream(ctx, api.QueryOptions{Namespace: namespace})
+	}
+	return s, nil
+}
+
+// openStream reports whether the stream sent a line or failed within openPatience.
+func (c *Client) openStream(ctx context.Context, opts api.QueryOptions) (*stream, bool) {
 	s := &stream{own: make(chan batch, maxBatches), all: make(chan batch, maxBatches), home: c.namespace, observe: c.recent.observe}
+	ctx, s.cancel = context.WithCancel(ctx)
 	opening, opened := context.WithTimeout(ctx, openPatience)
 	stop := c.recent.follow()
 	go func() {
 		defer close(s.own)
 		defer stop()
 		defer opened()
-		s.err = fmt.Errorf("read Nomad's events: %w", s.read(ctx, c.api, namespace, opened))
+		s.err = fmt.Errorf("read Nomad's events: %w", s.read(ctx, c.api, opts, opened))
 	}()
 	<-opening.Done()
-	return s, nil
+	return s, !errors.Is(opening.Err(), context.DeadlineExceeded)
 }
 
 // streamScope names gangd's namespace if that does not exist yet: recent Nomad versions expand
@@ -109,14 +124,14 @@ func (c *Client) streamScope(ctx context.Context) (string, error) {
 }
 
 // read returns why the stream ended.
-func (s *stream) read(ctx context.Context, client *api.Client, namespace string, opened func()) error {
+func (s *stream) read(ctx context.Context, client *api.Client, opts api.QueryOptions, opened func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(streamSilence, func() {
 		cancel(fmt.Errorf("no events or heartbeats for %s", streamSilence))
 	})
 	defer silence.Stop()
-	body, err := client.Raw().Response(streamPath, (&api.QueryOptions{Namespace: namespace}).WithContext(ctx))
+	body, err := client.Raw().Response(streamPath, opts.WithContext(ctx))
 	if err != nil {
 		return errors.Join(context.Cause(ctx), err)
 	}
@@ -139,6 +154,9 @@ func (s *stream) read(ctx context.Context, client *api.Client, namespace string,
 func (s *stream) take(line []byte) error {
 	if line = bytes.TrimSpace(line); len(line) == 0 {
 		return nil
+	}
+	if line[0] != '{' { // Nomad ends a stream with its error as plain text
+		return fmt.Errorf("%.200s", line)
 	}
 	var b batch
 	if err := json.Unmarshal(line, &b); err != nil {
