@@ -197,10 +197,15 @@ func newNomadBench(t *testing.T) *nomadBench {
 		b.sims = append(b.sims, sim)
 	}
 	b.address = leader // only its metrics count the nodes
-	b.await("all nodes are ready", func() bool {
-		time.Sleep(500 * time.Millisecond) // faster scrapes would dominate the leader's CPU time
-		return b.ready() == *loadNodes-1
-	}, b.unready)
+	// Registration can take minutes on a busy machine, so only a lack of progress times out.
+	for ready := 0; ready < *loadNodes-1; {
+		before := ready
+		b.await("more nodes are ready", func() bool {
+			time.Sleep(500 * time.Millisecond) // faster scrapes would dominate the leader's CPU time
+			ready = b.ready()
+			return ready > before
+		}, b.unready)
+	}
 	b.address = follower
 	return b
 }
