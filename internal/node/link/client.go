@@ -277,42 +277,29 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 	cache := cmp.Or[Cache](n.Cache, noCache{})
 	checks := newChecker(n.Check)
 	pump := func(ctx context.Context, send func(*linkpb.NodeReport) error) error {
-		hello := func() error {
-			return send(&linkpb.NodeReport{Hello: n.Hello(), Cache: encodeReport(cache.Report())})
+		hello := func() *linkpb.NodeReport {
+			return &linkpb.NodeReport{Hello: n.Hello(), Cache: encodeReport(cache.Report())}
 		}
-		if err := hello(); err != nil {
-			return err
-		}
-		tick := time.NewTimer(rand.N(interval)) // so that nodes which came together do not beat together
+		err := send(hello())
+		tick := time.NewTimer(untilSlot(rand.N(interval))) // so that nodes which came together do not beat together
 		defer tick.Stop()
-		beat := new(linkpb.NodeReport)
-		for {
-			if err := send(beat); err != nil {
-				return err
-			}
+		for ; err == nil; tick.Reset(untilSlot(interval)) { // any report is a heartbeat
 			select {
 			case <-tick.C:
-				tick.Reset(interval)
-			case <-cache.Changed():
-				if err := send(&linkpb.NodeReport{Cache: encodeReport(cache.Report())}); err != nil {
-					return err
-				}
-			case result := <-checks.results:
-				if err := send(&linkpb.NodeReport{Checked: result}); err != nil {
-					return err
-				}
+				err = send(new(linkpb.NodeReport))
 			case samples := <-n.Samples:
-				if err := send(&linkpb.NodeReport{Samples: samples}); err != nil {
-					return err
-				}
+				err = send(&linkpb.NodeReport{Samples: samples})
+			case <-cache.Changed():
+				err = send(&linkpb.NodeReport{Cache: encodeReport(cache.Report())})
+			case result := <-checks.results:
+				err = send(&linkpb.NodeReport{Checked: result})
 			case <-n.Changed:
-				if err := hello(); err != nil {
-					return err
-				}
+				err = send(hello())
 			case <-ctx.Done():
 				return nil
 			}
 		}
+		return err
 	}
 	return run(ctx, cfg, endpoint[linkpb.NodeReport, linkpb.NodeOrder]{
 		name: "node",
@@ -413,9 +400,7 @@ func RunKeeper(ctx context.Context, cfg ClientConfig, hello func() *linkpb.Admit
 		pump:   keeperPump(hello, out),
 		leader: (*linkpb.KeeperOrder).GetLeader,
 		deliver: deliverExecs(cfg, func(ctx context.Context, o *linkpb.KeeperOrder) {
-			if o.GetLease() != nil || o.GetLeader() != nil {
-				out.beat()
-			}
+			out.answer(o)
 			select {
 			case orders <- o:
 			case <-ctx.Done():

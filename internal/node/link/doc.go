@@ -68,9 +68,11 @@ const (
 	maxHostGPUs  = 4 * cluster.MaxGPUsPerNode
 	maxKnownGPUs = 1 << 16
 	// quietRenewals is how many renewals in a row may pass without a word on the stream of a driver
-	// plugin, which beats, or of a keeper, which answers each: other processes of its host may live,
+	// plugin, which beats, or of a keeper, which is asked to answer: other processes of its host may live,
 	// but this one is frozen. Times would not do: after a pause of this agent all are long ago.
 	quietRenewals = 4
+	// unaskedRenewals pass after a keeper's last message before it is asked. Its driver plugin shows that the host is alive.
+	unaskedRenewals = 4
 	// A device plugin tells a change at once, again within retellFirst, and then within retellSlower times as long
 	// each time, up to retellMost: the agent that was told may be gone a moment later. Between them it
 	// has no connection: there would be thousands on which nothing is said. Where a GPU has fallen ill it

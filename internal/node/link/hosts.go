@@ -1,6 +1,7 @@
 package link
 
 import (
+	"container/list"
 	"context"
 	"slices"
 	"time"
@@ -21,6 +22,7 @@ type host struct {
 	heard  time.Time
 	asked  time.Time // when its keepers were asked for a sign of life last
 	silent bool
+	place  *list.Element // in hosts.byHeard, or nil
 	// driver is the latest stream of its driver plugin, or nil once that has ended.
 	driver *driverStream
 }
@@ -30,11 +32,16 @@ type hosts struct {
 	byUUID map[string]*host
 	// known are those that are found by a GPU: there are far fewer than GPUs.
 	known map[*host]bool
+	// byHeard has the hosts that are not silent, the least recently heard first.
+	byHeard *list.List
 	// forgot: one that was silent is not here any more.
 	forgot bool
+	swept  time.Time // the last search for hosts to forget
 }
 
-func newHosts() hosts { return hosts{byUUID: make(map[string]*host), known: make(map[*host]bool)} }
+func newHosts() hosts {
+	return hosts{byUUID: make(map[string]*host), known: make(map[*host]bool), byHeard: list.New()}
+}
 
 // of returns the host that has one of the GPUs; nil where none is known.
 func (all hosts) of(uuids []string) *host {
@@ -109,8 +116,7 @@ func (s *Server) rejoin(h *host, uuids []string) *host {
 // hear notes a sign of life.
 func (s *Server) hear(h *host) {
 	s.mu.Lock()
-	h.heard = time.Now()
-	s.heardInTerm = h.heard
+	s.noteHeard(h)
 	back := h.silent
 	s.mu.Unlock()
 	if !back {
@@ -121,11 +127,21 @@ func (s *Server) hear(h *host) {
 	s.mu.Lock()
 	back = h.silent
 	h.silent = false
+	s.noteHeard(h) // it may have left byHeard during the wait for tell
 	uuids := slices.Clone(h.uuids)
 	s.mu.Unlock()
 	if back {
 		s.observe(HostHeard{uuids})
 	}
+}
+
+func (s *Server) noteHeard(h *host) {
+	h.heard = time.Now()
+	s.heardInTerm = h.heard
+	if h.place == nil {
+		h.place = s.hosts.byHeard.PushBack(h)
+	}
+	s.hosts.byHeard.MoveToBack(h.place)
 }
 
 // LastHeard returns when something was last heard from the host with this GPU.
@@ -205,13 +221,19 @@ func (s *Server) silentSince(then time.Time) [][]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var out [][]string
-	for h := range s.hosts.known {
-		switch {
-		case !h.silent && h.heard.Before(then):
+	for s.hosts.anyBefore(then) {
+		h := s.hosts.byHeard.Remove(s.hosts.byHeard.Front()).(*host)
+		if h.place = nil; h.found > 0 && !h.silent {
 			h.silent = true
 			out = append(out, slices.Clone(h.uuids))
-		case h.silent && h.heard.Before(then.Add(-forgetAfter)):
-			s.hosts.forgetHost(h)
+		}
+	}
+	if then.Sub(s.hosts.swept) >= time.Minute {
+		s.hosts.swept = then
+		for h := range s.hosts.known {
+			if h.silent && h.heard.Before(then.Add(-forgetAfter)) {
+				s.hosts.forgetHost(h)
+			}
 		}
 	}
 	if over := len(s.hosts.byUUID) - maxKnownGPUs; over > 0 {
@@ -245,12 +267,8 @@ func (s *Server) askKeepers(now time.Time) {
 
 // anyBefore reports whether a host that is not silent was last heard before then.
 func (all *hosts) anyBefore(then time.Time) bool {
-	for h := range all.known {
-		if !h.silent && h.heard.Before(then) {
-			return true
-		}
-	}
-	return false
+	first := all.byHeard.Front()
+	return first != nil && first.Value.(*host).heard.Before(then)
 }
 
 // forget has nobody found by a GPU.

@@ -87,7 +87,8 @@ func idle() (*Server, *recorder) {
 func age(s *Server, by time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, h := range s.hosts.byUUID {
+	for e := s.hosts.byHeard.Front(); e != nil; e = e.Next() {
+		h := e.Value.(*host)
 		h.heard = h.heard.Add(-by)
 	}
 }

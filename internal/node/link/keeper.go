@@ -155,11 +155,12 @@ func (s *Server) keeperOrders(k *keeperStream, restart <-chan struct{}, stream g
 		ask:      k.ask,
 		restart:  restart,
 		leader:   leader,
-		renew: func(l *linkpb.Leader) *linkpb.KeeperOrder {
+		unasked:  unaskedRenewals,
+		renew: func(l *linkpb.Leader, wantAnswer bool) *linkpb.KeeperOrder {
 			if !k.admitted.Load() {
 				return leader(l)
 			}
-			return &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: uint32(Lease.Milliseconds())}}}
+			return &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: uint32(Lease.Milliseconds()), NoAnswer: !wantAnswer}}}
 		},
 	})
 }

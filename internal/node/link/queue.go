@@ -62,8 +62,11 @@ func (q *Queue) Put(r *linkpb.KeeperReport) {
 	mailbox.Notify(q.changed)
 }
 
-// beat has the keeper give a sign of life, unless it says something anyhow.
-func (q *Queue) beat() {
+// answer sends a heartbeat if the order asks for one and no report is waiting.
+func (q *Queue) answer(o *linkpb.KeeperOrder) {
+	if o.GetLeader() == nil && (o.GetLease() == nil || o.GetLease().NoAnswer) {
+		return
+	}
 	q.mu.Lock()
 	if len(q.reports) == 0 && !q.closed {
 		q.reports = append(q.reports, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Beat{Beat: &linkpb.KeeperBeat{}}})

@@ -334,8 +334,10 @@ type writer[O any] struct {
 	leader  func(*linkpb.Leader) *O
 	// renew gives what is said each renewInterval, and when ask has something.
 	// Where it is nil, that is who leads.
-	renew func(*linkpb.Leader) *O
+	renew func(l *linkpb.Leader, wantAnswer bool) *O
 	ask   <-chan struct{}
+	// unasked is how many renewals want no answer after the client was heard.
+	unasked int
 	// heard is set when something comes; nil for a device plugin, which has said all.
 	heard *atomic.Bool
 }
@@ -377,7 +379,7 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 	leader, changed := s.leaderNow()
 	err := w.send(w.leader(leader))
 	if w.renew == nil {
-		w.renew = w.leader
+		w.renew = func(l *linkpb.Leader, _ bool) *O { return w.leader(l) }
 	}
 	// A random phase spreads out streams that connected together.
 	renewal := time.NewTimer(rand.N(s.renewEvery))
@@ -385,14 +387,14 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 	for quiet := 0; err == nil; {
 		select {
 		case <-renewal.C:
-			renewal.Reset(s.renewEvery)
+			renewal.Reset(untilSlot(s.renewEvery))
 			if w.heard == nil || w.heard.Swap(false) {
 				quiet = 0
-			} else if quiet++; quiet >= s.quiet {
+			} else if quiet++; quiet-w.unasked >= s.quiet {
 				return errFrozen
 			}
 			leader, _ = s.leaderNow()
-			err = w.send(w.renew(leader))
+			err = w.send(w.renew(leader, quiet >= w.unasked))
 		case next := <-w.orders:
 			err = w.send(next)
 		case next := <-w.requests:
@@ -406,7 +408,7 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 			err = w.send(w.leader(leader))
 		case <-w.ask:
 			leader, _ = s.leaderNow()
-			err = w.send(w.renew(leader))
+			err = w.send(w.renew(leader, true))
 		}
 	}
 	return err

@@ -5656,8 +5656,10 @@ func (x *Refused) GetReason() string {
 
 // Lease renews the right to run of a keeper that is not autonomous. Only the leader's has a fence.
 type Lease struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LeaseMillis   uint32                 `protobuf:"varint,1,opt,name=lease_millis,json=leaseMillis,proto3" json:"lease_millis,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	LeaseMillis uint32                 `protobuf:"varint,1,opt,name=lease_millis,json=leaseMillis,proto3" json:"lease_millis,omitempty"`
+	// The keeper need not answer with a heartbeat. Older keepers answer anyway.
+	NoAnswer      bool `protobuf:"varint,2,opt,name=no_answer,json=noAnswer,proto3" json:"no_answer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5697,6 +5699,13 @@ func (x *Lease) GetLeaseMillis() uint32 {
 		return x.LeaseMillis
 	}
 	return 0
+}
+
+func (x *Lease) GetNoAnswer() bool {
+	if x != nil {
+		return x.NoAnswer
+	}
+	return false
 }
 
 // Run starts a member of a gang in a lane that is idle. It counts one rank a
@@ -7567,9 +7576,10 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06resume\x18\xd5\x02 \x01(\bR\x06resumeB\x11\n" +
 	"\x0f_max_run_millis\"!\n" +
 	"\aRefused\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\"G\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xb2\b\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\x12\x1b\n" +
+	"\tno_answer\x18\x02 \x01(\bR\bnoAnswer\"\xb2\b\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +

@@ -1,0 +1,80 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+type fakeKeeperStream struct {
+	linkpb.Link_KeeperServer
+	onLease func(*linkpb.Lease)
+}
+
+func (f fakeKeeperStream) Send(o *linkpb.KeeperOrder) error {
+	if o.GetLease() != nil {
+		f.onLease(o.GetLease())
+	}
+	return nil
+}
+
+func TestRenewals_ForAMinute(t *testing.T) {
+	for name, c := range map[string]struct {
+		answers  func(*linkpb.Lease) bool
+		maxAsked int
+		want     error
+	}{
+		"released keeper": {func(*linkpb.Lease) bool { return true }, 0, nil},
+		"current keeper":  {func(l *linkpb.Lease) bool { return !l.NoAnswer }, 10, nil},
+		"frozen keeper":   {func(*linkpb.Lease) bool { return false }, 4, errFrozen},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, _ := idle()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			k := &keeperStream{lifetime: newLifetime(ctx)}
+			k.admitted.Store(true)
+			last, asked := time.Now(), 0
+			err := s.keeperOrders(k, nil, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
+				if gap := time.Since(last); gap > 1200*time.Millisecond || l.LeaseMillis != 15000 { // as in all releases
+					t.Errorf("%s: got %v after %s", name, l, gap)
+				}
+				if last = time.Now(); !l.NoAnswer {
+					asked++
+				}
+				k.heard.Store(c.answers(l))
+			}})
+			if !errors.Is(err, c.want) || asked > c.maxAsked {
+				t.Errorf("%s: ended with %v after %d requests for an answer, want %v after at most %d", name, err, asked, c.want, c.maxAsked)
+			}
+		})
+	}
+}
+
+// Released agents never set no_answer, and disconnect a keeper that does not answer.
+func TestRunKeeper_AnswersUnlessExcused(t *testing.T) {
+	for _, excused := range []bool{false, true} {
+		out := NewQueue(1)
+		out.answer(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: 15000, NoAnswer: excused}}})
+		if answered := slices.ContainsFunc(out.reports, func(r *linkpb.KeeperReport) bool { return r.GetBeat() != nil }); answered == excused {
+			t.Errorf("no_answer is %t, and answered is %t", excused, answered)
+		}
+	}
+}
+
+func TestUntilSlot_EndsOnTheGridAndNeverLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for range 100 {
+			time.Sleep(777 * time.Microsecond)
+			wait := untilSlot(BeatInterval)
+			if end := time.Now().Add(wait); wait > BeatInterval || wait <= BeatInterval-slot || !end.Equal(end.Truncate(slot)) {
+				t.Fatalf("a wait of %s ends at %s", wait, end)
+			}
+		}
+	})
+}
