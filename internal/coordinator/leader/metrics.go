@@ -132,12 +132,12 @@ func (m *Metrics) sample(g view.Gauges, elapsed time.Duration) {
 // all gangs for it.
 const observeEvery = time.Second
 
-// observePerGang lengthens that interval for a long queue, to bound its share of the loop.
-const observePerGang = 100 * time.Microsecond
+// These lengthen that interval for a long queue or a large cluster, to bound its share of the loop.
+const observePerGang, observePerNode = 100 * time.Microsecond, 2 * time.Millisecond
 
 // observe reads the gauges off the core; it runs within the loop.
 func (m *Metrics) observe(v coordinator.View) {
-	if v.Now().Sub(m.observed) < max(observeEvery, time.Duration(m.visited)*observePerGang) {
+	if v.Now().Sub(m.observed) < max(observeEvery, time.Duration(m.visited)*observePerGang, time.Duration(len(v.Cluster().Nodes()))*observePerNode) {
 		return
 	}
 	if v.Deciding() && !m.observed.IsZero() { // nodes are unknown while a new leader reconciles

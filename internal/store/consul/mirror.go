@@ -17,8 +17,8 @@ import (
 
 const (
 	// mirrorPause is the least time between two looks at the log: what is written
-	// meanwhile is read at one go.
-	mirrorPause = 100 * time.Millisecond
+	// meanwhile is read at one go. A new leader reads the rest in Take.
+	mirrorPause = 500 * time.Millisecond
 	// Of rereadShare records one is read by itself at most; where more have changed,
 	// all are read anew.
 	rereadShare = 4
