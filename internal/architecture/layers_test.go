@@ -29,7 +29,7 @@ var layers = []layer{
 		"fleet/capacity", "fleet/weights/staging", "fleet/weights/tree",
 	}},
 	{name: "warm-ups", pure: true, uses: []string{"model", "scheduler"}, packages: []string{"coordinator/warmups"}},
-	{name: "coordinator", pure: true, uses: []string{"model", "scheduler", "warm-ups"}, libraries: []string{"golang.org/x/time/rate"}, packages: []string{
+	{name: "coordinator", pure: true, uses: []string{"model", "scheduler", "warm-ups"}, libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}, packages: []string{
 		"coordinator", "coordinator/checkgate", "coordinator/failure", "coordinator/goodput", "coordinator/ledger", "coordinator/nodehealth", "coordinator/nodes", "coordinator/pools", "coordinator/quarantine",
 		"coordinator/rankhealth", "coordinator/telemetry", "coordinator/timings", "coordinator/tokenstore", "coordinator/userids", "coordinator/writeset",
 		"coordinator/autoscale", "coordinator/blockedjobs", "coordinator/caches", "coordinator/checkpoints", "coordinator/checks", "coordinator/estimates", "coordinator/feed",

@@ -123,5 +123,6 @@ func (st *stopper) dropNode(id string) {
 		return
 	}
 	st.nodes.Forget(id)
+	st.step.Lanes.WakeAll() // its idle lanes close
 	st.pools.NodeChanged(id)
 }

@@ -49,6 +49,8 @@ type Config struct {
 	Retention time.Duration
 	// Applied records each round of the engine. It may be nil.
 	Applied feed.Recorder
+	// AuditTimers, for tests, compares the index of deadlines with a full scan on every tick.
+	AuditTimers bool
 }
 
 // Apply copies the reloadable settings into the configuration.

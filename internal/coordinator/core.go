@@ -80,7 +80,6 @@ type Core struct {
 	restoredAt time.Time
 	// outranked is set once the epoch has been raised, which ends this term.
 	outranked bool
-	swept     map[*gangs.Gang]bool // the gangs that the current pass over the deadlines has seen
 	// answers are sent once the engine has decided.
 	answers []gangsAnswer
 }
@@ -168,6 +167,7 @@ func (c *Core) dispatch(in msg.Input) {
 		c.health.NodeChecked(in)
 	case msg.HostSilent:
 		c.nodes.MarkSilent(in.UUIDs)
+		c.wakeHolders(in.UUIDs...)
 	case msg.HostHeard:
 		c.nodes.MarkHeard(in.UUIDs)
 	case msg.LaneJobsListed:

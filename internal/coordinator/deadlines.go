@@ -21,7 +21,6 @@ const (
 
 // tick runs the periodic work of all components.
 func (c *Core) tick() {
-	c.stats.Sample()
 	c.lanes.ExpireDeleted()
 	c.nodes.SweepHosts()
 	c.health.CheckNodes(c.stopper.probed)
@@ -41,7 +40,9 @@ func (c *Core) tick() {
 	c.nodes.ExpireFaults()
 	c.nodes.ExpireWithheld()
 	c.warmups.reconcile(c.stopper.endQueued)
+	c.maintenance.WakeLanes()
 	c.deadlines()
+	c.stats.Sample()
 	c.blockedJobs.Yield(c.stopper.closeIdle)
 	c.templateNodes.Prune(c.templates.Names(), c.gangs.OwnSets())
 	c.namedNodes.Prune(c.gangs.StateOf)
@@ -59,22 +60,7 @@ func (c *Core) tick() {
 	c.autoscale()
 }
 
-// deadlines applies the deadlines of all lanes, and of the gangs in them.
-func (c *Core) deadlines() {
-	defer clear(c.swept)
-	for _, l := range c.lanes.All() {
-		c.laneDeadlines(l)
-		// Visit the gang through any lane, because member 0 may have finished and left.
-		if g := c.gangs.Active(l.Run()); g != nil && !c.swept[g] {
-			c.swept[g] = true
-			if c.stopper.leaveShutdown(g); c.gangs.Active(l.Run()) == g {
-				c.gangs.NoteRunning(g)
-				c.gangDeadlines(g)
-			}
-		}
-	}
-}
-
+// laneDeadlines applies a lane's deadlines. nextLaneCheck must cover each of them.
 func (c *Core) laneDeadlines(l *lanes.Lane) {
 	switch {
 	case l.State() == gang.LaneLost:
@@ -112,10 +98,17 @@ func (c *Core) silentTooLong(l *lanes.Lane) {
 	c.stopper.loseLane(l, why)
 }
 
+// gangDeadlines applies an active gang's deadlines. nextGangCheck must cover each of them.
 func (c *Core) gangDeadlines(g *gangs.Gang) {
+	if c.stopper.leaveShutdown(g); c.gangs.Active(g.Run()) == nil {
+		return
+	}
+	c.gangs.NoteRunning(g)
 	switch {
 	case c.storeDeadline(g):
-	case g.Paced() || g.State() == gang.Launching && c.liveness.SuspectMember(g) != nil:
+	case g.Paced():
+		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g)+maxSleep) // it may be asleep when its turn comes
+	case g.State() == gang.Launching && c.liveness.SuspectMember(g) != nil:
 		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g))
 	case g.State() == gang.Launching && c.step.Now().After(g.ReadyBy()):
 		c.launcher.notReady(g)

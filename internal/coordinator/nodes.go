@@ -28,6 +28,7 @@ func (c *Core) driverUp(in msg.DriverUp) {
 		c.closeVanished(in.UUIDs, in.LiveLanes) // while the shutdown still explains their loss
 	}
 	c.nodes.DriverUp(nodes.Driver(in))
+	c.wakeHolders(in.UUIDs...)
 	c.health.DriverUp(in)
 	c.strays.Expect(in.LiveLanes)
 	if problem := cmp.Or(in.Disk.Problem, in.Problem); problem != "" {

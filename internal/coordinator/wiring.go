@@ -40,7 +40,7 @@ func NewCore(cfg Config) *Core {
 	} else {
 		cfg.Rules.Policy.NoWarmPools = true // no lane outlives its gang
 	}
-	c := &Core{cfg: &cfg, step: new(step.Step), swept: make(map[*gangs.Gang]bool), forecasts: new(view.Forecasts)}
+	c := &Core{cfg: &cfg, step: new(step.Step), forecasts: new(view.Forecasts)}
 	c.stopper, c.demand = new(stopper), new(demand) // owners call these through interfaces; connect fills them in
 	c.createOwners()
 	c.connect()
@@ -138,6 +138,9 @@ func (c *Core) nodeHooks() nodes.Hooks {
 			c.namedNodes.NodeChanged(spec)
 			c.checks.NodeChanged(spec.ID)
 			c.pools.NodeChanged(spec.ID)
+			for _, gpu := range spec.GPUs {
+				c.wakeHolders(gpu.UUID)
+			}
 		},
 	}
 }

@@ -182,7 +182,7 @@ func (w *world) boot(perLeaf int) {
 		w.editRules(&rules)
 	}
 	w.core = NewCore(Config{
-		Rules: rules, Policy: w.policy,
+		Rules: rules, Policy: w.policy, AuditTimers: true,
 		Fence: w.term(), SealKey: "secret", ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: cmp.Or(w.maxFinished, 1000),
 		LaneIdle: w.laneIdle, NodeTimeout: w.nodeTimeout, Retention: w.retention, Capacity: w.capacity, RequiredCheck: w.requiredCheck,
 		Applied: func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) {

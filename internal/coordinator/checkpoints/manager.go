@@ -85,7 +85,11 @@ type tracked struct {
 
 // track returns the state of a gang, or nil for nil.
 func (k *Manager) track(of *gangs.Gang) *tracked {
-	if of != nil && k.byGang[of] == nil {
+	if of == nil {
+		return nil
+	}
+	k.step.Gangs.Wake(of.ID())
+	if k.byGang[of] == nil {
 		k.byGang[of] = &tracked{Gang: of}
 	}
 	return k.byGang[of]

@@ -258,7 +258,10 @@ func (k *Manager) noteCommitted(g *tracked, saved ...gang.Saved) {
 
 // Deadlines enforces the grace period and the stall timeout, and begins a checkpoint that is due.
 func (k *Manager) Deadlines(of *gangs.Gang) {
-	g := k.track(of)
+	g := k.byGang[of] // track would wake it
+	if g == nil {
+		g = k.track(of)
+	}
 	k.advanceBarrier(g)
 	k.callOffOverdue(g)
 	switch left := g.grace; {
@@ -318,4 +321,16 @@ func (k *Manager) Progressed(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
 		step.Postpone(&g.grace.by, deadline)
 	}
 	k.gangs.SaveProgressed(g.Gang)
+}
+
+// NextDeadline returns a time, at most limit, before which Deadlines and AdvanceRequestedStop do
+// nothing for a gang whose members all run.
+func (k *Manager) NextDeadline(of *gangs.Gang, limit time.Time) time.Time {
+	switch g := k.peek(of); {
+	case g.saving != nil || g.grace != nil || g.interruption != "" || of.StopRequested():
+		return time.Time{}
+	case of.CanSave():
+		return step.Earliest(limit, g.saveAt, cmp.Or(g.passiveAt, limit))
+	}
+	return limit
 }

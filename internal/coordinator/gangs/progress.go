@@ -2,11 +2,13 @@ package gangs
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -27,6 +29,17 @@ func (t *Table) Watch(g *Gang) *rankhealth.Watch {
 		g.watch.Timeouts = g.spec.Timeouts
 	}
 	return g.watch
+}
+
+// NextDeadline returns a time, at most limit, before which a running gang cannot hang, reach max_run or need NoteRunning.
+func (t *Table) NextDeadline(g *Gang, limit time.Time) time.Time {
+	if g.spec.MaxRun > 0 {
+		limit = step.Earliest(limit, t.step.Now().Add(g.spec.MaxRun-g.RanFor(t.step.Now())))
+		if slices.ContainsFunc(g.lanes, (*lanes.Lane).WritesVolume) {
+			limit = step.Earliest(limit, time.UnixMilli(max(g.rec.Times.Started, g.rec.SeenRunning)).Add(seenInterval))
+		}
+	}
+	return step.Earliest(limit, cmp.Or(t.Watch(g).EarliestHang(), limit))
 }
 
 func (t *Table) ObserveStage(l *lanes.Lane, in msg.KeeperStage) {

@@ -9,11 +9,14 @@ import (
 // edit returns a gang's record for modification, and stores it at the end of the step.
 func (t *Table) edit(g *Gang) *gang.Record {
 	t.step.Writes().Add((*storedGang)(g))
-	return &g.rec
+	return t.editLazily(g)
 }
 
 // editLazily is for frequent changes that a new leader can recover or do without. The next edit stores them.
-func (t *Table) editLazily(g *Gang) *gang.Record { return &g.rec }
+func (t *Table) editLazily(g *Gang) *gang.Record {
+	t.step.Gangs.Wake(g.rec.ID)
+	return &g.rec
+}
 
 // replaceSpec is edit with a new specification. The engine and views share the old one, so it is never modified.
 func (t *Table) replaceSpec(g *Gang, spec *gang.Spec) *gang.Record {

@@ -14,7 +14,7 @@ type Index struct {
 	cfg    Config
 	engine *feed.Engine
 	byID   map[gang.LaneID]*Lane
-	sorted []*Lane // by ID; cached because every tick iterates over it
+	sorted []*Lane // by ID
 	// holders are the lanes that hold each GPU in Nomad, by UUID, newest last.
 	holders map[string][]*Lane
 	// forgotten are deleted lanes for which Nomad may still send events.

@@ -68,6 +68,7 @@ func (p *Pool) Admit(in msg.KeeperAdmit) *Lane {
 
 // connect records what a keeper reports when it opens a stream.
 func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
+	p.step.Lanes.Wake(l.rec.ID)
 	l.conn = keeperConn{state: connUp, since: p.step.Now(), resumed: in.Run.Gang != "" && in.Run == l.Run()}
 	l.address, l.capabilities, l.lastRun = in.Address, in.Capabilities, msg.Run{}
 	l.ports, l.stopTimeout = in.Ports, in.StopTimeout

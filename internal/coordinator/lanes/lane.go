@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -154,6 +155,24 @@ func (l *Lane) Indexes(uuids []string) []int {
 // Loaded reports whether the lane has its model on its GPUs.
 func (l *Lane) Loaded() bool {
 	return l.rec.State == gang.LaneBusy || l.rec.State == gang.LaneIdle && l.stage >= Ready && !l.Switching()
+}
+
+// Settled reports whether the lane waits for its turn to open, or is running or vacant with a
+// connected keeper and nothing pending.
+func (l *Lane) Settled(now time.Time) bool {
+	if l.rec.State == gang.LaneOpening {
+		return l.paced && l.stage < Dispatched
+	}
+	return (l.rec.State == gang.LaneBusy || l.rec.State == gang.LaneIdle && l.rec.Gang == "") && l.Connected() && !l.Replaying(now) &&
+		!l.Yielding() && !l.Switching() && !l.WaitsForStore() && l.purgeAt.IsZero() && l.unresponsive.Since.IsZero()
+}
+
+// NextDeadline returns the first deadline of a settled lane, or limit if that is earlier.
+func (l *Lane) NextDeadline(limit time.Time) time.Time {
+	if l.rec.State == gang.LaneIdle {
+		limit = step.Earliest(limit, l.idleUntil)
+	}
+	return step.Earliest(limit, cmp.Or(l.parking.hold.until, limit))
 }
 
 // Addresses returns HOST:PORT for each port that a running gang has declared, by label.

@@ -106,6 +106,7 @@ func (p *Pool) Dispatch(limit int) {
 	for len(p.queue) > 0 && (limit == 0 || len(p.inFlight) < limit) {
 		l := p.queue[0]
 		p.queue, l.paced = p.queue[1:], false
+		p.step.Lanes.Wake(l.rec.ID)
 		if l.rec.State == gang.LaneOpening {
 			p.inFlight = append(p.inFlight, submittedLane{l.Lane, p.step.Now().Add(placementTimeout)})
 			p.step.Act(msg.OpenLane{Lane: l.rec.ID, Template: l.rec.Template, TemplateVersion: l.rec.TemplateVersion,

@@ -86,11 +86,14 @@ func (l *storedLane) Changes() []gang.Change {
 // edit returns a lane's record for modification, and stores it at the end of the step.
 func (p *Pool) edit(l *Lane) *gang.Lane {
 	p.step.Writes().Add((*storedLane)(l))
-	return &l.rec
+	return p.editLazily(l)
 }
 
 // editLazily is for changes that a new leader can recover or do without. The next edit stores them.
-func (p *Pool) editLazily(l *Lane) *gang.Lane { return &l.rec }
+func (p *Pool) editLazily(l *Lane) *gang.Lane {
+	p.step.Lanes.Wake(l.rec.ID)
+	return &l.rec
+}
 
 // moveTo changes the state, if the transition is valid. A keeper reports the idle state to each
 // leader, so that alone causes no write.
@@ -122,6 +125,7 @@ func (p *Pool) add(l *Lane) {
 		p.sorted = slices.Insert(p.sorted, at, l)
 	}
 	p.byID[l.rec.ID] = l
+	p.step.Lanes.Wake(l.rec.ID)
 }
 
 // hold registers a lane as a holder of its GPUs.

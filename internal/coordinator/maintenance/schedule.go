@@ -23,6 +23,8 @@ type Schedule struct {
 	nodes  *nodes.Registry
 
 	windows *writeset.Table[gang.Window]
+	// ticks are the times of the last two calls of WakeLanes, the earlier first.
+	ticks [2]time.Time
 }
 
 // New returns an empty Schedule.
@@ -62,6 +64,7 @@ func (m *Schedule) Plan(rec gang.Window) error {
 		return fmt.Errorf("schedule maintenance: %w", err)
 	}
 	m.windows.Put(rec.Name, rec)
+	m.step.Lanes.WakeAll() // it may have begun
 	return nil
 }
 
@@ -209,4 +212,15 @@ func (m *Schedule) CoverNewNode(id, name string) {
 		window.Nodes = append(window.Nodes, id)
 		m.engine.Report(scheduler.WindowSet{Window: window}, "extend maintenance window")
 	}
+}
+
+// WakeLanes has idle lanes checked when a window begins. It does so for two ticks, because the
+// engine may close the window's nodes only at the end of the first.
+func (m *Schedule) WakeLanes() {
+	for _, w := range m.windows.Unordered() {
+		if from := time.UnixMilli(w.From); from.After(m.ticks[0]) && !from.After(m.step.Now()) {
+			m.step.Lanes.WakeAll()
+		}
+	}
+	m.ticks = [2]time.Time{m.ticks[1], m.step.Now()}
 }

@@ -21,6 +21,8 @@ const (
 	hangSteps, hangSlowest = 10, 3
 	// blink is the longest time between two looks that counts as watching.
 	blink = 5 * time.Second
+	// CheckInterval is how often to call Silence or Inactivity, so that no gap is discounted.
+	CheckInterval = blink / 2
 )
 
 // paces are how long the last steps took.

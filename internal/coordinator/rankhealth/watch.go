@@ -185,7 +185,7 @@ func (w *Watch) Inactivity(now time.Time, ran time.Duration, busy Busy) Finding 
 // Silence says whether nothing was heard for too long.
 func (w *Watch) Silence(now time.Time, busy Busy) Finding {
 	quiet := w.quiet(now, busy)
-	if quiet <= min(cmp.Or(w.Timeouts.Start, startWithin), cmp.Or(w.Timeouts.Step, hangFloor), cmp.Or(w.Timeouts.Finish, finishWithin)) {
+	if quiet <= w.shortestBound() {
 		return Finding{} // no bound is shorter, and to find it takes longer
 	}
 	bound, setting := w.bound()
@@ -202,6 +202,19 @@ func (w *Watch) Silence(now time.Time, busy Busy) Finding {
 		f.Why += fmt.Sprintf("; lagging: %s", names(f.Ranks))
 	}
 	return f
+}
+
+func (w *Watch) shortestBound() time.Duration {
+	return min(cmp.Or(w.Timeouts.Start, startWithin), cmp.Or(w.Timeouts.Step, hangFloor), cmp.Or(w.Timeouts.Finish, finishWithin))
+}
+
+// EarliestHang returns a time before which Silence and Inactivity find nothing. It is zero for a program
+// that has reported nothing and has no step timeout.
+func (w *Watch) EarliestHang() time.Time {
+	if w.done == 0 && w.stage == "" && w.Timeouts.Step == 0 {
+		return time.Time{}
+	}
+	return w.last.Add(w.shortestBound())
 }
 
 // NotFiniteSince is the first step after which a rank told of numbers that are not

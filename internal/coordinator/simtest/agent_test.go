@@ -297,6 +297,7 @@ func (t *term) begin(records []recovery.KV) {
 		cfg.Apply(*t.settings)
 	}
 	cfg.Fence, cfg.SealKey = t.chain.Fence(), t.chain.SealKey()
+	cfg.AuditTimers = true
 	t.loaded = true
 	t.w.terms++
 	t.link.lead(true, cfg.SealKey.Seal(cfg.Fence))

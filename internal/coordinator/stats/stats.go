@@ -27,6 +27,9 @@ type Stats struct {
 	lanes  *lanes.Index
 
 	meter goodput.Meter
+	// total is the sum of byLane.
+	total  gpuUse
+	byLane map[gang.LaneID]gpuUse
 	// waits (in milliseconds), warm and firstSteps hold the last maxWaits values of each tier.
 	waits      map[string][]int64
 	warm       map[string][]bool
@@ -37,7 +40,7 @@ type Stats struct {
 func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lanes.Index) *Stats {
 	return &Stats{
 		step: s, engine: engine, gangs: allGangs, lanes: allLanes, waits: make(map[string][]int64), warm: make(map[string][]bool),
-		firstSteps: make(map[string][]time.Duration),
+		firstSteps: make(map[string][]time.Duration), byLane: make(map[gang.LaneID]gpuUse),
 	}
 }
 
@@ -80,26 +83,32 @@ func (s *Stats) Requeued(g *gangs.Gang) {
 	s.step.Act(msg.LossMeasured{Workload: g.Workload(), GPUSeconds: float64(gpus) * lost.Seconds()})
 }
 
+type gpuUse struct{ overhead, running int }
+
+// Recount updates the use of a lane's GPUs, after the lane or its gang has changed.
+func (s *Stats) Recount(id gang.LaneID) {
+	before := s.byLane[id]
+	if l := s.lanes.Get(id); l == nil || l.Gang() == "" || l.Freed() {
+		delete(s.byLane, id)
+	} else if g := s.gangs.OfRun(l.Run()); g != nil && g.State() == gang.Running && !g.Restoring() {
+		s.byLane[id] = gpuUse{running: len(l.GPUs())}
+	} else {
+		s.byLane[id] = gpuUse{overhead: len(l.GPUs())}
+	}
+	s.total.overhead += s.byLane[id].overhead - before.overhead
+	s.total.running += s.byLane[id].running - before.running
+}
+
 // Sample counts GPUs by their current use.
 func (s *Stats) Sample() {
 	if !s.step.Deciding() {
 		return
 	}
-	var idle, overhead, running int
+	idle := 0
 	for _, model := range s.engine.Cluster().Models() {
 		idle += s.engine.Cluster().Root().GPUs(cluster.Free, model)
 	}
-	for _, l := range s.lanes.All() {
-		if l.Gang() == "" || l.Freed() {
-			continue
-		}
-		if g := s.gangs.OfRun(l.Run()); g != nil && g.State() == gang.Running && !g.Restoring() {
-			running += len(l.GPUs())
-		} else {
-			overhead += len(l.GPUs())
-		}
-	}
-	s.meter.Sample(s.step.Now(), idle, overhead, running)
+	s.meter.Sample(s.step.Now(), idle, s.total.overhead, s.total.running)
 }
 
 // AddTo fills in the goodput, and the recent statistics of each tier.

@@ -17,6 +17,10 @@ var ErrReconciling = fmt.Errorf("the new leader is still reconciling cluster sta
 
 // Step holds the time and collects the effects of the current step. The zero value is ready to use.
 type Step struct {
+	// Lanes and Gangs say which ones a tick must check. They outlast the step.
+	Lanes Timers[gang.LaneID]
+	Gangs Timers[gang.ID]
+
 	now      time.Time
 	deciding bool
 	writes   writeset.Set
@@ -61,6 +65,9 @@ func (s *Step) CutBetween(markers func() (begin, commit gang.Batch)) {
 		s.out.Batches = append(slices.Insert(s.out.Batches, first, begin), commit)
 	}
 }
+
+// EffectCount changes with each action and each newly modified record.
+func (s *Step) EffectCount() int { return len(s.out.Actions) + s.writes.Len() }
 
 // usualRecords bounds the records that most inputs and decisions modify.
 const usualRecords = 25

@@ -35,3 +35,6 @@ func Postpone(deadline *time.Time, to time.Time) {
 }
 
 func Latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+// Earliest returns the earliest of one or more times.
+func Earliest(times ...time.Time) time.Time { return slices.MinFunc(times, time.Time.Compare) }

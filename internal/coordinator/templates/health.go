@@ -72,7 +72,8 @@ func (r *Registry) Problem(name string) string {
 // Seen plans a probe after each change, because Nomad reports a stop as a new version.
 func (r *Registry) Seen(in msg.TemplateSeen) {
 	if k := r.byName[in.Name]; k != nil && in.Version > k.version {
-		k.version, k.hold.probeAt = in.Version, r.step.Now()
+		r.raiseVersion(k, in.Version)
+		k.hold.probeAt = r.step.Now()
 	}
 }
 
@@ -109,7 +110,7 @@ func (r *Registry) Probed(in msg.TemplateProbed) (changed bool) {
 	k.park.update(in.Version, in.ParkBytes)
 	if changed = k.hold.why != ""; changed {
 		k.hold.why = ""
-		k.version = max(k.version, in.Version)
+		r.raiseVersion(k, in.Version)
 		r.step.Note("template is available again", "template", in.Name)
 	}
 	return changed

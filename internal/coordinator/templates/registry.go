@@ -67,6 +67,13 @@ func (r *Registry) Version(name string) uint64 {
 	return 0
 }
 
+func (r *Registry) raiseVersion(k *template, version uint64) {
+	if version > k.version {
+		k.version = version
+		r.step.Lanes.WakeAll() // idle lanes of older versions close
+	}
+}
+
 // ForgetVersion discards a version that Nomad no longer has.
 func (r *Registry) ForgetVersion(name string, version uint64) {
 	if k := r.byName[name]; k != nil && k.version == version {
@@ -77,7 +84,7 @@ func (r *Registry) ForgetVersion(name string, version uint64) {
 // Read applies the template that was read for a submission.
 func (r *Registry) Read(name string, t msg.Template) {
 	if k := r.byName[name]; k != nil {
-		k.version = max(k.version, t.Version)
+		r.raiseVersion(k, t.Version)
 		k.park.update(t.Version, t.ParkBytes)
 	}
 }

@@ -1,0 +1,95 @@
+package coordinator
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/rankhealth"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// maxSleep bounds every timer, so a change that sets a more distant deadline need not wake anything.
+const maxSleep = rankhealth.CheckInterval
+
+// deadlines applies the deadlines of the lanes and gangs whose timers are due. Healthy ones sleep until
+// their next deadline or change. Those in a transition or in trouble are checked on every tick.
+func (c *Core) deadlines() {
+	for _, id := range c.step.Lanes.Take(c.step.Now()) {
+		if l := c.lanes.Get(id); l != nil {
+			c.laneDeadlines(l)
+			next := c.nextLaneCheck(l)
+			if c.step.Lanes.Set(id, next); next.IsZero() {
+				c.step.Gangs.Wake(l.Gang())
+			}
+		}
+		c.stats.Recount(id)
+	}
+	for _, id := range c.step.Gangs.Take(c.step.Now()) {
+		g := c.gangs.Get(id)
+		if g == nil {
+			continue
+		}
+		if c.gangs.Active(g.Run()) != nil {
+			c.gangDeadlines(g)
+			c.step.Gangs.Set(id, c.nextGangCheck(g))
+		}
+		for _, l := range g.Lanes() {
+			c.stats.Recount(l.ID())
+		}
+	}
+	if c.cfg.AuditTimers {
+		c.auditTimers()
+	}
+}
+
+func (c *Core) unsettled(l *lanes.Lane) bool {
+	return !l.Settled(c.step.Now()) || !c.nodes.SilentSince(l.UUIDs()).IsZero() || !c.nodes.ShutdownBy(l.UUIDs()).IsZero()
+}
+
+// nextLaneCheck returns a time before which laneDeadlines does nothing, or zero for the next tick.
+func (c *Core) nextLaneCheck(l *lanes.Lane) time.Time {
+	if c.unsettled(l) || !c.step.Deciding() {
+		return time.Time{}
+	}
+	return l.NextDeadline(c.step.Now().Add(maxSleep))
+}
+
+// nextGangCheck is the same for gangDeadlines.
+func (c *Core) nextGangCheck(g *gangs.Gang) time.Time {
+	limit := c.step.Now().Add(maxSleep)
+	switch awaited, _ := c.checkpoints.Awaited(g); {
+	case awaited != "", slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.Unfinished(l) || c.unsettled(l) }):
+	case g.Paced():
+		return limit
+	case g.State() == gang.Running:
+		return step.Earliest(c.gangs.NextDeadline(g, limit), c.checkpoints.NextDeadline(g, limit))
+	}
+	return time.Time{}
+}
+
+// wakeHolders has the next tick check the lanes on these GPUs.
+func (c *Core) wakeHolders(uuids ...string) {
+	for _, l := range c.lanes.Holding(uuids) {
+		c.step.Lanes.Wake(l.ID())
+	}
+}
+
+// auditTimers scans all lanes and their gangs, and reports a fault if one has slept through a deadline.
+func (c *Core) auditTimers() {
+	for _, l := range c.lanes.All() {
+		if c.step.Lanes.Awake(l.ID()) {
+			continue
+		}
+		before := c.step.EffectCount()
+		c.laneDeadlines(l)
+		if g := c.gangs.Active(l.Run()); g != nil && !c.step.Gangs.Awake(g.ID()) {
+			c.gangDeadlines(g)
+		}
+		if c.step.EffectCount() != before {
+			c.step.Fault("lane %s or its gang %q missed a deadline", l.ID(), l.Gang())
+		}
+	}
+}
