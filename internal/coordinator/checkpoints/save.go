@@ -327,8 +327,10 @@ func (k *Manager) Progressed(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
 // nothing for a gang whose members all run.
 func (k *Manager) NextDeadline(of *gangs.Gang, limit time.Time) time.Time {
 	switch g := k.peek(of); {
-	case g.saving != nil || g.grace != nil || g.interruption != "" || of.StopRequested():
+	case g.grace != nil || g.interruption != "" || of.StopRequested() || g.saving != nil && (g.saving.hold || g.saving.barrier != nil):
 		return time.Time{}
+	case g.saving != nil:
+		return step.Earliest(limit, g.saving.by)
 	case of.CanSave():
 		return step.Earliest(limit, g.saveAt, cmp.Or(g.passiveAt, limit))
 	}
