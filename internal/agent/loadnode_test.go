@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -57,9 +58,10 @@ func (w videoWork) store(run *linkpb.Run) *linkpb.Artifact {
 // scarce is the model of the GPUs of the first machine alone: who wants it waits.
 const scarce = "H200-141GB"
 
+// simulate scatters the IDs, as Nomad does. With a common prefix, every placement would wake all clients that have no allocation.
 func simulate(i int, addresses []string) *simulated {
 	n := &simulated{
-		id: fmt.Sprintf("%08x-0000-4000-8000-000000000000", i), leaf: fmt.Sprint("l", i/16),
+		id: fmt.Sprintf("%08x-0000-4000-8000-000000000000", crc32.ChecksumIEEE(fmt.Append(nil, i))), leaf: fmt.Sprint("l", i/16),
 		link: link.ClientConfig{Resolver: link.Static(addresses), Log: hclog.NewNullLogger()},
 	}
 	model := "H100-80GB"
