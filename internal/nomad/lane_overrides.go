@@ -42,7 +42,7 @@ func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 	overrideResources(task.Resources, o)
 }
 
-var uniqueVariable = regexp.MustCompile(`NOMAD_(SHORT_)?(ALLOC|JOB)_(ID|NAME)`)
+var uniqueVariable = regexp.MustCompile(`NOMAD_(SHORT_)?(ALLOC|JOB|JOB_PARENT)_(ID|NAME)`)
 
 // markSingleUse keeps a lane from being reset for another gang if its job has ports or services, or has Nomad
 // insert an ID into paths or files, which the gangs would then share.

@@ -34,9 +34,6 @@ const (
 	// streamSilence is after how long a stream is taken for dead. Nomad sends
 	// a heartbeat every 30 s; one may be lost.
 	streamSilence = 75 * time.Second
-	// openPatience is how long the first word of a stream is waited for. Nomad
-	// sends nothing, not even headers, before it has an event.
-	openPatience = time.Second
 )
 
 // rawEvent is one event of the stream. Payloads have only the fields of interest: the types of
@@ -65,16 +62,17 @@ type stream struct {
 	own  chan batch
 	home string
 	// all has the events of every namespace, so that they can wait without delaying lanes.
-	all    chan batch
-	err    error
-	cancel func()
+	all chan batch
+	err error
+	// provisional is true if the home namespace did not exist when the stream was opened.
+	provisional bool
 	// observe, if set, sees each batch of own as it arrives.
 	observe func(batch)
 }
 
 var errTooSlow = errors.New("event buffer overflowed")
 
-// subscribe opens a stream that ends with ctx, and waits briefly for its first line. One stream
+// subscribe opens a stream that ends with ctx, and waits for the heartbeat that confirms it. One stream
 // serves all purposes, because Nomad encodes each event again for each subscriber.
 func (c *Client) subscribe(ctx context.Context) (*stream, error) {
 	namespace, err := c.streamScope(ctx)
@@ -83,20 +81,10 @@ func (c *Client) subscribe(ctx context.Context) (*stream, error) {
 	}
 	// By default, a stream starts at Nomad's oldest event, and breaks if that is evicted before
 	// it is sent, which is likely under load. An index beyond the end selects the newest.
-	s, answered := c.openStream(ctx, api.QueryOptions{Namespace: namespace, WaitIndex: math.MaxInt64})
-	if !answered {
-		// The subscription may begin after the caller's lists, so it needs the older events.
-		s.cancel()
-		s, _ = c.openStream(ctx, api.QueryOptions{Namespace: namespace})
-	}
-	return s, nil
-}
-
-// openStream reports whether the stream sent a line or failed within openPatience.
-func (c *Client) openStream(ctx context.Context, opts api.QueryOptions) (*stream, bool) {
+	opts := api.QueryOptions{Namespace: namespace, WaitIndex: math.MaxInt64}
 	s := &stream{own: make(chan batch, maxBatches), all: make(chan batch, maxBatches), home: c.namespace, observe: c.recent.observe}
-	ctx, s.cancel = context.WithCancel(ctx)
-	opening, opened := context.WithTimeout(ctx, openPatience)
+	s.provisional = namespace != c.scope()
+	opening, opened := context.WithTimeout(ctx, requestTimeout)
 	stop := c.recent.follow()
 	go func() {
 		defer close(s.own)
@@ -104,12 +92,14 @@ func (c *Client) openStream(ctx context.Context, opts api.QueryOptions) (*stream
 		defer opened()
 		s.err = fmt.Errorf("read Nomad's events: %w", s.read(ctx, c.api, opts, opened))
 	}()
-	<-opening.Done()
-	return s, !errors.Is(opening.Err(), context.DeadlineExceeded)
+	if <-opening.Done(); errors.Is(opening.Err(), context.DeadlineExceeded) {
+		return nil, fmt.Errorf("subscribe to Nomad's events: %w", opening.Err())
+	}
+	return s, nil
 }
 
 // streamScope names gangd's namespace if that does not exist yet: recent Nomad versions expand
-// the wildcard only once. Other namespaces are then left to the reconciler.
+// the wildcard only once.
 func (c *Client) streamScope(ctx context.Context) (string, error) {
 	if c.namespace != api.DefaultNamespace {
 		opts, cancel := query(ctx, requestTimeout)
@@ -164,6 +154,9 @@ func (s *stream) take(line []byte) error {
 	}
 	if len(b.Events) == 0 {
 		return nil // a heartbeat
+	}
+	if s.provisional && slices.ContainsFunc(b.Events, func(e rawEvent) bool { return e.Namespace == s.home }) {
+		return fmt.Errorf("subscribing again, because namespace %q now exists", s.home)
 	}
 	if len(s.own) == cap(s.own) || len(s.all) == cap(s.all) {
 		return errTooSlow

@@ -8,7 +8,7 @@ import (
 
 const (
 	// templatePatience is how long a caller waits for a fresh read when a cached one would do.
-	templatePatience = 50 * time.Millisecond
+	templatePatience = 20 * time.Millisecond
 	// templateMaxAge bounds the use of a cached read: a stream can stall unnoticed, and
 	// Nomad 1.6 sends no event for a purge.
 	templateMaxAge = 10 * time.Second

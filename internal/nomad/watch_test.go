@@ -288,6 +288,8 @@ func TestWatch_FollowsOnlyItsOwnNamespace(t *testing.T) {
 	if _, err := home.api.Namespaces().Register(&api.Namespace{Name: late.namespace}, nil); err != nil {
 		t.Fatal(err)
 	}
+	register(t, late, template("first", "true"))
+	until(before, "a new subscription to all namespaces", func(Resync) bool { return true })
 	after := watch(t, late)
 	until(after, "resync", func(Resync) bool { return true })
 

@@ -22,6 +22,7 @@ func (AllocID) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneD
 		for _, name := range []string{"NOMAD_JOB_ID", "NOMAD_JOB_NAME", "NOMAD_ALLOC_NAME"} {
 			env[name] = strings.Replace(env[name], d.Lane.JobID, d.Lane.JobID+"-"+id[:8], 1)
 		}
+		env["NOMAD_JOB_PARENT_ID"] += "-" + id[:8]
 		d.Lane.Env, d.Program.Env = env, env
 	}
 	return nil
