@@ -12,7 +12,7 @@ import (
 
 func pacedWorld(t *testing.T, tiers ...string) (*world, []gang.ID) {
 	w := ready(t, 1, len(tiers), 2)
-	w.core.cfg.MaxOpening = 1
+	w.core.cfg.MaxOpening, w.core.cfg.AuditTimers = 1, false // the scan would extend the barrier
 	var ids []gang.ID
 	for _, tier := range tiers {
 		spec := simSpec(8, 8)
@@ -66,5 +66,21 @@ func TestAQueuedLaneOfACancelledGangIsNeverOpened(t *testing.T) {
 	w.until(2, "all lanes are gone", func() bool { return w.core.lanes.Count() == 0 })
 	if opened := w.counts["msg.LaneOpened"]; opened != 1 {
 		t.Errorf("%d lanes were opened, want 1", opened)
+	}
+}
+
+// A busy leader can begin to decide before its first tick.
+func TestReadyTimeout_ExcludesTheWaitAfterAFailover(t *testing.T) {
+	w, ids := pacedWorld(t, "production", "production", "production", "production", "production")
+	w.maxOpening = 1
+	w.restart(2)
+	w.core.cfg.AuditTimers = false
+	w.core.step.BeginDeciding()
+	for range w.core.cfg.ReadyTimeout/time.Second + 5 {
+		w.now = w.now.Add(time.Second)
+		w.core.Step(w.now, msg.Tick{})
+	}
+	if g := w.core.gangs.Get(ids[4]); !g.Paced() || !g.ReadyBy().After(w.now) {
+		t.Errorf("the last gang is %s, and its barrier ends in %s: %s", g.State(), g.ReadyBy().Sub(w.now), g.Why())
 	}
 }

@@ -25,6 +25,7 @@ func TestTimers_HealthyWorkSleeps(t *testing.T) {
 
 func TestAuditTimers_FindsAMissedDeadline(t *testing.T) {
 	w, ids := pacedWorld(t, "production")
+	w.core.cfg.AuditTimers = true
 	later := w.now.Add(time.Hour) // past the ready timeout
 	w.core.step.Gangs.Set(ids[0], later.Add(time.Second))
 	w.core.step.Lanes.Set(w.core.lanes.All()[0].ID(), later.Add(time.Second))

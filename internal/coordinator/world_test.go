@@ -28,6 +28,8 @@ import (
 // do. What is under way between them is delivered in any order that keeps each
 // source's own.
 type world struct {
+	maxOpening int
+
 	requiredCheck check.Requirement
 
 	slowPrefetch bool // the test answers prefetch orders itself
@@ -182,7 +184,7 @@ func (w *world) boot(perLeaf int) {
 		w.editRules(&rules)
 	}
 	w.core = NewCore(Config{
-		Rules: rules, Policy: w.policy, AuditTimers: true,
+		Rules: rules, Policy: w.policy, AuditTimers: true, MaxOpening: w.maxOpening,
 		Fence: w.term(), SealKey: "secret", ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: cmp.Or(w.maxFinished, 1000),
 		LaneIdle: w.laneIdle, NodeTimeout: w.nodeTimeout, Retention: w.retention, Capacity: w.capacity, RequiredCheck: w.requiredCheck,
 		Applied: func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) {

@@ -90,6 +90,7 @@ func (q *Queue) Launch(g *Gang, d scheduler.Start, fence gang.Fence, laneFor fun
 
 // Rejoin gives a restored gang its lanes, and reports whether all of them were stored.
 func (t *Table) Rejoin(g *Gang, laneFor func(run msg.Run, member int, m gang.Member, running bool) (*lanes.Lane, bool)) bool {
+	t.step.Gangs.Wake(g.rec.ID)
 	all := true
 	for i, m := range g.rec.Members {
 		l, stored := laneFor(g.Run(), i, m, g.rec.State == gang.Running)

@@ -297,7 +297,7 @@ func (t *term) begin(records []recovery.KV) {
 		cfg.Apply(*t.settings)
 	}
 	cfg.Fence, cfg.SealKey = t.chain.Fence(), t.chain.SealKey()
-	cfg.AuditTimers = true
+	cfg.AuditTimers = t.w.seed%2 == 0 // the scan also refreshes state, which could hide a late check
 	t.loaded = true
 	t.w.terms++
 	t.link.lead(true, cfg.SealKey.Seal(cfg.Fence))

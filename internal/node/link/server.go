@@ -406,7 +406,11 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 		case <-changed:
 			leader, changed = s.leaderNow()
 			err = w.send(w.leader(leader))
-		case <-w.ask:
+		case <-w.ask: // its host is late, so every renewal wants an answer from now on
+			if w.heard.Swap(false) {
+				quiet = 0
+			}
+			quiet = max(quiet, w.unasked)
 			leader, _ = s.leaderNow()
 			err = w.send(w.renew(leader, true))
 		}
