@@ -1,6 +1,7 @@
 package nomad
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -16,22 +17,20 @@ func TestSubscribe_SkipsOlderEvents(t *testing.T) {
 	register(t, c, template("newer", "true"))
 	newer := until(w, "template", func(e TemplateChanged) bool { return e.Name == "newer" })
 	eventually(t, "a stream starts at the newest event", func() bool {
-		s, err := c.subscribe(t.Context())
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		s, err := c.subscribe(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer s.cancel()
 		return (<-s.own).Index >= newer.Version
 	})
 }
 
-func TestSubscribe_ReplaysAfterSilence(t *testing.T) {
+func TestSubscribe_ReportsNomadsError(t *testing.T) {
 	t.Parallel()
 	const dropped = "event dropped from buffer"
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Query().Has("index") {
-			<-r.Context().Done()
-		}
 		fmt.Fprint(w, `{"Index":7,"Events":[{}]}`+"\n"+dropped)
 	}))
 	t.Cleanup(server.Close)
