@@ -174,7 +174,8 @@ func (c *testCluster) runInUsedLanes(j comparedJob, lanes *sync.Mutex) (string, 
 		c.run("gangd", "cancel", string(id))
 	}
 	s := c.reaches(id, patience, gang.Succeeded, gang.Failed, gang.Cancelled)
-	if opened, hasPorts := s.Times.Dispatched != 0, strings.Contains(j.group+j.resources, "port "); s.Attempt == 1 && opened != hasPorts {
+	sharesNodes := j.count > 2 // placement seeks no idle lanes for such members
+	if opened, hasPorts := s.Times.Dispatched != 0, strings.Contains(j.group+j.resources, "port "); s.Attempt == 1 && !sharesNodes && opened != hasPorts {
 		c.t.Errorf("the gang opened a lane: %t; it has ports: %t", opened, hasPorts)
 	}
 	return out, id

@@ -92,6 +92,7 @@ func tenantProgram(t *testing.T, c *testCluster) {
 		gpus          = 2
 		gpus_per_node = 1
 		infra_retries = 0
+		reuse         = "never"
 		args          = ["main.py", "a b; $(id) *", "$${RANK}"]
 		env           = { FAILING_RANK = 1, GLOO_SOCKET_IFNAME = "lo" }
 		files         = { "main.py" = "%s/e2e/testdata/tenant/allreduce.py", "data/value.txt" = "value.txt" }`, c.root))
