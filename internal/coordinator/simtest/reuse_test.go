@@ -15,7 +15,7 @@ import (
 
 // addOverrides turns a third of the worlds into sweeps: most gangs bring a command, and some need other lanes.
 func (w *world) addOverrides(spec *gang.Spec, steps int) {
-	if w.seed%3 != 2 || spec.Checkpoint != nil || steps%8 == 0 {
+	if w.seed%3 != 2 || w.users.longer > 0 || spec.Checkpoint != nil || steps%8 == 0 {
 		return
 	}
 	spec.Template, spec.Overrides = "script", &gang.Overrides{Command: fmt.Sprint("train-", steps)}
