@@ -140,6 +140,7 @@ func (p *pass) preempt(w *pending, o *option, ph phase) {
 		v.plan = made
 		e.stop(v.run, s)
 	}
+	p.repeat = e.holdQuotas() || p.repeat // the victims can no longer free quota for other gangs
 	if !p.repeat {
 		e.resetCalendar() // reservations hide that the victims now end sooner
 	}

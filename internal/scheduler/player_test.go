@@ -146,6 +146,9 @@ func (p *player) drawGang(t *rapid.T) Gang {
 	if rapid.IntRange(0, 4).Draw(t, "has deadline") == 0 {
 		s.DeadlineMillis = p.now.Add(time.Duration(rapid.IntRange(1, 1200).Draw(t, "deadline")) * time.Second).UnixMilli()
 	}
+	if s.Estimate/time.Second%3 == 0 {
+		s.Reuse, s.Profile = gang.ReuseNever, "sweep"
+	}
 	if p.lean {
 		s.MemberNeed = gang.Need{CPUMHz: 300 * perNode, MemoryMiB: 90 * perNode}
 	}
