@@ -77,9 +77,12 @@ func (c *Core) wakeHolders(uuids ...string) {
 	}
 }
 
-// auditTimers scans all lanes and their gangs, and reports a fault if one has slept through a deadline.
+// auditTimers scans all lanes and their gangs, and reports a fault if one has no timer or has slept through a deadline.
 func (c *Core) auditTimers() {
 	for _, l := range c.lanes.All() {
+		if g := c.gangs.Active(l.Run()); !c.step.Lanes.Has(l.ID()) || g != nil && !c.step.Gangs.Has(g.ID()) {
+			c.step.Fault("lane %s or its gang %q has no timer", l.ID(), l.Gang())
+		}
 		if c.step.Lanes.Awake(l.ID()) {
 			continue
 		}

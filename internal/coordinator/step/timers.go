@@ -53,6 +53,9 @@ func (t *Timers[K]) WakeAll() {
 // Awake reports whether a key is due at any time.
 func (t *Timers[K]) Awake(key K) bool { return t.due[key] }
 
+// Has reports whether a key has a timer.
+func (t *Timers[K]) Has(key K) bool { return t.due[key] || !t.later[key].IsZero() }
+
 // Take removes and returns the keys that are due, in order.
 func (t *Timers[K]) Take(now time.Time) []K {
 	for len(t.later) > 0 {
