@@ -70,7 +70,11 @@ type stream struct {
 	observe func(batch)
 }
 
-var errTooSlow = errors.New("event buffer overflowed")
+var (
+	errTooSlow = errors.New("event buffer overflowed")
+	// errNamespaceCreated ends a provisional stream.
+	errNamespaceCreated = errors.New("gangd's namespace now exists")
+)
 
 // subscribe opens a stream that ends with ctx, and waits for the heartbeat that confirms it. One stream
 // serves all purposes, because Nomad encodes each event again for each subscriber.
@@ -156,7 +160,7 @@ func (s *stream) take(line []byte) error {
 		return nil // a heartbeat
 	}
 	if s.provisional && slices.ContainsFunc(b.Events, func(e rawEvent) bool { return e.Namespace == s.home }) {
-		return fmt.Errorf("subscribing again, because namespace %q now exists", s.home)
+		return errNamespaceCreated
 	}
 	if len(s.own) == cap(s.own) || len(s.all) == cap(s.all) {
 		return errTooSlow

@@ -2,6 +2,7 @@ package nomad
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -87,7 +88,7 @@ const (
 // breaks is opened again, with another Resync. An emit that takes long holds
 // up no one but may cost a Resync.
 func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
-	delays := retry.Exponential(reconnectMin, reconnectMax)
+	delays, resubscriptions := retry.Exponential(reconnectMin, reconnectMax), retry.Exponential(reconnectMin, reconnectMax)
 	for {
 		synced := false
 		err := c.follow(ctx, func(e Event) {
@@ -101,6 +102,10 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 		}
 		if synced {
 			delays.Reset()
+		}
+		if errors.Is(err, errNamespaceCreated) { // not a failure, but it repeats while a server lags
+			_ = retry.Sleep(ctx, resubscriptions.NextBackOff())
+			continue
 		}
 		c.watchFails.Store(true)
 		wait := delays.NextBackOff()
