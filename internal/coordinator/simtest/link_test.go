@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// Times of the link, as in the package link.
+// Times of the link, as in the package link. Its longer timeouts for a slow agent are not modelled.
 const (
 	renewInterval = 1200 * time.Millisecond
 	deadAfter     = 2700 * time.Millisecond

@@ -49,14 +49,18 @@ type endpoint[R, O any] struct {
 }
 
 var errMoved = errors.New("another agent is the leader")
-var errDead = errors.New("timed out waiting for the agent")
+var errDead = errors.New("no answer from the agent")
+
+// errTimeout is the errDead of an agent that may only be slow.
+var errTimeout = fmt.Errorf("%w: timed out", errDead)
 var errLeaderless = errors.New("the agent knows no reachable leader")
 
 // run keeps a stream open, to the leader where one is known. It returns when ctx ends, or once
 // an agent has read all that there was to say.
 func run[R, O any](ctx context.Context, cfg ClientConfig, e endpoint[R, O]) error {
 	cfg.deadAfter = cmp.Or(cfg.deadAfter, deadAfter)
-	s := newSearch(cfg, e.name)
+	s, d := newSearch(cfg, e.name), newDialer(cfg.Credentials)
+	defer d.close()
 	if e.home != nil {
 		s.redirect = *e.home
 	}
@@ -65,7 +69,7 @@ func run[R, O any](ctx context.Context, cfg ClientConfig, e endpoint[R, O]) erro
 		if err != nil {
 			return err
 		}
-		v := session(ctx, address, s, cfg, e)
+		v := session(ctx, address, s, d, e)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -133,37 +137,18 @@ func unreached(err error) error {
 	return fmt.Errorf("%w: %w", errDead, err)
 }
 
-// connect returns a connection for one stream, and a context that carries the node's token.
-func connect(ctx context.Context, address string, credentials Credentials) (context.Context, *grpc.ClientConn, error) {
-	transport, err := credentials.transport(address)
-	if err == nil {
-		ctx, err = credentials.show(ctx)
-	}
-	if err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", errCredentials, err)
-	}
-	conn, err := grpc.NewClient("passthrough:///"+address, transport,
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)),
-		grpc.WithStaticConnWindowSize(windowBytes), grpc.WithStaticStreamWindowSize(windowBytes),
-		grpc.WithNoProxy())
-	if err != nil {
-		return nil, nil, fmt.Errorf("dial gangd's link at %s: %w", address, err)
-	}
-	return ctx, conn, nil
-}
-
-// session runs one stream to its end. It ends when nothing was heard for cfg.deadAfter,
+// session runs one stream to its end. It ends when nothing was heard for the agent's timeout,
 // before or after the connection is established.
-func session[R, O any](ctx context.Context, address string, s *search, cfg ClientConfig, e endpoint[R, O]) visit {
+func session[R, O any](ctx context.Context, address string, s *search, d *dialer, e endpoint[R, O]) (v visit) {
 	began := time.Now()
-	ctx, conn, err := connect(context.WithValue(ctx, agentAddressKey{}, address), address, cfg.Credentials)
+	ctx, conn, err := d.connect(context.WithValue(ctx, agentAddressKey{}, address), address)
 	if err != nil {
 		return visit{err: err}
 	}
-	defer conn.Close()
+	defer func() { d.release(address, conn, v.err) }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watch := watchAgent(cancel, s, cfg.deadAfter)
+	watch := watchAgent(cancel, s, address)
 	defer watch.stop()
 	stream, err := e.open(ctx, linkpb.NewLinkClient(conn))
 	if err != nil {
@@ -196,17 +181,17 @@ func session[R, O any](ctx context.Context, address string, s *search, cfg Clien
 // agentWatch ends a stream whose agent is dead, or does not lead.
 type agentWatch struct {
 	search  *search
-	silence time.Duration // after which the agent is dead
+	address string
 
 	spoke, led  bool
 	told        *linkpb.Leader
 	dead, leave *time.Timer
 }
 
-func watchAgent(end context.CancelCauseFunc, s *search, silence time.Duration) *agentWatch {
+func watchAgent(end context.CancelCauseFunc, s *search, address string) *agentWatch {
 	return &agentWatch{
-		search: s, silence: silence,
-		dead:  time.AfterFunc(silence, func() { end(errDead) }),
+		search: s, address: address,
+		dead:  time.AfterFunc(s.timeouts.connecting(address), func() { end(errTimeout) }),
 		leave: time.AfterFunc(math.MaxInt64, func() { end(errLeaderless) }),
 	}
 }
@@ -220,7 +205,7 @@ func (w *agentWatch) stop() {
 // a redirect to that leader now.
 func (w *agentWatch) heard(leader *linkpb.Leader) bool {
 	w.spoke = true
-	w.dead.Reset(w.silence)
+	w.dead.Reset(w.search.timeouts.connected(w.address))
 	if leader == nil || w.told != nil && leader.Self == w.told.Self && leader.Address == w.told.Address {
 		return false
 	}
@@ -230,9 +215,12 @@ func (w *agentWatch) heard(leader *linkpb.Leader) bool {
 		w.led = true
 		w.leave.Stop()
 		w.search.patience.Reset()
+		w.search.timeouts.leaderIs(w.address)
 	case leader.Address == "":
+		w.search.timeouts.leaderIs("")
 		w.leave.Reset(w.search.patience.NextBackOff())
 	default:
+		w.search.timeouts.leaderIs(leader.Address)
 		wait := w.search.distrust(leader.Address)
 		if wait <= 0 {
 			return true

@@ -32,7 +32,7 @@ const (
 	renewInterval = 1200 * time.Millisecond
 	// deadAfter is how long a client waits for a sign of life of the agent
 	// before it looks for another: an agent says something each renewInterval. One
-	// that is stopped has lost the lock by then, or is about to.
+	// that is stopped has lost the lock by then, or is about to. See timeouts for an agent that is only slow.
 	deadAfter = 2700 * time.Millisecond
 	// aloneAfter is how long a leader hears no host before it considers itself cut off.
 	aloneAfter = 5 * time.Second
@@ -57,7 +57,7 @@ const (
 	// moments one for the device plugin. So
 	// many nodes may come from one address that it may have most of them.
 	maxConnections = 1 << 16
-	// A connection, which is for one stream, is closed where its client takes idleTimeout to speak
+	// A connection, which is for one stream at a time, is closed where its client takes idleTimeout to speak
 	// HTTP/2, over TLS or not, to open the stream, or to say its first word.
 	idleTimeout = 10 * time.Second
 	// maxNodeStreams bounds the streams of a node whose token or certificate names it: one for

@@ -136,7 +136,7 @@ type agentAddressKey struct{}
 // serveExec connects to the agent that sent the order. ctx is that of the stream that carried it.
 func serveExec(ctx context.Context, cfg ClientConfig, serve func(context.Context, linkpb.Link_ExecClient)) error {
 	ctx = metadata.NewOutgoingContext(ctx, nil) // without that stream's token, which may have been replaced
-	ctx, conn, err := connect(ctx, ctx.Value(agentAddressKey{}).(string), cfg.Credentials)
+	ctx, conn, err := newDialer(cfg.Credentials).connect(ctx, ctx.Value(agentAddressKey{}).(string))
 	if err != nil {
 		return err
 	}

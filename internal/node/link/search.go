@@ -46,6 +46,7 @@ type departure struct{ at, distrustedUntil time.Time }
 type search struct {
 	resolver Resolver
 	trouble  troubles
+	timeouts timeouts
 
 	redirect string
 	known    []string
@@ -59,6 +60,7 @@ func newSearch(cfg ClientConfig, stream string) *search {
 	return &search{
 		resolver: cfg.Resolver,
 		trouble:  troubles{log: cfg.Log.With("stream", stream), patience: 5 * cfg.deadAfter},
+		timeouts: timeouts{base: cfg.deadAfter, recent: make(map[string]expiries)},
 		left:     make(map[string]departure),
 		patience: retry.Jittered(cmp.Or(cfg.leaderless, leaderlessFirst), leaderlessMost),
 		delays:   retry.Jittered(backoffMin, backoffMax),
@@ -103,6 +105,9 @@ func (s *search) distrust(address string) time.Duration {
 // ended records the outcome of a stream.
 func (s *search) ended(address string, v visit) {
 	s.trouble.ended(address, v.err)
+	if errors.Is(v.err, errTimeout) {
+		s.timeouts.expired(address)
+	}
 	if v.led && v.lasted > backoffMax { // a shorter stream may be one of many that an agent ends
 		clear(s.left)
 		s.delays.Reset()

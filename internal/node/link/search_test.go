@@ -35,14 +35,14 @@ func seek(t *testing.T, s *search, agents map[string]scriptedAgent, limit time.D
 		if told.GetSelf() && end == nil {
 			return visited
 		}
-		s.ended(address, scriptedVisit(t, s, told, end))
+		s.ended(address, scriptedVisit(t, s, address, told, end))
 	}
 	return visited
 }
 
-func scriptedVisit(t *testing.T, s *search, told *linkpb.Leader, end error) visit {
+func scriptedVisit(t *testing.T, s *search, address string, told *linkpb.Leader, end error) visit {
 	ctx, cancel := context.WithCancelCause(t.Context())
-	w := watchAgent(cancel, s, deadAfter)
+	w := watchAgent(cancel, s, address)
 	defer w.stop()
 	for end == nil {
 		if told != nil && w.heard(told) {

@@ -1,0 +1,54 @@
+package link
+
+import (
+	"maps"
+	"time"
+)
+
+// timeoutMemory is how long an agent must cause no timeout before the base timeout applies again.
+const timeoutMemory = time.Minute
+
+// timeouts lengthens the wait for an agent that is slow rather than dead. A connection costs far more than a
+// heartbeat, so nodes that kept leaving an overloaded leader and returning would keep it overloaded.
+type timeouts struct {
+	base   time.Duration
+	recent map[string]expiries // by address
+}
+
+type expiries struct {
+	count int
+	last  time.Time
+}
+
+func (t *timeouts) count(address string) int {
+	if e := t.recent[address]; time.Since(e.last) < timeoutMemory {
+		return e.count
+	}
+	return 0
+}
+
+// after returns the timeout after so many expiries. The limit leaves a node time to reach a frozen
+// leader's successor before that gives up its lanes, or considers itself cut off.
+func (t *timeouts) after(count int) time.Duration {
+	return min(t.base*time.Duration(1+count), t.base*5/2)
+}
+
+// connecting is the timeout for a stream's first message. It ignores one expiry, because followers
+// send nodes back to a frozen leader until it has lost the lock.
+func (t *timeouts) connecting(address string) time.Duration {
+	return t.after(max(0, t.count(address)-1))
+}
+
+// connected is the timeout for each further message.
+func (t *timeouts) connected(address string) time.Duration {
+	return t.after(t.count(address))
+}
+
+func (t *timeouts) expired(address string) {
+	t.recent[address] = expiries{t.count(address) + 1, time.Now()}
+}
+
+// leaderIs forgets all other agents, since only a leader is worth waiting for. The address may be empty.
+func (t *timeouts) leaderIs(address string) {
+	maps.DeleteFunc(t.recent, func(other string, _ expiries) bool { return other != address })
+}
