@@ -156,6 +156,22 @@ func TestSilence_WidespreadDelaysTheLoss(t *testing.T) {
 	w.wantVerdict(ids[0], failure.NodeLost, gang.PartyNode, 1)
 }
 
+func TestSilence_ManyDisconnectedKeepersAreWidespread(t *testing.T) {
+	w := autonomousWorld(t, 10)
+	var id gang.ID
+	for range 4 {
+		id, _ = w.running(2, simSpec(8, 8))
+	}
+	for _, k := range w.keepersInOrder() { // their hosts are still heard
+		k.cut = true
+		w.tell(msg.KeeperGone{Keeper: k.id()})
+	}
+	w.wait(maxOutageDelay - time.Second)
+	w.wantRunning(id)
+	w.wait(2*time.Minute + 2*time.Second)
+	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
+}
+
 func TestSilence_ThreeNodesAreNotWidespread(t *testing.T) {
 	w := autonomousWorld(t, 4)
 	var id gang.ID

@@ -17,6 +17,8 @@ type Lane interface {
 	ID() gang.LaneID
 	Node() string
 	State() gang.LaneState
+	Connected() bool
+	ConnChanged() time.Time
 }
 
 // Hooks connect a Registry to the rest of the coordinator. All but Amend and Unchecked are required.

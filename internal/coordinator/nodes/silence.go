@@ -41,12 +41,24 @@ func (r *Registry) WidespreadSilence(since time.Time) bool {
 			silent++
 		case !h.goneAt.IsZero() || !h.shutdownBy.IsZero() || h.silent && h.silentSince.Before(since):
 			continue
-		case h.silent:
+		case h.silent || r.lostKeeper(n, since):
 			silent++
 		}
 		all++
 	}
 	return silent > widespreadNodes && 100*silent > widespreadPercent*all
+}
+
+// lostKeeper reports whether the keeper of an open lane has disconnected since the given time. An
+// overloaded leader drops streams at random, so it may still hear another process of the host.
+func (r *Registry) lostKeeper(n *node, since time.Time) bool {
+	for uuid := range n.view.Devices {
+		l := r.hooks.Holder(uuid)
+		if l != nil && (l.State() == gang.LaneBusy || l.State() == gang.LaneIdle) && !l.Connected() && !l.ConnChanged().Before(since) {
+			return true
+		}
+	}
+	return false
 }
 
 func (r *Registry) hasLanes(n *node) bool {
