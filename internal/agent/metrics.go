@@ -19,6 +19,8 @@ func (a *agent) collectors() []prometheus.Collector {
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), a.credentials,
 		gauge("gangd_leader", "1 if this agent is the leader, otherwise 0.",
 			func() float64 { return oneIf(a.loop.Leading()) }),
+		gauge("gangd_agent_overloaded", "1 while this agent cannot keep up and has slowed down node heartbeats, otherwise 0.",
+			func() float64 { return oneIf(a.link.Overloaded()) }),
 		gauge("gangd_blob_store_up", "0 while the blob store is hung, unreachable or not mounted on this agent, otherwise 1.",
 			func() float64 { return oneIf(a.storeMonitor.Err() == nil) }),
 		gauge("gangd_config_last_reload_successful", "0 if the last configuration reload failed, otherwise 1.",

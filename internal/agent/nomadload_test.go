@@ -299,7 +299,7 @@ func (b *nomadBench) logLines(texts ...string) []string {
 // checkTerms requires that the only change of leader was the planned one.
 func (b *nomadBench) checkTerms() {
 	const began, ended = "coordinator: leading:", "coordinator: no longer leading:"
-	b.t.Logf("elections:\n%s", strings.Join(b.logLines(began, ended, "released the leader lock", "loaded records", "warm-up timed out", "coordinator: deciding:"), "\n"))
+	b.t.Logf("elections:\n%s", strings.Join(b.logLines(began, ended, "released the leader lock", "loaded records", "warm-up timed out", "overloaded", "coordinator: deciding:"), "\n"))
 	if terms, lost := len(b.logLines(began)), len(b.logLines(ended)); terms != 2 || lost > 0 {
 		b.t.Errorf("%d terms began and %d ended early, want one term for each agent", terms, lost)
 	}

@@ -323,8 +323,10 @@ func (l *Loop) turn(t *term, held Term, found recovery.Inheritance, effects chan
 		select {
 		case in := <-inputs:
 			s.step(t.waiting(in)...)
-			inputs = nil
-			more.Reset(gatherInputs)
+			if len(inputs) < maxTogether {
+				inputs = nil
+				more.Reset(gatherInputs)
+			}
 		case <-more.C:
 			inputs = t.inputs
 		case in := <-t.requests:

@@ -9,6 +9,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -41,6 +42,8 @@ type endpoint[R, O any] struct {
 	pump func(ctx context.Context, send func(*R) error) error
 	// leader returns the Leader message in an order, or nil.
 	leader func(*O) *linkpb.Leader
+	// lease does the same for a Lease. It is nil for streams without leases.
+	lease func(*O) *linkpb.Lease
 	// deliver hands an order on; it may block.
 	deliver func(context.Context, *O)
 	// home is the agent that has read all that was said, and is tried first the next time; nil
@@ -237,6 +240,9 @@ func receive[R, O any](ctx context.Context, stream grpc.BidiStreamingClient[R, O
 		if err != nil {
 			return "", cmp.Or(context.Cause(ctx), err)
 		}
+		if e.leader(order).GetOverloaded() || e.lease != nil && e.lease(order).GetOverloaded() {
+			watch.search.timeouts.overloaded(watch.address)
+		}
 		if leader := e.leader(order); watch.heard(leader) {
 			return leader.Address, errMoved
 		}
@@ -264,14 +270,23 @@ type Node struct {
 func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n Node) error {
 	cache := cmp.Or[Cache](n.Cache, noCache{})
 	checks := newChecker(n.Check)
+	deliver := deliverDecodes(cfg, n.Decode, checks.deliver(deliverDownloads(cache)))
+	var overloaded atomic.Bool
+	period := func() time.Duration {
+		if overloaded.Load() {
+			return beatSlowdown * interval
+		}
+		return interval
+	}
 	pump := func(ctx context.Context, send func(*linkpb.NodeReport) error) error {
 		hello := func() *linkpb.NodeReport {
 			return &linkpb.NodeReport{Hello: n.Hello(), Cache: encodeReport(cache.Report())}
 		}
+		overloaded.Store(false) // this may be another agent
 		err := send(hello())
 		tick := time.NewTimer(untilSlot(rand.N(interval))) // so that nodes which came together do not beat together
 		defer tick.Stop()
-		for ; err == nil; tick.Reset(untilSlot(interval)) { // any report is a heartbeat
+		for ; err == nil; tick.Reset(untilSlot(period())) { // any report is a heartbeat
 			select {
 			case <-tick.C:
 				err = send(new(linkpb.NodeReport))
@@ -294,9 +309,14 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 		open: func(ctx context.Context, c linkpb.LinkClient) (grpc.BidiStreamingClient[linkpb.NodeReport, linkpb.NodeOrder], error) {
 			return c.Node(ctx)
 		},
-		pump:    pump,
-		leader:  (*linkpb.NodeOrder).GetLeader,
-		deliver: deliverDecodes(cfg, n.Decode, checks.deliver(deliverDownloads(cache))),
+		pump:   pump,
+		leader: (*linkpb.NodeOrder).GetLeader,
+		deliver: func(ctx context.Context, o *linkpb.NodeOrder) {
+			if leader := o.GetLeader(); leader != nil {
+				overloaded.Store(leader.Overloaded)
+			}
+			deliver(ctx, o)
+		},
 	})
 }
 
@@ -387,6 +407,7 @@ func RunKeeper(ctx context.Context, cfg ClientConfig, hello func() *linkpb.Admit
 		},
 		pump:   keeperPump(hello, out),
 		leader: (*linkpb.KeeperOrder).GetLeader,
+		lease:  (*linkpb.KeeperOrder).GetLease,
 		deliver: deliverExecs(cfg, func(ctx context.Context, o *linkpb.KeeperOrder) {
 			out.answer(o)
 			select {

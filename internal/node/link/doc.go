@@ -13,13 +13,14 @@ import (
 
 // Protocol is the version that a hello carries, and the agent's answer to it. A later one
 // adds; it takes nothing away.
-const Protocol = 3
+const Protocol = 4
 
-// Protocols from which an agent understands more.
+// Protocols from which a peer understands more.
 const (
 	StepsTogether        = 2 // Step.others
 	OwnShardsUntold      = 3 // ShardsSaved of member 0 without its shards
 	protocolDevicesLeave = 3 // it takes Nomad's word for GPUs until their device plugin comes again
+	protocolOverload     = 4 // Leader.overloaded and Lease.overloaded
 )
 
 // Times of the link. A host is silent when none of its processes was heard for SilentAfter, which

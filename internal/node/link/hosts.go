@@ -3,6 +3,7 @@ package link
 import (
 	"container/list"
 	"context"
+	"runtime"
 	"slices"
 	"time"
 
@@ -165,22 +166,25 @@ func (s *Server) watchHosts(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case due := <-tick.C:
+			runtime.Gosched() // a timer jumps the run queue, whose delay is to be measured
+			s.recordLag(time.Now(), time.Since(due))
 		}
 		now := time.Now()
-		if now.Sub(last) > s.silentAfter/2 {
-			grace = later(grace, now.Add(s.silentAfter))
+		s.mu.Lock()
+		limit := s.silenceLimit(now)
+		grace = later(grace, s.ledSince.Add(reconnectWithin+limit))
+		s.mu.Unlock()
+		if now.Sub(last) > limit/2 {
+			grace = later(grace, now.Add(limit))
 		}
 		last = now
-		s.mu.Lock()
-		grace = later(grace, s.ledSince.Add(reconnectWithin+s.silentAfter))
-		s.mu.Unlock()
 		s.askKeepers(now) // also during the grace period, which ends with a verdict
 		if now.Before(grace) {
 			continue
 		}
 		s.tell.Lock()
-		for _, uuids := range s.silentSince(now.Add(-s.silentAfter)) {
+		for _, uuids := range s.silentSince(now.Add(-limit)) {
 			s.observe(HostSilent{uuids})
 		}
 		s.tell.Unlock()
@@ -189,9 +193,6 @@ func (s *Server) watchHosts(ctx context.Context) {
 		}
 	}
 }
-
-// lateAfter is when a heartbeat is overdue, with time left to ask the host's keepers.
-func (s *Server) lateAfter() time.Duration { return s.silentAfter * 2 / 3 }
 
 // becameAlone reports, once, that the leader heard hosts in its term and then none for aloneAfter.
 // A leader that never heard one stays, so agents do not take turns while all nodes are down.
@@ -248,10 +249,11 @@ func (s *Server) silentSince(then time.Time) [][]string {
 func (s *Server) askKeepers(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	then := now.Add(-s.lateAfter())
+	then := now.Add(-s.silenceLimit(now) * 2 / 3) // overdue, with time left for an answer
 	if !s.hosts.anyBefore(then) {
 		return
 	}
+	asked := 0
 	for _, k := range s.keepers {
 		if len(k.uuids) == 0 {
 			continue
@@ -262,6 +264,9 @@ func (s *Server) askKeepers(now time.Time) {
 		}
 		h.asked = now
 		mailbox.Notify(k.ask)
+		if asked++; asked == overloadAsks && s.leader.Overloaded {
+			return
+		}
 	}
 }
 

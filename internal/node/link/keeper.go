@@ -21,6 +21,7 @@ type keeperStream struct {
 	admitted atomic.Bool
 	heard    atomic.Bool
 	uuids    []string
+	protocol uint32
 	// ask has room for one: the keeper is to give a sign of life.
 	ask chan struct{}
 	// execs is apart from orders, so that sessions cannot fill their queue.
@@ -69,7 +70,7 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	if own := s.guard.Namespace; own != "" && admit.NomadNamespace != "" && admit.NomadNamespace != own && !working {
 		return status.Errorf(codes.PermissionDenied, "lanes run only in gangd's Nomad namespace, not in %.128q", admit.NomadNamespace)
 	}
-	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids}
+	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids, protocol: admit.Protocol}
 	k.execs, k.canExec = make(chan *linkpb.KeeperOrder, maxQueuedExecs), slices.Contains(admit.Capabilities, string(gang.CapabilityExec))
 	k.lifetime = newLifetime(stream.Context())
 	defer k.end(nil)
@@ -137,8 +138,9 @@ func (s *Server) keeperOrders(k *keeperStream, restart <-chan struct{}, stream g
 		return &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Leader{Leader: l}}
 	}
 	return sendLoop(s, writer[linkpb.KeeperOrder]{
-		ctx:   k.ctx,
-		heard: &k.heard,
+		ctx:      k.ctx,
+		heard:    &k.heard,
+		protocol: k.protocol,
 		// No lease goes before the admission, nor after a refusal.
 		send: func(order *linkpb.KeeperOrder) error {
 			if order.GetNotAdmitted() != nil {
@@ -160,7 +162,8 @@ func (s *Server) keeperOrders(k *keeperStream, restart <-chan struct{}, stream g
 			if !k.admitted.Load() {
 				return leader(l)
 			}
-			return &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: uint32(Lease.Milliseconds()), NoAnswer: !wantAnswer}}}
+			lease := &linkpb.Lease{LeaseMillis: uint32(Lease.Milliseconds()), NoAnswer: !wantAnswer, Overloaded: l.Overloaded}
+			return &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: lease}}
 		},
 	})
 }

@@ -95,6 +95,7 @@ type Server struct {
 	execs   map[string]pendingExec // by session
 	// heardInTerm is when any host was last heard; zero if none was since this agent began to lead.
 	heardInTerm time.Time
+	overload    overloadDetector
 	// ledSince is when the agent last became the leader.
 	ledSince time.Time
 	// changed is closed and replaced when leader changes, restart when this
@@ -149,7 +150,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	})
 	defer stop()
 	all := connections()
-	if err := server.Serve(connlimit.Listen(l, all, all-all/4)); err != nil && ctx.Err() == nil {
+	if err := server.Serve(connlimit.Listen(&yieldingListener{Listener: l}, all, all-all/4)); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("serve the link on %s: %w", l.Addr(), err)
 	}
 	return nil
@@ -172,7 +173,7 @@ func connections() int {
 func (s *Server) SetLeader(self bool, address string, term gang.Sealed) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.leader = &linkpb.Leader{Self: self, Address: address, Fence: FenceOf(term), Protocol: Protocol}
+	s.leader = &linkpb.Leader{Self: self, Address: address, Fence: FenceOf(term), Protocol: Protocol, Overloaded: s.leader.Overloaded}
 	close(s.changed)
 	s.changed = make(chan struct{})
 	if self {
@@ -271,6 +272,7 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 	return sendLoop(s, writer[linkpb.NodeOrder]{
 		ctx:      ctx,
 		heard:    heard,
+		protocol: hello.Protocol,
 		orders:   mine.downloads,
 		requests: mine.checks,
 		send:     stream.Send,
@@ -324,8 +326,9 @@ func uuids(gpus []*linkpb.Gpu) []string {
 // writer is the gangd side of one stream.
 type writer[O any] struct {
 	// ctx ends with the stream, or with the token that it came with, or when its handler cancels it.
-	ctx  context.Context
-	send func(*O) error
+	ctx      context.Context
+	send     func(*O) error
+	protocol uint32 // the client's
 	// orders and requests, for checks or exec sessions, are sent on; nil where there are none.
 	orders, requests <-chan *O
 	// restart is what restarted returned before the first word of the stream was
@@ -387,13 +390,13 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 	for quiet := 0; err == nil; {
 		select {
 		case <-renewal.C:
-			renewal.Reset(untilSlot(s.renewEvery))
 			if w.heard == nil || w.heard.Swap(false) {
 				quiet = 0
 			} else if quiet++; quiet-w.unasked >= s.quiet {
 				return errFrozen
 			}
 			leader, _ = s.leaderNow()
+			renewal.Reset(untilSlot(s.renewalPeriod(leader, w.protocol)))
 			err = w.send(w.renew(leader, quiet >= w.unasked))
 		case next := <-w.orders:
 			err = w.send(next)

@@ -48,6 +48,11 @@ func (t *timeouts) expired(address string) {
 	t.recent[address] = expiries{t.count(address) + 1, time.Now()}
 }
 
+// overloaded applies the longest timeout to an agent's streams before the first expires.
+func (t *timeouts) overloaded(address string) {
+	t.recent[address] = expiries{max(t.count(address), 2), time.Now()}
+}
+
 // leaderIs forgets all other agents, since only a leader is worth waiting for. The address may be empty.
 func (t *timeouts) leaderIs(address string) {
 	maps.DeleteFunc(t.recent, func(other string, _ expiries) bool { return other != address })

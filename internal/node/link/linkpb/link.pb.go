@@ -233,7 +233,10 @@ type Leader struct {
 	Fence   *Fence `protobuf:"bytes,3,opt,name=fence,proto3" json:"fence,omitempty"`
 	// The agent's. From 2 on it understands Step.others, and from 3 on ShardsSaved of member 0
 	// without its shards.
-	Protocol      uint32 `protobuf:"varint,4,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	Protocol uint32 `protobuf:"varint,4,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	// The agent cannot keep up. From protocol 4, clients then wait longer for its messages, and driver
+	// plugins triple their heartbeat interval.
+	Overloaded    bool `protobuf:"varint,5,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -294,6 +297,13 @@ func (x *Leader) GetProtocol() uint32 {
 		return x.Protocol
 	}
 	return 0
+}
+
+func (x *Leader) GetOverloaded() bool {
+	if x != nil {
+		return x.Overloaded
+	}
+	return false
 }
 
 // The hello is said again when it changes. A report without one is a beat: it says that
@@ -5659,7 +5669,9 @@ type Lease struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	LeaseMillis uint32                 `protobuf:"varint,1,opt,name=lease_millis,json=leaseMillis,proto3" json:"lease_millis,omitempty"`
 	// The keeper need not answer with a heartbeat. Older keepers answer anyway.
-	NoAnswer      bool `protobuf:"varint,2,opt,name=no_answer,json=noAnswer,proto3" json:"no_answer,omitempty"`
+	NoAnswer bool `protobuf:"varint,2,opt,name=no_answer,json=noAnswer,proto3" json:"no_answer,omitempty"`
+	// As in Leader.
+	Overloaded    bool `protobuf:"varint,3,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5704,6 +5716,13 @@ func (x *Lease) GetLeaseMillis() uint32 {
 func (x *Lease) GetNoAnswer() bool {
 	if x != nil {
 		return x.NoAnswer
+	}
+	return false
+}
+
+func (x *Lease) GetOverloaded() bool {
+	if x != nil {
+		return x.Overloaded
 	}
 	return false
 }
@@ -7117,12 +7136,15 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x05Fence\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
-	"\x04seal\x18\x03 \x01(\tR\x04seal\"~\n" +
+	"\x04seal\x18\x03 \x01(\tR\x04seal\"\x9e\x01\n" +
 	"\x06Leader\x12\x12\n" +
 	"\x04self\x18\x01 \x01(\bR\x04self\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12*\n" +
 	"\x05fence\x18\x03 \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12\x1a\n" +
-	"\bprotocol\x18\x04 \x01(\rR\bprotocol\"\xe0\x01\n" +
+	"\bprotocol\x18\x04 \x01(\rR\bprotocol\x12\x1e\n" +
+	"\n" +
+	"overloaded\x18\x05 \x01(\bR\n" +
+	"overloaded\"\xe0\x01\n" +
 	"\n" +
 	"NodeReport\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.gangd.link.v1.NodeHelloR\x05hello\x120\n" +
@@ -7576,10 +7598,13 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06resume\x18\xd5\x02 \x01(\bR\x06resumeB\x11\n" +
 	"\x0f_max_run_millis\"!\n" +
 	"\aRefused\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\"G\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\"g\n" +
 	"\x05Lease\x12!\n" +
 	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\x12\x1b\n" +
-	"\tno_answer\x18\x02 \x01(\bR\bnoAnswer\"\xb2\b\n" +
+	"\tno_answer\x18\x02 \x01(\bR\bnoAnswer\x12\x1e\n" +
+	"\n" +
+	"overloaded\x18\x03 \x01(\bR\n" +
+	"overloaded\"\xb2\b\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +

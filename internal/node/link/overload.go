@@ -1,0 +1,102 @@
+package link
+
+import (
+	"net"
+	"runtime"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// An agent that lacks CPU time takes nodes for silent, and they take it for dead. The probes and
+// reconnections that follow would keep it overloaded. As in memberlist's Lifeguard, the agent therefore
+// watches its own health. While it is overloaded, both sides send less often and wait longer.
+const (
+	// overloadLag is the moving average of the scheduling delay from which an agent is overloaded.
+	overloadLag = 50 * time.Millisecond
+	// maxLag caps each sample, so that one pause is not an overload.
+	maxLag     = 5 * overloadLag
+	lagSamples = 10
+	// overloadHosts is the cluster size from which the link is a significant part of the load.
+	overloadHosts = 100
+	// overloadHold is how long the delay must stay low before the overload ends. The slowdown itself
+	// lowers the delay, so a short hold would flap.
+	overloadHold = 2 * time.Minute
+	// beatSlowdown multiplies the heartbeat interval and SilentAfter.
+	beatSlowdown = 3
+	// renewalSlowdown multiplies renewInterval. The product is below deadAfter.
+	renewalSlowdown = 2
+	// recoveryTime is how long nodes may take to return to the normal heartbeat interval.
+	recoveryTime = 5 * time.Second
+	// overloadAsks limits how many keepers of late hosts are asked in one check.
+	overloadAsks = 16
+	// acceptBatch is how many connections are accepted before other goroutines get their turn.
+	acceptBatch = 32
+)
+
+// overloadDetector derives the agent's health from its scheduling delay.
+type overloadDetector struct {
+	lag   time.Duration // moving average
+	until time.Time
+}
+
+// Overloaded reports whether this agent has slowed down the link because it cannot keep up.
+func (s *Server) Overloaded() bool {
+	leader, _ := s.leaderNow()
+	return leader.Overloaded
+}
+
+// recordLag updates the overload state. Streams announce a change with their next renewal.
+func (s *Server) recordLag(now time.Time, lag time.Duration) {
+	s.mu.Lock()
+	d := &s.overload
+	d.lag += (min(lag, maxLag) - d.lag) / lagSamples
+	if d.lag > overloadLag && len(s.hosts.known) >= overloadHosts {
+		d.until = now.Add(overloadHold)
+	}
+	was, is := s.leader.Overloaded, now.Before(d.until)
+	if is != was {
+		s.leader = proto.CloneOf(s.leader) // streams share the old message
+		s.leader.Overloaded = is
+	}
+	s.mu.Unlock()
+	switch {
+	case is && !was:
+		s.log.Warn("the agent is overloaded; slowing down node heartbeats", "silent_after", beatSlowdown*s.silentAfter)
+	case was && !is:
+		s.log.Info("the agent is no longer overloaded")
+	}
+}
+
+// silenceLimit returns how long a host may go unheard. The caller holds s.mu.
+func (s *Server) silenceLimit(now time.Time) time.Duration {
+	if now.Before(s.overload.until.Add(recoveryTime)) {
+		return beatSlowdown * s.silentAfter
+	}
+	return s.silentAfter
+}
+
+// renewalPeriod returns the time until the next renewal. Older clients would not wait longer for it.
+func (s *Server) renewalPeriod(announced *linkpb.Leader, clientProtocol uint32) time.Duration {
+	if announced.Overloaded && clientProtocol >= protocolOverload {
+		return renewalSlowdown * s.renewEvery
+	}
+	return s.renewEvery
+}
+
+// yieldingListener leaves a burst of connections in the kernel's queue while the agent is busy.
+// Thousands of concurrent handshakes would delay everything else, including the leader's heartbeats.
+type yieldingListener struct {
+	net.Listener
+	accepted int
+}
+
+// Accept implements net.Listener. It is not safe for concurrent use.
+func (l *yieldingListener) Accept() (net.Conn, error) {
+	if l.accepted++; l.accepted%acceptBatch == 0 {
+		runtime.Gosched()
+	}
+	return l.Listener.Accept()
+}
