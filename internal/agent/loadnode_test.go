@@ -156,7 +156,7 @@ func (n *simulated) keep(ctx context.Context, j msg.LaneJob, uuids []string, ord
 		orders: make(chan *linkpb.KeeperOrder), tick: time.NewTicker(time.Hour), out: link.NewQueue(1024), work: n.work,
 	}
 	defer k.tick.Stop()
-	lease := time.NewTimer(link.Lease)
+	lease := time.NewTimer(30 * time.Second) // a real keeper's wait for admission
 	defer lease.Stop()
 	states := make(chan *linkpb.Admit, 1)
 	states <- proto.Clone(k.admit).(*linkpb.Admit)

@@ -31,6 +31,8 @@ type ClientConfig struct {
 	deadAfter, retellFirst time.Duration
 	// leaderless is how long an agent may know of no leader before another is asked.
 	leaderless time.Duration
+	// dialOptions lets tests replace the network.
+	dialOptions []grpc.DialOption
 }
 
 // endpoint is one kind of stream, seen from the node.
@@ -62,7 +64,7 @@ var errLeaderless = errors.New("the agent knows no reachable leader")
 // an agent has read all that there was to say.
 func run[R, O any](ctx context.Context, cfg ClientConfig, e endpoint[R, O]) error {
 	cfg.deadAfter = cmp.Or(cfg.deadAfter, deadAfter)
-	s, d := newSearch(cfg, e.name), newDialer(cfg.Credentials)
+	s, d := newSearch(cfg, e.name), newDialer(cfg.Credentials, cfg.dialOptions...)
 	defer d.close()
 	if e.home != nil {
 		s.redirect = *e.home
@@ -241,7 +243,7 @@ func receive[R, O any](ctx context.Context, stream grpc.BidiStreamingClient[R, O
 			return "", cmp.Or(context.Cause(ctx), err)
 		}
 		if e.leader(order).GetOverloaded() || e.lease != nil && e.lease(order).GetOverloaded() {
-			watch.search.timeouts.overloaded(watch.address)
+			watch.search.timeouts.overloadedAt = time.Now()
 		}
 		if leader := e.leader(order); watch.heard(leader) {
 			return leader.Address, errMoved

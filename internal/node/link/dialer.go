@@ -17,6 +17,7 @@ const spareFor = 4 * time.Second
 // streams to the future leader at once, so it reuses connections to save that agent the handshakes.
 type dialer struct {
 	credentials Credentials
+	options     []grpc.DialOption
 	spares      map[string]spare // by address
 }
 
@@ -25,8 +26,8 @@ type spare struct {
 	expiry *time.Timer // closes conn
 }
 
-func newDialer(c Credentials) *dialer {
-	return &dialer{credentials: c, spares: make(map[string]spare)}
+func newDialer(c Credentials, options ...grpc.DialOption) *dialer {
+	return &dialer{credentials: c, options: options, spares: make(map[string]spare)}
 }
 
 // connect returns a connection for one stream, and a context that carries the node's token.
@@ -43,10 +44,12 @@ func (d *dialer) connect(ctx context.Context, address string) (context.Context, 
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", errCredentials, err)
 	}
-	conn, err := grpc.NewClient("passthrough:///"+address, transport,
+	conn, err := grpc.NewClient("passthrough:///"+address, append([]grpc.DialOption{
+		transport,
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)),
 		grpc.WithStaticConnWindowSize(windowBytes), grpc.WithStaticStreamWindowSize(windowBytes),
-		grpc.WithNoProxy())
+		grpc.WithNoProxy(),
+	}, d.options...)...)
 	if err != nil {
 		return nil, nil, fmt.Errorf("dial gangd's link at %s: %w", address, err)
 	}

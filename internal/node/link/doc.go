@@ -37,7 +37,7 @@ const (
 	deadAfter = 2700 * time.Millisecond
 	// aloneAfter is how long a leader hears no host before it considers itself cut off.
 	aloneAfter = 5 * time.Second
-	// reconnectWithin is how long the nodes of a frozen leader may take to reach its successor.
+	// reconnectWithin is how long the nodes of a frozen leader may take to reach its successor, with the base timeout.
 	reconnectWithin = 2 * time.Second
 )
 

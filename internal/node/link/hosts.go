@@ -155,6 +155,14 @@ func (s *Server) LastHeard(uuid string) (time.Time, bool) {
 	return time.Time{}, false
 }
 
+// isSilent reports whether the host of these GPUs is silent.
+func (s *Server) isSilent(uuids []string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := s.hosts.of(uuids)
+	return h != nil && h.silent
+}
+
 // watchHosts reports silent hosts, and that the leader hears none. Hosts get time to be
 // heard after a pause of this process, and after it has ended all streams to lead.
 func (s *Server) watchHosts(ctx context.Context) {
@@ -253,7 +261,6 @@ func (s *Server) askKeepers(now time.Time) {
 	if !s.hosts.anyBefore(then) {
 		return
 	}
-	asked := 0
 	for _, k := range s.keepers {
 		if len(k.uuids) == 0 {
 			continue
@@ -262,11 +269,11 @@ func (s *Server) askKeepers(now time.Time) {
 		if h == nil || !h.heard.Before(then) || !h.asked.Before(then) && !h.asked.Equal(now) {
 			continue
 		}
+		if s.leader.Overloaded && h.driver != nil {
+			continue // its heartbeat is probably waiting to be read
+		}
 		h.asked = now
 		mailbox.Notify(k.ask)
-		if asked++; asked == overloadAsks && s.leader.Overloaded {
-			return
-		}
 	}
 }
 

@@ -163,7 +163,13 @@ func (s *Server) keeperOrders(k *keeperStream, restart <-chan struct{}, stream g
 				return leader(l)
 			}
 			lease := &linkpb.Lease{LeaseMillis: uint32(Lease.Milliseconds()), NoAnswer: !wantAnswer, Overloaded: l.Overloaded}
-			return &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: lease}}
+			order := &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: lease}}
+			// A silent host may still receive. Its attempt may soon be replaced, so it gets a
+			// follower's lease, which does not permit writes.
+			if s.isSilent(k.uuids) {
+				order.Fence, lease.NoAnswer = nil, false
+			}
+			return order
 		},
 	})
 }

@@ -26,12 +26,10 @@ const (
 	overloadHold = 2 * time.Minute
 	// beatSlowdown multiplies the heartbeat interval and SilentAfter.
 	beatSlowdown = 3
-	// renewalSlowdown multiplies renewInterval. The product is below deadAfter.
+	// renewalSlowdown multiplies renewInterval. The product must stay below deadAfter and the keeper's write window.
 	renewalSlowdown = 2
 	// recoveryTime is how long nodes may take to return to the normal heartbeat interval.
 	recoveryTime = 5 * time.Second
-	// overloadAsks limits how many keepers of late hosts are asked in one check.
-	overloadAsks = 16
 	// acceptBatch is how many connections are accepted before other goroutines get their turn.
 	acceptBatch = 32
 )

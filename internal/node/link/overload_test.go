@@ -3,10 +3,14 @@ package link
 import (
 	"context"
 	"fmt"
+	"net"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -74,17 +78,35 @@ func TestOverload_OnlyDeadHostsBecomeSilent(t *testing.T) {
 	})
 }
 
-func TestOverload_LimitsProbesOfLateHosts(t *testing.T) {
+func TestOverload_ProbesOnlyHostsWithoutADriver(t *testing.T) {
 	s, _ := idle()
 	overload(s)
-	asks := make(chan struct{}, overloadHosts)
 	for uuid := range s.hosts.byUUID {
-		s.keepers[Keeper{Allocation: uuid}] = &keeperStream{uuids: []string{uuid}, ask: asks}
+		s.keepers[Keeper{Allocation: uuid}] = &keeperStream{uuids: []string{uuid}, ask: make(chan struct{}, 1)}
 	}
+	s.driverUp(t.Context(), s.join([]string{"u0"}), helloOf("u0").GetHello())
 	age(s, 2*time.Second)
-	if s.askKeepers(time.Now()); len(asks) != overloadAsks {
-		t.Errorf("%d keepers were asked, want %d", len(asks), overloadAsks)
+	s.askKeepers(time.Now())
+	for id, k := range s.keepers {
+		if asked := len(k.ask) > 0; asked != (id.Allocation != "u0") {
+			t.Errorf("host %s: asked is %t", id.Allocation, asked)
+		}
 	}
+}
+
+func TestOverload_DetectsASlowObserver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := idle()
+		s.observe = func(Event) { time.Sleep(300 * time.Millisecond) }
+		go s.watchHosts(t.Context())
+		for i := range overloadHosts { // they become silent one by one
+			s.join([]string{fmt.Sprint("u", i)})
+			time.Sleep(300 * time.Millisecond)
+		}
+		if time.Sleep(time.Minute); !s.Overloaded() {
+			t.Error("the agent is not overloaded")
+		}
+	})
 }
 
 func TestOverload_ReleasedKeepersKeepTheirRenewals(t *testing.T) {
@@ -111,33 +133,91 @@ func TestOverload_ReleasedKeepersKeepTheirRenewals(t *testing.T) {
 	}
 }
 
-// lastLease is a stream whose agent freezes after one renewal.
-type lastLease struct {
-	linkpb.Link_KeeperClient
-	ctx   context.Context
-	lease *linkpb.Lease
-	sent  atomic.Bool
+// countingConn counts writes, which are messages once a stream is open.
+type countingConn struct {
+	net.Conn
+	writes *atomic.Int64
 }
 
-func (s *lastLease) Recv() (*linkpb.KeeperOrder, error) {
-	if !s.sent.Swap(true) {
-		return &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Lease{Lease: s.lease}}, nil
+func (c countingConn) Write(b []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(b)
+}
+
+// runClient connects a client to the server through memory. It returns how many messages the client
+// sends in a minute, and how long it then waits for a frozen agent and for a frozen successor.
+func runClient(t *testing.T, s *Server, client func(context.Context, ClientConfig)) (sent int64, waits [2]time.Duration) {
+	var (
+		writes   atomic.Int64
+		frozen   atomic.Bool
+		lastRead atomic.Pointer[time.Time]
+	)
+	listener, dials := bufconn.Listen(1<<16), make(chan time.Time, 10)
+	go s.Serve(t.Context(), listener)
+	cfg := clientOf("a", "b", "c")
+	cfg.dialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		dials <- time.Now()
+		conn, err := listener.DialContext(ctx)
+		return countingConn{deafConn{conn, &frozen, &lastRead}, &writes}, err
+	})}
+	go client(t.Context(), cfg)
+	<-dials
+	time.Sleep(10 * time.Second)
+	writes.Store(0)
+	time.Sleep(time.Minute)
+	sent = writes.Load()
+	frozen.Store(true)
+	second, third := <-dials, <-dials
+	return sent, [2]time.Duration{second.Sub(*lastRead.Load()), third.Sub(second)}
+}
+
+// deafConn discards what arrives while deaf is set.
+type deafConn struct {
+	net.Conn
+	deaf *atomic.Bool
+	last *atomic.Pointer[time.Time]
+}
+
+func (c deafConn) Read(b []byte) (int, error) {
+	for {
+		n, err := c.Conn.Read(b)
+		if err != nil {
+			return 0, err
+		}
+		if !c.deaf.Load() {
+			c.last.Store(new(time.Now()))
+			return n, nil
+		}
 	}
-	<-s.ctx.Done()
-	return nil, s.ctx.Err()
 }
 
-func TestOverload_ClientsWaitLonger(t *testing.T) {
-	for overloaded, want := range map[bool]time.Duration{false: 2700 * time.Millisecond, true: 6750 * time.Millisecond} {
+func TestOverload_ClientsSendLessAndWaitLonger(t *testing.T) {
+	driver := func(ctx context.Context, cfg ClientConfig) {
+		_ = RunNode(ctx, cfg, BeatInterval, Node{Hello: helloOf("u0").GetHello})
+	}
+	keeper := func(ctx context.Context, cfg ClientConfig) {
+		_ = RunKeeper(ctx, cfg, admitOf("l", linkpb.LaneState_LANE_STATE_BUSY).GetAdmit, NewQueue(10), make(chan *linkpb.KeeperOrder, 1000))
+	}
+	for name, c := range map[string]struct {
+		client     func(context.Context, ClientConfig)
+		overloaded bool
+		sent       int64
+		wait       time.Duration
+	}{
+		"driver":             {driver, false, 150, 2700 * time.Millisecond},
+		"driver, overloaded": {driver, true, 50, 6750 * time.Millisecond},
+		"keeper":             {keeper, false, 10, 2700 * time.Millisecond},
+		"keeper, overloaded": {keeper, true, 5, 6750 * time.Millisecond},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			ctx, cancel := context.WithCancelCause(t.Context())
-			watch, began := watchAgent(cancel, searchAmong("a"), "a"), time.Now()
-			defer watch.stop()
-			_, err := receive(ctx, &lastLease{ctx: ctx, lease: &linkpb.Lease{Overloaded: overloaded}}, endpoint[linkpb.KeeperReport, linkpb.KeeperOrder]{
-				leader: (*linkpb.KeeperOrder).GetLeader, lease: (*linkpb.KeeperOrder).GetLease, deliver: func(context.Context, *linkpb.KeeperOrder) {},
-			}, watch)
-			if waited := time.Since(began); waited != want {
-				t.Errorf("overloaded %t: %v after %s, want %s", overloaded, err, waited, want)
+			s, _ := idle()
+			s.SetLeader(true, "", gang.Sealed{})
+			if c.overloaded {
+				time.AfterFunc(time.Second, func() { overload(s) })
+			}
+			sent, waits := runClient(t, s, c.client)
+			if sent < c.sent-1 || sent > c.sent+1 || waits != [2]time.Duration{c.wait, c.wait} {
+				t.Errorf("%s: %d messages a minute and timeouts of %v, want %d and %s", name, sent, waits, c.sent, c.wait)
 			}
 		})
 	}

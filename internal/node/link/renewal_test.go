@@ -3,11 +3,13 @@ package link
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
@@ -77,4 +79,27 @@ func TestUntilSlot_EndsOnTheGridAndNeverLate(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A keeper may write for 3 s after a lease with its leader's fence, and lost_after is at least 5 s.
+func TestRenewals_SilentHostGetsNoFence(t *testing.T) {
+	a := startAgent(t, "", func(s *Server) {
+		s.silentAfter, s.renewEvery, s.quiet = time.Hour, 10*time.Millisecond, math.MaxInt
+		leads(gang.Fence{Epoch: 1, Index: 7})(s)
+	})
+	k := openKeeper(t, a, "l", linkpb.LaneState_LANE_STATE_BUSY, "u0")
+	awaitFence := func(index uint64) *linkpb.Lease {
+		for { // next fails the test when the stream times out
+			if o := k.next(); o.GetFence().GetIndex() == index {
+				return o.GetLease()
+			}
+		}
+	}
+	awaitFence(7)
+	a.silentSince(time.Now())
+	if awaitFence(0).NoAnswer {
+		t.Error("the keeper of a silent host is not asked to answer")
+	}
+	k.say(stepOf(1))
+	awaitFence(7)
 }

@@ -13,6 +13,9 @@ const timeoutMemory = time.Minute
 type timeouts struct {
 	base   time.Duration
 	recent map[string]expiries // by address
+	// overloadedAt is when an agent last announced an overload. That applies to all agents,
+	// because its successor will have the same load, and all reconnections too.
+	overloadedAt time.Time
 }
 
 type expiries struct {
@@ -30,7 +33,11 @@ func (t *timeouts) count(address string) int {
 // after returns the timeout after so many expiries. The limit leaves a node time to reach a frozen
 // leader's successor before that gives up its lanes, or considers itself cut off.
 func (t *timeouts) after(count int) time.Duration {
-	return min(t.base*time.Duration(1+count), t.base*5/2)
+	limit := t.base * 5 / 2
+	if time.Since(t.overloadedAt) < timeoutMemory {
+		return limit
+	}
+	return min(t.base*time.Duration(1+count), limit)
 }
 
 // connecting is the timeout for a stream's first message. It ignores one expiry, because followers
@@ -46,11 +53,6 @@ func (t *timeouts) connected(address string) time.Duration {
 
 func (t *timeouts) expired(address string) {
 	t.recent[address] = expiries{t.count(address) + 1, time.Now()}
-}
-
-// overloaded applies the longest timeout to an agent's streams before the first expires.
-func (t *timeouts) overloaded(address string) {
-	t.recent[address] = expiries{max(t.count(address), 2), time.Now()}
 }
 
 // leaderIs forgets all other agents, since only a leader is worth waiting for. The address may be empty.
