@@ -155,13 +155,19 @@ func (s *Server) LastHeard(uuid string) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// isSilent reports whether the host of these GPUs is silent.
-func (s *Server) isSilent(uuids []string) bool {
+// hostHealth reports whether the host of these GPUs is late with a heartbeat, and whether it is silent.
+func (s *Server) hostHealth(uuids []string) (late, silent bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.hosts.of(uuids)
-	return h != nil && h.silent
+	if h == nil {
+		return false, false
+	}
+	return h.silent || h.heard.Before(s.lateBefore(time.Now())), h.silent
 }
+
+// lateBefore returns the time before which a last heartbeat is overdue. That leaves time to ask the host's keepers.
+func (s *Server) lateBefore(now time.Time) time.Time { return now.Add(-s.silenceLimit(now) * 2 / 3) }
 
 // watchHosts reports silent hosts, and that the leader hears none. Hosts get time to be
 // heard after a pause of this process, and after it has ended all streams to lead.
@@ -257,7 +263,7 @@ func (s *Server) silentSince(then time.Time) [][]string {
 func (s *Server) askKeepers(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	then := now.Add(-s.silenceLimit(now) * 2 / 3) // overdue, with time left for an answer
+	then := s.lateBefore(now)
 	if !s.hosts.anyBefore(then) {
 		return
 	}
@@ -270,7 +276,7 @@ func (s *Server) askKeepers(now time.Time) {
 			continue
 		}
 		if s.leader.Overloaded && h.driver != nil {
-			continue // its heartbeat is probably waiting to be read
+			continue // its heartbeat is probably waiting to be read, so the next renewal asks
 		}
 		h.asked = now
 		mailbox.Notify(k.ask)

@@ -162,12 +162,13 @@ func (s *Server) keeperOrders(k *keeperStream, restart <-chan struct{}, stream g
 			if !k.admitted.Load() {
 				return leader(l)
 			}
-			lease := &linkpb.Lease{LeaseMillis: uint32(Lease.Milliseconds()), NoAnswer: !wantAnswer, Overloaded: l.Overloaded}
+			late, silent := s.hostHealth(k.uuids)
+			lease := &linkpb.Lease{LeaseMillis: uint32(Lease.Milliseconds()), NoAnswer: !wantAnswer && !late, Overloaded: l.Overloaded}
 			order := &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: lease}}
 			// A silent host may still receive. Its attempt may soon be replaced, so it gets a
 			// follower's lease, which does not permit writes.
-			if s.isSilent(k.uuids) {
-				order.Fence, lease.NoAnswer = nil, false
+			if silent {
+				order.Fence = nil
 			}
 			return order
 		},

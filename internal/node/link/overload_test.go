@@ -133,6 +133,41 @@ func TestOverload_ReleasedKeepersKeepTheirRenewals(t *testing.T) {
 	}
 }
 
+func TestOverload_KeeperCoversForAFrozenDriver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, r := idle()
+		overload(s)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		k := &keeperStream{lifetime: newLifetime(ctx), protocol: Protocol, uuids: []string{"u0"}}
+		k.admitted.Store(true)
+		age(s, 2*time.Second)
+		time.AfterFunc(renewInterval, func() { s.watchHosts(ctx) })
+		err := s.keeperOrders(k, nil, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
+			if !l.NoAnswer {
+				k.heard.Store(true)
+				s.join(k.uuids)
+			}
+		}})
+		if silent := len(await[HostSilent](t, r, 0)); err != nil || silent != overloadHosts-1 {
+			t.Errorf("%d hosts became silent, error %v; want all but the keeper's", silent, err)
+		}
+	})
+}
+
+func TestOverload_SuccessorOfAKilledLeaderGetsTheLongTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := searchAmong("a", "b")
+		s.timeouts.overloadedAt = time.Now()
+		s.ended("a", visit{err: errDead, led: true})
+		for try := range 2 {
+			if _, waited := visitLeader(t, s, "b", 0, time.Second); waited != 6750*time.Millisecond {
+				t.Errorf("try %d timed out after %s", try, waited)
+			}
+		}
+	})
+}
+
 // countingConn counts writes, which are messages once a stream is open.
 type countingConn struct {
 	net.Conn
@@ -145,7 +180,7 @@ func (c countingConn) Write(b []byte) (int, error) {
 }
 
 // runClient connects a client to the server through memory. It returns how many messages the client
-// sends in a minute, and how long it then waits for a frozen agent and for a frozen successor.
+// sends in a minute, and how long it then waits for a frozen agent and for a second one.
 func runClient(t *testing.T, s *Server, client func(context.Context, ClientConfig)) (sent int64, waits [2]time.Duration) {
 	var (
 		writes   atomic.Int64
@@ -216,8 +251,8 @@ func TestOverload_ClientsSendLessAndWaitLonger(t *testing.T) {
 				time.AfterFunc(time.Second, func() { overload(s) })
 			}
 			sent, waits := runClient(t, s, c.client)
-			if sent < c.sent-1 || sent > c.sent+1 || waits != [2]time.Duration{c.wait, c.wait} {
-				t.Errorf("%s: %d messages a minute and timeouts of %v, want %d and %s", name, sent, waits, c.sent, c.wait)
+			if sent < c.sent-1 || sent > c.sent+1 || waits != [2]time.Duration{c.wait, deadAfter} {
+				t.Errorf("%s: %d messages a minute and timeouts of %v, want %d and [%s %s]", name, sent, waits, c.sent, c.wait, deadAfter)
 			}
 		})
 	}

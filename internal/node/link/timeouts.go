@@ -51,8 +51,14 @@ func (t *timeouts) connected(address string) time.Duration {
 	return t.after(t.count(address))
 }
 
+// expired records a timeout. After an overload, only this agent keeps the long one, because long
+// waits for several unreachable agents would add up.
 func (t *timeouts) expired(address string) {
-	t.recent[address] = expiries{t.count(address) + 1, time.Now()}
+	count := t.count(address) + 1
+	if time.Since(t.overloadedAt) < timeoutMemory {
+		count, t.overloadedAt = count+2, time.Time{}
+	}
+	t.recent[address] = expiries{count, time.Now()}
 }
 
 // leaderIs forgets all other agents, since only a leader is worth waiting for. The address may be empty.

@@ -24,7 +24,8 @@ type contact struct {
 	agentAt     time.Time // the last renewal by any agent
 	// confirmed is true if the agent on the current stream has admitted it, and still leads.
 	confirmed bool
-	leaderAt  time.Time // the last message while it was confirmed
+	// leaderAt is the leader's last renewal. Orders do not count: the leader also sends them to a host that it cannot hear.
+	leaderAt time.Time
 }
 
 // renew takes a renewal or an admission, which the current leader may have sent.

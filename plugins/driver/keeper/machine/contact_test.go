@@ -65,6 +65,7 @@ func TestMachine_WritesOnlyInContactWithTheLeader(t *testing.T) {
 		"no contact":       {nil, false},
 		"the leader":       {[]Event{leaderRenews}, true},
 		"a follower":       {[]Event{followerRenews}, false},
+		"only an order":    {[]Event{saveAt(7, false)}, false},
 		"before admission": {[]Event{newStream, leaderRenews}, false},
 		"after admission":  {[]Event{newStream, admitAutonomous}, true},
 		"after a refusal":  {[]Event{leaderRenews, orderOf(5, &linkpb.Refused{})}, false},

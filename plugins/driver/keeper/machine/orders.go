@@ -34,9 +34,7 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 	if m.term.Before(term.Fence) {
 		m.releaseHold()
 	}
-	if m.term = term; m.contact.confirmed {
-		m.contact.leaderAt = m.now
-	}
+	m.term = term
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Admitted:
 		m.admitted(o.Admitted)
