@@ -15,9 +15,11 @@ import (
 type keepsAll struct {
 	recorder
 	shards map[int]runner.Shard // by step
+	states [tinySteps][]byte    // after each step that it ran
 }
 
 func (k *keepsAll) Save(_ context.Context, step int, snapshot func() []byte) error {
+	k.states[step-1] = snapshot()
 	if k.order.Resume != nil {
 		return nil
 	}
@@ -51,22 +53,22 @@ func tinySampler(r *run) *sampler.Sampler {
 	return s
 }
 
-// tinyGang runs all ranks, and gives the latents of all frames with the shards of each step.
-func tinyGang(t *testing.T, world int, solver string, dir string, resume *runner.Resume) ([][]float32, map[int]*runner.Resume) {
+// tinyGang runs all ranks, and returns the latents of all frames and the shards after each step. The final latents alone would
+// prove little, because the sampler converges on the same clip from most states.
+func tinyGang(t *testing.T, world int, solver string, dir string, resume *runner.Resume) ([][][]float32, map[int]*runner.Resume) {
 	t.Helper()
 	params := fmt.Appendf(nil, `{"seed":5,"steps":%d,"frames":%d,"sampler":%q}`, tinySteps, tinyFrames, solver)
 	orders, err := ordersFor(runner.Attempt{Gang: "tiny", Number: 1 + world}, world, params, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	states, progress := make([]*sampler.State, world), make([]*keepsAll, world)
+	progress := make([]*keepsAll, world)
 	var wg sync.WaitGroup
 	for rank, order := range orders {
 		order.Resume = resume
 		progress[rank] = &keepsAll{recorder: recorder{order: order}, shards: map[int]runner.Shard{}}
 		wg.Go(func() {
-			var err error
-			if states[rank], err = tinyRank(t.Context(), order, progress[rank]); err != nil {
+			if err := tinyRank(t.Context(), order, progress[rank]); err != nil {
 				t.Errorf("rank %d of %d: %v", rank, world, err)
 			}
 		})
@@ -75,10 +77,19 @@ func tinyGang(t *testing.T, world int, solver string, dir string, resume *runner
 	if t.Failed() {
 		t.FailNow()
 	}
-	var latents [][]float32
+	latents := make([][][]float32, tinySteps)
 	saved := map[int]*runner.Resume{}
-	for rank, state := range states {
-		latents = append(latents, state.Latents...)
+	for rank := range progress {
+		for i, encoded := range progress[rank].states {
+			if encoded == nil {
+				continue
+			}
+			state, err := sampler.DecodeState(encoded)
+			if err != nil {
+				t.Fatal(err)
+			}
+			latents[i] = append(latents[i], state.Latents...)
+		}
 		for step, shard := range progress[rank].shards {
 			if saved[step] == nil {
 				saved[step] = &runner.Resume{Step: step}
@@ -90,32 +101,32 @@ func tinyGang(t *testing.T, world int, solver string, dir string, resume *runner
 }
 
 // tinyRank is run.carryOut without pictures.
-func tinyRank(ctx context.Context, order runner.Order, progress runner.Progress) (*sampler.State, error) {
+func tinyRank(ctx context.Context, order runner.Order, progress runner.Progress) error {
 	params, err := parseParams(order.Params)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	r := &run{program: quiet(), params: params, order: order, progress: progress}
 	if err := r.join(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	defer r.group.Leave()
 	state, err := r.restore()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	s := tinySampler(r)
 	if state == nil {
 		state = s.Start()
 	}
-	return state, r.denoise(ctx, s, state)
+	return r.denoise(ctx, s, state)
 }
 
 // What was saved after any step, at any world size, goes on at any other to the same bits, whichever solver it is.
 func TestResumeAtEveryStepAndWorldSize(t *testing.T) {
 	worlds := []int{1, 2, 3, 4, 8, 16}
 	for _, solver := range []string{"dpmpp_2m", "dpmpp_2m_sde"} {
-		var want [][]float32
+		var want [][][]float32
 		for _, from := range worlds {
 			got, saved := tinyGang(t, from, solver, t.TempDir(), nil)
 			if want == nil {
@@ -129,7 +140,7 @@ func TestResumeAtEveryStepAndWorldSize(t *testing.T) {
 			}
 			for step, resume := range saved {
 				for _, to := range worlds {
-					if got, _ := tinyGang(t, to, solver, t.TempDir(), resume); !reflect.DeepEqual(got, want) {
+					if got, _ := tinyGang(t, to, solver, t.TempDir(), resume); !reflect.DeepEqual(got[step:], want[step:]) {
 						t.Errorf("%s: other bits when saved after step %d on %d ranks and resumed on %d", solver, step, from, to)
 					}
 				}

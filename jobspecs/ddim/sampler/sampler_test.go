@@ -210,6 +210,9 @@ func TestResumeAtEveryStep(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			if !reflect.DeepEqual(back, state) { // the result would hide most differences
+				t.Errorf("%s, stopped after step %d: another state", solver, stop)
+			}
 			if err := s.Check(back); err != nil {
 				t.Fatal(err)
 			}
