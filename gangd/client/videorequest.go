@@ -21,7 +21,7 @@ type VideoRequest struct {
 
 	Tier            string            `json:"tier,omitempty" jsonschema:"Service tier, which sets priority and price; must be supported by the model"`
 	Seed            *int64            `json:"seed,omitempty" jsonschema:"Signed or unsigned 64-bit integer, also as a string. The same request and seed produce the same video. If omitted or -1, it is random. The runner receives it modulo 2^64"`
-	NegativePrompt  string            `json:"negative_prompt,omitempty" jsonschema:"Content to avoid"`
+	NegativePrompt  string            `json:"negative_prompt,omitempty" jsonschema:"Content to avoid. Empty selects the model's default; send a space to replace that"`
 	DeadlineSeconds Seconds           `json:"deadline_seconds,omitempty" jsonschema:"The video expires if it is not finished this long after acceptance. A model that declares inputs refuses a deadline shorter than the run time"`
 	Metadata        map[string]string `json:"metadata,omitempty" jsonschema:"Up to 16 key-value pairs stored with the video"`
 	WebhookURL      string            `json:"webhook_url,omitempty" jsonschema:"URL to notify when this video finishes, in addition to registered webhooks"`

@@ -75,7 +75,7 @@ func checkValidation(report *doctor.Report, agentErr error, hosts []link.Decoder
 	}
 }
 
-// retainsResult reports whether a gang's result should be in the blob store. A video's is erased unless it is published.
+// retainsResult reports whether a gang's result should be in the blob store. A video's may be gone unless it is published.
 func (c *checkup) retainsResult(ctx context.Context, id gang.ID) bool {
 	videoID, isVideo := video.OfGang(id)
 	if !isVideo || c.video == nil {

@@ -27,7 +27,7 @@ var parameters = map[string]object{
 	"phase":           query("phase", "Filter by group of states", object{"type": "string", "enum": []string{"placed", "pending", "finished"}}),
 	"search":          query("search", "A state, or part of an ID, template or model", object{"type": "string"}),
 	"page":            query("page", "Page number", object{"type": "integer", "minimum": 1}),
-	"variant":         query("variant", "File to download", object{"type": "string", "enum": []string{"video", "thumbnail", "spritesheet"}, "default": "video"}),
+	"variant":         query("variant", "File to download. Only operators can download unpublished, the output of a video that failed validation", object{"type": "string", "enum": []string{"video", "thumbnail", "spritesheet", "unpublished"}, "default": "video"}),
 	"expires":         query("expires", "Expiry of a signed URL in Unix seconds", object{"type": "integer", "format": "int64"}),
 	"signature":       query("signature", "Signature of a signed URL; replaces the bearer token", object{"type": "string"}),
 	"state":           {"name": "state", "in": "query", "description": "Filter by comma-separated states", "explode": false, "schema": object{"type": "array", "items": object{"type": "string", "enum": stateFilterNames()}}},

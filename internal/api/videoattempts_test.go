@@ -121,12 +121,25 @@ func TestAVideoThatNobodyHasLookedAt(t *testing.T) {
 	s.scheduler.gangs = append(s.scheduler.gangs, gang.Status{ // its specification is lost
 		Record: gang.Record{ID: s.mine.GangID(), Tenant: "acme", State: gang.Succeeded, Artifact: &gang.Artifact{Key: "k"}, Thumbnail: &gang.Artifact{Key: "k"}},
 	})
-	for _, state := range []video.State{video.Validating, video.Publishing, video.Rejected, video.Cancelled} {
+	for _, state := range []video.State{video.Validating, video.Publishing, video.Rejected, video.Cancelled, video.Failed} {
 		s.becomes(t, s.mine, state, func(v *video.View) { v.Files = &video.Files{Video: gang.Artifact{Key: "v"}} })
 		for _, path := range []string{"/v1/videos/" + string(s.mine) + "/content", "/v1/gangs/" + string(s.mine.GangID()) + "/artifact", "/v1/gangs/" + string(s.mine.GangID()) + "/thumbnail"} {
 			if status, body := s.call(t, s.acme, "GET", path, ""); status != 404 || detail(t, body).Code != client.CodeNoArtifact {
 				t.Errorf("%s, at %s: %d %s", state, path, status, body)
 			}
+		}
+	}
+}
+
+func TestVideoContent_UnpublishedIsForOperators(t *testing.T) {
+	s := newStudio(t)
+	s.becomes(t, s.mine, video.Failed, func(v *video.View) { v.Files = &video.Files{Video: gang.Artifact{Key: "v"}} })
+	for i, c := range []struct {
+		token, variant string
+		want           int
+	}{{s.operator, "unpublished", 200}, {s.operator, "video", 404}, {s.acme, "unpublished", 404}} {
+		if status, body := s.call(t, c.token, "GET", "/v1/videos/"+string(s.mine)+"/content?variant="+c.variant, ""); status != c.want {
+			t.Errorf("case %d: %d %s, want %d", i, status, body, c.want)
 		}
 	}
 }

@@ -447,7 +447,7 @@ func (d *Desk) tick() {
 	}
 	maps.DeleteFunc(d.left, func(_ ID, at int64) bool { return d.millis()-at > leftWithin.Milliseconds() })
 	d.archiveOld()
-	d.forgetOld()
+	d.archiveDeleted()
 	d.sendDue()
 	if d.now.Sub(d.tidied) >= tidyEvery {
 		d.tidied = d.now

@@ -176,7 +176,7 @@ type (
 		ID   ID
 		Logs *Lifetime
 	}
-	// Archive keeps a video that Consul is to have no longer.
+	// Archive keeps a video that Consul is to have no longer. Of a deleted one, it keeps only the idempotency key.
 	Archive struct{ Record Record }
 	// Send delivers an event.
 	Send struct {

@@ -9,7 +9,7 @@ const (
 	// then. maxArchiving of them are on their way at one time.
 	maxLeaving   = 10_000
 	maxArchiving = 64
-	// maxDeleted videos keep their keys taken; the first of them are forgotten beyond that.
+	// maxDeleted videos stay in Consul to keep their keys taken. The archive keeps the keys of older ones.
 	maxDeleted = 20_000
 )
 
@@ -67,7 +67,7 @@ func (r *Record) keyFree() int64 {
 func (d *Desk) clearUp(v *entry) {
 	r := &v.rec
 	switch {
-	case r.State == Succeeded && !r.Deleted && (r.Expires == 0 || d.millis() < r.Expires):
+	case r.Files != nil && !r.Deleted && (r.Expires == 0 || d.millis() < r.Expires):
 	case !r.Erased && (r.Deleted || r.Submitted || len(r.Request.StoredImages()) > 0):
 		v.erasingDeleted = r.Deleted
 		d.do(v, Erase{r.ID, r.logsToRemove()})
@@ -129,7 +129,7 @@ func (d *Desk) archiveOld() {
 		switch {
 		case v.task:
 			underWay++
-		case d.millis() >= v.again && (v.rec.State == Succeeded || v.rec.Erased):
+		case d.millis() >= v.again && (v.rec.Files != nil || v.rec.Erased):
 			underWay++
 			d.do(v, Archive{v.rec})
 		}
@@ -137,15 +137,13 @@ func (d *Desk) archiveOld() {
 	})
 }
 
-// forgetOld has the keys free again of those that were deleted first, where there are too many.
-func (d *Desk) forgetOld() {
-	for d.deleted.size() > maxDeleted {
-		first, _ := d.deleted.tree.Min()
-		if !first.of.rec.Erased {
-			break
+// archiveDeleted moves the idempotency keys of the oldest deleted videos to the archive, if there are too many.
+func (d *Desk) archiveDeleted() {
+	for i := range min(d.deleted.size()-maxDeleted, maxArchiving) {
+		s, _ := d.deleted.tree.GetAt(i)
+		if v := s.of; v.rec.Erased && !v.task && d.millis() >= v.again {
+			d.do(v, Archive{v.rec})
 		}
-		d.forget(first.of)
-		d.cut()
 	}
 }
 
@@ -157,10 +155,13 @@ func (d *Desk) archived(in Archived) {
 	v.task = false
 	d.archiveAway = in.Err != nil
 	switch {
-	case v.rec.Deleted: // meanwhile
+	case v.rec.Deleted && !v.rec.Erased: // deleted meanwhile
 		d.pursue(v)
 	case in.Err != nil:
 		d.failedTask(v, "failed to archive it", 0, in.Err)
+	case v.rec.Deleted:
+		d.left[v.rec.ID] = d.millis()
+		d.forget(v)
 	default:
 		d.left[v.rec.ID] = d.millis()
 		d.remove(v)

@@ -370,6 +370,8 @@ func (d *Desk) published(in Published) {
 
 // finish ends a video: it is charged, counted and told of in the same transaction.
 func (d *Desk) finish(v *entry, to State, why *Failure) {
+	// Validation can be wrong or unavailable, so operators can still fetch an output that failed it.
+	keepsFiles := to == Succeeded || to == Failed && v.rec.State == Validating
 	if !d.move(v, to) {
 		return
 	}
@@ -379,16 +381,17 @@ func (d *Desk) finish(v *entry, to State, why *Failure) {
 		r.Failure = &Failure{why.Code, bounded(why.Message)}
 	}
 	d.logFailure(r)
+	if !keepsFiles {
+		r.Files = nil
+	} else if d.cfg.Keep > 0 {
+		r.Expires = d.now.Add(d.cfg.Keep).UnixMilli()
+	}
 	event := EventFailed
 	if to == Succeeded {
 		event = EventCompleted
 		r.Progress = 100
-		if d.cfg.Keep > 0 {
-			r.Expires = d.now.Add(d.cfg.Keep).UnixMilli()
-		}
 		today.Videos++
 	} else {
-		r.Files = nil
 		today.Others++
 	}
 	r.Cost = d.charge(r)

@@ -791,7 +791,18 @@ func TestMoreDeletedVideosThanAreRemembered(t *testing.T) {
 		found.Videos = append(found.Videos, &r)
 	}
 	d := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, found)
-	d.Step(noon, Tick{})
+	for i, err := range []error{errAway, nil} {
+		now := noon.Add(time.Duration(i) * time.Minute)
+		actions := d.Step(now, Tick{}).Actions
+		if len(d.videos) != len(found.Videos) {
+			t.Fatal("a key was freed before the archive had it")
+		}
+		for _, a := range actions {
+			if a, is := a.(Archive); is {
+				d.Step(now, Archived{a.Record.ID, err})
+			}
+		}
+	}
 	if len(d.videos) != maxDeleted || d.Knows(found.Videos[1].ID) || !d.Knows(found.Videos[2].ID) {
 		t.Errorf("%d are remembered", len(d.videos))
 	}

@@ -32,7 +32,7 @@ func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 	case err != nil:
 		return err
 	}
-	a, err := s.fileOf(&v, variant)
+	a, err := fileOf(r, &v, variant)
 	if err != nil {
 		return err
 	}
@@ -65,8 +65,13 @@ func (s *API) readProblem(r *http.Request, id video.ID, what string, err error) 
 	return p
 }
 
-// fileOf is a file of a video that is done. Of any other nothing is readable, whatever was made.
-func (s *API) fileOf(v *video.View, variant string) (*gang.Artifact, error) {
+// fileOf returns a file of a completed video. Only operators can read a failed one's output, because it is not moderated.
+func fileOf(r *http.Request, v *video.View, variant string) (*gang.Artifact, error) {
+	if variant == "unpublished" && v.State == video.Failed && v.Files != nil && rest.VisitOf(r).IsOperator() {
+		a := v.Files.Video
+		a.ContentType = "application/octet-stream" // it may not be a video
+		return &a, nil
+	}
 	if v.State != video.Succeeded || v.Files == nil {
 		p := &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoArtifact, Param: "id", Message: fmt.Sprintf("%s (%s) has no content to download", v.ID, v.State)}
 		if !v.State.Terminal() {

@@ -5,7 +5,7 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 )
 
-var videoFile = rest.File{"video/mp4", "image/gif", "image/jpeg", "image/png", "image/webp"}
+var videoFile = rest.File{"video/mp4", "video/webm", "image/gif", "image/jpeg", "image/png", "image/webp", "application/octet-stream"}
 
 // Routes returns all routes of the video API.
 func (s *API) Routes() []rest.Route {

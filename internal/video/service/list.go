@@ -92,6 +92,13 @@ func (s *Studio) archivedSeq(ctx context.Context, id video.ID, tenant string) (u
 	return r.Seq, err
 }
 
+func (s *Studio) markDeleted(ctx context.Context, r *video.Record) error {
+	if s.cfg.Index == nil {
+		return nil
+	}
+	return s.cfg.Index.MarkDeleted(ctx, r)
+}
+
 func (s *Studio) deletedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error) {
 	if s.cfg.Index == nil {
 		return 0, fmt.Errorf("look up video %s: %w", id, video.ErrNotFound)

@@ -89,3 +89,19 @@ func TestList_DuringAnOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestArchive_KeepsOnlyTheKeyOfADeletedVideo(t *testing.T) {
+	withArchive(t, func(ctx context.Context, b *bench, _ []video.ID) {
+		s, ask := b.leader(), sea("f")
+		id := video.NewID(b.held.SealKey(), ask.Tenant, ask.Key)
+		if err := s.archive(ctx, &video.Record{ID: id, Tenant: ask.Tenant, Deleted: true}); err != nil {
+			b.t.Fatal(err)
+		}
+		if _, err := s.Video(ctx, id); !errors.Is(err, video.ErrNotFound) {
+			b.t.Errorf("look up: %v", err)
+		}
+		if _, _, err := s.Create(ctx, ask); !errors.Is(err, video.ErrKeyTaken) {
+			b.t.Errorf("retry: %v", err)
+		}
+	})
+}

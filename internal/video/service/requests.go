@@ -151,10 +151,8 @@ func (s *Studio) Delete(ctx context.Context, id video.ID) error {
 	if err := s.cfg.Gangs.Redact(ctx, id.GangID()); err != nil {
 		return err
 	}
-	if s.cfg.Index != nil {
-		if err := s.cfg.Index.MarkDeleted(ctx, &r); err != nil {
-			return err
-		}
+	if err := s.markDeleted(ctx, &r); err != nil {
+		return err
 	}
 	return s.cfg.Archive.Remove(ctx, &r)
 }

@@ -85,13 +85,20 @@ func (s *Studio) do(t *term, a video.Action) {
 		})
 	case video.Archive:
 		task(blobs, a.Record.ID, blobTime, func(ctx context.Context) video.Input {
-			return video.Archived{ID: a.Record.ID, Err: s.cfg.Archive.Keep(ctx, a.Record)}
+			return video.Archived{ID: a.Record.ID, Err: s.archive(ctx, &a.Record)}
 		})
 	case video.Send:
 		task(mail, "", mailTime, func(ctx context.Context) video.Input {
 			return video.Sent{ID: a.Delivery.ID, Result: s.cfg.Mailer.Send(ctx, a)}
 		})
 	}
+}
+
+func (s *Studio) archive(ctx context.Context, r *video.Record) error {
+	if r.Deleted {
+		return s.markDeleted(ctx, r)
+	}
+	return s.cfg.Archive.Keep(ctx, *r)
 }
 
 // start submits the gang of a video, unless there was one: it may be in the archive already.

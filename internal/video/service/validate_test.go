@@ -223,6 +223,26 @@ func TestValidation_OneNodeDecidesIfTheAgentHasNoDecoder(t *testing.T) {
 	})
 }
 
+func TestValidation_InvalidOutputIsKeptUntilItExpires(t *testing.T) {
+	inBubbleWith(t, func(b *bench) { b.desk.Keep, b.faults = 30*time.Second, []media.Fault{{Code: media.Black}} }, func(ctx context.Context, b *bench) {
+		v := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Failed)
+		if v.Files == nil {
+			t.Error("the video has no files")
+			return
+		}
+		b.until("the output is removed", func() bool {
+			file, err := b.leader().Open(ctx, v.Files.Video)
+			if err == nil {
+				file.Close()
+			}
+			return err != nil
+		})
+		if kept := time.Since(time.UnixMilli(v.Ended)); kept < b.desk.Keep {
+			t.Errorf("it was kept for %s", kept)
+		}
+	})
+}
+
 func TestValidation_HungNodeCostsNoDeadline(t *testing.T) {
 	inBubbleWith(t, withNodes("origin", "other"), func(ctx context.Context, b *bench) {
 		b.set(func() { b.hangs["decode on origin"] = true })
