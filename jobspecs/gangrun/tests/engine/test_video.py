@@ -13,6 +13,7 @@ from .keeper import PARAMS, SHIPPED, shape_of
 
 CONFIG = read_config(SHIPPED / "sglang.toml")
 BT709 = "-vf scale=out_color_matrix=bt709 -colorspace bt709"
+PALETTE = "-vf split[a][b];[a]palettegen[p];[b][p]paletteuse -pix_fmt pal8 -c:v png -f mov"
 
 
 def conformed(directory, options="-f mp4", **params):
@@ -26,7 +27,7 @@ def conformed(directory, options="-f mp4", **params):
 
 
 @pytest.mark.parametrize("shape", [(64, 48, 17), (60, 40, 8), (61, 47, 16)])
-@pytest.mark.parametrize("options", ["-f mp4", f"{BT709} -f mp4", "-f webm", "-c:v png -pix_fmt rgb24 -f mov"])
+@pytest.mark.parametrize("options", ["-f mp4", f"{BT709} -f mp4", "-f webm", "-c:v png -pix_fmt rgb24 -f mov", PALETTE])
 def test_shape_color_and_sound(tmp_path, options, shape):
     path = conformed(tmp_path, options, **dict(zip(("width", "height", "frames"), shape, strict=True)))
     assert shape_of(path) == shape

@@ -62,7 +62,7 @@ def _probe(path: Path) -> _Source:
             return _Source(
                 Shape(codec.width, codec.height, frames, round(float(stream.guessed_rate), 3)),
                 plays_in_browsers=codec.name == "h264" and codec.format.name == "yuv420p",
-                is_rgb=codec.format.is_rgb,
+                is_rgb=codec.format.is_rgb or codec.format.has_palette,
                 has_matrix=codec.colorspace != _UNSPECIFIED,
                 has_aac=all(sound.codec_context.name == "aac" for sound in file.streams.audio),
             )
