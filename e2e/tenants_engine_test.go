@@ -19,6 +19,7 @@ import (
 const engineModel = `videos {
   model "engine" {
     template = "sglang"
+    weights  = "wan-1.3b"
     sizes    = ["160x90"]
     seconds  = [2]
     fps      = 8
@@ -118,7 +119,7 @@ func (c *testCluster) registerStandInEngine() func() []engineStart {
 	example, err := os.ReadFile(jobspecs + "/engines/sglang.toml")
 	must(t, err)
 	standIn := fmt.Sprintf(`%q, "-B", %q, "sglang"`, python, jobspecs+"/gangrun/tests/engine/standins/videos.py")
-	config := strings.NewReplacer(`"/opt/sglang/bin/sglang"`, standIn, "# model =", "model =").Replace(string(example))
+	config := strings.NewReplacer(`"/opt/sglang/bin/sglang"`, standIn, "# model", "model").Replace(string(example))
 	must(t, os.WriteFile(dir+"/engine.toml", []byte(config), 0o644))
 	c.run("nomad", "job", "run", "-detach", "-var", "adapter="+dir+"/adapter", "-var", "config="+dir+"/engine.toml",
 		"-var", "stop_timeout=8s", "-var", "memory=1024", jobspecs+"/engines/sglang.nomad.hcl")

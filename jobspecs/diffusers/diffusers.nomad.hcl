@@ -26,6 +26,12 @@ variable "model" {
   description = "The weights, unless they are in gangd's model registry: a directory on every node, or a name that diffusers downloads."
 }
 
+variable "model_names" {
+  type        = string
+  default     = "diffusers"
+  description = "The names by which gangs request model, separated by commas. Others must be in the registry. A gang's default is the job's name."
+}
+
 variable "env" {
   type        = map(string)
   default     = {}
@@ -76,7 +82,7 @@ job "diffusers" {
 
     task "runner" {
       driver = "gang"
-      env    = merge({ GANGRUN_MODEL = var.model, PYTHONUNBUFFERED = "1" }, var.env)
+      env    = merge({ GANGRUN_MODEL = var.model, GANGRUN_MODEL_NAMES = var.model_names, PYTHONUNBUFFERED = "1" }, var.env)
 
       config {
         command       = var.command

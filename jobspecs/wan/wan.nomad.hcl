@@ -27,6 +27,12 @@ variable "model" {
   description = "The weights, unless they are in gangd's model registry: a directory on every node, or a name that diffusers downloads."
 }
 
+variable "model_names" {
+  type        = string
+  default     = "wan,wan-2.2-t2v-a14b"
+  description = "The names by which gangs request model, separated by commas. Others must be in the registry. A gang's default is the job's name."
+}
+
 variable "env" {
   type        = map(string)
   default     = {}
@@ -87,7 +93,8 @@ job "wan" {
         park_memory   = var.park_memory == "" ? null : var.park_memory
 
         env {
-          WAN_MODEL = var.model
+          WAN_MODEL           = var.model
+          GANGRUN_MODEL_NAMES = var.model_names
         }
       }
 

@@ -27,3 +27,10 @@ def test_pushed_weights_appear_under_their_published_name(tmp_path):
 def test_pushed_weights_without_a_published_name_are_refused(engine, tmp_path):
     with pytest.raises(ConfigError, match='published_names."wan-14b"'):
         launch(engine, "wan-14b", tmp_path)
+
+
+def test_configured_weights_serve_only_their_names(tmp_path: pathlib.Path) -> None:
+    config = read_config(EXAMPLES / "sglang.toml").model_copy(update={"model": "/models/wan", "model_names": ["wan"]})
+    assert "/models/wan" in Launch(config, Lane.from_environment({"GANGD_MODEL": "wan"}), tmp_path / "wan").argv
+    with pytest.raises(ConfigError, match="push it"):
+        Launch(config, Lane.from_environment({"GANGD_MODEL": "ltx"}), tmp_path / "ltx")

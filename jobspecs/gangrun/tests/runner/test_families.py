@@ -230,6 +230,8 @@ class FamiliesTest(RunnerTest):
         self.assert_refused("must divide the model's 4 attention heads", ltx, {"world": 3})
         self.assert_refused("latent_upsampler", ltx, two_stage=True)
         self.assert_refused("takes no last_frame", ltx, self.inputs(image="red", last_frame="red"))
+        self.assert_refused("unknown input end_image", ltx, self.inputs(end_image="red"))
+        self.assert_refused("num_frames must be at most", self.models["skyreels"], frames=5000)
         self.assert_refused("cannot be read", ltx, self.inputs(image="missing"))
         self.assert_refused("takes no image", self.models["hunyuan"], self.inputs(image="red"))
         self.assert_refused("at least 1", self.models["ltx-two-stage"], two_stage=True, refine_steps=1)

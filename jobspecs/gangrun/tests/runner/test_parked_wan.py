@@ -103,6 +103,8 @@ class ParkedWanTest(unittest.TestCase):
             self.assertEqual(lane.mapped_files(), {f"{lane.shared}/{ids[i]}/model"})
         self.assertEqual(re.findall(r"^loaded (\S+)", lane.log, re.MULTILINE), self.dirs)
         self.assertEqual(lane.log.count("woke m2 "), 2 * 2)
+        self.assertEqual(self.video(lane), want[1])
+        self.assertNotIn("model_changed", lane.log)
 
         lane.start(resume, **PARAMS)
         self.assertIn("bad_checkpoint", [error["class"] for error in lane.expect("error")])
@@ -114,3 +116,8 @@ class ParkedWanTest(unittest.TestCase):
         self.assertEqual(lane.wake(lane.load(self.dirs[1]))["model_digest"], self.dirs[0])
         self.assertEqual(re.findall(r"^loaded (\S+)", lane.log, re.MULTILINE), self.dirs[:1])
         self.assertIn(f"using the template's model {self.dirs[0]}", lane.log)
+
+    def test_unpushed_model_is_not_replaced_by_the_templates(self):
+        lane = Lane(self, program, WAN_MODEL=self.dirs[0], GANGRUN_MODEL_NAMES="wan, wan-2.2")
+        self.assertIn("push it", lane.refuse("bad_model", "ltx")["message"])
+        lane.load("wan-2.2")

@@ -47,6 +47,8 @@ def padded_shape(pipe: DiffusionPipeline, params: dict[str, Any]) -> dict[str, i
 
 def image_arguments(pipe: DiffusionPipeline, inputs: dict[str, str], shape: dict[str, int]) -> dict[str, Any]:
     """Returns the pipeline's arguments for the inputs image and last_frame."""
+    if unknown := sorted(inputs.keys() - {"image", "last_frame"}):
+        raise gangrun.Error("bad_params", f"unknown input {unknown[0]}: use image or last_frame")
     arguments = arguments_of(type(pipe))
     first, last = inputs.get("image"), inputs.get("last_frame")
     has_keyframes = "frame_index" in arguments  # it takes a list of images, and their positions

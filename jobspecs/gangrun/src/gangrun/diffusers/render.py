@@ -35,6 +35,8 @@ from gangrun.diffusers.verification import MODES, Verifier
 
 # A Hub name or a directory, for models that are not in gangd's registry.
 MODEL = setting("GANGRUN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")
+# The names that stand for MODEL. Older templates have none, and use it for every name.
+MODEL_NAMES = setting("GANGRUN_MODEL_NAMES").replace(",", " ").split()
 # The default follows the build of PyTorch, so that a node with a broken GPU driver fails instead of rendering on its CPU.
 DEVICE = setting("GANGRUN_DEVICE", "cuda" if torch.backends.cuda.is_built() else "cpu")
 # The tolerance has not been tested on GPUs, where a false alarm would quarantine a healthy one.
@@ -72,6 +74,9 @@ def load(model: gangrun.Model) -> Loaded:
         require_device()
     source = model.dir or MODEL
     if model.name and not model.dir:
+        if MODEL_NAMES and model.name not in MODEL_NAMES:
+            raise gangrun.Error("bad_model", f"the model {model.name!r} is not in gangd's registry: push it, or add it to the "
+                                             "template's model_names if it is the template's own model")
         print(f"no weights from gangd's registry for model {model.name!r}: using the template's model {MODEL}", flush=True)
     directory = locate(source)
     pipe = load_pipeline(directory, DEVICE, model.in_ram)

@@ -83,6 +83,7 @@ class Config(_Table):
     env: dict[str, str] = {}
     files: dict[Annotated[str, Field(pattern=r"^\w[\w.-]*$")], str] = {}
     model: str = ""
+    model_names: Names = []
     published_names: dict[str, Annotated[str, Field(pattern=r"^\w[\w.-]*(/\w[\w.-]*)?$")]] | None = None
     max_gpus: int | None = Field(None, ge=1)
     health: Route = Field("GET /health", min_length=1)

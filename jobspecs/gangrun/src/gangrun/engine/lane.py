@@ -14,7 +14,8 @@ class Lane:
     ranks: int
     gpus: int
     model_dir: str
-    registry_name: str  # empty unless model_dir is from gangd's registry
+    model_name: str
+    in_registry: bool
     stop_seconds: float
 
     @classmethod
@@ -25,7 +26,8 @@ class Lane:
             ranks=int(env.get("LOCAL_WORLD_SIZE") or 1),
             gpus=int(env.get("GANGD_GPUS_PER_NODE") or len(env.get("CUDA_VISIBLE_DEVICES", "").split(","))),
             model_dir=env.get("GANGD_MODEL_DIR", ""),
-            registry_name=env.get("GANGD_MODEL", "") if env.get("GANGD_MODEL_VERSION") else "",
+            model_name=env.get("GANGD_MODEL", ""),
+            in_registry=bool(env.get("GANGD_MODEL_VERSION")),
             stop_seconds=int(env.get("GANGD_STOP_TIMEOUT_MS") or 700) / 1000,
         )
 

@@ -52,12 +52,15 @@ class Launch:
 
 def _model_path(config: Config, lane: Lane, links: Path) -> str:
     """Engines select a model's configuration by its directory's name. Given a digest, they silently use another model's."""
-    if config.published_names is None or not lane.registry_name:
+    if config.model and lane.model_name and not lane.model_dir and lane.model_name not in config.model_names:
+        raise ConfigError(f"the model {lane.model_name!r} is not in gangd's registry: push it, or add it to model_names if it "
+                          "is this file's model")
+    if config.published_names is None or not lane.in_registry:
         return lane.model_dir or config.model
-    if lane.registry_name not in config.published_names:
-        raise ConfigError(f'the engine identifies weights by name: set published_names."{lane.registry_name}" to the '
+    if lane.model_name not in config.published_names:
+        raise ConfigError(f'the engine identifies weights by name: set published_names."{lane.model_name}" to the '
                           "Hugging Face name of the model, or of its base model")
-    link = links / config.published_names[lane.registry_name]
+    link = links / config.published_names[lane.model_name]
     link.parent.mkdir(parents=True)
     link.symlink_to(lane.model_dir)
     return str(link)
