@@ -387,6 +387,7 @@ from collections.abc import Callable
 
 from .._attempt import Attempt
 from .._errors import describe
+from .._interrupt import wait_until
 from .reader import identity
 from .shard import Parts, State, pack_shard, write_synced
 
@@ -430,7 +431,7 @@ class Writer:
         else:
             self._start(step, state)
         with self.attempt.changed:
-            self.attempt.changed.wait_for(lambda: self._ordered != (step, True) or self.attempt.cancelled)
+            wait_until(self.attempt.changed, lambda: self._ordered != (step, True) or self.attempt.cancelled)
 
     def join(self) -> None:
         while self._thread and self._thread.is_alive():
@@ -997,6 +998,7 @@ class Executor:
         self.retired = False  # a run has left changes that would affect the next
         self._render, self._resume_shards = render, resume_shards
         self._loaded: Any = None
+        self._first: ModelState | None = None  # before the active model's first run
         self._groups, self._interrupter = Groups(in_lane), Interrupter()
         self._runs = 0
         self._device_failed = False
@@ -1024,7 +1026,7 @@ class Executor:
         return True
 
     def activate(self, loaded: Any, model: str) -> None:
-        self._loaded, self.model = loaded, model
+        self._loaded, self.model, self._first = loaded, model, None
 
     def ready_fields(self) -> dict[str, Any]:
         torch = sys.modules.get("torch")
@@ -1070,13 +1072,22 @@ class Executor:
         try:
             self._groups.before(attempt)
             attempt.check_cancelled()
-            made = interruptible(self._render, self._loaded, Run(attempt, writer, self._groups, self._interrupter, models))
+            run = Run(attempt, writer, self._groups, self._interrupter, models)
+            self._warn_of_changes(run, models)
+            made = interruptible(self._render, self._loaded, run)
             writer.join()
             return "result", _result(made)
         except Cancelled:
             return "error", cancellation()
         except Exception as e:
             return "error", self._classify(attempt, e)
+
+    def _warn_of_changes(self, run: Run, now: ModelState) -> None:
+        """Only warns, because a successful run may change a model on purpose, as by loading a part on first use."""
+        first = self._first = self._first or now
+        if not first.incomplete and not now.incomplete and now.values != first.values:
+            run.warn("model_changed", "an earlier gang changed a model in this process, which may affect this result: "
+                                      'undo the change in render, or set reuse = "never"')
 
     def _compare_models(self, before: ModelState) -> None:
         """Retires the process instead of undoing a change, because the program may rely on it, as with `if not lora_loaded`."""
@@ -1148,6 +1159,7 @@ from ._errors import Cancelled
 
 INTERVAL_SECONDS = 0.05  # between the signals to a cancelled run
 CLEANUP_SIGNALS = 2  # that a run may ignore because it is handling an exception
+SIGNAL_CHECK_SECONDS = 1
 
 
 def is_core(module: object) -> bool:
@@ -1158,6 +1170,12 @@ def is_core(module: object) -> bool:
 def interruptible(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     """Calls the program's code. Only frames below this one are interrupted."""
     return function(*args, **kwargs)
+
+
+def wait_until(changed: threading.Condition, done: Callable[[], object]) -> None:
+    """Wakes regularly to run signal handlers. A signal that comes just before a wait, or to another thread, does not end it."""
+    while not done():
+        changed.wait(SIGNAL_CHECK_SECONDS)
 
 
 class Interrupter:
@@ -1368,13 +1386,16 @@ def reset_caches(modules: Any) -> None:
 
 
 def _checksum(storages: list[Any]) -> int:
-    """Returns a checksum of every byte in some storages of one device. It reads them once, on that device."""
+    """Returns a checksum of every byte in some storages of one device. It reads them on that device."""
     torch, device, parts = sys.modules["torch"], storages[0].device, []
     words = torch.empty(0, dtype=torch.int64, device=device)
     for storage in storages:
         rows, rest = divmod(storage.nbytes(), 8 * CHECKSUM_WORDS)
         if rows:
-            parts.append(words.set_(storage, 0, (rows, CHECKSUM_WORDS)).sum(0).view(torch.uint8))
+            words.set_(storage, 0, (rows, CHECKSUM_WORDS))
+            # Column sums ignore the order of the rows. As in Fletcher's checksum, the sum of the running totals does not.
+            parts.append(words.sum(0).view(torch.uint8))
+            parts.append(words.sum(1).cumsum_(0).sum(0, keepdim=True).view(torch.uint8))
         parts.append(torch.empty(0, dtype=torch.uint8, device=device).set_(storage, storage.nbytes() - rest, (rest,)))
     sums = torch.cat(parts).cpu()
     return zlib.crc32(ctypes.string_at(sums.data_ptr(), len(sums)))
@@ -1918,6 +1939,7 @@ from typing import Any, Protocol
 from .._cleanup import flush_output, free_memory
 from .._errors import MAX_MESSAGE, ProtocolError, describe, load_failure
 from .._executor import Executor
+from .._interrupt import wait_until
 from .._keeper import LEAVE_SECONDS
 from .._model import Model
 from . import weights
@@ -2136,7 +2158,7 @@ class Parking:
 
     def _free(self, copy: _Copy) -> None:
         with self.server.changed:
-            self.server.changed.wait_for(lambda: not copy.loading)
+            wait_until(self.server.changed, lambda: not copy.loading)
         if copy is self.active:
             self._park()  # the model goes even if the hook fails
             flush_output()
@@ -3735,7 +3757,9 @@ def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shar
     variables that those use, and a checksum of each tensor. If they differ, as with a LoRA that is still loaded, a handwritten
     cache or accelerate's offloading, it logs that and closes the lane. To keep the lane warm, undo your changes in a `finally`
     block. An in-place operation such as `load_state_dict` counts even if it is undone, so write through `Tensor.data` instead.
-    What a successful `render` changes stays, as do the program's other variables.
+
+    What a successful `render` changes in a model stays, and later gangs get the warning `model_changed` if the comparison is
+    complete. The program's other variables are not compared.
 
     A stop also closes the lane if the comparison is incomplete: with sparse tensors, with more than `GANGRUN_COMPARE_MIB`
     (1024) of tensors in host memory, or with more than `GANGRUN_COMPARE_OBJECTS` (100000) objects in containers. Set these in the
@@ -3795,12 +3819,11 @@ from ._attempt import Attempt, cancellation
 from ._checkpoint.writer import Writer
 from ._errors import ProtocolError, describe
 from ._executor import Executor
+from ._interrupt import wait_until
 from ._keeper import LEAVE_SECONDS, PROTOCOL, Keeper
 from ._parking.models import Parking
 
 RECENT_ATTEMPTS = 64  # remembered, to recognize stale orders
-# A signal does not wake the main thread if it comes just before a wait, or reaches another thread. Its handler would never run.
-SIGNAL_CHECK_SECONDS = 1
 
 
 class _Accepted(NamedTuple):
@@ -3859,8 +3882,7 @@ class Server:
 
     def _await_work(self) -> Callable[[], None] | None:
         with self.changed:
-            while not (self._next or self._chores or self._draining or self._lost or self._failed):
-                self.changed.wait(SIGNAL_CHECK_SECONDS)
+            wait_until(self.changed, lambda: self._next or self._chores or self._draining or self._lost or self._failed)
             if self._draining or self._lost or self._failed:
                 return None
             if self._chores:
@@ -4633,6 +4655,8 @@ def padded_shape(pipe: DiffusionPipeline, params: dict[str, Any]) -> dict[str, i
 
 def image_arguments(pipe: DiffusionPipeline, inputs: dict[str, str], shape: dict[str, int]) -> dict[str, Any]:
     """Returns the pipeline's arguments for the inputs image and last_frame."""
+    if unknown := sorted(inputs.keys() - {"image", "last_frame"}):
+        raise gangrun.Error("bad_params", f"unknown input {unknown[0]}: use image or last_frame")
     arguments = arguments_of(type(pipe))
     first, last = inputs.get("image"), inputs.get("last_frame")
     has_keyframes = "frame_index" in arguments  # it takes a list of images, and their positions
@@ -5238,6 +5262,8 @@ from gangrun.diffusers.verification import MODES, Verifier
 
 # A Hub name or a directory, for models that are not in gangd's registry.
 MODEL = setting("GANGRUN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")
+# The names that stand for MODEL. Older templates have none, and use it for every name.
+MODEL_NAMES = setting("GANGRUN_MODEL_NAMES").replace(",", " ").split()
 # The default follows the build of PyTorch, so that a node with a broken GPU driver fails instead of rendering on its CPU.
 DEVICE = setting("GANGRUN_DEVICE", "cuda" if torch.backends.cuda.is_built() else "cpu")
 # The tolerance has not been tested on GPUs, where a false alarm would quarantine a healthy one.
@@ -5275,6 +5301,9 @@ def load(model: gangrun.Model) -> Loaded:
         require_device()
     source = model.dir or MODEL
     if model.name and not model.dir:
+        if MODEL_NAMES and model.name not in MODEL_NAMES:
+            raise gangrun.Error("bad_model", f"the model {model.name!r} is not in gangd's registry: push it, or add it to the "
+                                             "template's model_names if it is the template's own model")
         print(f"no weights from gangd's registry for model {model.name!r}: using the template's model {MODEL}", flush=True)
     directory = locate(source)
     pipe = load_pipeline(directory, DEVICE, model.in_ram)
@@ -5646,7 +5675,8 @@ import gangrun
 OLD_NAMES = {f"GANGRUN_{name}": f"WAN_{name}" for name in ("MODEL", "DEVICE", "VERIFY", "LORA_DIR")}
 CURRENT_DIFFUSERS = "0.44"
 KNOWN = {
-    "MODEL", "DEVICE", "LORA_DIR", "VERIFY", "STEP_CACHE", "COMPILE", "ATTENTION_BACKEND", "VAE_TILING", "VAE_TILE_FRAMES",
+    "MODEL", "MODEL_NAMES", "DEVICE", "LORA_DIR", "VERIFY", "STEP_CACHE", "COMPILE", "ATTENTION_BACKEND",
+    "VAE_TILING", "VAE_TILE_FRAMES",
     "COMPARE_MIB", "COMPARE_OBJECTS", "MAX_HISTORY_MIB", "MAX_CACHE_MIB",  # the library's
 }
 

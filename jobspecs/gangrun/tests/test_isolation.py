@@ -233,7 +233,7 @@ class IsolationTest(unittest.TestCase):
             "buffer": lambda: model.scale.data.add_(1),
             "one element": lambda: model.weight.data[3, 5].add_(1),
             "order of rows": lambda: model.weight.data[:2].copy_(model.weight.data[:2].flip(0)),
-            "same checksum": lambda: model.ring.copy_(model.ring.roll(CHECKSUM_WORDS)),
+            "same column sums": lambda: model.ring.data.copy_(model.ring.roll(CHECKSUM_WORDS)),
             "strides": lambda: setattr(model.weight, "data", model.weight.data.t()),
             "inference tensor": torch.inference_mode()(lambda: model.residual.add_(1)),
             "attribute of a tensor": lambda: model.weight.quantization.data.add_(1),
@@ -310,6 +310,15 @@ class IsolationTest(unittest.TestCase):
         base = (model := torch.nn.Linear(2, 2)).weight.detach().clone()
         (lane := self.lane(model, render)).run()
         self.assert_retires(lane, end="bad_params")
+
+    def test_change_by_a_successful_run_is_reported_to_the_next(self) -> None:
+        def render(model: Any, run: gangrun.Run) -> str:
+            return digest(model.weight.data.add_(run.params["add"]))
+
+        lane = self.lane(torch.nn.Linear(2, 2), render)
+        for add, warnings in ((0, 0), (1, 0), (0, 1), (0, 2)):
+            lane.run(add=add)
+            self.assertEqual(lane.log.count("warning: model_changed"), warnings)
 
     def test_incomplete_comparison_retires(self) -> None:
         self.enterContext(mock.patch.dict(os.environ, GANGRUN_COMPARE_MIB="1"))

@@ -35,6 +35,7 @@ class Executor:
         self.retired = False  # a run has left changes that would affect the next
         self._render, self._resume_shards = render, resume_shards
         self._loaded: Any = None
+        self._first: ModelState | None = None  # before the active model's first run
         self._groups, self._interrupter = Groups(in_lane), Interrupter()
         self._runs = 0
         self._device_failed = False
@@ -62,7 +63,7 @@ class Executor:
         return True
 
     def activate(self, loaded: Any, model: str) -> None:
-        self._loaded, self.model = loaded, model
+        self._loaded, self.model, self._first = loaded, model, None
 
     def ready_fields(self) -> dict[str, Any]:
         torch = sys.modules.get("torch")
@@ -108,13 +109,22 @@ class Executor:
         try:
             self._groups.before(attempt)
             attempt.check_cancelled()
-            made = interruptible(self._render, self._loaded, Run(attempt, writer, self._groups, self._interrupter, models))
+            run = Run(attempt, writer, self._groups, self._interrupter, models)
+            self._warn_of_changes(run, models)
+            made = interruptible(self._render, self._loaded, run)
             writer.join()
             return "result", _result(made)
         except Cancelled:
             return "error", cancellation()
         except Exception as e:
             return "error", self._classify(attempt, e)
+
+    def _warn_of_changes(self, run: Run, now: ModelState) -> None:
+        """Only warns, because a successful run may change a model on purpose, as by loading a part on first use."""
+        first = self._first = self._first or now
+        if not first.incomplete and not now.incomplete and now.values != first.values:
+            run.warn("model_changed", "an earlier gang changed a model in this process, which may affect this result: "
+                                      'undo the change in render, or set reuse = "never"')
 
     def _compare_models(self, before: ModelState) -> None:
         """Retires the process instead of undoing a change, because the program may rely on it, as with `if not lora_loaded`."""

@@ -16,6 +16,7 @@ from ._errors import Cancelled
 
 INTERVAL_SECONDS = 0.05  # between the signals to a cancelled run
 CLEANUP_SIGNALS = 2  # that a run may ignore because it is handling an exception
+SIGNAL_CHECK_SECONDS = 1
 
 
 def is_core(module: object) -> bool:
@@ -26,6 +27,12 @@ def is_core(module: object) -> bool:
 def interruptible(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     """Calls the program's code. Only frames below this one are interrupted."""
     return function(*args, **kwargs)
+
+
+def wait_until(changed: threading.Condition, done: Callable[[], object]) -> None:
+    """Wakes regularly to run signal handlers. A signal that comes just before a wait, or to another thread, does not end it."""
+    while not done():
+        changed.wait(SIGNAL_CHECK_SECONDS)
 
 
 class Interrupter:

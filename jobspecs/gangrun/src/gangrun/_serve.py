@@ -41,7 +41,9 @@ def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shar
     variables that those use, and a checksum of each tensor. If they differ, as with a LoRA that is still loaded, a handwritten
     cache or accelerate's offloading, it logs that and closes the lane. To keep the lane warm, undo your changes in a `finally`
     block. An in-place operation such as `load_state_dict` counts even if it is undone, so write through `Tensor.data` instead.
-    What a successful `render` changes stays, as do the program's other variables.
+
+    What a successful `render` changes in a model stays, and later gangs get the warning `model_changed` if the comparison is
+    complete. The program's other variables are not compared.
 
     A stop also closes the lane if the comparison is incomplete: with sparse tensors, with more than `GANGRUN_COMPARE_MIB`
     (1024) of tensors in host memory, or with more than `GANGRUN_COMPARE_OBJECTS` (100000) objects in containers. Set these in the

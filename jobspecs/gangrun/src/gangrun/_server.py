@@ -15,12 +15,11 @@ from ._attempt import Attempt, cancellation
 from ._checkpoint.writer import Writer
 from ._errors import ProtocolError, describe
 from ._executor import Executor
+from ._interrupt import wait_until
 from ._keeper import LEAVE_SECONDS, PROTOCOL, Keeper
 from ._parking.models import Parking
 
 RECENT_ATTEMPTS = 64  # remembered, to recognize stale orders
-# A signal does not wake the main thread if it comes just before a wait, or reaches another thread. Its handler would never run.
-SIGNAL_CHECK_SECONDS = 1
 
 
 class _Accepted(NamedTuple):
@@ -79,8 +78,7 @@ class Server:
 
     def _await_work(self) -> Callable[[], None] | None:
         with self.changed:
-            while not (self._next or self._chores or self._draining or self._lost or self._failed):
-                self.changed.wait(SIGNAL_CHECK_SECONDS)
+            wait_until(self.changed, lambda: self._next or self._chores or self._draining or self._lost or self._failed)
             if self._draining or self._lost or self._failed:
                 return None
             if self._chores:

@@ -10,6 +10,7 @@ from collections.abc import Callable
 
 from .._attempt import Attempt
 from .._errors import describe
+from .._interrupt import wait_until
 from .reader import identity
 from .shard import Parts, State, pack_shard, write_synced
 
@@ -53,7 +54,7 @@ class Writer:
         else:
             self._start(step, state)
         with self.attempt.changed:
-            self.attempt.changed.wait_for(lambda: self._ordered != (step, True) or self.attempt.cancelled)
+            wait_until(self.attempt.changed, lambda: self._ordered != (step, True) or self.attempt.cancelled)
 
     def join(self) -> None:
         while self._thread and self._thread.is_alive():

@@ -47,13 +47,16 @@ def reset_caches(modules: Any) -> None:
 
 
 def _checksum(storages: list[Any]) -> int:
-    """Returns a checksum of every byte in some storages of one device. It reads them once, on that device."""
+    """Returns a checksum of every byte in some storages of one device. It reads them on that device."""
     torch, device, parts = sys.modules["torch"], storages[0].device, []
     words = torch.empty(0, dtype=torch.int64, device=device)
     for storage in storages:
         rows, rest = divmod(storage.nbytes(), 8 * CHECKSUM_WORDS)
         if rows:
-            parts.append(words.set_(storage, 0, (rows, CHECKSUM_WORDS)).sum(0).view(torch.uint8))
+            words.set_(storage, 0, (rows, CHECKSUM_WORDS))
+            # Column sums ignore the order of the rows. As in Fletcher's checksum, the sum of the running totals does not.
+            parts.append(words.sum(0).view(torch.uint8))
+            parts.append(words.sum(1).cumsum_(0).sum(0, keepdim=True).view(torch.uint8))
         parts.append(torch.empty(0, dtype=torch.uint8, device=device).set_(storage, storage.nbytes() - rest, (rest,)))
     sums = torch.cat(parts).cpu()
     return zlib.crc32(ctypes.string_at(sums.data_ptr(), len(sums)))

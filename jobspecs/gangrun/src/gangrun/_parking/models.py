@@ -15,6 +15,7 @@ from typing import Any, Protocol
 from .._cleanup import flush_output, free_memory
 from .._errors import MAX_MESSAGE, ProtocolError, describe, load_failure
 from .._executor import Executor
+from .._interrupt import wait_until
 from .._keeper import LEAVE_SECONDS
 from .._model import Model
 from . import weights
@@ -233,7 +234,7 @@ class Parking:
 
     def _free(self, copy: _Copy) -> None:
         with self.server.changed:
-            self.server.changed.wait_for(lambda: not copy.loading)
+            wait_until(self.server.changed, lambda: not copy.loading)
         if copy is self.active:
             self._park()  # the model goes even if the hook fails
             flush_output()
