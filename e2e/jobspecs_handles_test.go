@@ -27,6 +27,19 @@ const dispatchedGang = `job "sweep" {
   }
 }`
 
+const falseLane = `job "false-lane" {
+  type      = "batch"
+  node_pool = "all"
+  meta { gangd_lane = "lane-1" }
+  group "member" {
+    task "member" {
+      driver = "gang"
+      env { GANGD_GPU_A = "0:A" }
+      config { command = "/bin/true" }
+    }
+  }
+}`
+
 // nomadUser has only the nomad CLI, and a token for the namespace "gangs".
 type nomadUser struct{ *testCluster }
 
@@ -77,6 +90,10 @@ func handlesSubmitGangs(t *testing.T, c *testCluster) {
 			t.Log(gangs)
 		}
 	})
+
+	user.run("nomad", "job", "run", "-detach", c.write("false-lane.nomad.hcl", falseLane))
+	user.sees("false-lane", "Driver Failure", `lanes run only in the namespace "ml"`)
+	user.run("nomad", "job", "stop", "-purge", "-detach", "false-lane")
 
 	user.run("nomad", "job", "run", c.write("sweep.nomad.hcl", dispatchedGang))
 	film, invalid := user.dispatch("16", `{"steps": 1000, "step_ms": 300}`), user.dispatch("many", "{}")

@@ -88,9 +88,9 @@ var Driver = []Setting{
 	{Name: "port_range", Type: schema.String, Implied: "ephemeral ports",
 		Doc: "The TCP ports that gangd chooses on this node, such as `\"61000-61099\"`: `MASTER_PORT`, the listeners for `mpirun` and " +
 			"weights, and the last one for network probes. It does not confine NCCL, gloo or MPI."},
-	{Name: "lane_namespace", Type: schema.String, Implied: "any",
-		Doc: "gangd's `nomad.namespace`. For jobs in other namespaces, the driver then starts nothing but [handles](#handles). Set it " +
-			"before you let tenants submit Nomad jobs."},
+	{Name: "lane_namespace", Type: schema.String, Implied: "the leader's `nomad.namespace`",
+		Doc: "The Nomad namespace of lanes. For jobs in other namespaces, the driver starts nothing but [handles](#handles). Set it " +
+			"only while agents run release 0.3 or earlier, which do not announce theirs."},
 	{Name: "weights_dir", Type: schema.String, Default: WeightsDir,
 		Doc: "The absolute path of the [weights cache](../guides/models.md#weight-distribution), which is created on first use. It " +
 			"must be local, support hard links, and serve only one Nomad client."},

@@ -265,6 +265,8 @@ type Node struct {
 	Decode DecodeFunc
 	// Samples is optional.
 	Samples <-chan *linkpb.GpuSamples
+	// LaneNamespace, if set, receives that of each leader. It must not block.
+	LaneNamespace func(string)
 }
 
 // RunNode keeps the driver plugin's stream, and beats at the interval. It
@@ -316,6 +318,9 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 		deliver: func(ctx context.Context, o *linkpb.NodeOrder) {
 			if leader := o.GetLeader(); leader != nil {
 				overloaded.Store(leader.Overloaded)
+				if leader.Self && n.LaneNamespace != nil {
+					n.LaneNamespace(leader.LaneNamespace)
+				}
 			}
 			deliver(ctx, o)
 		},

@@ -173,7 +173,7 @@ func connections() int {
 func (s *Server) SetLeader(self bool, address string, term gang.Sealed) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.leader = &linkpb.Leader{Self: self, Address: address, Fence: FenceOf(term), Protocol: Protocol, Overloaded: s.leader.Overloaded}
+	s.leader = &linkpb.Leader{Self: self, Address: address, Fence: FenceOf(term), Protocol: Protocol, Overloaded: s.leader.Overloaded, LaneNamespace: s.guard.Namespace}
 	close(s.changed)
 	s.changed = make(chan struct{})
 	if self {

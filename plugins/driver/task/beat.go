@@ -53,8 +53,10 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	go d.repeatHello(ctx)
 	go d.watchShutdown(ctx, c.StateDir)
 	interval := time.Duration(c.BeatMillis) * time.Millisecond
-	err = link.RunNode(ctx, link.ClientConfig{Resolver: c.resolver(), Credentials: c.credentials(), Log: d.log}, interval,
-		link.Node{Hello: hello, Cache: cache, Changed: notices.changed, Check: checks.run, Decode: validation.Serve, Samples: d.startSampling(ctx, c, uuids)})
+	err = link.RunNode(ctx, link.ClientConfig{Resolver: c.resolver(), Credentials: c.credentials(), Log: d.log}, interval, link.Node{
+		Hello: hello, Cache: cache, Changed: notices.changed, Check: checks.run, Decode: validation.Serve, Samples: d.startSampling(ctx, c, uuids),
+		LaneNamespace: d.namespace.learn,
+	})
 	d.log.Info("node heartbeat stopped", "error", err)
 }
 

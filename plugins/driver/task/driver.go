@@ -38,6 +38,8 @@ type Driver struct {
 	changed chan struct{} // signals that the hello must be sent again
 	begun   sync.Once     // what SetConfig must not begin, as Nomad calls it to try a configuration
 
+	namespace *laneNamespace
+
 	mu     sync.Mutex
 	config nodeConfig
 	tasks  map[string]*task
@@ -48,7 +50,7 @@ func New(version string, log hclog.Logger) *Driver {
 	changed := make(chan struct{}, 1)
 	check := &selfCheck{log: log, changed: changed}
 	d := &Driver{version: version, log: log, check: check, changed: changed, events: newEventQueue(log), tasks: make(map[string]*task)}
-	d.handles = d.newHandles()
+	d.handles, d.namespace = d.newHandles(), newLaneNamespace()
 	return d
 }
 

@@ -45,8 +45,8 @@ func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (start
 	if isHandle(config) {
 		return d.startHandle(config)
 	}
-	if own := d.node().LaneNamespace; own != "" && config.Namespace != own { // before any mount or process of root
-		return started, fmt.Errorf("lanes run only in the namespace %q (lane_namespace): to submit a gang, set gpus in config", own)
+	if err := d.namespace.check(ctx, config.Namespace, d.node().LaneNamespace); err != nil { // before any mount or process of root
+		return started, err
 	}
 	if err := checkPinning(config); err != nil {
 		return started, err

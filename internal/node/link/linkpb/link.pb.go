@@ -236,7 +236,9 @@ type Leader struct {
 	Protocol uint32 `protobuf:"varint,4,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	// The agent cannot keep up. From protocol 4, clients then wait longer for its messages, and driver
 	// plugins triple their heartbeat interval.
-	Overloaded    bool `protobuf:"varint,5,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
+	Overloaded bool `protobuf:"varint,5,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
+	// The only Nomad namespace in which the agent opens lanes. Releases up to 0.3 omit it.
+	LaneNamespace string `protobuf:"bytes,20,opt,name=lane_namespace,json=laneNamespace,proto3" json:"lane_namespace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -304,6 +306,13 @@ func (x *Leader) GetOverloaded() bool {
 		return x.Overloaded
 	}
 	return false
+}
+
+func (x *Leader) GetLaneNamespace() string {
+	if x != nil {
+		return x.LaneNamespace
+	}
+	return ""
 }
 
 // The hello is said again when it changes. A report without one is a beat: it says that
@@ -7136,7 +7145,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x05Fence\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
-	"\x04seal\x18\x03 \x01(\tR\x04seal\"\x9e\x01\n" +
+	"\x04seal\x18\x03 \x01(\tR\x04seal\"\xc5\x01\n" +
 	"\x06Leader\x12\x12\n" +
 	"\x04self\x18\x01 \x01(\bR\x04self\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12*\n" +
@@ -7144,7 +7153,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\bprotocol\x18\x04 \x01(\rR\bprotocol\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\x05 \x01(\bR\n" +
-	"overloaded\"\xe0\x01\n" +
+	"overloaded\x12%\n" +
+	"\x0elane_namespace\x18\x14 \x01(\tR\rlaneNamespace\"\xe0\x01\n" +
 	"\n" +
 	"NodeReport\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.gangd.link.v1.NodeHelloR\x05hello\x120\n" +
