@@ -86,7 +86,7 @@ func (b *Baseline) Restore() error {
 	}
 	defer top.Close()
 	private := filepath.Join(string(b.dir), privateName)
-	return cmp.Or(b.prune(top, string(b.dir)), RemoveAll(private, tempName), RemoveAll(private, containersName))
+	return cmp.Or(b.prune(top, string(b.dir)), RemoveAll(private, tempName), RemoveAll(private, sharedName), RemoveAll(private, containersName))
 }
 
 // prune follows no link, because the user's processes in other lanes may still reach the directory.

@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 // Nomad creates sharedName and logsName. privateName holds the keeper's files, and only its owner can modify it.
@@ -14,7 +16,7 @@ const (
 	privateName = ".gangd"
 )
 
-// Directories in privateName.
+// Directories in privateName, which also has one called sharedName.
 const tempName, containersName = "tmp", "containers"
 
 // Shared is NOMAD_ALLOC_DIR.
@@ -38,12 +40,31 @@ func (d Dir) ProtectLogs() error {
 	)
 }
 
+// SharedView returns a view in which a directory of the keeper's replaces Shared, with the same entries mounted in it.
+//
+// A restarting Nomad client makes Shared and those entries world-writable, as root and through symbolic
+// links. No permissions can therefore keep a user who reaches Shared from redirecting that, or the logs.
+func (d Dir) SharedView() (view process.Isolation, _ error) {
+	own, err := d.makeSticky(sharedName)
+	if err != nil {
+		return view, err
+	}
+	view.Replace = []process.Bind{{Source: own, Target: d.Shared()}}
+	entries, err := os.ReadDir(d.Shared())
+	for _, entry := range entries {
+		view.Keep = append(view.Keep, filepath.Join(d.Shared(), entry.Name()))
+	}
+	return view, err
+}
+
 // MakeTemp creates a directory with the permissions of /tmp, and returns its path.
-func (d Dir) MakeTemp() (string, error) {
+func (d Dir) MakeTemp() (string, error) { return d.makeSticky(tempName) }
+
+func (d Dir) makeSticky(name string) (string, error) {
 	if d == "" {
 		return "", errors.New("the task has no allocation directory")
 	}
-	path := filepath.Join(string(d), privateName, tempName)
+	path := filepath.Join(string(d), privateName, name)
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return "", err
 	}

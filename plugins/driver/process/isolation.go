@@ -21,6 +21,8 @@ type Isolation struct {
 	Keep []string
 	// AllowSetuid omits no_new_privs, for children that enter a user namespace. The host's setuid programs have no effect there.
 	AllowSetuid bool
+
+	ownSharedMemory bool
 }
 
 // Bind shows Source at Target.
@@ -34,7 +36,7 @@ const sharedMemoryDir = "/dev/shm"
 // It needs root and Linux 5.8. After an error, no child may be started.
 func (s *Spawner) Isolate(view Isolation) error {
 	return s.inNewNamespace(func() error {
-		unix.Umask(0o022) // of this thread only, since it has its own mount namespace
+		view.ownSharedMemory = true
 		if err := view.mount(); err != nil {
 			return err
 		}
@@ -55,7 +57,11 @@ func (s *Spawner) Isolate(view Isolation) error {
 	})
 }
 
+// Cover applies only the paths of a view to all later children. It needs CAP_SYS_ADMIN.
+func (s *Spawner) Cover(view Isolation) error { return s.inNewNamespace(view.mount) }
+
 func (v Isolation) mount() error {
+	defer unix.Umask(unix.Umask(0o022)) // of this thread only, since it has its own mount namespace
 	// All sources are opened first, because the mounts hide them.
 	sources := make(map[string]*os.File)
 	paths := slices.Clone(v.Keep)
@@ -89,7 +95,7 @@ func (v Isolation) mount() error {
 	return nil
 }
 
-// cover applies Hide and Replace, and replaces /dev/shm.
+// cover applies all but Keep.
 func (v Isolation) cover(sources map[string]*os.File) error {
 	mount := func(source, target, kind string, flags uintptr, options string) error {
 		if slices.Contains(v.Keep, target) {
@@ -108,7 +114,10 @@ func (v Isolation) cover(sources map[string]*os.File) error {
 	for _, b := range v.Replace {
 		errs = append(errs, mount(descriptorPath(sources[b.Source]), b.Target, "", unix.MS_BIND, ""))
 	}
-	return errors.Join(append(errs, mount("tmpfs", sharedMemoryDir, "tmpfs", flags, "mode=1777"))...)
+	if v.ownSharedMemory {
+		errs = append(errs, mount("tmpfs", sharedMemoryDir, "tmpfs", flags, "mode=1777"))
+	}
+	return errors.Join(errs...)
 }
 
 // reveal mounts source at target, unless it is still visible there.

@@ -1,6 +1,7 @@
 package hooks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,10 +51,9 @@ func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.L
 		d.TempDirs = hostTempDirs
 		env["HOME"], env["USER"], env["LOGNAME"] = account.home, account.name, account.name
 	}
-	if d.Lane.RunAsTenant || d.Lane.Overrides != nil {
-		// Both are needed: Nomad resets the permissions when it restarts, and the mount binds only this lane.
-		if err := errors.Join(d.Lane.AllocDir.ProtectLogs(), h.Spawner.MountReadOnly(d.Lane.AllocDir.Logs())); err != nil {
-			d.Log.Warn("failed to protect Nomad's log directory from the ranks", "error", err)
+	if (d.Lane.RunAsTenant || d.Lane.Overrides != nil) && os.Geteuid() == 0 {
+		if err := h.protectNomad(d); err != nil {
+			return fmt.Errorf("protect Nomad's directories from the ranks, which needs CAP_SYS_ADMIN: %w", err)
 		}
 	}
 	if a.Again && os.Geteuid() == 0 { // they hold the output of earlier gangs
@@ -63,6 +63,24 @@ func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.L
 	}
 	d.IsolationEnv = env
 	return nil
+}
+
+// protectNomad keeps tenants' code from the world-writable directories in which Nomad and other tasks act as root.
+func (h Isolation) protectNomad(d *launch.LaneDraft) error {
+	dir := d.Lane.AllocDir
+	if !d.Lane.RunAsTenant { // a tenant's view includes this one
+		view := ownAllocation(d)
+		if err := h.Spawner.Cover(view); err != nil {
+			return err
+		}
+		d.HiddenDirs = view.Hide
+	}
+	view, err := dir.SharedView()
+	if err != nil {
+		return err
+	}
+	// The permissions are for a launcher's daemon, which does not see the mounts.
+	return cmp.Or(dir.ProtectLogs(), h.Spawner.Cover(view), h.Spawner.MountReadOnly(dir.Logs()))
 }
 
 // becomeTenant gives the lane to the user of the gang that it was opened for.
@@ -85,21 +103,27 @@ func (h Isolation) becomeTenant(d *launch.LaneDraft, run *linkpb.Run, temp strin
 	return a, d.Lane.AllocDir.Restrict(d.Task.User)
 }
 
-// tenantView hides other allocations, other models' weights and the host's temporary files.
-func tenantView(d *launch.LaneDraft, a account, temp string) (process.Isolation, error) {
+// ownAllocation hides the node's other allocations.
+func ownAllocation(d *launch.LaneDraft) process.Isolation {
 	view := process.Isolation{
-		Hide: []string{filepath.Dir(string(d.Lane.AllocDir)), d.Lane.Node.WeightsDir},
+		Hide: []string{filepath.Dir(string(d.Lane.AllocDir))},
 		Keep: []string{
 			installation(d.Lane.Command), string(d.Lane.AllocDir), string(d.LaneDir),
 			d.Lane.Checkpoint.SharedDir, d.ModelDir,
 		},
-		AllowSetuid: d.Lane.Container != nil,
-	}
-	for _, dir := range hostTempDirs {
-		view.Replace = append(view.Replace, process.Bind{Source: temp, Target: dir})
 	}
 	for _, m := range d.Lane.Mounts {
 		view.Keep = append(view.Keep, m.Target)
+	}
+	return view
+}
+
+// tenantView also hides other models' weights and the host's temporary files.
+func tenantView(d *launch.LaneDraft, a account, temp string) (process.Isolation, error) {
+	view := ownAllocation(d)
+	view.Hide, view.AllowSetuid = append(view.Hide, d.Lane.Node.WeightsDir), d.Lane.Container != nil
+	for _, dir := range hostTempDirs {
+		view.Replace = append(view.Replace, process.Bind{Source: temp, Target: dir})
 	}
 	for path, entry := range a.missingEntries {
 		content, err := os.ReadFile(path)
