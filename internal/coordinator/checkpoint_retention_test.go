@@ -42,6 +42,21 @@ func TestRetainedCheckpointSurvivesFailoverAndExpires(t *testing.T) {
 	w.until(2, "deletion", func() bool { return len(w.saved) == 0 && !w.core.gangs.Get(id).Saves() })
 }
 
+func TestResumeFrom_AnotherTemplateNeedsAUser(t *testing.T) {
+	w := ready(t, 1, 2, 2)
+	spec := resuming(w.failedWithCheckpoints().ID())
+	spec.Template = "other"
+	if !w.refusesResume(spec) {
+		t.Error("root loads a checkpoint of another template")
+	}
+	for _, template := range []msg.Template{{RunAsTenant: true}, {User: "nobody"}, {User: "root"}} {
+		request := msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{"other": template}}
+		if _, err := w.core.admission.accept(request); err != nil {
+			t.Errorf("%+v: %v", template, err)
+		}
+	}
+}
+
 func TestExpiredCheckpointStaysWhileInUse(t *testing.T) {
 	w := ready(t, 2, 2, 2)
 	source := w.failedWithCheckpoints()

@@ -115,13 +115,27 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, t msg.Template, ear
 		_, err = ad.pools.Check(spec)
 	}
 	if err = cmp.Or(ad.applyPolicy(g.Spec(), earlier), ad.gangs.OwnSets().Check(ad.cfg.Policy, g.Spec(), earlier), err); err == nil {
-		err = ad.gangs.Inherit(g)
+		err = cmp.Or(ad.gangs.Inherit(g), ad.checkResume(g, t))
 	}
 	if err != nil {
 		return gang.NameRefused(spec.Name, err)
 	}
 	ad.gangs.Shape(g, perNode, spec.MemberNeed)
 	return gang.NameRefused(spec.Name, ad.checkResources(g.Spec()))
+}
+
+// checkResume keeps a checkpoint that a tenant's code may have written from ranks that are root by default.
+// Loading one can run code, as pickle does.
+func (ad *admitter) checkResume(g *gangs.Gang, t msg.Template) error {
+	source := ad.gangs.Get(g.ResumeFrom())
+	if source == nil || t.RunAsTenant || t.User != "" {
+		return nil
+	}
+	if s := source.Spec(); s.Template == g.Template() && s.Overrides == nil && s.RunAs == "" {
+		return nil
+	}
+	return gang.RefuseField("resume_from", "template %s runs as root, so it resumes only from its own gangs without overrides; "+
+		"use the template of gang %s, or ask an operator to set run_as or user", g.Template(), source.ID())
 }
 
 // applyPolicy checks a new gang against its tenant's limits and budget. earlier are the gangs
