@@ -188,3 +188,17 @@ func TestLauncher_GangEnvIsNotInArguments(t *testing.T) {
 	}
 	requireUnreadable(t, globexID, globexID, regularFiles(c.AllocDir))
 }
+
+func TestParams_AreNotCodeOfRoot(t *testing.T) {
+	l := newLab(t)
+	l.start(l.shell("params", "echo $${gangd.GANGD_PARAM_do}", ""))
+	l.admit(patience)
+	l.await("that the lane is ready", isReady)
+	l.run("one; echo two")
+	report := l.await("an outcome", func(r *linkpb.KeeperReport) bool {
+		return isAccepted(r) || strings.Contains(r.String(), "GANGD_PARAM_do")
+	})
+	if isAccepted(report) {
+		t.Error("the script ran")
+	}
+}

@@ -117,6 +117,11 @@ const sourceAndExec = `. "$0" && exec "$@"`
 // through a file in NOMAD_TASK_DIR. Arguments would show in the process list, and the launcher's own
 // environment is not the gang's to set.
 func (d *RunDraft) resolve(c process.Command, local int) (process.Command, error) {
+	if d.Lane.User == "" && d.Task.User.Privileged() { // root, although the template does not ask for that
+		if err := taskconfig.CheckScriptParams(c.Argv, envMap(c.Env)); err != nil {
+			return c, fmt.Errorf("%w: %w", machine.ErrInput, err)
+		}
+	}
 	c, err := expandCommand(c)
 	if err != nil || len(d.Program.InnerEnv) == 0 && d.Image == nil {
 		return c, err
