@@ -70,7 +70,7 @@ func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
 	defer conn.CloseNow()
 	entry.Event, entry.Attempt = audit.ExecStarted, g.Attempt
 	s.audited(w, r, rest.VisitOf(r))
-	last := execRelay{conn, session, limiter}.run(ctx, cancel, s.eventStreams.Closing, req)
+	last := execRelay{conn, session, limiter, execStallTimeout}.run(ctx, cancel, s.eventStreams.Closing, req)
 	rest.VisitOf(r).Exec = &audit.Exec{Event: audit.ExecEnded, Gang: entry.Gang, Attempt: g.Attempt, Member: req.Member, ExitCode: last.ExitCode, Error: last.Error}
 	return nil
 }

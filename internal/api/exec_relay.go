@@ -16,8 +16,11 @@ import (
 // execAbortTimeout is how long a client has to read why its session was aborted.
 const execAbortTimeout = time.Second
 
+// execStallTimeout is how long a client may leave output unread, as a pager does, before it loses its session.
+const execStallTimeout = 15 * time.Minute
+
 var (
-	errExecClientGone = errors.New("the client disconnected")
+	errExecClientGone = errors.New("the client disconnected or stopped reading")
 	errExecShutdown   = errors.New("the agent is shutting down")
 	errExecLaneGone   = errors.New("the connection to the lane closed: the attempt ended, the leader changed, or the node is unreachable")
 )
@@ -27,6 +30,7 @@ type execRelay struct {
 	conn    *websocket.Conn
 	session ExecSession
 	limiter *rate.Limiter
+	stall   time.Duration
 }
 
 // run starts the command, and returns the session's last message. ctx is that of the session.
@@ -83,7 +87,9 @@ func (e execRelay) output(ctx, socket context.Context) (client.ExecOutput, error
 		if err := e.pace(ctx, len(out.Stdout)+len(out.Stderr)); err != nil {
 			return out, err
 		}
-		err = wsjson.Write(socket, e.conn, out)
+		writing, cancel := context.WithTimeout(socket, e.stall)
+		err = wsjson.Write(writing, e.conn, out)
+		cancel()
 		if out.ExitCode != nil || out.Error != "" {
 			return out, nil
 		}

@@ -5,8 +5,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/coder/websocket"
+	"golang.org/x/time/rate"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
@@ -83,6 +88,33 @@ func TestExec_ThroughFollowerUntilRevoked(t *testing.T) {
 	leader.gate.Set(nil)
 	if err := <-ended; err == nil || !strings.Contains(err.Error(), "token") {
 		t.Errorf("after the revocation: %v", err)
+	}
+}
+
+// floodingLane prints without end.
+type floodingLane struct{ echoLane }
+
+func (floodingLane) Recv() (client.ExecOutput, error) {
+	return client.ExecOutput{Stdout: make([]byte, 1<<20)}, nil
+}
+
+func TestExecRelay_EndsWhenTheClientStopsReading(t *testing.T) {
+	ended := make(chan client.ExecOutput, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if conn, err := websocket.Accept(w, r, nil); err == nil {
+			defer conn.CloseNow()
+			ctx, abort := context.WithCancelCause(t.Context())
+			ended <- execRelay{conn, floodingLane{}, rate.NewLimiter(rate.Inf, 0), 50 * time.Millisecond}.run(ctx, abort, nil, client.ExecRequest{})
+		}
+	}))
+	defer server.Close()
+	conn, _, err := websocket.Dial(t.Context(), server.URL, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.CloseNow()
+	if last := <-ended; last.Error != errExecClientGone.Error() {
+		t.Errorf("the session ended with %q", last.Error)
 	}
 }
 
