@@ -24,6 +24,7 @@ import (
 	"syscall"
 
 	"github.com/opencontainers/cgroups"
+	"golang.org/x/sys/unix"
 )
 
 // parent is the directory of all our groups.
@@ -56,7 +57,19 @@ func Detect() Hierarchies {
 	if err != nil {
 		return Hierarchies{}
 	}
-	return parse(string(mounts), string(own))
+	return parse(visible(string(mounts)), string(own))
+}
+
+// visible keeps the cgroup mounts that no other file system covers. Groups would be plain directories there, and limit nothing.
+func visible(mounts string) (kept string) {
+	magics := map[string]int64{"cgroup": unix.CGROUP_SUPER_MAGIC, "cgroup2": unix.CGROUP2_SUPER_MAGIC}
+	for line := range strings.Lines(mounts) {
+		var stat unix.Statfs_t
+		if f := strings.Fields(line); len(f) > 2 && magics[f[2]] != 0 && unix.Statfs(f[1], &stat) == nil && stat.Type == magics[f[2]] {
+			kept += line
+		}
+	}
+	return kept
 }
 
 // parse takes the forms of proc(5) and cgroups(7).

@@ -14,6 +14,13 @@ import (
 	"testing"
 )
 
+func TestVisible_OmitsCoveredMounts(t *testing.T) {
+	mounts := fmt.Sprintf("cgroup2 %s cgroup2 rw 0 0\ncgroup %[1]s/memory cgroup rw,memory 0 0\n", t.TempDir())
+	if got := visible(mounts); got != "" {
+		t.Errorf("kept %q", got)
+	}
+}
+
 func TestModes(t *testing.T) {
 	for name, c := range map[string]struct {
 		mounts, own string
