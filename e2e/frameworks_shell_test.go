@@ -122,6 +122,9 @@ func (c trainingCase) usesSharedFileSystem() {
 	c.awaitMarks(id, shared, "attempt-2")
 	must(c.t, os.WriteFile(filepath.Join(shared, "crash"), nil, 0o644))
 	c.wantMoves(c.ends(id, gang.Failed), 1)
+	if log := c.run("gangd", "logs", string(id)); strings.Count(log, "checkpoint_dir is not rolled back") != 1 {
+		c.t.Errorf("want one notice of the restore in the log:\n%s", log)
+	}
 
 	var stored int64
 	for _, f := range c.listFiles(filepath.Join(c.dir, "../blob/checkpoints", string(id))) {

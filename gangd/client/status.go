@@ -157,7 +157,7 @@ type SavedCheckpoint struct {
 
 	FromGang    string `json:"from_gang,omitempty" jsonschema:"Gang that wrote a checkpoint inherited through resume_from; n is then 0"`
 	FromAttempt int    `json:"from_attempt,omitempty" jsonschema:"Attempt of that gang"`
-	Evidence    string `json:"evidence,omitempty" jsonschema:"How a directory checkpoint is known to be whole: declared by a marker file, or inferred"`
+	Evidence    string `json:"evidence,omitempty" jsonschema:"How a directory checkpoint is known to be whole: declared by a marker file, inferred from earlier saves, or only assumed after a quiet period"`
 }
 
 // Attempt is a finished run of a gang.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/command/checkpointdir"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // maxCheckpointTries is how many checkpoints of a running gang one download tries.
@@ -39,6 +40,9 @@ func (t *terminal) downloadCheckpoint(ctx context.Context, c *client.Client, arg
 	}
 	for _, link := range omitted {
 		fmt.Fprintf(t.err, "Warning: omitted the link %q, because its target %q is outside the checkpoint\n", link.Path, link.Target)
+	}
+	if list.Checkpoint.Evidence == string(gang.Assumed) {
+		fmt.Fprintln(t.err, "Warning: this checkpoint", gang.AssumedRisk)
 	}
 	fmt.Fprintf(t.out, "Wrote checkpoint %d of %s, saved %s, to %s\n", list.Checkpoint.Step, id, t.moment(list.Checkpoint.At), path)
 	if list.PerRank {

@@ -268,3 +268,12 @@ func TestDownloadCheckpoint_SucceedsOnceTheGangStopsSaving(t *testing.T) {
 	g.mu.Unlock()
 	g.wantFiles(map[string]string{"model": fmt.Sprint("model ", step), "optimizer": fmt.Sprint("optimizer ", step)})
 }
+
+func TestDownloadCheckpoint_WarnsOfAnAssumedSave(t *testing.T) {
+	g := newSavingGang(t)
+	g.saveStep()
+	g.Newest().Evidence = gang.Assumed
+	if code, errOut := g.download(); code != exitOK || !strings.Contains(errOut, gang.AssumedRisk) {
+		t.Errorf("exit code %d: %s", code, errOut)
+	}
+}

@@ -33,13 +33,30 @@ const (
 func TestWholeSaves(t *testing.T) {
 	checkpoints := 0
 	for seed := *saveSeed; seed < *saveSeed+*saveCases; seed++ {
-		c := newSaveCase(t, seed)
+		c := newSaveCase(t, seed, func(*saveCase) {})
 		if err := c.run(); err != nil {
 			t.Errorf("-saves.seed=%d: %v\n%+v\n%s", seed, err, c.saveProgram, strings.Join(c.history, "\n"))
 		}
 		checkpoints += len(c.stored)
 	}
 	t.Logf("%d programs made %d checkpoints", *saveCases, checkpoints)
+}
+
+// Without a marker, a rank that is silent in the first save cannot be told from one that never writes.
+func TestWholeSaves_RestoreOfAnAssumedSaveWarns(t *testing.T) {
+	for _, lag := range []time.Duration{0, time.Minute} {
+		c := newSaveCase(t, 1, func(c *saveCase) {
+			c.saveProgram = saveProgram{Files: [][]string{{"rank0.pt"}, {"rank1.pt"}}, Style: byRename, Lag: lag, Gap: 30 * time.Second}
+			c.disturbed = false
+		})
+		torn, g := c.run() != nil, c.core.gangs.Get(c.id)
+		c.until(2, "the commit", func() bool { return g.Newest() != nil })
+		c.transition(func() { c.core.stopper.Preempt(g, scheduler.Stop{Cause: scheduler.Spot}, scheduler.Hard) })
+		c.until(2, "the next attempt", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
+		if warning := g.Record().OutputWarning; torn != (lag > 0) || mentions(warning, "marker") != torn {
+			t.Errorf("lag %v: torn is %t, and the warning %q", lag, torn, warning)
+		}
+	}
 }
 
 type saveUpload struct{ attempt, step, member int }
@@ -67,7 +84,7 @@ type saveCase struct {
 	bests       []bool // by save
 }
 
-func newSaveCase(t *testing.T, seed uint64) *saveCase {
+func newSaveCase(t *testing.T, seed uint64, edit func(*saveCase)) *saveCase {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	c := &saveCase{
 		saveProgram: generateProgram(rng), disturbed: rng.IntN(3) > 0, bests: []bool{true, true},
@@ -76,6 +93,7 @@ func newSaveCase(t *testing.T, seed uint64) *saveCase {
 	for range savesPerCase {
 		c.bests = append(c.bests, rng.IntN(2) == 0)
 	}
+	edit(c)
 	c.world = ready(t, seed, len(c.Files), 4)
 	c.mute, c.autonomous, c.onSave = true, true, c.takeOrder
 	spec := saver("background", 8*len(c.Files), 8)
@@ -251,7 +269,7 @@ func (c *saveCase) checkNewest() (err error) {
 	disk, _, _ := c.restore(c.rng.IntN(len(c.Files)), c.stored[saved])
 	c.newest, err = c.wholeSave(disk, c.bests)
 	c.note("checkpoint of save %d", c.newest)
-	if (saved.Evidence == gang.Declared) != (c.Markers > 0) {
+	if exact := c.Markers == len(c.Files); exact && saved.Evidence != gang.Declared || c.Markers == 0 && saved.Evidence == gang.Declared {
 		return fmt.Errorf("the checkpoint is %q", saved.Evidence)
 	}
 	return err

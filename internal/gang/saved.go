@@ -40,7 +40,13 @@ const (
 	Declared Evidence = "declared"
 	// Inferred means that gangd concluded it from the program's writes.
 	Inferred Evidence = "inferred"
+	// Assumed means that only a quiet period ended the save. A rank that never writes cannot be told from a slow one.
+	Assumed Evidence = "assumed"
 )
+
+// AssumedRisk explains Assumed to users.
+const AssumedRisk = "was assumed complete after a quiet period, so it lacks any file that a rank wrote later; " +
+	`a checkpoint marker such as "done-{rank}" rules that out`
 
 // Inherit makes the checkpoints of an ended gang the starting point of a new one.
 func (r *Record) Inherit(source *Record) {

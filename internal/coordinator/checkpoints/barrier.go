@@ -185,14 +185,22 @@ func (k *Manager) releaseWhenQuiet(g *tracked) {
 	if b.unrequested() && g.AllKeepers(gang.CapabilityCheckpointTrees) {
 		k.noteOwnSave(g, b.lastSettled(k.step.Now()))
 	}
-	if b.released, s.doneAt, s.of.Evidence = true, k.step.Now(), gang.Inferred; b.verdict.Declared {
-		s.of.Evidence = gang.Declared
-	}
+	b.released, s.doneAt, s.of.Evidence = true, k.step.Now(), evidenceOf(b.verdict)
 	for member, l := range g.Lanes() {
 		if s.shards[member] == nil {
 			k.step.Act(g.saveOrder(l))
 		}
 	}
+}
+
+func evidenceOf(v *saves.Verdict) gang.Evidence {
+	switch {
+	case v.Doubt != "":
+		return gang.Assumed
+	case v.Declared:
+		return gang.Declared
+	}
+	return gang.Inferred
 }
 
 // lastSettled is when the last member with new files settled, or now if none has said so.
