@@ -66,6 +66,10 @@ type Content struct {
 // Tree is what one rank contributes to a directory checkpoint.
 type Tree struct {
 	Files []File `json:"files,omitempty"`
+	// Touched are restored copies of other ranks' files that this rank has touched, or rewritten with the same content.
+	Touched []File `json:"touched,omitempty"`
+	// Superseded are the folders that keep = "newest" has left out.
+	Superseded []string `json:"superseded,omitempty"`
 	// Merged is true if the ranks' trees are parts of one directory.
 	Merged bool `json:"merged,omitempty"`
 	// MaybeShard is true if the gang has not chosen to be merged, so that its members may be independent.

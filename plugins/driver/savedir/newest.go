@@ -1,6 +1,11 @@
 package savedir
 
-import "path"
+import (
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+)
 
 // markSuperseded implements keep = "newest". It marks the predecessors of what was just
 // written, such as step-10 beside a new step-20.
@@ -18,4 +23,37 @@ func (d *Dir) markSuperseded(written []string) {
 			e.superseded = e.superseded || single || continued[siblings(part)]
 		}
 	}
+}
+
+// withLinkTargets adds the superseded paths that the links among names lead to or through.
+func (d *Dir) withLinkTargets(names, superseded []string) []string {
+	for i := 0; i < len(names) && len(superseded) > 0; i++ {
+		if d.entries[names[i]].mode.Type() != fs.ModeSymlink {
+			continue
+		}
+		target, inside, err := d.linkTarget(names[i])
+		if err != nil || !inside {
+			continue
+		}
+		target = path.Join(path.Dir(names[i]), target)
+		superseded = slices.DeleteFunc(superseded, func(name string) bool {
+			needed := strings.HasPrefix(name+"/", target+"/") || strings.HasPrefix(target, name+"/")
+			if needed {
+				names = append(names, name)
+			}
+			return needed
+		})
+	}
+	return names
+}
+
+// omittedFolders returns the superseded folders that are not among the sorted paths.
+func (d *Dir) omittedFolders(paths []string) (folders []string) {
+	for name, e := range d.entries {
+		if _, saved := slices.BinarySearch(paths, name); e.superseded && e.mode.IsDir() && e.savedHere() && !saved {
+			folders = append(folders, name)
+		}
+	}
+	slices.Sort(folders)
+	return folders
 }

@@ -1,6 +1,7 @@
 package savedir
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -54,7 +55,7 @@ func (m Member) Dirs() (ranks []int) {
 type Plan struct {
 	// Downloads has each needed copy of a regular file, with its path relative to the run's directory.
 	Downloads []checkpoint.File
-	// Warning names a path of a merged checkpoint whose content differs between members, or is empty.
+	// Warning names a path that may not be restored as the program left it, or is empty.
 	Warning string
 
 	placements map[int][]placement // by directory, parents first
@@ -85,7 +86,9 @@ func (m Member) Plan(trees []checkpoint.Tree, savedAt time.Time) (Plan, error) {
 		p.histories = m.histories(trees, savedAt)
 	}
 	for _, dir := range m.Dirs() {
-		for _, f := range view(dir) {
+		content := view(dir)
+		p.Warning = cmp.Or(p.Warning, m.ambiguity(dir, content, trees))
+		for _, f := range content {
 			placed, savedHere := placement{File: f, origin: borrowed}, m.DirOf(f.Rank%m.World) == dir
 			if savedHere && p.histories != nil {
 				placed.origin = own

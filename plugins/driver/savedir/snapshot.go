@@ -67,7 +67,9 @@ func (d *Dir) Seal(step int) checkpoint.Tree {
 	if tree.Ranks, tree.Histories = d.ranks, d.storedHistories(); tree.Merged {
 		tree.Removed, tree.MaybeShard = maps.Clone(d.removed), d.preferOwn
 	}
-	for _, name := range d.savedPaths() {
+	paths := d.savedPaths()
+	tree.Superseded = d.omittedFolders(paths)
+	for _, name := range paths {
 		e := d.entries[name]
 		_, isNew := slices.BinarySearch(written, name)
 		f := checkpoint.File{Rank: d.Rank, Path: name, Content: e.content, Seen: e.seen, Mode: e.mode, Modified: e.modified, Old: !isNew, Log: d.background.logs[name]}
@@ -101,13 +103,17 @@ func (d *Dir) Snapshot(step int) (*Snapshot, error) {
 
 // savedPaths returns the sorted paths that this directory contributes to a checkpoint.
 func (d *Dir) savedPaths() []string {
-	var names []string
+	var names, superseded []string
 	for name, e := range d.entries {
-		if e.savedHere() && !e.superseded && !isPartial(name) {
+		switch {
+		case !e.savedHere() || isPartial(name):
+		case e.superseded:
+			superseded = append(superseded, name)
+		default:
 			names = append(names, name)
 		}
 	}
-	return slices.Sorted(maps.Keys(withParents(names)))
+	return slices.Sorted(maps.Keys(withParents(d.withLinkTargets(names, superseded))))
 }
 
 // optional reports whether a file is left out if it cannot be read consistently.
@@ -212,6 +218,7 @@ func (s *Snapshot) Upload(ctx context.Context, pool *checkpoint.Pool) (checkpoin
 	}
 	for i, f := range s.files {
 		if f.copyOf != "" && f.copyOf == s.tree.Files[i].SHA256 { // it would hide what its owner has saved since
+			s.tree.Touched = append(s.tree.Touched, s.tree.Files[i])
 			s.tree.Files[i].Path = ""
 		}
 	}

@@ -126,3 +126,18 @@ func TestWarning_LinkToTheOutside(t *testing.T) {
 		g.remove(0, "latest")
 	}
 }
+
+func TestKeepNewest_KeepsTheTargetsOfLinks(t *testing.T) {
+	for target, want := range map[string]string{"step-1": "best step-1/a step-1/b step-3/a", "step-1/b": "best step-1/b step-3/a"} {
+		g := newGang(t, gang.CheckpointOptions{Keep: gang.KeepNewest}, 1, 1)
+		g.write(0, "step-1/a step-1/b")
+		must(t, os.Symlink(g.path(0, target), g.path(0, "best")))
+		for _, name := range []string{"step-2/a", "step-3/a"} {
+			g.save(1, name)
+			must(t, g.start(1, 1))
+		}
+		if g.expectFiles(0, want); g.warning != "" {
+			t.Errorf("link to %s: %s", target, g.warning)
+		}
+	}
+}

@@ -1,0 +1,35 @@
+package savedir
+
+import (
+	"fmt"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// ambiguity names a path of a directory's view that may not be what the program expects there, or returns "".
+func (m Member) ambiguity(dir int, view map[string]checkpoint.File, trees []checkpoint.Tree) string {
+	replaced := func(f checkpoint.File) bool {
+		got, restored := view[f.Path]
+		return restored && got.Rank != dir && got.SHA256 != f.SHA256 && !f.Log && !isLog(f.Path) && !isTemporary(f.Path)
+	}
+	merged := m.Settings.Layout == gang.LayoutMerged || checkpoint.IsMerged(trees) // mergedView reports its own conflicts
+	for rank, t := range trees {
+		for _, f := range t.Files {
+			if !merged && replaced(f) {
+				return fmt.Sprintf("ranks saved different versions of %q, and the other ranks resumed with that of rank %d", shorten(f.Path), view[f.Path].Rank)
+			}
+		}
+		for _, f := range t.Touched {
+			if rank == dir && replaced(f) {
+				return fmt.Sprintf("a rank touched or rewrote %q without changing it, and resumed with the version of rank %d", shorten(f.Path), view[f.Path].Rank)
+			}
+		}
+		for _, folder := range t.Superseded {
+			if _, restored := view[folder]; restored {
+				return fmt.Sprintf(`the restored folder %q lacks the files of rank %d; set the checkpoint's keep to "all"`, shorten(folder), rank)
+			}
+		}
+	}
+	return ""
+}
