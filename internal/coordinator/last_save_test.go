@@ -53,3 +53,15 @@ func TestSaveAtMaxRunDoesNotDelayAPreemptor(t *testing.T) {
 		t.Errorf("at the preemptor's deadline it is %s: %s", g.State(), g.Why())
 	}
 }
+
+func TestMaxRun_AllowsForAMeasuredSave(t *testing.T) {
+	for takes, saved := range map[time.Duration]bool{20 * time.Second: true, time.Minute: false} {
+		w := newBarrierWorld(t, 2*time.Minute, 3*time.Minute)
+		w.savesIn(20 * time.Second)
+		w.until(2, "max_run", func() bool { return w.order.Urgent })
+		w.savesIn(takes)
+		if g := w.entry(); (g.Newest().Step == w.order.Step) != saved || mentions(g.CheckpointError(), "checkpoint.cost") == saved {
+			t.Errorf("after a save of %v it has %v: %s", takes, g.Saved(), g.CheckpointError())
+		}
+	}
+}

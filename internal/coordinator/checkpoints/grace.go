@@ -40,6 +40,19 @@ const (
 // is reports whether there is a grace period of the given kind.
 func (g *grace) is(kind graceKind) bool { return g != nil && g.kind == kind }
 
+// hint names the setting that lengthens the grace period, if there is one.
+func (g *grace) hint() string {
+	switch {
+	case g.kind == graceMaxRun:
+		return " (raise checkpoint.cost)"
+	case g.requested():
+		return " (raise the request's timeout)"
+	case g.stop.For != "":
+		return " (an operator can raise the preempting tier's grace)"
+	}
+	return ""
+}
+
 // SaveAndStop carries out the engine's stop after a last checkpoint, if there is time for one.
 func (k *Manager) SaveAndStop(of *gangs.Gang, d scheduler.Stop) {
 	g := k.track(of)
@@ -187,7 +200,8 @@ func (k *Manager) SaveAtMaxRun(of *gangs.Gang) bool {
 		g.grace.kind = graceMaxRun
 		return true
 	}
-	g.grace = &grace{kind: graceMaxRun, by: k.step.Now().Add(min(g.StepTime(), maxRunStep) + min(max(maxRunGrace, g.Spec().Checkpoint.Cost), MaxLastSave))}
+	toSave := min(max(maxRunGrace, g.Spec().Checkpoint.Cost, 2*g.SaveCost()), MaxLastSave)
+	g.grace = &grace{kind: graceMaxRun, by: k.step.Now().Add(min(g.StepTime(), maxRunStep) + toSave)}
 	return k.saveLast(g)
 }
 

@@ -272,7 +272,7 @@ func (k *Manager) Deadlines(of *gangs.Gang) {
 		k.releaseRanks(g)
 	default:
 		if g.saving != nil && g.mustStop() {
-			k.gangs.CheckpointFailed(of, "the last checkpoint of attempt %d did not complete within the grace period%s", g.Attempt(), g.saving.detail())
+			k.gangs.CheckpointFailed(of, "the last checkpoint of attempt %d did not complete within the grace period%s%s", g.Attempt(), left.hint(), g.saving.detail())
 		}
 		k.endGrace(g, scheduler.Hard)
 		return
