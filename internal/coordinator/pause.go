@@ -50,6 +50,8 @@ func (c *Core) checkStop(g *gangs.Gang, in msg.StopRequest) error {
 		return fmt.Errorf("state is %s: %w", g.State(), gang.ErrTerminal)
 	case g.Spec().Video != "" || g.Spec().Warmup || g.IsCheck():
 		return gang.RefuseField("id", "videos, warm-ups and health checks cannot be paused or saved on request")
+	case in.Action == gang.StopPause && g.PendingStop().Action == gang.StopCancel:
+		return gang.RefuseField("id", "it is being cancelled after a last save; continue it afterwards with gangd rerun -resume")
 	case g.SpecLost():
 		return gang.RefuseField("id", "it cannot resume, because its specification is missing from Consul")
 	case in.Action == gang.StopCancel && g.Spec().CheckpointRetention(gang.Failed) == 0:

@@ -237,10 +237,10 @@ func TestSaveAndCancel_RetainsTheLastSave(t *testing.T) {
 		"undisturbed": func(*world, gang.ID) {},
 		"failover":    func(w *world, _ gang.ID) { w.failOver() },
 		"preemption":  func(w *world, _ gang.ID) { w.submit(tiered("interactive", 8, 8)) },
-		"paused first": func(w *world, id gang.ID) {
-			w.must(w.requestStop(id, plainPause))
-			w.awaitPaused(id, true)
-			w.must(w.requestStop(id, savingCancel))
+		"pause": func(w *world, id gang.ID) {
+			if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, plainPause)); !refused {
+				w.t.Error("a pause replaced the cancel")
+			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -254,6 +254,16 @@ func TestSaveAndCancel_RetainsTheLastSave(t *testing.T) {
 				t.Errorf("resumed from %+v", next.Resumed())
 			}
 		})
+	}
+}
+
+func TestSaveAndCancel_PausedGang(t *testing.T) {
+	w, id := unsavedRunner(t)
+	w.must(w.requestStop(id, plainPause))
+	g := w.awaitPaused(id, true)
+	w.must(w.requestStop(id, savingCancel))
+	if w.await(id, gang.Cancelled); g.RetainedUntil() == 0 || g.Newest().Step <= 30 {
+		t.Errorf("it has %+v until %d", g.Newest(), g.RetainedUntil())
 	}
 }
 
