@@ -207,7 +207,7 @@ func (c *Core) published(in msg.Published) {
 	case in.Err == nil:
 		c.results.Complete(g, in.Manifest)
 		c.stopper.settle(g)
-	case errors.Is(in.Err, msg.ErrPublished) || !c.step.Now().Before(g.Publication().Deadline):
+	case errors.Is(in.Err, msg.ErrPublished) || c.results.Overdue(g, in.Err, c.cfg.BlobOutageTimeout):
 		c.results.Abandon(g)
 		c.stopper.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("failed to publish result: %v", in.Err), nil)
 	default:

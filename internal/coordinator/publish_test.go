@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
@@ -20,5 +21,20 @@ func TestCancel_FinishingGangOnlyIfItsResultIsMissing(t *testing.T) {
 			w.tell(msg.CancelRequest{ID: id, Reply: 900})
 			w.await(id, want)
 		})
+	}
+}
+
+func TestPublish_FailoverDoesNotExtendTheWaitForAMissingResult(t *testing.T) {
+	for cause, fails := range map[error]bool{msg.ErrResultMissing: true, errors.New("connection refused"): false} {
+		w := ready(t, 1, 1, 2)
+		id := w.submit(simSpec(8, 8))
+		w.await(id, gang.Finishing)
+		w.now = w.now.Add(25 * time.Hour)
+		g := w.core.gangs.Get(id)
+		w.transition(func() { w.core.results.Publish(g) }) // as a new leader does
+		w.tell(msg.Published{Run: g.Run(), Err: cause})
+		if (g.State() != gang.Finishing) != fails {
+			t.Errorf("%v: it is %s", cause, g.State())
+		}
 	}
 }

@@ -99,7 +99,7 @@ func (c *Core) restorePlaced(g *gangs.Gang) {
 		for _, l := range g.Lanes() {
 			c.lanes.Succeeded(l)
 		}
-		c.results.Publish(g, c.cfg.BlobOutageTimeout)
+		c.results.Publish(g)
 		c.endLanes(g)
 	case gang.Preempting, gang.Recovering, gang.Stopping:
 		c.endLanes(g)

@@ -24,7 +24,6 @@ import (
 
 // stopper ends attempts and closes lanes. It is the lowest layer of the transitions that span owners.
 type stopper struct {
-	cfg         *Config
 	step        *step.Step
 	engine      *feed.Engine
 	gangs       *gangs.Table
@@ -166,7 +165,7 @@ func (st *stopper) finish(g *gangs.Gang) {
 	if !g.StoreOutage() && st.estimator.Succeeded(g) { // an outage would distort the learned run time
 		st.queue.Reestimate(g.Spec(), st.checkpoints.Preemptors())
 	}
-	st.results.Publish(g, st.cfg.BlobOutageTimeout)
+	st.results.Publish(g)
 	st.engine.Ending(g.Run())
 	for _, l := range g.Lanes() {
 		switch {

@@ -89,7 +89,7 @@ func (c *Core) connect() {
 		namedNodes: c.namedNodes, forecasts: c.forecasts,
 	}
 	*c.stopper = stopper{
-		cfg: c.cfg, step: c.step, engine: c.engine, gangs: c.gangs, queue: c.queue, lanes: c.lanes, checkpoints: c.checkpoints,
+		step: c.step, engine: c.engine, gangs: c.gangs, queue: c.queue, lanes: c.lanes, checkpoints: c.checkpoints,
 		results: c.results, nodes: c.nodes, quarantine: c.quarantine, liveness: c.liveness, health: c.health, disks: c.disks, checks: c.checks,
 		stats: c.stats, pools: c.pools, estimator: c.estimator, retention: c.retention, reclaims: c.reclaims, warmups: c.warmups,
 	}

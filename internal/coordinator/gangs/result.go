@@ -62,16 +62,16 @@ func NewPublisher(s *step.Step, table *Table) *Publisher {
 
 // Publication is the publisher's state for one attempt.
 type Publication struct {
-	Done              bool
-	Missing           bool   // the latest failure was ErrResultMissing
-	Cause             string // of the latest failure
-	retryAt, Deadline time.Time
-	pause             time.Duration // before the next retry
+	Done           bool
+	Missing        bool   // the latest failure was ErrResultMissing
+	Cause          string // of the latest failure
+	retryAt, began time.Time
+	pause          time.Duration // before the next retry
 }
 
 // Publish makes the first attempt to write a finished gang's manifest.
-func (p *Publisher) Publish(g *Gang, outageTimeout time.Duration) {
-	g.publication = Publication{pause: publishFirst, Deadline: p.step.Now().Add(max(publishWithin, outageTimeout))}
+func (p *Publisher) Publish(g *Gang) {
+	g.publication = Publication{pause: publishFirst, began: p.step.Now()}
 	p.step.Act(g.manifest())
 }
 
@@ -90,6 +90,16 @@ func (p *Publisher) Complete(g *Gang, m msg.Manifest) {
 	}
 	g.publication.Done, g.publication.Cause = true, ""
 	delete(p.unpublished, g.rec.ID)
+}
+
+// Overdue reports whether a failed publication should be given up. A failover restarts the wait for an
+// unavailable store, which may hold the result, but not that for a result that the store lacks.
+func (p *Publisher) Overdue(g *Gang, err error, outageTimeout time.Duration) bool {
+	since := g.publication.began
+	if a := g.rec.EndedAttempt(); a != nil && errors.Is(err, msg.ErrResultMissing) {
+		since = time.UnixMilli(a.Ended)
+	}
+	return p.step.Now().Sub(since) >= max(publishWithin, outageTimeout)
 }
 
 // Abandon cancels a pending retry.
