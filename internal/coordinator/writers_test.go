@@ -279,3 +279,15 @@ func TestWriter_LostWithItsLeaderIsChargedForItsRunTime(t *testing.T) {
 		t.Errorf("after 29 minutes and a lease, it has %s of an hour left", left)
 	}
 }
+
+func TestLostWriter_HasNoSuccessorWithoutRetries(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.writesVolume = true
+	spec := simSpec(8, 8)
+	spec.InfraRetries = 0
+	id, keepers := w.running(2, spec)
+	w.disconnect(keepers[0])
+	if w.await(id, gang.Failed); w.core.gangs.Get(id).Attempt() != 1 {
+		t.Error("it was restarted")
+	}
+}
