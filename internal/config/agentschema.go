@@ -156,7 +156,8 @@ func (r *agentReader) resourceBlocks() []nested {
 			doc: "Bounds the load that the cluster accepts.",
 			read: r.only(
 				attribute{name: "queue", set: numberBetween(&a.Limits.Queue, 1, 1_000_000), def: "100000",
-					doc: "The maximum number of unfinished gangs. One organization may fill 90% of what the others leave, and one tenant 90% of " +
+					doc: "The maximum number of gangs that are unfinished, or ended but cannot be archived yet. " +
+						"One organization may fill 90% of what the others leave, and one tenant 90% of " +
 						"what is left for it."},
 				attribute{name: "uploads_per_day", set: size(&a.Limits.UploadsPerDayMiB), def: `"4GiB"`,
 					doc: "The total size of the files that one tenant may upload per UTC day. A tenant can also upload at most 10,000 files a " +

@@ -1,11 +1,9 @@
 package coordinator
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -71,23 +69,16 @@ func TestExpiredCheckpointStaysWhileInUse(t *testing.T) {
 	w.until(2, "deletion", func() bool { return len(w.saved) == 0 })
 }
 
-func TestRetentionLimitChargesTheLargestTenant(t *testing.T) {
-	w := ready(t, 3, 1, 1)
-	k := w.core.checkpoints
-	gangs := make([]*gangs.Gang, maxRetained+1)
-	for i := range gangs {
-		rec := gang.Record{ID: gang.ID(fmt.Sprint("g", i)), State: gang.Failed, Tenant: "large", RetainedUntil: gang.Millis(w.now.Add(time.Hour)) + int64(i)}
-		if i == 0 {
-			rec.Tenant = "small"
-		}
-		gangs[i] = w.core.gangs.Restore(&rec, new(gang.Spec))
-		k.Restored(gangs[i])
+func TestRetention_RefusesNewGangsInsteadOfDeletingCheckpoints(t *testing.T) {
+	const count = 1024 // one array
+	core, actions := coreWithEndedGangs(count, time.Hour)
+	if n := countOf[msg.DropSaved](actions); n > 0 {
+		t.Errorf("the checkpoints of %d gangs are deleted early", n)
 	}
-	k.ExpireRetained(w.core.nodes.ClockError)
-	for i, g := range gangs {
-		if (g.RetainedUntil() == 0) != (i == 1) {
-			t.Errorf("gang %d is retained until %d; only the large tenant's oldest should expire", i, g.RetainedUntil())
-		}
+	wantFullQueue(t, core)
+	later := core.step.Now().Add(time.Hour)
+	if n := countOf[msg.DropSaved](core.Step(later, msg.Tick{}).Actions); n != count {
+		t.Errorf("the checkpoints of %d gangs expire", n)
 	}
 }
 

@@ -10,14 +10,13 @@ import (
 const (
 	planInterval  = 2 * time.Second  // autoscale
 	yieldInterval = 10 * time.Second // blockedjobs
-	maxLeaving    = 10_000           // retention
+	maxLeaving    = 2500             // retention
 	maxWhy        = 500              // step
 
 	// checkpoints
 	dropAgain        = time.Minute
 	firstLook        = 10 * time.Second
 	longestInterval  = 365 * 24 * time.Hour
-	maxRetained      = 1000
 	maxRunGrace      = 10 * time.Second
 	maxRunStep       = time.Minute
 	plainEvery       = time.Minute

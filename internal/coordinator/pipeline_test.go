@@ -250,8 +250,8 @@ func TestABurstOfEndedElementsWaitsForTheArchive(t *testing.T) {
 	for range maxLeaving/1000 + 1 {
 		w.core.Step(w.now, msg.SubmitRequest{Specs: []gang.Spec{stageSpec("a", "1-1000", gang.Dependency{Gang: string(cancelled)})}})
 	}
-	w.tell(msg.Tick{}) // a dropped gang would be a fault
-	if n := w.core.View().GangsByState()[gang.Cancelled]; n != maxLeaving+1001 {
+	w.tell(msg.Tick{})
+	if n := w.core.View().GangsByState()[gang.Cancelled]; n != maxLeaving/1000*1000+1001 {
 		t.Errorf("%d gangs are left", n)
 	}
 }

@@ -1,9 +1,9 @@
 package coordinator
 
 import (
+	"errors"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -100,35 +100,38 @@ func TestGangsWaitForAnArchiveThatIsAway(t *testing.T) {
 	w.until(2, "they are archived", func() bool { return w.recordsOfGangs() == 2 && len(w.archived) == 2 })
 }
 
-// A limit is told, and the oldest go first.
-func TestTooManyGangsThatWaitForTheArchive(t *testing.T) {
+// coreWithEndedGangs returns a new leader of failed gangs, and its first actions.
+func coreWithEndedGangs(count int, retain time.Duration) (*Core, []msg.Action) {
+	now := time.Unix(1_800_000_000, 0)
 	core := NewCore(Config{Rules: worldRules, MaxQueue: 1, MaxFinished: 10})
 	in := msg.Restored{Specs: make(map[gang.ID]*gang.Spec)}
-	for i := range maxLeaving + 13 {
+	for i := range count {
 		id := gang.NewID("x", [5]byte{0, 0, byte(i >> 16), byte(i >> 8), byte(i)})
 		in.Gangs = append(in.Gangs, &gang.Record{ID: id, State: gang.Failed, Seq: uint64(i + 1), Template: "ddim", GPUs: 1, Times: gang.Times{Ended: int64(i + 1)}})
-		in.Specs[id] = &gang.Spec{}
+		if in.Specs[id] = new(gang.Spec); retain > 0 {
+			in.Gangs[i].Saves, in.Gangs[i].RetainedUntil = true, gang.Millis(now.Add(retain))
+		}
 	}
-	now := time.Unix(1_800_000_000, 0)
 	core.Step(now, in)
 	core.Step(now, msg.NodesListed{})
 	core.Step(now.Add(warmUp), msg.Tick{}) // from then on it decides
-	out := core.Step(now.Add(warmUp), msg.Tick{})
-	faults, written := 0, 0
-	for _, a := range out.Actions {
-		switch a := a.(type) {
-		case msg.Fault:
-			faults++
-			if !mentions(a.Err.Error(), strconv.Itoa(maxLeaving)) {
-				t.Error(a.Err)
-			}
-		case msg.ArchiveGang:
-			written++
-		}
+	return core, core.Step(now.Add(warmUp), msg.Tick{}).Actions
+}
+
+func wantFullQueue(t *testing.T, core *Core) {
+	t.Helper()
+	if err := core.admission.checkLimits([]gang.Spec{simSpec(1, 1)}); !errors.Is(err, gang.ErrOverloaded) {
+		t.Errorf("a submission gets %v", err)
 	}
-	if faults != 3 || written != maxLeaving+3 || len(core.gangs.All()) != maxLeaving+10 || core.gangs.Get(in.Gangs[2].ID) != nil || core.gangs.Get(in.Gangs[3].ID) == nil {
-		t.Errorf("%d faults, %d on their way, %d are left", faults, written, len(core.gangs.All()))
+}
+
+func TestArchiveOutage_RefusesNewGangsInsteadOfDroppingRecords(t *testing.T) {
+	const count = 5 * maxLeaving
+	core, actions := coreWithEndedGangs(count, 0)
+	if written, left := countOf[msg.ArchiveGang](actions), len(core.gangs.All()); written != maxLeaving || left != count {
+		t.Errorf("%d gangs are being archived, and %d are left", written, left)
 	}
+	wantFullQueue(t, core)
 }
 
 func TestTheArchiveIsTidied(t *testing.T) {

@@ -1,7 +1,6 @@
 package checkpoints
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -12,8 +11,6 @@ import (
 )
 
 const (
-	// maxRetained bounds the ended gangs that keep checkpoints, because their records stay in Consul.
-	maxRetained = 1000
 	// retainedInterval is how often retained checkpoints are checked for expiry.
 	retainedInterval = time.Minute
 	// dropAgain is the backoff after a failed deletion.
@@ -35,34 +32,23 @@ func (k *Manager) GangEnded(of *gangs.Gang) {
 	k.dropSaved(of)
 }
 
-// ExpireRetained deletes retained checkpoints that have expired or exceed maxRetained, except
+// ExpireRetained deletes retained checkpoints that have expired, except
 // those that another gang depends on. clockError is this agent's offset from the nodes' clocks.
 func (k *Manager) ExpireRetained(clockError func() time.Duration) {
 	if len(k.retained) == 0 || !k.step.Deciding() || k.step.Now().Before(k.expireAt) {
 		return
 	}
 	k.expireAt = k.step.Now().Add(retainedInterval)
-	clockTrusted, inUse := clockError().Abs() <= MaxClockError, k.gangs.InheritedFrom()
-	byTenant := make(map[string][]*gangs.Gang) // the earliest expiry first
-	slices.SortStableFunc(k.retained, func(a, b *gangs.Gang) int { return cmp.Compare(a.RetainedUntil(), b.RetainedUntil()) })
-	for _, g := range slices.Clone(k.retained) {
-		switch {
-		case inUse[g.ID()]:
-		case clockTrusted && g.RetainedUntil() <= gang.Millis(k.step.Now()):
-			k.EndRetention(g)
-		default:
-			byTenant[g.Tenant()] = append(byTenant[g.Tenant()], g)
-		}
+	if clockError().Abs() > MaxClockError {
+		return
 	}
-	for tenants := step.SortedKeys(byTenant); len(k.retained) > maxRetained && len(tenants) > 0; {
-		largest := slices.MaxFunc(tenants, func(a, b string) int { return cmp.Compare(len(byTenant[a]), len(byTenant[b])) })
-		gangs := byTenant[largest]
-		if len(gangs) == 0 {
-			return
+	inUse, all := k.gangs.InheritedFrom(), k.retained
+	k.retained = nil
+	for _, g := range all {
+		if !inUse[g.ID()] && g.RetainedUntil() <= gang.Millis(k.step.Now()) {
+			k.gangs.EndRetention(g)
 		}
-		k.step.Note("deleting retained checkpoints early", "gang", gangs[0].ID(), "limit", maxRetained)
-		k.EndRetention(gangs[0])
-		byTenant[largest] = gangs[1:]
+		k.dropSaved(g)
 	}
 }
 

@@ -20,7 +20,7 @@ func (x *Index) CheckSlots(specs []gang.Spec, limit int, rules scheduler.Config)
 	live := x.liveTotal + len(x.kept.gangs)
 	free := limit - live - gang.CountGangs(specs)
 	if free < 0 {
-		return fmt.Errorf("queue is full: %d active gangs (limits.queue = %d): %w", live, limit, gang.ErrOverloaded)
+		return fmt.Errorf("queue is full: %d gangs are active, retain checkpoints or await the archive (limits.queue = %d): %w", live, limit, gang.ErrOverloaded)
 	}
 	more := make(map[string]int)
 	for _, s := range specs {
@@ -66,7 +66,7 @@ func (x *Index) organizationSlots(rules scheduler.Config, tenant string, more ma
 // keptInterval is how often kept gangs are checked for being archivable.
 const keptInterval = 5 * time.Second
 
-// keptGangs holds ended gangs that stay in Consul for a pipeline, or because archiving is rate-limited.
+// keptGangs holds ended gangs that stay in Consul for a pipeline or their checkpoints, or because archiving is rate-limited.
 // Their outputs do not expire, and they count against limits.queue.
 type keptGangs struct {
 	gangs    []*Gang

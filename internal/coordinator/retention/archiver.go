@@ -26,11 +26,9 @@ import (
 const (
 	// archiveAgain is the backoff after a gang could not be archived.
 	archiveAgain = time.Minute
-	// maxLeaving bounds the gangs that wait for an unavailable archive. Beyond it the oldest are dropped.
-	maxLeaving = 10_000
-	// maxPacedLeaving paces the archiving of pipelines and cancelled gangs, which can end by the
-	// thousand, so that they never exceed maxLeaving.
-	maxPacedLeaving = maxLeaving / 4
+	// maxLeaving bounds the gangs that are being archived. Further ones count toward limits.queue,
+	// so a long outage of the archive ends in refused submissions.
+	maxLeaving = 2500
 	// ExpireEvery is how often the archive is scanned for expired gangs.
 	ExpireEvery = 10 * time.Minute
 )
@@ -105,10 +103,6 @@ func (r *Archiver) ArchiveOld() {
 			delete(r.unarchived, id)
 			r.archive(r.gangs.Get(id))
 		}
-	}
-	for r.leaving > maxLeaving {
-		r.step.Fault("archive gang %s: dropped because %d gangs are already waiting for the blob store", r.ended[0].ID(), maxLeaving)
-		r.forgetGang(r.ended[0])
 	}
 }
 
@@ -197,11 +191,10 @@ func (r *Archiver) GangsExpired(in msg.GangsExpired) {
 // keepNeeded sets aside the gangs that are due for the archive but must wait, and brings
 // back those that no longer must.
 func (r *Archiver) keepNeeded() {
-	r.ended = slices.Insert(r.ended, r.leaving, r.gangs.ReleaseKept(maxPacedLeaving-r.leaving)...)
+	r.ended = slices.Insert(r.ended, r.leaving, r.gangs.ReleaseKept(maxLeaving-r.leaving)...)
 	next, end := r.leaving, max(r.leaving, len(r.ended)-max(1, r.maxFinished))
 	for _, g := range r.ended[next:end] {
-		paced := g.Spec().InPipeline() || g.State() == gang.Cancelled
-		if r.gangs.Needed(g) || paced && next >= maxPacedLeaving {
+		if r.gangs.Needed(g) || next >= maxLeaving {
 			r.gangs.Keep(g)
 		} else {
 			r.ended[next] = g
