@@ -40,9 +40,12 @@ func mayBeUploading(g *gang.Record, attempt int) bool {
 func (r Reader) gaps(g *gang.Record, attempt int, rank *int, stored, unfinished []member) (notices []gang.LogLine) {
 	a, members := endedAttempt(g, attempt)
 	add := func(firstRank int, what string) {
+		if a.N != 0 {
+			what += `. Use "nomad alloc logs" and "nomad alloc logs -stderr" on the attempt's allocations, which "gangd status -json" lists.`
+		}
 		notices = append(notices, gang.LogLine{
 			Time: time.UnixMilli(cmp.Or(a.Ended, g.Accepted)).UTC(), Rank: *cmp.Or(rank, &firstRank), Kind: gang.LogDropped,
-			Text: what + `. Use "nomad alloc logs" and "nomad alloc logs -stderr" on the attempt's allocations, which "gangd status -json" lists.`,
+			Text: what,
 		})
 	}
 	for _, m := range unfinished {
@@ -54,10 +57,16 @@ func (r Reader) gaps(g *gang.Record, attempt int, rank *int, stored, unfinished 
 			expected = min(members, 1)
 		}
 	}
+	forgotten := len(g.Attempts) > 0 && attempt < g.Attempts[0].N
+	if forgotten { // it probably had as many members as the oldest that is kept
+		_, expected = endedAttempt(g, g.Attempts[0].N)
+	}
 	switch {
 	case len(stored) >= expected:
 	case len(stored) == 0 && r.removed(g):
 	case rank != nil && slices.ContainsFunc(stored, func(m member) bool { return m.firstRank == *rank }):
+	case forgotten:
+		add(0, fmt.Sprintf("the blob store has logs from %d nodes, and the attempt is too old to tell whether more had started", len(stored)))
 	default:
 		add(0, fmt.Sprintf("the blob store has no log from %d of the attempt's %d nodes", members-len(stored), members))
 	}

@@ -131,3 +131,21 @@ func TestRead_WaitsForASlowStore(t *testing.T) {
 		})
 	}
 }
+
+func TestRead_MissingLogOfAForgottenAttempt(t *testing.T) {
+	for stored, want := range []int{1, 1, 0} {
+		f := newFixture(t)
+		for rank := range stored {
+			w := NewWriter(f.prefix(), rank)
+			w.Close()
+			f.flush(w)
+		}
+		for n := range gang.MaxAttempts + 1 {
+			f.gang.Attempt = n + 1
+			f.gang.Keep(gang.Attempt{N: n + 1, Started: 1, Members: make([]gang.AttemptMember, 2)})
+		}
+		if lines, _ := f.drain(&gang.LogQuery{Attempt: 1}); countDropped(lines) != want {
+			t.Errorf("%d of 2 logs: got %v", stored, lines)
+		}
+	}
+}
