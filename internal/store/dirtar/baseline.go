@@ -1,6 +1,7 @@
 package dirtar
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path"
@@ -87,5 +88,16 @@ func (l *Listing) dropUnchanged(s Source) {
 			occupied[path.Dir(e.Name)] = true
 		}
 	}
-	l.Entries = slices.DeleteFunc(l.Entries, func(e *Entry) bool { return l.byName[e.Name] == nil })
+}
+
+// skipLinksToUnchanged removes the links that would dangle because of the baseline. Each must follow those that it leads through.
+func (l *Listing) skipLinksToUnchanged(s Source, entries []*Entry, links pendingLinks) {
+	for _, e := range entries {
+		to := links.resolveParents(path.Join(path.Dir(e.path), links.targets[e.path]))
+		_, err := s.Root.Lstat(to)
+		if l.byName[e.Name] == e && to != "." && (s.Baseline.omits(s.Root, to) || err == nil && l.byName[links.mergedName(to)] == nil) {
+			l.Skip(e.path, errors.New("a link to an unchanged file or directory of the project"))
+			delete(l.byName, e.Name)
+		}
+	}
 }

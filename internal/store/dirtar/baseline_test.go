@@ -44,11 +44,13 @@ func TestBaseline_ListsOnlyChanges(t *testing.T) {
 }
 
 func TestBaseline_WarnsOfLinkToUnchangedFile(t *testing.T) {
-	dir := tree{"base.pt": "1"}.create(t)
-	baseline, err := NewBaseline(dir)
-	must(t, errors.Join(err, dir.Symlink("base.pt", "best.pt")))
-	l := new(Listing)
-	if l.Add(t.Context(), Source{Root: dir, Baseline: baseline}); len(l.Entries) > 0 || !strings.Contains(l.Warning(), "best.pt") {
-		t.Errorf("got %d entries, and warning %q", len(l.Entries), l.Warning())
+	for target, skipped := range map[string]bool{"old/a": true, "old": true, "link": true, "link/a": true, "new": false, ".": false} {
+		dir := tree{"old/a": "1"}.create(t)
+		baseline, err := NewBaseline(dir)
+		must(t, errors.Join(err, dir.Mkdir("new", 0o755), dir.Symlink("old", "link"), dir.Symlink(target, "best")))
+		l := new(Listing)
+		if l.Add(t.Context(), Source{Root: dir, Baseline: baseline}); (len(l.Entries) == 1) != skipped || strings.Contains(l.Warning(), "best") != skipped {
+			t.Errorf("link to %s: got %d entries, and warning %q", target, len(l.Entries), l.Warning())
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -91,15 +92,16 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 			}
 		}
 	}
+	var linked []*Entry
 	links.flush(func(name, target string) {
-		if s.Baseline.omits(s.Root, path.Join(path.Dir(name), target)) {
-			l.Skip(name, errors.New("a link to an unchanged file of the project"))
-		} else {
-			insert(&Entry{Name: links.mergedName(name), Type: fs.ModeSymlink, root: s.Root, path: name, target: target})
-		}
+		e := &Entry{Name: links.mergedName(name), Type: fs.ModeSymlink, root: s.Root, path: name, target: target}
+		insert(e)
+		linked = append(linked, e)
 	})
 	if s.Baseline != nil {
 		l.dropUnchanged(s)
+		l.skipLinksToUnchanged(s, linked, links)
+		l.Entries = slices.DeleteFunc(l.Entries, func(e *Entry) bool { return l.byName[e.Name] == nil })
 	}
 }
 
