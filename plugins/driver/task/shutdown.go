@@ -19,6 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/spool"
 	"github.com/gangd/gangd/plugins/settings"
 )
@@ -45,6 +46,7 @@ var errShuttingDown = errors.New("the host is shutting down")
 func ShutdownMain(args []string) int {
 	flags := flag.NewFlagSet("gangd-driver "+ShutdownArgument, flag.ExitOnError)
 	stateDir := flags.String("state-dir", settings.StateDir, "The driver plugin's state_dir.")
+	registry := flags.String("registry", "", "The directory in which running plugins register their state_dir.")
 	timeout := flags.Duration("timeout", 5*time.Minute, "How long gangs may take to save.")
 	_ = flags.Parse(args) // exits on an error
 	log := hclog.New(&hclog.LoggerOptions{DisableTime: true})
@@ -52,7 +54,11 @@ func ShutdownMain(args []string) int {
 	ctx, cancel := context.WithDeadline(context.Background(), saveBy.Add(shutdownMargin))
 	defer cancel()
 	done := make(chan error, 1)
-	go func() { done <- drainHost(ctx, *stateDir, saveBy, log) }()
+	var drains errgroup.Group
+	for _, dir := range stateDirs(*registry, *stateDir) {
+		drains.Go(func() error { return drainHost(ctx, dir, saveBy, log) })
+	}
+	go func() { done <- drains.Wait() }()
 	var err error
 	select {
 	case err = <-done:
@@ -134,7 +140,9 @@ func announcedShutdown(stateDir string) *linkpb.Shutdown {
 
 // watchShutdown has the hello sent again when a shutdown is announced or called off, until ctx ends.
 func (d *Driver) watchShutdown(ctx context.Context, stateDir string) {
+	self, _ := process.Find(os.Getpid()) // without /proc, no lane starts
 	for was := false; retry.Sleep(ctx, shutdownPoll) == nil; {
+		registerStateDir(shutdownRegistry, stateDir, self) // the unit starts after Nomad
 		if is := announcedShutdown(stateDir) != nil; is != was {
 			was = is
 			mailbox.Notify(d.changed)

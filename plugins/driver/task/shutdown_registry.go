@@ -1,0 +1,42 @@
+package task
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// shutdownRegistry exists while gangd-shutdown.service is active. It has a file for each state_dir, which names its plugin.
+const shutdownRegistry = "/run/gangd-shutdown"
+
+// registerStateDir does nothing unless the registry exists.
+func registerStateDir(registry, stateDir string, plugin process.Ref) {
+	file, content := filepath.Join(registry, url.PathEscape(filepath.Clean(stateDir))), gang.Encode(plugin)
+	old, err := os.ReadFile(file)
+	if !bytes.Equal(old, content) && os.WriteFile(file, content, 0o600) == nil && errors.Is(err, fs.ErrNotExist) {
+		_ = os.Remove(filepath.Join(stateDir, shutdownFile)) // the unit has started again, so any shutdown was called off
+	}
+}
+
+// stateDirs returns the given directory and those of running plugins. Any other may belong to another user by now.
+func stateDirs(registry, given string) []string {
+	dirs := []string{filepath.Clean(given)}
+	files, _ := os.ReadDir(registry) // there may be none
+	for _, f := range files {
+		var plugin process.Ref
+		content, _ := os.ReadFile(filepath.Join(registry, f.Name()))
+		dir, err := url.PathUnescape(f.Name())
+		if err == nil && json.Unmarshal(content, &plugin) == nil && plugin.Alive() && !slices.Contains(dirs, dir) {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs
+}
