@@ -11,6 +11,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/partial"
 	"github.com/gangd/gangd/plugins/driver/spool"
@@ -67,4 +68,20 @@ func TestPartialOutput_OutlivesItsLane(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestPartialOutput_IsUploadedAfterAReboot(t *testing.T) {
+	l := newLab(t)
+	c := l.task("serve", "")
+	l.running(c, "wait")
+	err := os.WriteFile(filepath.Join(c.AllocDir, "member/local/output/sea-1-1/model"), []byte("weights"), 0o600)
+	l.destroy(c.ID)
+	if err := errors.Join(err, os.RemoveAll(l.stateDir)); err != nil {
+		t.Fatal(err)
+	}
+	go l.driver.Fingerprint(t.Context(), func(plugin.Fingerprint) {})
+	eventually(t, "the upload", func() bool {
+		_, err := os.Stat(filepath.Join(l.blobDir, gang.ResultPrefix("sea-1"), "partial/1-0.json"))
+		return err == nil && !spool.Pending(l.stateDir)
+	})
 }

@@ -81,8 +81,7 @@ var common = []Setting{
 // Driver has the settings that only gangd-driver takes.
 var Driver = []Setting{
 	{Name: "state_dir", Type: schema.String, Default: StateDir,
-		Doc: "The absolute path of the lanes' directories, which hold sockets and logs. It must be short enough for Unix socket paths. " +
-			"If you change it, also set [`GANGD_STATE_DIR`](../operate/nodes.md#reboots)."},
+		Doc: "The absolute path of the lanes' directories, which hold sockets and logs. It must be short enough for Unix socket paths."},
 	{Name: "advertise_addr", Type: schema.String, Implied: "the source address of the link",
 		Doc: "The address at which other nodes reach this node's ranks and weights cache."},
 	{Name: "port_range", Type: schema.String, Implied: "ephemeral ports",
@@ -102,13 +101,13 @@ var Driver = []Setting{
 		Doc: "The free space in Nomad's `alloc_dir` below which the node is under [disk pressure](../operate/nodes.md#disk-pressure), " +
 			"in MiB. The weights cache leaves a quarter more than this free. `0` disables both, and the check of inodes."},
 	{Name: "alloc_dir", Type: schema.String, Implied: "that of the first lane",
-		Doc: "The absolute path of Nomad's `alloc_dir`. With it, the driver detects disk pressure even before its first lane after a reboot."},
+		Doc: "The absolute path of Nomad's `alloc_dir`. With it, the driver detects disk pressure even before its first lane."},
 	{Name: "partial_output_max_mib", Type: schema.Number, Default: PartialOutputMaxMiB,
 		Doc: "How much [partial output](../guides/gangs.md#partial-output) is kept for one member, in MiB. An attempt that exceeds " +
 			"it omits its largest files, and the oldest attempts are deleted until the rest fit."},
 	{Name: "partial_output_timeout", Type: schema.String, Default: PartialOutputTimeout,
-		Doc: "How long that upload may take, including an outage of the blob store. The files wait in Nomad's `alloc_dir`, and are then " +
-			"deleted. It also limits the upload of a log that outlasts its lane. A node runs eight such uploads at once."},
+		Doc: "How long that upload may take. The files wait in Nomad's `alloc_dir`. If the blob store failed meanwhile, the upload is " +
+			"retried for three days. It also limits the upload of a log that outlasts its lane. A node runs eight such uploads at once."},
 	{Name: "video_decoders", Type: schema.Number, Implied: "a quarter of the CPUs, from 2 to 32",
 		Doc: "How many finished videos the node [validates](../operate/validation.md) at once, on one core each. With 0 it validates none."},
 	{Name: "max_processes_per_gpu", Type: schema.Number, Default: MaxProcessesPerGPU,

@@ -12,6 +12,7 @@ import (
 	"path"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -62,8 +63,10 @@ type Upload struct {
 
 // Run uploads the smallest files first, and updates the manifest as it goes, so that a limit or
 // the loss of the node costs as few files as possible. Repeating it skips the stored objects.
+// After an error, a later call may store more.
 func (u Upload) Run(ctx context.Context, list func(context.Context) *dirtar.Listing) error {
-	ctx, cancel := context.WithTimeout(blob.WithOutageWait(ctx, func(error) {}), u.Timeout+manifestTimeout)
+	var outage atomic.Bool
+	ctx, cancel := context.WithTimeout(blob.WithOutageWait(ctx, func(error) { outage.Store(true) }), u.Timeout+manifestTimeout)
 	defer cancel()
 	limited, cancel := context.WithTimeoutCause(ctx, u.Timeout, fmt.Errorf("over the node's partial_output_timeout of %v", u.Timeout))
 	defer cancel()
@@ -85,10 +88,14 @@ func (u Upload) Run(ctx context.Context, list func(context.Context) *dirtar.List
 		_ = u.write(ctx, u.Attempt, m) // the last one counts
 	}
 	m.Warning, m.Deadline = files.Warning(), 0
-	if err := u.write(ctx, u.Attempt, m); err != nil || m.Parts == nil {
-		return err
+	err := u.write(ctx, u.Attempt, m)
+	if err == nil && m.Parts != nil {
+		err = u.prune(ctx)
 	}
-	return u.prune(ctx)
+	if err == nil && outage.Load() { // the store, and not the size of the files, may have used up the time
+		err = context.Cause(limited)
+	}
+	return err
 }
 
 func (u Upload) write(ctx context.Context, attempt int, m manifest) error {

@@ -78,13 +78,30 @@ func Dir(stateDir string) string { return filepath.Join(stateDir, linkName) }
 
 // open creates the spool and the link to it, and returns its path.
 func open(alloc allocdir.Dir, laneDir lane.Dir) (string, error) {
-	spool, link := filepath.Join(filepath.Dir(string(alloc)), spoolName), filepath.Join(filepath.Dir(string(laneDir)), linkName)
-	err := os.MkdirAll(spool, 0o700)
-	if target, _ := os.Readlink(link); err == nil && target != spool {
-		next := link + rand.Text()
-		err = cmp.Or(os.MkdirAll(filepath.Dir(link), 0o711), os.Symlink(spool, next), os.Rename(next, link))
+	spool := beside(alloc)
+	return spool, cmp.Or(os.MkdirAll(spool, 0o700), link(filepath.Dir(string(laneDir)), spool))
+}
+
+func beside(alloc allocdir.Dir) string { return filepath.Join(filepath.Dir(string(alloc)), spoolName) }
+
+func link(from, spool string) error {
+	if target, _ := os.Readlink(Dir(from)); target == spool {
+		return nil
 	}
-	return spool, err
+	next := Dir(from) + rand.Text()
+	return cmp.Or(os.MkdirAll(from, 0o711), os.Symlink(spool, next), os.Rename(next, Dir(from)))
+}
+
+// Remember records the place of the spool in a directory that, unlike state_dir, outlasts a reboot.
+func Remember(durableDir string, alloc allocdir.Dir) error { return link(durableDir, beside(alloc)) }
+
+// Recover restores the link that a reboot has removed from state_dir.
+func Recover(durableDir, stateDir string) error {
+	spool, _ := os.Readlink(Dir(durableDir))
+	if _, err := os.Lstat(Dir(stateDir)); err == nil || filepath.Base(spool) != spoolName {
+		return nil
+	}
+	return link(stateDir, spool)
 }
 
 // Keep moves the output of the registered run, if any, to the spool. It reports whether there was output.

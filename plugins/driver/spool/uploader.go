@@ -6,7 +6,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -25,6 +28,11 @@ import (
 const (
 	pollInterval = 250 * time.Millisecond
 	maxUploads   = 8
+
+	// deferredSuffix marks an entry whose upload has failed. It is retried for deferredFor, which covers an outage over a weekend.
+	deferredSuffix   = ".deferred"
+	deferredFor      = 72 * time.Hour
+	deferredInterval = time.Minute
 )
 
 // Serve uploads the spooled runs, the oldest first, and deletes them, until ctx ends. It calls changed before and after each.
@@ -32,6 +40,9 @@ func Serve(ctx context.Context, stateDir string, limits partial.Limits, changed 
 	var uploads errgroup.Group
 	uploads.SetLimit(maxUploads)
 	defer uploads.Wait()
+	var retries sync.WaitGroup
+	defer retries.Wait()
+	retries.Go(func() { retryDeferred(ctx, stateDir, limits, log) })
 	for started := map[string]bool{}; retry.Sleep(ctx, pollInterval) == nil; {
 		spool, _ := os.Readlink(filepath.Join(stateDir, linkName))
 		entries, err := os.ReadDir(spool)
@@ -41,16 +52,17 @@ func Serve(ctx context.Context, stateDir string, limits partial.Limits, changed 
 		present := make(map[string]bool)
 		for _, entry := range entries {
 			name := entry.Name()
-			present[name] = started[name] || uploads.TryGo(func() error {
+			present[name] = started[name] || strings.HasSuffix(name, deferredSuffix) || uploads.TryGo(func() error {
 				changed()
 				defer changed()
-				err := upload(ctx, filepath.Join(spool, name), limits)
-				if ctx.Err() != nil {
-					return nil // the next call repeats it
-				}
-				// The description goes first, so that a half-deleted run is never uploaded again.
-				if err := errors.Join(err, os.RemoveAll(filepath.Join(spool, name, runName)), allocdir.RemoveAll(spool, name)); err != nil {
-					log.Warn("failed to upload or delete partial output or a log", "dir", name, "error", err)
+				dir := filepath.Join(spool, name)
+				switch err := upload(ctx, dir, limits); {
+				case ctx.Err() != nil: // the next call repeats it
+				case err == nil:
+					remove(dir, log)
+				default:
+					err = errors.Join(err, os.Chtimes(dir, time.Time{}, time.Now()), os.Rename(dir, dir+deferredSuffix))
+					log.Warn("failed to upload partial output or a log; will retry", "dir", dir, "error", err)
 				}
 				return nil
 			})
@@ -59,11 +71,38 @@ func Serve(ctx context.Context, stateDir string, limits partial.Limits, changed 
 	}
 }
 
-// Pending reports whether any run has yet to be uploaded. On a disk that has become read-only, runs
+// retryDeferred repeats failed uploads one at a time, so that they cannot hold up new ones.
+func retryDeferred(ctx context.Context, stateDir string, limits partial.Limits, log hclog.Logger) {
+	for retry.Sleep(ctx, deferredInterval) == nil {
+		spool, _ := os.Readlink(Dir(stateDir))
+		entries, _ := os.ReadDir(spool) // there is none before the first run
+		for _, entry := range entries {
+			dir := filepath.Join(spool, entry.Name())
+			switch info, err := entry.Info(); {
+			case err != nil || ctx.Err() != nil || !strings.HasSuffix(dir, deferredSuffix):
+			case time.Since(info.ModTime()) > deferredFor:
+				log.Error("deleting partial output or a log that could not be uploaded", "dir", dir, "after", deferredFor)
+				remove(dir, log)
+			case upload(ctx, dir, limits) == nil && ctx.Err() == nil:
+				remove(dir, log)
+			}
+		}
+	}
+}
+
+// remove deletes the description first, so that a half-deleted run is never uploaded again.
+func remove(dir string, log hclog.Logger) {
+	if err := errors.Join(os.RemoveAll(filepath.Join(dir, runName)), allocdir.RemoveAll(filepath.Split(dir))); err != nil {
+		log.Warn("failed to delete partial output or a log", "dir", dir, "error", err)
+	}
+}
+
+// Pending reports whether any run awaits its first upload. On a disk that has become read-only, runs
 // cannot be deleted, and would suspend scale-in forever.
 func Pending(stateDir string) bool {
 	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", "*.json")) // the pattern is valid
-	return len(runs) > 0 && unix.Access(filepath.Join(stateDir, linkName), unix.W_OK) == nil
+	runs = slices.DeleteFunc(runs, func(name string) bool { return strings.HasSuffix(filepath.Dir(name), deferredSuffix) })
+	return len(runs) > 0 && unix.Access(Dir(stateDir), unix.W_OK) == nil
 }
 
 func upload(ctx context.Context, dir string, limits partial.Limits) error {
@@ -71,7 +110,9 @@ func upload(ctx context.Context, dir string, limits partial.Limits) error {
 		return uploadLog(ctx, content, limits.Timeout)
 	}
 	r, err := readRun(dir)
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // it is half deleted
+	} else if err != nil {
 		return err
 	}
 	for i := range r.Dirs {

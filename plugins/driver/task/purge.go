@@ -1,10 +1,13 @@
 package task
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/fleet/weights/cache"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
@@ -31,5 +34,14 @@ func (t *task) purge(log hclog.Logger) {
 	select {
 	case <-done:
 	case <-time.After(purgeWait):
+	}
+}
+
+// rememberSpool lets uploads continue after a reboot. Nomad reveals its alloc_dir only with a task, and
+// weights_dir is the driver's only persistent directory.
+func (d *Driver) rememberSpool(alloc allocdir.Dir) {
+	dir := d.node().WeightsDir
+	if err := cmp.Or(cache.MakeDir(dir), spool.Remember(dir, alloc)); err != nil {
+		d.log.Warn("failed to write to weights_dir; after a reboot, partial output will wait for the next lane", "error", err)
 	}
 }

@@ -73,6 +73,7 @@ func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []l
 	}
 	volume := node.volume(filepath.Dir(config.AllocDir))
 	d.disk.Watch(volume.Dir)
+	d.rememberSpool(c.AllocDir)
 	c.Mounts, c.Disk = mounts, laneDisk(config, volume)
 	dir := lane.DirOf(node.StateDir, config.ID)
 	k, err := d.startKeeper(ctx, dir, c)

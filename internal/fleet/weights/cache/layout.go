@@ -74,6 +74,9 @@ func (l layout) markDiscard(digest string) {
 	}
 }
 
+// MakeDir creates an empty directory in which a cache can be opened later.
+func MakeDir(dir string) error { return makeDirs(dir, 0o711) }
+
 // create makes the directories. Runners can open only the versions whose digests they know.
 func (l layout) create() error {
 	return errors.Join(makeDirs(l.path(versionsDir), 0o711), makeDirs(l.path(filesDir), 0o700), makeDirs(l.path(partialDir), 0o700),

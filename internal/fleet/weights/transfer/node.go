@@ -135,7 +135,7 @@ func (n *Node) Run(ctx context.Context) {
 
 // reopen opens an existing cache, and returns an order that resumes its unfinished downloads.
 func (n *Node) reopen() (resume weights.Order) {
-	if entries, _ := os.ReadDir(n.cfg.Dir); len(entries) == 0 {
+	if entries, _ := os.ReadDir(n.cfg.Dir); !slices.ContainsFunc(entries, os.DirEntry.IsDir) {
 		return resume
 	}
 	store, err := n.open(true)

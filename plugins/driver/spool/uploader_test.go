@@ -1,0 +1,55 @@
+package spool
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/partial"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestServe_OutlastsAnOutageOfTheStore(t *testing.T) {
+	for age, want := range map[time.Duration]int{71 * time.Hour: 2, 73 * time.Hour: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			store, state, alloc := t.TempDir(), t.TempDir(), allocdir.Dir(filepath.Join(t.TempDir(), "alloc"))
+			url, laneDir, out := blob.WithID("file://"+store, "id"), lane.DirOf(state, "task"), filepath.Join(string(alloc), "out")
+			must(t, os.MkdirAll(out, 0o755), os.WriteFile(filepath.Join(out, "model"), []byte("weights"), 0o644),
+				Register(alloc, laneDir, &linkpb.Run{Gang: "sea-1", Attempt: 1, BlobUrl: url}, []taskdir.OutputDir{{Base: string(alloc), Name: "out"}}))
+			_, err := Keep(alloc, laneDir)
+			must(t, err, KeepLog(alloc, lane.DirOf(state, "other"), Log{BlobURL: url, Segments: map[string][]byte{"logs/a/b/c/d/0": []byte("line")}}))
+			go Serve(t.Context(), state, partial.Limits{MaxBytes: 1 << 20, Timeout: time.Second}, func() {}, hclog.NewNullLogger())
+
+			time.Sleep(110 * time.Second)
+			waiting, _ := filepath.Glob(Dir(state) + "/*")
+			if len(waiting) != 2 || Pending(state) {
+				t.Fatalf("the spool has %v, and delays scale-in: %t", waiting, Pending(state))
+			}
+			for _, dir := range waiting {
+				must(t, os.Chtimes(dir, time.Time{}, time.Now().Add(-age)))
+			}
+			must(t, os.WriteFile(filepath.Join(store, blob.IDKey), []byte(`"id"`), 0o644))
+			time.Sleep(2 * time.Minute)
+			waiting, _ = filepath.Glob(Dir(state) + "/*")
+			if stored, _ := filepath.Glob(store + "/*/*/*/*/*/*"); len(stored) != want || len(waiting) > 0 {
+				t.Errorf("after %v, the store has %v, and the spool %v", age, stored, waiting)
+			}
+		})
+	}
+}
