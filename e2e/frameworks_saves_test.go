@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -25,7 +26,7 @@ touch $SHARED/saved-$RANK
 sleep 3600 & wait`
 
 // interruptsASave returns a case that is preempted after the given part of a save.
-func interruptsASave(name, part, marker string, want gang.Evidence) func(trainingCase) {
+func interruptsASave(name, part, marker string, want ...gang.Evidence) func(trainingCase) {
 	return func(c trainingCase) {
 		shared := c.shellTemplate(name, fmt.Sprintf(interruptedSaves, part), fmt.Sprintf("checkpoint_marker = %q", marker))
 		id := c.submitTraining(name, 2, "background", "checkpoint {\nlayout = \"merged\"\nevery = \"2s\"\n}")
@@ -33,7 +34,8 @@ func interruptsASave(name, part, marker string, want gang.Evidence) func(trainin
 			c.await(id, fmt.Sprint("checkpoint ", step), func(s gang.Status) bool { return len(s.Saved) == step })
 			must(c.t, os.WriteFile(filepath.Join(shared, fmt.Sprint("collected-", step)), nil, 0o644))
 		}
-		if out := c.run("gangd", "status", string(id)); !strings.Contains(out, string(want)) {
+		out := c.run("gangd", "status", string(id))
+		if !slices.ContainsFunc(want, func(e gang.Evidence) bool { return strings.Contains(out, string(e)) }) {
 			c.t.Errorf("the status does not say %s:\n%s", want, out)
 		}
 		c.awaitMarks(id, shared, "saved")

@@ -39,7 +39,7 @@ func TestFrameworks(t *testing.T) {
 	cases.start("shared file system", trainingCase.usesSharedFileSystem)
 	if !*everything { // whose examples need these GPUs
 		cases.start("between two files", interruptsASave("torn", "put model", "done-{rank}.pt", gang.Declared))
-		cases.start("a node lags", interruptsASave("lags", "[ $RANK = 1 ] || { put model; put optim; put done; }", "", gang.Inferred))
+		cases.start("a node lags", interruptsASave("lags", "[ $RANK = 1 ] || { put model; put optim; put done; }", "", gang.Inferred, gang.Assumed))
 	}
 	for range pauseSteps {
 		cases.preempt(func() { nodes.preemptAndSwap(c) })
