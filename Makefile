@@ -187,7 +187,7 @@ test-vm: ## Test the .deb in a Debian VM with systemd, cgroup v2 and NFS: make t
 		-vm.deb='$(abspath $(DIST))/gangd_$(VERSION)_amd64.deb' $(VM_FLAGS)
 
 .PHONY: lint
-lint: tools lint-scripts ## gofmt, go vet, staticcheck, terraform fmt, and lint-scripts
+lint: tools lint-scripts ## gofmt, go vet, staticcheck, actionlint, terraform fmt, and lint-scripts
 	@.tools/compile .tools/lint/run
 
 .PHONY: lint-scripts
