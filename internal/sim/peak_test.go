@@ -18,7 +18,9 @@ import (
 
 // peakHour is the synthetic load that gangd is specified for: 25 submissions per node
 // and hour, about 120 % of capacity, from 50 tenants and for six models.
-func peakHour(tb testing.TB, nodes int) *config.Scenario {
+func peakHour(tb testing.TB, nodes int) *config.Scenario { return seededPeakHour(tb, nodes, 1) }
+
+func seededPeakHour(tb testing.TB, nodes int, seed uint64) *config.Scenario {
 	src := fmt.Sprintf("cluster {\n levels = [\"spine\", \"leaf\"]\n node \"n\" {\n count = %d\n fanout = { leaf = 16, spine = 8 }\n }\n}\n", nodes)
 	for i, load := range []int{40, 60, 20, 40, 90, 30} {
 		src += fmt.Sprintf("model \"m%d\" { load = \"%ds\" }\n", i, load)
@@ -31,7 +33,7 @@ func peakHour(tb testing.TB, nodes int) *config.Scenario {
 	for i := range tenants {
 		tenants[i] = 1 / float64(i+1)
 	}
-	rng := rand.New(rand.NewPCG(1, 1))
+	rng := rand.New(rand.NewPCG(seed, 1))
 	for at := time.Duration(0); at < time.Hour; at += scaled(time.Hour, rng.ExpFloat64()/float64(25*nodes)) {
 		spec, run := peakGang(rng)
 		spec.Name, spec.Tenant = fmt.Sprint("g", len(s.Gangs)), fmt.Sprint("t", weighted(rng, tenants...))
@@ -152,27 +154,31 @@ func BenchmarkPeakHour(b *testing.B) { benchPeakHour(b, false) }
 // BenchmarkParking is the peak hour with parking.
 func BenchmarkParking(b *testing.B) { benchPeakHour(b, true) }
 
+// benchPeakHour runs one seed in each iteration, starting at 1, and reports the means.
 func benchPeakHour(b *testing.B, parks bool) {
 	for _, nodes := range []int{10, 50, 200, 2000} {
 		b.Run(fmt.Sprint(nodes), func(b *testing.B) {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
-			s := peakHour(b, nodes)
-			if parks {
-				withParking(s)
-			}
-			rules := peakRules(s)
+			e := &timedEngine{tb: b}
+			var goodputs []float64
+			var goodputSum, delaySum float64
 			for b.Loop() {
-				e := &timedEngine{Engine: scheduler.New(rules), tb: b}
-				before := e.threadTime()
-				goodput, delay := runPeakHour(b, s, e)
-				b.ReportMetric((e.threadTime() - before).Seconds(), "cpu-s")
-				b.ReportMetric(100*goodput, "goodput-%")
-				b.ReportMetric(delay, "interactive-delay-s")
-				slices.Sort(e.times)
-				for unit, quantile := range map[string]float64{"p50-cpu-ns": 0.5, "p99-cpu-ns": 0.99, "p999-cpu-ns": 0.999} {
-					b.ReportMetric(float64(e.times[int(quantile*float64(len(e.times)))]), unit)
+				s := seededPeakHour(b, nodes, uint64(len(goodputs)+1))
+				if parks {
+					withParking(s)
 				}
+				e.Engine = scheduler.New(peakRules(s))
+				goodput, delay := runPeakHour(b, s, e)
+				goodputs, goodputSum, delaySum = append(goodputs, goodput), goodputSum+goodput, delaySum+delay
+			}
+			b.ReportMetric(100*goodputSum/float64(b.N), "goodput-%")
+			b.ReportMetric(100*slices.Min(goodputs), "min-goodput-%")
+			b.ReportMetric(100*slices.Max(goodputs), "max-goodput-%")
+			b.ReportMetric(delaySum/float64(b.N), "interactive-delay-s")
+			slices.Sort(e.times)
+			for unit, quantile := range map[string]float64{"p50-cpu-ns": 0.5, "p99-cpu-ns": 0.99, "p999-cpu-ns": 0.999} {
+				b.ReportMetric(float64(e.times[int(quantile*float64(len(e.times)))]), unit)
 			}
 		})
 	}
