@@ -1,4 +1,11 @@
 // Package e2e tests gangd from outside, on dev clusters with a real Nomad, a
 // real Consul, and simulated GPUs. It fails, and does not skip, where the tools
 // or the built commands are missing: `make test-e2e` provides both.
+//
+// Add a test as a subtest of an existing cluster. It must pass alone, and leave the cluster idle. Clusters run in
+// the order of schedule_test.go, on fixed ports, so only one run fits on a machine. The flag -everything adds
+// the long cases, which a test selects with scaled and sample:
+//
+//	go test ./e2e -v -timeout 40m -run TestProduction/chaos -everything -production.chaos 15m -chaos-every 10s
+//	go test ./e2e -v -timeout 30m -run TestHosts/long_outage -hosts.outage 15m
 package e2e

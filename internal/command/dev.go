@@ -25,7 +25,10 @@ func devCommand(t *terminal) *command {
 		text: "Runs Consul, Nomad, simulated GPU nodes and a gangd agent on loopback, with the\n" +
 			"template and video model \"ddim\". Ctrl-C stops the cluster and deletes its data.\n\n" +
 			"Needs Linux, and nomad and consul on PATH, but neither root nor a GPU.\n" +
-			"Authentication is disabled, so any local user can run programs as you.",
+			"Authentication is disabled, so any local user can run programs as you.\n\n" +
+			"Without root, lanes have no resource limits, and templates cannot set user, run_as or\n" +
+			"image. A -config file cannot redefine the generated blocks, but its videos block is\n" +
+			"merged, and its first model becomes the default. The cluster has no host volumes.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 0 {
 				return t.misuse("unexpected argument %q", args[0])

@@ -39,7 +39,9 @@ func execCommand(t *terminal) *command {
 			"ends with the attempt, a change of leader, or the revocation of its token.\n\n" +
 			"The template must allow the override \"command\", and the gang needs an override or\n" +
 			"reuse = \"never\". Requests are recorded in the audit log, but their input and output\n" +
-			"are not.",
+			"are not.\n\n" +
+			"Operators can also use \"nomad alloc exec -i=false -t=false\", which runs for at most\n" +
+			"10 minutes, and then prints up to 1 MiB.",
 		check: func(args []string) error {
 			if !isSet(flags, "t") {
 				o.tty = o.stdin && terminalFile(t.in) != nil && t.live

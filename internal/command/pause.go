@@ -26,7 +26,10 @@ func pauseCommand(t *terminal) *command {
 			"release\". Other gangs are held at once. Without IDs, pauses the active gangs that\n" +
 			"match all filters.\n\n" +
 			"Waits for the gangs to stop; interrupting it does not withdraw the request. Exits with\n" +
-			"1 if a gang keeps running, fails or, without -force, stops without a last save.",
+			"1 if a gang keeps running, fails or, without -force, stops without a last save.\n\n" +
+			"A gang without a checkpoint block needs -force, and later starts over. A program that\n" +
+			"handles no signal runs until its next own save. A pause survives a failover, spends no\n" +
+			"retry and keeps the queue position. Only an operator can release an operator's pause.",
 		check: func(args []string) error { return checkTargets(args, *filter, *all) },
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			filter.State = cmp.Or(filter.State, client.AnyActive)

@@ -56,7 +56,7 @@ func (r *gangReader) file(body hcl.Body) {
 		doc: "Describes one gang. Its name has up to 40 of `a-z`, `0-9` and `-`, and neither starts nor ends with `-`. Its ID is the " +
 			"name followed by 8 unique characters. An attribute that is marked as an override needs that entry in the template's " +
 			"[`allow_overrides`](template.md#task-configuration). A gang with any override gets new processes and clean directories, " +
-			"in [lanes of its own tenant](../start/concepts.md#lanes-for-custom-commands).",
+			"in [lanes of its own tenant](jobs.md#lane-reuse).",
 		read: func(b *hcl.Block) {
 			spec := newSpec("")
 			spec.Name = b.Labels[0]

@@ -13,4 +13,8 @@
 //
 // No lower layer refers to Core, and each holds only the owners that it uses. An owner calls
 // upward only through a small interface of its own, such as checkpoints.Stopper or lanes.Gangs.
+//
+// A Gang or a Lane has only read methods, which return shallow copies. The owner's transitions change a record
+// and add it to the step's writes. Changes that a new leader can recover, which simtest lists, wait for the next write.
+// Deadlines are indexed, so a new one belongs in nextLaneCheck or nextGangCheck.
 package coordinator

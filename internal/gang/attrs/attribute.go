@@ -1,5 +1,3 @@
-// Package attrs is the table of a gang's attributes. Gang files, scenarios, a job's gangd_* meta keys,
-// handles and the reference manual all take their names, types and decoders from it.
 package attrs
 
 import (

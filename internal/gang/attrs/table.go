@@ -93,7 +93,7 @@ func (d *Draft) Attributes() []Attribute {
 			Doc: "Up to 16 host volumes from the template's `allow_volumes`: `[{ source = \"datasets\", destination = \"/data\", read_only = " +
 				"true }]`. Ranks find each at `/run/gangd-volumes/SOURCE`, and at its `destination`. That is absolute, or relative to " +
 				"the task directory or an image's root, and outside `/proc`, `/sys` and `/dev`. `access_mode` and " +
-				"`attachment_mode` are as in Nomad, for [dynamic host volumes](../operate/templates.md#dynamic-host-volumes). Override: `volumes`."},
+				"`attachment_mode` are as in Nomad, for [dynamic host volumes](jobs.md#volumes). Override: `volumes`."},
 		{Name: gang.OverridePorts, Form: Object, Set: decode.Into(&o.Ports, decode.Struct[map[string]int](`{ tensorboard = 6006 }`)),
 			NoMeta: "the job sets it: use port blocks in the group's network",
 			Doc: "Up to 16 ports to reserve on each member's node, such as `{ tensorboard = 0 }`: a number from 1024, or 0 for a free " +

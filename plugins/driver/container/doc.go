@@ -6,4 +6,6 @@
 //
 // The keeper mounts only the overlay as root. All paths that a tenant can influence are resolved by
 // a child process that is already the lane's user.
+//
+// An OCI runtime would not fit: the keeper owns the cgroup, devices and signals, and ranks keep the tenant's groups.
 package container

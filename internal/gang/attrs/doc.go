@@ -1,0 +1,18 @@
+// Package attrs is the table of a gang's attributes. Gang files, scenarios, a job's gangd_* meta keys,
+// handles and the reference manual all take their names, types and decoders from it.
+//
+// To add an attribute:
+//
+//  1. Add a field with omitempty to gang.Spec, and check it in Spec.Validate. If a template must allow it, use
+//     gang.Overrides and its Names. A value that acceptance computes belongs in gang.Derived, which a rerun discards.
+//  2. Add a row to table.go, and a value to samples in readers_test.go.
+//  3. Add it to client.GangRequest and client.Spec, and in internal/api to gangview.go and fullRequest in view_test.go.
+//  4. Run go test ./internal/config ./internal/jobspec ./internal/api -update.
+//
+// To pass it to the ranks:
+//
+//  1. Unless it is an override, extend msg.StartRun, launcher.startMember, linkadapter's runOrder and link.proto.
+//  2. Set the variable in keeper/launch/env.go, even if it is empty, or a warm runner keeps the previous value.
+//  3. Require a new capability in internal/gang/capability.go, because an older keeper would ignore the field.
+//  4. Describe it in plugins/settings/variables_test.go. To allow ${NAME}, add it to taskconfig.RunVariables.
+package attrs
