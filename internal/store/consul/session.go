@@ -3,6 +3,7 @@ package consul
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -16,6 +17,9 @@ const (
 	sessionTTL        = 10 * time.Second
 	sessionRenewEvery = 2 * time.Second
 )
+
+// minimumTTL finds session_ttl_min in Consul's refusal of a session. Only its servers know that setting.
+var minimumTTL = regexp.MustCompile(`Invalid Session TTL.* must be between \[([^=]+)=`)
 
 // createSession does not use serfHealth: nodes that cannot reach the leader's host
 // can convince Consul's gossip that it has failed, which would depose a healthy leader.
@@ -32,7 +36,16 @@ func (c *candidacy) createSession(ctx context.Context) error {
 		"ServiceChecks": []api.ServiceCheck{{ID: c.checkID}},
 	}
 	var created struct{ ID string }
-	if _, err := c.store.client.Raw().Write("/v1/session/create", request, &created, new(api.WriteOptions).WithContext(ctx)); err != nil {
+	create := func() error {
+		_, err := c.store.client.Raw().Write("/v1/session/create", request, &created, new(api.WriteOptions).WithContext(ctx))
+		return err
+	}
+	err := create()
+	if refusal := minimumTTL.FindStringSubmatch(fmt.Sprint(err)); refusal != nil {
+		request["TTL"] = refusal[1]
+		err = create()
+	}
+	if err != nil {
 		return fmt.Errorf("create a session in Consul: %w", err)
 	}
 	c.session = created.ID

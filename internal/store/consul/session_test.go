@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/gangd/gangd/internal/store/consul/consultest"
 )
 
 // Nodes that cannot reach the leader's host can make Consul's gossip declare it failed.
@@ -50,5 +52,18 @@ func TestSession_HasATTLAndIsRenewed(t *testing.T) {
 	session, _, err := s.client.Session().Info(await(t, "a renewal", renewed), nil)
 	if err != nil || session == nil || session.ID != term.session || session.TTL != sessionTTL.String() || session.LockDelay != lockDelay {
 		t.Errorf("renewed %+v (error %v), want session %s with a TTL of %s", session, err, term.session, sessionTTL)
+	}
+}
+
+func TestSession_AdoptsConsulsMinimumTTL(t *testing.T) {
+	t.Parallel()
+	server, err := consultest.Start("../../../.bin", `session_ttl_min = "90s"`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(server.Remove)
+	s := openStore(t, server.Addr, "first")
+	if session, _, err := s.client.Session().Info(campaign(t, s).session, nil); err != nil || session.TTL != "1m30s" {
+		t.Errorf("got session %+v (error %v), want a TTL of 90 s", session, err)
 	}
 }

@@ -27,6 +27,7 @@ type Server struct {
 
 	binary, dir string
 	management  string // the first token; empty where nobody is asked for one
+	hcl         []string
 	ports       []int
 	process     *os.Process
 	exited      chan struct{}
@@ -52,14 +53,14 @@ func (o *output) String() string {
 }
 
 // Start starts a server; bins is where `make tools` put consul, unless
-// GANGD_BIN_DIR says otherwise.
-func Start(bins string) (*Server, error) { return start(bins, "") }
+// GANGD_BIN_DIR says otherwise. hcl is added to its configuration.
+func Start(bins string, hcl ...string) (*Server, error) { return start(bins, "", hcl...) }
 
 // StartSecured starts a server that lets in nobody but who has a token; management is
 // the first one, a UUID.
 func StartSecured(bins, management string) (*Server, error) { return start(bins, management) }
 
-func start(bins, management string) (*Server, error) {
+func start(bins, management string, hcl ...string) (*Server, error) {
 	if dir := os.Getenv("GANGD_BIN_DIR"); dir != "" {
 		bins = dir
 	}
@@ -74,7 +75,7 @@ func start(bins, management string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{binary: binary, dir: dir, management: management}
+	s := &Server{binary: binary, dir: dir, management: management, hcl: hcl}
 	if s.ports, err = freePorts(4); err == nil {
 		s.Addr = fmt.Sprintf("127.0.0.1:%d", s.ports[0])
 		err = s.Again()
@@ -93,7 +94,11 @@ func (s *Server) Again() error {
 		"-bind=127.0.0.1", "-client=127.0.0.1", "-dns-port=-1", "-grpc-port=-1", "-grpc-tls-port=-1",
 		fmt.Sprintf("-http-port=%d", s.ports[0]), fmt.Sprintf("-serf-lan-port=%d", s.ports[1]),
 		fmt.Sprintf("-serf-wan-port=%d", s.ports[2]), fmt.Sprintf("-server-port=%d", s.ports[3]),
-		"-hcl=performance { raft_multiplier = 1 } limits { http_max_conns_per_client = 4000 } raft_boltdb { NoFreelistSync = true }")
+		"-hcl=performance { raft_multiplier = 1 } limits { http_max_conns_per_client = 4000 } raft_boltdb { NoFreelistSync = true }",
+		"-hcl=disable_update_check = true")
+	for _, hcl := range s.hcl {
+		cmd.Args = append(cmd.Args, "-hcl="+hcl)
+	}
 	if s.management != "" {
 		cmd.Args = append(cmd.Args, fmt.Sprintf(`-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = %[1]q agent = %[1]q } }`, s.management))
 	}
