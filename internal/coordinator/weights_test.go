@@ -3,6 +3,7 @@ package coordinator
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
@@ -86,5 +87,27 @@ func TestAnIdleLaneWithDiscardedWeightsIsClosed(t *testing.T) {
 	l := w.core.lanes.All()[0]
 	if w.tell(unusableWeights(l, msg.Run{Gang: id, Attempt: 1})); l.State() == gang.LaneIdle {
 		t.Error("the lane can still be reused")
+	}
+}
+
+func TestWeights_AreDownloadedElsewhereForAGangThatRefusesItsNode(t *testing.T) {
+	w, spec := pinnedWorld(t, 2)
+	w.tell(msg.CacheReported{UUIDs: w.nodes[1].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
+	spec.GPUs = 8
+	g := w.core.gangs.Get(w.submit(spec))
+	for range 2 {
+		w.await(g.ID(), gang.Running)
+		w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "broken node"})
+	}
+	w.until(2, "a download or another attempt", func() bool {
+		state, _ := w.core.caches.Tree().State(w.now, "node-1", cachedPin.Digest)
+		return state == weights.Downloading || g.Attempt() > 2
+	})
+	if s := w.core.View().Gang(g.ID()); s.Code != gang.CodeWeights {
+		t.Fatalf("attempt %d is %s on %v: %s: %s", s.Attempt, s.State, s.Members, s.Code, s.Reason)
+	}
+	w.pass(3 * time.Minute)
+	if g.Attempt() < 3 {
+		t.Errorf("a download that never ends keeps the gang in attempt %d", g.Attempt())
 	}
 }

@@ -170,3 +170,23 @@ func BenchmarkRolloutAtPeak(b *testing.B) {
 		})
 	}
 }
+
+func TestDownloads_AStreamOfOneModelStarvesNoOther(t *testing.T) {
+	for _, gpus := range []int{1, 16} {
+		for seconds, limit := range map[int]time.Duration{60: 15 * time.Minute, 240: 26 * time.Minute} {
+			stream := fmt.Sprintf("count = %d\nevery = \"%ds\"", 4*2400/seconds, seconds/4)
+			r := runDownloads(t, downloadCluster(2, 2, "cached = true")+modelGang("stream", "a", 4, 0, seconds, stream)+modelGang("other", "b", gpus, 300, 10, ""))
+			if waited := r.started["other"] - 300*time.Second; waited > limit {
+				t.Errorf("%d GPUs waited %s beside gangs of %d s", gpus, waited, seconds)
+			}
+		}
+	}
+}
+
+func TestDownloads_ADrainThatFailsEndsAndSparesHigherTiers(t *testing.T) {
+	r := runDownloads(t, downloadCluster(1, 1, "cached = true")+modelGang("long", "a", 1, 0, 1000, "")+modelGang("other", "b", 1, 1, 10, "")+
+		modelGang("urgent", "a", 1, 650, 10, `tier = "interactive"`)+modelGang("later", "a", 1, 700, 10, ""))
+	if r.started["urgent"] > 652*time.Second || r.started["later"] < 750*time.Second || r.started["later"] > 760*time.Second {
+		t.Errorf("got %v, want a drain from 600 s to 750 s", r.started)
+	}
+}

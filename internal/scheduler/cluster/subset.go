@@ -12,15 +12,17 @@ type SubsetSpec struct {
 	Nodes []string `json:"nodes,omitempty"`
 	// Invert selects every node except Nodes.
 	Invert bool `json:"invert,omitempty"`
+	// Grows means that the set gains the nodes that a pending gang needs, as by a download.
+	Grows bool `json:"grows,omitempty"`
 	// Reason is a noun phrase for users, such as "nodes that have model wan on disk".
 	Reason string `json:"reason,omitempty"`
 }
 
 // Subset is a live view of a named set of nodes. It is empty until it is defined.
 type Subset struct {
-	name, reason    string
-	defined, invert bool
-	listed          map[string]bool
+	name, reason           string
+	defined, invert, grows bool
+	listed                 map[string]bool
 	// excluded indexes the cluster's nodes that are not members, and outside counts them.
 	excluded nodeSet
 	outside  int
@@ -76,6 +78,11 @@ func (all Subsets) Restricts() bool {
 	return false
 }
 
+// Fixed returns the sets that do not grow on demand.
+func (all Subsets) Fixed() Subsets {
+	return slices.DeleteFunc(slices.Clone(all), func(s *Subset) bool { return s.grows })
+}
+
 // Names is the inverse of Cluster.Subsets.
 func (all Subsets) Names() (names []string) {
 	for _, s := range all {
@@ -120,7 +127,7 @@ func (c *Cluster) reindex(s *Subset) {
 // DefineSubset creates or replaces a set.
 func (c *Cluster) DefineSubset(spec SubsetSpec) {
 	s := c.subset(spec.Name)
-	s.defined, s.invert, s.reason, s.listed = true, spec.Invert, spec.Reason, make(map[string]bool, len(spec.Nodes))
+	s.defined, s.invert, s.grows, s.reason, s.listed = true, spec.Invert, spec.Grows, spec.Reason, make(map[string]bool, len(spec.Nodes))
 	for _, id := range spec.Nodes {
 		s.listed[id] = true
 	}
@@ -157,7 +164,7 @@ func (c *Cluster) DeleteSubset(name string, inUse map[*Subset]bool) {
 func (c *Cluster) subsetSpecs() (specs []SubsetSpec) {
 	for _, name := range slices.Sorted(maps.Keys(c.subsets)) {
 		if s := c.subsets[name]; s.defined {
-			specs = append(specs, SubsetSpec{Name: name, Nodes: slices.Sorted(maps.Keys(s.listed)), Invert: s.invert, Reason: s.reason})
+			specs = append(specs, SubsetSpec{Name: name, Nodes: slices.Sorted(maps.Keys(s.listed)), Invert: s.invert, Grows: s.grows, Reason: s.reason})
 		}
 	}
 	return specs

@@ -70,9 +70,9 @@ func (pl *Placer) Fits(r Request, v cluster.View) bool {
 	return false
 }
 
-// Relax drops what is to be avoided where the gang could not run without it.
+// Relax drops the nodes to avoid if the gang could not run without them, even after a download to others.
 func (pl *Placer) Relax(r Request) Request {
-	if len(r.Avoid) > 0 && !pl.Fits(r, cluster.Usable) {
+	if len(r.Avoid) > 0 && !pl.Fits(r.Grown(), cluster.Usable) {
 		r.Avoid = nil
 	}
 	return r

@@ -71,6 +71,12 @@ func (r Request) anywhere() Request {
 	return r
 }
 
+// Grown is the request without the node sets that grow on demand.
+func (r Request) Grown() Request {
+	r.Within = r.Within.Fixed()
+	return r
+}
+
 // unrestricted is the request without its node sets.
 func (r Request) unrestricted() Request {
 	r.Within = nil

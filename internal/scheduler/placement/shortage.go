@@ -42,7 +42,7 @@ func (pl *Placer) lacks(r *Request) gang.Code {
 		return gang.CodeTopology
 	case r.GPU != "" && !slices.ContainsFunc(pl.ModelsFor(*r), pl.hasUsable):
 		return gang.CodeGPUModel
-	case r.Within.Restricts() && !pl.CouldRun(*r) && pl.CouldRun(r.unrestricted()):
+	case r.Within.Restricts() && !pl.Fits(*r, cluster.Usable) && pl.CouldRun(r.unrestricted()):
 		return gang.CodeConstraint
 	case pl.needsOtherGPUs(r):
 		return gang.CodeGPUModel

@@ -26,7 +26,13 @@ const (
 // Explain adds the state of a gang's downloads to the engine's reason for its wait.
 func (s *Stager) Explain(id gang.ID, reason *gang.WaitReason) {
 	g := s.gangs[id]
-	if g == nil || g.obstacle == notWeights {
+	if g == nil {
+		return
+	}
+	if slices.ContainsFunc(g.pins, func(p gang.Pin) bool { return s.versions[p.Digest].withheld }) {
+		reason.Detail = "some nodes are freeing their full caches for an earlier gang; " + reason.Detail
+	}
+	if g.obstacle == notWeights {
 		return
 	}
 	var parts, problems []string

@@ -8,7 +8,6 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
@@ -78,7 +77,7 @@ func (s *Stager) stage(now time.Time, b *scheduler.Backlog, out *Result) bool {
 	})
 	found := notWeights
 	for i := 0; i < len(b.Sizes) && found != noObstacle && !everywhere; i++ {
-		found = min(found, s.stageSize(now, b, withoutPins(b.Sizes[i].Request, pins)))
+		found = min(found, s.stageSize(now, b, b.Sizes[i].Grown()))
 	}
 	for _, id := range b.Gangs {
 		g := s.gangs[id]
@@ -113,17 +112,6 @@ func (s *Stager) tooLarge(now time.Time, pins gang.Pins) string {
 		pins, weights.FormatBytes(pins.Bytes()), weights.FormatBytes(largest))
 }
 
-func withoutPins(r placement.Request, pins gang.Pins) placement.Request {
-	var others cluster.Subsets
-	for i, name := range r.Within.Names() {
-		if !slices.ContainsFunc(pins, func(p gang.Pin) bool { return setName(p.Digest) == name }) {
-			others = append(others, r.Within[i])
-		}
-	}
-	r.Within = others
-	return r
-}
-
 func (s *Stager) stageSize(now time.Time, b *scheduler.Backlog, r placement.Request) obstacle {
 	first := s.gangs[b.Gangs[0]]
 	var slots []slot
@@ -134,6 +122,9 @@ func (s *Stager) stageSize(now time.Time, b *scheduler.Backlog, r placement.Requ
 			next.stalled, next.download = s.stalled(now, v.Node.ID, first.pins), s.downloadTime(first.pins.Bytes())
 		}
 		slots = append(slots, next)
+	}
+	if s.drainFor(now, b, r, slots) {
+		return noObstacle
 	}
 	switch due := func(id gang.ID) bool { return !now.Before(s.gangs[id].nextRound) }; {
 	case !fits(slots, r, unavailable):

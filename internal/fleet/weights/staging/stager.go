@@ -58,6 +58,7 @@ type Stager struct {
 	surveyed, nextSurvey time.Time
 	// joined are nodes that have connected with an empty cache since the last survey.
 	joined []string
+	drain  drain
 }
 
 // pinned is a gang that has not ended.
@@ -84,6 +85,8 @@ type version struct {
 	summary tree.Summary
 	// waited sums the time that gangs have queued for its nodes since it was last given more.
 	waited time.Duration
+	// withheld is set while its node set lacks the nodes of the drain.
+	withheld bool
 }
 
 // New returns a Stager that reads the engine but never changes it. state must return a
@@ -127,7 +130,7 @@ func (s *Stager) Track(now time.Time, id gang.ID, spec *gang.Spec) (sets []strin
 
 func (s *Stager) use(now time.Time, pin gang.Pin) {
 	if s.versions[pin.Digest] == nil {
-		set := scheduler.DefineSet{Name: setName(pin.Digest), Reason: "nodes that have " + pin.String() + " on disk"}
+		set := scheduler.DefineSet{Name: setName(pin.Digest), Grows: true, Reason: "nodes that have " + pin.String() + " on disk"}
 		for _, n := range s.tree.Nodes(pin.Digest) {
 			if n.State == weights.Ready {
 				set.Nodes = append(set.Nodes, n.Node)
@@ -140,9 +143,9 @@ func (s *Stager) use(now time.Time, pin gang.Pin) {
 }
 
 func (s *Stager) readyChanged(node, digest string, ready bool) {
-	switch {
-	case s.versions[digest] == nil:
-	case ready:
+	switch v := s.versions[digest]; {
+	case v == nil:
+	case ready && (!v.withheld || !slices.Contains(s.drain.nodes, node)):
 		s.events = append(s.events, scheduler.UpdateSet{Name: setName(digest), Add: []string{node}})
 	default:
 		s.events = append(s.events, scheduler.UpdateSet{Name: setName(digest), Remove: []string{node}})
@@ -216,7 +219,7 @@ func (s *Stager) survey(now time.Time, out *Result) {
 			}
 		}
 	}
-	s.tree.Prioritize(urgent)
+	s.tree.Prioritize(append(s.updateDrain(now, pending), urgent...))
 	s.prefetchOnJoined(now)
 	s.surveyed, s.nextSurvey = now, now.Add(max(surveyInterval, time.Duration(len(s.gangs))*surveyPerGang))
 }

@@ -68,6 +68,12 @@ type Summary struct {
 	Problem string
 }
 
+// CacheFull reports whether a node's last download of a version failed because others were in use.
+func (p *Planner) CacheFull(node, digest string) bool {
+	r := p.replica(node, digest)
+	return r != nil && r.state == weights.Failed && r.fault.Code == weights.CacheFull
+}
+
 // Summarize visits every copy of a version.
 func (p *Planner) Summarize(digest string) Summary {
 	v := p.versions[digest]
