@@ -523,3 +523,24 @@ func TestPool_ASuccessorOnTheSameGPUsWithdrawsNoNotice(t *testing.T) {
 		t.Errorf("the terminated node does not count as reclaimed: %+v", w.core.pools.Current().Pools)
 	}
 }
+
+func TestPoolReclaim_AGangThatCrashesItsNodesEnds(t *testing.T) {
+	for _, saves := range []bool{false, true} {
+		w := withPools(t, spotPool())
+		w.runSteps = 10_000
+		spec := saver("production", 8, 8)
+		spec.InfraRetries = 1
+		g := w.core.gangs.Get(w.submit(spec))
+		for i := 0; i < 2*gang.MaxAttempts && !g.State().Terminal(); i++ {
+			w.deliver("spot", 1)
+			w.await(g.ID(), gang.Running)
+			w.until(2, "a checkpoint", func() bool { return !saves || g.Newest() != nil && g.Newest().Attempt == g.Attempt() })
+			w.powerOff(w.nodes[i])
+			w.markDown(i)
+			w.until(2, "the attempt's end", func() bool { return g.State() == gang.Queued || g.State().Terminal() })
+		}
+		if (g.State() == gang.Failed) == saves || saves && g.Failures() > 0 {
+			t.Errorf("saves: %t: %s after %d attempts and %d retries", saves, g.State(), g.Attempt(), g.Failures())
+		}
+	}
+}

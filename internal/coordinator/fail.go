@@ -23,7 +23,7 @@ func (st *stopper) Fail(g *gangs.Gang, kind failure.Kind, why string, of *lanes.
 		return
 	}
 	kind, why, of = st.rootCause(g, kind, why, of)
-	kind, why = st.reclaims.Reclassify(g, kind, why)
+	kind, why = st.reclaims.Reclassify(g, kind, why, st.checkpoints.StartupStep(g))
 	next, target := st.queue.Fail(g, kind, why, of, st.checkpoints.StartupStep(g))
 	st.health.AttemptFailed(g)
 	st.stop(g, next, target, why, of)
@@ -97,7 +97,8 @@ func (st *stopper) blameUnresponsive(g *gangs.Gang, l *lanes.Lane, why string) (
 
 // blameSwitch acquits a gang whose lane broke while it switched: the gang has not run anything there.
 func (st *stopper) blameSwitch(g *gangs.Gang, kind failure.Kind, of *lanes.Lane) failure.Kind {
-	if of == nil || !of.Switching() || g.State() != gang.Launching || g.BadModel() || kind != failure.NotReady && kind != failure.RunnerFailed {
+	switching := of != nil && (of.Switching() || of.Switched() && of.Awaited()) // a new leader cannot tell until the keeper reconnects
+	if !switching || g.State() != gang.Launching || g.BadModel() || kind != failure.NotReady && kind != failure.RunnerFailed {
 		return kind
 	}
 	st.lanes.AbortSwitch(of)

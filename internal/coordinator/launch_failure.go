@@ -96,6 +96,9 @@ func (ln *launcher) notPlaced(l *lanes.Lane) {
 		ln.templates.RecordFault(l.Template(), why, "correct the template, or add a constraint that selects suitable nodes")
 	} else {
 		ln.nodes.BackOff(l.Node(), noRoomFor, "Nomad could not place a lane on this node: "+l.BlockedWhy())
+		if strings.Contains(l.BlockedWhy(), "devices") { // a stranded allocation may hold only these GPUs
+			ln.nodes.AddFaults(l.UUIDs())
+		}
 	}
 	ln.stopper.failLane(l, kind, why)
 }

@@ -445,3 +445,11 @@ func TestEstimator_LearnsFromSwitches(t *testing.T) {
 		t.Errorf("the configured wake time became %s", w.core.engine.Wake(b))
 	}
 }
+
+func TestSwitchFailed_DuringAFailoverSpendsNoRetry(t *testing.T) {
+	w := newParkWorld(t, modelSpec("a"), "b")
+	id := w.launch(modelSpec("b")).ID()
+	w.restart(2)
+	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Lane: w.l.ID(), Allocation: w.l.Allocation(), Ended: true, Failed: true}})
+	w.wantVerdict(id, failure.SwitchFailed, gang.PartyService, 0)
+}

@@ -75,7 +75,9 @@ func (ad *admitter) checkDry(in msg.SubmitRequest) (*dryRunBuilder, []*gangs.Gan
 	blocks := make([]*gangs.Gang, len(in.Specs))
 	for i, spec := range in.Specs {
 		spec.Params = nil
-		b.applyTemplate(&spec, in.Templates[spec.Template])
+		if err := b.applyTemplate(&spec, in.Templates[spec.Template]); err != nil {
+			return nil, nil, err
+		}
 		blocks[i] = gangs.New(spec, ad.gangs.NextSeq(ad.step.Now())+uint64(i)*gang.SeqStep, ad.step.Now())
 		if err := ad.checkGang(blocks[i], spec, in.Templates[spec.Template], in.Specs[:i]); err != nil {
 			return nil, nil, err
@@ -113,7 +115,7 @@ type dryRunBuilder struct {
 	tracked map[gang.Dependency]string
 }
 
-func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read msg.Template) {
+func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read msg.Template) error {
 	var sets nodesets.Sets
 	for _, r := range b.templateNodes.Restrictions(spec) {
 		if r.Template != "" && read.Requirements != nil {
@@ -125,8 +127,9 @@ func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read msg.Template) {
 		}
 		sets = append(sets, b.evaluated[r.Name])
 	}
-	b.shareNodes(spec, sets)
+	err := b.shareNodes(spec, sets)
 	b.derivePerNode(spec, sets)
+	return err
 }
 
 func (b *dryRunBuilder) add(g *gangs.Gang, result *gang.PlannedGang) {

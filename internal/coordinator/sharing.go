@@ -8,16 +8,34 @@ import (
 
 // shareNodes lets a Nomad job's members share nodes if it may use too few. It counts the nodes that pools can add.
 // Without pools it counts those in service, or all if those do not suffice.
-func (ad *admitter) shareNodes(spec *gang.Spec, sets nodesets.Sets) {
+func (ad *admitter) shareNodes(spec *gang.Spec, sets nodesets.Sets) error {
 	if !spec.MayShareNodes() {
-		return
+		return nil
 	}
 	inService := func(s gang.Spec) bool { return ad.engine.FitsOn(&s, cluster.Usable, sets.Has) }
 	known := func(s gang.Spec) bool { return ad.engine.FitsOn(&s, cluster.Total, sets.Has) }
 	acceptable := func(s gang.Spec) bool { _, err := ad.pools.Check(s); return err == nil }
-	if poolGPUs, _ := ad.pools.LargestPoolNode(spec); poolGPUs > 0 || !pack(spec, inService) && !pack(spec, known) {
+	if poolGPUs, _ := ad.pools.LargestPoolNode(spec); poolGPUs > 0 {
 		pack(spec, acceptable)
+	} else if !pack(spec, inService) && !pack(spec, known) && pack(spec, acceptable) {
+		return gang.NameRefused(spec.Name, ad.refuseUneven(spec, sets))
 	}
+	return nil
+}
+
+// refuseUneven refuses a job that its nodes cannot run although they have enough GPUs. One that lacks nodes waits, as in Nomad.
+func (ad *admitter) refuseUneven(spec *gang.Spec, sets nodesets.Sets) error {
+	room := 0
+	for _, n := range ad.engine.Cluster().Nodes() {
+		if sets.Has(n.ID) && gang.GPUMatches(spec.GPU, n.Model) {
+			room += len(n.GPUs) / spec.GPUsPerNode
+		}
+	}
+	if room < spec.Members() {
+		return nil
+	}
+	return gang.Unschedulable.Refuse("gpus", "the nodes that the job may use have enough GPUs, but cannot each hold an equal part of its %d allocations: "+
+		"change its count, resources or constraints", spec.Members())
 }
 
 // pack reports whether a gang fits. If its members must share nodes for that, it sets MembersPerNode for the

@@ -60,3 +60,23 @@ func TestShareNodes_OnTwoNodes(t *testing.T) {
 		})
 	}
 }
+
+func TestShareNodes_AJobThatNomadWouldRunStartsOrIsRefused(t *testing.T) {
+	for count := 1; count <= 12; count++ {
+		w, spec := ready(t, 1, 2, 2), simSpec(count, 1)
+		w.nodes = append(w.nodes, &simNode{id: "node-2", uuids: []string{"GPU-a", "GPU-b", "GPU-c", "GPU-d"}})
+		w.inDatacenters("other", "b", "b") // it may use nodes of 8 and 4 GPUs
+		w.tell(msg.Inventory{GPUs: w.nodes[2].gpus()})
+		w.tell(msg.DriverUp{UUIDs: w.nodes[2].uuids})
+		spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{ShareNodes: true}}
+		template := msg.Template{Version: w.version, Requirements: new(onlyDatacenter("b"))}
+		in := msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1}
+		_, planned := w.core.View().DryRun(in)
+		w.tell(in)
+		if a := w.answers[1]; isRefusal(a.Err, "gpus") != (count > 8) || (planned != nil) != (count > 8) {
+			t.Errorf("%d members: submit: %v; plan: %v", count, a.Err, planned)
+		} else if a.Err == nil {
+			w.await(a.Statuses[0].ID, gang.Running)
+		}
+	}
+}

@@ -50,7 +50,9 @@ func (ad *admitter) accept(in msg.SubmitRequest) ([]*gangs.Gang, error) {
 	}
 	var accepted []*gangs.Gang
 	for i, spec := range in.Specs {
-		ad.prepare(&spec, in.Templates[spec.Template])
+		if err := ad.prepare(&spec, in.Templates[spec.Template]); err != nil {
+			return nil, err
+		}
 		g := gangs.New(spec, ad.gangs.NextSeq(ad.step.Now())+uint64(i)*gang.SeqStep, ad.step.Now())
 		if there := ad.gangs.Get(g.ID()); there != nil && spec.Video != "" && len(in.Specs) == 1 {
 			return []*gangs.Gang{there}, nil // a repeated request
@@ -169,17 +171,18 @@ func (ad *admitter) checkResources(spec *gang.Spec) error {
 
 // prepare applies the template that was read for a submission, which may be ahead of Nomad's
 // events. It derives a missing gpus_per_node from the nodes that the gang may use.
-func (ad *admitter) prepare(spec *gang.Spec, read msg.Template) {
+func (ad *admitter) prepare(spec *gang.Spec, read msg.Template) error {
 	if read.Requirements == nil {
-		return
+		return nil
 	}
 	ad.templateNodes.SetsOf(&gang.Spec{Template: spec.Template}) // the gang's own set waits until it is accepted
 	ad.templateNodes.Update(msg.TemplatePlacement{Name: spec.Template, Version: read.Version, Need: read.Need, NeedPerGPU: read.NeedPerGPU, Requirements: *read.Requirements})
 	if spec.GPUsPerNode == 0 {
 		ad.derivePerNode(spec, ad.templateNodes.PeekAll(spec))
 	} else if spec.MayShareNodes() {
-		ad.shareNodes(spec, ad.templateNodes.PeekAll(spec))
+		return ad.shareNodes(spec, ad.templateNodes.PeekAll(spec))
 	}
+	return nil
 }
 
 func (ad *admitter) derivePerNode(spec *gang.Spec, sets nodesets.Sets) {

@@ -61,7 +61,7 @@ func TestMemberSizeFollowsTheNodesOfTheTemplate(t *testing.T) {
 	w.nodes = append(w.nodes, &simNode{id: "node-2", uuids: []string{"GPU-a", "GPU-b"}})
 	w.inDatacenters("a", "a", "small")
 	spec := simSpec(8, 0)
-	w.core.admission.prepare(&spec, msg.Template{Version: 1, Requirements: new(onlyDatacenter("small"))})
+	w.must(w.core.admission.prepare(&spec, msg.Template{Version: 1, Requirements: new(onlyDatacenter("small"))}))
 	if spec.GPUsPerNode != 2 {
 		t.Errorf("gpus_per_node is %d, want 2", spec.GPUsPerNode)
 	}
@@ -158,5 +158,18 @@ func TestLaneOpened_DeniedVolume(t *testing.T) {
 		if g.Failure() != want || (len(w.core.templates.Conditions()) > 0) != (want != failure.Fatal) {
 			t.Errorf("%v: the failure is %q; template faults: %v", err, g.Failure(), w.core.templates.Conditions())
 		}
+	}
+}
+
+// After a reboot, Nomad can count a GPU as used by an allocation that no longer runs.
+func TestNotPlaced_TriesOtherGPUsOfTheNode(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	g := w.core.gangs.Get(w.submit(simSpec(1, 1)))
+	first := g.Members()[0]
+	w.tell(msg.LaneBlocked{Lane: first.Lane, Reason: "devices: no devices match request"})
+	w.pass(blockedAfter + time.Second)
+	w.until(2, "the next attempt", func() bool { return g.Attempt() == 2 })
+	if next := g.Members()[0]; next.GPUs[0] == first.GPUs[0] {
+		t.Errorf("it is on GPU %v again", next.GPUs)
 	}
 }

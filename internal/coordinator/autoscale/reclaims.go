@@ -15,6 +15,10 @@ import (
 // that shuts down kills its ranks, and their peers fail, before it misses any heartbeat.
 const reclaimWindow = 30 * time.Second
 
+// maxFreeCrashes is how many nodes may vanish under a gang without notice, and without a new checkpoint in
+// between, before that spends retries. A machine that the program has crashed looks like a reclaimed one.
+const maxFreeCrashes = 5
+
 // Reclaims keeps spot reclaims and scale-in from spending the retries of gangs.
 type Reclaims struct {
 	step  *step.Step
@@ -61,8 +65,9 @@ func (r *Reclaims) TakenNode(members gang.Placement) string {
 }
 
 // Reclassify attributes a failure that would spend a retry to a reclaim, now or once one shows.
-func (r *Reclaims) Reclassify(g *gangs.Gang, kind failure.Kind, why string) (failure.Kind, string) {
-	if kind.Verdict().Response != failure.Retry {
+// The checkpoint at startupStep does not count as progress.
+func (r *Reclaims) Reclassify(g *gangs.Gang, kind failure.Kind, why string, startupStep int) (failure.Kind, string) {
+	if kind.Verdict().Response != failure.Retry || r.mayCrashNodes(g, startupStep) {
 		return kind, why
 	}
 	if node := r.TakenNode(g.Members()); node != "" {
@@ -73,6 +78,16 @@ func (r *Reclaims) Reclassify(g *gangs.Gang, kind failure.Kind, why string) (fai
 		r.watch(g)
 	}
 	return kind, why
+}
+
+func (r *Reclaims) mayCrashNodes(g *gangs.Gang, startupStep int) bool {
+	crashes, saved := 0, g.Newest()
+	for _, a := range g.Attempts() {
+		if a.Failure == string(failure.NodeReclaimed) && (saved == nil || saved.Attempt <= a.N || saved.Step == startupStep) {
+			crashes++
+		}
+	}
+	return crashes >= maxFreeCrashes && !slices.ContainsFunc(g.Members(), func(m gang.Member) bool { return r.nodes.Observe(m.Node).Noticed })
 }
 
 func (r *Reclaims) watch(g *gangs.Gang) {

@@ -98,7 +98,7 @@ func (p *Pool) Switched(l *Lane, in msg.KeeperModelReady) {
 // measureFailedSwitch counts a switch at most once.
 func (p *Pool) measureFailedSwitch(l *Lane) {
 	s := l.parking.change
-	if s.began.IsZero() {
+	if s == nil || s.began.IsZero() {
 		return
 	}
 	m := msg.SwitchMeasured{Source: msg.SourceDisk, Failed: true, Took: p.step.Now().Sub(s.began)}
