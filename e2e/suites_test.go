@@ -92,7 +92,7 @@ func TestChaos(t *testing.T) {
 		"ready_timeout": readyTimeout.String(), "protected": "1s", "lane_idle": laneIdle.String(),
 	}})
 	parts := []part{{"gangs save their state", 3, checkpoints}, {"leaders fail", 2, takeOver}, {"gangs outlive it", 0, func(t *testing.T, c *testCluster) { outlives(t, c, wires) }}}
-	parts = append(parts, part{"followers reload", 0, reloadFollowers})
+	parts = append(parts, part{"followers reload", 0, reloadFollowers}, part{"model switches", 0, interruptedSwitches})
 	parts = slices.Insert(parts, 2, part{"pipelines continue", 0, pipelineAcrossFailover}, part{"image imports continue", 0, importAcrossFailover})
 	if *everything {
 		parts = append(parts, part{"all is upgraded", 0, upgraded})

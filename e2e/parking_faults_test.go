@@ -1,0 +1,204 @@
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const switchTenant, switchGPUs = "switching", 16
+
+// switches runs gangs that fill two nodes, so that all must use the same two lanes.
+type switches struct {
+	*testCluster
+	gangs []gang.ID
+	last  gang.Status // the latest that succeeded
+	video string      // the hash of an undisturbed run
+}
+
+// switchFault is what happens during a switch, in the order of the fields.
+type switchFault struct{ cancel, keeper, failover bool }
+
+// interruptedSwitches injects faults while a lane wakes a parked model, or loads a new one.
+func interruptedSwitches(t *testing.T, c *testCluster) {
+	c.restartWithLaneIdle(time.Hour)
+	t.Cleanup(func() {
+		c.restartWithLaneIdle(laneIdle)
+		c.idle(laneIdle + patience)
+	})
+	c.only(2)
+	c.template("switching", []string{}, `processes = "gpu"`, `park_memory = "512MiB"`)
+	s := &switches{testCluster: c}
+	s.succeeds(s.start(s.newModel()), 1)
+	for _, f := range sample(3, []struct {
+		name string
+		switchFault
+	}{
+		{"failover", switchFault{failover: true}},
+		{"cancel", switchFault{cancel: true}},
+		{"killed keeper", switchFault{keeper: true}},
+		{"cancel and failover", switchFault{cancel: true, failover: true}},
+		{"killed keeper and failover", switchFault{keeper: true, failover: true}},
+	}) {
+		for _, phase := range sample(1, []string{"wake", "load"}) {
+			t.Run(f.name+" during a "+phase, func(t *testing.T) {
+				s.testCluster = c.with(t)
+				previous, next := gang.ModelName(s.last.Spec.Model), s.newModel()
+				if phase == "wake" {
+					s.succeeds(s.start(next), 1)
+					previous, next = next, previous
+				}
+				s.interrupt(previous, next, f.switchFault)
+			})
+		}
+	}
+	s.testCluster = c
+	s.chargedOnce()
+}
+
+func (s *switches) newModel() string {
+	name, dir := fmt.Sprint("switched", len(s.gangs)), s.t.TempDir()
+	must(s.t, os.WriteFile(filepath.Join(dir, "weights"), []byte(name), 0o644))
+	s.run("gangd", "model", "push", name, dir)
+	return name
+}
+
+func (s *switches) start(model string) gang.ID {
+	attributes := shape(switchGPUs, 8, fmt.Sprintf("model = %q\ntenant = %q", model, switchTenant), "infra_retries = 0", "checkpoint {}")
+	id := s.submitForTest(ofTemplate("switching", gangFile("switch", attributes, brief)))
+	s.gangs = append(s.gangs, id)
+	return id
+}
+
+// interrupt holds one lane's switch open by stopping one of its ranks. The other lane completes its own.
+func (s *switches) interrupt(previous, next string, f switchFault) {
+	before, ranks := s.last, s.ranks(s.last)
+	held, attempt := ranks[0], 1
+	must(s.t, syscall.Kill(held.pid, syscall.SIGSTOP))
+	id := s.start(next)
+	midSwitch := func() string {
+		view := s.leaderView()
+		a, b := view[before.Members[0].Lane], view[before.Members[1].Lane]
+		return missingUnless(a.Switching && !b.Switching && gang.ModelName(a.Active) == next && b.Active == a.Active, "%+v", view)
+	}
+	s.eventually(patience, "one lane is switching", midSwitch)
+
+	if f.cancel {
+		s.cancel(id)
+		s.reaches(id, patience, gang.Cancelled)
+	}
+	if f.keeper {
+		if agents := (takeovers{testCluster: s.testCluster}); f.failover {
+			agents.signal(agents.leader(), syscall.SIGSTOP) // so that only its successor learns of the loss
+		}
+		must(s.t, syscall.Kill(held.parent, syscall.SIGKILL))
+		attempt++
+	}
+	if f.failover {
+		s.replaceLeader()
+		s.eventually(patience, "the new leader accepts gangs", func() string {
+			a := s.post("/v1/gangs/plan", gangFile("probe", shape(1, 1, "checkpoint {}"), brief))
+			return missingUnless(a.status == http.StatusOK, "%d %s, %v", a.status, a.body, a.err)
+		})
+	}
+	if !f.keeper {
+		s.eventually(patience, "the lane is still switching", midSwitch)
+		if f.cancel { // the next switch overtakes the abandoned one
+			id = s.reaches(s.start(previous), patience, gang.Launching).ID
+		}
+		must(s.t, syscall.Kill(held.pid, syscall.SIGCONT))
+	}
+	s.succeeds(id, attempt)
+	if !f.keeper {
+		s.sameRanks(s.last, ranks)
+		for _, lane := range s.leaderView() {
+			if !f.cancel && !slices.ContainsFunc(lane.Parked, func(p client.ParkedModel) bool { return gang.ModelName(p.Model) == previous }) {
+				s.t.Errorf("%s is not parked: %+v", previous, lane)
+			}
+		}
+	}
+}
+
+// succeeds compares a gang with an undisturbed one, and the leader's view of its lanes with their runners' logs.
+func (s *switches) succeeds(id gang.ID, attempt int) {
+	s.t.Helper()
+	got := s.reaches(id, patience, gang.Succeeded)
+	if s.last = got; s.video == "" {
+		s.video = got.Artifact.SHA256
+	}
+	if got.Attempt != attempt || got.Artifact.SHA256 != s.video {
+		s.t.Fatalf("attempt %d made %s, want attempt %d and %s: %+v", got.Attempt, got.Artifact.SHA256, attempt, s.video, got.Attempts)
+	}
+	model := gang.ModelName(got.Spec.Model)
+	s.eventually(patience, "the leader and the lanes agree", func() string {
+		view := s.leaderView()
+		for i, m := range got.Members {
+			lane := view[m.Lane]
+			listed := []string{gang.ModelName(lane.Active)}
+			for _, p := range lane.Parked {
+				listed = append(listed, gang.ModelName(p.Model))
+			}
+			active, loaded := s.runnerView(got.EndedAttempt().Allocation(i))
+			if lane.Switching || active != model || listed[0] != model || !slices.Equal(slices.Sorted(slices.Values(listed)), loaded) {
+				return fmt.Sprintf("after a gang of %s, the runner has %s of %v, and the leader sees %+v", model, active, loaded, lane)
+			}
+		}
+		ranks, jobs := len(s.allRanks()), s.laneJobs()
+		return missingUnless(len(view) == 2 && ranks == switchGPUs && len(jobs) == 4, "%d lanes, %d ranks and the jobs %v", len(view), ranks, jobs)
+	})
+}
+
+func (s *switches) leaderView() map[gang.LaneID]client.LaneParking {
+	var answer struct{ Nodes []client.NodeStatus }
+	s.getFromLeader("/v1/cluster", &answer)
+	view := make(map[gang.LaneID]client.LaneParking)
+	for _, n := range answer.Nodes {
+		for _, lane := range n.Parking {
+			view[gang.LaneID(lane.Lane)] = lane
+		}
+	}
+	return view
+}
+
+var modelEvent = regexp.MustCompile(`model "(\w+)" (loaded|woken|evicted)|step \d+ of`)
+
+// runnerView returns the model that was active at a lane's latest step, and all that its ranks hold, sorted.
+func (s *switches) runnerView(allocation string) (active string, loaded []string) {
+	woken, copies := "", make(map[string]int)
+	for _, e := range modelEvent.FindAllStringSubmatch(s.run("nomad", "alloc", "logs", "-stderr", allocation), -1) {
+		switch e[2] {
+		case "loaded":
+			copies[e[1]]++
+		case "evicted":
+			copies[e[1]]--
+		case "woken":
+			woken = e[1]
+		default:
+			active = woken
+		}
+	}
+	maps.DeleteFunc(copies, func(_ string, n int) bool { return n == 0 })
+	return active, slices.Sorted(maps.Keys(copies))
+}
+
+// chargedOnce requires each gang's usage to lie between its time to start and its whole life.
+func (s *switches) chargedOnce() {
+	s.ledgerMatches(switchTenant, s.gangs...)
+	for _, id := range s.gangs {
+		g := s.status(id)
+		least, most := max(1, g.Times.Started-g.Times.Decided), g.Times.Ended-g.Attempts[0].Decided+1
+		if held := g.GPUMillis / switchGPUs; held < least || held > most {
+			s.t.Errorf("%s was charged for %d ms, want %d to %d", id, held, least, most)
+		}
+	}
+}
