@@ -10,6 +10,8 @@ type Blocker struct {
 	ForMillis int64 `json:"for_ms,omitempty"`
 	// EndsInMillis is the time until the gang is expected to end.
 	EndsInMillis int64 `json:"ends_in_ms,omitempty"`
+	// Guessed is set if only its age says when it will end.
+	Guessed bool `json:"-"`
 }
 
 // Protection is the rule that keeps a pending gang from preempting a running one.

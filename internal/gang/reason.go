@@ -39,6 +39,9 @@ type WaitReason struct {
 // longWait is the shortest wait for which the one-line reason describes the blocker.
 const longWait = 5 * time.Minute
 
+// roughWait is the wait beyond which turns between tenants can move a start by days.
+const roughWait = 6 * time.Hour
+
 // String renders the reason as one line.
 func (r WaitReason) String() string {
 	text := r.Detail
@@ -61,6 +64,11 @@ func (r WaitReason) String() string {
 	}
 	if r.StartsInMillis > 0 {
 		text += fmt.Sprintf("; expected to start in %s", wholeSeconds(r.StartsInMillis))
+		if r.Blocker.Guessed && r.Blocker.ForMillis == 0 {
+			text += " (a guess: a gang in its way has no estimate, or has exceeded it)"
+		} else if r.StartsInMillis > roughWait.Milliseconds() {
+			text += " (a rough forecast)"
+		}
 	}
 	if r.PreemptsInMillis > 0 && r.PreemptsInMillis < r.StartsInMillis {
 		text += fmt.Sprintf(", or earlier: preemption is possible in %s", wholeSeconds(r.PreemptsInMillis))

@@ -40,7 +40,7 @@ func (x *Explainer) runningBlocker(w *pending) (b gang.Blocker) {
 		if r.stop != nil || v.rule == "" || until.Before(last) || until.Equal(last) && r.id > b.ID {
 			continue
 		}
-		last, b = until, gang.Blocker{ID: r.id, Protection: v.rule, EndsInMillis: r.end.Sub(x.now).Milliseconds()}
+		last, b = until, gang.Blocker{ID: r.id, Protection: v.rule, EndsInMillis: r.end.Sub(x.now).Milliseconds(), Guessed: r.guessed(x.now)}
 		if v.ground != noGround {
 			b.ForMillis = max(1, v.from.Sub(x.now).Milliseconds())
 		}

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -95,6 +96,17 @@ func TestExplainer_BlamesNoShareThatWouldAllowTheReclaim(t *testing.T) {
 	for id, want := range map[gang.ID]gang.Protection{"whole": gang.ProtectedNoTurn, "half": ""} {
 		if got, _, _ := b.e.Explainer(b.now).Reason(id); !b.e.Waits(id) || got.Blocker.Protection != want {
 			t.Errorf("%s: got %+v, want it pending with the protection %q", id, got.Blocker, want)
+		}
+	}
+}
+
+func TestExplainer_QualifiesAnUncertainStart(t *testing.T) {
+	for estimate, want := range map[time.Duration]string{0: "exceeded it)", time.Hour: "0s", 24 * time.Hour: "(a rough forecast)"} {
+		b := newBout(t, benchNode("n-0", "l0"))
+		b.submit(needing("running", "low", 8, gang.Need{}, estimate))
+		b.submit(needing("blocked", "low", 8, gang.Need{}, time.Hour))
+		if _, got, _, _ := b.e.Explainer(b.now).Explain("blocked"); !strings.HasSuffix(got, want) {
+			t.Errorf("behind an estimate of %s: %s", estimate, got)
 		}
 	}
 }
