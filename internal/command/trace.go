@@ -196,6 +196,9 @@ func (t *terminal) traced(path string, o *traceFlags) (*config.Scenario, error) 
 		return nil, err
 	}
 	notes := append(read.Notes, read.Warnings(&on.Rules)...)
+	if o.estimates == "given" {
+		notes = append(notes, read.EstimateWarning()...)
+	}
 	for _, note := range notes {
 		fmt.Fprintln(t.err, note)
 	}

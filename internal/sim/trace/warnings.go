@@ -81,3 +81,18 @@ func (h *header) tenantWarning(jobs []Job) []string {
 	}
 	return []string{"Warning: no tenant column" + effect + "Map one with -column tenant=" + title + "."}
 }
+
+// EstimateWarning reports the jobs whose true run time stands in for a missing estimate.
+func (t *Trace) EstimateWarning() []string {
+	missing := 0
+	for i := range t.Jobs {
+		if t.Jobs[i].Estimate <= 0 {
+			missing++
+		}
+	}
+	if missing == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("Warning: jobs without an estimate (%d) are scheduled by their true run time, so waits may be too short. "+
+		"Compare with -estimates none or class-median.", missing)}
+}

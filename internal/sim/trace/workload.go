@@ -22,8 +22,7 @@ type Workload struct {
 	Checkpoint *gang.Checkpoint
 }
 
-// Scenario puts the workload on a cluster, of which it takes nodes, rules, and
-// what happens to nodes: its gangs are left out. Lanes open and close as in the
+// Scenario puts the workload in place of a scenario's gangs. Lanes open and close as in the
 // agent. Widened counts the jobs whose GPUs were rounded up to divide evenly among
 // their nodes. A job that is not a valid gang returns an *Error.
 func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened int, err error) {
@@ -32,7 +31,8 @@ func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened in
 			return nil, 0, err
 		}
 	}
-	s = &config.Scenario{Rules: on.Rules, Nodes: on.Nodes, Capacity: on.Capacity, LaneIdle: on.LaneIdle, ParkedModels: on.ParkedModels, Gangs: make([]config.ScenarioGang, 0, len(w.Jobs))}
+	s = new(*on)
+	s.Gangs = make([]config.ScenarioGang, 0, len(w.Jobs))
 	s.UseAgentDefaults()
 	s.Events = slices.DeleteFunc(slices.Clone(on.Events), func(e config.ScenarioEvent) bool { return e.Kind == config.Cancel })
 	largest := 0

@@ -205,3 +205,10 @@ func TestWithoutMeansNothingFails(t *testing.T) {
 		t.Errorf("nodes that are not spot get notice: %+v", got)
 	}
 }
+
+func TestWorkload_KeepsTheClustersWeights(t *testing.T) {
+	on := scenario(t, twoNodes+"weights {\n model \"wan\" { size = \"50GiB\" }\n}\n")
+	if s, _, err := new(Workload).Scenario(on); err != nil || s.Weights != on.Weights {
+		t.Errorf("got %+v (error %v)", s, err)
+	}
+}
