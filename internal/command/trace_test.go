@@ -88,7 +88,7 @@ func TestTraceOfNothing(t *testing.T) {
 	for _, jobs := range []string{"", "0,64,10,lab\n"} {
 		file := filepath.Join(t.TempDir(), "page.html")
 		code, out, errOut := play(t.Context(), session{
-			args: []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "-compare", "-html", file, "-"}, stdin: "submit_s,gpus,duration_s,tenant\n" + jobs,
+			args: []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "-compare", "-estimates", "exact", "-html", file, "-"}, stdin: "submit_s,gpus,duration_s,tenant\n" + jobs,
 		})
 		if code != exitOK || errOut != "" {
 			t.Errorf("%q: exit %d, %s%s", jobs, code, out, errOut)

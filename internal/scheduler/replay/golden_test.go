@@ -365,7 +365,7 @@ func nodeSets(t *testing.T) []byte {
 		g.Spec.SubordinateIDs, g.Spec.ImageWarning = gang.FirstSubordinateID+gang.SubordinateIDs, "stale"
 		g.Spec.Profile = "0123"
 	}
-	set := scheduler.DefineSet{Name: "s", Nodes: []string{"n2"}, Invert: true, Reason: "nodes that have the image"}
+	set := scheduler.DefineSet{Name: "s", Nodes: []string{"n2"}, Invert: true, Grows: true, Reason: "nodes that have the image"}
 	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
 	b.then(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), set,
 		aSubmit("g", 1, "low", "t", 2, restricted), aSubmit("h", 2, "low", "t", 2, restricted))
