@@ -45,6 +45,16 @@ groups:
           summary: The p99 latency of Consul commits is above 500 ms.
           runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
 
+      # A few minutes of overload are normal after a failover. The average also catches an overload that recurs.
+      - alert: GangdAgentOverloaded
+        expr: avg_over_time(gangd_agent_overloaded[30m]) > 0.3
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Agent {{ $labels.instance }} lacks CPU time, and detects silent nodes later.
+          runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
+
       - alert: GangdAPIErrors
         expr: |
           sum by (job) (rate(gangd_http_requests_total{route=~"/v1/.*", status=~"5.."}[5m]))

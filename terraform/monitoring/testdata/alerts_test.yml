@@ -355,3 +355,19 @@ tests:
             exp_annotations:
               summary: Agent a reports an expiring node_token.
               runbook: docs/operate/troubleshooting.md#a-certificate-or-token-expires
+
+  - interval: 1m
+    input_series:
+      - series: gangd_agent_overloaded{job="gangd",instance="once"}
+        values: 1+0x3 0+0x40
+      - series: gangd_agent_overloaded{job="gangd",instance="recurring"}
+        values: 0+0x9 1+0x4 0 0 1+0x4 0 0 1+0x4 0 0 1+0x4 0 0
+    alert_rule_test:
+      - {alertname: GangdAgentOverloaded, eval_time: 15m, exp_alerts: []}
+      - alertname: GangdAgentOverloaded
+        eval_time: 37m
+        exp_alerts:
+          - exp_labels: {job: gangd, instance: recurring, severity: warning}
+            exp_annotations:
+              summary: Agent recurring lacks CPU time, and detects silent nodes later.
+              runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
