@@ -107,9 +107,9 @@ func (c *testCluster) dashboardQueries() (queries []string) {
 			List []struct{ Type, Query string }
 		}
 	}
-	variables := strings.NewReplacer("$job", "gangd", "$tier", "background", "$tenant", "watched", "$__rate_interval", "1h",
+	variables := strings.NewReplacer("$job", "gangd", "$tier", "background", "$tenant", "watched", "$__rate_interval", "1h", "$__range", "1h",
 		// A gang gets series of its own only after minutes, so its tenant's stand in.
-		"gangd_gang_gpu_utilization_ratio", "gangd_busy_gpus", "{{gang}}", "{{tenant}}")
+		"gangd_gang_gpu_utilization_ratio", "gangd_busy_gpus", "{{gang}}", "{{tenant}}", "by (gang)", "by (tenant)")
 	must(c.t, json.Unmarshal([]byte(variables.Replace(c.monitoringFile("dashboard.json"))), &dashboard))
 	// Only series without the label match vector(0).
 	const withLabel = "(%s) unless on (%s) vector(0)"

@@ -61,7 +61,9 @@ func (m *workloadMetrics) labels(w msg.Workload) (tier, tenant string) {
 		m.lost.WithLabelValues(w.Tier, w.Tenant)
 		m.idle.WithLabelValues(w.Tier, w.Tenant, "warned")
 		m.idle.WithLabelValues(w.Tier, w.Tenant, "stopped")
-		m.preemptions.WithLabelValues(w.Tier, w.Tenant, string(scheduler.Preempted))
+		for _, cause := range []scheduler.Cause{scheduler.Preempted, scheduler.Resized, scheduler.Moved, scheduler.Drained, scheduler.Maintained, scheduler.Spot} {
+			m.preemptions.WithLabelValues(w.Tier, w.Tenant, string(cause))
+		}
 		for _, state := range []gang.State{gang.Succeeded, gang.Failed, gang.Cancelled} {
 			m.finished.WithLabelValues(w.Tier, w.Tenant, string(state))
 		}

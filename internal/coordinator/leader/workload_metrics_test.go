@@ -64,3 +64,12 @@ func TestTenantLabelsAreBoundedAndLoseNothing(t *testing.T) {
 		t.Error("a follower reports the queue")
 	}
 }
+
+// Prometheus cannot see the increment that creates a series.
+func TestPreemptions_SeriesExistBeforeTheFirstDrain(t *testing.T) {
+	m := NewMetrics().workloads
+	tier, tenant := m.labels(msg.Workload{Tier: "production", Tenant: "acme"})
+	if !m.preemptions.DeleteLabelValues(tier, tenant, string(scheduler.Drained)) {
+		t.Error("there is no series for drains")
+	}
+}
