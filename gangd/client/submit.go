@@ -92,8 +92,8 @@ type CheckpointRequest struct {
 	Signal     string   `json:"signal,omitempty" jsonschema:"Signal that requests a periodic save, or none"`
 	StopSignal string   `json:"stop_signal,omitempty" jsonschema:"Signal that requests the last save of an attempt, or none"`
 	Settle     Duration `json:"settle,omitempty" jsonschema:"How long files must be unchanged to count as complete; 10ms to 1m"`
-	Layout     string   `json:"layout,omitempty" jsonschema:"Which ranks share a directory: merged, auto, per_rank or shared"`
-	Keep       string   `json:"keep,omitempty" jsonschema:"Which saves a checkpoint contains: all or newest"`
+	Layout     string   `json:"layout,omitempty" jsonschema:"Which ranks share a directory"`
+	Keep       string   `json:"keep,omitempty" jsonschema:"Which saves a checkpoint contains"`
 	Marker     string   `json:"marker,omitempty" jsonschema:"Name or pattern of the file that the program writes last in each save"`
 }
 

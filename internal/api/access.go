@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -36,6 +37,11 @@ func (s *Server) guarded(rt rest.Route, next http.HandlerFunc) http.HandlerFunc 
 		defer func() { s.audited(w, r, v) }()
 		if err := s.enter(r, rt.Access, v); err != nil {
 			s.fail(w, r, err)
+			return
+		}
+		// URL.Query drops a malformed parameter, so a list would ignore that filter.
+		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil && rt.Params != "" {
+			s.fail(w, r, rest.Invalid("", "invalid query string: %v; percent-encode its values", err))
 			return
 		}
 		next(w, r)

@@ -36,14 +36,14 @@ var parameters = map[string]object{
 	"model":           query("model", "Filter by model", object{"type": "string"}),
 	"name":            query("name", "Filter by gang name", object{"type": "string"}),
 	"submitter":       query("submitter", "Filter by submitter", object{"type": "string"}),
-	"label":           query("label", "Filter by labels, each as KEY=VALUE; all must match", object{"type": "array", "items": object{"type": "string"}}),
+	"label":           query("label", "Filter by labels, each as KEY=VALUE; all must match", object{"type": "array", "items": object{"type": "string", "pattern": "="}}),
 	"archived":        query("archived", "If false, list only the gangs in Consul: the active ones, and about the last 1,000 finished", object{"type": "boolean", "default": true}),
 	"group":           query("group", "List each array as its first matching element, with array_counts", object{"type": "string", "enum": []string{"arrays"}}),
 	"video_status":    query("status", "Filter by status", object{"type": "string", "enum": video.Statuses()}),
 	"code":            query("code", "Filter by wait code", object{"type": "string"}),
 	"array":           query("array", "Filter by array ID", object{"type": "string"}),
-	"from":            query("from", "First UTC date or month, such as 2026-03-14 or 2026-03", object{"type": "string"}),
-	"to":              query("to", "Last UTC date or month, inclusive", object{"type": "string"}),
+	"from":            query("from", "First UTC date or month, such as 2026-03-14 or 2026-03", object{"type": "string", "pattern": datePattern}),
+	"to":              query("to", "Last UTC date or month, inclusive", object{"type": "string", "pattern": datePattern}),
 	"period":          query("period", "Length of each row's period", object{"type": "string", "enum": usagePeriods, "default": "month"}),
 	"organization":    query("organization", "Only the tenants that are now in this organization", object{"type": "string"}),
 	"by":              query("by", "Comma-separated columns to group by (organization, tenant, tier and model), or none", object{"type": "string", "default": "tenant,tier,model"}),
@@ -130,6 +130,7 @@ func references(kind, names string) (list []object, byName object) {
 // document describes routes in OpenAPI 3.1.
 func document(routes []rest.Route) ([]byte, error) {
 	types := newSchemas()
+	types.closeRequests(routes)
 	paths := make(map[string]object)
 	for _, rt := range routes {
 		if rt.ID == "" || rt.Summary == "" {
@@ -182,7 +183,11 @@ var inPath = regexp.MustCompile(`\{(\w+)\}`)
 func describeRoute(rt rest.Route, types *schemas) object {
 	with, _ := references("parameters", rt.Params)
 	for _, m := range inPath.FindAllStringSubmatch(rt.Path, -1) {
-		with = append(with, object{"name": m[1], "in": "path", "required": true, "schema": object{"type": "string"}})
+		schema := object{"type": "string"}
+		if strings.HasPrefix(rt.Path, "/v1/gangs/") || strings.HasPrefix(rt.Path, "/v1/arrays/") {
+			schema["pattern"] = idPattern
+		}
+		with = append(with, object{"name": m[1], "in": "path", "required": true, "schema": schema})
 	}
 	responses := make(object)
 	for status, body := range rt.Responses {
@@ -212,7 +217,8 @@ func describeRoute(rt rest.Route, types *schemas) object {
 		out["parameters"] = with
 	}
 	if rt.Request != nil {
-		out["requestBody"] = object{"required": true, "content": types.content(rt.Request)}
+		optional := rt.ID == "rerunGang" || rt.ID == "createUpload"
+		out["requestBody"] = object{"required": !optional, "content": types.content(rt.Request)}
 		if body := types.made[schemaName(reflect.TypeOf(rt.Request))]; body != nil { // it need not repeat the path
 			body.Required = slices.DeleteFunc(body.Required, func(name string) bool { return strings.Contains(rt.Path, "{"+name+"}") })
 		}

@@ -95,9 +95,9 @@ func holdAgainstDocument(t *testing.T, answer *http.Response, sent string, body 
 		Request: r, Route: &routers.Route{Spec: doc, Path: path, PathItem: doc.Paths.Value(path), Method: r.Method, Operation: o}, PathParams: map[string]string{},
 		Options: &openapi3filter.Options{IncludeResponseStatus: true, AuthenticationFunc: openapi3filter.NoopAuthenticationFunc},
 	}
-	for _, p := range o.Parameters {
-		if p.Value.In == "path" {
-			in.PathParams[p.Value.Name] = "any"
+	for i, segment := range strings.Split(path, "/") {
+		if m := inPath.FindStringSubmatch(segment); m != nil {
+			in.PathParams[m[1]] = strings.Split(r.URL.EscapedPath(), "/")[i]
 		}
 	}
 	out := &openapi3filter.ResponseValidationInput{RequestValidationInput: in, Status: answer.StatusCode, Header: answer.Header, Options: in.Options}

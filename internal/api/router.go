@@ -50,7 +50,7 @@ func (s *Server) router() http.Handler {
 // without a method would contradict one with a method and a wildcard. So would HEAD, which GET
 // stands for.
 func othersThan(methods []string) []string {
-	return slices.DeleteFunc([]string{"GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}, func(m string) bool {
+	return slices.DeleteFunc([]string{"GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", "QUERY"}, func(m string) bool {
 		return slices.Contains(methods, m)
 	})
 }

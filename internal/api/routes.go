@@ -78,7 +78,7 @@ func (s *Server) clusterRoutes() []rest.Route {
 	return []rest.Route{
 		{Method: "GET", Path: "/v1/cluster", Serve: s.cluster, Access: rest.Viewers, ID: "getCluster",
 			Summary:   "List nodes and their GPUs",
-			Responses: rest.Responses{200: client.Cluster{}}, Params: "node"},
+			Responses: rest.Responses{200: client.Cluster{}}, Params: "node", Errors: []int{400}},
 		{Method: "GET", Path: "/v1/pools", Serve: s.pools, Access: rest.Viewers, ID: "listPools",
 			Summary:   "List capacity pools and their wanted sizes",
 			Responses: rest.Responses{200: client.Pools{}}},

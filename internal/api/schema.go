@@ -30,7 +30,7 @@ func newSchemas() *schemas {
 	s := &schemas{made: make(map[string]*jsonschema.Schema), types: make(map[string]reflect.Type), written: map[reflect.Type]*jsonschema.Schema{
 		reflect.TypeFor[int64]():           {Type: "integer", Format: "int64"},
 		reflect.TypeFor[time.Duration]():   {Type: "integer", Format: "int64"},
-		reflect.TypeFor[client.Duration](): {Type: "string", Examples: []any{"90s", "1h30m", "7d"}},
+		reflect.TypeFor[client.Duration](): {Type: "string", Pattern: durationPattern, Examples: []any{"90s", "1h30m", "7d"}},
 		reflect.TypeFor[client.Seconds]():  {Types: []string{"string", "integer"}},
 		reflect.TypeFor[json.RawMessage](): {Description: "Arbitrary JSON"},
 	}}
@@ -94,6 +94,7 @@ func (s *schemas) of(t reflect.Type) *jsonschema.Schema {
 	for name, property := range made.Properties {
 		made.Properties[name] = withNull(property, slices.Contains(made.Required, name))
 	}
+	addRules(t, made)
 	s.made[name] = made
 	return ref
 }
@@ -137,7 +138,7 @@ func (s *schemas) content(body any) object {
 	case client.GangRequest:
 		one := s.of(reflect.TypeOf(body))
 		return object{
-			"application/json": object{"schema": object{"oneOf": []any{one, object{"type": "array", "items": one}}}},
+			"application/json": object{"schema": object{"oneOf": []any{one, object{"type": "array", "items": one, "minItems": 1}}}},
 			"application/hcl":  object{"schema": object{"type": "string"}},
 		}
 	}

@@ -39,7 +39,9 @@ func (w *Window) Validate() error {
 	switch {
 	case !validName(w.Name):
 		return RefuseField("name", "%q must consist of at most %d lower-case letters, digits and hyphens", w.Name, MaxNameLen)
-	case w.From <= 0 || w.Until <= w.From:
+	case w.From <= 0:
+		return RefuseField("from_ms", "the start is required, in Unix milliseconds")
+	case w.Until <= w.From:
 		return RefuseField("until_ms", "the end, %s, must be after the start, %s", windowTime(w.Until), windowTime(w.From))
 	case (w.Level == "") != (w.Domain == ""):
 		return RefuseField("domain", "a domain requires both a level and a name")

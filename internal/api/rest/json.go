@@ -2,8 +2,11 @@ package rest
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strconv"
 
@@ -26,11 +29,24 @@ func WriteJSON(w http.ResponseWriter, status int, value any) {
 func ReadJSON(r *http.Request, into any, shape string) error {
 	in := json.NewDecoder(r.Body)
 	in.DisallowUnknownFields()
-	if err := in.Decode(into); err != nil {
+	err := in.Decode(into)
+	if err == nil {
+		err = EndOfJSON(in)
+	}
+	if err != nil {
 		return &Problem{Status: http.StatusBadRequest, Code: client.CodeUnreadable, Cause: err,
 			Message: fmt.Sprintf("invalid request body (expected %s): %v", shape, err)}
 	}
 	return nil
+}
+
+// EndOfJSON returns an error unless only white space is left, because a second value would be ignored.
+func EndOfJSON(in *json.Decoder) error {
+	_, err := in.Token()
+	if err == io.EOF {
+		return nil
+	}
+	return cmp.Or(err, errors.New("unexpected data after the JSON value"))
 }
 
 // Encode returns one line of JSON, without HTML escapes.

@@ -73,9 +73,12 @@ func (b *videoBody) readJSON(r io.Reader) error {
 	}
 	for range maxBodyFields + 1 {
 		token, err := in.Token()
-		name, isName := token.(string)
-		if !isName { // an error, or the closing brace
+		if err != nil {
 			return bodyProblem(err)
+		}
+		name, isName := token.(string)
+		if !isName { // the closing brace
+			return bodyProblem(rest.EndOfJSON(in))
 		}
 		var value json.RawMessage
 		if err := in.Decode(&value); err != nil {

@@ -53,10 +53,10 @@ func (s *API) videoRoutes() []rest.Route {
 			Responses: rest.Responses{200: client.Usage{}}, Params: "tenant", Errors: []int{400}},
 		{Method: "GET", Path: "/v1/videos/{id}/content", Serve: s.videoContent, Access: rest.Linked, Mode: rest.Stream, ID: "getVideoContent",
 			Summary:   "Download a video, thumbnail or spritesheet",
-			Responses: rest.Responses{200: videoFile, 206: videoFile, 304: nil, 416: nil}, Params: "variant expires signature Range", Errors: []int{404}},
+			Responses: rest.Responses{200: videoFile, 206: videoFile, 304: nil, 416: nil}, Params: "variant expires signature Range", Errors: []int{400, 404}},
 		{Method: "GET", Path: "/v1/videos/{id}/events", Serve: s.videoEvents, Access: rest.VideoTenants, Mode: rest.Stream, ID: "followVideo",
 			Summary:   "Stream a video's status, progress and done events",
-			Responses: rest.Responses{200: rest.Events{Of: client.Video{}}, 204: nil}, Params: "Last-Event-ID", Errors: []int{404}},
+			Responses: rest.Responses{200: rest.Events{Of: client.Video{}}, 204: nil}, Params: "Last-Event-ID", Errors: []int{400, 404}},
 	}
 }
 

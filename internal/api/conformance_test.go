@@ -1,0 +1,98 @@
+package api
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/getkin/kin-openapi/openapi3"
+
+	"github.com/gangd/gangd/internal/api/rest"
+)
+
+func serveAllRoutes(t *testing.T) (s *Server, urlOf func(path string) string) {
+	s, err := serverWithAllRoutes()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ts := httptest.NewServer(s.Handler())
+	t.Cleanup(ts.Close)
+	return s, func(path string) string { return ts.URL + inPath.ReplaceAllString(path, "sea-k3v9qd2m") }
+}
+
+func TestRouter_RefusesMalformedQuery(t *testing.T) {
+	s, urlOf := serveAllRoutes(t)
+	for _, rt := range s.table {
+		if rt.Params == "" {
+			continue
+		}
+		for _, query := range []string{"?label=share=50%", "?tenant=a;tier=b"} {
+			if answer, text := call(t, rt.Method, urlOf(rt.Path)+query, "", ""); answer.StatusCode != http.StatusBadRequest || !strings.Contains(text, "query string") {
+				t.Errorf("%s%s: %s %s", rt.ID, query, answer.Status, text)
+			}
+		}
+	}
+}
+
+func TestRouter_UncommonMethodsGet405(t *testing.T) {
+	_, urlOf := serveAllRoutes(t)
+	for _, method := range []string{"TRACE", "QUERY"} {
+		if answer, _ := call(t, method, urlOf("/v1/shares"), "", ""); answer.StatusCode != http.StatusMethodNotAllowed {
+			t.Errorf("%s: %s", method, answer.Status)
+		}
+	}
+}
+
+func TestJSONBody_IsOneValue(t *testing.T) {
+	_, urlOf := serveAllRoutes(t)
+	for path, body := range map[string]string{"/v1/gangs/cancel": `{"ids": ["sea-k3v9qd2m"]}`, "/v1/videos": `{"prompt": "a boat"}`} {
+		for _, extra := range []string{"\n" + body, `, "seconds": 8}`, "}"} {
+			if answer, text := call(t, "POST", urlOf(path), "application/json", body+extra); answer.StatusCode != http.StatusBadRequest {
+				t.Errorf("%s: %s %s", body+extra, answer.Status, text)
+			}
+		}
+	}
+	if err := rest.ReadJSON(httptest.NewRequest("POST", "/", strings.NewReader("{} \r\n")), &struct{}{}, "{}"); err != nil {
+		t.Errorf("trailing white space: %v", err)
+	}
+}
+
+func TestDocument_ForbidsWhatHandlersRefuse(t *testing.T) {
+	s, urlOf := serveAllRoutes(t)
+	doc, err := openapi3.NewLoader().LoadFromData(s.document)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const valid = `{"name": "sea", "template": "ddim", "gpus": 1, `
+	for path, bodies := range map[string][]string{
+		"/v1/gangs": {`[]`, valid + `"gups": 1}`, valid + `"array": ""}`, valid + `"max_run": "soon"}`, valid + `"memory": "64"}`,
+			valid + `"infra_retries": 101}`, valid + `"checkpoint": {"keep": ""}}`, valid + `"checkpoint": {"evry": "1m"}}`},
+		"/v1/gangs/cancel": {`{"ids": []}`, `{"ids": ["sea"]}`},
+		"/v1/tokens":       {`{"role": "viewer", "ttl_ms": -1}`, `{"role": "viewer", "ttl": 1}`},
+	} {
+		for _, body := range bodies {
+			var value any
+			if err := json.Unmarshal([]byte(body), &value); err != nil {
+				t.Fatal(err)
+			}
+			err := doc.Paths.Value(path).Post.RequestBody.Value.Content["application/json"].Schema.Value.VisitJSON(value)
+			if answer, _ := call(t, "POST", urlOf(path), "application/json", body); answer.StatusCode != http.StatusBadRequest || err == nil {
+				t.Errorf("%s: the handler answers %s, and the document says %v", body, answer.Status, err)
+			}
+		}
+	}
+	for _, name := range []string{"Status", "Topology", "VideoRequest", "ErrorBody"} {
+		if doc.Components.Schemas[name].Value.AdditionalProperties.Has != nil {
+			t.Errorf("%s must allow unknown fields", name)
+		}
+	}
+}
+
+func TestWindow_NamesTheMissingStart(t *testing.T) {
+	_, urlOf := serveAllRoutes(t)
+	if _, text := call(t, "PUT", urlOf("/v1/maintenance/night"), "application/json", `{"until_ms": 2}`); !strings.Contains(text, `"param":"from_ms"`) {
+		t.Error(text)
+	}
+}
