@@ -68,7 +68,8 @@ func TestDocument_ForbidsWhatHandlersRefuse(t *testing.T) {
 	const valid = `{"name": "sea", "template": "ddim", "gpus": 1, `
 	for path, bodies := range map[string][]string{
 		"/v1/gangs": {`[]`, valid + `"gups": 1}`, valid + `"array": ""}`, valid + `"max_run": "soon"}`, valid + `"memory": "64"}`,
-			valid + `"infra_retries": 101}`, valid + `"checkpoint": {"keep": ""}}`, valid + `"checkpoint": {"evry": "1m"}}`},
+			valid + `"infra_retries": 101}`, valid + `"checkpoint": {"keep": ""}}`, valid + `"checkpoint": {"evry": "1m"}}`,
+			valid + `"checkpoint": {"marker": ""}}`, valid + `"checkpoint": {"resume_from": ""}}`},
 		"/v1/gangs/cancel": {`{"ids": []}`, `{"ids": ["sea"]}`},
 		"/v1/tokens":       {`{"role": "viewer", "ttl_ms": -1}`, `{"role": "viewer", "ttl": 1}`},
 	} {

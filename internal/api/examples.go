@@ -23,6 +23,7 @@ func init() {
 	id := exampleID
 	for _, example := range []any{
 		client.VideoRequest{Prompt: running.Prompt, Model: "wan", Seconds: 4, Size: "1280x720", Metadata: running.Metadata},
+		client.GangRequest{Name: "boat", Template: "ddim", GPUs: 4},
 		client.RemixRequest{Prompt: "a red boat sails on the sea at sunset"},
 		running,
 		client.VideoList{Object: "list", Data: []client.Video{running}, FirstID: &id, LastID: &id},

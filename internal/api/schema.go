@@ -138,7 +138,7 @@ func (s *schemas) content(body any) object {
 	case client.GangRequest:
 		one := s.of(reflect.TypeOf(body))
 		return object{
-			"application/json": object{"schema": object{"oneOf": []any{one, object{"type": "array", "items": one, "minItems": 1}}}},
+			"application/json": object{"schema": object{"oneOf": []any{one, object{"type": "array", "items": one, "minItems": 1}}}, "example": examples[reflect.TypeOf(body)]},
 			"application/hcl":  object{"schema": object{"type": "string"}},
 		}
 	}

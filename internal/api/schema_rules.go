@@ -35,14 +35,14 @@ func addRules(t reflect.Type, s *jsonschema.Schema) {
 	case client.GangRequest:
 		p["name"].Pattern, p["array"].Pattern = namePattern+"$", `^\s*[0-9][-0-9,:%\s]*$`
 		p["memory"].Pattern, p["memory_max"].Pattern, p["gpu_memory"].Pattern = sizePattern, sizePattern, sizePattern
-		p["cpu"].Minimum, p["cores"].Minimum = new(1.0), new(1.0)
+		p["template"].MinLength, p["cpu"].Minimum, p["cores"].Minimum = new(1), new(1.0), new(1.0)
 		between("gpus", 1, gang.MaxGPUs)
 		between("gpus_per_node", 0, gang.MaxGPUs)
 		between("members_per_node", 1, gang.MaxGPUs)
 		between("infra_retries", 0, gang.MaxRetries)
 		oneOf("processes", "gpu", "node")
 	case client.CheckpointRequest:
-		p["settle"].Examples = []any{"2s"}
+		p["settle"].Examples, p["marker"].MinLength, p["resume_from"].Pattern = []any{"2s"}, new(1), idPattern
 		oneOf("signal", gang.CheckpointSignals...)
 		oneOf("stop_signal", gang.CheckpointSignals...)
 		oneOf("layout", gang.CheckpointLayouts...)
