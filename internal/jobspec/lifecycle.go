@@ -98,7 +98,7 @@ func (t *translation) noteRuntime(task block, driver string) {
 		runs += "; a stop sends SIGTERM to its process group"
 	}
 	task.note("", "%s", runs)
-	task.note("", "only files written in %s are kept, without links to the outside; alloc/data is a mount point, so it cannot be replaced, and rename(2) cannot move files into it", kept)
+	task.note("", "only files written in %s are kept, without links to the outside; the directory alloc/data cannot be replaced", kept)
 	if t.attributes[gang.OverrideMemory] == nil || t.attributes[gang.OverrideCPU] == nil && t.attributes["cores"] == nil {
 		task.note("Resources", "cpu and memory default to the operator's values")
 	}

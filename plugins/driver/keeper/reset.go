@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -38,12 +37,12 @@ type resetter struct {
 
 // remember records the lane's files before its first gang.
 func (r *resetter) remember(c lane.Config) {
-	var volumes []string
-	for _, m := range c.Mounts {
-		volumes = append(volumes, filepath.Clean(m.Target))
+	if c.SeparatesAllocDir() {
+		if r.err = c.AllocDir.Separate(c.TaskName, c.MountTargets()); r.err != nil {
+			return // the isolation hook fails too
+		}
 	}
-	_ = c.AllocDir.ProtectLogs() // it changes permissions; the isolation hook repeats it, and logs a failure
-	r.baseline, r.err = c.AllocDir.NewBaseline(c.TaskName, volumes)
+	r.baseline, r.err = c.AllocDir.NewBaseline(c.TaskName, c.MountTargets())
 }
 
 // reset follows the end of a run's processes.

@@ -1,6 +1,8 @@
 package lane
 
 import (
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -187,6 +189,19 @@ func (c Config) Resettable() bool {
 
 // Wrapped reports whether the program runs in an image or behind a launcher.
 func (c Config) Wrapped() bool { return c.LauncherLen > 0 || c.Container != nil }
+
+// SeparatesAllocDir reports whether the ranks may run tenants' code, and so must not reach the directories that Nomad changes as root.
+func (c Config) SeparatesAllocDir() bool {
+	return (c.RunAsTenant || c.Overrides != nil) && os.Geteuid() == 0
+}
+
+// MountTargets returns the paths of the task's mounts.
+func (c Config) MountTargets() (paths []string) {
+	for _, m := range c.Mounts {
+		paths = append(paths, filepath.Clean(m.Target))
+	}
+	return paths
+}
 
 // SeesMounts is false behind a launcher, which may have a daemon start the ranks, as Docker does.
 func (c Config) SeesMounts() bool { return c.LauncherLen == 0 }

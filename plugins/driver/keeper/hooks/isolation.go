@@ -51,7 +51,7 @@ func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.L
 		d.TempDirs = hostTempDirs
 		env["HOME"], env["USER"], env["LOGNAME"] = account.home, account.name, account.name
 	}
-	if (d.Lane.RunAsTenant || d.Lane.Overrides != nil) && os.Geteuid() == 0 {
+	if d.Lane.SeparatesAllocDir() {
 		if err := h.protectNomad(d); err != nil {
 			return fmt.Errorf("protect Nomad's directories from the ranks, which needs CAP_SYS_ADMIN: %w", err)
 		}
@@ -75,12 +75,19 @@ func (h Isolation) protectNomad(d *launch.LaneDraft) error {
 		}
 		d.HiddenDirs = view.Hide
 	}
-	view, err := dir.SharedView()
+	if !d.Lane.RunAsTenant && d.Lane.Container == nil { // a container's user namespace has the same effect
+		if err := h.Spawner.Confine(); err != nil {
+			d.Log.Warn("the ranks can control all processes of their user: use run_as, or an account that nothing else uses", "error", err)
+		}
+	}
+	err := dir.Separate(d.Lane.TaskName, d.Lane.MountTargets())
+	if err == nil && d.Task.User != nil {
+		err = dir.GiveTaskDirs(d.Lane.TaskName, d.Task.User.UID)
+	}
 	if err != nil {
 		return err
 	}
-	// The permissions are for a launcher's daemon, which does not see the mounts.
-	return cmp.Or(dir.ProtectLogs(), h.Spawner.Cover(view), h.Spawner.MountReadOnly(dir.Logs()))
+	return cmp.Or(h.Spawner.Cover(dir.View(d.Lane.MountTargets())), h.Spawner.MountReadOnly(dir.Logs()))
 }
 
 // becomeTenant gives the lane to the user of the gang that it was opened for.
@@ -112,9 +119,7 @@ func ownAllocation(d *launch.LaneDraft) process.Isolation {
 			d.Lane.Checkpoint.SharedDir, d.ModelDir,
 		},
 	}
-	for _, m := range d.Lane.Mounts {
-		view.Keep = append(view.Keep, m.Target)
-	}
+	view.Keep = append(view.Keep, d.Lane.MountTargets()...)
 	return view
 }
 

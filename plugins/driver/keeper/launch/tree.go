@@ -63,8 +63,7 @@ func (d *RunDraft) tree(task, alloc string) *process.Tree {
 	if d.Lane.Resident() {
 		keep = append(keep, string(d.LaneDir))
 	}
-	own := append([]string{task, alloc, filepath.Join(alloc, "data"), filepath.Join(alloc, "tmp")}, d.TempDirs...)
-	return &process.Tree{Binds: slices.Concat(inTask, ofChroot, atRoot), Own: own, Keep: keep}
+	return &process.Tree{Binds: slices.Concat(inTask, ofChroot, atRoot), Own: append([]string{task, alloc}, d.TempDirs...), Keep: keep}
 }
 
 // chrootBinds shows a task's directories and templates at the root.
