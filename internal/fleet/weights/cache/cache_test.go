@@ -208,6 +208,26 @@ func TestDamageIsRepaired(t *testing.T) {
 	}
 }
 
+func TestScrub_DiscardsOnlyDamagedFiles(t *testing.T) {
+	c, m, other := open(t, t.TempDir(), 0), newModel("shared", "one"), newModel("shared", "two")
+	fill(t, c, m, 9)
+	fill(t, c, other, 3)
+	lease, err := Acquire(string(c.dir), m.digest)
+	must(t, err)
+	defer lease.Close()
+	path := filepath.Join(lease.Dir, "dir/1")
+	must(t, errors.Join(os.Chmod(path, 0o644), os.WriteFile(path, []byte("bad"), 0), os.Chtimes(path, verifiedTime, verifiedTime)))
+	wantUsable(t, c, true, m)
+
+	var discarded string
+	if c.Scrub(t.Context(), func(path string) { discarded += path }); discarded != "dir/1" || lease.CheckDiscards() == nil {
+		t.Errorf("discarded %q; the lane learns: %v", discarded, lease.CheckDiscards())
+	}
+	wantUsable(t, c, false, m)
+	wantUsable(t, c, true, other)
+	fill(t, c, m, 3)
+}
+
 func TestDamageFoundAtARestartReachesLeases(t *testing.T) {
 	dir := t.TempDir()
 	c, m := open(t, dir, 0), newModel("weights")

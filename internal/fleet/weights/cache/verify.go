@@ -3,8 +3,13 @@ package cache
 import (
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // Verify hashes a version again and discards what is damaged. The version is not ready
@@ -24,6 +29,20 @@ func (c *Cache) Verify(ctx context.Context, digest string) error {
 		}
 	}
 	return nil
+}
+
+// Scrub hashes every complete file, because a failing disk changes neither size nor time. It reads for a
+// tenth of the time, and calls discarded for each damaged file. Intact versions stay ready throughout.
+func (c *Cache) Scrub(ctx context.Context, discarded func(path string)) {
+	for _, f := range read(c, func() []*file { return slices.Collect(maps.Values(c.files)) }) {
+		began, cached := time.Now(), func() bool { return c.files[f.id] == f }
+		if read(c, func() bool { return f.state == complete }) && errors.Is(c.rehash(ctx, f), ErrRestart) && read(c, cached) {
+			discarded(f.Path)
+		}
+		if retry.Sleep(ctx, 9*time.Since(began)) != nil {
+			return
+		}
+	}
 }
 
 // rehash discards a complete file if it is damaged, and then returns ErrRestart.

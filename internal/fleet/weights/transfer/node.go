@@ -31,6 +31,8 @@ const (
 	progressInterval = time.Second
 	// silenceTimeout ends a request to a source that sends nothing.
 	silenceTimeout = 20 * time.Second
+	// The cache is first scrubbed soon after the start, which may follow a crash.
+	firstScrub, scrubInterval = time.Minute, 24 * time.Hour
 )
 
 // Config describes a node.
@@ -95,15 +97,32 @@ func (n *Node) Order(o weights.Order) {
 
 // Trim evicts unused versions until Config.Reserve is free.
 func (n *Node) Trim() {
-	n.mu.Lock()
-	store := n.cache
-	n.mu.Unlock()
+	store := n.opened()
 	if store == nil {
 		return
 	}
 	if evicted, err := store.Trim(); evicted {
 		n.cfg.Log.Info("evicted weights because the disk is nearly full", "error", err)
 		n.wake()
+	}
+}
+
+// opened returns the cache, or nil.
+func (n *Node) opened() *cache.Cache {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.cache
+}
+
+// scrub looks for damaged files until ctx ends. To the leader, their versions appear evicted.
+func (n *Node) scrub(ctx context.Context) {
+	for delay := firstScrub; retry.Sleep(ctx, delay) == nil; delay = scrubInterval {
+		if store := n.opened(); store != nil {
+			store.Scrub(ctx, func(path string) {
+				n.cfg.Log.Error("discarded a damaged file of the weights cache: check the disk and this node's recent results", "file", path)
+				n.wake()
+			})
+		}
 	}
 }
 
@@ -115,6 +134,7 @@ func (n *Node) Run(ctx context.Context) {
 	defer n.close()
 	defer running.Wait()
 	running.Go(func() { n.serve(ctx) })
+	running.Go(func() { n.scrub(ctx) })
 	n.apply(ctx, &running, n.reopen())
 	for ctx.Err() == nil {
 		if o := n.order.Swap(nil); o != nil {
