@@ -10,16 +10,22 @@ var (
 	// beforeScript matches the arguments that precede an inline script, such as "bash -o pipefail -ec".
 	beforeScript = regexp.MustCompile(`(^|[/ ])((a|ba|da|k|z)?sh|python[\d.]*)( [-+]\S*( \w+)?)* -[a-zA-Z]*c[a-zA-Z]*( -\S*)*$`)
 	scriptParam  = regexp.MustCompile(`(["']?)\$\{gangd\.(GANGD_PARAM\w*)\}(["']?)`)
-	plainWord    = regexp.MustCompile(`^[\pL\pN_.,:/=+@%-]*$`)
+	// beforeWord matches a script up to a word that is certainly outside quotes, comments and here documents.
+	beforeWord = regexp.MustCompile(`^([^'"\\\x60#<]|\\\n|'[^'\\]+'|"[^"\\\x60(]+")*[\s=(]$`)
+	plainWord  = regexp.MustCompile(`^[\pL\pN_.,:/=+@%-]*$`)
 )
 
 // CheckScriptParams refuses params that ExpandRunVariables would turn into code of an inline script in argv.
-// They must be plain words, or several of them if the reference is quoted.
+// They must be plain words, unless the reference is quoted and they cannot end the quotes or expand.
 func CheckScriptParams(argv []string, values map[string]string) error {
 	for i, arg := range argv {
-		for _, match := range scriptParam.FindAllStringSubmatch(arg, -1) {
-			name, value := match[2], values[match[2]]
-			if match[1] != "" && match[1] == match[3] {
+		for _, at := range scriptParam.FindAllStringSubmatchIndex(arg, -1) {
+			quote, name := arg[at[2]:at[3]], arg[at[4]:at[5]]
+			value := values[name]
+			if quote != "" && quote == arg[at[6]:at[7]] {
+				if !strings.ContainsAny(value, quote+"$`\\") && beforeWord.MatchString(arg[:at[0]]) {
+					continue
+				}
 				value = strings.ReplaceAll(value, " ", "")
 			}
 			if !plainWord.MatchString(value) && beforeScript.MatchString(strings.Join(argv[:i], " ")) {
