@@ -4678,11 +4678,18 @@ def image_arguments(pipe: DiffusionPipeline, inputs: dict[str, str], shape: dict
 
 def _read_image(path: str, shape: dict[str, int]) -> Image.Image:
     try:
-        image = load_image(path, _to_rgb)
+        with Image.open(path, formats=_image_formats()) as opened:
+            image = load_image(opened, _to_rgb)
         return ImageOps.fit(image, (shape["width"], shape["height"])) if {"width", "height"} <= shape.keys() else image
     except Exception as e:  # Pillow's decoders raise many types
         print(f"cannot read {path}: {e}", file=sys.stderr, flush=True)
         raise gangrun.Error("bad_params", "an input image cannot be read") from e
+
+
+def _image_formats() -> list[str]:
+    """Pillow would run an EPS file, which is a program, in Ghostscript. An IPTC file can contain one."""
+    Image.init()
+    return [name for name in Image.ID if name not in ("EPS", "IPTC")]
 
 
 def _to_rgb(image: Image.Image) -> Image.Image:

@@ -105,6 +105,12 @@ class RenderTest(unittest.TestCase):
 
         self.assertNotEqual(video("red"), video("blue"))
 
+    def test_postscript_is_not_run(self) -> None:
+        Image.new("RGB", (50, 20)).save(self.dir / "program.png", "EPS")
+        with mock.patch("PIL.EpsImagePlugin.Ghostscript", side_effect=OSError) as ghostscript:
+            self.assert_refused("bad_params", self.render, self.from_image, self.dir / "program.png")
+        ghostscript.assert_not_called()
+
     def test_bad_params(self):
         for params in ({"promt": ""}, {"prompt": 1}, {"width": 0}, {"width": "32"}, {"steps": 1.5}, {"frames": 5000}):
             self.assert_refused("bad_params", self.render, self.from_text, **params)
