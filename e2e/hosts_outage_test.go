@@ -104,7 +104,7 @@ func (c hostCluster) lastSavedStep(s gang.Status) (step int) {
 // submitOutageTraining submits a gang that trains for 90 s longer than the outage.
 func (c hostCluster) submitOutageTraining() gang.ID {
 	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "script="+filepath.Join(c.root, "jobspecs/finetune/train.py"),
-		"jobspecs/finetune/finetune.nomad.hcl")
+		"-var", "run_as=", "jobspecs/finetune/finetune.nomad.hcl")
 	return c.submit(fmt.Sprintf(`gang "training" {
   template      = "finetune"
   gpus          = 2

@@ -29,7 +29,7 @@ func (c hostCluster) startPausedTraining() (finish func()) {
 	must(c.t, os.Mkdir(checkpoints, 0o755))
 	onVolume := strings.NewReplacer(`job "finetune"`, `job "paused"`, `checkpoint_layout = "merged"`, fmt.Sprintf("checkpoint_dir = %q", checkpoints))
 	script := c.write("impatient.py", fmt.Sprintf(impatientTraining, filepath.Join(c.root, "jobspecs/finetune/train.py")))
-	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "script="+script, "-var", "memory=2048",
+	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "script="+script, "-var", "memory=2048", "-var", "run_as=",
 		c.write("paused.nomad.hcl", onVolume.Replace(string(template))))
 	submit := func(step time.Duration) gang.ID {
 		return c.submit(scriptGang("paused", "paused", fmt.Sprintf(`gpus = 2

@@ -125,9 +125,11 @@ func (c trainingCase) finetuneTemplate(name, launcher string) string {
 	source, err := os.ReadFile(filepath.Join(c.root, "jobspecs/finetune/finetune.nomad.hcl"))
 	must(c.t, err)
 	file := filepath.Join(c.dir, name+".nomad.hcl")
-	must(c.t, os.WriteFile(file, []byte(strings.Replace(string(source), `job "finetune"`, fmt.Sprintf("job %q", name), 1)), 0o644))
-	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "script="+filepath.Join(c.root, "jobspecs/finetune/train.py"),
-		"-var", "launcher="+launcher, file)
+	// The tenant's user may be unable to read the repository.
+	script := hclBlock("template", fmt.Sprintf("data = file(%q)", filepath.Join(c.root, "jobspecs/finetune/train.py")), `destination = "local/train.py"`)
+	edits := strings.NewReplacer(`job "finetune"`, fmt.Sprintf("job %q", name), "resources {", script+"\nresources {")
+	must(c.t, os.WriteFile(file, []byte(edits.Replace(string(source))), 0o644))
+	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "script=local/train.py", "-var", "launcher="+launcher, file)
 	return name
 }
 

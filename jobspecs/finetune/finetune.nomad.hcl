@@ -45,9 +45,11 @@ variable "memory_per_gpu" {
   description = "MiB of host memory for each GPU of a member."
 }
 
+# torch.distributed.checkpoint unpickles what its peers send, and any local process can join as a peer.
+# Use "" only if the Nomad clients do not run as root, or if you trust all code in the cluster.
 variable "run_as" {
   type        = string
-  default     = ""
+  default     = "tenant"
   description = "With tenant, each tenant runs as its own Unix user, and a gang can set cpu and memory."
 }
 

@@ -1,5 +1,5 @@
 # A template for gangs that bring their own training script, such as a Lightning or Hugging Face Trainer one.
-# With -var user="" each tenant has its own Unix user. Otherwise gangs can read each other's files.
+# Each tenant has its own Unix user. With -var user=NAME, gangs can read each other's files.
 # It needs Nomad clients that run as root. See docs/guides/training.md.
 #
 #   nomad job run -var python=/opt/venv/bin/python jobspecs/training/training.nomad.hcl
@@ -11,8 +11,8 @@ variable "python" {
 
 variable "user" {
   type        = string
-  default     = "nobody"
-  description = "The unprivileged user that runs the scripts. If empty, each tenant has its own."
+  default     = ""
+  description = "The unprivileged user that runs the scripts, and nothing else. If empty, each tenant has its own."
 }
 
 variable "interface" {
