@@ -74,20 +74,31 @@ func Serve(ctx context.Context, stateDir string, limits partial.Limits, changed 
 // retryDeferred repeats failed uploads one at a time, so that they cannot hold up new ones.
 func retryDeferred(ctx context.Context, stateDir string, limits partial.Limits, log hclog.Logger) {
 	for retry.Sleep(ctx, deferredInterval) == nil {
-		spool, _ := os.Readlink(Dir(stateDir))
-		entries, _ := os.ReadDir(spool) // there is none before the first run
-		for _, entry := range entries {
-			dir := filepath.Join(spool, entry.Name())
-			switch info, err := entry.Info(); {
-			case err != nil || ctx.Err() != nil || !strings.HasSuffix(dir, deferredSuffix):
-			case time.Since(info.ModTime()) > deferredFor:
-				log.Error("deleting partial output or a log that could not be uploaded", "dir", dir, "after", deferredFor)
+		for _, dir := range Deferred(stateDir) {
+			err := upload(ctx, dir, limits) // even if it is overdue, as after the node was off
+			switch info, statErr := os.Stat(dir); {
+			case ctx.Err() != nil:
+				return
+			case err == nil:
 				remove(dir, log)
-			case upload(ctx, dir, limits) == nil && ctx.Err() == nil:
+			case statErr == nil && time.Since(info.ModTime()) > deferredFor:
+				log.Error("deleting partial output or a log that could not be uploaded", "dir", dir, "after", deferredFor, "error", err)
 				remove(dir, log)
 			}
 		}
 	}
+}
+
+// Deferred returns the directories whose upload has failed, the oldest first.
+func Deferred(stateDir string) (dirs []string) {
+	spool, _ := os.Readlink(Dir(stateDir))
+	entries, _ := os.ReadDir(spool) // there is none before the first run
+	for _, entry := range entries {
+		if strings.HasSuffix(entry.Name(), deferredSuffix) {
+			dirs = append(dirs, filepath.Join(spool, entry.Name()))
+		}
+	}
+	return dirs
 }
 
 // remove deletes the description first, so that a half-deleted run is never uploaded again.

@@ -26,7 +26,10 @@ func must(t *testing.T, errs ...error) {
 }
 
 func TestServe_OutlastsAnOutageOfTheStore(t *testing.T) {
-	for age, want := range map[time.Duration]int{71 * time.Hour: 2, 73 * time.Hour: 0} {
+	for _, c := range []struct {
+		age, outageLeft time.Duration
+		want            int
+	}{{71 * time.Hour, 3 * time.Minute, 2}, {73 * time.Hour, 3 * time.Minute, 0}, {100 * time.Hour, 0, 2}} { // the last node was off
 		synctest.Test(t, func(t *testing.T) {
 			store, state, alloc := t.TempDir(), t.TempDir(), allocdir.Dir(filepath.Join(t.TempDir(), "alloc"))
 			url, laneDir, out := blob.WithID("file://"+store, "id"), lane.DirOf(state, "task"), filepath.Join(string(alloc), "out")
@@ -42,13 +45,14 @@ func TestServe_OutlastsAnOutageOfTheStore(t *testing.T) {
 				t.Fatalf("the spool has %v, and delays scale-in: %t", waiting, Pending(state))
 			}
 			for _, dir := range waiting {
-				must(t, os.Chtimes(dir, time.Time{}, time.Now().Add(-age)))
+				must(t, os.Chtimes(dir, time.Time{}, time.Now().Add(-c.age)))
 			}
+			time.Sleep(c.outageLeft)
 			must(t, os.WriteFile(filepath.Join(store, blob.IDKey), []byte(`"id"`), 0o644))
 			time.Sleep(2 * time.Minute)
 			waiting, _ = filepath.Glob(Dir(state) + "/*")
-			if stored, _ := filepath.Glob(store + "/*/*/*/*/*/*"); len(stored) != want || len(waiting) > 0 {
-				t.Errorf("after %v, the store has %v, and the spool %v", age, stored, waiting)
+			if stored, _ := filepath.Glob(store + "/*/*/*/*/*/*"); len(stored) != c.want || len(waiting) > 0 {
+				t.Errorf("after %v, the store has %v, and the spool %v", c.age, stored, waiting)
 			}
 		})
 	}
