@@ -117,7 +117,11 @@ func (v Volume) Examine(ctx context.Context, stateDir string) *linkpb.DiskPressu
 
 func (v Volume) examine(ctx context.Context, l level, stateDir string) *linkpb.DiskPressure {
 	report := v.report(l)
-	if u, offends := l.judge(measure(ctx, stateDir)); l.of(u.used) > 0 {
+	users, deferred := measure(ctx, stateDir)
+	if l.of(deferred) > 0 {
+		report.Problem += "; failed uploads of partial output and logs hold " + l.format(l.of(deferred))
+	}
+	if u, offends := l.judge(users); l.of(u.used) > 0 {
 		// If space was freed meanwhile, the measurement may have missed the lane that had it.
 		report.Lane, report.Use, report.Offender = u.lane, l.format(l.of(u.used)), offends && l.low() && v.Low()
 		if !l.inodes && u.disk.ReservedBytes > 0 {
@@ -127,18 +131,20 @@ func (v Volume) examine(ctx context.Context, l level, stateDir string) *linkpb.D
 	return report
 }
 
-// user is a lane or, without a name, the partial output that waits for its upload.
+// user is a lane or, without a name, the partial output that waits for its first upload.
 type user struct {
 	lane string
 	disk lane.Disk
 	used allocdir.Space
 }
 
-// measure walks all lanes at once, so that one with many files does not hide the others.
-func measure(ctx context.Context, stateDir string) []*user {
+// measure walks all lanes at once, so that one with many files does not hide the others. Deferred
+// uploads are no user: they can stay for days, and would shield every smaller lane that fills the disk.
+func measure(ctx context.Context, stateDir string) (users []*user, deferred allocdir.Space) {
 	var walks sync.WaitGroup
 	defer walks.Wait()
-	users := []*user{{used: allocdir.Measure(ctx, spool.Dir(stateDir), nil)}}
+	spooled := new(user)
+	users = []*user{spooled}
 	dirs, _ := lane.List(stateDir) // the self-check reports an unreadable directory
 	for _, dir := range dirs {
 		if cfg, err := dir.Config(); err == nil {
@@ -147,7 +153,13 @@ func measure(ctx context.Context, stateDir string) []*user {
 			walks.Go(func() { u.used = allocdir.Measure(ctx, string(cfg.AllocDir), pidsOf(dir)) })
 		}
 	}
-	return users
+	for _, dir := range spool.Deferred(stateDir) {
+		used := allocdir.Measure(ctx, dir, nil)
+		deferred.Bytes, deferred.Inodes = deferred.Bytes+used.Bytes, deferred.Inodes+used.Inodes
+	}
+	all := allocdir.Measure(ctx, spool.Dir(stateDir), nil)
+	spooled.used = allocdir.Space{Bytes: max(0, all.Bytes-deferred.Bytes), Inodes: max(0, all.Inodes-deferred.Inodes)}
+	return users, deferred
 }
 
 // pidsOf includes the keeper, which stages results in deleted files.

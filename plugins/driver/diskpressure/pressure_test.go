@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
+	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 const (
@@ -130,6 +131,20 @@ func TestExamine_CountsWhatALaneOccupies(t *testing.T) {
 	}
 	if got := allocdir.Measure(t.Context(), n.path("other"), nil); got.Bytes != 2*mib {
 		t.Errorf("the other lane uses %+v", got)
+	}
+}
+
+func TestExamine_FailedUploadsShieldNoLane(t *testing.T) {
+	for entry, failed := range map[string]bool{"spool/run": false, "spool/run.deferred": true} {
+		n := newNode(t, "size=20m")
+		must(t, errors.Join(os.MkdirAll(n.path(entry), 0o700), os.Symlink(n.path("spool"), spool.Dir(n.stateDir))))
+		n.write(entry+"/file", 11*mib)
+		n.open("hog")
+		n.write("hog/file", 8*mib)
+		p := n.volume.Examine(t.Context(), n.stateDir)
+		if p.GetOffender() != failed || strings.Contains(p.GetProblem(), "hold 11.0 MiB") != failed {
+			t.Errorf("%s: got %v", entry, p)
+		}
 	}
 }
 
