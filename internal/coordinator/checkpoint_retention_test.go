@@ -76,6 +76,11 @@ func TestRetention_RefusesNewGangsInsteadOfDeletingCheckpoints(t *testing.T) {
 		t.Errorf("the checkpoints of %d gangs are deleted early", n)
 	}
 	wantFullQueue(t, core)
+	for tenant, refused := range map[string]bool{core.gangs.All()[0].Tenant(): true, "other": false} {
+		if err := core.gangs.CheckSlots([]gang.Spec{{Tenant: tenant}}, count*21/20, worldRules); (err != nil) != refused {
+			t.Errorf("with a nearly full queue, tenant %q gets %v", tenant, err)
+		}
+	}
 	later := core.step.Now().Add(time.Hour)
 	if n := countOf[msg.DropSaved](core.Step(later, msg.Tick{}).Actions); n != count {
 		t.Errorf("the checkpoints of %d gangs expire", n)

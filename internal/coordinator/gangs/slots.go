@@ -37,7 +37,8 @@ func (x *Index) CheckSlots(specs []gang.Spec, limit int, rules scheduler.Config)
 			room = min(free, spare/(overFree+1))
 		}
 		if has := x.slots(tenant); has+more[tenant] > overFree*(room+1) {
-			return fmt.Errorf("tenant %q uses %d of %d queue slots; the rest are reserved for other tenants: %w", tenant, has, limit, gang.ErrOverloaded)
+			return fmt.Errorf("tenant %q uses %d of %d queue slots, %d of them for ended gangs that retain checkpoints or await the archive; "+
+				"the rest are reserved for other tenants: %w", tenant, has, limit, x.kept.byTenant[tenant], gang.ErrOverloaded)
 		}
 	}
 	return nil
