@@ -149,8 +149,8 @@ func (r *round) evictWhile(s *source, reason string, tooLarge func(size int) boo
 	}
 }
 
-// occupiedUploadWait bounds how long the uploads of occupied nodes delay scale-in. Such a node is at risk
-// only if it empties just as the autoscaler acts, and a busy pool may always have one.
+// occupiedUploadWait bounds how long the uploads of occupied nodes delay scale-in. A busy pool may always have one.
+// If it empties just as the autoscaler acts, the system job gangd-uploads delays its removal.
 const occupiedUploadWait = 30 * time.Minute
 
 // uploader returns a node of the pool that has output to upload, or "". The pool must then keep its

@@ -10,9 +10,26 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
+// processless is a task that is not a lane: a handle or an uploadGuard.
+type processless interface {
+	Wait(context.Context) (plugin.ExitResult, error)
+	Stop(context.Context)
+	Status() plugin.TaskStatus
+}
+
+func (d *Driver) findProcessless(id string) processless {
+	if h := d.handles.Find(id); h != nil {
+		return h
+	}
+	if g, found := d.guards.Load(id); found {
+		return g.(*uploadGuard)
+	}
+	return nil
+}
+
 // WaitTask implements nomadplugin.DriverPlugin.
 func (d *Driver) WaitTask(ctx context.Context, id string) (plugin.ExitResult, error) {
-	if h := d.handles.Find(id); h != nil {
+	if h := d.findProcessless(id); h != nil {
 		return h.Wait(ctx)
 	}
 	t, err := d.find(id)
@@ -32,7 +49,7 @@ func exitResult(e lane.Exit) plugin.ExitResult {
 
 // StopTask implements nomadplugin.DriverPlugin.
 func (d *Driver) StopTask(ctx context.Context, id string, timeout time.Duration, signal string) error {
-	if h := d.handles.Find(id); h != nil {
+	if h := d.findProcessless(id); h != nil {
 		h.Stop(ctx)
 		return nil
 	}
@@ -52,6 +69,10 @@ const destroyGrace = 2 * time.Second
 
 // DestroyTask implements nomadplugin.DriverPlugin.
 func (d *Driver) DestroyTask(ctx context.Context, id string, force bool) error {
+	if g, found := d.guards.LoadAndDelete(id); found {
+		g.(*uploadGuard).end()
+		return nil
+	}
 	if h := d.handles.Find(id); h != nil {
 		d.handles.Destroy(h)
 		return nil
@@ -80,7 +101,7 @@ func (d *Driver) DestroyTask(ctx context.Context, id string, force bool) error {
 
 // InspectTask implements nomadplugin.DriverPlugin.
 func (d *Driver) InspectTask(ctx context.Context, id string) (plugin.TaskStatus, error) {
-	if h := d.handles.Find(id); h != nil {
+	if h := d.findProcessless(id); h != nil {
 		return h.Status(), nil
 	}
 	t, err := d.find(id)

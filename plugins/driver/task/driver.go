@@ -33,6 +33,7 @@ type Driver struct {
 	log     hclog.Logger
 	events  *eventQueue
 	handles *handle.Set
+	guards  sync.Map // of *uploadGuard, by task ID
 	check   *selfCheck
 	disk    diskpressure.Monitor
 	changed chan struct{} // signals that the hello must be sent again
@@ -98,6 +99,7 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 			taskconfig.HandlesAttribute: plugin.BoolAttribute(true),
 			taskconfig.RunAsAttribute:   plugin.BoolAttribute(true),
 			taskconfig.BindingAttribute: plugin.BoolAttribute(true),
+			"driver.gang.await_uploads": plugin.BoolAttribute(true),
 			"driver.gang.cgroup":        plugin.StringAttribute(cgroup.Detect().Mode()),
 
 			taskconfig.PrivateNetworkAttribute: supported(process.CheckPrivateNetwork()),

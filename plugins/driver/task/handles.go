@@ -16,10 +16,11 @@ import (
 
 var errHandleHasNoProcess = errors.New("the task stands for a gang, and has no process")
 
-// taskBlock is a task's config block: that of a lane, and the further attributes of a handle.
+// taskBlock is a task's config block: that of a lane, and the further attributes of a handle or an uploadGuard.
 type taskBlock struct {
 	taskconfig.Config
-	Handle map[string]any `codec:"handle"`
+	Handle       map[string]any `codec:"handle"`
+	AwaitUploads bool           `codec:"await_uploads"`
 }
 
 func handleSchema() *schema.Spec {
@@ -67,8 +68,8 @@ func (d *Driver) startHandle(config plugin.TaskConfig) (plugin.Started, error) {
 	return plugin.Started{Version: stateVersion, State: state}, d.handles.Start(config, d.node().StateDir, now)
 }
 
-// handleStats reports no usage until the handle ends. Nomad would otherwise ask again and again.
-func handleStats(ctx context.Context, h *handle.Task, report func(plugin.TaskUsage)) error {
+// handleStats reports no usage until the task ends. Nomad would otherwise ask again and again.
+func handleStats(ctx context.Context, h processless, report func(plugin.TaskUsage)) error {
 	report(plugin.TaskUsage{At: time.Now(), Total: usageOf(0, 0, 0, 0)})
 	_, err := h.Wait(ctx)
 	return err

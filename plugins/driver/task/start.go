@@ -36,6 +36,8 @@ type driverState struct {
 	StartedAt time.Time   `json:"started_at"`
 	// Handle is set for a task that stands for a gang. It has no directory or keeper.
 	Handle bool `json:"handle,omitempty"`
+	// UploadGuard is set for an uploadGuard, which has neither.
+	UploadGuard bool `json:"upload_guard,omitempty"`
 }
 
 // StartTask implements nomadplugin.DriverPlugin. Nomad repeats it, for the
@@ -44,6 +46,9 @@ type driverState struct {
 func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (started plugin.Started, err error) {
 	if isHandle(config) {
 		return d.startHandle(config)
+	}
+	if isUploadGuard(config) {
+		return d.startUploadGuard(config, time.Now())
 	}
 	if err := d.namespace.check(ctx, config.Namespace, d.node().LaneNamespace); err != nil { // before any mount or process of root
 		return started, err
@@ -178,6 +183,10 @@ func (d *Driver) RecoverTask(_ context.Context, handle plugin.TaskHandle) error 
 	if s.Handle {
 		d.handles.Recover(handle.Config, d.node().StateDir, s.StartedAt)
 		return nil
+	}
+	if s.UploadGuard {
+		_, err := d.startUploadGuard(handle.Config, s.StartedAt)
+		return err
 	}
 	if s.Dir == "" {
 		return fmt.Errorf("recover task %s: the driver state has no lane", handle.Config.ID)
