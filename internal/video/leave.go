@@ -162,6 +162,7 @@ func (d *Desk) archived(in Archived) {
 	case v.rec.Deleted:
 		d.left[v.rec.ID] = d.millis()
 		d.forget(v)
+		d.archiveDeleted()
 	default:
 		d.left[v.rec.ID] = d.millis()
 		d.remove(v)

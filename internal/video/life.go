@@ -80,6 +80,8 @@ func (d *Desk) room(in *Create) error {
 		return fmt.Errorf("create video: %d videos are unfinished; the limit is %d: %w", d.live, d.cfg.MaxLive, gang.ErrOverloaded)
 	case d.archiveAway && d.ended.size() > d.cfg.MaxEnded+maxLeaving:
 		return fmt.Errorf("create video: %d videos are waiting for the archive, which is unavailable: %w", d.ended.size()-d.cfg.MaxEnded, gang.ErrOverloaded)
+	case d.deleted.size() > maxDeleted+maxLeaving:
+		return fmt.Errorf("create video: %d deleted videos are waiting for the archive: %w", d.deleted.size()-maxDeleted, gang.ErrOverloaded)
 	}
 	return d.tenant(in.Record.Tenant).admit(&in.Record.Plan, d.now)
 }

@@ -783,13 +783,34 @@ func TestEndpointsOfATenant(t *testing.T) {
 	}
 }
 
-func TestMoreDeletedVideosThanAreRemembered(t *testing.T) {
-	var found Found
-	for i := range maxDeleted + 2 {
+func deletedVideos(n int) (found Found) {
+	for i := range n {
 		r := request("a", "1", nil)
 		r.ID, r.Seq, r.State, r.Ended, r.Deleted, r.Erased = NewID(secret, "a", fmt.Sprint(i)), uint64(i+1), Failed, noon.UnixMilli(), true, true
 		found.Videos = append(found.Videos, &r)
 	}
+	return found
+}
+
+func TestDeletedVideos_BacklogIsBounded(t *testing.T) {
+	d := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, deletedVideos(maxDeleted+maxLeaving+1))
+	next := &Create{Record: request("a", "1", nil)}
+	if err := d.room(next); !errors.Is(err, gang.ErrOverloaded) {
+		t.Errorf("with a full backlog: %v", err)
+	}
+	want := len(d.videos) - 3*maxArchiving
+	for actions := slices.Clone(d.Step(noon, Tick{}).Actions); len(actions) > 0 && len(d.videos) > want; actions = actions[1:] {
+		if a, is := actions[0].(Archive); is {
+			actions = append(actions, d.Step(noon, Archived{a.Record.ID, nil}).Actions...)
+		}
+	}
+	if err := d.room(next); err != nil || len(d.videos) != want {
+		t.Errorf("%d videos remain after one tick: %v", len(d.videos), err)
+	}
+}
+
+func TestMoreDeletedVideosThanAreRemembered(t *testing.T) {
+	found := deletedVideos(maxDeleted + 2)
 	d := NewDesk(Config{MaxLive: 10, MaxEnded: 1}, noon, found)
 	for i, err := range []error{errAway, nil} {
 		now := noon.Add(time.Duration(i) * time.Minute)
