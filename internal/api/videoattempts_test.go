@@ -144,6 +144,26 @@ func TestVideoContent_UnpublishedIsForOperators(t *testing.T) {
 	}
 }
 
+func TestVideoContent_FailedVideoWithoutItsOutput(t *testing.T) {
+	s := newStudio(t)
+	for i, c := range []struct {
+		token, variant string
+		expires        int64
+		want           string
+	}{
+		{s.acme, "video", 1, client.CodeNoArtifact},
+		{s.acme, "unpublished", 1, client.CodeNoArtifact},
+		{s.operator, "unpublished", 1, client.CodeExpired},
+		{s.operator, "unpublished", 0, client.CodeExpired},
+	} {
+		s.becomes(t, s.mine, video.Failed, func(v *video.View) { v.Files, v.Expires = &video.Files{Video: gang.Artifact{Key: "lost"}}, c.expires })
+		status, body := s.call(t, c.token, "GET", "/v1/videos/"+string(s.mine)+"/content?variant="+c.variant, "")
+		if got := detail(t, body); status != 404 || got.Code != c.want || strings.Contains(got.Message, "restore") {
+			t.Errorf("case %d: %d %s, want %s", i, status, body, c.want)
+		}
+	}
+}
+
 // What is made for a video goes with it, and not with its gang: another gang would leave it for good.
 func TestAGangThatIsTakenForAVideos(t *testing.T) {
 	s := newStudio(t)

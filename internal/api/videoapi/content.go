@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -25,7 +26,7 @@ func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 	v, err := s.video(r)
 	now := time.Now()
 	switch {
-	case err == nil && v.FilesExpired(now): // rather than errLink, which suggests that a new link would work
+	case err == nil && v.FilesExpired(now) && (v.State == video.Succeeded || readsUnpublished(r, &v, variant)): // rather than errLink, which suggests that a new link would work
 		return expired(v.ID, "content")
 	case lapsed:
 		return errLink
@@ -38,7 +39,7 @@ func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 	}
 	body, err := s.videos.Open(r.Context(), *a)
 	if err != nil {
-		return s.readProblem(r, v.ID, variant, err)
+		return s.readProblem(r, v.ID, strings.Replace(variant, "unpublished", "unpublished output", 1), err)
 	}
 	defer body.Close()
 	maxAge := max(0, time.Until(v.ServedUntil(now, linkFor)))
@@ -58,16 +59,21 @@ func (s *API) readProblem(r *http.Request, id video.ID, what string, err error) 
 		return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: 1, Message: fmt.Sprintf("cannot read the %s of %s from the blob store", what, id)}
 	}
 	p := expired(id, what)
-	if v, unknown := s.video(r); unknown == nil && !v.FilesExpired(time.Now()) {
+	if v, unknown := s.video(r); unknown == nil && v.State == video.Succeeded && !v.FilesExpired(time.Now()) {
 		s.log.Error("a published file is missing from the blob store; it is lost unless its video is being deleted", "video", id, "error", err)
 		p.Message = fmt.Sprintf("the %s of %s is missing from the blob store, although it has not expired: unless the video is being deleted, ask the operator to restore it", what, id)
 	}
 	return p
 }
 
-// fileOf returns a file of a completed video. Only operators can read a failed one's output, because it is not moderated.
+// readsUnpublished reports whether a request gets a failed video's output. Only operators do, because it is not moderated.
+func readsUnpublished(r *http.Request, v *video.View, variant string) bool {
+	return variant == "unpublished" && v.State == video.Failed && rest.VisitOf(r).IsOperator()
+}
+
+// fileOf returns the requested file of a video.
 func fileOf(r *http.Request, v *video.View, variant string) (*gang.Artifact, error) {
-	if variant == "unpublished" && v.State == video.Failed && v.Files != nil && rest.VisitOf(r).IsOperator() {
+	if readsUnpublished(r, v, variant) && v.Files != nil {
 		a := v.Files.Video
 		a.ContentType = "application/octet-stream" // it may not be a video
 		return &a, nil
