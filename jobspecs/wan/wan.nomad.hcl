@@ -29,8 +29,8 @@ variable "model" {
 
 variable "model_names" {
   type        = string
-  default     = "wan,wan-2.2-t2v-a14b"
-  description = "The names by which gangs request model, separated by commas. Others must be in the registry. A gang's default is the job's name."
+  default     = ""
+  description = "The names by which gangs request model, separated by commas. Others must be in the registry. If empty, every name that is not in the registry gets model. A gang's default is the job's name."
 }
 
 variable "env" {
