@@ -11,14 +11,14 @@ import (
 const otherWarnings = "other"
 
 // warningClasses bound the label, whose values runners choose.
-var warningClasses = []string{msg.ClassCorrupt, msg.ClassDisputed, otherWarnings}
+var warningClasses = []string{msg.ClassCorrupt, msg.ClassDisputed, "model_changed", otherWarnings}
 
 // warningMetrics counts the warnings of runners.
 type warningMetrics struct{ *prometheus.CounterVec }
 
 func newWarningMetrics() warningMetrics {
 	counter := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "gangd_runner_warnings_total", Help: "Problems that runners reported without failing, by class: corrupt, disputed or other. The first two mean that a result may be wrong. See the log for details.",
+		Name: "gangd_runner_warnings_total", Help: "Problems that runners reported without failing, by class: corrupt, disputed, model_changed or other. The first three mean that a result may be wrong. See the log for details.",
 	}, []string{"class"})
 	for _, class := range warningClasses {
 		counter.WithLabelValues(class) // increase() misses the increment that creates a series

@@ -316,7 +316,7 @@ class IsolationTest(unittest.TestCase):
             return digest(model.weight.data.add_(run.params["add"]))
 
         lane = self.lane(torch.nn.Linear(2, 2), render)
-        for add, warnings in ((0, 0), (1, 0), (0, 1), (0, 2)):
+        for add, warnings in ((0, 0), (1, 0), (0, 1), (0, 1), (1, 1), (0, 2)):
             lane.run(add=add)
             self.assertEqual(lane.log.count("warning: model_changed"), warnings)
 

@@ -35,7 +35,7 @@ class Executor:
         self.retired = False  # a run has left changes that would affect the next
         self._render, self._resume_shards = render, resume_shards
         self._loaded: Any = None
-        self._first: ModelState | None = None  # before the active model's first run
+        self._previous: ModelState | None = None  # before the active model's previous run
         self._groups, self._interrupter = Groups(in_lane), Interrupter()
         self._runs = 0
         self._device_failed = False
@@ -63,7 +63,7 @@ class Executor:
         return True
 
     def activate(self, loaded: Any, model: str) -> None:
-        self._loaded, self.model, self._first = loaded, model, None
+        self._loaded, self.model, self._previous = loaded, model, None
 
     def ready_fields(self) -> dict[str, Any]:
         torch = sys.modules.get("torch")
@@ -120,11 +120,12 @@ class Executor:
             return "error", self._classify(attempt, e)
 
     def _warn_of_changes(self, run: Run, now: ModelState) -> None:
-        """Only warns, because a successful run may change a model on purpose, as by loading a part on first use."""
-        first = self._first = self._first or now
-        if not first.incomplete and not now.incomplete and now.values != first.values:
-            run.warn("model_changed", "an earlier gang changed a model in this process, which may affect this result: "
-                                      'undo the change in render, or set reuse = "never"')
+        """Only warns, once per change, because a successful run may change a model on purpose, as by a lazy load."""
+        previous, self._previous = self._previous or now, now
+        if not previous.incomplete and not now.incomplete and now.values != previous.values:
+            run.warn("model_changed", "an earlier gang changed a model in this process, which may affect this and later results: "
+                                      'undo the change in render, or set reuse = "never"; in-place writes count even if undone, '
+                                      "except through Tensor.data")
 
     def _compare_models(self, before: ModelState) -> None:
         """Retires the process instead of undoing a change, because the program may rely on it, as with `if not lora_loaded`."""

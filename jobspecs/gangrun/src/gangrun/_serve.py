@@ -42,7 +42,7 @@ def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shar
     cache or accelerate's offloading, it logs that and closes the lane. To keep the lane warm, undo your changes in a `finally`
     block. An in-place operation such as `load_state_dict` counts even if it is undone, so write through `Tensor.data` instead.
 
-    What a successful `render` changes in a model stays, and later gangs get the warning `model_changed` if the comparison is
+    What a successful `render` changes in a model stays, and the next gang gets the warning `model_changed` if the comparison is
     complete. The program's other variables are not compared.
 
     A stop also closes the lane if the comparison is incomplete: with sparse tensors, with more than `GANGRUN_COMPARE_MIB`
