@@ -998,7 +998,7 @@ class Executor:
         self.retired = False  # a run has left changes that would affect the next
         self._render, self._resume_shards = render, resume_shards
         self._loaded: Any = None
-        self._first: ModelState | None = None  # before the active model's first run
+        self._previous: ModelState | None = None  # before the active model's previous run
         self._groups, self._interrupter = Groups(in_lane), Interrupter()
         self._runs = 0
         self._device_failed = False
@@ -1026,7 +1026,7 @@ class Executor:
         return True
 
     def activate(self, loaded: Any, model: str) -> None:
-        self._loaded, self.model, self._first = loaded, model, None
+        self._loaded, self.model, self._previous = loaded, model, None
 
     def ready_fields(self) -> dict[str, Any]:
         torch = sys.modules.get("torch")
@@ -1083,11 +1083,12 @@ class Executor:
             return "error", self._classify(attempt, e)
 
     def _warn_of_changes(self, run: Run, now: ModelState) -> None:
-        """Only warns, because a successful run may change a model on purpose, as by loading a part on first use."""
-        first = self._first = self._first or now
-        if not first.incomplete and not now.incomplete and now.values != first.values:
-            run.warn("model_changed", "an earlier gang changed a model in this process, which may affect this result: "
-                                      'undo the change in render, or set reuse = "never"')
+        """Only warns, once per change, because a successful run may change a model on purpose, as by a lazy load."""
+        previous, self._previous = self._previous or now, now
+        if not previous.incomplete and not now.incomplete and now.values != previous.values:
+            run.warn("model_changed", "an earlier gang changed a model in this process, which may affect this and later results: "
+                                      'undo the change in render, or set reuse = "never"; in-place writes count even if undone, '
+                                      "except through Tensor.data")
 
     def _compare_models(self, before: ModelState) -> None:
         """Retires the process instead of undoing a change, because the program may rely on it, as with `if not lora_loaded`."""
@@ -3758,7 +3759,7 @@ def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shar
     cache or accelerate's offloading, it logs that and closes the lane. To keep the lane warm, undo your changes in a `finally`
     block. An in-place operation such as `load_state_dict` counts even if it is undone, so write through `Tensor.data` instead.
 
-    What a successful `render` changes in a model stays, and later gangs get the warning `model_changed` if the comparison is
+    What a successful `render` changes in a model stays, and the next gang gets the warning `model_changed` if the comparison is
     complete. The program's other variables are not compared.
 
     A stop also closes the lane if the comparison is incomplete: with sparse tensors, with more than `GANGRUN_COMPARE_MIB`
