@@ -6,24 +6,33 @@ import (
 	"strings"
 )
 
+const (
+	shell       = `(a|ba|da|k|z)?sh`
+	interpreter = `(` + shell + `|python[\d.]*)( [-+]\S*( \w+)?)* -[a-zA-Z]*c[a-zA-Z]*`
+)
+
 var (
 	// beforeScript matches the arguments that precede an inline script, such as "bash -o pipefail -ec".
-	beforeScript = regexp.MustCompile(`(^|[/ ])((a|ba|da|k|z)?sh|python[\d.]*)( [-+]\S*( \w+)?)* -[a-zA-Z]*c[a-zA-Z]*( -\S*)*$`)
+	beforeScript = regexp.MustCompile(`(^|[/ ])` + interpreter + `( -\S*)*$`)
 	scriptParam  = regexp.MustCompile(`(["']?)\$\{gangd\.(GANGD_PARAM\w*)\}(["']?)`)
 	// beforeWord matches a script up to a word that is certainly outside quotes, comments and here documents.
 	beforeWord = regexp.MustCompile(`^([^'"\\\x60#<]|\\\n|'[^'\\]+'|"[^"\\\x60(]+")*[\s=(]$`)
 	plainWord  = regexp.MustCompile(`^[\pL\pN_.,:/=+@%-]*$`)
+	// reparses matches a script that may pass a quoted word to another interpreter.
+	reparses = regexp.MustCompile(`(^|[\n;&|(){!]|\b(if|then|else|do|time|command) )\s*eval\s|` +
+		`(^|[\s;&|(/])(ssh\s|su\s|` + interpreter + `\s)|\|\s*(\S*/)?` + shell + `(\s|$)`)
 )
 
 // CheckScriptParams refuses params that ExpandRunVariables would turn into code of an inline script in argv.
-// They must be plain words, unless the reference is quoted and they cannot end the quotes or expand.
+// They must be plain words, unless the reference is quoted, they cannot end the quotes or expand, and
+// the script does not parse them again.
 func CheckScriptParams(argv []string, values map[string]string) error {
 	for i, arg := range argv {
 		for _, at := range scriptParam.FindAllStringSubmatchIndex(arg, -1) {
 			quote, name := arg[at[2]:at[3]], arg[at[4]:at[5]]
 			value := values[name]
 			if quote != "" && quote == arg[at[6]:at[7]] {
-				if !strings.ContainsAny(value, quote+"$`\\") && beforeWord.MatchString(arg[:at[0]]) {
+				if !strings.ContainsAny(value, quote+"$`\\") && beforeWord.MatchString(arg[:at[0]]) && !reparses.MatchString(arg) {
 					continue
 				}
 				value = strings.ReplaceAll(value, " ", "")
