@@ -1,59 +1,119 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
-func TestTenantCode_CannotAlterNomadsDirectories(t *testing.T) {
+// withTenantCode runs a test for both kinds of lane that run tenants' code. open starts the lane.
+func withTenantCode(t *testing.T, test func(l *lab, task *plugin.TaskConfig, open func())) {
 	for name, c := range map[string]struct{ config, user, runAs string }{
 		"run_as":     {config: runAsTenant, runAs: ids(acmeID)},
 		"fixed user": {config: `allow_overrides = ["args"]`, user: "nobody"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			task, other := l.shell("nomad-dirs", "true", c.config), l.reachable(l.task("other", ""))
+			task := l.shell("nomad-dirs", "true", c.config)
 			task.User = c.user
-			shared := filepath.Join(task.AllocDir, "alloc")
-			startNomad := func() {
-				for _, dir := range []string{shared, shared + "/logs", shared + "/data", shared + "/tmp"} {
-					l.must(os.MkdirAll(dir, 0o777))
-					l.must(os.Chmod(dir, 0o777))
-					l.must(os.Chown(dir, 65534, 65534))
-				}
-			}
-			startNomad()
-			for _, dir := range []string{task.TaskDir() + "/secrets", task.TaskDir() + "/tmp"} {
-				l.must(os.MkdirAll(dir, 0o777))
-				l.must(os.Chmod(dir, 0o777))
-				l.must(os.Chown(dir, 65534, 65534))
-			}
-			l.must(os.WriteFile(shared+"/data/artifact", []byte("kept"), 0o644))
-			l.openFor(task, l.tenantRun(c.runAs))
-			l.await("that the lane is ready", isReady)
-			startNomad()
-			l.must(os.WriteFile(task.TaskDir()+"/secrets/api.sock", nil, 0o666))
+			l.startNomad(task, "first")
+			test(l, &task, func() {
+				l.openFor(task, l.tenantRun(c.runAs))
+				l.await("that the lane is ready", isReady)
+			})
+		})
+	}
+}
 
-			const ordinary = "rmdir tmp; cp ../alloc/data/artifact local/own; for d in . tmp data; do ln local/own ../alloc/$d; done; " +
-				"cp local/own secrets; cat secrets/own; rm secrets/own"
-			if out := l.inLane(task, ordinary); out != "kept" {
-				t.Errorf("ordinary use: %s", out)
+// startNomad changes a task's files as a Nomad client does when it starts.
+func (l *lab) startNomad(task plugin.TaskConfig, token string) {
+	for _, name := range []string{"../alloc", "../alloc/logs", "../alloc/data", "../alloc/tmp", ".", "local", "tmp", "secrets", "private"} {
+		dir := filepath.Join(task.TaskDir(), name)
+		l.must(errors.Join(os.MkdirAll(dir, 0o777), os.Chmod(dir, 0o777), os.Chown(dir, 65534, 65534)))
+	}
+	for _, name := range []string{"secrets/nomad_token", "private/vault_token"} {
+		file := filepath.Join(task.TaskDir(), name)
+		l.must(errors.Join(os.WriteFile(file, []byte(token), 0o644), os.Chown(file, 65534, -1)))
+	}
+}
+
+// requireUnchanged fails if f changes the identity, owner or mode of a path.
+func (l *lab) requireUnchanged(f func(), paths ...string) {
+	describe := func() (text string) {
+		for _, path := range paths {
+			var s unix.Stat_t
+			l.must(unix.Lstat(path, &s))
+			text += fmt.Sprintf("%s: inode %d, owner %d:%d, mode %o\n", path, s.Ino, s.Uid, s.Gid, s.Mode)
+		}
+		return text
+	}
+	before := describe()
+	f()
+	if after := describe(); after != before {
+		l.t.Errorf("before:\n%safter:\n%s", before, after)
+	}
+}
+
+func TestTenantCode_CannotAlterNomadsDirectories(t *testing.T) {
+	withTenantCode(t, func(l *lab, task *plugin.TaskConfig, open func()) {
+		other := l.reachable(l.task("other", ""))
+		open()
+		l.startNomad(*task, "renewed")
+		l.must(os.WriteFile(task.AllocDir+"/alloc/logs/log", nil, 0o644))
+		l.requireInLane(*task,
+			"! rmdir ../alloc/data && ! mv ../alloc/tmp old && ! mv ../alloc/logs old && ! touch ../alloc/logs/new",
+			"! rm -f secrets/nomad_token && ! mv private/vault_token old",
+			"! touch "+other.TaskDir()+"/local/new",
+			`grep renewed secrets/nomad_token && test "$(ls ../alloc/logs)" = log`,
+			"rmdir tmp && touch local/own secrets/own && rm secrets/own",
+			"for d in . tmp data; do ln local/own ../alloc/$d || exit; done", // like rename, this needs one mount
+		)
+		l.must(os.Rename(task.AllocDir+"/alloc/data", task.AllocDir+"/spooled")) // as for partial output
+		_, err := os.Stat(task.AllocDir + "/spooled/own")
+		l.must(err)
+	})
+}
+
+// With fs.protected_regular, a sticky bit would keep Nomad from renewing a token that belongs to the task's user.
+func TestTenantCode_TaskDirectoryKeepsItsPermissions(t *testing.T) {
+	withTenantCode(t, func(l *lab, task *plugin.TaskConfig, open func()) {
+		dir := task.TaskDir()
+		l.requireUnchanged(open, dir, dir+"/local", dir+"/tmp", dir+"/secrets", dir+"/private", dir+"/secrets/nomad_token")
+	})
+}
+
+// `nomad alloc fs` recognizes secrets only by their paths.
+func TestTenantCode_SecretsHaveNoOtherPath(t *testing.T) {
+	withTenantCode(t, func(l *lab, task *plugin.TaskConfig, open func()) {
+		open()
+		got := slices.DeleteFunc(regularFiles(task.AllocDir), func(path string) bool { return !strings.HasSuffix(path, "_token") })
+		slices.Sort(got)
+		if want := []string{task.TaskDir() + "/private/vault_token", task.TaskDir() + "/secrets/nomad_token"}; !slices.Equal(got, want) {
+			l.t.Errorf("the tokens are at %q, want %q", got, want)
+		}
+	})
+}
+
+func TestTenantCode_VolumesStayVisibleAndKeepTheirOwner(t *testing.T) {
+	for _, targets := range [][]string{{"local", "tmp", "secrets", "private", "../x", "../alloc/data", "../alloc/logs"}, {"../alloc"}} {
+		withTenantCode(t, func(l *lab, task *plugin.TaskConfig, open func()) {
+			volume := l.hostDir()
+			l.must(errors.Join(os.Chown(volume, globexID, globexID), os.WriteFile(volume+"/file", nil, 0o644)))
+			for _, target := range targets {
+				task.Mounts = append(task.Mounts, plugin.TaskMount{HostPath: volume, TaskPath: target, ReadOnly: target == "private"})
 			}
-			l.inLane(task, "cd ../alloc; mv data old")
-			if entries, _ := os.ReadDir(shared); len(entries) != 3 || entries[0].Name() != "data" {
-				t.Errorf("the lane changed Nomad's alloc to %v", entries)
-			}
-			for _, script := range []string{"rm -f secrets/api.sock", "mv secrets old", "touch ../alloc/logs/new", "touch " + other.TaskDir() + "/local/new"} {
-				if got := l.inLane(task, script+" 2>/dev/null || echo refused"); got != "refused" {
-					t.Errorf("%s was not refused: %s", script, got)
-				}
-			}
+			l.requireUnchanged(open, volume)
+			l.requireInLane(*task, "ls "+strings.Join(targets, "/file ")+"/file")
 		})
 	}
 }

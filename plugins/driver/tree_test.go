@@ -33,6 +33,7 @@ func (l *lab) volumeTask(config string) (plugin.TaskConfig, string) {
 		allow_volumes = ["data:rw"]`)
 	c.Mounts = []plugin.TaskMount{{HostPath: volume, TaskPath: gang.VolumePath("data")}}
 	l.must(os.MkdirAll(filepath.Join(c.TaskDir(), "secrets"), 0o755))
+	l.must(errors.Join(os.MkdirAll(c.AllocDir+"/alloc/data", 0o777), os.Chmod(c.AllocDir+"/alloc/data", 0o777)))
 	return c, volume
 }
 
@@ -77,6 +78,7 @@ func TestTree_ExecDriver(t *testing.T) {
 		"cd "+host+" && ls a/ro/wait a/ro/inner/wait existing/wait private/cache/wait nfs/wait",
 		"cd "+host+" && ! touch a/ro/wait && ! touch lost && ! touch /lost && ! ls private/secret && ! touch /alloc/logs/x",
 		"touch /tree-data/result /local/a /alloc/a /tmp/a",
+		"ln local/a ../alloc/data && ln /alloc/a /alloc/data/b",
 		"ln $NOMAD_TASK_DIR/a local/b", // like rename, this needs one mount
 		"unshare --user true",          // as Apptainer does
 	)

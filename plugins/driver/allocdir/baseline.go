@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -25,10 +24,10 @@ type Baseline struct {
 	entries map[string]fileState
 }
 
-// fileState changes whenever a file does. For a directory, it ignores the entries, and the owner, which GiveTaskDirs changes.
+// fileState changes whenever a file does. For a directory, it ignores the entries.
 type fileState struct {
 	device, inode  uint64
-	mode, gid      uint32
+	mode, uid, gid uint32
 	changed        unix.Timespec
 	attributeBytes int
 }
@@ -38,7 +37,7 @@ func stateOf(path string) (s fileState, err error) {
 	if err := unix.Lstat(path, &stat); err != nil {
 		return s, &fs.PathError{Op: "lstat", Path: path, Err: err}
 	}
-	if s = (fileState{device: stat.Dev, inode: stat.Ino, mode: stat.Mode, gid: stat.Gid}); s.isDir() {
+	if s = (fileState{device: stat.Dev, inode: stat.Ino, mode: stat.Mode, uid: stat.Uid, gid: stat.Gid}); s.isDir() {
 		s.attributeBytes, _ = unix.Llistxattr(path, nil) // some file systems have none
 	} else {
 		s.changed = stat.Ctim
@@ -55,12 +54,6 @@ func (d Dir) NewBaseline(task string, volumes []string) (*Baseline, error) {
 	}
 	top := filepath.Clean(string(d))
 	b := &Baseline{dir: Dir(top), opaque: append(volumes, d.Logs(), filepath.Join(top, privateName)), entries: make(map[string]fileState)}
-	if d.separated(task) {
-		task = filepath.Join(ranksName, task)
-		for _, path := range volumes {
-			b.opaque = append(b.opaque, d.OfRanks().join(strings.TrimPrefix(path, top)))
-		}
-	}
 	ofNomad := []string{filepath.Join(top, task, "secrets"), filepath.Join(top, task, "private")} // each is a tmpfs
 	return b, filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
 		switch opaque := slices.Contains(b.opaque, path); {

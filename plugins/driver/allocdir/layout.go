@@ -12,7 +12,6 @@ const (
 	sharedName  = "alloc"
 	logsName    = "logs"
 	privateName = ".gangd"
-	ranksName   = ".gangd-ranks"
 )
 
 // Directories in privateName.

@@ -20,17 +20,11 @@ func (d Dir) Purge(task string) error {
 	if d == "" || task == "" {
 		return nil
 	}
-	if d.separated(task) {
-		if err := d.exchange(task); err != nil {
-			return err
-		}
-	}
 	top := string(d)
 	return errors.Join(
 		emptyBelow(top, filepath.Join(task, "secrets"), ""), // a tmpfs
 		emptyBelow(top, task, ""),
 		emptyBelow(top, sharedName, logsName),
-		RemoveAll(top, ranksName),
 		RemoveAll(top, privateName),
 	)
 }

@@ -37,11 +37,7 @@ type resetter struct {
 
 // remember records the lane's files before its first gang.
 func (r *resetter) remember(c lane.Config) {
-	if c.SeparatesAllocDir() {
-		if r.err = c.AllocDir.Separate(c.TaskName, c.MountTargets()); r.err != nil {
-			return // the isolation hook fails too
-		}
-	}
+	_ = c.AllocDir.ProtectLogs(c.MountTargets()) // it changes permissions; the isolation hook repeats it, and logs a failure
 	r.baseline, r.err = c.AllocDir.NewBaseline(c.TaskName, c.MountTargets())
 }
 

@@ -1,7 +1,6 @@
 package lane
 
 import (
-	"os"
 	"path/filepath"
 	"time"
 
@@ -189,11 +188,6 @@ func (c Config) Resettable() bool {
 
 // Wrapped reports whether the program runs in an image or behind a launcher.
 func (c Config) Wrapped() bool { return c.LauncherLen > 0 || c.Container != nil }
-
-// SeparatesAllocDir reports whether the ranks may run tenants' code, and so must not reach the directories that Nomad changes as root.
-func (c Config) SeparatesAllocDir() bool {
-	return (c.RunAsTenant || c.Overrides != nil) && os.Geteuid() == 0
-}
 
 // MountTargets returns the paths of the task's mounts.
 func (c Config) MountTargets() (paths []string) {

@@ -112,7 +112,7 @@ func (v Isolation) cover(sources map[string]*os.File) error {
 		errs = append(errs, mount("tmpfs", dir, "tmpfs", flags, "mode=755"))
 	}
 	for _, b := range v.Replace {
-		errs = append(errs, mount(descriptorPath(sources[b.Source]), b.Target, "", unix.MS_BIND|unix.MS_REC, ""))
+		errs = append(errs, mount(descriptorPath(sources[b.Source]), b.Target, "", unix.MS_BIND, ""))
 	}
 	if v.ownSharedMemory {
 		errs = append(errs, mount("tmpfs", sharedMemoryDir, "tmpfs", flags, "mode=1777"))

@@ -24,6 +24,33 @@ func (s *Spawner) Hide(dir string) error {
 	return s.inNewNamespace(func() error { return unix.Mount("tmpfs", dir, "tmpfs", unix.MS_RDONLY, "mode=755") })
 }
 
+// Pin keeps later children from deleting, renaming or replacing those of the paths that exist. It needs CAP_SYS_ADMIN.
+// A child that can create a user namespace can evade it.
+//
+// Linux refuses these changes to a file that is a mount point anywhere in the caller's namespace. Mounts at the
+// paths themselves would make rename(2) into them fail, so they are hidden under the directory cover, which
+// keeps its content. A container gets them with that directory.
+func (s *Spawner) Pin(paths []string, cover string) error {
+	return s.inNewNamespace(func() error {
+		content, err := os.OpenFile(cover, unix.O_PATH, 0)
+		if err != nil {
+			return err
+		}
+		defer content.Close()
+		var errs []error
+		for _, path := range paths {
+			err := unix.Mount(filepath.Dir(path), cover, "", unix.MS_BIND, "")
+			if alias := filepath.Join(cover, filepath.Base(path)); err == nil {
+				err = unix.Mount(alias, alias, "", unix.MS_BIND, "")
+			}
+			if err != nil && !errors.Is(err, unix.ENOENT) {
+				errs = append(errs, fmt.Errorf("pin %s: %w", path, err))
+			}
+		}
+		return errors.Join(append(errs, unix.Mount(descriptorPath(content), cover, "", unix.MS_BIND, ""))...)
+	})
+}
+
 func bindReadOnly(dir string) error {
 	if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
 		return err

@@ -20,10 +20,13 @@ func (t *task) purge(log hclog.Logger) {
 	if _, err := spool.Keep(t.allocDir, t.dir); err != nil { // a keeper that was killed has not done so
 		log.Warn("failed to keep a closed lane's partial output", "dir", t.allocDir, "error", err)
 	}
+	_ = t.allocDir.Restrict(nil) // Nomad may have removed the directory
+	if err := t.allocDir.ClearMountPoints(t.name); err != nil {
+		log.Warn("failed to clear the paths that Nomad unmounts", "dir", t.allocDir, "error", err)
+	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = t.allocDir.Restrict(nil) // Nomad may have removed the directory
 		if err := t.dir.RemoveSharedMemory(); err != nil {
 			log.Warn("failed to free a closed lane's shared memory", "error", err)
 		}

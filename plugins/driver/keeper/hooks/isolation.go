@@ -1,7 +1,6 @@
 package hooks
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,10 +49,17 @@ func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.L
 		}
 		d.TempDirs = hostTempDirs
 		env["HOME"], env["USER"], env["LOGNAME"] = account.home, account.name, account.name
+	} else if d.Lane.Overrides != nil && os.Geteuid() == 0 {
+		if err := h.confineFixedUser(d); err != nil {
+			return fmt.Errorf("hide other allocations from the ranks, which needs CAP_SYS_ADMIN: %w", err)
+		}
 	}
-	if d.Lane.SeparatesAllocDir() {
-		if err := h.protectNomad(d); err != nil {
-			return fmt.Errorf("protect Nomad's directories from the ranks, which needs CAP_SYS_ADMIN: %w", err)
+	if dir := d.Lane.AllocDir; d.Lane.RunAsTenant || d.Lane.Overrides != nil {
+		// Nomad resets the permissions when it restarts, and the mounts bind only this lane, so both are needed.
+		err := errors.Join(dir.ProtectLogs(d.Lane.MountTargets()),
+			h.Spawner.Pin(dir.Rewritten(d.Lane.TaskName), dir.Logs()), h.Spawner.MountReadOnly(dir.Logs()))
+		if err != nil {
+			d.Log.Warn("failed to protect Nomad's files from the ranks", "error", err)
 		}
 	}
 	if a.Again && os.Geteuid() == 0 { // they hold the output of earlier gangs
@@ -65,29 +71,19 @@ func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.L
 	return nil
 }
 
-// protectNomad keeps tenants' code from the world-writable directories in which Nomad and other tasks act as root.
-func (h Isolation) protectNomad(d *launch.LaneDraft) error {
-	dir := d.Lane.AllocDir
-	if !d.Lane.RunAsTenant { // a tenant's view includes this one
-		view := ownAllocation(d)
-		if err := h.Spawner.Cover(view); err != nil {
-			return err
-		}
-		d.HiddenDirs = view.Hide
+// confineFixedUser keeps tenants' code from the world-writable directories of other tasks, which may run as root.
+func (h Isolation) confineFixedUser(d *launch.LaneDraft) error {
+	view := ownAllocation(d)
+	if err := h.Spawner.Cover(view); err != nil {
+		return err
 	}
-	if !d.Lane.RunAsTenant && d.Lane.Container == nil { // a container's user namespace has the same effect
+	d.HiddenDirs = view.Hide
+	if d.Lane.Container == nil { // a container's user namespace has the same effect
 		if err := h.Spawner.Confine(); err != nil {
 			d.Log.Warn("the ranks can control all processes of their user: use run_as, or an account that nothing else uses", "error", err)
 		}
 	}
-	err := dir.Separate(d.Lane.TaskName, d.Lane.MountTargets())
-	if err == nil && d.Task.User != nil {
-		err = dir.GiveTaskDirs(d.Lane.TaskName, d.Task.User.UID)
-	}
-	if err != nil {
-		return err
-	}
-	return cmp.Or(h.Spawner.Cover(dir.View(d.Lane.MountTargets())), h.Spawner.MountReadOnly(dir.Logs()))
+	return nil
 }
 
 // becomeTenant gives the lane to the user of the gang that it was opened for.

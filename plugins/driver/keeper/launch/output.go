@@ -13,14 +13,7 @@ func (c *Config) OutputDirs() []taskdir.OutputDir { return c.d.OutputDirs() }
 func (d *RunDraft) OutputDirs() []taskdir.OutputDir {
 	dirs := []taskdir.OutputDir{d.outputDir(d.Task.Path, taskdir.RunOutput(d.Run), "")}
 	if d.Overrides.Jobspec != nil {
-		data := d.outputDir(string(d.Lane.AllocDir), "alloc/data", ".alloc-data")
-		if d.Lane.SeparatesAllocDir() {
-			if !d.Lane.SeesMounts() { // the ranks may see either
-				dirs = append(dirs, data)
-			}
-			data.Base = string(d.Lane.AllocDir.OfRanks())
-		}
-		dirs = append(dirs, data)
+		dirs = append(dirs, d.outputDir(string(d.Lane.AllocDir), "alloc/data", ".alloc-data"))
 	}
 	if d.Project != nil && !d.Lane.Resident() { // a runner names its own results
 		changes := d.outputDir(d.Task.Path, taskdir.Files, ".project")
