@@ -67,6 +67,18 @@ func (e *Engine) Preempting(id gang.ID) bool {
 	return w != nil && w.plan != nil
 }
 
+// Occupies reports whether a started gang has a member on a node.
+func (e *Engine) Occupies(id gang.ID, node string) bool {
+	if r := e.runs.byID[id]; r != nil {
+		for _, s := range r.seats {
+			if s != nil && s.Node.ID == node {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Vacancy is room for one member on a node, now or later.
 type Vacancy struct {
 	Node *cluster.Node

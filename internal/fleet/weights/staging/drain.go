@@ -18,44 +18,65 @@ const drainAfter = 10 * time.Minute
 // steady stream of them would keep the caches full forever.
 //
 // There is one at a time. It lasts for a quarter of its gang's wait so far, and so eventually outlasts any
-// run. If it fails, none follows for three times as long, which bounds the harm to other tenants.
+// run. If it fails, its gang and the nodes that are still full pause for three times as long.
 type drain struct {
 	gang gang.ID
+	*pinned
 	// nodes is empty between drains.
-	nodes              []string
-	began, until, next time.Time
+	nodes        []string
+	perNode      int
+	began, until time.Time
 }
 
-// drainFor starts or continues a drain for a backlog's first gang, and reports whether it did.
-func (s *Stager) drainFor(now time.Time, b *scheduler.Backlog, r placement.Request, slots []slot) bool {
+// drainPause keeps a node from being drained, except for a gang that was queued earlier than the last one.
+type drainPause struct{ queued, until time.Time }
+
+// drainFor starts or continues a drain for a backlog's first gang. If untried nodes would suit
+// the gang, it marks the full ones unavailable instead of starting one.
+func (s *Stager) drainFor(now time.Time, b *scheduler.Backlog, r placement.Request, slots []slot) {
 	d, g := &s.drain, s.gangs[b.Gangs[0]]
-	waited := now.Sub(g.queued)
-	if len(d.nodes) == 0 && !now.Before(d.next) && waited >= drainAfter && !b.OverQuota && !fits(slots, r, arriving) {
-		if nodes := s.nodesToDrain(g.pins, r, slots); len(nodes) > 0 {
-			*d = drain{gang: b.Gangs[0], nodes: nodes, began: now, until: now.Add(waited / 4)}
+	if waited := now.Sub(g.queued); waited >= drainAfter && !b.OverQuota && !fits(slots, r, arriving) {
+		untried := slices.Clone(slots)
+		for i, c := range slots {
+			if s.cacheFull(c.Node.ID, g.pins) {
+				untried[i].locality = unavailable
+			}
+		}
+		if fits(untried, r, remote) {
+			copy(slots, untried)
+		} else if len(d.nodes) == 0 && !now.Before(g.nextDrain) {
+			*d = drain{gang: b.Gangs[0], pinned: g, nodes: s.nodesToDrain(g, r, slots), perNode: r.PerNode, began: now, until: now.Add(waited / 4)}
 		}
 	}
-	if len(d.nodes) == 0 || d.gang != b.Gangs[0] {
-		return false
+	if d.gang != b.Gangs[0] || d.perNode != r.PerNode {
+		return
 	}
 	for _, node := range d.nodes {
+		if !slices.ContainsFunc(slots, func(c slot) bool { return c.Node.ID == node }) {
+			d.gang = "" // the next survey ends it
+		}
 		for _, pin := range g.pins {
 			s.Want(now, node, pin)
 		}
 	}
-	return true
+}
+
+func (s *Stager) cacheFull(node string, pins gang.Pins) bool {
+	return slices.ContainsFunc(pins, func(p gang.Pin) bool { return s.tree.CacheFull(node, p.Digest) })
 }
 
 // nodesToDrain chooses the nodes whose runs end first, among those that have the pins or lack only room for them.
-func (s *Stager) nodesToDrain(pins gang.Pins, r placement.Request, slots []slot) (nodes []string) {
+func (s *Stager) nodesToDrain(g *pinned, r placement.Request, slots []slot) (nodes []string) {
 	var candidates []slot
 	for i, c := range slots {
 		if i+1 < len(slots) && slots[i+1].Node == c.Node {
 			continue // a node's last vacancy is its latest
 		}
+		if p, paused := s.paused[c.Node.ID]; paused && !g.queued.Before(p.queued) {
+			continue
+		}
 		capacity, _ := s.tree.Capacity(c.Node.ID)
-		full := func(p gang.Pin) bool { return s.tree.CacheFull(c.Node.ID, p.Digest) }
-		if c.price = c.FreeIn; c.locality <= arriving || capacity >= pins.Bytes() && slices.ContainsFunc(pins, full) {
+		if c.price = c.FreeIn; c.locality <= arriving || capacity >= g.pins.Bytes() && s.cacheFull(c.Node.ID, g.pins) {
 			candidates = append(candidates, c)
 		}
 	}
@@ -66,25 +87,25 @@ func (s *Stager) nodesToDrain(pins gang.Pins, r placement.Request, slots []slot)
 }
 
 // updateDrain withholds the drained nodes from other versions, or returns them. It exempts the versions
-// of gangs that are ahead or preempting. It returns those of the drain's gang, which may evict any other.
-func (s *Stager) updateDrain(now time.Time, pending []gang.ID) (urgent []string) {
+// of gangs that are ahead or preempting.
+func (s *Stager) updateDrain(now time.Time, pending []gang.ID) {
+	maps.DeleteFunc(s.paused, func(_ string, p drainPause) bool { return !now.Before(p.until) })
 	d := &s.drain
 	if len(d.nodes) == 0 {
-		return nil
+		return
 	}
+	full := slices.DeleteFunc(slices.Clone(d.nodes), func(node string) bool { l, _ := s.locate(now, node, d.pins); return l == onDisk })
 	at := slices.IndexFunc(s.backlogs, func(b *scheduler.Backlog) bool { return b.Gangs[0] == d.gang })
-	active, exempt := at >= 0 && now.Before(d.until), make(map[string]bool)
 	ahead := slices.DeleteFunc(pending, func(id gang.ID) bool { return !s.engine.Preempting(id) })
 	for _, b := range s.backlogs[:at+1] {
 		if stuck := b.Constrained && s.gangs[b.Gangs[0]].unplaceable; !b.OverQuota && !stuck {
 			ahead = append(ahead, b.Gangs[0])
 		}
 	}
+	active, exempt := at >= 0 && slices.Contains(ahead, d.gang) && len(full) > 0 && now.Before(d.until), make(map[string]bool)
 	for _, id := range ahead {
 		for _, pin := range s.gangs[id].pins {
-			if exempt[pin.Digest] = true; id == d.gang {
-				urgent = append(urgent, pin.Digest)
-			}
+			exempt[pin.Digest] = true
 		}
 	}
 	for _, digest := range slices.Sorted(maps.Keys(s.versions)) {
@@ -96,11 +117,15 @@ func (s *Stager) updateDrain(now time.Time, pending []gang.ID) (urgent []string)
 			}
 		}
 	}
-	if !active {
-		d.nodes, d.next = nil, now.Add(3*now.Sub(d.began))
+	if active {
+		return
 	}
-	if state := s.state(d.gang); state == gang.Launching || state == gang.Running || s.engine.Preempting(d.gang) {
-		d.next = now
+	next := now.Add(3 * now.Sub(d.began))
+	for _, node := range full {
+		s.paused[node] = drainPause{d.queued, next}
 	}
-	return urgent
+	if !now.Before(d.until) {
+		d.nextDrain = next
+	}
+	*d = drain{}
 }

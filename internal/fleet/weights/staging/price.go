@@ -123,9 +123,7 @@ func (s *Stager) stageSize(now time.Time, b *scheduler.Backlog, r placement.Requ
 		}
 		slots = append(slots, next)
 	}
-	if s.drainFor(now, b, r, slots) {
-		return noObstacle
-	}
+	s.drainFor(now, b, r, slots)
 	switch due := func(id gang.ID) bool { return !now.Before(s.gangs[id].nextRound) }; {
 	case !fits(slots, r, unavailable):
 		return notWeights

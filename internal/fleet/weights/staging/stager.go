@@ -33,6 +33,7 @@ type Engine interface {
 	Cluster() *cluster.Cluster
 	Waits(gang.ID) bool
 	Preempting(gang.ID) bool
+	Occupies(id gang.ID, node string) bool
 	Backlogs([]gang.ID) []*scheduler.Backlog
 	Vacancies(*scheduler.Backlog, placement.Request, time.Time) []scheduler.Vacancy
 }
@@ -59,6 +60,7 @@ type Stager struct {
 	// joined are nodes that have connected with an empty cache since the last survey.
 	joined []string
 	drain  drain
+	paused map[string]drainPause
 }
 
 // pinned is a gang that has not ended.
@@ -70,6 +72,7 @@ type pinned struct {
 	// Each round of downloads for it doubles the time until the next.
 	rounds    int
 	nextRound time.Time
+	nextDrain time.Time
 	obstacle  obstacle
 	// unplaceable is set if no nodes would suit it, even with its weights.
 	unplaceable bool
@@ -80,9 +83,10 @@ type version struct {
 	pin      gang.Pin
 	lastUsed time.Time
 	tags     map[string]int64 // of its repository
-	// gpus and summary are as of the last survey.
-	gpus    int
-	summary tree.Summary
+	// launching, gpus and summary are as of the last survey.
+	launching []gang.ID
+	gpus      int
+	summary   tree.Summary
 	// waited sums the time that gangs have queued for its nodes since it was last given more.
 	waited time.Duration
 	// withheld is set while its node set lacks the nodes of the drain.
@@ -94,7 +98,8 @@ type version struct {
 func New(engine Engine, settings weights.Settings, state func(gang.ID) gang.State) *Stager {
 	s := &Stager{engine: engine, state: state, gangs: make(map[gang.ID]*pinned), versions: make(map[string]*version)}
 	s.tags, s.Lacks = make(map[string]map[string]int64), func(string, gang.Pin) string { return "" }
-	s.tree = tree.New(settings, tree.Hooks{Ready: s.readyChanged, Busy: func(id string) bool {
+	s.paused = make(map[string]drainPause)
+	s.tree = tree.New(settings, tree.Hooks{Needed: s.launchesOn, Ready: s.readyChanged, Busy: func(id string) bool {
 		n := engine.Cluster().Node(id)
 		return n != nil && n.Used() != 0
 	}})
@@ -107,6 +112,12 @@ func (s *Stager) Tree() *tree.Planner { return s.tree }
 // Want is the Want of the tree, but skips a node that cannot use the version.
 func (s *Stager) Want(now time.Time, node string, pin gang.Pin) bool {
 	return s.Lacks(node, pin) == "" && s.tree.Want(now, node, pin.Digest, pin.Bytes)
+}
+
+// launchesOn protects a version until its lane holds it. Protecting it on every node would let a stream of launches defeat a drain.
+func (s *Stager) launchesOn(node, digest string) bool {
+	v := s.versions[digest]
+	return v != nil && slices.ContainsFunc(v.launching, func(id gang.ID) bool { return s.engine.Occupies(id, node) })
 }
 
 func setName(digest string) string { return "weights/" + digest }
@@ -219,16 +230,17 @@ func (s *Stager) survey(now time.Time, out *Result) {
 			}
 		}
 	}
-	s.tree.Prioritize(append(s.updateDrain(now, pending), urgent...))
+	s.tree.Prioritize(urgent)
+	s.updateDrain(now, pending)
 	s.prefetchOnJoined(now)
 	s.surveyed, s.nextSurvey = now, now.Add(max(surveyInterval, time.Duration(len(s.gangs))*surveyPerGang))
 }
 
 // countGangs forgets the gangs that have ended. It returns the pending ones, and the versions
-// of those that are launching or preempting, whose lanes may not hold them yet.
-func (s *Stager) countGangs(now time.Time) (pending []gang.ID, launching []string) {
+// of those that are preempting.
+func (s *Stager) countGangs(now time.Time) (pending []gang.ID, preempting []string) {
 	for _, v := range s.versions {
-		v.gpus = 0
+		v.gpus, v.launching = 0, nil
 	}
 	s.arrivals = slices.DeleteFunc(s.arrivals, func(id gang.ID) bool {
 		g, state := s.gangs[id], s.state(id)
@@ -239,17 +251,18 @@ func (s *Stager) countGangs(now time.Time) (pending []gang.ID, launching []strin
 		if state == gang.Queued {
 			pending = append(pending, id)
 		}
-		starting := state == gang.Launching || state == gang.Queued && s.engine.Preempting(id)
 		for _, pin := range g.pins {
 			v := s.versions[pin.Digest]
 			v.gpus, v.lastUsed = v.gpus+g.gpus, now
-			if starting {
-				launching = append(launching, pin.Digest)
+			if state == gang.Launching {
+				v.launching = append(v.launching, id)
+			} else if state == gang.Queued && s.engine.Preempting(id) {
+				preempting = append(preempting, pin.Digest)
 			}
 		}
 		return false
 	})
-	return pending, launching
+	return pending, preempting
 }
 
 // summarize forgets unused versions, and returns those whose description has changed noticeably.

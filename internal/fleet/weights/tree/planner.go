@@ -32,6 +32,8 @@ type Node struct {
 type Hooks struct {
 	// Busy reports whether a node runs a gang.
 	Busy func(node string) bool
+	// Needed, if set, reports whether a node must keep a version whatever its urgency.
+	Needed func(node, digest string) bool
 	// Ready is called when a node gains or loses a complete copy.
 	Ready func(node, digest string, ready bool)
 }
@@ -193,7 +195,7 @@ func (p *Planner) order(h *host) weights.Order {
 			f.Source.Ticket = weights.Ticket(peer.report.Secret, digest)
 		}
 		for _, other := range digests {
-			if p.compareUrgency(other, digest) < 0 {
+			if p.compareUrgency(other, digest) < 0 || other != digest && p.hooks.Needed != nil && p.hooks.Needed(h.ID, other) {
 				f.Keep = append(f.Keep, other)
 			}
 		}
