@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -220,7 +221,7 @@ func TestScrub_DiscardsOnlyDamagedFiles(t *testing.T) {
 	wantUsable(t, c, true, m)
 
 	var discarded string
-	if c.Scrub(t.Context(), func(path string) { discarded += path }); discarded != "dir/1" || lease.CheckDiscards() == nil {
+	if c.Scrub(t.Context(), func(path string, _ error) { discarded += path }); discarded != "dir/1" || lease.CheckDiscards() == nil {
 		t.Errorf("discarded %q; the lane learns: %v", discarded, lease.CheckDiscards())
 	}
 	wantUsable(t, c, false, m)
@@ -253,4 +254,18 @@ func TestADeletedCacheIsRebuilt(t *testing.T) {
 	fill(t, c, m, 7)
 	must(t, os.RemoveAll(dir))
 	fill(t, c, m, 7)
+}
+
+func TestScrub_SkipsFilesThatItCannotOpen(t *testing.T) {
+	c, m := open(t, t.TempDir(), 0), newModel("one")
+	fill(t, c, m, 3)
+	var limit syscall.Rlimit
+	var reported error
+	must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
+	must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max}))
+	c.Scrub(t.Context(), func(_ string, err error) { reported = err })
+	must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
+	if wantUsable(t, c, true, m); !errors.Is(reported, syscall.EMFILE) {
+		t.Errorf("reported %v", reported)
+	}
 }

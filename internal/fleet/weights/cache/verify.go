@@ -2,11 +2,15 @@ package cache
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/gangd/gangd/internal/retry"
@@ -32,17 +36,43 @@ func (c *Cache) Verify(ctx context.Context, digest string) error {
 }
 
 // Scrub hashes every complete file, because a failing disk changes neither size nor time. It reads for a
-// tenth of the time, and calls discarded for each damaged file. Intact versions stay ready throughout.
-func (c *Cache) Scrub(ctx context.Context, discarded func(path string)) {
+// tenth of the time. It reports each file that it discards, with ErrRestart, or cannot check. Intact versions stay ready throughout.
+func (c *Cache) Scrub(ctx context.Context, report func(path string, err error)) {
 	for _, f := range read(c, func() []*file { return slices.Collect(maps.Values(c.files)) }) {
 		began, cached := time.Now(), func() bool { return c.files[f.id] == f }
-		if read(c, func() bool { return f.state == complete }) && errors.Is(c.rehash(ctx, f), ErrRestart) && read(c, cached) {
-			discarded(f.Path)
+		if !read(c, func() bool { return f.state == complete }) {
+			continue
+		}
+		// Discarding fails the runs that use the file, so it takes two bad reads, and an error such as EMFILE is not one.
+		differs, err := f.differs(ctx, c.dir.file(f.id))
+		if differs || errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.EIO) {
+			err = c.rehash(ctx, f)
+		}
+		if err != nil && ctx.Err() == nil && read(c, cached) {
+			report(f.Path, err)
 		}
 		if retry.Sleep(ctx, 9*time.Since(began)) != nil {
 			return
 		}
 	}
+}
+
+// differs reports whether the file at path is short or has a wrong hash. Unlike scan, it returns I/O errors.
+func (f *file) differs(ctx context.Context, path string) (differs bool, err error) {
+	content, err := os.Open(path)
+	if err != nil {
+		return false, err
+	}
+	defer content.Close()
+	for i := 0; i < len(f.Pieces) && !differs && ctx.Err() == nil; i++ {
+		offset, bytes := f.Piece(i)
+		hash := sha256.New()
+		if _, err := io.Copy(hash, io.NewSectionReader(content, offset, bytes)); err != nil {
+			return false, err
+		}
+		differs = hex.EncodeToString(hash.Sum(nil)) != f.Pieces[i]
+	}
+	return differs, ctx.Err()
 }
 
 // rehash discards a complete file if it is damaged, and then returns ErrRestart.

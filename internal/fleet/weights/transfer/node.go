@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
+	"errors"
 	"maps"
 	"net"
 	"net/http"
@@ -118,7 +119,11 @@ func (n *Node) opened() *cache.Cache {
 func (n *Node) scrub(ctx context.Context) {
 	for delay := firstScrub; retry.Sleep(ctx, delay) == nil; delay = scrubInterval {
 		if store := n.opened(); store != nil {
-			store.Scrub(ctx, func(path string) {
+			store.Scrub(ctx, func(path string, err error) {
+				if !errors.Is(err, cache.ErrRestart) {
+					n.cfg.Log.Warn("cannot check a file of the weights cache", "file", path, "error", err)
+					return
+				}
 				n.cfg.Log.Error("discarded a damaged file of the weights cache: check the disk and this node's recent results", "file", path)
 				n.wake()
 			})
