@@ -544,3 +544,30 @@ func TestPoolReclaim_AGangThatCrashesItsNodesEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestPoolReclaim_ANoticeRulesOutACrash(t *testing.T) {
+	// The notice of each reclaim comes early, late or never.
+	for _, notices := range []string{"eeeeen", "llllln", "nnnnnl"} {
+		w, spec := withPools(t, spotPool()), saver("production", 8, 8)
+		w.runSteps, spec.InfraRetries = 10_000, 1
+		g := w.core.gangs.Get(w.submit(spec))
+		for i, when := range notices {
+			w.deliver("spot", 1)
+			w.await(g.ID(), gang.Running)
+			if when == 'e' {
+				w.isSpot(w.nodes[i], &msg.SpotNotice{Left: time.Minute})
+			}
+			w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "killed"})
+			if when == 'l' {
+				w.isSpot(w.nodes[i], &msg.SpotNotice{Left: time.Minute})
+			}
+			w.powerOff(w.nodes[i])
+			w.markDown(i)
+			w.pass(time.Second)
+			w.await(g.ID(), gang.Queued)
+		}
+		if g.Failures() > 0 {
+			t.Errorf("%s: %d retries spent", notices, g.Failures())
+		}
+	}
+}

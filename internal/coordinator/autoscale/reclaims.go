@@ -34,6 +34,8 @@ type recentFailure struct {
 	attempt int
 	members gang.Placement
 	until   time.Time
+	// needsNotice is set once the gang has used up maxFreeCrashes.
+	needsNotice bool
 }
 
 // NewReclaims returns a Reclaims for the pools of scaler.
@@ -67,37 +69,41 @@ func (r *Reclaims) TakenNode(members gang.Placement) string {
 // Reclassify attributes a failure that would spend a retry to a reclaim, now or once one shows.
 // The checkpoint at startupStep does not count as progress.
 func (r *Reclaims) Reclassify(g *gangs.Gang, kind failure.Kind, why string, startupStep int) (failure.Kind, string) {
-	if kind.Verdict().Response != failure.Retry || r.mayCrashNodes(g, startupStep) {
+	if kind.Verdict().Response != failure.Retry {
 		return kind, why
-	}
-	if node := r.TakenNode(g.Members()); node != "" {
-		return failure.NodeReclaimed, gangs.ReclaimedWhy(node, why)
 	}
 	onSpot := func(m gang.Member) bool { p := r.pools.PoolOf(m.Node); return p != nil && p.Spot }
 	if slices.ContainsFunc(g.Members(), onSpot) {
-		r.watch(g)
+		r.watch(g, startupStep)
+	}
+	if node := r.TakenNode(g.Members()); node != "" && (r.noticed(g.Members()) || !mayCrashNodes(g, startupStep)) {
+		return failure.NodeReclaimed, gangs.ReclaimedWhy(node, why)
 	}
 	return kind, why
 }
 
-func (r *Reclaims) mayCrashNodes(g *gangs.Gang, startupStep int) bool {
+func (r *Reclaims) noticed(members gang.Placement) bool {
+	return slices.ContainsFunc(members, func(m gang.Member) bool { return r.nodes.Observe(m.Node).Noticed })
+}
+
+func mayCrashNodes(g *gangs.Gang, startupStep int) bool {
 	crashes, saved := 0, g.Newest()
 	for _, a := range g.Attempts() {
-		if a.Failure == string(failure.NodeReclaimed) && (saved == nil || saved.Attempt <= a.N || saved.Step == startupStep) {
+		if a.Failure == string(failure.NodeReclaimed) && !a.Noticed && (saved == nil || saved.Attempt <= a.N || saved.Step == startupStep) {
 			crashes++
 		}
 	}
-	return crashes >= maxFreeCrashes && !slices.ContainsFunc(g.Members(), func(m gang.Member) bool { return r.nodes.Observe(m.Node).Noticed })
+	return crashes >= maxFreeCrashes
 }
 
-func (r *Reclaims) watch(g *gangs.Gang) {
-	r.recent[g.ID()] = recentFailure{g.Attempt(), g.Members(), r.step.Now().Add(reclaimWindow)}
+func (r *Reclaims) watch(g *gangs.Gang, startupStep int) {
+	r.recent[g.ID()] = recentFailure{g.Attempt(), g.Members(), r.step.Now().Add(reclaimWindow), mayCrashNodes(g, startupStep)}
 }
 
 // Restore resumes the watch after a failover, when the pools of the nodes are not known yet.
 func (r *Reclaims) Restore(g *gangs.Gang) {
 	if g.State() == gang.Recovering && r.pools.Enabled() {
-		r.watch(g)
+		r.watch(g, 0)
 	}
 }
 
@@ -112,13 +118,19 @@ func (r *Reclaims) MayRefund(g *gangs.Gang) bool {
 func (r *Reclaims) Review() (decided []*gangs.Gang) {
 	for _, id := range step.SortedKeys(r.recent) {
 		f, g := r.recent[id], r.gangs.Get(id)
-		node := r.TakenNode(f.members)
+		node, noticed := r.TakenNode(f.members), r.noticed(f.members)
+		if f.needsNotice && !noticed {
+			node = ""
+		}
 		if node == "" && r.step.Now().Before(f.until) {
 			continue
 		}
 		delete(r.recent, id)
 		if g == nil || g.State().Terminal() {
 			continue
+		}
+		if noticed {
+			r.gangs.RecordNotice(g, f.attempt)
 		}
 		if node != "" {
 			r.gangs.Refund(g, f.attempt, node)

@@ -161,7 +161,7 @@ func (t *Table) RecordAttempt(g *Gang, why string, of *lanes.Lane) {
 	a.Failure, a.Party = string(g.failure), g.failure.Verdict().Party
 	if kept := g.rec.EndedAttempt(); kept != nil {
 		a.WrongFrom = max(a.WrongFrom, kept.WrongFrom)
-		a.Ended, a.Cause, a.For, a.Mode = kept.Ended, kept.Cause, kept.For, kept.Mode
+		a.Ended, a.Cause, a.For, a.Mode, a.Noticed = kept.Ended, kept.Cause, kept.For, kept.Mode, kept.Noticed
 	}
 	kept := a.Decided
 	if s := g.rec.Newest(); s != nil {

@@ -170,6 +170,15 @@ func (t *Table) Refund(g *Gang, attempt int, node string) {
 	}
 }
 
+// RecordNotice notes that a node of a failed attempt had a spot notice.
+func (t *Table) RecordNotice(g *Gang, attempt int) {
+	if i := slices.IndexFunc(g.rec.Attempts, func(a gang.Attempt) bool { return a.N == attempt }); i >= 0 {
+		rec := t.edit(g)
+		rec.Attempts = slices.Clone(rec.Attempts) // statuses share the slice
+		rec.Attempts[i].Noticed = true
+	}
+}
+
 // ReclaimedWhy is the stop reason of an attempt whose node was reclaimed.
 func ReclaimedWhy(node, symptom string) string {
 	return step.Clip(fmt.Sprintf("node %s was reclaimed: %s", node, symptom))
