@@ -25,13 +25,7 @@ func (ad *admitter) shareNodes(spec *gang.Spec, sets nodesets.Sets) error {
 
 // refuseUneven refuses a job that its nodes cannot run although they have enough GPUs. One that lacks nodes waits, as in Nomad.
 func (ad *admitter) refuseUneven(spec *gang.Spec, sets nodesets.Sets) error {
-	room := 0
-	for _, n := range ad.engine.Cluster().Nodes() {
-		if sets.Has(n.ID) && gang.GPUMatches(spec.GPU, n.Model) {
-			room += len(n.GPUs) / spec.GPUsPerNode
-		}
-	}
-	if room < spec.Members() {
+	if !ad.engine.FitsUnevenly(*spec, sets.Has) {
 		return nil
 	}
 	return gang.Unschedulable.Refuse("gpus", "the nodes that the job may use have enough GPUs, but cannot each hold an equal part of its %d allocations: "+

@@ -80,3 +80,32 @@ func TestShareNodes_AJobThatNomadWouldRunStartsOrIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestShareNodes_AJobThatLacksSuitableNodesWaits(t *testing.T) {
+	for name, spoil := range map[string]func(*msg.NodeView){
+		"memory":   func(v *msg.NodeView) { v.Capacity.MemoryMiB = 300 },
+		"topology": func(v *msg.NodeView) { v.Domains = []string{"far"} },
+		"GPU model": func(v *msg.NodeView) {
+			for uuid, g := range v.Devices {
+				g.Variant = "-PCIe"
+				v.Devices[uuid] = g
+			}
+		},
+	} {
+		w, spec := ready(t, 1, 3, 3), simSpec(12, 1)
+		w.inDatacenters("other", "b")
+		v := w.view(2, 3)
+		v.Capacity.MemoryMiB = 1000
+		v.Properties = &feasibility.Node{ID: v.ID, Datacenter: "b", Devices: []feasibility.Device{{Name: "nvidia/gpu/H100", Count: 8}}}
+		spoil(&v)
+		w.tell(msg.NodeChanged{Node: v})
+		spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{ShareNodes: true}}
+		spec.Topology.Require, spec.Overrides.Resources.MemoryMiB = "leaf", 100
+		template := msg.Template{Version: w.version, Requirements: new(onlyDatacenter("b")), Overrides: &gang.OverridePolicy{Allow: gang.OverrideNames}}
+		template.Fill(&spec)
+		w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1})
+		if a := w.answers[1]; a.Err != nil || w.state(a.Statuses[0].ID) != gang.Queued {
+			t.Errorf("%s: got %+v", name, a)
+		}
+	}
+}

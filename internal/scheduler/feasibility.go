@@ -81,6 +81,24 @@ func (f feasibility) latestEnd(t placement.Timing, z *placement.Size, delay time
 	return t.Now.Add(delay + t.Startup(false) + longest).UnixNano()
 }
 
+// FitsUnevenly is like FitsOn for all known nodes, but lets each hold as many members as it has room for.
+func (e *Engine) FitsUnevenly(s gang.Spec, allowed func(node string) bool) (fits bool) {
+	s.MembersPerNode = 1
+	r, _ := e.shapes.request(Gang{Spec: &s, Accepted: true}, s.GPUs)
+	for _, model := range e.placer.ModelsFor(r) {
+		e.placer.Descend(e.cluster.Root(), -1, r.Require, func(*cluster.Domain) bool { return !fits }, func(d *cluster.Domain) {
+			room := 0
+			for _, n := range e.placer.Eligible(d, r, model, cluster.Total) {
+				for s.MembersPerNode = 1; allowed(n.ID) && s.MembersPerNode*r.PerNode <= len(n.GPUs) && n.Fits(cluster.Total, s.NodeNeed()); s.MembersPerNode++ {
+					room++
+				}
+			}
+			fits = room >= r.Members
+		})
+	}
+	return fits
+}
+
 // FitsOn reports whether enough of the allowed nodes could run a gang without segments if they were idle.
 func (e *Engine) FitsOn(s *gang.Spec, v cluster.View, allowed func(node string) bool) (fits bool) {
 	r, _ := e.shapes.request(Gang{Spec: s, Accepted: true}, s.GPUs) // refuses only new gangs
