@@ -18,6 +18,7 @@ var omitted = map[string]string{
 	"gang.Record.SeenRunning":    "only for the next leader",
 	"gang.Record.FatalSignals":   "the attempt's reason says it",
 	"gang.Record.SaveSeconds":    "only the scheduler needs it",
+	"gang.Attempt.Noticed":       "only limits free retries on spot nodes",
 	"gang.Saved.FileLists":       "storage format",
 	"gang.Saved.Trees":           "storage format",
 	"gang.Saved.Unrequested":     "only shortens the next stop",
