@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 // withTenantCode runs a test for both kinds of lane that run tenants' code. open starts the lane.
@@ -71,8 +72,7 @@ func TestTenantCode_CannotAlterNomadsDirectories(t *testing.T) {
 		l.startNomad(*task, "renewed")
 		l.must(os.WriteFile(task.AllocDir+"/alloc/logs/log", nil, 0o644))
 		l.requireInLane(*task,
-			"! rmdir ../alloc/data && ! mv ../alloc/tmp old && ! mv ../alloc/logs old && ! touch ../alloc/logs/new",
-			"! rm -f secrets/nomad_token && ! mv private/vault_token old",
+			"! mv ../alloc/logs old && ! touch ../alloc/logs/new",
 			"! touch "+other.TaskDir()+"/local/new",
 			`grep renewed secrets/nomad_token && test "$(ls ../alloc/logs)" = log`,
 			"rmdir tmp && touch local/own secrets/own && rm secrets/own",
@@ -82,6 +82,63 @@ func TestTenantCode_CannotAlterNomadsDirectories(t *testing.T) {
 		_, err := os.Stat(task.AllocDir + "/spooled/own")
 		l.must(err)
 	})
+}
+
+func TestTenantCode_NomadFollowsNoLinks(t *testing.T) {
+	names := []string{"secrets/api.sock", "secrets/nomad_token", "private/vault_token", "local/rendered", "tmp", "../alloc/data", "dev"}
+	withTenantCode(t, func(l *lab, task *plugin.TaskConfig, open func()) {
+		l.must(unix.Mount("tmpfs", task.TaskDir()+"/secrets", "tmpfs", 0, "mode=777"))
+		l.t.Cleanup(func() { l.must(unix.Unmount(task.TaskDir()+"/secrets", 0)) })
+		outside := l.hostDir()
+		open()
+		l.startNomad(*task, "renewed")
+		for _, name := range names {
+			l.requireInLane(*task, fmt.Sprintf("rm -rf %s && ln -s %s %[1]s && ls %[1]s/", name, outside))
+		}
+		asNomad := func() {
+			for _, name := range names {
+				_ = os.Chown(filepath.Join(task.TaskDir(), name), 65534, 65534)
+			}
+		}
+		l.requireUnchanged(asNomad, outside)
+
+		l.must(unix.Unmount(task.AllocDir, unix.MNT_DETACH)) // as a reboot does
+		fingerprinted := make(chan struct{})
+		go l.driver.Fingerprint(l.t.Context(), func(plugin.Fingerprint) { close(fingerprinted) })
+		<-fingerprinted
+		l.requireUnchanged(asNomad, outside)
+
+		l.destroy(task.ID)
+		l.requireUnchanged(asNomad, outside)
+	})
+}
+
+func TestTenantCode_FailedStartLeavesNoMount(t *testing.T) {
+	withTenantCode(t, func(l *lab, task *plugin.TaskConfig, _ func()) {
+		task.DeviceEnv = nil
+		if _, err := l.driver.StartTask(l.t.Context(), *task); err == nil {
+			l.t.Fatal("a task without GPUs started")
+		}
+		l.must(os.RemoveAll(task.AllocDir))
+	})
+}
+
+func TestTenantCode_OutputOutlastsAKilledKeeper(t *testing.T) {
+	l := newLab(t)
+	task := l.shell("killed", `echo weights >"$GANGD_OUTPUT_DIR/model"; exec sleep 600`, runAsTenant)
+	l.runFor(task, l.tenantRun(ids(acmeID)))
+	hasModel := func(dir string) bool {
+		return slices.ContainsFunc(regularFiles(dir), func(path string) bool { return strings.HasSuffix(path, "/model") })
+	}
+	eventually(t, "the output", func() bool { return hasModel(task.AllocDir) })
+	keeper, err := l.dir(task.ID).Keeper()
+	l.must(err)
+	l.must(keeper.Signal(syscall.SIGKILL))
+	l.wait(task.ID)
+	l.destroy(task.ID)
+	if !hasModel(spool.Dir(l.stateDir) + "/") {
+		t.Error("the output is not in the spool")
+	}
 }
 
 // With fs.protected_regular, a sticky bit would keep Nomad from renewing a token that belongs to the task's user.

@@ -159,13 +159,13 @@ end_all() {
 	wait
 }
 
-# The mount points below directory $1, deepest first.
+# The mount points below directory $1, newest first: one may cover another.
 mounts() {
 	local point
 	while read -r _ _ _ _ point _; do
 		printf -v point '%b' "${point//\\/\\0}"
 		[[ $point != "$1"/* ]] || echo "$point"
-	done </proc/self/mountinfo | sort -r
+	done </proc/self/mountinfo | tac
 }
 
 unmount() {

@@ -17,6 +17,9 @@ const (
 // Directories in privateName.
 const tempName, containersName = "tmp", "containers"
 
+// tmpfsNames are the directories of a task on which Nomad mounts a tmpfs.
+var tmpfsNames = []string{"secrets", "private"}
+
 // Shared is NOMAD_ALLOC_DIR.
 func (d Dir) Shared() string { return filepath.Join(string(d), sharedName) }
 

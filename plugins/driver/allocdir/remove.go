@@ -14,19 +14,42 @@ import (
 // namesPerRead bounds the memory used for a directory's entries.
 const namesPerRead = 4096
 
-// Purge deletes the files of a task whose processes have ended. It keeps Nomad's logs, for
-// `nomad alloc logs`, and the mount points that Nomad removes itself.
-func (d Dir) Purge(task string) error {
+// Purge deletes the files of a task whose processes have ended, and then removes the guard. It keeps Nomad's
+// logs, for `nomad alloc logs`, and the mount points that Nomad removes itself.
+func (d Dir) Purge(task string) (err error) {
 	if d == "" || task == "" {
 		return nil
 	}
 	top := string(d)
-	return errors.Join(
-		emptyBelow(top, filepath.Join(task, "secrets"), ""), // a tmpfs
+	for _, name := range tmpfsNames {
+		err = errors.Join(err, emptyBelow(top, filepath.Join(task, name), ""))
+	}
+	return errors.Join(err,
 		emptyBelow(top, task, ""),
 		emptyBelow(top, sharedName, logsName),
+		d.purgeLogs(),
 		RemoveAll(top, privateName),
+		d.release(),
 	)
+}
+
+// purgeLogs deletes the links and directories that ranks may have left. A restart of Nomad undoes ProtectLogs.
+func (d Dir) purgeLogs() error {
+	name := filepath.Join(sharedName, logsName)
+	logs, err := Open(string(d), name)
+	if errors.Is(err, unix.ENOTDIR) {
+		return RemoveAll(string(d), name)
+	} else if err != nil {
+		return ignoreMissing(err)
+	}
+	defer logs.Close()
+	entries, err := logs.ReadDir(0)
+	for _, entry := range entries {
+		if entry.Type()&(fs.ModeSymlink|fs.ModeDir) != 0 {
+			err = errors.Join(err, remove(logs, entry.Name()))
+		}
+	}
+	return err
 }
 
 // RemoveAll deletes base/name. Unlike os.RemoveAll it neither follows symbolic links in name nor

@@ -169,13 +169,3 @@ func TestContainer_DeletedFilesCountForDiskPressure(t *testing.T) {
 		t.Errorf("measured %d MiB, want 8", got)
 	}
 }
-
-func TestContainer_InheritsPins(t *testing.T) {
-	l := newLab(t)
-	l.host("mkdir -m 777 alloc alloc/data alloc/logs; touch alloc/logs/log")
-	logs := l.path("alloc/logs")
-	t.Cleanup(func() { l.must(spawner.Reset()) })
-	l.must(cmp.Or(spawner.Pin([]string{l.path("alloc/data")}, logs), spawner.MountReadOnly(logs)))
-	c := l.create(l.open(Config{}), Bind{Source: l.path("alloc"), Target: "/alloc"}, Bind{Source: l.path("alloc/data"), Target: "/out"})
-	l.want(c, "cd /alloc; denied rm -d data; denied touch logs/new; touch /out/result; ls data logs", "data: result logs: log")
-}

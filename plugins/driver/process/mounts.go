@@ -24,33 +24,6 @@ func (s *Spawner) Hide(dir string) error {
 	return s.inNewNamespace(func() error { return unix.Mount("tmpfs", dir, "tmpfs", unix.MS_RDONLY, "mode=755") })
 }
 
-// Pin keeps later children from deleting, renaming or replacing those of the paths that exist. It needs CAP_SYS_ADMIN.
-// A child that can create a user namespace can evade it.
-//
-// Linux refuses these changes to a file that is a mount point anywhere in the caller's namespace. Mounts at the
-// paths themselves would make rename(2) into them fail, so they are hidden under the directory cover, which
-// keeps its content. A container gets them with that directory.
-func (s *Spawner) Pin(paths []string, cover string) error {
-	return s.inNewNamespace(func() error {
-		content, err := os.OpenFile(cover, unix.O_PATH, 0)
-		if err != nil {
-			return err
-		}
-		defer content.Close()
-		var errs []error
-		for _, path := range paths {
-			err := unix.Mount(filepath.Dir(path), cover, "", unix.MS_BIND, "")
-			if alias := filepath.Join(cover, filepath.Base(path)); err == nil {
-				err = unix.Mount(alias, alias, "", unix.MS_BIND, "")
-			}
-			if err != nil && !errors.Is(err, unix.ENOENT) {
-				errs = append(errs, fmt.Errorf("pin %s: %w", path, err))
-			}
-		}
-		return errors.Join(append(errs, unix.Mount(descriptorPath(content), cover, "", unix.MS_BIND, ""))...)
-	})
-}
-
 func bindReadOnly(dir string) error {
 	if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
 		return err
@@ -100,7 +73,7 @@ func (s *Spawner) MountAs(user *Credential, open func() (*os.Root, error), targe
 func (s *Spawner) inNewNamespace(f func() error) error {
 	result := make(chan error)
 	s.forks <- func() {
-		err := unshareMounts()
+		err := UnshareMounts()
 		if err == nil {
 			err = f()
 		}
@@ -112,7 +85,7 @@ func (s *Spawner) inNewNamespace(f func() error) error {
 // NewMountNamespace returns a copy of this process's mount namespace, in which it has called f.
 func NewMountNamespace(f func() error) (namespace *os.File, err error) {
 	err = OnDisposableThread(func() (err error) {
-		if err := unshareMounts(); err != nil {
+		if err := UnshareMounts(); err != nil {
 			return err
 		}
 		if err = f(); err == nil {
@@ -133,8 +106,8 @@ func InMountNamespace(namespace *os.File, f func() error) error {
 	})
 }
 
-// unshareMounts gives this thread a copy of its mount namespace, which receives mounts and sends none.
-func unshareMounts() error {
+// UnshareMounts gives this thread a copy of its mount namespace, which receives mounts and sends none.
+func UnshareMounts() error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ func (s *Spawner) buildTree(c *Command) (namespace *os.File, err error) {
 	}
 	defer base.Close()
 	err = InMountNamespace(base, func() (err error) {
-		if err := unshareMounts(); err != nil {
+		if err := UnshareMounts(); err != nil {
 			return err
 		}
 		if namespace, err = os.Open(threadNamespace); err != nil {

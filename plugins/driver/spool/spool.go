@@ -95,13 +95,22 @@ func link(from, spool string) error {
 // Remember records the place of the spool in a directory that, unlike state_dir, outlasts a reboot.
 func Remember(durableDir string, alloc allocdir.Dir) error { return link(durableDir, beside(alloc)) }
 
+// AllocDir returns Nomad's alloc_dir as Remember has recorded it, or "".
+func AllocDir(durableDir string) string {
+	spool, _ := os.Readlink(Dir(durableDir))
+	if filepath.Base(spool) != spoolName {
+		return ""
+	}
+	return filepath.Dir(spool)
+}
+
 // Recover restores the link that a reboot has removed from state_dir.
 func Recover(durableDir, stateDir string) error {
-	spool, _ := os.Readlink(Dir(durableDir))
-	if _, err := os.Lstat(Dir(stateDir)); err == nil || filepath.Base(spool) != spoolName {
+	allocDir := AllocDir(durableDir)
+	if _, err := os.Lstat(Dir(stateDir)); err == nil || allocDir == "" {
 		return nil
 	}
-	return link(stateDir, spool)
+	return link(stateDir, filepath.Join(allocDir, spoolName))
 }
 
 // Keep moves the output of the registered run, if any, to the spool. It reports whether there was output.

@@ -81,9 +81,7 @@ func (d *Driver) TaskConfigSchema() *schema.Spec { return taskSchema }
 func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint)) error {
 	d.begun.Do(func() {
 		c := d.node()
-		if err := spool.Recover(c.WeightsDir, c.StateDir); err != nil {
-			d.log.Warn("failed to find the partial output from before a reboot", "error", err)
-		}
+		d.recoverAllocDirs(c)
 		go collect(c.StateDir, d.log)
 		limits, _ := c.partialOutputLimits() // decodeNodeConfig has checked them
 		go spool.Serve(context.WithoutCancel(ctx), c.StateDir, limits, func() { mailbox.Notify(d.changed) }, d.log)

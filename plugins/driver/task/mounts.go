@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -42,26 +43,26 @@ func containsPath(dir, path string) bool {
 }
 
 // withMounts calls f in a new mount namespace, which the processes that f starts inherit.
-// The host never sees the mounts, and they end with the last of those processes.
-func withMounts(mounts []lane.Mount, f func() error) error {
-	if len(mounts) == 0 {
+// The host never sees the mounts, and they end with the last of those processes. alloc has no guard there.
+func withMounts(alloc allocdir.Dir, mounts []lane.Mount, f func() error) error {
+	if len(mounts) == 0 && !alloc.Guarded() {
 		return f()
 	}
 	return process.OnDisposableThread(func() error {
-		if err := enterNamespace(mounts); err != nil {
+		if err := process.UnshareMounts(); err != nil {
+			return fmt.Errorf("create a mount namespace, as for volume_mount, which requires root: %w", err)
+		}
+		if err := alloc.Unguard(); err != nil {
+			return err
+		}
+		if err := bindAll(mounts); err != nil {
 			return fmt.Errorf("volume_mount: %w", err)
 		}
 		return f()
 	})
 }
 
-func enterNamespace(mounts []lane.Mount) error {
-	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-		return fmt.Errorf("create a mount namespace, which requires root: %w", err)
-	}
-	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
-		return fmt.Errorf("stop mounts from propagating to the host: %w", err)
-	}
+func bindAll(mounts []lane.Mount) error {
 	// All sources are opened first, because one mount may hide the source of another.
 	var sources []*os.File
 	for _, m := range mounts {

@@ -1,13 +1,10 @@
 package task
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/fleet/weights/cache"
-	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
@@ -17,13 +14,14 @@ const purgeWait = 2 * time.Second
 // purge revokes the user's access to the files of a lane without processes, and deletes them.
 // Nomad's garbage collection removes what an interrupted purge leaves.
 func (t *task) purge(log hclog.Logger) {
-	if _, err := spool.Keep(t.allocDir, t.dir); err != nil { // a keeper that was killed has not done so
+	keep := func() error {
+		_, err := spool.Keep(t.allocDir, t.dir) // a keeper that was killed has not done so
+		return err
+	}
+	if err := withMounts(t.allocDir, nil, keep); err != nil {
 		log.Warn("failed to keep a closed lane's partial output", "dir", t.allocDir, "error", err)
 	}
 	_ = t.allocDir.Restrict(nil) // Nomad may have removed the directory
-	if err := t.allocDir.ClearMountPoints(t.name); err != nil {
-		log.Warn("failed to clear the paths that Nomad unmounts", "dir", t.allocDir, "error", err)
-	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -37,14 +35,5 @@ func (t *task) purge(log hclog.Logger) {
 	select {
 	case <-done:
 	case <-time.After(purgeWait):
-	}
-}
-
-// rememberSpool lets uploads continue after a reboot. Nomad reveals its alloc_dir only with a task, and
-// weights_dir is the driver's only persistent directory.
-func (d *Driver) rememberSpool(alloc allocdir.Dir) {
-	dir := d.node().WeightsDir
-	if err := cmp.Or(cache.MakeDir(dir), spool.Remember(dir, alloc)); err != nil {
-		d.log.Warn("failed to write to weights_dir; after a reboot, partial output will wait for the next lane", "error", err)
 	}
 }

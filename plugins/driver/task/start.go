@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/keeper"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -60,10 +61,18 @@ func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (start
 	if err != nil {
 		return started, err
 	}
-	err = withMounts(mounts, func() (err error) { // the command may be on a volume
+	if err := d.prepareAllocDir(config); err != nil {
+		return started, err
+	}
+	alloc := allocdir.Dir(config.AllocDir)
+	err = withMounts(alloc, mounts, func() (err error) { // the command may be on a volume
 		started, err = d.start(ctx, config, mounts)
 		return err
 	})
+	if err != nil && alloc.Guarded() { // Nomad forgets the task
+		leftover := newTask(config, lane.DirOf(d.node().StateDir, config.ID), process.Ref{}, time.Time{})
+		err = errors.Join(err, leftover.destroy(d.log))
+	}
 	return started, err
 }
 
@@ -78,7 +87,6 @@ func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []l
 	}
 	volume := node.volume(filepath.Dir(config.AllocDir))
 	d.disk.Watch(volume.Dir)
-	d.rememberSpool(c.AllocDir)
 	c.Mounts, c.Disk = mounts, laneDisk(config, volume)
 	dir := lane.DirOf(node.StateDir, config.ID)
 	k, err := d.startKeeper(ctx, dir, c)

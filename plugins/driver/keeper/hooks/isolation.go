@@ -55,11 +55,9 @@ func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.L
 		}
 	}
 	if dir := d.Lane.AllocDir; d.Lane.RunAsTenant || d.Lane.Overrides != nil {
-		// Nomad resets the permissions when it restarts, and the mounts bind only this lane, so both are needed.
-		err := errors.Join(dir.ProtectLogs(d.Lane.MountTargets()),
-			h.Spawner.Pin(dir.Rewritten(d.Lane.TaskName), dir.Logs()), h.Spawner.MountReadOnly(dir.Logs()))
-		if err != nil {
-			d.Log.Warn("failed to protect Nomad's files from the ranks", "error", err)
+		// Nomad resets the permissions when it restarts, and the mount binds only this lane, so both are needed.
+		if err := errors.Join(dir.ProtectLogs(d.Lane.MountTargets()), h.Spawner.MountReadOnly(dir.Logs())); err != nil {
+			d.Log.Warn("failed to protect Nomad's logs from the ranks", "error", err)
 		}
 	}
 	if a.Again && os.Geteuid() == 0 { // they hold the output of earlier gangs
@@ -100,7 +98,7 @@ func (h Isolation) becomeTenant(d *launch.LaneDraft, run *linkpb.Run, temp strin
 		err = h.Spawner.Isolate(view)
 	}
 	if err != nil {
-		return a, fmt.Errorf(`this node cannot isolate tenants: run_as = "tenant" requires a Nomad client that runs as root, and Linux 5.8 or newer: %w`, err)
+		return a, fmt.Errorf(`this node cannot isolate tenants: run_as = "tenant" requires a Nomad client that runs as root: %w`, err)
 	}
 	d.Task.User, d.HiddenDirs = a.credential, view.Hide
 	return a, d.Lane.AllocDir.Restrict(d.Task.User)

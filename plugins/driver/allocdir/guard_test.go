@@ -1,0 +1,73 @@
+package allocdir
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+)
+
+// withGuard runs a test on a guarded allocation. Mounts are shared under systemd, and private otherwise.
+func withGuard(t *testing.T, test func(t *testing.T, d Dir)) {
+	for name, propagation := range map[string]uintptr{"shared": unix.MS_SHARED, "private": unix.MS_PRIVATE} {
+		t.Run(name, func(t *testing.T) {
+			top := t.TempDir()
+			require(t, unix.Mount("tmpfs", top, "tmpfs", 0, ""))
+			t.Cleanup(func() { require(t, unix.Unmount(top, unix.MNT_DETACH)) })
+			d := Dir(filepath.Join(top, "allocation"))
+			require(t, unix.Mount("", top, "", propagation, ""), os.MkdirAll(d.Logs(), 0o777), os.MkdirAll(d.join("task/secrets"), 0o777),
+				unix.Mount("tmpfs", d.join("task/secrets"), "tmpfs", 0, ""), d.Guard(), d.Guard(), RecoverGuards(top))
+			test(t, d)
+		})
+	}
+}
+
+func require(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// collect imitates Nomad's garbage collection.
+func collect(d Dir) error {
+	return errors.Join(unix.Unmount(d.join("task/secrets"), 0), os.RemoveAll(string(d)))
+}
+
+func TestPurge_LeavesNoLinkAndOnlyNomadsMounts(t *testing.T) {
+	for _, name := range []string{"alloc/logs", "alloc/logs/task.stdout.1", "alloc/data", "task/proc", "task/secrets/nomad_token"} {
+		withGuard(t, func(t *testing.T, d Dir) {
+			link := d.join(name)
+			require(t, os.RemoveAll(link), os.Symlink(t.TempDir(), link))
+			if _, err := os.Stat(link); !errors.Is(err, unix.ELOOP) {
+				t.Errorf("following %s: got %v, want ELOOP", name, err)
+			}
+			require(t, d.Purge("task"))
+			if _, err := os.Lstat(link); !errors.Is(err, fs.ErrNotExist) {
+				t.Errorf("%s remains: %v", name, err)
+			}
+			require(t, collect(d))
+		})
+	}
+}
+
+func TestGuard_EarlyGarbageCollectionLeaksNothing(t *testing.T) {
+	for _, finish := range []func(Dir) error{
+		func(d Dir) error { return d.Purge("task") },
+		func(d Dir) error { return RecoverGuards(filepath.Dir(string(d))) },
+	} {
+		withGuard(t, func(t *testing.T, d Dir) {
+			_ = collect(d) // fails on the mount points
+			require(t, finish(d))
+			mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(string(d)))
+			require(t, err)
+			if _, err := os.Lstat(string(d)); len(mounts) > 0 || !errors.Is(err, fs.ErrNotExist) {
+				t.Errorf("%d mounts remain, and lstat returns %v", len(mounts), err)
+			}
+		})
+	}
+}
