@@ -8,7 +8,7 @@ import (
 
 const (
 	shell       = `(a|ba|da|k|z)?sh`
-	interpreter = `(` + shell + `|python[\d.]*)( [-+]\S*( \w+)?)* -[a-zA-Z]*c[a-zA-Z]*`
+	interpreter = `(` + shell + `( [-+]\S*( \w+)?)*|python[\d.]*( -[^m\s]\S*( \w+)?)*) -[a-zA-Z]*c[a-zA-Z]*` // -m ends Python's options
 )
 
 var (
@@ -31,8 +31,8 @@ func CheckScriptParams(argv []string, values map[string]string) error {
 		for _, at := range scriptParam.FindAllStringSubmatchIndex(arg, -1) {
 			quote, name := arg[at[2]:at[3]], arg[at[4]:at[5]]
 			value := values[name]
-			if quote != "" && quote == arg[at[6]:at[7]] {
-				if !strings.ContainsAny(value, quote+"$`\\") && beforeWord.MatchString(arg[:at[0]]) && !reparses.MatchString(arg) {
+			if quote != "" && quote == arg[at[6]:at[7]] && !reparses.MatchString(arg) {
+				if !strings.ContainsAny(value, quote+"$`\\") && beforeWord.MatchString(arg[:at[0]]) {
 					continue
 				}
 				value = strings.ReplaceAll(value, " ", "")
