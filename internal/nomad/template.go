@@ -313,6 +313,9 @@ func (r *reviewer) task(group string, t *api.Task) {
 		case !settings.RunAsTenant && settings.Overrides != nil && (t.User == "" || t.User == "root" || t.User == "0"):
 			r.fault(where, `allow_overrides requires an unprivileged user: set run_as = "tenant" in config, or set user to an account other than root`)
 		}
+		if (settings.RunAsTenant || settings.Overrides != nil) && slices.ContainsFunc(t.Templates, readsTaskFile) {
+			r.fault(where+" > template", "tenants' code could replace the source, which Nomad evaluates as root: put its text in data")
+		}
 		if park, memory := settings.ParkBytes>>20, need(t.Resources).MemoryMiB; park > 0 && park >= int64(memory) {
 			r.fault(where+" > config", "park_memory: %dMiB must be less than the task's memory of %dMiB, which includes it: raise resources.memory", park, memory)
 		}
@@ -338,6 +341,11 @@ func (r *reviewer) task(group string, t *api.Task) {
 	if t.Resources != nil && len(t.Resources.Devices) > 0 {
 		r.fault(where+" > resources > device", "gangd assigns each member's GPUs: remove the block")
 	}
+}
+
+func readsTaskFile(t *api.Template) bool {
+	source := value(value(t).SourcePath)
+	return source != "" && (!strings.HasPrefix(source, "/") || strings.Contains(source, "${NOMAD_"))
 }
 
 func (r *reviewer) restart(where string, p *api.RestartPolicy) {
