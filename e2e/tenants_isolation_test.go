@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -81,4 +82,35 @@ func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
 	victim.run("gangd", "cancel", string(id))
 	c.eventually(patience, "the closed lane's files are gone", func() string { return strings.Join(files(), " ") })
 	wantOutput(t, c.run("nomad", "alloc", "logs", filepath.Base(allocDir)), "saved as gangd-victim")
+}
+
+// A starting Nomad client makes alloc/data world-writable.
+func nomadFollowsNoLinks(t *testing.T, c *testCluster) {
+	c.run("nomad", "job", "run", "-detach", filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
+	private := t.TempDir()
+	must(t, os.Chmod(private, 0o700))
+	id := c.tenant("linker").submitCustom("linker",
+		`cd $NOMAD_ALLOC_DIR; echo waiting; until rmdir data 2>/dev/null; do sleep 0.1; done; ln -s $1 data; echo linked; sleep 600`, private)
+	defer c.cancel(id)
+	c.awaitFirstAttemptLog(id, "waiting")
+	var shared string
+	for _, p := range processes() {
+		if p.getenv("GANGD_GANG_ID") == string(id) {
+			shared = p.getenv("NOMAD_ALLOC_DIR")
+		}
+	}
+	must(t, os.Chmod(shared, 0o777)) // as an earlier restart does
+	c.awaitFirstAttemptLog(id, "linked")
+
+	node, _, _ := strings.Cut(strings.TrimPrefix(shared, c.dir+"/"), "/")
+	c.agent("kill", node)
+	must(t, syscall.Unmount(filepath.Dir(shared), syscall.MNT_DETACH)) // as a crash of the host does
+	c.agent("start", node)
+	c.eventually(patience, "Nomad fails the allocation", func() string {
+		return strings.TrimSuffix(strings.TrimSpace(c.run("nomad", "alloc", "status", "-t", "{{.ClientStatus}}", filepath.Base(filepath.Dir(shared)))), "failed")
+	})
+	info, err := os.Stat(private)
+	if must(t, err); info.Mode().Perm() != 0o700 {
+		t.Errorf("Nomad changed the link's target to %v", info.Mode())
+	}
 }

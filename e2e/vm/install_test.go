@@ -114,7 +114,7 @@ if [[ -e /usr/bin/gangd ]]; then
 	dpkg --purge gangd
 fi
 systemctl stop nomad consul
-findmnt --list --noheadings --output TARGET | sed -n '\,^/srv/alloc/,p' | xargs -r umount
+findmnt --list --noheadings --output TARGET | sed -n '\,^/srv/alloc/,p' | tac | xargs -r umount
 find /opt /srv/alloc /mnt/shared -mindepth 1 -delete
 rm -rf /etc/gangd.d /etc/nomad.d/gangd.hcl /run/gangd
 systemctl start consul nomad`)

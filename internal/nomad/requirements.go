@@ -38,6 +38,9 @@ func requirements(job *api.Job, group *api.TaskGroup) feasibility.Requirements {
 		if task.Driver == Driver && task.Config["run_as"] != nil {
 			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.RunAsAttribute+"}", "is_set", ""))
 		}
+		if task.Driver == Driver && (task.Config["run_as"] != nil || task.Config["allow_overrides"] != nil) {
+			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.IsolationErrorAttribute+"}", "is_not_set", ""))
+		}
 		if task.Driver == Driver && (task.Config["numa"] != nil || task.Config["visible_devices"] != nil) {
 			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.BindingAttribute+"}", "is_set", ""))
 		}

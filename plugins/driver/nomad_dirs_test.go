@@ -88,7 +88,6 @@ func TestTenantCode_NomadFollowsNoLinks(t *testing.T) {
 	names := []string{"secrets/api.sock", "secrets/nomad_token", "private/vault_token", "local/rendered", "tmp", "../alloc/data", "dev"}
 	withTenantCode(t, func(l *lab, task *plugin.TaskConfig, open func()) {
 		l.must(unix.Mount("tmpfs", task.TaskDir()+"/secrets", "tmpfs", 0, "mode=777"))
-		l.t.Cleanup(func() { l.must(unix.Unmount(task.TaskDir()+"/secrets", 0)) })
 		outside := l.hostDir()
 		open()
 		l.startNomad(*task, "renewed")

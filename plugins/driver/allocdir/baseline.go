@@ -54,7 +54,6 @@ func (d Dir) NewBaseline(task string, volumes []string) (*Baseline, error) {
 	}
 	top := filepath.Clean(string(d))
 	b := &Baseline{dir: Dir(top), opaque: append(volumes, d.Logs(), filepath.Join(top, privateName)), entries: make(map[string]fileState)}
-	ofNomad := []string{filepath.Join(top, task, "secrets"), filepath.Join(top, task, "private")} // each is a tmpfs
 	return b, filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
 		switch opaque := slices.Contains(b.opaque, path); {
 		case err != nil, path == top, opaque && !entry.IsDir():
@@ -63,7 +62,7 @@ func (d Dir) NewBaseline(task string, volumes []string) (*Baseline, error) {
 			return fs.SkipDir
 		case len(b.entries) == maxBaselineEntries:
 			return fmt.Errorf("the template has more than %d files", maxBaselineEntries)
-		case entry.IsDir() && !slices.Contains(ofNomad, path):
+		case entry.IsDir() && (filepath.Dir(path) != d.join(task) || !slices.Contains(tmpfsNames, entry.Name())):
 			if mounted, err := mountinfo.Mounted(path); mounted || err != nil { // its files are not the lane's to delete
 				return cmp.Or(err, fmt.Errorf("%s is an unknown mount point", path))
 			}

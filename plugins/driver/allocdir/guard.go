@@ -25,27 +25,43 @@ func (d Dir) Guard() error {
 	if _, err := d.WriteFile(guardedName, nil); err != nil {
 		return err
 	}
-	return d.mountGuard()
+	return d.RecoverGuard()
 }
 
-func (d Dir) mountGuard() error {
-	if d.Guarded() {
-		return nil
+// RecoverGuard mounts the guard again if a reboot has removed it.
+func (d Dir) RecoverGuard() error {
+	if _, err := os.Lstat(d.join(privateName, guardedName)); err != nil || d.Guarded() {
+		return ignoreMissing(err)
 	}
-	tree, err := unix.OpenTree(unix.AT_FDCWD, string(d), unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_RECURSIVE)
+	tree, err := newGuard(string(d))
+	if err != nil {
+		return err
+	}
+	defer unix.Close(tree)
+	return os.NewSyscallError("mount over "+string(d), unix.MoveMount(tree, "", unix.AT_FDCWD, string(d), unix.MOVE_MOUNT_F_EMPTY_PATH))
+}
+
+// CheckGuard returns why this node cannot guard directories, or nil.
+func CheckGuard() error {
+	tree, err := newGuard(os.DevNull)
+	if err != nil {
+		return err
+	}
+	return unix.Close(tree)
+}
+
+// newGuard returns the descriptor of a detached mount.
+func newGuard(path string) (int, error) {
+	tree, err := unix.OpenTree(unix.AT_FDCWD, path, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_RECURSIVE)
 	if err == nil {
-		defer unix.Close(tree)
 		// Private, or else unmounting the copy of secrets/ would unmount the original too.
 		attributes := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_NOSYMFOLLOW, Propagation: unix.MS_PRIVATE}
-		err = unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attributes)
+		if err = unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attributes); err == nil {
+			return tree, nil
+		}
+		unix.Close(tree)
 	}
-	if err == nil {
-		err = unix.MoveMount(tree, "", unix.AT_FDCWD, string(d), unix.MOVE_MOUNT_F_EMPTY_PATH)
-	}
-	if err != nil {
-		return fmt.Errorf("mount %s with nosymfollow, which needs Linux 5.14 and CAP_SYS_ADMIN: %w", d, err)
-	}
-	return nil
+	return -1, fmt.Errorf("run_as and allow_overrides need Linux 5.14 and CAP_SYS_ADMIN, to mount with nosymfollow: %w", err)
 }
 
 // Guarded reports whether this thread sees a guard. If so, it cannot rename files out of the directory.
@@ -66,37 +82,45 @@ func (d Dir) Unguard() error {
 	return os.NewSyscallError("unmount "+string(d), unix.Unmount(string(d), unix.MNT_DETACH))
 }
 
-// release ends the guard for good. If Nomad's garbage collection came first, it has left the mount points.
+// release ends the guard for good. It also unmounts Nomad's tmpfs mounts, which Nomad may miss: ranks can
+// rename them, and a garbage collection that has already begun saw only the guard's copies.
 func (d Dir) release() error {
 	if !d.Guarded() {
 		return nil
 	}
+	path, err := filepath.EvalSymlinks(string(d))
+	if err != nil {
+		return err
+	}
 	if err := d.Unguard(); err != nil {
 		return err
 	}
-	if _, err := os.Lstat(d.Shared()); !errors.Is(err, os.ErrNotExist) {
+	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(path))
+	for _, m := range mounts {
+		_ = unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) // Nomad may come first
+	}
+	if err != nil || !d.collected() {
 		return err
 	}
-	tasks, _ := os.ReadDir(string(d))
-	for _, task := range tasks {
-		for _, name := range tmpfsNames {
-			_ = unix.Unmount(d.join(task.Name(), name), unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) // not all are mounted
-		}
-	}
-	return RemoveAll(filepath.Split(string(d)))
+	return RemoveAll(filepath.Split(path))
 }
 
-// RecoverGuards mounts the guards in Nomad's alloc_dir that a reboot has removed, and releases those of
-// allocations that were deleted without Purge. It must finish before Nomad restores its allocations.
+// collected reports whether Nomad has deleted the allocation, except for mount points.
+func (d Dir) collected() bool {
+	_, err := os.Lstat(d.Shared())
+	return errors.Is(err, os.ErrNotExist)
+}
+
+// RecoverGuards calls RecoverGuard for each directory in Nomad's alloc_dir, and releases the guards of
+// allocations that were deleted without a successful Purge.
 func RecoverGuards(allocDir string) error {
 	entries, err := os.ReadDir(allocDir)
 	errs := []error{ignoreMissing(err)}
 	for _, entry := range entries {
-		d := Dir(filepath.Join(allocDir, entry.Name()))
-		if _, err := os.Lstat(d.join(privateName, guardedName)); err == nil {
-			errs = append(errs, d.mountGuard())
-		} else if errors.Is(err, os.ErrNotExist) {
+		if d := Dir(filepath.Join(allocDir, entry.Name())); d.collected() {
 			errs = append(errs, d.release())
+		} else if entry.IsDir() {
+			errs = append(errs, d.RecoverGuard())
 		}
 	}
 	return errors.Join(errs...)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -20,7 +21,7 @@ func withGuard(t *testing.T, test func(t *testing.T, d Dir)) {
 			t.Cleanup(func() { require(t, unix.Unmount(top, unix.MNT_DETACH)) })
 			d := Dir(filepath.Join(top, "allocation"))
 			require(t, unix.Mount("", top, "", propagation, ""), os.MkdirAll(d.Logs(), 0o777), os.MkdirAll(d.join("task/secrets"), 0o777),
-				unix.Mount("tmpfs", d.join("task/secrets"), "tmpfs", 0, ""), d.Guard(), d.Guard(), RecoverGuards(top))
+				unix.Mount("tmpfs", d.join("task/secrets"), "tmpfs", 0, ""), CheckGuard(), d.Guard(), d.Guard(), RecoverGuards(top))
 			test(t, d)
 		})
 	}
@@ -35,11 +36,12 @@ func require(t *testing.T, errs ...error) {
 
 // collect imitates Nomad's garbage collection.
 func collect(d Dir) error {
-	return errors.Join(unix.Unmount(d.join("task/secrets"), 0), os.RemoveAll(string(d)))
+	_ = unix.Unmount(d.join("task/secrets"), 0)
+	return os.RemoveAll(string(d))
 }
 
-func TestPurge_LeavesNoLinkAndOnlyNomadsMounts(t *testing.T) {
-	for _, name := range []string{"alloc/logs", "alloc/logs/task.stdout.1", "alloc/data", "task/proc", "task/secrets/nomad_token"} {
+func TestPurge_LeavesNoLinkOrMount(t *testing.T) {
+	for _, name := range []string{"alloc/logs", "alloc/logs/task.stdout.1", "alloc/data", "task/private", "task/secrets/nomad_token"} {
 		withGuard(t, func(t *testing.T, d Dir) {
 			link := d.join(name)
 			require(t, os.RemoveAll(link), os.Symlink(t.TempDir(), link))
@@ -50,7 +52,7 @@ func TestPurge_LeavesNoLinkAndOnlyNomadsMounts(t *testing.T) {
 			if _, err := os.Lstat(link); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("%s remains: %v", name, err)
 			}
-			require(t, collect(d))
+			require(t, os.RemoveAll(string(d)))
 		})
 	}
 }
@@ -70,4 +72,12 @@ func TestGuard_EarlyGarbageCollectionLeaksNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestPurge_FindsARenamedMountPoint(t *testing.T) {
+	withGuard(t, func(t *testing.T, d Dir) {
+		const rename = `ln -s / $0/task/secrets/logs; umount -l $0; cd $0/task; umount secrets; mv secrets alloc`
+		require(t, exec.Command("unshare", "--mount", "sh", "-ec", rename, string(d)).Run(), d.Purge("task"))
+		require(t, os.Remove(d.join("task/alloc")))
+	})
 }

@@ -15,22 +15,22 @@ import (
 const namesPerRead = 4096
 
 // Purge deletes the files of a task whose processes have ended, and then removes the guard. It keeps Nomad's
-// logs, for `nomad alloc logs`, and the mount points that Nomad removes itself.
+// logs, for `nomad alloc logs`, and mount points.
 func (d Dir) Purge(task string) (err error) {
 	if d == "" || task == "" {
 		return nil
 	}
 	top := string(d)
 	for _, name := range tmpfsNames {
-		err = errors.Join(err, emptyBelow(top, filepath.Join(task, name), ""))
+		if failure := emptyBelow(top, filepath.Join(task, name), ""); !errors.Is(failure, unix.ENOTDIR) {
+			err = errors.Join(err, failure)
+		}
 	}
-	return errors.Join(err,
-		emptyBelow(top, task, ""),
-		emptyBelow(top, sharedName, logsName),
-		d.purgeLogs(),
-		RemoveAll(top, privateName),
-		d.release(),
-	)
+	err = errors.Join(err, emptyBelow(top, task, ""), emptyBelow(top, sharedName, logsName), d.purgeLogs())
+	if err != nil && !d.collected() { // links may remain
+		return errors.Join(err, emptyBelow(top, privateName, guardedName))
+	}
+	return errors.Join(RemoveAll(top, privateName), d.release())
 }
 
 // purgeLogs deletes the links and directories that ranks may have left. A restart of Nomad undoes ProtectLogs.

@@ -2,7 +2,7 @@ package task
 
 import (
 	"cmp"
-	"fmt"
+	"errors"
 	"os"
 
 	"github.com/gangd/gangd/internal/fleet/weights/cache"
@@ -15,21 +15,17 @@ import (
 // recoverAllocDirs: Nomad reveals it only with a task, and weights_dir is the driver's only persistent directory.
 func (d *Driver) prepareAllocDir(task plugin.TaskConfig) error {
 	alloc, durable := allocdir.Dir(task.AllocDir), d.node().WeightsDir
-	err := cmp.Or(cache.MakeDir(durable), spool.Remember(durable, alloc))
+	if _, busy := purging.Load(alloc); busy {
+		return errors.New("the lane has closed, and its files are being deleted")
+	}
+	if err := cmp.Or(cache.MakeDir(durable), spool.Remember(durable, alloc)); err != nil {
+		d.log.Warn("failed to write to weights_dir; after a reboot, partial output will wait for the next lane", "error", err)
+	}
 	own, _ := laneBlock(task) // laneConfig reports the error
 	if tenantCode := own.RunAs != "" || len(own.AllowOverrides) > 0; !tenantCode || os.Geteuid() != 0 {
-		if err != nil {
-			d.log.Warn("failed to write to weights_dir; after a reboot, partial output will wait for the next lane", "error", err)
-		}
 		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("a template with run_as or allow_overrides needs a writable weights_dir: %w", err)
-	}
-	if err := alloc.Guard(); err != nil {
-		return fmt.Errorf("this node cannot run a template with run_as or allow_overrides: %w", err)
-	}
-	return nil
+	return alloc.Guard()
 }
 
 // recoverAllocDirs must precede the first fingerprint, for which Nomad waits before it restores its allocations.
@@ -37,7 +33,11 @@ func (d *Driver) recoverAllocDirs(c nodeConfig) {
 	if err := spool.Recover(c.WeightsDir, c.StateDir); err != nil {
 		d.log.Warn("failed to find the partial output from before a reboot", "error", err)
 	}
-	if err := allocdir.RecoverGuards(cmp.Or(spool.AllocDir(c.WeightsDir), c.AllocDir)); err != nil {
+	d.logGuardError(errors.Join(allocdir.RecoverGuards(spool.AllocDir(c.WeightsDir)), allocdir.RecoverGuards(c.AllocDir)))
+}
+
+func (d *Driver) logGuardError(err error) {
+	if err != nil {
 		d.log.Error("failed to protect Nomad from symbolic links in allocation directories", "error", err)
 	}
 }

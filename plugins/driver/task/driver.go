@@ -6,6 +6,7 @@ package task
 import (
 	"context"
 	"fmt"
+	"os"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
@@ -15,6 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 	"github.com/gangd/gangd/plugins/driver/container"
 	"github.com/gangd/gangd/plugins/driver/diskpressure"
@@ -88,7 +90,7 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 		go d.check.watch(context.WithoutCancel(ctx), c.StateDir)
 		go d.beat(context.WithoutCancel(ctx), c)
 	})
-	report(plugin.Fingerprint{
+	fingerprint := plugin.Fingerprint{
 		Health: plugin.HealthHealthy, Description: "Healthy",
 		Attributes: map[string]plugin.Attribute{
 			"driver.gang":               plugin.BoolAttribute(true),
@@ -105,7 +107,11 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 			gang.SIFAttribute:                  supported(container.CheckSIF()),
 			taskconfig.LaneOverridesAttribute:  plugin.BoolAttribute(true),
 		},
-	})
+	}
+	if err := allocdir.CheckGuard(); err != nil && os.Geteuid() == 0 {
+		fingerprint.Attributes[taskconfig.IsolationErrorAttribute] = plugin.StringAttribute(err.Error())
+	}
+	report(fingerprint)
 	<-ctx.Done()
 	return ctx.Err()
 }

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -10,6 +11,9 @@ import (
 
 // purgeWait bounds how long deleting a lane's files delays Nomad, which frees the GPUs only afterwards.
 const purgeWait = 2 * time.Second
+
+// purging has a key for each allocdir.Dir that is being purged. `nomad alloc restart` does not wait for that.
+var purging sync.Map
 
 // purge revokes the user's access to the files of a lane without processes, and deletes them.
 // Nomad's garbage collection removes what an interrupted purge leaves.
@@ -23,8 +27,10 @@ func (t *task) purge(log hclog.Logger) {
 	}
 	_ = t.allocDir.Restrict(nil) // Nomad may have removed the directory
 	done := make(chan struct{})
+	purging.Store(t.allocDir, nil)
 	go func() {
 		defer close(done)
+		defer purging.Delete(t.allocDir)
 		if err := t.dir.RemoveSharedMemory(); err != nil {
 			log.Warn("failed to free a closed lane's shared memory", "error", err)
 		}

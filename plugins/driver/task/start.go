@@ -62,6 +62,7 @@ func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (start
 		return started, err
 	}
 	if err := d.prepareAllocDir(config); err != nil {
+		d.check.afterFailedStart(ctx, d.node().StateDir, d.node().volume(filepath.Dir(config.AllocDir)).Low())
 		return started, err
 	}
 	alloc := allocdir.Dir(config.AllocDir)
@@ -199,6 +200,7 @@ func (d *Driver) RecoverTask(_ context.Context, handle plugin.TaskHandle) error 
 	if s.Dir == "" {
 		return fmt.Errorf("recover task %s: the driver state has no lane", handle.Config.ID)
 	}
+	d.logGuardError(allocdir.Dir(handle.Config.AllocDir).RecoverGuard()) // in case weights_dir was lost; Nomad's hooks run later
 	d.disk.Watch(filepath.Dir(handle.Config.AllocDir))
 	d.add(newTask(handle.Config, s.Dir, s.Keeper, s.StartedAt))
 	return nil
