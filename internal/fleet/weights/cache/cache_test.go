@@ -259,13 +259,28 @@ func TestADeletedCacheIsRebuilt(t *testing.T) {
 func TestScrub_SkipsFilesThatItCannotOpen(t *testing.T) {
 	c, m := open(t, t.TempDir(), 0), newModel("one")
 	fill(t, c, m, 3)
-	var limit syscall.Rlimit
 	var reported error
-	must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
-	must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max}))
-	c.Scrub(t.Context(), func(_ string, err error) { reported = err })
-	must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
+	withoutDescriptors(t, func() { c.Scrub(t.Context(), func(_ string, err error) { reported = err }) })
 	if wantUsable(t, c, true, m); !errors.Is(reported, syscall.EMFILE) {
 		t.Errorf("reported %v", reported)
 	}
+}
+
+func TestVerify_KeepsFilesThatItCannotOpen(t *testing.T) {
+	c, m := open(t, t.TempDir(), 0), newModel("one")
+	fill(t, c, m, 3)
+	var err error
+	withoutDescriptors(t, func() { err = c.Verify(t.Context(), m.digest) })
+	if fault, _ := errors.AsType[weights.Fault](err); fault.Code != weights.DiskError {
+		t.Errorf("got %v", err)
+	}
+	fill(t, c, m, 0)
+}
+
+func withoutDescriptors(t *testing.T, f func()) {
+	var limit syscall.Rlimit
+	must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
+	must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max}))
+	f()
+	must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
 }

@@ -73,6 +73,9 @@ func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
 	}
 	for _, f := range v.files {
 		if read(c, func() bool { return f.state == complete }) && !intact(c.dir.file(f.id), f.File) {
+			if _, err := os.Lstat(c.dir.file(f.id)); err != nil && !isDamage(err) {
+				return err
+			}
 			c.discard(f)
 		}
 	}

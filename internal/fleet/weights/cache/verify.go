@@ -17,7 +17,7 @@ import (
 )
 
 // Verify hashes a version again and discards what is damaged. The version is not ready
-// until a Download has published it again. The only error is that of ctx.
+// until a Download has published it again. A file that cannot be checked stays, and is an error.
 func (c *Cache) Verify(ctx context.Context, digest string) error {
 	v := read(c, func() *version { return c.versions[digest] })
 	if v == nil {
@@ -29,7 +29,7 @@ func (c *Cache) Verify(ctx context.Context, digest string) error {
 			continue
 		}
 		if err := c.rehash(ctx, f); err != nil && !errors.Is(err, ErrRestart) {
-			return err
+			return diskFault(err)
 		}
 	}
 	return nil
@@ -43,12 +43,7 @@ func (c *Cache) Scrub(ctx context.Context, report func(path string, err error)) 
 		if !read(c, func() bool { return f.state == complete }) {
 			continue
 		}
-		// Discarding fails the runs that use the file, so it takes two bad reads, and an error such as EMFILE is not one.
-		differs, err := f.differs(ctx, c.dir.file(f.id))
-		if differs || errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.EIO) {
-			err = c.rehash(ctx, f)
-		}
-		if err != nil && ctx.Err() == nil && read(c, cached) {
+		if err := c.rehash(ctx, f); err != nil && ctx.Err() == nil && read(c, cached) {
 			report(f.Path, err)
 		}
 		if retry.Sleep(ctx, 9*time.Since(began)) != nil {
@@ -75,11 +70,19 @@ func (f *file) differs(ctx context.Context, path string) (differs bool, err erro
 	return differs, ctx.Err()
 }
 
+// isDamage reports whether an error is about a file itself. File systems report corruption with the last two.
+func isDamage(err error) bool {
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return slices.Contains([]syscall.Errno{syscall.ENOENT, syscall.EISDIR, syscall.EIO, syscall.EBADMSG, syscall.EUCLEAN}, errno)
+}
+
 // rehash discards a complete file if it is damaged, and then returns ErrRestart.
+// That fails the runs that use the file, so it takes two bad reads, and an error such as EMFILE is not one.
 func (c *Cache) rehash(ctx context.Context, f *file) error {
-	good, err := f.scan(ctx, c.dir.file(f.id))
-	if err != nil || len(good) == len(f.Pieces) {
-		return err
+	for range 2 {
+		if differs, err := f.differs(ctx, c.dir.file(f.id)); !differs && !isDamage(err) {
+			return err
+		}
 	}
 	c.structure.Lock()
 	defer c.structure.Unlock()
