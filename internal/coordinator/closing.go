@@ -59,6 +59,7 @@ func (st *stopper) lostDeadlines(l *lanes.Lane) {
 	switch {
 	case st.step.Now().Before(l.LeaseEnd()):
 	case !reachable && (!l.Autonomous() || holdsNothing || st.nodes.Decommissioned(l.Node(), l.UUIDs())):
+		st.warnOfLateWrites(l)
 		st.lanes.AllocationEnded(l)
 		st.closed(l)
 	case l.Gang() != "":
@@ -100,14 +101,14 @@ func (st *stopper) abandon(l *lanes.Lane) {
 	st.settleRun(l.Run())
 }
 
-// warnOfLateWrites precedes the successor of a writer whose end is unconfirmed. If its node has lost the
+// warnOfLateWrites precedes the successor or rerun of a writer whose end is unconfirmed. If its node has lost the
 // file server too, only a reboot keeps the kernel from sending its dirty pages later.
 func (st *stopper) warnOfLateWrites(l *lanes.Lane) {
 	g := st.gangs.OfRun(l.Run())
-	if g != nil && g.State() != gang.Stopping && g.Unfinished(l) && l.WritesVolume() && l.Order() != lanes.OrderNone {
+	if g != nil && g.Unfinished(l) && l.WritesVolume() && l.Order() != lanes.OrderNone {
 		st.step.Note("a replaced lane may have unflushed writes to shared storage; reboot its node to discard them",
 			"lane", l.ID(), "gang", g.ID(), "node", st.nodes.Name(l.Node()))
-		st.gangs.WarnOfOutput(g, "an attempt was replaced before its node confirmed its end: unless that node reboots, its unflushed writes can overwrite newer data on shared storage")
+		st.gangs.WarnOfOutput(g, "an attempt was given up before its node confirmed its end: unless that node reboots, its unflushed writes can overwrite newer data on shared storage")
 	}
 }
 

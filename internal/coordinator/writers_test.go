@@ -94,6 +94,32 @@ func TestLostWriter_WarnsOfUnflushedWrites(t *testing.T) {
 	}
 }
 
+func TestLostWriter_WarnsHoweverItIsGivenUp(t *testing.T) {
+	for _, cancelled := range []bool{false, true} {
+		w := autonomousWorld(t, 2)
+		w.writesVolume = true
+		id, keepers := w.running(2, simSpec(8, 8))
+		if w.disconnect(keepers[0]); cancelled {
+			w.tell(w.cancelRequest(id))
+		} else {
+			w.tell(msg.NodeRemoved{ID: keepers[0].node.id})
+		}
+		w.until(2, "the attempt's end", func() bool { return w.core.gangs.Get(id).Attempt() == 2 || w.state(id).Terminal() })
+		if warning := w.core.View().Gang(id).OutputWarning; !mentions(warning, "unflushed writes") {
+			t.Errorf("cancelled %t: the warning is %q", cancelled, warning)
+		}
+	}
+}
+
+func TestLostWriter_WarnsTheGangThatResumesFromIt(t *testing.T) {
+	w := ready(t, 1, 2, 2)
+	source := w.failedWithCheckpoints()
+	w.core.gangs.WarnOfOutput(source, "unflushed writes")
+	if warning := w.core.View().Gang(w.submit(resuming(source.ID()))).OutputWarning; !mentions(warning, "unflushed writes") {
+		t.Errorf("the warning is %q", warning)
+	}
+}
+
 func TestPausedWriter_AnUnrecordedAttemptYieldsToItsGang(t *testing.T) {
 	w := ready(t, 700, 2, 2)
 	id, keepers := w.forgetAttempt()

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -44,6 +45,9 @@ func (t *Table) Inherit(g *Gang) error {
 		return gang.RefuseField("resume_from", "tenant %q has no retained checkpoint of gang %s", g.rec.Tenant, id)
 	}
 	g.rec.Inherit(&source.rec)
+	if warning := source.rec.OutputWarning; warning != "" { // it may concern the checkpoint
+		g.rec.OutputWarning = step.Elide(fmt.Sprintf("resumed from gang %s, where: %s", id, warning), maxOutputWarning)
+	}
 	g.resume()
 	return nil
 }
