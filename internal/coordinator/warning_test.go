@@ -50,3 +50,15 @@ func TestAmbiguousResume_StaysInTheStatus(t *testing.T) {
 		t.Errorf("the warning is %q", got)
 	}
 }
+
+func TestRunnerWarning_DoubtsAboutTheResultStayInTheStatus(t *testing.T) {
+	for class, want := range map[string]string{"assumed_weights": "push it", "model_changed": "model_changed", "corrupt": "corrupt", "custom": ""} {
+		w := ready(t, 405, 2, 2)
+		id, keepers := w.running(2, simSpec(8, 8))
+		w.tell(msg.KeeperWarning{Keeper: keepers[0].id(), Run: keepers[0].run, Class: class, Message: "push it"})
+		w.succeedsIn(id, 1)
+		if got := w.core.View().Gang(id).OutputWarning; !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: the warning is %q", class, got)
+		}
+	}
+}

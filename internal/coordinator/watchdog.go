@@ -225,15 +225,18 @@ func (wd *watchdog) rankStep(l *lanes.Lane, run msg.Run, n int, in msg.RankStep)
 	wd.judge(g, found)
 }
 
-// runnerWarning logs and counts a warning, with the GPU that it is about. It changes no state.
+// runnerWarning logs and counts a warning, with the GPU that it is about. One that puts the result in doubt stays with the gang.
 func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
 	g := wd.gangs.OfRun(in.Run)
 	if g == nil || l.Run() != in.Run {
 		return
 	}
-	if in.Class == msg.ClassAmbiguousResume {
+	switch in.Class {
+	case msg.ClassAmbiguousResume, msg.ClassAssumedWeights:
 		wd.gangs.WarnOfOutput(g, in.Message)
 		return
+	case msg.ClassCorrupt, msg.ClassDisputed, msg.ClassModelChanged: // their messages vary, and would displace other warnings
+		wd.gangs.WarnOfOutput(g, "the runner reported "+in.Class+", so the result may be wrong: see the gang's log")
 	}
 	args := []any{"gang", g.ID(), "class", step.Clip(in.Class), "rank", in.Suspect}
 	if suspect, uuids := g.LocateRank(in.Suspect); suspect != nil {

@@ -4840,7 +4840,6 @@ def _files_by_expert(path: str, experts: int) -> list[str]:
         return files
     if _is_half_of_pair(path):
         raise gangrun.Error("bad_params", f"the LoRA {name} is for one of the model's two experts: use {PAIR}")
-    print(f"applying the LoRA {name} to both experts; a Wan 2.2 pair must be {PAIR}", flush=True)
     return files * experts
 
 
@@ -5258,7 +5257,7 @@ from gangrun.diffusers.kernels import (
     require_compilable,
     set_attention_backend,
 )
-from gangrun.diffusers.lora import apply_lora, find_lora, require_same_file
+from gangrun.diffusers.lora import PAIR, apply_lora, find_lora, require_same_file
 from gangrun.diffusers.mp4 import write_video
 from gangrun.diffusers.params import pipeline_arguments, read_params
 from gangrun.diffusers.pipelines import TRANSFORMERS, copy_for_run, copy_layers, load_pipeline, locate, prepare, transformers_of
@@ -5272,6 +5271,8 @@ from gangrun.diffusers.verification import MODES, Verifier
 MODEL = setting("GANGRUN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")
 # The names that stand for MODEL. Older templates have none, and use it for every name.
 MODEL_NAMES = setting("GANGRUN_MODEL_NAMES").replace(",", " ").split()
+# The model name of a gang that requests none. A lane's job is gangd.TEMPLATE.NODE.LANE.
+TEMPLATE = os.environ.get("NOMAD_JOB_PARENT_ID", "").removeprefix("gangd.").rsplit(".", 2)[0]
 # The default follows the build of PyTorch, so that a node with a broken GPU driver fails instead of rendering on its CPU.
 DEVICE = setting("GANGRUN_DEVICE", "cuda" if torch.backends.cuda.is_built() else "cpu")
 # The tolerance has not been tested on GPUs, where a false alarm would quarantine a healthy one.
@@ -5290,6 +5291,7 @@ class Loaded(NamedTuple):
     upsampler: torch.nn.Module | None
     name: str
     directory: str
+    substituted: bool = False  # MODEL stands in for a name that may mean other weights
 
 
 def check_settings() -> None:
@@ -5322,7 +5324,8 @@ def load(model: gangrun.Model) -> Loaded:
     gc.collect()
     gc.freeze()
     print(f"loaded {source} " + ("into RAM" if model.in_ram else f"on {DEVICE}"), flush=True)
-    return Loaded(pipe, parallel, upsampler, model.name or source, directory)
+    substituted = not model.dir and model.name not in ("", TEMPLATE, MODEL, *MODEL_NAMES)
+    return Loaded(pipe, parallel, upsampler, model.name or source, directory, substituted)
 
 
 def wake(loaded: Loaded) -> None:
@@ -5364,6 +5367,8 @@ def configure_models(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, 
         run.init_process_group(BACKENDS[DEVICE])
     if lora:
         apply_lora(pipe, lora, params["lora_scale"], loaded.parallel)
+        if run.rank == 0 and os.path.isfile(lora) and len(transformers_of(pipe)) > 1:
+            run.warn("assumed_weights", f"the LoRA {params['lora']} is one file, and was applied to both experts: a pair must be {PAIR}")
         if run.world > 1:
             require_same_file(lora, ranks, pipe.device)
     elif splits_context or cache or COMPILE != "off":
@@ -5410,6 +5415,9 @@ def generate(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: 
 def render(loaded: Loaded, run: gangrun.Run) -> str | None:
     pipeline, parallel, verifier = pipeline_for(loaded, run), loaded.parallel, None
     params = read_params(run.params, pipeline, family_of(pipeline.__name__))
+    if loaded.substituted and run.rank == 0:
+        run.warn("assumed_weights", f"the model {loaded.name!r} is not in gangd's registry, so the template's own weights were used: "
+                                    "push it, or add it to the template's model_names")
     pipe = copy_for_run(loaded.pipe, pipeline)
     shape = padded_shape(pipe, params)
     fit_tiles(pipe, shape)

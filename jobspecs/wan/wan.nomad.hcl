@@ -30,7 +30,7 @@ variable "model" {
 variable "model_names" {
   type        = string
   default     = ""
-  description = "The names by which gangs request model, separated by commas. Others must be in the registry. If empty, every name that is not in the registry gets model. A gang's default is the job's name."
+  description = "The names by which gangs request model, separated by commas. Others must be in the registry. If empty, every name that is not in the registry gets model, with a warning. A gang's default is the job's name."
 }
 
 variable "env" {

@@ -11,7 +11,7 @@ import (
 const otherWarnings = "other"
 
 // warningClasses bound the label, whose values runners choose.
-var warningClasses = []string{msg.ClassCorrupt, msg.ClassDisputed, "model_changed", otherWarnings}
+var warningClasses = []string{msg.ClassCorrupt, msg.ClassDisputed, msg.ClassModelChanged, otherWarnings}
 
 // warningMetrics counts the warnings of runners.
 type warningMetrics struct{ *prometheus.CounterVec }

@@ -217,6 +217,12 @@ const (
 // ClassAmbiguousResume is the class of a warning that ranks may have resumed with each other's state.
 const ClassAmbiguousResume = "ambiguous_resume"
 
+// Classes of gangrun's warnings.
+const (
+	ClassAssumedWeights = "assumed_weights" // the weights may not be those that the gang meant
+	ClassModelChanged   = "model_changed"   // an earlier gang changed them
+)
+
 // Outcome is how a run ended in one lane.
 type Outcome int
 

@@ -49,6 +49,11 @@ class LoraTest(RunnerTest):
             self.model.pipe.register_to_config(boundary_ratio=boundary)
             self.assertGreater(abs(self.video(lora="anime") - self.video()).max(), 0.02)
 
+    def test_one_file_for_both_experts_warns(self) -> None:
+        for lora, want in (("anime", ["assumed_weights"]), ("lightning", [])):
+            self.video(order={"warnings": True}, lora=lora)
+            self.assertEqual([message["class"] for message in self.sent("warning")], want)
+
     def test_pair_equals_weights_merged_into_each_expert(self):
         self.model.pipe.register_to_config(boundary_ratio=0.6)
         video = self.video(lora="lightning", steps=4)

@@ -117,6 +117,13 @@ class ParkedWanTest(unittest.TestCase):
         self.assertEqual(re.findall(r"^loaded (\S+)", lane.log, re.MULTILINE), self.dirs[:1])
         self.assertIn(f"using the template's model {self.dirs[0]}", lane.log)
 
+    def test_substituted_weights_warn_every_gang(self) -> None:
+        for name, declared, warnings in (("ltx", "", 2), ("ltx", "ltx", 0), ("wan-2.2", "", 0)):
+            lane = Lane(self, program, WAN_MODEL=self.dirs[0], GANGRUN_MODEL_NAMES=declared, NOMAD_JOB_PARENT_ID="gangd.wan-2.2.node.lane")
+            lane.wake(lane.load(name))
+            self.assertEqual(self.video(lane), self.video(lane))
+            self.assertEqual(lane.log.count("warning: assumed_weights"), warnings, name)
+
     def test_unpushed_model_is_not_replaced_by_the_templates(self):
         lane = Lane(self, program, WAN_MODEL=self.dirs[0], GANGRUN_MODEL_NAMES="wan, wan-2.2")
         self.assertIn("push it", lane.refuse("bad_model", "ltx")["message"])

@@ -66,7 +66,6 @@ def _files_by_expert(path: str, experts: int) -> list[str]:
         return files
     if _is_half_of_pair(path):
         raise gangrun.Error("bad_params", f"the LoRA {name} is for one of the model's two experts: use {PAIR}")
-    print(f"applying the LoRA {name} to both experts; a Wan 2.2 pair must be {PAIR}", flush=True)
     return files * experts
 
 
