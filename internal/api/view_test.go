@@ -32,6 +32,7 @@ var omitted = map[string]string{
 	"gang.Derived.Submission":  "only detects retries",
 	"gang.Record.Partial":      "has a route of its own",
 	"gang.Record.FailedAtStep": "only resets failures",
+	"gang.Record.RootVersion":  "only admission needs it",
 	"gang.Record.Rejected":     "shown by the attempts that refused them",
 	"gang.Record.Unlisted":     "shown as the reason for waiting",
 	"gang.Window.Names":        "resolved to nodes",

@@ -42,7 +42,9 @@ func TestRetainedCheckpointSurvivesFailoverAndExpires(t *testing.T) {
 
 func TestResumeFrom_AnotherTemplateNeedsAUser(t *testing.T) {
 	w := ready(t, 1, 2, 2)
-	spec := resuming(w.failedWithCheckpoints().ID())
+	source := w.failedWithCheckpoints()
+	w.core.gangs.LaunchedWith(source, 0) // its template is unknown, as in a record of release 0.3
+	spec := resuming(source.ID())
 	spec.Template = "other"
 	if !w.refusesResume(spec) {
 		t.Error("root loads a checkpoint of another template")
@@ -51,6 +53,44 @@ func TestResumeFrom_AnotherTemplateNeedsAUser(t *testing.T) {
 		request := msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{"other": template}}
 		if _, err := w.core.admission.accept(request); err != nil {
 			t.Errorf("%+v: %v", template, err)
+		}
+	}
+}
+
+func TestResumeFrom_RootAcceptsWhatOnlyRootTemplatesWrote(t *testing.T) {
+	root, nobody := msg.Template{Version: 7}, msg.Template{Version: 7, User: "nobody"}
+	for name, c := range map[string]struct {
+		chain            []msg.Template // each gang resumes from the one before
+		changed, refused bool
+	}{
+		"no user":                 {chain: []msg.Template{root, root}},
+		"a user":                  {chain: []msg.Template{root, nobody}, refused: true},
+		"inherited from a user":   {chain: []msg.Template{nobody, root}, refused: true},
+		"root by choice":          {chain: []msg.Template{{Version: 7, User: "root"}}, refused: true},
+		"changed before a launch": {chain: []msg.Template{root}, changed: true, refused: true},
+	} {
+		w := ready(t, 1, 2, 2)
+		w.runSteps, w.version = 300, 7
+		spec := resuming("")
+		if c.changed {
+			w.version++
+			w.submit(simSpec(16, 8))
+			w.tell(msg.TemplateSeen{Name: spec.Template, Version: w.version})
+		}
+		for _, template := range c.chain {
+			accepted, err := w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}})
+			w.must(err)
+			g := accepted[0]
+			w.until(2, "a checkpoint", func() bool { return g.State() == gang.Running && len(g.Saved()) > 0 })
+			w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
+			w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.Unlisted() == 0 })
+			spec = resuming(g.ID())
+		}
+		w.restart(2)
+		w.until(2, "a new leader", func() bool { return w.core.step.Deciding() })
+		spec.Template = "other"
+		if _, err := w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{spec}}); (err != nil) != c.refused {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -68,6 +68,7 @@ func (ln *launcher) launch(d scheduler.Start) {
 		}
 	}
 	ln.gangs.AwaitMembers(g, ln.cfg.readyTimeout(g))
+	ln.gangs.LaunchedWith(g, ln.templates.Version(g.Template()))
 	ln.checkpoints.Launched(g)
 	ln.stats.Launched(g)
 	ln.health.Started(g)

@@ -129,14 +129,18 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, t msg.Template, ear
 // checkResume keeps a checkpoint that a tenant's code may have written from ranks that are root by default.
 // Loading one can run code, as pickle does.
 func (ad *admitter) checkResume(g *gangs.Gang, t msg.Template) error {
+	if t.RunAsTenant || t.User != "" {
+		return nil
+	}
 	source := ad.gangs.Get(g.ResumeFrom())
-	if source == nil || t.RunAsTenant || t.User != "" {
+	if source == nil || source.CheckpointsTrusted() {
+		ad.gangs.TrustCheckpoints(g, t.Version)
 		return nil
 	}
 	if s := source.Spec(); s.Template == g.Template() && s.Overrides == nil && s.RunAs == "" {
 		return nil
 	}
-	return gang.RefuseField("resume_from", "template %s runs as root, so it resumes only from its own gangs without overrides; "+
+	return gang.RefuseField("resume_from", "template %s runs as root, and a tenant's code may have written this checkpoint; "+
 		"use the template of gang %s, or ask an operator to set run_as or user", g.Template(), source.ID())
 }
 

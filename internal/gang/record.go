@@ -180,6 +180,9 @@ type Record struct {
 	CheckpointError string `json:"checkpoint_error,omitempty"`
 	// CheckpointWarning says why a resume may be incomplete although saves succeed.
 	CheckpointWarning string `json:"checkpoint_warning,omitempty"`
+	// RootVersion is set if only templates without a user, which run no tenant's code, can have written its checkpoints.
+	// It is the version of its template of which that is known.
+	RootVersion uint64 `json:"root_version,omitempty"`
 	// FatalSignals has bit N set if the checkpoint signal N has killed a rank. It is not sent again.
 	FatalSignals uint64 `json:"fatal_signals,omitempty"`
 	// Attempts are the last ones that have ended, the latest last.
