@@ -95,8 +95,8 @@ func (r *poolsReader) attributes(p *capacity.Pool, parts *map[string]int) []attr
 		{name: "min", set: numberBetween(&p.Min, 0, r.maxNodes), def: "0",
 			doc: "The number of nodes to keep without demand. It cannot exceed `max`."},
 		{name: "max", required: true, set: numberBetween(&p.Max, 0, r.maxNodes),
-			doc: "The largest number of nodes, including unfilled orders. To retire a pool, set it to 0, and delete the block once the " +
-				"pool is empty."},
+			doc: "The largest number of nodes, including unfilled orders. To retire a pool, set `min` and `max` to 0, and delete the " +
+				"block once the pool is empty."},
 		{name: "hourly_price", required: true, set: fraction(&p.Price, minHourlyPrice, maxHourlyCost),
 			doc: "The price of one node for one hour. Use one currency for all pools."},
 		{name: "spot", set: boolean(&p.Spot), def: "false",
