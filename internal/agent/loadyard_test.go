@@ -212,6 +212,8 @@ func (y remoteYard) OpenLane(ctx context.Context, o msg.OpenLane) (uint64, error
 }
 
 // PurgeLane implements leader.Nomad.
+func (y remoteYard) HoldNode(context.Context, string) error { return nil }
+
 func (y remoteYard) PurgeLane(ctx context.Context, job string) error {
 	return y.post(ctx, "/purge", []byte(job))
 }

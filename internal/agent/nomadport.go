@@ -41,6 +41,11 @@ func (p *nomadPort) PurgeLane(ctx context.Context, job string) error {
 	return p.client.PurgeLane(ctx, job)
 }
 
+// HoldNode implements leader.Nomad.
+func (p *nomadPort) HoldNode(ctx context.Context, node string) error {
+	return p.client.HoldNode(ctx, node)
+}
+
 // templateError tells the coordinator where a template is the cause, and
 // whether it is to blame.
 func templateError(err error) error {

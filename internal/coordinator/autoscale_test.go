@@ -304,6 +304,35 @@ func TestPool_KeepsANodeUntilItsOutputIsUploaded(t *testing.T) {
 	}
 }
 
+func TestPool_KeepsOnlyTheNodeWhoseUploadsFail(t *testing.T) {
+	for _, silent := range []bool{false, true} {
+		w := withPools(t, onDemandPool())
+		w.deliver("demand", 3)
+		node := w.nodes[0]
+		if w.tell(msg.DriverUp{UUIDs: node.uuids, UploadsFailing: true}); silent {
+			w.powerOff(node)
+		}
+		w.pass(6 * time.Minute)
+		if p := w.pool("demand"); p.Wanted != 3 || w.counts["hold node-0"] != 2 || w.counts["hold node-1"] != 0 {
+			t.Fatalf("before Nomad has placed the hold: %+v, %v", p, w.counts)
+		}
+		view := w.view(0, 2)
+		view.OtherJobs = true
+		w.tell(msg.NodeChanged{Node: view})
+		w.pass(6 * time.Minute)
+		if p := w.pool("demand"); p.Wanted != 1 || w.counts["hold node-0"] != 2 {
+			t.Fatalf("with the hold: %+v, %v", p, w.counts)
+		}
+		w.wantProblem("failed to upload", "72 hours")
+		if w.tell(msg.NodeChanged{Node: w.view(0, 2)}); silent {
+			w.jump(gang.UploadRetryPeriod)
+		} else {
+			w.tell(msg.DriverUp{UUIDs: node.uuids})
+		}
+		w.awaitWanted("demand", 0)
+	}
+}
+
 // runningOn starts a gang without retries on two new nodes.
 func runningOn(t *testing.T, class string) (*world, gang.ID, []*simKeeper) {
 	w := withPools(t, onDemandPool(), spotPool())

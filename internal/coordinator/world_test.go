@@ -356,6 +356,8 @@ func (w *world) act(a msg.Action) {
 		w.answerCheck(a)
 	case msg.SubmitWarmups:
 		w.submitWarmups(a)
+	case msg.HoldNode:
+		w.counts["hold "+a.Node]++
 	case msg.ProbeTemplate:
 		w.post("probe", msg.TemplateProbed{Name: a.Name, Version: w.version, ParkBytes: w.parkBytes, Err: w.templateErr})
 	case msg.Answer:

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // OutputPart is one object of a partial output: a tar archive, or a single file.
@@ -86,3 +87,6 @@ func (r *Record) PartialAttempts() (attempts []int) {
 	}
 	return slices.Compact(attempts)
 }
+
+// UploadRetryPeriod is how long a node retries a failed upload of partial output or a log. It covers an outage over a weekend.
+const UploadRetryPeriod = 72 * time.Hour

@@ -2,8 +2,8 @@
 #
 #   nomad job run uploads.nomad.hcl
 #
-# The task has no process. A drain waits for it, and it waits for the uploads, for at most the driver's
-# partial_output_timeout and two minutes. Do not set node_drain_ignore_system_jobs in a policy.
+# The task has no process. A drain waits for it, and it waits for the uploads, for at most three days.
+# `gangd doctor` finds it by its name. Do not set node_drain_ignore_system_jobs in a policy.
 job "gangd-uploads" {
   type      = "system"
   node_pool = "all"

@@ -80,7 +80,7 @@ func validity(m *linkpb.Validity) auth.Validity {
 
 func driverUp(e link.DriverHello) msg.DriverUp {
 	hello := e.Hello
-	up := msg.DriverUp{UUIDs: hello.GpuUuids, Spot: hello.Spot, Plugin: hello.PluginVersion, Problem: hello.Problem, Uploading: hello.Uploading}
+	up := msg.DriverUp{UUIDs: hello.GpuUuids, Spot: hello.Spot, Plugin: hello.PluginVersion, Problem: hello.Problem, Uploading: hello.Uploading, UploadsFailing: hello.UploadsFailing}
 	if hello.Live != nil {
 		up.LiveLanes = make([]gang.LaneID, len(hello.Live.Lanes))
 		for i, id := range hello.Live.Lanes {

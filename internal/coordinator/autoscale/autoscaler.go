@@ -50,6 +50,8 @@ type Autoscaler struct {
 	// listed is when Nomad first sent its full state in this term. A follower's copy may be stale.
 	listed   time.Time
 	nextPlan time.Time
+	// holds has the time of each node's HoldNode, for holdRetry.
+	holds map[string]time.Time
 	// hasStrays reports whether a node runs lanes that have no record.
 	hasStrays func(node string) bool
 	// unchecked reports whether all GPUs of a node await their required check.
@@ -63,7 +65,7 @@ func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lan
 	return &Autoscaler{
 		step: s, engine: engine, gangs: allGangs, lanes: allLanes, templates: inUse, nodes: registry, caches: cached, templateNodes: sets,
 		nodeSets: nodeSets, hasStrays: hasStrays, unchecked: unchecked, Manager: pools.New(s.Writes()), profiles: make(pools.Profiles),
-		restricted: make(map[gang.ID]bool),
+		restricted: make(map[gang.ID]bool), holds: make(map[string]time.Time),
 	}
 }
 
@@ -120,8 +122,10 @@ func (a *Autoscaler) Due() bool {
 func (a *Autoscaler) PlanRound() {
 	now, previous := a.step.Now(), a.Current()
 	a.nextPlan = now.Add(planInterval)
+	members := a.members()
+	a.holdNodes(members)
 	plan, amended := a.Plan(capacity.Input{
-		Now: now, Demand: a.engine.Demand(now), Nodes: a.members(), Deadline: a.deadline,
+		Now: now, Demand: a.engine.Demand(now), Nodes: members, Deadline: a.deadline,
 		Allows: a.poolFilter(), AllowsNode: a.nodeFilter(),
 	})
 	a.nodes.RefreshNodes(amended) // idle lanes close once their node is unschedulable
@@ -153,7 +157,7 @@ func (a *Autoscaler) members() (out []capacity.Node) {
 		}
 		o := a.nodes.Observe(id)
 		n := capacity.Node{ID: id, Pool: pool.Name, Phase: a.phase(o, pool), Foreign: o.OtherJobs || a.hasStrays(id), CachedBytes: a.cachedBytes(id)}
-		n.Occupied, n.Uploading, n.Ineligible = n.Foreign || hasLane[id], o.Uploading, !o.Eligible
+		n.Occupied, n.Uploading, n.Ineligible = n.Foreign || hasLane[id], o.Uploading || needsHold(o), !o.Eligible
 		if seen := a.engine.Cluster().Node(id); seen != nil && a.unchecked(seen) {
 			n.Grace = check.MaxRun
 		}

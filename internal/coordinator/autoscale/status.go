@@ -2,6 +2,7 @@ package autoscale
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
@@ -48,7 +49,7 @@ func (a *Autoscaler) Explain(g *gangs.Gang, reason *gang.WaitReason) {
 
 // Problems lists the problems of the pools for `gangd doctor`.
 func (a *Autoscaler) Problems() []gang.Condition {
-	out := append(a.Conditions(a.nodes.Name), a.templateConditions()...)
+	out := slices.Concat(a.Conditions(a.nodes.Name), a.templateConditions(), a.uploadConditions())
 	for i, plan := range a.Current().Pools {
 		if plan.Overdue == 0 && len(plan.Stuck) == 0 {
 			continue

@@ -1,10 +1,14 @@
 package autoscale
 
 import (
+	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -29,4 +33,36 @@ func (a *Autoscaler) expectUpload(node string, within time.Duration) {
 	if a.PoolOf(node) != nil && slices.ContainsFunc(a.Current().Pools, shrinks) {
 		a.nextPlan = a.step.Now()
 	}
+}
+
+// holdRetry exceeds the time until a new allocation shows as OtherJobs.
+const holdRetry = 5 * time.Minute
+
+// needsHold reports whether the Nomad Autoscaler could select a node whose uploads have failed. Its pool must then keep its size.
+func needsHold(o nodes.Observed) bool { return o.UploadsFailing && !o.OtherJobs }
+
+// holdNodes gives such nodes an allocation, so that the rest of their pools can shrink during days of retries.
+func (a *Autoscaler) holdNodes(members []capacity.Node) {
+	maps.DeleteFunc(a.holds, func(_ string, at time.Time) bool { return a.step.Now().Sub(at) > holdRetry })
+	for _, n := range members {
+		if n.Uploading && !n.Ineligible && a.holds[n.ID].IsZero() && needsHold(a.nodes.Observe(n.ID)) {
+			a.holds[n.ID] = a.step.Now()
+			a.step.Note("keeping a node until its failed uploads end", "node", a.nodes.Name(n.ID), "pool", n.Pool)
+			a.step.Act(msg.HoldNode{Node: n.ID})
+		}
+	}
+}
+
+// uploadConditions names the nodes that scale-in keeps for their failed uploads.
+func (a *Autoscaler) uploadConditions() (out []gang.Condition) {
+	for _, id := range a.nodes.IDs() {
+		if pool := a.PoolOf(id); pool != nil && a.nodes.Observe(id).UploadsFailing {
+			out = append(out, gang.Condition{
+				Where:   a.nodes.Name(id),
+				Problem: fmt.Sprintf("it failed to upload partial output or logs, so pool %s keeps it for up to %.0f hours", pool.Name, gang.UploadRetryPeriod.Hours()),
+				Remedy:  "restore its access to the blob store, or give them up by deleting .gangd-partial-output/*.deferred in its alloc_dir",
+			})
+		}
+	}
+	return out
 }

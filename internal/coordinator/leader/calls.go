@@ -57,6 +57,13 @@ func (w *writer) callFor(a msg.Action) {
 			err := doWithRetries(ctx, func() error { return cfg.Nomad.PurgeLane(ctx, a.Job) })
 			return msg.LanePurged{Lane: a.Lane, Err: err}
 		})
+	case msg.HoldNode:
+		w.call(callKey("node/"+a.Node), &call{}, w.nomad, func(ctx context.Context) msg.Input {
+			if err := cfg.Nomad.HoldNode(ctx, a.Node); err != nil {
+				cfg.Log.Warn("failed to hold a node with failed uploads, so its pool keeps its size; will retry", "node", a.Node, "error", err)
+			}
+			return nil
+		})
 	case msg.ProbeTemplate:
 		w.call(callKey("template/"+a.Name), &call{}, w.nomad, func(ctx context.Context) msg.Input {
 			t, err := cfg.Nomad.CheckTemplate(ctx, a.Name)
@@ -126,7 +133,9 @@ func (w *writer) call(key callKey, c *call, slots chan struct{}, f func(context.
 		in := f(ctx)
 		cancel()
 		<-slots
-		w.term.observe(in)
+		if in != nil {
+			w.term.observe(in)
+		}
 	})
 }
 

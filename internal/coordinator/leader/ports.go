@@ -53,6 +53,7 @@ type Nomad interface {
 	// The error wraps ErrTemplate or ErrTemplateVersion where that is the cause.
 	OpenLane(ctx context.Context, order msg.OpenLane) (version uint64, err error)
 	PurgeLane(ctx context.Context, job string) error
+	HoldNode(ctx context.Context, node string) error
 	// Watch hands on all that Nomad shows of nodes and lanes, the whole first,
 	// until ctx ends.
 	Watch(ctx context.Context, observe func(msg.Input)) error

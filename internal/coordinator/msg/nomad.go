@@ -26,6 +26,9 @@ type PurgeLane struct {
 	Job  string
 }
 
+// HoldNode runs a job on a node until its uploads end. It has no answer: Nomad then shows the node with OtherJobs.
+type HoldNode struct{ Node string }
+
 // LaneOpened answers OpenLane.
 type LaneOpened struct {
 	Lane    gang.LaneID
@@ -121,5 +124,6 @@ func (LaneJobRemoved) input() {}
 func (LaneBlocked) input()    {}
 func (LaneOpened) input()     {}
 func (LanePurged) input()     {}
+func (HoldNode) action()      {}
 func (OpenLane) action()      {}
 func (PurgeLane) action()     {}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // host is what the processes of a machine say, found by the GPUs it has.
@@ -17,6 +18,8 @@ type host struct {
 	// uploading is Driver.Uploading. Before uploadExpectedBy, the plugin may not know of an upload yet.
 	uploading        bool
 	uploadExpectedBy time.Time
+	// uploadsFailingUntil bounds Driver.UploadsFailing, in case the host falls silent.
+	uploadsFailingUntil time.Time
 	// problem is why its self-check fails, or empty.
 	problem    string
 	exclusions []exclusion
@@ -81,6 +84,9 @@ const noticeSlack = time.Second
 func (r *Registry) DriverUp(in Driver) {
 	h := r.host(in.UUIDs)
 	h.driver, h.spot, h.problem, h.uploading = true, in.Spot, in.Problem, in.Uploading
+	if h.uploadsFailingUntil = (time.Time{}); in.UploadsFailing {
+		h.uploadsFailingUntil = r.hooks.Now().Add(gang.UploadRetryPeriod)
+	}
 	h.diskPressure = in.Disk.Problem
 	h.address, h.certificate, h.ca = in.Address, in.Certificate, in.CA
 	if len(h.gpus) == 0 && h.inventory == inventoryNotDue {

@@ -16,6 +16,8 @@ type Observed struct {
 	Connected, Silent, Noticed bool
 	// Uploading is true while it may have partial output left to upload, unless it is silent.
 	Uploading bool
+	// UploadsFailing is true while it retries a failed upload, even if it has fallen silent since.
+	UploadsFailing bool
 }
 
 // IDs lists all nodes in order.
@@ -39,6 +41,7 @@ func (r *Registry) Observe(id string) Observed {
 	o.State, _ = n.state(h)
 	if h != nil {
 		o.Heard, o.Uploading = true, !h.silent && (h.uploading || r.hooks.Now().Before(h.uploadExpectedBy))
+		o.UploadsFailing = !o.Removed && !o.Down && r.hooks.Now().Before(h.uploadsFailingUntil)
 		o.Connected, o.Silent, o.Noticed = h.driver, h.silent, !h.goneAt.IsZero() || r.hooks.Now().Before(n.terminatedUntil)
 	}
 	return o

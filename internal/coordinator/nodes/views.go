@@ -82,6 +82,8 @@ type Driver struct {
 	LiveLanes []gang.LaneID
 	// Uploading is true while the host has partial output left to upload.
 	Uploading bool
+	// UploadsFailing is true while it retries a failed upload.
+	UploadsFailing bool
 	// Checks is true if the plugin answers the leader's checks. Address is where ranks reach the host.
 	Checks  bool
 	Address string

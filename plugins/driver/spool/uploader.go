@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/dirtar"
@@ -29,9 +30,8 @@ const (
 	pollInterval = 250 * time.Millisecond
 	maxUploads   = 8
 
-	// deferredSuffix marks an entry whose upload has failed. It is retried for deferredFor, which covers an outage over a weekend.
+	// deferredSuffix marks an entry whose upload has failed.
 	deferredSuffix   = ".deferred"
-	deferredFor      = 72 * time.Hour
 	deferredInterval = time.Minute
 )
 
@@ -81,8 +81,8 @@ func retryDeferred(ctx context.Context, stateDir string, limits partial.Limits, 
 				return
 			case err == nil:
 				remove(dir, log)
-			case statErr == nil && time.Since(info.ModTime()) > deferredFor:
-				log.Error("deleting partial output or a log that could not be uploaded", "dir", dir, "after", deferredFor, "error", err)
+			case statErr == nil && time.Since(info.ModTime()) > gang.UploadRetryPeriod:
+				log.Error("deleting partial output or a log that could not be uploaded", "dir", dir, "after", gang.UploadRetryPeriod, "error", err)
 				remove(dir, log)
 			}
 		}
@@ -114,6 +114,14 @@ func Pending(stateDir string) bool {
 	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", "*.json")) // the pattern is valid
 	runs = slices.DeleteFunc(runs, func(name string) bool { return strings.HasSuffix(filepath.Dir(name), deferredSuffix) })
 	return len(runs) > 0 && unix.Access(Dir(stateDir), unix.W_OK) == nil
+}
+
+// Failing reports whether a failed upload is within its retry period. Call it after Pending, so as not to miss one that fails between the two.
+func Failing(stateDir string) bool {
+	return slices.ContainsFunc(Deferred(stateDir), func(dir string) bool {
+		info, err := os.Stat(dir)
+		return err == nil && time.Since(info.ModTime()) <= gang.UploadRetryPeriod
+	})
 }
 
 func upload(ctx context.Context, dir string, limits partial.Limits) error {

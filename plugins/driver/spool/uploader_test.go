@@ -41,11 +41,14 @@ func TestServe_OutlastsAnOutageOfTheStore(t *testing.T) {
 
 			time.Sleep(110 * time.Second)
 			waiting, _ := filepath.Glob(Dir(state) + "/*")
-			if len(waiting) != 2 || Pending(state) {
-				t.Fatalf("the spool has %v, and delays scale-in: %t", waiting, Pending(state))
+			if len(waiting) != 2 || Pending(state) || !Failing(state) {
+				t.Fatalf("the spool has %v; it delays a reboot: %t, and scale-in: %t", waiting, Pending(state), Failing(state))
 			}
 			for _, dir := range waiting {
 				must(t, os.Chtimes(dir, time.Time{}, time.Now().Add(-c.age)))
+			}
+			if Failing(state) != (c.age < 72*time.Hour) {
+				t.Errorf("after %v, it delays scale-in: %t", c.age, Failing(state))
 			}
 			time.Sleep(c.outageLeft)
 			must(t, os.WriteFile(filepath.Join(store, blob.IDKey), []byte(`"id"`), 0o644))

@@ -47,7 +47,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
 			Problem: d.check.result(), Live: liveLanes(c.StateDir), Checks: true, Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
 			Certificate: validity(tlsconfig.ChainValidity(c.CertFile)), Ca: validity(tlsconfig.CAValidity(c.CAFile)), Decoders: decoders.Load(),
-			Shutdown: announcedShutdown(c.StateDir), DiskPressure: d.disk.Report(),
+			Shutdown: announcedShutdown(c.StateDir), DiskPressure: d.disk.Report(), UploadsFailing: spool.Failing(c.StateDir),
 		}
 	}
 	go d.repeatHello(ctx)

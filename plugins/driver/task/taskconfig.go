@@ -29,7 +29,7 @@ var laneVariables = []string{"NOMAD_META_gangd_lane", "NOMAD_META_GANGD_LANE"}
 
 // taskSchema is the config block of a task, for Nomad.
 var taskSchema = func() *schema.Spec {
-	fields := schema.Fields{"handle": handleSchema(), awaitUploadsAttribute: schema.Attr(awaitUploadsAttribute, "bool", false)}
+	fields := schema.Fields{"handle": handleSchema(), taskconfig.AwaitUploads: schema.Attr(taskconfig.AwaitUploads, "bool", false)}
 	for _, a := range taskconfig.Attributes {
 		fields[a.Name] = attribute(a)
 	}

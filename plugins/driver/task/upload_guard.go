@@ -3,28 +3,29 @@ package task
 import (
 	"context"
 	"encoding/json"
+	"strings"
+	"sync"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
-const (
-	// awaitUploadsAttribute makes a task an uploadGuard.
-	awaitUploadsAttribute = "await_uploads"
-	// closingWait is how long lanes may take to close and spool their output. A drain does not wait for that
-	// before it stops system jobs.
-	closingWait = time.Minute
-)
+// closingWait is how long lanes may take to close and spool their output. A drain does not wait for that
+// before it stops system jobs.
+const closingWait = time.Minute
 
 // uploadGuard is a task without a process, which stops only once the node has finished its uploads.
 // The Nomad Autoscaler ignores a system job when it selects an empty node, but removes the node only after that job has stopped.
 type uploadGuard struct {
-	driver  *Driver
-	status  plugin.TaskStatus
-	running context.Context
-	end     context.CancelFunc
+	driver   *Driver
+	status   plugin.TaskStatus
+	running  context.Context
+	end      context.CancelFunc
+	stopping sync.Once
 }
 
 func isUploadGuard(config plugin.TaskConfig) bool {
@@ -35,7 +36,9 @@ func isUploadGuard(config plugin.TaskConfig) bool {
 func (d *Driver) startUploadGuard(config plugin.TaskConfig, at time.Time) (plugin.Started, error) {
 	g := &uploadGuard{driver: d, status: plugin.TaskStatus{ID: config.ID, Name: config.Name, State: plugin.TaskRunning, StartedAt: at}}
 	g.running, g.end = context.WithCancel(context.Background())
-	d.guards.LoadOrStore(config.ID, g)
+	if _, known := d.guards.LoadOrStore(config.ID, g); !known && strings.HasPrefix(config.JobID, taskconfig.HoldJobPrefix) {
+		g.Stop(g.running)
+	}
 	state, err := json.Marshal(driverState{UploadGuard: true, StartedAt: at})
 	return plugin.Started{Version: stateVersion, State: state}, err
 }
@@ -50,14 +53,16 @@ func (g *uploadGuard) Wait(ctx context.Context) (plugin.ExitResult, error) {
 }
 
 // Stop disregards kill_timeout, which Nomad limits to 30 seconds by default and leaves to the driver.
-func (g *uploadGuard) Stop(ctx context.Context) {
+// It returns at once, because the Nomad client's own shutdown, and so a reboot, would wait for it.
+func (g *uploadGuard) Stop(context.Context) { g.stopping.Do(func() { go g.awaitUploads() }) }
+
+func (g *uploadGuard) awaitUploads() {
 	defer g.end()
 	node, began := g.driver.node(), time.Now()
-	limits, _ := node.partialOutputLimits() // decodeNodeConfig has checked them
-	ctx, cancel := context.WithTimeout(ctx, limits.Timeout+2*closingWait)
+	ctx, cancel := context.WithTimeout(g.running, gang.UploadRetryPeriod)
 	defer cancel()
-	for g.driver.hasLanes() && time.Since(began) < closingWait || spool.Pending(node.StateDir) {
-		if err := retry.Sleep(ctx, shutdownPoll); err != nil {
+	for g.driver.hasLanes() && time.Since(began) < closingWait || spool.Pending(node.StateDir) || spool.Failing(node.StateDir) {
+		if err := retry.Sleep(ctx, max(shutdownPoll, time.Since(began)/500)); err != nil {
 			g.driver.log.Warn("stopped waiting for the upload of partial output and logs", "task", g.status.ID, "error", err)
 			return
 		}

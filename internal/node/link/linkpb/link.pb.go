@@ -550,6 +550,8 @@ type NodeHello struct {
 	Ca          *Validity `protobuf:"bytes,93,opt,name=ca,proto3" json:"ca,omitempty"`
 	// Whether the node has partial output left to upload.
 	Uploading bool `protobuf:"varint,94,opt,name=uploading,proto3" json:"uploading,omitempty"`
+	// Whether it is retrying a failed upload of partial output or a log.
+	UploadsFailing bool `protobuf:"varint,96,opt,name=uploads_failing,json=uploadsFailing,proto3" json:"uploads_failing,omitempty"`
 	// How many videos the node decodes at once.
 	Decoders uint32 `protobuf:"varint,95,opt,name=decoders,proto3" json:"decoders,omitempty"`
 	// Absent unless the node is under disk pressure.
@@ -698,6 +700,13 @@ func (x *NodeHello) GetCa() *Validity {
 func (x *NodeHello) GetUploading() bool {
 	if x != nil {
 		return x.Uploading
+	}
+	return false
+}
+
+func (x *NodeHello) GetUploadsFailing() bool {
+	if x != nil {
+		return x.UploadsFailing
 	}
 	return false
 }
@@ -7175,7 +7184,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x10_memory_used_mibB\n" +
 	"\n" +
 	"\b_celsiusB\b\n" +
-	"\x06_watts\"\xb3\x05\n" +
+	"\x06_watts\"\xdc\x05\n" +
 	"\tNodeHello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x17\n" +
@@ -7193,7 +7202,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aaddress\x18[ \x01(\tR\aaddress\x129\n" +
 	"\vcertificate\x18\\ \x01(\v2\x17.gangd.link.v1.ValidityR\vcertificate\x12'\n" +
 	"\x02ca\x18] \x01(\v2\x17.gangd.link.v1.ValidityR\x02ca\x12\x1c\n" +
-	"\tuploading\x18^ \x01(\bR\tuploading\x12\x1a\n" +
+	"\tuploading\x18^ \x01(\bR\tuploading\x12'\n" +
+	"\x0fuploads_failing\x18` \x01(\bR\x0euploadsFailing\x12\x1a\n" +
 	"\bdecoders\x18_ \x01(\rR\bdecoders\x12A\n" +
 	"\rdisk_pressure\x18\xca\x02 \x01(\v2\x1b.gangd.link.v1.DiskPressureR\fdiskPressure\x123\n" +
 	"\bshutdown\x18x \x01(\v2\x17.gangd.link.v1.ShutdownR\bshutdown\"+\n" +

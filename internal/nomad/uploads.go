@@ -1,0 +1,53 @@
+package nomad
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+)
+
+// UploadsJob is the system job of terraform/autoscaler/uploads.nomad.hcl.
+const UploadsJob = "gangd-uploads"
+
+// GuardedNodes returns the IDs of the nodes that have an allocation of UploadsJob, or nil if that job is missing or stopped.
+func (c *Client) GuardedNodes(ctx context.Context) (nodes map[string]bool, err error) {
+	opts, cancel := query(ctx, listTimeout)
+	defer cancel()
+	opts.Namespace, opts.Filter = c.scope(), fmt.Sprintf("ID == %q and Stop == false", UploadsJob)
+	jobs, _, err := c.api.Jobs().List(opts)
+	if err != nil || len(jobs) == 0 {
+		return nil, err
+	}
+	opts.Filter = fmt.Sprintf("JobID == %q and %s", UploadsJob, foreignFilter)
+	allocations, _, err := c.api.Allocations().List(opts)
+	nodes = make(map[string]bool)
+	for _, a := range allocations {
+		nodes[a.NodeID] = true
+	}
+	return nodes, err
+}
+
+// HoldNode keeps the Autoscaler from selecting a node, with an allocation that ends with the node's uploads.
+// Unlike a batch job, a sysbatch job is not left pending if its node disappears, so Nomad collects it.
+func (c *Client) HoldNode(ctx context.Context, node string) error {
+	task := api.NewTask("await", Driver).SetConfig(taskconfig.AwaitUploads, true).
+		Require(&api.Resources{CPU: new(1), MemoryMB: new(10)}).
+		SetLogConfig(&api.LogConfig{Disabled: new(true), MaxFiles: new(1), MaxFileSizeMB: new(1)})
+	job := &api.Job{
+		ID: new(taskconfig.HoldJobPrefix + node), Type: new(api.JobTypeSysbatch), NodePool: new(cmp.Or(c.pool, api.NodePoolAll)),
+		Meta:        map[string]string{"submitted": time.Now().Format(time.RFC3339Nano)}, // an unchanged job would not run again
+		Constraints: []*api.Constraint{api.NewConstraint("${node.unique.id}", "=", node)},
+		TaskGroups:  []*api.TaskGroup{api.NewTaskGroup("uploads", 1).RequireDisk(&api.EphemeralDisk{SizeMB: new(10)}).AddTask(task)},
+	}
+	opts, cancel := write(ctx)
+	defer cancel()
+	if _, _, err := c.api.Jobs().Register(job, opts); err != nil {
+		return fmt.Errorf("register job %s: %w", *job.ID, err)
+	}
+	return nil
+}
