@@ -119,7 +119,8 @@ class ParkedWanTest(unittest.TestCase):
 
     def test_substituted_weights_warn_every_gang(self) -> None:
         for name, declared, warnings in (("ltx", "", 2), ("ltx", "ltx", 0), ("wan-2.2", "", 0)):
-            lane = Lane(self, program, WAN_MODEL=self.dirs[0], GANGRUN_MODEL_NAMES=declared, NOMAD_JOB_PARENT_ID="gangd.wan-2.2.node.lane")
+            lane = Lane(self, program, WAN_MODEL=self.dirs[0], GANGRUN_MODEL_NAMES=declared,
+                        NOMAD_JOB_PARENT_ID="gangd.wan-2.2.node.lane")
             lane.wake(lane.load(name))
             self.assertEqual(self.video(lane), self.video(lane))
             self.assertEqual(lane.log.count("warning: assumed_weights"), warnings, name)

@@ -134,7 +134,8 @@ def configure_models(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, 
     if lora:
         apply_lora(pipe, lora, params["lora_scale"], loaded.parallel)
         if run.rank == 0 and os.path.isfile(lora) and len(transformers_of(pipe)) > 1:
-            run.warn("assumed_weights", f"the LoRA {params['lora']} is one file, and was applied to both experts: a pair must be {PAIR}")
+            run.warn("assumed_weights", f"the LoRA {params['lora']} is one file, and was applied to both experts: "
+                                        f"a pair must be {PAIR}")
         if run.world > 1:
             require_same_file(lora, ranks, pipe.device)
     elif splits_context or cache or COMPILE != "off":
@@ -182,8 +183,8 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
     pipeline, parallel, verifier = pipeline_for(loaded, run), loaded.parallel, None
     params = read_params(run.params, pipeline, family_of(pipeline.__name__))
     if loaded.substituted and run.rank == 0:
-        run.warn("assumed_weights", f"the model {loaded.name!r} is not in gangd's registry, so the template's own weights were used: "
-                                    "push it, or add it to the template's model_names")
+        run.warn("assumed_weights", f"the model {loaded.name!r} is not in gangd's registry, so the template's own weights "
+                                    "were used: push it, or add it to the template's model_names")
     pipe = copy_for_run(loaded.pipe, pipeline)
     shape = padded_shape(pipe, params)
     fit_tiles(pipe, shape)
