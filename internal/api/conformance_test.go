@@ -61,7 +61,11 @@ func TestJSONBody_IsOneValue(t *testing.T) {
 
 func TestDocument_ForbidsWhatHandlersRefuse(t *testing.T) {
 	s, urlOf := serveAllRoutes(t)
-	doc, err := openapi3.NewLoader().LoadFromData(s.document)
+	text, err := s.document()
+	if err != nil {
+		t.Fatal(err)
+	}
+	doc, err := openapi3.NewLoader().LoadFromData(text)
 	if err != nil {
 		t.Fatal(err)
 	}

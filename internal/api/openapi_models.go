@@ -10,12 +10,13 @@ import (
 
 // documentFor returns the OpenAPI document. It has the current video models only for callers who may list them.
 func (s *Server) documentFor(r *http.Request) ([]byte, error) {
-	if s.videos == nil || s.enter(r, rest.VideoReaders, new(rest.Visit)) != nil {
-		return s.document, nil
+	base, err := s.document()
+	if err != nil || s.videos == nil || s.enter(r, rest.VideoReaders, new(rest.Visit)) != nil {
+		return base, err
 	}
 	var doc map[string]json.RawMessage
 	var components map[string]map[string]any
-	if err := json.Unmarshal(s.document, &doc); err != nil {
+	if err := json.Unmarshal(base, &doc); err != nil {
 		return nil, fmt.Errorf("read OpenAPI document: %w", err)
 	}
 	if err := json.Unmarshal(doc["components"], &components); err != nil {
@@ -24,7 +25,6 @@ func (s *Server) documentFor(r *http.Request) ([]byte, error) {
 	for name, schema := range s.videos.ModelSchemas() {
 		components["schemas"][name] = schema
 	}
-	var err error
 	if doc["components"], err = json.Marshal(components); err != nil {
 		return nil, fmt.Errorf("encode OpenAPI components: %w", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"runtime"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -146,7 +147,7 @@ type Server struct {
 	proxy        http.Handler
 	handler      http.Handler
 	table        []rest.Route
-	document     []byte // describes the table
+	document     func() ([]byte, error) // describes the table; built on first use
 	eventStreams *rest.Streams
 	// headerTimeout and bodyTimeout are the package's, but in tests.
 	headerTimeout, bodyTimeout time.Duration
@@ -263,8 +264,8 @@ func New(o Options) (*Server, error) {
 	exposition := promhttp.HandlerFor(o.Registry, promhttp.HandlerOpts{ErrorLog: o.Log.StandardLogger(nil), Timeout: requestTimeout})
 	s.table = s.routes(exposition, o.Page)
 	s.handler = s.outermost(s.router())
-	s.document, err = document(s.table)
-	return s, err
+	s.document = sync.OnceValues(func() ([]byte, error) { return document(s.table) })
+	return s, nil
 }
 
 // Handler serves all routes.
