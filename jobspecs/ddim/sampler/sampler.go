@@ -174,24 +174,25 @@ func (s *Sampler) complete(state *State, distances [][]float64, total []float64)
 // squaredDistance adds in an order that depends on nothing but the length: four interleaved sums, which the processor can
 // work on at the same time.
 func squaredDistance(x, c []float32) float64 {
-	var sum [4]float64
+	var s0, s1, s2, s3 float64 // an array would not stay in registers
 	c = c[:len(x)]
 	n := len(x) &^ 3
 	for i := 0; i < n; i += 4 {
-		d0 := float64(x[i]) - float64(c[i])
-		d1 := float64(x[i+1]) - float64(c[i+1])
-		d2 := float64(x[i+2]) - float64(c[i+2])
-		d3 := float64(x[i+3]) - float64(c[i+3])
-		sum[0] += float64(d0 * d0)
-		sum[1] += float64(d1 * d1)
-		sum[2] += float64(d2 * d2)
-		sum[3] += float64(d3 * d3)
+		x, c := x[i:i+4:i+4], c[i:i+4:i+4]
+		d0 := float64(x[0]) - float64(c[0])
+		d1 := float64(x[1]) - float64(c[1])
+		d2 := float64(x[2]) - float64(c[2])
+		d3 := float64(x[3]) - float64(c[3])
+		s0 += float64(d0 * d0)
+		s1 += float64(d1 * d1)
+		s2 += float64(d2 * d2)
+		s3 += float64(d3 * d3)
 	}
 	for i := n; i < len(x); i++ {
 		d := float64(x[i]) - float64(c[i])
-		sum[0] += float64(d * d)
+		s0 += float64(d * d)
 	}
-	return (sum[0] + sum[1]) + (sum[2] + sum[3])
+	return (s0 + s1) + (s2 + s3)
 }
 
 func posterior(logPrior, distance []float64, sigma float64) []float64 {
@@ -215,18 +216,31 @@ func posterior(logPrior, distance []float64, sigma float64) []float64 {
 // mean gives sum_k weights[k] clips[k]. Clips whose weight cannot change a pixel are left out.
 func mean(weights []float64, clips [][]float32) []float32 {
 	const negligible = 1e-12
-	sum := make([]float64, len(clips[0]))
-	for k, w := range weights {
-		if w < negligible {
-			continue
+	out := make([]float32, len(clips[0]))
+	n := len(out) &^ 3
+	for i := 0; i < n; i += 4 { // four sums at a time stay in registers
+		var s0, s1, s2, s3 float64
+		for k, w := range weights {
+			if w < negligible {
+				continue
+			}
+			c := clips[k][i : i+4 : i+4]
+			s0 += float64(w * float64(c[0]))
+			s1 += float64(w * float64(c[1]))
+			s2 += float64(w * float64(c[2]))
+			s3 += float64(w * float64(c[3]))
 		}
-		for i, v := range clips[k] {
-			sum[i] += float64(w * float64(v))
-		}
+		out[i], out[i+1], out[i+2], out[i+3] = float32(s0), float32(s1), float32(s2), float32(s3)
 	}
-	out := make([]float32, len(sum))
-	for i, v := range sum {
-		out[i] = float32(v)
+	for i := n; i < len(out); i++ {
+		sum := 0.0
+		for k, w := range weights {
+			if w < negligible {
+				continue
+			}
+			sum += float64(w * float64(clips[k][i]))
+		}
+		out[i] = float32(sum)
 	}
 	return out
 }

@@ -87,7 +87,7 @@ func (f Frame) Image() *image.RGBA {
 }
 
 func tone(light, dither float32) uint8 {
-	clamped := math.Max(0, math.Min(1, float64(light)/brightest)) // NaN stays NaN
+	clamped := max(0, min(1, float64(light)/brightest)) // NaN stays NaN
 	if clamped != clamped {
 		return 0
 	}
