@@ -216,3 +216,36 @@ func TestUprightSize_AppliesOrientation(t *testing.T) {
 		t.Errorf("a truncated image has the size %s", got)
 	}
 }
+
+// What is listed is found again, whatever was done to hide it; and nothing else is.
+func TestAKnownImageIsFoundAgain(t *testing.T) {
+	original := scene(1, 640, 480)
+	entry, err := readImage(t, asPNG(t, original)).Known("violence")
+	if err != nil {
+		t.Fatal(err)
+	}
+	known, err := ParseImages("list", []byte(entry.String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	hidden := image.NewNRGBA(original.Rect)
+	copy(hidden.Pix, original.Pix)
+	for i := 3; i < len(hidden.Pix); i += 4 {
+		hidden.Pix[i] = 0
+	}
+	for name, src := range map[string][]byte{
+		"again": asPNG(t, original), "as a poor JPEG": asJPEG(t, original, 30), "in 256 colours": asGIF(t, original),
+		"smaller": asJPEG(t, scaled(original, image.Pt(160, 120)), 80), "larger": asJPEG(t, scaled(original, image.Pt(1280, 960)), 80),
+		"stretched": asPNG(t, scaled(original, image.Pt(400, 480))), "transparent": asPNG(t, hidden),
+		"mirrored": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 2)), "turned": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 6)),
+	} {
+		if m, found := readImage(t, src).looks.match(known, 8); !found || m.Category != "violence" {
+			t.Errorf("%s it is not found", name)
+		}
+	}
+	for seed := range uint64(50) {
+		if m, found := look(scene(seed+2, 160, 120)).match(known, 8); found {
+			t.Errorf("another picture is taken for it: %+v", m)
+		}
+	}
+}
