@@ -20,11 +20,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-const (
-	callsPerRoute = 100
-	// poolSlack allows for connection pools that fill. It is for all routes together.
-	poolSlack = 25
-)
+// poolSlack allows for connection pools that fill. It is for all routes together.
+const poolSlack = 25
 
 // requestsLeakNothing calls every GET route of the agent's OpenAPI document, and abandons the streams.
 func requestsLeakNothing(t *testing.T, c *testCluster) {
@@ -38,6 +35,8 @@ func requestsLeakNothing(t *testing.T, c *testCluster) {
 	objects := c.routeObjects(owner)
 	// Tenants get redacted views, by other code.
 	callers := []*http.Client{&c.client, {Transport: bearer(owner.token), Timeout: c.client.Timeout}}
+	// One leak in each call of either caller must exceed the slack.
+	callsPerRoute := len(callers) * scaled(poolSlack+5, 2*poolSlack)
 
 	before := c.openResources()
 	for _, route := range slices.Sorted(maps.Keys(document.Paths)) {
