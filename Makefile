@@ -25,8 +25,9 @@ CONCURRENT := $(addprefix ./internal/,api api/console auth/audit auth/connlimit 
 	./plugins/device ./plugins/driver/keeper/... ./plugins/driver/task ./jobspecs/ddim/allreduce
 # Its image decoding tests take minutes under the race detector, and are built only without it.
 PARTLY_CONCURRENT := ./internal/video/moderation
-# Packages whose tests only compute, and take long. They run at the lowest priority, with less garbage collection.
-COMPUTE := ./internal/scheduler/... ./internal/sim/... ./internal/coordinator/simtest ./internal/architecture
+# Packages whose tests only compute, and take long. They run at the lowest priority, with less garbage collection,
+# and with -short, which makes their property tests smaller.
+COMPUTE := ./internal/scheduler/... ./internal/sim/... ./internal/coordinator ./internal/coordinator/simtest ./internal/architecture
 
 # $(call except,PATTERNS) lists the packages that match none of the patterns. `go list` fails on a missing package.
 except = $$(go list ./... | grep -vxF "$$(go list $(1))")
@@ -158,14 +159,15 @@ test-short:
 	@.tools/compile go list -test -deps -export ./... >/dev/null
 	@$(GO_TEST) -p=3 -timeout=20m $(call except,./e2e/... $(COMPUTE) $(CONCURRENT))
 test-compute: test-tools
-	@GOGC=800 GOMEMLIMIT=1500MiB $(GO_TEST) -timeout=$(COMPUTE_TIMEOUT) $(COMPUTE)
+	@GOGC=800 GOMEMLIMIT=1500MiB $(GO_TEST) -short -timeout=$(COMPUTE_TIMEOUT) $(COMPUTE)
 test-tools:
 	go -C .tools/vulndb test -timeout=$(COMPUTE_TIMEOUT) .
 	go -C .tools/testrun test -timeout=$(COMPUTE_TIMEOUT) .
 
-.PHONY: test-race
-test-race: tools ## Tests of the concurrent packages, with the race detector
+.PHONY: compile-race test-race
+compile-race:
 	@.tools/compile go list -race -test -deps -export $(CONCURRENT) $(PARTLY_CONCURRENT) >/dev/null
+test-race: tools compile-race ## Tests of the concurrent packages, with the race detector
 	@GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -p=3 $(CONCURRENT) $(PARTLY_CONCURRENT)
 
 .PHONY: fuzz

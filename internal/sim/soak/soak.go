@@ -38,8 +38,12 @@ func Seed(t testing.TB) uint64 {
 // had at least so many events in all and the time of -soak is over. The property
 // returns the number of events of a play. Rounds have seeds that follow each
 // other, starting at Seed. rapid reports a failure with the seed that reproduces it.
+// With -short, a fifth of the events suffices, as rapid then makes a fifth of its checks.
 func Check(t *testing.T, least int, property func(*rapid.T) int) {
 	t.Helper()
+	if testing.Short() {
+		least /= 5
+	}
 	given := flag.Lookup("rapid.seed").Value
 	before := given.String()
 	defer func() { _ = given.Set(before) }()
