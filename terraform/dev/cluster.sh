@@ -211,6 +211,7 @@ remove() {
 		keepers "${dir%/}"
 	done | end_all
 	strays "$data" | end_all
+	strays "$data" | end_all # a client restarts its plugins until it has ended
 	unmount "$data"
 	for dir in "$data"/*/; do
 		remove_cgroups "${dir%/}"
