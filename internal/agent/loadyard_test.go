@@ -211,9 +211,9 @@ func (y remoteYard) OpenLane(ctx context.Context, o msg.OpenLane) (uint64, error
 	return 1, y.post(ctx, "/open", gang.Encode(o))
 }
 
-// PurgeLane implements leader.Nomad.
 func (y remoteYard) HoldNode(context.Context, string) error { return nil }
 
+// PurgeLane implements leader.Nomad.
 func (y remoteYard) PurgeLane(ctx context.Context, job string) error {
 	return y.post(ctx, "/purge", []byte(job))
 }

@@ -159,6 +159,8 @@ func (c *census) take(w *foreignWire) (node string) {
 	case known && ended:
 		c.drop(id, old)
 		return old.node.node
+	case known && old.occupies && w.isStoppedHold():
+		c.drop(id, old)
 	case known || ended:
 		return ""
 	case len(c.at) >= maxForeign:
@@ -182,7 +184,7 @@ func (c *census) add(id allocationID, w *foreignWire) {
 	}
 	cpu, memory := w.uses()
 	devices := w.devices()
-	s := share{h, int32(cpu), int32(memory), !c.isLane(w) && (devices != nil || w.JobType != "" && w.JobType != api.JobTypeSystem)}
+	s := share{h, int32(cpu), int32(memory), !c.isLane(w) && !w.isStoppedHold() && (devices != nil || w.JobType != "" && w.JobType != api.JobTypeSystem)}
 	if s.occupies {
 		h.occupants++
 	}

@@ -102,6 +102,16 @@ func TestCensus_CountsALaneThatNomadNeverSawEnd(t *testing.T) {
 	}
 }
 
+func TestCensus_AStoppedHoldKeepsNoNode(t *testing.T) {
+	c := newCensus("default")
+	w := &foreignWire{ID: "6a8f1d9e-1c2b-4d3e-8f90-0123456789a0", JobID: "gangd-hold.n1", NodeID: "n1", JobType: "sysbatch", ClientStatus: "running"}
+	for _, w.DesiredStatus = range []string{"run", "stop"} {
+		if changed := c.take(w); changed != "n1" || c.on("n1").Occupied != (w.DesiredStatus == "run") {
+			t.Errorf("desired status %s: changed %q, to %+v", w.DesiredStatus, changed, c.on("n1"))
+		}
+	}
+}
+
 func TestForeignAllocationsOfARealNomad(t *testing.T) {
 	c := open(t, nomadAgent(t))
 	w := watch(t, c)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/nomad/api"
@@ -50,4 +51,9 @@ func (c *Client) HoldNode(ctx context.Context, node string) error {
 		return fmt.Errorf("register job %s: %w", *job.ID, err)
 	}
 	return nil
+}
+
+// isStoppedHold reports whether an allocation of HoldNode must be replaced. It runs on, but the Autoscaler ignores it.
+func (w *foreignWire) isStoppedHold() bool {
+	return strings.HasPrefix(w.JobID, taskconfig.HoldJobPrefix) && w.DesiredStatus != api.AllocDesiredStatusRun
 }

@@ -2,6 +2,7 @@ package spool
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
@@ -108,29 +109,31 @@ func remove(dir string, log hclog.Logger) {
 	}
 }
 
-// Pending reports whether any run awaits its first upload. On a disk that has become read-only, runs
-// cannot be deleted, and would suspend scale-in forever.
+// Pending reports whether any run awaits its first upload.
 func Pending(stateDir string) bool {
 	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", "*.json")) // the pattern is valid
 	runs = slices.DeleteFunc(runs, func(name string) bool { return strings.HasSuffix(filepath.Dir(name), deferredSuffix) })
-	return len(runs) > 0 && unix.Access(Dir(stateDir), unix.W_OK) == nil
+	return len(runs) > 0 && writable(stateDir)
 }
+
+// writable is false on a disk that has become read-only. Its runs cannot be deleted, and must not suspend scale-in.
+func writable(stateDir string) bool { return unix.Access(Dir(stateDir), unix.W_OK) == nil }
 
 // Failing reports whether a failed upload is within its retry period. Call it after Pending, so as not to miss one that fails between the two.
 func Failing(stateDir string) bool {
-	return slices.ContainsFunc(Deferred(stateDir), func(dir string) bool {
+	return writable(stateDir) && slices.ContainsFunc(Deferred(stateDir), func(dir string) bool {
 		info, err := os.Stat(dir)
 		return err == nil && time.Since(info.ModTime()) <= gang.UploadRetryPeriod
 	})
 }
 
 func upload(ctx context.Context, dir string, limits partial.Limits) error {
-	if content, err := os.ReadFile(filepath.Join(dir, logName)); err == nil {
+	if content, err := os.ReadFile(filepath.Join(dir, logName)); err == nil && json.Valid(content) {
 		return uploadLog(ctx, content, limits.Timeout)
 	}
 	r, err := readRun(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it is half deleted
+		return nil // it is half deleted, or a log that a crash of the host has truncated
 	} else if err != nil {
 		return err
 	}

@@ -60,3 +60,8 @@ func TestServe_OutlastsAnOutageOfTheStore(t *testing.T) {
 		})
 	}
 }
+
+func TestUpload_DoesNotRetryATruncatedLog(t *testing.T) {
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, logName), nil, 0o600), upload(t.Context(), dir, partial.Limits{}))
+}
