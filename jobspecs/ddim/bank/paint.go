@@ -32,7 +32,7 @@ var inks = [colourCount]rgb{
 	Purple: hex(0x7c34c0), Pink: hex(0xf06a9b), White: hex(0xf2f2ee), Grey: hex(0x8a8f96), Brown: hex(0x7a4a25), Black: hex(0x1c1c20),
 }
 
-func clamp01(x float64) float64 { return max(0, min(1, x)) }
+func clamp01(x float64) float64 { return math.Max(0, math.Min(1, x)) }
 
 // ramp rises smoothly from 0 at a to 1 at b; it falls where a > b.
 func ramp(a, b, x float64) float64 {

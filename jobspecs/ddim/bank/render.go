@@ -59,7 +59,7 @@ func newActor(c Clip, s *stage) *actor {
 	a := &actor{pose: p, stage: s, draw: shapes[c.Shape]}
 	a.brush = brush{ink: inks[c.Colour], flap: p.flap, pixel: s.pixel / p.size}
 	a.sin, a.cos = math.Sincos(p.turn)
-	a.reach = 1.5 * p.size / min(p.squash, 1)
+	a.reach = 1.5 * p.size / math.Min(p.squash, 1)
 	return a
 }
 
@@ -103,11 +103,11 @@ func (a *actor) shade(top surface, u, v float64) rgb {
 	const e = 0.02
 	nx := (a.draw(u+e, v, a.brush).d - top.d) / e
 	ny := (a.draw(u, v+e, a.brush).d - top.d) / e
-	edge := 1 - clamp01(-top.d/max(top.bevel, 1e-3))
+	edge := 1 - clamp01(-top.d/math.Max(top.bevel, 1e-3))
 	if length := math.Hypot(nx, ny); length > 1e-6 {
 		nx, ny = nx/length*edge, ny/length*edge
 	}
-	nz := math.Sqrt(max(0, 1-nx*nx-ny*ny))
+	nz := math.Sqrt(math.Max(0, 1-nx*nx-ny*ny))
 	nx *= a.facing // back into the frame
 	nx, ny = nx*a.cos+ny*a.sin, ny*a.cos-nx*a.sin
 	lx, ly, lz := 0.55*sign(a.sunX-aspect/2), 0.62, 0.56
@@ -118,14 +118,14 @@ func (a *actor) shade(top surface, u, v float64) rgb {
 	if top.ink.r > 1.5 { // it glows by itself
 		return top.ink
 	}
-	half := math.Sqrt(max(1e-9, lx*lx+ly*ly+(lz+1)*(lz+1)))
-	spec := max(0, (nx*lx+ny*ly+nz*(lz+1))/half)
+	half := math.Sqrt(math.Max(1e-9, lx*lx+ly*ly+(lz+1)*(lz+1)))
+	spec := math.Max(0, (nx*lx+ny*ly+nz*(lz+1))/half)
 	return c.add(a.sun.scale(top.gloss * 0.65 * math.Pow(spec, 42)))
 }
 
 // shadow darkens the ground below the actor: small and dark when it is close, wide and faint when it is high.
 func (a *actor) shadow(c rgb, x, y float64) rgb {
-	high := max(0, a.height)
+	high := math.Max(0, a.height)
 	width, flat := a.size*(1.0+1.1*high), 0.26*a.size*(1+0.9*high)
 	dx := (x - a.x + 0.25*high*sign(a.sunX-aspect/2)) / width
 	dy := (y - ground - 0.004) / flat
@@ -144,7 +144,7 @@ func (a *actor) mirror(c rgb, x, y float64) rgb {
 	}
 	if y > ground-0.03 {
 		slope, depth := a.slope(x, y), y-ground
-		mx := x + (0.012+0.05*max(0, depth))*slope
+		mx := x + (0.012+0.05*math.Max(0, depth))*slope
 		my := ground - depth*1.15 - 0.02*slope
 		if ink, cover := a.at(mx, my); cover > 0 {
 			fade := 0.62 * ramp(0.42, 0.0, depth) * ramp(-0.03, 0.01, depth)

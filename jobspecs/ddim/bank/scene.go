@@ -39,11 +39,11 @@ func (s *stage) sea(x, y float64) rgb {
 	if shore == 0 {
 		return s.sky(x, y, seaHorizon)
 	}
-	water := s.water(x, max(y, seaHorizon+0.002))
+	water := s.water(x, math.Max(y, seaHorizon+0.002))
 	if shore == 1 {
 		return water
 	}
-	return blend(s.sky(x, min(y, seaHorizon), seaHorizon), water, shore)
+	return blend(s.sky(x, math.Min(y, seaHorizon), seaHorizon), water, shore)
 }
 
 // slope is the water's slope towards the viewer at a point of the frame, by a few trains of waves in perspective.
@@ -136,7 +136,7 @@ func (s *stage) conifers(x, y float64, layer int) float64 {
 		}
 		tier := fract(up * 5)
 		half := spacing * 0.62 * (1 - up) * (1.12 - 0.45*tier)
-		cover = max(cover, ramp(half+s.pixel, half-s.pixel, math.Abs(x-middle)))
+		cover = math.Max(cover, ramp(half+s.pixel, half-s.pixel, math.Abs(x-middle)))
 	}
 	return cover
 }
@@ -201,7 +201,7 @@ func (s *stage) space(x, y float64) rgb {
 	r := math.Hypot(px, py)
 	const radius = 0.62
 	limb := ramp(radius+s.pixel, radius-s.pixel, r)
-	c = c.add(hex(0x5aa0ff).scale(0.55 * math.Exp(-max(0, r-radius)/0.025) * (1 - limb)))
+	c = c.add(hex(0x5aa0ff).scale(0.55 * math.Exp(-math.Max(0, r-radius)/0.025) * (1 - limb)))
 	if limb == 0 {
 		return c
 	}

@@ -24,7 +24,7 @@ func (b brush) over(base, top surface) surface {
 	if cover < 0.5 {
 		out = base
 	}
-	out.d = min(base.d, top.d)
+	out.d = math.Min(base.d, top.d)
 	out.ink = blend(base.ink, top.ink, cover)
 	return out
 }
@@ -45,7 +45,7 @@ var (
 func drawBall(x, y float64, b brush) surface {
 	r := math.Hypot(x, y)
 	body := surface{d: r - 1, ink: b.ink, bevel: 1, gloss: 0.9}
-	z := math.Sqrt(max(0, 1-r*r))
+	z := math.Sqrt(math.Max(0, 1-r*r))
 	stripe := math.Abs(0.8*y+0.6*z-0.42) - 0.10 // a circle of latitude, seen from the side
 	body.ink = blend(body.ink, blend(body.ink, cream, 0.85), ramp(b.pixel, -b.pixel, stripe))
 	return body
@@ -58,7 +58,7 @@ func drawBox(x, y float64, b brush) surface {
 }
 
 func drawTriangle(x, y float64, b brush) surface {
-	d := max(-y-0.62, max(0.866*x+0.5*y-0.52, -0.866*x+0.5*y-0.52))
+	d := math.Max(-y-0.62, math.Max(0.866*x+0.5*y-0.52, -0.866*x+0.5*y-0.52))
 	return surface{d: d - 0.06, ink: b.ink, bevel: 0.35, gloss: 0.4}
 }
 
@@ -84,8 +84,8 @@ func drawHeart(x, y float64, b brush) surface {
 	if x+y > 1 {
 		d = math.Hypot(x-0.25, y-0.75) - math.Sqrt2/4
 	} else {
-		m := 0.5 * max(x+y, 0)
-		d = min(math.Hypot(x, y-1), math.Hypot(x-m, y-m))
+		m := 0.5 * math.Max(x+y, 0)
+		d = math.Min(math.Hypot(x, y-1), math.Hypot(x-m, y-m))
 		if x < y {
 			d = -d
 		}
@@ -105,8 +105,8 @@ func drawRing(x, y float64, b brush) surface {
 func drawBoat(x, y float64, b brush) surface {
 	hullTop, keel := -0.42, -0.92
 	half := 0.98 - 0.42*ramp(hullTop, keel-0.1, y)
-	hull := surface{d: max(max(y-hullTop-0.10*x*x, keel-y), math.Abs(x)-half) * 0.9, ink: b.ink, bevel: 0.25, gloss: 0.3}
-	line := surface{d: max(math.Abs(y-hullTop+0.13)-0.035, hull.d), ink: cream, bevel: 0.1}
+	hull := surface{d: math.Max(math.Max(y-hullTop-0.10*x*x, keel-y), math.Abs(x)-half) * 0.9, ink: b.ink, bevel: 0.25, gloss: 0.3}
+	line := surface{d: math.Max(math.Abs(y-hullTop+0.13)-0.035, hull.d), ink: cream, bevel: 0.1}
 	mast := surface{d: roundedBox(x-0.02, y-0.28, 0.035, 0.72, 0.02), ink: wood, bevel: 0.05}
 	main := surface{d: halfPlanes(x, y, 0.07, -0.26, 0.88), ink: cream, bevel: 0.3, gloss: 0.1}
 	jib := surface{d: halfPlanes(-x, y, 0.06, -0.26, 0.62), ink: blend(b.ink, cream, 0.35), bevel: 0.3, gloss: 0.1}
@@ -116,12 +116,12 @@ func drawBoat(x, y float64, b brush) surface {
 // halfPlanes is a sail: a right triangle with its upright edge at x = left and its foot at y = foot.
 func halfPlanes(x, y, left, foot, top float64) float64 {
 	slope := (x-left)*0.86 + (y-top)*0.5
-	return max(max(left-x, foot-y), slope)
+	return math.Max(math.Max(left-x, foot-y), slope)
 }
 
 func drawBird(x, y float64, b brush) surface {
 	body := surface{d: ellipse(x, y, 0.72, 0.30), ink: b.ink, bevel: 0.4, gloss: 0.15}
-	belly := surface{d: max(ellipse(x-0.05, y+0.14, 0.55, 0.18), body.d), ink: blend(b.ink, cream, 0.55), bevel: 0.3}
+	belly := surface{d: math.Max(ellipse(x-0.05, y+0.14, 0.55, 0.18), body.d), ink: blend(b.ink, cream, 0.55), bevel: 0.3}
 	head := surface{d: math.Hypot(x-0.66, y-0.20) - 0.24, ink: b.ink, bevel: 0.25, gloss: 0.2}
 	beak := surface{d: wedge(x-0.84, y-0.18, 0.34, 0.10), ink: hex(0xf0a020), bevel: 0.1}
 	eye := surface{d: math.Hypot(x-0.73, y-0.27) - 0.055, ink: dark, bevel: 0.05, gloss: 1}
@@ -143,13 +143,13 @@ func wing(x, y, beat float64) float64 {
 	v := y / length
 	middle := -0.30 * v * v
 	half := 0.30 * (1 - v) * (1 + 0.4*v)
-	return max(max(-0.08-y, y-length), math.Abs(x-middle)-max(half, 0)) * 0.85
+	return math.Max(math.Max(-0.08-y, y-length), math.Abs(x-middle)-math.Max(half, 0)) * 0.85
 }
 
 func drawFish(x, y float64, b brush) surface {
 	y += 0.05 * math.Sin(b.flap*1.5+2.5*x) * ramp(0.3, -1, x)
 	body := surface{d: ellipse(x-0.12, y, 0.82, 0.46), ink: b.ink, bevel: 0.5, gloss: 0.6}
-	stripes := surface{d: max(math.Abs(math.Abs(x-0.05)-0.26)-0.07, body.d), ink: blend(b.ink, cream, 0.7), bevel: 0.5, gloss: 0.6}
+	stripes := surface{d: math.Max(math.Abs(math.Abs(x-0.05)-0.26)-0.07, body.d), ink: blend(b.ink, cream, 0.7), bevel: 0.5, gloss: 0.6}
 	tail := surface{d: wedge(-x-0.55, y, -0.60, 0.42), ink: b.ink.scale(0.75), bevel: 0.2}
 	fin := surface{d: wedge(y-0.30, x+0.05, -0.42, 0.30), ink: b.ink.scale(0.75), bevel: 0.2}
 	eyeWhite := surface{d: math.Hypot(x-0.62, y-0.10) - 0.12, ink: cream, bevel: 0.1}
@@ -160,20 +160,20 @@ func drawFish(x, y float64, b brush) surface {
 func drawBalloon(x, y float64, b brush) surface {
 	width := 0.72 * (1 - 0.30*ramp(0.1, -0.5, y))
 	envelope := surface{d: ellipse(x, y-0.32, width, 0.68), ink: b.ink, bevel: 0.65, gloss: 0.5}
-	gore := math.Asin(max(-1, min(1, x/width/math.Sqrt(max(0.05, 1-math.Pow((y-0.32)/0.68, 2))))))
+	gore := math.Asin(math.Max(-1, math.Min(1, x/width/math.Sqrt(math.Max(0.05, 1-math.Pow((y-0.32)/0.68, 2))))))
 	if int(math.Floor(gore/0.55+0.5))&1 != 0 {
 		envelope.ink = blend(b.ink, cream, 0.8)
 	}
-	ropes := surface{d: max(math.Abs(math.Abs(x)-lerp(0.13, 0.30, ramp(-0.72, -0.3, y)))-0.018, math.Abs(y+0.52)-0.24), ink: dark, bevel: 0.02}
+	ropes := surface{d: math.Max(math.Abs(math.Abs(x)-lerp(0.13, 0.30, ramp(-0.72, -0.3, y)))-0.018, math.Abs(y+0.52)-0.24), ink: dark, bevel: 0.02}
 	basket := surface{d: roundedBox(x, y+0.86, 0.17, 0.13, 0.04), ink: wood, bevel: 0.1}
 	return b.over(b.over(ropes, envelope), basket)
 }
 
 func drawRocket(x, y float64, b brush) surface {
-	half := 0.34 * math.Sqrt(max(0, 1-math.Pow(max(0, y-0.05)/0.98, 2)))
-	body := surface{d: max(math.Abs(x)-half, math.Abs(y-0.18)-0.86) * 0.9, ink: cream, bevel: 0.32, gloss: 0.5}
-	nose := surface{d: max(body.d, 0.52-y), ink: b.ink, bevel: 0.32, gloss: 0.5}
-	fins := surface{d: max(wedge(y+0.10, math.Abs(x)-0.22, -0.62, 0.42), 0.18-math.Abs(x)), ink: b.ink, bevel: 0.2, gloss: 0.3}
+	half := 0.34 * math.Sqrt(math.Max(0, 1-math.Pow(math.Max(0, y-0.05)/0.98, 2)))
+	body := surface{d: math.Max(math.Abs(x)-half, math.Abs(y-0.18)-0.86) * 0.9, ink: cream, bevel: 0.32, gloss: 0.5}
+	nose := surface{d: math.Max(body.d, 0.52-y), ink: b.ink, bevel: 0.32, gloss: 0.5}
+	fins := surface{d: math.Max(wedge(y+0.10, math.Abs(x)-0.22, -0.62, 0.42), 0.18-math.Abs(x)), ink: b.ink, bevel: 0.2, gloss: 0.3}
 	window := surface{d: math.Hypot(x, y-0.20) - 0.15, ink: hex(0x2a6fae), bevel: 0.15, gloss: 1}
 	frame := surface{d: math.Abs(math.Hypot(x, y-0.20)-0.16) - 0.035, ink: b.ink.scale(0.8), bevel: 0.05}
 	flicker := 0.9 + 0.1*math.Sin(b.flap*7)
@@ -185,7 +185,7 @@ func drawRocket(x, y float64, b brush) surface {
 
 func roundedBox(x, y, halfWidth, halfHeight, radius float64) float64 {
 	dx, dy := math.Abs(x)-halfWidth+radius, math.Abs(y)-halfHeight+radius
-	return math.Hypot(max(dx, 0), max(dy, 0)) + min(max(dx, dy), 0) - radius
+	return math.Hypot(math.Max(dx, 0), math.Max(dy, 0)) + math.Min(math.Max(dx, dy), 0) - radius
 }
 
 // ellipse is close to the distance near the outline, which is where it matters.
@@ -193,7 +193,7 @@ func ellipse(x, y, a, b float64) float64 {
 	k := math.Hypot(x/a, y/b)
 	slope := math.Hypot(x/(a*a), y/(b*b))
 	if slope == 0 {
-		return -min(a, b)
+		return -math.Min(a, b)
 	}
 	return k * (k - 1) / slope
 }
@@ -206,5 +206,5 @@ func wedge(x, y, length, half float64) float64 {
 		length = -length
 		at = x / length
 	}
-	return max(max(-x, x-length), math.Abs(y)-half*max(at, 0)) * 0.9
+	return math.Max(math.Max(-x, x-length), math.Abs(y)-half*math.Max(at, 0)) * 0.9
 }

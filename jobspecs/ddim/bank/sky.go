@@ -62,8 +62,8 @@ func (s *stage) tinted(c rgb, strength float64) rgb {
 	if s.tint == nil {
 		return c
 	}
-	light := c.luminance() / max(0.08, s.tint.luminance())
-	return blend(c, s.tint.scale(min(light, 1.6)), strength)
+	light := c.luminance() / math.Max(0.08, s.tint.luminance())
+	return blend(c, s.tint.scale(math.Min(light, 1.6)), strength)
 }
 
 // sky gives the colour of the sky above a horizon.
