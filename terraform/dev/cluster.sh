@@ -161,11 +161,12 @@ end_all() {
 
 # The mount points below directory $1, newest first: one may cover another.
 mounts() {
-	local point
+	local point found=''
 	while read -r _ _ _ _ point _; do
 		printf -v point '%b' "${point//\\/\\0}"
-		[[ $point != "$1"/* ]] || echo "$point"
-	done </proc/self/mountinfo | tac
+		[[ $point != "$1"/* ]] || found=$point$'\n'$found
+	done </proc/self/mountinfo
+	printf %s "$found"
 }
 
 unmount() {
