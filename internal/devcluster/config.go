@@ -1,6 +1,7 @@
 package devcluster
 
 import (
+	"crypto/sha1"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -60,7 +61,7 @@ func clientTemplate(dir string, p Ports, i int) template {
 		"consul_address": p.address(consulHTTP), "server_addresses": []string{p.address(nomadRPC)}, "link_address": "",
 		"node_pool": nil, "leaf": i / nodesPerLeaf, "spine": i / nodesPerLeaf / leavesPerSpine,
 		"gpus": GPUsPerNode, "grouping": "gpu", "cpu_mhz": 200000, "memory_mib": 1 << 20,
-		"max_kill_timeout": "10m", "cgroup_parent": fmt.Sprintf("/gangd-dev-%d-%d", p.Base, i), "client_config": "",
+		"max_kill_timeout": "10m", "cgroup_parent": fmt.Sprintf("/gangd-dev-%.4x-%d", sha1.Sum([]byte(dir)), i), "client_config": "",
 		"with_plugins": true, "plugin_dir": filepath.Join(dir, "plugins"), "weights_cache": true,
 		"spot": false, "auth": false, "production": false,
 	}}

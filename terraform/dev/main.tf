@@ -121,7 +121,7 @@ locals {
       cpu_mhz          = var.node_cpu_mhz
       memory_mib       = var.node_memory_mib
       max_kill_timeout = var.max_kill_timeout
-      cgroup_parent    = "/gangd-dev-${var.base_port}-${i}"
+      cgroup_parent    = "/gangd-dev-${substr(sha1(local.data_dir), 0, 8)}-${i}"
       plugin_dir       = "${local.data_dir}/plugins"
       with_plugins     = var.with_plugins
       gpus             = var.gpus_per_node
