@@ -101,17 +101,6 @@ func (st *stopper) abandon(l *lanes.Lane) {
 	st.settleRun(l.Run())
 }
 
-// warnOfLateWrites precedes the successor or rerun of a writer whose end is unconfirmed. If its node has lost the
-// file server too, only a reboot keeps the kernel from sending its dirty pages later.
-func (st *stopper) warnOfLateWrites(l *lanes.Lane) {
-	g := st.gangs.OfRun(l.Run())
-	if g != nil && g.Unfinished(l) && l.WritesVolume() && l.Order() != lanes.OrderNone {
-		st.step.Note("a replaced lane may have unflushed writes to shared storage; reboot its node to discard them",
-			"lane", l.ID(), "gang", g.ID(), "node", st.nodes.Name(l.Node()))
-		st.gangs.WarnOfOutput(g, "an attempt was given up before its node confirmed its end: unless that node reboots, its unflushed writes can overwrite newer data on shared storage")
-	}
-}
-
 // dropNode forgets a node that has left Nomad, once none of its GPUs is in use. Its host's reports
 // are kept, because the node may only have left gangd's node pool, and may return.
 func (st *stopper) dropNode(id string) {

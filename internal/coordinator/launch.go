@@ -188,6 +188,7 @@ func (ln *launcher) accepted(l *lanes.Lane, in msg.KeeperAccepted) {
 	}
 	ln.estimator.Loaded(g, ln.lanes.Accepted(l, in))
 	if l.Member() == 0 {
+		ln.warnOfLateWriters(g)
 		ln.startMembers(g)
 	}
 	if allReached(g, lanes.Accepted) && ln.gangs.Start(g) {

@@ -53,6 +53,7 @@ func (v View) Conditions() []gang.Condition {
 		v.core.checks.Conditions(),
 		v.core.strays.Conditions(),
 		v.constraintConditions(),
+		v.lateWriterConditions(),
 		v.core.templates.Conditions(),
 		v.core.blockedJobs.Conditions(),
 		v.core.caches.Conditions(),

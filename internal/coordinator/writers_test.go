@@ -111,6 +111,50 @@ func TestLostWriter_WarnsHoweverItIsGivenUp(t *testing.T) {
 	}
 }
 
+func TestLostWriter_WarnsLaterWritersUntilItsEndIsConfirmed(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.writesVolume = true
+	lost, keepers := w.running(2, simSpec(8, 8))
+	w.disconnect(keepers[0])
+	w.tell(w.cancelRequest(lost))
+	w.until(2, "the gang's end", func() bool { return w.state(lost).Terminal() })
+	w.restart(2)
+	w.until(2, "the new leader", w.core.View().Deciding)
+
+	w.runSteps = 5
+	warned := func(tenant string) bool {
+		spec := simSpec(8, 8)
+		spec.Tenant = tenant
+		id := w.submit(spec)
+		w.succeedsIn(id, 1)
+		return mentions(w.core.View().Gang(id).OutputWarning, "unflushed writes")
+	}
+	check := func(want bool) {
+		t.Helper()
+		same, other, operator := warned(simSpec(8, 8).Tenant), warned("other"), w.reportsCondition("unflushed writes")
+		if same != want || other || operator != want {
+			t.Errorf("warned: its tenant %t, another %t, the operator %t", same, other, operator)
+		}
+	}
+	check(true)
+	w.heal(keepers[0])
+	w.until(2, "the lane's end", func() bool { return w.core.lanes.Get(keepers[0].lane) == nil })
+	check(false)
+}
+
+func TestLostWriter_WarnsARerunThatStartedFirst(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.writesVolume = true
+	lost, keepers := w.running(2, simSpec(8, 8))
+	w.disconnect(keepers[0])
+	w.tell(w.cancelRequest(lost))
+	rerun, _ := w.running(2, simSpec(8, 8))
+	if w.state(lost).Terminal() {
+		t.Fatal("the writer was given up before the rerun")
+	}
+	w.until(2, "the warning", func() bool { return mentions(w.core.View().Gang(rerun).OutputWarning, "unflushed writes") })
+}
+
 func TestLostWriter_WarnsTheGangThatResumesFromIt(t *testing.T) {
 	w := ready(t, 1, 2, 2)
 	source := w.failedWithCheckpoints()

@@ -258,6 +258,8 @@ type Lane struct {
 	Autonomous bool `json:"autonomous,omitempty"`
 	// WritesVolume is true if an autonomous keeper pauses or kills its ranks after LostAfterMillis without the leader.
 	WritesVolume bool `json:"writes_volume,omitempty"`
+	// LateWriter is the tenant of a gang on shared storage that was given up before the node confirmed its end.
+	LateWriter string `json:"late_writer,omitempty"`
 	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.
 	LostAfterMillis int64 `json:"lost_after_ms,omitempty"`
 	// Tenant pays for its GPUs since Held, in Unix milliseconds, until they are
