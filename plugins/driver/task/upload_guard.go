@@ -37,7 +37,7 @@ func (d *Driver) startUploadGuard(config plugin.TaskConfig, at time.Time) (plugi
 	g := &uploadGuard{driver: d, status: plugin.TaskStatus{ID: config.ID, Name: config.Name, State: plugin.TaskRunning, StartedAt: at}}
 	g.running, g.end = context.WithCancel(context.Background())
 	if _, known := d.guards.LoadOrStore(config.ID, g); !known && strings.HasPrefix(config.JobID, taskconfig.HoldJobPrefix) {
-		g.Stop(g.running)
+		g.beginWait()
 	}
 	state, err := json.Marshal(driverState{UploadGuard: true, StartedAt: at})
 	return plugin.Started{Version: stateVersion, State: state}, err
@@ -53,8 +53,14 @@ func (g *uploadGuard) Wait(ctx context.Context) (plugin.ExitResult, error) {
 }
 
 // Stop disregards kill_timeout, which Nomad limits to 30 seconds by default and leaves to the driver.
-// It returns at once, because the Nomad client's own shutdown, and so a reboot, would wait for it.
-func (g *uploadGuard) Stop(context.Context) { g.stopping.Do(func() { go g.awaitUploads() }) }
+// It blocks, and with it the Nomad client's shutdown, which would otherwise end the task. A killed client repeats the call.
+// A poststop task would not block, but Nomad 1.6 cannot restore one.
+func (g *uploadGuard) Stop(ctx context.Context) {
+	g.beginWait()
+	_, _ = g.Wait(ctx) // it fails only if Nomad is gone
+}
+
+func (g *uploadGuard) beginWait() { g.stopping.Do(func() { go g.awaitUploads() }) }
 
 func (g *uploadGuard) awaitUploads() {
 	defer g.end()

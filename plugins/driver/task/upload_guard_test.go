@@ -56,13 +56,11 @@ func TestUploadGuard_StopsAfterTheUploads(t *testing.T) {
 				config.JobID = "gangd-hold.node"
 			}
 			check(err, d.RecoverTask(t.Context(), plugin.TaskHandle{Config: config, State: started.State}))
-			if !c.hold {
-				check(d.StopTask(t.Context(), config.ID, time.Second, ""))
+			if c.hold {
+				_, err = d.WaitTask(t.Context(), config.ID)
+			} else {
+				err = d.StopTask(t.Context(), config.ID, time.Second, "")
 			}
-			if time.Since(began) > 0 {
-				t.Errorf("%s: the stop would block Nomad's shutdown", name)
-			}
-			_, err = d.WaitTask(t.Context(), config.ID)
 			if took := time.Since(began).Truncate(10 * time.Second); took != c.want {
 				t.Errorf("%s: it stopped after %v, want %v", name, took, c.want)
 			}
