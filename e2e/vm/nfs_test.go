@@ -29,11 +29,12 @@ func nfsOutage(m machine) {
 	}
 	checkCommands()
 
+	lane := m.awaitState(cancelled, client.Running).Lanes[0].Lane // earlier subtests leave idle ones
 	m.within(30*time.Second, "the cancel", func() {
 		m.run("gangd cancel " + cancelled)
 		m.awaitState(cancelled, client.Cancelled)
 		m.awaitNode("has freed the GPU", func(n client.NodeStatus) bool {
-			return !slices.ContainsFunc(n.GPUs, func(g client.GPUStatus) bool { return !g.Healthy || g.Lane != "" && g.Gang != survivor })
+			return !slices.ContainsFunc(n.GPUs, func(g client.GPUStatus) bool { return !g.Healthy || g.Lane == lane })
 		})
 	})
 
