@@ -23,7 +23,7 @@ func (m Member) mergedView(trees []checkpoint.Tree, files []checkpoint.File) (ma
 		return !kept || latest.SHA256 == f.SHA256 && latest.Target == f.Target || f.Log || isLog(f.Path) || isTemporary(f.Path)
 	})
 	if len(replaced) == 0 {
-		if m.PreferOwn && slices.ContainsFunc(files, func(f checkpoint.File) bool { return f.Rank != m.First }) {
+		if m.PreferOwn && !m.savedAll(files) {
 			return view, "members resumed with each other's checkpoint files; " + chooseLayout
 		}
 		return view, ""
@@ -39,4 +39,18 @@ func (m Member) mergedView(trees []checkpoint.Tree, files []checkpoint.File) (ma
 		}
 	}
 	return dropShadowed(view), fmt.Sprintf("members saved different versions of %q, and %s; %s", shorten(replaced[max(old, 0)].Path), outcome, chooseLayout)
+}
+
+// savedAll reports whether the member itself saved an identical copy of each file.
+func (m Member) savedAll(files []checkpoint.File) bool {
+	own := make(map[string]checkpoint.File)
+	for _, f := range files {
+		if f.Rank == m.First {
+			own[f.Path] = f
+		}
+	}
+	return !slices.ContainsFunc(files, func(f checkpoint.File) bool {
+		mine, saved := own[f.Path]
+		return !saved || mine.SHA256 != f.SHA256 || mine.Target != f.Target
+	})
 }

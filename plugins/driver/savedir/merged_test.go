@@ -78,3 +78,12 @@ func TestMerge_NoWarningIfChosen(t *testing.T) {
 		}
 	}
 }
+
+func TestMerge_NoWarningForIdenticalFiles(t *testing.T) {
+	trees := []checkpoint.Tree{{Merged: true}, {Merged: true}}
+	files := []checkpoint.File{{Path: "step"}, {Path: "step", Rank: 1}}
+	files[0].SHA256, files[1].SHA256 = "a", "a"
+	if view, warning := (Member{World: 2, PreferOwn: true}).mergedView(trees, files); len(view) != 1 || warning != "" {
+		t.Errorf("got %v with the warning %q", view, warning)
+	}
+}
