@@ -45,7 +45,7 @@ const (
 )
 
 // AssumedRisk explains Assumed to users.
-const AssumedRisk = "was assumed complete after a quiet period, so it lacks any file that a rank wrote later; " +
+const AssumedRisk = "was assumed complete after a quiet period, which is wrong if a rank was still saving; " +
 	`a checkpoint marker such as "done-{rank}" rules that out`
 
 // Inherit makes the checkpoints of an ended gang the starting point of a new one.
