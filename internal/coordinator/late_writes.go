@@ -16,38 +16,42 @@ const lateWritesWarning = "an attempt of this tenant was given up before its nod
 // file server too, only a reboot keeps the kernel from sending its dirty pages later.
 func (st *stopper) warnOfLateWrites(l *lanes.Lane) {
 	g := st.gangs.OfRun(l.Run())
-	if g != nil && g.Unfinished(l) && l.WritesVolume() && l.Order() != lanes.OrderNone {
-		st.step.Note("a replaced lane may have unflushed writes to shared storage; reboot its node to discard them",
-			"lane", l.ID(), "gang", g.ID(), "node", st.nodes.Name(l.Node()))
-		st.lanes.MayWriteLate(l, g.Tenant())
-		for _, writer := range st.lanes.All() { // l, and any rerun that has started already
-			if !writer.WritesVolume() {
-				continue
-			}
-			if of := st.gangs.OfRun(writer.Run()); of != nil && of.Tenant() == g.Tenant() && (of == g || !of.State().Terminal()) {
+	if g == nil || !g.Unfinished(l) || !l.WritesVolume() || l.Order() == lanes.OrderNone {
+		return
+	}
+	st.step.Note("a replaced lane may have unflushed writes to shared storage; reboot its node to discard them",
+		"lane", l.ID(), "gang", g.ID(), "node", st.nodes.Name(l.Node()))
+	st.gangs.WarnOfOutput(g, lateWritesWarning)
+	if !st.lanes.HasLateWriter(g.Tenant()) { // otherwise its running writers have the warning already
+		for _, writer := range st.lanes.All() {
+			if of := st.gangs.OfRun(writer.Run()); writer.WritesVolume() && of != nil && of.Tenant() == g.Tenant() && !of.State().Terminal() {
 				st.gangs.WarnOfOutput(of, lateWritesWarning)
 			}
 		}
 	}
+	st.lanes.MayWriteLate(l, g.Tenant())
 }
 
 // warnOfLateWriters warns a starting writer, which may use the same files as any earlier gang of its tenant.
 func (ln *launcher) warnOfLateWriters(g *gangs.Gang) {
-	sameTenant := func(l *lanes.Lane) bool { return l.LateWriter() == g.Tenant() }
-	if slices.ContainsFunc(g.Lanes(), (*lanes.Lane).WritesVolume) && slices.ContainsFunc(ln.lanes.LateWriters(), sameTenant) {
+	if slices.ContainsFunc(g.Lanes(), (*lanes.Lane).WritesVolume) && ln.lanes.HasLateWriter(g.Tenant()) {
 		ln.gangs.WarnOfOutput(g, lateWritesWarning)
 	}
 }
 
 func (v View) lateWriterConditions() (out []gang.Condition) {
-	for _, l := range v.core.lanes.LateWriters() {
+	seen := make(map[gang.Condition]bool)
+	for _, l := range v.core.lanes.All() {
+		if l.LateWriter() == "" {
+			continue
+		}
 		c := gang.Condition{
 			Where:   v.core.nodes.Name(l.Node()),
 			Problem: fmt.Sprintf("it may hold unflushed writes of tenant %s, which can overwrite newer data on shared storage", l.LateWriter()),
 			Remedy:  "reboot it before it reaches the file server again, or purge it from Nomad if the machine is gone",
 		}
-		if !slices.Contains(out, c) {
-			out = append(out, c)
+		if !seen[c] {
+			out, seen[c] = append(out, c), true
 		}
 	}
 	return out

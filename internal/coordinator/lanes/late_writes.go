@@ -1,19 +1,23 @@
 package lanes
 
-import "github.com/gangd/gangd/internal/gang"
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+)
 
 // MayWriteLate records that the lane's node may hold a tenant's unflushed writes to shared storage.
 func (p *Pool) MayWriteLate(l *Lane, tenant string) { p.edit(l).LateWriter = tenant }
 
-// LateWriter returns the tenant of MayWriteLate.
-func (l *Lane) LateWriter() string { return l.rec.LateWriter }
-
-// LateWriters lists the lanes of MayWriteLate whose end is still unconfirmed.
-func (x *Index) LateWriters() (out []*Lane) {
-	for _, l := range x.sorted {
-		if l.rec.LateWriter != "" && l.rec.State != gang.LaneClosed {
-			out = append(out, l)
-		}
+// LateWriter returns the tenant of MayWriteLate until the lane is closed, or else "".
+func (l *Lane) LateWriter() string {
+	if l.rec.State == gang.LaneClosed {
+		return ""
 	}
-	return out
+	return l.rec.LateWriter
+}
+
+// HasLateWriter reports whether any node may hold a tenant's unflushed writes.
+func (x *Index) HasLateWriter(tenant string) bool {
+	return slices.ContainsFunc(x.sorted, func(l *Lane) bool { return l.LateWriter() == tenant })
 }
