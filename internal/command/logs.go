@@ -82,7 +82,10 @@ func (t *terminal) printLogs(ctx context.Context, c *client.Client, id string, o
 		}
 	}
 	if attempt == 0 && !o.asJSON {
-		fmt.Fprintln(t.err, "No log lines: nothing was printed, or the logs have expired or were deleted. Use -attempt for an earlier attempt.")
+		fmt.Fprintln(t.err, "No log lines: nothing was printed, or the logs have expired or were deleted.")
+		if o.query.Attempt == 0 {
+			fmt.Fprintln(t.err, "If the gang has restarted, use -attempt for an earlier attempt.")
+		}
 	}
 	return nil
 }
