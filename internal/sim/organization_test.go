@@ -14,11 +14,11 @@ import (
 )
 
 // Two organizations with the same weight queue the same gangs, one through ten tenants and the
-// other through one. They get the same GPU time, to within 5 % and one gang.
+// other through one. They get the same GPU time, to within 5 % and one gang. That usually holds
+// after minutes, but rounding to whole gangs can favor one side until its debt has grown, which takes hours.
 func TestOrganization_TenTenantsGetTheShareOfOne(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		w := newTown(t, rapid.IntRange(1, 3).Draw(t, "nodes"), longest*time.Duration(rapid.SampledFrom([]int{1, 5, 60}).Draw(t, "half-life")))
-		w.over = 15 * longest
 		w.scenario.Rules.Organizations = []scheduler.Organization{{Name: "ten"}, {Name: "one"}}
 		w.scenario.Rules.Tiers[1].TargetWait = rapid.SampledFrom([]time.Duration{0, longest / 2}).Draw(t, "target_wait")
 		w.settle(scheduler.Tenant{Name: "single", Organization: rapid.SampledFrom([]string{"one", ""}).Draw(t, "organization")})
@@ -27,24 +27,29 @@ func TestOrganization_TenTenantsGetTheShareOfOne(t *testing.T) {
 		}
 		kinds := w.kinds("single", "production", w.gpus()/2, true, 2, 3, 4, 8)
 		gap := rapid.SampledFrom([]float64{0, 1 / float64(w.gpus())}).Draw(t, "seconds between GPU-seconds")
-		for n, work := 0, 0.0; work < 0.7*float64(w.gpus())*w.over.Seconds(); n++ {
-			k, at := kinds[n%len(kinds)], time.Duration(work*gap*float64(time.Second))
-			spec := *k.spec
-			spec.Tenant = fmt.Sprint("t", n%10)
-			w.arrive(at, kind{&spec, k.runs})
-			w.arrive(at, k)
-			work += k.work()
-		}
 		var ten, one float64
-		events := w.play(func(r Record) error {
-			if s, last := r.Fact.(*Summary); last {
-				ten, one = float64(s.PerOrganization["ten"].GPUSeconds), float64(s.PerTenant["single"].GPUSeconds)
+		events := 0
+		for _, w.over = range []time.Duration{15 * longest, 24 * time.Hour} {
+			w.scenario.Gangs = nil
+			for n, work := 0, 0.0; work < 0.7*float64(w.gpus())*w.over.Seconds(); n++ {
+				k, at := kinds[n%len(kinds)], time.Duration(work*gap*float64(time.Second))
+				spec := *k.spec
+				spec.Tenant = fmt.Sprint("t", n%10)
+				w.arrive(at, kind{&spec, k.runs})
+				w.arrive(at, k)
+				work += k.work()
 			}
-			return nil
-		})
-		if math.Abs(ten-one) > 0.05*(ten+one)+float64(w.largest["single"])*longest.Seconds() {
-			t.Fatalf("ten tenants held %.0f GPU-seconds, and one tenant %.0f", ten, one)
+			events += w.play(func(r Record) error {
+				if s, last := r.Fact.(*Summary); last {
+					ten, one = float64(s.PerOrganization["ten"].GPUSeconds), float64(s.PerTenant["single"].GPUSeconds)
+				}
+				return nil
+			})
+			if math.Abs(ten-one) <= 0.05*(ten+one)+float64(w.largest["single"])*longest.Seconds() {
+				return events
+			}
 		}
+		t.Fatalf("ten tenants held %.0f GPU-seconds, and one tenant %.0f", ten, one)
 		return events
 	})
 }

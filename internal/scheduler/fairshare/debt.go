@@ -126,6 +126,9 @@ func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 			added[t] = Debt{added[t].GPUSeconds + gpus*elapsed.Seconds(), max(added[t].Width, c[t].Width)}
 		}
 	}
+	for _, o := range l.organizations {
+		o.transferDecay(1-l.kept(elapsed), added)
+	}
 	for _, t := range l.tenants {
 		if d, competed := added[t]; competed {
 			limit := float64(d.Width) * maxDebt.Seconds()
@@ -137,5 +140,23 @@ func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 	}
 	for _, o := range l.organizations {
 		o.sumDebt()
+	}
+}
+
+// transferDecay adds the part of its idle tenants' debts that decays to those that competed. Otherwise an
+// organization's debt would change whenever its tenants took turns.
+func (t *Account) transferDecay(part float64, added map[*Account]Debt) {
+	decayed, weights := 0.0, 0.0
+	for _, member := range t.members {
+		if _, competed := added[member]; competed {
+			weights += member.Weight
+		} else {
+			decayed += part * member.debt.GPUSeconds
+		}
+	}
+	for _, member := range t.members {
+		if d, competed := added[member]; competed {
+			added[member] = Debt{d.GPUSeconds + decayed*member.Weight/weights, d.Width}
+		}
 	}
 }
