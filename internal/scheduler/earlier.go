@@ -45,8 +45,9 @@ func (old earlierRules) advance(now time.Time) error {
 	for i, t := range e.tiers {
 		before[i] = t.credit
 	}
+	sampled := e.sampledPeriod()
 	err := e.Take(Tick{}, now)
-	if e.step.newPeriod {
+	if e.sampledPeriod().After(sampled) {
 		for _, tenant := range e.ledger.Accounts() {
 			tenant.SetDebt(fairshare.Debt{})
 		}

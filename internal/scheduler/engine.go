@@ -124,15 +124,15 @@ func (e *Engine) Take(event Event, now time.Time) error {
 
 // advance begins a decision, and updates everything that depends on time alone.
 func (e *Engine) advance(now time.Time) error {
-	period := e.periodStart()
+	period, sampled := e.periodStart(), e.sampledPeriod()
 	if now.After(e.now) || e.now.IsZero() {
 		e.now = now
 	}
 	e.step = step{open: true, newPeriod: e.periodStart().After(period)}
 	e.cache.eventApplied()
 	e.accrue(e.ledger.Advance(e.now))
-	if e.step.newPeriod {
-		e.settleDebts(e.periodStart().Sub(period))
+	if elapsed := e.sampledPeriod().Sub(sampled); elapsed > 0 {
+		e.settleDebts(elapsed)
 	}
 	e.sampleDemand()
 	if e.windows.expire(e.now) {

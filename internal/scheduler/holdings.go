@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"math/bits"
 	"slices"
 	"time"
 
@@ -107,6 +108,16 @@ func (e *Engine) contested(a *fairshare.Account, victim *run) int {
 		}
 	}
 	return gpus
+}
+
+// sampledPeriod returns the start of the last review period in which debts were due to be sampled. The instant moves by
+// the golden ratio (Fibonacci hashing), because a fixed one would always see the same phase of a periodic load.
+func (e *Engine) sampledPeriod() time.Time {
+	start, period := e.periodStart(), e.cfg.reviewPeriod()
+	if offset, _ := bits.Mul64(uint64(start.UnixNano()/int64(period))*0x9e3779b97f4a7c15, uint64(period)); e.now.Sub(start) < time.Duration(offset) {
+		return start.Add(-period)
+	}
+	return start
 }
 
 // settleDebts charges the tenants of each tier for what they held, over some time, of the GPUs that its pending gangs can use.
