@@ -115,48 +115,33 @@ func (c Contest) fillsGaps(t *Account) bool {
 }
 
 // Settle updates the debts for a time in which some contests lasted, beside so many free GPUs.
-// The debt of a tenant that competed with no other decays like past usage.
+// The debt of a tenant that competed with no other decays like past usage, unless its organization competed
+// with outsiders: otherwise the sum would change whenever its tenants took turns.
 func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 	if l.halfLife == 0 {
 		return
 	}
-	added := make(map[*Account]Debt)
+	added, competing := make(map[*Account]Debt), make(map[*Account]bool)
 	for _, c := range contests {
+		sides := make(map[*Account]bool)
 		for t, gpus := range c.excess(free) {
 			added[t] = Debt{added[t].GPUSeconds + gpus*elapsed.Seconds(), max(added[t].Width, c[t].Width)}
+			sides[t.Top()] = true
 		}
-	}
-	for _, o := range l.organizations {
-		o.transferDecay(1-l.kept(elapsed), added)
+		if len(sides) > 1 {
+			maps.Copy(competing, sides)
+		}
 	}
 	for _, t := range l.tenants {
 		if d, competed := added[t]; competed {
 			limit := float64(d.Width) * maxDebt.Seconds()
 			t.debt = Debt{max(-limit, min(t.debt.GPUSeconds+d.GPUSeconds, limit)), d.Width}
-		} else {
+		} else if !competing[t.Top()] {
 			t.debt.GPUSeconds *= l.kept(elapsed)
 		}
 		t.bias = t.debt.bias()
 	}
 	for _, o := range l.organizations {
 		o.sumDebt()
-	}
-}
-
-// transferDecay adds the part of its idle tenants' debts that decays to those that competed. Otherwise an
-// organization's debt would change whenever its tenants took turns.
-func (t *Account) transferDecay(part float64, added map[*Account]Debt) {
-	decayed, weights := 0.0, 0.0
-	for _, member := range t.members {
-		if _, competed := added[member]; competed {
-			weights += member.Weight
-		} else {
-			decayed += part * member.debt.GPUSeconds
-		}
-	}
-	for _, member := range t.members {
-		if d, competed := added[member]; competed {
-			added[member] = Debt{d.GPUSeconds + decayed*member.Weight/weights, d.Width}
-		}
 	}
 }

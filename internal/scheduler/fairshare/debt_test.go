@@ -20,3 +20,15 @@ func TestSettle_TenantsThatTakeTurnsOweAsMuchAsOne(t *testing.T) {
 		}
 	}
 }
+
+func TestSettle_SiblingsInheritNoDebt(t *testing.T) {
+	for rival, want := range map[string]float64{"outsider": 1000, "c": 500} {
+		tenants := []Tenant{{Name: "a", Organization: "o"}, {Name: "b", Organization: "o"}, {Name: "c", Organization: "o"}}
+		l := NewLedger([]Organization{{Name: "o"}}, tenants, time.Hour)
+		l.Account("a").SetDebt(Debt{1000, 64})
+		l.Settle(time.Hour, 0, []Contest{{l.Account("b"): {4, 8, 1}, l.Account(rival): {4, 8, 1}}})
+		if a, b := l.Account("a").Debt().GPUSeconds, l.Account("b").Debt().GPUSeconds; a != want || b != 0 {
+			t.Errorf("against %s, the idle tenant owes %g and its sibling %g, want %g and 0", rival, a, b, want)
+		}
+	}
+}
