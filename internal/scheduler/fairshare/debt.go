@@ -29,6 +29,8 @@ type Debt struct {
 	GPUSeconds float64 `json:"gpu_seconds,omitempty"`
 	// Width is the size of its widest gang when it last competed, in GPUs.
 	Width int `json:"width,omitempty"`
+	// Grace is how much longer an organization's tenant counts as taking turns with its siblings.
+	Grace time.Duration `json:"grace_ns,omitempty"`
 }
 
 func (d Debt) bias() float64 {
@@ -53,7 +55,7 @@ func (t *Account) SetDebt(d Debt) {
 func (t *Account) sumDebt() {
 	t.debt, t.lightestKnown = Debt{}, false
 	for _, member := range t.members {
-		t.debt = Debt{t.debt.GPUSeconds + member.debt.GPUSeconds, max(t.debt.Width, member.debt.Width)}
+		t.debt = Debt{GPUSeconds: t.debt.GPUSeconds + member.debt.GPUSeconds, Width: max(t.debt.Width, member.debt.Width)}
 	}
 	t.bias = t.debt.bias()
 }
@@ -115,33 +117,47 @@ func (c Contest) fillsGaps(t *Account) bool {
 }
 
 // Settle updates the debts for a time in which some contests lasted, beside so many free GPUs.
-// The debt of a tenant that competed with no other decays like past usage, unless its organization competed
-// with outsiders: otherwise the sum would change whenever its tenants took turns.
+// The debt of a tenant that competed with no other decays like past usage, unless it is suspended.
 func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 	if l.halfLife == 0 {
 		return
 	}
-	added, competing := make(map[*Account]Debt), make(map[*Account]bool)
+	added := make(map[*Account]Debt)
+	widest := make(map[*Account]int) // the gang of each organization that competed with outsiders
 	for _, c := range contests {
-		sides := make(map[*Account]bool)
+		sides := make(map[*Account]int)
 		for t, gpus := range c.excess(free) {
-			added[t] = Debt{added[t].GPUSeconds + gpus*elapsed.Seconds(), max(added[t].Width, c[t].Width)}
-			sides[t.Top()] = true
+			added[t] = Debt{GPUSeconds: added[t].GPUSeconds + gpus*elapsed.Seconds(), Width: max(added[t].Width, c[t].Width)}
+			sides[t.Top()] = max(sides[t.Top()], widest[t.Top()], c[t].Width)
 		}
 		if len(sides) > 1 {
-			maps.Copy(competing, sides)
+			maps.Copy(widest, sides)
 		}
 	}
 	for _, t := range l.tenants {
 		if d, competed := added[t]; competed {
 			limit := float64(d.Width) * maxDebt.Seconds()
-			t.debt = Debt{max(-limit, min(t.debt.GPUSeconds+d.GPUSeconds, limit)), d.Width}
-		} else if !competing[t.Top()] {
-			t.debt.GPUSeconds *= l.kept(elapsed)
+			t.debt = Debt{GPUSeconds: max(-limit, min(t.debt.GPUSeconds+d.GPUSeconds, limit)), Width: d.Width}
+			if t.parent != nil {
+				t.debt.Grace = turn
+			}
+		} else {
+			t.debt.GPUSeconds *= l.kept(elapsed - min(elapsed, t.debt.suspension(widest[t.Top()])))
+			t.debt.Grace = max(0, t.debt.Grace-elapsed)
 		}
 		t.bias = t.debt.bias()
 	}
 	for _, o := range l.organizations {
 		o.sumDebt()
 	}
+}
+
+// suspension is how long an idle tenant's debt does not decay while its siblings compete with outsiders, with gangs
+// up to a width. Decay would change the organization's debt whenever its tenants took turns. The siblings
+// must offset what remains, so both the time and the amount are limited.
+func (d Debt) suspension(width int) time.Duration {
+	if math.Abs(d.GPUSeconds) > float64(width)*lastingDebt.Seconds() {
+		return 0
+	}
+	return d.Grace
 }
