@@ -24,6 +24,7 @@ func (c hostCluster) nodesCutOff() {
 	idleGang := hostGang("short", c.templateOn("idle", []*host{stopped}, []string{}), "gpus = 1", 2, 0)
 	cold := c.await(c.submit(idleGang), "success", hasSucceeded)
 	newGang := hostGang("new", c.ddimOn(withoutAgents), "gpus = 1", 2, 0)
+	c.awaitReportedAllocations()
 
 	withoutAgents.cut(c.t, c.agents)
 	withoutNomad.cut(c.t, []*host{c.server}, tcpPort(nomadRPCPort)...)
@@ -54,6 +55,17 @@ func (c hostCluster) nodesCutOff() {
 	}
 	c.requireUnharmed(survivors)
 	c.doctorPurgesLeftover(survivors, withoutNomad)
+}
+
+// awaitReportedAllocations waits until Nomad's servers know that all allocations have started. A short gang can
+// end before that, and Nomad gives up a disconnected client's pending allocations at once.
+func (c hostCluster) awaitReportedAllocations() {
+	c.t.Helper()
+	c.poll(patience, "no allocation is pending", func() string {
+		pending, _, err := c.nomad.Allocations().List(&nomadapi.QueryOptions{Filter: `ClientStatus == "pending" and DesiredStatus == "run"`})
+		must(c.t, err)
+		return missingUnless(len(pending) == 0, "%d are", len(pending))
+	})
 }
 
 func (c hostCluster) awaitNodeState(h *host, want cluster.NodeState) {
