@@ -90,7 +90,7 @@ type Video struct {
 
 // VideoWarning is a doubt about a completed video.
 type VideoWarning struct {
-	Code    string `json:"code" jsonschema:"mostly_black, mostly_still, unplayable or sparse_samples"`
+	Code    string `json:"code" jsonschema:"generation_warning, mostly_black, mostly_still, unplayable or sparse_samples"`
 	Message string `json:"message" jsonschema:"A sentence that is safe to show to customers"`
 }
 

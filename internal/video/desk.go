@@ -387,7 +387,7 @@ func (d *Desk) pursue(v *entry) {
 	case r.State == Scheduled && !v.there:
 		d.startGang(v)
 	case r.State == Validating:
-		d.do(v, Inspect{r.ID, r.Tenant, r.Plan, *r.Files, v.node, r.Expiry(), r.Seq})
+		d.do(v, Inspect{r.ID, r.Tenant, r.Plan, *r.Files, v.node, r.Expiry(), r.Seq, r.Warnings})
 	}
 }
 

@@ -158,6 +158,8 @@ type (
 		Node   string
 		Expiry int64
 		Seq    uint64
+		// Warnings are those of its generation.
+		Warnings []Warning
 	}
 	// Publish makes a video readable for good.
 	Publish struct {

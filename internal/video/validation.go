@@ -14,6 +14,9 @@ type Warning struct {
 	Message string `json:"message"`
 }
 
+// generationWarning stands for the gang's output warning, whose text is meant for operators.
+var generationWarning = Warning{Code: "generation_warning", Message: "Its generation reported a problem, so the video may be wrong."}
+
 // ValidationStatus summarizes validation for operators.
 type ValidationStatus struct {
 	// Phases counts the videos in each phase.

@@ -68,6 +68,7 @@ type bench struct {
 
 	nodes            []validation.Node
 	faults, warnings []media.Fault
+	outputWarning    string
 }
 
 func newBench(t *testing.T) *bench {
@@ -308,6 +309,7 @@ func (b *bench) made(id gang.ID, prompt string) {
 	b.set(func() {
 		if g := b.gangs[id]; err == nil && g.State == gang.Running && !b.hangs["run "+prompt] {
 			g.State, g.Artifact, g.GPUMillis = gang.Succeeded, &result, 1000
+			g.OutputWarning = b.outputWarning
 		}
 	})
 	b.leader().GangChanged(id)

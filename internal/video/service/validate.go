@@ -124,20 +124,21 @@ func (s *Studio) moderate(ctx context.Context, a video.Inspect, v *progress, sam
 }
 
 // warn tells the operator what is doubtful about a video that is published nonetheless.
-func (s *Studio) warn(a video.Inspect, report *media.Report) (warnings []video.Warning) {
-	codec := ""
+func (s *Studio) warn(a video.Inspect, report *media.Report) []video.Warning {
+	warnings, codec := slices.Clone(a.Warnings), ""
 	for _, code := range []media.FaultCode{media.MostlyBlack, media.MostlyStill, media.Unplayable, media.SparseSamples} { // a node must not invent labels
 		i := slices.IndexFunc(report.Warnings, func(w media.Fault) bool { return w.Code == code })
 		if i < 0 {
 			continue
 		}
-		w := report.Warnings[i]
-		warning := video.Warning{Code: string(code), Message: fmt.Sprintf("%.200s", w.Text)}
-		s.cfg.Metrics.warnings.WithLabelValues(a.Plan.Model, warning.Code).Inc()
-		s.cfg.Log.Warn("publishing a video with a warning", "video", a.ID, "model", a.Plan.Model, "codec", report.Codec, "warning", warning.Message)
-		if warnings = append(warnings, warning); w.Code == media.Unplayable {
+		warnings = append(warnings, video.Warning{Code: string(code), Message: fmt.Sprintf("%.200s", report.Warnings[i].Text)})
+		if code == media.Unplayable {
 			codec = fmt.Sprintf("%.40s", report.Codec)
 		}
+	}
+	for _, w := range warnings {
+		s.cfg.Metrics.warnings.WithLabelValues(a.Plan.Model, w.Code).Inc()
+		s.cfg.Log.Warn("publishing a video with a warning", "video", a.ID, "model", a.Plan.Model, "codec", report.Codec, "warning", w.Message)
 	}
 	s.validations.setUnplayable(a.Plan.Model, codec)
 	return warnings

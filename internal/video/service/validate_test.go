@@ -205,6 +205,17 @@ func TestValidation_KeepsWarnings(t *testing.T) {
 	})
 }
 
+func TestValidation_ReportsTheGangsWarningWithoutItsText(t *testing.T) {
+	inBubbleWith(t, func(b *bench) {
+		b.outputWarning, b.warnings = "push the weights", []media.Fault{{Code: media.MostlyStill, Text: "text"}}
+	}, func(ctx context.Context, b *bench) {
+		w := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Succeeded).Warnings
+		if len(w) != 2 || w[0].Code != "generation_warning" || strings.Contains(w[0].Message, "push") || w[1].Code != "mostly_still" {
+			t.Errorf("the warnings are %+v", w)
+		}
+	})
+}
+
 func TestValidation_TwoNodesFindAFileUnreadable(t *testing.T) {
 	inBubbleWith(t, withNodes("origin", "other", "third"), func(ctx context.Context, b *bench) {
 		b.set(func() { b.fails["read on origin"], b.fails["read on other"] = 1, 1 })
