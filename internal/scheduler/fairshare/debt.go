@@ -27,7 +27,7 @@ const (
 type Debt struct {
 	// GPUSeconds is negative if the tenant is behind.
 	GPUSeconds float64 `json:"gpu_seconds,omitempty"`
-	// Width is the size of its widest gang when it last competed, in GPUs.
+	// Width is the size of its widest gang when it last competed, in GPUs. It expires with the debt.
 	Width int `json:"width,omitempty"`
 	// Grace is how much longer an organization's tenant counts as taking turns with its siblings.
 	Grace time.Duration `json:"grace_ns,omitempty"`
@@ -144,6 +144,9 @@ func (l *Ledger) Settle(elapsed time.Duration, free int, contests []Contest) {
 		} else {
 			t.debt.GPUSeconds *= l.kept(elapsed - min(elapsed, t.debt.suspension(widest[t.Top()])))
 			t.debt.Grace = max(0, t.debt.Grace-elapsed)
+			if t.debt.Grace == 0 && t.debt.bias() == 0 {
+				t.debt.Width = 0 // it would scale its organization's bias forever
+			}
 		}
 		t.bias = t.debt.bias()
 	}

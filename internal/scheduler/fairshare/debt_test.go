@@ -48,3 +48,17 @@ func TestSettle_IdleTenantsBalanceExpires(t *testing.T) {
 		}
 	}
 }
+
+func TestSettle_DepartedTenantLeavesNoBias(t *testing.T) {
+	bias := func(departed Debt) float64 {
+		l := NewLedger([]Organization{{Name: "o"}}, []Tenant{{Name: "a", Organization: "o"}, {Name: "b", Organization: "o"}}, time.Hour)
+		l.Account("a").SetDebt(departed)
+		for range 24 {
+			l.Settle(time.Hour, 0, []Contest{{l.Account("b"): {36, 64, 1}, l.Account("x"): {28, 64, 1}}})
+		}
+		return l.Organizations()[0].Bias()
+	}
+	if got, want := bias(Debt{1e6, 64, turn}), bias(Debt{}); got != want || want == 0 {
+		t.Errorf("the bias is %g GPUs a day after a tenant left, and %g without that tenant", got, want)
+	}
+}
