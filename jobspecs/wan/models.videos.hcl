@@ -25,6 +25,7 @@ videos {
       min  = 1
       max  = 10
     }
+    # Only lightning has a file for each expert. Videos with the others carry a generation_warning.
     input "lora" {
       type    = "choice"
       choices = ["anime", "film", "lightning"]
