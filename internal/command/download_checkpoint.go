@@ -41,8 +41,8 @@ func (t *terminal) downloadCheckpoint(ctx context.Context, c *client.Client, arg
 	for _, link := range omitted {
 		fmt.Fprintf(t.err, "Warning: omitted the link %q, because its target %q is outside the checkpoint\n", link.Path, link.Target)
 	}
-	if list.Checkpoint.Evidence == string(gang.Assumed) {
-		fmt.Fprintln(t.err, "Warning: this checkpoint", gang.AssumedRisk)
+	if risk := gang.Evidence(list.Checkpoint.Evidence).Risk(); risk != "" {
+		fmt.Fprintln(t.err, "Warning: this checkpoint", risk)
 	}
 	fmt.Fprintf(t.out, "Wrote checkpoint %d of %s, saved %s, to %s\n", list.Checkpoint.Step, id, t.moment(list.Checkpoint.At), path)
 	if list.PerRank {

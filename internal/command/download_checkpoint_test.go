@@ -273,7 +273,7 @@ func TestDownloadCheckpoint_WarnsOfAnAssumedSave(t *testing.T) {
 	g := newSavingGang(t)
 	g.saveStep()
 	g.Newest().Evidence = gang.Assumed
-	if code, errOut := g.download(); code != exitOK || !strings.Contains(errOut, gang.AssumedRisk) {
+	if code, errOut := g.download(); code != exitOK || !strings.Contains(errOut, gang.Assumed.Risk()) {
 		t.Errorf("exit code %d: %s", code, errOut)
 	}
 }

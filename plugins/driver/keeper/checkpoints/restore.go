@@ -96,10 +96,8 @@ func restoreNotice(run *linkpb.Run, sharedDir bool, evidence gang.Evidence) stri
 	case run.GetMember() != 0:
 	case sharedDir && (run.GetAttempt() > 1 || run.GetResume() != ""):
 		return "checkpoint_dir is not rolled back: if the last attempt ended during a save, the program must skip that save"
-	case evidence == gang.Assumed:
-		return "the restored checkpoint " + gang.AssumedRisk
-	case evidence == gang.Inferred:
-		return "the restored checkpoint has no marker, so the end of its save was inferred"
+	case evidence.Risk() != "":
+		return "the restored checkpoint " + evidence.Risk()
 	}
 	return ""
 }
