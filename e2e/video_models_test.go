@@ -60,6 +60,11 @@ func TestVideoModels(t *testing.T) {
 		if !bytes.Equal(between.content, plain.content) || bytes.Equal(styled.content, plain.content) {
 			t.Error("want the LoRA to change its own video, and no other")
 		}
+		// Unlike the pair, this LoRA has no file for the second expert.
+		halfStyled := m.render(node, draft.with("lora", "anime")).wait()
+		if plain.warned || styled.warned || !halfStyled.warned {
+			t.Errorf("generation_warning: without a LoRA %t, with a pair %t, with a single file %t", plain.warned, styled.warned, halfStyled.warned)
+		}
 		if lane := plain.gang.Members[0].Lane; between.gang.Members[0].Lane != lane || styled.gang.Members[0].Lane != lane {
 			t.Errorf("want all videos in lane %s: %+v, %+v", lane, between.gang.Members, styled.gang.Members)
 		}
@@ -191,6 +196,7 @@ type rendering struct {
 type rendered struct {
 	gang    client.Gang
 	content []byte
+	warned  bool
 }
 
 func (m modelServer) render(with sdk, request videoRequest) rendering {
@@ -236,5 +242,9 @@ func (r rendering) wait() rendered {
 	content := r.download()
 	g, err := r.api.Gang(r.ctx, r.gangID())
 	must(r.t, err)
-	return rendered{g, content}
+	v, err := r.api.WaitVideo(r.ctx, r.id)
+	must(r.t, err)
+	encoded, err := json.Marshal(v)
+	must(r.t, err)
+	return rendered{g, content, bytes.Contains(encoded, []byte(`"generation_warning"`))}
 }
