@@ -2,6 +2,7 @@ package vm
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -79,4 +80,42 @@ exec sleep 4321`, attributes)
 
 	m.awaitLog(locking, "attempt 2 has the lock")
 	m.wantUndisturbed(m.finishCounter(paused))
+}
+
+// lateWriteBack cuts the node off from the leader and the file server, with a write in its page cache. The leader returns first.
+func lateWriteBack(m machine) {
+	const linkRule = "pref 1 ipproto tcp dport 4751 unreachable"
+	m.registerOnNFS()
+	m.run("install -m 666 /dev/null /mnt/shared/late; rm -f /run/write")
+	// The mapping has no descriptor, whose close would flush it.
+	id := m.submitScript("late", "on-nfs", `[ $GANGD_ATTEMPT = 1 ] || { echo "the server has $(cat /srv/export/late)"; exit; }
+printf ... >/mnt/shared/late
+exec python3 -uc '
+import ctypes, os, time
+mmap = ctypes.CDLL(None).mmap
+mmap.restype = ctypes.c_void_p
+with open("/mnt/shared/late", "r+b") as f:
+    page = mmap(None, 3, 3, 1, f.fileno(), ctypes.c_long(0))
+print("mapped", ctypes.string_at(page, 3))
+while not os.path.exists("/run/write"):
+    time.sleep(0.2)
+ctypes.memmove(page, b"old", 3)
+time.sleep(4321)'`, "checkpoint { every = \"1h\" }\nlost_after = \"15s\"")
+	m.awaitLog(id, "mapped")
+
+	m.Cleanup(func() { m.run("systemctl start nfs-server; ip rule del " + linkRule + " || true") })
+	m.run("systemctl stop nfs-server; touch /run/write; ip rule add pref 2 lookup local && ip rule del pref 0 || true; ip rule add " + linkRule)
+	held := func(g client.Gang) bool { return g.Attempt == 1 && strings.Contains(g.Reason, "has flushed") }
+	m.awaitGang(id, "is held", held)
+	m.run("ip rule del " + linkRule)
+	m.awaitSuccess("! pgrep -f '^python3 -uc'")
+	time.Sleep(25 * time.Second) // the node repeats its list of lanes
+	m.awaitGang(id, "is still held", held)
+	m.wantText("the file on the server", m.run("cat /srv/export/late"), "...")
+	m.wantText("doctor", m.run("! gangd doctor"), "gangd release -force "+id)
+	m.Log(m.run("gangd status " + id))
+
+	m.run("systemctl start nfs-server")
+	m.awaitLog(id, "the server has old")
+	m.awaitState(id, client.Succeeded)
 }

@@ -49,6 +49,7 @@ func TestVM(t *testing.T) {
 		{"full disk", fullDisk},
 		{"NFS outage", nfsOutage},
 		{"writers without an agent", writersWithoutAgent},
+		{"late write-back", lateWriteBack},
 		{"reboot", reboot},
 		{"reboot without an agent", rebootWithoutAgent},
 		{"upgrade", upgrade},

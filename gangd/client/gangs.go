@@ -56,6 +56,11 @@ func (c *Client) Release(ctx context.Context, id string) (Gang, error) {
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/release", nil)
 }
 
+// ForceRelease also ends the wait for a lost node's unflushed writes. Power that node off first.
+func (c *Client) ForceRelease(ctx context.Context, id string) (Gang, error) {
+	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/force-release", nil)
+}
+
 // Reorder moves a pending gang within its tenant and tier.
 func (c *Client) Reorder(ctx context.Context, id string, to Reorder) (Gang, error) {
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/reorder", to)

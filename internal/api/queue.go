@@ -45,6 +45,18 @@ func (s *Server) setHeld(w http.ResponseWriter, r *http.Request, held bool) erro
 	return nil
 }
 
+func (s *Server) forceRelease(w http.ResponseWriter, r *http.Request) error {
+	id, err := gangID(r)
+	if err != nil {
+		return err
+	}
+	g, err := s.queue(r).ForceRelease(r.Context(), id, actorOf(r))
+	if err == nil {
+		rest.WriteJSON(w, http.StatusOK, GangView(g))
+	}
+	return err
+}
+
 func (s *Server) reorder(w http.ResponseWriter, r *http.Request) error {
 	id, err := gangID(r)
 	if err != nil {

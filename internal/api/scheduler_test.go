@@ -235,3 +235,7 @@ func call(t *testing.T, method, url, contentType, body string, headers ...string
 	holdAgainstDocument(t, answer, body, text)
 	return answer, string(text)
 }
+
+func (s *scheduler) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
+	return s.Hold(ctx, id, false, by)
+}

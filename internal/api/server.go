@@ -63,6 +63,7 @@ type Queue interface {
 	// before is empty, before or behind all of them. Errors of both wrap
 	// gang.ErrNotWaiting where the gang does not wait.
 	Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error)
+	ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error)
 	Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error)
 	Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error)
 	Shares(ctx context.Context) (gang.Shares, error)

@@ -103,6 +103,11 @@ func (q tenantQueue) Hold(ctx context.Context, id gang.ID, held bool, by gang.Ac
 	return q.touch(ctx, id, func() (gang.Status, error) { return q.all.Hold(ctx, id, held, by) })
 }
 
+// ForceRelease implements Queue.
+func (q tenantQueue) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
+	return q.touch(ctx, id, func() (gang.Status, error) { return q.all.ForceRelease(ctx, id, by) })
+}
+
 // Reorder implements Queue.
 func (q tenantQueue) Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error) {
 	return q.touch(ctx, id, func() (gang.Status, error) {

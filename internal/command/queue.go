@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 func holdCommand(t *terminal) *command {
@@ -15,9 +16,28 @@ func holdCommand(t *terminal) *command {
 }
 
 func releaseCommand(t *terminal) *command {
-	return t.wish("release", "Release a held gang",
+	var force bool
+	release := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
+		if force {
+			return c.ForceRelease(ctx, id)
+		}
+		g, err := c.Release(ctx, id)
+		if err == nil && g.Wait != nil && string(g.Wait.Code) == string(gang.CodeHeld) {
+			fmt.Fprintln(t.err, "Warning: it still cannot start:", g.Reason)
+		}
+		return g, err
+	}
+	releaseArray := func(c *client.Client, ctx context.Context, id string) (client.Array, error) {
+		if force {
+			return client.Array{}, errors.New("-force takes one gang, not an array")
+		}
+		return c.ReleaseArray(ctx, id)
+	}
+	cmd := t.wish("release", "Release a held gang",
 		"Allows a held or paused gang to start, or withdraws a pause that is waiting for its\n"+
-			"save. ID may be a prefix.", "is released", (*client.Client).Release, (*client.Client).ReleaseArray)
+			"save. ID may be a prefix.", "is released", release, releaseArray)
+	cmd.flags.BoolVar(&force, "force", false, "Also stop waiting for a lost node's unflushed writes. Power that node off first, or it can overwrite newer files.")
+	return cmd
 }
 
 // queueChange is a client method that changes a pending gang.

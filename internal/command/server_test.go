@@ -398,3 +398,7 @@ func testGangs() []gang.Status {
 	done.Attempts = append(done.Attempts, ended(2, 61_003*time.Millisecond, 100*time.Second, "", 0, 1))
 	return []gang.Status{stopping, seaRunning(), waiting, done, failed}
 }
+
+func (w *world) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
+	return w.Hold(ctx, id, false, by)
+}

@@ -118,6 +118,9 @@ func (r *rulesReader) tier(b *hcl.Block) {
 				"A value that you set replaces these rules, so a gang that cannot checkpoint may never finish."},
 		{name: "lost_after", set: durationBetween(&t.LostAfter, gang.MinLostAfter, gang.MaxLostAfter), def: "15 seconds for `interactive`, 10 minutes for `background`, otherwise 2 minutes",
 			doc: "How long the tier's gangs keep running on a [silent node](../operate/recovery.md#silent-nodes)."},
+		{name: "restart_unfenced", set: boolean(&t.RestartUnfenced), def: "false",
+			doc: "Restarts a gang on a network file system although its lost node may have [unflushed writes](../operate/recovery.md#unflushed-writes). " +
+				"That is safe if each attempt writes new files, or if lost nodes are powered off or evicted by the file server within `lost_after`."},
 	})
 	if _, given := found.at["grace"]; given {
 		t.ScaledGrace = false

@@ -35,6 +35,7 @@ func (st *stopper) loseLane(l *lanes.Lane, why string) {
 		return
 	}
 	st.pools.LaneInterrupted(l)
+	st.awaitFence(l)
 	st.nodes.AddFaults(l.UUIDs())
 	if g := st.gangs.OfRun(l.Run()); g != nil && g.CauseGuessed() && g.Unfinished(l) {
 		st.gangs.CorrectCause(g, l, failure.NodeLost, st.describeLoss(l, why)+"; its peers reported "+msg.ClassPeerLost)
@@ -94,6 +95,7 @@ func (st *stopper) release(l *lanes.Lane) {
 // abandon gives up on a lane that did not close in time. Its gang continues without it, and its GPUs
 // stay reserved until the keeper or Nomad reports that its processes have ended.
 func (st *stopper) abandon(l *lanes.Lane) {
+	st.awaitFence(l)
 	st.lanes.Abandon(l, fmt.Sprintf("processes did not exit after being killed; check for hung processes on %s", st.nodes.Name(l.Node())))
 	st.step.Note("lane did not close; its GPUs remain reserved", "lane", l.ID(), "gang", l.Gang(), "node", st.nodes.Name(l.Node()))
 	st.isolate(l.UUIDs(), gang.Quarantine{Why: l.Why(), Gang: l.Gang(), Attempt: l.Attempt(), Lane: l.ID()})

@@ -27,6 +27,7 @@ func (c *Core) tick() {
 	c.disks.Expire()
 	c.queue.ExpireAvoidance()
 	c.queue.EndBackoffs()
+	c.stopper.fenceTerminated()
 	c.checks.Run(c.launcher.startCheck, c.stopper.endQueued)
 	c.templates.ProbeDue()
 	c.results.RetryDue()

@@ -41,7 +41,9 @@ func (d *demand) nodeSets(g *gangs.Gang) []string {
 }
 
 // Held reports whether the engine must not start a gang.
-func (d *demand) Held(g *gangs.Gang) bool { return g.Held() || d.budgets.blocks(g) || g.IsCheck() }
+func (d *demand) Held(g *gangs.Gang) bool {
+	return g.Held() || len(g.Unfenced()) > 0 || d.budgets.blocks(g) || g.IsCheck()
+}
 
 // Arrived counts a gang as traffic when it first becomes eligible to start.
 func (d *demand) Arrived(g *gangs.Gang) {

@@ -234,6 +234,9 @@ func (c *Core) keeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
 	default:
 		c.stopper.lost(l, in.Reason)
 	}
+	if in.Unflushed {
+		c.stopper.awaitFence(l)
+	}
 	c.stopper.closed(l)
 }
 

@@ -19,12 +19,14 @@ func (st *stopper) warnOfLateWrites(l *lanes.Lane) {
 	if g == nil || !g.Unfinished(l) || !l.WritesVolume() || l.Order() == lanes.OrderNone {
 		return
 	}
-	st.step.Note("a replaced lane may have unflushed writes to shared storage; reboot its node to discard them",
+	st.step.Note("a lost lane may have unflushed writes to shared storage; reboot its node to discard them",
 		"lane", l.ID(), "gang", g.ID(), "node", st.nodes.Name(l.Node()))
-	st.gangs.WarnOfOutput(g, lateWritesWarning)
+	if len(g.Unfenced()) == 0 {
+		st.gangs.WarnOfOutput(g, lateWritesWarning)
+	}
 	if !st.lanes.HasLateWriter(g.Tenant()) { // otherwise its running writers have the warning already
 		for _, writer := range st.lanes.All() {
-			if of := st.gangs.OfRun(writer.Run()); writer.WritesVolume() && of != nil && of.Tenant() == g.Tenant() && !of.State().Terminal() {
+			if of := st.gangs.OfRun(writer.Run()); writer.WritesVolume() && of != nil && of != g && of.Tenant() == g.Tenant() && !of.State().Terminal() {
 				st.gangs.WarnOfOutput(of, lateWritesWarning)
 			}
 		}
@@ -48,7 +50,7 @@ func (v View) lateWriterConditions() (out []gang.Condition) {
 		c := gang.Condition{
 			Where:   v.core.nodes.Name(l.Node()),
 			Problem: fmt.Sprintf("it may hold unflushed writes of tenant %s, which can overwrite newer data on shared storage", l.LateWriter()),
-			Remedy:  "reboot it before it reaches the file server again, or purge it from Nomad if the machine is gone",
+			Remedy:  "reboot it before it reaches the file server again; if the machine is gone, purge it from Nomad, and run `gangd release -force` for its held gangs",
 		}
 		if !seen[c] {
 			out, seen[c] = append(out, c), true

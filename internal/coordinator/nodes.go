@@ -108,6 +108,7 @@ func (c *Core) gpuFailed(gpu msg.GPUView) {
 // closeVanished closes the disconnected lanes that a node's driver plugin does not list as live,
 // as after a reboot.
 func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
+	c.stopper.confirmFences(uuids, live)
 	for _, l := range c.lanes.Holding(uuids) {
 		if l.Awaited() && !c.strays.Listed() {
 			continue // Nomad may know a better reason, such as a drain; the list is repeated

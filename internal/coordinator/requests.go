@@ -61,6 +61,9 @@ func (c *Core) hold(in msg.HoldRequest) {
 		c.step.Reply(in.Reply, fmt.Errorf("%s gang %s: %w", verb, in.ID, err))
 		return
 	}
+	if in.Force {
+		c.stopper.waiveFences(g)
+	}
 	c.setHeld(g, in.Held, in.By)
 	c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
 }

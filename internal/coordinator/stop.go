@@ -136,6 +136,9 @@ func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 // vacated makes a lane idle once its ranks have left the run. The gang is requeued in the same step,
 // so it has its old position when the GPUs are reassigned, and may get its lanes back.
 func (st *stopper) vacated(l *lanes.Lane) {
+	if st.needsFence(l) && st.gangs.Active(l.Run()) == nil {
+		st.lanes.Retire(l) // only a closing keeper flushes
+	}
 	switch {
 	case l.Gang() == "":
 	case st.lanes.Vacate(l):
@@ -242,6 +245,7 @@ func (st *stopper) end(g *gangs.Gang, outcome gang.State, why string) {
 	if st.gangs.End(g, outcome, why) {
 		st.checkpoints.GangEnded(g)
 		st.gangs.WithdrawStop(g)
+		st.waiveFences(g)
 		st.stats.Ended(g)
 		st.retention.Add(g)
 		st.warmups.ended(g)

@@ -54,6 +54,7 @@ func (v View) Conditions() []gang.Condition {
 		v.core.strays.Conditions(),
 		v.constraintConditions(),
 		v.lateWriterConditions(),
+		v.fencingConditions(),
 		v.core.templates.Conditions(),
 		v.core.blockedJobs.Conditions(),
 		v.core.caches.Conditions(),

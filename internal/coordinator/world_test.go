@@ -82,7 +82,7 @@ type world struct {
 	// templateErr is the result of template probes.
 	templateErr error
 	// autonomous keepers have no lease; the others are those of a release. writesVolume is true for all or none.
-	autonomous, writesVolume bool
+	autonomous, writesVolume, onNFS bool
 	// mute: runners tell of no steps.
 	mute bool
 	// lacking is a capability that no keeper has.

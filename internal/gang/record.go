@@ -124,6 +124,8 @@ type Record struct {
 	Order uint64 `json:"order,omitempty"`
 	// Held: its user does not want it to start.
 	Held bool `json:"held,omitempty"`
+	// Unfenced lists the lanes that keep it from restarting, because they could overwrite the next attempt's files.
+	Unfenced []UnfencedLane `json:"unfenced,omitempty"`
 	// OperatorHold is set with Held if only an operator may release the gang.
 	OperatorHold bool   `json:"operator_hold,omitempty"`
 	Tenant       string `json:"tenant"`
@@ -258,6 +260,10 @@ type Lane struct {
 	Autonomous bool `json:"autonomous,omitempty"`
 	// WritesVolume is true if an autonomous keeper pauses or kills its ranks after LostAfterMillis without the leader.
 	WritesVolume bool `json:"writes_volume,omitempty"`
+	// LocalVolumes and LocalHost are true if the keeper found no network file system among its template's writable
+	// volumes, and among all writable mounts.
+	LocalVolumes bool `json:"local_volumes,omitempty"`
+	LocalHost    bool `json:"local_host,omitempty"`
 	// LateWriter is the tenant of a gang on shared storage that was given up before the node confirmed its end.
 	LateWriter string `json:"late_writer,omitempty"`
 	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.

@@ -31,6 +31,8 @@ type Tier struct {
 	// LostAfter is how long its gangs keep running on a silent node; 0 selects the default.
 	// Only the coordinator acts on it.
 	LostAfter time.Duration `json:"lost_after_ns,omitempty"`
+	// RestartUnfenced lets the coordinator restart a gang while its lost node may have unflushed writes.
+	RestartUnfenced bool `json:"restart_unfenced,omitempty"`
 }
 
 // Tenant is a tenant's weight, guarantee and cap.

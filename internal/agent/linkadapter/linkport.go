@@ -126,6 +126,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 		m := r.Admit
 		return msg.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
 			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities), WritesVolume: m.WritesVolume, Ports: m.Ports,
+			LocalVolumes: m.LocalVolumes, LocalHost: m.LocalHost,
 			Submission: m.Submission, StopTimeout: programWait(m.StopTimeoutMillis)}
 	case *linkpb.KeeperReport_Ready:
 		return readyReport(from, r.Ready)
@@ -208,7 +209,7 @@ func keeperEnd(from msg.Keeper, report any) msg.Input {
 	case *linkpb.KeeperReport_Closed:
 		m := r.Closed
 		return msg.KeeperClosed{
-			Keeper: from, Reason: m.Reason, ByNomad: m.StoppedByNomad,
+			Keeper: from, Reason: m.Reason, ByNomad: m.StoppedByNomad, Unflushed: m.Unflushed,
 			NoProgram: m.RunnerFailed && (m.ExitCode == runner.ExitNotExecutable || m.ExitCode == runner.ExitNotFound),
 		}
 	}

@@ -33,6 +33,7 @@ type Queue struct {
 	inEngine       int               // the length of the engine's queue
 	delayed        map[gang.ID]*Gang // backing off
 	avoiding       map[gang.ID]*Gang // with entries in Avoid that have yet to expire
+	unfenced       map[gang.ID]*Gang // with entries in Unfenced
 	avoidanceSwept time.Time
 }
 
@@ -40,7 +41,7 @@ type Queue struct {
 func NewQueue(s *step.Step, engine *feed.Engine, table *Table, inUse *templates.Registry, demand Describer) *Queue {
 	return &Queue{
 		step: s, engine: engine, gangs: table, templates: inUse, demand: demand, delayed: make(map[gang.ID]*Gang),
-		avoiding: make(map[gang.ID]*Gang),
+		avoiding: make(map[gang.ID]*Gang), unfenced: make(map[gang.ID]*Gang),
 	}
 }
 
@@ -50,7 +51,7 @@ func (q *Queue) AwaitBackoff(g *Gang) { q.delayed[g.rec.ID] = g }
 // BackingOff lists, by ID, the gangs that only a backoff keeps from the engine.
 func (q *Queue) BackingOff() (out []*Gang) {
 	for _, id := range step.SortedKeys(q.delayed) {
-		if g := q.delayed[id]; g.rec.State == gang.Queued && !g.inEngine && !g.rec.Held && !g.rec.Blocked && q.templates.Problem(g.rec.Template) == "" {
+		if g := q.delayed[id]; g.rec.State == gang.Queued && !g.inEngine && !g.rec.Held && len(g.rec.Unfenced) == 0 && !g.rec.Blocked && q.templates.Problem(g.rec.Template) == "" {
 			out = append(out, g)
 		}
 	}

@@ -80,6 +80,10 @@ func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
 		r := p.edit(l)
 		r.Autonomous, r.WritesVolume = autonomous, in.WritesVolume
 	}
+	if in.LocalVolumes != l.rec.LocalVolumes || in.LocalHost != l.rec.LocalHost {
+		r := p.edit(l)
+		r.LocalVolumes, r.LocalHost = in.LocalVolumes, in.LocalHost
+	}
 }
 
 // Disconnect records that a keeper's stream has ended.

@@ -21,3 +21,8 @@ func (l *Lane) LateWriter() string {
 func (x *Index) HasLateWriter(tenant string) bool {
 	return slices.ContainsFunc(x.sorted, func(l *Lane) bool { return l.LateWriter() == tenant })
 }
+
+// WritesRemotely reports whether the template's volumes or a gang's own binds may be on a file server.
+func (l *Lane) WritesRemotely(spec *gang.Spec) bool {
+	return !l.rec.LocalHost && (!l.rec.LocalVolumes || len(spec.Overrides.SharedPaths()) > 0)
+}

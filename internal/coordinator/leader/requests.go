@@ -133,6 +133,13 @@ func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (
 	})
 }
 
+// ForceRelease releases a gang although a lost node may have unflushed writes.
+func (l *Loop) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
+	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {
+		return msg.HoldRequest{ID: id, Force: true, By: by, Reply: reply}
+	})
+}
+
 // Update changes a gang, or the unfinished elements of an array.
 func (l *Loop) Update(ctx context.Context, id gang.ID, update gang.Update) error {
 	return l.command(ctx, func(reply int) msg.Input { return msg.UpdateRequest{ID: id, Update: update, Reply: reply} })

@@ -92,7 +92,9 @@ type (
 
 		Capabilities gang.Capabilities
 		WritesVolume bool
-		Ports        map[string]uint32
+		// LocalVolumes and LocalHost are as in gang.Lane.
+		LocalVolumes, LocalHost bool
+		Ports                   map[string]uint32
 		// Submission is the StartRun.Submission of Run. Older keepers omit it.
 		Submission string
 		// StopTimeout is its template's stop_timeout, or 0.
@@ -200,6 +202,7 @@ type (
 		Keeper
 		Reason    string
 		ByNomad   bool
+		Unflushed bool // a file server may lack some of its writes
 		NoProgram bool // the runner's program is missing or not executable on the node
 	}
 )

@@ -50,6 +50,7 @@ type ArrayRequest struct {
 type HoldRequest struct {
 	ID    gang.ID
 	Held  bool
+	Force bool // also ends the wait for unflushed writes
 	By    gang.Actor
 	Reply int
 }

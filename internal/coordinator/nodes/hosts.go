@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"maps"
+	"regexp"
 	"slices"
 	"time"
 
@@ -274,3 +275,16 @@ func (r *Registry) Plugin(id string) (version string, clockAhead time.Duration) 
 	}
 	return "", 0
 }
+
+// TerminatesAt is when the host with these GPUs loses its memory, according to its notice, or else zero.
+// Hibernation and a freeze keep it, and a reboot or redeployment can begin late.
+func (r *Registry) TerminatesAt(uuids []string) time.Time {
+	for _, u := range uuids {
+		if h := r.hosts[u]; h != nil && !temporaryNotice.MatchString(h.notice) {
+			return h.goneAt
+		}
+	}
+	return time.Time{}
+}
+
+var temporaryNotice = regexp.MustCompile(`will hibernate|event (Freeze|Reboot|Redeploy)`)

@@ -78,7 +78,7 @@ type Driver struct {
 	// Problem is why the plugin's self-check fails, or empty.
 	Problem string
 	Disk    DiskPressure
-	// LiveLanes are the lanes that have processes on the host; nil if the plugin does not say.
+	// LiveLanes are the lanes that have processes or unflushed writes on the host; nil if the plugin does not say.
 	LiveLanes []gang.LaneID
 	// Uploading is true while the host has partial output left to upload.
 	Uploading bool

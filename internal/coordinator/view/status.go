@@ -89,6 +89,9 @@ func (v *Reader) explainHold(g *gangs.Gang, wait *gang.WaitReason) {
 	switch {
 	case g.OperatorHold():
 		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: "held by an operator"}
+	case !g.Held() && len(g.Unfenced()) > 0:
+		u := g.Unfenced()[0]
+		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: u.Problem() + "; " + u.Remedy(g.ID())}
 	case !g.Held() && g.IsCheck():
 		*wait = v.src.Checks.WaitReason(g)
 	case !g.Held() && v.src.Budgets.Exhausted(g) != "":

@@ -61,6 +61,7 @@ type keeper struct {
 	log     hclog.Logger
 	self    lane.Keeper
 	ports   map[string]uint32
+	remote  remoteWrites
 	output  *output
 	journal *journal
 	queue   *link.Queue
@@ -145,6 +146,7 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 	k := &keeper{
 		dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), journal: newJournal(log), ports: reservedPorts(cfg.Env),
 		self:    lane.Keeper{Ref: ref, StartedAt: time.Now(), Group: group},
+		remote:  newRemoteWrites(cfg),
 		queue:   link.NewQueue(maxQueuedReports),
 		orders:  make(chan *linkpb.KeeperOrder, maxQueuedOrders),
 		events:  make(chan machine.Event, maxQueuedEvents),
@@ -217,6 +219,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 			if l := order.GetLeader(); l != nil {
 				k.relay.heard(l)
 			}
+			k.remote.observe(order.GetRun())
 			e = machine.Ordered{Order: order}
 		case s := <-k.signals:
 			e = machine.Stopped{Reason: fmt.Sprintf("the keeper received %s", unix.SignalName(s.(syscall.Signal))), Grace: k.cfg.KillGrace, Signal: syscall.SIGTERM}
@@ -314,9 +317,10 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.End:
 		k.freezer.killStopped()
 		k.checkpoints.Resume()
+		remote := k.remote
 		k.ranks.end(ctx, a.Signal, a.Grace, func() {
 			k.checkpoints.Close() // gangd deletes a gang's checkpoints once its lanes have closed
-			k.post(machine.Gone{})
+			k.post(machine.Gone{Unflushed: !k.flushRemote(remote)})
 		})
 	}
 }
@@ -331,7 +335,10 @@ func (k *keeper) publish() {
 	hello.NomadNode, hello.NomadJob, hello.NomadNamespace = k.cfg.NodeID, k.cfg.JobID, k.cfg.Namespace
 	hello.GpuUuids, hello.BootId = k.cfg.UUIDs(), bootID()
 	hello.KeeperPid, hello.Address = int32(k.self.PID), k.cfg.Node.AdvertiseAddress
-	hello.Ports = k.ports
+	hello.Ports, hello.LocalVolumes, hello.LocalHost = k.ports, k.remote.localVolumes, k.remote.localHost
+	if hello.WritesVolume {
+		k.markUnflushed()
+	}
 	late := k.machine.Replay()
 	k.mu.Lock()
 	defer k.mu.Unlock()

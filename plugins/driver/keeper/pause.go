@@ -9,8 +9,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
@@ -54,19 +52,7 @@ func (k *keeper) resume(a machine.Resume) {
 func flush(paths []string, user *process.Credential) <-chan struct{} {
 	var flushing sync.WaitGroup
 	for _, path := range paths {
-		flushing.Go(func() {
-			writeBack := func() error {
-				f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
-				if err != nil {
-					return err
-				}
-				_ = unix.Syncfs(int(f.Fd())) // the program gets any write error itself
-				return f.Close()
-			}
-			if errors.Is(writeBack(), os.ErrPermission) { // as with root_squash
-				_ = user.Do(writeBack)
-			}
-		})
+		flushing.Go(func() { _ = writeBack(path, user) }) // the program gets any write error itself
 	}
 	done := make(chan struct{})
 	go func() {

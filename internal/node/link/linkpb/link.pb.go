@@ -2563,8 +2563,12 @@ type Admit struct {
 	Submission string `protobuf:"bytes,340,opt,name=submission,proto3" json:"submission,omitempty"`
 	// The template's stop_timeout, which replaces the time limit of every Yield; 0 if it has none.
 	StopTimeoutMillis uint32 `protobuf:"varint,350,opt,name=stop_timeout_millis,json=stopTimeoutMillis,proto3" json:"stop_timeout_millis,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Whether the template's writable volumes are all on local disks.
+	LocalVolumes bool `protobuf:"varint,360,opt,name=local_volumes,json=localVolumes,proto3" json:"local_volumes,omitempty"`
+	// Whether all writable mounts are, and so any bind mount of a gang.
+	LocalHost     bool `protobuf:"varint,361,opt,name=local_host,json=localHost,proto3" json:"local_host,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Admit) Reset() {
@@ -2728,6 +2732,20 @@ func (x *Admit) GetStopTimeoutMillis() uint32 {
 		return x.StopTimeoutMillis
 	}
 	return 0
+}
+
+func (x *Admit) GetLocalVolumes() bool {
+	if x != nil {
+		return x.LocalVolumes
+	}
+	return false
+}
+
+func (x *Admit) GetLocalHost() bool {
+	if x != nil {
+		return x.LocalHost
+	}
+	return false
 }
 
 type KeeperBeat struct {
@@ -4943,8 +4961,10 @@ type LaneClosed struct {
 	// Whether Nomad, and not gangd, asked for the end.
 	StoppedByNomad bool `protobuf:"varint,2,opt,name=stopped_by_nomad,json=stoppedByNomad,proto3" json:"stopped_by_nomad,omitempty"`
 	// Whether the runner ended before it was ready, or by itself while idle.
-	RunnerFailed  bool  `protobuf:"varint,3,opt,name=runner_failed,json=runnerFailed,proto3" json:"runner_failed,omitempty"`
-	ExitCode      int32 `protobuf:"varint,4,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
+	RunnerFailed bool  `protobuf:"varint,3,opt,name=runner_failed,json=runnerFailed,proto3" json:"runner_failed,omitempty"`
+	ExitCode     int32 `protobuf:"varint,4,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
+	// Whether a file server may lack some of its writes. The lane then stays in NodeHello.live until they are flushed.
+	Unflushed     bool `protobuf:"varint,360,opt,name=unflushed,proto3" json:"unflushed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5005,6 +5025,13 @@ func (x *LaneClosed) GetExitCode() int32 {
 		return x.ExitCode
 	}
 	return 0
+}
+
+func (x *LaneClosed) GetUnflushed() bool {
+	if x != nil {
+		return x.Unflushed
+	}
+	return false
 }
 
 // OrderRefused answers an order of a deposed leader, or for a run that this
@@ -7350,7 +7377,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06Paused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12*\n" +
-	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\xc3\x05\n" +
+	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\x89\x06\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -7377,7 +7404,10 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"submission\x18\xd4\x02 \x01(\tR\n" +
 	"submission\x12/\n" +
-	"\x13stop_timeout_millis\x18\xde\x02 \x01(\rR\x11stopTimeoutMillis\x1a8\n" +
+	"\x13stop_timeout_millis\x18\xde\x02 \x01(\rR\x11stopTimeoutMillis\x12$\n" +
+	"\rlocal_volumes\x18\xe8\x02 \x01(\bR\flocalVolumes\x12\x1e\n" +
+	"\n" +
+	"local_host\x18\xe9\x02 \x01(\bR\tlocalHost\x1a8\n" +
 	"\n" +
 	"PortsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -7566,13 +7596,14 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x0eprocesses_gone\x18\x04 \x01(\bR\rprocessesGone\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x18\n" +
 	"\aclosing\x18\x06 \x01(\bR\aclosing\x12%\n" +
-	"\x0epartial_output\x18\a \x01(\bR\rpartialOutput\"\x90\x01\n" +
+	"\x0epartial_output\x18\a \x01(\bR\rpartialOutput\"\xaf\x01\n" +
 	"\n" +
 	"LaneClosed\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12(\n" +
 	"\x10stopped_by_nomad\x18\x02 \x01(\bR\x0estoppedByNomad\x12#\n" +
 	"\rrunner_failed\x18\x03 \x01(\bR\frunnerFailed\x12\x1b\n" +
-	"\texit_code\x18\x04 \x01(\x05R\bexitCode\"T\n" +
+	"\texit_code\x18\x04 \x01(\x05R\bexitCode\x12\x1d\n" +
+	"\tunflushed\x18\xe8\x02 \x01(\bR\tunflushed\"T\n" +
 	"\fOrderRefused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +

@@ -89,7 +89,7 @@ type (
 		Grace   time.Duration
 	}
 	// Gone: after the action End, no process of the lane is left.
-	Gone struct{}
+	Gone struct{ Unflushed bool }
 	// Tick: time has passed.
 	Tick struct{}
 )

@@ -195,7 +195,7 @@ func (m *Machine) apply(e Event) {
 		m.stopRequested = true
 		m.close(ending{outcome: linkpb.Outcome_OUTCOME_TASK_STOPPED, byNomad: e.ByNomad, reason: e.Reason}, e.Signal, e.Grace)
 	case Gone:
-		m.gone()
+		m.gone(e.Unflushed)
 	case LockHeld:
 		m.lockHeld(e)
 	case PauseFailed:
@@ -329,7 +329,7 @@ func (m *Machine) close(e ending, signal syscall.Signal, grace time.Duration) {
 }
 
 // gone tells gangd the end, once no process is left.
-func (m *Machine) gone() {
+func (m *Machine) gone(unflushed bool) {
 	e := m.ending
 	if e == nil {
 		return
@@ -340,7 +340,7 @@ func (m *Machine) gone() {
 		m.tell("Gang %s attempt %d %s", attempt.Gang, attempt.Number, verb(e))
 	}
 	m.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Closed{Closed: &linkpb.LaneClosed{
-		Reason: e.reason, StoppedByNomad: e.byNomad, RunnerFailed: e.runnerFailed, ExitCode: int32(e.exit.Code),
+		Reason: e.reason, StoppedByNomad: e.byNomad, RunnerFailed: e.runnerFailed, ExitCode: int32(e.exit.Code), Unflushed: unflushed,
 	}}})
 	m.tell("Lane %s closed: %s", m.name, e.reason)
 	e.exit.At = m.now

@@ -1,0 +1,92 @@
+package coordinator
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
+)
+
+// terminationMargin is how long a spot machine may outlive the deadline of its notice.
+const terminationMargin = time.Minute
+
+// needsFence reports whether a lane's writes to a file server could arrive after those of its gang's next attempt.
+// A node that has lost that server sends its dirty pages when it reconnects, even those of frozen or killed processes.
+func (st *stopper) needsFence(l *lanes.Lane) bool {
+	g := st.gangs.OfRun(l.Run())
+	if g == nil || !l.WritesVolume() || l.Order() == lanes.OrderNone || l.State() == gang.LaneClosed || l.Abandoned() || !l.WritesRemotely(g.Spec()) {
+		return false
+	}
+	mayRestart := g.State().Placed() && g.State() != gang.Stopping && g.State() != gang.Finishing
+	return mayRestart && policy.Governs(g.Spec()) && !st.engine.Tier(g.Tier()).RestartUnfenced // a video's state is in the blob store
+}
+
+// awaitFence holds the gang of a lane that ends without its keeper's confirmation of a flush.
+func (st *stopper) awaitFence(l *lanes.Lane) {
+	if !st.needsFence(l) {
+		return
+	}
+	uuids := l.UUIDs()
+	st.queue.AwaitFence(st.gangs.OfRun(l.Run()), gang.UnfencedLane{
+		Lane: l.ID(), NodeName: st.nodes.Name(l.Node()), UUIDs: uuids[:min(2, len(uuids))], GoneAt: st.goneAt(uuids),
+	})
+}
+
+// goneAt returns gang.UnfencedLane.GoneAt. Each hello of a machine that outlives its deadline postpones it.
+func (st *stopper) goneAt(uuids []string) int64 {
+	at := st.nodes.TerminatesAt(uuids)
+	if at.IsZero() {
+		return 0
+	}
+	if !st.nodes.Silent(uuids) {
+		at = step.Latest(at, st.step.Now())
+	}
+	return gang.Millis(at.Add(terminationMargin))
+}
+
+// fenceTerminated ends the waits for spot machines that are gone by now.
+func (st *stopper) fenceTerminated() {
+	for _, g := range st.queue.AwaitingFence() {
+		st.queue.Fence(g, func(u gang.UnfencedLane) bool { return u.GoneAt != 0 && u.GoneAt <= gang.Millis(st.step.Now()) })
+	}
+}
+
+// confirmFences applies a host's list of the lanes that may have processes or unflushed writes.
+// A node's removal from Nomad confirms nothing, because Nomad also forgets nodes that are only cut off.
+func (st *stopper) confirmFences(uuids []string, live []gang.LaneID) {
+	onHost := func(uuid string) bool { return slices.Contains(uuids, uuid) }
+	for _, g := range st.queue.AwaitingFence() {
+		st.queue.Fence(g, func(u gang.UnfencedLane) bool {
+			return slices.ContainsFunc(u.UUIDs, onHost) && !slices.Contains(live, u.Lane)
+		})
+		for _, u := range g.Unfenced() {
+			if slices.ContainsFunc(u.UUIDs, onHost) {
+				u.GoneAt = st.goneAt(uuids)
+				st.queue.AwaitFence(g, u)
+			}
+		}
+	}
+}
+
+// waiveFences ends the wait of a gang that is released by force, or has ended.
+func (st *stopper) waiveFences(g *gangs.Gang) {
+	if st.queue.Fence(g, func(gang.UnfencedLane) bool { return true }) {
+		st.gangs.WarnOfOutput(g, lateWritesWarning)
+	}
+}
+
+func (v View) fencingConditions() (out []gang.Condition) {
+	for _, g := range v.core.queue.AwaitingFence() {
+		if g.State() != gang.Queued {
+			continue
+		}
+		for _, u := range g.Unfenced() {
+			out = append(out, gang.Condition{Where: "gang " + string(g.ID()), Problem: u.Problem(), Remedy: u.Remedy(g.ID())})
+		}
+	}
+	return out
+}

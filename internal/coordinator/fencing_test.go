@@ -1,0 +1,129 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// lostWriterOnNFS cuts off all nodes of a gang, beside as many free ones.
+func lostWriterOnNFS(t *testing.T, nodes int) (*world, gang.ID, []*simKeeper) {
+	w := autonomousWorld(t, 2*nodes)
+	w.writesVolume, w.onNFS = true, true
+	id, keepers := w.running(2, simSpec(8*nodes, 8))
+	w.disconnect(keepers...)
+	w.await(id, gang.Queued)
+	w.wantUnfenced(id, "the loss")
+	return w, id, keepers
+}
+
+func (w *world) wantUnfenced(id gang.ID, after string) {
+	w.t.Helper()
+	w.runFor(time.Minute)
+	if s := w.core.View().Gang(id); s.Attempt != 1 || !mentions(s.Reason, "gangd release") || !w.reportsCondition("has flushed") {
+		w.t.Fatalf("after %s, it is %s in attempt %d: %s", after, s.State, s.Attempt, s.Reason)
+	}
+}
+
+func (w *world) wantRestart(id gang.ID, warned bool) {
+	w.t.Helper()
+	w.until(2, "the next attempt", func() bool { return w.state(id) == gang.Running && w.core.gangs.Get(id).Attempt() == 2 })
+	if warning := w.core.View().Gang(id).OutputWarning; (warning != "") != warned || w.reportsCondition("has flushed") {
+		w.t.Errorf("the warning is %q, or doctor still reports the hold", warning)
+	}
+}
+
+func TestFencing_WaitsForEveryLostNode(t *testing.T) {
+	w, id, keepers := lostWriterOnNFS(t, 2)
+	w.restart(2)
+	for _, k := range keepers {
+		w.wantUnfenced(id, "a failover, or another node's confirmation")
+		w.heal(k)
+		w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
+		w.tell(msg.DriverUp{UUIDs: k.node.uuids})
+		w.wantUnfenced(id, "the end of the lane, without a flush")
+		w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+	}
+	w.wantRestart(id, false)
+}
+
+func TestFencing_OnlyAForcedReleaseOverridesIt(t *testing.T) {
+	w, id, keepers := lostWriterOnNFS(t, 1)
+	w.tell(msg.NodeRemoved{ID: keepers[0].node.id})
+	w.wantUnfenced(id, "Nomad's garbage collection")
+	w.tell(msg.HoldRequest{ID: id})
+	w.wantUnfenced(id, "an ordinary release")
+	w.tell(msg.HoldRequest{ID: id, Force: true})
+	w.wantRestart(id, true)
+}
+
+func TestFencing_ACancelledGangIsWarned(t *testing.T) {
+	w, id, _ := lostWriterOnNFS(t, 1)
+	w.tell(w.cancelRequest(id))
+	w.await(id, gang.Cancelled)
+	if warning := w.core.View().Gang(id).OutputWarning; !mentions(warning, "unflushed writes") || w.core.queue.AwaitingFence() != nil {
+		t.Errorf("the warning is %q, or it is still tracked", warning)
+	}
+}
+
+func TestFencing_ATierCanOptOut(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.writesVolume, w.onNFS = true, true
+	w.setTiers(func(tier *scheduler.Tier) { tier.RestartUnfenced = true })
+	id, keepers := w.running(2, simSpec(8, 8))
+	w.disconnect(keepers...)
+	w.wantRestart(id, true)
+}
+
+func TestFencing_AKeeperReportsWhetherItHasFlushed(t *testing.T) {
+	for _, unflushed := range []bool{false, true} {
+		w := autonomousWorld(t, 2)
+		w.writesVolume, w.onNFS = true, true
+		id, keepers := w.running(2, simSpec(8, 8))
+		k := keepers[0]
+		w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeLeaseExpired, Closing: true})
+		w.tell(msg.KeeperClosed{Keeper: k.id(), Unflushed: unflushed})
+		if unflushed {
+			w.wantUnfenced(id, "the lane's end")
+			w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+		}
+		w.wantRestart(id, false)
+	}
+}
+
+func TestFencing_ATerminatedSpotMachineNeedsNoRelease(t *testing.T) {
+	for event, survives := range map[string]bool{"Preempt": false, "Freeze": true} {
+		w := autonomousWorld(t, 2)
+		w.writesVolume, w.onNFS = true, true
+		id, keepers := w.running(2, simSpec(8, 8))
+		up := msg.DriverUp{UUIDs: keepers[0].node.uuids, Spot: true}
+		up.Notice = &msg.SpotNotice{Left: 10 * time.Minute, Reason: "Azure has scheduled the event " + event + " for the VM"}
+		keepers[0].cut = true
+		w.tell(up)
+		w.disconnect(keepers...)
+		w.await(id, gang.Queued)
+		w.wantUnfenced(id, "the notice")
+		if w.runFor(11 * time.Minute); survives {
+			w.wantUnfenced(id, "the freeze")
+		} else if attempt := w.core.gangs.Get(id).Attempt(); attempt != 2 {
+			t.Errorf("after the termination, it is in attempt %d", attempt)
+		}
+	}
+}
+
+func TestFencing_ASpotMachineCanOutliveItsNotice(t *testing.T) {
+	w, id, keepers := lostWriterOnNFS(t, 1)
+	k := keepers[0]
+	w.heal(k)
+	for range 10 {
+		w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}, Spot: true, Notice: &msg.SpotNotice{Reason: "overdue"}})
+		w.runFor(20 * time.Second)
+	}
+	if attempt := w.core.gangs.Get(id).Attempt(); attempt != 1 {
+		t.Errorf("attempt %d began while the machine still reported", attempt)
+	}
+	w.wantRestart(id, false)
+}

@@ -1,0 +1,54 @@
+package gangs
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Unfenced lists the earlier lanes that keep the gang from restarting.
+func (g *Gang) Unfenced() []gang.UnfencedLane { return g.rec.Unfenced }
+
+// AwaitFence holds a gang until Fence is called for the lane. A repeated call updates GoneAt.
+func (q *Queue) AwaitFence(g *Gang, lane gang.UnfencedLane) {
+	switch i := slices.IndexFunc(g.rec.Unfenced, func(u gang.UnfencedLane) bool { return u.Lane == lane.Lane }); {
+	case i < 0:
+		q.setUnfenced(g, append(slices.Clip(g.rec.Unfenced), lane))
+	case g.rec.Unfenced[i].GoneAt != lane.GoneAt:
+		q.setUnfenced(g, slices.Replace(slices.Clone(g.rec.Unfenced), i, i+1, lane))
+	}
+}
+
+// Fence ends a gang's wait for the matching lanes, and reports whether there were any.
+func (q *Queue) Fence(g *Gang, match func(gang.UnfencedLane) bool) bool {
+	found := slices.ContainsFunc(g.rec.Unfenced, match)
+	if found {
+		q.setUnfenced(g, append([]gang.UnfencedLane(nil), slices.DeleteFunc(slices.Clone(g.rec.Unfenced), match)...))
+	}
+	return found
+}
+
+// AwaitingFence lists the gangs with unfenced lanes, by ID.
+func (q *Queue) AwaitingFence() (out []*Gang) {
+	for _, id := range step.SortedKeys(q.unfenced) {
+		out = append(out, q.unfenced[id])
+	}
+	return out
+}
+
+func (q *Queue) setUnfenced(g *Gang, lanes []gang.UnfencedLane) {
+	q.gangs.edit(g).Unfenced = lanes
+	q.TrackFencing(g)
+	q.step.Notify(g.rec.ID)
+	if g.inEngine {
+		q.ReportHeld(g)
+	}
+}
+
+// TrackFencing updates AwaitingFence for a changed or restored gang.
+func (q *Queue) TrackFencing(g *Gang) {
+	if delete(q.unfenced, g.rec.ID); len(g.rec.Unfenced) > 0 {
+		q.unfenced[g.rec.ID] = g
+	}
+}

@@ -1,0 +1,23 @@
+package gang
+
+import "fmt"
+
+// UnfencedLane is a lane that was given up while its node may still have had writes for a file server in its page cache.
+type UnfencedLane struct {
+	Lane     LaneID `json:"lane"`
+	NodeName string `json:"node_name"`
+	// UUIDs identify the host, whose node ID can change. There are up to two, in case one GPU is replaced.
+	UUIDs []string `json:"uuids"`
+	// GoneAt is when a spot machine will have been terminated, in Unix milliseconds, or 0.
+	GoneAt int64 `json:"gone_at,omitempty"`
+}
+
+// Problem says why the lane's gang waits.
+func (u UnfencedLane) Problem() string {
+	return fmt.Sprintf("held until node %s has flushed the last attempt's writes to shared storage, or has rebooted", u.NodeName)
+}
+
+// Remedy says how to end the wait of gang id.
+func (u UnfencedLane) Remedy(id ID) string {
+	return fmt.Sprintf("reconnect it to gangd and its file servers, reboot it, or run `gangd release -force %s` once it is powered off", id)
+}

@@ -1,0 +1,78 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/mailbox"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+const (
+	flushPoll = 5 * time.Second
+	// shutdownFlushWait bounds how long an unreachable file server delays a shutdown.
+	shutdownFlushWait = 20 * time.Second
+)
+
+func hasUnflushed(stateDir string) bool {
+	ids, _ := lane.Unflushed(stateDir) // watchUnflushed logs the error
+	return len(ids) > 0
+}
+
+// awaitFlush lets the plugin confirm the flush of ended lanes, whose gangs would otherwise wait for the next boot.
+func awaitFlush(ctx context.Context, stateDir string) {
+	ctx, cancel := context.WithTimeout(ctx, shutdownFlushWait)
+	defer cancel()
+	for hasUnflushed(stateDir) {
+		if retry.Sleep(ctx, shutdownPoll) != nil {
+			return
+		}
+	}
+}
+
+// liveOrUnflushedLanes lists the lanes that can still change files. It returns nil in doubt.
+func liveOrUnflushedLanes(stateDir string) *linkpb.LiveLanes {
+	live := liveLanes(stateDir)
+	unflushed, err := lane.Unflushed(stateDir)
+	if live == nil || err != nil {
+		return nil
+	}
+	live.Lanes = slices.Compact(slices.Sorted(slices.Values(append(live.Lanes, unflushed...))))
+	return live
+}
+
+func (d *Driver) watchUnflushed(ctx context.Context, stateDir string) {
+	for retry.Sleep(ctx, flushPoll) == nil {
+		if err := d.flushEndedLanes(ctx, stateDir); err != nil {
+			d.log.Warn("failed to flush the writes of ended lanes, so their gangs may stay held", "error", err)
+		}
+	}
+}
+
+// flushEndedLanes blocks while a file server is unreachable.
+func (d *Driver) flushEndedLanes(ctx context.Context, stateDir string) error {
+	ended, err := lane.Unflushed(stateDir)
+	if len(ended) == 0 {
+		return err
+	}
+	live := liveLanes(stateDir)
+	if ended = slices.DeleteFunc(ended, func(id string) bool { return live == nil || slices.Contains(live.Lanes, id) }); len(ended) == 0 {
+		return nil
+	}
+	d.log.Info("flushing the writes of ended lanes; this waits for every file server", "lanes", ended)
+	// A thread in that system call cannot be killed, and would keep the plugin from exiting.
+	if err := exec.CommandContext(ctx, "sync").Run(); err != nil {
+		return fmt.Errorf("sync: %w", err)
+	}
+	for _, id := range ended {
+		err = errors.Join(err, lane.ClearUnflushed(stateDir, id))
+	}
+	mailbox.Notify(d.changed)
+	return err
+}
