@@ -29,19 +29,12 @@ func TestAutoscaling(t *testing.T) {
 	}})}
 	t.Cleanup(c.logAutoscaler)
 	c.control(spotPool, "boot_delay", "1s")
-	c.run("nomad", "job", "run", "-detach", "terraform/autoscaler/uploads.nomad.hcl")
 	c.awaitEmptyFleet()
 
 	c.stage("a gang runs from zero nodes")
 	id := c.submit(savingGang("film", time.Second, awaitsInterruption(8)))
 	c.runsIn(c.awaitState(id, gang.Running), spotPool)
 	c.savesOnce(id)
-	c.eventually(patience, "gangd-uploads runs on both nodes", func() string {
-		if allocations := c.run("nomad", "job", "allocs", "gangd-uploads"); strings.Count(allocations, "running") < 2 {
-			return "its allocations are " + allocations
-		}
-		return ""
-	})
 
 	c.stage("both spot nodes are reclaimed")
 	c.control(onDemandPool, "boot_delay", "1h")

@@ -33,11 +33,15 @@ func (c *testCluster) connectSecurely(base int) {
 	token, err := os.ReadFile(c.getenv("GANGD_TOKEN_FILE"))
 	must(c.t, err)
 	c.client.Transport = tokenTransport{strings.TrimSpace(string(token)), c.anonymousTransport()}
-	c.nomad, err = nomadapi.NewClient(&nomadapi.Config{
-		Address: c.getenv("NOMAD_ADDR"), Namespace: c.getenv("NOMAD_NAMESPACE"), SecretID: c.getenv("NOMAD_TOKEN"),
-		TLSConfig: &nomadapi.TLSConfig{CACert: c.getenv("NOMAD_CACERT"), ClientCert: c.getenv("NOMAD_CLIENT_CERT"), ClientKey: c.getenv("NOMAD_CLIENT_KEY")},
-	})
+	c.nomad, err = nomadapi.NewClient(c.nomadConfig(c.getenv("NOMAD_ADDR")))
 	must(c.t, err)
+}
+
+func (c *testCluster) nomadConfig(address string) *nomadapi.Config {
+	return &nomadapi.Config{
+		Address: address, Namespace: c.getenv("NOMAD_NAMESPACE"), SecretID: c.getenv("NOMAD_TOKEN"),
+		TLSConfig: &nomadapi.TLSConfig{CACert: c.getenv("NOMAD_CACERT"), ClientCert: c.getenv("NOMAD_CLIENT_CERT"), ClientKey: c.getenv("NOMAD_CLIENT_KEY")},
+	}
 }
 
 func (c *testCluster) getenv(name string) string { return process{env: c.env}.getenv(name) }

@@ -79,7 +79,7 @@ func TestDisturbances(t *testing.T) {
 	c := start(t, options{base: base, clients: 4, vars: map[string]string{"nodes_per_leaf": "2", "heartbeat_grace": "20s", "link_addresses": string(text)}})
 	c.tell(t, disturbances()...)
 	c.tell(t, part{"between nodes and gangd", 2, func(t *testing.T, c *testCluster) { partitions(t, c, wires) }})
-	c.tell(t, part{"a hold ends with the uploads", 0, holdEndsWithUploads}, part{"a drain awaits uploads", 0, drainAwaitsUploads})
+	c.tell(t, part{"a hold ends with the uploads", 0, holdEndsWithUploads}, part{"the guard keeps uploads", 0, guardKeepsUploads})
 }
 
 // TestChaos is about three agents, three Nomad servers and four nodes that may be taken

@@ -27,7 +27,7 @@ func TestTenants(t *testing.T) {
 		part{"isolation on the node", 1, tenantsAreIsolatedOnNodes},
 		part{"an engine serves videos", 1, engineServesVideos},
 		part{"history and names", 0, historyAndNames},
-		part{"a drain awaits uploads", 0, drainAwaitsUploads},
+		part{"the guard keeps uploads", 0, guardKeepsUploads},
 		part{"a restarted Nomad follows no links", 1, nomadFollowsNoLinks},
 	)
 }

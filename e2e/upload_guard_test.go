@@ -6,35 +6,24 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"syscall"
+	"strings"
 	"testing"
-	"time"
 
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/nomad-autoscaler/sdk/helper/scaleutils"
 	nomadapi "github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/autoscaler/guard"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
-// runUploadsJob returns the ID of a node once the job runs there.
-func (c *testCluster) runUploadsJob(name string) string {
-	node := c.nomadNode(name).ID
-	c.run("nomad", "job", "run", "-detach", "terraform/autoscaler/uploads.nomad.hcl")
-	c.t.Cleanup(func() { c.run("nomad", "job", "stop", "-detach", "-purge", nomad.UploadsJob) })
-	c.awaitAllocation(node, nomad.UploadsJob, "run/running")
-	return node
-}
-
 func holdEndsWithUploads(t *testing.T, c *testCluster) {
 	const name = "client-0"
-	node := c.runUploadsJob(name)
+	node := c.nomadNode(name).ID
 	port, err := nomad.Open(nomad.Config{Address: c.nomad.Address()})
 	must(t, err)
-	if guarded, err := port.GuardedNodes(t.Context()); !guarded[node] {
-		t.Errorf("the guarded nodes are %v (%v)", guarded, err)
-	}
 
 	upload := c.failingUpload(name)
 	defer c.run("nomad", "job", "stop", "-detach", "-purge", taskconfig.HoldJobPrefix+node)
@@ -44,40 +33,39 @@ func holdEndsWithUploads(t *testing.T, c *testCluster) {
 	c.awaitAllocation(node, taskconfig.HoldJobPrefix+node, "run/complete")
 }
 
-// The Autoscaler removes a drained node once none of its allocations is pending or running.
-func drainAwaitsUploads(t *testing.T, c *testCluster) {
+// guardKeepsUploads runs the Autoscaler's own selection and drain through the guard. It removes a node whose drain succeeds.
+func guardKeepsUploads(t *testing.T, c *testCluster) {
 	const name = "client-0"
-	node, upload := c.runUploadsJob(name), c.failingUpload(name)
-	c.run("nomad", "node", "drain", "-enable", "-yes", "-detach", node)
-	defer c.run("nomad", "node", "drain", "-disable", "-yes", node)
-	id := c.awaitAllocation(node, nomad.UploadsJob, "stop/running")
-	// hasEvent fails the test if the allocation has ended.
-	hasEvent := func(kind string) string {
-		a, _, err := c.nomad.Allocations().Info(id, nil)
-		if must(t, err); a.ClientTerminalStatus() {
-			t.Fatalf("the allocation is %s before the upload:\n%s", a.ClientStatus, c.run("nomad", "alloc", "status", id))
-		}
-		if !slices.ContainsFunc(a.TaskStates["await"].Events, func(e *nomadapi.TaskEvent) bool { return e.Type == kind }) {
-			return "there is no event " + kind
-		}
-		return ""
-	}
-	c.eventually(patience, "the wait begins", func() string { return hasEvent(nomadapi.TaskKilling) })
-
-	// As systemd restarts it: SIGTERM, and SIGKILL after TimeoutStopSec.
-	pid, err := strconv.Atoi(c.agent("pid", name))
+	node, upload, socket := c.nomadNode(name).ID, c.failingUpload(name), filepath.Join(c.dir, "guard", "sock")
+	config := c.nomadConfig(c.nomad.Address())
+	proxy, err := guard.Listen(socket, config)
 	must(t, err)
-	must(t, syscall.Kill(pid, syscall.SIGTERM))
-	time.Sleep(scaled(2*time.Second, 90*time.Second))
+	defer proxy.Close()
+	guarded := c.nomadConfig("unix://" + socket)
+	client, err := nomadapi.NewClient(new(*guarded))
+	must(t, err)
+	autoscaler, err := scaleutils.NewClusterScaleUtils(guarded, hclog.NewNullLogger())
+	must(t, err)
+	awaitRefusal := func(why string) {
+		c.eventually(scalingPatience, "the guard says: "+why, func() string {
+			_, _, err := client.Nodes().Allocations(node, nil)
+			return missingUnless(err != nil && strings.Contains(err.Error(), why), "its answer is %v", err)
+		})
+	}
+	c.run("nomad", "node", "drain", "-enable", "-yes", "-detach", node) // closes idle lanes
+	defer c.run("nomad", "node", "drain", "-disable", "-yes", node)
+	awaitRefusal("partial output")
 	c.agent("kill", name)
+	awaitRefusal("does not respond")
 	c.agent("start", name)
+	awaitRefusal("partial output")
 
-	c.eventually(patience, "the restarted client reports", func() string {
-		_ = c.nomad.Allocations().Signal(&nomadapi.Allocation{ID: id}, nil, "await", "SIGCONT") // refused, but it adds an event
-		return hasEvent(nomadapi.TaskSignaling)
-	})
+	policy := map[string]string{"node_selector_strategy": "empty_ignore_system"}
+	if _, err := autoscaler.SelectScaleInNodes([]*nomadapi.NodeListStub{{ID: node}}, policy, 1); err == nil {
+		t.Error("the Autoscaler selected the node")
+	}
 	must(t, os.RemoveAll(upload))
-	c.awaitAllocation(node, nomad.UploadsJob, "stop/complete")
+	must(t, autoscaler.DrainNodes(t.Context(), policy, []scaleutils.NodeResourceID{{NomadNodeID: node}}))
 }
 
 // failingUpload spools an entry that every retry fails to read, and returns its directory.

@@ -61,8 +61,6 @@ type checkup struct {
 	// leftovers are warnings about stopped jobs that Nomad will not collect.
 	leftovers    []doctor.Finding
 	leftoversErr error
-	// unguarded are warnings about nomad.UploadsJob.
-	unguarded []doctor.Finding
 
 	// video is nil without the video service.
 	video      func(context.Context, video.ID) (video.View, error)
@@ -88,7 +86,7 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	c.look(ctx)
 	report := doctor.Report{Findings: doctor.Examine(c.facts), Warnings: accessOf(cfg).Warnings()}
 	isolation := doctor.Isolation{Templates: c.templates, PublicBlobDir: c.publicBlobDir}
-	report.Warnings = slices.Concat(c.skipped, report.Warnings, isolation.Warnings(), c.unguarded, moderationWarnings(cfg.Videos))
+	report.Warnings = slices.Concat(c.skipped, report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
 	report.Findings = slices.Concat(report.Findings, checkModeration(cfg.Videos), c.classifier)
 	if len(c.classifier) > 0 {
 		c.validation.Outage = video.Outage{} // the finding names its cause
@@ -248,10 +246,6 @@ func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
 		}
 	}
 	c.facts.Conditions = c.lookAtHealthChecks(ctx)
-	if c.facts.Autoscaled {
-		guarded, err := c.nomad.GuardedNodes(ctx)
-		c.unguarded = uploadsJobWarnings(c.cfg.Capacity.Pools, all.Nodes, guarded, err)
-	}
 	c.liveLanes = ours.liveLanes(all)
 	out.Jobs = make(map[gang.LaneID]string)
 	for _, l := range all.Lanes {

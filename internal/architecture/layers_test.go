@@ -117,7 +117,7 @@ var layers = []layer{
 		"plugins/driver/keeper/models", "plugins/driver/keeper/taskdir", "plugins/driver/spool", "plugins/driver/diskpressure", "plugins/driver/container",
 		"plugins/settings",
 	}},
-	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget"}},
+	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget", "plugins/autoscaler/guard"}},
 	{name: "runners", uses: []string{"base"}, packages: []string{
 		"jobspecs/ddim", "jobspecs/ddim/allreduce", "jobspecs/ddim/bank", "jobspecs/ddim/sampler", "jobspecs/ddim/video",
 	}},

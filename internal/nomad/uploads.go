@@ -12,27 +12,6 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// UploadsJob is the system job of terraform/autoscaler/uploads.nomad.hcl.
-const UploadsJob = "gangd-uploads"
-
-// GuardedNodes returns the IDs of the nodes that have an allocation of UploadsJob, or nil if that job is missing or stopped.
-func (c *Client) GuardedNodes(ctx context.Context) (nodes map[string]bool, err error) {
-	opts, cancel := query(ctx, listTimeout)
-	defer cancel()
-	opts.Namespace, opts.Filter = c.scope(), fmt.Sprintf("ID == %q and Stop == false", UploadsJob)
-	jobs, _, err := c.api.Jobs().List(opts)
-	if err != nil || len(jobs) == 0 {
-		return nil, err
-	}
-	opts.Filter = fmt.Sprintf("JobID == %q and %s", UploadsJob, foreignFilter)
-	allocations, _, err := c.api.Allocations().List(opts)
-	nodes = make(map[string]bool)
-	for _, a := range allocations {
-		nodes[a.NodeID] = true
-	}
-	return nodes, err
-}
-
 // HoldNode keeps the Autoscaler from selecting a node, with an allocation that ends with the node's uploads.
 // Unlike a batch job, a sysbatch job is not left pending if its node disappears, so Nomad collects it.
 func (c *Client) HoldNode(ctx context.Context, node string) error {
@@ -53,7 +32,7 @@ func (c *Client) HoldNode(ctx context.Context, node string) error {
 	return nil
 }
 
-// isStoppedHold reports whether an allocation of HoldNode must be replaced. It runs on, but the Autoscaler ignores it.
+// isStoppedHold reports whether an allocation of HoldNode must be replaced. The Autoscaler ignores it.
 func (w *foreignWire) isStoppedHold() bool {
 	return strings.HasPrefix(w.JobID, taskconfig.HoldJobPrefix) && w.DesiredStatus != api.AllocDesiredStatusRun
 }

@@ -20,7 +20,7 @@ import (
 
 const defaultTimeout = "5s"
 
-var configKeys = []string{"address", "ca_cert", "timeout", "tls_server_name", "token", "token_file"}
+var configKeys = []string{"address", "ca_cert", "guard_socket", "timeout", "tls_server_name", "token", "token_file"}
 
 // agents queries the agents of one gangd cluster. It is safe for concurrent use.
 type agents struct {

@@ -1,5 +1,5 @@
 // Command gangd-autoscaler is an APM plugin for the Nomad Autoscaler. It serves the node
-// count that gangd wants in each capacity pool.
+// count that gangd wants in each capacity pool, and runs the proxy of package guard.
 package main
 
 import (
@@ -11,5 +11,8 @@ import (
 var version = "dev"
 
 func main() {
-	plugins.Serve(func(hclog.Logger) any { return new(apmPlugin) })
+	plugins.Serve(func(log hclog.Logger) any {
+		hclog.SetDefault(log)
+		return new(apmPlugin)
+	})
 }

@@ -7,9 +7,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/nomad-autoscaler/plugins/apm"
 	"github.com/hashicorp/nomad-autoscaler/plugins/base"
 	"github.com/hashicorp/nomad-autoscaler/sdk"
+	"github.com/hashicorp/nomad-autoscaler/sdk/helper/nomad"
+
+	"github.com/gangd/gangd/plugins/autoscaler/guard"
 )
 
 // pluginName must equal the name of the binary.
@@ -22,7 +26,9 @@ var recoverable = strings.NewReplacer("connection refused", "connection was refu
 // apmPlugin never caches or guesses a count: an error leaves a pool as it is, whereas a
 // wrong count removes nodes.
 type apmPlugin struct {
-	agents atomic.Pointer[agents]
+	agents   atomic.Pointer[agents]
+	guard    atomic.Pointer[guard.Proxy]
+	warnedAt atomic.Int64
 }
 
 var _ apm.APM = (*apmPlugin)(nil)
@@ -37,6 +43,15 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 	if err != nil {
 		return err
 	}
+	var proxy *guard.Proxy
+	if path := config["guard_socket"]; path != "" {
+		if proxy, err = guard.Listen(path, nomad.ConfigFromNamespacedMap(config)); err != nil {
+			return fmt.Errorf("guard_socket: %w", err)
+		}
+	}
+	if old := p.guard.Swap(proxy); old != nil {
+		_ = old.Close() // nothing is buffered
+	}
 	if old := p.agents.Swap(a); old != nil {
 		old.http.CloseIdleConnections()
 	}
@@ -45,6 +60,10 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 
 // Query returns the current wanted count of the named pool, whatever the time range.
 func (p *apmPlugin) Query(pool string, _ sdk.TimeRange) (sdk.TimestampedMetrics, error) {
+	// A policy queries its target first.
+	if proxy, hour := p.guard.Load(), time.Now().Truncate(time.Hour).Unix(); (proxy == nil || !proxy.Used()) && p.warnedAt.Swap(hour) != hour {
+		hclog.Default().Warn("scale-in can discard partial output and logs: set guard_socket, and use it as each target's nomad_address")
+	}
 	count, err := p.wanted(strings.TrimSpace(pool))
 	if err != nil {
 		return nil, errors.New(recoverable.Replace(err.Error()))

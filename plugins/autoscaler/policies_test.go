@@ -38,7 +38,10 @@ func TestCloudPolicies(t *testing.T) {
 			check := policy.Checks[0]
 			must(t, checkKeys(findPlugin(t, agent.APMs, check.Source, pluginName).Config))
 			findPlugin(t, agent.Strategies, check.Strategy.Name, plugins.InternalStrategyPassThrough)
-			findPlugin(t, agent.Targets, policy.Target.Name, target.driver)
+			socket := findPlugin(t, agent.APMs, check.Source, pluginName).Config["guard_socket"]
+			if got := findPlugin(t, agent.Targets, policy.Target.Name, target.driver).Config["nomad_address"]; got != "unix://"+socket {
+				t.Errorf("the target bypasses the guard: its nomad_address is %q", got)
+			}
 			if !policy.Enabled || policy.Min != 0 || policy.Target.Config[sdk.TargetConfigKeyClass] != check.Query {
 				t.Errorf("want an enabled policy from zero for node class %q, got %+v", check.Query, policy)
 			}

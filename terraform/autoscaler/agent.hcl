@@ -20,5 +20,8 @@ apm "gangd" {
     address    = "https://gangd-0.example.com:4750,https://gangd-1.example.com:4750"
     ca_cert    = "/etc/nomad-autoscaler/gangd-ca.pem"
     token_file = "/etc/nomad-autoscaler/gangd.token"
+
+    # A proxy for Nomad that protects nodes with files to upload. Its directory must belong to the Autoscaler, with mode 0700.
+    guard_socket = "/opt/nomad-autoscaler/run/guard.sock"
   }
 }

@@ -150,7 +150,7 @@ func (r *round) evictWhile(s *source, reason string, tooLarge func(size int) boo
 }
 
 // occupiedUploadWait bounds how long the uploads of occupied nodes delay scale-in. A busy pool may always have one.
-// If it empties just as the autoscaler acts, the system job gangd-uploads delays its removal.
+// If it empties just as the autoscaler acts, the guard in gangd-autoscaler prevents its removal.
 const occupiedUploadWait = 30 * time.Minute
 
 // uploader returns a node of the pool that has output to upload, or "". The pool must then keep its

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// processless is a task that is not a lane: a handle or an uploadGuard.
+// processless is a task that is not a lane: a handle or an uploadHold.
 type processless interface {
 	Wait(context.Context) (plugin.ExitResult, error)
 	Stop(context.Context)
@@ -21,8 +21,8 @@ func (d *Driver) findProcessless(id string) processless {
 	if h := d.handles.Find(id); h != nil {
 		return h
 	}
-	if g, found := d.guards.Load(id); found {
-		return g.(*uploadGuard)
+	if g, found := d.holds.Load(id); found {
+		return g.(*uploadHold)
 	}
 	return nil
 }
@@ -69,8 +69,8 @@ const destroyGrace = 2 * time.Second
 
 // DestroyTask implements nomadplugin.DriverPlugin.
 func (d *Driver) DestroyTask(ctx context.Context, id string, force bool) error {
-	if g, found := d.guards.LoadAndDelete(id); found {
-		g.(*uploadGuard).end()
+	if g, found := d.holds.LoadAndDelete(id); found {
+		g.(*uploadHold).end()
 		return nil
 	}
 	if h := d.handles.Find(id); h != nil {

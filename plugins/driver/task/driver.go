@@ -35,7 +35,7 @@ type Driver struct {
 	log     hclog.Logger
 	events  *eventQueue
 	handles *handle.Set
-	guards  sync.Map // of *uploadGuard, by task ID
+	holds   sync.Map // of *uploadHold, by task ID
 	check   *selfCheck
 	disk    diskpressure.Monitor
 	changed chan struct{} // signals that the hello must be sent again
@@ -99,7 +99,6 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 			taskconfig.HandlesAttribute: plugin.BoolAttribute(true),
 			taskconfig.RunAsAttribute:   plugin.BoolAttribute(true),
 			taskconfig.BindingAttribute: plugin.BoolAttribute(true),
-			"driver.gang.await_uploads": plugin.BoolAttribute(true),
 			"driver.gang.cgroup":        plugin.StringAttribute(cgroup.Detect().Mode()),
 
 			taskconfig.PrivateNetworkAttribute: supported(process.CheckPrivateNetwork()),
@@ -111,9 +110,7 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 	if err := allocdir.CheckGuard(); err != nil && os.Geteuid() == 0 {
 		fingerprint.Attributes[taskconfig.IsolationErrorAttribute] = plugin.StringAttribute(err.Error())
 	}
-	report(fingerprint)
-	<-ctx.Done()
-	return ctx.Err()
+	return d.reportUploads(ctx, fingerprint, report)
 }
 
 // supported returns "true", or why the node lacks a feature.

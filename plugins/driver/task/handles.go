@@ -16,7 +16,7 @@ import (
 
 var errHandleHasNoProcess = errors.New("the task stands for a gang, and has no process")
 
-// taskBlock is a task's config block: that of a lane, and the further attributes of a handle or an uploadGuard.
+// taskBlock is a task's config block: that of a lane, and the further attributes of a handle or an uploadHold.
 type taskBlock struct {
 	taskconfig.Config
 	Handle       map[string]any `codec:"handle"`

@@ -37,8 +37,8 @@ type driverState struct {
 	StartedAt time.Time   `json:"started_at"`
 	// Handle is set for a task that stands for a gang. It has no directory or keeper.
 	Handle bool `json:"handle,omitempty"`
-	// UploadGuard is set for an uploadGuard, which has neither.
-	UploadGuard bool `json:"upload_guard,omitempty"`
+	// UploadHold is set for an uploadHold, which has neither.
+	UploadHold bool `json:"upload_guard,omitempty"`
 }
 
 // StartTask implements nomadplugin.DriverPlugin. Nomad repeats it, for the
@@ -48,8 +48,8 @@ func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (start
 	if isHandle(config) {
 		return d.startHandle(config)
 	}
-	if isUploadGuard(config) {
-		return d.startUploadGuard(config, time.Now())
+	if isUploadHold(config) {
+		return d.startUploadHold(config, time.Now())
 	}
 	if err := d.namespace.check(ctx, config.Namespace, d.node().LaneNamespace); err != nil { // before any mount or process of root
 		return started, err
@@ -193,8 +193,8 @@ func (d *Driver) RecoverTask(_ context.Context, handle plugin.TaskHandle) error 
 		d.handles.Recover(handle.Config, d.node().StateDir, s.StartedAt)
 		return nil
 	}
-	if s.UploadGuard {
-		_, err := d.startUploadGuard(handle.Config, s.StartedAt)
+	if s.UploadHold {
+		_, err := d.startUploadHold(handle.Config, s.StartedAt)
 		return err
 	}
 	if s.Dir == "" {

@@ -7,6 +7,8 @@ target "aws-asg" {
   driver = "aws-asg"
 
   config = {
+    nomad_address = "unix:///opt/nomad-autoscaler/run/guard.sock" # the guard_socket of agent.hcl
+
     aws_region = "us-east-1"
 
     # Each attempt to confirm an action blocks the pool for 10 s. An unconfirmed order still stands.

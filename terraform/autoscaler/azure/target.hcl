@@ -4,4 +4,8 @@
 # so it cannot use a managed identity.
 target "azure-vmss" {
   driver = "azure-vmss"
+
+  config = {
+    nomad_address = "unix:///opt/nomad-autoscaler/run/guard.sock" # the guard_socket of agent.hcl
+  }
 }

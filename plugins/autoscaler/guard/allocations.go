@@ -1,0 +1,103 @@
+package guard
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/retry"
+)
+
+const (
+	// attributeDelay exceeds the time until Nomad's servers have a driver's new attribute. Clients batch them for up to 10 s,
+	// and retry within 30 s.
+	attributeDelay = 45 * time.Second
+	// reconnectWait also lets a client that has reconnected stop its lost allocations.
+	reconnectWait = 3 * time.Minute
+	// drainWait bounds how long one request waits for a drained node's uploads, because its pool cannot grow meanwhile.
+	drainWait    = 2 * time.Minute
+	drainPoll    = 2 * time.Second
+	checkTimeout = 5 * time.Second
+)
+
+// allocationsHandler lists a node's allocations, but fails if that would let the Autoscaler remove it too early.
+type allocationsHandler struct{ nomad *api.Client }
+
+func (h allocationsHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	query := queryOf(r)
+	blocking := query.WithContext(r.Context())
+	blocking.WaitIndex, _ = strconv.ParseUint(r.FormValue("index"), 10, 64) // absent in the first request
+	node, draining := r.PathValue("id"), r.Form.Has("stale")                // only the drain monitor accepts stale lists
+	allocations, meta, err := h.nomad.Nodes().Allocations(node, blocking)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadGateway)
+		return
+	}
+	if !slices.ContainsFunc(allocations, func(a *api.Allocation) bool { return keepsNode(a, draining) }) {
+		for began := time.Now(); ; {
+			err = h.checkRemovable(r.Context(), node, allocations, query)
+			if err == nil || !draining || time.Since(began) >= drainWait || retry.Sleep(r.Context(), drainPoll) != nil {
+				break
+			}
+		}
+	}
+	if err != nil {
+		http.Error(w, fmt.Sprintf("gangd keeps node %s for now: %v", node, err), http.StatusConflict)
+		return
+	}
+	w.Header().Set("X-Nomad-Index", strconv.FormatUint(meta.LastIndex, 10))
+	w.Header().Set("X-Nomad-LastContact", "0")
+	_ = json.NewEncoder(w).Encode(allocations) // the client notices
+}
+
+// keepsNode reports whether the Autoscaler keeps a node for this allocation anyway.
+func keepsNode(a *api.Allocation, draining bool) bool {
+	if draining {
+		return mayBeLane(a) && (a.ClientStatus == api.AllocClientStatusPending || a.ClientStatus == api.AllocClientStatusRunning)
+	}
+	return mayBeLane(a) && !a.ClientTerminalStatus() && !a.ServerTerminalStatus()
+}
+
+func mayBeLane(a *api.Allocation) bool {
+	return a.Job != nil && a.Job.Type != nil && *a.Job.Type != api.JobTypeSystem
+}
+
+// checkRemovable requires a current report from the node that it has nothing to upload.
+func (h allocationsHandler) checkRemovable(ctx context.Context, id string, allocations []*api.Allocation, query *api.QueryOptions) error {
+	for _, a := range allocations {
+		if mayBeLane(a) && (a.ClientStatus == api.AllocClientStatusRunning || time.Since(time.Unix(0, a.ModifyTime)) < attributeDelay) {
+			return fmt.Errorf("allocation %s is ending, and may leave files to upload", a.ID)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	// The servers forward this request to the client. They consider a node ready for a while after it is cut off.
+	if _, err := h.nomad.Nodes().Stats(id, query.WithContext(ctx)); err != nil {
+		return fmt.Errorf("it does not respond, and may have files to upload: %w", err)
+	}
+	node, _, err := h.nomad.Nodes().Info(id, query.WithContext(ctx))
+	lost := func(a *api.Allocation) bool {
+		return a.ClientStatus == api.AllocClientStatusLost || a.ClientStatus == api.AllocClientStatusUnknown
+	}
+	reconnected := func(e *api.NodeEvent) bool {
+		return e.Subsystem == api.NodeEventSubsystemCluster && time.Since(e.Timestamp) < reconnectWait
+	}
+	switch {
+	case err != nil:
+	case node.Attributes[taskconfig.UploadingAttribute] == "true":
+		return errors.New("it has partial output or logs to upload")
+	case slices.ContainsFunc(allocations, lost) && slices.ContainsFunc(node.Events, reconnected):
+		return errors.New("it has just reconnected, and its lost allocations may leave files to upload")
+	case slices.ContainsFunc(allocations, mayBeLane) && (node.Drivers["gang"] == nil || !node.Drivers["gang"].Healthy):
+		return errors.New("its gang driver is not running, so its allocations may have left files to upload")
+	}
+	return err
+}

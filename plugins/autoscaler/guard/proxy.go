@@ -1,0 +1,108 @@
+// Package guard keeps the Nomad Autoscaler from removing a node that has files left to upload.
+//
+// The Autoscaler's targets have no hook for that. But they list a node's allocations before they select it, and last before
+// they remove it, and they keep the node if that request fails. The guard is a proxy for Nomad's API that fails it.
+package guard
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/nomad/api"
+)
+
+const headerTimeout = 10 * time.Second
+
+// Proxy serves Nomad's API on a Unix socket.
+type Proxy struct {
+	server   http.Server
+	listener net.Listener
+	used     atomic.Bool
+}
+
+// Listen replaces any socket at path. Its directory must be private, because requests get Nomad's client certificate.
+func Listen(path string, nomad *api.Config) (*Proxy, error) {
+	handler, err := newHandler(nomad)
+	if err != nil {
+		return nil, err
+	}
+	dir := filepath.Dir(path)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	if info, err := os.Stat(dir); err != nil || info.Mode().Perm()&0o077 != 0 {
+		return nil, errors.Join(fmt.Errorf("%s must have mode 0700", dir), err)
+	}
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
+		_ = os.Remove(path) // otherwise Listen fails
+	}
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
+	if err != nil {
+		return nil, err
+	}
+	listener.SetUnlinkOnClose(false) // after a reload, the path is its successor's
+	p := &Proxy{listener: listener}
+	p.server.ReadHeaderTimeout = headerTimeout
+	p.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		p.used.Store(true)
+		handler.ServeHTTP(w, r)
+	})
+	go func() { _ = p.server.Serve(listener) }() // until Close
+	return p, nil
+}
+
+// Used reports whether any request has arrived.
+func (p *Proxy) Used() bool { return p.used.Load() }
+
+// Close accepts no more requests, but lets those in progress finish.
+func (p *Proxy) Close() error {
+	p.server.SetKeepAlivesEnabled(false)
+	return p.listener.Close()
+}
+
+func newHandler(nomad *api.Config) (http.Handler, error) {
+	target, err := url.Parse(nomad.Address)
+	if err != nil || target.Scheme != "http" && target.Scheme != "https" {
+		return nil, fmt.Errorf("the address of Nomad must be an HTTP or HTTPS URL, not %q", nomad.Address)
+	}
+	config := *nomad
+	if config.HttpClient == nil {
+		transport := http.DefaultTransport.(*http.Transport).Clone()
+		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
+		config.HttpClient = &http.Client{Transport: transport}
+		if err := api.ConfigureTLS(config.HttpClient, config.TLSConfig); err != nil {
+			return nil, err
+		}
+	}
+	client, err := api.NewClient(&config)
+	if err != nil {
+		return nil, err
+	}
+	forward := &httputil.ReverseProxy{
+		Transport: config.HttpClient.Transport,
+		Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(target) },
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+			http.Error(w, err.Error(), http.StatusBadGateway)
+		},
+	}
+	mux := http.NewServeMux()
+	mux.Handle("/v1/node/{id}/allocations", allocationsHandler{client})
+	mux.Handle("/v1/node/{id}/drain", drainHandler{client, forward})
+	mux.Handle("/", forward)
+	return mux, nil
+}
+
+func queryOf(r *http.Request) *api.QueryOptions {
+	params := r.URL.Query()
+	return &api.QueryOptions{AuthToken: r.Header.Get("X-Nomad-Token"), Region: params.Get("region"), Namespace: params.Get("namespace")}
+}

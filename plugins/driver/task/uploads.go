@@ -1,0 +1,92 @@
+package task
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/plugins/driver/spool"
+)
+
+// uploadPoll is how often the driver looks for changes in the spool.
+const uploadPoll = time.Second
+
+func hasUploads(stateDir string) bool { return spool.Pending(stateDir) || spool.Failing(stateDir) }
+
+// reportUploads keeps taskconfig.UploadingAttribute current until ctx ends. Unchanged fingerprints are not sent.
+// Each change makes Nomad evaluate all jobs of the node, so it stays true while lanes run.
+func (d *Driver) reportUploads(ctx context.Context, fingerprint plugin.Fingerprint, report func(plugin.Fingerprint)) error {
+	for uploading := false; ; {
+		state := d.node().StateDir
+		uploading = uploading && d.runsLanes() || hasUploads(state) || hasUnflushed(state) && !d.runsLanes()
+		fingerprint.Attributes = maps.Clone(fingerprint.Attributes)
+		fingerprint.Attributes[taskconfig.UploadingAttribute] = plugin.BoolAttribute(uploading)
+		report(fingerprint)
+		if err := retry.Sleep(ctx, uploadPoll); err != nil {
+			return err
+		}
+	}
+}
+
+func (d *Driver) runsLanes() bool {
+	d.mu.Lock()
+	tasks := slices.Collect(maps.Values(d.tasks))
+	d.mu.Unlock()
+	return slices.ContainsFunc(tasks, func(t *task) bool { return t.keeper.Alive() })
+}
+
+// uploadHold is a task without a process, which occupies its node until that has finished its uploads.
+type uploadHold struct {
+	driver  *Driver
+	status  plugin.TaskStatus
+	running context.Context
+	end     context.CancelFunc
+}
+
+func isUploadHold(config plugin.TaskConfig) bool {
+	var block taskBlock
+	return config.DriverConfig.Decode(&block) == nil && block.AwaitUploads
+}
+
+func (d *Driver) startUploadHold(config plugin.TaskConfig, at time.Time) (plugin.Started, error) {
+	g := &uploadHold{driver: d, status: plugin.TaskStatus{ID: config.ID, Name: config.Name, State: plugin.TaskRunning, StartedAt: at}}
+	g.running, g.end = context.WithCancel(context.Background())
+	if _, known := d.holds.LoadOrStore(config.ID, g); !known {
+		go g.awaitUploads()
+	}
+	state, err := json.Marshal(driverState{UploadHold: true, StartedAt: at})
+	return plugin.Started{Version: stateVersion, State: state}, err
+}
+
+func (g *uploadHold) Wait(ctx context.Context) (plugin.ExitResult, error) {
+	select {
+	case <-g.running.Done():
+		return plugin.ExitResult{}, nil
+	case <-ctx.Done():
+		return plugin.ExitResult{}, ctx.Err()
+	}
+}
+
+func (g *uploadHold) Stop(context.Context) { g.end() }
+
+func (g *uploadHold) awaitUploads() {
+	defer g.end()
+	for hasUploads(g.driver.node().StateDir) {
+		if retry.Sleep(g.running, uploadPoll) != nil {
+			return
+		}
+	}
+}
+
+func (g *uploadHold) Status() plugin.TaskStatus {
+	status := g.status
+	if g.running.Err() != nil {
+		status.State = plugin.TaskExited
+	}
+	return status
+}
