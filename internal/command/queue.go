@@ -15,17 +15,15 @@ func holdCommand(t *terminal) *command {
 			"queue position. ID may be a prefix. For a running gang, use \"gangd pause\".", "is held", (*client.Client).Hold, (*client.Client).HoldArray)
 }
 
+const released = "is released"
+
 func releaseCommand(t *terminal) *command {
 	var force bool
 	release := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
 		if force {
 			return c.ForceRelease(ctx, id)
 		}
-		g, err := c.Release(ctx, id)
-		if err == nil && g.Wait != nil && string(g.Wait.Code) == string(gang.CodeHeld) {
-			fmt.Fprintln(t.err, "Warning: it still cannot start:", g.Reason)
-		}
-		return g, err
+		return c.Release(ctx, id)
 	}
 	releaseArray := func(c *client.Client, ctx context.Context, id string) (client.Array, error) {
 		if force {
@@ -35,7 +33,7 @@ func releaseCommand(t *terminal) *command {
 	}
 	cmd := t.wish("release", "Release a held gang",
 		"Allows a held or paused gang to start, or withdraws a pause that is waiting for its\n"+
-			"save. ID may be a prefix.", "is released", release, releaseArray)
+			"save. ID may be a prefix.", released, release, releaseArray)
 	cmd.flags.BoolVar(&force, "force", false, "Also stop waiting for a lost node's unflushed writes. Power that node off first, or it can overwrite newer files.")
 	return cmd
 }
@@ -72,7 +70,9 @@ func (t *terminal) ask(ctx context.Context, c *client.Client, prefix string, cha
 	if asJSON {
 		return t.printJSON(g)
 	}
-	if g.Position > 0 {
+	if done == released && g.Wait != nil && string(g.Wait.Code) == string(gang.CodeHeld) {
+		done = "still waits: " + g.Reason
+	} else if g.Position > 0 {
 		done += fmt.Sprintf(", #%d in the queue", g.Position)
 	}
 	fmt.Fprintf(t.out, "%s %s\n", g.ID, done)

@@ -10,7 +10,7 @@ import (
 )
 
 const lateWritesWarning = "an attempt of this tenant was given up before its node confirmed its end: " +
-	"unless that node reboots, its unflushed writes can overwrite newer data on shared storage"
+	"if that node reconnects without a reboot, or has done so, its unflushed writes can overwrite newer data on shared storage"
 
 // warnOfLateWrites precedes the successor or rerun of a writer whose end is unconfirmed. If its node has lost the
 // file server too, only a reboot keeps the kernel from sending its dirty pages later.

@@ -19,5 +19,5 @@ func (u UnfencedLane) Problem() string {
 
 // Remedy says how to end the wait of gang id.
 func (u UnfencedLane) Remedy(id ID) string {
-	return fmt.Sprintf("reconnect it to gangd and its file servers, reboot it, or run `gangd release -force %s` once it is powered off", id)
+	return fmt.Sprintf("reconnect the node to gangd and its file servers, reboot it, or run `gangd release -force %s` once it is powered off", id)
 }
