@@ -107,6 +107,9 @@ func awaitStop(ctx context.Context, c *client.Client, g client.Gang) (client.Gan
 	if g.State != client.Stopping {
 		return g, nil
 	}
+	if isHeld(g) {
+		return g, fmt.Errorf("gang %s is %s", g.ID, g.Reason)
+	}
 	return c.Wait(ctx, g.ID)
 }
 

@@ -114,6 +114,8 @@ func (t *terminal) verdict(o client.Explanation) string {
 	switch {
 	case o.Code == client.WaitBlobStore || o.Code == client.WaitNodeSuspect || o.Code == client.WaitLastSave:
 		return fmt.Sprintf("%s is %s: %s", o.ID, o.State, o.Reason)
+	case o.Code == client.WaitHeld && o.State != client.Queued:
+		return fmt.Sprintf("%s is %s: %s; %s", o.ID, targetText(o.Gang), o.Why, o.Reason)
 	case o.Reason != "":
 		return fmt.Sprintf("%s is pending: %s", o.ID, o.Reason)
 	case o.State == client.Cancelled:

@@ -358,6 +358,9 @@ func spentText(g client.Gang) string {
 		return ""
 	}
 	text := " after " + duration(millis(at.Ended).Sub(millis(g.Accepted)))
+	if n := len(g.Attempts); g.State == client.Failed && n > 0 && g.Attempts[n-1].N == g.Attempt && g.Attempts[n-1].Ended > at.Started {
+		at.Ended = min(at.Ended, g.Attempts[n-1].Ended) // it may have waited for a lost node since
+	}
 	if at.Decided == 0 || at.Started == 0 {
 		return text
 	}

@@ -69,7 +69,7 @@ type earlyFailure struct {
 // report sends the traceback, once. It makes at most one request for each update.
 func (e *earlyFailure) report(ctx context.Context, c *client.Client, gangs []client.Gang, send func(update)) {
 	for _, g := range gangs {
-		stopping := g.State == client.Recovering || g.State == client.Stopping // its logs are incomplete
+		stopping := (g.State == client.Recovering || g.State == client.Stopping) && !isHeld(g) // its logs are incomplete
 		if failures, seen := e.examined[g.ID]; e.done || stopping || !hasFailed(g) || seen && failures == g.Failures {
 			continue
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/gangd/gangd/gangd/client"
-	"github.com/gangd/gangd/internal/gang"
 )
 
 func holdCommand(t *terminal) *command {
@@ -16,6 +15,8 @@ func holdCommand(t *terminal) *command {
 }
 
 const released = "is released"
+
+func isHeld(g client.Gang) bool { return g.Wait != nil && g.Wait.Code == client.WaitHeld }
 
 func releaseCommand(t *terminal) *command {
 	var force bool
@@ -70,7 +71,7 @@ func (t *terminal) ask(ctx context.Context, c *client.Client, prefix string, cha
 	if asJSON {
 		return t.printJSON(g)
 	}
-	if done == released && g.Wait != nil && string(g.Wait.Code) == string(gang.CodeHeld) {
+	if done == released && isHeld(g) {
 		done = "still waits: " + g.Reason
 	} else if g.Position > 0 {
 		done += fmt.Sprintf(", #%d in the queue", g.Position)

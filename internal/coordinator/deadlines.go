@@ -27,7 +27,9 @@ func (c *Core) tick() {
 	c.disks.Expire()
 	c.queue.ExpireAvoidance()
 	c.queue.EndBackoffs()
-	c.stopper.fenceTerminated()
+	if c.step.Now().Sub(c.restoredAt) > terminationMargin { // a live machine has reported by then
+		c.stopper.fenceTerminated()
+	}
 	c.checks.Run(c.launcher.startCheck, c.stopper.endQueued)
 	c.templates.ProbeDue()
 	c.results.RetryDue()

@@ -14,14 +14,14 @@ import (
 // terminationMargin is how long a spot machine may outlive the deadline of its notice.
 const terminationMargin = time.Minute
 
-// needsFence reports whether a lane's writes to a file server could arrive after those of its gang's next attempt.
+// needsFence reports whether a lane's writes to a file server could arrive after those of its gang's next attempt or rerun.
 // A node that has lost that server sends its dirty pages when it reconnects, even those of frozen or killed processes.
 func (st *stopper) needsFence(l *lanes.Lane) bool {
 	g := st.gangs.OfRun(l.Run())
 	if g == nil || !l.WritesVolume() || l.Order() == lanes.OrderNone || l.State() == gang.LaneClosed || l.Abandoned() || !l.WritesRemotely(g.Spec()) {
 		return false
 	}
-	mayRestart := g.State().Placed() && g.State() != gang.Stopping && g.State() != gang.Finishing
+	mayRestart := g.State().Placed() && (g.State() != gang.Stopping || g.Target() == gang.Failed) && g.State() != gang.Finishing
 	return mayRestart && policy.Governs(g.Spec()) && !st.engine.Tier(g.Tier()).RestartUnfenced // a video's state is in the blob store
 }
 
@@ -48,10 +48,16 @@ func (st *stopper) goneAt(uuids []string) int64 {
 	return gang.Millis(at.Add(terminationMargin))
 }
 
+func (st *stopper) fence(g *gangs.Gang, match func(gang.UnfencedLane) bool) {
+	if st.queue.Fence(g, match) {
+		st.settle(g)
+	}
+}
+
 // fenceTerminated ends the waits for spot machines that are gone by now.
 func (st *stopper) fenceTerminated() {
 	for _, g := range st.queue.AwaitingFence() {
-		st.queue.Fence(g, func(u gang.UnfencedLane) bool { return u.GoneAt != 0 && u.GoneAt <= gang.Millis(st.step.Now()) })
+		st.fence(g, func(u gang.UnfencedLane) bool { return u.GoneAt != 0 && u.GoneAt <= gang.Millis(st.step.Now()) })
 	}
 }
 
@@ -60,7 +66,7 @@ func (st *stopper) fenceTerminated() {
 func (st *stopper) confirmFences(uuids []string, live []gang.LaneID) {
 	onHost := func(uuid string) bool { return slices.Contains(uuids, uuid) }
 	for _, g := range st.queue.AwaitingFence() {
-		st.queue.Fence(g, func(u gang.UnfencedLane) bool {
+		st.fence(g, func(u gang.UnfencedLane) bool {
 			return slices.ContainsFunc(u.UUIDs, onHost) && !slices.Contains(live, u.Lane)
 		})
 		for _, u := range g.Unfenced() {
@@ -81,7 +87,7 @@ func (st *stopper) waiveFences(g *gangs.Gang) {
 
 func (v View) fencingConditions() (out []gang.Condition) {
 	for _, g := range v.core.queue.AwaitingFence() {
-		if g.State() != gang.Queued {
+		if g.State() != gang.Queued && !g.EndAwaitsFence() {
 			continue
 		}
 		for _, u := range g.Unfenced() {

@@ -127,3 +127,32 @@ func TestFencing_ASpotMachineCanOutliveItsNotice(t *testing.T) {
 	}
 	w.wantRestart(id, false)
 }
+
+func TestFencing_AFailureWaitsToo(t *testing.T) {
+	for _, c := range []struct{ fatal, forced, cancelled bool }{{}, {forced: true}, {fatal: true}, {fatal: true, forced: true}, {fatal: true, cancelled: true}} {
+		w := autonomousWorld(t, 4)
+		w.writesVolume, w.onNFS = true, true
+		spec := simSpec(16, 8)
+		spec.InfraRetries = 0
+		id, keepers := w.running(2, spec)
+		w.disconnect(keepers[1])
+		w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "internal", Retryable: !c.fatal})
+		w.runFor(10 * time.Minute)
+		w.wantUnfenced(id, "the loss")
+		w.restart(2)
+		w.wantUnfenced(id, "a failover")
+		w.running(2, simSpec(24, 8)) // needs the other member's GPUs
+		waitedUntil := gang.Millis(w.now)
+		if c.cancelled {
+			w.tell(w.cancelRequest(id))
+		} else if c.forced {
+			w.tell(msg.HoldRequest{ID: id, Force: true})
+		} else {
+			w.tell(msg.DriverUp{UUIDs: keepers[1].node.uuids, LiveLanes: []gang.LaneID{}})
+		}
+		w.await(id, gang.Failed)
+		if s := w.core.View().Gang(id); s.Attempt != 1 || (s.OutputWarning != "") != (c.forced || c.cancelled) || s.Times.Ended < waitedUntil {
+			t.Errorf("%+v: attempt %d, warning %q, times %+v", c, s.Attempt, s.OutputWarning, s.Times)
+		}
+	}
+}

@@ -47,7 +47,7 @@ func (c *Core) submit(in msg.SubmitRequest) {
 // hold holds a queued gang, or releases one that is queued or pausing.
 func (c *Core) hold(in msg.HoldRequest) {
 	g, err := c.queue.Waiting(in.ID)
-	if placed := c.gangs.Get(in.ID); !in.Held && c.step.Deciding() && pausing(placed) {
+	if placed := c.gangs.Get(in.ID); !in.Held && c.step.Deciding() && (pausing(placed) || in.Force && placed != nil && placed.EndAwaitsFence()) {
 		g, err = placed, nil
 	}
 	if err == nil && !in.Held {
@@ -63,6 +63,7 @@ func (c *Core) hold(in msg.HoldRequest) {
 	}
 	if in.Force {
 		c.stopper.waiveFences(g)
+		c.stopper.settle(g)
 	}
 	c.setHeld(g, in.Held, in.By)
 	c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})

@@ -190,6 +190,10 @@ func (st *stopper) cancel(g *gangs.Gang) error {
 		st.endQueued(g, gang.Cancelled, "cancelled while queued")
 	case g.State() == gang.Stopping:
 		st.hasten(g) // it is already failing
+		if g.EndAwaitsFence() {
+			st.waiveFences(g)
+			st.settle(g)
+		}
 	case g.State() == gang.Finishing && !st.results.AwaitsResult(g):
 		return fmt.Errorf("cancel gang %s: its result is already stored: %w", g.ID(), gang.ErrTerminal)
 	case g.State() == gang.Finishing:
@@ -223,13 +227,15 @@ func (st *stopper) settle(g *gangs.Gang) {
 		case st.health.Holds(g):
 		case g.Failures() <= g.Spec().InfraRetries:
 			st.requeue(g)
-		case !st.reclaims.MayRefund(g):
+		case !st.reclaims.MayRefund(g) && len(g.Unfenced()) == 0: // a failure can start a rerun or a later stage
 			st.end(g, gang.Failed, g.Why()+fmt.Sprintf("; retries exhausted after attempt %d (infra_retries = %d)", g.Attempt(), g.Spec().InfraRetries))
 		}
 	case gang.Preempting:
 		st.requeue(g)
 	case gang.Stopping:
-		st.end(g, g.Target(), g.Why())
+		if g.Target() != gang.Failed || len(g.Unfenced()) == 0 {
+			st.end(g, g.Target(), g.Why())
+		}
 	case gang.Finishing:
 		if g.Publication().Done {
 			st.end(g, gang.Succeeded, "")

@@ -10,6 +10,12 @@ import (
 // Unfenced lists the earlier lanes that keep the gang from restarting.
 func (g *Gang) Unfenced() []gang.UnfencedLane { return g.rec.Unfenced }
 
+// EndAwaitsFence reports whether a stopped gang with unfenced lanes has yet to be requeued, or to fail.
+func (g *Gang) EndAwaitsFence() bool {
+	failing := g.rec.State == gang.Stopping && g.rec.Target == gang.Failed
+	return len(g.rec.Unfenced) > 0 && (g.rec.State == gang.Recovering || g.rec.State == gang.Preempting || failing)
+}
+
 // AwaitFence holds a gang until Fence is called for the lane. A repeated call updates GoneAt.
 func (q *Queue) AwaitFence(g *Gang, lane gang.UnfencedLane) {
 	switch i := slices.IndexFunc(g.rec.Unfenced, func(u gang.UnfencedLane) bool { return u.Lane == lane.Lane }); {
@@ -23,6 +29,9 @@ func (q *Queue) AwaitFence(g *Gang, lane gang.UnfencedLane) {
 // Fence ends a gang's wait for the matching lanes, and reports whether there were any.
 func (q *Queue) Fence(g *Gang, match func(gang.UnfencedLane) bool) bool {
 	found := slices.ContainsFunc(g.rec.Unfenced, match)
+	if found && g.EndAwaitsFence() && g.rec.Times.Ended != 0 {
+		q.gangs.edit(g).Times.Ended = gang.Millis(q.step.Now()) // retention counts from it
+	}
 	if found {
 		q.setUnfenced(g, append([]gang.UnfencedLane(nil), slices.DeleteFunc(slices.Clone(g.rec.Unfenced), match)...))
 	}

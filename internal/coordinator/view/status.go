@@ -67,6 +67,9 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 		if detail := v.src.Liveness.SuspectDetail(g); detail != "" {
 			s.SetWait(&gang.WaitReason{Code: gang.CodeNodeSuspect, Detail: detail})
 		}
+		if g.EndAwaitsFence() {
+			s.SetWait(new(fenceWait(g)))
+		}
 	}
 	for i, m := range g.Members() {
 		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.nodeName(g, m.Node), GPUs: m.GPUs, Lane: m.Lane}
@@ -90,13 +93,17 @@ func (v *Reader) explainHold(g *gangs.Gang, wait *gang.WaitReason) {
 	case g.OperatorHold():
 		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: "held by an operator"}
 	case !g.Held() && len(g.Unfenced()) > 0:
-		u := g.Unfenced()[0]
-		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: u.Problem() + "; " + u.Remedy(g.ID())}
+		*wait = fenceWait(g)
 	case !g.Held() && g.IsCheck():
 		*wait = v.src.Checks.WaitReason(g)
 	case !g.Held() && v.src.Budgets.Exhausted(g) != "":
 		*wait = gang.WaitReason{Code: gang.CodeBudget, Detail: v.src.Budgets.Exhausted(g)}
 	}
+}
+
+func fenceWait(g *gangs.Gang) gang.WaitReason {
+	u := g.Unfenced()[0]
+	return gang.WaitReason{Code: gang.CodeHeld, Detail: u.Problem() + "; " + u.Remedy(g.ID())}
 }
 
 // nodeName falls back on the gang's attempts for a node that has left the cluster.
