@@ -25,10 +25,9 @@ func (s shelf) Find(_ context.Context, id gang.ID) (gang.Status, error) {
 
 // Whoever asks does not see where a gang is.
 func TestAnArchivedGangIsAnsweredAsBefore(t *testing.T) {
+	old := gang.Status{}
+	old.ID, old.State = "old-00000000", gang.Succeeded
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		old := gang.Status{}
-		old.ID, old.State = "old-00000000", gang.Succeeded
-		b.loop.cfg.Archive = shelf{g: old}
 		if g, err := b.loop.Gang(ctx, old.ID); err != nil || g.State != gang.Succeeded {
 			t.Errorf("get: %+v, %v", g, err)
 		}
@@ -55,9 +54,10 @@ func TestAnArchivedGangIsAnsweredAsBefore(t *testing.T) {
 				t.Errorf("%v, not %v", err, what)
 			}
 		}
-		b.loop.cfg.Archive = shelf{away: errors.New("connection refused")}
+	}, func(cfg *LoopConfig) { cfg.Archive = shelf{g: old} })
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 		if _, err := b.loop.Gang(ctx, old.ID); !errors.Is(err, gang.ErrNotNow) {
 			t.Errorf("while the archive is away: %v", err)
 		}
-	})
+	}, func(cfg *LoopConfig) { cfg.Archive = shelf{away: errors.New("connection refused")} })
 }

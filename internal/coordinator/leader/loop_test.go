@@ -235,6 +235,7 @@ func inBubble(t *testing.T, f func(t *testing.T, ctx context.Context, b *bench),
 		done := make(chan error, 1)
 		go func() { done <- b.loop.Run(ctx) }()
 		b.decides(t, ctx)
+		synctest.Wait() // the term's goroutines have read their configuration
 		f(t, ctx, b)
 		cancel()
 		if err := <-done; err != nil && !errors.Is(err, context.Canceled) {

@@ -100,10 +100,6 @@ func TestAWatchEndsWithItsTerm(t *testing.T) {
 // some: the others ask again.
 func TestAFollowerOutlastsAMomentOfTooManyRequests(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		b.loop.cfg.MaxRequests = 2 // of the next term
-		b.loses()
-		b.decidesAgain(t, ctx)
-		b.decides(t, ctx)
 		id := answered(t, b.submits(ctx)).gangs[0].ID
 		var watches []<-chan gang.Status
 		for range 4 {
@@ -136,7 +132,7 @@ func TestAFollowerOutlastsAMomentOfTooManyRequests(t *testing.T) {
 				t.Errorf("follower %d saw %s last", i, last.State)
 			}
 		}
-	})
+	}, func(cfg *LoopConfig) { cfg.MaxRequests = 2 })
 }
 
 // Until the commit under way has come to an end nobody knows whether what it
@@ -226,10 +222,6 @@ func TestNothingIsWrittenAfterTheEndOfATerm(t *testing.T) {
 
 func TestALimitIsToldApartFromWhatPasses(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		b.loop.cfg.Core.MaxQueue = 1 // of the next term
-		b.loses()
-		b.decidesAgain(t, ctx)
-		b.decides(t, ctx)
 		b.set(func() { b.check = errors.New("Nomad does not answer") })
 		if a := answered(t, b.submits(ctx)); !errors.Is(a.err, gang.ErrNotNow) || errors.Is(a.err, gang.ErrOverloaded) || !errors.Is(a.err, b.check) {
 			t.Errorf("while Nomad is away: %v", a.err)
@@ -244,7 +236,7 @@ func TestALimitIsToldApartFromWhatPasses(t *testing.T) {
 		if n := b.counted(t, "gangd_queue_full_total"); n != 1 {
 			t.Errorf("%v times a queue was full, want once", n)
 		}
-	})
+	}, func(cfg *LoopConfig) { cfg.Core.MaxQueue = 1 })
 }
 
 func TestALeaderThatStillLearnsSaysSo(t *testing.T) {
