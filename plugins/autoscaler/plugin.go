@@ -7,12 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/nomad-autoscaler/plugins/apm"
 	"github.com/hashicorp/nomad-autoscaler/plugins/base"
 	"github.com/hashicorp/nomad-autoscaler/sdk"
 	"github.com/hashicorp/nomad-autoscaler/sdk/helper/nomad"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/plugins/autoscaler/guard"
 )
 
@@ -26,9 +26,8 @@ var recoverable = strings.NewReplacer("connection refused", "connection was refu
 // apmPlugin never caches or guesses a count: an error leaves a pool as it is, whereas a
 // wrong count removes nodes.
 type apmPlugin struct {
-	agents   atomic.Pointer[agents]
-	guard    atomic.Pointer[guard.Proxy]
-	warnedAt atomic.Int64
+	agents atomic.Pointer[agents]
+	guard  atomic.Pointer[guard.Proxy]
 }
 
 var _ apm.APM = (*apmPlugin)(nil)
@@ -60,10 +59,6 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 
 // Query returns the current wanted count of the named pool, whatever the time range.
 func (p *apmPlugin) Query(pool string, _ sdk.TimeRange) (sdk.TimestampedMetrics, error) {
-	// A policy queries its target first.
-	if proxy, hour := p.guard.Load(), time.Now().Truncate(time.Hour).Unix(); (proxy == nil || !proxy.Used()) && p.warnedAt.Swap(hour) != hour {
-		hclog.Default().Warn("scale-in can discard partial output and logs: set guard_socket, and use it as each target's nomad_address")
-	}
 	count, err := p.wanted(strings.TrimSpace(pool))
 	if err != nil {
 		return nil, errors.New(recoverable.Replace(err.Error()))
@@ -91,7 +86,7 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 	var names []string
 	for _, pool := range pools {
 		if pool.Name == name {
-			return pool.Wanted, nil
+			return pool.Wanted, p.checkGuard(pool)
 		}
 		names = append(names, pool.Name)
 	}
@@ -99,4 +94,14 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 		return 0, fmt.Errorf("unknown pool %q: gangd's configuration has no pool blocks", name)
 	}
 	return 0, fmt.Errorf("unknown pool %q: the query must be one of %s", name, strings.Join(names, ", "))
+}
+
+// checkGuard refuses to shrink a pool unless a target uses the guard. A policy queries its target before its check.
+func (p *apmPlugin) checkGuard(pool client.PoolStatus) error {
+	nodes := pool.Ready + pool.Pending + pool.Draining + pool.Unavailable
+	if proxy := p.guard.Load(); pool.Wanted >= nodes || proxy != nil && proxy.Used() {
+		return nil
+	}
+	return fmt.Errorf("refusing to shrink pool %q from %d to %d nodes, which could discard partial output and logs: "+
+		"set guard_socket, and use it as each target's nomad_address", pool.Name, nodes, pool.Wanted)
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/hashicorp/nomad-autoscaler/sdk"
+	"github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
 )
@@ -69,10 +70,24 @@ func TestQueryServesTheWantedCount(t *testing.T) {
 	s := serve(t, respond(http.StatusOK, twoPools))
 	p := configured(t, map[string]string{"address": s.URL, "nomad_region": "global"})
 	wantCount(t, p, "spot\n", 7)
-	wantCount(t, p, "on-demand", 0)
 	wantError(t, p, "sopt", "one of on-demand, spot")
 	s.Close()
 	wantError(t, p, "spot", `pool "spot"`)
+}
+
+func TestShrinkingNeedsTheGuard(t *testing.T) {
+	url, socket := serve(t, respond(http.StatusOK, twoPools)).URL, filepath.Join(t.TempDir(), "run", "s")
+	wantError(t, configured(t, map[string]string{"address": url}), "on-demand", "set guard_socket")
+
+	nomad := serve(t, respond(http.StatusOK, "[]")).URL
+	p := configured(t, map[string]string{"address": url, "guard_socket": socket, "nomad_address": nomad})
+	defer p.guard.Load().Close()
+	wantError(t, p, "on-demand", "nomad_address")
+	target, err := api.NewClient(&api.Config{Address: "unix://" + socket})
+	must(t, err)
+	_, _, err = target.Nodes().List(nil)
+	must(t, err)
+	wantCount(t, p, "on-demand", 0)
 }
 
 func TestFailureIsNeverZero(t *testing.T) {
