@@ -82,13 +82,13 @@ exec sleep 4321`, attributes)
 	m.wantUndisturbed(m.finishCounter(paused))
 }
 
-// lateWriteBack cuts the node off from the leader and the file server, with a write in its page cache. The leader returns first.
-func lateWriteBack(m machine) {
-	const linkRule = "pref 1 ipproto tcp dport 4751 unreachable"
-	m.registerOnNFS()
+const printServerCopy = `echo "the server has $(cat /srv/export/late)"`
+
+// startMappedWriter returns a gang that dirties a page of a file on NFS once /run/write exists, and then evaluates last.
+func (m machine) startMappedWriter(last string) string {
 	m.run("install -m 666 /dev/null /mnt/shared/late; rm -f /run/write")
 	// The mapping has no descriptor, whose close would flush it.
-	id := m.submitScript("late", "on-nfs", `[ $GANGD_ATTEMPT = 1 ] || { echo "the server has $(cat /srv/export/late)"; exit; }
+	id := m.submitScript("late", "on-nfs", `[ $GANGD_ATTEMPT = 1 ] || { `+printServerCopy+`; exit; }
 printf ... >/mnt/shared/late
 exec python3 -uc '
 import ctypes, os, time
@@ -100,8 +100,40 @@ print("mapped", ctypes.string_at(page, 3))
 while not os.path.exists("/run/write"):
     time.sleep(0.2)
 ctypes.memmove(page, b"old", 3)
-time.sleep(4321)'`, "checkpoint { every = \"1h\" }\nlost_after = \"15s\"")
+`+last+`'`, "checkpoint { every = \"1h\" }\nlost_after = \"15s\"")
 	m.awaitLog(id, "mapped")
+	return id
+}
+
+// writeBackAtEnd checks that later gangs see all writes of one that succeeded, or was cancelled without its file server.
+func writeBackAtEnd(m machine) {
+	m.registerOnNFS()
+	id := m.startMappedWriter("os._exit(0)")
+	m.run("touch /run/write")
+	m.awaitState(id, client.Succeeded)
+	m.wantText("the file on the server", m.run("cat /srv/export/late"), "old")
+
+	id = m.startMappedWriter("time.sleep(4321)")
+	next := m.submitScript("next", "on-nfs", printServerCopy, `after_any = ["`+id+`"]`)
+	m.Cleanup(func() { m.run("systemctl start nfs-server") })
+	m.run("systemctl stop nfs-server; touch /run/write; sleep 2")
+	m.within(30*time.Second, "the cancel", func() {
+		m.run("gangd cancel " + id)
+		m.awaitState(id, client.Cancelled)
+	})
+	m.awaitGang(next, "is held", func(g client.Gang) bool { return strings.Contains(g.Reason, "release -force "+id) })
+	m.wantText("the file on the server", m.run("cat /srv/export/late"), "...")
+	m.Log(m.run("gangd status " + id + "; gangd status " + next))
+	m.run("systemctl start nfs-server")
+	m.awaitLog(next, "the server has old")
+	m.awaitState(next, client.Succeeded)
+}
+
+// lateWriteBack cuts the node off from the leader and the file server, with a write in its page cache. The leader returns first.
+func lateWriteBack(m machine) {
+	const linkRule = "pref 1 ipproto tcp dport 4751 unreachable"
+	m.registerOnNFS()
+	id := m.startMappedWriter("time.sleep(4321)")
 
 	m.Cleanup(func() { m.run("systemctl start nfs-server; ip rule del " + linkRule + " || true") })
 	m.run("systemctl stop nfs-server; touch /run/write; ip rule add pref 2 lookup local && ip rule del pref 0 || true; ip rule add " + linkRule)

@@ -50,6 +50,7 @@ func TestVM(t *testing.T) {
 		{"NFS outage", nfsOutage},
 		{"writers without an agent", writersWithoutAgent},
 		{"late write-back", lateWriteBack},
+		{"write-back at the end", writeBackAtEnd},
 		{"reboot", reboot},
 		{"reboot without an agent", rebootWithoutAgent},
 		{"upgrade", upgrade},

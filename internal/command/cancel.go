@@ -88,6 +88,9 @@ func (t *terminal) cancelOne(ctx context.Context, c *client.Client, id string, a
 		return t.printJSON(g)
 	}
 	t.printCancelled(client.CancelResult{ID: g.ID, State: g.State})
+	if g.OutputWarning != "" {
+		fmt.Fprintf(t.err, "Warning: %s: %s\n", g.ID, clean(g.OutputWarning))
+	}
 	return exitOK
 }
 

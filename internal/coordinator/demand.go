@@ -16,6 +16,7 @@ import (
 // demand describes gangs to the engine, with their estimates, holds and node sets.
 type demand struct {
 	step          *step.Step
+	queue         *gangs.Queue
 	caches        *caches.Caches
 	budgets       *budgets
 	pools         *autoscale.Autoscaler
@@ -42,7 +43,7 @@ func (d *demand) nodeSets(g *gangs.Gang) []string {
 
 // Held reports whether the engine must not start a gang.
 func (d *demand) Held(g *gangs.Gang) bool {
-	return g.Held() || len(g.Unfenced()) > 0 || d.budgets.blocks(g) || g.IsCheck()
+	return g.Held() || len(g.Unfenced()) > 0 || d.queue.UnfencedPredecessor(g) != nil || d.budgets.blocks(g) || g.IsCheck()
 }
 
 // Arrived counts a gang as traffic when it first becomes eligible to start.

@@ -14,15 +14,16 @@ import (
 // terminationMargin is how long a spot machine may outlive the deadline of its notice.
 const terminationMargin = time.Minute
 
-// needsFence reports whether a lane's writes to a file server could arrive after those of its gang's next attempt or rerun.
+// needsFence reports whether a lane's writes to a file server could arrive after those of its gang's next attempt, or of a later gang.
 // A node that has lost that server sends its dirty pages when it reconnects, even those of frozen or killed processes.
 func (st *stopper) needsFence(l *lanes.Lane) bool {
 	g := st.gangs.OfRun(l.Run())
 	if g == nil || !l.WritesVolume() || l.Order() == lanes.OrderNone || l.State() == gang.LaneClosed || l.Abandoned() || !l.WritesRemotely(g.Spec()) {
 		return false
 	}
-	mayRestart := g.State().Placed() && (g.State() != gang.Stopping || g.Target() == gang.Failed) && g.State() != gang.Finishing
-	return mayRestart && policy.Governs(g.Spec()) && !st.engine.Tier(g.Tier()).RestartUnfenced // a video's state is in the blob store
+	// A keeper flushes before it reports success, and a video's state is in the blob store.
+	unflushed := g.State().Placed() && g.State() != gang.Finishing && g.Unfinished(l)
+	return unflushed && policy.Governs(g.Spec()) && !st.engine.Tier(g.Tier()).RestartUnfenced
 }
 
 // awaitFence holds the gang of a lane that ends without its keeper's confirmation of a flush.
@@ -78,7 +79,7 @@ func (st *stopper) confirmFences(uuids []string, live []gang.LaneID) {
 	}
 }
 
-// waiveFences ends the wait of a gang that is released by force, or has ended.
+// waiveFences ends the wait of a gang that is released by force.
 func (st *stopper) waiveFences(g *gangs.Gang) {
 	if st.queue.Fence(g, func(gang.UnfencedLane) bool { return true }) {
 		st.gangs.WarnOfOutput(g, lateWritesWarning)
@@ -87,11 +88,11 @@ func (st *stopper) waiveFences(g *gangs.Gang) {
 
 func (v View) fencingConditions() (out []gang.Condition) {
 	for _, g := range v.core.queue.AwaitingFence() {
-		if g.State() != gang.Queued && !g.EndAwaitsFence() {
+		if g.State() != gang.Queued && !g.EndAwaitsFence() && !g.HoldsSuccessors() {
 			continue
 		}
 		for _, u := range g.Unfenced() {
-			out = append(out, gang.Condition{Where: "gang " + string(g.ID()), Problem: u.Problem(), Remedy: u.Remedy(g.ID())})
+			out = append(out, gang.Condition{Where: "gang " + string(g.ID()), Problem: g.FenceProblem(u), Remedy: u.Remedy(g.ID())})
 		}
 	}
 	return out

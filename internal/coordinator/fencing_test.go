@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -60,12 +61,71 @@ func TestFencing_OnlyAForcedReleaseOverridesIt(t *testing.T) {
 	w.wantRestart(id, true)
 }
 
-func TestFencing_ACancelledGangIsWarned(t *testing.T) {
-	w, id, _ := lostWriterOnNFS(t, 1)
+func (w *world) wantHeldFor(earlier gang.ID, ids ...gang.ID) {
+	w.t.Helper()
+	w.runFor(time.Minute)
+	for _, id := range ids {
+		if s := w.core.View().Gang(id); s.Attempt != 0 || !mentions(s.Reason, "release -force "+string(earlier)) || !w.reportsCondition("new gangs are held") {
+			w.t.Fatalf("%s is %s in attempt %d: %s", id, s.State, s.Attempt, s.Reason)
+		}
+	}
+}
+
+func TestFencing_ACancelledGangHoldsItsSuccessors(t *testing.T) {
+	for _, when := range []string{"lost", "silent", "unflushed"} {
+		for _, forced := range []bool{false, true} {
+			t.Run(fmt.Sprint(when, forced), func(t *testing.T) {
+				w := autonomousWorld(t, 6)
+				w.writesVolume, w.onNFS = true, true
+				id, keepers := w.running(2, simSpec(8, 8))
+				k := keepers[0]
+				successors := w.submitAll(stageSpec("next", "", gang.Dependency{Gang: string(id), AnyOutcome: true}))
+				if when != "unflushed" {
+					w.disconnect(k)
+				}
+				if when == "lost" {
+					w.await(id, gang.Queued)
+				}
+				w.tell(w.cancelRequest(id))
+				if when == "unflushed" {
+					w.tell(msg.KeeperClosed{Keeper: k.id(), Unflushed: true})
+				}
+				successors = append(successors, w.submitAll(simSpec(8, 8))...)
+				w.await(id, gang.Cancelled)
+				w.wantHeldFor(id, successors...)
+				w.restart(2)
+				w.wantHeldFor(id, successors...)
+				if !w.core.gangs.Needed(w.core.gangs.Get(id)) {
+					t.Error("the gang could be archived")
+				}
+				foreign := simSpec(8, 8)
+				foreign.Tenant = "other"
+				w.running(2, foreign)
+
+				if forced {
+					w.tell(msg.HoldRequest{ID: id, Force: true})
+				} else {
+					w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+				}
+				for _, next := range successors {
+					w.until(2, "a successor starts", func() bool { return w.core.gangs.Get(next).Attempt() == 1 })
+				}
+				if warning := w.core.View().Gang(id).OutputWarning; (warning != "") != forced || w.core.queue.AwaitingFence() != nil {
+					t.Errorf("the warning is %q, or it is still tracked", warning)
+				}
+			})
+		}
+	}
+}
+
+func TestFencing_AFlushedCancelHoldsNothing(t *testing.T) {
+	w := autonomousWorld(t, 1)
+	w.writesVolume, w.onNFS = true, true
+	id, _ := w.running(2, simSpec(8, 8))
 	w.tell(w.cancelRequest(id))
-	w.await(id, gang.Cancelled)
-	if warning := w.core.View().Gang(id).OutputWarning; !mentions(warning, "unflushed writes") || w.core.queue.AwaitingFence() != nil {
-		t.Errorf("the warning is %q, or it is still tracked", warning)
+	w.running(2, simSpec(8, 8))
+	if s := w.core.View().Gang(id); s.State != gang.Cancelled || s.OutputWarning != "" {
+		t.Errorf("it is %s, with the warning %q", s.State, s.OutputWarning)
 	}
 }
 
@@ -145,6 +205,8 @@ func TestFencing_AFailureWaitsToo(t *testing.T) {
 		waitedUntil := gang.Millis(w.now)
 		if c.cancelled {
 			w.tell(w.cancelRequest(id))
+			w.await(id, gang.Failed)
+			w.wantHeldFor(id, w.submitAll(simSpec(8, 8))...)
 		} else if c.forced {
 			w.tell(msg.HoldRequest{ID: id, Force: true})
 		} else {

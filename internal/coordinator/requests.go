@@ -46,6 +46,11 @@ func (c *Core) submit(in msg.SubmitRequest) {
 
 // hold holds a queued gang, or releases one that is queued or pausing.
 func (c *Core) hold(in msg.HoldRequest) {
+	if g := c.gangs.Get(in.ID); in.Force && c.step.Deciding() && g != nil && g.HoldsSuccessors() {
+		c.stopper.waiveFences(g)
+		c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
+		return
+	}
 	g, err := c.queue.Waiting(in.ID)
 	if placed := c.gangs.Get(in.ID); !in.Held && c.step.Deciding() && (pausing(placed) || in.Force && placed != nil && placed.EndAwaitsFence()) {
 		g, err = placed, nil

@@ -60,7 +60,11 @@ func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *la
 		return
 	}
 	st.checkpoints.Stopped(g)
+	st.queue.TrackFencing(g)
 	for _, l := range g.Lanes() {
+		if target == gang.Cancelled && l.Run() == g.Run() && !l.Connected() {
+			st.awaitFence(l) // a replacement may be submitted long before the lane counts as lost
+		}
 		st.vacate(g, l, why)
 	}
 	st.settle(g)
@@ -136,7 +140,7 @@ func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 // vacated makes a lane idle once its ranks have left the run. The gang is requeued in the same step,
 // so it has its old position when the GPUs are reassigned, and may get its lanes back.
 func (st *stopper) vacated(l *lanes.Lane) {
-	if st.needsFence(l) && st.gangs.Active(l.Run()) == nil {
+	if st.needsFence(l) {
 		st.lanes.Retire(l) // only a closing keeper flushes
 	}
 	switch {
@@ -190,9 +194,8 @@ func (st *stopper) cancel(g *gangs.Gang) error {
 		st.endQueued(g, gang.Cancelled, "cancelled while queued")
 	case g.State() == gang.Stopping:
 		st.hasten(g) // it is already failing
-		if g.EndAwaitsFence() {
-			st.waiveFences(g)
-			st.settle(g)
+		if g.EndAwaitsFence() && leftAllLanes(g) {
+			st.end(g, g.Target(), g.Why())
 		}
 	case g.State() == gang.Finishing && !st.results.AwaitsResult(g):
 		return fmt.Errorf("cancel gang %s: its result is already stored: %w", g.ID(), gang.ErrTerminal)
@@ -212,12 +215,17 @@ func (st *stopper) settleRun(r msg.Run) {
 	}
 }
 
-// settle moves a gang on once all its lanes are closed, detached or abandoned.
+// leftAllLanes reports whether all lanes of a gang are closed, detached or abandoned.
+func leftAllLanes(g *gangs.Gang) bool {
+	return !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool {
+		return l.Run() == g.Run() && l.State() != gang.LaneClosed && !l.Abandoned()
+	})
+}
+
+// settle moves a gang on once it has left all its lanes.
 func (st *stopper) settle(g *gangs.Gang) {
-	for _, l := range g.Lanes() {
-		if l.Run() == g.Run() && l.State() != gang.LaneClosed && !l.Abandoned() {
-			return
-		}
+	if !leftAllLanes(g) {
+		return
 	}
 	switch g.State() {
 	case gang.Recovering:
@@ -227,7 +235,7 @@ func (st *stopper) settle(g *gangs.Gang) {
 		case st.health.Holds(g):
 		case g.Failures() <= g.Spec().InfraRetries:
 			st.requeue(g)
-		case !st.reclaims.MayRefund(g) && len(g.Unfenced()) == 0: // a failure can start a rerun or a later stage
+		case !st.reclaims.MayRefund(g) && len(g.Unfenced()) == 0: // its end would hold the tenant's other gangs
 			st.end(g, gang.Failed, g.Why()+fmt.Sprintf("; retries exhausted after attempt %d (infra_retries = %d)", g.Attempt(), g.Spec().InfraRetries))
 		}
 	case gang.Preempting:
@@ -251,7 +259,7 @@ func (st *stopper) end(g *gangs.Gang, outcome gang.State, why string) {
 	if st.gangs.End(g, outcome, why) {
 		st.checkpoints.GangEnded(g)
 		st.gangs.WithdrawStop(g)
-		st.waiveFences(g)
+		st.queue.TrackFencing(g)
 		st.stats.Ended(g)
 		st.retention.Add(g)
 		st.warmups.ended(g)

@@ -86,7 +86,7 @@ func (c *Core) connect() {
 	c.warmups = &warmupAdapter{cfg: c.cfg, step: c.step, engine: c.engine, lanes: c.lanes, retention: c.retention, planner: warmups.New()}
 	*c.demand = demand{
 		step: c.step, caches: c.caches, budgets: c.budgets, pools: c.pools, estimator: c.estimator, templateNodes: c.templateNodes,
-		namedNodes: c.namedNodes, forecasts: c.forecasts,
+		namedNodes: c.namedNodes, forecasts: c.forecasts, queue: c.queue,
 	}
 	*c.stopper = stopper{
 		step: c.step, engine: c.engine, gangs: c.gangs, queue: c.queue, lanes: c.lanes, checkpoints: c.checkpoints,

@@ -124,7 +124,7 @@ type Record struct {
 	Order uint64 `json:"order,omitempty"`
 	// Held: its user does not want it to start.
 	Held bool `json:"held,omitempty"`
-	// Unfenced lists the lanes that keep it from restarting, because they could overwrite the next attempt's files.
+	// Unfenced lists its lanes that could overwrite newer files. They hold its restart or, after its end, its tenant's new gangs.
 	Unfenced []UnfencedLane `json:"unfenced,omitempty"`
 	// OperatorHold is set with Held if only an operator may release the gang.
 	OperatorHold bool   `json:"operator_hold,omitempty"`

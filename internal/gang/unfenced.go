@@ -12,9 +12,9 @@ type UnfencedLane struct {
 	GoneAt int64 `json:"gone_at,omitempty"`
 }
 
-// Problem says why the lane's gang waits.
-func (u UnfencedLane) Problem() string {
-	return fmt.Sprintf("held until node %s has flushed the last attempt's writes to shared storage, or has rebooted", u.NodeName)
+// Problem says why a gang waits for the lane. writer names the lane's gang or attempt.
+func (u UnfencedLane) Problem(writer string) string {
+	return fmt.Sprintf("held until node %s has flushed the writes of %s to shared storage, or has rebooted", u.NodeName, writer)
 }
 
 // Remedy says how to end the wait of gang id.

@@ -93,7 +93,9 @@ func (p *Pool) ObserveStoreWait(l *Lane, in msg.KeeperStoreWait) (began bool) {
 
 func (l *Lane) DescribeStoreWait(nodeName func(string) string) string {
 	goal := "download its inputs or checkpoint from the blob store"
-	if l.storeWait.Result {
+	if l.storeWait.Result && l.storeWait.locked {
+		goal = "flush its writes to shared storage"
+	} else if l.storeWait.Result {
 		goal = "upload its result to the blob store"
 	} else if l.storeWait.locked {
 		goal = "use its checkpoint_dir"

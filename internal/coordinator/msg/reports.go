@@ -330,6 +330,7 @@ type KeeperStoreWait struct {
 	// Result is set for the upload of the result, and unset for downloads before the run.
 	Result bool
 	// Locked means that it waits for an earlier attempt's lock on the template's checkpoint_dir instead.
+	// With Result, it waits for a file server to take its writes.
 	Locked bool
 	Err    string
 }

@@ -41,6 +41,7 @@ type Sources struct {
 	Queue interface {
 		Empty() bool
 		BackingOff() []*gangs.Gang
+		UnfencedPredecessor(*gangs.Gang) *gangs.Gang
 	}
 	Demand interface {
 		Held(*gangs.Gang) bool

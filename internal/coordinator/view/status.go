@@ -2,6 +2,7 @@ package view
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
@@ -71,6 +72,9 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 			s.SetWait(new(fenceWait(g)))
 		}
 	}
+	if g.HoldsSuccessors() {
+		s.OutputWarning = strings.TrimSuffix(fenceWait(g).Detail+"; "+s.OutputWarning, "; ")
+	}
 	for i, m := range g.Members() {
 		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.nodeName(g, m.Node), GPUs: m.GPUs, Lane: m.Lane}
 		if l := v.src.Lanes.Get(m.Lane); l != nil && l.Run() == g.Run() {
@@ -89,11 +93,14 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 
 // explainHold says why the engine was told to hold a gang, unless its tenant asked for that.
 func (v *Reader) explainHold(g *gangs.Gang, wait *gang.WaitReason) {
-	switch {
+	switch earlier := v.src.Queue.UnfencedPredecessor(g); {
 	case g.OperatorHold():
 		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: "held by an operator"}
 	case !g.Held() && len(g.Unfenced()) > 0:
 		*wait = fenceWait(g)
+	case !g.Held() && earlier != nil:
+		u := earlier.Unfenced()[0]
+		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: u.Problem("gang "+string(earlier.ID())) + "; " + u.Remedy(earlier.ID())}
 	case !g.Held() && g.IsCheck():
 		*wait = v.src.Checks.WaitReason(g)
 	case !g.Held() && v.src.Budgets.Exhausted(g) != "":
@@ -103,7 +110,7 @@ func (v *Reader) explainHold(g *gangs.Gang, wait *gang.WaitReason) {
 
 func fenceWait(g *gangs.Gang) gang.WaitReason {
 	u := g.Unfenced()[0]
-	return gang.WaitReason{Code: gang.CodeHeld, Detail: u.Problem() + "; " + u.Remedy(g.ID())}
+	return gang.WaitReason{Code: gang.CodeHeld, Detail: g.FenceProblem(u) + "; " + u.Remedy(g.ID())}
 }
 
 // nodeName falls back on the gang's attempts for a node that has left the cluster.

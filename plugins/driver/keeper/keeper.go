@@ -282,7 +282,8 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.Store:
 		k.stopRun()
 		ctx, k.cancelStore = context.WithCancel(ctx)
-		go func() { k.post(k.store(ctx, a)) }()
+		remote := k.remote
+		go func() { k.post(k.store(ctx, a, remote)) }()
 	case machine.Broadcast:
 		k.ranks.tell(a.Message)
 	case machine.Ask:

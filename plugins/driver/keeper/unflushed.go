@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"os"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -59,15 +61,7 @@ func (k *keeper) flushRemote(r remoteWrites) bool {
 		return true
 	}
 	done := make(chan error, 1)
-	go func() {
-		var errs error
-		for _, path := range slices.Concat(k.cfg.SharedPaths(), r.binds) {
-			if !process.OnLocalDisks(path) {
-				errs = errors.Join(errs, writeBack(path, k.hooks.Latest().Task().User))
-			}
-		}
-		done <- errs
-	}()
+	go func() { done <- k.writeBackAll(r) }()
 	select {
 	case err := <-done:
 		if err == nil {
@@ -81,6 +75,45 @@ func (k *keeper) flushRemote(r remoteWrites) bool {
 		unix.Sync() // the driver would not
 	}
 	return !r.marked
+}
+
+// flushFinished waits until the file servers have all writes of a successful run, which the leader does not fence.
+func (k *keeper) flushFinished(ctx context.Context, run *linkpb.Run, r remoteWrites) error {
+	if !r.writer || run.GetVideo() {
+		return nil
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err := k.writeBackAll(r); err != nil {
+			k.output.warn("flush shared storage: " + err.Error()) // a write error may be another program's
+			unix.Sync()
+		}
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(flushWait):
+	}
+	k.post(machine.StoreWaiting{Run: run, Result: true, Locked: true, Err: errors.New("the file server is slow or unreachable")})
+	defer k.post(machine.StoreWaiting{Run: run, Result: true, Locked: true})
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (k *keeper) writeBackAll(r remoteWrites) (errs error) {
+	for _, path := range slices.Concat(k.cfg.SharedPaths(), r.binds) {
+		if !process.OnLocalDisks(path) {
+			errs = errors.Join(errs, writeBack(path, k.hooks.Latest().Task().User))
+		}
+	}
+	return errs
 }
 
 // writeBack flushes the file system of a path, and the network file systems below it.

@@ -4448,7 +4448,7 @@ type StoreWait struct {
 	// Set for the upload of the result; unset for downloads before the run.
 	Result bool   `protobuf:"varint,3,opt,name=result,proto3" json:"result,omitempty"`
 	Error  string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	// The run waits for an earlier attempt to release a shared checkpoint directory instead.
+	// The run waits for an earlier attempt to release a shared checkpoint directory instead or, with result, for a flush.
 	Locked        bool `protobuf:"varint,100,opt,name=locked,proto3" json:"locked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -44,7 +44,7 @@ type StoreWaiting struct {
 	Run *linkpb.Run
 	// Result distinguishes the upload of the result from downloads before the run.
 	Result bool
-	// Locked means that it waits for the lock of a shared checkpoint directory instead.
+	// Locked means that it waits for the lock of a shared checkpoint directory instead or, with Result, for a flush.
 	Locked bool
 	Err    error
 }
@@ -58,7 +58,9 @@ func (m *Machine) storeWaiting(e StoreWaiting) {
 		report.Error = Clip(e.Err.Error(), MaxMessageBytes)
 		if m.storeWait.GetStoreWait().GetError() == "" {
 			resource := "the blob store"
-			if e.Locked {
+			if e.Locked && e.Result {
+				resource = "a flush to shared storage"
+			} else if e.Locked {
 				resource = "its checkpoint_dir"
 			}
 			m.tell("Gang %s attempt %d is waiting for %s: %v", report.Gang, report.Attempt, resource, e.Err)
