@@ -75,5 +75,6 @@ func (c *Core) reconfigure(in msg.Reconfigure) {
 	}
 	c.ledger.SetHalfLife(c.cfg.Rules.HalfLife)
 	c.engine.Report(scheduler.Reconfigure{Rules: c.cfg.Rules}, "reconfigure scheduler")
+	c.queue.ReviewSuccessors()
 	c.estimator.ReportLoads() // for models whose configured load is gone
 }

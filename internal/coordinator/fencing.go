@@ -37,6 +37,27 @@ func (st *stopper) awaitFence(l *lanes.Lane) {
 	})
 }
 
+// holdSuccessors counts the lanes of a cancelled gang as unfenced at once, because its replacement may be submitted before they close.
+func (st *stopper) holdSuccessors(g *gangs.Gang) {
+	for _, l := range g.Lanes() {
+		if l.Run() == g.Run() {
+			st.awaitFence(l)
+		}
+	}
+	st.queue.CancelUnfenced(g)
+}
+
+// flushed applies a closing keeper's confirmation.
+func (st *stopper) flushed(l *lanes.Lane) {
+	if g := st.gangs.OfRun(l.Run()); g != nil {
+		st.fence(g, isLane(l))
+	}
+}
+
+func isLane(l *lanes.Lane) func(gang.UnfencedLane) bool {
+	return func(u gang.UnfencedLane) bool { return u.Lane == l.ID() }
+}
+
 // goneAt returns gang.UnfencedLane.GoneAt. Each hello of a machine that outlives its deadline postpones it.
 func (st *stopper) goneAt(uuids []string) int64 {
 	at := st.nodes.TerminatesAt(uuids)
@@ -88,7 +109,7 @@ func (st *stopper) waiveFences(g *gangs.Gang) {
 
 func (v View) fencingConditions() (out []gang.Condition) {
 	for _, g := range v.core.queue.AwaitingFence() {
-		if g.State() != gang.Queued && !g.EndAwaitsFence() && !g.HoldsSuccessors() {
+		if g.State() != gang.Queued && !g.EndAwaitsFence() && !g.EndedUnfenced() {
 			continue
 		}
 		for _, u := range g.Unfenced() {

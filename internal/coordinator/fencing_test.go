@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -80,17 +81,17 @@ func TestFencing_ACancelledGangHoldsItsSuccessors(t *testing.T) {
 				id, keepers := w.running(2, simSpec(8, 8))
 				k := keepers[0]
 				successors := w.submitAll(stageSpec("next", "", gang.Dependency{Gang: string(id), AnyOutcome: true}))
-				if when != "unflushed" {
+				if k.hung = when == "unflushed"; !k.hung {
 					w.disconnect(k)
 				}
 				if when == "lost" {
 					w.await(id, gang.Queued)
 				}
 				w.tell(w.cancelRequest(id))
-				if when == "unflushed" {
-					w.tell(msg.KeeperClosed{Keeper: k.id(), Unflushed: true})
-				}
 				successors = append(successors, w.submitAll(simSpec(8, 8))...)
+				if when == "unflushed" {
+					w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Unflushed: true})
+				}
 				w.await(id, gang.Cancelled)
 				w.wantHeldFor(id, successors...)
 				w.restart(2)
@@ -118,15 +119,52 @@ func TestFencing_ACancelledGangHoldsItsSuccessors(t *testing.T) {
 	}
 }
 
-func TestFencing_AFlushedCancelHoldsNothing(t *testing.T) {
+func TestFencing_AnOrdinaryCancelHoldsOnlyLaterGangs(t *testing.T) {
 	w := autonomousWorld(t, 1)
 	w.writesVolume, w.onNFS = true, true
-	id, _ := w.running(2, simSpec(8, 8))
+	id, keepers := w.running(2, simSpec(8, 8))
+	earlier := w.submitAll(simSpec(8, 8))[0]
+	w.runFor(time.Second)
 	w.tell(w.cancelRequest(id))
-	w.running(2, simSpec(8, 8))
+	later := w.submitAll(simSpec(8, 8))[0]
+	held := func(id gang.ID) bool { return w.core.View().Gang(id).Code == gang.CodeHeld }
+	if held(earlier) || !held(later) {
+		t.Errorf("held during the stop: the earlier gang %t, the later gang %t", held(earlier), held(later))
+	}
+	if w.tell(msg.KeeperClosed{Keeper: keepers[0].id()}); held(earlier) || held(later) {
+		t.Error("a gang is held after the flush")
+	}
 	if s := w.core.View().Gang(id); s.State != gang.Cancelled || s.OutputWarning != "" {
 		t.Errorf("it is %s, with the warning %q", s.State, s.OutputWarning)
 	}
+}
+
+func TestFencing_CancellingAFailureKeepsItsCheckpoints(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.writesVolume, w.onNFS = true, true
+	id, keepers := w.running(2, simSpec(16, 8))
+	w.disconnect(keepers[1])
+	w.tell(msg.KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "internal"})
+	w.tell(w.cancelRequest(id))
+	if stop := w.core.gangs.Get(id).PendingStop(); stop.Action != gang.StopCancel {
+		t.Errorf("the cancel is not one that retains checkpoints: %+v", stop)
+	}
+	w.await(id, gang.Cancelled)
+}
+
+func TestFencing_AReloadFreesSuccessors(t *testing.T) {
+	w, id, _ := lostWriterOnNFS(t, 1)
+	w.tell(w.cancelRequest(id))
+	next := w.submitAll(simSpec(8, 8))[0]
+	w.wantHeldFor(id, next)
+	cfg := w.core.cfg
+	reload := msg.Reconfigure{Rules: cfg.Rules, MaxQueue: cfg.MaxQueue, MaxOpening: cfg.MaxOpening, ReadyTimeout: cfg.ReadyTimeout}
+	reload.Rules.Tiers = slices.Clone(w.core.engine.Rules().Tiers)
+	for i := range reload.Rules.Tiers {
+		reload.Rules.Tiers[i].RestartUnfenced = true
+	}
+	w.tell(reload)
+	w.await(next, gang.Running)
 }
 
 func TestFencing_ATierCanOptOut(t *testing.T) {
@@ -202,17 +240,17 @@ func TestFencing_AFailureWaitsToo(t *testing.T) {
 		w.restart(2)
 		w.wantUnfenced(id, "a failover")
 		w.running(2, simSpec(24, 8)) // needs the other member's GPUs
-		waitedUntil := gang.Millis(w.now)
+		waitedUntil, outcome := gang.Millis(w.now), gang.Failed
 		if c.cancelled {
 			w.tell(w.cancelRequest(id))
-			w.await(id, gang.Failed)
+			outcome = gang.Cancelled
 			w.wantHeldFor(id, w.submitAll(simSpec(8, 8))...)
 		} else if c.forced {
 			w.tell(msg.HoldRequest{ID: id, Force: true})
 		} else {
 			w.tell(msg.DriverUp{UUIDs: keepers[1].node.uuids, LiveLanes: []gang.LaneID{}})
 		}
-		w.await(id, gang.Failed)
+		w.await(id, outcome)
 		if s := w.core.View().Gang(id); s.Attempt != 1 || (s.OutputWarning != "") != (c.forced || c.cancelled) || s.Times.Ended < waitedUntil {
 			t.Errorf("%+v: attempt %d, warning %q, times %+v", c, s.Attempt, s.OutputWarning, s.Times)
 		}

@@ -236,6 +236,8 @@ func (c *Core) keeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
 	}
 	if in.Unflushed {
 		c.stopper.awaitFence(l)
+	} else {
+		c.stopper.flushed(l)
 	}
 	c.stopper.closed(l)
 }

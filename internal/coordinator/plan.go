@@ -139,6 +139,10 @@ func (b *dryRunBuilder) add(g *gangs.Gang, result *gang.PlannedGang) {
 	}
 	b.names[g.ID()] = result.Name
 	b.expect(g)
+	if earlier := b.queue.UnfencedPredecessor(g); earlier != nil {
+		result.Code, result.Reason = gang.CodeHeld, earlier.SuccessorWait()
+		return
+	}
 	c := forecast.Candidate{Gang: g.ForEngine(), MaxParallel: g.MaxParallel(), Result: result}
 	for _, d := range g.Spec().After {
 		if broken := b.track(d); broken != "" {

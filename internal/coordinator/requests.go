@@ -46,7 +46,7 @@ func (c *Core) submit(in msg.SubmitRequest) {
 
 // hold holds a queued gang, or releases one that is queued or pausing.
 func (c *Core) hold(in msg.HoldRequest) {
-	if g := c.gangs.Get(in.ID); in.Force && c.step.Deciding() && g != nil && g.HoldsSuccessors() {
+	if g := c.gangs.Get(in.ID); in.Force && c.step.Deciding() && g != nil && g.EndedUnfenced() {
 		c.stopper.waiveFences(g)
 		c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
 		return

@@ -60,11 +60,10 @@ func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *la
 		return
 	}
 	st.checkpoints.Stopped(g)
-	st.queue.TrackFencing(g)
+	if target == gang.Cancelled {
+		st.holdSuccessors(g)
+	}
 	for _, l := range g.Lanes() {
-		if target == gang.Cancelled && l.Run() == g.Run() && !l.Connected() {
-			st.awaitFence(l) // a replacement may be submitted long before the lane counts as lost
-		}
 		st.vacate(g, l, why)
 	}
 	st.settle(g)
@@ -140,7 +139,7 @@ func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 // vacated makes a lane idle once its ranks have left the run. The gang is requeued in the same step,
 // so it has its old position when the GPUs are reassigned, and may get its lanes back.
 func (st *stopper) vacated(l *lanes.Lane) {
-	if st.needsFence(l) {
+	if g := st.gangs.OfRun(l.Run()); st.needsFence(l) || g != nil && slices.ContainsFunc(g.Unfenced(), isLane(l)) {
 		st.lanes.Retire(l) // only a closing keeper flushes
 	}
 	switch {
@@ -193,10 +192,9 @@ func (st *stopper) cancel(g *gangs.Gang) error {
 	case !g.State().Placed():
 		st.endQueued(g, gang.Cancelled, "cancelled while queued")
 	case g.State() == gang.Stopping:
+		st.holdSuccessors(g)
 		st.hasten(g) // it is already failing
-		if g.EndAwaitsFence() && leftAllLanes(g) {
-			st.end(g, g.Target(), g.Why())
-		}
+		st.settle(g)
 	case g.State() == gang.Finishing && !st.results.AwaitsResult(g):
 		return fmt.Errorf("cancel gang %s: its result is already stored: %w", g.ID(), gang.ErrTerminal)
 	case g.State() == gang.Finishing:
@@ -215,17 +213,12 @@ func (st *stopper) settleRun(r msg.Run) {
 	}
 }
 
-// leftAllLanes reports whether all lanes of a gang are closed, detached or abandoned.
-func leftAllLanes(g *gangs.Gang) bool {
-	return !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool {
-		return l.Run() == g.Run() && l.State() != gang.LaneClosed && !l.Abandoned()
-	})
-}
-
-// settle moves a gang on once it has left all its lanes.
+// settle moves a gang on once all its lanes are closed, detached or abandoned.
 func (st *stopper) settle(g *gangs.Gang) {
-	if !leftAllLanes(g) {
-		return
+	for _, l := range g.Lanes() {
+		if l.Run() == g.Run() && l.State() != gang.LaneClosed && !l.Abandoned() {
+			return
+		}
 	}
 	switch g.State() {
 	case gang.Recovering:

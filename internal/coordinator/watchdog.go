@@ -232,7 +232,7 @@ func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
 		return
 	}
 	switch in.Class {
-	case msg.ClassAmbiguousResume, msg.ClassAssumedWeights:
+	case msg.ClassAmbiguousResume, msg.ClassAssumedWeights, msg.ClassFlushFailed:
 		wd.gangs.WarnOfOutput(g, in.Message)
 		return
 	case msg.ClassCorrupt, msg.ClassDisputed, msg.ClassModelChanged: // their messages vary, and would displace other warnings

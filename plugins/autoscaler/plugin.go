@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,7 @@ var recoverable = strings.NewReplacer("connection refused", "connection was refu
 type apmPlugin struct {
 	agents atomic.Pointer[agents]
 	guard  atomic.Pointer[guard.Proxy]
+	served sync.Map // the last count, by pool name
 }
 
 var _ apm.APM = (*apmPlugin)(nil)
@@ -98,8 +100,12 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 
 // checkGuard refuses to shrink a pool unless a target uses the guard. A policy queries its target before its check.
 func (p *apmPlugin) checkGuard(pool client.PoolStatus) error {
-	nodes := pool.Ready + pool.Pending + pool.Draining + pool.Unavailable
+	nodes := pool.Ready + pool.Pending + pool.Draining + pool.Unavailable // an upper bound, which includes new orders
+	if served, ok := p.served.Load(pool.Name); ok {
+		nodes = max(pool.Ready, min(nodes, served.(int)))
+	}
 	if proxy := p.guard.Load(); pool.Wanted >= nodes || proxy != nil && proxy.Used() {
+		p.served.Store(pool.Name, pool.Wanted)
 		return nil
 	}
 	return fmt.Errorf("refusing to shrink pool %q from %d to %d nodes, which could discard partial output and logs: "+

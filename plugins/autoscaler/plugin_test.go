@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/nomad-autoscaler/sdk"
 	"github.com/hashicorp/nomad/api"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
 )
 
@@ -88,6 +89,18 @@ func TestShrinkingNeedsTheGuard(t *testing.T) {
 	_, _, err = target.Nodes().List(nil)
 	must(t, err)
 	wantCount(t, p, "on-demand", 0)
+}
+
+func TestGrowingNeedsNoGuard(t *testing.T) {
+	p := new(apmPlugin)
+	must(t, p.checkGuard(client.PoolStatus{Ready: 4, Wanted: 4}))
+	must(t, p.checkGuard(client.PoolStatus{Ready: 3, Unavailable: 1, Pending: 5, Wanted: 8}))
+	if p.checkGuard(client.PoolStatus{Ready: 2, Draining: 1, Pending: 5, Wanted: 7}) == nil {
+		t.Error("the pool shrank while nodes were starting")
+	}
+	if p.checkGuard(client.PoolStatus{Ready: 10, Wanted: 9}) == nil {
+		t.Error("the pool shrank after it was enlarged by hand")
+	}
 }
 
 func TestFailureIsNeverZero(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/policy"
 )
 
 // Unfenced lists the earlier lanes that may have unflushed writes.
@@ -17,27 +16,12 @@ func (g *Gang) EndAwaitsFence() bool {
 	return len(g.rec.Unfenced) > 0 && (g.rec.State == gang.Recovering || g.rec.State == gang.Preempting || failing)
 }
 
-// HoldsSuccessors reports whether a gang with unfenced lanes is cancelled or has ended, so that its tenant may reuse its files.
-func (g *Gang) HoldsSuccessors() bool {
-	return len(g.rec.Unfenced) > 0 && (g.rec.State.Terminal() || g.rec.State == gang.Stopping && g.rec.Target == gang.Cancelled)
-}
-
 // FenceProblem says what waits for one of the gang's unfenced lanes.
 func (g *Gang) FenceProblem(u gang.UnfencedLane) string {
-	if g.HoldsSuccessors() {
+	if g.EndedUnfenced() {
 		return "its tenant's new gangs are " + u.Problem("this gang")
 	}
 	return u.Problem("the last attempt")
-}
-
-// UnfencedPredecessor returns a gang whose late writes could overwrite the files of g, or nil.
-// gangd cannot know which files a program uses, so it assumes that for all of the tenant's gangs that have yet to start.
-func (q *Queue) UnfencedPredecessor(g *Gang) *Gang {
-	all := q.predecessors[g.rec.Tenant]
-	if len(all) == 0 || g.rec.Attempt > 0 || !policy.Governs(g.spec) || q.engine.Tier(g.Tier()).RestartUnfenced {
-		return nil
-	}
-	return all[0]
 }
 
 // AwaitFence holds a gang until Fence is called for the lane. A repeated call updates GoneAt.
@@ -84,25 +68,5 @@ func (q *Queue) TrackFencing(g *Gang) {
 	if delete(q.unfenced, g.rec.ID); len(g.rec.Unfenced) > 0 {
 		q.unfenced[g.rec.ID] = g
 	}
-	tenant := g.rec.Tenant
-	all := q.predecessors[tenant]
-	switch i := slices.Index(all, g); {
-	case (i >= 0) == g.HoldsSuccessors():
-		return
-	case i < 0:
-		q.predecessors[tenant] = append(all, g)
-	case len(all) > 1:
-		q.predecessors[tenant] = slices.Delete(all, i, i+1)
-	default:
-		delete(q.predecessors, tenant)
-	}
-	if len(all) > 0 && len(q.predecessors[tenant]) > 0 {
-		return
-	}
-	for _, next := range q.gangs.All() {
-		if next.inEngine && next.rec.Tenant == tenant {
-			q.ReportHeld(next)
-			q.step.Notify(next.rec.ID)
-		}
-	}
+	q.trackPredecessor(g)
 }

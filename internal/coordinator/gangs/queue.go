@@ -30,11 +30,11 @@ type Queue struct {
 	templates *templates.Registry
 	demand    Describer
 
-	inEngine       int                // the length of the engine's queue
-	delayed        map[gang.ID]*Gang  // backing off
-	avoiding       map[gang.ID]*Gang  // with entries in Avoid that have yet to expire
-	unfenced       map[gang.ID]*Gang  // with entries in Unfenced
-	predecessors   map[string][]*Gang // by tenant, those for which HoldsSuccessors is true
+	inEngine       int                      // the length of the engine's queue
+	delayed        map[gang.ID]*Gang        // backing off
+	avoiding       map[gang.ID]*Gang        // with entries in Avoid that have yet to expire
+	unfenced       map[gang.ID]*Gang        // with entries in Unfenced
+	predecessors   map[string][]predecessor // by tenant, sorted by since
 	avoidanceSwept time.Time
 }
 
@@ -42,7 +42,7 @@ type Queue struct {
 func NewQueue(s *step.Step, engine *feed.Engine, table *Table, inUse *templates.Registry, demand Describer) *Queue {
 	return &Queue{
 		step: s, engine: engine, gangs: table, templates: inUse, demand: demand, delayed: make(map[gang.ID]*Gang),
-		avoiding: make(map[gang.ID]*Gang), unfenced: make(map[gang.ID]*Gang), predecessors: make(map[string][]*Gang),
+		avoiding: make(map[gang.ID]*Gang), unfenced: make(map[gang.ID]*Gang), predecessors: make(map[string][]predecessor),
 	}
 }
 

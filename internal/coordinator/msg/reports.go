@@ -220,6 +220,9 @@ const (
 // ClassAmbiguousResume is the class of a warning that ranks may have resumed with each other's state.
 const ClassAmbiguousResume = "ambiguous_resume"
 
+// ClassFlushFailed is the class of a warning that a file server may lack writes of a successful run.
+const ClassFlushFailed = "flush_failed"
+
 // Classes of gangrun's warnings.
 const (
 	ClassAssumedWeights = "assumed_weights" // the weights may not be those that the gang meant

@@ -72,7 +72,7 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 			s.SetWait(new(fenceWait(g)))
 		}
 	}
-	if g.HoldsSuccessors() {
+	if g.EndedUnfenced() {
 		s.OutputWarning = strings.TrimSuffix(fenceWait(g).Detail+"; "+s.OutputWarning, "; ")
 	}
 	for i, m := range g.Members() {
@@ -99,8 +99,7 @@ func (v *Reader) explainHold(g *gangs.Gang, wait *gang.WaitReason) {
 	case !g.Held() && len(g.Unfenced()) > 0:
 		*wait = fenceWait(g)
 	case !g.Held() && earlier != nil:
-		u := earlier.Unfenced()[0]
-		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: u.Problem("gang "+string(earlier.ID())) + "; " + u.Remedy(earlier.ID())}
+		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: earlier.SuccessorWait()}
 	case !g.Held() && g.IsCheck():
 		*wait = v.src.Checks.WaitReason(g)
 	case !g.Held() && v.src.Budgets.Exhausted(g) != "":

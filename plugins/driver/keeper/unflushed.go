@@ -13,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -82,28 +83,24 @@ func (k *keeper) flushFinished(ctx context.Context, run *linkpb.Run, r remoteWri
 	if !r.writer || run.GetVideo() {
 		return nil
 	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		if err := k.writeBackAll(r); err != nil {
-			k.output.warn("flush shared storage: " + err.Error()) // a write error may be another program's
-			unix.Sync()
+	done := make(chan error, 1)
+	go func() { done <- k.writeBackAll(r) }()
+	slow := time.After(flushWait)
+	for {
+		select {
+		case err := <-done:
+			if err != nil { // not a failure, because the error may be from another program's write
+				k.post(machine.Said{Message: runner.Warning{
+					Attempt: machine.AttemptOf(run), Class: runner.ClassFlushFailed, Message: "files on shared storage may be incomplete: " + err.Error(),
+				}})
+			}
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-slow:
+			k.post(machine.StoreWaiting{Run: run, Result: true, Locked: true, Err: errors.New("the file server is slow or unreachable")})
+			defer k.post(machine.StoreWaiting{Run: run, Result: true, Locked: true})
 		}
-	}()
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(flushWait):
-	}
-	k.post(machine.StoreWaiting{Run: run, Result: true, Locked: true, Err: errors.New("the file server is slow or unreachable")})
-	defer k.post(machine.StoreWaiting{Run: run, Result: true, Locked: true})
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 const maxWarnings = 8
 
 func (m *Machine) warn(local int, w runner.Warning) {
-	if !m.runs(w.Attempt) || m.run.warnings >= maxWarnings {
+	if !m.runs(w.Attempt) || m.run.warnings >= maxWarnings && !(w.Class == runner.ClassFlushFailed && m.run.storing) {
 		return
 	}
 	m.run.warnings++
