@@ -45,7 +45,7 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 		return err
 	}
 	var proxy *guard.Proxy
-	if path := config["guard_socket"]; path != "" {
+	if path := strings.TrimPrefix(config["guard_socket"], "unix://"); path != "" {
 		if proxy, err = guard.Listen(path, nomad.ConfigFromNamespacedMap(config)); err != nil {
 			return fmt.Errorf("guard_socket: %w", err)
 		}
@@ -109,5 +109,6 @@ func (p *apmPlugin) checkGuard(pool client.PoolStatus) error {
 		return nil
 	}
 	return fmt.Errorf("refusing to shrink pool %q from %d to %d nodes, which could discard partial output and logs: "+
-		"set guard_socket, and use it as each target's nomad_address", pool.Name, nodes, pool.Wanted)
+		"no target uses the guard. In the Autoscaler's agent configuration, set guard_socket to a PATH in the apm block, "+
+		"and nomad_address to unix://PATH in each target block", pool.Name, nodes, pool.Wanted)
 }

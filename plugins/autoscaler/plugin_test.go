@@ -81,7 +81,7 @@ func TestShrinkingNeedsTheGuard(t *testing.T) {
 	wantError(t, configured(t, map[string]string{"address": url}), "on-demand", "set guard_socket")
 
 	nomad := serve(t, respond(http.StatusOK, "[]")).URL
-	p := configured(t, map[string]string{"address": url, "guard_socket": socket, "nomad_address": nomad})
+	p := configured(t, map[string]string{"address": url, "guard_socket": "unix://" + socket, "nomad_address": nomad})
 	defer p.guard.Load().Close()
 	wantError(t, p, "on-demand", "nomad_address")
 	target, err := api.NewClient(&api.Config{Address: "unix://" + socket})
