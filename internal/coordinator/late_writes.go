@@ -50,7 +50,8 @@ func (v View) lateWriterConditions() (out []gang.Condition) {
 		c := gang.Condition{
 			Where:   v.core.nodes.Name(l.Node()),
 			Problem: fmt.Sprintf("it may hold unflushed writes of tenant %s, which can overwrite newer data on shared storage", l.LateWriter()),
-			Remedy:  "reboot it before it reaches the file server again; if the machine is gone, purge it from Nomad, and run `gangd release -force` for its held gangs",
+			Remedy: "if another gang or attempt has used the same files since, reboot it before it reaches the file server again; " +
+				"otherwise reconnect it, or purge it from Nomad if the machine is gone",
 		}
 		if !seen[c] {
 			out, seen[c] = append(out, c), true
