@@ -27,10 +27,15 @@ func shots(name string) string {
 }
 
 func TestAPersonHasVideosMade(t *testing.T) {
-	s := newStandIn(t, 200*time.Millisecond)
+	s := newStandIn(t, 10*time.Millisecond)
+	s.set(func() { s.pauses = true }) // a slow browser could otherwise miss the steps, or cancel too late
+	resume := chromedp.Func(func(context.Context, *chromedp.Target) error {
+		s.set(func() { s.takes[0].resumed = true })
+		return nil
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := uitest.Tour(ctx, s.URL, "", shots("tour")); err != nil {
+	if err := uitest.Tour(ctx, s.URL, "", shots("tour"), resume); err != nil {
 		t.Fatal(err)
 	}
 }

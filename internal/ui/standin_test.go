@@ -32,6 +32,7 @@ type standIn struct {
 	takes                       []*take // oldest first
 	keys                        map[string]*take
 	sent                        []string           // Idempotency-Key of each attempt to create
+	pauses                      bool               // videos stop halfway until they are resumed
 	away                        bool               // connections break off
 	token                       string             // wanted, unless empty
 	refuse                      map[string]refusal // by method and path
@@ -51,11 +52,12 @@ type object = map[string]any
 
 // take is a video: one that lives in beats, or stays as it was given.
 type take struct {
-	id     string
-	made   time.Time
-	fields object
-	fixed  bool
-	ended  string // by cancelling
+	id      string
+	made    time.Time
+	fields  object
+	fixed   bool
+	ended   string // by cancelling
+	resumed bool   // exempt from standIn.pauses
 }
 
 const steps = 12
@@ -90,7 +92,11 @@ func (v *take) at(now time.Time, beat time.Duration) object {
 
 // object is a video as it is now, with links to what is kept of it. The caller holds the lock.
 func (s *standIn) object(v *take) object {
-	out := v.at(time.Now(), s.beat)
+	now := time.Now()
+	if halfway := v.made.Add((3 + steps/2) * s.beat); s.pauses && !v.resumed && now.After(halfway) {
+		now = halfway
+	}
+	out := v.at(now, s.beat)
 	if out["stage"] == "succeeded" && out["expires_at"] == nil {
 		content := fmt.Sprintf("/v1/videos/%s/content?signature=%d&variant=", v.id, s.signature)
 		out["links"] = object{"video": content + "video", "thumbnail": content + "thumbnail"}

@@ -17,7 +17,8 @@ import (
 // video made, sees its steps, plays it, has another one made and cancels it. It takes as long as
 // the videos do; ctx bounds it. The token is for a server that asks for one, and empty for others.
 // Screenshots go to the folder shots, or nowhere where that is empty.
-func Tour(ctx context.Context, baseURL, token, shots string) error {
+// afterSteps runs once the page has shown progress, so that a simulated video can wait for that.
+func Tour(ctx context.Context, baseURL, token, shots string, afterSteps ...Action) error {
 	tab, closed := Browser(ctx)
 	defer closed()
 	faults, err := Watch(tab)
@@ -34,6 +35,7 @@ func Tour(ctx context.Context, baseURL, token, shots string) error {
 		{"read the estimate", chromedp.Steps(Write(wanted), Until(`document.getElementById("estimate").textContent !== ""`), Shot(shots, "1-estimate"))},
 		{"submit", chromedp.Steps(Submit(), Until(Card(wanted)+` !== undefined`), Shot(shots, "2-submitted"))},
 		{"see steps", chromedp.Steps(Until(Card(wanted)+`.querySelector(".steps:not([hidden])")?.ariaValueNow > 0`), Shot(shots, "3-steps"))},
+		{"let the video finish", chromedp.Steps(afterSteps...)},
 		{"play the video", chromedp.Steps(Play(wanted), Shot(shots, "4-playing"))},
 		{"cancel another", chromedp.Steps(Write(unwanted), Submit(), Press(unwanted, "cancel"), Until(Card(unwanted)+`.dataset.stage === "cancelled"`), Shot(shots, "5-cancelled"))},
 		{"look at it in the dark", chromedp.Steps(On(Night), Shot(shots, "6-dark"))},
