@@ -13,6 +13,6 @@ var version = "dev"
 func main() {
 	plugins.Serve(func(log hclog.Logger) any {
 		hclog.SetDefault(log)
-		return new(apmPlugin)
+		return &apmPlugin{agentArgs: parentArgs()}
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/nomad-autoscaler/plugins/base"
 	"github.com/hashicorp/nomad-autoscaler/sdk"
 	"github.com/hashicorp/nomad-autoscaler/sdk/helper/nomad"
+	"github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/plugins/autoscaler/guard"
@@ -28,8 +29,17 @@ var recoverable = strings.NewReplacer("connection refused", "connection was refu
 // wrong count removes nodes.
 type apmPlugin struct {
 	agents atomic.Pointer[agents]
-	guard  atomic.Pointer[guard.Proxy]
-	served sync.Map // the last count, by pool name
+	guard  atomic.Pointer[guardState]
+	sizes  sync.Map // an upper bound on each pool's count at the cloud, by name
+	// agentArgs is the Autoscaler's command line.
+	agentArgs []string
+}
+
+type guardState struct {
+	nomad *api.Client
+	proxy *guard.Proxy
+	// bypassed says why a target may not use the proxy.
+	bypassed error
 }
 
 var _ apm.APM = (*apmPlugin)(nil)
@@ -44,14 +54,18 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 	if err != nil {
 		return err
 	}
-	var proxy *guard.Proxy
+	g := &guardState{bypassed: errors.New("set guard_socket to a PATH in the apm block, and nomad_address to unix://PATH in each target block")}
+	if g.nomad, err = api.NewClient(nomad.ConfigFromNamespacedMap(config)); err != nil {
+		return err
+	}
 	if path := strings.TrimPrefix(config["guard_socket"], "unix://"); path != "" {
-		if proxy, err = guard.Listen(path, nomad.ConfigFromNamespacedMap(config)); err != nil {
+		if g.proxy, err = guard.Listen(path, nomad.ConfigFromNamespacedMap(config)); err != nil {
 			return fmt.Errorf("guard_socket: %w", err)
 		}
+		g.bypassed = checkTargets(p.agentArgs, path)
 	}
-	if old := p.guard.Swap(proxy); old != nil {
-		_ = old.Close() // nothing is buffered
+	if old := p.guard.Swap(g); old != nil && old.proxy != nil {
+		_ = old.proxy.Close() // nothing is buffered
 	}
 	if old := p.agents.Swap(a); old != nil {
 		old.http.CloseIdleConnections()
@@ -98,17 +112,20 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 	return 0, fmt.Errorf("unknown pool %q: the query must be one of %s", name, strings.Join(names, ", "))
 }
 
-// checkGuard refuses to shrink a pool unless a target uses the guard. A policy queries its target before its check.
+// checkGuard withholds a lower count while a target could remove a node with uploads.
 func (p *apmPlugin) checkGuard(pool client.PoolStatus) error {
 	nodes := pool.Ready + pool.Pending + pool.Draining + pool.Unavailable // an upper bound, which includes new orders
-	if served, ok := p.served.Load(pool.Name); ok {
-		nodes = max(pool.Ready, min(nodes, served.(int)))
+	if size, ok := p.sizes.Load(pool.Name); ok {
+		nodes = max(pool.Ready+pool.Draining, min(nodes, size.(int)))
 	}
-	if proxy := p.guard.Load(); pool.Wanted >= nodes || proxy != nil && proxy.Used() {
-		p.served.Store(pool.Name, pool.Wanted)
+	p.sizes.Store(pool.Name, max(nodes, pool.Wanted)) // a target may fail to shrink it
+	g := p.guard.Load()
+	if pool.Wanted >= nodes || g.bypassed == nil {
 		return nil
 	}
-	return fmt.Errorf("refusing to shrink pool %q from %d to %d nodes, which could discard partial output and logs: "+
-		"no target uses the guard. In the Autoscaler's agent configuration, set guard_socket to a PATH in the apm block, "+
-		"and nomad_address to unix://PATH in each target block", pool.Name, nodes, pool.Wanted)
+	if err := guard.PrepareShrink(g.nomad, pool); err != nil {
+		return fmt.Errorf("pool %q cannot shrink from %d to %d nodes yet: %w. Only scale-in without the guard waits for this: %w",
+			pool.Name, nodes, pool.Wanted, err, g.bypassed)
+	}
+	return nil
 }

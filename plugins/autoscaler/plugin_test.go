@@ -2,6 +2,7 @@ package main
 
 import (
 	"crypto/tls"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -12,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/hashicorp/nomad-autoscaler/sdk"
-	"github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
@@ -76,23 +76,32 @@ func TestQueryServesTheWantedCount(t *testing.T) {
 	wantError(t, p, "spot", `pool "spot"`)
 }
 
-func TestShrinkingNeedsTheGuard(t *testing.T) {
-	url, socket := serve(t, respond(http.StatusOK, twoPools)).URL, filepath.Join(t.TempDir(), "run", "s")
-	wantError(t, configured(t, map[string]string{"address": url}), "on-demand", "set guard_socket")
+func TestOnlyGuardedTargetsShrinkAtOnce(t *testing.T) {
+	url, dir := serve(t, respond(http.StatusOK, twoPools)).URL, t.TempDir()
+	config := map[string]string{"address": url, "nomad_address": serve(t, http.NotFound).URL}
+	p := configured(t, config)
+	wantError(t, p, "on-demand", "set guard_socket")
 
-	nomad := serve(t, respond(http.StatusOK, "[]")).URL
-	p := configured(t, map[string]string{"address": url, "guard_socket": "unix://" + socket, "nomad_address": nomad})
-	defer p.guard.Load().Close()
-	wantError(t, p, "on-demand", "nomad_address")
-	target, err := api.NewClient(&api.Config{Address: "unix://" + socket})
-	must(t, err)
-	_, _, err = target.Nodes().List(nil)
-	must(t, err)
+	config["guard_socket"] = "unix://" + filepath.Join(dir, "run", "s")
+	must(t, p.SetConfig(config))
+	defer func() { p.guard.Load().proxy.Close() }()
+	wantError(t, p, "on-demand", "cannot verify")
+
+	addTarget := func(name, address string) {
+		path := filepath.Join(dir, name+".hcl")
+		must(t, os.WriteFile(path, fmt.Appendf(nil, "target %q {\ndriver = \"aws-asg\"\nconfig = { nomad_address = %q }\n}\n", name, address), 0o600))
+		p.agentArgs = append(p.agentArgs, "-config", path)
+		must(t, p.SetConfig(config))
+	}
+	addTarget("east", config["guard_socket"])
 	wantCount(t, p, "on-demand", 0)
+	addTarget("west", config["nomad_address"])
+	wantError(t, p, "on-demand", `target "west"`)
 }
 
 func TestGrowingNeedsNoGuard(t *testing.T) {
-	p := new(apmPlugin)
+	url := serve(t, http.NotFound).URL
+	p := configured(t, map[string]string{"address": url, "nomad_address": url})
 	must(t, p.checkGuard(client.PoolStatus{Ready: 4, Wanted: 4}))
 	must(t, p.checkGuard(client.PoolStatus{Ready: 3, Unavailable: 1, Pending: 5, Wanted: 8}))
 	if p.checkGuard(client.PoolStatus{Ready: 2, Draining: 1, Pending: 5, Wanted: 7}) == nil {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/nomad/api"
@@ -67,7 +68,7 @@ func keepsNode(a *api.Allocation, draining bool) bool {
 }
 
 func mayBeLane(a *api.Allocation) bool {
-	return a.Job != nil && a.Job.Type != nil && *a.Job.Type != api.JobTypeSystem
+	return a.Job != nil && a.Job.Type != nil && *a.Job.Type != api.JobTypeSystem && !strings.HasPrefix(a.JobID, taskconfig.ProtectJobPrefix)
 }
 
 // checkRemovable requires a current report from the node that it has nothing to upload.

@@ -15,7 +15,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/nomad/api"
@@ -27,7 +26,6 @@ const headerTimeout = 10 * time.Second
 type Proxy struct {
 	server   http.Server
 	listener net.Listener
-	used     atomic.Bool
 }
 
 // Listen replaces any socket at path. Its directory must be private, because requests get Nomad's client certificate.
@@ -53,16 +51,10 @@ func Listen(path string, nomad *api.Config) (*Proxy, error) {
 	listener.SetUnlinkOnClose(false) // after a reload, the path is its successor's
 	p := &Proxy{listener: listener}
 	p.server.ReadHeaderTimeout = headerTimeout
-	p.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		p.used.Store(true)
-		handler.ServeHTTP(w, r)
-	})
+	p.server.Handler = handler
 	go func() { _ = p.server.Serve(listener) }() // until Close
 	return p, nil
 }
-
-// Used reports whether any request has arrived.
-func (p *Proxy) Used() bool { return p.used.Load() }
 
 // Close accepts no more requests, but lets those in progress finish.
 func (p *Proxy) Close() error {

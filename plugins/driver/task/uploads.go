@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
@@ -57,7 +58,7 @@ func (d *Driver) startUploadHold(config plugin.TaskConfig, at time.Time) (plugin
 	g := &uploadHold{driver: d, status: plugin.TaskStatus{ID: config.ID, Name: config.Name, State: plugin.TaskRunning, StartedAt: at}}
 	g.running, g.end = context.WithCancel(context.Background())
 	if _, known := d.holds.LoadOrStore(config.ID, g); !known {
-		go g.awaitUploads()
+		go g.run(strings.HasPrefix(config.Env["NOMAD_JOB_ID"], taskconfig.ProtectJobPrefix))
 	}
 	state, err := json.Marshal(driverState{UploadHold: true, StartedAt: at})
 	return plugin.Started{Version: stateVersion, State: state}, err
@@ -74,8 +75,12 @@ func (g *uploadHold) Wait(ctx context.Context) (plugin.ExitResult, error) {
 
 func (g *uploadHold) Stop(context.Context) { g.end() }
 
-func (g *uploadHold) awaitUploads() {
+func (g *uploadHold) run(protection bool) {
 	defer g.end()
+	if protection {
+		_ = retry.Sleep(g.running, time.Until(g.status.StartedAt.Add(taskconfig.ProtectFor))) // or until Stop
+		return
+	}
 	for hasUploads(g.driver.node().StateDir) {
 		if retry.Sleep(g.running, uploadPoll) != nil {
 			return

@@ -1,0 +1,107 @@
+package guard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+)
+
+const (
+	// selectionDelay exceeds the time from a query to the selection of nodes. An action waits up to two minutes for its turn.
+	selectionDelay = 150 * time.Second
+	prepareTimeout = 30 * time.Second
+)
+
+// PrepareShrink stands in for the proxy. It fails unless every node that a target could select within selectionDelay
+// is empty, ineligible and without uploads. gangd's leader gives the other nodes an allocation for that time.
+func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
+	ctx, cancel := context.WithTimeout(context.Background(), prepareTimeout)
+	defer cancel()
+	query := new(api.QueryOptions).WithContext(ctx)
+	nodes, err := unprotectedNodes(nomad, pool, query)
+	if err != nil {
+		return err
+	}
+	var eligible []*api.NodeListStub
+	surplus := min(pool.Draining, pool.Ready+pool.Pending+pool.Draining+pool.Unavailable-pool.Wanted)
+	for _, n := range nodes {
+		switch {
+		case n.Status != api.NodeStatusReady:
+		case n.SchedulingEligibility == api.NodeSchedulingEligible:
+			eligible = append(eligible, n)
+		case n.LastDrain != nil && n.LastDrain.Meta["drained_by"] == "nomad-autoscaler":
+			surplus--
+		}
+	}
+	if len(eligible) > max(surplus, 0) {
+		return fmt.Errorf("waiting for gangd to start job %s on all nodes that stay", taskconfig.ProtectJobPrefix+pool.Name)
+	}
+	for _, n := range nodes {
+		if err := checkUnprotected(nomad, n, query); err != nil {
+			return fmt.Errorf("node %s: %w", n.Name, err)
+		}
+	}
+	for _, n := range eligible {
+		drain := &api.DrainOptions{DrainSpec: &api.DrainSpec{IgnoreSystemJobs: true}, Meta: map[string]string{"drained_by": "nomad-autoscaler"}}
+		drainHandler{nomad: nomad}.restoreLater(n.ID, new(api.QueryOptions), removalWait, restoreAttempts)
+		if _, err := nomad.Nodes().UpdateDrainOpts(n.ID, drain, new(api.WriteOptions).WithContext(ctx)); err != nil {
+			return fmt.Errorf("drain node %s: %w", n.Name, err)
+		}
+		if err := checkUnprotected(nomad, n, query); err != nil { // it could take work until now
+			return fmt.Errorf("node %s: %w", n.Name, err)
+		}
+	}
+	return nil
+}
+
+func unprotectedNodes(nomad *api.Client, pool client.PoolStatus, query *api.QueryOptions) ([]*api.NodeListStub, error) {
+	nodes, _, err := nomad.Nodes().List(query)
+	if err != nil {
+		return nil, err
+	}
+	nodes = slices.DeleteFunc(nodes, func(n *api.NodeListStub) bool { return n.NodeClass != pool.NodeClass })
+	if len(nodes) < pool.Ready+pool.Draining {
+		return nil, fmt.Errorf("only %d of its nodes are registered at %s, which is normal just after a removal", len(nodes), nomad.Address())
+	}
+	ofJob := &api.QueryOptions{Namespace: api.AllNamespacesNamespace, Filter: fmt.Sprintf("JobID == %q", taskconfig.ProtectJobPrefix+pool.Name)}
+	allocations, _, err := nomad.Allocations().List(ofJob.WithContext(query.Context()))
+	protected := make(map[string]bool)
+	for _, a := range allocations {
+		left := taskconfig.ProtectFor - time.Since(time.Unix(0, a.CreateTime))
+		if left > selectionDelay && a.DesiredStatus == api.AllocDesiredStatusRun && a.ClientStatus == api.AllocClientStatusRunning {
+			protected[a.NodeID] = true
+		}
+	}
+	return slices.DeleteFunc(nodes, func(n *api.NodeListStub) bool {
+		return protected[n.ID] && !n.Drain || pool.Spot && n.Status == api.NodeStatusDown // reclaimed
+	}), err
+}
+
+func checkUnprotected(nomad *api.Client, n *api.NodeListStub, query *api.QueryOptions) error {
+	allocations, _, err := nomad.Nodes().Allocations(n.ID, query)
+	if err != nil {
+		return err
+	}
+	if n.Status == api.NodeStatusDown {
+		node, _, err := nomad.Nodes().Info(n.ID, query)
+		lost := func(a *api.Allocation) bool { return mayBeLane(a) && a.ClientStatus == api.AllocClientStatusLost }
+		if err == nil && (node.Attributes[taskconfig.UploadingAttribute] == "true" || slices.ContainsFunc(allocations, lost)) {
+			return errors.New("it is down, and may return with files to upload; purge it if it is gone")
+		}
+		return err
+	}
+	if n.Status != api.NodeStatusReady {
+		return fmt.Errorf("it is %s", n.Status)
+	}
+	if slices.ContainsFunc(allocations, func(a *api.Allocation) bool { return keepsNode(a, true) }) {
+		return errors.New("it has allocations, which may end at any time")
+	}
+	return allocationsHandler{nomad}.checkRemovable(query.Context(), n.ID, allocations, query)
+}

@@ -1,0 +1,61 @@
+package guard
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+func TestPrepareShrink(t *testing.T) {
+	idle := node{laneEnds: -time.Hour}
+	for name, c := range map[string]struct {
+		released  node
+		protected time.Duration // the age of the other node's protection
+		refusal   string
+	}{
+		"safe":                {idle, time.Second, ""},
+		"expiring protection": {idle, 2 * time.Minute, "gangd-protect.p"},
+		"busy":                {node{laneEnds: time.Hour}, time.Second, "has allocations"},
+		"uploading":           {node{laneEnds: -time.Hour, uploadEnds: time.Hour}, time.Second, "partial output"},
+		"lost":                {node{down: true, reconnected: true}, time.Second, "is down"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c.released.start = time.Now()
+			drained := ""
+			nomad, err := api.NewClient(configOf(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("X-Nomad-Index", "1")
+				w.Header().Set("X-Nomad-LastContact", "0")
+				if strings.HasSuffix(r.URL.Path, "/drain") {
+					drained += r.URL.Path
+				}
+				switch r.URL.Path {
+				case "/v1/nodes":
+					_ = json.NewEncoder(w).Encode([]api.NodeListStub{
+						{ID: "n", Status: map[bool]string{false: "ready", true: "down"}[c.released.down], SchedulingEligibility: "eligible"},
+						{ID: "stays", Status: "ready", SchedulingEligibility: "eligible"}, {ID: "elsewhere", NodeClass: "other"},
+					})
+				case "/v1/allocations":
+					_ = json.NewEncoder(w).Encode([]api.AllocationListStub{
+						{NodeID: "stays", DesiredStatus: "run", ClientStatus: "running", CreateTime: time.Now().Add(-c.protected).UnixNano()},
+					})
+				default:
+					c.released.ServeHTTP(w, r)
+				}
+			})))
+			if err == nil {
+				err = PrepareShrink(nomad, client.PoolStatus{Name: "p", Ready: 1, Draining: 1, Wanted: 1})
+			}
+			if c.refusal == "" && (err != nil || drained != "/v1/node/n/drain") || c.refusal != "" && (drained != "" || !strings.Contains(fmt.Sprint(err), c.refusal)) {
+				t.Errorf("%s: got %v, and drained %q", name, err, drained)
+			}
+		})
+	}
+}
