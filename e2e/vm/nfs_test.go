@@ -85,10 +85,10 @@ exec sleep 4321`, attributes)
 const printServerCopy = `echo "the server has $(cat /srv/export/late)"`
 
 // startMappedWriter returns a gang that dirties a page of a file on NFS once /run/write exists, and then evaluates last.
-func (m machine) startMappedWriter(last string) string {
+func (m machine) startMappedWriter(template, last string) string {
 	m.run("install -m 666 /dev/null /mnt/shared/late; rm -f /run/write")
 	// The mapping has no descriptor, whose close would flush it.
-	id := m.submitScript("late", "on-nfs", `[ $GANGD_ATTEMPT = 1 ] || { `+printServerCopy+`; exit; }
+	id := m.submitScript("late", template, `[ $GANGD_ATTEMPT = 1 ] || { `+printServerCopy+`; exit; }
 printf ... >/mnt/shared/late
 exec python3 -uc '
 import ctypes, os, time
@@ -108,12 +108,14 @@ ctypes.memmove(page, b"old", 3)
 // writeBackAtEnd checks that later gangs see all writes of one that succeeded, or was cancelled without its file server.
 func writeBackAtEnd(m machine) {
 	m.registerOnNFS()
-	id := m.startMappedWriter("os._exit(0)")
-	m.run("touch /run/write")
-	m.awaitState(id, client.Succeeded)
-	m.wantText("the file on the server", m.run("cat /srv/export/late"), "old")
+	for _, template := range []string{"on-nfs", "jobspec"} { // the second declares no shared storage
+		id := m.startMappedWriter(template, "os._exit(0)")
+		m.run("touch /run/write")
+		m.awaitState(id, client.Succeeded)
+		m.wantText("the file on the server", m.run("cat /srv/export/late"), "old")
+	}
 
-	id = m.startMappedWriter("time.sleep(4321)")
+	id := m.startMappedWriter("jobspec", "time.sleep(4321)")
 	next := m.submitScript("next", "on-nfs", printServerCopy, `after_any = ["`+id+`"]`)
 	m.Cleanup(func() { m.run("systemctl start nfs-server") })
 	m.run("systemctl stop nfs-server; touch /run/write; sleep 2")
@@ -133,7 +135,7 @@ func writeBackAtEnd(m machine) {
 func lateWriteBack(m machine) {
 	const linkRule = "pref 1 ipproto tcp dport 4751 unreachable"
 	m.registerOnNFS()
-	id := m.startMappedWriter("time.sleep(4321)")
+	id := m.startMappedWriter("on-nfs", "time.sleep(4321)")
 
 	m.Cleanup(func() { m.run("systemctl start nfs-server; ip rule del " + linkRule + " || true") })
 	m.run("systemctl stop nfs-server; touch /run/write; ip rule add pref 2 lookup local && ip rule del pref 0 || true; ip rule add " + linkRule)
@@ -149,5 +151,5 @@ func lateWriteBack(m machine) {
 
 	m.run("systemctl start nfs-server")
 	m.awaitLog(id, "the server has old")
-	m.awaitState(id, client.Succeeded)
+	m.wantText("the warning", m.awaitState(id, client.Succeeded).OutputWarning, "without a verified flush")
 }

@@ -18,7 +18,7 @@ const terminationMargin = time.Minute
 // A node that has lost that server sends its dirty pages when it reconnects, even those of frozen or killed processes.
 func (st *stopper) needsFence(l *lanes.Lane) bool {
 	g := st.gangs.OfRun(l.Run())
-	if g == nil || !l.WritesVolume() || l.Order() == lanes.OrderNone || l.State() == gang.LaneClosed || l.Abandoned() || !l.WritesRemotely(g.Spec()) {
+	if g == nil || l.Order() == lanes.OrderNone || l.State() == gang.LaneClosed || l.Abandoned() || !l.WritesRemotely(g.Spec()) {
 		return false
 	}
 	// A keeper flushes before it reports success, and a video's state is in the blob store.
@@ -76,10 +76,20 @@ func (st *stopper) fence(g *gangs.Gang, match func(gang.UnfencedLane) bool) {
 	}
 }
 
+const discardedWritesWarning = "an attempt ended without a verified flush: what it wrote to shared storage without fsync may be missing"
+
+// fenceUnverified is for lanes that have no writes left, although a reboot or a write error may have discarded some.
+func (st *stopper) fenceUnverified(g *gangs.Gang, match func(gang.UnfencedLane) bool) {
+	if slices.ContainsFunc(g.Unfenced(), match) {
+		st.gangs.WarnOfOutput(g, discardedWritesWarning)
+		st.fence(g, match)
+	}
+}
+
 // fenceTerminated ends the waits for spot machines that are gone by now.
 func (st *stopper) fenceTerminated() {
 	for _, g := range st.queue.AwaitingFence() {
-		st.fence(g, func(u gang.UnfencedLane) bool { return u.GoneAt != 0 && u.GoneAt <= gang.Millis(st.step.Now()) })
+		st.fenceUnverified(g, func(u gang.UnfencedLane) bool { return u.GoneAt != 0 && u.GoneAt <= gang.Millis(st.step.Now()) })
 	}
 }
 
@@ -88,7 +98,7 @@ func (st *stopper) fenceTerminated() {
 func (st *stopper) confirmFences(uuids []string, live []gang.LaneID) {
 	onHost := func(uuid string) bool { return slices.Contains(uuids, uuid) }
 	for _, g := range st.queue.AwaitingFence() {
-		st.fence(g, func(u gang.UnfencedLane) bool {
+		st.fenceUnverified(g, func(u gang.UnfencedLane) bool {
 			return slices.ContainsFunc(u.UUIDs, onHost) && !slices.Contains(live, u.Lane)
 		})
 		for _, u := range g.Unfenced() {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -30,10 +31,10 @@ func (w *world) wantUnfenced(id gang.ID, after string) {
 	}
 }
 
-func (w *world) wantRestart(id gang.ID, warned bool) {
+func (w *world) wantRestart(id gang.ID, want string) {
 	w.t.Helper()
 	w.until(2, "the next attempt", func() bool { return w.state(id) == gang.Running && w.core.gangs.Get(id).Attempt() == 2 })
-	if warning := w.core.View().Gang(id).OutputWarning; (warning != "") != warned || w.reportsCondition("has flushed") {
+	if warning := w.core.View().Gang(id).OutputWarning; warning != want || w.reportsCondition("has flushed") {
 		w.t.Errorf("the warning is %q, or doctor still reports the hold", warning)
 	}
 }
@@ -49,7 +50,7 @@ func TestFencing_WaitsForEveryLostNode(t *testing.T) {
 		w.wantUnfenced(id, "the end of the lane, without a flush")
 		w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
 	}
-	w.wantRestart(id, false)
+	w.wantRestart(id, discardedWritesWarning)
 }
 
 func TestFencing_OnlyAForcedReleaseOverridesIt(t *testing.T) {
@@ -59,7 +60,7 @@ func TestFencing_OnlyAForcedReleaseOverridesIt(t *testing.T) {
 	w.tell(msg.HoldRequest{ID: id})
 	w.wantUnfenced(id, "an ordinary release")
 	w.tell(msg.HoldRequest{ID: id, Force: true})
-	w.wantRestart(id, true)
+	w.wantRestart(id, lateWritesWarning)
 }
 
 func (w *world) wantHeldFor(earlier gang.ID, ids ...gang.ID) {
@@ -101,7 +102,9 @@ func TestFencing_ACancelledGangHoldsItsSuccessors(t *testing.T) {
 				}
 				foreign := simSpec(8, 8)
 				foreign.Tenant = "other"
-				w.running(2, foreign)
+				if other, _ := w.running(2, foreign); w.core.View().Gang(other).OutputWarning != gangs.ForeignWritesWarning {
+					t.Error("another tenant's gang has no warning")
+				}
 
 				if forced {
 					w.tell(msg.HoldRequest{ID: id, Force: true})
@@ -111,7 +114,7 @@ func TestFencing_ACancelledGangHoldsItsSuccessors(t *testing.T) {
 				for _, next := range successors {
 					w.until(2, "a successor starts", func() bool { return w.core.gangs.Get(next).Attempt() == 1 })
 				}
-				if warning := w.core.View().Gang(id).OutputWarning; (warning != "") != forced || w.core.queue.AwaitingFence() != nil {
+				if warning := w.core.View().Gang(id).OutputWarning; mentions(warning, "can overwrite") != forced || w.core.queue.AwaitingFence() != nil {
 					t.Errorf("the warning is %q, or it is still tracked", warning)
 				}
 			})
@@ -173,7 +176,7 @@ func TestFencing_ATierCanOptOut(t *testing.T) {
 	w.setTiers(func(tier *scheduler.Tier) { tier.RestartUnfenced = true })
 	id, keepers := w.running(2, simSpec(8, 8))
 	w.disconnect(keepers...)
-	w.wantRestart(id, true)
+	w.wantRestart(id, lateWritesWarning)
 }
 
 func TestFencing_AKeeperReportsWhetherItHasFlushed(t *testing.T) {
@@ -188,7 +191,7 @@ func TestFencing_AKeeperReportsWhetherItHasFlushed(t *testing.T) {
 			w.wantUnfenced(id, "the lane's end")
 			w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
 		}
-		w.wantRestart(id, false)
+		w.wantRestart(id, map[bool]string{true: discardedWritesWarning}[unflushed])
 	}
 }
 
@@ -223,7 +226,7 @@ func TestFencing_ASpotMachineCanOutliveItsNotice(t *testing.T) {
 	if attempt := w.core.gangs.Get(id).Attempt(); attempt != 1 {
 		t.Errorf("attempt %d began while the machine still reported", attempt)
 	}
-	w.wantRestart(id, false)
+	w.wantRestart(id, discardedWritesWarning)
 }
 
 func TestFencing_AFailureWaitsToo(t *testing.T) {
@@ -251,8 +254,52 @@ func TestFencing_AFailureWaitsToo(t *testing.T) {
 			w.tell(msg.DriverUp{UUIDs: keepers[1].node.uuids, LiveLanes: []gang.LaneID{}})
 		}
 		w.await(id, outcome)
-		if s := w.core.View().Gang(id); s.Attempt != 1 || (s.OutputWarning != "") != (c.forced || c.cancelled) || s.Times.Ended < waitedUntil {
+		if s := w.core.View().Gang(id); s.Attempt != 1 || (s.OutputWarning != discardedWritesWarning) != (c.forced || c.cancelled) || s.Times.Ended < waitedUntil {
 			t.Errorf("%+v: attempt %d, warning %q, times %+v", c, s.Attempt, s.OutputWarning, s.Times)
+		}
+	}
+}
+
+func TestFencing_CoversTheHostsOwnMounts(t *testing.T) {
+	w := autonomousWorld(t, 16) // over 30% of silent nodes would suggest an outage
+	w.onNFS = true
+	id, keepers := w.running(2, simSpec(32, 8))
+	w.disconnect(keepers...)
+	w.await(id, gang.Queued)
+	w.restart(2)
+	for _, k := range keepers {
+		w.wantUnfenced(id, "the loss")
+		w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+	}
+	w.wantRestart(id, discardedWritesWarning)
+}
+
+func TestFencing_AQuickRebootWarns(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.writesVolume, w.onNFS = true, true
+	id, keepers := w.running(2, simSpec(8, 8))
+	w.disconnect(keepers...)
+	w.tell(msg.DriverUp{UUIDs: keepers[0].node.uuids, LiveLanes: []gang.LaneID{}})
+	if warning := w.core.View().Gang(id).OutputWarning; warning != discardedWritesWarning {
+		t.Errorf("the warning is %q", warning)
+	}
+}
+
+func TestFencing_OnlyAnUnflushedCancelWarnsOtherTenants(t *testing.T) {
+	for _, unflushed := range []bool{false, true} {
+		w := autonomousWorld(t, 2)
+		w.writesVolume, w.onNFS = true, true
+		id, keepers := w.running(2, simSpec(8, 8))
+		k := keepers[0]
+		k.hung = true
+		w.tell(w.cancelRequest(id))
+		foreign := simSpec(8, 8)
+		foreign.Tenant = "other"
+		other, _ := w.running(2, foreign)
+		w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Unflushed: unflushed})
+		w.await(id, gang.Cancelled)
+		if warning := w.core.View().Gang(other).OutputWarning; (warning != "") != unflushed {
+			t.Errorf("unflushed %t: the warning is %q", unflushed, warning)
 		}
 	}
 }

@@ -16,7 +16,7 @@ const lateWritesWarning = "an attempt of this tenant was given up before its nod
 // file server too, only a reboot keeps the kernel from sending its dirty pages later.
 func (st *stopper) warnOfLateWrites(l *lanes.Lane) {
 	g := st.gangs.OfRun(l.Run())
-	if g == nil || !g.Unfinished(l) || !l.WritesVolume() || l.Order() == lanes.OrderNone {
+	if g == nil || !g.Unfinished(l) || !l.SharesFiles(g.Spec()) || l.Order() == lanes.OrderNone {
 		return
 	}
 	st.step.Note("a lost lane may have unflushed writes to shared storage; reboot its node to discard them",
@@ -26,7 +26,7 @@ func (st *stopper) warnOfLateWrites(l *lanes.Lane) {
 	}
 	if !st.lanes.HasLateWriter(g.Tenant()) { // otherwise its running writers have the warning already
 		for _, writer := range st.lanes.All() {
-			if of := st.gangs.OfRun(writer.Run()); writer.WritesVolume() && of != nil && of != g && of.Tenant() == g.Tenant() && !of.State().Terminal() {
+			if of := st.gangs.OfRun(writer.Run()); of != nil && writer.SharesFiles(of.Spec()) && of != g && of.Tenant() == g.Tenant() && !of.State().Terminal() {
 				st.gangs.WarnOfOutput(of, lateWritesWarning)
 			}
 		}
@@ -36,8 +36,11 @@ func (st *stopper) warnOfLateWrites(l *lanes.Lane) {
 
 // warnOfLateWriters warns a starting writer, which may use the same files as any earlier gang of its tenant.
 func (ln *launcher) warnOfLateWriters(g *gangs.Gang) {
-	if slices.ContainsFunc(g.Lanes(), (*lanes.Lane).WritesVolume) && ln.lanes.HasLateWriter(g.Tenant()) {
+	if slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.SharesFiles(g.Spec()) }) && ln.lanes.HasLateWriter(g.Tenant()) {
 		ln.gangs.WarnOfOutput(g, lateWritesWarning)
+	}
+	if slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.WritesRemotely(g.Spec()) }) && ln.queue.HasForeignPredecessor(g) {
+		ln.gangs.WarnOfOutput(g, gangs.ForeignWritesWarning)
 	}
 }
 

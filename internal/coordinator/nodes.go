@@ -114,6 +114,9 @@ func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 			continue // Nomad may know a better reason, such as a drain; the list is repeated
 		}
 		if l.Allocation() != "" && !l.Connected() && !slices.Contains(live, l.ID()) {
+			if c.stopper.needsFence(l) {
+				c.gangs.WarnOfOutput(c.gangs.OfRun(l.Run()), discardedWritesWarning)
+			}
 			c.lanes.Retire(l)
 			c.pools.LaneInterrupted(l)
 			c.stopper.lost(l, "its processes are gone from the node")

@@ -264,6 +264,8 @@ type Lane struct {
 	// volumes, and among all writable mounts.
 	LocalVolumes bool `json:"local_volumes,omitempty"`
 	LocalHost    bool `json:"local_host,omitempty"`
+	// HostMounts is true if a gang without an image can write to a network file system without declaring it.
+	HostMounts bool `json:"host_mounts,omitempty"`
 	// LateWriter is the tenant of a gang on shared storage that was given up before the node confirmed its end.
 	LateWriter string `json:"late_writer,omitempty"`
 	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -38,6 +39,20 @@ func (q *Queue) UnfencedPredecessor(g *Gang) *Gang {
 	return q.predecessors[g.rec.Tenant][0].Gang
 }
 
+// ForeignWritesWarning replaces a hold across tenants, with which one dead node would stop the cluster.
+const ForeignWritesWarning = "it started before a cancelled gang of another tenant was flushed: " +
+	"if both use the same files on shared storage, that gang's writes can overwrite newer data"
+
+// HasForeignPredecessor reports whether g starts for the first time after another tenant's gang has ended unfenced.
+func (q *Queue) HasForeignPredecessor(g *Gang) bool {
+	for tenant := range q.predecessors {
+		if tenant != g.rec.Tenant && q.heldSince(tenant) == 0 {
+			return g.rec.RunMillis == 0 && policy.Governs(g.spec)
+		}
+	}
+	return false
+}
+
 // SuccessorWait says why gangs wait whose UnfencedPredecessor is g.
 func (g *Gang) SuccessorWait() string {
 	name, u := "gang "+string(g.rec.ID), g.rec.Unfenced[0]
@@ -62,6 +77,11 @@ func (q *Queue) heldSince(tenant string) int64 {
 func (q *Queue) trackPredecessor(g *Gang) {
 	tenant := g.rec.Tenant
 	before := q.heldSince(tenant)
+	for _, p := range q.predecessors[tenant] {
+		if p.Gang == g && p.since != 0 && g.EndedUnfenced() {
+			q.warnOtherTenants(p)
+		}
+	}
 	all := slices.DeleteFunc(q.predecessors[tenant], func(p predecessor) bool { return p.Gang == g })
 	if g.EndedUnfenced() {
 		all = append(all, predecessor{g, 0})
@@ -83,6 +103,18 @@ func (q *Queue) reportHolds(changed func(*Gang) bool) {
 			// Unknown: the decisions that are being applied start it.
 			q.engine.ReportIfKnown(scheduler.Hold{ID: g.rec.ID, Held: q.demand.Held(g)}, "hold or release a successor")
 			q.step.Notify(g.rec.ID)
+		}
+	}
+}
+
+// warnOtherTenants warns the gangs that were submitted and started between a cancel and its unfenced end.
+func (q *Queue) warnOtherTenants(p predecessor) {
+	for _, g := range q.gangs.All() {
+		if g.rec.Tenant == p.rec.Tenant || g.rec.Accepted < p.since || g.Attempt() == 0 || !policy.Governs(g.spec) {
+			continue
+		}
+		if len(g.lanes) == 0 || slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return l.WritesRemotely(g.spec) }) {
+			q.gangs.WarnOfOutput(g, ForeignWritesWarning)
 		}
 	}
 }

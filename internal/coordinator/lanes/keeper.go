@@ -80,9 +80,9 @@ func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
 		r := p.edit(l)
 		r.Autonomous, r.WritesVolume = autonomous, in.WritesVolume
 	}
-	if in.LocalVolumes != l.rec.LocalVolumes || in.LocalHost != l.rec.LocalHost {
+	if in.LocalVolumes != l.rec.LocalVolumes || in.LocalHost != l.rec.LocalHost || in.HostMounts != l.rec.HostMounts {
 		r := p.edit(l)
-		r.LocalVolumes, r.LocalHost = in.LocalVolumes, in.LocalHost
+		r.LocalVolumes, r.LocalHost, r.HostMounts = in.LocalVolumes, in.LocalHost, in.HostMounts
 	}
 }
 

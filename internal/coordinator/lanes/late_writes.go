@@ -22,7 +22,11 @@ func (x *Index) HasLateWriter(tenant string) bool {
 	return slices.ContainsFunc(x.sorted, func(l *Lane) bool { return l.LateWriter() == tenant })
 }
 
-// WritesRemotely reports whether the template's volumes or a gang's own binds may be on a file server.
+// WritesRemotely reports whether a gang may write to a file server: through the template's volumes, its own binds or the host's mounts.
 func (l *Lane) WritesRemotely(spec *gang.Spec) bool {
-	return !l.rec.LocalHost && (!l.rec.LocalVolumes || len(spec.Overrides.SharedPaths()) > 0)
+	declared := l.rec.WritesVolume && !l.rec.LocalHost && (!l.rec.LocalVolumes || len(spec.Overrides.SharedPaths()) > 0)
+	return declared || l.rec.HostMounts && spec.Video == "" && (spec.Overrides == nil || spec.Overrides.Image == "")
 }
+
+// SharesFiles is like WritesRemotely, but includes volumes on local disks, which the host may export.
+func (l *Lane) SharesFiles(spec *gang.Spec) bool { return l.rec.WritesVolume || l.WritesRemotely(spec) }

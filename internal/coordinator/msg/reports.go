@@ -92,9 +92,9 @@ type (
 
 		Capabilities gang.Capabilities
 		WritesVolume bool
-		// LocalVolumes and LocalHost are as in gang.Lane.
-		LocalVolumes, LocalHost bool
-		Ports                   map[string]uint32
+		// LocalVolumes, LocalHost and HostMounts are as in gang.Lane.
+		LocalVolumes, LocalHost, HostMounts bool
+		Ports                               map[string]uint32
 		// Submission is the StartRun.Submission of Run. Older keepers omit it.
 		Submission string
 		// StopTimeout is its template's stop_timeout, or 0.

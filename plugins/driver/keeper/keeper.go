@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sync/singleflight"
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
@@ -56,20 +57,22 @@ var bootID = sync.OnceValue(link.BootID)
 
 // keeper runs a machine in the world.
 type keeper struct {
-	dir     lane.Dir
-	cfg     lane.Config
-	log     hclog.Logger
-	self    lane.Keeper
-	ports   map[string]uint32
-	remote  remoteWrites
-	output  *output
-	journal *journal
-	queue   *link.Queue
-	relay   *relay
-	gate    writeGate
-	orders  chan *linkpb.KeeperOrder
-	events  chan machine.Event
-	signals chan os.Signal
+	dir    lane.Dir
+	cfg    lane.Config
+	log    hclog.Logger
+	self   lane.Keeper
+	ports  map[string]uint32
+	remote remoteWrites
+	// hostFlushes keeps a dead file server from blocking one thread per run.
+	hostFlushes singleflight.Group
+	output      *output
+	journal     *journal
+	queue       *link.Queue
+	relay       *relay
+	gate        writeGate
+	orders      chan *linkpb.KeeperOrder
+	events      chan machine.Event
+	signals     chan os.Signal
 	// unlinked is closed when there is no stream to gangd any more, nor will be.
 	unlinked chan struct{}
 	ended    chan struct{} // closed when exit is set
@@ -219,7 +222,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 			if l := order.GetLeader(); l != nil {
 				k.relay.heard(l)
 			}
-			k.remote.observe(order.GetRun())
+			k.observeRun(order.GetRun())
 			e = machine.Ordered{Order: order}
 		case s := <-k.signals:
 			e = machine.Stopped{Reason: fmt.Sprintf("the keeper received %s", unix.SignalName(s.(syscall.Signal))), Grace: k.cfg.KillGrace, Signal: syscall.SIGTERM}
@@ -337,7 +340,8 @@ func (k *keeper) publish() {
 	hello.GpuUuids, hello.BootId = k.cfg.UUIDs(), bootID()
 	hello.KeeperPid, hello.Address = int32(k.self.PID), k.cfg.Node.AdvertiseAddress
 	hello.Ports, hello.LocalVolumes, hello.LocalHost = k.ports, k.remote.localVolumes, k.remote.localHost
-	if hello.WritesVolume {
+	hello.HostMounts = k.remote.hostMounts
+	if hello.WritesVolume || k.remote.undeclared {
 		k.markUnflushed()
 	}
 	late := k.machine.Replay()

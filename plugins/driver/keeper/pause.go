@@ -27,7 +27,7 @@ func (k *keeper) pause(a machine.Pause) {
 	k.output.gangLog.note("paused: " + a.Why)
 	var overrides gang.Overrides
 	_ = json.Unmarshal(a.Run.GetOverrides(), &overrides) // empty if the gang has none
-	k.checkpoints.Pause(flush(slices.Concat(k.cfg.SharedPaths(), overrides.SharedPaths()), k.hooks.Latest().Task().User))
+	k.checkpoints.Pause(k.flushPaths(slices.Concat(k.cfg.SharedPaths(), overrides.SharedPaths())))
 	pids, _ := k.self.Group.PIDs() // without a cgroup, all were stopped
 	for _, ref := range k.freezer.stopped {
 		pids = append(pids, ref.PID)
@@ -47,12 +47,12 @@ func (k *keeper) resume(a machine.Resume) {
 	k.checkpoints.Resume()
 }
 
-// flush writes back the file systems of paths. The kernel would otherwise do so up to 30 s later,
+// flushPaths writes back the file systems of paths. The kernel would otherwise do so up to 30 s later,
 // over the data of a successor.
-func flush(paths []string, user *process.Credential) <-chan struct{} {
+func (k *keeper) flushPaths(paths []string) <-chan struct{} {
 	var flushing sync.WaitGroup
 	for _, path := range paths {
-		flushing.Go(func() { _ = writeBack(path, user) }) // the program gets any write error itself
+		flushing.Go(func() { _ = k.writeBack(path) }) // the run's last flush reports write errors
 	}
 	done := make(chan struct{})
 	go func() {

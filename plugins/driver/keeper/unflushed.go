@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -24,8 +23,14 @@ const flushWait = 2 * time.Second
 
 // remoteWrites tracks whether the driver must flush after the lane's end, before the leader restarts its gang.
 type remoteWrites struct {
-	// localVolumes and localHost are as in linkpb.Admit.
-	localVolumes, localHost bool
+	// localVolumes, localHost and hostMounts are as in linkpb.Admit.
+	localVolumes, localHost, hostMounts bool
+	// undeclared is true once a gang could write to the host's mounts.
+	undeclared bool
+	// lastError is the node's LastFlushError from before the latest run.
+	lastError time.Time
+	// run is that run.
+	run *linkpb.Run
 	// writer is true once the lane may have written to a file server, and marked once the driver can know that.
 	writer, marked bool
 	// binds are the writable bind mounts of its gangs.
@@ -34,7 +39,7 @@ type remoteWrites struct {
 
 func newRemoteWrites(c lane.Config) remoteWrites {
 	host := process.OnLocalDisks("/")
-	return remoteWrites{localHost: host, localVolumes: host || process.OnLocalDisks(c.SharedPaths()...)}
+	return remoteWrites{localHost: host, localVolumes: host || process.OnLocalDisks(c.SharedPaths()...), hostMounts: !host && c.Container == nil && hasHostMounts(c)}
 }
 
 // markUnflushed is called as soon as the lane is a writer, in case the keeper is killed.
@@ -42,19 +47,30 @@ func (k *keeper) markUnflushed() {
 	if k.remote.localHost || k.remote.marked {
 		return
 	}
-	err := lane.MarkUnflushed(filepath.Dir(string(k.dir)), k.cfg.Lane)
+	err := lane.MarkUnflushed(k.stateDir(), k.cfg.Lane)
 	if err != nil && !k.remote.writer {
 		k.log.Warn("failed to record that the lane may leave unflushed writes; retrying", "error", err)
 	}
 	k.remote.writer, k.remote.marked = true, err == nil
 }
 
-func (r *remoteWrites) observe(run *linkpb.Run) {
+// observeRun records where a run may write, before it starts.
+func (k *keeper) observeRun(run *linkpb.Run) {
+	r := &k.remote
+	if run == nil || r.localHost || r.run != nil && machine.AttemptOf(r.run) == machine.AttemptOf(run) {
+		return
+	}
 	var overrides gang.Overrides
-	if run.GetWritesVolume() && json.Unmarshal(run.GetOverrides(), &overrides) == nil {
-		r.binds = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.binds, overrides.SharedPaths()))))
+	_ = json.Unmarshal(run.GetOverrides(), &overrides) // empty if the gang has none
+	r.binds = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.binds, overrides.SharedPaths()))))
+	r.run, r.lastError = run, lane.LastFlushError(k.stateDir())
+	if r.hostMounts && !run.GetVideo() && overrides.Image == "" {
+		r.undeclared = true
+		k.markUnflushed()
 	}
 }
+
+func (k *keeper) stateDir() string { return filepath.Dir(string(k.dir)) }
 
 // flushRemote reports whether the file servers have all writes of the lane's ended processes. Otherwise the driver takes over.
 func (k *keeper) flushRemote(r remoteWrites) bool {
@@ -62,11 +78,11 @@ func (k *keeper) flushRemote(r remoteWrites) bool {
 		return true
 	}
 	done := make(chan error, 1)
-	go func() { done <- k.writeBackAll(r) }()
+	go func() { done <- k.writeBackAll(r, true) }()
 	select {
 	case err := <-done:
 		if err == nil {
-			_ = lane.ClearUnflushed(filepath.Dir(string(k.dir)), k.cfg.Lane) // otherwise the driver flushes again
+			_ = lane.ClearUnflushed(k.stateDir(), k.cfg.Lane) // otherwise the driver flushes again
 			return true
 		}
 		k.log.Warn("failed to flush shared storage", "error", err)
@@ -75,7 +91,7 @@ func (k *keeper) flushRemote(r remoteWrites) bool {
 	if !r.marked {
 		unix.Sync() // the driver would not
 	}
-	return !r.marked
+	return false
 }
 
 // flushFinished waits until the file servers have all writes of a successful run, which the leader does not fence.
@@ -84,7 +100,7 @@ func (k *keeper) flushFinished(ctx context.Context, run *linkpb.Run, r remoteWri
 		return nil
 	}
 	done := make(chan error, 1)
-	go func() { done <- k.writeBackAll(r) }()
+	go func() { done <- k.writeBackAll(r, false) }()
 	slow := time.After(flushWait)
 	for {
 		select {
@@ -102,41 +118,4 @@ func (k *keeper) flushFinished(ctx context.Context, run *linkpb.Run, r remoteWri
 			defer k.post(machine.StoreWaiting{Run: run, Result: true, Locked: true})
 		}
 	}
-}
-
-func (k *keeper) writeBackAll(r remoteWrites) (errs error) {
-	for _, path := range slices.Concat(k.cfg.SharedPaths(), r.binds) {
-		if !process.OnLocalDisks(path) {
-			errs = errors.Join(errs, writeBack(path, k.hooks.Latest().Task().User))
-		}
-	}
-	return errs
-}
-
-// writeBack flushes the file system of a path, and the network file systems below it.
-func writeBack(path string, user *process.Credential) error {
-	all := func() error {
-		resolved, err := filepath.EvalSymlinks(path)
-		if err != nil {
-			return err
-		}
-		below, err := process.RemoteMountsBelow(resolved)
-		for _, point := range slices.Compact(append([]string{resolved}, below...)) {
-			err = errors.Join(err, syncFileSystem(point))
-		}
-		return err
-	}
-	err := all()
-	if errors.Is(err, os.ErrPermission) { // as with root_squash
-		return user.Do(all)
-	}
-	return err
-}
-
-func syncFileSystem(path string) error {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(unix.Syncfs(int(f.Fd())), f.Close())
 }

@@ -2566,7 +2566,9 @@ type Admit struct {
 	// Whether the template's writable volumes are all on local disks.
 	LocalVolumes bool `protobuf:"varint,360,opt,name=local_volumes,json=localVolumes,proto3" json:"local_volumes,omitempty"`
 	// Whether all writable mounts are, and so any bind mount of a gang.
-	LocalHost     bool `protobuf:"varint,361,opt,name=local_host,json=localHost,proto3" json:"local_host,omitempty"`
+	LocalHost bool `protobuf:"varint,361,opt,name=local_host,json=localHost,proto3" json:"local_host,omitempty"`
+	// Whether a gang without an image can write to a network file system of the host without declaring it.
+	HostMounts    bool `protobuf:"varint,362,opt,name=host_mounts,json=hostMounts,proto3" json:"host_mounts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2744,6 +2746,13 @@ func (x *Admit) GetLocalVolumes() bool {
 func (x *Admit) GetLocalHost() bool {
 	if x != nil {
 		return x.LocalHost
+	}
+	return false
+}
+
+func (x *Admit) GetHostMounts() bool {
+	if x != nil {
+		return x.HostMounts
 	}
 	return false
 }
@@ -7377,7 +7386,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06Paused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12*\n" +
-	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\x89\x06\n" +
+	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\xab\x06\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -7407,7 +7416,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x13stop_timeout_millis\x18\xde\x02 \x01(\rR\x11stopTimeoutMillis\x12$\n" +
 	"\rlocal_volumes\x18\xe8\x02 \x01(\bR\flocalVolumes\x12\x1e\n" +
 	"\n" +
-	"local_host\x18\xe9\x02 \x01(\bR\tlocalHost\x1a8\n" +
+	"local_host\x18\xe9\x02 \x01(\bR\tlocalHost\x12 \n" +
+	"\vhost_mounts\x18\xea\x02 \x01(\bR\n" +
+	"hostMounts\x1a8\n" +
 	"\n" +
 	"PortsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
