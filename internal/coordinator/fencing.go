@@ -126,5 +126,5 @@ func (v View) fencingConditions() (out []gang.Condition) {
 			out = append(out, gang.Condition{Where: "gang " + string(g.ID()), Problem: g.FenceProblem(u), Remedy: u.Remedy(g.ID())})
 		}
 	}
-	return out
+	return slices.Compact(out) // members can share a node
 }

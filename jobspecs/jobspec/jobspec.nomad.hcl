@@ -1,7 +1,7 @@
 # The template that runs ordinary Nomad jobs as gangs. Registering it is the operator's opt-in:
 # tenants can then run any program, each as its own Unix user. See docs/operate/templates.md.
 # The override "volumes" also lets a container bind-mount any host path that its tenant's user can open.
-# Unlike a writable host volume, such a mount does not make the gang stop when it loses the leader.
+# Like a writable host volume, a writable bind mount makes the gang pause when it loses the leader.
 #
 #   nomad job run jobspecs/jobspec/jobspec.nomad.hcl
 
