@@ -12,4 +12,6 @@ const (
 	ProtectFor       = 4 * time.Minute
 	// UploadingAttribute is true on a node with partial output or logs left to upload. Its prefix keeps it out of the computed class.
 	UploadingAttribute = "unique.driver.gang.uploading"
+	// GoneAtAttribute is when a spot machine will have been terminated, in Unix seconds, or 0.
+	GoneAtAttribute = "unique.driver.gang.gone_at"
 )

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -34,7 +35,9 @@ type node struct {
 	start time.Time
 	// The lane ends, and then its uploads do.
 	laneEnds, uploadEnds          time.Duration
+	goneAt                        time.Duration
 	down, driverDead, reconnected bool
+	unknown                       bool // as Nomad marks the lanes of a node that is down
 }
 
 func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -51,12 +54,17 @@ func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if now >= n.laneEnds {
 			a.ClientStatus, a.ModifyTime = "complete", n.start.Add(n.laneEnds).UnixNano()
 		}
+		if n.unknown {
+			a.ClientStatus = "unknown"
+		}
 		if n.reconnected {
 			a.ClientStatus = "lost"
 		}
 		reply = []api.Allocation{a}
 	case r.URL.Path == "/v1/client/stats" && n.down:
 		w.WriteHeader(http.StatusNotFound)
+	case r.URL.Path == "/v1/node/n" && n.goneAt != 0:
+		reply = api.Node{Attributes: map[string]string{taskconfig.GoneAtAttribute: strconv.FormatInt(n.start.Add(n.goneAt).Unix(), 10)}}
 	case r.URL.Path == "/v1/node/n" && now > n.laneEnds+10*time.Second && now < n.uploadEnds:
 		reply = api.Node{Attributes: map[string]string{taskconfig.UploadingAttribute: "true"}, Drivers: drivers}
 	case r.URL.Path == "/v1/node/n":

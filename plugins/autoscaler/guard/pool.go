@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/hashicorp/nomad/api"
@@ -22,6 +23,9 @@ const (
 // PrepareShrink stands in for the proxy. It fails unless every node that a target could select within selectionDelay
 // is empty, ineligible and without uploads. gangd's leader gives the other nodes an allocation for that time.
 func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
+	if pool.Pending > pool.Overdue || pool.Pending > 0 && pool.Ready+pool.Draining > 0 {
+		return errors.New("waiting for ordered nodes, which would join without protection")
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), prepareTimeout)
 	defer cancel()
 	query := new(api.QueryOptions).WithContext(ctx)
@@ -29,10 +33,12 @@ func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
 	if err != nil {
 		return err
 	}
-	var eligible []*api.NodeListStub
+	var eligible, down []*api.NodeListStub
 	surplus := min(pool.Draining, pool.Ready+pool.Pending+pool.Draining+pool.Unavailable-pool.Wanted)
 	for _, n := range nodes {
 		switch {
+		case n.Status == api.NodeStatusDown && n.SchedulingEligibility == api.NodeSchedulingEligible:
+			down = append(down, n) // it must take no work if it returns
 		case n.Status != api.NodeStatusReady:
 		case n.SchedulingEligibility == api.NodeSchedulingEligible:
 			eligible = append(eligible, n)
@@ -48,7 +54,7 @@ func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
 			return fmt.Errorf("node %s: %w", n.Name, err)
 		}
 	}
-	for _, n := range eligible {
+	for _, n := range slices.Concat(down, eligible) {
 		drain := &api.DrainOptions{DrainSpec: &api.DrainSpec{IgnoreSystemJobs: true}, Meta: map[string]string{"drained_by": "nomad-autoscaler"}}
 		drainHandler{nomad: nomad}.restoreLater(n.ID, new(api.QueryOptions), removalWait, restoreAttempts)
 		if _, err := nomad.Nodes().UpdateDrainOpts(n.ID, drain, new(api.WriteOptions).WithContext(ctx)); err != nil {
@@ -80,8 +86,18 @@ func unprotectedNodes(nomad *api.Client, pool client.PoolStatus, query *api.Quer
 		}
 	}
 	return slices.DeleteFunc(nodes, func(n *api.NodeListStub) bool {
-		return protected[n.ID] && !n.Drain || pool.Spot && n.Status == api.NodeStatusDown // reclaimed
+		return protected[n.ID] && !n.Drain || pool.Spot && n.Status == api.NodeStatusDown && terminated(nomad, n.ID, query)
 	}), err
+}
+
+// terminated reports whether a node that is down had a spot notice whose deadline has passed. Without one, it may only be cut off.
+func terminated(nomad *api.Client, id string, query *api.QueryOptions) bool {
+	node, _, err := nomad.Nodes().Info(id, query)
+	if err != nil {
+		return false
+	}
+	at, _ := strconv.ParseInt(node.Attributes[taskconfig.GoneAtAttribute], 10, 64)
+	return at > 0 && time.Now().Unix() > at
 }
 
 func checkUnprotected(nomad *api.Client, n *api.NodeListStub, query *api.QueryOptions) error {
@@ -91,7 +107,9 @@ func checkUnprotected(nomad *api.Client, n *api.NodeListStub, query *api.QueryOp
 	}
 	if n.Status == api.NodeStatusDown {
 		node, _, err := nomad.Nodes().Info(n.ID, query)
-		lost := func(a *api.Allocation) bool { return mayBeLane(a) && a.ClientStatus == api.AllocClientStatusLost }
+		lost := func(a *api.Allocation) bool {
+			return mayBeLane(a) && (a.ClientStatus == api.AllocClientStatusLost || !a.ClientTerminalStatus())
+		}
 		if err == nil && (node.Attributes[taskconfig.UploadingAttribute] == "true" || slices.ContainsFunc(allocations, lost)) {
 			return errors.New("it is down, and may return with files to upload; purge it if it is gone")
 		}

@@ -21,11 +21,15 @@ func TestPrepareShrink(t *testing.T) {
 		protected time.Duration // the age of the other node's protection
 		refusal   string
 	}{
-		"safe":                {idle, time.Second, ""},
-		"expiring protection": {idle, 2 * time.Minute, "gangd-protect.p"},
-		"busy":                {node{laneEnds: time.Hour}, time.Second, "has allocations"},
-		"uploading":           {node{laneEnds: -time.Hour, uploadEnds: time.Hour}, time.Second, "partial output"},
-		"lost":                {node{down: true, reconnected: true}, time.Second, "is down"},
+		"safe":                        {idle, time.Second, ""},
+		"expiring protection":         {idle, 2 * time.Minute, "gangd-protect.p"},
+		"busy":                        {node{laneEnds: time.Hour}, time.Second, "has allocations"},
+		"uploading":                   {node{laneEnds: -time.Hour, uploadEnds: time.Hour}, time.Second, "partial output"},
+		"lost":                        {node{down: true, reconnected: true}, time.Second, "is down"},
+		"down with a lane":            {node{down: true, unknown: true}, time.Second, "is down"},
+		"down and empty":              {node{down: true}, time.Second, ""},
+		"lost before its termination": {node{down: true, reconnected: true, goneAt: time.Minute}, time.Second, "is down"},
+		"terminated":                  {node{down: true, reconnected: true, goneAt: -time.Minute}, time.Second, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c.released.start = time.Now()
@@ -51,11 +55,20 @@ func TestPrepareShrink(t *testing.T) {
 				}
 			})))
 			if err == nil {
-				err = PrepareShrink(nomad, client.PoolStatus{Name: "p", Ready: 1, Draining: 1, Wanted: 1})
+				err = PrepareShrink(nomad, client.PoolStatus{Name: "p", Spot: true, Ready: 1, Draining: 1, Wanted: 1})
 			}
-			if c.refusal == "" && (err != nil || drained != "/v1/node/n/drain") || c.refusal != "" && (drained != "" || !strings.Contains(fmt.Sprint(err), c.refusal)) {
+			want := map[bool]string{true: "/v1/node/n/drain"}[c.released.goneAt == 0]
+			if c.refusal == "" && (err != nil || drained != want) || c.refusal != "" && (drained != "" || !strings.Contains(fmt.Sprint(err), c.refusal)) {
 				t.Errorf("%s: got %v, and drained %q", name, err, drained)
 			}
 		})
+	}
+}
+
+func TestPrepareShrink_WaitsForOrderedNodes(t *testing.T) {
+	for _, pool := range []client.PoolStatus{{Pending: 1}, {Pending: 1, Overdue: 1, Draining: 1}} {
+		if err := PrepareShrink(nil, pool); !strings.Contains(fmt.Sprint(err), "ordered nodes") {
+			t.Errorf("%+v: got %v", pool, err)
+		}
 	}
 }

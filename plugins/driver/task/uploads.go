@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,14 +20,17 @@ const uploadPoll = time.Second
 
 func hasUploads(stateDir string) bool { return spool.Pending(stateDir) || spool.Failing(stateDir) }
 
-// reportUploads keeps taskconfig.UploadingAttribute current until ctx ends. Unchanged fingerprints are not sent.
-// Each change makes Nomad evaluate all jobs of the node, so it stays true while lanes run.
+// reportUploads keeps taskconfig.UploadingAttribute and GoneAtAttribute current until ctx ends. Unchanged fingerprints are not sent.
+// Each change makes Nomad evaluate all jobs of the node, so the first stays true while lanes run.
 func (d *Driver) reportUploads(ctx context.Context, fingerprint plugin.Fingerprint, report func(plugin.Fingerprint)) error {
 	for uploading := false; ; {
 		state := d.node().StateDir
 		uploading = uploading && d.runsLanes() || hasUploads(state) || hasUnflushed(state) && !d.runsLanes()
 		fingerprint.Attributes = maps.Clone(fingerprint.Attributes)
 		fingerprint.Attributes[taskconfig.UploadingAttribute] = plugin.BoolAttribute(uploading)
+		if n := d.notices.Load(); n != nil {
+			fingerprint.Attributes[taskconfig.GoneAtAttribute] = plugin.StringAttribute(strconv.FormatInt(n.goneAt(time.Now()), 10))
+		}
 		report(fingerprint)
 		if err := retry.Sleep(ctx, uploadPoll); err != nil {
 			return err
