@@ -124,11 +124,15 @@ func writeBackAtEnd(m machine) {
 		m.awaitState(id, client.Cancelled)
 	})
 	m.awaitGang(next, "is held", func(g client.Gang) bool { return strings.Contains(g.Reason, "release -force "+id) })
+	foreign := m.submitScript("foreign", "jobspec", printServerCopy, "tenant = \"second\"\nreuse = \"never\"")
+	m.awaitGang(foreign, "is held", func(g client.Gang) bool { return strings.Contains(g.Reason, "another tenant's") })
 	m.wantText("the file on the server", m.run("cat /srv/export/late"), "...")
 	m.Log(m.run("gangd status " + id + "; gangd status " + next))
 	m.run("systemctl start nfs-server")
-	m.awaitLog(next, "the server has old")
-	m.awaitState(next, client.Succeeded)
+	for _, successor := range []string{next, foreign} {
+		m.awaitLog(successor, "the server has old")
+		m.awaitState(successor, client.Succeeded)
+	}
 }
 
 // lateWriteBack cuts the node off from the leader and the file server, with a write in its page cache. The leader returns first.

@@ -56,7 +56,7 @@ func (c *Client) Release(ctx context.Context, id string) (Gang, error) {
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/release", nil)
 }
 
-// ForceRelease also ends the wait for a lost node's unflushed writes. Power that node off first.
+// ForceRelease also ends the wait for a lost node's unflushed writes. Power that node off first. Tenants need private_storage.
 func (c *Client) ForceRelease(ctx context.Context, id string) (Gang, error) {
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/force-release", nil)
 }

@@ -70,11 +70,11 @@ func (c *Core) reconfigure(in msg.Reconfigure) {
 	c.pools.Reload(in.Capacity)
 	c.budgets.due = time.Time{}
 	defer c.budgets.enforce()
+	defer c.queue.ReviewSuccessors()
 	if reflect.DeepEqual(c.cfg.Rules, c.engine.Rules()) {
 		return
 	}
 	c.ledger.SetHalfLife(c.cfg.Rules.HalfLife)
 	c.engine.Report(scheduler.Reconfigure{Rules: c.cfg.Rules}, "reconfigure scheduler")
-	c.queue.ReviewSuccessors()
 	c.estimator.ReportLoads() // for models whose configured load is gone
 }

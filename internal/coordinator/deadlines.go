@@ -27,7 +27,7 @@ func (c *Core) tick() {
 	c.disks.Expire()
 	c.queue.ExpireAvoidance()
 	c.queue.EndBackoffs()
-	if c.step.Now().Sub(c.restoredAt) > terminationMargin { // a live machine has reported by then
+	if c.step.Now().Sub(c.restoredAt) > gang.TerminationMargin { // a live machine has reported by then
 		c.stopper.fenceTerminated()
 	}
 	c.checks.Run(c.launcher.startCheck, c.stopper.endQueued)

@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"slices"
-	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
@@ -11,14 +10,14 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// terminationMargin is how long a spot machine may outlive the deadline of its notice.
-const terminationMargin = time.Minute
-
 // needsFence reports whether a lane's writes to a file server could arrive after those of its gang's next attempt, or of a later gang.
 // A node that has lost that server sends its dirty pages when it reconnects, even those of frozen or killed processes.
 func (st *stopper) needsFence(l *lanes.Lane) bool {
 	g := st.gangs.OfRun(l.Run())
 	if g == nil || l.Order() == lanes.OrderNone || l.State() == gang.LaneClosed || l.Abandoned() || !l.WritesRemotely(g.Spec()) {
+		return false
+	}
+	if l.LateWriter() != "" && !l.Connected() { // already awaited or waived
 		return false
 	}
 	// A keeper flushes before it reports success, and a video's state is in the blob store.
@@ -67,7 +66,7 @@ func (st *stopper) goneAt(uuids []string) int64 {
 	if !st.nodes.Silent(uuids) {
 		at = step.Latest(at, st.step.Now())
 	}
-	return gang.Millis(at.Add(terminationMargin))
+	return gang.Millis(at.Add(gang.TerminationMargin))
 }
 
 func (st *stopper) fence(g *gangs.Gang, match func(gang.UnfencedLane) bool) {
@@ -110,16 +109,25 @@ func (st *stopper) confirmFences(uuids []string, live []gang.LaneID) {
 	}
 }
 
-// waiveFences ends the wait of a gang that is released by force.
+// waiveFences ends the wait of a gang that is released by force. Lanes that are stopping normally still have to flush.
 func (st *stopper) waiveFences(g *gangs.Gang) {
-	if st.queue.Fence(g, func(gang.UnfencedLane) bool { return true }) {
+	waived := func(u gang.UnfencedLane) bool {
+		return g.State().Terminal() || !g.BlocksSuccessors() || g.Unreachable(u)
+	}
+	for _, u := range g.Unfenced() {
+		if l := st.lanes.Get(u.Lane); l != nil && l.State() != gang.LaneClosed && waived(u) {
+			st.lanes.MayWriteLate(l, g.Tenant()) // so that its loss does not renew the hold
+			st.lanes.Retire(l)
+		}
+	}
+	if st.queue.Fence(g, waived) {
 		st.gangs.WarnOfOutput(g, lateWritesWarning)
 	}
 }
 
 func (v View) fencingConditions() (out []gang.Condition) {
 	for _, g := range v.core.queue.AwaitingFence() {
-		if g.State() != gang.Queued && !g.EndAwaitsFence() && !g.EndedUnfenced() {
+		if g.State() != gang.Queued && !g.EndAwaitsFence() && !g.BlocksSuccessors() {
 			continue
 		}
 		for _, u := range g.Unfenced() {

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -59,7 +58,7 @@ func TestFencing_OnlyAForcedReleaseOverridesIt(t *testing.T) {
 	w.wantUnfenced(id, "Nomad's garbage collection")
 	w.tell(msg.HoldRequest{ID: id})
 	w.wantUnfenced(id, "an ordinary release")
-	w.tell(msg.HoldRequest{ID: id, Force: true})
+	w.tell(msg.HoldRequest{ID: id, Force: true, By: gang.ByOperator})
 	w.wantRestart(id, lateWritesWarning)
 }
 
@@ -67,7 +66,7 @@ func (w *world) wantHeldFor(earlier gang.ID, ids ...gang.ID) {
 	w.t.Helper()
 	w.runFor(time.Minute)
 	for _, id := range ids {
-		if s := w.core.View().Gang(id); s.Attempt != 0 || !mentions(s.Reason, "release -force "+string(earlier)) || !w.reportsCondition("new gangs are held") {
+		if s := w.core.View().Gang(id); s.Attempt != 0 || !mentions(s.Reason, "release -force "+string(earlier)) || !w.reportsCondition("its files are held") {
 			w.t.Fatalf("%s is %s in attempt %d: %s", id, s.State, s.Attempt, s.Reason)
 		}
 	}
@@ -100,14 +99,9 @@ func TestFencing_ACancelledGangHoldsItsSuccessors(t *testing.T) {
 				if !w.core.gangs.Needed(w.core.gangs.Get(id)) {
 					t.Error("the gang could be archived")
 				}
-				foreign := simSpec(8, 8)
-				foreign.Tenant = "other"
-				if other, _ := w.running(2, foreign); w.core.View().Gang(other).OutputWarning != gangs.ForeignWritesWarning {
-					t.Error("another tenant's gang has no warning")
-				}
 
 				if forced {
-					w.tell(msg.HoldRequest{ID: id, Force: true})
+					w.tell(msg.HoldRequest{ID: id, Force: true, By: gang.ByOperator})
 				} else {
 					w.tell(msg.DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
 				}
@@ -168,6 +162,9 @@ func TestFencing_AReloadFreesSuccessors(t *testing.T) {
 	}
 	w.tell(reload)
 	w.await(next, gang.Running)
+	if warning := w.core.View().Gang(next).OutputWarning; !mentions(warning, "can overwrite") {
+		t.Errorf("the warning is %q", warning)
+	}
 }
 
 func TestFencing_ATierCanOptOut(t *testing.T) {
@@ -249,7 +246,7 @@ func TestFencing_AFailureWaitsToo(t *testing.T) {
 			outcome = gang.Cancelled
 			w.wantHeldFor(id, w.submitAll(simSpec(8, 8))...)
 		} else if c.forced {
-			w.tell(msg.HoldRequest{ID: id, Force: true})
+			w.tell(msg.HoldRequest{ID: id, Force: true, By: gang.ByOperator})
 		} else {
 			w.tell(msg.DriverUp{UUIDs: keepers[1].node.uuids, LiveLanes: []gang.LaneID{}})
 		}
@@ -282,24 +279,5 @@ func TestFencing_AQuickRebootWarns(t *testing.T) {
 	w.tell(msg.DriverUp{UUIDs: keepers[0].node.uuids, LiveLanes: []gang.LaneID{}})
 	if warning := w.core.View().Gang(id).OutputWarning; warning != discardedWritesWarning {
 		t.Errorf("the warning is %q", warning)
-	}
-}
-
-func TestFencing_OnlyAnUnflushedCancelWarnsOtherTenants(t *testing.T) {
-	for _, unflushed := range []bool{false, true} {
-		w := autonomousWorld(t, 2)
-		w.writesVolume, w.onNFS = true, true
-		id, keepers := w.running(2, simSpec(8, 8))
-		k := keepers[0]
-		k.hung = true
-		w.tell(w.cancelRequest(id))
-		foreign := simSpec(8, 8)
-		foreign.Tenant = "other"
-		other, _ := w.running(2, foreign)
-		w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Unflushed: unflushed})
-		w.await(id, gang.Cancelled)
-		if warning := w.core.View().Gang(other).OutputWarning; (warning != "") != unflushed {
-			t.Errorf("unflushed %t: the warning is %q", unflushed, warning)
-		}
 	}
 }

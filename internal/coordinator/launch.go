@@ -135,7 +135,7 @@ func allReached(g *gangs.Gang, stage lanes.Stage) bool {
 // startMembers is the start barrier. Once all lanes are ready it starts member 0, and once that has
 // reported its port, the others. An unacknowledged order is repeated when the keeper reconnects.
 func (ln *launcher) startMembers(g *gangs.Gang) {
-	if !allReached(g, lanes.Ready) || ln.endedInPart(g) || !ln.checkpointSettled(g) {
+	if !allReached(g, lanes.Ready) || ln.endedInPart(g) || ln.requeuedBehindPredecessor(g) || !ln.checkpointSettled(g) {
 		return
 	}
 	ln.gangs.MembersReady(g)

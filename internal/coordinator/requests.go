@@ -46,7 +46,11 @@ func (c *Core) submit(in msg.SubmitRequest) {
 
 // hold holds a queued gang, or releases one that is queued or pausing.
 func (c *Core) hold(in msg.HoldRequest) {
-	if g := c.gangs.Get(in.ID); in.Force && c.step.Deciding() && g != nil && g.EndedUnfenced() {
+	if g := c.gangs.Get(in.ID); in.Force && in.By != gang.ByOperator && g != nil && len(g.Unfenced()) > 0 && !c.cfg.Policy.Tenant(g.Tenant()).PrivateStorage {
+		c.step.Reply(in.Reply, fmt.Errorf("release gang %s: %w", in.ID, gang.ErrSharedStorage))
+		return
+	}
+	if g := c.gangs.Get(in.ID); in.Force && c.step.Deciding() && g != nil && g.BlocksSuccessors() {
 		c.stopper.waiveFences(g)
 		c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
 		return

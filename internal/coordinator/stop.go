@@ -228,7 +228,7 @@ func (st *stopper) settle(g *gangs.Gang) {
 		case st.health.Holds(g):
 		case g.Failures() <= g.Spec().InfraRetries:
 			st.requeue(g)
-		case !st.reclaims.MayRefund(g) && len(g.Unfenced()) == 0: // its end would hold the tenant's other gangs
+		case !st.reclaims.MayRefund(g) && len(g.Unfenced()) == 0: // its end would hold other gangs
 			st.end(g, gang.Failed, g.Why()+fmt.Sprintf("; retries exhausted after attempt %d (infra_retries = %d)", g.Attempt(), g.Spec().InfraRetries))
 		}
 	case gang.Preempting:

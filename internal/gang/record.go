@@ -124,7 +124,7 @@ type Record struct {
 	Order uint64 `json:"order,omitempty"`
 	// Held: its user does not want it to start.
 	Held bool `json:"held,omitempty"`
-	// Unfenced lists its lanes that could overwrite newer files. They hold its restart or, after its end, its tenant's new gangs.
+	// Unfenced lists its lanes that could overwrite newer files. They hold its restart or, after its end, new gangs.
 	Unfenced []UnfencedLane `json:"unfenced,omitempty"`
 	// OperatorHold is set with Held if only an operator may release the gang.
 	OperatorHold bool   `json:"operator_hold,omitempty"`
@@ -264,7 +264,7 @@ type Lane struct {
 	// volumes, and among all writable mounts.
 	LocalVolumes bool `json:"local_volumes,omitempty"`
 	LocalHost    bool `json:"local_host,omitempty"`
-	// HostMounts is true if a gang without an image can write to a network file system without declaring it.
+	// HostMounts is true if its gang can write to a network file system without declaring it.
 	HostMounts bool `json:"host_mounts,omitempty"`
 	// LateWriter is the tenant of a gang on shared storage that was given up before the node confirmed its end.
 	LateWriter string `json:"late_writer,omitempty"`

@@ -1,6 +1,12 @@
 package gang
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
+
+// ErrSharedStorage is wrapped when a tenant without private_storage tries to force a release.
+var ErrSharedStorage = errors.New("its unflushed writes could overwrite other tenants' files, so only an operator can force it")
 
 // UnfencedLane is a lane that was given up while its node may still have had writes for a file server in its page cache.
 type UnfencedLane struct {
@@ -19,5 +25,5 @@ func (u UnfencedLane) Problem(writer string) string {
 
 // Remedy says how to end the wait of gang id.
 func (u UnfencedLane) Remedy(id ID) string {
-	return fmt.Sprintf("reconnect the node to gangd and its file servers, reboot it, or run `gangd release -force %s` once it is powered off", id)
+	return fmt.Sprintf("reconnect the node to gangd and its file servers, reboot it, or have an operator run `gangd release -force %s` once it is powered off", id)
 }

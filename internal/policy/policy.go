@@ -54,6 +54,8 @@ type Tenant struct {
 	MaxConstraintSets int
 	// User runs its gangs of templates with run_as = "tenant". If it is empty, gangd assigns one.
 	User gang.UnixUser
+	// PrivateStorage is the operator's statement that no other tenant writes to the same files.
+	PrivateStorage bool
 }
 
 // Allowlist holds names, in which * matches any text. A nil list allows every name, and an empty one none.
@@ -70,6 +72,11 @@ func (r Rules) Tenant(name string) Tenant {
 		return t
 	}
 	return r.Defaults
+}
+
+// ShareStorage reports whether gangs of two tenants may write to the same files.
+func (r Rules) ShareStorage(a, b string) bool {
+	return a == b || !r.Tenant(a).PrivateStorage && !r.Tenant(b).PrivateStorage
 }
 
 // Governs reports whether a gang is subject to policy. Those that gangd submits itself, for videos,

@@ -18,8 +18,8 @@ func (g *Gang) EndAwaitsFence() bool {
 
 // FenceProblem says what waits for one of the gang's unfenced lanes.
 func (g *Gang) FenceProblem(u gang.UnfencedLane) string {
-	if g.EndedUnfenced() {
-		return "its tenant's new gangs are " + u.Problem("this gang")
+	if g.BlocksSuccessors() {
+		return "new gangs that may share its files are " + u.Problem("this gang")
 	}
 	return u.Problem("the last attempt")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/templates"
 	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -29,6 +30,7 @@ type Queue struct {
 	gangs     *Table
 	templates *templates.Registry
 	demand    Describer
+	policy    *policy.Rules
 
 	inEngine       int                      // the length of the engine's queue
 	delayed        map[gang.ID]*Gang        // backing off
@@ -39,9 +41,9 @@ type Queue struct {
 }
 
 // NewQueue returns an empty queue.
-func NewQueue(s *step.Step, engine *feed.Engine, table *Table, inUse *templates.Registry, demand Describer) *Queue {
+func NewQueue(s *step.Step, engine *feed.Engine, table *Table, inUse *templates.Registry, demand Describer, rules *policy.Rules) *Queue {
 	return &Queue{
-		step: s, engine: engine, gangs: table, templates: inUse, demand: demand, delayed: make(map[gang.ID]*Gang),
+		step: s, engine: engine, gangs: table, templates: inUse, demand: demand, policy: rules, delayed: make(map[gang.ID]*Gang),
 		avoiding: make(map[gang.ID]*Gang), unfenced: make(map[gang.ID]*Gang), predecessors: make(map[string][]predecessor),
 	}
 }

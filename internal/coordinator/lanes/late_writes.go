@@ -25,7 +25,7 @@ func (x *Index) HasLateWriter(tenant string) bool {
 // WritesRemotely reports whether a gang may write to a file server: through the template's volumes, its own binds or the host's mounts.
 func (l *Lane) WritesRemotely(spec *gang.Spec) bool {
 	declared := l.rec.WritesVolume && !l.rec.LocalHost && (!l.rec.LocalVolumes || len(spec.Overrides.SharedPaths()) > 0)
-	return declared || l.rec.HostMounts && spec.Video == "" && (spec.Overrides == nil || spec.Overrides.Image == "")
+	return declared || l.rec.HostMounts && spec.Video == ""
 }
 
 // SharesFiles is like WritesRemotely, but includes volumes on local disks, which the host may export.

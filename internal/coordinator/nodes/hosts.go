@@ -2,7 +2,6 @@ package nodes
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"time"
 
@@ -280,11 +279,9 @@ func (r *Registry) Plugin(id string) (version string, clockAhead time.Duration) 
 // Hibernation and a freeze keep it, and a reboot or redeployment can begin late.
 func (r *Registry) TerminatesAt(uuids []string) time.Time {
 	for _, u := range uuids {
-		if h := r.hosts[u]; h != nil && !temporaryNotice.MatchString(h.notice) {
+		if h := r.hosts[u]; h != nil && gang.IsTermination(h.notice) {
 			return h.goneAt
 		}
 	}
 	return time.Time{}
 }
-
-var temporaryNotice = regexp.MustCompile(`will hibernate|event (Freeze|Reboot|Redeploy)`)

@@ -13,6 +13,8 @@ type Registry struct {
 	byName map[string]*template
 	// faults has the last reason why Nomad did not start a lane, by template.
 	faults map[string]templateFault
+	// storageChanges is the result of TakeStorageChanges.
+	storageChanges []string
 }
 
 // New returns an empty registry.
@@ -21,11 +23,15 @@ func New(s *step.Step) *Registry {
 }
 
 type template struct {
+	name string
 	// version is the highest that submissions or Nomad's events have reported, in any order; 0 if unknown.
 	version uint64
 	gangs   int // unfinished gangs that use it
 	hold    templateHold
 	park    parkBudget
+	// storage is that of storageVersion, or zero until that version is read.
+	storage        msg.TemplateStorage
+	storageVersion uint64
 }
 
 // parkBudget is the park_memory of one version of a template. It is not part of a gang's
@@ -44,7 +50,7 @@ func (b *parkBudget) update(version uint64, bytes int64) {
 // Retain counts a gang that uses a template.
 func (r *Registry) Retain(name string) {
 	if r.byName[name] == nil {
-		r.byName[name] = new(template)
+		r.byName[name] = &template{name: name}
 	}
 	r.byName[name].gangs++
 }
@@ -70,6 +76,9 @@ func (r *Registry) Version(name string) uint64 {
 func (r *Registry) raiseVersion(k *template, version uint64) {
 	if version > k.version {
 		k.version = version
+		if version > k.storageVersion {
+			r.setStorage(k, version, msg.TemplateStorage{})
+		}
 		r.step.Lanes.WakeAll() // idle lanes of older versions close
 	}
 }
@@ -86,6 +95,7 @@ func (r *Registry) Read(name string, t msg.Template) {
 	if k := r.byName[name]; k != nil {
 		r.raiseVersion(k, t.Version)
 		k.park.update(t.Version, t.ParkBytes)
+		r.setStorage(k, t.Version, t.Storage())
 	}
 }
 

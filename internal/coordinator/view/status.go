@@ -99,7 +99,7 @@ func (v *Reader) explainHold(g *gangs.Gang, wait *gang.WaitReason) {
 	case !g.Held() && len(g.Unfenced()) > 0:
 		*wait = fenceWait(g)
 	case !g.Held() && earlier != nil:
-		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: earlier.SuccessorWait()}
+		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: earlier.SuccessorWait(g)}
 	case !g.Held() && g.IsCheck():
 		*wait = v.src.Checks.WaitReason(g)
 	case !g.Held() && v.src.Budgets.Exhausted(g) != "":

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/plugins/driver/keeper/hooks"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -20,7 +21,11 @@ import (
 const hostMountWait = time.Second
 
 // hasHostMounts reports whether there is a writable network file system besides the blob store and the weights cache.
+// A container sees only what Apptainer's settings bind.
 func hasHostMounts(c lane.Config) bool {
+	if c.Container != nil {
+		return !process.OnLocalDisks(hooks.ApptainerWritePaths(c)...)
+	}
 	points, automount, err := process.NetworkMounts()
 	general := func(point string) bool {
 		_, err := os.Lstat(filepath.Join(point, blob.IDKey))

@@ -39,7 +39,7 @@ type remoteWrites struct {
 
 func newRemoteWrites(c lane.Config) remoteWrites {
 	host := process.OnLocalDisks("/")
-	return remoteWrites{localHost: host, localVolumes: host || process.OnLocalDisks(c.SharedPaths()...), hostMounts: !host && c.Container == nil && hasHostMounts(c)}
+	return remoteWrites{localHost: host, localVolumes: host || process.OnLocalDisks(c.SharedPaths()...), hostMounts: !host && hasHostMounts(c)}
 }
 
 // markUnflushed is called as soon as the lane is a writer, in case the keeper is killed.
@@ -64,7 +64,7 @@ func (k *keeper) observeRun(run *linkpb.Run) {
 	_ = json.Unmarshal(run.GetOverrides(), &overrides) // empty if the gang has none
 	r.binds = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.binds, overrides.SharedPaths()))))
 	r.run, r.lastError = run, lane.LastFlushError(k.stateDir())
-	if r.hostMounts && !run.GetVideo() && overrides.Image == "" {
+	if r.hostMounts && !run.GetVideo() {
 		r.undeclared = true
 		k.markUnflushed()
 	}
