@@ -25,12 +25,13 @@ const pluginName = "gangd-autoscaler"
 // ten seconds and forgets the actions in progress (isUnrecoverableError in its policy manager).
 var recoverable = strings.NewReplacer("connection refused", "connection was refused", "EOF", "end of stream")
 
-// apmPlugin never caches or guesses a count: an error leaves a pool as it is, whereas a
+// apmPlugin never guesses a count: an error leaves a pool as it is, whereas a
 // wrong count removes nodes.
 type apmPlugin struct {
 	agents atomic.Pointer[agents]
 	guard  atomic.Pointer[guardState]
 	sizes  sync.Map // an upper bound on each pool's count at the cloud, by name
+	counts sync.Map // the last result for each pool, by name
 	// agentArgs is the Autoscaler's command line.
 	agentArgs []string
 }
@@ -102,7 +103,7 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 	var names []string
 	for _, pool := range pools {
 		if pool.Name == name {
-			return pool.Wanted, p.checkGuard(pool)
+			return p.safeCount(pool)
 		}
 		names = append(names, pool.Name)
 	}
@@ -112,20 +113,27 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 	return 0, fmt.Errorf("unknown pool %q: the query must be one of %s", name, strings.Join(names, ", "))
 }
 
-// checkGuard withholds a lower count while a target could remove a node with uploads.
-func (p *apmPlugin) checkGuard(pool client.PoolStatus) error {
+// safeCount withholds a lower count while a target could remove a node with uploads.
+func (p *apmPlugin) safeCount(pool client.PoolStatus) (int, error) {
 	nodes := pool.Ready + pool.Pending + pool.Draining + pool.Unavailable // an upper bound, which includes new orders
 	if size, ok := p.sizes.Load(pool.Name); ok {
 		nodes = max(pool.Ready+pool.Draining, min(nodes, size.(int)))
 	}
 	p.sizes.Store(pool.Name, max(nodes, pool.Wanted)) // a target may fail to shrink it
-	g := p.guard.Load()
-	if pool.Wanted >= nodes || g.bypassed == nil {
-		return nil
+	count := pool.Wanted
+	switch g := p.guard.Load(); {
+	case g.bypassed == nil:
+	case count < nodes:
+		if err := guard.PrepareShrink(g.nomad, pool); err != nil {
+			return 0, fmt.Errorf("pool %q cannot shrink from %d to %d nodes yet: %w. Only scale-in without the guard waits for this: %w",
+				pool.Name, nodes, count, err, g.bypassed)
+		}
+	default:
+		// During a scale-in, gangd takes a node that vanishes as removed. The cloud still counts it.
+		if last, ok := p.counts.Load(pool.Name); ok {
+			count = max(count, last.(int))
+		}
 	}
-	if err := guard.PrepareShrink(g.nomad, pool); err != nil {
-		return fmt.Errorf("pool %q cannot shrink from %d to %d nodes yet: %w. Only scale-in without the guard waits for this: %w",
-			pool.Name, nodes, pool.Wanted, err, g.bypassed)
-	}
-	return nil
+	p.counts.Store(pool.Name, count)
+	return count, nil
 }

@@ -102,13 +102,21 @@ func TestOnlyGuardedTargetsShrinkAtOnce(t *testing.T) {
 func TestGrowingNeedsNoGuard(t *testing.T) {
 	url := serve(t, http.NotFound).URL
 	p := configured(t, map[string]string{"address": url, "nomad_address": url})
-	must(t, p.checkGuard(client.PoolStatus{Ready: 4, Wanted: 4}))
-	must(t, p.checkGuard(client.PoolStatus{Ready: 3, Unavailable: 1, Pending: 5, Wanted: 8}))
-	if p.checkGuard(client.PoolStatus{Ready: 2, Draining: 1, Pending: 5, Wanted: 7}) == nil {
-		t.Error("the pool shrank while nodes were starting")
-	}
-	if p.checkGuard(client.PoolStatus{Ready: 10, Wanted: 9}) == nil {
-		t.Error("the pool shrank after it was enlarged by hand")
+	for _, c := range []struct {
+		name string
+		pool client.PoolStatus
+		want int // 0 for a refusal
+	}{
+		{"steady", client.PoolStatus{Ready: 4, Wanted: 4}, 4},
+		{"shrinking", client.PoolStatus{Ready: 2, Draining: 2, Wanted: 2}, 0},
+		{"two nodes vanish", client.PoolStatus{Ready: 2, Wanted: 2}, 4},
+		{"growing", client.PoolStatus{Ready: 3, Unavailable: 1, Pending: 5, Wanted: 8}, 8},
+		{"shrinking while nodes start", client.PoolStatus{Ready: 2, Draining: 1, Pending: 5, Wanted: 7}, 0},
+		{"enlarged by hand", client.PoolStatus{Ready: 10, Wanted: 9}, 0},
+	} {
+		if got, err := p.safeCount(c.pool); got != c.want || (err != nil) != (c.want == 0) {
+			t.Errorf("%s: got %d, %v", c.name, got, err)
+		}
 	}
 }
 

@@ -37,6 +37,7 @@ type node struct {
 	laneEnds, uploadEnds          time.Duration
 	goneAt                        time.Duration
 	down, driverDead, reconnected bool
+	job                           string
 	unknown                       bool // as Nomad marks the lanes of a node that is down
 }
 
@@ -50,7 +51,7 @@ func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	drivers := map[string]*api.DriverInfo{"gang": {Healthy: !n.driverDead}}
 	switch now := time.Since(n.start); {
 	case strings.HasSuffix(r.URL.Path, "/allocations"):
-		a := api.Allocation{Job: &api.Job{Type: new("batch")}, DesiredStatus: "stop", ClientStatus: "running"}
+		a := api.Allocation{JobID: n.job, Job: &api.Job{Type: new("batch")}, DesiredStatus: "stop", ClientStatus: "running"}
 		if now >= n.laneEnds {
 			a.ClientStatus, a.ModifyTime = "complete", n.start.Add(n.laneEnds).UnixNano()
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/nomad/api"
@@ -18,12 +19,14 @@ const (
 	// selectionDelay exceeds the time from a query to the selection of nodes. An action waits up to two minutes for its turn.
 	selectionDelay = 150 * time.Second
 	prepareTimeout = 30 * time.Second
+	// drainDeadline is that of the shipped policies.
+	drainDeadline = 15 * time.Minute
 )
 
 // PrepareShrink stands in for the proxy. It fails unless every node that a target could select within selectionDelay
 // is empty, ineligible and without uploads. gangd's leader gives the other nodes an allocation for that time.
 func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
-	if pool.Pending > pool.Overdue || pool.Pending > 0 && pool.Ready+pool.Draining > 0 {
+	if awaitsNodes(pool) {
 		return errors.New("waiting for ordered nodes, which would join without protection")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), prepareTimeout)
@@ -55,7 +58,7 @@ func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
 		}
 	}
 	for _, n := range slices.Concat(down, eligible) {
-		drain := &api.DrainOptions{DrainSpec: &api.DrainSpec{IgnoreSystemJobs: true}, Meta: map[string]string{"drained_by": "nomad-autoscaler"}}
+		drain := &api.DrainOptions{DrainSpec: &api.DrainSpec{Deadline: drainDeadline, IgnoreSystemJobs: true}, Meta: map[string]string{"drained_by": "nomad-autoscaler"}}
 		drainHandler{nomad: nomad}.restoreLater(n.ID, new(api.QueryOptions), removalWait, restoreAttempts)
 		if _, err := nomad.Nodes().UpdateDrainOpts(n.ID, drain, new(api.WriteOptions).WithContext(ctx)); err != nil {
 			return fmt.Errorf("drain node %s: %w", n.Name, err)
@@ -65,6 +68,12 @@ func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
 		}
 	}
 	return nil
+}
+
+// awaitsNodes reports whether a node could join and take work. Overdue orders outside the wanted count get none.
+func awaitsNodes(pool client.PoolStatus) bool {
+	abandoned := pool.Wanted <= pool.Ready && pool.Wanted < pool.Max
+	return pool.Pending > pool.Overdue || pool.Pending > 0 && pool.Ready+pool.Draining > 0 && !abandoned
 }
 
 func unprotectedNodes(nomad *api.Client, pool client.PoolStatus, query *api.QueryOptions) ([]*api.NodeListStub, error) {
@@ -120,6 +129,12 @@ func checkUnprotected(nomad *api.Client, n *api.NodeListStub, query *api.QueryOp
 	}
 	if slices.ContainsFunc(allocations, func(a *api.Allocation) bool { return keepsNode(a, true) }) {
 		return errors.New("it has allocations, which may end at any time")
+	}
+	// Nomad does not complete a drain when a sysbatch allocation ends.
+	if slices.ContainsFunc(allocations, func(a *api.Allocation) bool {
+		return strings.HasPrefix(a.JobID, taskconfig.ProtectJobPrefix) && !a.ClientTerminalStatus()
+	}) {
+		return errors.New("its protection has yet to end")
 	}
 	return allocationsHandler{nomad}.checkRemovable(query.Context(), n.ID, allocations, query)
 }

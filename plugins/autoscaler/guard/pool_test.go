@@ -27,6 +27,7 @@ func TestPrepareShrink(t *testing.T) {
 		"uploading":                   {node{laneEnds: -time.Hour, uploadEnds: time.Hour}, time.Second, "partial output"},
 		"lost":                        {node{down: true, reconnected: true}, time.Second, "is down"},
 		"down with a lane":            {node{down: true, unknown: true}, time.Second, "is down"},
+		"still protected":             {node{laneEnds: time.Minute, job: "gangd-protect.p"}, time.Second, "yet to end"},
 		"down and empty":              {node{down: true}, time.Second, ""},
 		"lost before its termination": {node{down: true, reconnected: true, goneAt: time.Minute}, time.Second, "is down"},
 		"terminated":                  {node{down: true, reconnected: true, goneAt: -time.Minute}, time.Second, ""},
@@ -66,7 +67,10 @@ func TestPrepareShrink(t *testing.T) {
 }
 
 func TestPrepareShrink_WaitsForOrderedNodes(t *testing.T) {
-	for _, pool := range []client.PoolStatus{{Pending: 1}, {Pending: 1, Overdue: 1, Draining: 1}} {
+	if awaitsNodes(client.PoolStatus{Pending: 1, Overdue: 1, Draining: 1, Max: 4}) {
+		t.Error("it waits for an abandoned order")
+	}
+	for _, pool := range []client.PoolStatus{{Pending: 1}, {Pending: 1, Overdue: 1, Draining: 1, Wanted: 1, Max: 4}} {
 		if err := PrepareShrink(nil, pool); !strings.Contains(fmt.Sprint(err), "ordered nodes") {
 			t.Errorf("%+v: got %v", pool, err)
 		}
