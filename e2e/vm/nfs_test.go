@@ -124,7 +124,12 @@ func writeBackAtEnd(m machine) {
 		m.awaitState(id, client.Cancelled)
 	})
 	m.awaitGang(next, "is held", func(g client.Gang) bool { return strings.Contains(g.Reason, "release -force "+id) })
-	foreign := m.submitScript("foreign", "jobspec", printServerCopy, "tenant = \"second\"\nreuse = \"never\"")
+	// It has no files, because the blob store is on the stopped server.
+	foreign := m.submit("foreign", `template = "jobspec"
+command = "bash"
+args = ["-c", "echo the server has $(cat /srv/export/late)"]
+tenant = "second"
+reuse = "never"`)
 	m.awaitGang(foreign, "is held", func(g client.Gang) bool { return strings.Contains(g.Reason, "another tenant's") })
 	m.wantText("the file on the server", m.run("cat /srv/export/late"), "...")
 	m.Log(m.run("gangd status " + id + "; gangd status " + next))
