@@ -23,6 +23,8 @@ type PoolStatus struct {
 	Overdue int
 	Wanted  int
 	Reason  string
+	// SizeBound is an upper bound on the provider's count.
+	SizeBound int
 	// HourlyPrice is per node. HourlyCost includes outstanding orders.
 	HourlyPrice, HourlyCost float64
 	Boot                    time.Duration

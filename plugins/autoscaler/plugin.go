@@ -1,10 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +21,11 @@ import (
 // pluginName must equal the name of the binary.
 const pluginName = "gangd-autoscaler"
 
+// concurrentActions is the Autoscaler's default limit. Further actions wait, while an unexpected node could join and take work.
+const concurrentActions = 10
+
+const resetAdvice = "If the cloud's count equals the pool's registered nodes, reset size_bound: reload gangd without the pool block, then with it"
+
 // recoverable rewords the two phrases for which Autoscaler 0.5.0 stops every policy for
 // ten seconds and forgets the actions in progress (isUnrecoverableError in its policy manager).
 var recoverable = strings.NewReplacer("connection refused", "connection was refused", "EOF", "end of stream")
@@ -30,8 +35,6 @@ var recoverable = strings.NewReplacer("connection refused", "connection was refu
 type apmPlugin struct {
 	agents atomic.Pointer[agents]
 	guard  atomic.Pointer[guardState]
-	sizes  sync.Map // an upper bound on each pool's count at the cloud, by name
-	counts sync.Map // the last result for each pool, by name
 	// agentArgs is the Autoscaler's command line.
 	agentArgs []string
 }
@@ -103,7 +106,7 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 	var names []string
 	for _, pool := range pools {
 		if pool.Name == name {
-			return p.safeCount(pool)
+			return p.safeCount(pool, len(pools))
 		}
 		names = append(names, pool.Name)
 	}
@@ -113,27 +116,27 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 	return 0, fmt.Errorf("unknown pool %q: the query must be one of %s", name, strings.Join(names, ", "))
 }
 
-// safeCount withholds a lower count while a target could remove a node with uploads.
-func (p *apmPlugin) safeCount(pool client.PoolStatus) (int, error) {
-	nodes := pool.Ready + pool.Pending + pool.Draining + pool.Unavailable // an upper bound, which includes new orders
-	if size, ok := p.sizes.Load(pool.Name); ok {
-		nodes = max(pool.Ready+pool.Draining, min(nodes, size.(int)))
-	}
-	p.sizes.Store(pool.Name, max(nodes, pool.Wanted)) // a target may fail to shrink it
-	count := pool.Wanted
-	switch g := p.guard.Load(); {
-	case g.bypassed == nil:
-	case count < nodes:
-		if err := guard.PrepareShrink(g.nomad, pool); err != nil {
-			return 0, fmt.Errorf("pool %q cannot shrink from %d to %d nodes yet: %w. Only scale-in without the guard waits for this: %w",
-				pool.Name, nodes, count, err, g.bypassed)
-		}
+// safeCount withholds a count that may be below the cloud's while a target could remove a node with uploads.
+func (p *apmPlugin) safeCount(pool client.PoolStatus, pools int) (int, error) {
+	g := p.guard.Load()
+	nodes := pool.Ready + pool.Pending + pool.Draining + pool.Unavailable
+	size := cmp.Or(pool.SizeBound, nodes) // a 0.3 leader sends none
+	ordering := pool.Pending > pool.Overdue || pool.Pending > 0 && pool.Wanted >= nodes
+	var err error
+	switch {
+	case g.bypassed == nil || pool.Wanted >= size:
+	case ordering && size <= pool.Max:
+		return size, nil // gangd adopts any extra nodes
+	case ordering:
+		err = errors.New("the count at the cloud may be above the pool's max, so its orders wait. " + resetAdvice)
+	case size > nodes && (pools > concurrentActions || nodes > 0 && pool.Wanted >= nodes):
+		err = errors.New("the cloud may still count nodes that the Autoscaler has not purged (node_purge); the next order replaces them. " + resetAdvice)
 	default:
-		// During a scale-in, gangd takes a node that vanishes as removed. The cloud still counts it.
-		if last, ok := p.counts.Load(pool.Name); ok {
-			count = max(count, last.(int))
-		}
+		err = guard.PrepareShrink(g.nomad, pool)
 	}
-	p.counts.Store(pool.Name, count)
-	return count, nil
+	if err != nil {
+		return 0, fmt.Errorf("pool %q, which may have %d nodes, cannot be set to %d yet: %w. Only an Autoscaler without the guard waits for this: %w",
+			pool.Name, size, pool.Wanted, err, g.bypassed)
+	}
+	return pool.Wanted, nil
 }

@@ -107,16 +107,22 @@ func TestGrowingNeedsNoGuard(t *testing.T) {
 		pool client.PoolStatus
 		want int // 0 for a refusal
 	}{
-		{"steady", client.PoolStatus{Ready: 4, Wanted: 4}, 4},
-		{"shrinking", client.PoolStatus{Ready: 2, Draining: 2, Wanted: 2}, 0},
-		{"two nodes vanish", client.PoolStatus{Ready: 2, Wanted: 2}, 4},
-		{"growing", client.PoolStatus{Ready: 3, Unavailable: 1, Pending: 5, Wanted: 8}, 8},
-		{"shrinking while nodes start", client.PoolStatus{Ready: 2, Draining: 1, Pending: 5, Wanted: 7}, 0},
-		{"enlarged by hand", client.PoolStatus{Ready: 10, Wanted: 9}, 0},
+		{"steady", client.PoolStatus{Ready: 4, Wanted: 4, SizeBound: 4}, 4},
+		{"shrinking", client.PoolStatus{Ready: 2, Draining: 2, Wanted: 2, SizeBound: 4}, 0},
+		{"two nodes vanish", client.PoolStatus{Ready: 2, Wanted: 2, SizeBound: 4}, 0},
+		{"growing after that", client.PoolStatus{Ready: 2, Pending: 1, Wanted: 3, SizeBound: 4}, 4},
+		{"growing", client.PoolStatus{Ready: 3, Unavailable: 1, Pending: 5, Wanted: 8, SizeBound: 8}, 8},
+		{"shrinking while nodes start", client.PoolStatus{Ready: 2, Draining: 1, Pending: 5, Wanted: 7, SizeBound: 8}, 8},
+		{"above a lowered maximum", client.PoolStatus{Ready: 1, Pending: 1, Wanted: 2, SizeBound: 60}, 0},
+		{"shrinking under a 0.3 leader", client.PoolStatus{Ready: 10, Wanted: 9}, 0},
 	} {
-		if got, err := p.safeCount(c.pool); got != c.want || (err != nil) != (c.want == 0) {
+		c.pool.Max = 10
+		if got, err := p.safeCount(c.pool, 1); got != c.want || (err != nil) != (c.want == 0) {
 			t.Errorf("%s: got %d, %v", c.name, got, err)
 		}
+	}
+	if _, err := p.safeCount(client.PoolStatus{Draining: 1, SizeBound: 2}, concurrentActions+1); !strings.Contains(fmt.Sprint(err), "node_purge") {
+		t.Errorf("a missing node, with more pools than can scale at once: got %v", err)
 	}
 }
 

@@ -54,6 +54,8 @@ type Autoscaler struct {
 	holds map[string]time.Time
 	// protected has the time of each pool's ProtectPool.
 	protected map[string]time.Time
+	// purged is the next round's capacity.Input.Purged.
+	purged map[string]bool
 	// hasStrays reports whether a node runs lanes that have no record.
 	hasStrays func(node string) bool
 	// unchecked reports whether all GPUs of a node await their required check.
@@ -67,7 +69,7 @@ func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lan
 	return &Autoscaler{
 		step: s, engine: engine, gangs: allGangs, lanes: allLanes, templates: inUse, nodes: registry, caches: cached, templateNodes: sets,
 		nodeSets: nodeSets, hasStrays: hasStrays, unchecked: unchecked, Manager: pools.New(s.Writes()), profiles: make(pools.Profiles),
-		restricted: make(map[gang.ID]bool), holds: make(map[string]time.Time), protected: make(map[string]time.Time),
+		restricted: make(map[gang.ID]bool), holds: make(map[string]time.Time), protected: make(map[string]time.Time), purged: make(map[string]bool),
 	}
 }
 
@@ -110,6 +112,13 @@ func (a *Autoscaler) NodeChanged(id string) {
 	a.updateSpot(id)
 }
 
+// NodePurged records that Nomad has deregistered a node.
+func (a *Autoscaler) NodePurged(id string) {
+	if a.Enabled() {
+		a.purged[id] = true
+	}
+}
+
 // Due reports whether to plan now. A new leader first waits for the nodes to reconnect:
 // otherwise it would order replacements for them.
 func (a *Autoscaler) Due() bool {
@@ -127,9 +136,10 @@ func (a *Autoscaler) PlanRound() {
 	members := a.members()
 	a.holdNodes(members)
 	plan, amended := a.Plan(capacity.Input{
-		Now: now, Demand: a.engine.Demand(now), Nodes: members, Deadline: a.deadline,
+		Now: now, Demand: a.engine.Demand(now), Nodes: members, Purged: a.purged, Deadline: a.deadline,
 		Allows: a.poolFilter(), AllowsNode: a.nodeFilter(),
 	})
+	clear(a.purged)
 	a.nodes.RefreshNodes(amended) // idle lanes close once their node is unschedulable
 	a.restrict(plan.AvoidSpot)
 	a.protectPools(plan.Pools)

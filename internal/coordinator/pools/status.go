@@ -20,7 +20,7 @@ func (m *Manager) Status() (gang.Pools, error) {
 		p := m.config.Pools[i]
 		out.Pools = append(out.Pools, gang.PoolStatus{
 			Name: p.Name, NodeClass: p.NodeClass, GPU: p.GPU, GPUsPerNode: p.GPUs, Min: p.Min, Max: p.Max, Spot: p.Spot,
-			Ready: plan.Ready, Pending: plan.Pending, Draining: plan.Draining, Unavailable: plan.Unavailable, Overdue: plan.Overdue,
+			Ready: plan.Ready, Pending: plan.Pending, Draining: plan.Draining, Unavailable: plan.Unavailable, Overdue: plan.Overdue, SizeBound: plan.SizeBound,
 			Wanted: plan.Wanted, Reason: plan.Reason, HourlyPrice: p.Price, HourlyCost: plan.CommittedCost, Boot: plan.Boot,
 		})
 	}
@@ -61,7 +61,7 @@ func poolConditions(p capacity.Pool, plan capacity.PoolPlan, nameOf func(string)
 			nodes += fmt.Sprintf(" and %d more", more)
 		}
 		add("emptied nodes have not been removed: "+nodes,
-			`check that the Nomad Autoscaler runs with node_selector_strategy = "empty_ignore_system" and a short cooldown, and may delete the machines; search its log for "gangd keeps node" and "cannot shrink"`)
+			`check that the Nomad Autoscaler runs with node_selector_strategy = "empty_ignore_system" and a short cooldown, and may delete the machines; search its log for "gangd keeps node" and "cannot be set"`)
 	}
 	if plan.Mismatch != "" {
 		add("its nodes differ from the configuration: "+plan.Mismatch, "correct the pool block, or the machine type")

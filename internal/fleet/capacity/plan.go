@@ -32,6 +32,8 @@ type PoolPlan struct {
 	Ready, Pending, Draining, Unavailable int
 	// Overdue counts the Pending nodes that are past the order timeout.
 	Overdue int
+	// SizeBound is as in PoolState.
+	SizeBound int
 	// Released are the emptied nodes that Wanted excludes. Unselected is true if the autoscaler has left one alone for selectionTimeout.
 	Released   []string
 	Unselected bool

@@ -57,6 +57,7 @@ func (r *round) report(s *source) {
 			p.Reason = fmt.Sprintf("scale-in waits for node %.8s to upload partial output", node)
 		}
 	}
+	p.SizeBound = v.raiseSizeBound(p.Wanted)
 	r.plan.Pools = append(r.plan.Pools, p)
 }
 

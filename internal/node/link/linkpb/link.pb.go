@@ -2567,7 +2567,7 @@ type Admit struct {
 	LocalVolumes bool `protobuf:"varint,360,opt,name=local_volumes,json=localVolumes,proto3" json:"local_volumes,omitempty"`
 	// Whether all writable mounts are, and so any bind mount of a gang.
 	LocalHost bool `protobuf:"varint,361,opt,name=local_host,json=localHost,proto3" json:"local_host,omitempty"`
-	// Whether a gang without an image can write to a network file system of the host without declaring it.
+	// Whether a gang can write to an undeclared network file system: any of the host's or, in an image, one that Apptainer's settings bind.
 	HostMounts    bool `protobuf:"varint,362,opt,name=host_mounts,json=hostMounts,proto3" json:"host_mounts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1,0 +1,83 @@
+package capacity
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+func TestSizeBound_DropsOnlyAtTheAutoscalersPurge(t *testing.T) {
+	for name, c := range map[string]struct {
+		node            int // 1 is released
+		drained, purged bool
+		downFor         time.Duration
+		want            int
+	}{
+		"removed at once":                  {1, false, true, 0, 1},
+		"removed slowly":                   {1, true, true, 5 * time.Minute, 1},
+		"a drained node vanishes":          {1, true, false, time.Hour, 2},
+		"it is collected later":            {1, true, true, time.Hour, 2},
+		"an operator purges a lost node":   {1, false, true, time.Minute, 2},
+		"the node in service vanishes":     {0, false, false, time.Hour, 2},
+		"an operator drains and purges it": {0, true, true, 0, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := withReleasedNode(t)
+			r.in.Nodes[c.node].Ineligible = c.drained
+			r.round()
+			id := r.in.Nodes[c.node].ID
+			r.remove(id)
+			r.pass(c.downFor)
+			r.planner.Reconfigure(r.cfg)
+			if c.purged {
+				r.in.Purged = map[string]bool{id: true}
+			}
+			r.round()
+			r.failOver()
+			r.wants(1)
+			if got := r.plan.Pools[0].SizeBound; got != c.want {
+				t.Errorf("got %d, want %d", got, c.want)
+			}
+		})
+	}
+}
+
+func TestSizeBound_IsNeverBelowTheProvidersCount(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		p := onDemand()
+		p.Max, p.Boot = 6, time.Minute
+		r, count := newRig(t, p), 4
+		r.join(p, count)
+		r.pass(r.cfg.ScaleDownAfter + time.Minute)
+		rt.Repeat(map[string]func(*rapid.T){
+			"submit":    func(*rapid.T) { r.submit(1, 16, 3*time.Minute) },
+			"wait":      func(*rapid.T) { r.pass(6 * time.Minute) },
+			"fail over": func(*rapid.T) { r.failOver() },
+			"deliver":   func(*rapid.T) { r.join(p, min(1, count-len(r.in.Nodes))) },
+			"grow":      func(*rapid.T) { count = max(count, r.plan.Pools[0].Wanted) },
+			"leave": func(rt *rapid.T) {
+				empty := slices.DeleteFunc(slices.Clone(r.in.Nodes), func(n Node) bool { return r.node(n.ID).Used() > 0 })
+				if len(empty) == 0 {
+					return
+				}
+				id := rapid.SampledFrom(empty).Draw(rt, "node").ID
+				r.remove(id)
+				if count > r.plan.Pools[0].Wanted && rapid.Bool().Draw(rt, "by the autoscaler") {
+					count, r.in.Purged = count-1, map[string]bool{id: true}
+				}
+			},
+			"": func(rt *rapid.T) {
+				if last := r.plan.Pools[0]; last.Pending > last.Overdue && rapid.Bool().Draw(rt, "unguarded query") {
+					count = last.SizeBound
+				}
+				r.round()
+				r.in.Purged = nil
+				if got := r.plan.Pools[0]; got.SizeBound < count {
+					rt.Fatalf("the provider has %d machines, got %+v", count, got)
+				}
+			},
+		})
+	})
+}
