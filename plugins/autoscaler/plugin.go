@@ -24,7 +24,7 @@ const pluginName = "gangd-autoscaler"
 // concurrentActions is the Autoscaler's default limit. Further actions wait, while an unexpected node could join and take work.
 const concurrentActions = 10
 
-const resetAdvice = "If the cloud's count equals the pool's registered nodes, reset size_bound: reload gangd without the pool block, then with it"
+const resetAdvice = "Only if the cloud's count equals the ready nodes in `gangd pools`, reset this bound: reload gangd without the pool block, then with it"
 
 // recoverable rewords the two phrases for which Autoscaler 0.5.0 stops every policy for
 // ten seconds and forgets the actions in progress (isUnrecoverableError in its policy manager).
@@ -130,7 +130,7 @@ func (p *apmPlugin) safeCount(pool client.PoolStatus, pools int) (int, error) {
 	case ordering:
 		err = errors.New("the count at the cloud may be above the pool's max, so its orders wait. " + resetAdvice)
 	case size > nodes && (pools > concurrentActions || nodes > 0 && pool.Wanted >= nodes):
-		err = errors.New("the cloud may still count nodes that the Autoscaler has not purged (node_purge); the next order replaces them. " + resetAdvice)
+		err = errors.New("the cloud may still count nodes that are unreachable, or were removed without node_purge. " + resetAdvice)
 	default:
 		err = guard.PrepareShrink(g.nomad, pool)
 	}
