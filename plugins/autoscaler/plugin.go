@@ -24,7 +24,7 @@ const pluginName = "gangd-autoscaler"
 // concurrentActions is the Autoscaler's default limit. Further actions wait, while an unexpected node could join and take work.
 const concurrentActions = 10
 
-const resetAdvice = "Only if the cloud's count equals the ready nodes in `gangd pools`, reset this bound: reload gangd without the pool block, then with it"
+const resetAdvice = "Only if the cloud's count equals the ready plus draining nodes in `gangd pools`, reset the pool: reload gangd without the pool block, then with it"
 
 // recoverable rewords the two phrases for which Autoscaler 0.5.0 stops every policy for
 // ten seconds and forgets the actions in progress (isUnrecoverableError in its policy manager).
@@ -133,6 +133,9 @@ func (p *apmPlugin) safeCount(pool client.PoolStatus, pools int) (int, error) {
 		err = errors.New("the cloud may still count nodes that are unreachable, or were removed without node_purge. " + resetAdvice)
 	default:
 		err = guard.PrepareShrink(g.nomad, pool)
+		if errors.Is(err, guard.ErrOrdersPending) { // all are overdue, and may never arrive
+			err = fmt.Errorf("%w; withdraw the unfilled orders at the cloud. %s", err, resetAdvice)
+		}
 	}
 	if err != nil {
 		return 0, fmt.Errorf("pool %q, which may have %d nodes, cannot be set to %d yet: %w. Only an Autoscaler without the guard waits for this: %w",

@@ -124,6 +124,10 @@ func TestGrowingNeedsNoGuard(t *testing.T) {
 	if _, err := p.safeCount(client.PoolStatus{Draining: 1, SizeBound: 2}, concurrentActions+1); !strings.Contains(fmt.Sprint(err), "node_purge") {
 		t.Errorf("a missing node, with more pools than can scale at once: got %v", err)
 	}
+	unfilled := client.PoolStatus{Ready: 4, Draining: 1, Pending: 3, Overdue: 3, Wanted: 7, SizeBound: 8, Max: 10}
+	if _, err := p.safeCount(unfilled, 1); !strings.Contains(fmt.Sprint(err), resetAdvice) {
+		t.Errorf("overdue orders need a remedy: got %v", err)
+	}
 }
 
 func TestFailureIsNeverZero(t *testing.T) {

@@ -23,11 +23,14 @@ const (
 	drainDeadline = 15 * time.Minute
 )
 
+// ErrOrdersPending means that a pool cannot shrink until its ordered nodes have joined.
+var ErrOrdersPending = errors.New("waiting for ordered nodes, which would join without protection")
+
 // PrepareShrink stands in for the proxy. It fails unless every node that a target could select within selectionDelay
 // is empty, ineligible and without uploads. gangd's leader gives the other nodes an allocation for that time.
 func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
 	if awaitsNodes(pool) {
-		return errors.New("waiting for ordered nodes, which would join without protection")
+		return ErrOrdersPending
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), prepareTimeout)
 	defer cancel()
@@ -120,7 +123,7 @@ func checkUnprotected(nomad *api.Client, n *api.NodeListStub, query *api.QueryOp
 			return mayBeLane(a) && (a.ClientStatus == api.AllocClientStatusLost || !a.ClientTerminalStatus())
 		}
 		if err == nil && (node.Attributes[taskconfig.UploadingAttribute] == "true" || slices.ContainsFunc(allocations, lost)) {
-			return errors.New("it is down, and may return with files to upload; purge it if it is gone")
+			return errors.New("it is down, and may return with files to upload; purge it if it is gone, but not within 20 minutes of its loss if it was drained")
 		}
 		return err
 	}

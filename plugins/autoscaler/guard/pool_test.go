@@ -2,6 +2,7 @@ package guard
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -71,7 +72,7 @@ func TestPrepareShrink_WaitsForOrderedNodes(t *testing.T) {
 		t.Error("it waits for an abandoned order")
 	}
 	for _, pool := range []client.PoolStatus{{Pending: 1}, {Pending: 1, Overdue: 1, Draining: 1, Wanted: 1, Max: 4}} {
-		if err := PrepareShrink(nil, pool); !strings.Contains(fmt.Sprint(err), "ordered nodes") {
+		if err := PrepareShrink(nil, pool); !errors.Is(err, ErrOrdersPending) {
 			t.Errorf("%+v: got %v", pool, err)
 		}
 	}
