@@ -24,7 +24,8 @@ const pluginName = "gangd-autoscaler"
 // concurrentActions is the Autoscaler's default limit. Further actions wait, while an unexpected node could join and take work.
 const concurrentActions = 10
 
-const resetAdvice = "Only if the cloud's count equals the ready plus draining nodes in `gangd pools`, reset the pool: reload gangd without the pool block, then with it"
+const resetAdvice = "Only if the group's desired size at the cloud, including unfilled orders, equals the ready plus draining nodes in `gangd pools`, " +
+	"reset the pool: reload gangd without the pool block, then with it"
 
 // recoverable rewords the two phrases for which Autoscaler 0.5.0 stops every policy for
 // ten seconds and forgets the actions in progress (isUnrecoverableError in its policy manager).

@@ -44,6 +44,14 @@ func TestSizeBound_DropsOnlyAtTheAutoscalersPurge(t *testing.T) {
 	}
 }
 
+func TestSizeBound_CoversASilentSpotNodeAfterAReset(t *testing.T) {
+	r := newRig(t, spot())
+	r.join(spot(), 3)
+	r.in.Nodes[0].Phase = Reclaimed
+	r.round()
+	r.expect(r.plan.Pools[0].SizeBound >= 3, "a bound that covers all three machines")
+}
+
 func TestSizeBound_IsNeverBelowTheProvidersCount(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		p := onDemand()
