@@ -25,7 +25,7 @@ const pluginName = "gangd-autoscaler"
 const concurrentActions = 10
 
 const resetAdvice = "Only if the group's desired size at the cloud, including unfilled orders, equals the ready plus draining nodes in `gangd pools`, " +
-	"reset the pool: reload gangd without the pool block, then with it"
+	"reset the pool: reload every gangd agent without the pool block, then with it"
 
 // recoverable rewords the two phrases for which Autoscaler 0.5.0 stops every policy for
 // ten seconds and forgets the actions in progress (isUnrecoverableError in its policy manager).
@@ -131,7 +131,7 @@ func (p *apmPlugin) safeCount(pool client.PoolStatus, pools int) (int, error) {
 	case ordering:
 		err = errors.New("the count at the cloud may be above the pool's max, so its orders wait. " + resetAdvice)
 	case size > nodes && (pools > concurrentActions || nodes > 0 && pool.Wanted >= nodes):
-		err = errors.New("the cloud may still count nodes that are unreachable, or were removed without node_purge. " + resetAdvice)
+		err = errors.New("the cloud may still count nodes that are unreachable, or were removed without node_purge; remove any dead machines there. " + resetAdvice)
 	default:
 		err = guard.PrepareShrink(g.nomad, pool)
 		if errors.Is(err, guard.ErrOrdersPending) { // all are overdue, and may never arrive
@@ -139,7 +139,7 @@ func (p *apmPlugin) safeCount(pool client.PoolStatus, pools int) (int, error) {
 		}
 	}
 	if err != nil {
-		return 0, fmt.Errorf("pool %q, which may have %d nodes, cannot be set to %d yet: %w. Only an Autoscaler without the guard waits for this: %w",
+		return 0, fmt.Errorf("pool %q, whose size may be %d, cannot be set to %d yet: %w. The guard avoids these waits: %w",
 			pool.Name, size, pool.Wanted, err, g.bypassed)
 	}
 	return pool.Wanted, nil
