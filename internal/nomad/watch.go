@@ -29,7 +29,11 @@ type Resync struct {
 type NodeChanged struct{ Node }
 
 // NodeGone is a node that was deregistered.
-type NodeGone struct{ ID string }
+type NodeGone struct {
+	ID string
+	// ScaledIn is its last state if the Nomad Autoscaler removed it, and otherwise nil.
+	ScaledIn *Node
+}
 
 // AllocationChanged is an allocation of a lane as it is now.
 type AllocationChanged struct{ Allocation }
@@ -269,7 +273,11 @@ func ofLane(raw rawEvent) bool {
 
 func (t *translator) nodeEvent(raw rawEvent, wire *nodeWire) Event {
 	if raw.Type == typeNodeDeregistration {
-		return t.removeNode(wire.ID)
+		gone := t.removeNode(wire.ID)
+		if wire.scaledIn() {
+			gone.ScaledIn = new(wire.node())
+		}
+		return gone
 	}
 	if wire.ModifyIndex < t.nodes[wire.ID] {
 		return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,9 @@ const concurrentActions = 10
 
 const resetAdvice = "Only if the group's desired size at the cloud, including unfilled orders, equals the ready plus draining nodes in `gangd pools`, " +
 	"reset the pool: reload every gangd agent without the pool block, then with it"
+
+// noChange leaves a group as it is without logging an error: the pass-through strategy finds NaN neither above nor below the count.
+var noChange = math.NaN()
 
 // recoverable rewords the two phrases for which Autoscaler 0.5.0 stops every policy for
 // ten seconds and forgets the actions in progress (isUnrecoverableError in its policy manager).
@@ -78,13 +82,13 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 	return nil
 }
 
-// Query returns the current wanted count of the named pool, whatever the time range.
+// Query returns the current wanted count of the named pool, or noChange, whatever the time range.
 func (p *apmPlugin) Query(pool string, _ sdk.TimeRange) (sdk.TimestampedMetrics, error) {
 	count, err := p.wanted(strings.TrimSpace(pool))
 	if err != nil {
 		return nil, errors.New(recoverable.Replace(err.Error()))
 	}
-	return sdk.TimestampedMetrics{{Timestamp: time.Now(), Value: float64(count)}}, nil
+	return sdk.TimestampedMetrics{{Timestamp: time.Now(), Value: count}}, nil
 }
 
 func (p *apmPlugin) QueryMultiple(pool string, r sdk.TimeRange) ([]sdk.TimestampedMetrics, error) {
@@ -95,7 +99,7 @@ func (p *apmPlugin) QueryMultiple(pool string, r sdk.TimeRange) ([]sdk.Timestamp
 	return []sdk.TimestampedMetrics{series}, nil
 }
 
-func (p *apmPlugin) wanted(name string) (int, error) {
+func (p *apmPlugin) wanted(name string) (float64, error) {
 	a := p.agents.Load()
 	if a == nil {
 		return 0, errors.New("the plugin is not configured")
@@ -118,16 +122,19 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 }
 
 // safeCount withholds a count that may be below the cloud's while a target could remove a node with uploads.
-func (p *apmPlugin) safeCount(pool client.PoolStatus, pools int) (int, error) {
+func (p *apmPlugin) safeCount(pool client.PoolStatus, pools int) (float64, error) {
 	g := p.guard.Load()
 	nodes := pool.Ready + pool.Pending + pool.Draining + pool.Unavailable
 	size := cmp.Or(pool.SizeBound, nodes) // a 0.3 leader sends none
 	ordering := pool.Pending > pool.Overdue || pool.Pending > 0 && pool.Wanted >= nodes
 	var err error
 	switch {
-	case g.bypassed == nil || pool.Wanted >= size:
+	case g.bypassed == nil:
+	case pool.Pending == pool.Starting && (pool.Wanted >= size || ordering):
+		return noChange, nil // any count would be below the cloud's if the group was enlarged by hand
+	case pool.Wanted >= size:
 	case ordering && size <= pool.Max:
-		return size, nil // gangd adopts any extra nodes
+		return float64(size), nil // gangd adopts any extra nodes
 	case ordering:
 		err = errors.New("the count at the cloud may be above the pool's max, so its orders wait. " + resetAdvice)
 	case size > nodes && (pools > concurrentActions || nodes > 0 && pool.Wanted >= nodes):
@@ -142,5 +149,5 @@ func (p *apmPlugin) safeCount(pool client.PoolStatus, pools int) (int, error) {
 		return 0, fmt.Errorf("pool %q, whose size may be %d, cannot be set to %d yet: %w. The guard avoids these waits: %w",
 			pool.Name, size, pool.Wanted, err, g.bypassed)
 	}
-	return pool.Wanted, nil
+	return float64(pool.Wanted), nil
 }

@@ -12,13 +12,15 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
+	passthrough "github.com/hashicorp/nomad-autoscaler/plugins/builtin/strategy/pass-through/plugin"
 	"github.com/hashicorp/nomad-autoscaler/sdk"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
 )
 
-const twoPools = `{"pools": [{"name": "on-demand", "ready": 1, "wanted": 0}, {"name": "spot", "ready": 2, "wanted": 7}]}`
+const twoPools = `{"pools": [{"name": "on-demand", "ready": 1, "wanted": 0}, {"name": "spot", "ready": 2, "pending": 5, "wanted": 7}]}`
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -105,9 +107,8 @@ func TestGrowingNeedsNoGuard(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		pool client.PoolStatus
-		want int // 0 for a refusal
+		want float64 // 0 for a refusal
 	}{
-		{"steady", client.PoolStatus{Ready: 4, Wanted: 4, SizeBound: 4}, 4},
 		{"shrinking", client.PoolStatus{Ready: 2, Draining: 2, Wanted: 2, SizeBound: 4}, 0},
 		{"two nodes vanish", client.PoolStatus{Ready: 2, Wanted: 2, SizeBound: 4}, 0},
 		{"growing after that", client.PoolStatus{Ready: 2, Pending: 1, Wanted: 3, SizeBound: 4}, 4},
@@ -118,7 +119,7 @@ func TestGrowingNeedsNoGuard(t *testing.T) {
 	} {
 		c.pool.Max = 10
 		if got, err := p.safeCount(c.pool, 1); got != c.want || (err != nil) != (c.want == 0) {
-			t.Errorf("%s: got %d, %v", c.name, got, err)
+			t.Errorf("%s: got %v, %v", c.name, got, err)
 		}
 	}
 	if _, err := p.safeCount(client.PoolStatus{Draining: 1, SizeBound: 2}, concurrentActions+1); !strings.Contains(fmt.Sprint(err), "node_purge") {
@@ -127,6 +128,27 @@ func TestGrowingNeedsNoGuard(t *testing.T) {
 	unfilled := client.PoolStatus{Ready: 4, Draining: 1, Pending: 3, Overdue: 3, Wanted: 7, SizeBound: 8, Max: 10}
 	if _, err := p.safeCount(unfilled, 1); !strings.Contains(fmt.Sprint(err), resetAdvice) {
 		t.Errorf("overdue orders need a remedy: got %v", err)
+	}
+}
+
+func TestUnguardedGroupStaysAsItIsUnlessNodesAreOrderedOrReleased(t *testing.T) {
+	for name, pool := range map[string]string{
+		"steady":                      `"ready": 4, "wanted": 4, "size_bound": 4`,
+		"empty":                       `"wanted": 0`,
+		"a node added by hand starts": `"ready": 4, "pending": 1, "starting": 1, "wanted": 5, "size_bound": 5`,
+		"a node starts as one leaves": `"ready": 3, "draining": 1, "pending": 1, "starting": 1, "wanted": 4, "size_bound": 5`,
+	} {
+		url := serve(t, respond(http.StatusOK, `{"pools": [{"name": "p", "max": 10, `+pool+`}]}`)).URL
+		metrics, err := configured(t, map[string]string{"address": url, "nomad_address": url}).Query("p", sdk.TimeRange{})
+		must(t, err)
+		for atCloud := range int64(12) {
+			check := &sdk.ScalingPolicyCheck{Strategy: new(sdk.ScalingPolicyStrategy)}
+			eval := &sdk.ScalingCheckEvaluation{Check: check, Metrics: metrics, Action: new(sdk.ScalingAction)}
+			eval, err := passthrough.NewPassThroughPlugin(hclog.NewNullLogger()).Run(eval, atCloud)
+			if err != nil || eval.Action.Direction != sdk.ScaleDirectionNone {
+				t.Errorf("%s, with %d machines: got %+v, %v", name, atCloud, eval.Action, err)
+			}
+		}
 	}
 }
 

@@ -54,8 +54,8 @@ type Autoscaler struct {
 	holds map[string]time.Time
 	// protected has the time of each pool's ProtectPool.
 	protected map[string]time.Time
-	// purged is the next round's capacity.Input.Purged.
-	purged map[string]bool
+	// removed is the next round's capacity.Input.Removed.
+	removed map[string]int
 	// hasStrays reports whether a node runs lanes that have no record.
 	hasStrays func(node string) bool
 	// unchecked reports whether all GPUs of a node await their required check.
@@ -69,7 +69,7 @@ func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lan
 	return &Autoscaler{
 		step: s, engine: engine, gangs: allGangs, lanes: allLanes, templates: inUse, nodes: registry, caches: cached, templateNodes: sets,
 		nodeSets: nodeSets, hasStrays: hasStrays, unchecked: unchecked, Manager: pools.New(s.Writes()), profiles: make(pools.Profiles),
-		restricted: make(map[gang.ID]bool), holds: make(map[string]time.Time), protected: make(map[string]time.Time), purged: make(map[string]bool),
+		restricted: make(map[gang.ID]bool), holds: make(map[string]time.Time), protected: make(map[string]time.Time), removed: make(map[string]int),
 	}
 }
 
@@ -112,10 +112,10 @@ func (a *Autoscaler) NodeChanged(id string) {
 	a.updateSpot(id)
 }
 
-// NodePurged records that Nomad has deregistered a node.
-func (a *Autoscaler) NodePurged(id string) {
-	if a.Enabled() {
-		a.purged[id] = true
+// ScaledIn records that the Nomad Autoscaler has removed a machine of a node class.
+func (a *Autoscaler) ScaledIn(class string) {
+	if pool := a.OfClass(class); pool != nil {
+		a.removed[pool.Name]++
 	}
 }
 
@@ -136,10 +136,10 @@ func (a *Autoscaler) PlanRound() {
 	members := a.members()
 	a.holdNodes(members)
 	plan, amended := a.Plan(capacity.Input{
-		Now: now, Demand: a.engine.Demand(now), Nodes: members, Purged: a.purged, Deadline: a.deadline,
+		Now: now, Demand: a.engine.Demand(now), Nodes: members, Removed: a.removed, Deadline: a.deadline,
 		Allows: a.poolFilter(), AllowsNode: a.nodeFilter(),
 	})
-	clear(a.purged)
+	clear(a.removed)
 	a.nodes.RefreshNodes(amended) // idle lanes close once their node is unschedulable
 	a.restrict(plan.AvoidSpot)
 	a.protectPools(plan.Pools)

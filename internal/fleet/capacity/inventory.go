@@ -39,14 +39,12 @@ type inventory struct {
 	superseded int
 	// uploadsSince is when an unbroken series of uploads began, or zero.
 	uploadsSince time.Time
-	// drained has the time at which each released node was last seen ineligible.
-	drained map[string]time.Time
 	// orderReason and drainReason explain the latest order and drain, while any is in progress.
 	orderReason, drainReason string
 }
 
 func newInventory(p Pool, s PoolState) *inventory {
-	v := &inventory{Pool: p, PoolState: s.clone(), drained: make(map[string]time.Time)}
+	v := &inventory{Pool: p, PoolState: s.clone()}
 	v.SizeBound = cmp.Or(v.SizeBound, len(v.Members)-v.countMembers(replaced)+len(v.Orders)) // 0.3 stored none
 	if v.Members == nil {
 		v.Members = make(map[string]Member)

@@ -32,14 +32,9 @@ func New(cfg Config, s State) *Planner {
 func (p *Planner) Reconfigure(cfg Config) { p.load(cfg, p.State()) }
 
 func (p *Planner) load(cfg Config, s State) {
-	previous := p.pools
 	p.cfg, p.pools = cfg, nil
 	for _, pool := range cfg.Pools {
-		v := newInventory(pool, s.Pools[pool.Name])
-		if i := slices.IndexFunc(previous, func(old *inventory) bool { return old.Name == pool.Name }); i >= 0 {
-			v.drained = previous[i].drained
-		}
-		p.pools = append(p.pools, v)
+		p.pools = append(p.pools, newInventory(pool, s.Pools[pool.Name]))
 	}
 }
 
@@ -113,7 +108,7 @@ func (p *Planner) observe(in Input) *round {
 	}
 	for _, v := range p.pools {
 		slices.SortFunc(r.nodes[v.Name], func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
-		v.confirmRemovals(in.Now, r.nodes[v.Name], in.Purged)
+		v.confirmRemovals(in.Removed[v.Name])
 		r.plan.Joined = append(r.plan.Joined, v.observe(in.Now, r.nodes[v.Name], in.Demand.Cluster)...)
 		r.drainFaulty(v)
 	}

@@ -28,6 +28,7 @@ func (r *round) report(s *source) {
 		switch m := v.Members[n.ID]; {
 		case m.Stage == starting:
 			p.Pending++
+			p.Starting++
 		case m.Stage == serving && n.Phase == Ready:
 			p.Ready++
 		case m.Stage == serving || m.Stage == reclaimed || m.Stage == replaced:

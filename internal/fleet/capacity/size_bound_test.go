@@ -8,33 +8,25 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestSizeBound_DropsOnlyAtTheAutoscalersPurge(t *testing.T) {
+func TestSizeBound_DropsOnlyWhenTheAutoscalerRemovesAMachine(t *testing.T) {
 	for name, c := range map[string]struct {
-		node            int // 1 is released
-		drained, purged bool
-		downFor         time.Duration
-		want            int
+		node, removed int // node 1 is released
+		downFor       time.Duration
+		want          int
 	}{
-		"removed at once":                  {1, false, true, 0, 1},
-		"removed slowly":                   {1, true, true, 5 * time.Minute, 1},
-		"a drained node vanishes":          {1, true, false, time.Hour, 2},
-		"it is collected later":            {1, true, true, time.Hour, 2},
-		"an operator purges a lost node":   {1, false, true, time.Minute, 2},
-		"the node in service vanishes":     {0, false, false, time.Hour, 2},
-		"an operator drains and purges it": {0, true, true, 0, 2},
+		"removed at once":              {1, 1, 0, 1},
+		"removed slowly":               {1, 1, 5 * time.Minute, 1},
+		"the released node vanishes":   {1, 0, time.Hour, 2},
+		"the node in service vanishes": {0, 0, time.Hour, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := withReleasedNode(t)
-			r.in.Nodes[c.node].Ineligible = c.drained
-			r.round()
-			id := r.in.Nodes[c.node].ID
-			r.remove(id)
+			r.remove(r.in.Nodes[c.node].ID)
 			r.pass(c.downFor)
-			r.planner.Reconfigure(r.cfg)
-			if c.purged {
-				r.in.Purged = map[string]bool{id: true}
-			}
+			r.failOver()
+			r.in.Removed = map[string]int{r.plan.Pools[0].Name: c.removed}
 			r.round()
+			r.in.Removed = nil
 			r.failOver()
 			r.wants(1)
 			if got := r.plan.Pools[0].SizeBound; got != c.want {
@@ -73,7 +65,7 @@ func TestSizeBound_IsNeverBelowTheProvidersCount(t *testing.T) {
 				id := rapid.SampledFrom(empty).Draw(rt, "node").ID
 				r.remove(id)
 				if count > r.plan.Pools[0].Wanted && rapid.Bool().Draw(rt, "by the autoscaler") {
-					count, r.in.Purged = count-1, map[string]bool{id: true}
+					count, r.in.Removed = count-1, map[string]int{p.Name: 1}
 				}
 			},
 			"": func(rt *rapid.T) {
@@ -81,7 +73,7 @@ func TestSizeBound_IsNeverBelowTheProvidersCount(t *testing.T) {
 					count = last.SizeBound
 				}
 				r.round()
-				r.in.Purged = nil
+				r.in.Removed = nil
 				if got := r.plan.Pools[0]; got.SizeBound < count {
 					rt.Fatalf("the provider has %d machines, got %+v", count, got)
 				}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
 const (
@@ -58,7 +60,7 @@ func (h drainHandler) restore(id string, query *api.QueryOptions) (again bool, e
 	ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
 	defer cancel()
 	node, _, err := h.nomad.Nodes().Info(id, query.WithContext(ctx))
-	if err != nil || node.SchedulingEligibility == api.NodeSchedulingEligible || node.LastDrain == nil || node.LastDrain.Meta["drained_by"] != "nomad-autoscaler" {
+	if err != nil || node.SchedulingEligibility == api.NodeSchedulingEligible || !forScaleIn(node.LastDrain) {
 		return false, err
 	}
 	byOperator := func(e *api.NodeEvent) bool {
@@ -73,4 +75,9 @@ func (h drainHandler) restore(id string, query *api.QueryOptions) (again bool, e
 	write := &api.WriteOptions{AuthToken: query.AuthToken, Region: query.Region}
 	_, err = h.nomad.Nodes().ToggleEligibility(id, true, write.WithContext(ctx))
 	return false, err
+}
+
+// forScaleIn reports whether the Autoscaler or PrepareShrink started a drain.
+func forScaleIn(d *api.DrainMetadata) bool {
+	return d != nil && (d.Meta[taskconfig.DrainedBy] == taskconfig.ByAutoscaler || d.Meta[taskconfig.DrainedBy] == taskconfig.ByPlugin)
 }

@@ -48,7 +48,7 @@ func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
 		case n.Status != api.NodeStatusReady:
 		case n.SchedulingEligibility == api.NodeSchedulingEligible:
 			eligible = append(eligible, n)
-		case n.LastDrain != nil && n.LastDrain.Meta["drained_by"] == "nomad-autoscaler":
+		case forScaleIn(n.LastDrain):
 			surplus--
 		}
 	}
@@ -61,7 +61,7 @@ func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
 		}
 	}
 	for _, n := range slices.Concat(down, eligible) {
-		drain := &api.DrainOptions{DrainSpec: &api.DrainSpec{Deadline: drainDeadline, IgnoreSystemJobs: true}, Meta: map[string]string{"drained_by": "nomad-autoscaler"}}
+		drain := &api.DrainOptions{DrainSpec: &api.DrainSpec{Deadline: drainDeadline, IgnoreSystemJobs: true}, Meta: map[string]string{taskconfig.DrainedBy: taskconfig.ByPlugin}}
 		drainHandler{nomad: nomad}.restoreLater(n.ID, new(api.QueryOptions), removalWait, restoreAttempts)
 		if _, err := nomad.Nodes().UpdateDrainOpts(n.ID, drain, new(api.WriteOptions).WithContext(ctx)); err != nil {
 			return fmt.Errorf("drain node %s: %w", n.Name, err)
@@ -123,7 +123,7 @@ func checkUnprotected(nomad *api.Client, n *api.NodeListStub, query *api.QueryOp
 			return mayBeLane(a) && (a.ClientStatus == api.AllocClientStatusLost || !a.ClientTerminalStatus())
 		}
 		if err == nil && (node.Attributes[taskconfig.UploadingAttribute] == "true" || slices.ContainsFunc(allocations, lost)) {
-			return errors.New("it is down, and may return with files to upload; purge it if it is gone, but not within 20 minutes of its loss if it was drained")
+			return errors.New("it is down, and may return with files to upload; purge it if it is gone")
 		}
 		return err
 	}

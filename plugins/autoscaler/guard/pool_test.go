@@ -40,7 +40,9 @@ func TestPrepareShrink(t *testing.T) {
 				w.Header().Set("X-Nomad-Index", "1")
 				w.Header().Set("X-Nomad-LastContact", "0")
 				if strings.HasSuffix(r.URL.Path, "/drain") {
-					drained += r.URL.Path
+					var drain api.NodeUpdateDrainRequest
+					_ = json.NewDecoder(r.Body).Decode(&drain)
+					drained += r.URL.Path + " by " + drain.Meta["drained_by"]
 				}
 				switch r.URL.Path {
 				case "/v1/nodes":
@@ -59,7 +61,7 @@ func TestPrepareShrink(t *testing.T) {
 			if err == nil {
 				err = PrepareShrink(nomad, client.PoolStatus{Name: "p", Spot: true, Ready: 1, Draining: 1, Wanted: 1})
 			}
-			want := map[bool]string{true: "/v1/node/n/drain"}[c.released.goneAt == 0]
+			want := map[bool]string{true: "/v1/node/n/drain by gangd-autoscaler"}[c.released.goneAt == 0]
 			if c.refusal == "" && (err != nil || drained != want) || c.refusal != "" && (drained != "" || !strings.Contains(fmt.Sprint(err), c.refusal)) {
 				t.Errorf("%s: got %v, and drained %q", name, err, drained)
 			}
