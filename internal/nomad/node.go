@@ -6,13 +6,11 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"time"
 
 	"github.com/hashicorp/nomad/api"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/nomad/feasibility"
-	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
 // nodeRequests bounds the requests for nodes under way at once: Nomad's lists
@@ -99,17 +97,6 @@ type nodeWire struct {
 type capacityWire struct {
 	Cpu    struct{ CpuShares, TotalCpuCores int }
 	Memory struct{ MemoryMB int }
-}
-
-// purgeTimeout is how long the Nomad Autoscaler may take from a node's drain to its purge.
-const purgeTimeout = 20 * time.Minute
-
-// scaledIn reports whether a node that is being purged was drained by the Nomad Autoscaler, whose next step is the removal.
-// Nomad does not record who purges a node.
-func (w *nodeWire) scaledIn() bool {
-	d := w.LastDrain
-	return d != nil && d.Meta[taskconfig.DrainedBy] == taskconfig.ByAutoscaler && d.Status == api.DrainStatusComplete &&
-		w.SchedulingEligibility == api.NodeSchedulingIneligible && time.Since(d.UpdatedAt) < purgeTimeout
 }
 
 func (w *nodeWire) node() Node {

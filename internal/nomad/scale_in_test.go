@@ -8,29 +8,43 @@ import (
 )
 
 func TestAPurgeIsAScaleInOnlyAfterTheAutoscalersOwnDrain(t *testing.T) {
+	state := func(eligibility, by, status string, age time.Duration) string {
+		at := time.Now().Add(-age).Format(time.RFC3339)
+		return fmt.Sprintf(`{"Node": {"ID": "n", "NodeClass": "h100", "SchedulingEligibility": %q,
+			"LastDrain": {"Status": %q, "StartedAt": %q, "UpdatedAt": %q, "Meta": {"drained_by": %q}}}}`, eligibility, status, at, at, by)
+	}
+	drained := func(by string, age time.Duration) string { return state("ineligible", by, "complete", age) }
+	prepared, selected := drained("gangd-autoscaler", 11*time.Minute), drained("nomad-autoscaler", 10*time.Minute)
+	retried := drained("nomad-autoscaler", time.Minute)
 	for name, c := range map[string]struct {
-		by, status, eligibility string
-		age                     time.Duration
-		want                    bool
+		states []string // the last is that of the purge
+		want   bool
 	}{
-		"removed at once":            {"nomad-autoscaler", "complete", "ineligible", time.Second, true},
-		"removed slowly":             {"nomad-autoscaler", "complete", "ineligible", 10 * time.Minute, true},
-		"lost before its selection":  {"gangd-autoscaler", "complete", "ineligible", time.Minute, false},
-		"lost during its drain":      {"nomad-autoscaler", "draining", "ineligible", time.Minute, false},
-		"drained by an operator":     {"", "complete", "ineligible", time.Minute, false},
-		"the cloud refused":          {"nomad-autoscaler", "complete", "eligible", time.Minute, false},
-		"collected long after a try": {"nomad-autoscaler", "complete", "ineligible", time.Hour, false},
+		"removed":                    {[]string{prepared, selected, selected}, true},
+		"drained before the watch":   {[]string{selected}, true},
+		"drains itself at shutdown":  {[]string{selected, drained("", time.Minute)}, true},
+		"lost before its selection":  {[]string{prepared}, false},
+		"lost during its drain":      {[]string{state("ineligible", "nomad-autoscaler", "draining", time.Minute)}, false},
+		"drained by an operator":     {[]string{drained("", time.Minute)}, false},
+		"refused, and made eligible": {[]string{selected, state("eligible", "nomad-autoscaler", "complete", 10*time.Minute), prepared}, false},
+		"refused, and drained again": {[]string{selected, retried, retried}, false},
+		"collected much later":       {[]string{drained("nomad-autoscaler", time.Hour)}, false},
 	} {
-		raw := rawEvent{Index: 1, Topic: topicNode, Type: typeNodeDeregistration}
-		payload := fmt.Sprintf(`{"Node": {"ID": "n", "NodeClass": "h100", "Status": "down", "SchedulingEligibility": %q,
-			"LastDrain": {"Status": %q, "UpdatedAt": %q, "Meta": {"drained_by": %q}}}}`,
-			c.eligibility, c.status, time.Now().Add(-c.age).Format(time.RFC3339), c.by)
-		if err := json.Unmarshal([]byte(payload), &raw.Payload); err != nil {
-			t.Fatal(err)
+		events := translator{nodes: make(map[string]uint64), others: newCensus("default")}
+		var last Event
+		for i, payload := range c.states {
+			raw := rawEvent{Index: 1, Topic: topicNode}
+			if i == len(c.states)-1 {
+				raw.Type = typeNodeDeregistration
+			}
+			if err := json.Unmarshal([]byte(payload), &raw.Payload); err != nil {
+				t.Fatal(err)
+			}
+			last = events.translate(raw)
 		}
-		gone := (&translator{cache: new(nodeCache)}).translate(raw).(NodeGone)
-		if got := gone.ScaledIn != nil && gone.ScaledIn.Class == "h100"; got != c.want || gone.ID != "n" {
-			t.Errorf("%s: got %+v", name, gone)
+		gone := last.(NodeGone)
+		if got := gone.ScaledIn != nil && gone.ScaledIn.Class == "h100"; got != c.want || len(events.scaleIns.byNode) > 0 {
+			t.Errorf("%s: got %+v, and %+v remain", name, gone, events.scaleIns)
 		}
 	}
 }

@@ -203,6 +203,7 @@ func (c *Client) resync(ctx context.Context) (*translator, Resync, error) {
 	all := Resync{Lanes: lanes, Nodes: make([]Node, len(nodes)), Templates: templates, Began: began}
 	for i, wire := range nodes {
 		t.nodes[wire.ID] = wire.ModifyIndex
+		t.scaleIns.observe(wire)
 		all.Nodes[i] = t.node(wire)
 	}
 	return t, all, nil
@@ -243,6 +244,7 @@ type translator struct {
 	withGPUs map[string]Node
 	others   *census
 	cache    *nodeCache
+	scaleIns scaleIns
 }
 
 // translate returns nil for what is of no interest.
@@ -274,7 +276,7 @@ func ofLane(raw rawEvent) bool {
 func (t *translator) nodeEvent(raw rawEvent, wire *nodeWire) Event {
 	if raw.Type == typeNodeDeregistration {
 		gone := t.removeNode(wire.ID)
-		if wire.scaledIn() {
+		if t.scaleIns.purge(wire) {
 			gone.ScaledIn = new(wire.node())
 		}
 		return gone
@@ -284,6 +286,7 @@ func (t *translator) nodeEvent(raw rawEvent, wire *nodeWire) Event {
 	}
 	t.nodes[wire.ID] = wire.ModifyIndex
 	t.cache.set(wire.ID, wire)
+	t.scaleIns.observe(wire)
 	return NodeChanged{t.node(wire)}
 }
 

@@ -35,8 +35,8 @@ var noChange = math.NaN()
 // ten seconds and forgets the actions in progress (isUnrecoverableError in its policy manager).
 var recoverable = strings.NewReplacer("connection refused", "connection was refused", "EOF", "end of stream")
 
-// apmPlugin never guesses a count: an error leaves a pool as it is, whereas a
-// wrong count removes nodes.
+// apmPlugin never guesses a count: an error or noChange leaves a pool as it is,
+// whereas a wrong count removes nodes.
 type apmPlugin struct {
 	agents atomic.Pointer[agents]
 	guard  atomic.Pointer[guardState]
