@@ -1,6 +1,7 @@
 package nomad
 
 import (
+	"maps"
 	"time"
 
 	"github.com/hashicorp/nomad/api"
@@ -11,33 +12,36 @@ import (
 // purgeTimeout is how long the Nomad Autoscaler may take from a node's drain to its purge.
 const purgeTimeout = 20 * time.Minute
 
-// scaleIns infers which purges follow the removal of a machine, because Nomad does not record who purges a node.
+// scaleIns infers which purges follow the removal of a machine, because Nomad does not record who purges a node. Its keys are node IDs.
 // The Autoscaler drains a node, removes its machine, and purges it. If the cloud refuses, it makes the node eligible or drains it again.
-type scaleIns struct{ byNode map[string]scaleIn }
+type scaleIns map[string]scaleIn
 
 type scaleIn struct {
-	// drain is kept because a client that drains itself at shutdown replaces its LastDrain.
-	drain   *api.DrainMetadata
-	retried bool
+	// node is as of the Autoscaler's drain. A client that drains itself at shutdown replaces its LastDrain.
+	node *nodeWire
+	// void is true after a second drain, and after the purge, which may be seen twice.
+	void bool
 }
 
-func (s *scaleIns) observe(n *nodeWire) {
+func (s scaleIns) observe(n *nodeWire) {
+	old, known := s[n.ID]
 	switch d := n.LastDrain; {
-	case n.SchedulingEligibility == api.NodeSchedulingEligible:
-		delete(s.byNode, n.ID)
-	case d != nil && d.Meta[taskconfig.DrainedBy] == taskconfig.ByAutoscaler:
-		if s.byNode == nil {
-			s.byNode = make(map[string]scaleIn)
-		}
-		old, known := s.byNode[n.ID]
-		s.byNode[n.ID] = scaleIn{drain: d, retried: known && (old.retried || !old.drain.StartedAt.Equal(d.StartedAt))}
+	case d == nil || n.SchedulingEligibility == api.NodeSchedulingEligible:
+		delete(s, n.ID)
+	case known && old.node.LastDrain.StartedAt.Equal(d.StartedAt):
+		s[n.ID] = scaleIn{node: n, void: old.void}
+	case d.Meta[taskconfig.DrainedBy] == taskconfig.ByAutoscaler:
+		s[n.ID] = scaleIn{node: n, void: known}
 	}
 }
 
-// purge forgets a node, and reports whether the Autoscaler has removed its machine.
-func (s *scaleIns) purge(n *nodeWire) bool {
-	s.observe(n)
-	in, known := s.byNode[n.ID]
-	delete(s.byNode, n.ID)
-	return known && !in.retried && in.drain.Status == api.DrainStatusComplete && time.Since(in.drain.UpdatedAt) < purgeTimeout
+// purge returns a purged node if the Autoscaler has removed its machine, and otherwise nil.
+func (s scaleIns) purge(id string) *Node {
+	maps.DeleteFunc(s, func(_ string, in scaleIn) bool { return time.Since(in.node.LastDrain.UpdatedAt) > purgeTimeout })
+	in, known := s[id]
+	if !known || in.void || in.node.LastDrain.Status != api.DrainStatusComplete {
+		return nil
+	}
+	s[id] = scaleIn{node: in.node, void: true}
+	return new(in.node.node())
 }

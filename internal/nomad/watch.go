@@ -31,7 +31,7 @@ type NodeChanged struct{ Node }
 // NodeGone is a node that was deregistered.
 type NodeGone struct {
 	ID string
-	// ScaledIn is its last state if the Nomad Autoscaler removed it, and otherwise nil.
+	// ScaledIn is its state when drained if the Nomad Autoscaler removed it, and otherwise nil.
 	ScaledIn *Node
 }
 
@@ -78,7 +78,7 @@ func (TemplateChanged) event()   {}
 
 // All is all that there is now.
 func (c *Client) All(ctx context.Context) (Resync, error) {
-	_, all, err := c.resync(ctx)
+	_, all, err := c.resync(ctx, make(scaleIns))
 	return all, err
 }
 
@@ -93,9 +93,10 @@ const (
 // up no one but may cost a Resync.
 func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 	delays, resubscriptions := retry.Exponential(reconnectMin, reconnectMax), retry.Exponential(reconnectMin, reconnectMax)
+	drains := make(scaleIns)
 	for {
 		synced := false
-		err := c.follow(ctx, func(e Event) {
+		err := c.follow(ctx, drains, func(e Event) {
 			synced = true
 			c.watchFails.Store(false)
 			c.trackShared(e)
@@ -122,7 +123,7 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 func (c *Client) WatchFails() bool { return c.watchFails.Load() }
 
 // follow emits what is there and then what changes, until the stream breaks.
-func (c *Client) follow(ctx context.Context, emit func(Event)) error {
+func (c *Client) follow(ctx context.Context, drains scaleIns, emit func(Event)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	// The stream is opened before the lists are read, so that no change falls
@@ -131,7 +132,7 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 	if err != nil {
 		return err
 	}
-	t, all, err := c.resync(ctx)
+	t, all, err := c.resync(ctx, drains)
 	if err == nil {
 		_, err = c.complete(ctx, all)
 	}
@@ -178,7 +179,7 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 	}
 }
 
-func (c *Client) resync(ctx context.Context) (*translator, Resync, error) {
+func (c *Client) resync(ctx context.Context, drains scaleIns) (*translator, Resync, error) {
 	began := time.Now()
 	lanes, at, err := c.lanes(ctx)
 	if err != nil {
@@ -199,7 +200,7 @@ func (c *Client) resync(ctx context.Context) (*translator, Resync, error) {
 	if err != nil {
 		return nil, Resync{}, err
 	}
-	t := &translator{told: at, nodes: make(map[string]uint64, len(nodes)), withGPUs: make(map[string]Node), others: others, cache: &c.knownNodes}
+	t := &translator{told: at, nodes: make(map[string]uint64, len(nodes)), withGPUs: make(map[string]Node), others: others, cache: &c.knownNodes, scaleIns: drains}
 	all := Resync{Lanes: lanes, Nodes: make([]Node, len(nodes)), Templates: templates, Began: began}
 	for i, wire := range nodes {
 		t.nodes[wire.ID] = wire.ModifyIndex
@@ -275,11 +276,7 @@ func ofLane(raw rawEvent) bool {
 
 func (t *translator) nodeEvent(raw rawEvent, wire *nodeWire) Event {
 	if raw.Type == typeNodeDeregistration {
-		gone := t.removeNode(wire.ID)
-		if t.scaleIns.purge(wire) {
-			gone.ScaledIn = new(wire.node())
-		}
-		return gone
+		return t.removeNode(wire.ID)
 	}
 	if wire.ModifyIndex < t.nodes[wire.ID] {
 		return nil
@@ -294,7 +291,7 @@ func (t *translator) removeNode(id string) NodeGone {
 	delete(t.nodes, id)
 	t.cache.set(id, nil)
 	delete(t.withGPUs, id)
-	return NodeGone{ID: id}
+	return NodeGone{ID: id, ScaledIn: t.scaleIns.purge(id)}
 }
 
 // node is a node with what other jobs hold of it.

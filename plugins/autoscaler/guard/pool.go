@@ -123,7 +123,7 @@ func checkUnprotected(nomad *api.Client, n *api.NodeListStub, query *api.QueryOp
 			return mayBeLane(a) && (a.ClientStatus == api.AllocClientStatusLost || !a.ClientTerminalStatus())
 		}
 		if err == nil && (node.Attributes[taskconfig.UploadingAttribute] == "true" || slices.ContainsFunc(allocations, lost)) {
-			return errors.New("it is down, and may return with files to upload; purge it once its machine is removed")
+			return errors.New("it is down, and may return with files to upload; if it is gone, remove its machine from the group, lowering its size, and then purge it")
 		}
 		return err
 	}
