@@ -138,7 +138,7 @@ func (p *apmPlugin) safeCount(pool client.PoolStatus, pools int) (float64, error
 	case ordering:
 		err = errors.New("the count at the cloud may be above the pool's max, so its orders wait. " + resetAdvice)
 	case size > nodes && (pools > concurrentActions || nodes > 0 && pool.Wanted >= nodes):
-		err = errors.New("the cloud may still count nodes that are unreachable, or were removed without node_purge; remove any dead machines there. " + resetAdvice)
+		err = errors.New("the cloud may still count nodes that are unreachable, or were removed without node_purge; remove any dead machines there, lowering the group's size. " + resetAdvice)
 	default:
 		err = guard.PrepareShrink(g.nomad, pool)
 		if errors.Is(err, guard.ErrOrdersPending) { // all are overdue, and may never arrive

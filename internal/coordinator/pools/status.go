@@ -54,7 +54,7 @@ func poolConditions(p capacity.Pool, plan capacity.PoolPlan, nameOf func(string)
 	if plan.Overdue > 0 {
 		add(fmt.Sprintf("%d of its ordered nodes did not become ready in time (boot_timeout)", plan.Overdue),
 			fmt.Sprintf("check the Nomad Autoscaler's log, the cloud's quota and stock, and that new clients have node_class = %q; "+
-				"the Autoscaler cannot withdraw an unfilled order or delete a machine that never joined, so do that in the cloud", p.NodeClass))
+				"the Autoscaler cannot withdraw an unfilled order or delete a machine that died or never joined, so do that in the cloud", p.NodeClass))
 	}
 	if len(plan.Stuck) > 0 {
 		nodes := nameOf(plan.Stuck[0])

@@ -53,7 +53,7 @@ func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
 		}
 	}
 	if len(eligible) > max(surplus, 0) {
-		return fmt.Errorf("waiting for gangd to start job %s on all nodes that stay", taskconfig.ProtectJobPrefix+pool.Name)
+		return fmt.Errorf("waiting for gangd to start job %s on all nodes that stay, which normally takes up to six minutes", taskconfig.ProtectJobPrefix+pool.Name)
 	}
 	for _, n := range nodes {
 		if err := checkUnprotected(nomad, n, query); err != nil {
