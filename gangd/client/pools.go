@@ -31,8 +31,6 @@ type PoolStatus struct {
 	HourlyPrice float64 `json:"hourly_price" jsonschema:"Price of one node"`
 	HourlyCost  float64 `json:"hourly_cost" jsonschema:"Cost of all its nodes and outstanding orders"`
 	BootMillis  int64   `json:"boot_ms" jsonschema:"Expected time from order to ready node, configured or learned"`
-	SizeBound   int     `json:"size_bound,omitempty" jsonschema:"Upper bound on the count at the cloud. It drops when a node that the Nomad Autoscaler drained is purged while none is pending"`
-	Starting    int     `json:"starting,omitempty" jsonschema:"Pending nodes that have registered with Nomad"`
 }
 
 // Pools returns the capacity pools. The counts are durable. A new leader responds with

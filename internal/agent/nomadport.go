@@ -108,9 +108,6 @@ func (p *nomadPort) inputs(e nomad.Event) []msg.Input {
 		}
 		return []msg.Input{msg.NodeRemoved{ID: e.ID}}
 	case nomad.NodeGone:
-		if e.ScaledIn != nil && p.ours(*e.ScaledIn) {
-			return []msg.Input{msg.NodeRemoved{ID: e.ID}, msg.NodeScaledIn{Class: e.ScaledIn.Class}}
-		}
 		return []msg.Input{msg.NodeRemoved{ID: e.ID}}
 	case nomad.AllocationChanged:
 		return []msg.Input{msg.LaneJobChanged{Job: allocation(e.Allocation)}}

@@ -144,15 +144,6 @@ func TestWhatANodeHasBesideGPUsIsHandedOn(t *testing.T) {
 	}
 }
 
-func TestOnlyScaleInsOfTheOwnNodePoolAreReported(t *testing.T) {
-	for pool, want := range map[string]bool{"gpu": true, "other": false} {
-		got := (&nomadPort{pool: "gpu"}).inputs(nomad.NodeGone{ID: "n", ScaledIn: &nomad.Node{Pool: pool, Class: "h100"}})
-		if got[0] != (msg.NodeRemoved{ID: "n"}) || (got[len(got)-1] == msg.NodeScaledIn{Class: "h100"}) != want {
-			t.Errorf("node pool %s: got %+v", pool, got)
-		}
-	}
-}
-
 func TestJobListCarriesItsAge(t *testing.T) {
 	inputs := (&nomadPort{}).inputs(nomad.Resync{Began: time.Now().Add(-time.Minute)})
 	if jobs, _ := inputs[1].(msg.LaneJobsListed); jobs.Age < time.Minute {

@@ -23,8 +23,8 @@ func poolsView(in gang.Pools) client.Pools {
 		out.HourlyCost += p.HourlyCost
 		out.Pools = append(out.Pools, client.PoolStatus{
 			Name: p.Name, NodeClass: p.NodeClass, GPU: p.GPU, GPUsPerNode: p.GPUsPerNode, Spot: p.Spot, Min: p.Min, Max: p.Max,
-			Ready: p.Ready, Pending: p.Pending, Draining: p.Draining, Unavailable: p.Unavailable, Overdue: p.Overdue, Starting: p.Starting,
-			SizeBound: p.SizeBound, Wanted: p.Wanted, Reason: p.Reason,
+			Ready: p.Ready, Pending: p.Pending, Draining: p.Draining, Unavailable: p.Unavailable, Overdue: p.Overdue,
+			Wanted: p.Wanted, Reason: p.Reason,
 			HourlyPrice: p.HourlyPrice, HourlyCost: p.HourlyCost, BootMillis: p.Boot.Milliseconds(),
 		})
 	}

@@ -253,24 +253,6 @@ func TestPoolAcceptsTheRemovalOfAnotherNode(t *testing.T) {
 	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
 }
 
-func TestPool_OnlyAScaleInLowersTheSizeBound(t *testing.T) {
-	w := withPools(t, onDemandPool(), spotPool())
-	w.deliver("demand", 2)
-	w.until(2, "two released nodes", func() bool { p := w.pool("demand"); return p.Draining == 2 && p.Wanted == 0 })
-	w.tell(msg.NodeRemoved{ID: w.nodes[0].id})
-	w.tell(msg.NodeScaledIn{Class: "spot"})
-	w.pass(2 * planInterval)
-	if p := w.pool("demand"); p.SizeBound != 2 {
-		t.Errorf("after an operator's purge: %+v", p)
-	}
-	w.tell(msg.NodeRemoved{ID: w.nodes[1].id})
-	w.tell(msg.NodeScaledIn{Class: "demand"})
-	w.pass(2 * planInterval)
-	if p := w.pool("demand"); p.SizeBound != 1 {
-		t.Errorf("after a scale-in: %+v", p)
-	}
-}
-
 func TestPoolKeepsANodeWithAnotherJob(t *testing.T) {
 	w := withPools(t, onDemandPool())
 	w.submit(simSpec(16, 8))

@@ -151,8 +151,6 @@ func (c *Core) dispatch(in msg.Input) {
 		c.templateNodes.SetNode(in.Node.ID, in.Node.Properties)
 	case msg.NodeRemoved:
 		c.removeNode(in.ID)
-	case msg.NodeScaledIn:
-		c.pools.ScaledIn(in.Class)
 	case msg.Inventory:
 		c.lanes.ObserveUnresponsive(in.GPUs)
 		for _, gpu := range c.nodes.SetInventory(in.GPUs) {

@@ -19,12 +19,10 @@ type PoolStatus struct {
 	Spot                  bool
 
 	Ready, Pending, Draining, Unavailable int
-	// Overdue and Starting are parts of Pending.
-	Overdue, Starting int
-	Wanted            int
-	Reason            string
-	// SizeBound is an upper bound on the provider's count.
-	SizeBound int
+	// Overdue is a part of Pending.
+	Overdue int
+	Wanted  int
+	Reason  string
 	// HourlyPrice is per node. HourlyCost includes outstanding orders.
 	HourlyPrice, HourlyCost float64
 	Boot                    time.Duration

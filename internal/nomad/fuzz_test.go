@@ -50,7 +50,7 @@ func FuzzEvents(f *testing.F) {
 	f.Add([]byte(strings.NewReplacer(`{"Failed":true`, `null,"x":{"Failed":true`, `{"NodesEvaluated"`, `null,"x":{"NodesEvaluated"`).Replace(laneEvents())),
 		[]byte(strings.ReplaceAll(foreign, `{"Cpu":{"CpuShares":900`, `null,"x":{"Cpu":{"CpuShares":9000000000`)))
 	f.Fuzz(func(t *testing.T, own, foreign []byte) {
-		tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), others: newCensus("default"), scaleIns: make(scaleIns)}
+		tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), others: newCensus("default")}
 		for _, of := range []struct {
 			lines     []byte
 			translate func(rawEvent) Event

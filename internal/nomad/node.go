@@ -72,7 +72,6 @@ type nodeWire struct {
 	Attributes                    map[string]string
 	HostVolumes                   map[string]struct{ ReadOnly bool }
 	DrainStrategy                 *struct{}
-	LastDrain                     *api.DrainMetadata
 	Meta                          map[string]string
 	Drivers                       map[string]struct {
 		Detected, Healthy bool

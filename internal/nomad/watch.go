@@ -29,11 +29,7 @@ type Resync struct {
 type NodeChanged struct{ Node }
 
 // NodeGone is a node that was deregistered.
-type NodeGone struct {
-	ID string
-	// ScaledIn is its state when drained if the Nomad Autoscaler removed it, and otherwise nil.
-	ScaledIn *Node
-}
+type NodeGone struct{ ID string }
 
 // AllocationChanged is an allocation of a lane as it is now.
 type AllocationChanged struct{ Allocation }
@@ -78,7 +74,7 @@ func (TemplateChanged) event()   {}
 
 // All is all that there is now.
 func (c *Client) All(ctx context.Context) (Resync, error) {
-	_, all, err := c.resync(ctx, make(scaleIns))
+	_, all, err := c.resync(ctx)
 	return all, err
 }
 
@@ -93,10 +89,9 @@ const (
 // up no one but may cost a Resync.
 func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 	delays, resubscriptions := retry.Exponential(reconnectMin, reconnectMax), retry.Exponential(reconnectMin, reconnectMax)
-	drains := make(scaleIns)
 	for {
 		synced := false
-		err := c.follow(ctx, drains, func(e Event) {
+		err := c.follow(ctx, func(e Event) {
 			synced = true
 			c.watchFails.Store(false)
 			c.trackShared(e)
@@ -123,7 +118,7 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 func (c *Client) WatchFails() bool { return c.watchFails.Load() }
 
 // follow emits what is there and then what changes, until the stream breaks.
-func (c *Client) follow(ctx context.Context, drains scaleIns, emit func(Event)) error {
+func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	// The stream is opened before the lists are read, so that no change falls
@@ -132,7 +127,7 @@ func (c *Client) follow(ctx context.Context, drains scaleIns, emit func(Event)) 
 	if err != nil {
 		return err
 	}
-	t, all, err := c.resync(ctx, drains)
+	t, all, err := c.resync(ctx)
 	if err == nil {
 		_, err = c.complete(ctx, all)
 	}
@@ -179,7 +174,7 @@ func (c *Client) follow(ctx context.Context, drains scaleIns, emit func(Event)) 
 	}
 }
 
-func (c *Client) resync(ctx context.Context, drains scaleIns) (*translator, Resync, error) {
+func (c *Client) resync(ctx context.Context) (*translator, Resync, error) {
 	began := time.Now()
 	lanes, at, err := c.lanes(ctx)
 	if err != nil {
@@ -200,11 +195,10 @@ func (c *Client) resync(ctx context.Context, drains scaleIns) (*translator, Resy
 	if err != nil {
 		return nil, Resync{}, err
 	}
-	t := &translator{told: at, nodes: make(map[string]uint64, len(nodes)), withGPUs: make(map[string]Node), others: others, cache: &c.knownNodes, scaleIns: drains}
+	t := &translator{told: at, nodes: make(map[string]uint64, len(nodes)), withGPUs: make(map[string]Node), others: others, cache: &c.knownNodes}
 	all := Resync{Lanes: lanes, Nodes: make([]Node, len(nodes)), Templates: templates, Began: began}
 	for i, wire := range nodes {
 		t.nodes[wire.ID] = wire.ModifyIndex
-		t.scaleIns.observe(wire)
 		all.Nodes[i] = t.node(wire)
 	}
 	return t, all, nil
@@ -245,7 +239,6 @@ type translator struct {
 	withGPUs map[string]Node
 	others   *census
 	cache    *nodeCache
-	scaleIns scaleIns
 }
 
 // translate returns nil for what is of no interest.
@@ -283,7 +276,6 @@ func (t *translator) nodeEvent(raw rawEvent, wire *nodeWire) Event {
 	}
 	t.nodes[wire.ID] = wire.ModifyIndex
 	t.cache.set(wire.ID, wire)
-	t.scaleIns.observe(wire)
 	return NodeChanged{t.node(wire)}
 }
 
@@ -291,7 +283,7 @@ func (t *translator) removeNode(id string) NodeGone {
 	delete(t.nodes, id)
 	t.cache.set(id, nil)
 	delete(t.withGPUs, id)
-	return NodeGone{ID: id, ScaledIn: t.scaleIns.purge(id)}
+	return NodeGone{ID: id}
 }
 
 // node is a node with what other jobs hold of it.

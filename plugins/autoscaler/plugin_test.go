@@ -2,7 +2,6 @@ package main
 
 import (
 	"crypto/tls"
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -12,11 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
-	passthrough "github.com/hashicorp/nomad-autoscaler/plugins/builtin/strategy/pass-through/plugin"
 	"github.com/hashicorp/nomad-autoscaler/sdk"
 
-	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
 )
 
@@ -43,11 +39,30 @@ func serve(t *testing.T, handler http.HandlerFunc) *httptest.Server {
 	return s
 }
 
+// configured returns the plugin of an Autoscaler whose targets all use the guard.
 func configured(t *testing.T, config map[string]string) *apmPlugin {
 	t.Helper()
-	p := new(apmPlugin)
+	dir := t.TempDir()
+	p := &apmPlugin{agentArgs: []string{"agent", "-config", write(t, dir, "agent.hcl", "")}}
+	config["guard_socket"], config["nomad_address"] = socketPath(t), serve(t, http.NotFound).URL
 	must(t, p.SetConfig(config))
+	t.Cleanup(func() { p.safety.Load().close() })
 	return p
+}
+
+func write(t *testing.T, dir, name, content string) string {
+	t.Helper()
+	must(t, os.MkdirAll(dir, 0o700))
+	must(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+	return filepath.Join(dir, name)
+}
+
+// socketPath avoids t.TempDir, whose paths can be too long for a socket.
+func socketPath(t *testing.T) string {
+	dir, err := os.MkdirTemp("", "guard")
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return filepath.Join(dir, "s")
 }
 
 func wantCount(t *testing.T, p *apmPlugin, pool string, want float64) {
@@ -76,80 +91,6 @@ func TestQueryServesTheWantedCount(t *testing.T) {
 	wantError(t, p, "sopt", "one of on-demand, spot")
 	s.Close()
 	wantError(t, p, "spot", `pool "spot"`)
-}
-
-func TestOnlyGuardedTargetsShrinkAtOnce(t *testing.T) {
-	url, dir := serve(t, respond(http.StatusOK, twoPools)).URL, t.TempDir()
-	config := map[string]string{"address": url, "nomad_address": serve(t, http.NotFound).URL}
-	p := configured(t, config)
-	wantError(t, p, "on-demand", "set guard_socket")
-
-	config["guard_socket"] = "unix://" + filepath.Join(dir, "run", "s")
-	must(t, p.SetConfig(config))
-	defer func() { p.guard.Load().proxy.Close() }()
-	wantError(t, p, "on-demand", "cannot verify")
-
-	addTarget := func(name, address string) {
-		path := filepath.Join(dir, name+".hcl")
-		must(t, os.WriteFile(path, fmt.Appendf(nil, "target %q {\ndriver = \"aws-asg\"\nconfig = { nomad_address = %q }\n}\n", name, address), 0o600))
-		p.agentArgs = append(p.agentArgs, "-config", path)
-		must(t, p.SetConfig(config))
-	}
-	addTarget("east", config["guard_socket"])
-	wantCount(t, p, "on-demand", 0)
-	addTarget("west", config["nomad_address"])
-	wantError(t, p, "on-demand", `target "west"`)
-}
-
-func TestGrowingNeedsNoGuard(t *testing.T) {
-	url := serve(t, http.NotFound).URL
-	p := configured(t, map[string]string{"address": url, "nomad_address": url})
-	for _, c := range []struct {
-		name string
-		pool client.PoolStatus
-		want float64 // 0 for a refusal
-	}{
-		{"shrinking", client.PoolStatus{Ready: 2, Draining: 2, Wanted: 2, SizeBound: 4}, 0},
-		{"two nodes vanish", client.PoolStatus{Ready: 2, Wanted: 2, SizeBound: 4}, 0},
-		{"growing after that", client.PoolStatus{Ready: 2, Pending: 1, Wanted: 3, SizeBound: 4}, 4},
-		{"growing", client.PoolStatus{Ready: 3, Unavailable: 1, Pending: 5, Wanted: 8, SizeBound: 8}, 8},
-		{"shrinking while nodes start", client.PoolStatus{Ready: 2, Draining: 1, Pending: 5, Wanted: 7, SizeBound: 8}, 8},
-		{"above a lowered maximum", client.PoolStatus{Ready: 1, Pending: 1, Wanted: 2, SizeBound: 60}, 0},
-		{"shrinking under a 0.3 leader", client.PoolStatus{Ready: 10, Wanted: 9}, 0},
-	} {
-		c.pool.Max = 10
-		if got, err := p.safeCount(c.pool, 1); got != c.want || (err != nil) != (c.want == 0) {
-			t.Errorf("%s: got %v, %v", c.name, got, err)
-		}
-	}
-	if _, err := p.safeCount(client.PoolStatus{Draining: 1, SizeBound: 2}, concurrentActions+1); !strings.Contains(fmt.Sprint(err), "node_purge") {
-		t.Errorf("a missing node, with more pools than can scale at once: got %v", err)
-	}
-	unfilled := client.PoolStatus{Ready: 4, Draining: 1, Pending: 3, Overdue: 3, Wanted: 7, SizeBound: 8, Max: 10}
-	if _, err := p.safeCount(unfilled, 1); !strings.Contains(fmt.Sprint(err), resetAdvice) {
-		t.Errorf("overdue orders need a remedy: got %v", err)
-	}
-}
-
-func TestUnguardedGroupStaysAsItIsUnlessNodesAreOrderedOrReleased(t *testing.T) {
-	for name, pool := range map[string]string{
-		"steady":                      `"ready": 4, "wanted": 4, "size_bound": 4`,
-		"empty":                       `"wanted": 0`,
-		"a node added by hand starts": `"ready": 4, "pending": 1, "starting": 1, "wanted": 5, "size_bound": 5`,
-		"a node starts as one leaves": `"ready": 3, "draining": 1, "pending": 1, "starting": 1, "wanted": 4, "size_bound": 5`,
-	} {
-		url := serve(t, respond(http.StatusOK, `{"pools": [{"name": "p", "max": 10, `+pool+`}]}`)).URL
-		metrics, err := configured(t, map[string]string{"address": url, "nomad_address": url}).Query("p", sdk.TimeRange{})
-		must(t, err)
-		for atCloud := range int64(12) {
-			check := &sdk.ScalingPolicyCheck{Strategy: new(sdk.ScalingPolicyStrategy)}
-			eval := &sdk.ScalingCheckEvaluation{Check: check, Metrics: metrics, Action: new(sdk.ScalingAction)}
-			eval, err := passthrough.NewPassThroughPlugin(hclog.NewNullLogger()).Run(eval, atCloud)
-			if err != nil || eval.Action.Direction != sdk.ScaleDirectionNone {
-				t.Errorf("%s, with %d machines: got %+v, %v", name, atCloud, eval.Action, err)
-			}
-		}
-	}
 }
 
 func TestFailureIsNeverZero(t *testing.T) {

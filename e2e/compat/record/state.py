@@ -350,9 +350,7 @@ class Workload:
         paths = ["/v1/quarantine", "/v1/maintenance", self.ended["archived"], self.ended["archived"] + "/logs"]
         paths += ["/v1/usage/gpu?tenant=billed&period=day", "/v1/usage/gpu?tenant=billed&period=all&by=none"]
         reads += [self.exchange("GET " + path, None, self.viewer) for path in paths]
-        # These depend on the current nodes.
-        counts = ["ready", "pending", "draining", "unavailable", "overdue", "starting"]
-        counts += ["wanted", "size_bound", "hourly_cost"]
+        counts = ["ready", "pending", "draining", "unavailable", "overdue", "wanted", "hourly_cost"]  # of the nodes of the moment
         reads.append(self.exchange("GET /v1/pools", None, self.viewer) | {"volatile": counts})
         return [*reads, self.exchange("GET /v1/tokens"), self.exchange("GET /v1/gangs", None, self.revoked)]
 

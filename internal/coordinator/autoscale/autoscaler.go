@@ -54,8 +54,6 @@ type Autoscaler struct {
 	holds map[string]time.Time
 	// protected has the time of each pool's ProtectPool.
 	protected map[string]time.Time
-	// removed is the next round's capacity.Input.Removed.
-	removed map[string]int
 	// hasStrays reports whether a node runs lanes that have no record.
 	hasStrays func(node string) bool
 	// unchecked reports whether all GPUs of a node await their required check.
@@ -69,7 +67,7 @@ func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lan
 	return &Autoscaler{
 		step: s, engine: engine, gangs: allGangs, lanes: allLanes, templates: inUse, nodes: registry, caches: cached, templateNodes: sets,
 		nodeSets: nodeSets, hasStrays: hasStrays, unchecked: unchecked, Manager: pools.New(s.Writes()), profiles: make(pools.Profiles),
-		restricted: make(map[gang.ID]bool), holds: make(map[string]time.Time), protected: make(map[string]time.Time), removed: make(map[string]int),
+		restricted: make(map[gang.ID]bool), holds: make(map[string]time.Time), protected: make(map[string]time.Time),
 	}
 }
 
@@ -112,13 +110,6 @@ func (a *Autoscaler) NodeChanged(id string) {
 	a.updateSpot(id)
 }
 
-// ScaledIn records that the Nomad Autoscaler has removed a machine of a node class.
-func (a *Autoscaler) ScaledIn(class string) {
-	if pool := a.OfClass(class); pool != nil {
-		a.removed[pool.Name]++
-	}
-}
-
 // Due reports whether to plan now. A new leader first waits for the nodes to reconnect:
 // otherwise it would order replacements for them.
 func (a *Autoscaler) Due() bool {
@@ -136,10 +127,9 @@ func (a *Autoscaler) PlanRound() {
 	members := a.members()
 	a.holdNodes(members)
 	plan, amended := a.Plan(capacity.Input{
-		Now: now, Demand: a.engine.Demand(now), Nodes: members, Removed: a.removed, Deadline: a.deadline,
+		Now: now, Demand: a.engine.Demand(now), Nodes: members, Deadline: a.deadline,
 		Allows: a.poolFilter(), AllowsNode: a.nodeFilter(),
 	})
-	clear(a.removed)
 	a.nodes.RefreshNodes(amended) // idle lanes close once their node is unschedulable
 	a.restrict(plan.AvoidSpot)
 	a.protectPools(plan.Pools)

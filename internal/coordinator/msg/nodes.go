@@ -19,8 +19,6 @@ type (
 	NodesListed struct{ Nodes []NodeView } // all nodes, at startup and after the event stream was lost
 	NodeChanged struct{ Node NodeView }
 	NodeRemoved struct{ ID string }
-	// NodeScaledIn follows the NodeRemoved of a node whose machine the Nomad Autoscaler has removed.
-	NodeScaledIn struct{ Class string }
 )
 
 // Events from a host's plugins. GPU UUIDs identify the host.
@@ -67,7 +65,6 @@ type OrderDownloads struct {
 func (NodeChecked) input()     {}
 func (NodesListed) input()     {}
 func (NodeChanged) input()     {}
-func (NodeScaledIn) input()    {}
 func (NodeRemoved) input()     {}
 func (Inventory) input()       {}
 func (DriverUp) input()        {}

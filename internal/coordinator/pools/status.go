@@ -20,8 +20,7 @@ func (m *Manager) Status() (gang.Pools, error) {
 		p := m.config.Pools[i]
 		out.Pools = append(out.Pools, gang.PoolStatus{
 			Name: p.Name, NodeClass: p.NodeClass, GPU: p.GPU, GPUsPerNode: p.GPUs, Min: p.Min, Max: p.Max, Spot: p.Spot,
-			Ready: plan.Ready, Pending: plan.Pending, Draining: plan.Draining, Unavailable: plan.Unavailable,
-			Overdue: plan.Overdue, Starting: plan.Starting, SizeBound: plan.SizeBound,
+			Ready: plan.Ready, Pending: plan.Pending, Draining: plan.Draining, Unavailable: plan.Unavailable, Overdue: plan.Overdue,
 			Wanted: plan.Wanted, Reason: plan.Reason, HourlyPrice: p.Price, HourlyCost: plan.CommittedCost, Boot: plan.Boot,
 		})
 	}

@@ -15,8 +15,6 @@ type Input struct {
 	// Nodes lists every registered node of every pool, except those that are down. A
 	// node that is missing counts as gone. Other nodes of the cluster are fixed capacity.
 	Nodes []Node
-	// Removed counts, by pool, the machines that the autoscaler has removed since the last round.
-	Removed map[string]int
 	// Deadline returns when a gang must be finished, or the zero time. It may be nil.
 	Deadline func(gang.ID) time.Time
 	// Allows reports whether a gang may run on a pool's nodes. Nil allows all.

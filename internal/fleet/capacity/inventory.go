@@ -45,7 +45,6 @@ type inventory struct {
 
 func newInventory(p Pool, s PoolState) *inventory {
 	v := &inventory{Pool: p, PoolState: s.clone()}
-	v.SizeBound = cmp.Or(v.SizeBound, len(v.Members)-v.countMembers(replaced)+len(v.Orders)) // 0.3 stored none
 	if v.Members == nil {
 		v.Members = make(map[string]Member)
 	}
@@ -161,10 +160,9 @@ func (v *inventory) observe(now time.Time, nodes []Node, c *cluster.Cluster) (jo
 			v.depart(now, id, nodes)
 		}
 	}
-	adopting := len(v.Members) == 0 // nodes that are first seen together do not replace each other
 	for _, n := range nodes {
 		if _, known := v.Members[n.ID]; !known {
-			if len(v.Orders) == 0 && !adopting {
+			if len(v.Orders) == 0 {
 				v.supersede(now, nodes)
 			}
 			v.register(now, n.ID)

@@ -30,10 +30,8 @@ type PoolPlan struct {
 	Reason string
 	// Ready, Pending (ordered or starting), Draining and Unavailable do not overlap.
 	Ready, Pending, Draining, Unavailable int
-	// Overdue counts the Pending nodes that are past the order timeout, and Starting those that have registered.
-	Overdue, Starting int
-	// SizeBound is as in PoolState.
-	SizeBound int
+	// Overdue counts the Pending nodes that are past the order timeout.
+	Overdue int
 	// Released are the emptied nodes that Wanted excludes. Unselected is true if the autoscaler has left one alone for selectionTimeout.
 	Released   []string
 	Unselected bool

@@ -108,7 +108,6 @@ func (p *Planner) observe(in Input) *round {
 	}
 	for _, v := range p.pools {
 		slices.SortFunc(r.nodes[v.Name], func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
-		v.confirmRemovals(in.Removed[v.Name])
 		r.plan.Joined = append(r.plan.Joined, v.observe(in.Now, r.nodes[v.Name], in.Demand.Cluster)...)
 		r.drainFaulty(v)
 	}

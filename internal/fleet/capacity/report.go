@@ -28,7 +28,6 @@ func (r *round) report(s *source) {
 		switch m := v.Members[n.ID]; {
 		case m.Stage == starting:
 			p.Pending++
-			p.Starting++
 		case m.Stage == serving && n.Phase == Ready:
 			p.Ready++
 		case m.Stage == serving || m.Stage == reclaimed || m.Stage == replaced:
@@ -58,7 +57,6 @@ func (r *round) report(s *source) {
 			p.Reason = fmt.Sprintf("scale-in waits for node %.8s to upload partial output", node)
 		}
 	}
-	p.SizeBound = v.raiseSizeBound(p.Wanted)
 	r.plan.Pools = append(r.plan.Pools, p)
 }
 

@@ -21,8 +21,6 @@ type PoolState struct {
 	Forecasting bool `json:"forecasting,omitempty"`
 	// Orders are the machines that have not registered yet.
 	Orders []Order `json:"orders,omitempty"`
-	// SizeBound is an upper bound on the provider's count. Members and Orders only estimate it.
-	SizeBound int `json:"size_bound,omitempty"`
 	// Boots are the newest measured boot times.
 	Boots []time.Duration `json:"boots_ns,omitempty"`
 	// Failures counts the failed deliveries since a node last became ready.

@@ -14,7 +14,4 @@ const (
 	UploadingAttribute = "unique.driver.gang.uploading"
 	// GoneAtAttribute is when a spot machine will have been terminated, in Unix seconds, or 0.
 	GoneAtAttribute = "unique.driver.gang.gone_at"
-	// DrainedBy is a key in a drain's metadata. The Nomad Autoscaler sets ByAutoscaler just before it removes a node.
-	// Its plugin sets ByPlugin on nodes that the Autoscaler may yet select.
-	DrainedBy, ByAutoscaler, ByPlugin = "drained_by", "nomad-autoscaler", "gangd-autoscaler"
 )

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -51,6 +52,20 @@ func openGroup(dir string, h host, log hclog.Logger) (*group, error) {
 	}
 	g.current.Store(&s)
 	return g, nil
+}
+
+var errLocked = errors.New("another process manages the group")
+
+// lock reserves the group for this process until it exits.
+func (g *group) lock() error {
+	fd, err := syscall.Open(g.dir, syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	if err := syscall.Flock(fd, syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		return errors.Join(errLocked, err, syscall.Close(fd))
+	}
+	return nil
 }
 
 func (g *group) statePath() string { return filepath.Join(g.dir, "state.json") }

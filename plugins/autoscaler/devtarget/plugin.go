@@ -60,16 +60,19 @@ func (p *targetPlugin) SetConfig(config map[string]string) error {
 	return nil
 }
 
-// lookup returns the group of a policy's node class. From its first use, a group is
-// reconciled until the plugin exits.
+// lookup returns the group of a policy's node class. The first process to use a group
+// reconciles it until it exits. Any other gets a snapshot, and errLocked.
 func (p *targetPlugin) lookup(config map[string]string) (*group, *scaleutils.ClusterScaleUtils, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	name := config[sdk.TargetConfigKeyClass]
 	if p.groups[name] == nil {
 		g, err := openGroup(filepath.Join(p.dataDir, "cloud", name), scriptHost{p.script, p.dataDir, name}, p.log.With("group", name))
+		if err == nil {
+			err = g.lock()
+		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("node_class %q: %w", name, err)
+			return g, p.nomad, fmt.Errorf("node_class %q: %w", name, err)
 		}
 		p.groups[name] = g
 		go g.run(reconcileInterval)
@@ -79,7 +82,7 @@ func (p *targetPlugin) lookup(config map[string]string) (*group, *scaleutils.Clu
 
 func (p *targetPlugin) Status(config map[string]string) (*sdk.TargetStatus, error) {
 	g, utils, err := p.lookup(config)
-	if err != nil {
+	if err != nil && !errors.Is(err, errLocked) { // gangd-autoscaler starts a second instance to read the size
 		return nil, err
 	}
 	ready, err := utils.IsPoolReady(config)

@@ -10,14 +10,15 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/nomad/api"
-
-	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
 const (
 	// removalWait exceeds the policies' drain deadline, drainWait and a machine's removal.
 	removalWait     = 20 * time.Minute
 	restoreAttempts = 10
+
+	// drainedBy is the key in a drain's metadata that the Autoscaler and PrepareShrink set.
+	drainedBy, byAutoscaler, byPlugin = "drained_by", "nomad-autoscaler", "gangd-autoscaler"
 )
 
 // drainHandler makes a drained node eligible again unless it is removed. The Autoscaler does not, although one refusal keeps its whole batch.
@@ -79,5 +80,5 @@ func (h drainHandler) restore(id string, query *api.QueryOptions) (again bool, e
 
 // forScaleIn reports whether the Autoscaler or PrepareShrink started a drain.
 func forScaleIn(d *api.DrainMetadata) bool {
-	return d != nil && (d.Meta[taskconfig.DrainedBy] == taskconfig.ByAutoscaler || d.Meta[taskconfig.DrainedBy] == taskconfig.ByPlugin)
+	return d != nil && (d.Meta[drainedBy] == byAutoscaler || d.Meta[drainedBy] == byPlugin)
 }

@@ -23,14 +23,13 @@ const (
 	drainDeadline = 15 * time.Minute
 )
 
-// ErrOrdersPending means that a pool cannot shrink until its ordered nodes have joined.
-var ErrOrdersPending = errors.New("waiting for ordered nodes, which would join without protection")
+var errOrdersPending = errors.New("waiting for ordered nodes, which would join without protection; if they are overdue, withdraw the orders at the cloud")
 
 // PrepareShrink stands in for the proxy. It fails unless every node that a target could select within selectionDelay
 // is empty, ineligible and without uploads. gangd's leader gives the other nodes an allocation for that time.
 func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
 	if awaitsNodes(pool) {
-		return ErrOrdersPending
+		return errOrdersPending
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), prepareTimeout)
 	defer cancel()
@@ -61,7 +60,7 @@ func PrepareShrink(nomad *api.Client, pool client.PoolStatus) error {
 		}
 	}
 	for _, n := range slices.Concat(down, eligible) {
-		drain := &api.DrainOptions{DrainSpec: &api.DrainSpec{Deadline: drainDeadline, IgnoreSystemJobs: true}, Meta: map[string]string{taskconfig.DrainedBy: taskconfig.ByPlugin}}
+		drain := &api.DrainOptions{DrainSpec: &api.DrainSpec{Deadline: drainDeadline, IgnoreSystemJobs: true}, Meta: map[string]string{drainedBy: byPlugin}}
 		drainHandler{nomad: nomad}.restoreLater(n.ID, new(api.QueryOptions), removalWait, restoreAttempts)
 		if _, err := nomad.Nodes().UpdateDrainOpts(n.ID, drain, new(api.WriteOptions).WithContext(ctx)); err != nil {
 			return fmt.Errorf("drain node %s: %w", n.Name, err)

@@ -74,7 +74,7 @@ func TestPrepareShrink_WaitsForOrderedNodes(t *testing.T) {
 		t.Error("it waits for an abandoned order")
 	}
 	for _, pool := range []client.PoolStatus{{Pending: 1}, {Pending: 1, Overdue: 1, Draining: 1, Wanted: 1, Max: 4}} {
-		if err := PrepareShrink(nil, pool); !errors.Is(err, ErrOrdersPending) {
+		if err := PrepareShrink(nil, pool); !errors.Is(err, errOrdersPending) {
 			t.Errorf("%+v: got %v", pool, err)
 		}
 	}
