@@ -70,6 +70,9 @@ func loadAgent(args []string) (*config.Agent, error) {
 // checkTargets requires that all targets that remove nodes use the socket, because the proxy cannot tell its clients apart.
 func checkTargets(agent *config.Agent, socket string) error {
 	for _, target := range agent.Targets {
+		if target.Driver == plugins.InternalTargetIBMIG {
+			return fmt.Errorf("remove target %q, which deletes machines without asking Nomad", target.Name)
+		}
 		if target.Driver != plugins.InternalTargetNomad && target.Config["nomad_address"] != "unix://"+socket {
 			return fmt.Errorf("set nomad_address to unix://%s in target %q", socket, target.Name)
 		}

@@ -49,7 +49,11 @@ func newSafety(settings map[string]string, args []string, earlier policies) (*sa
 	if agent, s.unconfigured = loadAgent(args); s.unconfigured != nil {
 		return s, nil // an error here would stop the Autoscaler's other policies too
 	}
-	s.policies, s.targets = loadPolicies(agent, settings["address"], earlier), newTargets(agent, nomad.ConfigFromNamespacedMap(settings))
+	inherited := nomad.ConfigFromNamespacedMap(settings) // this includes the Autoscaler's flags
+	if !inherits(settings) {
+		inherited = nomad.MergeDefaultWithAgentConfig(agent.Nomad)
+	}
+	s.policies, s.targets = loadPolicies(agent, settings["address"], earlier), newTargets(agent, inherited)
 	if socket != "" {
 		s.bypassed = checkTargets(agent, socket)
 	}
@@ -86,7 +90,7 @@ func (s *safety) allow(pool client.PoolStatus) error {
 func (s *safety) allowPolicy(pool client.PoolStatus, policy *sdk.ScalingPolicy) error {
 	size, err := s.targets.size(policy.Target)
 	if err != nil {
-		return fmt.Errorf("read its group's size from target %q: %w", policy.Target.Name, err)
+		return fmt.Errorf("read its group's size from target %q (restart the Autoscaler if policy %q has changed): %w", policy.Target.Name, policy.ID, err)
 	}
 	if size <= pool.Ready+pool.Draining { // its overdue orders were withdrawn
 		pool.Pending, pool.Overdue = pool.Pending-pool.Overdue, 0

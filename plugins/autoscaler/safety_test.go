@@ -8,8 +8,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	passthrough "github.com/hashicorp/nomad-autoscaler/plugins/builtin/strategy/pass-through/plugin"
@@ -30,6 +32,8 @@ type unguarded struct {
 	size atomic.Int64
 	// booting makes the target report that the group is not ready, without a count.
 	booting atomic.Bool
+	// stalled is held while the cloud does not respond.
+	stalled sync.Mutex
 }
 
 func newUnguarded(t *testing.T) *unguarded {
@@ -78,6 +82,8 @@ func (u *unguarded) writePolicy(pool string, limit int) {
 }
 
 func (u *unguarded) serveAWS(w http.ResponseWriter, r *http.Request) {
+	u.stalled.Lock()
+	defer u.stalled.Unlock()
 	action := r.FormValue("Action")
 	switch {
 	case !strings.HasPrefix(action, "Describe") || r.Header.Get("Authorization") == "":
@@ -164,7 +170,7 @@ func TestUnguarded_AnUnknownSizeAllowsNoCount(t *testing.T) {
 		"aws_credential_provider": func(u *unguarded) { u.writeTarget("aws-asg", `aws_credential_provider = "none"`) },
 		"no such target":          func(u *unguarded) { write(t, u.dir, "target.hcl", "") },
 		"no -config":              func(u *unguarded) { u.agentArgs = nil },
-		"cannot find its policy": func(u *unguarded) {
+		"policy directory": func(u *unguarded) {
 			write(t, u.dir, "agent.hcl", "apm \"gangd\" {\ndriver = \"prometheus\"\n}\n")
 		},
 	} {
@@ -186,12 +192,38 @@ func TestUnguarded_AReloadKeepsAPolicysFirstVersion(t *testing.T) {
 	}
 }
 
+func TestUnguarded_AReloadForgetsADeletedPolicy(t *testing.T) {
+	u := newUnguarded(t)
+	must(t, os.Remove(filepath.Join(u.dir, "policies", "spot.hcl")))
+	u.reload()
+	wantError(t, u.apmPlugin, "spot", "policy directory")
+}
+
+func TestUnguarded_AStalledTargetFailsOneQuery(t *testing.T) {
+	u := newUnguarded(t)
+	u.stalled.Lock()
+	u.safety.Load().targets.timeout = 50 * time.Millisecond
+	wantError(t, u.apmPlugin, "spot", "no response")
+	u.stalled.Unlock()
+	u.safety.Load().targets.timeout = statusTimeout
+	wantCount(t, u.apmPlugin, "spot", 7)
+}
+
+func TestUnguarded_TargetsInheritFromTheAgentIfThePluginDoesNot(t *testing.T) {
+	u := newUnguarded(t)
+	u.agentArgs = append(u.agentArgs, "-config", write(t, u.dir, "nomad.hcl", fmt.Sprintf("nomad {\naddress = %q\n}\n", u.settings["nomad_address"])))
+	u.settings["nomad_config_inherit"], u.settings["nomad_address"] = "false", serve(t, http.NotFound).URL
+	u.reload()
+	wantCount(t, u.apmPlugin, "spot", 7)
+}
+
 func TestUnguarded_UnknownMachinesMustNotJoinWhileAnActionWaits(t *testing.T) {
 	u := newUnguarded(t)
 	u.size.Store(2)
 	pool := client.PoolStatus{Name: "spot", NodeClass: "spot", Unavailable: 1}
 	must(t, u.safety.Load().allow(pool))
 	u.agentArgs = append(u.agentArgs, "-policy-eval-workers=cluster:1")
+	u.safety.Store(nil) // a restart
 	u.reload()
 	if err := u.safety.Load().allow(pool); !strings.Contains(fmt.Sprint(err), "knows of only 1") {
 		t.Errorf("got %v", err)
@@ -208,6 +240,9 @@ func TestOnlyGuardedTargetsShrinkAtOnce(t *testing.T) {
 	u.reload()
 	u.size.Store(-1)
 	wantCount(t, u.apmPlugin, "on-demand", 0)
+	u.writeTarget("ibmcloud-ig", fmt.Sprintf("nomad_address = %q", u.settings["guard_socket"]))
+	u.reload()
+	wantError(t, u.apmPlugin, "on-demand", "without asking Nomad")
 }
 
 func TestUnguarded_AnExternalTargetRunsTwice(t *testing.T) {
@@ -233,5 +268,6 @@ func TestUnguarded_AnExternalTargetRunsTwice(t *testing.T) {
 	wantError(t, u.apmPlugin, "spot", "size 9")
 
 	u.safety.Load().targets.running["cloud"].process.Kill()
+	wantError(t, u.apmPlugin, "spot", "read its group's size")
 	wantError(t, u.apmPlugin, "spot", "size 9")
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/go-plugin"
@@ -23,6 +24,9 @@ import (
 	"github.com/hashicorp/nomad-autoscaler/sdk/helper/nomad"
 	"github.com/hashicorp/nomad/api"
 )
+
+// statusTimeout limits starting a target and reading a size. The Autoscaler would wait for a query forever.
+const statusTimeout = time.Minute
 
 // builtinTargets are the Autoscaler's own targets that select and drain the nodes that they remove, by driver.
 var builtinTargets = map[string]plugins.PluginFactory{
@@ -38,19 +42,23 @@ type targets struct {
 	blocks    []*config.Plugin
 	// inherited are the Nomad settings of a target without its own.
 	inherited *api.Config
+	timeout   time.Duration
 
 	mu      sync.Mutex
-	running map[string]targetInstance // nil once closed
+	running map[string]*targetInstance // nil once closed
 }
 
 type targetInstance struct {
-	target.Target
+	// open starts and configures the target, once.
+	open func() (target.Target, error)
 	// process is nil for a built-in target.
 	process *plugin.Client
 }
 
 func newTargets(agent *config.Agent, inherited *api.Config) *targets {
-	return &targets{pluginDir: agent.PluginDir, blocks: agent.Targets, inherited: inherited, running: make(map[string]targetInstance)}
+	return &targets{
+		pluginDir: agent.PluginDir, blocks: agent.Targets, inherited: inherited, timeout: statusTimeout, running: make(map[string]*targetInstance),
+	}
 }
 
 // size returns a group's desired size, which includes unfilled orders.
@@ -59,7 +67,24 @@ func (t *targets) size(group *sdk.ScalingPolicyTarget) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	status, err := instance.Status(group.Config)
+	var status *sdk.TargetStatus
+	done := make(chan error, 1)
+	go func() { // a target takes no context
+		opened, err := instance.open()
+		if err == nil {
+			status, err = opened.Status(maps.Clone(group.Config))
+		}
+		if opened == nil || instance.process != nil && instance.process.Exited() {
+			t.discard(group.Name, instance)
+		}
+		done <- err
+	}()
+	select {
+	case err = <-done:
+	case <-time.After(t.timeout):
+		t.discard(group.Name, instance)
+		return 0, fmt.Errorf("no response within %s", t.timeout)
+	}
 	switch {
 	case err != nil:
 		return 0, err
@@ -69,83 +94,107 @@ func (t *targets) size(group *sdk.ScalingPolicyTarget) (int, error) {
 	return int(status.Count), nil
 }
 
-func (t *targets) instance(name string) (targetInstance, error) {
+func (t *targets) instance(name string) (*targetInstance, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.running == nil {
-		return targetInstance{}, errors.New("the configuration is being reloaded")
+		return nil, errors.New("the configuration is being reloaded")
 	}
-	if instance, ok := t.running[name]; ok && (instance.process == nil || !instance.process.Exited()) {
-		return instance, nil
+	if t.running[name] == nil {
+		i := slices.IndexFunc(t.blocks, func(b *config.Plugin) bool { return b.Name == name })
+		if i < 0 {
+			return nil, errors.New("there is no such target block")
+		}
+		t.running[name] = t.newInstance(t.blocks[i])
 	}
-	i := slices.IndexFunc(t.blocks, func(b *config.Plugin) bool { return b.Name == name })
-	if i < 0 {
-		return targetInstance{}, errors.New("there is no such target block; restart the Autoscaler")
-	}
-	instance, err := t.start(t.blocks[i])
-	if err == nil {
-		err = instance.SetConfig(t.settings(t.blocks[i]))
-	}
-	if err != nil {
-		instance.stop()
-		return targetInstance{}, err
-	}
-	t.running[name] = instance
-	return instance, nil
+	return t.running[name], nil
 }
 
-// start prefers a binary in the plugin directory to a built-in target, as the Autoscaler does. Stop the result even after an error.
-func (t *targets) start(block *config.Plugin) (targetInstance, error) {
-	log := hclog.Default().Named(block.Name)
-	path, err := filepath.Abs(filepath.Join(t.pluginDir, block.Driver))
-	if err == nil {
-		_, err = exec.LookPath(path)
+// newInstance prefers a binary in the plugin directory to a built-in target, as the Autoscaler does. It starts nothing.
+func (t *targets) newInstance(block *config.Plugin) *targetInstance {
+	instance, log := new(targetInstance), hclog.Default().Named(block.Name)
+	path, _ := filepath.Abs(filepath.Join(t.pluginDir, block.Driver)) // LookPath then fails
+	_, missing := exec.LookPath(path)
+	if missing == nil {
+		command := exec.Command(path, block.Args...)
+		command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		instance.process = plugin.NewClient(&plugin.ClientConfig{
+			HandshakeConfig:  plugins.Handshake,
+			Plugins:          plugin.PluginSet{sdk.PluginTypeTarget: new(target.PluginTarget)},
+			AllowedProtocols: []plugin.Protocol{plugin.ProtocolGRPC},
+			Cmd:              command,
+			Logger:           log,
+		})
 	}
-	if err != nil {
-		factory := builtinTargets[block.Driver]
-		if factory == nil {
-			return targetInstance{}, fmt.Errorf("driver %q is neither a supported built-in target nor a plugin: %w", block.Driver, err)
+	instance.open = sync.OnceValues(func() (opened target.Target, err error) {
+		switch factory := builtinTargets[block.Driver]; {
+		case instance.process != nil:
+			opened, err = dispense(instance.process)
+		case factory != nil:
+			opened = factory(log).(target.Target)
+		default:
+			err = fmt.Errorf("driver %q is neither a supported built-in target nor a plugin: %w", block.Driver, missing)
 		}
-		return targetInstance{Target: factory(log).(target.Target)}, nil
-	}
-	command := exec.Command(path, block.Args...)
-	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	instance := targetInstance{process: plugin.NewClient(&plugin.ClientConfig{
-		HandshakeConfig:  plugins.Handshake,
-		Plugins:          plugin.PluginSet{sdk.PluginTypeTarget: new(target.PluginTarget)},
-		AllowedProtocols: []plugin.Protocol{plugin.ProtocolGRPC},
-		Cmd:              command,
-		Logger:           log,
-	})}
-	connection, err := instance.process.Client()
+		if err == nil {
+			err = opened.SetConfig(t.settings(block))
+		}
+		if err != nil {
+			return nil, err
+		}
+		return opened, nil
+	})
+	return instance
+}
+
+func dispense(process *plugin.Client) (target.Target, error) {
+	connection, err := process.Client()
 	if err != nil {
-		return instance, err
+		return nil, err
 	}
 	dispensed, err := connection.Dispense(sdk.PluginTypeTarget)
-	instance.Target, _ = dispensed.(target.Target)
-	return instance, err
+	if err != nil {
+		return nil, err
+	}
+	return dispensed.(target.Target), nil
 }
 
 func (t *targets) settings(block *config.Plugin) map[string]string {
 	settings := make(map[string]string)
 	maps.Copy(settings, block.Config)
-	text, set := settings[plugins.ConfigKeyNomadConfigInherit]
-	if inherit, _ := strconv.ParseBool(text); inherit || !set {
+	if inherits(settings) {
 		nomad.MergeMapWithAgentConfig(settings, t.inherited)
 	}
 	return settings
 }
 
-func (t *targets) close() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, instance := range t.running {
-		instance.stop()
-	}
-	t.running = nil
+// inherits reports whether the Autoscaler adds its Nomad settings to a plugin's.
+func inherits(settings map[string]string) bool {
+	text, set := settings[plugins.ConfigKeyNomadConfigInherit]
+	inherit, _ := strconv.ParseBool(text)
+	return inherit || !set
 }
 
-func (i targetInstance) stop() {
+// discard stops an instance, so that the next query starts another.
+func (t *targets) discard(name string, instance *targetInstance) {
+	t.mu.Lock()
+	if t.running[name] == instance {
+		delete(t.running, name)
+	}
+	t.mu.Unlock()
+	instance.stop()
+}
+
+func (t *targets) close() {
+	t.mu.Lock()
+	running := t.running
+	t.running = nil
+	t.mu.Unlock()
+	for _, instance := range running {
+		instance.stop()
+	}
+}
+
+func (i *targetInstance) stop() {
 	if i.process != nil {
 		i.process.Kill()
 	}

@@ -160,9 +160,10 @@ func (v *inventory) observe(now time.Time, nodes []Node, c *cluster.Cluster) (jo
 			v.depart(now, id, nodes)
 		}
 	}
+	adopting := len(v.Members) == 0 // nodes that are first seen together do not replace each other
 	for _, n := range nodes {
 		if _, known := v.Members[n.ID]; !known {
-			if len(v.Orders) == 0 {
+			if len(v.Orders) == 0 && !adopting {
 				v.supersede(now, nodes)
 			}
 			v.register(now, n.ID)

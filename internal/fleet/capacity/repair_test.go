@@ -142,3 +142,13 @@ func TestIdlePoolAbandonsAllOrdersOnceItsNodesAreStuck(t *testing.T) {
 	r.wants(0)
 	r.expect(len(r.plan.Pools[0].Stuck) == 1 && r.plan.Pools[0].Overdue > 1, "more unfilled orders than stuck nodes")
 }
+
+func TestAdoptedNodesDoNotReplaceEachOther(t *testing.T) {
+	r := newRig(t, spot())
+	r.join(spot(), 3)
+	r.in.Nodes[0].Phase = Reclaimed
+	r.round()
+	if got := r.plan.Pools[0].Wanted; got != 3 {
+		t.Errorf("the group has 3 machines, but %d are wanted", got)
+	}
+}
