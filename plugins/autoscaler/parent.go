@@ -71,7 +71,7 @@ func loadAgent(args []string) (*config.Agent, error) {
 func checkTargets(agent *config.Agent, socket string) error {
 	for _, target := range agent.Targets {
 		if target.Driver == plugins.InternalTargetIBMIG {
-			return fmt.Errorf("remove target %q, which deletes machines without asking Nomad", target.Name)
+			return fmt.Errorf("remove target %q: %w", target.Name, errUndrained)
 		}
 		if target.Driver != plugins.InternalTargetNomad && target.Config["nomad_address"] != "unix://"+socket {
 			return fmt.Errorf("set nomad_address to unix://%s in target %q", socket, target.Name)

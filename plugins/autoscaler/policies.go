@@ -63,9 +63,6 @@ func loadPolicies(agent *config.Agent, address string, earlier policies) policie
 			}
 		}
 	}
-	if p.unread != nil { // the Autoscaler's reload may have failed too
-		p.enabled = slices.Compact(slices.Sorted(slices.Values(append(p.enabled, earlier.enabled...))))
-	}
 	return p
 }
 

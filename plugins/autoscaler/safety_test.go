@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	passthrough "github.com/hashicorp/nomad-autoscaler/plugins/builtin/strategy/pass-through/plugin"
 	"github.com/hashicorp/nomad-autoscaler/sdk"
+	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -164,9 +165,13 @@ func TestUnguarded_WithdrawnOrdersDoNotDelayShrinking(t *testing.T) {
 
 func TestUnguarded_AnUnknownSizeAllowsNoCount(t *testing.T) {
 	for phrase, fault := range map[string]func(*unguarded){
-		"AccessDenied":            func(u *unguarded) { u.size.Store(-1) },
-		"not ready":               func(u *unguarded) { u.booting.Store(true) },
-		"neither a supported":     func(u *unguarded) { u.writeTarget("ibmcloud-ig", "") },
+		"AccessDenied":        func(u *unguarded) { u.size.Store(-1) },
+		"not ready":           func(u *unguarded) { u.booting.Store(true) },
+		"neither a supported": func(u *unguarded) { u.writeTarget("missing", "") },
+		"its driver deletes": func(u *unguarded) {
+			u.writeTarget("ibmcloud-ig", "")
+			must(t, os.Symlink("/bin/false", filepath.Join(u.dir, "ibmcloud-ig")))
+		},
 		"aws_credential_provider": func(u *unguarded) { u.writeTarget("aws-asg", `aws_credential_provider = "none"`) },
 		"no such target":          func(u *unguarded) { write(t, u.dir, "target.hcl", "") },
 		"no -config":              func(u *unguarded) { u.agentArgs = nil },
@@ -270,4 +275,18 @@ func TestUnguarded_AnExternalTargetRunsTwice(t *testing.T) {
 	u.safety.Load().targets.running["cloud"].process.Kill()
 	wantError(t, u.apmPlugin, "spot", "read its group's size")
 	wantError(t, u.apmPlugin, "spot", "size 9")
+
+	second := u.safety.Load().targets
+	frozen := second.running["cloud"].process
+	pid := frozen.ReattachConfig().Pid
+	must(t, unix.Kill(pid, unix.SIGSTOP))
+	for unix.Waitid(unix.P_PID, pid, new(unix.Siginfo), unix.WSTOPPED|unix.WNOWAIT, nil) == unix.EINTR {
+	}
+	second.timeout = 50 * time.Millisecond
+	wantError(t, u.apmPlugin, "spot", "no response")
+	second.timeout = statusTimeout
+	wantError(t, u.apmPlugin, "spot", "size 9")
+	for !frozen.Exited() {
+		time.Sleep(10 * time.Millisecond)
+	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -25,8 +26,11 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-// statusTimeout limits starting a target and reading a size. The Autoscaler would wait for a query forever.
-const statusTimeout = time.Minute
+const (
+	// statusTimeout limits starting a target and reading a size. The Autoscaler would wait for a query forever.
+	statusTimeout = time.Minute
+	stopTimeout   = 2 * time.Second
+)
 
 // builtinTargets are the Autoscaler's own targets that select and drain the nodes that they remove, by driver.
 var builtinTargets = map[string]plugins.PluginFactory{
@@ -34,6 +38,8 @@ var builtinTargets = map[string]plugins.PluginFactory{
 	plugins.InternalTargetAzureVMSS: azure.PluginConfig.Factory,
 	plugins.InternalTargetGCEMIG:    gce.PluginConfig.Factory,
 }
+
+var errUndrained = errors.New("its driver deletes machines without asking Nomad")
 
 // targets reads the sizes of instance groups, which the Autoscaler does not pass to an APM plugin.
 // It starts a second instance of each target that it needs, and never asks one to scale.
@@ -53,6 +59,8 @@ type targetInstance struct {
 	open func() (target.Target, error)
 	// process is nil for a built-in target.
 	process *plugin.Client
+	// kill ends the process, or keeps it from starting.
+	kill context.CancelFunc
 }
 
 func newTargets(agent *config.Agent, inherited *api.Config) *targets {
@@ -116,7 +124,9 @@ func (t *targets) newInstance(block *config.Plugin) *targetInstance {
 	path, _ := filepath.Abs(filepath.Join(t.pluginDir, block.Driver)) // LookPath then fails
 	_, missing := exec.LookPath(path)
 	if missing == nil {
-		command := exec.Command(path, block.Args...)
+		ctx, kill := context.WithCancel(context.Background())
+		instance.kill = kill
+		command := exec.CommandContext(ctx, path, block.Args...)
 		command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		instance.process = plugin.NewClient(&plugin.ClientConfig{
 			HandshakeConfig:  plugins.Handshake,
@@ -128,6 +138,8 @@ func (t *targets) newInstance(block *config.Plugin) *targetInstance {
 	}
 	instance.open = sync.OnceValues(func() (opened target.Target, err error) {
 		switch factory := builtinTargets[block.Driver]; {
+		case block.Driver == plugins.InternalTargetIBMIG:
+			err = errUndrained
 		case instance.process != nil:
 			opened, err = dispense(instance.process)
 		case factory != nil:
@@ -194,8 +206,10 @@ func (t *targets) close() {
 	}
 }
 
+// stop does not wait, because a frozen process never confirms its shutdown.
 func (i *targetInstance) stop() {
 	if i.process != nil {
-		i.process.Kill()
+		time.AfterFunc(stopTimeout, i.kill)
+		go i.process.Kill()
 	}
 }
