@@ -103,7 +103,7 @@ func (s *safety) allowPolicy(pool client.PoolStatus, policy *sdk.ScalingPolicy) 
 	case applied < pool.Wanted:
 		err = fmt.Errorf("that is above the max of policy %q; raise it, and restart the Autoscaler", policy.ID)
 	case size > nodes && (s.policies.mayQueue() || nodes > 0 && pool.Wanted >= nodes): // one could join and take work before the action
-		err = fmt.Errorf("gangd knows of only %d; if the others are not booting, remove them at the cloud, lowering the size", nodes)
+		err = fmt.Errorf("gangd knows of only %d; wait if the others are booting, or else remove them at the cloud, lowering the size", nodes)
 	default:
 		if err = guard.PrepareShrink(s.nomad, pool); err == nil {
 			return nil

@@ -136,7 +136,7 @@ func checkUnprotected(nomad *api.Client, n *api.NodeListStub, query *api.QueryOp
 	if slices.ContainsFunc(allocations, func(a *api.Allocation) bool {
 		return strings.HasPrefix(a.JobID, taskconfig.ProtectJobPrefix) && !a.ClientTerminalStatus()
 	}) {
-		return errors.New("its protection has yet to end")
+		return fmt.Errorf("its protection has yet to end, which normally takes up to %.0f minutes", taskconfig.ProtectFor.Minutes())
 	}
 	return allocationsHandler{nomad}.checkRemovable(query.Context(), n.ID, allocations, query)
 }
