@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -31,10 +32,16 @@ func TestAutoscaling(t *testing.T) {
 	c.control(spotPool, "boot_delay", "1s")
 	c.awaitEmptyFleet()
 
-	c.stage("a gang runs from zero nodes")
+	c.stage("a gang runs from zero nodes, without guard_socket")
+	shipped := c.autoscalerConfig()
+	c.restartAutoscaler(regexp.MustCompile(`(?m)^ *(guard_socket|nomad_address) .*$`).ReplaceAll(shipped, nil))
 	id := c.submit(savingGang("film", time.Second, awaitsInterruption(8)))
 	c.runsIn(c.awaitState(id, gang.Running), spotPool)
 	c.savesOnce(id)
+	if log := c.autoscalerLog(); !strings.Contains(log, "scaling target through the guard") || strings.Contains(log, "requesting slot") {
+		t.Error("want the plugin to scale, and the Autoscaler not to")
+	}
+	c.restartAutoscaler(shipped)
 
 	c.stage("both spot nodes are reclaimed")
 	c.control(onDemandPool, "boot_delay", "1h")
@@ -198,6 +205,18 @@ func (c *scalingCluster) awaitLeaderOtherThan(old string) (name string) {
 		return ""
 	})
 	return name
+}
+
+func (c *scalingCluster) autoscalerConfig() []byte {
+	content, err := os.ReadFile(filepath.Join(c.dir, "autoscaler", "agent.hcl"))
+	must(c.t, err)
+	return content
+}
+
+func (c *scalingCluster) restartAutoscaler(config []byte) {
+	c.agent("stop", "autoscaler")
+	must(c.t, os.WriteFile(filepath.Join(c.dir, "autoscaler", "agent.hcl"), config, 0o600))
+	c.agent("start", "autoscaler")
 }
 
 func (c *scalingCluster) autoscalerLog() string {

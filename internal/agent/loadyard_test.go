@@ -211,8 +211,6 @@ func (y remoteYard) OpenLane(ctx context.Context, o msg.OpenLane) (uint64, error
 	return 1, y.post(ctx, "/open", gang.Encode(o))
 }
 
-func (y remoteYard) ProtectPool(context.Context, msg.ProtectPool) error { return nil }
-
 func (y remoteYard) HoldNode(context.Context, string) error { return nil }
 
 // PurgeLane implements leader.Nomad.

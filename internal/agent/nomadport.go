@@ -41,11 +41,6 @@ func (p *nomadPort) PurgeLane(ctx context.Context, job string) error {
 	return p.client.PurgeLane(ctx, job)
 }
 
-// ProtectPool implements leader.Nomad.
-func (p *nomadPort) ProtectPool(ctx context.Context, a msg.ProtectPool) error {
-	return p.client.ProtectPool(ctx, a.Pool, a.Class, a.Released)
-}
-
 // HoldNode implements leader.Nomad.
 func (p *nomadPort) HoldNode(ctx context.Context, node string) error {
 	return p.client.HoldNode(ctx, node)

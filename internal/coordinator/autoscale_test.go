@@ -333,20 +333,6 @@ func TestPool_KeepsOnlyTheNodeWhoseUploadsFail(t *testing.T) {
 	}
 }
 
-func TestPool_ProtectsTheOtherNodesIfAReleasedOneStays(t *testing.T) {
-	pool := onDemandPool()
-	pool.Min = 1
-	w := withPools(t, pool)
-	w.deliver("demand", 3)
-	w.pass(5 * time.Second)
-	w.awaitWanted("demand", 1)
-	for want, wait := range []time.Duration{time.Minute, 5 * time.Minute, 2 * time.Minute} {
-		if w.pass(wait); w.counts["protect all but 2"] != want {
-			t.Fatalf("want %d protections, got %v", want, w.counts)
-		}
-	}
-}
-
 // runningOn starts a gang without retries on two new nodes.
 func runningOn(t *testing.T, class string) (*world, gang.ID, []*simKeeper) {
 	w := withPools(t, onDemandPool(), spotPool())

@@ -356,8 +356,6 @@ func (w *world) act(a msg.Action) {
 		w.answerCheck(a)
 	case msg.SubmitWarmups:
 		w.submitWarmups(a)
-	case msg.ProtectPool:
-		w.counts[fmt.Sprint("protect all but ", len(a.Released))]++
 	case msg.HoldNode:
 		w.counts["hold "+a.Node]++
 	case msg.ProbeTemplate:

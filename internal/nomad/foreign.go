@@ -184,7 +184,7 @@ func (c *census) add(id allocationID, w *foreignWire) {
 	}
 	cpu, memory := w.uses()
 	devices := w.devices()
-	s := share{h, int32(cpu), int32(memory), !c.isLane(w) && !w.isStoppedHold() && (devices != nil || !w.isProtection() && w.JobType != "" && w.JobType != api.JobTypeSystem)}
+	s := share{h, int32(cpu), int32(memory), !c.isLane(w) && !w.isStoppedHold() && (devices != nil || w.JobType != "" && w.JobType != api.JobTypeSystem)}
 	if s.occupies {
 		h.occupants++
 	}

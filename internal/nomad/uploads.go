@@ -13,28 +13,15 @@ import (
 )
 
 // HoldNode keeps the Autoscaler from selecting a node, with an allocation that ends with the node's uploads.
+// Unlike a batch job, a sysbatch job is not left pending if its node disappears, so Nomad collects it.
 func (c *Client) HoldNode(ctx context.Context, node string) error {
-	return c.occupy(ctx, taskconfig.HoldJobPrefix+node, api.NewConstraint("${node.unique.id}", "=", node))
-}
-
-// ProtectPool keeps the Autoscaler from selecting any node of a pool but the released ones, for taskconfig.ProtectFor.
-func (c *Client) ProtectPool(ctx context.Context, pool, class string, released []string) error {
-	where := []*api.Constraint{api.NewConstraint("${node.class}", "=", class)}
-	for _, node := range released {
-		where = append(where, api.NewConstraint("${node.unique.id}", "!=", node))
-	}
-	return c.occupy(ctx, taskconfig.ProtectJobPrefix+pool, where...)
-}
-
-// occupy registers a sysbatch job. Unlike a batch job, that is not left pending if its node disappears, so Nomad collects it.
-func (c *Client) occupy(ctx context.Context, id string, where ...*api.Constraint) error {
 	task := api.NewTask("await", Driver).SetConfig(taskconfig.AwaitUploads, true).
 		Require(&api.Resources{CPU: new(1), MemoryMB: new(10)}).
 		SetLogConfig(&api.LogConfig{Disabled: new(true), MaxFiles: new(1), MaxFileSizeMB: new(1)})
 	job := &api.Job{
-		ID: new(id), Type: new(api.JobTypeSysbatch), NodePool: new(cmp.Or(c.pool, api.NodePoolAll)),
+		ID: new(taskconfig.HoldJobPrefix + node), Type: new(api.JobTypeSysbatch), NodePool: new(cmp.Or(c.pool, api.NodePoolAll)),
 		Meta:        map[string]string{"submitted": time.Now().Format(time.RFC3339Nano)}, // an unchanged job would not run again
-		Constraints: where,
+		Constraints: []*api.Constraint{api.NewConstraint("${node.unique.id}", "=", node)},
 		TaskGroups:  []*api.TaskGroup{api.NewTaskGroup("uploads", 1).RequireDisk(&api.EphemeralDisk{SizeMB: new(10)}).AddTask(task)},
 	}
 	opts, cancel := write(ctx)
@@ -48,9 +35,4 @@ func (c *Client) occupy(ctx context.Context, id string, where ...*api.Constraint
 // isStoppedHold reports whether an allocation of HoldNode must be replaced. The Autoscaler ignores it.
 func (w *foreignWire) isStoppedHold() bool {
 	return strings.HasPrefix(w.JobID, taskconfig.HoldJobPrefix) && w.DesiredStatus != api.AllocDesiredStatusRun
-}
-
-// isProtection reports whether an allocation is of ProtectPool, which must not keep the planner from draining its node.
-func (w *foreignWire) isProtection() bool {
-	return strings.HasPrefix(w.JobID, taskconfig.ProtectJobPrefix)
 }

@@ -11,8 +11,10 @@ import (
 var version = "dev"
 
 func main() {
+	p := &apmPlugin{agentArgs: parentArgs()}
+	defer p.releaseTargets()
 	plugins.Serve(func(log hclog.Logger) any {
 		hclog.SetDefault(log)
-		return &apmPlugin{agentArgs: parentArgs()}
+		return p
 	})
 }

@@ -3,14 +3,13 @@ package main
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/nomad-autoscaler/agent/config"
 	"github.com/hashicorp/nomad-autoscaler/plugins"
-	"github.com/hashicorp/nomad-autoscaler/sdk"
 	"github.com/prometheus/procfs"
 )
 
@@ -36,7 +35,7 @@ func parentArgs() []string {
 func loadAgent(args []string) (*config.Agent, error) {
 	var paths []string
 	var pluginDir, policyDir string
-	var setsWorkers bool
+	var cooldown time.Duration
 	for i, arg := range args {
 		flag, value, joined := strings.Cut(arg, "=")
 		if !joined && i+1 < len(args) {
@@ -49,8 +48,8 @@ func loadAgent(args []string) (*config.Agent, error) {
 			pluginDir = value
 		case "-policy-dir", "--policy-dir":
 			policyDir = value
-		case "-policy-eval-workers", "--policy-eval-workers":
-			setsWorkers = true
+		case "-policy-default-cooldown", "--policy-default-cooldown":
+			cooldown, _ = time.ParseDuration(value) // the Autoscaler has accepted it
 		}
 	}
 	if len(paths) == 0 {
@@ -61,21 +60,13 @@ func loadAgent(args []string) (*config.Agent, error) {
 		return nil, err
 	}
 	agent.PluginDir, agent.Policy.Dir = cmp.Or(pluginDir, agent.PluginDir), cmp.Or(policyDir, agent.Policy.Dir)
-	if setsWorkers {
-		agent.PolicyEval.Workers = map[string]int{sdk.ScalingPolicyTypeCluster: 1} // the most cautious value
-	}
+	agent.Policy.DefaultCooldown = cmp.Or(cooldown, agent.Policy.DefaultCooldown)
 	return agent, nil
 }
 
-// checkTargets requires that all targets that remove nodes use the socket, because the proxy cannot tell its clients apart.
-func checkTargets(agent *config.Agent, socket string) error {
-	for _, target := range agent.Targets {
-		if target.Driver == plugins.InternalTargetIBMIG {
-			return fmt.Errorf("remove target %q: %w", target.Name, errUndrained)
-		}
-		if target.Driver != plugins.InternalTargetNomad && target.Config["nomad_address"] != "unix://"+socket {
-			return fmt.Errorf("set nomad_address to unix://%s in target %q", socket, target.Name)
-		}
-	}
-	return nil
+// allTargetsUse reports whether all targets that remove nodes use the socket. The proxy cannot tell its clients apart.
+func allTargetsUse(agent *config.Agent, socket string) bool {
+	return !slices.ContainsFunc(agent.Targets, func(t *config.Plugin) bool {
+		return t.Driver == plugins.InternalTargetIBMIG || t.Driver != plugins.InternalTargetNomad && t.Config["nomad_address"] != "unix://"+socket
+	})
 }

@@ -3,7 +3,9 @@ package main
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +28,8 @@ type apmPlugin struct {
 	safety atomic.Pointer[safety]
 	// agentArgs is the Autoscaler's command line.
 	agentArgs []string
+	// actuators has an *actuator for each pool that was queried without the guard.
+	actuators sync.Map
 }
 
 var _ apm.APM = (*apmPlugin)(nil)
@@ -40,21 +44,29 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 	if err != nil {
 		return err
 	}
-	var earlier policies
+	var policyDir string
 	if old := p.safety.Load(); old != nil {
-		earlier = old.policies
+		policyDir = old.policies.dir
 	}
-	s, err := newSafety(config, p.agentArgs, earlier)
+	s, err := newSafety(config, p.agentArgs, policyDir)
 	if err != nil {
 		return err
 	}
 	if old := p.safety.Swap(s); old != nil {
 		old.close()
+		p.releaseTargets()
 	}
 	if old := p.agents.Swap(a); old != nil {
 		old.http.CloseIdleConnections()
 	}
 	return nil
+}
+
+// releaseTargets stops the actuators' idle targets.
+func (p *apmPlugin) releaseTargets() {
+	for _, a := range p.actuators.Range {
+		a.(*actuator).release()
+	}
 }
 
 // Query returns the current wanted count of the named pool, whatever the time range.
@@ -63,7 +75,7 @@ func (p *apmPlugin) Query(pool string, _ sdk.TimeRange) (sdk.TimestampedMetrics,
 	if err != nil {
 		return nil, errors.New(recoverable.Replace(err.Error()))
 	}
-	return sdk.TimestampedMetrics{{Timestamp: time.Now(), Value: float64(count)}}, nil
+	return sdk.TimestampedMetrics{{Timestamp: time.Now(), Value: count}}, nil
 }
 
 func (p *apmPlugin) QueryMultiple(pool string, r sdk.TimeRange) ([]sdk.TimestampedMetrics, error) {
@@ -74,7 +86,7 @@ func (p *apmPlugin) QueryMultiple(pool string, r sdk.TimeRange) ([]sdk.Timestamp
 	return []sdk.TimestampedMetrics{series}, nil
 }
 
-func (p *apmPlugin) wanted(name string) (int, error) {
+func (p *apmPlugin) wanted(name string) (float64, error) {
 	a := p.agents.Load()
 	if a == nil {
 		return 0, errors.New("the plugin is not configured")
@@ -86,7 +98,7 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 	var names []string
 	for _, pool := range pools {
 		if pool.Name == name {
-			return pool.Wanted, p.safety.Load().allow(pool)
+			return p.serve(name, pool.Wanted)
 		}
 		names = append(names, pool.Name)
 	}
@@ -94,4 +106,21 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 		return 0, fmt.Errorf("unknown pool %q: gangd's configuration has no pool blocks", name)
 	}
 	return 0, fmt.Errorf("unknown pool %q: the query must be one of %s", name, strings.Join(names, ", "))
+}
+
+// serve returns a count to a guarded Autoscaler. For any other, it applies the count itself and returns NaN,
+// for which the pass-through strategy takes no action.
+func (p *apmPlugin) serve(pool string, wanted int) (float64, error) {
+	s := p.safety.Load()
+	if s.unconfigured != nil {
+		return 0, fmt.Errorf("pool %q cannot be scaled without the Autoscaler's configuration: %w", pool, s.unconfigured)
+	}
+	if s.guarded {
+		return float64(wanted), nil
+	}
+	a, _ := p.actuators.LoadOrStore(pool, new(actuator))
+	if err := a.(*actuator).evaluate(s, pool, wanted); err != nil {
+		return 0, fmt.Errorf("pool %q cannot be set to %d by the plugin, which scales unless all targets use guard_socket: %w", pool, wanted, err)
+	}
+	return math.NaN(), nil
 }

@@ -4,43 +4,40 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
-	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/hcl/v2/hclsimple"
 	"github.com/hashicorp/nomad-autoscaler/agent/config"
+	"github.com/hashicorp/nomad-autoscaler/plugins"
 	"github.com/hashicorp/nomad-autoscaler/sdk"
 	"github.com/hashicorp/nomad-autoscaler/sdk/helper/file"
 )
 
-// policies are the scaling policies that the Autoscaler may be running.
+// policies are the enabled scaling policies in the Autoscaler's policy directory.
 type policies struct {
-	// versions are all that were read, by file and name. After a reload, the Autoscaler keeps running a policy's first version.
-	versions map[string][]*sdk.ScalingPolicy
-	// enabled are the keys of the versions that may be running.
-	enabled []string
+	enabled []*sdk.ScalingPolicy
 	dir     string
 	// sources are the names of the apm blocks with this plugin's settings.
 	sources []string
+	// strategies are the names of the strategy blocks of pass-through.
+	strategies []string
 	// unread says why policies may be missing.
 	unread error
-	// workers is how many actions run at once. Further ones wait for up to two minutes.
-	workers int
 }
 
-// loadPolicies reads the policy directory. As in the Autoscaler, a reload changes neither the directory nor the workers.
-func loadPolicies(agent *config.Agent, address string, earlier policies) policies {
-	p := policies{
-		versions: make(map[string][]*sdk.ScalingPolicy),
-		dir:      cmp.Or(earlier.dir, agent.Policy.Dir),
-		workers:  cmp.Or(earlier.workers, agent.PolicyEval.Workers[sdk.ScalingPolicyTypeCluster]),
-	}
-	maps.Copy(p.versions, earlier.versions)
+// loadPolicies reads the policy directory. As in the Autoscaler, a reload keeps the first directory.
+func loadPolicies(agent *config.Agent, address, firstDir string) policies {
+	p := policies{dir: cmp.Or(firstDir, agent.Policy.Dir)}
 	for _, apm := range agent.APMs {
 		if apm.Driver == pluginName && apm.Config["address"] == address {
 			p.sources = append(p.sources, apm.Name)
+		}
+	}
+	for _, strategy := range agent.Strategies {
+		if strategy.Driver == plugins.InternalStrategyPassThrough {
+			p.strategies = append(p.strategies, strategy.Name)
 		}
 	}
 	var paths []string
@@ -55,39 +52,47 @@ func loadPolicies(agent *config.Agent, address string, earlier policies) policie
 			if !block.Enabled || block.Doc == nil || block.Doc.Target == nil {
 				continue
 			}
-			key, policy := path+"/"+block.Name, block.Translate()
-			policy.ID = block.Name
-			p.enabled = append(p.enabled, key)
-			if !slices.ContainsFunc(p.versions[key], func(known *sdk.ScalingPolicy) bool { return reflect.DeepEqual(known, policy) }) {
-				p.versions[key] = append(slices.Clone(p.versions[key]), policy)
+			policy, err := translate(block, agent.Policy.DefaultCooldown)
+			if err != nil {
+				p.unread = errors.Join(p.unread, fmt.Errorf("%s: %w", path, err))
+				continue
 			}
+			p.enabled = append(p.enabled, policy)
 		}
 	}
 	return p
 }
 
-// of returns the policies that query a pool. There is at least one.
-func (p policies) of(pool string) ([]*sdk.ScalingPolicy, error) {
+// translate adds a policy's name and cooldowns, which the SDK leaves to the Autoscaler.
+func translate(block *sdk.FileDecodeScalingPolicy, defaultCooldown time.Duration) (*sdk.ScalingPolicy, error) {
+	cooldown, err := time.ParseDuration(cmp.Or(block.Doc.CooldownHCL, "0s"))
+	if err != nil {
+		return nil, err
+	}
+	onScaleUp, err := time.ParseDuration(cmp.Or(block.Doc.CooldownOnScaleUpHCL, "0s"))
+	if err != nil {
+		return nil, err
+	}
+	policy := block.Translate()
+	policy.ID, policy.Cooldown = block.Name, cmp.Or(cooldown, defaultCooldown)
+	policy.CooldownOnScaleUp = cmp.Or(onScaleUp, policy.Cooldown)
+	return policy, nil
+}
+
+// of returns the policy that queries a pool, if an actuator can apply it.
+func (p policies) of(pool string) (*sdk.ScalingPolicy, error) {
 	queries := func(c *sdk.ScalingPolicyCheck) bool {
 		return slices.Contains(p.sources, c.Source) && strings.TrimSpace(c.Query) == pool
 	}
-	var found []*sdk.ScalingPolicy
-	for _, key := range p.enabled {
-		for _, policy := range p.versions[key] {
-			if slices.ContainsFunc(policy.Checks, queries) {
-				found = append(found, policy)
-			}
-		}
+	found := slices.DeleteFunc(slices.Clone(p.enabled), func(policy *sdk.ScalingPolicy) bool { return !slices.ContainsFunc(policy.Checks, queries) })
+	if len(found) == 0 {
+		return nil, errors.Join(fmt.Errorf("its policy must be in the Autoscaler's policy directory (%q)", p.dir), p.unread)
 	}
-	if len(found) > 0 {
-		return found, nil
+	if len(found) > 1 {
+		return nil, fmt.Errorf("it must have one policy, but has %q and %q", found[0].ID, found[1].ID)
 	}
-	err := fmt.Errorf("its policy must be in the Autoscaler's policy directory (%q)", p.dir)
-	if p.unread != nil {
-		err = fmt.Errorf("%w: %w", err, p.unread)
+	if checks := found[0].Checks; len(checks) > 1 || checks[0].Strategy == nil || !slices.Contains(p.strategies, checks[0].Strategy.Name) {
+		return nil, fmt.Errorf("policy %q must have one check, with the pass-through strategy", found[0].ID)
 	}
-	return nil, err
+	return found[0], nil
 }
-
-// mayQueue reports whether an action may have to wait for other policies' actions.
-func (p policies) mayQueue() bool { return len(p.enabled) > p.workers }

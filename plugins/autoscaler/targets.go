@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -24,6 +25,8 @@ import (
 	"github.com/hashicorp/nomad-autoscaler/sdk"
 	"github.com/hashicorp/nomad-autoscaler/sdk/helper/nomad"
 	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/plugins/autoscaler/guard"
 )
 
 const (
@@ -41,17 +44,13 @@ var builtinTargets = map[string]plugins.PluginFactory{
 
 var errUndrained = errors.New("its driver deletes machines without asking Nomad")
 
-// targets reads the sizes of instance groups, which the Autoscaler does not pass to an APM plugin.
-// It starts a second instance of each target that it needs, and never asks one to scale.
+// targets starts instances of the Autoscaler's targets that reach Nomad through a guard.
 type targets struct {
 	pluginDir string
 	blocks    []*config.Plugin
 	// inherited are the Nomad settings of a target without its own.
 	inherited *api.Config
 	timeout   time.Duration
-
-	mu      sync.Mutex
-	running map[string]*targetInstance // nil once closed
 }
 
 type targetInstance struct {
@@ -61,65 +60,64 @@ type targetInstance struct {
 	process *plugin.Client
 	// kill ends the process, or keeps it from starting.
 	kill context.CancelFunc
+	// proxy is its guard, whose socket is in dir.
+	proxy *guard.Proxy
+	dir   string
 }
 
-func newTargets(agent *config.Agent, inherited *api.Config) *targets {
-	return &targets{
-		pluginDir: agent.PluginDir, blocks: agent.Targets, inherited: inherited, timeout: statusTimeout, running: make(map[string]*targetInstance),
+// start returns an instance of a target block, with a guard that forwards to the block's Nomad.
+func (t targets) start(name string) (*targetInstance, error) {
+	i := slices.IndexFunc(t.blocks, func(b *config.Plugin) bool { return b.Name == name })
+	if i < 0 {
+		return nil, errors.New("there is no such target block")
 	}
-}
-
-// size returns a group's desired size, which includes unfilled orders.
-func (t *targets) size(group *sdk.ScalingPolicyTarget) (int, error) {
-	instance, err := t.instance(group.Name)
+	dir, err := os.MkdirTemp("", "gangd-guard")
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
+	settings, socket := t.settings(t.blocks[i]), filepath.Join(dir, "sock")
+	proxy, err := guard.Listen(socket, nomad.ConfigFromNamespacedMap(settings))
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(dir))
+	}
+	settings["nomad_address"] = "unix://" + socket
+	instance := t.newInstance(t.blocks[i], settings)
+	instance.proxy, instance.dir = proxy, dir
+	return instance, nil
+}
+
+// status gives up after a timeout, because a target takes no context. The instance must then be stopped.
+func (i *targetInstance) status(group map[string]string, timeout time.Duration) (*sdk.TargetStatus, error) {
 	var status *sdk.TargetStatus
 	done := make(chan error, 1)
-	go func() { // a target takes no context
-		opened, err := instance.open()
+	go func() {
+		opened, err := i.open()
 		if err == nil {
-			status, err = opened.Status(maps.Clone(group.Config))
-		}
-		if opened == nil || instance.process != nil && instance.process.Exited() {
-			t.discard(group.Name, instance)
+			status, err = opened.Status(maps.Clone(group))
 		}
 		done <- err
 	}()
 	select {
-	case err = <-done:
-	case <-time.After(t.timeout):
-		t.discard(group.Name, instance)
-		return 0, fmt.Errorf("no response within %s", t.timeout)
+	case err := <-done:
+		if err == nil && status == nil {
+			err = errors.New("there is no such group")
+		}
+		return status, err
+	case <-time.After(timeout):
+		return nil, fmt.Errorf("no response within %s", timeout)
 	}
-	switch {
-	case err != nil:
-		return 0, err
-	case status == nil || !status.Ready: // its count may then be unset
-		return 0, errors.New("the group is not ready")
-	}
-	return int(status.Count), nil
 }
 
-func (t *targets) instance(name string) (*targetInstance, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.running == nil {
-		return nil, errors.New("the configuration is being reloaded")
+func (i *targetInstance) scale(action sdk.ScalingAction, group map[string]string) error {
+	opened, err := i.open()
+	if err != nil {
+		return err
 	}
-	if t.running[name] == nil {
-		i := slices.IndexFunc(t.blocks, func(b *config.Plugin) bool { return b.Name == name })
-		if i < 0 {
-			return nil, errors.New("there is no such target block")
-		}
-		t.running[name] = t.newInstance(t.blocks[i])
-	}
-	return t.running[name], nil
+	return opened.Scale(action, maps.Clone(group))
 }
 
 // newInstance prefers a binary in the plugin directory to a built-in target, as the Autoscaler does. It starts nothing.
-func (t *targets) newInstance(block *config.Plugin) *targetInstance {
+func (t targets) newInstance(block *config.Plugin, settings map[string]string) *targetInstance {
 	instance, log := new(targetInstance), hclog.Default().Named(block.Name)
 	path, _ := filepath.Abs(filepath.Join(t.pluginDir, block.Driver)) // LookPath then fails
 	_, missing := exec.LookPath(path)
@@ -148,7 +146,7 @@ func (t *targets) newInstance(block *config.Plugin) *targetInstance {
 			err = fmt.Errorf("driver %q is neither a supported built-in target nor a plugin: %w", block.Driver, missing)
 		}
 		if err == nil {
-			err = opened.SetConfig(t.settings(block))
+			err = opened.SetConfig(settings)
 		}
 		if err != nil {
 			return nil, err
@@ -170,7 +168,7 @@ func dispense(process *plugin.Client) (target.Target, error) {
 	return dispensed.(target.Target), nil
 }
 
-func (t *targets) settings(block *config.Plugin) map[string]string {
+func (t targets) settings(block *config.Plugin) map[string]string {
 	settings := make(map[string]string)
 	maps.Copy(settings, block.Config)
 	if inherits(settings) {
@@ -186,28 +184,9 @@ func inherits(settings map[string]string) bool {
 	return inherit || !set
 }
 
-// discard stops an instance, so that the next query starts another.
-func (t *targets) discard(name string, instance *targetInstance) {
-	t.mu.Lock()
-	if t.running[name] == instance {
-		delete(t.running, name)
-	}
-	t.mu.Unlock()
-	instance.stop()
-}
-
-func (t *targets) close() {
-	t.mu.Lock()
-	running := t.running
-	t.running = nil
-	t.mu.Unlock()
-	for _, instance := range running {
-		instance.stop()
-	}
-}
-
 // stop does not wait, because a frozen process never confirms its shutdown.
 func (i *targetInstance) stop() {
+	_, _ = i.proxy.Close(), os.RemoveAll(i.dir) // nothing else uses the directory
 	if i.process != nil {
 		time.AfterFunc(stopTimeout, i.kill)
 		go i.process.Kill()

@@ -52,8 +52,6 @@ type Autoscaler struct {
 	nextPlan time.Time
 	// holds has the time of each node's HoldNode, for holdRetry.
 	holds map[string]time.Time
-	// protected has the time of each pool's ProtectPool.
-	protected map[string]time.Time
 	// hasStrays reports whether a node runs lanes that have no record.
 	hasStrays func(node string) bool
 	// unchecked reports whether all GPUs of a node await their required check.
@@ -67,7 +65,7 @@ func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lan
 	return &Autoscaler{
 		step: s, engine: engine, gangs: allGangs, lanes: allLanes, templates: inUse, nodes: registry, caches: cached, templateNodes: sets,
 		nodeSets: nodeSets, hasStrays: hasStrays, unchecked: unchecked, Manager: pools.New(s.Writes()), profiles: make(pools.Profiles),
-		restricted: make(map[gang.ID]bool), holds: make(map[string]time.Time), protected: make(map[string]time.Time),
+		restricted: make(map[gang.ID]bool), holds: make(map[string]time.Time),
 	}
 }
 
@@ -132,7 +130,6 @@ func (a *Autoscaler) PlanRound() {
 	})
 	a.nodes.RefreshNodes(amended) // idle lanes close once their node is unschedulable
 	a.restrict(plan.AvoidSpot)
-	a.protectPools(plan.Pools)
 	for _, node := range plan.Joined {
 		a.prefetch(node, plan.Prefetch)
 	}

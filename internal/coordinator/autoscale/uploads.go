@@ -53,20 +53,6 @@ func (a *Autoscaler) holdNodes(members []capacity.Node) {
 	}
 }
 
-// protectInterval leaves gaps between protections, for gangs that need all of a node's memory.
-const protectInterval = 6 * time.Minute
-
-// protectPools lets an Autoscaler without guard_socket scale in. Its plugin waits until only released nodes can be selected.
-func (a *Autoscaler) protectPools(plans []capacity.PoolPlan) {
-	for _, p := range plans {
-		if (p.Unselected || len(p.Stuck) > 0) && a.step.Now().Sub(a.protected[p.Name]) > protectInterval {
-			a.protected[p.Name] = a.step.Now()
-			a.step.Note("emptied nodes have not been removed; protecting the others, for an Autoscaler without guard_socket", "pool", p.Name)
-			a.step.Act(msg.ProtectPool{Pool: p.Name, Class: a.nodes.Class(p.Released[0]), Released: p.Released})
-		}
-	}
-}
-
 // uploadConditions names the nodes that scale-in keeps for their failed uploads.
 func (a *Autoscaler) uploadConditions() (out []gang.Condition) {
 	for _, id := range a.nodes.IDs() {

@@ -64,13 +64,6 @@ func (w *writer) callFor(a msg.Action) {
 			}
 			return nil
 		})
-	case msg.ProtectPool:
-		w.call(callKey("pool/"+a.Pool), &call{}, w.nomad, func(ctx context.Context) msg.Input {
-			if err := cfg.Nomad.ProtectPool(ctx, a); err != nil {
-				cfg.Log.Warn("failed to protect the nodes that stay in a pool, so it may keep its size; will retry", "pool", a.Pool, "error", err)
-			}
-			return nil
-		})
 	case msg.ProbeTemplate:
 		w.call(callKey("template/"+a.Name), &call{}, w.nomad, func(ctx context.Context) msg.Input {
 			t, err := cfg.Nomad.CheckTemplate(ctx, a.Name)

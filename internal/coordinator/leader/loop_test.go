@@ -154,8 +154,6 @@ func (b *bench) OpenLane(_ context.Context, o msg.OpenLane) (uint64, error) {
 	return 1, nil
 }
 
-func (b *bench) ProtectPool(context.Context, msg.ProtectPool) error { return nil }
-
 func (b *bench) HoldNode(context.Context, string) error { return nil }
 
 func (b *bench) PurgeLane(_ context.Context, job string) error {

@@ -54,7 +54,6 @@ type Nomad interface {
 	OpenLane(ctx context.Context, order msg.OpenLane) (version uint64, err error)
 	PurgeLane(ctx context.Context, job string) error
 	HoldNode(ctx context.Context, node string) error
-	ProtectPool(ctx context.Context, a msg.ProtectPool) error
 	// Watch hands on all that Nomad shows of nodes and lanes, the whole first,
 	// until ctx ends.
 	Watch(ctx context.Context, observe func(msg.Input)) error

@@ -29,12 +29,6 @@ type PurgeLane struct {
 // HoldNode runs a job on a node until its uploads end. It has no answer: Nomad then shows the node with OtherJobs.
 type HoldNode struct{ Node string }
 
-// ProtectPool briefly runs a job on all nodes of a pool but the released ones. It has no answer.
-type ProtectPool struct {
-	Pool, Class string
-	Released    []string
-}
-
 // LaneOpened answers OpenLane.
 type LaneOpened struct {
 	Lane    gang.LaneID
@@ -130,7 +124,6 @@ func (LaneJobRemoved) input() {}
 func (LaneBlocked) input()    {}
 func (LaneOpened) input()     {}
 func (LanePurged) input()     {}
-func (ProtectPool) action()   {}
 func (HoldNode) action()      {}
 func (OpenLane) action()      {}
 func (PurgeLane) action()     {}

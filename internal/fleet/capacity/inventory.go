@@ -13,8 +13,6 @@ import (
 const (
 	// actuatorDelay is how long the autoscaler may take to act on a new count.
 	actuatorDelay = 30 * time.Second
-	// selectionTimeout is how long an autoscaler with the guard takes to select an emptied node.
-	selectionTimeout = 90 * time.Second
 	// removalTimeout is how long an emptied node may stay before it is reported as stuck.
 	removalTimeout = 10 * time.Minute
 	// orderExpiry is when an abandoned order is assumed to have been cancelled.

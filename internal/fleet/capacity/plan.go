@@ -32,9 +32,6 @@ type PoolPlan struct {
 	Ready, Pending, Draining, Unavailable int
 	// Overdue counts the Pending nodes that are past the order timeout.
 	Overdue int
-	// Released are the emptied nodes that Wanted excludes. Unselected is true if the autoscaler has left one alone for selectionTimeout.
-	Released   []string
-	Unselected bool
 	// Stuck are the emptied nodes that the autoscaler should have removed by now.
 	Stuck []string
 	// HourlyCost is that of the registered nodes. CommittedCost adds all outstanding orders.

@@ -130,7 +130,6 @@ func TestAutoscalerRemovesAReclaimedNodeInsteadOfTheEmptiedOne(t *testing.T) {
 	r.expect(r.plan.Pools[0].CommittedCost == 80, "the replacement to count, in case it does arrive")
 }
 
-// Without the guard, the autoscaler removes nothing while the count includes unfilled orders.
 func TestIdlePoolAbandonsAllOrdersOnceItsNodesAreStuck(t *testing.T) {
 	p := onDemand()
 	r := newRig(t, p)

@@ -35,10 +35,6 @@ func (r *round) report(s *source) {
 		default:
 			p.Draining++
 			r.plan.Drains = append(r.plan.Drains, Drain{n.ID, m.Stage == evicting})
-			if m.Stage == released {
-				p.Released = append(p.Released, n.ID)
-				p.Unselected = p.Unselected || !n.Ineligible && r.Now.Sub(m.Since) > selectionTimeout
-			}
 			if m.Stage == released && r.Now.Sub(m.Since) > removalTimeout {
 				p.Stuck = append(p.Stuck, n.ID)
 			}

@@ -60,19 +60,15 @@ func (p *targetPlugin) SetConfig(config map[string]string) error {
 	return nil
 }
 
-// lookup returns the group of a policy's node class. The first process to use a group
-// reconciles it until it exits. Any other gets a snapshot, and errLocked.
+// lookup returns the group of a policy's node class.
 func (p *targetPlugin) lookup(config map[string]string) (*group, *scaleutils.ClusterScaleUtils, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	name := config[sdk.TargetConfigKeyClass]
 	if p.groups[name] == nil {
 		g, err := openGroup(filepath.Join(p.dataDir, "cloud", name), scriptHost{p.script, p.dataDir, name}, p.log.With("group", name))
-		if err == nil {
-			err = g.lock()
-		}
 		if err != nil {
-			return g, p.nomad, fmt.Errorf("node_class %q: %w", name, err)
+			return nil, nil, fmt.Errorf("node_class %q: %w", name, err)
 		}
 		p.groups[name] = g
 		go g.run(reconcileInterval)
@@ -82,14 +78,18 @@ func (p *targetPlugin) lookup(config map[string]string) (*group, *scaleutils.Clu
 
 func (p *targetPlugin) Status(config map[string]string) (*sdk.TargetStatus, error) {
 	g, utils, err := p.lookup(config)
-	if err != nil && !errors.Is(err, errLocked) { // gangd-autoscaler starts a second instance to read the size
+	if err != nil {
+		return nil, err
+	}
+	s, err := loadState(g.statePath())
+	if err != nil {
 		return nil, err
 	}
 	ready, err := utils.IsPoolReady(config)
 	if err != nil {
 		return nil, err
 	}
-	return &sdk.TargetStatus{Ready: ready, Count: int64(g.size())}, nil
+	return &sdk.TargetStatus{Ready: ready, Count: int64(s.Size)}, nil
 }
 
 func (p *targetPlugin) Scale(action sdk.ScalingAction, config map[string]string) error {
@@ -100,16 +100,20 @@ func (p *targetPlugin) Scale(action sdk.ScalingAction, config map[string]string)
 	if err != nil {
 		return err
 	}
-	if surplus := g.size() - int(action.Count); surplus > 0 {
-		return scaleIn(g, utils, config, surplus)
+	s, err := loadState(g.statePath())
+	if err != nil {
+		return err
+	}
+	if surplus := s.Size - int(action.Count); surplus > 0 {
+		return scaleIn(g, utils, config, s.inService(), surplus)
 	}
 	return g.grow(int(action.Count))
 }
 
-func scaleIn(g *group, utils *scaleutils.ClusterScaleUtils, config map[string]string, count int) error {
+func scaleIn(g *group, utils *scaleutils.ClusterScaleUtils, config map[string]string, machines []string, count int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), scaleInTimeout)
 	defer cancel()
-	drained, err := utils.RunPreScaleInTasksWithRemoteCheck(ctx, config, g.inService(), count)
+	drained, err := utils.RunPreScaleInTasksWithRemoteCheck(ctx, config, machines, count)
 	if err != nil {
 		return fmt.Errorf("select and drain nodes: %w", err)
 	}

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/nomad/api"
@@ -68,7 +67,7 @@ func keepsNode(a *api.Allocation, draining bool) bool {
 }
 
 func mayBeLane(a *api.Allocation) bool {
-	return a.Job != nil && a.Job.Type != nil && *a.Job.Type != api.JobTypeSystem && !strings.HasPrefix(a.JobID, taskconfig.ProtectJobPrefix)
+	return a.Job != nil && a.Job.Type != nil && *a.Job.Type != api.JobTypeSystem
 }
 
 // checkRemovable requires a current report from the node that it has nothing to upload.

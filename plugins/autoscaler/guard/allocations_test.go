@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -35,10 +34,7 @@ type node struct {
 	start time.Time
 	// The lane ends, and then its uploads do.
 	laneEnds, uploadEnds          time.Duration
-	goneAt                        time.Duration
 	down, driverDead, reconnected bool
-	job                           string
-	unknown                       bool // as Nomad marks the lanes of a node that is down
 }
 
 func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -51,12 +47,9 @@ func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	drivers := map[string]*api.DriverInfo{"gang": {Healthy: !n.driverDead}}
 	switch now := time.Since(n.start); {
 	case strings.HasSuffix(r.URL.Path, "/allocations"):
-		a := api.Allocation{JobID: n.job, Job: &api.Job{Type: new("batch")}, DesiredStatus: "stop", ClientStatus: "running"}
+		a := api.Allocation{Job: &api.Job{Type: new("batch")}, DesiredStatus: "stop", ClientStatus: "running"}
 		if now >= n.laneEnds {
 			a.ClientStatus, a.ModifyTime = "complete", n.start.Add(n.laneEnds).UnixNano()
-		}
-		if n.unknown {
-			a.ClientStatus = "unknown"
 		}
 		if n.reconnected {
 			a.ClientStatus = "lost"
@@ -64,8 +57,6 @@ func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		reply = []api.Allocation{a}
 	case r.URL.Path == "/v1/client/stats" && n.down:
 		w.WriteHeader(http.StatusNotFound)
-	case r.URL.Path == "/v1/node/n" && n.goneAt != 0:
-		reply = api.Node{Attributes: map[string]string{taskconfig.GoneAtAttribute: strconv.FormatInt(n.start.Add(n.goneAt).Unix(), 10)}}
 	case r.URL.Path == "/v1/node/n" && now > n.laneEnds+10*time.Second && now < n.uploadEnds:
 		reply = api.Node{Attributes: map[string]string{taskconfig.UploadingAttribute: "true"}, Drivers: drivers}
 	case r.URL.Path == "/v1/node/n":
@@ -137,6 +128,18 @@ func TestListen_SurvivesAReloadAndStaysPrivate(t *testing.T) {
 	client, _ := api.NewClient(&api.Config{Address: "unix:///proc/self/cwd/run/s"})
 	if _, _, err := client.Nodes().Info("n", nil); err != nil {
 		t.Errorf("after a reload: %v", err)
+	}
+	chained, err := Listen("run/chained", &api.Config{Address: "unix://run/s"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer chained.Close()
+	client, _ = api.NewClient(&api.Config{Address: "unix:///proc/self/cwd/run/chained"})
+	if _, _, err := client.Nodes().Info("n", nil); err != nil {
+		t.Errorf("forwarding to a socket: %v", err)
+	}
+	if _, err := Listen("run/s", &api.Config{Address: "unix://run/s"}); err == nil {
+		t.Error("it forwards to itself")
 	}
 	if err := os.Chmod("run", 0o755); err != nil {
 		t.Fatal(err)

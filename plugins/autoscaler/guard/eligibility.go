@@ -16,9 +16,6 @@ const (
 	// removalWait exceeds the policies' drain deadline, drainWait and a machine's removal.
 	removalWait     = 20 * time.Minute
 	restoreAttempts = 10
-
-	// drainedBy is the key in a drain's metadata that the Autoscaler and PrepareShrink set.
-	drainedBy, byAutoscaler, byPlugin = "drained_by", "nomad-autoscaler", "gangd-autoscaler"
 )
 
 // drainHandler makes a drained node eligible again unless it is removed. The Autoscaler does not, although one refusal keeps its whole batch.
@@ -61,7 +58,7 @@ func (h drainHandler) restore(id string, query *api.QueryOptions) (again bool, e
 	ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
 	defer cancel()
 	node, _, err := h.nomad.Nodes().Info(id, query.WithContext(ctx))
-	if err != nil || node.SchedulingEligibility == api.NodeSchedulingEligible || !forScaleIn(node.LastDrain) {
+	if err != nil || node.SchedulingEligibility == api.NodeSchedulingEligible || node.LastDrain == nil || node.LastDrain.Meta["drained_by"] != "nomad-autoscaler" {
 		return false, err
 	}
 	byOperator := func(e *api.NodeEvent) bool {
@@ -76,9 +73,4 @@ func (h drainHandler) restore(id string, query *api.QueryOptions) (again bool, e
 	write := &api.WriteOptions{AuthToken: query.AuthToken, Region: query.Region}
 	_, err = h.nomad.Nodes().ToggleEligibility(id, true, write.WithContext(ctx))
 	return false, err
-}
-
-// forScaleIn reports whether the Autoscaler or PrepareShrink started a drain.
-func forScaleIn(d *api.DrainMetadata) bool {
-	return d != nil && (d.Meta[drainedBy] == byAutoscaler || d.Meta[drainedBy] == byPlugin)
 }

@@ -19,9 +19,8 @@ func TestKeptNodeBecomesEligibleAgain(t *testing.T) {
 		want     time.Duration
 	}{
 		{"eligible", []string{"nomad-autoscaler"}, 20 * time.Minute},
-		{"eligible", []string{"gangd-autoscaler", "nomad-autoscaler"}, 30 * time.Minute},
+		{"eligible", []string{"nomad-autoscaler", "nomad-autoscaler"}, 30 * time.Minute},
 		{"eligible", []string{"nomad-autoscaler", "an operator"}, 0},
-		{"eligible", []string{"gangd-autoscaler"}, 20 * time.Minute},
 		{"ineligible", []string{"nomad-autoscaler"}, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -5,6 +5,8 @@
 package guard
 
 import (
+	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -15,6 +17,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/nomad/api"
@@ -30,6 +33,9 @@ type Proxy struct {
 
 // Listen replaces any socket at path. Its directory must be private, because requests get Nomad's client certificate.
 func Listen(path string, nomad *api.Config) (*Proxy, error) {
+	if nomad.Address == "unix://"+path {
+		return nil, errors.New("the guard cannot forward to its own socket")
+	}
 	handler, err := newHandler(nomad)
 	if err != nil {
 		return nil, err
@@ -63,14 +69,24 @@ func (p *Proxy) Close() error {
 }
 
 func newHandler(nomad *api.Config) (http.Handler, error) {
-	target, err := url.Parse(nomad.Address)
-	if err != nil || target.Scheme != "http" && target.Scheme != "https" {
-		return nil, fmt.Errorf("the address of Nomad must be an HTTP or HTTPS URL, not %q", nomad.Address)
-	}
 	config := *nomad
+	config.Address = cmp.Or(config.Address, api.DefaultConfig().Address)
+	socket, isSocket := strings.CutPrefix(config.Address, "unix://")
+	if isSocket {
+		config.Address = "http://127.0.0.1" // as Nomad's client names a socket
+	}
+	target, err := url.Parse(config.Address)
+	if err != nil || target.Scheme != "http" && target.Scheme != "https" {
+		return nil, fmt.Errorf("the address of Nomad must be an HTTP, HTTPS or unix URL, not %q", config.Address)
+	}
 	if config.HttpClient == nil {
 		transport := http.DefaultTransport.(*http.Transport).Clone()
 		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
+		if isSocket {
+			transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, "unix", socket)
+			}
+		}
 		config.HttpClient = &http.Client{Transport: transport}
 		if err := api.ConfigureTLS(config.HttpClient, config.TLSConfig); err != nil {
 			return nil, err

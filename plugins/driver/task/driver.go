@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -43,7 +42,6 @@ type Driver struct {
 	begun   sync.Once     // what SetConfig must not begin, as Nomad calls it to try a configuration
 
 	namespace *laneNamespace
-	notices   atomic.Pointer[notices]
 
 	mu     sync.Mutex
 	config nodeConfig

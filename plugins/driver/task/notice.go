@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/plugins/driver/spot"
@@ -31,7 +30,6 @@ func (d *Driver) watchNotices(ctx context.Context, c nodeConfig) *notices {
 		d.log.Error("termination notice polling is disabled", "error", err)
 		return n
 	}
-	d.notices.Store(n)
 	go spot.Watch(ctx, source, d.log, n.put)
 	return n
 }
@@ -53,14 +51,4 @@ func (n *notices) present(now time.Time) *linkpb.SpotNotice {
 	return &linkpb.SpotNotice{
 		LeftMillis: uint64(max(0, n.newest.GoneAt.Sub(now).Milliseconds())), Reason: strings.ToValidUTF8(n.newest.Reason, "?"),
 	}
-}
-
-// goneAt returns taskconfig.GoneAtAttribute. A machine that outlives its notice withdraws it.
-func (n *notices) goneAt(now time.Time) int64 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if at := n.newest.GoneAt.Add(gang.TerminationMargin); at.After(now) && gang.IsTermination(n.newest.Reason) {
-		return at.Unix()
-	}
-	return 0
 }

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
@@ -20,17 +18,14 @@ const uploadPoll = time.Second
 
 func hasUploads(stateDir string) bool { return spool.Pending(stateDir) || spool.Failing(stateDir) }
 
-// reportUploads keeps taskconfig.UploadingAttribute and GoneAtAttribute current until ctx ends. Unchanged fingerprints are not sent.
-// Each change makes Nomad evaluate all jobs of the node, so the first stays true while lanes run.
+// reportUploads keeps taskconfig.UploadingAttribute current until ctx ends. Unchanged fingerprints are not sent.
+// Each change makes Nomad evaluate all jobs of the node, so it stays true while lanes run.
 func (d *Driver) reportUploads(ctx context.Context, fingerprint plugin.Fingerprint, report func(plugin.Fingerprint)) error {
 	for uploading := false; ; {
 		state := d.node().StateDir
 		uploading = uploading && d.runsLanes() || hasUploads(state) || hasUnflushed(state) && !d.runsLanes()
 		fingerprint.Attributes = maps.Clone(fingerprint.Attributes)
 		fingerprint.Attributes[taskconfig.UploadingAttribute] = plugin.BoolAttribute(uploading)
-		if n := d.notices.Load(); n != nil {
-			fingerprint.Attributes[taskconfig.GoneAtAttribute] = plugin.StringAttribute(strconv.FormatInt(n.goneAt(time.Now()), 10))
-		}
 		report(fingerprint)
 		if err := retry.Sleep(ctx, uploadPoll); err != nil {
 			return err
@@ -62,7 +57,7 @@ func (d *Driver) startUploadHold(config plugin.TaskConfig, at time.Time) (plugin
 	g := &uploadHold{driver: d, status: plugin.TaskStatus{ID: config.ID, Name: config.Name, State: plugin.TaskRunning, StartedAt: at}}
 	g.running, g.end = context.WithCancel(context.Background())
 	if _, known := d.holds.LoadOrStore(config.ID, g); !known {
-		go g.run(strings.HasPrefix(config.Env["NOMAD_JOB_ID"], taskconfig.ProtectJobPrefix))
+		go g.awaitUploads()
 	}
 	state, err := json.Marshal(driverState{UploadHold: true, StartedAt: at})
 	return plugin.Started{Version: stateVersion, State: state}, err
@@ -79,12 +74,8 @@ func (g *uploadHold) Wait(ctx context.Context) (plugin.ExitResult, error) {
 
 func (g *uploadHold) Stop(context.Context) { g.end() }
 
-func (g *uploadHold) run(protection bool) {
+func (g *uploadHold) awaitUploads() {
 	defer g.end()
-	if protection {
-		_ = retry.Sleep(g.running, time.Until(g.status.StartedAt.Add(taskconfig.ProtectFor))) // or until Stop
-		return
-	}
 	for hasUploads(g.driver.node().StateDir) {
 		if retry.Sleep(g.running, uploadPoll) != nil {
 			return
