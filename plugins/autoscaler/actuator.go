@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -26,6 +27,7 @@ type actuator struct {
 // evaluate starts the action that the Autoscaler would take for a wanted count, unless one is in progress.
 func (a *actuator) evaluate(config *safety, pool string, wanted int) error {
 	if !a.mu.TryLock() {
+		hclog.Default().Info("skipping scaling, target still scaling", "pool", pool)
 		return nil
 	}
 	policy, action, err := a.plan(config, pool, wanted)
@@ -82,7 +84,12 @@ func (a *actuator) scale(policy *sdk.ScalingPolicy, action sdk.ScalingAction) {
 		log.Info("not scaling target in a dry run")
 	} else {
 		log.Info("scaling target through the guard")
-		if err := a.target.scale(action, policy.Target.Config); err != nil {
+		err := a.target.scale(action, policy.Target.Config)
+		if _, skipped := errors.AsType[*sdk.TargetScalingNoOpError](err); skipped {
+			log.Debug("scaling action was a no-op", "reason", err)
+			return
+		}
+		if err != nil {
 			log.Error("unable to scale target", "error", err)
 			return
 		}

@@ -260,6 +260,7 @@ func TestActuator_Refusals(t *testing.T) {
 		"no such target":          func(u *unguarded) { write(t, u.dir, "target.hcl", "") },
 		"no -config":              func(u *unguarded) { u.agentArgs = nil },
 		"policy directory":        func(u *unguarded) { u.writePolicy("true", "false") },
+		"between 0 and its max":   func(u *unguarded) { u.writePolicy("= 10", "= -1") },
 		"invalid duration":        func(u *unguarded) { u.writePolicy("1ns", "soon") },
 		"pass-through strategy":   func(u *unguarded) { u.writePolicy("pass-through", "target-value") },
 		"one check":               func(u *unguarded) { u.writePolicy("    target", "check \"more\" {\nquery = \"q\"\n}\ntarget") },
@@ -292,16 +293,32 @@ func TestActuator_TargetsInheritFromTheAgentIfThePluginDoesNot(t *testing.T) {
 	u.wantChange("grow to 7")
 }
 
-func TestOnlyGuardedTargetsGetTheCount(t *testing.T) {
+func TestOnlyTargetsThatWereAlwaysGuardedGetTheCount(t *testing.T) {
 	u := newUnguarded(t)
 	u.settings["guard_socket"] = "unix://" + socketPath(t)
-	u.reload()
+	credentials := `aws_access_key_id = "a", aws_secret_access_key = "b"`
+	guarded := fmt.Sprintf("%s, nomad_address = %q", credentials, u.settings["guard_socket"])
+	restart := func() {
+		u.safety.Load().close()
+		u.releaseTargets()
+		u.apmPlugin = &apmPlugin{agentArgs: u.agentArgs}
+		u.reload()
+	}
+	restart()
 	u.wantChange("grow to 7")
-	u.writeTarget("aws-asg", fmt.Sprintf("nomad_address = %q", u.settings["guard_socket"]))
-	u.reload()
+
+	u.writeTarget("aws-asg", guarded)
+	u.reload() // the Autoscaler may keep its old target
+	u.size.Store(2)
+	u.wantChange("grow to 7")
+	restart()
 	wantCount(t, u.apmPlugin, "spot", 7)
-	u.writeTarget("ibmcloud-ig", fmt.Sprintf("nomad_address = %q", u.settings["guard_socket"]))
-	u.reload()
+
+	u.writeTarget("aws-asg", credentials) // a reload may reach the target first
+	u.wantChange("")
+
+	u.writeTarget("ibmcloud-ig", guarded)
+	restart()
 	wantError(t, u.apmPlugin, "spot", "without asking Nomad")
 }
 

@@ -28,6 +28,8 @@ type apmPlugin struct {
 	safety atomic.Pointer[safety]
 	// agentArgs is the Autoscaler's command line.
 	agentArgs []string
+	// bypassed is true once a target may have bypassed the guard. It stays so, because a reload does not replace every target.
+	bypassed atomic.Bool
 	// actuators has an *actuator for each pool that was queried without the guard.
 	actuators sync.Map
 }
@@ -51,6 +53,9 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 	s, err := newSafety(config, p.agentArgs, policyDir)
 	if err != nil {
 		return err
+	}
+	if !s.guarded {
+		p.bypassed.Store(true)
 	}
 	if old := p.safety.Swap(s); old != nil {
 		old.close()
@@ -115,7 +120,10 @@ func (p *apmPlugin) serve(pool string, wanted int) (float64, error) {
 	if s.unconfigured != nil {
 		return 0, fmt.Errorf("pool %q cannot be scaled without the Autoscaler's configuration: %w", pool, s.unconfigured)
 	}
-	if s.guarded {
+	if !p.bypassed.Load() && s.guardRemoved(p.agentArgs) {
+		p.bypassed.Store(true)
+	}
+	if !p.bypassed.Load() {
 		return float64(wanted), nil
 	}
 	a, _ := p.actuators.LoadOrStore(pool, new(actuator))

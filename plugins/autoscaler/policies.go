@@ -74,6 +74,9 @@ func translate(block *sdk.FileDecodeScalingPolicy, defaultCooldown time.Duration
 		return nil, err
 	}
 	policy := block.Translate()
+	if policy.Min < 0 || policy.Min > policy.Max {
+		return nil, fmt.Errorf("min of policy %q must be between 0 and its max", block.Name)
+	}
 	policy.ID, policy.Cooldown = block.Name, cmp.Or(cooldown, defaultCooldown)
 	policy.CooldownOnScaleUp = cmp.Or(onScaleUp, policy.Cooldown)
 	return policy, nil

@@ -13,7 +13,8 @@ import (
 // safety is one version of the Autoscaler's configuration. It decides who may apply a count without losing uploads:
 // the Autoscaler if all its targets use the proxy, and otherwise an actuator.
 type safety struct {
-	proxy *guard.Proxy
+	proxy  *guard.Proxy
+	socket string
 	// guarded is true if all targets use the proxy.
 	guarded bool
 	// unconfigured says why the Autoscaler's configuration is unknown.
@@ -25,8 +26,8 @@ type safety struct {
 
 // newSafety takes the plugin's settings, the Autoscaler's command line, and the policy directory from before a reload.
 func newSafety(settings map[string]string, args []string, policyDir string) (s *safety, err error) {
-	s = &safety{policies: policies{dir: policyDir}}
 	socket := strings.TrimPrefix(settings["guard_socket"], "unix://")
+	s = &safety{socket: socket, policies: policies{dir: policyDir}}
 	if socket != "" {
 		if s.proxy, err = guard.Listen(socket, nomad.ConfigFromNamespacedMap(settings)); err != nil {
 			return nil, fmt.Errorf("guard_socket: %w", err)
@@ -44,6 +45,12 @@ func newSafety(settings map[string]string, args []string, policyDir string) (s *
 	s.targets = targets{pluginDir: agent.PluginDir, blocks: agent.Targets, inherited: inherited, timeout: statusTimeout}
 	s.guarded = socket != "" && allTargetsUse(agent, socket)
 	return s, nil
+}
+
+// guardRemoved reports whether the files now have a target that bypasses the proxy. A reload may reach it before the plugin.
+func (s *safety) guardRemoved(args []string) bool {
+	agent, err := loadAgent(args)
+	return err == nil && !allTargetsUse(agent, s.socket) // the Autoscaler cannot load unreadable files either
 }
 
 func (s *safety) close() {
