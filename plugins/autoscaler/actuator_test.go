@@ -309,12 +309,27 @@ func TestOnlyTargetsThatWereAlwaysGuardedGetTheCount(t *testing.T) {
 
 	u.writeTarget("aws-asg", guarded)
 	u.reload() // the Autoscaler may keep its old target
-	u.size.Store(2)
-	u.wantChange("grow to 7")
+	u.size.Store(8)
+	u.uploading.Store(true)
+	u.wantChange("")
+	u.uploading.Store(false)
+	u.wantChange("terminate i-0")
+	u.size.Store(7)
 	restart()
 	wantCount(t, u.apmPlugin, "spot", 7)
 
+	write(t, u.dir, "target.hcl", "{")
+	wantError(t, u.apmPlugin, "spot", "without the Autoscaler's configuration")
 	u.writeTarget("aws-asg", credentials) // a reload may reach the target first
+	u.wantChange("")
+
+	u.writeTarget("aws-asg", guarded)
+	restart()
+	u.writeTarget("aws-asg", credentials)
+	if u.SetConfig(nil) == nil {
+		t.Fatal("it accepted empty settings")
+	}
+	u.writeTarget("aws-asg", guarded) // without a reload
 	u.wantChange("")
 
 	u.writeTarget("ibmcloud-ig", guarded)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -9,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/nomad-autoscaler/plugins/apm"
 	"github.com/hashicorp/nomad-autoscaler/plugins/base"
 	"github.com/hashicorp/nomad-autoscaler/sdk"
@@ -42,6 +44,9 @@ func (*apmPlugin) PluginInfo() (*base.PluginInfo, error) {
 
 // SetConfig is called at startup and on reload. It does not contact gangd.
 func (p *apmPlugin) SetConfig(config map[string]string) error {
+	if old := p.safety.Load(); old != nil {
+		_ = p.checkFiles(old) // the targets get the new settings even if the plugin rejects its own
+	}
 	a, err := newAgents(config)
 	if err != nil {
 		return err
@@ -55,7 +60,7 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 		return err
 	}
 	if !s.guarded {
-		p.bypassed.Store(true)
+		p.bypass()
 	}
 	if old := p.safety.Swap(s); old != nil {
 		old.close()
@@ -117,18 +122,33 @@ func (p *apmPlugin) wanted(name string) (float64, error) {
 // for which the pass-through strategy takes no action.
 func (p *apmPlugin) serve(pool string, wanted int) (float64, error) {
 	s := p.safety.Load()
-	if s.unconfigured != nil {
-		return 0, fmt.Errorf("pool %q cannot be scaled without the Autoscaler's configuration: %w", pool, s.unconfigured)
-	}
-	if !p.bypassed.Load() && s.guardRemoved(p.agentArgs) {
-		p.bypassed.Store(true)
+	if err := cmp.Or(s.unconfigured, p.checkFiles(s)); err != nil {
+		return 0, fmt.Errorf("pool %q cannot be scaled without the Autoscaler's configuration: %w", pool, err)
 	}
 	if !p.bypassed.Load() {
 		return float64(wanted), nil
 	}
 	a, _ := p.actuators.LoadOrStore(pool, new(actuator))
 	if err := a.(*actuator).evaluate(s, pool, wanted); err != nil {
-		return 0, fmt.Errorf("pool %q cannot be set to %d by the plugin, which scales unless all targets use guard_socket: %w", pool, wanted, err)
+		return 0, fmt.Errorf("pool %q cannot be set to %d by the plugin, which scales until the Autoscaler starts with guard_socket in all targets: %w", pool, wanted, err)
 	}
 	return math.NaN(), nil
+}
+
+// checkFiles looks for a target that no longer uses the guard, because a reload may reach it before the plugin.
+func (p *apmPlugin) checkFiles(s *safety) error {
+	if p.bypassed.Load() {
+		return nil
+	}
+	agent, err := loadAgent(p.agentArgs)
+	if err == nil && !allTargetsUse(agent, s.socket) {
+		p.bypass()
+	}
+	return err
+}
+
+func (p *apmPlugin) bypass() {
+	if !p.bypassed.Swap(true) {
+		hclog.Default().Info("not all targets use guard_socket, so this plugin scales the groups until the Autoscaler restarts")
+	}
 }

@@ -47,12 +47,6 @@ func newSafety(settings map[string]string, args []string, policyDir string) (s *
 	return s, nil
 }
 
-// guardRemoved reports whether the files now have a target that bypasses the proxy. A reload may reach it before the plugin.
-func (s *safety) guardRemoved(args []string) bool {
-	agent, err := loadAgent(args)
-	return err == nil && !allTargetsUse(agent, s.socket) // the Autoscaler cannot load unreadable files either
-}
-
 func (s *safety) close() {
 	if s.proxy != nil {
 		_ = s.proxy.Close() // nothing is buffered
