@@ -129,7 +129,7 @@ func TestConsole(t *testing.T) {
 	step("recovered", 0, uitest.Absent("#banner:not(:empty)"))
 	step("no-samples", 0, uitest.Click("main", "Utilization"), uitest.Shows(".legend", "no sample 480"))
 	step("by-tenant", 0, uitest.Click("main .card header", "Tenant"), uitest.Shows(".legend", "other tenants 80"))
-	step("zoom", 0, uitest.Click(".map", "spine s1"), uitest.Shows(".legend", "other tenants 40"))
+	step("zoom", 0, uitest.Click(".map", "spine s1"), uitest.Shows(".legend", "other tenants 40"), uitest.MapDrawn())
 	step("keys", 0, uitest.Type("canvas", kb.PageUp+kb.PageDown), uitest.Shows(".tooltip", "node-76"))
 	step("refocus", 0, uitest.Until(`["focus", "blur", "focus"].every((type) => document.querySelector("canvas").dispatchEvent(new Event(type)))`),
 		uitest.Shows(".tooltip", "node-76"))

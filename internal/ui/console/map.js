@@ -91,7 +91,6 @@ export class GPUMap {
       style: `left: ${label.x}px; top: ${label.y}px; width: ${label.width}px`,
     }, label.text)));
     this.#select(this.#selected.box, this.#selected.gpu);
-    if (performance.getEntriesByName("map-drawn").length === 0) performance.mark("map-drawn");
   }
 
   /** @param {CanvasRenderingContext2D} context */

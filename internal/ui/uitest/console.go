@@ -40,8 +40,9 @@ func Confirm() Action {
 	return chromedp.Steps(Type("dialog [type=submit]", kb.Enter), Absent("dialog"))
 }
 
-// MapDrawn waits until the console has drawn its GPU map.
-func MapDrawn() Action { return Until(`performance.getEntriesByName("map-drawn").length > 0`) }
+// MapDrawn waits until the current page has drawn its GPU map, which gives the canvas a height.
+// That happens a frame after the legend appears, and until then keys have nothing to select.
+func MapDrawn() Action { return Until(`document.querySelector(".map canvas")?.style.height`) }
 
 // DownloadTo makes the browser save downloads in dir.
 func DownloadTo(dir string) Action {
