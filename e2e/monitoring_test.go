@@ -154,6 +154,7 @@ func monitoring(address string) func(*testing.T, *testCluster) {
 		victim := c.onTheWay(submit("background", long)).ID
 		queued := submit("background", paced(200*time.Millisecond))
 		p.await("gangd_queued_gangs"+of+" == 1", "gangd_queued_gpus"+of+" == 8", "gangd_allocated_gpus"+of+" == 8",
+			`gangd_waiting_gangs{tenant="watched", reason="capacity"} == 1`, "sum(gangd_startable_gangs"+of+") == 0",
 			"gangd_queue_oldest_seconds"+of+" > 0", "increase(gangd_tenant_gpu_seconds_total"+of+"[1h]) > 0",
 			`gangd_gpu_states{state="allocated"} == 8`, `gangd_gpu_states{state="unavailable"} >= 16`, `gangd_nodes{state="ready"} == 1`,
 			`gangd_pool_max_nodes{pool="spare"} == 3`, "gangd_measured_gpus"+of+" == 8")

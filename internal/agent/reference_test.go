@@ -33,7 +33,7 @@ This page lists the Prometheus metrics that an agent serves at ~/metrics~, besid
 Only the leader updates these. It samples its gauges at intervals of one second per 500 nodes or 10,000 gangs, and at least one second.
 
 The ~tenant~ label names the first 200 tenants that have a ~tenant~ block, and the first 50 others that the agent sees. The rest are summed as ~(other)~.
-Each pair of tier and tenant in use has about 60 series.
+Each pair of tier and tenant in use has about 60 series, and three more for each reason for which its gangs have waited.
 
 %s
 ## Agent metrics

@@ -21,6 +21,10 @@ func (w *world) wantWaitReason(id gang.ID, code gang.Code, facts ...string) {
 	if s := w.core.View().Gang(id); s.Code != code || !mentions(s.Reason, facts...) {
 		w.t.Fatalf("gang is %s with code %q: %s; want %q with %q (%s)", s.State, s.Code, s.Reason, code, facts, s.Why)
 	}
+	// The metrics split held by its cause.
+	if counted := w.waitingByReason(); code != "" && code != gang.CodeHeld && counted[code] == 0 {
+		w.t.Fatalf("the metrics count no gang with reason %q: %v", code, counted)
+	}
 }
 
 func (w *world) wantProblem(facts ...string) {

@@ -18,11 +18,15 @@ type Explainer struct {
 	shortages map[*shape]string
 	windows   map[*shape]*Window
 	blockers  map[*class]gang.ID
+	fitting   map[string]int // fewestFreeGPUs, by the key of a shape
 }
 
 // Explainer returns an explainer for a time at or after the last event.
 func (e *Engine) Explainer(now time.Time) *Explainer {
-	return &Explainer{e: e, now: now, shortages: make(map[*shape]string), windows: make(map[*shape]*Window), blockers: make(map[*class]gang.ID)}
+	return &Explainer{
+		e: e, now: now, shortages: make(map[*shape]string), windows: make(map[*shape]*Window), blockers: make(map[*class]gang.ID),
+		fitting: make(map[string]int),
+	}
 }
 
 // Waits reports whether a gang is pending.

@@ -115,6 +115,15 @@ groups:
           summary: Gangs have waited for an hour while most GPUs are free.
           runbook: docs/operate/troubleshooting.md#why-a-gang-is-pending
 
+      # The leader times each gang, so the rule needs no "for".
+      - alert: GangdGangNotStarting
+        expr: max by (job, reason) (gangd_startable_wait_seconds) >= 600
+        labels:
+          severity: warning
+        annotations:
+          summary: A gang has waited for ten minutes beside free GPUs, with reason {{ $labels.reason }}.
+          runbook: docs/operate/troubleshooting.md#a-gang-waits-beside-free-gpus
+
       - alert: GangdGangsFailing
         expr: |
           sum by (job) (increase(gangd_gangs_finished_total{state="failed"}[30m])) > 5

@@ -25,15 +25,31 @@ func (a *Autoscaler) announce(previous, plan capacity.Plan) {
 	}
 }
 
+// nodesWouldHelp reports whether more nodes could end a wait with this code from the engine.
+func nodesWouldHelp(code gang.Code) bool {
+	return code != gang.CodeHeld && code != gang.CodeQuota && code != gang.CodeVictims
+}
+
+// Provisions reports whether a pending gang, with this code from the engine, waits for nodes that are
+// ordered, and that should arrive before any GPUs that it has reserved are free.
+func (a *Autoscaler) Provisions(g *gangs.Gang, code gang.Code) bool {
+	ready := a.Current().Waits[g.ID()].Ready
+	if ready.IsZero() || !nodesWouldHelp(code) {
+		return false
+	}
+	reserved, _, _ := a.engine.Expect(g.ID(), a.step.Now())
+	return reserved.IsZero() || !ready.After(step.Latest(reserved, a.step.Now()))
+}
+
 // Explain says which nodes a pending gang waits for, or why none are ordered.
 func (a *Autoscaler) Explain(g *gangs.Gang, reason *gang.WaitReason) {
 	wait, needsNodes := a.Current().Waits[g.ID()]
-	if !needsNodes || reason.Code == gang.CodeHeld || reason.Code == gang.CodeQuota || reason.Code == gang.CodeVictims {
-		return // more nodes would not help
+	if !needsNodes || !nodesWouldHelp(reason.Code) {
+		return
 	}
-	ordered, reserved, left := !wait.Ready.IsZero(), reason.StartsInMillis > 0, wait.Ready.Sub(a.step.Now())
+	reserved, left := reason.StartsInMillis > 0, wait.Ready.Sub(a.step.Now())
 	switch {
-	case ordered && (!reserved || left.Milliseconds() <= reason.StartsInMillis):
+	case a.Provisions(g, reason.Code):
 		*reason = gang.WaitReason{Code: gang.CodeProvisioning, Detail: wait.Reason}
 		if left <= time.Second { // the planner always expects a late node within a second
 			reason.Detail += ", but are taking longer than expected"

@@ -139,14 +139,27 @@ func (x *Index) DescribeBlocked(g *Gang, s *gang.Status) {
 	if more := len(pending) - maxNamedDependencies; more > 0 {
 		pending = append(pending[:maxNamedDependencies], fmt.Sprintf("and %d more", more))
 	}
+	wait := gang.WaitReason{Code: x.BlockedCode(g)}
+	switch wait.Code {
+	case gang.CodeHeld:
+		wait.Detail = "held until it is released"
+	case gang.CodeDependency:
+		wait.Detail = "waiting for " + strings.Join(pending, ", ")
+	default:
+		wait.Detail = fmt.Sprintf("its array runs at most %d at a time", g.MaxParallel())
+	}
+	s.SetWait(&wait)
+}
+
+// BlockedCode returns the wait code of a blocked gang.
+func (x *Index) BlockedCode(g *Gang) gang.Code {
 	switch {
 	case g.rec.Held:
-		s.SetWait(&gang.WaitReason{Code: gang.CodeHeld, Detail: "held until it is released"})
-	case pending != nil:
-		s.SetWait(&gang.WaitReason{Code: gang.CodeDependency, Detail: "waiting for " + strings.Join(pending, ", ")})
-	default:
-		s.SetWait(&gang.WaitReason{Code: gang.CodeArrayLimit, Detail: fmt.Sprintf("its array runs at most %d at a time", g.MaxParallel())})
+		return gang.CodeHeld
+	case slices.ContainsFunc(g.spec.After, x.unmet):
+		return gang.CodeDependency
 	}
+	return gang.CodeArrayLimit
 }
 
 // CheckInputs reports why the dependencies of g, which have succeeded, cannot supply its inputs.

@@ -37,6 +37,7 @@ type Metrics struct {
 	warnings  warningMetrics
 	switches  switchMetrics
 	state     *stateMetrics
+	waits     *waitMetrics
 
 	// observed is when the gauges were read last. It belongs to the loop.
 	observed time.Time
@@ -55,6 +56,7 @@ func NewMetrics() *Metrics {
 	return &Metrics{
 		workloads: workloads, downloads: newDownloadMetrics(), state: &stateMetrics{tenants: workloads.tenants},
 		goodput:   newGoodputMetrics(),
+		waits:     &waitMetrics{tenants: workloads.tenants},
 		warnings:  newWarningMetrics(),
 		switches:  newSwitchMetrics(),
 		gpuModels: make(map[string]bool),
@@ -83,7 +85,7 @@ func NewMetrics() *Metrics {
 // Register puts the metrics into a registry.
 func (m *Metrics) Register(r prometheus.Registerer) error {
 	parts := append(m.goodput.collectors(), m.workloads.collectors()...)
-	parts = append(parts, &m.pools, m.state, m.downloads.bytes, m.downloads.failures, m.warnings)
+	parts = append(parts, &m.pools, m.state, m.waits, m.downloads.bytes, m.downloads.failures, m.warnings)
 	parts = append(parts, m.switches.collectors()...)
 	for _, c := range append(parts, m.steps, m.forecasts, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.queues, m.broken, m.cut) {
 		if err := r.Register(c); err != nil {
@@ -143,6 +145,7 @@ func (m *Metrics) observe(v coordinator.View) {
 	if v.Deciding() && !m.observed.IsZero() { // nodes are unknown while a new leader reconciles
 		m.sample(v.Gauges(), v.Now().Sub(m.observed))
 	}
+	m.waits.sample(v.Waits(), v.Now())
 	m.observed, m.visited = v.Now(), 0
 	states := v.GangsByState()
 	for _, row := range gang.Transitions() {
@@ -173,6 +176,7 @@ func (m *Metrics) deposed() {
 	m.observed, m.counted = time.Time{}, scheduler.Counts{}
 	m.goodput.deposed()
 	m.pools.clear()
+	m.waits.deposed()
 	m.state.latest.Store(nil)
 	m.gangs.Reset()
 	m.gpus.Reset()

@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	queuedGangsDesc   = gaugeDesc("gangd_queued_gangs", "Gangs that wait for GPUs, excluding those that are held or blocked by a dependency or array limit.", "tier", "tenant")
+	queuedGangsDesc   = gaugeDesc("gangd_queued_gangs", "Queued gangs, excluding those that wait for a person's release, a budget, a dependency or an array limit. gangd_waiting_gangs counts all.", "tier", "tenant")
 	queuedGPUsDesc    = gaugeDesc("gangd_queued_gpus", "GPUs that the queued gangs request.", "tier", "tenant")
 	oldestDesc        = gaugeDesc("gangd_queue_oldest_seconds", "Longest current wait of a queued gang.", "tier", "tenant")
 	allocatedDesc     = gaugeDesc("gangd_allocated_gpus", "GPUs that gangs hold.", "tier", "tenant")

@@ -32,8 +32,8 @@ type Gauges struct {
 	Parking *gang.ParkingSummary
 }
 
-// WorkloadGauges is what a workload waits for and holds. Gangs that are held, or
-// blocked by a dependency, do not count as queued.
+// WorkloadGauges is what a workload waits for and holds. Deferred gangs, such as those that
+// a person holds, do not count as queued. Waits counts those too.
 type WorkloadGauges struct {
 	QueuedGangs, QueuedGPUs   int
 	Oldest                    time.Duration
@@ -87,7 +87,7 @@ func tallyOf[K comparable, V any](m map[K]*V, key K) *V {
 func (v *Reader) workloadGauges() map[msg.Workload]*WorkloadGauges {
 	out := make(map[msg.Workload]*WorkloadGauges)
 	for _, g := range v.src.Gangs.All() {
-		if g.State() == gang.Queued && !v.src.Demand.Held(g) && !g.Blocked() && !g.Spec().Warmup {
+		if g.State() == gang.Queued && !v.deferred(g) && !g.Spec().Warmup {
 			tallyOf(out, g.Workload()).Add(WorkloadGauges{QueuedGangs: 1, QueuedGPUs: g.GPUs(), Oldest: g.QueuedFor(v.Now())})
 		}
 	}
@@ -185,7 +185,7 @@ func (v *Reader) Shares() gang.Shares {
 	s.Parking = v.parkingSummary()
 	oldest := make(map[string]int64)
 	for _, g := range v.src.Gangs.All() {
-		if _, known := oldest[g.Tier()]; !known && g.State() == gang.Queued && !v.src.Demand.Held(g) && !g.Blocked() {
+		if _, known := oldest[g.Tier()]; !known && g.State() == gang.Queued && !v.deferred(g) {
 			oldest[g.Tier()] = gang.Millis(v.Now()) - cmp.Or(g.Times().Queued, g.Accepted())
 		}
 	}

@@ -54,6 +54,7 @@ type Sources struct {
 		Plugin(id string) (version string, clockAhead time.Duration)
 	}
 	Caches interface {
+		Delays(gang.ID, gang.Code) bool
 		Explain(gang.ID, *gang.WaitReason)
 		ReadyNodes(digest string) int
 		Totals() (copies map[weights.State]int, remaining int64)
@@ -62,6 +63,7 @@ type Sources struct {
 		Current() capacity.Plan
 		Explain(*gangs.Gang, *gang.WaitReason)
 		MaxGPUs() int
+		Provisions(*gangs.Gang, gang.Code) bool
 	}
 	Health interface {
 		FailedCheck(*cluster.Node) cluster.HealthCheck

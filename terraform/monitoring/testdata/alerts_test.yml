@@ -187,6 +187,27 @@ tests:
               summary: Gangs have waited for an hour while most GPUs are free.
               runbook: docs/operate/troubleshooting.md#why-a-gang-is-pending
 
+  # A lost writer holds one gang from minute 5 to minute 20. Another gang is held by its owner throughout,
+  # and a stream of others wait for a warm lane, each for half a minute.
+  - interval: 1m
+    input_series:
+      - series: gangd_startable_wait_seconds{job="gangd",instance="a",tier="production",tenant="acme",reason="lost_writer"}
+        values: 0+0x4 0+60x15 0+0x10
+      - series: gangd_startable_wait_seconds{job="gangd",instance="a",tier="production",tenant="acme",reason="warm_lane"}
+        values: 30+0x30
+      - series: gangd_waiting_gangs{job="gangd",instance="a",tier="production",tenant="acme",reason="held"}
+        values: 1+0x30
+    alert_rule_test:
+      - {alertname: GangdGangNotStarting, eval_time: 14m, exp_alerts: []}
+      - alertname: GangdGangNotStarting
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: gangd, reason: lost_writer, severity: warning}
+            exp_annotations:
+              summary: A gang has waited for ten minutes beside free GPUs, with reason lost_writer.
+              runbook: docs/operate/troubleshooting.md#a-gang-waits-beside-free-gpus
+      - {alertname: GangdGangNotStarting, eval_time: 21m, exp_alerts: []}
+
   - interval: 1m
     input_series:
       - series: gangd_gangs_finished_total{job="gangd",instance="a",state="succeeded"}

@@ -23,6 +23,12 @@ const (
 	notWeights          // it would wait even if every node had them
 )
 
+// Delays reports whether a gang, with this code from the engine, waits for its weights or its image.
+func (s *Stager) Delays(id gang.ID, code gang.Code) bool {
+	g := s.gangs[id]
+	return g != nil && g.obstacle != notWeights && code == gang.CodeConstraint
+}
+
 // Explain adds the state of a gang's downloads to the engine's reason for its wait.
 func (s *Stager) Explain(id gang.ID, reason *gang.WaitReason) {
 	g := s.gangs[id]
@@ -46,7 +52,7 @@ func (s *Stager) Explain(id gang.ID, reason *gang.WaitReason) {
 		}
 	}
 	switch {
-	case reason.Code != gang.CodeConstraint:
+	case !s.Delays(id, reason.Code):
 		reason.Detail = strings.Join(append([]string{reason.Detail}, parts...), "; ")
 		return
 	case g.obstacle == noCache:

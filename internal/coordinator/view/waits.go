@@ -1,0 +1,161 @@
+package view
+
+import (
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// The API gives these waits the code held. The metrics keep that reason for gangs that a person holds.
+const (
+	ReasonLostWriter    gang.Code = "lost_writer"
+	ReasonRequiredCheck gang.Code = "required_check"
+)
+
+// maxShaped bounds the gangs outside the engine's queue that one call of Waits fits onto the free GPUs.
+// It takes the oldest. Those in the engine's queue share the work by shape, and need no bound.
+const maxShaped = 2000
+
+// WaitGroup identifies the gangs of one workload that wait for the same reason. The reason is a
+// wait code, one of the constants above, or the state of a gang that is starting or restarting.
+type WaitGroup struct {
+	msg.Workload
+	Reason gang.Code
+}
+
+// Waits is every gang that waits. It shares nothing with the core.
+type Waits struct {
+	// Groups has the number of gangs in each group.
+	Groups map[WaitGroup]int
+	// Startable lists the gangs for which GPUs are available, and whose wait is not caused by their owner,
+	// a quota, a dependency or a reservation.
+	Startable []StartableGang
+}
+
+// StartableGang is a gang that waits although it could run.
+type StartableGang struct {
+	WaitGroup
+	ID gang.ID
+}
+
+// Waits visits every gang, and leaves out warm-ups. It also works while a new leader reconciles.
+func (v *Reader) Waits() Waits {
+	out := Waits{Groups: make(map[WaitGroup]int)}
+	survey := waitSurvey{Reader: v, engine: v.src.Engine.Explainer(v.Now())}
+	for _, g := range v.src.Gangs.All() {
+		if g.State().Terminal() || g.Spec().Warmup {
+			continue
+		}
+		group := WaitGroup{g.Workload(), survey.reason(g)}
+		if group.Reason == "" {
+			continue
+		}
+		out.Groups[group]++
+		if survey.startable(g, group.Reason) {
+			out.Startable = append(out.Startable, StartableGang{group, g.ID()})
+		}
+	}
+	return out
+}
+
+// waitSurvey is one call of Waits. It finds the same codes as Describe, but formats no text.
+type waitSurvey struct {
+	*Reader
+	engine *scheduler.Explainer
+	shaped int // see maxShaped
+}
+
+// reason is empty for a gang that does not wait.
+func (s *waitSurvey) reason(g *gangs.Gang) gang.Code {
+	switch {
+	case g.State() != gang.Queued:
+		return s.placedReason(g)
+	case !s.Deciding():
+		return gang.CodeNotReconciled
+	case g.Blocked():
+		return s.src.Gangs.BlockedCode(g)
+	case g.InEngine():
+		return s.pendingReason(g)
+	case s.src.Templates.Problem(g.Template()) != "":
+		return gang.CodeTemplateUnavailable
+	}
+	return gang.CodeBackoff
+}
+
+func (s *waitSurvey) pendingReason(g *gangs.Gang) gang.Code {
+	code := s.engine.Code(g.ID())
+	switch {
+	case g.Held():
+		return gang.CodeHeld
+	case len(g.Unfenced()) > 0:
+		return ReasonLostWriter
+	case g.IsCheck():
+		return ReasonRequiredCheck
+	case s.src.Budgets.Exhausted(g) != "":
+		return gang.CodeBudget
+	case s.src.Pools.Provisions(g, code):
+		return gang.CodeProvisioning
+	case s.src.Caches.Delays(g.ID(), code):
+		return gang.CodeWeights
+	}
+	return code
+}
+
+func (s *waitSurvey) placedReason(g *gangs.Gang) gang.Code {
+	switch {
+	case s.src.Liveness.SuspectDetail(g) != "":
+		return gang.CodeNodeSuspect
+	case s.storeWaitDetail(g) != "":
+		return gang.CodeBlobStore
+	case g.StopRequested():
+		return gang.CodeLastSave
+	case g.State() == gang.Launching, g.State() == gang.Preempting, g.State() == gang.Recovering:
+		return gang.Code(g.State())
+	}
+	return ""
+}
+
+// startable names only the waits that are excused. Any other wait counts, including one that a later rule adds.
+func (s *waitSurvey) startable(g *gangs.Gang, reason gang.Code) bool {
+	if s.deferred(g) || reason == gang.CodeReservedOther || reason == gang.CodeMaintenance {
+		return false
+	}
+	switch g.State() {
+	case gang.Queued, gang.Preempting, gang.Recovering:
+		return s.hasRoom(g)
+	case gang.Launching:
+		return awaitsLane(g)
+	}
+	return false
+}
+
+func (s *waitSurvey) hasRoom(g *gangs.Gang) bool {
+	switch {
+	case !s.Deciding(): // the nodes are unknown, and a leader that never starts anything must not hide that
+		return true
+	case g.InEngine():
+		return s.engine.HasRoom(g.ID())
+	case s.shaped == maxShaped:
+		return false
+	}
+	s.shaped++
+	return s.engine.WouldHaveRoom(s.src.Demand.ForForecast(g))
+}
+
+// awaitsLane reports whether a launching gang lacks a keeper. Once it has them all, it is loading, which is its own work.
+func awaitsLane(g *gangs.Gang) bool {
+	for _, l := range g.Lanes() {
+		if l.Stage() < lanes.Admitted {
+			return true
+		}
+	}
+	return false
+}
+
+// deferred reports whether a gang is not meant to start yet, whatever GPUs are free. A required check
+// waits for particular GPUs, which are not free.
+func (v *Reader) deferred(g *gangs.Gang) bool {
+	return g.Held() || g.Blocked() || g.IsCheck() || v.src.Budgets.Exhausted(g) != ""
+}

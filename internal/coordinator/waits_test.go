@@ -1,0 +1,172 @@
+package coordinator
+
+import (
+	"fmt"
+	"maps"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// reasons counts gangs by the reason for their wait.
+type reasons map[gang.Code]int
+
+func (w *world) waitingByReason() reasons {
+	out := make(reasons)
+	for group, gangs := range w.core.View().Waits().Groups {
+		out[group.Reason] += gangs
+	}
+	return out
+}
+
+func (w *world) wantWaits(waiting, startable reasons) {
+	w.t.Helper()
+	if got := w.waitingByReason(); !maps.Equal(got, waiting) {
+		w.t.Fatalf("waiting gangs: %v, want %v", got, waiting)
+	}
+	got := make(reasons)
+	for _, g := range w.core.View().Waits().Startable {
+		got[g.Reason]++
+	}
+	if !maps.Equal(got, startable) {
+		w.t.Fatalf("startable gangs: %v, want %v", got, startable)
+	}
+}
+
+// queuedGangs is the sum of gangd_queued_gangs.
+func (w *world) queuedGangs() (sum int) {
+	for _, load := range w.core.View().Gauges().Workloads {
+		sum += load.QueuedGangs
+	}
+	return sum
+}
+
+func TestWaits_OwnersAndDependenciesAreExcused(t *testing.T) {
+	w := autonomousWorld(t, 1)
+	ids := w.submitAll(stageSpec("draft", "0-2%1"), stageSpec("last", "", gang.Dependency{Gang: "draft"}))
+	w.tell(msg.HoldRequest{ID: ids[2], Held: true})
+	w.await(ids[0], gang.Running)
+	wide := w.submit(simSpec(8, 8))
+	w.wantWaits(reasons{gang.CodeArrayLimit: 1, gang.CodeHeld: 1, gang.CodeDependency: 1, gang.CodeCapacity: 1}, nil)
+
+	w.tell(msg.HoldRequest{ID: wide, Held: true})
+	w.tell(w.cancelRequest(ids[1]))
+	w.tell(w.cancelRequest(ids[0]))
+	w.until(2, "an idle cluster", func() bool { return w.core.lanes.Count() == 0 })
+	w.wantWaits(reasons{gang.CodeHeld: 2}, nil)
+	if n := w.queuedGangs(); n != 0 {
+		t.Errorf("%d held gangs count as queued, and would raise the alerts on the queue's age", n)
+	}
+}
+
+func TestWaits_QuotasAndBudgetsAreExcused(t *testing.T) {
+	w := policyWorld(t, policy.Rules{Tenants: map[string]policy.Tenant{
+		"poor": {Budget: policy.Budget{Period: policy.Day, Limit: policy.Amount{GPUHours: 0.02}}},
+	}})
+	w.editRules = func(c *scheduler.Config) { c.Tenants = []scheduler.Tenant{{Name: "capped", MaxGPUs: 8}} }
+	w.failOver()
+	w.running(2, ofTenant("capped", simSpec(8, 8)))
+	w.submit(ofTenant("capped", simSpec(8, 8)))
+	poor, _ := w.running(2, ofTenant("poor", simSpec(8, 8)))
+	w.await(poor, gang.Queued)
+	w.wantWaits(reasons{gang.CodeQuota: 1, gang.CodeBudget: 1}, nil)
+}
+
+func TestWaits_ReservationsAreExcused(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	w.running(2, hourLong("running", 8))
+	w.submit(hourLong("wide", 16))
+	long := simSpec(8, 8)
+	long.Estimate = 10 * time.Hour
+	w.submit(long)
+	w.wantWaits(reasons{gang.CodeCapacity: 1, gang.CodeReservedOther: 1}, nil)
+}
+
+func TestWaits_AMaintenanceWindowIsExcused(t *testing.T) {
+	w := ready(t, 301, 1, 1)
+	w.must(w.plan("night", "client-0", 30*time.Second, 90*time.Second))
+	w.submit(hourLong("long", 8))
+	w.wantWaits(reasons{gang.CodeMaintenance: 1}, nil)
+}
+
+func TestWaits_AGangWithoutATemplateIsStartableWhileItFits(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	narrow := w.submit(simSpec(8, 8))
+	w.submit(simSpec(16, 8))
+	w.templateErr = fmt.Errorf("job was stopped: %w", msg.ErrTemplate)
+	w.tell(msg.LaneOpened{Lane: w.core.gangs.Get(narrow).Members()[0].Lane, Err: w.templateErr})
+	w.await(narrow, gang.Queued)
+	w.until(2, "an idle cluster", func() bool { return w.core.lanes.Count() == 0 })
+	both := reasons{gang.CodeTemplateUnavailable: 2}
+	w.wantWaits(both, both)
+
+	other := simSpec(8, 8)
+	other.Template = "other"
+	w.running(2, other)
+	w.wantWaits(both, reasons{gang.CodeTemplateUnavailable: 1})
+
+	w.running(2, other)
+	w.wantWaits(both, nil)
+}
+
+func TestWaits_AGangWithoutItsWeightsIsStartable(t *testing.T) {
+	w, spec := pinnedWorld(t, 1)
+	w.tell(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
+	id := w.submit(spec)
+	w.until(2, "the download", func() bool { return w.core.View().Gang(id).Code == gang.CodeWeights })
+	w.wantWaits(reasons{gang.CodeWeights: 1}, reasons{gang.CodeWeights: 1})
+}
+
+// Release 0.4 told the engine to hold every gang after a cancel. No rule does that now, so the test does.
+func TestWaits_AHoldWithoutAKnownCauseIsStartable(t *testing.T) {
+	w := autonomousWorld(t, 1)
+	first, _ := w.running(2, simSpec(8, 8))
+	id := w.submit(simSpec(8, 8))
+	w.must(w.core.engine.Tell(scheduler.Hold{ID: id, Held: true}))
+	w.tell(msg.Tick{})
+	held := reasons{gang.CodeHeld: 1}
+	w.wantWaits(held, nil)
+
+	w.tell(w.cancelRequest(first))
+	w.until(2, "an idle cluster", func() bool { return w.core.lanes.Count() == 0 })
+	w.wantWaits(held, held)
+	if n := w.queuedGangs(); n != 1 {
+		t.Errorf("%d gangs count as queued", n)
+	}
+}
+
+func TestWaits_FollowAGangThroughARestart(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	id := w.submit(simSpec(8, 8))
+	g := w.core.gangs.Get(id)
+	launching := reasons{gang.Code(gang.Launching): 1}
+	w.wantWaits(launching, launching)
+
+	w.until(2, "its keeper", func() bool { return g.Times().Admitted != 0 })
+	w.wantWaits(launching, nil) // it is loading
+	w.await(id, gang.Running)
+	w.wantWaits(nil, nil)
+
+	w.tell(msg.KeeperRankExit{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Message: "crashed"})
+	recovering := reasons{gang.Code(gang.Recovering): 1}
+	w.wantWaits(recovering, recovering)
+}
+
+func TestWaits_AreCountedWhileALeaderReconciles(t *testing.T) {
+	w := autonomousWorld(t, 1)
+	w.running(2, simSpec(8, 8))
+	w.submit(simSpec(8, 8))
+	w.tell(msg.HoldRequest{ID: w.submit(simSpec(8, 8)), Held: true})
+	w.restart(2)
+	if got := w.waitingByReason()[gang.CodeNotReconciled]; got != 2 {
+		t.Errorf("%d gangs wait for the leader, want 2", got)
+	}
+	if got := w.core.View().Waits().Startable; len(got) != 1 {
+		t.Errorf("startable: %+v, want the gang that is not held", got)
+	}
+}
