@@ -13,16 +13,18 @@ type Quarantine struct {
 
 // QuarantineStatus is a GPU that is excluded from scheduling.
 type QuarantineStatus struct {
-	Version int    `json:"v,omitempty" jsonschema:"Schema version"`
-	UUID    string `json:"uuid" jsonschema:"GPU UUID"`
-	Since   int64  `json:"since_ms" jsonschema:"Unix milliseconds"`
-	Why     string `json:"why" jsonschema:"Why the GPU was quarantined"`
-	Manual  bool   `json:"manual,omitempty" jsonschema:"An operator started the quarantine, so no health check ends it"`
-	Gang    string `json:"gang,omitempty" jsonschema:"Gang that was using the GPU"`
-	Attempt int    `json:"attempt,omitempty" jsonschema:"Attempt of that gang"`
-	Lane    string `json:"lane,omitempty" jsonschema:"Lane with unkillable processes; the quarantine ends when they exit"`
-	Node    string `json:"node,omitempty" jsonschema:"Absent if no node reports the GPU"`
-	Index   int    `json:"index" jsonschema:"Index of the GPU on its node"`
+	Version     int    `json:"v,omitempty" jsonschema:"Schema version"`
+	UUID        string `json:"uuid" jsonschema:"GPU UUID"`
+	Since       int64  `json:"since_ms" jsonschema:"Unix milliseconds"`
+	Why         string `json:"why" jsonschema:"Why the GPU was quarantined"`
+	Manual      bool   `json:"manual,omitempty" jsonschema:"An operator started the quarantine, so no health check ends it"`
+	Until       int64  `json:"until_ms,omitempty" jsonschema:"When a quarantine for wrong results expires, in Unix milliseconds"`
+	ConfirmedBy string `json:"confirmed_by,omitempty" jsonschema:"What confirmed the wrong results: health_check or other_tenant"`
+	Gang        string `json:"gang,omitempty" jsonschema:"Gang that was using the GPU"`
+	Attempt     int    `json:"attempt,omitempty" jsonschema:"Attempt of that gang"`
+	Lane        string `json:"lane,omitempty" jsonschema:"Lane with unkillable processes; the quarantine ends when they exit"`
+	Node        string `json:"node,omitempty" jsonschema:"Absent if no node reports the GPU"`
+	Index       int    `json:"index" jsonschema:"Index of the GPU on its node"`
 }
 
 // Quarantine lists quarantined GPUs. It requires an operator token.

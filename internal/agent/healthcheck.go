@@ -16,7 +16,7 @@ import (
 
 const healthCheckPoll = 5 * time.Second
 
-// healthChecker tests quarantined GPUs and releases those that pass. Its only state is the
+// healthChecker tests quarantined GPUs, and reports the results to the leader. Its only state is the
 // check jobs in Nomad, so a new leader continues the checks of the previous one.
 type healthChecker struct {
 	cfg   config.HealthCheck
@@ -28,6 +28,7 @@ type healthChecker struct {
 	leader interface {
 		Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error)
 		PassHealthCheck(ctx context.Context, q gang.Quarantine) error
+		FailHealthCheck(ctx context.Context, q gang.Quarantine) error
 	}
 }
 
@@ -66,6 +67,9 @@ func (h healthChecker) reconcile(ctx context.Context, now time.Time) error {
 	for _, q := range quarantines {
 		name := checkName(q.Quarantine)
 		check, started := checks[name]
+		if check.Rejected {
+			errs = append(errs, h.leader.FailHealthCheck(ctx, q.Quarantine))
+		}
 		switch {
 		case q.Lane != "" || q.NodeID == "": // hung processes still hold it, or its node is unknown
 		case q.Manual: // the operator may know of a fault that the check cannot find

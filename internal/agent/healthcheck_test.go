@@ -43,6 +43,10 @@ func (r *checkRecorder) PassHealthCheck(_ context.Context, q gang.Quarantine) er
 	return r.record("release " + q.UUID)
 }
 
+func (r *checkRecorder) FailHealthCheck(_ context.Context, q gang.Quarantine) error {
+	return r.record("confirm " + q.UUID)
+}
+
 func TestHealthCheckReconciliation(t *testing.T) {
 	now := time.Now()
 	type checks = map[string]nomad.GPUCheck
@@ -56,7 +60,9 @@ func TestHealthCheckReconciliation(t *testing.T) {
 		"hung processes":        {lane: "lane"},
 		"manual":                {manual: true},
 		"running":               {checks: checks{"GPU-a.2": {Submitted: now}}},
-		"failed":                {checks: checks{"GPU-a.2": {Submitted: now, Failure: "exit code 1"}}},
+		"did not run":           {checks: checks{"GPU-a.2": {Submitted: now, Failure: "it was never placed"}}},
+		"failed":                {checks: checks{"GPU-a.2": {Submitted: now, Failure: "exit code 1", Rejected: true}}, want: "confirm GPU-a"},
+		"failed and overdue":    {checks: checks{"GPU-a.2": {Submitted: now.Add(-time.Hour), Rejected: true}}, want: "confirm GPU-a, purge GPU-a.2"},
 		"passed":                {checks: checks{"GPU-a.2": {Submitted: now, Passed: true}}, want: "release GPU-a"},
 		"overdue":               {checks: checks{"GPU-a.2": {Submitted: now.Add(-time.Hour)}}, want: "purge GPU-a.2"},
 		"passed an earlier one": {checks: checks{"GPU-a.1": {Submitted: now, Passed: true}}, want: "start GPU-a.2, purge GPU-a.1"},

@@ -18,8 +18,9 @@ func quarantineCommand(t *terminal) *command {
 		name: "quarantine", flags: flags,
 		synopsis: "List, quarantine or release GPUs",
 		text: "Lists the GPUs that are excluded from scheduling. A GPU that produced incorrect\n" +
-			"results stays quarantined until an operator releases it with -end. A GPU with\n" +
-			"unkillable processes is released when they exit.",
+			"results returns after an hour, unless a health check or another tenant's gang\n" +
+			"confirms the fault. A GPU with unkillable processes is released when they exit.\n" +
+			"A quarantine from -start lasts until -end.",
 		check: func(args []string) error {
 			if len(args) > 0 {
 				return errors.New("quarantine takes no arguments; use -end to release a GPU")
@@ -52,18 +53,29 @@ func quarantineCommand(t *terminal) *command {
 	}
 }
 
+func (t *terminal) quarantineExpiry(q client.QuarantineStatus) string {
+	if q.Until == 0 {
+		return ""
+	}
+	text := "in " + duration(max(0, millis(q.Until).Sub(t.now())))
+	if q.ConfirmedBy != "" {
+		text += " (confirmed)"
+	}
+	return text
+}
+
 func (t *terminal) showQuarantine(q client.Quarantine) {
 	if len(q.GPUs) == 0 {
 		fmt.Fprintln(t.out, "No quarantined GPUs")
 		return
 	}
-	rows := [][]string{{"GPU", "Node", "Index", "Since", "Gang", "Reason"}}
+	rows := [][]string{{"GPU", "Node", "Index", "Since", "Expires", "Gang", "Reason"}}
 	for _, g := range q.GPUs {
 		node, index := "(unknown)", ""
 		if g.Node != "" {
 			node, index = g.Node, fmt.Sprint(g.Index)
 		}
-		rows = append(rows, []string{g.UUID, node, index, duration(t.now().Sub(millis(g.Since))) + " ago", g.Gang, g.Why})
+		rows = append(rows, []string{g.UUID, node, index, duration(t.now().Sub(millis(g.Since))) + " ago", t.quarantineExpiry(g), g.Gang, g.Why})
 	}
 	fmt.Fprintln(t.out, t.fit(table(rows)))
 }

@@ -85,7 +85,7 @@ func (st *stopper) release(l *lanes.Lane) {
 		return
 	}
 	if st.lanes.Release(l) {
-		st.endQuarantines(func(q gang.Quarantine) bool { return q.Lane == l.ID() })
+		st.health.Release(func(q gang.Quarantine) bool { return q.Lane == l.ID() })
 		st.nodes.Refresh(l.UUIDs()) // its node may have another ID by now
 		st.dropNode(l.Node())
 	}

@@ -7,12 +7,12 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/autoscale"
 	"github.com/gangd/gangd/internal/coordinator/blockedjobs"
 	"github.com/gangd/gangd/internal/coordinator/caches"
-	"github.com/gangd/gangd/internal/coordinator/checkgate"
 	"github.com/gangd/gangd/internal/coordinator/checkpoints"
 	"github.com/gangd/gangd/internal/coordinator/checks"
 	"github.com/gangd/gangd/internal/coordinator/estimates"
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/liveness"
@@ -20,7 +20,6 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/nodesets"
-	"github.com/gangd/gangd/internal/coordinator/quarantine"
 	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/coordinator/stats"
 	"github.com/gangd/gangd/internal/coordinator/step"
@@ -47,10 +46,10 @@ type Core struct {
 	templates     *templates.Registry
 	nodes         *nodes.Registry
 	ledger        *ledger.Ledger
-	quarantine    *quarantine.Set
+	health        *health.Judge
 	tokens        *tokenstore.Store
 	userIDs       *userids.Table
-	gate          *checkgate.Gate
+	gate          *health.Gate
 	stopper       *stopper
 	launcher      *launcher
 	watchdog      *watchdog
@@ -59,7 +58,7 @@ type Core struct {
 	demand        *demand
 	reader        *view.Reader
 	caches        *caches.Caches
-	health        *checks.Health
+	probes        *checks.Probes
 	disks         *checks.Disks
 	checks        *checks.Required
 	strays        *strays.Tracker
@@ -138,6 +137,9 @@ func (c *Core) dispatch(in msg.Input) {
 		c.step.Reply(in.Reply, c.startQuarantine(in))
 	case msg.EndQuarantineRequest:
 		c.step.Reply(in.Reply, c.endQuarantine(in))
+	case msg.HealthCheckFailed:
+		c.health.Confirm(in.UUID, in.Since)
+		c.step.Reply(in.Reply, nil)
 	case msg.CheckRefused:
 		c.checks.Refused(in)
 	case msg.TokenRequest:
@@ -147,8 +149,7 @@ func (c *Core) dispatch(in msg.Input) {
 	case msg.NodesListed:
 		c.listNodes(in.Nodes)
 	case msg.NodeChanged:
-		c.nodes.Set(in.Node)
-		c.templateNodes.SetNode(in.Node.ID, in.Node.Properties)
+		c.changeNode(in.Node)
 	case msg.NodeRemoved:
 		c.removeNode(in.ID)
 	case msg.Inventory:
@@ -162,10 +163,10 @@ func (c *Core) dispatch(in msg.Input) {
 	case msg.DriverDown:
 		c.caches.Disconnect(in.UUIDs)
 		c.nodes.DriverDown(in.UUIDs)
-		c.health.DriverDown(in.UUIDs)
+		c.probes.DriverDown(in.UUIDs)
 		c.disks.SetHost(in.UUIDs, msg.DiskPressure{}, nil)
 	case msg.NodeChecked:
-		c.health.NodeChecked(in)
+		c.probes.NodeChecked(in)
 	case msg.HostSilent:
 		c.nodes.MarkSilent(in.UUIDs)
 		c.wakeHolders(in.UUIDs...)

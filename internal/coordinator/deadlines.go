@@ -23,7 +23,7 @@ const (
 func (c *Core) tick() {
 	c.lanes.ExpireDeleted()
 	c.nodes.SweepHosts()
-	c.health.CheckNodes(c.stopper.probed)
+	c.probes.CheckNodes(c.stopper.probed)
 	c.disks.Expire()
 	c.queue.ExpireAvoidance()
 	c.queue.EndBackoffs()
@@ -38,7 +38,7 @@ func (c *Core) tick() {
 	c.checkpoints.ExpireRetained(c.nodes.ClockError)
 	c.retention.ArchiveOld()
 	c.retention.Expire()
-	c.nodes.ExpireBackoffs()
+	c.health.Tick()
 	c.strays.Tick()
 	c.nodes.ExpireFaults()
 	c.nodes.ExpireWithheld()

@@ -6,6 +6,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/autoscale"
 	"github.com/gangd/gangd/internal/coordinator/caches"
 	"github.com/gangd/gangd/internal/coordinator/estimates"
+	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/nodesets"
 	"github.com/gangd/gangd/internal/coordinator/step"
@@ -16,6 +17,7 @@ import (
 // demand describes gangs to the engine, with their estimates, holds and node sets.
 type demand struct {
 	step          *step.Step
+	engine        *feed.Engine
 	queue         *gangs.Queue
 	caches        *caches.Caches
 	budgets       *budgets
@@ -39,6 +41,13 @@ func (d *demand) ForEngine(g *gangs.Gang) scheduler.Gang {
 func (d *demand) nodeSets(g *gangs.Gang) []string {
 	cached := d.caches.Track(d.step.Now(), g.ID(), g.Spec())
 	return slices.Concat(cached, d.templateNodes.SetsOf(g.Spec()), d.namedNodes.SetsOf(g.ID(), g.Spec()), d.pools.SpotSets(g.ID()))
+}
+
+// Fits reports whether a gang could run on the GPUs that are in service, if they were idle.
+func (d *demand) Fits(g *gangs.Gang) bool {
+	asked := g.ForEngine()
+	asked.Within = slices.Concat(d.templateNodes.SetsOf(g.Spec()), d.namedNodes.SetsOf(g.ID(), g.Spec()), d.pools.SpotSets(g.ID()))
+	return d.engine.CouldRun(asked, g.SmallestSize())
 }
 
 // Held reports whether the engine must not start a gang.

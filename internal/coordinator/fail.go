@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gangd/gangd/internal/check"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
@@ -25,7 +24,7 @@ func (st *stopper) Fail(g *gangs.Gang, kind failure.Kind, why string, of *lanes.
 	kind, why, of = st.rootCause(g, kind, why, of)
 	kind, why = st.reclaims.Reclassify(g, kind, why, st.checkpoints.StartupStep(g))
 	next, target := st.queue.Fail(g, kind, why, of, st.checkpoints.StartupStep(g))
-	st.health.AttemptFailed(g)
+	st.probes.AttemptFailed(g)
 	st.stop(g, next, target, why, of)
 }
 
@@ -198,16 +197,14 @@ func (st *stopper) probed(g *gangs.Gang, isolated string) {
 	st.settle(g)
 }
 
-// isolate quarantines GPUs, and stops any other gang that was placed on them, whose results may also be wrong.
+// isolate quarantines the GPUs of a lane whose processes cannot be killed.
 func (st *stopper) isolate(uuids []string, why gang.Quarantine) {
-	cause := why
-	cause.Why = step.Clip(why.Why)
-	for _, u := range uuids {
-		if st.quarantine.Add(u, cause, st.step.Now()) {
-			st.step.Note("GPU quarantined", "gpu", u, "gang", why.Gang, "why", cause.Why)
-		}
-	}
-	st.nodes.Refresh(uuids)
+	st.health.Quarantine(uuids, why)
+	st.evacuate(uuids, why)
+}
+
+// evacuate stops any other gang that was placed on newly quarantined GPUs, whose results may also be wrong.
+func (st *stopper) evacuate(uuids []string, why gang.Quarantine) {
 	for _, u := range uuids {
 		l := st.lanes.Holder(u)
 		if l == nil || l.ID() == why.Lane || l.Run() == (msg.Run{Gang: why.Gang, Attempt: why.Attempt}) {
@@ -222,9 +219,4 @@ func (st *stopper) isolate(uuids []string, why gang.Quarantine) {
 		}
 		st.Fail(g, failure.WrongResult, fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.Indexes([]string{u}), l.Member(), st.nodes.Name(l.Node()), why.Why), l)
 	}
-}
-
-// endQuarantines releases the matching GPUs, which may then need a required check.
-func (st *stopper) endQuarantines(is func(gang.Quarantine) bool) {
-	st.checks.Require(check.OnQuarantine, st.quarantine.Release(is))
 }

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/checks"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
-	"github.com/gangd/gangd/internal/coordinator/nodehealth"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -96,7 +96,7 @@ func TestHealth_UnrelatedFailuresSetNodeAside(t *testing.T) {
 		w.until(4, "it succeeds", func() bool { return w.state(id) == gang.Succeeded && len(w.core.lanes.All()) == 0 })
 	}
 	w.until(4, "the node is set aside", func() bool { return w.failedCheck(bad) == cluster.CheckGangFailures })
-	w.now = w.now.Add(nodehealth.SetAsideFor)
+	w.now = w.now.Add(checks.SetAsideFor)
 	if w.tell(msg.Tick{}); w.failedCheck(bad) != "" {
 		t.Error("the node did not return")
 	}
@@ -105,7 +105,7 @@ func TestHealth_UnrelatedFailuresSetNodeAside(t *testing.T) {
 func TestHealth_BlobStore(t *testing.T) {
 	w := checkedWorld(t, 2)
 	w.readOnly = []string{"node-0", "node-1"}
-	w.until(4, "both report it", func() bool { return w.core.health.StoreFailures() == 2 })
+	w.until(4, "both report it", func() bool { return w.core.probes.StoreFailures() == 2 })
 	if w.failedCheck("node-0")+w.failedCheck("node-1") != "" || len(w.core.View().Conditions()) != 1 {
 		t.Fatalf("in an outage: nodes %+v, conditions %+v", w.core.View().Nodes(), w.core.View().Conditions())
 	}

@@ -52,8 +52,8 @@ func (w *world) inQuarantine() []string {
 	return out
 }
 
-// A GPU that computes wrongly is out of use, until an operator says otherwise, also for
-// the next leader. The gang goes on elsewhere, from what was saved before.
+// A GPU that computes wrongly is out of use, also for the next leader, and an operator can
+// release it. The gang goes on elsewhere, from what was saved before.
 func TestAGPUThatComputesWronglyGoesIntoQuarantine(t *testing.T) {
 	w := ready(t, 400, 2, 2)
 	id := w.still(saver("production", 4, 4))
@@ -103,7 +103,7 @@ func TestAProgramThatIsWrongTakesNoGPUsAway(t *testing.T) {
 	id := w.still(simSpec(2, 2))
 	for attempt := 1; attempt <= maxWrong; attempt++ {
 		w.told(id, 900, 1000, func(r int, s *msg.RankStep) { s.CRC = uint32(r) })
-		if got := len(w.inQuarantine()); got != 2*attempt {
+		if got := len(w.inQuarantine()); got != 2 {
 			t.Fatalf("after attempt %d, %d GPUs are in quarantine", attempt, got)
 		}
 		w.until(2, "it runs again", func() bool { return w.state(id) == gang.Running })
@@ -127,7 +127,7 @@ func TestARunnerNamesTheRankThatIsWrong(t *testing.T) {
 		{msg.ClassDisputed, ptr(0), []int{0, 1}},
 		{msg.ClassNotFinite, nil, nil},
 	} {
-		w := ready(t, 402, 2, 2)
+		w := ready(t, 402, 3, 2)
 		id := w.still(simSpec(16, 8))
 		w.told(id, 900, 1000, well)
 		g := w.core.gangs.Get(id)
@@ -143,7 +143,7 @@ func TestARunnerNamesTheRankThatIsWrong(t *testing.T) {
 }
 
 func TestWrongResult_AfterThePeersHaveFinished(t *testing.T) {
-	w := ready(t, 402, 2, 2)
+	w := ready(t, 402, 3, 2)
 	id := w.still(simSpec(16, 8))
 	w.told(id, 900, 1000, well)
 	g := w.core.gangs.Get(id)
@@ -319,7 +319,7 @@ func TestGPUsOfProcessesThatDoNotEnd(t *testing.T) {
 // sound: no lane is opened on a GPU that nobody is to have.
 func (w *world) sound(a msg.OpenLane) {
 	for _, u := range a.UUIDs {
-		if q, err := w.core.quarantine.Find(u); err == nil {
+		if q, err := w.core.health.Find(u); err == nil {
 			w.t.Fatalf("lane %s is opened on GPU %s, which is in quarantine: %s\n%s", a.Lane, u, q.Why, w.tail())
 		}
 	}

@@ -118,7 +118,7 @@ func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 	}
 	if c.lanes.ObserveStoreWait(l, in) {
 		if !in.Locked {
-			c.health.SuspectStore(l.Node())
+			c.probes.SuspectStore(l.Node())
 		}
 		c.step.Note("gang is waiting for the blob store", "gang", g.ID(), "node", c.nodes.Name(l.Node()), "error", step.Elide(in.Err, step.MaxCause))
 	}
@@ -213,7 +213,7 @@ func (c *Core) published(in msg.Published) {
 	default:
 		if errors.Is(in.Err, msg.ErrResultMissing) && !g.Publication().Missing {
 			for _, m := range g.Members() { // one of them may have lost its mount
-				c.health.SuspectStore(m.Node)
+				c.probes.SuspectStore(m.Node)
 			}
 		}
 		c.results.RetryLater(g, in.Err)

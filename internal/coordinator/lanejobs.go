@@ -50,7 +50,7 @@ func (c *Core) laneJob(j msg.LaneJob) {
 	if l == nil {
 		node, late := c.lanes.RecentlyDeleted(j.Lane)
 		if late && j.Allocation != "" {
-			c.nodes.EndBackoff(node)
+			c.health.EndBackoff(node)
 		}
 		if c.strays.Tracks(j.Lane) || !j.Ended && !j.Ending && (!late || j.Allocation != "") {
 			c.strays.Observe(j)
@@ -58,7 +58,7 @@ func (c *Core) laneJob(j msg.LaneJob) {
 		return
 	}
 	if j.Allocation != "" && (l.PlacedAllocation() == "" || j.Ended) {
-		c.nodes.EndBackoff(l.Node())
+		c.health.EndBackoff(l.Node())
 	}
 	c.lanes.ObserveJob(l, j)
 	if j.Lost && l.Allocation() != "" {

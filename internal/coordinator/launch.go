@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
@@ -35,7 +36,8 @@ type launcher struct {
 	nodes       *nodes.Registry
 	stopper     *stopper
 	demand      *demand
-	health      *checks.Health
+	health      *health.Judge
+	probes      *checks.Probes
 	strays      *strays.Tracker
 	stats       *stats.Stats
 	estimator   *estimates.Estimator
@@ -71,7 +73,7 @@ func (ln *launcher) launch(d scheduler.Start) {
 	ln.gangs.LaunchedWith(g, ln.templates.Version(g.Template()))
 	ln.checkpoints.Launched(g)
 	ln.stats.Launched(g)
-	ln.health.Started(g)
+	ln.probes.Started(g)
 	ln.startMembers(g)
 }
 
@@ -284,7 +286,7 @@ func (ln *launcher) prefetched(l *lanes.Lane, in msg.KeeperPrefetched) {
 	case in.BadInput:
 		ln.stopper.Fail(g, failure.Fatal, why, l)
 	case in.Damaged && g.Resumed() != nil:
-		ln.health.SuspectStore(l.Node())
+		ln.probes.SuspectStore(l.Node())
 		ln.stopper.Fail(g, failure.CheckpointUnreadable, ln.checkpoints.DamageReported(g, why), l)
 	case in.Unusable && g.Resumed() != nil:
 		ln.stopper.checkpointRejected(g, l, why)

@@ -78,7 +78,7 @@ func (ln *launcher) outdatedKeeper(g *gangs.Gang, l *lanes.Lane) {
 // gang nor the node is at fault, but both back off to limit the attempts meanwhile.
 func (ln *launcher) notOpened(g *gangs.Gang, l *lanes.Lane, err error) {
 	why := fmt.Sprintf("Nomad failed to open a lane on %s: %v", ln.nodes.Name(l.Node()), err)
-	ln.nodes.BackOff(l.Node(), failure.NomadPause, step.Clip(why))
+	ln.health.BackOff(l.Node(), failure.NomadPause, why)
 	ln.stopper.Fail(g, failure.NomadUnavailable, why, l)
 }
 
@@ -95,7 +95,7 @@ func (ln *launcher) notPlaced(l *lanes.Lane) {
 		kind = failure.TemplateMismatch
 		ln.templates.RecordFault(l.Template(), why, "correct the template, or add a constraint that selects suitable nodes")
 	} else {
-		ln.nodes.BackOff(l.Node(), noRoomFor, "Nomad could not place a lane on this node: "+l.BlockedWhy())
+		ln.health.BackOff(l.Node(), noRoomFor, "Nomad could not place a lane on this node: "+l.BlockedWhy())
 		if strings.Contains(l.BlockedWhy(), "devices") { // a stranded allocation may hold only these GPUs
 			ln.nodes.AddFaults(l.UUIDs())
 		}

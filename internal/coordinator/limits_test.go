@@ -198,11 +198,11 @@ func TestANodeOnWhichNomadWasLateIsTriedAgain(t *testing.T) {
 		j.Lane = w.core.gangs.Get(id).Members()[0].Lane
 		w.tell(msg.LaneBlocked{Lane: j.Lane, Reason: "devices exhausted"})
 		w.pass(blockedAfter + time.Second)
-		if w.size("nodes.Registry.noRoom") != 1 {
-			t.Fatalf("%d nodes are left alone", w.size("nodes.Registry.noRoom"))
+		if w.size("health.Judge.exclusions") != 1 {
+			t.Fatalf("%d nodes are left alone", w.size("health.Judge.exclusions"))
 		}
 		w.tell(msg.LaneJobChanged{Job: j})
-		if w.size("nodes.Registry.noRoom") != 0 {
+		if w.size("health.Judge.exclusions") != 0 {
 			t.Errorf("after %+v the node is still left alone", j)
 		}
 	}

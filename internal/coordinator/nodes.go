@@ -29,7 +29,7 @@ func (c *Core) driverUp(in msg.DriverUp) {
 	}
 	c.nodes.DriverUp(nodes.Driver(in))
 	c.wakeHolders(in.UUIDs...)
-	c.health.DriverUp(in)
+	c.probes.DriverUp(in)
 	c.strays.Expect(in.LiveLanes)
 	if problem := cmp.Or(in.Disk.Problem, in.Problem); problem != "" {
 		c.leaveExcludedNode(in.UUIDs, problem)
@@ -45,6 +45,7 @@ func (c *Core) listNodes(views []msg.NodeView) {
 	listed := make(map[string]bool, len(views))
 	for _, v := range views {
 		listed[v.ID] = true
+		c.health.EndBackoff(v.ID) // Nomad is reachable again
 		c.templateNodes.SetNode(v.ID, v.Properties)
 	}
 	for _, n := range slices.Clone(c.engine.Cluster().Nodes()) {
@@ -52,6 +53,14 @@ func (c *Core) listNodes(views []msg.NodeView) {
 			c.removeNode(n.ID)
 		}
 	}
+}
+
+func (c *Core) changeNode(v msg.NodeView) {
+	if c.health.BackedOff(v.ID) != "" && c.nodes.MayHaveRoom(v) {
+		c.health.EndBackoff(v.ID)
+	}
+	c.nodes.Set(v)
+	c.templateNodes.SetNode(v.ID, v.Properties)
 }
 
 func (c *Core) removeNode(id string) {

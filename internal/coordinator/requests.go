@@ -149,18 +149,14 @@ func (c *Core) startQuarantine(in msg.QuarantineRequest) error {
 	if node, _, _ := c.nodes.Locate(in.UUID); node == "" {
 		return gang.RefuseField("gpu", "no node has a GPU with UUID %q", in.UUID)
 	}
-	cause := gang.Quarantine{Why: step.Clip(cmp.Or(in.Why, "requested by an operator")), Manual: true}
-	if c.quarantine.Add(in.UUID, cause, c.step.Now()) {
-		c.step.Note("GPU quarantined by operator", "gpu", in.UUID, "why", cause.Why)
-		c.nodes.Refresh([]string{in.UUID})
-	}
+	c.health.Quarantine([]string{in.UUID}, gang.Quarantine{Why: cmp.Or(in.Why, "requested by an operator"), Manual: true})
 	return nil
 }
 
 // endQuarantine releases a GPU on request. If it was held for an abandoned lane, all GPUs of that lane are
 // released. That is safe because the node itself starts nothing beside the remaining processes.
 func (c *Core) endQuarantine(in msg.EndQuarantineRequest) error {
-	q, err := c.quarantine.Find(in.GPU)
+	q, err := c.health.Find(in.GPU)
 	by := "operator"
 	if in.CheckedSince != 0 {
 		if by = "health check"; q.Since != in.CheckedSince {
@@ -171,7 +167,7 @@ func (c *Core) endQuarantine(in msg.EndQuarantineRequest) error {
 		return fmt.Errorf("release GPU %q from quarantine: %w", in.GPU, err)
 	}
 	c.step.Note("GPU released from quarantine by "+by, "gpu", q.UUID, "was", q.Why)
-	c.stopper.endQuarantines(func(o gang.Quarantine) bool { return o.UUID == q.UUID || q.Lane != "" && o.Lane == q.Lane })
+	c.health.Release(func(o gang.Quarantine) bool { return o.UUID == q.UUID || q.Lane != "" && o.Lane == q.Lane })
 	if l := c.lanes.Get(q.Lane); l != nil && !l.Freed() {
 		c.lanes.AllocationEnded(l)
 		c.stopper.closed(l)

@@ -34,8 +34,8 @@ func (c *Core) restore(in msg.Restored) {
 		c.lanes.Restore(*rec)
 	}
 	c.gate.Restore(in.Checks)
-	c.quarantine.Restore(in.Quarantines)
-	c.stopper.endQuarantines(func(q gang.Quarantine) bool { // those of abandoned lanes that have since ended
+	c.health.Restore(in.Quarantines)
+	c.health.Release(func(q gang.Quarantine) bool { // those of abandoned lanes that have since ended
 		return q.Lane != "" && (c.lanes.Get(q.Lane) == nil || c.lanes.Get(q.Lane).Freed())
 	})
 	c.adopt()
@@ -81,7 +81,7 @@ func (c *Core) restoreIdle() {
 func (c *Core) restorePlaced(g *gangs.Gang) {
 	written := c.gangs.Rejoin(g, c.lanes.Rejoin)
 	c.reclaims.Restore(g)
-	c.health.Started(g)
+	c.probes.Started(g)
 	switch g.State() {
 	case gang.Launching:
 		if !written { // nothing runs in a lane that was not stored

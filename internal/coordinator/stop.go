@@ -10,11 +10,11 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/estimates"
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/liveness"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
-	"github.com/gangd/gangd/internal/coordinator/quarantine"
 	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/coordinator/stats"
 	"github.com/gangd/gangd/internal/coordinator/step"
@@ -32,11 +32,10 @@ type stopper struct {
 	checkpoints *checkpoints.Manager
 	results     *gangs.Publisher
 	nodes       *nodes.Registry
-	quarantine  *quarantine.Set
+	health      *health.Judge
 	liveness    *liveness.Monitor
-	health      *checks.Health
+	probes      *checks.Probes
 	disks       *checks.Disks
-	checks      *checks.Required
 	stats       *stats.Stats
 	pools       *autoscale.Autoscaler
 	estimator   *estimates.Estimator
@@ -225,7 +224,7 @@ func (st *stopper) settle(g *gangs.Gang) {
 		st.gangs.BlameHang(g)
 		st.blameDisk(g)
 		switch {
-		case st.health.Holds(g):
+		case st.probes.Holds(g):
 		case g.Failures() <= g.Spec().InfraRetries:
 			st.requeue(g)
 		case !st.reclaims.MayRefund(g) && len(g.Unfenced()) == 0: // its end would hold other gangs
@@ -247,7 +246,7 @@ func (st *stopper) settle(g *gangs.Gang) {
 // end takes a gang that holds no GPUs to a terminal state.
 func (st *stopper) end(g *gangs.Gang, outcome gang.State, why string) {
 	if g.State().Placed() {
-		st.health.AttemptOver(g)
+		st.probes.AttemptOver(g)
 	}
 	if st.gangs.End(g, outcome, why) {
 		st.checkpoints.GangEnded(g)
@@ -267,7 +266,7 @@ func (st *stopper) endQueued(g *gangs.Gang, outcome gang.State, why string) {
 // requeue returns a gang to its old position in the queue.
 func (st *stopper) requeue(g *gangs.Gang) {
 	st.stats.Requeued(g)
-	st.health.AttemptOver(g)
+	st.probes.AttemptOver(g)
 	st.checkpoints.Requeued(g)
 	st.queue.Requeue(g)
 }

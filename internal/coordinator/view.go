@@ -49,6 +49,7 @@ func (v View) Conditions() []gang.Condition {
 	return slices.Concat(
 		v.StoreConditions(),
 		v.core.health.Conditions(),
+		v.core.probes.Conditions(),
 		v.core.disks.Conditions(),
 		v.core.checks.Conditions(),
 		v.core.strays.Conditions(),

@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/liveness"
 	"github.com/gangd/gangd/internal/coordinator/msg"
@@ -25,7 +26,7 @@ import (
 )
 
 const (
-	// maxWrong is how many attempts may compute wrong results, each on other GPUs, before the program is blamed.
+	// maxWrong is how many attempts may compute wrong results before the program is blamed.
 	maxWrong = 2
 	// unresponsiveLimit is how long a gang without progress reports runs on an unresponsive GPU.
 	unresponsiveLimit = 5 * time.Minute
@@ -42,6 +43,7 @@ type watchdog struct {
 	lanes       *lanes.Pool
 	checkpoints *checkpoints.Manager
 	nodes       *nodes.Registry
+	health      *health.Judge
 	telemetry   *telemetry.Store
 	stopper     *stopper
 	liveness    *liveness.Monitor
@@ -139,7 +141,7 @@ func (wd *watchdog) canMove(l *lanes.Lane) bool {
 	})
 }
 
-// wrong ends an attempt whose results are wrong from a given step, without spending a retry. It quarantines
+// wrong ends an attempt whose results are wrong from a given step, without spending a retry. It reports
 // the GPUs of the given ranks, and discards the checkpoints since that step. See maxWrong for the limit.
 func (wd *watchdog) wrong(g *gangs.Gang, from int, ranks []int, why string, of *lanes.Lane) {
 	before := 0
@@ -151,26 +153,15 @@ func (wd *watchdog) wrong(g *gangs.Gang, from int, ranks []int, why string, of *
 	why = fmt.Sprintf("%s; detected at step %d", why, g.FastestStep())
 	wd.gangs.DiscardResults(g, from)
 	if before >= maxWrong {
-		wd.stopper.endQuarantines(func(q gang.Quarantine) bool { return q.Gang == g.ID() && q.Lane == "" })
+		wd.health.ProgramBlamed(g.ID())
 		wd.gangs.KillOnStop(g)
-		wd.stopper.Fail(g, failure.Fatal, fmt.Sprintf("%s; %d earlier attempts failed the same way on other GPUs; check the program and its params", why, before), of)
+		wd.stopper.Fail(g, failure.Fatal, fmt.Sprintf("%s; %d earlier attempts also computed wrong results; check the program and its params", why, before), of)
 		return
 	}
 	run := g.Run()
-	var blamed []string
-	for _, r := range ranks {
-		if l, uuids := g.LocateRank(r); l != nil {
-			of, blamed = l, append(blamed, uuids...)
-		}
+	if suspect := wd.suspectGPUs(g, ranks, why); suspect != nil {
+		of = suspect
 	}
-	if len(ranks) == 0 { // all its GPUs are suspect, so placement will prefer others
-		var all []string
-		for _, l := range g.Lanes() {
-			all = append(all, l.UUIDs()...)
-		}
-		wd.nodes.AddFaults(all)
-	}
-	wd.stopper.isolate(blamed, gang.Quarantine{Why: why, Gang: run.Gang, Attempt: run.Attempt})
 	switch {
 	case g.Run() != run: // the quarantine has already restarted it
 	case wd.gangs.Active(run) != nil:
@@ -178,6 +169,36 @@ func (wd *watchdog) wrong(g *gangs.Gang, from int, ranks []int, why string, of *
 	case g.CauseGuessed() && of != nil:
 		wd.gangs.Acquit(g, of, failure.WrongResult, why)
 	}
+}
+
+// suspectGPUs reports the GPUs of the ranks that computed wrong results, and returns the last of their lanes.
+// Placement prefers other GPUs from now on. If the suspects stay in service, the gang also avoids their nodes.
+func (wd *watchdog) suspectGPUs(g *gangs.Gang, ranks []int, why string) *lanes.Lane {
+	var suspects []*lanes.Lane
+	var uuids []string
+	for _, r := range ranks {
+		if l, ofRank := g.LocateRank(r); l != nil {
+			suspects = append(suspects, l)
+			uuids = append(uuids, ofRank...)
+		}
+	}
+	if len(suspects) == 0 { // it could be any of them
+		for _, l := range g.Lanes() {
+			wd.nodes.AddFaults(l.UUIDs())
+		}
+		return nil
+	}
+	slices.Sort(uuids)
+	uuids = slices.Compact(uuids) // ranks can share GPUs
+	wd.nodes.AddFaults(uuids)
+	if wd.health.WrongResults(g, uuids, why) {
+		wd.stopper.evacuate(uuids, gang.Quarantine{Why: why, Gang: g.ID(), Attempt: g.Attempt()})
+	} else {
+		for _, l := range suspects {
+			wd.gangs.Avoid(g, l.Node())
+		}
+	}
+	return suspects[len(suspects)-1]
 }
 
 // wrongResult handles a runner's own report of wrong results.

@@ -113,7 +113,7 @@ func (w *world) aDay(day int) {
 // replace puts a machine with other GPUs into the place of one, of which a GPU was in
 // quarantine.
 func (w *world) replace(n *simNode, day int) {
-	w.core.stopper.isolate(n.uuids[:1], gang.Quarantine{Why: "it computed wrongly"})
+	w.core.health.Quarantine(n.uuids[:1], gang.Quarantine{Why: "fan noise", Manual: true})
 	w.tell(msg.HostSilent{UUIDs: n.uuids})
 	w.tell(msg.NodeRemoved{ID: n.id})
 	n.id = fmt.Sprintf("node-%d%d", day, slices.Index(w.nodes, n))

@@ -4,19 +4,18 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/autoscale"
 	"github.com/gangd/gangd/internal/coordinator/blockedjobs"
 	"github.com/gangd/gangd/internal/coordinator/caches"
-	"github.com/gangd/gangd/internal/coordinator/checkgate"
 	"github.com/gangd/gangd/internal/coordinator/checkpoints"
 	"github.com/gangd/gangd/internal/coordinator/checks"
 	"github.com/gangd/gangd/internal/coordinator/estimates"
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/liveness"
 	"github.com/gangd/gangd/internal/coordinator/maintenance"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/nodesets"
-	"github.com/gangd/gangd/internal/coordinator/quarantine"
 	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/coordinator/stats"
 	"github.com/gangd/gangd/internal/coordinator/step"
@@ -51,8 +50,8 @@ func NewCore(cfg Config) *Core {
 func (c *Core) createOwners() {
 	cfg, writes := c.cfg, c.step.Writes()
 	c.engine = feed.New(c.step, cfg.Rules, cfg.Applied)
-	c.ledger, c.quarantine = ledger.New(writes, cfg.Rules.HalfLife), quarantine.New(writes)
-	c.tokens, c.userIDs, c.gate = tokenstore.New(writes), userids.New(writes), checkgate.New(writes, cfg.RequiredCheck.On)
+	c.ledger = ledger.New(writes, cfg.Rules.HalfLife)
+	c.tokens, c.userIDs, c.gate = tokenstore.New(writes), userids.New(writes), health.NewGate(writes, cfg.RequiredCheck.On)
 	c.nodes = nodes.New(len(cfg.Rules.Levels), c.nodeHooks())
 	c.templates = templates.New(c.step)
 	c.templateNodes, c.namedNodes = nodesets.NewConstrained(c.engine), nodesets.NewNamed(c.engine)
@@ -66,7 +65,8 @@ func (c *Core) createOwners() {
 	c.checkpoints = checkpoints.New(c.step, c.engine, c.gangs, c.estimator, c.stopper, cfg.Fence)
 	c.liveness = liveness.New(c.step, &c.gangs.Index, c.nodes, cfg.Lease)
 	c.strays = strays.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index, cfg.Lease, c.nodes.RefreshNodes, cfg.SealKey.Installation())
-	c.health = checks.NewHealth(c.step, c.engine, c.nodes)
+	c.health = health.NewJudge(c.step, c.engine, c.nodes, &c.gangs.Index, c.gate, c.demand.Fits)
+	c.probes = checks.NewProbes(c.step, c.engine, c.nodes, c.health)
 	c.disks = checks.NewDisks(c.step, c.nodes)
 	c.checks = checks.NewRequired(c.step, c.engine, &c.lanes.Index, c.nodes, c.caches, c.templateNodes, cfg.RequiredCheck.Interval, c.gate)
 	c.pools = autoscale.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index, c.templates, c.nodes, c.caches, c.templateNodes,
@@ -75,7 +75,7 @@ func (c *Core) createOwners() {
 	c.maintenance = maintenance.New(c.step, c.engine, c.nodes)
 	c.blockedJobs = blockedjobs.New(c.step, c.engine, &c.lanes.Index, c.templateNodes)
 	c.stats = stats.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index)
-	c.retention = retention.New(c.step, c.engine, c.gangs, &c.lanes.Index, c.checkpoints, c.nodes, c.ledger, c.quarantine, c.estimator,
+	c.retention = retention.New(c.step, c.engine, c.gangs, &c.lanes.Index, c.checkpoints, c.nodes, c.ledger, c.health, c.estimator,
 		cfg.MaxFinished, cfg.Retention, func(id gang.ID) *gang.Status { return c.reader.Gang(id) })
 }
 
@@ -86,21 +86,21 @@ func (c *Core) connect() {
 	c.warmups = &warmupAdapter{cfg: c.cfg, step: c.step, engine: c.engine, lanes: c.lanes, retention: c.retention, planner: warmups.New()}
 	*c.demand = demand{
 		step: c.step, caches: c.caches, budgets: c.budgets, pools: c.pools, estimator: c.estimator, templateNodes: c.templateNodes,
-		namedNodes: c.namedNodes, forecasts: c.forecasts, queue: c.queue,
+		namedNodes: c.namedNodes, forecasts: c.forecasts, queue: c.queue, engine: c.engine,
 	}
 	*c.stopper = stopper{
 		step: c.step, engine: c.engine, gangs: c.gangs, queue: c.queue, lanes: c.lanes, checkpoints: c.checkpoints,
-		results: c.results, nodes: c.nodes, quarantine: c.quarantine, liveness: c.liveness, health: c.health, disks: c.disks, checks: c.checks,
+		results: c.results, nodes: c.nodes, probes: c.probes, liveness: c.liveness, health: c.health, disks: c.disks,
 		stats: c.stats, pools: c.pools, estimator: c.estimator, retention: c.retention, reclaims: c.reclaims, warmups: c.warmups,
 	}
 	c.launcher = &launcher{
 		cfg: c.cfg, step: c.step, engine: c.engine, gangs: c.gangs, queue: c.queue, lanes: c.lanes, checkpoints: c.checkpoints,
-		templates: c.templates, nodes: c.nodes, stopper: c.stopper, demand: c.demand, health: c.health, strays: c.strays, stats: c.stats,
+		templates: c.templates, nodes: c.nodes, stopper: c.stopper, demand: c.demand, health: c.health, probes: c.probes, strays: c.strays, stats: c.stats,
 		estimator: c.estimator,
 	}
 	c.watchdog = &watchdog{
 		cfg: c.cfg, step: c.step, engine: c.engine, gangs: c.gangs, lanes: c.lanes, checkpoints: c.checkpoints, nodes: c.nodes,
-		telemetry: samples, stopper: c.stopper, liveness: c.liveness, stats: c.stats, estimator: c.estimator,
+		health: c.health, telemetry: samples, stopper: c.stopper, liveness: c.liveness, stats: c.stats, estimator: c.estimator,
 	}
 	c.admission = &admitter{
 		cfg: c.cfg, step: c.step, engine: c.engine, gangs: c.gangs, queue: c.queue, checkpoints: c.checkpoints, userIDs: c.userIDs,
@@ -109,17 +109,19 @@ func (c *Core) connect() {
 	}
 	c.reader = view.New(view.Sources{
 		Step: c.step, Engine: c.engine, Gangs: &c.gangs.Index, Queue: c.queue, Lanes: &c.lanes.Index, Checkpoints: c.checkpoints,
-		Templates: c.templates, Nodes: c.nodes, Ledger: c.ledger, Quarantine: c.quarantine, Telemetry: samples, Liveness: c.liveness,
+		Templates: c.templates, Nodes: c.nodes, Ledger: c.ledger, Probes: c.probes, Telemetry: samples, Liveness: c.liveness,
 		Demand: c.demand, Caches: c.caches, Health: c.health, Disks: c.disks, Checks: c.checks, Strays: c.strays, Budgets: c.budgets, Stats: c.stats,
 		Pools: c.pools, Forecasts: c.forecasts, Rules: &c.cfg.Rules, Policy: &c.cfg.Policy,
 	})
 }
 
-// nodeHooks connects the node registry to the lanes, the quarantine and the engine.
+// nodeHooks connects the node registry to the lanes, the health decisions and the engine.
 func (c *Core) nodeHooks() nodes.Hooks {
 	return nodes.Hooks{
 		Now:         c.step.Now,
-		Quarantined: c.quarantine.Reason,
+		Quarantined: func(uuid string) (string, bool) { return c.health.Quarantined(uuid) },
+		Excluded:    func(id string) (cluster.HealthCheck, string) { return c.health.Excluded(id) },
+		BackedOff:   func(id string) string { return c.health.BackedOff(id) },
 		Unchecked:   c.gate.Reason,
 		Amend: func(class string, spec *cluster.Spec) {
 			c.strays.Withhold(spec)

@@ -5,8 +5,7 @@ import (
 	"fmt"
 )
 
-// Quarantine is what Consul keeps under quarantine/<UUID> of a GPU that nobody is to
-// have until an operator has looked at it.
+// Quarantine is the record of a GPU that takes no gangs, stored under quarantine/<UUID>.
 type Quarantine struct {
 	Version int    `json:"v,omitempty"`
 	UUID    string `json:"uuid"`
@@ -21,7 +20,27 @@ type Quarantine struct {
 	Lane LaneID `json:"lane,omitempty"`
 	// Manual is set if an operator started it. No health check ends it then.
 	Manual bool `json:"manual,omitempty"`
+	// Until is when it expires, in Unix milliseconds. Only a quarantine for wrong results has it, and Tenant, that of Gang.
+	Until  int64  `json:"until_ms,omitempty"`
+	Tenant string `json:"tenant,omitempty"`
+	// ConfirmedBy is empty while one tenant's results are the only evidence.
+	ConfirmedBy Confirmation `json:"confirmed_by,omitempty"`
 }
+
+// Confirmation is further evidence against a GPU that computed wrong results.
+type Confirmation string
+
+// The confirmations.
+const (
+	ConfirmedByCheck  Confirmation = "health_check"
+	ConfirmedByTenant Confirmation = "other_tenant"
+)
+
+// Inferred reports whether a program's results started the quarantine.
+func (q Quarantine) Inferred() bool { return q.Until != 0 }
+
+// Unconfirmed reports whether one tenant's results are its only evidence.
+func (q Quarantine) Unconfirmed() bool { return q.Inferred() && q.ConfirmedBy == "" }
 
 // QuarantineStatus is one as an operator sees it.
 type QuarantineStatus struct {

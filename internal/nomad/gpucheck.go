@@ -25,6 +25,8 @@ type GPUCheck struct {
 	Passed    bool
 	// Failure is empty while the check is pending or running, and if it passed.
 	Failure string
+	// Rejected is true if the test itself failed, which shows a fault of the GPU. A check can also fail to run.
+	Rejected bool
 }
 
 // GPUChecks lists the health checks by the names with which they were started.
@@ -42,7 +44,7 @@ func (c *Client) GPUChecks(ctx context.Context) (map[string]GPUCheck, error) {
 	for _, job := range jobs {
 		check := GPUCheck{Job: job.ID, Submitted: time.Unix(0, job.SubmitTime)}
 		if job.Status == "dead" {
-			if check.Failure, err = c.checkFailure(ctx, job.ID); err != nil {
+			if check.Failure, check.Rejected, err = c.checkFailure(ctx, job.ID); err != nil {
 				return nil, err
 			}
 			check.Passed = check.Failure == ""
@@ -52,17 +54,23 @@ func (c *Client) GPUChecks(ctx context.Context) (map[string]GPUCheck, error) {
 	return checks, nil
 }
 
+// A shell exits with these codes if it cannot run a command.
+const (
+	exitNotExecutable = 126
+	exitNotFound      = 127
+)
+
 // checkFailure returns "" only if the job's task exited with 0 by itself. Nomad also calls
 // an allocation complete after stopping it.
-func (c *Client) checkFailure(ctx context.Context, job string) (string, error) {
+func (c *Client) checkFailure(ctx context.Context, job string) (failure string, rejected bool, err error) {
 	opts, cancel := query(ctx, requestTimeout)
 	defer cancel()
 	allocations, _, err := c.api.Jobs().Allocations(job, false, opts) // newest first
 	if err != nil {
-		return "", fmt.Errorf("list allocations of job %s: %w", job, err)
+		return "", false, fmt.Errorf("list allocations of job %s: %w", job, err)
 	}
 	if len(allocations) == 0 {
-		return "it was never placed", nil
+		return "it was never placed", false, nil
 	}
 	a := allocations[0]
 	for _, task := range a.TaskStates {
@@ -70,12 +78,14 @@ func (c *Client) checkFailure(ctx context.Context, job string) (string, error) {
 		switch {
 		case i < 0 || task.Events[i].Type == api.TaskKilling:
 		case a.ClientStatus == api.AllocClientStatusComplete && task.Events[i].ExitCode == 0:
-			return "", nil
+			return "", false, nil
 		default:
-			return fmt.Sprintf("exit code %d in allocation %s", task.Events[i].ExitCode, a.ID), nil
+			code := task.Events[i].ExitCode
+			ran := code != exitNotExecutable && code != exitNotFound
+			return fmt.Sprintf("exit code %d in allocation %s", code, a.ID), ran && code != 0, nil
 		}
 	}
-	return fmt.Sprintf("allocation %s was stopped or did not start", a.ID), nil
+	return fmt.Sprintf("allocation %s was stopped or did not start", a.ID), false, nil
 }
 
 // ValidateGPUCheck reports why a job cannot serve as the health check template.

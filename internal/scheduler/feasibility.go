@@ -81,6 +81,12 @@ func (f feasibility) latestEnd(t placement.Timing, z *placement.Size, delay time
 	return t.Now.Add(delay + t.Startup(false) + longest).UnixNano()
 }
 
+// CouldRun reports whether a gang could run at a size on the GPUs that are in service, if they were idle.
+func (e *Engine) CouldRun(g Gang, gpus int) bool {
+	r, err := e.shapes.request(g, gpus)
+	return err == nil && e.placer.CouldRun(r.Grown())
+}
+
 // FitsUnevenly is like FitsOn for all known nodes, but lets each hold as many members as it has room for.
 func (e *Engine) FitsUnevenly(s gang.Spec, allowed func(node string) bool) (fits bool) {
 	s.MembersPerNode = 1

@@ -8,9 +8,9 @@ import (
 
 	"github.com/gangd/gangd/internal/check"
 	"github.com/gangd/gangd/internal/coordinator/caches"
-	"github.com/gangd/gangd/internal/coordinator/checkgate"
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
@@ -39,7 +39,7 @@ type Required struct {
 	templateNodes *nodesets.Constrained
 
 	interval time.Duration
-	gate     *checkgate.Gate
+	gate     *health.Gate
 
 	changed map[string]bool         // IDs of the nodes that have changed in this step
 	pending map[gang.ID]*gangs.Gang // the checks whose outcome has not been applied
@@ -48,7 +48,7 @@ type Required struct {
 
 // NewRequired returns a Required that repeats a failed check at least once per interval.
 func NewRequired(s *step.Step, engine *feed.Engine, allLanes *lanes.Index, registry *nodes.Registry, cached *caches.Caches, sets *nodesets.Constrained,
-	interval time.Duration, gate *checkgate.Gate) *Required {
+	interval time.Duration, gate *health.Gate) *Required {
 	return &Required{
 		step: s, engine: engine, lanes: allLanes, nodes: registry, caches: cached, templateNodes: sets, interval: interval, gate: gate,
 		changed: make(map[string]bool), pending: make(map[gang.ID]*gangs.Gang),
@@ -185,6 +185,9 @@ func (r *Required) conclude(g *gangs.Gang) {
 		why := cmp.Or(g.Why(), g.CheckpointError())
 		r.step.Note("required check did not pass", "gang", g.ID(), "node", g.Spec().Nodes, "why", why)
 		r.gate.Fail(g.Spec().Checks, step.Clip(fmt.Sprintf("gang %s: %s", g.ID(), why)), gang.Millis(r.step.Now().Add(r.retryDelay(g))))
+		if g.State() == gang.Failed && g.Times().Started != 0 {
+			r.gate.Confirm(g.Spec().Checks, r.step.Now())
+		}
 	}
 	r.nodes.Refresh(g.Spec().Checks)
 }
@@ -208,7 +211,7 @@ func (r *Required) sweep() {
 		return
 	}
 	r.swept = r.step.Now()
-	r.gate.Forget(func(rec checkgate.Record) bool {
+	r.gate.Forget(func(rec check.Record) bool {
 		if rec.Node != "" {
 			return r.engine.Cluster().Node(rec.Node) == nil
 		}

@@ -2,7 +2,7 @@
 // follows for the gang.
 //
 // No verdict excludes a node for other gangs. That takes evidence from the node itself,
-// or from unrelated gangs (package nodehealth), so a bad job cannot remove healthy nodes.
+// or from unrelated gangs (packages checks and health), so a bad job cannot remove healthy nodes.
 package failure
 
 import (

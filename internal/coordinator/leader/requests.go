@@ -293,6 +293,13 @@ func (l *Loop) PassHealthCheck(ctx context.Context, q gang.Quarantine) error {
 	})
 }
 
+// FailHealthCheck confirms a quarantine, unless a later one has replaced it.
+func (l *Loop) FailHealthCheck(ctx context.Context, q gang.Quarantine) error {
+	return l.command(ctx, func(reply int) msg.Input {
+		return msg.HealthCheckFailed{UUID: q.UUID, Since: q.Since, Reply: reply}
+	})
+}
+
 // MakeToken makes a token, durably, and returns it with its secret, which is kept
 // nowhere.
 func (l *Loop) MakeToken(ctx context.Context, t auth.Token) (made auth.Token, secret string, err error) {

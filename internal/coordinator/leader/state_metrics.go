@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -25,6 +26,9 @@ var (
 	nodesDesc         = gaugeDesc("gangd_nodes", "Nodes by state.", "state")
 	unhealthyDesc     = gaugeDesc("gangd_unhealthy_nodes", "Unhealthy nodes by the check that they fail.", "check")
 	unwritableDesc    = gaugeDesc("gangd_blob_unwritable_nodes", "Nodes whose last test write to the blob store failed, whether or not they are excluded for it.")
+	breakerOpenDesc   = gaugeDesc("gangd_health_breaker_open", "1 while the circuit breaker keeps gangd from taking more GPUs out of service on inference.")
+	breakerGPUsDesc   = gaugeDesc("gangd_health_breaker_gpus", "GPUs that are out of service on inference, such as wrong results or failed probes.")
+	breakerLimitDesc  = gaugeDesc("gangd_health_breaker_limit_gpus", "The value of gangd_health_breaker_gpus at which gangd removes no more.")
 	gpuStatesDesc     = gaugeDesc("gangd_gpu_states", "GPUs by model and state: free, allocated, unhealthy, quarantined, foreign (held by another Nomad job) or unavailable (its node accepts no gangs).", "model", "state")
 	copiesDesc        = gaugeDesc("gangd_weights_copies", "Model versions and images on nodes, by state: downloading, ready or failed.", "state")
 	remainingDesc     = gaugeDesc("gangd_weights_remaining_bytes", "Bytes left in the downloads under way.")
@@ -46,6 +50,7 @@ func (m *stateMetrics) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		queuedGangsDesc, queuedGPUsDesc, oldestDesc, allocatedDesc, entitledDesc, targetWaitDesc, nodesDesc, gpuStatesDesc, copiesDesc, remainingDesc,
 		unhealthyDesc, unwritableDesc, orgAllocatedDesc, orgQueuedDesc, orgEntitledDesc, orgGuaranteedDesc,
+		breakerOpenDesc, breakerGPUsDesc, breakerLimitDesc,
 		parkedLanesDesc, parkingUsedDesc, parkingBudgetDesc,
 	} {
 		out <- d
@@ -58,6 +63,7 @@ func (m *stateMetrics) Collect(out chan<- prometheus.Metric) {
 	if g := m.latest.Load(); g != nil {
 		m.collectQueue(out, g)
 		collectFleet(out, g)
+		collectBreaker(out, g.Breaker)
 		collectParking(out, g.Parking)
 		m.collectTelemetry(out, g)
 	}
@@ -93,6 +99,16 @@ func (m *stateMetrics) collectQueue(out chan<- prometheus.Metric, g *view.Gauges
 	for _, t := range g.Shares.Tiers {
 		sendGauge(out, targetWaitDesc, (time.Duration(t.TargetMillis) * time.Millisecond).Seconds(), t.Name)
 	}
+}
+
+func collectBreaker(out chan<- prometheus.Metric, b health.Breaker) {
+	open := 0
+	if b.Open {
+		open = 1
+	}
+	sendGauge(out, breakerOpenDesc, open)
+	sendGauge(out, breakerGPUsDesc, b.Removed)
+	sendGauge(out, breakerLimitDesc, b.Limit)
 }
 
 func collectFleet(out chan<- prometheus.Metric, g *view.Gauges) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/coordinator/checkgate"
+	"github.com/gangd/gangd/internal/check"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/pools"
 	"github.com/gangd/gangd/internal/coordinator/timings"
@@ -45,7 +45,7 @@ type Restored struct {
 	Tokens      []*auth.Record
 	Timings     []*timings.Record
 	UserIDs     []*userids.Record
-	Checks      []*checkgate.Record
+	Checks      []*check.Record
 	Pools       []*pools.Record
 	// Damaged are the sorted IDs of damaged gangs. Their records remain in the store, so the IDs cannot be reused.
 	Damaged []gang.ID

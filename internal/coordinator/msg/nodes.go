@@ -1,7 +1,6 @@
 package msg
 
 import (
-	"github.com/gangd/gangd/internal/coordinator/nodehealth"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/telemetry"
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -30,8 +29,14 @@ type (
 	HostHeard  struct{ UUIDs []string } // it is no longer silent
 )
 
-// CheckNode goes to a driver plugin, which may answer with NodeChecked.
-type CheckNode nodehealth.Check
+// CheckNode goes to the driver plugin of the host with this GPU, which may answer with NodeChecked.
+type CheckNode struct {
+	UUID string
+	// ID is unique among the checks of one kind.
+	ID uint64
+	// Peers are the addresses to connect to. A check without any tests the blob store.
+	Peers []string
+}
 
 // NodeChecked is the answer of the host with these GPUs. Reached is empty for a check of the blob store.
 type NodeChecked struct {

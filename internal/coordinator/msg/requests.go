@@ -91,6 +91,14 @@ type EndQuarantineRequest struct {
 	CheckedSince int64
 }
 
+// HealthCheckFailed reports that the health check has rejected a quarantined GPU.
+type HealthCheckFailed struct {
+	UUID string
+	// Since is that of the quarantine that it tested.
+	Since int64
+	Reply int
+}
+
 // CheckRefused reports that the gang of a DueCheck could not be submitted.
 type CheckRefused struct {
 	UUIDs []string
@@ -164,6 +172,7 @@ func (EndQuarantineRequest) input() {}
 func (QuarantineRequest) input()    {}
 func (Reconfigure) input()          {}
 func (RedactRequest) input()        {}
+func (HealthCheckFailed) input()    {}
 func (CheckRefused) input()         {}
 func (TokenRequest) input()         {}
 func (TokenGoneRequest) input()     {}

@@ -1,51 +1,22 @@
 package nodes
 
-import (
-	"slices"
+import "github.com/gangd/gangd/internal/scheduler/cluster"
 
-	"github.com/gangd/gangd/internal/scheduler/cluster"
-)
-
-// exclusion is a failed check that the leader ran. See package nodehealth.
-type exclusion struct {
-	check cluster.HealthCheck
-	why   string
-}
-
-// Exclude makes the host with this GPU unhealthy because of a check or, if why is empty, withdraws
-// that. It reports whether the check's outcome changed.
-func (r *Registry) Exclude(uuid string, check cluster.HealthCheck, why string) bool {
-	h := r.hosts[uuid]
-	if h == nil {
-		return false
+// FailedCheck returns the check that makes a node unhealthy, or "".
+func (r *Registry) FailedCheck(n *cluster.Node) cluster.HealthCheck {
+	if n.State != cluster.NodeUnhealthy || len(n.GPUs) == 0 {
+		return ""
 	}
-	at := slices.IndexFunc(h.exclusions, func(e exclusion) bool { return e.check == check })
-	switch {
-	case at >= 0 && why == "":
-		h.exclusions = slices.Delete(h.exclusions, at, at+1)
-	case at >= 0:
-		h.exclusions[at].why = why
-	case why != "":
-		h.exclusions = append(h.exclusions, exclusion{check, why})
-	default:
-		return false
-	}
-	r.Refresh(h.uuids)
-	return (at >= 0) == (why == "")
-}
-
-// FailedCheck returns the check that the host with this GPU fails, or "".
-func (r *Registry) FailedCheck(uuid string) cluster.HealthCheck {
-	switch h := r.hosts[uuid]; {
+	switch h := r.hosts[n.GPUs[0].UUID]; {
 	case h == nil:
+		return ""
 	case h.diskPressure != "":
 		return cluster.CheckDisk
 	case h.problem != "":
 		return cluster.CheckStateDir
-	case len(h.exclusions) > 0:
-		return h.exclusions[0].check
 	}
-	return ""
+	check, _ := r.hooks.Excluded(n.ID)
+	return check
 }
 
 // ProbeAddress returns the rank address of the host with this GPU, or "" if it cannot take part

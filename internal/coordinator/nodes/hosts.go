@@ -21,8 +21,7 @@ type host struct {
 	// uploadsFailingUntil bounds Driver.UploadsFailing, in case the host falls silent.
 	uploadsFailingUntil time.Time
 	// problem is why its self-check fails, or empty.
-	problem    string
-	exclusions []exclusion
+	problem string
 	// diskPressure is DiskPressure.Problem.
 	diskPressure string
 	// address is empty unless it answers probes.

@@ -38,7 +38,7 @@ func (r *Registry) Observe(id string) Observed {
 		return Observed{View: View{ID: id}, State: cluster.NodeDown, Removed: true}
 	}
 	o, h := Observed{View: n.view, Removed: n.gone, Superseded: r.superseded(n)}, r.hostOf(n)
-	o.State, _ = n.state(h)
+	o.State, _ = r.state(n, h)
 	if h != nil {
 		o.Heard, o.Uploading = true, !h.silent && (h.uploading || r.hooks.Now().Before(h.uploadExpectedBy))
 		o.UploadsFailing = !o.Removed && !o.Down && r.hooks.Now().Before(h.uploadsFailingUntil)
@@ -58,7 +58,7 @@ func (r *Registry) superseded(n *node) bool {
 	return false
 }
 
-// RefreshNodes must be called for the nodes that Hooks.Amend now treats differently.
+// RefreshNodes must be called for the nodes that a hook now treats differently.
 func (r *Registry) RefreshNodes(ids []string) {
 	for _, id := range ids {
 		if n := r.nodes[id]; n != nil {

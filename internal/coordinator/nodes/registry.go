@@ -5,6 +5,7 @@ package nodes
 import (
 	"cmp"
 	"maps"
+	"reflect"
 	"slices"
 	"time"
 
@@ -21,7 +22,7 @@ type Lane interface {
 	ConnChanged() time.Time
 }
 
-// Hooks connect a Registry to the rest of the coordinator. All but Amend and Unchecked are required.
+// Hooks connect a Registry to the rest of the coordinator. All but Amend are required.
 type Hooks struct {
 	// Now returns the time of the current step.
 	Now func() time.Time
@@ -31,6 +32,10 @@ type Hooks struct {
 	Quarantined func(uuid string) (string, bool)
 	// Unchecked returns why a GPU awaits a required check, and whether it does.
 	Unchecked func(uuid string) (string, bool)
+	// Excluded returns the failed check that keeps a node out of service, or "".
+	Excluded func(id string) (check cluster.HealthCheck, why string)
+	// BackedOff returns why a node takes no lanes after a failed launch, or "".
+	BackedOff func(id string) string
 	// Amend may modify the scheduler's description of a node of a Nomad node class.
 	Amend func(class string, spec *cluster.Spec)
 	// Changed is called whenever the scheduler's description of a node changes.
@@ -44,7 +49,6 @@ type Registry struct {
 
 	nodes   map[string]*node   // by ID
 	shown   map[string][]*node // by the GPU UUIDs that Nomad lists for them
-	noRoom  map[string]*node   // nodes in backoff, by ID
 	changes uint64             // counts updates from Nomad
 	listed  bool
 
@@ -61,7 +65,7 @@ func New(levels int, hooks Hooks) *Registry {
 	return &Registry{
 		hooks: hooks, levels: levels,
 		nodes: make(map[string]*node), shown: make(map[string][]*node),
-		noRoom: make(map[string]*node), hosts: make(map[string]*host), silent: make(map[*host]bool),
+		hosts: make(map[string]*host), silent: make(map[*host]bool),
 		withheld: make(map[string]withholding),
 	}
 }
@@ -74,10 +78,6 @@ type node struct {
 	// changed orders nodes by when Nomad told of them last.
 	changed uint64
 	told    cluster.Spec
-	// noRoomUntil ends the time in which nothing is placed here because Nomad
-	// found no room, or opened no lane, as noRoomWhy says.
-	noRoomUntil time.Time
-	noRoomWhy   string
 	// terminatedUntil is set when it falls silent after a spot notice. A new machine on the same
 	// GPUs would otherwise make it look as if the notice had been withdrawn.
 	terminatedUntil time.Time
@@ -86,7 +86,6 @@ type node struct {
 // SetAll applies a full listing from Nomad. It does not remove unlisted nodes.
 func (r *Registry) SetAll(views []View) {
 	r.listed = true
-	r.nomadIsBack()
 	for _, v := range views {
 		r.Set(v)
 	}
@@ -102,12 +101,23 @@ func (r *Registry) Set(v View) {
 		n = new(node)
 		r.nodes[v.ID] = n
 	}
-	if !n.noRoomUntil.IsZero() && mayHaveRoom(n.view, v) {
-		n.noRoomUntil, n.noRoomWhy = time.Time{}, "" // it may be another matter now
-		delete(r.noRoom, v.ID)
-	}
 	r.show(n, v)
 	r.tell(n)
+}
+
+// MayHaveRoom reports whether a node on which Nomad found no room may have some after this update.
+func (r *Registry) MayHaveRoom(update View) bool {
+	n := r.nodes[update.ID]
+	return n != nil && mayHaveRoom(n.view, update)
+}
+
+// mayHaveRoom is true if other jobs hold less, or something else has changed.
+func mayHaveRoom(before, now View) bool {
+	if now.Foreign.CPUMHz < before.Foreign.CPUMHz || now.Foreign.MemoryMiB < before.Foreign.MemoryMiB || len(now.HeldBy) < len(before.HeldBy) {
+		return true
+	}
+	before.Foreign, before.HeldBy = now.Foreign, now.HeldBy
+	return !reflect.DeepEqual(before, now)
 }
 
 // show notes what Nomad shows of a node. A node that was set up anew has
@@ -174,7 +184,6 @@ func (r *Registry) Removed(id string) bool { return r.nodes[id] != nil && r.node
 func (r *Registry) Forget(id string) {
 	n := r.nodes[id]
 	delete(r.nodes, id)
-	delete(r.noRoom, id)
 	for u := range n.view.Devices {
 		r.hide(n, u)
 	}

@@ -52,7 +52,7 @@ func (r *Registry) compose(n *node) cluster.Spec {
 	if h != nil {
 		spec.Spot, spec.GoneAt = h.spot, h.goneAt
 	}
-	spec.State, spec.Why = n.state(h)
+	spec.State, spec.Why = r.state(n, h)
 	spec.Schedulable = spec.State == cluster.NodeReady
 	if r.hooks.Amend != nil {
 		r.hooks.Amend(n.view.Class, &spec)
@@ -82,17 +82,17 @@ func (r *Registry) gpu(n *node, g GPU) cluster.GPU {
 		out.Healthy, out.Reason = false, by
 	} else if use := r.foreignUse(g); use != "" {
 		out.Healthy, out.Reason = false, use
-	} else if r.hooks.Unchecked != nil { // last: a check starts only if this is the GPU's reason
-		if why, is := r.hooks.Unchecked(g.UUID); is {
-			out.Healthy, out.Reason = false, why
-		}
+	} else if why, is := r.hooks.Unchecked(g.UUID); is { // last: a check starts only if this is the GPU's reason
+		out.Healthy, out.Reason = false, why
 	}
 	return out
 }
 
 // state is that of a node; why says why it may take no new members, and is empty
 // when it may.
-func (n *node) state(h *host) (state cluster.NodeState, why string) {
+func (r *Registry) state(n *node, h *host) (state cluster.NodeState, why string) {
+	failed, exclusion := r.hooks.Excluded(n.view.ID)
+	backoff := r.hooks.BackedOff(n.view.ID)
 	switch {
 	case n.gone:
 		return cluster.NodeDown, "removed from Nomad"
@@ -118,12 +118,12 @@ func (n *node) state(h *host) (state cluster.NodeState, why string) {
 		return cluster.NodeUnhealthy, h.diskPressure
 	case h.problem != "":
 		return cluster.NodeUnhealthy, h.problem
-	case len(h.exclusions) > 0:
-		return cluster.NodeUnhealthy, h.exclusions[0].why
+	case failed != "":
+		return cluster.NodeUnhealthy, exclusion
 	case h.inventory == inventoryOverdue:
 		return cluster.NodeUnknown, "device plugin has not reported any GPUs; check the Nomad client's logs"
-	case !n.noRoomUntil.IsZero():
-		return cluster.NodeFull, n.noRoomWhy
+	case backoff != "":
+		return cluster.NodeFull, backoff
 	}
 	return cluster.NodeReady, ""
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/coordinator/checkgate"
+	"github.com/gangd/gangd/internal/check"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/msg"
@@ -46,7 +46,7 @@ type Damage struct {
 // Prefixes returns the key prefixes of all records that a new leader reads.
 func Prefixes() []string {
 	return []string{partialPrefix, "gangs/", "specs/", "lanes/", "ledger/", ledger.MonthPrefix, "maintenance/", "quarantine/",
-		"tokens/", timings.Prefix, pools.Prefix, userids.Prefix, checkgate.Prefix}
+		"tokens/", timings.Prefix, pools.Prefix, userids.Prefix, check.RecordPrefix}
 }
 
 // Damages returns the damaged records.
@@ -125,7 +125,7 @@ func decode(kv KV) (any, error) {
 	case "pools":
 		return pools.Decode(kv.Key, kv.Value)
 	case "checks":
-		return checkgate.Decode(kv.Key, kv.Value)
+		return check.DecodeRecord(kv.Key, kv.Value)
 	case "userids":
 		return userids.Decode(kv.Key, kv.Value)
 	case "tokens":
@@ -153,7 +153,7 @@ func (h *Inheritance) take(key string, value any) {
 		h.Tokens = append(h.Tokens, v)
 	case *timings.Record:
 		h.Timings = append(h.Timings, v)
-	case *checkgate.Record:
+	case *check.Record:
 		h.Checks = append(h.Checks, v)
 	case *userids.Record:
 		h.UserIDs = append(h.UserIDs, v)

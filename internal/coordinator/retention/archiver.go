@@ -13,11 +13,11 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/estimates"
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
-	"github.com/gangd/gangd/internal/coordinator/quarantine"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -43,7 +43,7 @@ type Archiver struct {
 	checkpoints *checkpoints.Manager
 	nodes       *nodes.Registry
 	ledger      *ledger.Ledger
-	quarantine  *quarantine.Set
+	health      *health.Judge
 	estimator   *estimates.Estimator
 
 	// maxFinished and keepFor are MaxFinished and Retention of coordinator.Config.
@@ -61,11 +61,11 @@ type Archiver struct {
 
 // New returns an Archiver without gangs. status describes a gang for the archive.
 func New(s *step.Step, engine *feed.Engine, table *gangs.Table, allLanes *lanes.Index, saves *checkpoints.Manager, registry *nodes.Registry,
-	accounts *ledger.Ledger, quarantined *quarantine.Set, times *estimates.Estimator, maxFinished int, keepFor time.Duration,
+	accounts *ledger.Ledger, judge *health.Judge, times *estimates.Estimator, maxFinished int, keepFor time.Duration,
 	status func(gang.ID) *gang.Status) *Archiver {
 	return &Archiver{
 		step: s, engine: engine, gangs: table, lanes: allLanes, checkpoints: saves, nodes: registry, ledger: accounts,
-		quarantine: quarantined, estimator: times, maxFinished: maxFinished, keepFor: keepFor, status: status,
+		health: judge, estimator: times, maxFinished: maxFinished, keepFor: keepFor, status: status,
 		unarchived: make(map[gang.ID]time.Time),
 	}
 }
@@ -154,10 +154,7 @@ func (r *Archiver) Expire() {
 	}
 	before := r.step.Now().Add(-r.keepFor)
 	r.forgetAccounts(before)
-	replaced := func(q gang.Quarantine) bool {
-		return q.Since < gang.Millis(before) && len(r.nodes.Showing(q.UUID)) == 0
-	}
-	r.nodes.Refresh(r.quarantine.Release(replaced))
+	r.health.ForgetReplaced(before)
 	r.estimator.Expire(before)
 	lives := make(map[gang.ID]bool)
 	for _, g := range r.gangs.All() { // by acceptance, which was before their end

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
@@ -22,6 +23,7 @@ type Gauges struct {
 	Unhealthy map[cluster.HealthCheck]int
 	// BlobUnwritable counts the nodes whose last write to the blob store failed, unhealthy or not.
 	BlobUnwritable int
+	Breaker        health.Breaker
 	// Copies counts model versions on nodes. RemainingBytes is what their downloads lack.
 	Copies         map[weights.State]int
 	RemainingBytes int64
@@ -60,13 +62,14 @@ func (v *Reader) Gauges() Gauges {
 	out := Gauges{
 		Workloads: v.workloadGauges(), Shares: v.src.Engine.Shares(v.Now()),
 		Nodes: make(map[cluster.NodeState]int), GPUs: make(map[string]*GPUStates),
-		Unhealthy: make(map[cluster.HealthCheck]int), BlobUnwritable: v.src.Health.StoreFailures(), Parking: v.parkingSummary(),
+		Unhealthy: make(map[cluster.HealthCheck]int), BlobUnwritable: v.src.Probes.StoreFailures(), Parking: v.parkingSummary(),
+		Breaker: v.src.Health.Breaker(),
 	}
 	for _, n := range v.Cluster().Nodes() {
 		if out.Nodes[n.State]++; len(n.GPUs) > 0 {
 			v.countGPUs(n, tallyOf(out.GPUs, n.Model))
 		}
-		if check := v.src.Health.FailedCheck(n); check != "" {
+		if check := v.src.Nodes.FailedCheck(n); check != "" {
 			out.Unhealthy[check]++
 		}
 	}
@@ -106,7 +109,7 @@ func (v *Reader) workloadGauges() map[msg.Workload]*WorkloadGauges {
 func (v *Reader) countGPUs(n *cluster.Node, states *GPUStates) {
 	for _, g := range n.GPUs {
 		bit := cluster.MaskOf([]int{g.Index})
-		switch _, quarantined := v.src.Quarantine.Reason(g.UUID); {
+		switch _, quarantined := v.src.Health.Quarantined(g.UUID); {
 		case quarantined:
 			states.Quarantined++
 		case g.Job != "":

@@ -17,7 +17,7 @@ func (v *Reader) Nodes() []cluster.NodeStatus {
 		if n.Capacity != (cluster.Room{}) {
 			s.Room = &cluster.RoomStatus{Capacity: n.Capacity, Foreign: n.Foreign, Left: n.Left(cluster.Free)}
 		}
-		s.FailedCheck, s.Fabric = v.src.Health.FailedCheck(n), v.src.Engine.Cluster().DomainPath(n, v.src.Rules.Require)
+		s.FailedCheck, s.Fabric = v.src.Nodes.FailedCheck(n), v.src.Engine.Cluster().DomainPath(n, v.src.Rules.Require)
 		plugin, ahead := v.src.Nodes.Plugin(n.ID)
 		s.Plugin, s.ClockAheadMillis = plugin, ahead.Milliseconds()
 		s.GPUs = make([]cluster.GPUStatus, 0, len(n.GPUs))
@@ -40,7 +40,7 @@ func (v *Reader) Nodes() []cluster.NodeStatus {
 // Quarantines lists the GPUs in quarantine, the latest first.
 func (v *Reader) Quarantines() []gang.QuarantineStatus {
 	out := []gang.QuarantineStatus{}
-	for _, q := range v.src.Quarantine.List() {
+	for _, q := range v.src.Health.Quarantines() {
 		s := gang.QuarantineStatus{Quarantine: q}
 		s.NodeID, s.Node, s.Index = v.src.Nodes.Locate(q.UUID)
 		out = append(out, s)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/health"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/telemetry"
@@ -49,6 +50,7 @@ type Sources struct {
 	}
 	Nodes interface {
 		Name(id string) string
+		FailedCheck(*cluster.Node) cluster.HealthCheck
 		Locate(uuid string) (id, name string, index int)
 		Showing(uuid string) (ids []string)
 		Plugin(id string) (version string, clockAhead time.Duration)
@@ -66,16 +68,13 @@ type Sources struct {
 		Provisions(*gangs.Gang, gang.Code) bool
 	}
 	Health interface {
-		FailedCheck(*cluster.Node) cluster.HealthCheck
-		StoreFailures() int
+		Breaker() health.Breaker
+		Quarantined(uuid string) (string, bool)
+		Quarantines() []gang.Quarantine
 	}
 	Checks interface {
 		Checkable(cluster.GPU) bool
 		WaitReason(*gangs.Gang) gang.WaitReason
-	}
-	Quarantine interface {
-		List() []gang.Quarantine
-		Reason(uuid string) (string, bool)
 	}
 	Checkpoints interface {
 		Awaited(*gangs.Gang) (why string, failing bool)
@@ -83,6 +82,7 @@ type Sources struct {
 	Telemetry interface {
 		Host(now time.Time, uuid string) *telemetry.Host
 	}
+	Probes    interface{ StoreFailures() int }
 	Disks     interface{ ExplainWait(*gang.WaitReason) }
 	Templates interface{ Problem(name string) string }
 	Liveness  interface{ SuspectDetail(*gangs.Gang) string }

@@ -1,9 +1,11 @@
-package nodehealth
+package checks
 
 import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
 const (
@@ -82,7 +84,7 @@ func (h *storeHost) hurry() bool {
 }
 
 // Due returns the checks to send now, the most overdue first.
-func (s *Store) Due(now time.Time) (checks []Check) {
+func (s *Store) Due(now time.Time) (checks []msg.CheckNode) {
 	var due []*storeHost
 	for _, h := range s.hosts {
 		if !now.Before(h.due) {
@@ -93,7 +95,7 @@ func (s *Store) Due(now time.Time) (checks []Check) {
 	for _, h := range due[:min(len(due), storeBatch)] {
 		s.lastID++
 		h.asked, h.passedBefore, h.due = s.lastID, s.lastPassed, now.Add(storeAnswerTimeout)
-		checks = append(checks, Check{UUID: h.uuid, ID: h.asked})
+		checks = append(checks, msg.CheckNode{UUID: h.uuid, ID: h.asked})
 	}
 	return checks
 }

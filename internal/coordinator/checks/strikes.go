@@ -1,4 +1,4 @@
-package nodehealth
+package checks
 
 import (
 	"cmp"
@@ -17,8 +17,6 @@ const (
 	SetAsideFor = 10 * time.Minute
 	// minStrikes gangs make a node suspect. It is set aside if they are unrelated.
 	minStrikes = 3
-	// At most one node in setAsideShare is set aside, or one in a smaller cluster.
-	setAsideShare = 10
 	// maxTracked bounds the gangs, and the workloads, that are remembered.
 	maxTracked = 4096
 )
@@ -109,7 +107,7 @@ func (s *Strikes) clear(nodes []string) {
 }
 
 // Review applies the evidence. It returns all suspects, ordered by node.
-func (s *Strikes) Review(now time.Time, clusterSize int) []Suspect {
+func (s *Strikes) Review(now time.Time) []Suspect {
 	maps.DeleteFunc(s.gangs, func(_ gang.ID, h *history) bool { return now.Sub(h.last) >= StrikeWindow })
 	maps.DeleteFunc(s.succeeded, func(_ Workload, at time.Time) bool { return now.Sub(at) >= StrikeWindow })
 	for node, until := range s.aside {
@@ -123,7 +121,7 @@ func (s *Strikes) Review(now time.Time, clusterSize int) []Suspect {
 	})
 	for i, o := range s.suspects {
 		_, aside := s.aside[o.Node]
-		if !aside && o.unrelated && len(s.aside) < max(1, clusterSize/setAsideShare) && clusterSize > 1 {
+		if !aside && o.unrelated {
 			s.aside[o.Node], aside = now.Add(SetAsideFor), true
 		}
 		s.suspects[i].SetAside = aside

@@ -1,4 +1,4 @@
-package nodehealth
+package checks
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ var start = time.Unix(1_800_000_000, 0)
 type fabric struct {
 	Network
 	now     time.Time
-	nodes   []Node
+	nodes   []Peer
 	blocked func(from, to string) bool
 	mute    []string
 }
@@ -23,7 +23,7 @@ func newFabric(size int, blocked func(from, to string) bool) *fabric {
 	f := &fabric{now: start, blocked: blocked}
 	for i := range size {
 		id := fmt.Sprint("n", i)
-		f.nodes = append(f.nodes, Node{ID: id, UUID: id, Address: id, Domains: []string{fmt.Sprint("leaf", i%2)}})
+		f.nodes = append(f.nodes, Peer{ID: id, UUID: id, Address: id, Domains: []string{fmt.Sprint("leaf", i%2)}})
 	}
 	return f
 }
@@ -40,7 +40,7 @@ func (f *fabric) probe(suspects ...string) (isolated []string) {
 		}
 	}
 	f.now = f.now.Add(ProbeTimeout)
-	f.Conclude(f.now, len(f.nodes))
+	f.Conclude(f.now)
 	for _, n := range f.nodes {
 		if f.Problem(n.ID) != "" {
 			isolated = append(isolated, n.ID)
@@ -70,7 +70,7 @@ func TestNetwork_Verdicts(t *testing.T) {
 		"separate networks":     {10, func(from, to string) bool { return (from[1]-to[1])%2 != 0 }, nil, ""},
 		"the suspect is silent": {4, cutOff("n0"), []string{"n0"}, ""},
 		"a peer is silent":      {4, cutOff("n0"), []string{"n3"}, "n0"},
-		"most are cut off":      {5, cutOff("n0", "n1", "n2"), nil, "n0 n1"},
+		"most are cut off":      {5, cutOff("n0", "n1", "n2"), nil, "n0 n1 n2"},
 	} {
 		f := newFabric(c.size, c.blocked)
 		f.mute = c.mute
@@ -109,7 +109,7 @@ func TestNetwork_IgnoresInvalidAnswers(t *testing.T) {
 		f.Answer(c.ID, []string{c.UUID}, []bool{true})
 		f.Answer(c.ID+100, []string{c.UUID}, []bool{true, true})
 	}
-	if done := f.Conclude(start, 3); done != nil || !f.Probing("n0") {
+	if done := f.Conclude(start); done != nil || !f.Probing("n0") {
 		t.Errorf("concluded %v", done)
 	}
 }

@@ -1,4 +1,4 @@
-package nodehealth
+package checks
 
 import (
 	"cmp"
@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
 const (
@@ -20,8 +22,8 @@ const (
 	maxInconclusive = 3
 )
 
-// Node is a node whose driver plugin can take part in a probe.
-type Node struct {
+// Peer is a node whose driver plugin can take part in a probe.
+type Peer struct {
 	ID, Name string
 	// UUID is that of any of its GPUs.
 	UUID    string
@@ -40,7 +42,7 @@ type Network struct {
 
 // probe has a suspect, nodes[0], and its peers all connect to each other.
 type probe struct {
-	nodes []Node
+	nodes []Peer
 	// firstID is the check of nodes[0]; the others follow in order.
 	firstID uint64
 	// reached[i][j] is whether node i reached node j; reached[i] is nil until node i answers.
@@ -56,21 +58,21 @@ type isolation struct {
 
 // Probe starts a probe of each suspect that is among nodes and has none running. It takes three
 // nodes to tell which one is at fault.
-func (n *Network) Probe(now time.Time, suspects []string, nodes []Node) (checks []Check) {
+func (n *Network) Probe(now time.Time, suspects []string, nodes []Peer) (checks []msg.CheckNode) {
 	if n.probes == nil {
 		n.probes, n.awaited, n.isolated = make(map[string]*probe), make(map[uint64]*probe), make(map[string]*isolation)
 	}
 	for _, id := range suspects {
-		at := slices.IndexFunc(nodes, func(o Node) bool { return o.ID == id })
+		at := slices.IndexFunc(nodes, func(o Peer) bool { return o.ID == id })
 		if n.probes[id] != nil {
 			continue
 		}
-		var group []Node
+		var group []Peer
 		if at >= 0 {
-			group = append([]Node{nodes[at]}, n.nearest(nodes, at)...)
+			group = append([]Peer{nodes[at]}, n.nearest(nodes, at)...)
 		}
 		if len(group) < 3 {
-			n.conclude(now, id, inconclusive, "", 0)
+			n.conclude(now, id, inconclusive, "")
 			continue
 		}
 		checks = append(checks, n.start(now, group)...)
@@ -78,13 +80,13 @@ func (n *Network) Probe(now time.Time, suspects []string, nodes []Node) (checks 
 	return checks
 }
 
-func (n *Network) start(now time.Time, group []Node) (checks []Check) {
+func (n *Network) start(now time.Time, group []Peer) (checks []msg.CheckNode) {
 	p := &probe{nodes: group, firstID: n.lastID + 1, reached: make([][]bool, len(group)), deadline: now.Add(ProbeTimeout)}
 	n.probes[group[0].ID] = p
 	for i, from := range group {
 		n.lastID++
 		n.awaited[n.lastID] = p
-		check := Check{UUID: from.UUID, ID: n.lastID}
+		check := msg.CheckNode{UUID: from.UUID, ID: n.lastID}
 		for j, to := range group {
 			if j != i {
 				check.Peers = append(check.Peers, to.Address)
@@ -97,7 +99,7 @@ func (n *Network) start(now time.Time, group []Node) (checks []Check) {
 
 // nearest picks peers that are close in the topology, because distant ones may be on a separate
 // network by design. Ties go to the nodes that follow the suspect, which spreads the load.
-func (n *Network) nearest(nodes []Node, at int) (peers []Node) {
+func (n *Network) nearest(nodes []Peer, at int) (peers []Peer) {
 	own := nodes[at].Domains
 	for shared := len(own); shared >= 0; shared-- {
 		for i := 1; i < len(nodes) && len(peers) < probePeers; i++ {
@@ -168,9 +170,8 @@ func (p *probe) verdict(now time.Time) (v verdict, why string) {
 	return isolated, fmt.Sprintf("network probe failed: cannot connect to %s, which reach each other", strings.Join(witnesses, ", "))
 }
 
-// Conclude ends the probes that are decided or overdue, and returns their suspects. At most half
-// of the cluster's nodes are isolated.
-func (n *Network) Conclude(now time.Time, clusterSize int) (suspects []string) {
+// Conclude ends the probes that are decided or overdue, and returns their suspects.
+func (n *Network) Conclude(now time.Time) (suspects []string) {
 	for _, id := range slices.Sorted(maps.Keys(n.probes)) {
 		p := n.probes[id]
 		v, why := p.verdict(now)
@@ -181,15 +182,15 @@ func (n *Network) Conclude(now time.Time, clusterSize int) (suspects []string) {
 		for i := range p.nodes {
 			delete(n.awaited, p.firstID+uint64(i))
 		}
-		n.conclude(now, id, v, why, clusterSize/2)
+		n.conclude(now, id, v, why)
 		suspects = append(suspects, id)
 	}
 	return suspects
 }
 
-func (n *Network) conclude(now time.Time, id string, v verdict, why string, limit int) {
+func (n *Network) conclude(now time.Time, id string, v verdict, why string) {
 	switch was := n.isolated[id]; {
-	case v == isolated && (was != nil || len(n.isolated) < limit):
+	case v == isolated:
 		n.isolated[id] = &isolation{why: why, next: now.Add(ReprobeEvery)}
 	case v == inconclusive && was != nil && was.inconclusive+1 < maxInconclusive:
 		was.inconclusive++

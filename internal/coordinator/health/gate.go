@@ -1,5 +1,4 @@
-// Package checkgate tracks the GPUs that take no gangs until they pass a required check.
-package checkgate
+package health
 
 import (
 	"slices"
@@ -10,18 +9,19 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Gate holds the GPUs that await a check by UUID, and the nodes that have joined by ID.
+// Gate holds the GPUs that take no gangs until they pass a required check, by UUID, and the nodes that have joined, by ID.
+// The operator has asked for these checks, so only those that follow an inferred quarantine count as inference.
 type Gate struct {
 	on          []check.Trigger
-	gpus, nodes *writeset.Table[Record]
+	gpus, nodes *writeset.Table[check.Record]
 }
 
-// New returns a gate that holds nothing.
-func New(writes *writeset.Set, on []check.Trigger) *Gate {
+// NewGate returns a gate that holds nothing.
+func NewGate(writes *writeset.Set, on []check.Trigger) *Gate {
 	return &Gate{
 		on:    on,
-		gpus:  writeset.NewTable[Record](writes, writeset.Check, func(uuid string) string { return gpuPrefix + uuid }),
-		nodes: writeset.NewTable[Record](writes, writeset.Check, func(id string) string { return nodePrefix + id }),
+		gpus:  writeset.NewTable[check.Record](writes, writeset.Check, check.GPUKey),
+		nodes: writeset.NewTable[check.Record](writes, writeset.Check, check.NodeKey),
 	}
 }
 
@@ -29,7 +29,7 @@ func New(writes *writeset.Set, on []check.Trigger) *Gate {
 func (g *Gate) Requires(t check.Trigger) bool { return slices.Contains(g.on, t) }
 
 // Restore loads stored records, and deletes those of triggers that are no longer configured.
-func (g *Gate) Restore(records []*Record) {
+func (g *Gate) Restore(records []*check.Record) {
 	for _, r := range records {
 		if r.GPU != "" {
 			g.gpus.Load(r.GPU, *r)
@@ -37,8 +37,8 @@ func (g *Gate) Restore(records []*Record) {
 			g.nodes.Load(r.Node, *r)
 		}
 	}
-	g.gpus.DeleteFunc(func(r Record) bool { return !g.Requires(r.Trigger) })
-	g.nodes.DeleteFunc(func(Record) bool { return !g.Requires(check.OnJoin) })
+	g.gpus.DeleteFunc(func(r check.Record) bool { return !g.Requires(r.Trigger) })
+	g.nodes.DeleteFunc(func(check.Record) bool { return !g.Requires(check.OnJoin) })
 }
 
 // Require makes GPUs await a check, if the trigger is configured.
@@ -47,8 +47,54 @@ func (g *Gate) Require(t check.Trigger, uuids []string, now time.Time) {
 		return
 	}
 	for _, uuid := range uuids {
-		g.gpus.Put(uuid, Record{Version: gang.SchemaVersion, GPU: uuid, Trigger: t, Since: gang.Millis(now)})
+		g.gpus.Put(uuid, check.Record{Version: gang.SchemaVersion, GPU: uuid, Trigger: t, Since: gang.Millis(now)})
 	}
+}
+
+// afterQuarantine makes the GPU of a quarantine that has ended await a check, if that is configured.
+// The wait after an inferred quarantine expires too, so that a broken check cannot prolong it forever.
+func (g *Gate) afterQuarantine(q gang.Quarantine, now time.Time) {
+	if !g.Requires(check.OnQuarantine) {
+		return
+	}
+	r := check.Record{Version: gang.SchemaVersion, GPU: q.UUID, Trigger: check.OnQuarantine, Since: gang.Millis(now)}
+	old, awaits := g.gpus.Get(q.UUID)
+	mustPass := awaits && old.Until == 0
+	if q.Inferred() && !mustPass {
+		r.Until = gang.Millis(now.Add(UnconfirmedFor))
+	}
+	g.gpus.Put(q.UUID, r)
+}
+
+// Confirm prolongs the expiring waits of GPUs on which a check has run and failed.
+func (g *Gate) Confirm(uuids []string, now time.Time) {
+	for _, uuid := range uuids {
+		if r, _ := g.gpus.Get(uuid); r.Until != 0 {
+			r.Until = gang.Millis(now.Add(ConfirmedFor))
+			g.gpus.Put(uuid, r)
+		}
+	}
+}
+
+// inferred lists the GPUs that await a check after an inferred quarantine, in no order.
+func (g *Gate) inferred() (uuids []string) {
+	for _, r := range g.gpus.Unordered() {
+		if r.Until != 0 {
+			uuids = append(uuids, r.GPU)
+		}
+	}
+	return uuids
+}
+
+// expire ends the waits that are due, and returns their GPUs.
+func (g *Gate) expire(now time.Time) (uuids []string) {
+	for _, uuid := range slices.Sorted(slices.Values(g.inferred())) {
+		if r, _ := g.gpus.Get(uuid); r.Until <= gang.Millis(now) {
+			g.gpus.Delete(uuid)
+			uuids = append(uuids, uuid)
+		}
+	}
+	return uuids
 }
 
 // Observe requires a check of the GPUs that a node shows for the first time, and returns them. It
@@ -61,12 +107,12 @@ func (g *Gate) Observe(node string, uuids []string, inUse func(uuid string) bool
 	}
 	added = slices.DeleteFunc(added, inUse)
 	g.Require(check.OnJoin, added, now) // written first, in case only one of two transactions commits
-	g.nodes.Put(node, Record{Version: gang.SchemaVersion, Node: node, Known: uuids})
+	g.nodes.Put(node, check.Record{Version: gang.SchemaVersion, Node: node, Known: uuids})
 	return added
 }
 
 // Awaits returns the record of a GPU that awaits a check.
-func (g *Gate) Awaits(uuid string) (Record, bool) { return g.gpus.Get(uuid) }
+func (g *Gate) Awaits(uuid string) (check.Record, bool) { return g.gpus.Get(uuid) }
 
 // Empty reports whether no GPU awaits a check.
 func (g *Gate) Empty() bool { return g.gpus.Len() == 0 }
@@ -103,7 +149,7 @@ func (g *Gate) Fail(uuids []string, why string, retryAt int64) {
 }
 
 // Forget deletes the records for which gone is true.
-func (g *Gate) Forget(gone func(Record) bool) {
+func (g *Gate) Forget(gone func(check.Record) bool) {
 	g.nodes.DeleteFunc(gone)
 	g.gpus.DeleteFunc(gone)
 }

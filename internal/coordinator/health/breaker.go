@@ -1,0 +1,136 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// breakerPercent is the share of the cluster's GPUs at which inferred removals stop.
+const breakerPercent = 10
+
+// Breaker is the state of the circuit breaker.
+type Breaker struct {
+	// Removed counts the GPUs that are out of service on inference. At Limit, no more are removed.
+	Removed, Limit int
+	// Open is true above the limit, and at the limit once a removal has been refused.
+	Open bool
+}
+
+// Breaker returns the state of the circuit breaker.
+func (j *Judge) Breaker() Breaker {
+	b := Breaker{Removed: len(j.removed()), Limit: j.limit()}
+	refused := j.step.Now().Before(j.refusedUntil) || len(j.deferredNodes()) > 0
+	b.Open = b.Removed > b.Limit || b.Removed == b.Limit && refused
+	return b
+}
+
+// permits reports whether these GPUs may be removed on inference. The last removal can exceed the
+// limit, so that one quarantined GPU does not keep a broken node of a small cluster in service.
+func (j *Judge) permits(uuids []string) bool {
+	removed := j.removed()
+	for _, uuid := range uuids {
+		if !removed[uuid] {
+			return len(removed) < j.limit()
+		}
+	}
+	return true
+}
+
+// limit is breakerPercent of the cluster's GPUs, or those of its largest node if that is more.
+func (j *Judge) limit() int {
+	limit := max(1, j.engine.Cluster().GPUs(cluster.Total)*breakerPercent/100)
+	for _, n := range j.engine.Cluster().Nodes() {
+		limit = max(limit, len(n.GPUs))
+	}
+	return limit
+}
+
+// removed returns the UUIDs of the cluster's GPUs that are out of service on inference.
+func (j *Judge) removed() map[string]bool {
+	uuids := j.gate.inferred()
+	for _, q := range j.quarantines.Unordered() {
+		if q.Inferred() {
+			uuids = append(uuids, q.UUID)
+		}
+	}
+	removed := make(map[string]bool)
+	for _, uuid := range uuids {
+		if node, _, _ := j.nodes.Locate(uuid); node != "" {
+			removed[uuid] = true
+		}
+	}
+	for node := range j.exclusions {
+		if j.removes(node) {
+			for _, uuid := range j.gpusOf(node) {
+				removed[uuid] = true
+			}
+		}
+	}
+	return removed
+}
+
+func (j *Judge) gpusOf(node string) (uuids []string) {
+	if n := j.engine.Cluster().Node(node); n != nil {
+		for _, gpu := range n.GPUs {
+			uuids = append(uuids, gpu.UUID)
+		}
+	}
+	return uuids
+}
+
+func (j *Judge) logBreaker() {
+	b := j.Breaker()
+	switch {
+	case b.Open && !j.loggedOpen:
+		j.step.Note("health circuit breaker opened; no more GPUs are taken out of service on inference", "removed", b.Removed, "limit", b.Limit)
+	case !b.Open && j.loggedOpen:
+		j.step.Note("health circuit breaker closed", "removed", b.Removed, "limit", b.Limit)
+	}
+	j.loggedOpen = b.Open
+}
+
+// Conditions reports an open breaker.
+func (j *Judge) Conditions() []gang.Condition {
+	b := j.Breaker()
+	if !b.Open {
+		return nil
+	}
+	problem := fmt.Sprintf("the health circuit breaker is open: %d GPUs are out of service on inference, and gangd removes no more (limit: %d)", b.Removed, b.Limit)
+	if deferred := j.deferredNodes(); len(deferred) > 0 {
+		problem += "; still in service: " + j.describeDeferred(deferred)
+	}
+	return []gang.Condition{{
+		Where:   "cluster",
+		Problem: problem,
+		Remedy: "look for a common cause in `gangd nodes` and `gangd quarantine`, such as a broken health check or template; " +
+			"to remove a faulty node yourself, run `nomad node eligibility -disable`",
+	}}
+}
+
+// describeDeferred names the first few nodes, each with its reason.
+func (j *Judge) describeDeferred(ids []string) string {
+	const maxNamed = 3
+	var named []string
+	for _, id := range ids[:min(len(ids), maxNamed)] {
+		named = append(named, fmt.Sprintf("%s (%s)", j.nodes.Name(id), j.exclusions[id][0].why))
+	}
+	text := strings.Join(named, ", ")
+	if more := len(ids) - maxNamed; more > 0 {
+		text += fmt.Sprintf(" and %d more nodes", more)
+	}
+	return text
+}
+
+// deferredNodes lists the nodes that are in service only because of the breaker.
+func (j *Judge) deferredNodes() (ids []string) {
+	for _, id := range step.SortedKeys(j.exclusions) {
+		if !j.removes(id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}

@@ -1,0 +1,116 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Restore loads the stored quarantines. Call it after the gangs are restored.
+//
+// Releases up to 0.4 stored no expiry. Their quarantines for wrong results get a full period from
+// now, so that a health check can confirm them first.
+func (j *Judge) Restore(records []*gang.Quarantine) {
+	for _, q := range records {
+		if q.Inferred() || q.Manual || q.Lane != "" {
+			j.quarantines.Load(q.UUID, *q)
+			continue
+		}
+		upgraded := *q
+		upgraded.Until = j.after(UnconfirmedFor)
+		if g := j.gangs.Get(q.Gang); g != nil {
+			upgraded.Tenant = g.Tenant()
+		}
+		j.step.Reserve()
+		j.quarantines.Put(q.UUID, upgraded)
+	}
+}
+
+// after returns the end of a period that begins now, in Unix milliseconds.
+func (j *Judge) after(period time.Duration) int64 { return gang.Millis(j.step.Now().Add(period)) }
+
+// Quarantine takes GPUs out of service for a certain cause: an operator's request, or processes that
+// cannot be killed. That has no expiry, and the breaker does not apply. A GPU that is already
+// quarantined keeps its first cause, unless an operator overrides an inferred one.
+func (j *Judge) Quarantine(uuids []string, cause gang.Quarantine) {
+	for _, uuid := range uuids {
+		old, exists := j.quarantines.Get(uuid)
+		if exists && !(old.Inferred() && cause.Manual) {
+			continue
+		}
+		q := j.record(uuid, cause)
+		j.quarantines.Put(uuid, q)
+		j.step.Note("GPU quarantined", "gpu", uuid, "gang", q.Gang, "manual", q.Manual, "why", q.Why)
+	}
+	j.nodes.Refresh(uuids)
+}
+
+// record returns the quarantine of a GPU that begins now.
+func (j *Judge) record(uuid string, cause gang.Quarantine) gang.Quarantine {
+	cause.Version = gang.SchemaVersion
+	cause.UUID = uuid
+	cause.Since = gang.Millis(j.step.Now())
+	cause.Why = step.Clip(cause.Why)
+	return cause
+}
+
+// Release ends the quarantines that match. Their GPUs may then need a required check.
+func (j *Judge) Release(match func(gang.Quarantine) bool) {
+	var released []string
+	for uuid, q := range j.quarantines.All() {
+		if match(q) {
+			j.quarantines.Delete(uuid)
+			j.gate.afterQuarantine(q, j.step.Now())
+			released = append(released, uuid)
+		}
+	}
+	j.nodes.Refresh(released)
+}
+
+// ForgetReplaced deletes the quarantines from before a time whose GPUs no node has.
+func (j *Judge) ForgetReplaced(before time.Time) {
+	j.quarantines.DeleteFunc(func(q gang.Quarantine) bool {
+		return q.Since < gang.Millis(before) && len(j.nodes.Showing(q.UUID)) == 0
+	})
+}
+
+// Quarantined returns why a GPU is quarantined, and whether it is.
+func (j *Judge) Quarantined(uuid string) (string, bool) {
+	q, ok := j.quarantines.Get(uuid)
+	return q.Why, ok
+}
+
+// Find looks up a quarantine by UUID or unique UUID prefix. The error is
+// gang.ErrNoQuarantine, or a gang.RefusedError for an ambiguous prefix.
+func (j *Judge) Find(prefix string) (gang.Quarantine, error) {
+	if q, ok := j.quarantines.Get(prefix); ok {
+		return q, nil
+	}
+	var found []gang.Quarantine
+	for uuid, q := range j.quarantines.All() {
+		if prefix != "" && strings.HasPrefix(uuid, prefix) {
+			found = append(found, q)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return gang.Quarantine{}, gang.ErrNoQuarantine
+	case 1:
+		return found[0], nil
+	}
+	return gang.Quarantine{}, gang.RefuseField("gpu", "prefix %q matches %d quarantined GPUs", prefix, len(found))
+}
+
+// Quarantines returns all quarantines, newest first.
+func (j *Judge) Quarantines() []gang.Quarantine {
+	var out []gang.Quarantine
+	for _, q := range j.quarantines.All() {
+		out = append(out, q)
+	}
+	slices.SortStableFunc(out, func(a, b gang.Quarantine) int { return cmp.Compare(b.Since, a.Since) })
+	return out
+}
