@@ -210,7 +210,7 @@ func TestQuarantine(t *testing.T) {
 	at := func(ago time.Duration) int64 { return gang.Millis(clock.Add(-ago)) }
 	address := start(t, &world{ill: []gang.QuarantineStatus{
 		{Node: "dgx-02", Index: 6, Quarantine: gang.Quarantine{UUID: "GPU-ea0c5e34-b985-5df8-b246-5efa5c144a57", Since: at(90 * time.Second), Gang: "sea-0a1b2c3d", Attempt: 1,
-			Why: "rank 6 had another result of step 12 than the other 7 ranks"}},
+			Until: at(90*time.Second - time.Hour), Why: "rank 6 had another result of step 12 than the other 7 ranks"}},
 		{Quarantine: gang.Quarantine{UUID: "GPU-1b2c5e34-b985-5df8-b246-5efa5c144a57", Since: at(50 * time.Hour), Lane: "91ra6e5rbshb0p5r", Why: "its processes did not end"}},
 	}})
 	for _, c := range []struct {

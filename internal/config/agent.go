@@ -67,8 +67,8 @@ type Auth struct {
 // ServerName.
 type TLS struct{ CertFile, KeyFile, CAFile, ServerName, NodeCAFile string }
 
-// HealthCheck names the Nomad job that tests quarantined GPUs; without one, only an operator
-// releases them. A check that has not passed within Interval is started again.
+// HealthCheck names the Nomad job that tests quarantined GPUs. A check that has not passed
+// within Interval is started again.
 type HealthCheck struct {
 	Template string
 	Interval time.Duration

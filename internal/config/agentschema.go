@@ -51,8 +51,8 @@ func (r *agentReader) file(body hcl.Body) {
 					"videos."},
 		}, r.ruleBlocks(), pools.blocks(), r.resourceBlocks(), r.accessBlocks(), []nested{
 			{kind: "health_check", read: r.healthCheck,
-				doc: "Releases [quarantined GPUs](../operate/nodes.md#gpu-health) that pass a test. Without this block, only an operator " +
-					"releases a GPU that has computed wrong results."},
+				doc: "Tests [quarantined GPUs](../operate/nodes.md#quarantine), to release them early or confirm their faults. Without " +
+					"this block, a GPU that has computed wrong results returns untested after an hour."},
 			{kind: "required_check", read: r.requiredCheck,
 				doc: "Keeps GPUs out of service until they pass the single-node tests of [`gangd " +
 					"check`](../operate/nodes.md#check-a-cluster)."},
@@ -215,7 +215,7 @@ func (r *agentReader) healthCheck(b *hcl.Block) {
 	r.read(b.Body, []attribute{
 		{name: "template", required: true, set: nameOf(&check.Template),
 			doc: "The ID of a parameterized Nomad batch job with one task and an ordinary driver. The leader runs a copy with the GPU " +
-				"reserved and its UUID in `GANGD_GPU_UUID`. Exit code 0 ends the quarantine."},
+				"reserved and its UUID in `GANGD_GPU_UUID`. Exit code 0 ends the quarantine. Any other but 126 and 127 confirms it."},
 		{name: "interval", set: timeout(&check.Interval), def: `"1h"`,
 			doc: "The time after which a check that has not passed starts again."},
 	})

@@ -12,6 +12,7 @@ func TestGPUCheckPassesOnlyByExitingWithZero(t *testing.T) {
 	for name, script := range map[string]string{
 		"passes":  `test "$GANGD_GPU_UUID" = ` + gpus[0],
 		"fails":   "exit 3",
+		"missing": "no-such-command",
 		"stopped": `trap "exit 0" INT TERM; while :; do sleep 0.05; done`,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -35,7 +36,7 @@ func TestGPUCheckPassesOnlyByExitingWithZero(t *testing.T) {
 				check = checks[name]
 				return check.Passed || check.Failure != ""
 			})
-			if check.Passed != (name == "passes") {
+			if check.Passed != (name == "passes") || check.Rejected != (name == "fails") {
 				t.Errorf("check = %+v", check)
 			}
 		})

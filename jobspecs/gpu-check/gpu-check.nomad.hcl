@@ -3,6 +3,7 @@
 #   health_check { template = "gpu-check" }
 #
 # gangd runs a copy on the GPU's node, with that GPU reserved. Exit code 0 ends the quarantine.
+# Any other but 126 and 127 confirms it.
 
 variable "script" {
   description = "Shell command that tests the GPU named by GANGD_GPU_UUID."

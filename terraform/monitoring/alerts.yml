@@ -166,6 +166,15 @@ groups:
           summary: Some nodes fail the {{ $labels.check }} check and take no gangs.
           runbook: docs/operate/troubleshooting.md#a-node-is-unhealthy
 
+      - alert: GangdHealthBreakerOpen
+        expr: max by (job) (max_over_time(gangd_health_breaker_open[2m])) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: gangd has stopped taking suspect GPUs and nodes out of service, because too many are out already.
+          runbook: docs/operate/nodes.md#circuit-breaker
+
       - alert: GangdBlobStoreDown
         expr: gangd_blob_store_up == 0
         for: 2m

@@ -287,8 +287,9 @@ class Workload:
 
     def create_quarantine(self) -> None:
         """Takes two GPUs out of service: one is quarantined, and one fails the required check after its quarantine."""
-        path = self.submit(ddim("cancelled", 4, step_ms=300, nan={"rank": 3, "step": 4}) | {"checkpoint": None})
-        wait("a quarantine", lambda: "GPU-" in json.dumps(self.call("GET /v1/quarantine")))
+        # A quarantine for wrong results would expire before the recording is used.
+        self.call("PUT /v1/quarantine/" + self.release.node()["gpus"][3]["uuid"], {"why": "wrong results"})
+        path = self.submit(ddim("cancelled", 4) | {"checkpoint": None})
         self.call(f"POST {path}/cancel")
         self.ended["cancelled"] = self.reach(path, "cancelled")
         gpu = "/v1/quarantine/" + self.release.node()["gpus"][2]["uuid"]

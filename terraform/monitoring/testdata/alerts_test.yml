@@ -272,6 +272,22 @@ tests:
               summary: More than 5% of nodes are silent, unhealthy, unknown or down.
               runbook: docs/operate/troubleshooting.md#a-node-accepts-no-gangs
 
+  # The breaker opens once, and later keeps closing for a moment as short backoffs expire.
+  - interval: 1m
+    input_series:
+      - series: gangd_health_breaker_open{job="gangd",instance="a"}
+        values: 0 1 0+0x7 1 1 0 1 1 0 1 1 0+0x10
+    alert_rule_test:
+      - {alertname: GangdHealthBreakerOpen, eval_time: 7m, exp_alerts: []}
+      - alertname: GangdHealthBreakerOpen
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: warning}
+            exp_annotations:
+              summary: gangd has stopped taking suspect GPUs and nodes out of service, because too many are out already.
+              runbook: docs/operate/nodes.md#circuit-breaker
+      - {alertname: GangdHealthBreakerOpen, eval_time: 25m, exp_alerts: []}
+
   - interval: 1m
     input_series:
       - series: gangd_gpu_states{job="gangd",instance="a",state="foreign"}
