@@ -64,8 +64,8 @@ func (c hostCluster) neverWritesTwice(h *host, id, locking gang.ID) {
 	// Otherwise one late heartbeat of the spare node would make four silent nodes, which delays every loss.
 	c.makeIneligible(h)
 	c.isolate(h)
-	if s := c.awaitWrite(id, "22222"); !strings.Contains(s.OutputWarning, "unflushed writes") {
-		c.t.Errorf("no warning of unflushed writes: %q", s.OutputWarning)
+	if s := c.awaitWrite(id, "22222"); s.OutputWarning != "" {
+		c.t.Errorf("the restarted gang has the warning %q", s.OutputWarning)
 	}
 	c.awaitPause(first)
 	c.requireOneWriterAtATime(id)

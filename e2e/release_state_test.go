@@ -290,7 +290,7 @@ func (c *testCluster) finishReleasedWork(release string) {
 			c.run("gangd", "release", string(g.ID))
 		}
 	}
-	c.releaseUnfenced(release)
+	c.startHeldWriters(release)
 	c.compareReleasedResults(release)
 
 	// A video depends on the build of ffmpeg, so these three, which have the same prompt, are compared with each other.
@@ -309,20 +309,18 @@ func (c *testCluster) finishReleasedWork(release string) {
 	}
 }
 
-// releaseUnfenced checks that gangs still wait for the unflushed writes of a lost node, and then ends their wait.
-func (c *testCluster) releaseUnfenced(release string) {
-	var unfenced struct {
+// startHeldWriters checks that the gangs that the release held for a lost node's unflushed writes run without an operator.
+func (c *testCluster) startHeldWriters(release string) {
+	var held struct {
 		// Writers ran on that node: one is queued, and one is cancelled. Waiting are the queued one, and a gang that has never run.
 		Writers, Waiting []gang.ID
 	}
-	c.optionalFixture(release, "unfenced.json", &unfenced)
-	for _, id := range unfenced.Waiting {
-		if s := c.status(id); s.State != gang.Queued || !strings.Contains(s.Reason, "release -force") {
-			c.t.Errorf("gang %s waited for a lost node, and is now %s: %s", id, s.State, s.Reason)
-		}
+	c.optionalFixture(release, "unfenced.json", &held)
+	for _, id := range held.Waiting {
+		c.reaches(id, patience, gang.Succeeded)
 	}
-	for _, id := range unfenced.Writers {
-		c.run("gangd", "release", "-force", string(id))
+	for _, id := range held.Writers {
+		c.run("gangd", "release", "-force", string(id)) // an operator's script may still do that
 	}
 }
 

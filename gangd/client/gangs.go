@@ -56,7 +56,8 @@ func (c *Client) Release(ctx context.Context, id string) (Gang, error) {
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/release", nil)
 }
 
-// ForceRelease also ends the wait for a lost node's unflushed writes. Power that node off first. Tenants need private_storage.
+// ForceRelease is Release, and also ends the wait for a lost writer in a tier with lost_writer_wait. Power its node off first.
+// It succeeds whatever the gang's state.
 func (c *Client) ForceRelease(ctx context.Context, id string) (Gang, error) {
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/force-release", nil)
 }

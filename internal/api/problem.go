@@ -48,7 +48,7 @@ func problemOf(err error) *rest.Problem {
 		return &rest.Problem{Status: http.StatusUnprocessableEntity, Code: client.CodeRefused, Param: refused.Field, Gang: refused.Gang, Refusal: refused.Code, Message: err.Error()}
 	case errors.As(err, &limited):
 		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeRateLimitExceeded, Message: err.Error(), RetryAfter: int(limited.RetryAfter/time.Second) + 1}
-	case errors.Is(err, gang.ErrOperatorHold), errors.Is(err, gang.ErrSharedStorage):
+	case errors.Is(err, gang.ErrOperatorHold):
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Param: "id", Message: err.Error()}
 	case errors.As(err, &tooLarge):
 		return &rest.Problem{Status: http.StatusRequestEntityTooLarge, Code: client.CodeTooLarge,

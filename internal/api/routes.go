@@ -50,7 +50,7 @@ func (s *Server) gangRoutes() []rest.Route {
 			Summary:   "Release a held gang",
 			Responses: rest.Responses{200: client.Gang{}}, Errors: []int{400, 404, 409}},
 		{Method: "POST", Path: "/v1/gangs/{id}/force-release", Serve: s.forceRelease, Access: rest.Tenants, ID: "forceReleaseGang",
-			Summary:   "Release a gang that waits for a lost node's unflushed writes, once that node is powered off; tenants need private_storage",
+			Summary:   "Release a gang, and end its wait for a lost writer",
 			Responses: rest.Responses{200: client.Gang{}}, Errors: []int{400, 404, 409}},
 		{Method: "POST", Path: "/v1/gangs/{id}/reorder", Serve: s.reorder, Access: rest.Tenants, ID: "reorderGang",
 			Summary: "Move a pending gang within its tenant and tier",

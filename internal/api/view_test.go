@@ -16,7 +16,7 @@ import (
 // "package.Type.Field", with the reason.
 var omitted = map[string]string{
 	"gang.Record.SeenRunning":    "only for the next leader",
-	"gang.Record.Unfenced":       "the wait reason says it",
+	"gang.Record.LostWriters":    "the wait reason says it",
 	"gang.Record.FatalSignals":   "the attempt's reason says it",
 	"gang.Record.SaveSeconds":    "only the scheduler needs it",
 	"gang.Attempt.Noticed":       "only limits free retries on spot nodes",

@@ -114,7 +114,7 @@ var layers = []layer{
 		"plugins/device", "plugins/driver", "plugins/driver/allocdir", "plugins/driver/cgroup", "plugins/driver/handle", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/rsh", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task", "plugins/driver/topology",
 		"plugins/driver/keeper/checkpoints", "plugins/driver/keeper/gpus", "plugins/driver/keeper/hooks", "plugins/driver/keeper/launch",
-		"plugins/driver/keeper/models", "plugins/driver/keeper/taskdir", "plugins/driver/spool", "plugins/driver/diskpressure", "plugins/driver/container",
+		"plugins/driver/keeper/models", "plugins/driver/keeper/taskdir", "plugins/driver/spool", "plugins/driver/diskpressure", "plugins/driver/mountwatch", "plugins/driver/container",
 		"plugins/settings",
 	}},
 	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget", "plugins/autoscaler/guard"}},

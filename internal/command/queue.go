@@ -28,15 +28,32 @@ func releaseCommand(t *terminal) *command {
 	}
 	releaseArray := func(c *client.Client, ctx context.Context, id string) (client.Array, error) {
 		if force {
-			return client.Array{}, errors.New("-force takes one gang, not an array")
+			return forceReleaseArray(ctx, c, id)
 		}
 		return c.ReleaseArray(ctx, id)
 	}
 	cmd := t.wish("release", "Release a held gang",
 		"Allows a held or paused gang to start, or withdraws a pause that is waiting for its\n"+
 			"save. ID may be a prefix.", released, release, releaseArray)
-	cmd.flags.BoolVar(&force, "force", false, "Also stop waiting for a lost node's unflushed writes. Power that node off first, or it can overwrite newer files.")
+	cmd.flags.BoolVar(&force, "force", false, "Also stop waiting for a lost node, in a tier with lost_writer_wait. Power that node off first, or it can overwrite newer files.")
 	return cmd
+}
+
+// forceReleaseArray releases an array, and then forces the release of each element that waits to restart.
+func forceReleaseArray(ctx context.Context, c *client.Client, id string) (client.Array, error) {
+	array, err := c.ReleaseArray(ctx, id)
+	if err != nil {
+		return client.Array{}, err
+	}
+	for _, element := range array.Gangs {
+		if element.State != client.Queued || element.Attempt == 0 {
+			continue
+		}
+		if _, err := c.ForceRelease(ctx, element.ID); err != nil {
+			return client.Array{}, err
+		}
+	}
+	return c.Array(ctx, id)
 }
 
 // queueChange is a client method that changes a pending gang.

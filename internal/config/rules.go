@@ -118,10 +118,16 @@ func (r *rulesReader) tier(b *hcl.Block) {
 				"A value that you set replaces these rules, so a gang that cannot checkpoint may never finish."},
 		{name: "lost_after", set: durationBetween(&t.LostAfter, gang.MinLostAfter, gang.MaxLostAfter), def: "15 seconds for `interactive`, 10 minutes for `background`, otherwise 2 minutes",
 			doc: "How long the tier's gangs keep running on a [silent node](../operate/recovery.md#silent-nodes)."},
-		{name: "restart_unfenced", set: boolean(&t.RestartUnfenced), def: "false",
-			doc: "Restarts a gang on a network file system although its lost node may have [unflushed writes](../operate/recovery.md#unflushed-writes). " +
-				"That is safe if each attempt writes new files, or if lost nodes are powered off or evicted by the file server within `lost_after`."},
+		{name: "lost_writer_wait", set: decode.Into(&t.LostWriterWait, durationOrUnlimited), def: `"0s"`,
+			doc: "How long a gang's restart waits for its lost node to flush its [late writes](../operate/recovery.md#late-writes) or to reboot. " +
+				"`\"unlimited\"` removes the time limit."},
+		{name: "restart_unfenced", set: boolean(&t.RestartUnfenced),
+			doc: "Deprecated. `true` has no effect. `false` sets the default of `lost_writer_wait` to one hour."},
 	})
+	_, hasWait := found.at["lost_writer_wait"]
+	if _, given := found.at["restart_unfenced"]; given && !t.RestartUnfenced && !hasWait {
+		t.LostWriterWait = time.Hour
+	}
 	if _, given := found.at["grace"]; given {
 		t.ScaledGrace = false
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -101,6 +102,24 @@ func TestFairness_ReclaimAndConsolidate(t *testing.T) {
 	for _, setting := range []string{`reclaim = ""`, `reclaim = false`, `consolidate = "no"`, `min_run = "0s"`} {
 		if _, err := ParseScenario("s.hcl", []byte(oneNodeCluster+"fairness { "+setting+" }")); err == nil {
 			t.Errorf("%s was accepted", setting)
+		}
+	}
+}
+
+func TestTier_LostWriterWait(t *testing.T) {
+	for attributes, want := range map[string]time.Duration{
+		``:                               0,
+		`lost_writer_wait = "30m"`:       30 * time.Minute,
+		`lost_writer_wait = "unlimited"`: gang.UnlimitedWait,
+		`restart_unfenced = true`:        0,
+		`restart_unfenced = false`:       time.Hour,
+		"restart_unfenced = false\nlost_writer_wait = \"0s\"": 0,
+	} {
+		for format, rules := range rulesByFormat(t, "tier \"production\" {\n"+attributes+"\n}") {
+			i := slices.IndexFunc(rules.Tiers, func(tier scheduler.Tier) bool { return tier.Name == "production" })
+			if got := rules.Tiers[i].LostWriterWait; got != want {
+				t.Errorf("%s with %q: the wait is %s, want %s", format, attributes, got, want)
+			}
 		}
 	}
 }

@@ -48,6 +48,14 @@ func durationBetween(into *time.Duration, low, high time.Duration) decode.Setter
 	return decode.Into(into, decode.Between(decode.Duration, low, high))
 }
 
+// durationOrUnlimited decodes a duration, or "unlimited" as gang.UnlimitedWait.
+func durationOrUnlimited(value any) (time.Duration, error) {
+	if value == "unlimited" {
+		return gang.UnlimitedWait, nil
+	}
+	return decode.Duration(value)
+}
+
 // native converts a literal HCL value to the input of package decode. Any other value becomes nil.
 func native(v cty.Value) any {
 	switch t := v.Type(); {

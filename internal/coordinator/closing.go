@@ -31,11 +31,11 @@ func (st *stopper) closeIdle(l *lanes.Lane, why string) {
 // loseLane gives up on a lane whose keeper cannot be reached. Its gang restarts elsewhere, and its
 // GPUs are withheld until its processes are known to be gone.
 func (st *stopper) loseLane(l *lanes.Lane, why string) {
+	st.awaitLostWriter(l)
 	if !st.lanes.Lose(l, why) {
 		return
 	}
 	st.pools.LaneInterrupted(l)
-	st.awaitFence(l)
 	st.nodes.AddFaults(l.UUIDs())
 	if g := st.gangs.OfRun(l.Run()); g != nil && g.CauseGuessed() && g.Unfinished(l) {
 		st.gangs.CorrectCause(g, l, failure.NodeLost, st.describeLoss(l, why)+"; its peers reported "+msg.ClassPeerLost)
@@ -60,11 +60,9 @@ func (st *stopper) lostDeadlines(l *lanes.Lane) {
 	switch {
 	case st.step.Now().Before(l.LeaseEnd()):
 	case !reachable && (!l.Autonomous() || holdsNothing || st.nodes.Decommissioned(l.Node(), l.UUIDs())):
-		st.warnOfLateWrites(l)
 		st.lanes.AllocationEnded(l)
 		st.closed(l)
 	case l.Gang() != "":
-		st.warnOfLateWrites(l)
 		st.lanes.Detach(l, st.settleRun)
 	}
 }
@@ -95,11 +93,10 @@ func (st *stopper) release(l *lanes.Lane) {
 // abandon gives up on a lane that did not close in time. Its gang continues without it, and its GPUs
 // stay reserved until the keeper or Nomad reports that its processes have ended.
 func (st *stopper) abandon(l *lanes.Lane) {
-	st.awaitFence(l)
+	st.awaitLostWriter(l)
 	st.lanes.Abandon(l, fmt.Sprintf("processes did not exit after being killed; check for hung processes on %s", st.nodes.Name(l.Node())))
 	st.step.Note("lane did not close; its GPUs remain reserved", "lane", l.ID(), "gang", l.Gang(), "node", st.nodes.Name(l.Node()))
 	st.isolate(l.UUIDs(), gang.Quarantine{Why: l.Why(), Gang: l.Gang(), Attempt: l.Attempt(), Lane: l.ID()})
-	st.warnOfLateWrites(l)
 	st.settleRun(l.Run())
 }
 

@@ -70,7 +70,6 @@ func (c *Core) reconfigure(in msg.Reconfigure) {
 	c.pools.Reload(in.Capacity)
 	c.budgets.due = time.Time{}
 	defer c.budgets.enforce()
-	defer c.queue.ReviewSuccessors()
 	if reflect.DeepEqual(c.cfg.Rules, c.engine.Rules()) {
 		return
 	}

@@ -99,7 +99,6 @@ func (c *Core) Step(now time.Time, happened ...msg.Input) msg.Effects {
 			c.step.Reserve()
 			c.dispatch(in)
 		}
-		c.queue.FollowStorage()
 		c.beginDeciding()
 		c.queue.AdvancePipelines(c.stopper.endQueued)
 		c.conclude()

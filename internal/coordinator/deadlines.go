@@ -27,9 +27,7 @@ func (c *Core) tick() {
 	c.disks.Expire()
 	c.queue.ExpireAvoidance()
 	c.queue.EndBackoffs()
-	if c.step.Now().Sub(c.restoredAt) > gang.TerminationMargin { // a live machine has reported by then
-		c.stopper.fenceTerminated()
-	}
+	c.queue.ExpireWriters()
 	c.checks.Run(c.launcher.startCheck, c.stopper.endQueued)
 	c.templates.ProbeDue()
 	c.results.RetryDue()

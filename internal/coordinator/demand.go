@@ -52,7 +52,7 @@ func (d *demand) Fits(g *gangs.Gang) bool {
 
 // Held reports whether the engine must not start a gang.
 func (d *demand) Held(g *gangs.Gang) bool {
-	return g.Held() || len(g.Unfenced()) > 0 || d.queue.UnfencedPredecessor(g) != nil || d.budgets.blocks(g) || g.IsCheck()
+	return g.Held() || len(g.LostWriters()) > 0 || d.budgets.blocks(g) || g.IsCheck()
 }
 
 // Arrived counts a gang as traffic when it first becomes eligible to start.

@@ -234,11 +234,6 @@ func (c *Core) keeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
 	default:
 		c.stopper.lost(l, in.Reason)
 	}
-	if in.Unflushed {
-		c.stopper.awaitFence(l)
-	} else {
-		c.stopper.flushed(l)
-	}
 	c.stopper.closed(l)
 }
 

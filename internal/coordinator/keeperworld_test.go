@@ -203,7 +203,7 @@ func (k *simKeeper) id() msg.Keeper { return msg.Keeper{Lane: k.lane, Allocation
 
 func (w *world) reconnect(k *simKeeper) {
 	k.saving.hold = false // it was another term's
-	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume, LocalHost: !w.onNFS, HostMounts: w.onNFS}
+	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume, LocalHost: !w.onNFS}
 	if k.state == msg.KeeperBusy || k.state == msg.KeeperIdle {
 		in.Run, in.Submission = k.run, k.submission
 	}

@@ -100,7 +100,7 @@ func (c *Core) laneJob(j msg.LaneJob) {
 		c.stopper.lost(l, why)
 	}
 	c.pools.LaneInterrupted(l)
-	c.stopper.awaitFence(l) // Nomad does not wait for processes that hang in a write
+	c.stopper.awaitLostWriter(l) // Nomad does not wait for processes that hang in a write
 	c.stopper.closed(l)
 }
 

@@ -137,7 +137,7 @@ func allReached(g *gangs.Gang, stage lanes.Stage) bool {
 // startMembers is the start barrier. Once all lanes are ready it starts member 0, and once that has
 // reported its port, the others. An unacknowledged order is repeated when the keeper reconnects.
 func (ln *launcher) startMembers(g *gangs.Gang) {
-	if !allReached(g, lanes.Ready) || ln.endedInPart(g) || ln.requeuedBehindPredecessor(g) || !ln.checkpointSettled(g) {
+	if !allReached(g, lanes.Ready) || ln.endedInPart(g) || !ln.checkpointSettled(g) {
 		return
 	}
 	ln.gangs.MembersReady(g)
@@ -169,6 +169,7 @@ func (ln *launcher) startMember(g *gangs.Gang, member int) {
 	order.Params, order.Inputs, order.Resume, order.MaxRun = g.Spec().Params, g.Spec().Inputs, g.Resumed(), g.RunTimeLeft()
 	order.Pipeline, order.Checkpoint = ln.gangs.PipelineRun(g), g.Spec().CheckpointOptions()
 	order.MemberZeroWait = g.Spec().MemberZeroWait()
+	order.FlushAfterClose = ln.queue.LostWriterWait(g) > 0
 	for _, other := range g.Lanes() {
 		for range other.GPUs() {
 			order.Peers = append(order.Peers, other.Address())
@@ -190,7 +191,6 @@ func (ln *launcher) accepted(l *lanes.Lane, in msg.KeeperAccepted) {
 	}
 	ln.estimator.Loaded(g, ln.lanes.Accepted(l, in))
 	if l.Member() == 0 {
-		ln.warnOfLateWriters(g)
 		ln.startMembers(g)
 	}
 	if allReached(g, lanes.Accepted) && ln.gangs.Start(g) {

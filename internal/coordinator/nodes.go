@@ -117,15 +117,12 @@ func (c *Core) gpuFailed(gpu msg.GPUView) {
 // closeVanished closes the disconnected lanes that a node's driver plugin does not list as live,
 // as after a reboot.
 func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
-	c.stopper.confirmFences(uuids, live)
+	c.confirmLostWriters(uuids, live)
 	for _, l := range c.lanes.Holding(uuids) {
 		if l.Awaited() && !c.strays.Listed() {
 			continue // Nomad may know a better reason, such as a drain; the list is repeated
 		}
 		if l.Allocation() != "" && !l.Connected() && !slices.Contains(live, l.ID()) {
-			if c.stopper.needsFence(l) {
-				c.gangs.WarnOfOutput(c.gangs.OfRun(l.Run()), discardedWritesWarning)
-			}
 			c.lanes.Retire(l)
 			c.pools.LaneInterrupted(l)
 			c.stopper.lost(l, "its processes are gone from the node")

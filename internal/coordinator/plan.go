@@ -54,7 +54,7 @@ func (v View) DryRun(in msg.SubmitRequest) (*DryRun, error) {
 	}
 	b.results = make([]gang.PlannedGang, len(all))
 	for i, g := range all {
-		b.add(g, in.Templates[g.Template()].Storage(), &b.results[i])
+		b.add(g, &b.results[i])
 	}
 	b.capture = b.engine.Capture()
 	return b.DryRun, nil
@@ -132,17 +132,13 @@ func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read msg.Template) error 
 	return err
 }
 
-func (b *dryRunBuilder) add(g *gangs.Gang, storage msg.TemplateStorage, result *gang.PlannedGang) {
+func (b *dryRunBuilder) add(g *gangs.Gang, result *gang.PlannedGang) {
 	result.Name, result.GPUs = g.Spec().Name, g.Spec().GPUs
 	if a := g.Array(); a != nil {
 		result.Name = fmt.Sprintf("%s[%d]", g.Spec().Name, a.Index)
 	}
 	b.names[g.ID()] = result.Name
 	b.expect(g)
-	if earlier := b.queue.PlannedPredecessor(g, storage); earlier != nil {
-		result.Code, result.Reason = gang.CodeHeld, earlier.SuccessorWait(g)
-		return
-	}
 	c := forecast.Candidate{Gang: g.ForEngine(), MaxParallel: g.MaxParallel(), Result: result}
 	for _, d := range g.Spec().After {
 		if broken := b.track(d); broken != "" {

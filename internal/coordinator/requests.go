@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -44,20 +45,20 @@ func (c *Core) submit(in msg.SubmitRequest) {
 	c.answers = append(c.answers, gangsAnswer{in.Reply, accepted, err})
 }
 
-// hold holds a queued gang, or releases one that is queued or pausing.
+// hold holds a queued gang, or releases one that is queued or pausing. A forced release also ends the wait for
+// lost writers. It succeeds in any state, because that wait can end by itself at any moment.
 func (c *Core) hold(in msg.HoldRequest) {
-	if g := c.gangs.Get(in.ID); in.Force && in.By != gang.ByOperator && g != nil && len(g.Unfenced()) > 0 && !c.cfg.Policy.Tenant(g.Tenant()).PrivateStorage {
-		c.step.Reply(in.Reply, fmt.Errorf("release gang %s: %w", in.ID, gang.ErrSharedStorage))
-		return
-	}
-	if g := c.gangs.Get(in.ID); in.Force && c.step.Deciding() && g != nil && g.BlocksSuccessors() {
-		c.stopper.waiveFences(g)
-		c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
-		return
-	}
 	g, err := c.queue.Waiting(in.ID)
-	if placed := c.gangs.Get(in.ID); !in.Held && c.step.Deciding() && (pausing(placed) || in.Force && placed != nil && placed.EndAwaitsFence()) {
-		g, err = placed, nil
+	if errors.Is(err, gang.ErrNotWaiting) && !in.Held {
+		g = c.gangs.Get(in.ID)
+		switch {
+		case pausing(g):
+			err = nil
+		case in.Force:
+			c.queue.WaiveWriters(g)
+			c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})
+			return
+		}
 	}
 	if err == nil && !in.Held {
 		err = mayRelease(in.By, g)
@@ -71,8 +72,7 @@ func (c *Core) hold(in msg.HoldRequest) {
 		return
 	}
 	if in.Force {
-		c.stopper.waiveFences(g)
-		c.stopper.settle(g)
+		c.queue.WaiveWriters(g)
 	}
 	c.setHeld(g, in.Held, in.By)
 	c.answers = append(c.answers, gangsAnswer{in.Reply, []*gangs.Gang{g}, nil})

@@ -51,7 +51,7 @@ func (c *Core) restore(in msg.Restored) {
 func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {
 	g := c.gangs.Restore(rec, spec)
 	c.checks.Track(g)
-	c.queue.TrackFencing(g)
+	c.queue.TrackWriters(g)
 	c.warmups.track(g)
 	c.checkpoints.Restored(g)
 	switch {

@@ -29,7 +29,7 @@ func (w *world) disconnect(keepers ...*simKeeper) {
 func (w *world) heal(k *simKeeper) {
 	k.cut, k.node.silent = false, false
 	w.tell(msg.HostHeard{UUIDs: k.node.uuids})
-	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume, LocalHost: !w.onNFS, HostMounts: w.onNFS})
+	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume, LocalHost: !w.onNFS})
 }
 
 // wait lets only time pass.

@@ -59,9 +59,6 @@ func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *la
 		return
 	}
 	st.checkpoints.Stopped(g)
-	if target == gang.Cancelled {
-		st.holdSuccessors(g)
-	}
 	for _, l := range g.Lanes() {
 		st.vacate(g, l, why)
 	}
@@ -138,9 +135,6 @@ func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 // vacated makes a lane idle once its ranks have left the run. The gang is requeued in the same step,
 // so it has its old position when the GPUs are reassigned, and may get its lanes back.
 func (st *stopper) vacated(l *lanes.Lane) {
-	if g := st.gangs.OfRun(l.Run()); st.needsFence(l) || g != nil && slices.ContainsFunc(g.Unfenced(), isLane(l)) {
-		st.lanes.Retire(l) // only a closing keeper flushes
-	}
 	switch {
 	case l.Gang() == "":
 	case st.lanes.Vacate(l):
@@ -191,9 +185,7 @@ func (st *stopper) cancel(g *gangs.Gang) error {
 	case !g.State().Placed():
 		st.endQueued(g, gang.Cancelled, "cancelled while queued")
 	case g.State() == gang.Stopping:
-		st.holdSuccessors(g)
 		st.hasten(g) // it is already failing
-		st.settle(g)
 	case g.State() == gang.Finishing && !st.results.AwaitsResult(g):
 		return fmt.Errorf("cancel gang %s: its result is already stored: %w", g.ID(), gang.ErrTerminal)
 	case g.State() == gang.Finishing:
@@ -227,15 +219,13 @@ func (st *stopper) settle(g *gangs.Gang) {
 		case st.probes.Holds(g):
 		case g.Failures() <= g.Spec().InfraRetries:
 			st.requeue(g)
-		case !st.reclaims.MayRefund(g) && len(g.Unfenced()) == 0: // its end would hold other gangs
+		case !st.reclaims.MayRefund(g):
 			st.end(g, gang.Failed, g.Why()+fmt.Sprintf("; retries exhausted after attempt %d (infra_retries = %d)", g.Attempt(), g.Spec().InfraRetries))
 		}
 	case gang.Preempting:
 		st.requeue(g)
 	case gang.Stopping:
-		if g.Target() != gang.Failed || len(g.Unfenced()) == 0 {
-			st.end(g, g.Target(), g.Why())
-		}
+		st.end(g, g.Target(), g.Why())
 	case gang.Finishing:
 		if g.Publication().Done {
 			st.end(g, gang.Succeeded, "")
@@ -251,7 +241,7 @@ func (st *stopper) end(g *gangs.Gang, outcome gang.State, why string) {
 	if st.gangs.End(g, outcome, why) {
 		st.checkpoints.GangEnded(g)
 		st.gangs.WithdrawStop(g)
-		st.queue.TrackFencing(g)
+		st.queue.WaiveWriters(g)
 		st.stats.Ended(g)
 		st.retention.Add(g)
 		st.warmups.ended(g)

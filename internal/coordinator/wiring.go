@@ -56,7 +56,7 @@ func (c *Core) createOwners() {
 	c.templates = templates.New(c.step)
 	c.templateNodes, c.namedNodes = nodesets.NewConstrained(c.engine), nodesets.NewNamed(c.engine)
 	c.gangs = gangs.NewTable(c.step, c.engine, c.templates, c.nodes.Name)
-	c.queue, c.results = gangs.NewQueue(c.step, c.engine, c.gangs, c.templates, c.demand, &c.cfg.Policy), gangs.NewPublisher(c.step, c.gangs)
+	c.queue, c.results = gangs.NewQueue(c.step, c.engine, c.gangs, c.templates, c.demand), gangs.NewPublisher(c.step, c.gangs)
 	c.caches = caches.New(c.step, c.engine, c.nodes, cfg.Weights, c.gangs.StateOf)
 	c.caches.Lacks = c.templateNodes.Lacks
 	c.lanes = lanes.NewPool(lanes.Config{Fence: cfg.Fence, Lease: cfg.Lease, NodeTimeout: cfg.NodeTimeout, LaneIdle: cfg.LaneIdle},

@@ -124,8 +124,8 @@ type Record struct {
 	Order uint64 `json:"order,omitempty"`
 	// Held: its user does not want it to start.
 	Held bool `json:"held,omitempty"`
-	// Unfenced lists its lanes that could overwrite newer files. They hold its restart or, after its end, new gangs.
-	Unfenced []UnfencedLane `json:"unfenced,omitempty"`
+	// LostWriters hold its restart.
+	LostWriters []LostWriter `json:"unfenced,omitempty"`
 	// OperatorHold is set with Held if only an operator may release the gang.
 	OperatorHold bool   `json:"operator_hold,omitempty"`
 	Tenant       string `json:"tenant"`
@@ -260,14 +260,8 @@ type Lane struct {
 	Autonomous bool `json:"autonomous,omitempty"`
 	// WritesVolume is true if an autonomous keeper pauses or kills its ranks after LostAfterMillis without the leader.
 	WritesVolume bool `json:"writes_volume,omitempty"`
-	// LocalVolumes and LocalHost are true if the keeper found no network file system among its template's writable
-	// volumes, and among all writable mounts.
-	LocalVolumes bool `json:"local_volumes,omitempty"`
-	LocalHost    bool `json:"local_host,omitempty"`
-	// HostMounts is true if its gang can write to a network file system without declaring it.
-	HostMounts bool `json:"host_mounts,omitempty"`
-	// LateWriter is the tenant of a gang on shared storage that was given up before the node confirmed its end.
-	LateWriter string `json:"late_writer,omitempty"`
+	// LocalHost is true if the keeper found no writable network file system on its host.
+	LocalHost bool `json:"local_host,omitempty"`
 	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.
 	LostAfterMillis int64 `json:"lost_after_ms,omitempty"`
 	// Tenant pays for its GPUs since Held, in Unix milliseconds, until they are

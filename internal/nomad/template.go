@@ -76,8 +76,6 @@ type Template struct {
 	ParkBytes int64
 	// PrivateNetwork is true if its members cannot reach each other.
 	PrivateNetwork bool
-	// NoHostWrites is true if it has no writable volume, checkpoint_dir or launcher.
-	NoHostWrites bool
 }
 
 // Fault is one thing that keeps a job from being a template.
@@ -124,10 +122,6 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	networks := slices.Concat(job.TaskGroups[0].Networks, task.Resources.Networks)
 	t.StaticPorts = slices.ContainsFunc(networks, func(n *api.NetworkResource) bool { return len(n.ReservedPorts) > 0 })
 	t.RunAsTenant, t.User, t.ParkBytes, t.PrivateNetwork = settings.RunAsTenant, task.User, settings.ParkBytes, settings.PrivateNetwork
-	checkpointDir, _ := task.Config["checkpoint_dir"].(string)
-	t.NoHostWrites = checkpointDir == "" && !t.Launcher && !slices.ContainsFunc(task.VolumeMounts, func(m *api.VolumeMount) bool {
-		return !value(m.ReadOnly) && !value(job.TaskGroups[0].Volumes[value(m.Volume)]).ReadOnly
-	})
 	t.RunnerProtocol = task.Config["protocol"] != taskconfig.ProtocolNone
 	t.Need, t.Training = need(task.Resources), taskconfig.UsesTraining(task.Config, task.Env)
 	return t, nil

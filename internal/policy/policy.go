@@ -54,7 +54,7 @@ type Tenant struct {
 	MaxConstraintSets int
 	// User runs its gangs of templates with run_as = "tenant". If it is empty, gangd assigns one.
 	User gang.UnixUser
-	// PrivateStorage is the operator's statement that no other tenant writes to the same files.
+	// PrivateStorage has no effect. Configurations of release 0.4 set it.
 	PrivateStorage bool
 }
 
@@ -72,11 +72,6 @@ func (r Rules) Tenant(name string) Tenant {
 		return t
 	}
 	return r.Defaults
-}
-
-// ShareStorage reports whether gangs of two tenants may write to the same files.
-func (r Rules) ShareStorage(a, b string) bool {
-	return a == b || !r.Tenant(a).PrivateStorage && !r.Tenant(b).PrivateStorage
 }
 
 // Governs reports whether a gang is subject to policy. Those that gangd submits itself, for videos,

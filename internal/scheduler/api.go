@@ -31,7 +31,9 @@ type Tier struct {
 	// LostAfter is how long its gangs keep running on a silent node; 0 selects the default.
 	// Only the coordinator acts on it.
 	LostAfter time.Duration `json:"lost_after_ns,omitempty"`
-	// RestartUnfenced lets the coordinator restart a gang while its lost node may have unflushed writes.
+	// LostWriterWait is how long the coordinator holds a gang's restart for the unflushed writes of its lost node.
+	LostWriterWait time.Duration `json:"lost_writer_wait_ns,omitempty"`
+	// RestartUnfenced has no effect. The recordings of release 0.4 contain it.
 	RestartUnfenced bool `json:"restart_unfenced,omitempty"`
 }
 

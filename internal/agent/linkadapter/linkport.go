@@ -88,6 +88,7 @@ func driverUp(e link.DriverHello) msg.DriverUp {
 		}
 	}
 	up.Disk = diskPressure(hello.DiskPressure)
+	up.HungMounts = hello.HungMounts
 	up.Certificate, up.CA = validity(hello.Certificate), validity(hello.Ca)
 	if up.Checks = hello.Checks; up.Checks && len(hello.Address) <= maxHostName {
 		up.Address = hello.Address
@@ -126,7 +127,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 		m := r.Admit
 		return msg.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
 			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities), WritesVolume: m.WritesVolume, Ports: m.Ports,
-			LocalVolumes: m.LocalVolumes, LocalHost: m.LocalHost, HostMounts: m.HostMounts,
+			LocalHost:  m.LocalHost,
 			Submission: m.Submission, StopTimeout: programWait(m.StopTimeoutMillis)}
 	case *linkpb.KeeperReport_Ready:
 		return readyReport(from, r.Ready)
@@ -209,7 +210,7 @@ func keeperEnd(from msg.Keeper, report any) msg.Input {
 	case *linkpb.KeeperReport_Closed:
 		m := r.Closed
 		return msg.KeeperClosed{
-			Keeper: from, Reason: m.Reason, ByNomad: m.StoppedByNomad, Unflushed: m.Unflushed,
+			Keeper: from, Reason: m.Reason, ByNomad: m.StoppedByNomad,
 			NoProgram: m.RunnerFailed && (m.ExitCode == runner.ExitNotExecutable || m.ExitCode == runner.ExitNotFound),
 		}
 	}
@@ -426,7 +427,7 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 		MemberZeroWaitMillis: uint64(a.MemberZeroWait.Milliseconds()),
 		LostAfterMillis:      uint64(a.LostAfter.Milliseconds()), MaxRunMillis: uint64(a.MaxRun.Milliseconds()),
 		Model: a.Model, Pins: pins(a.Pins), ParkBytes: uint64(a.ParkBytes), WritesVolume: a.WritesVolume, Submission: a.Submission,
-		SubordinateIds: a.SubordinateIDs,
+		SubordinateIds: a.SubordinateIDs, FlushAfterClose: a.FlushAfterClose,
 	}
 	if a.RshTicket != "" {
 		run.RshTicket = []byte(a.RshTicket)

@@ -31,8 +31,6 @@ type Gang struct {
 	storedSaveCost time.Duration
 
 	attempt
-	// writesRemotely is set by Queue.WritesRemotely. A new leader learns it at the next launch.
-	writesRemotely bool
 }
 
 // Run names the current attempt.

@@ -9,7 +9,6 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/templates"
 	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -30,21 +29,19 @@ type Queue struct {
 	gangs     *Table
 	templates *templates.Registry
 	demand    Describer
-	policy    *policy.Rules
 
-	inEngine       int                      // the length of the engine's queue
-	delayed        map[gang.ID]*Gang        // backing off
-	avoiding       map[gang.ID]*Gang        // with entries in Avoid that have yet to expire
-	unfenced       map[gang.ID]*Gang        // with entries in Unfenced
-	predecessors   map[string][]predecessor // by tenant, sorted by since
-	avoidanceSwept time.Time
+	inEngine        int               // the length of the engine's queue
+	delayed         map[gang.ID]*Gang // backing off
+	avoiding        map[gang.ID]*Gang // with entries in Avoid that have yet to expire
+	awaitingWriters map[gang.ID]*Gang // with lost writers
+	avoidanceSwept  time.Time
 }
 
 // NewQueue returns an empty queue.
-func NewQueue(s *step.Step, engine *feed.Engine, table *Table, inUse *templates.Registry, demand Describer, rules *policy.Rules) *Queue {
+func NewQueue(s *step.Step, engine *feed.Engine, table *Table, inUse *templates.Registry, demand Describer) *Queue {
 	return &Queue{
-		step: s, engine: engine, gangs: table, templates: inUse, demand: demand, policy: rules, delayed: make(map[gang.ID]*Gang),
-		avoiding: make(map[gang.ID]*Gang), unfenced: make(map[gang.ID]*Gang), predecessors: make(map[string][]predecessor),
+		step: s, engine: engine, gangs: table, templates: inUse, demand: demand, delayed: make(map[gang.ID]*Gang),
+		avoiding: make(map[gang.ID]*Gang), awaitingWriters: make(map[gang.ID]*Gang),
 	}
 }
 
@@ -54,7 +51,7 @@ func (q *Queue) AwaitBackoff(g *Gang) { q.delayed[g.rec.ID] = g }
 // BackingOff lists, by ID, the gangs that only a backoff keeps from the engine.
 func (q *Queue) BackingOff() (out []*Gang) {
 	for _, id := range step.SortedKeys(q.delayed) {
-		if g := q.delayed[id]; g.rec.State == gang.Queued && !g.inEngine && !g.rec.Held && len(g.rec.Unfenced) == 0 && !g.rec.Blocked && q.templates.Problem(g.rec.Template) == "" {
+		if g := q.delayed[id]; g.rec.State == gang.Queued && !g.inEngine && !g.rec.Held && len(g.rec.LostWriters) == 0 && !g.rec.Blocked && q.templates.Problem(g.rec.Template) == "" {
 			out = append(out, g)
 		}
 	}

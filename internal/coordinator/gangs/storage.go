@@ -68,14 +68,14 @@ const (
 // maxRecordBytes estimates the record's size from above. Encoding it for every charged lane
 // would be quadratic in the gang's width.
 func (g *Gang) maxRecordBytes() int {
-	const fixed, perMember, perGPU, perOutput, perPartial, perAttempt, perAttemptMember, perUnfenced = 3 << 10, 90, 3, 160, 350, 900, 200, 200
+	const fixed, perMember, perGPU, perOutput, perPartial, perAttempt, perAttemptMember, perWriter = 3 << 10, 90, 3, 160, 350, 900, 200, 250
 	members := max(g.rec.GPUs/max(1, g.rec.PerNode), len(g.rec.Members))
 	attempts := (len(g.rec.Attempts) + 1) * (perAttempt + perAttemptMember*min(members, gang.MaxAttemptMembers))
-	unfenced := 0
-	for _, u := range g.rec.Unfenced {
-		unfenced += perUnfenced + len(u.NodeName)
+	writers := 0
+	for _, u := range g.rec.LostWriters {
+		writers += perWriter + len(u.NodeName)
 	}
-	return fixed + unfenced + 2*len(g.rec.OutputWarning) + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
+	return fixed + writers + 2*len(g.rec.OutputWarning) + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
 }
 
 // outputBytes estimates a list of outputs, of which a few have long warnings.

@@ -47,9 +47,6 @@ func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
 		return false
 	}
 	r := t.edit(g)
-	if len(r.Unfenced) > 0 {
-		r.Times.Ended = gang.Millis(t.step.Now()) // it may have stopped long ago, and retention counts from this
-	}
 	r.Blocked, r.Version = false, gang.SchemaVersion // every release can read an ended gang
 	r.Target, r.Why, r.Times.Ended = "", why, cmp.Or(r.Times.Ended, g.endedAt(t.step.Now()))
 	g.cause, g.lanes = causeKnown, nil

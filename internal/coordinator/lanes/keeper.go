@@ -80,9 +80,8 @@ func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
 		r := p.edit(l)
 		r.Autonomous, r.WritesVolume = autonomous, in.WritesVolume
 	}
-	if in.LocalVolumes != l.rec.LocalVolumes || in.LocalHost != l.rec.LocalHost || in.HostMounts != l.rec.HostMounts {
-		r := p.edit(l)
-		r.LocalVolumes, r.LocalHost, r.HostMounts = in.LocalVolumes, in.LocalHost, in.HostMounts
+	if in.LocalHost != l.rec.LocalHost {
+		p.edit(l).LocalHost = in.LocalHost
 	}
 }
 
@@ -106,6 +105,12 @@ func (p *Pool) ObservePause(l *Lane, in msg.KeeperPaused) {
 
 // WritesVolume reports whether the keeper pauses its ranks after LostAfter without a leader.
 func (l *Lane) WritesVolume() bool { return l.rec.WritesVolume }
+
+// MayWriteToFileServer reports whether the lane has been told to run on a host with a writable network mount, and has not been given up.
+func (l *Lane) MayWriteToFileServer() bool {
+	givenUp := l.rec.State == gang.LaneLost || l.rec.State == gang.LaneClosed || l.Abandoned()
+	return !givenUp && l.order != OrderNone && !l.rec.LocalHost
+}
 
 // PausedAt is zero unless the lane's ranks are known to be frozen.
 func (l *Lane) PausedAt() time.Time { return l.conn.pausedAt }

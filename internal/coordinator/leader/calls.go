@@ -67,7 +67,7 @@ func (w *writer) callFor(a msg.Action) {
 	case msg.ProbeTemplate:
 		w.call(callKey("template/"+a.Name), &call{}, w.nomad, func(ctx context.Context) msg.Input {
 			t, err := cfg.Nomad.CheckTemplate(ctx, a.Name)
-			return msg.TemplateProbed{Name: a.Name, Version: t.Version, ParkBytes: t.ParkBytes, Storage: t.Storage(), Err: err}
+			return msg.TemplateProbed{Name: a.Name, Version: t.Version, ParkBytes: t.ParkBytes, Err: err}
 		})
 	case msg.SubmitWarmups:
 		w.call(callKey("warmup/"+a.Spec.Model), &call{}, w.warmups, func(ctx context.Context) msg.Input {

@@ -133,7 +133,7 @@ func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (
 	})
 }
 
-// ForceRelease releases a gang although a lost node may have unflushed writes.
+// ForceRelease releases a gang and ends its wait for lost writers.
 func (l *Loop) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (gang.Status, error) {
 	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) msg.Input {
 		return msg.HoldRequest{ID: id, Force: true, By: by, Reply: reply}

@@ -57,6 +57,8 @@ type (
 		Video bool
 		// WritesVolume is true if the gang's own mounts include writable paths of the host.
 		WritesVolume bool
+		// FlushAfterClose is true if the gang would wait for the lane as a lost writer.
+		FlushAfterClose bool
 		// Submission is the gang's gang.Submission.Key, if it has one.
 		Submission string
 		// Model is the gang's Spec.Model.

@@ -92,9 +92,9 @@ type (
 
 		Capabilities gang.Capabilities
 		WritesVolume bool
-		// LocalVolumes, LocalHost and HostMounts are as in gang.Lane.
-		LocalVolumes, LocalHost, HostMounts bool
-		Ports                               map[string]uint32
+		// LocalHost is as in gang.Lane.
+		LocalHost bool
+		Ports     map[string]uint32
 		// Submission is the StartRun.Submission of Run. Older keepers omit it.
 		Submission string
 		// StopTimeout is its template's stop_timeout, or 0.
@@ -202,7 +202,6 @@ type (
 		Keeper
 		Reason    string
 		ByNomad   bool
-		Unflushed bool // a file server may lack some of its writes
 		NoProgram bool // the runner's program is missing or not executable on the node
 	}
 )
@@ -220,7 +219,7 @@ const (
 // ClassAmbiguousResume is the class of a warning that ranks may have resumed with each other's state.
 const ClassAmbiguousResume = "ambiguous_resume"
 
-// ClassFlushFailed is the class of a warning that a file server may lack writes of a successful run.
+// ClassFlushFailed is the class of the warning of a release 0.4 keeper that a file server may lack writes of a successful run.
 const ClassFlushFailed = "flush_failed"
 
 // Classes of gangrun's warnings.

@@ -50,7 +50,7 @@ type ArrayRequest struct {
 type HoldRequest struct {
 	ID    gang.ID
 	Held  bool
-	Force bool // also ends the wait for unflushed writes
+	Force bool // also ends the wait for lost writers
 	By    gang.Actor
 	Reply int
 }

@@ -44,8 +44,6 @@ type Template struct {
 	ParkBytes int64
 	// PrivateNetwork is true if its members cannot reach each other.
 	PrivateNetwork bool
-	// NoHostWrites is true if it has no writable volume, checkpoint_dir or launcher.
-	NoHostWrites bool
 }
 
 // Fill copies the template's settings and defaults into a specification.
@@ -157,7 +155,6 @@ type TemplateProbed struct {
 	Name      string
 	Version   uint64
 	ParkBytes int64
-	Storage   TemplateStorage
 	Err       error
 }
 

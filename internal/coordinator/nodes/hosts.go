@@ -22,6 +22,8 @@ type host struct {
 	uploadsFailingUntil time.Time
 	// problem is why its self-check fails, or empty.
 	problem string
+	// hungMounts is Driver.HungMounts.
+	hungMounts []string
 	// diskPressure is DiskPressure.Problem.
 	diskPressure string
 	// address is empty unless it answers probes.
@@ -87,6 +89,7 @@ func (r *Registry) DriverUp(in Driver) {
 		h.uploadsFailingUntil = r.hooks.Now().Add(gang.UploadRetryPeriod)
 	}
 	h.diskPressure = in.Disk.Problem
+	h.hungMounts = in.HungMounts
 	h.address, h.certificate, h.ca = in.Address, in.Certificate, in.CA
 	if len(h.gpus) == 0 && h.inventory == inventoryNotDue {
 		h.inventory, h.inventoryDueSince = inventoryAwaited, r.hooks.Now()
@@ -272,15 +275,4 @@ func (r *Registry) Plugin(id string) (version string, clockAhead time.Duration) 
 		}
 	}
 	return "", 0
-}
-
-// TerminatesAt is when the host with these GPUs loses its memory, according to its notice, or else zero.
-// Hibernation and a freeze keep it, and a reboot or redeployment can begin late.
-func (r *Registry) TerminatesAt(uuids []string) time.Time {
-	for _, u := range uuids {
-		if h := r.hosts[u]; h != nil && gang.IsTermination(h.notice) {
-			return h.goneAt
-		}
-	}
-	return time.Time{}
 }

@@ -78,6 +78,8 @@ type Driver struct {
 	// Problem is why the plugin's self-check fails, or empty.
 	Problem string
 	Disk    DiskPressure
+	// HungMounts are the network mounts that do not respond.
+	HungMounts []string
 	// LiveLanes are the lanes that have processes or unflushed writes on the host; nil if the plugin does not say.
 	LiveLanes []gang.LaneID
 	// Uploading is true while the host has partial output left to upload.

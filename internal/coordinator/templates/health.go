@@ -108,7 +108,6 @@ func (r *Registry) Probed(in msg.TemplateProbed) (changed bool) {
 		return false
 	}
 	k.park.update(in.Version, in.ParkBytes)
-	r.setStorage(k, in.Version, in.Storage)
 	if changed = k.hold.why != ""; changed {
 		k.hold.why = ""
 		r.raiseVersion(k, in.Version)

@@ -13,8 +13,6 @@ type Registry struct {
 	byName map[string]*template
 	// faults has the last reason why Nomad did not start a lane, by template.
 	faults map[string]templateFault
-	// storageChanges is the result of TakeStorageChanges.
-	storageChanges []string
 }
 
 // New returns an empty registry.
@@ -29,9 +27,6 @@ type template struct {
 	gangs   int // unfinished gangs that use it
 	hold    templateHold
 	park    parkBudget
-	// storage is that of storageVersion, or zero until that version is read.
-	storage        msg.TemplateStorage
-	storageVersion uint64
 }
 
 // parkBudget is the park_memory of one version of a template. It is not part of a gang's
@@ -76,9 +71,6 @@ func (r *Registry) Version(name string) uint64 {
 func (r *Registry) raiseVersion(k *template, version uint64) {
 	if version > k.version {
 		k.version = version
-		if version > k.storageVersion {
-			r.setStorage(k, version, msg.TemplateStorage{})
-		}
 		r.step.Lanes.WakeAll() // idle lanes of older versions close
 	}
 }
@@ -95,7 +87,6 @@ func (r *Registry) Read(name string, t msg.Template) {
 	if k := r.byName[name]; k != nil {
 		r.raiseVersion(k, t.Version)
 		k.park.update(t.Version, t.ParkBytes)
-		r.setStorage(k, t.Version, t.Storage())
 	}
 }
 

@@ -42,7 +42,7 @@ type Sources struct {
 	Queue interface {
 		Empty() bool
 		BackingOff() []*gangs.Gang
-		UnfencedPredecessor(*gangs.Gang) *gangs.Gang
+		DescribeWriterWait(*gangs.Gang) gang.Condition
 	}
 	Demand interface {
 		Held(*gangs.Gang) bool

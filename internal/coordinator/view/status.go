@@ -2,7 +2,6 @@ package view
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
@@ -68,12 +67,6 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 		if detail := v.src.Liveness.SuspectDetail(g); detail != "" {
 			s.SetWait(&gang.WaitReason{Code: gang.CodeNodeSuspect, Detail: detail})
 		}
-		if g.EndAwaitsFence() {
-			s.SetWait(new(fenceWait(g)))
-		}
-	}
-	if g.EndedUnfenced() {
-		s.OutputWarning = strings.TrimSuffix(fenceWait(g).Detail+"; "+s.OutputWarning, "; ")
 	}
 	for i, m := range g.Members() {
 		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.nodeName(g, m.Node), GPUs: m.GPUs, Lane: m.Lane}
@@ -93,23 +86,17 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 
 // explainHold says why the engine was told to hold a gang, unless its tenant asked for that.
 func (v *Reader) explainHold(g *gangs.Gang, wait *gang.WaitReason) {
-	switch earlier := v.src.Queue.UnfencedPredecessor(g); {
+	switch {
 	case g.OperatorHold():
 		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: "held by an operator"}
-	case !g.Held() && len(g.Unfenced()) > 0:
-		*wait = fenceWait(g)
-	case !g.Held() && earlier != nil:
-		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: earlier.SuccessorWait(g)}
+	case !g.Held() && len(g.LostWriters()) > 0:
+		writer := v.src.Queue.DescribeWriterWait(g)
+		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: writer.Problem + "; " + writer.Remedy}
 	case !g.Held() && g.IsCheck():
 		*wait = v.src.Checks.WaitReason(g)
 	case !g.Held() && v.src.Budgets.Exhausted(g) != "":
 		*wait = gang.WaitReason{Code: gang.CodeBudget, Detail: v.src.Budgets.Exhausted(g)}
 	}
-}
-
-func fenceWait(g *gangs.Gang) gang.WaitReason {
-	u := g.Unfenced()[0]
-	return gang.WaitReason{Code: gang.CodeHeld, Detail: g.FenceProblem(u) + "; " + u.Remedy(g.ID())}
 }
 
 // nodeName falls back on the gang's attempts for a node that has left the cluster.

@@ -89,7 +89,7 @@ func (s *waitSurvey) pendingReason(g *gangs.Gang) gang.Code {
 	switch {
 	case g.Held():
 		return gang.CodeHeld
-	case len(g.Unfenced()) > 0:
+	case len(g.LostWriters()) > 0:
 		return ReasonLostWriter
 	case g.IsCheck():
 		return ReasonRequiredCheck

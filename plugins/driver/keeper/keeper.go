@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"golang.org/x/sync/singleflight"
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
@@ -57,22 +56,21 @@ var bootID = sync.OnceValue(link.BootID)
 
 // keeper runs a machine in the world.
 type keeper struct {
-	dir    lane.Dir
-	cfg    lane.Config
-	log    hclog.Logger
-	self   lane.Keeper
-	ports  map[string]uint32
-	remote remoteWrites
-	// hostFlushes keeps a dead file server from blocking one thread per run.
-	hostFlushes singleflight.Group
-	output      *output
-	journal     *journal
-	queue       *link.Queue
-	relay       *relay
-	gate        writeGate
-	orders      chan *linkpb.KeeperOrder
-	events      chan machine.Event
-	signals     chan os.Signal
+	dir   lane.Dir
+	cfg   lane.Config
+	log   hclog.Logger
+	self  lane.Keeper
+	ports map[string]uint32
+	// localHost is true if the host has no writable network mount.
+	localHost bool
+	output    *output
+	journal   *journal
+	queue     *link.Queue
+	relay     *relay
+	gate      writeGate
+	orders    chan *linkpb.KeeperOrder
+	events    chan machine.Event
+	signals   chan os.Signal
 	// unlinked is closed when there is no stream to gangd any more, nor will be.
 	unlinked chan struct{}
 	ended    chan struct{} // closed when exit is set
@@ -148,13 +146,13 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 	log = log.With("lane", cfg.Lane)
 	k := &keeper{
 		dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), journal: newJournal(log), ports: reservedPorts(cfg.Env),
-		self:    lane.Keeper{Ref: ref, StartedAt: time.Now(), Group: group},
-		remote:  newRemoteWrites(cfg),
-		queue:   link.NewQueue(maxQueuedReports),
-		orders:  make(chan *linkpb.KeeperOrder, maxQueuedOrders),
-		events:  make(chan machine.Event, maxQueuedEvents),
-		signals: make(chan os.Signal, 1),
-		ended:   make(chan struct{}), unlinked: make(chan struct{}),
+		self:      lane.Keeper{Ref: ref, StartedAt: time.Now(), Group: group},
+		localHost: process.OnLocalDisks("/"),
+		queue:     link.NewQueue(maxQueuedReports),
+		orders:    make(chan *linkpb.KeeperOrder, maxQueuedOrders),
+		events:    make(chan machine.Event, maxQueuedEvents),
+		signals:   make(chan os.Signal, 1),
+		ended:     make(chan struct{}), unlinked: make(chan struct{}),
 		cancelRun: func() {}, cancelStore: func() {},
 	}
 	if groupErr != nil {
@@ -222,7 +220,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 			if l := order.GetLeader(); l != nil {
 				k.relay.heard(l)
 			}
-			k.observeRun(order.GetRun())
+			k.markUnflushed(order.GetRun())
 			e = machine.Ordered{Order: order}
 		case s := <-k.signals:
 			e = machine.Stopped{Reason: fmt.Sprintf("the keeper received %s", unix.SignalName(s.(syscall.Signal))), Grace: k.cfg.KillGrace, Signal: syscall.SIGTERM}
@@ -285,8 +283,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.Store:
 		k.stopRun()
 		ctx, k.cancelStore = context.WithCancel(ctx)
-		remote := k.remote
-		go func() { k.post(k.store(ctx, a, remote)) }()
+		go func() { k.post(k.store(ctx, a)) }()
 	case machine.Broadcast:
 		k.ranks.tell(a.Message)
 	case machine.Ask:
@@ -321,10 +318,9 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.End:
 		k.freezer.killStopped()
 		k.checkpoints.Resume()
-		remote := k.remote
 		k.ranks.end(ctx, a.Signal, a.Grace, func() {
 			k.checkpoints.Close() // gangd deletes a gang's checkpoints once its lanes have closed
-			k.post(machine.Gone{Unflushed: !k.flushRemote(remote)})
+			k.post(machine.Gone{})
 		})
 	}
 }
@@ -339,11 +335,7 @@ func (k *keeper) publish() {
 	hello.NomadNode, hello.NomadJob, hello.NomadNamespace = k.cfg.NodeID, k.cfg.JobID, k.cfg.Namespace
 	hello.GpuUuids, hello.BootId = k.cfg.UUIDs(), bootID()
 	hello.KeeperPid, hello.Address = int32(k.self.PID), k.cfg.Node.AdvertiseAddress
-	hello.Ports, hello.LocalVolumes, hello.LocalHost = k.ports, k.remote.localVolumes, k.remote.localHost
-	hello.HostMounts = k.remote.hostMounts
-	if hello.WritesVolume || k.remote.undeclared {
-		k.markUnflushed()
-	}
+	hello.Ports, hello.LocalHost = k.ports, k.localHost
 	late := k.machine.Replay()
 	k.mu.Lock()
 	defer k.mu.Unlock()

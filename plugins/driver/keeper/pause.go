@@ -52,7 +52,11 @@ func (k *keeper) resume(a machine.Resume) {
 func (k *keeper) flushPaths(paths []string) <-chan struct{} {
 	var flushing sync.WaitGroup
 	for _, path := range paths {
-		flushing.Go(func() { _ = k.writeBack(path) }) // the run's last flush reports write errors
+		flushing.Go(func() {
+			if err := k.writeBack(path); err != nil {
+				k.log.Warn("failed to flush the writes of the paused gang", "path", path, "error", err)
+			}
+		})
 	}
 	done := make(chan struct{})
 	go func() {

@@ -24,7 +24,7 @@ import (
 var extensionRule = regexp.MustCompile(`^\.[a-z0-9]{1,10}$`)
 
 // store uploads the result of a run.
-func (k *keeper) store(ctx context.Context, a machine.Store, remote remoteWrites) machine.Stored {
+func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 	k.storing.Store(true)
 	defer k.storing.Store(false)
 	e := machine.Stored{Attempt: machine.AttemptOf(a.Run)}
@@ -32,9 +32,6 @@ func (k *keeper) store(ctx context.Context, a machine.Store, remote remoteWrites
 		e.Artifact, e.Thumbnail, e.Err = storeResults(k.awaitStore(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)
 	} else if e.Err = k.ranks.stop(ctx, a.Grace); e.Err == nil { // workers, or children that the ranks left
 		e.Artifact, e.Err = storeOutput(k.awaitStore(ctx, a.Run, true), a.Run, k.hooks.Latest().OutputDirs(), k.cfg.TaskDir)
-	}
-	if e.Err == nil {
-		e.Err = k.flushFinished(ctx, a.Run, remote)
 	}
 	if warning := e.Artifact.GetWarning(); warning != "" {
 		k.output.warn("output: " + warning)

@@ -1,7 +1,6 @@
 package keeper
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -10,25 +9,21 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-var errWriteFailed = errors.New("a write from this node to a file server failed")
-
-func (k *keeper) writeBackAll(r remoteWrites, closing bool) (errs error) {
-	for _, path := range slices.Concat(k.cfg.SharedPaths(), r.binds) {
-		if !process.OnLocalDisks(path) {
-			errs = errors.Join(errs, k.writeBack(path))
-		}
+// markUnflushed precedes a run whose tier waits for lost writers. The driver then reports the lane as live
+// until it has flushed after the lane's end, even if the keeper is killed.
+func (k *keeper) markUnflushed(run *linkpb.Run) {
+	if !run.GetFlushAfterClose() || k.localHost {
+		return
 	}
-	if r.undeclared {
-		errs = errors.Join(errs, k.writeBackHost(closing))
+	stateDir := filepath.Dir(string(k.dir))
+	if err := lane.MarkUnflushed(stateDir, k.cfg.Lane); err != nil {
+		k.log.Warn("failed to record that the lane may leave unflushed writes", "error", err)
 	}
-	if errs == nil && r.run != nil && !lane.LastFlushError(k.stateDir()).Equal(r.lastError) {
-		return errWriteFailed
-	}
-	return errs
 }
 
 // writeBack flushes the file system of a path, and the network file systems below it.
@@ -45,12 +40,8 @@ func (k *keeper) writeBack(path string) error {
 		return err
 	}
 	err := all()
-	failed := errors.Is(err, errWriteFailed)
 	if errors.Is(err, os.ErrPermission) { // as with root_squash
-		err = k.hooks.Latest().Task().User.Do(all)
-	}
-	if failed || errors.Is(err, errWriteFailed) {
-		return errors.Join(cmp.Or(err, errWriteFailed), lane.RecordFlushError(k.stateDir()))
+		return k.hooks.Latest().Task().User.Do(all)
 	}
 	return err
 }
@@ -62,7 +53,7 @@ func syncFileSystem(path string) error {
 	}
 	defer f.Close()
 	if err := unix.Syncfs(int(f.Fd())); err != nil {
-		return fmt.Errorf("%w: %s: %w", errWriteFailed, path, err)
+		return fmt.Errorf("flush %s: %w", path, err)
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/gangd/gangd/internal/node/link"
 )
@@ -35,19 +34,4 @@ func Unflushed(stateDir string) (ids []string, err error) {
 		ids = append(ids, e.Name())
 	}
 	return ids, err
-}
-
-func flushErrorFile(stateDir string) string { return unflushedDir(stateDir) + ".error" }
-
-// RecordFlushError shares a write error with the node's other lanes. The kernel reports it only to the first that flushes.
-func RecordFlushError(stateDir string) error {
-	return errors.Join(os.MkdirAll(unflushedDir(stateDir), 0o700), os.WriteFile(flushErrorFile(stateDir), nil, 0o600))
-}
-
-// LastFlushError returns the time of the latest RecordFlushError, or zero.
-func LastFlushError(stateDir string) time.Time {
-	if info, err := os.Stat(flushErrorFile(stateDir)); err == nil {
-		return info.ModTime()
-	}
-	return time.Time{}
 }

@@ -7,27 +7,32 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
-// networkFileSystems excludes unknown types, unlike mayBeRemote, because nothing suggests that a gang uses the mount.
-var networkFileSystems = []string{"9p", "afs", "autofs", "beegfs", "ceph", "cifs", "gfs2", "gpfs", "lustre", "nfs", "nfs4", "ocfs2", "panfs", "smb3", "virtiofs", "wekafs"}
+var networkFileSystems = []string{"9p", "afs", "beegfs", "ceph", "cifs", "gfs2", "gpfs", "lustre", "nfs", "nfs4", "ocfs2", "panfs", "smb3", "virtiofs", "wekafs"}
 
-// NetworkMounts lists the mount points of writable network file systems, and reports whether an automounter can add more.
-func NetworkMounts() (points []string, automount bool, err error) {
+// NetworkMounts lists the mount points of network file systems, one for each file system. It contacts no file server.
+func NetworkMounts() ([]string, error) {
 	mounts, err := mountinfo.GetMounts(nil)
-	points, automount = networkMounts(mounts)
-	return points, automount, err
+	return networkMounts(mounts), err
 }
 
-func networkMounts(mounts []*mountinfo.Info) (points []string, automount bool) {
+func networkMounts(mounts []*mountinfo.Info) []string {
+	type device struct{ major, minor int }
+	seen := make(map[device]bool)
+	var points []string
 	for _, m := range mounts {
-		sharedFUSE := strings.HasPrefix(m.FSType+".", "fuse.") && strings.Contains(m.VFSOptions, "allow_other")
-		covers := func(other *mountinfo.Info) bool { return other != m && other.Mountpoint == m.Mountpoint }
-		switch {
-		case !mayBeRemote(m) || !sharedFUSE && !slices.Contains(networkFileSystems, m.FSType):
-		case m.FSType != "autofs":
+		// The first mount is the host's own. Later ones bind it elsewhere, as for each task with a volume.
+		if d := (device{m.Major, m.Minor}); isNetworkMount(m) && !seen[d] {
+			seen[d] = true
 			points = append(points, m.Mountpoint)
-		case !slices.ContainsFunc(mounts, covers):
-			automount = true
 		}
 	}
-	return points, automount
+	return points
+}
+
+// isNetworkMount counts FUSE file systems only if all users can access them, which excludes those of a desktop or an image.
+func isNetworkMount(m *mountinfo.Info) bool {
+	if m.FSType == "fuse" || strings.HasPrefix(m.FSType, "fuse.") {
+		return strings.Contains(m.VFSOptions, "allow_other") && !slices.Contains(pseudoFileSystems, m.FSType)
+	}
+	return slices.Contains(networkFileSystems, m.FSType)
 }

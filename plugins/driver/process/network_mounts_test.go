@@ -9,15 +9,17 @@ import (
 
 func TestNetworkMounts(t *testing.T) {
 	mounts := []*mountinfo.Info{
-		{Mountpoint: "/", FSType: "ext4"}, {Mountpoint: "/efi", FSType: "autofs"},
-		{Mountpoint: "/data", FSType: "autofs"}, {Mountpoint: "/data", FSType: "nfs4", Options: "ro"},
-		{Mountpoint: "/scratch", FSType: "lustre"}, {Mountpoint: "/run/user/1000/doc", FSType: "fuse.portal"},
-		{Mountpoint: "/team", FSType: "fuse.glusterfs", VFSOptions: "rw,allow_other"},
-		{Mountpoint: "/home", FSType: "autofs"},
+		{Minor: 1, Mountpoint: "/", FSType: "ext4"},
+		{Minor: 2, Mountpoint: "/data", FSType: "autofs"},
+		{Minor: 3, Mountpoint: "/data", FSType: "nfs4", Options: "ro"},
+		{Minor: 4, Mountpoint: "/scratch", FSType: "lustre"},
+		{Minor: 5, Mountpoint: "/run/user/1000/doc", FSType: "fuse.portal"},
+		{Minor: 6, Mountpoint: "/team", FSType: "fuse.glusterfs", VFSOptions: "rw,allow_other"},
+		{Minor: 7, Mountpoint: "/var/lib/lxcfs", FSType: "fuse.lxcfs", VFSOptions: "rw,allow_other"},
+		{Minor: 4, Mountpoint: "/var/lib/nomad/alloc/1/task/scratch", FSType: "lustre"},
 	}
-	for n, want := range map[int]bool{len(mounts) - 1: false, len(mounts): true} {
-		if points, automount := networkMounts(mounts[:n]); automount != want || !slices.Equal(points, []string{"/scratch", "/team"}) {
-			t.Errorf("%d mounts: got %v, %t", n, points, automount)
-		}
+	want := []string{"/data", "/scratch", "/team"}
+	if got := networkMounts(mounts); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -10,12 +10,14 @@ import (
 
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/auth/tlsconfig"
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/node/gpu"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/video/validation"
 	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/mountwatch"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
@@ -41,6 +43,8 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	checks, decoders := d.startChecker(ctx, c), d.offerDecoders(ctx, c)
 	cache := d.startCache(ctx, c)
 	go d.watchDisk(ctx, c, cache.Trim)
+	mounts := mountwatch.New()
+	go mounts.Run(ctx, d.log, func() { mailbox.Notify(d.changed) })
 	hello := func() *linkpb.NodeHello {
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
@@ -48,6 +52,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 			Problem: d.check.result(), Live: liveOrUnflushedLanes(c.StateDir), Checks: true, Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
 			Certificate: validity(tlsconfig.ChainValidity(c.CertFile)), Ca: validity(tlsconfig.CAValidity(c.CAFile)), Decoders: decoders.Load(),
 			Shutdown: announcedShutdown(c.StateDir), DiskPressure: d.disk.Report(), UploadsFailing: spool.Failing(c.StateDir),
+			HungMounts: mounts.Hung(),
 		}
 	}
 	go d.repeatHello(ctx)

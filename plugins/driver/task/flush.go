@@ -14,27 +14,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-const (
-	flushPoll = 5 * time.Second
-	// shutdownFlushWait bounds how long an unreachable file server delays a shutdown.
-	shutdownFlushWait = 20 * time.Second
-)
-
-func hasUnflushed(stateDir string) bool {
-	ids, _ := lane.Unflushed(stateDir) // watchUnflushed logs the error
-	return len(ids) > 0
-}
-
-// awaitFlush lets the plugin confirm the flush of ended lanes, whose gangs would otherwise wait for the next boot.
-func awaitFlush(ctx context.Context, stateDir string) {
-	ctx, cancel := context.WithTimeout(ctx, shutdownFlushWait)
-	defer cancel()
-	for hasUnflushed(stateDir) {
-		if retry.Sleep(ctx, shutdownPoll) != nil {
-			return
-		}
-	}
-}
+// flushPoll is how often the driver looks for ended lanes to flush. Only those of tiers with lost_writer_wait need that.
+const flushPoll = 5 * time.Second
 
 // liveOrUnflushedLanes lists the lanes that can still change files. It returns nil in doubt.
 func liveOrUnflushedLanes(stateDir string) *linkpb.LiveLanes {

@@ -88,7 +88,6 @@ func drainHost(ctx context.Context, stateDir string, saveBy time.Time, log hclog
 		}
 	}
 	err := errors.Join(announceErr, listErr, lanes.Wait())
-	awaitFlush(ctx, stateDir)
 	if len(dirs) == 0 {
 		log.Info("found no lanes; if gangs run here, the driver plugin has another state_dir", "state_dir", stateDir)
 	} else if err == nil {

@@ -23,7 +23,7 @@ func hasUploads(stateDir string) bool { return spool.Pending(stateDir) || spool.
 func (d *Driver) reportUploads(ctx context.Context, fingerprint plugin.Fingerprint, report func(plugin.Fingerprint)) error {
 	for uploading := false; ; {
 		state := d.node().StateDir
-		uploading = uploading && d.runsLanes() || hasUploads(state) || hasUnflushed(state) && !d.runsLanes()
+		uploading = uploading && d.runsLanes() || hasUploads(state)
 		fingerprint.Attributes = maps.Clone(fingerprint.Attributes)
 		fingerprint.Attributes[taskconfig.UploadingAttribute] = plugin.BoolAttribute(uploading)
 		report(fingerprint)

@@ -557,7 +557,9 @@ type NodeHello struct {
 	// Absent unless the node is under disk pressure.
 	DiskPressure *DiskPressure `protobuf:"bytes,330,opt,name=disk_pressure,json=diskPressure,proto3" json:"disk_pressure,omitempty"`
 	// Present while the host reboots or powers off.
-	Shutdown      *Shutdown `protobuf:"bytes,120,opt,name=shutdown,proto3" json:"shutdown,omitempty"`
+	Shutdown *Shutdown `protobuf:"bytes,120,opt,name=shutdown,proto3" json:"shutdown,omitempty"`
+	// The mount points of the network file systems that do not respond.
+	HungMounts    []string `protobuf:"bytes,370,rep,name=hung_mounts,json=hungMounts,proto3" json:"hung_mounts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -728,6 +730,13 @@ func (x *NodeHello) GetDiskPressure() *DiskPressure {
 func (x *NodeHello) GetShutdown() *Shutdown {
 	if x != nil {
 		return x.Shutdown
+	}
+	return nil
+}
+
+func (x *NodeHello) GetHungMounts() []string {
+	if x != nil {
+		return x.HungMounts
 	}
 	return nil
 }
@@ -2563,12 +2572,8 @@ type Admit struct {
 	Submission string `protobuf:"bytes,340,opt,name=submission,proto3" json:"submission,omitempty"`
 	// The template's stop_timeout, which replaces the time limit of every Yield; 0 if it has none.
 	StopTimeoutMillis uint32 `protobuf:"varint,350,opt,name=stop_timeout_millis,json=stopTimeoutMillis,proto3" json:"stop_timeout_millis,omitempty"`
-	// Whether the template's writable volumes are all on local disks.
-	LocalVolumes bool `protobuf:"varint,360,opt,name=local_volumes,json=localVolumes,proto3" json:"local_volumes,omitempty"`
-	// Whether all writable mounts are, and so any bind mount of a gang.
-	LocalHost bool `protobuf:"varint,361,opt,name=local_host,json=localHost,proto3" json:"local_host,omitempty"`
-	// Whether a gang can write to an undeclared network file system: any of the host's or, in an image, one that Apptainer's settings bind.
-	HostMounts    bool `protobuf:"varint,362,opt,name=host_mounts,json=hostMounts,proto3" json:"host_mounts,omitempty"`
+	// Whether all writable mounts of the host are on local disks.
+	LocalHost     bool `protobuf:"varint,361,opt,name=local_host,json=localHost,proto3" json:"local_host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2736,23 +2741,9 @@ func (x *Admit) GetStopTimeoutMillis() uint32 {
 	return 0
 }
 
-func (x *Admit) GetLocalVolumes() bool {
-	if x != nil {
-		return x.LocalVolumes
-	}
-	return false
-}
-
 func (x *Admit) GetLocalHost() bool {
 	if x != nil {
 		return x.LocalHost
-	}
-	return false
-}
-
-func (x *Admit) GetHostMounts() bool {
-	if x != nil {
-		return x.HostMounts
 	}
 	return false
 }
@@ -5847,8 +5838,10 @@ type Run struct {
 	// The first of the tenant's gang.SubordinateIDs host IDs. It is 0 if the gang has no image of its own,
 	// or a release accepted it.
 	SubordinateIds uint32 `protobuf:"varint,350,opt,name=subordinate_ids,json=subordinateIds,proto3" json:"subordinate_ids,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether the lane is to stay in NodeHello.live after its end, until the node has flushed its writes.
+	FlushAfterClose bool `protobuf:"varint,370,opt,name=flush_after_close,json=flushAfterClose,proto3" json:"flush_after_close,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
@@ -6096,6 +6089,13 @@ func (x *Run) GetSubordinateIds() uint32 {
 		return x.SubordinateIds
 	}
 	return 0
+}
+
+func (x *Run) GetFlushAfterClose() bool {
+	if x != nil {
+		return x.FlushAfterClose
+	}
+	return false
 }
 
 type Pin struct {
@@ -7220,7 +7220,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x10_memory_used_mibB\n" +
 	"\n" +
 	"\b_celsiusB\b\n" +
-	"\x06_watts\"\xdc\x05\n" +
+	"\x06_watts\"\xfe\x05\n" +
 	"\tNodeHello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x17\n" +
@@ -7242,7 +7242,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x0fuploads_failing\x18` \x01(\bR\x0euploadsFailing\x12\x1a\n" +
 	"\bdecoders\x18_ \x01(\rR\bdecoders\x12A\n" +
 	"\rdisk_pressure\x18\xca\x02 \x01(\v2\x1b.gangd.link.v1.DiskPressureR\fdiskPressure\x123\n" +
-	"\bshutdown\x18x \x01(\v2\x17.gangd.link.v1.ShutdownR\bshutdown\"+\n" +
+	"\bshutdown\x18x \x01(\v2\x17.gangd.link.v1.ShutdownR\bshutdown\x12 \n" +
+	"\vhung_mounts\x18\xf2\x02 \x03(\tR\n" +
+	"hungMounts\"+\n" +
 	"\bShutdown\x12\x1f\n" +
 	"\vleft_millis\x18\x01 \x01(\x04R\n" +
 	"leftMillis\"j\n" +
@@ -7386,7 +7388,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06Paused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12*\n" +
-	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\xab\x06\n" +
+	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\xf3\x05\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -7413,16 +7415,13 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"submission\x18\xd4\x02 \x01(\tR\n" +
 	"submission\x12/\n" +
-	"\x13stop_timeout_millis\x18\xde\x02 \x01(\rR\x11stopTimeoutMillis\x12$\n" +
-	"\rlocal_volumes\x18\xe8\x02 \x01(\bR\flocalVolumes\x12\x1e\n" +
+	"\x13stop_timeout_millis\x18\xde\x02 \x01(\rR\x11stopTimeoutMillis\x12\x1e\n" +
 	"\n" +
-	"local_host\x18\xe9\x02 \x01(\bR\tlocalHost\x12 \n" +
-	"\vhost_mounts\x18\xea\x02 \x01(\bR\n" +
-	"hostMounts\x1a8\n" +
+	"local_host\x18\xe9\x02 \x01(\bR\tlocalHost\x1a8\n" +
 	"\n" +
 	"PortsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x12\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01J\x06\b\xe8\x02\x10\xe9\x02J\x06\b\xea\x02\x10\xeb\x02\"\x12\n" +
 	"\n" +
 	"KeeperBeatJ\x04\b\x01\x10\x02\"\x89\x01\n" +
 	"\tLaneReady\x12!\n" +
@@ -7666,7 +7665,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\tno_answer\x18\x02 \x01(\bR\bnoAnswer\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\x03 \x01(\bR\n" +
-	"overloaded\"\xb2\b\n" +
+	"overloaded\"\xdf\b\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -7707,7 +7706,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"submission\x18\xd5\x02 \x01(\tR\n" +
 	"submission\x12(\n" +
-	"\x0fsubordinate_ids\x18\xde\x02 \x01(\rR\x0esubordinateIds\x1aR\n" +
+	"\x0fsubordinate_ids\x18\xde\x02 \x01(\rR\x0esubordinateIds\x12+\n" +
+	"\x11flush_after_close\x18\xf2\x02 \x01(\bR\x0fflushAfterClose\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +

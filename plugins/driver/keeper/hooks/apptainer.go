@@ -71,17 +71,6 @@ func (e apptainerEnv) binds(withHostTemp bool) (binds []container.Bind, _ error)
 	return append(binds, parseBinds(e.get("APPTAINER_BIND"), e.get("APPTAINER_BINDPATH"))...), nil
 }
 
-// ApptainerWritePaths lists the host paths that Apptainer's settings let a lane's containers write to.
-func ApptainerWritePaths(c lane.Config) (paths []string) {
-	binds, _ := apptainerEnv(c.Env).binds(!c.RunAsTenant) // an error fails the lane's preparation
-	for _, b := range binds {
-		if !b.ReadOnly {
-			paths = append(paths, b.Source)
-		}
-	}
-	return paths
-}
-
 // readConfig returns the node's apptainer.conf, if it has one.
 func (e apptainerEnv) readConfig() (path, text string) {
 	const name = "/etc/apptainer/apptainer.conf"

@@ -1,0 +1,26 @@
+package gang
+
+import (
+	"math"
+	"time"
+)
+
+// UnlimitedWait is the value of a tier's lost_writer_wait that never expires.
+const UnlimitedWait time.Duration = math.MaxInt64
+
+// LostWriter is a lane that was given up while its node may still have had writes for a file server in its page cache.
+// It holds the restart of its own gang, and only in a tier that sets lost_writer_wait.
+type LostWriter struct {
+	Lane     LaneID `json:"lane"`
+	Node     string `json:"node,omitempty"`
+	NodeName string `json:"node_name"`
+	// UUIDs identify the host if its node ID changes. There are up to two, in case one GPU is replaced.
+	UUIDs []string `json:"uuids"`
+	// Since is when the lane was given up, in Unix milliseconds. It is 0 in the records of release 0.4.
+	Since int64 `json:"since,omitempty"`
+}
+
+// Expired reports whether a wait with the given limit is over.
+func (w LostWriter) Expired(now time.Time, limit time.Duration) bool {
+	return limit == 0 || now.Sub(time.UnixMilli(w.Since)) >= limit
+}
