@@ -21,6 +21,7 @@ type QuarantineStatus struct {
 	Until       int64  `json:"until_ms,omitempty" jsonschema:"When a quarantine for wrong results expires, in Unix milliseconds"`
 	ConfirmedBy string `json:"confirmed_by,omitempty" jsonschema:"What confirmed the wrong results: health_check or other_tenant"`
 	Gang        string `json:"gang,omitempty" jsonschema:"Gang that was using the GPU"`
+	Tenant      string `json:"tenant,omitempty" jsonschema:"Tenant whose gang computed the wrong results"`
 	Attempt     int    `json:"attempt,omitempty" jsonschema:"Attempt of that gang"`
 	Lane        string `json:"lane,omitempty" jsonschema:"Lane with unkillable processes; the quarantine ends when they exit"`
 	Node        string `json:"node,omitempty" jsonschema:"Absent if no node reports the GPU"`

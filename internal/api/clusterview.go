@@ -71,7 +71,7 @@ func windowRecord(w client.Window) gang.Window {
 func quarantineView(q gang.QuarantineStatus) client.QuarantineStatus {
 	return client.QuarantineStatus{
 		Version: q.Version, UUID: q.UUID, Since: q.Since, Why: q.Why, Manual: q.Manual, Until: q.Until, ConfirmedBy: string(q.ConfirmedBy),
-		Gang: string(q.Gang), Attempt: q.Attempt, Lane: string(q.Lane), Node: q.Node, Index: q.Index,
+		Gang: string(q.Gang), Tenant: q.Tenant, Attempt: q.Attempt, Lane: string(q.Lane), Node: q.Node, Index: q.Index,
 	}
 }
 
