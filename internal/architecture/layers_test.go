@@ -91,7 +91,9 @@ var layers = []layer{
 		"nomad/plugin", "nomad/plugin/schema", "nomad/plugin/proto/basepb", "nomad/plugin/proto/devicepb",
 		"nomad/plugin/proto/driverpb", "nomad/plugin/proto/hclspecpb", "nomad/plugin/proto/structspb",
 	}},
-	{name: "keeper machine", pure: true, uses: []string{"model"}, packages: []string{"plugins/driver/keeper/machine"}, values: map[string][]string{
+	{name: "keeper machine", pure: true, uses: []string{"model"}, packages: []string{
+		"plugins/driver/keeper/machine", "plugins/driver/keeper/machine/contact", "plugins/driver/keeper/machine/modelset", "plugins/driver/keeper/machine/savesignal",
+	}, values: map[string][]string{
 		"io/fs":                              {"ErrNotExist", "ErrPermission"},
 		"syscall":                            {"Signal", "SIGKILL", "SIGTERM"},
 		"google.golang.org/protobuf/proto":   {"CloneOf", "Equal"},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine/contact"
 )
 
 var (
@@ -18,7 +19,7 @@ var (
 // autonomous returns a machine whose run began at t0, with a lost_after of two minutes.
 func autonomous(t *testing.T, writesVolume bool, maxRun time.Duration) *Machine {
 	m, run := newTestMachine(""), runOf("sea-1", 1)
-	m.writesVolume, run.LostAfterMillis, run.MaxRunMillis = writesVolume, 120_000, uint64(maxRun.Milliseconds())
+	m.status.writesVolume, run.LostAfterMillis, run.MaxRunMillis = writesVolume, 120_000, uint64(maxRun.Milliseconds())
 	play(t, m, []Event{admitAutonomous, Prepared{}, readyA, readyB, orderOf(5, run), onAll})
 	return m
 }
@@ -71,8 +72,8 @@ func TestMachine_WritesOnlyInContactWithTheLeader(t *testing.T) {
 		"after a refusal":  {[]Event{leaderRenews, orderOf(5, &linkpb.Refused{})}, false},
 	} {
 		m := autonomous(t, false, 0)
-		play(t, m, append([]Event{writeWindow}, c.events...))
-		if got := t0.Add(writeWindow).Before(m.WritableUntil()); got != c.writable {
+		play(t, m, append([]Event{contact.WriteWindow}, c.events...))
+		if got := t0.Add(contact.WriteWindow).Before(m.WritableUntil()); got != c.writable {
 			t.Errorf("%s: writable is %v", name, got)
 		}
 	}
@@ -101,7 +102,7 @@ func TestMachine_KeepsAResultForTheLeader(t *testing.T) {
 
 func TestMachine_AShortLostAfterOutlastsAFailover(t *testing.T) {
 	m := autonomous(t, true, 0)
-	m.run.order.LostAfterMillis = 3000
+	m.status.run.order.LostAfterMillis = 3000
 	if got := m.Deadline().Sub(t0); got != 15*time.Second {
 		t.Errorf("the run ends after %s without the leader", got)
 	}

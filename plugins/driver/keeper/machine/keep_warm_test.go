@@ -92,7 +92,7 @@ func TestRefusal_OnlyErrorsAboutTheRequest(t *testing.T) {
 		m := orderedLane(t, "", runOf("sea-1", 1))
 		m.Apply(t0, onAll)
 		reported := m.Apply(t0, Said{0, runner.Failure{Attempt: sea1, Error: e}})[0].(Report).GetError()
-		if kept := m.ending == nil; kept != want || reported.GetRefusal() != want {
+		if kept := m.closer.ending == nil; kept != want || reported.GetRefusal() != want {
 			t.Errorf("%+v: kept %t, reported %v", e, kept, reported)
 		}
 	}
@@ -161,7 +161,7 @@ func TestPromptYield_CancelsWithoutProtocol(t *testing.T) {
 
 func TestStopTimeout_DoesNotShortenAPreemption(t *testing.T) {
 	m := orderedLane(t, "", runOf("sea-1", 1))
-	m.stopTimeout = 100 * time.Millisecond
+	m.settings.stopTimeout = 100 * time.Millisecond
 	play(t, m, []Event{onAll})
 	if got := play(t, m, []Event{yield, time.Second, stoppedA, stoppedB, runNext}); got != "dismiss Ended/YIELDED/false dispatch" {
 		t.Errorf("got %q", got)
@@ -185,7 +185,7 @@ func TestStopTimeout_ExtendsEveryYield(t *testing.T) {
 		"is not extended":    {[]Event{yield, limit / 2, promptYield, yield, limit / 2, Gone{}}, killed + "1"},
 	} {
 		m := orderedLane(t, "", runOf("sea-1", 1))
-		m.stopTimeout = limit
+		m.settings.stopTimeout = limit
 		play(t, m, []Event{onAll})
 		if got := play(t, m, c.events); got != "dismiss "+c.want || m.Hello().GetStopTimeoutMillis() != 10_000 {
 			t.Errorf("%s: got %q, want %q; hello %v", name, got, c.want, m.Hello())

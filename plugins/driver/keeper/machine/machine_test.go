@@ -279,7 +279,7 @@ func TestARankThatNeverStops(t *testing.T) {
 		most   int
 	}{
 		"early":  {[]Event{admit, readyA, readyB, runIt}, step, 2 * maxEarly},
-		"shards": {[]Event{admit, readyA, readyB, runIt, onAll}, func(i int) Event { return shard(1, i+1) }, 2 * maxMoving},
+		"shards": {[]Event{admit, readyA, readyB, runIt, onAll}, func(i int) Event { return shard(1, i+1) }, 2 * maxUploads},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newTestMachine("")
@@ -289,11 +289,11 @@ func TestARankThatNeverStops(t *testing.T) {
 			for i := range c.most {
 				m.Apply(t0, c.more(i))
 			}
-			if m.ending != nil {
-				t.Fatalf("it ends too soon: %s", m.ending.reason)
+			if m.closer.ending != nil {
+				t.Fatalf("it ends too soon: %s", m.closer.ending.reason)
 			}
-			if m.Apply(t0, c.more(c.most)); m.ending == nil || m.ending.outcome != linkpb.Outcome_OUTCOME_RANK_LOST {
-				t.Errorf("it goes on: %+v", m.ending)
+			if m.Apply(t0, c.more(c.most)); m.closer.ending == nil || m.closer.ending.outcome != linkpb.Outcome_OUTCOME_RANK_LOST {
+				t.Errorf("it goes on: %+v", m.closer.ending)
 			}
 		})
 	}

@@ -8,172 +8,162 @@ import (
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine/modelset"
 )
 
-// parking connects a lane's models to its ranks and to the leader.
+// parking owns the runner's answer to the offer to park models, and what the leader knows of those models.
 type parking struct {
+	settings *settings
+	clock    *clock
+	out      *outbox
+	status   *status
+
 	// greeted has the ranks that have said hello.
 	greeted []bool
-	// models is nil unless the runner has accepted the offer to park.
-	models *modelSet
-	// reported is the latest report; nil until the first model is ready.
-	reported *linkpb.Parking
-	// switched is true once a model other than the first has been asked for.
+	// set is nil unless the runner has accepted the offer.
+	set *modelset.Set
+	// reported is the latest Parking; nil until the first model is ready.
+	reported *linkpb.KeeperReport
+	// switched is true once a model other than the first has been requested.
 	switched bool
 	// failed is the latest SwitchFailed, until the next switch or run.
 	failed *linkpb.KeeperReport
 }
 
-func (p *parking) replay() (reports []*linkpb.KeeperReport) {
+func (p *parking) isOffered() bool {
+	run := p.status.preparedFor()
+	return p.settings.resident && run.GetParkBytes() > 0 && run.GetModel() != ""
+}
+
+// models is nil unless the lane parks.
+func (p *parking) models() *modelset.Set { return p.set }
+
+// canSwitch reports whether the lane parks, and its first model has been loaded.
+func (p *parking) canSwitch() bool { return p.reported != nil }
+
+// greet takes a rank's hello. Once all ranks have accepted the offer, it begins the first load and
+// reports true. It fails if the rank violates the protocol.
+func (p *parking) greet(local int, hello runner.Hello) (loading bool, err error) {
+	run := p.status.preparedFor()
+	switch {
+	case p.greeted != nil && p.greeted[local]:
+		return false, nil
+	case hello.Parking && !p.isOffered():
+		return false, fmt.Errorf("%w: hello has parking, but %s is not set", runner.ErrProtocol, runner.EnvParking)
+	case p.greeted == nil:
+		p.greeted = make([]bool, p.settings.ranks)
+		if hello.Parking {
+			config := modelset.Config{BudgetBytes: run.GetParkBytes(), Ranks: p.settings.ranks, ReadyTimeout: p.settings.readyTimeout}
+			p.set = modelset.New(config, p.clock, modelActions{p.out})
+		}
+	case hello.Parking != (p.set != nil):
+		return false, fmt.Errorf("%w: only some ranks have parking in their hello", runner.ErrProtocol)
+	}
+	p.greeted[local] = true
+	if !hello.Parking || slices.Contains(p.greeted, false) {
+		return false, nil
+	}
+	p.set.BeginSwitch(AttemptOf(run), modelOf(run))
+	return true, nil
+}
+
+// orderedSwitch returns the unfinished switch, if there is one. The lane's first load does not count.
+func (p *parking) orderedSwitch() (modelset.Switch, bool) {
+	if !p.canSwitch() {
+		return modelset.Switch{}, false
+	}
+	return p.set.Switching()
+}
+
+// beginSwitch replaces an unfinished switch.
+func (p *parking) beginSwitch(from modelset.Key, run *linkpb.Run) {
+	to := modelOf(run)
+	p.switched = p.switched || to != from
+	p.forgetFailure()
+	p.set.BeginSwitch(AttemptOf(run), to)
+}
+
+// holdsModel reports whether an idle lane's active model is that of a run. Leaders that do not
+// know of parking send no model, and believe that the lane still has its first one.
+func (p *parking) holdsModel(run *linkpb.Run) bool {
+	switch {
+	case p.set == nil:
+		return true
+	case run.GetModel() == "":
+		return !p.switched
+	}
+	active, _ := p.set.Active()
+	return active == modelOf(run)
+}
+
+func (p *parking) holdsPins(run *linkpb.Run) bool {
+	if p.switched { // holdsModel checks the model's pin
+		return sameImage(p.status.preparedFor(), run)
+	}
+	return samePins(p.status.preparedFor(), run)
+}
+
+// latestReport is nil until the first model is ready.
+func (p *parking) latestReport() *linkpb.KeeperReport { return p.reported }
+
+// reportChanges describes the models to the leader if they have changed.
+func (p *parking) reportChanges() {
+	current := p.set.Report()
+	if !proto.Equal(current, p.reported.GetParking()) {
+		p.reported = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Parking{Parking: current}}
+		p.out.send(p.reported)
+	}
+}
+
+func (p *parking) reportSwitchFailed(a runner.Attempt, class, message string, closing bool) {
+	failed := &linkpb.SwitchFailed{
+		Gang:    a.Gang,
+		Attempt: uint32(a.Number),
+		Class:   Clip(class, MaxNameBytes),
+		Message: Clip(message, MaxMessageBytes),
+		Closing: closing,
+	}
+	p.failed = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_SwitchFailed{SwitchFailed: failed}}
+	p.out.send(p.failed)
+}
+
+// interruptSwitch answers an unfinished switch when the runner fails.
+func (p *parking) interruptSwitch(reason string, exitCode int) {
+	w, switching := p.orderedSwitch()
+	if !switching || p.failed != nil {
+		return
+	}
+	class := runner.ClassLoad
+	if exitCode == runner.ExitNotFound {
+		class = runner.ClassBadModel
+	}
+	p.reportSwitchFailed(w.For, class, reason, true)
+}
+
+func (p *parking) forgetFailure() { p.failed = nil }
+
+func (p *parking) replay() []*linkpb.KeeperReport {
+	var reports []*linkpb.KeeperReport
 	if p.failed != nil {
 		reports = append(reports, p.failed)
 	}
 	if p.reported != nil {
-		reports = append(reports, p.report())
+		reports = append(reports, p.reported)
 	}
 	return reports
 }
 
-func (p *parking) report() *linkpb.KeeperReport {
-	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Parking{Parking: p.reported}}
+// modelActions turns the requests of a modelset.Set into actions.
+type modelActions struct{ out *outbox }
+
+func (a modelActions) Open(id int, name, version string) {
+	a.out.do(OpenModel{ID: id, Name: name, Version: version})
 }
 
-func (m *Machine) offersParking() bool {
-	return m.resident && m.openedFor.GetParkBytes() > 0 && m.openedFor.GetModel() != ""
-}
+func (a modelActions) Broadcast(message runner.Message) { a.out.do(Broadcast{message}) }
 
-// applyToModels reports whether the event concerns only the lane's models.
-func (m *Machine) applyToModels(e Event) bool {
-	if m.ending != nil {
-		return false
-	}
-	if said, is := e.(Said); is {
-		if hello, is := said.Message.(runner.Hello); is {
-			m.greet(said.Local, hello)
-			return true
-		}
-	}
-	s := m.parking.models
-	if s == nil {
-		return false
-	}
-	s.now = m.now
-	switch e := e.(type) {
-	case Said:
-		if !m.saidOfModel(e) {
-			return false
-		}
-	case ModelOpened:
-		s.opened(e)
-	case ModelMeasured:
-		s.measured(e)
-	case ModelClosed:
-		s.closed(e)
-	case ModelDiscarded:
-		if !s.discarded(e) {
-			m.pinDiscarded(e.Err)
-		}
-	case MemorySampled:
-		s.sampled(e)
-	default:
-		return false
-	}
-	m.advanceModels()
-	return true
-}
+func (a modelActions) Measure(id int) { a.out.do(MeasureModel{id}) }
 
-// greet starts the first load once all ranks have accepted the offer to park.
-func (m *Machine) greet(local int, hello runner.Hello) {
-	p := &m.parking
-	switch {
-	case p.greeted != nil && p.greeted[local]:
-		return
-	case hello.Parking && !m.offersParking():
-		m.broke(Broke{local, fmt.Errorf("%w: hello has parking, but %s is not set", runner.ErrProtocol, runner.EnvParking)})
-		return
-	case p.greeted == nil:
-		p.greeted = make([]bool, m.ranks)
-		if hello.Parking {
-			p.models = &modelSet{
-				budget: int64(min(m.openedFor.GetParkBytes(), unlimitedHeadroom)), ranks: m.ranks, do: m.do, now: m.now,
-				preloadTimeout: min(m.readyTimeout, maxPreloadTime), headroom: unlimitedHeadroom,
-			}
-		}
-	case hello.Parking != (p.models != nil):
-		m.broke(Broke{local, fmt.Errorf("%w: only some ranks have parking in their hello", runner.ErrProtocol)})
-		return
-	}
-	if p.greeted[local] = true; hello.Parking && !slices.Contains(p.greeted, false) {
-		p.models.now = m.now
-		p.models.beginSwitch(m.openedFor)
-		m.advanceModels()
-	}
-}
+func (a modelActions) Close(id int) { a.out.do(CloseModel{id}) }
 
-func (m *Machine) saidOfModel(e Said) bool {
-	switch s := m.parking.models; msg := e.Message.(type) {
-	case runner.Loaded:
-		s.loaded(e.Local, msg)
-	case runner.ModelError:
-		s.failed(e.Local, msg)
-	case runner.Evicted:
-		s.evicted(e.Local, msg)
-	case runner.Ready:
-		m.rankWoke(e.Local, msg)
-	default:
-		return false
-	}
-	return true
-}
-
-func (m *Machine) rankWoke(local int, msg runner.Ready) {
-	if msg.ID == 0 {
-		m.broke(Broke{local, fmt.Errorf("%w: ready has no id, although hello had parking", runner.ErrProtocol)})
-		return
-	}
-	x := m.parking.models.expecting(msg.ID, modelWaking)
-	if x == nil {
-		return
-	}
-	copy(m.ready, x.answered)
-	if m.acceptReady(local, msg) && x.answer(local) {
-		x.state = modelActive
-	}
-}
-
-func (m *Machine) preload(order *linkpb.Preload) {
-	if m.ending != nil || m.parking.reported == nil {
-		return
-	}
-	before := m.parking.reported
-	m.parking.models.preload(order)
-	if m.advanceModels(); m.parking.reported == before { // the leader assumes that the order took effect
-		m.do(Report{m.parking.report()})
-	}
-}
-
-// advanceModels follows whatever may have changed the lane's models.
-func (m *Machine) advanceModels() {
-	if m.ending != nil {
-		return
-	}
-	s := m.parking.models
-	ended := s.advance()
-	m.health.observe(s)
-	switch {
-	case ended != nil && ended.failure != nil:
-		m.switchFailed(ended)
-	case ended != nil:
-		m.switchSucceeded(ended)
-	case m.parking.reported != nil:
-		m.reportParking()
-	}
-}
-
-func (m *Machine) reportParking() {
-	p := &m.parking
-	if report := p.models.report(); !proto.Equal(report, p.reported) {
-		p.reported = report
-		m.do(Report{p.report()})
-	}
-}
+func (a modelActions) Warn(message string) { a.out.tell("%s", message) }

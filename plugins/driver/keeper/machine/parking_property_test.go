@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine/modelset"
 )
 
 // parkingChecker verifies each action against what the simulated ranks hold.
@@ -34,7 +35,7 @@ func (c *parkingChecker) check(a Action) {
 		c.checkOrder(a.Message)
 	case Dispatch:
 		load := c.loads[c.onGPUs]
-		if keyOf(a.Run.Model, a.Run.Pins) != (modelKey{load.Model.Name, load.Model.Version}) || a.Model != load.Model.Name+load.Model.Version {
+		if keyOf(a.Run.Model, a.Run.Pins) != (modelset.Key{Ref: load.Model.Name, Version: load.Model.Version}) || a.Model != load.Model.Name+load.Model.Version {
 			c.t.Fatalf("%v runs with digest %q on %+v", a.Run, a.Model, load)
 		}
 	case Report:
@@ -90,7 +91,7 @@ func TestParking_Invariants(t *testing.T) {
 			case 22:
 				l.preload(models.Draw(t, "model"), models.Draw(t, "evict"))
 			case 23:
-				if l.m.run == nil {
+				if l.m.status.run == nil {
 					finish = l.run(models.Draw(t, "model"))
 				}
 			case 24, 25:
@@ -113,7 +114,7 @@ func TestParking_Invariants(t *testing.T) {
 		if c.awaited != "" {
 			t.Fatalf("the switch to %s has no answer: %v", c.awaited, l.words)
 		}
-		if p := l.m.parking.reported; l.m.ending == nil && (len(l.open) != len(p.Models)+1 || len(l.loads) != len(l.open)) {
+		if p := l.m.parking.reported.GetParking(); l.m.closer.ending == nil && (len(l.open) != len(p.Models)+1 || len(l.loads) != len(l.open)) {
 			t.Fatalf("%v are open and %v loaded, but the report is %v", l.open, l.loads, p)
 		}
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine/modelset"
 )
 
 const testBudget = 100
@@ -314,10 +315,10 @@ func TestSwitch_Fails(t *testing.T) {
 			"wake:a evict:a evict:b load:a/100 wake:a evict:a Failed:wake/true end", ""},
 		"ready_timeout": {nil, func(l *parkingLane) { l.wait(time.Hour); l.orderSwitch("b"); l.wait(time.Minute) }, "Failed:load/true end", ""},
 		"an eviction hangs": {[]string{"b", "c", "d"}, func(l *parkingLane) {
-			l.m.readyTimeout = time.Hour
+			l.m.settings.readyTimeout = time.Hour
 			l.orderSwitch("a")
 			l.deliver(ioQueue)
-			l.wait(evictTimeout)
+			l.wait(modelset.EvictTimeout)
 		}, "evict:b Failed:load/true end", ""},
 		"a rank exits": {nil, func(l *parkingLane) { l.orderSwitch("b"); l.apply(Exited{Exit: killed9}) }, "Failed:load/true end", ""},
 		"cancelled": {nil, func(l *parkingLane) {
@@ -366,7 +367,7 @@ func TestPreload_Cases(t *testing.T) {
 			for range 3 {
 				l.preload("none")
 				l.settle()
-				l.wait(preloadPause)
+				l.wait(modelset.PreloadPause)
 			}
 		}, "preload:none/70 evict:none preload:none/70 evict:none", "a=30 slots=2"},
 		"hangs": {nil, func(l *parkingLane) { l.preload("b"); l.deliver(ioQueue); l.wait(time.Minute) },
@@ -401,17 +402,6 @@ func TestParking_ProtectsTheLane(t *testing.T) {
 		},
 			"run:a load:b/70 wake:b Loaded:b run:b wake:a Woken:a run:a end", ""},
 	})
-}
-
-func TestHealth_ExcusesPrivateCopies(t *testing.T) {
-	var h health
-	h.ranOnce(1 << 30)
-	h.observe(&modelSet{models: []*model{{state: modelLoading}}})
-	during := h.ranOnce(5 << 30)
-	h.observe(&modelSet{models: []*model{{state: modelParked, privateBytes: 8 << 30}}})
-	if parked, leaked := h.ranOnce(9<<30), h.ranOnce(10<<30); during != "" || parked != "" || leaked == "" {
-		t.Errorf("during a load: %q; with a parked model: %q; with a leak: %q", during, parked, leaked)
-	}
 }
 
 func TestParking_Startup(t *testing.T) {

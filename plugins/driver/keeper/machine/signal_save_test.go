@@ -9,6 +9,7 @@ import (
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine/savesignal"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -40,11 +41,11 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 	}{
 		"saves and exits 0":           {[]Event{periodic}, append(exits(0), once[1:]...), "Interrupted Release Saved/1"},
 		"exits soon after the upload": {once, exits(0), "Interrupted"},
-		"finishes later":              {once, append([]Event{minExitWindow}, exits(0)...), "store"},
+		"finishes later":              {once, append([]Event{savesignal.MinExitWindow}, exits(0)...), "store"},
 		"has outlived a signal":       {twice, exits(0), "store"},
 		"was never signalled":         {[]Event{periodic, unhandled, unhandled}, append(exits(0), abandoned, abandoned), "give-up store"},
 		"its directory is unreadable": {[]Event{periodic, unreadable, unreadable}, exits(0), "store"},
-		"its own save is no answer":   {[]Event{passive, collect, saved(0, 1), saved(1, 1), minExitWindow, order(2, false, false)}, exits(0), "Interrupted"},
+		"its own save is no answer":   {[]Event{passive, collect, saved(0, 1), saved(1, 1), savesignal.MinExitWindow, order(2, false, false)}, exits(0), "Interrupted"},
 		"the signal kills its child":  {[]Event{periodic}, exits(138), "Interrupted"},
 		"fails during a save":         {[]Event{periodic}, exits(1), "Error/exit end/0s"},
 		"exits on the stop signal":    {twice, append([]Event{order(3, true, false)}, exits(143)...), "Collect Interrupted"},

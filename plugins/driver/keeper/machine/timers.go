@@ -1,80 +1,106 @@
 package machine
 
-import (
-	"fmt"
-	"syscall"
-	"time"
+import "time"
 
-	"github.com/gangd/gangd/internal/node/link/linkpb"
+// timerKind names what the machine does when a timer is due.
+type timerKind int
+
+const (
+	noTimer timerKind = iota
+	admitTimer
+	readyTimer
+	modelsTimer
+	leaseTimer
+	graceTimer
+	lockTimer
+	leaveTimer
+	blameTimer
+	maxRunTimer
+	holdTimer
 )
 
-// timer is something that the machine does at a time, unless that is zero.
 type timer struct {
+	kind timerKind
 	at   time.Time
-	fire func(*Machine)
 }
 
-// nextTimer returns the earliest timer of the current state.
-func (m *Machine) nextTimer() (next timer) {
-	add := func(at time.Time, fire func(*Machine)) {
-		if !at.IsZero() && (next.at.IsZero() || at.Before(next.at)) {
-			next = timer{at, fire}
-		}
+// consider keeps the earliest timer, and the first of several at one time. A zero time means never.
+func (t *timer) consider(kind timerKind, at time.Time) {
+	if !at.IsZero() && (t.kind == noTimer || at.Before(t.at)) {
+		*t = timer{kind, at}
 	}
-	if m.ending != nil {
-		if m.ending.graceful {
-			add(m.leaseEnd(), (*Machine).kill)
-		}
-		return next
-	}
-	if m.paused() {
-		add(m.run.pause.killAt(), (*Machine).releaseLock)
-		return next
-	}
-	add(m.leaseEnd(), (*Machine).leaseExpired)
-	if models := m.parking.models; models != nil {
-		add(models.deadline(), (*Machine).advanceModels)
-	}
-	switch {
-	case m.state == linkpb.LaneState_LANE_STATE_NEW:
-		add(m.admitBy, (*Machine).notAdmitted)
-	case m.orderedSwitch() != nil:
-		add(m.orderedSwitch().began.Add(m.readyTimeout), (*Machine).switchTimedOut)
-	case m.state == linkpb.LaneState_LANE_STATE_LOADING:
-		add(m.admittedAt.Add(m.readyTimeout), (*Machine).notReady)
-	case m.run == nil:
-	case m.run.leaving != nil:
-		add(m.run.leaving.by, (*Machine).overdue)
-	case m.run.peerLost != nil:
-		add(m.run.blameBy, (*Machine).leaveWithoutPeer)
-	default:
-		add(m.maxRunEnd(), func(m *Machine) { m.terminate("the gang reached max_run while gangd was unreachable") })
-		if m.run.held != 0 {
-			add(m.aloneAt(), (*Machine).releaseHold)
-		}
-	}
-	return next
 }
 
 // Deadline is when a Tick is due; zero for never.
 func (m *Machine) Deadline() time.Time { return m.nextTimer().at }
 
-func (m *Machine) tick() {
-	if next := m.nextTimer(); !next.at.IsZero() && !m.now.Before(next.at) {
-		next.fire(m)
+// nextTimer returns the earliest timer of the current state.
+func (m *Machine) nextTimer() timer {
+	var next timer
+	r := m.status.current()
+	if m.status.isClosing() {
+		if m.closer.isInGrace() {
+			next.consider(graceTimer, m.watchdog.leaseEnd())
+		}
+		return next
 	}
+	if m.status.isPaused() {
+		next.consider(lockTimer, r.pause.killAt())
+		return next
+	}
+
+	next.consider(leaseTimer, m.watchdog.leaseEnd())
+	if models := m.parking.models(); models != nil {
+		next.consider(modelsTimer, models.Deadline())
+	}
+	switch w, switching := m.parking.orderedSwitch(); {
+	case m.status.isNew():
+		next.consider(admitTimer, m.status.admitDeadline())
+	case switching:
+		next.consider(readyTimer, w.Began.Add(m.settings.readyTimeout))
+	case m.status.isLoading():
+		next.consider(readyTimer, m.status.readyDeadline())
+	case r == nil:
+	case r.isLeaving():
+		next.consider(leaveTimer, r.leaving.deadline())
+	case !r.lostPeers.isEmpty():
+		next.consider(blameTimer, r.lostPeers.deadline())
+	default:
+		next.consider(maxRunTimer, m.watchdog.maxRunEnd(r))
+		if r.saves.holdsRanks() {
+			next.consider(holdTimer, m.contact.AloneAt())
+		}
+	}
+	return next
 }
 
-func (m *Machine) kill() {
-	m.ending.graceful = false
-	m.do(End{Signal: syscall.SIGKILL})
-}
-
-func (m *Machine) notAdmitted() {
-	m.fail(ending{reason: fmt.Sprintf("gangd did not admit lane %s within %v; no runner was started", m.name, admitTimeout)})
-}
-
-func (m *Machine) notReady() {
-	m.fail(ending{runnerFailed: true, reason: fmt.Sprintf("the runner was not ready after %v: ranks %s are missing; increase ready_timeout in the template's config if the weights take longer to load",
-		m.readyTimeout, missing(m.ready))})
+// tick fires the earliest timer, if it is due.
+func (m *Machine) tick() {
+	next := m.nextTimer()
+	if m.clock.Now().Before(next.at) {
+		return
+	}
+	r := m.status.current()
+	switch next.kind {
+	case admitTimer:
+		m.admitter.timedOut()
+	case readyTimer:
+		m.loader.timedOut()
+	case modelsTimer:
+		m.switcher.advance()
+	case leaseTimer:
+		m.watchdog.leaseExpired()
+	case graceTimer:
+		m.closer.endGrace()
+	case lockTimer:
+		m.watchdog.releaseLock(r)
+	case leaveTimer:
+		m.stopper.overdue(r)
+	case blameTimer:
+		m.stopper.leaveWithoutPeer(r)
+	case maxRunTimer:
+		m.closer.terminate("the gang reached max_run while gangd was unreachable")
+	case holdTimer:
+		r.saves.releaseHold()
+	}
 }

@@ -1,74 +1,135 @@
 package machine
 
 import (
+	"errors"
+
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// CheckpointProgressed is the event that checkpoint data was written, uploaded or downloaded.
-type CheckpointProgressed struct{}
+// transfers owns the lane's prefetch, and its latest wait for storage.
+//
+// Before a gang runs, all of its lanes download its checkpoint and inputs at the same time. A lane
+// stays idle meanwhile, and the Run order that follows finds the files in place.
+type transfers struct {
+	settings  *settings
+	clock     *clock
+	out       *outbox
+	status    *status
+	readiness *readiness
+	parking   *parking
+	closer    *closer
 
-func (m *Machine) checkpointProgressed() {
-	run := m.prefetching
-	if m.run != nil {
-		run = m.run.order
-	}
-	if run != nil && m.ending == nil {
-		report := &linkpb.CheckpointProgress{Gang: run.GetGang(), Attempt: run.GetAttempt()}
-		m.do(Report{&linkpb.KeeperReport{Report: &linkpb.KeeperReport_CheckpointProgress{CheckpointProgress: report}}})
-	}
+	prefetching *linkpb.Run // counts processes
+	wait        *linkpb.KeeperReport
 }
 
-// Active is the event that a program with protocol "none" has printed, or changed its checkpoint directory.
-type Active struct {
-	Attempt runner.Attempt
-	// LastLine is the lane's latest output, of the rank Local.
-	Local    int
-	LastLine string
-	// Storing is set while its result is being uploaded.
-	Storing bool
-}
-
-func (m *Machine) active(e Active) {
-	if !m.runs(e.Attempt) || m.ending != nil {
+func (t *transfers) prefetch(run *linkpb.Run) {
+	if !t.status.isIdle() || t.closer.closeIfVacant(run) {
 		return
 	}
-	report := &linkpb.Activity{Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Rank: m.global(e.Local), LastLine: e.LastLine, Storing: e.Storing}
-	m.run.stage = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Activity{Activity: report}}
-	m.do(Report{m.run.stage})
-}
-
-// StoreWaiting is the event that a run's transfer waits for the blob store or, with a nil
-// Err, no longer does.
-type StoreWaiting struct {
-	Run *linkpb.Run
-	// Result distinguishes the upload of the result from downloads before the run.
-	Result bool
-	// Locked means that it waits for the lock of a shared checkpoint directory instead or, with Result, for a flush.
-	Locked bool
-	Err    error
-}
-
-func (m *Machine) storeWaiting(e StoreWaiting) {
-	if m.ending != nil {
+	if why := checkWorld(run, t.settings.ranks, t.settings.gpusPerRank); why != "" {
+		t.reportPrefetch(run, errors.New(why))
 		return
 	}
-	report := &linkpb.StoreWait{Gang: e.Run.GetGang(), Attempt: e.Run.GetAttempt(), Result: e.Result, Locked: e.Locked}
+	if !t.parking.holdsModel(run) { // the checkpoint would be checked against the wrong digest
+		t.reportPrefetch(run, errOtherModel)
+		return
+	}
+	t.prefetching = ofProcesses(run, t.settings.gpusPerRank)
+	t.out.do(Prefetch(t.readiness.dispatchAction(t.prefetching)))
+}
+
+func (t *transfers) prefetched(e Prefetched) {
+	if e.Run == t.prefetching && !t.status.isClosing() {
+		t.reportPrefetch(e.Run, e.Err)
+	}
+}
+
+// reportPrefetch needs no replay: the leader repeats its order after a reconnect.
+func (t *transfers) reportPrefetch(run *linkpb.Run, err error) {
+	report := &linkpb.Prefetched{Gang: run.GetGang(), Attempt: run.GetAttempt()}
+	if err != nil {
+		report.Error = Clip(err.Error(), MaxMessageBytes)
+		report.Unusable = errors.Is(err, checkpoint.ErrUnusable)
+		report.Damaged = errors.Is(err, blob.ErrDamaged) || errors.Is(err, blob.ErrNotFound)
+		report.BadInput = errors.Is(err, ErrInput)
+	}
+	t.out.send(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Prefetched{Prefetched: report}})
+}
+
+func (t *transfers) discardPrefetch() {
+	if t.prefetching != nil {
+		t.prefetching = nil
+		t.out.do(DiscardPrefetch{})
+	}
+}
+
+func (t *transfers) discardPrefetchOf(a runner.Attempt) {
+	if AttemptOf(t.prefetching) == a {
+		t.discardPrefetch()
+	}
+}
+
+// runBegan hands the prefetched files over to the run.
+func (t *transfers) runBegan() {
+	t.prefetching = nil
+	t.forgetWait()
+}
+
+func (t *transfers) checkpointProgressed() {
+	run := t.prefetching
+	if r := t.status.current(); r != nil {
+		run = r.order
+	}
+	if run != nil && !t.status.isClosing() {
+		progress := &linkpb.CheckpointProgress{Gang: run.GetGang(), Attempt: run.GetAttempt()}
+		t.out.send(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_CheckpointProgress{CheckpointProgress: progress}})
+	}
+}
+
+func (t *transfers) storeWaiting(e StoreWaiting) {
+	if t.status.isClosing() {
+		return
+	}
+	wait := &linkpb.StoreWait{Gang: e.Run.GetGang(), Attempt: e.Run.GetAttempt(), Result: e.Result, Locked: e.Locked}
 	if e.Err != nil {
-		report.Error = Clip(e.Err.Error(), MaxMessageBytes)
-		if m.storeWait.GetStoreWait().GetError() == "" {
-			resource := "the blob store"
-			if e.Locked && e.Result {
-				resource = "a flush to shared storage"
-			} else if e.Locked {
-				resource = "its checkpoint_dir"
-			}
-			m.tell("Gang %s attempt %d is waiting for %s: %v", report.Gang, report.Attempt, resource, e.Err)
-		}
+		wait.Error = Clip(e.Err.Error(), MaxMessageBytes)
 	}
-	if m.state == linkpb.LaneState_LANE_STATE_LOADING {
-		m.admittedAt = m.now // the wait does not count against ready_timeout
+	wasWaiting := t.wait.GetStoreWait().GetError() != ""
+	if e.Err != nil && !wasWaiting {
+		t.out.tell("Gang %s attempt %d is waiting for %s: %v", wait.Gang, wait.Attempt, awaitedResource(e), e.Err)
 	}
-	m.storeWait = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_StoreWait{StoreWait: report}}
-	m.do(Report{m.storeWait})
+	t.status.restartReadyTimeout(t.clock.Now()) // the wait does not count against it
+	t.wait = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_StoreWait{StoreWait: wait}}
+	t.out.send(t.wait)
+}
+
+func awaitedResource(e StoreWaiting) string {
+	switch {
+	case e.Locked && e.Result:
+		return "a flush to shared storage"
+	case e.Locked:
+		return "its checkpoint_dir"
+	}
+	return "the blob store"
+}
+
+func (t *transfers) forgetWait() { t.wait = nil }
+
+func (t *transfers) replay() []*linkpb.KeeperReport {
+	var reports []*linkpb.KeeperReport
+	if t.wait != nil {
+		reports = append(reports, t.wait)
+	}
+	r := t.status.current()
+	ranksFinished := r != nil && !t.status.isClosing() && r.hasAllResults()
+	if ranksFinished && !t.wait.GetStoreWait().GetResult() {
+		// The upload may have waited for the leader, which must not apply max_run to that time.
+		wait := &linkpb.StoreWait{Gang: r.order.GetGang(), Attempt: r.order.GetAttempt(), Result: true}
+		reports = append(reports, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_StoreWait{StoreWait: wait}})
+	}
+	return reports
 }

@@ -8,10 +8,11 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// checkWorld says why an order is none for a lane of so many ranks, or "". It
-// counts GPUs, as gangd does.
+// checkWorld returns why an order does not fit a lane's ranks, or "". The order counts GPUs, as gangd does.
 func checkWorld(r *linkpb.Run, ranks, gpusPerRank int) string {
-	first, gpus, world := int(r.GetFirstRank()), ranks*gpusPerRank, int(r.GetWorld())
+	first := int(r.GetFirstRank())
+	world := int(r.GetWorld())
+	gpus := ranks * gpusPerRank
 	switch {
 	case first+gpus > world:
 		return fmt.Sprintf("GPUs %d to %d are out of range for a gang of %d", first, first+gpus-1, world)
@@ -23,15 +24,15 @@ func checkWorld(r *linkpb.Run, ranks, gpusPerRank int) string {
 	return ""
 }
 
-// ofProcesses turns an order, which counts GPUs, into one that counts
-// processes: the world that ranks are told of, and gangd hears of. All members
-// of a gang have as many GPUs, so that each lane comes to the same.
+// ofProcesses converts an order that counts GPUs into one that counts processes, as the ranks
+// and the reports do. All members of a gang have the same number of GPUs, so all lanes agree.
 func ofProcesses(r *linkpb.Run, gpusPerRank int) *linkpb.Run {
 	if gpusPerRank == 1 {
 		return r
 	}
 	own := proto.CloneOf(r)
-	own.FirstRank, own.World = r.GetFirstRank()/uint32(gpusPerRank), r.GetWorld()/uint32(gpusPerRank)
+	own.FirstRank = r.GetFirstRank() / uint32(gpusPerRank)
+	own.World = r.GetWorld() / uint32(gpusPerRank)
 	own.Peers = nil
 	for gpu := 0; gpu < len(r.GetPeers()); gpu += gpusPerRank {
 		own.Peers = append(own.Peers, r.GetPeers()[gpu])
@@ -39,8 +40,7 @@ func ofProcesses(r *linkpb.Run, gpusPerRank int) *linkpb.Run {
 	return own
 }
 
-// span names the ranks of a lane.
-func span(first uint32, ranks int) string {
+func describeRanks(first uint32, ranks int) string {
 	if ranks == 1 {
 		return fmt.Sprintf("rank %d", first)
 	}

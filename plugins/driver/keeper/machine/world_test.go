@@ -36,7 +36,7 @@ func TestWhatGangdIsToldOfRanks(t *testing.T) {
 					}
 				}
 			}
-			words = append(words, m.ending.reason)
+			words = append(words, m.closer.ending.reason)
 		}
 		if got := strings.Join(words, "; "); got != want {
 			t.Errorf("processes = %q:\ngot  %s\nwant %s", processes, got, want)

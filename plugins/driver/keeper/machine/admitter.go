@@ -1,0 +1,143 @@
+package machine
+
+import (
+	"fmt"
+	"syscall"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+// admitter takes the leader's orders about whom the lane serves: admit, run, cancel and close.
+type admitter struct {
+	settings  *settings
+	clock     *clock
+	out       *outbox
+	status    *status
+	readiness *readiness
+	parking   *parking
+	transfers *transfers
+	closer    *closer
+}
+
+// admitted prepares a new lane, or an idle one for another gang. openedFor is nil from older agents.
+func (a *admitter) admitted(openedFor *linkpb.Run) {
+	switch {
+	case a.status.isNew():
+		a.prepare(openedFor)
+	case a.status.isIdle() && openedFor != nil && AttemptOf(openedFor) != AttemptOf(a.status.preparedFor()):
+		a.reuse(openedFor)
+	}
+}
+
+func (a *admitter) prepare(openedFor *linkpb.Run) {
+	a.status.admit(a.clock.Now(), openedFor)
+	if openedFor != nil {
+		a.out.tell("Admitted by gangd (lane %s): preparing gang %s%s", a.settings.name, openedFor.GetGang(), describeOwner(openedFor))
+	} else {
+		a.out.tell("Admitted by gangd (lane %s)", a.settings.name)
+	}
+	a.out.do(Prepare{For: a.status.preparedFor(), Parking: a.parking.isOffered()})
+}
+
+func (a *admitter) reuse(next *linkpb.Run) {
+	if !a.status.isVacant() || !fitsAfterReset(a.status.preparedFor(), next) {
+		a.closer.fail(ending{reason: "the lane cannot be reused for gang " + next.GetGang()})
+		return
+	}
+	a.status.admit(a.clock.Now(), next)
+	a.out.forget()
+	a.transfers.forgetWait()
+	a.out.do(Tell{Message: "Preparing gang " + next.GetGang() + describeOwner(next), Kind: TellIdle})
+	a.out.do(Prepare{For: a.status.preparedFor(), Again: true})
+}
+
+func (a *admitter) refused(reason string) {
+	a.closer.fail(ending{
+		outcome: linkpb.Outcome_OUTCOME_CANCELLED,
+		reason:  fmt.Sprintf("gangd refused lane %s: %s", a.settings.name, reason),
+	})
+}
+
+func (a *admitter) timedOut() {
+	reason := fmt.Sprintf("gangd did not admit lane %s within %v; no runner was started", a.settings.name, admitTimeout)
+	a.closer.fail(ending{reason: reason})
+}
+
+// begin takes the order to run.
+func (a *admitter) begin(order *linkpb.KeeperOrder, run *linkpb.Run) {
+	if AttemptOf(run) == a.status.lastAttempt() && !a.status.isClosing() { // a new leader asks again
+		a.out.resend()
+		return
+	}
+	if a.closer.closeIfVacant(run) {
+		return
+	}
+	if why := a.checkRun(run); why != "" {
+		a.out.refuse(order, why)
+		return
+	}
+	r := newRun(a.clock.Now(), ofProcesses(run, a.settings.gpusPerRank), a.settings, a.out)
+	a.status.beginRun(r)
+	a.out.forget()
+	a.transfers.runBegan()
+	a.parking.forgetFailure()
+	a.out.do(a.readiness.dispatchAction(r.order))
+}
+
+// checkRun returns why the lane cannot begin a run, or "".
+func (a *admitter) checkRun(run *linkpb.Run) string {
+	switch {
+	case a.status.isBusy():
+		return fmt.Sprintf("the lane is running %v", a.status.current().attempt())
+	case !a.status.isIdle():
+		return "the lane is not ready"
+	case run.GetGang() == "" || run.GetAttempt() == 0:
+		return "the command has no gang and attempt"
+	case !a.parking.holdsModel(run):
+		return errOtherModel.Error()
+	case !a.parking.holdsPins(run):
+		return "the lane holds other versions than the gang is pinned to"
+	}
+	if why := checkSharing(a.status.preparedFor(), run); why != "" {
+		return why
+	}
+	if run.GetMember() != 0 && (run.GetMasterAddress() == "" || run.GetMasterPort() == 0) {
+		return "the command has no master address, which all members but the first require"
+	}
+	return checkWorld(run, a.settings.ranks, a.settings.gpusPerRank)
+}
+
+// cancel closes the lane of an attempt, whether or not that has begun.
+func (a *admitter) cancel(order *linkpb.KeeperOrder, c *linkpb.Cancel) {
+	attempt := AttemptOf(c)
+	switch {
+	case a.status.find(attempt) != nil:
+	case a.preparesFor(attempt):
+		a.status.adoptCancelled(newCancelledRun(c, a.settings, a.out))
+	default:
+		a.out.refuse(order, fmt.Sprintf("the lane is not running %v", attempt))
+		return
+	}
+	a.closer.terminate(c.GetReason())
+}
+
+// preparesFor reports whether the lane is waiting to begin an attempt. A lane that has never run
+// anything is taken to have been opened for it.
+func (a *admitter) preparesFor(attempt runner.Attempt) bool {
+	if a.status.current() != nil || a.status.isClosing() {
+		return false
+	}
+	if w, switching := a.parking.orderedSwitch(); switching {
+		return w.For == attempt
+	}
+	return !a.status.hasRunBefore()
+}
+
+func (a *admitter) close(order *linkpb.KeeperOrder, c *linkpb.Close) {
+	if a.status.isBusy() {
+		a.out.refuse(order, fmt.Sprintf("the lane is running %v; cancel that first", a.status.current().attempt()))
+		return
+	}
+	a.closer.close(ending{reason: "closed by gangd: " + c.GetReason()}, syscall.SIGTERM, a.settings.killGrace)
+}

@@ -1,0 +1,167 @@
+package machine
+
+import (
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine/contact"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine/savesignal"
+)
+
+// checkpointer takes the leader's orders to save and commit, and follows their uploads.
+type checkpointer struct {
+	settings  *settings
+	clock     *clock
+	out       *outbox
+	status    *status
+	contact   *contact.Contact
+	readiness *readiness
+	finisher  *finisher
+}
+
+// save ignores an order that cannot be obeyed, for the reason that outbox.refuse gives.
+func (c *checkpointer) save(order *linkpb.Save) {
+	r := c.status.findLive(AttemptOf(order))
+	if r == nil || !r.isUnderWay() || r.worker.hasFailure() {
+		return
+	}
+	if c.settings.resident {
+		r.saves.ask(order)
+	} else {
+		c.saveBySignal(r, order)
+	}
+}
+
+func (c *checkpointer) saveBySignal(r *run, order *linkpb.Save) {
+	term := c.contact.Term().Fence
+	switch r.signals.Classify(order, term, r.saves.isPending()) {
+	case savesignal.Collect:
+		r.signals.Begin(order, term)
+		r.saves.collect(collectAction(r, order))
+	case savesignal.Release:
+		r.signals.Settle(c.clock.Now())
+		c.out.do(Release{order.GetVersion()})
+	case savesignal.Repeat:
+		r.saves.repeatAnswer()
+	}
+}
+
+func collectAction(r *run, order *linkpb.Save) Collect {
+	action := Collect{
+		Run:           r.order,
+		Step:          int(order.GetAtStep()),
+		Round:         r.signals.Round(),
+		Barrier:       order.GetBarrier(),
+		Numbered:      order.GetNumbered(),
+		Withheld:      order.GetWithheldSignals(),
+		SelfSaving:    order.GetSelfSaving(),
+		Last:          order.GetHold(),
+		Passive:       order.GetPassive(),
+		CommittedStep: -1,
+	}
+	action.Signal, action.Fallback = r.signals.Signals()
+	if order.CommittedStep != nil {
+		action.CommittedStep = int(order.GetCommittedStep())
+	}
+	return action
+}
+
+// shardWritten takes a rank's shard or, without a path, its answer that the order came too late.
+// An error is the rank's fault.
+func (c *checkpointer) shardWritten(r *run, local int, shard runner.Checkpoint) error {
+	switch {
+	case shard.Path == "":
+		c.out.send(r.saves.missedReport(shard.I))
+		return nil
+	case !r.isUnderWay(): // no checkpoint will be made of it, and it is removed with the run's files
+		return nil
+	}
+	return r.saves.upload(local, shard)
+}
+
+func awaitsSave(r *run, step, round int) bool {
+	return r.saves.awaits(step) && r.signals.Round() == round
+}
+
+func (c *checkpointer) saveObserved(e SaveObserved) {
+	r := c.status.find(e.Attempt)
+	if r == nil || !awaitsSave(r, e.Step, e.Round) || !r.signals.HasBarrier() {
+		return
+	}
+	if !e.Signalled {
+		r.signals.NotSent()
+	}
+	observed := &linkpb.SaveStatus{
+		Gang:         e.Attempt.Gang,
+		Attempt:      uint32(e.Attempt.Number),
+		Step:         uint32(e.Step),
+		Waiting:      Clip(e.Waiting, MaxMessageBytes),
+		Written:      e.Written,
+		LingerMillis: uint32(e.Linger.Milliseconds()),
+		Exited:       e.Exited,
+		Idle:         e.Idle,
+		Signalled:    e.Signalled,
+		HasHandler:   e.HasHandler,
+		Unhandled:    Clip(e.Unhandled, MaxMessageBytes),
+		Evidence:     e.Evidence,
+		Version:      e.Version,
+		Unanswered:   e.Unanswered,
+		Crash:        e.Crash,
+		Warning:      Clip(e.Warning, MaxMessageBytes),
+	}
+	if !e.SettledAt.IsZero() {
+		observed.SettledMillis = uint64(max(0, c.clock.Now().Sub(e.SettledAt).Milliseconds()))
+	}
+	r.saves.answerWith(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_SaveStatus{SaveStatus: observed}})
+}
+
+func (c *checkpointer) uploaded(e Uploaded) {
+	r := c.status.find(e.Attempt)
+	if r == nil {
+		return
+	}
+	programEnded := !c.settings.resident && (r.hasAllResults() || c.status.isClosing())
+	if awaitsSave(r, e.Step, e.Round) && !r.isLeaving() && !programEnded {
+		c.recordShard(r, e)
+	}
+	r.saves.uploadEnded()
+	c.finisher.advance(r)
+}
+
+// recordShard reports the save once the shards of all ranks are durable, or one has failed.
+func (c *checkpointer) recordShard(r *run, e Uploaded) {
+	if e.Unsignalled {
+		r.signals.NotSent()
+	}
+	if e.Err != nil && r.hasAllResults() { // the keeper cancelled the upload when the ranks finished
+		r.saves.miss()
+		return
+	}
+	if e.Err != nil {
+		r.saves.fail(e.Err)
+		return
+	}
+	if !r.saves.addShard(e.Local, e.Shard) {
+		return
+	}
+	if !c.settings.resident {
+		r.signals.Settle(c.clock.Now()) // a save without a barrier has not settled yet
+	}
+	keepShards := c.contact.Protocol() >= link.OwnShardsUntold && r.order.GetMember() == 0
+	r.saves.succeed(c.readiness.modelDigest(), keepShards)
+}
+
+// commit ignores an order that cannot be obeyed, as save does.
+func (c *checkpointer) commit(order *linkpb.Commit) {
+	r := c.status.findLive(AttemptOf(order))
+	if r != nil && !r.isLeaving() && !r.hasAllResults() {
+		r.saves.commit(order)
+	}
+}
+
+func (c *checkpointer) committed(e Committed) {
+	if r := c.status.find(e.Attempt); r != nil {
+		r.saves.commitEnded(e.Step, e.Err)
+		c.finisher.advance(r)
+	}
+}

@@ -1,0 +1,156 @@
+package machine
+
+import (
+	"cmp"
+	"syscall"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+// closeCause is what the leader is told to blame for a closed lane.
+type closeCause int
+
+const (
+	closedByKeeper closeCause = iota // on an order, a signal or a failure of the run
+	closedByNomad
+	closedByRunner // it failed outside a run
+)
+
+// ending is why a lane closes.
+type ending struct {
+	cause   closeCause
+	outcome linkpb.Outcome // of the run, if there is one
+	reason  string
+	exit    lane.Exit
+}
+
+// describe says how the run has ended.
+func (e *ending) describe() string {
+	switch e.outcome {
+	case linkpb.Outcome_OUTCOME_CANCELLED:
+		return "cancelled: " + e.reason
+	case linkpb.Outcome_OUTCOME_TASK_STOPPED:
+		return "stopped: " + e.reason
+	}
+	return "failed: " + e.reason
+}
+
+// closer ends the lane's processes, and owns the reason.
+type closer struct {
+	settings *settings
+	clock    *clock
+	out      *outbox
+	status   *status
+	parking  *parking
+
+	ending *ending // nil until the lane closes
+	// inGrace is true between the SIGTERM and the SIGKILL of a cancelled run.
+	inGrace bool
+	// taskStopped is true once Nomad or a signal has stopped the task.
+	taskStopped bool
+}
+
+// close ends the lane's processes. The first reason stands; a later one can only hasten the end.
+func (c *closer) close(e ending, signal syscall.Signal, grace time.Duration) {
+	r := c.status.current()
+	if c.status.isPaused() { // the leader deducts the pause from the run time
+		c.out.retain(r.pause.report)
+	}
+	if r != nil && r.isFrozen() { // frozen ranks must never run again
+		signal = syscall.SIGKILL
+		grace = 0
+	}
+	if c.ending == nil {
+		e.reason = Clip(e.reason, MaxMessageBytes)
+		if e.cause == closedByRunner { // otherwise the model is not at fault, and LaneClosed answers a switch
+			c.parking.interruptSwitch(e.reason, e.exit.Code)
+		}
+		c.ending = &e
+		c.status.setClosing()
+	}
+	c.out.do(End{Signal: signal, Grace: grace})
+}
+
+// fail kills the lane's processes, and fails its task.
+func (c *closer) fail(e ending) {
+	e.exit.Message = Clip(e.reason, MaxMessageBytes)
+	e.exit.Code = cmp.Or(e.exit.Code, 1)
+	c.close(e, syscall.SIGKILL, 0)
+}
+
+// failRunner fails a lane whose runner cannot serve gangs.
+func (c *closer) failRunner(reason string) { c.fail(ending{cause: closedByRunner, reason: reason}) }
+
+// terminate closes the lane of a cancelled run.
+func (c *closer) terminate(reason string) {
+	e := ending{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: reason}
+	grace := c.settings.stopGrace()
+	if grace == 0 {
+		c.close(e, syscall.SIGKILL, 0)
+	} else if c.ending == nil { // a repeated order neither signals again nor shortens the grace
+		c.inGrace = true
+		c.close(e, syscall.SIGTERM, grace)
+	}
+}
+
+func (c *closer) isInGrace() bool { return c.inGrace }
+
+// endGrace kills the ranks early, when the lease expires.
+func (c *closer) endGrace() {
+	c.inGrace = false
+	c.out.do(End{Signal: syscall.SIGKILL})
+}
+
+// closeIfVacant answers a released leader, which skips the admission, and would only time out after a refusal.
+func (c *closer) closeIfVacant(run *linkpb.Run) bool {
+	if !c.status.isVacant() {
+		return false
+	}
+	c.fail(ending{reason: "the lane was not prepared for gang " + run.GetGang()})
+	return true
+}
+
+func (c *closer) stopped(e Stopped) {
+	c.taskStopped = true
+	end := ending{outcome: linkpb.Outcome_OUTCOME_TASK_STOPPED, reason: e.Reason}
+	if e.ByNomad {
+		end.cause = closedByNomad
+	}
+	c.close(end, e.Signal, e.Grace)
+}
+
+// wasCancelled reports whether the lane closes because gangd has cancelled its run.
+func (c *closer) wasCancelled() bool {
+	return c.ending != nil && c.ending.outcome == linkpb.Outcome_OUTCOME_CANCELLED
+}
+
+// closesUnasked reports whether the lane closes because of its runner, and nobody has stopped the task.
+func (c *closer) closesUnasked() bool {
+	return c.ending != nil && c.ending.cause == closedByRunner && !c.taskStopped
+}
+
+// gone reports the end to gangd, once no process is left.
+func (c *closer) gone(unflushed bool) {
+	e := c.ending
+	if e == nil {
+		return
+	}
+	if r := c.status.current(); r != nil {
+		c.out.sendReliably(r.endedReport(e.outcome, e.reason, true, true))
+		c.out.tell("Gang %s attempt %d %s", r.order.GetGang(), r.order.GetAttempt(), e.describe())
+		c.status.endRun()
+	}
+	closed := &linkpb.LaneClosed{
+		Reason:         e.reason,
+		StoppedByNomad: e.cause == closedByNomad,
+		RunnerFailed:   e.cause == closedByRunner,
+		ExitCode:       int32(e.exit.Code),
+		Unflushed:      unflushed,
+	}
+	c.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Closed{Closed: closed}})
+	c.out.tell("Lane %s closed: %s", c.settings.name, e.reason)
+	e.exit.At = c.clock.Now()
+	c.out.do(Finish{e.exit})
+}

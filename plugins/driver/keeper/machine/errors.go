@@ -1,0 +1,92 @@
+package machine
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// The errors of events wrap these, so that the machine can classify them.
+var (
+	// ErrInput means that a retry would fail too: an input is missing, or is not what the gang was given.
+	ErrInput = errors.New("invalid input")
+	// ErrPinUnusable means that the node's copy of a pinned model or image cannot be used.
+	ErrPinUnusable = errors.New("the cached copy is unusable")
+	// ErrGPUsNotFree means that something else uses the lane's GPUs, or NVML cannot tell.
+	ErrGPUsNotFree = errors.New("could not confirm that the lane's GPUs are free")
+	// ErrNotStarted means that a rank's program could not be started.
+	ErrNotStarted = errors.New("its program is not running")
+)
+
+var errOtherModel = errors.New("the gang's model is not the lane's active one")
+
+// Classes of the errors that the keeper finds itself.
+const (
+	classDispatch = "dispatch" // the order did not reach all ranks
+	classInput    = "bad_input"
+	classOutput   = "bad_output"
+)
+
+// nodeErrorClass returns the class of an error for which the node is to blame, or "".
+func nodeErrorClass(err error) string {
+	switch {
+	case errors.Is(err, ErrPinUnusable):
+		return weights.ErrorClass
+	case errors.Is(err, ErrGPUsNotFree):
+		return gang.ClassGPUsNotFree
+	}
+	return ""
+}
+
+// runnerClass renames the classes that are reserved for the keeper, because they spend no retry.
+func runnerClass(class string) string {
+	if class == weights.ErrorClass || class == gang.ClassGPUsNotFree {
+		return "runner_" + class
+	}
+	return class
+}
+
+// dispatchError classifies the error of a Dispatch.
+func dispatchError(err error) runner.Error {
+	e := runner.Error{Class: classDispatch, Retryable: true, Message: err.Error()}
+	switch {
+	case errors.Is(err, checkpoint.ErrUnusable):
+		e.Class = runner.ClassBadCheckpoint
+	case nodeErrorClass(err) != "":
+		e.Class = nodeErrorClass(err)
+	case errors.Is(err, ErrInput):
+		e.Class = classInput
+		e.Retryable = false
+	}
+	return e
+}
+
+// startExitCode is a shell's exit code for a program that is missing or not executable; 0 for other errors.
+func startExitCode(err error) int {
+	switch {
+	case !errors.Is(err, ErrNotStarted):
+		return 0
+	case errors.Is(err, fs.ErrPermission):
+		return runner.ExitNotExecutable
+	case errors.Is(err, fs.ErrNotExist):
+		return runner.ExitNotFound
+	}
+	return 0
+}
+
+// classExitCode is the task's exit code after an error of a class; 0 for the default.
+func classExitCode(class string) int {
+	if class == runner.ClassBadModel {
+		return runner.ExitNotFound
+	}
+	return 0
+}
+
+func describeFailure(rank int, e runner.Error) string {
+	return fmt.Sprintf("rank %d failed (%s): %s", rank, e.Class, e.Message)
+}

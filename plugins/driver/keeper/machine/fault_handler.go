@@ -1,0 +1,214 @@
+package machine
+
+import (
+	"fmt"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine/contact"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// faultHandler decides what a rank's error or exit means for the run and the lane.
+type faultHandler struct {
+	settings *settings
+	clock    *clock
+	out      *outbox
+	status   *status
+	contact  *contact.Contact
+	loader   *loader
+	finisher *finisher
+	stopper  *stopper
+	closer   *closer
+}
+
+// failure takes a rank's own report of an error.
+func (h *faultHandler) failure(local int, msg runner.Failure) {
+	e := msg.Error
+	e.Class = runnerClass(e.Class)
+	r := h.status.find(msg.Attempt)
+	switch {
+	case msg.Attempt == runner.Attempt{}:
+		h.loader.runnerFailed(local, e)
+	case r == nil:
+	case r.isLeaving():
+		h.failedWhileLeaving(r, local, e)
+	case e.Class == runner.ClassPeerLost:
+		r.lostPeers.add(h.clock.Now(), local, e)
+	default:
+		h.stopper.failRun(r, local, e)
+	}
+}
+
+// failedWhileLeaving takes a rank's last message about a run that is ending. An error that the
+// stop does not explain closes the lane once the other ranks have stopped.
+func (h *faultHandler) failedWhileLeaving(r *run, local int, e runner.Error) {
+	switch {
+	case e.Class == runner.ClassPeerLost:
+		r.lostPeers.add(h.clock.Now(), local, e)
+	case e.Class != runner.ClassCancelled && !e.IsRefusal():
+		r.retire(local, fmt.Sprintf("failed (%s) while its run was stopping", Clip(e.Class, MaxNameBytes)))
+	}
+	h.stopper.rankStopped(r, local)
+}
+
+// pinDiscarded closes the lane, whatever its state.
+func (h *faultHandler) pinDiscarded(err error) {
+	r := h.status.current()
+	switch {
+	case h.status.isClosing():
+	case r != nil:
+		h.stopper.failRun(r, 0, runner.Error{Class: weights.ErrorClass, Retryable: true, Message: err.Error()})
+	default:
+		h.loader.weightsLost(err)
+	}
+}
+
+// broke treats a rank whose connection has failed, or that has violated the protocol, as lost.
+func (h *faultHandler) broke(local int, err error) {
+	how := fmt.Sprintf("lost its runner protocol connection: %v", err)
+	h.lose(local, lane.Exit{Code: 1}, how, &linkpb.RankExit{})
+}
+
+func (h *faultHandler) exited(e Exited) {
+	if r := h.status.current(); r != nil && h.excuse(r, e) {
+		return
+	}
+	h.judgeExit(e, "")
+}
+
+// excuse reports whether a worker's exit is ignored or withheld.
+func (h *faultHandler) excuse(r *run, e Exited) bool {
+	switch {
+	case r.order.GetMember() == 0 || r.memberZeroWait() == 0:
+		return false
+	case r.hasAllResults():
+	case e.Exit == process.Exit{} || e.OutOfMemory || h.answersSignal(r, e):
+		return false
+	case !r.worker.hasFailure():
+		r.worker.withholdFailure(h.clock.Now(), e)
+		h.out.do(LogExit{e})
+		r.saves.cancelUploads() // the rank may have left half a save
+		h.out.tell("Rank %d %s; the attempt fails unless member 0 succeeds within %v (finish_timeout)", r.global(e.Local), e.Exit, r.memberZeroWait())
+	}
+	return true
+}
+
+// releaseFailure reports a withheld failure once the wait is over. The leader's renewals drive it,
+// because without a leader the keeper cannot hear of member 0.
+func (h *faultHandler) releaseFailure() {
+	r := h.status.current()
+	if r == nil || h.status.isClosing() || r.isLeaving() {
+		return
+	}
+	wait := r.memberZeroWait()
+	if e, due := r.worker.releaseFailure(h.contact.LeaderAt(), wait); due {
+		h.judgeExit(e, fmt.Sprintf(", and member 0 was still running %v later (finish_timeout)", wait))
+	}
+}
+
+func (h *faultHandler) judgeExit(e Exited, detail string) {
+	how := describeExit(e, detail)
+	r := h.status.current()
+	programExited := r != nil && !h.settings.resident && e.Exit.Signal == 0
+	switch {
+	case r != nil && h.answersSignal(r, e):
+		h.interrupt(r, e, how)
+	case programExited && e.Exit.Code == 0:
+		h.finisher.rankSucceeded(r, e.Local)
+	case programExited:
+		// It may not be to blame: when one rank of a collective is lost, the others exit like this.
+		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: how})
+	default:
+		exit := lane.Exit{Code: e.Exit.Code, Signal: int(e.Exit.Signal), OutOfMemory: e.OutOfMemory}
+		h.lose(e.Local, exit, how, KilledBy(e))
+	}
+}
+
+func describeExit(e Exited, detail string) string {
+	how := e.Exit.String() + detail
+	if e.OutOfMemory {
+		how += ", out of memory: increase the task's memory"
+	}
+	if e.LastLine != "" {
+		how += fmt.Sprintf(" (its last line: %s)", e.LastLine)
+	}
+	return how
+}
+
+func (h *faultHandler) answersSignal(r *run, e Exited) bool {
+	return !e.OutOfMemory && r.signals.Explains(h.clock.Now(), e.Exit, e.HasState)
+}
+
+// interrupt takes an exit in response to a checkpoint signal. The save continues.
+func (h *faultHandler) interrupt(r *run, e Exited, how string) {
+	message := fmt.Sprintf("rank %d %s after a checkpoint signal", r.global(e.Local), how)
+	if !r.signals.HasBarrier() { // this leader does not know Interrupted
+		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: message})
+		return
+	}
+	signal, mustReport := r.signals.Interrupt(e.Exit)
+	if !mustReport {
+		return
+	}
+	report := &linkpb.Interrupted{
+		Gang:    r.order.GetGang(),
+		Attempt: r.order.GetAttempt(),
+		Message: Clip(message, MaxMessageBytes),
+		Signal:  uint32(signal),
+	}
+	h.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Interrupted{Interrupted: report}})
+}
+
+// lose closes the lane, which cannot work without the rank. If the rank has done its part of a
+// run, that run ends first.
+func (h *faultHandler) lose(local int, exit lane.Exit, how string, report *linkpb.RankExit) {
+	switch r := h.status.current(); {
+	case r == nil:
+		when := "while the lane was idle"
+		if h.status.isLoading() {
+			when = "before the runner was ready"
+		}
+		h.closer.fail(ending{cause: closedByRunner, exit: exit, reason: fmt.Sprintf("rank %d %s %s", local, how, when)})
+	case r.hasResult(local):
+		r.retire(local, how+" after its run")
+	case r.lostPeers.has(local): // reporting the exit would blame this node for the peer's failure
+		r.retire(local, how+" after it lost a peer")
+	default:
+		h.reportExit(r, local, report)
+		reason := fmt.Sprintf("rank %d %s", r.global(local), how)
+		h.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_RANK_LOST, exit: exit, reason: reason})
+	}
+}
+
+// exitedWhileClosing reports a rank that was killed before its run was cancelled. Its peers on
+// other nodes may have reported the loss before this node saw it.
+func (h *faultHandler) exitedWhileClosing(e Exited) {
+	r := h.status.current()
+	if r == nil || r.isDispatching() || r.hasResult(e.Local) {
+		return
+	}
+	if e.Unasked && e.Exit.Signal != 0 && h.closer.wasCancelled() {
+		h.reportExit(r, e.Local, KilledBy(e))
+	}
+}
+
+func (h *faultHandler) reportExit(r *run, local int, report *linkpb.RankExit) {
+	report.Gang = r.order.GetGang()
+	report.Attempt = r.order.GetAttempt()
+	report.Rank = r.global(local)
+	h.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_RankExit{RankExit: report}})
+}
+
+// KilledBy describes a rank's exit, without naming the rank or its attempt.
+func KilledBy(e Exited) *linkpb.RankExit {
+	return &linkpb.RankExit{
+		ExitCode:    int32(e.Exit.Code),
+		Signal:      int32(e.Exit.Signal),
+		OutOfMemory: e.OutOfMemory,
+		LastLine:    Clip(e.LastLine, MaxMessageBytes),
+	}
+}

@@ -1,0 +1,121 @@
+package machine
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/store/dirtar"
+)
+
+// finisher collects the results of a run's ranks, stores them, and reports the outcome.
+type finisher struct {
+	settings *settings
+	out      *outbox
+	status   *status
+	leaks    *leakDetector
+	stopper  *stopper
+}
+
+func (f *finisher) result(r *run, local int, result runner.Result) {
+	if r.isStoring() {
+		return
+	}
+	r.recordResult(local, result)
+	if r.isLeaving() {
+		f.stopper.rankStopped(r, local)
+		return
+	}
+	if r.hasAllResults() {
+		f.announceSuccess(r)
+		r.saves.cancelUploads()
+		f.advance(r)
+	}
+}
+
+// announceSuccess precedes member 0's upload, which may take longer than the workers wait.
+func (f *finisher) announceSuccess(r *run) {
+	if r.order.GetMember() == 0 && r.memberZeroWait() > 0 {
+		done := &linkpb.RunRef{Gang: r.order.GetGang(), Attempt: r.order.GetAttempt()}
+		f.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_RanksDone{RanksDone: done}})
+	}
+}
+
+// advance continues the end of a run, which waits for the uploads of its checkpoints.
+func (f *finisher) advance(r *run) {
+	switch {
+	case f.status.isClosing() || r.saves.isUploading():
+	case r.isLeaving():
+		f.stopper.tryRelease(r)
+	case r.hasAllResults():
+		results := r.beginStore()
+		f.out.do(Store{Run: r.order, Results: results, Grace: r.worker.grace()})
+	}
+}
+
+// rankSucceeded takes the clean exit of a rank with protocol "none". While member 0 may still start
+// processes here, the rank counts as running: the run keeps its limits and checkpoints, and its
+// output directory stays open.
+func (f *finisher) rankSucceeded(r *run, local int) {
+	usesMpirun := len(r.order.GetRshTicket()) > 0
+	if usesMpirun && r.worker.withholdSuccess(local) {
+		f.out.tell("Rank %d has finished; the lane stays open for mpirun until member 0 ends", r.global(local))
+		return
+	}
+	f.result(r, local, runner.Result{Attempt: r.attempt()})
+}
+
+func (f *finisher) memberZeroEnded(a runner.Attempt) {
+	r := f.status.findLive(a)
+	if r == nil || r.isLeaving() {
+		return
+	}
+	for _, local := range r.worker.releaseSuccesses() {
+		f.result(r, local, runner.Result{Attempt: a})
+	}
+}
+
+// complete ends a worker's run as a success. Storing its output stops the ranks first.
+func (f *finisher) complete(a runner.Attempt) {
+	r := f.status.findLive(a)
+	if r == nil || !r.isUnderWay() {
+		return
+	}
+	f.out.tell("Member 0 has succeeded; stopping member %d", r.order.GetMember())
+	r.worker.memberZeroSucceeded(f.settings.stopGrace())
+	for local := range f.settings.ranks {
+		if !r.hasResult(local) {
+			f.result(r, local, runner.Result{Attempt: a})
+		}
+	}
+}
+
+func (f *finisher) stored(e Stored) {
+	r := f.status.findLive(e.Attempt)
+	if r == nil || !r.isStoring() {
+		return
+	}
+	r.endStore()
+	if r.isLeaving() { // cancelled meanwhile, so its result is not reported
+		f.stopper.tryRelease(r)
+		return
+	}
+	if errors.Is(e.Err, dirtar.ErrInvalid) {
+		f.stopper.failRun(r, 0, runner.Error{Class: classOutput, Message: e.Err.Error()})
+		return
+	}
+
+	leak := f.leaks.afterRun(e.HeldBytes)
+	retirement := cmp.Or(r.retirementReason(), leak)
+	f.stopper.removeFiles(r)
+	if e.Err != nil {
+		f.out.tellIdle(TellAlways, "Gang %s attempt %d failed: %v", e.Attempt.Gang, e.Attempt.Number, e.Err)
+		f.stopper.release(r, linkpb.Outcome_OUTCOME_STORE_FAILED, e.Err.Error(), retirement)
+		return
+	}
+	result := &linkpb.Result{Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Artifact: e.Artifact, Thumbnail: e.Thumbnail}
+	f.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: result}})
+	f.out.tellIdle(TellIdle, "Gang %s attempt %d finished", e.Attempt.Gang, e.Attempt.Number)
+	f.stopper.release(r, linkpb.Outcome_OUTCOME_SUCCEEDED, "", retirement)
+}

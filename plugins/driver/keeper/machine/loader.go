@@ -1,0 +1,138 @@
+package machine
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+// readyTimeoutHint ends the reason of a lane that was not ready in time.
+const readyTimeoutHint = "increase ready_timeout in the template's config if the weights take longer to load"
+
+// loader takes a lane from loading to idle, or fails it.
+type loader struct {
+	settings  *settings
+	clock     *clock
+	out       *outbox
+	status    *status
+	readiness *readiness
+	parking   *parking
+	closer    *closer
+}
+
+func (l *loader) prepared(err error) {
+	switch {
+	case l.status.isClosing():
+	case err != nil:
+		l.startFailed(err)
+	case !l.settings.resident:
+		l.readiness.clearModel()
+		l.becomeIdle()
+		l.out.tellIdle(TellIdle, "Lane ready: its GPUs are free")
+	}
+}
+
+func (l *loader) startFailed(err error) {
+	l.reportNodeError(err)
+	if errors.Is(err, ErrInput) { // the gang's own overrides are at fault, so it fails for good
+		l.reportStartError(classInput, false, err)
+	}
+	l.closer.fail(ending{cause: closedByRunner, reason: err.Error(), exit: lane.Exit{Code: startExitCode(err)}})
+}
+
+// reportNodeError keeps the leader from blaming the gang for a lane that does not start.
+func (l *loader) reportNodeError(err error) {
+	if class := nodeErrorClass(err); class != "" {
+		l.reportStartError(class, true, err)
+	}
+}
+
+func (l *loader) reportStartError(class string, retryable bool, err error) {
+	run := l.status.preparedFor()
+	report := &linkpb.RunnerError{
+		Gang:      run.GetGang(),
+		Attempt:   run.GetAttempt(),
+		Rank:      run.GetFirstRank(),
+		Class:     class,
+		Retryable: retryable,
+		Message:   Clip(err.Error(), MaxMessageBytes),
+	}
+	l.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Error{Error: report}})
+}
+
+// rankReady takes the message of a rank that does not park models.
+func (l *loader) rankReady(local int, msg runner.Ready) {
+	if !l.status.isLoading() {
+		return
+	}
+	if l.acceptReady(local, msg) && len(l.readiness.missing()) == 0 {
+		l.runnerReady()
+	}
+}
+
+// acceptReady closes the lane and reports false if the ranks have different weights.
+func (l *loader) acceptReady(local int, msg runner.Ready) bool {
+	err := l.readiness.accept(local, msg)
+	if err != nil {
+		l.closer.failRunner(err.Error())
+	}
+	return err == nil
+}
+
+func (l *loader) runnerReady() {
+	ranks := fmt.Sprintf("%d ranks", l.settings.ranks)
+	if l.settings.ranks == 1 {
+		ranks = "1 rank"
+	}
+	l.becomeIdle()
+	l.out.tellIdle(TellAlways, "Runner ready: %s in %.1f s", ranks, l.status.loadTime(l.clock.Now()).Seconds())
+}
+
+func (l *loader) becomeIdle() {
+	l.status.setIdle()
+	l.out.send(l.readyReport())
+}
+
+func (l *loader) readyReport() *linkpb.KeeperReport {
+	ready := &linkpb.LaneReady{
+		ModelDigest: Clip(l.readiness.modelDigest(), MaxNameBytes),
+		Model:       l.parking.latestReport().GetParking().GetModel(),
+	}
+	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: ready}}
+}
+
+// runnerFailed takes a rank's error that names no attempt.
+func (l *loader) runnerFailed(local int, e runner.Error) {
+	end := ending{
+		outcome: linkpb.Outcome_OUTCOME_ERROR,
+		reason:  describeFailure(local, e),
+		exit:    lane.Exit{Code: classExitCode(e.Class)},
+	}
+	if l.status.current() == nil {
+		end.cause = closedByRunner
+	}
+	l.closer.fail(end)
+}
+
+// weightsLost closes a lane without a run whose cached files were damaged.
+func (l *loader) weightsLost(err error) {
+	if w, switching := l.parking.orderedSwitch(); switching {
+		l.parking.reportSwitchFailed(w.For, weights.ErrorClass, err.Error(), true)
+	} else {
+		l.reportNodeError(err)
+	}
+	l.closer.failRunner(err.Error())
+}
+
+func (l *loader) timedOut() {
+	limit := l.settings.readyTimeout
+	if w, switching := l.parking.orderedSwitch(); switching {
+		l.closer.failRunner(fmt.Sprintf("model %s was not ready after %v; %s", w.Key.Ref, limit, readyTimeoutHint))
+		return
+	}
+	l.closer.failRunner(fmt.Sprintf("the runner was not ready after %v: ranks %v are missing; %s", limit, l.readiness.missing(), readyTimeoutHint))
+}

@@ -1,0 +1,36 @@
+package machine
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+// blameTimeout delays the report of a lost peer, so that its cause arrives first, from this node or another.
+// A failing rank closes its connections before it reports its error, and stopping the gang would discard that error.
+const blameTimeout = time.Second
+
+// lostPeers owns the errors of the ranks that have lost a peer. The run has failed, but they are not to blame.
+type lostPeers struct {
+	ranks      []int
+	firstError runner.Error
+	blameBy    time.Time
+}
+
+func (p *lostPeers) add(now time.Time, local int, e runner.Error) {
+	if p.isEmpty() {
+		p.firstError = e
+		p.blameBy = now.Add(blameTimeout)
+	}
+	p.ranks = append(p.ranks, local)
+}
+
+func (p *lostPeers) isEmpty() bool { return len(p.ranks) == 0 }
+
+func (p *lostPeers) has(local int) bool { return slices.Contains(p.ranks, local) }
+
+// deadline is when the first error is reported, unless the cause is known by then.
+func (p *lostPeers) deadline() time.Time { return p.blameBy }
+
+func (p *lostPeers) first() (local int, e runner.Error) { return p.ranks[0], p.firstError }

@@ -1,0 +1,125 @@
+package modelset
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+const (
+	// maxPreloadTime limits a background load, unless ready_timeout is shorter.
+	maxPreloadTime = 30 * time.Minute
+	// PreloadPause is how long background loads pause after one did not fit or failed.
+	// It doubles with each further failure of a model, up to maxPreloadDoublings times.
+	PreloadPause        = 30 * time.Second
+	maxPreloadDoublings = 6
+)
+
+// preloadBackoff says whether background loads are paused.
+type preloadBackoff struct {
+	until    time.Time // zero unless they are paused
+	disabled bool      // the runner does not support them
+}
+
+func (b *preloadBackoff) allows() bool { return !b.disabled && b.until.IsZero() }
+
+func (b *preloadBackoff) disable() { b.disabled = true }
+
+func (b *preloadBackoff) pause(now time.Time, d time.Duration) {
+	if until := now.Add(d); until.After(b.until) {
+		b.until = until
+	}
+}
+
+func (b *preloadBackoff) expire(now time.Time) {
+	if !now.Before(b.until) {
+		b.until = time.Time{}
+	}
+}
+
+// Preload evicts the named models, and loads another in the background unless its Ref is empty.
+// A lane loads one model at a time in the background.
+func (s *Set) Preload(key Key, evict []string) {
+	for _, x := range s.models.all {
+		needed := s.switching.targets(x) || x.state == active && s.switching == nil
+		if !needed && slices.Contains(evict, x.key.Ref) {
+			x.unwanted = true
+		}
+	}
+	s.evictUnwanted()
+
+	if key.Ref == "" || s.preloading() != nil || !s.mayPreload() {
+		return
+	}
+	held := s.models.first(func(x *model) bool { return x.key.Ref == key.Ref && !x.leaving() }) != nil
+	switchingToIt := s.switching != nil && s.switching.Key.Ref == key.Ref
+	if !held && !switchingToIt {
+		s.models.open(key, true)
+	}
+}
+
+func (s *Set) mayPreload() bool {
+	direct := s.models.first(func(x *model) bool { return x.direct && !x.leaving() })
+	return s.backoff.allows() && direct == nil
+}
+
+// preloading returns the unfinished background load that no switch waits for, or nil.
+func (s *Set) preloading() *model {
+	return s.models.first(func(x *model) bool {
+		return x.background && x.state < parked && !x.unwanted && !s.switching.targets(x)
+	})
+}
+
+func (s *Set) advancePreload() {
+	x := s.preloading()
+	if x == nil || x.state != opened || s.models.first((*model).leaving) != nil {
+		return
+	}
+	room := min(s.models.freeBytes(), s.models.headroom)
+	if room >= s.estimate(x) && !s.models.full() && s.mayPreload() {
+		s.models.load(x, room)
+	} else {
+		s.declinePreload(x)
+	}
+}
+
+func (s *Set) abandonPreload() {
+	if x := s.preloading(); x != nil && x.state == loading {
+		s.models.evict(x)
+	}
+}
+
+// declinePreload drops a model that does not fit. The pause keeps the leader from asking again at once.
+func (s *Set) declinePreload(x *model) {
+	s.models.evict(x)
+	s.backoff.pause(s.clock.Now(), PreloadPause)
+}
+
+func (s *Set) preloadFailed(x *model, f Failure) {
+	if f.Class == runner.ClassUnsupported {
+		s.backoff.disable()
+		return
+	}
+	known := s.history.get(x.key)
+	s.backoff.pause(s.clock.Now(), PreloadPause<<min(known.failures, maxPreloadDoublings))
+	known.failures++
+	s.history.put(known)
+	s.actions.Warn(fmt.Sprintf("Failed to load model %s in the background: %v", x.key.Ref, f))
+}
+
+func (s *Set) preloadDeadline() time.Time {
+	if x := s.preloading(); x != nil {
+		return x.since.Add(s.preloadTimeout)
+	}
+	return time.Time{}
+}
+
+func (s *Set) expirePreload() {
+	now := s.clock.Now()
+	s.backoff.expire(now)
+	if x := s.preloading(); x != nil && !now.Before(s.preloadDeadline()) {
+		s.loadFailed(x, Failure{Err: fmt.Errorf("timed out after %v", s.preloadTimeout)})
+	}
+}

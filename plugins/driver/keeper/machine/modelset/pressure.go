@@ -1,0 +1,25 @@
+package modelset
+
+// Sampled takes how much more memory the lane can safely use. If that is negative, it evicts
+// models before the kernel has to kill a rank.
+func (s *Set) Sampled(headroomBytes int64) {
+	s.models.setHeadroom(headroomBytes)
+	if headroomBytes >= 0 {
+		return
+	}
+	s.backoff.pause(s.clock.Now(), PreloadPause)
+	freeBefore := s.models.freeBytes()
+	relieved := func() bool { return s.models.expectedHeadroom() >= 0 }
+	s.abandonPreload()
+	s.evictParked(relieved)
+
+	// During a load the active model runs nothing, so it can go too.
+	target := s.models.first(func(x *model) bool { return x.state == loading && s.switching.targets(x) })
+	current := s.models.in(active)
+	if current != nil && target != nil && !relieved() {
+		s.models.evict(current)
+	}
+	if s.models.freeBytes() > freeBefore {
+		s.actions.Warn("Evicted models from host RAM because the lane is near its memory limit: increase the task's memory, or decrease park_memory")
+	}
+}

@@ -1,0 +1,172 @@
+// Package modelset owns the models of a lane that parks, and keeps them within the lane's budget of host RAM.
+//
+// Answers from the ranks and from the keeper's I/O only record facts. Set.Advance then takes whatever
+// step is possible, so the order of the answers does not matter.
+package modelset
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+// Clock gives the time of the event that is being applied.
+type Clock interface{ Now() time.Time }
+
+// Actions receives the work that a Set requests.
+type Actions interface {
+	// Open leases a model's files. Answered by Set.Opened.
+	Open(id int, name, version string)
+	// Broadcast sends a runner.Load, Wake or Evict to all ranks.
+	Broadcast(runner.Message)
+	// Measure finds the size of a model's shared directory. Answered by Set.Measured.
+	Measure(id int)
+	// Close undoes Open. Answered by Set.Closed.
+	Close(id int)
+	// Warn adds an event to the Nomad task.
+	Warn(message string)
+}
+
+// Config has the limits of a Set.
+type Config struct {
+	BudgetBytes uint64
+	Ranks       int
+	// ReadyTimeout also limits a background load.
+	ReadyTimeout time.Duration
+}
+
+// Set decides which models a lane loads, wakes and evicts.
+type Set struct {
+	clock          Clock
+	actions        Actions
+	preloadTimeout time.Duration
+
+	models    inventory
+	history   history
+	backoff   preloadBackoff
+	switching *activation // nil unless the lane is loading
+}
+
+// New returns a Set without models.
+func New(c Config, clock Clock, actions Actions) *Set {
+	return &Set{
+		clock:          clock,
+		actions:        actions,
+		preloadTimeout: min(c.ReadyTimeout, maxPreloadTime),
+		models: inventory{
+			clock:    clock,
+			actions:  actions,
+			ranks:    c.Ranks,
+			budget:   int64(min(c.BudgetBytes, unlimitedHeadroom)),
+			headroom: unlimitedHeadroom,
+		},
+	}
+}
+
+// Advance takes the steps that have become possible. It returns the switch that has just ended, or nil.
+func (s *Set) Advance() *Switch {
+	s.expirePreload()
+	s.evictUnwanted()
+
+	var ended *Switch
+	if s.switching != nil && s.advanceSwitch() {
+		ended = &s.switching.Switch
+		s.switching = nil
+	}
+	if s.switching == nil && s.models.in(active) != nil {
+		s.advancePreload()
+	}
+	return ended
+}
+
+// Deadline is when Advance must be called even if nothing happens; zero for never.
+func (s *Set) Deadline() time.Time {
+	var earliest time.Time
+	for _, at := range []time.Time{s.backoff.until, s.preloadDeadline(), s.switching.evictionDeadline()} {
+		if !at.IsZero() && (earliest.IsZero() || at.Before(earliest)) {
+			earliest = at
+		}
+	}
+	return earliest
+}
+
+// estimate is the room that a model probably needs. It is at least 1, because a limit of 0 has another meaning.
+func (s *Set) estimate(x *model) int64 {
+	return cmp.Or(s.history.bytes(x.key), x.files.Bytes, 1)
+}
+
+// evictParked evicts the least valuable parked models until enough holds, or none is left.
+func (s *Set) evictParked(enough func() bool) {
+	for _, x := range s.models.byValue() {
+		if x.state == parked && !s.switching.targets(x) && !enough() {
+			s.models.evict(x)
+		}
+	}
+}
+
+// evictUnwanted also abandons the work of a switch that was replaced.
+func (s *Set) evictUnwanted() {
+	for _, x := range s.models.all {
+		if s.switching.targets(x) || x.state == opening || x.state > parked {
+			continue
+		}
+		abandoned := !x.background && x.state <= loading
+		if x.unwanted || x.direct || abandoned {
+			s.models.evict(x)
+		}
+	}
+}
+
+// Active returns the model on the GPUs, if there is one.
+func (s *Set) Active() (Key, bool) {
+	x := s.models.in(active)
+	if x == nil {
+		return Key{}, false
+	}
+	return x.key, true
+}
+
+// PrivateBytes is the memory that the ranks hold for models outside the shared directories.
+// It is not exact during a load or an eviction.
+func (s *Set) PrivateBytes() (bytes int64, exact bool) {
+	for _, x := range s.models.all {
+		bytes += x.privateBytes
+	}
+	return bytes, s.models.in(loading) == nil && s.models.in(evicting) == nil
+}
+
+// Report describes the lane as it will be once the current switch has succeeded.
+func (s *Set) Report() *linkpb.Parking {
+	current, _ := s.Active()
+	if s.switching != nil {
+		current = s.switching.Key
+	}
+	budget := s.models.budget
+	report := &linkpb.Parking{BudgetBytes: uint64(budget), Model: current.Ref, NoPreload: !s.mayPreload()}
+	typical := s.history.typicalBytes(budget)
+	free := budget
+	for _, x := range s.models.all {
+		switch {
+		case x.key == current && x.direct && !x.leaving():
+			free = 0
+			continue
+		case x.leaving() || x.unwanted || x.direct:
+			continue
+		case x.key == current:
+			report.ActiveBytes = uint64(x.bytes)
+		default:
+			other := &linkpb.ParkedModel{Model: x.key.Ref, Bytes: uint64(x.chargedBytes()), Loading: x.state < parked}
+			report.Models = append(report.Models, other)
+		}
+		if x.state < parked {
+			free -= cmp.Or(s.history.bytes(x.key), typical)
+		}
+		free -= x.bytes
+	}
+	slots := int64(len(report.Models)) + max(free, 0)/typical
+	report.Slots = uint32(min(slots, gang.MaxParkedModels))
+	return report
+}

@@ -1,0 +1,236 @@
+package machine
+
+import (
+	"fmt"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+// monitor takes the events of the ranks. It reports their progress, and passes on the rest.
+type monitor struct {
+	settings     *settings
+	out          *outbox
+	status       *status
+	readiness    *readiness
+	faults       *faultHandler
+	checkpointer *checkpointer
+	loader       *loader
+	finisher     *finisher
+	stopper      *stopper
+}
+
+// rankEvent takes a Said, Broke or Exited. During a dispatch, these wait for its end.
+func (m *monitor) rankEvent(e Event) {
+	exit, isExit := e.(Exited)
+	r := m.status.current()
+	switch {
+	case isExit && m.wasSwept(exit):
+		if exit.OutOfMemory && m.status.find(exit.Of) != nil { // probably why its peers failed
+			m.out.do(LogExit{exit})
+		}
+	case m.status.isClosing():
+		if isExit {
+			m.faults.exitedWhileClosing(exit)
+		}
+	case r != nil && r.isDispatching():
+		m.postpone(r, e)
+	default:
+		m.deliver(e)
+	}
+}
+
+// postpone limits only messages, because a rank has one connection to break and one exit.
+func (m *monitor) postpone(r *run, e Event) {
+	if said, ok := e.(Said); ok {
+		if err := r.checkEarly(); err != nil {
+			m.faults.broke(said.Local, err)
+			return
+		}
+	}
+	r.bufferEarly(e)
+}
+
+// wasSwept reports whether a process belongs to a run that is leaving, or has ended.
+func (m *monitor) wasSwept(e Exited) bool {
+	if e.Of == (runner.Attempt{}) {
+		return false
+	}
+	r := m.status.find(e.Of)
+	return r == nil || r.isLeaving()
+}
+
+func (m *monitor) deliver(e Event) {
+	switch e := e.(type) {
+	case Said:
+		if err := m.said(e.Local, e.Message); err != nil {
+			m.faults.broke(e.Local, err)
+		}
+	case Broke:
+		m.faults.broke(e.Local, e.Err)
+	case Exited:
+		m.faults.exited(e)
+	}
+}
+
+// said ignores the messages of other attempts. It fails if the rank violates the protocol.
+func (m *monitor) said(local int, message runner.Message) error {
+	switch msg := message.(type) {
+	case runner.Ready:
+		m.loader.rankReady(local, msg)
+	case runner.Stage:
+		m.stage(local, msg)
+	case runner.Step:
+		return m.step(local, msg)
+	case runner.Warning:
+		m.warn(local, msg)
+	case runner.Checkpoint:
+		if r := m.status.find(msg.Attempt); r != nil {
+			return m.checkpointer.shardWritten(r, local, msg)
+		}
+	case runner.Result:
+		m.noteRetirement(local, msg.Attempt, msg.Retire)
+		if r := m.status.find(msg.Attempt); r != nil {
+			m.finisher.result(r, local, msg)
+		}
+	case runner.Failure:
+		m.noteRetirement(local, msg.Attempt, msg.Retire)
+		m.faults.failure(local, msg)
+	}
+	return nil
+}
+
+// noteRetirement makes the lane close after the run, if a rank's last message asks for that.
+func (m *monitor) noteRetirement(local int, a runner.Attempt, retire bool) {
+	if r := m.status.find(a); r != nil && retire {
+		r.retire(local, "cannot serve another gang")
+	}
+}
+
+func (m *monitor) stage(local int, msg runner.Stage) {
+	r := m.status.find(msg.Attempt)
+	if r == nil {
+		return
+	}
+	stage := &linkpb.Stage{Gang: msg.Gang, Attempt: uint32(msg.Number), Rank: r.global(local), Stage: Clip(msg.Stage, MaxNameBytes)}
+	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Stage{Stage: stage}}
+	if local == 0 {
+		r.recordStage(report)
+	}
+	m.out.send(report)
+}
+
+func (m *monitor) step(local int, msg runner.Step) error {
+	r := m.status.find(msg.Attempt)
+	if r == nil {
+		return nil
+	}
+	if err := r.recordStep(local, msg.I); err != nil {
+		return err
+	}
+	m.readiness.recordStep(msg.Millis)
+	step := &linkpb.Step{
+		Gang:    msg.Gang,
+		Attempt: uint32(msg.Number),
+		Rank:    r.global(local),
+		I:       uint32(msg.I),
+		N:       uint32(msg.N),
+		Millis:  msg.Millis,
+		Crc:     msg.CRC,
+		Finite:  msg.Finite,
+	}
+	m.out.send(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: step}})
+	return nil
+}
+
+func (m *monitor) warn(local int, w runner.Warning) {
+	r := m.status.find(w.Attempt)
+	if r == nil || !r.countWarning(w.Class) {
+		return
+	}
+	warning := &linkpb.RunnerWarning{
+		Gang:    w.Gang,
+		Attempt: uint32(w.Number),
+		Suspect: r.global(local),
+		Class:   Clip(w.Class, MaxNameBytes),
+		Message: Clip(w.Message, MaxMessageBytes),
+	}
+	if w.Rank != nil {
+		warning.Suspect = uint32(*w.Rank)
+	}
+	m.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Warning{Warning: warning}})
+}
+
+func (m *monitor) active(e Active) {
+	r := m.status.findLive(e.Attempt)
+	if r == nil {
+		return
+	}
+	activity := &linkpb.Activity{
+		Gang:     e.Attempt.Gang,
+		Attempt:  uint32(e.Attempt.Number),
+		Rank:     r.global(e.Local),
+		LastLine: e.LastLine,
+		Storing:  e.Storing,
+	}
+	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Activity{Activity: activity}}
+	r.recordStage(report)
+	m.out.send(report)
+}
+
+// dispatched reports the start of a run, and delivers the events that have waited for it.
+func (m *monitor) dispatched(e Dispatched) {
+	r := m.status.findLive(e.Attempt)
+	if r == nil || !r.isDispatching() {
+		return
+	}
+	r.endDispatch()
+	if e.Err != nil {
+		m.dispatchFailed(r, dispatchError(e.Err))
+		return
+	}
+	m.reportStart(r, e)
+	yielded := r.isLeaving()
+	m.replayEarly(r)
+	if yielded && m.status.isLive(r) {
+		m.stopper.dismiss(r)
+	}
+}
+
+func (m *monitor) dispatchFailed(r *run, e runner.Error) {
+	if !m.stopper.survives(r, e) {
+		m.stopper.failRun(r, 0, e)
+		return
+	}
+	m.stopper.refuseInput(r, e)
+	m.replayEarly(r) // a rank may have exited during the download
+	if m.status.isLive(r) {
+		m.stopper.tryRelease(r)
+	}
+}
+
+func (m *monitor) reportStart(r *run, e Dispatched) {
+	order := r.order
+	accepted := &linkpb.RunAccepted{
+		Gang:            order.GetGang(),
+		Attempt:         order.GetAttempt(),
+		MasterPort:      e.MasterPort,
+		RshTicket:       e.RshTicket,
+		Mute:            !m.settings.resident,
+		KillGraceMillis: uint32(m.settings.stopGrace().Milliseconds()),
+	}
+	m.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Accepted{Accepted: accepted}})
+	if e.RestoreWarning != "" {
+		m.warn(0, runner.Warning{Attempt: e.Attempt, Class: runner.ClassAmbiguousResume, Message: e.RestoreWarning})
+	}
+	ranks := describeRanks(order.GetFirstRank(), m.settings.ranks)
+	message := fmt.Sprintf("Gang %s attempt %d started (member %d, %s)%s",
+		order.GetGang(), order.GetAttempt(), order.GetMember(), ranks, describeOwner(order))
+	m.out.do(Tell{Message: message, Kind: TellBusy})
+}
+
+func (m *monitor) replayEarly(r *run) {
+	for _, e := range r.takeEarly() {
+		m.rankEvent(e)
+	}
+}

@@ -1,0 +1,93 @@
+package machine
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// outbox collects the actions of one event, and keeps the reports that gangd must not miss.
+type outbox struct {
+	actions []Action
+	// retained are replayed after each reconnect, until the lane takes another gang.
+	retained []*linkpb.KeeperReport
+}
+
+func (o *outbox) do(a Action) { o.actions = append(o.actions, a) }
+
+// take returns the actions since its last call.
+func (o *outbox) take() []Action {
+	actions := o.actions
+	o.actions = nil
+	return actions
+}
+
+// send reports once. The report is lost if the stream fails.
+func (o *outbox) send(r *linkpb.KeeperReport) { o.do(Report{r}) }
+
+// sendReliably reports now, and again after each reconnect.
+func (o *outbox) sendReliably(r *linkpb.KeeperReport) {
+	o.retain(r)
+	o.send(r)
+}
+
+func (o *outbox) retain(r *linkpb.KeeperReport) { o.retained = append(o.retained, r) }
+
+func (o *outbox) replay() []*linkpb.KeeperReport { return slices.Clone(o.retained) }
+
+func (o *outbox) resend() {
+	for _, r := range o.retained {
+		o.send(r)
+	}
+}
+
+func (o *outbox) forget() { o.retained = nil }
+
+// retainsSuccess reports whether the lane's latest run has succeeded.
+func (o *outbox) retainsSuccess() bool {
+	return slices.ContainsFunc(o.retained, func(r *linkpb.KeeperReport) bool {
+		return r.GetEnded().GetOutcome() == linkpb.Outcome_OUTCOME_SUCCEEDED
+	})
+}
+
+// refuse answers an order that is not obeyed.
+//
+// Orders about checkpoints and preloads get no answer. gangd takes a refusal to mean that the lane
+// does not run the gang, whose ranks may only be ending. It abandons a checkpoint that does not come.
+func (o *outbox) refuse(order *linkpb.KeeperOrder, reason string) {
+	var subject attemptRef = (*linkpb.RunRef)(nil)
+	switch order := order.Order.(type) {
+	case *linkpb.KeeperOrder_Save, *linkpb.KeeperOrder_Commit, *linkpb.KeeperOrder_Preload:
+		return
+	case *linkpb.KeeperOrder_Run:
+		subject = order.Run
+	case *linkpb.KeeperOrder_Cancel:
+		subject = order.Cancel
+	case *linkpb.KeeperOrder_Switch:
+		subject = order.Switch.GetRun()
+	case *linkpb.KeeperOrder_Yield:
+		subject = order.Yield
+	}
+	refused := &linkpb.OrderRefused{Gang: subject.GetGang(), Attempt: subject.GetAttempt(), Reason: Clip(reason, MaxMessageBytes)}
+	o.send(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Refused{Refused: refused}})
+}
+
+func (o *outbox) tell(format string, args ...any) {
+	o.do(Tell{Message: Clip(fmt.Sprintf(format, args...), MaxMessageBytes)})
+}
+
+// tellIdle adds a task event after which the lane runs no gang.
+func (o *outbox) tellIdle(kind TellKind, format string, args ...any) {
+	const suffix = "; the lane is idle"
+	message := Clip(fmt.Sprintf(format, args...), MaxMessageBytes-len(suffix))
+	o.do(Tell{Message: message + suffix, Kind: kind})
+}
+
+// describeOwner is empty if the leader does not send the tier.
+func describeOwner(run *linkpb.Run) string {
+	if run.GetTier() == "" {
+		return ""
+	}
+	return fmt.Sprintf(" for tenant %s in tier %s", run.GetTenant(), run.GetTier())
+}

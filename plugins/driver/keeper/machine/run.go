@@ -1,0 +1,217 @@
+package machine
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine/savesignal"
+)
+
+const (
+	// maxEarly bounds the messages of each rank that wait for the end of the dispatch.
+	maxEarly = 1024
+	// maxWarnings is how many warnings of a run a lane passes on. Each is a line in the leader's log.
+	maxWarnings = 8
+)
+
+// attemptRef is a message of the link that names an attempt.
+type attemptRef = interface {
+	GetGang() string
+	GetAttempt() uint32
+}
+
+// AttemptOf names the attempt that a message of the link is about.
+func AttemptOf(m attemptRef) runner.Attempt {
+	return runner.Attempt{Gang: m.GetGang(), Number: int(m.GetAttempt())}
+}
+
+// runPhase is how far a run has come. It can yield in any phase.
+type runPhase int
+
+const (
+	dispatching runPhase = iota // not all ranks have the order yet
+	running
+	storing // the results are being uploaded
+)
+
+// run owns the progress of one member of an attempt in this lane.
+type run struct {
+	order  *linkpb.Run // counts processes, and does not change
+	began  time.Time
+	maxRun time.Duration // from began; 0 for no limit
+
+	phase runPhase
+	// early are the ranks' events that wait for the end of the dispatch.
+	early   []Event
+	results []*runner.Result // by local rank
+	steps   []int            // the newest that each rank has reported
+	// stage is the newest stage of its first rank or, with protocol "none", its newest activity.
+	stage    *linkpb.KeeperReport
+	warnings int
+	// retirement is why the lane must close after the run, or "".
+	retirement string
+
+	saves     *saves
+	signals   *savesignal.Tracker
+	lostPeers lostPeers
+	worker    worker
+	leaving   *leaving // nil unless the run ends early and the lane stays
+	pause     *pause   // nil unless the ranks are frozen
+}
+
+// newRun takes an order that counts processes.
+func newRun(now time.Time, order *linkpb.Run, s *settings, out *outbox) *run {
+	return &run{
+		order:   order,
+		began:   now,
+		maxRun:  time.Duration(order.GetMaxRunMillis()) * time.Millisecond,
+		results: make([]*runner.Result, s.ranks),
+		steps:   make([]int, s.ranks),
+		saves:   &saves{out: out, order: order, ranks: s.ranks},
+		signals: savesignal.New(withOptions(s.checkpoints, order), s.killGrace),
+	}
+}
+
+// newCancelledRun returns a run without ranks, for an attempt that is cancelled before it begins.
+func newCancelledRun(c *linkpb.Cancel, s *settings, out *outbox) *run {
+	r := newRun(time.Time{}, &linkpb.Run{Gang: c.GetGang(), Attempt: c.GetAttempt()}, s, out)
+	r.results = nil
+	r.steps = nil
+	return r
+}
+
+func (r *run) attempt() runner.Attempt { return AttemptOf(r.order) }
+
+// global is a rank's number in its gang, as its RANK says.
+func (r *run) global(local int) uint32 { return r.order.GetFirstRank() + uint32(local) }
+
+func (r *run) isDispatching() bool { return r.phase == dispatching }
+
+func (r *run) isStoring() bool { return r.phase == storing }
+
+func (r *run) isLeaving() bool { return r.leaving != nil }
+
+func (r *run) isFrozen() bool { return r.pause != nil }
+
+func (r *run) hasResult(local int) bool { return r.results[local] != nil }
+
+func (r *run) hasAllResults() bool { return !slices.Contains(r.results, nil) }
+
+// isStarting reports whether a rank has not reported a step yet.
+func (r *run) isStarting() bool { return slices.Contains(r.steps, 0) }
+
+// isUnderWay reports whether the ranks have the order, have work left, and have not been told to stop.
+func (r *run) isUnderWay() bool { return !r.isDispatching() && !r.isLeaving() && !r.hasAllResults() }
+
+func (r *run) setMaxRun(limit time.Duration) { r.maxRun = limit }
+
+// maxRunEnd is zero if the run has no limit.
+func (r *run) maxRunEnd() time.Time {
+	if r.maxRun == 0 {
+		return time.Time{}
+	}
+	return r.began.Add(r.maxRun)
+}
+
+// memberZeroWait is the gang's finish_timeout; 0 unless the gang ends with member 0.
+func (r *run) memberZeroWait() time.Duration {
+	return time.Duration(r.order.GetMemberZeroWaitMillis()) * time.Millisecond
+}
+
+// bufferEarly keeps an event until the dispatch has ended.
+func (r *run) bufferEarly(e Event) { r.early = append(r.early, e) }
+
+// checkEarly fails if the buffer has no room for another message.
+func (r *run) checkEarly() error {
+	if len(r.early) >= maxEarly*len(r.results) {
+		return fmt.Errorf("%w: %d messages arrived before all ranks received the run command", runner.ErrProtocol, len(r.early))
+	}
+	return nil
+}
+
+func (r *run) endDispatch() { r.phase = running }
+
+func (r *run) takeEarly() []Event {
+	early := r.early
+	r.early = nil
+	return early
+}
+
+// recordStep fails unless a rank's steps increase, because gangd estimates from them.
+func (r *run) recordStep(local, step int) error {
+	if last := r.steps[local]; step <= last {
+		return fmt.Errorf("%w: step %d reported after step %d", runner.ErrProtocol, step, last)
+	}
+	r.steps[local] = step
+	return nil
+}
+
+func (r *run) recordStage(report *linkpb.KeeperReport) { r.stage = report }
+
+func (r *run) recordResult(local int, result runner.Result) { r.results[local] = &result }
+
+// countWarning reports whether a warning is passed on. That of a failed flush always is.
+func (r *run) countWarning(class string) bool {
+	flushFailed := class == runner.ClassFlushFailed && r.isStoring()
+	if r.warnings >= maxWarnings && !flushFailed {
+		return false
+	}
+	r.warnings++
+	return true
+}
+
+// beginStore returns the results of all ranks.
+func (r *run) beginStore() []runner.Result {
+	r.phase = storing
+	results := make([]runner.Result, 0, len(r.results))
+	for _, result := range r.results {
+		results = append(results, *result)
+	}
+	return results
+}
+
+func (r *run) endStore() { r.phase = running }
+
+// retire makes the lane close after the run, because of what happened to a rank.
+func (r *run) retire(local int, what string) {
+	r.retirement = fmt.Sprintf("rank %d %s", r.global(local), what)
+}
+
+func (r *run) retirementReason() string { return r.retirement }
+
+func (r *run) beginLeaving(now time.Time, limit time.Duration, reason string) {
+	r.leaving = &leaving{reason: reason, limit: limit, by: now.Add(limit), stopped: make([]bool, len(r.results))}
+}
+
+func (r *run) freeze(now time.Time) { r.pause = newPause(now, r.order) }
+
+// thaw returns the pause that has ended.
+func (r *run) thaw() *pause {
+	ended := r.pause
+	r.pause = nil
+	return ended
+}
+
+// replay returns the latest stage, by which a new leader can tell that the run hangs, and the latest checkpoint.
+func (r *run) replay() []*linkpb.KeeperReport {
+	var reports []*linkpb.KeeperReport
+	if r.stage != nil {
+		reports = append(reports, r.stage)
+	}
+	return append(reports, r.saves.replay()...)
+}
+
+func (r *run) endedReport(outcome linkpb.Outcome, message string, processesGone, closing bool) *linkpb.KeeperReport {
+	ended := &linkpb.Ended{
+		Gang:          r.order.GetGang(),
+		Attempt:       r.order.GetAttempt(),
+		Outcome:       outcome,
+		Message:       Clip(message, MaxMessageBytes),
+		ProcessesGone: processesGone,
+		Closing:       closing,
+	}
+	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ended{Ended: ended}}
+}

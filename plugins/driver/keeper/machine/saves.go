@@ -1,0 +1,205 @@
+package machine
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+// maxUploads bounds the shards of each rank that wait for upload. gangd orders one after another.
+const maxUploads = 32
+
+// shardSet has the uploaded shards of one step.
+type shardSet struct {
+	step   int
+	shards []*linkpb.Shard // by local rank
+}
+
+// saves owns the checkpoints of one run.
+type saves struct {
+	out   *outbox
+	order *linkpb.Run
+	ranks int
+
+	// heldAt is the step at which the ranks are to wait, or 0.
+	heldAt int
+	// pending is the step that is being saved, or nil.
+	pending *shardSet
+	// own is the newest step whose shards gangd was not told, because this is member 0.
+	own *shardSet
+	// uploads counts the shards and manifests that are being uploaded. The run must not end
+	// before they do, because gangd then removes its files from the blob store.
+	uploads int
+	// answer is the latest report on a save, which is sent again if the order is repeated.
+	answer *linkpb.KeeperReport
+	// committed is the report of the newest checkpoint that was committed here.
+	committed *linkpb.KeeperReport
+	// lastError is that of the latest failed upload.
+	lastError string
+}
+
+// ask passes an order on to resident ranks.
+func (s *saves) ask(order *linkpb.Save) {
+	step := order.GetAtStep()
+	s.heldAt = 0
+	if order.GetHold() {
+		s.heldAt = int(step)
+	}
+	s.out.do(Ask{runner.CheckpointOrder{Attempt: AttemptOf(s.order), AtStep: int(step), Hold: order.GetHold()}})
+
+	// Ranks do not save a step twice, and the first answer may have been lost with a stream.
+	if cmp.Or(s.answer.GetSaved().GetStep(), s.answer.GetCommitted().GetStep()) == step {
+		s.repeatAnswer()
+	}
+}
+
+func (s *saves) holdsRanks() bool { return s.heldAt != 0 }
+
+// releaseHold lets the ranks continue if the leader that ordered them to wait is gone.
+func (s *saves) releaseHold() {
+	if s.holdsRanks() {
+		s.out.do(Ask{runner.CheckpointOrder{Attempt: AttemptOf(s.order), AtStep: s.heldAt}})
+		s.heldAt = 0
+	}
+}
+
+func (s *saves) begin(step int) {
+	s.cancelUploads() // those of an abandoned step would delay this one
+	s.pending = &shardSet{step: step, shards: make([]*linkpb.Shard, s.ranks)}
+}
+
+func (s *saves) isPending() bool { return s.pending != nil }
+
+func (s *saves) awaits(step int) bool { return s.pending != nil && s.pending.step == step }
+
+// upload takes a shard that a resident rank has written. It fails if too many are waiting.
+func (s *saves) upload(local int, shard runner.Checkpoint) error {
+	if s.pending == nil || s.pending.step < shard.I {
+		s.begin(shard.I)
+	}
+	if s.uploads >= maxUploads*s.ranks {
+		return fmt.Errorf("%w: too many unrequested checkpoints: %d shards are waiting for upload", runner.ErrProtocol, s.uploads)
+	}
+	s.uploads++
+	s.out.do(Upload{Run: s.order, Local: local, Shard: shard})
+	return nil
+}
+
+// collect starts a save with protocol "none".
+func (s *saves) collect(action Collect) {
+	s.begin(action.Step)
+	s.answer = nil
+	s.uploads += s.ranks
+	s.out.do(action)
+}
+
+func (s *saves) isUploading() bool { return s.uploads > 0 }
+
+// uploadEnded counts off a shard or a manifest, whether or not its upload has succeeded.
+func (s *saves) uploadEnded() { s.uploads-- }
+
+// cancelUploads gives up the shards that are being uploaded, of which no checkpoint will be made.
+func (s *saves) cancelUploads() {
+	if s.isUploading() {
+		s.out.do(GiveUp{})
+	}
+}
+
+// addShard reports whether the shards of all ranks are now durable.
+func (s *saves) addShard(local int, shard *linkpb.Shard) bool {
+	s.pending.shards[local] = shard
+	return !slices.Contains(s.pending.shards, nil)
+}
+
+// succeed ends the pending save. With keepShards, they are left out of the report and added to the manifest later.
+func (s *saves) succeed(modelDigest string, keepShards bool) {
+	saved := &linkpb.ShardsSaved{
+		Gang:        s.order.GetGang(),
+		Attempt:     s.order.GetAttempt(),
+		Step:        uint32(s.pending.step),
+		ModelDigest: Clip(modelDigest, MaxNameBytes),
+	}
+	if keepShards {
+		s.own = s.pending
+	} else {
+		saved.Shards = s.pending.shards
+	}
+	s.end(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: saved}})
+}
+
+// fail ends the pending save.
+func (s *saves) fail(err error) {
+	step := s.pending.step
+	if message := err.Error(); message != s.lastError { // Nomad shows few events
+		s.out.tell("Gang %s attempt %d: failed to save step %d: %s", s.order.GetGang(), s.order.GetAttempt(), step, message)
+		s.lastError = message
+	}
+	s.end(s.committedReport(uint32(step), err))
+}
+
+// miss ends the pending save as one that came too late.
+func (s *saves) miss() { s.end(s.missedReport(s.pending.step)) }
+
+func (s *saves) end(report *linkpb.KeeperReport) {
+	s.answerWith(report)
+	s.pending = nil
+}
+
+func (s *saves) answerWith(report *linkpb.KeeperReport) {
+	s.answer = report
+	s.out.send(report)
+}
+
+func (s *saves) repeatAnswer() {
+	if s.answer != nil {
+		s.out.send(s.answer)
+	}
+}
+
+// commit writes the manifest that makes the shards of all members a checkpoint.
+func (s *saves) commit(order *linkpb.Commit) {
+	step := order.GetStep()
+	var own []*linkpb.Shard
+	if s.own != nil && s.own.step == int(step) {
+		own = s.own.shards // even without AddOwn, which an older leader does not set
+	} else if order.GetAddOwn() {
+		s.out.send(s.committedReport(step, fmt.Errorf("the shards of step %d are no longer known", step)))
+		return
+	}
+	s.uploads++
+	s.out.do(Commit{Run: s.order, Order: order, Own: own})
+}
+
+func (s *saves) commitEnded(step uint32, err error) {
+	report := s.committedReport(step, err)
+	if err == nil {
+		s.committed = report
+	}
+	s.out.send(report)
+	s.uploadEnded()
+}
+
+func (s *saves) replay() []*linkpb.KeeperReport {
+	if s.committed == nil {
+		return nil
+	}
+	return []*linkpb.KeeperReport{s.committed}
+}
+
+// missedReport says that it is too late to save any step up to done.
+func (s *saves) missedReport(done int) *linkpb.KeeperReport {
+	missed := &linkpb.SaveMissed{Gang: s.order.GetGang(), Attempt: s.order.GetAttempt(), Done: uint32(done)}
+	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Missed{Missed: missed}}
+}
+
+// committedReport says whether there is a checkpoint of the step.
+func (s *saves) committedReport(step uint32, err error) *linkpb.KeeperReport {
+	committed := &linkpb.CheckpointCommitted{Gang: s.order.GetGang(), Attempt: s.order.GetAttempt(), Step: step}
+	if err != nil {
+		committed.Error = Clip(err.Error(), MaxMessageBytes)
+	}
+	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Committed{Committed: committed}}
+}

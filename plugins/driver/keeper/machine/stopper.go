@@ -1,0 +1,217 @@
+package machine
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+// leaveTimeout is how long ranks that are told to end a run may take. One that waits
+// for a peer that is gone may not receive the order.
+const leaveTimeout = 2 * time.Second
+
+// stopper ends a run early. A gang that is preempted, cancelled or refused leaves its lane warm,
+// so that a tenant cannot force reloads.
+type stopper struct {
+	settings  *settings
+	clock     *clock
+	out       *outbox
+	status    *status
+	readiness *readiness
+	closer    *closer
+}
+
+func (s *stopper) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
+	attempt := AttemptOf(y)
+	r := s.status.find(attempt)
+	if r == nil {
+		s.out.refuse(order, fmt.Sprintf("the lane is not running %v", attempt))
+		return
+	}
+	// A lane that has to be reset is not worth waiting for a download or an upload.
+	resetAfterTransfer := s.status.resets() && (r.isDispatching() || r.hasAllResults())
+	switch {
+	case s.status.isClosing():
+	case s.status.isPaused() || resetAfterTransfer:
+		s.closer.terminate(y.GetReason())
+	case y.GetWithinMillis() > 0:
+		limit := cmp.Or(s.settings.stopTimeout, time.Duration(y.GetWithinMillis())*time.Millisecond)
+		s.yieldWithin(r, limit, y.GetReason())
+	case !r.hasAllResults(): // otherwise it ends soon by itself
+		s.leave(r, y.GetReason())
+	}
+}
+
+// yieldWithin ends the run, and kills the ranks unless all have stopped within the limit. It can
+// only shorten an earlier yield.
+func (s *stopper) yieldWithin(r *run, limit time.Duration, reason string) {
+	if !s.settings.resident { // such ranks cannot acknowledge, and hold no weights
+		s.closer.terminate(reason)
+		return
+	}
+	if r.isStoring() {
+		s.out.do(GiveUp{Commits: true})
+	}
+	s.leave(r, reason)
+	if s.status.current() == r {
+		r.leaving.cancelWithin(s.clock.Now(), limit, reason)
+	}
+}
+
+// survives reports whether the lane can serve other gangs after an error of its run.
+func (s *stopper) survives(r *run, e runner.Error) bool {
+	return s.settings.resident && !r.order.GetSingleUse() && e.IsRefusal()
+}
+
+// failRun ends a run with a rank's error, and closes the lane unless it survives that.
+func (s *stopper) failRun(r *run, local int, e runner.Error) {
+	reason := s.reportError(r, local, e)
+	if s.survives(r, e) {
+		s.leave(r, reason, local)
+	} else {
+		s.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_ERROR, reason: reason})
+	}
+}
+
+// refuseInput fails a run that no rank has been given, and that may have been told to yield
+// meanwhile. The caller ends it with tryRelease.
+func (s *stopper) refuseInput(r *run, e runner.Error) {
+	reason := s.reportError(r, 0, e)
+	s.beginLeaving(r, reason)
+	r.leaving.stopAll()
+}
+
+// leaveWithoutPeer ends a run that lost a peer. Its ranks are not to blame, and can run others.
+func (s *stopper) leaveWithoutPeer(r *run) {
+	local, e := r.lostPeers.first()
+	reason := s.reportError(r, local, e)
+	s.leave(r, reason)
+}
+
+// reportError passes a rank's error on to gangd, and returns its description.
+func (s *stopper) reportError(r *run, local int, e runner.Error) string {
+	e.Class = Clip(e.Class, MaxNameBytes)
+	e.Message = Clip(e.Message, MaxMessageBytes)
+	report := &linkpb.RunnerError{
+		Gang:      r.order.GetGang(),
+		Attempt:   r.order.GetAttempt(),
+		Rank:      r.global(local),
+		Class:     e.Class,
+		Retryable: e.Retryable,
+		Message:   e.Message,
+		GoodStep:  uint32(e.GoodStep),
+		Refusal:   s.survives(r, e),
+	}
+	if e.Rank != nil {
+		report.Culprit = new(uint32(*e.Rank))
+	}
+	s.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Error{Error: report}})
+	return describeFailure(int(r.global(local)), e)
+}
+
+// leave ends the run and keeps the lane. The stopped ranks have ended it already.
+func (s *stopper) leave(r *run, reason string, stopped ...int) {
+	if r.isLeaving() {
+		return
+	}
+	s.beginLeaving(r, reason)
+	for _, local := range stopped {
+		r.leaving.rankStopped(local)
+	}
+	if !r.isDispatching() { // otherwise the ranks are dismissed once they have the order to run
+		s.dismiss(r)
+	}
+}
+
+func (s *stopper) beginLeaving(r *run, reason string) {
+	// A shorter limit could abandon a checkpoint's upload.
+	shortest := s.settings.stopGrace() + s.readiness.stepWait(r.isStarting()) + leaveTimeout
+	r.beginLeaving(s.clock.Now(), max(s.settings.stopTimeout, shortest), reason)
+}
+
+// dismiss tells all ranks to end a leaving run.
+func (s *stopper) dismiss(r *run) {
+	if !s.settings.resident {
+		r.saves.cancelUploads()
+		s.out.do(Sweep{Run: r.order, Grace: s.settings.stopGrace()})
+		return
+	}
+	s.out.do(Dismiss{r.attempt()})
+	r.saves.cancelUploads()
+	for local := range s.settings.ranks {
+		if r.hasResult(local) || r.lostPeers.has(local) {
+			r.leaving.rankStopped(local)
+		}
+	}
+	s.tryRelease(r)
+}
+
+func (s *stopper) rankStopped(r *run, local int) {
+	r.leaving.rankStopped(local)
+	s.tryRelease(r)
+}
+
+func (s *stopper) swept(e Swept) {
+	r := s.status.findLive(e.Attempt)
+	if r == nil || !r.isLeaving() {
+		return
+	}
+	if e.Err != nil {
+		s.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: e.Err.Error()})
+		return
+	}
+	r.leaving.stopAll()
+	s.tryRelease(r)
+}
+
+// overdue takes the deadline of a leaving run. If its ranks have stopped, only the blob store
+// is slow: the uploads are cancelled, and the lane stays. Otherwise the lane closes.
+func (s *stopper) overdue(r *run) {
+	l := r.leaving
+	if l.extendForUploads(s.clock.Now().Add(leaveTimeout)) {
+		s.out.do(GiveUp{Commits: true})
+		return
+	}
+	reason := fmt.Sprintf("%s; its ranks did not stop within %v", l.reason, l.limit)
+	if s.settings.resident {
+		reason += " (stop_timeout)"
+	}
+	if l.cause == leaveForCancel {
+		s.closer.terminate(reason)
+	} else {
+		s.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: reason})
+	}
+}
+
+// tryRelease ends a leaving run once all ranks have stopped, and nothing is being uploaded.
+func (s *stopper) tryRelease(r *run) {
+	if !r.leaving.allStopped() || r.saves.isUploading() || r.isStoring() {
+		return
+	}
+	reason := r.leaving.reason
+	s.removeFiles(r)
+	s.out.tellIdle(TellAlways, "Gang %s attempt %d left the lane: %s", r.order.GetGang(), r.order.GetAttempt(), reason)
+	s.release(r, linkpb.Outcome_OUTCOME_YIELDED, reason, r.retirementReason())
+}
+
+func (s *stopper) removeFiles(r *run) {
+	if s.status.resets() {
+		s.out.do(Reset{})
+	} else {
+		s.out.do(Clear{r.order})
+	}
+}
+
+// release reports the end of a run. The lane is then idle, or closes if there is a reason to retire it.
+func (s *stopper) release(r *run, outcome linkpb.Outcome, message, retirement string) {
+	processesGone := !s.settings.resident
+	closing := retirement != ""
+	s.out.sendReliably(r.endedReport(outcome, message, processesGone, closing))
+	s.status.endRun()
+	if closing {
+		s.closer.failRunner(retirement)
+	}
+}

@@ -1,0 +1,238 @@
+package machine
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine/modelset"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+// switcher connects the models of a lane that parks to its ranks, and to the leader's orders.
+type switcher struct {
+	clock     *clock
+	out       *outbox
+	status    *status
+	readiness *readiness
+	parking   *parking
+	leaks     *leakDetector
+	transfers *transfers
+	faults    *faultHandler
+	loader    *loader
+	closer    *closer
+}
+
+// consume takes an event that concerns only the lane's models, and reports false for any other.
+func (s *switcher) consume(e Event) bool {
+	if s.status.isClosing() {
+		return false
+	}
+	if said, ok := e.(Said); ok {
+		return s.said(said.Local, said.Message)
+	}
+	models := s.parking.models()
+	if models == nil {
+		return false
+	}
+	switch e := e.(type) {
+	case ModelOpened:
+		models.Opened(e.ID, modelset.Files{Dir: e.Dir, SharedDir: e.SharedDir, Bytes: e.FileBytes}, e.Err)
+	case ModelMeasured:
+		models.Measured(e.ID, e.SharedBytes, e.Err)
+	case ModelClosed:
+		models.Closed(e.ID)
+	case ModelDiscarded:
+		if !models.Discard(e.ID) {
+			s.faults.pinDiscarded(e.Err)
+		}
+	case MemorySampled:
+		models.Sampled(e.HeadroomBytes)
+	default:
+		return false
+	}
+	s.advance()
+	return true
+}
+
+// said is consume for a rank's message.
+func (s *switcher) said(local int, message runner.Message) bool {
+	if hello, ok := message.(runner.Hello); ok {
+		s.greet(local, hello)
+		return true
+	}
+	models := s.parking.models()
+	if models == nil {
+		return false
+	}
+	switch msg := message.(type) {
+	case runner.Loaded:
+		models.Loaded(local, msg)
+	case runner.ModelError:
+		models.Failed(local, msg)
+	case runner.Evicted:
+		models.Evicted(local, msg.ID)
+	case runner.Ready:
+		s.rankWoke(local, msg)
+	default:
+		return false
+	}
+	s.advance()
+	return true
+}
+
+func (s *switcher) greet(local int, hello runner.Hello) {
+	loading, err := s.parking.greet(local, hello)
+	if err != nil {
+		s.faults.broke(local, err)
+	} else if loading {
+		s.advance()
+	}
+}
+
+func (s *switcher) rankWoke(local int, msg runner.Ready) {
+	if msg.ID == 0 {
+		s.faults.broke(local, fmt.Errorf("%w: ready has no id, although hello had parking", runner.ErrProtocol))
+		return
+	}
+	models := s.parking.models()
+	answered, waking := models.Waking(msg.ID)
+	if !waking {
+		return
+	}
+	s.readiness.followWake(answered)
+	if s.loader.acceptReady(local, msg) {
+		models.Woke(local, msg.ID)
+	}
+}
+
+func (s *switcher) preload(order *linkpb.Preload) {
+	if s.status.isClosing() || !s.parking.canSwitch() {
+		return
+	}
+	before := s.parking.latestReport()
+	s.parking.models().Preload(keyOf(order.GetModel(), order.GetPins()), order.GetEvict())
+	s.advance()
+	if s.parking.latestReport() == before { // the leader assumes that the order took effect
+		s.out.send(before)
+	}
+}
+
+func (s *switcher) switchModel(order *linkpb.KeeperOrder, o *linkpb.Switch) {
+	run := o.GetRun()
+	if run.GetGang() != "" && AttemptOf(run) == s.status.lastAttempt() { // the run has begun since
+		return
+	}
+	if why := s.checkSwitch(run); why != "" {
+		s.out.refuse(order, why)
+		return
+	}
+	s.parking.models().Rank(o.GetRanking())
+	w, switching := s.parking.orderedSwitch()
+	if switching && w.Key == modelOf(run) && w.For == AttemptOf(run) {
+		return
+	}
+
+	previous := modelOf(s.status.preparedFor())
+	s.status.prepareFor(run)
+	s.transfers.discardPrefetch()
+	s.out.do(BeginSwitch{s.status.preparedFor()})
+	message := fmt.Sprintf("Switching to model %s: preparing gang %s%s", run.GetModel(), run.GetGang(), describeOwner(run))
+	s.out.do(Tell{Message: Clip(message, MaxMessageBytes), Kind: TellBusy})
+	s.parking.beginSwitch(previous, run)
+	s.advance()
+}
+
+// checkSwitch returns why the lane cannot switch for a run, or "".
+func (s *switcher) checkSwitch(run *linkpb.Run) string {
+	switch {
+	case s.status.isClosing():
+		return "the lane is closing"
+	case !s.parking.canSwitch():
+		return "the lane cannot switch models"
+	case s.status.current() != nil:
+		return fmt.Sprintf("the lane is running %v", s.status.current().attempt())
+	case run.GetModel() == "":
+		return "the command has no model"
+	case !sameImage(s.status.preparedFor(), run):
+		return "the lane has another image than the gang"
+	}
+	return checkSharing(s.status.preparedFor(), run)
+}
+
+// advance follows whatever may have changed the lane's models.
+func (s *switcher) advance() {
+	if s.status.isClosing() {
+		return
+	}
+	models := s.parking.models()
+	ended := models.Advance()
+	if key, ok := models.Active(); ok {
+		s.leaks.setActiveModel(key)
+	}
+	s.leaks.setModelBytes(models.PrivateBytes())
+
+	switch {
+	case !s.parking.canSwitch():
+		if ended != nil {
+			s.firstLoadEnded(ended.Failure)
+		}
+	case ended == nil:
+		s.parking.reportChanges()
+	case ended.Failure == nil:
+		s.switchSucceeded(ended)
+	default:
+		s.switchFailed(ended)
+	}
+}
+
+// firstLoadEnded treats the lane like one whose runner does not park.
+func (s *switcher) firstLoadEnded(f *modelset.Failure) {
+	switch {
+	case f == nil:
+		s.parking.reportChanges()
+		s.loader.runnerReady()
+	case f.Err != nil:
+		s.loader.startFailed(f.Err)
+	default:
+		s.loader.runnerFailed(f.Local, runner.Error{Class: runnerClass(f.Class), Message: f.Message})
+	}
+}
+
+func (s *switcher) switchSucceeded(w *modelset.Switch) {
+	s.parking.reportChanges()
+	now := s.clock.Now()
+	took := now.Sub(w.Began)
+	report := s.loader.readyReport()
+	switch w.Kind {
+	case modelset.KindWake:
+		report.GetReady().WakeMillis = positiveMillis(now.Sub(w.WokenAt))
+	case modelset.KindLoad:
+		report.GetReady().LoadMillis = positiveMillis(took)
+	}
+	s.status.setIdle()
+	s.out.send(report)
+	s.out.tellIdle(TellIdle, "Switched to model %s in %.1f s", w.Key.Ref, took.Seconds())
+}
+
+func positiveMillis(d time.Duration) uint32 { return uint32(max(d.Milliseconds(), 1)) }
+
+func (s *switcher) switchFailed(w *modelset.Switch) {
+	f := *w.Failure
+	if f.Err != nil {
+		f.Class = cmp.Or(nodeErrorClass(f.Err), runner.ClassLoad)
+	} else {
+		f.Class = runnerClass(f.Class)
+	}
+	s.parking.reportSwitchFailed(w.For, f.Class, f.String(), f.Fatal)
+	if f.Fatal {
+		reason := fmt.Sprintf("failed to switch to model %s: %v", w.Key.Ref, f)
+		s.closer.fail(ending{cause: closedByRunner, reason: reason, exit: lane.Exit{Code: classExitCode(f.Class)}})
+		return
+	}
+	s.parking.reportChanges()
+	s.loader.becomeIdle()
+	s.out.tellIdle(TellIdle, "Failed to switch to model %s: %v", w.Key.Ref, f)
+}

@@ -1,0 +1,125 @@
+package machine
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine/contact"
+)
+
+// watchdog pauses or closes a lane that has lost contact with gangd, and resumes it when the leader returns.
+type watchdog struct {
+	clock   *clock
+	out     *outbox
+	status  *status
+	contact *contact.Contact
+	closer  *closer
+}
+
+// renew has no effect on a lane that was never admitted.
+func (w *watchdog) renew(millis uint32, term gang.Sealed) {
+	if w.status.wasAdmitted() {
+		w.contact.Renew(w.clock.Now(), millis, term)
+	}
+}
+
+// admitted takes the conditions of an admission. If they end a pause, it returns the events that have waited.
+func (w *watchdog) admitted(a *linkpb.Admitted) (postponed []Event) {
+	r := w.status.current()
+	if r != nil && a != nil && a.MaxRunMillis != nil {
+		r.setMaxRun(time.Duration(a.GetMaxRunMillis()) * time.Millisecond)
+	}
+	if r != nil && !w.contact.Confirmed() {
+		r.worker.restartWait(w.clock.Now()) // member 0 may also have to reconnect
+	}
+	w.contact.Admitted(a)
+	w.renew(a.GetLeaseMillis(), w.contact.Term())
+
+	switch {
+	case !w.status.isPaused():
+	case a.GetResume():
+		return w.resume(r)
+	case !a.GetAllowsPause():
+		w.leaseExpired()
+	}
+	return nil
+}
+
+// leaseEnd is when the lane is paused or killed for lack of contact; zero for never. A run with a writable
+// volume stops before the leader starts its successor, so a follower's renewals do not count for it.
+func (w *watchdog) leaseEnd() time.Time {
+	switch {
+	case !w.status.wasAdmitted():
+	case w.contact.Mode() == contact.Leased:
+		return w.contact.LeaseEnd()
+	case w.status.writesSharedStorage() && w.status.isWorking():
+		return w.contact.LeaderAt().Add(w.contact.LostAfter(w.status.current().order))
+	}
+	return time.Time{}
+}
+
+func (w *watchdog) leaseExpired() {
+	r := w.status.current()
+	switch {
+	case w.contact.Mode() == contact.Leased:
+		w.fail("the lease expired: no contact with gangd for %v", w.contact.Lease())
+	case w.contact.Mode() == contact.Pausable && r.isUnderWay() && r.lostPeers.isEmpty(): // other runs have no work to lose
+		w.pause(r)
+	default:
+		w.fail("no contact with gangd's leader for %v (lost_after), and the gang has a writable volume", w.contact.LostAfter(r.order))
+	}
+}
+
+func (w *watchdog) fail(format string, args ...any) {
+	w.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_LEASE_EXPIRED, reason: fmt.Sprintf(format, args...)})
+}
+
+func (w *watchdog) pause(r *run) {
+	now := w.clock.Now()
+	why := fmt.Sprintf("no contact with gangd's leader for %v (lost_after, at least 15s), and the gang can write shared storage",
+		w.contact.LostAfter(r.order))
+	r.freeze(now)
+	w.out.do(Pause{Run: r.order, Why: why, At: now})
+	r.saves.cancelUploads() // frozen files would look settled
+	w.out.send(r.pause.report)
+	w.out.tell("Paused: %s", why)
+}
+
+func (w *watchdog) resume(r *run) (postponed []Event) {
+	ended := r.thaw()
+	after := ended.duration(w.clock.Now()).Round(time.Second)
+	w.out.do(Resume{after})
+	w.out.tell("Resumed after %v", after)
+	return ended.postponedEvents()
+}
+
+func (w *watchdog) lockHeld(e LockHeld) {
+	if w.status.isPaused() {
+		w.status.current().pause.lockHeld(e)
+	}
+}
+
+// releaseLock kills paused ranks that hold a file lock.
+func (w *watchdog) releaseLock(r *run) {
+	silence := w.contact.LostAfter(r.order) + r.pause.duration(w.clock.Now())
+	w.fail("no contact with gangd's leader for %v, and the paused ranks' lock on %s could block the next attempt",
+		silence.Round(time.Second), r.pause.lockPath())
+}
+
+func (w *watchdog) pauseFailed(err error) {
+	w.fail("failed to pause or resume the gang, which can write shared storage, during an outage of gangd: %v", err)
+}
+
+// maxRunEnd is when the keeper enforces max_run; zero for never. A leader would save a checkpoint first.
+func (w *watchdog) maxRunEnd(r *run) time.Time {
+	end := r.maxRunEnd()
+	if end.IsZero() || r.hasAllResults() {
+		return time.Time{}
+	}
+	if alone := w.contact.AloneAt(); alone.After(end) {
+		return alone
+	}
+	return end
+}

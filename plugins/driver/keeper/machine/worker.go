@@ -1,0 +1,61 @@
+package machine
+
+import "time"
+
+// worker owns what a member waits for from member 0.
+//
+// If the gang ends with member 0, a rank's failure is withheld. A head often disconnects its workers
+// before it exits, so only time tells their resulting failure from a crash in mid-run.
+//
+// If member 0 runs mpirun, a rank's success is withheld, because mpirun may still start processes here.
+type worker struct {
+	failure      *Exited   // the first, until it is reported
+	waitingSince time.Time // with failure
+	// stopGrace is set once member 0 has succeeded.
+	stopGrace time.Duration
+
+	successes   []int // by ranks that have exited
+	mpirunEnded bool
+}
+
+func (w *worker) hasFailure() bool { return w.failure != nil }
+
+func (w *worker) withholdFailure(now time.Time, e Exited) {
+	w.failure = &e
+	w.waitingSince = now
+}
+
+func (w *worker) restartWait(now time.Time) { w.waitingSince = now }
+
+// releaseFailure returns the withheld failure if it has waited long enough at a time.
+func (w *worker) releaseFailure(at time.Time, wait time.Duration) (Exited, bool) {
+	if w.failure == nil || at.Sub(w.waitingSince) < wait {
+		return Exited{}, false
+	}
+	e := *w.failure
+	w.failure = nil
+	return e, true
+}
+
+// memberZeroSucceeded drops a withheld failure. Ranks that still run get the grace period to stop.
+func (w *worker) memberZeroSucceeded(grace time.Duration) {
+	w.failure = nil
+	w.stopGrace = grace
+}
+
+func (w *worker) grace() time.Duration { return w.stopGrace }
+
+// withholdSuccess reports false if mpirun has ended already.
+func (w *worker) withholdSuccess(local int) bool {
+	if w.mpirunEnded {
+		return false
+	}
+	w.successes = append(w.successes, local)
+	return true
+}
+
+// releaseSuccesses records the end of mpirun, and returns the ranks that have waited for it.
+func (w *worker) releaseSuccesses() []int {
+	w.mpirunEnded = true
+	return w.successes
+}
