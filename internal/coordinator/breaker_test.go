@@ -69,6 +69,19 @@ func TestBreaker_RemovesTheNextNodeAndClosesByItself(t *testing.T) {
 	}
 }
 
+func TestBreaker_ClosesOnceAnOperatorHasRemovedTheNodes(t *testing.T) {
+	w := checkedWorld(t, 4)
+	w.breakStore(2)
+	for i := range 2 {
+		node := w.view(i, 4)
+		node.Eligible = false
+		w.tell(msg.NodeChanged{Node: node})
+	}
+	if b := w.breaker(); b.Removed != 0 || b.Open {
+		t.Errorf("the breaker is %+v", b)
+	}
+}
+
 func TestBreaker_IsSharedByAllKindsOfInference(t *testing.T) {
 	w := checkedWorld(t, 4)
 	w.readOnly = []string{"node-0"}

@@ -181,7 +181,7 @@ func TestChangedRulesAreReported(t *testing.T) {
 
 func TestHealthCheckEndsOnlyItsOwnQuarantine(t *testing.T) {
 	w := ready(t, 1, 1, 2)
-	w.core.stopper.isolate(w.nodes[0].uuids[:1], gang.Quarantine{Why: "wrong result"})
+	w.divergeOnce("alice")
 	q := w.core.View().Quarantines()[0]
 	w.tell(msg.EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since - 1})
 	if len(w.inQuarantine()) != 1 || q.NodeID != w.nodes[0].id {

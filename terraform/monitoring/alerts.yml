@@ -173,7 +173,7 @@ groups:
           severity: warning
         annotations:
           summary: gangd has stopped taking suspect GPUs and nodes out of service, because too many are out already.
-          runbook: docs/operate/nodes.md#circuit-breaker
+          runbook: docs/operate/troubleshooting.md#the-circuit-breaker-is-open
 
       - alert: GangdBlobStoreDown
         expr: gangd_blob_store_up == 0

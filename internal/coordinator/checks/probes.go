@@ -64,7 +64,7 @@ func (p *Probes) DriverUp(in msg.DriverUp) {
 	}
 }
 
-// DriverDown ends a host's blob store check, and clears its verdict.
+// DriverDown ends a host's blob store check, and withdraws its finding.
 func (p *Probes) DriverDown(uuids []string) {
 	if len(uuids) > 0 {
 		p.store.Disconnected(uuids[0])
@@ -203,7 +203,8 @@ func (p *Probes) CheckNodes(release func(g *gangs.Gang, isolated string)) {
 		if g.State() == gang.Recovering && p.probing(g) {
 			continue
 		}
-		if delete(p.waiting, id); g.State() != gang.Recovering {
+		delete(p.waiting, id)
+		if g.State() != gang.Recovering {
 			continue
 		}
 		p.step.Reserve()

@@ -59,7 +59,7 @@ func (j *Judge) removed() map[string]bool {
 	}
 	removed := make(map[string]bool)
 	for _, uuid := range uuids {
-		if node, _, _ := j.nodes.Locate(uuid); node != "" {
+		if node, _, _ := j.nodes.Locate(uuid); j.counts(node) {
 			removed[uuid] = true
 		}
 	}
@@ -73,11 +73,19 @@ func (j *Judge) removed() map[string]bool {
 	return removed
 }
 
+// counts is false for a node that is gone, or that an operator or Nomad has taken out of service anyway.
+func (j *Judge) counts(node string) bool {
+	n := j.engine.Cluster().Node(node)
+	return n != nil && n.State != cluster.NodeDown && n.State != cluster.NodeDraining && n.State != cluster.NodeIneligible
+}
+
+// gpusOf returns the GPUs that excluding a node would take out of service.
 func (j *Judge) gpusOf(node string) (uuids []string) {
-	if n := j.engine.Cluster().Node(node); n != nil {
-		for _, gpu := range n.GPUs {
-			uuids = append(uuids, gpu.UUID)
-		}
+	if !j.counts(node) {
+		return nil
+	}
+	for _, gpu := range j.engine.Cluster().Node(node).GPUs {
+		uuids = append(uuids, gpu.UUID)
 	}
 	return uuids
 }
@@ -128,7 +136,7 @@ func (j *Judge) describeDeferred(ids []string) string {
 // deferredNodes lists the nodes that are in service only because of the breaker.
 func (j *Judge) deferredNodes() (ids []string) {
 	for _, id := range step.SortedKeys(j.exclusions) {
-		if !j.removes(id) {
+		if j.counts(id) && !j.removes(id) {
 			ids = append(ids, id)
 		}
 	}

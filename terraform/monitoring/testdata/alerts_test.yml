@@ -285,7 +285,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: gangd has stopped taking suspect GPUs and nodes out of service, because too many are out already.
-              runbook: docs/operate/nodes.md#circuit-breaker
+              runbook: docs/operate/troubleshooting.md#the-circuit-breaker-is-open
       - {alertname: GangdHealthBreakerOpen, eval_time: 25m, exp_alerts: []}
 
   - interval: 1m
