@@ -37,6 +37,7 @@ func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error
 		record := statusRecord{gang.SchemaVersion, gang.Millis(time.Now()), a.cfg.HTTP.Advertise, a.reloader.config().status}
 		record.Version, record.Credentials = a.version, a.sampleCredentials(ctx)
 		record.StoreID = a.storeID.get()
+		record.NomadUnreachable = a.nomad.WatchFails()
 		if err := a.storeMonitor.Err(); err != nil {
 			record.StoreError = err.Error()
 		}
@@ -52,7 +53,7 @@ func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-a.reloader.attempted:
-		case <-a.storeChanged:
+		case <-a.outagesChanged:
 		case <-time.After(wait):
 		}
 	}

@@ -93,7 +93,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lan
 		}
 		go a.storeID.watch(ctx)
 		go a.monitorStore(ctx, log)
-		go a.yieldWithoutStore(ctx)
+		go a.handOverInOutages(ctx)
 		group.Go(func() error { return a.publishConfigStatus(ctx, log) })
 		return a.loop.Run(ctx)
 	})
@@ -144,8 +144,8 @@ type agent struct {
 	reloader    *reloader
 	credentials *credentialWatch
 
-	storeMonitor *blob.Monitor
-	storeChanged chan struct{} // signalled when an outage begins or ends
+	storeMonitor   *blob.Monitor
+	outagesChanged chan struct{} // signalled when an outage begins or ends
 
 	mu     sync.Mutex
 	leader consul.Leadership // as Consul tells it
@@ -182,7 +182,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	if a.blobs, err = blob.OpenBound(ctx, cfg.Blob.URL, a.storeID.get); err != nil {
 		return nil, err
 	}
-	a.storeMonitor, a.storeChanged = blob.NewMonitor(a.blobs), make(chan struct{}, 1)
+	a.storeMonitor, a.outagesChanged = blob.NewMonitor(a.blobs), make(chan struct{}, 1)
 	a.guards.link.Owns = func(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
 		return a.loop.Owns(ctx, node, lane, uuids)
 	}

@@ -7,10 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/gangd/gangd/gangd/client"
-	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
@@ -71,38 +69,4 @@ func TestStoreHangs(t *testing.T) {
 	b.await("the agent with the store leads", func() bool { return b.metric("gangd_leader ") == 1 })
 	resume()
 	b.await("the first agent has its store again", func() bool { return metricAt(first, "gangd_blob_store_up 1") == 1 })
-}
-
-func TestAnyHasStore(t *testing.T) {
-	for name, c := range map[string]struct {
-		other doctor.ConfigStatus
-		want  bool
-	}{
-		"healthy":         {doctor.ConfigStatus{Version: "2", StoreID: "A"}, true},
-		"the same outage": {doctor.ConfigStatus{Version: "2", StoreID: "A", StoreError: "hung"}, false},
-		"another store":   {doctor.ConfigStatus{Version: "2", StoreID: "B"}, false},
-		"another version": {doctor.ConfigStatus{Version: "1", StoreID: "A"}, false},
-	} {
-		if got := anyHasStore([]doctor.ConfigStatus{c.other}, "2", "A"); got != c.want {
-			t.Errorf("%s: got %t", name, got)
-		}
-	}
-}
-
-func TestHandover_DoesNotFlap(t *testing.T) {
-	count := func(useful func(since time.Duration) bool) (n int) {
-		var h handover
-		for since := time.Duration(0); since < time.Hour; since += handoverPoll {
-			if h.due(time.Unix(1, 0).Add(since), useful(since)) {
-				n++
-			}
-		}
-		return n
-	}
-	if n := count(func(since time.Duration) bool { return since%time.Minute <= 10*time.Second }); n != 0 {
-		t.Errorf("%d handovers while the others merely noticed each outage later", n)
-	}
-	if n := count(func(time.Duration) bool { return true }); n < 1 || n > 8 {
-		t.Errorf("%d handovers in an hour to an agent that never leads", n)
-	}
 }

@@ -79,7 +79,7 @@ var layers = []layer{
 	{name: "simulator", uses: []string{"durations", "text", "model", "scheduler", "warm-ups", "config"}, packages: []string{
 		"sim", "sim/armada", "sim/chart", "sim/cloud", "sim/fleets", "sim/network", "sim/report", "sim/trace",
 	}},
-	{name: "agent", packages: []string{"agent", "agent/linkadapter"}, uses: []string{
+	{name: "agent", packages: []string{"agent", "agent/handover", "agent/linkadapter"}, uses: []string{
 		"model", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",
 		"consul", "nomad", "link", "blob", "api", "leader", "registry", "handle service", "validation", "video service",
 	}},

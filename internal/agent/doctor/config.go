@@ -24,6 +24,8 @@ type ConfigStatus struct {
 	StoreID string `json:"store_id,omitempty"`
 	// StoreError says why it cannot use the blob store.
 	StoreError string `json:"store_error,omitempty"`
+	// NomadUnreachable is true while it cannot watch Nomad.
+	NomadUnreachable bool `json:"nomad_unreachable,omitempty"`
 }
 
 const mountRemedy = "restore the store's server or this host's access to it, mount a file:// store at that path, or correct blob.url; if the store is lost, see \"Replace the store\" in docs/operate/recovery.md"

@@ -1,0 +1,54 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/agent/handover"
+	"github.com/gangd/gangd/internal/mailbox"
+	"github.com/gangd/gangd/internal/retry"
+)
+
+// handOverInOutages ends this agent's terms while only other agents have Nomad or the blob store, until ctx ends.
+func (a *agent) handOverInOutages(ctx context.Context) {
+	var timer handover.Timer
+	var before handover.Outages
+	for retry.Sleep(ctx, handover.Poll) == nil {
+		own := handover.Outages{BlobStore: a.storeMonitor.Err() != nil, Nomad: a.nomad.WatchFails()}
+		if own != before {
+			mailbox.Notify(a.outagesChanged)
+		}
+		before = own
+		var successors []handover.Outages
+		if own != (handover.Outages{}) && a.loop.Leading() {
+			successors = successorOutages(a.otherStatuses(ctx), a.version, a.storeID.get())
+		}
+		if timer.Due(time.Now(), own, successors) {
+			a.loop.HandOver(fmt.Sprintf("this agent cannot use %s, but another agent can", own))
+		}
+	}
+}
+
+// otherStatuses returns those of the other live agents, or none if Consul fails.
+func (a *agent) otherStatuses(ctx context.Context) (others []doctor.ConfigStatus) {
+	agents, _ := a.store.Agents(ctx)
+	statuses, _, _ := loadStatuses(ctx, a.store)
+	for name, status := range statuses {
+		if name != a.cfg.Name && agents[name].Alive {
+			others = append(others, status)
+		}
+	}
+	return others
+}
+
+// successorOutages trusts only agents of this version, because earlier ones do not publish every outage.
+func successorOutages(statuses []doctor.ConfigStatus, version, storeID string) (outages []handover.Outages) {
+	for _, s := range statuses {
+		if s.Version == version && s.StoreID == storeID {
+			outages = append(outages, handover.Outages{BlobStore: s.StoreError != "", Nomad: s.NomadUnreachable})
+		}
+	}
+	return outages
+}
