@@ -123,6 +123,20 @@ func TestHealth_BlobStore(t *testing.T) {
 	w.until(4, "it returns", func() bool { return w.failedCheck("node-0") == "" })
 }
 
+func TestAvoidance_LostResultChangesPlacement(t *testing.T) {
+	w := ready(t, 8, 2, 4)
+	w.runSteps = 1 << 30
+	id, keepers := w.running(4, simSpec(8, 8))
+	g := w.core.gangs.Get(id)
+	first := g.Members()[0].Node
+	k := keepers[0]
+	w.post(string(k.lane), msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeStoreFailed, Message: "the file server is unreachable"})
+	w.until(4, "it runs again", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
+	if g.Members()[0].Node == first {
+		t.Errorf("it returned to %s, although another node is free", first)
+	}
+}
+
 func TestAvoidance_OnlyFreeNode(t *testing.T) {
 	w := ready(t, 7, 2, 4)
 	w.runSteps = 1 << 30

@@ -141,9 +141,9 @@ var verdicts = map[Kind]Verdict{
 
 	NomadUnavailable:  {Party: gang.PartyService, Response: Requeue, Pause: NomadPause},
 	LeaderUnavailable: {Party: gang.PartyService, Response: Requeue},
-	// The store may be unreachable from this node only.
+	// The store, or a file server, may be unreachable from this node only.
 	BlobUnavailable: {Party: gang.PartyService, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
-	ResultLost:      {Party: gang.PartyService, Response: Retry},
+	ResultLost:      {Party: gang.PartyService, Response: Retry, AvoidNode: true, Suspicion: gang.Blamed},
 
 	SwitchFailed: {Party: gang.PartyService, Response: Requeue},
 	ParkingOOM:   {Party: gang.PartyService, Response: Requeue},
