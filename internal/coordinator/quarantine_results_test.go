@@ -259,6 +259,25 @@ func TestQuarantine_RequiredCheckThatCannotRunDoesNotProlongItForever(t *testing
 	}
 }
 
+func TestQuarantine_BlamedProgramLeavesNoGPUAwaitingACheck(t *testing.T) {
+	w := ready(t, 15, 1, 2)
+	w.require(check.OnQuarantine)
+	id := w.still(tenantSpec("alice", 2))
+	for range maxWrong {
+		w.diverge(id, 1)
+		w.await(id, gang.Running)
+	}
+	if got := w.inQuarantine(); len(got) != maxWrong {
+		t.Fatalf("%v are quarantined; want one GPU for each wrong result", got)
+	}
+	w.diverge(id, 1)
+	w.await(id, gang.Failed)
+	w.wantQuarantined("after the gang has failed")
+	if got := w.awaitingCheck(); len(got) > 0 {
+		t.Errorf("%v await a check", got)
+	}
+}
+
 func TestQuarantine_FailedRequiredCheckKeepsTheGPUOut(t *testing.T) {
 	w := ready(t, 14, 1, 2)
 	w.require(check.OnQuarantine)
