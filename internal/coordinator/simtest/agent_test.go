@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/gangd/gangd/internal/agent/handover"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/recovery"
@@ -46,6 +47,8 @@ type agent struct {
 	rest    time.Duration
 	term    *term  // nil while it does not lead
 	sees    *agent // who leads, as Consul told it last
+	// reachedNomad and reachedStore are when it could last use them.
+	reachedNomad, reachedStore time.Time
 }
 
 func (a *agent) String() string { return fmt.Sprintf("gangd-%d", a.number) }
@@ -71,16 +74,24 @@ func (a *agent) after(d time.Duration, do func()) { a.w.after(d, a.mine(do)) }
 // start starts its process.
 func (a *agent) start() {
 	a.up, a.rest = true, restFirst
+	a.reachedNomad, a.reachedStore = a.w.now, a.w.now
 	a.link = newServer(a)
 	a.campaign(retryFirst)
 	a.turn()
+	a.handOverInOutages(new(handover.Timer))
 }
 
-// crash ends its process, without a word.
+// crash ends its process without a word, and restarts it.
 func (a *agent) crash() {
 	if !a.up {
 		return
 	}
+	a.stop()
+	a.w.after(a.w.between(10*time.Millisecond, 4*time.Second), a.start)
+}
+
+// stop ends its process without a word.
+func (a *agent) stop() {
 	a.w.events++
 	a.w.counts["gangd crashes"]++
 	a.w.note("%s crashes", a)
@@ -90,7 +101,6 @@ func (a *agent) crash() {
 	}
 	a.up, a.paused, a.later, a.session, a.free, a.term, a.sees = false, false, nil, "", nil, nil, nil
 	a.link.die()
-	a.w.after(a.w.between(10*time.Millisecond, 4*time.Second), a.start)
 }
 
 // pause stops its process for a time, as SIGSTOP does. All that was due meanwhile comes at
@@ -230,7 +240,7 @@ func (a *agent) load(t *term) {
 
 // look notes what Consul tells of the lock, a moment after it is so.
 func (a *agent) look() {
-	if a.w.store.electing || a.w.net.cut[atConsul][a.place] || a.w.rng.IntN(3) == 0 {
+	if a.w.store.electing || a.w.net.cut[atConsul][a.place] || !a.up || a.w.store.holder() != "" && a.w.rng.IntN(3) == 0 {
 		return
 	}
 	var now *agent

@@ -100,6 +100,9 @@ func (s *store) end(id string) {
 		lock.Session, lock.ModifyIndex = "", s.index
 		s.w.events++
 		s.w.note("Consul: %s has ended, and the lock is free", id)
+		for _, a := range s.w.agents { // their blocking queries return
+			a.after(s.w.delay(), a.look)
+		}
 	}
 }
 

@@ -7,4 +7,7 @@
 // its writer and the link's server are (agent_test.go, writer_test.go, link_test.go). After each event that can
 // break what must always hold, that is checked (rules_test.go), and troubles_test.go has
 // the faults. The same seed gives the same play, event by event.
+//
+// TestLiveness injects one fault at a time (faults_*_test.go) into a workload without an operator
+// (scenario_test.go), and bounds how long gangs wait beside healthy GPUs (oracle_test.go).
 package simtest

@@ -1,6 +1,7 @@
 package simtest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -53,6 +54,9 @@ type keeper struct {
 	// ending: its processes are to end; over: they have, and the machine knows.
 	ending, over bool
 	frozen       bool
+	// suspended is true while its own process is stopped. It handles the backlog when it continues.
+	suspended bool
+	backlog   []real.Event
 	// preparedFor is the latest admission, and dirty is true until the reset that follows it.
 	preparedFor *linkpb.Run
 	dirty       bool
@@ -68,11 +72,14 @@ func startKeeper(n *node, al *allocation) {
 	}
 	k.cfg.Lane, k.cfg.AllocID, k.cfg.NodeID, k.cfg.JobID = string(k.lane), al.id, n.id, al.job.id
 	k.cfg.Processes, k.cfg.Protocol, k.cfg.KillGrace, k.cfg.ReadyTimeout = taskconfig.PerGPU, protocols[order.Template], killGrace, time.Minute
+	if order.Template == "script" {
+		k.cfg.KillGrace = cmp.Or(n.w.site.killGrace, killGrace)
+	}
 	if n.w.seed%4 == 1 && order.Template == "script" {
 		k.cfg.Mounts = []lane.Mount{{Source: "/shared", Target: "/shared"}}
 	}
 	k.machine = real.New(k.cfg, n.w.now)
-	k.alive = func() bool { return !k.dead }
+	k.alive = func() bool { return !k.dead && !k.suspended }
 	k.opened, k.take = k.greet, k.obey
 	al.keeper = k
 	n.keepers = append(n.keepers, k)
@@ -101,6 +108,7 @@ func (k *keeper) greet(st *stream) {
 		return (c == gang.CapabilityAutonomy || c == gang.CapabilityReset) && k.released
 	}).Names()
 	hello.Protocol, hello.Lane, hello.Allocation, hello.Address = link.Protocol, k.cfg.Lane, k.cfg.AllocID, k.node.id
+	k.describeMounts(hello)
 	name := link.Keeper{Lane: k.lane, Allocation: k.al.id}
 	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: hello}}
 	k.say(st, func() {
@@ -142,6 +150,10 @@ func (k *keeper) obey(o *linkpb.KeeperOrder) {
 // handle has the machine decide, and does what it wants.
 func (k *keeper) handle(e real.Event) {
 	if k.dead {
+		return
+	}
+	if k.suspended {
+		k.backlog = append(k.backlog, e)
 		return
 	}
 	actions := k.machine.Apply(k.w.now, e)
@@ -189,6 +201,7 @@ func (k *keeper) stop(why string) {
 func (k *keeper) perform(a real.Action) {
 	switch a := a.(type) {
 	case real.Report:
+		k.describeFlush(a.KeeperReport)
 		k.report(a.KeeperReport)
 	case real.Tell:
 		k.w.note("%s: %s", k, a.Message)
@@ -213,7 +226,7 @@ func (k *keeper) perform(a real.Action) {
 		k.checkPrepared(a.Run)
 		k.dispatch(a)
 	case real.Store:
-		k.store(a)
+		k.flushFinished(a.Run, func() { k.store(a) })
 	case real.Ask:
 		if k.run != nil {
 			k.run.ask(a.Order)
@@ -229,7 +242,7 @@ func (k *keeper) perform(a real.Action) {
 			k.run.cancel()
 		}
 	case real.Sweep:
-		k.sweep(real.Swept{Attempt: runner.Attempt{Gang: a.Run.GetGang(), Number: int(a.Run.GetAttempt())}})
+		k.afterSIGTERM(a.Grace, func() { k.sweep(real.Swept{Attempt: real.AttemptOf(a.Run)}) })
 	case real.Pause:
 		k.frozen = true
 		k.w.counts["writers paused"]++
@@ -255,11 +268,11 @@ func (k *keeper) awaitGPUs(until time.Time, then func(error)) {
 		return
 	}
 	for _, g := range k.gpus {
-		if k.node.users[g] == nil {
+		if k.node.users[g] == nil && !k.node.defects.foreignUse[g] {
 			continue
 		}
 		if k.w.now.After(until) {
-			then(fmt.Errorf("GPU %d is used by %s", g, k.node.users[g]))
+			then(fmt.Errorf("%w: GPU %d is in use", real.ErrGPUsNotFree, g))
 			return
 		}
 		k.w.counts["waits for GPUs in use"]++
@@ -283,6 +296,9 @@ func (k *keeper) prepared(err error, parking bool) {
 		k.spawn(runner.Attempt{})
 	}
 	k.handle(real.Prepared{Err: err})
+	if k.w.site.templateFaults[k.al.job.order.Template] == templateNeverReady {
+		return
+	}
 	if parking {
 		k.acceptParking()
 		return
@@ -325,6 +341,7 @@ func (k *keeper) dispatch(a real.Dispatch) {
 			k.w.checkVolume(k, run)
 			k.w.checkInputs(a.Run)
 			k.w.checkResume(run, from.Step, at)
+			k.markUnflushed(a.Run)
 			k.run = k.w.join(k, a.Run, port, from.Step, at)
 		}
 		k.handle(real.Dispatched{Attempt: run, MasterPort: reserved, Err: err})
@@ -445,6 +462,9 @@ func (k *keeper) end(a real.End) {
 		if a.Grace > 0 {
 			wait = k.w.between(time.Millisecond, a.Grace/10)
 		}
+		if k.ignoresSIGTERM() {
+			wait = max(wait, a.Grace)
+		}
 		k.after(wait, func() { r.exit(process.Exit{Code: 137, Signal: syscall.SIGKILL}, !first) })
 	}
 	k.after(2*time.Millisecond, k.ended)
@@ -460,7 +480,7 @@ func (k *keeper) ended() {
 		return
 	}
 	k.over = true
-	k.handle(real.Gone{})
+	k.flushClosing(func() { k.handle(real.Gone{}) })
 }
 
 // finish ends the keeper, when its last words have had time to be heard.
@@ -473,6 +493,12 @@ func (k *keeper) finish(exit lane.Exit) {
 		k.die()
 		k.node.report(func() { k.w.nomad.taskEnded(k.al, exit.Code != 0, exit.Message) })
 	})
+}
+
+// kill ends the keeper as SIGKILL does.
+func (k *keeper) kill() {
+	k.die()
+	k.node.report(func() { k.w.nomad.taskEnded(k.al, true, "its keeper is gone") })
 }
 
 // die ends the keeper's process, and its ranks with it.
@@ -489,5 +515,6 @@ func (k *keeper) die() {
 		k.close(k.stream)
 	}
 	k.node.keepers = slices.DeleteFunc(k.node.keepers, func(o *keeper) bool { return o == k })
+	k.node.flushEndedLane(string(k.lane))
 	k.w.seeKeeper(k)
 }

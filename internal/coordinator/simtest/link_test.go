@@ -21,6 +21,9 @@ const (
 	retellMost    = 4 * time.Minute
 	aloneAfter    = 5 * time.Second
 	helloInterval = 20 * time.Second
+
+	leaderlessFirst = time.Second
+	leaderlessMost  = 4 * time.Second
 )
 
 // server is an agent's side of the link.
@@ -59,6 +62,8 @@ type stream struct {
 	admitted        bool
 	// told: a device plugin has told its GPUs to the agent that leads, which ends the stream.
 	told bool
+	// leaving is true while the node waits for the agent to learn of a leader.
+	leaving bool
 }
 
 // tell sends something to the node.
@@ -83,13 +88,13 @@ func (s *server) order(to link.Keeper, order *linkpb.KeeperOrder) {
 	if st == nil {
 		return
 	}
+	switch order.Order.(type) {
+	case *linkpb.KeeperOrder_Admitted:
+		st.admitted = true
+	case *linkpb.KeeperOrder_NotAdmitted:
+		st.admitted = false
+	}
 	s.w.send(&st.down, func() {
-		switch order.Order.(type) {
-		case *linkpb.KeeperOrder_Admitted:
-			st.admitted = true
-		case *linkpb.KeeperOrder_NotAdmitted:
-			st.admitted = false
-		}
 		if st.atNode {
 			s.w.events++
 			st.heard = s.w.now
@@ -223,7 +228,7 @@ func (s *server) watchHosts() {
 			s.heardFrom(st.client.node)
 		}
 	}
-	if s.w.now.After(s.grace) && !s.heardInTerm.IsZero() && s.w.now.Sub(s.heardInTerm) > aloneAfter {
+	if s.leader.Self && s.w.now.After(s.grace) && !s.heardInTerm.IsZero() && s.w.now.Sub(s.heardInTerm) > aloneAfter {
 		s.heardInTerm = time.Time{}
 		s.w.counts["leaders that heard no node"]++
 		s.term.end(errors.New("no heartbeats from any node"))
@@ -252,7 +257,8 @@ type client struct {
 	leader  string
 	wait    time.Duration
 	looking bool
-	breaks  int // streams of a keeper that agents saw end
+	exited  bool // only for plugins
+	breaks  int  // streams of a keeper that agents saw end
 }
 
 // connect opens a stream as soon as it can.
@@ -365,9 +371,28 @@ func (c *client) lost(st *stream) {
 	}
 }
 
+// leaveIfLeaderless tries another agent unless this one soon learns of a leader.
+func (c *client) leaveIfLeaderless(st *stream) {
+	if st.leaving {
+		return
+	}
+	st.leaving = true
+	c.w.after(c.w.between(leaderlessFirst, leaderlessMost), func() {
+		st.leaving = false
+		if c.stream == st && !st.server.leader.Self {
+			c.close(st)
+			c.connect()
+		}
+	})
+}
+
 // redirected goes to the agent that leads, if this one does not.
 func (c *client) redirected(l *linkpb.Leader) bool {
-	if l == nil || l.Self || l.Address == "" {
+	if l == nil || l.Self {
+		return false
+	}
+	if l.Address == "" {
+		c.leaveIfLeaderless(c.stream)
 		return false
 	}
 	c.leader, c.wait = l.Address, backoffMin

@@ -55,6 +55,9 @@ type node struct {
 	// diskFull: state_dir has no space. problem is the result of the latest self-check.
 	diskFull bool
 	problem  string
+	defects  defects
+	// unflushedLanes are the lanes whose writes the file server may lack.
+	unflushedLanes []string
 
 	nomadSays   standing
 	heard       time.Time // by Nomad's servers
@@ -95,16 +98,8 @@ func (n *node) changed() {
 func (n *node) start() {
 	n.up = true
 	n.boot++
-	boot := n.boot
-	alive := func() bool { return n.up && n.boot == boot }
-	n.device, n.pause = &client{node: n, alive: alive, wait: backoffMin}, retellFirst
-	n.device.opened = n.inventory
-	n.device.take = func(o *linkpb.KeeperOrder) { n.device.redirected(o.GetLeader()) }
-	n.driver = &client{node: n, alive: alive, wait: backoffMin}
-	n.driver.opened = func(st *stream) { n.hello(st) }
-	n.driver.take = func(o *linkpb.KeeperOrder) { n.driver.redirected(o.GetLeader()) }
-	n.device.connect()
-	n.driver.connect()
+	n.unflushedLanes = nil
+	n.startPlugins()
 	for _, al := range n.allocations { // what ran is gone
 		if k := al.keeper; k != nil {
 			n.report(func() { n.w.nomad.taskEnded(al, true, "its task was lost when the node went down") })
@@ -112,9 +107,29 @@ func (n *node) start() {
 	}
 }
 
+// startPlugins starts the plugins that are not running.
+func (n *node) startPlugins() {
+	newPlugin := func() *client {
+		c := &client{node: n, wait: backoffMin}
+		c.alive = func() bool { return !c.exited }
+		c.take = func(o *linkpb.KeeperOrder) { c.redirected(o.GetLeader()) }
+		c.connect()
+		return c
+	}
+	if n.device == nil || n.device.exited {
+		n.device, n.pause = newPlugin(), retellFirst
+		n.device.opened = n.inventory
+	}
+	if n.driver == nil || n.driver.exited {
+		n.driver = newPlugin()
+		n.driver.opened = n.hello
+	}
+}
+
 // hello says what the driver plugin says of its node.
 func (n *node) hello(st *stream) {
 	hello := &linkpb.NodeHello{GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice, Live: n.liveLanes(), Problem: n.problem}
+	hello.Checks, hello.Address = n.w.site.nodeChecks, n.id
 	n.driver.say(st, func() { st.server.hear(link.DriverHello{Hello: hello}) })
 	n.reportCache(st)
 }
@@ -165,6 +180,9 @@ func (n *node) gpus() []*linkpb.Gpu {
 		if n.sick[i] {
 			out[i].Reason = "XID 79"
 		}
+		if n.defects.foreignUse[i] {
+			out[i].ForeignUse, out[i].ForeignUseCertain = "process 4711", true
+		}
 	}
 	return out
 }
@@ -179,6 +197,7 @@ func (n *node) crash(d time.Duration) {
 	n.w.note("%s crashes, for %v", n, d)
 	n.device.vanish()
 	n.driver.vanish()
+	n.device.exited, n.driver.exited = true, true
 	for _, k := range slices.Clone(n.keepers) {
 		k.vanish()
 		k.die()
@@ -192,7 +211,7 @@ func (n *node) beat() {
 	n.w.after(time.Second, n.beat)
 	o := n.w.nomad
 	switch {
-	case n.reaches(atNomad):
+	case n.reaches(atNomad) && !n.defects.clientDown:
 		n.heard = n.w.now
 		if n.nomadSays == down {
 			n.nomadSays = ready
@@ -213,7 +232,7 @@ func (n *node) reaches(p place) bool {
 // hear has the client learn something of Nomad's servers, which it asks until it does.
 func (n *node) hear(do func()) {
 	n.w.after(n.w.delay(), func() {
-		if !n.reaches(atNomad) {
+		if !n.reaches(atNomad) || n.defects.clientDown || n.driver.exited {
 			n.w.after(500*time.Millisecond, func() { n.hear(do) })
 			return
 		}
@@ -234,6 +253,10 @@ func (n *node) startTask(al *allocation) {
 		n.failStart(al)
 		return
 	}
+	if n.w.site.templateFaults[al.job.order.Template] == templateInvalid {
+		n.rejectConfig(al)
+		return
+	}
 	startKeeper(n, al)
 }
 
@@ -242,6 +265,8 @@ func (n *node) stopTask(al *allocation) {
 	switch k := al.keeper; {
 	case k == nil:
 		n.w.nomad.taskEnded(al, false, "it was not started")
+	case k.suspended:
+		k.after(killGrace+stopMargin, k.kill)
 	case !k.dead:
 		k.stop("Nomad stopped the task")
 	}

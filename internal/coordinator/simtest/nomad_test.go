@@ -70,6 +70,7 @@ type allocation struct {
 	// preempted: its room is for a job of more priority.
 	preempted bool
 	failed    bool
+	invalid   bool // the node rejected the template's config
 	message   string
 	keeper    *keeper // nil before it was started
 }
@@ -85,7 +86,7 @@ func (o *orchestrator) open(a msg.OpenLane) (uint64, error) {
 	if o.over[a.Job] {
 		return 0, errLaneOver
 	}
-	if _, err := o.template(); err != nil {
+	if _, err := o.template(a.Template); err != nil {
 		return 0, err
 	}
 	if a.TemplateVersion != 0 && a.TemplateVersion < o.kept {
@@ -217,7 +218,7 @@ func (o *orchestrator) nodeLost(n *node) {
 func (al *allocation) shown() msg.LaneJob {
 	return msg.LaneJob{
 		Job: al.job.id, Lane: al.job.order.Lane, Allocation: al.id, Node: al.node.id, Ended: al.phase >= ended, Ending: al.stop, Lost: al.phase == lost,
-		Failed: al.failed, Stopped: al.stopped, Preempted: al.preempted, Message: al.message,
+		Failed: al.failed, Stopped: al.stopped, Preempted: al.preempted, Invalid: al.invalid, Message: al.message,
 	}
 }
 

@@ -13,19 +13,19 @@ import (
 	real "github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// template returns the version of the templates.
-func (o *orchestrator) template() (uint64, error) {
+// template returns the version of a template.
+func (o *orchestrator) template(name string) (uint64, error) {
 	switch {
 	case o.down:
 		return 0, errNomadDown
-	case o.stopped:
+	case o.stopped || o.w.site.templateFaults[name] == templateStopped:
 		return 0, fmt.Errorf("the job was stopped: %w", msg.ErrTemplate)
 	}
 	return o.version, nil
 }
 
 func (wr *writer) probeTemplate(a msg.ProbeTemplate) {
-	wr.call("template/"+a.Name, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template() }, done: func(out any, err error) msg.Input {
+	wr.call("template/"+a.Name, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template(a.Name) }, done: func(out any, err error) msg.Input {
 		version, _ := out.(uint64)
 		return msg.TemplateProbed{Name: a.Name, Version: version, ParkBytes: wr.w.template(a.Name, version).ParkBytes, Err: err}
 	}})
@@ -112,6 +112,7 @@ func TestOutagesSpendNoRetries(t *testing.T) {
 	for seed := range uint64(20) {
 		w := newWorld(seed+1, planted{})
 		w.calm()
+		w.site.reliableSwitches = true // a failed load is the gang's fault
 		if broken := w.breaks(w.runWithOutages); broken != "" {
 			t.Fatalf("seed %d: %s\n%s", w.seed, broken, w.story.tail())
 		}

@@ -113,7 +113,7 @@ func (k *keeper) acceptParking() {
 // first model: that would be the gang's failure.
 func (k *keeper) broadcast(m runner.Message) {
 	failing, load := -1, k.w.between(20*time.Millisecond, 800*time.Millisecond)
-	if k.w.lane(k.lane).ready && k.w.oneIn(8) {
+	if k.w.lane(k.lane).ready && !k.w.site.reliableSwitches && k.w.oneIn(8) {
 		failing = 0
 	}
 	if order, is := m.(runner.Load); is && order.Background {

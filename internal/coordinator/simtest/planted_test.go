@@ -104,12 +104,12 @@ func TestPlantedFaultsAreFound(t *testing.T) {
 		if p.noLook || p.noStrays {
 			play = (*world).playSetBack
 		}
+		if p.noGate {
+			play = (*world).simulateIsolation
+		}
 		t.Run(name, func(t *testing.T) {
-			events, first := 0, uint64(1)
-			if p.noGate {
-				first = 518 // few seeds show it, so begin at one that is known to
-			}
-			for seed := first; events < enough; seed++ {
+			events := 0
+			for seed := uint64(1); events < enough; seed++ {
 				w := newWorld(seed, p)
 				broken := play(w)
 				events += w.events

@@ -1,8 +1,10 @@
 package simtest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -83,6 +85,15 @@ func (r *rank) leave() {
 	}
 }
 
+// unblock ends the system call in which the process hangs. A kill takes effect then.
+func (r *rank) unblock() {
+	r.hung = false
+	if !r.lives() {
+		r.free()
+	}
+	r.exit(process.Exit{Code: 137, Signal: syscall.SIGKILL}, true)
+}
+
 func (r *rank) free() {
 	if r.node.users[r.gpu] == r.keeper {
 		r.node.users[r.gpu] = nil
@@ -103,6 +114,7 @@ type computation struct {
 	busy   bool
 	lost   bool // a rank is gone, which the others may have noticed
 	lie    lie
+	bug    bug
 }
 
 // lie is a rank that computes wrongly in one step: what it has then is wrong, and with the
@@ -136,6 +148,8 @@ func (w *world) join(k *keeper, run *linkpb.Run, port uint32, from int, at state
 		if _, err := fmt.Sscanf(string(run.GetParams()), `{"steps":%d`, &c.steps); err != nil {
 			w.broken("%v has the parameters %s: %v", name, run.GetParams(), err)
 		}
+		c.pace = cmp.Or(w.site.stepTime, c.pace)
+		c.bug = bug(field(run.GetParams(), "bug"))
 		if from == 0 {
 			c.states[0] = startOf(name.Gang)
 		}
@@ -233,10 +247,13 @@ func (s *share) complete(step int) {
 	if s.over || s.keeper.dead {
 		return
 	}
+	if s.failsAt(step) {
+		return
+	}
 	s.done = step
 	for i, r := range s.ranks {
 		if r.of == (runner.Attempt{}) { // else it speaks no protocol
-			r.say(runner.Step{Attempt: s.run, I: step, N: s.steps, Millis: float64(s.pace.Milliseconds()), CRC: uint32(s.part(step, i).state), Finite: true})
+			r.say(runner.Step{Attempt: s.run, I: step, N: s.steps, Millis: float64(s.pace.Milliseconds()), CRC: uint32(s.part(step, i).state), Finite: s.finite(step, r)})
 		}
 	}
 	if s.mute && step%10 == 0 { // the program prints its progress

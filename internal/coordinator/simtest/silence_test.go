@@ -19,6 +19,20 @@ func (w *world) isolate(n *node, span time.Duration) {
 	}
 }
 
+// simulateIsolation isolates a node whose gang finishes after lost_after, and returns the rule that this breaks.
+func (w *world) simulateIsolation() string {
+	s := newScenario(w, false)
+	return w.breaks(func() {
+		s.run(fault{
+			victim: func(sub *submission) {
+				usesRunner(sub)
+				sub.spec.Tier = "interactive"
+			},
+			inject: func(s *scenario) { s.isolate(s.failingNode(), forever) },
+		})
+	})
+}
+
 // stopAgents freezes all agents.
 func (w *world) stopAgents(span time.Duration) {
 	w.counts["all agents stopped"]++
@@ -35,6 +49,7 @@ func (n *node) liveLanes() *linkpb.LiveLanes {
 	for _, k := range n.keepers {
 		live.Lanes = append(live.Lanes, string(k.lane))
 	}
+	live.Lanes = append(live.Lanes, n.unflushedLanes...)
 	return live
 }
 
@@ -65,7 +80,8 @@ func (w *world) checkWrite(k *keeper) {
 	}
 }
 
-// checkVolume: two attempts of a gang with a writable volume never run at once.
+// checkVolume: two attempts of a gang with a writable volume never run at once, unless the keeper of
+// the earlier one is itself stopped.
 func (w *world) checkVolume(k *keeper, run runner.Attempt) {
 	if len(k.cfg.Mounts) == 0 || w.undone.gangs[gang.ID(run.Gang)] {
 		return
@@ -73,7 +89,7 @@ func (w *world) checkVolume(k *keeper, run runner.Attempt) {
 	for _, n := range w.nodes {
 		for _, other := range n.keepers {
 			s := other.run
-			if s == nil || s.over || !slices.ContainsFunc(s.ranks, (*rank).lives) || other.ending || other.frozen || other.released || s.run.Gang != run.Gang || s.run.Number >= run.Number || w.lane(other.lane).damaged {
+			if s == nil || s.over || !slices.ContainsFunc(s.ranks, (*rank).lives) || other.ending || other.frozen || other.suspended || other.released || s.run.Gang != run.Gang || s.run.Number >= run.Number || w.lane(other.lane).damaged {
 				continue
 			}
 			w.broken("%s starts %v while %s runs %v on the same volume", k, run, other, s.run)

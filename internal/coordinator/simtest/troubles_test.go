@@ -152,8 +152,7 @@ func (w *world) killAtWork() {
 		r.exit(process.Exit{Code: 137, Signal: syscall.SIGKILL}, true)
 	} else if k != nil {
 		w.counts["keepers die"]++
-		k.die()
-		k.node.report(func() { w.nomad.taskEnded(k.al, true, "its keeper is gone") })
+		k.kill()
 	}
 }
 
@@ -164,13 +163,7 @@ func (w *world) hangRank() {
 		w.counts["ranks hang"]++
 		w.note("rank %d of %s hangs", r.local, k)
 		r.hung = true
-		w.after(w.between(time.Second, 2*time.Minute), func() {
-			r.hung = false
-			if !r.lives() {
-				r.free()
-			}
-			r.exit(process.Exit{Code: 137, Signal: syscall.SIGKILL}, true)
-		})
+		w.after(w.between(time.Second, 2*time.Minute), r.unblock)
 	}
 }
 

@@ -23,6 +23,8 @@ type users struct {
 	longer int
 	// edit, if set, changes each gang.
 	edit func(*gang.Spec)
+	// unattended is true if no operator releases anything.
+	unattended bool
 
 	pipelines []*pipeline
 }
@@ -31,7 +33,8 @@ type users struct {
 type wish struct {
 	spec      gang.Spec
 	steps     int
-	cancelled bool // it was asked for
+	cancelled bool    // it was asked for
+	id        gang.ID // empty until it is accepted
 }
 
 func (u *users) anyGang() *wish {
@@ -128,6 +131,9 @@ func (u *users) saveAndStop() {
 
 // operate ends, now and then, what an operator or a user has to end.
 func (u *users) operate() {
+	if u.unattended {
+		return
+	}
 	u.w.after(u.w.between(10*time.Second, time.Minute), u.operate)
 	t := u.w.leader()
 	if t == nil {
@@ -166,5 +172,6 @@ func (u *users) answered(_ *term, a msg.Answer) {
 		}
 		u.w.broken("gang %s was accepted, and has no record", id)
 	}
+	x.id = id
 	u.gangs[id] = x
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func (wr *writer) submitWarmups(a msg.SubmitWarmups) {
-	wr.call("warmup/"+a.Spec.Model, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template() }, done: func(out any, err error) msg.Input {
+	wr.call("warmup/"+a.Spec.Model, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template(a.Spec.Template) }, done: func(out any, err error) msg.Input {
 		if version, _ := out.(uint64); err == nil {
 			wr.observe(msg.SubmitRequest{
 				Specs: slices.Repeat([]gang.Spec{a.Spec}, a.Count), Templates: map[string]msg.Template{a.Spec.Template: {Version: version}},

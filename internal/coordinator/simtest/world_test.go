@@ -19,6 +19,7 @@ type world struct {
 	troubles troubles
 	planted  planted
 	rules    coordinator.Config
+	site     site
 
 	store  *store
 	nomad  *orchestrator

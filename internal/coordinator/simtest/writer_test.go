@@ -194,6 +194,8 @@ func (wr *writer) do(a msg.Action) {
 		wr.submitWarmups(a)
 	case msg.ProbeTemplate:
 		wr.probeTemplate(a)
+	case msg.CheckNode:
+		wr.link.checkNode(a)
 	case msg.Publish:
 		wr.call("gang/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return w.blobs.publish(a.Manifest) }, done: func(out any, err error) msg.Input {
 			stands, _ := out.(msg.Manifest)

@@ -1,0 +1,74 @@
+package simtest
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// bug is a defect of a gang's own program. It reaches the ranks in the gang's params.
+type bug string
+
+const (
+	noBug bug = ""
+	// alwaysDiverges and divergesOnce produce NaNs on rank 0 first, in every attempt or only in the first.
+	alwaysDiverges bug = "always diverges"
+	divergesOnce   bug = "diverges once"
+	alwaysCrashes  bug = "always crashes"
+	alwaysHangs    bug = "always hangs"
+	// trapsSIGTERM runs until SIGKILL.
+	trapsSIGTERM bug = "ignores SIGTERM"
+)
+
+// failingStep is the first step at which a bug, or a defect of a node, shows.
+const failingStep = 2
+
+// finite reports whether a rank's values are finite after a step.
+func (s *share) finite(step int, r *rank) bool {
+	diverges := s.bug == alwaysDiverges || s.bug == divergesOnce && s.run.Number == 1
+	switch {
+	case step < failingStep:
+		return true
+	case diverges:
+		return step == failingStep && s.first+r.local > 0
+	}
+	return !r.node.defects.producesNaNs[r.gpu]
+}
+
+// failsAt makes the ranks crash or hang instead of completing a step, and reports whether they do.
+func (s *share) failsAt(step int) bool {
+	defects := s.keeper.node.defects
+	switch {
+	case step < failingStep:
+		return false
+	case s.bug == alwaysHangs:
+		return true
+	case s.bug == alwaysCrashes, defects.crashesPrograms:
+		s.ranks[0].exit(process.Exit{Code: 1}, true)
+		return true
+	case defects.fabricDown && s.spansNodes():
+		s.broke()
+		return true
+	}
+	return false
+}
+
+func (c *computation) spansNodes() bool {
+	for _, s := range c.shares {
+		if s.keeper.node != c.shares[0].keeper.node {
+			return true
+		}
+	}
+	return false
+}
+
+func (k *keeper) ignoresSIGTERM() bool { return k.run != nil && k.run.bug == trapsSIGTERM }
+
+// afterSIGTERM calls kill once the program has exited, or its grace is over.
+func (k *keeper) afterSIGTERM(grace time.Duration, kill func()) {
+	if k.ignoresSIGTERM() {
+		k.after(grace, kill)
+		return
+	}
+	kill()
+}

@@ -1,0 +1,33 @@
+package simtest
+
+import "time"
+
+// site describes the installation. The zero value has local disks, working templates and no node checks.
+type site struct {
+	// networkMounts is true if every host has a writable network file system.
+	networkMounts bool
+	// nodeChecks is true if driver plugins answer the leader's blob store checks and network probes.
+	nodeChecks bool
+	// reliableSwitches is true if model switches never fail at random.
+	reliableSwitches bool
+	// killGrace is the kill_grace of the template "script", and stepTime the duration of every step. Zero selects the defaults.
+	killGrace, stepTime time.Duration
+	// templateFaults has the templates that do not work, by name.
+	templateFaults map[string]templateFault
+}
+
+// templateFault is a way in which an operator can break a template.
+type templateFault int
+
+const (
+	templateWorks      templateFault = iota
+	templateStopped                  // its Nomad job is stopped
+	templateInvalid                  // every node rejects its config
+	templateNeverReady               // its runner hangs while it loads
+)
+
+// rejectConfig fails a task whose template is invalid.
+func (n *node) rejectConfig(al *allocation) {
+	al.invalid = true
+	n.report(func() { n.w.nomad.taskEnded(al, true, "invalid task config") })
+}
