@@ -29,6 +29,8 @@ type Record struct {
 	Until int64 `json:"until_ms,omitempty"`
 	// Failure says why the last check did not pass.
 	Failure string `json:"failure,omitempty"`
+	// Deferred is true while the circuit breaker keeps the GPU in service despite that failure.
+	Deferred bool `json:"deferred,omitempty"`
 
 	Node string `json:"node,omitempty"`
 	// Known are the UUIDs of the node's GPUs that no longer count as new.

@@ -183,3 +183,33 @@ func TestRequiredCheck_IsAcceptedWhenTheQueueIsFull(t *testing.T) {
 	w.submitCheck()
 	w.untilChecked()
 }
+
+func TestRequiredCheck_ABrokenOneWithholdsOnlyWhatTheBreakerPermits(t *testing.T) {
+	const why = "template gangd-check is not registered"
+	w := ready(t, 9, 4, 2)
+	w.require(check.OnJoin)
+	for _, due := range w.core.View().DueChecks() {
+		w.must(w.asks(msg.CheckRefused{UUIDs: due.UUIDs, Why: why, Reply: 901}))
+	}
+	w.require(check.OnJoin) // a failover
+	w.pass(5 * time.Second)
+	if withheld := w.awaitingCheck(); len(withheld) != 8 {
+		t.Fatalf("%d GPUs are withheld, want those of one node", len(withheld))
+	}
+	if !w.breaker().Open || !w.reportsCondition("still in service: client-1 (required check did not pass: "+why) {
+		t.Errorf("the breaker is %+v, with the conditions %v", w.breaker(), w.core.View().Conditions())
+	}
+	w.succeedsIn(w.submit(simSpec(24, 8)), 1)
+
+	checked := make(map[string]bool)
+	for range w.nodes { // the check is repaired
+		w.until(2, "a check is due", func() bool { return len(w.core.View().DueChecks()) > 0 })
+		g := w.submitCheck()
+		w.await(g.ID(), gang.Succeeded)
+		checked[g.Spec().Nodes[0]] = true
+		w.pass(2 * time.Second)
+	}
+	if len(checked) != len(w.nodes) || len(w.awaitingCheck()) > 0 || w.breaker().Open {
+		t.Errorf("%v were checked, %v are still withheld, and the breaker is %+v", checked, w.awaitingCheck(), w.breaker())
+	}
+}

@@ -68,7 +68,7 @@ func (c *Core) createOwners() {
 	c.health = health.NewJudge(c.step, c.engine, c.nodes, &c.gangs.Index, c.gate, c.demand.Fits)
 	c.probes = checks.NewProbes(c.step, c.engine, c.nodes, c.health)
 	c.disks = checks.NewDisks(c.step, c.nodes)
-	c.checks = checks.NewRequired(c.step, c.engine, &c.lanes.Index, c.nodes, c.caches, c.templateNodes, cfg.RequiredCheck.Interval, c.gate)
+	c.checks = checks.NewRequired(c.step, c.engine, &c.lanes.Index, c.nodes, c.caches, c.templateNodes, cfg.RequiredCheck.Interval, c.gate, c.health)
 	c.pools = autoscale.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index, c.templates, c.nodes, c.caches, c.templateNodes,
 		c.demand.nodeSets, c.strays.Occupies, c.checks.WithholdsAll)
 	c.reclaims = autoscale.NewReclaims(c.step, c.gangs, c.nodes, c.pools)

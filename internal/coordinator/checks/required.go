@@ -40,6 +40,7 @@ type Required struct {
 
 	interval time.Duration
 	gate     *health.Gate
+	judge    *health.Judge
 
 	changed map[string]bool         // IDs of the nodes that have changed in this step
 	pending map[gang.ID]*gangs.Gang // the checks whose outcome has not been applied
@@ -48,9 +49,9 @@ type Required struct {
 
 // NewRequired returns a Required that repeats a failed check at least once per interval.
 func NewRequired(s *step.Step, engine *feed.Engine, allLanes *lanes.Index, registry *nodes.Registry, cached *caches.Caches, sets *nodesets.Constrained,
-	interval time.Duration, gate *health.Gate) *Required {
+	interval time.Duration, gate *health.Gate, judge *health.Judge) *Required {
 	return &Required{
-		step: s, engine: engine, lanes: allLanes, nodes: registry, caches: cached, templateNodes: sets, interval: interval, gate: gate,
+		step: s, engine: engine, lanes: allLanes, nodes: registry, caches: cached, templateNodes: sets, interval: interval, gate: gate, judge: judge,
 		changed: make(map[string]bool), pending: make(map[gang.ID]*gangs.Gang),
 	}
 }
@@ -184,7 +185,7 @@ func (r *Required) conclude(g *gangs.Gang) {
 	} else {
 		why := cmp.Or(g.Why(), g.CheckpointError())
 		r.step.Note("required check did not pass", "gang", g.ID(), "node", g.Spec().Nodes, "why", why)
-		r.gate.Fail(g.Spec().Checks, step.Clip(fmt.Sprintf("gang %s: %s", g.ID(), why)), gang.Millis(r.step.Now().Add(r.retryDelay(g))))
+		r.judge.CheckFailed(g.Spec().Checks, step.Clip(fmt.Sprintf("gang %s: %s", g.ID(), why)), gang.Millis(r.step.Now().Add(r.retryDelay(g))))
 		if g.State() == gang.Failed && g.Times().Started != 0 {
 			r.gate.Confirm(g.Spec().Checks, r.step.Now())
 		}
@@ -200,8 +201,7 @@ func (r *Required) retryDelay(g *gangs.Gang) time.Duration {
 
 // Refused records that a due check could not be submitted.
 func (r *Required) Refused(in msg.CheckRefused) {
-	r.gate.Fail(in.UUIDs, step.Clip(in.Why), 0)
-	r.nodes.Refresh(in.UUIDs)
+	r.judge.CheckFailed(in.UUIDs, step.Clip(in.Why), 0)
 	r.step.Reply(in.Reply, nil)
 }
 

@@ -23,7 +23,7 @@ type Breaker struct {
 // Breaker returns the state of the circuit breaker.
 func (j *Judge) Breaker() Breaker {
 	b := Breaker{Removed: len(j.removed()), Limit: j.limit()}
-	refused := j.step.Now().Before(j.refusedUntil) || len(j.deferredNodes()) > 0
+	refused := j.step.Now().Before(j.refusedUntil) || len(j.suspectsInService()) > 0
 	b.Open = b.Removed > b.Limit || b.Removed == b.Limit && refused
 	return b
 }
@@ -108,8 +108,8 @@ func (j *Judge) Conditions() []gang.Condition {
 		return nil
 	}
 	problem := fmt.Sprintf("the health circuit breaker is open: %d GPUs are out of service on inference, and gangd removes no more (limit: %d)", b.Removed, b.Limit)
-	if deferred := j.deferredNodes(); len(deferred) > 0 {
-		problem += "; still in service: " + j.describeDeferred(deferred)
+	if suspects := j.suspectsInService(); len(suspects) > 0 {
+		problem += "; still in service: " + j.describeSuspects(suspects)
 	}
 	return []gang.Condition{{
 		Where:   "cluster",
@@ -119,12 +119,26 @@ func (j *Judge) Conditions() []gang.Condition {
 	}}
 }
 
-// describeDeferred names the first few nodes, each with its reason.
-func (j *Judge) describeDeferred(ids []string) string {
+// suspectsInService returns, by node ID, the evidence on which the breaker has deferred a removal.
+func (j *Judge) suspectsInService() map[string]string {
+	suspects := make(map[string]string)
+	for node, uuids := range j.deferredGPUs() {
+		record, _ := j.gate.Awaits(uuids[0])
+		suspects[node] = "required check did not pass: " + record.Failure
+	}
+	for _, node := range j.deferredNodes() {
+		suspects[node] = j.exclusions[node][0].why
+	}
+	return suspects
+}
+
+// describeSuspects names the first few nodes, each with its reason.
+func (j *Judge) describeSuspects(suspects map[string]string) string {
 	const maxNamed = 3
+	ids := step.SortedKeys(suspects)
 	var named []string
 	for _, id := range ids[:min(len(ids), maxNamed)] {
-		named = append(named, fmt.Sprintf("%s (%s)", j.nodes.Name(id), j.exclusions[id][0].why))
+		named = append(named, fmt.Sprintf("%s (%s)", j.nodes.Name(id), suspects[id]))
 	}
 	text := strings.Join(named, ", ")
 	if more := len(ids) - maxNamed; more > 0 {

@@ -10,7 +10,7 @@ import (
 )
 
 // Gate holds the GPUs that take no gangs until they pass a required check, by UUID, and the nodes that have joined, by ID.
-// The operator has asked for these checks, so only those that follow an inferred quarantine count as inference.
+// The operator has asked for these checks, so waiting for one counts as inference only after it has failed, or after an inferred quarantine.
 type Gate struct {
 	on          []check.Trigger
 	gpus, nodes *writeset.Table[check.Record]
@@ -76,25 +76,48 @@ func (g *Gate) Confirm(uuids []string, now time.Time) {
 	}
 }
 
-// inferred lists the GPUs that await a check after an inferred quarantine, in no order.
+// inferred lists the GPUs that are withheld after a failed check or an inferred quarantine, in no order.
 func (g *Gate) inferred() (uuids []string) {
 	for _, r := range g.gpus.Unordered() {
-		if r.Until != 0 {
+		if !r.Deferred && (r.Until != 0 || r.Failure != "") {
 			uuids = append(uuids, r.GPU)
 		}
 	}
 	return uuids
 }
 
-// expire ends the waits that are due, and returns their GPUs.
-func (g *Gate) expire(now time.Time) (uuids []string) {
-	for _, uuid := range slices.Sorted(slices.Values(g.inferred())) {
-		if r, _ := g.gpus.Get(uuid); r.Until <= gang.Millis(now) {
-			g.gpus.Delete(uuid)
-			uuids = append(uuids, uuid)
+// matching lists the GPUs whose records match, sorted.
+func (g *Gate) matching(match func(check.Record) bool) (uuids []string) {
+	for _, r := range g.gpus.Unordered() {
+		if match(r) {
+			uuids = append(uuids, r.GPU)
 		}
 	}
+	slices.Sort(uuids)
 	return uuids
+}
+
+// deferred lists the GPUs that the breaker keeps in service, sorted.
+func (g *Gate) deferred() []string {
+	return g.matching(func(r check.Record) bool { return r.Deferred })
+}
+
+func (g *Gate) setDeferred(uuids []string, deferred bool) {
+	for _, uuid := range uuids {
+		if r, awaits := g.gpus.Get(uuid); awaits && r.Deferred != deferred {
+			r.Deferred = deferred
+			g.gpus.Put(uuid, r)
+		}
+	}
+}
+
+// expire ends the waits that are due, and returns their GPUs.
+func (g *Gate) expire(now time.Time) []string {
+	due := g.matching(func(r check.Record) bool { return r.Until != 0 && r.Until <= gang.Millis(now) })
+	for _, uuid := range due {
+		g.gpus.Delete(uuid)
+	}
+	return due
 }
 
 // Observe requires a check of the GPUs that a node shows for the first time, and returns them. It
@@ -120,7 +143,7 @@ func (g *Gate) Empty() bool { return g.gpus.Len() == 0 }
 // Reason returns why a GPU awaits a check, and whether it does.
 func (g *Gate) Reason(uuid string) (string, bool) {
 	switch r, awaits := g.gpus.Get(uuid); {
-	case !awaits:
+	case !awaits || r.Deferred:
 		return "", false
 	case r.Failure != "":
 		return "required check did not pass: " + r.Failure, true
@@ -138,8 +161,8 @@ func (g *Gate) Pass(uuids []string, began time.Time) {
 	}
 }
 
-// Fail records why GPUs did not pass. They are due again at retryAt, in Unix milliseconds.
-func (g *Gate) Fail(uuids []string, why string, retryAt int64) {
+// fail records why GPUs did not pass. They are due again at retryAt, in Unix milliseconds.
+func (g *Gate) fail(uuids []string, why string, retryAt int64) {
 	for _, uuid := range uuids {
 		if r, awaits := g.gpus.Get(uuid); awaits && (r.Failure != why || r.RetryAt != retryAt) {
 			r.Failure, r.RetryAt = why, retryAt

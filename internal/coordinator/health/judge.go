@@ -64,5 +64,6 @@ func (j *Judge) Tick() {
 	j.reviewQuarantines()
 	j.nodes.Refresh(j.gate.expire(j.step.Now()))
 	j.applyDeferred()
+	j.resumeChecks()
 	j.logBreaker()
 }
