@@ -100,7 +100,7 @@ var layers = []layer{
 		module + "internal/node/link":        {"FenceOf", "Lease", "OwnShardsUntold", "TermOf"},
 		module + "internal/node/link/linkpb": nil,
 		module + "internal/node/runner": {
-			"AllShards", "Attempt", "Checkpoint", "CheckpointOrder", "ClassAmbiguousResume", "ClassFlushFailed", "ClassBadCheckpoint", "ClassBadModel", "ClassCancelled", "ClassPeerLost", "ErrProtocol", "Error",
+			"AllShards", "Attempt", "Checkpoint", "CheckpointOrder", "ClassAmbiguousResume", "ClassBadCheckpoint", "ClassBadModel", "ClassCancelled", "ClassPeerLost", "ErrProtocol", "Error",
 			"ExitNotExecutable", "ExitNotFound", "Failure", "Message", "Ready", "Result", "ShardSelection", "Stage", "Step", "Warning",
 			"ClassLoad", "ClassTooLarge", "ClassUnsupported", "EnvParking", "Evict", "Evicted", "Hello", "Load", "Loaded", "Model", "ModelError", "Wake",
 		},

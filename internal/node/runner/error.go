@@ -35,9 +35,6 @@ const (
 	// ClassAmbiguousResume is a keeper's warning that ranks may have resumed with each other's state.
 	ClassAmbiguousResume = "ambiguous_resume"
 
-	// ClassFlushFailed is a keeper's warning that a file server may lack writes of a successful run.
-	ClassFlushFailed = "flush_failed"
-
 	// ClassCorrupt is for programs: a rank computed another result than it should have, without any error of its device.
 	// Error.Rank says which one, if it is not the one that reports.
 	ClassCorrupt = "corrupt"

@@ -4961,10 +4961,8 @@ type LaneClosed struct {
 	// Whether Nomad, and not gangd, asked for the end.
 	StoppedByNomad bool `protobuf:"varint,2,opt,name=stopped_by_nomad,json=stoppedByNomad,proto3" json:"stopped_by_nomad,omitempty"`
 	// Whether the runner ended before it was ready, or by itself while idle.
-	RunnerFailed bool  `protobuf:"varint,3,opt,name=runner_failed,json=runnerFailed,proto3" json:"runner_failed,omitempty"`
-	ExitCode     int32 `protobuf:"varint,4,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
-	// Whether a file server may lack some of its writes. The lane then stays in NodeHello.live until they are flushed.
-	Unflushed     bool `protobuf:"varint,360,opt,name=unflushed,proto3" json:"unflushed,omitempty"`
+	RunnerFailed  bool  `protobuf:"varint,3,opt,name=runner_failed,json=runnerFailed,proto3" json:"runner_failed,omitempty"`
+	ExitCode      int32 `protobuf:"varint,4,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5025,13 +5023,6 @@ func (x *LaneClosed) GetExitCode() int32 {
 		return x.ExitCode
 	}
 	return 0
-}
-
-func (x *LaneClosed) GetUnflushed() bool {
-	if x != nil {
-		return x.Unflushed
-	}
-	return false
 }
 
 // OrderRefused answers an order of a deposed leader, or for a run that this
@@ -7606,14 +7597,13 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x0eprocesses_gone\x18\x04 \x01(\bR\rprocessesGone\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x18\n" +
 	"\aclosing\x18\x06 \x01(\bR\aclosing\x12%\n" +
-	"\x0epartial_output\x18\a \x01(\bR\rpartialOutput\"\xaf\x01\n" +
+	"\x0epartial_output\x18\a \x01(\bR\rpartialOutput\"\x98\x01\n" +
 	"\n" +
 	"LaneClosed\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12(\n" +
 	"\x10stopped_by_nomad\x18\x02 \x01(\bR\x0estoppedByNomad\x12#\n" +
 	"\rrunner_failed\x18\x03 \x01(\bR\frunnerFailed\x12\x1b\n" +
-	"\texit_code\x18\x04 \x01(\x05R\bexitCode\x12\x1d\n" +
-	"\tunflushed\x18\xe8\x02 \x01(\bR\tunflushed\"T\n" +
+	"\texit_code\x18\x04 \x01(\x05R\bexitCodeJ\x06\b\xe8\x02\x10\xe9\x02\"T\n" +
 	"\fOrderRefused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +

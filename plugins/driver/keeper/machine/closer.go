@@ -132,7 +132,7 @@ func (c *closer) closesUnasked() bool {
 }
 
 // gone reports the end to gangd, once no process is left.
-func (c *closer) gone(unflushed bool) {
+func (c *closer) gone() {
 	e := c.ending
 	if e == nil {
 		return
@@ -147,7 +147,6 @@ func (c *closer) gone(unflushed bool) {
 		StoppedByNomad: e.cause == closedByNomad,
 		RunnerFailed:   e.cause == closedByRunner,
 		ExitCode:       int32(e.exit.Code),
-		Unflushed:      unflushed,
 	}
 	c.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Closed{Closed: closed}})
 	c.out.tell("Lane %s closed: %s", c.settings.name, e.reason)

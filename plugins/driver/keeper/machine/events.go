@@ -29,7 +29,7 @@ type (
 		Grace   time.Duration
 	}
 	// Gone answers End: no process of the lane is left.
-	Gone struct{ Unflushed bool }
+	Gone struct{}
 	// Tick says that time has passed.
 	Tick struct{}
 )

@@ -96,7 +96,7 @@ func (m *Machine) route(e Event) {
 	case Stopped:
 		m.closer.stopped(e)
 	case Gone:
-		m.closer.gone(e.Unflushed)
+		m.closer.gone()
 	}
 }
 

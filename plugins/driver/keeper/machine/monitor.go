@@ -145,7 +145,7 @@ func (m *monitor) step(local int, msg runner.Step) error {
 
 func (m *monitor) warn(local int, w runner.Warning) {
 	r := m.status.find(w.Attempt)
-	if r == nil || !r.countWarning(w.Class) {
+	if r == nil || !r.countWarning() {
 		return
 	}
 	warning := &linkpb.RunnerWarning{

@@ -153,10 +153,9 @@ func (r *run) recordStage(report *linkpb.KeeperReport) { r.stage = report }
 
 func (r *run) recordResult(local int, result runner.Result) { r.results[local] = &result }
 
-// countWarning reports whether a warning is passed on. That of a failed flush always is.
-func (r *run) countWarning(class string) bool {
-	flushFailed := class == runner.ClassFlushFailed && r.isStoring()
-	if r.warnings >= maxWarnings && !flushFailed {
+// countWarning reports whether a warning is passed on.
+func (r *run) countWarning() bool {
+	if r.warnings >= maxWarnings {
 		return false
 	}
 	r.warnings++

@@ -108,10 +108,7 @@ func (t *transfers) storeWaiting(e StoreWaiting) {
 }
 
 func awaitedResource(e StoreWaiting) string {
-	switch {
-	case e.Locked && e.Result:
-		return "a flush to shared storage"
-	case e.Locked:
+	if e.Locked {
 		return "its checkpoint_dir"
 	}
 	return "the blob store"
