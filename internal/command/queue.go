@@ -88,9 +88,12 @@ func (t *terminal) ask(ctx context.Context, c *client.Client, prefix string, cha
 	if asJSON {
 		return t.printJSON(g)
 	}
-	if done == released && isHeld(g) {
+	switch {
+	case done == released && isHeld(g):
 		done = "still waits: " + g.Reason
-	} else if g.Position > 0 {
+	case done == released && g.State.Terminal():
+		done = "has already ended: " + string(g.State)
+	case g.Position > 0:
 		done += fmt.Sprintf(", #%d in the queue", g.Position)
 	}
 	fmt.Fprintf(t.out, "%s %s\n", g.ID, done)

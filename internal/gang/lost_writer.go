@@ -1,12 +1,9 @@
 package gang
 
-import (
-	"math"
-	"time"
-)
+import "time"
 
-// UnlimitedWait is the value of a tier's lost_writer_wait that never expires.
-const UnlimitedWait time.Duration = math.MaxInt64
+// UnlimitedWait is the value of a tier's lost_writer_wait for no limit. It is the longest duration that a recording can hold.
+const UnlimitedWait = 100 * 365 * 24 * time.Hour
 
 // LostWriter is a lane that was given up while its node may still have had writes for a file server in its page cache.
 // It holds the restart of its own gang, and only in a tier that sets lost_writer_wait.
@@ -22,5 +19,8 @@ type LostWriter struct {
 
 // Expired reports whether a wait with the given limit is over.
 func (w LostWriter) Expired(now time.Time, limit time.Duration) bool {
+	if limit == UnlimitedWait {
+		return false
+	}
 	return limit == 0 || now.Sub(time.UnixMilli(w.Since)) >= limit
 }

@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -35,6 +36,7 @@ func (r *Registry) MountConditions() []gang.Condition {
 }
 
 func listNodes(names []string) string {
+	slices.Sort(names)
 	if len(names) <= maxNamedNodes {
 		return strings.Join(names, ", ")
 	}
