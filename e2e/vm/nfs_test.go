@@ -84,8 +84,8 @@ exec sleep 4321`, attributes)
 
 const printServerCopy = `echo "the server has $(cat /srv/export/late)"`
 
-// startMappedWriter returns a gang that dirties a page of a file on NFS once /run/write exists, and then evaluates last.
-func (m machine) startMappedWriter(template, last string) string {
+// startMappedWriter returns a gang that dirties a page of a file on NFS once /run/write exists, and then sleeps.
+func (m machine) startMappedWriter(template string) string {
 	m.run("install -m 666 /dev/null /mnt/shared/late; rm -f /run/write")
 	// The mapping has no descriptor, whose close would flush it.
 	id := m.submitScript("late", template, `[ $GANGD_ATTEMPT = 1 ] || { `+printServerCopy+`; exit; }
@@ -100,57 +100,69 @@ print("mapped", ctypes.string_at(page, 3))
 while not os.path.exists("/run/write"):
     time.sleep(0.2)
 ctypes.memmove(page, b"old", 3)
-`+last+`'`, "checkpoint { every = \"1h\" }\nlost_after = \"15s\"")
+time.sleep(4321)'`, "checkpoint { every = \"1h\" }\nlost_after = \"15s\"")
 	m.awaitLog(id, "mapped")
 	return id
 }
 
-// writeBackAtEnd checks that later gangs see all writes of one that succeeded, or was cancelled without its file server.
-func writeBackAtEnd(m machine) {
-	m.registerOnNFS()
-	for _, template := range []string{"on-nfs", "jobspec"} { // the second declares no shared storage
-		id := m.startMappedWriter(template, "os._exit(0)")
-		m.run("touch /run/write")
-		m.awaitState(id, client.Succeeded)
-		m.wantText("the file on the server", m.run("cat /srv/export/late"), "old")
-	}
-
-	id := m.startMappedWriter("jobspec", "time.sleep(4321)")
-	next := m.submitScript("next", "on-nfs", printServerCopy, `after_any = ["`+id+`"]`)
+// cancelWithoutServer cancels a gang that has a write in the page cache, while the file server is stopped.
+func cancelWithoutServer(m machine) {
+	id := m.startMappedWriter("jobspec")
 	m.Cleanup(func() { m.run("systemctl start nfs-server") })
 	m.run("systemctl stop nfs-server; touch /run/write; sleep 2")
 	m.within(30*time.Second, "the cancel", func() {
 		m.run("gangd cancel " + id)
 		m.awaitState(id, client.Cancelled)
 	})
-	m.awaitGang(next, "is held", func(g client.Gang) bool { return strings.Contains(g.Reason, "release -force "+id) })
+
 	// It has no files, because the blob store is on the stopped server.
 	foreign := m.submit("foreign", `template = "jobspec"
 command = "bash"
-args = ["-c", "echo the server has $(cat /srv/export/late)"]
-tenant = "second"
-reuse = "never"`)
-	m.awaitGang(foreign, "is held", func(g client.Gang) bool { return strings.Contains(g.Reason, "another tenant's") })
-	m.wantText("the file on the server", m.run("cat /srv/export/late"), "...")
-	m.Log(m.run("gangd status " + id + "; gangd status " + next))
+args = ["-c", "sleep 4322"]
+tenant = "second"`)
+	m.awaitState(foreign, client.Running)
+	m.awaitSuccess("{ gangd doctor || true; } | grep 'mount /mnt/shared: it does not respond'")
+	m.run("gangd cancel " + foreign)
+	m.awaitState(foreign, client.Cancelled)
+
 	m.run("systemctl start nfs-server")
-	for _, successor := range []string{next, foreign} {
-		m.awaitLog(successor, "the server has old")
-		m.awaitState(successor, client.Succeeded)
-	}
+	m.awaitSuccess("sync; grep old /srv/export/late")
 }
 
-// lateWriteBack cuts the node off from the leader and the file server, with a write in its page cache. The leader returns first.
-func lateWriteBack(m machine) {
+// cutOff separates the node from the leader and the file server, with a write in its page cache. It returns a function that restores the link.
+func (m machine) cutOff() (reconnect func()) {
 	const linkRule = "pref 1 ipproto tcp dport 4751 unreachable"
-	m.registerOnNFS()
-	id := m.startMappedWriter("on-nfs", "time.sleep(4321)")
-
 	m.Cleanup(func() { m.run("systemctl start nfs-server; ip rule del " + linkRule + " || true") })
 	m.run("systemctl stop nfs-server; touch /run/write; ip rule add pref 2 lookup local && ip rule del pref 0 || true; ip rule add " + linkRule)
-	held := func(g client.Gang) bool { return g.Attempt == 1 && strings.Contains(g.Reason, "has flushed") }
+	return func() { m.run("ip rule del " + linkRule) }
+}
+
+// lostNodeByDefault checks that the next attempt is placed although the node has not flushed.
+func lostNodeByDefault(m machine) {
+	m.registerOnNFS()
+	id := m.startMappedWriter("on-nfs")
+	reconnect := m.cutOff()
+	m.awaitState(id, client.Queued)
+	reconnect()
+	m.awaitGang(id, "is placed again", func(g client.Gang) bool { return g.Attempt > 1 })
+	m.wantText("the file on the server", m.run("cat /srv/export/late"), "...")
+
+	m.run("systemctl start nfs-server")
+	if warning := m.awaitState(id, client.Succeeded).OutputWarning; warning != "" {
+		m.Errorf("it has the warning %q", warning)
+	}
+	m.run("sync")
+}
+
+// lostWriterWait checks that a tier can make the next attempt see the late write. The leader returns before the file server.
+func lostWriterWait(m machine) {
+	m.run(`sed -i '/^tier "production"/a lost_writer_wait = "1h"' /etc/gangd.d/policy.hcl; systemctl reload gangd`)
+	m.Cleanup(func() { m.run("sed -i /^lost_writer_wait/d /etc/gangd.d/policy.hcl; systemctl reload gangd") })
+	id := m.startMappedWriter("jobspec")
+	reconnect := m.cutOff()
+	held := func(g client.Gang) bool { return g.Attempt == 1 && strings.Contains(g.Reason, "lost_writer_wait") }
 	m.awaitGang(id, "is held", held)
-	m.run("ip rule del " + linkRule)
+	reconnect()
 	m.awaitSuccess("! pgrep -f '^python3 -uc'")
 	time.Sleep(25 * time.Second) // the node repeats its list of lanes
 	m.awaitGang(id, "is still held", held)
@@ -160,5 +172,5 @@ func lateWriteBack(m machine) {
 
 	m.run("systemctl start nfs-server")
 	m.awaitLog(id, "the server has old")
-	m.wantText("the warning", m.awaitState(id, client.Succeeded).OutputWarning, "without a verified flush")
+	m.awaitState(id, client.Succeeded)
 }
