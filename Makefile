@@ -218,7 +218,7 @@ fuzz: cc ## Fuzz each input decoder for 5 s, or longer: make fuzz FUZZ=1h
 .PHONY: test-e2e
 test-e2e: setup-full ## All tests against real Nomad and Consul, with real clients
 	@$(GO_TEST) -count=1 -tags=browser ./internal/ui
-	@$(GO_TEST) -count=1 -tags=full -timeout=2h $(E2E_FLAGS) ./e2e/...
+	@$(GO_TEST) -count=1 -tags=full -timeout=3h $(E2E_FLAGS) ./e2e/...
 
 .PHONY: test-vm
 test-vm: ## Test the .deb in a Debian VM with systemd, cgroup v2 and NFS: make test-vm VM_FLAGS='-run TestVM/reboot'

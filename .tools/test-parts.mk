@@ -5,7 +5,7 @@
 #   NAME.e2e     its top-level tests in ./e2e
 #   NAME.tagged  the name prefix of its tests in other packages, which have the build tag "full"
 
-PARTS := gangs failures weights images jobspecs training video-models engines moderation production autoscaling guides browser upgrade vuln
+PARTS := gangs failures unattended weights images jobspecs training video-models engines moderation production autoscaling guides browser upgrade vuln
 
 gangs.about := long cases of placement, warm lanes and videos
 gangs.e2e   := TestGangs TestLanes
@@ -13,6 +13,10 @@ gangs.e2e   := TestGangs TestLanes
 failures.about := dying agents, network partitions, lost hosts and restored backups
 failures.needs := torch
 failures.e2e   := TestDisturbances TestChaos TestRestore TestHosts
+
+unattended.about := 30 minutes with a fault in each, and no operator
+unattended.needs := bindfs
+unattended.e2e   := TestUnattended
 
 weights.about := distribution of weights from S3 and between nodes
 weights.e2e   := TestWeights
@@ -95,18 +99,20 @@ ifneq ($(filter browser,$(selected_parts)),)
 	@$(GO_TEST) -tags=browser ./internal/ui
 endif
 ifeq ($(PART),)
-	@$(GO_TEST) -timeout=2h ./e2e
+	@$(GO_TEST) -timeout=3h ./e2e
 else ifneq ($(strip $(call of_parts,e2e)),)
-	@$(GO_TEST) -timeout=2h -run='^$(call any_of,$(call of_parts,e2e))$$' ./e2e
+	@$(GO_TEST) -timeout=3h -run='^$(call any_of,$(call of_parts,e2e))$$' ./e2e
 endif
 ifneq ($(filter vuln,$(selected_parts)),)
 	@$(MAKE) --no-print-directory vuln
 endif
 
-.PHONY: need-apptainer need-autoscaler need-chromium need-gangrun need-mpi need-production need-releases need-tofu need-torch
+.PHONY: need-apptainer need-autoscaler need-bindfs need-chromium need-gangrun need-mpi need-production need-releases need-tofu need-torch
 need-apptainer:
 	@.tools/conda apptainer >/dev/null
 need-autoscaler: autoscaler
+need-bindfs:
+	@.tools/packages bindfs
 need-chromium:
 	@.tools/packages browser
 need-gangrun:

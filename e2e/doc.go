@@ -11,4 +11,8 @@
 //
 //	go test ./e2e -v -timeout 40m -run TestProduction/chaos -everything -production.chaos 15m -chaos-every 10s
 //	go test ./e2e -v -timeout 30m -run TestHosts/long_outage -hosts.outage 15m
+//
+// TestUnattended takes over half an hour, and runs alone. Six minutes bring each of its faults once:
+//
+//	go test ./e2e -v -timeout 30m -run TestUnattended -unattended.minutes 6
 package e2e

@@ -25,6 +25,9 @@ var queues = [][]string{
 	},
 }
 
+// alone lists the tests that assert on times, and so share the machine with no other cluster.
+var alone = []string{"TestUnattended"}
+
 // testEnded has a channel for each selected test. All are added before any test returns from t.Parallel.
 var testEnded = make(map[string]chan struct{})
 
@@ -43,6 +46,9 @@ func TestMain(m *testing.M) {
 // waitInQueue makes a top-level test parallel, and returns when those before it in its queue have
 // ended. It comes first in the test, so that the next one starts after the cluster is destroyed.
 func waitInQueue(t *testing.T) {
+	if slices.Contains(alone, t.Name()) {
+		return // parallel tests continue only after all others have ended
+	}
 	i := slices.IndexFunc(queues, func(queue []string) bool { return slices.Contains(queue, t.Name()) })
 	if i < 0 {
 		t.Fatal("add this test to one of the queues in schedule_test.go")

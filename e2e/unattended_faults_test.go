@@ -1,0 +1,259 @@
+package e2e
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+// faultKind is a kind of fault of TestUnattended.
+type faultKind string
+
+const (
+	nodeDeath      faultKind = "node dies"
+	nodeReturn     faultKind = "node returns"
+	userCancel     faultKind = "cancel"
+	hungMount      faultKind = "hung mount"
+	divergingSweep faultKind = "diverging sweep"
+	leaderDeath    faultKind = "leader dies"
+)
+
+const (
+	// faultOffset is when in its minute a fault strikes, so that gangs are running by the first.
+	faultOffset = 20 * time.Second
+	// mountHangs lets the next fault strike while the mount is still hung.
+	mountHangs = 90 * time.Second
+	// agentRestartsAfter is how long a dead agent stays away.
+	agentRestartsAfter = 30 * time.Second
+)
+
+// faultSchedule returns one fault for each minute. Every six minutes bring each kind once. A node stays
+// dead for at least three minutes, which exceeds the production tier's lost_after.
+func faultSchedule(minutes int, random *rand.Rand) (schedule []faultKind) {
+	for len(schedule) < minutes {
+		round := []faultKind{userCancel, hungMount, divergingSweep, leaderDeath}
+		random.Shuffle(len(round), func(i, j int) { round[i], round[j] = round[j], round[i] })
+		dies := random.IntN(3)
+		returns := dies + 3 + random.IntN(3-dies)
+		round = slices.Insert(round, dies, nodeDeath)
+		round = slices.Insert(round, returns, nodeReturn)
+		schedule = append(schedule, round...)
+	}
+	return schedule[:minutes]
+}
+
+// faultFacts is what the test has done to the cluster so far.
+type faultFacts struct {
+	// deadNode is a node's name, from its power cut until it is ready again.
+	deadNode string
+	// hangs counts the hung mount faults in progress.
+	hangs        int
+	leaderKilled time.Time
+	// cancelled lists gangs, and diverged the tenants whose sweeps have diverged.
+	cancelled, diverged []string
+}
+
+// faultState shares the facts with the goroutine that watches the waits.
+type faultState struct {
+	mu    sync.Mutex
+	facts faultFacts
+}
+
+func (s *faultState) update(change func(*faultFacts)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change(&s.facts)
+}
+
+// get may share its slices, because they are only appended to.
+func (s *faultState) get() faultFacts {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.facts
+}
+
+// timedStep is the beginning or the end of a fault.
+type timedStep struct {
+	at time.Duration
+	do func()
+}
+
+// injectFaults returns once the minutes have passed, and the mount and all agents are back. A node may stay dead.
+func (u *unattended) injectFaults(minutes int, random *rand.Rand) map[faultKind]int {
+	injected := make(map[faultKind]int)
+	var steps []timedStep
+	for minute, kind := range faultSchedule(minutes, random) {
+		injected[kind]++
+		steps = append(steps, u.stepsOf(kind, time.Duration(minute)*time.Minute+faultOffset, random)...)
+	}
+	slices.SortStableFunc(steps, func(a, b timedStep) int { return cmp.Compare(a.at, b.at) })
+	began := time.Now()
+	for _, step := range steps {
+		time.Sleep(time.Until(began.Add(step.at)))
+		step.do()
+	}
+	time.Sleep(time.Until(began.Add(time.Duration(minutes) * time.Minute)))
+	return injected
+}
+
+// stepsOf makes its random choices at once, so that they do not depend on the course of the run.
+func (u *unattended) stepsOf(kind faultKind, at time.Duration, random *rand.Rand) []timedStep {
+	choice := random.IntN(1 << 16)
+	switch kind {
+	case nodeDeath:
+		return []timedStep{{at, func() { u.cutPower(choice) }}}
+	case nodeReturn:
+		return []timedStep{{at, u.bootDeadNode}}
+	case userCancel:
+		return []timedStep{{at, func() { u.cancelTraining(choice) }}}
+	case hungMount:
+		return []timedStep{{at, u.hangMount}, {at + mountHangs, u.resumeMount}}
+	case divergingSweep:
+		return []timedStep{{at, func() { u.submitDivergingSweep(choice) }}}
+	}
+	var killed string
+	return []timedStep{
+		{at, func() { killed = u.killLeader() }},
+		{at + agentRestartsAfter, func() { u.agent("start", killed) }},
+	}
+}
+
+func (u *unattended) logFault(format string, args ...any) {
+	u.t.Helper()
+	u.t.Logf("%s %s", time.Now().UTC().Format(time.TimeOnly), fmt.Sprintf(format, args...))
+}
+
+// runningTraining returns one of the trainings that run on live nodes, so that a fault has a victim.
+func (u *unattended) runningTraining(choice int) client.Gang {
+	var running []client.Gang
+	u.eventually(patience, "a training runs", func() string {
+		active, err := u.activeGangs(u.t.Context())
+		running = slices.DeleteFunc(active, func(g client.Gang) bool {
+			return g.State != client.Running || !isKind(g, trainingWork) || hasMemberOn(g, u.faults.get().deadNode)
+		})
+		return missingUnless(len(running) > 0, "none does (%v)", err)
+	})
+	return running[choice%len(running)]
+}
+
+// isKind goes by the gang's name, so trainingWork includes mountTrainingWork.
+func isKind(g client.Gang, kind workKind) bool { return strings.HasPrefix(g.ID, string(kind)+"-") }
+
+func hasMemberOn(g client.Gang, node string) bool {
+	return node != "" && slices.ContainsFunc(g.Lanes, func(m client.MemberStatus) bool { return m.NodeName == node })
+}
+
+// cutPower stops all processes of a node before it kills any, so that none can report another's end.
+func (u *unattended) cutPower(choice int) {
+	node := u.runningTraining(choice).Lanes[0].NodeName
+	u.logFault("%s loses power", node)
+	u.faults.update(func(f *faultFacts) { f.deadNode = node })
+	all := withDescendants(u.processesOf(node))
+	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
+		for _, p := range all {
+			_ = syscall.Kill(p.pid, signal) // it may have exited
+		}
+	}
+	u.killNode(node) // for any process that was started meanwhile
+}
+
+func withDescendants(family []process) []process {
+	all := processes()
+	for i := 0; i < len(family); i++ {
+		for _, p := range all {
+			if p.parent == family[i].pid && !slices.Contains(pids(family), p.pid) {
+				family = append(family, p)
+			}
+		}
+	}
+	return family
+}
+
+// bootScript takes a node's data directory and name. As after a reboot, the node has a new boot ID, and the
+// driver's state, which is under /run on a real host, is gone.
+const bootScript = `
+terraform/dev/cluster.sh sweep "$1" "$2"
+rm -rf "$1/$2/state"
+cat /proc/sys/kernel/random/uuid >"$1/$2/boot_id"
+exec unshare --mount sh -ec '
+  mount --bind "$1/$2/boot_id" /proc/sys/kernel/random/boot_id
+  exec terraform/dev/agent.sh start "$1" "$2"' boot "$1" "$2"
+`
+
+func (u *unattended) bootDeadNode() {
+	node := u.faults.get().deadNode
+	u.logFault("%s boots", node)
+	cmd := exec.Command("sh", "-ec", bootScript, "boot", u.dir, node)
+	cmd.Dir = u.root
+	if out, err := cmd.CombinedOutput(); err != nil {
+		u.t.Fatalf("boot %s: %v\n%s", node, err, out)
+	}
+	u.eventually(patience, node+" is ready", func() string { return u.absent(node) })
+	u.faults.update(func(f *faultFacts) { f.deadNode = "" })
+}
+
+func (u *unattended) cancelTraining(choice int) {
+	g := u.runningTraining(choice)
+	u.logFault("%s cancels %s", g.Tenant, g.ID)
+	u.faults.update(func(f *faultFacts) { f.cancelled = append(f.cancelled, g.ID) })
+	_, err := u.tenants[g.Tenant].Cancel(u.t.Context(), g.ID)
+	if err != nil && client.ErrorCode(err) != client.CodeEnded {
+		u.t.Errorf("cancel %s: %v", g.ID, err)
+	}
+}
+
+func (u *unattended) hangMount() {
+	u.logFault("the mount hangs")
+	u.faults.update(func(f *faultFacts) { f.hangs++ })
+	u.mount.hang()
+}
+
+func (u *unattended) resumeMount() {
+	u.faults.update(func(f *faultFacts) { f.hangs-- })
+	if u.faults.get().hangs == 0 {
+		u.logFault("the mount answers again")
+		u.mount.resume()
+	}
+}
+
+// submitDivergingSweep submits trials that get a NaN on one rank: three in their first attempt, and one in every attempt.
+func (u *unattended) submitDivergingSweep(choice int) {
+	tenant := unattendedTenants[choice%len(unattendedTenants)]
+	u.logFault("a sweep of %s diverges", tenant)
+	u.faults.update(func(f *faultFacts) {
+		if !slices.Contains(f.diverged, tenant) {
+			f.diverged = append(f.diverged, tenant)
+		}
+	})
+	work := submission{kind: divergingWork, tenant: tenant}
+	u.submitGangs(work, ddimTrial(`array = "0-2"`, "nan = { rank = 1, step = 2, attempt = 1 }"))
+	u.submitGangs(work, ddimTrial("", "nan = { rank = 1, step = 2 }"))
+}
+
+// killLeader returns the name of the agent that it killed.
+func (u *unattended) killLeader() string {
+	leader := -1
+	u.eventually(patience, "an agent leads", func() string {
+		ready, err := u.viewer.Ready(u.t.Context())
+		for i := range unattendedAgents {
+			if ready.Leader != "" && strings.HasSuffix(u.addressOf(i), ready.Leader) {
+				leader = i
+			}
+		}
+		return missingUnless(leader >= 0, "%+v, %v", ready, err)
+	})
+	name := fmt.Sprint("gangd-", leader)
+	u.logFault("the leader %s dies", name)
+	u.entry.index.Store(int32(leader+1) % unattendedAgents)
+	u.faults.update(func(f *faultFacts) { f.leaderKilled = time.Now() })
+	u.agent("kill", name)
+	return name
+}

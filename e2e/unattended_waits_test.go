@@ -1,0 +1,185 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+const (
+	// maxWaitBesideFreeGPUs covers an unaffected gang's time in the queue and its launch together.
+	maxWaitBesideFreeGPUs = 5 * time.Second
+	// failoverExcuses is how long after a leader's death no wait counts: the budget for a failover, and
+	// the longest that a node takes to find the new leader.
+	failoverExcuses = 15 * time.Second
+	// quarantinedPerTenant is how many GPUs one tenant's results may take out of service.
+	quarantinedPerTenant = 2
+	watchInterval        = 250 * time.Millisecond
+)
+
+// observedWait is a time for which a gang has waited beside free GPUs without interruption.
+type observedWait struct {
+	since  time.Time
+	lasted time.Duration
+	// state is the gang's, when the wait was last seen.
+	state string
+}
+
+// waitWatch times waits beside free GPUs. It relies on the listings of gangs and GPUs, and on the faults that the
+// test has injected. It does not trust a gang's wait code, a node's state or the metrics.
+type waitWatch struct {
+	*unattended
+	// waitingSince and longest are by gang.
+	waitingSince map[string]time.Time
+	longest      map[string]observedWait
+	// lostMember has the gangs that have had a member on a dead node.
+	lostMember map[string]bool
+
+	// longestOutage is the longest time without a listing, apart from a failover.
+	longestOutage time.Duration
+	mostUnhealthy int
+}
+
+func newWaitWatch(u *unattended) *waitWatch {
+	return &waitWatch{unattended: u, longest: make(map[string]observedWait), lostMember: make(map[string]bool)}
+}
+
+func (w *waitWatch) run(ctx context.Context) {
+	pace := time.NewTicker(watchInterval)
+	defer pace.Stop()
+	lastSeen := time.Now()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-pace.C:
+		}
+		gangs, gangsErr := w.activeGangs(ctx)
+		now := time.Now()
+		cluster, clusterErr := w.viewer.Cluster(ctx)
+		if gangsErr != nil || clusterErr != nil {
+			continue
+		}
+		facts := w.faults.get()
+		if failoverEnds := facts.leaderKilled.Add(failoverExcuses); lastSeen.Before(failoverEnds) {
+			lastSeen = failoverEnds
+			clear(w.waitingSince)
+		}
+		w.longestOutage = max(w.longestOutage, now.Sub(lastSeen))
+		lastSeen = now
+		w.observe(now, gangs, cluster.Nodes, facts)
+		w.checkHealth(cluster.Nodes, facts)
+	}
+}
+
+func (w *waitWatch) observe(now time.Time, gangs []client.Gang, nodes []client.NodeStatus, facts faultFacts) {
+	free := freeGPUsOf(nodes, facts.deadNode)
+	spare := free.total()
+	for _, g := range gangs {
+		if g.State == client.Queued && !free.fit(g) {
+			spare -= g.GPUs // it may rightly have reserved them
+		}
+	}
+	waitingSince := make(map[string]time.Time)
+	for _, g := range gangs {
+		if hasMemberOn(g, facts.deadNode) {
+			w.lostMember[g.ID] = true
+		}
+		couldStart := g.State == client.Queued && free.fit(g) && g.GPUs <= spare
+		if w.affected(g, facts) || !couldStart && g.State != client.Launching {
+			continue
+		}
+		since, waited := w.waitingSince[g.ID]
+		if !waited {
+			since = now
+		}
+		waitingSince[g.ID] = since
+		if lasted := now.Sub(since); lasted > w.longest[g.ID].lasted {
+			w.longest[g.ID] = observedWait{since, lasted, fmt.Sprintf("%s in attempt %d, with %d GPUs free: %s", g.State, g.Attempt, free.total(), g.Reason)}
+		}
+	}
+	w.waitingSince = waitingSince
+}
+
+// affected reports whether a fault has struck the gang itself.
+func (w *waitWatch) affected(g client.Gang, facts faultFacts) bool {
+	return w.lostMember[g.ID] || isKind(g, divergingWork) || isKind(g, mountTrainingWork) && facts.hangs > 0
+}
+
+// checkHealth keeps gangd from passing the test by calling the free GPUs unhealthy. No fault breaks a GPU.
+func (w *waitWatch) checkHealth(nodes []client.NodeStatus, facts faultFacts) {
+	var unhealthy []string
+	for _, n := range nodes {
+		for _, gpu := range n.GPUs {
+			if !gpu.Healthy && n.Name != facts.deadNode {
+				unhealthy = append(unhealthy, fmt.Sprintf("GPU %d of %s: %s", gpu.Index, n.Name, gpu.Reason))
+			}
+		}
+	}
+	if len(unhealthy) <= w.mostUnhealthy {
+		return
+	}
+	w.mostUnhealthy = len(unhealthy)
+	if len(unhealthy) > quarantinedPerTenant*len(facts.diverged) {
+		w.t.Errorf("the sweeps of %v have diverged, and %d GPUs are out of service: %q", facts.diverged, len(unhealthy), unhealthy)
+	}
+}
+
+// report may be called once run has returned.
+func (w *waitWatch) report() {
+	var longest time.Duration
+	for _, id := range slices.Sorted(maps.Keys(w.longest)) {
+		wait := w.longest[id]
+		longest = max(longest, wait.lasted)
+		if wait.lasted > maxWaitBesideFreeGPUs {
+			w.t.Errorf("from %s, %s waited %s beside free GPUs. It was then %s",
+				wait.since.UTC().Format(time.TimeOnly), id, wait.lasted.Round(time.Millisecond), wait.state)
+		}
+	}
+	if w.longestOutage > maxWaitBesideFreeGPUs {
+		w.t.Errorf("apart from failovers, gangs and nodes could not be listed for %s", w.longestOutage.Round(time.Millisecond))
+	}
+	if len(w.longest) == 0 {
+		w.t.Error("no gang was ever seen to wait or launch, so the watch cannot be working")
+	}
+	w.t.Logf("longest wait of an unaffected gang beside free GPUs: %s", longest.Round(time.Millisecond))
+	w.t.Logf("%d gangs lost a node; at most %d GPUs of live nodes were out of service", len(w.lostMember), w.mostUnhealthy)
+}
+
+// freeGPUs has, for each live node, the number of healthy GPUs that no gang holds.
+type freeGPUs []int
+
+func freeGPUsOf(nodes []client.NodeStatus, deadNode string) (free freeGPUs) {
+	for _, n := range nodes {
+		count := 0
+		for _, gpu := range n.GPUs {
+			if gpu.Healthy && gpu.Gang == "" && n.Name != deadNode {
+				count++
+			}
+		}
+		free = append(free, count)
+	}
+	return free
+}
+
+func (f freeGPUs) total() (sum int) {
+	for _, count := range f {
+		sum += count
+	}
+	return sum
+}
+
+// fit reports whether each of a gang's members finds a node of its own.
+func (f freeGPUs) fit(g client.Gang) bool {
+	placed := 0
+	for _, count := range f {
+		if count >= g.PerNode {
+			placed += g.PerNode
+		}
+	}
+	return placed >= g.GPUs
+}
