@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/policy"
@@ -120,6 +121,19 @@ func TestWaits_AGangWithoutItsWeightsIsStartable(t *testing.T) {
 	id := w.submit(spec)
 	w.until(2, "the download", func() bool { return w.core.View().Gang(id).Code == gang.CodeWeights })
 	w.wantWaits(reasons{gang.CodeWeights: 1}, reasons{gang.CodeWeights: 1})
+}
+
+func TestWaits_AGangThatWaitsForALostWriterIsStartable(t *testing.T) {
+	w := nfsWorld(t, 2, time.Hour)
+	id, _ := w.loseWriter(1)
+	lostWriter := reasons{view.ReasonLostWriter: 1}
+	w.wantWaits(lostWriter, lostWriter)
+	if n := w.queuedGangs(); n != 1 {
+		t.Errorf("%d gangs count as queued", n)
+	}
+
+	w.tell(msg.HoldRequest{ID: id, Held: true})
+	w.wantWaits(reasons{gang.CodeHeld: 1}, nil)
 }
 
 // Release 0.4 told the engine to hold every gang after a cancel. No rule does that now, so the test does.
