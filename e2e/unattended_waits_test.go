@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -19,14 +20,24 @@ const (
 	// quarantinedPerTenant is how many GPUs one tenant's results may take out of service.
 	quarantinedPerTenant = 2
 	watchInterval        = 250 * time.Millisecond
+	reportedWaits        = 5
 )
 
 // observedWait is a time for which a gang has waited beside free GPUs without interruption.
 type observedWait struct {
 	since  time.Time
 	lasted time.Duration
-	// state is the gang's, when the wait was last seen.
-	state string
+	// gang is as it was last seen in this wait.
+	gang client.Gang
+}
+
+func (w observedWait) String() string {
+	g := w.gang
+	placed := "not placed: " + g.Reason
+	if g.State == client.Launching {
+		placed = "launching since " + time.UnixMilli(g.Times.Decided).UTC().Format(time.TimeOnly)
+	}
+	return fmt.Sprintf("%s from %s, by %s in attempt %d, %s", w.lasted.Round(time.Millisecond), w.since.UTC().Format(time.TimeOnly), g.ID, g.Attempt, placed)
 }
 
 // waitWatch times waits beside free GPUs. It relies on the listings of gangs and GPUs, and on the faults that the
@@ -99,7 +110,7 @@ func (w *waitWatch) observe(now time.Time, gangs []client.Gang, nodes []client.N
 		}
 		waitingSince[g.ID] = since
 		if lasted := now.Sub(since); lasted > w.longest[g.ID].lasted {
-			w.longest[g.ID] = observedWait{since, lasted, fmt.Sprintf("%s in attempt %d, with %d GPUs free: %s", g.State, g.Attempt, free.total(), g.Reason)}
+			w.longest[g.ID] = observedWait{since, lasted, g}
 		}
 	}
 	w.waitingSince = waitingSince
@@ -131,22 +142,20 @@ func (w *waitWatch) checkHealth(nodes []client.NodeStatus, facts faultFacts) {
 
 // report may be called once run has returned.
 func (w *waitWatch) report() {
-	var longest time.Duration
-	for _, id := range slices.Sorted(maps.Keys(w.longest)) {
-		wait := w.longest[id]
-		longest = max(longest, wait.lasted)
+	waits := slices.SortedFunc(maps.Values(w.longest), func(a, b observedWait) int { return cmp.Compare(b.lasted, a.lasted) })
+	if len(waits) == 0 {
+		w.t.Error("no gang was ever seen to wait or launch, so the watch cannot be working")
+	}
+	for i, wait := range waits {
 		if wait.lasted > maxWaitBesideFreeGPUs {
-			w.t.Errorf("from %s, %s waited %s beside free GPUs. It was then %s",
-				wait.since.UTC().Format(time.TimeOnly), id, wait.lasted.Round(time.Millisecond), wait.state)
+			w.t.Errorf("too long a wait beside free GPUs: %s", wait)
+		} else if i < reportedWaits {
+			w.t.Logf("longest waits beside free GPUs, no. %d: %s", i+1, wait)
 		}
 	}
 	if w.longestOutage > maxWaitBesideFreeGPUs {
 		w.t.Errorf("apart from failovers, gangs and nodes could not be listed for %s", w.longestOutage.Round(time.Millisecond))
 	}
-	if len(w.longest) == 0 {
-		w.t.Error("no gang was ever seen to wait or launch, so the watch cannot be working")
-	}
-	w.t.Logf("longest wait of an unaffected gang beside free GPUs: %s", longest.Round(time.Millisecond))
 	w.t.Logf("%d gangs lost a node; at most %d GPUs of live nodes were out of service", len(w.lostMember), w.mostUnhealthy)
 }
 
