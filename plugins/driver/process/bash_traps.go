@@ -20,6 +20,8 @@ const (
 	// Meanwhile subshellFlags has the bit staleTraps (SUBSHELL_RESETTRAP in command.h).
 	subshellFlags = "subshell_environment"
 	staleTraps    = 0x80
+	// aboutToExec is the whole of subshellFlags in a child between fork and exec (SUBSHELL_FORK). Its table is stale too.
+	aboutToExec = 0x08
 	// maxELFEntries limits every table walk, because the tenant controls the memory.
 	maxELFEntries = 128
 	// memoryTimeout limits the wait for a page that is backed by a stalled file system.
@@ -50,9 +52,11 @@ func bashTraps(pid int, signal syscall.Signal) (bool, error) {
 		var command uint64
 		var flags uint32
 		if !variable(trapTable, uint64(signal), &command) || !variable(subshellFlags, 0, &flags) {
+			// An exec replaces the memory before it resets the signal handlers. Opening this file waits until it has done both.
+			procFile(pid, "auxv")
 			return false, errNoTrapTable
 		}
-		return command > 1 && flags&staleTraps == 0, nil
+		return command > 1 && flags&staleTraps == 0 && flags != aboutToExec, nil
 	})
 }
 
