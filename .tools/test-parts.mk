@@ -10,9 +10,9 @@ PARTS := gangs failures unattended weights images jobspecs training video-models
 gangs.about := long cases of placement, warm lanes and videos
 gangs.e2e   := TestGangs TestLanes
 
-failures.about := dying agents, network partitions, lost hosts and restored backups
-failures.needs := torch
-failures.e2e   := TestDisturbances TestChaos TestRestore TestHosts
+failures.about := dying agents, network partitions, lost hosts, hung mounts and restored backups
+failures.needs := torch bindfs
+failures.e2e   := TestDisturbances TestChaos TestRestore TestHosts TestContainment
 
 unattended.about := 30 minutes with a fault in each, and no operator
 unattended.needs := bindfs

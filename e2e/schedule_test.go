@@ -25,8 +25,8 @@ var queues = [][]string{
 	},
 }
 
-// alone lists the tests that assert on times, and so share the machine with no other cluster.
-var alone = []string{"TestUnattended"}
+// alone lists the tests that share the machine with no other cluster, because they assert on times, or hang a mount that it would see.
+var alone = []string{"TestContainment", "TestUnattended"}
 
 // testEnded has a channel for each selected test. All are added before any test returns from t.Parallel.
 var testEnded = make(map[string]chan struct{})

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -151,52 +149,17 @@ func hasMemberOn(g client.Gang, node string) bool {
 	return node != "" && slices.ContainsFunc(g.Lanes, func(m client.MemberStatus) bool { return m.NodeName == node })
 }
 
-// cutPower stops all processes of a node before it kills any, so that none can report another's end.
 func (u *unattended) cutPower(choice int) {
 	node := u.runningTraining(choice).Lanes[0].NodeName
 	u.logFault("%s loses power", node)
 	u.faults.update(func(f *faultFacts) { f.deadNode = node })
-	all := withDescendants(u.processesOf(node))
-	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
-		for _, p := range all {
-			_ = syscall.Kill(p.pid, signal) // it may have exited
-		}
-	}
-	u.killNode(node) // for any process that was started meanwhile
+	u.powerOff(node)
 }
-
-func withDescendants(family []process) []process {
-	all := processes()
-	for i := 0; i < len(family); i++ {
-		for _, p := range all {
-			if p.parent == family[i].pid && !slices.Contains(pids(family), p.pid) {
-				family = append(family, p)
-			}
-		}
-	}
-	return family
-}
-
-// bootScript takes a node's data directory and name. As after a reboot, the node has a new boot ID, and the
-// driver's state, which is under /run on a real host, is gone.
-const bootScript = `
-terraform/dev/cluster.sh sweep "$1" "$2"
-rm -rf "$1/$2/state"
-cat /proc/sys/kernel/random/uuid >"$1/$2/boot_id"
-exec unshare --mount sh -ec '
-  mount --bind "$1/$2/boot_id" /proc/sys/kernel/random/boot_id
-  exec terraform/dev/agent.sh start "$1" "$2"' boot "$1" "$2"
-`
 
 func (u *unattended) bootDeadNode() {
 	node := u.faults.get().deadNode
 	u.logFault("%s boots", node)
-	cmd := exec.Command("sh", "-ec", bootScript, "boot", u.dir, node)
-	cmd.Dir = u.root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		u.t.Fatalf("boot %s: %v\n%s", node, err, out)
-	}
-	u.eventually(patience, node+" is ready", func() string { return u.absent(node) })
+	u.powerOn(node)
 	u.faults.update(func(f *faultFacts) { f.deadNode = "" })
 }
 

@@ -18,7 +18,8 @@ type fileServer struct {
 	bindfs       *os.Process
 }
 
-func startFileServer(t *testing.T) *fileServer {
+// startFileServer passes the options to bindfs.
+func startFileServer(t *testing.T, options ...string) *fileServer {
 	dir, err := os.MkdirTemp("/mnt", "gangd-nfs-") // tenants have a /tmp of their own
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
@@ -29,7 +30,7 @@ func startFileServer(t *testing.T) *fileServer {
 	must(t, os.Chmod(dir, 0o711))
 	must(t, os.Chmod(s.export, 0o777))
 
-	cmd := exec.Command("bindfs", "-f", "-o", "allow_other", s.export, s.path)
+	cmd := exec.Command("bindfs", append(options, "-f", "-o", "allow_other", s.export, s.path)...)
 	cmd.Stderr = t.Output()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // an interrupted test must not leave a hung mount
 	if err := cmd.Start(); err != nil {

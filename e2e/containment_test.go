@@ -1,0 +1,302 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const containmentPort = 9000
+
+// containment has two nodes of 8 GPUs that mount a slow file server, and default settings.
+type containment struct {
+	*testCluster
+	mount *fileServer
+}
+
+// TestContainment checks that a fault affects no other tenant. Each case keeps its fault in place
+// until the other tenant's gang has succeeded, so none depends on timing.
+func TestContainment(t *testing.T) {
+	waitInQueue(t)
+	mount := startFileServer(t, "--multithreaded", "--write-rate=100")
+	cluster := start(t, options{base: containmentPort, clients: 2, vars: map[string]string{"lane_idle": "5m", "protected": protected.String()}})
+	cluster.unprivilegedUser()
+	cluster.run("nomad", "job", "run", "jobspecs/custom/custom.nomad.hcl")
+	cluster.run("nomad", "job", "run", "jobspecs/jobspec/jobspec.nomad.hcl")
+	run := func(name string, test func(containment)) {
+		t.Run(name, func(t *testing.T) {
+			c := containment{cluster.with(t), mount}
+			t.Cleanup(func() {
+				mount.resume()
+				c.cancelAll()
+			})
+			test(c)
+		})
+	}
+	run("slow cancel", containment.slowCancel)
+	run("stuck process", containment.stuckProcess)
+	run("hung mount", containment.hungMount)
+	run("warm lanes", containment.keepsWarmLanes)
+	run("dead node", containment.deadNode)
+	run("lost writer", containment.lostWriter)
+	run("diverging programs", containment.divergingPrograms)
+}
+
+// script submits a shell command of a tenant, on one GPU.
+func (c containment) script(tenant, command string, attributes ...string) gang.ID {
+	c.t.Helper()
+	common := fmt.Sprintf("tenant = %q\ngpus = 1\nargs = [\"-c\", %q]\n", tenant, command)
+	return c.submit(scriptGang(tenant, "custom", common+strings.Join(attributes, "\n")))
+}
+
+func (c containment) runningScript(tenant, command string, attributes ...string) gang.Status {
+	c.t.Helper()
+	return c.reaches(c.script(tenant, command, attributes...), patience, gang.Running)
+}
+
+// otherTenantRuns requires that another tenant's gang is placed as soon as it is submitted, and succeeds.
+func (c containment) otherTenantRuns(gpus int) {
+	c.t.Helper()
+	file := scriptGang("bystander", "custom", fmt.Sprintf("tenant = \"bystander\"\ngpus = %d\ngpus_per_node = %[1]d", gpus))
+	id := c.submit(file)
+	if s := c.status(id); s.State == gang.Queued {
+		c.t.Errorf("another tenant's gang waits beside free GPUs: %s", s.Reason)
+	}
+	if s := c.reaches(id, patience, gang.Succeeded); s.OutputWarning != "" {
+		c.t.Errorf("another tenant's gang has the warning %q", s.OutputWarning)
+	}
+}
+
+func (c containment) requireState(id gang.ID, want gang.State) {
+	c.t.Helper()
+	if s := c.status(id); s.State != want {
+		c.t.Fatalf("want %s: %s", want, describe(s))
+	}
+}
+
+// slowCancel cancels a job that handles SIGTERM for as long as the test wants.
+func (c containment) slowCancel() {
+	done := filepath.Join(c.mount.export, "cleaned-up")
+	script := fmt.Sprintf("trap 'until [ -e %s ]; do sleep 0.1; done; exit' TERM; echo ready; while :; do sleep 1 & wait; done", done)
+	job := c.write("trial.nomad.hcl", fmt.Sprintf(`job "trial" {
+  type = "batch"
+  task "trial" {
+    driver       = "raw_exec"
+    kill_timeout = "30s"
+    config {
+      command = "/bin/sh"
+      args    = ["-c", %q]
+    }
+    resources {
+      device "nvidia/gpu" { count = 1 }
+    }
+  }
+}`, script))
+	c.env = append(slices.Clip(c.env), "PATH="+c.bin+":"+os.Getenv("PATH")) // the CLI has nomad parse the job
+	printed := strings.Fields(c.run("gangd", "submit", "-detach", job))
+	id := gang.ID(printed[len(printed)-1])
+	c.eventually(patience, "the job has set its trap", func() string {
+		log, _ := c.tryRun("gangd", "logs", string(id)) // it fails until the job starts
+		return missingUnless(strings.Contains(log, "ready"), "its log is %q", log)
+	})
+
+	c.cancel(id)
+	c.otherTenantRuns(8)
+	c.requireState(id, gang.Stopping)
+	must(c.t, os.WriteFile(done, nil, 0o644))
+	c.reaches(id, patience, gang.Cancelled)
+}
+
+// stuckProcess cancels a gang during a write that the file server has accepted, and which no signal can interrupt.
+func (c containment) stuckProcess() {
+	dd := fmt.Sprintf("dd if=/dev/zero of=%s/stuck bs=1000", c.mount.path)
+	id := c.runningScript("writer", dd).ID
+	c.eventually(patience, "the write has begun", func() string {
+		for _, p := range processes() {
+			if p.cmdline == dd && inSystemCall(p, unix.SYS_WRITE) {
+				return ""
+			}
+		}
+		return "no dd is writing"
+	})
+
+	c.cancel(id)
+	c.mount.hang()
+	c.otherTenantRuns(8)
+	if held := c.gpusHeldBy(id); held != 1 {
+		c.t.Errorf("the stuck gang holds %d GPUs, want 1", held)
+	}
+	c.mount.resume()
+	c.reaches(id, patience, gang.Cancelled)
+}
+
+func inSystemCall(p process, number int) bool {
+	call, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", p.pid)) // empty if it has exited
+	return strings.HasPrefix(string(call), fmt.Sprint(number, " "))
+}
+
+func (c containment) gpusHeldBy(id gang.ID) (held int) {
+	for _, n := range c.nodes() {
+		for _, g := range n.GPUs {
+			if g.Gang == string(id) {
+				held++
+			}
+		}
+	}
+	return held
+}
+
+// hungMount stops the file server while one tenant cancels its trials, as early stopping does.
+func (c containment) hungMount() {
+	var trials []gang.ID
+	for range 3 {
+		trials = append(trials, c.runningScript("sweep", "sleep 600").ID)
+	}
+	c.mount.hang()
+	user := c.runningScript("user", "touch "+c.mount.path+"/result").ID
+	for _, id := range trials {
+		c.cancel(id)
+		c.otherTenantRuns(1)
+		c.reaches(id, patience, gang.Cancelled)
+	}
+	c.eventually(patience, "doctor names the mount", func() string {
+		out, _ := c.doctor() // it fails if it finds a problem
+		return missingUnless(strings.Contains(out, "mount "+c.mount.path+": it does not respond on client-0, client-1"), "it prints %s", out)
+	})
+	c.requireState(user, gang.Running)
+
+	c.mount.resume()
+	c.reaches(user, patience, gang.Succeeded)
+	c.eventually(patience, "doctor forgets the mount", func() string {
+		out, _ := c.doctor()
+		return missingUnless(!strings.Contains(out, c.mount.path), "it prints %s", out)
+	})
+}
+
+func (c containment) keepsWarmLanes() {
+	render := func(tier, params string) gang.ID {
+		return c.submit(gangFile(tier, shape(16, 8, fmt.Sprintf("tier = %q", tier)), params))
+	}
+	requireWarm := func(after string, earlier, later gang.Status) {
+		for _, m := range later.Members {
+			if m.Lane != earlier.Members[0].Lane && m.Lane != earlier.Members[1].Lane {
+				c.t.Errorf("after %s, the next gang opened lane %s instead of using %v", after, m.Lane, earlier.Members)
+			}
+		}
+	}
+	background := c.steps(render("background", long))
+	c.mayBeStopped(background.ID)
+	preemptor := c.steps(render("interactive", long))
+	requireWarm("a preemption", background, preemptor)
+
+	c.cancel(background.ID)
+	c.cancel(preemptor.ID)
+	c.reaches(preemptor.ID, patience, gang.Cancelled)
+	requireWarm("a cancel", preemptor, c.reaches(render("production", brief), patience, gang.Succeeded))
+}
+
+// firstAttemptWaits runs until it is stopped, and succeeds at once when it is restarted.
+const firstAttemptWaits = `[ "$GANGD_ATTEMPT" != 1 ] || sleep 600`
+
+const (
+	doomedNode = "client-0"
+	// soonLost only saves two minutes.
+	soonLost = `lost_after = "5s"`
+)
+
+// onDoomedNode calls start while only doomedNode is eligible.
+func (c containment) onDoomedNode(start func()) {
+	spare := c.nomadNode("client-1").ID
+	c.run("nomad", "node", "eligibility", "-disable", spare)
+	c.eventually(patience, "client-1 is ineligible", func() string { return missingUnless(c.absent("client-1") != "", "it is ready") })
+	start()
+	c.run("nomad", "node", "eligibility", "-enable", spare)
+	c.eventually(patience, "client-1 is ready", func() string { return c.absent("client-1") })
+}
+
+func (c containment) deadNode() {
+	var training, cancelled, sweep gang.ID
+	c.onDoomedNode(func() {
+		training = c.runningScript("train", firstAttemptWaits, soonLost, "checkpoint {}").ID
+		cancelled = c.runningScript("alice", "sleep 600").ID
+		sweep = c.script("sweep", `[ "$GANGD_ARRAY_INDEX" -ge 2 ] || `+firstAttemptWaits, soonLost, `array = "0-3%2"`)
+		for _, element := range c.elements(sweep)[:2] {
+			c.reaches(element.ID, patience, gang.Running)
+		}
+	})
+	c.powerOff(doomedNode)
+	defer c.powerOn(doomedNode)
+
+	c.cancel(cancelled)
+	c.reaches(cancelled, patience, gang.Cancelled)
+	c.otherTenantRuns(1)
+	if s := c.reaches(training, patience, gang.Succeeded); s.Attempt != 2 || s.OutputWarning != "" {
+		c.t.Errorf("want a second attempt without a warning, got %q: %s", s.OutputWarning, describe(s))
+	}
+	for _, element := range c.elements(sweep) {
+		c.reaches(element.ID, patience, gang.Succeeded)
+	}
+	// An operator's script for release 0.4 may still do this.
+	c.run("gangd", "release", "-force", string(cancelled))
+	c.run("gangd", "release", "-force", string(sweep))
+}
+
+func (c containment) elements(array gang.ID) []gang.Status {
+	var answer struct{ Gangs []gang.Status }
+	c.getFromLeader("/v1/arrays/"+string(array), &answer)
+	return answer.Gangs
+}
+
+// lostWriter has a tier wait without a limit, for a node that returns with another GPU board.
+func (c containment) lostWriter() {
+	c.configOf("gangd-0").reload("tier \"careful\" {\npriority = 250\nlost_writer_wait = \"unlimited\"\n}")
+	var id gang.ID
+	c.onDoomedNode(func() { id = c.runningScript("writer", firstAttemptWaits, soonLost, `tier = "careful"`).ID })
+	c.powerOff(doomedNode)
+	c.eventually(patience, "the gang waits for its node", func() string {
+		s := c.status(id)
+		return missingUnless(s.Code == gang.CodeHeld && strings.Contains(s.Reason, doomedNode), "%s", describe(s))
+	})
+	c.otherTenantRuns(8)
+	c.requireState(id, gang.Queued)
+
+	config := filepath.Join(c.dir, doomedNode, "agent.hcl")
+	newBoard := mockNodeSetting.ReplaceAllString(c.readFile(config), "${0}new-")
+	must(c.t, os.WriteFile(config, []byte(newBoard), 0o600))
+	c.powerOn(doomedNode)
+	c.reaches(id, patience, gang.Succeeded)
+}
+
+var mockNodeSetting = regexp.MustCompile(`mock_node *= "`)
+
+func (c containment) divergingPrograms() {
+	diverging := func(name, attributes string, attempt int) gang.ID {
+		nan := fmt.Sprintf("steps = 6\nstep_ms = 100\nnan = { rank = 1, step = 2, attempt = %d }\n", attempt)
+		return c.submit(gangFile(name, attributes+"\ntenant = \"alice\"", small+nan))
+	}
+	requireQuarantined := func(limit int) {
+		var quarantine client.Quarantine
+		c.getFromLeader("/v1/quarantine", &quarantine)
+		if len(quarantine.GPUs) > limit {
+			c.t.Errorf("want at most %d GPUs in quarantine, got %+v", limit, quarantine.GPUs)
+		}
+	}
+	// A quarantine would leave this gang unable to fit, and so to show that its program is at fault.
+	c.reaches(diverging("wide", shape(16, 8), 0), 2*patience, gang.Failed)
+	requireQuarantined(0)
+
+	for _, trial := range c.elements(diverging("sweep", shape(2, 2, `array = "0-7"`), 1)) {
+		c.reaches(trial.ID, 2*patience, gang.Succeeded)
+	}
+	requireQuarantined(2)
+	c.otherTenantRuns(2)
+}
