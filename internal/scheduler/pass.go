@@ -44,10 +44,15 @@ type obstacle struct {
 }
 
 // resetCalendar drops all reservations except those of plans.
-func (e *Engine) resetCalendar() {
+func (e *Engine) resetCalendar() { e.resetCalendarWithout(nil) }
+
+// resetCalendarWithout also drops the reservation of one plan.
+func (e *Engine) resetCalendarWithout(omitted *plan) {
 	e.calendar.Reset(e.now)
 	for _, p := range e.plans.all {
-		e.calendar.Add(p.reservation(e.queue.byID[p.owner]))
+		if p != omitted {
+			e.calendar.Add(p.reservation(e.queue.byID[p.owner]))
+		}
 	}
 	e.cache.reservationsChanged()
 }

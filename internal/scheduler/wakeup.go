@@ -41,6 +41,11 @@ func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, any bool) {
 	if len(e.runs.byEnd) > 0 && (len(e.queue.byID) > 0 || e.cfg.consolidates() && len(e.cluster.Models()) > 1) {
 		next.addPeriodic(e.periodStart().Add(e.cfg.reviewPeriod()))
 	}
+	for _, p := range e.plans.all {
+		if w := e.queue.byID[p.owner]; w != nil {
+			next.add(p.lateAt(w))
+		}
+	}
 	for _, w := range e.queue.backoff {
 		next.add(w.NotBefore)
 	}

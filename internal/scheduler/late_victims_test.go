@@ -1,0 +1,41 @@
+package scheduler
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// preemptBesideANeighbor fills two nodes, and has "urgent" preempt the gang on n-0. It returns the time of the stop's deadline.
+func preemptBesideANeighbor(t *testing.T) (*bout, time.Time) {
+	b := newBout(t, benchNode("n-0", "l0"))
+	b.reconfigure(func(c *Config) { c.Tiers[0].Grace = 10 * time.Second })
+	b.submit(needing("victim", "low", 8, gang.Need{}, time.Hour))
+	b.apply(NodeSet{benchNode("n-1", "l0")})
+	b.submit(needing("neighbor", "high", 8, gang.Need{}, time.Hour))
+	b.submit(needing("urgent", "high", 8, gang.Need{}, time.Minute))
+	b.preemptedAfter("urgent")
+	return b, decided[Stop](b)[0].By
+}
+
+func TestLateVictim_PreemptorStartsOnOtherFreeGPUs(t *testing.T) {
+	b, deadline := preemptBesideANeighbor(t)
+	b.apply(Release{Seat{ID: "neighbor", Attempt: 1}})
+	b.wantCode("urgent", gang.CodeVictims)
+	b.pass(deadline.Sub(b.now) + time.Second)
+	b.wantNodes("urgent", "n-1")
+
+	b.apply(Release{Seat{ID: "victim", Attempt: 1}})
+	b.submit(needing("next", "low", 8, gang.Need{}, time.Hour))
+	b.wantNodes("next", "n-0")
+}
+
+func TestLateVictim_PreemptorKeepsItsClaimWithoutOtherGPUs(t *testing.T) {
+	b, deadline := preemptBesideANeighbor(t)
+	b.submit(needing("rival", "high", 8, gang.Need{}, time.Minute))
+	b.pass(deadline.Sub(b.now) + 10*time.Minute)
+	b.wantCode("urgent", gang.CodeVictims)
+	b.apply(Release{Seat{ID: "victim", Attempt: 1}})
+	b.wantNodes("urgent", "n-0")
+}
