@@ -12,8 +12,9 @@ import (
 // forever is longer than any simulation.
 const forever = 1000 * time.Hour
 
-// setAsideFor is how long a node takes no gangs after unrelated gangs have failed on it.
-const setAsideFor = 10 * time.Minute
+// setAsideFor is how long a node may take no gangs after unrelated gangs have failed on it. The exclusion
+// lasts ten minutes, and begins once those gangs have succeeded elsewhere.
+const setAsideFor = 15 * time.Minute
 
 // nodeFaults affect one node, or one of its GPUs.
 var nodeFaults = []fault{
@@ -68,7 +69,6 @@ var nodeFaults = []fault{
 		n := s.failingNode()
 		n.defects.fileServer = flushHangs
 		s.onRepair(func() { n.defects.fileServer = fileServerUp })
-		s.oracle.returnsAfter = setAsideFor
 	}},
 	{name: "a Nomad client dies", repairable: true, inject: func(s *scenario) {
 		n := s.failingNode()

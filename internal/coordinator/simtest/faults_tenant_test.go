@@ -36,7 +36,6 @@ var tenantFaults = []fault{
 	{name: "a cancelled gang's flush never returns", repairable: true, inject: func(s *scenario) {
 		n := s.runningKeeper().node
 		s.oracle.damageNode(n)
-		s.oracle.returnsAfter = setAsideFor
 		n.defects.fileServer = flushHangs
 		s.cancel(s.victim)
 		s.onRepair(func() { n.defects.fileServer = fileServerUp })
@@ -142,10 +141,10 @@ func (s *scenario) preemptVictim() {
 	preemptor := s.newGang("c", len(s.nodes)*gpusPerNode, gpusPerNode, 3)
 	preemptor.spec.Tier = "interactive"
 	s.submit(preemptor)
+	bound := preemptWithin
 	if s.victim.bug == trapsSIGTERM {
-		s.oracle.delay = s.site.killGrace
+		bound += s.site.killGrace
 	}
-	bound := preemptWithin + s.oracle.delay
 	watched := s.oracle.gangs[1]
 	s.after(bound, func() {
 		if !s.computes(preemptor) {

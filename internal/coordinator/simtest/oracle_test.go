@@ -45,11 +45,11 @@ type oracle struct {
 	outage bool
 	// hadOutage stays true after its end.
 	hadOutage bool
-	// returnsAt is when repaired GPUs and services must be in use again, or zero before a repair.
+	// returnsAt is when repaired GPUs and services must be in use again, or zero if none is pending.
 	returnsAt time.Time
 	// returnsAfter is returnBound, or the documented time for which gangd sets such GPUs aside.
 	returnsAfter time.Duration
-	// delay is added to the bounds, for a failover or for the kill_grace of a preempted gang.
+	// delay is added to the bounds, for a failover or a handover.
 	delay time.Duration
 	// restartDelay is added only for the gangs that the fault has hit.
 	restartDelay time.Duration
@@ -108,7 +108,7 @@ func (o *oracle) recovering() bool { return o.w.now.Before(o.returnsAt) }
 // capacityRestored reports whether gangd has had to return all the GPUs that it will ever return.
 func (o *oracle) capacityRestored() bool {
 	permanent := o.suspectsUntil.Sub(o.w.now) > forever/2
-	return !o.recovering() && (o.suspects == 0 || permanent)
+	return o.returnsAt.IsZero() && (o.suspects == 0 || permanent)
 }
 
 func (o *oracle) healthyGPUs() (count int) {
@@ -133,6 +133,7 @@ func (o *oracle) check() {
 	o.w.after(oracleInterval, o.check)
 	if !o.returnsAt.IsZero() && !o.recovering() {
 		clear(o.damaged)
+		o.returnsAt = time.Time{}
 	}
 	if !o.w.now.Before(o.suspectsUntil) {
 		o.suspects = 0
