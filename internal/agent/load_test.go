@@ -86,6 +86,7 @@ func TestAgentOfALoadRun(t *testing.T) {
 	if nomad == "" {
 		err = Serve(ctx, cfg, Options{}, log)
 	} else {
+		avoidDefaultNomad(t, cfg)
 		client, openErr := openNomad(cfg, log)
 		if openErr != nil {
 			t.Fatal(openErr)
@@ -95,6 +96,18 @@ func TestAgentOfALoadRun(t *testing.T) {
 	if !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
+}
+
+// avoidDefaultNomad keeps an agent whose lanes are simulated from contacting a Nomad agent of the host.
+func avoidDefaultNomad(t *testing.T, cfg *config.Agent) {
+	if cfg.Nomad.Address != "http://127.0.0.1:4646" {
+		return
+	}
+	unavailable := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}))
+	t.Cleanup(unavailable.Close)
+	cfg.Nomad.Address = unavailable.URL
 }
 
 const profileWritten = "CPU profile written"
