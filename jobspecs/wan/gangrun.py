@@ -914,7 +914,7 @@ class Error(Exception):
     - A class that begins with `bad_`, such as `bad_params`, blames the request and keeps the lane warm.
     - `bad_model`, raised by `load`, means that the model is missing or invalid. The gang fails as soon as a second node or
       attempt reports the same.
-    - `corrupt`, with `retryable=True`, quarantines the GPU of the rank `culprit`. `disputed` means that either this rank or
+    - `corrupt`, with `retryable=True`, can quarantine the GPU of the rank `culprit`. `disputed` means that either this rank or
       `culprit` is wrong. For both, gangd discards the attempt's checkpoints after `good_step`, the last step known to be correct.
 
     gangrun itself reports `cancelled`, `out_of_memory` (retryable if another gang has run in the process), `peer_lost`
