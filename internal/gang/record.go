@@ -262,6 +262,10 @@ type Lane struct {
 	WritesVolume bool `json:"writes_volume,omitempty"`
 	// LocalHost is true if the keeper found no writable network file system on its host.
 	LocalHost bool `json:"local_host,omitempty"`
+	// LocalVolumes, HostMounts and LateWriter are unused. They preserve the records of release 0.4.
+	LocalVolumes bool   `json:"local_volumes,omitempty"`
+	HostMounts   bool   `json:"host_mounts,omitempty"`
+	LateWriter   string `json:"late_writer,omitempty"`
 	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.
 	LostAfterMillis int64 `json:"lost_after_ms,omitempty"`
 	// Tenant pays for its GPUs since Held, in Unix milliseconds, until they are
