@@ -163,6 +163,7 @@ func (c containment) hungMount() {
 	}
 	c.mount.hang()
 	user := c.runningScript("user", "touch "+c.mount.path+"/result").ID
+	starter := c.script("starter", "true", "infra_retries = 0", fmt.Sprintf("work_dir = %q", c.mount.path))
 	for _, id := range trials {
 		c.cancel(id)
 		c.otherTenantRuns(1)
@@ -173,9 +174,14 @@ func (c containment) hungMount() {
 		return missingUnless(strings.Contains(out, "mount "+c.mount.path+": it does not respond on client-0, client-1"), "it prints %s", out)
 	})
 	c.requireState(user, gang.Running)
+	c.eventually(patience, "a start in the mount is retried", func() string {
+		s := c.status(starter)
+		return missingUnless(s.Attempt > 1, "%s", describe(s))
+	})
 
 	c.mount.resume()
 	c.reaches(user, patience, gang.Succeeded)
+	c.reaches(starter, patience, gang.Succeeded)
 	c.eventually(patience, "doctor forgets the mount", func() string {
 		out, _ := c.doctor()
 		return missingUnless(!strings.Contains(out, c.mount.path), "it prints %s", out)

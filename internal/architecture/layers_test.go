@@ -109,7 +109,7 @@ var layers = []layer{
 		module + "internal/store/checkpoint": {"Decode", "ErrUnusable", "Manifest", "Point", "Shard"},
 		module + "internal/store/dirtar":     {"ErrInvalid"},
 		module + "plugins/driver/lane":       {"Config", "Exit", "Mount"},
-		module + "plugins/driver/process":    {"Exit"},
+		module + "plugins/driver/process":    {"ErrFileSystemHung", "Exit"},
 		module + "plugins/driver/savedir":    {"Status"},
 	}},
 	{name: "plugins", uses: []string{"durations", "model", "base", "link", "blob", "validation", "plugin protocol", "keeper machine"}, packages: []string{

@@ -108,5 +108,8 @@ func (t *terminal) changeArray(ctx context.Context, c *client.Client, prefix str
 		return t.printJSON(a), true
 	}
 	fmt.Fprintf(t.out, "%s %s: %s\n", a.ID, done, countsText(*a))
+	if i := slices.IndexFunc(a.Gangs, isHeld); i >= 0 && done == released {
+		fmt.Fprintf(t.out, "%s is still held: %s\n", a.Gangs[i].ID, a.Gangs[i].Reason)
+	}
 	return exitOK, true
 }

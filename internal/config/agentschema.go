@@ -55,7 +55,7 @@ func (r *agentReader) file(body hcl.Body) {
 					"this block, a GPU that has computed wrong results returns untested after an hour."},
 			{kind: "required_check", read: r.requiredCheck,
 				doc: "Keeps GPUs out of service until they pass the single-node tests of [`gangd " +
-					"check`](../operate/nodes.md#check-a-cluster)."},
+					"check`](../operate/nodes.md#check-a-cluster). The [circuit breaker](../operate/nodes.md#circuit-breaker) limits how many stay out after a failure."},
 			{kind: "weights", read: r.weights,
 				doc: "Tunes the [distribution of weights and images](../guides/models.md#weight-distribution) to the nodes."},
 			{kind: "audit",

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/zclconf/go-cty/cty"
@@ -53,7 +54,11 @@ func durationOrUnlimited(value any) (time.Duration, error) {
 	if value == "unlimited" {
 		return gang.UnlimitedWait, nil
 	}
-	return decode.Duration(value)
+	d, err := decode.Duration(value)
+	if err != nil {
+		return 0, fmt.Errorf(`%w; "unlimited" is also valid`, err)
+	}
+	return d, nil
 }
 
 // native converts a literal HCL value to the input of package decode. Any other value becomes nil.

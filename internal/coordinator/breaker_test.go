@@ -165,3 +165,24 @@ func TestExclusion_ExpiresWithoutNewEvidence(t *testing.T) {
 		t.Errorf("the node still fails %s", check)
 	}
 }
+
+func TestExclusion_GangFailuresNeverRemoveTheOnlyNode(t *testing.T) {
+	w := checkedWorld(t, 1)
+	for _, tenant := range []string{"a", "b"} {
+		w.await(w.submit(tenantSpec(tenant, 8)), gang.Succeeded)
+	}
+	for _, tenant := range []string{"a", "b", "a"} {
+		spec := tenantSpec(tenant, 8)
+		spec.InfraRetries = 1
+		id, _ := w.running(4, spec)
+		for range spec.InfraRetries + 1 {
+			w.await(id, gang.Running)
+			w.failAttempt(w.keepers[w.core.gangs.Get(id).Lanes()[0].ID()], "crash")
+		}
+		w.await(id, gang.Failed)
+	}
+	w.pass(2 * time.Second)
+	if got := w.nodesIn(cluster.NodeUnhealthy); len(got) > 0 {
+		t.Errorf("%v is unhealthy: %v", got, w.core.View().Conditions())
+	}
+}

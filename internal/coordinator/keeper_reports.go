@@ -247,6 +247,10 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 		c.gpusNotFree(l, in)
 		return
 	}
+	if in.Class == gang.ClassMountHung && len(c.nodes.HungMounts(l.UUIDs())) > 0 {
+		c.mountHung(l, in)
+		return
+	}
 	if in.Class != msg.ClassPeerLost && !in.Refusal && l.Run() == in.Run {
 		c.lanes.Retire(l)
 	}
@@ -302,6 +306,16 @@ func (c *Core) gpusNotFree(l *lanes.Lane, in msg.KeeperError) {
 	if l.Run() == in.Run {
 		c.stopper.failOrAcquit(l, failure.GPUsNotFree, fmt.Sprintf("node %s: %s", c.nodes.Name(l.Node()), in.Message))
 	}
+}
+
+// mountHung handles a keeper that could not start its ranks while one of its node's network mounts does not respond.
+func (c *Core) mountHung(l *lanes.Lane, in msg.KeeperError) {
+	c.lanes.Retire(l)
+	if l.Run() != in.Run {
+		return
+	}
+	mounts := strings.Join(c.nodes.HungMounts(l.UUIDs()), ", ")
+	c.stopper.failOrAcquit(l, failure.MountHung, fmt.Sprintf("mount %s does not respond on %s: %s", mounts, c.nodes.Name(l.Node()), in.Message))
 }
 
 // weightsUnusable handles a lane whose keeper found a version evicted, modified or discarded.

@@ -222,6 +222,9 @@ func TestHungMount_IsReportedButKeepsItsNodeInService(t *testing.T) {
 	if len(conditions) != 1 || conditions[0].Where != "mount /home" || !mentions(conditions[0].Problem, w.core.nodes.Name(keepers[0].node.id)) {
 		t.Errorf("want one condition that names the mount and its nodes, got %+v", conditions)
 	}
+	if nodes := w.core.View().Gauges().HungMountNodes; nodes != len(w.nodes) {
+		t.Errorf("the metric counts %d nodes, want %d", nodes, len(w.nodes))
+	}
 	w.wantOthersToStart()
 
 	for _, n := range w.nodes {
@@ -229,5 +232,22 @@ func TestHungMount_IsReportedButKeepsItsNodeInService(t *testing.T) {
 	}
 	if conditions := w.core.View().Conditions(); len(conditions) != 0 {
 		t.Errorf("after the server's return: %+v", conditions)
+	}
+}
+
+func TestHungMount_AStartThatItBlocksSpendsNoRetry(t *testing.T) {
+	for _, nodeReportsIt := range []bool{true, false} {
+		w := nfsWorld(t, 1, 0)
+		id, keepers := w.running(2, simSpec(8, 8))
+		k := keepers[0]
+		wantFailures := 1
+		if nodeReportsIt {
+			w.tell(msg.DriverUp{UUIDs: k.node.uuids, HungMounts: []string{"/home"}})
+			wantFailures = 0
+		}
+		w.tell(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: gang.ClassMountHung, Retryable: true})
+		w.runSteps = 5
+		w.succeedsIn(id, 2)
+		w.wantFailures(id, wantFailures)
 	}
 }

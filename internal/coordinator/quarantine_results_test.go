@@ -177,13 +177,13 @@ func TestQuarantine_FailedHealthCheckConfirmsIt(t *testing.T) {
 	w.wantQuarantined("a day after the last failed check")
 }
 
-func TestQuarantine_ConfirmedGPUsLeaveTheTenantsLimit(t *testing.T) {
+func TestQuarantine_ABrokenHealthCheckDoesNotRaiseTheTenantsLimit(t *testing.T) {
 	w := ready(t, 9, 1, 2)
 	first := w.divergeOnce("alice")
 	w.must(w.asks(msg.HealthCheckFailed{UUID: first, Since: w.onlyQuarantine().Since, Reply: 901}))
 	second := w.divergeOnce("alice")
-	third := w.divergeOnce("alice")
-	w.wantQuarantined("with one confirmed", first, second, third)
+	w.divergeOnce("alice")
+	w.wantQuarantined("with one confirmed", first, second)
 }
 
 // suspectAgain has a new gang of a tenant compute wrong results on a GPU.
@@ -291,5 +291,14 @@ func TestQuarantine_FailedRequiredCheckKeepsTheGPUOut(t *testing.T) {
 	w.jump(2 * health.UnconfirmedFor)
 	if got := w.awaitingCheck(); !slices.Equal(got, []string{suspect}) {
 		t.Errorf("%v await a check; want %s", got, suspect)
+	}
+}
+
+func TestQuarantine_IsNamedToTheGangsThatItBlocks(t *testing.T) {
+	w := ready(t, 9, 1, 2)
+	w.divergeOnce("alice")
+	id := w.submit(tenantSpec("bob", 8))
+	if reason := w.core.View().Gang(id).Reason; !mentions(reason, "`gangd quarantine` withholds 1 ") {
+		t.Errorf("the reason is %q", reason)
 	}
 }

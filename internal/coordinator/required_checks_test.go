@@ -213,3 +213,34 @@ func TestRequiredCheck_ABrokenOneWithholdsOnlyWhatTheBreakerPermits(t *testing.T
 		t.Errorf("%v were checked, %v are still withheld, and the breaker is %+v", checked, w.awaitingCheck(), w.breaker())
 	}
 }
+
+// failAllChecks returns the GPUs of each node, in the order in which their required checks have failed.
+func (w *world) failAllChecks() (failed [][]string) {
+	w.require(check.OnJoin)
+	for _, due := range w.core.View().DueChecks() {
+		w.must(w.asks(msg.CheckRefused{UUIDs: due.UUIDs, Why: "wrong results", Reply: 901}))
+		failed = append(failed, due.UUIDs)
+	}
+	return failed
+}
+
+func TestRequiredCheck_AnOperatorsQuarantineMakesRoomForABusyNode(t *testing.T) {
+	w := ready(t, 9, 2, 2)
+	failed := w.failAllChecks()
+	running := w.still(simSpec(8, 8))
+	for _, uuid := range failed[0] {
+		w.must(w.asks(msg.QuarantineRequest{UUID: uuid, Reply: 901}))
+	}
+	w.pass(5 * time.Second)
+	if b := w.breaker(); b.Removed != 8 || b.Open || w.state(running) != gang.Running {
+		t.Fatalf("want only the busy node to count, and its gang to continue; the breaker is %+v, and the gang is %s", b, w.state(running))
+	}
+
+	next := w.submit(simSpec(8, 8))
+	w.tell(w.cancelRequest(running))
+	w.await(running, gang.Cancelled)
+	w.pass(5 * time.Second)
+	if state := w.state(next); state != gang.Queued {
+		t.Errorf("the next gang is %s on GPUs that failed their check", state)
+	}
+}

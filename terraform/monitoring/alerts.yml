@@ -166,6 +166,15 @@ groups:
           summary: Some nodes fail the {{ $labels.check }} check and take no gangs.
           runbook: docs/operate/troubleshooting.md#a-node-is-unhealthy
 
+      - alert: GangdMountHung
+        expr: max by (job) (gangd_hung_mount_nodes) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A network mount does not respond on some nodes, and blocks the gangs that use it.
+          runbook: docs/operate/troubleshooting.md#a-mount-does-not-respond
+
       - alert: GangdHealthBreakerOpen
         expr: max by (job) (max_over_time(gangd_health_breaker_open[2m])) == 1
         for: 5m

@@ -172,7 +172,7 @@ func (p *Probes) reviewStrikes() {
 	}
 	p.reviewed = p.step.Now()
 	before := p.strikes.Suspects()
-	suspects := p.strikes.Review(p.step.Now())
+	suspects := p.strikes.Review(p.step.Now(), len(p.nodes.IDs()))
 	var changed []string
 	for _, s := range suspects {
 		if !s.SetAside {

@@ -106,8 +106,9 @@ func (s *Strikes) clear(nodes []string) {
 	}
 }
 
-// Review applies the evidence. It returns all suspects, ordered by node.
-func (s *Strikes) Review(now time.Time) []Suspect {
+// Review applies the evidence. It returns all suspects, ordered by node. A cluster's only node is
+// never set aside, because nothing shows that gangs fare better elsewhere.
+func (s *Strikes) Review(now time.Time, clusterSize int) []Suspect {
 	maps.DeleteFunc(s.gangs, func(_ gang.ID, h *history) bool { return now.Sub(h.last) >= StrikeWindow })
 	maps.DeleteFunc(s.succeeded, func(_ Workload, at time.Time) bool { return now.Sub(at) >= StrikeWindow })
 	for node, until := range s.aside {
@@ -121,7 +122,7 @@ func (s *Strikes) Review(now time.Time) []Suspect {
 	})
 	for i, o := range s.suspects {
 		_, aside := s.aside[o.Node]
-		if !aside && o.unrelated {
+		if !aside && o.unrelated && clusterSize > 1 {
 			s.aside[o.Node], aside = now.Add(SetAsideFor), true
 		}
 		s.suspects[i].SetAside = aside

@@ -39,7 +39,7 @@ func TestStrikes_Evidence(t *testing.T) {
 	} {
 		var s Strikes
 		s.play("a", c.tenants, c.each)
-		if got := summary(s.Review(start)); got != c.want {
+		if got := summary(s.Review(start, 2)); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -49,7 +49,7 @@ func TestStrikes_OnlyFreeNodeFailsEverything(t *testing.T) {
 	var s Strikes
 	s.play("a", 2, func(fail, _ func(...string)) { fail("a"); fail("a") })
 	s.play("others", 2, func(_, succeed func(...string)) { succeed("b") })
-	if got := summary(s.Review(start)); got != "a:true " {
+	if got := summary(s.Review(start, 2)); got != "a:true " {
 		t.Errorf("got %q", got)
 	}
 }
@@ -60,7 +60,7 @@ func TestStrikes_Expiry(t *testing.T) {
 		s.play(node, 2, func(fail, succeed func(...string)) { fail(node); succeed("c") })
 	}
 	for after, want := range []string{"a:true b:true ", ""} {
-		if got := summary(s.Review(start.Add(time.Duration(after) * SetAsideFor))); got != want {
+		if got := summary(s.Review(start.Add(time.Duration(after)*SetAsideFor), 2)); got != want {
 			t.Errorf("after %d periods: got %q, want %q", after, got, want)
 		}
 	}
@@ -76,7 +76,7 @@ func TestStrikes_OneOfSeveralTenantsCannotSetANodeAside(t *testing.T) {
 			s.Failed(start, id, w, []string{"a"})
 			s.Succeeded(start, id, w, []string{"b"})
 		}
-		if got := summary(s.Review(start)); got != want {
+		if got := summary(s.Review(start, 2)); got != want {
 			t.Errorf("%s: got %q, want %q", other, got, want)
 		}
 	}

@@ -59,6 +59,7 @@ const (
 	NomadUnavailable  Kind = "nomad_unavailable"
 	LeaderUnavailable Kind = "leader_unavailable" // a keeper gave up while it had no leader
 	BlobUnavailable   Kind = "blob_unavailable"   // a download failed before the run
+	MountHung         Kind = gang.ClassMountHung  // a network mount blocked the start of a rank
 	ResultLost        Kind = "result_lost"        // the upload of the result was given up
 )
 
@@ -143,6 +144,7 @@ var verdicts = map[Kind]Verdict{
 	LeaderUnavailable: {Party: gang.PartyService, Response: Requeue},
 	// The store, or a file server, may be unreachable from this node only.
 	BlobUnavailable: {Party: gang.PartyService, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
+	MountHung:       {Party: gang.PartyService, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
 	ResultLost:      {Party: gang.PartyService, Response: Retry, AvoidNode: true, Suspicion: gang.Blamed},
 
 	SwitchFailed: {Party: gang.PartyService, Response: Requeue},

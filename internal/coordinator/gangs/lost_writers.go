@@ -86,7 +86,7 @@ func (q *Queue) DescribeWriterWait(g *Gang) gang.Condition {
 	}
 	return gang.Condition{
 		Where:   "gang " + string(g.ID()),
-		Problem: fmt.Sprintf("waiting for lost node %s to flush its writes or reboot, %s (lost_writer_wait)", writer.NodeName, limit),
+		Problem: fmt.Sprintf("waiting for node %s to flush the last attempt's writes or to reboot, %s (lost_writer_wait)", writer.NodeName, limit),
 		Remedy:  fmt.Sprintf("if the node is powered off, run `gangd release -force %s`", g.ID()),
 	}
 }

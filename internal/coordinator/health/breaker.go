@@ -51,7 +51,7 @@ func (j *Judge) limit() int {
 
 // removed returns the UUIDs of the cluster's GPUs that are out of service on inference.
 func (j *Judge) removed() map[string]bool {
-	uuids := j.gate.inferred()
+	uuids := j.withheldByCheck()
 	for _, q := range j.quarantines.Unordered() {
 		if q.Inferred() {
 			uuids = append(uuids, q.UUID)
@@ -94,7 +94,7 @@ func (j *Judge) logBreaker() {
 	b := j.Breaker()
 	switch {
 	case b.Open && !j.loggedOpen:
-		j.step.Note("health circuit breaker opened; no more GPUs are taken out of service on inference", "removed", b.Removed, "limit", b.Limit)
+		j.step.Note("health circuit breaker opened; no more GPUs are taken out of service for suspected faults", "removed", b.Removed, "limit", b.Limit)
 	case !b.Open && j.loggedOpen:
 		j.step.Note("health circuit breaker closed", "removed", b.Removed, "limit", b.Limit)
 	}
@@ -107,7 +107,7 @@ func (j *Judge) Conditions() []gang.Condition {
 	if !b.Open {
 		return nil
 	}
-	problem := fmt.Sprintf("the health circuit breaker is open: %d GPUs are out of service on inference, and gangd removes no more (limit: %d)", b.Removed, b.Limit)
+	problem := fmt.Sprintf("the health circuit breaker is open: %d GPUs are out of service for suspected faults, and gangd removes no more (limit: %d)", b.Removed, b.Limit)
 	if suspects := j.suspectsInService(); len(suspects) > 0 {
 		problem += "; still in service: " + j.describeSuspects(suspects)
 	}

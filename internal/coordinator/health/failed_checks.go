@@ -20,20 +20,16 @@ func (j *Judge) CheckFailed(uuids []string, why string, retryAt int64) {
 }
 
 // resumeChecks withholds deferred GPUs again, a node at a time, until the breaker refuses. Once the
-// check is repaired, all of them are therefore checked. GPUs that a gang is using wait for a later turn.
+// check is repaired, all of them are therefore checked. A gang that is using them continues.
 func (j *Judge) resumeChecks() {
 	deferred := j.deferredGPUs()
 	for _, node := range step.SortedKeys(deferred) {
-		idle := slices.DeleteFunc(deferred[node], j.inUse)
-		if len(idle) == 0 {
-			continue
-		}
-		if !j.permits(idle) {
+		if !j.permits(deferred[node]) {
 			return
 		}
 		j.step.Reserve()
-		j.gate.setDeferred(idle, false)
-		j.nodes.Refresh(idle)
+		j.gate.setDeferred(deferred[node], false)
+		j.nodes.Refresh(deferred[node])
 	}
 }
 
@@ -41,14 +37,32 @@ func (j *Judge) resumeChecks() {
 func (j *Judge) deferredGPUs() map[string][]string {
 	byNode := make(map[string][]string)
 	for _, uuid := range j.gate.deferred() {
-		if node, _, _ := j.nodes.Locate(uuid); j.counts(node) {
+		if node, gpu := j.locate(uuid); j.counts(node) && gpu.Healthy {
 			byNode[node] = append(byNode[node], uuid)
 		}
 	}
 	return byNode
 }
 
-func (j *Judge) inUse(uuid string) bool {
-	node, _, index := j.nodes.Locate(uuid)
-	return j.engine.Cluster().Node(node).Used()&cluster.MaskOf([]int{index}) != 0
+// withheldByCheck lists the GPUs that are out of service on inference only because of their required check.
+// It omits those that also have a certain fault, or that an operator has quarantined.
+func (j *Judge) withheldByCheck() []string {
+	return slices.DeleteFunc(j.gate.inferred(), func(uuid string) bool {
+		why, _ := j.gate.Reason(uuid)
+		_, gpu := j.locate(uuid)
+		return gpu.Reason != why
+	})
+}
+
+// locate returns a GPU as the engine sees it, and its node's ID. Both are zero for an unknown GPU.
+func (j *Judge) locate(uuid string) (string, cluster.GPU) {
+	id, _, _ := j.nodes.Locate(uuid)
+	if n := j.engine.Cluster().Node(id); n != nil {
+		for _, gpu := range n.GPUs {
+			if gpu.UUID == uuid {
+				return id, gpu
+			}
+		}
+	}
+	return "", cluster.GPU{}
 }

@@ -2,12 +2,14 @@ package health
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Restore loads the stored quarantines. Call it after the gangs are restored.
@@ -82,6 +84,14 @@ func (j *Judge) ForgetReplaced(before time.Time) {
 func (j *Judge) Quarantined(uuid string) (string, bool) {
 	q, ok := j.quarantines.Get(uuid)
 	return q.Why, ok
+}
+
+// ExplainWait adds the quarantines to the reason of a gang that cannot start until GPUs recover.
+func (j *Judge) ExplainWait(wait *gang.WaitReason) {
+	shortage, needsRecovery := strings.CutSuffix(wait.Detail, scheduler.AwaitsRecovery) // which must stay last
+	if count := j.quarantines.Len(); count > 0 && (needsRecovery || wait.Code == gang.CodeFragmented) {
+		wait.Detail = fmt.Sprintf("%s; `gangd quarantine` withholds %d of the cluster's GPUs%s", shortage, count, wait.Detail[len(shortage):])
+	}
 }
 
 // Find looks up a quarantine by UUID or unique UUID prefix. The error is

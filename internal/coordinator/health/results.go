@@ -68,16 +68,22 @@ func (j *Judge) verdicts(g *gangs.Gang, uuids []string, why string) (out []gang.
 }
 
 func (j *Judge) withinTenantLimit(tenant string, added []gang.Quarantine) bool {
-	if !slices.ContainsFunc(added, gang.Quarantine.Unconfirmed) {
+	if !slices.ContainsFunc(added, chargedToTenant) {
 		return true
 	}
 	count := 0
 	for _, q := range slices.Concat(j.quarantines.Unordered(), added) {
-		if q.Unconfirmed() && q.Tenant == tenant {
+		if chargedToTenant(q) && q.Tenant == tenant {
 			count++
 		}
 	}
 	return count <= max(tenantGPUs, j.engine.Cluster().GPUs(cluster.Total)*tenantPercent/100)
+}
+
+// chargedToTenant reports whether a quarantine counts against its tenant's limit. One that a
+// health check has confirmed still does, because a broken check confirms everything.
+func chargedToTenant(q gang.Quarantine) bool {
+	return q.Inferred() && q.ConfirmedBy != gang.ConfirmedByTenant
 }
 
 // try applies quarantines, and returns a function that reverts that within the same step.

@@ -41,6 +41,8 @@ type Metrics struct {
 
 	// observed is when the gauges were read last. It belongs to the loop.
 	observed time.Time
+	// waitsDue defers the waits to the next pass of the loop, so that one pass does not scan the queue twice.
+	waitsDue bool
 	// visited is the number of gangs at that time.
 	visited int
 	// counted is what the engine of this term had counted by then.
@@ -139,13 +141,17 @@ const observePerGang, observePerNode = 100 * time.Microsecond, 2 * time.Millisec
 
 // observe reads the gauges off the core; it runs within the loop.
 func (m *Metrics) observe(v coordinator.View) {
+	if m.waitsDue {
+		m.waitsDue = false
+		m.waits.sample(v.Waits(), v.Now())
+	}
 	if v.Now().Sub(m.observed) < max(observeEvery, time.Duration(m.visited)*observePerGang, time.Duration(len(v.Cluster().Nodes()))*observePerNode) {
 		return
 	}
 	if v.Deciding() && !m.observed.IsZero() { // nodes are unknown while a new leader reconciles
 		m.sample(v.Gauges(), v.Now().Sub(m.observed))
 	}
-	m.waits.sample(v.Waits(), v.Now())
+	m.waitsDue = true
 	m.observed, m.visited = v.Now(), 0
 	states := v.GangsByState()
 	for _, row := range gang.Transitions() {

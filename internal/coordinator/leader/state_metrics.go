@@ -26,8 +26,9 @@ var (
 	nodesDesc         = gaugeDesc("gangd_nodes", "Nodes by state.", "state")
 	unhealthyDesc     = gaugeDesc("gangd_unhealthy_nodes", "Unhealthy nodes by the check that they fail.", "check")
 	unwritableDesc    = gaugeDesc("gangd_blob_unwritable_nodes", "Nodes whose last test write to the blob store failed, whether or not they are excluded for it.")
-	breakerOpenDesc   = gaugeDesc("gangd_health_breaker_open", "1 while the circuit breaker keeps gangd from taking more GPUs out of service on inference.")
-	breakerGPUsDesc   = gaugeDesc("gangd_health_breaker_gpus", "GPUs that are out of service on inference, such as wrong results or failed probes.")
+	hungMountDesc     = gaugeDesc("gangd_hung_mount_nodes", "Nodes on which a network mount does not respond.")
+	breakerOpenDesc   = gaugeDesc("gangd_health_breaker_open", "1 while the circuit breaker keeps gangd from taking more GPUs out of service for suspected faults.")
+	breakerGPUsDesc   = gaugeDesc("gangd_health_breaker_gpus", "GPUs that are out of service for suspected faults, such as wrong results or failed probes.")
 	breakerLimitDesc  = gaugeDesc("gangd_health_breaker_limit_gpus", "The value of gangd_health_breaker_gpus at which gangd removes no more.")
 	gpuStatesDesc     = gaugeDesc("gangd_gpu_states", "GPUs by model and state: free, allocated, unhealthy, quarantined, foreign (held by another Nomad job) or unavailable (its node accepts no gangs).", "model", "state")
 	copiesDesc        = gaugeDesc("gangd_weights_copies", "Model versions and images on nodes, by state: downloading, ready or failed.", "state")
@@ -49,7 +50,7 @@ type stateMetrics struct {
 func (m *stateMetrics) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		queuedGangsDesc, queuedGPUsDesc, oldestDesc, allocatedDesc, entitledDesc, targetWaitDesc, nodesDesc, gpuStatesDesc, copiesDesc, remainingDesc,
-		unhealthyDesc, unwritableDesc, orgAllocatedDesc, orgQueuedDesc, orgEntitledDesc, orgGuaranteedDesc,
+		unhealthyDesc, unwritableDesc, hungMountDesc, orgAllocatedDesc, orgQueuedDesc, orgEntitledDesc, orgGuaranteedDesc,
 		breakerOpenDesc, breakerGPUsDesc, breakerLimitDesc,
 		parkedLanesDesc, parkingUsedDesc, parkingBudgetDesc,
 	} {
@@ -124,6 +125,7 @@ func collectFleet(out chan<- prometheus.Metric, g *view.Gauges) {
 		sendGauge(out, unhealthyDesc, g.Unhealthy[check], string(check))
 	}
 	sendGauge(out, unwritableDesc, g.BlobUnwritable)
+	sendGauge(out, hungMountDesc, g.HungMountNodes)
 	for model, s := range g.GPUs {
 		for state, n := range map[string]int{
 			"free": s.Free, "allocated": s.Allocated, "foreign": s.Foreign,

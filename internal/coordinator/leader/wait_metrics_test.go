@@ -48,7 +48,10 @@ func TestStartableWait_IsTimedForEachGang(t *testing.T) {
 
 func TestWaitingGangs_AreReportedOnlyByTheLeader(t *testing.T) {
 	m := NewMetrics()
-	m.observe(queuedCore(t, 5).View())
+	core := queuedCore(t, 5)
+	for range 2 { // the waits are sampled one pass after the other gauges
+		m.observe(core.View())
+	}
 	if got := byTenant(t, m, "gangd_waiting_gangs")["default"]; got != 5 {
 		t.Errorf("%v gangs wait, want one that is launching and four that are queued", got)
 	}

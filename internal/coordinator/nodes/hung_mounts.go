@@ -11,16 +11,41 @@ import (
 // maxNamedNodes bounds the nodes that one condition lists. A file server's outage can affect all of them.
 const maxNamedNodes = 5
 
+// HungMounts lists the network mounts that do not respond on the host with these GPUs. A silent host has none.
+func (r *Registry) HungMounts(uuids []string) []string {
+	for _, uuid := range uuids {
+		if h := r.hosts[uuid]; h != nil && !h.silent {
+			return h.hungMounts
+		}
+	}
+	return nil
+}
+
+// HungMountNodes counts the nodes that have a hung mount.
+func (r *Registry) HungMountNodes() int {
+	count := 0
+	for _, n := range r.nodes {
+		if len(r.hungMountsOf(n)) > 0 {
+			count++
+		}
+	}
+	return count
+}
+
+func (r *Registry) hungMountsOf(n *node) []string {
+	h := r.hostOf(n)
+	if h == nil || n.gone {
+		return nil
+	}
+	return r.HungMounts(h.uuids)
+}
+
 // MountConditions lists the network mounts that do not respond, each once. Their nodes stay in service,
 // because only the gangs that use such a mount are affected.
 func (r *Registry) MountConditions() []gang.Condition {
 	nodesByMount := make(map[string][]string)
 	for _, id := range sortedIDs(r.nodes) {
-		h := r.hostOf(r.nodes[id])
-		if h == nil || h.silent || r.nodes[id].gone {
-			continue
-		}
-		for _, mount := range h.hungMounts {
+		for _, mount := range r.hungMountsOf(r.nodes[id]) {
 			nodesByMount[mount] = append(nodesByMount[mount], r.Name(id))
 		}
 	}

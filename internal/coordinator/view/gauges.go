@@ -23,6 +23,7 @@ type Gauges struct {
 	Unhealthy map[cluster.HealthCheck]int
 	// BlobUnwritable counts the nodes whose last write to the blob store failed, unhealthy or not.
 	BlobUnwritable int
+	HungMountNodes int
 	Breaker        health.Breaker
 	// Copies counts model versions on nodes. RemainingBytes is what their downloads lack.
 	Copies         map[weights.State]int
@@ -63,7 +64,7 @@ func (v *Reader) Gauges() Gauges {
 		Workloads: v.workloadGauges(), Shares: v.src.Engine.Shares(v.Now()),
 		Nodes: make(map[cluster.NodeState]int), GPUs: make(map[string]*GPUStates),
 		Unhealthy: make(map[cluster.HealthCheck]int), BlobUnwritable: v.src.Probes.StoreFailures(), Parking: v.parkingSummary(),
-		Breaker: v.src.Health.Breaker(),
+		Breaker: v.src.Health.Breaker(), HungMountNodes: v.src.Nodes.HungMountNodes(),
 	}
 	for _, n := range v.Cluster().Nodes() {
 		if out.Nodes[n.State]++; len(n.GPUs) > 0 {
@@ -112,7 +113,7 @@ func (v *Reader) countGPUs(n *cluster.Node, states *GPUStates) {
 		switch _, quarantined := v.src.Health.Quarantined(g.UUID); {
 		case quarantined:
 			states.Quarantined++
-		case g.Job != "":
+		case g.Job != "" && n.State != cluster.NodeDown && n.State != cluster.NodeSilent: // a dead node keeps the allocations of purged lanes
 			states.Foreign++
 		case !g.Healthy && n.State == cluster.NodeReady && !v.src.Checks.Checkable(g):
 			states.Unhealthy++

@@ -51,6 +51,7 @@ type Sources struct {
 	Nodes interface {
 		Name(id string) string
 		FailedCheck(*cluster.Node) cluster.HealthCheck
+		HungMountNodes() int
 		Locate(uuid string) (id, name string, index int)
 		Showing(uuid string) (ids []string)
 		Plugin(id string) (version string, clockAhead time.Duration)
@@ -69,6 +70,7 @@ type Sources struct {
 	}
 	Health interface {
 		Breaker() health.Breaker
+		ExplainWait(*gang.WaitReason)
 		Quarantined(uuid string) (string, bool)
 		Quarantines() []gang.Quarantine
 	}

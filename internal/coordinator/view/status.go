@@ -48,6 +48,7 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 			v.src.Caches.Explain(g.ID(), wait)
 			v.src.Pools.Explain(g, wait)
 			v.src.Disks.ExplainWait(wait)
+			v.src.Health.ExplainWait(wait)
 			v.explainRules(g, wait)
 			v.explainHold(g, wait)
 			v.expectStart(g, position, wait)

@@ -125,7 +125,7 @@ func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.
 		return nil, err
 	}
 	defer child.Signal(unix.SIGKILL)
-	ctx, cancel := context.WithTimeoutCause(ctx, createTimeout, fmt.Errorf("its file systems did not respond within %v", createTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, createTimeout, fmt.Errorf("%w within %v", process.ErrFileSystemHung, createTimeout))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { near.Close() })()
 	_ = json.NewEncoder(near).Encode(o) // the answer tells why it was not read

@@ -192,6 +192,9 @@ func (s *Spawner) reap() bool {
 	return true
 }
 
+// ErrFileSystemHung is wrapped if a start times out on the file system of its program, its directory or a mount.
+var ErrFileSystemHung = errors.New("a file system did not respond")
+
 // Reached is a command whose file systems have answered, so that its start will
 // not be held up by them.
 type Reached struct {
@@ -223,7 +226,7 @@ func (s *Spawner) Reach(c Command) (Reached, error) {
 		}
 		return r, err
 	case <-time.After(s.limit):
-		return Reached{}, fmt.Errorf("start %v: the file systems of %s and %s did not respond within %v", c, c.Dir, c.Path, s.limit)
+		return Reached{}, fmt.Errorf("start %v: %w within %v", c, ErrFileSystemHung, s.limit)
 	}
 }
 

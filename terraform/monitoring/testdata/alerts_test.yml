@@ -334,6 +334,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gangd_hung_mount_nodes{job="gangd",instance="a"}
+        values: 0 3 3 0 0 2+0x10
+    alert_rule_test:
+      - {alertname: GangdMountHung, eval_time: 7m, exp_alerts: []}
+      - alertname: GangdMountHung
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: warning}
+            exp_annotations:
+              summary: A network mount does not respond on some nodes, and blocks the gangs that use it.
+              runbook: docs/operate/troubleshooting.md#a-mount-does-not-respond
+
+  - interval: 1m
+    input_series:
       - series: gangd_unhealthy_nodes{job="gangd",instance="a",check="network"}
         values: 0+0x10 1+0x20
       - series: gangd_unhealthy_nodes{job="gangd",instance="a",check="blob_store"}

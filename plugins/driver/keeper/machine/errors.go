@@ -9,6 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 // The errors of events wrap these, so that the machine can classify them.
@@ -39,13 +40,15 @@ func nodeErrorClass(err error) string {
 		return weights.ErrorClass
 	case errors.Is(err, ErrGPUsNotFree):
 		return gang.ClassGPUsNotFree
+	case errors.Is(err, process.ErrFileSystemHung):
+		return gang.ClassMountHung
 	}
 	return ""
 }
 
 // runnerClass renames the classes that are reserved for the keeper, because they spend no retry.
 func runnerClass(class string) string {
-	if class == weights.ErrorClass || class == gang.ClassGPUsNotFree {
+	if class == weights.ErrorClass || class == gang.ClassGPUsNotFree || class == gang.ClassMountHung {
 		return "runner_" + class
 	}
 	return class

@@ -90,7 +90,7 @@ type (
 		Run *linkpb.Run
 		// Result distinguishes the upload of the result from downloads before the run.
 		Result bool
-		// Locked means that it waits for the lock of a shared checkpoint directory instead or, with Result, for a flush.
+		// Locked means that it waits for the lock of a shared checkpoint directory instead.
 		Locked bool
 		Err    error
 	}
