@@ -50,7 +50,7 @@ func faultSchedule(minutes int, random *rand.Rand) (schedule []faultKind) {
 
 // faultFacts is what the test has done to the cluster so far.
 type faultFacts struct {
-	// deadNode is a node's name, from its power cut until it is ready again.
+	// deadNode is a node's name, from its power cut until it has returned and Nomad has ended its old allocations.
 	deadNode string
 	// hangs counts the hung mount faults in progress.
 	hangs        int
@@ -159,8 +159,24 @@ func (u *unattended) cutPower(choice int) {
 func (u *unattended) bootDeadNode() {
 	node := u.faults.get().deadNode
 	u.logFault("%s boots", node)
+	booted := time.Now()
 	u.powerOn(node)
+	u.eventually(patience, "Nomad ends the old allocations of "+node, func() string { return u.allocationFromBefore(node, booted) })
+	u.logFault("%s has returned", node)
 	u.faults.update(func(f *faultFacts) { f.deadNode = "" })
+}
+
+// allocationFromBefore describes an allocation that still holds GPUs from before a node's boot. Nomad
+// needs about 4 s to end those, because it waits for their log pipes, and no lane can open there meanwhile.
+func (u *unattended) allocationFromBefore(node string, booted time.Time) string {
+	allocations, _, err := u.nomad.Nodes().Allocations(u.node(node).ID, nil)
+	must(u.t, err)
+	for _, a := range allocations {
+		if a.CreateTime < booted.UnixNano() && !a.ClientTerminalStatus() {
+			return fmt.Sprintf("%s is %s", a.ID, a.ClientStatus)
+		}
+	}
+	return ""
 }
 
 func (u *unattended) cancelTraining(choice int) {

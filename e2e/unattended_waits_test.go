@@ -47,7 +47,7 @@ type waitWatch struct {
 	// waitingSince and longest are by gang.
 	waitingSince map[string]time.Time
 	longest      map[string]observedWait
-	// lostMember has the gangs that have had a member on a dead node.
+	// lostMember has the gangs that have had a member on a dead or booting node.
 	lostMember map[string]bool
 
 	// longestOutage is the longest time without a listing, apart from a failover.
@@ -156,7 +156,7 @@ func (w *waitWatch) report() {
 	if w.longestOutage > maxWaitBesideFreeGPUs {
 		w.t.Errorf("apart from failovers, gangs and nodes could not be listed for %s", w.longestOutage.Round(time.Millisecond))
 	}
-	w.t.Logf("%d gangs lost a node; at most %d GPUs of live nodes were out of service", len(w.lostMember), w.mostUnhealthy)
+	w.t.Logf("%d gangs were on a dead or booting node; at most %d GPUs of live nodes were out of service", len(w.lostMember), w.mostUnhealthy)
 }
 
 // freeGPUs has, for each live node, the number of healthy GPUs that no gang holds.
