@@ -29,13 +29,18 @@ type observedWait struct {
 	lasted time.Duration
 	// gang is as it was last seen in this wait.
 	gang client.Gang
+	// reason is the last that gangd gave for the gang's time in the queue.
+	reason string
 }
 
 func (w observedWait) String() string {
 	g := w.gang
-	placed := "not placed: " + g.Reason
+	placed := "not placed"
 	if g.State == client.Launching {
 		placed = "launching since " + time.UnixMilli(g.Times.Decided).UTC().Format(time.TimeOnly)
+	}
+	if w.reason != "" {
+		placed += "; queued for " + w.reason
 	}
 	return fmt.Sprintf("%s from %s, by %s in attempt %d, %s", w.lasted.Round(time.Millisecond), w.since.UTC().Format(time.TimeOnly), g.ID, g.Attempt, placed)
 }
@@ -47,6 +52,8 @@ type waitWatch struct {
 	// waitingSince and longest are by gang.
 	waitingSince map[string]time.Time
 	longest      map[string]observedWait
+	// queuedFor has each gang's latest wait code and reason. They are only reported.
+	queuedFor map[string]string
 	// lostMember has the gangs that have had a member on a dead or booting node.
 	lostMember map[string]bool
 
@@ -56,7 +63,9 @@ type waitWatch struct {
 }
 
 func newWaitWatch(u *unattended) *waitWatch {
-	return &waitWatch{unattended: u, longest: make(map[string]observedWait), lostMember: make(map[string]bool)}
+	return &waitWatch{
+		unattended: u, longest: make(map[string]observedWait), queuedFor: make(map[string]string), lostMember: make(map[string]bool),
+	}
 }
 
 func (w *waitWatch) run(ctx context.Context) {
@@ -100,6 +109,9 @@ func (w *waitWatch) observe(now time.Time, gangs []client.Gang, nodes []client.N
 		if hasMemberOn(g, facts.deadNode) {
 			w.lostMember[g.ID] = true
 		}
+		if g.State == client.Queued {
+			w.queuedFor[g.ID] = fmt.Sprintf("%s (%s), with free GPUs %v", g.Code, g.Reason, free)
+		}
 		couldStart := g.State == client.Queued && free.fit(g) && g.GPUs <= spare
 		if w.affected(g, facts) || !couldStart && g.State != client.Launching {
 			continue
@@ -110,7 +122,7 @@ func (w *waitWatch) observe(now time.Time, gangs []client.Gang, nodes []client.N
 		}
 		waitingSince[g.ID] = since
 		if lasted := now.Sub(since); lasted > w.longest[g.ID].lasted {
-			w.longest[g.ID] = observedWait{since, lasted, g}
+			w.longest[g.ID] = observedWait{since, lasted, g, w.queuedFor[g.ID]}
 		}
 	}
 	w.waitingSince = waitingSince
