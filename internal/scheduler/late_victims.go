@@ -18,22 +18,32 @@ func (e *Engine) bypassLateVictims() {
 		if w == nil || w.plan != p || e.now.Before(p.lateAt(w)) || p.awaitsQuota() {
 			continue
 		}
-		if target := e.placeElsewhere(p, w); target != nil {
-			e.plans.remove(p, w)
-			e.start(w, target, p.phase)
+		sizes := slices.DeleteFunc(slices.Clone(w.sizes), func(z placement.Size) bool { return z.GPUs() != p.target.Size.GPUs() })
+		if e.shapes.fitsFree(sizes) {
+			e.startElsewhere(p, w, sizes)
 		}
 	}
 }
 
-// placeElsewhere places a plan's owner at its planned size, on free GPUs that no other plan holds. It may return nil.
-func (e *Engine) placeElsewhere(own *plan, w *pending) *placement.Result {
+// startElsewhere starts a plan's owner if it fits on free GPUs that neither another plan, nor a
+// reservation of its own or a higher tier holds.
+func (e *Engine) startElsewhere(own *plan, w *pending, sizes []placement.Size) {
 	search := newPass(e, 1)
 	e.resetCalendarWithout(own)
+	for _, other := range e.queue.reserved {
+		if other != w && other.queued() && other.reservation != nil && other.tier.rank <= w.tier.rank {
+			e.calendar.Add(other.reservation)
+		}
+	}
+	e.cache.reservationsChanged()
+
 	c := search.choices(w, own.phase)
-	c.sizes = slices.DeleteFunc(slices.Clone(w.sizes), func(z placement.Size) bool { return z.GPUs() != own.target.Size.GPUs() })
+	c.sizes = sizes
 	c.eachSize(true, anywhere, c.offerStart)
 	if c.best == nil {
-		return nil
+		return
 	}
-	return c.best.target
+	target := c.adjust(c.best.target)
+	e.plans.remove(own, w)
+	search.launch(w, target, own.phase)
 }

@@ -39,3 +39,20 @@ func TestLateVictim_PreemptorKeepsItsClaimWithoutOtherGPUs(t *testing.T) {
 	b.apply(Release{Seat{ID: "victim", Attempt: 1}})
 	b.wantNodes("urgent", "n-0")
 }
+
+func TestLateVictim_PreemptorLeavesReservedGPUsAlone(t *testing.T) {
+	b := newBout(t, benchNode("n-0", "l0"))
+	b.reconfigure(func(c *Config) { c.Tiers[0].Grace = 10 * time.Second })
+	b.submit(needing("victim", "low", 4, gang.Need{}, time.Hour))
+	b.submit(needing("long", "high", 4, gang.Need{}, 10*time.Hour))
+	b.apply(NodeSet{benchNode("n-1", "l0")})
+	b.submit(needing("short", "high", 4, gang.Need{}, 10*time.Minute))
+	b.submit(needing("wide", "high", 8, gang.Need{}, time.Hour)) // it reserves n-1, of which half is free
+	b.submit(needing("urgent", "high", 4, gang.Need{}, 5*time.Hour))
+	b.preemptedAfter("urgent")
+
+	b.pass(decided[Stop](b)[0].By.Sub(b.now) + time.Second)
+	b.wantCode("urgent", gang.CodeVictims)
+	b.apply(Release{Seat{ID: "short", Attempt: 1}})
+	b.wantNodes("wide", "n-1")
+}
