@@ -10,9 +10,10 @@ PARTS := gangs failures unattended weights images jobspecs training video-models
 gangs.about := long cases of placement, warm lanes and videos
 gangs.e2e   := TestGangs TestLanes
 
-failures.about := dying agents, network partitions, lost hosts, hung mounts and restored backups
-failures.needs := torch bindfs
-failures.e2e   := TestDisturbances TestChaos TestRestore TestHosts TestContainment
+failures.about  := dying agents, network partitions, lost hosts, hung mounts and restored backups
+failures.needs  := torch bindfs
+failures.e2e    := TestDisturbances TestChaos TestRestore TestHosts TestContainment
+failures.tagged := TestFailures_
 
 unattended.about := 30 minutes with a fault in each, and no operator
 unattended.needs := bindfs

@@ -109,6 +109,13 @@ func (r *Runtime) mountRoot(number int, o *order) (mounts []*os.File, err error)
 
 // runMain returns the mount namespace that Main has built.
 func (r *Runtime) runMain(ctx context.Context, o order, mounts []*os.File) (*os.File, error) {
+	var sources []string
+	for _, b := range o.Binds {
+		sources = append(sources, b.Source)
+	}
+	if err := r.spawner.ReachPaths(sources); err != nil { // ready_timeout would blame the gang long before createTimeout
+		return nil, fmt.Errorf("create the container: %w", err)
+	}
 	reached, err := r.spawner.Reach(r.command(Argument, mounts...))
 	if err != nil {
 		return nil, err

@@ -230,6 +230,23 @@ func (s *Spawner) Reach(c Command) (Reached, error) {
 	}
 }
 
+// ReachPaths waits for the file systems of some paths, as Reach does for those of a command.
+func (s *Spawner) ReachPaths(paths []string) error {
+	answered := make(chan struct{})
+	go func() {
+		for _, path := range paths {
+			_, _ = os.Stat(path) // an error is an answer too
+		}
+		close(answered)
+	}()
+	select {
+	case <-answered:
+		return nil
+	case <-time.After(s.limit):
+		return fmt.Errorf("%w within %v", ErrFileSystemHung, s.limit)
+	}
+}
+
 // Start starts the command; the files become its standard output and error, and
 // it has no others. It returns when the command runs, or with the reason why it
 // does not.

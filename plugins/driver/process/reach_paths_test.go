@@ -1,0 +1,45 @@
+//go:build full
+
+package process
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// mountWithoutServer returns a FUSE mount whose requests are never answered. It is private to
+// root, so the drivers of other tests do not take it for a network mount.
+func mountWithoutServer(t *testing.T) string {
+	point := t.TempDir()
+	device, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { unix.Close(device) }) // fails the pending requests
+	options := fmt.Sprintf("fd=%d,rootmode=40000,user_id=%d,group_id=%d", device, os.Getuid(), os.Getgid())
+	if err := unix.Mount("none", point, "fuse", unix.MS_RDONLY, options); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := unix.Unmount(point, unix.MNT_DETACH); err != nil {
+			t.Error(err)
+		}
+	})
+	return point
+}
+
+func TestFailures_ReachPathsGivesUpOnAHungMount(t *testing.T) {
+	patient := &Spawner{limit: time.Minute}
+	if err := patient.ReachPaths([]string{"/", "/no/such/path"}); err != nil {
+		t.Errorf("paths that answer: %v", err)
+	}
+	impatient := &Spawner{limit: 20 * time.Millisecond}
+	if err := impatient.ReachPaths([]string{mountWithoutServer(t)}); !errors.Is(err, ErrFileSystemHung) {
+		t.Errorf("a hung mount: got %v, want ErrFileSystemHung", err)
+	}
+}
