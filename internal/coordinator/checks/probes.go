@@ -166,13 +166,24 @@ func nodesOf(p gang.Placement) []string {
 	return slices.Compact(ids) // members that share a node are adjacent
 }
 
+// gpuNodes counts the nodes that have GPUs and are not down.
+func (p *Probes) gpuNodes() int {
+	count := 0
+	for _, n := range p.engine.Cluster().Nodes() {
+		if len(n.GPUs) > 0 && n.State != cluster.NodeDown {
+			count++
+		}
+	}
+	return count
+}
+
 func (p *Probes) reviewStrikes() {
 	if p.step.Now().Sub(p.reviewed).Abs() < strikeReviewEvery {
 		return
 	}
 	p.reviewed = p.step.Now()
 	before := p.strikes.Suspects()
-	suspects := p.strikes.Review(p.step.Now(), len(p.nodes.IDs()))
+	suspects := p.strikes.Review(p.step.Now(), p.gpuNodes())
 	var changed []string
 	for _, s := range suspects {
 		if !s.SetAside {

@@ -20,10 +20,14 @@ func (j *Judge) CheckFailed(uuids []string, why string, retryAt int64) {
 }
 
 // resumeChecks withholds deferred GPUs again, a node at a time, until the breaker refuses. Once the
-// check is repaired, all of them are therefore checked. A gang that is using them continues.
+// check is repaired, all of them are therefore checked. A gang that is using them continues,
+// but delays their check, so idle nodes go first.
 func (j *Judge) resumeChecks() {
 	deferred := j.deferredGPUs()
-	for _, node := range step.SortedKeys(deferred) {
+	order := step.SortedKeys(deferred)
+	usedGPUs := func(node string) int { return j.engine.Cluster().Node(node).Used().Count() }
+	slices.SortStableFunc(order, func(a, b string) int { return usedGPUs(a) - usedGPUs(b) })
+	for _, node := range order {
 		if !j.permits(deferred[node]) {
 			return
 		}
