@@ -148,7 +148,6 @@ func (e *Engine) Decide() []Decision {
 	e.extendOverruns()
 	e.extendGuesses()
 	e.completePlans()
-	e.bypassLateVictims()
 	e.evacuate()
 	e.cache.eventApplied()
 

@@ -11,39 +11,35 @@ import (
 // grace period. The owner may have chosen them for their warm lanes, so it also waits as long as a load takes.
 func (p *plan) lateAt(w *pending) time.Time { return p.by.Add(w.shape.load) }
 
-// bypassLateVictims starts preemptors on other free GPUs if their victims are slow to exit, or cannot exit.
-func (e *Engine) bypassLateVictims() {
-	for _, p := range slices.Clone(e.plans.all) {
-		w := e.queue.byID[p.owner]
-		if w == nil || w.plan != p || e.now.Before(p.lateAt(w)) || p.awaitsQuota() {
+// bypassLateVictim starts one of a tier's preemptors on other free GPUs, if its victims are slow to exit or cannot exit.
+// It follows the tier's turns, so that it respects their reservations. A start requires a new pass, which drops the plan's own.
+func (p *pass) bypassLateVictim(t *tier) (started bool) {
+	e := p.e
+	for _, late := range e.plans.all {
+		w := e.queue.byID[late.owner]
+		if w == nil || w.tier != t || w.plan != late || e.now.Before(late.lateAt(w)) || late.awaitsQuota() {
 			continue
 		}
-		sizes := slices.DeleteFunc(slices.Clone(w.sizes), func(z placement.Size) bool { return z.GPUs() != p.target.Size.GPUs() })
-		if e.shapes.fitsFree(sizes) {
-			e.startElsewhere(p, w, sizes)
+		if target := p.placeElsewhere(late, w); target != nil {
+			e.plans.remove(late, w)
+			p.launch(w, target, late.phase)
+			return true
 		}
 	}
+	return false
 }
 
-// startElsewhere starts a plan's owner if it fits on free GPUs that neither another plan, nor a
-// reservation of its own or a higher tier holds.
-func (e *Engine) startElsewhere(own *plan, w *pending, sizes []placement.Size) {
-	search := newPass(e, 1)
-	e.resetCalendarWithout(own)
-	for _, other := range e.queue.reserved {
-		if other != w && other.queued() && other.reservation != nil && other.tier.rank <= w.tier.rank {
-			e.calendar.Add(other.reservation)
-		}
+// placeElsewhere places a plan's owner at its planned size on free, unreserved GPUs. It may return nil.
+func (p *pass) placeElsewhere(late *plan, w *pending) *placement.Result {
+	sizes := slices.DeleteFunc(slices.Clone(w.sizes), func(z placement.Size) bool { return z.GPUs() != late.target.Size.GPUs() })
+	if !p.e.shapes.fitsFree(sizes) {
+		return nil
 	}
-	e.cache.reservationsChanged()
-
-	c := search.choices(w, own.phase)
+	c := p.choices(w, late.phase)
 	c.sizes = sizes
 	c.eachSize(true, anywhere, c.offerStart)
 	if c.best == nil {
-		return
+		return nil
 	}
-	target := c.adjust(c.best.target)
-	e.plans.remove(own, w)
-	search.launch(w, target, own.phase)
+	return c.adjust(c.best.target)
 }

@@ -44,15 +44,10 @@ type obstacle struct {
 }
 
 // resetCalendar drops all reservations except those of plans.
-func (e *Engine) resetCalendar() { e.resetCalendarWithout(nil) }
-
-// resetCalendarWithout also drops the reservation of one plan.
-func (e *Engine) resetCalendarWithout(omitted *plan) {
+func (e *Engine) resetCalendar() {
 	e.calendar.Reset(e.now)
 	for _, p := range e.plans.all {
-		if p != omitted {
-			e.calendar.Add(p.reservation(e.queue.byID[p.owner]))
-		}
+		e.calendar.Add(p.reservation(e.queue.byID[p.owner]))
 	}
 	e.cache.reservationsChanged()
 }
@@ -88,6 +83,9 @@ func (p *pass) run() (repeat bool) {
 		p.serve(t)
 		if p.reviewRest(t); p.repeat && !p.last {
 			return true // the lower tiers get their turns in the next pass
+		}
+		if !p.last && p.bypassLateVictim(t) {
+			return true
 		}
 		if p.declinesFreeGPUs(t) {
 			served = served[:i+1]
