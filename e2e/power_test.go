@@ -3,18 +3,28 @@ package e2e
 import (
 	"os/exec"
 	"slices"
+	"strconv"
 	"syscall"
 )
 
 // powerOff stops all processes of a node before it kills any, so that none can report another's end.
+//
+// The Nomad client stays frozen until powerOn, so that its dead children keep their PIDs as zombies. A restarted
+// Nomad 1.6 kills whatever has the PID of a plugin that it cannot reattach to, and PIDs are reused within minutes.
 func (c *testCluster) powerOff(node string) {
-	all := withDescendants(c.processesOf(node))
-	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
-		for _, p := range all {
-			_ = syscall.Kill(p.pid, signal) // it may have exited
+	c.t.Helper()
+	client, err := strconv.Atoi(c.agent("pid", node))
+	must(c.t, err)
+	must(c.t, syscall.Kill(client, syscall.SIGSTOP))
+	c.eventually(patience, "all tasks of "+node+" are dead", func() string {
+		others := slices.DeleteFunc(withDescendants(c.processesOf(node)), func(p process) bool { return p.pid == client })
+		for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
+			for _, p := range others {
+				_ = syscall.Kill(p.pid, signal) // it may have exited
+			}
 		}
-	}
-	c.killNode(node) // for any process that was started meanwhile
+		return missingUnless(len(others) == 0, "%d processes live", len(others))
+	})
 }
 
 func withDescendants(family []process) []process {
@@ -43,6 +53,7 @@ exec unshare --mount sh -ec '
 // powerOn boots a node after powerOff, and returns when it is ready.
 func (c *testCluster) powerOn(node string) {
 	c.t.Helper()
+	c.killNode(node)
 	cmd := exec.Command("sh", "-ec", bootScript, "boot", c.dir, node)
 	cmd.Dir = c.root
 	if out, err := cmd.CombinedOutput(); err != nil {
