@@ -1,30 +1,23 @@
 package e2e
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
-	"strconv"
+	"strings"
 	"syscall"
 )
 
 // powerOff stops all processes of a node before it kills any, so that none can report another's end.
-//
-// The Nomad client stays frozen until powerOn, so that its dead children keep their PIDs as zombies. A restarted
-// Nomad 1.6 kills whatever has the PID of a plugin that it cannot reattach to, and PIDs are reused within minutes.
 func (c *testCluster) powerOff(node string) {
-	c.t.Helper()
-	client, err := strconv.Atoi(c.agent("pid", node))
-	must(c.t, err)
-	must(c.t, syscall.Kill(client, syscall.SIGSTOP))
-	c.eventually(patience, "all tasks of "+node+" are dead", func() string {
-		others := slices.DeleteFunc(withDescendants(c.processesOf(node)), func(p process) bool { return p.pid == client })
-		for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
-			for _, p := range others {
-				_ = syscall.Kill(p.pid, signal) // it may have exited
-			}
+	all := withDescendants(c.processesOf(node))
+	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
+		for _, p := range all {
+			_ = syscall.Kill(p.pid, signal) // it may have exited
 		}
-		return missingUnless(len(others) == 0, "%d processes live", len(others))
-	})
+	}
+	c.killNode(node) // for any process that was started meanwhile
 }
 
 func withDescendants(family []process) []process {
@@ -50,10 +43,25 @@ exec unshare --mount sh -ec '
   exec terraform/dev/agent.sh start "$1" "$2"' boot "$1" "$2"
 `
 
+// forgetPluginPIDs erases the PIDs of plugins and log monitors from a dead Nomad client's state. Nomad 1.6 kills
+// whatever has the PID of one that it cannot reattach to, which after some minutes may be any process of the host.
+// Renaming the field, in JSON and in MessagePack, keeps the size of the records, and so the database, valid.
+func (c *testCluster) forgetPluginPIDs(node string) {
+	c.t.Helper()
+	path := filepath.Join(c.dir, node, "data/client/state.db")
+	state, err := os.ReadFile(path)
+	must(c.t, err)
+	erased := strings.NewReplacer(`"Pid":`, `"Nil":`, "\xa3Pid", "\xa3Nil").Replace(string(state))
+	if erased == string(state) {
+		c.t.Fatalf("%s has no PIDs: its format has changed", path)
+	}
+	must(c.t, os.WriteFile(path, []byte(erased), 0o600))
+}
+
 // powerOn boots a node after powerOff, and returns when it is ready.
 func (c *testCluster) powerOn(node string) {
 	c.t.Helper()
-	c.killNode(node)
+	c.forgetPluginPIDs(node)
 	cmd := exec.Command("sh", "-ec", bootScript, "boot", c.dir, node)
 	cmd.Dir = c.root
 	if out, err := cmd.CombinedOutput(); err != nil {
