@@ -23,15 +23,11 @@ const (
 	ProtectedTier         Protection = "tier"            // the pending gang's tier does not preempt its tier
 	ProtectedGuarantee    Protection = "guarantee"       // its owner is within its guarantee
 	ProtectedMinShare     Protection = "min_share"       // its tier is within its min_share
-	ProtectedCredit       Protection = "credit"          // it runs on its tier's credit, or in a slice during a flood
 	ProtectedStartup      Protection = "startup"         // it started recently (the tier's protected setting)
-	ProtectedLostWork     Protection = "lost_work"       // an earlier preemption destroyed its work
 	ProtectedNoCheckpoint Protection = "no_checkpoint"   // it has saved no checkpoint, so fair share leaves it alone
 	ProtectedMinRun       Protection = "min_run"         // it is within its minimum run
 	ProtectedFairShare    Protection = "fair_share"      // its owner would have less than the pending gang's
-	ProtectedNoTurn       Protection = "no_turn"         // the same, and the pending gang's tenant would not give a turn back
-	ProtectedReclaimOff   Protection = "reclaim_off"     // fairness.reclaim is "none"
-	ProtectedNearlyDone   Protection = "nearly_done"     // it is about to end
+	ProtectedNoTurn       Protection = "no_turn"         // the same, and the pending gang would not give a turn back
 	ProtectedSameTenant   Protection = "same_tenant"     // it has the pending gang's tenant and tier
 )
 
@@ -40,15 +36,11 @@ var protectionTexts = map[Protection]string{
 	ProtectedTier:         "is in a tier that this gang cannot preempt",
 	ProtectedGuarantee:    "is within its owner's guarantee",
 	ProtectedMinShare:     "is within its tier's min_share",
-	ProtectedCredit:       "is within its time slice",
 	ProtectedStartup:      "started too recently to be preempted",
-	ProtectedLostWork:     "is protected after losing work to a preemption",
 	ProtectedNoCheckpoint: "has saved no checkpoint",
 	ProtectedMinRun:       "is within its minimum run",
 	ProtectedFairShare:    "has an owner that is not far enough above its fair share",
-	ProtectedNoTurn:       "has an owner that would fall below its fair share, and this tenant gets no turn while it queues long gangs that cannot be reclaimed, such as those without checkpoints",
-	ProtectedReclaimOff:   "cannot be reclaimed, because fairness.reclaim is \"none\"",
-	ProtectedNearlyDone:   "is about to end",
+	ProtectedNoTurn:       "has an owner that would fall below its fair share, and this gang gets no turn, because it cannot save or end within four hours",
 	ProtectedSameTenant:   "has the same tenant and tier",
 }
 

@@ -31,7 +31,7 @@ func (x *Explainer) runningBlocker(w *pending) (b gang.Blocker) {
 			}
 			v = c.withOthers(r, drawn)
 		}
-		if v.rule == gang.ProtectedFairShare && !c.returnsTurn() {
+		if v.rule == gang.ProtectedFairShare && !e.returnsTurn(w) {
 			v.rule = gang.ProtectedNoTurn
 		}
 		if v.ground != noGround && v.from.Before(until) {

@@ -15,7 +15,6 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 		Config
 		low     *Tier
 		running Gang
-		queued  time.Duration // before the running gang starts
 		wanted  time.Duration // the pending gang's estimate
 		age     time.Duration // of the running gang, when the other is explained
 	}
@@ -28,15 +27,11 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 		gang.ProtectedTier:         {"low", func(s *setup) { s.running.Spec.Tier = "high" }, 0},
 		gang.ProtectedGuarantee:    {"high", func(s *setup) { s.Tenants = []Tenant{{Name: "red", Weight: 1, Guaranteed: 8}} }, 0},
 		gang.ProtectedMinShare:     {"high", func(s *setup) { s.low.MinShare = 1 }, 0},
-		gang.ProtectedCredit:       {"high", func(s *setup) { s.low.MinShare, s.queued = 0.25, 4*time.Hour }, 55 * time.Minute},
 		gang.ProtectedStartup:      {"high", func(s *setup) { s.low.ScaledProtection, s.low.Protected = false, 20*time.Minute }, 15 * time.Minute},
-		gang.ProtectedLostWork:     {"high", func(s *setup) { s.running.Lost = time.Hour }, 115 * time.Minute},
-		gang.ProtectedNearlyDone:   {"high", func(s *setup) { s.running.Spec.Checkpoint, s.age = nil, day-3*time.Minute }, 3 * time.Minute},
 		gang.ProtectedNoCheckpoint: {"low", func(s *setup) { s.running.Spec.Checkpoint.Every = 0 }, 0},
-		gang.ProtectedMinRun:       {"low", func(s *setup) { s.running.Spec.GPUs, s.running.Spec.GPUsPerNode = 4, 4 }, 25 * time.Minute},
-		gang.ProtectedFairShare:    {"low", func(s *setup) { s.age = time.Hour }, 0},
+		gang.ProtectedMinRun:       {"low", func(s *setup) { s.running.Spec.GPUs, s.running.Spec.GPUsPerNode = 4, 4 }, 10 * time.Minute},
+		gang.ProtectedFairShare:    {"low", func(s *setup) { s.age, s.Tenants = time.Hour, []Tenant{{Name: "red", Weight: 3}} }, 0},
 		gang.ProtectedNoTurn:       {"low", func(s *setup) { s.age, s.wanted = time.Hour, day }, 0},
-		gang.ProtectedReclaimOff:   {"low", func(s *setup) { s.Reclaim = ReclaimNone }, 0},
 		gang.ProtectedSameTenant:   {"low", func(s *setup) { s.running.Spec.Tenant = "blue" }, 0},
 	} {
 		t.Run(string(want), func(t *testing.T) {
@@ -44,19 +39,12 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 			s := setup{Config: b.e.cfg, running: needing("running", "low", 8, gang.Need{}, day), wanted: time.Hour, age: 5 * time.Minute}
 			s.Reclaim, s.low = ReclaimCheckpointed, &s.Tiers[1]
 			s.running.Spec.Tenant = "red"
-			s.running.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: 30 * time.Second} // a minimum run of 30 minutes
+			s.running.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: 30 * time.Second}
 			c.change(&s)
 			b.e = New(s.Config)
 			b.apply(NodeSet{benchNode("n-0", "l0")})
 
-			b.submit(needing("earlier", "high", 8, gang.Need{}, s.queued))
-			if s.queued > 0 {
-				b.submit(s.running)
-				b.pass(s.queued)
-			}
-			if b.apply(Release{Seat{"earlier", 1, 0}}); s.queued == 0 {
-				b.submit(s.running)
-			}
+			b.submit(s.running)
 			if rest := 8 - s.running.Spec.GPUs; rest > 0 {
 				sibling := needing("sibling", "low", rest, gang.Need{}, 2*day)
 				sibling.Spec.Tenant = "red"

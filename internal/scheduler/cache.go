@@ -6,6 +6,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
@@ -38,6 +39,8 @@ type cache struct {
 	idleKnown bool
 	held      map[*fairshare.Account]holdings
 	released  map[*tier]int
+	standings map[standingKey]standing
+	loans     map[*fairshare.Account]map[gang.ID]int
 
 	// reservationsChanged
 	barriers []int64
@@ -69,6 +72,7 @@ func newCache(e *Engine) *cache {
 		e: e, models: make(map[*shape][]string), victimBounds: make(map[*tier]*victimBound),
 		pools: make(map[cluster.Pool]*poolValue), horizons: make(map[*class]*horizon), surcharges: make(map[*shape]int),
 		victims: make(map[*tier][]poolGPUs), held: make(map[*fairshare.Account]holdings), released: make(map[*tier]int),
+		standings: make(map[standingKey]standing), loans: make(map[*fairshare.Account]map[gang.ID]int),
 	}
 }
 
@@ -98,6 +102,8 @@ func (c *cache) allocationChanged() {
 	clear(c.pools)
 	clear(c.held)
 	clear(c.released)
+	clear(c.standings)
+	clear(c.loans)
 	c.idleKnown = false
 	c.reservationsChanged()
 }
@@ -130,6 +136,19 @@ func (c *cache) usableModels(s *shape) []string {
 
 func (c *cache) holdings(a *fairshare.Account) holdings {
 	return memoize(c, c.held, a, func() holdings { return countHoldings(c.e, a) })
+}
+
+func (c *cache) lent(a *fairshare.Account) map[gang.ID]int {
+	return memoize(c, c.loans, a, func() map[gang.ID]int { return countLent(c.e, a) })
+}
+
+type standingKey struct {
+	tier *tier
+	gpu  string
+}
+
+func (c *cache) standing(t *tier, gpu string) standing {
+	return memoize(c, c.standings, standingKey{t, gpu}, func() standing { return measureStanding(c.e, t, gpu) })
 }
 
 // releasing counts the GPUs that preemptions are taking from a tier.
@@ -188,7 +207,7 @@ func (c *cache) victimBound(t *tier) *preemption.Bound {
 		c.e.selector.ComputeBound(&b.Bound, func(yield func(*preemption.Holding) bool) {
 			for g := range lowerGroups(t, c.e.tiers) {
 				for _, r := range g.runs {
-					if !c.preemptible(r) {
+					if !c.preemptible(r, t) {
 						continue
 					}
 					for _, s := range r.seats {
@@ -203,8 +222,8 @@ func (c *cache) victimBound(t *tier) *preemption.Bound {
 	return &b.Bound
 }
 
-func (c *cache) preemptible(r *run) bool {
-	return r.stop == nil && r.protection.sameLanesUntil <= c.e.now.UnixNano()
+func (c *cache) preemptible(r *run, by *tier) bool {
+	return r.stop == nil && !r.protectedFrom(by, c.e.now.UnixNano())
 }
 
 // clearable returns a function that lists the domains in which a tier's victims might make
@@ -377,7 +396,7 @@ func (c *cache) preemptibleGPUs(t *tier) []poolGPUs {
 		for g := range lowerGroups(t, c.e.tiers) {
 			gpus := 0
 			for i := 0; i < len(g.runs) && gpus < manyGPUs; i++ {
-				if r := g.runs[i]; c.preemptible(r) {
+				if r := g.runs[i]; c.preemptible(r, t) {
 					gpus += r.unreservedGPUs(c.e.calendar)
 				}
 			}

@@ -17,8 +17,9 @@ const (
 	noGround    ground = iota
 	byTier             // its tier preempts the run's
 	asOwner            // the run borrows GPUs of its guarantee
+	byLoan             // the run holds its GPUs on loan, and its time is up
 	byMove             // the run continues on other GPUs
-	byFairShare        // the run's owner has more than its share of their tier, or the run has leased its GPUs
+	byFairShare        // the run's owner has more than its share of their tier
 	byEnd              // the run is about to end by itself
 )
 
@@ -30,7 +31,7 @@ type claim struct {
 	gpus int
 	// guaranteed is set if the gang is within a guarantee, and atQuota if it exceeds a quota.
 	guaranteed, atQuota bool
-	// upTo is the last ground that counts. Only reviews go beyond asOwner.
+	// upTo is the last ground that counts. Only reviews go beyond byLoan.
 	upTo    ground
 	budgets map[budgetKey]*preemption.Budget
 }
@@ -49,6 +50,10 @@ type verdict struct {
 	// rule protects the run until from, or indefinitely if there is no ground.
 	rule gang.Protection
 	from time.Time
+	// optional is set if the stop is not worth losing unsaved work.
+	optional bool
+	// turn is set if the run is only interrupted for the gang, whose start would otherwise break a share.
+	turn bool
 	// draws limit the other runs that may be displaced with it.
 	draws []preemption.Draw
 }
@@ -92,15 +97,11 @@ func (c *claim) judge(r *run, keepsLanes bool) verdict {
 	if v.ground == noGround {
 		return v
 	}
-	v.postpone(r.progressProtection(keepsLanes, v.ground == asOwner))
-	if v.ground == byTier && r.nearlyDone(c.w.tier, c.e.now, c.e.cfg.Policy) {
-		v.postpone(gang.ProtectedNearlyDone, r.end)
-	}
+	e := c.e
+	v.postpone(gang.ProtectedStartup, e.timeAt(r.protectedUntil(c.w.tier, keepsLanes)))
 	if v.ground >= byMove {
-		v.postpone(gang.ProtectedMinRun, r.matureAt(&c.e.cfg))
-		if !r.guessed(c.e.now) && r.end.Sub(c.e.now) <= c.e.cfg.reviewPeriod() {
-			v.postpone(gang.ProtectedNearlyDone, r.end)
-		}
+		v.optional = true
+		v.postpone(gang.ProtectedMinRun, r.matureAt(&e.cfg, e.now))
 	}
 	return v
 }
@@ -112,19 +113,21 @@ func (c *claim) mayStop(r *run) (v verdict) {
 		c.e.entitlements().covers(w.tenant.Against(r.tenant), w.tier, c.gpus):
 		v.ground, counted = asOwner, nil
 	case w.tier.outranks(r):
-		if v.ground = byTier; !c.ownsLower(r) || !c.guaranteed && !c.atQuota {
+		v.ground = byTier
+		ownLimit := c.ownsLower(r) && (c.guaranteed || c.atQuota)
+		if !ownLimit && !(c.upTo >= byLoan && c.e.owes(r, w)) {
 			c.spareMinShare(&v, r)
 		}
-	case c.upTo >= byFairShare && r.leasedFrom(w) && c.e.cfg.reclaims() && !r.matureAt(&c.e.cfg).IsZero() &&
-		r.tier.rank >= w.tier.rank-1: // credit would not keep a run from further up from returning, without its lease
-		v.ground = byFairShare
+	case c.upTo >= byLoan && c.e.owes(r, w):
+		mature := r.matureAt(&c.e.cfg, c.e.now)
+		v.ground = byLoan
+		v.optional = !mature.IsZero() && !mature.After(later(c.e.now, r.loan.Due)) && (r.unsavedAfter == 0 || c.e.now.Before(r.loan.Due))
+		v.postpone(gang.ProtectedMinRun, r.yieldsAt(&c.e.cfg, c.e.now))
 	case r.tier == w.tier && r.tenant == w.tenant:
 		v.rule = gang.ProtectedSameTenant
-	case r.tier != w.tier || c.upTo < byFairShare:
+	case r.tier != w.tier || c.upTo < byFairShare || !c.e.cfg.reclaims():
 		v.rule = gang.ProtectedTier
-	case !c.e.cfg.reclaims():
-		v.rule = gang.ProtectedReclaimOff
-	case r.matureAt(&c.e.cfg).IsZero():
+	case r.matureAt(&c.e.cfg, c.e.now).IsZero():
 		v.rule = gang.ProtectedNoCheckpoint
 	default:
 		v.ground = byFairShare
@@ -143,7 +146,7 @@ func (c *claim) ownsLower(r *run) bool {
 // the gang do not count. If a tier is given, the owners' lower tiers are the ones that borrow first.
 func (c *claim) spareGuarantees(v *verdict, r *run, t *tier) {
 	for a := r.tenant; a != nil && !a.Includes(c.w.tenant) && v.ground != noGround; a = a.Parent() {
-		if a.Guaranteed == 0 || c.e.cfg.Policy.Arrival {
+		if a.Guarantee() == 0 || c.e.cfg.Policy.Arrival {
 			continue
 		}
 		// CPU and memory count as borrowed too, but only against a gang that could not be accused of the same.
@@ -151,68 +154,91 @@ func (c *claim) spareGuarantees(v *verdict, r *run, t *tier) {
 		dominant := btoi(v.ground == asOwner && a.Surcharge > 0 && mine.Covers(c.gpus+mine.Surcharge+c.e.surchargeOf(c.w)))
 		borrowed := c.budget(budgetKey{rule: gang.ProtectedGuarantee, account: a, tier: t}, func() float64 {
 			h := c.e.cache.holdings(a)
-			return float64(h.downTo(t) + dominant*h.surcharge() - a.Guaranteed)
+			return float64(h.downTo(t) + dominant*h.surcharge() - a.Guarantee())
 		})
 		v.draw(gang.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.leastGiven() + dominant*r.surcharge()), Needs: 1})
 	}
 }
 
-// spareMinShare protects a run while its tier is within its min_share, and for the time that its credit paid for.
+// spareMinShare protects a run while its tier is within its min_share. A gang that faces a long wait
+// passes that if the run would withhold more than the share, and a short one takes a turn.
 func (c *claim) spareMinShare(v *verdict, r *run) {
-	v.postpone(gang.ProtectedCredit, r.ready.Add(r.paidFor(c.w, c.gpus)))
-	if surplus := c.e.entitlements().surplus(r.tier, c.gpus); surplus < r.tier.running && !(c.upTo >= byMove && c.withholdsMore(r)) {
+	surplus := c.e.entitlements().surplus(r.tier, c.gpus)
+	reviewed := c.upTo >= byMove
+	switch {
+	case surplus >= r.tier.running, reviewed && c.withholdsMore(r):
+	case reviewed && c.w.shortest <= tuning.maxDrain && !c.w.Spec.Pinned:
+		v.turn = surplus < r.leastGiven()
+	default:
 		b := c.budget(budgetKey{rule: gang.ProtectedMinShare, tier: r.tier}, func() float64 { return float64(surplus) })
 		v.draw(gang.ProtectedMinShare, preemption.Draw{From: b, GPUs: float64(r.leastGiven()), Needs: 1})
 	}
 }
 
 // withholdsMore reports whether a run costs the gang more than its tier's min_share: it keeps as many
-// GPUs idle as it uses, the share is free elsewhere, or the gang needs more than that share of a GPU model.
+// GPUs idle as it uses, or the gang needs more than that share of a GPU model.
 func (c *claim) withholdsMore(r *run) bool {
-	nodes, share, lost := c.e.cluster, r.tier.MinShare, r.haltFor(c.w.tier, byTier, c.e.now, c.e.cfg.Policy).wasted
-	if float64(tuning.lossPerSave)*lost.Seconds()*float64(r.size.GPUs()) > r.end.Sub(c.e.now).Seconds()*float64(c.gpus) {
-		return false // a stop would destroy too much for what it gains
+	idle := 0
+	for _, s := range r.seats {
+		if s != nil {
+			idle += s.Node.Free().Count()
+		}
 	}
-	return slices.ContainsFunc(r.seats, func(s *seat) bool { return s != nil && s.Node.Free().Count() >= r.size.GPUs() }) ||
-		float64(nodes.GPUs(cluster.Free)) >= share*float64(c.e.capacity()) ||
-		len(c.e.cache.usableModels(c.w.shape)) == 1 && float64(c.gpus) > share*float64(nodes.Root().GPUs(cluster.Usable, r.gpu))
+	shareOfModel := r.tier.MinShare * float64(c.e.cluster.Root().GPUs(cluster.Usable, r.gpu))
+	return idle >= r.size.GPUs() || len(c.e.cache.usableModels(c.w.shape)) == 1 && float64(c.gpus) > shareOfModel
 }
 
-// spareFairShare protects a run unless its owner would still have as much of the tier, for its weight, as
-// the gang's owner. The gang is not charged for GPUs that are free. Debts make wide gangs take turns.
+// spareFairShare decides between two owners in one tier. A gang within its owner's share takes GPUs from an owner
+// above its own, as a guarantee would. Any other gang must leave the run's owner as much, for its weight, as its own
+// owner will have. Debts count towards that, so gangs that cannot run side by side take turns.
 func (c *claim) spareFairShare(v *verdict, r *run) {
-	e, mine, other := c.e, c.w.tenant.Against(r.tenant), r.tenant.Against(c.w.tenant)
+	e := c.e
+	mine, other := c.w.tenant.Against(r.tenant), r.tenant.Against(c.w.tenant)
+	s := e.cache.standing(r.tier, r.spec.GPU)
+	held, theirs := float64(s.Held(mine)), float64(s.Held(other))
+	given, wanted := float64(r.leastGiven()+r.surcharge()), float64(c.gpus+e.surchargeOf(c.w))
+	key := budgetKey{gang.ProtectedFairShare, other, r.tier, r.spec.GPU}
+	takesTurns := e.returnsTurn(c.w)
+
+	const rounding = 1e-6
+	excess := theirs - s.shares[other] + rounding
+	if takesTurns && mine.Bias() <= 0 && held+wanted <= s.shares[mine]+rounding && excess >= 1 {
+		v.draw(gang.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
+		return
+	}
+
+	myBias, bias := mine.Bias(), other.Bias()
+	if !takesTurns {
+		myBias, bias = max(0, myBias), min(0, bias)
+	}
 	ratio := other.Weight / mine.Weight
-	lead := c.budget(budgetKey{gang.ProtectedFairShare, other, r.tier, r.spec.GPU}, func() float64 {
-		held, myBias, bias := e.contested(mine, r)+mine.Planned, mine.Bias(), other.Bias()
-		if !c.returnsTurn() {
-			myBias, bias = max(0, myBias), min(0, bias)
-		}
-		if held == 0 && mine.Past < tuning.idleUsage*float64(c.gpus) && myBias <= 0 && e.now.Sub(c.w.Submitted) < 2*tuning.turn {
-			bias = max(0, bias) // a new tenant owes it nothing
-		}
-		return float64(e.contested(other, r)) + bias - ratio*(float64(held)+myBias)
-	})
-	given, free := r.leastGiven()+r.surcharge(), e.cluster.Root().GPUs(cluster.Free, r.gpu)*btoi(!c.atQuota && other.Surcharge == 0)
-	wanted := c.gpus + e.surchargeOf(c.w)
-	gain := min(wanted, max(given, wanted-free))
-	v.draw(gang.ProtectedFairShare, preemption.Draw{From: lead, GPUs: float64(given), Needs: float64(given) + ratio*float64(gain)})
+	lead := c.budget(key, func() float64 { return theirs + bias - ratio*(held+myBias) })
+	free := e.cluster.Root().GPUs(cluster.Free, r.gpu) * btoi(!c.atQuota && other.Surcharge == 0) // the gang is not charged for these
+	gain := min(wanted, max(given, wanted-float64(free)))
+	v.draw(gang.ProtectedFairShare, preemption.Draw{From: lead, GPUs: given, Needs: given + ratio*gain})
 }
 
-// returnsTurn reports whether the tenant's next gangs would give back what exceeds its share, by a checkpoint or by ending.
-func (c *claim) returnsTurn() bool {
-	keeps := func(w *pending) bool {
-		return !w.Held && !c.e.cfg.reclaimable(w.Spec) && w.shortest > tuning.turn
+// takesTurn reports whether a victim lends its GPUs to the gang, rather than giving up what it had in excess.
+// Within a tier, that is so if its owner is left with less, for its weight, than the gang's.
+func (c *claim) takesTurn(v *victim, all []*victim) bool {
+	if v.ground != byFairShare {
+		return v.turn
 	}
-	at, _ := c.w.tier.findLine(c.w.tenant.Name)
-	next := c.w.tier.lines[at].All()
-	return !keeps(c.w) && !slices.ContainsFunc(next[:min(len(next), tuning.reservations)], keeps)
+	mine, other := c.w.tenant.Against(v.tenant), v.tenant.Against(c.w.tenant)
+	s := c.e.cache.standing(v.tier, v.spec.GPU)
+	left := s.Held(other)
+	for _, o := range all {
+		if o.tier == v.tier && other.Includes(o.tenant) {
+			left -= o.given()
+		}
+	}
+	return v.next == nil && float64(left)/other.Weight < float64(s.Held(mine)+c.gpus)/mine.Weight
 }
 
 // mayMove is true if a run might continue elsewhere. The victim search finds out where.
 func (c *claim) mayMove(r *run) bool {
 	e := c.e
-	if !e.cfg.consolidates() || r.tier.Priority > c.w.tier.Priority || r.matureAt(&e.cfg).IsZero() {
+	if !e.cfg.consolidates() || r.tier.Priority > c.w.tier.Priority || r.matureAt(&e.cfg, e.now).IsZero() {
 		return false
 	}
 	return c.guaranteed || slices.ContainsFunc(e.placer.ModelsFor(r.size.Request), func(model string) bool {
@@ -232,8 +258,16 @@ func (c *claim) lastResort(v *victim) bool {
 	return v.ground == byMove && c.upTo > byMove
 }
 
+// setsOffChain reports whether a victim would preempt in its turn, because the gang runs too long to wait for.
+func (c *claim) setsOffChain(v *victim) bool {
+	if c.w.shortest <= tuning.briefRun || v.ground >= byLoan {
+		return false
+	}
+	return slices.ContainsFunc(c.e.tiers, func(t *tier) bool { return t.running > 0 && slices.Contains(v.tier.Preempts, t.Name) })
+}
+
 // general reports whether the gang has no other victims than any gang of its tier.
-func (c *claim) general() bool { return !c.guaranteed && !c.atQuota && c.upTo < byMove }
+func (c *claim) general() bool { return !c.guaranteed && !c.atQuota && c.upTo < byLoan }
 
 // leastGiven is the fewest GPUs that a victim gives up, by shrinking or stopping.
 func (r *run) leastGiven() int {

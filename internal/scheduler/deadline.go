@@ -151,6 +151,9 @@ func (o *ordering) nextUrgent(t *tier) *pending {
 		return nil
 	}
 	next, brief := o.first(t), tuning.keepPosition
+	if next == nil { // the urgent ones became runnable after their line was passed, and get their turns in the next pass
+		return nil
+	}
 	if t.TargetWait > 0 {
 		brief = min(brief, tuning.overtakenTargets*t.TargetWait)
 	}

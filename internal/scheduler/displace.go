@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
@@ -36,7 +37,7 @@ func (s *victimSearch) arrange(chosen []preemption.Candidate, f *placement.Resul
 		if v.ground != byMove && v.ground != byEnd {
 			v.next = s.shrink(v.run, f.Size.Need, holds)
 		}
-		if v.grace > s.gang.tier.Grace && reservation.HitsWindow(holds, reservation.After(f.End, v.grace)) {
+		if v.grace > s.gang.tier.grace() && reservation.HitsWindow(holds, reservation.After(f.End, v.grace)) {
 			return nil, v.run
 		}
 		victims = append(victims, &v)
@@ -51,7 +52,7 @@ func (s *victimSearch) arrange(chosen []preemption.Candidate, f *placement.Resul
 		excess := s.gang.quotaExcess(a, f.Size.GPUs())
 		for _, v := range victims {
 			if v.ground == asOwner && !s.gang.tier.outranks(v.run) && s.gang.tenant.Against(v.tenant) == a {
-				excess, without = max(excess, s.e.cache.holdings(a).downTo(nil)+a.Planned+f.Size.GPUs()-a.Guaranteed), v.run
+				excess, without = max(excess, s.e.cache.holdings(a).downTo(nil)+a.Planned+f.Size.GPUs()-a.Guarantee()), v.run
 			}
 		}
 		if victims, excess = s.addOwn(victims, a, excess); excess > 0 {
@@ -61,7 +62,29 @@ func (s *victimSearch) arrange(chosen []preemption.Candidate, f *placement.Resul
 			return nil, without
 		}
 	}
+	s.limitSaves(victims)
 	return victims, nil
+}
+
+// limitSaves leaves the victims only as long to save as the gang has not already waited for their protection.
+func (s *victimSearch) limitSaves(victims []*victim) {
+	w := s.gang
+	left := w.tier.maxWait()
+	for _, v := range victims {
+		if v.rule == gang.ProtectedStartup && v.tier.ScaledProtection {
+			left = min(left, w.tier.maxWait()-v.from.Sub(later(w.Submitted, v.began)))
+		}
+	}
+	left = max(left, w.tier.grace())
+	for _, v := range victims {
+		if v.optional || v.grace <= left {
+			continue
+		}
+		v.grace = left
+		if v.takes() > left {
+			v.halt = halt{Hard, v.unsaved(s.e.now), w.tier.grace()}
+		}
+	}
 }
 
 // overdrawn returns a victim for which a budget has nothing left, or nil. The search counted on elastic runs to shrink.
@@ -116,12 +139,21 @@ func (s *victimSearch) addOwn(victims []*victim, a *fairshare.Account, gpus int)
 
 // preempt plans a gang's start, and stops, shrinks or moves its victims.
 func (p *pass) preempt(w *pending, o *option, ph phase) {
-	e, grace := p.e, w.tier.Grace
-	made := &plan{owner: w.ID, phase: ph, target: o.target, holds: o.holds, made: e.now, tenant: w.tenant, more: o.target.Size.GPUs()}
+	e, grace := p.e, w.tier.grace()
+	end := e.timeAt(o.target.End)
+	rights := claim{e: e, w: w, gpus: o.target.Size.GPUs()}
+	made := &plan{owner: w.ID, phase: ph, loan: p.loanFor(w, o.target), target: o.target, holds: o.holds, made: e.now, tenant: w.tenant, more: o.target.Size.GPUs()}
 	for _, v := range o.victims {
 		made.victims, grace = append(made.victims, v.run), max(grace, v.grace)
-		if v.ground == byFairShare && v.tier.Priority > w.tier.Priority {
-			made.phase = byLease
+		v.displaced = e.displace(v, end)
+		if !rights.takesTurn(v, o.victims) {
+			continue
+		}
+		if v.tier == w.tier {
+			v.displaced.Lent = v.place
+		}
+		if made.loan.Lender == "" && (v.tier != w.tier || !e.cfg.yields(w)) { // fair share ends the turn of a gang that saves
+			made.loan = e.turnFrom(v.id, end)
 		}
 	}
 	made.by, o.target.End = e.now.Add(grace), reservation.After(o.target.End, grace)
@@ -129,14 +161,13 @@ func (p *pass) preempt(w *pending, o *option, ph phase) {
 	p.commit(made, w)
 	e.plans.notePreemption(e.now)
 	for _, v := range o.victims {
-		s := Stop{Cause: Preempted, Mode: v.mode, For: w.ID, Optional: v.ground >= byMove, By: made.by}
+		s := Stop{Cause: Preempted, Mode: v.mode, For: w.ID, Optional: v.optional, By: made.by}
 		if v.next != nil {
 			if s.Cause, s.To = Resized, v.next.Size.GPUs(); v.ground == byMove {
 				s.Cause = Moved
 			}
 			p.holdFor(v.run, v.next, made.by)
 		}
-		v.chargeBlocking(w, made.more, e.now)
 		v.plan = made
 		e.stop(v.run, s)
 	}

@@ -18,6 +18,13 @@ type earlierRules struct {
 	setbacks map[gang.ID]int
 }
 
+// earlierLease is what revision 3 recorded of a run that backfilled on reserved GPUs.
+type earlierLease struct {
+	Holders []gang.ID `json:"holders,omitempty"`
+	Until   time.Time `json:"until,omitzero"`
+	Overdue int       `json:"overdue,omitempty"`
+}
+
 // The constants of revision 2.
 const (
 	earlierEstimate  = 10 * time.Minute
@@ -27,6 +34,9 @@ const (
 
 func newEarlierRules(e *Engine, revision int, s Snapshot) earlierRules {
 	old := earlierRules{e, revision, make(map[gang.ID]int)}
+	if revision >= 3 {
+		return old
+	}
 	for _, state := range s.Runs {
 		if r := e.runs.byID[state.ID]; r != nil && state.Newest {
 			old.setbacks[r.id] = state.Setbacks
@@ -41,6 +51,9 @@ func newEarlierRules(e *Engine, revision int, s Snapshot) earlierRules {
 
 // advance passes time. Tenants had no debt, and a tier's credit was capped, and spent only by starts.
 func (old earlierRules) advance(now time.Time) error {
+	if old.revision >= 3 {
+		return old.e.Take(Tick{}, now)
+	}
 	e, before := old.e, make([]float64, len(old.e.tiers))
 	for i, t := range e.tiers {
 		before[i] = t.credit
@@ -70,7 +83,7 @@ func (old earlierRules) take(event Event) (err error) {
 		}
 		return err
 	}
-	if err := e.Take(event, e.now); err != nil {
+	if err := e.Take(event, e.now); err != nil || old.revision >= 3 {
 		return err
 	}
 	switch ev := event.(type) {
@@ -111,7 +124,7 @@ func (old earlierRules) grant(w *pending, d Start) (slice time.Duration) {
 	switch {
 	case !en.behind(t), float64(d.GPUs) <= en.shortfall(t), w.tenant.Covers(d.GPUs), w.tenant.Top().Covers(d.GPUs):
 	case t.MinShare == 0:
-		slice, _ = en.grant(w, d.GPUs, en.passes(w))
+		slice = en.grant(w, d.GPUs, en.passes(w))
 	case d.Owed:
 		t.credit = max(0, t.credit-old.creditCost(w))
 	case old.revision >= 2 && old.e.cfg.Policy.checkpoints(w.Spec) && t.credit >= old.creditCost(w):
@@ -122,6 +135,9 @@ func (old earlierRules) grant(w *pending, d Start) (slice time.Duration) {
 
 // amend corrects a new run.
 func (old earlierRules) amend(r *run, owed bool) {
+	if old.revision >= 3 {
+		return
+	}
 	old.amendSpec(r, owed)
 	r.estimate = old.estimate(r.spec, r.done)
 	old.e.runs.reestimate(r, old.e.now)
@@ -146,7 +162,7 @@ func (old earlierRules) finish() {
 		if n := old.setbacks[r.id]; old.revision < 2 { // protection had a fixed length, and counted from the start
 			r.ready, r.slice = r.began, 0
 		} else if n > 0 && r.tier.ScaledProtection { // each setback doubled it
-			for r.slice = max(r.protectedUntil(false).Sub(r.ready), earlierSetback); n > 0 && r.slice < maxEstimate/2; n-- {
+			for r.slice = max(time.Duration(r.protection.until-r.ready.UnixNano()), earlierSetback); n > 0 && r.slice < maxEstimate/2; n-- {
 				r.slice *= 2
 			}
 		}

@@ -42,7 +42,7 @@ func (p *pass) larger(r *run) (best *placement.Result) {
 	timing, lanes := w.timing(e.now), backfillClaim(e, r.tier, r.shape)
 	for _, z := range w.sizes {
 		more := z.GPUs() - r.size.GPUs()
-		if more <= 0 || more > e.cluster.GPUs(cluster.Free) || z.GPUs() > r.spec.GPUs || !withinQuota(r.tenant, more) {
+		if more <= 0 || more > e.cluster.GPUs(cluster.Free) || z.GPUs() > r.spec.GPUs || w.exceededQuota(more) != nil || !e.repaysGrowth(r, &z) {
 			continue
 		}
 		mark := e.cluster.Mark()

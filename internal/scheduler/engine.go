@@ -32,6 +32,7 @@ type Engine struct {
 	queue   *pendingQueue
 	runs    *runTable
 	plans   *planTable
+	holds   quotaHolds
 	windows *maintenance
 	waits   *waitTracker
 	cache   *cache
@@ -81,6 +82,7 @@ func New(c Config) *Engine { return newEngine(c, cluster.New(c.Levels)) }
 
 func newEngine(c Config, nodes *cluster.Cluster) *Engine {
 	e := &Engine{cfg: c, cluster: nodes, ledger: fairshare.NewLedger(c.Organizations, c.Tenants, c.HalfLife), plans: &planTable{}}
+	e.holds.cfg = &e.cfg
 	e.placer = placement.New(nodes, placement.Options{LaneOpening: c.Opening, FirstFit: c.Policy.NoTopology})
 	e.calendar = reservation.NewCalendar(nodes, e.placer)
 	e.selector = preemption.NewSelector(nodes, e.placer, e.calendar)
@@ -94,6 +96,7 @@ func newEngine(c Config, nodes *cluster.Cluster) *Engine {
 	e.waits = &waitTracker{e: e}
 	e.preloader = &preloader{e: e}
 	e.cache = newCache(e)
+	e.ledger.SetCapacity(e.capacity())
 	e.configure()
 	return e
 }
@@ -126,6 +129,7 @@ func (e *Engine) Take(event Event, now time.Time) error {
 func (e *Engine) advance(now time.Time) error {
 	period, sampled := e.periodStart(), e.sampledPeriod()
 	if now.After(e.now) || e.now.IsZero() {
+		e.expectFirstsInQuotas()
 		e.now = now
 	}
 	e.step = step{open: true, newPeriod: e.periodStart().After(period)}
@@ -147,6 +151,8 @@ func (e *Engine) Decide() []Decision {
 	e.cluster.Relax()
 	e.extendOverruns()
 	e.extendGuesses()
+	e.renewLoans()
+	e.queue.forgetDisplaced(e.now)
 	e.completePlans()
 	e.evacuate()
 	e.cache.eventApplied()

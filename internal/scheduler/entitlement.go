@@ -29,12 +29,12 @@ func (en entitlements) withinGuarantee(w *pending, gpus int) bool {
 }
 
 func (en entitlements) guarantees(tenant *fairshare.Account, t *tier, gpus int) bool {
-	return tenant.Top().Guaranteed > 0 && (en.covers(tenant, t, gpus) || en.covers(tenant.Top(), t, gpus))
+	return tenant.Top().Guarantee() > 0 && (en.covers(tenant, t, gpus) || en.covers(tenant.Top(), t, gpus))
 }
 
 // covers reports whether an account's guarantee has room for so many GPUs more in a tier. Its lower tiers do not count.
 func (en entitlements) covers(a *fairshare.Account, t *tier, gpus int) bool {
-	if a.Guaranteed < max(1, a.Planned+gpus) || en.e.cfg.Policy.Arrival {
+	if a.Guarantee() < max(1, a.Planned+gpus) || en.e.cfg.Policy.Arrival {
 		return false
 	}
 	if a.Covers(gpus) {
@@ -117,85 +117,63 @@ func (w *pending) slice() time.Duration {
 	if c := w.Spec.Checkpoint; c != nil {
 		restart = max(restart, c.Restore) + min(c.Cost, w.tier.Grace)
 	}
-	return min(max(tuning.minSlice, tuning.sliceRestarts*restart), tuning.maxProtection)
+	return min(max(tuning.minSlice, tuning.sliceRestarts*restart), tuning.maxWait)
 }
 
-// leastPaid is the least time that a start on credit pays for: a slice if the gang can checkpoint, and
-// otherwise its estimate. It includes the protection that lost work has earned.
-func (en entitlements) leastPaid(w *pending) time.Duration {
+// gainsByPassing reports whether a gang would get anything done ahead of the higher tiers. Beyond the min_share
+// it is protected for only a slice, in which it must end or save.
+func (en entitlements) gainsByPassing(w *pending) bool {
+	return float64(smallest(w.Spec)) <= en.shortfall(w.tier) ||
+		en.e.cfg.Policy.checkpoints(w.Spec) || w.estimate-w.Done <= tuning.maxWait
+}
+
+// paidSlice is the run time that a start on credit pays for: a slice if the gang can checkpoint, and otherwise its estimate.
+func (en entitlements) paidSlice(w *pending) time.Duration {
 	work := w.estimate - w.Done
 	if en.e.cfg.Policy.checkpoints(w.Spec) {
-		work = min(work, w.slice())
+		return min(work, w.slice())
 	}
-	return max(work, w.tier.earnedBy(w.Lost))
+	return work
 }
 
 // creditCost is the credit that a start requires, in GPU-seconds.
 func (en entitlements) creditCost(w *pending) float64 {
-	return float64(w.Spec.GPUs) * en.leastPaid(w).Seconds()
+	return float64(w.Spec.GPUs) * en.paidSlice(w).Seconds()
 }
 
-// grant returns the slice and the credit that protect a gang that passes higher tiers with so many GPUs.
-func (en entitlements) grant(w *pending, gpus int, ph phase) (slice time.Duration, credit float64) {
+// grant returns the slice that protects a gang that starts with so many GPUs.
+func (en entitlements) grant(w *pending, gpus int, ph phase) time.Duration {
 	switch t := w.tier; {
 	case ph == byFlood:
-		credit = tuning.floodShare * float64(gpus) * max(0, min(t.blockedFor, en.e.now.Sub(w.Submitted))).Seconds()
 		if float64(t.running+gpus) > tuning.floodShare*float64(en.e.capacity()) {
 			t.blockedFor = -w.slice() // the higher tiers get a turn after this slice
 		}
-		return w.slice(), credit
-	case ph == byLease: // credit for a minimum run, or its victim would preempt it after the slice
-		return w.slice(), max(t.credit, float64(gpus)*en.e.cfg.minRun(w.restartCost()).Seconds())
+		return max(w.slice(), en.paidSlice(w))
 	case ph != byMinShare:
-	case t.credit >= en.creditCost(w) && float64(gpus) > en.shortfall(t):
-		return max(w.slice(), en.leastPaid(w)), t.credit
 	case float64(gpus) <= en.shortfall(t):
-		return w.slice(), t.credit
+		return w.slice()
+	case t.credit >= en.creditCost(w):
+		return max(w.slice(), en.paidSlice(w))
 	}
-	return 0, 0
+	return 0
 }
 
-// paidFor is how long a run's credit protects it from a gang of so many GPUs. It pays for its own
-// GPUs or for those that it blocks, whichever are more. A brief gang waits only for the slice, as does one
-// from beyond the next higher tier.
-func (r *run) paidFor(w *pending, gpus int) time.Duration {
-	if r.credit == 0 || w.shortest <= tuning.briefRun || w.tier.rank < r.tier.rank-1 {
-		return r.slice
-	}
-	return max(r.slice, time.Duration(min(r.credit/float64(max(gpus, r.size.GPUs())), maxEstimate.Seconds())*float64(time.Second)))
-}
-
-// chargeBlocking charges a victim's tier for the other GPUs that its credit withheld from a wider gang.
-func (r *run) chargeBlocking(w *pending, gpus int, now time.Time) {
-	if r.credit > 0 && w.tier != r.tier {
-		blocked := min(r.paidFor(w, gpus), r.ran(now)) - max(0, w.Submitted.Sub(r.ready))
-		r.tier.credit = max(0, r.tier.credit-float64(max(0, gpus-r.size.GPUs()))*max(0, blocked).Seconds())
-	}
-}
-
-// funds reports whether a tier's credit justifies a reservation ahead of the higher tiers. Draining
-// GPUs for days to run one slice would cost them far more than the min_share.
-func (en entitlements) funds(w *pending, r *reservation.Reservation) bool {
-	now, idle := en.e.now.UnixNano(), 0.0
-	if w.funded || r.Start-now <= int64(tuning.longWait) {
-		return true
-	}
-	for _, h := range r.Holds {
-		for _, gpu := range h.GPUs.Indexes() {
-			idle += time.Duration(max(0, r.Start-max(now, h.Timeline.BusyUntil(gpu)))).Seconds()
-		}
-	}
-	w.funded = w.tier.credit >= idle-en.shortfall(w.tier)*time.Duration(r.Start-now).Seconds()
-	return w.funded
+// drainsTooLong reports whether a gang that passes higher tiers would close GPUs to them for too long with a reservation.
+func (c *chooser) drainsTooLong(r *reservation.Reservation) bool {
+	return (c.phase == byMinShare || c.phase == byFlood) && startOf(r, c.e.now).Sub(c.e.now) > tuning.maxDrain
 }
 
 // saver returns the gang for which a tier accumulates credit.
-func (en entitlements) saver(t *tier) *pending { return newOrdering(en.e, en.e.runnable).first(t) }
+func (en entitlements) saver(t *tier) *pending {
+	return newOrdering(en.e, en.e.runnable).firstToPass(t)
+}
 
 // accrueCredit credits a tier for the time below its min_share with a blocked gang, and charges it for the time above.
+// Credit is limited to one longest slice of the whole cluster, so that it cannot close the cluster for hours.
 func (en entitlements) accrueCredit(t *tier, elapsed time.Duration) {
 	if shortfall := en.shortfall(t); shortfall < 0 || t.leader.queued() {
-		t.credit = max(0, t.credit+shortfall*elapsed.Seconds())
+		limit := float64(en.e.capacity()) * tuning.maxWait.Seconds()
+		t.credit = max(0, min(t.credit+shortfall*elapsed.Seconds(), limit))
 	}
 }
 

@@ -70,7 +70,7 @@ func statedEstimate(s *gang.Spec) time.Duration {
 // byAge extends the estimate of a gang that has long outlasted it. Run times are heavy-tailed, so such a
 // gang is expected to run at least as long again, as far as its max_run allows.
 func byAge(s *gang.Spec, estimate, done time.Duration) time.Duration {
-	if done < max(tuning.longWait, extended(statedEstimate(s))) {
+	if done < max(tuning.maxWait, extended(statedEstimate(s))) {
 		return estimate
 	}
 	return max(estimate, min(outlasting(estimate, 2*min(done, maxEstimate)), cmp.Or(s.MaxRun, maxEstimate)))
@@ -83,13 +83,12 @@ func (r *run) guessed(now time.Time) bool {
 
 func (r *run) overran(now time.Time) bool { return r.progress(now) > statedEstimate(r.spec) }
 
-// extendGuesses applies byAge to the runs and renews their leases, once in each review period.
+// extendGuesses applies byAge to the runs, once in each review period.
 func (e *Engine) extendGuesses() {
 	if !e.step.newPeriod {
 		return
 	}
 	for _, r := range slices.Clone(e.runs.byEnd) {
-		e.renewLease(r)
 		if estimate := byAge(r.spec, r.estimate, r.progress(e.periodStart())); r.guessed(e.now) && estimate > r.estimate {
 			r.estimate = estimate
 			e.runs.reestimate(r, e.now)

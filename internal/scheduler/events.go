@@ -51,6 +51,7 @@ func (ev NodeGone) apply(e *Engine) error {
 
 // nodesChanged notes a change in the nodes that gangs may use.
 func (e *Engine) nodesChanged(lost bool) {
+	e.ledger.SetCapacity(e.capacity())
 	e.applyDefaultRequire()
 	e.cache.nodesChanged()
 	e.step.gainedCapacity, e.step.lostCapacity = true, e.step.lostCapacity || lost
@@ -86,7 +87,9 @@ func (ev Submit) apply(e *Engine) error {
 	if err != nil {
 		return err
 	}
-	w.Lost, w.Losses = e.runs.lost(g, e.now)
+	if last := e.runs.lastAttempt(g.ID); last != nil {
+		e.inherit(w, last)
+	}
 	e.queue.add(w)
 	e.preloader.restart()
 	return nil
@@ -164,7 +167,7 @@ func (ev Saved) apply(e *Engine) error {
 		}
 		r.saved, r.reportsSaves, r.saveCost = max(r.saved, ev.Done), true, cmp.Or(ev.Cost, r.saveCost)
 		if r.saved > r.done {
-			r.lost, r.losses = 0, 0
+			r.lost = 0
 		}
 		r.reprotect()
 	}

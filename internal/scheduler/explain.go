@@ -174,6 +174,10 @@ func (x *Explainer) detail(w *pending) string {
 	case gang.CodeHeld:
 		return "held by its user"
 	case gang.CodeBackoff:
+		if at := x.e.restartsAt(w); at.After(later(x.e.now, w.NotBefore)) {
+			return fmt.Sprintf("higher tiers have lately needed the free GPUs too often for a restart to pay off; it restarts in %s if they stop, and in %s at the latest",
+				x.until(at), x.until(w.backsOffUntil()))
+		}
 		return fmt.Sprintf("backing off for %s", x.until(w.NotBefore))
 	case gang.CodeQuota:
 		return quotaDetail(w)
@@ -210,7 +214,7 @@ func (x *Explainer) detail(w *pending) string {
 }
 
 func quotaDetail(w *pending) string {
-	kind, a := "tenant", cmp.Or(w.tenant.Exceeded(w.fewestGPUs()+w.heldBack()), w.tenant.Top())
+	kind, a := "tenant", cmp.Or(w.exceededQuota(w.fewestGPUs()), w.tenant.Top())
 	if a != w.tenant {
 		kind = "organization"
 	}

@@ -123,7 +123,7 @@ func (f *Follower) start(d Start) error {
 	}
 	planned, gpu := f.dropPlans(w.ID), e.cluster.Node(d.Placement[0].Node).Model
 	slice := f.rules.grant(w, d)
-	r := e.start(w, &placement.Result{Members: d.Placement, Size: sizeOf(w.sizes, d.Placement), GPU: gpu}, byShare)
+	r := e.start(w, &placement.Result{Members: d.Placement, Size: sizeOf(w.sizes, d.Placement), GPU: gpu}, byShare, loan{})
 	r.backfilled, r.slice = !planned, slice
 	if f.rules.revision < 2 {
 		r.ready = e.now.Add(w.timing(e.now).Startup(d.Warm == len(d.Placement)))
@@ -196,7 +196,7 @@ func (f *Follower) stop(d Stop) error {
 		}
 		w.plan.victims, r.plan, resize.by = append(w.plan.victims, r), w.plan, d.By
 	}
-	if d.Cause == Resized {
+	if d.Cause == Resized || d.Cause == Moved {
 		e.plans.add(resize)
 	}
 	e.stop(r, d)

@@ -22,7 +22,7 @@ func (x *Explainer) HasRoom(id gang.ID) bool {
 		return false
 	}
 	gpus := x.fewestFreeGPUs(w.shape)
-	return gpus > 0 && withinQuota(w.tenant, gpus+w.heldBack())
+	return gpus > 0 && w.exceededQuota(gpus) == nil
 }
 
 // WouldHaveRoom is HasRoom for a gang that is not pending. It has to derive the gang's shape, and so takes
@@ -42,7 +42,7 @@ func (x *Explainer) WouldHaveRoom(g Gang) bool {
 		return true
 	}
 	tenant := e.ledger.Accounts()[g.Spec.Tenant]
-	return tenant == nil || withinQuota(tenant, gpus)
+	return tenant == nil || tenant.Allows(gpus)
 }
 
 // fewestFreeGPUs returns the smallest size of a shape that fits on the free GPUs, or 0 if none does.

@@ -101,7 +101,7 @@ func (c *chooser) awaitFaster() {
 		z := start.target.Size
 		z.GPU, z.Warm, z.Parked = model, "", false
 		saved := c.timing.RunTime(z, start.target.GPU) - c.timing.RunTime(z, model)
-		if saved <= tuning.longWait || w.shape.speedOn(model) < tuning.muchFaster*w.shape.speedOn(start.target.GPU) {
+		if saved <= tuning.maxWait || w.shape.speedOn(model) < tuning.muchFaster*w.shape.speedOn(start.target.GPU) {
 			continue
 		}
 		r := e.calendar.Earliest(c.timing, []placement.Size{z}, w.reservation)

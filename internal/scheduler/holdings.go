@@ -95,19 +95,52 @@ func (e *Engine) wantedModels(t *tier) []string {
 	})
 }
 
-// contested is what an account is charged in a victim's tier, on the GPU models that the victim or a pending gang can use.
-func (e *Engine) contested(a *fairshare.Account, victim *run) int {
-	in := e.cache.holdings(a)[victim.tier.rank]
-	gpus := in.gpus + in.surcharge
-	if victim.spec.GPU != "" {
-		wanted := e.wantedModels(victim.tier)
-		for r := range e.runs.of(a) {
-			if r.tier == victim.tier && r.stop == nil && !slices.Contains(wanted, r.gpu) && !gang.GPUMatches(victim.spec.GPU, r.gpu) {
-				gpus -= r.size.GPUs() + r.surcharge()
+// standing is what the owners in a tier hold of some GPU models once the plans are done, and their shares of them.
+type standing struct {
+	fairshare.Contest
+	shares map[*fairshare.Account]float64
+}
+
+// measureStanding covers the GPU models that a tier's pending gangs can use, or a victim that requires a model.
+func measureStanding(e *Engine, t *tier, gpu string) standing {
+	contest, wanted := e.requests(t), e.wantedModels(t)
+	counts := func(model string) bool { return gang.GPUMatches(gpu, model) || slices.Contains(wanted, model) }
+	free := 0
+	for _, model := range e.cluster.Models() {
+		free += e.cluster.Root().GPUs(cluster.Free, model) * btoi(counts(model))
+	}
+	for _, r := range e.runs.byEnd {
+		free -= r.surcharge()
+		charged := r.size.GPUs() + r.surcharge()
+		switch {
+		case r.tier != t || !counts(r.gpu):
+		case r.stop == nil:
+			contest.Add(r.tenant, fairshare.Stake{Held: charged})
+		default:
+			contest.Add(r.tenant, fairshare.Stake{Held: r.stop.To, Requested: max(0, charged-r.stop.To)})
+		}
+	}
+	for _, p := range e.plans.all {
+		if w := e.queue.byID[p.owner]; w != nil && w.tier == t {
+			gpus := p.target.Size.GPUs()
+			contest.Add(w.tenant, fairshare.Stake{Held: gpus, Requested: -min(gpus, contest[w.tenant].Requested)})
+		}
+	}
+	return standing{contest, contest.Shares(max(0, free))}
+}
+
+// requests returns a contest of what a tier's pending gangs request.
+func (e *Engine) requests(t *tier) fairshare.Contest {
+	contest := make(fairshare.Contest)
+	for _, c := range t.classes {
+		for _, q := range c.subqueues {
+			if w := q.All()[0]; q.gpus > 0 && !c.shape.warmup && !e.cache.stuck(c.shape) && w.tenant.Excess(w.fewestGPUs()) == 0 {
+				charged := w.Spec.GPUs + e.surchargeOf(w)
+				contest.Add(q.tenant, fairshare.Stake{Requested: q.gpus / w.Spec.GPUs * charged, Width: charged})
 			}
 		}
 	}
-	return gpus
+	return contest
 }
 
 // sampledPeriod returns the start of the last review period in which debts were due to be sampled. The instant moves by
@@ -124,15 +157,7 @@ func (e *Engine) sampledPeriod() time.Time {
 func (e *Engine) settleDebts(elapsed time.Duration) {
 	contests, wanted, free := make([]fairshare.Contest, len(e.tiers)), make([][]string, len(e.tiers)), e.cluster.GPUs(cluster.Free)
 	for _, t := range e.tiers {
-		contests[t.rank], wanted[t.rank] = make(fairshare.Contest), e.wantedModels(t)
-		for _, c := range t.classes {
-			for _, q := range c.subqueues {
-				if w := q.All()[0]; q.gpus > 0 && !c.shape.warmup && !e.cache.stuck(c.shape) && w.quotaExcess(w.tenant, w.fewestGPUs()) == 0 {
-					charged := w.Spec.GPUs + e.surchargeOf(w)
-					contests[t.rank].Add(q.tenant, fairshare.Stake{Requested: q.gpus / w.Spec.GPUs * charged, Width: charged})
-				}
-			}
-		}
+		contests[t.rank], wanted[t.rank] = e.requests(t), e.wantedModels(t)
 	}
 	for _, r := range e.runs.byEnd {
 		free -= r.surcharge()

@@ -75,7 +75,7 @@ func (p *pass) holdFor(r *run, f *placement.Result, by time.Time) {
 	if f.Size.GPUs() == r.size.GPUs() {
 		more = r.size.GPUs() // its quota must outlast the wait for other victims
 	}
-	p.commit(&plan{owner: r.id, resizes: true, target: f, holds: p.e.calendar.HoldsOf(f.Members), by: by, tenant: r.tenant, more: more}, nil)
+	p.commit(&plan{owner: r.id, resizes: true, target: f, holds: p.e.calendar.HoldsOf(f.Members), by: by, loan: r.loan, tenant: r.tenant, more: more}, nil)
 }
 
 // moveToFaster moves runs to much faster GPUs that no pending gang can use. Each period begins with other runs.
@@ -87,11 +87,11 @@ func (p *pass) moveToFaster(tiers []*tier) {
 	runs := e.runs.byArrival()
 	first := int(uint64(e.now.UnixNano()/int64(e.cfg.reviewPeriod())) * uint64(tuning.maxReviews) % uint64(max(1, len(runs))))
 	for _, r := range slices.Concat(runs[first:], runs[:first]) {
-		at, speed := r.matureAt(&e.cfg), tuning.muchFaster*r.shape.speedOn(r.gpu)
+		at, speed := r.matureAt(&e.cfg, e.now), tuning.muchFaster*r.shape.speedOn(r.gpu)
 		hasRoom := func(model string) bool {
 			return r.shape.speedOn(model) >= speed && e.cluster.Root().NodesWith(cluster.Free, model, r.size.PerNode) >= r.shape.sizes[len(r.shape.sizes)-1].Members
 		}
-		if at.IsZero() || at.After(e.now) || r.stop != nil || r.spec.Pinned || r.starting(&e.cfg, e.now) || r.protectedUntil(false).After(e.now) ||
+		if at.IsZero() || at.After(e.now) || r.stop != nil || r.spec.Pinned || r.starting(&e.cfg, e.now) || r.protection.until > e.now.UnixNano() ||
 			r.tier.rank >= len(tiers) || !slices.ContainsFunc(e.placer.ModelsFor(r.size.Request), hasRoom) {
 			continue
 		}

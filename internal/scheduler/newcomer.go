@@ -67,8 +67,8 @@ func (x *Explainer) Occupants(tier string) []Occupant {
 		if t == nil || !t.outranks(r) || x.e.entitlements().owed(r) || r.spec.Pinned || r.stop != nil {
 			continue
 		}
-		at := slices.MaxFunc([]time.Time{x.now, r.protectedUntil(false)}, time.Time.Compare)
-		at = at.Add(r.haltFor(t, byTier, at, x.e.cfg.Policy).takes())
+		at := later(x.now, x.e.timeAt(r.protectedUntil(t, false)))
+		at = at.Add(r.haltFor(t, false, at, x.e.cfg.Policy).takes())
 		if at.Before(r.end) {
 			out[i].Until = at
 		}

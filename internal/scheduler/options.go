@@ -83,6 +83,9 @@ func (p *pass) choices(w *pending, ph phase) *chooser {
 	if len(c.sizes) == 0 && !w.Spec.Warmup { // it must free its quota
 		c.sizes = w.sizes
 	}
+	if w == p.lender {
+		c.front = p.e.cfg.Policy.reservations() > 0
+	}
 	if w.leadsOrganization() {
 		c.front, c.insists = p.e.cfg.Policy.reservations() > 0, !p.e.now.Before(w.insistsAt())
 	}
@@ -151,6 +154,7 @@ func (c *chooser) choose() *option {
 		c.offerColdWait(late)
 	}
 	if mayWait {
+		c.borrow()
 		c.review()
 		c.awaitFaster()
 	}
@@ -162,6 +166,9 @@ func (c *chooser) choose() *option {
 func (c *chooser) keepWaiting() bool {
 	w, now := c.gang, c.e.now
 	if w.reservation == nil || w.draining || !now.After(w.pricedAt) || !now.Before(w.repriceAt()) {
+		return false
+	}
+	if c.drainsTooLong(w.reservation) {
 		return false
 	}
 	if r := c.e.calendar.Keep(w.reservation, c.sizes); r != nil {

@@ -17,8 +17,6 @@ const (
 	byGuarantee
 	byMinShare
 	byFlood
-	// byLease is only for plans that reclaim leased GPUs from a higher tier.
-	byLease
 )
 
 // ordering yields each pending gang at most once, in the order in which gangs may start.
@@ -39,7 +37,7 @@ func newOrdering(e *Engine, include func(*pending) bool) *ordering {
 
 // waitsForGPUs reports whether a gang waits only for its quota, or for GPUs that the idle cluster would have.
 func (e *Engine) waitsForGPUs(w *pending) bool {
-	return !w.Held && w.plan == nil && !e.now.Before(w.NotBefore) && !e.cache.stuck(w.shape)
+	return !w.Held && w.plan == nil && !e.backsOff(w) && !e.cache.stuck(w.shape)
 }
 
 // runnable reports whether a gang gets turns.
@@ -132,31 +130,7 @@ func (o *ordering) firstAmong(t *tier, pick func(*line) *pending) (first *pendin
 
 // first returns a tier's first remaining gang by fair share.
 func (o *ordering) first(t *tier) *pending {
-	return o.firstAmong(t, func(l *line) *pending { return o.nextIn(l) })
-}
-
-// overdue is how long a gang has waited beyond longQueue, in seconds, times its nodes.
-func (o *ordering) overdue(w *pending) float64 {
-	return float64(w.fewestNodes()) * max(0, o.e.now.Sub(w.Submitted)-tuning.longQueue).Seconds()
-}
-
-// nextIn returns a line's next gang: by arrival, or in a queue of days the most overdue. Narrow gangs
-// leave such a queue by backfill, and wide ones only from its front.
-func (o *ordering) nextIn(l *line) *pending {
-	first := o.firstIn(l, nil)
-	if first == nil || o.e.cfg.Policy.Arrival || first.Submitted.Unix()+int64(tuning.longQueue/time.Second) > o.e.now.Unix() {
-		return first
-	}
-	next := first
-	for _, w := range l.Rest()[:min(len(l.Rest()), tuning.maxLookahead)] {
-		if w.Submitted.Before(first.Submitted) { // it was requeued, or its user moved it to the front
-			return first
-		}
-		if w.fewestNodes() > next.fewestNodes() && o.overdue(w) > o.overdue(next) && o.remains(w) {
-			next = w
-		}
-	}
-	return next
+	return o.firstAmong(t, func(l *line) *pending { return o.firstIn(l, nil) })
 }
 
 // entitled returns a tier's first gang if it may pass the tiers above.
@@ -164,10 +138,15 @@ func (o *ordering) entitled(t *tier) (*pending, phase) {
 	if !o.behind(t) {
 		return nil, byShare
 	}
-	if w := o.first(t); w != nil && o.passes(w) != byShare {
+	if w := o.firstToPass(t); w != nil && o.passes(w) != byShare {
 		return w, o.passes(w)
 	}
 	return nil, byShare
+}
+
+// firstToPass returns a tier's first gang that would gain from passing the tiers above.
+func (o *ordering) firstToPass(t *tier) *pending {
+	return o.firstAmong(t, func(l *line) *pending { return o.firstIn(l, o.gainsByPassing) })
 }
 
 // guaranteed returns a tier's first gang that is within a guarantee.
@@ -187,9 +166,7 @@ func (o *ordering) kept(t *tier) *pending {
 		return nil
 	}
 	at, _ := t.findLine(k.tenant.Name)
-	return o.firstIn(t.lines[at], func(w *pending) bool {
-		return w.Seq <= k.Seq && (w.fewestNodes() >= k.fewestNodes() || o.overdue(w) >= o.overdue(k))
-	})
+	return o.firstIn(t.lines[at], func(w *pending) bool { return w.Seq <= k.Seq })
 }
 
 // inDebt reports whether the gang's owner has been ahead of its share. It then keeps no position, or

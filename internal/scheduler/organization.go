@@ -49,7 +49,7 @@ func (p *pass) serveOrganizations() {
 	}
 }
 
-func awaitsGuarantee(org *fairshare.Account) bool { return org.Guaranteed > 0 && org.Waiting > 0 }
+func awaitsGuarantee(org *fairshare.Account) bool { return org.Guarantee() > 0 && org.Waiting > 0 }
 
 func byLeadership(a, b *pending) int {
 	return cmp.Or(a.orgLeaderSince.Compare(b.orgLeaderSince), bySeq(a, b))

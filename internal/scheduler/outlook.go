@@ -20,7 +20,7 @@ func (e *Engine) Expect(id gang.ID, now time.Time) (starts, ends, protected time
 	}
 	if r := e.runs.byID[id]; r != nil && r.stop == nil {
 		ends = r.end
-		until := r.protectedUntil(false)
+		until := e.timeAt(r.protection.until)
 		if r.starting(&e.cfg, now) {
 			until = until.Add(now.Sub(r.ready)) // as if it took its first step now
 		}

@@ -26,6 +26,8 @@ type pass struct {
 	searched map[searchKey]bool
 	// obstacles holds the reasons of the front gangs that have their own.
 	obstacles map[*pending]obstacle
+	// lender is the gang that last got its turn early, which puts it at the front.
+	lender *pending
 	// head is the gang that blocks all others under a policy without backfill.
 	head    *pending
 	chooser chooser
@@ -81,6 +83,7 @@ func (p *pass) run() (repeat bool) {
 	served := p.e.tiers
 	for i, t := range p.e.tiers {
 		p.serve(t)
+		p.lendRest(t)
 		if p.reviewRest(t); p.repeat && !p.last {
 			return true // the lower tiers get their turns in the next pass
 		}
@@ -107,14 +110,25 @@ func (p *pass) serve(t *tier) {
 		case p.frontOpen(t):
 			w = p.order.take(p.order.first(t))
 		default:
-			if p.passedOver, w = true, rest.next(); w != nil && p.atFront(t, w.shape) {
+			p.passedOver = true
+			w = rest.next()
+			if w != nil && !p.order.remains(w) { // it has had its turn as a lender
+				continue
+			}
+			if w != nil && p.atFront(t, w.shape) {
 				p.order.take(w)
 			}
 		}
 		if w == nil {
 			return
 		}
-		p.turn(w, byShare)
+		for lender := p.order.lenderBefore(w); lender != nil; lender = p.order.lenderBefore(w) {
+			p.lender = p.order.take(lender)
+			p.turn(lender, byShare)
+		}
+		if p.e.runnable(w) {
+			p.turn(w, byShare)
+		}
 	}
 }
 
@@ -137,7 +151,7 @@ func (p *pass) turn(w *pending, ph phase) (blocked bool) {
 		w.subqueue.skipped, w.subqueue.skippedFrom = p.order.id, w.shortest/2
 		return false
 	}
-	if ph == byMinShare && best != nil && !p.order.funds(w, best.reservation) {
+	if best != nil && c.drainsTooLong(best.reservation) {
 		w.turn = 0 // it gets another turn in its tier
 		return true
 	}
@@ -169,11 +183,10 @@ func (p *pass) acted() {
 }
 
 func (p *pass) launch(w *pending, f *placement.Result, ph phase) {
-	r := p.e.start(w, f, ph)
+	r := p.e.start(w, f, ph, p.loanFor(w, f))
 	for _, res := range p.e.calendar.All() {
 		if holder := p.e.queue.holder(res); holder != nil {
 			r.overtake(holder)
-			p.e.noteLease(r, res)
 		}
 	}
 	p.acted()

@@ -30,8 +30,9 @@ type pending struct {
 	// reviewedAt is the time of its last review. draining is set if that reserved GPUs whose runs it will displace.
 	reviewedAt time.Time
 	draining   bool
-	// funded is set once its tier's credit has sufficed for the GPU time that its reservation leaves idle.
-	funded bool
+	displaced  displacement
+	// expectedStart is when it should get its GPUs, if it is first in a quota.
+	expectedStart time.Time
 	// leading is how long it has been the first blocked gang of its tier.
 	leading time.Duration
 	// orgLeaderSince is zero unless it is its organization's leader.
@@ -85,15 +86,13 @@ func (w *pending) timing(now time.Time) placement.Timing {
 	return t
 }
 
-func (w *pending) fewestNodes() int { return min(w.sizes[0].Members, w.sizes[len(w.sizes)-1].Members) }
-
 func (w *pending) fewestGPUs() int {
 	return min(w.sizes[0].GPUs(), w.sizes[len(w.sizes)-1].GPUs())
 }
 
 // deferred returns the code of a gang that waits for something other than free GPUs, and
 // therefore blocks nobody. It is empty for other gangs.
-func (w *pending) deferred(now time.Time) gang.Code {
+func (e *Engine) deferred(w *pending) gang.Code {
 	switch {
 	case w.Held:
 		return gang.CodeHeld
@@ -101,10 +100,15 @@ func (w *pending) deferred(now time.Time) gang.Code {
 		return gang.CodeVictims
 	case w.overQuota():
 		return gang.CodeQuota
-	case now.Before(w.NotBefore):
+	case e.backsOff(w):
 		return gang.CodeBackoff
 	}
 	return ""
+}
+
+// backsOff reports whether a gang waits after a failure, or for a restart to be worthwhile.
+func (e *Engine) backsOff(w *pending) bool {
+	return e.now.Before(w.NotBefore) || w.displaced.Payback > 0 && e.now.Before(e.restartsAt(w))
 }
 
 // resetPosition drops the position that a gang earned by leading its tier.
@@ -128,6 +132,8 @@ type pendingQueue struct {
 	byID   map[gang.ID]*pending
 	// backoff lists the gangs with a NotBefore, and reserved those with a reservation.
 	backoff, reserved []*pending
+	// displaced lists the gangs whose displacement may still matter.
+	displaced []*pending
 	// orgLeaders lists the organizations' leaders as of the last pass.
 	orgLeaders []*pending
 	// unresolved is set if a gang may have an unresolved shape.
@@ -168,6 +174,10 @@ func (q *pendingQueue) add(w *pending) {
 	if !w.NotBefore.IsZero() {
 		q.backoff = append(q.backoff, w)
 	}
+	if w.displaced.matters() {
+		at, _ := slices.BinarySearchFunc(q.displaced, w, bySeq)
+		q.displaced = slices.Insert(q.displaced, at, w)
+	}
 }
 
 func (q *pendingQueue) remove(w *pending) {
@@ -177,6 +187,9 @@ func (q *pendingQueue) remove(w *pending) {
 	w.tier.remove(w)
 	if !w.NotBefore.IsZero() {
 		q.backoff = slices.DeleteFunc(q.backoff, func(o *pending) bool { return o == w })
+	}
+	if w.displaced.matters() {
+		q.displaced = slices.DeleteFunc(q.displaced, func(o *pending) bool { return o == w })
 	}
 }
 

@@ -20,6 +20,7 @@ type plan struct {
 	// resizes is set if the owner is running, and will continue at another size or on other GPUs.
 	resizes  bool
 	phase    phase // of the turn in which it was made
+	loan     loan  // under which the owner starts
 	target   *placement.Result
 	holds    []reservation.Hold
 	victims  []*run
@@ -104,7 +105,7 @@ func (e *Engine) completePlans() {
 		case w == nil:
 		case p.vacated() && p.hasResources() && !p.awaitsQuota():
 			e.plans.remove(p, w)
-			e.start(w, p.target, p.phase)
+			e.start(w, p.target, p.phase, p.loan)
 		case w.plan == nil:
 			w.setPlan(p)
 		}
@@ -145,7 +146,7 @@ func (e *Engine) callOff(p *plan) {
 			continue
 		}
 		if w != nil {
-			v.ready = v.ready.Add(e.now.Sub(cmp.Or(p.made, p.by.Add(-w.tier.Grace)))) // it has been paused since the plan was made
+			v.ready = v.ready.Add(e.now.Sub(cmp.Or(p.made, p.by.Add(-w.tier.grace())))) // it has been paused since the plan was made
 			v.reprotect()
 		}
 		e.resume(v)
@@ -164,7 +165,7 @@ func (e *Engine) resume(r *run) {
 }
 
 // start gives a pending gang its GPUs.
-func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
+func (e *Engine) start(w *pending, f *placement.Result, ph phase, l loan) *run {
 	if w.Spec.Sharing() > 1 { // from here on, each member has a seat of its own
 		members := w.Spec.SplitNodes(f.Members)
 		f = &placement.Result{Members: members, Size: sizeOf(w.sizes, members), GPU: f.GPU}
@@ -172,7 +173,7 @@ func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
 	holds := e.calendar.HoldsOf(f.Members)
 	r := newRun(w, f.Members, f.Size, f.GPU)
 	r.began, r.ready, r.unconfirmed = e.now, e.now.Add(w.startup(holds, e.now)), true
-	r.slice, r.credit = e.entitlements().grant(w, f.Size.GPUs(), ph)
+	r.slice = e.entitlements().grant(w, f.Size.GPUs(), ph)
 	r.end = r.expectedEnd()
 	e.preloader.restart()
 	e.preloader.note(w.shape, &f.Size, len(holds), 0)
@@ -192,6 +193,8 @@ func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
 	}
 	r.cold = warm < len(holds) && e.models.keepsWarm() && w.shape.load > e.cfg.Opening
 	e.runs.add(r)
+	e.putOnLoan(r, l)
+	e.notePeak(r.tier)
 	e.queue.remove(w)
 	e.step.started = append(e.step.started, r)
 	e.cache.allocationChanged()

@@ -151,7 +151,10 @@ func (p *player) checkStop(t *rapid.T, d Stop) {
 	org := p.e.ledger.Account(by.Spec.Tenant).Parent()
 	ofOrganization := org != nil && org.Guaranteed > 0
 	unhurried := d.Cause == Moved && p.cfg.Consolidate && rank[g.Spec.Tier] <= rank[by.Spec.Tier] ||
-		p.cfg.Reclaim != ReclaimNone && (g.Spec.Tier == by.Spec.Tier && g.Spec.Tenant != by.Spec.Tenant || slices.Contains(p.e.runs.byID[d.ID].lease.Holders, d.For))
+		p.cfg.Reclaim != ReclaimNone && (g.Spec.Tier == by.Spec.Tier && g.Spec.Tenant != by.Spec.Tenant)
+	if p.e.runs.byID[d.ID].loan.Lender != "" && p.now.Sub(p.began[d.ID]) >= p.cfg.MinRun {
+		return
+	}
 	if unhurried && g.Spec.Checkpoint != nil && p.now.Sub(p.began[d.ID]) >= p.cfg.MinRun {
 		return
 	}
@@ -197,7 +200,7 @@ func (p *player) checkNext(t *rapid.T) {
 		by(w.NotBefore, string(id)+" may start")
 		for _, r := range p.e.runs.byEnd {
 			if p.e.runnable(w) && !p.cfg.Policy.NoPreemption && r.stop == nil && !r.spec.Pinned && w.tier.outranks(r) {
-				by(r.protectedUntil(false), string(r.id)+" may be stopped")
+				by(p.e.timeAt(r.protectedUntil(w.tier, false)), string(r.id)+" may be stopped")
 			}
 		}
 	}

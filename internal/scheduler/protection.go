@@ -11,57 +11,84 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
-// protection is when a run may be preempted, in Unix nanoseconds: by any gang, and by one
+// protection is when a run may be preempted at the latest, in Unix nanoseconds: by any gang, and by one
 // that uses the same weights, so that the run would not lose its load.
 type protection struct{ until, sameLanesUntil int64 }
 
+// maxWait is the longest that a tier's gangs wait for a victim's protection and its save together.
+func (t *tier) maxWait() time.Duration {
+	return min(tuning.maxWait, cmp.Or(t.TargetWait, tuning.maxWait))
+}
+
+// grace is the time that a tier gives every victim to save.
+func (t *tier) grace() time.Duration { return min(t.Grace, cmp.Or(t.TargetWait, t.Grace)) }
+
+// longestGrace is the time that a tier gives a victim that would otherwise lose much.
+func (t *tier) longestGrace() time.Duration {
+	if t.ScaledGrace {
+		return max(t.grace(), t.maxWait())
+	}
+	return t.grace()
+}
+
+// protect computes a run's protection. It counts from the first step, so that a load is not interrupted.
 func (r *run) protect() {
 	until := func(keepsLanes bool) int64 {
-		_, at := r.progressProtection(keepsLanes, false)
-		return reservation.After(r.ready.UnixNano(), max(at.Sub(r.ready), r.slice))
+		d := r.slice
+		if r.tier.ScaledProtection {
+			d = max(d, tuning.protection*r.restartCost(keepsLanes), retryProtection(r.spec, r.lost, r.estimate-r.done))
+		}
+		return r.limitProtection(reservation.After(r.ready.UnixNano(), d), tuning.maxWait)
 	}
 	r.protection = protection{until(false), until(true)}
 }
 
-// progressProtection holds against every gang. It counts from the first step, so that a load is never
-// interrupted. By default it lasts twice as long as the run that a preemption destroyed, so every gang
-// eventually advances, and one without checkpoints loses less than twice its run time.
-// Against the owner, a borrower gets at most maxProtection, doubled for each loss beyond toleratedLosses.
-func (r *run) progressProtection(keepsLanes, borrows bool) (gang.Protection, time.Time) {
-	d := r.tier.Protected
+// limitProtection ends a protection at most some time after the run's start, unless its tier sets a fixed one.
+func (r *run) limitProtection(until int64, limit time.Duration) int64 {
+	until = min(until, r.began.Add(limit).UnixNano())
 	if r.tier.ScaledProtection {
-		d = min(tuning.protection*r.restartCost(keepsLanes), tuning.maxProtection)
+		return until
 	}
-	earned := r.tier.earnedBy(r.lost)
-	if borrows {
-		const maxDoublings = 20 // 30 years, which does not overflow
-		earned = min(earned, tuning.maxProtection<<min(max(0, r.losses-tuning.toleratedLosses), maxDoublings))
-	}
-	if earned > d {
-		return gang.ProtectedLostWork, r.ready.Add(earned)
-	}
-	return gang.ProtectedStartup, r.ready.Add(d)
+	return max(until, reservation.After(r.ready.UnixNano(), r.tier.Protected))
 }
 
-// nearlyDone reports whether a run's known end is minutes away, and a gang of a tier would destroy hours of it.
-func (r *run) nearlyDone(t *tier, now time.Time, policy Policy) bool {
-	if !r.tier.ScaledProtection || r.ran(now) < tuning.maxDrain || r.overran(now) || r.guessed(now) {
-		return false
+// retryProtection is twice the run time that a preemption destroyed, so that a gang of minutes eventually
+// ends or saves. A gang that needs longer than any protection lasts gets none.
+func retryProtection(s *gang.Spec, lost, remaining time.Duration) time.Duration {
+	if max(lost, timeToProgress(s, remaining)) >= tuning.maxWait {
+		return 0
 	}
-	return r.end.Sub(now) <= min(tuning.maxProtection, r.haltFor(t, byTier, now, policy).wasted/tuning.lossPerRemainder)
+	return tuning.protection * lost
 }
 
-// earnedBy is the protection of a gang that has lost so much run time.
-func (t *tier) earnedBy(lost time.Duration) time.Duration {
-	return 2 * min(lost, maxEstimate/2) * time.Duration(btoi(t.ScaledProtection))
+// timeToProgress is how long a gang must run until it ends or takes a periodic checkpoint.
+func timeToProgress(s *gang.Spec, remaining time.Duration) time.Duration {
+	if c := s.Checkpoint; c != nil && c.Every > 0 {
+		return min(remaining, c.Every)
+	}
+	return remaining
 }
 
-func (r *run) protectedUntil(keepsLanes bool) time.Time {
+// protectedUntil is when a tier's gangs may preempt the run. That leaves time for a save within the tier's maxWait.
+func (r *run) protectedUntil(from *tier, keepsLanes bool) int64 {
+	until := r.protection.until
 	if keepsLanes {
-		return time.Unix(0, r.protection.sameLanesUntil).In(r.began.Location())
+		until = r.protection.sameLanesUntil
 	}
-	return time.Unix(0, r.protection.until).In(r.began.Location())
+	limit := from.maxWait()
+	if r.spec.Checkpoint != nil && r.saveTime() <= min(limit, from.longestGrace()) {
+		limit -= r.saveTime()
+	}
+	return r.limitProtection(until, limit)
 }
+
+// protectedFrom reports whether a tier's gangs cannot preempt the run at a time, whatever their model.
+func (r *run) protectedFrom(t *tier, at int64) bool {
+	return r.protection.sameLanesUntil > at && r.protectedUntil(t, true) > at
+}
+
+// timeAt converts Unix nanoseconds to the zone of the engine's clock.
+func (e *Engine) timeAt(nanos int64) time.Time { return time.Unix(0, nanos).In(e.now.Location()) }
 
 // runGroup is a tier's runs in one pool that higher tiers may preempt, now or later.
 type runGroup struct {
@@ -127,7 +154,10 @@ func (r *run) restartCost(keepsLanes bool) time.Duration {
 	return startup
 }
 
-// starting reports whether a run's first step is overdue, so that its protection has no known end.
+// startProtectedUntil is how long a tier's gangs wait for a first step that is overdue.
+func (r *run) startProtectedUntil(from *tier) time.Time { return r.began.Add(from.maxWait()) }
+
+// starting reports whether a run's first step is overdue.
 func (r *run) starting(c *Config, now time.Time) bool {
 	return c.ConfirmsStarts && r.unconfirmed && !now.Before(r.ready)
 }
@@ -145,17 +175,18 @@ type halt struct {
 	wasted, grace time.Duration
 }
 
-// haltFor returns the cheapest way to stop a run for a gang of a tier.
-func (r *run) haltFor(t *tier, on ground, now time.Time, policy Policy) halt {
-	hard := halt{Hard, r.unsaved(now), t.Grace}
+// haltFor returns the cheapest way to stop a run for a gang of a tier. An optional stop can wait for a slow save.
+// Other stops wait beyond the tier's grace if far more would be lost, or if the last attempt was lost too.
+func (r *run) haltFor(t *tier, optional bool, now time.Time, policy Policy) halt {
+	hard := halt{Hard, r.unsaved(now), t.grace()}
 	if !policy.checkpoints(r.spec) {
 		return hard
 	}
-	saves := halt{Graceful, r.saveTime(), t.Grace}
-	if on >= byMove {
-		saves.grace = max(t.Grace, r.unhurriedGrace())
-	} else if t.ScaledGrace && hard.wasted/tuning.lossPerSave >= saves.wasted {
-		saves.grace = max(t.Grace, min(2*saves.wasted, tuning.maxGrace))
+	saves := halt{Graceful, r.saveTime(), t.grace()}
+	if optional {
+		saves.grace = max(saves.grace, r.unhurriedGrace())
+	} else if r.lost > 0 || hard.wasted/tuning.lossPerSave >= saves.wasted {
+		saves.grace = max(saves.grace, min(2*saves.wasted, t.longestGrace()))
 	}
 	if saves.wasted > min(saves.grace, hard.wasted) {
 		return hard

@@ -67,7 +67,7 @@ func TestProtection_CountsFromTheConfirmedFirstStep(t *testing.T) {
 
 func TestProtection_DoublesWithoutProgress(t *testing.T) {
 	b := scaledBout(t, 1, false)
-	b.submit(needing("victim", "low", 8, gang.Need{}, time.Hour))
+	b.submit(needing("victim", "low", 8, gang.Need{}, 10*time.Minute))
 	spec := b.e.runs.byID["victim"].spec
 	for i, want := range []time.Duration{0, 30 * time.Second, time.Minute, 2 * time.Minute} {
 		draft := gang.ID(fmt.Sprint("draft-", i))
@@ -80,29 +80,9 @@ func TestProtection_DoublesWithoutProgress(t *testing.T) {
 	}
 }
 
-func TestProtection_DoublesAgainstAGuaranteeAfterThreeLosses(t *testing.T) {
-	b := scaledBout(t, 1, false)
-	rules := b.e.Rules()
-	rules.Tenants = []Tenant{{Name: "owner", Guaranteed: 8}}
-	b.apply(Reconfigure{rules})
-	borrower := needing("borrower", "low", 8, gang.Need{}, 100*time.Hour)
-	borrower.Lost, borrower.Losses = 70*time.Hour, 2 // as after a failover
-	b.submit(borrower)
-	for i, minutes := range []time.Duration{15, 15, 30, 60, 120} {
-		owner := needing(fmt.Sprint("owner-", i), "low", 8, gang.Need{}, time.Minute)
-		owner.Spec.Tenant = "owner"
-		b.submit(owner)
-		if got := b.preemptedAfter(owner.ID); got != minutes*time.Minute {
-			t.Fatalf("after %d losses, the guarantee waits %s, want %s", i+2, got, minutes*time.Minute)
-		}
-		b.apply(Together{Release{Seat{"borrower", i + 1, 0}}, Submit{Gang{ID: "borrower", Seq: 1, Attempt: i + 2, Spec: borrower.Spec, Accepted: true}}})
-		b.apply(Release{Seat{owner.ID, 1, 0}})
-	}
-}
-
 func TestProtection_GrowsIfShortAttemptsSaveOnlyAtStartup(t *testing.T) {
 	b := scaledBout(t, 1, false)
-	g := needing("victim", "low", 8, gang.Need{}, time.Hour)
+	g := needing("victim", "low", 8, gang.Need{}, 14*time.Minute)
 	g.Spec.Checkpoint = &gang.Checkpoint{}
 	b.submit(g)
 	for i, want := range []time.Duration{0, 90 * time.Second, 270 * time.Second} {

@@ -41,7 +41,7 @@ func (e *Engine) configure() {
 	for _, c := range slices.SortedStableFunc(slices.Values(e.cfg.Tiers), byPriority) {
 		t := e.tier(c.Name)
 		if t == nil || slices.Contains(tiers, t) {
-			t = &tier{}
+			t = &tier{holds: &e.holds}
 		}
 		t.Tier, tiers = c, append(tiers, t)
 	}

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -58,15 +59,22 @@ func (w *pending) reservedStart() time.Time {
 // reserve enters a blocked gang's reservation in the calendar.
 func (p *pass) reserve(w *pending, r *reservation.Reservation, ph phase) {
 	e := p.e
-	if !w.draining && (ph != byShare || p.amongFirst(1, w.tier, w.shape)) && e.mustClose(w, r) {
-		// Its options change once it keeps these GPUs, so it needs another turn.
-		r.From, p.repeat = math.MinInt64, p.repeat || w.reservation == nil || w.reservation.From != math.MinInt64
+	wasClosed := w.reservation != nil && w.reservation.From == math.MinInt64
+	switch {
+	case w.draining:
+	case e.mayStayOpen(w, r):
+		r.From = r.Start
+	case (ph != byShare || p.amongFirst(1, w.tier, w.shape)) && e.mustClose(w, r):
+		r.From = math.MinInt64
+	}
+	if closed := r.From == math.MinInt64; closed != wasClosed && !w.draining && (closed || e.mayStayOpen(w, r)) {
+		p.repeat = true // its options depend on whether it keeps these GPUs
 	}
 	r.Owner, r.Need, r.Idle = w.ID, w.Spec.NodeNeed(), r.Free()
 	if w.reservation == nil {
 		e.queue.reserved = append(e.queue.reserved, w)
 	}
-	w.reservation, p.repeat = r, e.inheritLeases(w, r, ph) || p.repeat
+	w.reservation = r
 	e.calendar.Add(r)
 	e.cache.reservationsChanged()
 }
@@ -77,9 +85,7 @@ func (p *pass) reserve(w *pending, r *reservation.Reservation, ph phase) {
 func (e *Engine) mustClose(w *pending, r *reservation.Reservation) bool {
 	since, late := w.orgLeaderSince, w.leadsOrganization()
 	if !late {
-		if since = w.promise.since; since.IsZero() {
-			return false
-		}
+		since = cmp.Or(w.promise.since, e.now)
 		late = e.now.Sub(w.promise.dueAt(startOf(r, e.now), &e.step)) >= min(w.estimate-w.Done, tuning.defaultEstimate)
 	}
 	c := claim{e: e, w: w, gpus: smallest(w.Spec), guaranteed: w.leadsOrganization()}
@@ -88,9 +94,22 @@ func (e *Engine) mustClose(w *pending, r *reservation.Reservation) bool {
 		if older && v.stop == nil && (!c.guaranteed || c.judge(v, false).ground == noGround) {
 			return false
 		}
-		late = late || v.ran(e.now) > tuning.longWait && v.overran(e.now)
+		late = late || v.ran(e.now) > tuning.maxWait && v.overran(e.now)
 	}
 	return late
+}
+
+// mayStayOpen reports whether a reservation is distant, and all backfill on it can be made to yield.
+func (e *Engine) mayStayOpen(w *pending, r *reservation.Reservation) bool {
+	if startOf(r, e.now).Sub(e.now) <= tuning.maxDrain || w.leadsOrganization() || !e.cfg.reclaims() {
+		return false
+	}
+	for v := range e.runs.on(r.Holds) {
+		if v.backfilled && v.spec.Pinned {
+			return false
+		}
+	}
+	return true
 }
 
 // gainsNoShare reports whether a gang has only reserved its own tenant's GPUs, while a heavier

@@ -72,6 +72,7 @@ func (x *restoration) tenants() error {
 			return fmt.Errorf("tier %q is number %d by priority, and number %d in the rules", t.Name, i, of.rank)
 		}
 		of.credit, of.blockedFor = t.Credit, time.Duration(t.BlockedFor)
+		of.peaks = slices.Clone(t.Peaks)
 	}
 	return nil
 }
@@ -140,8 +141,8 @@ func (x *restoration) runs() error {
 			id: r.ID, seq: r.Seq, attempt: r.Attempt, spec: r.Spec, tier: e.tier(r.Spec.Tier), tenant: e.ledger.Account(r.Spec.Tenant), shape: sh,
 			place: r.Place, size: r.Size.size(x.e.cluster), seats: make([]*seat, len(r.Place)), gpu: r.GPU, began: r.Began, ready: r.Ready, done: r.Done, rate: r.Rate,
 			saved: r.Saved, reportsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, cold: r.Cold, backfilled: r.Passing,
-			unconfirmed: r.Unconfirmed, slice: r.Slice, lost: r.Lost, losses: r.Losses, credit: r.Credit, saveCost: r.SaveCost, paced: r.Paced,
-			unsavedAfter: r.UnsavedAfter, lease: r.Lease, disfavor: r.Disfavor,
+			unconfirmed: r.Unconfirmed, slice: r.Slice, lost: r.Lost, saveCost: r.SaveCost, paced: r.Paced,
+			unsavedAfter: r.UnsavedAfter, loan: r.Loan, displaced: r.Displaced, disfavor: r.Disfavor,
 		}
 		if of.tier == nil {
 			return fmt.Errorf("attempt %d of gang %s: tier %q is not among the tiers", r.Attempt, r.ID, r.Spec.Tier)
@@ -238,7 +239,7 @@ func (x *restoration) waiter(s WaiterState) error {
 	}
 	w := &pending{
 		Gang: s.Gang, tier: e.tier(s.Gang.Spec.Tier), tenant: e.ledger.Account(s.Gang.Spec.Tenant), estimate: s.Estimate,
-		reviewedAt: s.ReviewedAt, draining: s.Draining, funded: s.Funded,
+		reviewedAt: s.ReviewedAt, draining: s.Draining, displaced: s.Displaced, expectedStart: s.ExpectedStart,
 		promise: promise{s.Start, s.Since, s.Due}, pricedAt: s.PricedAt, passed: s.Passed, leading: s.Leading, wait: waitState{obstacle: obstacle{s.Code, s.For}},
 	}
 	w.setShape(sh)
@@ -268,7 +269,7 @@ func (x *restoration) plans() error {
 			return fmt.Errorf("what is held for gang %s: %w", p.Owner, err)
 		}
 		of := &plan{
-			owner: p.Owner, resizes: p.Resizes, phase: phase(p.Phase), target: &placement.Result{Members: p.Place, Size: p.Size.size(x.e.cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
+			owner: p.Owner, resizes: p.Resizes, phase: phase(p.Phase), loan: p.Loan, target: &placement.Result{Members: p.Place, Size: p.Size.size(x.e.cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
 			holds: at, made: p.Made, by: p.By, tenant: x.e.ledger.Account(p.Tenant), more: p.More,
 		}
 		for _, v := range p.Victims {

@@ -22,7 +22,7 @@ func TestReview_DrainingGangLeavesTheFront(t *testing.T) {
 	b.submit(owned("run-1", "c", "high", 8, 20*time.Hour))
 	b.submit(owned("run-2", "c", "high", 7, 200*time.Hour))
 	victim := owned("victim", "c", "high", 8, 100*time.Hour)
-	victim.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: time.Minute}
+	victim.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: 7*time.Minute + 30*time.Second} // a minimum run of an hour
 	b.submit(victim)
 	b.pass(21 * time.Minute)
 	b.submit(owned("draining", "a", "high", 8, time.Hour))

@@ -48,17 +48,17 @@ type run struct {
 	// paced is set if its estimate comes from its reported progress.
 	paced bool
 
-	// slice is the protection of a run that passed higher tiers, and credit its tier's credit at that time.
-	slice  time.Duration
-	credit float64
-	// lost and losses are Gang.Lost and Gang.Losses.
-	lost   time.Duration
-	losses int
+	// slice is the protection of a run that passed higher tiers.
+	slice time.Duration
+	// lost is Gang.Lost.
+	lost time.Duration
+	loan loan
+	// displaced is set when it is preempted.
+	displaced displacement
 	// backfilled is set if it started ahead of a reservation. overtook lists the older gangs
 	// of its organization that held one.
 	backfilled bool
 	overtook   []*pending
-	lease      lease
 	// disfavor is Gang.Disfavor.
 	disfavor []string
 
@@ -88,7 +88,7 @@ func newRun(w *pending, place gang.Placement, z placement.Size, gpu string) *run
 	return &run{
 		id: w.ID, seq: w.Seq, attempt: w.Attempt, spec: w.Spec, tier: w.tier, tenant: w.tenant, shape: w.shape,
 		place: place, size: z, gpu: gpu, seats: make([]*seat, len(place)),
-		done: w.Done, saved: w.Done, estimate: w.estimate, rate: w.shape.speedOn(gpu) / z.Slower, lost: w.Lost, losses: w.Losses, disfavor: w.Disfavor,
+		done: w.Done, saved: w.Done, estimate: w.estimate, rate: w.shape.speedOn(gpu) / z.Slower, lost: w.Lost, disfavor: w.Disfavor,
 	}
 }
 

@@ -147,24 +147,8 @@ func (t *runTable) setEnd(r *run, end time.Time) {
 
 func (t *runTable) reestimate(r *run, now time.Time) { t.setEnd(r, r.nextEnd(now)) }
 
-// lost returns Gang.Lost and Gang.Losses for a gang that is queued again.
-func (t *runTable) lost(g Gang, now time.Time) (time.Duration, int) {
-	r := cmp.Or(t.byID[g.ID], t.preempted[g.ID])
-	if r == nil {
-		return g.Lost, g.Losses
-	}
-	// An unreported save in the first minute and the first half of a run may be only what the program writes at every start.
-	startupOnly := r.saved == r.done && g.Done-r.done < time.Minute && r.ran(now) > 2*(g.Done-r.done)
-	switch progressed := g.Done > r.done && !startupOnly; {
-	case progressed && r.stop != nil && r.stop.For != "" && r.stop.Mode == Hard && r.unsaved(now) > tuning.maxDrain:
-		return max(g.Lost, r.unsaved(now)), g.Losses
-	case progressed:
-		return g.Lost, g.Losses
-	case r.stop == nil || r.stop.For == "":
-		return max(g.Lost, r.lost), max(g.Losses, r.losses)
-	}
-	return max(g.Lost, r.lost, r.ran(now), tuning.stalledProtection), max(g.Losses, r.losses+1)
-}
+// lastAttempt returns the run of a gang that is queued again, or nil if nothing of it matters to the next.
+func (t *runTable) lastAttempt(id gang.ID) *run { return cmp.Or(t.byID[id], t.preempted[id]) }
 
 // of yields the runs of a tenant or organization, in no order.
 func (t *runTable) of(a *fairshare.Account) iter.Seq[*run] {

@@ -56,6 +56,7 @@ type TierState struct {
 	BlockedFor int64   `json:"blocked_for_ns,omitempty"` // may be negative
 	First      gang.ID `json:"first,omitempty"`
 	Kept       gang.ID `json:"kept,omitempty"`
+	Peaks      []peak  `json:"peaks,omitempty"`
 }
 
 // TenantState is a tenant's decayed use in GPUs.
@@ -105,15 +106,17 @@ type WaiterState struct {
 	Code gang.Code `json:"code,omitempty"`
 	For  gang.ID   `json:"for,omitempty"`
 	// Start, Since and Due describe its last reservation.
-	Start      time.Time     `json:"start,omitzero"`
-	Since      time.Time     `json:"since,omitzero"`
-	Due        time.Time     `json:"due,omitzero"`
-	PricedAt   time.Time     `json:"priced_at,omitzero"`
-	Passed     int           `json:"passed,omitempty"`
-	Leading    time.Duration `json:"leading_ns,omitempty"`
-	ReviewedAt time.Time     `json:"reviewed_at,omitzero"`
-	Draining   bool          `json:"draining,omitempty"`
-	Funded     bool          `json:"funded,omitempty"`
+	Start         time.Time     `json:"start,omitzero"`
+	Since         time.Time     `json:"since,omitzero"`
+	Due           time.Time     `json:"due,omitzero"`
+	PricedAt      time.Time     `json:"priced_at,omitzero"`
+	Passed        int           `json:"passed,omitempty"`
+	Leading       time.Duration `json:"leading_ns,omitempty"`
+	ReviewedAt    time.Time     `json:"reviewed_at,omitzero"`
+	Draining      bool          `json:"draining,omitempty"`
+	Funded        bool          `json:"funded,omitempty"` // only under earlier rules
+	Displaced     displacement  `json:"displaced,omitzero"`
+	ExpectedStart time.Time     `json:"expected_start,omitzero"`
 	// LeadsOrganization is since when it has been its organization's first blocked gang within a guarantee.
 	LeadsOrganization time.Time `json:"leads_organization,omitzero"`
 }
@@ -143,10 +146,12 @@ type RunState struct {
 	Slice        time.Duration  `json:"slice_ns,omitempty"`
 	Setbacks     int            `json:"setbacks,omitempty"` // only under earlier rules
 	Lost         time.Duration  `json:"lost_ns,omitempty"`
-	Losses       int            `json:"losses,omitempty"`
-	Credit       float64        `json:"credit,omitempty"`
+	Losses       int            `json:"losses,omitempty"` // only under earlier rules
+	Credit       float64        `json:"credit,omitempty"` // only under earlier rules
 	SaveCost     time.Duration  `json:"save_cost_ns,omitempty"`
-	Lease        lease          `json:"lease,omitzero"`
+	Lease        earlierLease   `json:"lease,omitzero"` // only under earlier rules
+	Loan         loan           `json:"loan,omitzero"`
+	Displaced    displacement   `json:"displaced,omitzero"`
 	Disfavor     []string       `json:"disfavor,omitempty"`
 	UnsavedAfter time.Duration  `json:"unsaved_after_ns,omitempty"`
 	Paced        bool           `json:"paced,omitempty"`
@@ -173,6 +178,7 @@ type PlanState struct {
 	Owner   gang.ID        `json:"owner"`
 	Resizes bool           `json:"resizes,omitempty"`
 	Phase   int            `json:"phase,omitempty"`
+	Loan    loan           `json:"loan,omitzero"`
 	Begun   bool           `json:"begun,omitempty"` // its owner waits for it
 	Place   gang.Placement `json:"place"`
 	Size    SizeState      `json:"size"`
@@ -259,7 +265,7 @@ func copyState(e *Engine, waiting iter.Seq[*pending]) Snapshot {
 		s.Runs = append(s.Runs, x.run(r))
 	}
 	for _, t := range e.tiers {
-		s.Tiers = append(s.Tiers, TierState{Name: t.Name, Credit: t.credit, BlockedFor: int64(t.blockedFor), First: queuedID(t.leader), Kept: queuedID(t.kept)})
+		s.Tiers = append(s.Tiers, TierState{Name: t.Name, Credit: t.credit, BlockedFor: int64(t.blockedFor), First: queuedID(t.leader), Kept: queuedID(t.kept), Peaks: slices.Clone(t.peaks)})
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.ledger.Accounts())) {
 		s.Tenants = append(s.Tenants, TenantState{name, e.ledger.Accounts()[name].Past, e.ledger.Accounts()[name].Debt()})
@@ -316,7 +322,7 @@ func (x *capture) shape(s *shape) int {
 func (x *capture) waiter(w *pending) WaiterState {
 	return WaiterState{
 		Gang: w.Gang, Estimate: w.estimate, Shape: x.shape(w.shape), Code: w.wait.code, For: w.wait.by,
-		ReviewedAt: w.reviewedAt, Draining: w.draining, Funded: w.funded,
+		ReviewedAt: w.reviewedAt, Draining: w.draining, Displaced: w.displaced, ExpectedStart: w.expectedStart,
 		Start: w.promise.start, Since: w.promise.since, Due: w.promise.due, PricedAt: w.pricedAt, Passed: w.passed, Leading: w.leading, LeadsOrganization: w.orgLeaderSince,
 	}
 }
@@ -326,8 +332,8 @@ func (x *capture) run(r *run) RunState {
 		ID: r.id, Seq: r.seq, Attempt: r.attempt, Newest: x.e.runs.byID[r.id] == r, Spec: r.spec, Shape: x.shape(r.shape), Place: r.place, Size: sizeState(r.size),
 		GPU: r.gpu, Began: r.began, Ready: r.ready, Done: r.done, Rate: r.rate, Saved: r.saved, TellsSaves: r.reportsSaves,
 		Estimate: r.estimate, End: r.end, Cold: r.cold, Passing: r.backfilled,
-		Unconfirmed: r.unconfirmed, Slice: r.slice, Lost: r.lost, Losses: r.losses, Credit: r.credit, SaveCost: r.saveCost, Paced: r.paced,
-		UnsavedAfter: r.unsavedAfter, Lease: r.lease, Disfavor: r.disfavor,
+		Unconfirmed: r.unconfirmed, Slice: r.slice, Lost: r.lost, SaveCost: r.saveCost, Paced: r.paced,
+		UnsavedAfter: r.unsavedAfter, Loan: r.loan, Displaced: r.displaced, Disfavor: r.disfavor,
 	}
 	for _, w := range r.overtook {
 		if w.queued() {
@@ -357,7 +363,7 @@ func (x *capture) seat(at Seat, s *seat) SeatState {
 func (x *capture) plan(p *plan) PlanState {
 	out := PlanState{
 		Owner: p.owner, Resizes: p.resizes, Place: p.target.Members, Size: sizeState(p.target.Size), GPU: p.target.GPU, Warm: p.target.Warm, End: p.target.End,
-		Phase: int(p.phase), Made: p.made, By: p.by, Tenant: p.tenant.Name, More: p.more,
+		Phase: int(p.phase), Loan: p.loan, Made: p.made, By: p.by, Tenant: p.tenant.Name, More: p.more,
 	}
 	if w := x.e.queue.byID[p.owner]; w != nil {
 		out.Begun = w.plan == p

@@ -76,33 +76,33 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 	const kept, derived, passing = "kept", "derived", "passing"
 	fields := map[reflect.Type]map[string]string{
 		reflect.TypeFor[Engine](): {
-			kept: "now cluster calendar ledger pools tiers models queue runs plans windows preloader Counts", derived: "cfg capped placer selector shapes waits cache", passing: "step",
+			kept: "now cluster calendar ledger pools tiers models queue runs plans windows preloader Counts", derived: "cfg capped holds placer selector shapes waits cache", passing: "step",
 		},
 		reflect.TypeFor[modelTable]():              {kept: "learned learnedWakes", derived: "policy opening configured anyLoad"},
-		reflect.TypeFor[pendingQueue]():            {kept: "byID", derived: "shapes backoff reserved orgLeaders unresolved", passing: "orderings"},
+		reflect.TypeFor[pendingQueue]():            {kept: "byID", derived: "shapes backoff displaced reserved orgLeaders unresolved", passing: "orderings"},
 		reflect.TypeFor[runTable]():                {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode byTenant elastic", passing: "preempted"},
 		reflect.TypeFor[preloader]():               {kept: "requests sweep", derived: "e omitted"},
 		reflect.TypeFor[planTable]():               {kept: "all preemptions"},
 		reflect.TypeFor[maintenance]():             {kept: "planned closed", derived: "cluster calendar nextChange"},
 		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle place"},
-		reflect.TypeFor[tier]():                    {kept: "Tier credit blockedFor leader kept", derived: "rank lines classes queued running groups"},
+		reflect.TypeFor[tier]():                    {kept: "Tier credit blockedFor peaks leader kept", derived: "rank holds lines classes queued running groups"},
 		reflect.TypeFor[line]():                    {derived: "tenant Queue deadlines gpus", passing: "ordering"},
-		reflect.TypeFor[fairshare.Account]():       {kept: "Tenant Past debt", derived: "Waiting Running Planned Backfilled Surcharge bias parent group"},
-		reflect.TypeFor[fairshare.Ledger]():        {kept: "tenants accounted", derived: "unconfigured organizations halfLife"},
+		reflect.TypeFor[fairshare.Account]():       {kept: "Tenant Past debt", derived: "Waiting Running Planned Backfilled Surcharge guarantee bias parent group"},
+		reflect.TypeFor[fairshare.Ledger]():        {kept: "tenants accounted", derived: "unconfigured organizations halfLife capacity guaranteed"},
 		reflect.TypeFor[class]():                   {derived: "shape tier Queue subqueues gpus wait"},
-		reflect.TypeFor[subqueue]():                {derived: "class tenant Queue gpus heldBack wait", passing: "skipped skippedFrom"},
+		reflect.TypeFor[subqueue]():                {derived: "class tenant Queue gpus wait", passing: "skipped skippedFrom"},
 		reflect.TypeFor[shape]():                   {kept: "key loadMatters warmup sizes model lane", derived: "load read wake speed queued users"},
 		reflect.TypeFor[placement.Size]():          {kept: "Request Slower"},
 		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode Spare GPU MemoryMiB Need Require Narrowest Warm Parked Within Avoid Segment NoSpot Missing"},
 		reflect.TypeFor[pending](): {
-			kept: "Gang shape estimate reviewedAt draining funded leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
+			kept: "Gang shape estimate reviewedAt draining displaced expectedStart leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
 		},
 		reflect.TypeFor[run](): {
-			kept:    "id seq attempt spec shape place size gpu began ready unconfirmed cold done saved estimate rate reportsSaves end slice credit lost losses saveCost unsavedAfter paced lease disfavor backfilled overtook stop plan",
+			kept:    "id seq attempt spec shape place size gpu began ready unconfirmed cold done saved estimate rate reportsSaves end slice lost saveCost unsavedAfter paced loan displaced disfavor backfilled overtook stop plan",
 			derived: "tier tenant seats held heapIndex protection",
 		},
 		reflect.TypeFor[seat]():             {kept: "run Holding surcharge"},
-		reflect.TypeFor[plan]():             {kept: "owner resizes phase target victims made by tenant more", derived: "holds"},
+		reflect.TypeFor[plan]():             {kept: "owner resizes phase loan target victims made by tenant more", derived: "holds"},
 		reflect.TypeFor[placement.Result](): {kept: "Members Size GPU Warm End"},
 	}
 	for of, said := range fields {

@@ -12,7 +12,8 @@ import (
 // tier is a service class with its pending and running gangs.
 type tier struct {
 	Tier
-	rank int // by priority, from 0
+	rank  int // by priority, from 0
+	holds *quotaHolds
 
 	// Every pending gang is in one line and in one class.
 	lines   []*line  // by tenant name
@@ -27,6 +28,8 @@ type tier struct {
 	// blockedFor is how long it has continuously had a blocked gang. It is negative during
 	// a slice that took more than the tier's share of a flood.
 	blockedFor time.Duration
+	// peaks holds the recent demand of the tiers that preempt it, oldest first.
+	peaks []peak
 	// leader is its first blocked gang. kept has led for so long that it stays first.
 	leader, kept *pending
 }
@@ -57,8 +60,6 @@ type subqueue struct {
 	tenant *fairshare.Account
 	queue.Queue[*pending]
 	gpus int // requested by the gangs that are not held
-	// heldBack is the part of the tenant's quotas that its gangs may not use.
-	heldBack int
 	// skipped identifies the last ordering of the queue that left out its gangs, except those shorter than
 	// skippedFrom, which may still end before a reservation. That halves with each failed search.
 	skipped     uint64
@@ -154,7 +155,7 @@ func (e *Engine) tier(name string) *tier {
 func (e *Engine) tierFor(g Gang) *tier {
 	t := e.tier(g.Spec.Tier)
 	if t == nil && g.Accepted {
-		t = &tier{Tier: Tier{Name: g.Spec.Tier}, rank: len(e.tiers)}
+		t = &tier{Tier: Tier{Name: g.Spec.Tier}, rank: len(e.tiers), holds: &e.holds}
 		e.tiers = append(e.tiers, t)
 	}
 	return t

@@ -11,8 +11,6 @@ var tuning = struct {
 	reservations, extraReservations int
 	// keepPosition is how long a gang must lead its tier to keep that position.
 	keepPosition time.Duration
-	// longQueue is the wait after which width counts in the order of a tenant's gangs.
-	longQueue time.Duration
 	// urgentWithin is the slack below which a deadline or target_wait affects the order.
 	urgentWithin time.Duration
 	// An urgent gang passes gangs that have waited less than keepPosition, and less than
@@ -22,27 +20,27 @@ var tuning = struct {
 	missedDeadline time.Duration
 	// lastResort is the run time that a victim is taken to lose if others should go first.
 	lastResort time.Duration
-	// A gang that would wait for longWait is reviewed every reviewPeriod, as are up to maxReviews
-	// gangs behind each tier's front. A review waits for runs that should end within maxDrain.
-	longWait, reviewPeriod, maxDrain time.Duration
-	maxReviews                       int
-	// A gang that is older than slowReviewsAfter is reviewed once in slowReviews periods.
-	slowReviewsAfter, slowReviews time.Duration
-	// The minimum run is minRunRestarts restart costs, which keeps the overhead under 2 %, and at least longWait.
+	// maxWait is the longest that a gang waits for a victim's protection and save together. A gang that would wait
+	// longer is reviewed, and a run on loan may exceed its estimate by as much.
+	maxWait time.Duration
+	// Reviews recur every reviewPeriod, and end after maxReviews fruitless ones behind a tier's front.
+	reviewPeriod time.Duration
+	maxReviews   int
+	// maxDrain is the longest that GPUs are collected for a review, or for a gang that passes higher tiers.
+	maxDrain time.Duration
+	// The minimum run is minRunRestarts restart costs, and at least maxWait.
 	minRunRestarts time.Duration
 	// turn is about how long wide gangs hold the cluster when they take turns.
 	turn time.Duration
-	// A gang is left to finish if a stop would destroy lossPerRemainder times its remaining run time.
-	lossPerRemainder time.Duration
-	// briefRun is the longest estimate of a gang that is known to be short. It is below defaultEstimate.
+	// A victim waits for a preemptor that should end within briefRun, rather than preempting in its turn.
 	briefRun time.Duration
-	// idleUsage is the past usage, as a share of its next gang, below which a tenant counts as new.
-	idleUsage float64
+	// maxPayback limits how long recent arrivals defer a restart or a growth.
+	maxPayback time.Duration
 	// muchFaster is the speedup that is worth a move, or a wait of one part in savedPerWait of the time saved.
 	muchFaster   float64
 	savedPerWait time.Duration
-	// The default grace stretches up to maxGrace if a hard stop would lose lossPerSave save times.
-	maxGrace, lossPerSave time.Duration
+	// The default grace stretches if a hard stop would lose lossPerSave save times.
+	lossPerSave time.Duration
 	// floodShare is the share of the cluster up to which a tier may pass a flood above it.
 	floodShare float64
 
@@ -81,12 +79,8 @@ var tuning = struct {
 
 	// protection is the default protection, as a multiple of the restart cost.
 	protection time.Duration
-	// maxProtection limits the default protection and slices.
-	maxProtection time.Duration
-	// toleratedLosses is how many attempts in a row a borrower loses before it may delay a guarantee for longer.
-	toleratedLosses int
-	// stalledProtection is the least run time that a fruitless attempt counts as having lost.
-	stalledProtection time.Duration
+	// leastLoss is the run time that a fruitless attempt counts as having lost.
+	leastLoss time.Duration
 	// A gang that passes higher tiers is protected for minSlice, or sliceRestarts restart
 	// costs if that is longer.
 	minSlice, sliceRestarts time.Duration
@@ -103,19 +97,21 @@ var tuning = struct {
 }{
 	reservations: 4, extraReservations: 32,
 	keepPosition:     5 * time.Minute,
-	longQueue:        24 * time.Hour,
 	urgentWithin:     10 * time.Minute,
 	overtakenTargets: 4,
 	missedDeadline:   time.Hour,
 	lastResort:       30 * 24 * time.Hour,
 	floodShare:       0.25,
 
-	longWait: 15 * time.Minute, reviewPeriod: 5 * time.Minute, maxDrain: time.Hour, maxReviews: 32,
-	slowReviewsAfter: 6 * time.Hour, slowReviews: 6,
-	minRunRestarts: 60, briefRun: 5 * time.Minute, idleUsage: 0.1,
-	turn: 4 * time.Hour, lossPerRemainder: 100,
-	muchFaster: 1.25, savedPerWait: 10,
-	maxGrace: 10 * time.Minute, lossPerSave: 4,
+	maxWait:      15 * time.Minute,
+	reviewPeriod: 5 * time.Minute, maxReviews: 32,
+	maxDrain:       30 * time.Minute,
+	minRunRestarts: 8,
+	turn:           4 * time.Hour,
+	briefRun:       10 * time.Minute,
+	maxPayback:     time.Hour,
+	muchFaster:     1.25, savedPerWait: 10,
+	lossPerSave: 4,
 
 	wasteBase: 0.3, wastePerBacklog: 8, wasteMax: 32,
 	spanSlowdown: 0.02,
@@ -130,11 +126,9 @@ var tuning = struct {
 	preloadGain:  2, preloadRetry: 10 * time.Second,
 	preloadPeriod: time.Second, preloadNodes: 128, preloadModels: 32,
 
-	protection:        2,
-	maxProtection:     15 * time.Minute,
-	toleratedLosses:   3,
-	stalledProtection: 15 * time.Second,
-	minSlice:          3 * time.Minute, sliceRestarts: 4,
+	protection: 2,
+	leastLoss:  15 * time.Second,
+	minSlice:   3 * time.Minute, sliceRestarts: 4,
 
 	defaultEstimate: 10 * time.Minute,
 

@@ -129,7 +129,7 @@ func (b *Backlog) releases(e *Engine, now time.Time) map[*cluster.Node][]gpuRele
 		in := max(0, r.end.Sub(now))
 		if !e.cfg.Policy.NoPreemption && b.tier.outranks(r) && !e.entitlements().owed(r) && !r.spec.Pinned {
 			// The extra second makes a free node the better choice.
-			in = min(in, max(0, r.protectedUntil(r.shape.lane == b.shape.lane).Sub(now))+b.tier.Grace+time.Second)
+			in = min(in, max(0, e.timeAt(r.protectedUntil(b.tier, r.shape.lane == b.shape.lane)).Sub(now))+b.tier.grace()+time.Second)
 		}
 		for _, s := range r.seats {
 			if s != nil {

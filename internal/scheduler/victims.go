@@ -33,7 +33,7 @@ func (c *chooser) mayPreempt() bool {
 func (c *chooser) allowedToPreempt() bool {
 	e := c.e
 	return !e.cfg.Policy.NoPreemption && !e.now.Before(e.plans.nextPreemption(e.cfg.PlansPerMinute)) && !c.declinesDisfavored() &&
-		(!c.gang.overQuota() || e.quotaSettled(c.gang))
+		!e.now.Before(c.gang.displaced.PreemptsFrom) && (!c.gang.overQuota() || e.quotaSettled(c.gang))
 }
 
 // reclaims reports whether the gang may take so many GPUs from the tenants that borrow them.
@@ -72,6 +72,9 @@ func (c *chooser) newSearch(z placement.Size, upTo ground) victimSearch {
 // offerPreemption offers a preemption, or a wait if a victim is still protected.
 func (c *chooser) offerPreemption(z placement.Size) {
 	s := c.newSearch(z, asOwner)
+	if s.rights.atQuota {
+		s.rights.upTo = byLoan
+	}
 	if z.Warm != "" && c.front && !c.insists {
 		s.patient = c.gang.shape.load
 	}
@@ -129,14 +132,15 @@ func (s *victimSearch) parks(r *run) bool {
 // victim says on what ground, when and how the gang could displace a run.
 func (s *victimSearch) victim(r *run) victim {
 	e, v := s.e, victim{run: r}
-	if r.stop == nil && !r.starting(&e.cfg, e.now) {
+	starting := r.starting(&e.cfg, e.now) && e.now.Before(r.startProtectedUntil(s.gang.tier))
+	if r.stop == nil && !starting {
 		v.verdict = s.rights.judge(r, s.sameLanes(r) || s.parks(r))
 	}
 	switch {
 	case s.rights.upTo == byEnd && r.end.After(e.now) && (v.ground == noGround && r.end.Sub(e.now) <= tuning.maxDrain || v.from.After(r.end)):
 		v.verdict = verdict{ground: byEnd, from: r.end}
 	case v.ground != noGround:
-		v.halt = r.haltFor(s.gang.tier, v.ground, e.now, e.cfg.Policy)
+		v.halt = r.haltFor(s.gang.tier, v.optional, e.now, e.cfg.Policy)
 	}
 	return v
 }
@@ -151,12 +155,12 @@ func (s *victimSearch) appendCandidate(out []preemption.Candidate, r *run) []pre
 	if protected > s.patient {
 		return out
 	}
-	delay := protected + max(0, v.takes()-w.tier.Grace)
+	delay := protected + max(0, v.takes()-w.tier.grace())
 	c := preemption.Candidate{Run: r, Draws: v.draws, Loss: s.loss(r, v.wasted) + float64(s.size.GPUs())*delay.Seconds()/tuning.wasteBase}
 	if by := deadlineOf(r.spec); !by.IsZero() && !r.end.After(by) && r.end.Add(v.wasted+w.shape.load+w.shortest).After(by) {
 		c.Loss += float64(r.size.GPUs()) * tuning.missedDeadline.Seconds()
 	}
-	if s.rights.lastResort(&v) {
+	if s.rights.lastResort(&v) || s.rights.setsOffChain(&v) {
 		c.Loss += float64(r.size.GPUs()) * tuning.lastResort.Seconds()
 	}
 	s.moving += r.size.GPUs() * btoi(v.ground == byMove)
@@ -216,14 +220,14 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 	w, e := s.gang, s.e
 	general, horizon := s.rights.general(), e.now.UnixNano()+int64(s.patient)
 	add := func(r *run) {
-		if (!general || r.stop == nil && r.protection.sameLanesUntil <= horizon) && (!s.size.Parked || r.hasLane(s.size.Lanes())) {
+		if (!general || r.stop == nil && !r.protectedFrom(w.tier, horizon)) && (!s.size.Parked || r.hasLane(s.size.Lanes())) {
 			out = s.appendCandidate(out, r)
 		}
 	}
 	if s.moving = 0; !general {
 		models := e.cache.usableModels(w.shape)
 		for _, r := range e.runs.byEnd {
-			if (r.tier.Priority <= w.tier.Priority || w.tier.outranks(r) || r.leasedFrom(w) || s.rights.upTo == byEnd) &&
+			if (r.tier.Priority <= w.tier.Priority || w.tier.outranks(r) || e.owes(r, w) || s.rights.upTo == byEnd) &&
 				slices.Contains(models, r.gpu) && s.lanes.reaches(r.shape.pool(&r.size), &s.size) {
 				add(r)
 			}
@@ -288,7 +292,7 @@ func (s *victimSearch) search(candidates []preemption.Candidate, domains func(mo
 		s.lanes.hideForbidden(z)
 	}
 	chosen, f, truncated := e.selector.ChooseVictims(&preemption.Query{
-		Timing: s.timing, Size: *z, End: e.shapes.latestEnd(s.timing, z, s.gang.tier.Grace),
+		Timing: s.timing, Size: *z, End: e.shapes.latestEnd(s.timing, z, s.gang.tier.grace()),
 		Candidates: func() []preemption.Candidate { return candidates }, Domains: domains, Veto: s.veto,
 	})
 	e.Counts.CutSearches += truncated
@@ -345,7 +349,7 @@ func (r *run) unreservedGPUs(cal *reservation.Calendar) (gpus int) {
 func (s *victimSearch) unreservedFit() *placement.Result {
 	e := s.e
 	defer e.cluster.Rollback(e.cluster.Mark())
-	e.fence(e.calendar.Binding(e.shapes.latestEnd(s.timing, &s.size, s.gang.tier.Grace)))
+	e.fence(e.calendar.Binding(e.shapes.latestEnd(s.timing, &s.size, s.gang.tier.grace())))
 	return e.placer.Place(s.timing, s.size)
 }
 

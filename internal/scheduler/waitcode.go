@@ -60,6 +60,11 @@ func (t *waitTracker) update(p *pass) {
 	for _, w := range e.queue.backoff {
 		w.flag()
 	}
+	for _, w := range e.queue.displaced {
+		if w.displaced.Payback > 0 {
+			w.flag()
+		}
+	}
 	quotas := e.step.reconfigured || e.capped
 	losers := t.findLosers()
 	for _, tier := range e.tiers {
@@ -164,7 +169,7 @@ func (u *classUpdate) updateTenants() {
 	c := u.class
 	c.wait.lost = false
 	for _, q := range c.subqueues {
-		now := tenantWait{lost: u.lostBy(q) || q.wait.lost && u.keepsLost, overQuota: q.tenant.Capped() && q.All()[0].overQuota()}
+		now := tenantWait{lost: u.lostBy(q) || q.wait.lost && u.keepsLost, overQuota: !q.tenant.Allows(q.All()[0].fewestGPUs())}
 		for i := 0; (now != q.wait || u.e.cache.off) && i < len(q.All()); i++ {
 			q.All()[i].flag()
 		}
@@ -197,7 +202,7 @@ func (u *classUpdate) updateGangs() {
 
 // find finds a gang's reason. The gang stays flagged if that can change without notice.
 func (u *classUpdate) find(w *pending) {
-	q, own := w.subqueue, obstacle{code: w.deferred(u.e.now)}
+	q, own := w.subqueue, obstacle{code: u.e.deferred(w)}
 	switch {
 	case own.code != "":
 	case w.turn == u.order.id && u.obstacles[w].code != "":
@@ -210,7 +215,8 @@ func (u *classUpdate) find(w *pending) {
 	u.set(w, cmp.Or(own, u.reason), 1)
 	w.wait.shared, w.wait.flagged = own.code == "", false
 	stable := w.Held || q.wait.overQuota && own.code == gang.CodeQuota || q.wait.lost && own.code == gang.CodeFairShare || !q.wait.lost && w.wait.shared
-	if !stable {
+	mayBeHeldBack := w.tenant.Capped() && !q.wait.overQuota && !w.Held // that depends on its own run time
+	if !stable || mayBeHeldBack {
 		w.flag()
 	}
 }

@@ -38,7 +38,7 @@ func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, any bool) {
 	if len(e.runs.byEnd) > 0 && len(e.queue.byID) > 0 {
 		next.add(e.runs.byEnd[0].end)
 	}
-	if len(e.runs.byEnd) > 0 && (len(e.queue.byID) > 0 || e.cfg.consolidates() && len(e.cluster.Models()) > 1) {
+	if len(e.runs.byEnd) > 0 && (len(e.queue.byID) > 0 || e.cfg.consolidates() && len(e.cluster.Models()) > 1 || e.mayDeferGrowth()) {
 		next.addPeriodic(e.periodStart().Add(e.cfg.reviewPeriod()))
 	}
 	for _, p := range e.plans.all {
@@ -48,6 +48,10 @@ func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, any bool) {
 	}
 	for _, w := range e.queue.backoff {
 		next.add(w.NotBefore)
+	}
+	for _, w := range e.queue.displaced {
+		next.add(w.displaced.PreemptsFrom)
+		next.add(e.restartsAt(w))
 	}
 	for _, w := range e.queue.reserved {
 		if w.pricedAt.Before(e.now) {
@@ -89,16 +93,15 @@ func (w *wakeup) addProtections(e *Engine, t *tier, reclaims bool, only *shape) 
 	add := func(runs []*run) {
 		for _, r := range runs {
 			if r.stop == nil && r.protection.until > w.now.UnixNano() {
-				for i := 0; i < 2 && (r.slice > 0 || r.lost > 0) && (reclaims || e.capped); i++ { // a guarantee or quota shortens the protection
-					_, until := r.progressProtection(i > 0, reclaims)
-					w.add(until)
-				}
-				if !w.at.IsZero() && r.protection.sameLanesUntil >= w.at.UnixNano() {
-					continue
-				}
-				w.add(r.protectedUntil(false))
-				w.add(r.protectedUntil(only == nil || only.loadMatters && only.uses(r.shape.pool(&r.size))))
+				keepsLanes := only == nil || only.loadMatters && only.uses(r.shape.pool(&r.size))
+				w.add(e.timeAt(r.protectedUntil(t, false)))
+				w.add(e.timeAt(r.protectedUntil(t, keepsLanes)))
 			}
+		}
+	}
+	for i := 0; e.cfg.ConfirmsStarts && i < len(e.runs.byEnd); i++ {
+		if r := e.runs.byEnd[i]; r.unconfirmed && r.stop == nil && (reclaims || t.outranks(r)) {
+			w.add(r.startProtectedUntil(t))
 		}
 	}
 	if reclaims {

@@ -93,7 +93,7 @@ func TestOrganization_BoundsTheWaitOfAGang(t *testing.T) {
 			nodesBlock(2) + sure + block(`gang "first"`, `gpus = 16; duration = "1m"`) +
 				block(`gang "liar"`, `tier = "background"; gpus = 16; at = "1s"; estimate = "1s"; duration = "9h"`) +
 				block(`gang "X"`, `tenant = "b"; gpus = 8; at = "2m"; duration = "1m"`),
-			time.Second,
+			3 * time.Minute, // its slice
 		},
 		"a wide gang, while narrow gangs of another tenant fill the quota": {
 			nodesBlock(4) + block(`organization "o"`, "max_gpus = 16") + member("a", "o", "") + member("b", "o", "") +

@@ -19,6 +19,8 @@ type Ledger struct {
 	organizations []*Account // by name
 	halfLife      time.Duration
 	accounted     time.Time
+	// capacity is the number of healthy GPUs, and guaranteed the sum of the configured guarantees.
+	capacity, guaranteed int
 }
 
 // NewLedger opens an account for each configured organization and tenant. A half-life of 0 ignores past use.
@@ -46,6 +48,7 @@ func (l *Ledger) Configure(organizations []Organization, tenants []Tenant, halfL
 		}
 	}
 	l.organize(organizations, all)
+	l.scaleGuarantees()
 }
 
 // Tenant is who pays.
@@ -76,9 +79,10 @@ type Account struct {
 	// GPUs x 2^(-age / half_life). While it runs r GPUs it approaches r.
 	Past float64
 
-	debt   Debt
-	bias   float64
-	parent *Account
+	guarantee int
+	debt      Debt
+	bias      float64
+	parent    *Account
 	group
 }
 

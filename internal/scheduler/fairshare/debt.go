@@ -72,6 +72,28 @@ func (c Contest) Add(t *Account, s Stake) {
 	c[t] = Stake{old.Held + s.Held, old.Requested + s.Requested, max(old.Width, s.Width)}
 }
 
+// Held is the number of GPUs that a tenant or an organization holds.
+func (c Contest) Held(a *Account) (gpus int) {
+	for _, member := range a.members {
+		gpus += c[member].Held
+	}
+	return gpus + c[a].Held
+}
+
+// Shares divides the held GPUs, and so many free ones, among the tenants and their organizations.
+func (c Contest) Shares(free int) map[*Account]float64 {
+	tenants := slices.SortedFunc(maps.Keys(c), ByName)
+	demands := make([]float64, len(tenants))
+	gpus := free
+	for i, t := range tenants {
+		demands[i] = float64(c[t].Held + c[t].Requested)
+		gpus += c[t].Held
+	}
+	shares := make(map[*Account]float64)
+	Divide(tenants, demands, float64(gpus), shares)
+	return shares
+}
+
 // excess returns how many GPUs each tenant holds beyond its share. The free GPUs, which none of them
 // can use, reduce all shares in proportion. What a guarantee covers is never excess.
 func (c Contest) excess(free int) map[*Account]float64 {

@@ -1,46 +1,19 @@
 package fairshare
 
-// Covers reports whether the account's own guarantee has room for so many GPUs more.
-func (t *Account) Covers(gpus int) bool {
-	return t.Guaranteed > 0 && t.Running+t.Planned+gpus <= t.Guaranteed
-}
-
 // Capped reports whether a tenant or its organization has a quota.
 func (t *Account) Capped() bool { return t.MaxGPUs > 0 || t.parent != nil && t.parent.MaxGPUs > 0 }
 
-// Exceeded returns the account whose quota has no room for so many GPUs more of a tenant, or nil.
-func (t *Account) Exceeded(gpus int) *Account {
-	for a := t; a != nil; a = a.parent {
-		if a.Excess(t, gpus) > 0 {
-			return a
-		}
-	}
-	return nil
-}
-
-// Excess is how far so many GPUs more of a tenant would exceed the account's own quota.
-func (t *Account) Excess(tenant *Account, gpus int) int {
+// Excess is how far so many GPUs more would exceed the account's own quota.
+func (t *Account) Excess(gpus int) int {
 	if t.MaxGPUs == 0 {
 		return 0
 	}
-	return max(0, t.Running+t.Planned+t.heldFrom(tenant, gpus)+gpus-t.MaxGPUs)
+	return max(0, t.Running+t.Planned+gpus-t.MaxGPUs)
 }
 
-// HoldQuota keeps GPUs of an organization's quota for one tenant, which may be nil, in place of
-// any earlier hold. It reports whether that is a change.
-func (t *Account) HoldQuota(tenant *Account, gpus int) (changed bool) {
-	changed = t.heldFor != tenant || t.heldGPUs != gpus
-	t.heldFor, t.heldGPUs = tenant, gpus
-	return changed
-}
-
-// heldFrom is the part of an organization's quota that a tenant's gang of so many GPUs may not use.
-// A hold that exceeds the guarantee may last indefinitely, so it does not apply within the guarantee.
-func (t *Account) heldFrom(tenant *Account, gpus int) int {
-	if t.heldFor == tenant || t.heldGPUs > t.Guaranteed && t.Covers(gpus) {
-		return 0
-	}
-	return t.heldGPUs
+// Allows reports whether the quotas of a tenant and its organization have room for so many GPUs more.
+func (t *Account) Allows(gpus int) bool {
+	return t.Excess(gpus) == 0 && (t.parent == nil || t.parent.Excess(gpus) == 0)
 }
 
 // Grants counts GPUs against quotas, beside those that run, for gangs that have not started.

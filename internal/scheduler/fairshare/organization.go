@@ -23,9 +23,6 @@ type group struct {
 	// lightest is the least usage among the members that have pending gangs, if lightestKnown.
 	lightest      float64
 	lightestKnown bool
-	// heldGPUs of the quota are for the member heldFor.
-	heldFor  *Account
-	heldGPUs int
 }
 
 // organize opens the organizations' accounts. Each is the sum of its tenants' accounts, so a

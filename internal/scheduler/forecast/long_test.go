@@ -79,7 +79,7 @@ func TestQueue_RetryWithoutEstimate(t *testing.T) {
 func TestQueue_Reclaim(t *testing.T) {
 	for name, c := range map[string]struct{ cost, age, from, to time.Duration }{
 		"after the minimum run": {5 * time.Second, time.Minute, 14 * time.Minute, 20 * time.Minute},
-		"slow saves":            {9 * time.Minute, time.Minute, 9*time.Hour - time.Minute, 9*time.Hour + 30*time.Minute},
+		"slow saves":            {9 * time.Minute, time.Minute, 71 * time.Minute, 90 * time.Minute},
 		"missed checkpoints":    {5 * time.Second, day, 6 * day, 6 * day},
 	} {
 		t.Run(name, func(t *testing.T) {

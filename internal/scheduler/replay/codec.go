@@ -18,7 +18,7 @@ const Format = 1
 
 // Revision numbers the scheduling rules. Raise it when they decide differently from those of
 // the last release. Release 6e0c557 has revision 0, 2957c51d has 1, 3bb55ab6 has 2, and 9f687a1c has 3.
-const Revision = 3
+const Revision = 4
 
 // Head begins a file.
 type Head struct {

@@ -383,3 +383,10 @@ func (c *Reservation) Overlaps(p gang.Placement) bool {
 		})
 	})
 }
+
+// Shares reports whether two reservations have a GPU in common.
+func (c *Reservation) Shares(o *Reservation) bool {
+	return slices.ContainsFunc(c.Holds, func(h Hold) bool {
+		return slices.ContainsFunc(o.Holds, func(other Hold) bool { return h.Timeline == other.Timeline && h.GPUs&other.GPUs != 0 })
+	})
+}

@@ -75,15 +75,18 @@ func (b *Timeline) freeBy(at int64) int {
 // those who run there, claims, and windows: each span has the first and the last.
 func (b *Timeline) slots(k int, takes time.Duration) []Span {
 	changes := make([]change, 0, 32) // when the number of available GPUs changes
-	for m := b.Node.Usable(); m != 0; m &= m - 1 {
-		at := b.until[m.First()]
-		for _, s := range b.busy(m.First()) {
+	for m := b.Node.Usable(); m != 0; {
+		gpu := m.First()
+		alike := m & b.alike(gpu)
+		m &^= alike
+		at, n := b.until[gpu], alike.Count()
+		for _, s := range b.busy(gpu) {
 			if s.From > at && s.From-int64(takes) >= at {
-				changes = append(changes, change{at: at, by: 1}, change{at: s.From - int64(takes) + 1, by: -1})
+				changes = append(changes, change{at: at, by: n}, change{at: s.From - int64(takes) + 1, by: -n})
 			}
 			at = max(at, s.Until)
 		}
-		changes = append(changes, change{at: at, by: 1})
+		changes = append(changes, change{at: at, by: n})
 	}
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.by, b.by)) })
 	var out []Span
@@ -101,6 +104,24 @@ func (b *Timeline) slots(k int, takes time.Duration) []Span {
 		}
 	}
 	return out
+}
+
+// alike returns the GPUs that have the same expected end and the same reservations as one, including itself.
+func (b *Timeline) alike(gpu int) cluster.Mask {
+	alike := b.Node.Usable()
+	for _, s := range b.bookings {
+		if s.gpus.Has(1 << gpu) {
+			alike &= s.gpus
+		} else {
+			alike &^= s.gpus
+		}
+	}
+	for m := alike; m != 0; m &= m - 1 {
+		if b.until[m.First()] != b.until[gpu] {
+			alike &^= m & -m
+		}
+	}
+	return alike
 }
 
 // busy is when others have a reservation on a GPU, or its node is out of use, by the

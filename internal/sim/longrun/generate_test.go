@@ -9,46 +9,66 @@ import (
 
 const (
 	month = 30 * day
-	// owner is the tenant with a guarantee.
-	owner = "owner"
+	// overloaded is how long the busy tenants request more than the cluster has. Background work fills the rest of the month.
+	overloaded = 18 * day
 	// slowest is the speed of the model on the slowest GPUs.
 	slowest = 0.4
 )
 
-// workload is a month in which a few busy tenants overload the production tier, beside a tenant with
-// a guarantee, interactive previews and background work. Every gang can checkpoint.
+// The tenants beside the busy ones.
+const (
+	owner    = "owner"    // has a guarantee, and uses it now and then
+	resident = "resident" // has a guarantee, and fills it with background work
+	previews = "previews" // submits interactive gangs
+	visitor  = "visitor"  // submits a few small production gangs
+	capped   = "capped"   // has a quota, and requests more
+	sweeps   = "sweeps"   // has a backlog of background work
+)
+
+// conduct is how the first busy tenant describes its gangs. The rest of the month is the same for each.
+type conduct string
+
+const (
+	honest     conduct = "states true estimates"
+	lying      conduct = "states false estimates or none"
+	neverSaves conduct = "never saves"
+)
+
+// workload is a month on a mixed cluster with outages. Its gangs save quickly, slowly or never, and their
+// estimates are true, false or missing.
 type workload struct {
 	scenario
-	random     *rand.Rand
-	gangs      int
-	guaranteed int
-	weights    []float64 // of the busy tenants
+	random  *rand.Rand
+	conduct conduct
+	gangs   int
+	weights []float64 // of the busy tenants
 }
 
 func busyTenant(i int) string { return fmt.Sprint("team", i) }
 
-// generate returns a seed's workload. Four consecutive seeds cover the range of 4 to 50 nodes.
-func generate(seed uint64) *workload {
-	w := &workload{random: rand.New(rand.NewPCG(seed, 0))}
-	sizes := []int{4, 6, 12, 25, 51}[(seed-1)%4:]
-	nodes := sizes[0] + w.random.IntN(sizes[1]-sizes[0])
+// generate returns a seed's workload. One seed in twenty has 25 to 50 nodes, and the others 4 to 16.
+func generate(seed uint64, c conduct) *workload {
+	w := &workload{random: rand.New(rand.NewPCG(seed, 0)), conduct: c}
+	nodes := 4 + w.random.IntN(13)
+	if seed%20 == 0 {
+		nodes = 25 + w.random.IntN(26)
+	}
 	small := max(1, nodes/8)
 	older := 1 + w.random.IntN(nodes/3)
 	newer := nodes - older - small
 	w.block("cluster", `node h {; count = %d; fanout = { leaf = 8 }; }; node a {; count = %d; %s; }; node l {; count = %d; gpus = 4; gpu = "L40S"; }`,
 		newer, older, onA100, small)
 	w.block("model video", `speed = { "A100-80GB" = 0.6, "L40S" = %g }`, slowest)
-	gpus, widest := float64(8*nodes-4*small), min(8*newer, 64)
+	w.addOutages(newer)
 
-	w.guaranteed = 8 * max(1, nodes/5)
-	w.block("tenant "+owner, "guaranteed = %d", w.guaranteed)
-	for at := time.Hour; at < month; at += w.between(time.Hour, day) {
-		w.submit(owner, at, w.guaranteed, day)
-	}
-	for at := time.Hour; at < month; at += w.between(time.Hour, day) {
-		w.submit("previews", at, 8, 10*time.Minute, interactive)
-	}
-	w.overload("sweeps", 0.05*gpus, 2, background)
+	gpus := 8*nodes - 4*small
+	widest := min(8*newer, 64)
+	w.addGuarantees(nodes)
+	w.addShortGangs(gpus)
+	w.block("tenant "+capped, "max_gpus = 8")
+	w.overload(capped, 4, 8, month)
+	w.overload(sweeps, 0.3*float64(gpus), widest, month, background)
+
 	total := 0.0
 	for i := range 2 + w.random.IntN(3) {
 		w.weights = append(w.weights, float64(1+w.random.IntN(3)))
@@ -56,17 +76,61 @@ func generate(seed uint64) *workload {
 	}
 	for i, weight := range w.weights {
 		w.block("tenant "+busyTenant(i), "weight = %g", weight)
-		w.overload(busyTenant(i), gpus*weight/total, widest)
+		w.overload(busyTenant(i), 0.7*float64(gpus)*weight/total, widest, overloaded)
 	}
 	return w
 }
 
-// overload keeps a tenant's submissions ten days ahead of what so many GPUs can do.
-func (w *workload) overload(tenant string, gpus float64, widest int, more ...string) {
-	for at := -10 * day; at < month; {
-		at += min(time.Duration(w.submit(tenant, max(at, 0), widest, 14*day, more...)/gpus), 3*day)
+// addOutages takes one H100 node down every few days, and all of them on some of those days.
+func (w *workload) addOutages(nodes int) {
+	for at := w.between(day, 4*day); at < month; at += w.between(2*day, 6*day) {
+		first := w.random.IntN(nodes)
+		last := first
+		if w.random.IntN(3) == 0 {
+			first, last = 0, nodes-1
+		}
+		end := at + w.between(time.Hour, day)
+		for n := first; n <= last; n++ {
+			w.block("event", `at = %q; kind = "node_down"; node = "h-%d"`, at, n)
+			w.block("event", `at = %q; kind = "node_up"; node = "h-%d"`, end, n)
+		}
 	}
 }
+
+func (w *workload) addGuarantees(nodes int) {
+	share := max(1, nodes/5)
+	w.block("tenant "+owner, "guaranteed = %d", 8*share)
+	for at := time.Hour; at < month; at += w.between(time.Hour, day) {
+		w.submit(owner, at, 8*share, day)
+	}
+	w.block("tenant "+resident, "guaranteed = %d", 8*share)
+	w.gang(resident, resident, 4, 0, month, series(2*share, 0), background, saves, unlimitedRetries)
+}
+
+func (w *workload) addShortGangs(gpus int) {
+	for at := time.Hour; at < month; at += w.between(10*time.Minute, day) {
+		w.submit(previews, at, 8, 10*time.Minute, interactive)
+	}
+	for at := 5 * time.Hour; at < month; at += w.between(12*time.Hour, 2*day) {
+		w.gangs++
+		name := fmt.Sprint(visitor, "-", w.gangs)
+		if w.random.IntN(2) == 0 {
+			w.gang(name, visitor, 2, at, w.between(time.Minute, 20*time.Minute))
+		} else { // no more than its share, even beside twelve times its weight
+			w.gang(name, visitor, 1, at, 3*time.Hour, series(max(2, gpus/30), 0), saves)
+		}
+	}
+}
+
+// overload keeps a tenant's submissions five days ahead of what so many GPUs can do, until a time.
+func (w *workload) overload(tenant string, gpus float64, widest int, until time.Duration, more ...string) {
+	const ahead = 5 * day
+	for at := -ahead; at < until-ahead; {
+		at += min(time.Duration(w.submit(tenant, max(at, 0), widest, week, more...)/gpus), 2*day)
+	}
+}
+
+const unlimitedRetries = "infra_retries = 100"
 
 // submit adds a gang, and returns its GPUs times its duration.
 func (w *workload) submit(tenant string, at time.Duration, widest int, longest time.Duration, more ...string) float64 {
@@ -74,16 +138,29 @@ func (w *workload) submit(tenant string, at time.Duration, widest int, longest t
 	for 2*gpus <= widest && w.random.IntN(3) > 0 {
 		gpus *= 2
 	}
-	more = append(more, checkpoint(w.between(5*time.Minute, time.Hour), w.between(2*time.Second, time.Minute), w.between(5*time.Second, 2*time.Minute)),
-		fmt.Sprintf("gpus_per_node = %d", min(gpus, 8)))
-	if w.random.IntN(5) > 0 {
-		more = append(more, noEstimate)
+	cheaply := checkpoint(w.between(5*time.Minute, time.Hour), w.between(2*time.Second, 30*time.Second), w.between(5*time.Second, 2*time.Minute))
+	slowly := checkpoint(w.between(time.Hour, 6*time.Hour), w.between(2*time.Minute, 20*time.Minute), w.between(time.Minute, 10*time.Minute))
+	saving := w.pick(cheaply, cheaply, cheaply, cheaply, slowly, "")
+	tooShort := fmt.Sprintf("estimate = %q", w.between(time.Second, duration))
+	tooLong := fmt.Sprintf("estimate = %q", w.between(duration, 10*duration))
+	estimate := w.pick("", "", noEstimate, noEstimate, tooShort, tooLong)
+	falsehood := w.pick(noEstimate, tooShort, tooShort, tooLong)
+	if tenant == busyTenant(0) {
+		estimate = ""
+		switch w.conduct {
+		case lying:
+			estimate = falsehood
+		case neverSaves:
+			saving = ""
+		}
 	}
-	more = append(more, []string{onH100, `model = "video"`, "", "", ""}[w.random.IntN(5)])
+	more = append(more, saving, estimate, w.pick(onH100, `model = "video"`, "", "", ""), unlimitedRetries, fmt.Sprintf("gpus_per_node = %d", min(gpus, 8)))
 	w.gangs++
 	w.gang(fmt.Sprint(tenant, "-", w.gangs), tenant, gpus, at.Round(time.Second), duration, more...)
 	return float64(gpus) * float64(duration)
 }
+
+func (w *workload) pick(choices ...string) string { return choices[w.random.IntN(len(choices))] }
 
 // between draws from a log-uniform distribution.
 func (w *workload) between(low, high time.Duration) time.Duration {

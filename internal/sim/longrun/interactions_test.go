@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -117,26 +116,6 @@ func TestGuarantee_OverridesProtectionForLostWork(t *testing.T) {
 	}
 }
 
-func TestGuarantee_BorrowerWithoutCheckpointsFinishes(t *testing.T) {
-	for _, fixed := range []bool{false, true} {
-		s := onNodes(4)
-		s.block("tenant blue", "guaranteed = 16")
-		if fixed {
-			s.block("tier production", `protected = "5m"`)
-		}
-		s.gang("borrower", "red", 32, 0, 6*time.Hour)
-		s.gang("owner", "blue", 8, time.Hour, time.Minute, series(23, time.Hour))
-		h, prompt := s.run(t, day), 23
-		if !fixed {
-			h.finishesWithin("borrower", 20*time.Hour)
-			prompt = 5
-		}
-		for i := range prompt {
-			h.startsWithin(gang.ID(fmt.Sprint("owner-", i)), grace)
-		}
-	}
-}
-
 func TestGuarantee_TakesAnotherVictimThanAProtectedBorrower(t *testing.T) {
 	s := onNodes(2)
 	s.block("tenant blue", "guaranteed = 8")
@@ -161,15 +140,6 @@ func TestGuarantee_ReclaimsBorrowedMemory(t *testing.T) {
 		h.startsWithin("owner", grace)
 		h.stops("red", scheduler.Preempted, 1)
 	}
-}
-
-func TestProtection_SparesAGangThatIsNearlyDone(t *testing.T) {
-	s := onNodes(4)
-	s.gang("training", "red", 32, 0, week)
-	s.gang("preview", "blue", 1, week-time.Minute, 30*time.Second, interactive)
-	h := s.run(t, week+time.Hour)
-	h.losesNothing()
-	h.startsWithin("preview", time.Minute)
 }
 
 func TestMinShare_DoesNotWithholdTheLastNode(t *testing.T) {
@@ -210,7 +180,7 @@ func TestMinShare_CreditYieldsToTwoTiersUp(t *testing.T) {
 func TestFlood_PassesTheBacklogWithoutPreempting(t *testing.T) {
 	s := onNodes(4)
 	s.gang("flood", "red", 8, 0, 2*day, series(8, 0), interactive, saves)
-	s.gang("lower", "blue", 1, time.Hour, time.Hour)
+	s.gang("lower", "blue", 1, time.Hour, 10*time.Minute)
 	h := s.run(t, 2*day+2*time.Hour)
 	h.finishesWithin("lower", 2*day)
 	h.stops("red", scheduler.Preempted, 0)
@@ -300,22 +270,6 @@ func TestReservation_BackfillContinuesBehindAProtectedGang(t *testing.T) {
 	s.run(t, day+3*time.Hour).startsWithin("short", 0)
 }
 
-func TestOrder_WideGangAdvancesAfterADay(t *testing.T) {
-	for blocked, passes := range map[time.Duration]bool{12 * time.Hour: false, 3 * day: true} {
-		s := onNodes(2)
-		s.gang("obstacle", "red", 16, 0, blocked)
-		s.gang("narrow", "red", 8, time.Minute, time.Hour, series(10, 0))
-		s.gang("wide", "red", 16, time.Hour, time.Hour)
-		want := blocked + 5*time.Hour
-		if passes {
-			want = blocked + time.Hour // the first blocked gang keeps its position
-		}
-		if got := s.run(t, week).gangs["wide"].waits[0].to; got > want || !passes && got < want {
-			t.Errorf("behind a run of %s, the wide gang starts at %s, want %s", blocked, got, want)
-		}
-	}
-}
-
 // leasing has a gang with checkpoints restart on GPUs that a wide gang has reserved for hour 11.
 func leasing(previews string) *scenario {
 	s := onNodes(4)
@@ -374,14 +328,6 @@ func TestQuota_GangsThatCannotFreeItReserveNothing(t *testing.T) {
 	s.gang("stream", "green", 1, 0, time.Hour, series(60, 10*time.Minute))
 	s.gang("wide", "yellow", 16, 2*time.Hour, time.Hour)
 	s.run(t, 12*time.Hour).startsWithin("wide", time.Hour)
-}
-
-func TestMinShare_KeepsARunThatWouldLoseMoreThanItBlocks(t *testing.T) {
-	s := onNodes(20)
-	s.gang("small", "red", 1, 0, 20*time.Hour, background)
-	s.gang("busy", "blue", 8, time.Hour, day, series(19, 0))
-	s.gang("next", "blue", 8, 19*time.Hour, time.Hour)
-	s.run(t, day).stops("red", scheduler.Preempted, 0)
 }
 
 func TestQuota_ShortGangPreemptsBehindALongOneOfItsShape(t *testing.T) {

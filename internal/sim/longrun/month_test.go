@@ -7,138 +7,185 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
+// maxWait is the documented bound on a wait for lower tiers and borrowers. The checks allow a second more.
+const maxWait = 15*time.Minute + time.Second
+
+// TestMonth_Properties checks the rules of docs/guides/tiers.md against the records of generated months.
 // To inspect a failure, rerun it with RAPID_SEED and -artifacts, and pass the scenario to gangd sim -until 720h.
 func TestMonth_Properties(t *testing.T) {
-	for seed := range soak.Seeds(t, 1) {
+	for seed := range soak.Seeds(t, 2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			w := generate(seed)
-			h := w.run(t, month)
-			t.Logf("%d nodes, %d gangs, %d starts, utilization %.1f%%", len(h.scenario.Nodes), w.gangs, len(h.attempts), 100*h.summary.Utilization)
-			h.checkGuarantee(w.guaranteed)
-			h.checkShares(w.weights)
-			h.checkOverhead()
-			h.checkMinRun()
+			conducts := []conduct{honest, lying}
+			if seed%4 == 2 {
+				conducts = append(conducts, neverSaves)
+			}
+			histories := make(map[conduct]*history)
+			for _, c := range conducts {
+				t.Run(string(c), func(t *testing.T) {
+					w := generate(seed, c)
+					h := w.run(t, month)
+					t.Logf("%d nodes, %d gangs, %d starts, utilization %.1f%%", len(h.scenario.Nodes), w.gangs, len(h.attempts), 100*h.summary.Utilization)
+					h.checkTiers()
+					h.checkGuarantee()
+					h.checkIdleGPUs()
+					h.checkNewcomers(w.weights)
+					h.checkOverhead()
+					histories[c] = h
+				})
+			}
+			for _, c := range conducts[1:] {
+				if histories[honest] != nil && histories[c] != nil {
+					checkGain(t, histories, c)
+				}
+			}
 		})
 	}
 }
 
-// checkGuarantee checks each wait during which all of the owner's gangs fit its guarantee.
-func (h *history) checkGuarantee(guaranteed int) {
-	var owned []*life
+var ranks = map[string]int{"interactive": 0, "production": 1, "background": 2}
+
+func (g *life) rank() int { return ranks[g.Spec.Tier] }
+
+func (g *life) hasGuarantee() bool { return g.Spec.Tenant == owner || g.Spec.Tenant == resident }
+
+func (h *history) gangsWhere(match func(*life) bool) (out []*life) {
 	for _, g := range h.scenario.Gangs {
-		if g.Spec.Tenant == owner {
-			owned = append(owned, h.gangs[g.ID])
+		if match(h.gangs[g.ID]) {
+			out = append(out, h.gangs[g.ID])
 		}
 	}
-	checked, longest := 0, time.Duration(0)
-	for _, g := range owned {
-		for _, wait := range g.waits {
-			allowed, demand := span{wait.from, h.returnedBy(wait.from)}, 0
-			for _, other := range owned {
-				if other.overlap(allowed) > 0 {
-					demand += other.Spec.GPUs
-				}
+	return out
+}
+
+// checkTiers looks for a gang that has no rival in the queue, and waits for lower tiers alone.
+func (h *history) checkTiers() {
+	for _, w := range h.windows(maxWait) {
+		waiting := h.gangsWhere(w.waitsIn)
+		for _, g := range waiting {
+			rival := func(o *life) bool { return o != g && (o.rank() <= g.rank() || o.hasGuarantee()) }
+			if g.Spec.Tenant == capped || !w.waitsThroughout(g) || slices.ContainsFunc(waiting, rival) {
+				continue
 			}
-			if demand <= guaranteed && allowed.to < month && h.fitsWithoutBorrowers(g, allowed) {
-				h.within(g.ID, "get its guarantee", wait, allowed.to-allowed.from)
-				checked, longest = checked+1, max(longest, min(wait.to, month)-wait.from)
+			withinMinShare := g.Spec.Tenant != previews && float64(g.Spec.GPUs) <= 0.05*float64(w.capacity())
+			inItsWay := func(a *attempt) bool {
+				return w.savesForAnother(a, g) || a.gang.rank() <= g.rank() || a.gang.hasGuarantee() || withinMinShare
+			}
+			if w.fits(g, inItsWay) && !w.fitsIdle(g) {
+				h.t.Errorf("tiers: %s waited for lower tiers from %s to %s", g.ID, w.from, w.to)
+				return
 			}
 		}
-	}
-	h.t.Logf("guarantee: %d waits, the longest %s", checked, longest.Round(time.Second))
-	if checked < 10 {
-		h.t.Error("too few waits were within the guarantee")
 	}
 }
 
-// returnedBy is the documented bound for a guarantee: the running gangs' protection, and then the grace.
-func (h *history) returnedBy(at time.Duration) time.Duration {
-	unprotected, stretched := at, grace
-	for _, a := range h.attempts {
-		if a.from > at || a.to < at {
+// guarantee is what each of the two guarantees is worth in a window.
+func (h *history) guarantee(w *window) int {
+	configured := h.scenario.Rules.Tenants[slices.IndexFunc(h.scenario.Rules.Tenants, func(t scheduler.Tenant) bool { return t.Name == owner })].Guaranteed
+	return min(configured, w.capacity()/2)
+}
+
+// checkGuarantee looks for a wait during which all of the owner's gangs were within its guarantee.
+func (h *history) checkGuarantee() {
+	owned := h.gangsWhere(func(g *life) bool { return g.Spec.Tenant == owner })
+	for _, w := range h.windows(maxWait) {
+		guaranteed, demand := h.guarantee(w), 0
+		for _, g := range owned {
+			if g.overlap(w.span) > 0 {
+				demand += g.Spec.GPUs
+			}
+		}
+		if demand > guaranteed || !w.steady() {
 			continue
 		}
-		c := a.gang.Spec.Checkpoint
-		protection := min(2*(c.Cost+c.Restore), 15*time.Minute)
-		for _, earlier := range a.gang.attempts[:a.Attempt-1] {
-			lost := float64(earlier.Lost) / float64(earlier.GPUs) / slowest
-			protection = max(protection, 2*time.Duration(lost*float64(time.Second)))
-		}
-		unprotected, stretched = max(unprotected, a.from+c.Restore+protection), max(stretched, 2*c.Cost)
-	}
-	return unprotected + stretched
-}
-
-// fitsWithoutBorrowers reports whether a gang fits beside its owner's other gangs and those of higher tiers.
-func (h *history) fitsWithoutBorrowers(g *life, during span) bool {
-	taken, members := make(map[string]int), make(map[string]int)
-	for _, a := range h.attempts {
-		if s := a.gang.Spec; a.gang != g && (s.Tenant == owner || s.Tier == "interactive") && a.overlap(during) > 0 {
-			for _, m := range a.Members {
-				taken[m.Node] += len(m.GPUs)
+		residents, _ := w.held(resident)
+		for _, g := range owned {
+			borrows := residents > guaranteed && g.Spec.GPUs <= 4 // one of the resident's gangs makes room
+			inItsWay := func(a *attempt) bool {
+				return w.savesForAnother(a, g) || a.gang.rank() < g.rank() || a.gang.Spec.Tenant == owner || a.gang.Spec.Tenant == resident && !borrows
+			}
+			if w.waitsThroughout(g) && w.fits(g, inItsWay) && !w.awaitsFasterGPUs(g) {
+				h.t.Errorf("guarantee: %s waited for borrowers from %s to %s", g.ID, w.from, w.to)
+				return
 			}
 		}
 	}
-	for _, n := range h.scenario.Nodes {
-		if model := n.GPUs[0].Model; gang.GPUMatches(g.Spec.GPU, model) && len(n.GPUs)-taken[n.ID] >= g.Spec.GPUsPerNode {
-			if members[model]++; members[model] == g.Spec.Members() {
-				return true
+}
+
+func (g *life) savesCheaply() bool {
+	c := g.Spec.Checkpoint
+	return c != nil && c.Cost+c.Restore <= 150*time.Second
+}
+
+// checkIdleGPUs looks for a gang that can yield, and waits for hours beside GPUs and quota that nobody uses.
+func (h *history) checkIdleGPUs() {
+	for _, w := range h.windows(2 * time.Hour) {
+		_, quotaUsed := w.held(capped)
+		for _, g := range h.gangsWhere(w.waitsThroughout) {
+			if !g.savesCheaply() || w.awaitsFasterGPUs(g) || g.Spec.Tenant == capped && quotaUsed+g.Spec.GPUs > 8 {
+				continue
+			}
+			if w.fitsIdle(g) {
+				h.t.Errorf("idle: %s waited beside idle GPUs from %s to %s", g.ID, w.from, w.to)
+				return
 			}
 		}
 	}
-	return false
 }
 
-// checkShares compares GPU time with weights, over the hours that begin with all busy tenants waiting.
-func (h *history) checkShares(weights []float64) {
-	held, hours := make(map[string]float64), 0
-	for at := time.Duration(0); at < month; at += time.Hour {
-		if !h.contended(at, len(weights)) {
+// checkNewcomers checks that the visitor starts a short gang within 30 minutes, and a batch within an hour,
+// if the gangs of tenants above their share save cheaply and would make room.
+func (h *history) checkNewcomers(weights []float64) {
+	total := 0.0
+	for _, weight := range weights {
+		total += weight
+	}
+	for _, g := range h.gangsWhere(func(g *life) bool { return g.Spec.Tenant == visitor }) {
+		limit := 30 * time.Minute
+		if g.Spec.Checkpoint != nil {
+			limit = time.Hour
+		}
+		w := h.window(g.At, limit)
+		if !w.waitsThroughout(g) || w.to > month || !w.steady() {
 			continue
 		}
-		hours++
-		for _, a := range h.attempts {
-			if d := a.overlap(span{at, at + time.Hour}); d > 0 {
-				held[a.gang.Spec.Tenant] += float64(a.GPUs) * d.Hours()
-			}
+		all := 0
+		for i := range weights {
+			_, held := w.held(busyTenant(i))
+			all += held
 		}
-	}
-	var allHeld, allWeights, worst float64
-	for i, weight := range weights {
-		allHeld, allWeights = allHeld+held[busyTenant(i)], allWeights+weight
-	}
-	ratios := make([]float64, len(weights))
-	for i, weight := range weights {
-		ratios[i] = held[busyTenant(i)] / allHeld / (weight / allWeights)
-		worst = max(worst, math.Abs(ratios[i]-1))
-	}
-	h.t.Logf("shares: weights %v got %.3f of their share in %d contended hours", weights, ratios, hours)
-	if hours < 360 {
-		h.t.Error("less than half of the month was contended")
-	}
-	if worst > 0.1 {
-		h.t.Errorf("a tenant is %.1f%% off its weighted share, want at most 10%%", 100*worst)
+		excess := make(map[string]float64)
+		for i, weight := range weights {
+			held, _ := w.held(busyTenant(i))
+			excess[busyTenant(i)] = float64(held) - float64(all)*weight/total
+		}
+		batch := len(h.gangsWhere(func(o *life) bool { return o.Spec.Tenant == visitor && o.At == g.At }))
+		inItsWay := func(a *attempt) bool {
+			return !a.gang.savesCheaply() || excess[a.gang.Spec.Tenant] < float64(batch*g.Spec.GPUs)
+		}
+		share := float64(all) / (total + 3) // the visitor, the owner and the capped tenant have a weight of 1
+		if float64(batch*g.Spec.GPUs) <= share && w.room(g, inItsWay) >= batch {
+			h.t.Errorf("newcomer: %s waited from %s to %s", g.ID, w.from, w.to)
+			return
+		}
 	}
 }
 
-func (h *history) contended(at time.Duration, tenants int) bool {
-	waiting := make(map[string]bool)
-	for _, g := range h.gangs {
-		if slices.ContainsFunc(g.waits, func(s span) bool { return s.from <= at && at < s.to }) {
-			waiting[g.Spec.Tenant] = true
-		}
+// checkGain compares the first busy tenant's useful GPU time with that of the month in which it is honest.
+// The months diverge by chance too, so it may gain a tenth, and its largest gang.
+func checkGain(t *testing.T, histories map[conduct]*history, c conduct) {
+	tenant, largest := busyTenant(0), 0.0
+	for _, g := range histories[honest].gangsWhere(func(g *life) bool { return g.Spec.Tenant == tenant }) {
+		largest = math.Max(largest, float64(g.Spec.GPUs)*g.Duration.Seconds()/slowest)
 	}
-	for i := range tenants {
-		if !waiting[busyTenant(i)] {
-			return false
-		}
+	want, got := histories[honest].useful(tenant, overloaded), histories[c].useful(tenant, overloaded)
+	t.Logf("a tenant that %s gets %.3f of what it would otherwise", c, got/want)
+	if got > 1.1*want+largest {
+		t.Errorf("gain: a tenant that %s gets %.0f GPU-hours instead of %.0f", c, got/3600, want/3600)
 	}
-	return true
 }
 
 // reclaimed reports whether the attempt was preempted within its tier.
@@ -146,37 +193,18 @@ func (a *attempt) reclaimed() bool {
 	return a.Cause == scheduler.Preempted && a.preemptor.Spec.Tier == a.gang.Spec.Tier
 }
 
-// checkOverhead adds up the saves, restores and lost work of moves and reclaims.
+// checkOverhead adds up the saves and restores of moves and reclaims.
 func (h *history) checkOverhead() {
 	cost, stops := 0.0, 0
 	for _, a := range h.attempts {
-		if a.Cause == scheduler.Moved || a.reclaimed() {
+		if c := a.gang.Spec.Checkpoint; c != nil && (a.Cause == scheduler.Moved || a.reclaimed()) {
 			stops++
-			cost += float64(a.Lost) + float64(a.GPUs)*(a.to-a.ordered+a.gang.Spec.Checkpoint.Restore).Seconds()
+			cost += float64(a.Lost) + float64(a.GPUs)*(a.to-a.ordered+c.Restore).Seconds()
 		}
 	}
 	share := cost / float64(h.summary.Utilization*h.summary.GPUSeconds.Capacity)
-	h.t.Logf("overhead: %d reclaims and %d moves cost %.2f%% of the allocated GPU time", stops-h.summary.Moves, h.summary.Moves, 100*share)
-	if share >= 0.02 {
-		h.t.Error("the overhead is not under 2%")
-	}
-}
-
-// checkMinRun checks that an attempt has its minimum run before it is moved, reclaimed by fair share, or
-// displaced by a gang that it displaced to start.
-func (h *history) checkMinRun() {
-	for _, a := range h.attempts {
-		c := a.gang.Spec.Checkpoint
-		ran, minRun := a.ordered-a.from, max(60*(c.Cost+c.Restore), 15*time.Minute)
-		displaced := func(b *attempt) bool {
-			return b.preemptor == a.gang && b.to <= a.from && b.to >= a.gang.waits[a.Attempt-1].from
-		}
-		switch {
-		case ran >= minRun:
-		case a.Cause == scheduler.Moved, a.reclaimed() && a.preemptor.Spec.Tenant != owner:
-			h.t.Errorf("at %s, %s was %s after %s of its minimum run of %s", a.ordered, a.gang.ID, a.Cause, ran, minRun)
-		case a.preemptor != nil && slices.ContainsFunc(a.preemptor.attempts, displaced):
-			h.t.Errorf("at %s, %s and %s displaced each other within %s, want at least %s", a.ordered, a.gang.ID, a.preemptor.ID, ran, minRun)
-		}
+	h.t.Logf("%d reclaims and %d moves cost %.2f%% of the allocated GPU time", stops-h.summary.Moves, h.summary.Moves, 100*share)
+	if share >= 0.05 {
+		h.t.Error("overhead: it is not under 5%")
 	}
 }

@@ -18,7 +18,7 @@ const (
 	review = 5 * time.Minute
 )
 
-// saves gives a gang a minimum run of 24 minutes.
+// saves gives a gang a minimum run of 15 minutes.
 var saves = checkpoint(20*time.Minute, 4*time.Second, 20*time.Second)
 
 // situation is a scenario at one scale. A long gang runs for long, and the gang under test arrives at late.
@@ -129,14 +129,6 @@ func TestMinShare_SmallGangYieldsToAWideOne(t *testing.T) {
 	})
 }
 
-func TestProtection_GrowsWithLostWork(t *testing.T) {
-	atScales(t, uniform, func(t *testing.T, s *situation) {
-		s.gang("training", "red", s.gpus, 0, s.long)
-		s.gang("shell", "blue", 1, s.long*2/3, 3*time.Minute, series(10, s.long*2/3), interactive)
-		s.run(t, sim.Forever).finishesWithin("training", 2*s.long)
-	})
-}
-
 func TestGrace_StretchesToTheSaveTime(t *testing.T) {
 	for name, c := range map[string]struct {
 		tier       string
@@ -144,7 +136,7 @@ func TestGrace_StretchesToTheSaveTime(t *testing.T) {
 	}{
 		"default":          {"", 3 * time.Minute, 3 * time.Minute},
 		"configured":       {`grace = "10s"`, 3 * time.Minute, grace},
-		"beyond the bound": {"", 11 * time.Minute, grace},
+		"beyond the bound": {"", 16 * time.Minute, grace},
 	} {
 		t.Run(name, func(t *testing.T) {
 			atScales(t, uniform, func(t *testing.T, s *situation) {

@@ -1,0 +1,142 @@
+package longrun
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/sim"
+)
+
+// window is a part of a history. It tells from the records alone where a gang could have run.
+type window struct {
+	span
+	h *history
+	// attempts held GPUs at any time in it.
+	attempts []*attempt
+	// down holds the nodes that were down at any time in it.
+	down map[string]bool
+}
+
+func (h *history) window(from, length time.Duration) *window {
+	w := &window{span: span{from, from + length}, h: h, down: make(map[string]bool)}
+	for _, a := range h.attempts {
+		if a.overlap(w.span) > 0 {
+			w.attempts = append(w.attempts, a)
+		}
+	}
+	for _, e := range h.scenario.Events {
+		switch {
+		case e.Kind == config.NodeDown && e.At <= w.to:
+			w.down[e.Node] = true
+		case e.Kind == config.NodeUp && e.At <= w.from:
+			delete(w.down, e.Node)
+		}
+	}
+	return w
+}
+
+// windows returns overlapping windows of a length that cover the month.
+func (h *history) windows(length time.Duration) (out []*window) {
+	for from := time.Duration(0); from+length < month; from += length / 2 {
+		out = append(out, h.window(from, length))
+	}
+	return out
+}
+
+// waitsThroughout reports whether a gang was pending for the whole window.
+func (w *window) waitsThroughout(g *life) bool {
+	return slices.ContainsFunc(g.waits, func(s span) bool { return s.from <= w.from && s.to > w.to })
+}
+
+// waitsIn reports whether a gang was pending at any time in the window.
+func (w *window) waitsIn(g *life) bool {
+	return slices.ContainsFunc(g.waits, func(s span) bool { return s.overlap(w.span) > 0 })
+}
+
+// savesForAnother reports whether an attempt spent over a minute of the window saving for another gang.
+func (w *window) savesForAnother(a *attempt, g *life) bool {
+	return a.preemptor != nil && a.preemptor != g && w.overlap(span{a.ordered, a.to}) > time.Minute
+}
+
+// steady reports whether no node went down or came back in the window.
+func (w *window) steady() bool {
+	return !slices.ContainsFunc(w.h.scenario.Events, func(e config.ScenarioEvent) bool { return e.At >= w.from && e.At <= w.to })
+}
+
+// capacity counts the GPUs that were healthy throughout.
+func (w *window) capacity() (gpus int) {
+	for _, n := range w.h.scenario.Nodes {
+		if !w.down[n.ID] {
+			gpus += len(n.GPUs)
+		}
+	}
+	return gpus
+}
+
+// held counts the GPUs of a tenant's attempts that ran for the whole window, and of all that ran in it.
+func (w *window) held(tenant string) (least, most int) {
+	for _, a := range w.attempts {
+		if a.gang.Spec.Tenant != tenant {
+			continue
+		}
+		most += a.GPUs
+		if a.from <= w.from && a.to >= w.to {
+			least += a.GPUs
+		}
+	}
+	return least, most
+}
+
+// fits reports whether a gang fits on the healthy GPUs that no attempt in its way used in the window.
+func (w *window) fits(g *life, inItsWay func(*attempt) bool) bool {
+	return w.room(g, inItsWay) >= max(1, g.Spec.GPUs/8)
+}
+
+// fitsIdle reports whether a gang fits on the GPUs that nobody used in the window.
+func (w *window) fitsIdle(g *life) bool { return w.fits(g, func(*attempt) bool { return true }) }
+
+// awaitsFasterGPUs reports whether a gang may have declined idle GPUs on which its model is slow.
+func (w *window) awaitsFasterGPUs(g *life) bool { return g.Spec.Model != "" && w.fitsIdle(g) }
+
+// room counts the members of a gang that fit on one GPU model. A gang of one member may have several on a node.
+func (w *window) room(g *life, inItsWay func(*attempt) bool) (most int) {
+	taken := make(map[string]map[int]bool)
+	for _, a := range w.attempts {
+		for i := 0; i < len(a.Members) && inItsWay(a); i++ {
+			m := a.Members[i]
+			if taken[m.Node] == nil {
+				taken[m.Node] = make(map[int]bool)
+			}
+			for _, gpu := range m.GPUs {
+				taken[m.Node][gpu] = true
+			}
+		}
+	}
+	perNode := min(g.Spec.GPUs, 8)
+	members := make(map[string]int)
+	for _, n := range w.h.scenario.Nodes {
+		model := n.GPUs[0].Model
+		if !w.down[n.ID] && gang.GPUMatches(g.Spec.GPU, model) {
+			members[model] += (len(n.GPUs) - len(taken[n.ID])) / perNode
+			most = max(most, members[model])
+		}
+	}
+	return most
+}
+
+// useful is the GPU time of a tenant, before a time, that did not have to be repeated.
+func (h *history) useful(tenant string, until time.Duration) (gpuSeconds float64) {
+	for _, a := range h.attempts {
+		if a.gang.Spec.Tenant != tenant {
+			continue
+		}
+		held := float64(a.GPUs) * a.overlap(span{0, until}).Seconds()
+		if a.to != sim.Forever {
+			held = min(held, max(0, float64(a.GPUs)*(a.to-a.from).Seconds()-float64(a.Lost)))
+		}
+		gpuSeconds += held
+	}
+	return gpuSeconds
+}
