@@ -1,6 +1,8 @@
 package api
 
 import (
+	"cmp"
+
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -224,7 +226,7 @@ func blockerView(b gang.Blocker) client.Blocker {
 		return client.Blocker{}
 	}
 	return client.Blocker{
-		ID: string(b.ID), Protection: string(b.Protection), Detail: "it " + b.Protection.Describe(), ForMillis: b.ForMillis, EndsInMillis: b.EndsInMillis,
+		ID: string(b.ID), Protection: string(b.Protection), Detail: "it " + cmp.Or(b.Explanation, "is protected"), ForMillis: b.ForMillis, EndsInMillis: b.EndsInMillis,
 	}
 }
 

@@ -26,6 +26,8 @@ var layers = []layer{
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
 		"scheduler", "scheduler/fairshare", "scheduler/forecast", "scheduler/placement", "scheduler/preemption",
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
+		"scheduler/contract", "scheduler/shape", "scheduler/state", "scheduler/entitlement", "scheduler/protect", "scheduler/preload", "scheduler/explain",
+		"scheduler/stage/admit", "scheduler/stage/order", "scheduler/stage/place", "scheduler/stage/reserve", "scheduler/stage/resize", "scheduler/stage/preempt",
 		"fleet/capacity", "fleet/weights/staging", "fleet/weights/tree",
 	}},
 	{name: "warm-ups", pure: true, uses: []string{"model", "scheduler"}, packages: []string{"coordinator/warmups"}},

@@ -90,7 +90,7 @@ func (v View) constraintConditions() (out []gang.Condition) {
 }
 
 // EngineCounts returns the engine's counters for this term.
-func (v View) EngineCounts() scheduler.Counts { return v.core.engine.Counts }
+func (v View) EngineCounts() scheduler.Counts { return v.core.engine.Counts() }
 
 // Weights describes a version.
 func (v View) Weights(digest string) weights.Status {

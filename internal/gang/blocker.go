@@ -1,11 +1,11 @@
 package gang
 
-import "cmp"
-
 // Blocker is a running gang whose GPUs a pending gang needs and cannot take.
 type Blocker struct {
 	ID         ID         `json:"id,omitempty"`
 	Protection Protection `json:"protection"`
+	// Explanation describes the protection. It completes a sentence whose subject is the blocker.
+	Explanation string `json:"-"`
 	// ForMillis is the time until the protection expires; 0 if time alone does not end it.
 	ForMillis int64 `json:"for_ms,omitempty"`
 	// EndsInMillis is the time until the gang is expected to end.
@@ -30,19 +30,3 @@ const (
 	ProtectedNoTurn       Protection = "no_turn"         // the same, and the pending gang would not give a turn back
 	ProtectedSameTenant   Protection = "same_tenant"     // it has the pending gang's tenant and tier
 )
-
-var protectionTexts = map[Protection]string{
-	ProtectedPinned:       "is not preemptible",
-	ProtectedTier:         "is in a tier that this gang cannot preempt",
-	ProtectedGuarantee:    "is within its owner's guarantee",
-	ProtectedMinShare:     "is within its tier's min_share",
-	ProtectedStartup:      "started too recently to be preempted",
-	ProtectedNoCheckpoint: "has saved no checkpoint",
-	ProtectedMinRun:       "is within its minimum run",
-	ProtectedFairShare:    "has an owner that is not far enough above its fair share",
-	ProtectedNoTurn:       "has an owner that would fall below its fair share, and this gang gets no turn, because it cannot save or end within four hours",
-	ProtectedSameTenant:   "has the same tenant and tier",
-}
-
-// Describe completes a sentence whose subject is the blocker.
-func (p Protection) Describe() string { return cmp.Or(protectionTexts[p], "is protected") }

@@ -60,7 +60,7 @@ func (r WaitReason) String() string {
 		text += verb + strings.Join(names, ", ")
 	}
 	if b := r.Blocker; b.Protection != "" && r.StartsInMillis > longWait.Milliseconds() {
-		text += "; blocked by " + cmp.Or(string(b.ID), "a running gang") + ", which " + b.Protection.Describe()
+		text += "; blocked by " + cmp.Or(string(b.ID), "a running gang") + ", which " + cmp.Or(b.Explanation, "is protected")
 	}
 	if r.StartsInMillis > 0 {
 		text += fmt.Sprintf("; expected to start in %s", wholeSeconds(r.StartsInMillis))

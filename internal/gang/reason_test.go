@@ -20,7 +20,7 @@ func TestRedactedReasonNamesNoHiddenGang(t *testing.T) {
 
 func TestWaitReason_NamesTheBlockerOfALongWait(t *testing.T) {
 	for startsIn, want := range map[time.Duration]bool{time.Minute: false, time.Hour: true} {
-		r := WaitReason{StartsInMillis: startsIn.Milliseconds(), Blocker: Blocker{ID: "train", Protection: ProtectedPinned, EndsInMillis: 3_600_000}}
+		r := WaitReason{StartsInMillis: startsIn.Milliseconds(), Blocker: Blocker{ID: "train", Protection: ProtectedPinned, Explanation: "is not preemptible", EndsInMillis: 3_600_000}}
 		if strings.Contains(r.String(), "train, which is not preemptible") != want {
 			t.Errorf("with a start in %v: %s", startsIn, r)
 		}

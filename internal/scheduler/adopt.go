@@ -6,42 +6,31 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 func (ev Occupy) apply(e *Engine) error {
-	h, err := e.runs.vacant(ev.Seat, ev.Place, ev.Need)
+	h, err := e.state.Runs.Vacant(ev.Seat, ev.Place, ev.Need)
 	if err == nil {
-		e.runs.occupy(ev.Seat, nil, h, e.now.Add(tuning.defaultEstimate))
+		e.state.Runs.Occupy(ev.Seat, nil, h, e.state.Now.Add(contract.DefaultEstimate))
 	}
 	return err
-}
-
-// vacant resolves a member's GPUs, which nobody may hold yet.
-func (t *runTable) vacant(at Seat, m gang.Member, need gang.Need) (h preemption.Holding, err error) {
-	h = preemption.Holding{Node: t.cluster.Node(m.Node), GPUs: cluster.MaskOf(m.GPUs), Need: need}
-	switch {
-	case t.seats[at] != nil:
-		err = ErrPresent
-	case h.Node == nil:
-		err = fmt.Errorf("node %s: %w", m.Node, ErrUnknown)
-	case h.Node.Used()&h.GPUs != 0:
-		err = fmt.Errorf("GPUs %v of node %s are held by others", (h.Node.Used() & h.GPUs).Indexes(), m.Node)
-	default:
-		return h, nil
-	}
-	return h, fmt.Errorf("adopt member %d of gang %s, attempt %d: %w", at.Member, at.ID, at.Attempt, err)
 }
 
 func (ev Adopt) apply(e *Engine) error {
 	g := ev.Gang
 	g.Accepted = true
-	holdings, err := ev.holdings(e.runs)
+	holdings, err := ev.holdings(e.state.Runs)
 	if err != nil {
 		return err
 	}
-	w, err := e.queue.admit(g, e.tierFor(g), e.ledger.Account(g.Spec.Tenant))
+	w, err := admit.Check(e.state.Queue, g, e.state.TierFor(g), e.state.Ledger.Account(g.Spec.Tenant))
 	if err != nil {
 		return fmt.Errorf("adopt gang %s, attempt %d: %w", g.ID, g.Attempt, err)
 	}
@@ -49,41 +38,44 @@ func (ev Adopt) apply(e *Engine) error {
 		return nil
 	}
 	gpu := ""
-	if n := e.cluster.Node(ev.Placement[0].Node); n != nil {
+	if n := e.state.Cluster.Node(ev.Placement[0].Node); n != nil {
 		gpu = n.Model
 	}
-	r := newRun(w, ev.Placement, sizeOf(w.sizes, ev.Placement), gpu)
-	if r.began, r.ready = ev.Began, ev.Ready; ev.Owed && r.tier.MinShare > 0 {
-		r.slice = w.slice()
+	r := state.NewRun(w, ev.Placement, sizeOf(w.Sizes, ev.Placement), gpu)
+	r.Began, r.Ready = ev.Began, ev.Ready
+	if ev.Owed && r.Tier.MinShare > 0 {
+		r.Slice = entitlement.Slice(w)
 	}
-	if r.ready.IsZero() {
-		r.ready, r.unconfirmed, r.cold = ev.Began.Add(w.timing(e.now).Startup(false)), true, w.shape.loadMatters
+	if r.Ready.IsZero() {
+		r.Ready, r.Unconfirmed, r.Cold = ev.Began.Add(w.Timing(e.state.Now).Startup(false)), true, w.Shape.LoadMatters
 	}
-	r.estimate = byAge(r.spec, r.estimate, r.progress(e.now))
-	if r.end = r.nextEnd(e.now); ev.Ending {
-		r.stop = &Stop{ID: r.id, Attempt: r.attempt, Mode: Hard}
-		r.end = r.nextEnd(e.now)
+	r.Estimate = contract.ByAge(r.Spec, r.Estimate, r.Progress(e.state.Now))
+	r.End = r.NextEnd(e.state.Now)
+	if ev.Ending {
+		r.Stop = &Stop{ID: r.ID, Attempt: r.Attempt, Mode: Hard}
+		r.End = r.NextEnd(e.state.Now)
 	}
 	for i, member := range ev.Held {
-		e.runs.occupy(Seat{g.ID, g.Attempt, member}, r, holdings[i], r.end)
+		e.state.Runs.Occupy(Seat{ID: g.ID, Attempt: g.Attempt, Member: member}, r, holdings[i], r.End)
 	}
-	e.runs.add(r)
+	protect.Protect(r)
+	e.state.Runs.Add(r)
 	return nil
 }
 
 // holdings validates the event, and resolves the GPUs of the members in Held.
-func (ev Adopt) holdings(runs *runTable) ([]preemption.Holding, error) {
+func (ev Adopt) holdings(runs *state.RunTable) ([]preemption.Holding, error) {
 	g, held := ev.Gang, slices.Sorted(slices.Values(ev.Held))
 	if ev.Placement.GPUs() == 0 || len(held) > 0 && (held[0] < 0 || held[len(held)-1] >= len(ev.Placement)) || len(slices.Compact(held)) < len(ev.Held) {
 		return nil, fmt.Errorf("adopt gang %s, attempt %d: of %d members %v hold GPUs, and %d GPUs are known: %w",
 			g.ID, g.Attempt, len(ev.Placement), ev.Held, ev.Placement.GPUs(), ErrUnknown)
 	}
-	if r := runs.byID[g.ID]; r != nil && r.attempt == g.Attempt {
+	if r := runs.ByID[g.ID]; r != nil && r.Attempt == g.Attempt {
 		return nil, fmt.Errorf("adopt gang %s, attempt %d: %w", g.ID, g.Attempt, ErrPresent)
 	}
 	out, taken := make([]preemption.Holding, len(ev.Held)), make(map[*cluster.Node]cluster.Mask)
 	for i, member := range ev.Held {
-		h, err := runs.vacant(Seat{g.ID, g.Attempt, member}, ev.Placement[member], g.Spec.MemberNeed)
+		h, err := runs.Vacant(Seat{ID: g.ID, Attempt: g.Attempt, Member: member}, ev.Placement[member], g.Spec.MemberNeed)
 		if err != nil {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 // TakeOver: another engine goes on from what is known of the nodes, of what
@@ -18,9 +19,9 @@ import (
 func (p *player) TakeOver(t *rapid.T) {
 	var all Together
 	for _, n := range p.e.Cluster().Nodes() {
-		all = append(all, NodeSet{p.e.windows.observed(n)})
+		all = append(all, NodeSet{p.e.state.Windows.Observed(n)})
 	}
-	for _, w := range p.e.windows.planned {
+	for _, w := range p.e.state.Windows.Planned {
 		if w.Until.After(p.now) {
 			all = append(all, WindowSet{w})
 		}
@@ -33,14 +34,14 @@ func (p *player) TakeOver(t *rapid.T) {
 		g.Accepted = true
 		all = append(all, Submit{g})
 	}
-	for _, tenant := range slices.Sorted(maps.Keys(p.e.ledger.Accounts())) {
-		all = append(all, Past{tenant, p.e.ledger.Accounts()[tenant].Past})
+	for _, tenant := range slices.Sorted(maps.Keys(p.e.state.Ledger.Accounts())) {
+		all = append(all, Past{tenant, p.e.state.Ledger.Accounts()[tenant].Past})
 	}
-	past := p.e.ledger.Accounts()
+	past := p.e.state.Ledger.Accounts()
 	p.e, p.twin = New(p.cfg), nil
 	p.stopping = make(map[gang.ID]Stop)
 	must(t, p.take(t, timed{at: p.now, ev: all, anew: true}))
-	for name, tenant := range p.e.ledger.Accounts() {
+	for name, tenant := range p.e.state.Ledger.Accounts() {
 		if old := past[name]; old != nil && old.Past != tenant.Past {
 			t.Fatalf("tenant %s used %f, and %f once it was taken over", name, old.Past, tenant.Past)
 		}
@@ -54,8 +55,8 @@ func (p *player) adoptions(id gang.ID) []Event {
 		ev := Adopt{Gang: *p.gangs[id], Began: p.began[id], Ending: attempt < p.gangs[id].Attempt || p.waiting[id], Placement: make(gang.Placement, 4)}
 		ev.Gang.Attempt = attempt
 		for i := range ev.Placement {
-			ev.Placement[i] = p.was[Seat{id, attempt, i}]
-			if p.held[Seat{id, attempt, i}].Node != "" {
+			ev.Placement[i] = p.was[Seat{ID: id, Attempt: attempt, Member: i}]
+			if p.held[Seat{ID: id, Attempt: attempt, Member: i}].Node != "" {
 				ev.Held = append(ev.Held, i)
 			}
 		}
@@ -105,11 +106,11 @@ func (p *player) Reorder(t *rapid.T) {
 	if len(queue) < 2 {
 		t.Skip("nothing to move")
 	}
-	of := p.e.queue.byID[rapid.SampledFrom(queue).Draw(t, "gang")]
+	of := p.e.state.Queue.ByID[rapid.SampledFrom(queue).Draw(t, "gang")]
 	var ev Reorder
 	var seqs []uint64
 	for _, id := range queue {
-		if w := p.e.queue.byID[id]; w.tier == of.tier && w.tenant == of.tenant {
+		if w := p.e.state.Queue.ByID[id]; w.Tier == of.Tier && w.Tenant == of.Tenant {
 			ev, seqs = append(ev, Place{ID: id}), append(seqs, w.Seq)
 		}
 	}
@@ -191,7 +192,7 @@ func TestAStopThatIsOverdue(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if at, any := e.Next(); !any || !at.After(now) || at.After(now.Add(stopOverdue)) {
+	if at, any := e.Next(); !any || !at.After(now) || at.After(now.Add(state.StopOverdue)) {
 		t.Errorf("next is at %s, %t, and it is %s", at, any, now)
 	}
 }
@@ -246,7 +247,7 @@ func TestGangsExchangeTheirPlaces(t *testing.T) {
 	if err != nil || len(out) != 0 && out[0] == nil {
 		t.Fatal(out, err)
 	}
-	out, err = e.Apply(Release{Seat{"runs", 1, 0}}, now)
+	out, err = e.Apply(Release{Seat{ID: "runs", Attempt: 1, Member: 0}}, now)
 	if start, is := out[0].(Start); err != nil || !is || start.ID != "two" {
 		t.Errorf("decided %+v, %v", out, err)
 	}
@@ -260,7 +261,7 @@ func TestARunThatEnds(t *testing.T) {
 	old.Spec.Tier = "background"
 	e := anEngine(t, now, Submit{old}, Ending{"old", 1})
 	out, err := e.Apply(Submit{aGang("new", 2, 8)}, now)
-	if err != nil || len(out) != 2 || out[0] != (Reserve{ID: "new", Start: now.Add(stopOverdue)}) {
+	if err != nil || len(out) != 2 || out[0] != (Reserve{ID: "new", Start: now.Add(state.StopOverdue)}) {
 		t.Errorf("decided %+v, %v", out, err)
 	}
 	if _, err := e.Apply(Ending{"old", 2}, now); err == nil {

@@ -56,14 +56,14 @@ func TestNobodyHasAClaimToANodeThatIsAnother(t *testing.T) {
 			b.submitOf("", "longest", 2, 10*time.Hour)
 			b.submitOf("", "long", 2, time.Hour)
 			b.submit(picky("wide", "low", 2)) // it should have n-0 and n-1 in an hour
-			w := b.e.queue.byID["wide"]
-			w.promise.due = w.promise.due.Add(-late) // as if others had put it off for so long
+			w := b.e.state.Queue.ByID["wide"]
+			w.Promise.Due = w.Promise.Due.Add(-late) // as if others had put it off for so long
 			b.apply(Tick{})
 			n := benchNode("n-1", "l0")
 			change(&n)
 			b.apply(NodeSet{n})
-			if in := w.promise.start.Sub(b.now); in != 10*time.Hour {
-				t.Errorf("n-1 comes back %s, and it should start in %s on %s and %s", how, in, w.reservation.Holds[0].Timeline.Node.ID, w.reservation.Holds[1].Timeline.Node.ID)
+			if in := w.Promise.Start.Sub(b.now); in != 10*time.Hour {
+				t.Errorf("n-1 comes back %s, and it should start in %s on %s and %s", how, in, w.Reservation.Holds[0].Timeline.Node.ID, w.Reservation.Holds[1].Timeline.Node.ID)
 			}
 		}
 	}

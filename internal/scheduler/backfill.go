@@ -1,38 +1,46 @@
 package scheduler
 
-import "math"
+import (
+	"math"
+
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/stage/preempt"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
 
 // backfill yields a tier's gangs by fair share once the tier has used all its reservations.
 // It skips the gangs that the cache rules out, most of them a whole class at a time.
 type backfill struct {
-	p    *pass
-	tier *tier
+	p    *order.Pass
+	tier *state.Tier
 	// heads holds each class's next gang. They are valid for this number of the pass's actions.
-	heads   []*pending
+	heads   []*state.Pending
 	actions int
 	// taken is the index of the head that was yielded last, or -1.
 	taken int
 }
 
-func newBackfill(p *pass, t *tier) *backfill { return &backfill{p: p, tier: t, actions: -1} }
+func newBackfill(p *order.Pass, t *state.Tier) *backfill {
+	return &backfill{p: p, tier: t, actions: -1}
+}
 
 // next starts again from the front after every start or preemption.
-func (b *backfill) next() *pending {
-	if b.actions != b.p.actions {
-		b.actions, b.heads = b.p.actions, b.heads[:0]
-		for _, c := range b.tier.classes {
+func (b *backfill) next() *state.Pending {
+	if b.actions != b.p.Actions {
+		b.actions, b.heads = b.p.Actions, b.heads[:0]
+		for _, c := range b.tier.Classes {
 			if w := b.head(c, true); w != nil {
 				b.heads = append(b.heads, w)
 			}
 		}
 	} else if b.taken >= 0 {
-		q := b.heads[b.taken].subqueue
+		q := b.heads[b.taken].Subqueue
 		q.Advance()
-		b.heads[b.taken] = b.head(q.class, false)
+		b.heads[b.taken] = b.head(q.Class, false)
 	}
 	b.taken = -1
 	for i, w := range b.heads {
-		if w != nil && (b.taken < 0 || b.rank(w).compare(b.rank(b.heads[b.taken])) < 0) {
+		if w != nil && (b.taken < 0 || b.rank(w).Compare(b.rank(b.heads[b.taken])) < 0) {
 			b.taken = i
 		}
 	}
@@ -42,26 +50,26 @@ func (b *backfill) next() *pending {
 	return b.heads[b.taken]
 }
 
-func (b *backfill) rank(w *pending) rank { return b.p.order.rankAt(w.tenant, 0, w.Seq) }
+func (b *backfill) rank(w *state.Pending) order.Rank { return b.p.Order.RankAt(w.Tenant, 0, w.Seq) }
 
 // head returns the first gang of a class that might start or preempt.
-func (b *backfill) head(c *class, rewind bool) (first *pending) {
-	p, cache := b.p, b.p.e.cache
-	limit, accept := cache.longestStart(c), func(w *pending) bool { return cache.mayStart(w) && p.order.remains(w) }
-	if p.atFront(c.tier, c.shape) || !p.searched[searchKey{class: c}] && cache.mayPreempt(c) {
-		limit, accept = math.MaxInt64, p.order.remains
+func (b *backfill) head(c *state.Class, rewind bool) (first *state.Pending) {
+	p, e := b.p, b.p.Engine
+	limit, accept := preempt.LongestStart(e, c), func(w *state.Pending) bool { return preempt.MayBackfill(e, w) && p.Order.Remains(w) }
+	if p.AtFront(c.Tier, c.Shape) || !p.Searched[order.SearchKey{Class: c}] && preempt.ClassMayPreempt(e, c) {
+		limit, accept = math.MaxInt64, p.Order.Remains
 	}
 	if limit < 0 {
 		return nil
 	}
-	for _, q := range c.subqueues {
+	for _, q := range c.Subqueues {
 		if rewind {
 			q.Rewind()
 		}
-		if first != nil && p.order.share(q.tenant, 0) > b.rank(first).share {
+		if first != nil && p.Order.Share(q.Tenant, 0) > b.rank(first).Share {
 			continue
 		}
-		if w := q.Seek(limit, accept); w != nil && (first == nil || b.rank(w).compare(b.rank(first)) < 0) {
+		if w := q.Seek(limit, accept); w != nil && (first == nil || b.rank(w).Compare(b.rank(first)) < 0) {
 			first = w
 		}
 	}

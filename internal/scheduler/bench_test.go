@@ -114,13 +114,13 @@ func (s *site) obey() (Event, bool) {
 	for len(s.stops) > 0 {
 		d := s.stops[0]
 		s.stops = s.stops[1:]
-		r := s.e.runs.byID[d.ID]
-		if r == nil || r.attempt != d.Attempt || r.stop == nil {
+		r := s.e.state.Runs.ByID[d.ID]
+		if r == nil || r.Attempt != d.Attempt || r.Stop == nil {
 			continue
 		}
 		var out Together
-		for i := range r.place {
-			out = append(out, Release{Seat{d.ID, d.Attempt, i}})
+		for i := range r.Place {
+			out = append(out, Release{Seat{ID: d.ID, Attempt: d.Attempt, Member: i}})
 		}
 		g := s.gangs[d.ID]
 		g.Attempt, g.Accepted = d.Attempt+1, true
@@ -166,7 +166,7 @@ func (s *site) used() float64 {
 
 // queue has so many gangs wait.
 func (s *site) queue(n int) {
-	for len(s.e.queue.byID) < n {
+	for len(s.e.state.Queue.ByID) < n {
 		var all Together
 		for range 500 {
 			all = append(all, s.any())
@@ -185,8 +185,8 @@ func (s *site) finish() Together {
 		s.running = slices.Delete(s.running, i, i+1)
 		var out Together
 		for m := range d.Placement {
-			if seat := s.e.runs.seats[Seat{d.ID, d.Attempt, m}]; seat != nil && seat.run.stop == nil {
-				out = append(out, Release{Seat{d.ID, d.Attempt, m}})
+			if seat := s.e.state.Runs.Seats[Seat{ID: d.ID, Attempt: d.Attempt, Member: m}]; seat != nil && seat.Run.Stop == nil {
+				out = append(out, Release{Seat{ID: d.ID, Attempt: d.Attempt, Member: m}})
 			}
 		}
 		if len(out) > 0 {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/protect"
 )
 
 // One gang holds the only node for a day. Another tenant's gang arrives later, and is explained a minute after that.
@@ -36,7 +37,7 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 	} {
 		t.Run(string(want), func(t *testing.T) {
 			b := scaledBout(t, 0, false)
-			s := setup{Config: b.e.cfg, running: needing("running", "low", 8, gang.Need{}, day), wanted: time.Hour, age: 5 * time.Minute}
+			s := setup{Config: b.e.state.Config, running: needing("running", "low", 8, gang.Need{}, day), wanted: time.Hour, age: 5 * time.Minute}
 			s.Reclaim, s.low = ReclaimCheckpointed, &s.Tiers[1]
 			s.running.Spec.Tenant = "red"
 			s.running.Spec.Checkpoint = &gang.Checkpoint{Every: time.Minute, Cost: 30 * time.Second}
@@ -57,7 +58,7 @@ func TestExplainer_BlockerProtection(t *testing.T) {
 			b.pass(time.Minute)
 
 			got, _, _ := b.e.Explainer(b.now).Reason("blocked")
-			blocker := gang.Blocker{ID: "running", Protection: want, ForMillis: c.expires.Milliseconds(), EndsInMillis: (day - s.age).Milliseconds()}
+			blocker := gang.Blocker{ID: "running", Protection: want, Explanation: protect.Explanations[want], ForMillis: c.expires.Milliseconds(), EndsInMillis: (day - s.age).Milliseconds()}
 			if got.Blocker != blocker {
 				t.Errorf("got %+v (%s), want %+v", got.Blocker, got.Code, blocker)
 			}

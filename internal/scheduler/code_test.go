@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
 )
 
 // When one of many gangs of a shape and a tenant starts, the others lost nothing to
@@ -17,7 +18,7 @@ func TestGangsOfOneTenantAreNotLookedAtOneByOne(t *testing.T) {
 	}
 	for i := range 3 {
 		b.apply(Release{Seat{ID: gang.ID(fmt.Sprint("g", i)), Attempt: 1}})
-		if n := len(b.e.queue.byID["g99"].subqueue.class.wait.flagged); n > tuning.reservations {
+		if n := len(b.e.state.Queue.ByID["g99"].Subqueue.Class.Wait.Flagged); n > contract.ReservationsPerTier {
 			t.Errorf("after the start of g%d %d gangs have codes of their own", i+1, n)
 		}
 	}

@@ -16,6 +16,8 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 // benchSamples is how many decisions a benchmark measures at least.
@@ -174,8 +176,8 @@ func benchSteady(b *testing.B, nodes int) {
 		var c clock
 		for len(c.took) < benchSamples {
 			s.now = s.now.Add(time.Second / 14)
-			for len(s.e.runs.byEnd) > 0 && !s.e.runs.byEnd[0].end.After(s.now) && s.e.runs.byEnd[0].stop == nil {
-				ev := s.ends(s.e.runs.byEnd[0])
+			for len(s.e.state.Runs.ByEnd) > 0 && !s.e.state.Runs.ByEnd[0].End.After(s.now) && s.e.state.Runs.ByEnd[0].Stop == nil {
+				ev := s.ends(s.e.state.Runs.ByEnd[0])
 				c.time(func() { s.apply(ev) })
 			}
 			more := s.any()
@@ -220,18 +222,18 @@ func benchRoomy(b *testing.B, nodes int) {
 			ev := s.submission(spec)
 			c.time(func() { s.apply(ev) })
 			s.now = s.now.Add(time.Second)
-			c.time(func() { s.apply(Release{Seat{ev.Gang.ID, 1, 0}}) })
+			c.time(func() { s.apply(Release{Seat{ID: ev.Gang.ID, Attempt: 1, Member: 0}}) })
 		}
 		c.report(b)
 	}
 }
 
 // ends is the end of a run.
-func (s *site) ends(r *run) Together {
+func (s *site) ends(r *state.Run) Together {
 	var out Together
-	for m := range r.place {
-		if s.e.runs.seats[Seat{r.id, r.attempt, m}] != nil {
-			out = append(out, Release{Seat{r.id, r.attempt, m}})
+	for m := range r.Place {
+		if s.e.state.Runs.Seats[Seat{ID: r.ID, Attempt: r.Attempt, Member: m}] != nil {
+			out = append(out, Release{Seat{ID: r.ID, Attempt: r.Attempt, Member: m}})
 		}
 	}
 	return out
@@ -269,9 +271,9 @@ func benchPlans(b *testing.B, s *site, next func(*site) Submit) {
 				c.took, c.worked = append(c.took, one.took...), append(c.worked, one.worked...)
 			}
 			s.calm()
-			if r := s.e.runs.byID[ev.Gang.ID]; r != nil && r.stop == nil {
+			if r := s.e.state.Runs.ByID[ev.Gang.ID]; r != nil && r.Stop == nil {
 				s.apply(s.ends(r))
-			} else if s.e.queue.byID[ev.Gang.ID] != nil {
+			} else if s.e.state.Queue.ByID[ev.Gang.ID] != nil {
 				s.apply(Withdraw{ev.Gang.ID})
 			}
 			s.calm()
@@ -289,15 +291,15 @@ func benchNodeLoss(b *testing.B, nodes int) {
 		var c clock
 		for len(c.took) < benchSamples {
 			s.now = s.now.Add(70 * time.Millisecond)
-			n := s.e.cluster.Nodes()[s.rng.IntN(nodes)]
+			n := s.e.state.Cluster.Nodes()[s.rng.IntN(nodes)]
 			spec := n.Spec
 			spec.Schedulable = false
 			ev := Together{NodeSet{spec}}
 			for _, r := range s.on(n) {
 				ev = append(ev, s.ends(r)...)
-				g := s.gangs[r.id]
-				g.Attempt, g.Accepted = r.attempt+1, true
-				s.gangs[r.id] = g
+				g := s.gangs[r.ID]
+				g.Attempt, g.Accepted = r.Attempt+1, true
+				s.gangs[r.ID] = g
 				ev = append(ev, Submit{g})
 			}
 			c.time(func() { s.apply(ev) })
@@ -311,14 +313,14 @@ func benchNodeLoss(b *testing.B, nodes int) {
 }
 
 // on lists the runs that hold GPUs of a node.
-func (s *site) on(n *cluster.Node) []*run {
-	var out []*run
-	for _, r := range s.e.runs.byArrival() {
-		if s.e.runs.byID[r.id] != r {
+func (s *site) on(n *cluster.Node) []*state.Run {
+	var out []*state.Run
+	for _, r := range s.e.state.Runs.ByArrival() {
+		if s.e.state.Runs.ByID[r.ID] != r {
 			continue
 		}
-		for m := range r.place {
-			if seat := s.e.runs.seats[Seat{r.id, r.attempt, m}]; seat != nil && seat.Node == n {
+		for m := range r.Place {
+			if seat := s.e.state.Runs.Seats[Seat{ID: r.ID, Attempt: r.Attempt, Member: m}]; seat != nil && seat.Node == n {
 				out = append(out, r)
 				break
 			}
@@ -332,10 +334,10 @@ func (s *site) on(n *cluster.Node) []*run {
 func BenchmarkPlacements(b *testing.B) {
 	s := newSite(b, 2000, 0, 1)
 	s.fill(0.9)
-	var ws []*pending
+	var ws []*state.Pending
 	for range 1000 {
 		g := s.any().Gang
-		w, err := s.e.queue.admit(g, s.e.tiers[0], s.e.ledger.Account(g.Spec.Tenant))
+		w, err := admit.Check(s.e.state.Queue, g, s.e.state.Tiers[0], s.e.state.Ledger.Account(g.Spec.Tenant))
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -347,19 +349,19 @@ func BenchmarkPlacements(b *testing.B) {
 	b.ResetTimer()
 	for i := range b.N {
 		w := ws[i%len(ws)]
-		f := s.e.placer.Place(w.timing(s.now), w.sizes[0])
+		f := s.e.state.Placer.Place(w.Timing(s.now), w.Sizes[0])
 		if f == nil {
 			continue
 		}
 		placed++
-		mark := s.e.cluster.Mark()
+		mark := s.e.state.Cluster.Mark()
 		for _, m := range f.Members {
-			s.e.cluster.Take(s.e.cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
+			s.e.state.Cluster.Take(s.e.state.Cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
 		}
-		s.e.cluster.Commit()
+		s.e.state.Cluster.Commit()
 		_ = mark
 		for _, m := range f.Members {
-			s.e.cluster.Release(s.e.cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
+			s.e.state.Cluster.Release(s.e.state.Cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
 		}
 	}
 	b.ReportMetric(float64(placed)/b.Elapsed().Seconds(), "placements/s")
@@ -458,10 +460,10 @@ func (y *lot) fill(used []int) {
 	var all Together
 	for i, n := range used {
 		if y.held[i] > 0 {
-			all = append(all, Release{Seat{"held", 1, i}})
+			all = append(all, Release{Seat{ID: "held", Attempt: 1, Member: i}})
 		}
 		if n > 0 {
-			all = append(all, Occupy{Seat: Seat{"held", 1, i}, Place: gang.Member{Node: y.names[i], GPUs: allBut(n)}})
+			all = append(all, Occupy{Seat: Seat{ID: "held", Attempt: 1, Member: i}, Place: gang.Member{Node: y.names[i], GPUs: allBut(n)}})
 		}
 	}
 	y.held = used
@@ -490,7 +492,7 @@ func (y *lot) submit(c *clock) {
 	if start, is := out[0].(Start); is {
 		var ends Together
 		for m := range start.Placement {
-			ends = append(ends, Release{Seat{g.ID, 1, m}})
+			ends = append(ends, Release{Seat{ID: g.ID, Attempt: 1, Member: m}})
 		}
 		y.apply(ends)
 		return

@@ -6,7 +6,13 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/state"
+	"github.com/gangd/gangd/internal/scheduler/warmpool"
 )
 
 // maxDemandPerTier bounds the pending gangs that Demand lists, however deep the queue is.
@@ -50,52 +56,52 @@ type GangDemand struct {
 
 // Demand describes the running and pending gangs at a time since the last event.
 func (e *Engine) Demand(now time.Time) Demand {
-	d := Demand{Cluster: e.cluster, Require: e.cfg.Require, Running: make([]GangDemand, 0, len(e.runs.byEnd))}
-	for _, r := range e.runs.byArrival() {
-		done := r.progress(now)
-		estimate := outlasting(r.estimate, done)
-		g := demandOf(r.id, r.spec, r.tier, r.shape)
-		g.GPUs, g.Work = r.size.GPUs(), time.Duration(float64(estimate-done)*r.size.Slower)
-		g.Placement, g.End = r.place, r.ready.Add(time.Duration(float64(estimate-r.done)/r.rate))
+	d := Demand{Cluster: e.state.Cluster, Require: e.state.Config.Require, Running: make([]GangDemand, 0, len(e.state.Runs.ByEnd))}
+	for _, r := range e.state.Runs.ByArrival() {
+		done := r.Progress(now)
+		estimate := contract.Outlasting(r.Estimate, done)
+		g := demandOf(r.ID, r.Spec, r.Tier, r.Shape)
+		g.GPUs, g.Work = r.Size.GPUs(), time.Duration(float64(estimate-done)*r.Size.Slower)
+		g.Placement, g.End = r.Place, r.Ready.Add(time.Duration(float64(estimate-r.Done)/r.Rate))
 		d.Running = append(d.Running, g)
 	}
 	var granted fairshare.Grants
-	for _, t := range e.tiers {
-		for _, w := range t.oldest(maxDemandPerTier) {
-			gpus := w.sizeWithinQuota(&granted)
+	for _, t := range e.state.Tiers {
+		for _, w := range oldest(t, maxDemandPerTier) {
+			gpus := sizeWithinQuota(w, &granted)
 			if gpus == 0 {
 				continue
 			}
-			granted.Add(w.tenant, gpus)
-			g := demandOf(w.ID, w.Spec, t, w.shape)
-			g.GPUs, g.Work = gpus, time.Duration(float64(w.estimate-w.Done)/w.Spec.SpeedAt(gpus))
+			granted.Add(w.Tenant, gpus)
+			g := demandOf(w.ID, w.Spec, t, w.Shape)
+			g.GPUs, g.Work = gpus, time.Duration(float64(w.Estimate-w.Done)/w.Spec.SpeedAt(gpus))
 			g.Resizable = w.Only == 0
-			g.Start = w.reservedStart()
+			g.Start = w.ReservedStart()
 			d.Pending = append(d.Pending, g)
 		}
 	}
 	return d
 }
 
-func demandOf(id gang.ID, spec *gang.Spec, t *tier, s *shape) GangDemand {
+func demandOf(id gang.ID, spec *gang.Spec, t *state.Tier, s *shape.Shape) GangDemand {
 	return GangDemand{
-		ID: id, Spec: spec, Load: s.load, Speed: s.speed,
+		ID: id, Spec: spec, Load: s.Load, Speed: s.Speed,
 		TargetWait: t.TargetWait, Preempts: len(t.Preempts) > 0,
 	}
 }
 
 // oldest lists about limit startable gangs by arrival. A deep queue is cut evenly among
 // organizations, and then among their tenants.
-func (t *tier) oldest(limit int) []*pending {
+func oldest(t *state.Tier, limit int) []*state.Pending {
 	tenants := make(map[*fairshare.Account]int)
-	for i := 0; t.queued > limit && i < len(t.lines); i++ {
-		tenants[t.lines[i].tenant.Top()]++
+	for i := 0; t.Queued > limit && i < len(t.Lines); i++ {
+		tenants[t.Lines[i].Tenant.Top()]++
 	}
-	var all []*pending
-	for _, l := range t.lines {
+	var all []*state.Pending
+	for _, l := range t.Lines {
 		full := len(all) + limit
 		if len(tenants) > 0 {
-			full = len(all) + limit/len(tenants)/tenants[l.tenant.Top()] + 1
+			full = len(all) + limit/len(tenants)/tenants[l.Tenant.Top()] + 1
 		}
 		for _, w := range l.All() {
 			if len(all) == full {
@@ -106,13 +112,13 @@ func (t *tier) oldest(limit int) []*pending {
 			}
 		}
 	}
-	slices.SortFunc(all, bySeq)
+	slices.SortFunc(all, state.BySeq)
 	return all
 }
 
 // sizeWithinQuota returns the best size that the quota allows beside granted GPUs, or 0.
-func (w *pending) sizeWithinQuota(granted *fairshare.Grants) int {
-	fits := func(gpus int) bool { return granted.Room(w.tenant, gpus) == gpus }
+func sizeWithinQuota(w *state.Pending, granted *fairshare.Grants) int {
+	fits := func(gpus int) bool { return granted.Room(w.Tenant, gpus) == gpus }
 	if w.Only > 0 {
 		return w.Only * btoi(fits(w.Only))
 	}
@@ -125,4 +131,34 @@ func (w *pending) sizeWithinQuota(granted *fairshare.Grants) int {
 		}
 	}
 	return 0
+}
+
+// sampleDemand tells the planner which lanes the running and pending gangs request.
+func (e *Engine) sampleDemand() {
+	if !e.state.Models.KeepsWarm() || e.state.Now.Before(e.state.Pools.NextSample()) {
+		return
+	}
+	sample := warmpool.NewSample(len(e.state.Tiers), e.state.Capacity())
+	add := func(rank int, tenant *fairshare.Account, s *shape.Shape, z *placement.Size, gpus int) {
+		var pool cluster.Pool
+		if s.Load > e.state.Config.Opening {
+			pool = s.Pool(z)
+		}
+		sample.Add(rank, tenant, pool, gpus)
+	}
+	for _, r := range e.state.Runs.ByEnd {
+		owed := entitlement.Of(e.state).Owed(r) // no tier can take its lanes
+		add(r.Tier.Rank*btoi(!owed), r.Tenant, r.Shape, &r.Size, r.Size.GPUs())
+	}
+	for _, t := range e.state.Tiers {
+		for _, c := range t.Classes {
+			if e.state.Stuck(c.Shape) {
+				continue
+			}
+			for _, q := range c.Subqueues {
+				add(t.Rank, q.Tenant, c.Shape, &c.Shape.Sizes[0], q.GPUs)
+			}
+		}
+	}
+	e.state.Pools.Observe(e.state.Now, sample, e.state.Models.Load)
 }

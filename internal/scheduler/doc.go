@@ -1,19 +1,27 @@
 // Package scheduler decides which gangs run, when and where, and which are preempted.
 // It is a deterministic state machine: Apply takes an event and the time, and returns
 // decisions. The agent, the simulator and the benchmarks run the same code.
-// docs/internals/scheduling.md states the rules that users rely on, with an example.
+// docs/guides/tiers.md states the rules that users rely on.
 //
-// A decision completes the preemption plans, evacuates nodes, and then repeats one
-// pipeline (pass.go) until nothing changes:
+// This package applies the events, and takes each decision through the stages (pass.go) until
+// nothing changes. A package imports only those above it in this list:
 //
-//  1. Order the queue (order.go, deadline.go, entitlement.go).
-//  2. List the next gang's options: start, load, preempt or wait (options.go, victims.go).
-//     A long wait adds moves and reclaims (review.go). Runs may resize or move (elastic.go, move.go).
-//  3. Price each option as delay plus wasted GPU time (price.go, lanes.go).
-//  4. Take the cheapest option that the invariants allow (claim.go, protection.go, quota.go, reserve.go).
+//	contract       the configuration, gangs and decisions, which this package re-exports
+//	shape          where a gang can run
+//	state          the queue, the runs and the plans
+//	entitlement    what guarantees, min_share and fair share owe to whom
+//	protect        which runs a gang may stop, and from when
+//	stage/admit    whether a gang gets a turn: quotas and back-off
+//	stage/order    whose turn it is
+//	stage/place    starts on free GPUs, and the price of every option
+//	stage/reserve  reservations, and loans of reserved GPUs
+//	stage/resize   growth, shrinking and moves
+//	stage/preempt  victims and their stops
+//	preload        background loads of models
+//	explain        why a gang is pending
 //
-// tuning.go holds the constants. cache.go holds everything that only saves time, and
-// can be switched off without changing a decision.
+// The packages cluster, placement, reservation, preemption, fairshare, warmpool and queue hold
+// the data structures and searches that these use.
 //
 // A run is an attempt that holds GPUs, and a seat is one member of a run. A shape is
 // everything that determines where a gang fits; the pending gangs of one shape and tier

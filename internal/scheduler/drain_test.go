@@ -32,11 +32,11 @@ func TestADrainedGangLeavesSooner(t *testing.T) {
 		}
 	}
 	drained := other // the one on which nothing is held for the preemptor
-	if e.queue.byID["preemptor"].plan.holds[0].Timeline.Node.ID == other.ID {
+	if e.state.Queue.ByID["preemptor"].Plan.Holds[0].Timeline.Node.ID == other.ID {
 		drained = aNode()
 	}
 	drained.Draining, drained.Schedulable = true, false
-	before := e.queue.byID["later"].promise.start
+	before := e.state.Queue.ByID["later"].Promise.Start
 	out, err := e.Apply(NodeSet{drained}, now)
 	if err != nil || !slices.ContainsFunc(out, func(d Decision) bool { s, stops := d.(Stop); return stops && s.ID == "wide" }) {
 		t.Fatalf("decided %+v, %v", out, err)

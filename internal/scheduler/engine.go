@@ -5,107 +5,40 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
-	"github.com/gangd/gangd/internal/scheduler/fairshare"
-	"github.com/gangd/gangd/internal/scheduler/placement"
-	"github.com/gangd/gangd/internal/scheduler/preemption"
-	"github.com/gangd/gangd/internal/scheduler/reservation"
-	"github.com/gangd/gangd/internal/scheduler/warmpool"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/explain"
+	"github.com/gangd/gangd/internal/scheduler/preload"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/stage/reserve"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Engine holds the cluster, the queue and the running gangs.
+// Engine decides which gangs run. It is not safe for concurrent use.
 type Engine struct {
-	cfg Config
-	// capped is set if any tenant or organization has a quota.
-	capped bool
-	now    time.Time
-
-	cluster  *cluster.Cluster
-	placer   *placement.Placer
-	calendar *reservation.Calendar
-	selector *preemption.Selector
-	ledger   *fairshare.Ledger
-	pools    *warmpool.Planner
-
-	tiers   []*tier // by priority, highest first
-	models  *modelTable
-	shapes  *shapeTable
-	queue   *pendingQueue
-	runs    *runTable
-	plans   *planTable
-	holds   quotaHolds
-	windows *maintenance
-	waits   *waitTracker
-	cache   *cache
-
-	preloader *preloader
-
-	step step
-
-	// Counts reports the limits that the engine has reached.
-	Counts Counts
+	state     *state.Engine
+	waits     *explain.Tracker
+	preloader *preload.Preloader
 }
-
-// step is the state of the decision in progress.
-type step struct {
-	open      bool
-	decisions []Decision
-	started   []*run
-	// gainedCapacity and lostCapacity are set if the events added or removed usable GPUs.
-	gainedCapacity, lostCapacity bool
-	reconfigured                 bool
-	// newPeriod is set in the first decision of a review period.
-	newPeriod bool
-	// evacuate is set if an event has marked a node that its gangs must leave.
-	evacuate bool
-	// overran is set if a run outlasted its estimate. If all such runs were backfilled,
-	// backfilledAt is the earliest of their starts.
-	overran      bool
-	backfilledAt time.Time
-}
-
-// Counts reports the limits that an engine has reached.
-type Counts struct {
-	// BrokenPlans counts preemptions whose GPUs were lost before the preemptor started.
-	BrokenPlans uint64 `json:"broken_plans,omitempty"`
-	// CutSearches counts searches that a limit ended.
-	CutSearches uint64 `json:"cut_searches,omitempty"`
-}
-
-// Errors for events that name an unknown object, or repeat a known one.
-var (
-	ErrUnknown = errors.New("the engine does not know it")
-	ErrPresent = errors.New("the engine has it already")
-)
 
 // New returns an engine without nodes.
 func New(c Config) *Engine { return newEngine(c, cluster.New(c.Levels)) }
 
 func newEngine(c Config, nodes *cluster.Cluster) *Engine {
-	e := &Engine{cfg: c, cluster: nodes, ledger: fairshare.NewLedger(c.Organizations, c.Tenants, c.HalfLife), plans: &planTable{}}
-	e.holds.cfg = &e.cfg
-	e.placer = placement.New(nodes, placement.Options{LaneOpening: c.Opening, FirstFit: c.Policy.NoTopology})
-	e.calendar = reservation.NewCalendar(nodes, e.placer)
-	e.selector = preemption.NewSelector(nodes, e.placer, e.calendar)
-	e.pools = warmpool.NewPlanner(nodes)
-	e.models = newModelTable(c)
-	e.shapes = newShapeTable(feasibility{cluster: nodes, placer: e.placer}, e.models)
-	e.shapes.require = e.shapes.resolveDefault(c)
-	e.queue = newPendingQueue(e.shapes)
-	e.runs = newRunTable(nodes, e.calendar, e.shapes)
-	e.windows = newMaintenance(nodes, e.calendar)
-	e.waits = &waitTracker{e: e}
-	e.preloader = &preloader{e: e}
-	e.cache = newCache(e)
-	e.ledger.SetCapacity(e.capacity())
+	s := state.New(c, nodes)
+	e := &Engine{state: s, waits: &explain.Tracker{Engine: s}, preloader: &preload.Preloader{Engine: s}}
 	e.configure()
 	return e
 }
 
 // Cluster returns the cluster, for reading.
-func (e *Engine) Cluster() *cluster.Cluster { return e.cluster }
+func (e *Engine) Cluster() *cluster.Cluster { return e.state.Cluster }
+
+// Counts reports the limits that the engine has reached.
+func (e *Engine) Counts() Counts { return e.state.Counts }
 
 // Rules returns the configuration in force.
-func (e *Engine) Rules() Config { return e.cfg }
+func (e *Engine) Rules() Config { return e.state.Config }
 
 // Apply takes in one event at the time now, and decides until nothing more can be
 // decided. An error describes the parts of the event that were refused, which changed
@@ -117,9 +50,9 @@ func (e *Engine) Apply(event Event, now time.Time) ([]Decision, error) {
 
 // Take is Apply without the decision. Decide then decides once on all events taken.
 func (e *Engine) Take(event Event, now time.Time) error {
-	defer e.cache.eventApplied()
+	defer e.state.Cache.Invalidate(state.UntilEvent)
 	var err error
-	if !e.step.open {
+	if !e.state.Step.Open {
 		err = e.advance(now)
 	}
 	return errors.Join(err, event.apply(e))
@@ -127,19 +60,19 @@ func (e *Engine) Take(event Event, now time.Time) error {
 
 // advance begins a decision, and updates everything that depends on time alone.
 func (e *Engine) advance(now time.Time) error {
-	period, sampled := e.periodStart(), e.sampledPeriod()
-	if now.After(e.now) || e.now.IsZero() {
-		e.expectFirstsInQuotas()
-		e.now = now
+	period, sampled := e.state.PeriodStart(), entitlement.SampledPeriod(e.state)
+	if now.After(e.state.Now) || e.state.Now.IsZero() {
+		admit.ExpectFirstsInQuotas(e.state)
+		e.state.Now = now
 	}
-	e.step = step{open: true, newPeriod: e.periodStart().After(period)}
-	e.cache.eventApplied()
-	e.accrue(e.ledger.Advance(e.now))
-	if elapsed := e.sampledPeriod().Sub(sampled); elapsed > 0 {
-		e.settleDebts(elapsed)
+	e.state.Step = state.Step{Open: true, NewPeriod: e.state.PeriodStart().After(period)}
+	e.state.Cache.Invalidate(state.UntilEvent)
+	order.Accrue(e.state, e.state.Ledger.Advance(e.state.Now))
+	if elapsed := entitlement.SampledPeriod(e.state).Sub(sampled); elapsed > 0 {
+		entitlement.SettleDebts(e.state, elapsed)
 	}
 	e.sampleDemand()
-	if e.windows.expire(e.now) {
+	if e.state.Windows.Expire(e.state.Now) {
 		return e.applyWindows()
 	}
 	return nil
@@ -147,52 +80,53 @@ func (e *Engine) advance(now time.Time) error {
 
 // Decide must follow at least one Take.
 func (e *Engine) Decide() []Decision {
-	e.resolveShapes()
-	e.cluster.Relax()
-	e.extendOverruns()
-	e.extendGuesses()
-	e.renewLoans()
-	e.queue.forgetDisplaced(e.now)
+	e.state.ResolveShapes()
+	e.state.Cluster.Relax()
+	e.state.ExtendOverruns()
+	e.state.ExtendGuesses()
+	reserve.RenewLoans(e.state)
+	admit.ForgetDisplaced(e.state.Queue, e.state.Now)
 	e.completePlans()
 	e.evacuate()
-	e.cache.eventApplied()
+	e.state.Cache.Invalidate(state.UntilEvent)
 
 	p := e.runPasses()
-	if e.preloader.run() { // background loads change what lanes cost
-		e.cache.allocationChanged()
+	if e.preloader.Run() { // background loads change what lanes cost
+		e.state.Cache.Invalidate(state.UntilAllocation)
 		p = e.runPasses()
 	}
-	e.publishReservations()
-	e.noteLeaders()
-	e.waits.update(p)
+	reserve.Publish(e.state)
+	order.NoteLeaders(e.state)
+	e.waits.Update(p)
 	return e.finish()
 }
 
 // runPasses returns the last pass.
-func (e *Engine) runPasses() *pass {
-	p := newPass(e, 1)
-	for n := 2; p.run(); n++ {
-		if p.last {
-			e.Counts.CutSearches++
+func (e *Engine) runPasses() *order.Pass {
+	p := order.NewPass(e.state, 1)
+	for n := 2; (driver{p, e}).run(); n++ {
+		if p.Last {
+			e.state.Counts.CutSearches++
 			break
 		}
-		p = newPass(e, n)
+		p = order.NewPass(e.state, n)
 	}
 	return p
 }
 
 // finish ends a decision.
 func (e *Engine) finish() []Decision {
-	e.step.open = false
-	e.runs.forgetPreempted()
-	e.ledger.Prune(e.now)
-	return e.step.decisions
+	e.state.Step.Open = false
+	e.state.Runs.ForgetPreempted()
+	e.state.Ledger.Prune(e.state.Now)
+	return e.state.Step.Decisions
 }
 
-func (e *Engine) emit(d Decision) { e.step.decisions = append(e.step.decisions, d) }
+// DisableCache makes the engine slower, and must not change its decisions. Tests use it.
+func (e *Engine) DisableCache() { e.state.Cache.Off = true }
 
-// capacity counts the usable GPUs.
-func (e *Engine) capacity() int { return e.cluster.GPUs(cluster.Usable) }
+// OmitPreloads stops the engine from ordering background loads, for callers that cannot report their end.
+func (e *Engine) OmitPreloads() { e.preloader.Omitted = true }
 
 func btoi(b bool) int {
 	if b {

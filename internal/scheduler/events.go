@@ -5,9 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 func (Tick) apply(*Engine) error { return nil }
@@ -21,116 +26,117 @@ func (ev Together) apply(e *Engine) error {
 }
 
 func (ev NodeSet) apply(e *Engine) error {
-	old := e.cluster.Node(ev.Node.ID)
+	old := e.state.Cluster.Node(ev.Node.ID)
 	gpus, room := 0, cluster.Room{}
 	if old != nil {
 		gpus, room = old.Usable().Count(), old.Left(cluster.Usable)
 	}
-	if err := e.cluster.Set(e.windows.overlay(ev.Node, e.now)); err != nil {
+	if err := e.state.Cluster.Set(e.state.Windows.Overlay(ev.Node, e.state.Now)); err != nil {
 		return err
 	}
-	n := e.cluster.Node(ev.Node.ID)
-	e.calendar.SetNode(n)
-	e.windows.schedule(n, e.now)
+	n := e.state.Cluster.Node(ev.Node.ID)
+	e.state.Calendar.SetNode(n)
+	e.state.Windows.Schedule(n, e.state.Now)
 	left := n.Left(cluster.Usable)
 	e.nodesChanged(n.Usable().Count() < gpus || old != nil && (left.CPUMHz < room.CPUMHz || left.MemoryMiB < room.MemoryMiB))
-	e.step.evacuate = e.step.evacuate || mustLeave(n)
+	e.state.Step.Evacuate = e.state.Step.Evacuate || state.MustLeave(n)
 	return nil
 }
 
 func (ev NodeGone) apply(e *Engine) error {
-	n := e.cluster.Node(ev.ID)
-	if err := e.cluster.Remove(ev.ID); err != nil {
+	n := e.state.Cluster.Node(ev.ID)
+	if err := e.state.Cluster.Remove(ev.ID); err != nil {
 		return err
 	}
-	e.calendar.RemoveNode(n)
-	e.windows.forgetNode(ev.ID)
+	e.state.Calendar.RemoveNode(n)
+	e.state.Windows.ForgetNode(ev.ID)
 	e.nodesChanged(true)
 	return nil
 }
 
 // nodesChanged notes a change in the nodes that gangs may use.
 func (e *Engine) nodesChanged(lost bool) {
-	e.ledger.SetCapacity(e.capacity())
+	e.state.Ledger.SetCapacity(e.state.Capacity())
 	e.applyDefaultRequire()
-	e.cache.nodesChanged()
-	e.step.gainedCapacity, e.step.lostCapacity = true, e.step.lostCapacity || lost
+	e.state.Cache.Invalidate(state.UntilNodes)
+	e.state.Step.GainedCapacity, e.state.Step.LostCapacity = true, e.state.Step.LostCapacity || lost
 }
 
 func (ev Warm) apply(e *Engine) error {
-	n := e.cluster.Node(ev.Place.Node)
+	n := e.state.Cluster.Node(ev.Place.Node)
 	if n == nil {
 		return fmt.Errorf("note what is warm on node %s: %w", ev.Place.Node, ErrUnknown)
 	}
-	n.Heat(e.models.laneKey(ev.Model), cluster.MaskOf(ev.Place.GPUs), e.now.UnixNano())
+	n.Heat(e.state.Models.LaneKey(ev.Model), cluster.MaskOf(ev.Place.GPUs), e.state.Now.UnixNano())
 	return nil
 }
 
 func (ev Submit) apply(e *Engine) error {
 	g := ev.Gang
-	if r := e.runs.byID[g.ID]; e.queue.byID[g.ID] != nil || r != nil && r.attempt >= g.Attempt {
+	if r := e.state.Runs.ByID[g.ID]; e.state.Queue.ByID[g.ID] != nil || r != nil && r.Attempt >= g.Attempt {
 		return fmt.Errorf("queue gang %s for attempt %d: %w", g.ID, g.Attempt, ErrPresent)
 	}
-	t := e.tierFor(g)
+	t := e.state.TierFor(g)
 	if t == nil {
-		return unknownTier(g.Spec.Tier, e.cfg.Tiers)
+		return shape.UnknownTier(g.Spec.Tier, e.state.Config.Tiers)
 	}
 	if !g.Accepted {
-		if err := e.CheckTenants(e.now, g.Spec.Tenant); err != nil {
+		if err := e.CheckTenants(e.state.Now, g.Spec.Tenant); err != nil {
 			return err
 		}
 	}
 	if g.Submitted.IsZero() || g.Attempt > 1 {
-		g.Submitted = e.now
+		g.Submitted = e.state.Now
 	}
-	w, err := e.queue.admit(g, t, e.ledger.Account(g.Spec.Tenant))
+	w, err := admit.Check(e.state.Queue, g, t, e.state.Ledger.Account(g.Spec.Tenant))
 	if err != nil {
 		return err
 	}
-	if last := e.runs.lastAttempt(g.ID); last != nil {
+	if last := e.state.Runs.LastAttempt(g.ID); last != nil {
 		e.inherit(w, last)
 	}
-	e.queue.add(w)
-	e.preloader.restart()
+	e.state.Queue.Add(w)
+	e.preloader.Restart()
 	return nil
 }
 
 func (ev Withdraw) apply(e *Engine) error {
-	w := e.queue.byID[ev.ID]
+	w := e.state.Queue.ByID[ev.ID]
 	if w == nil {
 		return fmt.Errorf("withdraw gang %s: %w", ev.ID, ErrUnknown)
 	}
-	if w.plan != nil {
-		e.callOff(w.plan)
+	if w.Plan != nil {
+		e.callOff(w.Plan)
 	}
-	e.queue.remove(w)
+	e.state.Queue.Remove(w)
 	return nil
 }
 
 func (ev Hold) apply(e *Engine) error {
-	w := e.queue.byID[ev.ID]
+	w := e.state.Queue.ByID[ev.ID]
 	if w == nil {
 		return fmt.Errorf("hold or release gang %s: %w", ev.ID, ErrUnknown)
 	}
-	if ev.Held && w.plan != nil {
-		e.callOff(w.plan)
+	if ev.Held && w.Plan != nil {
+		e.callOff(w.Plan)
 	}
-	w.tier.remove(w)
+	w.Tier.Remove(w)
 	w.Held = ev.Held
-	w.resetPosition()
-	w.tier.insert(w)
+	w.ResetPosition()
+	w.Tier.Insert(w)
 	return nil
 }
 
 func (ev Reorder) apply(e *Engine) error {
-	moved := make([]*pending, len(ev))
+	moved := make([]*state.Pending, len(ev))
 	var had, get []uint64
 	for i, p := range ev {
-		w := e.queue.byID[p.ID]
+		w := e.state.Queue.ByID[p.ID]
 		if w == nil {
 			return fmt.Errorf("reorder gang %s: %w", p.ID, ErrUnknown)
 		}
-		if moved[i] = w; w.tier != moved[0].tier || w.tenant != moved[0].tenant {
+		moved[i] = w
+		if w.Tier != moved[0].Tier || w.Tenant != moved[0].Tenant {
 			return fmt.Errorf("reorder gang %s with gang %s: they are not of one tenant and tier", p.ID, ev[0].ID)
 		}
 		had, get = append(had, w.Seq), append(get, p.Seq)
@@ -141,81 +147,162 @@ func (ev Reorder) apply(e *Engine) error {
 		return fmt.Errorf("reorder gang %s and %d others: they may only exchange the places that they have", ev[0].ID, len(ev)-1)
 	}
 	for _, w := range moved {
-		w.resetPosition()
-		w.tier.remove(w)
+		w.ResetPosition()
+		w.Tier.Remove(w)
 	}
 	for i, w := range moved {
 		w.Seq = ev[i].Seq
-		w.tier.insert(w)
+		w.Tier.Insert(w)
 	}
 	return nil
 }
 
 func (ev Release) apply(e *Engine) error {
-	if !e.runs.release(ev.Seat, e.now) {
+	if !e.state.Runs.Release(ev.Seat, e.state.Now) {
 		return fmt.Errorf("release member %d of gang %s, attempt %d: %w", ev.Seat.Member, ev.Seat.ID, ev.Seat.Attempt, ErrUnknown)
 	}
-	e.step.gainedCapacity = true
+	e.state.Step.GainedCapacity = true
 	return nil
 }
 
 func (ev Saved) apply(e *Engine) error {
-	r, err := e.runs.attempt(ev.ID, ev.Attempt, "a checkpoint")
+	r, err := e.state.Runs.Attempt(ev.ID, ev.Attempt, "a checkpoint")
 	if err == nil {
-		if r.unsavedAfter > 0 && ev.Done > r.saved {
-			r.unsavedAfter = min(r.unsavedAfter, (r.ran(e.now)+e.cfg.minRun(r.moveCost()))/2)
+		if r.UnsavedAfter > 0 && ev.Done > r.Saved {
+			r.UnsavedAfter = min(r.UnsavedAfter, (r.Ran(e.state.Now)+protect.MinRun(&e.state.Config, r.MoveCost()))/2)
 		}
-		r.saved, r.reportsSaves, r.saveCost = max(r.saved, ev.Done), true, cmp.Or(ev.Cost, r.saveCost)
-		if r.saved > r.done {
-			r.lost = 0
+		r.Saved, r.ReportsSaves, r.SaveCost = max(r.Saved, ev.Done), true, cmp.Or(ev.Cost, r.SaveCost)
+		if r.Saved > r.Done {
+			r.Lost = 0
 		}
-		r.reprotect()
+		protect.Reprotect(r)
 	}
 	return err
 }
 
 func (ev Began) apply(e *Engine) error {
-	r, err := e.runs.attempt(ev.ID, ev.Attempt, "the start")
+	r, err := e.state.Runs.Attempt(ev.ID, ev.Attempt, "the start")
 	if err != nil {
 		return err
 	}
-	r.ready, r.unconfirmed = e.now, false
-	r.reprotect()
-	e.preloader.restart()
-	if before := r.end; r.stop == nil {
-		if e.runs.reestimate(r, e.now); r.end.After(before) {
-			e.step.noteOverrun(r)
+	r.Ready, r.Unconfirmed = e.state.Now, false
+	protect.Reprotect(r)
+	e.preloader.Restart()
+	if before := r.End; r.Stop == nil {
+		e.state.Runs.Reestimate(r, e.state.Now)
+		if r.End.After(before) {
+			e.state.Step.NoteOverrun(r)
 		}
 	}
 	return nil
 }
 
 func (ev Ending) apply(e *Engine) error {
-	r, err := e.runs.attempt(ev.ID, ev.Attempt, "the end")
-	if err == nil && r.stop == nil {
-		r.stop = &Stop{ID: r.id, Attempt: r.attempt, Mode: Hard}
-		e.runs.reestimate(r, e.now)
+	r, err := e.state.Runs.Attempt(ev.ID, ev.Attempt, "the end")
+	if err == nil && r.Stop == nil {
+		r.Stop = &Stop{ID: r.ID, Attempt: r.Attempt, Mode: Hard}
+		e.state.Runs.Reestimate(r, e.state.Now)
 	}
 	return err
 }
 
 func (ev Past) apply(e *Engine) error {
-	if e.cfg.HalfLife > 0 { // otherwise it would never decay
-		e.ledger.Account(ev.Tenant).SetPast(ev.GPUs)
+	if e.state.Config.HalfLife > 0 { // otherwise it would never decay
+		e.state.Ledger.Account(ev.Tenant).SetPast(ev.GPUs)
 	}
 	return nil
 }
 
-// Check reports whether the idle, healthy cluster could run a gang, and returns the GPUs of
-// each member. Its error is a *gang.RefusedError.
-func (e *Engine) Check(s gang.Spec) (perNode int, err error) {
-	if !slices.ContainsFunc(e.cfg.Tiers, func(t Tier) bool { return t.Name == s.Tier }) {
-		return 0, unknownTier(s.Tier, e.cfg.Tiers)
+func (ev Unsaved) apply(e *Engine) error {
+	r, err := e.state.Runs.Attempt(ev.ID, ev.Attempt, "a failed save")
+	if err != nil || r.Stop == nil || !r.Stop.Optional {
+		return err
 	}
-	w, err := e.queue.admit(Gang{Spec: &s}, e.tier(s.Tier), e.ledger.Account(s.Tenant))
-	e.ledger.Prune(e.now)
-	if err != nil {
-		return 0, err
+	r.UnsavedAfter = r.Ran(e.state.Now)
+	if r.Plan != nil {
+		if w := e.state.Queue.ByID[r.Plan.Owner]; w != nil {
+			w.ReviewedAt = time.Time{}
+		}
+		e.callOff(r.Plan)
 	}
-	return w.sizes[0].PerNode / s.Sharing(), nil
+	if r.Stop != nil {
+		e.resume(r)
+	}
+	return nil
+}
+
+func (ev Progress) apply(e *Engine) error {
+	r, err := e.state.Runs.Attempt(ev.ID, ev.Attempt, "the progress")
+	if err != nil || r.Stop != nil {
+		return err
+	}
+	before := r.End
+	r.Paced = true
+	r.Estimate = r.Progress(e.state.Now) + time.Duration(min(float64(ev.Remaining)*r.Rate, float64(gang.MaxDuration)))
+	e.state.Runs.Reestimate(r, e.state.Now)
+	if r.End.After(before) {
+		e.state.Step.NoteOverrun(r)
+	}
+	return nil
+}
+
+func (ev Parked) apply(e *Engine) error {
+	n, gpus := e.state.Cluster.Node(ev.Place.Node), cluster.MaskOf(ev.Place.GPUs)
+	switch {
+	case n == nil:
+		return fmt.Errorf("note what is parked on node %s: %w", ev.Place.Node, ErrUnknown)
+	case ev.Slots < 0:
+		return fmt.Errorf("note what is parked on node %s: invalid number of slots %d", ev.Place.Node, ev.Slots)
+	case n.Lane(gpus) == nil:
+		return nil
+	}
+	ram := &cluster.RAM{NoPreload: ev.NoPreload}
+	lane := *n.Lane(gpus)
+	old := cmp.Or(lane.RAM, &cluster.RAM{})
+	lane.RAM = ram
+	// A report may predate a switch, and list the active model.
+	fits := func(key string) bool {
+		return lane.Switches(key, gpus) && !ram.Has(key) && len(ram.Parked) < gang.MaxParkedModels
+	}
+	for _, m := range ev.Models {
+		if key := e.state.Models.LaneKey(m); fits(key) {
+			ram.Parked = append(ram.Parked, key)
+		}
+	}
+	if key := e.state.Models.LaneKey(ev.Loading); fits(key) {
+		ram.Loading, ram.LoadedBy = key, old.LoadedBy
+		if key != old.Loading {
+			ram.LoadedBy = e.state.Now.Add(e.state.Models.Load(gang.LoadKeyOfLaneKey(key))).UnixNano()
+		}
+	}
+	ram.Slots = max(min(ev.Slots, gang.MaxParkedModels), len(ram.Parked)+btoi(ram.Loading != ""))
+	if !ram.Has(old.Loading) {
+		ram.RetryAt = old.RetryAt
+	}
+	n.SetRAM(gpus, ram)
+	e.preloader.Restart()
+	return nil
+}
+
+func (ev ModelLoad) apply(e *Engine) error {
+	return e.learn(e.state.Models.Learned, "load", ev.Model, ev.Load)
+}
+
+func (ev ModelWake) apply(e *Engine) error {
+	return e.learn(e.state.Models.LearnedWakes, "wake", ev.Model, ev.Wake)
+}
+
+func (e *Engine) learn(learned map[string]time.Duration, kind, model string, d time.Duration) error {
+	switch {
+	case model == "" || d < 0:
+		return fmt.Errorf("invalid %s time %s for model %q", kind, d, model)
+	case d == 0:
+		delete(learned, model)
+	case learned[model] == 0 && len(learned) >= MaxLearnedLoads:
+		return fmt.Errorf("set %s time of model %q: limit of %d models reached", kind, model, MaxLearnedLoads)
+	default:
+		learned[model] = d
+	}
+	e.remeasure()
+	return nil
 }

@@ -9,8 +9,13 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preload"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 // RestoreEarlier is Restore for a snapshot that was taken under earlier rules. The engine
@@ -25,7 +30,7 @@ func RestoreEarlier(c Config, s Snapshot) (*Engine, error) {
 	e, err := Restore(c, s)
 	if err == nil {
 		// Shape keys have changed, and equal gangs must share a shape with later arrivals.
-		e.queue.reshape(e.queue.where(func(*pending) bool { return true })...)
+		e.state.Queue.Reshape(e.state.Queue.Where(func(*state.Pending) bool { return true })...)
 	}
 	return e, err
 }
@@ -36,7 +41,7 @@ type Follower struct {
 	e     *Engine
 	rules earlierRules
 	// promised lists the gangs whose last reserved start may still hold.
-	promised []*pending
+	promised []*state.Pending
 }
 
 // NewFollower starts from a snapshot that was taken under an earlier revision of the rules.
@@ -45,7 +50,7 @@ func NewFollower(revision int, c Config, s Snapshot) (*Follower, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Follower{e: e, rules: newEarlierRules(e, revision, s), promised: e.queue.where(func(w *pending) bool { return !w.promise.start.IsZero() })}, nil
+	return &Follower{e: e, rules: newEarlierRules(e, revision, s), promised: e.state.Queue.Where(func(w *state.Pending) bool { return !w.Promise.Start.IsZero() })}, nil
 }
 
 // Take is Engine.Take.
@@ -57,22 +62,22 @@ func (f *Follower) Take(event Event, now time.Time) error {
 // and leaves the follower unusable.
 func (f *Follower) Impose(decisions []Decision) error {
 	e := f.e
-	e.resolveShapes()
-	e.cluster.Relax()
-	e.extendOverruns()
-	e.calendar.Reset(e.now)
+	e.state.ResolveShapes()
+	e.state.Cluster.Relax()
+	e.state.ExtendOverruns()
+	e.state.Calendar.Reset(e.state.Now)
 	for _, d := range decisions {
 		if err := f.impose(d); err != nil {
 			return err
 		}
 	}
 	f.updatePlans()
-	e.holdQuotas()
+	admit.HoldQuotas(e.state)
 	f.inferReservations(decisions)
 	f.noteOvertaking()
-	e.cache.eventApplied()
-	e.noteLeaders()
-	e.waits.dropFlags()
+	e.state.Cache.Invalidate(state.UntilEvent)
+	order.NoteLeaders(e.state)
+	e.waits.DropFlags()
 	e.finish()
 	return nil
 }
@@ -91,11 +96,11 @@ func (f *Follower) impose(d Decision) error {
 		return f.preload(d)
 	case Wait:
 		for _, id := range d.IDs {
-			w := f.e.queue.byID[id]
+			w := f.e.state.Queue.ByID[id]
 			if w == nil {
 				return decisionError("set the wait code of", id, errNotPending)
 			}
-			w.wait.obstacle = obstacle{d.Code, d.For}
+			w.Wait.Obstacle = state.Obstacle{Code: d.Code, By: d.For}
 		}
 	}
 	return nil
@@ -114,19 +119,19 @@ func decisionError(action string, id gang.ID, err error) error {
 }
 
 func (f *Follower) start(d Start) error {
-	e, w := f.e, f.e.queue.byID[d.ID]
+	e, w := f.e, f.e.state.Queue.ByID[d.ID]
 	if w == nil {
 		return errNotPending
 	}
 	if err := f.checkStart(w, d); err != nil {
 		return err
 	}
-	planned, gpu := f.dropPlans(w.ID), e.cluster.Node(d.Placement[0].Node).Model
+	planned, gpu := f.dropPlans(w.ID), e.state.Cluster.Node(d.Placement[0].Node).Model
 	slice := f.rules.grant(w, d)
-	r := e.start(w, &placement.Result{Members: d.Placement, Size: sizeOf(w.sizes, d.Placement), GPU: gpu}, byShare, loan{})
-	r.backfilled, r.slice = !planned, slice
+	r := e.start(w, &placement.Result{Members: d.Placement, Size: sizeOf(w.Sizes, d.Placement), GPU: gpu}, state.ByShare, state.Loan{})
+	r.Backfilled, r.Slice = !planned, slice
 	if f.rules.revision < 2 {
-		r.ready = e.now.Add(w.timing(e.now).Startup(d.Warm == len(d.Placement)))
+		r.Ready = e.state.Now.Add(w.Timing(e.state.Now).Startup(d.Warm == len(d.Placement)))
 	}
 	f.rules.amend(r, d.Owed)
 	f.park(r, d.Rankings)
@@ -134,9 +139,9 @@ func (f *Follower) start(d Start) error {
 }
 
 // park keeps the recorded models in the host RAM of the lanes that a start has switched.
-func (f *Follower) park(r *run, rankings [][]string) {
-	for i, ranking := range rankings[:min(len(rankings), len(r.seats))] {
-		s := r.seats[i]
+func (f *Follower) park(r *state.Run, rankings [][]string) {
+	for i, ranking := range rankings[:min(len(rankings), len(r.Seats))] {
+		s := r.Seats[i]
 		if l := s.Node.Lane(s.GPUs); l != nil && l.RAM != nil && len(ranking) > 0 {
 			ram := *l.RAM
 			ram.Parked = ranking[:min(len(ranking), len(ram.Parked))]
@@ -146,7 +151,7 @@ func (f *Follower) park(r *run, rankings [][]string) {
 }
 
 // checkStart ensures that a start is the gang's next attempt, on GPUs that exist and are free.
-func (f *Follower) checkStart(w *pending, d Start) error {
+func (f *Follower) checkStart(w *state.Pending, d Start) error {
 	if d.Attempt != w.Attempt {
 		return fmt.Errorf("its next attempt is %d, not %d", w.Attempt, d.Attempt)
 	}
@@ -155,24 +160,24 @@ func (f *Follower) checkStart(w *pending, d Start) error {
 	}
 	all := Adopt{Gang: w.Gang, Placement: d.Placement}
 	for i, m := range d.Placement {
-		n := f.e.cluster.Node(m.Node)
+		n := f.e.state.Cluster.Node(m.Node)
 		if n == nil || len(m.GPUs) == 0 || slices.Max(m.GPUs) >= len(n.GPUs) {
 			return fmt.Errorf("the cluster has no GPUs %v on node %s", m.GPUs, m.Node)
 		}
 		all.Held = append(all.Held, i)
 	}
-	_, err := all.holdings(f.e.runs)
+	_, err := all.holdings(f.e.state.Runs)
 	return err
 }
 
 // run finds an attempt that holds GPUs, which need not be the gang's newest.
-func (f *Follower) run(id gang.ID, attempt int) *run {
-	runs := f.e.runs
-	if r := runs.byID[id]; r != nil && r.attempt == attempt {
+func (f *Follower) run(id gang.ID, attempt int) *state.Run {
+	runs := f.e.state.Runs
+	if r := runs.ByID[id]; r != nil && r.Attempt == attempt {
 		return r
 	}
-	if at := slices.IndexFunc(runs.byEnd, func(r *run) bool { return r.id == id && r.attempt == attempt }); at >= 0 {
-		return runs.byEnd[at]
+	if at := slices.IndexFunc(runs.ByEnd, func(r *state.Run) bool { return r.ID == id && r.Attempt == attempt }); at >= 0 {
+		return runs.ByEnd[at]
 	}
 	return nil
 }
@@ -183,32 +188,32 @@ func (f *Follower) stop(d Stop) error {
 	if r == nil {
 		return errNotRunning
 	}
-	resize := &plan{owner: r.id, resizes: true, target: &placement.Result{}, tenant: r.tenant, more: max(0, d.To-r.size.GPUs())}
+	resize := &state.Plan{Owner: r.ID, Resizes: true, Target: &placement.Result{}, Tenant: r.Tenant, More: max(0, d.To-r.Size.GPUs())}
 	if d.For != "" {
-		w := e.queue.byID[d.For]
+		w := e.state.Queue.ByID[d.For]
 		if w == nil {
 			return fmt.Errorf("its preemptor %s is not pending", d.For)
 		}
-		if w.plan == nil || w.plan.resizes || !w.plan.by.Equal(d.By) {
+		if w.Plan == nil || w.Plan.Resizes || !w.Plan.By.Equal(d.By) {
 			f.dropPlans(w.ID)
-			w.plan = &plan{owner: w.ID, target: &placement.Result{}, by: d.By, tenant: w.tenant, more: w.Spec.GPUs}
-			e.plans.add(w.plan)
+			w.Plan = &state.Plan{Owner: w.ID, Target: &placement.Result{}, By: d.By, Tenant: w.Tenant, More: w.Spec.GPUs}
+			e.state.Plans.Add(w.Plan)
 		}
-		w.plan.victims, r.plan, resize.by = append(w.plan.victims, r), w.plan, d.By
+		w.Plan.Victims, r.Plan, resize.By = append(w.Plan.Victims, r), w.Plan, d.By
 	}
 	if d.Cause == Resized || d.Cause == Moved {
-		e.plans.add(resize)
+		e.state.Plans.Add(resize)
 	}
-	e.stop(r, d)
+	e.state.Stop(r, d)
 	return nil
 }
 
 func (f *Follower) preload(d Preload) error {
-	n, gpus := f.e.cluster.Node(d.Place.Node), cluster.MaskOf(d.Place.GPUs)
+	n, gpus := f.e.state.Cluster.Node(d.Place.Node), cluster.MaskOf(d.Place.GPUs)
 	if n == nil || n.Lane(gpus) == nil || !n.Lane(gpus).Switches(d.Model, gpus) {
 		return fmt.Errorf("cannot preload model %s: node %s has no lane for it on GPUs %v", gang.ModelOfLaneKey(d.Model), d.Place.Node, d.Place.GPUs)
 	}
-	(&preloadRound{preloader: f.e.preloader}).order(n, n.Lane(gpus), d.Model, d.Evict)
+	(&preload.PreloadRound{Preloader: f.e.preloader}).Order(n, n.Lane(gpus), d.Model, d.Evict)
 	return nil
 }
 
@@ -218,21 +223,22 @@ func (f *Follower) callOff(d CallOff) error {
 	if r == nil {
 		return errNotRunning
 	}
-	if r.plan != nil {
-		f.e.callOff(r.plan)
+	if r.Plan != nil {
+		f.e.callOff(r.Plan)
 	}
-	if r.stop != nil {
+	if r.Stop != nil {
 		return errors.New("it was not stopping gracefully for a preemptor")
 	}
 	return nil
 }
 
 func (f *Follower) reserve(d Reserve) error {
-	w := f.e.queue.byID[d.ID]
+	w := f.e.state.Queue.ByID[d.ID]
 	if w == nil {
 		return errNotPending
 	}
-	if w.promise.start = d.Start; !slices.Contains(f.promised, w) {
+	w.Promise.Start = d.Start
+	if !slices.Contains(f.promised, w) {
 		f.promised = append(f.promised, w)
 	}
 	return nil
@@ -240,9 +246,9 @@ func (f *Follower) reserve(d Reserve) error {
 
 // dropPlans removes a gang's plans, and reports whether it had any.
 func (f *Follower) dropPlans(owner gang.ID) (dropped bool) {
-	for _, p := range slices.Clone(f.e.plans.all) {
-		if p.owner == owner {
-			f.e.plans.remove(p, f.e.queue.byID[owner])
+	for _, p := range slices.Clone(f.e.state.Plans.All) {
+		if p.Owner == owner {
+			f.e.state.Plans.Remove(p, f.e.state.Queue.ByID[owner])
 			dropped = true
 		}
 	}
@@ -252,12 +258,12 @@ func (f *Follower) dropPlans(owner gang.ID) (dropped bool) {
 // updatePlans keeps the plans whose owners wait for them, or are still running at their old size.
 func (f *Follower) updatePlans() {
 	e := f.e
-	for _, p := range slices.Clone(e.plans.all) {
-		switch w := e.queue.byID[p.owner]; {
-		case w != nil && w.wait.code == gang.CodeVictims:
-			w.plan = p
-		case w != nil || !p.resizes || e.runs.byID[p.owner] == nil:
-			e.plans.remove(p, w)
+	for _, p := range slices.Clone(e.state.Plans.All) {
+		switch w := e.state.Queue.ByID[p.Owner]; {
+		case w != nil && w.Wait.Code == gang.CodeVictims:
+			w.Plan = p
+		case w != nil || !p.Resizes || e.state.Runs.ByID[p.Owner] == nil:
+			e.state.Plans.Remove(p, w)
 		}
 	}
 }
@@ -267,38 +273,38 @@ func (f *Follower) updatePlans() {
 // gang waits for something other than GPUs, or too many gangs of its tier precede it.
 func (f *Follower) inferReservations(decisions []Decision) {
 	e := f.e
-	f.promised = slices.DeleteFunc(f.promised, func(w *pending) bool {
-		w.reservation = nil
-		return !w.queued() || w.promise.start.Before(e.now)
+	f.promised = slices.DeleteFunc(f.promised, func(w *state.Pending) bool {
+		w.Reservation = nil
+		return !w.Queued() || w.Promise.Start.Before(e.state.Now)
 	})
-	o, renewed := newOrdering(e, e.runnable), make(map[gang.ID]bool)
+	o, renewed := order.OrderRunnable(e.state), make(map[gang.ID]bool)
 	for _, d := range decisions {
 		if d, is := d.(Reserve); is {
 			renewed[d.ID] = true
 		}
 	}
-	precedence := func(w *pending) int {
-		k := w.tier.kept
-		return 4*btoi(renewed[w.ID]) + 2*btoi(o.withinGuarantee(w, smallest(w.Spec))) + btoi(k.queued() && k.tenant == w.tenant && w.Seq <= k.Seq)
+	precedence := func(w *state.Pending) int {
+		k := w.Tier.Kept
+		return 4*btoi(renewed[w.ID]) + 2*btoi(o.WithinGuarantee(w, contract.Smallest(w.Spec))) + btoi(k.Queued() && k.Tenant == w.Tenant && w.Seq <= k.Seq)
 	}
-	slices.SortFunc(f.promised, func(a, b *pending) int {
-		return cmp.Or(cmp.Compare(precedence(b), precedence(a)), o.rankOf(a).compare(o.rankOf(b)))
+	slices.SortFunc(f.promised, func(a, b *state.Pending) int {
+		return cmp.Or(cmp.Compare(precedence(b), precedence(a)), o.RankOf(a).Compare(o.RankOf(b)))
 	})
-	held := make(map[*tier]int)
+	held := make(map[*state.Tier]int)
 	for _, w := range f.promised {
-		if renewed[w.ID] || held[w.tier] < e.cfg.Policy.reservations() && e.runnable(w) {
-			w.reservation = &reservation.Reservation{Owner: w.ID}
-			held[w.tier]++
+		if renewed[w.ID] || held[w.Tier] < e.state.Config.Policy.Reservations() && admit.Runnable(e.state, w) {
+			w.Reservation = &reservation.Reservation{Owner: w.ID}
+			held[w.Tier]++
 		}
 	}
 }
 
 // noteOvertaking lets a gang keep its position if a later gang of its tenant has backfilled past it.
 func (f *Follower) noteOvertaking() {
-	for _, r := range f.e.step.started {
+	for _, r := range f.e.state.Step.Started {
 		for _, w := range f.promised {
-			if r.backfilled && w.reservation != nil {
-				r.overtake(w)
+			if r.Backfilled && w.Reservation != nil {
+				r.Overtake(w)
 			}
 		}
 	}
@@ -310,15 +316,15 @@ func (f *Follower) Finish() *Engine {
 	e := f.e
 	f.rules.finish()
 	resizing := make(map[gang.ID]bool)
-	for _, p := range e.plans.all {
-		resizing[p.owner] = p.resizes
+	for _, p := range e.state.Plans.All {
+		resizing[p.Owner] = p.Resizes
 	}
-	for _, w := range e.queue.byID { // a blocker is recorded only when the code changes
-		if !e.Waits(w.wait.by) && !resizing[w.wait.by] {
-			w.wait.by = ""
+	for _, w := range e.state.Queue.ByID { // a blocker is recorded only when the code changes
+		if !e.Waits(w.Wait.By) && !resizing[w.Wait.By] {
+			w.Wait.By = ""
 		}
-		if w.reservation != nil { // the current rules must not explain what protects the runs on its GPUs
-			w.reservation = &reservation.Reservation{Owner: w.ID}
+		if w.Reservation != nil { // the current rules must not explain what protects the runs on its GPUs
+			w.Reservation = &reservation.Reservation{Owner: w.ID}
 		}
 	}
 	return e

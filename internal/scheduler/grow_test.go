@@ -30,8 +30,8 @@ func TestAGangGrowsIntoTheMemoryThatItLeaves(t *testing.T) {
 		t.Fatalf("decided %+v", b.out)
 	}
 	b.out = nil
-	if b.apply(Tick{}); len(b.out) > 0 || b.e.Counts.BrokenPlans > 0 {
-		t.Errorf("then, with nothing new, %+v; %d plans are broken", b.out, b.e.Counts.BrokenPlans)
+	if b.apply(Tick{}); len(b.out) > 0 || b.e.state.Counts.BrokenPlans > 0 {
+		t.Errorf("then, with nothing new, %+v; %d plans are broken", b.out, b.e.state.Counts.BrokenPlans)
 	}
 	b.apply(Release{Seat{ID: "grows", Attempt: 1}})
 	g.Attempt, g.Accepted = 2, true

@@ -18,7 +18,7 @@ func busyBout(t *testing.T, tier string) *bout {
 
 func TestUncontendedIdleLaneIsEvictedAtOnce(t *testing.T) {
 	b := busyBout(t, "low")
-	b.apply(Release{Seat{"a1", 1, 0}})
+	b.apply(Release{Seat{ID: "a1", Attempt: 1, Member: 0}})
 	b.pass(time.Second)
 	b.submitModel("b2", "low", "b", 960*time.Second)
 	b.wantNode("b2", "n-0")

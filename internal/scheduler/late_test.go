@@ -47,7 +47,7 @@ func (b *bout) pass(d time.Duration) {
 	b.now = end
 }
 
-func (b *bout) has(id string) bool { return b.e.runs.byID[gang.ID(id)] != nil }
+func (b *bout) has(id string) bool { return b.e.state.Runs.ByID[gang.ID(id)] != nil }
 
 // While a run that was there before overruns, and nobody else does, nothing is
 // held: others use what waits for it, as long as they like to say.
@@ -55,8 +55,8 @@ func TestNobodyIsLateForWhatWasThereBefore(t *testing.T) {
 	b := aTown(t)
 	b.pass(2 * time.Hour) // and half an hour more, by its estimate
 	b.runs("true", "brief", 10*time.Minute, 10*time.Minute)
-	if w := b.e.queue.byID["wide"]; w.reservation.From == math.MinInt64 {
-		t.Errorf("at %s it is late, and due at %s", b.now, w.promise.due)
+	if w := b.e.state.Queue.ByID["wide"]; w.Reservation.From == math.MinInt64 {
+		t.Errorf("at %s it is late, and due at %s", b.now, w.Promise.Due)
 	}
 }
 
@@ -85,9 +85,9 @@ func TestForAGangThatIsLateGPUsAreHeld(t *testing.T) {
 // it off, such as a window: in the decision that tells it so, not in the next one.
 func TestALateGangThatIsPutOffByAWindow(t *testing.T) {
 	b := aTown(t)
-	wide := b.e.queue.byID["wide"]
-	wide.promise.since = b.now.Add(-time.Second)               // as if the running gang had backfilled
-	wide.promise.due = wide.promise.due.Add(-90 * time.Minute) // as if others had put it off for so long
+	wide := b.e.state.Queue.ByID["wide"]
+	wide.Promise.Since = b.now.Add(-time.Second)               // as if the running gang had backfilled
+	wide.Promise.Due = wide.Promise.Due.Add(-90 * time.Minute) // as if others had put it off for so long
 	b.apply(Tick{})
 	b.submitOf("honest", "short", 1, time.Second)
 	if b.has("short") {
@@ -109,16 +109,16 @@ func TestALateGangInAGap(t *testing.T) {
 	b.submitOf("", "long", 1, 3*time.Hour)
 	b.submitOf("", "wide", 2, time.Hour)
 	b.submitOf("", "between", 1, time.Hour)
-	w := b.e.queue.byID["between"]
-	in := func() time.Duration { return w.promise.start.Sub(b.now) }
+	w := b.e.state.Queue.ByID["between"]
+	in := func() time.Duration { return w.Promise.Start.Sub(b.now) }
 	if in() != time.Hour {
 		t.Fatalf("it should start in %s", in())
 	}
-	w.reservation.From = math.MinInt64 // as if it had been late while it was first
+	w.Reservation.From = math.MinInt64 // as if it had been late while it was first
 	for range 2 {
 		b.apply(Tick{})
-		if in() != time.Hour || w.reservation.From != math.MinInt64 {
-			t.Errorf("what is held for it is said to be free in %s: %+v", in(), w.reservation)
+		if in() != time.Hour || w.Reservation.From != math.MinInt64 {
+			t.Errorf("what is held for it is said to be free in %s: %+v", in(), w.Reservation)
 		}
 	}
 }

@@ -31,13 +31,13 @@ type Restrict struct {
 }
 
 func (ev DefineSet) apply(e *Engine) error {
-	e.cluster.DefineSubset(cluster.SubsetSpec(ev))
+	e.state.Cluster.DefineSubset(cluster.SubsetSpec(ev))
 	e.nodesChanged(true)
 	return nil
 }
 
 func (ev UpdateSet) apply(e *Engine) error {
-	if !e.cluster.UpdateSubset(ev.Name, ev.Add, ev.Remove) {
+	if !e.state.Cluster.UpdateSubset(ev.Name, ev.Add, ev.Remove) {
 		return fmt.Errorf("update node set %q: %w", ev.Name, ErrUnknown)
 	}
 	e.nodesChanged(true)
@@ -51,35 +51,35 @@ func (ev DeleteSet) apply(e *Engine) error {
 			inUse[s] = true
 		}
 	}
-	for _, s := range e.shapes.byKey {
-		keep(&s.sizes[0])
+	for _, s := range e.state.Shapes.ByKey {
+		keep(&s.Sizes[0])
 	}
-	for _, r := range e.runs.byEnd {
-		keep(&r.shape.sizes[0])
+	for _, r := range e.state.Runs.ByEnd {
+		keep(&r.Shape.Sizes[0])
 	}
-	for _, p := range e.plans.all {
-		keep(&p.target.Size)
+	for _, p := range e.state.Plans.All {
+		keep(&p.Target.Size)
 	}
-	e.cluster.DeleteSubset(ev.Name, inUse)
+	e.state.Cluster.DeleteSubset(ev.Name, inUse)
 	e.nodesChanged(true)
 	return nil
 }
 
 func (ev Restrict) apply(e *Engine) error {
-	within := e.cluster.Subsets(ev.Within)
-	if w := e.queue.byID[ev.ID]; w != nil {
+	within := e.state.Cluster.Subsets(ev.Within)
+	if w := e.state.Queue.ByID[ev.ID]; w != nil {
 		w.Within = ev.Within
-		e.queue.reshape(w)
-	} else if r := e.runs.byID[ev.ID]; r != nil {
-		r.shape = e.shapes.amend(r.shape, func(z *placement.Request) { z.Within = within })
+		e.state.Queue.Reshape(w)
+	} else if r := e.state.Runs.ByID[ev.ID]; r != nil {
+		r.Shape = e.state.Shapes.Amend(r.Shape, func(z *placement.Request) { z.Within = within })
 	} else {
 		return fmt.Errorf("restrict gang %s: %w", ev.ID, ErrUnknown)
 	}
-	for _, p := range e.plans.all {
-		if p.owner == ev.ID {
-			p.target.Size.Within = within // completePlans calls it off if that excludes its nodes
+	for _, p := range e.state.Plans.All {
+		if p.Owner == ev.ID {
+			p.Target.Size.Within = within // completePlans calls it off if that excludes its nodes
 		}
 	}
-	e.step.lostCapacity = true
+	e.state.Step.LostCapacity = true
 	return nil
 }

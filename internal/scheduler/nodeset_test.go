@@ -44,7 +44,7 @@ func (f *setFixture) apply(ev Event) []Decision {
 	if err := json.Unmarshal(gang.Encode(f.e.Snapshot()), &snapshot); err != nil {
 		f.Fatal(err)
 	}
-	restored, err := Restore(f.e.cfg, snapshot)
+	restored, err := Restore(f.e.state.Config, snapshot)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -101,7 +101,7 @@ func TestNodeSetWithoutNodesAffectsOnlyItsGangs(t *testing.T) {
 	}
 	f.expect(f.apply(f.gang("other", "low", 1)), "other on n1")
 	f.expect(f.apply(UpdateSet{Name: "a", Add: []string{"n0"}}), "stop running") // although the other would lose less
-	f.expect(f.apply(Release{Seat{"running", 1, 0}}), "x on n0")
+	f.expect(f.apply(Release{Seat{ID: "running", Attempt: 1, Member: 0}}), "x on n0")
 }
 
 func TestNodeSetsBoundReservations(t *testing.T) {
@@ -135,7 +135,7 @@ func TestNodeSetsHoldUnderRandomEvents(t *testing.T) {
 			ev = DefineSet{Name: name, Nodes: sets[name]}
 		case roll == 8:
 			ev, sets[name] = DeleteSet{name}, nil
-		case roll < 15 && (f.e.Waits(recent) || f.e.runs.byID[recent] != nil):
+		case roll < 15 && (f.e.Waits(recent) || f.e.state.Runs.ByID[recent] != nil):
 			within[recent] = some("a", "b")
 			ev = Restrict{recent, within[recent]}
 		case roll >= 15 && len(running) > 0:
@@ -148,7 +148,7 @@ func TestNodeSetsHoldUnderRandomEvents(t *testing.T) {
 			}
 			var release Together
 			for member, m := range start.Placement {
-				release = append(release, Release{Seat{start.ID, 1, member}})
+				release = append(release, Release{Seat{ID: start.ID, Attempt: 1, Member: member}})
 				if slices.ContainsFunc(within[start.ID], func(set string) bool { return !slices.Contains(sets[set], m.Node) }) {
 					t.Fatalf("%s is within %v of %v, but started on %s", start.ID, within[start.ID], sets, m.Node)
 				}

@@ -23,7 +23,7 @@ func TestOrganization_QuotaFollowsItsTenants(t *testing.T) {
 	if pending := b.e.Demand(b.now).Pending; len(pending) > 0 {
 		t.Errorf("more nodes would not start %+v", pending)
 	}
-	wide := *b.e.queue.byID["second"].Spec
+	wide := *b.e.state.Queue.ByID["second"].Spec
 	wide.GPUs = 16
 	if _, err := b.e.Check(wide); err == nil || !strings.Contains(err.Error(), `organization "o" has a quota of 8`) {
 		t.Errorf("a gang above the quota gets %v", err)

@@ -15,14 +15,14 @@ import (
 // over, and until when it is protected; the zero time where that is not known, or
 // not so.
 func (e *Engine) Expect(id gang.ID, now time.Time) (starts, ends, protected time.Time) {
-	if w := e.queue.byID[id]; w != nil {
-		starts = w.reservedStart()
+	if w := e.state.Queue.ByID[id]; w != nil {
+		starts = w.ReservedStart()
 	}
-	if r := e.runs.byID[id]; r != nil && r.stop == nil {
-		ends = r.end
-		until := e.timeAt(r.protection.until)
-		if r.starting(&e.cfg, now) {
-			until = until.Add(now.Sub(r.ready)) // as if it took its first step now
+	if r := e.state.Runs.ByID[id]; r != nil && r.Stop == nil {
+		ends = r.End
+		until := e.state.TimeAt(r.Protection.Until)
+		if r.Starting(&e.state.Config, now) {
+			until = until.Add(now.Sub(r.Ready)) // as if it took its first step now
 		}
 		if until.After(now) {
 			protected = until
@@ -34,8 +34,8 @@ func (e *Engine) Expect(id gang.ID, now time.Time) (starts, ends, protected time
 // Done is the run time that a gang has done at a time since the engine's last
 // event, at the preferred size and at speed 1; 0 for one that does not run.
 func (e *Engine) Done(id gang.ID, now time.Time) time.Duration {
-	if r := e.runs.byID[id]; r != nil {
-		return r.progress(now)
+	if r := e.state.Runs.ByID[id]; r != nil {
+		return r.Progress(now)
 	}
 	return 0
 }
@@ -43,29 +43,29 @@ func (e *Engine) Done(id gang.ID, now time.Time) time.Duration {
 // Shares says who has, wants, and is entitled to how much, at a time since the
 // engine's last event. What tiers have saved up is as of that event.
 func (e *Engine) Shares(now time.Time) gang.Shares {
-	out := gang.Shares{Capacity: e.capacity()}
+	out := gang.Shares{Capacity: e.state.Capacity()}
 	waiting, wanted := make(map[*fairshare.Account]int), make(map[*fairshare.Account]int)
-	for _, t := range e.tiers {
+	for _, t := range e.state.Tiers {
 		row := gang.TierShare{
-			Name: t.Name, Priority: t.Priority, MinShare: t.MinShare, CreditGPUSeconds: t.credit, Running: t.running,
+			Name: t.Name, Priority: t.Priority, MinShare: t.MinShare, CreditGPUSeconds: t.Credit, Running: t.Running,
 			TargetMillis: t.TargetWait.Milliseconds(),
 		}
-		for _, l := range t.lines {
+		for _, l := range t.Lines {
 			for _, w := range l.All() {
 				if w.Held {
 					continue
 				}
 				row.Waiting++
 				row.Wanted += w.Spec.GPUs
-				waiting[l.tenant]++
-				wanted[l.tenant] += w.Spec.GPUs
+				waiting[l.Tenant]++
+				wanted[l.Tenant] += w.Spec.GPUs
 			}
 		}
-		out.Running += t.running
+		out.Running += t.Running
 		out.Tiers = append(out.Tiers, row)
 	}
-	out.Free = e.cluster.GPUs(cluster.Free)
-	tenants := slices.SortedFunc(maps.Values(e.ledger.Accounts()), fairshare.ByName)
+	out.Free = e.state.Cluster.GPUs(cluster.Free)
+	tenants := slices.SortedFunc(maps.Values(e.state.Ledger.Accounts()), fairshare.ByName)
 	demands, entitled := make([]float64, len(tenants)), make(map[*fairshare.Account]float64)
 	for i, t := range tenants {
 		demands[i] = float64(t.Running + wanted[t])
@@ -74,7 +74,7 @@ func (e *Engine) Shares(now time.Time) gang.Shares {
 	row := func(a *fairshare.Account) gang.TenantShare {
 		return gang.TenantShare{
 			Name: a.Name, Organization: a.Organization, Weight: a.Weight, Guaranteed: a.Guaranteed, MaxGPUs: a.MaxGPUs,
-			Running: a.Running, Waiting: waiting[a], Wanted: wanted[a], Entitled: entitled[a], Past: e.ledger.PastAt(a, now),
+			Running: a.Running, Waiting: waiting[a], Wanted: wanted[a], Entitled: entitled[a], Past: e.state.Ledger.PastAt(a, now),
 		}
 	}
 	for _, t := range tenants {
@@ -83,7 +83,7 @@ func (e *Engine) Shares(now time.Time) gang.Shares {
 			waiting[org], wanted[org] = waiting[org]+waiting[t], wanted[org]+wanted[t]
 		}
 	}
-	for _, org := range e.ledger.Organizations() {
+	for _, org := range e.state.Ledger.Organizations() {
 		out.Organizations = append(out.Organizations, row(org))
 	}
 	return out

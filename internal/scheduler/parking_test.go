@@ -11,6 +11,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/preload"
 )
 
 // Park reports the RAM of some lanes, with models that may be active or of another family.
@@ -60,7 +61,7 @@ func (b *bout) park(node string, slots int, active string, parked ...string) {
 }
 
 func (b *bout) ram(node string) *cluster.RAM {
-	if l := b.e.cluster.Node(node).Lane(cluster.MaskOf(wholeNode)); l != nil {
+	if l := b.e.state.Cluster.Node(node).Lane(cluster.MaskOf(wholeNode)); l != nil {
 		return l.RAM
 	}
 	return nil
@@ -84,7 +85,7 @@ func TestParking_StartWakesRatherThanLoads(t *testing.T) {
 	if d := decided[Start](b)[0]; d.Warm != 0 || !reflect.DeepEqual(d.Rankings, [][]string{familyKeys("a")}) {
 		t.Errorf("start %+v", d)
 	}
-	if ready := b.e.runs.byID["g"].ready.Sub(b.now); ready != 4*time.Second || !b.ram("n-2").Has(familyKey("a")) {
+	if ready := b.e.state.Runs.ByID["g"].Ready.Sub(b.now); ready != 4*time.Second || !b.ram("n-2").Has(familyKey("a")) {
 		t.Errorf("ready in %s with %+v, want 4s with a parked", ready, b.ram("n-2"))
 	}
 }
@@ -119,10 +120,10 @@ func TestParking_EvictsTheLeastValuableModel(t *testing.T) {
 		b.park("n-0", 1, "a", "b")
 		for _, id := range []gang.ID{"1", "2", "3"} {
 			b.submit(familyGang(string(id), "low", requested, time.Minute))
-			b.apply(Release{Seat{id, 1, 0}})
+			b.apply(Release{Seat{ID: id, Attempt: 1, Member: 0}})
 		}
 		b.submit(familyGang("last", "low", "a", time.Minute))
-		b.apply(Release{Seat{"last", 1, 0}})
+		b.apply(Release{Seat{ID: "last", Attempt: 1, Member: 0}})
 		b.submit(familyGang("new", "low", "c", time.Minute))
 		if got := decided[Start](b)[4].Rankings[0]; !slices.Equal(got, familyKeys(want...)) || !slices.Equal(b.ram("n-0").Parked, got[:1]) {
 			t.Errorf("with demand for %s: ranking %q, and %+v", requested, got, b.ram("n-0"))
@@ -192,7 +193,7 @@ func TestPreload_OnlyWithinTheFamilyAndWhereTheWeightsAre(t *testing.T) {
 	if b.pass(2 * time.Second); len(decided[Preload](b)) != 1 {
 		t.Error("a failed load was repeated at once")
 	}
-	b.apply(Release{Seat{"g", 1, 0}})
+	b.apply(Release{Seat{ID: "g", Attempt: 1, Member: 0}})
 	b.pass(time.Hour)
 	b.park("n-1", 1, "a")
 	if b.pass(2 * time.Second); len(decided[Preload](b)) != 1 {
@@ -217,10 +218,10 @@ func TestPreload_IgnoresWhatATenantInvents(t *testing.T) {
 		b.submit(g)
 	}
 	b.pass(2 * time.Second)
-	if r := b.e.preloader.requests.All(); len(r) != 2 || len(r[0].Nodes.Within) > 0 {
+	if r := b.e.preloader.Requests.All(); len(r) != 2 || len(r[0].Nodes.Within) > 0 {
 		t.Errorf("requests %+v, want b on any node", r)
 	}
-	if got := newPreloadRound(b.e.preloader).wanted[cluster.Pool{Model: "family", Width: 8}]; len(got) != 1 || got[0].Pool.Model != familyKey("b") {
+	if got := preload.NewPreloadRound(b.e.preloader).Wanted[cluster.Pool{Model: "family", Width: 8}]; len(got) != 1 || got[0].Pool.Model != familyKey("b") {
 		t.Errorf("candidates %+v, want only b", got)
 	}
 }
@@ -229,14 +230,14 @@ func TestWake_MeasuredConfiguredOrAssumed(t *testing.T) {
 	b := warmBout(t, 0, 0)
 	check := func(known, assumed time.Duration) {
 		t.Helper()
-		if k, a := b.e.Wake(familyKey("a")), b.e.models.wake(familyKey("a")); k != known || a != assumed {
+		if k, a := b.e.Wake(familyKey("a")), b.e.state.Models.Wake(familyKey("a")); k != known || a != assumed {
 			t.Errorf("known %s and assumed %s, want %s and %s", k, a, known, assumed)
 		}
 	}
 	check(0, 4*time.Second)
 	b.apply(ModelWake{familyKey("a"), time.Minute})
 	check(time.Minute, 40*time.Second)
-	rules := b.e.cfg
+	rules := b.e.state.Config
 	rules.Models = []Model{{Name: "a", Load: time.Minute, Wake: time.Second}}
 	b.apply(Reconfigure{rules})
 	check(time.Second, time.Second)

@@ -1,237 +1,193 @@
 package scheduler
 
 import (
-	"slices"
-
-	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
-	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
-	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/stage/preempt"
+	"github.com/gangd/gangd/internal/scheduler/stage/reserve"
+	"github.com/gangd/gangd/internal/scheduler/stage/resize"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// pass is one run of the pipeline over the queue. Reservations last for one pass.
-type pass struct {
-	e      *Engine
-	order  *ordering
-	fronts []front // by the rank of the tier
-	// actions counts the starts, preemptions and resizes.
-	actions int
-	// passedOver is set once a gang has been left waiting, and repeat if an action may
-	// have changed the options of such a gang.
-	passedOver, repeat bool
-	// last is set if no pass may follow.
-	last bool
-	// searched limits backfill to one victim search, or one warm-up, per class between actions.
-	searched map[searchKey]bool
-	// obstacles holds the reasons of the front gangs that have their own.
-	obstacles map[*pending]obstacle
-	// lender is the gang that last got its turn early, which puts it at the front.
-	lender *pending
-	// head is the gang that blocks all others under a policy without backfill.
-	head    *pending
-	chooser chooser
-}
-
-// searchKey identifies gangs with the same possible victims. tenant is set for a guarantee.
-type searchKey struct {
-	class  *class
-	tenant *fairshare.Account
-}
-
-// obstacle is why a gang does not start on free GPUs. The zero value is none.
-type obstacle struct {
-	code gang.Code
-	by   gang.ID
-}
-
-// resetCalendar drops all reservations except those of plans.
-func (e *Engine) resetCalendar() {
-	e.calendar.Reset(e.now)
-	for _, p := range e.plans.all {
-		e.calendar.Add(p.reservation(e.queue.byID[p.owner]))
-	}
-	e.cache.reservationsChanged()
-}
-
-func newPass(e *Engine, number int) *pass {
-	e.resetCalendar()
-	e.holdQuotas()
-	return &pass{
-		e: e, last: number == tuning.maxPasses, order: newOrdering(e, e.runnable),
-		fronts:   make([]front, len(e.tiers)),
-		searched: make(map[searchKey]bool), obstacles: make(map[*pending]obstacle),
-	}
+// driver takes a pass through the stages.
+type driver struct {
+	*order.Pass
+	owner *Engine
 }
 
 // run gives the gangs their turns, and reports whether another pass is needed.
-func (p *pass) run() (repeat bool) {
-	o := p.order
+func (p driver) run() (repeat bool) {
+	o := p.Order
 	p.serveOrganizations()
-	for _, t := range p.e.tiers {
-		for w := o.guaranteed(t); w != nil && p.head == nil; w = o.guaranteed(t) {
-			p.turn(o.take(w), byGuarantee)
+	for _, t := range p.Engine.Tiers {
+		for w := o.Guaranteed(t); w != nil && p.Head == nil; w = o.Guaranteed(t) {
+			p.turn(o.Take(w), state.ByGuarantee)
 		}
 	}
-	for _, t := range p.e.tiers {
-		for w, ph := o.entitled(t); w != nil && p.head == nil; w, ph = o.entitled(t) {
-			if blocked := p.turn(o.take(w), ph); blocked {
+	for _, t := range p.Engine.Tiers {
+		for w, ph := o.Entitled(t); w != nil && p.Head == nil; w, ph = o.Entitled(t) {
+			if blocked := p.turn(o.Take(w), ph); blocked {
 				break
 			}
 		}
 	}
-	served := p.e.tiers
-	for i, t := range p.e.tiers {
+	served := p.Engine.Tiers
+	for i, t := range p.Engine.Tiers {
 		p.serve(t)
 		p.lendRest(t)
-		if p.reviewRest(t); p.repeat && !p.last {
+		p.reviewRest(t)
+		if p.Repeat && !p.Last {
 			return true // the lower tiers get their turns in the next pass
 		}
-		if !p.last && p.bypassLateVictim(t) {
+		if !p.Last && p.bypassLateVictim(t) {
 			return true
 		}
-		if p.declinesFreeGPUs(t) {
+		if place.DeclinesFreeGPUs(p.Pass, t) {
 			served = served[:i+1]
 			break
 		}
 	}
-	p.grow(served)
-	p.moveToFaster(served)
-	return p.repeat
+	resize.Grow(p.Pass, served)
+	resize.MoveToFaster(p.Pass, served)
+	return p.Repeat
 }
 
 // serve gives a tier's gangs their turns by fair share.
-func (p *pass) serve(t *tier) {
-	rest := newBackfill(p, t)
-	for p.head == nil && t.queued > 0 {
-		w := p.order.take(p.order.ahead(t))
+func (p driver) serve(t *state.Tier) {
+	rest := newBackfill(p.Pass, t)
+	for p.Head == nil && t.Queued > 0 {
+		w := p.Order.Take(p.Order.Ahead(t))
 		switch {
 		case w != nil:
-		case p.frontOpen(t):
-			w = p.order.take(p.order.first(t))
+		case p.FrontOpen(t):
+			w = p.Order.Take(p.Order.First(t))
 		default:
-			p.passedOver = true
+			p.PassedOver = true
 			w = rest.next()
-			if w != nil && !p.order.remains(w) { // it has had its turn as a lender
+			if w != nil && !p.Order.Remains(w) { // it has had its turn as a lender
 				continue
 			}
-			if w != nil && p.atFront(t, w.shape) {
-				p.order.take(w)
+			if w != nil && p.AtFront(t, w.Shape) {
+				p.Order.Take(w)
 			}
 		}
 		if w == nil {
 			return
 		}
-		for lender := p.order.lenderBefore(w); lender != nil; lender = p.order.lenderBefore(w) {
-			p.lender = p.order.take(lender)
-			p.turn(lender, byShare)
+		for lender := p.Order.LenderBefore(w); lender != nil; lender = p.Order.LenderBefore(w) {
+			p.Lender = p.Order.Take(lender)
+			p.turn(lender, state.ByShare)
 		}
-		if p.e.runnable(w) {
-			p.turn(w, byShare)
+		if admit.Runnable(p.Engine, w) {
+			p.turn(w, state.ByShare)
 		}
 	}
 }
 
 // turn takes a gang's cheapest option, and reports whether the gang is blocked.
-func (p *pass) turn(w *pending, ph phase) (blocked bool) {
-	c := p.choices(w, ph)
-	best := c.choose()
+func (p driver) turn(w *state.Pending, ph state.Phase) (blocked bool) {
+	c := place.Choices(p.Pass, w, ph)
+	best := choose(c)
 	switch {
-	case best != nil && best.action == startNow:
-		p.launch(w, c.adjust(best.target), ph)
+	case best != nil && best.Action == place.StartNow:
+		p.launch(w, c.Adjust(best.Target), ph)
 		return false
-	case best != nil && best.action == preempt:
-		p.preempt(w, best, ph)
-		return false
-	}
-	if p.passedOver = true; w.Spec.Warmup {
+	case best != nil && best.Action == place.Preempt:
+		preempt.Begin(p.Pass, w, best, ph)
 		return false
 	}
-	if best == nil && (c.front || ph == byGuarantee) && w.overQuota() { // it blocks no gang, and those like it would fare no better
-		w.subqueue.skipped, w.subqueue.skippedFrom = p.order.id, w.shortest/2
+	p.PassedOver = true
+	if w.Spec.Warmup {
 		return false
 	}
-	if best != nil && c.drainsTooLong(best.reservation) {
-		w.turn = 0 // it gets another turn in its tier
+	if best == nil && (c.Front || ph == state.ByGuarantee) && admit.OverQuota(w) { // it blocks no gang, and those like it would fare no better
+		w.Subqueue.Skipped, w.Subqueue.SkippedFrom = p.Order.ID, w.Shortest/2
+		return false
+	}
+	if best != nil && reserve.DrainsTooLong(c, best.Reservation) {
+		w.Turn = 0 // it gets another turn in its tier
 		return true
 	}
-	if c.front {
-		p.obstacles[w] = c.reason()
-		w.flag()
+	if c.Front {
+		p.Obstacles[w] = c.Reason()
+		w.Flag()
 	}
 	if best != nil {
-		if p.reserve(w, best.reservation, ph); w.leadsOrganization() {
+		reserve.Enter(p.Pass, w, best.Reservation, ph)
+		if w.LeadsOrganization() {
 			return true // it uses none of its tier's reservations
 		}
-		if p.fronts[w.tier.rank].extra < tuning.extraReservations && p.e.gainsNoShare(w) {
-			p.fronts[w.tier.rank].extra++
+		if p.Fronts[w.Tier.Rank].Extra < reserve.ExtraReservations && reserve.GainsNoShare(p.Engine, w) {
+			p.Fronts[w.Tier.Rank].Extra++
 			return true
 		}
 	}
-	if p.countBlocked(w); p.e.cfg.Policy.NoBackfill {
-		p.head = w
+	p.CountBlocked(w)
+	if p.Engine.Config.Policy.NoBackfill {
+		p.Head = w
 	}
 	return true
 }
 
-// acted notes a start, a preemption or a resize.
-func (p *pass) acted() {
-	p.actions++
-	p.repeat = p.e.holdQuotas() || p.repeat || p.passedOver || slices.ContainsFunc(p.e.tiers, p.order.behind)
-	clear(p.searched)
-	clear(p.order.urgent)
+// choose returns the cheapest option, or nil. It tries warm lanes, parked ones and then any GPUs,
+// and skips the searches that cannot improve on the best option so far.
+func choose(c *place.Chooser) *place.Option {
+	w, e := c.Gang, c.Engine
+	if w.Spec.Warmup {
+		c.OfferWarmup()
+		return c.Best
+	}
+	if admit.OverQuota(w) {
+		return preempt.ChooseAtQuota(c)
+	}
+	mayStart, mayPreempt := c.Front || c.Phase == state.ByGuarantee || preempt.MayBackfill(e, w), preempt.May(c)
+	mayWait, warm := c.Front && !e.Config.Policy.NoBackfill, w.Shape.LoadMatters
+
+	offerPreemption := func(z placement.Size) { preempt.OfferPreemption(c, z) }
+
+	c.EachSize(mayStart, place.OnWarm, c.OfferStart)
+	warm = warm && !c.Satisfied
+	if mayWait && warm && !c.Insists && c.Best == nil && reserve.KeepWaiting(c) {
+		return c.Best
+	}
+	if c.Front {
+		w.PricedAt = e.Now
+	}
+	late := e.Calendar.Renew(w.Reservation, c.Sizes)
+	if late != nil && warm && late.Start <= e.Now.UnixNano() {
+		late = nil // its GPUs are free, so it has nothing to wait for
+	}
+	c.EachSize(mayStart, place.OnParked, c.OfferStart)
+	if mayWait && warm && !c.Insists {
+		reserve.OfferWarmWait(c, late)
+	}
+	lightLoad := warm && mayPreempt && c.LightlyLoaded()
+	c.EachSize(mayStart && lightLoad, place.Anywhere, c.OfferStart) // preempting would only pass the load on to the victim
+	if mayPreempt && warm && !c.Satisfied {
+		c.EachSize(true, place.OnWarm, offerPreemption)
+		c.EachSize(true, place.OnParked, offerPreemption)
+	}
+	c.EachSize(mayStart && !lightLoad, place.Anywhere, c.OfferStart)
+	c.EachSize(mayPreempt && !c.Satisfied, place.Anywhere, offerPreemption)
+	if mayWait && (c.Best == nil || c.Best.Action == place.Wait && c.Best.Delay > w.Shape.Load && late == nil) {
+		reserve.OfferColdWait(c, late)
+	}
+	if mayWait {
+		reserve.Borrow(c)
+		preempt.Review(c)
+		reserve.AwaitFaster(c)
+	}
+	return c.Best
 }
 
-func (p *pass) launch(w *pending, f *placement.Result, ph phase) {
-	r := p.e.start(w, f, ph, p.loanFor(w, f))
-	for _, res := range p.e.calendar.All() {
-		if holder := p.e.queue.holder(res); holder != nil {
-			r.overtake(holder)
+func (p driver) launch(w *state.Pending, f *placement.Result, ph state.Phase) {
+	r := p.owner.start(w, f, ph, reserve.LoanFor(p.Pass, w, f))
+	for _, res := range p.Engine.Calendar.All() {
+		if holder := p.Engine.Queue.Holder(res); holder != nil {
+			r.Overtake(holder)
 		}
 	}
-	p.acted()
-}
-
-// commit adds a plan. w is its owner, unless that is running.
-func (p *pass) commit(made *plan, w *pending) {
-	p.e.plans.add(made)
-	p.e.calendar.Add(made.reservation(w))
-	p.e.cache.reservationsChanged()
-	p.acted()
-}
-
-// declinesFreeGPUs reports whether one of a tier's gangs could start on unreserved GPUs, and
-// waits to avoid a load although its warm lanes are not due before that load would end.
-// Lower tiers must then wait as well, or they would start before it.
-func (p *pass) declinesFreeGPUs(t *tier) bool {
-	e := p.e
-	if e.cluster.GPUs(cluster.Free) == 0 || !e.models.keepsWarm() {
-		return false
-	}
-	defer e.cluster.Rollback(e.cluster.Mark())
-	e.calendar.Fence(reservation.Never)
-	for _, c := range t.classes {
-		if !c.shape.loadMatters || c.gpus == 0 || !e.shapes.fitsFree(c.shape.sizes) {
-			continue
-		}
-		for _, q := range c.subqueues {
-			if slices.ContainsFunc(q.All()[:min(len(q.All()), tuning.maxLookahead)], p.declines) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-func (p *pass) declines(w *pending) bool {
-	e := p.e
-	if r := w.reservation; r != nil && slices.Contains(e.calendar.All(), r) && r.Start < e.now.Add(w.shape.load).UnixNano() {
-		return false
-	}
-	if !e.runnable(w) {
-		return false
-	}
-	defer e.cluster.Rollback(e.cluster.Mark())
-	e.calendar.FenceWindows(e.now.Add(w.shape.load + w.shortest).UnixNano())
-	return e.shapes.fitsFree(w.allowedSizes())
+	p.Acted()
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
 )
 
 // twoTenants has the node half taken by a gang of tenant b for an hour, and a wide
@@ -13,7 +15,7 @@ func twoTenants(t *testing.T, now time.Time) *Engine {
 	runs := aGang("runs", 1, 4)
 	runs.Spec.Tenant = "b"
 	e := anEngine(t, now, Submit{runs}, Submit{aGang("wide", 2, 8)})
-	if start := e.queue.byID["wide"].promise.start; !start.Equal(now.Add(time.Hour)) {
+	if start := e.state.Queue.ByID["wide"].Promise.Start; !start.Equal(now.Add(time.Hour)) {
 		t.Fatalf("the wide gang has a start at %s", start)
 	}
 	return e
@@ -33,7 +35,7 @@ func TestAPassedGangKeepsItsPlace(t *testing.T) {
 	if start, is := out[0].(Start); err != nil || !is || start.ID != "small" {
 		t.Fatalf("decided %+v, %v", out, err)
 	}
-	e.ledger.Accounts()["b"].Weight = 2
+	e.state.Ledger.Accounts()["b"].Weight = 2
 	other := aGang("other", 4, 8) // its tenant has less for its weight now
 	other.Spec.Tenant = "b"
 	out, err = e.Apply(Submit{other}, now)
@@ -53,9 +55,9 @@ func TestAGangKeepsThePlaceThatItHadOffAndOn(t *testing.T) {
 		led += 2 * time.Minute
 		newcomer := aGang("newcomer", uint64(10+i), 8)
 		newcomer.Spec.Tenant = "c"
-		e.ledger.Account("a").Past, e.ledger.Account("c").Past = 1, 0
+		e.state.Ledger.Account("a").Past, e.state.Ledger.Account("c").Past = 1, 0
 		out, err := e.Apply(Submit{newcomer}, now)
-		if moved := movesWide(out); err != nil || moved != (led < tuning.keepPosition) {
+		if moved := movesWide(out); err != nil || moved != (led < order.KeepPosition) {
 			t.Errorf("after %s as the first blocked one: decided %+v, %v", led, out, err)
 		}
 		if _, err := e.Apply(Withdraw{"newcomer"}, now.Add(time.Minute)); err != nil {

@@ -224,7 +224,7 @@ func (p *player) note(ev Event) {
 	switch ev := ev.(type) {
 	case Submit:
 		g := ev.Gang
-		if p.e.queue.byID[g.ID] != nil || p.e.runs.seats[Seat{g.ID, g.Attempt, 0}] != nil {
+		if p.e.state.Queue.ByID[g.ID] != nil || p.e.state.Runs.Seats[Seat{ID: g.ID, Attempt: g.Attempt, Member: 0}] != nil {
 			p.gangs[g.ID], p.waiting[g.ID] = &g, true
 		}
 	case Withdraw:
@@ -297,7 +297,7 @@ func (p *player) gone(id gang.ID) Together {
 	var out Together
 	for i := range 8 {
 		for attempt := range p.gangs[id].Attempt + 1 {
-			if s := (Seat{id, attempt, i}); p.held[s].Node != "" {
+			if s := (Seat{ID: id, Attempt: attempt, Member: i}); p.held[s].Node != "" {
 				out = append(out, Release{s})
 			}
 		}
@@ -358,7 +358,7 @@ func (p *player) Warm(t *rapid.T) {
 
 func (p *player) anyNode(id gang.ID) string {
 	for i := range 8 {
-		if m := p.held[Seat{id, p.gangs[id].Attempt, i}]; m.Node != "" {
+		if m := p.held[Seat{ID: id, Attempt: p.gangs[id].Attempt, Member: i}]; m.Node != "" {
 			return m.Node
 		}
 	}

@@ -37,11 +37,11 @@ func TestVictimsHelpOnceAClaimHasMoved(t *testing.T) {
 	pinned("full", 8, 2*time.Hour)
 	b.submit(needing("large", "high", 8, gang.Need{}, time.Hour))
 	b.submit(needing("small", "high", 4, gang.Need{}, 24*time.Hour))
-	if b.e.queue.byID["small"].plan != nil {
+	if b.e.state.Queue.ByID["small"].Plan != nil {
 		t.Fatal("it has the GPUs that the large gang is to have")
 	}
 	b.pass(110 * time.Minute) // "full" should be over before "half" now
-	if b.e.queue.byID["small"].plan == nil {
+	if b.e.state.Queue.ByID["small"].Plan == nil {
 		t.Error("the large gang is to have others, and nobody is stopped for the small one")
 	}
 }
@@ -67,7 +67,7 @@ func TestVictimsHelpOnceTheOrderIsAnother(t *testing.T) {
 		of("owner", "tiny", "low", 2, time.Minute, false),
 		of("", "small", "high", 4, 24*time.Hour, false),
 	})
-	if !b.has("tiny") || b.e.queue.byID["small"].plan == nil {
+	if !b.has("tiny") || b.e.state.Queue.ByID["small"].Plan == nil {
 		t.Errorf("it decides %+v", b.out)
 	}
 }

@@ -21,8 +21,8 @@ func TestPrice_SpanningGrowsWithTheRunTime(t *testing.T) {
 		}
 		spec := &gang.Spec{Name: "wide", Tier: "low", GPUs: 16, GPUsPerNode: 8, Model: "a", Estimate: estimate}
 		b.submit(Gang{ID: "wide", Attempt: 1, Spec: spec})
-		at := b.e.runs.byID["wide"].place
-		if spans := b.e.placer.LevelOf(at) < 0; spans != warm {
+		at := b.e.state.Runs.ByID["wide"].Place
+		if spans := b.e.state.Placer.LevelOf(at) < 0; spans != warm {
 			t.Errorf("a gang of %s starts on %v; want it on its warm lanes in two leaves: %t", estimate, at, warm)
 		}
 	}
@@ -61,8 +61,8 @@ func TestPrice_ElasticWidth(t *testing.T) {
 			g.Seq = uint64(i + 2)
 			all = append(all, Submit{g})
 		}
-		if b.apply(all); b.e.runs.byID["first"].size.GPUs() != c.want {
-			t.Errorf("%s: it starts on %d GPUs, want %d", name, b.e.runs.byID["first"].size.GPUs(), c.want)
+		if b.apply(all); b.e.state.Runs.ByID["first"].Size.GPUs() != c.want {
+			t.Errorf("%s: it starts on %d GPUs, want %d", name, b.e.state.Runs.ByID["first"].Size.GPUs(), c.want)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func TestDeadline_OrdersATenantsGangs(t *testing.T) {
 	if got, want := b.e.queuedIDs(), []gang.ID{"tight", "loose", "none", "distant", "hopeless"}; !slices.Equal(got, want) {
 		t.Errorf("queue %v, want %v", got, want)
 	}
-	b.apply(Release{Seat{"running", 1, 0}})
+	b.apply(Release{Seat{ID: "running", Attempt: 1, Member: 0}})
 	b.wantNode("tight", "n-0")
 }
 
@@ -100,7 +100,7 @@ func TestDeadline_SparesAVictimThatWouldMissIt(t *testing.T) {
 func TestTargetWait_PreemptsInsteadOfWaiting(t *testing.T) {
 	for target, preempts := range map[time.Duration]bool{0: false, 5 * time.Second: true} {
 		b := warmBout(t, 1, 0)
-		cfg := b.e.cfg
+		cfg := b.e.state.Config
 		cfg.Tiers = slices.Clone(cfg.Tiers)
 		for i := range cfg.Tiers {
 			cfg.Tiers[i].TargetWait = target

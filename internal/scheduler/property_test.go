@@ -14,6 +14,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/state"
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
@@ -48,11 +51,11 @@ func (p *player) checkStart(t *rapid.T, d Start) {
 		}
 		p.checkGPUs(t, g, spec, first.GPUs[0].Model, m)
 		p.checkRoom(t, g, spec)
-		p.held[Seat{d.ID, d.Attempt, i}], p.was[Seat{d.ID, d.Attempt, i}] = m, m
+		p.held[Seat{ID: d.ID, Attempt: d.Attempt, Member: i}], p.was[Seat{ID: d.ID, Attempt: d.Attempt, Member: i}] = m, m
 	}
 	p.checkDomains(t, g, d)
 	p.checkOpen(t, d)
-	if most := p.e.ledger.Accounts()[g.Spec.Tenant].MaxGPUs; most > 0 && p.uses(g.Spec.Tenant) > most {
+	if most := p.e.state.Ledger.Accounts()[g.Spec.Tenant].MaxGPUs; most > 0 && p.uses(g.Spec.Tenant) > most {
 		t.Fatalf("tenant %s has %d GPUs after the start of %s, and may have %d", g.Spec.Tenant, p.uses(g.Spec.Tenant), d.ID, most)
 	}
 }
@@ -148,11 +151,11 @@ func (p *player) checkStop(t *rapid.T, d Stop) {
 	}
 	rank := map[string]int{"low": 1, "mid": 2, "high": 3}
 	lower := rank[g.Spec.Tier] < rank[by.Spec.Tier]
-	org := p.e.ledger.Account(by.Spec.Tenant).Parent()
+	org := p.e.state.Ledger.Account(by.Spec.Tenant).Parent()
 	ofOrganization := org != nil && org.Guaranteed > 0
 	unhurried := d.Cause == Moved && p.cfg.Consolidate && rank[g.Spec.Tier] <= rank[by.Spec.Tier] ||
 		p.cfg.Reclaim != ReclaimNone && (g.Spec.Tier == by.Spec.Tier && g.Spec.Tenant != by.Spec.Tenant)
-	if p.e.runs.byID[d.ID].loan.Lender != "" && p.now.Sub(p.began[d.ID]) >= p.cfg.MinRun {
+	if p.e.state.Runs.ByID[d.ID].Loan.Lender != "" && p.now.Sub(p.began[d.ID]) >= p.cfg.MinRun {
 		return
 	}
 	if unhurried && g.Spec.Checkpoint != nil && p.now.Sub(p.began[d.ID]) >= p.cfg.MinRun {
@@ -173,7 +176,7 @@ func (p *player) Check(t *rapid.T) {
 		t.Fatal(err)
 	}
 	seats := make(map[Seat]gang.Member)
-	for at, s := range p.e.runs.seats {
+	for at, s := range p.e.state.Runs.Seats {
 		seats[at] = gang.Member{Node: s.Node.ID, GPUs: s.GPUs.Indexes()}
 	}
 	if !reflect.DeepEqual(seats, p.held) {
@@ -192,15 +195,15 @@ func (p *player) Check(t *rapid.T) {
 func (p *player) checkNext(t *rapid.T) {
 	next, any := p.e.Next()
 	by := func(at time.Time, why string) {
-		if at.After(p.e.now) && (!any || next.After(at)) {
+		if at.After(p.e.state.Now) && (!any || next.After(at)) {
 			t.Fatalf("%s at %s, and the engine wants to be asked at %s (%t)", why, at, next, any)
 		}
 	}
-	for id, w := range p.e.queue.byID {
+	for id, w := range p.e.state.Queue.ByID {
 		by(w.NotBefore, string(id)+" may start")
-		for _, r := range p.e.runs.byEnd {
-			if p.e.runnable(w) && !p.cfg.Policy.NoPreemption && r.stop == nil && !r.spec.Pinned && w.tier.outranks(r) {
-				by(p.e.timeAt(r.protectedUntil(w.tier, false)), string(r.id)+" may be stopped")
+		for _, r := range p.e.state.Runs.ByEnd {
+			if admit.Runnable(p.e.state, w) && !p.cfg.Policy.NoPreemption && r.Stop == nil && !r.Spec.Pinned && w.Tier.Outranks(r) {
+				by(p.e.state.TimeAt(protect.ProtectedUntil(r, w.Tier, false)), string(r.ID)+" may be stopped")
 			}
 		}
 	}
@@ -208,81 +211,81 @@ func (p *player) checkNext(t *rapid.T) {
 
 // checkUse: what is kept incrementally is what there is.
 func (p *player) checkUse(t *rapid.T) {
-	for name, tenant := range p.e.ledger.Accounts() {
+	for name, tenant := range p.e.state.Ledger.Accounts() {
 		if got := p.uses(name); got != tenant.Running {
 			t.Fatalf("tenant %s is said to run on %d GPUs, and does on %d", name, tenant.Running, got)
 		}
 		waiting := 0
-		for _, w := range p.e.queue.byID {
-			waiting += btoi(w.tenant == tenant)
+		for _, w := range p.e.state.Queue.ByID {
+			waiting += btoi(w.Tenant == tenant)
 		}
 		named := slices.ContainsFunc(p.cfg.Tenants, func(t Tenant) bool { return t.Name == name })
 		if waiting != tenant.Waiting || !named && waiting+tenant.Running+tenant.Planned == 0 && tenant.Past < fairshare.Negligible {
 			t.Fatalf("tenant %s is kept, with %+v; %d gangs of it wait", name, tenant, waiting)
 		}
 	}
-	for id, w := range p.e.queue.byID {
-		if p.e.ledger.Accounts()[w.Spec.Tenant] != w.tenant {
+	for id, w := range p.e.state.Queue.ByID {
+		if p.e.state.Ledger.Accounts()[w.Spec.Tenant] != w.Tenant {
 			t.Fatalf("%s waits, and its tenant is forgotten", id)
 		}
 	}
-	for _, r := range p.e.runs.byEnd {
-		if p.e.ledger.Accounts()[r.spec.Tenant] != r.tenant {
-			t.Fatalf("%s runs, and its tenant is forgotten", r.id)
+	for _, r := range p.e.state.Runs.ByEnd {
+		if p.e.state.Ledger.Accounts()[r.Spec.Tenant] != r.Tenant {
+			t.Fatalf("%s runs, and its tenant is forgotten", r.ID)
 		}
 	}
-	for _, tier := range p.e.tiers {
+	for _, tier := range p.e.state.Tiers {
 		n := 0
 		for seat, m := range p.held {
 			if p.gangs[seat.ID].Spec.Tier == tier.Name {
 				n += len(m.GPUs)
 			}
 		}
-		if n != tier.running || tier.credit < 0 || math.IsNaN(tier.credit) {
-			t.Fatalf("tier %s is said to run on %d GPUs, and does on %d; its credit is %f", tier.Name, tier.running, n, tier.credit)
+		if n != tier.Running || tier.Credit < 0 || math.IsNaN(tier.Credit) {
+			t.Fatalf("tier %s is said to run on %d GPUs, and does on %d; its credit is %f", tier.Name, tier.Running, n, tier.Credit)
 		}
 	}
-	passed := make(map[*pending]int)
-	for _, s := range p.e.runs.seats {
-		if s.run != nil {
-			for _, w := range s.run.overtook {
+	passed := make(map[*state.Pending]int)
+	for _, s := range p.e.state.Runs.Seats {
+		if s.Run != nil {
+			for _, w := range s.Run.Overtook {
 				passed[w] += s.GPUs.Count()
 			}
 		}
 	}
-	for id, w := range p.e.queue.byID {
-		if w.passed != passed[w] {
-			t.Fatalf("%s is said to be passed by those who run on %d GPUs, and is on %d", id, w.passed, passed[w])
+	for id, w := range p.e.state.Queue.ByID {
+		if w.Passed != passed[w] {
+			t.Fatalf("%s is said to be passed by those who run on %d GPUs, and is on %d", id, w.Passed, passed[w])
 		}
 	}
-	for _, r := range p.e.runs.byEnd {
+	for _, r := range p.e.state.Runs.ByEnd {
 		left := 0
-		for i, s := range r.seats {
-			if s != p.e.runs.seats[Seat{r.id, r.attempt, i}] {
-				t.Fatalf("member %d of %s is said to hold %+v", i, r.id, s)
+		for i, s := range r.Seats {
+			if s != p.e.state.Runs.Seats[Seat{ID: r.ID, Attempt: r.Attempt, Member: i}] {
+				t.Fatalf("member %d of %s is said to hold %+v", i, r.ID, s)
 			}
 			left += btoi(s != nil)
 		}
-		if left != r.held || left == 0 {
-			t.Fatalf("%d members of %s are said to be left, and %d are", r.held, r.id, left)
+		if left != r.Held || left == 0 {
+			t.Fatalf("%d members of %s are said to be left, and %d are", r.Held, r.ID, left)
 		}
 	}
-	if len(p.e.queue.byID) != len(p.waiting) || len(p.e.queuedIDs()) != len(p.waiting) {
-		t.Fatalf("%d gangs wait, %d in the order, want %d", len(p.e.queue.byID), len(p.e.queuedIDs()), len(p.waiting))
+	if len(p.e.state.Queue.ByID) != len(p.waiting) || len(p.e.queuedIDs()) != len(p.waiting) {
+		t.Fatalf("%d gangs wait, %d in the order, want %d", len(p.e.state.Queue.ByID), len(p.e.queuedIDs()), len(p.waiting))
 	}
 }
 
 // checkPlans: no GPU is held for two.
 func (p *player) checkPlans(t *rapid.T) {
 	held := make(map[string]gang.ID)
-	for _, plan := range p.e.plans.all {
-		for _, h := range plan.holds {
+	for _, plan := range p.e.state.Plans.All {
+		for _, h := range plan.Holds {
 			for _, i := range h.GPUs.Indexes() {
 				key := fmt.Sprint(h.Timeline.Node.ID, "/", i)
 				if other, has := held[key]; has {
-					t.Fatalf("GPU %s is held for %s and %s", key, other, plan.owner)
+					t.Fatalf("GPU %s is held for %s and %s", key, other, plan.Owner)
 				}
-				held[key] = plan.owner
+				held[key] = plan.Owner
 			}
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 // scaledBout is warmBout with the default protection.
 func scaledBout(t *testing.T, nodes int, confirms bool) *bout {
-	cfg := warmBout(t, 0, 0).e.cfg
+	cfg := warmBout(t, 0, 0).e.state.Config
 	for i := range cfg.Tiers {
 		cfg.Tiers[i].ScaledProtection = true
 	}
@@ -68,15 +68,15 @@ func TestProtection_CountsFromTheConfirmedFirstStep(t *testing.T) {
 func TestProtection_DoublesWithoutProgress(t *testing.T) {
 	b := scaledBout(t, 1, false)
 	b.submit(needing("victim", "low", 8, gang.Need{}, 10*time.Minute))
-	spec := b.e.runs.byID["victim"].spec
+	spec := b.e.state.Runs.ByID["victim"].Spec
 	for i, want := range []time.Duration{0, 30 * time.Second, time.Minute, 2 * time.Minute} {
 		draft := gang.ID(fmt.Sprint("draft-", i))
 		b.submit(needing(string(draft), "high", 8, gang.Need{}, time.Minute))
 		if got := b.preemptedAfter(draft); got != want {
 			t.Fatalf("attempt %d is preempted after %s, want %s", i+1, got, want)
 		}
-		b.apply(Together{Release{Seat{"victim", i + 1, 0}}, Submit{Gang{ID: "victim", Seq: 1, Attempt: i + 2, Spec: spec, Accepted: true}}})
-		b.apply(Release{Seat{draft, 1, 0}})
+		b.apply(Together{Release{Seat{ID: "victim", Attempt: i + 1, Member: 0}}, Submit{Gang{ID: "victim", Seq: 1, Attempt: i + 2, Spec: spec, Accepted: true}}})
+		b.apply(Release{Seat{ID: draft, Attempt: 1, Member: 0}})
 	}
 }
 
@@ -93,7 +93,7 @@ func TestProtection_GrowsIfShortAttemptsSaveOnlyAtStartup(t *testing.T) {
 			t.Fatalf("attempt %d is preempted after %s, want %s", i+1, got, want)
 		}
 		again := Gang{ID: "victim", Seq: 1, Attempt: i + 2, Spec: g.Spec, Accepted: true, Done: time.Duration(i+1) * 5 * time.Second}
-		b.apply(Together{Release{Seat{"victim", i + 1, 0}}, Submit{again}})
-		b.apply(Release{Seat{draft, 1, 0}})
+		b.apply(Together{Release{Seat{ID: "victim", Attempt: i + 1, Member: 0}}, Submit{again}})
+		b.apply(Release{Seat{ID: draft, Attempt: 1, Member: 0}})
 	}
 }

@@ -1,8 +1,13 @@
 package scheduler
 
 import (
-	"cmp"
 	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 // Reconfigure replaces the tiers, organizations, tenants, models, default required level and fairness
@@ -13,67 +18,77 @@ type Reconfigure struct {
 }
 
 func (ev Reconfigure) apply(e *Engine) error {
-	e.cfg = e.cfg.Reconfigured(ev.Rules)
+	e.state.Config = e.state.Config.Reconfigured(ev.Rules)
 	e.configure()
-	e.forgetOvertaking()
+	order.ForgetOvertaking(e.state)
 	e.remeasure()
-	e.step.reconfigured = true
+	e.state.Step.Reconfigured = true
 	e.nodesChanged(false)
 	return nil
 }
 
-// Reconfigured returns the rules that result from a Reconfigure event.
-func (c Config) Reconfigured(next Config) Config {
-	next.Levels, next.Opening, next.ConfirmsStarts, next.Policy = c.Levels, c.Opening, c.ConfirmsStarts, c.Policy
-	return next
-}
-
-func byPriority(a, b Tier) int { return cmp.Compare(b.Priority, a.Priority) }
-
 // configure applies the rules. A removed tier that still has gangs stays, at the lowest priority.
 func (e *Engine) configure() {
-	e.ledger.Configure(e.cfg.Organizations, e.cfg.Tenants, e.cfg.HalfLife)
-	e.pools.SetMinimum(e.models.configure(e.cfg.Models))
+	e.state.Ledger.Configure(e.state.Config.Organizations, e.state.Config.Tenants, e.state.Config.HalfLife)
+	e.state.Pools.SetMinimum(e.state.Models.Configure(e.state.Config.Models))
 
-	e.capped = slices.ContainsFunc(e.cfg.Tenants, func(t Tenant) bool { return t.MaxGPUs > 0 }) ||
-		slices.ContainsFunc(e.cfg.Organizations, func(o Organization) bool { return o.MaxGPUs > 0 })
-	var tiers []*tier
-	for _, c := range slices.SortedStableFunc(slices.Values(e.cfg.Tiers), byPriority) {
-		t := e.tier(c.Name)
+	e.state.Capped = slices.ContainsFunc(e.state.Config.Tenants, func(t Tenant) bool { return t.MaxGPUs > 0 }) ||
+		slices.ContainsFunc(e.state.Config.Organizations, func(o Organization) bool { return o.MaxGPUs > 0 })
+	var tiers []*state.Tier
+	for _, c := range slices.SortedStableFunc(slices.Values(e.state.Config.Tiers), contract.ByPriority) {
+		t := e.state.Tier(c.Name)
 		if t == nil || slices.Contains(tiers, t) {
-			t = &tier{holds: &e.holds}
+			t = &state.Tier{Holds: &e.state.Holds}
 		}
 		t.Tier, tiers = c, append(tiers, t)
 	}
-	for _, t := range e.tiers {
-		inUse := t.queued > 0 || slices.ContainsFunc(e.runs.byEnd, func(r *run) bool { return r.tier == t })
+	for _, t := range e.state.Tiers {
+		inUse := t.Queued > 0 || slices.ContainsFunc(e.state.Runs.ByEnd, func(r *state.Run) bool { return r.Tier == t })
 		if inUse && !slices.Contains(tiers, t) {
 			t.Tier, tiers = Tier{Name: t.Name}, append(tiers, t)
 		}
 	}
 	for i, t := range tiers {
-		if t.rank = i; t.MinShare == 0 {
-			t.credit = 0
+		t.Rank = i
+		if t.MinShare == 0 {
+			t.Credit = 0
 		}
-		for _, l := range t.lines {
-			l.deadlines.rebuild(l.All())
+		for _, l := range t.Lines {
+			l.Deadlines.Rebuild(l.All())
 		}
 	}
-	e.tiers = tiers
+	e.state.Tiers = tiers
 }
 
 // remeasure applies the models' load times and speeds to all gangs.
 func (e *Engine) remeasure() {
-	for _, r := range e.runs.byEnd {
-		e.models.measure(r.shape)
-		r.reprotect()
+	for _, r := range e.state.Runs.ByEnd {
+		e.state.Models.Measure(r.Shape)
+		protect.Reprotect(r)
 	}
-	for _, t := range e.tiers {
-		for _, c := range t.classes {
-			e.models.measure(c.shape)
+	for _, t := range e.state.Tiers {
+		for _, c := range t.Classes {
+			e.state.Models.Measure(c.Shape)
 		}
 	}
-	e.queue.reshape(e.queue.where(func(w *pending) bool {
-		return w.shape.loadMatters != e.models.loadMatters(w.Gang) || w.shortest != w.shortestRun()
+	e.state.Queue.Reshape(e.state.Queue.Where(func(w *state.Pending) bool {
+		return w.Shape.LoadMatters != e.state.Models.LoadMatters(w.Gang) || w.Shortest != w.ShortestRun()
 	})...)
+}
+
+// applyDefaultRequire follows a change of nodes or rules. Running gangs stay where they are,
+// but a resize obeys the new level.
+func (e *Engine) applyDefaultRequire() {
+	before := e.state.Shapes.Require.Level
+	e.state.Shapes.Require = e.state.Shapes.ResolveDefault(e.state.Config)
+	if e.state.Shapes.Require.Level == before {
+		return
+	}
+	e.state.Queue.Reshape(e.state.Queue.Where(func(w *state.Pending) bool { return w.Spec.Topology.Require == "" })...)
+	for _, r := range e.state.Runs.ByEnd {
+		r.Shape = e.state.Shapes.Amend(r.Shape, func(z *placement.Request) {
+			_ = e.state.Shapes.SetLevels(z, Gang{Spec: r.Spec, Accepted: true}) // refuses only new gangs
+		})
+	}
+	e.state.Step.LostCapacity = true
 }

@@ -21,7 +21,7 @@ func (b *bout) reconfigure(change func(*Config)) {
 
 func (b *bout) wantCode(id gang.ID, want gang.Code) {
 	b.t.Helper()
-	if w := b.e.queue.byID[id]; w == nil || w.wait.code != want {
+	if w := b.e.state.Queue.ByID[id]; w == nil || w.Wait.Code != want {
 		b.t.Fatalf("%s is not pending with code %s: %+v", id, want, b.out)
 	}
 }
@@ -35,7 +35,7 @@ func TestReconfigureQuota(t *testing.T) {
 	b.apply(NodeSet{benchNode("n-1", "l0")})
 	b.wantCode("second", gang.CodeQuota)
 	b.reconfigure(func(c *Config) { c.Tenants = nil })
-	if !b.has("second") || b.e.runs.byID["first"].stop != nil {
+	if !b.has("second") || b.e.state.Runs.ByID["first"].Stop != nil {
 		t.Errorf("want both gangs running: %+v", b.out)
 	}
 }
@@ -61,7 +61,7 @@ func TestReconfigureRemovesATier(t *testing.T) {
 	if got := restored(t, b.e, b.e.Rules()).queuedIDs(); !slices.Equal(got, []gang.ID{"other", "demoted"}) || !b.has("running") {
 		t.Errorf("the queue is %v", got)
 	}
-	if _, err := b.e.Check(*b.e.queue.byID["demoted"].Spec); err == nil {
+	if _, err := b.e.Check(*b.e.state.Queue.ByID["demoted"].Spec); err == nil {
 		t.Error("the removed tier accepts new gangs")
 	}
 }
@@ -77,7 +77,7 @@ func (p reloadingPlayer) Reconfigure(t *rapid.T) {
 	c.Tiers[0].MinShare, c.Tiers[0].Protected = float64(draw("min_share", 0, 3))/10, seconds("protected", 0, 300)
 	c.Tiers[1].Preempts = []string{"low", "mid"}[:draw("preempts", 0, 1, 2)]
 	c.Tenants = []Tenant{{Name: "b", Guaranteed: draw("guaranteed", 0, 8, 32)}, {Name: "a", Weight: float64(draw("weight", 1, 5))}}[:draw("tenants", 0, 1, 2)]
-	if len(p.e.plans.all) == 0 { // a plan completes even above a lowered cap
+	if len(p.e.state.Plans.All) == 0 { // a plan completes even above a lowered cap
 		c.Tenants = append(c.Tenants, Tenant{Name: "c", MaxGPUs: draw("max_gpus", 0, 2, 16)})
 	}
 	c.Models = []Model{
@@ -85,7 +85,7 @@ func (p reloadingPlayer) Reconfigure(t *rapid.T) {
 		{Name: "ltx", Load: 20 * time.Second, MinWarm: draw("min_warm", 0, 2)},
 	}[:draw("models", 0, 1, 2)]
 	c.HalfLife = seconds("half_life", 0, 60, 3600)
-	if len(p.e.plans.all) == 0 {
+	if len(p.e.state.Plans.All) == 0 {
 		c.Require = rapid.SampledFrom(append([]string{""}, c.Levels...)).Draw(t, "require")
 	}
 	c = drawOrganizations(t, c)

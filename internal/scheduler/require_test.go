@@ -28,8 +28,8 @@ func (b *bout) join(ids ...string) {
 func (b *bout) wantNodes(id gang.ID, want string) {
 	b.t.Helper()
 	var got []string
-	if r := b.e.runs.byID[id]; r != nil {
-		for _, m := range r.place {
+	if r := b.e.state.Runs.ByID[id]; r != nil {
+		for _, m := range r.Place {
 			got = append(got, m.Node)
 		}
 	}
@@ -60,8 +60,8 @@ func TestDefaultRequire_AppliesToQueuedGangsWhenADatacenterAppears(t *testing.T)
 	b.join("b1")
 	b.wantCode("g", gang.CodeTopology)
 	for _, e := range []*Engine{b.e, restored(t, b.e, b.e.Rules())} {
-		r, f := e.queue.byID["g"].sizes[0].Request, e.shapes.feasibility
-		if why := f.sentence(r, f.placer.Diagnose(r)); !strings.Contains(why, `no datacenter has enough usable nodes (it would fit with topology.require = "none")`) {
+		r, f := e.state.Queue.ByID["g"].Sizes[0].Request, e.state.Shapes.Feasibility
+		if why := f.Sentence(r, f.Placer.Diagnose(r)); !strings.Contains(why, `no datacenter has enough usable nodes (it would fit with topology.require = "none")`) {
 			t.Errorf("got %q", why)
 		}
 	}
@@ -91,11 +91,11 @@ func TestDefaultRequire_ElasticGangDoesNotGrowIntoANewDatacenter(t *testing.T) {
 	b.submit(g)
 	b.wantNodes("g", "a1")
 	b.join("b1")
-	if stop := b.e.runs.byID["g"].stop; stop != nil {
+	if stop := b.e.state.Runs.ByID["g"].Stop; stop != nil {
 		t.Fatalf("stopped to grow across datacenters: %+v", stop)
 	}
 	b.join("a2")
-	if stop := b.e.runs.byID["g"].stop; stop == nil || stop.To != 16 {
+	if stop := b.e.state.Runs.ByID["g"].Stop; stop == nil || stop.To != 16 {
 		t.Errorf("want growth within the datacenter, got %+v", stop)
 	}
 }
@@ -107,13 +107,13 @@ func TestDefaultRequire_AdoptsAGangThatSpansDatacenters(t *testing.T) {
 		Placement: gang.Placement{{Node: "a1", GPUs: gpus}, {Node: "b1", GPUs: gpus}}})
 	b.e = restored(t, b.e, b.e.Rules())
 	b.apply(Tick{})
-	if b.wantNodes("old", "a1 b1"); b.e.runs.byID["old"].stop != nil {
+	if b.wantNodes("old", "a1 b1"); b.e.state.Runs.ByID["old"].Stop != nil {
 		t.Fatal("the adopted gang was stopped")
 	}
 	urgent := wanted("urgent", 2, "")
 	urgent.Spec.Tier = "urgent"
 	b.submit(urgent)
-	b.apply(Together{Release{Seat: Seat{"old", 1, 0}}, Release{Seat: Seat{"old", 1, 1}}})
+	b.apply(Together{Release{Seat: Seat{ID: "old", Attempt: 1, Member: 0}}, Release{Seat: Seat{ID: "old", Attempt: 1, Member: 1}}})
 	b.wantNodes("urgent", "a1 a2")
 }
 
@@ -123,7 +123,7 @@ func TestDefaultRequire_OneDatacenterRestrictsNothing(t *testing.T) {
 	withoutGPUs.GPUs = nil
 	b.apply(NodeSet{withoutGPUs})
 	b.submit(wanted("g", 2, ""))
-	if level := b.e.runs.byID["g"].size.Require; level != -1 {
+	if level := b.e.state.Runs.ByID["g"].Size.Require; level != -1 {
 		t.Errorf("level %d is required", level)
 	}
 }

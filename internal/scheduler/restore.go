@@ -10,7 +10,12 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preload"
+	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 // Restore makes an engine that goes on from a snapshot, under the rules of the
@@ -22,12 +27,12 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 		return nil, fmt.Errorf("restore an engine from a snapshot: %w", err)
 	}
 	e := newEngine(c, nodes)
-	e.now, e.Counts, e.plans.preemptions = s.Now, s.Counts, slices.Clone(s.PlansAt)
-	e.pools.Restore(s.Demand)
-	e.preloader.requests.Restore(s.Requests)
-	e.preloader.sweep = SweepState{s.Sweep.At, max(0, s.Sweep.Next), s.Sweep.Left}
-	maps.Copy(e.models.learned, s.Loads)
-	maps.Copy(e.models.learnedWakes, s.Wakes)
+	e.state.Now, e.state.Counts, e.state.Plans.Preemptions = s.Now, s.Counts, slices.Clone(s.PlansAt)
+	e.state.Pools.Restore(s.Demand)
+	e.preloader.Requests.Restore(s.Requests)
+	e.preloader.Sweep = preload.SweepState{At: s.Sweep.At, Next: max(0, s.Sweep.Next), Left: s.Sweep.Left}
+	maps.Copy(e.state.Models.Learned, s.Loads)
+	maps.Copy(e.state.Models.LearnedWakes, s.Wakes)
 	x := &restoration{e: e, snapshot: s}
 	x.windows()
 	for _, step := range []func() error{x.tenants, x.shapes, x.runs, x.seats, x.queue, x.plans, x.claims} {
@@ -35,7 +40,7 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 			return nil, fmt.Errorf("restore an engine from a snapshot: %w", err)
 		}
 	}
-	e.holdQuotas()
+	admit.HoldQuotas(e.state)
 	return e, nil
 }
 
@@ -43,36 +48,36 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 type restoration struct {
 	e        *Engine
 	snapshot Snapshot
-	byPlace  []*shape
-	running  []*run
+	byPlace  []*shape.Shape
+	running  []*state.Run
 }
 
 func (x *restoration) windows() {
-	e, m := x.e, x.e.windows
-	m.planned = slices.Clone(x.snapshot.Windows)
-	m.findNextChange(e.now)
+	e, m := x.e, x.e.state.Windows
+	m.Planned = slices.Clone(x.snapshot.Windows)
+	m.FindNextChange(e.state.Now)
 	for _, spec := range x.snapshot.Shut {
-		m.closed[spec.ID] = &spec
+		m.Closed[spec.ID] = &spec
 	}
-	for _, n := range e.cluster.Nodes() {
-		e.calendar.SetNode(n)
-		m.schedule(n, e.now)
+	for _, n := range e.state.Cluster.Nodes() {
+		e.state.Calendar.SetNode(n)
+		m.Schedule(n, e.state.Now)
 	}
 }
 
 func (x *restoration) tenants() error {
-	x.e.ledger.Advance(x.snapshot.Accounted)
+	x.e.state.Ledger.Advance(x.snapshot.Accounted)
 	for _, t := range x.snapshot.Tenants {
-		x.e.ledger.Account(t.Name).SetPast(t.Past)
-		x.e.ledger.Account(t.Name).SetDebt(t.Debt)
+		x.e.state.Ledger.Account(t.Name).SetPast(t.Past)
+		x.e.state.Ledger.Account(t.Name).SetDebt(t.Debt)
 	}
 	for i, t := range x.snapshot.Tiers {
-		of := x.e.tierFor(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
-		if of.rank != i {
-			return fmt.Errorf("tier %q is number %d by priority, and number %d in the rules", t.Name, i, of.rank)
+		of := x.e.state.TierFor(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
+		if of.Rank != i {
+			return fmt.Errorf("tier %q is number %d by priority, and number %d in the rules", t.Name, i, of.Rank)
 		}
-		of.credit, of.blockedFor = t.Credit, time.Duration(t.BlockedFor)
-		of.peaks = slices.Clone(t.Peaks)
+		of.Credit, of.BlockedFor = t.Credit, time.Duration(t.BlockedFor)
+		of.Peaks = slices.Clone(t.Peaks)
 	}
 	return nil
 }
@@ -82,13 +87,13 @@ func (x *restoration) shapes() error {
 		if len(s.Sizes) == 0 {
 			return fmt.Errorf("shape %q has no size", s.Key)
 		}
-		sh := &shape{key: s.Key, loadMatters: s.LoadMatters, warmup: s.Warmup, model: gang.ModelOfLaneKey(s.Model), lane: s.Model}
-		x.e.models.measure(sh)
+		sh := &shape.Shape{Key: s.Key, LoadMatters: s.LoadMatters, Warmup: s.Warmup, Model: gang.ModelOfLaneKey(s.Model), Lane: s.Model}
+		x.e.state.Models.Measure(sh)
 		for _, z := range s.Sizes {
 			if err := x.sound(z); err != nil {
 				return fmt.Errorf("shape %q: %w", s.Key, err)
 			}
-			sh.sizes = append(sh.sizes, z.size(x.e.cluster))
+			sh.Sizes = append(sh.Sizes, z.size(x.e.state.Cluster))
 		}
 		x.byPlace = append(x.byPlace, sh)
 	}
@@ -98,7 +103,7 @@ func (x *restoration) shapes() error {
 // sound finds what no size of a gang is. Members of none that is known yet have no
 // GPUs.
 func (x *restoration) sound(z SizeState) error {
-	levels := len(x.e.cfg.Levels)
+	levels := len(x.e.state.Config.Levels)
 	switch {
 	case z.Members < 0 || z.PerNode < 0 || z.PerNode > cluster.MaxGPUsPerNode || z.PerNode > 0 && z.Members == 0 || z.Segment < 0 || z.Spare < 0 || z.Spare >= max(1, z.PerNode):
 		return fmt.Errorf("%d members of %d GPUs cannot be", z.Members, z.PerNode)
@@ -120,7 +125,7 @@ func (z SizeState) size(c *cluster.Cluster) placement.Size {
 // errPlace is that of a place that a list does not have.
 var errPlace = errors.New("it names a place in a list that is shorter")
 
-func (x *restoration) shape(at int) (*shape, error) {
+func (x *restoration) shape(at int) (*shape.Shape, error) {
 	if at < 0 || at >= len(x.byPlace) {
 		return nil, errPlace
 	}
@@ -137,23 +142,25 @@ func (x *restoration) runs() error {
 			return fmt.Errorf("attempt %d of gang %s: %w", r.Attempt, r.ID, err)
 		}
 		e := x.e
-		of := &run{
-			id: r.ID, seq: r.Seq, attempt: r.Attempt, spec: r.Spec, tier: e.tier(r.Spec.Tier), tenant: e.ledger.Account(r.Spec.Tenant), shape: sh,
-			place: r.Place, size: r.Size.size(x.e.cluster), seats: make([]*seat, len(r.Place)), gpu: r.GPU, began: r.Began, ready: r.Ready, done: r.Done, rate: r.Rate,
-			saved: r.Saved, reportsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, cold: r.Cold, backfilled: r.Passing,
-			unconfirmed: r.Unconfirmed, slice: r.Slice, lost: r.Lost, saveCost: r.SaveCost, paced: r.Paced,
-			unsavedAfter: r.UnsavedAfter, loan: r.Loan, displaced: r.Displaced, disfavor: r.Disfavor,
+		of := &state.Run{
+			ID: r.ID, Seq: r.Seq, Attempt: r.Attempt, Spec: r.Spec, Tier: e.state.Tier(r.Spec.Tier), Tenant: e.state.Ledger.Account(r.Spec.Tenant), Shape: sh,
+			Place: r.Place, Size: r.Size.size(x.e.state.Cluster), Seats: make([]*state.Seat, len(r.Place)), GPU: r.GPU, Began: r.Began, Ready: r.Ready, Done: r.Done, Rate: r.Rate,
+			Saved: r.Saved, ReportsSaves: r.TellsSaves, Estimate: r.Estimate, End: r.End, Cold: r.Cold, Backfilled: r.Passing,
+			Unconfirmed: r.Unconfirmed, Slice: r.Slice, Lost: r.Lost, SaveCost: r.SaveCost, Paced: r.Paced,
+			UnsavedAfter: r.UnsavedAfter, Loan: r.Loan, Displaced: r.Displaced, Disfavor: r.Disfavor,
 		}
-		if of.tier == nil {
+		if of.Tier == nil {
 			return fmt.Errorf("attempt %d of gang %s: tier %q is not among the tiers", r.Attempt, r.ID, r.Spec.Tier)
 		}
 		if r.Stop != nil {
 			stop := *r.Stop
-			of.stop = &stop
+			of.Stop = &stop
 		}
 		x.running = append(x.running, of)
-		if e.runs.add(of); !r.Newest && e.runs.byID[r.ID] == of {
-			delete(e.runs.byID, r.ID)
+		protect.Protect(of)
+		e.state.Runs.Add(of)
+		if !r.Newest && e.state.Runs.ByID[r.ID] == of {
+			delete(e.state.Runs.ByID, r.ID)
 		}
 	}
 	return nil
@@ -171,7 +178,7 @@ func (x *restoration) soundRun(r RunState) error {
 
 func (x *restoration) seats() error {
 	for _, s := range x.snapshot.Seats {
-		h, err := x.e.runs.vacant(s.Seat, gang.Member{Node: s.Node, GPUs: s.GPUs.Indexes()}, s.Need)
+		h, err := x.e.state.Runs.Vacant(s.Seat, gang.Member{Node: s.Node, GPUs: s.GPUs.Indexes()}, s.Need)
 		if err == nil && s.Run != nil && (*s.Run < 0 || *s.Run >= len(x.running)) {
 			err = fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errPlace)
 		}
@@ -179,15 +186,15 @@ func (x *restoration) seats() error {
 			return err
 		}
 		if s.Run == nil {
-			x.e.runs.occupy(s.Seat, nil, h, time.Unix(0, s.Until))
+			x.e.state.Runs.Occupy(s.Seat, nil, h, time.Unix(0, s.Until))
 			continue
 		}
 		r := x.running[*s.Run]
-		if s.Seat.Member < 0 || s.Seat.Member >= len(r.seats) {
+		if s.Seat.Member < 0 || s.Seat.Member >= len(r.Seats) {
 			return fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errPlace)
 		}
-		x.e.runs.occupy(s.Seat, r, h, r.freeAt())
-		r.seats[s.Seat.Member].setSurcharge(s.Surcharge)
+		x.e.state.Runs.Occupy(s.Seat, r, h, r.FreeAt())
+		r.Seats[s.Seat.Member].SetSurcharge(s.Surcharge)
 	}
 	return nil
 }
@@ -200,22 +207,22 @@ func (x *restoration) queue() error {
 		}
 	}
 	for i, t := range x.snapshot.Tiers {
-		x.e.tiers[i].leader, x.e.tiers[i].kept = x.e.queue.byID[t.First], x.e.queue.byID[t.Kept]
-		if k := x.e.tiers[i].kept; k != nil && k.tier != x.e.tiers[i] {
+		x.e.state.Tiers[i].Leader, x.e.state.Tiers[i].Kept = x.e.state.Queue.ByID[t.First], x.e.state.Queue.ByID[t.Kept]
+		if k := x.e.state.Tiers[i].Kept; k != nil && k.Tier != x.e.state.Tiers[i] {
 			return fmt.Errorf("gang %q keeps its position in tier %q, but is pending in another", t.Kept, t.Name)
 		}
 	}
 	for i, r := range x.snapshot.Runs {
 		for _, id := range r.Behind {
-			w := x.e.queue.byID[id]
+			w := x.e.state.Queue.ByID[id]
 			if w == nil {
 				return fmt.Errorf("attempt %d of gang %s passed gang %s, which does not wait", r.Attempt, r.ID, id)
 			}
-			x.running[i].overtook = append(x.running[i].overtook, w)
+			x.running[i].Overtook = append(x.running[i].Overtook, w)
 		}
-		for _, s := range x.running[i].seats {
+		for _, s := range x.running[i].Seats {
 			if s != nil && len(r.Behind) > 0 {
-				s.run.tenant.AddBackfilled(s.GPUs.Count())
+				s.Run.Tenant.AddBackfilled(s.GPUs.Count())
 			}
 		}
 	}
@@ -232,22 +239,24 @@ func (x *restoration) waiter(s WaiterState) error {
 		return errors.New("it has no specification")
 	case s.Gang.Spec.Sound() != nil:
 		return s.Gang.Spec.Sound()
-	case e.queue.byID[s.Gang.ID] != nil:
+	case e.state.Queue.ByID[s.Gang.ID] != nil:
 		return errors.New("it is there twice")
-	case e.tier(s.Gang.Spec.Tier) == nil:
+	case e.state.Tier(s.Gang.Spec.Tier) == nil:
 		return fmt.Errorf("tier %q is not among the tiers", s.Gang.Spec.Tier)
 	}
-	w := &pending{
-		Gang: s.Gang, tier: e.tier(s.Gang.Spec.Tier), tenant: e.ledger.Account(s.Gang.Spec.Tenant), estimate: s.Estimate,
-		reviewedAt: s.ReviewedAt, draining: s.Draining, displaced: s.Displaced, expectedStart: s.ExpectedStart,
-		promise: promise{s.Start, s.Since, s.Due}, pricedAt: s.PricedAt, passed: s.Passed, leading: s.Leading, wait: waitState{obstacle: obstacle{s.Code, s.For}},
+	w := &state.Pending{
+		Gang: s.Gang, Tier: e.state.Tier(s.Gang.Spec.Tier), Tenant: e.state.Ledger.Account(s.Gang.Spec.Tenant), Estimate: s.Estimate,
+		ReviewedAt: s.ReviewedAt, Draining: s.Draining, Displaced: s.Displaced, ExpectedStart: s.ExpectedStart,
+		Promise: state.Promise{Start: s.Start, Since: s.Since, Due: s.Due}, PricedAt: s.PricedAt, Passed: s.Passed, Leading: s.Leading, Wait: state.WaitState{Obstacle: state.Obstacle{Code: s.Code, By: s.For}},
 	}
-	w.setShape(sh)
-	if w.orgLeaderSince = s.LeadsOrganization; w.leadsOrganization() {
-		e.queue.orgLeaders = append(e.queue.orgLeaders, w)
+	w.SetShape(sh)
+	w.OrgLeaderSince = s.LeadsOrganization
+	if w.LeadsOrganization() {
+		e.state.Queue.OrgLeaders = append(e.state.Queue.OrgLeaders, w)
 	}
-	if e.queue.add(w); s.Code == gang.CodeFairShare {
-		w.subqueue.wait.lost, w.subqueue.class.wait.lost = true, true
+	e.state.Queue.Add(w)
+	if s.Code == gang.CodeFairShare {
+		w.Subqueue.Wait.Lost, w.Subqueue.Class.Wait.Lost = true, true
 	}
 	return nil
 }
@@ -268,42 +277,42 @@ func (x *restoration) plans() error {
 		if err != nil {
 			return fmt.Errorf("what is held for gang %s: %w", p.Owner, err)
 		}
-		of := &plan{
-			owner: p.Owner, resizes: p.Resizes, phase: phase(p.Phase), loan: p.Loan, target: &placement.Result{Members: p.Place, Size: p.Size.size(x.e.cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
-			holds: at, made: p.Made, by: p.By, tenant: x.e.ledger.Account(p.Tenant), more: p.More,
+		of := &state.Plan{
+			Owner: p.Owner, Resizes: p.Resizes, Phase: state.Phase(p.Phase), Loan: p.Loan, Target: &placement.Result{Members: p.Place, Size: p.Size.size(x.e.state.Cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
+			Holds: at, Made: p.Made, By: p.By, Tenant: x.e.state.Ledger.Account(p.Tenant), More: p.More,
 		}
 		for _, v := range p.Victims {
 			if v < 0 || v >= len(x.running) {
 				return fmt.Errorf("what is held for gang %s: %w", p.Owner, errPlace)
 			}
-			of.victims = append(of.victims, x.running[v])
+			of.Victims = append(of.Victims, x.running[v])
 		}
-		if w := x.e.queue.byID[p.Owner]; w != nil && p.Begun {
-			w.plan = of
+		if w := x.e.state.Queue.ByID[p.Owner]; w != nil && p.Begun {
+			w.Plan = of
 		}
 		for at, r := range x.snapshot.Runs {
 			if r.Plan != nil && *r.Plan == i {
-				x.running[at].plan = of
+				x.running[at].Plan = of
 			}
 		}
-		x.e.plans.add(of)
+		x.e.state.Plans.Add(of)
 	}
 	return nil
 }
 
 func (x *restoration) holds(p gang.Placement) ([]reservation.Hold, error) {
 	for _, m := range p {
-		if x.e.cluster.Node(m.Node) == nil {
+		if x.e.state.Cluster.Node(m.Node) == nil {
 			return nil, fmt.Errorf("there is no node %s", m.Node)
 		}
 	}
-	return x.e.calendar.HoldsOf(p), nil
+	return x.e.state.Calendar.HoldsOf(p), nil
 }
 
 func (x *restoration) claims() error {
 	for _, s := range x.snapshot.Claims {
 		c := &reservation.Reservation{Owner: s.Owner, Resizing: s.Run, From: s.From, Until: s.Until, Start: s.Start}
-		w, r := x.e.queue.byID[s.Owner], x.e.runs.byID[s.Owner]
+		w, r := x.e.state.Queue.ByID[s.Owner], x.e.state.Runs.ByID[s.Owner]
 		if s.Run {
 			w = nil
 		}
@@ -311,21 +320,21 @@ func (x *restoration) claims() error {
 		case w != nil:
 			c.Need = w.Spec.NodeNeed()
 		case s.Run && r != nil:
-			c.Need = r.spec.NodeNeed()
+			c.Need = r.Spec.NodeNeed()
 		default:
 			return fmt.Errorf("gang %s has a claim, and neither waits nor runs", s.Owner)
 		}
 		for _, h := range s.At {
-			n := x.e.cluster.Node(h.Node)
+			n := x.e.state.Cluster.Node(h.Node)
 			if n == nil {
 				return fmt.Errorf("gang %s has a claim on node %s, which there is not", s.Owner, h.Node)
 			}
-			c.Holds = append(c.Holds, reservation.Hold{Timeline: x.e.calendar.Timeline(n), GPUs: h.GPUs})
+			c.Holds = append(c.Holds, reservation.Hold{Timeline: x.e.state.Calendar.Timeline(n), GPUs: h.GPUs})
 		}
-		x.e.calendar.Add(c)
-		if w != nil && w.plan == nil {
-			c.Idle, w.reservation = c.Free(), c
-			x.e.queue.reserved = append(x.e.queue.reserved, w)
+		x.e.state.Calendar.Add(c)
+		if w != nil && w.Plan == nil {
+			c.Idle, w.Reservation = c.Free(), c
+			x.e.state.Queue.Reserved = append(x.e.state.Queue.Reserved, w)
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
 )
 
 func TestReview_DrainingGangLeavesTheFront(t *testing.T) {
@@ -26,17 +27,17 @@ func TestReview_DrainingGangLeavesTheFront(t *testing.T) {
 	b.submit(victim)
 	b.pass(21 * time.Minute)
 	b.submit(owned("draining", "a", "high", 8, time.Hour))
-	for i := range tuning.reservations {
+	for i := range contract.ReservationsPerTier {
 		b.submit(owned(fmt.Sprint("wide-", i), "b", "high", 16, time.Hour))
 	}
-	if !b.e.queue.byID["draining"].draining {
+	if !b.e.state.Queue.ByID["draining"].Draining {
 		t.Fatal("the gang does not wait for the victim's minimum run")
 	}
 
 	// Its tenant's start puts it behind the wide gangs, in the decision that reviews it.
 	b.pass(4 * time.Minute)
 	b.submit(owned("small", "a", "low", 1, time.Minute))
-	if b.e.runs.byID["small"] == nil || b.e.runs.byID["victim"].stop != nil {
+	if b.e.state.Runs.ByID["small"] == nil || b.e.state.Runs.ByID["victim"].Stop != nil {
 		t.Error("the small gang should start, and the victim finish its minimum run")
 	}
 }

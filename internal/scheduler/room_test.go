@@ -149,7 +149,7 @@ func TestVictimsLeaveTheMemoryThatIsShort(t *testing.T) {
 	if len(stopped) != 1 || stopped[0] != "big" {
 		t.Fatalf("stopped are %v, want big alone: only that leaves the memory", stopped)
 	}
-	b.apply(Release{Seat{"big", 1, 0}})
+	b.apply(Release{Seat{ID: "big", Attempt: 1, Member: 0}})
 	if _, placed := b.start("urgent"); placed == nil {
 		t.Error("urgent did not start on what big left")
 	}
@@ -170,19 +170,19 @@ func TestNodesAreTightForThoseWhoAreThere(t *testing.T) {
 	tight("with a small one", 0)
 	b.submit(large)
 	tight("while it waits", 1)
-	b.apply(Release{Seat{"small", 1, 0}})
+	b.apply(Release{Seat{ID: "small", Attempt: 1, Member: 0}})
 	if _, placed := b.start("large"); placed == nil {
 		t.Fatal("it did not start")
 	}
 	tight("while it runs", 1)
-	b.apply(Release{Seat{"large", 1, 0}})
+	b.apply(Release{Seat{ID: "large", Attempt: 1, Member: 0}})
 	tight("after its end", 0)
 	large.Held, large.Attempt = true, 2
 	b.submit(large)
 	tight("while it is held", 1)
 	b.apply(Withdraw{"large"})
 	tight("once it is withdrawn", 0)
-	other := Seat{"other", 1, 0}
+	other := Seat{ID: "other", Attempt: 1, Member: 0}
 	b.apply(Occupy{Seat: other, Place: gang.Member{Node: "n", GPUs: []int{0}}, Need: gang.Need{MemoryMiB: 90 * gib}})
 	tight("beside another's", 1)
 	b.apply(Release{other})
@@ -207,7 +207,7 @@ func TestTightNodesAreOnlyLookedAtMore(t *testing.T) {
 		for i, x := range p.events {
 			if i == 0 || x.anew {
 				e, wary = New(p.cfg), New(p.cfg)
-				wary.cluster.Expect(gang.Need{CPUMHz: 1 << 30, Cores: 1 << 20, MemoryMiB: 1 << 30}, 1)
+				wary.state.Cluster.Expect(gang.Need{CPUMHz: 1 << 30, Cores: 1 << 20, MemoryMiB: 1 << 30}, 1)
 			}
 			one, refused := e.Apply(x.ev, x.at)
 			other, refusedToo := wary.Apply(x.ev, x.at)
@@ -235,12 +235,12 @@ func TestAPlanWhoseMemoryIsTakenIsDropped(t *testing.T) {
 	b.now = b.now.Add(time.Minute)
 	b.submit(needing("urgent", "high", 2, gang.Need{MemoryMiB: 60 * gib}, time.Minute))
 	n.Foreign.MemoryMiB = 30 * gib
-	b.apply(Together{NodeSet{n}, Release{Seat{"big", 1, 0}}})
-	if len(b.e.plans.all) > 0 && b.e.plans.all[0].vacated() {
-		t.Errorf("GPUs that are free are held for a plan that lacks memory: %+v", b.e.plans.all[0])
+	b.apply(Together{NodeSet{n}, Release{Seat{ID: "big", Attempt: 1, Member: 0}}})
+	if len(b.e.state.Plans.All) > 0 && b.e.state.Plans.All[0].Vacated() {
+		t.Errorf("GPUs that are free are held for a plan that lacks memory: %+v", b.e.state.Plans.All[0])
 	}
-	if b.e.Counts.BrokenPlans != 1 {
-		t.Errorf("%d plans are counted as broken, want 1", b.e.Counts.BrokenPlans)
+	if b.e.state.Counts.BrokenPlans != 1 {
+		t.Errorf("%d plans are counted as broken, want 1", b.e.state.Counts.BrokenPlans)
 	}
 }
 
@@ -278,8 +278,8 @@ func TestADrainBringsStartsForwardBesideAPlan(t *testing.T) {
 	for _, g := range []Gang{both, pinned, needing("victim", "low", 4, gang.Need{}, 2*time.Hour), needing("urgent", "high", 4, gang.Need{}, 3*time.Hour)} {
 		b.submit(g)
 	}
-	if len(b.e.plans.all) != 1 || b.e.plans.all[0].holds[0].Timeline.Node.ID != "b" {
-		t.Fatalf("plans %+v, want one on b", b.e.plans.all)
+	if len(b.e.state.Plans.All) != 1 || b.e.state.Plans.All[0].Holds[0].Timeline.Node.ID != "b" {
+		t.Fatalf("plans %+v, want one on b", b.e.state.Plans.All)
 	}
 	a.Schedulable, a.Draining = false, true
 	waits := needing("waits", "low", 4, gang.Need{}, time.Minute)

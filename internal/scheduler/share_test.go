@@ -39,11 +39,11 @@ func TestATenantIsForgottenOnceItsPastDoesNotMatter(t *testing.T) {
 				t.Fatal(err, again)
 			}
 		}
-		there := func() string { return strings.Join(slices.Sorted(maps.Keys(e.ledger.Accounts())), " ") }
+		there := func() string { return strings.Join(slices.Sorted(maps.Keys(e.state.Ledger.Accounts())), " ") }
 		_, _ = e.Apply(NodeSet{aNode()}, now)
 		_, _ = e.Apply(Submit{ofTenant("x", 1)}, now)
 		_, _ = e.Apply(Submit{ofTenant("y", 2)}, now)
-		twin = restored(t, e, e.cfg)
+		twin = restored(t, e, e.state.Config)
 		if got := there(); got != "named x y" {
 			t.Fatalf("while one runs and one waits there are %s", got)
 		}
@@ -52,10 +52,10 @@ func TestATenantIsForgottenOnceItsPastDoesNotMatter(t *testing.T) {
 			t.Errorf("with nothing, and no past, there are %s", got)
 		}
 		now = now.Add(time.Minute)
-		apply(Release{Seat{"of-x", 1, 0}})
+		apply(Release{Seat{ID: "of-x", Attempt: 1, Member: 0}})
 		ended := now
-		twin = restored(t, e, e.cfg)
-		for e.ledger.Accounts()["x"] != nil && now.Before(ended.Add(time.Hour)) {
+		twin = restored(t, e, e.state.Config)
+		for e.state.Ledger.Accounts()["x"] != nil && now.Before(ended.Add(time.Hour)) {
 			now = now.Add(time.Minute)
 			apply(Tick{})
 			if one, other := e.Snapshot().Tenants, twin.Snapshot().Tenants; !slices.Equal(one, other) {
@@ -75,11 +75,11 @@ func TestTenantsHaveALimit(t *testing.T) {
 	e := anEngine(t, now)
 	large := ofTenant("large", 1)
 	large.Spec.GPUs = 16
-	if _, err := e.Apply(Submit{large}, now); err == nil || len(e.ledger.Accounts()) > 0 {
-		t.Fatalf("of a refused gang (%v) there are %d tenants", err, len(e.ledger.Accounts()))
+	if _, err := e.Apply(Submit{large}, now); err == nil || len(e.state.Ledger.Accounts()) > 0 {
+		t.Fatalf("of a refused gang (%v) there are %d tenants", err, len(e.state.Ledger.Accounts()))
 	}
-	if _, err := e.Check(*ofTenant("checked", 1).Spec); err != nil || len(e.ledger.Accounts()) > 0 {
-		t.Fatalf("of a gang that was only looked at (%v) there are %d tenants", err, len(e.ledger.Accounts()))
+	if _, err := e.Check(*ofTenant("checked", 1).Spec); err != nil || len(e.state.Ledger.Accounts()) > 0 {
+		t.Fatalf("of a gang that was only looked at (%v) there are %d tenants", err, len(e.state.Ledger.Accounts()))
 	}
 	var all Together
 	for i := range fairshare.MaxUnconfigured {
@@ -103,8 +103,8 @@ func TestTenantsHaveALimit(t *testing.T) {
 			t.Errorf("%s of %s: %v", g.ID, g.Spec.Tenant, err)
 		}
 	}
-	if len(e.ledger.Accounts()) != fairshare.MaxUnconfigured+1 {
-		t.Errorf("there are %d tenants", len(e.ledger.Accounts()))
+	if len(e.state.Ledger.Accounts()) != fairshare.MaxUnconfigured+1 {
+		t.Errorf("there are %d tenants", len(e.state.Ledger.Accounts()))
 	}
 }
 
@@ -127,8 +127,8 @@ func TestAFadedPastLeavesRoomForOthers(t *testing.T) {
 	if err := e.CheckTenants(now, "x", "y"); err != nil {
 		t.Errorf("ten half-lives later: %v", err)
 	}
-	if _, err := e.Apply(Submit{ofTenant("x", 1)}, now); err != nil || len(e.ledger.Accounts()) != 1 {
-		t.Errorf("ten half-lives later: %v; there are %d tenants", err, len(e.ledger.Accounts()))
+	if _, err := e.Apply(Submit{ofTenant("x", 1)}, now); err != nil || len(e.state.Ledger.Accounts()) != 1 {
+		t.Errorf("ten half-lives later: %v; there are %d tenants", err, len(e.state.Ledger.Accounts()))
 	}
 }
 

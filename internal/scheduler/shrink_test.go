@@ -37,8 +37,8 @@ func TestNobodyShrinksToWhatIsOutOfOrder(t *testing.T) {
 			if stop, is := out[0].(Stop); err != nil || !is || stop.Cause != breaks.want || stop.To != breaks.to {
 				t.Errorf("decided %+v, %v", out, err)
 			}
-			if again, _ := e.Apply(Tick{}, now); len(again) > 0 || e.Counts.BrokenPlans > 0 {
-				t.Errorf("then, with nothing new, %+v; %d plans are broken", again, e.Counts.BrokenPlans)
+			if again, _ := e.Apply(Tick{}, now); len(again) > 0 || e.state.Counts.BrokenPlans > 0 {
+				t.Errorf("then, with nothing new, %+v; %d plans are broken", again, e.state.Counts.BrokenPlans)
 			}
 		})
 	}
@@ -59,8 +59,8 @@ func TestAGangShrinksBySegments(t *testing.T) {
 	g.Attempt, g.Accepted = 2, true
 	b.out = nil
 	b.apply(append(ends, Submit{g}))
-	if _, at := b.start("elastic"); len(at) != 2 || at[0].Node != "n-2" || at[1].Node != "n-3" || b.e.Counts.BrokenPlans > 0 {
-		t.Errorf("it goes on on %v; %d plans are broken", at, b.e.Counts.BrokenPlans)
+	if _, at := b.start("elastic"); len(at) != 2 || at[0].Node != "n-2" || at[1].Node != "n-3" || b.e.state.Counts.BrokenPlans > 0 {
+		t.Errorf("it goes on on %v; %d plans are broken", at, b.e.state.Counts.BrokenPlans)
 	}
 }
 
@@ -76,7 +76,7 @@ func TestNobodyShrinksToWhereItFailed(t *testing.T) {
 	b.submit(needing("urgent", "high", 8, gang.Need{}, time.Hour)) // on n-0
 	g.Attempt, g.Accepted, g.Avoid = 2, true, []string{"n-1"}
 	b.out = nil
-	b.apply(Together{Release{Seat{"elastic", 1, 0}}, Release{Seat{"elastic", 1, 1}}, Release{Seat{"other", 1, 0}}, Submit{g}})
+	b.apply(Together{Release{Seat{ID: "elastic", Attempt: 1, Member: 0}}, Release{Seat{ID: "elastic", Attempt: 1, Member: 1}}, Release{Seat{ID: "other", Attempt: 1, Member: 0}}, Submit{g}})
 	if _, at := b.start("elastic"); len(at) != 1 || at[0].Node != "n-2" {
 		t.Errorf("it failed on n-1, and goes on on %v", at)
 	}

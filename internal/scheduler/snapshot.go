@@ -11,7 +11,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preload"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/state"
 	"github.com/gangd/gangd/internal/scheduler/warmpool"
 )
 
@@ -45,18 +48,18 @@ type Snapshot struct {
 	// Wakes are the measured wake times. Requests values the models in host RAM.
 	Wakes    map[string]time.Duration `json:"wakes_ns,omitempty"`
 	Requests []warmpool.Request       `json:"requests,omitempty"`
-	Sweep    SweepState               `json:"sweep,omitzero"`
+	Sweep    preload.SweepState       `json:"sweep,omitzero"`
 }
 
 // TierState is a tier's credit in GPU-seconds, its first blocked gang, and the gang that keeps
 // its position.
 type TierState struct {
-	Name       string  `json:"name"`
-	Credit     float64 `json:"credit,omitempty"`
-	BlockedFor int64   `json:"blocked_for_ns,omitempty"` // may be negative
-	First      gang.ID `json:"first,omitempty"`
-	Kept       gang.ID `json:"kept,omitempty"`
-	Peaks      []peak  `json:"peaks,omitempty"`
+	Name       string       `json:"name"`
+	Credit     float64      `json:"credit,omitempty"`
+	BlockedFor int64        `json:"blocked_for_ns,omitempty"` // may be negative
+	First      gang.ID      `json:"first,omitempty"`
+	Kept       gang.ID      `json:"kept,omitempty"`
+	Peaks      []state.Peak `json:"peaks,omitempty"`
 }
 
 // TenantState is a tenant's decayed use in GPUs.
@@ -106,59 +109,59 @@ type WaiterState struct {
 	Code gang.Code `json:"code,omitempty"`
 	For  gang.ID   `json:"for,omitempty"`
 	// Start, Since and Due describe its last reservation.
-	Start         time.Time     `json:"start,omitzero"`
-	Since         time.Time     `json:"since,omitzero"`
-	Due           time.Time     `json:"due,omitzero"`
-	PricedAt      time.Time     `json:"priced_at,omitzero"`
-	Passed        int           `json:"passed,omitempty"`
-	Leading       time.Duration `json:"leading_ns,omitempty"`
-	ReviewedAt    time.Time     `json:"reviewed_at,omitzero"`
-	Draining      bool          `json:"draining,omitempty"`
-	Funded        bool          `json:"funded,omitempty"` // only under earlier rules
-	Displaced     displacement  `json:"displaced,omitzero"`
-	ExpectedStart time.Time     `json:"expected_start,omitzero"`
+	Start         time.Time          `json:"start,omitzero"`
+	Since         time.Time          `json:"since,omitzero"`
+	Due           time.Time          `json:"due,omitzero"`
+	PricedAt      time.Time          `json:"priced_at,omitzero"`
+	Passed        int                `json:"passed,omitempty"`
+	Leading       time.Duration      `json:"leading_ns,omitempty"`
+	ReviewedAt    time.Time          `json:"reviewed_at,omitzero"`
+	Draining      bool               `json:"draining,omitempty"`
+	Funded        bool               `json:"funded,omitempty"` // only under earlier rules
+	Displaced     state.Displacement `json:"displaced,omitzero"`
+	ExpectedStart time.Time          `json:"expected_start,omitzero"`
 	// LeadsOrganization is since when it has been its organization's first blocked gang within a guarantee.
 	LeadsOrganization time.Time `json:"leads_organization,omitzero"`
 }
 
 // RunState is an attempt that holds GPUs.
 type RunState struct {
-	ID           gang.ID        `json:"id"`
-	Seq          uint64         `json:"seq"`
-	Attempt      int            `json:"attempt"`
-	Newest       bool           `json:"newest"`
-	Spec         *gang.Spec     `json:"spec"`
-	Shape        int            `json:"shape"`
-	Place        gang.Placement `json:"place"`
-	Size         SizeState      `json:"size"`
-	GPU          string         `json:"gpu,omitempty"`
-	Began        time.Time      `json:"began"`
-	Ready        time.Time      `json:"ready"`
-	Done         time.Duration  `json:"done_ns,omitempty"`
-	Rate         float64        `json:"rate"`
-	Saved        time.Duration  `json:"saved_ns,omitempty"`
-	TellsSaves   bool           `json:"tells_saves,omitempty"`
-	Estimate     time.Duration  `json:"estimate_ns"`
-	End          time.Time      `json:"end"`
-	Owed         bool           `json:"owed,omitempty"` // only under earlier rules
-	Cold         bool           `json:"cold,omitempty"`
-	Unconfirmed  bool           `json:"unconfirmed,omitempty"`
-	Slice        time.Duration  `json:"slice_ns,omitempty"`
-	Setbacks     int            `json:"setbacks,omitempty"` // only under earlier rules
-	Lost         time.Duration  `json:"lost_ns,omitempty"`
-	Losses       int            `json:"losses,omitempty"` // only under earlier rules
-	Credit       float64        `json:"credit,omitempty"` // only under earlier rules
-	SaveCost     time.Duration  `json:"save_cost_ns,omitempty"`
-	Lease        earlierLease   `json:"lease,omitzero"` // only under earlier rules
-	Loan         loan           `json:"loan,omitzero"`
-	Displaced    displacement   `json:"displaced,omitzero"`
-	Disfavor     []string       `json:"disfavor,omitempty"`
-	UnsavedAfter time.Duration  `json:"unsaved_after_ns,omitempty"`
-	Paced        bool           `json:"paced,omitempty"`
-	Passing      bool           `json:"passing,omitempty"` // it was let go before others
-	Behind       []gang.ID      `json:"behind,omitempty"`
-	Stop         *Stop          `json:"stop,omitempty"`
-	Plan         *int           `json:"plan,omitempty"`
+	ID           gang.ID            `json:"id"`
+	Seq          uint64             `json:"seq"`
+	Attempt      int                `json:"attempt"`
+	Newest       bool               `json:"newest"`
+	Spec         *gang.Spec         `json:"spec"`
+	Shape        int                `json:"shape"`
+	Place        gang.Placement     `json:"place"`
+	Size         SizeState          `json:"size"`
+	GPU          string             `json:"gpu,omitempty"`
+	Began        time.Time          `json:"began"`
+	Ready        time.Time          `json:"ready"`
+	Done         time.Duration      `json:"done_ns,omitempty"`
+	Rate         float64            `json:"rate"`
+	Saved        time.Duration      `json:"saved_ns,omitempty"`
+	TellsSaves   bool               `json:"tells_saves,omitempty"`
+	Estimate     time.Duration      `json:"estimate_ns"`
+	End          time.Time          `json:"end"`
+	Owed         bool               `json:"owed,omitempty"` // only under earlier rules
+	Cold         bool               `json:"cold,omitempty"`
+	Unconfirmed  bool               `json:"unconfirmed,omitempty"`
+	Slice        time.Duration      `json:"slice_ns,omitempty"`
+	Setbacks     int                `json:"setbacks,omitempty"` // only under earlier rules
+	Lost         time.Duration      `json:"lost_ns,omitempty"`
+	Losses       int                `json:"losses,omitempty"` // only under earlier rules
+	Credit       float64            `json:"credit,omitempty"` // only under earlier rules
+	SaveCost     time.Duration      `json:"save_cost_ns,omitempty"`
+	Lease        earlierLease       `json:"lease,omitzero"` // only under earlier rules
+	Loan         state.Loan         `json:"loan,omitzero"`
+	Displaced    state.Displacement `json:"displaced,omitzero"`
+	Disfavor     []string           `json:"disfavor,omitempty"`
+	UnsavedAfter time.Duration      `json:"unsaved_after_ns,omitempty"`
+	Paced        bool               `json:"paced,omitempty"`
+	Passing      bool               `json:"passing,omitempty"` // it was let go before others
+	Behind       []gang.ID          `json:"behind,omitempty"`
+	Stop         *Stop              `json:"stop,omitempty"`
+	Plan         *int               `json:"plan,omitempty"`
 }
 
 // SeatState is the GPUs of a member; its run is nil where nothing is known of it,
@@ -178,7 +181,7 @@ type PlanState struct {
 	Owner   gang.ID        `json:"owner"`
 	Resizes bool           `json:"resizes,omitempty"`
 	Phase   int            `json:"phase,omitempty"`
-	Loan    loan           `json:"loan,omitzero"`
+	Loan    state.Loan     `json:"loan,omitzero"`
 	Begun   bool           `json:"begun,omitempty"` // its owner waits for it
 	Place   gang.Placement `json:"place"`
 	Size    SizeState      `json:"size"`
@@ -212,7 +215,7 @@ type HoldState struct {
 // Snapshot copies the state. What it shares with the engine does not change. It
 // may not be taken while an event is applied.
 func (e *Engine) Snapshot() Snapshot {
-	s := copyState(e, slices.Values(slices.SortedFunc(maps.Values(e.queue.byID), bySeq)))
+	s := copyState(e, slices.Values(slices.SortedFunc(maps.Values(e.state.Queue.ByID), state.BySeq)))
 	s.normalize()
 	return s
 }
@@ -221,7 +224,7 @@ func (e *Engine) Snapshot() Snapshot {
 type Capture struct{ state Snapshot }
 
 // Capture copies the state without sorting it.
-func (e *Engine) Capture() Capture { return Capture{copyState(e, maps.Values(e.queue.byID))} }
+func (e *Engine) Capture() Capture { return Capture{copyState(e, maps.Values(e.state.Queue.ByID))} }
 
 // Snapshot completes the capture, on any goroutine. Only the numbering of its shapes can
 // differ from Engine.Snapshot.
@@ -235,7 +238,7 @@ func (c Capture) Snapshot() Snapshot {
 
 // normalize sorts the seats, and drops what users gave their runners.
 func (s *Snapshot) normalize() {
-	slices.SortFunc(s.Seats, func(a, b SeatState) int { return a.Seat.compare(b.Seat) })
+	slices.SortFunc(s.Seats, func(a, b SeatState) int { return a.Seat.Compare(b.Seat) })
 	for i := range s.Waiting {
 		s.Waiting[i].Gang.Spec = s.Waiting[i].Gang.Spec.WithoutParams()
 	}
@@ -244,131 +247,127 @@ func (s *Snapshot) normalize() {
 	}
 }
 
-func copyState(e *Engine, waiting iter.Seq[*pending]) Snapshot {
-	x := &capture{e: e, shapes: make(map[*shape]int), runs: make(map[*run]int, len(e.runs.byEnd))}
+func copyState(e *Engine, waiting iter.Seq[*state.Pending]) Snapshot {
+	x := &capture{e: e, shapes: make(map[*shape.Shape]int), runs: make(map[*state.Run]int, len(e.state.Runs.ByEnd))}
 	s := Snapshot{
-		Now: e.now, Accounted: e.ledger.AsOf(), Cluster: e.cluster.Snapshot(), PlansAt: slices.Clone(e.plans.preemptions),
-		Windows: slices.Clone(e.windows.planned), Counts: e.Counts, Demand: e.pools.Snapshot(), Requests: e.preloader.requests.All(), Sweep: e.preloader.sweep,
+		Now: e.state.Now, Accounted: e.state.Ledger.AsOf(), Cluster: e.state.Cluster.Snapshot(), PlansAt: slices.Clone(e.state.Plans.Preemptions),
+		Windows: slices.Clone(e.state.Windows.Planned), Counts: e.state.Counts, Demand: e.state.Pools.Snapshot(), Requests: e.preloader.Requests.All(), Sweep: e.preloader.Sweep,
 	}
-	if len(e.models.learned) > 0 {
-		s.Loads = maps.Clone(e.models.learned)
+	if len(e.state.Models.Learned) > 0 {
+		s.Loads = maps.Clone(e.state.Models.Learned)
 	}
-	if len(e.models.learnedWakes) > 0 {
-		s.Wakes = maps.Clone(e.models.learnedWakes)
+	if len(e.state.Models.LearnedWakes) > 0 {
+		s.Wakes = maps.Clone(e.state.Models.LearnedWakes)
 	}
-	s.Waiting, s.Runs, s.Seats = slices.Grow(s.Waiting, len(e.queue.byID)), slices.Grow(s.Runs, len(e.runs.byEnd)), slices.Grow(s.Seats, len(e.runs.seats))
+	s.Waiting, s.Runs, s.Seats = slices.Grow(s.Waiting, len(e.state.Queue.ByID)), slices.Grow(s.Runs, len(e.state.Runs.ByEnd)), slices.Grow(s.Seats, len(e.state.Runs.Seats))
 	for w := range waiting {
 		s.Waiting = append(s.Waiting, x.waiter(w))
 	}
-	for i, r := range e.runs.byEnd {
+	for i, r := range e.state.Runs.ByEnd {
 		x.runs[r] = i
 		s.Runs = append(s.Runs, x.run(r))
 	}
-	for _, t := range e.tiers {
-		s.Tiers = append(s.Tiers, TierState{Name: t.Name, Credit: t.credit, BlockedFor: int64(t.blockedFor), First: queuedID(t.leader), Kept: queuedID(t.kept), Peaks: slices.Clone(t.peaks)})
+	for _, t := range e.state.Tiers {
+		s.Tiers = append(s.Tiers, TierState{Name: t.Name, Credit: t.Credit, BlockedFor: int64(t.BlockedFor), First: queuedID(t.Leader), Kept: queuedID(t.Kept), Peaks: slices.Clone(t.Peaks)})
 	}
-	for _, name := range slices.Sorted(maps.Keys(e.ledger.Accounts())) {
-		s.Tenants = append(s.Tenants, TenantState{name, e.ledger.Accounts()[name].Past, e.ledger.Accounts()[name].Debt()})
+	for _, name := range slices.Sorted(maps.Keys(e.state.Ledger.Accounts())) {
+		s.Tenants = append(s.Tenants, TenantState{name, e.state.Ledger.Accounts()[name].Past, e.state.Ledger.Accounts()[name].Debt()})
 	}
-	for at, held := range e.runs.seats {
+	for at, held := range e.state.Runs.Seats {
 		s.Seats = append(s.Seats, x.seat(at, held))
 	}
-	for _, id := range slices.Sorted(maps.Keys(e.windows.closed)) {
-		s.Shut = append(s.Shut, *e.windows.closed[id])
+	for _, id := range slices.Sorted(maps.Keys(e.state.Windows.Closed)) {
+		s.Shut = append(s.Shut, *e.state.Windows.Closed[id])
 	}
-	for _, p := range e.plans.all {
+	for _, p := range e.state.Plans.All {
 		s.Plans = append(s.Plans, x.plan(p))
 	}
-	for _, r := range e.calendar.All() {
+	for _, r := range e.state.Calendar.All() {
 		s.Claims = append(s.Claims, x.claim(r))
 	}
 	s.Shapes = x.list
 	return s
 }
 
-func queuedID(w *pending) gang.ID {
-	if w.queued() {
+func queuedID(w *state.Pending) gang.ID {
+	if w.Queued() {
 		return w.ID
 	}
 	return ""
 }
 
-func (s Seat) compare(o Seat) int {
-	return cmp.Or(cmp.Compare(s.ID, o.ID), cmp.Compare(s.Attempt, o.Attempt), cmp.Compare(s.Member, o.Member))
-}
-
 // capture turns pointers into places in lists.
 type capture struct {
 	e      *Engine
-	shapes map[*shape]int
+	shapes map[*shape.Shape]int
 	list   []ShapeState
-	runs   map[*run]int
+	runs   map[*state.Run]int
 }
 
 // shape is the place of a shape, which is listed when it is met first.
-func (x *capture) shape(s *shape) int {
+func (x *capture) shape(s *shape.Shape) int {
 	at, known := x.shapes[s]
 	if known {
 		return at
 	}
-	out := ShapeState{Key: s.key, LoadMatters: s.loadMatters, Warmup: s.warmup, Model: s.lane}
-	for _, z := range s.sizes {
+	out := ShapeState{Key: s.Key, LoadMatters: s.LoadMatters, Warmup: s.Warmup, Model: s.Lane}
+	for _, z := range s.Sizes {
 		out.Sizes = append(out.Sizes, sizeState(z))
 	}
 	x.shapes[s], x.list = len(x.list), append(x.list, out)
 	return x.shapes[s]
 }
 
-func (x *capture) waiter(w *pending) WaiterState {
+func (x *capture) waiter(w *state.Pending) WaiterState {
 	return WaiterState{
-		Gang: w.Gang, Estimate: w.estimate, Shape: x.shape(w.shape), Code: w.wait.code, For: w.wait.by,
-		ReviewedAt: w.reviewedAt, Draining: w.draining, Displaced: w.displaced, ExpectedStart: w.expectedStart,
-		Start: w.promise.start, Since: w.promise.since, Due: w.promise.due, PricedAt: w.pricedAt, Passed: w.passed, Leading: w.leading, LeadsOrganization: w.orgLeaderSince,
+		Gang: w.Gang, Estimate: w.Estimate, Shape: x.shape(w.Shape), Code: w.Wait.Code, For: w.Wait.By,
+		ReviewedAt: w.ReviewedAt, Draining: w.Draining, Displaced: w.Displaced, ExpectedStart: w.ExpectedStart,
+		Start: w.Promise.Start, Since: w.Promise.Since, Due: w.Promise.Due, PricedAt: w.PricedAt, Passed: w.Passed, Leading: w.Leading, LeadsOrganization: w.OrgLeaderSince,
 	}
 }
 
-func (x *capture) run(r *run) RunState {
+func (x *capture) run(r *state.Run) RunState {
 	out := RunState{
-		ID: r.id, Seq: r.seq, Attempt: r.attempt, Newest: x.e.runs.byID[r.id] == r, Spec: r.spec, Shape: x.shape(r.shape), Place: r.place, Size: sizeState(r.size),
-		GPU: r.gpu, Began: r.began, Ready: r.ready, Done: r.done, Rate: r.rate, Saved: r.saved, TellsSaves: r.reportsSaves,
-		Estimate: r.estimate, End: r.end, Cold: r.cold, Passing: r.backfilled,
-		Unconfirmed: r.unconfirmed, Slice: r.slice, Lost: r.lost, SaveCost: r.saveCost, Paced: r.paced,
-		UnsavedAfter: r.unsavedAfter, Loan: r.loan, Displaced: r.displaced, Disfavor: r.disfavor,
+		ID: r.ID, Seq: r.Seq, Attempt: r.Attempt, Newest: x.e.state.Runs.ByID[r.ID] == r, Spec: r.Spec, Shape: x.shape(r.Shape), Place: r.Place, Size: sizeState(r.Size),
+		GPU: r.GPU, Began: r.Began, Ready: r.Ready, Done: r.Done, Rate: r.Rate, Saved: r.Saved, TellsSaves: r.ReportsSaves,
+		Estimate: r.Estimate, End: r.End, Cold: r.Cold, Passing: r.Backfilled,
+		Unconfirmed: r.Unconfirmed, Slice: r.Slice, Lost: r.Lost, SaveCost: r.SaveCost, Paced: r.Paced,
+		UnsavedAfter: r.UnsavedAfter, Loan: r.Loan, Displaced: r.Displaced, Disfavor: r.Disfavor,
 	}
-	for _, w := range r.overtook {
-		if w.queued() {
+	for _, w := range r.Overtook {
+		if w.Queued() {
 			out.Behind = append(out.Behind, w.ID)
 		}
 	}
-	if r.stop != nil {
-		stop := *r.stop
+	if r.Stop != nil {
+		stop := *r.Stop
 		out.Stop = &stop
 	}
-	if at := slices.Index(x.e.plans.all, r.plan); at >= 0 {
+	if at := slices.Index(x.e.state.Plans.All, r.Plan); at >= 0 {
 		out.Plan = &at
 	}
 	return out
 }
 
-func (x *capture) seat(at Seat, s *seat) SeatState {
-	out := SeatState{Seat: at, Node: s.Node.ID, GPUs: s.GPUs, Need: s.Need, Surcharge: s.surcharge}
-	if run, has := x.runs[s.run]; has {
+func (x *capture) seat(at Seat, s *state.Seat) SeatState {
+	out := SeatState{Seat: at, Node: s.Node.ID, GPUs: s.GPUs, Need: s.Need, Surcharge: s.Surcharge}
+	if run, has := x.runs[s.Run]; has {
 		out.Run = &run
 	} else if s.GPUs != 0 {
-		out.Until = x.e.calendar.Timeline(s.Node).BusyUntil(s.GPUs.First())
+		out.Until = x.e.state.Calendar.Timeline(s.Node).BusyUntil(s.GPUs.First())
 	}
 	return out
 }
 
-func (x *capture) plan(p *plan) PlanState {
+func (x *capture) plan(p *state.Plan) PlanState {
 	out := PlanState{
-		Owner: p.owner, Resizes: p.resizes, Place: p.target.Members, Size: sizeState(p.target.Size), GPU: p.target.GPU, Warm: p.target.Warm, End: p.target.End,
-		Phase: int(p.phase), Loan: p.loan, Made: p.made, By: p.by, Tenant: p.tenant.Name, More: p.more,
+		Owner: p.Owner, Resizes: p.Resizes, Place: p.Target.Members, Size: sizeState(p.Target.Size), GPU: p.Target.GPU, Warm: p.Target.Warm, End: p.Target.End,
+		Phase: int(p.Phase), Loan: p.Loan, Made: p.Made, By: p.By, Tenant: p.Tenant.Name, More: p.More,
 	}
-	if w := x.e.queue.byID[p.owner]; w != nil {
-		out.Begun = w.plan == p
+	if w := x.e.state.Queue.ByID[p.Owner]; w != nil {
+		out.Begun = w.Plan == p
 	}
-	for _, v := range p.victims {
+	for _, v := range p.Victims {
 		if at, left := x.runs[v]; left {
 			out.Victims = append(out.Victims, at)
 		}

@@ -14,7 +14,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preload"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 // restored is the engine that a snapshot of another gives, by way of its JSON.
@@ -78,31 +81,31 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 		reflect.TypeFor[Engine](): {
 			kept: "now cluster calendar ledger pools tiers models queue runs plans windows preloader Counts", derived: "cfg capped holds placer selector shapes waits cache", passing: "step",
 		},
-		reflect.TypeFor[modelTable]():              {kept: "learned learnedWakes", derived: "policy opening configured anyLoad"},
-		reflect.TypeFor[pendingQueue]():            {kept: "byID", derived: "shapes backoff displaced reserved orgLeaders unresolved", passing: "orderings"},
-		reflect.TypeFor[runTable]():                {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode byTenant elastic", passing: "preempted"},
-		reflect.TypeFor[preloader]():               {kept: "requests sweep", derived: "e omitted"},
-		reflect.TypeFor[planTable]():               {kept: "all preemptions"},
-		reflect.TypeFor[maintenance]():             {kept: "planned closed", derived: "cluster calendar nextChange"},
+		reflect.TypeFor[shape.Models]():            {kept: "learned learnedWakes", derived: "policy opening configured anyLoad"},
+		reflect.TypeFor[state.Queue]():             {kept: "byID", derived: "shapes backoff displaced reserved orgLeaders unresolved", passing: "orderings"},
+		reflect.TypeFor[state.RunTable]():          {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode byTenant elastic", passing: "preempted"},
+		reflect.TypeFor[preload.Preloader]():       {kept: "requests sweep", derived: "e omitted"},
+		reflect.TypeFor[state.PlanTable]():         {kept: "all preemptions"},
+		reflect.TypeFor[state.Maintenance]():       {kept: "planned closed", derived: "cluster calendar nextChange"},
 		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle place"},
-		reflect.TypeFor[tier]():                    {kept: "Tier credit blockedFor peaks leader kept", derived: "rank holds lines classes queued running groups"},
-		reflect.TypeFor[line]():                    {derived: "tenant Queue deadlines gpus", passing: "ordering"},
+		reflect.TypeFor[state.Tier]():              {kept: "Tier credit blockedFor peaks leader kept", derived: "rank holds lines classes queued running groups"},
+		reflect.TypeFor[state.Line]():              {derived: "tenant Queue deadlines gpus", passing: "ordering"},
 		reflect.TypeFor[fairshare.Account]():       {kept: "Tenant Past debt", derived: "Waiting Running Planned Backfilled Surcharge guarantee bias parent group"},
 		reflect.TypeFor[fairshare.Ledger]():        {kept: "tenants accounted", derived: "unconfigured organizations halfLife capacity guaranteed"},
-		reflect.TypeFor[class]():                   {derived: "shape tier Queue subqueues gpus wait"},
-		reflect.TypeFor[subqueue]():                {derived: "class tenant Queue gpus wait", passing: "skipped skippedFrom"},
-		reflect.TypeFor[shape]():                   {kept: "key loadMatters warmup sizes model lane", derived: "load read wake speed queued users"},
+		reflect.TypeFor[state.Class]():             {derived: "shape tier Queue subqueues gpus wait"},
+		reflect.TypeFor[state.Subqueue]():          {derived: "class tenant Queue gpus wait", passing: "skipped skippedFrom"},
+		reflect.TypeFor[shape.Shape]():             {kept: "key loadMatters warmup sizes model lane", derived: "load read wake speed queued users"},
 		reflect.TypeFor[placement.Size]():          {kept: "Request Slower"},
 		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode Spare GPU MemoryMiB Need Require Narrowest Warm Parked Within Avoid Segment NoSpot Missing"},
-		reflect.TypeFor[pending](): {
+		reflect.TypeFor[state.Pending](): {
 			kept: "Gang shape estimate reviewedAt draining displaced expectedStart leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
 		},
-		reflect.TypeFor[run](): {
+		reflect.TypeFor[state.Run](): {
 			kept:    "id seq attempt spec shape place size gpu began ready unconfirmed cold done saved estimate rate reportsSaves end slice lost saveCost unsavedAfter paced loan displaced disfavor backfilled overtook stop plan",
 			derived: "tier tenant seats held heapIndex protection",
 		},
-		reflect.TypeFor[seat]():             {kept: "run Holding surcharge"},
-		reflect.TypeFor[plan]():             {kept: "owner resizes phase loan target victims made by tenant more", derived: "holds"},
+		reflect.TypeFor[state.Seat]():       {kept: "run Holding surcharge"},
+		reflect.TypeFor[state.Plan]():       {kept: "owner resizes phase loan target victims made by tenant more", derived: "holds"},
 		reflect.TypeFor[placement.Result](): {kept: "Members Size GPU Warm End"},
 	}
 	for of, said := range fields {
@@ -134,13 +137,13 @@ func TestCodesAreOfTheClusterAsItIs(t *testing.T) {
 	another := aNode()
 	another.ID = "m"
 	held := func(member int, node string, gpus ...int) Occupy {
-		return Occupy{Seat: Seat{"other", 1, member}, Place: gang.Member{Node: node, GPUs: gpus}}
+		return Occupy{Seat: Seat{ID: "other", Attempt: 1, Member: member}, Place: gang.Member{Node: node, GPUs: gpus}}
 	}
 	e := anEngine(t, now, NodeSet{another}, held(0, "n", 0), held(1, "m", 0), Submit{aGang("wide", 1, 8)})
 	if code, _, _, _ := e.Explainer(now).Explain("wide"); code != gang.CodeFragmented {
 		t.Fatalf("on two nodes with 7 free GPUs each it waits for %s", code)
 	}
-	twin := restored(t, e, e.cfg)
+	twin := restored(t, e, e.state.Config)
 	for _, ev := range []Event{held(2, "n", 1, 2, 3, 4), held(3, "m", 1, 2, 3, 4)} {
 		one, _ := e.Apply(ev, now)
 		other, _ := twin.Apply(ev, now)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
 )
 
 var update = flag.Bool("update", false, "rewrite the expected output in testdata/*.txt")
@@ -213,7 +214,7 @@ func (s *story) command(c command) {
 		}
 		s.reset(levels)
 	case "explain":
-		code, reason, position, waits := s.e.Explainer(s.e.now).Explain(gang.ID(c.name))
+		code, reason, position, waits := s.e.Explainer(s.e.state.Now).Explain(gang.ID(c.name))
 		if !waits {
 			s.printf("%s does not wait", c.name)
 			return
@@ -252,12 +253,12 @@ func (s *story) events(c command) []Event {
 	case "adopt":
 		member := gang.Member{Node: c.options["node"], GPUs: c.numbers("gpus")}
 		s.members[id] = max(s.members[id], c.number("member", 0)+1)
-		return []Event{Occupy{Seat: Seat{id, c.number("attempt", 1), c.number("member", 0)}, Place: member}}
+		return []Event{Occupy{Seat: Seat{ID: id, Attempt: c.number("attempt", 1), Member: c.number("member", 0)}, Place: member}}
 	case "release":
 		var out []Event
 		for m := range s.members[id] {
 			if m == c.number("member", m) {
-				out = append(out, Release{Seat{id, c.number("attempt", s.attempt(id)), m}})
+				out = append(out, Release{Seat{ID: id, Attempt: c.number("attempt", s.attempt(id)), Member: m}})
 			}
 		}
 		return []Event{Together(out)}
@@ -388,7 +389,7 @@ func describe(d Decision) string {
 // queue lists the gangs that wait, in the order in which they would start.
 func (e *Engine) queuedIDs() []gang.ID {
 	var out []gang.ID
-	for _, w := range e.cache.queueOrder() {
+	for _, w := range order.QueueOrder(e.state) {
 		out = append(out, w.ID)
 	}
 	return out

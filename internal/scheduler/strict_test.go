@@ -55,11 +55,11 @@ func (p strictPlayer) checkOrder(t *rapid.T) {
 		if g.Held || p.now.Before(g.NotBefore) {
 			continue
 		}
-		if p.e.queue.byID[id].wait.code == gang.CodeMaintenance {
+		if p.e.state.Queue.ByID[id].Wait.Code == gang.CodeMaintenance {
 			return // it holds back the others
 		}
 		if fits(p.e, g) {
-			t.Fatalf("%s (%+v) fits, is first in the order, and waits for %s\n%s", id, *g.Spec, p.e.queue.byID[id].wait.code, p.story())
+			t.Fatalf("%s (%+v) fits, is first in the order, and waits for %s\n%s", id, *g.Spec, p.e.state.Queue.ByID[id].Wait.Code, p.story())
 		} else if oracle(p.e, g, cluster.Usable) {
 			return // it holds back the others
 		}
@@ -77,13 +77,13 @@ func (p strictPlayer) checkRebuilt(t *rapid.T) {
 	if got, want := f.queuedIDs(), p.e.queuedIDs(); !slices.Equal(got, want) {
 		t.Fatalf("rebuilt, the queue is %v, want %v", got, want)
 	}
-	all := p.e.Explainer(p.e.now)
+	all := p.e.Explainer(p.e.state.Now)
 	for i, id := range p.e.queuedIDs() {
-		code, reason, position, _ := p.e.Explainer(p.e.now).Explain(id)
+		code, reason, position, _ := p.e.Explainer(p.e.state.Now).Explain(id)
 		if code1, reason1, position1, _ := all.Explain(id); code1 != code || reason1 != reason || position1 != i+1 || position != i+1 {
 			t.Fatalf("%s at %d is explained alone as %d. %s (%s), with all as %d. %s (%s)", id, i+1, position, code, reason, position1, code1, reason1)
 		}
-		if code2, reason2, position2, _ := f.Explainer(f.now).Explain(id); code != code2 || reason != reason2 || position != position2 {
+		if code2, reason2, position2, _ := f.Explainer(f.state.Now).Explain(id); code != code2 || reason != reason2 || position != position2 {
 			t.Fatalf("%s: %s (%s), rebuilt %s (%s)", id, code, reason, code2, reason2)
 		}
 	}
@@ -142,23 +142,23 @@ func without(e *Engine, avoid []string) *Engine {
 // rebuilt makes the engine that a restart would make from the nodes, the seats
 // and the queue.
 func rebuilt(e *Engine) *Engine {
-	f := New(e.cfg)
-	f.now = e.now
+	f := New(e.state.Config)
+	f.state.Now = e.state.Now
 	var all Together
 	for _, n := range e.Cluster().Nodes() {
-		all = append(all, NodeSet{e.windows.observed(n)})
+		all = append(all, NodeSet{e.state.Windows.Observed(n)})
 	}
-	for model, load := range e.models.learned {
+	for model, load := range e.state.Models.Learned {
 		all = append(all, ModelLoad{model, load})
 	}
-	for _, w := range e.windows.planned {
+	for _, w := range e.state.Windows.Planned {
 		all = append(all, WindowSet{w})
 	}
-	for at, s := range e.runs.seats {
+	for at, s := range e.state.Runs.Seats {
 		all = append(all, Occupy{at, gang.Member{Node: s.Node.ID, GPUs: s.GPUs.Indexes()}, s.Need})
 	}
 	for _, id := range e.queuedIDs() {
-		g := e.queue.byID[id].Gang
+		g := e.state.Queue.ByID[id].Gang
 		g.Accepted = true
 		all = append(all, Submit{g})
 	}

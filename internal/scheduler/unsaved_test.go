@@ -22,7 +22,7 @@ func movingAfter(t *testing.T, ran time.Duration) (*bout, func() bool) {
 		fast.GPUs[i].Model = "B200"
 	}
 	b.apply(NodeSet{fast})
-	moving := func() bool { return b.e.runs.byID["train"].stop != nil || len(b.e.plans.all) > 0 }
+	moving := func() bool { return b.e.state.Runs.ByID["train"].Stop != nil || len(b.e.state.Plans.All) > 0 }
 	if b.pass(21 * time.Minute); !moving() {
 		t.Fatal("the gang was not moved after its minimum run")
 	}
@@ -58,7 +58,7 @@ func TestUnsaved_KeepsADrainThatBeganDuringTheStop(t *testing.T) {
 	node.Draining, node.Schedulable = true, false
 	b.apply(NodeSet{node})
 	b.apply(Unsaved{ID: "train", Attempt: 1})
-	if stop := b.e.runs.byID["train"].stop; stop == nil || stop.Cause != Drained {
+	if stop := b.e.state.Runs.ByID["train"].Stop; stop == nil || stop.Cause != Drained {
 		t.Errorf("the gang on the draining node has the order %+v", stop)
 	}
 }

@@ -7,8 +7,14 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 // The queries in this file let a caller prepare nodes for pending gangs. They change nothing.
@@ -27,8 +33,8 @@ type Backlog struct {
 	// Constrained is set if too few nodes meet their constraints, node sets included.
 	Constrained bool
 
-	shape *shape
-	tier  *tier
+	shape *shape.Shape
+	tier  *state.Tier
 }
 
 // Backlogs groups those of the gangs that could start sooner on additional nodes, by tier and
@@ -36,41 +42,41 @@ type Backlog struct {
 // and all but the first of a group beyond a quota.
 func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 	var out []*Backlog
-	groups, requested := make(map[*class]*Backlog), fairshare.Grants{}
+	groups, requested := make(map[*state.Class]*Backlog), fairshare.Grants{}
 	for _, id := range ids {
-		w := e.queue.byID[id]
-		if w == nil || w.Held || w.plan != nil || w.shape.unresolved() || w.wait.code == gang.CodeWarmLane {
+		w := e.state.Queue.ByID[id]
+		if w == nil || w.Held || w.Plan != nil || w.Shape.Unresolved() || w.Wait.Code == gang.CodeWarmLane {
 			continue
 		}
-		b, gpus := groups[w.subqueue.class], smallest(w.Spec)
-		if requested.Room(w.tenant, gpus) < gpus && b != nil {
+		b, gpus := groups[w.Subqueue.Class], contract.Smallest(w.Spec)
+		if requested.Room(w.Tenant, gpus) < gpus && b != nil {
 			continue
 		}
-		requested.Add(w.tenant, gpus)
+		requested.Add(w.Tenant, gpus)
 		if b == nil {
-			b = &Backlog{Sizes: slices.Clone(w.sizes), Load: w.shape.load, shape: w.shape, tier: w.tier}
-			b.OverQuota, b.Constrained = true, w.wait.code == gang.CodeConstraint
-			out, groups[w.subqueue.class] = append(out, b), b
+			b = &Backlog{Sizes: slices.Clone(w.Sizes), Load: w.Shape.Load, shape: w.Shape, tier: w.Tier}
+			b.OverQuota, b.Constrained = true, w.Wait.Code == gang.CodeConstraint
+			out, groups[w.Subqueue.Class] = append(out, b), b
 		}
-		b.Gangs, b.OverQuota = append(b.Gangs, id), b.OverQuota && w.overQuota()
-		if start := w.reservedStart(); !start.IsZero() && (b.Reserved.IsZero() || start.Before(b.Reserved)) {
+		b.Gangs, b.OverQuota = append(b.Gangs, id), b.OverQuota && admit.OverQuota(w)
+		if start := w.ReservedStart(); !start.IsZero() && (b.Reserved.IsZero() || start.Before(b.Reserved)) {
 			b.Reserved = start
 		}
 	}
-	slices.SortStableFunc(out, func(a, b *Backlog) int { return cmp.Compare(a.tier.rank, b.tier.rank) })
+	slices.SortStableFunc(out, func(a, b *Backlog) int { return cmp.Compare(a.tier.Rank, b.tier.Rank) })
 	return out
 }
 
 // Preempting reports whether a pending gang has been given GPUs and waits for their release.
 func (e *Engine) Preempting(id gang.ID) bool {
-	w := e.queue.byID[id]
-	return w != nil && w.plan != nil
+	w := e.state.Queue.ByID[id]
+	return w != nil && w.Plan != nil
 }
 
 // Occupies reports whether a started gang has a member on a node.
 func (e *Engine) Occupies(id gang.ID, node string) bool {
-	if r := e.runs.byID[id]; r != nil {
-		for _, s := range r.seats {
+	if r := e.state.Runs.ByID[id]; r != nil {
+		for _, s := range r.Seats {
 			if s != nil && s.Node.ID == node {
 				return true
 			}
@@ -94,11 +100,11 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 	if r.Missing != "" {
 		return nil
 	}
-	r = e.placer.Relax(r)
+	r = e.state.Placer.Relax(r)
 	releases := b.releases(e, now)
-	for _, model := range e.placer.ModelsFor(r) {
-		for _, n := range e.placer.Eligible(e.cluster.Root(), r, model, cluster.Usable) {
-			free, warm, before := n.Free().Count(), len(n.FreeLanes(cluster.Lanes{Pool: cluster.Pool{Model: b.shape.lane, Width: r.PerNode}})), len(out)
+	for _, model := range e.state.Placer.ModelsFor(r) {
+		for _, n := range e.state.Placer.Eligible(e.state.Cluster.Root(), r, model, cluster.Usable) {
+			free, warm, before := n.Free().Count(), len(n.FreeLanes(cluster.Lanes{Pool: cluster.Pool{Model: b.shape.Lane, Width: r.PerNode}})), len(out)
 			for ; free >= r.PerNode && n.Fits(cluster.Free, r.Need); free, warm = free-r.PerNode, warm-1 {
 				out = append(out, Vacancy{Node: n, Warm: warm > 0})
 			}
@@ -109,7 +115,7 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 				}
 			}
 			if len(out) == before { // held by something whose end is unknown
-				out = append(out, Vacancy{Node: n, FreeIn: tuning.defaultEstimate})
+				out = append(out, Vacancy{Node: n, FreeIn: contract.DefaultEstimate})
 			}
 		}
 	}
@@ -125,16 +131,16 @@ type gpuRelease struct {
 
 func (b *Backlog) releases(e *Engine, now time.Time) map[*cluster.Node][]gpuRelease {
 	out := make(map[*cluster.Node][]gpuRelease)
-	for _, r := range e.runs.byEnd {
-		in := max(0, r.end.Sub(now))
-		if !e.cfg.Policy.NoPreemption && b.tier.outranks(r) && !e.entitlements().owed(r) && !r.spec.Pinned {
+	for _, r := range e.state.Runs.ByEnd {
+		in := max(0, r.End.Sub(now))
+		if !e.state.Config.Policy.NoPreemption && b.tier.Outranks(r) && !entitlement.Of(e.state).Owed(r) && !r.Spec.Pinned {
 			// The extra second makes a free node the better choice.
-			in = min(in, max(0, e.timeAt(r.protectedUntil(b.tier, r.shape.lane == b.shape.lane)).Sub(now))+b.tier.grace()+time.Second)
+			in = min(in, max(0, e.state.TimeAt(protect.ProtectedUntil(r, b.tier, r.Shape.Lane == b.shape.Lane)).Sub(now))+protect.Grace(b.tier)+time.Second)
 		}
-		for _, s := range r.seats {
+		for _, s := range r.Seats {
 			if s != nil {
 				gpus := (s.GPUs & s.Node.In(cluster.Usable)).Count()
-				out[s.Node] = append(out[s.Node], gpuRelease{in, gpus, r.shape.lane == b.shape.lane})
+				out[s.Node] = append(out[s.Node], gpuRelease{in, gpus, r.Shape.Lane == b.shape.Lane})
 			}
 		}
 	}

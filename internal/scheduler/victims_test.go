@@ -27,7 +27,7 @@ func TestASegmentThatATenantCannotGiveBack(t *testing.T) {
 	g := needing("asks", "low", 16, gang.Need{}, time.Hour)
 	g.Spec.Tenant, g.Spec.GPUsPerNode, g.Spec.Topology.Segment = "owner", 8, 2
 	b.submit(g)
-	if p := b.e.queue.byID["asks"].plan; p == nil || len(p.victims) != 16 {
+	if p := b.e.state.Queue.ByID["asks"].Plan; p == nil || len(p.Victims) != 16 {
 		t.Errorf("it waits for %+v", p)
 	}
 }

@@ -12,7 +12,7 @@ import (
 // warmBout has whole-node gangs and the models a, b and c, which load in 40 s.
 func warmBout(t *testing.T, nodes, minWarmOfA int) *bout {
 	b := newBout(t)
-	cfg := b.e.cfg
+	cfg := b.e.state.Config
 	cfg.Models = []Model{{Name: "a", Load: 40 * time.Second, MinWarm: minWarmOfA}, {Name: "b", Load: 40 * time.Second}, {Name: "c", Load: 40 * time.Second}}
 	b.e = New(cfg)
 	for i := range nodes {
@@ -63,7 +63,7 @@ func TestFreedLaneGoesToItsModel(t *testing.T) {
 	b.pass(5 * time.Minute)
 	b.submitModel("b2", "low", "b", 5*time.Minute)
 	b.submitModel("a2", "low", "a", 5*time.Minute)
-	b.apply(Release{Seat{"a1", 1, 0}})
+	b.apply(Release{Seat{ID: "a1", Attempt: 1, Member: 0}})
 	b.wantNode("a2", "n-0")
 }
 
@@ -92,9 +92,9 @@ func TestLeastValuableWeightsAreEvicted(t *testing.T) {
 			b.submitModel("popular", "low", "b", time.Hour)
 			b.submitModel("rare", "low", "a", time.Hour)
 			b.pass(time.Minute)
-			b.apply(Release{Seat{"rare", 1, 0}})
+			b.apply(Release{Seat{ID: "rare", Attempt: 1, Member: 0}})
 			b.pass(10 * time.Minute)
-			b.apply(Release{Seat{"popular", 1, 0}})
+			b.apply(Release{Seat{ID: "popular", Attempt: 1, Member: 0}})
 			b.submitModel("other", "low", model, time.Minute)
 			b.wantNode("other", node)
 		}
@@ -105,7 +105,7 @@ func TestMinWarmDoesNotStallAnIdleCluster(t *testing.T) {
 	b := warmBout(t, 1, 1)
 	b.submitModel("a1", "low", "a", time.Minute)
 	b.pass(100 * time.Second)
-	b.apply(Release{Seat{"a1", 1, 0}})
+	b.apply(Release{Seat{ID: "a1", Attempt: 1, Member: 0}})
 	b.submitModel("b1", "high", "b", 10*time.Minute)
 	b.wantNode("b1", "n-0")
 }
@@ -115,7 +115,7 @@ func TestReservedWarmLaneIsReportedAsReserved(t *testing.T) {
 	b.submitModel("long", "low", "a", 5*time.Minute)
 	b.submitModel("short", "low", "a", 10*time.Second)
 	b.pass(50 * time.Second)
-	b.apply(Release{Seat{"short", 1, 0}})
+	b.apply(Release{Seat{ID: "short", Attempt: 1, Member: 0}})
 	wide := needing("wide", "low", 16, gang.Need{}, time.Minute)
 	wide.Spec.GPUsPerNode = 8
 	b.submit(wide)

@@ -64,7 +64,7 @@ func (p *player) covers(w Window, node string) bool {
 
 // checkOpen: nobody starts where it would run into a window, by its estimate.
 func (p *player) checkOpen(t *rapid.T, d Start) {
-	end := p.e.runs.byID[d.ID].end
+	end := p.e.state.Runs.ByID[d.ID].End
 	for _, m := range d.Placement {
 		for _, w := range p.windows {
 			if p.covers(w, m.Node) && w.From.Before(end) {
@@ -77,14 +77,14 @@ func (p *player) checkOpen(t *rapid.T, d Start) {
 // checkWindows: nodes within a window take nothing, and reservations are held
 // outside of windows.
 func (p *player) checkWindows(t *rapid.T) {
-	for _, n := range p.e.cluster.Nodes() {
+	for _, n := range p.e.state.Cluster.Nodes() {
 		shut := slices.ContainsFunc(p.windows, func(w Window) bool { return !w.From.After(p.now) && p.covers(w, n.ID) })
 		if want := p.nodes[n.ID].Schedulable && !shut; n.Schedulable != want {
 			t.Fatalf("%s is within a window: %t; it takes members: %t\n%s", n.ID, shut, n.Schedulable, p.story())
 		}
 	}
-	for _, c := range p.e.calendar.All() {
-		if w := p.e.queue.holder(c); w == nil || w.plan != nil {
+	for _, c := range p.e.state.Calendar.All() {
+		if w := p.e.state.Queue.Holder(c); w == nil || w.Plan != nil {
 			continue
 		}
 		for _, h := range c.Holds {
@@ -184,7 +184,7 @@ func TestWithinAWindow(t *testing.T) {
 	if stop, is := b.out[0].(Stop); !is || stop.Cause != Maintained || stop.Mode != Graceful {
 		t.Errorf("when it begins: %+v", b.out)
 	}
-	n := b.e.cluster.Node("n-0")
+	n := b.e.state.Cluster.Node("n-0")
 	if n.State != cluster.NodeMaintenance || !strings.Contains(n.Why, "maintenance window w, until") {
 		t.Errorf("the node is %s: %s", n.State, n.Why)
 	}
@@ -203,8 +203,8 @@ func TestWithinAWindow(t *testing.T) {
 	if _, placed := b.start("four"); placed == nil || !slices.Equal(placed[0].GPUs, []int{4, 5, 6, 7}) {
 		t.Errorf("after it, one is on %v", placed)
 	}
-	if len(b.e.windows.planned) > 0 || len(b.e.windows.closed) > 0 || b.e.cluster.Node("n-0").State != "" {
-		t.Errorf("left are %v, %v", b.e.windows.planned, b.e.windows.closed)
+	if len(b.e.state.Windows.Planned) > 0 || len(b.e.state.Windows.Closed) > 0 || b.e.state.Cluster.Node("n-0").State != "" {
+		t.Errorf("left are %v, %v", b.e.state.Windows.Planned, b.e.state.Windows.Closed)
 	}
 }
 
@@ -241,7 +241,7 @@ func TestPreemptionKeepsOutOfWindows(t *testing.T) {
 		g.Spec.Checkpoint = &gang.Checkpoint{Cost: time.Second}
 		return g
 	}
-	b.e.tiers[0].Grace = 10 * time.Second
+	b.e.state.Tiers[0].Grace = 10 * time.Second
 	b.submit(low("a")) // on n-0, and cheaper, being younger
 	b.submit(low("b"))
 	window := Window{Name: "w", From: b.now.Add(time.Hour), Until: b.now.Add(2 * time.Hour), Nodes: []string{"n-0"}}
@@ -253,8 +253,8 @@ func TestPreemptionKeepsOutOfWindows(t *testing.T) {
 	}
 	window.Nodes, b.out = nil, nil
 	b.apply(WindowSet{window})
-	if at, placed := b.start("urgent"); placed != nil || !at.Equal(window.Until) || b.e.Counts.BrokenPlans != 1 {
-		t.Errorf("decided %+v; %d plans are broken", b.out, b.e.Counts.BrokenPlans)
+	if at, placed := b.start("urgent"); placed != nil || !at.Equal(window.Until) || b.e.state.Counts.BrokenPlans != 1 {
+		t.Errorf("decided %+v; %d plans are broken", b.out, b.e.state.Counts.BrokenPlans)
 	}
 }
 

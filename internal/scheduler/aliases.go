@@ -1,0 +1,80 @@
+package scheduler
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/explain"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// Callers import only this package. These names are defined, and documented, in the packages below it.
+
+// The configuration, and what events describe.
+type (
+	Config       = contract.Config
+	Tier         = contract.Tier
+	Tenant       = contract.Tenant
+	Organization = contract.Organization
+	Model        = contract.Model
+	Reclaim      = contract.Reclaim
+	Policy       = contract.Policy
+	Gang         = contract.Gang
+	Seat         = contract.Seat
+	Window       = contract.Window
+)
+
+// The victims of fair share.
+const (
+	ReclaimNone           = contract.ReclaimNone
+	ReclaimCheckpointed   = contract.ReclaimCheckpointed
+	ReclaimCheckpointable = contract.ReclaimCheckpointable
+)
+
+// The decisions.
+type (
+	Decision = contract.Decision
+	Start    = contract.Start
+	Stop     = contract.Stop
+	CallOff  = contract.CallOff
+	Wait     = contract.Wait
+	Reserve  = contract.Reserve
+	Preload  = contract.Preload
+	Cause    = contract.Cause
+	Mode     = contract.Mode
+)
+
+// The causes and modes of a stop.
+const (
+	Preempted  = contract.Preempted
+	Resized    = contract.Resized
+	Moved      = contract.Moved
+	Drained    = contract.Drained
+	Maintained = contract.Maintained
+	Spot       = contract.Spot
+	Graceful   = contract.Graceful
+	Hard       = contract.Hard
+)
+
+// The results of queries.
+type (
+	Counts      = state.Counts
+	Explainer   = explain.Explainer
+	Newcomer    = explain.Newcomer
+	AccountName = explain.AccountName
+	Rival       = explain.Rival
+	Occupant    = explain.Occupant
+)
+
+// Errors for events that name an unknown object, or repeat a known one.
+var (
+	ErrUnknown = state.ErrUnknown
+	ErrPresent = state.ErrPresent
+)
+
+// AwaitsRecovery ends the reason of a gang that the usable nodes could not hold even if idle.
+const AwaitsRecovery = shape.AwaitsRecovery
+
+// AssumedWake is the time to wake a model with these load and wake times. The latter is 0 if unknown.
+func AssumedWake(load, wake time.Duration) time.Duration { return shape.AssumedWake(load, wake) }

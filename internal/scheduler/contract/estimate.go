@@ -1,0 +1,51 @@
+package contract
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// DefaultEstimate is assumed for a gang with neither an estimate nor a max_run.
+const DefaultEstimate = 10 * time.Minute
+
+// MaxEstimate prevents overflow if a clock or a record is wrong.
+const MaxEstimate = 100 * 365 * 24 * time.Hour
+
+// Remaining is the run time that the engine would expect of the gang, at its preferred size and speed 1.
+func (g Gang) Remaining() time.Duration { return EstimateOf(g.Spec, g.Done) - g.Done }
+
+// EstimateOf is the expected run time of a gang with some progress.
+func EstimateOf(s *gang.Spec, done time.Duration) time.Duration {
+	estimate := StatedEstimate(s)
+	if done > estimate {
+		estimate = ByAge(s, estimate, done)
+	}
+	return Outlasting(estimate, done)
+}
+
+// StatedEstimate is a gang's estimate, or else its max_run, or else the default.
+func StatedEstimate(s *gang.Spec) time.Duration {
+	return cmp.Or(s.Estimate, s.MaxRun, DefaultEstimate)
+}
+
+// ByAge extends the estimate of a gang that has long outlasted it. Run times are heavy-tailed, so such a
+// gang is expected to run at least as long again, as far as its max_run allows.
+func ByAge(s *gang.Spec, estimate, done time.Duration) time.Duration {
+	if done < max(MaxWait, Extended(StatedEstimate(s))) {
+		return estimate
+	}
+	return max(estimate, min(Outlasting(estimate, 2*min(done, MaxEstimate)), cmp.Or(s.MaxRun, MaxEstimate)))
+}
+
+// Extended is an estimate after an overrun.
+func Extended(d time.Duration) time.Duration { return d + max(d/2, time.Second) }
+
+// Outlasting extends an estimate until it exceeds the progress made.
+func Outlasting(estimate, done time.Duration) time.Duration {
+	for estimate <= done && estimate < MaxEstimate {
+		estimate = Extended(estimate)
+	}
+	return estimate
+}

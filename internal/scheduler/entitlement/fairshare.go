@@ -1,0 +1,105 @@
+package entitlement
+
+import (
+	"math/bits"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// standing is what the owners in a tier hold of some GPU models once the plans are done, and their shares of them.
+type standing struct {
+	fairshare.Contest
+	Fair map[*fairshare.Account]float64
+}
+
+type standingKey struct {
+	tier *state.Tier
+	gpu  string
+}
+
+var standingMemo = state.NewMemoMap[standingKey, standing](state.UntilAllocation)
+
+// StandingIn returns the standing in a tier, for a victim that requires a GPU model or none.
+func StandingIn(e *state.Engine, t *state.Tier, gpu string) standing {
+	return standingMemo.Get(e, standingKey{t, gpu}, func() standing { return measureStanding(e, t, gpu) })
+}
+
+// measureStanding covers the GPU models that a tier's pending gangs can use, or a victim that requires a model.
+func measureStanding(e *state.Engine, t *state.Tier, gpu string) standing {
+	contest, wanted := requests(e, t), wantedModels(e, t)
+	counts := func(model string) bool { return gang.GPUMatches(gpu, model) || slices.Contains(wanted, model) }
+	free := 0
+	for _, model := range e.Cluster.Models() {
+		free += e.Cluster.Root().GPUs(cluster.Free, model) * btoi(counts(model))
+	}
+	for _, r := range e.Runs.ByEnd {
+		free -= r.Surcharge()
+		charged := r.Size.GPUs() + r.Surcharge()
+		switch {
+		case r.Tier != t || !counts(r.GPU):
+		case r.Stop == nil:
+			contest.Add(r.Tenant, fairshare.Stake{Held: charged})
+		default:
+			contest.Add(r.Tenant, fairshare.Stake{Held: r.Stop.To, Requested: max(0, charged-r.Stop.To)})
+		}
+	}
+	for _, p := range e.Plans.All {
+		if w := e.Queue.ByID[p.Owner]; w != nil && w.Tier == t {
+			gpus := p.Target.Size.GPUs()
+			contest.Add(w.Tenant, fairshare.Stake{Held: gpus, Requested: -min(gpus, contest[w.Tenant].Requested)})
+		}
+	}
+	return standing{contest, contest.Shares(max(0, free))}
+}
+
+// requests returns a contest of what a tier's pending gangs request.
+func requests(e *state.Engine, t *state.Tier) fairshare.Contest {
+	contest := make(fairshare.Contest)
+	for _, c := range t.Classes {
+		for _, q := range c.Subqueues {
+			if w := q.All()[0]; q.GPUs > 0 && !c.Shape.Warmup && !e.Stuck(c.Shape) && w.Tenant.Excess(w.FewestGPUs()) == 0 {
+				charged := w.Spec.GPUs + SurchargeOf(e, w)
+				contest.Add(q.Tenant, fairshare.Stake{Requested: q.GPUs / w.Spec.GPUs * charged, Width: charged})
+			}
+		}
+	}
+	return contest
+}
+
+// wantedModels lists the GPU models that a tier's pending gangs can use.
+func wantedModels(e *state.Engine, t *state.Tier) []string {
+	return slices.DeleteFunc(slices.Clone(e.Cluster.Models()), func(model string) bool {
+		return !slices.ContainsFunc(t.Classes, func(c *state.Class) bool { return c.GPUs > 0 && slices.Contains(e.UsableModels(c.Shape), model) })
+	})
+}
+
+// SampledPeriod returns the start of the last review period in which debts were due to be sampled. The instant moves by
+// the golden ratio (Fibonacci hashing), because a fixed one would always see the same phase of a periodic load.
+func SampledPeriod(e *state.Engine) time.Time {
+	start, period := e.PeriodStart(), e.Config.ReviewPeriod()
+	if offset, _ := bits.Mul64(uint64(start.UnixNano()/int64(period))*0x9e3779b97f4a7c15, uint64(period)); e.Now.Sub(start) < time.Duration(offset) {
+		return start.Add(-period)
+	}
+	return start
+}
+
+// SettleDebts charges the tenants of each tier for what they held, over some time, of the GPUs that its pending gangs can use.
+func SettleDebts(e *state.Engine, elapsed time.Duration) {
+	contests, wanted, free := make([]fairshare.Contest, len(e.Tiers)), make([][]string, len(e.Tiers)), e.Cluster.GPUs(cluster.Free)
+	for _, t := range e.Tiers {
+		contests[t.Rank], wanted[t.Rank] = requests(e, t), wantedModels(e, t)
+	}
+	for _, r := range e.Runs.ByEnd {
+		free -= r.Surcharge()
+		if c := contests[r.Tier.Rank]; len(c) > 0 && slices.Contains(wanted[r.Tier.Rank], r.GPU) {
+			charged := r.HeldGPUs() + r.Surcharge()
+			c.Add(r.Tenant, fairshare.Stake{Held: charged, Width: charged})
+		}
+	}
+	e.Ledger.Settle(elapsed, max(0, free), contests)
+}

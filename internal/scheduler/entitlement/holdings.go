@@ -1,0 +1,71 @@
+package entitlement
+
+import (
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// holdings is what an account runs in each tier, by rank, once the ordered stops are done.
+type holdings []struct {
+	GPUs, Pinned, surcharge int
+}
+
+var holdingsMemo = state.NewMemoMap[*fairshare.Account, holdings](state.UntilAllocation)
+
+// HoldingsOf returns what an account runs in each tier.
+func HoldingsOf(e *state.Engine, a *fairshare.Account) holdings {
+	return holdingsMemo.Get(e, a, func() holdings { return countHoldings(e, a) })
+}
+
+func countHoldings(e *state.Engine, a *fairshare.Account) holdings {
+	out := make(holdings, len(e.Tiers))
+	for r := range e.Runs.Of(a) {
+		h, gpus := &out[r.Tier.Rank], r.Size.GPUs()
+		if r.Stop != nil {
+			gpus = min(gpus, r.Stop.To)
+		}
+		h.GPUs, h.Pinned, h.surcharge = h.GPUs+gpus, h.Pinned+gpus*btoi(r.Spec.Pinned), h.surcharge+r.Surcharge()*btoi(gpus > 0)
+	}
+	return out
+}
+
+// DownTo counts the GPUs in a tier and those above it, and all that cannot be preempted. For nil it counts all.
+func (h holdings) DownTo(t *state.Tier) (gpus int) {
+	for rank, in := range h {
+		if t == nil || rank <= t.Rank {
+			gpus += in.GPUs
+		} else {
+			gpus += in.Pinned
+		}
+	}
+	return gpus
+}
+
+// Surcharge is what the account is charged beyond its GPUs, in all tiers.
+func (h holdings) Surcharge() (gpus int) {
+	for _, in := range h {
+		gpus += in.surcharge
+	}
+	return gpus
+}
+
+var surchargeMemo = state.NewMemoMap[*shape.Shape, int](state.UntilEvent)
+
+// SurchargeOf is a pending gang's surcharge on the first node that could run it.
+func SurchargeOf(e *state.Engine, w *state.Pending) int {
+	z := &w.Sizes[0]
+	if z.Need == (gang.Need{}) {
+		return 0
+	}
+	return surchargeMemo.Get(e, w.Shape, func() int {
+		for _, n := range e.Cluster.Nodes() {
+			if gang.GPUMatches(z.GPU, n.Model) && len(n.GPUs) >= z.PerNode && z.Accepts(n, cluster.Total) {
+				return z.Members * state.Surcharge(n, z.PerNode, z.Need)
+			}
+		}
+		return 0
+	})
+}

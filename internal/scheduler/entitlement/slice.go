@@ -1,0 +1,56 @@
+package entitlement
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+const (
+	// A gang that passes higher tiers is protected for minSlice, or sliceRestarts restart costs if that is longer.
+	minSlice      = 3 * time.Minute
+	sliceRestarts = 4
+)
+
+// Slice is how long a gang that passes higher tiers is protected from them.
+func Slice(w *state.Pending) time.Duration {
+	restart := w.Shape.Load
+	if c := w.Spec.Checkpoint; c != nil {
+		restart = max(restart, c.Restore) + min(c.Cost, w.Tier.Grace)
+	}
+	return min(max(minSlice, sliceRestarts*restart), contract.MaxWait)
+}
+
+// GainsByPassing reports whether a gang would get anything done ahead of the higher tiers. Beyond the min_share
+// it is protected for only a slice, in which it must end or save.
+func (en Rules) GainsByPassing(w *state.Pending) bool {
+	return float64(contract.Smallest(w.Spec)) <= en.Shortfall(w.Tier) ||
+		en.Engine.Config.Policy.Checkpoints(w.Spec) || w.Estimate-w.Done <= contract.MaxWait
+}
+
+// paidSlice is the run time that a start on credit pays for: a slice if the gang can checkpoint, and otherwise its estimate.
+func (en Rules) paidSlice(w *state.Pending) time.Duration {
+	work := w.Estimate - w.Done
+	if en.Engine.Config.Policy.Checkpoints(w.Spec) {
+		return min(work, Slice(w))
+	}
+	return work
+}
+
+// Grant returns the slice that protects a gang that starts with so many GPUs.
+func (en Rules) Grant(w *state.Pending, gpus int, ph state.Phase) time.Duration {
+	switch t := w.Tier; {
+	case ph == state.ByFlood:
+		if float64(t.Running+gpus) > floodShare*float64(en.Engine.Capacity()) {
+			t.BlockedFor = -Slice(w) // the higher tiers get a turn after this slice
+		}
+		return max(Slice(w), en.paidSlice(w))
+	case ph != state.ByMinShare:
+	case float64(gpus) <= en.Shortfall(t):
+		return Slice(w)
+	case t.Credit >= en.CreditCost(w):
+		return max(Slice(w), en.paidSlice(w))
+	}
+	return 0
+}

@@ -1,0 +1,52 @@
+package explain
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// runningBlocker describes the run that keeps a gang from its reserved GPUs longest. For a gang without a
+// reservation it uses that of the gang that it waits behind.
+func (x *Explainer) runningBlocker(w *state.Pending) (b gang.Blocker) {
+	e, reserved := x.e, w.Reservation
+	for _, ahead := range []*state.Pending{w.Subqueue.Class.All()[0], w.Tier.Leader} {
+		if reserved == nil && ahead.Queued() && ahead.Spec.GPU == w.Spec.GPU && w.Wait.Code != gang.CodeReservedOther && !e.Stuck(w.Shape) {
+			reserved = ahead.Reservation
+		}
+	}
+	if reserved == nil || state.StartOf(reserved, x.now).Sub(x.now) < min(time.Minute, e.Config.LongWait()) {
+		return b
+	}
+	gpus := contract.Smallest(w.Spec)
+	c, last := protect.Claim{Engine: e, Gang: w, GPUs: gpus, Guaranteed: entitlement.Of(e).WithinGuarantee(w, gpus), UpTo: protect.ByFairShare}, x.now
+	var drawn map[*preemption.Budget]float64
+	for r := range e.Runs.On(reserved.Holds) {
+		v, until := c.Judge(r, false), r.End
+		if v.Ground != protect.NoGround && !v.From.After(x.now) { // there is nowhere to move it, or it cannot go with the others
+			if drawn == nil {
+				drawn = c.DrawnBy(reserved.Holds)
+			}
+			v = c.WithOthers(r, drawn)
+		}
+		if v.Rule == gang.ProtectedFairShare && !protect.ReturnsTurn(e, w) {
+			v.Rule = gang.ProtectedNoTurn
+		}
+		if v.Ground != protect.NoGround && v.From.Before(until) {
+			until = v.From
+		}
+		if r.Stop != nil || v.Rule == "" || until.Before(last) || until.Equal(last) && r.ID > b.ID {
+			continue
+		}
+		last, b = until, gang.Blocker{ID: r.ID, Protection: v.Rule, Explanation: protect.Explain(v.Rule), EndsInMillis: r.End.Sub(x.now).Milliseconds(), Guessed: r.Guessed(x.now)}
+		if v.Ground != protect.NoGround {
+			b.ForMillis = max(1, v.From.Sub(x.now).Milliseconds())
+		}
+	}
+	return b
+}

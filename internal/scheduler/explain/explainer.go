@@ -1,0 +1,227 @@
+package explain
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/stage/preempt"
+	"github.com/gangd/gangd/internal/scheduler/stage/reserve"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// Explainer describes why gangs are pending. It computes what gangs share only once, and is
+// valid until the engine's next event.
+type Explainer struct {
+	e         *state.Engine
+	now       time.Time
+	shortages map[*shape.Shape]string
+	windows   map[*shape.Shape]*contract.Window
+	blockers  map[*state.Class]gang.ID
+	fitting   map[string]int // fewestFreeGPUs, by the key of a shape
+}
+
+// New returns an explainer for a time at or after the last event.
+func New(e *state.Engine, now time.Time) *Explainer {
+	return &Explainer{
+		e: e, now: now, shortages: make(map[*shape.Shape]string), windows: make(map[*shape.Shape]*contract.Window), blockers: make(map[*state.Class]gang.ID),
+		fitting: make(map[string]int),
+	}
+}
+
+// Explain is Reason with the reason rendered as text.
+func (x *Explainer) Explain(id gang.ID) (code gang.Code, reason string, position int, waits bool) {
+	r, position, waits := x.Reason(id)
+	return r.Code, r.String(), position, waits
+}
+
+// Reason returns why a gang is pending and its queue position, from 1. It reports
+// false for a gang that is not pending.
+func (x *Explainer) Reason(id gang.ID) (reason gang.WaitReason, position int, waits bool) {
+	if w := x.e.Queue.ByID[id]; w != nil {
+		return x.ReasonOf(w), x.Position(id), true
+	}
+	return gang.WaitReason{}, 0, false
+}
+
+// Position returns a gang's place in the queue, from 1, or 0 if it is not pending.
+func (x *Explainer) Position(id gang.ID) int {
+	w := x.e.Queue.ByID[id]
+	if w == nil {
+		return 0
+	}
+	order.QueueOrder(x.e)
+	return w.Wait.Position
+}
+
+// Ahead lists up to limit gangs from the front of the queue that precede a gang, and counts
+// all pending gangs.
+func (x *Explainer) Ahead(id gang.ID, limit int) (ahead []gang.Ahead, waiting int) {
+	position := x.Position(id)
+	if position == 0 {
+		return nil, 0
+	}
+	all := order.QueueOrder(x.e)
+	for _, w := range all[:min(limit, position-1)] {
+		ahead = append(ahead, gang.Ahead{ID: w.ID, Tier: w.Tier.Name, Tenant: w.Tenant.Name, GPUs: w.Spec.GPUs, Code: w.Wait.Code})
+	}
+	return ahead, len(all)
+}
+
+// ReasonOf returns why a gang is pending.
+func (x *Explainer) ReasonOf(w *state.Pending) gang.WaitReason {
+	r := gang.WaitReason{Code: w.Wait.Code, Detail: x.detail(w)}
+	switch r.Code {
+	case gang.CodeHeld, gang.CodeBackoff, gang.CodeQuota:
+		return r
+	case gang.CodeVictims:
+		for i := 0; w.Plan != nil && i < len(w.Plan.Victims); i++ {
+			v := w.Plan.Victims[i]
+			r.Victims, r.Moves = append(r.Victims, v.ID), (i == 0 || r.Moves) && v.Stop != nil && v.Stop.Cause == contract.Moved
+		}
+		return r
+	case gang.CodeReservedOther:
+		r.BlockedBy = x.blocker(w)
+	case gang.CodeWarmLane:
+		r.Model, r.SavesMillis = w.Shape.Model, w.Shape.Load.Milliseconds()
+	}
+	x.addParking(w, &r)
+	r.Blocker = x.runningBlocker(w)
+	if start := w.ReservedStart(); !start.IsZero() {
+		r.StartsInMillis = max(1, start.Sub(x.now).Milliseconds())
+		next := state.Wakeup{Now: x.now}
+		protect.AddProtections(&next, x.e, w.Tier, entitlement.Of(x.e).WithinGuarantee(w, contract.Smallest(w.Spec)), w.Shape)
+		if !next.At.IsZero() && next.At.Before(start) {
+			r.PreemptsInMillis = next.At.Sub(x.now).Milliseconds()
+		}
+	}
+	return r
+}
+
+// addParking amends a reason if the gang has reserved lanes that hold its model in host RAM, or are loading it there.
+func (x *Explainer) addParking(w *state.Pending, r *gang.WaitReason) {
+	s := w.Shape
+	if w.Reservation == nil {
+		if r.Code == gang.CodeWarmLane && s.AnyParked(x.e.Cluster) {
+			r.Detail = fmt.Sprintf("waiting for a lane that has model %s loaded or parked in host RAM, which saves up to %s of loading", s.Model, place.Tenths(s.Load))
+		}
+		return
+	}
+	var parked, loading int
+	for _, h := range w.Reservation.Holds {
+		switch l := h.Timeline.Node.Lane(h.GPUs); {
+		case h.Timeline.Node.Warm(s.Lane, h.GPUs):
+		case l != nil && l.RAM.Has(s.Lane):
+			parked++
+		case l != nil && l.RAM != nil && l.RAM.Loading == s.Lane:
+			loading++
+		default:
+			return
+		}
+	}
+	if parked+loading == 0 {
+		return
+	}
+	if r.Code == gang.CodeWarmLane {
+		saves := s.Load - w.LaneSetup(w.Reservation.Holds, state.StartOf(w.Reservation, x.now))
+		r.Detail, r.SavesMillis = fmt.Sprintf("waiting to save %s of loading", place.Tenths(saves)), saves.Milliseconds()
+	}
+	if loading > 0 {
+		r.Detail += fmt.Sprintf("; its reserved lanes are loading model %s into host RAM", s.Model)
+	} else {
+		r.Detail += fmt.Sprintf("; its reserved lanes have model %s parked in host RAM, and wake it in %s", s.Model, place.Tenths(s.Wake))
+	}
+}
+
+// blocker returns the gang whose reservation keeps a gang from the free GPUs, if there is one.
+func (x *Explainer) blocker(w *state.Pending) gang.ID {
+	c := w.Subqueue.Class
+	if w.Wait.By != "" {
+		return w.Wait.By
+	}
+	if _, known := x.blockers[c]; !known {
+		x.blockers[c] = ""
+		for _, z := range w.Sizes {
+			if f := x.e.Placer.Place(w.Timing(x.e.Now), z); f != nil && x.blockers[c] == "" {
+				f.End = reservation.Never
+				x.blockers[c] = x.e.ObstacleTo(f).By
+			}
+		}
+	}
+	if x.blockers[c] == w.ID {
+		return ""
+	}
+	return x.blockers[c]
+}
+
+// detail describes a gang's wait code. It must not name another gang or tenant.
+func (x *Explainer) detail(w *state.Pending) string {
+	e := x.e
+	switch w.Wait.Code {
+	case gang.CodeHeld:
+		return "held by its user"
+	case gang.CodeBackoff:
+		return admit.ExplainBackoff(e, w, x.now)
+	case gang.CodeQuota:
+		return admit.ExplainQuota(w)
+	case gang.CodeVictims:
+		return preempt.ExplainPlan(w.Plan, x.now)
+	case gang.CodeReservedOther:
+		return reserve.ExplainReserved(e)
+	case gang.CodeWarmLane:
+		return place.ExplainWarmLane(w)
+	case gang.CodeGPUModel:
+		if detail := reserve.ExplainFaster(e, w); detail != "" {
+			return detail
+		}
+	case gang.CodeMaintenance:
+		return x.windowDetail(w)
+	case gang.CodeFairShare:
+		return order.ExplainFairShare(w)
+	}
+	if w.Spec.Warmup {
+		return fmt.Sprintf("waiting for free GPUs on which to open another lane of model %s", w.Shape.Model)
+	}
+	if _, known := x.shortages[w.Shape]; !known {
+		r, f := w.Sizes[0].Request, x.e.Shapes.Feasibility
+		x.shortages[w.Shape] = f.Sentence(r, f.Placer.Diagnose(r)) + f.Roomless(r)
+	}
+	return x.shortages[w.Shape]
+}
+
+func (x *Explainer) windowDetail(w *state.Pending) string {
+	e, window := x.e, x.nextWindow(w.Shape)
+	if window == nil || !window.From.After(x.now) {
+		return "it would overlap a maintenance window on the free nodes"
+	}
+	takes := time.Duration(e.Shapes.LatestEnd(w.Timing(e.Now), &w.Sizes[0], 0) - e.Now.UnixNano())
+	return fmt.Sprintf("it would overlap maintenance window %s, which begins in %s (estimated run time %s)",
+		window.Name, state.TimeUntil(window.From, x.now), takes.Round(time.Second))
+}
+
+// nextWindow returns the first window on the nodes that have room for a member of a shape, or nil.
+func (x *Explainer) nextWindow(s *shape.Shape) *contract.Window {
+	e := x.e
+	next, known := x.windows[s]
+	for i := 0; !known && i < len(s.Sizes); i++ {
+		r := e.Placer.Relax(s.Sizes[i].Request)
+		for _, model := range e.Placer.ModelsFor(r) {
+			for _, n := range e.Placer.Eligible(e.Cluster.Root(), r, model, cluster.Free) {
+				if all := e.Windows.Upcoming(n, e.Now); len(all) > 0 && (next == nil || all[0].From.Before(next.From)) {
+					next = all[0]
+				}
+			}
+		}
+	}
+	x.windows[s] = next
+	return next
+}

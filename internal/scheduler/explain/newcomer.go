@@ -1,0 +1,225 @@
+package explain
+
+import (
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// maxRivals bounds the pending gangs that a Newcomer lists.
+const maxRivals = 256
+
+// Newcomer is what a gang would find if it joined the queue. It shares nothing with the engine.
+type Newcomer struct {
+	Position int
+	// GPUs is the size at which it would run. If that is 0, it cannot start, and Code says why.
+	GPUs int
+	Code gang.Code
+	// Models are the GPU models that it may use, and Free counts their free GPUs.
+	Models []string
+	Free   int
+	// Quota is the tighter max_gpus of its tenant and organization, or 0. QuotaOf is that account.
+	Quota   int
+	QuotaOf AccountName
+	// Load is its startup time on a cold lane. Warm is set if lanes have its model, and IdleWarm if they are free.
+	Load           time.Duration
+	Warm, IdleWarm bool
+	// Rivals would start before it. Backlog is the GPU time of any further ones, of which
+	// QuotaBacklog counts against its quota, both in GPU-seconds.
+	Rivals                []Rival
+	Backlog, QuotaBacklog float64
+}
+
+// AccountName identifies a tenant or an organization.
+type AccountName struct {
+	Name         string
+	Organization bool
+}
+
+func nameOf(a, tenant *fairshare.Account) AccountName { return AccountName{a.Name, a != tenant} }
+
+// Rival is a pending gang that precedes a Newcomer.
+type Rival struct {
+	GPUs        int
+	Run         time.Duration
+	SharesQuota bool
+}
+
+// Occupant is a run, as seen by the pending gangs of one tier.
+type Occupant struct {
+	GPUs  int
+	Model string
+	// Until is when it ends, or can be preempted.
+	Until       time.Time
+	Tenant, Top AccountName
+}
+
+// Occupants lists the runs by the time at which a tier can have their GPUs.
+func (x *Explainer) Occupants(tier string) []Occupant {
+	t, out := x.e.Tier(tier), make([]Occupant, len(x.e.Runs.ByEnd))
+	for i, r := range x.e.Runs.ByEnd {
+		out[i] = Occupant{r.HeldGPUs(), r.GPU, r.End, nameOf(r.Tenant, r.Tenant), nameOf(r.Tenant.Top(), r.Tenant)}
+		if t == nil || !t.Outranks(r) || entitlement.Of(x.e).Owed(r) || r.Spec.Pinned || r.Stop != nil {
+			continue
+		}
+		at := state.Later(x.now, x.e.TimeAt(protect.ProtectedUntil(r, t, false)))
+		at = at.Add(protect.HaltFor(r, t, false, at, x.e.Config.Policy).Takes())
+		if at.Before(r.End) {
+			out[i].Until = at
+		}
+	}
+	slices.SortFunc(out, func(a, b Occupant) int { return a.Until.Compare(b.Until) })
+	return out
+}
+
+// Newcomer describes a gang that is not pending, in time proportional to the tenants. It changes nothing.
+func (x *Explainer) Newcomer(g contract.Gang) Newcomer {
+	e, t := x.e, x.e.Tier(g.Spec.Tier)
+	n := Newcomer{Position: x.PositionFor(g), Code: gang.CodeConstraint}
+	g.Accepted, g.Within = true, slices.DeleteFunc(slices.Clone(g.Within), func(name string) bool { return !e.Cluster.HasSubset(name) })
+	s, err := e.Shapes.Of(g)
+	if t == nil || err != nil || s.Unresolved() {
+		return n
+	}
+	tenant := e.Ledger.Accounts()[g.Spec.Tenant]
+	quota := tightestQuota(tenant)
+	if quota != nil {
+		n.Quota, n.QuotaOf = quota.MaxGPUs, nameOf(quota, tenant)
+	}
+	for i := range s.Sizes {
+		switch z := &s.Sizes[i]; {
+		case !e.Placer.CouldRun(z.Request):
+		case quota != nil && z.GPUs() > quota.MaxGPUs:
+			n.Code = gang.CodeQuota
+		default:
+			n.GPUs, n.Code = z.GPUs(), ""
+			x.addLanes(&n, s, z)
+			x.addRivals(&n, t, g, quota)
+			return n
+		}
+	}
+	return n
+}
+
+// tightestQuota returns the capped account with the fewest GPUs left, or nil. The tenant may be nil.
+func tightestQuota(tenant *fairshare.Account) (tightest *fairshare.Account) {
+	for a := tenant; a != nil; a = a.Parent() {
+		if a.MaxGPUs > 0 && (tightest == nil || a.MaxGPUs-a.Running < tightest.MaxGPUs-tightest.Running) {
+			tightest = a
+		}
+	}
+	return tightest
+}
+
+func (x *Explainer) addLanes(n *Newcomer, s *shape.Shape, z *placement.Size) {
+	c := x.e.Cluster
+	n.Models = slices.Clone(x.e.Placer.ModelsFor(z.Request))
+	for _, model := range n.Models {
+		n.Free += c.Root().GPUs(cluster.Free, model)
+	}
+	n.Load, n.Warm = s.Load, c.PoolSize(s.Pool(z)) >= z.Members
+	n.IdleWarm = n.Warm && c.HasFreeLanes(cluster.Lanes{Pool: s.Pool(z)}, z.Members)
+}
+
+// PositionFor is the position that a gang that is not pending would have in the queue.
+func (x *Explainer) PositionFor(g contract.Gang) int {
+	position := 1
+	for _, t := range x.e.Tiers {
+		if t.Name != g.Spec.Tier {
+			position += t.Queued
+			continue
+		}
+		for _, l := range t.Lines {
+			switch order := x.compareShares(l.Tenant, g.Spec.Tenant); {
+			case order < 0:
+				position += len(l.All())
+			case order == 0:
+				position += len(x.aheadIn(l, g))
+			}
+		}
+		break
+	}
+	return position
+}
+
+// aheadIn lists the gangs of a line that precede a gang: the older ones, or the more urgent ones if its deadline is near.
+func (x *Explainer) aheadIn(l *state.Line, g contract.Gang) []*state.Pending {
+	older := l.All()[:sort.Search(len(l.All()), func(i int) bool { return l.All()[i].Seq >= g.Seq })]
+	latest := contract.DeadlineOf(g.Spec).Add(g.Done - g.Spec.Estimate)
+	if x.e.Config.Policy.Arrival || latest.Before(x.now) || latest.Sub(x.now) > order.UrgentWithin {
+		return older
+	}
+	var urgent []*state.Pending
+	for _, s := range l.Deadlines.From(x.now) {
+		switch {
+		case s.At > latest.UnixNano():
+			return urgent
+		case len(urgent) == order.MaxUrgent: // so many deadlines leave little advantage
+			return older
+		case s.Gang.ID != g.ID && !slices.Contains(urgent, s.Gang):
+			urgent = append(urgent, s.Gang)
+		}
+	}
+	return urgent
+}
+
+// compareShares orders an account and a tenant, which may have none yet, by fair share.
+func (x *Explainer) compareShares(a *fairshare.Account, tenant string) int {
+	o, other := order.Ordering{Rules: entitlement.Of(x.e)}, order.Rank{}
+	if b := x.e.Ledger.Accounts()[tenant]; b != nil {
+		other = o.RankAt(b, 0, 0)
+	}
+	return o.RankAt(a, 0, 0).Compare(other)
+}
+
+// addRivals takes all gangs of higher tiers. Within the tier, each start changes the shares, so tenants are assumed to take turns.
+func (x *Explainer) addRivals(n *Newcomer, own *state.Tier, g contract.Gang, quota *fairshare.Account) {
+	var turns []*state.Pending
+	if at, found := own.FindLine(g.Spec.Tenant); found {
+		turns = x.aheadIn(own.Lines[at], g)
+	}
+	for _, t := range x.e.Tiers[:slices.Index(x.e.Tiers, own)+1] {
+		for _, l := range t.Lines {
+			ahead := l.All()
+			switch {
+			case t != own || x.e.Config.Policy.Arrival:
+			case l.Tenant.Name == g.Spec.Tenant:
+				ahead = turns
+			default:
+				first := x.compareShares(l.Tenant, g.Spec.Tenant) <= 0
+				ahead = ahead[:min(len(ahead), len(turns)+btoi(first))]
+			}
+			x.addLine(n, ahead, l.Tenant == quota || l.Tenant.Top() == quota)
+		}
+	}
+}
+
+// addLine lists gangs until Rivals is full, and takes the next one as typical of the rest.
+func (x *Explainer) addLine(n *Newcomer, gangs []*state.Pending, sharesQuota bool) {
+	for i, w := range gangs[:min(len(gangs), maxRivals+1)] {
+		competes := slices.ContainsFunc(n.Models, func(model string) bool { return gang.GPUMatches(w.Spec.GPU, model) })
+		if w.Held || w.Spec.Warmup || !competes || !sharesQuota && admit.OverQuota(w) || x.e.Stuck(w.Shape) {
+			continue
+		}
+		rival := Rival{w.Sizes[0].GPUs(), w.Estimate - w.Done, sharesQuota}
+		if len(n.Rivals) < maxRivals && i < maxRivals {
+			n.Rivals = append(n.Rivals, rival)
+			continue
+		}
+		work := float64(len(gangs)-i) * float64(rival.GPUs) * rival.Run.Seconds()
+		n.Backlog, n.QuotaBacklog = n.Backlog+work, n.QuotaBacklog+work*float64(btoi(sharesQuota))
+		return
+	}
+}

@@ -1,0 +1,65 @@
+package explain
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+)
+
+// Code returns a pending gang's wait code, without the cost of describing it. It is empty for other gangs.
+func (x *Explainer) Code(id gang.ID) gang.Code {
+	if w := x.e.Queue.ByID[id]; w != nil {
+		return w.Wait.Code
+	}
+	return ""
+}
+
+// HasRoom reports whether the free GPUs and the quotas have room for a pending gang. It ignores
+// whatever keeps the gang from starting, such as a hold, a reservation or a download.
+func (x *Explainer) HasRoom(id gang.ID) bool {
+	w := x.e.Queue.ByID[id]
+	if w == nil {
+		return false
+	}
+	gpus := x.fewestFreeGPUs(w.Shape)
+	return gpus > 0 && admit.ExceededQuota(w, gpus) == nil
+}
+
+// WouldHaveRoom is HasRoom for a gang that is not pending. It has to derive the gang's shape, and so takes
+// a few microseconds.
+func (x *Explainer) WouldHaveRoom(g contract.Gang) bool {
+	e := x.e
+	g.Within = slices.DeleteFunc(slices.Clone(g.Within), func(name string) bool { return !e.Cluster.HasSubset(name) })
+	s, err := e.Shapes.Of(g)
+	if err != nil {
+		return false
+	}
+	gpus := x.fewestFreeGPUs(s)
+	if gpus == 0 {
+		return false
+	}
+	if e.Runs.ByID[g.ID] != nil { // its last attempt still holds its part of the quotas
+		return true
+	}
+	tenant := e.Ledger.Accounts()[g.Spec.Tenant]
+	return tenant == nil || tenant.Allows(gpus)
+}
+
+// fewestFreeGPUs returns the smallest size of a shape that fits on the free GPUs, or 0 if none does.
+func (x *Explainer) fewestFreeGPUs(s *shape.Shape) int {
+	fewest, known := x.fitting[s.Key]
+	if known {
+		return fewest
+	}
+	for _, z := range s.Sizes {
+		z.Request = z.Grown()
+		if (fewest == 0 || z.GPUs() < fewest) && x.e.Shapes.Fits(&z) {
+			fewest = z.GPUs()
+		}
+	}
+	x.fitting[s.Key] = fewest
+	return fewest
+}

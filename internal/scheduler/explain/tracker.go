@@ -1,0 +1,206 @@
+package explain
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// Tracker finds out why gangs are pending after each decision, and reports the changes.
+// It never influences a decision. Most gangs share the reason of their class, so it visits
+// them only when that changes.
+type Tracker struct {
+	Engine  *state.Engine
+	Omitted bool
+}
+
+// Update follows the last pass of a decision.
+func (t *Tracker) Update(p *order.Pass) {
+	e := t.Engine
+	if t.Omitted {
+		t.DropFlags()
+		return
+	}
+	for _, w := range e.Queue.Backoff {
+		w.Flag()
+	}
+	for _, w := range e.Queue.Displaced {
+		if w.Displaced.Payback > 0 {
+			w.Flag()
+		}
+	}
+	quotas := e.Step.Reconfigured || e.Capped
+	losers := t.findLosers()
+	for _, tier := range e.Tiers {
+		for _, c := range tier.Classes {
+			u := classUpdate{Pass: p, class: c, reason: t.classReason(c, p.Head)}
+			u.winner, u.lost = losers[c]
+			u.keepsLost = !e.Step.GainedCapacity && u.reason.Code != gang.CodeReservedOther
+			if e.Cache.Off || quotas || u.lost || c.Wait.Lost && !u.keepsLost {
+				u.updateTenants()
+			}
+			u.updateGangs()
+		}
+	}
+}
+
+// DropFlags forgets which gangs need their wait codes found again.
+func (t *Tracker) DropFlags() {
+	for _, tier := range t.Engine.Tiers {
+		for _, c := range tier.Classes {
+			c.Wait.Flagged = nil
+		}
+	}
+}
+
+// classReason is why the gangs of a class wait, unless they have a reason of their own.
+func (t *Tracker) classReason(c *state.Class, head *state.Pending) state.Obstacle {
+	e, s := t.Engine, c.Shape
+	switch {
+	case s.Warmup:
+		return state.Obstacle{Code: gang.CodeCapacity}
+	case head != nil && !e.Stuck(s):
+		return state.Obstacle{Code: gang.CodeReservedOther, By: head.ID}
+	case !e.Shapes.FitsFree(s.Sizes):
+		return state.Obstacle{Code: e.Placer.WaitCode(s.Sizes[0].Request)}
+	}
+	end := e.Now.Add(s.Load + c.All()[0].Shortest).UnixNano()
+	reserved := !s.LoadMatters || e.Shapes.FitsWarm(s)
+	defer e.Cluster.Rollback(e.Cluster.Mark())
+	e.Calendar.FenceWindows(end)
+	if len(e.Windows.Planned) > 0 && !e.Shapes.FitsFree(s.Sizes) {
+		return state.Obstacle{Code: gang.CodeMaintenance}
+	}
+	if !reserved {
+		e.Calendar.Fence(end)
+		reserved = !e.Shapes.FitsFree(s.Sizes)
+	}
+	if reserved {
+		return state.Obstacle{Code: gang.CodeReservedOther}
+	}
+	return state.Obstacle{Code: gang.CodeWarmLane}
+}
+
+// findLosers returns the classes that fitted before this decision's starts in their tier, and
+// no longer do. The value is the tenant that took the GPUs, or nil if several did.
+func (t *Tracker) findLosers() map[*state.Class]*fairshare.Account {
+	e := t.Engine
+	if e.Config.Policy.Arrival || len(e.Step.Started) == 0 {
+		return nil
+	}
+	winners, losers := make(map[*state.Tier]*fairshare.Account), make(map[*state.Class]*fairshare.Account)
+	for _, r := range e.Step.Started {
+		if other, known := winners[r.Tier]; !known {
+			winners[r.Tier] = r.Tenant
+		} else if other != r.Tenant {
+			winners[r.Tier] = nil
+		}
+	}
+	for tier, winner := range winners {
+		for _, c := range tier.Classes {
+			if !c.Shape.LoadMatters && !e.Shapes.FitsFree(c.Shape.Sizes) {
+				losers[c] = winner
+			}
+		}
+	}
+	if len(losers) == 0 {
+		return nil
+	}
+	defer e.Cluster.Rollback(e.Cluster.Mark())
+	for _, r := range e.Step.Started {
+		e.Selector.Vacate(r)
+	}
+	for c := range losers {
+		if !e.Shapes.FitsFree(c.Shape.Sizes) {
+			delete(losers, c)
+		}
+	}
+	return losers
+}
+
+// classUpdate brings the reasons of one class's gangs up to date.
+type classUpdate struct {
+	*order.Pass
+	class  *state.Class
+	reason state.Obstacle
+	// lost is set if the class lost its GPUs in this decision, to winner or to several tenants.
+	// keepsLost is set if an earlier loss still holds.
+	lost, keepsLost bool
+	winner          *fairshare.Account
+	changes         []contract.Wait
+}
+
+// updateTenants flags the gangs of the tenants whose override has changed.
+func (u *classUpdate) updateTenants() {
+	c := u.class
+	c.Wait.Lost = false
+	for _, q := range c.Subqueues {
+		now := state.TenantWait{Lost: u.lostBy(q) || q.Wait.Lost && u.keepsLost, OverQuota: !q.Tenant.Allows(q.All()[0].FewestGPUs())}
+		for i := 0; (now != q.Wait || u.Engine.Cache.Off) && i < len(q.All()); i++ {
+			q.All()[i].Flag()
+		}
+		q.Wait, c.Wait.Lost = now, c.Wait.Lost || now.Lost
+	}
+}
+
+func (u *classUpdate) lostBy(q *state.Subqueue) bool { return u.lost && q.Tenant != u.winner }
+
+func (u *classUpdate) updateGangs() {
+	c := u.class
+	gangs := c.All()
+	if c.Wait.Obstacle == u.reason {
+		gangs = slices.DeleteFunc(c.Wait.Flagged, func(w *state.Pending) bool { return !w.Queued() || w.Subqueue.Class != c })
+		slices.SortFunc(gangs, state.BySeq)
+		gangs = slices.Compact(gangs)
+	}
+	c.Wait.Obstacle, c.Wait.Flagged = u.reason, nil
+	for _, w := range gangs {
+		if w.Wait.Flagged {
+			u.find(w)
+		} else if w.Wait.Shared {
+			u.set(w, u.reason, len(gangs))
+		}
+	}
+	for _, d := range u.changes {
+		u.Engine.Emit(d)
+	}
+}
+
+// find finds a gang's reason. The gang stays flagged if that can change without notice.
+func (u *classUpdate) find(w *state.Pending) {
+	q, own := w.Subqueue, state.Obstacle{Code: admit.Deferred(u.Engine, w)}
+	switch {
+	case own.Code != "":
+	case w.Turn == u.Order.ID && u.Obstacles[w].Code != "":
+		own = u.Obstacles[w]
+	case u.lostBy(q) || u.keepsLost && w.Wait.Code == gang.CodeFairShare:
+		own.Code = gang.CodeFairShare
+	case w == u.Head:
+		own.Code = u.Engine.Placer.WaitCode(w.Sizes[0].Request)
+	}
+	u.set(w, cmp.Or(own, u.reason), 1)
+	w.Wait.Shared, w.Wait.Flagged = own.Code == "", false
+	stable := w.Held || q.Wait.OverQuota && own.Code == gang.CodeQuota || q.Wait.Lost && own.Code == gang.CodeFairShare || !q.Wait.Lost && w.Wait.Shared
+	mayBeHeldBack := w.Tenant.Capped() && !q.Wait.OverQuota && !w.Held // that depends on its own run time
+	if !stable || mayBeHeldBack {
+		w.Flag()
+	}
+}
+
+// set records a gang's reason. expected is the number of gangs that may get the same one.
+func (u *classUpdate) set(w *state.Pending, reason state.Obstacle, expected int) {
+	if reason.Code != w.Wait.Code {
+		at := slices.IndexFunc(u.changes, func(d contract.Wait) bool { return d.Code == reason.Code && d.For == reason.By })
+		if at < 0 {
+			at, u.changes = len(u.changes), append(u.changes, contract.Wait{Code: reason.Code, For: reason.By, IDs: make([]gang.ID, 0, expected)})
+		}
+		u.changes[at].IDs = append(u.changes[at].IDs, w.ID)
+	}
+	w.Wait.Obstacle = reason
+}

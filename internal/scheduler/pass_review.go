@@ -1,0 +1,100 @@
+package scheduler
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/stage/preempt"
+	"github.com/gangd/gangd/internal/scheduler/stage/reserve"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// lendRest starts gangs behind the front of a tier on reserved GPUs, by fair share, once in each review period.
+func (p driver) lendRest(t *state.Tier) {
+	e := p.Engine
+	if !e.Step.NewPeriod || p.Head != nil || !e.Config.Reclaims() {
+		return
+	}
+	for p.lendNext(t) {
+	}
+}
+
+// lendNext tries the quickest to yield of each tenant's gangs in each class, and reports whether one started.
+func (p driver) lendNext(t *state.Tier) bool {
+	e := p.Engine
+	var gangs []*state.Pending
+	for _, c := range t.Classes {
+		if c.Shape.Warmup || !e.Shapes.FitsFree(c.Shape.Sizes) {
+			continue
+		}
+		for _, q := range c.Subqueues {
+			if w := reserve.QuickestToYield(p.Pass, q); w != nil {
+				gangs = append(gangs, w)
+			}
+		}
+	}
+	slices.SortFunc(gangs, func(a, b *state.Pending) int { return p.Order.RankOf(a).Compare(p.Order.RankOf(b)) })
+	for _, w := range gangs {
+		c := place.Choices(p.Pass, w, state.ByShare)
+		if o := reserve.LoanOption(c); o != nil {
+			p.launch(w, c.Adjust(o.Target), state.ByShare)
+			return true
+		}
+	}
+	return false
+}
+
+// reviewRest reviews each tenant's first gang of each class behind the front of a tier, by fair share.
+func (p driver) reviewRest(t *state.Tier) {
+	e := p.Engine
+	old := func(r *state.Run) bool { return r.Ran(e.Now) >= e.Config.LongWait() }
+	if !e.Step.NewPeriod || t.Queued == 0 || p.Head != nil || !slices.ContainsFunc(e.Runs.ByEnd, old) {
+		return
+	}
+	eligible := func(w *state.Pending) bool { // the tenants of an organization also compete for its quota
+		return w.Turn != p.Order.ID && (admit.Runnable(e, w) || admit.WaitsForGPUs(e, w) && w.Tenant.Excess(w.FewestGPUs()) == 0)
+	}
+	next := func(q *state.Subqueue) *state.Pending {
+		at := slices.IndexFunc(q.All(), func(w *state.Pending) bool { return !w.Held && w.Plan == nil })
+		if at < 0 || q.Class.Shape.Warmup || !eligible(q.All()[at]) || !preempt.ReviewDue(e, q.All()[at], state.ByShare) {
+			return nil
+		}
+		return q.All()[at]
+	}
+	var gangs []*state.Pending
+	for _, c := range t.Classes {
+		for _, q := range c.Subqueues {
+			if w := next(q); w != nil {
+				gangs = append(gangs, w)
+			}
+		}
+	}
+	for failed := 0; len(gangs) > 0 && failed < contract.MaxReviews; {
+		w := slices.MinFunc(gangs, func(a, b *state.Pending) int { return p.Order.RankOf(a).Compare(p.Order.RankOf(b)) })
+		gangs = slices.DeleteFunc(gangs, func(o *state.Pending) bool { return o == w })
+		q := w.Subqueue
+		if !eligible(w) || !p.reviewBehindFront(w) { // another gang may have taken its quota
+			failed++
+		} else if behind := next(q); behind != nil {
+			gangs = append(gangs, behind)
+		}
+	}
+}
+
+// reviewBehindFront reports whether a review started the gang, or preempted for it.
+func (p driver) reviewBehindFront(w *state.Pending) bool {
+	c := place.Choices(p.Pass, w, state.ByShare)
+	c.Front = false
+	preempt.Review(c)
+	switch {
+	case c.Best == nil:
+		return false
+	case c.Best.Action == place.StartNow:
+		p.launch(w, c.Adjust(c.Best.Target), state.ByShare)
+	default:
+		preempt.Begin(p.Pass, w, c.Best, state.ByShare)
+	}
+	return true
+}

@@ -1,0 +1,230 @@
+package preload
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/state"
+	"github.com/gangd/gangd/internal/scheduler/warmpool"
+)
+
+const (
+	// A background load must be worth preloadGain times the model that it evicts. A lane whose
+	// load failed waits for the load time, and at least preloadRetry.
+	preloadGain  = 2
+	preloadRetry = 10 * time.Second
+	// Every preloadPeriod, preloadNodes nodes are offered the best preloadModels of each family.
+	preloadPeriod = time.Second
+	preloadNodes  = 128
+	preloadModels = 32
+)
+
+// Preloader chooses background loads. After anything has changed it sweeps the cluster once, in
+// rounds of a limited number of nodes.
+type Preloader struct {
+	Engine   *state.Engine
+	Requests warmpool.Requests
+	Sweep    SweepState
+	Omitted  bool
+}
+
+// SweepState is the progress of the search for background loads.
+type SweepState struct {
+	// At is the time of the last round.
+	At time.Time `json:"at,omitzero"`
+	// Next is the position of the next node to visit, and Left the number of nodes still to visit.
+	Next int `json:"next,omitempty"`
+	Left int `json:"left,omitempty"`
+}
+
+func (p *Preloader) enabled() bool {
+	return p.Engine.Cluster.Parks() && !p.Omitted && !p.Engine.Config.Policy.NoWarmPools
+}
+
+// Restart has every node visited again.
+func (p *Preloader) Restart() {
+	if p.enabled() {
+		p.Sweep.Left = len(p.Engine.Cluster.Nodes())
+	}
+}
+
+// Next returns when the next round is due, or the zero time.
+func (p *Preloader) Next() time.Time {
+	if p.Sweep.Left <= 0 || !p.enabled() {
+		return time.Time{}
+	}
+	return p.Sweep.At.Add(preloadPeriod)
+}
+
+// Note counts members of a size towards the recent demand for its pool.
+func (p *Preloader) Note(s *shape.Shape, z *placement.Size, started, queued int) {
+	if p.Engine.Cluster.Parks() && s.Lane != "" && !s.Warmup && z.PerNode > 0 {
+		p.Requests.Add(s.Pool(z), warmpool.Nodes{Within: z.Within.Names(), GPU: z.GPU, MemoryMiB: z.MemoryMiB}, started, queued, p.Engine.Now)
+	}
+}
+
+// value is that of a pool's last copy in host RAM, after adding some more. The wait for one of
+// n lanes falls as 1/n, so the last copy saves about 1/n² of it.
+func (p *Preloader) value(pool cluster.Pool, more int) float64 {
+	e := p.Engine
+	key, copies := gang.LoadKeyOfLaneKey(pool.Model), float64(max(1, e.Cluster.Copies(pool)+more))
+	saves := max(e.Models.Load(key)-e.Models.Wake(key), time.Second) // the times may be unknown
+	return p.Requests.Demand(pool, e.Now) * saves.Seconds() / (copies * copies)
+}
+
+// Run follows the last pass, and reports whether it ordered any load.
+func (p *Preloader) Run() bool {
+	e := p.Engine
+	if e.Step.GainedCapacity {
+		p.Restart()
+	}
+	if p.Sweep.Left <= 0 || !p.enabled() || e.Now.Before(p.Next()) {
+		return false
+	}
+	p.countQueued()
+	round, nodes := NewPreloadRound(p), e.Cluster.Nodes()
+	round.serveReservations()
+	visits := min(p.Sweep.Left, len(nodes), preloadNodes)
+	for i := range visits {
+		round.visit(nodes[(p.Sweep.Next+i)%len(nodes)])
+	}
+	p.Sweep = SweepState{At: e.Now, Next: (p.Sweep.Next + visits) % len(nodes), Left: min(p.Sweep.Left, len(nodes)) - visits}
+	return round.ordered
+}
+
+// countQueued counts at most one pending member per node and class, so that a deep backlog does
+// not displace every other model.
+func (p *Preloader) countQueued() {
+	p.Requests.Expire(p.Engine.Now)
+	for _, t := range p.Engine.Tiers {
+		for _, c := range t.Classes {
+			if z := &c.Shape.Sizes[0]; c.GPUs > 0 && z.PerNode > 0 {
+				p.Note(c.Shape, z, 0, min(max(1, c.GPUs/z.PerNode), len(p.Engine.Cluster.Nodes())))
+			}
+		}
+	}
+}
+
+// PreloadRound is one round of a sweep.
+type PreloadRound struct {
+	*Preloader
+	// Wanted lists the most valuable candidates for the lanes of each family and width.
+	Wanted map[cluster.Pool][]candidateModel
+	// reserved are the models for which gangs have reserved lanes, which are not evicted.
+	reserved map[reservedModel]bool
+	ordered  bool
+}
+
+type candidateModel struct {
+	warmpool.Request
+	value float64 // of another copy
+}
+
+type reservedModel struct {
+	node *cluster.Node
+	key  string
+}
+
+func mostValuable(a, b candidateModel) int { return cmp.Compare(b.value, a.value) }
+
+// NewPreloadRound values the models that gangs have recently requested.
+func NewPreloadRound(p *Preloader) *PreloadRound {
+	r := &PreloadRound{Preloader: p, Wanted: make(map[cluster.Pool][]candidateModel), reserved: make(map[reservedModel]bool)}
+	for _, request := range p.Requests.All() {
+		if p.Engine.Models.Load(gang.LoadKeyOfLaneKey(request.Pool.Model)) == 0 {
+			continue // tenants choose the names, and it may not even exist
+		}
+		family := shape.FamilyOf(request.Pool)
+		r.Wanted[family] = append(r.Wanted[family], candidateModel{request, p.value(request.Pool, 1)})
+	}
+	for family, all := range r.Wanted {
+		slices.SortStableFunc(all, mostValuable)
+		r.Wanted[family] = all[:min(len(all), preloadModels)]
+	}
+	return r
+}
+
+// serveReservations loads the models of pending gangs into the lanes that they have reserved.
+func (r *PreloadRound) serveReservations() {
+	for _, res := range r.Engine.Calendar.All() {
+		w := r.Engine.Queue.ByID[res.Owner]
+		if w == nil {
+			continue
+		}
+		for _, h := range res.Holds {
+			n := h.Timeline.Node
+			l := n.Lane(h.GPUs)
+			if l == nil || l.RAM == nil {
+				continue
+			}
+			r.reserved[reservedModel{n, w.Shape.Lane}] = true
+			if l.Switches(w.Shape.Lane, h.GPUs) && !l.RAM.Has(w.Shape.Lane) && w.Sizes[0].Within.Has(n) && r.mayLoad(n, l) {
+				if evict, _, ok := r.room(n, l); ok {
+					r.Order(n, l, w.Shape.Lane, evict)
+				}
+			}
+		}
+	}
+}
+
+// visit gives each of a node's lanes the most valuable model that it lacks, if that is worth an eviction.
+func (r *PreloadRound) visit(n *cluster.Node) {
+	for i := range n.Loaded() {
+		l := &n.Loaded()[i]
+		if !r.mayLoad(n, l) {
+			continue
+		}
+		wanted := r.Wanted[shape.FamilyOf(l.Pool())]
+		at := slices.IndexFunc(wanted, func(c candidateModel) bool {
+			return c.Pool.Model != l.Model && !l.RAM.Has(c.Pool.Model) && c.Nodes.Has(r.Engine.Cluster, n)
+		})
+		if at < 0 {
+			continue
+		}
+		if evict, lost, ok := r.room(n, l); ok && wanted[at].value > preloadGain*lost {
+			r.Order(n, l, wanted[at].Pool.Model, evict)
+			wanted[at].value = r.value(wanted[at].Pool, 1)
+			slices.SortStableFunc(wanted, mostValuable)
+		}
+	}
+}
+
+// mayLoad reports whether a lane can start a background load. It loads one model at a time.
+func (r *PreloadRound) mayLoad(n *cluster.Node, l *cluster.WarmSet) bool {
+	e, ram := r.Engine, l.RAM
+	if ram == nil || ram.Slots == 0 || ram.NoPreload || ram.Loading != "" || e.Now.UnixNano() < ram.RetryAt || !n.Usable().Has(l.GPUs) || state.MustLeave(n) {
+		return false
+	}
+	return !slices.ContainsFunc(e.Runs.ByNode[n], func(s *state.Seat) bool {
+		return s.GPUs&l.GPUs != 0 && s.Run != nil && (s.Run.Loading(e.Now) || s.Run.Starting(&e.Config, e.Now))
+	})
+}
+
+// room returns the model that a load would evict, if any, and its value. It reports false if none may go.
+func (r *PreloadRound) room(n *cluster.Node, l *cluster.WarmSet) (evict string, lost float64, ok bool) {
+	if !l.RAM.Full() {
+		return "", 0, true
+	}
+	for _, key := range l.RAM.Parked {
+		if v := r.value(cluster.Pool{Model: key, Width: l.GPUs.Count()}, 0); !r.reserved[reservedModel{n, key}] && (!ok || v < lost) {
+			evict, lost, ok = key, v, true
+		}
+	}
+	return evict, lost, ok
+}
+
+// Order has a lane load a model in the background, in place of another unless evict is empty.
+func (r *PreloadRound) Order(n *cluster.Node, l *cluster.WarmSet, key, evict string) {
+	e, ram := r.Engine, l.RAM.Without(evict)
+	load := e.Models.Load(gang.LoadKeyOfLaneKey(key))
+	ram.Loading, ram.LoadedBy, ram.RetryAt = key, e.Now.Add(load).UnixNano(), e.Now.Add(max(load, preloadRetry)).UnixNano()
+	n.SetRAM(l.GPUs, ram)
+	r.ordered = true
+	e.Emit(contract.Preload{Place: gang.Member{Node: n.ID, GPUs: l.GPUs.Indexes()}, Model: key, Evict: evict})
+}

@@ -1,0 +1,148 @@
+package protect
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// Ground is why a pending gang may take a run's GPUs.
+type Ground int
+
+const (
+	NoGround    Ground = iota
+	ByTier             // its tier preempts the run's
+	AsOwner            // the run borrows GPUs of its guarantee
+	ByLoan             // the run holds its GPUs on loan, and its time is up
+	ByMove             // the run continues on other GPUs
+	ByFairShare        // the run's owner has more than its share of their tier
+	ByEnd              // the run is about to end by itself
+)
+
+// Claim decides which runs a pending gang may displace. It judges every run by what its tier and its
+// owners hold now, so no right outlasts the situation that gave it. It is valid until the next start or stop.
+type Claim struct {
+	Engine *state.Engine
+	Gang   *state.Pending
+	GPUs   int
+	// Guaranteed is set if the gang is within a guarantee, and AtQuota if it exceeds a quota.
+	Guaranteed, AtQuota bool
+	// UpTo is the last ground that counts. Only reviews go beyond ByLoan.
+	UpTo    Ground
+	budgets map[budgetKey]*preemption.Budget
+}
+
+// budgetKey identifies what a rule lets an account, a tier or both give up.
+type budgetKey struct {
+	rule    gang.Protection
+	account *fairshare.Account
+	tier    *state.Tier
+	gpu     string // that the victims require
+}
+
+// Verdict says whether and from when a run may be displaced.
+type Verdict struct {
+	Ground Ground
+	// Rule protects the run until from, or indefinitely if there is no ground.
+	Rule gang.Protection
+	From time.Time
+	// Optional is set if the stop is not worth losing unsaved work.
+	Optional bool
+	// Turn is set if the run is only interrupted for the gang, whose start would otherwise break a share.
+	Turn bool
+	// Draws limit the other runs that may be displaced with it.
+	Draws []preemption.Draw
+}
+
+func (v *Verdict) postpone(rule gang.Protection, until time.Time) {
+	if until.After(v.From) {
+		v.Rule, v.From = rule, until
+	}
+}
+
+// draw adds a limit, and withdraws the ground if the run alone exceeds it.
+func (v *Verdict) draw(rule gang.Protection, d preemption.Draw) {
+	switch {
+	case v.Ground == NoGround:
+	case d.From.GPUs < d.Needs:
+		*v = Verdict{Rule: rule}
+	default:
+		v.Draws = append(v.Draws, d)
+	}
+}
+
+func (c *Claim) budget(key budgetKey, gpus func() float64) *preemption.Budget {
+	if c.budgets[key] == nil {
+		if c.budgets == nil {
+			c.budgets = make(map[budgetKey]*preemption.Budget)
+		}
+		c.budgets[key] = &preemption.Budget{GPUs: gpus()}
+	}
+	return c.budgets[key]
+}
+
+// Judge returns the verdict on a run. keepsLanes is set if the run would not lose its loaded weights.
+func (c *Claim) Judge(r *state.Run, keepsLanes bool) Verdict {
+	if r.Spec.Pinned {
+		return Verdict{Rule: gang.ProtectedPinned}
+	}
+	v := c.MayStop(r)
+	if v.Ground == NoGround && c.UpTo >= ByMove && c.mayMove(r) {
+		v = Verdict{Ground: ByMove}
+	}
+	if v.Ground == NoGround {
+		return v
+	}
+	e := c.Engine
+	v.postpone(gang.ProtectedStartup, e.TimeAt(ProtectedUntil(r, c.Gang.Tier, keepsLanes)))
+	if v.Ground >= ByMove {
+		v.Optional = true
+		v.postpone(gang.ProtectedMinRun, MatureAt(r, &e.Config, e.Now))
+	}
+	return v
+}
+
+// MayStop returns the ground on which the gang may stop a run, before its startup protection and minimum run.
+func (c *Claim) MayStop(r *state.Run) (v Verdict) {
+	w, counted := c.Gang, r.Tier
+	switch {
+	case c.borrowsGuarantee(r):
+		v.Ground, counted = AsOwner, nil
+	case w.Tier.Outranks(r):
+		v.Ground = ByTier
+		ownLimit := c.ownsLower(r) && (c.Guaranteed || c.AtQuota)
+		if !ownLimit && !(c.UpTo >= ByLoan && Owes(c.Engine, r, w)) {
+			c.spareMinShare(&v, r)
+		}
+	case c.UpTo >= ByLoan && Owes(c.Engine, r, w):
+		v = c.callLoan(r)
+	case r.Tier == w.Tier && r.Tenant == w.Tenant:
+		v.Rule = gang.ProtectedSameTenant
+	case r.Tier != w.Tier || c.UpTo < ByFairShare || !c.Engine.Config.Reclaims():
+		v.Rule = gang.ProtectedTier
+	case MatureAt(r, &c.Engine.Config, c.Engine.Now).IsZero():
+		v.Rule = gang.ProtectedNoCheckpoint
+	default:
+		v.Ground = ByFairShare
+		c.spareFairShare(&v, r)
+	}
+	c.spareGuarantees(&v, r, counted)
+	return v
+}
+
+// ownsLower reports whether a run belongs to the gang's tenant or organization, in a tier that it preempts.
+func (c *Claim) ownsLower(r *state.Run) bool {
+	return r.Tenant.Top() == c.Gang.Tenant.Top() && c.Gang.Tier.Outranks(r)
+}
+
+// General reports whether the gang has no other victims than any gang of its tier.
+func (c *Claim) General() bool { return !c.Guaranteed && !c.AtQuota && c.UpTo < ByLoan }
+
+const (
+	explainPinned     = "is not preemptible"
+	explainTier       = "is in a tier that this gang cannot preempt"
+	explainSameTenant = "has the same tenant and tier"
+)

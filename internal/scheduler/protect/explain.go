@@ -1,0 +1,56 @@
+package protect
+
+import (
+	"cmp"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// Explain completes a sentence whose subject is a protected run.
+func Explain(p gang.Protection) string { return cmp.Or(Explanations[p], "is protected") }
+
+var Explanations = map[gang.Protection]string{
+	gang.ProtectedPinned:       explainPinned,
+	gang.ProtectedTier:         explainTier,
+	gang.ProtectedSameTenant:   explainSameTenant,
+	gang.ProtectedGuarantee:    explainGuarantee,
+	gang.ProtectedMinShare:     explainMinShare,
+	gang.ProtectedStartup:      explainStartup,
+	gang.ProtectedNoCheckpoint: explainNoCheckpoint,
+	gang.ProtectedMinRun:       explainMinRun,
+	gang.ProtectedFairShare:    explainShare,
+	gang.ProtectedNoTurn:       explainNoTurn,
+}
+
+// DrawnBy adds up what stopping all runs on some GPUs would take from each budget.
+func (c *Claim) DrawnBy(holds []reservation.Hold) map[*preemption.Budget]float64 {
+	drawn, seen := make(map[*preemption.Budget]float64), make(map[*state.Run]bool)
+	for r := range c.Engine.Runs.On(holds) {
+		if !seen[r] {
+			seen[r] = true
+			for _, d := range c.MayStop(r).Draws {
+				drawn[d.From] += d.GPUs
+			}
+		}
+	}
+	return drawn
+}
+
+// WithOthers names the rule that keeps a run from being stopped together with the others in the gang's way, if any.
+func (c *Claim) WithOthers(r *state.Run, drawn map[*preemption.Budget]float64) Verdict {
+	v := c.MayStop(r)
+	if v.Ground == NoGround {
+		return v
+	}
+	for _, d := range v.Draws {
+		for key, budget := range c.budgets {
+			if budget == d.From && budget.GPUs-drawn[budget]+d.GPUs < d.Needs {
+				return Verdict{Rule: key.rule}
+			}
+		}
+	}
+	return Verdict{}
+}

@@ -1,0 +1,50 @@
+package protect
+
+import (
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+const (
+	explainShare  = "has an owner that is not far enough above its fair share"
+	explainNoTurn = "has an owner that would fall below its fair share, and this gang gets no turn, because it cannot save or end within four hours"
+)
+
+// spareFairShare decides between two owners in one tier. A gang within its owner's share takes GPUs from an owner
+// above its own, as a guarantee would. Any other gang must leave the run's owner as much, for its weight, as its own
+// owner will have. Debts count towards that, so gangs that cannot run side by side take turns.
+func (c *Claim) spareFairShare(v *Verdict, r *state.Run) {
+	e := c.Engine
+	mine, other := c.Gang.Tenant.Against(r.Tenant), r.Tenant.Against(c.Gang.Tenant)
+	s := entitlement.StandingIn(e, r.Tier, r.Spec.GPU)
+	held, theirs := float64(s.Held(mine)), float64(s.Held(other))
+	given, wanted := float64(r.LeastGiven()+r.Surcharge()), float64(c.GPUs+entitlement.SurchargeOf(e, c.Gang))
+	key := budgetKey{gang.ProtectedFairShare, other, r.Tier, r.Spec.GPU}
+	takesTurns := ReturnsTurn(e, c.Gang)
+
+	const rounding = 1e-6
+	excess := theirs - s.Fair[other] + rounding
+	if takesTurns && mine.Bias() <= 0 && held+wanted <= s.Fair[mine]+rounding && excess >= 1 {
+		v.draw(gang.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
+		return
+	}
+
+	myBias, bias := mine.Bias(), other.Bias()
+	if !takesTurns {
+		myBias, bias = max(0, myBias), min(0, bias)
+	}
+	ratio := other.Weight / mine.Weight
+	lead := c.budget(key, func() float64 { return theirs + bias - ratio*(held+myBias) })
+	free := e.Cluster.Root().GPUs(cluster.Free, r.GPU) * btoi(!c.AtQuota && other.Surcharge == 0) // the gang is not charged for these
+	gain := min(wanted, max(given, wanted-float64(free)))
+	v.draw(gang.ProtectedFairShare, preemption.Draw{From: lead, GPUs: given, Needs: given + ratio*gain})
+}
+
+// ReturnsTurn reports whether a gang would give a turn back, by a checkpoint or by ending.
+func ReturnsTurn(e *state.Engine, w *state.Pending) bool {
+	return Yields(&e.Config, w) || !w.Spec.Pinned && w.Shortest <= contract.LongestTurn
+}

@@ -1,0 +1,62 @@
+package protect
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// lossPerSave is how many save times a hard stop must lose for the default grace to stretch.
+const lossPerSave = 4
+
+// MaxWait is the longest that a tier's gangs wait for a victim's protection and its save together.
+func MaxWait(t *state.Tier) time.Duration {
+	return min(contract.MaxWait, cmp.Or(t.TargetWait, contract.MaxWait))
+}
+
+// Grace is the time that a tier gives every victim to save.
+func Grace(t *state.Tier) time.Duration { return min(t.Grace, cmp.Or(t.TargetWait, t.Grace)) }
+
+// longestGrace is the time that a tier gives a victim that would otherwise lose much.
+func longestGrace(t *state.Tier) time.Duration {
+	if t.ScaledGrace {
+		return max(Grace(t), MaxWait(t))
+	}
+	return Grace(t)
+}
+
+// UnhurriedGrace is the time to save for a reclaim or a move, which can wait for a slow save.
+func UnhurriedGrace(r *state.Run) time.Duration { return 2*r.SaveTime() + time.Minute }
+
+// Halt is a way to stop a run.
+type Halt struct {
+	Mode contract.Mode
+	// Wasted is the run time that it loses, or spends saving. grace is the time that it gets.
+	Wasted, Grace time.Duration
+}
+
+// HaltFor returns the cheapest way to stop a run for a gang of a tier. An optional stop can wait for a slow save.
+// Other stops wait beyond the tier's grace if far more would be lost, or if the last attempt was lost too.
+func HaltFor(r *state.Run, t *state.Tier, optional bool, now time.Time, policy contract.Policy) Halt {
+	hard := Halt{contract.Hard, r.Unsaved(now), Grace(t)}
+	if !policy.Checkpoints(r.Spec) {
+		return hard
+	}
+	saves := Halt{contract.Graceful, r.SaveTime(), Grace(t)}
+	if optional {
+		saves.Grace = max(saves.Grace, UnhurriedGrace(r))
+	} else if r.Lost > 0 || hard.Wasted/lossPerSave >= saves.Wasted {
+		saves.Grace = max(saves.Grace, min(2*saves.Wasted, longestGrace(t)))
+	}
+	if saves.Wasted > min(saves.Grace, hard.Wasted) {
+		return hard
+	}
+	return saves
+}
+
+// Takes is the time until the run's GPUs are free.
+func (h Halt) Takes() time.Duration {
+	return h.Wasted * time.Duration(btoi(h.Mode == contract.Graceful))
+}

@@ -1,0 +1,35 @@
+package protect
+
+import (
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+const explainGuarantee = "is within its owner's guarantee"
+
+// borrowsGuarantee reports whether a run of another tenant holds GPUs that the gang is guaranteed.
+func (c *Claim) borrowsGuarantee(r *state.Run) bool {
+	w := c.Gang
+	return c.Guaranteed && r.Tenant != w.Tenant && r.Tier.Priority <= w.Tier.Priority && !c.ownsLower(r) &&
+		entitlement.Of(c.Engine).Covers(w.Tenant.Against(r.Tenant), w.Tier, c.GPUs)
+}
+
+// spareGuarantees protects a run unless its owners borrow at least one GPU. Owners that it shares with
+// the gang do not count. If a tier is given, the owners' lower tiers are the ones that borrow first.
+func (c *Claim) spareGuarantees(v *Verdict, r *state.Run, t *state.Tier) {
+	for a := r.Tenant; a != nil && !a.Includes(c.Gang.Tenant) && v.Ground != NoGround; a = a.Parent() {
+		if a.Guarantee() == 0 || c.Engine.Config.Policy.Arrival {
+			continue
+		}
+		// CPU and memory count as borrowed too, but only against a gang that could not be accused of the same.
+		mine := c.Gang.Tenant.Against(r.Tenant)
+		dominant := btoi(v.Ground == AsOwner && a.Surcharge > 0 && mine.Covers(c.GPUs+mine.Surcharge+entitlement.SurchargeOf(c.Engine, c.Gang)))
+		borrowed := c.budget(budgetKey{rule: gang.ProtectedGuarantee, account: a, tier: t}, func() float64 {
+			h := entitlement.HoldingsOf(c.Engine, a)
+			return float64(h.DownTo(t) + dominant*h.Surcharge() - a.Guarantee())
+		})
+		v.draw(gang.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.LeastGiven() + dominant*r.Surcharge()), Needs: 1})
+	}
+}

@@ -1,0 +1,77 @@
+package protect
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+const (
+	explainNoCheckpoint = "has saved no checkpoint"
+	explainMinRun       = "is within its minimum run"
+)
+
+// minRunRestarts is the minimum run, in restart costs. It is at least MaxWait.
+const minRunRestarts = 8
+
+// MinRun is how long an attempt with a restart cost runs before it is reclaimed or moved.
+func MinRun(c *contract.Config, restart time.Duration) time.Duration {
+	return cmp.Or(c.MinRun, max(contract.MaxWait, minRunRestarts*min(restart, contract.MaxEstimate/minRunRestarts)))
+}
+
+// MatureAt is when a run has had its minimum run, so that it may be reclaimed or moved. It is the zero time
+// if no checkpoint can be counted on. Periodic checkpoints are trusted until the first one is overdue.
+func MatureAt(r *state.Run, c *contract.Config, now time.Time) time.Time {
+	if !c.Policy.Checkpoints(r.Spec) {
+		return time.Time{}
+	}
+	every := r.Spec.Checkpoint.Every
+	trusted := every > 0 && (!c.ConfirmsStarts || r.Ran(now) < every)
+	if !trusted && !r.ReportsSaves && r.Done == 0 && c.Reclaim != contract.ReclaimCheckpointable {
+		return time.Time{}
+	}
+	return r.Ready.Add(max(MinRun(c, r.MoveCost()), 2*r.UnsavedAfter))
+}
+
+// hasCheckpoint reports whether a gang with some progress can be counted on to save when it is asked to.
+func hasCheckpoint(c *contract.Config, s *gang.Spec, done time.Duration) bool {
+	return c.Policy.Checkpoints(s) && (done > 0 || s.Checkpoint.Every > 0 || c.Reclaim == contract.ReclaimCheckpointable)
+}
+
+// Yields reports whether a gang can be reclaimed after its minimum run.
+func Yields(c *contract.Config, w *state.Pending) bool {
+	return c.Reclaims() && !w.Spec.Pinned && hasCheckpoint(c, w.Spec, w.Done)
+}
+
+// Commitment is how long a gang would hold its GPUs until it ends or yields.
+func Commitment(c *contract.Config, w *state.Pending) time.Duration {
+	run := w.Shortest
+	if Yields(c, w) {
+		run = min(run, max(MinRun(c, PendingRestartCost(w)), w.Tier.Protected))
+	}
+	return w.Timing(time.Time{}).Startup(false) + run
+}
+
+// PendingRestartCost is MoveCost for a gang that has not started.
+func PendingRestartCost(w *state.Pending) time.Duration {
+	if c := w.Spec.Checkpoint; c != nil {
+		return c.Cost + max(c.Restore, w.Shape.Load)
+	}
+	return w.Shape.Load
+}
+
+// mayMove is true if a run might continue elsewhere. The victim search finds out where.
+func (c *Claim) mayMove(r *state.Run) bool {
+	e := c.Engine
+	if !e.Config.Consolidates() || r.Tier.Priority > c.Gang.Tier.Priority || MatureAt(r, &e.Config, e.Now).IsZero() {
+		return false
+	}
+	return c.Guaranteed || slices.ContainsFunc(e.Placer.ModelsFor(r.Size.Request), func(model string) bool {
+		return r.Shape.SpeedOn(model) >= r.Shape.SpeedOn(r.GPU) && e.Cluster.Root().NodesWith(cluster.Free, model, r.Size.PerNode) > 0
+	})
+}

@@ -1,0 +1,40 @@
+package protect
+
+import (
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+const explainMinShare = "is within its tier's min_share"
+
+// spareMinShare protects a run while its tier is within its min_share. A gang that faces a long wait
+// passes that if the run would withhold more than the share, and a short one takes a turn.
+func (c *Claim) spareMinShare(v *Verdict, r *state.Run) {
+	surplus := entitlement.Of(c.Engine).Surplus(r.Tier, c.GPUs)
+	reviewed := c.UpTo >= ByMove
+	switch {
+	case surplus >= r.Tier.Running, reviewed && c.withholdsMore(r):
+	case reviewed && c.Gang.Shortest <= contract.MaxDrain && !c.Gang.Spec.Pinned:
+		v.Turn = surplus < r.LeastGiven()
+	default:
+		b := c.budget(budgetKey{rule: gang.ProtectedMinShare, tier: r.Tier}, func() float64 { return float64(surplus) })
+		v.draw(gang.ProtectedMinShare, preemption.Draw{From: b, GPUs: float64(r.LeastGiven()), Needs: 1})
+	}
+}
+
+// withholdsMore reports whether a run costs the gang more than its tier's min_share: it keeps as many
+// GPUs idle as it uses, or the gang needs more than that share of a GPU model.
+func (c *Claim) withholdsMore(r *state.Run) bool {
+	idle := 0
+	for _, s := range r.Seats {
+		if s != nil {
+			idle += s.Node.Free().Count()
+		}
+	}
+	shareOfModel := r.Tier.MinShare * float64(c.Engine.Cluster.Root().GPUs(cluster.Usable, r.GPU))
+	return idle >= r.Size.GPUs() || len(c.Engine.UsableModels(c.Gang.Shape)) == 1 && float64(c.GPUs) > shareOfModel
+}

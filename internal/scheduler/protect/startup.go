@@ -1,0 +1,109 @@
+package protect
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+const explainStartup = "started too recently to be preempted"
+
+// protectedRestarts is the default protection, as a multiple of the restart cost or of the run time last lost.
+const protectedRestarts = 2
+
+// Protect computes a run's protection. It counts from the first step, so that a load is not interrupted.
+func Protect(r *state.Run) {
+	until := func(keepsLanes bool) int64 {
+		d := r.Slice
+		if r.Tier.ScaledProtection {
+			d = max(d, protectedRestarts*restartCost(r, keepsLanes), retryProtection(r.Spec, r.Lost, r.Estimate-r.Done))
+		}
+		return limitProtection(r, reservation.After(r.Ready.UnixNano(), d), contract.MaxWait)
+	}
+	r.Protection = state.Protection{Until: until(false), SameLanesUntil: until(true)}
+}
+
+// Reprotect must follow a change of a run's first step, its tier or its model's load time.
+func Reprotect(r *state.Run) {
+	r.Tier.RemoveRun(r)
+	Protect(r)
+	r.Tier.AddRun(r)
+}
+
+// PendingRestartCost is the time that a checkpoint takes, plus the time that this attempt took to start.
+func restartCost(r *state.Run, keepsLanes bool) time.Duration {
+	startup := max(0, r.Ready.Sub(r.Began))
+	if r.Cold && keepsLanes {
+		startup = max(0, startup-r.Shape.Load)
+	}
+	if r.Spec.Checkpoint != nil {
+		return startup + min(r.SaveTime(), r.Tier.Grace) // a longer save is not worth it this early
+	}
+	return startup
+}
+
+// limitProtection ends a protection at most some time after the run's start, unless its tier sets a fixed one.
+func limitProtection(r *state.Run, until int64, limit time.Duration) int64 {
+	until = min(until, r.Began.Add(limit).UnixNano())
+	if r.Tier.ScaledProtection {
+		return until
+	}
+	return max(until, reservation.After(r.Ready.UnixNano(), r.Tier.Protected))
+}
+
+// retryProtection is twice the run time that a preemption destroyed, so that a gang of minutes eventually
+// ends or saves. A gang that needs longer than any protection lasts gets none.
+func retryProtection(s *gang.Spec, lost, remaining time.Duration) time.Duration {
+	if max(lost, timeToProgress(s, remaining)) >= contract.MaxWait {
+		return 0
+	}
+	return protectedRestarts * lost
+}
+
+// timeToProgress is how long a gang must run until it ends or takes a periodic checkpoint.
+func timeToProgress(s *gang.Spec, remaining time.Duration) time.Duration {
+	if c := s.Checkpoint; c != nil && c.Every > 0 {
+		return min(remaining, c.Every)
+	}
+	return remaining
+}
+
+// leastLoss is the run time that a fruitless attempt counts as having lost.
+const leastLoss = 15 * time.Second
+
+// LostBy returns Gang.Lost for the run's gang, which is queued again.
+func LostBy(r *state.Run, g contract.Gang, now time.Time) time.Duration {
+	// An unreported save in the first minute and the first half of a run may be only what the program writes at every start.
+	startupOnly := r.Saved == r.Done && g.Done-r.Done < time.Minute && r.Ran(now) > 2*(g.Done-r.Done)
+	switch {
+	case g.Done > r.Done && !startupOnly:
+		return g.Lost
+	case r.Stop == nil || r.Stop.For == "":
+		return max(g.Lost, r.Lost)
+	}
+	return max(g.Lost, r.Lost, r.Ran(now), leastLoss)
+}
+
+// ProtectedUntil is when a tier's gangs may preempt the run. That leaves time for a save within the tier's MaxWait.
+func ProtectedUntil(r *state.Run, from *state.Tier, keepsLanes bool) int64 {
+	until := r.Protection.Until
+	if keepsLanes {
+		until = r.Protection.SameLanesUntil
+	}
+	limit := MaxWait(from)
+	if r.Spec.Checkpoint != nil && r.SaveTime() <= min(limit, longestGrace(from)) {
+		limit -= r.SaveTime()
+	}
+	return limitProtection(r, until, limit)
+}
+
+// ProtectedFrom reports whether a tier's gangs cannot preempt the run at a time, whatever their model.
+func ProtectedFrom(r *state.Run, t *state.Tier, at int64) bool {
+	return r.Protection.SameLanesUntil > at && ProtectedUntil(r, t, true) > at
+}
+
+// StartProtectedUntil is how long a tier's gangs wait for a first step that is overdue.
+func StartProtectedUntil(r *state.Run, from *state.Tier) time.Time { return r.Began.Add(MaxWait(from)) }

@@ -1,0 +1,36 @@
+package protect
+
+import (
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// AddProtections adds the times at which a tier's blocked gangs get more possible victims.
+// reclaims is set if they may also reclaim a guarantee. If only is not nil, other shapes are ignored.
+func AddProtections(w *state.Wakeup, e *state.Engine, t *state.Tier, reclaims bool, only *shape.Shape) {
+	if e.Config.Policy.NoPreemption || len(t.Preempts) == 0 && !reclaims {
+		return
+	}
+	w.Add(e.Plans.NextPreemption(e.Config.PlansPerMinute))
+	add := func(runs []*state.Run) {
+		for _, r := range runs {
+			if r.Stop == nil && r.Protection.Until > w.Now.UnixNano() {
+				keepsLanes := only == nil || only.LoadMatters && only.Uses(r.Shape.Pool(&r.Size))
+				w.Add(e.TimeAt(ProtectedUntil(r, t, false)))
+				w.Add(e.TimeAt(ProtectedUntil(r, t, keepsLanes)))
+			}
+		}
+	}
+	for i := 0; e.Config.ConfirmsStarts && i < len(e.Runs.ByEnd); i++ {
+		if r := e.Runs.ByEnd[i]; r.Unconfirmed && r.Stop == nil && (reclaims || t.Outranks(r)) {
+			w.Add(StartProtectedUntil(r, t))
+		}
+	}
+	if reclaims {
+		add(e.Runs.ByEnd)
+		return
+	}
+	for g := range state.LowerGroups(t, e.Tiers) {
+		add(g.Protected(w.Now))
+	}
+}

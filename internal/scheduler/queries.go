@@ -1,0 +1,39 @@
+package scheduler
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/explain"
+)
+
+// Explainer returns an explainer for a time at or after the last event.
+func (e *Engine) Explainer(now time.Time) *Explainer {
+	return explain.New(e.state, now)
+}
+
+// Waits reports whether a gang is pending.
+func (e *Engine) Waits(id gang.ID) bool { return e.state.Queue.ByID[id] != nil }
+
+// Reasons describes why some gangs are pending. The text is empty for one that is not.
+func (e *Engine) Reasons(ids []gang.ID) []string {
+	x, out := e.Explainer(e.state.Now), make([]string, len(ids))
+	for i, id := range ids {
+		if w := e.state.Queue.ByID[id]; w != nil {
+			out[i] = x.ReasonOf(w).String()
+		}
+	}
+	return out
+}
+
+// FirstStep is when a placed gang took, or should take, its first step; the zero time for other gangs.
+func (e *Engine) FirstStep(id gang.ID) time.Time {
+	if r := e.state.Runs.ByID[id]; r != nil {
+		return r.Ready
+	}
+	return time.Time{}
+}
+
+// OmitWaits stops the engine from tracking why gangs are pending. Wait decisions and reasons
+// are then unavailable; all other decisions are unchanged.
+func (e *Engine) OmitWaits() { e.waits.Omitted = true }

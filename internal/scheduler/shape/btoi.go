@@ -1,0 +1,8 @@
+package shape
+
+func btoi(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,82 @@
+package shape
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// Feasibility answers questions about requests that need only the cluster: whether they
+// could ever run, and what they lack.
+type Feasibility struct {
+	Cluster *cluster.Cluster
+	Placer  *placement.Placer
+	Require defaultRequire
+}
+
+// Fits reports whether a size fits on the free GPUs.
+func (f Feasibility) Fits(z *placement.Size) bool {
+	return z.PerNode > 0 && f.Placer.HasNodes(&z.Request) &&
+		(z.Warm == "" || f.HasFreeLanes(z.Lanes(), z.Members)) &&
+		f.Placer.Fits(f.Placer.Relax(z.Request), cluster.Free)
+}
+
+// FitsFree reports whether any size fits on the free GPUs.
+func (f Feasibility) FitsFree(sizes []placement.Size) bool {
+	for i := range sizes {
+		if f.Fits(&sizes[i]) {
+			return true
+		}
+	}
+	return false
+}
+
+// HasNodes is false if too few nodes have enough free GPUs for every size.
+func (f Feasibility) HasNodes(sizes []placement.Size) bool {
+	for i := range sizes {
+		if f.Placer.HasNodes(&sizes[i].Request) {
+			return true
+		}
+	}
+	return false
+}
+
+// HasFreeLanes is false if a pool certainly lacks free lanes on so many nodes.
+func (f Feasibility) HasFreeLanes(pool cluster.Lanes, nodes int) bool {
+	for range f.Cluster.PoolNodes(pool, cluster.Free) {
+		nodes--
+		if nodes <= 0 {
+			break
+		}
+	}
+	return nodes <= 0
+}
+
+// FitsWarm reports whether any size of a shape fits on its free warm lanes.
+func (f Feasibility) FitsWarm(s *Shape) bool {
+	for _, z := range s.Sizes {
+		z.Warm = s.Lane
+		if f.Fits(&z) {
+			return true
+		}
+	}
+	return false
+}
+
+// UsableDomains lists the domains of the required level with enough usable nodes of a GPU model.
+func (f Feasibility) UsableDomains(z *placement.Size, model string) (domains []*cluster.Domain) {
+	f.Placer.Descend(f.Cluster.Root(), -1, z.Require,
+		func(d *cluster.Domain) bool { return d.NodesWith(cluster.Usable, model, z.PerNode) >= z.Members },
+		func(d *cluster.Domain) { domains = append(domains, d) })
+	return domains
+}
+
+// LatestEnd is when a gang would end at a size, on any GPUs, if it started after a delay.
+func (f Feasibility) LatestEnd(t placement.Timing, z *placement.Size, delay time.Duration) int64 {
+	var longest time.Duration
+	for _, model := range f.Placer.ModelsFor(z.Request) {
+		longest = max(longest, t.RunTime(*z, model))
+	}
+	return t.Now.Add(delay + t.Startup(false) + longest).UnixNano()
+}

@@ -1,0 +1,105 @@
+package shape
+
+import (
+	"cmp"
+	"maps"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+)
+
+// Models holds the models' load times and speeds.
+type Models struct {
+	policy     contract.Policy
+	opening    time.Duration
+	configured map[string]contract.Model
+	// Learned and LearnedWakes hold the measured load and wake times.
+	Learned, LearnedWakes map[string]time.Duration
+	// anyLoad is set if a configured model has a load time or a min_warm.
+	anyLoad bool
+}
+
+// NewModels returns a table without models.
+func NewModels(c contract.Config) *Models {
+	return &Models{policy: c.Policy, opening: c.Opening, Learned: make(map[string]time.Duration), LearnedWakes: make(map[string]time.Duration)}
+}
+
+// Configure replaces the configured models, and returns their min_warm. A configured load
+// or wake time replaces a measured one.
+func (t *Models) Configure(models []contract.Model) (minWarm map[string]int) {
+	t.configured, t.anyLoad, minWarm = make(map[string]contract.Model), false, make(map[string]int)
+	for _, m := range models {
+		t.configured[m.Name], minWarm[m.Name] = m, m.MinWarm
+		t.anyLoad = t.anyLoad || m.Load > 0 || m.MinWarm > 0
+	}
+	maps.DeleteFunc(t.Learned, func(key string, _ time.Duration) bool {
+		return t.configured[gang.ModelName(gang.ModelOfLaneKey(key))].Load > 0
+	})
+	maps.DeleteFunc(t.LearnedWakes, func(key string, _ time.Duration) bool {
+		return t.configured[gang.ModelName(gang.ModelOfLaneKey(key))].Wake > 0
+	})
+	return minWarm
+}
+
+// Load falls back on the time of the model alone, which is all that releases up to 2957c51d measured.
+func (t *Models) Load(key string) time.Duration {
+	model := gang.ModelOfLaneKey(key)
+	return cmp.Or(t.Learned[key], t.Learned[model], t.configured[gang.ModelName(model)].Load)
+}
+
+// KnownWake is the measured or configured wake time of a load key, or 0.
+func (t *Models) KnownWake(key string) time.Duration {
+	return cmp.Or(t.LearnedWakes[key], t.configured[gang.ModelName(gang.ModelOfLaneKey(key))].Wake)
+}
+
+// Wake is the wake time to assume for a load key.
+func (t *Models) Wake(key string) time.Duration {
+	return AssumedWake(t.Load(key), t.KnownWake(key))
+}
+
+// wakesPerLoad gives the wake time of a model for which none is known.
+const wakesPerLoad = 10
+
+// AssumedWake is the time to wake a model with these load and wake times. The latter is 0 if unknown.
+func AssumedWake(load, wake time.Duration) time.Duration {
+	return min(cmp.Or(wake, load/wakesPerLoad), load)
+}
+
+// Measure sets a shape's speed and its startup times.
+func (t *Models) Measure(s *Shape) {
+	s.Load, s.Speed = t.Load(gang.LoadKeyOfLaneKey(s.Lane)), t.configured[gang.ModelName(s.Model)].Speed
+	if !gang.KeepsWeights(s.Lane) {
+		s.Load = 0 // a program loads within its run time, in any lane
+	}
+	s.read, s.Wake = s.Load, t.Wake(gang.LoadKeyOfLaneKey(s.Lane))
+	if s.Model != "" {
+		s.Load += t.opening
+	}
+}
+
+// KeepsWarm reports whether loads and evictions are priced. That needs reservations and backfill.
+func (t *Models) KeepsWarm() bool {
+	return !t.policy.NoWarmPools && !t.policy.NoReservations && !t.policy.NoBackfill && (t.anyLoad || len(t.Learned) > 0)
+}
+
+// negligibleLoad is the share of a gang's estimate below which its load is ignored.
+const negligibleLoad = 0.01
+
+// LoadMatters is false if a gang's load is negligible, or hidden behind a restore.
+func (t *Models) LoadMatters(g contract.Gang) bool {
+	load := t.Load(g.Spec.LoadKey())
+	if c := g.Spec.Checkpoint; c != nil && g.Done > 0 && c.Restore >= load {
+		return false
+	}
+	return t.KeepsWarm() && !g.Spec.Warmup && g.Spec.Reuse != gang.ReuseNever &&
+		load > t.opening && load.Seconds() >= negligibleLoad*cmp.Or(g.Spec.Estimate, contract.DefaultEstimate).Seconds()
+}
+
+// LaneKey reduces a gang.Spec.LaneKey to its LoadKey under the policy without warm pools.
+func (t *Models) LaneKey(key string) string {
+	if t.policy.NoWarmPools {
+		return gang.LoadKeyOfLaneKey(key)
+	}
+	return key
+}

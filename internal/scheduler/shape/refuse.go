@@ -1,0 +1,275 @@
+package shape
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// UnknownTier is the refusal of a gang whose tier is not configured.
+func UnknownTier(name string, tiers []contract.Tier) error {
+	names := make([]string, len(tiers))
+	for i, t := range slices.SortedStableFunc(slices.Values(tiers), contract.ByPriority) {
+		names[i] = t.Name
+	}
+	return gang.UnknownTier.Refuse("tier", "%q is not configured; valid tiers are %s", name, strings.Join(names, ", "))
+}
+
+// Request turns one size of a gang into what placement needs. A size below
+// gpus_per_node is one member. The error is a *gang.RefusedError: the cluster,
+// with everything in order and idle, could never run it.
+func (f Feasibility) Request(g contract.Gang, gpus int) (placement.Request, error) {
+	s := g.Spec
+	r := placement.Request{PerNode: s.GPUsPerNode, GPU: s.GPU, MemoryMiB: s.GPUMemoryMiB, Need: s.NodeNeed(), Segment: s.Topology.Segment,
+		Avoid: g.Avoid, Within: f.Cluster.Subsets(g.Within), NoSpot: s.Checkpoint == nil && len(s.Nodes) == 0}
+	if r.PerNode == 0 {
+		r.PerNode = s.PerNode(f.Placer.LargestNode(s))
+	}
+	if gpus < r.PerNode {
+		r.PerNode = gpus
+	}
+	r.Members = gpus / max(r.PerNode, 1)
+	if s.Sharing() > 1 {
+		r.Members, r.PerNode = s.NodeCount(), s.Sharing()*s.GPUsPerNode
+		r.Spare = r.Footprint() - gpus
+	}
+	if r.Segment > 0 && r.Members%r.Segment != 0 {
+		r.Segment = 0 // a smaller size has none
+	}
+	if err := f.SetLevels(&r, g); err != nil {
+		return r, err
+	}
+	if !g.Accepted && (r.PerNode == 0 || !f.Placer.EverFits(r)) {
+		return r, f.neverFits(s, r)
+	}
+	return r, nil
+}
+
+// neverFits is the refusal of what could not run on the idle cluster with
+// everything in order: of the reasons the first, from the GPUs themselves to the
+// places of all.
+func (f Feasibility) neverFits(s *gang.Spec, r placement.Request) error {
+	models := f.Cluster.Models()
+	if len(models) == 0 {
+		return gang.Unschedulable.Refuse("gpus", "%d requested, but no node has reported a GPU yet", s.GPUs)
+	}
+	if !slices.ContainsFunc(models, func(model string) bool { return gang.GPUMatches(r.GPU, model) }) {
+		return gang.Unschedulable.Refuse("gpu", "unknown GPU model %q; the cluster has %s", r.GPU, strings.Join(models, ", "))
+	}
+	if r.NoSpot && f.Cluster.Spots() > 0 {
+		saving := *s
+		saving.Checkpoint = new(gang.Checkpoint)
+		if f.wouldRun(saving) {
+			return gang.Unschedulable.Refuse("checkpoint", "the gang fits only with spot nodes, which require a checkpoint block")
+		}
+	}
+	have := f.survey(r)
+	switch {
+	case have.memoryMiB < r.MemoryMiB && r.GPU != "":
+		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but no %s has more than %s", memory(r.MemoryMiB), r.GPU, memory(have.memoryMiB))
+	case have.memoryMiB < r.MemoryMiB:
+		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but the largest GPU has %s (%s)", memory(r.MemoryMiB), memory(have.memoryMiB), have.memoryModel)
+	case s.Sharing() > 1 && have.widest < r.PerNode:
+		return gang.Unschedulable.Refuse(gang.FieldMembersPerNode, "%d members need %d GPUs, but the largest node has %d", s.Sharing(), r.PerNode, have.widest)
+	case s.Sharing() > 1 && !f.roomFor(r):
+		return gang.Unschedulable.Refuse(gang.FieldMembersPerNode, "%d members need %s, but no node has that much allocatable", s.Sharing(), needText(r.Need))
+	case !f.roomFor(r):
+		return gang.Unschedulable.Refuse("template", "each member needs %s, but no node with enough GPUs has that much allocatable", needText(r.Need))
+	case have.gpus < s.GPUs:
+		return gang.Unschedulable.Refuse("gpus", "%d requested, but the cluster has %d%s%s on %s",
+			s.GPUs, have.gpus, ofModel(r.GPU), withMemory(r.MemoryMiB), nodes(have.nodes))
+	case have.ofOne < s.GPUs:
+		return gang.Unschedulable.Refuse("gpus", "%d requested, but the cluster has at most %d of one model (%s): a gang cannot mix GPU models",
+			s.GPUs, have.ofOne, have.oneModel)
+	case have.widest < r.PerNode:
+		return gang.Unschedulable.Refuse("gpus_per_node", "%d requested, but the largest node has %d GPUs%s%s",
+			r.PerNode, have.widest, ofModel(r.GPU), withMemory(r.MemoryMiB))
+	}
+	return f.noPlaces(s, r, have.widest)
+}
+
+// roomFor reports whether a node that has GPUs for a member has the CPU and
+// memory too, or none has the GPUs.
+func (f Feasibility) roomFor(r placement.Request) bool {
+	some := false
+	for _, n := range f.Cluster.Nodes() {
+		if !gang.GPUMatches(r.GPU, n.Model) || n.All().Count() < max(1, r.PerNode) {
+			continue
+		}
+		if n.Fits(cluster.Total, r.Need) {
+			return true
+		}
+		some = true
+	}
+	return !some
+}
+
+// needText says what a member takes.
+func needText(n gang.Need) string {
+	var parts []string
+	if n.CPUMHz > 0 {
+		parts = append(parts, fmt.Sprintf("%d MHz of CPU", n.CPUMHz))
+	}
+	if n.Cores > 0 {
+		parts = append(parts, fmt.Sprintf("%d cores", n.Cores))
+	}
+	if n.MemoryMiB > 0 {
+		parts = append(parts, memory(n.MemoryMiB)+" of memory")
+	}
+	return strings.Join(parts, " and ")
+}
+
+// survey is what the whole cluster has for a request, if its shape did not
+// matter.
+type survey struct {
+	memoryMiB   int // of the largest GPU, whatever is asked for
+	memoryModel string
+	gpus, nodes int // with memory enough
+	ofOne       int // of the model that has most of them
+	oneModel    string
+	widest      int // of one node
+}
+
+func (f Feasibility) survey(r placement.Request) survey {
+	var out survey
+	for _, model := range f.Placer.ModelsFor(r) {
+		gpus := 0
+		for _, n := range f.Cluster.Nodes() {
+			if n.Model != model {
+				continue
+			}
+			if n.MemoryMiB > out.memoryMiB {
+				out.memoryMiB, out.memoryModel = n.MemoryMiB, model
+			}
+			if n.MemoryMiB >= r.MemoryMiB {
+				gpus += len(n.GPUs)
+				out.nodes++
+				out.widest = max(out.widest, len(n.GPUs))
+			}
+		}
+		out.gpus += gpus
+		if gpus > out.ofOne {
+			out.ofOne, out.oneModel = gpus, model
+		}
+	}
+	return out
+}
+
+// noPlaces is the refusal of a request that has GPUs enough, and not in its
+// shape.
+func (f Feasibility) noPlaces(s *gang.Spec, r placement.Request, widest int) error {
+	most := 0
+	for _, m := range f.Placer.ModelsFor(r) {
+		f.Placer.Descend(f.Cluster.Root(), -1, r.Require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) {
+			most = max(most, len(f.Placer.Eligible(d, r, m, cluster.Total)))
+		})
+	}
+	needs := fmt.Sprintf("%d as %d x %d need", s.GPUs, r.Members, r.PerNode)
+	if s.GPUsPerNode == 0 && r.PerNode < widest {
+		needs = fmt.Sprintf("%d divide only into members of %s GPUs on nodes of %d; gpus_per_node = %d was chosen, which needs",
+			s.GPUs, alternatives(divisors(s.GPUs, widest)), widest, r.PerNode)
+	}
+	there := fmt.Sprintf("there are %d", most)
+	if most == 1 {
+		there = "there is 1"
+	}
+	if r.Require >= 0 {
+		there = fmt.Sprintf("no %s has more than %d", f.Cluster.Levels()[r.Require], most)
+	}
+	return gang.Unschedulable.Refuse("gpus", "%s %s with %d GPUs each%s%s%s, and %s%s",
+		needs, nodes(r.Members), r.PerNode, ofModel(r.GPU), withMemory(r.MemoryMiB), f.bounds(r), there, f.wouldFit(s, r, most))
+}
+
+// wouldFit names the changes of one attribute with which the gang could run.
+func (f Feasibility) wouldFit(s *gang.Spec, r placement.Request, most int) string {
+	if s.Overrides != nil && s.Overrides.Jobspec != nil && s.Sharing() == 1 { // fewer, larger allocations would skip shards
+		return "; allocations share a node only if its GPUs, CPU and memory suffice, and not with distinct_hosts or a static port"
+	}
+	var ways []string
+	for _, k := range slices.Backward(divisors(s.GPUs, cluster.MaxGPUsPerNode)) {
+		other := *s
+		other.GPUsPerNode = k
+		if k != r.PerNode && f.wouldRun(other) {
+			ways = append(ways, fmt.Sprintf("gpus_per_node = %d", k))
+			break
+		}
+	}
+	if way := f.widen(r, f.Placer.EverFits); way != "" && r.GPUs() == s.GPUs {
+		ways = append(ways, way)
+	}
+	if counts := f.countsNear(s, r, most); len(counts) > 0 {
+		ways = append(ways, "gpus = "+alternatives(counts))
+	}
+	if len(ways) == 0 {
+		return ""
+	}
+	return "; it would fit with " + strings.Join(ways, ", or with ")
+}
+
+// maxCountsTried bounds the search for a number of GPUs that would fit, on each
+// side of the one that does not.
+const maxCountsTried = 8
+
+// countsNear finds the next smaller and the next larger number of GPUs that
+// would fit.
+func (f Feasibility) countsNear(s *gang.Spec, r placement.Request, most int) []int {
+	try := func(n int) bool {
+		other := *s
+		other.GPUs = n
+		return n > 0 && n <= gang.MaxGPUs && f.wouldRun(other)
+	}
+	var out []int
+	for by := 1; by <= maxCountsTried && len(out) == 0; by++ {
+		if try(s.GPUs - by) {
+			out = append(out, s.GPUs-by)
+		}
+	}
+	if whole := most * r.PerNode; len(out) == 0 && whole < s.GPUs && try(whole) {
+		out = append(out, whole)
+	}
+	for by := 1; by <= maxCountsTried; by++ {
+		if try(s.GPUs + by) {
+			return append(out, s.GPUs+by)
+		}
+	}
+	return out
+}
+
+// wouldRun reports whether the idle cluster could run a gang with everything in
+// order.
+func (f Feasibility) wouldRun(s gang.Spec) bool {
+	r, err := f.Request(contract.Gang{Spec: &s, Accepted: true}, s.GPUs)
+	return err == nil && r.PerNode > 0 && r.GPUs() == s.GPUs && f.Placer.EverFits(r)
+}
+
+// divisors lists those of n up to most, in ascending order.
+func divisors(n, most int) []int {
+	var out []int
+	for k := 1; k <= min(n, most); k++ {
+		if n%k == 0 {
+			out = append(out, k)
+		}
+	}
+	return out
+}
+
+// alternatives is a list of numbers of which one may be chosen.
+func alternatives(numbers []int) string {
+	text := ""
+	for i, n := range numbers {
+		switch {
+		case i == 0:
+		case i == len(numbers)-1:
+			text += " or "
+		default:
+			text += ", "
+		}
+		text += fmt.Sprint(n)
+	}
+	return text
+}

@@ -1,0 +1,70 @@
+package shape
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// Shape is everything that determines where a gang fits.
+type Shape struct {
+	Key string
+	// Sizes has the preferred size first, then the others from the largest. Their run
+	// times differ from gang to gang: see SizesFor.
+	Sizes []placement.Size
+	Model string
+	Lane  string // the key of the warm lanes that it can use
+	// Load is the startup time in a new lane. A lane that switches to the model takes read if that
+	// is on disk, and wake if it is parked.
+	Load, read, Wake time.Duration
+	Speed            map[string]float64
+	// LoadMatters is set if the price of an option includes loading and eviction.
+	LoadMatters bool
+	Warmup      bool
+	// queued counts the pending gangs, and users the running ones as well.
+	queued, users int
+}
+
+// Unresolved shapes were made before any node could tell how large their members are.
+func (s *Shape) Unresolved() bool { return s.Sizes[0].PerNode == 0 }
+
+// Pool returns the pool from which a size takes its lanes.
+func (s *Shape) Pool(z *placement.Size) cluster.Pool {
+	return cluster.Pool{Model: s.Lane, Width: z.PerNode}
+}
+
+// Uses reports whether any size takes its lanes from a pool.
+func (s *Shape) Uses(pool cluster.Pool) bool {
+	for i := 0; s.Lane == pool.Model && i < len(s.Sizes); i++ {
+		if s.Sizes[i].PerNode == pool.Width {
+			return true
+		}
+	}
+	return false
+}
+
+// SpeedOn is the speed of the shape's model on a GPU model.
+func (s *Shape) SpeedOn(gpu string) float64 { return gang.GPUSpeed(s.Speed, gpu) }
+
+// SizesFor returns the sizes with the run times of one gang.
+func (s *Shape) SizesFor(spec *gang.Spec) []placement.Size {
+	if len(spec.Elastic) == 0 {
+		return s.Sizes
+	}
+	runTime := func(gpus int) float64 {
+		if at := slices.IndexFunc(spec.Elastic, func(z gang.Size) bool { return z.GPUs == gpus }); at >= 0 {
+			return float64(spec.Elastic[at].Run)
+		}
+		return 0
+	}
+	sizes := slices.Clone(s.Sizes)
+	for i := range sizes {
+		if run := runTime(sizes[i].GPUs()); run > 0 {
+			sizes[i].Slower = run / runTime(spec.GPUs)
+		}
+	}
+	return sizes
+}

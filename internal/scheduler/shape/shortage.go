@@ -1,0 +1,225 @@
+package shape
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// Roomless tells of the node that comes nearest of those that have GPUs for a
+// member, and not the CPU or memory; it is empty where none is such.
+func (f Feasibility) Roomless(r placement.Request) string {
+	r = f.Placer.Relax(r)
+	var best *cluster.Node
+	others := 0
+	for _, model := range f.Placer.ModelsFor(r) {
+		if r.PerNode == 0 || !f.Placer.Scarce(&r, model) {
+			continue
+		}
+		free := r
+		free.Need = gang.Need{}
+		for _, n := range f.Placer.Eligible(f.Cluster.Root(), free, model, cluster.Free) {
+			if !placement.LacksRoom(n, r) {
+				continue
+			}
+			others++
+			if best == nil || n.Left(cluster.Free).MemoryMiB > best.Left(cluster.Free).MemoryMiB {
+				best = n
+			}
+		}
+	}
+	if best == nil {
+		return ""
+	}
+	more := ""
+	others--
+	if others > 0 {
+		more = fmt.Sprintf(" (likewise on %s more)", nodes(others))
+	}
+	left, takes := beside(best, r.Need)
+	return fmt.Sprintf("; %s has %d free GPUs and %s left, but a member needs %s%s", best.Name, best.Free().Count(), left, takes, more)
+}
+
+// beside says what a node has left of what a member needs more of, and how much
+// a member takes of that.
+func beside(n *cluster.Node, need gang.Need) (left, takes string) {
+	has, cost := n.Left(cluster.Free), n.Cost(need)
+	if n.Capacity.MemoryMiB > 0 && cost.MemoryMiB > has.MemoryMiB {
+		return memory(max(0, has.MemoryMiB)) + " of memory", memory(cost.MemoryMiB)
+	}
+	takes = fmt.Sprintf("%d MHz", cost.CPUMHz)
+	if need.Cores > 0 {
+		takes = fmt.Sprintf("%d cores (%s)", need.Cores, takes)
+	}
+	return fmt.Sprintf("%d MHz of CPU", max(0, has.CPUMHz)), takes
+}
+
+// AwaitsRecovery ends the reason of a gang that the usable nodes could not hold even if idle.
+const AwaitsRecovery = "; it cannot start until unavailable nodes or GPUs recover"
+
+// Sentence says what the request needs, what is there, and so what is short.
+func (f Feasibility) Sentence(r placement.Request, s placement.Shortage) string {
+	if r.Missing != "" {
+		return fmt.Sprintf("topology.require: the cluster no longer has the level %q: it has %v, widest first", r.Missing, f.Cluster.Levels())
+	}
+	if r.Require >= 0 && r.Require == f.Require.Level && !f.Placer.CouldRun(r) {
+		if way := f.widen(r, f.Placer.CouldRun); way != "" {
+			return fmt.Sprintf("needs %s%s, but no %s has enough usable nodes (it would fit with %s)%s", gpusOf(r, ""), f.bounds(r), f.Require.name, way, AwaitsRecovery)
+		}
+	}
+	have := f.have(s.Model)
+	switch s.Code {
+	case gang.CodeConstraint:
+		return "needs " + gpusOf(r, "") + f.bounds(r) + "; too few usable nodes qualify"
+	case gang.CodeTopology, gang.CodeFragmented:
+		each := ""
+		if r.Members > 1 {
+			each = " each"
+		}
+		return fmt.Sprintf("needs %s with %d free GPUs%s%s; %s (%s)", nodes(r.Members), r.PerNode, each, f.bounds(r), f.comesNear(r, s), have)
+	case gang.CodeGPUModel:
+		kind := " of one model"
+		if r.GPU != "" {
+			kind = ofModel(r.GPU)
+		}
+		switch {
+		case f.Cluster.Root().GPUs(cluster.Usable, s.Model) == 0:
+		case r.MemoryMiB == 0:
+			have = fmt.Sprintf("it fits only across different GPU models (%s)", have)
+		default:
+			have = fmt.Sprintf("the free GPUs have too little memory or are of different models (%s)", have)
+		}
+		return "needs " + gpusOf(r, kind+withMemory(r.MemoryMiB)) + f.bounds(r) + "; " + have
+	}
+	bare := r
+	bare.Need = gang.Need{} // that is told by itself
+	if !f.Placer.CouldRun(bare) {
+		have += AwaitsRecovery
+	}
+	return "needs " + gpusOf(r, "") + f.bounds(r) + "; " + have
+}
+
+// have says how many GPUs of a model there are, whatever their places.
+func (f Feasibility) have(model string) string {
+	root := f.Cluster.Root()
+	free, usable := root.GPUs(cluster.Free, model), root.GPUs(cluster.Usable, model)
+	model = cmp.Or(model, "GPU")
+	if usable == 0 {
+		return fmt.Sprintf("no healthy %s is available", model)
+	}
+	return fmt.Sprintf("%d of %d usable %s are free", free, usable, model)
+}
+
+// bounds says where the members of a request may lie, as the end of a phrase.
+func (f Feasibility) bounds(r placement.Request) string {
+	text := ""
+	if r.Require >= 0 {
+		text = " in one " + f.Cluster.Levels()[r.Require]
+	}
+	var avoid []string
+	for _, id := range f.Placer.Relax(r).Avoid {
+		if n := f.Cluster.Node(id); n != nil {
+			id = n.Name
+		}
+		avoid = append(avoid, id)
+	}
+	if len(avoid) > 0 {
+		text += fmt.Sprintf(" outside %s, where it failed", strings.Join(avoid, ", "))
+	}
+	if r.NoSpot && f.Cluster.Spots() > 0 {
+		text += " outside spot nodes, which require a checkpoint block"
+	}
+	return text + f.restriction(r.Within)
+}
+
+// comesNear says how far the best domain is from what the request needs.
+func (f Feasibility) comesNear(r placement.Request, s placement.Shortage) string {
+	switch {
+	case s.Nodes <= 0:
+		return "no node qualifies"
+	case r.Require < 0 && s.Nodes == 1:
+		return "only 1 qualifies"
+	case r.Require < 0:
+		return fmt.Sprintf("only %d qualify", s.Nodes)
+	}
+	return fmt.Sprintf("%s is the best match, with %d", path(s.Domain), s.Nodes)
+}
+
+// gpusOf names the GPUs of a request, of a kind, and how they are to lie.
+func gpusOf(r placement.Request, kind string) string {
+	gpus := fmt.Sprintf("%d GPUs%s", r.Members*max(r.PerNode, 1), kind)
+	if r.Members*r.PerNode == 1 {
+		gpus = "1 GPU" + kind
+	}
+	switch {
+	case r.PerNode == 0: // unknown yet
+		return gpus
+	case r.Members == 1:
+		return gpus + " on one node"
+	}
+	return fmt.Sprintf("%s (%s x %d)", gpus, nodes(r.Members), r.PerNode)
+}
+
+func nodes(n int) string {
+	if n == 1 {
+		return "1 node"
+	}
+	return fmt.Sprintf("%d nodes", n)
+}
+
+func ofModel(model string) string {
+	if model == "" {
+		return ""
+	}
+	return " of model " + model
+}
+
+func withMemory(mib int) string {
+	if mib == 0 {
+		return ""
+	}
+	return " with " + memory(mib) + " each"
+}
+
+func memory(mib int) string {
+	if mib%1024 == 0 {
+		return fmt.Sprintf("%d GiB", mib/1024)
+	}
+	return fmt.Sprintf("%d MiB", mib)
+}
+
+// path names a domain with those around it, f.g. "s0/l1".
+func path(d *cluster.Domain) string {
+	if d == nil || d.Parent == nil {
+		return "the cluster"
+	}
+	if d.Parent.Parent == nil {
+		return d.Name
+	}
+	return path(d.Parent) + "/" + d.Name
+}
+
+// restriction describes the sets that exclude nodes, as the end of a phrase.
+func (f Feasibility) restriction(within cluster.Subsets) string {
+	var parts []string
+	for _, s := range within {
+		if s.Excludes() == 0 {
+			continue
+		}
+		members, total := 0, 0
+		for _, n := range f.Cluster.Nodes() {
+			if len(n.GPUs) > 0 {
+				members, total = members+btoi(s.Has(n)), total+1
+			}
+		}
+		parts = append(parts, fmt.Sprintf("%s (%d of %s)", s, members, nodes(total)))
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return ", restricted to " + strings.Join(parts, " and to ")
+}

@@ -1,0 +1,128 @@
+package shape
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// Table interns the shapes of pending gangs.
+type Table struct {
+	Feasibility
+	models *Models
+	ByKey  map[string]*Shape
+}
+
+// NewTable returns a table without shapes.
+func NewTable(f Feasibility, models *Models) *Table {
+	return &Table{Feasibility: f, models: models, ByKey: make(map[string]*Shape)}
+}
+
+// Of returns the shape of a gang. Its error is a *gang.RefusedError.
+func (t *Table) Of(g contract.Gang) (*Shape, error) {
+	s, gpus := g.Spec, gpuCounts(g)
+	lane, loadMatters := t.models.LaneKey(s.LaneKey()), t.models.LoadMatters(g)
+	key := fmt.Sprintf("%v %d %d %q %d %v %v %q %q %q %t %t %t",
+		gpus, s.GPUs, s.GPUsPerNode, s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, lane, g.Avoid, g.Within, s.Checkpoint != nil, s.Warmup, loadMatters)
+	if s.Topology.Require == "" && t.Require.Level >= 0 {
+		key += " in " + t.Require.name
+	}
+	if s.Sharing() > 1 { // other keys stay as they are in recorded snapshots
+		key += fmt.Sprint(" shared by ", s.Sharing())
+	}
+	known := t.ByKey[key]
+	if known != nil && !known.Unresolved() {
+		return known, nil
+	}
+	sh := &Shape{Key: key, Model: s.Model, Lane: lane, LoadMatters: loadMatters, Warmup: s.Warmup}
+	t.models.Measure(sh)
+	var refused error
+	for _, n := range gpus {
+		switch r, err := t.Request(g, n); {
+		case err != nil:
+			refused = cmp.Or(refused, err)
+		case r.PerNode == 0 || r.GPUs() == n:
+			sh.Sizes = append(sh.Sizes, placement.Size{Request: r, Slower: 1})
+		}
+	}
+	switch {
+	case len(sh.Sizes) == 0:
+		return nil, cmp.Or(refused, gang.Unschedulable.Refuse("gpus_per_node", "no size of the gang is a multiple of %d", s.GPUsPerNode))
+	case known != nil && sh.Unresolved():
+		return known, nil
+	}
+	return sh, nil
+}
+
+// gpuCounts lists the sizes at which a gang may start, in the order of shape.sizes.
+func gpuCounts(g contract.Gang) []int {
+	counts := []int{g.Spec.GPUs}
+	for _, z := range slices.Backward(g.Spec.Elastic) {
+		if z.GPUs != g.Spec.GPUs {
+			counts = append(counts, z.GPUs)
+		}
+	}
+	if slices.Contains(counts, g.Only) {
+		return []int{g.Only}
+	}
+	return counts
+}
+
+// Enqueue counts a pending gang of a shape, and dequeue undoes that.
+func (t *Table) Enqueue(s *Shape) {
+	s.queued++
+	if s.queued == 1 {
+		t.ByKey[s.Key] = s
+	}
+	t.Use(s)
+}
+
+// Dequeue undoes Enqueue.
+func (t *Table) Dequeue(s *Shape) {
+	s.queued--
+	if s.queued == 0 && t.ByKey[s.Key] == s {
+		delete(t.ByKey, s.Key)
+	}
+	t.Release(s)
+}
+
+// Use tells the cluster to expect members of every size, for as long as a gang of the
+// shape is pending or running.
+func (t *Table) Use(s *Shape) {
+	s.users++
+	if s.users == 1 {
+		s.eachNeed(t.Cluster.Expect)
+	}
+}
+
+// Release undoes Use.
+func (t *Table) Release(s *Shape) {
+	s.users--
+	if s.users == 0 {
+		s.eachNeed(t.Cluster.Dismiss)
+	}
+}
+
+// Amend gives a running gang a private copy of its shape, with a change to every size.
+func (t *Table) Amend(s *Shape, change func(*placement.Request)) *Shape {
+	private := *s
+	private.Sizes, private.queued, private.users = slices.Clone(s.Sizes), 0, 0
+	for i := range private.Sizes {
+		change(&private.Sizes[i].Request)
+	}
+	t.Use(&private)
+	t.Release(s)
+	return &private
+}
+
+func (s *Shape) eachNeed(visit func(need gang.Need, gpus int)) {
+	for _, z := range s.Sizes {
+		if z.PerNode > 0 {
+			visit(z.Need, z.PerNode)
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package admit
+
+import (
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// Check checks a gang against the idle, healthy cluster, without queueing it. Its error is
+// a *gang.RefusedError.
+func Check(q *state.Queue, g contract.Gang, t *state.Tier, tenant *fairshare.Account) (*state.Pending, error) {
+	s, err := q.Shapes.Of(g)
+	if err != nil {
+		return nil, err
+	}
+	w := &state.Pending{Gang: g, Tier: t, Tenant: tenant, Estimate: contract.EstimateOf(g.Spec, g.Done)}
+	w.SetShape(s)
+	if quota := tenant.MaxGPUs; quota > 0 && !g.Accepted && w.FewestGPUs() > quota {
+		return nil, gang.OverQuota.Refuse("gpus", "%d requested, but tenant %q has a quota of %d (max_gpus)", w.FewestGPUs(), g.Spec.Tenant, quota)
+	}
+	if org := tenant.Parent(); org != nil && org.MaxGPUs > 0 && !g.Accepted && w.FewestGPUs() > org.MaxGPUs {
+		return nil, gang.OverQuota.Refuse("gpus", "%d requested, but organization %q has a quota of %d; an operator can change max_gpus in its organization block",
+			w.FewestGPUs(), org.Name, org.MaxGPUs)
+	}
+	return w, nil
+}
+
+// WaitsForGPUs reports whether a gang waits only for its quota, or for GPUs that the idle cluster would have.
+func WaitsForGPUs(e *state.Engine, w *state.Pending) bool {
+	return !w.Held && w.Plan == nil && !backsOff(e, w) && !e.Stuck(w.Shape)
+}
+
+// Runnable reports whether a gang gets turns.
+func Runnable(e *state.Engine, w *state.Pending) bool {
+	return WaitsForGPUs(e, w) && (!OverQuota(w) || mayFreeQuota(e, w))
+}
+
+// Blocked reports whether a gang waited for GPUs in the last decision, rather than for its quota.
+func Blocked(e *state.Engine, w *state.Pending) bool {
+	return Runnable(e, w) && (w.Reservation != nil || !OverQuota(w))
+}
+
+// Deferred returns the code of a gang that waits for something other than free GPUs, and
+// therefore blocks nobody. It is empty for other gangs.
+func Deferred(e *state.Engine, w *state.Pending) gang.Code {
+	switch {
+	case w.Held:
+		return gang.CodeHeld
+	case w.Plan != nil: // which already counts against the quota
+		return gang.CodeVictims
+	case OverQuota(w):
+		return gang.CodeQuota
+	case backsOff(e, w):
+		return gang.CodeBackoff
+	}
+	return ""
+}

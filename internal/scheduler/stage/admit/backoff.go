@@ -1,0 +1,62 @@
+package admit
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// backsOff reports whether a gang waits after a failure, or for a restart to be worthwhile.
+func backsOff(e *state.Engine, w *state.Pending) bool {
+	return e.Now.Before(w.NotBefore) || w.Displaced.Payback > 0 && e.Now.Before(RestartsAt(e, w))
+}
+
+// Payback is how long a preempted run's next attempt must last to do as much work as its restart costs.
+func Payback(r *state.Run) time.Duration {
+	if r.Spec.Checkpoint == nil {
+		return 2 * r.Shape.Load
+	}
+	return 2 * r.MoveCost()
+}
+
+// backsOffUntil limits a gang's back-off, so that it makes progress however often it is preempted.
+func backsOffUntil(w *state.Pending) time.Time { return w.Submitted.Add(MaxPayback) }
+
+// RestartsAt is when a preempted gang's back-off from the free GPUs ends. It is zero or past if there is none.
+func RestartsAt(e *state.Engine, w *state.Pending) time.Time {
+	if w.Displaced.Payback == 0 {
+		return time.Time{}
+	}
+	gpus, en := w.FewestGPUs(), entitlement.Of(e)
+	if gpus > e.Cluster.GPUs(cluster.Free) || en.WithinGuarantee(w, gpus) || float64(gpus) <= en.Shortfall(w.Tier) {
+		return time.Time{}
+	}
+	return state.Earlier(ContestedUntil(e, w.Tier, gpus, w.Displaced.Payback), backsOffUntil(w))
+}
+
+// ForgetDisplaced drops the gangs whose displacement no longer delays them.
+func ForgetDisplaced(q *state.Queue, now time.Time) {
+	q.Displaced = slices.DeleteFunc(q.Displaced, func(w *state.Pending) bool {
+		if !now.Before(w.Displaced.PreemptsFrom) {
+			w.Displaced.PreemptsFrom = time.Time{}
+		}
+		if w.Displaced.Payback > 0 && !now.Before(backsOffUntil(w)) {
+			w.Displaced.Payback = 0
+			w.Flag()
+		}
+		return !w.Displaced.Matters()
+	})
+}
+
+// ExplainBackoff describes the wait code backoff.
+func ExplainBackoff(e *state.Engine, w *state.Pending, now time.Time) string {
+	if at := RestartsAt(e, w); at.After(state.Later(e.Now, w.NotBefore)) {
+		return fmt.Sprintf("higher tiers have lately needed the free GPUs too often for a restart to pay off; it restarts in %s if they stop, and in %s at the latest",
+			state.TimeUntil(at, now), state.TimeUntil(backsOffUntil(w), now))
+	}
+	return fmt.Sprintf("backing off for %s", state.TimeUntil(w.NotBefore, now))
+}

@@ -1,0 +1,52 @@
+package admit
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// MaxPayback limits how long recent arrivals defer a restart or a growth.
+const MaxPayback = time.Hour
+
+// NotePeak follows a start in a tier.
+func NotePeak(e *state.Engine, started *state.Tier) {
+	above := 0
+	for _, t := range e.Tiers {
+		if slices.Contains(started.Preempts, t.Name) {
+			addPeak(t, state.Peak{At: e.Now, GPUs: above})
+		}
+		above += t.Running
+	}
+}
+
+func addPeak(t *state.Tier, p state.Peak) {
+	if last := len(t.Peaks) - 1; last >= 0 && t.Peaks[last].At.Truncate(time.Minute).Equal(p.At.Truncate(time.Minute)) {
+		t.Peaks[last] = state.Peak{At: p.At, GPUs: max(p.GPUs, t.Peaks[last].GPUs)}
+		return
+	}
+	t.Peaks = slices.DeleteFunc(t.Peaks, func(old state.Peak) bool { return p.At.Sub(old.At) > 2*MaxPayback })
+	t.Peaks = append(t.Peaks, p)
+}
+
+// ContestedUntil is the time until which so many GPUs more in a tier would not be repaid: the higher tiers
+// needed them twice within the payback time, and the last was less than that ago. It may be zero or past.
+func ContestedUntil(e *state.Engine, t *state.Tier, gpus int, payback time.Duration) time.Time {
+	room := e.Capacity() - t.Running - gpus
+	payback = min(payback, MaxPayback)
+	var last time.Time
+	for _, p := range slices.Backward(t.Peaks) {
+		switch {
+		case cmp.Or(last, e.Now).Sub(p.At) >= payback:
+			return time.Time{}
+		case p.GPUs <= room:
+		case last.IsZero():
+			last = p.At
+		default:
+			return last.Add(payback)
+		}
+	}
+	return time.Time{}
+}

@@ -1,0 +1,8 @@
+package order
+
+func btoi(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}

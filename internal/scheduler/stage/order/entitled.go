@@ -1,0 +1,56 @@
+package order
+
+import (
+	"math"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// Entitled returns a tier's first gang if it may pass the tiers above.
+func (o *Ordering) Entitled(t *state.Tier) (*state.Pending, state.Phase) {
+	if !o.Behind(t) {
+		return nil, state.ByShare
+	}
+	if w := o.firstToPass(t); w != nil && o.Passes(w) != state.ByShare {
+		return w, o.Passes(w)
+	}
+	return nil, state.ByShare
+}
+
+// firstToPass returns a tier's first gang that would gain from passing the tiers above.
+func (o *Ordering) firstToPass(t *state.Tier) *state.Pending {
+	return o.firstAmong(t, func(l *state.Line) *state.Pending { return o.firstIn(l, o.GainsByPassing) })
+}
+
+// Guaranteed returns a tier's first gang that is within a guarantee.
+func (o *Ordering) Guaranteed(t *state.Tier) *state.Pending {
+	return o.firstAmong(t, func(l *state.Line) *state.Pending {
+		if !o.Guarantees(l.Tenant, t, 1-l.Tenant.Planned) { // a gang with a plan keeps its position
+			return nil
+		}
+		return o.firstIn(l, func(w *state.Pending) bool { return o.WithinGuarantee(w, contract.Smallest(w.Spec)) })
+	})
+}
+
+// Saver returns the gang for which a tier accumulates credit.
+func Saver(en entitlement.Rules, t *state.Tier) *state.Pending {
+	return OrderRunnable(en.Engine).firstToPass(t)
+}
+
+// EntitledAt returns when time alone may let a tier's first gang pass, or the zero time.
+func EntitledAt(en entitlement.Rules, t *state.Tier) time.Time {
+	e := en.Engine
+	switch {
+	case !t.Leader.Queued() || e.Config.Policy.Arrival:
+	case t.MinShare == 0 && t.Rank > 0:
+		return e.Now.Add(e.Config.FloodLimit - t.BlockedFor)
+	case en.Shortfall(t) > 0:
+		if w := Saver(en, t); w != nil && en.Passes(w) == state.ByShare {
+			return e.Now.Add(time.Duration(math.Ceil((en.CreditCost(w) - t.Credit) / en.Shortfall(t) * float64(time.Second))))
+		}
+	}
+	return time.Time{}
+}

@@ -1,0 +1,48 @@
+package order
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// front counts a tier's blocked gangs by the GPU models that they can use. The first few of each
+// model may reserve, and pay to evict weights. The others only backfill.
+type front struct {
+	blocked int
+	byModel map[string]int // only in a cluster with several models
+	// Extra counts the front gangs that are omitted, because their reservations gain no share.
+	Extra int
+}
+
+// FrontOpen reports whether a tier's next gang is at the front, whatever GPUs it needs.
+func (p *Pass) FrontOpen(t *state.Tier) bool {
+	return p.Fronts[t.Rank].blocked < p.Engine.Config.Policy.Reservations()
+}
+
+// AtFront reports whether a tier's next gang of a shape may reserve GPUs.
+func (p *Pass) AtFront(t *state.Tier, s *shape.Shape) bool {
+	return p.AmongFirst(p.Engine.Config.Policy.Reservations(), t, s)
+}
+
+// AmongFirst reports whether fewer than n of a tier's gangs are blocked so far on some GPU model that a shape can use.
+func (p *Pass) AmongFirst(n int, t *state.Tier, s *shape.Shape) bool {
+	f := &p.Fronts[t.Rank]
+	return f.blocked < n || f.byModel != nil && slices.ContainsFunc(p.Engine.UsableModels(s), func(model string) bool { return f.byModel[model] < n })
+}
+
+// CountBlocked uses up a place at the front of the gang's tier.
+func (p *Pass) CountBlocked(w *state.Pending) {
+	f := &p.Fronts[w.Tier.Rank]
+	f.blocked++
+	if len(p.Engine.Cluster.Models()) < 2 || p.Engine.Config.Policy.Head {
+		return
+	}
+	if f.byModel == nil {
+		f.byModel = make(map[string]int)
+	}
+	for _, model := range p.Engine.UsableModels(w.Shape) {
+		f.byModel[model]++
+	}
+}

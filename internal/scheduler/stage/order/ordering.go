@@ -1,0 +1,202 @@
+package order
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// Ordering yields each pending gang at most once, in the order in which gangs may start.
+// It computes the next gang on demand, because every start changes a tenant's share.
+type Ordering struct {
+	entitlement.Rules
+	ID      uint64
+	include func(*state.Pending) bool
+	// urgent holds the results of urgentIn until the queue changes.
+	urgent map[*state.Tier][]*state.Pending
+}
+
+// newOrdering orders the gangs that include accepts.
+func newOrdering(e *state.Engine, include func(*state.Pending) bool) *Ordering {
+	e.Queue.Orderings++
+	return &Ordering{Rules: entitlement.Of(e), ID: e.Queue.Orderings, include: include}
+}
+
+// OrderRunnable orders the gangs that get turns.
+func OrderRunnable(e *state.Engine) *Ordering {
+	return newOrdering(e, func(w *state.Pending) bool { return admit.Runnable(e, w) })
+}
+
+// Remains reports whether the ordering may still yield a gang.
+func (o *Ordering) Remains(w *state.Pending) bool {
+	return w.Turn != o.ID && w.Queued() && (w.Subqueue.Skipped != o.ID || w.Shortest < w.Subqueue.SkippedFrom) && o.include(w)
+}
+
+// Take marks a gang, which may be nil, as yielded.
+func (o *Ordering) Take(w *state.Pending) *state.Pending {
+	if w != nil {
+		w.Turn = o.ID
+	}
+	return w
+}
+
+// Share is the usage per unit of weight of a tenant's organization, without some of its running GPUs.
+func (o *Ordering) Share(t *fairshare.Account, excluded int) float64 {
+	if o.Engine.Config.Policy.Arrival {
+		return 0
+	}
+	return t.Top().Usage(excluded)
+}
+
+// Rank is a gang's sort key within its tier: by organization, by tenant, and by arrival.
+type Rank struct {
+	Share, lead float64
+	seq         uint64
+}
+
+// Compare puts the gang that goes first before the other.
+func (a Rank) Compare(b Rank) int {
+	switch {
+	case a.Share != b.Share:
+		return cmp.Compare(a.Share, b.Share)
+	case a.lead != b.lead:
+		return cmp.Compare(a.lead, b.lead)
+	}
+	return cmp.Compare(a.seq, b.seq)
+}
+
+// RankAt is the rank of a tenant's gang with an arrival number, leaving out some of its running GPUs.
+func (o *Ordering) RankAt(t *fairshare.Account, excluded int, seq uint64) Rank {
+	if o.Engine.Config.Policy.Arrival {
+		return Rank{seq: seq}
+	}
+	return Rank{t.Top().Usage(excluded), t.Lead(), seq}
+}
+
+// RankOf does not count what an organization backfilled past the gang, so that it keeps its position.
+func (o *Ordering) RankOf(w *state.Pending) Rank { return o.RankAt(w.Tenant, w.Passed, w.Seq) }
+
+// firstIn returns the first remaining gang of a line. If want is not nil, it returns the
+// first such gang, within a limited distance, that want accepts.
+func (o *Ordering) firstIn(l *state.Line, want func(*state.Pending) bool) *state.Pending {
+	if l.Ordering != o.ID {
+		l.Ordering = o.ID
+		l.Rewind()
+	}
+	if first := l.Seek(math.MaxInt64, o.Remains); want == nil {
+		return first
+	}
+	for _, w := range l.Rest()[:min(len(l.Rest()), contract.MaxLookahead)] {
+		if want(w) && o.Remains(w) {
+			return w
+		}
+	}
+	return nil
+}
+
+// firstAmong returns the best-ranked of the gangs that pick chooses from a tier's lines.
+func (o *Ordering) firstAmong(t *state.Tier, pick func(*state.Line) *state.Pending) (first *state.Pending) {
+	var best Rank
+	for _, l := range t.Lines {
+		if first != nil && o.Share(l.Tenant, l.Tenant.Top().Backfilled) > best.Share {
+			continue
+		}
+		if w := pick(l); w != nil && (first == nil || o.RankOf(w).Compare(best) < 0) {
+			first, best = w, o.RankOf(w)
+		}
+	}
+	return first
+}
+
+// First returns a tier's first remaining gang by fair share.
+func (o *Ordering) First(t *state.Tier) *state.Pending {
+	return o.firstAmong(t, func(l *state.Line) *state.Pending { return o.firstIn(l, nil) })
+}
+
+// Ahead returns a gang that precedes the fair-share order of its tier.
+func (o *Ordering) Ahead(t *state.Tier) *state.Pending {
+	if w := o.kept(t); w != nil {
+		return w
+	}
+	return o.nextUrgent(t)
+}
+
+// all lists every remaining gang in the order that holds while no gang starts.
+func (o *Ordering) all() (out []*state.Pending) {
+	for _, w := range slices.SortedFunc(slices.Values(o.Engine.Queue.OrgLeaders), ByLeadership) {
+		if w.Queued() && o.Remains(w) {
+			out = append(out, o.Take(w))
+		}
+	}
+	for _, t := range o.Engine.Tiers {
+		for w := o.Guaranteed(t); w != nil; w = o.Guaranteed(t) {
+			out = append(out, o.Take(w))
+		}
+	}
+	for _, t := range o.Engine.Tiers {
+		if w, _ := o.Entitled(t); w != nil {
+			out = append(out, o.Take(w))
+		}
+	}
+	for _, t := range o.Engine.Tiers {
+		for w := o.Ahead(t); w != nil; w = o.Ahead(t) {
+			out = append(out, o.Take(w))
+		}
+		for range contract.ReservationsPerTier {
+			if w := cmp.Or(o.Ahead(t), o.First(t)); w != nil {
+				out = append(out, o.Take(w))
+			}
+		}
+		out = o.appendRest(out, t)
+	}
+	return out
+}
+
+// appendRest appends a tier's remaining gangs by their tenants' shares, then by arrival.
+func (o *Ordering) appendRest(out []*state.Pending, t *state.Tier) []*state.Pending {
+	byRank := func(a, b *state.Line) int { return o.RankAt(a.Tenant, 0, 0).Compare(o.RankAt(b.Tenant, 0, 0)) }
+	lines := slices.SortedFunc(slices.Values(t.Lines), byRank)
+	tied := len(out) // where the gangs of the tenants with the current share begin
+	for i, l := range lines {
+		for _, w := range l.All() {
+			if o.Remains(w) {
+				out = append(out, w)
+			}
+		}
+		if i+1 == len(lines) || byRank(lines[i+1], l) != 0 {
+			slices.SortFunc(out[tied:], state.BySeq)
+			tied = len(out)
+		}
+	}
+	return out
+}
+
+var queueOrderMemo = state.NewMemo[[]*state.Pending](state.UntilEvent)
+
+// QueueOrder lists the pending gangs in order, and sets their positions.
+func QueueOrder(e *state.Engine) []*state.Pending {
+	gangs, stale := queueOrderMemo.Of(e)
+	if stale {
+		*gangs = newOrdering(e, func(*state.Pending) bool { return true }).all()
+		for i, w := range *gangs {
+			w.Wait.Position = i + 1
+		}
+	}
+	return *gangs
+}
+
+// ExplainFairShare describes the wait code fair_share.
+func ExplainFairShare(w *state.Pending) string {
+	if org := w.Tenant.Parent(); org != nil {
+		return fmt.Sprintf("the free GPUs went to an organization or tenant with lower fair-share usage (organization %s has %.1f GPUs per unit of weight, and this tenant %.1f)",
+			org.Name, org.Usage(0), w.Tenant.Usage(0))
+	}
+	return fmt.Sprintf("the free GPUs went to a tenant with lower fair-share usage (this tenant's is %.1f GPUs per unit of weight)", w.Tenant.Usage(0))
+}

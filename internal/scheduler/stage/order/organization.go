@@ -1,0 +1,54 @@
+package order
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// AwaitsGuarantee reports whether an organization has a guarantee and pending gangs.
+func AwaitsGuarantee(org *fairshare.Account) bool { return org.Guarantee() > 0 && org.Waiting > 0 }
+
+// ByLeadership orders the organizations' leaders, the longest waiting first.
+func ByLeadership(a, b *state.Pending) int {
+	return cmp.Or(a.OrgLeaderSince.Compare(b.OrgLeaderSince), state.BySeq(a, b))
+}
+
+// NextOrgLeader returns the first guaranteed gang of the organizations that are not blocked.
+// Tenants' own guarantees go first, or the rest of the organization could use them up.
+func (o *Ordering) NextOrgLeader(blocked map[*fairshare.Account]bool) *state.Pending {
+	for _, level := range []func(*fairshare.Account) *fairshare.Account{func(t *fairshare.Account) *fairshare.Account { return t }, (*fairshare.Account).Parent} {
+		for _, t := range o.Engine.Tiers {
+			w := o.firstAmong(t, func(l *state.Line) *state.Pending {
+				if org := l.Tenant.Parent(); org == nil || blocked[org] || !o.Covers(level(l.Tenant), t, 1) {
+					return nil
+				}
+				return o.firstIn(l, func(w *state.Pending) bool { return o.Covers(level(l.Tenant), t, contract.Smallest(w.Spec)) })
+			})
+			if w != nil && !o.Engine.Config.Policy.Arrival {
+				return w
+			}
+		}
+	}
+	return nil
+}
+
+// ForgetOvertaking follows a change of organizations. Backfill by a tenant that has left a gang's
+// organization is no longer in that organization's usage, so there is nothing to leave out.
+func ForgetOvertaking(e *state.Engine) {
+	for _, r := range e.Runs.ByEnd {
+		if len(r.Overtook) == 0 {
+			continue
+		}
+		gpus := r.HeldGPUs()
+		r.Overtook = slices.DeleteFunc(r.Overtook, func(w *state.Pending) bool {
+			left := w.Queued() && w.Tenant.Top() != r.Tenant.Top()
+			w.Passed -= gpus * btoi(left)
+			return left
+		})
+		r.Tenant.AddBackfilled(-gpus * btoi(len(r.Overtook) == 0))
+	}
+}

@@ -1,0 +1,67 @@
+package order
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// maxPasses limits the passes over the queue in one decision.
+const maxPasses = 16
+
+// Pass is one run of the pipeline over the queue. Reservations last for one pass.
+type Pass struct {
+	Engine *state.Engine
+	Order  *Ordering
+	Fronts []front // by the rank of the tier
+	// Actions counts the starts, preemptions and resizes.
+	Actions int
+	// PassedOver is set once a gang has been left waiting, and repeat if an action may
+	// have changed the options of such a gang.
+	PassedOver, Repeat bool
+	// Last is set if no pass may follow.
+	Last bool
+	// Searched limits backfill to one victim search, or one warm-up, per class between actions.
+	Searched map[SearchKey]bool
+	// Obstacles holds the reasons of the front gangs that have their own.
+	Obstacles map[*state.Pending]state.Obstacle
+	// Lender is the gang that last got its turn early, which puts it at the front.
+	Lender *state.Pending
+	// Head is the gang that blocks all others under a policy without backfill.
+	Head *state.Pending
+}
+
+// SearchKey identifies gangs with the same possible victims. tenant is set for a guarantee.
+type SearchKey struct {
+	Class  *state.Class
+	Tenant *fairshare.Account
+}
+
+// NewPass drops the reservations of the last pass, and begins another. The first has the number 1.
+func NewPass(e *state.Engine, number int) *Pass {
+	e.ResetCalendar()
+	admit.HoldQuotas(e)
+	return &Pass{
+		Engine: e, Last: number == maxPasses, Order: OrderRunnable(e),
+		Fronts:   make([]front, len(e.Tiers)),
+		Searched: make(map[SearchKey]bool), Obstacles: make(map[*state.Pending]state.Obstacle),
+	}
+}
+
+// Acted notes a start, a preemption or a resize.
+func (p *Pass) Acted() {
+	p.Actions++
+	p.Repeat = admit.HoldQuotas(p.Engine) || p.Repeat || p.PassedOver || slices.ContainsFunc(p.Engine.Tiers, p.Order.Behind)
+	clear(p.Searched)
+	clear(p.Order.urgent)
+}
+
+// Commit adds a plan. w is its owner, unless that is running.
+func (p *Pass) Commit(made *state.Plan, w *state.Pending) {
+	p.Engine.Plans.Add(made)
+	p.Engine.Calendar.Add(made.Reservation(w))
+	p.Engine.Cache.Invalidate(state.UntilReservation)
+	p.Acted()
+}

@@ -1,0 +1,69 @@
+package order
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// KeepPosition is how long a gang must lead its tier to keep that position.
+const KeepPosition = 5 * time.Minute
+
+// kept returns the gang that keeps its position, after the older gangs of its tenant.
+func (o *Ordering) kept(t *state.Tier) *state.Pending {
+	k := t.Kept
+	if !k.Queued() || k.Turn == o.ID || inDebt(k) || o.Engine.Config.Policy.Arrival {
+		return nil
+	}
+	at, _ := t.FindLine(k.Tenant.Name)
+	return o.firstIn(t.Lines[at], func(w *state.Pending) bool { return w.Seq <= k.Seq })
+}
+
+// inDebt reports whether the gang's owner has been ahead of its share. It then keeps no position, or
+// wide gangs would alternate whatever their weights. Waiting repays the debt.
+func inDebt(w *state.Pending) bool { return w.Tenant.Bias() > 0 }
+
+// NoteLeaders finds each tier's first blocked gang after a decision. Deadlines do not count,
+// so that urgent gangs cannot starve the others.
+func NoteLeaders(e *state.Engine) {
+	o := newOrdering(e, func(w *state.Pending) bool { return !w.Spec.Warmup && admit.Blocked(e, w) })
+	for _, t := range e.Tiers {
+		t.Leader = o.kept(t)
+		if t.Leader == nil {
+			t.Leader = o.First(t)
+		}
+	}
+}
+
+// Accrue credits the time since the last decision to the tiers and their leaders.
+func Accrue(e *state.Engine, elapsed time.Duration) {
+	for _, t := range e.Tiers {
+		entitlement.Of(e).AccrueCredit(t, max(0, elapsed))
+		w := t.Leader
+		if !w.Queued() {
+			t.BlockedFor = 0
+			continue
+		}
+		t.BlockedFor += max(0, elapsed)
+		w.Leading += max(0, elapsed)
+		if w.Leading >= KeepPosition && !(t.Kept.Queued() && admit.Blocked(e, t.Kept) && !inDebt(t.Kept)) {
+			t.Kept = w
+		}
+	}
+}
+
+// LenderBefore returns a gang that has lent its GPUs for a turn, if a gang that would never return them is next.
+func (o *Ordering) LenderBefore(w *state.Pending) (first *state.Pending) {
+	if len(o.Engine.Queue.Displaced) == 0 || protect.ReturnsTurn(o.Engine, w) {
+		return nil
+	}
+	for _, lender := range o.Engine.Queue.Displaced {
+		if lender != w && lender.Displaced.Lent != nil && lender.Tier == w.Tier && o.Remains(lender) && (first == nil || state.BySeq(lender, first) < 0) {
+			first = lender
+		}
+	}
+	return first
+}

@@ -1,0 +1,98 @@
+package order
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// UrgentWithin is the slack below which a deadline or target_wait affects the order.
+const UrgentWithin = 10 * time.Minute
+
+const (
+	// An urgent gang passes gangs that have waited less than KeepPosition, and less than
+	// overtakenTargets times target_wait.
+	overtakenTargets = 4
+	// These limit the urgent gangs of a tier, and of one tenant in it.
+	MaxUrgent          = 64
+	maxUrgentPerTenant = 8
+)
+
+// UrgentAt returns when the next gang becomes urgent, or the zero time.
+func UrgentAt(x state.DeadlineIndex, now time.Time) time.Time {
+	if len(x) == 0 {
+		return time.Time{}
+	}
+	if later := x.From(now.Add(UrgentWithin + 1)); len(later) > 0 {
+		return time.Unix(0, later[0].At).Add(-UrgentWithin).In(now.Location())
+	}
+	return time.Time{}
+}
+
+// urgentIn lists a tier's gangs that can still meet a service level, but only if they start
+// soon. The least slack comes first.
+func (o *Ordering) urgentIn(t *state.Tier) []*state.Pending {
+	if gangs, known := o.urgent[t]; known || o.Engine.Config.Policy.Arrival {
+		return gangs
+	}
+	var starts []state.LatestStart
+	for _, l := range t.Lines {
+		if len(l.Deadlines) == 0 {
+			continue
+		}
+		feasible := l.Deadlines.From(o.Engine.Now)
+		for _, s := range feasible[:min(len(feasible), maxUrgentPerTenant)] {
+			if s.At <= o.Engine.Now.Add(UrgentWithin).UnixNano() && o.include(s.Gang) {
+				starts = append(starts, s)
+			}
+		}
+	}
+	slices.SortFunc(starts, state.LatestStart.Compare)
+	if len(o.Engine.Config.Organizations) > 0 {
+		starts = limitByOrganization(starts)
+	}
+	gangs := make([]*state.Pending, min(len(starts), MaxUrgent))
+	for i := range gangs {
+		gangs[i] = starts[i].Gang
+	}
+	if o.urgent == nil {
+		o.urgent = make(map[*state.Tier][]*state.Pending)
+	}
+	o.urgent[t] = gangs
+	return gangs
+}
+
+// limitByOrganization leaves an organization as many urgent gangs as one tenant may have.
+func limitByOrganization(starts []state.LatestStart) []state.LatestStart {
+	counts := make(map[*fairshare.Account]int)
+	return slices.DeleteFunc(starts, func(s state.LatestStart) bool {
+		top := s.Gang.Tenant.Top()
+		counts[top]++
+		return counts[top] > maxUrgentPerTenant
+	})
+}
+
+// nextUrgent returns the most urgent gang that may pass the tier's next gang by fair share.
+// Any may pass a gang that has waited only briefly. After that only the gang's own tenant
+// passes it, and only for a deadline. Urgency therefore changes no long-run share.
+func (o *Ordering) nextUrgent(t *state.Tier) *state.Pending {
+	urgent := o.urgentIn(t)
+	if len(urgent) == 0 {
+		return nil
+	}
+	next, brief := o.First(t), KeepPosition
+	if next == nil { // the urgent ones became runnable after their line was passed, and get their turns in the next pass
+		return nil
+	}
+	if t.TargetWait > 0 {
+		brief = min(brief, overtakenTargets*t.TargetWait)
+	}
+	for _, w := range urgent {
+		if o.Remains(w) && (o.Engine.Now.Sub(next.Submitted) < brief || w.Spec.DeadlineMillis != 0 && w.Tenant == next.Tenant) {
+			return w
+		}
+	}
+	return nil
+}

@@ -1,0 +1,81 @@
+package place
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+)
+
+// Adjust moves a start away from the GPUs that other gangs need, and from the gang's disfavored nodes.
+func (c *Chooser) Adjust(f *placement.Result) *placement.Result {
+	if c.Gang.Spec.Warmup {
+		return f
+	}
+	return c.avoidDisfavored(c.leaveWanted(f))
+}
+
+// avoidDisfavored leaves as many disfavored nodes as free GPUs allow, worst first. It gives
+// up warm lanes and a narrower domain for that.
+func (c *Chooser) avoidDisfavored(f *placement.Result) *placement.Result {
+	if len(c.Gang.Disfavor) == 0 {
+		return f
+	}
+	size := f.Size
+	size.Warm, size.Parked = "", false
+	avoided := c.Engine.Placer.Relax(size.Request).Avoid
+	uses := func(f *placement.Result, nodes []string) bool {
+		return slices.ContainsFunc(f.Members, func(m gang.Member) bool { return slices.Contains(nodes, m.Node) })
+	}
+	for _, id := range c.Gang.Disfavor {
+		z := size
+		z.Avoid = append(slices.Clone(avoided), id)
+		if uses(f, z.Avoid) {
+			other := c.fit(z)
+			if other == nil || uses(other, z.Avoid) {
+				continue
+			}
+			f, other.Size = other, size
+		}
+		avoided = z.Avoid
+	}
+	return f
+}
+
+// leaveWanted moves a start to another GPU model if pending gangs need the first and cannot use the other.
+func (c *Chooser) leaveWanted(f *placement.Result) *placement.Result {
+	e := c.Engine
+	if len(e.Cluster.Models()) < 2 || e.Config.Policy.Arrival {
+		return f
+	}
+	shortage := func(model, instead string) int {
+		gpus := f.Size.GPUs() - e.Cluster.Root().GPUs(cluster.Free, model)
+		for _, t := range e.Tiers {
+			for _, class := range t.Classes {
+				models := e.UsableModels(class.Shape)
+				gpus += class.GPUs * btoi(slices.Contains(models, model) && !slices.Contains(models, instead))
+			}
+		}
+		return max(0, gpus)
+	}
+	limit := reservation.After(f.End, time.Duration((contract.MuchFaster-1)*float64(f.End-e.Now.UnixNano())))
+	for _, model := range e.UsableModels(c.Gang.Shape) {
+		if model == f.GPU || shortage(model, f.GPU) >= shortage(f.GPU, model) {
+			continue
+		}
+		z, mark := f.Size, e.Cluster.Mark()
+		z.GPU = model
+		c.Lanes.HideForbidden(&z)
+		other := c.fit(z)
+		e.Cluster.Rollback(mark)
+		if other != nil && other.End <= limit {
+			other.Size.GPU = f.Size.GPU
+			f = other
+		}
+	}
+	return f
+}

@@ -1,0 +1,145 @@
+package place
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+const (
+	// briefWait is a wait for warm lanes that is not worth a preemption.
+	briefWait = time.Second
+	// lightLoadShare is the share of free GPUs above which a gang loads rather than preempts.
+	lightLoadShare = 0.25
+)
+
+// Chooser lists and prices the options of one gang in its turn.
+type Chooser struct {
+	*order.Pass
+	pricing
+	Phase state.Phase
+	Front bool
+	// Insists is set if the gang waits only when it can neither start nor preempt.
+	Insists bool
+	Sizes   []placement.Size
+	Lanes   LaneClaim
+
+	Best *Option
+	// Obstacle is the first reservation or window that ruled out a start. declined is set
+	// if the gang could have started or preempted.
+	Obstacle state.Obstacle
+	Declined bool
+	// Satisfied is set once an option meets its service levels without a significant wait.
+	Satisfied bool
+	// Unchanged is set if the gang keeps its last choice.
+	Unchanged bool
+}
+
+// Choices returns the chooser for a turn.
+func Choices(p *order.Pass, w *state.Pending, ph state.Phase) *Chooser {
+	c := &Chooser{Pass: p, Phase: ph, Front: p.AtFront(w.Tier, w.Shape), Sizes: admit.AllowedSizes(w)}
+	if len(c.Sizes) == 0 && !w.Spec.Warmup { // it must free its quota
+		c.Sizes = w.Sizes
+	}
+	if w == p.Lender {
+		c.Front = p.Engine.Config.Policy.Reservations() > 0
+	}
+	if w.LeadsOrganization() {
+		c.Front, c.Insists = p.Engine.Config.Policy.Reservations() > 0, !p.Engine.Now.Before(InsistsAt(w))
+	}
+	c.Lanes = newLaneClaim(p.Engine, w.Tier, w.Shape, c.access(w))
+	if c.Front {
+		c.Lanes.leading = w.Leading
+	}
+	c.pricing = newPricing(p.Engine, w, &c.Lanes)
+	return c
+}
+
+// patience is how many load times a gang leads its tier before it may evict any lane.
+const patience = 10
+
+// access returns the lanes that a gang may evict.
+func (c *Chooser) access(w *state.Pending) access {
+	switch {
+	case w.Spec.Warmup:
+		return warmupLanes
+	case !w.Shape.LoadMatters, c.Phase == state.ByGuarantee, c.Phase == state.ByFlood:
+		return allLanes
+	case !c.Front:
+		return spareLanes
+	case w.Leading >= patience*w.Shape.Load:
+		return allLanes
+	}
+	return unheldLanes
+}
+
+// InsistsAt is when an organization's leader stops waiting for warm lanes, whose release is only an estimate.
+func InsistsAt(w *state.Pending) time.Time { return w.OrgLeaderSince.Add(patience * w.Shape.Load) }
+
+// EachSize calls offer for the sizes that might beat the best option from a source.
+func (c *Chooser) EachSize(enabled bool, from Source, offer func(placement.Size)) {
+	for i := 0; enabled && i < len(c.Sizes); i++ {
+		z, possible := from.Restrict(c.Engine.Cluster, c.Gang.Shape, c.Sizes[i])
+		if possible && z.PerNode > 0 && z.Missing == "" && (c.Best == nil || c.improves(c.floor(&z, 0))) {
+			offer(z)
+		}
+	}
+}
+
+// improves reports whether a price beats the best option. A wait loses a tie.
+func (c *Chooser) improves(p price) bool {
+	return p.below(c.Best.price) || p == c.Best.price && c.Best.Action == Wait
+}
+
+// Offer keeps an option if it is the cheapest so far.
+func (c *Chooser) Offer(o *Option) {
+	w := c.Gang
+	o.price = c.priceOf(o)
+	c.Declined = c.Declined || o.Action != Wait
+	c.Satisfied = c.Satisfied || o.price.misses == 0 && (o.Action != Wait || o.Delay+w.LaneSetup(o.Holds, c.Engine.Now) <= briefWait)
+	switch b := c.Best; {
+	case b == nil, o.price.misses < b.price.misses:
+		c.Best = o
+	case b.Action == StartNow && o.Action != StartNow && (!w.Shape.LoadMatters || w.LaneSetup(b.Holds, c.Engine.Now) == 0):
+		// Only a service level justifies preempting or waiting instead of a start that needs no load.
+	case c.improves(o.price):
+		c.Best = o
+	}
+}
+
+// LightlyLoaded reports whether no gang competes for GPUs, and many are free.
+func (c *Chooser) LightlyLoaded() bool {
+	return c.wastePrice == 0 && float64(c.Engine.Cluster.GPUs(cluster.Free)) >= lightLoadShare*float64(c.Engine.Capacity())
+}
+
+// Reason returns why a front gang waits, if its class's reason does not apply.
+func (c *Chooser) Reason() state.Obstacle {
+	e := c.Engine
+	switch {
+	case c.Unchanged:
+		return c.Gang.Wait.Obstacle
+	case c.Obstacle.Code != "" && (!c.Declined || c.Obstacle.Code == gang.CodeReservedOther && c.Gang.Shape.LoadMatters && c.blockedOnWarm()):
+		return c.Obstacle
+	case c.Gang.Shape.LoadMatters && (c.Declined || e.Shapes.FitsFree(c.Sizes)):
+		return state.Obstacle{Code: gang.CodeWarmLane}
+	}
+	return state.Obstacle{}
+}
+
+// blockedOnWarm reports whether enough warm lanes are free, so that only reservations keep
+// the gang from them.
+func (c *Chooser) blockedOnWarm() bool { return c.Engine.Shapes.FitsWarm(c.Gang.Shape) }
+
+// ExplainWarmLane describes the wait code warm_lane.
+func ExplainWarmLane(w *state.Pending) string {
+	return fmt.Sprintf("waiting for a warm lane of model %s, which saves %s of loading", w.Shape.Model, Tenths(w.Shape.Load))
+}
+
+// Tenths rounds a duration for a message.
+func Tenths(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }

@@ -1,0 +1,57 @@
+package place
+
+import (
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// contention describes the demand for GPUs that cannot be met now.
+type contention struct {
+	capacity int
+	// Backlog[rank] is the GPUs that a tier and those above it request beyond the free ones.
+	Backlog []int
+}
+
+var contentionMemo = state.NewMemo[*contention](state.UntilAllocation)
+
+// CurrentContention must not be called after a change within a cluster trial.
+func CurrentContention(e *state.Engine) *contention {
+	c, stale := contentionMemo.Of(e)
+	if stale {
+		*c = measureContention(e)
+	}
+	return *c
+}
+
+func measureContention(e *state.Engine) *contention {
+	c := &contention{capacity: e.Capacity(), Backlog: make([]int, len(e.Tiers))}
+	excess := -e.Cluster.GPUs(cluster.Free)
+	for _, t := range e.Tiers {
+		demand, grants := 0, fairshare.Grants{}
+		for _, l := range t.Lines {
+			demand += entitlement.Demand(l, &grants)
+		}
+		for _, class := range t.Classes {
+			if e.Stuck(class.Shape) {
+				demand -= class.GPUs
+			}
+		}
+		excess += max(0, demand)
+		c.Backlog[t.Rank] = max(0, excess)
+	}
+	return c
+}
+
+func (c *contention) contended() bool { return c.Backlog[len(c.Backlog)-1] > 0 }
+
+// wastePrice is zero while every gang fits. It rises with the backlog of other gangs in a
+// gang's tier and those above, because wasted GPU time delays all of them.
+func (c *contention) wastePrice(w *state.Pending) float64 {
+	if !c.contended() {
+		return 0
+	}
+	backlog := float64(max(0, c.Backlog[w.Tier.Rank]-w.Spec.GPUs)) / float64(max(1, c.capacity))
+	return min(WasteBase+wastePerBacklog*backlog, wasteMax)
+}

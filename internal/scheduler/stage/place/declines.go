@@ -1,0 +1,48 @@
+package place
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// DeclinesFreeGPUs reports whether one of a tier's gangs could start on unreserved GPUs, and
+// waits to avoid a load although its warm lanes are not due before that load would end.
+// Lower tiers must then wait as well, or they would start before it.
+func DeclinesFreeGPUs(p *order.Pass, t *state.Tier) bool {
+	e := p.Engine
+	if e.Cluster.GPUs(cluster.Free) == 0 || !e.Models.KeepsWarm() {
+		return false
+	}
+	defer e.Cluster.Rollback(e.Cluster.Mark())
+	e.Calendar.Fence(reservation.Never)
+	for _, c := range t.Classes {
+		if !c.Shape.LoadMatters || c.GPUs == 0 || !e.Shapes.FitsFree(c.Shape.Sizes) {
+			continue
+		}
+		for _, q := range c.Subqueues {
+			if slices.ContainsFunc(q.All()[:min(len(q.All()), contract.MaxLookahead)], func(w *state.Pending) bool { return declines(p, w) }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func declines(p *order.Pass, w *state.Pending) bool {
+	e := p.Engine
+	if r := w.Reservation; r != nil && slices.Contains(e.Calendar.All(), r) && r.Start < e.Now.Add(w.Shape.Load).UnixNano() {
+		return false
+	}
+	if !admit.Runnable(e, w) {
+		return false
+	}
+	defer e.Cluster.Rollback(e.Cluster.Mark())
+	e.Calendar.FenceWindows(e.Now.Add(w.Shape.Load + w.Shortest).UnixNano())
+	return e.Shapes.FitsFree(admit.AllowedSizes(w))
+}

@@ -1,0 +1,367 @@
+package place
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+const (
+	// minTenure is how many load times a lane keeps its model while gangs are queued for it. That limits
+	// switching under a backlog to 5 to 10 % of GPU time.
+	minTenure = 20
+	// Lanes that exceed their model's demand for lastingSurplus load times are spare, which preserves fair shares.
+	lastingSurplus = 10
+)
+
+// access says which lanes of other models a gang may evict. Each level includes those before it.
+type access int
+
+const (
+	// spareLanes are beyond their model's demand, or have been idle for as long as a load takes.
+	spareLanes access = iota
+	// unheldLanes excludes the lanes within a model's min_warm, and those within their
+	// minimum tenure while gangs are queued for them.
+	unheldLanes
+	// warmupLanes excludes only min_warm. A warm-up does not use its own model's lanes.
+	warmupLanes
+	allLanes
+)
+
+// LaneClaim values other models' lanes for the gangs of one shape and tier.
+type LaneClaim struct {
+	engine *state.Engine
+	Tier   *state.Tier
+	shape  *shape.Shape
+	access access
+	// contended is set if the pending gangs request more GPUs than are free.
+	contended bool
+	// leading is how long a front gang has led its tier.
+	leading time.Duration
+}
+
+func newLaneClaim(e *state.Engine, t *state.Tier, s *shape.Shape, a access) LaneClaim {
+	return LaneClaim{engine: e, Tier: t, shape: s, access: a, contended: e.Models.KeepsWarm() && CurrentContention(e).contended()}
+}
+
+// BackfillClaim is the claim of a gang that is not at the front of its tier.
+func BackfillClaim(e *state.Engine, t *state.Tier, s *shape.Shape) LaneClaim {
+	if s.LoadMatters {
+		return newLaneClaim(e, t, s, spareLanes)
+	}
+	return newLaneClaim(e, t, s, allLanes)
+}
+
+// lane is an idle warm lane.
+type lane struct {
+	node *cluster.Node
+	cluster.WarmSet
+	value *poolValue
+	// minimum is set if its model's min_warm needs it.
+	minimum bool
+}
+
+// poolValue is what the lanes of a pool have in common.
+type poolValue struct {
+	pool       cluster.Pool
+	load, wake time.Duration
+	// copyCost is the expected waste, in seconds, of dropping one copy from host RAM.
+	copyCost float64
+	// Need is the probability that the pool's gangs need its last lane.
+	Need float64
+	// surplus is set if its model has long had more lanes than its fair share.
+	surplus bool
+	// It can spare a lane for the tiers before spareFor, and has gangs queued from queuedIn on.
+	// Both are ranks.
+	spareFor, queuedIn int
+	aboveMinimum       int
+}
+
+func valuePool(e *state.Engine, pool cluster.Pool) *poolValue {
+	v := &poolValue{pool: pool, load: e.Models.Load(gang.LoadKeyOfLaneKey(pool.Model)), Need: e.Pools.Need(pool), aboveMinimum: e.Pools.AboveMinimum(pool)}
+	v.surplus = e.Pools.SurplusFor(pool) > lastingSurplus*v.load
+	if e.Cluster.Parks() {
+		v.wake = e.Models.Wake(gang.LoadKeyOfLaneKey(pool.Model))
+		v.copyCost = e.Pools.CopyNeed(pool) * (v.load - v.wake).Seconds()
+	}
+	for v.spareFor < len(e.Tiers) && e.Pools.Spare(pool, v.spareFor) {
+		v.spareFor++
+	}
+	for _, t := range e.Tiers {
+		if slices.ContainsFunc(t.Classes, func(c *state.Class) bool { return wants(c, pool) && !e.Stuck(c.Shape) }) {
+			break
+		}
+		v.queuedIn++
+	}
+	return v
+}
+
+// wants reports whether a class has gangs that could use the lanes of a pool.
+func wants(c *state.Class, pool cluster.Pool) bool {
+	return c.GPUs > 0 && c.Shape.LoadMatters && c.Shape.Uses(pool)
+}
+
+func listIdleLanes(e *state.Engine, lanes []lane) []lane {
+	count := make(map[string]int)
+	for n := range e.Cluster.FreeNodes() {
+		for _, s := range n.Loaded() {
+			if !n.Free().Has(s.GPUs) || !gang.KeepsWeights(s.Model) {
+				continue
+			}
+			l := lane{node: n, WarmSet: s, value: ValueOf(e, s.Pool())}
+			if l.value.aboveMinimum != math.MaxInt {
+				count[s.Model]++
+				l.minimum = count[s.Model] > l.value.aboveMinimum
+			}
+			lanes = append(lanes, l)
+		}
+	}
+	return lanes
+}
+
+// takeover is what it takes to evict a lane's model.
+type takeover struct {
+	// setup is the time until the gang's model is ready, and restart the time that the evicted
+	// model would need to return.
+	setup, restart time.Duration
+	// switches is set if the lane survives, and wakes if no model has to be read either.
+	switches, wakes bool
+}
+
+// takeover describes the eviction of a lane by a member of a width.
+func (c *LaneClaim) takeover(l *lane, width int) takeover {
+	if l.RAM == nil || width != l.value.pool.Width || !l.Switches(c.shape.Lane, l.GPUs) {
+		return takeover{setup: c.shape.Load, restart: l.value.load}
+	}
+	t := takeover{setup: c.shape.SwitchTime(l.RAM, c.engine.Now), restart: l.value.load, switches: true, wakes: l.RAM.Has(c.shape.Lane)}
+	if l.RAM.Slots > 0 {
+		t.restart = l.value.wake
+	}
+	return t
+}
+
+// ramCost is the expected waste, in seconds, of the parked models that a takeover drops.
+func (c *LaneClaim) ramCost(l *lane, t takeover) (waste float64) {
+	if l.RAM == nil || t.switches && (t.wakes || l.RAM.Loading != "" || !l.RAM.Full()) {
+		return 0
+	}
+	least := l.value.copyCost
+	for _, key := range l.RAM.Parked {
+		cost := ValueOf(c.engine, cluster.Pool{Model: key, Width: l.value.pool.Width}).copyCost
+		waste, least = waste+cost, min(least, cost)
+	}
+	if t.switches {
+		return least
+	}
+	return waste
+}
+
+// inTenure reports whether a lane keeps its model for gangs that are queued for it. The tenure
+// bounds the share of time that switching takes, so it scales with the time of the switch.
+func (c *LaneClaim) inTenure(l *lane, t takeover, at int64) bool {
+	v := l.value
+	if v.queuedIn > c.Tier.Rank || c.shape.Uses(v.pool) {
+		return false
+	}
+	if t.wakes {
+		return at-l.Loaded < int64(minTenure*t.restart) && c.leading < patience*t.setup
+	}
+	return c.engine.Now.UnixNano()-l.Loaded < int64(minTenure*v.load)
+}
+
+// needs returns the access that evicting a lane requires for a member of a width.
+func (c *LaneClaim) needs(l *lane, idle bool, width int) access {
+	return c.needsAt(l, idle, c.takeover(l, width), c.engine.Now.UnixNano())
+}
+
+// needsAt is needs for a start at a later time.
+func (c *LaneClaim) needsAt(l *lane, idle bool, t takeover, at int64) access {
+	// A lane that parks serves several models, so it is not spare for a load when one of them can spare it.
+	shared := l.RAM != nil && len(l.RAM.Parked) > 0 && !t.wakes
+	switch now, v := c.engine.Now.UnixNano(), l.value; {
+	case l.minimum && len(c.engine.Runs.ByID) == 0: // no other lane will be freed
+		return unheldLanes
+	case l.minimum:
+		return allLanes
+	case v.surplus && !shared, idle && (now-l.Released >= int64(t.setup) || !c.contended):
+		return spareLanes
+	case c.inTenure(l, t, at):
+		return warmupLanes
+	case c.Tier.Rank < v.spareFor && !shared:
+		return spareLanes
+	}
+	return unheldLanes
+}
+
+// evicted calls visit for each lane with weights that a start on these GPUs would close or switch.
+func (c *LaneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle bool, t takeover)) {
+	for _, h := range holds {
+		n := h.Timeline.Node
+		for _, s := range n.Loaded() {
+			if s.GPUs&h.GPUs != 0 && (s.GPUs != h.GPUs || s.Model != c.shape.Lane) && gang.KeepsWeights(s.Model) {
+				l := &lane{node: n, WarmSet: s, value: ValueOf(c.engine, s.Pool())}
+				visit(l, n.Free().Has(s.GPUs), c.takeover(l, h.GPUs.Count()*btoi(s.GPUs == h.GPUs)))
+			}
+		}
+	}
+}
+
+func (c *LaneClaim) evicts(holds []reservation.Hold) (any bool) {
+	if c.engine.Models.KeepsWarm() {
+		c.evicted(holds, func(*lane, bool, takeover) { any = true })
+	}
+	return any
+}
+
+// Allows reports whether the gang may evict the lanes that it would reserve.
+func (c *LaneClaim) Allows(r *reservation.Reservation) bool {
+	allowed, count := true, make(map[string]int)
+	c.evicted(r.Holds, func(l *lane, idle bool, t takeover) {
+		count[l.Model]++
+		allowed = allowed && (c.access == allLanes || c.needsAt(l, idle, t, r.Start) <= c.access && count[l.Model] <= l.value.aboveMinimum)
+	})
+	return allowed
+}
+
+// costPerGPU is the expected waste, in seconds, of evicting a lane that its model may need:
+// the gang's setup, and the one that takes the lane back. It includes the parked models that are lost.
+func (c *LaneClaim) costPerGPU(l *lane, idle bool, width int, t takeover) float64 {
+	switch v, ram := l.value, c.ramCost(l, t); {
+	case c.shape.Uses(v.pool): // an elastic gang changes the width of its own lanes
+		return ram + v.Need*c.shape.Load.Seconds()*float64(width)/float64(v.pool.Width)
+	case c.needsAt(l, idle, t, c.engine.Now.UnixNano()) == spareLanes:
+		return ram
+	default:
+		return ram + v.Need*(t.setup+t.restart).Seconds()
+	}
+}
+
+// evictionCost is the waste of a start on these GPUs, in GPU-seconds.
+func (c *LaneClaim) evictionCost(holds []reservation.Hold) (waste float64) {
+	c.evicted(holds, func(l *lane, idle bool, t takeover) {
+		waste += float64(l.GPUs.Count()) * c.costPerGPU(l, idle, holds[0].GPUs.Count(), t)
+	})
+	return waste
+}
+
+// leastEvictionCost is a lower bound on the evictionCost of a start on free GPUs.
+func (c *LaneClaim) leastEvictionCost(z *placement.Size) float64 {
+	missing, cheapest := z.GPUs()-c.engine.Cluster.GPUs(cluster.Free), math.MaxFloat64
+	for lanes := idleLanes(c.engine); len(lanes) > 0; lanes = lanes[1:] {
+		if l := &lanes[0]; l.value.pool != c.shape.Pool(z) {
+			if cost := c.costPerGPU(l, true, z.PerNode, c.takeover(l, z.PerNode)); cost > 0 {
+				missing, cheapest = missing+l.value.pool.Width, min(cheapest, cost)
+			}
+		}
+	}
+	if missing <= 0 {
+		return 0
+	}
+	return float64(missing) * cheapest
+}
+
+// forbids reports whether the gang may neither use nor evict an idle lane at a size.
+func (c *LaneClaim) forbids(l *lane, z *placement.Size) bool {
+	return c.needs(l, true, z.PerNode) > c.access && l.value.pool != c.shape.Pool(z)
+}
+
+// HideForbidden hides, within a cluster trial, the idle lanes that the gang may not take.
+// It must come first in the trial.
+func (c *LaneClaim) HideForbidden(z *placement.Size) {
+	if c.access == allLanes {
+		return
+	}
+	for lanes := idleLanes(c.engine); len(lanes) > 0; lanes = lanes[1:] {
+		if l := &lanes[0]; c.forbids(l, z) {
+			c.engine.Cluster.Take(l.node, l.GPUs, gang.Need{})
+		}
+	}
+}
+
+// rankedLane is an idle lane with what evicting it would cost one gang.
+type rankedLane struct {
+	*lane
+	needs access
+	setup time.Duration
+	loss  float64
+}
+
+func (c *LaneClaim) rank(l *lane, width int) rankedLane {
+	t := c.takeover(l, width)
+	return rankedLane{l, c.needs(l, true, width), t.setup, l.value.Need*float64(t.restart) + c.ramCost(l, t)*float64(time.Second)}
+}
+
+// compare orders idle lanes from the least valuable.
+func (a rankedLane) compare(b rankedLane) int {
+	return cmp.Or(cmp.Compare(a.needs, b.needs), cmp.Compare(a.setup, b.setup), cmp.Compare(a.loss, b.loss))
+}
+
+// reveal calls try with more and more free GPUs visible, until it returns true: first those
+// without weights and the gang's own lanes, then the lanes that it may evict, least valuable first.
+func (c *LaneClaim) reveal(z *placement.Size, try func() (done bool)) {
+	nodes, lanes := c.engine.Cluster, idleLanes(c.engine)
+	defer nodes.Rollback(nodes.Mark())
+	var hidden []rankedLane
+	for i := range lanes {
+		l := &lanes[i]
+		if own := l.value.pool == c.shape.Pool(z); !own || c.access == warmupLanes {
+			nodes.Take(l.node, l.GPUs, gang.Need{})
+			if !own && !c.forbids(l, z) && (!z.Parked || l.RAM.Has(z.Warm)) {
+				hidden = append(hidden, c.rank(l, z.PerNode))
+			}
+		}
+	}
+	if try() {
+		return
+	}
+	slices.SortStableFunc(hidden, rankedLane.compare)
+	for i, l := range hidden {
+		nodes.Release(l.node, l.GPUs, gang.Need{})
+		if (i+1 == len(hidden) || l.compare(hidden[i+1]) != 0) && try() {
+			return
+		}
+	}
+}
+
+var poolValueMemo = state.NewMemoMap[cluster.Pool, *poolValue](state.UntilAllocation)
+
+// ValueOf must not be called after a change within a cluster trial.
+func ValueOf(e *state.Engine, pool cluster.Pool) *poolValue {
+	return poolValueMemo.Get(e, pool, func() *poolValue { return valuePool(e, pool) })
+}
+
+var idleLanesMemo = state.NewMemo[[]lane](state.UntilAllocation)
+
+// idleLanes must not be called after a change within a cluster trial.
+func idleLanes(e *state.Engine) []lane {
+	if e.Cache.Off {
+		return listIdleLanes(e, nil)
+	}
+	lanes, stale := idleLanesMemo.Of(e)
+	if stale {
+		*lanes = listIdleLanes(e, (*lanes)[:0])
+	}
+	return *lanes
+}
+
+// Reaches reports whether the claim's gang may preempt in a pool, from a size's source.
+func (c *LaneClaim) Reaches(pool cluster.Pool, z *placement.Size) bool {
+	switch {
+	case pool == c.shape.Pool(z):
+		return true
+	case z.Warm != "" && (!z.Parked || shape.FamilyOf(pool) != shape.FamilyOf(c.shape.Pool(z))):
+		return false
+	case c.access == allLanes || pool.Model == "":
+		return true
+	}
+	v := ValueOf(c.engine, pool)
+	return v.aboveMinimum > 0 && (c.access > spareLanes || v.surplus || c.Tier.Rank < v.spareFor)
+}

@@ -1,0 +1,54 @@
+package place
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+)
+
+// action is how a gang gets its GPUs.
+type action int
+
+const (
+	StartNow action = iota
+	Preempt
+	Wait
+)
+
+// Source is the lanes that a search considers.
+type Source int
+
+const (
+	Anywhere Source = iota
+	// OnWarm lanes have the gang's model on their GPUs, and OnParked lanes there or in host RAM.
+	OnWarm
+	OnParked
+)
+
+// Restrict limits a size to the source. It reports false if such a search is pointless.
+func (from Source) Restrict(nodes *cluster.Cluster, s *shape.Shape, z placement.Size) (placement.Size, bool) {
+	if from == Anywhere {
+		return z, true
+	}
+	z.Warm, z.Parked = s.Lane, from == OnParked
+	return z, s.LoadMatters && (!z.Parked || s.Parked(nodes, &z))
+}
+
+// Option is one way for a gang to start.
+type Option struct {
+	Action action
+	Target *placement.Result
+	Holds  []reservation.Hold
+	// Delay is the time until the gang holds the GPUs.
+	Delay time.Duration
+	// Victims is set for a preemption, with what stopping them wastes in GPU-seconds.
+	Victims []*protect.Victim
+	Loss    float64
+	// Reservation is set for a wait.
+	Reservation *reservation.Reservation
+	price       price
+}

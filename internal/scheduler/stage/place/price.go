@@ -1,0 +1,97 @@
+package place
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+const (
+	// A second of wasted GPU time is priced at WasteBase seconds of delay, plus wastePerBacklog for each
+	// cluster's worth of queued GPUs, up to wasteMax. A lone gang on a busy cluster thus gets its quickest
+	// option, and one in a deep backlog its most efficient.
+	WasteBase       = 0.3
+	wastePerBacklog = 8
+	wasteMax        = 32
+	// spanSlowdown is the assumed slowdown for each topology level beyond the preferred one.
+	// Short gangs therefore spread out to stay warm, and long ones do not.
+	spanSlowdown = 0.02
+)
+
+// price is what an option costs: first the service levels that it misses, then the time
+// until the gang ends plus the GPU time that it uses or wastes, in seconds.
+type price struct {
+	misses  int
+	seconds float64
+}
+
+func (p price) below(o price) bool {
+	return p.misses < o.misses || p.misses == o.misses && p.seconds < o.seconds
+}
+
+// pricing prices the options of one gang.
+type pricing struct {
+	Gang   *state.Pending
+	Timing placement.Timing
+	claim  *LaneClaim
+	// wastePrice is the price of occupying the gang's preferred number of GPUs for a second.
+	wastePrice float64
+}
+
+func newPricing(e *state.Engine, w *state.Pending, claim *LaneClaim) pricing {
+	p := pricing{Gang: w, Timing: w.Timing(e.Now), claim: claim}
+	if w.Shape.LoadMatters || len(w.Sizes) > 1 {
+		p.wastePrice = CurrentContention(e).wastePrice(w)
+	}
+	return p
+}
+
+func (p *pricing) priceOf(o *Option) price {
+	z, startup := &o.Target.Size, p.Gang.Startup(o.Holds, p.Timing.Now.Add(o.Delay))
+	run, waste := p.Timing.RunTime(*z, o.Target.GPU), o.Loss
+	if p.Gang.Shape.LoadMatters {
+		run += time.Duration(float64(run) * spanSlowdown * float64(extraLevels(z, o.Holds)))
+		switch {
+		case o.Action == Preempt:
+			waste += float64(z.GPUs()) * startup.Seconds()
+		case p.paysForEvictions():
+			waste += p.claim.evictionCost(o.Holds)
+		}
+	}
+	return p.total(z, o.Delay+startup, run, waste)
+}
+
+// paysForEvictions is false once a gang's patience has run out: it then only minimizes its delay.
+func (p *pricing) paysForEvictions() bool {
+	return p.Gang.Shape.LoadMatters && p.claim.access != allLanes
+}
+
+// floor is a lower bound on the price of any option at a size that a narrower source has not offered.
+func (p *pricing) floor(z *placement.Size, waste float64) price {
+	startup := p.Timing.Restore
+	if p.Gang.Shape.LoadMatters {
+		startup = p.Timing.StartupOn(&z.Request)
+	}
+	return p.total(z, startup, p.Gang.ShortestAt(z), waste)
+}
+
+func (p *pricing) total(z *placement.Size, toFirstStep, run time.Duration, waste float64) price {
+	firstStep, gpuTime := p.Timing.Now.Add(toFirstStep), float64(z.GPUs())*run.Seconds()+waste
+	return price{
+		misses:  p.Gang.Misses(firstStep, firstStep.Add(run)),
+		seconds: (toFirstStep + run).Seconds() + p.wastePrice*gpuTime/float64(p.Gang.Spec.GPUs),
+	}
+}
+
+// extraLevels counts the topology levels that a placement spans beyond the preferred one.
+func extraLevels(z *placement.Size, holds []reservation.Hold) int {
+	level, first := z.Narrowest, holds[0].Timeline.Node
+	for _, h := range holds[1:] {
+		for level >= 0 && h.Timeline.Node.Domain(level) != first.Domain(level) {
+			level--
+		}
+	}
+	return z.Narrowest - level
+}

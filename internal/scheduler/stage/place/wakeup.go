@@ -1,0 +1,50 @@
+package place
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// AddLanes adds the times at which a tier's blocked gangs may evict more lanes.
+func AddLanes(w *state.Wakeup, e *state.Engine, t *state.Tier) {
+	if s := t.Leader.Shape; s.LoadMatters {
+		w.Add(e.Now.Add(patience*s.Load - t.Leader.Leading))
+		if s.AnyParked(e.Cluster) {
+			w.Add(e.Now.Add(patience*s.Wake - t.Leader.Leading))
+		}
+	}
+	if e.Cluster.GPUs(cluster.Free) == 0 {
+		return
+	}
+	var loads []time.Duration
+	for _, c := range t.Classes {
+		if s := c.Shape; s.LoadMatters && c.GPUs > 0 && !slices.Contains(loads, s.Load) {
+			loads = append(loads, s.Load)
+		}
+		if s := c.Shape; s.LoadMatters && c.GPUs > 0 && !slices.Contains(loads, s.Wake) && s.AnyParked(e.Cluster) {
+			loads = append(loads, s.Wake)
+		}
+	}
+	if len(loads) == 0 {
+		return
+	}
+	w.AddPeriodic(e.Pools.NextSample())
+	now, first := e.Now.UnixNano(), reservation.Never
+	for n := range e.Cluster.FreeNodes() {
+		unreserved := n.Free() &^ e.Calendar.Timeline(n).Reserved()
+		for i := 0; unreserved != 0 && i < len(n.Loaded()); i++ {
+			for _, load := range loads {
+				if lane := &n.Loaded()[i]; lane.Released+int64(load) > now && unreserved.Has(lane.GPUs) {
+					first = min(first, lane.Released+int64(load))
+				}
+			}
+		}
+	}
+	if first != reservation.Never {
+		w.Add(time.Unix(0, first).In(e.Now.Location()))
+	}
+}

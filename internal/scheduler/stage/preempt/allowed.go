@@ -1,0 +1,51 @@
+package preempt
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// May reports whether the gang may search for victims in this turn.
+func May(c *place.Chooser) bool {
+	w, e, key := c.Gang, c.Engine, order.SearchKey{Class: c.Gang.Subqueue.Class}
+	reclaims := reclaims(c, contract.Smallest(w.Spec))
+	if len(w.Tier.Preempts) == 0 && !reclaims || !allowedToPreempt(c) {
+		return false
+	}
+	if c.Front {
+		return true
+	}
+	if reclaims {
+		key.Tenant = w.Tenant
+	}
+	first := !c.Searched[key]
+	c.Searched[key] = true
+	return first && (c.Phase != state.ByShare || ClassMayPreempt(e, key.Class))
+}
+
+func allowedToPreempt(c *place.Chooser) bool {
+	e := c.Engine
+	return !e.Config.Policy.NoPreemption && !e.Now.Before(e.Plans.NextPreemption(e.Config.PlansPerMinute)) && !declinesDisfavored(c) &&
+		!e.Now.Before(c.Gang.Displaced.PreemptsFrom) && (!admit.OverQuota(c.Gang) || admit.QuotaSettled(e, c.Gang))
+}
+
+// reclaims reports whether the gang may take so many GPUs from the tenants that borrow them.
+func reclaims(c *place.Chooser, gpus int) bool {
+	return c.Phase != state.ByShare && c.Order.WithinGuarantee(c.Gang, gpus)
+}
+
+// declinesDisfavored reports whether the gang would fit on nodes that it both avoids and disfavors.
+func declinesDisfavored(c *place.Chooser) bool {
+	w := c.Gang
+	disfavored := func(id string) bool { return slices.Contains(w.Disfavor, id) }
+	return slices.ContainsFunc(w.Avoid, disfavored) && slices.ContainsFunc(w.Sizes, func(z placement.Size) bool {
+		z.Avoid = slices.DeleteFunc(slices.Clone(w.Avoid), disfavored)
+		return c.Engine.Shapes.Fits(&z)
+	})
+}

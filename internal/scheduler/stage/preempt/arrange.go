@@ -1,0 +1,163 @@
+package preempt
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/resize"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// arrange works out what becomes of the runs that leave a placement, and adds those that the gang's own
+// limits require. If that fails, it returns no victims, and a run to search without.
+func (s *victimSearch) arrange(chosen []preemption.Candidate, f *placement.Result) (victims []*protect.Victim, without *state.Run) {
+	holds := s.Engine.Calendar.HoldsOf(f.Members)
+	for _, c := range chosen {
+		v := s.victim(c.Run.(*state.Run))
+		if v.Ground != protect.ByMove && v.Ground != protect.ByEnd {
+			v.Next = resize.Shrink(s.Chooser.Pass, v.Run, f.Size.Need, holds)
+		}
+		if v.Grace > protect.Grace(s.Gang.Tier) && reservation.HitsWindow(holds, reservation.After(f.End, v.Grace)) {
+			return nil, v.Run
+		}
+		victims = append(victims, &v)
+	}
+	without = relocate(s.Engine, victims, f)
+	if without != nil {
+		return nil, without
+	}
+	without = overdrawn(victims)
+	if without != nil {
+		return nil, without
+	}
+	for a := s.Gang.Tenant; a != nil; a = a.Parent() {
+		excess := admit.QuotaExcess(s.Gang, a, f.Size.GPUs())
+		for _, v := range victims {
+			if v.Ground == protect.AsOwner && !s.Gang.Tier.Outranks(v.Run) && s.Gang.Tenant.Against(v.Tenant) == a {
+				excess, without = max(excess, entitlement.HoldingsOf(s.Engine, a).DownTo(nil)+a.Planned+f.Size.GPUs()-a.Guarantee()), v.Run
+			}
+		}
+		victims, excess = s.addOwn(victims, a, excess)
+		if excess > 0 {
+			if without == nil && len(chosen) > 0 {
+				without = victims[0].Run
+			}
+			return nil, without
+		}
+	}
+	s.limitSaves(victims)
+	return victims, nil
+}
+
+// limitSaves leaves the victims only as long to save as the gang has not already waited for their protection.
+func (s *victimSearch) limitSaves(victims []*protect.Victim) {
+	w := s.Gang
+	left := protect.MaxWait(w.Tier)
+	for _, v := range victims {
+		if v.Rule == gang.ProtectedStartup && v.Tier.ScaledProtection {
+			left = min(left, protect.MaxWait(w.Tier)-v.From.Sub(state.Later(w.Submitted, v.Began)))
+		}
+	}
+	left = max(left, protect.Grace(w.Tier))
+	for _, v := range victims {
+		if v.Optional || v.Grace <= left {
+			continue
+		}
+		v.Grace = left
+		if v.Takes() > left {
+			v.Halt = protect.Halt{Mode: contract.Hard, Wasted: v.Unsaved(s.Engine.Now), Grace: protect.Grace(w.Tier)}
+		}
+	}
+}
+
+// overdrawn returns a victim for which a budget has nothing left, or nil. The search counted on elastic runs to shrink.
+func overdrawn(victims []*protect.Victim) *state.Run {
+	for _, v := range victims {
+		for _, d := range v.Draws {
+			spent, slack := 0.0, math.Inf(-1)
+			for _, o := range victims {
+				if at := slices.IndexFunc(o.Draws, func(e preemption.Draw) bool { return e.From == d.From }); at >= 0 {
+					e, more := o.Draws[at], float64(o.Given()-o.LeastGiven())
+					spent += e.GPUs + more
+					slack = max(slack, e.GPUs-e.Needs+more*float64(btoi(e.Needs <= 1))) // a borrower goes whole
+				}
+			}
+			if spent > d.From.GPUs+slack+1e-9 {
+				return v.Run
+			}
+		}
+	}
+	return nil
+}
+
+// addOwn adds the cheapest of an account's runs that the gang may stop, until the victims release so many of its
+// GPUs. It also returns how many are still missing.
+func (s *victimSearch) addOwn(victims []*protect.Victim, a *fairshare.Account, gpus int) ([]*protect.Victim, int) {
+	for _, v := range victims {
+		gpus -= v.Given() * btoi(a.Includes(v.Tenant))
+	}
+	if gpus <= 0 {
+		return victims, 0
+	}
+	var own []preemption.Candidate
+	for r := range s.Engine.Runs.Of(a) {
+		if !slices.ContainsFunc(victims, func(v *protect.Victim) bool { return v.Run == r }) {
+			own = s.appendCandidate(own, r)
+		}
+	}
+	slices.SortFunc(own, preemption.Candidate.Compare)
+	placed := len(victims)
+	for i := 0; i < len(own) && gpus > 0; i++ {
+		if v := s.victim(own[i].Run.(*state.Run)); v.Ground != protect.ByMove && v.Ground != protect.ByEnd && overdrawn(append(victims, &v)) == nil {
+			victims, gpus = append(victims, &v), gpus-v.Given()
+		}
+	}
+	for i := len(victims) - 1; i >= placed; i-- {
+		if given := victims[i].Given(); gpus+given <= 0 { // a wider one made it unnecessary
+			victims, gpus = slices.Delete(victims, i, i+1), gpus+given
+		}
+	}
+	return victims, gpus
+}
+
+// relocate finds the destinations of the victims that move for a placement, widest first. It returns one that has none, or nil.
+func relocate(e *state.Engine, victims []*protect.Victim, f *placement.Result) *state.Run {
+	movers := slices.DeleteFunc(slices.Clone(victims), func(v *protect.Victim) bool { return v.Ground != protect.ByMove })
+	if len(movers) == 0 {
+		return nil
+	}
+	defer e.Cluster.Rollback(e.Cluster.Mark())
+	take := func(f *placement.Result) {
+		for _, h := range e.Calendar.HoldsOf(f.Members) {
+			e.Cluster.Take(h.Timeline.Node, h.GPUs&h.Timeline.Node.Free(), f.Size.Need)
+		}
+	}
+	for _, v := range victims {
+		e.Selector.Vacate(v.Run)
+	}
+	take(f)
+	for _, v := range victims {
+		if v.Next != nil {
+			take(v.Next)
+		}
+	}
+	slices.SortStableFunc(movers, func(a, b *protect.Victim) int { return cmp.Compare(b.Size.PerNode, a.Size.PerNode) })
+	for _, v := range movers {
+		v.Next = resize.Destination(e, v.Run, v.Shape.SpeedOn(v.GPU))
+		if v.Next == nil {
+			return v.Run
+		}
+		take(v.Next)
+	}
+	return nil
+}

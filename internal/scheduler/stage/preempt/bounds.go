@@ -1,0 +1,115 @@
+package preempt
+
+import (
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// The bounds keep their memory between decisions. Starts and stops only lower them, so each holds for a whole decision.
+var (
+	victimBoundMemory = state.NewMemoMap[*state.Tier, *preemption.Bound](state.UntilNodes)
+	victimBoundMemo   = state.NewMemoMap[*state.Tier, *preemption.Bound](state.UntilEvent)
+)
+
+// victimBound bounds the GPUs that a tier could get by preemption now.
+func victimBound(e *state.Engine, t *state.Tier) *preemption.Bound {
+	return victimBoundMemo.Get(e, t, func() *preemption.Bound {
+		b := victimBoundMemory.Get(e, t, func() *preemption.Bound { return new(preemption.Bound) })
+		e.Selector.ComputeBound(b, func(yield func(*preemption.Holding) bool) {
+			for g := range state.LowerGroups(t, e.Tiers) {
+				for _, r := range g.Runs {
+					if !preemptible(e, r, t) {
+						continue
+					}
+					for _, s := range r.Seats {
+						if s != nil && !yield(&s.Holding) {
+							return
+						}
+					}
+				}
+			}
+		})
+		return b
+	})
+}
+
+func preemptible(e *state.Engine, r *state.Run, by *state.Tier) bool {
+	return r.Stop == nil && !protect.ProtectedFrom(r, by, e.Now.UnixNano())
+}
+
+// clearable returns a function that lists the domains in which a tier's victims might make
+// room for a size.
+func clearable(e *state.Engine, t *state.Tier, z *placement.Size) func(model string) []*cluster.Domain {
+	if e.Cache.Off {
+		return func(model string) []*cluster.Domain { return e.Shapes.UsableDomains(z, model) }
+	}
+	b := victimBound(e, t)
+	return func(model string) []*cluster.Domain { return e.Selector.Clearable(b, *z, model) }
+}
+
+// anyVictims is false if a class's tier may preempt nothing, or only what a min_share protects.
+func anyVictims(e *state.Engine, class *state.Class) bool {
+	sizes := class.Shape.Sizes
+	widest, pools := max(sizes[0].GPUs(), sizes[min(1, len(sizes)-1)].GPUs()), preemptibleGPUs(e, class.Tier)
+	for i, p := range pools {
+		if (i == 0 || p.Tier != pools[i-1].Tier) && entitlement.Of(e).Surplus(p.Tier, widest) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// hasVictims is false if no preemptible runs within a claim's reach could make room for a size.
+func hasVictims(e *state.Engine, claim *place.LaneClaim, z *placement.Size) bool {
+	if e.Cache.Off || e.Config.Policy.NoPreemption {
+		return e.Cache.Off
+	}
+	gpus, fragments := 0, z.Require >= 0
+	for _, p := range preemptibleGPUs(e, claim.Tier) {
+		if entitlement.Of(e).Surplus(p.Tier, z.GPUs()) > 0 && claim.Reaches(p.Pool, z) {
+			gpus, fragments = gpus+p.gpus, fragments || p.Pool.Width < z.PerNode
+		}
+	}
+	if gpus == 0 {
+		return false
+	}
+	if gpus < min(z.GPUs(), manyGPUs) {
+		if own, others := place.FreeGPUs(e, claim, z); gpus+own+others < z.GPUs() {
+			return false
+		}
+	}
+	return !fragments || victimBound(e, claim.Tier).MayFree(*z)
+}
+
+// manyGPUs ends a count of preemptible GPUs. It stands for any larger number.
+const manyGPUs = 64
+
+type poolGPUs struct {
+	*state.RunGroup
+	gpus int
+}
+
+var preemptibleMemo = state.NewMemoMap[*state.Tier, []poolGPUs](state.UntilReservation)
+
+// preemptibleGPUs counts, by pool, the unreserved GPUs that a tier may preempt now.
+func preemptibleGPUs(e *state.Engine, t *state.Tier) []poolGPUs {
+	return preemptibleMemo.Get(e, t, func() (out []poolGPUs) {
+		for g := range state.LowerGroups(t, e.Tiers) {
+			gpus := 0
+			for i := 0; i < len(g.Runs) && gpus < manyGPUs; i++ {
+				if r := g.Runs[i]; preemptible(e, r, t) {
+					gpus += r.UnreservedGPUs(e.Calendar)
+				}
+			}
+			if gpus > 0 {
+				out = append(out, poolGPUs{g, gpus})
+			}
+		}
+		return out
+	})
+}

@@ -1,0 +1,33 @@
+package preempt
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// briefRun is the longest expected run of a preemptor whose victim waits for it, rather than preempting in its turn.
+const briefRun = contract.DefaultEstimate
+
+// setsOffChain reports whether a victim would preempt in its turn, because the gang runs too long to wait for.
+func setsOffChain(c *protect.Claim, v *protect.Victim) bool {
+	if c.Gang.Shortest <= briefRun || v.Ground >= protect.ByLoan {
+		return false
+	}
+	return slices.ContainsFunc(c.Engine.Tiers, func(t *state.Tier) bool { return t.Running > 0 && slices.Contains(v.Tier.Preempts, t.Name) })
+}
+
+// displace returns the displacement of a victim whose preemptor is expected to end at a time.
+func displace(e *state.Engine, v *protect.Victim, end time.Time) (d state.Displacement) {
+	if runs := end.Sub(e.Now); runs <= briefRun {
+		d.PreemptsFrom = e.Now.Add(min(2*runs, briefRun)) // the estimate may be short
+	}
+	if v.Ground == protect.ByTier {
+		d.Payback = admit.Payback(v.Run)
+	}
+	return d
+}

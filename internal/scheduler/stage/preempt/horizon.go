@@ -1,0 +1,66 @@
+package preempt
+
+import (
+	"math"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// horizon bounds what the backfilling gangs of a class can do.
+type horizon struct {
+	// runTimes holds, by size, the longest run time with which a gang might start. longest is
+	// their maximum. A negative time means that nothing starts.
+	runTimes []time.Duration
+	longest  time.Duration
+	preempts bool
+}
+
+// nothing is the horizon of a class whose gangs can neither start nor preempt.
+var nothing = &horizon{longest: -1}
+
+var horizonMemo = state.NewMemoMap[*state.Class, *horizon](state.UntilReservation)
+
+func horizonOf(e *state.Engine, class *state.Class) *horizon {
+	s := class.Shape
+	if s.Unresolved() || !e.Shapes.HasNodes(s.Sizes) && !anyVictims(e, class) {
+		return nothing
+	}
+	return horizonMemo.Get(e, class, func() *horizon {
+		claim := place.BackfillClaim(e, class.Tier, s)
+		h := &horizon{longest: -1, runTimes: make([]time.Duration, len(s.Sizes))}
+		for i := range s.Sizes {
+			h.runTimes[i] = place.LongestRun(e, &claim, s.Sizes[i])
+			h.longest = max(h.longest, h.runTimes[i])
+			h.preempts = h.preempts || hasVictims(e, &claim, &s.Sizes[i])
+		}
+		return h
+	})
+}
+
+// LongestStart bounds the run time of a class's gangs that can backfill.
+func LongestStart(e *state.Engine, class *state.Class) time.Duration {
+	if e.Cache.Off {
+		return math.MaxInt64
+	}
+	return horizonOf(e, class).longest
+}
+
+// MayBackfill is false if a gang cannot backfill.
+func MayBackfill(e *state.Engine, w *state.Pending) bool {
+	if e.Cache.Off {
+		return true
+	}
+	for i, limit := range horizonOf(e, w.Subqueue.Class).runTimes {
+		if w.ShortestAt(&w.Sizes[i]) <= limit {
+			return true
+		}
+	}
+	return false
+}
+
+// ClassMayPreempt is false if no backfilling gang of a class can preempt.
+func ClassMayPreempt(e *state.Engine, class *state.Class) bool {
+	return e.Cache.Off || horizonOf(e, class).preempts
+}

@@ -1,0 +1,86 @@
+package preempt
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/stage/reserve"
+	"github.com/gangd/gangd/internal/scheduler/stage/resize"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// Begin plans a gang's start, and stops, shrinks or moves its victims.
+func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
+	e, grace := p.Engine, protect.Grace(w.Tier)
+	end := e.TimeAt(o.Target.End)
+	rights := protect.Claim{Engine: e, Gang: w, GPUs: o.Target.Size.GPUs()}
+	made := &state.Plan{Owner: w.ID, Phase: ph, Loan: reserve.LoanFor(p, w, o.Target), Target: o.Target, Holds: o.Holds, Made: e.Now, Tenant: w.Tenant, More: o.Target.Size.GPUs()}
+	for _, v := range o.Victims {
+		made.Victims, grace = append(made.Victims, v.Run), max(grace, v.Grace)
+		v.Displaced = displace(e, v, end)
+		if !takesTurn(&rights, v, o.Victims) {
+			continue
+		}
+		if v.Tier == w.Tier {
+			v.Displaced.Lent = v.Place
+		}
+		if made.Loan.Lender == "" && (v.Tier != w.Tier || !protect.Yields(&e.Config, w)) { // fair share ends the turn of a gang that saves
+			made.Loan = reserve.TurnFrom(e, v.ID, end)
+		}
+	}
+	made.By, o.Target.End = e.Now.Add(grace), reservation.After(o.Target.End, grace)
+	w.SetPlan(made)
+	p.Commit(made, w)
+	e.Plans.NotePreemption(e.Now)
+	for _, v := range o.Victims {
+		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: w.ID, Optional: v.Optional, By: made.By}
+		if v.Next != nil {
+			s.Cause, s.To = contract.Resized, v.Next.Size.GPUs()
+			if v.Ground == protect.ByMove {
+				s.Cause = contract.Moved
+			}
+			resize.HoldFor(p, v.Run, v.Next, made.By)
+		}
+		v.Plan = made
+		e.Stop(v.Run, s)
+	}
+	p.Repeat = admit.HoldQuotas(e) || p.Repeat // the victims can no longer free quota for other gangs
+	if !p.Repeat {
+		e.ResetCalendar() // reservations hide that the victims now end sooner
+	}
+}
+
+// takesTurn reports whether a victim lends its GPUs to the gang, rather than giving up what it had in excess.
+// Within a tier, that is so if its owner is left with less, for its weight, than the gang's.
+func takesTurn(c *protect.Claim, v *protect.Victim, all []*protect.Victim) bool {
+	if v.Ground != protect.ByFairShare {
+		return v.Turn
+	}
+	mine, other := c.Gang.Tenant.Against(v.Tenant), v.Tenant.Against(c.Gang.Tenant)
+	s := entitlement.StandingIn(c.Engine, v.Tier, v.Spec.GPU)
+	left := s.Held(other)
+	for _, o := range all {
+		if o.Tier == v.Tier && other.Includes(o.Tenant) {
+			left -= o.Given()
+		}
+	}
+	return v.Next == nil && float64(left)/other.Weight < float64(s.Held(mine)+c.GPUs)/mine.Weight
+}
+
+// ExplainPlan describes the wait code waiting_for_victims.
+func ExplainPlan(p *state.Plan, now time.Time) string {
+	switch {
+	case p == nil: // a plan is gone between an event and its decision
+		return "starts once its GPUs are released"
+	case len(p.Victims) == 0:
+		return fmt.Sprintf("resizing or moving; restarts within %s", state.TimeUntil(p.By, now))
+	}
+	return fmt.Sprintf("starts within %s, once its GPUs are released", state.TimeUntil(p.By, now))
+}

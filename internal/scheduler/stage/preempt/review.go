@@ -1,0 +1,124 @@
+package preempt
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// A review is a wider victim search for a gang that faces a long wait. It may call in loans, move runs, reclaim
+// them for fair share, or drain GPUs until their runs can be displaced. It examines every run, so a gang gets
+// one when it reaches the front of its tier, and then one in each review period.
+
+// ReviewDue reports whether a gang gets a review now. One that has waited for hours gets fewer, unless it has a guarantee.
+func ReviewDue(e *state.Engine, w *state.Pending, ph state.Phase) bool {
+	period := e.Config.ReviewPeriod()
+	if ph != state.ByGuarantee && e.Now.Sub(w.Submitted) > contract.LongestTurn {
+		period = contract.MaxDrain
+	}
+	return w.ReviewedAt.Equal(e.Now) || w.ReviewedAt.Before(e.Now.Truncate(period))
+}
+
+// Review replaces a long wait with the least disruptive option that starts the gang much sooner.
+func Review(c *place.Chooser) {
+	w, e := c.Gang, c.Engine
+	if c.Best != nil && c.Best.Action != place.Wait || !e.Config.Displaces() {
+		return
+	}
+	expected, loanDue := expectedWait(c)
+	due := ReviewDue(e, w, c.Phase)
+	if w.Draining && (!due || w.ReviewedAt.Equal(e.Now)) && c.Front && keepDraining(c) || !w.Draining && !due && !loanDue {
+		return
+	}
+	defer func(was bool) { c.Repeat = c.Repeat || w.Draining != was }(w.Draining) // that changes its options
+	mayDrain := w.Draining || !w.ReviewedAt.Equal(e.Now)                          // or the passes of one decision could alternate
+	urgent := w.Draining || loanDue || reclaims(c, contract.Smallest(w.Spec)) && !w.Shape.LoadMatters
+	w.ReviewedAt, w.Draining = e.Now, false
+	if expected <= e.Config.LongWait() && !urgent {
+		return
+	}
+	long := func(r *state.Run) bool { return r.End.Sub(r.Began) > cmp.Or(e.Config.MinRun, contract.MaxDrain) }
+	if w.Shape.LoadMatters && !loanDue && !slices.ContainsFunc(e.Runs.ByEnd, long) {
+		return // among short gangs, the rules for warm lanes bound its wait with fewer loads
+	}
+	if !allowedToPreempt(c) || !slices.ContainsFunc(e.Runs.ByEnd, func(r *state.Run) bool {
+		return urgent || w.Tier.Outranks(r) || r.Spec.Checkpoint != nil || protect.Owes(e, r, w)
+	}) {
+		return
+	}
+	if !urgent {
+		expected /= 2
+	}
+	if o := displaceWithin(c, expected, mayDrain && c.Front && !admit.OverQuota(w)); o != nil {
+		c.Best = o
+		w.Draining = o.Action == place.Wait
+		if w.Draining {
+			drain(c, o.Reservation)
+		}
+	}
+}
+
+// displaceWithin tries moves, then reclaims too, and then a wait for victims, for a start within some time.
+func displaceWithin(c *place.Chooser, limit time.Duration, mayDrain bool) *place.Option {
+	for upTo := protect.ByMove; upTo <= protect.ByFairShare+protect.Ground(btoi(mayDrain)); upTo++ {
+		for _, z := range c.Sizes {
+			if z.PerNode == 0 || z.Missing != "" {
+				continue
+			}
+			s := newSearch(c, z, upTo)
+			if upTo == protect.ByEnd {
+				s.patient = limit
+			}
+			if o := s.option(); o != nil && o.Delay < limit {
+				return o
+			}
+		}
+	}
+	return nil
+}
+
+// expectedWait is the time until the gang's reservation, or its wait so far if that is longer and the reservation
+// rests on a guess. loanDue is set if little but GPUs on loan is in its way.
+func expectedWait(c *place.Chooser) (expected time.Duration, loanDue bool) {
+	w, e := c.Gang, c.Engine
+	waited := e.Now.Sub(w.Submitted)
+	if c.Best == nil {
+		return waited, false
+	}
+	expected = c.Best.Delay
+	for r := range e.Runs.On(c.Best.Holds) {
+		if lent := r.FreeAt().Before(r.End); lent || r.Guessed(e.Now) {
+			expected = max(expected, waited, r.End.Sub(e.Now)*time.Duration(btoi(lent)))
+			loanDue = loanDue || lent && c.Best.Delay <= e.Config.ReviewPeriod() && protect.Owes(e, r, w)
+		}
+	}
+	return expected, loanDue
+}
+
+// drain closes a reservation that is near to all but brief gangs, because each new run would be protected in its turn.
+func drain(c *place.Chooser, r *reservation.Reservation) {
+	if now := c.Engine.Now; r.Start <= now.Add(contract.MaxDrain).UnixNano() {
+		r.From = min(r.Start, now.Add(contract.DefaultReviewPeriod).UnixNano())
+	}
+}
+
+// keepDraining keeps the reservation of the last review, unless it is due or something is in its way.
+func keepDraining(c *place.Chooser) bool {
+	e, last := c.Engine, c.Gang.Reservation
+	if last == nil || last.Start <= e.Now.UnixNano() || e.Step.LostCapacity || e.Step.Reconfigured ||
+		reservation.HitsWindow(last.Holds, last.Until) || e.Calendar.Conflict(gang.Need{}, last.Holds, last.Until) != nil {
+		return false
+	}
+	r := &reservation.Reservation{From: last.Start, Start: last.Start, Until: last.Until, Holds: last.Holds}
+	drain(c, r)
+	c.Best = &place.Option{Action: place.Wait, Reservation: r}
+	return true
+}

@@ -1,0 +1,8 @@
+package reserve
+
+func btoi(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}

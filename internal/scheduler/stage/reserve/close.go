@@ -1,0 +1,55 @@
+package reserve
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// dueAt returns when a gang is due if its start moves to at.
+func dueAt(p state.Promise, at time.Time, s *state.Step) time.Time {
+	switch {
+	case p.Start.IsZero(), at.Before(p.Due):
+		return at
+	case at.After(p.Start) && (!s.Overran || s.BackfilledAt.Before(p.Since)):
+		return p.Due.Add(at.Sub(p.Start))
+	}
+	return p.Due
+}
+
+// mustClose reports whether backfill on a gang's reserved GPUs must stop, so that it starts within the longest run
+// on them. That holds for a first blocked gang that backfill has delayed, and for an organization's leader. But backfill is not
+// the obstacle beside a run that was there before the gang, and that the gang cannot stop.
+func mustClose(e *state.Engine, w *state.Pending, r *reservation.Reservation) bool {
+	since, late := w.OrgLeaderSince, w.LeadsOrganization()
+	if !late {
+		since = cmp.Or(w.Promise.Since, e.Now)
+		late = e.Now.Sub(dueAt(w.Promise, state.StartOf(r, e.Now), &e.Step)) >= min(w.Estimate-w.Done, contract.DefaultEstimate)
+	}
+	c := protect.Claim{Engine: e, Gang: w, GPUs: contract.Smallest(w.Spec), Guaranteed: w.LeadsOrganization()}
+	for v := range e.Runs.On(r.Holds) {
+		older := v.Began.Before(since) || v.Began.Equal(since) && !v.Backfilled && !c.Guaranteed
+		if older && v.Stop == nil && (!c.Guaranteed || c.Judge(v, false).Ground == protect.NoGround) {
+			return false
+		}
+		late = late || v.Ran(e.Now) > contract.MaxWait && v.Overran(e.Now)
+	}
+	return late
+}
+
+// mayStayOpen reports whether a reservation is distant, and all backfill on it can be made to yield.
+func mayStayOpen(e *state.Engine, w *state.Pending, r *reservation.Reservation) bool {
+	if state.StartOf(r, e.Now).Sub(e.Now) <= contract.MaxDrain || w.LeadsOrganization() || !e.Config.Reclaims() {
+		return false
+	}
+	for v := range e.Runs.On(r.Holds) {
+		if v.Backfilled && v.Spec.Pinned {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,2 @@
+// Package reserve holds GPUs for blocked gangs, and lends them to other gangs meanwhile.
+package reserve

@@ -1,0 +1,42 @@
+package reserve
+
+import (
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// savedPerWait is how many times its wait a gang must save by waiting for faster GPUs.
+const savedPerWait = 10
+
+// AwaitFaster replaces a start with a wait for much faster GPUs. Their release is only an estimate,
+// so the gang's whole wait is limited to a small part of the time that it saves.
+func AwaitFaster(c *place.Chooser) {
+	w, e, start := c.Gang, c.Engine, c.Best
+	if start == nil || start.Action != place.StartNow || len(w.Shape.Speed) == 0 || e.Config.Policy.Arrival || !w.FirstStepBy().IsZero() {
+		return
+	}
+	for _, model := range e.UsableModels(w.Shape) {
+		z := start.Target.Size
+		z.GPU, z.Warm, z.Parked = model, "", false
+		saved := c.Timing.RunTime(z, start.Target.GPU) - c.Timing.RunTime(z, model)
+		if saved <= contract.MaxWait || w.Shape.SpeedOn(model) < contract.MuchFaster*w.Shape.SpeedOn(start.Target.GPU) {
+			continue
+		}
+		r := e.Calendar.Earliest(c.Timing, []placement.Size{z}, w.Reservation)
+		if r != nil && r.Start > e.Now.UnixNano() && state.StartOf(r, e.Now).Sub(w.Submitted) <= saved/savedPerWait {
+			c.Best, c.Declined, c.Obstacle = &place.Option{Action: place.Wait, Reservation: r}, false, state.Obstacle{Code: gang.CodeGPUModel}
+			return
+		}
+	}
+}
+
+// ExplainFaster describes a wait for faster GPUs. It is empty for other waits.
+func ExplainFaster(e *state.Engine, w *state.Pending) string {
+	if w.Reservation == nil || len(w.Reservation.Holds) == 0 || !e.Shapes.FitsFree(w.Sizes) {
+		return ""
+	}
+	return "waiting for " + w.Reservation.Holds[0].Timeline.Node.Model + " GPUs, on which it ends much sooner than on the free ones"
+}

@@ -1,0 +1,130 @@
+package reserve
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// lends reports whether a gang could take its reserved GPUs back from a tier.
+func lends(e *state.Engine, holder *state.Pending, to *state.Tier) bool {
+	return holder != nil && (holder.Tier.Priority >= to.Priority || entitlement.Of(e).WithinGuarantee(holder, contract.Smallest(holder.Spec)))
+}
+
+// LoanFor returns the loan under which a gang would start on a placement, as the pass stands.
+func LoanFor(p *order.Pass, w *state.Pending, f *placement.Result) state.Loan {
+	e := p.Engine
+	if w.Spec.Pinned || !e.Config.Reclaims() {
+		return state.Loan{}
+	}
+	end := e.TimeAt(f.End)
+	var first *reservation.Reservation
+	for _, res := range e.Calendar.All() {
+		if (first == nil || res.Start < first.Start) && res.Overlaps(f.Members) && lends(e, e.Queue.Holder(res), w.Tier) {
+			first = res
+		}
+	}
+	if first != nil {
+		start := state.StartOf(first, e.Now)
+		return state.Loan{Lender: first.Owner, Due: state.Earlier(end, start).Add(contract.MaxWait), Backfill: true, Until: start}
+	}
+	if h := admit.PassedQuotaHold(w, f.Size.GPUs()); h != nil {
+		return state.Loan{Lender: h.Gang.ID, Due: state.Earlier(end, e.Now.Add(h.Window)).Add(contract.MaxWait), Backfill: true}
+	}
+	for _, lender := range e.Queue.Displaced {
+		if lender != w && lender.Tier == w.Tier && sharesGPUs(lender.Displaced.Lent, f.Members) && !protect.Yields(&e.Config, w) {
+			return TurnFrom(e, lender.ID, end)
+		}
+	}
+	return state.Loan{}
+}
+
+// TurnFrom is the loan of a gang that takes a turn from another, and is expected to end at a time.
+func TurnFrom(e *state.Engine, lender gang.ID, end time.Time) state.Loan {
+	return state.Loan{Lender: lender, Due: state.Earlier(end, e.Now.Add(contract.LongestTurn)).Add(contract.MaxWait)}
+}
+
+func sharesGPUs(a, b gang.Placement) bool {
+	for _, m := range a {
+		for _, o := range b {
+			if m.Node == o.Node && cluster.MaskOf(m.GPUs)&cluster.MaskOf(o.GPUs) != 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// PutOnLoan puts a new run on loan.
+func PutOnLoan(e *state.Engine, r *state.Run, l state.Loan) {
+	if l.Lender == "" {
+		return
+	}
+	r.Loan = l
+	if !l.Until.IsZero() {
+		r.Loan.Until = state.Later(l.Until, protect.YieldsAt(r, &e.Config, e.Now))
+		e.Runs.SetEnd(r, r.End)
+	}
+}
+
+// Borrow replaces a long wait with a start on reserved GPUs.
+func Borrow(c *place.Chooser) {
+	if c.Best == nil || c.Best.Action != place.Wait || c.Best.Delay <= c.Engine.Config.LongWait() {
+		return
+	}
+	if o := LoanOption(c); o != nil {
+		c.Best = o
+	}
+}
+
+// LoanOption returns a start, for a gang that can save, on GPUs whose reservations begin after its minimum run.
+// It returns nil if there is none.
+func LoanOption(c *place.Chooser) *place.Option {
+	w, e := c.Gang, c.Engine
+	if !protect.Yields(&e.Config, w) || !e.Shapes.FitsFree(c.Sizes) || c.Phase != state.ByShare || admit.OverQuota(w) || c.Order.WithinGuarantee(w, contract.Smallest(w.Spec)) {
+		return nil
+	}
+	until := e.Now.Add(protect.Commitment(&e.Config, w)).UnixNano()
+	for _, z := range c.Sizes {
+		if !e.Shapes.Fits(&z) {
+			continue
+		}
+		mark := e.Cluster.Mark()
+		c.Lanes.HideForbidden(&z)
+		e.Calendar.FenceWhere(func(r *reservation.Reservation) bool {
+			return r.Start < until || !lends(e, e.Queue.Holder(r), w.Tier)
+		})
+		e.Calendar.FenceWindows(e.Shapes.LatestEnd(c.Timing, &z, 0))
+		f := e.Placer.Place(c.Timing, z)
+		e.Cluster.Rollback(mark)
+		if f != nil {
+			return &place.Option{Action: place.StartNow, Target: f}
+		}
+	}
+	return nil
+}
+
+// QuickestToYield returns the gang of a subqueue that needs the shortest loan, or nil.
+func QuickestToYield(p *order.Pass, q *state.Subqueue) (quickest *state.Pending) {
+	e := p.Engine
+	for _, w := range q.All()[:min(len(q.All()), contract.MaxLookahead)] {
+		waited := e.Now.Sub(w.Submitted) >= e.Config.LongWait() || !w.Shape.LoadMatters
+		if w.Turn == p.Order.ID || !waited || !protect.Yields(&e.Config, w) || !admit.WaitsForGPUs(e, w) || admit.OverQuota(w) {
+			continue
+		}
+		if quickest == nil || protect.MinRun(&e.Config, protect.PendingRestartCost(w)) < protect.MinRun(&e.Config, protect.PendingRestartCost(quickest)) {
+			quickest = w
+		}
+	}
+	return quickest
+}

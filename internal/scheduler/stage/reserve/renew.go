@@ -1,0 +1,83 @@
+package reserve
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// maxMissed is the number of missed returns after which reservations no longer count on a loan. Guarantees
+// may protect runs together that they would not protect alone.
+const maxMissed = 3
+
+// RenewLoans updates, once in each review period, when reservations expect the GPUs on loan.
+func RenewLoans(e *state.Engine) {
+	if !e.Step.NewPeriod {
+		return
+	}
+	for _, r := range slices.Clone(e.Runs.ByEnd) {
+		if r.Loan.Lender == "" {
+			continue
+		}
+		if lender := lenderOf(e, r); lender == nil {
+			r.Loan = state.Loan{}
+		} else {
+			r.Loan.Lender = lender.ID
+			r.Loan.Missed += btoi(lender.Reservation != nil && lender.Reservation.Start <= e.Now.UnixNano())
+			r.Loan.Until = expectedReturn(e, r, lender)
+		}
+		e.Runs.SetEnd(r, r.End)
+	}
+}
+
+// lenderOf returns the gang that next needs a run's GPUs, or nil if the loan has ended. A gang that has
+// overtaken the lender replaces it. So does another gang that the run passed, once the lender has left the queue.
+func lenderOf(e *state.Engine, r *state.Run) *state.Pending {
+	lender := e.Queue.ByID[r.Loan.Lender]
+	if !r.Loan.Backfill || lender != nil && lender.Reservation == nil {
+		return lender
+	}
+	next := lender
+	for _, res := range e.Calendar.All() {
+		holder := e.Queue.Holder(res)
+		if lender != nil && holder == lender {
+			break
+		}
+		if !lends(e, holder, r.Tier) || !res.Overlaps(r.Place) || lender == nil && !holder.Promise.Since.Before(r.Began) {
+			continue
+		}
+		if next == nil || res.Start < next.Reservation.Start {
+			next = holder
+		}
+	}
+	return next
+}
+
+// expectedReturn is when a lender should take a run's GPUs back: once the run yields, and the other runs and earlier
+// reservations on the lender's reserved GPUs have ended. It is the zero time if the lender does not need them or cannot take them.
+func expectedReturn(e *state.Engine, r *state.Run, lender *state.Pending) time.Time {
+	c := protect.Claim{Engine: e, Gang: lender, GPUs: contract.Smallest(lender.Spec), UpTo: protect.ByLoan}
+	if r.Loan.Missed >= maxMissed || lender.Reservation == nil || !lender.Reservation.Overlaps(r.Place) || c.MayStop(r).Ground == protect.NoGround {
+		return time.Time{}
+	}
+	at := state.Later(protect.YieldsAt(r, &e.Config, e.Now), e.PeriodStart().Add(e.Config.ReviewPeriod()))
+	for other := range e.Runs.On(lender.Reservation.Holds) {
+		if other.Loan.Lender == "" {
+			at = state.Later(at, other.End)
+		} else {
+			at = state.Later(at, state.Earlier(other.End, protect.YieldsAt(other, &e.Config, e.Now)))
+		}
+	}
+	for _, ahead := range e.Calendar.All() {
+		if ahead == lender.Reservation {
+			break
+		}
+		if ahead.Start <= lender.Reservation.Start && ahead.Shares(lender.Reservation) && !ahead.Overlaps(r.Place) {
+			at = state.Later(at, e.TimeAt(ahead.Until))
+		}
+	}
+	return at
+}

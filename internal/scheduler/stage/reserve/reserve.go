@@ -1,0 +1,104 @@
+package reserve
+
+import (
+	"math"
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// Enter enters a blocked gang's reservation in the calendar.
+func Enter(p *order.Pass, w *state.Pending, r *reservation.Reservation, ph state.Phase) {
+	e := p.Engine
+	wasClosed := w.Reservation != nil && w.Reservation.From == math.MinInt64
+	switch {
+	case w.Draining:
+	case mayStayOpen(e, w, r):
+		r.From = r.Start
+	case (ph != state.ByShare || p.AmongFirst(1, w.Tier, w.Shape)) && mustClose(e, w, r):
+		r.From = math.MinInt64
+	}
+	if closed := r.From == math.MinInt64; closed != wasClosed && !w.Draining && (closed || mayStayOpen(e, w, r)) {
+		p.Repeat = true // its options depend on whether it keeps these GPUs
+	}
+	r.Owner, r.Need, r.Idle = w.ID, w.Spec.NodeNeed(), r.Free()
+	if w.Reservation == nil {
+		e.Queue.Reserved = append(e.Queue.Reserved, w)
+	}
+	w.Reservation = r
+	e.Calendar.Add(r)
+	e.Cache.Invalidate(state.UntilReservation)
+}
+
+// Publish drops the reservations that the last pass did not renew, and reports
+// those that are new or have moved.
+func Publish(e *state.Engine) {
+	q := e.Queue
+	q.Reserved = slices.DeleteFunc(q.Reserved, func(w *state.Pending) bool {
+		if !slices.Contains(e.Calendar.All(), w.Reservation) {
+			w.Reservation = nil
+		}
+		return w.Reservation == nil
+	})
+	for _, r := range e.Calendar.All() {
+		w, at := q.Holder(r), state.StartOf(r, e.Now)
+		if w == nil || w.Promise.Start.Equal(at) {
+			continue
+		}
+		d := contract.Reserve{ID: w.ID, Start: at}
+		switch {
+		case w.Promise.Start.IsZero():
+			w.Promise.Since = e.Now
+		case at.Before(w.Promise.Start):
+		case e.Step.Overran:
+			d.MovedBy = "overrun"
+		case e.Step.LostCapacity:
+			d.MovedBy = "capacity"
+		default:
+			d.MovedBy = "order"
+		}
+		w.Promise.Start, w.Promise.Due = at, dueAt(w.Promise, at, &e.Step)
+		e.Emit(d)
+	}
+}
+
+// ExtraReservations is how many more gangs may reserve the GPUs of their own tenant (GainsNoShare).
+const ExtraReservations = 32
+
+// GainsNoShare reports whether a gang has only reserved its own tenant's GPUs, while a heavier
+// tenant queues in its tier. If such gangs used up the reservations, the heavier tenant would
+// backfill everywhere else and keep its excess. Distant reservations are excluded, because
+// more of them would only hinder backfill. The same holds between organizations.
+func GainsNoShare(e *state.Engine, w *state.Pending) bool {
+	if state.StartOf(w.Reservation, e.Now).Sub(e.Now) > order.KeepPosition || e.Config.Policy.Arrival {
+		return false
+	}
+	for a := w.Tenant; a != nil; a = a.Parent() {
+		within := a.Includes
+		foreign := func(h reservation.Hold) bool {
+			return !slices.ContainsFunc(e.Runs.ByNode[h.Timeline.Node], func(s *state.Seat) bool { return s.Run != nil && within(s.Run.Tenant) && s.GPUs&h.GPUs != 0 })
+		}
+		heavier := func(l *state.Line) bool { return l.GPUs > 0 && !within(l.Tenant) && l.Tenant.Heavier(w.Tenant) }
+		if !slices.ContainsFunc(w.Reservation.Holds, foreign) && slices.ContainsFunc(w.Tier.Lines, heavier) {
+			return true
+		}
+	}
+	return false
+}
+
+// DrainsTooLong reports whether a gang that passes higher tiers would close GPUs to them for too long with a reservation.
+func DrainsTooLong(c *place.Chooser, r *reservation.Reservation) bool {
+	return (c.Phase == state.ByMinShare || c.Phase == state.ByFlood) && state.StartOf(r, c.Engine.Now).Sub(c.Engine.Now) > contract.MaxDrain
+}
+
+// ExplainReserved describes the wait code reserved_for_other.
+func ExplainReserved(e *state.Engine) string {
+	if e.Config.Policy.NoBackfill {
+		return "backfill is disabled and the first gang in the queue is blocked"
+	}
+	return "the free GPUs are reserved for a gang ahead in the queue"
+}

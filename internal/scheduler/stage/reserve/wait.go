@@ -1,0 +1,76 @@
+package reserve
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// repricePeriod is how often a gang that waits for warm lanes reconsiders its other options.
+const repricePeriod = time.Second
+
+// KeepWaiting keeps the gang's reservation if that was chosen within the current repricing
+// period and still holds. A large cluster makes dozens of decisions in each period.
+func KeepWaiting(c *place.Chooser) bool {
+	w, now := c.Gang, c.Engine.Now
+	if w.Reservation == nil || w.Draining || !now.After(w.PricedAt) || !now.Before(RepriceAt(w)) {
+		return false
+	}
+	if DrainsTooLong(c, w.Reservation) {
+		return false
+	}
+	if r := c.Engine.Calendar.Keep(w.Reservation, c.Sizes); r != nil {
+		c.Best, c.Unchanged = &place.Option{Action: place.Wait, Reservation: r}, true
+	}
+	return c.Unchanged
+}
+
+// RepriceAt is when a gang that keeps its reservation next reconsiders its options.
+func RepriceAt(w *state.Pending) time.Time {
+	return w.PricedAt.Truncate(repricePeriod).Add(repricePeriod)
+}
+
+// OfferWarmWait offers the earliest reservations on warm and on parked lanes. A late gang keeps the GPUs that it has.
+func OfferWarmWait(c *place.Chooser, late *reservation.Reservation) {
+	e := c.Engine
+	if late != nil {
+		offerWait(c, late)
+		return
+	}
+	if r := e.Calendar.EarliestWarm(c.Timing, c.Sizes); r != nil && r.Start > e.Now.UnixNano() {
+		offerWait(c, r)
+	}
+	if !c.Gang.Shape.AnyParked(e.Cluster) {
+		return
+	}
+	if r := e.Calendar.EarliestParked(c.Timing, c.Sizes); r != nil && r.Start > e.Now.UnixNano() && c.Lanes.Allows(r) {
+		offerWait(c, r)
+	}
+}
+
+// OfferColdWait offers the earliest reservation on any GPUs that the gang may take.
+func OfferColdWait(c *place.Chooser, late *reservation.Reservation) {
+	w, e := c.Gang, c.Engine
+	if late != nil {
+		offerWait(c, late)
+	} else if !w.Shape.LoadMatters {
+		if r := e.Calendar.Earliest(c.Timing, c.Sizes, w.Reservation); r != nil {
+			offerWait(c, r)
+		}
+	} else if r := e.Calendar.Earliest(c.Timing, c.Sizes, nil); r != nil && r.Start > e.Now.UnixNano() && c.Lanes.Allows(r) {
+		offerWait(c, r)
+	}
+}
+
+func offerWait(c *place.Chooser, r *reservation.Reservation) {
+	first, now := r.Holds[0], c.Engine.Now
+	at := slices.IndexFunc(c.Sizes, func(z placement.Size) bool { return z.Footprint() == len(r.Holds)*first.GPUs.Count() })
+	c.Offer(&place.Option{
+		Action: place.Wait, Target: &placement.Result{Size: c.Sizes[at], GPU: first.Timeline.Node.Model}, Holds: r.Holds,
+		Delay: state.StartOf(r, now).Sub(now), Reservation: r,
+	})
+}

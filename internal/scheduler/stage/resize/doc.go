@@ -1,0 +1,2 @@
+// Package resize grows and shrinks elastic runs, and moves runs to other GPUs.
+package resize

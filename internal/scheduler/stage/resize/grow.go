@@ -1,0 +1,95 @@
+package resize
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/admit"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// maxGrowths limits the runs that one pass tries at a larger size.
+const maxGrowths = 16
+
+// Grow resizes elastic runs of some tiers, oldest first, onto GPUs that no pending gang can
+// use. While its tier has a backlog, a run grows only to meet a deadline.
+func Grow(p *order.Pass, tiers []*state.Tier) {
+	e, tried := p.Engine, 0
+	if len(e.Runs.Elastic) == 0 || e.Cluster.GPUs(cluster.Free) == 0 {
+		return
+	}
+	backlog := place.CurrentContention(e).Backlog
+	for _, r := range e.Runs.Elastic {
+		if len(r.Spec.Elastic) == 0 || backlog[r.Tier.Rank] > 0 && !state.After(r.End, contract.DeadlineOf(r.Spec)) || r.Tier.Rank >= len(tiers) ||
+			r.Stop != nil || !e.Config.Policy.Checkpoints(r.Spec) || r.Loading(e.Now) {
+			continue
+		}
+		tried++
+		if tried > maxGrowths {
+			e.Counts.CutSearches++
+			return
+		}
+		if f := larger(p, r); f != nil {
+			HoldFor(p, r, f, time.Time{})
+			e.Stop(r, contract.Stop{Cause: contract.Resized, Mode: contract.Graceful, To: f.Size.GPUs(), By: e.Now.Add(r.Spec.Checkpoint.Cost)})
+			p.Repeat = true
+		}
+	}
+}
+
+// larger returns the placement, up to the preferred size, on which a run ends first, restart
+// included. It is nil if the run ends first where it is.
+func larger(p *order.Pass, r *state.Run) (best *placement.Result) {
+	e, w, save := p.Engine, r.Requeued(p.Engine.Now), r.Spec.Checkpoint.Cost
+	timing, lanes := w.Timing(e.Now), place.BackfillClaim(e, r.Tier, r.Shape)
+	for _, z := range w.Sizes {
+		more := z.GPUs() - r.Size.GPUs()
+		if more <= 0 || more > e.Cluster.GPUs(cluster.Free) || z.GPUs() > r.Spec.GPUs || admit.ExceededQuota(w, more) != nil || !repaysGrowth(e, r, &z) {
+			continue
+		}
+		mark := e.Cluster.Mark()
+		lanes.HideForbidden(&z)
+		e.Selector.Vacate(r)
+		e.Calendar.Fence(reservation.Never)
+		e.Calendar.FenceWindows(e.Shapes.LatestEnd(timing, &z, save))
+		var f *placement.Result
+		for _, from := range []place.Source{place.OnWarm, place.OnParked, place.Anywhere} {
+			if on, possible := from.Restrict(e.Cluster, r.Shape, z); possible && f == nil {
+				f = e.Placer.Place(timing, on)
+			}
+		}
+		e.Cluster.Rollback(mark)
+		if f == nil {
+			continue
+		}
+		f.End = reservation.After(f.End, save)
+		if f.End < r.End.UnixNano() && (best == nil || f.End < best.End) {
+			best = f
+		}
+	}
+	return best
+}
+
+// repaysGrowth reports whether a run would keep a larger size for long enough to repay growing and shrinking again.
+func repaysGrowth(e *state.Engine, r *state.Run, z *placement.Size) bool {
+	gain := 1 - z.Slower/r.Size.Slower
+	if gain <= 0 {
+		return true // it would end sooner only on other GPUs
+	}
+	payback := min(2*r.MoveCost().Seconds()/gain, admit.MaxPayback.Seconds())
+	return !e.Now.Before(admit.ContestedUntil(e, r.Tier, z.GPUs()-r.Size.GPUs(), time.Duration(payback*float64(time.Second))))
+}
+
+// MayDeferGrowth reports whether recent arrivals may keep any run from growing.
+func MayDeferGrowth(e *state.Engine) bool {
+	return slices.ContainsFunc(e.Runs.Elastic, func(r *state.Run) bool {
+		peaks := r.Tier.Peaks
+		return len(peaks) > 1 && e.Now.Sub(peaks[len(peaks)-1].At) < admit.MaxPayback
+	})
+}

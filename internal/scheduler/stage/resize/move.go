@@ -1,0 +1,81 @@
+package resize
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/order"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// Destination finds free, unreserved GPUs on which a run continues at its size, at a speed or faster,
+// and in no wider domain. It must be called within a cluster trial in which the run is vacated.
+func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.Result) {
+	w := r.Requeued(e.Now)
+	at := slices.IndexFunc(w.Sizes, func(z placement.Size) bool { return z.GPUs() == r.Size.GPUs() })
+	if at < 0 || r.Held < len(r.Seats) {
+		return nil
+	}
+	z, timing := w.Sizes[at], w.Timing(e.Now.Add(r.SaveTime()))
+	defer e.Cluster.Rollback(e.Cluster.Mark())
+	end := e.Calendar.Binding(e.Shapes.LatestEnd(timing, &z, 0))
+	e.Calendar.FenceWindows(end)
+	e.Calendar.FenceWhere(func(res *reservation.Reservation) bool { // one that waits for the run anyway loses little
+		return res.From < e.Calendar.Binding(0) || res.From < end && !res.Overlaps(r.Place)
+	})
+	z.Avoid = slices.Concat(z.Avoid, r.Disfavor)
+	for _, model := range e.Placer.ModelsFor(z.Request) {
+		on := z
+		on.GPU = model
+		f := e.Placer.Place(timing, on)
+		if f != nil && r.Shape.SpeedOn(f.GPU) >= speed && (best == nil || f.End < best.End) &&
+			e.Placer.LevelOf(f.Members) >= min(z.Narrowest, e.Placer.LevelOf(r.Place)) {
+			best, f.Size.GPU = f, z.GPU
+		}
+	}
+	return best
+}
+
+// HoldFor plans where a run continues after a stop.
+func HoldFor(p *order.Pass, r *state.Run, f *placement.Result, by time.Time) {
+	more := max(0, f.Size.GPUs()-r.Size.GPUs())
+	if f.Size.GPUs() == r.Size.GPUs() {
+		more = r.Size.GPUs() // its quota must outlast the wait for other victims
+	}
+	p.Commit(&state.Plan{Owner: r.ID, Resizes: true, Target: f, Holds: p.Engine.Calendar.HoldsOf(f.Members), By: by, Loan: r.Loan, Tenant: r.Tenant, More: more}, nil)
+}
+
+// MoveToFaster moves runs to much faster GPUs that no pending gang can use. Each period begins with other runs.
+func MoveToFaster(p *order.Pass, tiers []*state.Tier) {
+	e, tried := p.Engine, 0
+	if !e.Step.NewPeriod || !e.Config.Consolidates() || len(e.Cluster.Models()) < 2 {
+		return
+	}
+	runs := e.Runs.ByArrival()
+	first := int(uint64(e.Now.UnixNano()/int64(e.Config.ReviewPeriod())) * uint64(contract.MaxReviews) % uint64(max(1, len(runs))))
+	for _, r := range slices.Concat(runs[first:], runs[:first]) {
+		at, speed := protect.MatureAt(r, &e.Config, e.Now), contract.MuchFaster*r.Shape.SpeedOn(r.GPU)
+		hasRoom := func(model string) bool {
+			return r.Shape.SpeedOn(model) >= speed && e.Cluster.Root().NodesWith(cluster.Free, model, r.Size.PerNode) >= r.Shape.Sizes[len(r.Shape.Sizes)-1].Members
+		}
+		if at.IsZero() || at.After(e.Now) || r.Stop != nil || r.Spec.Pinned || r.Starting(&e.Config, e.Now) || r.Protection.Until > e.Now.UnixNano() ||
+			r.Tier.Rank >= len(tiers) || !slices.ContainsFunc(e.Placer.ModelsFor(r.Size.Request), hasRoom) {
+			continue
+		}
+		tried++
+		if tried > contract.MaxReviews {
+			return
+		}
+		if f := Destination(e, r, speed); f != nil && reservation.After(f.End, e.Config.LongWait()) < r.End.UnixNano() {
+			by := e.Now.Add(protect.UnhurriedGrace(r))
+			HoldFor(p, r, f, by)
+			e.Stop(r, contract.Stop{Cause: contract.Moved, Mode: contract.Graceful, Optional: true, To: r.Size.GPUs(), By: by})
+			p.Repeat = true
+		}
+	}
+}

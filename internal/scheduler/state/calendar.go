@@ -1,0 +1,62 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+)
+
+// ResetCalendar drops all reservations except those of plans.
+func (e *Engine) ResetCalendar() {
+	e.Calendar.Reset(e.Now)
+	for _, p := range e.Plans.All {
+		e.Calendar.Add(p.Reservation(e.Queue.ByID[p.Owner]))
+	}
+	e.Cache.Invalidate(UntilReservation)
+}
+
+// Fence hides, within a cluster trial, the GPUs that are reserved or in maintenance before a time.
+func (e *Engine) Fence(until int64) {
+	e.Calendar.Fence(until)
+	e.Calendar.FenceWindows(until)
+}
+
+// ObstacleTo returns the reservation or maintenance window in the way of a placement, if any.
+func (e *Engine) ObstacleTo(f *placement.Result) Obstacle {
+	holds := e.Calendar.HoldsOf(f.Members)
+	if r := e.Calendar.Conflict(f.Size.Need, holds, f.End); r != nil {
+		return Obstacle{gang.CodeReservedOther, r.Owner}
+	}
+	if reservation.HitsWindow(holds, f.End) {
+		return Obstacle{Code: gang.CodeMaintenance}
+	}
+	return Obstacle{}
+}
+
+// StartOf is when the owner of a reservation should start.
+func StartOf(r *reservation.Reservation, now time.Time) time.Time {
+	return time.Unix(0, max(r.Start, now.UnixNano())).In(now.Location())
+}
+
+var usableModelsMemo = NewMemoMap[*shape.Shape, []string](UntilNodes)
+
+// UsableModels lists the GPU models on which the idle cluster, as it is now, could run a shape.
+func (e *Engine) UsableModels(s *shape.Shape) []string {
+	return usableModelsMemo.Get(e, s, func() []string { return findUsableModels(e, s) })
+}
+
+func findUsableModels(e *Engine, s *shape.Shape) (models []string) {
+	for _, model := range e.Placer.ModelsFor(s.Sizes[0].Request) {
+		if slices.ContainsFunc(s.Sizes, func(z placement.Size) bool { z.GPU = model; return e.Placer.CouldRun(z.Request) }) {
+			models = append(models, model)
+		}
+	}
+	return models
+}
+
+// Stuck reports whether even the idle cluster, as it is now, could not run a shape.
+func (e *Engine) Stuck(s *shape.Shape) bool { return len(e.UsableModels(s)) == 0 }

@@ -1,0 +1,119 @@
+package state
+
+import (
+	"errors"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+	"github.com/gangd/gangd/internal/scheduler/warmpool"
+)
+
+// Engine is the state of one scheduler: the cluster, the queue and the running gangs.
+type Engine struct {
+	Config contract.Config
+	// Capped is set if any tenant or organization has a quota.
+	Capped bool
+	Now    time.Time
+
+	Cluster  *cluster.Cluster
+	Placer   *placement.Placer
+	Calendar *reservation.Calendar
+	Selector *preemption.Selector
+	Ledger   *fairshare.Ledger
+	Pools    *warmpool.Planner
+
+	Tiers   []*Tier // by priority, highest first
+	Models  *shape.Models
+	Shapes  *shape.Table
+	Queue   *Queue
+	Runs    *RunTable
+	Plans   *PlanTable
+	Holds   quotaHolds
+	Windows *Maintenance
+	Cache   cache
+
+	Step Step
+
+	// Counts reports the limits that the engine has reached.
+	Counts Counts
+}
+
+// New returns the state of an engine on some nodes, without gangs and tiers.
+func New(c contract.Config, nodes *cluster.Cluster) *Engine {
+	e := &Engine{Config: c, Cluster: nodes, Ledger: fairshare.NewLedger(c.Organizations, c.Tenants, c.HalfLife), Plans: &PlanTable{}}
+	e.Holds.Config = &e.Config
+	e.Placer = placement.New(nodes, placement.Options{LaneOpening: c.Opening, FirstFit: c.Policy.NoTopology})
+	e.Calendar = reservation.NewCalendar(nodes, e.Placer)
+	e.Selector = preemption.NewSelector(nodes, e.Placer, e.Calendar)
+	e.Pools = warmpool.NewPlanner(nodes)
+	e.Models = shape.NewModels(c)
+	e.Shapes = shape.NewTable(shape.Feasibility{Cluster: nodes, Placer: e.Placer}, e.Models)
+	e.Shapes.Require = e.Shapes.ResolveDefault(c)
+	e.Queue = newQueue(e.Shapes)
+	e.Runs = newRunTable(nodes, e.Calendar, e.Shapes)
+	e.Windows = newMaintenance(nodes, e.Calendar)
+	e.Ledger.SetCapacity(e.Capacity())
+	return e
+}
+
+// Step is the state of the decision in progress.
+type Step struct {
+	Open      bool
+	Decisions []contract.Decision
+	Started   []*Run
+	// GainedCapacity and LostCapacity are set if the events added or removed usable GPUs.
+	GainedCapacity, LostCapacity bool
+	Reconfigured                 bool
+	// NewPeriod is set in the first decision of a review period.
+	NewPeriod bool
+	// Evacuate is set if an event has marked a node that its gangs must leave.
+	Evacuate bool
+	// Overran is set if a run outlasted its estimate. If all such runs were backfilled,
+	// BackfilledAt is the earliest of their starts.
+	Overran      bool
+	BackfilledAt time.Time
+}
+
+// NoteOverrun records that a run has outlasted its estimate.
+func (s *Step) NoteOverrun(r *Run) {
+	var at time.Time
+	if r.Backfilled {
+		at = r.Began
+	}
+	if !s.Overran || at.Before(s.BackfilledAt) {
+		s.BackfilledAt = at
+	}
+	s.Overran = true
+}
+
+// Counts reports the limits that an engine has reached.
+type Counts struct {
+	// BrokenPlans counts preemptions whose GPUs were lost before the preemptor started.
+	BrokenPlans uint64 `json:"broken_plans,omitempty"`
+	// CutSearches counts searches that a limit ended.
+	CutSearches uint64 `json:"cut_searches,omitempty"`
+}
+
+// Errors for events that name an unknown object, or repeat a known one.
+var (
+	ErrUnknown = errors.New("the engine does not know it")
+	ErrPresent = errors.New("the engine has it already")
+)
+
+// Emit adds to the decisions of the current step.
+func (e *Engine) Emit(d contract.Decision) { e.Step.Decisions = append(e.Step.Decisions, d) }
+
+// Capacity counts the usable GPUs.
+func (e *Engine) Capacity() int { return e.Cluster.GPUs(cluster.Usable) }
+
+// PeriodStart is when the current review period began.
+func (e *Engine) PeriodStart() time.Time { return e.Now.Truncate(e.Config.ReviewPeriod()) }
+
+// TimeAt converts Unix nanoseconds to the zone of the engine's clock.
+func (e *Engine) TimeAt(nanos int64) time.Time { return time.Unix(0, nanos).In(e.Now.Location()) }

@@ -1,0 +1,59 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/contract"
+)
+
+// StopOverdue is how much longer a run is expected to take once its stop is overdue.
+const StopOverdue = time.Second
+
+// NextEnd returns a future time at which the run should end, extending its estimate if necessary.
+func (r *Run) NextEnd(now time.Time) time.Time {
+	if r.Stop != nil {
+		return now.Add(StopOverdue)
+	}
+	for !r.ExpectedEnd().After(now) {
+		if r.Estimate >= contract.MaxEstimate {
+			return now.Add(contract.DefaultEstimate)
+		}
+		next := contract.Extended(r.Estimate)
+		if r.Estimate < r.Spec.MaxRun && r.Rate <= 1 {
+			next = min(next, r.Spec.MaxRun)
+		}
+		r.Estimate, r.Paced = next, false
+	}
+	return r.ExpectedEnd()
+}
+
+// ExtendOverruns moves the expected ends that have passed.
+func (e *Engine) ExtendOverruns() {
+	for len(e.Runs.ByEnd) > 0 && !e.Runs.ByEnd[0].End.After(e.Now) {
+		e.Step.NoteOverrun(e.Runs.ByEnd[0])
+		e.Runs.Reestimate(e.Runs.ByEnd[0], e.Now)
+	}
+}
+
+// Guessed reports whether nothing but its age says when a run will end.
+func (r *Run) Guessed(now time.Time) bool {
+	return !r.Paced && r.Stop == nil && (r.Spec.Estimate == 0 && r.Spec.MaxRun == 0 || r.Overran(now))
+}
+
+// Overran reports whether a run has exceeded its stated estimate.
+func (r *Run) Overran(now time.Time) bool { return r.Progress(now) > contract.StatedEstimate(r.Spec) }
+
+// ExtendGuesses applies ByAge to the runs, once in each review period.
+func (e *Engine) ExtendGuesses() {
+	if !e.Step.NewPeriod {
+		return
+	}
+	for _, r := range slices.Clone(e.Runs.ByEnd) {
+		if estimate := contract.ByAge(r.Spec, r.Estimate, r.Progress(e.PeriodStart())); r.Guessed(e.Now) && estimate > r.Estimate {
+			r.Estimate = estimate
+			e.Runs.Reestimate(r, e.Now)
+			e.Step.NoteOverrun(r)
+		}
+	}
+}

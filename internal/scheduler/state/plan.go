@@ -1,0 +1,100 @@
+package state
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+)
+
+// Plan holds GPUs for a gang until its victims, or its own old size, have released them.
+type Plan struct {
+	Owner gang.ID
+	// Resizes is set if the owner is running, and will continue at another size or on other GPUs.
+	Resizes  bool
+	Phase    Phase // of the turn in which it was made
+	Loan     Loan  // under which the owner starts
+	Target   *placement.Result
+	Holds    []reservation.Hold
+	Victims  []*Run
+	Made, By time.Time // the start and the end of the grace period
+	// More is the number of GPUs that the tenant will gain.
+	Tenant *fairshare.Account
+	More   int
+}
+
+// HasResources reports whether the nodes have the CPU and memory for the owner.
+func (p *Plan) HasResources() bool {
+	return !slices.ContainsFunc(p.Holds, func(h reservation.Hold) bool { return !h.Timeline.Node.Fits(cluster.Free, p.Target.Size.Need) })
+}
+
+// Vacated reports whether all its GPUs are free.
+func (p *Plan) Vacated() bool {
+	return !slices.ContainsFunc(p.Holds, func(h reservation.Hold) bool { return !h.Timeline.Node.Free().Has(h.GPUs) })
+}
+
+// Reservation keeps all other gangs off the plan's GPUs. w is nil while the owner is running.
+func (p *Plan) Reservation(w *Pending) *reservation.Reservation {
+	return &reservation.Reservation{Owner: p.Owner, Resizing: w == nil, Need: p.Target.Size.Need, From: math.MinInt64, Until: p.Target.End, Holds: p.Holds}
+}
+
+// PlanTable holds the plans in progress.
+type PlanTable struct {
+	All []*Plan
+	// Preemptions are the times at which preemptions were planned in the last minute.
+	Preemptions []time.Time
+}
+
+// Add counts a plan's GPUs against its tenant's quota until it is removed.
+func (t *PlanTable) Add(p *Plan) {
+	p.Tenant.AddPlanned(p.More)
+	t.All = append(t.All, p)
+}
+
+// Remove drops a plan. w is its pending owner, or nil.
+func (t *PlanTable) Remove(p *Plan, w *Pending) {
+	if at := slices.Index(t.All, p); at >= 0 {
+		p.Tenant.AddPlanned(-p.More)
+		t.All = slices.Delete(t.All, at, at+1)
+	}
+	if w != nil && w.Plan == p {
+		w.SetPlan(nil)
+	}
+	for _, v := range p.Victims {
+		if v.Plan == p {
+			v.Plan = nil
+		}
+	}
+}
+
+// NotePreemption counts a preemption against the rate limit.
+func (t *PlanTable) NotePreemption(now time.Time) {
+	t.Preemptions = append(slices.DeleteFunc(t.Preemptions, func(at time.Time) bool { return now.Sub(at) >= time.Minute }), now)
+}
+
+// NextPreemption returns when a rate limit allows another preemption.
+func (t *PlanTable) NextPreemption(perMinute int) time.Time {
+	if perMinute == 0 || len(t.Preemptions) < perMinute {
+		return time.Time{}
+	}
+	return t.Preemptions[len(t.Preemptions)-perMinute].Add(time.Minute)
+}
+
+// Stop orders a run to stop.
+func (e *Engine) Stop(r *Run, s contract.Stop) {
+	s.ID, s.Attempt = r.ID, r.Attempt
+	r.Stop = &s
+	end := e.Now.Add(time.Nanosecond)
+	if s.Mode == contract.Graceful && r.Spec.Checkpoint != nil {
+		end = end.Add(r.SaveTime())
+	}
+	e.Runs.SetEnd(r, end)
+	e.Cache.Invalidate(UntilAllocation)
+	e.Emit(s)
+}

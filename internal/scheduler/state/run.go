@@ -1,0 +1,226 @@
+package state
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/shape"
+)
+
+// Run is an attempt that holds GPUs.
+type Run struct {
+	Stop       *contract.Stop // the order to stop, if any
+	Protection Protection
+
+	ID      gang.ID
+	Seq     uint64
+	Attempt int
+	Spec    *gang.Spec
+	Tier    *Tier
+	Tenant  *fairshare.Account
+	Shape   *shape.Shape
+
+	Place gang.Placement
+	Size  placement.Size
+	GPU   string  // model
+	Seats []*Seat // by member; nil if released or never known
+	Held  int     // seats
+
+	// Began is when it got its GPUs, and ready when it took, or should take, its first step.
+	Began, Ready time.Time
+	// Unconfirmed is set until a Began event. cold is set if it loads weights until ready.
+	Unconfirmed, Cold bool
+	// Progress is measured in run time at the preferred size and speed 1. done is the
+	// progress at ready, rate the progress per second, and saved that of its last checkpoint.
+	Done, Saved, Estimate time.Duration
+	Rate                  float64
+	ReportsSaves          bool
+	End                   time.Time // expected
+	heapIndex             int
+
+	// SaveCost is the time to save that it last reported.
+	SaveCost time.Duration
+	// UnsavedAfter is half the run time for which an Unsaved event protects it.
+	UnsavedAfter time.Duration
+	// Paced is set if its estimate comes from its reported progress.
+	Paced bool
+
+	// Slice is the protection of a run that passed higher tiers.
+	Slice time.Duration
+	// Lost is Gang.Lost.
+	Lost time.Duration
+	Loan Loan
+	// Displaced is set when it is preempted.
+	Displaced Displacement
+	// Backfilled is set if it started ahead of a reservation. overtook lists the older gangs
+	// of its organization that held one.
+	Backfilled bool
+	Overtook   []*Pending
+	// Disfavor is Gang.Disfavor.
+	Disfavor []string
+
+	Plan *Plan // the plan whose victim it is
+}
+
+// Seat is one member of a run. Its run is nil if nothing else is known of it.
+type Seat struct {
+	Run *Run
+	preemption.Holding
+	Surcharge int
+}
+
+// These methods implement preemption.Run.
+
+func (r *Run) Started() (time.Time, uint64) { return r.Began, r.Seq }
+func (r *Run) Placement() gang.Placement    { return r.Place }
+func (r *Run) Holding(member int) *preemption.Holding {
+	if s := r.Seats[member]; s != nil {
+		return &s.Holding
+	}
+	return nil
+}
+
+// NewRun returns the run of a pending gang, without seats and times.
+func NewRun(w *Pending, place gang.Placement, z placement.Size, gpu string) *Run {
+	return &Run{
+		ID: w.ID, Seq: w.Seq, Attempt: w.Attempt, Spec: w.Spec, Tier: w.Tier, Tenant: w.Tenant, Shape: w.Shape,
+		Place: place, Size: z, GPU: gpu, Seats: make([]*Seat, len(place)),
+		Done: w.Done, Saved: w.Done, Estimate: w.Estimate, Rate: w.Shape.SpeedOn(gpu) / z.Slower, Lost: w.Lost, Disfavor: w.Disfavor,
+	}
+}
+
+// Requeued returns the run as it would be queued after a graceful stop.
+func (r *Run) Requeued(now time.Time) *Pending {
+	w := &Pending{
+		Gang: contract.Gang{ID: r.ID, Seq: r.Seq, Attempt: r.Attempt + 1, Spec: r.Spec, Done: r.Progress(now)},
+		Tier: r.Tier, Tenant: r.Tenant, Estimate: r.Estimate,
+	}
+	w.SetShape(r.Shape)
+	return w
+}
+
+// Overtake notes that the run has started ahead of a gang with a reservation. An older gang of
+// the same organization and tier does not lose its position for that.
+func (r *Run) Overtake(w *Pending) {
+	r.Backfilled = true
+	if w.Tier != r.Tier || w.Tenant.Top() != r.Tenant.Top() || w.Seq > r.Seq {
+		return
+	}
+	r.Tenant.AddBackfilled(r.Size.GPUs() * btoi(len(r.Overtook) == 0))
+	w.Passed, r.Overtook = w.Passed+r.Size.GPUs(), append(r.Overtook, w)
+}
+
+// HeldGPUs counts the GPUs that the run has not released.
+func (r *Run) HeldGPUs() (gpus int) {
+	for _, s := range r.Seats {
+		if s != nil {
+			gpus += s.GPUs.Count()
+		}
+	}
+	return gpus
+}
+
+// Loading reports whether the run is still loading its weights.
+func (r *Run) Loading(now time.Time) bool { return r.Cold && now.Before(r.Ready) }
+
+// Ran is the time since its first step.
+func (r *Run) Ran(now time.Time) time.Duration { return max(0, now.Sub(r.Ready)) }
+
+// Progress is the run time done, at the preferred size and speed 1.
+func (r *Run) Progress(now time.Time) time.Duration {
+	return r.Done + time.Duration(float64(r.Ran(now))*r.Rate)
+}
+
+// Unsaved is the time that it has run since its last checkpoint.
+func (r *Run) Unsaved(now time.Time) time.Duration {
+	switch c := r.Spec.Checkpoint; {
+	case c == nil:
+		return r.Ran(now) + time.Duration(float64(r.Done)/r.Rate)
+	case r.ReportsSaves:
+		return time.Duration(float64(r.Progress(now)-r.Saved) / r.Rate)
+	case c.Every == 0:
+		return r.Ran(now)
+	default:
+		return r.Ran(now) % c.Every
+	}
+}
+
+// ExpectedEnd is when the run ends by its estimate.
+func (r *Run) ExpectedEnd() time.Time {
+	return r.Ready.Add(time.Duration(math.Ceil(float64(r.Estimate-r.Done) / r.Rate)))
+}
+
+// SaveTime is how long a run with checkpoints takes to save on demand.
+func (r *Run) SaveTime() time.Duration { return max(r.Spec.Checkpoint.Cost, r.SaveCost) }
+
+// Starting reports whether a run's first step is overdue.
+func (r *Run) Starting(c *contract.Config, now time.Time) bool {
+	return c.ConfirmsStarts && r.Unconfirmed && !now.Before(r.Ready)
+}
+
+// MoveCost is the time that a run with checkpoints loses if it saves and restarts on cold GPUs.
+func (r *Run) MoveCost() time.Duration {
+	return r.SaveTime() + max(r.Spec.Checkpoint.Restore, r.Shape.Load, r.Ready.Sub(r.Began))
+}
+
+// LeastGiven is the fewest GPUs that a victim gives up, by shrinking or stopping.
+func (r *Run) LeastGiven() int {
+	least := r.Size.GPUs()
+	for i := range r.Shape.Sizes {
+		if fewer := r.Size.GPUs() - r.Shape.Sizes[i].GPUs(); fewer > 0 {
+			least = min(least, fewer)
+		}
+	}
+	return least
+}
+
+// Surcharge is what the run is charged beyond its GPUs, for CPU and memory.
+func (r *Run) Surcharge() (gpus int) {
+	for _, s := range r.Seats {
+		if s != nil {
+			gpus += s.Surcharge
+		}
+	}
+	return gpus
+}
+
+// SetSurcharge changes what the seat's tenant is charged for it beyond its GPUs.
+func (s *Seat) SetSurcharge(gpus int) {
+	s.Run.Tenant.AddSurcharge(gpus - s.Surcharge)
+	s.Surcharge = gpus
+}
+
+// Surcharge is how many GPUs, beyond its own, a member is charged for its share of a node's CPU or memory.
+func Surcharge(n *cluster.Node, gpus int, need gang.Need) int {
+	cost, all, dominant := n.Cost(need), len(n.GPUs), 0
+	if n.Capacity.CPUMHz > 0 {
+		dominant = all * cost.CPUMHz / n.Capacity.CPUMHz
+	}
+	if n.Capacity.MemoryMiB > 0 {
+		dominant = max(dominant, all*cost.MemoryMiB/n.Capacity.MemoryMiB)
+	}
+	return max(0, min(dominant, all)-gpus)
+}
+
+// HasLane reports whether any member runs in one of some lanes.
+func (r *Run) HasLane(lanes cluster.Lanes) bool {
+	return slices.ContainsFunc(r.Seats, func(s *Seat) bool { return s != nil && s.Node.IsLane(lanes, s.GPUs) })
+}
+
+// UnreservedGPUs counts the run's GPUs that no imminent reservation covers.
+func (r *Run) UnreservedGPUs(cal *reservation.Calendar) (gpus int) {
+	for _, s := range r.Seats {
+		if s != nil {
+			gpus += (s.GPUs &^ cal.Timeline(s.Node).ReservedBefore(cal.Binding(0))).Count()
+		}
+	}
+	return gpus
+}

@@ -1,0 +1,27 @@
+package state
+
+import (
+	"time"
+)
+
+// Earlier returns the earlier of two times.
+func Earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// Later returns the later of two times.
+func Later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// After reports whether a time exceeds a limit. The zero time is no limit.
+func After(at, limit time.Time) bool { return !limit.IsZero() && at.After(limit) }
+
+// TimeUntil rounds the time until another for a message.
+func TimeUntil(at, now time.Time) time.Duration { return max(0, at.Sub(now)).Round(time.Second) }
