@@ -32,6 +32,7 @@ type Gang struct {
 	RetainedUntil     int64             `json:"retained_until_ms,omitempty" jsonschema:"When the checkpoints of an ended gang expire, in Unix milliseconds"`
 	CheckpointError   string            `json:"checkpoint_error,omitempty" jsonschema:"Why the latest save or restore failed, or why there is no checkpoint yet"`
 	CheckpointWarning string            `json:"checkpoint_warning,omitempty" jsonschema:"Why a resume may be incomplete although saves succeed"`
+	PreemptionWarning string            `json:"preemption_warning,omitempty" jsonschema:"Set by the first preemption that destroys 15 minutes of work or more: the loss, and how to protect the gang"`
 	Attempts          []Attempt         `json:"attempts,omitempty" jsonschema:"Most recent finished attempts, oldest first"`
 	Artifact          *Artifact         `json:"artifact,omitempty" jsonschema:"The result, once it is stored"`
 	Thumbnail         *Artifact         `json:"thumbnail,omitempty" jsonschema:"The result's thumbnail, if any"`

@@ -66,6 +66,7 @@ func GangView(g gang.Status) client.Gang {
 		RetainedUntil:     g.RetainedUntil,
 		CheckpointError:   g.CheckpointError,
 		CheckpointWarning: g.CheckpointWarning,
+		PreemptionWarning: g.PreemptionWarning,
 		OutputWarning:     g.OutputWarning,
 		Attempts:          viewAll(g.Attempts, attemptView),
 		Artifact:          viewOptional(g.Artifact, artifactView),

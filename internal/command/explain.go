@@ -91,6 +91,7 @@ func (t *terminal) showOutlook(o client.Explanation) {
 	t.section("Checkpoint", t.checkpointDetails(o.Gang))
 	t.section("Last save", clean(o.StopError))
 	t.section("Attempts", t.priceTable(o.Gang))
+	t.section("Warning", clean(preemptionWarning(o.Gang)))
 }
 
 func (t *terminal) blockerDetails(b client.Blocker) string {

@@ -31,6 +31,14 @@ func checkpointWarning(g client.Gang) string {
 	return g.CheckpointError + g.CheckpointWarning
 }
 
+// preemptionWarning says how to protect a gang that has lost much work and has not ended, or returns "".
+func preemptionWarning(g client.Gang) string {
+	if g.State.Terminal() {
+		return ""
+	}
+	return g.PreemptionWarning
+}
+
 // resumeBlock returns the HCL that continues g in a new gang, or "" if no checkpoint is retained.
 func (t *terminal) resumeBlock(g client.Gang) string {
 	if g.LatestCheckpoint() == nil || !millis(g.RetainedUntil).After(t.now()) {

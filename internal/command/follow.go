@@ -45,6 +45,8 @@ type followed struct {
 	warning string
 	// idleWarning is the last idle warning that was printed.
 	idleWarning string
+	// warnedOfPreemption is set once a preemption warning was printed.
+	warnedOfPreemption bool
 	// elements is set if it stands for a whole array.
 	elements []client.Gang
 }
@@ -216,6 +218,7 @@ func (f *follower) apply(u update) bool {
 	}
 	f.warn(g)
 	f.warnIdle(g)
+	f.warnOfPreemption(g)
 	f.plainProgress(g)
 	f.plainDownload(g)
 	return false
@@ -253,6 +256,24 @@ func (f *follower) warnIdle(g *followed) {
 		f.say(g, "the idle warning no longer applies")
 	}
 	g.idleWarning = g.IdleWarning
+}
+
+// warnOfPreemption prints a gang's preemption warning once. For an array, it prints only that of one element.
+func (f *follower) warnOfPreemption(g *followed) {
+	if g.warnedOfPreemption {
+		return
+	}
+	warning := preemptionWarning(g.Gang)
+	for _, element := range g.elements {
+		if text := preemptionWarning(element); text != "" {
+			warning = element.ID + ": " + text
+			break
+		}
+	}
+	if warning != "" {
+		f.say(g, "warning: "+warning)
+		g.warnedOfPreemption = true
+	}
 }
 
 // changeText says in a line where a gang stands, without what changes at

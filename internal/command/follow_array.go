@@ -37,6 +37,7 @@ func (f *follower) applyArray(g *followed, a client.Array) bool {
 			g.said = now
 			f.say(g, now.why)
 		}
+		f.warnOfPreemption(g)
 		return false
 	}
 	f.print("==> %s %s: %s", a.ID, a.State, now.why)

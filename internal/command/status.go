@@ -136,7 +136,7 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 	}
 	return slices.Concat(pairs, utilizationFacts(g), [][2]string{
 		{"Accepted", t.moment(g.Accepted)}, {"Ended", t.moment(endOf(g))}, {"Attempt", attemptText(g)}, {"Run time", t.runText(g)}, {"Paused", pausedText(g)}, {"Checkpoint", t.savedText(g)},
-		{"Warning", checkpointWarning(g)}, {"Note", memberZeroNote(g)},
+		{"Warning", checkpointWarning(g)}, {"Warning", preemptionWarning(g)}, {"Note", memberZeroNote(g)},
 		{"Avoided nodes", strings.Join(g.AvoidNames, ", ")}, {"Params", paramsText(g.Spec)}, {"Secret env", secretNamesText(g.Spec)},
 	})
 }

@@ -73,6 +73,9 @@ func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
 		st.gangs.KillOnStop(g)
 	}
 	requeues := g.PendingStop().Action != gang.StopCancel
+	if requeues {
+		st.warnOfLoss(g, d, mode)
+	}
 	st.stop(g, gang.Preempting, "", st.whyStopped(g, d), nil)
 	if st.gangs.Preempted(g, d, mode) && requeues {
 		st.stats.Preempted(g, d.Cause)

@@ -182,6 +182,8 @@ type Record struct {
 	CheckpointError string `json:"checkpoint_error,omitempty"`
 	// CheckpointWarning says why a resume may be incomplete although saves succeed.
 	CheckpointWarning string `json:"checkpoint_warning,omitempty"`
+	// PreemptionWarning reports the first preemption that destroyed much work, with the remedies. It never changes.
+	PreemptionWarning string `json:"preemption_warning,omitempty"`
 	// RootVersion is set if only templates without a user, which run no tenant's code, can have written its checkpoints.
 	// It is the version of its template of which that is known.
 	RootVersion uint64 `json:"root_version,omitempty"`

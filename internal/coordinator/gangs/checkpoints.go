@@ -33,6 +33,23 @@ func (g *Gang) OwnCheckpoint() *gang.Saved {
 	return nil
 }
 
+// UnsavedWork is the run time that a running gang would lose if it stopped now. It is 0 while
+// the record may lack checkpoints, such as just after a failover.
+func (g *Gang) UnsavedWork(now time.Time) time.Duration {
+	if g.rec.State != gang.Running || g.rec.Unlisted != 0 {
+		return 0
+	}
+	since := g.rec.Times.Started
+	if saved := g.OwnCheckpoint(); saved != nil {
+		since = saved.At
+	}
+	millis := gang.Millis(now) - since
+	if g.rec.Times.Resumed > since {
+		millis -= g.rec.Times.PausedMillis // only the total of the attempt's pauses is known
+	}
+	return time.Duration(max(0, millis)) * time.Millisecond
+}
+
 // CheckpointFailed records and returns why a save or restore failed. Repeated failures cost Consul nothing.
 func (t *Table) CheckpointFailed(g *Gang, format string, args ...any) string {
 	t.editLazily(g).CheckpointError = step.Clip(fmt.Sprintf(format, args...))

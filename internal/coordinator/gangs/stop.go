@@ -55,6 +55,14 @@ func (t *Table) Preempted(g *Gang, d scheduler.Stop, mode scheduler.Mode) bool {
 	return a != nil
 }
 
+// PreemptionWarning is empty until a preemption has destroyed much of the gang's work.
+func (g *Gang) PreemptionWarning() string { return g.rec.PreemptionWarning }
+
+// WarnOfPreemption stores that warning.
+func (t *Table) WarnOfPreemption(g *Gang, warning string) {
+	t.edit(g).PreemptionWarning = step.Clip(warning)
+}
+
 // KillOnStop makes the attempt's stop kill its ranks and close its lanes.
 func (t *Table) KillOnStop(g *Gang) { g.teardown = teardownKill }
 

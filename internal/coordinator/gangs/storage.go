@@ -75,7 +75,8 @@ func (g *Gang) maxRecordBytes() int {
 	for _, u := range g.rec.LostWriters {
 		writers += perWriter + len(u.NodeName)
 	}
-	return fixed + writers + 2*len(g.rec.OutputWarning) + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
+	warnings := 2*len(g.rec.OutputWarning) + len(g.rec.PreemptionWarning)
+	return fixed + writers + warnings + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
 }
 
 // outputBytes estimates a list of outputs, of which a few have long warnings.

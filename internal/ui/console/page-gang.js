@@ -46,6 +46,8 @@ const notices = (gang) => [
   gang.idle_warning && h("p", { class: "notice warn" }, h("strong", {}, "Idle timeout: "), gang.idle_warning),
   gang.checkpoint_error && h("p", { class: "notice warn" }, h("strong", {}, "Checkpoint: "), gang.checkpoint_error),
   gang.checkpoint_warning && h("p", { class: "notice warn" }, h("strong", {}, "Checkpoint: "), gang.checkpoint_warning),
+  gang.preemption_warning && !["succeeded", "failed", "cancelled"].includes(gang.state) &&
+    h("p", { class: "notice warn" }, h("strong", {}, "Preemption: "), gang.preemption_warning),
   gang.output_warning && h("p", { class: "notice warn" }, h("strong", {}, "Output: "), gang.output_warning),
   ...(gang.outputs ?? []).map((o) => o.warning && h("p", { class: "notice warn" }, h("strong", {}, `Output of member ${o.member}: `), o.warning)),
 ];

@@ -52,7 +52,7 @@ declare namespace API {
   interface History { gangs: (Gang & { array_counts?: Record<string, number> })[]; next?: string; incomplete?: string }
   interface Gang extends GangBase {
     tmpl: string; accepted: number; attempt?: number; gpu_ms?: number; why?: string; checkpoint_error?: string; checkpoint_warning?: string; idle_warning?: string;
-    waiting?: number; starts?: number; ends?: number;
+    preemption_warning?: string; waiting?: number; starts?: number; ends?: number;
     times?: { decided?: number; started?: number; ended?: number };
     progress?: { stage?: string; step: number; steps: number };
     attempts?: Attempt[];

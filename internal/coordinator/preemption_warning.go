@@ -1,0 +1,71 @@
+package coordinator
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/policy"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// largeLoss is the least run time that a preemption must destroy for the gang's owner to be warned.
+const largeLoss = 15 * time.Minute
+
+// warnOfLoss tells the owner how to protect a gang, after the first preemption that destroys much of its work.
+// It must precede the stop, while the engine still knows the attempt's progress.
+func (st *stopper) warnOfLoss(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode) {
+	preemptor := st.gangs.Get(d.For)
+	if preemptor == nil || g.PreemptionWarning() != "" {
+		return
+	}
+	if !policy.Governs(g.Spec()) {
+		return // gangd wrote its specification, so the owner cannot apply the remedies
+	}
+	// A runner waits during its last save, and loses nothing. A plain program's last save may be old.
+	if mode == scheduler.Graceful && !g.Plain() {
+		return
+	}
+	lost := g.UnsavedWork(st.step.Now())
+	if lost < largeLoss {
+		return
+	}
+	// Tenants read this text, so it does not name the preemptor.
+	warning := fmt.Sprintf("attempt %d lost %s of work to a preemption, and the gang may never finish while the cluster is busy; to protect it, %s",
+		g.Attempt(), wholeMinutes(lost), strings.Join(st.lossRemedies(g, preemptor), ", or "))
+	if preemptor.Tier() == g.Tier() && st.lacksTrueEstimate(g) {
+		warning += "; also set an accurate estimate, because a gang that runs longer than expected can be preempted by its own tier"
+	}
+	st.gangs.WarnOfPreemption(g, warning)
+}
+
+// lossRemedies lists the changes that would protect a gang from such a preemptor.
+func (st *stopper) lossRemedies(g, preemptor *gangs.Gang) []string {
+	remedies := []string{"save checkpoints"}
+	if g.Spec().Checkpoint != nil {
+		remedies = []string{"save checkpoints faster or more often"}
+	}
+	// A guarantee does not protect a gang from its own tenant.
+	if preemptor.Tenant() != g.Tenant() {
+		remedies = append(remedies, "ask an operator for a guarantee")
+	}
+	priority := st.engine.Tier(g.Tier()).Priority
+	isHigher := func(tier scheduler.Tier) bool { return tier.Priority > priority }
+	if slices.ContainsFunc(st.engine.Rules().Tiers, isHigher) {
+		remedies = append(remedies, "use a higher tier")
+	}
+	return remedies
+}
+
+// lacksTrueEstimate reports whether a running gang has no estimate, or has run past it.
+func (st *stopper) lacksTrueEstimate(g *gangs.Gang) bool {
+	estimate := st.estimator.Complete(g.Spec()).ExpectedRun()
+	return estimate == 0 || st.engine.Done(g.ID(), st.step.Now()) > estimate
+}
+
+// wholeMinutes formats a duration of at least a minute, as in "3h12m".
+func wholeMinutes(d time.Duration) string {
+	return strings.TrimSuffix(d.Truncate(time.Minute).String(), "0s")
+}
