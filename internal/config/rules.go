@@ -49,7 +49,7 @@ func newRulesReader(in *bodyReader, rules *scheduler.Config) rulesReader {
 func (r *rulesReader) ruleBlocks() []nested {
 	return []nested{
 		{kind: "tier", label: "name", read: r.tier,
-			doc: "Adds a [priority tier](../internals/scheduling.md), or changes one of the built-in tiers `interactive`, `production` " +
+			doc: "Adds a [priority tier](../guides/tiers.md), or changes one of the built-in tiers `interactive`, `production` " +
 				"and `background`. A built-in tier keeps the settings that the block omits."},
 		{kind: "organization", label: "name", read: r.organization,
 			doc: "Groups tenants, which then [share](../internals/scheduling.md#fair-share) a weight, a guarantee and a quota."},
@@ -97,25 +97,24 @@ func (r *rulesReader) tier(b *hcl.Block) {
 		{name: "priority", required: !known, set: numberBetween(&t.Priority, 0, maxCount), def: "300 for `interactive`, 200 for `production`, 100 for `background`",
 			doc: "Tiers with a higher priority are served first. A new tier must set it."},
 		{name: "preempts", set: texts(&t.Preempts), def: "for a built-in tier, the built-in tiers below it",
-			doc: "The tiers whose gangs this tier may [preempt](../internals/scheduling.md#preemption)."},
+			doc: "The tiers whose gangs this tier may [preempt](../guides/tiers.md)."},
 		{name: "grace", set: duration(&t.Grace), def: "10 seconds, or longer for a slow save",
 			doc: "The time that gangs preempted by this tier get to save and upload a checkpoint. The default stretches to twice the " +
-				"victim's save time, up to 10 minutes, if a hard stop would lose at least four times the save time. " +
-				"A gang that takes over 10 minutes to save gets a hard stop by default. A value that you set is fixed."},
+				"victim's save time, up to 15 minutes, if a hard stop would lose at least four times the save time, or the victim's last " +
+				"attempt was lost. A value that you set is fixed. `target_wait` shortens either."},
 		{name: "min_share", set: fraction(&t.MinShare, 0, 1), def: "0.05 for `background`, otherwise 0",
 			doc: "The fraction of the healthy GPUs that the tier gets over time while it has demand, although higher tiers are waiting. " +
-				"Guarantees come first. Unused share adds up to credit, which starts a wider gang and protects it for the time that it " +
-				"paid for. It preempts nothing, so the tier waits for running gangs to end. " +
+				"Guarantees come first. Unused share adds up to credit, which starts a wider gang and protects it for up to 15 minutes. " +
+				"It preempts nothing, so the tier waits for running gangs to end. " +
 				"Without a share, only `fairness.flood_limit` keeps a lower tier from starving."},
 		{name: "target_wait", set: duration(&t.TargetWait),
 			doc: "The target time from submission to the first step. It steers queue order, elastic size and preemption, and is the goal " +
-				"of autoscaling. `gangd shares` reports how often it is met."},
+				"of autoscaling. It also limits the wait for a victim's default protection and its save, so a victim that saves more slowly " +
+				"loses its work since the last checkpoint. `gangd shares` reports how often it is met."},
 		{name: "protected", set: duration(&t.Protected), def: "twice the gang's restart cost, up to 15 minutes",
-			doc: "The run time, from the first step, before a gang of this tier can be preempted. By default, if a preemption destroys " +
-				"a whole attempt or over an hour of it, the next is protected for twice the time lost, and a gang is left its last " +
-				"15 minutes if it would lose 100 times its remaining time. Against a guarantee, the default is at most 15 minutes; " +
-				"that limit doubles with the fourth destroyed attempt in a row, and with each further one. " +
-				"A value that you set replaces these rules, so a gang that cannot checkpoint may never finish."},
+			doc: "The run time, from the first step, before a gang of this tier can be preempted. By default, a gang that needs under " +
+				"15 minutes to end or save also gets twice the run time that it last lost. Startup, the default protection and the save " +
+				"together take at most 15 minutes. A value that you set is fixed, and higher tiers and guarantees wait for all of it."},
 		{name: "lost_after", set: durationBetween(&t.LostAfter, gang.MinLostAfter, gang.MaxLostAfter), def: "15 seconds for `interactive`, 10 minutes for `background`, otherwise 2 minutes",
 			doc: "How long the tier's gangs keep running on a [silent node](../operate/recovery.md#silent-nodes)."},
 		{name: "lost_writer_wait", set: decode.Into(&t.LostWriterWait, durationOrUnlimited), def: `"0s"`,
@@ -158,7 +157,8 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 		{name: "guaranteed", set: numberBetween(&t.Guaranteed, 0, maxCount), def: "0",
 			doc: "The number of GPUs that the tenant can reclaim from others by preemption. A gang that borrows any GPU beyond " +
 				"its owner's guarantee can be reclaimed whole. A guarantee does not protect a tenant's gangs from its own higher tiers. " +
-				"It cannot reclaim from a higher tier, or from a gang with `preemptible = false`."},
+				"It cannot reclaim from a higher tier, or from a gang with `preemptible = false`. All guarantees shrink in proportion " +
+				"while their sum exceeds the healthy GPUs."},
 		{name: "max_gpus", set: numberBetween(&t.MaxGPUs, 1, maxCount), def: "unlimited",
 			doc: "The quota of GPUs that the tenant's gangs use at once. Further gangs wait with the code `quota`, unless they can " +
 				"preempt the tenant's own gangs of a lower tier."},
@@ -180,14 +180,15 @@ func (r *rulesReader) fairness(b *hcl.Block) {
 		{name: "preemption_plans_per_minute", set: numberBetween(&r.rules.PlansPerMinute, 0, maxCount), def: "0",
 			doc: "The maximum number of preemptions that may begin per minute. 0 is unlimited."},
 		{name: "reclaim", set: oneOf(&reclaim, string(scheduler.ReclaimCheckpointed), string(scheduler.ReclaimCheckpointable), "none"), def: `"checkpointed"`,
-			doc: "The gangs that fair share may preempt for another tenant of their tier: those that have saved a checkpoint, all that " +
-				"have a `checkpoint` block, or none. A gang that saves only on request needs `\"checkpointable\"`. " +
+			doc: "The gangs that fair share may preempt for another tenant of their tier: those that have saved a checkpoint or are " +
+				"within their first `checkpoint.every`, all that have a `checkpoint` block, or none. A gang that saves only on request needs " +
+				"`\"checkpointable\"`. With `\"none\"`, backfill that overruns its estimate is not preempted either. " +
 				"This setting does not affect tiers or guarantees."},
 		{name: "consolidate", set: boolean(&r.rules.Consolidate), def: "true",
 			doc: "Moves gangs that have saved a checkpoint, if that starts a blocked gang much sooner or puts them on much faster GPUs."},
-		{name: "min_run", set: durationBetween(&r.rules.MinRun, time.Second, maxDuration), def: "60 times the gang's save and restart time, and at least 15 minutes",
-			doc: "How long an attempt runs before fair share can preempt it, or consolidation can move it. The default keeps the overhead " +
-				"below 2%."},
+		{name: "min_run", set: durationBetween(&r.rules.MinRun, time.Second, maxDuration), def: "8 times the gang's save and restart time, and at least 15 minutes",
+			doc: "How long an attempt runs before fair share or a reservation can preempt it, or consolidation can move it. A longer " +
+				"one wastes less on restarts, and makes a tenant wait longer for its share."},
 	})
 	if r.rules.Reclaim = scheduler.Reclaim(reclaim); reclaim == "none" {
 		r.rules.Reclaim = scheduler.ReclaimNone

@@ -122,6 +122,9 @@ func (s *waitSurvey) startable(g *gangs.Gang, reason gang.Code) bool {
 	if s.deferred(g) || reason == gang.CodeReservedOther || reason == gang.CodeMaintenance {
 		return false
 	}
+	if reason == gang.CodeBackoff && s.engine.DefersRestart(g.ID()) {
+		return false
+	}
 	switch g.State() {
 	case gang.Queued, gang.Preempting, gang.Recovering:
 		return s.hasRoom(g)

@@ -17,6 +17,12 @@ func (x *Explainer) Code(id gang.ID) gang.Code {
 	return ""
 }
 
+// DefersRestart reports whether a preempted gang leaves the free GPUs to higher tiers, which keep needing them.
+func (x *Explainer) DefersRestart(id gang.ID) bool {
+	w := x.e.Queue.ByID[id]
+	return w != nil && admit.RestartsAt(x.e, w).After(x.e.Now)
+}
+
 // HasRoom reports whether the free GPUs and the quotas have room for a pending gang. It ignores
 // whatever keeps the gang from starting, such as a hold, a reservation or a download.
 func (x *Explainer) HasRoom(id gang.ID) bool {

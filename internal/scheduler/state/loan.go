@@ -21,7 +21,7 @@ type Loan struct {
 	Backfill bool `json:"backfill,omitempty"`
 	// Until is when reservations expect its GPUs back. It is zero if they expect the run to end first.
 	Until time.Time `json:"until,omitzero"`
-	// Missed counts the review periods in which the lender was due, and could not take the GPUs back.
+	// Missed counts the review periods in which a reservation was due, and could not take the GPUs back.
 	Missed int `json:"missed,omitempty"`
 }
 

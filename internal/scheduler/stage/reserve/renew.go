@@ -6,6 +6,7 @@ import (
 
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
@@ -26,11 +27,18 @@ func RenewLoans(e *state.Engine) {
 			r.Loan = state.Loan{}
 		} else {
 			r.Loan.Lender = lender.ID
-			r.Loan.Missed += btoi(lender.Reservation != nil && lender.Reservation.Start <= e.Now.UnixNano())
+			r.Loan.Missed += btoi(awaited(e, r))
 			r.Loan.Until = expectedReturn(e, r, lender)
 		}
 		e.Runs.SetEnd(r, r.End)
 	}
+}
+
+// awaited reports whether a reservation on a run's GPUs is due.
+func awaited(e *state.Engine, r *state.Run) bool {
+	return slices.ContainsFunc(e.Calendar.All(), func(res *reservation.Reservation) bool {
+		return res.Start <= e.Now.UnixNano() && res.Overlaps(r.Place)
+	})
 }
 
 // lenderOf returns the gang that next needs a run's GPUs, or nil if the loan has ended. A gang that has
