@@ -58,32 +58,45 @@ func (p driver) run() (repeat bool) {
 func (p driver) serve(t *state.Tier) {
 	rest := newBackfill(p.Pass, t)
 	for p.Head == nil && t.Queued > 0 {
-		w := p.Order.Take(p.Order.Ahead(t))
-		switch {
-		case w != nil:
-		case p.FrontOpen(t):
-			w = p.Order.Take(p.Order.First(t))
-		default:
-			p.PassedOver = true
-			w = rest.next()
-			if w != nil && !p.Order.Remains(w) { // it has had its turn as a lender
-				continue
-			}
-			if w != nil && p.AtFront(t, w.Shape) {
-				p.Order.Take(w)
+		w := p.Order.Ahead(t)
+		if w == nil && p.FrontOpen(t) {
+			w = p.Order.First(t)
+			if w == nil {
+				return
 			}
 		}
+		if w != nil {
+			if !p.serveLenders(w) { // they may have changed the order, or filled the front
+				p.turn(p.Order.Take(w), state.ByShare)
+			}
+			continue
+		}
+
+		p.PassedOver = true
+		w = rest.next()
 		if w == nil {
 			return
 		}
-		for lender := p.Order.LenderBefore(w); lender != nil; lender = p.Order.LenderBefore(w) {
-			p.Lender = p.Order.Take(lender)
-			p.turn(lender, state.ByShare)
+		p.serveLenders(w)
+		if !p.Order.Remains(w) {
+			continue
 		}
-		if admit.Runnable(p.Engine, w) {
-			p.turn(w, state.ByShare)
+		if p.AtFront(t, w.Shape) {
+			p.Order.Take(w)
 		}
+		p.turn(w, state.ByShare)
 	}
+}
+
+// serveLenders gives their turns to the gangs that must precede a gang, because they have lent
+// their GPUs and it would never return them. It reports whether there were any.
+func (p driver) serveLenders(w *state.Pending) (served bool) {
+	for lender := p.Order.LenderBefore(w); lender != nil; lender = p.Order.LenderBefore(w) {
+		p.Lender = p.Order.Take(lender)
+		p.turn(lender, state.ByShare)
+		served = true
+	}
+	return served
 }
 
 // turn takes a gang's cheapest option, and reports whether the gang is blocked.

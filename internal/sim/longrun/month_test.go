@@ -149,7 +149,7 @@ func (h *history) checkNewcomers(weights []float64) {
 			limit = time.Hour
 		}
 		w := h.window(g.At, limit)
-		if !w.waitsThroughout(g) || w.to > month || !w.steady() {
+		if !w.waitsThroughout(g) || w.to > month || !w.steady() || w.changesHands() {
 			continue
 		}
 		all := 0

@@ -60,6 +60,14 @@ func (w *window) savesForAnother(a *attempt, g *life) bool {
 	return a.preemptor != nil && a.preemptor != g && w.overlap(span{a.ordered, a.to}) > time.Minute
 }
 
+// changesHands reports whether a gang of half the cluster starts in the window or soon after. Its reservation
+// and its minimum run then come on top of any other wait.
+func (w *window) changesHands() bool {
+	return slices.ContainsFunc(w.h.attempts, func(a *attempt) bool {
+		return 2*a.GPUs >= w.capacity() && a.from > w.from && a.from < w.to+maxWait
+	})
+}
+
 // steady reports whether no node went down or came back in the window.
 func (w *window) steady() bool {
 	return !slices.ContainsFunc(w.h.scenario.Events, func(e config.ScenarioEvent) bool { return e.At >= w.from && e.At <= w.to })
