@@ -127,7 +127,7 @@ var layers = []layer{
 	}},
 
 	// Test suites and their helpers, which only tests may import.
-	{name: "tests", uses: []string{"model", "plugin protocol", "validation", "video service"}, packages: []string{
+	{name: "tests", uses: []string{"model", "scheduler", "config", "simulator", "plugin protocol", "validation", "video service"}, packages: []string{
 		"architecture",
 		"auth/tlsconfig/tlstest",
 		"config/configtest",
@@ -146,6 +146,7 @@ var layers = []layer{
 		"plugins/driver/topology/topologytest",
 		"scheduler/cluster/clustertest",
 		"sim/longrun",
+		"sim/scenariotest",
 		"sim/soak",
 		"sim/targets",
 		"store/blob/blobtest",

@@ -5,12 +5,14 @@ import (
 	"math"
 	"math/rand/v2"
 	"time"
+
+	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
 const (
-	month = 30 * day
+	month = 30 * Day
 	// overloaded is how long the busy tenants request more than the cluster has. Background work fills the rest of the month.
-	overloaded = 18 * day
+	overloaded = 18 * Day
 	// slowest is the speed of the model on the slowest GPUs.
 	slowest = 0.4
 )
@@ -37,7 +39,7 @@ const (
 // workload is a month on a mixed cluster with outages. Its gangs save quickly, slowly or never, and their
 // estimates are true, false or missing.
 type workload struct {
-	scenario
+	Scenario
 	random  *rand.Rand
 	conduct conduct
 	gangs   int
@@ -56,18 +58,18 @@ func generate(seed uint64, c conduct) *workload {
 	small := max(1, nodes/8)
 	older := 1 + w.random.IntN(nodes/3)
 	newer := nodes - older - small
-	w.block("cluster", `node h {; count = %d; fanout = { leaf = 8 }; }; node a {; count = %d; %s; }; node l {; count = %d; gpus = 4; gpu = "L40S"; }`,
-		newer, older, onA100, small)
-	w.block("model video", `speed = { "A100-80GB" = 0.6, "L40S" = %g }`, slowest)
+	w.Block("cluster", `node h {; count = %d; fanout = { leaf = 8 }; }; node a {; count = %d; %s; }; node l {; count = %d; gpus = 4; gpu = "L40S"; }`,
+		newer, older, OnA100, small)
+	w.Block("model video", `speed = { "A100-80GB" = 0.6, "L40S" = %g }`, slowest)
 	w.addOutages(newer)
 
 	gpus := 8*nodes - 4*small
 	widest := min(8*newer, 64)
 	w.addGuarantees(nodes)
 	w.addShortGangs(gpus)
-	w.block("tenant "+capped, "max_gpus = 8")
+	w.Block("tenant "+capped, "max_gpus = 8")
 	w.overload(capped, 4, 8, month)
-	w.overload(sweeps, 0.3*float64(gpus), widest, month, background)
+	w.overload(sweeps, 0.3*float64(gpus), widest, month, Background)
 
 	total := 0.0
 	for i := range 2 + w.random.IntN(3) {
@@ -75,7 +77,7 @@ func generate(seed uint64, c conduct) *workload {
 		total += w.weights[i]
 	}
 	for i, weight := range w.weights {
-		w.block("tenant "+busyTenant(i), "weight = %g", weight)
+		w.Block("tenant "+busyTenant(i), "weight = %g", weight)
 		w.overload(busyTenant(i), 0.7*float64(gpus)*weight/total, widest, overloaded)
 	}
 	return w
@@ -83,50 +85,50 @@ func generate(seed uint64, c conduct) *workload {
 
 // addOutages takes one H100 node down every few days, and all of them on some of those days.
 func (w *workload) addOutages(nodes int) {
-	for at := w.between(day, 4*day); at < month; at += w.between(2*day, 6*day) {
+	for at := w.between(Day, 4*Day); at < month; at += w.between(2*Day, 6*Day) {
 		first := w.random.IntN(nodes)
 		last := first
 		if w.random.IntN(3) == 0 {
 			first, last = 0, nodes-1
 		}
-		end := at + w.between(time.Hour, day)
+		end := at + w.between(time.Hour, Day)
 		for n := first; n <= last; n++ {
-			w.block("event", `at = %q; kind = "node_down"; node = "h-%d"`, at, n)
-			w.block("event", `at = %q; kind = "node_up"; node = "h-%d"`, end, n)
+			w.Block("event", `at = %q; kind = "node_down"; node = "h-%d"`, at, n)
+			w.Block("event", `at = %q; kind = "node_up"; node = "h-%d"`, end, n)
 		}
 	}
 }
 
 func (w *workload) addGuarantees(nodes int) {
 	share := max(1, nodes/5)
-	w.block("tenant "+owner, "guaranteed = %d", 8*share)
-	for at := time.Hour; at < month; at += w.between(time.Hour, day) {
-		w.submit(owner, at, 8*share, day)
+	w.Block("tenant "+owner, "guaranteed = %d", 8*share)
+	for at := time.Hour; at < month; at += w.between(time.Hour, Day) {
+		w.submit(owner, at, 8*share, Day)
 	}
-	w.block("tenant "+resident, "guaranteed = %d", 8*share)
-	w.gang(resident, resident, 4, 0, month, series(2*share, 0), background, saves, unlimitedRetries)
+	w.Block("tenant "+resident, "guaranteed = %d", 8*share)
+	w.Gang(resident, resident, 4, 0, month, Series(2*share, 0), Background, Saves, unlimitedRetries)
 }
 
 func (w *workload) addShortGangs(gpus int) {
-	for at := time.Hour; at < month; at += w.between(10*time.Minute, day) {
-		w.submit(previews, at, 8, 10*time.Minute, interactive)
+	for at := time.Hour; at < month; at += w.between(10*time.Minute, Day) {
+		w.submit(previews, at, 8, 10*time.Minute, Interactive)
 	}
-	for at := 5 * time.Hour; at < month; at += w.between(12*time.Hour, 2*day) {
+	for at := 5 * time.Hour; at < month; at += w.between(12*time.Hour, 2*Day) {
 		w.gangs++
 		name := fmt.Sprint(visitor, "-", w.gangs)
 		if w.random.IntN(2) == 0 {
-			w.gang(name, visitor, 2, at, w.between(time.Minute, 20*time.Minute))
+			w.Gang(name, visitor, 2, at, w.between(time.Minute, 20*time.Minute))
 		} else { // no more than its share, even beside twelve times its weight
-			w.gang(name, visitor, 1, at, 3*time.Hour, series(max(2, gpus/30), 0), saves)
+			w.Gang(name, visitor, 1, at, 3*time.Hour, Series(max(2, gpus/30), 0), Saves)
 		}
 	}
 }
 
 // overload keeps a tenant's submissions five days ahead of what so many GPUs can do, until a time.
 func (w *workload) overload(tenant string, gpus float64, widest int, until time.Duration, more ...string) {
-	const ahead = 5 * day
+	const ahead = 5 * Day
 	for at := -ahead; at < until-ahead; {
-		at += min(time.Duration(w.submit(tenant, max(at, 0), widest, week, more...)/gpus), 2*day)
+		at += min(time.Duration(w.submit(tenant, max(at, 0), widest, Week, more...)/gpus), 2*Day)
 	}
 }
 
@@ -138,13 +140,13 @@ func (w *workload) submit(tenant string, at time.Duration, widest int, longest t
 	for 2*gpus <= widest && w.random.IntN(3) > 0 {
 		gpus *= 2
 	}
-	cheaply := checkpoint(w.between(5*time.Minute, time.Hour), w.between(2*time.Second, 30*time.Second), w.between(5*time.Second, 2*time.Minute))
-	slowly := checkpoint(w.between(time.Hour, 6*time.Hour), w.between(2*time.Minute, 20*time.Minute), w.between(time.Minute, 10*time.Minute))
+	cheaply := Checkpoint(w.between(5*time.Minute, time.Hour), w.between(2*time.Second, 30*time.Second), w.between(5*time.Second, 2*time.Minute))
+	slowly := Checkpoint(w.between(time.Hour, 6*time.Hour), w.between(2*time.Minute, 20*time.Minute), w.between(time.Minute, 10*time.Minute))
 	saving := w.pick(cheaply, cheaply, cheaply, cheaply, slowly, "")
 	tooShort := fmt.Sprintf("estimate = %q", w.between(time.Second, duration))
 	tooLong := fmt.Sprintf("estimate = %q", w.between(duration, 10*duration))
-	estimate := w.pick("", "", noEstimate, noEstimate, tooShort, tooLong)
-	falsehood := w.pick(noEstimate, tooShort, tooShort, tooLong)
+	estimate := w.pick("", "", NoEstimate, NoEstimate, tooShort, tooLong)
+	falsehood := w.pick(NoEstimate, tooShort, tooShort, tooLong)
 	if tenant == busyTenant(0) {
 		estimate = ""
 		switch w.conduct {
@@ -154,9 +156,9 @@ func (w *workload) submit(tenant string, at time.Duration, widest int, longest t
 			saving = ""
 		}
 	}
-	more = append(more, saving, estimate, w.pick(onH100, `model = "video"`, "", "", ""), unlimitedRetries, fmt.Sprintf("gpus_per_node = %d", min(gpus, 8)))
+	more = append(more, saving, estimate, w.pick(OnH100, `model = "video"`, "", "", ""), unlimitedRetries, fmt.Sprintf("gpus_per_node = %d", min(gpus, 8)))
 	w.gangs++
-	w.gang(fmt.Sprint(tenant, "-", w.gangs), tenant, gpus, at.Round(time.Second), duration, more...)
+	w.Gang(fmt.Sprint(tenant, "-", w.gangs), tenant, gpus, at.Round(time.Second), duration, more...)
 	return float64(gpus) * float64(duration)
 }
 

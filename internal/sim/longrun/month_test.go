@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/scheduler"
+	. "github.com/gangd/gangd/internal/sim/scenariotest"
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
@@ -27,8 +28,8 @@ func TestMonth_Properties(t *testing.T) {
 			for _, c := range conducts {
 				t.Run(string(c), func(t *testing.T) {
 					w := generate(seed, c)
-					h := w.run(t, month)
-					t.Logf("%d nodes, %d gangs, %d starts, utilization %.1f%%", len(h.scenario.Nodes), w.gangs, len(h.attempts), 100*h.summary.Utilization)
+					h := &history{w.Run(t, month), t}
+					t.Logf("%d nodes, %d gangs, %d starts, utilization %.1f%%", len(h.Scenario.Nodes), w.gangs, len(h.Attempts), 100*h.Summary.Utilization)
 					h.checkTiers()
 					h.checkGuarantee()
 					h.checkIdleGPUs()
@@ -48,14 +49,14 @@ func TestMonth_Properties(t *testing.T) {
 
 var ranks = map[string]int{"interactive": 0, "production": 1, "background": 2}
 
-func (g *life) rank() int { return ranks[g.Spec.Tier] }
+func rank(g *Life) int { return ranks[g.Spec.Tier] }
 
-func (g *life) hasGuarantee() bool { return g.Spec.Tenant == owner || g.Spec.Tenant == resident }
+func hasGuarantee(g *Life) bool { return g.Spec.Tenant == owner || g.Spec.Tenant == resident }
 
-func (h *history) gangsWhere(match func(*life) bool) (out []*life) {
-	for _, g := range h.scenario.Gangs {
-		if match(h.gangs[g.ID]) {
-			out = append(out, h.gangs[g.ID])
+func (h *history) gangsWhere(match func(*Life) bool) (out []*Life) {
+	for _, g := range h.Scenario.Gangs {
+		if match(h.Gangs[g.ID]) {
+			out = append(out, h.Gangs[g.ID])
 		}
 	}
 	return out
@@ -66,16 +67,16 @@ func (h *history) checkTiers() {
 	for _, w := range h.windows(maxWait) {
 		waiting := h.gangsWhere(w.waitsIn)
 		for _, g := range waiting {
-			rival := func(o *life) bool { return o != g && (o.rank() <= g.rank() || o.hasGuarantee()) }
+			rival := func(o *Life) bool { return o != g && (rank(o) <= rank(g) || hasGuarantee(o)) }
 			if g.Spec.Tenant == capped || !w.waitsThroughout(g) || slices.ContainsFunc(waiting, rival) {
 				continue
 			}
 			withinMinShare := g.Spec.Tenant != previews && float64(g.Spec.GPUs) <= 0.05*float64(w.capacity())
-			inItsWay := func(a *attempt) bool {
-				return w.savesForAnother(a, g) || a.gang.rank() <= g.rank() || a.gang.hasGuarantee() || withinMinShare
+			inItsWay := func(a *Attempt) bool {
+				return w.savesForAnother(a, g) || rank(a.Gang) <= rank(g) || hasGuarantee(a.Gang) || withinMinShare
 			}
 			if w.fits(g, inItsWay) && !w.fitsIdle(g) {
-				h.t.Errorf("tiers: %s waited for lower tiers from %s to %s", g.ID, w.from, w.to)
+				h.t.Errorf("tiers: %s waited for lower tiers from %s to %s", g.ID, w.From, w.To)
 				return
 			}
 		}
@@ -84,17 +85,17 @@ func (h *history) checkTiers() {
 
 // guarantee is what each of the two guarantees is worth in a window.
 func (h *history) guarantee(w *window) int {
-	configured := h.scenario.Rules.Tenants[slices.IndexFunc(h.scenario.Rules.Tenants, func(t scheduler.Tenant) bool { return t.Name == owner })].Guaranteed
+	configured := h.Scenario.Rules.Tenants[slices.IndexFunc(h.Scenario.Rules.Tenants, func(t scheduler.Tenant) bool { return t.Name == owner })].Guaranteed
 	return min(configured, w.capacity()/2)
 }
 
 // checkGuarantee looks for a wait during which all of the owner's gangs were within its guarantee.
 func (h *history) checkGuarantee() {
-	owned := h.gangsWhere(func(g *life) bool { return g.Spec.Tenant == owner })
+	owned := h.gangsWhere(func(g *Life) bool { return g.Spec.Tenant == owner })
 	for _, w := range h.windows(maxWait) {
 		guaranteed, demand := h.guarantee(w), 0
 		for _, g := range owned {
-			if g.overlap(w.span) > 0 {
+			if g.Overlap(w.Span) > 0 {
 				demand += g.Spec.GPUs
 			}
 		}
@@ -104,18 +105,18 @@ func (h *history) checkGuarantee() {
 		residents, _ := w.held(resident)
 		for _, g := range owned {
 			borrows := residents > guaranteed && g.Spec.GPUs <= 4 // one of the resident's gangs makes room
-			inItsWay := func(a *attempt) bool {
-				return w.savesForAnother(a, g) || a.gang.rank() < g.rank() || a.gang.Spec.Tenant == owner || a.gang.Spec.Tenant == resident && !borrows
+			inItsWay := func(a *Attempt) bool {
+				return w.savesForAnother(a, g) || rank(a.Gang) < rank(g) || a.Gang.Spec.Tenant == owner || a.Gang.Spec.Tenant == resident && !borrows
 			}
 			if w.waitsThroughout(g) && w.fits(g, inItsWay) && !w.awaitsFasterGPUs(g) {
-				h.t.Errorf("guarantee: %s waited for borrowers from %s to %s", g.ID, w.from, w.to)
+				h.t.Errorf("guarantee: %s waited for borrowers from %s to %s", g.ID, w.From, w.To)
 				return
 			}
 		}
 	}
 }
 
-func (g *life) savesCheaply() bool {
+func savesCheaply(g *Life) bool {
 	c := g.Spec.Checkpoint
 	return c != nil && c.Cost+c.Restore <= 150*time.Second
 }
@@ -125,11 +126,11 @@ func (h *history) checkIdleGPUs() {
 	for _, w := range h.windows(2 * time.Hour) {
 		_, quotaUsed := w.held(capped)
 		for _, g := range h.gangsWhere(w.waitsThroughout) {
-			if !g.savesCheaply() || w.awaitsFasterGPUs(g) || g.Spec.Tenant == capped && quotaUsed+g.Spec.GPUs > 8 {
+			if !savesCheaply(g) || w.awaitsFasterGPUs(g) || g.Spec.Tenant == capped && quotaUsed+g.Spec.GPUs > 8 {
 				continue
 			}
 			if w.fitsIdle(g) {
-				h.t.Errorf("idle: %s waited beside idle GPUs from %s to %s", g.ID, w.from, w.to)
+				h.t.Errorf("idle: %s waited beside idle GPUs from %s to %s", g.ID, w.From, w.To)
 				return
 			}
 		}
@@ -143,7 +144,7 @@ func (h *history) checkNewcomers(weights []float64) {
 	for _, weight := range weights {
 		total += weight
 	}
-	for _, g := range h.gangsWhere(func(g *life) bool { return g.Spec.Tenant == visitor }) {
+	for _, g := range h.gangsWhere(func(g *Life) bool { return g.Spec.Tenant == visitor }) {
 		limit := 30 * time.Minute
 		if g.Spec.Checkpoint != nil {
 			limit = time.Hour
@@ -162,13 +163,13 @@ func (h *history) checkNewcomers(weights []float64) {
 			held, _ := w.held(busyTenant(i))
 			excess[busyTenant(i)] = float64(held) - float64(all)*weight/total
 		}
-		batch := len(h.gangsWhere(func(o *life) bool { return o.Spec.Tenant == visitor && o.At == g.At }))
-		inItsWay := func(a *attempt) bool {
-			return !a.gang.savesCheaply() || excess[a.gang.Spec.Tenant] < float64(batch*g.Spec.GPUs)
+		batch := len(h.gangsWhere(func(o *Life) bool { return o.Spec.Tenant == visitor && o.At == g.At }))
+		inItsWay := func(a *Attempt) bool {
+			return !savesCheaply(a.Gang) || excess[a.Gang.Spec.Tenant] < float64(batch*g.Spec.GPUs)
 		}
 		share := float64(all) / (total + 3) // the visitor, the owner and the capped tenant have a weight of 1
 		if float64(batch*g.Spec.GPUs) <= share && w.room(g, inItsWay) >= batch {
-			h.t.Errorf("newcomer: %s waited from %s to %s", g.ID, w.from, w.to)
+			h.t.Errorf("newcomer: %s waited from %s to %s", g.ID, w.From, w.To)
 			return
 		}
 	}
@@ -178,7 +179,7 @@ func (h *history) checkNewcomers(weights []float64) {
 // The months diverge by chance too, so it may gain a tenth, and its largest gang.
 func checkGain(t *testing.T, histories map[conduct]*history, c conduct) {
 	tenant, largest := busyTenant(0), 0.0
-	for _, g := range histories[honest].gangsWhere(func(g *life) bool { return g.Spec.Tenant == tenant }) {
+	for _, g := range histories[honest].gangsWhere(func(g *Life) bool { return g.Spec.Tenant == tenant }) {
 		largest = math.Max(largest, float64(g.Spec.GPUs)*g.Duration.Seconds()/slowest)
 	}
 	want, got := histories[honest].useful(tenant, overloaded), histories[c].useful(tenant, overloaded)
@@ -189,21 +190,21 @@ func checkGain(t *testing.T, histories map[conduct]*history, c conduct) {
 }
 
 // reclaimed reports whether the attempt was preempted within its tier.
-func (a *attempt) reclaimed() bool {
-	return a.Cause == scheduler.Preempted && a.preemptor.Spec.Tier == a.gang.Spec.Tier
+func reclaimed(a *Attempt) bool {
+	return a.Cause == scheduler.Preempted && a.Preemptor.Spec.Tier == a.Gang.Spec.Tier
 }
 
 // checkOverhead adds up the saves and restores of moves and reclaims.
 func (h *history) checkOverhead() {
 	cost, stops := 0.0, 0
-	for _, a := range h.attempts {
-		if c := a.gang.Spec.Checkpoint; c != nil && (a.Cause == scheduler.Moved || a.reclaimed()) {
+	for _, a := range h.Attempts {
+		if c := a.Gang.Spec.Checkpoint; c != nil && (a.Cause == scheduler.Moved || reclaimed(a)) {
 			stops++
-			cost += float64(a.Lost) + float64(a.GPUs)*(a.to-a.ordered+c.Restore).Seconds()
+			cost += float64(a.Lost) + float64(a.GPUs)*(a.To-a.Ordered+c.Restore).Seconds()
 		}
 	}
-	share := cost / float64(h.summary.Utilization*h.summary.GPUSeconds.Capacity)
-	h.t.Logf("%d reclaims and %d moves cost %.2f%% of the allocated GPU time", stops-h.summary.Moves, h.summary.Moves, 100*share)
+	share := cost / float64(h.Summary.Utilization*h.Summary.GPUSeconds.Capacity)
+	h.t.Logf("%d reclaims and %d moves cost %.2f%% of the allocated GPU time", stops-h.Summary.Moves, h.Summary.Moves, 100*share)
 	if share >= 0.05 {
 		h.t.Error("overhead: it is not under 5%")
 	}

@@ -7,30 +7,31 @@ import (
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/sim"
+	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
 // window is a part of a history. It tells from the records alone where a gang could have run.
 type window struct {
-	span
+	Span
 	h *history
 	// attempts held GPUs at any time in it.
-	attempts []*attempt
+	attempts []*Attempt
 	// down holds the nodes that were down at any time in it.
 	down map[string]bool
 }
 
 func (h *history) window(from, length time.Duration) *window {
-	w := &window{span: span{from, from + length}, h: h, down: make(map[string]bool)}
-	for _, a := range h.attempts {
-		if a.overlap(w.span) > 0 {
+	w := &window{Span: Span{From: from, To: from + length}, h: h, down: make(map[string]bool)}
+	for _, a := range h.Attempts {
+		if a.Overlap(w.Span) > 0 {
 			w.attempts = append(w.attempts, a)
 		}
 	}
-	for _, e := range h.scenario.Events {
+	for _, e := range h.Scenario.Events {
 		switch {
-		case e.Kind == config.NodeDown && e.At <= w.to:
+		case e.Kind == config.NodeDown && e.At <= w.To:
 			w.down[e.Node] = true
-		case e.Kind == config.NodeUp && e.At <= w.from:
+		case e.Kind == config.NodeUp && e.At <= w.From:
 			delete(w.down, e.Node)
 		}
 	}
@@ -46,18 +47,18 @@ func (h *history) windows(length time.Duration) (out []*window) {
 }
 
 // waitsThroughout reports whether a gang was pending for the whole window.
-func (w *window) waitsThroughout(g *life) bool {
-	return slices.ContainsFunc(g.waits, func(s span) bool { return s.from <= w.from && s.to > w.to })
+func (w *window) waitsThroughout(g *Life) bool {
+	return slices.ContainsFunc(g.Waits, func(s Span) bool { return s.From <= w.From && s.To > w.To })
 }
 
 // waitsIn reports whether a gang was pending at any time in the window.
-func (w *window) waitsIn(g *life) bool {
-	return slices.ContainsFunc(g.waits, func(s span) bool { return s.overlap(w.span) > 0 })
+func (w *window) waitsIn(g *Life) bool {
+	return slices.ContainsFunc(g.Waits, func(s Span) bool { return s.Overlap(w.Span) > 0 })
 }
 
 // savesForAnother reports whether an attempt spent over a minute of the window saving for another gang.
-func (w *window) savesForAnother(a *attempt, g *life) bool {
-	return a.preemptor != nil && a.preemptor != g && w.overlap(span{a.ordered, a.to}) > time.Minute
+func (w *window) savesForAnother(a *Attempt, g *Life) bool {
+	return a.Preemptor != nil && a.Preemptor != g && w.Overlap(Span{From: a.Ordered, To: a.To}) > time.Minute
 }
 
 // changesHands reports whether a gang of half the cluster starts in the window or soon after. Its reservation
@@ -70,12 +71,12 @@ func (w *window) changesHands() bool {
 
 // steady reports whether no node went down or came back in the window.
 func (w *window) steady() bool {
-	return !slices.ContainsFunc(w.h.scenario.Events, func(e config.ScenarioEvent) bool { return e.At >= w.from && e.At <= w.to })
+	return !slices.ContainsFunc(w.h.Scenario.Events, func(e config.ScenarioEvent) bool { return e.At >= w.From && e.At <= w.To })
 }
 
 // capacity counts the GPUs that were healthy throughout.
 func (w *window) capacity() (gpus int) {
-	for _, n := range w.h.scenario.Nodes {
+	for _, n := range w.h.Scenario.Nodes {
 		if !w.down[n.ID] {
 			gpus += len(n.GPUs)
 		}
@@ -86,11 +87,11 @@ func (w *window) capacity() (gpus int) {
 // held counts the GPUs of a tenant's attempts that ran for the whole window, and of all that ran in it.
 func (w *window) held(tenant string) (least, most int) {
 	for _, a := range w.attempts {
-		if a.gang.Spec.Tenant != tenant {
+		if a.Gang.Spec.Tenant != tenant {
 			continue
 		}
 		most += a.GPUs
-		if a.from <= w.from && a.to >= w.to {
+		if a.From <= w.From && a.To >= w.To {
 			least += a.GPUs
 		}
 	}
@@ -98,18 +99,18 @@ func (w *window) held(tenant string) (least, most int) {
 }
 
 // fits reports whether a gang fits on the healthy GPUs that no attempt in its way used in the window.
-func (w *window) fits(g *life, inItsWay func(*attempt) bool) bool {
+func (w *window) fits(g *Life, inItsWay func(*Attempt) bool) bool {
 	return w.room(g, inItsWay) >= max(1, g.Spec.GPUs/8)
 }
 
 // fitsIdle reports whether a gang fits on the GPUs that nobody used in the window.
-func (w *window) fitsIdle(g *life) bool { return w.fits(g, func(*attempt) bool { return true }) }
+func (w *window) fitsIdle(g *Life) bool { return w.fits(g, func(*Attempt) bool { return true }) }
 
 // awaitsFasterGPUs reports whether a gang may have declined idle GPUs on which its model is slow.
-func (w *window) awaitsFasterGPUs(g *life) bool { return g.Spec.Model != "" && w.fitsIdle(g) }
+func (w *window) awaitsFasterGPUs(g *Life) bool { return g.Spec.Model != "" && w.fitsIdle(g) }
 
 // room counts the members of a gang that fit on one GPU model. A gang of one member may have several on a node.
-func (w *window) room(g *life, inItsWay func(*attempt) bool) (most int) {
+func (w *window) room(g *Life, inItsWay func(*Attempt) bool) (most int) {
 	taken := make(map[string]map[int]bool)
 	for _, a := range w.attempts {
 		for i := 0; i < len(a.Members) && inItsWay(a); i++ {
@@ -124,7 +125,7 @@ func (w *window) room(g *life, inItsWay func(*attempt) bool) (most int) {
 	}
 	perNode := min(g.Spec.GPUs, 8)
 	members := make(map[string]int)
-	for _, n := range w.h.scenario.Nodes {
+	for _, n := range w.h.Scenario.Nodes {
 		model := n.GPUs[0].Model
 		if !w.down[n.ID] && gang.GPUMatches(g.Spec.GPU, model) {
 			members[model] += (len(n.GPUs) - len(taken[n.ID])) / perNode
@@ -136,13 +137,13 @@ func (w *window) room(g *life, inItsWay func(*attempt) bool) (most int) {
 
 // useful is the GPU time of a tenant, before a time, that did not have to be repeated.
 func (h *history) useful(tenant string, until time.Duration) (gpuSeconds float64) {
-	for _, a := range h.attempts {
-		if a.gang.Spec.Tenant != tenant {
+	for _, a := range h.Attempts {
+		if a.Gang.Spec.Tenant != tenant {
 			continue
 		}
-		held := float64(a.GPUs) * a.overlap(span{0, until}).Seconds()
-		if a.to != sim.Forever {
-			held = min(held, max(0, float64(a.GPUs)*(a.to-a.from).Seconds()-float64(a.Lost)))
+		held := float64(a.GPUs) * a.Overlap(Span{From: 0, To: until}).Seconds()
+		if a.To != sim.Forever {
+			held = min(held, max(0, float64(a.GPUs)*(a.To-a.From).Seconds()-float64(a.Lost)))
 		}
 		gpuSeconds += held
 	}

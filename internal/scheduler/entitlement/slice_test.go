@@ -1,0 +1,29 @@
+package entitlement_test
+
+import (
+	"testing"
+	"time"
+
+	. "github.com/gangd/gangd/internal/sim/scenariotest"
+)
+
+func TestMinShare_WideGangYieldsWhateverItStates(t *testing.T) {
+	for _, estimate := range []string{NoEstimate, `estimate = "5m"`} {
+		AtScales(t, Uniform, func(t *testing.T, s *Situation) {
+			s.Gang("batch", "blue", 8, 0, time.Hour, Series(30*s.Nodes, 55*time.Minute/time.Duration(s.Nodes)), estimate)
+			s.Gang("training", "red", s.GPUs, time.Minute, s.Long, Background, estimate)
+			s.Gang("preview", "green", 1, s.Late+7*time.Hour, time.Minute, Interactive)
+			s.Run(t, Day).StartsWithin("preview", time.Hour)
+		})
+	}
+}
+
+func TestMinShare_DaysOfWaitingDoNotDelayADraft(t *testing.T) {
+	for _, estimate := range []string{"", NoEstimate} {
+		s := OnNodes(4)
+		s.Gang("first", "blue", 32, 0, 3*Day)
+		s.Gang("training", "red", 32, time.Minute, Week, Background, Saves)
+		s.Gang("preview", "blue", 8, 3*Day+time.Hour, 6*time.Minute, Interactive, estimate)
+		s.Run(t, 4*Day).StartsWithin("preview", Grace)
+	}
+}
