@@ -27,3 +27,14 @@ func TestMinShare_DaysOfWaitingDoNotDelayADraft(t *testing.T) {
 		s.Run(t, 4*Day).StartsWithin("preview", Grace)
 	}
 }
+
+func TestMinShare_WideGangThatCannotSaveNeverClosesTheCluster(t *testing.T) {
+	for _, estimate := range []string{"", NoEstimate, Estimate(5 * time.Minute)} {
+		s := OnNodes(4)
+		s.Gang("render", "blue", 8, 0, 20*time.Minute, Series(720, 6*time.Minute))
+		s.Gang("tuning", "red", 32, time.Minute, 2*time.Hour, Background, estimate)
+
+		// A render may wait for the running renders to end, and then for one protection.
+		s.Run(t, 4*Day).AllStartWithin("render", 20*time.Minute+MaxWait)
+	}
+}

@@ -141,3 +141,38 @@ func TestFairShare_WideGangsTakeTurnsBesideANarrowOne(t *testing.T) {
 		t.Errorf("blue has %.2f of the wide gangs' time, want a third", got)
 	}
 }
+
+func TestFairShare_ShortGangStartsBehindOneWidePeer(t *testing.T) {
+	for _, every := range []time.Duration{20 * time.Minute, 4 * time.Hour} {
+		AtScales(t, Uniform, func(t *testing.T, s *Situation) {
+			s.Gang("training", "red", s.GPUs, 0, s.Long, SavesIn30s)
+			s.Gang("render", "blue", 8, s.Late, 5*time.Minute, Series(6, every))
+			h := s.Run(t, 2*Day)
+			h.AllStartWithin("render", 30*time.Minute)
+			h.LosesNothing()
+		})
+	}
+}
+
+func TestFairShare_TenantReachesItsShareWithinAnHour(t *testing.T) {
+	for name, c := range map[string]struct {
+		incumbent, newcomer int // GPUs of each gang
+		duration            time.Duration
+		more                string
+	}{
+		"behind one wide gang":       {64, 8, Day, SavesIn30s},
+		"behind narrow gangs":        {8, 8, Day, SavesIn30s},
+		"with one-GPU gangs":         {8, 1, Day, SavesIn30s},
+		"with short gangs":           {64, 8, 2 * time.Hour, ""},
+		"with gangs that never save": {8, 1, Day, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := OnNodes(8)
+			s.Gang("incumbent", "red", c.incumbent, 0, Week, Series(64/c.incumbent, 0), SavesIn30s)
+			s.Gang("newcomer", "blue", c.newcomer, 6*time.Hour, c.duration, Series(32/c.newcomer, 0), c.more)
+			h := s.Run(t, 8*time.Hour)
+			h.Holds("blue", 7*time.Hour, 32)
+			h.LosesNothing()
+		})
+	}
+}

@@ -43,3 +43,16 @@ func TestMinShare_DoesNotWithholdAGPUModel(t *testing.T) {
 		s.Run(t, 2*time.Hour).StartsWithin("preview", Review+Grace)
 	}
 }
+
+func TestMinShare_ShortGangTakesATurn(t *testing.T) {
+	s := OnNodes(40) // the min_share is 16 GPUs
+	s.Gang("rest", "green", 304, 0, Week)
+	s.Gang("training", "red", 8, 0, Week, Series(2, 0), Background, SavesIn30s)
+	s.Gang("short", "blue", 8, 2*time.Hour, 20*time.Minute, Series(3, 2*time.Hour))
+	s.Gang("long", "yellow", 8, 9*time.Hour, Day)
+	h := s.Run(t, 12*time.Hour)
+	h.AllStartWithin("short", MaxWait)
+	h.Holds("red", 3*time.Hour, 16)
+	h.Holds("red", 11*time.Hour, 16)
+	h.LosesNothing()
+}

@@ -18,6 +18,10 @@ func (h *History) StartsWithin(id gang.ID, limit time.Duration) {
 // AllStartWithin is StartsWithin for the gangs of a series. It reports only the first that is late.
 func (h *History) AllStartWithin(series string, limit time.Duration) {
 	h.t.Helper()
+	if h.Gangs[gang.ID(series)] != nil { // a series of one has no number
+		h.StartsWithin(gang.ID(series), limit)
+		return
+	}
 	for i := 0; ; i++ {
 		g := h.Gangs[gang.ID(fmt.Sprint(series, "-", i))]
 		if g == nil && i == 0 {

@@ -50,8 +50,8 @@ type History struct {
 	t *testing.T
 }
 
-// Run simulates the scenario until a time. With -artifacts, go test keeps the file for gangd sim.
-func (s *Scenario) Run(t *testing.T, until time.Duration) *History {
+// Parse reads the scenario. With -artifacts, go test keeps the file for gangd sim.
+func (s *Scenario) Parse(t *testing.T) *config.Scenario {
 	t.Helper()
 	text := []byte(s.String())
 	parsed, err := config.ParseScenario("scenario.hcl", text)
@@ -61,6 +61,13 @@ func (s *Scenario) Run(t *testing.T, until time.Duration) *History {
 	if err := os.WriteFile(filepath.Join(t.ArtifactDir(), "scenario.hcl"), text, 0o644); err != nil {
 		t.Fatal(err)
 	}
+	return parsed
+}
+
+// Run simulates the scenario until a time.
+func (s *Scenario) Run(t *testing.T, until time.Duration) *History {
+	t.Helper()
+	parsed := s.Parse(t)
 	h := &History{t: t, Scenario: parsed, Gangs: make(map[gang.ID]*Life)}
 	for _, g := range parsed.Gangs {
 		queued := Span{g.At, sim.Forever}
@@ -68,7 +75,7 @@ func (s *Scenario) Run(t *testing.T, until time.Duration) *History {
 	}
 	parsed.Rules.Policy = s.Policy
 	checker := sim.NewChecker(parsed)
-	_, err = sim.Run(parsed, scheduler.New(parsed.EngineRules()), sim.Options{Until: until, Brief: true}, func(r sim.Record) error {
+	_, err := sim.Run(parsed, scheduler.New(parsed.EngineRules()), sim.Options{Until: until, Brief: true}, func(r sim.Record) error {
 		h.take(r)
 		return checker.Take(r)
 	})

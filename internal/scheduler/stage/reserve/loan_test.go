@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/scheduler"
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
@@ -63,4 +64,45 @@ func TestLoan_EndsOnceAGuaranteeProtectsIt(t *testing.T) {
 	s.Block("tenant red", "guaranteed = 8")
 	s.Gang("small", "yellow", 1, 20*time.Hour, time.Hour)
 	s.Run(t, Day).StartsWithin("small", 0)
+}
+
+// reservedSoon has half of the cluster idle until a wide gang, which arrives after a minute, starts after 20.
+func reservedSoon() *Scenario {
+	s := OnNodes(4)
+	s.Gang("first", "red", 16, 0, 20*time.Minute)
+	s.Gang("wide", "blue", 32, time.Minute, 20*time.Minute)
+	return s
+}
+
+func TestLoan_BackfillYieldsWhateverItStates(t *testing.T) {
+	for _, estimate := range []string{Estimate(5 * time.Minute), NoEstimate} {
+		s := reservedSoon()
+		s.Gang("backfill", "green", 8, 2*time.Minute, 12*time.Hour, estimate)
+		h := s.Run(t, Day)
+		h.StartsWithin("backfill", 0)
+		h.StartsWithin("wide", 19*time.Minute+MaxWait)
+		h.FinishesWithin("backfill", 13*time.Hour)
+	}
+}
+
+func TestLoan_GangsThatSaveUseGPUsReservedForADistantStart(t *testing.T) {
+	AtScales(t, Uniform, func(t *testing.T, s *Situation) {
+		s.Gang("obstacle", "red", 8, 0, s.Long)
+		s.Gang("wide", "blue", s.GPUs, s.Late, 20*time.Minute)
+		s.Gang("training", "green", 8, s.Late+time.Minute, 2*s.Long, Series(s.Nodes-1, 0), SavesIn30s)
+		h := s.Run(t, s.Long+time.Hour)
+		h.AllStartWithin("training", time.Hour)
+		h.StartsWithin("wide", s.Long-s.Late+MaxWait)
+		h.LosesNothing()
+	})
+}
+
+func TestLoan_NeverStopsAGangThatIsNotPreemptible(t *testing.T) {
+	for _, more := range []string{Estimate(5 * time.Minute), NoEstimate, SavesIn30s} {
+		s := reservedSoon()
+		s.Gang("pinned", "green", 8, 2*time.Minute, 12*time.Hour, Pinned, more)
+		h := s.Run(t, Day)
+		h.Stops("green", scheduler.Preempted, 0)
+		h.FinishesWithin("pinned", 13*time.Hour)
+	}
 }
