@@ -150,7 +150,7 @@ func (h *history) checkNewcomers(weights []float64) {
 			limit = time.Hour
 		}
 		w := h.window(g.At, limit)
-		if !w.waitsThroughout(g) || w.to > month || !w.steady() || w.changesHands() {
+		if !w.waitsThroughout(g) || w.To > month || !w.steady() || w.changesHands() {
 			continue
 		}
 		all := 0

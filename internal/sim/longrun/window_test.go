@@ -64,8 +64,8 @@ func (w *window) savesForAnother(a *Attempt, g *Life) bool {
 // changesHands reports whether a gang of half the cluster starts in the window or soon after. Its reservation
 // and its minimum run then come on top of any other wait.
 func (w *window) changesHands() bool {
-	return slices.ContainsFunc(w.h.attempts, func(a *attempt) bool {
-		return 2*a.GPUs >= w.capacity() && a.from > w.from && a.from < w.to+maxWait
+	return slices.ContainsFunc(w.h.Attempts, func(a *Attempt) bool {
+		return 2*a.GPUs >= w.capacity() && a.From > w.From && a.From < w.To+maxWait
 	})
 }
 
