@@ -86,7 +86,9 @@ func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
 	why, by := "preempted", st.gangs.Get(d.For)
 	switch d.Cause {
 	case scheduler.Preempted:
-		if by != nil && by.Tier() == g.Tier() && by.Tenant() != g.Tenant() {
+		if d.OnLoan {
+			why = "preempted because it started ahead of a waiting gang, and its time is up"
+		} else if by != nil && by.Tier() == g.Tier() && by.Tenant() != g.Tenant() {
 			why = "preempted for another tenant's share"
 		}
 	case scheduler.Moved:

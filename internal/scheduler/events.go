@@ -185,6 +185,9 @@ func (ev Began) apply(e *Engine) error {
 	if err != nil {
 		return err
 	}
+	if r.Loan.Lender != "" { // a slow start does not use up its time
+		r.Loan.Due = r.Loan.Due.Add(max(0, e.state.Now.Sub(r.Ready)))
+	}
 	r.Ready, r.Unconfirmed = e.state.Now, false
 	protect.Reprotect(r)
 	e.preloader.Restart()

@@ -54,7 +54,7 @@ func (p driver) reviewRest(t *state.Tier) {
 		return
 	}
 	eligible := func(w *state.Pending) bool { // the tenants of an organization also compete for its quota
-		return w.Turn != p.Order.ID && (admit.Runnable(e, w) || admit.WaitsForGPUs(e, w) && w.Tenant.Excess(w.FewestGPUs()) == 0)
+		return !p.BlockedAtFront(w) && (admit.Runnable(e, w) || admit.WaitsForGPUs(e, w) && w.Tenant.Excess(w.FewestGPUs()) == 0)
 	}
 	next := func(q *state.Subqueue) *state.Pending {
 		at := slices.IndexFunc(q.All(), func(w *state.Pending) bool { return !w.Held && w.Plan == nil })

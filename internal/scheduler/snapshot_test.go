@@ -78,13 +78,14 @@ func (p *player) sameDecisions(t *rapid.T, ev Event, decisions []Decision, refus
 func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 	const kept, derived, passing = "kept", "derived", "passing"
 	fields := map[reflect.Type]map[string]string{
-		reflect.TypeFor[Engine](): {
-			kept: "now cluster calendar ledger pools tiers models queue runs plans windows preloader Counts", derived: "cfg capped holds placer selector shapes waits cache", passing: "step",
+		reflect.TypeFor[Engine](): {kept: "state preloader", derived: "waits"},
+		reflect.TypeFor[state.Engine](): {
+			kept: "now cluster calendar ledger pools tiers models queue runs plans windows Counts", derived: "config capped holds placer selector shapes cache", passing: "step",
 		},
 		reflect.TypeFor[shape.Models]():            {kept: "learned learnedWakes", derived: "policy opening configured anyLoad"},
 		reflect.TypeFor[state.Queue]():             {kept: "byID", derived: "shapes backoff displaced reserved orgLeaders unresolved", passing: "orderings"},
 		reflect.TypeFor[state.RunTable]():          {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode byTenant elastic", passing: "preempted"},
-		reflect.TypeFor[preload.Preloader]():       {kept: "requests sweep", derived: "e omitted"},
+		reflect.TypeFor[preload.Preloader]():       {kept: "requests sweep", derived: "engine omitted"},
 		reflect.TypeFor[state.PlanTable]():         {kept: "all preemptions"},
 		reflect.TypeFor[state.Maintenance]():       {kept: "planned closed", derived: "cluster calendar nextChange"},
 		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle place"},
@@ -114,7 +115,7 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 			name := of.Field(i).Name
 			at := -1
 			for k := range names {
-				if names[k] == name {
+				if strings.EqualFold(names[k], name) {
 					at = k
 				}
 			}

@@ -122,7 +122,7 @@ func (e *Engine) start(w *state.Pending, f *placement.Result, ph state.Phase, l 
 	protect.Protect(r)
 	e.state.Runs.Add(r)
 	reserve.PutOnLoan(e.state, r, l)
-	admit.NotePeak(e.state, r.Tier)
+	admit.NotePeak(e.state, w)
 	e.state.Queue.Remove(w)
 	e.state.Step.Started = append(e.state.Step.Started, r)
 	e.state.Cache.Invalidate(state.UntilAllocation)

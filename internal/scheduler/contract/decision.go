@@ -64,6 +64,8 @@ type Stop struct {
 	To int `json:"to,omitempty"`
 	// Optional is set for a move, a reclaim for fair share or the return of a loan, if that is not worth losing unsaved work.
 	Optional bool `json:"optional,omitempty"`
+	// OnLoan is set if the attempt backfilled or took a turn, and its time is up.
+	OnLoan bool `json:"on_loan,omitempty"`
 	// By is the end of the grace.
 	By time.Time `json:"by,omitzero"`
 }

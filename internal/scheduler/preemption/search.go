@@ -90,7 +90,7 @@ func (s *search) suffices(y *host, v vacancy) bool {
 // before an end would not do. It ends the last search.
 func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []leaving) *search {
 	s, z, end := &sel.search, q.Size, q.End
-	s.binding = sel.calendar.Binding(end)
+	s.binding = sel.calendar.Binding(q.Yields)
 	s.sel, s.want, s.k, s.segment, s.need, s.scarce = sel, z.Members, z.PerNode, z.Segment, z.Need, sel.placer.Scarce(&z.Request, model)
 	free := sel.placer.Eligible(d, z.Request, model, cluster.Free)
 	nodes, _ := sel.calendar.Extent()

@@ -48,6 +48,8 @@ type Query struct {
 	Size   placement.Size
 	// End is the latest time at which the preemptor would finish, in Unix nanoseconds.
 	End int64
+	// Yields is when it would leave its GPUs to a reservation. That is End, unless it takes them on loan.
+	Yields int64
 	// Domains lists the domains worth searching for a GPU model.
 	Domains func(model string) []*cluster.Domain
 	// Candidates lists the preemptible runs, cheapest first.
@@ -119,7 +121,7 @@ func (sel *Selector) ChooseVictims(q *Query) (chosen []Candidate, at *placement.
 		if len(domains) == 0 {
 			continue
 		}
-		in := sel.byDomain(q.Size.Request, model, domains, q.Candidates(), q.End)
+		in := sel.byDomain(q.Size.Request, model, domains, q.Candidates(), q)
 		for i, d := range domains {
 			if v, f := sel.cheapestIn(q, d, model, in[i], best); f != nil {
 				best, chosen, at = v, v.runs, f
@@ -154,9 +156,9 @@ func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from 
 }
 
 // byDomain groups what the candidates would free by domain, cheapest first. It skips
-// nodes that the request cannot use, or that have maintenance before end. The result is
+// nodes that the request cannot use, or that have maintenance before its end. The result is
 // valid until the next call.
-func (sel *Selector) byDomain(r placement.Request, model string, domains []*cluster.Domain, all []Candidate, end int64) [][]leaving {
+func (sel *Selector) byDomain(r placement.Request, model string, domains []*cluster.Domain, all []Candidate, q *Query) [][]leaving {
 	nodes, _ := sel.calendar.Extent()
 	// places has each domain's position plus one, by the index of its first node.
 	places := slices.Grow(sel.places[:0], nodes)[:nodes]
@@ -168,7 +170,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 			places[d.First()] = int32(i + 1)
 		}
 	}
-	binding := sel.calendar.Binding(end)
+	binding := sel.calendar.Binding(q.Yields)
 	for i := range all {
 		for member := range all[i].Run.Placement() {
 			s := all[i].Run.Holding(member)
@@ -183,7 +185,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 				continue
 			}
 			timeline := sel.calendar.Timeline(n)
-			if gpus := s.GPUs & n.Usable() &^ timeline.ReservedBefore(binding); gpus != 0 && !timeline.HitsWindow(end) {
+			if gpus := s.GPUs & n.Usable() &^ timeline.ReservedBefore(binding); gpus != 0 && !timeline.HitsWindow(q.End) {
 				out[d] = append(out[d], leaving{&all[i], s, gpus})
 			}
 		}
@@ -200,7 +202,7 @@ func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Resu
 		for _, c := range v.runs {
 			sel.Vacate(c.Run)
 		}
-		sel.calendar.Fence(sel.calendar.Binding(q.End))
+		sel.calendar.Fence(sel.calendar.Binding(q.Yields))
 		sel.calendar.FenceWindows(q.End)
 		f = sel.placer.Place(q.Timing, q.Size)
 		sel.cluster.Rollback(mark)

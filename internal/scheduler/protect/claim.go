@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
 	"github.com/gangd/gangd/internal/scheduler/state"
@@ -30,6 +31,8 @@ type Claim struct {
 	GPUs   int
 	// Guaranteed is set if the gang is within a guarantee, and AtQuota if it exceeds a quota.
 	Guaranteed, AtQuota bool
+	// Stuck is set in a review if the gang is at the front of its tier, and no GPUs are due within MaxDrain.
+	Stuck bool
 	// UpTo is the last ground that counts. Only reviews go beyond ByLoan.
 	UpTo    Ground
 	budgets map[budgetKey]*preemption.Budget
@@ -137,6 +140,9 @@ func (c *Claim) MayStop(r *state.Run) (v Verdict) {
 func (c *Claim) ownsLower(r *state.Run) bool {
 	return r.Tenant.Top() == c.Gang.Tenant.Top() && c.Gang.Tier.Outranks(r)
 }
+
+// isShort reports whether the gang is expected to be so short that it may take a turn at once.
+func (c *Claim) isShort() bool { return c.Gang.Shortest <= contract.MaxDrain && !c.Gang.Spec.Pinned }
 
 // General reports whether the gang has no other victims than any gang of its tier.
 func (c *Claim) General() bool { return !c.Guaranteed && !c.AtQuota && c.UpTo < ByLoan }

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	explainShare  = "has an owner that is not far enough above its fair share"
-	explainNoTurn = "has an owner that would fall below its fair share, and this gang gets no turn, because it cannot save or end within four hours"
+	explainShare  = "has an owner that is not above its fair share, or whose turn is not over"
+	explainNoTurn = "has an owner that would fall below its fair share, and this gang cannot save or end within four hours, so it gets a turn only once its tenant is owed its whole run"
 )
 
 // spareFairShare decides between two owners in one tier. A gang within its owner's share takes GPUs from an owner
@@ -28,9 +28,14 @@ func (c *Claim) spareFairShare(v *Verdict, r *state.Run) {
 
 	const rounding = 1e-6
 	excess := theirs - s.Fair[other] + rounding
-	if takesTurns && mine.Bias() <= 0 && held+wanted <= s.Fair[mine]+rounding && excess >= 1 {
-		v.draw(gang.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
-		return
+	if takesTurns && mine.Bias() <= 0 && excess >= 1 {
+		if held+wanted <= s.Fair[mine]+rounding {
+			v.draw(gang.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
+			return
+		}
+		if held == 0 && c.isShort() { // its turn comes first, and is repaid afterwards
+			return
+		}
 	}
 
 	myBias, bias := mine.Bias(), other.Bias()
@@ -44,7 +49,12 @@ func (c *Claim) spareFairShare(v *Verdict, r *state.Run) {
 	v.draw(gang.ProtectedFairShare, preemption.Draw{From: lead, GPUs: given, Needs: given + ratio*gain})
 }
 
-// ReturnsTurn reports whether a gang would give a turn back, by a checkpoint or by ending.
+// ReturnsTurn reports whether a gang may take a turn: it would give it back by a checkpoint or by ending
+// within hours, or its tenant is already owed all the GPU time that it needs.
 func ReturnsTurn(e *state.Engine, w *state.Pending) bool {
-	return Yields(&e.Config, w) || !w.Spec.Pinned && w.Shortest <= contract.LongestTurn
+	if Yields(&e.Config, w) {
+		return true
+	}
+	owed := -w.Tenant.Debt().GPUSeconds >= float64(w.FewestGPUs())*w.Shortest.Seconds()
+	return !w.Spec.Pinned && (owed || w.Shortest <= contract.LongestTurn+contract.MaxWait)
 }

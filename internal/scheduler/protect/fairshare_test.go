@@ -176,3 +176,40 @@ func TestFairShare_TenantReachesItsShareWithinAnHour(t *testing.T) {
 		})
 	}
 }
+
+func TestFairShare_ShortGangWiderThanItsShareStartsAtOnce(t *testing.T) {
+	for _, gangs := range []int{1, 4} {
+		s := OnNodes(4)
+		s.Gang("training", "red", 32/gangs, 0, Week, Series(gangs, 0), SavesIn30s)
+		s.Gang("film", "blue", 32, 10*time.Hour, 10*time.Minute)
+		s.Run(t, Day).StartsWithin("film", Reviewed)
+	}
+}
+
+// The other organization's blocked gangs reserve the siblings' GPUs for the end of their runs.
+func TestFairShare_ReclaimPassesADistantReservation(t *testing.T) {
+	s := OnNodes(8)
+	s.Block("organization lab", "")
+	siblings := []string{"red", "green", "blue"}
+	for _, tenant := range siblings {
+		s.Block("tenant "+tenant, `organization = "lab"`)
+		s.Gang(tenant, tenant, 8, 0, 2*Day, Series(4, 0), SavesIn30s)
+	}
+	s.Gang("outsider", "yellow", 8, 3*time.Hour, 2*Day, Series(8, 0), SavesIn30s)
+	h := s.Run(t, 40*time.Hour)
+	for _, tenant := range siblings {
+		if share := h.Share(tenant); share < 0.15 {
+			t.Errorf("%s got %.2f of the cluster, want about a sixth", tenant, share)
+		}
+	}
+}
+
+func TestFairShare_GangThatCannotSaveGetsATurnOnceItIsOwed(t *testing.T) {
+	s := OnNodes(8)
+	s.Gang("red", "red", 64, 0, Day, Series(10, 0), SavesIn30s)
+	s.Gang("blue", "blue", 64, 0, 31*time.Hour, Series(8, 0), SavesIn30s)
+	s.Gang("tuning", "green", 8, 6*time.Hour, 5*time.Hour)
+	h := s.Run(t, 2*Day)
+	h.FinishesWithin("tuning", 15*time.Hour)
+	h.Stops("green", scheduler.Preempted, 0)
+}

@@ -8,7 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Owes reports whether a gang may call in a run's loan. Beside the lender, that is any gang whose reservation counts on it.
+// Owes reports whether a gang may call in a run's loan. Beside the lender, that is a gang whose reservation
+// counts on the loan, if the run passed it too or loses nothing.
 func Owes(e *state.Engine, r *state.Run, w *state.Pending) bool {
 	switch {
 	case r.Loan.Lender == "" || !e.Config.Reclaims():
@@ -17,7 +18,18 @@ func Owes(e *state.Engine, r *state.Run, w *state.Pending) bool {
 		return true
 	}
 	expected := !r.Loan.Until.IsZero() && r.Loan.Until.Sub(e.Now) <= e.Config.ReviewPeriod()
-	return expected && w.Reservation != nil && w.Reservation.Overlaps(r.Place)
+	return expected && w.Reservation != nil && w.Reservation.Overlaps(r.Place) && (Passed(r, w) || SavesInTime(e, r))
+}
+
+// Passed reports whether a run started while a gang held a reservation.
+func Passed(r *state.Run, w *state.Pending) bool {
+	return !w.Promise.Since.IsZero() && !w.Promise.Since.After(r.Began) && w.Tier.Priority >= r.Tier.Priority
+}
+
+// SavesInTime reports whether a run on loan can be asked to save by the time that it must yield.
+func SavesInTime(e *state.Engine, r *state.Run) bool {
+	mature := MatureAt(r, &e.Config, e.Now)
+	return !mature.IsZero() && !mature.After(state.Later(e.Now, r.Loan.Due))
 }
 
 // YieldsAt is when a run on loan may be stopped.
@@ -32,9 +44,7 @@ func YieldsAt(r *state.Run, c *contract.Config, now time.Time) time.Time {
 // it is overdue and has already failed to.
 func (c *Claim) callLoan(r *state.Run) Verdict {
 	e := c.Engine
-	mature := MatureAt(r, &e.Config, e.Now)
-	canSave := !mature.IsZero() && !mature.After(state.Later(e.Now, r.Loan.Due))
-	v := Verdict{Ground: ByLoan, Optional: canSave && (r.UnsavedAfter == 0 || e.Now.Before(r.Loan.Due))}
+	v := Verdict{Ground: ByLoan, Optional: SavesInTime(e, r) && (r.UnsavedAfter == 0 || e.Now.Before(r.Loan.Due))}
 	v.postpone(gang.ProtectedMinRun, YieldsAt(r, &e.Config, e.Now))
 	return v
 }

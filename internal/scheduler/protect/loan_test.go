@@ -34,3 +34,45 @@ func TestLoan_FalseEstimateDoesNotWinTheWeek(t *testing.T) {
 		}
 	}
 }
+
+// The lender of each case cannot start for two days, so the backfill must not lose its work to a later gang.
+func TestLoan_WithoutCheckpointsYieldsOnlyToAGangThatItPassed(t *testing.T) {
+	for name, c := range map[string]struct {
+		obstacle, tier string
+		arrives        time.Duration
+	}{
+		"while the lender seems due":    {Estimate(3*time.Hour + 4*time.Minute), "", 3*time.Hour + 30*time.Second},
+		"after it overtook the lender":  {"", "", 10 * time.Hour},
+		"with a lower tier's guarantee": {"", Background, 10 * time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := OnNodes(8)
+			if c.tier != "" {
+				s.Block("tenant yellow", "guaranteed = 8")
+			}
+			s.Gang("obstacle", "red", 8, 0, 2*Day, c.obstacle)
+			s.Gang("lender", "blue", 64, time.Minute, time.Hour)
+			s.Gang("backfill", "green", 56, 2*time.Minute, 12*time.Hour, NoEstimate)
+			s.Gang("late", "yellow", 1, c.arrives, time.Minute, c.tier)
+			s.Run(t, Day).LosesNothing()
+		})
+	}
+}
+
+func TestLoan_NoneFromALenderThatCannotRun(t *testing.T) {
+	s := OnNodes(8)
+	s.Gang("training", "red", 64, 0, Week, SavesIn30s)
+	s.Gang("render", "blue", 8, 2*time.Hour, time.Hour)
+	s.Outage(150*time.Minute, 15*time.Hour, "n-7")
+	s.Gang("tuning", "green", 8, 4*time.Hour, 12*time.Hour)
+	s.Run(t, Day).FinishesWithin("tuning", 12*time.Hour)
+}
+
+func TestLoan_GuaranteeDestroysNoWorkOfAHigherTier(t *testing.T) {
+	s := OnNodes(8)
+	s.Block("tenant blue", "guaranteed = 48")
+	s.Gang("obstacle", "red", 32, 0, 10*time.Hour)
+	s.Gang("owner", "blue", 48, time.Minute, time.Hour, Background)
+	s.Gang("session", "green", 32, 2*time.Minute, 12*time.Hour, Interactive, NoEstimate)
+	s.Run(t, Day).LosesNothing()
+}

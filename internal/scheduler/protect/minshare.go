@@ -3,7 +3,6 @@ package protect
 import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
-	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/entitlement"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
 	"github.com/gangd/gangd/internal/scheduler/state"
@@ -12,13 +11,13 @@ import (
 const explainMinShare = "is within its tier's min_share"
 
 // spareMinShare protects a run while its tier is within its min_share. A gang that faces a long wait
-// passes that if the run would withhold more than the share, and a short one takes a turn.
+// passes that if the run would withhold more than the share, and a short one that is stuck takes a turn.
 func (c *Claim) spareMinShare(v *Verdict, r *state.Run) {
 	surplus := entitlement.Of(c.Engine).Surplus(r.Tier, c.GPUs)
 	reviewed := c.UpTo >= ByMove
 	switch {
 	case surplus >= r.Tier.Running, reviewed && c.withholdsMore(r):
-	case reviewed && c.Gang.Shortest <= contract.MaxDrain && !c.Gang.Spec.Pinned:
+	case c.Stuck && c.isShort():
 		v.Turn = surplus < r.LeastGiven()
 	default:
 		b := c.budget(budgetKey{rule: gang.ProtectedMinShare, tier: r.Tier}, func() float64 { return float64(surplus) })

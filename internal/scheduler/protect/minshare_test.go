@@ -56,3 +56,10 @@ func TestMinShare_ShortGangTakesATurn(t *testing.T) {
 	h.Holds("red", 11*time.Hour, 16)
 	h.LosesNothing()
 }
+
+func TestMinShare_HoldsAgainstABacklogOfShortGangs(t *testing.T) {
+	s := OnNodes(20)
+	s.Gang("render", "blue", 8, 0, 20*time.Minute, Series(400, 0))
+	s.Gang("tuning", "red", 8, 5*time.Minute, 2*time.Hour, Background)
+	s.Run(t, 4*time.Hour).FinishesWithin("tuning", 2*time.Hour+20*time.Minute)
+}

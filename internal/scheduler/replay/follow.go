@@ -26,7 +26,7 @@ func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
 	if err != nil {
 		return nil, unreadable(1, err)
 	}
-	current, err := scheduler.RestoreEarlier(withDefaults(r.Head.Rules), r.Head.Snapshot)
+	current, err := scheduler.RestoreEarlier(r.Head.currentRules(r.Head.Rules), r.Head.Snapshot)
 	if err != nil {
 		return nil, unreadable(1, err)
 	}
@@ -36,7 +36,7 @@ func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
 			return &ContradictionError{N: s.N, err: unreadable(r.line, err)}
 		}
 		if r.Divergence == nil {
-			decisions, _ := current.Apply(reloadWithDefaults(s.Event), s.At) // impose has checked the refusal
+			decisions, _ := current.Apply(r.Head.currentEvent(s.Event), s.At) // impose has checked the refusal
 			r.Divergence = s.divergence(decisions)
 		}
 		return nil
@@ -47,20 +47,24 @@ func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
 	return f.Finish(), nil
 }
 
-// withDefaults enables reclaims and moves, as an upgrade does for a configuration that predates them.
-func withDefaults(c scheduler.Config) scheduler.Config {
+// currentRules enables reclaims and moves, as an upgrade does for a configuration that predates them.
+func (h *Head) currentRules(c scheduler.Config) scheduler.Config {
+	if h.Revision >= 3 {
+		return c
+	}
 	c.Reclaim, c.Consolidate = scheduler.ReclaimCheckpointed, true
 	return c
 }
 
-func reloadWithDefaults(event scheduler.Event) scheduler.Event {
+// currentEvent applies currentRules to a reload.
+func (h *Head) currentEvent(event scheduler.Event) scheduler.Event {
 	switch ev := event.(type) {
 	case scheduler.Reconfigure:
-		return scheduler.Reconfigure{Rules: withDefaults(ev.Rules)}
+		return scheduler.Reconfigure{Rules: h.currentRules(ev.Rules)}
 	case scheduler.Together:
 		all := make(scheduler.Together, len(ev))
 		for i, one := range ev {
-			all[i] = reloadWithDefaults(one)
+			all[i] = h.currentEvent(one)
 		}
 		return all
 	}

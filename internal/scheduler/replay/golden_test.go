@@ -377,7 +377,7 @@ func nodeSets(t *testing.T) []byte {
 
 // moves begins while one gang is moved to free a node for another.
 func moves(t *testing.T) []byte {
-	rules := withDefaults(rules)
+	rules := new(Head).currentRules(rules)
 	rules.Levels, rules.MinRun, rules.Tiers = []string{"spine", "leaf"}, time.Minute, []scheduler.Tier{{Name: "low", ScaledGrace: true}}
 	saves := func(g *scheduler.Gang) {
 		g.Spec.Checkpoint, g.Spec.Estimate = &gang.Checkpoint{Cost: time.Second}, 24*time.Hour

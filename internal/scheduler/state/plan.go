@@ -41,7 +41,11 @@ func (p *Plan) Vacated() bool {
 
 // Reservation keeps all other gangs off the plan's GPUs. w is nil while the owner is running.
 func (p *Plan) Reservation(w *Pending) *reservation.Reservation {
-	return &reservation.Reservation{Owner: p.Owner, Resizing: w == nil, Need: p.Target.Size.Need, From: math.MinInt64, Until: p.Target.End, Holds: p.Holds}
+	until := p.Target.End
+	if back := p.Loan.Until; !p.Resizes && !back.IsZero() {
+		until = min(until, back.UnixNano())
+	}
+	return &reservation.Reservation{Owner: p.Owner, Resizing: w == nil, Need: p.Target.Size.Need, From: math.MinInt64, Until: until, Holds: p.Holds}
 }
 
 // PlanTable holds the plans in progress.

@@ -11,20 +11,20 @@ import (
 // MaxPayback limits how long recent arrivals defer a restart or a growth.
 const MaxPayback = time.Hour
 
-// NotePeak follows a start in a tier.
-func NotePeak(e *state.Engine, started *state.Tier) {
+// NotePeak follows the start of a gang. It counts from the gang's arrival, because waiting for victims spaces starts out.
+func NotePeak(e *state.Engine, started *state.Pending) {
 	above := 0
 	for _, t := range e.Tiers {
-		if slices.Contains(started.Preempts, t.Name) {
-			addPeak(t, state.Peak{At: e.Now, GPUs: above})
+		if slices.Contains(started.Tier.Preempts, t.Name) {
+			addPeak(t, state.Peak{At: started.Submitted, GPUs: above})
 		}
 		above += t.Running
 	}
 }
 
 func addPeak(t *state.Tier, p state.Peak) {
-	if last := len(t.Peaks) - 1; last >= 0 && t.Peaks[last].At.Truncate(time.Minute).Equal(p.At.Truncate(time.Minute)) {
-		t.Peaks[last] = state.Peak{At: p.At, GPUs: max(p.GPUs, t.Peaks[last].GPUs)}
+	if last := len(t.Peaks) - 1; last >= 0 && !p.At.Truncate(time.Minute).After(t.Peaks[last].At) {
+		t.Peaks[last] = state.Peak{At: state.Later(p.At, t.Peaks[last].At), GPUs: max(p.GPUs, t.Peaks[last].GPUs)}
 		return
 	}
 	t.Peaks = slices.DeleteFunc(t.Peaks, func(old state.Peak) bool { return p.At.Sub(old.At) > 2*MaxPayback })

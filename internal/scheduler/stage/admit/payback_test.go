@@ -38,3 +38,14 @@ func TestPayback_CheapVictimRestartsAtOnce(t *testing.T) {
 		}
 	}
 }
+
+// Drafts that wait for the victim's protection start further apart than they arrive.
+func TestBackoff_RecursWhileDraftsKeepArriving(t *testing.T) {
+	s := OnNodes(3)
+	s.Gang("training", "red", 24, 0, Week, Background, Checkpoint(30*time.Minute, time.Minute, 2*time.Minute))
+	s.Drafts(150, time.Hour, 4*time.Minute)
+	h := s.Run(t, 11*time.Hour)
+	if restarts := len(h.Gangs["training"].Attempts) - 1; restarts > 12 {
+		t.Errorf("the training restarted %d times in ten hours of drafts, want about once an hour", restarts)
+	}
+}

@@ -50,6 +50,12 @@ func NewPass(e *state.Engine, number int) *Pass {
 	}
 }
 
+// BlockedAtFront reports whether a gang has had its turn at the front of its tier, with all its options.
+func (p *Pass) BlockedAtFront(w *state.Pending) bool {
+	_, blocked := p.Obstacles[w]
+	return blocked
+}
+
 // Acted notes a start, a preemption or a resize.
 func (p *Pass) Acted() {
 	p.Actions++

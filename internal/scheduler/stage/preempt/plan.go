@@ -32,7 +32,7 @@ func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
 			v.Displaced.Lent = v.Place
 		}
 		if made.Loan.Lender == "" && (v.Tier != w.Tier || !protect.Yields(&e.Config, w)) { // fair share ends the turn of a gang that saves
-			made.Loan = reserve.TurnFrom(e, v.ID, end)
+			made.Loan = reserve.TurnFrom(v.ID, end)
 		}
 	}
 	made.By, o.Target.End = e.Now.Add(grace), reservation.After(o.Target.End, grace)
@@ -40,7 +40,7 @@ func Begin(p *order.Pass, w *state.Pending, o *place.Option, ph state.Phase) {
 	p.Commit(made, w)
 	e.Plans.NotePreemption(e.Now)
 	for _, v := range o.Victims {
-		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: w.ID, Optional: v.Optional, By: made.By}
+		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: w.ID, Optional: v.Optional, OnLoan: v.Ground == protect.ByLoan, By: made.By}
 		if v.Next != nil {
 			s.Cause, s.To = contract.Resized, v.Next.Size.GPUs()
 			if v.Ground == protect.ByMove {

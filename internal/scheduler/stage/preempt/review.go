@@ -74,6 +74,7 @@ func displaceWithin(c *place.Chooser, limit time.Duration, mayDrain bool) *place
 				continue
 			}
 			s := newSearch(c, z, upTo)
+			s.rights.Stuck = c.Best != nil && c.Best.Delay > contract.MaxDrain
 			if upTo == protect.ByEnd {
 				s.patient = limit
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/stage/admit"
 	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/stage/reserve"
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
@@ -243,8 +244,13 @@ func (s *victimSearch) search(candidates []preemption.Candidate, domains func(mo
 	if z.Warm == "" || z.Parked {
 		s.Lanes.HideForbidden(z)
 	}
+	end := e.Shapes.LatestEnd(s.Timing, z, protect.Grace(s.Gang.Tier))
+	yields := end
+	if reserve.MayBorrow(s.Chooser) {
+		yields = min(end, e.Now.Add(protect.Commitment(&e.Config, s.Gang)).UnixNano())
+	}
 	chosen, f, truncated := e.Selector.ChooseVictims(&preemption.Query{
-		Timing: s.Timing, Size: *z, End: e.Shapes.LatestEnd(s.Timing, z, protect.Grace(s.Gang.Tier)),
+		Timing: s.Timing, Size: *z, End: end, Yields: yields,
 		Candidates: func() []preemption.Candidate { return candidates }, Domains: domains, Veto: s.veto,
 	})
 	e.Counts.CutSearches += truncated

@@ -16,9 +16,19 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// lends reports whether a gang could take its reserved GPUs back from a tier.
-func lends(e *state.Engine, holder *state.Pending, to *state.Tier) bool {
-	return holder != nil && (holder.Tier.Priority >= to.Priority || entitlement.Of(e).WithinGuarantee(holder, contract.Smallest(holder.Spec)))
+// lends reports whether a gang could take its reserved GPUs back from a tier. From a higher tier it takes them
+// only within a guarantee, and only from a gang that saves.
+func lends(e *state.Engine, holder *state.Pending, to *state.Tier, saves bool) bool {
+	if holder == nil {
+		return false
+	}
+	return holder.Tier.Priority >= to.Priority || saves && entitlement.Of(e).WithinGuarantee(holder, contract.Smallest(holder.Spec))
+}
+
+// MayBorrow reports whether a gang may start on GPUs that are reserved before it would end.
+func MayBorrow(c *place.Chooser) bool {
+	w := c.Gang
+	return protect.Yields(&c.Engine.Config, w) && c.Phase == state.ByShare && !c.Order.WithinGuarantee(w, contract.Smallest(w.Spec))
 }
 
 // LoanFor returns the loan under which a gang would start on a placement, as the pass stands.
@@ -27,10 +37,10 @@ func LoanFor(p *order.Pass, w *state.Pending, f *placement.Result) state.Loan {
 	if w.Spec.Pinned || !e.Config.Reclaims() {
 		return state.Loan{}
 	}
-	end := e.TimeAt(f.End)
+	end, saves := e.TimeAt(f.End), protect.Yields(&e.Config, w)
 	var first *reservation.Reservation
 	for _, res := range e.Calendar.All() {
-		if (first == nil || res.Start < first.Start) && res.Overlaps(f.Members) && lends(e, e.Queue.Holder(res), w.Tier) {
+		if (first == nil || res.Start < first.Start) && res.Overlaps(f.Members) && lends(e, e.Queue.Holder(res), w.Tier, saves) {
 			first = res
 		}
 	}
@@ -41,17 +51,20 @@ func LoanFor(p *order.Pass, w *state.Pending, f *placement.Result) state.Loan {
 	if h := admit.PassedQuotaHold(w, f.Size.GPUs()); h != nil {
 		return state.Loan{Lender: h.Gang.ID, Due: state.Earlier(end, e.Now.Add(h.Window)).Add(contract.MaxWait), Backfill: true}
 	}
+	if saves || !protect.ReturnsTurn(e, w) {
+		return state.Loan{}
+	}
 	for _, lender := range e.Queue.Displaced {
-		if lender != w && lender.Tier == w.Tier && sharesGPUs(lender.Displaced.Lent, f.Members) && !protect.Yields(&e.Config, w) {
-			return TurnFrom(e, lender.ID, end)
+		if lender != w && lender.Tier == w.Tier && sharesGPUs(lender.Displaced.Lent, f.Members) && admit.Runnable(e, lender) {
+			return TurnFrom(lender.ID, end)
 		}
 	}
 	return state.Loan{}
 }
 
 // TurnFrom is the loan of a gang that takes a turn from another, and is expected to end at a time.
-func TurnFrom(e *state.Engine, lender gang.ID, end time.Time) state.Loan {
-	return state.Loan{Lender: lender, Due: state.Earlier(end, e.Now.Add(contract.LongestTurn)).Add(contract.MaxWait)}
+func TurnFrom(lender gang.ID, end time.Time) state.Loan {
+	return state.Loan{Lender: lender, Due: end.Add(contract.MaxWait)}
 }
 
 func sharesGPUs(a, b gang.Placement) bool {
@@ -91,7 +104,7 @@ func Borrow(c *place.Chooser) {
 // It returns nil if there is none.
 func LoanOption(c *place.Chooser) *place.Option {
 	w, e := c.Gang, c.Engine
-	if !protect.Yields(&e.Config, w) || !e.Shapes.FitsFree(c.Sizes) || c.Phase != state.ByShare || admit.OverQuota(w) || c.Order.WithinGuarantee(w, contract.Smallest(w.Spec)) {
+	if !MayBorrow(c) || !e.Shapes.FitsFree(c.Sizes) || admit.OverQuota(w) {
 		return nil
 	}
 	until := e.Now.Add(protect.Commitment(&e.Config, w)).UnixNano()
@@ -102,7 +115,7 @@ func LoanOption(c *place.Chooser) *place.Option {
 		mark := e.Cluster.Mark()
 		c.Lanes.HideForbidden(&z)
 		e.Calendar.FenceWhere(func(r *reservation.Reservation) bool {
-			return r.Start < until || !lends(e, e.Queue.Holder(r), w.Tier)
+			return r.Start < until || !lends(e, e.Queue.Holder(r), w.Tier, true)
 		})
 		e.Calendar.FenceWindows(e.Shapes.LatestEnd(c.Timing, &z, 0))
 		f := e.Placer.Place(c.Timing, z)
@@ -119,7 +132,7 @@ func QuickestToYield(p *order.Pass, q *state.Subqueue) (quickest *state.Pending)
 	e := p.Engine
 	for _, w := range q.All()[:min(len(q.All()), contract.MaxLookahead)] {
 		waited := e.Now.Sub(w.Submitted) >= e.Config.LongWait() || !w.Shape.LoadMatters
-		if w.Turn == p.Order.ID || !waited || !protect.Yields(&e.Config, w) || !admit.WaitsForGPUs(e, w) || admit.OverQuota(w) {
+		if p.BlockedAtFront(w) || !waited || !protect.Yields(&e.Config, w) || !admit.WaitsForGPUs(e, w) || admit.OverQuota(w) {
 			continue
 		}
 		if quickest == nil || protect.MinRun(&e.Config, protect.PendingRestartCost(w)) < protect.MinRun(&e.Config, protect.PendingRestartCost(quickest)) {

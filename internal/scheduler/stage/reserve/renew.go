@@ -41,20 +41,20 @@ func awaited(e *state.Engine, r *state.Run) bool {
 	})
 }
 
-// lenderOf returns the gang that next needs a run's GPUs, or nil if the loan has ended. A gang that has
-// overtaken the lender replaces it. So does another gang that the run passed, once the lender has left the queue.
+// lenderOf returns the gang that next needs a run's GPUs, or nil if the loan has ended. Another gang
+// that the run passed replaces a lender that it has overtaken, or that has left the queue. If the run saves, any overtaker does.
 func lenderOf(e *state.Engine, r *state.Run) *state.Pending {
 	lender := e.Queue.ByID[r.Loan.Lender]
 	if !r.Loan.Backfill || lender != nil && lender.Reservation == nil {
 		return lender
 	}
-	next := lender
+	next, saves := lender, protect.SavesInTime(e, r)
 	for _, res := range e.Calendar.All() {
 		holder := e.Queue.Holder(res)
 		if lender != nil && holder == lender {
 			break
 		}
-		if !lends(e, holder, r.Tier) || !res.Overlaps(r.Place) || lender == nil && !holder.Promise.Since.Before(r.Began) {
+		if !lends(e, holder, r.Tier, saves) || !res.Overlaps(r.Place) || (lender == nil || !saves) && !protect.Passed(r, holder) {
 			continue
 		}
 		if next == nil || res.Start < next.Reservation.Start {
