@@ -38,7 +38,7 @@ func TestRecording_RoundTrip(t *testing.T) {
 		}
 	}
 	var steps []byte
-	files := map[string][]byte{"new parking": parking(t), "new moves": moves(t), "released revision 2": []byte(released(t, "revision2"))}
+	files := map[string][]byte{"new parking": parking(t), "new moves": moves(t), "new loans": loans(t), "released revision 2": []byte(released(t, "revision2"))}
 	for name, record := range stories {
 		files["released "+name], files["new "+name] = []byte(released(t, name)), record(t)
 	}
@@ -398,6 +398,26 @@ func moves(t *testing.T) []byte {
 	b.then(time.Second, scheduler.Unsaved{ID: "h", Attempt: 1})
 	if !bytes.Contains(b.out.Bytes(), []byte(`"cause":"moved"`)) {
 		t.Error("no gang was moved")
+	}
+	return b.out.Bytes()
+}
+
+// loans begins with a gang that has backfilled, and records how it yields.
+func loans(t *testing.T) []byte {
+	rules := new(Head).currentRules(rules)
+	rules.Levels, rules.Tiers = []string{"spine", "leaf"}, []scheduler.Tier{{Name: "low"}}
+	lasts := func(d time.Duration) func(*scheduler.Gang) {
+		return func(g *scheduler.Gang) { g.Spec.Estimate = d }
+	}
+	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
+	b.then(time.Second, twoGPUs("n1", "l0", nil),
+		aSubmit("first", 1, "low", "t", 1, lasts(time.Hour)),
+		aSubmit("wide", 2, "low", "t", 2, nil),
+		aSubmit("backfill", 3, "low", "t", 1, lasts(time.Minute)))
+	b.begin(rules, b.e.Snapshot())
+	b.then(time.Hour, scheduler.Release{Seat: scheduler.Seat{ID: "first", Attempt: 1}})
+	if !bytes.Contains(b.out.Bytes(), []byte(`"on_loan":true`)) {
+		t.Error("no loan was called in")
 	}
 	return b.out.Bytes()
 }
