@@ -95,6 +95,7 @@ func (ev Submit) apply(e *Engine) error {
 	if last := e.state.Runs.LastAttempt(g.ID); last != nil {
 		e.inherit(w, last)
 	}
+	w.Arrived = e.state.Now
 	e.state.Queue.Add(w)
 	e.preloader.Restart()
 	return nil
@@ -122,6 +123,7 @@ func (ev Hold) apply(e *Engine) error {
 	}
 	w.Tier.Remove(w)
 	w.Held = ev.Held
+	w.Arrived = e.state.Now
 	w.ResetPosition()
 	w.Tier.Insert(w)
 	return nil

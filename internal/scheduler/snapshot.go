@@ -120,6 +120,7 @@ type WaiterState struct {
 	Funded        bool               `json:"funded,omitempty"` // only under earlier rules
 	Displaced     state.Displacement `json:"displaced,omitzero"`
 	ExpectedStart time.Time          `json:"expected_start,omitzero"`
+	Arrived       time.Time          `json:"arrived,omitzero"`
 	// LeadsOrganization is since when it has been its organization's first blocked gang within a guarantee.
 	LeadsOrganization time.Time `json:"leads_organization,omitzero"`
 }
@@ -321,7 +322,7 @@ func (x *capture) shape(s *shape.Shape) int {
 func (x *capture) waiter(w *state.Pending) WaiterState {
 	return WaiterState{
 		Gang: w.Gang, Estimate: w.Estimate, Shape: x.shape(w.Shape), Code: w.Wait.Code, For: w.Wait.By,
-		ReviewedAt: w.ReviewedAt, Draining: w.Draining, Displaced: w.Displaced, ExpectedStart: w.ExpectedStart,
+		ReviewedAt: w.ReviewedAt, Draining: w.Draining, Displaced: w.Displaced, ExpectedStart: w.ExpectedStart, Arrived: w.Arrived,
 		Start: w.Promise.Start, Since: w.Promise.Since, Due: w.Promise.Due, PricedAt: w.PricedAt, Passed: w.Passed, Leading: w.Leading, LeadsOrganization: w.OrgLeaderSince,
 	}
 }

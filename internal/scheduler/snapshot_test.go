@@ -99,7 +99,7 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 		reflect.TypeFor[placement.Size]():          {kept: "Request Slower"},
 		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode Spare GPU MemoryMiB Need Require Narrowest Warm Parked Within Avoid Segment NoSpot Missing"},
 		reflect.TypeFor[state.Pending](): {
-			kept: "Gang shape estimate reviewedAt draining displaced expectedStart leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
+			kept: "Gang shape estimate reviewedAt draining displaced arrived expectedStart leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
 		},
 		reflect.TypeFor[state.Run](): {
 			kept:    "id seq attempt spec shape place size gpu began ready unconfirmed cold done saved estimate rate reportsSaves end slice lost saveCost unsavedAfter paced loan displaced disfavor backfilled overtook stop plan",

@@ -32,7 +32,7 @@ func (e *Engine) completePlans() {
 		case w == nil:
 		case p.Vacated() && p.HasResources() && !admit.AwaitsQuota(p):
 			e.state.Plans.Remove(p, w)
-			e.start(w, p.Target, p.Phase, p.Loan)
+			e.start(w, p.Target, p.Phase, p.LoanAt(e.state.Now))
 		case w.Plan == nil:
 			w.SetPlan(p)
 		}

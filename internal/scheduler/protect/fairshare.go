@@ -28,14 +28,13 @@ func (c *Claim) spareFairShare(v *Verdict, r *state.Run) {
 
 	const rounding = 1e-6
 	excess := theirs - s.Fair[other] + rounding
-	if takesTurns && mine.Bias() <= 0 && excess >= 1 {
-		if held+wanted <= s.Fair[mine]+rounding {
-			v.draw(gang.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
-			return
-		}
-		if held == 0 && c.isShort() { // its turn comes first, and is repaid afterwards
-			return
-		}
+	owesNothing := takesTurns && mine.Bias() <= 0
+	if owesNothing && held+wanted <= s.Fair[mine]+rounding && excess >= 1 {
+		v.draw(gang.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
+		return
+	}
+	if owesNothing && held == 0 && wanted > s.Fair[mine] && c.isShort() { // its turn comes first, and is repaid afterwards
+		return
 	}
 
 	myBias, bias := mine.Bias(), other.Bias()

@@ -178,9 +178,10 @@ func TestFairShare_TenantReachesItsShareWithinAnHour(t *testing.T) {
 }
 
 func TestFairShare_ShortGangWiderThanItsShareStartsAtOnce(t *testing.T) {
-	for _, gangs := range []int{1, 4} {
+	for _, gangs := range []int{1, 3} {
 		s := OnNodes(4)
-		s.Gang("training", "red", 32/gangs, 0, Week, Series(gangs, 0), SavesIn30s)
+		s.Gang("training", "red", 24/gangs, 0, Week, Series(gangs, 0), SavesIn30s)
+		s.Gang("within-its-share", "green", 8, 0, Week, SavesIn30s)
 		s.Gang("film", "blue", 32, 10*time.Hour, 10*time.Minute)
 		s.Run(t, Day).StartsWithin("film", Reviewed)
 	}

@@ -1,6 +1,7 @@
 package protect
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -21,10 +22,8 @@ func Owes(e *state.Engine, r *state.Run, w *state.Pending) bool {
 	return expected && w.Reservation != nil && w.Reservation.Overlaps(r.Place) && (Passed(r, w) || SavesInTime(e, r))
 }
 
-// Passed reports whether a run started while a gang held a reservation.
-func Passed(r *state.Run, w *state.Pending) bool {
-	return !w.Promise.Since.IsZero() && !w.Promise.Since.After(r.Began) && w.Tier.Priority >= r.Tier.Priority
-}
+// Passed reports whether a run started on a gang's reservation.
+func Passed(r *state.Run, w *state.Pending) bool { return slices.Contains(r.Loan.Passed, w.ID) }
 
 // SavesInTime reports whether a run on loan can be asked to save by the time that it must yield.
 func SavesInTime(e *state.Engine, r *state.Run) bool {

@@ -76,3 +76,22 @@ func TestLoan_GuaranteeDestroysNoWorkOfAHigherTier(t *testing.T) {
 	s.Gang("session", "green", 32, 2*time.Minute, 12*time.Hour, Interactive, NoEstimate)
 	s.Run(t, Day).LosesNothing()
 }
+
+func TestLoan_SlowSaveOfTheLenderDoesNotUseUpTheTurn(t *testing.T) {
+	s := OnNodes(8)
+	s.Gang("training", "red", 64, 0, Week, Checkpoint(4*time.Hour, 16*time.Minute, time.Minute))
+	s.Gang("render", "blue", 8, 3*time.Hour, 3*time.Hour)
+	h := s.Run(t, Day)
+	h.FinishesWithin("render", 4*time.Hour)
+	h.LosesNothing()
+}
+
+func TestLoan_EndsWithItsLender(t *testing.T) {
+	s := OnNodes(8)
+	s.Gang("obstacle", "red", 8, 0, 2*Day)
+	s.Gang("lender", "red", 64, time.Minute, time.Hour)
+	s.Gang("backfill", "red", 56, 2*time.Minute, 12*time.Hour, NoEstimate)
+	s.Gang("later", "red", 56, 3*time.Minute, Week)
+	s.Block("event", `at = "5h2m"; kind = "cancel"; gang = "lender"`)
+	s.Run(t, Day).FinishesWithin("backfill", 12*time.Hour)
+}

@@ -48,13 +48,18 @@ func Yields(c *contract.Config, w *state.Pending) bool {
 	return c.Reclaims() && !w.Spec.Pinned && hasCheckpoint(c, w.Spec, w.Done)
 }
 
+// MinRunOf is the time from a gang's start to the end of its minimum run.
+func MinRunOf(c *contract.Config, w *state.Pending) time.Duration {
+	return w.Timing(time.Time{}).Startup(false) + max(MinRun(c, PendingRestartCost(w)), w.Tier.Protected)
+}
+
 // Commitment is how long a gang would hold its GPUs until it ends or yields.
 func Commitment(c *contract.Config, w *state.Pending) time.Duration {
-	run := w.Shortest
+	whole := w.Timing(time.Time{}).Startup(false) + w.Shortest
 	if Yields(c, w) {
-		run = min(run, max(MinRun(c, PendingRestartCost(w)), w.Tier.Protected))
+		return min(whole, MinRunOf(c, w))
 	}
-	return w.Timing(time.Time{}).Startup(false) + run
+	return whole
 }
 
 // PendingRestartCost is MoveCost for a gang that has not started.

@@ -15,6 +15,8 @@ import (
 // Loan is the zero value for a run that started in its own right.
 type Loan struct {
 	Lender gang.ID `json:"lender,omitempty"`
+	// Passed lists the gangs, of its tier or a higher one, on whose reservations it started.
+	Passed []gang.ID `json:"passed,omitempty"`
 	// Due is when its time is up, whether or not it can save.
 	Due time.Time `json:"due,omitzero"`
 	// Backfill is set if it also yields earlier, once it can be reclaimed.

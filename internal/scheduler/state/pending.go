@@ -29,6 +29,8 @@ type Pending struct {
 	ReviewedAt time.Time
 	Draining   bool
 	Displaced  Displacement
+	// Arrived is when it entered the queue, or was last released.
+	Arrived time.Time
 	// ExpectedStart is when it should get its GPUs, if it is first in a quota.
 	ExpectedStart time.Time
 	// Leading is how long it has been the first blocked gang of its tier.

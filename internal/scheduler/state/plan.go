@@ -29,6 +29,15 @@ type Plan struct {
 	More   int
 }
 
+// LoanAt is the loan under which the owner starts at a time. Its victims' saves do not use up its time.
+func (p *Plan) LoanAt(now time.Time) Loan {
+	l := p.Loan
+	if l.Lender != "" && !p.Made.IsZero() {
+		l.Due = l.Due.Add(now.Sub(p.Made))
+	}
+	return l
+}
+
 // HasResources reports whether the nodes have the CPU and memory for the owner.
 func (p *Plan) HasResources() bool {
 	return !slices.ContainsFunc(p.Holds, func(h reservation.Hold) bool { return !h.Timeline.Node.Fits(cluster.Free, p.Target.Size.Need) })

@@ -16,7 +16,7 @@ func NotePeak(e *state.Engine, started *state.Pending) {
 	above := 0
 	for _, t := range e.Tiers {
 		if slices.Contains(started.Tier.Preempts, t.Name) {
-			addPeak(t, state.Peak{At: started.Submitted, GPUs: above})
+			addPeak(t, state.Peak{At: started.Arrived, GPUs: above})
 		}
 		above += t.Running
 	}

@@ -38,15 +38,8 @@ func LoanFor(p *order.Pass, w *state.Pending, f *placement.Result) state.Loan {
 		return state.Loan{}
 	}
 	end, saves := e.TimeAt(f.End), protect.Yields(&e.Config, w)
-	var first *reservation.Reservation
-	for _, res := range e.Calendar.All() {
-		if (first == nil || res.Start < first.Start) && res.Overlaps(f.Members) && lends(e, e.Queue.Holder(res), w.Tier, saves) {
-			first = res
-		}
-	}
-	if first != nil {
-		start := state.StartOf(first, e.Now)
-		return state.Loan{Lender: first.Owner, Due: state.Earlier(end, start).Add(contract.MaxWait), Backfill: true, Until: start}
+	if l := backfillLoan(e, w, f); l.Lender != "" {
+		return l
 	}
 	if h := admit.PassedQuotaHold(w, f.Size.GPUs()); h != nil {
 		return state.Loan{Lender: h.Gang.ID, Due: state.Earlier(end, e.Now.Add(h.Window)).Add(contract.MaxWait), Backfill: true}
@@ -60,6 +53,34 @@ func LoanFor(p *order.Pass, w *state.Pending, f *placement.Result) state.Loan {
 		}
 	}
 	return state.Loan{}
+}
+
+// backfillLoan returns the loan from the earliest reservation on a placement, or the zero loan.
+func backfillLoan(e *state.Engine, w *state.Pending, f *placement.Result) (l state.Loan) {
+	var lender *state.Pending
+	for _, res := range e.Calendar.All() {
+		holder := e.Queue.Holder(res)
+		if !res.Overlaps(f.Members) || !lends(e, holder, w.Tier, protect.Yields(&e.Config, w)) {
+			continue
+		}
+		if holder.Tier.Priority >= w.Tier.Priority {
+			l.Passed = append(l.Passed, holder.ID)
+		}
+		if lender == nil || res.Start < lender.Reservation.Start {
+			lender = holder
+		}
+	}
+	if lender == nil {
+		return l
+	}
+	l.Lender, l.Backfill = lender.ID, true
+	l.Until = state.StartOf(lender.Reservation, e.Now)
+	due := state.Earlier(e.TimeAt(f.End), l.Until)
+	if lender.Tier.Priority < w.Tier.Priority { // a lower tier always waits for the minimum run, and a save
+		due = state.Later(due, e.Now.Add(protect.MinRunOf(&e.Config, w)))
+	}
+	l.Due = due.Add(contract.MaxWait)
+	return l
 }
 
 // TurnFrom is the loan of a gang that takes a turn from another, and is expected to end at a time.
