@@ -156,6 +156,7 @@ type RunState struct {
 	Lease        earlierLease       `json:"lease,omitzero"` // only under earlier rules
 	Loan         state.Loan         `json:"loan,omitzero"`
 	Displaced    state.Displacement `json:"displaced,omitzero"`
+	Handover     time.Duration      `json:"handover_ns,omitempty"`
 	Disfavor     []string           `json:"disfavor,omitempty"`
 	UnsavedAfter time.Duration      `json:"unsaved_after_ns,omitempty"`
 	Paced        bool               `json:"paced,omitempty"`
@@ -333,7 +334,7 @@ func (x *capture) run(r *state.Run) RunState {
 		GPU: r.GPU, Began: r.Began, Ready: r.Ready, Done: r.Done, Rate: r.Rate, Saved: r.Saved, TellsSaves: r.ReportsSaves,
 		Estimate: r.Estimate, End: r.End, Cold: r.Cold, Passing: r.Backfilled,
 		Unconfirmed: r.Unconfirmed, Slice: r.Slice, Lost: r.Lost, SaveCost: r.SaveCost, Paced: r.Paced,
-		UnsavedAfter: r.UnsavedAfter, Loan: r.Loan, Displaced: r.Displaced, Disfavor: r.Disfavor,
+		UnsavedAfter: r.UnsavedAfter, Handover: r.Handover, Loan: r.Loan, Displaced: r.Displaced, Disfavor: r.Disfavor,
 	}
 	for _, w := range r.Overtook {
 		if w.Queued() {

@@ -102,7 +102,7 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 			kept: "Gang shape estimate reviewedAt draining displaced arrived expectedStart leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
 		},
 		reflect.TypeFor[state.Run](): {
-			kept:    "id seq attempt spec shape place size gpu began ready unconfirmed cold done saved estimate rate reportsSaves end slice lost saveCost unsavedAfter paced loan displaced disfavor backfilled overtook stop plan",
+			kept:    "id seq attempt spec shape place size gpu began ready handover unconfirmed cold done saved estimate rate reportsSaves end slice lost saveCost unsavedAfter paced loan displaced disfavor backfilled overtook stop plan",
 			derived: "tier tenant seats held heapIndex protection",
 		},
 		reflect.TypeFor[state.Seat]():       {kept: "run Holding surcharge"},

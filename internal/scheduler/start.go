@@ -32,7 +32,9 @@ func (e *Engine) completePlans() {
 		case w == nil:
 		case p.Vacated() && p.HasResources() && !admit.AwaitsQuota(p):
 			e.state.Plans.Remove(p, w)
-			e.start(w, p.Target, p.Phase, p.LoanAt(e.state.Now))
+			started := e.start(w, p.Target, p.Phase, p.LoanAt(e.state.Now))
+			started.Handover = e.state.Now.Sub(cmp.Or(p.Made, e.state.Now))
+			protect.Reprotect(started)
 		case w.Plan == nil:
 			w.SetPlan(p)
 		}

@@ -33,7 +33,7 @@ func (c *Claim) spareFairShare(v *Verdict, r *state.Run) {
 		v.draw(gang.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: given, Needs: 1})
 		return
 	}
-	if owesNothing && held == 0 && wanted > s.Fair[mine] && c.isShort() { // its turn comes first, and is repaid afterwards
+	if owesNothing && held == 0 && c.isShort() { // its turn comes first, and is repaid afterwards
 		return
 	}
 

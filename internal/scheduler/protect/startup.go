@@ -45,9 +45,9 @@ func restartCost(r *state.Run, keepsLanes bool) time.Duration {
 	return startup
 }
 
-// limitProtection ends a protection at most some time after the run's start, unless its tier sets a fixed one.
+// limitProtection ends a protection at most some time after the run claimed its GPUs, unless its tier sets a fixed one.
 func limitProtection(r *state.Run, until int64, limit time.Duration) int64 {
-	until = min(until, r.Began.Add(limit).UnixNano())
+	until = min(until, r.Claimed().Add(limit).UnixNano())
 	if r.Tier.ScaledProtection {
 		return until
 	}
@@ -106,4 +106,6 @@ func ProtectedFrom(r *state.Run, t *state.Tier, at int64) bool {
 }
 
 // StartProtectedUntil is how long a tier's gangs wait for a first step that is overdue.
-func StartProtectedUntil(r *state.Run, from *state.Tier) time.Time { return r.Began.Add(MaxWait(from)) }
+func StartProtectedUntil(r *state.Run, from *state.Tier) time.Time {
+	return r.Claimed().Add(MaxWait(from))
+}

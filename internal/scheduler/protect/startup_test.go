@@ -105,3 +105,13 @@ func TestStartup_MissingFirstStepProtectsForMaxWait(t *testing.T) {
 		t.Errorf("the draft preempts after %s, want %s", got, MaxWait)
 	}
 }
+
+// The render waits 12 minutes for the training to save, and would then be protected for its load and twice as long again.
+func TestStartup_HandoverCountsTowardsTheBound(t *testing.T) {
+	s := OnNodes(1)
+	s.Block("model video", `load = "4m"`)
+	s.Gang("training", "red", 8, 0, Week, Background, Checkpoint(Day, 12*time.Minute, time.Minute))
+	s.Gang("render", "blue", 8, 3*time.Hour, Day, `model = "video"`)
+	s.Gang("draft", "green", 8, 3*time.Hour+time.Minute, 30*time.Second, Interactive)
+	s.Run(t, 4*time.Hour).StartsWithin("draft", MaxWait)
+}

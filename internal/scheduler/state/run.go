@@ -36,6 +36,8 @@ type Run struct {
 
 	// Began is when it got its GPUs, and ready when it took, or should take, its first step.
 	Began, Ready time.Time
+	// Handover is how long its GPUs were held for it before it began, while its victims saved.
+	Handover time.Duration
 	// Unconfirmed is set until a Began event. cold is set if it loads weights until ready.
 	Unconfirmed, Cold bool
 	// Progress is measured in run time at the preferred size and speed 1. done is the
@@ -117,6 +119,9 @@ func (r *Run) Overtake(w *Pending) {
 	r.Tenant.AddBackfilled(r.Size.GPUs() * btoi(len(r.Overtook) == 0))
 	w.Passed, r.Overtook = w.Passed+r.Size.GPUs(), append(r.Overtook, w)
 }
+
+// Claimed is when the run's GPUs became unavailable to other gangs.
+func (r *Run) Claimed() time.Time { return r.Began.Add(-r.Handover) }
 
 // HeldGPUs counts the GPUs that the run has not released.
 func (r *Run) HeldGPUs() (gpus int) {

@@ -65,7 +65,7 @@ func (s *victimSearch) limitSaves(victims []*protect.Victim) {
 	left := protect.MaxWait(w.Tier)
 	for _, v := range victims {
 		if v.Rule == gang.ProtectedStartup && v.Tier.ScaledProtection {
-			left = min(left, protect.MaxWait(w.Tier)-v.From.Sub(state.Later(w.Submitted, v.Began)))
+			left = min(left, protect.MaxWait(w.Tier)-v.From.Sub(state.Later(w.Submitted, v.Claimed())))
 		}
 	}
 	left = max(left, protect.Grace(w.Tier))
