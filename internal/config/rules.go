@@ -49,7 +49,7 @@ func newRulesReader(in *bodyReader, rules *scheduler.Config) rulesReader {
 func (r *rulesReader) ruleBlocks() []nested {
 	return []nested{
 		{kind: "tier", label: "name", read: r.tier,
-			doc: "Adds a [priority tier](../guides/tiers.md), or changes one of the built-in tiers `interactive`, `production` " +
+			doc: "Adds a [priority tier](../start/tiers.md), or changes one of the built-in tiers `interactive`, `production` " +
 				"and `background`. A built-in tier keeps the settings that the block omits."},
 		{kind: "organization", label: "name", read: r.organization,
 			doc: "Groups tenants, which then [share](../internals/scheduling.md#fair-share) a weight, a guarantee and a quota."},
@@ -97,7 +97,7 @@ func (r *rulesReader) tier(b *hcl.Block) {
 		{name: "priority", required: !known, set: numberBetween(&t.Priority, 0, maxCount), def: "300 for `interactive`, 200 for `production`, 100 for `background`",
 			doc: "Tiers with a higher priority are served first. A new tier must set it."},
 		{name: "preempts", set: texts(&t.Preempts), def: "for a built-in tier, the built-in tiers below it",
-			doc: "The tiers whose gangs this tier may [preempt](../guides/tiers.md)."},
+			doc: "The tiers whose gangs this tier may [preempt](../start/tiers.md)."},
 		{name: "grace", set: duration(&t.Grace), def: "10 seconds, or longer for a slow save",
 			doc: "The time that gangs preempted by this tier get to save and upload a checkpoint. The default stretches to twice the " +
 				"victim's save time, up to 15 minutes, if a hard stop would lose at least four times the save time, or the victim's last " +

@@ -1,7 +1,7 @@
 // Package scheduler decides which gangs run, when and where, and which are preempted.
 // It is a deterministic state machine: Apply takes an event and the time, and returns
 // decisions. The agent, the simulator and the benchmarks run the same code.
-// docs/guides/tiers.md states the rules that users rely on.
+// docs/start/tiers.md states the rules that users rely on.
 //
 // This package applies the events, and takes each decision through the stages (pass.go) until
 // nothing changes. A package imports only those above it in this list:

@@ -167,7 +167,7 @@ func (d *Draft) Attributes() []Attribute {
 			Default: "the template's `gangd_estimate`, else learned, else its own `max_run`, else 10 minutes",
 			Doc: "The expected run time, which [reservations and backfill](../internals/scheduling.md#reservations-and-backfill) rely " +
 				"on. A gang that is past its estimate and older than 15 minutes is expected to run as long again. If it backfilled or took " +
-				"a turn, it [yields](../guides/tiers.md) 15 minutes after its estimate, even without a checkpoint."},
+				"a turn, it [yields](../start/tiers.md) 15 minutes after its estimate, even without a checkpoint."},
 		{Name: "max_run", Scenario: true, Set: decode.Into(&s.MaxRun, decode.Duration), Default: "the tier's `default_max_run`, or else unlimited",
 			Doc: "Fails the gang when its run time, summed over all attempts, reaches this limit."},
 		{Name: InfraRetries, Form: Integer, Scenario: true, Set: decode.Into(&s.InfraRetries, decode.Int), Default: "3",

@@ -15,7 +15,7 @@ import (
 // maxWait is the documented bound on a wait for lower tiers and borrowers. The checks allow a second more.
 const maxWait = 15*time.Minute + time.Second
 
-// TestMonth_Properties checks the rules of docs/guides/tiers.md against the records of generated months.
+// TestMonth_Properties checks the rules of docs/start/tiers.md against the records of generated months.
 // To inspect a failure, rerun it with RAPID_SEED and -artifacts, and pass the scenario to gangd sim -until 720h.
 func TestMonth_Properties(t *testing.T) {
 	for seed := range soak.Seeds(t, 2) {
