@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/signal"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -82,15 +81,6 @@ func run(ctx context.Context, t *terminal, args []string) int {
 		return exitUsage
 	}
 	return code
-}
-
-// help lists the commands, and says where to read on.
-func help(commands map[string]cli.CommandFactory) string {
-	return strings.TrimRight(cli.BasicHelpFunc("gangd")(commands), "\n") + "\n\n" +
-		"Topics for \"gangd help TOPIC\":\n" + topicList() + "\n" +
-		"Run \"gangd COMMAND -h\" for help on a command. Set the agent address with -address or\n" +
-		"GANGD_ADDR. The default is " + client.DefaultAddress + ".\n" +
-		"Run \"gangd -autocomplete-install\" to set up shell completion."
 }
 
 func commands(ctx context.Context, t *terminal) map[string]cli.CommandFactory {

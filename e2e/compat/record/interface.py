@@ -81,7 +81,7 @@ def commands(release: Release, parent: list[str]) -> Iterator[tuple[str, list[st
     if parent:
         options = text.partition("\nOptions:\n")[2]  # a line of the description can also start with a flag
         yield " ".join(parent), re.findall(r"^  (-[\w-]+)", options, re.MULTILINE)
-    for listing in re.findall(r"(?:Available commands are|Subcommands):\n(.*?)(?:\n\n|\Z)", text, re.DOTALL):
+    for listing in re.findall(r"commands(?: are)?:\n(.*?)(?:\n\n|\Z)", text, re.DOTALL):
         for name in re.findall(r"^    (\w+) ", listing, re.MULTILINE):
             yield from commands(release, [*parent, name])
 

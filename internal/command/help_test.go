@@ -1,0 +1,19 @@
+package command
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestHelp_ListsEveryCommandOnce(t *testing.T) {
+	_, out, _ := play(t.Context(), session{args: []string{"-h"}})
+	lists, _, _ := strings.Cut(out, "\nTopics")
+	for name := range commands(t.Context(), new(terminal)) {
+		if isSubcommand := strings.Contains(name, " "); isSubcommand {
+			continue
+		}
+		if n := strings.Count(lists, "\n    "+name+" "); n != 1 {
+			t.Errorf("gangd -h lists %s %d times: name it once in commandGroups", name, n)
+		}
+	}
+}
