@@ -12,7 +12,8 @@ import (
 	"github.com/cenkalti/backoff/v5"
 )
 
-const logPollInterval = time.Second
+// LogPollInterval is how long a follower should wait for the next page, unless LogPage.More is set.
+const LogPollInterval = 500 * time.Millisecond
 
 // Kinds of log lines that are a rank's own output. All other kinds are notices from gangd.
 const (
@@ -27,6 +28,7 @@ type LogLine struct {
 	Rank    int    `json:"rank" jsonschema:"Rank, starting at 0"`
 	Kind    string `json:"kind" jsonschema:"stdout or stderr, or a notice from gangd: failed, killed, peer_lost or dropped"`
 	Text    string `json:"text" jsonschema:"The line, or the text of the notice"`
+	Partial bool   `json:"partial,omitempty" jsonschema:"No newline followed the text: the line was split at 8 KiB, or is not finished, or the output ended without one"`
 }
 
 // LogPage is a part of a gang's logs, ordered by time.
@@ -35,6 +37,8 @@ type LogPage struct {
 	Cursor   string    `json:"cursor" jsonschema:"Pass it with the same rank and attempt to get the next page"`
 	More     bool      `json:"more" jsonschema:"Request the next page at once, even if this one is empty"`
 	Complete bool      `json:"complete" jsonschema:"No more lines will follow. To follow a gang, poll until this is true"`
+	// Unfinished lines are not part of the sequence that Cursor continues.
+	Unfinished []LogLine `json:"unfinished,omitempty" jsonschema:"The current text of lines that ranks are still writing, such as progress bars. Each holds until a later page has a line of the same rank and kind, in either list"`
 }
 
 // LogQuery selects lines of a gang's logs.
@@ -45,6 +49,8 @@ type LogQuery struct {
 	Rank *int
 	// Cursor continues after an earlier page.
 	Cursor string
+	// Tail, if set, starts at the attempt's last *Tail lines. It has no effect with a Cursor.
+	Tail *int
 }
 
 func (q LogQuery) path(id, resource string) string {
@@ -57,6 +63,8 @@ func (q LogQuery) path(id, resource string) string {
 	}
 	if q.Cursor != "" {
 		values.Set("cursor", q.Cursor)
+	} else if q.Tail != nil {
+		values.Set("tail", strconv.Itoa(*q.Tail))
 	}
 	return withQuery("/v1/gangs/"+url.PathEscape(id)+"/"+resource, values)
 }
@@ -90,7 +98,7 @@ func (c *Client) LogPage(ctx context.Context, id string, q LogQuery) (LogPage, e
 }
 
 // Logs yields the lines that a gang has logged so far. With follow, it continues until the gang, or
-// the selected attempt, has ended. An error ends the sequence.
+// the selected attempt, has ended. An error ends the sequence. For unfinished lines, use LogPage.
 func (c *Client) Logs(ctx context.Context, id string, query LogQuery, follow bool) iter.Seq2[LogLine, error] {
 	return func(yield func(LogLine, error) bool) {
 		for q := query; ; {
@@ -111,7 +119,7 @@ func (c *Client) Logs(ctx context.Context, id string, query LogQuery, follow boo
 				return
 			}
 			select {
-			case <-time.After(logPollInterval):
+			case <-time.After(LogPollInterval):
 			case <-ctx.Done(): // the next request reports it
 			}
 		}

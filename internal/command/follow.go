@@ -23,6 +23,12 @@ type follower struct {
 	gangs []*followed
 	// streamed are the gangs whose logs are shown.
 	streamed []client.Gang
+	// program, if set, gets the ranks' stdout and stderr as its own. Otherwise both go to t.err.
+	program *terminal
+	// logs prints the logs of the streamed gangs.
+	logs logPrinter
+	// logLimits is shared by the streams of all gangs.
+	logLimits *logLimits
 	// tracebacks is the set of those shown, without their runDetails.
 	tracebacks sync.Map
 	// drawn says that the cursor is on a live line.
@@ -60,7 +66,7 @@ type phase struct {
 }
 
 func newFollower(t *terminal, c *client.Client, gangs []client.Gang, quiet bool) *follower {
-	f := &follower{t: t, c: c, quiet: quiet}
+	f := &follower{t: t, c: c, quiet: quiet, logLimits: newLogLimits()}
 	for _, g := range firstOfGroups(gangs) {
 		if g.Array != nil {
 			g.ID, g.Position, g.Progress, g.Reason = g.Array.ID, 0, nil, ""
@@ -76,6 +82,7 @@ func (f *follower) follow(ctx context.Context) ([]client.Gang, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	updates := make(chan update)
+	f.logs = f.newLogPrinter()
 	for _, g := range f.gangs {
 		f.print("==> %s accepted: %s", g.ID, requestText(g.Gang))
 		go f.watch(ctx, g.Gang, updates)
@@ -86,14 +93,18 @@ func (f *follower) follow(ctx context.Context) ([]client.Gang, error) {
 		defer ticker.Stop()
 		redraw = ticker.C
 	}
-	defer f.erase()
+	defer f.finishLogs()
 	for left := len(f.gangs); left > 0; {
 		select {
 		case u := <-updates:
 			if u.err != nil {
 				return nil, u.err
 			}
-			if u.aside != "" && ctx.Err() == nil {
+			if u.page != nil {
+				if err := f.printPage(u.id, *u.page); err != nil {
+					return nil, err
+				}
+			} else if u.aside != "" && ctx.Err() == nil {
 				f.erase()
 				fmt.Fprintln(f.t.err, cleanLines(u.aside))
 			} else if f.apply(u) {
@@ -125,6 +136,8 @@ type update struct {
 	aside string
 	// note is a line about the gang that is no change of its state.
 	note string
+	// page is the next part of the log of the gang or array element id.
+	page *client.LogPage
 }
 
 func (f *follower) watch(ctx context.Context, g client.Gang, updates chan<- update) {
@@ -135,22 +148,21 @@ func (f *follower) watch(ctx context.Context, g client.Gang, updates chan<- upda
 		case <-ctx.Done():
 		}
 	}
-	var logs sync.WaitGroup
+	logs := f.streamLogs(ctx, id, send)
 	failure := earlyFailure{done: f.quiet, format: f.formatFailure, examined: make(map[string]int)}
-	for _, each := range f.streamed {
-		if groupID(each) == id {
-			logs.Go(func() { f.streamLogs(ctx, each.ID, send) })
-		}
-	}
 	note := delayedNote{show: func(text string) { send(update{id: id, note: text}) }}
 	defer note.set("")
 	relay := func(u update) {
 		if u.Gang != nil {
 			note.set(memberZeroNote(*u.Gang))
+			logs.observe(*u.Gang)
+		}
+		if u.array != nil {
+			logs.observe(u.array.Gangs...)
 		}
 		switch {
 		case u.array != nil && u.array.State.Terminal(), u.Gang != nil && u.Gang.State.Terminal():
-			logs.Wait() // the outcome follows the last line
+			logs.wait() // the outcome follows the last line
 		case u.array != nil:
 			failure.report(ctx, f.c, u.array.Gangs, send)
 		case u.Gang != nil:
@@ -413,18 +425,24 @@ func (f *follower) print(format string, args ...any) {
 
 // draw puts the live line on a terminal.
 func (f *follower) draw() {
-	if !f.t.live || f.quiet {
+	f.eraseStatus()
+	if f.logs.draw() || !f.t.live || f.quiet {
 		return
 	}
-	f.erase()
 	if text := f.liveText(); text != "" {
 		fmt.Fprint(f.t.out, ellipsis(clean(text), max(f.t.width()-1, 0)))
 		f.drawn = true
 	}
 }
 
-// erase takes the live line away.
+// erase makes way for a line of the follower's own.
 func (f *follower) erase() {
+	f.eraseStatus()
+	f.logs.interrupt()
+}
+
+// eraseStatus takes the live line away.
+func (f *follower) eraseStatus() {
 	if f.drawn {
 		f.t.eraseLine()
 		f.drawn = false

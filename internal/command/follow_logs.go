@@ -6,42 +6,76 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 )
 
-const (
-	// maxLogStreams is the number of log reads that an agent serves at once for one tenant.
-	maxLogStreams = 8
-	// tracebackTimeout bounds how long the request for a traceback delays a gang's updates.
-	tracebackTimeout = 10 * time.Second
-)
+// tracebackTimeout bounds how long the request for a traceback delays a gang's updates.
+const tracebackTimeout = 10 * time.Second
 
 // selectLogs makes the follower stream the logs of gangs, which may be array elements.
-func (f *follower) selectLogs(gangs []client.Gang) {
-	if f.streamed = gangs[:min(len(gangs), maxLogStreams)]; len(gangs) > maxLogStreams {
-		fmt.Fprintf(f.t.err, "Showing the logs of the first %d of %d gangs. For another: gangd logs -f ID\n", maxLogStreams, len(gangs))
+func (f *follower) selectLogs(gangs []client.Gang) { f.streamed = gangs }
+
+func (f *follower) newLogPrinter() logPrinter {
+	style := logStyle{gangs: len(f.streamed) > 1, attempts: true}
+	if f.program == nil {
+		return newLogPrinter(f.t, f.t.err, f.t.err, f.t.err, style)
 	}
+	style.bare = !slices.ContainsFunc(f.streamed, hasSeveralRanks)
+	return newLogPrinter(f.program, f.program.out, f.program.err, f.program.err, style)
 }
 
-// streamLogs sends a gang's log until it ends. An error does not change the command's outcome.
-func (f *follower) streamLogs(ctx context.Context, id string, send func(update)) {
-	prefix, attempt := "", 1
-	if len(f.streamed) > 1 {
-		prefix = clean(id) + " "
+// hasSeveralRanks assumes one rank per GPU unless the gang sets processes, because the template is not known.
+func hasSeveralRanks(g client.Gang) bool {
+	if g.Spec == nil {
+		return g.GPUs > 1
 	}
-	for line, err := range f.c.Logs(ctx, id, client.LogQuery{}, true) {
-		if err != nil {
-			send(update{aside: fmt.Sprintf("warning: the logs are interrupted: %v\nTo read them: gangd logs -f %s", err, id)})
+	if len(g.Spec.Elastic) > 0 {
+		return true
+	}
+	if o := g.Spec.Overrides; o != nil && o.Processes == "node" {
+		return g.GPUs > g.PerNode
+	}
+	return g.GPUs > 1
+}
+
+// streamLogs sends the logs of a gang or array, if they are selected. An error does not change the command's outcome.
+func (f *follower) streamLogs(ctx context.Context, id string, send func(update)) *logStreams {
+	streams := newLogStreams(f.c, f.logLimits, client.LogQuery{})
+	var warn sync.Once
+	deliver := func(p logDelivery) {
+		if p.err == nil {
+			send(update{id: p.gang, page: &p.page})
 			return
 		}
-		if line.Attempt != attempt {
-			attempt = line.Attempt
-			send(update{aside: fmt.Sprintf("==> %sattempt %d", prefix, attempt)})
-		}
-		send(update{aside: prefix + formatLogLine(line, false)})
+		warn.Do(func() {
+			send(update{aside: fmt.Sprintf("warning: the logs are interrupted: %v\nTo read them: gangd logs -f %s", p.err, id)})
+		})
 	}
+	for _, g := range f.streamed {
+		if groupID(g) == id {
+			streams.start(ctx, g, deliver)
+		}
+	}
+	return streams
+}
+
+// printPage returns an error only if the program's output cannot be written.
+func (f *follower) printPage(id string, page client.LogPage) error {
+	f.eraseStatus()
+	if err := f.logs.print(id, page); err != nil && f.program != nil {
+		return fmt.Errorf("write the program's output: %w", err)
+	}
+	return nil
+}
+
+// finishLogs leaves the unfinished lines on the screen, and the cursor below them.
+func (f *follower) finishLogs() {
+	f.eraseStatus()
+	_ = f.logs.finish() // the outcome of the gangs matters more than their progress bars
+	f.logs.interrupt()
 }
 
 // runDetails matches what differs between two runs of one crash: allocation IDs, addresses, times and process IDs.

@@ -1,12 +1,14 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/gangd/gangd/gangd/client"
 )
@@ -36,6 +38,7 @@ func logsCommand(t *terminal) *command {
 		name: "logs", arguments: " ID", flags: flags,
 		synopsis: "Show the output of a gang's ranks",
 		text: "Prints the stdout and stderr of all ranks in time order, during the run and after it.\n" +
+			"An array selects all of its elements, and each line then starts with its element's ID.\n" +
 			"See \"gangd help ids\" for the forms of ID.",
 		check: func(args []string) error {
 			switch {
@@ -49,12 +52,7 @@ func logsCommand(t *terminal) *command {
 			return nil
 		},
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			id, err := resolveFor(ctx, c, args[0], toRead)
-			if err == nil && o.failure {
-				err = t.printFailure(ctx, c, id, o)
-			} else if err == nil {
-				err = t.printLogs(ctx, c, id, o)
-			}
+			err := t.logs(ctx, c, args[0], o)
 			if err != nil {
 				return t.fail(ctx, err)
 			}
@@ -63,25 +61,36 @@ func logsCommand(t *terminal) *command {
 	}
 }
 
-func (t *terminal) printLogs(ctx context.Context, c *client.Client, id string, o logOptions) error {
-	attempt := 0
-	for line, err := range c.Logs(ctx, id, o.query, o.follow) {
-		if err != nil {
-			return err
-		}
-		if line.Attempt != attempt && line.Attempt > 1 && o.query.Attempt == 0 && !o.asJSON {
-			fmt.Fprintf(t.err, "==> attempt %d\n", line.Attempt)
-		}
-		if attempt = line.Attempt; o.asJSON {
-			err = json.NewEncoder(t.out).Encode(line)
-		} else {
-			_, err = fmt.Fprintln(t.out, formatLogLine(line, o.timestamps))
-		}
-		if err != nil {
-			return err
-		}
+func (t *terminal) logs(ctx context.Context, c *client.Client, arg string, o logOptions) error {
+	found, err := lookup(ctx, c, arg, toRead)
+	switch {
+	case err != nil:
+		return err
+	case found.array == nil && found.unclear != nil:
+		return found.unclear
+	case !o.failure:
+		return t.printLogs(ctx, c, found, o)
+	case found.array != nil:
+		return t.printArrayFailures(ctx, c, *found.array, o)
 	}
-	if attempt == 0 && !o.asJSON {
+	return t.printFailure(ctx, c, found.id, o)
+}
+
+// printLogs prints the logs of a gang, or of the elements of an array.
+func (t *terminal) printLogs(ctx context.Context, c *client.Client, of target, o logOptions) error {
+	style := logStyle{gangs: of.array != nil, timestamps: o.timestamps, asJSON: o.asJSON, attempts: o.query.Attempt == 0 && !o.asJSON}
+	printer := newLogPrinter(t, t.out, t.out, t.err, style)
+	var err error
+	if o.follow {
+		err = t.followLogs(ctx, c, of, o.query, &printer)
+	} else {
+		err = readLogs(ctx, c, of, o.query, &printer)
+	}
+	if err := cmp.Or(err, printer.finish()); err != nil {
+		return err
+	}
+	wantsNone := o.query.Tail != nil && *o.query.Tail == 0
+	if !printer.printed && !o.asJSON && !wantsNone {
 		fmt.Fprintln(t.err, "No log lines: nothing was printed, or the logs have expired or were deleted.")
 		if o.query.Attempt == 0 {
 			fmt.Fprintln(t.err, "If the gang has restarted, use -attempt for an earlier attempt.")
@@ -90,15 +99,99 @@ func (t *terminal) printLogs(ctx context.Context, c *client.Client, id string, o
 	return nil
 }
 
-func formatLogLine(line client.LogLine, timestamps bool) string {
-	text := fmt.Sprintf("rank %d | %s", line.Rank, line.Text)
-	if line.Kind != client.LogStdout && line.Kind != client.LogStderr {
-		text = fmt.Sprintf("gangd  | rank %d %s: %s", line.Rank, line.Kind, line.Text)
+// startedGangs returns the gang itself, or the elements of an array that have had the attempt. Attempt 0 means any.
+func startedGangs(of target, attempt int) []string {
+	if of.array == nil {
+		return []string{of.id}
 	}
-	if timestamps {
-		text = millis(line.Time).Format("2006-01-02T15:04:05.000Z07:00 ") + text
+	var ids []string
+	for _, g := range of.array.Gangs {
+		if hasAttempt(g, attempt) {
+			ids = append(ids, g.ID)
+		}
 	}
-	return clean(text)
+	return ids
+}
+
+// readLogs prints what has been logged so far, one gang after another.
+func readLogs(ctx context.Context, c *client.Client, of target, query client.LogQuery, printer *logPrinter) error {
+	for _, id := range startedGangs(of, query.Attempt) {
+		for q, more := query, true; more; {
+			page, err := c.LogPage(ctx, id, q)
+			if err != nil {
+				return err
+			}
+			q.Cursor, more = page.Cursor, page.More
+			page.Complete = !more // no later page will finish its lines
+			if err := printer.print(id, page); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// followLogs prints the logs as they grow, until they are complete.
+func (t *terminal) followLogs(ctx context.Context, c *client.Client, of target, query client.LogQuery, printer *logPrinter) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	var printing sync.Mutex
+	deliver := func(p logDelivery) {
+		printing.Lock()
+		defer printing.Unlock()
+		if p.err == nil {
+			p.err = printer.print(p.gang, p.page)
+			printer.draw()
+		}
+		if p.err != nil {
+			stop(p.err)
+		}
+	}
+	streams := newLogStreams(c, newLogLimits(), query)
+	if of.array == nil {
+		streams.startNow(ctx, of.id, deliver)
+		// The watch only saves the last wait between two pages, so its error does not matter.
+		go c.Watch(ctx, of.id, func(u client.Update) {
+			if u.Gang != nil {
+				streams.observe(*u.Gang)
+			}
+		})
+	} else {
+		for _, g := range of.array.Gangs {
+			streams.start(ctx, g, deliver)
+		}
+		go (&follower{t: t, c: c}).pollArray(ctx, of.array.ID, func(u update) {
+			if u.err != nil {
+				stop(u.err)
+				return
+			}
+			streams.observe(u.array.Gangs...)
+		})
+	}
+	streams.wait()
+	return context.Cause(ctx)
+}
+
+// printArrayFailures prints the failure of each element that has had one.
+func (t *terminal) printArrayFailures(ctx context.Context, c *client.Client, a client.Array, o logOptions) error {
+	found := false
+	for _, g := range a.Gangs {
+		if !hasAttempt(g, o.query.Attempt) || g.State != client.Failed && g.Failures == 0 {
+			continue
+		}
+		err := t.printFailure(ctx, c, g.ID, o)
+		if client.ErrorCode(err) == client.CodeNoFailure {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		found = true
+	}
+	if !found {
+		return fmt.Errorf("the stored logs of array %s record no failed rank", a.ID)
+	}
+	return nil
 }
 
 func (t *terminal) printFailure(ctx context.Context, c *client.Client, id string, o logOptions) error {
@@ -107,7 +200,10 @@ func (t *terminal) printFailure(ctx context.Context, c *client.Client, id string
 		return err
 	}
 	if o.asJSON {
-		return json.NewEncoder(t.out).Encode(f)
+		return json.NewEncoder(t.out).Encode(struct {
+			Gang string `json:"gang"`
+			client.RankFailure
+		}{id, f})
 	}
 	_, err = fmt.Fprintln(t.out, formatFailure(id, f))
 	return err

@@ -1,0 +1,161 @@
+package command
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+const (
+	// maxLogReads is half of the log reads that an agent serves at once for one tenant.
+	maxLogReads = 4
+	// maxLogPolls is how many requests a second may ask for new lines. Beyond 100 running gangs, each is polled less often.
+	maxLogPolls = 200
+)
+
+// logLimits bounds the load that one command puts on the agent, however many gangs it follows.
+type logLimits struct {
+	reads *semaphore.Weighted
+	polls *rate.Limiter
+}
+
+func newLogLimits() *logLimits {
+	return &logLimits{reads: semaphore.NewWeighted(maxLogReads), polls: rate.NewLimiter(maxLogPolls, maxLogPolls)}
+}
+
+// logDelivery is the next page of a gang's log, or the error that ended its stream.
+type logDelivery struct {
+	gang string
+	page client.LogPage
+	err  error
+}
+
+// logStreams follows the logs of gangs. Start all streams first, and then pass each change of their gangs to observe.
+type logStreams struct {
+	c       *client.Client
+	limits  *logLimits
+	query   client.LogQuery
+	gangs   map[string]*logStream
+	running sync.WaitGroup
+}
+
+// logStream tells the reader of one gang's log what has become of the gang.
+type logStream struct {
+	// started is closed once the gang has had the selected attempt, and ended once it has ended.
+	started, ended chan struct{}
+}
+
+func newLogStreams(c *client.Client, limits *logLimits, query client.LogQuery) *logStreams {
+	return &logStreams{c: c, limits: limits, query: query, gangs: make(map[string]*logStream)}
+}
+
+// hasAttempt reports whether an attempt of a gang has begun. Attempt 0 means any.
+func hasAttempt(g client.Gang, attempt int) bool { return g.Attempt >= max(attempt, 1) }
+
+// start follows a gang's log, and makes no request while the gang waits for its first attempt. It calls deliver from another goroutine.
+func (s *logStreams) start(ctx context.Context, g client.Gang, deliver func(logDelivery)) {
+	first := s.query
+	if !hasAttempt(g, first.Attempt) {
+		// All of its lines are new, and it may have restarted by the time that it is next observed.
+		first.Attempt = max(first.Attempt, 1)
+		first.Tail = nil
+	}
+	s.add(ctx, g.ID, first, deliver)
+	s.observe(g)
+}
+
+// startNow is like start for a gang whose state is unknown.
+func (s *logStreams) startNow(ctx context.Context, id string, deliver func(logDelivery)) {
+	close(s.add(ctx, id, s.query, deliver).started)
+}
+
+func (s *logStreams) add(ctx context.Context, id string, first client.LogQuery, deliver func(logDelivery)) *logStream {
+	stream := &logStream{started: make(chan struct{}), ended: make(chan struct{})}
+	s.gangs[id] = stream
+	s.running.Go(func() {
+		select {
+		case <-stream.started:
+		case <-stream.ended:
+		case <-ctx.Done():
+		}
+		if !isClosed(stream.started) {
+			return
+		}
+		if err := s.read(ctx, id, first, stream.ended, deliver); err != nil && ctx.Err() == nil {
+			deliver(logDelivery{gang: id, err: err})
+		}
+	})
+	return stream
+}
+
+// observe wakes the streams of gangs that have started or ended. Only one goroutine may call it.
+func (s *logStreams) observe(gangs ...client.Gang) {
+	for _, g := range gangs {
+		stream := s.gangs[g.ID]
+		if stream == nil {
+			continue
+		}
+		if hasAttempt(g, s.query.Attempt) && !isClosed(stream.started) {
+			close(stream.started)
+		}
+		if g.State.Terminal() && !isClosed(stream.ended) {
+			close(stream.ended)
+		}
+	}
+}
+
+// wait returns once every stream has delivered its last page or an error, or its context has ended.
+func (s *logStreams) wait() { s.running.Wait() }
+
+func (s *logStreams) read(ctx context.Context, id string, q client.LogQuery, ended <-chan struct{}, deliver func(logDelivery)) error {
+	for {
+		page, err := s.page(ctx, id, q)
+		if err != nil {
+			return err
+		}
+		if page.Complete && q.Attempt != s.query.Attempt { // only the first attempt is complete
+			page.Complete, page.More = false, true
+		}
+		deliver(logDelivery{gang: id, page: page})
+		if page.Complete {
+			return nil
+		}
+		q = s.query
+		q.Cursor = page.Cursor
+		if page.More {
+			continue
+		}
+		select {
+		case <-ended:
+			ended = nil
+			continue
+		case <-time.After(client.LogPollInterval):
+		case <-ctx.Done():
+		}
+		if err := s.limits.polls.Wait(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+func (s *logStreams) page(ctx context.Context, id string, q client.LogQuery) (client.LogPage, error) {
+	if err := s.limits.reads.Acquire(ctx, 1); err != nil {
+		return client.LogPage{}, err
+	}
+	defer s.limits.reads.Release(1)
+	return s.c.LogPage(ctx, id, q)
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
