@@ -28,7 +28,7 @@ type Logs interface {
 }
 
 func (s *Server) readLogs(w http.ResponseWriter, r *http.Request) error {
-	g, q, err := s.gangQuery(r, "attempt", "rank", "cursor")
+	g, q, err := s.gangQuery(r, "attempt", "rank", "cursor", "tail")
 	if err != nil {
 		return err
 	}
@@ -39,12 +39,19 @@ func (s *Server) readLogs(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return storeProblem("read logs", err)
 	}
-	out := client.LogPage{Lines: make([]client.LogLine, len(page.Lines)), Cursor: page.Cursor, More: page.More, Complete: page.Complete}
-	for i, l := range page.Lines {
-		out.Lines[i] = client.LogLine{Time: l.Time.UnixMilli(), Attempt: page.Attempt, Rank: l.Rank, Kind: string(l.Kind), Text: l.Text}
-	}
-	rest.WriteJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, client.LogPage{
+		Lines: logLinesView(page.Attempt, page.Lines), Unfinished: logLinesView(page.Attempt, page.Unfinished),
+		Cursor: page.Cursor, More: page.More, Complete: page.Complete,
+	})
 	return nil
+}
+
+func logLinesView(attempt int, lines []gang.LogLine) []client.LogLine {
+	out := make([]client.LogLine, len(lines))
+	for i, l := range lines {
+		out[i] = client.LogLine{Time: l.Time.UnixMilli(), Attempt: attempt, Rank: l.Rank, Kind: string(l.Kind), Text: l.Text, Partial: l.Partial}
+	}
+	return out
 }
 
 func (s *Server) firstFailure(w http.ResponseWriter, r *http.Request) error {
@@ -67,7 +74,7 @@ func (s *Server) firstFailure(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// gangQuery returns the request's gang, and the attempt, rank or cursor that it selects.
+// gangQuery returns the request's gang, and the lines that its parameters select.
 func (s *Server) gangQuery(r *http.Request, allowed ...string) (g gang.Status, q gang.LogQuery, err error) {
 	if g, err = s.gang(r); err == nil {
 		q, err = logQuery(r.URL.Query(), g, allowed...)
@@ -84,6 +91,12 @@ func logQuery(values url.Values, g gang.Status, allowed ...string) (q gang.LogQu
 	q.Cursor = values.Get("cursor")
 	if values.Has("attempt") {
 		if q.Attempt, err = intParameter(values, "attempt", 1, max(g.Attempt, 1)); err != nil {
+			return q, err
+		}
+	}
+	if values.Has("tail") {
+		q.Tail = new(int)
+		if *q.Tail, err = intParameter(values, "tail", 0, gang.MaxLogTail); err != nil {
 			return q, err
 		}
 	}

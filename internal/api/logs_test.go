@@ -52,7 +52,8 @@ func TestLogRoutes(t *testing.T) {
 		t.Errorf("failure: %+v, %v", f, err)
 	}
 	for path, want := range map[string]int{
-		"logs": 200, "logs?rank=7&attempt=1": 200, "failure": 200,
+		"logs": 200, "logs?rank=7&attempt=1": 200, "logs?tail=0": 200, "failure": 200,
+		"logs?tail=-1": 400, "logs?tail=100001": 400,
 		"logs?rank=8": 400, "logs?rank=x": 400, "logs?attempt=2": 400, "logs?cursor=x": 400, "failure?rank=0": 400,
 	} {
 		if status, body := a.call(t, a.acme, "GET", "/v1/gangs/"+string(ours)+"/"+path, ""); status != want {

@@ -56,6 +56,7 @@ var parameters = map[string]object{
 	"node":            query("node", "Filter by node ID or name", object{"type": "array", "items": object{"type": "string"}}),
 	"attempt":         query("attempt", "Attempt number, starting at 1. Default: the latest", object{"type": "integer", "minimum": 1}),
 	"rank":            query("rank", "Filter by rank", object{"type": "integer", "minimum": 0}),
+	"tail":            query("tail", "Start at the attempt's last lines, this many. Ignored with a cursor", object{"type": "integer", "minimum": 0, "maximum": gang.MaxLogTail}),
 	"cursor":          query("cursor", "Continue from the cursor that the previous page returned", object{"type": "string"}),
 	"command":         query("command", "The program, repeated for each argument", object{"type": "array", "items": object{"type": "string"}}),
 	"exec_member":     query("member", "The member in whose lane the command runs", object{"type": "integer", "minimum": 0, "default": 0}),

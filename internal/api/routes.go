@@ -31,7 +31,7 @@ func (s *Server) gangRoutes() []rest.Route {
 			Responses: rest.Responses{200: client.Explanation{}}, Errors: []int{400, 404}},
 		{Method: "GET", Path: "/v1/gangs/{id}/logs", Serve: limitConcurrency(maxLogReads, s.readLogs), Access: rest.Tenants, ID: "getLogs",
 			Summary:   "Get a page of the output of a gang's ranks",
-			Responses: rest.Responses{200: client.LogPage{}}, Params: "attempt rank cursor", Errors: []int{400, 404}},
+			Responses: rest.Responses{200: client.LogPage{}}, Params: "attempt rank tail cursor", Errors: []int{400, 404}},
 		{Method: "GET", Path: "/v1/gangs/{id}/failure", Serve: limitConcurrency(maxLogReads, s.firstFailure), Access: rest.Tenants, ID: "getFailure",
 			Summary:   "Get the traceback of the rank that failed first",
 			Responses: rest.Responses{200: client.RankFailure{}}, Params: "attempt", Errors: []int{400, 404}},

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 type logOptions struct {
@@ -34,6 +35,14 @@ func logsCommand(t *terminal) *command {
 		o.query.Rank = &rank
 		return nil
 	})
+	flags.Func("tail", "Start at the last `N` finished lines of the gang, or of each element of an array.", func(value string) error {
+		lines, err := strconv.Atoi(value)
+		if err != nil || lines < 0 || lines > gang.MaxLogTail {
+			return fmt.Errorf("must be an integer from 0 to %d", gang.MaxLogTail)
+		}
+		o.query.Tail = &lines
+		return nil
+	})
 	return &command{
 		name: "logs", arguments: " ID", flags: flags,
 		synopsis: "Show the output of a gang's ranks",
@@ -46,8 +55,8 @@ func logsCommand(t *terminal) *command {
 				return errors.New("logs takes one ID")
 			case o.query.Attempt < 0:
 				return errors.New("-attempt counts from 1")
-			case o.failure && (o.follow || o.query.Rank != nil):
-				return errors.New("-failure cannot be combined with -f or -rank")
+			case o.failure && (o.follow || o.query.Rank != nil || o.query.Tail != nil):
+				return errors.New("-failure cannot be combined with -f, -rank or -tail")
 			}
 			return nil
 		},

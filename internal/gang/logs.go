@@ -28,7 +28,12 @@ type LogLine struct {
 	Rank int
 	Kind LogKind
 	Text string
+	// Partial means that no newline followed the text.
+	Partial bool
 }
+
+// MaxLogTail is the highest LogQuery.Tail.
+const MaxLogTail = 100_000
 
 // ErrLogCursor is returned for a cursor that did not come from the same query.
 var ErrLogCursor = errors.New("invalid log cursor")
@@ -41,13 +46,17 @@ type LogQuery struct {
 	Rank *int
 	// Cursor is that of the previous page, or empty.
 	Cursor string
+	// Tail, if set, starts at the attempt's last *Tail lines. It has no effect with a Cursor.
+	Tail *int
 }
 
 // LogPage is a bounded run of lines from one attempt, ordered by time.
 type LogPage struct {
 	Attempt int
 	Lines   []LogLine
-	Cursor  string
+	// Unfinished is the current text of lines that follow Lines. Each holds until its rank has another line of its kind.
+	Unfinished []LogLine
+	Cursor     string
 	// More means that the next page should be requested at once.
 	More bool
 	// Complete means that no line will ever follow.

@@ -56,7 +56,7 @@ func (r Reader) FirstFailure(ctx context.Context, g *gang.Record, attempt int) (
 		if !awaitsUploads(g, attempt, len(members), unfinished) || !wait.keepWaiting() {
 			return earliest(suspects), nil
 		}
-		if err := pause(ctx); err != nil {
+		if err := pause(ctx, g, attempt); err != nil {
 			return nil, err
 		}
 	}
@@ -69,6 +69,10 @@ func (r Reader) findSuspects(ctx context.Context, members []member) ([]suspect, 
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelReads)
 	for i, m := range members {
+		if len(m.segments) == 0 {
+			unfinished.Store(true)
+			continue
+		}
 		group.Go(func() error {
 			first := len(m.segments)
 			for bytes := int64(0); first > 0 && bytes < segmentBytes-minReadBytes; bytes += m.segments[first].end - m.segments[first].start {

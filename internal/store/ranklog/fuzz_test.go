@@ -19,6 +19,8 @@ func FuzzRead(f *testing.F) {
 		for _, number := range []int{0, 2} {
 			x.check(x.Store.Replace(t.Context(), segmentKey(x.prefix(), 0, number), content, "text/plain"))
 		}
+		x.check(x.Store.Replace(t.Context(), unfinishedKey(x.prefix(), 1), content, "text/plain"))
+		x.drain(&gang.LogQuery{Tail: new(2)})
 		lines, _ := x.drain(&gang.LogQuery{})
 		failure, err := x.FirstFailure(t.Context(), &x.gang, 1)
 		x.check(err)

@@ -69,6 +69,34 @@ func (s slowSink) Replace(ctx context.Context, key string, content []byte, conte
 	return s.Sink.Replace(ctx, key, content, contentType)
 }
 
+// busySink counts its uploads, which take two seconds each.
+type busySink struct {
+	Sink
+	uploads int
+}
+
+func (s *busySink) Replace(context.Context, string, []byte, string) error {
+	s.uploads++
+	time.Sleep(2 * time.Second)
+	return nil
+}
+
+func TestWriter_ABusyStoreGetsFewerUploads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, sink := NewWriter("logs/a/", 0), new(busySink)
+		go func() {
+			defer w.Close()
+			for range 600 {
+				w.Event(0, gang.LogStdout, "step")
+				time.Sleep(time.Second)
+			}
+		}()
+		if err := w.Run(t.Context(), sink); err != nil || sink.uploads > 105 {
+			t.Errorf("%d uploads in 600 s, %v; want one in 6 s", sink.uploads, err)
+		}
+	})
+}
+
 func TestWriter_ASlowStoreKeepsASmallLogWhole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

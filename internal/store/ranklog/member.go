@@ -14,6 +14,16 @@ import (
 type member struct {
 	firstRank int
 	segments  []storedSegment
+	// unfinishedKey is the key of its unfinished lines, if it has any. It may have no segments then.
+	unfinishedKey string
+}
+
+// end returns the position after the last segment.
+func (m member) end() int64 {
+	if len(m.segments) == 0 {
+		return 0
+	}
+	return m.segments[len(m.segments)-1].end
 }
 
 type storedSegment struct {
@@ -33,15 +43,20 @@ func listMembers(ctx context.Context, store *blob.Store, prefix string) ([]membe
 	var members []member
 	for _, o := range objects {
 		var rank, number int
-		_, err := fmt.Sscanf(strings.TrimPrefix(o.Key, prefix), "%4d.%10d", &rank, &number)
-		if err != nil || rank < 0 || rank >= gang.MaxGPUs || number < 0 || o.Bytes >= segmentBytes || o.Key != segmentKey(prefix, rank, number) {
+		_, _ = fmt.Sscanf(strings.TrimPrefix(o.Key, prefix), "%4d.%10d", &rank, &number) // the key is compared below
+		isSegment := number >= 0 && o.Bytes < segmentBytes && o.Key == segmentKey(prefix, rank, number)
+		if rank < 0 || rank >= gang.MaxGPUs || !isSegment && o.Key != unfinishedKey(prefix, rank) {
 			continue // not written by a Writer
 		}
 		if len(members) == 0 || members[len(members)-1].firstRank != rank {
 			members = append(members, member{firstRank: rank})
 		}
 		m, start := &members[len(members)-1], int64(number)*segmentBytes
-		m.segments = append(m.segments, storedSegment{o.Key, start, start + o.Bytes})
+		if isSegment {
+			m.segments = append(m.segments, storedSegment{o.Key, start, start + o.Bytes})
+		} else {
+			m.unfinishedKey = o.Key
+		}
 	}
 	return members, nil
 }

@@ -7,7 +7,15 @@
 //
 // HOUR is when the gang was accepted, which lets Expire find old logs without listing new ones. A
 // segment is a text file with one "MICROSECONDS RANK KIND TEXT" record per line. The newest segment
-// is replaced as it grows and is only ever appended to, so a reader's offset stays valid.
+// is replaced as it grows and is only ever appended to, so a reader's offset stays valid. A carriage
+// return at the end of TEXT means that no newline followed it.
+//
+// Lines that the ranks are still writing, such as progress bars, are kept apart, so that their
+// updates do not count toward the size limit:
+//
+//	logs/HOUR/GANG/ATTEMPT/FIRSTRANK.unfinished
+//
+// Its first line is the position in the log that they follow, and the others are records.
 package ranklog
 
 import (
@@ -42,11 +50,19 @@ func segmentKey(prefix string, firstRank, segment int) string {
 	return fmt.Sprintf("%s%04d.%010d", prefix, firstRank, segment)
 }
 
-func appendRecord(to []byte, at time.Time, rank int, kind gang.LogKind, text []byte) []byte {
+func unfinishedKey(prefix string, firstRank int) string {
+	return fmt.Sprintf("%s%04d.unfinished", prefix, firstRank)
+}
+
+func appendRecord(to []byte, at time.Time, rank int, kind gang.LogKind, text []byte, partial bool) []byte {
 	to = append(strconv.AppendInt(to, at.UnixMicro(), 10), ' ')
 	to = append(strconv.AppendInt(to, int64(rank), 10), ' ')
 	to = append(append(to, kind...), ' ')
-	return append(append(to, text...), '\n')
+	to = append(to, text...)
+	if partial {
+		to = append(to, '\r')
+	}
+	return append(to, '\n')
 }
 
 // parseRecord decodes a record with its newline.
@@ -57,6 +73,7 @@ func parseRecord(record string) (gang.LogLine, bool) {
 	}
 	micros, timeErr := strconv.ParseUint(fields[0], 10, 56) // within the years that RFC 3339 can express
 	rank, rankErr := strconv.ParseUint(fields[1], 10, 16)
-	line := gang.LogLine{Time: time.UnixMicro(int64(micros)).UTC(), Rank: int(rank), Kind: gang.LogKind(fields[2]), Text: fields[3]}
+	line := gang.LogLine{Time: time.UnixMicro(int64(micros)).UTC(), Rank: int(rank), Kind: gang.LogKind(fields[2])}
+	line.Text, line.Partial = strings.CutSuffix(fields[3], "\r")
 	return line, timeErr == nil && rankErr == nil
 }

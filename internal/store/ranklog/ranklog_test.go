@@ -105,7 +105,13 @@ func TestLineSplitting(t *testing.T) {
 	}
 	s.Close()
 	f.check(w.Run(t.Context(), f.Store))
-	f.expect(&gang.LogQuery{}, false, "a b", "", "1%", "2%", long, "é", "\xff\x00")
+	f.expect(&gang.LogQuery{}, false, "a b", "", "2%", long, "é", "\xff\x00")
+	lines, _ := f.drain(&gang.LogQuery{})
+	for _, l := range lines {
+		if want := l.Text == long || l.Text == "\xff\x00"; l.Partial != want {
+			t.Errorf("%.10q: Partial is %t", l.Text, l.Partial)
+		}
+	}
 }
 
 func TestPagesMergeMembersByTime(t *testing.T) {
@@ -193,13 +199,13 @@ func TestUploadsAreRateLimitedAndRetried(t *testing.T) {
 			defer w.Close()
 			for range 3600 {
 				w.Event(0, gang.LogStdout, "step")
-				time.Sleep(time.Second)
+				time.Sleep(time.Second / 10)
 			}
 			time.Sleep(time.Hour) // silence costs nothing
 		}()
 		err := w.Run(t.Context(), sink)
-		if lines := strings.Count(fmt.Sprint(sink.objects), "step"); err != nil || lines != 3600 || sink.uploads < 360 || sink.uploads > 375 {
-			t.Errorf("%d lines in %d uploads, %v; want 3600 in about 370", lines, sink.uploads, err)
+		if lines := strings.Count(fmt.Sprint(sink.objects), "step"); err != nil || lines != 3600 || sink.uploads < 345 || sink.uploads > 365 {
+			t.Errorf("%d lines in %d uploads, %v; want 3600 in about 355", lines, sink.uploads, err)
 		}
 	})
 }

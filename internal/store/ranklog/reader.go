@@ -23,9 +23,10 @@ const (
 	// A keeper uploads the end of a log after the attempt is over, and a lost keeper never does.
 	// Readers wait up to uploadWait for it, unless the attempt was stopped more than settledAfter
 	// ago, which exceeds the longest kill_grace.
-	uploadWait   = 5 * time.Second
-	uploadPoll   = 200 * time.Millisecond
-	settledAfter = 15 * time.Minute
+	uploadWait    = 5 * time.Second
+	minUploadPoll = 20 * time.Millisecond
+	maxUploadPoll = 200 * time.Millisecond
+	settledAfter  = 15 * time.Minute
 	// slowStoreWait, from the end of an attempt, extends that wait if its nodes are not at fault.
 	slowStoreWait = 30 * time.Second
 )
@@ -70,6 +71,11 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 	if err != nil {
 		return gang.LogPage{}, err
 	}
+	if q.Tail != nil && q.Cursor == "" {
+		if c.Positions, err = r.findTail(ctx, holding(members, q.Rank), q.Rank, *q.Tail); err != nil {
+			return gang.LogPage{}, err
+		}
+	}
 	batches, err := r.readMembers(ctx, holding(members, q.Rank), c.Positions)
 	if err != nil {
 		return gang.LogPage{}, err
@@ -77,12 +83,19 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 	page.Lines, page.More = merge(batches, c.Positions, q.Rank)
 	unfinished := slices.DeleteFunc(slices.Clone(holding(members, q.Rank)), func(m member) bool { return c.Positions[m.firstRank] == finished })
 	switch {
-	case page.More || !isOver(g, c.Attempt):
+	case page.More:
+	case !isOver(g, c.Attempt):
+		page.Unfinished, err = r.readUnfinished(ctx, unfinished, c.Positions, q.Rank)
 	case awaitsUploads(g, c.Attempt, len(members), len(unfinished) > 0) && (c.keepWaiting() || mayBeUploading(g, c.Attempt)):
-		page.More, err = true, pause(ctx)
+		page.More, err = true, pause(ctx, g, c.Attempt)
 	default:
 		if !c.GapsReported {
-			page.Lines, c.GapsReported = append(page.Lines, r.gaps(g, c.Attempt, q.Rank, members, unfinished)...), true
+			last, err := r.readUnfinished(ctx, unfinished, c.Positions, q.Rank) // nothing will finish them now
+			if err != nil {
+				return gang.LogPage{}, err
+			}
+			page.Lines = slices.Concat(page.Lines, last, r.gaps(g, c.Attempt, q.Rank, members, unfinished))
+			c.GapsReported = true
 		}
 		if page.Complete = q.Attempt != 0 || g.State.Terminal() && c.Attempt >= g.Attempt; !page.Complete {
 			page.More, c = c.Attempt < g.Attempt, cursor{Attempt: c.Attempt + 1}
@@ -97,9 +110,11 @@ func (c *cursor) keepWaiting() bool {
 	return time.Now().UnixMilli() < c.WaitUntil
 }
 
-func pause(ctx context.Context) error {
+// pause waits for an attempt's last uploads, which usually follow its end within milliseconds.
+func pause(ctx context.Context, g *gang.Record, attempt int) error {
+	a, _ := endedAttempt(g, attempt)
 	select {
-	case <-time.After(uploadPoll):
+	case <-time.After(min(max(time.Since(time.UnixMilli(a.Ended))/2, minUploadPoll), maxUploadPoll)):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -128,7 +143,7 @@ func holding(members []member, rank *int) []member {
 func (r Reader) readMembers(ctx context.Context, members []member, positions map[int]int64) (map[int]*batch, error) {
 	batches := make(map[int]*batch, len(members))
 	members = slices.DeleteFunc(slices.Clone(members), func(m member) bool {
-		return positions[m.firstRank] == finished || positions[m.firstRank] >= m.segments[len(m.segments)-1].end
+		return positions[m.firstRank] == finished || positions[m.firstRank] >= m.end()
 	})
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelReads)
@@ -164,7 +179,7 @@ func merge(batches map[int]*batch, positions map[int]int64, rank *int) (lines []
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.order, b.order) })
 	for _, e := range entries {
 		positions[e.member] = e.next
-		if e.Kind != "" && e.Kind != end && (rank == nil || *rank == e.Rank || e.Kind == gang.LogDropped) {
+		if selected(e.LogLine, rank) {
 			lines = append(lines, e.LogLine)
 		}
 		if e.cut {
@@ -172,4 +187,9 @@ func merge(batches map[int]*batch, positions map[int]int64, rank *int) (lines []
 		}
 	}
 	return lines, false
+}
+
+// selected reports whether a reader of the rank, or of all ranks if it is nil, gets the line.
+func selected(l gang.LogLine, rank *int) bool {
+	return l.Kind != "" && l.Kind != end && (rank == nil || *rank == l.Rank || l.Kind == gang.LogDropped)
 }

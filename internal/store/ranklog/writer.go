@@ -1,26 +1,25 @@
 package ranklog
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"time"
-	"unicode/utf8"
-
-	"golang.org/x/time/rate"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
 )
 
-// A line is uploaded after flushDelay. After flushBurst uploads in quick succession, a member that
-// keeps writing uploads once per flushInterval: 200 requests a second from 2,000 members.
+// Output is uploaded after flushDelay, and a member that keeps writing uploads once per flushInterval.
+// If the store is slow, the interval grows to slowdown times the duration of an upload, which sheds
+// load. It is maxFlushInterval at most, and after a failure.
 const (
-	flushDelay    = time.Second
-	flushBurst    = 10
-	flushInterval = 10 * time.Second
+	flushDelay       = 250 * time.Millisecond
+	flushInterval    = time.Second
+	maxFlushInterval = 10 * time.Second
+	slowdown         = 3
 )
 
 // retriedAfter is how long a successful upload must take to have had a request that timed out.
@@ -44,11 +43,12 @@ type Writer struct {
 	// pending holds the segments that are not fully uploaded. The last one is still growing.
 	pending []*segment
 	record  []byte
-	// users counts the open streams, plus one until Close.
-	users int
+	streams []*stream
+	closed  bool
 
-	// stored lists the segments after the first that may exist in the store. Only Run uses it.
-	stored []sizedSegment
+	// Only Run uses these. stored lists the segments after the first that may exist in the store.
+	stored           []sizedSegment
+	storedUnfinished []byte
 }
 
 type sizedSegment struct{ number, bytes int }
@@ -62,7 +62,7 @@ type segment struct {
 // NewWriter returns an empty log for the member whose lowest rank is firstRank.
 func NewWriter(prefix string, firstRank int) *Writer {
 	return &Writer{
-		prefix: prefix, firstRank: firstRank, pending: []*segment{{}}, users: 1,
+		prefix: prefix, firstRank: firstRank, pending: []*segment{{}},
 		changed: make(chan struct{}, 1), complete: make(chan struct{}),
 	}
 }
@@ -71,34 +71,36 @@ func NewWriter(prefix string, firstRank int) *Writer {
 func (w *Writer) Stream(rank int, kind gang.LogKind) io.WriteCloser {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.users++
-	return &stream{log: w, rank: rank, kind: kind}
+	s := &stream{log: w, rank: rank, kind: kind}
+	w.streams = append(w.streams, s)
+	return s
 }
 
 // Event records something that happened to a rank. It must not be called after Close.
 func (w *Writer) Event(rank int, kind gang.LogKind, text string) {
 	s := stream{log: w, rank: rank, kind: kind}
-	_, _ = s.Write([]byte(text + "\n")) // a stream never fails
+	_, _ = s.Write([]byte(strings.ReplaceAll(text, "\r", "") + "\n")) // a stream never fails
 }
 
 // Close completes the log once all of its streams are closed. It does not wait.
-func (w *Writer) Close() { w.release() }
-
-func (w *Writer) release() {
+func (w *Writer) Close() {
 	w.mu.Lock()
-	w.users--
-	last := w.users == 0
-	w.mu.Unlock()
-	if last {
-		w.add(w.firstRank, end, nil)
+	defer w.mu.Unlock()
+	w.closed = true
+	w.completeIfUnused()
+}
+
+// completeIfUnused needs w.mu.
+func (w *Writer) completeIfUnused() {
+	if w.closed && len(w.streams) == 0 {
+		w.add(w.firstRank, end, nil, false)
 		close(w.complete)
 	}
 }
 
-func (w *Writer) add(rank int, kind gang.LogKind, text []byte) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.record = appendRecord(w.record[:0], time.Now(), rank, kind, text)
+// add needs w.mu.
+func (w *Writer) add(rank int, kind gang.LogKind, text []byte, partial bool) {
+	w.record = appendRecord(w.record[:0], time.Now(), rank, kind, text, partial)
 	last := w.pending[len(w.pending)-1]
 	// A segment stays below segmentBytes, so that its end is not the position of the next one.
 	if len(last.data)+len(w.record) >= segmentBytes {
@@ -106,7 +108,6 @@ func (w *Writer) add(rank int, kind gang.LogKind, text []byte) {
 		w.pending = slices.DeleteFunc(append(w.pending, last), func(s *segment) bool { return evicted(s.number, last.number) })
 	}
 	last.data = append(last.data, w.record...)
-	mailbox.Notify(w.changed)
 }
 
 func evicted(number, newest int) bool { return number > 0 && newest-number >= maxSegments-1 }
@@ -114,24 +115,38 @@ func evicted(number, newest int) bool { return number > 0 && newest-number >= ma
 // Run uploads the log until it is complete or ctx ends. A failed upload is repeated with the next
 // one, and only the error of the last is returned.
 func (w *Writer) Run(ctx context.Context, sink Sink) error {
-	limiter := rate.NewLimiter(rate.Every(flushInterval), flushBurst)
+	var next time.Time
 	changed := w.changed
 	var due <-chan time.Time
 	for {
 		select {
 		case <-changed:
-			changed, due = nil, time.After(max(flushDelay, limiter.Reserve().Delay()))
+			changed, due = nil, time.After(max(flushDelay, time.Until(next)))
 		case <-due:
 			changed = w.changed
-			if w.flush(ctx, sink) != nil {
+			began := time.Now()
+			interval := maxFlushInterval
+			if w.upload(ctx, sink) == nil {
+				interval = min(max(flushInterval, slowdown*time.Since(began)), maxFlushInterval)
+			} else {
 				mailbox.Notify(w.changed)
 			}
+			next = began.Add(interval)
 		case <-w.complete:
 			return w.flush(ctx, sink)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
+}
+
+// upload stores the new lines, and then the unfinished ones that follow them.
+func (w *Writer) upload(ctx context.Context, sink Sink) error {
+	unfinished := w.encodeUnfinished()
+	if err := w.flush(ctx, sink); err != nil {
+		return err
+	}
+	return w.storeUnfinished(ctx, sink, unfinished)
 }
 
 // flush uploads in order, so a segment is final once a later one exists.
@@ -216,54 +231,4 @@ func (w *Writer) markSent(sent segment) {
 	if first := w.pending[0]; first.number == sent.number {
 		first.uploaded = len(sent.data)
 	}
-}
-
-// stream splits output into lines. A carriage return also ends a line, so that progress bars show.
-type stream struct {
-	log     *Writer
-	rank    int
-	kind    gang.LogKind
-	partial []byte
-	afterCR bool
-}
-
-// Write implements io.Writer.
-func (s *stream) Write(p []byte) (int, error) {
-	for rest := p; len(rest) > 0; {
-		i := bytes.IndexAny(rest, "\r\n")
-		if i < 0 {
-			s.extend(rest)
-			break
-		}
-		s.extend(rest[:i])
-		if len(s.partial) > 0 || rest[i] == '\n' && !s.afterCR {
-			s.emit(len(s.partial))
-		}
-		s.afterCR, rest = rest[i] == '\r', rest[i+1:]
-	}
-	return len(p), nil
-}
-
-func (s *stream) extend(text []byte) {
-	for s.partial = append(s.partial, text...); len(s.partial) > maxTextBytes; {
-		n := maxTextBytes
-		for n > maxTextBytes-utf8.UTFMax && !utf8.RuneStart(s.partial[n]) {
-			n--
-		}
-		s.emit(n)
-	}
-}
-
-func (s *stream) emit(n int) {
-	s.log.add(s.rank, s.kind, s.partial[:n])
-	s.partial = slices.Delete(s.partial, 0, n)
-}
-
-// Close implements io.Closer. It records an unterminated last line.
-func (s *stream) Close() error {
-	if len(s.partial) > 0 {
-		s.emit(len(s.partial))
-	}
-	s.log.release()
-	return nil
 }

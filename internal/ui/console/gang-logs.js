@@ -13,10 +13,21 @@ const range = (first, length) => Array.from({ length }, (_, i) => String(first +
 /** The position in one selection of attempt and rank. @param {string} selection */
 const newReader = (selection) => ({ selection, cursor: "", lines: 0, state: "idle", stop: new AbortController() });
 
+/** @param {API.LogLine} line */
+const sourceOf = (line) => `${line.rank}/${line.kind}`;
+
+/** @param {API.LogLine} line */
+function lineView(line) {
+  const notice = line.kind !== "stdout" && line.kind !== "stderr";
+  return h("div", { class: notice && "event" }, h("span", {}, `${clock(line.time_ms)} [${line.rank}] `), h("bdi", {}, notice && `${line.kind}: `, line.text));
+}
+
 /** Follows a gang's logs in the background, so that a slow blob store does not delay the page. */
 export class LogView {
   #filters = h("div", { class: "row" });
   #lines = h("div", { class: "log", tabindex: 0, role: "log", "aria-live": "off", "aria-label": "Log lines" });
+  /** The last children of #lines, by rank and kind. @type {Map<string, Element>} */
+  #unfinished = new Map();
   #status = h("footer", { class: "muted" });
   #reader = newReader("");
   element = Object.assign(card("Logs", [this.#lines, this.#status], this.#filters), { hidden: true });
@@ -36,6 +47,7 @@ export class LogView {
       this.close();
       this.#reader = newReader(`${attempt}/${rank}`);
       this.#lines.replaceChildren();
+      this.#unfinished.clear();
       render(this.#status, "Loading…");
     }
     if (this.#reader.state === "idle") this.#read(gang.id, { attempt, rank });
@@ -52,8 +64,8 @@ export class LogView {
         ({ cursor: reader.cursor, more } = page);
         reader.lines += page.lines.length;
         if (page.complete) reader.state = "complete";
-        this.#append(page.lines);
-        render(this.#status, reader.lines === 0 && "No output. ", more ? "Loading…" : page.complete ? "End of the log." : "Following…",
+        this.#append(page.lines, page.unfinished ?? []);
+        render(this.#status, reader.lines + this.#unfinished.size === 0 && "No output. ", more ? "Loading…" : page.complete ? "End of the log." : "Following…",
           reader.lines > maxLines && [` Showing the last ${number(maxLines)} lines; `, code(`gangd logs ${id}`), " prints all."]);
       }
     } catch (error) {
@@ -62,14 +74,16 @@ export class LogView {
     if (reader.state === "reading") reader.state = "idle";
   }
 
-  /** @param {API.LogLine[]} lines */
-  #append(lines) {
+  /** @param {API.LogLine[]} lines @param {API.LogLine[]} unfinished */
+  #append(lines, unfinished) {
     const view = this.#lines;
     const atEnd = view.scrollHeight - view.scrollTop - view.clientHeight < 20;
-    view.append(...lines.slice(-maxLines).map((line) => {
-      const notice = line.kind !== "stdout" && line.kind !== "stderr";
-      return h("div", { class: notice && "event" }, h("span", {}, `${clock(line.time_ms)} [${line.rank}] `), h("bdi", {}, notice && `${line.kind}: `, line.text));
-    }));
+    for (const line of [...lines, ...unfinished]) {
+      this.#unfinished.get(sourceOf(line))?.remove();
+      this.#unfinished.delete(sourceOf(line));
+    }
+    for (const line of unfinished) this.#unfinished.set(sourceOf(line), lineView(line));
+    view.append(...lines.slice(-maxLines).map(lineView), ...this.#unfinished.values());
     for (const line of [...view.children].slice(0, -maxLines)) line.remove();
     if (atEnd) view.scrollTop = view.scrollHeight;
   }

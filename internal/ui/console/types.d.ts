@@ -76,7 +76,7 @@ declare namespace API {
   }
   interface GangArray { id: string; state: string; size: number; max_parallel?: number; counts: Record<string, number>; gangs: Gang[] }
   interface LogLine { time_ms: number; attempt: number; rank: number; kind: string; text: string }
-  interface LogPage { lines: LogLine[]; cursor: string; more: boolean; complete: boolean }
+  interface LogPage { lines: LogLine[]; unfinished?: LogLine[]; cursor: string; more: boolean; complete: boolean }
 
   interface Model {
     name: string; current: string; versions: { digest: string; bytes: number; pushed_ms: number }[];

@@ -1,0 +1,121 @@
+package command
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/ranklog"
+)
+
+const sweepSize = 40
+
+// sweepWorld is an array that is queued when it is submitted, and has ended when it is next seen. Element 1 has failed
+// twice, and the last was cancelled before it started.
+type sweepWorld struct{ *arrayWorld }
+
+func (w sweepWorld) Submit(context.Context, []gang.Spec) ([]gang.Status, error) {
+	queued := slices.Clone(w.gangs)
+	for i := range queued {
+		queued[i].State, queued[i].Attempt = gang.Queued, 0
+	}
+	return queued, nil
+}
+
+func startSweep(t *testing.T) (address string) {
+	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := sweepWorld{&arrayWorld{world: new(world)}}
+	for i := range sweepSize + 1 {
+		g := gang.Record{
+			ID: endedArray.Element(i), State: gang.Succeeded, Attempt: 1, GPUs: 1, Accepted: after(0),
+			Array: &gang.ArrayElement{ID: endedArray, Index: i, Size: sweepSize + 1},
+		}
+		switch i {
+		case 1:
+			g.State, g.Attempt, g.Attempts = gang.Failed, 2, []gang.Attempt{{N: 1}, {N: 2}}
+		case sweepSize:
+			g.State, g.Attempt = gang.Cancelled, 0
+		}
+		for attempt := 1; attempt <= g.Attempt; attempt++ {
+			log := ranklog.NewWriter(ranklog.Prefix(g.ID, g.Accepted, attempt), 0)
+			log.Event(0, gang.LogStdout, fmt.Sprintf("began %d\nended %d", attempt, i))
+			if g.State == gang.Failed {
+				log.Event(0, gang.LogStderr, "panic: diverged")
+				log.Event(0, gang.LogFailed, "exited with code 2")
+			}
+			log.Close()
+			if err := log.Run(t.Context(), store); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.gangs = append(w.gangs, gang.Status{Record: g})
+	}
+	logs := &limitedLogs{Logs: ranklog.Reader{Store: store}, t: t}
+	agent, err := api.New(api.Options{Scheduler: w, Arrays: w, Logs: logs, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewServer(agent.Handler())
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+// limitedLogs fails the test if a command has too many reads in progress.
+type limitedLogs struct {
+	api.Logs
+	t       *testing.T
+	reading atomic.Int32
+}
+
+func (l *limitedLogs) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang.LogPage, error) {
+	defer l.reading.Add(-1)
+	if n := l.reading.Add(1); n > maxLogReads {
+		l.t.Errorf("%d reads are in progress", n)
+	}
+	return l.Logs.Read(ctx, g, q)
+}
+
+func TestLogs_OfAnArray(t *testing.T) {
+	address := startSweep(t)
+	last, failed := string(endedArray.Element(sweepSize-1)), string(endedArray.Element(1))
+	for command, c := range map[string]struct {
+		lines int
+		has   string
+	}{
+		"logs draft":                    {2*sweepSize + 2, last + " rank 0 | began 1\n" + last + " rank 0 | ended 39\n"},
+		"logs -f draft":                 {2*sweepSize + 2, failed + " rank 0 | began 2\n"},
+		"logs -tail 1 draft":            {sweepSize, last + " rank 0 | ended 39\n"},
+		"logs -f -tail 1 -rank 0 draft": {sweepSize, last + " rank 0 | ended 39\n"},
+		"logs -f -attempt 2 draft":      {4, failed + " rank 0 | began 2\n"},
+		"logs -json -tail 1 draft":      {sweepSize, `{"gang":"` + last + `","time_ms":`},
+		"logs -failure draft":           {2, "Attempt 2 of " + failed + " failed"},
+		"logs -tail 1 " + last:          {1, "rank 0 | ended 39\n"},
+	} {
+		code, out, errOut := play(t.Context(), session{args: strings.Fields(command), address: address})
+		if code != exitOK || strings.Count(out, "\n") != c.lines || !strings.Contains(out, c.has) {
+			t.Errorf("%s: exit %d, want %d lines with %q:\n%s%s", command, code, c.lines, c.has, out, errOut)
+		}
+	}
+}
+
+func TestSubmit_StreamsEveryAttemptOfEveryElement(t *testing.T) {
+	const request = `{"name": "draft", "template": "ddim", "gpus": 1, "array": "0-40"}`
+	_, out, errOut := play(t.Context(), session{args: []string{"submit", "-logs", "-json", "-"}, stdin: request, address: startSweep(t)})
+	if !json.Valid([]byte(out)) || strings.Count(errOut, "| began 1\n") != sweepSize || strings.Count(errOut, "| began 2\n") != 1 {
+		t.Errorf("stdout:\n%s\nstderr:\n%s", out, errOut)
+	}
+}

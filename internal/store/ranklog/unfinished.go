@@ -1,0 +1,104 @@
+package ranklog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+const (
+	// unfinishedAfter keeps a line that is written in a few quick pieces from being shown twice.
+	unfinishedAfter = 100 * time.Millisecond
+	// maxUnfinishedMembers limits the members whose unfinished lines a page has. Select a rank to see those of another.
+	maxUnfinishedMembers = 64
+)
+
+// encodeUnfinished returns the object that holds the unfinished lines, or nil if there are none.
+func (w *Writer) encodeUnfinished() []byte {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var records []byte
+	for _, s := range w.streams {
+		switch {
+		case len(s.line) == 0:
+		case time.Since(s.began) < unfinishedAfter:
+			mailbox.Notify(w.changed) // for the next upload
+		default:
+			records = appendRecord(records, s.changed, s.rank, s.kind, wholeRunes(s.line), true)
+		}
+	}
+	if len(records) == 0 {
+		return nil
+	}
+	position := 0
+	for _, s := range w.pending {
+		if len(s.data) > 0 {
+			position = s.number*segmentBytes + len(s.data)
+		}
+	}
+	return fmt.Appendf(nil, "%d\n%s", position, records)
+}
+
+func (w *Writer) storeUnfinished(ctx context.Context, sink Sink, content []byte) error {
+	key := unfinishedKey(w.prefix, w.firstRank)
+	var err error
+	switch {
+	case bytes.Equal(content, w.storedUnfinished):
+	case content == nil:
+		err = sink.Remove(ctx, key)
+	default:
+		err = sink.Replace(ctx, key, content, "text/plain")
+	}
+	if err == nil {
+		w.storedUnfinished = content
+	}
+	return err
+}
+
+// readUnfinished returns the unfinished lines that directly follow the positions. It leaves out those of a member
+// that is between two uploads, because they could have been finished already, or follow lines that are not read yet.
+func (r Reader) readUnfinished(ctx context.Context, members []member, positions map[int]int64, rank *int) ([]gang.LogLine, error) {
+	members = slices.DeleteFunc(slices.Clone(members), func(m member) bool { return m.unfinishedKey == "" })
+	members = members[:min(len(members), maxUnfinishedMembers)]
+	found := make([][]gang.LogLine, len(members))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelReads)
+	for i, m := range members {
+		group.Go(func() error {
+			data, err := r.Store.ReadRange(ctx, m.unfinishedKey, 0, segmentBytes)
+			if errors.Is(err, blob.ErrNotFound) {
+				return nil // removed since it was listed
+			}
+			found[i] = parseUnfinished(string(data), positions[m.firstRank], rank)
+			return err
+		})
+	}
+	err := group.Wait()
+	return slices.Concat(found...), err
+}
+
+func parseUnfinished(data string, position int64, rank *int) []gang.LogLine {
+	follows, records, _ := strings.Cut(data, "\n")
+	if follows != strconv.FormatInt(position, 10) {
+		return nil
+	}
+	var lines []gang.LogLine
+	for record := range strings.Lines(records) {
+		line, ok := parseRecord(record)
+		if ok && selected(line, rank) {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
