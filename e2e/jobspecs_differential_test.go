@@ -35,7 +35,7 @@ type comparedJob struct {
 	meta string
 	// outcome is Nomad's, "succeeded" by default. A "cancelled" job is stopped once it has printed "ready".
 	outcome gang.State
-	// The results must be equal, unless submit has this refusal or note. They must then differ.
+	// The results must be equal, unless submit has this refusal, or validate this note. They must then differ.
 	refusal, note string
 }
 
@@ -135,18 +135,22 @@ func (c *testCluster) compareJob(j comparedJob, lanes *sync.Mutex) {
 		c.refuses(c.submitArgs(j), j.refusal)
 		return
 	}
-	submitted, id := c.runInUsedLanes(j, lanes)
+	id := c.runInUsedLanes(j, lanes)
 	got := c.resultOf(id)
 	switch equal := reflect.DeepEqual(got, want); {
 	case equal && j.note != "":
 		c.t.Errorf("the results agree, so the job needs no note: %q", got)
-	case !equal && (j.note == "" || !strings.Contains(submitted, j.note)):
+	case !equal && (j.note == "" || !strings.Contains(c.run("gangd", c.jobArgs(j, "validate")...), j.note)):
 		c.t.Errorf("silent difference (%s)\nNomad: %q\ngangd: %q", c.status(id).Why, want, got)
 	}
 }
 
 func (c *testCluster) submitArgs(j comparedJob) []string {
-	args := []string{"submit", "-detach"}
+	return c.jobArgs(j, "submit", "-detach")
+}
+
+// jobArgs completes a command line with a job's file and meta.
+func (c *testCluster) jobArgs(j comparedJob, args ...string) []string {
 	if j.meta != "" {
 		args = append(args, "-meta", j.meta)
 	}
@@ -161,14 +165,14 @@ func (c *testCluster) submitJob(j comparedJob) (string, gang.ID) {
 }
 
 // runInUsedLanes runs a job to its end. It holds lanes, because another job could take or close them.
-func (c *testCluster) runInUsedLanes(j comparedJob, lanes *sync.Mutex) (string, gang.ID) {
+func (c *testCluster) runInUsedLanes(j comparedJob, lanes *sync.Mutex) gang.ID {
 	lanes.Lock()
 	defer lanes.Unlock()
 	before := j
 	before.config, before.script = "", "for dir in . $NOMAD_TASK_DIR $NOMAD_SECRETS_DIR $NOMAD_ALLOC_DIR/data /tmp; do echo litter >$dir/litter; done"
 	_, id := c.submitJob(before)
 	c.reaches(id, patience, gang.Succeeded)
-	out, id := c.submitJob(j)
+	_, id = c.submitJob(j)
 	if j.outcome == gang.Cancelled {
 		c.awaitFirstAttemptLog(id, "ready")
 		c.run("gangd", "cancel", string(id))
@@ -178,7 +182,7 @@ func (c *testCluster) runInUsedLanes(j comparedJob, lanes *sync.Mutex) (string, 
 	if opened, hasPorts := s.Times.Dispatched != 0, strings.Contains(j.group+j.resources, "port "); s.Attempt == 1 && !sharesNodes && opened != hasPorts {
 		c.t.Errorf("the gang opened a lane: %t; it has ports: %t", opened, hasPorts)
 	}
-	return out, id
+	return id
 }
 
 func (c *testCluster) runUnderNomad(j comparedJob) jobResult {

@@ -53,7 +53,7 @@ func submitCommand(t *terminal) *command {
 			"finish. Use - to read from standard input. Interrupting the command does not cancel\n" +
 			"the gangs.\n\n" +
 			"FILE may also be a Nomad batch job, which runs as one gang. That requires the nomad\n" +
-			"command on PATH.\n\n" +
+			"command on PATH. To see all that differs from Nomad, use gangd validate.\n\n" +
 			"Exits with 0 if all gangs succeed; 1 if any is rejected, fails or is cancelled; and\n" +
 			"2 if the file cannot be read.",
 		check: func(args []string) error {

@@ -23,6 +23,8 @@ func validateCommand(t *terminal) *command {
 		text: "Checks each gang file or Nomad job on its own; - is standard input. A directory with\n" +
 			"*.gang.hcl files stands for those files. All other files and directories are checked\n" +
 			"together as one agent's configuration.\n\n" +
+			"For a Nomad job, it lists every difference from Nomad, whereas submit mentions only\n" +
+			"those in features that the job uses.\n\n" +
 			"To also check a gang's template, tier and size against the cluster, use gangd plan.\n\n" +
 			"Exits with 0 if all are valid, and otherwise with 1 or 2, as submit does.",
 		action: func(ctx context.Context, args []string) int {
@@ -88,6 +90,9 @@ func (t *terminal) validateGangs(ctx context.Context, path string, vars *fileInp
 	}
 	if err := agent.CheckSubmission(f.specs); err != nil {
 		return t.refuse(ctx, err, path, f)
+	}
+	if f.job != nil {
+		t.printFindings(path, "note: ", f.job.Caveats)
 	}
 	fmt.Fprintf(t.out, "%s: valid, %s\n", clean(fileName(path)), counted(gang.CountGangs(f.specs), "gang"))
 	return exitOK

@@ -20,7 +20,14 @@ type Finding struct {
 func (f Finding) String() string { return f.Path + ": " + f.Message }
 
 // findings collects what a translation refuses, and what it handles differently from Nomad.
-type findings struct{ refusals, notes []Finding }
+type findings struct {
+	refusals, notes, caveats []Finding
+	// source is the job's JSON.
+	source string
+}
+
+// mentions reports whether any value in the job, such as a script, contains the text.
+func (f *findings) mentions(text string) bool { return strings.Contains(f.source, text) }
 
 // block holds the fields of a job's block that have not been translated yet.
 type block struct {
@@ -40,9 +47,24 @@ func (b block) refuse(field, format string, args ...any) {
 	b.refusals = append(b.refusals, Finding{b.at(field), fmt.Sprintf(format, args...)})
 }
 
+// note names a difference from Nomad in something that the job uses.
 func (b block) note(field, format string, args ...any) {
 	if f := (Finding{b.at(field), fmt.Sprintf(format, args...)}); !slices.Contains(b.notes, f) {
 		b.notes = append(b.notes, f)
+	}
+}
+
+// caveat names a difference from Nomad that matters only if the program relies on it, which the job does not show.
+func (b block) caveat(field, format string, args ...any) {
+	b.caveats = append(b.caveats, Finding{b.at(field), fmt.Sprintf(format, args...)})
+}
+
+// noteIf records a note if the job uses the feature, and otherwise a caveat.
+func (b block) noteIf(used bool, field, format string, args ...any) {
+	if used {
+		b.note(field, format, args...)
+	} else {
+		b.caveat(field, format, args...)
 	}
 }
 

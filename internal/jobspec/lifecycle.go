@@ -41,20 +41,21 @@ func (t *translation) retries(job, group, task block) {
 	if _, fromMeta := t.attributes[attrs.InfraRetries]; origin != "" && !fromMeta {
 		t.set(attrs.InfraRetries, min((restarts+1)*(reschedules+1)-1, gang.MaxRetries), origin)
 	}
-	t.noteRestarts(group)
+	t.noteRestarts(group, origin != "")
 }
 
-func (t *translation) noteRestarts(group block) {
+// noteRestarts says how a restart differs. hasPolicy is true if the job has a restart or reschedule block.
+func (t *translation) noteRestarts(group block, hasPolicy bool) {
 	if t.members > 1 {
-		group.note("Count", "if one allocation fails, all are stopped")
+		group.caveat("Count", "if one allocation fails, all are stopped")
 	}
 	const empty = "a restart begins with an empty local/ and alloc/data"
 	switch {
 	case fmt.Sprint(t.attributes[attrs.InfraRetries]) == "0":
 	case t.attributes["checkpoint"] == nil:
-		group.note("", "%s: to resume, set the meta key gangd_checkpoint and save in $GANGD_CHECKPOINT_DIR", empty)
+		group.noteIf(hasPolicy, "", "%s: to resume, set the meta key gangd_checkpoint and save in $GANGD_CHECKPOINT_DIR", empty)
 	default:
-		group.note("", "%s, and keeps $GANGD_CHECKPOINT_DIR", empty)
+		group.caveat("", "%s, and keeps $GANGD_CHECKPOINT_DIR", empty)
 	}
 }
 
@@ -97,10 +98,10 @@ func (t *translation) noteRuntime(task block, driver string) {
 	if t.context.KillSignal == "" {
 		runs += "; a stop sends SIGTERM to its process group"
 	}
-	task.note("", "%s", runs)
-	task.note("", "only files written in %s are kept, without links to the outside; the directory alloc/data cannot be replaced", kept)
+	task.caveat("", "%s", runs)
+	task.caveat("", "only files written in %s are kept, without links to the outside; the directory alloc/data cannot be replaced", kept)
 	if t.attributes[gang.OverrideMemory] == nil || t.attributes[gang.OverrideCPU] == nil && t.attributes["cores"] == nil {
-		task.note("Resources", "cpu and memory default to the operator's values")
+		task.caveat("Resources", "cpu and memory default to the operator's values")
 	}
 }
 
@@ -109,9 +110,10 @@ var torchLauncher = regexp.MustCompile(`torchrun|torch\.distributed\.(run|launch
 // noteLauncher warns that torchrun's default is one node. Uploaded scripts are not read, so any may call it.
 func (t *translation) noteLauncher(group block) {
 	job := strings.ToLower(string(gang.Encode([]any{t.attributes, t.context})))
-	mayLaunch := t.attributes[gang.FieldProject] != nil || t.attributes[gang.OverrideFiles] != nil || torchLauncher.MatchString(job)
+	launches := torchLauncher.MatchString(job)
+	mayLaunch := launches || t.attributes[gang.FieldProject] != nil || t.attributes[gang.OverrideFiles] != nil
 	if t.members > 1 && t.attributes["processes"] == "node" && mayLaunch && !strings.Contains(job, "nnodes") {
-		group.note("Count", "if the job uses torchrun, it trains %d separate copies unless it gets --nnodes=$WORLD_SIZE, --node-rank, --master-addr and "+
+		group.noteIf(launches, "Count", "if the job uses torchrun, it trains %d separate copies unless it gets --nnodes=$WORLD_SIZE, --node-rank, --master-addr and "+
 			"--master-port, or PET_NNODES and its other variables", t.members)
 	}
 }

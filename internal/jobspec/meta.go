@@ -81,7 +81,8 @@ func dispatchMeta(job block, o Options) map[string]string {
 		if p.text("Payload") == "required" {
 			p.refuse("Payload", "not supported: %s", Alternatives["dispatch_payload"])
 		}
-		p.note("", "NOMAD_JOB_ID is the same for every submission, and NOMAD_JOB_PARENT_ID is not set: GANGD_GANG_ID is unique")
+		usesID := p.mentions("NOMAD_JOB_ID") || p.mentions("NOMAD_JOB_PARENT_ID")
+		p.noteIf(usesID, "", "NOMAD_JOB_ID is the same for every submission, and NOMAD_JOB_PARENT_ID is not set: GANGD_GANG_ID is unique")
 		required := p.texts("MetaRequired")
 		allowed = append(p.texts("MetaOptional"), required...)
 		for _, key := range allowed {

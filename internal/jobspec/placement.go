@@ -35,16 +35,17 @@ func (t *translation) placement(job, group, task block) {
 // shape relates the group's allocations to nodes and array elements.
 func (t *translation) shape(job, group block) {
 	t.context.ShareNodes = t.members > 1
+	usesIndex := job.mentions("NOMAD_ALLOC_INDEX")
 	switch {
 	case t.attributes["array"] == nil:
 	case t.members == 1:
 		t.context.IndexFromArray = true
-		group.note("Count", "in an array, NOMAD_ALLOC_INDEX is each element's index; use NODE_RANK for torchrun's --node-rank")
+		group.noteIf(usesIndex, "Count", "in an array, NOMAD_ALLOC_INDEX is each element's index; use NODE_RANK for torchrun's --node-rank")
 	default:
-		group.note("Count", "every element of the array runs NOMAD_ALLOC_INDEX 0 to %d; GANGD_ARRAY_INDEX tells the elements apart", t.members-1)
+		group.noteIf(usesIndex, "Count", "every element of the array runs NOMAD_ALLOC_INDEX 0 to %d; GANGD_ARRAY_INDEX tells the elements apart", t.members-1)
 	}
 	if checkpoint, saves := t.attributes["checkpoint"].(map[string]any); saves && t.members > 1 && checkpoint["layout"] == nil {
-		group.note("Count", `by default, an allocation also resumes with the others' checkpoint files: if they are independent, set gangd_checkpoint_layout = "per_rank"`)
+		group.caveat("Count", `by default, an allocation also resumes with the others' checkpoint files: if they are independent, set gangd_checkpoint_layout = "per_rank"`)
 	}
 	if t.attributes["finish_timeout"] != nil && t.attributes["end_with_member_0"] != true {
 		job.note("Meta", "gangd_finish_timeout is not used without gangd_end_with_member_0; gangd_step_timeout detects a hang")

@@ -22,7 +22,7 @@ func TestTranslate_Shape(t *testing.T) {
 	} {
 		job := fmt.Sprintf(minimalJob, c.fields, `"Config": {"command": "a"}`)
 		g, err := Translate([]byte(strings.Replace(job, `"Tasks"`, fmt.Sprintf(`"Count": %d, "Tasks"`, c.count), 1)), Options{})
-		if got := fmt.Sprint(string(g.File), g.Notes, err); !strings.Contains(got, c.has) || strings.Contains(got, c.lacks) {
+		if got := fmt.Sprint(string(g.File), g.Notes, g.Caveats, err); !strings.Contains(got, c.has) || strings.Contains(got, c.lacks) {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}

@@ -26,8 +26,10 @@ type Options struct {
 type Gang struct {
 	// File is a gang file in JSON. It may hold secrets.
 	File []byte
-	// Notes list the settings that gangd handles differently from Nomad.
+	// Notes list the job's settings that gangd handles differently from Nomad.
 	Notes []Finding
+	// Caveats list the other differences from Nomad, which its program may or may not rely on.
+	Caveats []Finding
 
 	origins map[string]string
 }
@@ -76,12 +78,12 @@ func Translate(job []byte, o Options) (Gang, error) {
 		fields = wrapped
 	}
 	t := &translation{attributes: make(map[string]any), origins: make(map[string]string), ports: make(map[string]int)}
-	found := new(findings)
+	found := &findings{source: string(job)}
 	t.job(block{findings: found, fields: fields}, o)
 	if len(found.refusals) > 0 {
 		return Gang{}, &RefusedError{found.refusals}
 	}
-	return Gang{File: gang.Encode(t.attributes), Notes: found.notes, origins: t.origins}, nil
+	return Gang{File: gang.Encode(t.attributes), Notes: found.notes, Caveats: found.caveats, origins: t.origins}, nil
 }
 
 func (t *translation) job(job block, o Options) {

@@ -46,6 +46,9 @@ func TestTranslate_Golden(t *testing.T) {
 			for _, note := range translated.Notes {
 				fmt.Fprintln(&got, "note:", note)
 			}
+			for _, caveat := range translated.Caveats {
+				fmt.Fprintln(&got, "caveat:", caveat)
+			}
 			_ = json.Indent(&got, translated.File, "", "  ")
 			golden := strings.TrimSuffix(path, ".nomad.hcl") + ".golden"
 			if *update {
