@@ -70,25 +70,54 @@ type Overrides struct {
 	Jobspec *Jobspec `json:"jobspec,omitempty"`
 }
 
+// overrideUse relates an attribute of a gang to an override that it needs.
+type overrideUse struct {
+	attribute, override string
+	set                 bool
+}
+
+// uses lists every attribute that needs an override. An override's own attribute comes before the others.
+func (o *Overrides) uses() []overrideUse {
+	return []overrideUse{
+		{OverrideCommand, OverrideCommand, o.Command != ""},
+		{FieldProject, OverrideCommand, len(o.Project) > 0},
+		{FieldWorkDir, OverrideCommand, o.WorkDir != ""},
+		{OverrideArgs, OverrideArgs, o.Args != nil},
+		{OverrideEnv, OverrideEnv, len(o.Env) > 0},
+		{FieldSecretEnv, OverrideEnv, len(o.SecretEnv) > 0},
+		{FieldJobspec, OverrideEnv, o.Jobspec != nil},
+		{OverrideFiles, OverrideFiles, len(o.Files) > 0},
+		{FieldProject, OverrideFiles, len(o.Project) > 0},
+		{FieldJobspec, OverrideFiles, o.Jobspec != nil && len(o.Jobspec.Files) > 0},
+		{OverrideImage, OverrideImage, o.Image != ""},
+		{FieldImageAuth, OverrideImage, o.ImageAuth != nil},
+		{OverrideCPU, OverrideCPU, o.Resources.CPUMHz != 0},
+		{"cores", OverrideCPU, o.Resources.Cores != 0},
+		{OverrideMemory, OverrideMemory, o.Resources.MemoryMiB != 0},
+		{"memory_max", OverrideMemory, o.MemoryMaxMiB != 0},
+		{OverrideProcesses, OverrideProcesses, o.Processes != ""},
+		{OverrideConstraints, OverrideConstraints, len(o.Constraints) > 0},
+		{OverrideVolumes, OverrideVolumes, len(o.Volumes) > 0 || o.Jobspec.BindsHostPaths()},
+		{OverridePorts, OverridePorts, len(o.Ports) > 0},
+	}
+}
+
+// attributeFor returns the first of the gang's attributes that needs an override, or "" if none does.
+func (o *Overrides) attributeFor(override string) string {
+	for _, use := range o.uses() {
+		if use.set && use.override == override {
+			return use.attribute
+		}
+	}
+	return ""
+}
+
 // Names lists the overrides that are set.
 func (o *Overrides) Names() []string {
 	if o == nil {
 		return nil
 	}
-	set := map[string]bool{
-		OverrideCommand:     o.Command != "" || o.WorkDir != "" || len(o.Project) > 0,
-		OverrideArgs:        o.Args != nil,
-		OverrideEnv:         len(o.Env)+len(o.SecretEnv) > 0 || o.Jobspec != nil,
-		OverrideFiles:       len(o.Files)+len(o.Project) > 0 || o.Jobspec != nil && len(o.Jobspec.Files) > 0,
-		OverrideImage:       o.Image != "" || o.ImageAuth != nil,
-		OverrideCPU:         o.Resources.CPUMHz != 0 || o.Resources.Cores != 0,
-		OverrideMemory:      o.Resources.MemoryMiB != 0 || o.MemoryMaxMiB != 0,
-		OverrideProcesses:   o.Processes != "",
-		OverrideConstraints: len(o.Constraints) > 0,
-		OverrideVolumes:     len(o.Volumes) > 0 || o.Jobspec.BindsHostPaths(),
-		OverridePorts:       len(o.Ports) > 0,
-	}
-	return slices.DeleteFunc(slices.Clone(OverrideNames), func(name string) bool { return !set[name] })
+	return slices.DeleteFunc(slices.Clone(OverrideNames), func(name string) bool { return o.attributeFor(name) == "" })
 }
 
 // Validate returns a FieldError for each invalid override, joined.
@@ -185,10 +214,10 @@ type OverridePolicy struct {
 func (p *OverridePolicy) Check(tenant string, o *Overrides) error {
 	for _, name := range o.Names() {
 		if p == nil || !slices.Contains(p.Allow, name) {
-			return forbiddenOverride(name, "the template does not list it in allow_overrides")
+			return forbiddenOverride(o.attributeFor(name), `an operator must add "`+name+`" to the template's allow_overrides`)
 		}
 		if len(p.Tenants) > 0 && !slices.Contains(p.Tenants, tenant) {
-			return forbiddenOverride(name, "the template does not list tenant "+tenant+" in override_tenants")
+			return forbiddenOverride(o.attributeFor(name), "the template does not list tenant "+tenant+" in override_tenants")
 		}
 	}
 	return p.CheckVolumes(o)

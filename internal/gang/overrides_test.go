@@ -2,6 +2,7 @@ package gang
 
 import (
 	"errors"
+	"strings"
 	"testing"
 )
 
@@ -26,6 +27,25 @@ func TestOverridePolicy(t *testing.T) {
 		err := c.policy.Admit(&c.spec, true)
 		if errors.As(err, &refused) != (c.refused != "") || refused.Field != c.refused || c.spec.Reuse != c.reuse {
 			t.Errorf("%s: got %v and reuse %q, want field %q refused and reuse %q", name, err, c.spec.Reuse, c.refused, c.reuse)
+		}
+	}
+}
+
+func TestOverridePolicy_RefusalNamesTheAttributeThatWasWritten(t *testing.T) {
+	for attribute, c := range map[string]struct {
+		overrides Overrides
+		needs     string
+	}{
+		"project":    {Overrides{Project: []Artifact{{}}}, "command"},
+		"work_dir":   {Overrides{WorkDir: "src"}, "command"},
+		"secret_env": {Overrides{SecretEnv: Secrets{"TOKEN": "t"}}, "env"},
+		"cores":      {Overrides{Resources: Need{Cores: 2}}, "cpu"},
+		"memory_max": {Overrides{MemoryMaxMiB: 1024}, "memory"},
+	} {
+		err := new(OverridePolicy).Check("a", &c.overrides)
+		refused, ok := errors.AsType[*RefusedError](err)
+		if !ok || refused.Field != attribute || !strings.Contains(refused.Reason, `add "`+c.needs+`"`) {
+			t.Errorf("%s: got %v, want advice to allow %s", attribute, err, c.needs)
 		}
 	}
 }

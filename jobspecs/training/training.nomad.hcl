@@ -72,7 +72,7 @@ job "training" {
         processes       = "gpu"
         run_as          = var.user == "" ? "tenant" : ""
         command         = var.python
-        allow_overrides = ["args", "env", "files", "cpu", "memory"]
+        allow_overrides = ["command", "args", "env", "files", "cpu", "memory"]
 
         # Frameworks expect all ranks to see the same directory.
         checkpoint_layout = "merged"
