@@ -4,6 +4,7 @@
 package linkadapter
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -297,7 +298,7 @@ func exitSentence(m *linkpb.RankExit) string {
 	}
 	switch {
 	case m.OutOfMemory:
-		return `OOM-killed: increase the template's "memory", which all ranks of a member share`
+		return "OOM-killed: " + cmp.Or(m.MemoryAdvice, "increase the memory of the gang or its template, which all ranks of a member share")
 	case m.Signal != 0:
 		return fmt.Sprintf("killed by signal %d%s", m.Signal, last)
 	default:

@@ -4773,7 +4773,9 @@ type RankExit struct {
 	Signal      int32                  `protobuf:"varint,5,opt,name=signal,proto3" json:"signal,omitempty"`
 	OutOfMemory bool                   `protobuf:"varint,6,opt,name=out_of_memory,json=outOfMemory,proto3" json:"out_of_memory,omitempty"`
 	// The line of the rank's standard error that best explains the exit.
-	LastLine      string `protobuf:"bytes,7,opt,name=last_line,json=lastLine,proto3" json:"last_line,omitempty"`
+	LastLine string `protobuf:"bytes,7,opt,name=last_line,json=lastLine,proto3" json:"last_line,omitempty"`
+	// With out_of_memory: the limit, and the setting that raises it. Older keepers leave it empty.
+	MemoryAdvice  string `protobuf:"bytes,8,opt,name=memory_advice,json=memoryAdvice,proto3" json:"memory_advice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4853,6 +4855,13 @@ func (x *RankExit) GetOutOfMemory() bool {
 func (x *RankExit) GetLastLine() string {
 	if x != nil {
 		return x.LastLine
+	}
+	return ""
+}
+
+func (x *RankExit) GetMemoryAdvice() string {
+	if x != nil {
+		return x.MemoryAdvice
 	}
 	return ""
 }
@@ -7581,7 +7590,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
 	"\asuspect\x18\x03 \x01(\rR\asuspect\x12\x14\n" +
 	"\x05class\x18\x04 \x01(\tR\x05class\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage\"\xc2\x01\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"\xe7\x01\n" +
 	"\bRankExit\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
@@ -7589,7 +7598,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\texit_code\x18\x04 \x01(\x05R\bexitCode\x12\x16\n" +
 	"\x06signal\x18\x05 \x01(\x05R\x06signal\x12\"\n" +
 	"\rout_of_memory\x18\x06 \x01(\bR\voutOfMemory\x12\x1b\n" +
-	"\tlast_line\x18\a \x01(\tR\blastLine\"\xe9\x01\n" +
+	"\tlast_line\x18\a \x01(\tR\blastLine\x12#\n" +
+	"\rmemory_advice\x18\b \x01(\tR\fmemoryAdvice\"\xe9\x01\n" +
 	"\x05Ended\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x120\n" +

@@ -111,7 +111,7 @@ func (h *faultHandler) releaseFailure() {
 }
 
 func (h *faultHandler) judgeExit(e Exited, detail string) {
-	how := describeExit(e, detail)
+	how := h.describeExit(e, detail)
 	r := h.status.current()
 	programExited := r != nil && !h.settings.resident && e.Exit.Signal == 0
 	switch {
@@ -128,15 +128,22 @@ func (h *faultHandler) judgeExit(e Exited, detail string) {
 	}
 }
 
-func describeExit(e Exited, detail string) string {
+func (h *faultHandler) describeExit(e Exited, detail string) string {
 	how := e.Exit.String() + detail
 	if e.OutOfMemory {
-		how += ", out of memory: increase the task's memory"
+		how += ", out of memory: " + h.memoryAdvice()
 	}
 	if e.LastLine != "" {
 		how += fmt.Sprintf(" (its last line: %s)", e.LastLine)
 	}
 	return how
+}
+
+func (h *faultHandler) memoryAdvice() string {
+	if r := h.status.current(); r != nil {
+		return h.settings.memory.advice(r.order)
+	}
+	return h.settings.memory.advice(nil)
 }
 
 func (h *faultHandler) answersSignal(r *run, e Exited) bool {
@@ -200,6 +207,9 @@ func (h *faultHandler) reportExit(r *run, local int, report *linkpb.RankExit) {
 	report.Gang = r.order.GetGang()
 	report.Attempt = r.order.GetAttempt()
 	report.Rank = r.global(local)
+	if report.OutOfMemory {
+		report.MemoryAdvice = h.memoryAdvice()
+	}
 	h.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_RankExit{RankExit: report}})
 }
 

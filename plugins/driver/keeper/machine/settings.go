@@ -22,6 +22,7 @@ type settings struct {
 	stopTimeout  time.Duration // replaces the limit of a cancel unless it is 0, and extends that of other yields
 	readyTimeout time.Duration
 	checkpoints  taskconfig.Checkpoint
+	memory       memoryLimit
 }
 
 func newSettings(c lane.Config) *settings {
@@ -35,6 +36,7 @@ func newSettings(c lane.Config) *settings {
 		stopTimeout:  c.StopTimeout,
 		readyTimeout: c.ReadyTimeout,
 		checkpoints:  CheckpointSettings(c, nil),
+		memory:       memoryLimit{bytes: c.MemoryBytes, policy: c.Overrides},
 	}
 }
 
