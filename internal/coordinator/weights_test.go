@@ -111,3 +111,16 @@ func TestWeights_AreDownloadedElsewhereForAGangThatRefusesItsNode(t *testing.T) 
 		t.Errorf("a download that never ends keeps the gang in attempt %d", g.Attempt())
 	}
 }
+
+func TestUnmatchedGang_IsToldAtOnceAlthoughItNeedsADownload(t *testing.T) {
+	w, spec := pinnedWorld(t, 1)
+	w.tell(msg.CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
+	w.inDatacenters("here")
+	template := msg.Template{Version: w.version, Requirements: new(onlyDatacenter("not-here"))}
+	w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: 1})
+	w.must(w.answers[1].Err)
+	s := w.answers[1].Statuses[0]
+	if s.Code != gang.CodeConstraint || !mentions(s.Reason, "not-here") || mentions(s.Reason, "on disk") {
+		t.Errorf("it is accepted with the code %q: %s", s.Code, s.Reason)
+	}
+}

@@ -45,7 +45,9 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 	case g.State() == gang.Queued:
 		if reason, position, waits := reasons.Reason(g.ID()); waits {
 			*wait = reason
-			v.src.Caches.Explain(g.ID(), wait)
+			if !reasons.Unmatched(g.ID()) { // no download would help it
+				v.src.Caches.Explain(g.ID(), wait)
+			}
 			v.src.Pools.Explain(g, wait)
 			v.src.Disks.ExplainWait(wait)
 			v.src.Health.ExplainWait(wait)

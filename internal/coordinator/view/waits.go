@@ -97,7 +97,7 @@ func (s *waitSurvey) pendingReason(g *gangs.Gang) gang.Code {
 		return gang.CodeBudget
 	case s.src.Pools.Provisions(g, code):
 		return gang.CodeProvisioning
-	case s.src.Caches.Delays(g.ID(), code):
+	case s.src.Caches.Delays(g.ID(), code) && !s.engine.Unmatched(g.ID()):
 		return gang.CodeWeights
 	}
 	return code

@@ -2,12 +2,14 @@ package explain
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/entitlement"
+	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/shape"
@@ -28,13 +30,14 @@ type Explainer struct {
 	windows   map[*shape.Shape]*contract.Window
 	blockers  map[*state.Class]gang.ID
 	fitting   map[string]int // fewestFreeGPUs, by the key of a shape
+	unmatched map[*shape.Shape]bool
 }
 
 // New returns an explainer for a time at or after the last event.
 func New(e *state.Engine, now time.Time) *Explainer {
 	return &Explainer{
 		e: e, now: now, shortages: make(map[*shape.Shape]string), windows: make(map[*shape.Shape]*contract.Window), blockers: make(map[*state.Class]gang.ID),
-		fitting: make(map[string]int),
+		fitting: make(map[string]int), unmatched: make(map[*shape.Shape]bool),
 	}
 }
 
@@ -61,6 +64,21 @@ func (x *Explainer) Position(id gang.ID) int {
 	}
 	order.QueueOrder(x.e)
 	return w.Wait.Position
+}
+
+// Unmatched reports whether too few usable nodes meet a pending gang's constraints, even if every
+// node had its image and model.
+func (x *Explainer) Unmatched(id gang.ID) bool {
+	w := x.e.Queue.ByID[id]
+	if w == nil || w.Wait.Code != gang.CodeConstraint {
+		return false
+	}
+	if _, known := x.unmatched[w.Shape]; !known {
+		x.unmatched[w.Shape] = !slices.ContainsFunc(w.Sizes, func(z placement.Size) bool {
+			return x.e.Placer.WaitCode(z.Grown()) != gang.CodeConstraint
+		})
+	}
+	return x.unmatched[w.Shape]
 }
 
 // Ahead lists up to limit gangs from the front of the queue that precede a gang, and counts
@@ -193,6 +211,9 @@ func (x *Explainer) detail(w *state.Pending) string {
 	}
 	if _, known := x.shortages[w.Shape]; !known {
 		r, f := w.Sizes[0].Request, x.e.Shapes.Feasibility
+		if x.Unmatched(w.ID) {
+			r = r.Grown()
+		}
 		x.shortages[w.Shape] = f.Sentence(r, f.Placer.Diagnose(r)) + f.Roomless(r)
 	}
 	return x.shortages[w.Shape]

@@ -79,8 +79,11 @@ func (s *Stager) stage(now time.Time, b *scheduler.Backlog, out *Result) bool {
 	for i := 0; i < len(b.Sizes) && found != noObstacle && !everywhere; i++ {
 		found = min(found, s.stageSize(now, b, b.Sizes[i].Grown()))
 	}
-	for _, id := range b.Gangs {
+	for i, id := range b.Gangs {
 		g := s.gangs[id]
+		if g.obstacle != found && i < maxProgressed {
+			out.Progressed = append(out.Progressed, id)
+		}
 		g.obstacle, g.unplaceable = found, found == notWeights && (!everywhere || b.Constrained)
 	}
 	return !everywhere
