@@ -22,7 +22,7 @@ func TestSubmitOffersOnlyARetainedCheckpoint(t *testing.T) {
 		var out strings.Builder
 		f := follower{t: &terminal{out: &out, now: func() time.Time { return time.UnixMilli(2000) }}}
 		f.conclude(client.Gang{ID: "train-3o0im9bc", State: client.Failed, Checkpoints: c.checkpoints, RetainedUntil: c.until})
-		if got := strings.Contains(out.String(), `resume_from = "train-3o0im9bc"`); got != c.want {
+		if got := strings.Contains(out.String(), "gangd rerun -resume train-3o0im9bc"); got != c.want {
 			t.Errorf("%s: offered = %t in:\n%s", name, got, &out)
 		}
 	}

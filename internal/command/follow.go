@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -31,6 +32,8 @@ type follower struct {
 	logLimits *logLimits
 	// tracebacks is the set of those shown, without their runDetails.
 	tracebacks sync.Map
+	// downloads is set if the command fetches the output itself, so that the user need not be told how.
+	downloads bool
 	// drawn says that the cursor is on a live line.
 	drawn bool
 }
@@ -60,9 +63,23 @@ type followed struct {
 // phase is what a change of is worth a line. A place in the queue, and the
 // numbers in a reason, change too often for that.
 type phase struct {
-	state client.State
-	code  client.WaitCode
-	why   string
+	state  client.State
+	code   client.WaitCode
+	why    string
+	reason string // its gist
+}
+
+// varyingDetails matches a gang's ID, or a number with its unit and the word whose form depends on it.
+var varyingDetails = regexp.MustCompile(`\S+-[a-z0-9]{8}\b|\S*\d\S*( \pL+)?`)
+
+// gist is what remains of a wait reason without the details that change while its cause does not.
+func gist(reason string) string {
+	cause, _, _ := strings.Cut(reason, "; expected to start in ")
+	return varyingDetails.ReplaceAllString(cause, "#")
+}
+
+func phaseOf(g client.Gang) phase {
+	return phase{state: g.State, code: g.Code, why: g.Why, reason: gist(g.Reason)}
 }
 
 func newFollower(t *terminal, c *client.Client, gangs []client.Gang, quiet bool) *follower {
@@ -224,7 +241,7 @@ func (f *follower) apply(u update) bool {
 		f.conclude(g.Gang)
 		return true
 	}
-	if now := (phase{g.State, g.Code, g.Why}); now != g.said {
+	if now := phaseOf(g.Gang); now != g.said {
 		g.said = now
 		f.say(g, changeText(g.Gang))
 	}
@@ -302,14 +319,18 @@ func changeText(g client.Gang) string {
 		}
 		return text
 	case client.Launching:
-		return "launching on " + placementText(g)
+		return withReason("launching on "+placementText(g), g.Reason)
 	case client.Running, client.Finishing:
-		return string(g.State) // what ended an earlier attempt was told then
+		return withReason(string(g.State), g.Reason) // what ended an earlier attempt was told then
 	}
-	if g.Why != "" {
-		return string(g.State) + ": " + g.Why
+	return withReason(withReason(string(g.State), g.Why), g.Reason)
+}
+
+func withReason(text, reason string) string {
+	if reason == "" {
+		return text
 	}
-	return string(g.State)
+	return text + ": " + reason
 }
 
 // maxPlacementShown bounds the nodes that a line names.
@@ -333,7 +354,7 @@ func placementText(g client.Gang) string {
 // plainProgress prints every tenth of the steps where there is no live line, and each
 // stage after the last of them: to decode a video may take as long as to make it.
 func (f *follower) plainProgress(g *followed) {
-	if f.t.live || g.State != client.Running || g.Progress == nil || g.Progress.Steps == 0 {
+	if f.t.live || g.State != client.Running || !hasSteps(g.Progress) {
 		return
 	}
 	tenths := 10 * g.Progress.Step / g.Progress.Steps
@@ -363,24 +384,39 @@ func (f *follower) say(g *followed, line string) {
 	f.print("    %s%8s  %s", id, "+"+duration(f.t.now().Sub(millis(g.Accepted))), strings.ReplaceAll(line, "\n", " "))
 }
 
-// conclude prints the end of a gang.
+// conclude prints how a gang ended, and then the commands that the user may want next.
 func (f *follower) conclude(g client.Gang) {
 	f.print("==> %s %s%s", g.ID, g.State, spentText(g))
-	if g.State != client.Succeeded && g.Why != "" {
+	if g.State == client.Succeeded {
+		g.PartialAttempts = nil // its result replaces what earlier attempts left
+	} else if g.Why != "" {
 		f.print("    %s", strings.ReplaceAll(g.Why, "\n", "\n    "))
-	}
-	if logs := logsText(g); logs != "" {
-		f.print("    logs      %s", logs)
-	}
-	if block := f.t.resumeBlock(g); block != "" {
-		f.print("    resume    %s", block)
 	}
 	for _, note := range outputNotes(g) {
 		f.print("    output    %s", note)
 	}
-	if a := g.Artifact; a != nil {
-		f.print("    artifact  %s (%s, %s)", a.Key, bytesText(a.Bytes), clean(a.ContentType))
-		f.print("    sha256    %s", a.SHA256)
+	if g.State == client.Succeeded {
+		f.suggestResult(g)
+		return
+	}
+	if f.t.resumeBlock(g) != "" {
+		f.print("    resume    gangd rerun -resume %s", g.ID)
+	}
+	if logs := logsText(g); logs != "" {
+		f.print("    logs      %s", logs)
+	}
+}
+
+// suggestResult prints the command that fetches what a successful gang has made.
+func (f *follower) suggestResult(g client.Gang) {
+	switch {
+	case f.downloads:
+	case g.Artifact != nil:
+		f.print("    download  gangd download %s PATH", g.ID)
+	case f.t.resumeBlock(g) != "":
+		f.print("    download  gangd download -checkpoint %s PATH", g.ID)
+	case len(f.streamed) == 0:
+		f.print("    logs      gangd logs %s", g.ID)
 	}
 }
 
@@ -472,7 +508,7 @@ func (f *follower) liveText() string {
 		case g.ended:
 		case len(f.gangs) > 1 || g.Array != nil:
 			parts = append(parts, strings.TrimSpace(fmt.Sprintf("%s %s %s", g.ID, stateText(g.Gang), stepText(g.Progress))))
-		case g.State == client.Running && g.Progress != nil && g.Reason == "":
+		case g.State == client.Running && hasSteps(g.Progress) && g.Reason == "":
 			return "    " + progressText(*g.Progress, f.t.now().Sub(g.heard), 30)
 		default:
 			text := fmt.Sprintf("    %s for %s", stateText(g.Gang), duration(f.t.now().Sub(millis(since(g.Gang)))))

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -28,14 +29,26 @@ func (f *follower) pollArray(ctx context.Context, id string, send func(update)) 
 	}
 }
 
+// arrayWaitReason says why no element of an array is placed, or returns "".
+func arrayWaitReason(a client.Array) (reason string) {
+	for _, element := range a.Gangs {
+		if element.State.Placed() {
+			return ""
+		}
+		reason = cmp.Or(reason, element.Reason)
+	}
+	return reason
+}
+
 // applyArray prints what has changed, and reports whether the array has ended.
 func (f *follower) applyArray(g *followed, a client.Array) bool {
 	g.State, g.elements, g.ended = a.State, a.Gangs, a.State.Terminal()
-	now := phase{why: countsText(a)}
+	reason := arrayWaitReason(a)
+	now := phase{why: countsText(a), reason: gist(reason)}
 	if !g.ended {
 		if now != g.said {
 			g.said = now
-			f.say(g, now.why)
+			f.say(g, withReason(now.why, reason))
 		}
 		f.warnOfPreemption(g)
 		return false

@@ -6,12 +6,12 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// noteDelay keeps submit quiet about members that finish at about the same time.
-const noteDelay = 5 * time.Second
+// noteDelay keeps submit quiet about members that only take a little longer to finish.
+const noteDelay = time.Minute
 
 // memberZeroNote explains why a gang is still running after member 0 has exited, or returns "".
 func memberZeroNote(g client.Gang) string {
-	hasProtocol := g.Progress != nil && g.Progress.Steps > 0 // end_with_member_0 would be refused
+	hasProtocol := hasSteps(g.Progress) // end_with_member_0 would be refused
 	if len(g.Lanes) == 0 || !g.Lanes[0].Done || g.Spec == nil || g.Spec.EndWithMemberZero || hasProtocol {
 		return ""
 	}

@@ -24,7 +24,7 @@ func TestMemberZeroNote_ShownOnceIfWorkersRemain(t *testing.T) {
 			note.set(memberZeroNote(waiting))
 			for range 2 {
 				note.set(memberZeroNote(c.then))
-				time.Sleep(time.Minute)
+				time.Sleep(2 * noteDelay)
 			}
 			if len(shown) != c.want {
 				t.Errorf("%s: %d notes, want %d", name, len(shown), c.want)

@@ -8,14 +8,17 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
+// hasSteps is false for an ordinary program, which cannot report progress, and for a runner before its first report.
+func hasSteps(p *client.Progress) bool { return p != nil && p.Steps > 0 }
+
 // progressText draws a bar with what is known of the steps. Since is the time
 // since the last step was heard of; it lets the estimate run down between
-// two steps.
+// two steps. Without steps, there is no bar, and at most a stage.
 func progressText(p client.Progress, since time.Duration, width int) string {
-	share := 0.0
-	if p.Steps > 0 {
-		share = min(max(float64(p.Step)/float64(p.Steps), 0), 1)
+	if !hasSteps(&p) {
+		return clean(p.Stage)
 	}
+	share := min(max(float64(p.Step)/float64(p.Steps), 0), 1)
 	full := int(share * float64(width))
 	text := fmt.Sprintf("[%s%s] %3.0f%%", strings.Repeat("#", full), strings.Repeat(".", width-full), share*100)
 	for _, part := range []string{stepText(&p), p.Stage, speedText(p), etaText(p, since)} {

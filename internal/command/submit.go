@@ -137,6 +137,9 @@ func (t *terminal) printIDs(accepted client.Gangs, asJSON bool) int {
 	}
 	for _, g := range firstOfGroups(accepted.Gangs) {
 		fmt.Fprintln(t.out, groupID(g))
+		if g.Code == client.WaitConstraint { // waiting is unlikely to help
+			fmt.Fprintf(t.err, "Warning: %s cannot start yet: %s\n", groupID(g), clean(g.Reason))
+		}
 	}
 	return exitOK
 }
@@ -144,6 +147,7 @@ func (t *terminal) printIDs(accepted client.Gangs, asJSON bool) int {
 // await follows the gangs to their end.
 func (t *terminal) await(ctx context.Context, c *client.Client, accepted client.Gangs, s submission) int {
 	f := newFollower(t, c, accepted.Gangs, s.asJSON)
+	f.downloads = s.output != ""
 	if s.logs {
 		f.selectLogs(accepted.Gangs)
 	}
