@@ -106,6 +106,9 @@ func (e examples) train(c trainingCase, gangFile, script string) (output func(st
 	output, reference = c.output(id), filepath.Join(root, script)
 	s := c.status(id)
 	c.wantMoves(s, len(pauseSteps))
+	if log := c.logs(s); s.OutputWarning != "" || strings.Contains(log, "restored checkpoint") {
+		c.t.Errorf("a correct job has the warning %q, and the log:\n%s", s.OutputWarning, withoutWeights(log))
+	}
 	e.compare(c, parseWeights(c.logs(s)), parseWeights(c.readFile(reference, "log")))
 	return output, reference
 }

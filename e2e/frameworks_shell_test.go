@@ -122,9 +122,6 @@ func (c trainingCase) usesSharedFileSystem() {
 	c.awaitMarks(id, shared, "attempt-2")
 	must(c.t, os.WriteFile(filepath.Join(shared, "crash"), nil, 0o644))
 	c.wantMoves(c.ends(id, gang.Failed), 1)
-	if log := c.run("gangd", "logs", string(id)); strings.Count(log, "checkpoint_dir is not rolled back") != 1 {
-		c.t.Errorf("want one notice of the restore in the log:\n%s", log)
-	}
 
 	var stored int64
 	for _, f := range c.listFiles(filepath.Join(c.dir, "../blob/checkpoints", string(id))) {
@@ -218,6 +215,8 @@ func (c trainingCase) warnsOfNoSaves() {
 		}
 		return ""
 	})
+	c.reaches(id, trainingPatience, gang.Running)
+	c.run("gangd", "pause", "-detach", string(id)) // until a save is needed, there is nothing to warn of
 	warning := c.await(id, "a checkpoint error", func(s gang.Status) bool { return s.CheckpointError != "" }).CheckpointError
 	c.t.Log(warning)
 	if out := c.run("gangd", "status", string(id)); !strings.Contains(warning, "GANGD_CHECKPOINT_DIR") || !strings.Contains(out, warning) {

@@ -196,6 +196,8 @@ func (c trainingCase) failsOnce() {
 func (c trainingCase) explainsMissingHandler() {
 	shared := c.shellTemplate("train-unhandled", countingScript("", "[ -e $SHARED/finish ]"), "")
 	id := c.submitTraining("train-unhandled", 2, "background", `checkpoint { every = "2s" }`)
+	c.reaches(id, trainingPatience, gang.Running)
+	c.run("gangd", "pause", "-detach", string(id))
 	c.await(id, "a checkpoint error", func(s gang.Status) bool { return s.CheckpointError != "" })
 	if out := c.run("gangd", "explain", string(id)); !strings.Contains(out, "checkpoint_signal") {
 		c.t.Errorf("explain does not name the setting:\n%s", out)

@@ -174,11 +174,10 @@ func TestMixedHandlers_AreReportedUntilAllHaveOne(t *testing.T) {
 	}
 }
 
-func TestMissingHandler_IsReportedAfterALateAnswer(t *testing.T) {
-	w := startMuteGang(t, func(*gang.Spec) {})
-	w.until(2, "the first look", func() bool { return w.members[0] != nil && w.members[1] != nil })
+func TestMissingHandler_IsReportedWhenAPauseNeedsASave(t *testing.T) {
+	w := newPassiveWorld(t, func(*gang.Spec) {})
+	w.must(w.requestStop(w.entry().ID(), plainPause))
 	w.status(0, noHandler)
-	w.runFor(2 * firstLook)
 	w.status(1, noHandler)
 	if g := w.entry(); !mentions(g.CheckpointError(), noHandler.Unhandled) || g.CheckpointWarning() != "" {
 		t.Errorf("error %q, warning %q", g.CheckpointError(), g.CheckpointWarning())

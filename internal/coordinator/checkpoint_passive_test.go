@@ -35,15 +35,21 @@ func (w *barrierWorld) stopAndAnswer(first, second msg.KeeperSaveStatus) {
 	w.status(1, second)
 }
 
-func TestPassiveSave_WarnsUntilTheFirstCheckpoint(t *testing.T) {
+func TestPassiveSave_WarnsOnlyAfterAnHourWithoutACheckpoint(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
 	g := w.entry()
-	if !w.order.Passive || g.RanFor(w.core.step.Now()) > 2*firstLook || !strings.Contains(g.CheckpointError(), "SIGUSR1") {
+	if !w.order.Passive || g.RanFor(w.core.step.Now()) > 2*firstLook {
 		t.Fatalf("after %v and %+v: %q", g.RanFor(w.core.step.Now()), w.order, g.CheckpointError())
 	}
 	first := w.order
-	w.runFor(3 * g.Spec().StallTimeout())
-	if w.order != first || !mentions(g.CheckpointError(), "no checkpoint yet") {
+	for range 55 {
+		w.runFor(time.Minute)
+	}
+	if g.CheckpointError() != "" || g.CheckpointWarning() != "" {
+		t.Errorf("before its first save: error %q, warning %q", g.CheckpointError(), g.CheckpointWarning())
+	}
+	w.runFor(10 * time.Minute)
+	if w.order != first || !mentions(g.CheckpointError(), "no checkpoint yet") || !mentions(g.CheckpointError(), "SIGUSR1") {
 		t.Errorf("waiting for the program led to %+v: %q", w.order, g.CheckpointError())
 	}
 	began := w.now
@@ -56,16 +62,17 @@ func TestPassiveSave_WarnsUntilTheFirstCheckpoint(t *testing.T) {
 	}
 }
 
-func TestPassiveSave_WarnsEarlyOfADirectoryThatNeverSettles(t *testing.T) {
+func TestPassiveSave_ReportsADirectoryThatNeverSettlesButNotASlowSave(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
 	w.status(0, msg.KeeperSaveStatus{Waiting: "loss.txt changed"})
-	w.runFor(firstLook)
 	g := w.entry()
-	if !strings.HasSuffix(g.CheckpointWarning(), "lose all work: loss.txt changed") || g.CheckpointError() != "" {
-		t.Errorf("warning %q, error %q", g.CheckpointWarning(), g.CheckpointError())
+	w.runFor(g.Spec().StallTimeout() / 2)
+	if g.CheckpointWarning() != "" || g.CheckpointError() != "" {
+		t.Errorf("during the first save: warning %q, error %q", g.CheckpointWarning(), g.CheckpointError())
 	}
-	if w.savesOnItsOwn(0); g.CheckpointWarning() != "" {
-		t.Errorf("after a checkpoint: %q", g.CheckpointWarning())
+	w.runFor(g.Spec().StallTimeout())
+	if !mentions(g.CheckpointError(), "loss.txt changed") {
+		t.Errorf("after stall_timeout: %q", g.CheckpointError())
 	}
 }
 

@@ -43,7 +43,7 @@ func TestWholeSaves(t *testing.T) {
 }
 
 // Without a marker, a rank that is silent in the first save cannot be told from one that never writes.
-func TestWholeSaves_RestoreWithoutAMarkerWarns(t *testing.T) {
+func TestWholeSaves_RestoreWithoutAMarkerShowsItsEvidence(t *testing.T) {
 	for _, lag := range []time.Duration{0, time.Minute} {
 		c := newSaveCase(t, 1, func(c *saveCase) {
 			c.saveProgram = saveProgram{Files: [][]string{{"rank0.pt"}, {"rank1.pt"}}, Style: byRename, Lag: lag, Gap: 30 * time.Second}
@@ -53,8 +53,11 @@ func TestWholeSaves_RestoreWithoutAMarkerWarns(t *testing.T) {
 		c.until(2, "the commit", func() bool { return g.Newest() != nil })
 		c.transition(func() { c.core.stopper.Preempt(g, scheduler.Stop{Cause: scheduler.Spot}, scheduler.Hard) })
 		c.until(2, "the next attempt", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
-		if warning := g.Record().OutputWarning; torn != (lag > 0) || !mentions(warning, "marker") || mentions(warning, "assumed") != torn {
-			t.Errorf("lag %v: torn is %t, and the warning %q", lag, torn, warning)
+		if evidence := g.Resumed().Evidence; torn != (lag > 0) || (evidence == gang.Assumed) != torn {
+			t.Errorf("lag %v: torn is %t, and the checkpoint is %s", lag, torn, evidence)
+		}
+		if warning := g.Record().OutputWarning; warning != "" {
+			t.Errorf("lag %v: an ordinary resume has the warning %q", lag, warning)
 		}
 	}
 }

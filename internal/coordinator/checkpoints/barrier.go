@@ -168,8 +168,6 @@ func (k *Manager) advanceBarrier(g *tracked) {
 	case b.all(func(m *memberStatus) bool { return m.Exited }):
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: the program exited, and %s", why)
 		k.retrySave(g)
-	case g.Newest() == nil && g.CheckpointWarning() == "" && b.allAnswered() && k.step.Now().Sub(s.began) > firstLook:
-		k.warnOfSlowFirstSave(g, why)
 	case (g.CheckpointError() == "" || g.warnedOfNoCheckpoint()) && k.step.Now().Sub(s.began) > g.Spec().StallTimeout():
 		k.gangs.CheckpointFailed(g.Gang, "checkpoint is still incomplete: %s", why) // endless writes count as progress
 	}

@@ -60,10 +60,6 @@ func (k *Manager) awaitHandlers(g *tracked) bool {
 	}
 	if b.canSignal() {
 		g.saving, g.handlersReady = nil, true
-		if g.warnedOfSlowFirstSave() {
-			k.gangs.WarnOfCheckpoint(g.Gang, "")
-			k.step.Notify(g.ID())
-		}
 		if g.warnedOfNoCheckpoint() || strings.HasPrefix(g.CheckpointError(), unsentPrefix) {
 			k.gangs.CheckpointFailed(g.Gang, "")
 		}

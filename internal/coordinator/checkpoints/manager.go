@@ -137,9 +137,6 @@ func (k *Manager) RunsPlainProgram(of *gangs.Gang) {
 		k.gangs.RunsPlainProgram(of)
 		g.saveAt, g.passiveAt = k.step.Now().Add(g.saveEvery()), k.step.Now().Add(firstLook)
 		k.reportSuspension(g)
-		if s := g.Resumed(); s != nil && s.Attempt < g.Attempt() && s.Evidence.Risk() != "" {
-			k.gangs.WarnOfOutput(of, "a restored checkpoint "+s.Evidence.Risk())
-		}
 	}
 }
 

@@ -16,6 +16,10 @@ const (
 	// firstLook is when an attempt is first checked for a signal handler and for saves of its own.
 	firstLook = 10 * time.Second
 
+	// firstSaveWithin is how long an attempt may run without any checkpoint before that is reported.
+	// Loading data and a first epoch can take most of it.
+	firstSaveWithin = time.Hour
+
 	noCheckpointYet = "no checkpoint yet, so a preemption would lose all work: "
 )
 
@@ -56,8 +60,9 @@ func (k *Manager) awaitOwnSave(g *tracked) bool {
 	if !b.all(func(m *memberStatus) bool { return m.Idle }) {
 		return false
 	}
-	if g.Newest() == nil && g.CheckpointError() == "" && !g.warnedOfSlowFirstSave() {
-		k.gangs.CheckpointFailed(g.Gang, "%sthis is normal until the program first saves to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandler())
+	overdue := g.StopRequested() || g.RanFor(k.step.Now()) >= firstSaveWithin
+	if overdue && g.Newest() == nil && g.CheckpointError() == "" {
+		k.gangs.CheckpointFailed(g.Gang, "%sthe program must save to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandler())
 	}
 	switch {
 	case g.grace != nil && !g.grace.is(gracePatient):
@@ -83,18 +88,6 @@ func (g *tracked) warnedOfNoCheckpoint() bool {
 	return strings.HasPrefix(g.CheckpointError(), noCheckpointYet)
 }
 
-// warnOfSlowFirstSave says early what the first checkpoint waits for. It may yet succeed, so this is no error.
-func (k *Manager) warnOfSlowFirstSave(g *tracked, why string) {
-	if k.gangs.WarnOfCheckpoint(g.Gang, step.Clip(noCheckpointYet+why)); g.warnedOfNoCheckpoint() {
-		k.gangs.ClearCheckpointError(g.Gang)
-	}
-	k.step.Notify(g.ID())
-}
-
-func (g *tracked) warnedOfSlowFirstSave() bool {
-	return strings.HasPrefix(g.CheckpointWarning(), noCheckpointYet)
-}
-
 // stopMode describes the end of an attempt that has nothing more to save.
 func (g *tracked) stopMode() scheduler.Mode {
 	if g.OwnCheckpoint() != nil {
@@ -109,7 +102,7 @@ func (k *Manager) noteWarning(g *tracked) {
 	b, warning := g.saving.barrier, ""
 	if m := b.find(func(m *memberStatus) bool { return m.Warning != "" }); m != nil {
 		warning = step.Clip(m.Warning)
-	} else if g.warnedOfSlowFirstSave() || !b.all(func(m *memberStatus) bool { return m.Waiting == "" }) {
+	} else if !b.all(func(m *memberStatus) bool { return m.Waiting == "" }) {
 		return
 	} else if b.severalWriters() && !g.AllKeepers(gang.CapabilitySaveNumbers) {
 		warning = "a node has an older driver, so saves are not compared across nodes, and a lagging node can mix them; upgrade the nodes"

@@ -49,7 +49,7 @@ func (k *Manager) SavedFound(in msg.SavedFound) *gangs.Gang {
 	}
 	waited := g.awaitsCheckpoint()
 	g.listing.cause = ""
-	k.noteCommitted(g, in.Saved...)
+	k.gangs.Committed(g.Gang, in.Saved...)
 	k.gangs.Listed(g.Gang)
 	k.Report(g.Gang)
 	if waited {

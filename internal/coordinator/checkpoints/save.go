@@ -217,7 +217,7 @@ func (k *Manager) Committed(in msg.KeeperCommitted) {
 	if g := k.track(k.gangs.OfRun(in.Run)); g != nil && !g.State().Terminal() {
 		if i := slices.IndexFunc(g.writing, func(s gang.Saved) bool { return s.Step == in.Step }); i >= 0 {
 			if in.Err == "" {
-				k.noteCommitted(g, g.writing[i])
+				k.gangs.Committed(g.Gang, g.writing[i])
 			}
 			g.writing = slices.Delete(g.writing, i, i+1)
 		}
@@ -246,13 +246,6 @@ func (k *Manager) Committed(in msg.KeeperCommitted) {
 	k.step.Notify(g.ID())
 	if g.grace != nil && (s.hold || g.grace.is(gracePatient) || g.grace.is(graceGPUFailed)) {
 		k.endGrace(g, scheduler.Graceful)
-	}
-}
-
-func (k *Manager) noteCommitted(g *tracked, saved ...gang.Saved) {
-	k.gangs.Committed(g.Gang, saved...)
-	if len(saved) > 0 && g.warnedOfSlowFirstSave() {
-		k.gangs.WarnOfCheckpoint(g.Gang, "")
 	}
 }
 

@@ -28,8 +28,6 @@ type Restored struct {
 	Resume   *runner.Resume // for a runner
 	plan     savedir.Plan   // for protocol "none"
 	manifest checkpoint.Manifest
-	// Notice says, for member 0's log, why the directory may not hold one whole save.
-	Notice string
 }
 
 // Warning says how the restored files differ from what this member saved, or is empty.
@@ -61,7 +59,6 @@ func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
 func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dispatch) (r Restored, err error) {
 	m := newMember(c, task, a.Run)
 	shared := m.Settings.SharedDir != ""
-	defer func() { r.Notice = restoreNotice(a.Run, shared, r.manifest.Evidence) }()
 	if a.Run.GetResume() == "" || shared && (a.Run.GetMember() != 0 || m.accessor.Do(m.statSharedDir) == nil) {
 		return r, nil
 	}
@@ -89,17 +86,6 @@ func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dis
 		})
 	}
 	return r, err
-}
-
-func restoreNotice(run *linkpb.Run, sharedDir bool, evidence gang.Evidence) string {
-	switch {
-	case run.GetMember() != 0:
-	case sharedDir && (run.GetAttempt() > 1 || run.GetResume() != ""):
-		return "checkpoint_dir is not rolled back: if the last attempt ended during a save, the program must skip that save"
-	case evidence.Risk() != "":
-		return "the restored checkpoint " + evidence.Risk()
-	}
-	return ""
 }
 
 // usableTrees returns the content of a checkpoint, provided that this lane's program can have saved it.

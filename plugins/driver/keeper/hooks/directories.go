@@ -37,10 +37,8 @@ func (h Directories) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 		return err
 	}
 	d.OnCleanup(h.Checkpoints.CloseDirs)
-	for _, warning := range []string{d.Restored.Notice, d.Restored.Warning()} {
-		if warning != "" {
-			h.Warn(warning)
-		}
+	if warning := d.Restored.Warning(); warning != "" {
+		h.Warn(warning)
 	}
 	d.EnterRank = func(local int) map[string]string { return dirs.Expose(h.Spawner, local, d.Program.Env["TMPDIR"] == "") }
 	return nil
