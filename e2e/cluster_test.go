@@ -292,7 +292,8 @@ func (c *testCluster) submit(file string) gang.ID {
 	c.t.Helper()
 	name := filepath.Join(c.dir, fmt.Sprintf("submit-%d.hcl", time.Now().UnixNano()))
 	must(c.t, os.WriteFile(name, []byte(file), 0o644))
-	return gang.ID(strings.TrimSpace(c.run("gangd", "submit", "-detach", name)))
+	words := strings.Fields(c.run("gangd", "submit", "-detach", name))
+	return gang.ID(words[len(words)-1]) // after the warning that no node matches
 }
 
 // cancel cancels a gang as users do, which outlasts a failover. The gang may have ended.

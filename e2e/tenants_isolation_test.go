@@ -25,7 +25,8 @@ func (c *testCluster) submitCustom(name, script string, args ...string) gang.ID 
 	c.write(name+".sh", script)
 	file := c.write(name+".hcl", fmt.Sprintf("gang %q {\ntemplate = \"custom\"\ngpus = 1\ninfra_retries = 0\nfiles = [\"%[1]s.sh\"]\nargs = [\"%s\"]\n}",
 		name, strings.Join(append([]string{name + ".sh"}, args...), `", "`)))
-	return gang.ID(strings.TrimSpace(c.run("gangd", "submit", "-detach", file)))
+	words := strings.Fields(c.run("gangd", "submit", "-detach", file))
+	return gang.ID(words[len(words)-1]) // after any warning
 }
 
 // tenantsAreIsolatedOnNodes runs two tenants' own code from one template.

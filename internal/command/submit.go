@@ -136,10 +136,10 @@ func (t *terminal) printIDs(accepted client.Gangs, asJSON bool) int {
 		return t.printJSON(accepted)
 	}
 	for _, g := range firstOfGroups(accepted.Gangs) {
-		fmt.Fprintln(t.out, groupID(g))
 		if g.Code == client.WaitConstraint { // waiting is unlikely to help
 			fmt.Fprintf(t.err, "Warning: %s cannot start yet: %s\n", groupID(g), clean(g.Reason))
 		}
+		fmt.Fprintln(t.out, groupID(g))
 	}
 	return exitOK
 }
