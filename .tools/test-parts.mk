@@ -63,8 +63,8 @@ guides.about := the commands of the README and the guides
 guides.needs := torch gangrun
 guides.e2e   := TestManual
 
-browser.about := the console and the video page, in Chromium
-browser.needs := chromium
+browser.about := the console, the video page and a forwarded TensorBoard, in Chromium
+browser.needs := chromium tensorboard
 browser.e2e   := TestBrowser
 
 upgrade.about  := a live upgrade from earlier releases, and their gangrun checkpoints
@@ -108,7 +108,7 @@ ifneq ($(filter vuln,$(selected_parts)),)
 	@$(MAKE) --no-print-directory vuln
 endif
 
-.PHONY: need-apptainer need-autoscaler need-bindfs need-chromium need-gangrun need-mpi need-production need-releases need-tofu need-torch
+.PHONY: need-apptainer need-autoscaler need-bindfs need-chromium need-gangrun need-mpi need-production need-releases need-tensorboard need-tofu need-torch
 need-apptainer:
 	@.tools/conda apptainer >/dev/null
 need-autoscaler: autoscaler
@@ -123,6 +123,8 @@ need-mpi:
 need-production:
 	@.tools/conda nomad weed >/dev/null
 need-releases: release-binaries
+need-tensorboard:
+	@.tools/python/provide tensorboard >/dev/null
 need-tofu:
 	@.tools/conda tofu >/dev/null
 need-torch:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -37,19 +36,10 @@ func (c *testCluster) awaitMarked(mark string, n int) {
 
 // execInLanes runs a tenant's commands beside the ranks of a gang on two nodes.
 func execInLanes(t *testing.T, c *testCluster) {
-	custom, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
-	must(t, err)
-	template := strings.NewReplacer(`job "custom"`, `job "exec"`, `"id"]`, `"exec sleep 600"]`, "14336", "0").Replace(string(custom))
-	defer c.run("nomad", "job", "stop", "-purge", "-detach", "exec")
-	c.run("nomad", "job", "run", "-detach", c.write("exec.nomad.hcl", template))
+	c.sleepingTemplate("exec")
 	owner := c.tenant("debugger")
-	submit := func(name, attributes string) string {
-		file := c.write(name+".hcl", fmt.Sprintf("gang %q {\ntemplate = \"exec\"\n%s\n}", name, attributes))
-		id := strings.TrimSpace(owner.run("gangd", "submit", "-detach", file))
-		t.Cleanup(func() { _, _ = c.tryRun("gangd", "cancel", id) })
-		return id
-	}
-	id, reusable := submit("stuck", "gpus = 2\ngpus_per_node = 1\nreuse = \"never\""), submit("reusable", "gpus = 1")
+	id := owner.submitToTemplate("exec", "stuck", "gpus = 2\ngpus_per_node = 1\nreuse = \"never\"")
+	reusable := owner.submitToTemplate("exec", "reusable", "gpus = 1")
 	c.reaches(gang.ID(id), patience, gang.Running)
 
 	for agent := range c.agentNames() { // the leader and its followers
@@ -72,6 +62,7 @@ func execInLanes(t *testing.T, c *testCluster) {
 	owner.refuses([]string{"exec", id, "-member", "2", "--", "id"}, "from 0 to 1")
 	c.reaches(gang.ID(reusable), patience, gang.Running)
 	owner.refuses([]string{"exec", reusable, "--", "id"}, `reuse = "never"`)
+	owner.refuses([]string{"forward", reusable, "6006"}, `reuse = "never"`)
 	wantOutput(t, c.agentOutput(), `"tenant":"bystander"`,
 		fmt.Sprintf(`"event":"started","gang":%q,"attempt":1,"member":1,"command":["sh","-c",`, id),
 		fmt.Sprintf(`"event":"ended","gang":%q,"attempt":1,"member":1,"exit_code":127`, id),

@@ -86,7 +86,7 @@ func (c *testCluster) openResources() map[string]int {
 // getAndLeave returns the status of a GET request. Like a client, it retries 429 and 503.
 func (c *testCluster) getAndLeave(caller *http.Client, path string) (status int) {
 	c.eventually(patience, "GET "+path+" is admitted", func() string {
-		if strings.Contains(path, "/exec?") {
+		if strings.Contains(path, "/exec?") || strings.Contains(path, "/forward?") {
 			status = c.abandonExec(caller, path)
 		} else {
 			status = c.readOrAbandon(caller, path)
@@ -177,6 +177,7 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 
 	return strings.NewReplacer( // the first match counts
 		"/gangs/{id}/exec", "/gangs/"+running.ID+"/exec?command=sh&command=-c&command=echo%3Bsleep+infinity",
+		"/gangs/{id}/forward", "/gangs/"+running.ID+"/forward?port=6006",
 		"/gangs/{id}/checkpoint/content", "/gangs/"+running.ID+"/checkpoint/content?key="+saved.Files[0].Key,
 		"/gangs/{id}/checkpoint", "/gangs/"+running.ID+"/checkpoint",
 		"/gangs/{id}/partial-output/content", "/gangs/"+succeeded.ID+"/partial-output/content?key="+succeeded.Artifact.Key,

@@ -67,11 +67,12 @@ func TestLanes(t *testing.T) {
 		part{"reload min_warm", 0, reloadMinWarm})
 }
 
-// TestBrowser uses the console and the video page in Chromium.
+// TestBrowser uses the console, the video page and a forwarded TensorBoard in Chromium.
 func TestBrowser(t *testing.T) {
 	waitInQueue(t)
 	startLanesCluster(t).tell(t,
 		part{"console", 2, console},
+		part{"TensorBoard", 0, tensorBoardThroughForward},
 		part{"video page", 0, func(t *testing.T, c *testCluster) { c.onThePage(t) }},
 		part{"other origins", 0, func(t *testing.T, c *testCluster) { c.fromOtherOrigins(t) }})
 }

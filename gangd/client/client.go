@@ -88,6 +88,9 @@ func New(cfg Config) (*Client, error) {
 	}, nil
 }
 
+// Address returns the agent's URL.
+func (c *Client) Address() string { return c.address }
+
 // request is an API call that can be sent more than once.
 type request struct {
 	method, path   string

@@ -7,6 +7,7 @@ import (
 	"go/build"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -161,9 +162,10 @@ func TestNoServerDependencies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// timespan and tunnel import no other package of gangd.
+	allowed := []string{"github.com/cenkalti/backoff/v5", "github.com/gangd/gangd/internal/timespan", "github.com/gangd/gangd/internal/tunnel"}
 	for _, path := range pkg.Imports {
-		// timespan only parses durations, and imports no other package of gangd.
-		if strings.Contains(path, ".") && !strings.HasPrefix(path, "github.com/coder/websocket") && path != "github.com/cenkalti/backoff/v5" && path != "github.com/gangd/gangd/internal/timespan" {
+		if strings.Contains(path, ".") && !strings.HasPrefix(path, "github.com/coder/websocket") && !slices.Contains(allowed, path) {
 			t.Errorf("the client imports %s", path)
 		}
 	}

@@ -64,11 +64,16 @@ type ExecRequest struct {
 // Exec runs a command beside a running gang's ranks, and returns its exit code. The command is
 // killed if ctx ends first.
 func (c *Client) Exec(ctx context.Context, id string, req ExecRequest) (int, error) {
-	conn, err := retrying(ctx, c, func() (*websocket.Conn, error) { return c.dialExec(ctx, id, req) })
+	conn, err := c.dialSession(ctx, execPath(id, req))
 	if err != nil {
 		return 0, err
 	}
 	defer conn.CloseNow()
+	return c.runSession(ctx, conn, req)
+}
+
+// runSession copies the request's input and output until the session's last message.
+func (c *Client) runSession(ctx context.Context, conn *websocket.Conn, req ExecRequest) (int, error) {
 	conn.SetReadLimit(maxExecOutputBytes)
 	if req.Connected != nil {
 		if err := req.Connected(); err != nil {
@@ -82,7 +87,7 @@ func (c *Client) Exec(ctx context.Context, id string, req ExecRequest) (int, err
 	for {
 		var out ExecOutput
 		if err := wsjson.Read(ctx, conn, &out); err != nil {
-			return 0, cmp.Or(ctx.Err(), fmt.Errorf("the exec session with %s was disconnected: %w", c.address, err))
+			return 0, cmp.Or(ctx.Err(), fmt.Errorf("the session with %s was disconnected: %w", c.address, err))
 		}
 		if err := cmp.Or(writeOutput(req.Stdout, out.Stdout), writeOutput(req.Stderr, out.Stderr)); err != nil {
 			return 0, err
@@ -96,7 +101,7 @@ func (c *Client) Exec(ctx context.Context, id string, req ExecRequest) (int, err
 	}
 }
 
-func (c *Client) dialExec(ctx context.Context, id string, req ExecRequest) (*websocket.Conn, error) {
+func execPath(id string, req ExecRequest) string {
 	query := url.Values{"member": {strconv.Itoa(req.Member)}, "command": req.Command}
 	if req.TTY {
 		query.Set("tty", "true")
@@ -104,9 +109,16 @@ func (c *Client) dialExec(ctx context.Context, id string, req ExecRequest) (*web
 		query.Set("rows", strconv.Itoa(int(req.Size.Rows)))
 		query.Set("columns", strconv.Itoa(int(req.Size.Columns)))
 	}
+	return withQuery(gangPath(id)+"/exec", query)
+}
+
+func (c *Client) dialSession(ctx context.Context, path string) (*websocket.Conn, error) {
+	return retrying(ctx, c, func() (*websocket.Conn, error) { return c.dialWebSocket(ctx, path) })
+}
+
+func (c *Client) dialWebSocket(ctx context.Context, path string) (*websocket.Conn, error) {
 	header := make(http.Header)
 	c.identify(header)
-	path := withQuery("/v1/gangs/"+url.PathEscape(id)+"/exec", query)
 	conn, resp, err := websocket.Dial(ctx, c.address+path, &websocket.DialOptions{HTTPClient: c.http, HTTPHeader: header})
 	switch {
 	case err == nil:

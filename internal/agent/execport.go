@@ -16,17 +16,23 @@ import (
 type execPort struct{ server *link.Server }
 
 // Open implements api.Execs.
-func (p execPort) Open(ctx context.Context, id gang.ID, attempt int, m gang.MemberStatus) (api.ExecSession, error) {
-	stream, first, err := p.server.OpenExec(ctx, link.Keeper{Lane: m.Lane, Allocation: m.Allocation}, id, attempt)
+func (p execPort) Open(ctx context.Context, id gang.ID, attempt int, m gang.MemberStatus, port uint16) (api.ExecSession, error) {
+	feature := "exec"
+	if port != 0 {
+		feature = "forward"
+	}
+	stream, first, err := p.server.OpenExec(ctx, link.Keeper{Lane: m.Lane, Allocation: m.Allocation}, id, attempt, port)
 	switch {
 	case errors.Is(err, link.ErrNoExec):
-		return nil, gang.Refuse("the lane on node %s does not support exec: an operator must upgrade its gangd-driver, which applies to new lanes", m.NodeName)
+		return nil, gang.Refuse("the lane on node %s does not support %s: an operator must upgrade its gangd-driver, which applies to new lanes", m.NodeName, feature)
 	case errors.Is(err, link.ErrKeeperUnreachable):
 		return nil, fmt.Errorf("member %d on node %s: %w: %w", m.Member, m.NodeName, err, gang.ErrNotNow)
 	case err != nil:
 		return nil, err
 	case first.GetNotRunning():
 		return nil, fmt.Errorf("member %d is starting or stopping: %w", m.Member, gang.ErrNotNow)
+	case first.GetRefusal() != "" && port != 0:
+		return nil, gang.Refuse("forward needs the same permission as exec, but %.500s", first.GetRefusal())
 	case first.GetRefusal() != "":
 		return nil, gang.Refuse("%.500s", first.GetRefusal())
 	}

@@ -24,8 +24,9 @@ import (
 // Execs reaches the lanes of running gangs.
 type Execs interface {
 	// Open returns a session that lasts until ctx ends, which kills its command. Its error is a
-	// *gang.RefusedError if the lane does not allow it, or wraps gang.ErrNotNow.
-	Open(ctx context.Context, id gang.ID, attempt int, member gang.MemberStatus) (ExecSession, error)
+	// *gang.RefusedError if the lane does not allow it, or wraps gang.ErrNotNow. Unless port is 0,
+	// the session carries a tunnel to that port, and has no command.
+	Open(ctx context.Context, id gang.ID, attempt int, member gang.MemberStatus, port uint16) (ExecSession, error)
 }
 
 // ExecSession is a connection to a lane. Send and Recv may run concurrently, and block for a slow peer.
@@ -41,24 +42,40 @@ var (
 	termRule       = regexp.MustCompile(`^[\w.+-]{0,64}$`)
 )
 
-// exec starts the command only after the upgrade to WebSocket and the audit entry, so that a refusal is
-// an ordinary response, and nothing runs unrecorded.
+// sessionKind holds what differs between exec and forward.
+type sessionKind struct {
+	parse  func(rawQuery string) (sessionRequest, error)
+	limits *execLimits
+}
+
+// sessionRequest has a command or a port.
+type sessionRequest struct {
+	client.ExecRequest
+	port uint16
+}
+
 func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
+	return s.serveSession(w, r, sessionKind{parse: execRequest, limits: s.execLimits})
+}
+
+// serveSession starts the session only after the upgrade to WebSocket and the audit entry, so that a refusal is
+// an ordinary response, and nothing runs unrecorded.
+func (s *Server) serveSession(w http.ResponseWriter, r *http.Request, kind sessionKind) error {
 	entry := &audit.Exec{Event: audit.ExecDenied}
 	rest.VisitOf(r).Exec = entry
-	g, req, err := s.checkExec(r, entry)
+	g, req, err := s.checkExec(r, kind, entry)
 	if err != nil {
 		return denyExec(entry, err)
 	}
 	member := g.Lanes[req.Member]
-	limiter, release, err := s.execLimits.take(g.Tenant, member.Lane)
+	limiter, release, err := kind.limits.take(g.Tenant, member.Lane)
 	if err != nil {
 		return denyExec(entry, err)
 	}
 	defer release()
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
-	session, err := s.execs.Open(ctx, g.ID, g.Attempt, member)
+	session, err := s.execs.Open(ctx, g.ID, g.Attempt, member, req.port)
 	if err != nil {
 		return denyExec(entry, err)
 	}
@@ -70,8 +87,8 @@ func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
 	defer conn.CloseNow()
 	entry.Event, entry.Attempt = audit.ExecStarted, g.Attempt
 	s.audited(w, r, rest.VisitOf(r))
-	last := execRelay{conn, session, limiter, execStallTimeout}.run(ctx, cancel, s.eventStreams.Closing, req)
-	rest.VisitOf(r).Exec = &audit.Exec{Event: audit.ExecEnded, Gang: entry.Gang, Attempt: g.Attempt, Member: req.Member, ExitCode: last.ExitCode, Error: last.Error}
+	last := execRelay{conn, session, limiter, execStallTimeout}.run(ctx, cancel, s.eventStreams.Closing, req.ExecRequest)
+	rest.VisitOf(r).Exec = &audit.Exec{Event: audit.ExecEnded, Gang: entry.Gang, Attempt: g.Attempt, Member: req.Member, Port: req.port, ExitCode: last.ExitCode, Error: last.Error}
 	return nil
 }
 
@@ -81,10 +98,12 @@ func denyExec(entry *audit.Exec, err error) error {
 }
 
 // checkExec validates a request, and records in entry what it asks for.
-func (s *Server) checkExec(r *http.Request, entry *audit.Exec) (g gang.Status, req client.ExecRequest, err error) {
-	req, malformed := execRequest(r.URL.RawQuery)
+func (s *Server) checkExec(r *http.Request, kind sessionKind, entry *audit.Exec) (g gang.Status, req sessionRequest, err error) {
+	name := kind.limits.name
+	req, malformed := kind.parse(r.URL.RawQuery)
 	if malformed == nil {
 		entry.Member = req.Member
+		entry.Port = req.port
 		for _, arg := range req.Command {
 			entry.Command = append(entry.Command, auth.Hide(arg))
 		}
@@ -104,11 +123,11 @@ func (s *Server) checkExec(r *http.Request, entry *audit.Exec) (g gang.Status, r
 		err = malformed
 	// Browsers let any page open a WebSocket, and always name its origin. They cannot add a token.
 	case s.gate == nil && r.Header.Get("Origin") != "":
-		err = &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Message: "exec accepts no Origin header while authentication is disabled: omit it, or enable authentication"}
+		err = &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Message: name + " accepts no Origin header while authentication is disabled: omit it, or enable authentication"}
 	case !strings.EqualFold(r.Header.Get("Upgrade"), "websocket"):
-		err = rest.Invalid("Upgrade", "exec requires a WebSocket connection; a proxy must forward the Upgrade header")
+		err = rest.Invalid("Upgrade", "%s requires a WebSocket connection; a proxy must forward the Upgrade header", name)
 	case g.State != gang.Running:
-		err = notRunning("gang %s is %s; exec requires a running gang", g.ID, g.State)
+		err = notRunning("gang %s is %s; %s requires a running gang", g.ID, g.State, name)
 	case req.Member >= len(g.Lanes):
 		err = rest.Invalid("member", "member must be an integer from 0 to %d for this gang", len(g.Lanes)-1)
 	case g.Lanes[req.Member].LaneState != gang.LaneBusy:
@@ -121,25 +140,42 @@ func notRunning(format string, args ...any) *rest.Problem {
 	return &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotRunning, Message: fmt.Sprintf(format, args...)}
 }
 
-func execRequest(rawQuery string) (req client.ExecRequest, _ error) {
+// sessionQuery parses a query that may have only the known parameters.
+func sessionQuery(rawQuery string, known []string) (url.Values, error) {
 	values, err := url.ParseQuery(rawQuery) // URL.Query would drop a malformed argument
 	if err != nil {
-		return req, rest.Invalid("command", "invalid query: %v", err)
+		return nil, rest.Invalid("", "invalid query: %v", err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		if !slices.Contains(execParameters, name) {
-			return req, rest.Invalid(name, "unknown parameter %.64q: expected %s", name, strings.Join(execParameters, ", "))
+		if !slices.Contains(known, name) {
+			return nil, rest.Invalid(name, "unknown parameter %.64q: expected %s", name, strings.Join(known, ", "))
 		}
+	}
+	return values, nil
+}
+
+// queryUint16 returns 0 for a parameter that is absent.
+func queryUint16(values url.Values, name string) (uint16, error) {
+	n, err := strconv.ParseUint(values.Get(name), 10, 16)
+	if err != nil && values.Has(name) {
+		return 0, rest.Invalid(name, "%s must be an integer from 0 to %d", name, math.MaxUint16)
+	}
+	return uint16(n), nil
+}
+
+func execRequest(rawQuery string) (req sessionRequest, _ error) {
+	values, err := sessionQuery(rawQuery, execParameters)
+	if err != nil {
+		return req, err
 	}
 	numbers := make(map[string]uint16)
 	for _, name := range []string{"member", "rows", "columns"} {
-		n, err := strconv.ParseUint(values.Get(name), 10, 16)
-		if err != nil && values.Has(name) {
-			return req, rest.Invalid(name, "%s must be an integer from 0 to %d", name, math.MaxUint16)
+		numbers[name], err = queryUint16(values, name)
+		if err != nil {
+			return req, err
 		}
-		numbers[name] = uint16(n)
 	}
-	req = client.ExecRequest{
+	req.ExecRequest = client.ExecRequest{
 		Member: int(numbers["member"]), Command: values["command"], TTY: values.Get("tty") == "true", Term: values.Get("term"),
 		Size: client.TerminalSize{Rows: numbers["rows"], Columns: numbers["columns"]},
 	}

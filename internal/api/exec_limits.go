@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Limits of exec sessions. An operator's session counts toward the gang's tenant.
+// Limits of exec sessions, and separately of forward sessions. An operator's session counts toward the gang's tenant.
 const (
 	maxExecs          = 512
 	maxExecsPerTenant = 32
@@ -21,8 +21,10 @@ const (
 	minExecMessageBytes = 4 << 10
 )
 
-// execLimits counts the open sessions.
+// execLimits counts the open sessions of one kind.
 type execLimits struct {
+	name string // of the kind, for messages
+
 	mu      sync.Mutex
 	total   int
 	lanes   map[gang.LaneID]int
@@ -34,8 +36,8 @@ type tenantExecs struct {
 	limiter *rate.Limiter
 }
 
-func newExecLimits() *execLimits {
-	return &execLimits{lanes: make(map[gang.LaneID]int), tenants: make(map[string]*tenantExecs)}
+func newExecLimits(name string) *execLimits {
+	return &execLimits{name: name, lanes: make(map[gang.LaneID]int), tenants: make(map[string]*tenantExecs)}
 }
 
 // take admits a session, and returns the limiter of its bytes.
@@ -48,11 +50,11 @@ func (l *execLimits) take(tenant string, lane gang.LaneID) (_ *rate.Limiter, rel
 	}
 	switch {
 	case l.lanes[lane] >= maxExecsPerLane:
-		return nil, nil, fmt.Errorf("a member may have %d exec sessions; end one: %w", maxExecsPerLane, gang.ErrOverloaded)
+		return nil, nil, fmt.Errorf("a member may have %d %s sessions; end one: %w", maxExecsPerLane, l.name, gang.ErrOverloaded)
 	case t.open >= maxExecsPerTenant:
-		return nil, nil, fmt.Errorf("a tenant may have %d exec sessions; end one: %w", maxExecsPerTenant, gang.ErrOverloaded)
+		return nil, nil, fmt.Errorf("a tenant may have %d %s sessions; end one: %w", maxExecsPerTenant, l.name, gang.ErrOverloaded)
 	case l.total >= maxExecs:
-		return nil, nil, fmt.Errorf("the cluster has its limit of %d exec sessions: %w", maxExecs, gang.ErrOverloaded)
+		return nil, nil, fmt.Errorf("the cluster has its limit of %d %s sessions: %w", maxExecs, l.name, gang.ErrOverloaded)
 	}
 	l.tenants[tenant] = t
 	l.add(tenant, lane, 1)

@@ -46,7 +46,7 @@ type echoLane struct {
 	data chan []byte
 }
 
-func (echoLane) Open(ctx context.Context, _ gang.ID, _ int, _ gang.MemberStatus) (ExecSession, error) {
+func (echoLane) Open(ctx context.Context, _ gang.ID, _ int, _ gang.MemberStatus, _ uint16) (ExecSession, error) {
 	return echoLane{ctx, make(chan []byte, 2)}, nil
 }
 
@@ -119,7 +119,7 @@ func TestExecRelay_EndsWhenTheClientStopsReading(t *testing.T) {
 }
 
 func TestExecLimits_LaneAndTenant(t *testing.T) {
-	limits := newExecLimits()
+	limits := newExecLimits("exec")
 	var releases []func()
 	take := func(tenant string, lane int) bool {
 		_, release, err := limits.take(tenant, gang.LaneID(fmt.Sprint(tenant, lane)))

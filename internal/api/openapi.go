@@ -60,6 +60,8 @@ var parameters = map[string]object{
 	"cursor":          query("cursor", "Continue from the cursor that the previous page returned", object{"type": "string"}),
 	"command":         query("command", "The program, repeated for each argument", object{"type": "array", "items": object{"type": "string"}}),
 	"exec_member":     query("member", "The member in whose lane the command runs", object{"type": "integer", "minimum": 0, "default": 0}),
+	"port":            query("port", "The port in the member's lane. Required", object{"type": "integer", "minimum": 1, "maximum": 65535}),
+	"forward_member":  query("member", "The member whose processes listen on the port", object{"type": "integer", "minimum": 0, "default": 0}),
 	"tty":             query("tty", "Allocate a terminal", object{"type": "boolean"}),
 	"term":            query("term", "The terminal's TERM", object{"type": "string"}),
 	"rows":            query("rows", "The terminal's height", object{"type": "integer", "minimum": 0}),

@@ -23,6 +23,10 @@ var routeDetails = map[string]string{
 		"`{\"size\": {\"rows\": 24, \"columns\": 80}}`, each up to 64 KiB. The agent sends `{\"stdout\": DATA}`, `{\"stderr\": DATA}`, and `{}` as a heartbeat. " +
 		"Its last message is `{\"exit_code\": 0}` or `{\"error\": TEXT}`, after which the client closes the connection. " +
 		"While authentication is disabled, a request with an `Origin` header gets 403.",
+	"forwardPort": "Permissions and messages are those of exec, and `stdin` and `stdout` carry the tunnel. The lane first sends a status line, which is " +
+		"empty if the port can be reached now, and otherwise says why not. A [yamux](https://github.com/hashicorp/yamux/blob/master/spec.md) session follows, " +
+		"in which the client opens a stream for each TCP connection. The lane begins each stream with another status line. " +
+		"The tunnel ends with the attempt or a change of leader.",
 	"createUpload": "The returned ID is valid only in submissions of the same tenant.",
 	"getTrace":     "An incomplete trace ends with a broken connection.",
 	"listPools":    "The status is 503 until a new leader has a plan.",

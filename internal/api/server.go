@@ -171,8 +171,9 @@ type Server struct {
 
 	refusals videoapi.Refusals
 
-	execs      Execs
-	execLimits *execLimits
+	execs Execs
+	// Forwarding has limits of its own, so that it cannot keep exec out, or slow it down.
+	execLimits, forwardLimits *execLimits
 }
 
 // TLS is how an agent serves HTTP, and how it reaches another one; both are nil where
@@ -247,7 +248,8 @@ func New(o Options) (*Server, error) {
 		checkpoints:   o.Checkpoints,
 		partial:       o.PartialOutputs,
 		execs:         o.Execs,
-		execLimits:    newExecLimits(),
+		execLimits:    newExecLimits("exec"),
+		forwardLimits: newExecLimits("forward"),
 
 		gate:    o.Gate,
 		audit:   o.Audit,

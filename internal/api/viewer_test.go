@@ -20,7 +20,7 @@ func (a *guardedAgent) viewer() string {
 func TestViewerCannotWriteOrReadContent(t *testing.T) {
 	a := newGuardedWith(t, Options{Videos: newVideos()})
 	secret := a.viewer()
-	private := regexp.MustCompile(`^/v1/(videos|webhooks|tokens|doctor)|/(logs|failure|artifact|thumbnail|exec)$`)
+	private := regexp.MustCompile(`^/v1/(videos|webhooks|tokens|doctor)|/(logs|failure|artifact|thumbnail|exec|forward)$`)
 	for _, rt := range a.server.table {
 		if rt.Method == http.MethodGet && !private.MatchString(rt.Path) {
 			continue

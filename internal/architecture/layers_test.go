@@ -43,8 +43,10 @@ var layers = []layer{
 
 	{name: "durations", packages: []string{"timespan"}},
 
+	{name: "tunnel", packages: []string{"tunnel"}, libraries: []string{"github.com/libp2p/go-yamux/v5"}},
+
 	// Programs that import the public client must not pull in the server.
-	{name: "client", uses: []string{"durations"}, packages: []string{"gangd/client"}, libraries: []string{"github.com/cenkalti/backoff/v5", "github.com/coder/websocket", "github.com/coder/websocket/wsjson"}},
+	{name: "client", uses: []string{"durations", "tunnel"}, packages: []string{"gangd/client"}, libraries: []string{"github.com/cenkalti/backoff/v5", "github.com/coder/websocket", "github.com/coder/websocket/wsjson"}},
 
 	// Libraries.
 	{name: "text", packages: []string{"safetext", "textfile"}},
@@ -86,7 +88,7 @@ var layers = []layer{
 		"consul", "nomad", "link", "blob", "api", "leader", "registry", "handle service", "validation", "video service",
 	}},
 	{name: "command", packages: []string{"command", "command/checkpointdir", "command/project"}, uses: []string{
-		"durations", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "validation", "video service", "simulator", "agent", "dev cluster",
+		"durations", "tunnel", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "validation", "video service", "simulator", "agent", "dev cluster",
 	}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},
 	{name: "plugin protocol", uses: []string{"base"}, packages: []string{
@@ -114,12 +116,12 @@ var layers = []layer{
 		module + "plugins/driver/process":    {"ErrFileSystemHung", "Exit"},
 		module + "plugins/driver/savedir":    {"Status"},
 	}},
-	{name: "plugins", uses: []string{"durations", "model", "base", "link", "blob", "validation", "plugin protocol", "keeper machine"}, packages: []string{
+	{name: "plugins", uses: []string{"durations", "tunnel", "model", "base", "link", "blob", "validation", "plugin protocol", "keeper machine"}, packages: []string{
 		"plugins/device", "plugins/driver", "plugins/driver/allocdir", "plugins/driver/cgroup", "plugins/driver/handle", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/rsh", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task", "plugins/driver/topology",
 		"plugins/driver/keeper/checkpoints", "plugins/driver/keeper/gpus", "plugins/driver/keeper/hooks", "plugins/driver/keeper/launch",
 		"plugins/driver/keeper/models", "plugins/driver/keeper/taskdir", "plugins/driver/spool", "plugins/driver/diskpressure", "plugins/driver/mountwatch", "plugins/driver/container",
-		"plugins/settings",
+		"plugins/driver/laneport", "plugins/settings",
 	}},
 	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget", "plugins/autoscaler/guard"}},
 	{name: "runners", uses: []string{"base"}, packages: []string{

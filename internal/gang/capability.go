@@ -32,6 +32,8 @@ const (
 	CapabilityGPUsNotFree Capability = "gpus_not_free"
 	// CapabilityExec means that the keeper serves sessions of `gangd exec`.
 	CapabilityExec Capability = "exec"
+	// CapabilityForward means that the keeper serves sessions of `gangd forward`.
+	CapabilityForward Capability = "forward"
 	// CapabilityImages means that the keeper applies a gang's own image, work_dir and volumes.
 	CapabilityImages Capability = "images"
 	// CapabilityJobspec means that the keeper applies a Jobspec.
@@ -77,6 +79,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityProject,
 		CapabilityGPUsNotFree,
 		CapabilityExec,
+		CapabilityForward,
 		CapabilityShapes,
 		CapabilityPromptYield,
 		CapabilitySaveNumbers,

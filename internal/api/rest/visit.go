@@ -23,7 +23,7 @@ type Visit struct {
 	Touched []string
 	// Forwarded is set if the leader answers and audits the request.
 	Forwarded bool
-	// Exec is set for a request to run a command, which is audited although its method is GET.
+	// Exec is set for a request to run a command or forward a port, which is audited although its method is GET.
 	Exec *audit.Exec
 }
 

@@ -39,13 +39,14 @@ type Entry struct {
 	Exec   *Exec `json:"exec,omitempty"`
 }
 
-// Exec describes a request to run a command in a lane. A session has two entries with the same Request.
+// Exec describes a request to run a command in a lane, or to forward one of its ports. A session has two entries with the same Request.
 type Exec struct {
 	Event    ExecEvent `json:"event"`
 	Gang     string    `json:"gang,omitempty"`
 	Attempt  int       `json:"attempt,omitempty"`
 	Member   int       `json:"member"`
 	Command  []string  `json:"command,omitempty"`
+	Port     uint16    `json:"port,omitempty"`
 	ExitCode *int      `json:"exit_code,omitempty"`
 	// Error says why it was denied, or ended without an exit code.
 	Error string `json:"error,omitempty"`

@@ -30,7 +30,7 @@ const (
 
 // Errors of OpenExec.
 var (
-	ErrNoExec            = errors.New("the keeper does not support exec")
+	ErrNoExec            = errors.New("the keeper does not support this kind of session")
 	ErrKeeperUnreachable = errors.New("the keeper is unreachable")
 )
 
@@ -57,19 +57,23 @@ type openedExec struct {
 }
 
 // OpenExec has a keeper connect for a session, which lasts until ctx ends. It returns the stream and
-// the keeper's first message.
-func (s *Server) OpenExec(ctx context.Context, to Keeper, id gang.ID, attempt int) (ExecStream, *linkpb.ExecOutput, error) {
+// the keeper's first message. With a port, the session is a tunnel to it. With 0, it runs a command.
+func (s *Server) OpenExec(ctx context.Context, to Keeper, id gang.ID, attempt int, port uint16) (ExecStream, *linkpb.ExecOutput, error) {
 	s.mu.Lock()
 	k, fence := s.keepers[to], s.leader.Fence
 	s.mu.Unlock()
 	if k == nil {
 		return nil, nil, ErrKeeperUnreachable
 	}
-	if !k.canExec {
+	required := gang.CapabilityExec
+	if port != 0 {
+		required = gang.CapabilityForward
+	}
+	if !k.capabilities.Has(required) {
 		return nil, nil, ErrNoExec
 	}
 	return openSession(ctx, s, k.ctx, k.execs, ErrKeeperUnreachable, func(session string) *linkpb.KeeperOrder {
-		open := &linkpb.OpenExec{Session: session, Gang: string(id), Attempt: uint32(attempt)}
+		open := &linkpb.OpenExec{Session: session, Gang: string(id), Attempt: uint32(attempt), Port: uint32(port)}
 		return &linkpb.KeeperOrder{Fence: fence, Order: &linkpb.KeeperOrder_OpenExec{OpenExec: open}}
 	})
 }

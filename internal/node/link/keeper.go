@@ -1,7 +1,6 @@
 package link
 
 import (
-	"slices"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -25,8 +24,8 @@ type keeperStream struct {
 	// ask has room for one: the keeper is to give a sign of life.
 	ask chan struct{}
 	// execs is apart from orders, so that sessions cannot fill their queue.
-	execs   chan *linkpb.KeeperOrder
-	canExec bool
+	execs        chan *linkpb.KeeperOrder
+	capabilities gang.Capabilities
 	lifetime
 }
 
@@ -71,7 +70,8 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 		return status.Errorf(codes.PermissionDenied, "lanes run only in gangd's Nomad namespace, not in %.128q", admit.NomadNamespace)
 	}
 	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids, protocol: admit.Protocol}
-	k.execs, k.canExec = make(chan *linkpb.KeeperOrder, maxQueuedExecs), slices.Contains(admit.Capabilities, string(gang.CapabilityExec))
+	k.execs = make(chan *linkpb.KeeperOrder, maxQueuedExecs)
+	k.capabilities = gang.ParseCapabilities(admit.Capabilities)
 	k.lifetime = newLifetime(stream.Context())
 	defer k.end(nil)
 	k.admitted.Store(admit.State > linkpb.LaneState_LANE_STATE_NEW)

@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/laneport"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -43,14 +44,16 @@ func (k *keeper) serveExec(ctx context.Context, order *linkpb.KeeperOrder, strea
 	s := &execSession{spawns: k.spawns, attempt: attempt, stream: stream}
 	s.ctx, s.disconnect = context.WithCancel(ctx)
 	defer s.disconnect()
-	if err := s.run(start); err != nil {
+	if port := uint16(open.GetPort()); port != 0 {
+		s.serveTunnel(&laneport.Port{Number: port, Socket: k.spawns.spawner.Socket, Processes: k.ranks.started})
+	} else if err := s.run(start); err != nil {
 		s.send(&linkpb.ExecOutput{Error: machine.Clip(fmt.Sprintf("cannot start the command: %v", err), machine.MaxMessageBytes)})
 		s.input(nil)
 	}
 	<-s.ctx.Done() // closing first would discard what the agent has not read
 }
 
-// execSession connects a process to a stream.
+// execSession connects a process or a port to a stream.
 type execSession struct {
 	spawns  *spawns
 	attempt runner.Attempt

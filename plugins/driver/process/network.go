@@ -61,3 +61,14 @@ func unshareNetwork() error {
 	var none [2]unix.CapUserData // children must not inherit what AllowPrivateNetwork has granted
 	return unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &none[0])
 }
+
+// Socket is socket(2) in the network namespace of the children.
+func (s *Spawner) Socket(domain, kind, protocol int) (fd int, err error) {
+	created := make(chan struct{})
+	s.forks <- func() {
+		defer close(created)
+		fd, err = unix.Socket(domain, kind, protocol)
+	}
+	<-created
+	return fd, err
+}

@@ -6532,9 +6532,12 @@ func (x *Yield) GetWithinMillis() uint32 {
 type OpenExec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A secret that is valid once.
-	Session       string `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
-	Gang          string `protobuf:"bytes,2,opt,name=gang,proto3" json:"gang,omitempty"`
-	Attempt       uint32 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Session string `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	Gang    string `protobuf:"bytes,2,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt uint32 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// If set, the session has no command, and its stdin and stdout carry a tunnel to this port (see package tunnel).
+	// Needs the capability "forward".
+	Port          uint32 `protobuf:"varint,4,opt,name=port,proto3" json:"port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6586,6 +6589,13 @@ func (x *OpenExec) GetGang() string {
 func (x *OpenExec) GetAttempt() uint32 {
 	if x != nil {
 		return x.Attempt
+	}
+	return 0
+}
+
+func (x *OpenExec) GetPort() uint32 {
+	if x != nil {
+		return x.Port
 	}
 	return 0
 }
@@ -7745,11 +7755,12 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12$\n" +
-	"\rwithin_millis\x18\xf0\x01 \x01(\rR\fwithinMillis\"R\n" +
+	"\rwithin_millis\x18\xf0\x01 \x01(\rR\fwithinMillis\"f\n" +
 	"\bOpenExec\x12\x18\n" +
 	"\asession\x18\x01 \x01(\tR\asession\x12\x12\n" +
 	"\x04gang\x18\x02 \x01(\tR\x04gang\x12\x18\n" +
-	"\aattempt\x18\x03 \x01(\rR\aattempt\"\xd7\x01\n" +
+	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x12\n" +
+	"\x04port\x18\x04 \x01(\rR\x04port\"\xd7\x01\n" +
 	"\n" +
 	"ExecOutput\x12\x18\n" +
 	"\asession\x18\x01 \x01(\tR\asession\x12\x18\n" +

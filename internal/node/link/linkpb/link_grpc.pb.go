@@ -43,7 +43,7 @@ type LinkClient interface {
 	Device(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[DeviceReport, DeviceOrder], error)
 	// Keeper is the stream of one lane: admission, lease, orders and progress.
 	Keeper(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeeperReport, KeeperOrder], error)
-	// Exec is one session of `gangd exec`. A keeper opens it on a connection of its own, in answer to OpenExec.
+	// Exec is one session of `gangd exec` or `gangd forward`. A keeper opens it on a connection of its own, in answer to OpenExec.
 	// A driver plugin opens one in answer to Decode.
 	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecOutput, ExecInput], error)
 	// Handles is the driver plugin's stream for the tasks that stand for gangs, while it has any.
@@ -134,7 +134,7 @@ type LinkServer interface {
 	Device(grpc.BidiStreamingServer[DeviceReport, DeviceOrder]) error
 	// Keeper is the stream of one lane: admission, lease, orders and progress.
 	Keeper(grpc.BidiStreamingServer[KeeperReport, KeeperOrder]) error
-	// Exec is one session of `gangd exec`. A keeper opens it on a connection of its own, in answer to OpenExec.
+	// Exec is one session of `gangd exec` or `gangd forward`. A keeper opens it on a connection of its own, in answer to OpenExec.
 	// A driver plugin opens one in answer to Decode.
 	Exec(grpc.BidiStreamingServer[ExecOutput, ExecInput]) error
 	// Handles is the driver plugin's stream for the tasks that stand for gangs, while it has any.

@@ -1,0 +1,59 @@
+package api
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/coder/websocket"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestForward_Refusals(t *testing.T) {
+	url := serve(t, &scheduler{gangs: []gang.Status{seaIn(gang.Queued)}}, nil).URL + "/v1/gangs/" + string(sea) + "/forward?"
+	upgrade := []string{"Upgrade", "websocket"}
+	for _, c := range []struct {
+		query   string
+		headers []string
+		status  int
+	}{
+		{"port=6006", upgrade, http.StatusConflict},
+		{"port=6006", append(upgrade, "Origin", "http://localhost:1"), http.StatusForbidden},
+		{"", upgrade, http.StatusBadRequest},
+		{"port=0", upgrade, http.StatusBadRequest},
+		{"port=71542", upgrade, http.StatusBadRequest},
+		{"port=6006&command=id", upgrade, http.StatusBadRequest},
+	} {
+		if answer, body := call(t, "GET", url+c.query, "", "", c.headers...); answer.StatusCode != c.status {
+			t.Errorf("%q with %q: got %d, want %d: %s", c.query, c.headers, answer.StatusCode, c.status, body)
+		}
+	}
+}
+
+func TestForward_LeavesRoomForExec(t *testing.T) {
+	a := newGuardedWith(t, Options{Execs: echoLane{}})
+	a.gangs[0].State = gang.Running
+	a.gangs[0].Lanes = []gang.MemberStatus{{LaneState: gang.LaneBusy}}
+	open := func(route string) (status int) {
+		options := &websocket.DialOptions{HTTPHeader: http.Header{"Authorization": {"Bearer " + a.acme}}}
+		conn, answer, err := websocket.Dial(t.Context(), a.url+"/v1/gangs/"+string(ours)+route, options)
+		if answer == nil {
+			t.Fatal(err)
+		}
+		if err == nil {
+			t.Cleanup(func() { conn.CloseNow() })
+		}
+		return answer.StatusCode
+	}
+	for range maxExecsPerLane {
+		if status := open("/forward?port=6006"); status != http.StatusSwitchingProtocols {
+			t.Fatalf("below the limit: status %d", status)
+		}
+	}
+	if status := open("/forward?port=6006"); status != http.StatusTooManyRequests {
+		t.Errorf("above the limit: status %d", status)
+	}
+	if status := open("/exec?command=id"); status != http.StatusSwitchingProtocols {
+		t.Errorf("exec: status %d", status)
+	}
+}

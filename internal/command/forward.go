@@ -1,0 +1,96 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+// portPair is the argument [LOCAL:]PORT.
+type portPair struct {
+	local, remote int
+	// chosen means that the user gave the local port, so no other will do.
+	chosen bool
+}
+
+func forwardCommand(t *terminal) *command {
+	flags := newFlags("forward")
+	member := flags.Int("member", 0, "Connect to member `N`, counting from 0.")
+	var ports portPair
+	return &command{
+		name: "forward", arguments: " ID [LOCAL:]PORT", flags: flags,
+		synopsis: "Forward a local port to a gang, for TensorBoard or Jupyter",
+		text: "Listens on 127.0.0.1, prints the URL, and forwards connections to a TCP port that the\n" +
+			"gang's own processes listen on, including those started with \"gangd exec\". The local\n" +
+			"port is LOCAL, where 0 means any free port. By default it is PORT, unless that is in\n" +
+			"use or the agent is on this machine. See \"gangd help ids\" for the forms of ID.\n\n" +
+			"It waits for the gang to start, reconnects after a restart or a change of leader, and\n" +
+			"exits with 0 when the gang ends. Ctrl-C stops forwarding, and leaves the gang running.\n\n" +
+			"It needs the same permission as \"gangd exec\", and is recorded in the audit log. Other\n" +
+			"users of your machine can connect to the local port.",
+		check: func(args []string) (err error) {
+			switch {
+			case len(args) != 2:
+				return errors.New("forward takes an ID and a port")
+			case *member < 0:
+				return errors.New("-member counts from 0")
+			}
+			ports, err = parsePortPair(args[1])
+			return err
+		},
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
+			id, err := resolve(ctx, c, args[0])
+			if err != nil {
+				return t.fail(ctx, err)
+			}
+			f := &portForwarder{terminal: t, client: c, id: id, member: *member, ports: ports}
+			if err := f.run(ctx); err != nil {
+				return t.fail(ctx, err)
+			}
+			return exitOK
+		}),
+	}
+}
+
+func parsePortPair(arg string) (portPair, error) {
+	localText, remoteText, chosen := strings.Cut(arg, ":")
+	if !chosen {
+		remoteText = localText
+	}
+	if localText == "" {
+		localText = "0"
+	}
+	local, localErr := strconv.ParseUint(localText, 10, 16)
+	remote, remoteErr := strconv.ParseUint(remoteText, 10, 16)
+	if localErr != nil || remoteErr != nil || remote == 0 {
+		return portPair{}, fmt.Errorf("invalid port %q: expected PORT or LOCAL:PORT, such as 6006 or 8000:6006", arg)
+	}
+	return portPair{local: int(local), remote: int(remote), chosen: chosen}, nil
+}
+
+// listen opens the local port. With an agent on loopback, as in `gangd dev`, the gang may run on this
+// machine, and need its port number itself.
+func (p portPair) listen(agentURL string) (net.Listener, error) {
+	if !p.chosen && isLoopbackURL(agentURL) {
+		p.local = 0
+	}
+	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", p.local))
+	switch {
+	case err == nil:
+		return listener, nil
+	case p.chosen:
+		return nil, fmt.Errorf("%w; choose another local port, or 0:%d for any", err, p.remote)
+	}
+	return net.Listen("tcp", "127.0.0.1:0")
+}
+
+func isLoopbackURL(address string) bool {
+	u, err := url.Parse(address)
+	return err == nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
+}

@@ -1,0 +1,56 @@
+package tunnel
+
+import (
+	"context"
+	"io"
+	"net"
+	"sync"
+
+	"github.com/libp2p/go-yamux/v5"
+)
+
+// stream is one connection in a tunnel.
+type stream struct{ *yamux.Stream }
+
+// Close works as on a TCP socket: the peer reads all that was written, and its own writes fail.
+// After yamux's Close, they would block.
+func (s stream) Close() error {
+	err := s.CloseWrite()
+	_ = s.Reset()
+	return err
+}
+
+// Join copies between two connections until both directions have ended, and closes them. It passes on a
+// half-close. After an error, or when ctx ends, it resets both, so that cut-off data does not look complete.
+// Both must have a CloseWrite method.
+func Join(ctx context.Context, a, b net.Conn) {
+	defer a.Close()
+	defer b.Close()
+	abortBoth := func() {
+		abort(a)
+		abort(b)
+	}
+	defer context.AfterFunc(ctx, abortBoth)()
+	pass := func(to, from net.Conn) {
+		if _, err := io.Copy(to, from); err != nil {
+			abortBoth()
+			return
+		}
+		// If this fails, the other direction still delivers what it has, and then ends too.
+		_ = to.(interface{ CloseWrite() error }).CloseWrite()
+	}
+	var copying sync.WaitGroup
+	copying.Go(func() { pass(a, b) })
+	pass(b, a)
+	copying.Wait()
+}
+
+func abort(conn net.Conn) {
+	switch conn := conn.(type) {
+	case stream:
+		_ = conn.Reset()
+	case *net.TCPConn:
+		_ = conn.SetLinger(0)
+	}
+	conn.Close()
+}

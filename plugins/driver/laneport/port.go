@@ -1,0 +1,204 @@
+// Package laneport connects to a TCP port only if a lane's own processes listen on it.
+//
+// A listening socket is the lane's if one of its processes has it open. Its Unix user proves nothing, because
+// other lanes may have the same one.
+package laneport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// maxListedPorts limits the ports that an error suggests. NCCL opens many, with high numbers.
+const maxListedPorts = 8
+
+// Errors of Check and Dial.
+var (
+	ErrNotListening = errors.New("no process of the gang listens")
+	ErrForeign      = errors.New("a process outside the gang listens")
+	ErrDiverted     = errors.New("the connection did not reach the gang's listener")
+)
+
+// SocketFunc is socket(2) in the lane's network namespace.
+type SocketFunc func(domain, kind, protocol int) (fd int, err error)
+
+// Port is a port number in a lane. It is safe for concurrent use.
+type Port struct {
+	Number uint16
+	Socket SocketFunc
+	// Processes returns the PIDs of the lane.
+	Processes func() []int
+
+	mu sync.Mutex
+	// own saves reading every descriptor of every process for each connection.
+	own map[listener]bool
+}
+
+// route is an address, and the listeners that may accept a connection to it.
+type route struct {
+	address   netip.Addr
+	listeners []listener
+}
+
+// Check returns why Dial would fail now, without connecting.
+func (p *Port) Check() error {
+	table, err := openTable(p.Socket)
+	if err != nil {
+		return err
+	}
+	defer table.close()
+	_, err = p.find(table)
+	return err
+}
+
+// Dial connects to the port. It sends no data before it has confirmed who answered.
+func (p *Port) Dial(ctx context.Context) (net.Conn, error) {
+	table, err := openTable(p.Socket)
+	if err != nil {
+		return nil, err
+	}
+	defer table.close()
+	r, err := p.find(table)
+	if err != nil {
+		return nil, err
+	}
+	address := netip.AddrPortFrom(r.address, p.Number)
+	conn, err := connect(ctx, p.Socket, address)
+	if err != nil {
+		return nil, fmt.Errorf("connect to %s: %w", address, err)
+	}
+	if err := p.confirm(table, r, conn); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+// find returns a route whose listeners are all the lane's.
+func (p *Port) find(table socketTable) (route, error) {
+	all, err := table.listeners()
+	if err != nil {
+		return route{}, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r, found := p.ownRoute(all); found {
+		return r, nil
+	}
+	p.own = heldBy(p.Processes(), all)
+	if r, found := p.ownRoute(all); found {
+		return r, nil
+	}
+	reason := ErrNotListening
+	if slices.ContainsFunc(all, func(l listener) bool { return l.address.Port() == p.Number }) {
+		reason = ErrForeign
+	}
+	return route{}, fmt.Errorf("%w on port %d%s", reason, p.Number, p.otherPorts())
+}
+
+func (p *Port) ownRoute(all []listener) (route, bool) {
+	foreign := func(l listener) bool { return !p.own[l] }
+	for _, l := range all {
+		if l.address.Port() != p.Number || foreign(l) {
+			continue
+		}
+		address := l.localAddress()
+		accepting := p.accepting(all, address)
+		if !slices.ContainsFunc(accepting, foreign) {
+			return route{address, accepting}, true
+		}
+	}
+	return route{}, false
+}
+
+// accepting returns every listener that might get a connection to the address. There are several
+// with SO_REUSEPORT, which a neighbor of the same user can join.
+func (p *Port) accepting(all []listener, address netip.Addr) []listener {
+	return slices.DeleteFunc(slices.Clone(all), func(l listener) bool {
+		return l.address.Port() != p.Number || !l.accepts(address)
+	})
+}
+
+// otherPorts helps with programs that take the next port if theirs is in use, as TensorBoard and Jupyter do.
+func (p *Port) otherPorts() string {
+	others := make(map[uint16]bool)
+	for l := range p.own {
+		others[l.address.Port()] = true
+	}
+	delete(others, p.Number)
+	if len(others) == 0 {
+		return ""
+	}
+	var names []string
+	for _, port := range slices.Sorted(maps.Keys(others)) {
+		names = append(names, strconv.Itoa(int(port)))
+	}
+	if len(names) > maxListedPorts {
+		names = append(names[:maxListedPorts], "...")
+	}
+	return " (the gang listens on " + strings.Join(names, ", ") + ")"
+}
+
+// confirm closes the gap between find and connect. The route's listeners must be the same afterwards, so they
+// held the address in between. The connection's other end must also be at that address: NAT rules, as for
+// the ports of Nomad's bridge networks, take effect before any listener.
+func (p *Port) confirm(table socketTable, r route, conn net.Conn) error {
+	all, err := table.listeners()
+	if err != nil {
+		return err
+	}
+	now := p.accepting(all, r.address)
+	isNew := func(l listener) bool { return !slices.Contains(r.listeners, l) }
+	if len(now) == 0 || slices.ContainsFunc(now, isNew) {
+		return fmt.Errorf("%w: the listener on port %d has just changed", ErrDiverted, p.Number)
+	}
+	client := conn.LocalAddr().(*net.TCPAddr).AddrPort()
+	arrived, err := table.connected(netip.AddrPortFrom(r.address, p.Number), client)
+	if err != nil {
+		return err
+	}
+	if !arrived {
+		return fmt.Errorf("%w: the node's firewall may redirect port %d; choose another port", ErrDiverted, p.Number)
+	}
+	return nil
+}
+
+// heldBy returns the listeners that the processes have open. It leaves out those of this process, which
+// a child also has between fork and exec.
+func heldBy(pids []int, all []listener) map[listener]bool {
+	theirs := socketInodes(pids)
+	ours := socketInodes([]int{os.Getpid()})
+	held := make(map[listener]bool)
+	for _, l := range all {
+		if theirs[l.inode] && !ours[l.inode] {
+			held[l] = true
+		}
+	}
+	return held
+}
+
+func socketInodes(pids []int) map[uint32]bool {
+	inodes := make(map[uint32]bool)
+	for _, pid := range pids {
+		dir := fmt.Sprintf("/proc/%d/fd/", pid)
+		descriptors, _ := os.ReadDir(dir) // the process may have ended
+		for _, fd := range descriptors {
+			target, _ := os.Readlink(dir + fd.Name())
+			number, isSocket := strings.CutPrefix(target, "socket:[")
+			inode, err := strconv.ParseUint(strings.TrimSuffix(number, "]"), 10, 32)
+			if isSocket && err == nil {
+				inodes[uint32(inode)] = true
+			}
+		}
+	}
+	return inodes
+}

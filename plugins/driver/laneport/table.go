@@ -1,0 +1,200 @@
+package laneport
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// The constants and structures are those of sock_diag(7) and linux/inet_diag.h. Unlike /proc/net/tcp6, that
+// interface says whether an IPv6 listener also accepts IPv4, and does not walk every connection of the host.
+const (
+	tcpListen = 10 // a state
+	// attributeV6Only is INET_DIAG_SKV6ONLY, which Linux has since 4.2.
+	attributeV6Only = 11
+	noCookie        = ^uint32(0)
+	// maxReplyBytes is the most that the kernel puts into one netlink datagram.
+	maxReplyBytes = 32 << 10
+)
+
+// socketID is struct inet_diag_sockid. Ports and addresses are in network byte order.
+type socketID struct {
+	LocalPort, RemotePort [2]byte
+	Local, Remote         [16]byte
+	Interface             uint32
+	Cookie                [2]uint32
+}
+
+// diagRequest is struct inet_diag_req_v2.
+type diagRequest struct {
+	Family, Protocol, Extensions, _ uint8
+	States                          uint32
+	ID                              socketID
+}
+
+// diagMessage is struct inet_diag_msg.
+type diagMessage struct {
+	Family, State, Timer, Retransmits          uint8
+	ID                                         socketID
+	Expires, ReadQueue, WriteQueue, UID, Inode uint32
+}
+
+// listener is a listening TCP socket.
+type listener struct {
+	address netip.AddrPort
+	// v6Only is false if a socket on [::] also accepts IPv4.
+	v6Only bool
+	inode  uint32
+	// cookie is never reused, unlike the inode number.
+	cookie [2]uint32
+}
+
+// accepts reports whether a connection to the address, on the listener's port, can reach it.
+func (l listener) accepts(address netip.Addr) bool {
+	switch own := l.address.Addr(); own {
+	case netip.IPv4Unspecified():
+		return address.Is4()
+	case netip.IPv6Unspecified():
+		return address.Is6() || !l.v6Only
+	default:
+		return address == own
+	}
+}
+
+// localAddress returns an address that reaches the listener. It prefers IPv4, because many hosts lack ::1.
+func (l listener) localAddress() netip.Addr {
+	for _, loopback := range []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
+		if l.accepts(loopback) {
+			return loopback
+		}
+	}
+	return l.address.Addr()
+}
+
+// socketTable reads the TCP sockets of a network namespace.
+type socketTable struct{ fd int }
+
+func openTable(socket SocketFunc) (socketTable, error) {
+	fd, err := socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
+	if err != nil {
+		return socketTable{}, tableError(err)
+	}
+	return socketTable{fd}, nil
+}
+
+func tableError(err error) error {
+	return fmt.Errorf("list the node's sockets, which requires the kernel module tcp_diag: %w", err)
+}
+
+func (t socketTable) close() { _ = unix.Close(t.fd) }
+
+func (t socketTable) listeners() ([]listener, error) {
+	var all []listener
+	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
+		request := diagRequest{Family: family, Protocol: unix.IPPROTO_TCP, States: 1 << tcpListen}
+		err := t.query(unix.NLM_F_DUMP, request, func(m diagMessage, attributes []byte) {
+			all = append(all, listenerOf(m, attributes))
+		})
+		if err != nil {
+			return nil, tableError(err)
+		}
+	}
+	return all, nil
+}
+
+func listenerOf(m diagMessage, attributes []byte) listener {
+	address := netip.AddrFrom16(m.ID.Local).Unmap()
+	if m.Family == unix.AF_INET {
+		address = netip.AddrFrom4([4]byte(m.ID.Local[:4]))
+	}
+	return listener{
+		address: netip.AddrPortFrom(address, binary.BigEndian.Uint16(m.ID.LocalPort[:])),
+		v6Only:  isSet(attributes, attributeV6Only),
+		inode:   m.Inode,
+		cookie:  m.ID.Cookie,
+	}
+}
+
+// isSet reports whether a list of netlink attributes has a one-byte flag that is not 0.
+func isSet(attributes []byte, flag uint16) bool {
+	for len(attributes) > unix.SizeofNlAttr {
+		length := int(binary.NativeEndian.Uint16(attributes))
+		if binary.NativeEndian.Uint16(attributes[2:]) == flag {
+			return attributes[unix.SizeofNlAttr] != 0
+		}
+		padded := (max(length, unix.SizeofNlAttr) + unix.NLA_ALIGNTO - 1) &^ (unix.NLA_ALIGNTO - 1)
+		attributes = attributes[min(padded, len(attributes)):]
+	}
+	return false
+}
+
+// connected reports whether a connection from remote has arrived at local. It need not be accepted yet.
+func (t socketTable) connected(local, remote netip.AddrPort) (bool, error) {
+	id := socketID{Cookie: [2]uint32{noCookie, noCookie}}
+	binary.BigEndian.PutUint16(id.LocalPort[:], local.Port())
+	binary.BigEndian.PutUint16(id.RemotePort[:], remote.Port())
+	copy(id.Local[:], local.Addr().AsSlice())
+	copy(id.Remote[:], remote.Addr().Unmap().AsSlice())
+	request := diagRequest{Family: uint8(familyOf(local.Addr())), Protocol: unix.IPPROTO_TCP, ID: id}
+	found := false
+	// Without such a connection, the kernel answers with the listener.
+	err := t.query(unix.NLM_F_ACK, request, func(m diagMessage, _ []byte) { found = m.State != tcpListen })
+	if err != nil && !errors.Is(err, unix.ENOENT) {
+		return false, tableError(err)
+	}
+	return found, nil
+}
+
+// query calls each for every socket in the answer.
+func (t socketTable) query(flags uint16, request diagRequest, each func(m diagMessage, attributes []byte)) error {
+	header := unix.NlMsghdr{Len: uint32(unix.SizeofNlMsghdr + binary.Size(request)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST | flags}
+	packet, err := binary.Append(nil, binary.NativeEndian, struct {
+		unix.NlMsghdr
+		Request diagRequest
+	}{header, request})
+	if err != nil {
+		return err
+	}
+	// A connected socket receives from the kernel only.
+	if err := unix.Connect(t.fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+		return err
+	}
+	if _, err := unix.Write(t.fd, packet); err != nil {
+		return err
+	}
+	buffer := make([]byte, maxReplyBytes)
+	for {
+		n, err := unix.Read(t.fd, buffer)
+		if err != nil {
+			return err
+		}
+		replies, err := syscall.ParseNetlinkMessage(buffer[:n])
+		if err != nil {
+			return err
+		}
+		for _, reply := range replies {
+			if reply.Header.Type == unix.NLMSG_DONE || reply.Header.Type == unix.NLMSG_ERROR {
+				return outcomeOf(reply)
+			}
+			var m diagMessage
+			size, err := binary.Decode(reply.Data, binary.NativeEndian, &m)
+			if err != nil {
+				return err
+			}
+			each(m, reply.Data[size:])
+		}
+	}
+}
+
+// outcomeOf reads the last message of an answer, which holds 0 or a negative error number.
+func outcomeOf(last syscall.NetlinkMessage) error {
+	var code int32
+	if _, err := binary.Decode(last.Data, binary.NativeEndian, &code); err != nil || code == 0 {
+		return err
+	}
+	return syscall.Errno(-code)
+}
