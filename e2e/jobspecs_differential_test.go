@@ -157,11 +157,10 @@ func (c *testCluster) jobArgs(j comparedJob, args ...string) []string {
 	return append(args, c.write(rand.Text()+".nomad.hcl", j.hcl(`device "nvidia/gpu" {}`)))
 }
 
-// submitJob returns the output of `gangd submit`, and the ID after its notes.
-func (c *testCluster) submitJob(j comparedJob) (string, gang.ID) {
-	out := c.run("gangd", c.submitArgs(j)...)
-	words := strings.Fields(out)
-	return out, gang.ID(words[len(words)-1])
+// submitJob returns the ID that `gangd submit` prints after its notes.
+func (c *testCluster) submitJob(j comparedJob) gang.ID {
+	words := strings.Fields(c.run("gangd", c.submitArgs(j)...))
+	return gang.ID(words[len(words)-1])
 }
 
 // runInUsedLanes runs a job to its end. It holds lanes, because another job could take or close them.
@@ -170,9 +169,9 @@ func (c *testCluster) runInUsedLanes(j comparedJob, lanes *sync.Mutex) gang.ID {
 	defer lanes.Unlock()
 	before := j
 	before.config, before.script = "", "for dir in . $NOMAD_TASK_DIR $NOMAD_SECRETS_DIR $NOMAD_ALLOC_DIR/data /tmp; do echo litter >$dir/litter; done"
-	_, id := c.submitJob(before)
+	id := c.submitJob(before)
 	c.reaches(id, patience, gang.Succeeded)
-	_, id = c.submitJob(j)
+	id = c.submitJob(j)
 	if j.outcome == gang.Cancelled {
 		c.awaitFirstAttemptLog(id, "ready")
 		c.run("gangd", "cancel", string(id))
