@@ -26,11 +26,13 @@ func pipelineAcrossFailover(t *testing.T, c *testCluster) {
 		gangFile("remix", shape(2, 1, gated, `inputs = { image = "draft[2].thumbnail" }`), brief) +
 		gangFile("control", "gpus = 1", brief)
 	file = strings.ReplaceAll(file, "  template =", "checkpoint {}\ntemplate =") // spot nodes require it
+	receiver := c.receiveEndings(t)
 	ids := strings.Fields(string(c.submit(file)))
 	draft, upscale, gate, doomed, remix, control := ids[0], ids[1], ids[2], gang.ID(ids[3]), gang.ID(ids[4]), gang.ID(ids[5])
 	c.run("gangd", "wait", draft, string(control))
 
 	c.replaceLeader()
+	receiver.open()
 	c.eventually(patience, "the new leader explains the wait", func() string {
 		if out, err := c.tryRun("gangd", "explain", upscale); !strings.Contains(out, "waiting for "+gate+" (0 of 120 done)\n") {
 			return fmt.Sprint(out, err)
@@ -39,6 +41,14 @@ func pipelineAcrossFailover(t *testing.T, c *testCluster) {
 	})
 	c.run("gangd", "cancel", gate)
 	c.run("gangd", "wait", upscale, string(remix))
+	receiver.await(map[string]string{
+		"evt_" + draft:           "array.ended succeeded 3/3",
+		"evt_" + string(control): "gang.ended succeeded",
+		"evt_" + gate:            "array.ended cancelled 0/120",
+		"evt_" + string(doomed):  "gang.ended cancelled",
+		"evt_" + upscale:         "gang.ended succeeded",
+		"evt_" + string(remix):   "gang.ended succeeded",
+	})
 
 	if s := c.status(doomed); s.State != gang.Cancelled || !strings.Contains(s.Why, "dependency gate-") {
 		t.Errorf("the dependant of a cancelled array is %s: %s", s.State, s.Why)

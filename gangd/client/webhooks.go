@@ -6,7 +6,7 @@ import (
 	"net/url"
 )
 
-// Webhook is an endpoint that receives video events.
+// Webhook is an endpoint that receives the events of gangs or videos.
 type Webhook struct {
 	ID       string   `json:"id" jsonschema:"Webhook ID"`
 	Object   string   `json:"object" jsonschema:"Always webhook"`
@@ -27,7 +27,7 @@ type WebhookList struct {
 // WebhookRequest is a webhook to create.
 type WebhookRequest struct {
 	URL    string   `json:"url" jsonschema:"Where to send events. Must be public HTTPS unless the operator allows other URLs"`
-	Events []string `json:"events,omitempty" jsonschema:"Any of video.in_progress, video.completed and video.failed. Default: the last two"`
+	Events []string `json:"events,omitempty" jsonschema:"Any of gang.ended, array.ended, video.in_progress, video.completed and video.failed. Default: the last two, or the first two if the cluster or the token has no video API"`
 	Tenant string   `json:"tenant,omitempty" jsonschema:"Default: the token's tenant; operators may name any tenant"`
 }
 
@@ -36,7 +36,8 @@ type Delivery struct {
 	ID        string `json:"id" jsonschema:"Delivery ID"`
 	Event     string `json:"event" jsonschema:"Value of the webhook-id header; the same for every attempt"`
 	Type      string `json:"type" jsonschema:"Event type"`
-	Video     string `json:"video" jsonschema:"Video ID"`
+	Video     string `json:"video" jsonschema:"Video ID; empty for the event of a gang or an array"`
+	Gang      string `json:"gang,omitempty" jsonschema:"ID of the gang or array that has ended"`
 	Webhook   string `json:"webhook" jsonschema:"Webhook ID"`
 	URL       string `json:"url,omitempty" jsonschema:"Where the event is sent, without the query"`
 	State     string `json:"state" jsonschema:"waiting, delivered or given_up"`

@@ -140,6 +140,8 @@ type agent struct {
 	link    *link.Server
 	http    *api.Server
 	videos  *videoService // nil without a videos block
+	// webhooks is a part of videos, if there are any.
+	webhooks webhookService
 	// reloader has the settings in force; cfg keeps those of the start.
 	reloader    *reloader
 	credentials *credentialWatch
@@ -196,9 +198,10 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 		loop.Recorder = recorder
 		registry.MustRegister(recordingLoss(recorder.Lost))
 	}
+	// The services are made below, of the loop, which runs later.
+	loop.Beside = func(ctx context.Context, held leader.Term) { a.webhooks.Lead(ctx, held) }
+	loop.Subscribers = func(ctx context.Context) ([]string, error) { return a.webhooks.Subscribers(ctx) }
 	if cfg.Videos != nil {
-		// It is made below, of the loop, which runs later.
-		loop.Beside = func(ctx context.Context, held leader.Term) { a.videos.Lead(ctx, held) }
 		loop.Changed = func(id gang.ID) { a.videos.GangChanged(id) }
 	}
 	models := a.addModelRegistry(&loop, log.Named("registry"))
@@ -225,7 +228,11 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 			return nil, err
 		}
 		options.Videos, options.Page = a.videos, ui.Handler()
+		a.webhooks = a.videos.webhookService
+	} else {
+		a.webhooks = newWebhookService(cfg, webhooksOnly(log.Named("webhooks")), a.loop, a.store)
 	}
+	options.Webhooks = a.webhooks
 	a.http, err = api.New(options)
 	return a, err
 }

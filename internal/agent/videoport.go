@@ -5,11 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/coordinator/leader"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -24,9 +23,8 @@ import (
 
 // videoService is the studio with what the API asks of the configuration.
 type videoService struct {
-	*service.Studio
+	webhookService
 	currency string
-	rules    webhook.Rules
 	settings *reloader
 	blobs    *blob.Store
 }
@@ -37,27 +35,21 @@ func (v videoService) Currency() string { return v.currency }
 // ImageSize implements videoapi.Service.
 func (videoService) ImageSize(content []byte) video.Size { return moderation.UprightSize(content) }
 
-// CheckURL implements videoapi.Webhooks.
-func (v videoService) CheckURL(url string) error { return webhook.CheckURL(url, v.rules) }
-
-// NewSecret implements videoapi.Webhooks.
-func (v videoService) NewSecret() string { return webhook.NewSecret().Reveal() }
-
 // newVideoService wires the video service to the parts of an agent.
-func newVideoService(reloader *reloader, gangs service.Gangs, pinner service.Pinner, nodes validation.Nodes, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
+func newVideoService(reloader *reloader, loop *leader.Loop, pinner service.Pinner, nodes validation.Nodes, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
 	loaded := reloader.config()
 	cfg, settings := loaded.Videos, videoSettings(loaded)
 	if err := media.CheckDecoder(); err != nil {
 		log.Warn("this agent can validate only GIFs; other videos need a node with ffmpeg", "error", err)
 	}
-	rules := webhook.Rules{Private: cfg.Webhooks.PrivateAddresses, PlainHTTP: cfg.Webhooks.PlainHTTP}
 	archived := &archive.Videos{Store: blobs}
+	studio := service.Config{
+		Settings: settings, Gangs: loop, Pinner: pinner, Nodes: nodes, Inspect: media.Inspect,
+		Archive: archived, Index: archived, Blobs: blobs, Log: log, Metrics: metrics,
+	}
 	return &videoService{
-		Studio: service.New(service.Config{
-			Settings: settings, Records: recordsPort{store}, Gangs: gangs, Pinner: pinner, Nodes: nodes, Inspect: media.Inspect,
-			Mailer: mailer{webhook.NewSender(rules, net.DefaultResolver), log}, Archive: archived, Index: archived, Blobs: blobs, Log: log, Metrics: metrics,
-		}),
-		currency: cfg.Currency, rules: rules, settings: reloader, blobs: blobs,
+		webhookService: newWebhookService(loaded.Agent, studio, loop, store),
+		currency:       cfg.Currency, settings: reloader, blobs: blobs,
 	}
 }
 
@@ -129,33 +121,4 @@ func notModerated(err error) error {
 
 func verdict(v *moderation.Verdict) video.Verdict {
 	return video.Verdict{Flagged: v.Flagged, Categories: v.Categories, Scores: v.Scores, Policy: v.Policy, Image: len(v.Matches) > 0, Frames: v.Frames}
-}
-
-// mailer sends events.
-type mailer struct {
-	sender *webhook.Sender
-	log    hclog.Logger
-}
-
-// Send implements studio.Mailer. Why it failed is for the log: it may tell what there is in the house.
-func (m mailer) Send(ctx context.Context, s video.Send) video.SendResult {
-	to := webhook.Endpoint{URL: s.URL}
-	for _, text := range s.Secrets {
-		secret, err := webhook.ParseSecret(text)
-		if err != nil {
-			return video.SendResult{Never: true, Err: "invalid webhook secret"}
-		}
-		to.Secrets = append(to.Secrets, secret)
-	}
-	d := &s.Delivery
-	r := m.sender.Send(ctx, to, webhook.Message{ID: d.Event, Created: time.UnixMilli(d.Made), Body: []byte(d.Body)}, time.Now())
-	out := video.SendResult{
-		Delivered: r.Outcome == webhook.Delivered, Gone: r.Outcome == webhook.Gone, Never: r.Outcome == webhook.Refused,
-		Busy: errors.Is(r.Err, webhook.ErrBusy), Status: r.Status, RetryAfter: r.RetryAfter,
-	}
-	if !out.Delivered && !out.Busy {
-		m.log.Debug("webhook delivery failed", "delivery", d.ID, "attempt", d.Attempts+1, "status", r.Status, "error", r.Err)
-		out.Err = r.Summary()
-	}
-	return out
 }

@@ -149,7 +149,7 @@ func bodyOf(rt rest.Route) string {
 // Each route says who may use it; whoever else comes is sent away, and changes nothing.
 func TestEveryRouteLetsInWhoMayUseIt(t *testing.T) {
 	service := newVideos()
-	a := newGuardedWith(t, Options{Videos: service, Page: http.NotFoundHandler()})
+	a := newGuardedWith(t, Options{Videos: service, Webhooks: service, Page: http.NotFoundHandler()})
 	var routes sync.WaitGroup // at the same time: with each wrong token the gate waits for news of it
 	for _, rt := range a.server.table {
 		routes.Go(func() { a.sendsAway(t, rt) })

@@ -44,7 +44,7 @@ func TestClientSubmitsAndLists(t *testing.T) {
 }
 
 func TestClientManagesWebhooks(t *testing.T) {
-	a := newGuardedWith(t, Options{Videos: newVideos()})
+	a := newGuardedWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
 	c, ctx := a.client(t, a.acme), t.Context()
 	created, err := c.CreateWebhook(ctx, client.WebhookRequest{URL: "https://acme.example/hook"})
 	if err != nil || created.Secret == "" {

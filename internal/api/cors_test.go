@@ -24,7 +24,7 @@ const (
 func serveVideos(t *testing.T, service *videos, gate Gate, leader string) string {
 	t.Helper()
 	server, err := New(Options{
-		Scheduler: &scheduler{follow: leader != "", leader: leader}, Videos: service, Gate: gate,
+		Scheduler: &scheduler{follow: leader != "", leader: leader}, Videos: service, Webhooks: service, Gate: gate,
 		Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(),
 	})
 	if err != nil {

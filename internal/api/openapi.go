@@ -163,7 +163,7 @@ func document(routes []rest.Route) ([]byte, error) {
 		"tags": []object{
 			{"name": "videos", "description": "Create, monitor and download videos"},
 			{"name": "models", "description": "Available video models"},
-			{"name": "webhooks", "description": "Video event notifications"},
+			{"name": "webhooks", "description": "Notifications about gangs and videos"},
 			{"name": "gangs", "description": "Gang-scheduled GPU workloads"},
 			{"name": "arrays", "description": "Arrays of gangs"},
 			{"name": "registry", "description": "Model weights, container images and rollouts"},

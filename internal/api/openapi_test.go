@@ -18,7 +18,7 @@ import (
 )
 
 func serverWithAllRoutes() (*Server, error) {
-	return New(Options{Arrays: new(acmeArrays), Scheduler: &scheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Videos: newVideos(), Models: struct{ ModelRegistry }{}, Page: http.NotFoundHandler()})
+	return New(Options{Arrays: new(acmeArrays), Scheduler: &scheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Videos: newVideos(), Webhooks: newVideos(), Models: struct{ ModelRegistry }{}, Page: http.NotFoundHandler()})
 }
 
 // served is the document of a server that has all routes, as clients read it.

@@ -172,6 +172,9 @@ func (s *Server) routes(exposition, page http.Handler) []rest.Route {
 	if s.videos != nil {
 		table = append(table, s.videos.Routes()...)
 	}
+	if s.webhooks != nil {
+		table = append(table, s.webhooks.Routes()...)
+	}
 	if page != nil {
 		table = append(table, pageRoutes(page)...)
 	}

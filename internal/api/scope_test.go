@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/gangd/gangd/internal/api/rest"
@@ -11,8 +12,8 @@ import (
 )
 
 func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
-	videoAPI := regexp.MustCompile(`^/v1/((videos|models|webhooks)(/.*)?|usage)$`)
-	a := newGuardedWith(t, Options{Videos: newVideos()})
+	videoAPI := regexp.MustCompile(`^/v1/((videos|models)(/.*)?|usage|webhooks/secret)$`)
+	a := newGuardedWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
 	for i, scope := range []auth.Scope{auth.ScopeVideos, auth.ScopeGangs} {
 		record, secret := auth.New(auth.Token{Role: auth.Tenant, Tenant: "acme", Scope: scope}, [auth.RandomBytes]byte{byte(100 + i)})
 		a.gate.Set(append(a.records, record))
@@ -21,6 +22,9 @@ func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
 				continue
 			}
 			allowed := rt.Access.May(auth.Tenant) && videoAPI.MatchString(rt.Path) == (scope == auth.ScopeVideos)
+			if strings.HasPrefix(rt.Path, "/v1/webhooks") && !videoAPI.MatchString(rt.Path) {
+				allowed = true // see TestWebhooks_ScopeCoversAllEvents
+			}
 			r := httptest.NewRequest(rt.Method, rt.Path, nil)
 			r.Header.Set("Authorization", "Bearer "+secret)
 			err := a.server.enter(r, rt.Access, new(rest.Visit))

@@ -143,7 +143,8 @@ type Server struct {
 	levels       []string
 	doctor       Doctor
 	failing      func() client.FailingTasks
-	videos       *videoapi.API // nil without the video service
+	videos       *videoapi.API        // nil without the video service
+	webhooks     *videoapi.WebhookAPI // may be nil
 	metrics      *metrics
 	proxy        http.Handler
 	handler      http.Handler
@@ -207,7 +208,9 @@ type Options struct {
 	Failing func() client.FailingTasks
 	// Videos is nil where there is no video service, and Page nil without its page.
 	Videos videoapi.Service
-	Page   http.Handler
+	// Webhooks is nil to omit their routes.
+	Webhooks videoapi.Webhooks
+	Page     http.Handler
 	// Levels are the names of a node's domains, widest first.
 	Levels []string
 	// InFlight is how many requests the scheduler has wait for an answer at one time; 0 means 1024.
@@ -262,6 +265,9 @@ func New(o Options) (*Server, error) {
 	}
 	if o.Videos != nil {
 		s.videos = videoapi.New(o.Videos, s.eventStreams, o.Log)
+	}
+	if o.Webhooks != nil {
+		s.webhooks = videoapi.NewWebhookAPI(o.Webhooks, o.Videos != nil)
 	}
 	s.proxy = s.newProxy()
 	exposition := promhttp.HandlerFor(o.Registry, promhttp.HandlerOpts{ErrorLog: o.Log.StandardLogger(nil), Timeout: requestTimeout})

@@ -223,7 +223,7 @@ func (s *videos) SecretOf(tenant string) (string, error) { return "whsec_of_" + 
 func (s *videos) Register(_ context.Context, e video.Endpoint) error {
 	_ = s.Unregister(context.Background(), e.ID)
 	s.endpoints = append(s.endpoints, e)
-	s.deliveries = append(s.deliveries, video.Delivery{ID: "evt_1." + e.ID, Endpoint: e.ID, URL: e.URL, Video: exampleID, Type: video.EventCompleted, Event: "evt_1", Attempts: 1, Status: 500, Next: 1796085397000})
+	s.deliveries = append(s.deliveries, video.Delivery{ID: "evt_1." + e.ID, Endpoint: e.ID, URL: e.URL, Video: exampleID, Type: e.Wanted()[0], Event: "evt_1", Attempts: 1, Status: 500, Next: 1796085397000})
 	return nil
 }
 
@@ -270,9 +270,8 @@ func (s *videos) delivery(id string) (video.Endpoint, error) {
 	return video.Endpoint{}, fmt.Errorf("send %s: %w", id, video.ErrNotFound)
 }
 
-func (s *videos) TenantOfDelivery(_ context.Context, id string) (string, error) {
-	e, err := s.delivery(id)
-	return e.Tenant, err
+func (s *videos) EndpointOfDelivery(_ context.Context, id string) (video.Endpoint, error) {
+	return s.delivery(id)
 }
 
 func (s *videos) Resend(_ context.Context, id string) error {

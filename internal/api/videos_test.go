@@ -32,7 +32,7 @@ type studio struct {
 func newStudio(t testing.TB, adjust ...func(*Server)) *studio {
 	t.Helper()
 	s := &studio{videos: newVideos()}
-	s.guardedAgent = newGuardedWith(t, Options{Videos: s.videos}, adjust...)
+	s.guardedAgent = newGuardedWith(t, Options{Videos: s.videos, Webhooks: s.videos}, adjust...)
 	for tenant, id := range map[string]*video.ID{"acme": &s.mine, "other": &s.others} {
 		v, _, err := s.Create(t.Context(), video.Ask{Tenant: tenant, Key: "k", Request: video.Request{Prompt: "a boat"}})
 		if err != nil {

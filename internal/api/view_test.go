@@ -19,6 +19,7 @@ var omitted = map[string]string{
 	"gang.Record.LostWriters":    "the wait reason says it",
 	"gang.Record.FatalSignals":   "the attempt's reason says it",
 	"gang.Record.SaveSeconds":    "only the scheduler needs it",
+	"gang.Record.Unannounced":    "only for the next leader",
 	"gang.Attempt.Noticed":       "only limits free retries on spot nodes",
 	"gang.Saved.FileLists":       "storage format",
 	"gang.Saved.Trees":           "storage format",

@@ -18,7 +18,7 @@ func (a *guardedAgent) viewer() string {
 }
 
 func TestViewerCannotWriteOrReadContent(t *testing.T) {
-	a := newGuardedWith(t, Options{Videos: newVideos()})
+	a := newGuardedWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
 	secret := a.viewer()
 	private := regexp.MustCompile(`^/v1/(videos|webhooks|tokens|doctor)|/(logs|failure|artifact|thumbnail|exec|forward)$`)
 	for _, rt := range a.server.table {

@@ -12,7 +12,7 @@ type Scope string
 
 // The scopes.
 const (
-	// ScopeVideos covers videos, their models, webhooks and usage.
+	// ScopeVideos covers videos, their models, their webhooks and usage.
 	ScopeVideos Scope = "videos"
 	// ScopeGangs covers everything else that a tenant may use.
 	ScopeGangs Scope = "gangs"

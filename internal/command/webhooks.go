@@ -18,16 +18,19 @@ type webhookFlags struct {
 func webhooksCommand(t *terminal) *command {
 	flags := newFlags("webhooks")
 	var o webhookFlags
-	flags.StringVar(&o.events, "events", "", "For add: comma-separated `EVENTS` to send: video.in_progress, video.completed,\nvideo.failed. Default: the last two.")
+	flags.StringVar(&o.events, "events", "", "For add: comma-separated `EVENTS` to send: gang.ended, array.ended,\nvideo.in_progress, video.completed, video.failed. Default: the last two,\n"+
+		"or the first two if the cluster or the token has no video API.")
 	flags.StringVar(&o.tenant, "tenant", "", "For add: the `NAME` of the tenant whose events are sent. Default: the token's tenant.")
 	flags.BoolVar(&o.asJSON, "json", false, "Print the API response as JSON.")
 	return &command{
 		name: "webhooks", arguments: " [list | add URL | remove ID | rotate ID | sent | resend ID]", flags: flags,
 		synopsis: "Manage webhooks",
-		text: "Webhooks receive video events, signed according to the Standard Webhooks\n" +
-			"specification. Use list to show webhooks, sent to show deliveries, and resend to\n" +
-			"repeat a delivery. The signing secret is shown only by add and rotate. After a\n" +
-			"rotation, the previous secret stays valid until the next one.",
+		text: "Webhooks announce the end of a tenant's gangs, arrays or videos. For example:\n\n" +
+			"  gangd webhooks -events gang.ended,array.ended add https://example.com/gangd\n\n" +
+			"Use list to show webhooks, sent to show deliveries, and resend to repeat one.\n" +
+			"Events are signed according to the Standard Webhooks specification. The secret\n" +
+			"is shown only by add and rotate. After a rotation, the previous secret stays\n" +
+			"valid until the next one.",
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			verb := strings.Join(args[:min(1, len(args))], "")
 			switch {

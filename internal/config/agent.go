@@ -52,6 +52,8 @@ type Agent struct {
 	ImageWorkDir string
 	// Videos is nil where no videos are made.
 	Videos *Videos
+	// Webhooks is the top-level block. See AllowedWebhooks.
+	Webhooks Webhooks
 }
 
 // Auth says who may do what; without OperatorTokenFile everybody may do everything.

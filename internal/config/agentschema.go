@@ -58,6 +58,8 @@ func (r *agentReader) file(body hcl.Body) {
 					"check`](../operate/nodes.md#check-a-cluster). The [circuit breaker](../operate/nodes.md#circuit-breaker) limits how many stay out after a failure."},
 			{kind: "weights", read: r.weights,
 				doc: "Tunes the [distribution of weights and images](../guides/models.md#weight-distribution) to the nodes."},
+			{kind: "webhooks", read: r.webhooks(&a.Webhooks),
+				doc: "Relaxes the rule that [webhooks](../guides/pipelines.md#get-notified) go only to public addresses over HTTPS."},
 			{kind: "audit",
 				doc: "Writes the audit log, one JSON line for each change and each denied request, to a file instead of the agent's log.",
 				read: r.only(

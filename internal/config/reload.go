@@ -106,6 +106,7 @@ var agentSettings = []agentSetting{
 	{"weights", "Weights", needsRestart, clusterWide},
 	{"health_check", "HealthCheck", needsRestart, clusterWide},
 	{"required_check", "RequiredCheck", needsRestart, clusterWide},
+	{"webhooks", "Webhooks", needsRestart, clusterWide},
 	{"videos.keep", "Videos.Keep", needsRestart, clusterWide},
 	{"videos.webhooks", "Videos.Webhooks", needsRestart, clusterWide},
 

@@ -59,9 +59,6 @@ type Classifier struct {
 	Thresholds map[string]float64
 }
 
-// Webhooks says where events may be sent beside public addresses with TLS.
-type Webhooks struct{ PrivateAddresses, PlainHTTP bool }
-
 func defaultVideos() *Videos {
 	return &Videos{
 		Limits:         map[string]video.Limits{},
@@ -120,15 +117,8 @@ func (r *agentReader) videos(b *hcl.Block) {
 		nested{kind: "cors", read: r.cors, doc: "Lets web pages on other origins use the video API."},
 		nested{kind: "classifier", read: func(b *hcl.Block) { v.Classifier = r.classifier(b) },
 			doc: "Sends prompts, input images and frames to a moderation service that is compatible with OpenAI's `/v1/moderations`."},
-		nested{kind: "webhooks",
-			doc: "Relaxes the rule that [webhooks](../guides/video-api.md#webhooks) go only to public addresses over HTTPS.",
-			read: func(b *hcl.Block) {
-				r.read(b.Body, []attribute{
-					{name: "private_addresses", set: boolean(&v.Webhooks.PrivateAddresses), def: "false",
-						doc: "Allows receivers at private and loopback addresses."},
-					{name: "plain_http", set: boolean(&v.Webhooks.PlainHTTP), def: "false", doc: "Allows receivers without TLS."},
-				})
-			}},
+		nested{kind: "webhooks", read: r.webhooks(&v.Webhooks),
+			doc: "Has the same effect as the top-level [`webhooks`](#webhooks) block. What either block allows is allowed for all webhooks."},
 		nested{kind: "limits", read: func(b *hcl.Block) { r.read(b.Body, limitsOf(&limits)) },
 			doc: "Limits each tenant's use of the video API. A limit of 0 is unlimited. The expected cost of unfinished videos counts " +
 				"toward the daily quotas."},

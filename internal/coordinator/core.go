@@ -126,6 +126,10 @@ func (c *Core) dispatch(in msg.Input) {
 		c.step.Reply(in.Reply, c.admission.update(in))
 	case msg.RedactRequest:
 		c.step.Reply(in.Reply, c.redact(in.ID))
+	case msg.Subscribers:
+		c.gangs.SetSubscribers(in.Tenants)
+	case msg.EndingsAnnounced:
+		c.gangs.Announced(in.IDs)
 	case msg.ReorderRequest:
 		c.reorder(in)
 	case msg.WindowRequest:

@@ -32,6 +32,9 @@ func (c *Core) View() View { return View{c.reader, c} }
 // Tokens lists the tokens, without their hashes.
 func (v View) Tokens() []auth.Token { return v.core.tokens.List() }
 
+// Unannounced returns up to limit endings that wait to be announced.
+func (v View) Unannounced(limit int) []gang.Ending { return v.core.gangs.Unannounced(limit) }
+
 // Windows lists the maintenance windows by start time.
 func (v View) Windows() []gang.WindowStatus { return v.core.maintenance.Statuses() }
 

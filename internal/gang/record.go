@@ -214,6 +214,9 @@ type Record struct {
 	StopError string `json:"stop_error,omitempty"`
 	// Target is where a gang in Stopping goes once its processes are gone.
 	Target State `json:"target,omitempty"`
+	// Unannounced is set with the terminal state if the tenant subscribes to endings, and cleared once the webhook
+	// events are durable. In an array, only the element that ends last has it.
+	Unannounced bool `json:"unannounced,omitempty"`
 	// Redacted is set once the gang's video has been deleted, and its logs with it.
 	Redacted bool `json:"redacted,omitempty"`
 }

@@ -70,6 +70,8 @@ type Desk struct {
 
 	endpoints  map[string]*endpoint
 	deliveries map[string]*delivery
+	// subscribers are the Subscribers of endpoints.
+	subscribers []string
 	// resting are deliveries that have failed, by when they are tried again.
 	resting agenda[*delivery]
 	tidied  time.Time
@@ -201,6 +203,8 @@ func (d *Desk) take(in Input) {
 		d.register(in)
 	case Unregister:
 		d.unregister(in)
+	case Announce:
+		d.announce(in)
 	case Sent:
 		d.sent(in)
 	case Resend:

@@ -37,14 +37,15 @@ type world struct {
 	answers []Answer
 	asked   int
 
-	gangs     map[ID]*gang.Status
-	specs     map[ID][]byte
-	news      []ID // whose gangs have changed
-	published map[ID]bool
-	archive   map[ID]Record
-	heard     map[string][]Delivery // by address
-	addresses []string              // that tenant a has registered
-	steps     int                   // of each gang
+	gangs       map[ID]*gang.Status
+	specs       map[ID][]byte
+	news        []ID // whose gangs have changed
+	published   map[ID]bool
+	archive     map[ID]Record
+	heard       map[string][]Delivery // by address
+	addresses   []string              // that tenant a has registered
+	subscribers []string              // as the scheduler was told last
+	steps       int                   // of each gang
 }
 
 func ordinary(_ string, can []string) string { return can[0] }
@@ -193,6 +194,8 @@ func (w *world) take(a Action) {
 			w.t.Fatalf("%s is published, and is %s, deleted: %t", a.ID, r.State, r.Deleted)
 		}
 		w.todo = append(w.todo, a)
+	case Subscribe:
+		w.subscribers = a.Tenants
 	case Changed, Note:
 	default:
 		w.todo = append(w.todo, a)

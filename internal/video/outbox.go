@@ -18,7 +18,7 @@ const (
 	DeliveryPrefix = "outbox/"
 )
 
-// The events that are told. In what order they were, each endpoint hears of a video.
+// The events of videos. In what order they were, each endpoint hears of a video.
 const (
 	EventInProgress = "video.in_progress"
 	EventCompleted  = "video.completed"
@@ -45,7 +45,7 @@ const (
 	busyPause = time.Second
 )
 
-// Endpoint is where a tenant wants to be told of its videos.
+// Endpoint is where a tenant wants to be told of its videos or gangs.
 type Endpoint struct {
 	Version int      `json:"v"`
 	ID      string   `json:"id"`
@@ -66,8 +66,10 @@ type Delivery struct {
 	Version  int    `json:"v"`
 	ID       string `json:"id"`
 	Endpoint string `json:"endpoint"`
-	Video    ID     `json:"video"`
-	Type     string `json:"type"`
+	// One of Video and Gang is set. Gang may be an array's ID.
+	Video ID      `json:"video"`
+	Gang  gang.ID `json:"gang,omitempty"`
+	Type  string  `json:"type"`
 	// Event is the same for all endpoints, and in all attempts.
 	Event string `json:"event"`
 	Body  string `json:"body"`
@@ -140,6 +142,7 @@ func (d *Desk) restoreOutbox(found Found) {
 	for _, e := range found.Endpoints {
 		d.addEndpoint(&endpoint{rec: *e})
 	}
+	d.subscribers = Subscribers(found.Endpoints)
 	slices.SortFunc(found.Deliveries, func(a, b *Delivery) int { return cmp.Compare(a.Seq, b.Seq) })
 	for _, r := range found.Deliveries {
 		if e := d.endpoints[r.Endpoint]; e != nil {
@@ -197,6 +200,7 @@ func (d *Desk) register(in Register) {
 	e.Version, e.Once, e.Secrets = gang.SchemaVersion, old.rec.Once, e.Secrets[:min(len(e.Secrets), maxSecret)]
 	old.rec = e
 	d.touch(old)
+	d.updateSubscribers()
 	d.act(Answer{Reply: in.Reply})
 	d.sendNext(old)
 }
@@ -208,6 +212,7 @@ func (d *Desk) unregister(in Unregister) {
 		return
 	}
 	d.removeEndpoint(e)
+	d.updateSubscribers()
 	d.act(Answer{Reply: in.Reply})
 }
 
@@ -270,33 +275,43 @@ func (d *Desk) tellOnce(v *entry, event string) {
 	d.write(v, e, event)
 }
 
-// write adds an event to what an endpoint is to have. One that takes nothing is disabled some day.
+// write queues an event of a video for an endpoint.
 func (d *Desk) write(v *entry, e *endpoint, event string) {
-	if e.waiting.Len() >= maxWaiting {
-		e.rec.Disabled = fmt.Sprintf("no successful delivery while %d events were queued", maxWaiting)
-		d.touch(e)
-		return
-	}
 	p := payload{ID: eventID(v.rec.ID, event), Object: "event", Created: d.now.Unix(), Type: event}
 	p.Data.ID, p.Data.Error = v.rec.ID, v.rec.Failure
 	if v.rec.State.Terminal() {
 		p.Data.Outcome = v.rec.State
 	}
-	s := &delivery{endpoint: e, rec: Delivery{
-		Version: gang.SchemaVersion, ID: deliveryID(p.ID, e.rec.ID), Endpoint: e.rec.ID, Video: v.rec.ID, Type: event, Event: p.ID,
-		Body: string(gang.Encode(p)), Seq: d.nextSeq(), Made: d.millis(),
-	}}
+	d.queue(e, Delivery{Video: v.rec.ID, Type: event, Event: p.ID, Body: string(gang.Encode(p))})
+}
+
+// queue completes a delivery, and adds it to those of an endpoint. One that takes nothing is disabled some day.
+func (d *Desk) queue(e *endpoint, r Delivery) {
+	if e.waiting.Len() >= maxWaiting {
+		e.rec.Disabled = fmt.Sprintf("no successful delivery while %d events were queued", maxWaiting)
+		d.touch(e)
+		return
+	}
+	r.Version = gang.SchemaVersion
+	r.ID = deliveryID(r.Event, e.rec.ID)
+	r.Endpoint = e.rec.ID
+	r.Seq = d.nextSeq()
+	r.Made = d.millis()
+	s := &delivery{endpoint: e, rec: r}
 	d.addDelivery(s)
 	d.touch(s)
 	d.sendNext(e)
 }
 
-func (e *Endpoint) wants(event string) bool {
+// Wanted lists the events that the endpoint receives.
+func (e *Endpoint) Wanted() []string {
 	if len(e.Events) == 0 {
-		return event != EventInProgress
+		return []string{EventCompleted, EventFailed}
 	}
-	return slices.Contains(e.Events, event)
+	return e.Events
 }
+
+func (e *Endpoint) wants(event string) bool { return slices.Contains(e.Wanted(), event) }
 
 // payload is what an endpoint is sent, in the shape of OpenAI's webhooks.
 type payload struct {
@@ -479,6 +494,9 @@ func DecodeDelivery(key string, value []byte) (*Delivery, error) {
 	return s, gang.Decode(key, value, s, func(key string) error {
 		if deliveryKey(s.ID) != key || s.Attempts < 0 {
 			return fmt.Errorf("record describes delivery %q with %d attempts", s.ID, s.Attempts)
+		}
+		if s.Gang != "" {
+			return nil
 		}
 		_, err := ParseID(string(s.Video))
 		return err

@@ -154,11 +154,11 @@ func (d *Desk) Endpoint(id string) (Endpoint, error) {
 	return e.rec, nil
 }
 
-// TenantOfDelivery is whose a delivery is.
-func (d *Desk) TenantOfDelivery(id string) (string, error) {
+// EndpointOfDelivery returns where a delivery goes.
+func (d *Desk) EndpointOfDelivery(id string) (Endpoint, error) {
 	s := d.deliveries[id]
 	if s == nil {
-		return "", fmt.Errorf("look up delivery %s: %w", id, ErrNotFound)
+		return Endpoint{}, fmt.Errorf("look up delivery %s: %w", id, ErrNotFound)
 	}
-	return s.endpoint.rec.Tenant, nil
+	return s.endpoint.rec, nil
 }

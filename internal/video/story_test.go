@@ -765,10 +765,10 @@ func TestEndpointsOfATenant(t *testing.T) {
 	if len(sent) != maxEndpoints {
 		t.Fatalf("%d deliveries", len(sent))
 	}
-	if tenant, err := w.desk.TenantOfDelivery(sent[0].ID); err != nil || tenant != "a" {
-		t.Errorf("a delivery is %q's, %v", tenant, err)
+	if e, err := w.desk.EndpointOfDelivery(sent[0].ID); err != nil || e.Tenant != "a" {
+		t.Errorf("a delivery is %q's, %v", e.Tenant, err)
 	}
-	if _, err := w.desk.TenantOfDelivery("evt"); !errors.Is(err, ErrNotFound) {
+	if _, err := w.desk.EndpointOfDelivery("evt"); !errors.Is(err, ErrNotFound) {
 		t.Error(err)
 	}
 	if _, err := w.desk.Endpoint("we"); !errors.Is(err, ErrNotFound) {

@@ -26,11 +26,13 @@ const (
 	// VideoTenants and VideoReaders are Tenants and Readers for routes of the video API.
 	VideoTenants
 	VideoReaders
+	// TenantsOfAnyScope is VideoTenants for routes that also serve gangs. Their handlers check the token's scope.
+	TenantsOfAnyScope
 )
 
 // Scope is the API that a route belongs to.
 func (a Access) Scope() auth.Scope {
-	if a == VideoTenants || a == VideoReaders || a == Linked {
+	if a == VideoTenants || a == VideoReaders || a == Linked || a == TenantsOfAnyScope {
 		return auth.ScopeVideos
 	}
 	return auth.ScopeGangs
@@ -44,7 +46,7 @@ func (a Access) May(role auth.Role) bool {
 	case auth.Viewer:
 		return a == Anybody || a == Viewers || a == Readers || a == VideoReaders
 	case auth.Tenant:
-		return a == Anybody || a == Tenants || a == Linked || a == Readers || a == VideoTenants || a == VideoReaders
+		return a == Anybody || a == Tenants || a == Linked || a == Readers || a == VideoTenants || a == VideoReaders || a == TenantsOfAnyScope
 	}
 	return a == Anybody
 }
@@ -52,7 +54,7 @@ func (a Access) May(role auth.Role) bool {
 // Whose tells those who were refused whose token they need.
 func (a Access) Whose() string {
 	switch a {
-	case Tenants, VideoTenants, Linked:
+	case Tenants, VideoTenants, TenantsOfAnyScope, Linked:
 		return "tenant or operator"
 	case Viewers:
 		return "viewer or operator"

@@ -1,4 +1,4 @@
-// Package videoapi serves the OpenAI-compatible routes for videos, models, usage and webhooks.
+// Package videoapi serves the OpenAI-compatible routes for videos, models and usage, and those for all webhooks.
 // Package api mounts them, and provides access control, forwarding and metrics.
 package videoapi
 
@@ -50,7 +50,9 @@ type Service interface {
 	Currency() string
 	Usage(ctx context.Context, tenant string) (video.Statement, error)
 
-	Webhooks
+	// CheckURL refuses a request's webhook_url if nothing would be sent there. SecretOf signs what is.
+	CheckURL(url string) error
+	SecretOf(tenant string) (string, error)
 }
 
 // API holds the handlers of the video routes.

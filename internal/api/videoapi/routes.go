@@ -13,7 +13,7 @@ func (s *API) Routes() []rest.Route {
 	for i := range routes {
 		routes[i].CrossOrigin = true // but not the webhooks, whose secrets do not belong in a page
 	}
-	return append(routes, s.webhookRoutes()...)
+	return append(routes, s.webhookSecretRoute())
 }
 
 // Origins returns the web origins that may use the CrossOrigin routes.
@@ -60,27 +60,31 @@ func (s *API) videoRoutes() []rest.Route {
 	}
 }
 
-func (s *API) webhookRoutes() []rest.Route {
+func (s *API) webhookSecretRoute() rest.Route {
+	return rest.Route{Method: "GET", Path: "/v1/webhooks/secret", Serve: s.webhookSecret, Access: rest.VideoTenants, ID: "getWebhookSecret",
+		Summary:   "Get the signing secret for per-request webhook_url events",
+		Responses: rest.Responses{200: client.WebhookSecret{}}, Params: "tenant", Errors: []int{400}}
+}
+
+// Routes returns the routes that manage webhooks.
+func (s *WebhookAPI) Routes() []rest.Route {
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/webhooks", Serve: s.listWebhooks, Access: rest.VideoTenants, ID: "listWebhooks",
+		{Method: "GET", Path: "/v1/webhooks", Serve: s.listWebhooks, Access: rest.TenantsOfAnyScope, ID: "listWebhooks",
 			Summary:   "List webhooks",
 			Responses: rest.Responses{200: client.WebhookList{}}},
-		{Method: "POST", Path: "/v1/webhooks", Serve: s.addWebhook, Access: rest.VideoTenants, ID: "createWebhook",
+		{Method: "POST", Path: "/v1/webhooks", Serve: s.addWebhook, Access: rest.TenantsOfAnyScope, ID: "createWebhook",
 			Summary: "Create a webhook; its secret is returned only once",
 			Request: client.WebhookRequest{}, Responses: rest.Responses{200: client.Webhook{}}, Errors: []int{400, 413}},
-		{Method: "GET", Path: "/v1/webhooks/secret", Serve: s.webhookSecret, Access: rest.VideoTenants, ID: "getWebhookSecret",
-			Summary:   "Get the signing secret for per-request webhook_url events",
-			Responses: rest.Responses{200: client.WebhookSecret{}}, Params: "tenant", Errors: []int{400}},
-		{Method: "DELETE", Path: "/v1/webhooks/{id}", Serve: s.removeWebhook, Access: rest.VideoTenants, ID: "deleteWebhook",
+		{Method: "DELETE", Path: "/v1/webhooks/{id}", Serve: s.removeWebhook, Access: rest.TenantsOfAnyScope, ID: "deleteWebhook",
 			Summary:   "Delete a webhook and its pending deliveries",
 			Responses: rest.Responses{200: Deleted{}}, Errors: []int{404}},
-		{Method: "POST", Path: "/v1/webhooks/{id}/rotate", Serve: s.rotateWebhook, Access: rest.VideoTenants, ID: "rotateWebhook",
+		{Method: "POST", Path: "/v1/webhooks/{id}/rotate", Serve: s.rotateWebhook, Access: rest.TenantsOfAnyScope, ID: "rotateWebhook",
 			Summary:   "Rotate a webhook's secret; the previous one stays valid until the next rotation",
 			Responses: rest.Responses{200: client.Webhook{}}, Errors: []int{404}},
-		{Method: "GET", Path: "/v1/webhooks/deliveries", Serve: s.listDeliveries, Access: rest.VideoTenants, ID: "listDeliveries",
+		{Method: "GET", Path: "/v1/webhooks/deliveries", Serve: s.listDeliveries, Access: rest.TenantsOfAnyScope, ID: "listDeliveries",
 			Summary:   "List pending and recent webhook deliveries",
 			Responses: rest.Responses{200: client.DeliveryList{}}},
-		{Method: "POST", Path: "/v1/webhooks/deliveries/{id}/resend", Serve: s.resendDelivery, Access: rest.VideoTenants, ID: "resendDelivery",
+		{Method: "POST", Path: "/v1/webhooks/deliveries/{id}/resend", Serve: s.resendDelivery, Access: rest.TenantsOfAnyScope, ID: "resendDelivery",
 			Summary:   "Resend a webhook delivery",
 			Responses: rest.Responses{202: Resent{}}, Errors: []int{404, 409}},
 	}

@@ -4,33 +4,40 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base32"
-	"errors"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
-	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/video"
 )
 
-// Webhooks are where tenants are told of their videos.
+// Webhooks are where tenants are told of their videos and gangs.
 type Webhooks interface {
 	// CheckURL refuses addresses to which nothing would be sent.
 	CheckURL(url string) error
-	// NewSecret makes one to sign with; SecretOf is that for addresses that requests name.
+	// NewSecret makes one to sign with.
 	NewSecret() string
-	SecretOf(tenant string) (string, error)
 	Register(ctx context.Context, e video.Endpoint) error
 	Unregister(ctx context.Context, id string) error
 	Endpoint(ctx context.Context, id string) (video.Endpoint, error)
 	// Mail lists endpoints and deliveries, of all tenants where the name is empty.
 	Mail(ctx context.Context, tenant string) (video.Mail, error)
-	TenantOfDelivery(ctx context.Context, id string) (string, error)
+	EndpointOfDelivery(ctx context.Context, id string) (video.Endpoint, error)
 	// The error of Resend wraps video.ErrEnded where the endpoint is disabled.
 	Resend(ctx context.Context, id string) error
+}
+
+// WebhookAPI holds the handlers that manage webhooks.
+type WebhookAPI struct {
+	webhooks  Webhooks
+	hasVideos bool
+}
+
+// NewWebhookAPI returns the API. Without videos, it accepts only the events of gangs.
+func NewWebhookAPI(webhooks Webhooks, hasVideos bool) *WebhookAPI {
+	return &WebhookAPI{webhooks: webhooks, hasVideos: hasVideos}
 }
 
 // Resent says that a delivery is on its way again.
@@ -41,52 +48,46 @@ type Resent struct {
 }
 
 func showWebhook(e *video.Endpoint) client.Webhook {
-	out := client.Webhook{ID: e.ID, Object: "webhook", Tenant: e.Tenant, URL: e.URL, Events: e.Events, Created: e.Made / 1000, Disabled: e.Disabled}
-	if len(out.Events) == 0 {
-		out.Events = []string{video.EventCompleted, video.EventFailed}
-	}
-	return out
+	return client.Webhook{ID: e.ID, Object: "webhook", Tenant: e.Tenant, URL: e.URL, Events: e.Wanted(), Created: e.Made / 1000, Disabled: e.Disabled}
 }
 
-func (s *API) listWebhooks(w http.ResponseWriter, r *http.Request) error {
-	mail, err := s.videos.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
+func (s *WebhookAPI) listWebhooks(w http.ResponseWriter, r *http.Request) error {
+	mail, err := s.webhooks.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
 	if err != nil {
 		return err
 	}
 	out := client.WebhookList{Object: "list", Data: []client.Webhook{}}
 	for i := range mail.Endpoints {
-		out.Data = append(out.Data, showWebhook(&mail.Endpoints[i]))
+		if e := &mail.Endpoints[i]; mayManage(rest.VisitOf(r).Who, e) {
+			out.Data = append(out.Data, showWebhook(e))
+		}
 	}
 	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
-func (s *API) addWebhook(w http.ResponseWriter, r *http.Request) error {
+func (s *WebhookAPI) addWebhook(w http.ResponseWriter, r *http.Request) error {
 	var body client.WebhookRequest
 	if err := rest.ReadJSON(r, &body, `{"url": "https://..", "events": ["video.completed"]}`); err != nil {
 		return err
 	}
-	if err := s.videos.CheckURL(body.URL); err != nil {
+	if err := s.webhooks.CheckURL(body.URL); err != nil {
 		return rest.Invalid("url", "%v", err)
 	}
-	for _, event := range body.Events {
-		if !slices.Contains(video.Events, event) {
-			return rest.Invalid("events", "unknown event %.40q: must be one of %s", event, strings.Join(video.Events, ", "))
-		}
+	events, err := s.selectEvents(rest.VisitOf(r).Who, body.Events)
+	if err != nil {
+		return err
 	}
 	tenant, err := tenantOf(r, body.Tenant)
 	if err != nil {
 		return videoProblem(err)
 	}
-	slices.Sort(body.Events)
-	// Each once: a record without end fits no transaction, and would end the desk of all tenants.
-	events := slices.Compact(body.Events)
-	e := video.Endpoint{ID: newWebhookID(), Tenant: tenant, URL: body.URL, Events: events, Secrets: []string{s.videos.NewSecret()}, Made: time.Now().UnixMilli()}
+	e := video.Endpoint{ID: newWebhookID(), Tenant: tenant, URL: body.URL, Events: events, Secrets: []string{s.webhooks.NewSecret()}, Made: time.Now().UnixMilli()}
 	return s.putWebhook(w, r, e)
 }
 
-func (s *API) putWebhook(w http.ResponseWriter, r *http.Request, e video.Endpoint) error {
-	if err := s.videos.Register(r.Context(), e); err != nil {
+func (s *WebhookAPI) putWebhook(w http.ResponseWriter, r *http.Request, e video.Endpoint) error {
+	if err := s.webhooks.Register(r.Context(), e); err != nil {
 		return videoProblem(err)
 	}
 	rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, e.ID)
@@ -104,21 +105,20 @@ func newWebhookID() string {
 }
 
 // webhook returns the one that the path names, if it is there for the one who asks.
-func (s *API) webhook(r *http.Request) (video.Endpoint, error) {
-	e, err := s.videos.Endpoint(r.Context(), r.PathValue("id"))
-	who := rest.VisitOf(r).Who
-	if errors.Is(err, video.ErrNotFound) || err == nil && who.Role == auth.Tenant && who.Tenant != e.Tenant {
+func (s *WebhookAPI) webhook(r *http.Request) (video.Endpoint, error) {
+	e, err := s.webhooks.Endpoint(r.Context(), r.PathValue("id"))
+	if err == nil && !mayManage(rest.VisitOf(r).Who, &e) {
 		err = video.ErrNotFound
 	}
 	return e, videoProblem(err)
 }
 
-func (s *API) removeWebhook(w http.ResponseWriter, r *http.Request) error {
+func (s *WebhookAPI) removeWebhook(w http.ResponseWriter, r *http.Request) error {
 	e, err := s.webhook(r)
 	if err != nil {
 		return err
 	}
-	if err := s.videos.Unregister(r.Context(), e.ID); err != nil {
+	if err := s.webhooks.Unregister(r.Context(), e.ID); err != nil {
 		return videoProblem(err)
 	}
 	rest.WriteJSON(w, http.StatusOK, Deleted{e.ID, "webhook.deleted", true})
@@ -127,40 +127,34 @@ func (s *API) removeWebhook(w http.ResponseWriter, r *http.Request) error {
 
 // rotateWebhook gives an endpoint a new secret. What is sent is signed with the old one too, until
 // the next time, so that no receiver misses anything.
-func (s *API) rotateWebhook(w http.ResponseWriter, r *http.Request) error {
+func (s *WebhookAPI) rotateWebhook(w http.ResponseWriter, r *http.Request) error {
 	e, err := s.webhook(r)
 	if err != nil {
 		return err
 	}
-	e.Secrets = append([]string{s.videos.NewSecret()}, e.Secrets...)
+	e.Secrets = append([]string{s.webhooks.NewSecret()}, e.Secrets...)
 	e.Disabled = ""
 	return s.putWebhook(w, r, e)
 }
 
-func (s *API) webhookSecret(w http.ResponseWriter, r *http.Request) error {
-	tenant, err := tenantOf(r, r.URL.Query().Get("tenant"))
-	if err != nil {
-		return videoProblem(err)
-	}
-	secret, err := s.videos.SecretOf(tenant)
-	if err != nil {
-		return err
-	}
-	w.Header().Set("Cache-Control", "no-store")
-	rest.WriteJSON(w, http.StatusOK, client.WebhookSecret{Object: "webhook.secret", Tenant: tenant, Secret: secret})
-	return nil
-}
-
-func (s *API) listDeliveries(w http.ResponseWriter, r *http.Request) error {
-	mail, err := s.videos.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
+func (s *WebhookAPI) listDeliveries(w http.ResponseWriter, r *http.Request) error {
+	mail, err := s.webhooks.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
 	if err != nil {
 		return err
 	}
 	out := client.DeliveryList{Object: "list", Data: []client.Delivery{}}
+	who := rest.VisitOf(r).Who
+	hidden := make(map[string]bool)
+	for i, e := range mail.Endpoints {
+		hidden[e.ID] = !mayManage(who, &mail.Endpoints[i])
+	}
 	for _, d := range mail.Deliveries {
+		if hidden[d.Endpoint] || !who.Scope.Allows(scopeOf(d.Type)) { // a request's webhook_url is not among the endpoints
+			continue
+		}
 		shown := client.Delivery{
-			ID: d.ID, Event: d.Event, Type: d.Type, Video: string(d.Video), Webhook: d.Endpoint, URL: d.URL, State: "waiting", Attempts: d.Attempts,
-			Status: d.Status, Error: d.Error, CreatedAt: d.Made / 1000, NextAt: d.Next / 1000,
+			ID: d.ID, Event: d.Event, Type: d.Type, Video: string(d.Video), Gang: string(d.Gang), Webhook: d.Endpoint, URL: d.URL,
+			State: "waiting", Attempts: d.Attempts, Status: d.Status, Error: d.Error, CreatedAt: d.Made / 1000, NextAt: d.Next / 1000,
 		}
 		switch {
 		case d.Delivered:
@@ -174,19 +168,32 @@ func (s *API) listDeliveries(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s *API) resendDelivery(w http.ResponseWriter, r *http.Request) error {
+func (s *WebhookAPI) resendDelivery(w http.ResponseWriter, r *http.Request) error {
 	id := r.PathValue("id")
-	tenant, err := s.videos.TenantOfDelivery(r.Context(), id)
-	who := rest.VisitOf(r).Who
-	if errors.Is(err, video.ErrNotFound) || err == nil && who.Role == auth.Tenant && who.Tenant != tenant {
+	e, err := s.webhooks.EndpointOfDelivery(r.Context(), id)
+	if err == nil && !mayManage(rest.VisitOf(r).Who, &e) {
 		err = video.ErrNotFound
 	}
 	if err == nil {
-		err = s.videos.Resend(r.Context(), id)
+		err = s.webhooks.Resend(r.Context(), id)
 	}
 	if err != nil {
 		return videoProblem(err)
 	}
 	rest.WriteJSON(w, http.StatusAccepted, Resent{id, "webhook.delivery", true})
+	return nil
+}
+
+func (s *API) webhookSecret(w http.ResponseWriter, r *http.Request) error {
+	tenant, err := tenantOf(r, r.URL.Query().Get("tenant"))
+	if err != nil {
+		return videoProblem(err)
+	}
+	secret, err := s.videos.SecretOf(tenant)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	rest.WriteJSON(w, http.StatusOK, client.WebhookSecret{Object: "webhook.secret", Tenant: tenant, Secret: secret})
 	return nil
 }

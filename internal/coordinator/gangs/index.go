@@ -25,6 +25,8 @@ type Index struct {
 	pipelines pipelineIndex
 	kept      keptGangs
 	versions  requestedVersions
+	// unannounced holds the gangs and arrays that have a record with Unannounced.
+	unannounced map[gang.ID]bool
 }
 
 // Get returns a gang, or nil.

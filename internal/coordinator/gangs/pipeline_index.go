@@ -131,10 +131,11 @@ func (x *pipelineIndex) remove(g *Gang) {
 	}
 }
 
-// Needed reports whether an ended gang has retained checkpoints, a live dependant, or a live sibling in its array.
+// Needed reports whether an ended gang has retained checkpoints, an unannounced ending, a live dependant, or a live
+// sibling in its array.
 func (x *Index) Needed(g *Gang) bool {
 	array := x.pipelines.arrays[g.groupID()]
-	return g.rec.RetainedUntil != 0 || x.pipelines.dependants[g.rec.ID] != nil ||
+	return g.rec.RetainedUntil != 0 || x.unannounced[g.groupID()] || x.pipelines.dependants[g.rec.ID] != nil ||
 		array != nil && (array.ended < len(array.gangs) || x.pipelines.dependants[g.groupID()] != nil)
 }
 

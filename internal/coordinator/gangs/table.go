@@ -19,12 +19,14 @@ type Table struct {
 	engine    *feed.Engine
 	templates *templates.Registry
 	nodeName  func(id string) string
+	// subscribers are the tenants whose endings are announced.
+	subscribers []string
 }
 
 // NewTable returns an empty table.
 func NewTable(s *step.Step, engine *feed.Engine, registry *templates.Registry, nodeName func(id string) string) *Table {
 	return &Table{step: s, engine: engine, templates: registry, nodeName: nodeName, Index: Index{
-		byID: make(map[gang.ID]*Gang), live: make(map[string]int), ownSets: make(nodesets.Own),
+		byID: make(map[gang.ID]*Gang), live: make(map[string]int), ownSets: make(nodesets.Own), unannounced: make(map[gang.ID]bool),
 		byKey: make(submissions), versions: make(requestedVersions), kept: keptGangs{byTenant: make(map[string]int)},
 		pipelines: pipelineIndex{arrays: make(map[gang.ID]*gangGroup), dependants: make(map[gang.ID]map[gang.ID]int), due: make(map[gang.ID]bool)},
 	}}
@@ -52,6 +54,7 @@ func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
 	g.cause, g.lanes = causeKnown, nil
 	t.eraseSecrets(g)
 	t.pipelines.ended(g)
+	t.recordEnding(g)
 	t.liveTotal--
 	if t.live[r.Tenant]--; t.live[r.Tenant] == 0 {
 		delete(t.live, r.Tenant)
@@ -82,6 +85,9 @@ func (t *Table) insert(g *Gang) {
 	t.pipelines.add(g)
 	t.versions.add(g)
 	t.bySeq = insertBySeq(t.bySeq, g)
+	if g.rec.Unannounced {
+		t.unannounced[g.groupID()] = true
+	}
 	if !g.rec.State.Terminal() {
 		t.liveTotal++
 		t.live[g.rec.Tenant]++

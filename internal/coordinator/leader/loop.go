@@ -12,7 +12,6 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
-	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
@@ -65,6 +64,8 @@ type LoopConfig struct {
 	// its context ends. Changed is told of each gang that has, and must not wait. Both may be nil.
 	Beside  func(context.Context, Term)
 	Changed func(gang.ID)
+	// Subscribers reads which tenants' endings are announced, as a term begins. It may be nil.
+	Subscribers func(context.Context) ([]string, error)
 	// MaxRequests bounds the requests that wait for an answer at one time; 0
 	// means 1024.
 	MaxRequests int
@@ -123,6 +124,7 @@ type term struct {
 	// turn: a flood of submissions holds up nothing else.
 	requests chan msg.Input
 	deciding chan struct{}      // closed once the core decides
+	endings  chan struct{}      // signals a new ending to announce
 	full     func(queue string) // counts
 	watchdog *time.Timer        // reset by each turn of the loop
 
@@ -249,6 +251,7 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 		ctx: termCtx, end: end, installation: held.SealKey().Installation(), full: l.cfg.Metrics.full,
 		inputs: make(chan msg.Input, maxInputs), queries: make(chan query, maxInputs), replies: mailbox.NewReplies(l.cfg.MaxRequests),
 		requests: make(chan msg.Input), deciding: make(chan struct{}), samples: make(chan msg.Input, maxSamples),
+		endings: make(chan struct{}, 1),
 	}
 	began := time.Now()
 	found, err := l.load(termCtx, held)
@@ -303,10 +306,10 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 }
 
 // turn is the loop itself.
-func (l *Loop) turn(t *term, held Term, found recovery.Inheritance, effects chan<- msg.Effects) {
+func (l *Loop) turn(t *term, held Term, found inheritance, effects chan<- msg.Effects) {
 	s := l.newStepper(t, held, effects)
 	hand(t, held, effects, msg.Effects{Batches: writeset.Pack(found.Repairs)})
-	s.step(found.Restored)
+	s.step(msg.Subscribers{Tenants: found.subscribers}, found.Restored)
 	tick := time.NewTicker(tickEvery)
 	defer tick.Stop()
 	began := sync.OnceFunc(func() {

@@ -18,12 +18,18 @@ const maxDamages = 100
 // readWithin is how long a new leader may keep the lock without deciding. 100,000 gangs take 10 s.
 const readWithin = 3 * time.Minute
 
+// inheritance is what a term begins with.
+type inheritance struct {
+	recovery.Inheritance
+	subscribers []string
+}
+
 // load reads what the last term left, and keeps the lock meanwhile.
-func (l *Loop) load(ctx context.Context, held Term) (recovery.Inheritance, error) {
+func (l *Loop) load(ctx context.Context, held Term) (inheritance, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, readWithin, fmt.Errorf("loading records timed out after %s; stepping down", readWithin))
 	defer cancel()
 	type result struct {
-		recovery.Inheritance
+		inheritance
 		err error
 	}
 	done := make(chan result, 1)
@@ -32,15 +38,19 @@ func (l *Loop) load(ctx context.Context, held Term) (recovery.Inheritance, error
 		if err == nil {
 			err = l.checkOwnership(ctx, held.SealKey(), found)
 		}
-		done <- result{found, err}
+		var subscribers []string
+		if err == nil {
+			subscribers, err = l.loadSubscribers(ctx)
+		}
+		done <- result{inheritance{found, subscribers}, err}
 	}()
 	select {
 	case r := <-done:
-		return r.Inheritance, r.err
+		return r.inheritance, r.err
 	case <-held.Lost():
-		return recovery.Inheritance{}, errors.New("lost the leader lock in Consul while loading records")
+		return inheritance{}, errors.New("lost the leader lock in Consul while loading records")
 	case <-ctx.Done():
-		return recovery.Inheritance{}, context.Cause(ctx)
+		return inheritance{}, context.Cause(ctx)
 	}
 }
 

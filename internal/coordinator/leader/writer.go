@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
 )
 
 // maxGroup bounds how many effects, and how many batches of them, are committed together:
@@ -244,6 +245,8 @@ func (w *writer) do(a msg.Action) {
 	case msg.Changed:
 		w.loop.watchers.Poke(a.ID)
 		w.loop.cfg.Changed(a.ID)
+	case msg.EndingRecorded:
+		mailbox.Notify(w.term.endings)
 	case msg.Fault:
 		w.loop.cfg.Metrics.faults.Inc()
 		log.Error("internal error", "error", a.Err)

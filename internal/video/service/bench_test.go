@@ -31,7 +31,8 @@ import (
 // they are told; but for the blob store, which is a real one. A gang runs for a second, and makes a
 // file in which its prompt is written.
 type bench struct {
-	inspectErr error
+	inspectErr   error
+	webhooksOnly bool
 	// indexed, if set, replaces the bench's own archive.
 	indexed *archive.Videos
 
@@ -63,6 +64,10 @@ type bench struct {
 	old     int      // looks that the archive takes until all is gone that is to go
 	heard   []string // events, as they were delivered
 
+	subscribers []string
+	endings     []gang.Ending // that wait to be announced
+	ended       chan struct{}
+
 	prospect gang.Prospect // of every gang
 	opening  gang.Opening
 
@@ -80,6 +85,7 @@ func newBench(t *testing.T) *bench {
 	return &bench{
 		t: t, blobs: blobs, kv: make(map[string][]byte), hangs: make(map[string]bool), fails: make(map[string]int),
 		gangs: make(map[gang.ID]*gang.Status), left: make(map[gang.ID]bool), archive: make(map[video.ID]video.Record),
+		ended: make(chan struct{}, 1),
 		desk: video.Config{
 			MaxLive: 10_000, MaxEnded: 1000, ModerationWait: time.Hour,
 			NextSend: func(_ int, _, now time.Time, _ time.Duration, _ float64) (time.Time, bool) {
@@ -128,8 +134,11 @@ func (b *bench) elect() (*Studio, *benchTerm) {
 	b.held = &benchTerm{b, gang.Fence{Epoch: 1, Index: b.terms}, make(chan struct{})}
 	cfg := Config{
 		Settings: Settings{b.desk, catalog, b, ValidationSettings{Tiers: map[string]int{"interactive": 1}, Limit: 100}},
-		Records:  b, Gangs: b, Nodes: b, Inspect: b.inspect, Mailer: b, Archive: b, Blobs: b.blobs,
+		Records:  b, Endings: b, Gangs: b, Nodes: b, Inspect: b.inspect, Mailer: b, Archive: b, Blobs: b.blobs,
 		Log: hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: b}),
+	}
+	if b.webhooksOnly {
+		cfg = Config{WebhooksOnly: true, Settings: Settings{Desk: b.desk}, Records: b, Endings: b, Mailer: b, Log: cfg.Log}
 	}
 	if b.indexed != nil {
 		cfg.Archive, cfg.Index = b.indexed, b.indexed
@@ -408,7 +417,9 @@ func (b *bench) Send(ctx context.Context, s video.Send) video.SendResult {
 	if err := b.call(ctx, "send to "+s.URL); err != nil {
 		return video.SendResult{Err: "no answer"}
 	}
-	b.set(func() { b.heard = append(b.heard, s.Delivery.Type+" "+string(s.Delivery.Video)) })
+	b.set(func() {
+		b.heard = append(b.heard, s.Delivery.Type+" "+string(s.Delivery.Video)+string(s.Delivery.Gang))
+	})
 	return video.SendResult{Delivered: true, Status: 200}
 }
 

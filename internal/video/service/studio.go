@@ -41,7 +41,11 @@ var errTermEnded = fmt.Errorf("this agent lost leadership while storing the requ
 // Config is what a studio is made of.
 type Config struct {
 	Settings
+	// WebhooksOnly is set on a cluster without videos. Only Desk, Records, Endings, Mailer and Log are needed then.
+	WebhooksOnly bool
+
 	Records Records
+	Endings Endings
 	Gangs   Gangs
 	Pinner  Pinner // optional
 	Nodes   validation.Nodes
@@ -133,14 +137,21 @@ func (s *Studio) run(parent context.Context, held Term) error {
 	}
 	t.settings = s.settings.Load()
 	desk := video.NewDesk(t.settings.Desk, time.Now(), found)
-	s.cfg.Log.Info("video service started", "videos", len(found.Videos))
+	// A restart within the term may follow a commit whose outcome was unknown.
+	if err := s.cfg.Endings.Subscribe(ctx, video.Subscribers(found.Endpoints)); err != nil {
+		return err
+	}
 	for _, id := range desk.Live() {
 		s.news.add(id)
 	}
 	var followers sync.WaitGroup
-	followers.Go(func() { s.follow(t) })
-	followers.Go(func() { s.expire(t) })
-	followers.Go(func() { s.surveyWatched(t) })
+	followers.Go(func() { s.announce(t) })
+	if !s.cfg.WebhooksOnly {
+		s.cfg.Log.Info("video service started", "videos", len(found.Videos))
+		followers.Go(func() { s.follow(t) })
+		followers.Go(func() { s.expire(t) })
+		followers.Go(func() { s.surveyWatched(t) })
+	}
 	s.set(t)
 	defer func() {
 		s.set(nil)
@@ -164,7 +175,7 @@ func (s *Studio) leading() (*term, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.term == nil {
-		return nil, fmt.Errorf("videos are still loading, or this agent is not the leader: %w", gang.ErrNotLeading)
+		return nil, fmt.Errorf("videos and webhooks are still loading, or this agent is not the leader: %w", gang.ErrNotLeading)
 	}
 	return s.term, nil
 }
@@ -261,14 +272,18 @@ func (s *Studio) expire(t *term) {
 func (s *Studio) load(ctx context.Context) (found video.Found, damaged map[string]bool, err error) {
 	damaged = make(map[string]bool)
 	for _, kind := range []struct {
-		prefix string
-		add    func(KV) error
+		prefix   string
+		ofVideos bool
+		add      func(KV) error
 	}{
-		{video.Prefix, adder(&found.Videos, video.Decode)},
-		{video.UsagePrefix, adder(&found.Usage, video.DecodeUsage)},
-		{video.EndpointPrefix, adder(&found.Endpoints, video.DecodeEndpoint)},
-		{video.DeliveryPrefix, adder(&found.Deliveries, video.DecodeDelivery)},
+		{video.Prefix, true, adder(&found.Videos, video.Decode)},
+		{video.UsagePrefix, true, adder(&found.Usage, video.DecodeUsage)},
+		{video.EndpointPrefix, false, adder(&found.Endpoints, video.DecodeEndpoint)},
+		{video.DeliveryPrefix, false, adder(&found.Deliveries, video.DecodeDelivery)},
 	} {
+		if kind.ofVideos && s.cfg.WebhooksOnly {
+			continue // those of an earlier configuration stay as they are
+		}
 		records, err := s.cfg.Records.Load(ctx, kind.prefix)
 		if err != nil {
 			return found, nil, fmt.Errorf("read %s: %w", kind.prefix, err)

@@ -50,6 +50,8 @@ func (s *Studio) do(t *term, a video.Action) {
 		s.cfg.Log.Error("internal error", "error", a.Err)
 	case video.Note:
 		s.cfg.Log.Info(a.Text, a.Args...)
+	case video.Subscribe: // not a task, because it must precede the answer to the request that caused it
+		_ = s.cfg.Endings.Subscribe(t.ctx, a.Tenants) // fails only at the end of the term
 	case video.Review:
 		task(reviews, a.ID, reviewTime, func(ctx context.Context) video.Input {
 			verdict, err := s.review(ctx, a)

@@ -65,7 +65,7 @@ func (s *Studio) Endpoint(ctx context.Context, id string) (video.Endpoint, error
 	return read(ctx, s, func(d *video.Desk) (video.Endpoint, error) { return d.Endpoint(id) })
 }
 
-// TenantOfDelivery is whose a delivery is.
-func (s *Studio) TenantOfDelivery(ctx context.Context, id string) (string, error) {
-	return read(ctx, s, func(d *video.Desk) (string, error) { return d.TenantOfDelivery(id) })
+// EndpointOfDelivery returns where a delivery goes.
+func (s *Studio) EndpointOfDelivery(ctx context.Context, id string) (video.Endpoint, error) {
+	return read(ctx, s, func(d *video.Desk) (video.Endpoint, error) { return d.EndpointOfDelivery(id) })
 }

@@ -61,6 +61,8 @@ videos {
   webhooks {}
 }
 
+webhooks {}
+
 tenant_defaults {
   budget {}
 }

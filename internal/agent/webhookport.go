@@ -1,0 +1,72 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/store/consul"
+	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/service"
+	"github.com/gangd/gangd/internal/video/webhook"
+)
+
+// webhookService is the studio that delivers webhook events, with the rules for their addresses.
+type webhookService struct {
+	*service.Studio
+	rules webhook.Rules
+}
+
+// CheckURL implements videoapi.Webhooks.
+func (w webhookService) CheckURL(url string) error { return webhook.CheckURL(url, w.rules) }
+
+// NewSecret implements videoapi.Webhooks.
+func (webhookService) NewSecret() string { return webhook.NewSecret().Reveal() }
+
+// newWebhookService completes the configuration of a studio, and creates it.
+func newWebhookService(cfg *config.Agent, studio service.Config, endings service.Endings, store *consul.Store) webhookService {
+	allowed := cfg.AllowedWebhooks()
+	rules := webhook.Rules{Private: allowed.PrivateAddresses, PlainHTTP: allowed.PlainHTTP}
+	studio.Records = recordsPort{store}
+	studio.Endings = endings
+	studio.Mailer = mailer{webhook.NewSender(rules, net.DefaultResolver), studio.Log}
+	return webhookService{service.New(studio), rules}
+}
+
+// webhooksOnly configures the studio of a cluster without videos.
+func webhooksOnly(log hclog.Logger) service.Config {
+	return service.Config{WebhooksOnly: true, Settings: service.Settings{Desk: video.Config{NextSend: webhook.Next}}, Log: log}
+}
+
+// mailer sends events.
+type mailer struct {
+	sender *webhook.Sender
+	log    hclog.Logger
+}
+
+// Send implements studio.Mailer. Why it failed is for the log: it may tell what there is in the house.
+func (m mailer) Send(ctx context.Context, s video.Send) video.SendResult {
+	to := webhook.Endpoint{URL: s.URL}
+	for _, text := range s.Secrets {
+		secret, err := webhook.ParseSecret(text)
+		if err != nil {
+			return video.SendResult{Never: true, Err: "invalid webhook secret"}
+		}
+		to.Secrets = append(to.Secrets, secret)
+	}
+	d := &s.Delivery
+	r := m.sender.Send(ctx, to, webhook.Message{ID: d.Event, Created: time.UnixMilli(d.Made), Body: []byte(d.Body)}, time.Now())
+	out := video.SendResult{
+		Delivered: r.Outcome == webhook.Delivered, Gone: r.Outcome == webhook.Gone, Never: r.Outcome == webhook.Refused,
+		Busy: errors.Is(r.Err, webhook.ErrBusy), Status: r.Status, RetryAfter: r.RetryAfter,
+	}
+	if !out.Delivered && !out.Busy {
+		m.log.Debug("webhook delivery failed", "delivery", d.ID, "attempt", d.Attempts+1, "status", r.Status, "error", r.Err)
+		out.Err = r.Summary()
+	}
+	return out
+}

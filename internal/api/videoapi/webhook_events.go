@@ -1,0 +1,54 @@
+package videoapi
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// scopeOf returns the scope that a token needs to receive an event.
+func scopeOf(event string) auth.Scope {
+	if slices.Contains(video.GangEvents, event) {
+		return auth.ScopeGangs
+	}
+	return auth.ScopeVideos
+}
+
+// mayManage reports whether a token could have created the webhook. It cannot see others.
+func mayManage(who auth.Token, e *video.Endpoint) bool {
+	if who.Role == auth.Tenant && who.Tenant != e.Tenant {
+		return false
+	}
+	return !slices.ContainsFunc(e.Wanted(), func(event string) bool { return !who.Scope.Allows(scopeOf(event)) })
+}
+
+// selectEvents validates the events of a new webhook, and returns the list to store.
+func (s *WebhookAPI) selectEvents(who auth.Token, requested []string) ([]string, error) {
+	known := video.GangEvents
+	if s.hasVideos {
+		known = slices.Concat(video.GangEvents, video.Events)
+	}
+	if len(requested) == 0 {
+		if s.hasVideos && who.Scope.Allows(auth.ScopeVideos) {
+			return nil, nil // the default of video.Endpoint
+		}
+		requested = video.GangEvents
+	}
+	for _, event := range requested {
+		if !slices.Contains(known, event) {
+			return nil, rest.Invalid("events", "unknown event %.40q: must be one of %s", event, strings.Join(known, ", "))
+		}
+		if needed := scopeOf(event); !who.Scope.Allows(needed) {
+			return nil, &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Param: "events",
+				Message: fmt.Sprintf("permission denied for event %s: token %s has scope %s; ask an operator for a token with scope %s", event, who.ID, who.Scope, needed)}
+		}
+	}
+	// Each once: a record without end fits no transaction, and would end the desk of all tenants.
+	return slices.Compact(slices.Sorted(slices.Values(requested))), nil
+}

@@ -1,0 +1,65 @@
+package leader
+
+import (
+	"context"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Subscribe replaces the list of tenants whose gangs' endings are announced. It applies to every later request.
+func (l *Loop) Subscribe(ctx context.Context, tenants []string) error {
+	return l.submitInput(ctx, msg.Subscribers{Tenants: tenants})
+}
+
+// AwaitEndings waits for durable endings, and returns up to limit. It returns the same ones until Announced
+// is called, also in a later term. Only one caller may wait at a time.
+func (l *Loop) AwaitEndings(ctx context.Context, limit int) ([]gang.Ending, error) {
+	t := l.leading()
+	if t == nil {
+		return nil, gang.ErrNotLeading
+	}
+	for {
+		endings, err := ask(ctx, l, func(v coordinator.View) []gang.Ending { return v.Unannounced(limit) })
+		if err != nil || len(endings) > 0 {
+			return endings, err
+		}
+		select {
+		case <-t.endings:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-t.ctx.Done():
+			return nil, gang.ErrNotLeading
+		}
+	}
+}
+
+// Announced reports that the webhook events of these gangs and arrays are durable.
+func (l *Loop) Announced(ctx context.Context, ids []gang.ID) error {
+	return l.submitInput(ctx, msg.EndingsAnnounced{IDs: ids})
+}
+
+// submitInput returns once the loop has taken an input, which therefore precedes all later requests and queries.
+func (l *Loop) submitInput(ctx context.Context, in msg.Input) error {
+	t := l.leading()
+	if t == nil {
+		return gang.ErrNotLeading
+	}
+	select {
+	case t.requests <- in:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-t.ctx.Done():
+		return gang.ErrNotLeading
+	}
+}
+
+// loadSubscribers precedes a term's first step, in which a gang can already end.
+func (l *Loop) loadSubscribers(ctx context.Context) ([]string, error) {
+	if l.cfg.Subscribers == nil {
+		return nil, nil
+	}
+	return l.cfg.Subscribers(ctx)
+}

@@ -1,0 +1,16 @@
+package gang
+
+// Ending is what webhooks announce of a gang, or of an array whose elements have all ended.
+type Ending struct {
+	// ID and Name are the array's, for an array.
+	ID           ID
+	Name, Tenant string
+	State        State
+	// Why is empty after a success. For an array, it is about the first element that has the array's state.
+	Why    string
+	Labels map[string]string
+	// Accepted and Ended are in Unix milliseconds.
+	Accepted, Ended int64
+	// Elements counts an array's elements by state. It is nil for a gang.
+	Elements map[State]int
+}

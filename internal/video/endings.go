@@ -1,0 +1,113 @@
+package video
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// The events of gangs other than those of videos. An array's elements have none.
+const (
+	EventGangEnded  = "gang.ended"
+	EventArrayEnded = "array.ended"
+)
+
+// GangEvents are all of them.
+var GangEvents = []string{EventGangEnded, EventArrayEnded}
+
+// Announce writes the events of gangs and arrays that have ended. It may be repeated.
+type Announce struct {
+	Endings []gang.Ending
+	Reply   int
+}
+
+// Subscribe tells the scheduler which tenants have an endpoint for one of GangEvents.
+type Subscribe struct{ Tenants []string }
+
+func (Announce) input()   {}
+func (Subscribe) action() {}
+
+// Subscribers lists the tenants that have an endpoint for one of GangEvents, sorted.
+func Subscribers(endpoints []*Endpoint) []string {
+	var tenants []string
+	for _, e := range endpoints {
+		if slices.ContainsFunc(GangEvents, e.wants) {
+			tenants = append(tenants, e.Tenant)
+		}
+	}
+	slices.Sort(tenants)
+	return slices.Compact(tenants)
+}
+
+// updateSubscribers follows a change of the registered endpoints.
+func (d *Desk) updateSubscribers() {
+	var endpoints []*Endpoint
+	for _, t := range d.tenants {
+		for _, e := range t.endpoints {
+			endpoints = append(endpoints, &e.rec)
+		}
+	}
+	if tenants := Subscribers(endpoints); !slices.Equal(tenants, d.subscribers) {
+		d.subscribers = tenants
+		d.act(Subscribe{tenants})
+	}
+}
+
+func (d *Desk) announce(in Announce) {
+	for _, ending := range in.Endings {
+		p := endingPayloadOf(ending)
+		body := string(gang.Encode(p))
+		for _, e := range d.known(ending.Tenant).endpoints {
+			repeated := d.deliveries[deliveryID(p.ID, e.rec.ID)] != nil
+			if e.rec.Disabled == "" && e.rec.wants(p.Type) && !repeated {
+				d.queue(e, Delivery{Gang: ending.ID, Type: p.Type, Event: p.ID, Body: body})
+				d.cut() // with long labels, the deliveries of all endpoints would not fit one transaction
+			}
+		}
+	}
+	d.act(Answer{Reply: in.Reply})
+}
+
+// endingPayload has the envelope of a video's payload. client.GangEvent documents its fields.
+type endingPayload struct {
+	ID      string     `json:"id"`
+	Object  string     `json:"object"`
+	Created int64      `json:"created_at"`
+	Type    string     `json:"type"`
+	Data    endingData `json:"data"`
+}
+
+type endingData struct {
+	ID       gang.ID           `json:"id"`
+	Name     string            `json:"name"`
+	Tenant   string            `json:"tenant"`
+	State    gang.State        `json:"state"`
+	Why      string            `json:"why,omitempty"`
+	Labels   map[string]string `json:"labels,omitempty"`
+	Accepted int64             `json:"accepted_at"`
+	Ended    int64             `json:"ended_at"`
+	Elements *elementCounts    `json:"elements,omitempty"`
+}
+
+type elementCounts struct {
+	Total     int `json:"total"`
+	Succeeded int `json:"succeeded"`
+	Failed    int `json:"failed"`
+	Cancelled int `json:"cancelled"`
+}
+
+// endingPayloadOf depends on the ending alone, so every leader sends the same event.
+func endingPayloadOf(e gang.Ending) endingPayload {
+	p := endingPayload{ID: "evt_" + string(e.ID), Object: "event", Created: e.Ended / 1000, Type: EventGangEnded}
+	p.Data = endingData{
+		ID: e.ID, Name: e.Name, Tenant: e.Tenant, State: e.State, Why: bounded(e.Why), Labels: e.Labels,
+		Accepted: e.Accepted / 1000, Ended: e.Ended / 1000,
+	}
+	if e.Elements != nil {
+		counts := elementCounts{Succeeded: e.Elements[gang.Succeeded], Failed: e.Elements[gang.Failed], Cancelled: e.Elements[gang.Cancelled]}
+		counts.Total = counts.Succeeded + counts.Failed + counts.Cancelled
+		p.Type = EventArrayEnded
+		p.Data.Elements = &counts
+	}
+	return p
+}

@@ -1,0 +1,99 @@
+package video
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func (w *world) subscribe(id, tenant string, events ...string) {
+	e := Endpoint{ID: id, Tenant: tenant, URL: "https://example.com/" + id, Events: events, Secrets: []string{"whsec_a"}}
+	if a, _ := w.ask(func(reply int) Input { return Register{e, reply} }); a.Err != nil {
+		w.t.Fatalf("%v", a.Err)
+	}
+}
+
+// announce returns the deliveries that start.
+func (w *world) announce(endings ...gang.Ending) (started []Delivery) {
+	w.todo = nil
+	w.ask(func(reply int) Input { return Announce{endings, reply} })
+	for _, a := range w.todo {
+		started = append(started, a.(Send).Delivery)
+	}
+	return started
+}
+
+func TestEndings_GoOnlyToTheTenantsEndpointsThatAskForThem(t *testing.T) {
+	w := newWorld(t)
+	w.subscribe("default", "a")
+	w.subscribe("videos", "a", Events...)
+	if len(w.subscribers) > 0 {
+		t.Errorf("video webhooks subscribe %q", w.subscribers)
+	}
+	w.subscribe("gangs", "a", EventGangEnded)
+	w.subscribe("arrays", "a", EventArrayEnded)
+	w.subscribe("other", "b", GangEvents...)
+	endings := []gang.Ending{
+		{ID: "train-k3v9qd2m", Name: "train", Tenant: "a", State: gang.Succeeded, Labels: map[string]string{"run": "7"}, Accepted: 1000, Ended: 5000},
+		{ID: "sweep-0p5c1d2m", Name: "sweep", Tenant: "a", State: gang.Failed, Why: "element 2: oops", Accepted: 1000, Ended: 9000,
+			Elements: map[gang.State]int{gang.Succeeded: 3, gang.Failed: 2, gang.Cancelled: 1}},
+	}
+	var got []string
+	for _, d := range w.announce(endings...) {
+		got = append(got, d.Endpoint+" "+d.Body)
+	}
+	want := []string{
+		`gangs {"id":"evt_train-k3v9qd2m","object":"event","created_at":5,"type":"gang.ended","data":{"id":"train-k3v9qd2m",` +
+			`"name":"train","tenant":"a","state":"succeeded","labels":{"run":"7"},"accepted_at":1,"ended_at":5}}`,
+		`arrays {"id":"evt_sweep-0p5c1d2m","object":"event","created_at":9,"type":"array.ended","data":{"id":"sweep-0p5c1d2m",` +
+			`"name":"sweep","tenant":"a","state":"failed","why":"element 2: oops","accepted_at":1,"ended_at":9,` +
+			`"elements":{"total":6,"succeeded":3,"failed":2,"cancelled":1}}}`,
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("sent:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+	if again := w.announce(endings...); len(again) > 0 {
+		t.Errorf("a repeated announcement sends %v", again)
+	}
+	w.ask(func(reply int) Input { return Unregister{"other", reply} })
+	if !slices.Equal(w.subscribers, []string{"a"}) {
+		t.Errorf("the subscribers are %q", w.subscribers)
+	}
+}
+
+// The world checks the size of each transaction.
+func TestEndings_TheLargestFitTransactionsAndMessages(t *testing.T) {
+	const maxBodyBytes = 20_000 // of package webhook
+	w := newWorld(t)
+	for i := range maxEndpoints {
+		w.subscribe(fmt.Sprint("wh_", i), "a", EventGangEnded)
+	}
+	ending := gang.Ending{ID: "train-k3v9qd2m", Tenant: "a", Why: strings.Repeat("<", 5000), Labels: make(map[string]string)}
+	for i := range gang.MaxLabels {
+		ending.Labels[fmt.Sprintf("%0*d", gang.MaxLabelLen, i)] = strings.Repeat("<", gang.MaxLabelValueBytes)
+	}
+	started := w.announce(ending)
+	if len(started) != maxEndpoints {
+		t.Fatalf("%d deliveries start", len(started))
+	}
+	if size := len(started[0].Body); size > maxBodyBytes {
+		t.Errorf("the body has %d bytes", size)
+	}
+}
+
+func TestEndings_ADeadReceiverIsDisabled(t *testing.T) {
+	w := newWorld(t)
+	w.subscribe("dead", "a", EventGangEnded)
+	endings := make([]gang.Ending, maxWaiting+10)
+	for i := range endings {
+		endings[i] = gang.Ending{ID: gang.ID(fmt.Sprintf("train-%08d", i)), Tenant: "a"}
+	}
+	w.announce(endings...)
+	w.begin()
+	if e, err := w.desk.Endpoint("dead"); err != nil || e.Disabled == "" || len(w.kv) != 1+maxWaiting {
+		t.Errorf("Consul has %d records, and the endpoint is %+v, %v", len(w.kv), e, err)
+	}
+}

@@ -1,0 +1,71 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/video"
+)
+
+const (
+	// maxEndings are announced together, and announceEvery is the least time between two such rounds.
+	maxEndings    = 256
+	announceEvery = 200 * time.Millisecond
+)
+
+// Endings is the scheduler's durable list of the gangs and arrays that have ended, and wait to be announced.
+type Endings interface {
+	// Subscribe selects the tenants whose endings are listed from now on.
+	Subscribe(ctx context.Context, tenants []string) error
+	// AwaitEndings returns the same endings until they are Announced.
+	AwaitEndings(ctx context.Context, limit int) ([]gang.Ending, error)
+	Announced(ctx context.Context, ids []gang.ID) error
+}
+
+// Subscribers reads which tenants have a webhook for endings. It works before the service runs.
+func (s *Studio) Subscribers(ctx context.Context) ([]string, error) {
+	records, err := s.cfg.Records.Load(ctx, video.EndpointPrefix)
+	if err != nil {
+		return nil, fmt.Errorf("read webhooks: %w", err)
+	}
+	var endpoints []*video.Endpoint
+	for _, kv := range records {
+		if e, err := video.DecodeEndpoint(kv.Key, kv.Value); err == nil { // load logs the others
+			endpoints = append(endpoints, e)
+		}
+	}
+	return video.Subscribers(endpoints), nil
+}
+
+// announce turns endings into webhook deliveries until the term ends.
+func (s *Studio) announce(t *term) {
+	for {
+		if err := s.announceSome(t); err != nil && t.ctx.Err() == nil {
+			s.cfg.Log.Debug("failed to announce ended gangs; will retry", "error", err)
+		}
+		if retry.Sleep(t.ctx, announceEvery) != nil {
+			return
+		}
+	}
+}
+
+// announceSome releases endings only once their deliveries are durable. After a failover in between,
+// the next leader announces them again, with the same event IDs.
+func (s *Studio) announceSome(t *term) error {
+	endings, err := s.cfg.Endings.AwaitEndings(t.ctx, maxEndings)
+	if err != nil {
+		return err
+	}
+	_, err = s.request(t.ctx, t, func(reply int) video.Input { return video.Announce{Endings: endings, Reply: reply} })
+	if err != nil {
+		return err
+	}
+	ids := make([]gang.ID, len(endings))
+	for i, ending := range endings {
+		ids[i] = ending.ID
+	}
+	return s.cfg.Endings.Announced(t.ctx, ids)
+}
