@@ -35,7 +35,7 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 		hooks.AllocID{},
 		pins,
 		k.parking,
-		hooks.Isolation{Spawner: spawner}, // keeps the pins visible, and sets the user for what follows
+		&hooks.Isolation{Spawner: spawner}, // keeps the pins visible, and sets the user for what follows
 		hooks.Overrides{AwaitStore: awaitStore},
 		hooks.Image{Spawner: spawner}, // completes the program
 		&hooks.MasterPort{},

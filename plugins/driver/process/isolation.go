@@ -17,26 +17,28 @@ type Isolation struct {
 	Hide []string
 	// Replace mounts files or directories over others.
 	Replace []Bind
+	// Scratch lists directories that get an empty tmpfs with the permissions of /tmp.
+	Scratch []string
+	// ReadOnly lists directories that cannot be changed. Their sockets, and the mounts below them, work as before.
+	ReadOnly []string
 	// Keep lists paths that stay visible in any case, parents first.
 	Keep []string
 	// AllowSetuid omits no_new_privs, for children that enter a user namespace. The host's setuid programs have no effect there.
 	AllowSetuid bool
-
-	ownSharedMemory bool
 }
 
 // Bind shows Source at Target.
 type Bind struct{ Source, Target string }
 
-const sharedMemoryDir = "/dev/shm"
+// messageQueueDir shows the POSIX message queues of the IPC namespace that mounted it.
+const messageQueueDir = "/dev/mqueue"
 
 // Isolate applies a view to all later children, skipping paths that do not exist. The children also get
-// their own IPC namespace and /dev/shm, see only their user's processes, have the umask 027, and cannot
+// their own IPC namespace and /dev/mqueue, see only their user's processes, have the umask 027, and cannot
 // gain privileges. They stay in the host's PID namespace, so signals and NVML's process lists work as usual.
 // It needs root and Linux 5.8. After an error, no child may be started.
 func (s *Spawner) Isolate(view Isolation) error {
 	return s.inNewNamespace(func() error {
-		view.ownSharedMemory = true
 		if err := view.mount(); err != nil {
 			return err
 		}
@@ -46,6 +48,10 @@ func (s *Spawner) Isolate(view Isolation) error {
 		}
 		if err := unix.Unshare(unix.CLONE_NEWIPC); err != nil {
 			return fmt.Errorf("create an IPC namespace: %w", err)
+		}
+		err := unix.Mount("mqueue", messageQueueDir, "mqueue", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "")
+		if err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ENODEV) { // the host has none
+			return fmt.Errorf("mount %s: %w", messageQueueDir, err)
 		}
 		if unix.Umask(0o027); view.AllowSetuid {
 			return nil
@@ -108,14 +114,19 @@ func (v Isolation) cover(sources map[string]*os.File) error {
 	}
 	const flags = unix.MS_NOSUID | unix.MS_NODEV
 	var errs []error
+	for _, dir := range v.ReadOnly {
+		if err := bindTopReadOnly(dir); err != nil && !errors.Is(err, unix.ENOENT) {
+			errs = append(errs, fmt.Errorf("mount %s read-only: %w", dir, err))
+		}
+	}
 	for _, dir := range v.Hide {
 		errs = append(errs, mount("tmpfs", dir, "tmpfs", flags, "mode=755"))
 	}
 	for _, b := range v.Replace {
 		errs = append(errs, mount(descriptorPath(sources[b.Source]), b.Target, "", unix.MS_BIND, ""))
 	}
-	if v.ownSharedMemory {
-		errs = append(errs, mount("tmpfs", sharedMemoryDir, "tmpfs", flags, "mode=1777"))
+	for _, dir := range v.Scratch {
+		errs = append(errs, mount("tmpfs", dir, "tmpfs", flags, "mode=1777"))
 	}
 	return errors.Join(errs...)
 }

@@ -120,7 +120,19 @@ func MakeReadOnly(target string) error {
 	if !errors.Is(err, unix.ENOSYS) {
 		return err
 	}
-	// Before Linux 5.12 only the top mount can be changed, and its other flags must be repeated.
+	return remountReadOnly(target) // before Linux 5.12, only the top mount can be changed
+}
+
+// bindTopReadOnly makes a directory read-only, but not the mounts below it.
+func bindTopReadOnly(dir string) error {
+	if err := unix.Mount(dir, dir, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
+		return err
+	}
+	return remountReadOnly(dir)
+}
+
+// remountReadOnly changes one mount, and repeats its other flags to keep them.
+func remountReadOnly(target string) error {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(target, &stat); err != nil {
 		return err

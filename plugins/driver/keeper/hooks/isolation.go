@@ -21,15 +21,26 @@ import (
 // tempMount is the ranks' default TMPDIR. The directory's host path would be too long for Unix sockets.
 const tempMount = "/run/gangd-tmp"
 
-var hostTempDirs = []string{"/tmp", "/var/tmp"}
+var (
+	hostTempDirs = []string{"/tmp", "/var/tmp"}
+	// scratchDirs are in memory on a host, and ordinary programs expect to write to them.
+	scratchDirs = []string{"/dev/shm", "/run/lock", "/run/screen"}
+	// systemDirs belong to the operating system, whose packages create world-writable directories such as /var/crash.
+	// Elsewhere, such a directory is one that an operator has made for jobs.
+	systemDirs = []string{"/dev", "/run", "/var"}
+)
 
 // Isolation separates the lane from others, and gives it to its tenant's user.
 type Isolation struct {
 	launch.LaneOnly
 	Spawner *process.Spawner
+
+	// worldWritable is found once, because the search would delay each gang of a reused lane.
+	worldWritable []string
+	searched      bool
 }
 
-func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {
+func (h *Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {
 	env := make(map[string]string)
 	temp, err := d.Lane.AllocDir.MakeTemp()
 	if err != nil {
@@ -70,7 +81,7 @@ func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.L
 }
 
 // confineFixedUser keeps tenants' code from the world-writable directories of other tasks, which may run as root.
-func (h Isolation) confineFixedUser(d *launch.LaneDraft) error {
+func (h *Isolation) confineFixedUser(d *launch.LaneDraft) error {
 	view := ownAllocation(d)
 	if err := h.Spawner.Cover(view); err != nil {
 		return err
@@ -85,7 +96,7 @@ func (h Isolation) confineFixedUser(d *launch.LaneDraft) error {
 }
 
 // becomeTenant gives the lane to the user of the gang that it was opened for.
-func (h Isolation) becomeTenant(d *launch.LaneDraft, run *linkpb.Run, temp string) (account, error) {
+func (h *Isolation) becomeTenant(d *launch.LaneDraft, run *linkpb.Run, temp string) (account, error) {
 	if run.GetRunAs() == "" {
 		return account{}, fmt.Errorf(`%w: the template did not have run_as = "tenant" when the gang was accepted: submit it again`, machine.ErrInput)
 	}
@@ -95,6 +106,9 @@ func (h Isolation) becomeTenant(d *launch.LaneDraft, run *linkpb.Run, temp strin
 	}
 	view, err := tenantView(d, a, temp)
 	if err == nil {
+		view.ReadOnly, err = h.findWorldWritable(d, a)
+	}
+	if err == nil {
 		err = h.Spawner.Isolate(view)
 	}
 	if err != nil {
@@ -102,6 +116,25 @@ func (h Isolation) becomeTenant(d *launch.LaneDraft, run *linkpb.Run, temp strin
 	}
 	d.Task.User, d.HiddenDirs = a.credential, view.Hide
 	return a, d.Lane.AllocDir.Restrict(d.Task.User)
+}
+
+// findWorldWritable lists the system's directories in which a gang could leave files for later ones.
+func (h *Isolation) findWorldWritable(d *launch.LaneDraft, a account) ([]string, error) {
+	if h.searched {
+		return h.worldWritable, nil
+	}
+	roots := systemDirs
+	if d.Lane.Container != nil { // it sees the others only through the binds that it asks for
+		roots = []string{"/dev"}
+	}
+	own := []string{tempMount, filepath.Dir(string(d.Lane.AllocDir)), string(d.LaneDir), d.Lane.Checkpoint.SharedDir, a.home}
+	dirs, err := process.WorldWritableDirs(roots, slices.Concat(own, d.Lane.MountTargets(), hostTempDirs, scratchDirs))
+	if err != nil {
+		return nil, fmt.Errorf("find world-writable directories: %w", err)
+	}
+	h.worldWritable = dirs
+	h.searched = true
+	return dirs, nil
 }
 
 // ownAllocation hides the node's other allocations.
@@ -121,6 +154,7 @@ func ownAllocation(d *launch.LaneDraft) process.Isolation {
 func tenantView(d *launch.LaneDraft, a account, temp string) (process.Isolation, error) {
 	view := ownAllocation(d)
 	view.Hide, view.AllowSetuid = append(view.Hide, d.Lane.Node.WeightsDir), d.Lane.Container != nil
+	view.Scratch = scratchDirs
 	for _, dir := range hostTempDirs {
 		view.Replace = append(view.Replace, process.Bind{Source: temp, Target: dir})
 	}
