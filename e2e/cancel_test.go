@@ -64,7 +64,9 @@ func (c *testCluster) allLoad(s gang.Status) bool { return len(c.ranks(s)) == s.
 func hasStepped(_ *testCluster, s gang.Status) bool { return s.Progress != nil && s.Progress.Step > 0 }
 
 // writesCheckpoint: something of it lies in the store, and more is on its way.
-func (c *testCluster) writesCheckpoint(gang.Status) bool { return c.blobs("checkpoints") > 0 }
+func (c *testCluster) writesCheckpoint(g gang.Status) bool {
+	return c.blobs("checkpoints/"+string(g.ID)) > 0
+}
 
 func inStage(stages ...string) func(*testCluster, gang.Status) bool {
 	return func(_ *testCluster, s gang.Status) bool {

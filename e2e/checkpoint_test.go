@@ -113,7 +113,7 @@ func (c *testCluster) isTakenAway(s gang.Status) {
 	})
 }
 
-// noCheckpoints: once gangs have ended, nothing of what they saved is left.
+// noCheckpoints: once gangs have ended, nothing of what they saved is left but the final checkpoints.
 func (c *testCluster) noCheckpoints() {
 	c.t.Helper()
 	c.eventually(patience, "checkpoints are removed", func() string {
@@ -123,7 +123,10 @@ func (c *testCluster) noCheckpoints() {
 		}
 		var names []string
 		for _, e := range left {
-			names = append(names, e.Name())
+			final, _ := filepath.Glob(filepath.Join(filepath.Dir(c.dir), "blob", "final-checkpoints", e.Name()+".*"))
+			if len(final) == 0 {
+				names = append(names, e.Name())
+			}
 		}
 		return strings.Join(names, ", ")
 	})

@@ -81,6 +81,11 @@ func (c *testCluster) traces(seen *lanesSeen) traces {
 	}
 	out["specifications of no gang"] = len(c.records("specs/")) - len(c.records("gangs/"))
 	out["objects of checkpoints"] = c.blobs("checkpoints")
+	for _, g := range all.Gangs {
+		if g.Final != nil { // it is kept like output
+			out["objects of checkpoints"] -= c.blobs("checkpoints/" + string(g.ID))
+		}
+	}
 	out["half written objects"] = c.blobs(".partial")
 	return out
 }

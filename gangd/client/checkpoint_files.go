@@ -20,6 +20,22 @@ const (
 	downloadSilence = 45 * time.Second
 )
 
+// FinalCheckpoint is what a program left in its checkpoint directory when it succeeded.
+type FinalCheckpoint struct {
+	Attempt       int   `json:"n" jsonschema:"Attempt that succeeded"`
+	GPUs          int   `json:"gpus" jsonschema:"Size of the gang in that attempt"`
+	At            int64 `json:"at" jsonschema:"When it was committed, in Unix milliseconds"`
+	Bytes         int64 `json:"bytes,omitempty" jsonschema:"Total size of its files in bytes"`
+	RetainedUntil int64 `json:"retained_until_ms,omitempty" jsonschema:"When it expires, in Unix milliseconds; absent if it is kept as long as output"`
+	Shared        bool  `json:"shared,omitempty" jsonschema:"It is in the template's checkpoint_dir, and cannot be downloaded"`
+}
+
+// HasFinalCheckpoint reports whether the gang has succeeded, and CheckpointFiles lists what it left in its checkpoint directory.
+func (g Gang) HasFinalCheckpoint(now time.Time) bool {
+	f := g.FinalCheckpoint
+	return f != nil && !f.Shared && (f.RetainedUntil == 0 || now.UnixMilli() < f.RetainedUntil)
+}
+
 // CheckpointFiles is the content of one directory checkpoint.
 type CheckpointFiles struct {
 	Checkpoint SavedCheckpoint  `json:"checkpoint" jsonschema:"The checkpoint that is listed"`

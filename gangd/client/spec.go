@@ -87,7 +87,7 @@ type Checkpoint struct {
 	Restore time.Duration `json:"restore_ns,omitempty" jsonschema:"Expected time to resume from a checkpoint"`
 
 	StallTimeout time.Duration  `json:"stall_timeout_ns,omitempty" jsonschema:"How long a save or download may make no progress"`
-	Retain       *time.Duration `json:"retain_ns,omitempty" jsonschema:"How long checkpoints outlive a failed or cancelled gang"`
+	Retain       *time.Duration `json:"retain_ns,omitempty" jsonschema:"How long checkpoints outlive the gang"`
 	ResumeFrom   string         `json:"resume_from,omitempty" jsonschema:"Gang whose retained checkpoint this one starts from"`
 
 	Signal     string        `json:"signal,omitempty" jsonschema:"Signal that requests a periodic save"`

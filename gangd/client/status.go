@@ -30,6 +30,7 @@ type Gang struct {
 	Checkpoints       []SavedCheckpoint `json:"saved,omitempty" jsonschema:"Committed checkpoints, newest first"`
 	HasCheckpointData bool              `json:"saves,omitempty" jsonschema:"The blob store may hold checkpoint data of this gang"`
 	RetainedUntil     int64             `json:"retained_until_ms,omitempty" jsonschema:"When the checkpoints of an ended gang expire, in Unix milliseconds"`
+	FinalCheckpoint   *FinalCheckpoint  `json:"final_checkpoint,omitempty" jsonschema:"Set if the gang has succeeded, and left files in its checkpoint directory"`
 	CheckpointError   string            `json:"checkpoint_error,omitempty" jsonschema:"Why the latest save or restore failed, or why there is no checkpoint yet"`
 	CheckpointWarning string            `json:"checkpoint_warning,omitempty" jsonschema:"Why a resume may be incomplete although saves succeed"`
 	PreemptionWarning string            `json:"preemption_warning,omitempty" jsonschema:"Set by the first preemption that destroys 15 minutes of work or more: the loss, and how to protect the gang"`
@@ -159,6 +160,7 @@ type SavedCheckpoint struct {
 	FromGang    string `json:"from_gang,omitempty" jsonschema:"Gang that wrote a checkpoint inherited through resume_from; n is then 0"`
 	FromAttempt int    `json:"from_attempt,omitempty" jsonschema:"Attempt of that gang"`
 	Evidence    string `json:"evidence,omitempty" jsonschema:"How a directory checkpoint is known to be whole: declared by a marker file, inferred from earlier saves, or only assumed after a quiet period"`
+	Final       bool   `json:"final,omitempty" jsonschema:"It is the final checkpoint of a gang that succeeded"`
 }
 
 // Attempt is a finished run of a gang.

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -11,19 +12,28 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
 // checkpointSweepInterval is well below the 70 s after which an ended gang is
 // archived at 14 gangs a second.
 const checkpointSweepInterval = 20 * time.Second
 
+// checkpointSweepShare limits listing to this fraction of the time, because final checkpoints accumulate.
+const checkpointSweepShare = 100
+
 // runCheckpointSweep tells the leader which gangs have checkpoint data, until ctx ends.
 func (a *agent) runCheckpointSweep(ctx context.Context, log hclog.Logger) error {
-	for retry.Sleep(ctx, checkpointSweepInterval) == nil {
+	pause := checkpointSweepInterval
+	for retry.Sleep(ctx, pause) == nil {
 		if !a.loop.Leading() {
 			continue
 		}
+		began := time.Now()
 		gangs, err := gangsWithCheckpoints(ctx, a.blobs)
+		if err == nil {
+			pause = min(max(checkpointSweepInterval, checkpointSweepShare*time.Since(began)), expiryInterval)
+		}
 		if err != nil && ctx.Err() == nil {
 			log.Warn("failed to list checkpoints", "error", err)
 		}
@@ -43,4 +53,20 @@ func gangsWithCheckpoints(ctx context.Context, blobs *blob.Store) ([]gang.ID, er
 		}
 	}
 	return gangs, err
+}
+
+// gangsWithIntermediateCheckpoints omits the gangs whose final checkpoint is kept, which needs no record.
+func gangsWithIntermediateCheckpoints(ctx context.Context, blobs *blob.Store) ([]gang.ID, error) {
+	gangs, err := gangsWithCheckpoints(ctx, blobs)
+	if err != nil {
+		return nil, err
+	}
+	kept, err := checkpoint.KeptFinals(ctx, blobs)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(gangs, func(id gang.ID) bool {
+		_, isKept := kept[id]
+		return isKept
+	}), nil
 }

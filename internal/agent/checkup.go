@@ -289,7 +289,7 @@ func (c *checkup) lookAtBlobs(ctx context.Context, census *coordinator.Census) {
 			out.Missing[id] = result.Key
 		}
 	}
-	out.Checkpoints, out.Err = gangsWithCheckpoints(ctx, c.blobs)
+	out.Checkpoints, out.Err = gangsWithIntermediateCheckpoints(ctx, c.blobs)
 }
 
 // probeBlobs writes an object, reads it and removes it.

@@ -8,8 +8,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	leadercheckpoints "github.com/gangd/gangd/internal/coordinator/checkpoints"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/internal/store/upload"
 )
@@ -32,7 +34,7 @@ func (p uploadsPort) Put(ctx context.Context, now time.Time, owner string, conte
 	return p.agent.uploads().Put(ctx, now, owner, content)
 }
 
-// runExpiry removes old logs and uploads whenever this agent leads, until ctx ends. A pass that
+// runExpiry removes old logs, uploads and final checkpoints whenever this agent leads, until ctx ends. A pass that
 // outlasts the term is harmless, because nothing that it removes can come into use again.
 func (a *agent) runExpiry(ctx context.Context, log hclog.Logger) error {
 	for retry.Sleep(ctx, expiryInterval) == nil {
@@ -40,7 +42,7 @@ func (a *agent) runExpiry(ctx context.Context, log hclog.Logger) error {
 			continue
 		}
 		if err := a.expire(ctx, time.Now()); err != nil && ctx.Err() == nil {
-			log.Warn("failed to remove expired logs or uploads", "error", err)
+			log.Warn("failed to remove expired logs, uploads or final checkpoints", "error", err)
 		}
 	}
 	return ctx.Err()
@@ -54,6 +56,10 @@ func (a *agent) expire(ctx context.Context, now time.Time) error {
 	err = a.uploads().Expire(ctx, now, refs.Uploads)
 	if keep := a.cfg.Retention.Logs; keep > 0 {
 		err = errors.Join(err, ranklog.Expire(ctx, a.blobs, now.Add(-keep), refs.Gangs))
+	}
+	if refs.ClockError.Abs() <= leadercheckpoints.MaxClockError {
+		inUse := func(id gang.ID) bool { return refs.Gangs[id] || refs.ResumeSources[id] }
+		err = errors.Join(err, checkpoint.ExpireFinals(ctx, a.blobs, now, inUse))
 	}
 	return err
 }

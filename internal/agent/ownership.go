@@ -62,7 +62,7 @@ func (c *checkup) confirmOrphans(ctx context.Context) {
 	}
 	suspects := slices.DeleteFunc(f.Blob.Checkpoints, func(id gang.ID) bool { return f.Gangs[id] })
 	if f.Blob.Checkpoints = nil; len(suspects) > 0 {
-		stored, err := gangsWithCheckpoints(ctx, c.blobs)
+		stored, err := gangsWithIntermediateCheckpoints(ctx, c.blobs)
 		c.noteUnconfirmed("blob", "checkpoints", err)
 		f.Blob.Checkpoints = slices.DeleteFunc(suspects, func(id gang.ID) bool { return !slices.Contains(stored, id) })
 	}

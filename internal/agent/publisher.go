@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
 // maxResultLookups bounds the concurrent requests for one gang's files.
@@ -24,6 +25,22 @@ func (p publisher) Publish(ctx context.Context, key string, m msg.Manifest) (msg
 	if err := p.findFiles(ctx, m); err != nil {
 		return m, err
 	}
+	if m.Final != nil {
+		final, err := checkpoint.CommitFinal(ctx, p.store, m.Gang, *m.Final, m.FinalMembers)
+		if err != nil {
+			return m, fmt.Errorf("commit the final checkpoint: %w", explainMissing(err))
+		}
+		m.Final = final
+	}
+	published, err := p.writeManifest(ctx, key, m)
+	if err == nil && published.Final != nil {
+		err = checkpoint.KeepFinal(ctx, p.store, m.Gang, published.Final.Until)
+	}
+	return published, err
+}
+
+// writeManifest returns m, or the manifest that the gang already has.
+func (p publisher) writeManifest(ctx context.Context, key string, m msg.Manifest) (msg.Manifest, error) {
 	err := p.store.Publish(ctx, key, m)
 	var there *blob.PublishedError
 	if !errors.As(err, &there) {
@@ -50,7 +67,11 @@ func (p publisher) findFiles(ctx context.Context, m msg.Manifest) error {
 			lookups.Go(func() error { _, err := p.store.Stat(ctx, f.Key); return err })
 		}
 	}
-	err := lookups.Wait()
+	return explainMissing(lookups.Wait())
+}
+
+// explainMissing marks the error for an object that a node has stored, and that this agent cannot find.
+func explainMissing(err error) error {
 	if errors.Is(err, blob.ErrNotFound) {
 		return fmt.Errorf("%w: share one store between nodes and agents, and copy the node's files into it: %w", msg.ErrResultMissing, err)
 	}

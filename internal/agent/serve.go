@@ -405,6 +405,9 @@ func (c checkpoints) Verify(ctx context.Context, id gang.ID, s gang.Saved) error
 }
 
 // Drop implements leader.Checkpoints.
-func (c checkpoints) Drop(ctx context.Context, id gang.ID) error {
+func (c checkpoints) Drop(ctx context.Context, id gang.ID, keep *gang.FinalCheckpoint) error {
+	if keep != nil {
+		return checkpoint.PruneToFinal(ctx, c.store, id, keep.Attempt)
+	}
 	return checkpoint.Drop(ctx, c.store, id)
 }

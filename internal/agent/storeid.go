@@ -124,7 +124,7 @@ func expectedObjects(gangs []consul.KV) (keys []string) {
 		case err != nil: // the leader reports it
 		case r.Artifact != nil || len(r.Outputs) > 0:
 			keys = append(keys, gang.ResultPrefix(r.ID))
-		case len(r.Saved) > 0:
+		case len(r.Saved) > 0 || r.Final != nil && r.Final.Until == 0:
 			keys = append(keys, "checkpoints/"+string(r.ID))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
@@ -45,7 +46,7 @@ func (s *Server) listCheckpoint(w http.ResponseWriter, r *http.Request) error {
 	if g.Unlisted != 0 && g.State != gang.Running && keepsCheckpoints(g) {
 		return fmt.Errorf("the checkpoints of %s have not been listed yet: retry, or check the blob store: %w", g.ID, gang.ErrNotNow)
 	}
-	if err := checkDownloadable(g); err != nil {
+	if err := checkDownloadable(g, time.Now()); err != nil {
 		return err
 	}
 	files, perRank, err := s.checkpoints.List(r.Context(), &g.Record)
@@ -53,7 +54,7 @@ func (s *Server) listCheckpoint(w http.ResponseWriter, r *http.Request) error {
 		return checkpointProblem(g.ID, err)
 	}
 	rest.WriteJSON(w, http.StatusOK, client.CheckpointFiles{
-		Checkpoint: savedView(*g.Newest()), PerRank: perRank,
+		Checkpoint: savedView(g.Checkpoints()[0]), PerRank: perRank,
 		Files: viewAll(files, func(f gang.CheckpointFile) client.CheckpointFile { return client.CheckpointFile(f) }),
 	})
 	return nil
@@ -64,7 +65,7 @@ func (s *Server) checkpointContent(w http.ResponseWriter, r *http.Request) error
 	if err != nil {
 		return err
 	}
-	if err := checkDownloadable(g); err != nil {
+	if err := checkDownloadable(g, time.Now()); err != nil {
 		return err
 	}
 	key := r.URL.Query().Get("key")
@@ -79,12 +80,16 @@ func (s *Server) checkpointContent(w http.ResponseWriter, r *http.Request) error
 
 func keepsCheckpoints(g gang.Status) bool { return !g.State.Terminal() || g.RetainedUntil != 0 }
 
-func checkDownloadable(g gang.Status) error {
+func checkDownloadable(g gang.Status, now time.Time) error {
 	makesVideo := func(id gang.ID) bool { _, makes := video.OfGang(id); return makes }
 	var why string
 	switch {
 	case makesVideo(g.ID) || slices.ContainsFunc(g.Saved, func(s gang.Saved) bool { return makesVideo(s.FromGang) }):
 		why = "it belongs to a video" // and would bypass moderation
+	case g.Final.Available(now):
+		return nil
+	case g.Final != nil:
+		why = "its final checkpoint has expired (retain)"
 	case !keepsCheckpoints(g):
 		why = fmt.Sprintf("the gang has ended (%s), and none is retained", g.State)
 	case g.Newest() == nil:

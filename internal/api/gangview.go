@@ -64,6 +64,7 @@ func GangView(g gang.Status) client.Gang {
 		Checkpoints:       viewAll(g.Saved, savedView),
 		HasCheckpointData: g.Saves,
 		RetainedUntil:     g.RetainedUntil,
+		FinalCheckpoint:   viewOptional(g.Final, finalCheckpointView),
 		CheckpointError:   g.CheckpointError,
 		CheckpointWarning: g.CheckpointWarning,
 		PreemptionWarning: g.PreemptionWarning,
@@ -191,8 +192,12 @@ func savedView(s gang.Saved) client.SavedCheckpoint {
 	return client.SavedCheckpoint{
 		Evidence: string(s.Evidence),
 		Attempt:  s.Attempt, Step: s.Step, Steps: s.Steps, RunMillis: s.RunMillis, At: s.At, GPUs: s.GPUs,
-		FromGang: string(s.FromGang), FromAttempt: s.FromAttempt,
+		FromGang: string(s.FromGang), FromAttempt: s.FromAttempt, Final: s.Final,
 	}
+}
+
+func finalCheckpointView(f gang.FinalCheckpoint) client.FinalCheckpoint {
+	return client.FinalCheckpoint{Attempt: f.Attempt, GPUs: f.GPUs, At: f.At, Bytes: f.Bytes, RetainedUntil: f.Until, Shared: f.Shared}
 }
 
 func attemptView(a gang.Attempt) client.Attempt {

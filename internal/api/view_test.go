@@ -37,6 +37,7 @@ var omitted = map[string]string{
 	"gang.Record.RootVersion":  "only admission needs it",
 	"gang.Record.Rejected":     "shown by the attempts that refused them",
 	"gang.Record.Unlisted":     "shown as the reason for waiting",
+	"gang.Record.FinalMembers": "replaced by final_checkpoint",
 	"gang.Window.Names":        "resolved to nodes",
 
 	"gang.Status.Elements":  "counted in array_counts",

@@ -12,13 +12,13 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// download atomically writes a gang's artifact to path.
-func download(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+// downloadOutput atomically writes the output of a gang that has succeeded to path.
+func (t *terminal) downloadOutput(ctx context.Context, c *client.Client, g client.Gang, path string) error {
 	if len(g.Outputs) > 0 {
 		return downloadDirectory(ctx, c, g, path)
 	}
 	if g.Artifact == nil {
-		return fmt.Errorf("%s succeeded but produced no artifact; %s was not written", g.ID, path)
+		return t.noOutputError(g, path)
 	}
 	return writeAtomically(path, func(w io.Writer) error { return c.DownloadArtifact(ctx, g, w) })
 }

@@ -5,6 +5,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
+	"strconv"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -15,28 +18,75 @@ import (
 // maxCheckpointTries is how many checkpoints of a running gang one download tries.
 const maxCheckpointTries = 3
 
-// downloadCheckpoint atomically creates path with a gang's newest checkpoint.
-func (t *terminal) downloadCheckpoint(ctx context.Context, c *client.Client, arg, path string) error {
-	id, err := resolveFor(ctx, c, arg, toRead)
+// checkpointByID implements download -checkpoint.
+func (d *downloader) checkpointByID(ctx context.Context, c *client.Client, prefix, path string) error {
+	found, err := lookup(ctx, c, prefix, toRead)
 	if err != nil {
 		return err
 	}
-	list, err := c.CheckpointFiles(ctx, id)
+	if found.array != nil {
+		return d.arrayCheckpoints(ctx, c, *found.array, path)
+	}
+	id, err := found.gang()
 	if err != nil {
 		return err
+	}
+	return d.checkpoint(ctx, c, client.Gang{ID: id}, path)
+}
+
+// checkpoint downloads a gang's checkpoint, and says which one that was.
+func (d *downloader) checkpoint(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+	saved, err := d.t.downloadCheckpoint(ctx, c, g, path)
+	if err != nil {
+		return err
+	}
+	which := fmt.Sprint("checkpoint ", saved.Step)
+	if saved.Final {
+		which = "the final checkpoint"
+	}
+	fmt.Fprintf(d.t.out, "Wrote %s of %s, saved %s, to %s\n", which, cmp.Or(saved.FromGang, g.ID), d.t.moment(saved.At), path)
+	return nil
+}
+
+// arrayCheckpoints writes the checkpoint of each element that has one to dir/INDEX.
+func (d *downloader) arrayCheckpoints(ctx context.Context, c *client.Client, a client.Array, dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	var lacking []int
+	for _, g := range a.Gangs {
+		err := d.checkpoint(ctx, c, g, filepath.Join(dir, strconv.Itoa(g.Array.Index)))
+		if client.ErrorCode(err) == client.CodeNoArtifact {
+			lacking = append(lacking, g.Array.Index)
+		} else if err != nil {
+			return err
+		}
+	}
+	if len(lacking) > 0 {
+		return fmt.Errorf("%s is incomplete: index %s of %s has no checkpoint to download", dir, ranges(lacking), a.ID)
+	}
+	return nil
+}
+
+// downloadCheckpoint atomically creates path with a gang's newest checkpoint, which after a success is the
+// final one. It returns the checkpoint that it wrote. Its warnings go to standard error.
+func (t *terminal) downloadCheckpoint(ctx context.Context, c *client.Client, g client.Gang, path string) (client.SavedCheckpoint, error) {
+	list, err := c.CheckpointFiles(ctx, g.ID)
+	if err != nil {
+		return client.SavedCheckpoint{}, err
 	}
 	staging, err := checkpointdir.Open(path)
 	if err != nil {
-		return err
+		return client.SavedCheckpoint{}, err
 	}
 	defer staging.Close()
 	var omitted []client.CheckpointFile
-	if list, err = t.fetchNewest(ctx, c, id, list, staging); err == nil {
+	if list, err = t.fetchNewest(ctx, c, g.ID, list, staging); err == nil {
 		omitted, err = staging.Publish(ctx, list.Files)
 	}
 	if err != nil {
-		fmt.Fprintf(t.err, "%s was not written. Repeat the command to continue, or delete %s.\n", path, staging.Path())
-		return err
+		fmt.Fprintf(t.err, "%s was not written. To continue: gangd download -checkpoint %s %s. To give up, delete %s.\n", path, g.ID, path, staging.Path())
+		return client.SavedCheckpoint{}, err
 	}
 	for _, link := range omitted {
 		fmt.Fprintf(t.err, "Warning: omitted the link %q, because its target %q is outside the checkpoint\n", link.Path, link.Target)
@@ -44,11 +94,10 @@ func (t *terminal) downloadCheckpoint(ctx context.Context, c *client.Client, arg
 	if risk := gang.Evidence(list.Checkpoint.Evidence).Risk(); risk != "" {
 		fmt.Fprintln(t.err, "Warning: this checkpoint", risk)
 	}
-	fmt.Fprintf(t.out, "Wrote checkpoint %d of %s, saved %s, to %s\n", list.Checkpoint.Step, id, t.moment(list.Checkpoint.At), path)
 	if list.PerRank {
-		fmt.Fprintln(t.out, "Several ranks saved the same path, so the files of each rank are in rank-N.")
+		fmt.Fprintln(t.err, "Several ranks saved the same path, so the files of each rank are in rank-N.")
 	}
-	return nil
+	return list.Checkpoint, nil
 }
 
 // fetchNewest fetches the listed checkpoint or, if the gang deletes that, a newer one. It returns the one that is complete.

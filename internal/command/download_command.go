@@ -31,7 +31,8 @@ func downloadCommand(t *terminal) *command {
 			"files had written. The command waits for the upload, writes PATH, and exits with 1 unless\n" +
 			"you pass -partial or -attempt. In an array, such an element is named INDEX.partial.\n\n" +
 			"With -checkpoint, PATH receives the newest checkpoint directory of a gang that is active,\n" +
-			"or whose checkpoint is retained. PATH appears only when it is complete and verified.\n" +
+			"or whose checkpoint is retained. After a success, that is the directory's final state.\n" +
+			"PATH appears only when it is complete and verified.\n" +
 			"Until then the data is in PATH.gangd-partial, and repeating the command continues.",
 		check: exactArgs(2, "download takes an ID and a path"),
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
@@ -40,7 +41,7 @@ func downloadCommand(t *terminal) *command {
 			}
 			fetch := d.byID
 			if *checkpoint {
-				fetch = t.downloadCheckpoint
+				fetch = d.checkpointByID
 			}
 			if err := fetch(ctx, c, args[0], args[1]); err != nil {
 				return t.fail(ctx, err)
@@ -115,7 +116,7 @@ func awaitStop(ctx context.Context, c *client.Client, g client.Gang) (client.Gan
 
 func (d *downloader) result(ctx context.Context, c *client.Client, g client.Gang, path string) error {
 	d.t.warnOfOutput(g, outputNotes(g))
-	return download(ctx, c, g, path)
+	return d.t.downloadOutput(ctx, c, g, path)
 }
 
 // array writes the output of each element that has ended to dir/INDEX or dir/INDEX.partial.
@@ -124,18 +125,21 @@ func (d *downloader) array(ctx context.Context, c *client.Client, a client.Array
 		return err
 	}
 	ended := true
+	var withoutOutput []client.Gang
 	for _, g := range a.Gangs {
 		path := filepath.Join(dir, strconv.Itoa(g.Array.Index))
 		g, err := awaitStop(ctx, c, g)
 		switch {
 		case err != nil:
+		case g.State == client.Succeeded && !hasOutput(g):
+			withoutOutput = append(withoutOutput, g)
 		case g.State == client.Succeeded:
 			if g.Artifact != nil && len(g.Outputs) == 0 {
 				path += filepath.Ext(g.Artifact.Key)
 			}
 			err = d.result(ctx, c, g, path)
 		case g.State.Terminal() && g.Attempt > 0:
-			err = d.partial(ctx, c, g, path+".partial")
+			err = d.t.downloadPartialOutput(ctx, c, g, path+".partial")
 		}
 		if err != nil && !errors.Is(err, errNoPartialOutput) {
 			return err
@@ -145,7 +149,23 @@ func (d *downloader) array(ctx context.Context, c *client.Client, a client.Array
 	if a.State != client.Succeeded && !(d.acceptPartial && ended) {
 		return fmt.Errorf("%s is incomplete: %s has %s", dir, a.ID, countsText(a))
 	}
-	return nil
+	return d.elementsWithoutOutput(a, withoutOutput, dir)
+}
+
+// elementsWithoutOutput returns an error if any elements of an array have succeeded without output.
+func (d *downloader) elementsWithoutOutput(a client.Array, elements []client.Gang, dir string) error {
+	if len(elements) == 0 {
+		return nil
+	}
+	var indexes []int
+	hint := ""
+	for _, g := range elements {
+		indexes = append(indexes, g.Array.Index)
+		if g.HasFinalCheckpoint(d.t.now()) {
+			hint = fmt.Sprintf(". For the final checkpoints: gangd download -checkpoint %s PATH", a.ID)
+		}
+	}
+	return fmt.Errorf("%s is incomplete: index %s of %s succeeded without output%s", dir, ranges(indexes), a.ID, hint)
 }
 
 // downloadDirectory atomically creates path with the outputs of all members.

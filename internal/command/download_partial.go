@@ -16,6 +16,13 @@ import (
 
 var errNoPartialOutput = errors.New("no partial output")
 
+// downloadPartialOutput writes to path what the newest attempt with any files left, of a gang that has failed or was cancelled.
+// The error wraps errNoPartialOutput if there is nothing.
+func (t *terminal) downloadPartialOutput(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+	d := downloader{t: t}
+	return d.partial(ctx, c, g, path)
+}
+
 // partial writes the partial output of one attempt to path, once the nodes have uploaded it.
 func (d *downloader) partial(ctx context.Context, c *client.Client, g client.Gang, path string) error {
 	p, err := c.PartialOutput(ctx, g.ID, d.attempt)

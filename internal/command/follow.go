@@ -407,16 +407,21 @@ func (f *follower) conclude(g client.Gang) {
 	}
 }
 
-// suggestResult prints the command that fetches what a successful gang has made.
+// suggestResult prints the commands that fetch what a successful gang has made.
 func (f *follower) suggestResult(g client.Gang) {
 	switch {
+	case f.downloads && !hasOutput(g):
+		return // the download is of the final checkpoint, or says why there is none
 	case f.downloads:
-	case g.Artifact != nil:
+	case hasOutput(g):
 		f.print("    download  gangd download %s PATH", g.ID)
-	case f.t.resumeBlock(g) != "":
-		f.print("    download  gangd download -checkpoint %s PATH", g.ID)
-	case len(f.streamed) == 0:
+	case g.FinalCheckpoint == nil && len(f.streamed) == 0:
 		f.print("    logs      gangd logs %s", g.ID)
+	}
+	if g.HasFinalCheckpoint(f.t.now()) {
+		f.print("    download  gangd download -checkpoint %s PATH", g.ID)
+	} else if text := f.t.finalCheckpointText(g); text != "" {
+		f.print("    output    the final checkpoint %s", text)
 	}
 }
 

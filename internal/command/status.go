@@ -103,6 +103,9 @@ func (t *terminal) showGangByID(ctx context.Context, c *client.Client, id string
 	t.section("Attempts", t.attemptTable(g))
 	t.showTraceback(ctx, c, g, formatFailure)
 	t.section("Output", strings.Join(outputNotes(g), "\n"))
+	if text := t.finalCheckpointText(g); text != "" {
+		t.section("Final checkpoint", "It "+text)
+	}
 	t.section("Artifact", artifactText(g.Artifact))
 	t.section("Thumbnail", artifactText(g.Thumbnail))
 	return nil

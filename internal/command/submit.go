@@ -170,11 +170,12 @@ func (t *terminal) await(ctx context.Context, c *client.Client, accepted client.
 	if s.output == "" {
 		return exitOK
 	}
-	if err := download(ctx, c, ended[s.final], s.output); err != nil {
+	written, err := t.downloadResult(ctx, c, ended[s.final], s.output)
+	if err != nil {
 		return t.fail(ctx, err)
 	}
 	if !s.asJSON {
-		fmt.Fprintf(t.out, "    saved     %s%s\n", s.output, otherKind(s.output, ended[s.final].Artifact))
+		fmt.Fprintf(t.out, "    saved     %s\n", written)
 	}
 	return exitOK
 }

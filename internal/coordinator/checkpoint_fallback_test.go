@@ -168,7 +168,7 @@ func TestRestore_ListingOutlastsOutageAndFailovers(t *testing.T) {
 			t.Errorf("record = %+v", g.Record())
 		}
 		heir := gangs.New(resuming(id), w.core.gangs.NextSeq(w.now), w.now)
-		if err := w.core.gangs.Inherit(heir); !retryable && !errors.Is(err, gang.ErrNotNow) {
+		if err := w.core.gangs.Inherit(heir, g); !retryable && !errors.Is(err, gang.ErrNotNow) {
 			t.Errorf("resume_from before the listing: %v", err)
 		}
 		w.storeDown = false

@@ -79,7 +79,7 @@ func (ad *admitter) checkDry(in msg.SubmitRequest) (*dryRunBuilder, []*gangs.Gan
 			return nil, nil, err
 		}
 		blocks[i] = gangs.New(spec, ad.gangs.NextSeq(ad.step.Now())+uint64(i)*gang.SeqStep, ad.step.Now())
-		if err := ad.checkGang(blocks[i], spec, in.Templates[spec.Template], in.Specs[:i]); err != nil {
+		if err := ad.checkGang(blocks[i], spec, in, in.Specs[:i]); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -61,7 +61,7 @@ func (ad *admitter) accept(in msg.SubmitRequest) ([]*gangs.Gang, error) {
 			return nil, gang.NameRefused(spec.Name, gang.Refuse(
 				"the gang already exists, but its records in Consul are corrupt; repair or delete gangs/%s and specs/%[1]s, then restart the leader", g.ID()))
 		}
-		if err := ad.checkGang(g, spec, in.Templates[spec.Template], in.Specs[:i]); err != nil {
+		if err := ad.checkGang(g, spec, in, in.Specs[:i]); err != nil {
 			return nil, err
 		}
 		if err := ad.checkUser(spec, in.Templates[spec.Template], i); err != nil {
@@ -103,7 +103,8 @@ func (ad *admitter) checkLimits(specs []gang.Spec) error {
 
 // checkGang refuses a new gang that could never run or that policy forbids, and otherwise completes
 // its record. earlier are the gangs before it in its submission.
-func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, t msg.Template, earlier []gang.Spec) error {
+func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, in msg.SubmitRequest, earlier []gang.Spec) error {
+	t := in.Templates[spec.Template]
 	if err := ad.namedNodes.Check(&spec); err != nil {
 		return gang.NameRefused(spec.Name, err)
 	}
@@ -117,7 +118,8 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, t msg.Template, ear
 		_, err = ad.pools.Check(spec)
 	}
 	if err = cmp.Or(ad.applyPolicy(g.Spec(), earlier), ad.gangs.OwnSets().Check(ad.cfg.Policy, g.Spec(), earlier), err); err == nil {
-		err = cmp.Or(ad.gangs.Inherit(g), ad.checkResume(g, t))
+		source := ad.gangs.ResumeSource(g, in.ResumeSources)
+		err = cmp.Or(ad.gangs.Inherit(g, source), ad.checkResume(g, source, t))
 	}
 	if err != nil {
 		return gang.NameRefused(spec.Name, err)
@@ -128,11 +130,10 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, t msg.Template, ear
 
 // checkResume keeps a checkpoint that a tenant's code may have written from ranks that are root by default.
 // Loading one can run code, as pickle does.
-func (ad *admitter) checkResume(g *gangs.Gang, t msg.Template) error {
+func (ad *admitter) checkResume(g, source *gangs.Gang, t msg.Template) error {
 	if t.RunAsTenant || t.User != "" {
 		return nil
 	}
-	source := ad.gangs.Get(g.ResumeFrom())
 	if source == nil || source.CheckpointsTrusted() {
 		ad.gangs.TrustCheckpoints(g, t.Version)
 		return nil

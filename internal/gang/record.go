@@ -174,10 +174,13 @@ type Record struct {
 	Rejected []Rejection `json:"rejected,omitempty"`
 	// Unlisted is an attempt that may have committed checkpoints which Saved lacks, or 0.
 	Unlisted int `json:"unlisted,omitempty"`
-	// Saves: something of its checkpoints may lie in the blob store.
+	// Saves: something of its checkpoints, other than Final, may lie in the blob store.
 	Saves bool `json:"saves,omitempty"`
 	// RetainedUntil is when the checkpoints of an ended gang expire, in Unix milliseconds.
 	RetainedUntil int64 `json:"retained_until_ms,omitempty"`
+	// FinalMembers have stored a part of the attempt's final checkpoint. Final replaces them when the result is published.
+	FinalMembers []int            `json:"final_members,omitempty"`
+	Final        *FinalCheckpoint `json:"final_checkpoint,omitempty"`
 	// CheckpointError says why the latest save or restore failed. A successful save clears it.
 	CheckpointError string `json:"checkpoint_error,omitempty"`
 	// CheckpointWarning says why a resume may be incomplete although saves succeed.

@@ -27,6 +27,8 @@ type Saved struct {
 	Unrequested bool `json:"unrequested,omitempty"`
 	// Evidence is empty for a runner's checkpoint, and for those of earlier releases.
 	Evidence Evidence `json:"evidence,omitempty"`
+	// Final means that it is the FinalCheckpoint of a gang that succeeded.
+	Final bool `json:"final,omitempty"`
 	// FromGang and FromAttempt locate a checkpoint that another gang saved. Attempt is then 0.
 	FromGang    ID  `json:"from_gang,omitempty"`
 	FromAttempt int `json:"from_attempt,omitempty"`
@@ -56,9 +58,17 @@ func (e Evidence) Risk() string {
 	return ""
 }
 
+// Checkpoints returns the final checkpoint if there is one, and otherwise Saved.
+func (r *Record) Checkpoints() []Saved {
+	if r.Final != nil {
+		return []Saved{r.Final.Saved()}
+	}
+	return r.Saved
+}
+
 // Inherit makes the checkpoints of an ended gang the starting point of a new one.
 func (r *Record) Inherit(source *Record) {
-	for _, s := range slices.Backward(source.Saved) {
+	for _, s := range slices.Backward(source.Checkpoints()) {
 		if s.FromGang == "" {
 			s.FromGang, s.FromAttempt = source.ID, s.Attempt
 		}

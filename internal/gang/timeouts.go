@@ -36,7 +36,8 @@ func (s *Spec) StallTimeout() time.Duration {
 	return cmp.Or(s.Checkpoint.StallTimeout, DefaultStallTimeout)
 }
 
-// CheckpointRetention is how long checkpoints are kept after the gang ends in the given state.
+// CheckpointRetention is how long checkpoints are kept after the gang ends in the given state. A
+// FinalCheckpoint is kept apart from them.
 func (s *Spec) CheckpointRetention(outcome State) time.Duration {
 	switch {
 	case s.Checkpoint == nil || s.Video != "" || outcome == Succeeded:

@@ -170,7 +170,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 	case *linkpb.KeeperReport_Result:
 		m := r.Result
 		return msg.KeeperResult{Keeper: from, Run: runOf(m.Gang, m.Attempt), Artifact: artifact(m.Gang, m.Artifact), Thumbnail: artifact(m.Gang, m.Thumbnail),
-			Warning: m.Artifact.GetWarning()}
+			Warning: m.Artifact.GetWarning(), FinalPart: m.GetFinalPart(), LacksFinalCheckpoints: m.FinalPart == nil}
 	default:
 		return keeperEnd(from, r)
 	}
@@ -436,6 +436,7 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 	if a.Pipeline != nil {
 		run.Pipeline = gang.Encode(a.Pipeline)
 	}
+	run.KeepFinalCheckpoint = a.KeepFinalCheckpoint
 	if a.Checkpoint != (gang.CheckpointOptions{}) {
 		run.CheckpointOptions = gang.Encode(a.Checkpoint)
 	}

@@ -64,8 +64,9 @@ func (k *Manager) EndRetention(g *gangs.Gang) {
 // gangs is left to the doctor, because their records may yet be restored.
 func (k *Manager) Sweep(in msg.CheckpointsListed) {
 	for _, id := range in.Gangs {
-		if g := k.gangs.Get(id); g != nil && !g.Saves() && g.State().Terminal() && g.Spec().Checkpoint != nil && g.RetainedUntil() == 0 {
-			k.step.Act(msg.DropSaved{Gang: id})
+		g := k.gangs.Get(id)
+		if g != nil && !g.Saves() && !g.NeedsCheckpoints() && g.FinalCheckpoint() == nil {
+			k.drop(id)
 		}
 	}
 }
@@ -75,8 +76,17 @@ func (k *Manager) dropSaved(g *gangs.Gang) {
 	if g.RetainedUntil() != 0 {
 		k.retained = append(k.retained, g)
 	} else if g.Saves() {
-		k.step.Act(msg.DropSaved{Gang: g.ID()})
+		k.drop(g.ID())
 	}
+}
+
+// drop deletes a gang's checkpoints, other than the final one.
+func (k *Manager) drop(id gang.ID) {
+	action := msg.DropSaved{Gang: id}
+	if g := k.gangs.Get(id); g != nil {
+		action.Keep = g.FinalCheckpoint()
+	}
+	k.step.Act(action)
 }
 
 // RetryDeletions repeats the failed deletions that are due.
@@ -84,7 +94,7 @@ func (k *Manager) RetryDeletions() {
 	for _, id := range step.SortedKeys(k.undropped) {
 		if !k.step.Now().Before(k.undropped[id]) {
 			delete(k.undropped, id)
-			k.step.Act(msg.DropSaved{Gang: id})
+			k.drop(id)
 		}
 	}
 }

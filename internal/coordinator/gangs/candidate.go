@@ -27,13 +27,24 @@ func New(spec gang.Spec, seq uint64, now time.Time) *Gang {
 	}}
 }
 
-// Inherit gives a new gang the checkpoints that its resume_from names.
-func (t *Table) Inherit(g *Gang) error {
+// ResumeSource returns the gang that g's resume_from names, or nil. A final checkpoint outlasts its gang's
+// stay in Consul, so the gang may be one of those that were looked up for the submission.
+func (t *Table) ResumeSource(g *Gang, lookedUp map[gang.ID]gang.Status) *Gang {
+	if source := t.Get(g.ResumeFrom()); source != nil {
+		return source
+	}
+	if s := lookedUp[g.ResumeFrom()]; s.Final != nil && s.Spec != nil {
+		return &Gang{rec: s.Record, spec: s.Spec}
+	}
+	return nil
+}
+
+// Inherit gives a new gang the checkpoints of its ResumeSource.
+func (t *Table) Inherit(g, source *Gang) error {
 	id := g.ResumeFrom()
 	if id == "" {
 		return nil
 	}
-	source := t.Get(id)
 	// Another tenant's gang gets the same answer as one that does not exist.
 	owned := source != nil && source.rec.Tenant == g.rec.Tenant
 	switch {
@@ -41,6 +52,7 @@ func (t *Table) Inherit(g *Gang) error {
 		return gang.RefuseField("resume_from", "gang %s is still %s; wait until it has ended", id, source.rec.State)
 	case owned && source.rec.RetainedUntil != 0 && source.rec.Unlisted != 0:
 		return fmt.Errorf("the checkpoints of gang %s have not been listed yet: retry, or check the blob store: %w", id, gang.ErrNotNow)
+	case owned && source.rec.Final.Available(t.step.Now()):
 	case !owned || source.rec.RetainedUntil <= gang.Millis(t.step.Now()) || len(source.rec.Saved) == 0:
 		return gang.RefuseField("resume_from", "tenant %q has no retained checkpoint of gang %s", g.rec.Tenant, id)
 	}

@@ -137,7 +137,7 @@ func (t *Table) RetainCheckpoints(g *Gang, d time.Duration) {
 // EndRetention allows the gang's checkpoints to be deleted.
 func (t *Table) EndRetention(g *Gang) { t.edit(g).RetainedUntil = 0 }
 
-// CheckpointsDeleted records that the blob store has none of an ended gang's checkpoints.
+// CheckpointsDeleted records that the blob store has none of an ended gang's checkpoints, other than the final one.
 func (t *Table) CheckpointsDeleted(g *Gang) {
 	r := t.edit(g)
 	r.Saves, r.Saved = false, nil

@@ -42,4 +42,5 @@ func (t *Table) withdrawResult(g *Gang) {
 		t.KeepAsPartial(g.Run(), 0, r.Artifact, "")
 	}
 	r.Artifact, r.Thumbnail, r.Outputs = nil, nil, nil
+	r.Final, r.FinalMembers = nil, nil
 }

@@ -16,6 +16,7 @@ const publishFirst, publishMost, publishWithin = time.Second, time.Minute, 24 * 
 
 // AddResult stores a member's result at once, because its lane may be gone before the gang finishes.
 func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
+	t.addFinalPart(g, member, in)
 	switch {
 	case in.Artifact == nil:
 	case in.Artifact.ContentType == gang.DirectoryType && (g.rec.Artifact == nil || g.rec.Outputs != nil):
@@ -72,12 +73,13 @@ type Publication struct {
 // Publish makes the first attempt to write a finished gang's manifest.
 func (p *Publisher) Publish(g *Gang) {
 	g.publication = Publication{pause: publishFirst, began: p.step.Now()}
-	p.step.Act(g.manifest())
+	p.step.Act(g.manifest(p.step.Now()))
 }
 
-func (g *Gang) manifest() msg.Publish {
+func (g *Gang) manifest(now time.Time) msg.Publish {
 	return msg.Publish{Run: g.Run(), Manifest: msg.Manifest{
 		Gang: g.rec.ID, Attempt: g.rec.Attempt, Fence: g.rec.Fence, Artifact: g.rec.Artifact, Thumbnail: g.rec.Thumbnail, Outputs: g.rec.Outputs,
+		Final: g.proposedFinal(gang.Millis(now)), FinalMembers: g.rec.FinalMembers,
 	}}
 }
 
@@ -87,6 +89,11 @@ func (p *Publisher) Complete(g *Gang, m msg.Manifest) {
 		p.step.Note("keeping the result that was published before Consul was restored from a snapshot", "gang", g.rec.ID, "attempt", m.Attempt, "term", m.Fence)
 		r := p.gangs.edit(g)
 		r.Artifact, r.Thumbnail, r.Outputs = m.Artifact, m.Thumbnail, m.Outputs
+	}
+	if m.Final != nil || g.rec.FinalMembers != nil {
+		r := p.gangs.edit(g)
+		r.Final = m.Final
+		r.FinalMembers = nil
 	}
 	g.publication.Done, g.publication.Cause = true, ""
 	delete(p.unpublished, g.rec.ID)
@@ -128,7 +135,7 @@ func (p *Publisher) RetryDue() {
 		}
 		delete(p.unpublished, id)
 		if g.rec.State == gang.Finishing && !g.publication.Done {
-			p.step.Act(g.manifest())
+			p.step.Act(g.manifest(p.step.Now()))
 		}
 	}
 }

@@ -76,7 +76,8 @@ func (g *Gang) maxRecordBytes() int {
 		writers += perWriter + len(u.NodeName)
 	}
 	warnings := 2*len(g.rec.OutputWarning) + len(g.rec.PreemptionWarning)
-	return fixed + writers + warnings + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
+	finalMembers := len("65535,") * len(g.rec.FinalMembers)
+	return fixed + writers + warnings + finalMembers + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
 }
 
 // outputBytes estimates a list of outputs, of which a few have long warnings.

@@ -92,7 +92,7 @@ func (w *writer) callFor(a msg.Action) {
 		})
 	case msg.DropSaved:
 		w.call(gangCalls(a.Gang), &call{}, w.blobs, func(ctx context.Context) msg.Input {
-			err := doWithRetries(ctx, func() error { return cfg.Saved.Drop(ctx, a.Gang) })
+			err := doWithRetries(ctx, func() error { return cfg.Saved.Drop(ctx, a.Gang, a.Keep) })
 			return msg.SavedDropped{Gang: a.Gang, Err: err}
 		})
 	case msg.ArchiveGang:

@@ -93,6 +93,9 @@ func (l *Loop) readArchive(ctx context.Context, ids []gang.ID) ([]gang.Status, e
 
 // findDependencies adds the existing gangs that a submission names to its request.
 func (l *Loop) findDependencies(ctx context.Context, in *msg.SubmitRequest) error {
+	if err := l.findResumeSources(ctx, in); err != nil {
+		return err
+	}
 	seen := make(map[string]bool)
 	in.Archived = make(map[gang.ID]gang.Status)
 	for _, s := range in.Specs {
@@ -115,6 +118,26 @@ func (l *Loop) findDependencies(ctx context.Context, in *msg.SubmitRequest) erro
 				return gang.NameRefused(s.Name, gang.RefuseField(d.Attribute(), "the submission depends on more than %d archived gangs", gang.MaxSubmissionGangs))
 			}
 		}
+	}
+	return nil
+}
+
+// findResumeSources adds the gangs that a submission resumes from to its request.
+func (l *Loop) findResumeSources(ctx context.Context, in *msg.SubmitRequest) error {
+	in.ResumeSources = make(map[gang.ID]gang.Status)
+	for _, s := range in.Specs {
+		if s.Checkpoint == nil || s.Checkpoint.ResumeFrom == "" {
+			continue
+		}
+		id := s.Checkpoint.ResumeFrom
+		if _, known := in.ResumeSources[id]; known {
+			continue
+		}
+		source, err := l.Gang(ctx, id)
+		if err != nil && !errors.Is(err, gang.ErrNotFound) { // the core refuses an unknown gang
+			return err
+		}
+		in.ResumeSources[id] = source
 	}
 	return nil
 }

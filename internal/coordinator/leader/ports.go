@@ -83,8 +83,8 @@ type Checkpoints interface {
 	Find(ctx context.Context, run msg.Run) ([]gang.Saved, error)
 	// Verify reads all of one. The error wraps msg.ErrCheckpointDamaged if it is missing or corrupt.
 	Verify(ctx context.Context, id gang.ID, s gang.Saved) error
-	// Drop removes all of a gang.
-	Drop(ctx context.Context, id gang.ID) error
+	// Drop removes all of a gang but keep, which may be nil.
+	Drop(ctx context.Context, id gang.ID, keep *gang.FinalCheckpoint) error
 }
 
 // Archive keeps gangs that have ended when the durable state no longer does.

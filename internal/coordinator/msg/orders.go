@@ -43,6 +43,8 @@ type (
 		Pins           gang.Pins
 		Pipeline       *gang.PipelineRun
 		Checkpoint     gang.CheckpointOptions
+		// KeepFinalCheckpoint has a program's checkpoint directories stored with its result.
+		KeepFinalCheckpoint bool
 		// LostAfter and MaxRun are the limits that the keeper applies while it has no leader.
 		LostAfter, MaxRun time.Duration
 		// Accepted is the gang's time of acceptance, which locates its logs.

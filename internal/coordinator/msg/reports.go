@@ -162,6 +162,10 @@ type (
 		Run                 Run
 		Artifact, Thumbnail *gang.Artifact
 		Warning             string // the entries that a directory lacks
+		// FinalPart is true if the member has stored a part of the final checkpoint.
+		FinalPart bool
+		// LacksFinalCheckpoints is true if the keeper was not asked for one, or is too old.
+		LacksFinalCheckpoints bool
 	}
 	KeeperError struct {
 		Keeper

@@ -22,6 +22,8 @@ type SubmitRequest struct {
 	// Archived and Unarchived are the existing gangs that Specs depend on, as they were looked up.
 	Archived   map[gang.ID]gang.Status
 	Unarchived []gang.ID
+	// ResumeSources are the existing gangs that Specs resume from, archived or not.
+	ResumeSources map[gang.ID]gang.Status
 }
 
 // CancelRequest cancels a gang.

@@ -21,6 +21,9 @@ type Manifest struct {
 	Artifact  *gang.Artifact `json:"artifact,omitempty"`
 	Thumbnail *gang.Artifact `json:"thumbnail,omitempty"`
 	Outputs   []gang.Output  `json:"outputs,omitempty"`
+	// Final is committed from the parts of FinalMembers before the manifest is written.
+	Final        *gang.FinalCheckpoint `json:"final_checkpoint,omitempty"`
+	FinalMembers []int                 `json:"-"`
 }
 
 // Published answers Publish with the manifest that is stored. Err wraps ErrPublished on a conflict.
@@ -40,8 +43,12 @@ type SavedFound struct {
 	Err   error
 }
 
-// DropSaved deletes all checkpoints of a gang.
-type DropSaved struct{ Gang gang.ID }
+// DropSaved deletes the checkpoints of a gang.
+type DropSaved struct {
+	Gang gang.ID
+	// Keep is the gang's final checkpoint, or nil.
+	Keep *gang.FinalCheckpoint
+}
 
 // SavedDropped answers DropSaved.
 type SavedDropped struct {

@@ -156,7 +156,7 @@ func (r *Archiver) Expire() {
 	r.forgetAccounts(before)
 	r.health.ForgetReplaced(before)
 	r.estimator.Expire(before)
-	lives := make(map[gang.ID]bool)
+	lives := r.gangs.InheritedFrom()  // their final checkpoints would expire with them
 	for _, g := range r.gangs.All() { // by acceptance, which was before their end
 		if g.Accepted() >= gang.Millis(before) {
 			break

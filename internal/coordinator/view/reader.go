@@ -129,11 +129,17 @@ type References struct {
 	Gangs map[gang.ID]bool
 	// Uploads holds the keys of the files of gangs that have not ended.
 	Uploads map[string]bool
+	// ResumeSources holds the gangs whose checkpoints another gang may still resume from.
+	ResumeSources map[gang.ID]bool
+	// ClockError is the skew between this agent's clock and the nodes'.
+	ClockError time.Duration
 }
 
 // References returns what live gangs need from the blob store.
 func (v *Reader) References() References {
 	refs := References{Gangs: make(map[gang.ID]bool), Uploads: make(map[string]bool)}
+	refs.ResumeSources = v.src.Gangs.InheritedFrom()
+	refs.ClockError = v.src.Nodes.ClockError()
 	for _, g := range v.src.Gangs.All() {
 		if g.State().Terminal() {
 			continue

@@ -52,6 +52,7 @@ type Sources struct {
 		Name(id string) string
 		FailedCheck(*cluster.Node) cluster.HealthCheck
 		HungMountNodes() int
+		ClockError() time.Duration
 		Locate(uuid string) (id, name string, index int)
 		Showing(uuid string) (ids []string)
 		Plugin(id string) (version string, clockAhead time.Duration)

@@ -208,9 +208,10 @@ func (d *Draft) checkpoint() []Attribute {
 	d.Spec.Checkpoint = c
 	return append(CheckpointTiming(c), []Attribute{
 		{Name: "retain", Set: decode.Into(&c.Retain, decode.Pointer(boundedDuration(0, gang.MaxRetain))),
-			Default: "24 hours after a failure or `gangd cancel -save`, none after a plain cancel",
-			Doc: "How long the checkpoints of a failed or cancelled gang are kept for `resume_from`. Those of a gang that succeeds are " +
-				"deleted at once. Gangs with retained checkpoints count toward the agent's `limits.queue`."},
+			Default: "as long as output after a success, 24 hours after a failure or `gangd cancel -save`, none after a plain cancel",
+			Doc: "How long checkpoints are kept after the gang ends, for downloads and `resume_from`. A success keeps only the " +
+				"[final checkpoint](checkpoints.md#the-final-checkpoint). Failed and cancelled gangs with retained checkpoints count " +
+				"toward the agent's `limits.queue`."},
 		{Name: "resume_from", Set: decode.Into(&c.ResumeFrom, decode.Parsed(decode.Text, gang.ParseID, "must be a full gang ID, not %q")),
 			Doc: "The full ID of an ended gang of the same tenant, whose retained checkpoint this gang starts from. A runner must load " +
 				"the same model, and `gangrun` also requires the same `params`. If the checkpoint is unusable, the gang fails. A template " +

@@ -117,6 +117,8 @@ func describe(g client.Gang) Report {
 	switch {
 	case g.State == client.Succeeded && g.Artifact != nil:
 		message = "succeeded; download its result with: gangd download " + g.ID + " PATH"
+	case g.FinalCheckpoint != nil && !g.FinalCheckpoint.Shared:
+		message = "succeeded; download its final checkpoint with: gangd download -checkpoint " + g.ID + " PATH"
 	case g.State == client.Cancelled:
 		message = withReason("was cancelled", g.Why)
 	case g.State.Terminal():

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -107,6 +108,11 @@ func (a *Archive) remove(ctx context.Context, id gang.ID, hour string) error {
 		err := a.Store.Walk(ctx, gang.ResultPrefix(id), func(o blob.Object) error { return a.Store.Remove(ctx, o.Key) })
 		if err != nil {
 			return err
+		}
+		if g != nil && g.Final != nil {
+			if err := checkpoint.DropFinal(ctx, a.Store, id, g.Final.Until); err != nil {
+				return err
+			}
 		}
 		keys = append([]string{"gangs/" + string(id) + ".json"}, keys...)
 	}

@@ -32,6 +32,11 @@ var extRule = regexp.MustCompile(`^(\.[a-z0-9]{1,10})?$`)
 // when it is removed. So each prefix has one owner, a gang, and what is below it goes when
 // the gang does: no two gangs share an object, though they may have made the same.
 func (s *Store) PutContent(ctx context.Context, prefix string, content io.ReadSeeker, ext, contentType string) (gang.Artifact, error) {
+	return s.PutContentUnless(ctx, func(string) bool { return false }, prefix, content, ext, contentType)
+}
+
+// PutContentUnless is like PutContent, but stores nothing if the caller has that SHA-256 elsewhere.
+func (s *Store) PutContentUnless(ctx context.Context, elsewhere func(sha256 string) bool, prefix string, content io.ReadSeeker, ext, contentType string) (gang.Artifact, error) {
 	if !extRule.MatchString(ext) {
 		return gang.Artifact{}, fmt.Errorf("store under %s: invalid extension %q: use a '.' and up to 10 of a-z and 0-9", prefix, ext)
 	}
@@ -47,6 +52,9 @@ func (s *Store) PutContent(ctx context.Context, prefix string, content io.ReadSe
 		SHA256:      hex.EncodeToString(hashed.sha256),
 		Bytes:       hashed.size,
 		ContentType: contentType,
+	}
+	if elsewhere(a.SHA256) {
+		return a, nil
 	}
 	if there, err := s.holds(ctx, a); there || err != nil {
 		return a, err

@@ -37,10 +37,14 @@ type Point struct {
 
 // Locate returns where a gang's checkpoint is stored, which another gang may have saved.
 func Locate(id gang.ID, s gang.Saved) Point {
+	p := Point{id, s.Attempt, s.Step}
 	if s.FromGang != "" {
-		return Point{s.FromGang, s.FromAttempt, s.Step}
+		p = Point{s.FromGang, s.FromAttempt, s.Step}
 	}
-	return Point{id, s.Attempt, s.Step}
+	if s.Final {
+		return FinalPoint(p.Gang, p.Attempt)
+	}
+	return p
 }
 
 // folder is the prefix of all that belongs to it.
@@ -168,7 +172,7 @@ func Committed(ctx context.Context, in *blob.Store, id gang.ID, attempt int) ([]
 	if err != nil {
 		return nil, fmt.Errorf("list checkpoints of gang %s: %w", id, err)
 	}
-	found := slices.DeleteFunc(l.committed, func(p Point) bool { return p.Attempt != attempt })
+	found := slices.DeleteFunc(l.committed, func(p Point) bool { return p.Attempt != attempt || p.Step == finalStep })
 	slices.SortFunc(found, func(a, b Point) int { return older(b, a) })
 	saved := make([]gang.Saved, 0, gang.MaxSaved)
 	for _, p := range found[:min(len(found), gang.MaxSaved)] {

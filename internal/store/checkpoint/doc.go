@@ -7,9 +7,11 @@
 //	checkpoints/GANG/ATTEMPT-STEP/SHA256.state   a shard of the runner protocol
 //	checkpoints/GANG/ATTEMPT-STEP/SHA256.files   a shard that describes a directory: a Tree
 //	checkpoints/GANG/files/ATTEMPT/SHA256.state  the content of a file in any Tree of the gang
+//	checkpoints/GANG/ATTEMPT-999999999/          the final checkpoint, with its new contents and member-N.json
+//	final-checkpoints/GANG.UNTIL                 says that it is kept, and until when
 //
 // Released keepers prune only the ATTEMPT-STEP folders, so they leave shared content intact.
 //
 // Keepers write and read. The leader decides what is committed and kept, and deletes
-// everything once a gang has ended.
+// everything but the final checkpoint once a gang has ended. It commits that one itself, with the gang's result.
 package checkpoint

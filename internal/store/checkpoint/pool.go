@@ -21,6 +21,8 @@ type Pool struct {
 	point Point
 	// sizes maps the keys that existed when the pool was opened to their sizes.
 	sizes map[string]int64
+	// reusable is nil unless the pool is for a final checkpoint. It then has the only contents that may be reused, by SHA-256.
+	reusable map[string]Content
 }
 
 func poolPrefix(id gang.ID) string { return home(id) + "files/" }
@@ -55,6 +57,9 @@ func (p *Pool) Has(c Content) bool {
 
 // Put returns once the content is durable.
 func (p *Pool) Put(ctx context.Context, content io.ReadSeeker) (Content, error) {
+	if p.reusable != nil {
+		return p.putFinal(ctx, content)
+	}
 	a, err := p.store.Persistent().PutContent(ctx, poolFolder(p.point.Gang, p.point.Attempt), content, extension, "application/octet-stream")
 	return Content{SHA256: a.SHA256, Bytes: a.Bytes, Attempt: p.point.Attempt}, err
 }

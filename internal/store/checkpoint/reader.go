@@ -41,7 +41,7 @@ type Reader struct {
 // List returns the newest checkpoint of g, which must have one, as one directory sorted by path.
 // If perRank is true, the files of each rank are below rank-N.
 func (r Reader) List(ctx context.Context, g *gang.Record) (files []gang.CheckpointFile, perRank bool, err error) {
-	m, err := r.load(ctx, Locate(g.ID, *g.Newest()))
+	m, err := r.load(ctx, Locate(g.ID, g.Checkpoints()[0]))
 	if err != nil {
 		return nil, false, err
 	}
@@ -61,15 +61,16 @@ func (r Reader) List(ctx context.Context, g *gang.Record) (files []gang.Checkpoi
 // refuses all keys but those of files that g has saved or inherited.
 func (r Reader) Open(ctx context.Context, g *gang.Record, key string) (_ io.ReadSeekCloser, sha256 string, err error) {
 	match := contentKey.FindStringSubmatch(key)
-	i := slices.IndexFunc(g.Saved, func(s gang.Saved) bool {
+	saved := g.Checkpoints()
+	i := slices.IndexFunc(saved, func(s gang.Saved) bool {
 		p := Locate(g.ID, s)
 		return match != nil && (match[1] == poolPrefix(p.Gang) || match[2] == p.folder())
 	})
 	if i < 0 {
 		return nil, "", fmt.Errorf("%w: no current checkpoint has the key %q", gang.ErrNotDownloadable, key)
 	}
-	if match[2] != "" { // a checkpoint's own folder may hold a runner's shards instead
-		if _, err := r.load(ctx, Locate(g.ID, g.Saved[i])); err != nil {
+	if match[2] != "" && !saved[i].Final { // a checkpoint's own folder may hold a runner's shards instead
+		if _, err := r.load(ctx, Locate(g.ID, saved[i])); err != nil {
 			return nil, "", err
 		}
 	}

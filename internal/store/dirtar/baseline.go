@@ -17,13 +17,17 @@ type stamp struct {
 	Bytes    int64 `json:"b,omitempty"`
 	Modified int64 `json:"m,omitempty"` // Unix nanoseconds
 	Changed  int64 `json:"c,omitempty"` // the ctime, which a program cannot set back
+	// Excluded marks an entry that is never listed, whatever is written to it or below it.
+	Excluded bool `json:"x,omitempty"`
+	// Owner, in the stamp of ".", limits the listing to the entries of that user.
+	Owner *int `json:"o,omitempty"`
 }
 
 func stampOf(info fs.FileInfo) stamp {
 	if info.IsDir() {
 		return stamp{}
 	}
-	return stamp{info.Size(), info.ModTime().UnixNano(), changeTime(info)}
+	return stamp{Bytes: info.Size(), Modified: info.ModTime().UnixNano(), Changed: changeTime(info)}
 }
 
 // isToolDir reports whether a tool made the directory for itself. A clone's .git may hold credentials.
@@ -63,12 +67,30 @@ func NewBaseline(dir *os.Root) (Baseline, error) {
 	})
 }
 
-// omits reports whether name is an unchanged file or link, a tool's new directory, or the place of a Nomad task's secrets.
+// Excluding returns a baseline that lists only what a user adds to a directory beside the given names.
+// It checks the owner too, because the user may be able to rename an entry that it cannot read.
+func Excluding(names []string, uid int) Baseline {
+	b := Baseline{".": {Owner: &uid}}
+	for _, name := range names {
+		b[name] = stamp{Excluded: true}
+	}
+	return b
+}
+
+// Excludes reports whether name is one of those given to Excluding.
+func (b Baseline) Excludes(name string) bool { return b[name].Excluded }
+
+// omits reports whether name is excluded, an unchanged file or link, a tool's new directory, or the place of a Nomad task's secrets.
 func (b Baseline) omits(dir *os.Root, name string) bool {
 	if b == nil {
 		return false
-	} else if name == "secrets" {
+	} else if name == "secrets" || b.Excludes(name) {
 		return true
+	}
+	if uid := b["."].Owner; uid != nil {
+		if info, err := dir.Lstat(name); err != nil || owner(info) != *uid {
+			return true
+		}
 	}
 	before, existed := b[name]
 	if !existed {

@@ -6,3 +6,5 @@ import "io/fs"
 
 // changeTime is needed only on nodes, which run Linux.
 func changeTime(fs.FileInfo) int64 { return 0 }
+
+func owner(fs.FileInfo) int { return -1 }

@@ -31,7 +31,11 @@ func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 	if k.cfg.Resident() {
 		e.Artifact, e.Thumbnail, e.Err = storeResults(k.awaitStore(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)
 	} else if e.Err = k.ranks.stop(ctx, a.Grace); e.Err == nil { // workers, or children that the ranks left
-		e.Artifact, e.Err = storeOutput(k.awaitStore(ctx, a.Run, true), a.Run, k.hooks.Latest().OutputDirs(), k.cfg.TaskDir)
+		ctx := k.awaitStore(ctx, a.Run, true)
+		e.FinalPart, e.Err = k.checkpoints.StoreFinal(ctx)
+		if e.Err == nil {
+			e.Artifact, e.Err = storeOutput(ctx, a.Run, k.hooks.Latest().OutputDirs(), k.cfg.TaskDir)
+		}
 	}
 	if warning := e.Artifact.GetWarning(); warning != "" {
 		k.output.warn("output: " + warning)

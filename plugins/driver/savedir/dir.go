@@ -55,8 +55,10 @@ type Dir struct {
 
 	history history
 	// pending is the latest snapshot, until the leader says whether it was committed.
-	pending    *pendingSave
-	background background
+	pending *pendingSave
+	// latestContents is the set that LatestContents returns.
+	latestContents map[checkpoint.Content]bool
+	background     background
 
 	// series numbers the saves of each kind of file.
 	series map[string]*series

@@ -138,6 +138,7 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 		Rank: rank, files: parent, ranks: m.ranksPerDir(), series: make(map[string]*series),
 		settings: m.Settings, preferOwn: m.PreferOwn, history: p.histories[rank], settled: true,
 		entries: make(map[string]*entry, len(files)), removed: checkpoint.Removals{}, shared: make(map[process.FileID]sharedFile),
+		latestContents: make(map[checkpoint.Content]bool),
 	}
 	if m.Settings.SharedDir != "" && m.First == 0 { // it reports the markers of all members
 		d.ranks = m.World
@@ -162,6 +163,7 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 			}
 			if d.clock = max(d.clock, e.seen); pooled && placed.Attempt != 0 {
 				e.content = placed.Content
+				d.latestContents[placed.Content] = true
 			}
 			if placed.shared {
 				err = errors.Join(err, d.trackShared(placed.Path))

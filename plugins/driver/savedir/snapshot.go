@@ -86,6 +86,10 @@ func (d *Dir) Snapshot(step int) (*Snapshot, error) {
 	if err := d.checkNotFull(); err != nil {
 		return nil, err
 	}
+	return d.snapshot(step)
+}
+
+func (d *Dir) snapshot(step int) (*Snapshot, error) {
 	s := &Snapshot{dir: d, tree: d.Seal(step), folders: withParents(d.written()), kinds: make(map[string]bool)}
 	for name := range d.entries {
 		s.kinds[pattern(name)] = true
@@ -258,8 +262,12 @@ func (s *Snapshot) checkLateFiles() error {
 
 // Close releases the files, and tells the directory which contents need no further upload.
 func (s *Snapshot) Close() {
+	clear(s.dir.latestContents)
 	for i, f := range s.files {
 		e, saved := s.dir.entries[f.name], s.tree.Files[i]
+		if saved.SHA256 != "" && saved.Path != "" {
+			s.dir.latestContents[saved.Content] = true
+		}
 		if e != nil && e.seen == saved.Seen && e.sameContent(f.version) {
 			e.content = saved.Content
 		}

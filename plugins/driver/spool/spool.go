@@ -149,6 +149,9 @@ func moveUnlessEmpty(d taskdir.OutputDir, to string) error {
 	if d.Baseline != nil && unchanged(d) {
 		return nil
 	}
+	if d.Name == "." {
+		return moveAdditions(d, to)
+	}
 
 	if dir, err := allocdir.Open(d.Base, d.Name); err == nil {
 		defer dir.Close()
@@ -162,4 +165,21 @@ func moveUnlessEmpty(d taskdir.OutputDir, to string) error {
 	}
 	defer parent.Close()
 	return os.NewSyscallError("move "+d.Name, unix.Renameat(int(parent.Fd()), filepath.Base(d.Name), unix.AT_FDCWD, to))
+}
+
+// moveAdditions moves what a program has added to the task directory, which itself must stay.
+func moveAdditions(d taskdir.OutputDir, to string) error {
+	entries, err := os.ReadDir(d.Base)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(to, 0o700); err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		if name := entry.Name(); !d.Baseline.Excludes(name) {
+			err = errors.Join(err, os.Rename(filepath.Join(d.Base, name), filepath.Join(to, name)))
+		}
+	}
+	return err
 }

@@ -3523,11 +3523,13 @@ func (x *PastStep) GetFinite() bool {
 // Result: every rank of the member ended its run well; the artifacts, where
 // the member has any, are durable in the blob store.
 type Result struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
-	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Artifact      *Artifact              `protobuf:"bytes,3,opt,name=artifact,proto3" json:"artifact,omitempty"`
-	Thumbnail     *Artifact              `protobuf:"bytes,4,opt,name=thumbnail,proto3" json:"thumbnail,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Gang      string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt   uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Artifact  *Artifact              `protobuf:"bytes,3,opt,name=artifact,proto3" json:"artifact,omitempty"`
+	Thumbnail *Artifact              `protobuf:"bytes,4,opt,name=thumbnail,proto3" json:"thumbnail,omitempty"`
+	// Answers Run.keep_final_checkpoint: whether the member has stored a part. Keepers before 0.5 leave it unset.
+	FinalPart     *bool `protobuf:"varint,5,opt,name=final_part,json=finalPart,proto3,oneof" json:"final_part,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3588,6 +3590,13 @@ func (x *Result) GetThumbnail() *Artifact {
 		return x.Thumbnail
 	}
 	return nil
+}
+
+func (x *Result) GetFinalPart() bool {
+	if x != nil && x.FinalPart != nil {
+		return *x.FinalPart
+	}
+	return false
 }
 
 type Artifact struct {
@@ -5840,8 +5849,10 @@ type Run struct {
 	SubordinateIds uint32 `protobuf:"varint,350,opt,name=subordinate_ids,json=subordinateIds,proto3" json:"subordinate_ids,omitempty"`
 	// Whether the lane is to stay in NodeHello.live after its end, until the node has flushed its writes.
 	FlushAfterClose bool `protobuf:"varint,370,opt,name=flush_after_close,json=flushAfterClose,proto3" json:"flush_after_close,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// With protocol "none", the member stores its checkpoint directories with its result.
+	KeepFinalCheckpoint bool `protobuf:"varint,381,opt,name=keep_final_checkpoint,json=keepFinalCheckpoint,proto3" json:"keep_final_checkpoint,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
@@ -6094,6 +6105,13 @@ func (x *Run) GetSubordinateIds() uint32 {
 func (x *Run) GetFlushAfterClose() bool {
 	if x != nil {
 		return x.FlushAfterClose
+	}
+	return false
+}
+
+func (x *Run) GetKeepFinalCheckpoint() bool {
+	if x != nil {
+		return x.KeepFinalCheckpoint
 	}
 	return false
 }
@@ -7496,12 +7514,15 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x01i\x18\x01 \x01(\rR\x01i\x12\x16\n" +
 	"\x06millis\x18\x02 \x01(\x01R\x06millis\x12\x10\n" +
 	"\x03crc\x18\x03 \x01(\rR\x03crc\x12\x16\n" +
-	"\x06finite\x18\x04 \x01(\bR\x06finite\"\xa2\x01\n" +
+	"\x06finite\x18\x04 \x01(\bR\x06finite\"\xd5\x01\n" +
 	"\x06Result\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x123\n" +
 	"\bartifact\x18\x03 \x01(\v2\x17.gangd.link.v1.ArtifactR\bartifact\x125\n" +
-	"\tthumbnail\x18\x04 \x01(\v2\x17.gangd.link.v1.ArtifactR\tthumbnail\"\x87\x01\n" +
+	"\tthumbnail\x18\x04 \x01(\v2\x17.gangd.link.v1.ArtifactR\tthumbnail\x12\"\n" +
+	"\n" +
+	"final_part\x18\x05 \x01(\bH\x00R\tfinalPart\x88\x01\x01B\r\n" +
+	"\v_final_part\"\x87\x01\n" +
 	"\bArtifact\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\tR\x06sha256\x12\x14\n" +
@@ -7675,7 +7696,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\tno_answer\x18\x02 \x01(\bR\bnoAnswer\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\x03 \x01(\bR\n" +
-	"overloaded\"\xdf\b\n" +
+	"overloaded\"\x94\t\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -7717,7 +7738,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"submission\x18\xd5\x02 \x01(\tR\n" +
 	"submission\x12(\n" +
 	"\x0fsubordinate_ids\x18\xde\x02 \x01(\rR\x0esubordinateIds\x12+\n" +
-	"\x11flush_after_close\x18\xf2\x02 \x01(\bR\x0fflushAfterClose\x1aR\n" +
+	"\x11flush_after_close\x18\xf2\x02 \x01(\bR\x0fflushAfterClose\x123\n" +
+	"\x15keep_final_checkpoint\x18\xfd\x02 \x01(\bR\x13keepFinalCheckpoint\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
@@ -8079,6 +8101,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_DiskPressure)(nil),
 		(*KeeperReport_Paused)(nil),
 	}
+	file_internal_node_link_linkpb_link_proto_msgTypes[35].OneofWrappers = []any{}
 	file_internal_node_link_linkpb_link_proto_msgTypes[48].OneofWrappers = []any{}
 	file_internal_node_link_linkpb_link_proto_msgTypes[54].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),

@@ -47,13 +47,24 @@ func (c *collection) store(ctx context.Context, snapshots map[int]*savedir.Snaps
 	if err != nil {
 		return err
 	}
+	stored, err := c.member.putShards(ctx, to, point, pool, snapshots)
+	for local, shard := range stored {
+		shards[local] = shardOf(shard)
+	}
+	return err
+}
+
+// putShards uploads the snapshots, which are indexed by their directory's first rank. It returns a shard for each local rank.
+func (m member) putShards(ctx context.Context, to *blob.Store, point checkpoint.Point, pool *checkpoint.Pool,
+	snapshots map[int]*savedir.Snapshot) ([]checkpoint.Shard, error) {
+	shards := make([]checkpoint.Shard, m.Ranks)
 	group, ctx := errgroup.WithContext(ctx)
 	for local := range shards {
-		rank := c.member.First + local
+		rank := m.First + local
 		group.Go(func() (err error) {
 			var tree checkpoint.Tree
 			if snapshot := snapshots[rank]; snapshot != nil {
-				err = c.member.accessor.Do(func() (err error) { // it reads the directory once more
+				err = m.accessor.Do(func() (err error) { // it reads the directory once more
 					tree, err = snapshot.Upload(ctx, pool)
 					return err
 				})
@@ -61,12 +72,11 @@ func (c *collection) store(ctx context.Context, snapshots map[int]*savedir.Snaps
 					return fmt.Errorf("rank %d: %w", rank, err)
 				}
 			}
-			shard, err := checkpoint.PutTree(ctx, to, point, rank, tree)
-			shards[local] = shardOf(shard)
+			shards[local], err = checkpoint.PutTree(ctx, to, point, rank, tree)
 			return err
 		})
 	}
-	return group.Wait()
+	return shards, group.Wait()
 }
 
 // applyRemovals deletes from a merged directory what rank 0, which rotates old checkpoints, had

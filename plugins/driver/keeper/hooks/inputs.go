@@ -87,6 +87,9 @@ func fetchFiles(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft) error
 		if err != nil {
 			return err
 		}
+		if d.FilesBaseline, err = dirtar.NewBaseline(dir); err != nil {
+			return fmt.Errorf("list the gang's files: %w", err)
+		}
 		return task.User.Chown(dir, ".")
 	})
 }

@@ -47,9 +47,6 @@ func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir
 	if err == nil && d.Overrides.Jobspec != nil {
 		err = linkAlloc(d, &project)
 	}
-	if err == nil {
-		d.Project, err = dirtar.NewBaseline(dir)
-	}
 	if err != nil {
 		return fmt.Errorf("download the project: %w", blameInput(err, dirtar.ErrProject, os.ErrExist))
 	}

@@ -28,8 +28,8 @@ type LaneDraft struct {
 	Task      taskdir.Dir
 	Program   Program
 	Overrides gang.Overrides
-	// Project is the gang's project as it was unpacked, or nil.
-	Project dirtar.Baseline
+	// FilesBaseline has the gang's files and project as they were unpacked. It is nil without overrides.
+	FilesBaseline dirtar.Baseline
 	// The directory of the pinned model, and those of a lane that parks. Each may be empty.
 	ModelDir, ParkingDir, VersionsDir string
 	ModelEnv                          map[string]string
@@ -54,6 +54,8 @@ type RunDraft struct {
 	Pipeline      gang.PipelineRun
 	MasterAddress string
 	MasterPort    uint32
+	// TaskDirBaseline is nil unless the entries that the program adds to the task directory are output.
+	TaskDirBaseline dirtar.Baseline
 	// Env holds variables for all ranks. They override the program's.
 	Env map[string]string
 	// EnterRank, if set, makes the mounts for a rank that starts next, and returns its own variables.

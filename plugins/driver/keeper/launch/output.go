@@ -9,16 +9,23 @@ import (
 // OutputDirs returns the directories that are merged into the run's output.
 func (c *Config) OutputDirs() []taskdir.OutputDir { return c.d.OutputDirs() }
 
-// OutputDirs returns GANGD_OUTPUT_DIR, a jobspec's alloc/data, and the changes to a project.
+// OutputDirs returns GANGD_OUTPUT_DIR, a jobspec's alloc/data, and what the program has written in
+// GANGD_FILES_DIR or in a working directory that is the task's.
 func (d *RunDraft) OutputDirs() []taskdir.OutputDir {
 	dirs := []taskdir.OutputDir{d.outputDir(d.Task.Path, taskdir.RunOutput(d.Run), "")}
 	if d.Overrides.Jobspec != nil {
 		dirs = append(dirs, d.outputDir(string(d.Lane.AllocDir), "alloc/data", ".alloc-data"))
 	}
-	if d.Project != nil && !d.Lane.Resident() { // a runner names its own results
+	if d.FilesBaseline != nil && !d.Lane.Resident() { // a runner names its own results
 		changes := d.outputDir(d.Task.Path, taskdir.Files, ".project")
-		changes.Baseline = d.Project
+		changes.Baseline = d.FilesBaseline
 		dirs = append(dirs, changes)
+	}
+	if d.TaskDirBaseline != nil {
+		additions := d.outputDir(d.Task.Path, ".", ".task")
+		additions.Paths = []string{d.Task.Path}
+		additions.Baseline = d.TaskDirBaseline
+		dirs = append(dirs, additions)
 	}
 	return dirs
 }

@@ -98,7 +98,9 @@ type (
 	Stored struct {
 		Attempt             runner.Attempt
 		Artifact, Thumbnail *linkpb.Artifact
-		Err                 error
+		// FinalPart is true if a part of the final checkpoint was stored.
+		FinalPart bool
+		Err       error
 		// HeldBytes is the memory that the ranks hold after the run.
 		HeldBytes uint64
 	}

@@ -115,6 +115,9 @@ func (f *finisher) stored(e Stored) {
 		return
 	}
 	result := &linkpb.Result{Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Artifact: e.Artifact, Thumbnail: e.Thumbnail}
+	if r.order.GetKeepFinalCheckpoint() {
+		result.FinalPart = &e.FinalPart
+	}
 	f.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: result}})
 	f.out.tellIdle(TellIdle, "Gang %s attempt %d finished", e.Attempt.Gang, e.Attempt.Number)
 	f.stopper.release(r, linkpb.Outcome_OUTCOME_SUCCEEDED, "", retirement)

@@ -1,0 +1,59 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+// hasOutput reports whether a gang that has succeeded left output, as opposed to only a final checkpoint or nothing.
+func hasOutput(g client.Gang) bool { return g.Artifact != nil || len(g.Outputs) > 0 }
+
+// downloadResult implements the option -o for a gang that has succeeded. It writes the gang's output to path or,
+// if it has none, its final checkpoint. It returns what it wrote, for a message: the path with any remark.
+func (t *terminal) downloadResult(ctx context.Context, c *client.Client, g client.Gang, path string) (written string, err error) {
+	if !hasOutput(g) && g.FinalCheckpoint != nil {
+		_, err := t.downloadCheckpoint(ctx, c, g, path)
+		return path + " (the final checkpoint)", err
+	}
+	if err := t.downloadOutput(ctx, c, g, path); err != nil {
+		return "", err
+	}
+	return path + otherKind(path, g.Artifact), nil
+}
+
+// noOutputError says that a gang has succeeded without output, and where its final checkpoint is.
+func (t *terminal) noOutputError(g client.Gang, path string) error {
+	problem := fmt.Sprintf("%s succeeded without output, so %s was not written", g.ID, path)
+	if g.HasFinalCheckpoint(t.now()) {
+		return fmt.Errorf("%s. It has a final checkpoint: gangd download -checkpoint %s %s", problem, g.ID, path)
+	}
+	if text := t.finalCheckpointText(g); text != "" {
+		return fmt.Errorf("%s. Its final checkpoint %s", problem, text)
+	}
+	return errors.New(problem)
+}
+
+// finalCheckpointText says how to get a gang's final checkpoint, or why that is impossible. It is empty if there never was one.
+func (t *terminal) finalCheckpointText(g client.Gang) string {
+	const layout = "2006-01-02 15:04 UTC"
+	f := g.FinalCheckpoint
+	if f == nil {
+		return ""
+	}
+	if f.Shared {
+		return fmt.Sprintf("is in %s/checkpoint, below the template's checkpoint_dir", g.ID)
+	}
+	until := time.UnixMilli(f.RetainedUntil).UTC().Format(layout)
+	if !g.HasFinalCheckpoint(t.now()) {
+		return "expired at " + until
+	}
+	size := bytesText(f.Bytes)
+	if f.RetainedUntil != 0 {
+		size += ", until " + until
+	}
+	return fmt.Sprintf("is kept (%s): gangd download -checkpoint %s PATH", size, g.ID)
+}

@@ -1,0 +1,35 @@
+package gangs
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// FinalCheckpoint returns what the gang left in its checkpoint directories when it succeeded, or nil.
+func (g *Gang) FinalCheckpoint() *gang.FinalCheckpoint { return g.rec.Final }
+
+// addFinalPart records whether a member has stored a part of the final checkpoint.
+func (t *Table) addFinalPart(g *Gang, member int, in msg.KeeperResult) {
+	switch {
+	case in.FinalPart && !slices.Contains(g.rec.FinalMembers, member):
+		r := t.edit(g)
+		r.FinalMembers = append(slices.Clone(r.FinalMembers), member) // copies of the record share it
+		r.Saves = true
+	case in.LacksFinalCheckpoints && g.Plain() && g.spec.Checkpoint != nil && g.spec.KeepsFinalCheckpoint():
+		t.WarnOfOutput(g, "a node with an older driver did not keep the final state of GANGD_CHECKPOINT_DIR")
+	}
+}
+
+// proposedFinal describes the final checkpoint that the members' parts will make, or returns nil without any.
+func (g *Gang) proposedFinal(now int64) *gang.FinalCheckpoint {
+	if len(g.rec.FinalMembers) == 0 {
+		return nil
+	}
+	f := &gang.FinalCheckpoint{Attempt: g.rec.Attempt, GPUs: g.rec.Size(), At: now}
+	if retain, limited := g.spec.FinalCheckpointRetention(); limited {
+		f.Until = now + retain.Milliseconds()
+	}
+	return f
+}

@@ -1,0 +1,185 @@
+package checkpoint
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// finalStep follows every other step, so that no commit of the same attempt prunes the final checkpoint.
+const finalStep = 999_999_999
+
+// FinalPoint names the final checkpoint of an attempt.
+func FinalPoint(id gang.ID, attempt int) Point { return Point{id, attempt, finalStep} }
+
+// partKey is that of the list of a member's shards.
+func (p Point) partKey(member int) string {
+	return fmt.Sprintf("%smember-%d.json", p.folder(), member)
+}
+
+// OpenFinalPool returns the pool for a member's part of the final checkpoint at p. Member 0 may still
+// be committing another checkpoint, and then prunes whatever that does not refer to. So only the contents
+// of the member's latest save are reused, and new ones go to the final checkpoint's own folder.
+func OpenFinalPool(ctx context.Context, in *blob.Store, p Point, latest []Content) (*Pool, error) {
+	final := &Pool{store: in, point: p, sizes: make(map[string]int64), reusable: make(map[string]Content)}
+	if len(latest) == 0 {
+		return final, nil
+	}
+	all, err := OpenPool(ctx, in, p)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range latest {
+		if all.Has(c) {
+			final.sizes[c.key(p)] = c.Bytes
+			final.reusable[c.SHA256] = c
+		}
+	}
+	return final, nil
+}
+
+// putFinal also reuses the content of a file that the program has renamed or copied since its latest save.
+func (p *Pool) putFinal(ctx context.Context, content io.ReadSeeker) (Content, error) {
+	isReusable := func(sha256 string) bool {
+		_, reusable := p.reusable[sha256]
+		return reusable
+	}
+	a, err := p.store.Persistent().PutContentUnless(ctx, isReusable, p.point.folder(), content, extension, "application/octet-stream")
+	if isReusable(a.SHA256) {
+		return p.reusable[a.SHA256], err
+	}
+	return Content{SHA256: a.SHA256, Bytes: a.Bytes}, err
+}
+
+// FinalPart is one member's part of a final checkpoint.
+type FinalPart struct {
+	// World is the number of ranks of all members.
+	World  int     `json:"world"`
+	Shards []Shard `json:"shards"`
+}
+
+// PutFinalPart stores a member's part of the final checkpoint at p. Members end at different times,
+// so none of them can commit it.
+func PutFinalPart(ctx context.Context, to *blob.Store, p Point, member int, part FinalPart) error {
+	return to.Persistent().Replace(ctx, p.partKey(member), gang.Encode(part), "application/json")
+}
+
+// CommitFinal makes a checkpoint of the parts that the given members have stored, and returns f with its
+// size. It returns nil if they hold no file. The error wraps blob.ErrNotFound if the store lacks an object.
+// It may be called again.
+func CommitFinal(ctx context.Context, to *blob.Store, id gang.ID, f gang.FinalCheckpoint, members []int) (*gang.FinalCheckpoint, error) {
+	m := Manifest{Gang: id, Saved: f.Saved()}
+	m.Step = finalStep
+	all, err := joinParts(ctx, to, m.Point(), members)
+	if err != nil {
+		return nil, err
+	}
+	m.Shards = all.Shards
+	slices.SortFunc(m.Shards, byRank)
+	if err := m.check(); err != nil {
+		return nil, err
+	}
+	trees, err := m.Trees(ctx, to)
+	if err != nil {
+		return nil, err
+	}
+	dir, _ := combine(trees)
+	hasFiles := false
+	for _, file := range dir {
+		hasFiles = hasFiles || !file.Mode.IsDir()
+		f.Bytes += file.Bytes
+	}
+	f.Shared = slices.ContainsFunc(trees, func(t Tree) bool { return t.External })
+	if !hasFiles && !f.Shared {
+		return nil, nil
+	}
+	if err := checkStored(ctx, to, m.Point(), Files(trees)); err != nil {
+		return nil, err
+	}
+	if err := m.addEmptyShards(ctx, to, all.World); err != nil {
+		return nil, err
+	}
+	err = to.Publish(ctx, m.Point().Key(), m)
+	if _, exists := errors.AsType[*blob.PublishedError](err); err != nil && !exists {
+		return nil, err
+	}
+	return &f, nil
+}
+
+func joinParts(ctx context.Context, from *blob.Store, p Point, members []int) (all FinalPart, err error) {
+	parts := make([]FinalPart, len(members))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(transfers)
+	for i, member := range members {
+		group.Go(func() error { return from.ReadManifest(ctx, p.partKey(member), &parts[i]) })
+	}
+	if err := group.Wait(); err != nil {
+		return all, err
+	}
+	for _, part := range parts {
+		all.World = min(part.World, gang.MaxGPUs)
+		all.Shards = append(all.Shards, part.Shards...)
+	}
+	return all, nil
+}
+
+// addEmptyShards completes the shards for the members that stored no part, and orders them by rank, as a restore expects.
+func (m *Manifest) addEmptyShards(ctx context.Context, to *blob.Store, world int) error {
+	present := make(map[int]bool)
+	for _, s := range m.Shards {
+		present[s.Rank] = true
+	}
+	if len(present) < world {
+		empty, err := PutTree(ctx, to, m.Point(), 0, Tree{})
+		if err != nil {
+			return err
+		}
+		for rank := range world {
+			if !present[rank] {
+				empty.Rank = rank
+				m.Shards = append(m.Shards, empty)
+			}
+		}
+	}
+	slices.SortFunc(m.Shards, byRank)
+	return nil
+}
+
+func byRank(a, b Shard) int { return a.Rank - b.Rank }
+
+// checkStored fails unless the store has the contents of the files of the checkpoint at p.
+func checkStored(ctx context.Context, in *blob.Store, p Point, files []File) error {
+	sizes := make(map[string]int64)
+	err := in.Walk(ctx, home(p.Gang), func(o blob.Object) error {
+		sizes[o.Key] = o.Bytes
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		if size, exists := sizes[f.key(p)]; f.Mode.IsRegular() && (!exists || size != f.Bytes) {
+			return fmt.Errorf("%s of rank %d: %w", f.Path, f.Rank, blob.ErrNotFound)
+		}
+	}
+	return nil
+}
+
+// PruneToFinal deletes all checkpoints of a gang but the final one of an attempt.
+func PruneToFinal(ctx context.Context, in *blob.Store, id gang.ID, attempt int) error {
+	final := FinalPoint(id, attempt)
+	others := func(p Point) bool { return p != final }
+	return remove(ctx, in, id, others, func(remaining []Point) error {
+		if len(remaining) == 0 {
+			return nil // it has expired meanwhile, and the pool is deleted with it
+		}
+		return prunePool(ctx, in, final, remaining)
+	})
+}
