@@ -12,7 +12,6 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/command/checkpointdir"
-	"github.com/gangd/gangd/internal/gang"
 )
 
 // maxCheckpointTries is how many checkpoints of a running gang one download tries.
@@ -43,6 +42,8 @@ func (d *downloader) checkpoint(ctx context.Context, c *client.Client, g client.
 	which := fmt.Sprint("checkpoint ", saved.Step)
 	if saved.Final {
 		which = "the final checkpoint"
+	} else if saved.Evidence != "" {
+		which += " (" + clean(saved.Evidence) + ")"
 	}
 	fmt.Fprintf(d.t.out, "Wrote %s of %s, saved %s, to %s\n", which, cmp.Or(saved.FromGang, g.ID), d.t.moment(saved.At), path)
 	return nil
@@ -90,9 +91,6 @@ func (t *terminal) downloadCheckpoint(ctx context.Context, c *client.Client, g c
 	}
 	for _, link := range omitted {
 		fmt.Fprintf(t.err, "Warning: omitted the link %q, because its target %q is outside the checkpoint\n", link.Path, link.Target)
-	}
-	if risk := gang.Evidence(list.Checkpoint.Evidence).Risk(); risk != "" {
-		fmt.Fprintln(t.err, "Warning: this checkpoint", risk)
 	}
 	if list.PerRank {
 		fmt.Fprintln(t.err, "Several ranks saved the same path, so the files of each rank are in rank-N.")

@@ -269,11 +269,11 @@ func TestDownloadCheckpoint_SucceedsOnceTheGangStopsSaving(t *testing.T) {
 	g.wantFiles(map[string]string{"model": fmt.Sprint("model ", step), "optimizer": fmt.Sprint("optimizer ", step)})
 }
 
-func TestDownloadCheckpoint_WarnsOfAnAssumedSave(t *testing.T) {
+func TestDownloadCheckpoint_DoesNotWarnOfAnAssumedSave(t *testing.T) {
 	g := newSavingGang(t)
 	g.saveStep()
 	g.Newest().Evidence = gang.Assumed
-	if code, errOut := g.download(); code != exitOK || !strings.Contains(errOut, gang.Assumed.Risk()) {
+	if code, errOut := g.download(); code != exitOK || strings.Contains(errOut, "Warning") {
 		t.Errorf("exit code %d: %s", code, errOut)
 	}
 }

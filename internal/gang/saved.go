@@ -46,18 +46,6 @@ const (
 	Assumed Evidence = "assumed"
 )
 
-// Risk tells users how a checkpoint can still be torn. It is empty for a declared save, and without evidence.
-func (e Evidence) Risk() string {
-	const remedy = `; a checkpoint marker such as "done-{rank}" rules that out`
-	switch e {
-	case Assumed:
-		return "was assumed complete after a quiet period, which is wrong if a rank was still saving" + remedy
-	case Inferred:
-		return "was inferred to be complete from earlier saves, which is wrong if ranks saved different steps or a save grew" + remedy
-	}
-	return ""
-}
-
 // Checkpoints returns the final checkpoint if there is one, and otherwise Saved.
 func (r *Record) Checkpoints() []Saved {
 	if r.Final != nil {
