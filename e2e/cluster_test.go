@@ -287,13 +287,18 @@ func gangFile(name string, attributes, params string) string {
 	return fmt.Sprintf("gang %q {\n  template = \"ddim\"\n%s\n  params = {\n    prompt = \"a red ball bounces over a blue sea\"\n%s\n  }\n}\n", name, attributes, params)
 }
 
-// submit accepts a gang and does not wait for it.
+// submit accepts a gang and does not wait for it. For a file with several, it returns one ID on each line.
 func (c *testCluster) submit(file string) gang.ID {
 	c.t.Helper()
 	name := filepath.Join(c.dir, fmt.Sprintf("submit-%d.hcl", time.Now().UnixNano()))
 	must(c.t, os.WriteFile(name, []byte(file), 0o644))
-	words := strings.Fields(c.run("gangd", "submit", "-detach", name))
-	return gang.ID(words[len(words)-1]) // after the warning that no node matches
+	var ids []string
+	for line := range strings.SplitSeq(c.run("gangd", "submit", "-detach", name), "\n") {
+		if _, err := gang.ParseID(line); err == nil { // other lines are warnings
+			ids = append(ids, line)
+		}
+	}
+	return gang.ID(strings.Join(ids, "\n"))
 }
 
 // cancel cancels a gang as users do, which outlasts a failover. The gang may have ended.
