@@ -31,6 +31,7 @@ func TestCoreLanes(t *testing.T) {
 		part{"are preempted across tenants", 1, preemptionAcrossTenants},
 		part{"are monitored", 1, monitoring(fmt.Sprint("127.0.0.1:", lanesPort+195))},
 		part{"a cancelled jobspec keeps its output", 0, cancelledJobKeepsItsOutput},
+		part{"no result is lost", 0, noResultIsLost},
 		part{"a jobspec resumes its shards", 0, shardsResumeTheirOwnState},
 		part{"exec", 0, execInLanes},
 		part{"logs show unfinished lines", 0, unfinishedLinesInLogs},

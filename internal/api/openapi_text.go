@@ -37,7 +37,8 @@ var routeDetails = map[string]string{
 		"and then `stop_error` if there was no last save. A release withdraws the request. A video's gang gets 422, and so does a running gang without a `checkpoint` block, unless `force` is set.",
 	"saveAndCancelGang": "It proceeds like a pause, but a release does not withdraw it. A gang that cannot retain checkpoints gets 422.",
 
-	"listCheckpointFiles": "The gang must be active, or its checkpoint retained. The code is `no_artifact` if there is no checkpoint, or if it belongs to a video, " +
+	"listCheckpointFiles": "The gang must be active, or its checkpoint retained. After a success, it is the final checkpoint. " +
+		"The code is `no_artifact` if there is no checkpoint, or if it belongs to a video, " +
 		"was saved through the runner protocol, or is in a `checkpoint_dir`.",
 	"getCheckpointFile": "Verify the content against the listed `sha256`. After two newer checkpoints, a file that has changed gets `no_artifact`. " +
 		"Then list the files again, and keep only those whose digests are in the new list.",

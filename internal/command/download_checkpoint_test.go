@@ -227,6 +227,7 @@ func TestDownloadCheckpoint_Refusals(t *testing.T) {
 		"none has been committed":      func(*savingGang) {},
 		"none is retained":             func(g *savingGang) { g.saveStep(); g.State = gang.Cancelled },
 		"/nfs/sea-k3v9qd2m/checkpoint": func(g *savingGang) { g.save(checkpoint.Tree{External: true, Merged: true}) },
+		"final checkpoint has expired": func(g *savingGang) { g.Final = &gang.FinalCheckpoint{Attempt: 1, Until: 1} },
 		"invalid path":                 func(g *savingGang) { g.saveShards("../state", "a") },
 		"no such object": func(g *savingGang) {
 			g.saveStep()
@@ -275,5 +276,22 @@ func TestDownloadCheckpoint_DoesNotWarnOfAnAssumedSave(t *testing.T) {
 	g.Newest().Evidence = gang.Assumed
 	if code, errOut := g.download(); code != exitOK || strings.Contains(errOut, "Warning") {
 		t.Errorf("exit code %d: %s", code, errOut)
+	}
+}
+
+func TestDownload_NamesTheFinalCheckpointOfAGangWithoutOutput(t *testing.T) {
+	for says, final := range map[string]*gang.FinalCheckpoint{
+		"succeeded without output":                  nil,
+		"gangd download -checkpoint sea-k3v9qd2m /": {Attempt: 1},
+		"final checkpoint expired":                  {Attempt: 1, Until: 1},
+		"below the template's checkpoint_dir":       {Attempt: 1, Shared: true},
+	} {
+		g := newSavingGang(t)
+		g.State = gang.Succeeded
+		g.Final = final
+		code, _, errOut := play(t.Context(), session{address: g.address, args: []string{"download", string(g.ID), g.target}})
+		if code != exitRefused || !strings.Contains(errOut, says) {
+			t.Errorf("exit code %d; want an error with %q, got: %s", code, says, errOut)
+		}
 	}
 }

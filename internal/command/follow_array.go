@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -63,6 +64,9 @@ func (f *follower) applyArray(g *followed, a client.Array) bool {
 	}
 	if note := arrayOutputNote(a); note != "" {
 		f.print("    output    %s", note)
+	}
+	if slices.ContainsFunc(a.Gangs, func(element client.Gang) bool { return element.HasFinalCheckpoint(f.t.now()) }) {
+		f.print("    download  gangd download -checkpoint %s PATH", a.ID)
 	}
 	return true
 }

@@ -152,7 +152,7 @@ func (r *agentReader) resourceBlocks() []nested {
 				attribute{name: "logs", set: duration(&a.Retention.Logs), def: `"7d"`,
 					doc: "How long the logs of an ended gang are kept. `0s` keeps them forever."},
 				attribute{name: "artifacts", set: boolean(&a.Retention.Artifacts), def: "false",
-					doc: "Deletes a gang's results together with its record. It does not affect gangs that have already expired."},
+					doc: "Deletes a gang's output and final checkpoint together with its record. It does not affect gangs that have already expired."},
 			)},
 		{kind: "limits",
 			doc: "Bounds the load that the cluster accepts.",

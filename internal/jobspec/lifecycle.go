@@ -85,6 +85,8 @@ func (t *translation) noteRuntime(task block, driver string) {
 	start, kept := "task directory", "$GANGD_OUTPUT_DIR and alloc/data"
 	if t.attributes[gang.FieldProject] != nil {
 		start, kept = "project", "the project, "+kept
+	} else if !t.inContainer {
+		kept = "the task directory (not local/ or tmp/), " + kept
 	}
 	runs := "runs as your tenant's user, with umask 027"
 	if t.inContainer {

@@ -52,9 +52,9 @@ var rankVariables = []struct{ names, scope, doc string }{
 		"The member's directory for results, which becomes the [output](../guides/gangs.md#output)."},
 	{"GANGD_CHECKPOINT_DIR", onlyPrograms,
 		"The directory for [checkpoints](../guides/training.md#checkpoints), which persists across the attempts of a gang with a " +
-			"`checkpoint` block."},
+			"`checkpoint` block. Its [final state](checkpoints.md#the-final-checkpoint) is kept after a success."},
 	{"GANGD_FILES_DIR", "",
-		"The directory with the gang's `files`, for a gang with overrides."},
+		"The directory with the gang's `files`, for a gang with overrides. What the gang writes there is output."},
 	{"GANGD_INPUT_DIR", inOrder,
 		"The directory with the outputs that the gang's `inputs` name. It is unset, or for a runner empty, if there are none."},
 	{"GANGD_ARRAY_ID GANGD_ARRAY_INDEX GANGD_ARRAY_SIZE", inOrder,

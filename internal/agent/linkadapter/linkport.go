@@ -437,6 +437,7 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 		run.Pipeline = gang.Encode(a.Pipeline)
 	}
 	run.KeepFinalCheckpoint = a.KeepFinalCheckpoint
+	run.CheckpointsArePartialOutput = a.CheckpointsArePartialOutput
 	if a.Checkpoint != (gang.CheckpointOptions{}) {
 		run.CheckpointOptions = gang.Encode(a.Checkpoint)
 	}

@@ -45,6 +45,8 @@ type (
 		Checkpoint     gang.CheckpointOptions
 		// KeepFinalCheckpoint has a program's checkpoint directories stored with its result.
 		KeepFinalCheckpoint bool
+		// CheckpointsArePartialOutput keeps those directories after any other end, for a gang that saves no checkpoints.
+		CheckpointsArePartialOutput bool
 		// LostAfter and MaxRun are the limits that the keeper applies while it has no leader.
 		LostAfter, MaxRun time.Duration
 		// Accepted is the gang's time of acceptance, which locates its logs.

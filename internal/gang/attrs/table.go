@@ -45,7 +45,8 @@ func (d *Draft) Attributes() []Attribute {
 			NoHandle: "Nomad uploads no files; use an image, a volume or `gangd submit`",
 			Doc: "Up to 128 files of 64 MiB each, which every node gets in `$GANGD_FILES_DIR`: a list of paths relative to the gang " +
 				"file, or an object that maps new names to paths or upload IDs. Directories are uploaded recursively, without hidden " +
-				"entries and `__pycache__`, and cannot contain symbolic links. Override: `files`."},
+				"entries and `__pycache__`, and cannot contain symbolic links. What the gang writes there, or to its working directory, is " +
+				"[output](jobs.md#output). Override: `files`."},
 		{Name: gang.FieldProject, Set: d.setProject,
 			NoHandle: "Nomad uploads no files; use an image, a volume or `gangd submit`",
 			Doc: "A [source tree](../guides/gangs.md#upload-a-project), relative to the gang file, of up to 10,000 files and 1 GiB without " +

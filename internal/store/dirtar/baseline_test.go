@@ -3,6 +3,7 @@ package dirtar
 import (
 	"errors"
 	"maps"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -51,6 +52,17 @@ func TestBaseline_WarnsOfLinkToUnchangedFile(t *testing.T) {
 		l := new(Listing)
 		if l.Add(t.Context(), Source{Root: dir, Baseline: baseline}); (len(l.Entries) == 1) != skipped || strings.Contains(l.Warning(), "best") != skipped {
 			t.Errorf("link to %s: got %d entries, and warning %q", target, len(l.Entries), l.Warning())
+		}
+	}
+}
+
+func TestExcluding_ListsOnlyWhatTheUserAdded(t *testing.T) {
+	for uid, want := range map[int]tree{os.Geteuid(): {"runs/model": "m"}, os.Geteuid() + 1: {}} {
+		dir := tree{"local/scratch": "1", "runs/model": "m"}.create(t)
+		l := new(Listing)
+		l.Add(t.Context(), Source{Root: dir, Baseline: Excluding([]string{"local"}, uid)})
+		if got := transfer(t, l); !maps.Equal(got, want) {
+			t.Errorf("for user %d: got %v, want %v", uid, got, want)
 		}
 	}
 }

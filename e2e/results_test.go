@@ -1,0 +1,106 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// resultsScript writes where its argument says, just before it exits.
+const resultsScript = `
+case $1 in
+checkpoint) echo "weights $RANK" >>"$GANGD_CHECKPOINT_DIR/model-$RANK" ;;
+both) echo weights >model.pt; echo state >"$GANGD_CHECKPOINT_DIR/state" ;;
+*) echo weights >model.pt; echo state >"$GANGD_CHECKPOINT_DIR/state"; echo written; exec sleep infinity ;;
+esac
+`
+
+const resultsGang = `
+gang "results" {
+  template      = "custom"
+  gpus          = 2
+  gpus_per_node = 1
+  command       = "sh"
+  args          = ["results.sh", %q]
+  files         = ["results.sh"]
+  %s
+}`
+
+// resultsJob starts in its task directory, as in Nomad.
+const resultsJob = `
+job "results" {
+  type = "batch"
+  meta { gangd_files = "results.sh" }
+  group "one" {
+    task "main" {
+      driver = "exec"
+      config {
+        command = "/bin/sh"
+        args    = ["-c", "sh $GANGD_FILES_DIR/results.sh %s"]
+      }
+      resources {
+        device "nvidia/gpu" { count = 1 }
+      }
+    }
+  }
+}`
+
+// noResultIsLost runs programs that ignore GANGD_OUTPUT_DIR.
+func noResultIsLost(t *testing.T, c *testCluster) {
+	c.unprivilegedUser()
+	c.run("nomad", "job", "run", "-detach", "jobspecs/custom/custom.nomad.hcl")
+	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
+	user := c.tenant("results-user")
+	user.env = append(user.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
+	c.write("results.sh", resultsScript)
+	submit := func(name, text string) string {
+		words := strings.Fields(user.run("gangd", "submit", "-detach", c.write(name, text)))
+		return words[len(words)-1] // after any notes
+	}
+	wantFiles := func(dir string, names ...string) {
+		t.Helper()
+		found, err := filepath.Glob(filepath.Join(dir, "*"))
+		must(t, err)
+		for i := range found {
+			found[i] = filepath.Base(found[i])
+		}
+		if got, want := strings.Join(found, " "), strings.Join(names, " "); got != want {
+			t.Errorf("downloaded %q, want %q", got, want)
+		}
+	}
+	download := func(args ...string) string {
+		dir := t.TempDir()
+		user.run("gangd", append(append([]string{"download"}, args...), dir)...)
+		return dir
+	}
+
+	first := submit("first.gang.hcl", fmt.Sprintf(resultsGang, "checkpoint", ""))
+	c.reaches(gang.ID(first), patience, gang.Succeeded)
+	wantOutput(t, user.run("gangd", "status", first), "gangd download -checkpoint "+first)
+	wantFiles(download("-checkpoint", first), "model-0", "model-1")
+
+	dir := t.TempDir()
+	resumed := fmt.Sprintf(resultsGang, "checkpoint", fmt.Sprintf("checkpoint { resume_from = %q }", first))
+	user.run("gangd", "submit", "-o", dir, c.write("resumed.gang.hcl", resumed))
+	wantOutput(t, c.readFile(dir, "model-1"), "weights 1\nweights 1")
+
+	dir = t.TempDir()
+	said := user.run("gangd", "submit", "-o", dir, c.write("both.gang.hcl", fmt.Sprintf(resultsGang, "both", "")))
+	wantOutput(t, said, "gangd download -checkpoint")
+	wantFiles(dir, "model.pt")
+
+	job := submit("both.nomad.hcl", fmt.Sprintf(resultsJob, "both"))
+	c.reaches(gang.ID(job), patience, gang.Succeeded)
+	wantFiles(download(job), "model.pt")
+	wantFiles(download("-checkpoint", job), "state")
+
+	cancelled := submit("cancelled.nomad.hcl", fmt.Sprintf(resultsJob, "forever"))
+	c.awaitFirstAttemptLog(gang.ID(cancelled), "written")
+	user.run("gangd", "cancel", cancelled)
+	wantFiles(download("-partial", cancelled), "model.pt", "state")
+	c.idle(patience)
+}

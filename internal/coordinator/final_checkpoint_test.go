@@ -1,0 +1,67 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/gangs"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// succeededWithFinalCheckpoint runs a gang whose member 1 stores a part, and fails over before member 0 ends.
+func (w *world) succeededWithFinalCheckpoint(spec gang.Spec) *gangs.Gang {
+	id, keepers := w.running(2, spec)
+	w.tell(msg.KeeperResult{Keeper: keepers[1].id(), Run: keepers[1].run, FinalPart: true})
+	w.restart(2)
+	w.until(2, "success, and the deletion of other checkpoints", func() bool {
+		g := w.core.gangs.Get(id)
+		return g != nil && g.State() == gang.Succeeded && !g.Saves()
+	})
+	return w.core.gangs.Get(id)
+}
+
+func TestFinalCheckpoint_IsKeptWithoutAQueueSlot(t *testing.T) {
+	w := ready(t, 1, 2, 2)
+	g := w.succeededWithFinalCheckpoint(simSpec(16, 8)) // it has no checkpoint block
+	if f := g.FinalCheckpoint(); f == nil || f.Until != 0 {
+		t.Fatalf("got the final checkpoint %+v, want one without a limit", f)
+	}
+	if w.core.gangs.Needed(g) {
+		t.Error("the gang cannot be archived")
+	}
+	swept := w.core.Step(w.now, msg.CheckpointsListed{Gangs: []gang.ID{g.ID()}})
+	if countOf[msg.DropSaved](swept.Actions) > 0 {
+		t.Error("the sweep deletes the final checkpoint")
+	}
+}
+
+func TestFinalCheckpoint_CanBeResumedFromTheArchiveUntilItExpires(t *testing.T) {
+	w := ready(t, 1, 2, 2)
+	spec := simSpec(16, 8)
+	spec.Checkpoint = &gang.Checkpoint{Retain: new(time.Hour)}
+	g := w.succeededWithFinalCheckpoint(spec)
+	archived := map[gang.ID]gang.Status{g.ID(): *w.core.View().Gang(g.ID())}
+	w.core.gangs.Remove(g)
+	resume := func(tenant string) ([]*gangs.Gang, error) {
+		heir := resuming(g.ID())
+		heir.Tenant = tenant
+		return w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{heir}, ResumeSources: archived})
+	}
+
+	if _, err := resume("stranger"); !isRefusal(err, "resume_from") {
+		t.Errorf("another tenant gets %v", err)
+	}
+	accepted, err := resume(g.Tenant())
+	w.must(err)
+	if s := accepted[0].Newest(); s == nil || !s.Final || s.FromGang != g.ID() {
+		t.Errorf("the new gang starts from %+v", s)
+	}
+	if !w.core.View().References().ResumeSources[g.ID()] {
+		t.Error("the checkpoint can expire while the new gang waits")
+	}
+	w.jump(time.Hour)
+	if _, err := resume(g.Tenant()); !isRefusal(err, "resume_from") {
+		t.Errorf("after retain: %v", err)
+	}
+}
