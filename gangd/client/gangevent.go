@@ -28,6 +28,8 @@ type GangEnding struct {
 	// Why is empty after a success. For an array, it is about the first element that has the array's state.
 	Why    string            `json:"why,omitempty"`
 	Labels map[string]string `json:"labels,omitempty"`
+	// ExitCode is set if a gang failed by its program's exit, as in Attempt. An array has none.
+	ExitCode int `json:"exit_code,omitempty"`
 	// AcceptedAt and EndedAt are in Unix seconds.
 	AcceptedAt int64 `json:"accepted_at"`
 	EndedAt    int64 `json:"ended_at"`

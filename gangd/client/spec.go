@@ -45,6 +45,7 @@ type Spec struct {
 
 	MembersPerNode    int  `json:"members_per_node,omitempty" jsonschema:"Members that share a node, each with gpus_per_node GPUs"`
 	EndWithMemberZero bool `json:"end_with_member_0,omitempty" jsonschema:"The gang succeeds when member 0 does, and its other members are stopped"`
+	NoProgramRetry    bool `json:"no_program_retry,omitempty" jsonschema:"The gang has retry_program = false"`
 }
 
 // Overrides is the command, arguments, environment and files that a gang supplies.
@@ -57,6 +58,9 @@ type Overrides struct {
 	Project     []Artifact          `json:"project,omitempty" jsonschema:"Parts of the project's archive"`
 	WorkDir     string              `json:"work_dir,omitempty" jsonschema:"Working directory of the ranks"`
 	Image       string              `json:"image,omitempty" jsonschema:"OCI image"`
+	Literal     bool                `json:"literal,omitempty" jsonschema:"The gang has expand_variables = false"`
+
+	SpawnsWorkers bool `json:"spawns_workers,omitempty" jsonschema:"The command starts the workers for its GPUs itself"`
 
 	Resources    MemberResources `json:"resources,omitzero" jsonschema:"Replace the template's for each member"`
 	MemoryMaxMiB int             `json:"memory_max_mib,omitempty" jsonschema:"Memory limit above the reservation, in MiB"`

@@ -172,6 +172,7 @@ type Attempt struct {
 	Why           string          `json:"why,omitempty" jsonschema:"Why the attempt was stopped; absent if it completed"`
 	Failure       string          `json:"failure,omitempty" jsonschema:"Failure code, such as runner_failed or node_lost"`
 	Party         string          `json:"party,omitempty" jsonschema:"What the failure is attributed to: gang, template, node or service"`
+	ExitCode      int             `json:"exit_code,omitempty" jsonschema:"Exit code of the first rank that failed, or 128 plus the number of the signal that killed it; absent if no exit ended the attempt"`
 	WrongFrom     int             `json:"wrong_from,omitempty" jsonschema:"First step known to have incorrect results"`
 	Cause         string          `json:"cause,omitempty" jsonschema:"Set if gangd stopped the attempt, such as preempted, moved, resized, drained, maintenance, spot, shutdown, budget or requested"`
 	For           string          `json:"for,omitempty" jsonschema:"ID of the preempting gang; hidden from other tenants"`

@@ -38,6 +38,10 @@ type GangRequest struct {
 	MembersPerNode    int  `json:"members_per_node,omitempty" jsonschema:"Members that share a node, each with gpus_per_node GPUs"`
 	EndWithMemberZero bool `json:"end_with_member_0,omitempty" jsonschema:"The gang succeeds when member 0 does, and its other members are stopped"`
 
+	RetryProgram    *bool `json:"retry_program,omitempty" jsonschema:"Whether the gang restarts after a failure of its own program. Default: true"`
+	ExpandVariables *bool `json:"expand_variables,omitempty" jsonschema:"Whether run variables such as ${RANK} are replaced in args, env and secret_env. Default: true"`
+	SpawnsWorkers   bool  `json:"spawns_workers,omitempty" jsonschema:"With processes = node, the command starts the workers for its GPUs itself, as torchrun and Lightning do"`
+
 	Array    string            `json:"array,omitempty" jsonschema:"Creates a gang for each of up to 1024 indexes, such as 0-99, 1,3,5 or 0-30:5; append %N to run at most N at once"`
 	After    []string          `json:"after,omitempty" jsonschema:"Gangs or arrays that must succeed first: names in this submission, or IDs. NAME[3] is one element, and NAME[i] the one with this gang's index"`
 	AfterAny []string          `json:"after_any,omitempty" jsonschema:"Like after, but they may also fail or be cancelled"`

@@ -128,6 +128,7 @@ func specView(s gang.Spec) client.Spec {
 		Overrides:       viewOptional(s.Overrides, overridesView),
 
 		MembersPerNode: s.MembersPerNode, EndWithMemberZero: s.EndWithMemberZero,
+		NoProgramRetry: s.NoProgramRetry,
 	}
 }
 
@@ -135,9 +136,11 @@ func overridesView(o gang.Overrides) client.Overrides {
 	return client.Overrides{
 		Command: o.Command, Args: o.Args, Env: o.Env, SecretNames: o.SecretEnv.Names(), Files: filesView(o.Files), WorkDir: o.WorkDir,
 		Image: o.Image, Resources: client.MemberResources(o.Resources), MemoryMaxMiB: o.MemoryMaxMiB, Processes: o.Processes, Ports: o.Ports,
-		Project:     viewAll(o.Project, artifactView),
-		Constraints: viewAll(o.Constraints, func(c gang.Constraint) client.Constraint { return client.Constraint(c) }),
-		Volumes:     viewAll(o.Volumes, volumeView), Jobspec: viewOptional(o.Jobspec, jobspecView),
+		Project:       viewAll(o.Project, artifactView),
+		Literal:       o.Literal,
+		SpawnsWorkers: o.SpawnsWorkers,
+		Constraints:   viewAll(o.Constraints, func(c gang.Constraint) client.Constraint { return client.Constraint(c) }),
+		Volumes:       viewAll(o.Volumes, volumeView), Jobspec: viewOptional(o.Jobspec, jobspecView),
 	}
 }
 
@@ -204,7 +207,7 @@ func attemptView(a gang.Attempt) client.Attempt {
 	return client.Attempt{
 		N: a.N, Decided: a.Decided, Started: a.Started, Ended: a.Ended,
 		Why: a.Why, WrongFrom: a.WrongFrom, Cause: a.Cause, For: string(a.For), Mode: a.Mode,
-		Failure: a.Failure, Party: string(a.Party),
+		Failure: a.Failure, Party: string(a.Party), ExitCode: a.ExitCode,
 		SavedStep: a.SavedStep, SavedOf: a.SavedOf, LostGPUMillis: a.LostGPUMillis,
 		Members: viewAll(a.Members, attemptMemberView),
 	}

@@ -167,6 +167,7 @@ func fullRequest() client.GangRequest {
 	return client.GangRequest{
 		Name: "sea", Template: "ddim", Tenant: "acme", Tier: "background", Model: "wan", Reuse: "tenant",
 		GPUs: 16, GPUsPerNode: 8, GPU: "H100-80GB", GPUMemory: "60GiB", MembersPerNode: 1, EndWithMemberZero: true,
+		RetryProgram: new(false), ExpandVariables: new(false), SpawnsWorkers: true,
 		Estimate: minute, MaxRun: 90 * minute, LostAfter: minute, IdleTimeout: minute, InfraRetries: new(5), Preemptible: new(false),
 		StartTimeout: minute, StepTimeout: minute, FinishTimeout: minute,
 		Elastic:    map[string]client.Duration{"8": 2 * minute, "16": minute},

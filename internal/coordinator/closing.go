@@ -41,6 +41,7 @@ func (st *stopper) loseLane(l *lanes.Lane, why string) {
 		st.gangs.CorrectCause(g, l, failure.NodeLost, st.describeLoss(l, why)+"; its peers reported "+msg.ClassPeerLost)
 		st.gangs.Avoid(g, l.Node())
 	}
+	st.blameLoss(l, why)
 	st.lost(l, why)
 	st.endLane(l, why)
 	st.lostDeadlines(l)

@@ -144,6 +144,17 @@ func (st *stopper) lost(l *lanes.Lane, why string) {
 	st.stop(g, gang.Preempting, "", why, l)
 }
 
+// blameLoss attributes a failed attempt to a lane that vanished without a report. An ordinary program cannot
+// report a lost peer, so its other ranks just exit with an error, often before the loss is known.
+func (st *stopper) blameLoss(l *lanes.Lane, why string) {
+	g := st.gangs.OfRun(l.Run())
+	if g == nil || !g.Plain() || !g.ProgramFailed() || !g.Unfinished(l) || l.State() == gang.LaneClosed {
+		return
+	}
+	st.gangs.CorrectCause(g, l, failure.NodeLost, st.describeLoss(l, why)+"; "+g.Why())
+	st.gangs.Avoid(g, l.Node())
+}
+
 // endedByNomad requeues the gang of a lane that Nomad or an operator stopped. That spends no retry,
 // even if a peer reported the loss first. Stops that gangd itself requested are ignored.
 func (st *stopper) endedByNomad(l *lanes.Lane, why string) {

@@ -282,6 +282,7 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 	default:
 		c.stopper.Fail(g, failure.RunnerFailed, why, l)
 	}
+	c.gangs.RecordExit(g, in.ExitCode)
 }
 
 // rankExit handles a rank's unexpected exit. It overrides an earlier report of a lost peer.
@@ -293,8 +294,10 @@ func (c *Core) rankExit(l *lanes.Lane, in msg.KeeperRankExit) {
 	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.Node()), in.Message)
 	if g := c.gangs.Active(in.Run); g != nil {
 		c.stopper.Fail(g, failure.RunnerFailed, why, l)
+		c.gangs.RecordExit(g, in.ExitCode)
 	} else if g := c.gangs.OfRun(in.Run); g != nil && g.CauseGuessed() {
 		c.gangs.Blame(g, l, why)
+		c.gangs.RecordExit(g, in.ExitCode)
 	}
 }
 

@@ -96,6 +96,8 @@ func (c *Core) laneJob(j msg.LaneJob) {
 		c.stopper.Fail(g, failure.LeaderUnavailable, "leader failover before the lane was admitted: "+why, l)
 	case l.State() == gang.LaneOpening || l.State() == gang.LaneIdle:
 		c.stopper.unfit(l, why)
+	case g == nil && !l.Connected() && !l.Awaited(): // its keeper died without a last report
+		c.stopper.blameLoss(l, why)
 	default:
 		c.stopper.lost(l, why)
 	}

@@ -125,7 +125,9 @@ func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 		if l.Allocation() != "" && !l.Connected() && !slices.Contains(live, l.ID()) {
 			c.lanes.Retire(l)
 			c.pools.LaneInterrupted(l)
-			c.stopper.lost(l, "its processes are gone from the node")
+			const why = "its processes are gone from the node"
+			c.stopper.blameLoss(l, why)
+			c.stopper.lost(l, why)
 			c.stopper.closed(l)
 		}
 	}

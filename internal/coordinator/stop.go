@@ -220,11 +220,15 @@ func (st *stopper) settle(g *gangs.Gang) {
 	case gang.Recovering:
 		st.gangs.BlameHang(g)
 		st.blameDisk(g)
+		final := g.Spec().NoProgramRetry && g.ProgramFailed()
 		switch {
 		case st.probes.Holds(g):
-		case g.Failures() <= g.Spec().InfraRetries:
+		case g.Failures() <= g.Spec().InfraRetries && !final:
 			st.requeue(g)
-		case !st.reclaims.MayRefund(g):
+		case st.reclaims.MayRefund(g):
+		case final:
+			st.end(g, gang.Failed, g.Why())
+		default:
 			st.end(g, gang.Failed, g.Why()+fmt.Sprintf("; retries exhausted after attempt %d (infra_retries = %d)", g.Attempt(), g.Spec().InfraRetries))
 		}
 	case gang.Preempting:

@@ -32,6 +32,8 @@ type Attempt struct {
 	// Failure is the kind of failure that ended it, and Party what that is attributed to.
 	Failure string `json:"failure,omitempty"`
 	Party   Party  `json:"party,omitempty"`
+	// ExitCode is the status of the first rank that failed, as a shell reports it. It is 0 if no exit ended the attempt.
+	ExitCode int `json:"exit_code,omitempty"`
 	// Noticed is set if a spot notice explains the failure.
 	Noticed bool `json:"noticed,omitempty"`
 	// WrongFrom is the first step whose results were wrong; 0 where none are known to

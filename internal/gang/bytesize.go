@@ -1,6 +1,7 @@
 package gang
 
 import (
+	"fmt"
 	"regexp"
 	"strconv"
 )
@@ -20,4 +21,17 @@ func ParseMiB(text string) (mib float64, ok bool) {
 	}
 	n, err := strconv.ParseFloat(m[1], 64)
 	return n * byteSizeUnits[m[2]] / (1 << 20), err == nil
+}
+
+// FormatBytes writes a size for people, such as "1.5 GiB".
+func FormatBytes(n int64) string {
+	switch {
+	case n < 1<<10:
+		return fmt.Sprintf("%d B", n)
+	case n < 1<<20:
+		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
+	case n < 1<<30:
+		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
+	}
+	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
 }

@@ -55,6 +55,10 @@ const (
 	CapabilityContainers Capability = "containers"
 	// CapabilityReset means that the keeper resets its lane after a gang with overrides, and can be admitted for another.
 	CapabilityReset Capability = "reset"
+	// CapabilityLiteral means that the keeper applies Overrides.Literal.
+	CapabilityLiteral Capability = "literal"
+	// CapabilitySpawnsWorkers means that the keeper applies Overrides.SpawnsWorkers.
+	CapabilitySpawnsWorkers Capability = "spawns_workers"
 )
 
 // Capabilities is a set of capabilities.
@@ -85,6 +89,8 @@ func KeeperCapabilities() Capabilities {
 		CapabilitySaveNumbers,
 		CapabilityContainers,
 		CapabilityReset,
+		CapabilityLiteral,
+		CapabilitySpawnsWorkers,
 	}
 }
 
@@ -105,6 +111,12 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	}
 	if s.Overrides != nil && len(s.Overrides.Project) > 0 {
 		required = append(required, CapabilityProject)
+	}
+	if s.Overrides != nil && s.Overrides.Literal {
+		required = append(required, CapabilityLiteral)
+	}
+	if s.Overrides != nil && s.Overrides.SpawnsWorkers {
+		required = append(required, CapabilitySpawnsWorkers)
 	}
 	if len(s.Pins) > 0 {
 		required = append(required, CapabilityPins)

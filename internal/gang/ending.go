@@ -9,6 +9,8 @@ type Ending struct {
 	// Why is empty after a success. For an array, it is about the first element that has the array's state.
 	Why    string
 	Labels map[string]string
+	// ExitCode is that of the last attempt of a gang that has failed, or 0.
+	ExitCode int
 	// Accepted and Ended are in Unix milliseconds.
 	Accepted, Ended int64
 	// Elements counts an array's elements by state. It is nil for a gang.

@@ -66,6 +66,12 @@ type Overrides struct {
 	// Ports maps labels to port numbers. For 0, a free port is chosen.
 	Ports map[string]int `json:"ports,omitempty"`
 
+	// SpawnsWorkers means that a member's only rank starts the workers for its GPUs. The override "processes" governs it.
+	SpawnsWorkers bool `json:"spawns_workers,omitempty"`
+
+	// Literal means that ${NAME} in Args, Env and SecretEnv is ordinary text.
+	Literal bool `json:"literal,omitempty"`
+
 	// Jobspec is set if the gang was translated from a Nomad job.
 	Jobspec *Jobspec `json:"jobspec,omitempty"`
 }
@@ -83,6 +89,7 @@ func (o *Overrides) uses() []overrideUse {
 		{FieldProject, OverrideCommand, len(o.Project) > 0},
 		{FieldWorkDir, OverrideCommand, o.WorkDir != ""},
 		{OverrideArgs, OverrideArgs, o.Args != nil},
+		{"expand_variables", OverrideArgs, o.Literal},
 		{OverrideEnv, OverrideEnv, len(o.Env) > 0},
 		{FieldSecretEnv, OverrideEnv, len(o.SecretEnv) > 0},
 		{FieldJobspec, OverrideEnv, o.Jobspec != nil},
@@ -96,6 +103,7 @@ func (o *Overrides) uses() []overrideUse {
 		{OverrideMemory, OverrideMemory, o.Resources.MemoryMiB != 0},
 		{"memory_max", OverrideMemory, o.MemoryMaxMiB != 0},
 		{OverrideProcesses, OverrideProcesses, o.Processes != ""},
+		{"spawns_workers", OverrideProcesses, o.SpawnsWorkers},
 		{OverrideConstraints, OverrideConstraints, len(o.Constraints) > 0},
 		{OverrideVolumes, OverrideVolumes, len(o.Volumes) > 0 || o.Jobspec.BindsHostPaths()},
 		{OverridePorts, OverridePorts, len(o.Ports) > 0},

@@ -164,6 +164,8 @@ type Spec struct {
 	Video string `json:"video,omitempty"`
 	// DeadlineMillis is when its video expires, in Unix milliseconds, or 0.
 	DeadlineMillis int64 `json:"deadline_ms,omitempty"`
+	// NoProgramRetry fails the gang at the first failure of its own program, whatever InfraRetries is.
+	NoProgramRetry bool `json:"no_program_retry,omitempty"`
 }
 
 // GangOfVideo is the ID of the gang that makes a video: asked for again, it is the same.

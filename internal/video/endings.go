@@ -84,6 +84,7 @@ type endingData struct {
 	State    gang.State        `json:"state"`
 	Why      string            `json:"why,omitempty"`
 	Labels   map[string]string `json:"labels,omitempty"`
+	ExitCode int               `json:"exit_code,omitempty"`
 	Accepted int64             `json:"accepted_at"`
 	Ended    int64             `json:"ended_at"`
 	Elements *elementCounts    `json:"elements,omitempty"`
@@ -100,7 +101,7 @@ type elementCounts struct {
 func endingPayloadOf(e gang.Ending) endingPayload {
 	p := endingPayload{ID: "evt_" + string(e.ID), Object: "event", Created: e.Ended / 1000, Type: EventGangEnded}
 	p.Data = endingData{
-		ID: e.ID, Name: e.Name, Tenant: e.Tenant, State: e.State, Why: bounded(e.Why), Labels: e.Labels,
+		ID: e.ID, Name: e.Name, Tenant: e.Tenant, State: e.State, Why: bounded(e.Why), Labels: e.Labels, ExitCode: e.ExitCode,
 		Accepted: e.Accepted / 1000, Ended: e.Ended / 1000,
 	}
 	if e.Elements != nil {

@@ -37,7 +37,7 @@ func TestEndings_GoOnlyToTheTenantsEndpointsThatAskForThem(t *testing.T) {
 	w.subscribe("arrays", "a", EventArrayEnded)
 	w.subscribe("other", "b", GangEvents...)
 	endings := []gang.Ending{
-		{ID: "train-k3v9qd2m", Name: "train", Tenant: "a", State: gang.Succeeded, Labels: map[string]string{"run": "7"}, Accepted: 1000, Ended: 5000},
+		{ID: "train-k3v9qd2m", Name: "train", Tenant: "a", State: gang.Failed, ExitCode: 7, Labels: map[string]string{"run": "7"}, Accepted: 1000, Ended: 5000},
 		{ID: "sweep-0p5c1d2m", Name: "sweep", Tenant: "a", State: gang.Failed, Why: "element 2: oops", Accepted: 1000, Ended: 9000,
 			Elements: map[gang.State]int{gang.Succeeded: 3, gang.Failed: 2, gang.Cancelled: 1}},
 	}
@@ -47,7 +47,7 @@ func TestEndings_GoOnlyToTheTenantsEndpointsThatAskForThem(t *testing.T) {
 	}
 	want := []string{
 		`gangs {"id":"evt_train-k3v9qd2m","object":"event","created_at":5,"type":"gang.ended","data":{"id":"train-k3v9qd2m",` +
-			`"name":"train","tenant":"a","state":"succeeded","labels":{"run":"7"},"accepted_at":1,"ended_at":5}}`,
+			`"name":"train","tenant":"a","state":"failed","labels":{"run":"7"},"exit_code":7,"accepted_at":1,"ended_at":5}}`,
 		`arrays {"id":"evt_sweep-0p5c1d2m","object":"event","created_at":9,"type":"array.ended","data":{"id":"sweep-0p5c1d2m",` +
 			`"name":"sweep","tenant":"a","state":"failed","why":"element 2: oops","accepted_at":1,"ended_at":9,` +
 			`"elements":{"total":6,"succeeded":3,"failed":2,"cancelled":1}}}`,

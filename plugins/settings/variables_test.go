@@ -53,6 +53,8 @@ var rankVariables = []struct{ names, scope, doc string }{
 	{"GANGD_CHECKPOINT_DIR", onlyPrograms,
 		"The directory for [checkpoints](../guides/training.md#checkpoints), which persists across the attempts of a gang with a " +
 			"`checkpoint` block. Its [final state](checkpoints.md#the-final-checkpoint) is kept after a success."},
+	{"PET_NPROC_PER_NODE PET_NNODES PET_NODE_RANK PET_MASTER_ADDR PET_MASTER_PORT", onlyPrograms,
+		"For a gang with `spawns_workers`, the defaults with which torchrun starts a worker for each GPU, and joins the members."},
 	{"GANGD_FILES_DIR", "",
 		"The directory with the gang's `files`, for a gang with overrides. What the gang writes there is output."},
 	{"GANGD_INPUT_DIR", inOrder,

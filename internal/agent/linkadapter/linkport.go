@@ -185,7 +185,7 @@ func keeperEnd(from msg.Keeper, report any) msg.Input {
 	case *linkpb.KeeperReport_Error:
 		m := r.Error
 		return msg.KeeperError{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Class: m.Class, Retryable: m.Retryable, Message: m.Message,
-			Culprit: culprit(m), GoodStep: int(m.GoodStep), Refusal: m.Refusal}
+			Culprit: culprit(m), GoodStep: int(m.GoodStep), Refusal: m.Refusal, ExitCode: exitCode(m.ExitCode, 0)}
 	case *linkpb.KeeperReport_DiskPressure:
 		return msg.KeeperDiskPressure{Keeper: from, Pressure: diskPressure(r.DiskPressure)}
 	case *linkpb.KeeperReport_SwitchFailed:
@@ -200,7 +200,8 @@ func keeperEnd(from msg.Keeper, report any) msg.Input {
 		return msg.KeeperInterrupted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Message: m.Message, Signal: m.Signal}
 	case *linkpb.KeeperReport_RankExit:
 		m := r.RankExit
-		return msg.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: exitSentence(m), OOMKilled: m.OutOfMemory}
+		return msg.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: exitSentence(m), OOMKilled: m.OutOfMemory,
+			ExitCode: exitCode(m.ExitCode, m.Signal)}
 	case *linkpb.KeeperReport_Ended:
 		m := r.Ended
 		return msg.KeeperEnded{Keeper: from, Run: runOf(m.Gang, m.Attempt), Outcome: outcome(m.Outcome), Message: m.Message, Closing: m.Closing,
@@ -304,6 +305,14 @@ func exitSentence(m *linkpb.RankExit) string {
 	default:
 		return fmt.Sprintf("exit code %d%s", m.ExitCode, last)
 	}
+}
+
+// exitCode is the status that a shell would report.
+func exitCode(code, signal int32) int {
+	if signal != 0 {
+		code = 128 + signal
+	}
+	return int(uint8(code))
 }
 
 func keeperState(s linkpb.LaneState) msg.KeeperState {

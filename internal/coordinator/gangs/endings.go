@@ -66,6 +66,9 @@ func endingOf(elements []*Gang) gang.Ending {
 		State: first.rec.State, Why: first.announcedWhy(), Accepted: first.rec.Accepted, Ended: first.rec.Times.Ended,
 	}
 	if first.rec.Array == nil {
+		if a := first.rec.EndedAttempt(); a != nil && e.State == gang.Failed {
+			e.ExitCode = a.ExitCode
+		}
 		return e
 	}
 	e.Elements = make(map[gang.State]int)

@@ -70,6 +70,25 @@ func (g *Gang) SpentRetry() bool {
 	return g.rec.State == gang.Recovering && g.failure != "" && g.failure.Verdict().Response == failure.Retry
 }
 
+// ProgramFailed reports whether the attempt is stopping after a crash or a hang for which no cause outside the gang is known.
+func (g *Gang) ProgramFailed() bool {
+	a := g.rec.EndedAttempt()
+	if g.rec.State != gang.Recovering || a == nil {
+		return false
+	}
+	return a.Party == gang.PartyGang && a.Failure != string(failure.NotReady)
+}
+
+// RecordExit adds a rank's exit code to the attempt that it has just ended, unless that has a cause outside the gang.
+func (t *Table) RecordExit(g *Gang, code int) {
+	if a := g.rec.EndedAttempt(); a == nil || a.Party != gang.PartyGang || code == 0 {
+		return
+	}
+	rec := t.edit(g)
+	rec.Attempts = slices.Clone(rec.Attempts) // statuses share the slice
+	rec.EndedAttempt().ExitCode = code
+}
+
 // BlameModel records that a switch failed because of the gang's model, and not of its lane.
 func (t *Table) BlameModel(g *Gang) { g.badModel = true }
 

@@ -179,6 +179,8 @@ type (
 		GoodStep int
 		// Refusal means that the error blames the request, and that the keeper tries to keep its lane.
 		Refusal bool
+		// ExitCode is set if the error is a program's exit.
+		ExitCode int
 	}
 	KeeperRankExit struct {
 		Keeper
@@ -186,6 +188,7 @@ type (
 		Rank      int
 		Message   string
 		OOMKilled bool
+		ExitCode  int // 128 plus the signal's number if one killed the rank
 	}
 	KeeperEnded struct {
 		Keeper

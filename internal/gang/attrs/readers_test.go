@@ -21,6 +21,9 @@ var upload = "sha256:" + strings.Repeat("0", 64)
 // samples has a value for each attribute, as JSON and as a meta key, and the part of the stored
 // specification that it must produce. Without a meta value, the key must be refused.
 var samples = map[string]struct{ value, meta, stored string }{
+	"retry_program":     {`false`, "false", `"no_program_retry":true`},
+	"expand_variables":  {`false`, "", `"literal":true`},
+	"spawns_workers":    {`true`, "true", `"spawns_workers":true`},
 	"end_with_member_0": {`true`, "true", `"end_with_member_0":true`},
 	"members_per_node":  {`1`, "1", `"members_per_node":1`},
 

@@ -37,6 +37,10 @@ func (d *Draft) Attributes() []Attribute {
 			Doc: "Up to 16 KiB of variables that are merged into the template's environment, and stored unencrypted with the gang. They " +
 				"cannot be `GANGD_*`, `NOMAD_*`, `CUDA_VISIBLE_DEVICES`, `NVIDIA_VISIBLE_DEVICES`, or the rank, world size and master " +
 				"variables. Override: `env`."},
+		{Name: "expand_variables", Form: Bool, Set: decode.Into(&o.Literal, negated), Default: "true",
+			NoMeta: "a job follows Nomad's rules: write $$${NAME} for literal text",
+			Doc: "With `false`, `args`, `env` and `secret_env` reach the program unchanged, even if they name a " +
+				"[run variable](template.md#environment-variables). Override: `args`."},
 		{Name: gang.FieldSecretEnv, Form: Object,
 			Set: decode.Into((*map[string]string)(&o.SecretEnv), decode.Map(decode.Scalar, `{ HF_TOKEN = var.token }`)),
 			Doc: "Like `env`, whose limit it shares, but gangd never shows the [secret](#secrets) values. A value cannot be empty. " +
@@ -83,6 +87,10 @@ func (d *Draft) Attributes() []Attribute {
 			Doc: "The hard memory limit of each member, if Nomad's memory oversubscription is enabled. Override: `memory`."},
 		{Name: gang.OverrideProcesses, Set: decode.Into(&o.Processes, decode.OneOf("gpu", "node")), Default: "the template's",
 			Doc: "Runs the command once per GPU, or once per member. The template needs `protocol = \"none\"`. Override: `processes`."},
+		{Name: "spawns_workers", Form: Bool, Set: decode.Into(&o.SpawnsWorkers, decode.Bool), Default: "false",
+			Doc: "With `processes = \"node\"`, declares that the command starts the workers for its GPUs itself. torchrun then needs no " +
+				"options to use all GPUs and members. A member with several GPUs gets no `LOCAL_RANK`, `LOCAL_WORLD_SIZE` or " +
+				"`TORCHELASTIC_RUN_ID`, from which frameworks would conclude that it is one worker. Override: `processes`."},
 		{Name: gang.OverrideConstraints, Form: List,
 			Set:    decode.Into(&o.Constraints, decode.Struct[[]gang.Constraint](`[{ attribute = "$${meta.rack}", operator = "=", value = "r1" }]`)),
 			NoMeta: "the job sets it: use constraint blocks",
@@ -174,6 +182,9 @@ func (d *Draft) Attributes() []Attribute {
 		{Name: InfraRetries, Form: Integer, Scenario: true, Set: decode.Into(&s.InfraRetries, decode.Int), Default: "3",
 			Doc: "The maximum number of consecutive restarts without progress, 0 to 100, after the loss of a node or the failure of a " +
 				"process. Preemptions, drains and spot reclaims do not count."},
+		{Name: "retry_program", Form: Bool, Set: decode.Into(&s.NoProgramRetry, negated), Default: "true",
+			Doc: "Whether the gang restarts after its program exits with an error, is killed or hangs. With `false` that fails the gang, " +
+				"and `infra_retries` covers only the loss of a node, a GPU or a result."},
 		{Name: "elastic", Form: Pairs, Scenario: true, Set: decode.Into(&s.Elastic, RunTimes),
 			Doc: "The run time at each of up to 64 sizes, such as `{ \"8\" = \"110s\", \"16\" = \"60s\" }`. It must include `gpus`, which is the " +
 				"preferred size. Under load, the gang may start at a more efficient size."},

@@ -60,6 +60,9 @@ type Error struct {
 	// GoodStep, for ClassCorrupt and ClassDisputed, is the newest step after which the state is known to have been right:
 	// a checkpoint of a later one must not be resumed from.
 	GoodStep int `json:"good_step,omitempty"`
+
+	// ExitCode is set by the keeper if the error is a program's exit. It is not part of the runner protocol.
+	ExitCode int `json:"-"`
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("%s: %s", e.Class, e.Message) }

@@ -40,6 +40,21 @@ func DeferRunVariables(text string, defined map[string]string) string {
 	return mark(text, "${gangd.", defined)
 }
 
+// HasRunVariable reports whether a keeper would replace any part of text.
+func HasRunVariable(text string) bool {
+	return deferred.MatchString(DeferRunVariables(text, nil))
+}
+
+// quotedDollar expands to "$".
+const quotedDollar = "${gangd.dollar}"
+
+// QuoteRunVariables returns the text that ExpandRunVariables turns into text, even if that contains a mark.
+func QuoteRunVariables(text string) string {
+	return deferred.ReplaceAllStringFunc(text, func(match string) string {
+		return quotedDollar + strings.TrimPrefix(match, "$")
+	})
+}
+
 func isRunVariable(name string) bool {
 	return slices.Contains(RunVariables, name) || strings.HasPrefix(name, ParamPrefix) || strings.HasPrefix(name, gang.PortPrefix)
 }
@@ -89,6 +104,9 @@ func deferIn(value any, taskEnv map[string]string) any {
 func ExpandRunVariables(text string, values map[string]string) (expanded string, err error) {
 	inserted := 0
 	expanded = deferred.ReplaceAllStringFunc(text, func(match string) string {
+		if match == quotedDollar {
+			return "$"
+		}
 		name := match[len("${gangd.") : len(match)-1]
 		if !isRunVariable(name) && !isJobspecVariable(name) {
 			return match // a tenant's args must not read the template's environment

@@ -63,9 +63,10 @@ func findWorkers(root int, signal syscall.Signal, required confidence) ([]Ref, e
 	}
 	workers, own := workersByIdentity(append([]Stat{top}, below...), signal, required)
 	launcher := false
+	ownRank := cmp.Or(own.localRank, "0") // a command with spawns_workers has none
 	for id := range workers {
 		// Lightning's first process starts the other workers and remains worker 0.
-		launcher = launcher || id != own && (id.errorFile != own.errorFile || id.localRank == own.localRank)
+		launcher = launcher || id != own && (id.errorFile != own.errorFile || id.localRank == ownRank)
 	}
 	if launcher {
 		delete(workers, own)

@@ -4596,7 +4596,9 @@ type RunnerError struct {
 	// Of numbers that are wrong: the newest step after which they were right.
 	GoodStep uint32 `protobuf:"varint,8,opt,name=good_step,json=goodStep,proto3" json:"good_step,omitempty"`
 	// The error blames the request. The lane stays open if all of its ranks end the run in time.
-	Refusal       bool `protobuf:"varint,241,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Refusal bool `protobuf:"varint,241,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// The exit status of an ordinary program, or a shell's 126 or 127 if it could not be started. 0 for other errors.
+	ExitCode      int32 `protobuf:"varint,9,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4692,6 +4694,13 @@ func (x *RunnerError) GetRefusal() bool {
 		return x.Refusal
 	}
 	return false
+}
+
+func (x *RunnerError) GetExitCode() int32 {
+	if x != nil {
+		return x.ExitCode
+	}
+	return 0
 }
 
 // RunnerWarning is a problem that a runner reports without ending its run.
@@ -7612,7 +7621,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06locked\x18d \x01(\bR\x06locked\"=\n" +
 	"\x06Clocks\x12\x19\n" +
 	"\bgpu_uuid\x18\x01 \x01(\tR\agpuUuid\x12\x18\n" +
-	"\areasons\x18\x02 \x03(\tR\areasons\"\x80\x02\n" +
+	"\areasons\x18\x02 \x03(\tR\areasons\"\x9d\x02\n" +
 	"\vRunnerError\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
@@ -7622,7 +7631,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x12\x1d\n" +
 	"\aculprit\x18\a \x01(\rH\x00R\aculprit\x88\x01\x01\x12\x1b\n" +
 	"\tgood_step\x18\b \x01(\rR\bgoodStep\x12\x19\n" +
-	"\arefusal\x18\xf1\x01 \x01(\bR\arefusalB\n" +
+	"\arefusal\x18\xf1\x01 \x01(\bR\arefusal\x12\x1b\n" +
+	"\texit_code\x18\t \x01(\x05R\bexitCodeB\n" +
 	"\n" +
 	"\b_culprit\"\x87\x01\n" +
 	"\rRunnerWarning\x12\x12\n" +

@@ -15,7 +15,6 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/dirtar"
@@ -36,10 +35,6 @@ type finishingGang struct {
 }
 
 func newFinishingGang(t *testing.T, members int, options gang.CheckpointOptions) *finishingGang {
-	return newFinishingGangOf(t, taskconfig.DefaultCheckpoint(), members, options)
-}
-
-func newFinishingGangOf(t *testing.T, template taskconfig.Checkpoint, members int, options gang.CheckpointOptions) *finishingGang {
 	g := &finishingGang{t: t, storeDir: t.TempDir()}
 	var err error
 	g.store, err = blob.Open(t.Context(), "file://"+g.storeDir)
@@ -47,7 +42,7 @@ func newFinishingGangOf(t *testing.T, template taskconfig.Checkpoint, members in
 	t.Cleanup(func() { g.store.Close() })
 	for i := range uint32(members) {
 		u := &Uploader{
-			Lane: lane.Config{TaskDir: t.TempDir(), GPUs: make([]lane.GPU, 1), Checkpoint: template}, Log: hclog.NewNullLogger(),
+			Lane: lane.Config{TaskDir: t.TempDir(), GPUs: make([]lane.GPU, 1)}, Log: hclog.NewNullLogger(),
 			Post: func(machine.Event) {}, Processes: func() []int { return nil },
 		}
 		run := &linkpb.Run{
@@ -225,17 +220,5 @@ func TestStoreFinal_ReportsWhatItCannotKeep(t *testing.T) {
 	g.must(os.WriteFile(filepath.Join(g.storeDir, "checkpoints"), nil, 0o644))
 	if _, err := g.members[1].StoreFinal(t.Context()); err == nil || errors.Is(err, dirtar.ErrInvalid) {
 		t.Errorf("with a store that refuses writes, another attempt must follow; got %v", err)
-	}
-}
-
-func TestStoreFinal_LeavesASharedDirectoryInPlace(t *testing.T) {
-	template := taskconfig.DefaultCheckpoint()
-	template.SharedDir = t.TempDir()
-	g := newFinishingGangOf(t, template, 2, gang.CheckpointOptions{})
-	g.run(1, "echo a >model")
-	final, err := checkpoint.CommitFinal(t.Context(), g.store, finishingID, gang.FinalCheckpoint{Attempt: 1}, g.storeParts())
-	g.must(err)
-	if final == nil || !final.Shared || g.contents() != 0 {
-		t.Errorf("got %+v and %d uploaded files, want only a reference", final, g.contents())
 	}
 }

@@ -49,7 +49,7 @@ func (h Overrides) PrepareLane(ctx context.Context, a machine.Prepare, d *launch
 		return err
 	}
 	if d.Program, err = overrideProgram(d.Lane, o); err != nil {
-		return launch.BadProgram(d.Lane.TaskDir, fmt.Errorf("command: %w", err))
+		return launch.BadProgram(d.Lane.TaskDir, fmt.Errorf("command: %w", err), machine.ErrNotStarted)
 	}
 	return nil
 }

@@ -10,10 +10,12 @@ import (
 )
 
 // markVariables marks the run variables in a gang's args and env. For a job in which `gangd submit` has done
-// that, it inserts the values of the node's environment instead.
+// that, it inserts the values of the node's environment instead. A gang with expand_variables = false has none.
 func markVariables(d *launch.LaneDraft, o *gang.Overrides) (err error) {
 	rewrite := func(text string) string { return taskconfig.DeferRunVariables(text, nil) }
-	if j := o.Jobspec; j != nil && j.Interpolated {
+	if o.Literal {
+		rewrite = taskconfig.QuoteRunVariables
+	} else if j := o.Jobspec; j != nil && j.Interpolated {
 		env := make(map[string]string)
 		maps.Copy(env, d.IsolationEnv)
 		maps.Copy(env, d.Lane.Env)

@@ -40,6 +40,9 @@ func (d *RunDraft) env(local int, more map[string]string) map[string]string {
 	for _, layer := range []map[string]string{d.IsolationEnv, d.Localities[local].Env, d.Program.Env, identity, d.fixedEnv(), d.ModelEnv, more} {
 		maps.Copy(env, layer)
 	}
+	if d.Overrides.SpawnsWorkers && d.Lane.Ranks() == 1 {
+		adaptToSpawner(env, len(d.Lane.GPUs))
+	}
 	return env
 }
 

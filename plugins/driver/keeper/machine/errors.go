@@ -65,6 +65,7 @@ func dispatchError(err error) runner.Error {
 	case errors.Is(err, ErrInput):
 		e.Class = classInput
 		e.Retryable = false
+		e.ExitCode = startExitCode(err)
 	}
 	return e
 }

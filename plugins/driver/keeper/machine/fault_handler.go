@@ -121,7 +121,7 @@ func (h *faultHandler) judgeExit(e Exited, detail string) {
 		h.finisher.rankSucceeded(r, e.Local)
 	case programExited:
 		// It may not be to blame: when one rank of a collective is lost, the others exit like this.
-		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: how})
+		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: how, ExitCode: e.Exit.Code})
 	default:
 		exit := lane.Exit{Code: e.Exit.Code, Signal: int(e.Exit.Signal), OutOfMemory: e.OutOfMemory}
 		h.lose(e.Local, exit, how, KilledBy(e))

@@ -60,6 +60,7 @@ func (l *loader) reportStartError(class string, retryable bool, err error) {
 		Class:     class,
 		Retryable: retryable,
 		Message:   Clip(err.Error(), MaxMessageBytes),
+		ExitCode:  int32(startExitCode(err)),
 	}
 	l.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Error{Error: report}})
 }

@@ -104,6 +104,7 @@ func (s *stopper) reportError(r *run, local int, e runner.Error) string {
 		Message:   e.Message,
 		GoodStep:  uint32(e.GoodStep),
 		Refusal:   s.survives(r, e),
+		ExitCode:  int32(e.ExitCode),
 	}
 	if e.Rank != nil {
 		report.Culprit = new(uint32(*e.Rank))
