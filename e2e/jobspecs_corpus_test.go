@@ -56,7 +56,7 @@ var comparedJobs = []comparedJob{
 	{name: "exec-directories", driver: "exec", script: `for d in /local /secrets /alloc /alloc/tmp /alloc/data /tmp; do echo $d >$d/f; done
 		cat local/f secrets/f alloc/f ${NOMAD_TASK_DIR}/f $NOMAD_ALLOC_DIR/f $NOMAD_SECRETS_DIR/f; echo x >alloc/data/relative`},
 	{name: "exec-variables", driver: "exec", note: "hold host paths", script: "echo ${NOMAD_TASK_DIR} $NOMAD_ALLOC_DIR $NOMAD_SECRETS_DIR"},
-	{name: "exec-root", driver: "exec", note: "in the task directory and with a read-only /", script: "pwd; mkdir /work"},
+	{name: "exec-root", driver: "exec", note: "in the task directory and cannot create directories in /", script: "pwd; mkdir /work"},
 	{name: "exec-script", driver: "exec", config: `command = "/local/run.sh"`,
 		task: templateBlock("local/run.sh", "#!/bin/sh\ncat /local/input >/alloc/data/copy", `perms = "755"`) + templateBlock("local/input", "text")},
 	{name: "volume", driver: "exec", group: dataVolume, task: dataMount("/data"), script: "cat /data/data; echo; mkdir /data/x 2>/dev/null || echo read-only"},

@@ -95,7 +95,7 @@ func (t *translation) noteRuntime(task block, driver string) {
 	} else if driver == "raw_exec" {
 		runs += ", a memory limit and a private /tmp"
 	} else if driver == "exec" {
-		runs += ", in the " + start + " and with a read-only /; NOMAD_*_DIR hold host paths"
+		runs += ", in the " + start + " and cannot create directories in /; NOMAD_*_DIR hold host paths"
 	}
 	if t.context.KillSignal == "" {
 		runs += "; a stop sends SIGTERM to its process group"
