@@ -21,10 +21,14 @@ func registerTemplates(ctx context.Context, o Options) error {
 	if _, err := nomad.Namespaces().Register(&nomadapi.Namespace{Name: jobsNamespace}, new(nomadapi.WriteOptions).WithContext(ctx)); err != nil {
 		return err
 	}
+	environment, err := currentJobEnvironment()
+	if err != nil {
+		return err
+	}
 	for _, template := range []nomadapi.JobsParseRequest{
 		{JobHCL: jobspecs.ReferenceTemplate},
 		{JobHCL: jobspecs.CustomTemplate},
-		{JobHCL: jobspecs.JobspecTemplate},
+		{JobHCL: jobspecs.JobspecTemplate, Variables: environment.variables()},
 		{JobHCL: jobspecs.CheckTemplate(), Variables: `user = ""`}, // the user whose PATH has the interpreter
 	} {
 		job, err := nomad.Jobs().ParseHCLOpts(&template)

@@ -1,4 +1,4 @@
-# The template that runs ordinary Nomad jobs as gangs. Registering it is the operator's opt-in:
+# The template for `gangd run` and for ordinary Nomad jobs. Registering it is the operator's opt-in:
 # tenants can then run any program, each as its own Unix user. See docs/operate/templates.md.
 # The override "volumes" also lets a container bind-mount any host path that its tenant's user can open.
 # Like a writable host volume, a writable bind mount makes the gang pause when it loses the leader.
@@ -8,6 +8,16 @@
 variable "program" {
   description = "Never runs, because every job has its own. If it is installed below /tmp or /var/tmp, which jobs cannot see, they see its installation."
   default     = "/bin/true"
+}
+
+variable "path" {
+  description = "The PATH of jobs without an image. Put a Python environment that every node has first, as in /opt/venv/bin:/usr/bin:/bin."
+  default     = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+}
+
+variable "user" {
+  description = "The unprivileged user that runs all jobs, which can then read each other's files. If empty, each tenant has its own."
+  default     = ""
 }
 
 variable "volumes" {
@@ -54,11 +64,12 @@ job "jobspec" {
 
     task "job" {
       driver = "gang"
+      user   = var.user
 
       config {
         command           = var.program
         protocol          = "none"
-        run_as            = "tenant"
+        run_as            = var.user == "" ? "tenant" : ""
         checkpoint_layout = "merged"
         ready_timeout     = "30m"
         allow_volumes     = var.volumes
@@ -69,7 +80,7 @@ job "jobspec" {
         ]
 
         env {
-          PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+          PATH = var.path
         }
       }
 

@@ -28,9 +28,10 @@ job "train" {
   type = "batch"
 
   meta {
-    gangd_checkpoint = "true"
-    gangd_estimate   = "2m"
-    gangd_files      = "../finetune/train.py"
+    gangd_checkpoint        = "true"
+    gangd_checkpoint_layout = "merged"
+    gangd_estimate          = "2m"
+    gangd_files             = "../finetune/train.py"
   }
 
   group "workers" {
