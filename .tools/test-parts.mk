@@ -32,7 +32,7 @@ jobspecs.e2e   := TestJobspecs
 
 training.about  := PyTorch, Lightning and Hugging Face Trainer
 training.needs  := torch gangrun
-training.e2e    := TestPyTorch TestFrameworks
+training.e2e    := TestPyTorch TestFrameworks TestRunFrameworks
 training.tagged := TestTraining_
 
 video-models.about  := diffusers pipelines with tiny weights

@@ -15,7 +15,7 @@ import (
 var queues = [][]string{
 	{
 		"TestCoreLanes", "TestCoreInstall", "TestCoreFailover",
-		"TestPyTorch", "TestFrameworks", "TestLanes", "TestBrowser", "TestVideoModels", "TestManual", "TestClassifier", "TestWeights",
+		"TestPyTorch", "TestFrameworks", "TestRunFrameworks", "TestLanes", "TestBrowser", "TestVideoModels", "TestManual", "TestClassifier", "TestWeights",
 		"TestChaos", "TestNoFalseAlarm",
 	},
 	{

@@ -47,6 +47,9 @@ type command struct {
 	check func(args []string) error
 	// verbatim means that nothing after "--" is an option.
 	verbatim bool
+	// normalize is set if the arguments are another program's command line, whose first word then ends the
+	// options. It maps other spellings of an option to the declared one.
+	normalize func(option string) string
 
 	ctx      context.Context
 	terminal *terminal
@@ -91,12 +94,7 @@ func defaultText(f *flag.Flag) string {
 
 // Run reads the options and carries the command out.
 func (c *command) Run(args []string) int {
-	var tail []string
-	if i := slices.Index(args, "--"); c.verbatim && i >= 0 {
-		args, tail = args[:i], args[i+1:]
-	}
-	rest, err := parseFlags(c.flags, args)
-	rest = append(rest, tail...)
+	rest, err := c.parse(args)
 	if err == nil && c.check != nil {
 		err = c.check(rest)
 	}
@@ -109,6 +107,38 @@ func (c *command) Run(args []string) int {
 		return c.usage()
 	}
 	return code
+}
+
+// parse sets the options, and returns the arguments.
+func (c *command) parse(args []string) ([]string, error) {
+	if c.normalize != nil {
+		err := c.flags.Parse(c.normalizeOptions(args))
+		return c.flags.Args(), err
+	}
+	var tail []string
+	if i := slices.Index(args, "--"); c.verbatim && i >= 0 {
+		args, tail = args[:i], args[i+1:]
+	}
+	rest, err := parseFlags(c.flags, args)
+	return append(rest, tail...), err
+}
+
+// normalizeOptions applies normalize to the leading options, but not to their values.
+func (c *command) normalizeOptions(args []string) []string {
+	args = slices.Clone(args)
+	for i := 0; i < len(args) && strings.HasPrefix(args[i], "-") && strings.Trim(args[i], "-") != ""; i++ {
+		args[i] = c.normalize(args[i])
+		if f := c.flags.Lookup(strings.TrimPrefix(args[i], "-")); f != nil && !isSwitch(f) {
+			i++
+		}
+	}
+	return args
+}
+
+// isSwitch reports whether an option takes no separate value.
+func isSwitch(f *flag.Flag) bool {
+	value, ok := f.Value.(interface{ IsBoolFlag() bool })
+	return ok && value.IsBoolFlag()
 }
 
 // exactArgs returns a check that fails with message unless there are n arguments.

@@ -26,7 +26,9 @@ func devCommand(t *terminal) *command {
 			"template and video model \"ddim\". Ctrl-C stops the cluster and deletes its data.\n\n" +
 			"Needs Linux, and nomad and consul on PATH, but neither root nor a GPU.\n" +
 			"Authentication is disabled, so any local user can run programs as you.\n\n" +
-			"Without root, lanes have no resource limits, and templates cannot set user, run_as or\n" +
+			"Commands of gangd run and Nomad jobs get this command's PATH. They run as you, or with\n" +
+			"root as their tenant's user.\n\n" +
+			"Without root, lanes have no resource limits, and there is no run_as, other user or\n" +
 			"image. A -config file cannot redefine the generated blocks, but its videos block is\n" +
 			"merged, and its first model becomes the default. The cluster has no host volumes.",
 		action: func(ctx context.Context, args []string) int {
@@ -65,6 +67,9 @@ func (t *terminal) runDev(ctx context.Context, o devcluster.Options) error {
 	if _, err := exec.LookPath("ffmpeg"); err != nil {
 		fmt.Fprintln(t.err, "Warning: ffmpeg is not on PATH. Videos will be GIFs.")
 	}
+	if python := devcluster.PrivatePython(); python != "" {
+		fmt.Fprintf(t.err, "Warning: jobs run as their tenant's user, who cannot read %s. To use it, run gangd dev as its owner.\n", python)
+	}
 	fmt.Fprintf(t.out, "==> Starting Consul, Nomad and gangd with %d simulated GPUs\n", o.Nodes*devcluster.GPUsPerNode)
 	if err := cluster.Run(ctx, t.out, func(info devcluster.Info) { t.showDevCluster(o, info) }); err != nil {
 		return err
@@ -86,6 +91,7 @@ In another terminal:
   export NOMAD_ADDR=%[2]s
   export CONSUL_HTTP_ADDR=%[3]s
   gangd nodes
+  gangd run -gpus 2 -project= -- printenv CUDA_VISIBLE_DEVICES
 `, o.Ports.GangdURL(), o.Ports.NomadURL(), o.Ports.ConsulURL(), info.Logs, info.AgentPID)
 	if o.Nodes > 1 {
 		fmt.Fprintf(t.out, "  gangd submit -o sea.mp4 %s\n", info.ExampleGang)

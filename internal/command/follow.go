@@ -243,7 +243,9 @@ func (f *follower) apply(u update) bool {
 	}
 	if now := phaseOf(g.Gang); now != g.said {
 		g.said = now
-		f.say(g, changeText(g.Gang))
+		if f.program == nil || !isRoutine(g.Gang) {
+			f.say(g, changeText(g.Gang))
+		}
 	}
 	f.warn(g)
 	f.warnIdle(g)
@@ -402,7 +404,7 @@ func (f *follower) conclude(g client.Gang) {
 	if f.t.resumeBlock(g) != "" {
 		f.print("    resume    gangd rerun -resume %s", g.ID)
 	}
-	if logs := logsText(g); logs != "" {
+	if logs := logsText(g); logs != "" && f.program == nil {
 		f.print("    logs      %s", logs)
 	}
 }

@@ -65,6 +65,9 @@ func (f *follower) streamLogs(ctx context.Context, id string, send func(update))
 // printPage returns an error only if the program's output cannot be written.
 func (f *follower) printPage(id string, page client.LogPage) error {
 	f.eraseStatus()
+	if f.program != nil && len(f.streamed) == 1 {
+		page.Lines = slices.DeleteFunc(slices.Clone(page.Lines), repeatsOutcome)
+	}
 	if err := f.logs.print(id, page); err != nil && f.program != nil {
 		return fmt.Errorf("write the program's output: %w", err)
 	}

@@ -134,17 +134,17 @@ func TestFollower_ProgramOutput(t *testing.T) {
 		unfinishedPage(stdoutLine(0, "li")),
 		finishedPage(stdoutLine(0, "line"), partial("end"), client.LogLine{Attempt: 1, Kind: "failed", Text: "exited with code 3"}),
 	}
-	const exact, notice = "a\tb\x1b[1m\a\nlong line\nend", "gangd  | rank 0 failed: exited with code 3\n"
+	const exact = "a\tb\x1b[1m\a\nlong line\nend"
 	perNode := &client.Spec{Overrides: &client.Overrides{Processes: "node"}}
 	for name, c := range map[string]struct {
 		gang        client.Gang
 		out, errOut string
 	}{
-		"one GPU":  {client.Gang{GPUs: 1, PerNode: 1}, exact, "warning\n" + notice},
-		"one node": {client.Gang{GPUs: 8, PerNode: 8, Spec: perNode}, exact, "warning\n" + notice},
+		"one GPU":  {client.Gang{GPUs: 1, PerNode: 1}, exact, "warning\n"},
+		"one node": {client.Gang{GPUs: 8, PerNode: 8, Spec: perNode}, exact, "warning\n"},
 		"two nodes": {
 			client.Gang{GPUs: 16, PerNode: 8, Spec: perNode},
-			"rank 0 | a\tb\\u0007\nrank 0 | long \nrank 0 | line\nrank 0 | end\n", "rank 0 | warning\n" + notice,
+			"rank 0 | a\tb\\u0007\nrank 0 | long \nrank 0 | line\nrank 0 | end\n", "rank 0 | warning\n",
 		},
 	} {
 		var out, errOut bytes.Buffer

@@ -77,7 +77,7 @@ func run(ctx context.Context, t *terminal, args []string) int {
 	case err != nil:
 		fmt.Fprintln(t.err, "Error:", err)
 		return exitUsage
-	case code == 127 && c.Subcommand() != "exec": // no such command
+	case code == 127 && c.Commands[c.Subcommand()] == nil: // no such command
 		return exitUsage
 	}
 	return code
@@ -88,7 +88,7 @@ func commands(ctx context.Context, t *terminal) map[string]cli.CommandFactory {
 	for _, c := range append(modelCommands(t),
 		agentCommand(t), cancelCommand(t), checkCommand(t), devCommand(t), doctorCommand(t), downloadCommand(t), execCommand(t), explainCommand(t), fingerprintCommand(t), forwardCommand(t), holdCommand(t), logsCommand(t), maintenanceCommand(t), moderateCommand(t), nodesCommand(t), poolsCommand(t), quarantineCommand(t), releaseCommand(t), reorderCommand(t), rerunCommand(t), updateCommand(t),
 		sharesCommand(t), simCommand(t), statusCommand(t), submitCommand(t), tokenCommand(t), traceCommand(t), versionCommand(t), waitCommand(t), webhooksCommand(t),
-		pauseCommand(t), planCommand(t), usageCommand(t), validateCommand(t),
+		pauseCommand(t), planCommand(t), usageCommand(t), validateCommand(t), runCommand(t),
 	) {
 		c.ctx, c.terminal = ctx, t
 		factories[c.name] = func() (cli.Command, error) { return c, nil }

@@ -186,7 +186,7 @@ func attemptText(g client.Gang) string {
 	}
 	text := fmt.Sprint(g.Attempt)
 	switch s := g.Spec; {
-	case g.Failures == 0 || s == nil:
+	case g.Failures == 0 || s == nil || s.NoProgramRetry && g.State == client.Failed && g.Failures <= s.InfraRetries:
 	case g.Failures > s.InfraRetries:
 		text += fmt.Sprintf(" (infra_retries = %d exhausted)", s.InfraRetries)
 	default:

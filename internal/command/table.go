@@ -11,6 +11,7 @@ import (
 
 	"github.com/ryanuber/columnize"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/safetext"
 )
 
@@ -170,17 +171,7 @@ func ranges(indexes []int) string {
 // short is the beginning of an ID, as long as Nomad shows of its own.
 func short(id string) string { return id[:min(8, len(id))] }
 
-func bytesText(n int64) string {
-	switch {
-	case n < 1<<10:
-		return fmt.Sprintf("%d B", n)
-	case n < 1<<20:
-		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
-	case n < 1<<30:
-		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
-	}
-	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
-}
+func bytesText(n int64) string { return gang.FormatBytes(n) }
 
 func memoryText(mib int) string {
 	if mib%(1<<10) == 0 {

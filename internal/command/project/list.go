@@ -11,17 +11,17 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-
-	"github.com/gangd/gangd/internal/gang"
 )
 
-// tree is the list of a project's files and links.
-type tree struct {
+// Tree is the list of a project's files and links.
+type Tree struct {
 	root  string // absolute, and without links
 	warn  func(format string, args ...any)
 	files []file
 	bytes int64
 	crlf  []string // scripts with Windows line endings
+	// checked holds the directories that are known not to be links.
+	checked map[string]bool
 }
 
 type file struct {
@@ -29,8 +29,36 @@ type file struct {
 	name string // relative to the root
 }
 
+// List finds the files of dir. It fails if there are none, or if they exceed a project's limits.
+func List(ctx context.Context, dir string, warn func(format string, args ...any)) (*Tree, error) {
+	root, err := filepath.Abs(dir)
+	if err == nil {
+		root, err = filepath.EvalSymlinks(root + "/.") // the dot requires a directory
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open directory %s: %w", dir, err)
+	}
+	t := &Tree{root: root, warn: warn, checked: make(map[string]bool)}
+	if err := t.list(ctx, "."); err != nil {
+		return nil, err
+	}
+	if err := t.checkLimits(); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// Names returns the paths of the files, relative to the root.
+func (t *Tree) Names() []string {
+	names := make([]string, len(t.files))
+	for i, f := range t.files {
+		names[i] = f.name
+	}
+	return names
+}
+
 // list adds the files of the root, or of a repository in it.
-func (t *tree) list(ctx context.Context, dir string) error {
+func (t *Tree) list(ctx context.Context, dir string) error {
 	names, err := unignored(ctx, filepath.Join(t.root, dir))
 	if err != nil {
 		return err
@@ -55,36 +83,12 @@ func (t *tree) list(ctx context.Context, dir string) error {
 }
 
 // lstat treats a tracked file as deleted if a link has replaced its directory, as git does.
-func (t *tree) lstat(name string) (fs.FileInfo, error) {
-	for dir := filepath.Dir(name); dir != "."; dir = filepath.Dir(dir) {
+func (t *Tree) lstat(name string) (fs.FileInfo, error) {
+	for dir := filepath.Dir(name); dir != "." && !t.checked[dir]; dir = filepath.Dir(dir) {
 		if _, err := os.Readlink(filepath.Join(t.root, dir)); err == nil {
 			return nil, fs.ErrNotExist
 		}
 	}
+	t.checked[filepath.Dir(name)] = true
 	return os.Lstat(filepath.Join(t.root, name))
-}
-
-func (t *tree) checkLimits() error {
-	const advice = "list data and packages in .gitignore (if tracked, also git rm -r --cached them), and put them on a host volume or in an image"
-	switch {
-	case len(t.files) == 0:
-		return fmt.Errorf("%s is empty, or git ignores all of its files", t.root)
-	case len(t.files) > gang.MaxProjectFiles:
-		return fmt.Errorf("%d files exceed the limit of %d; %q has the most: %s", len(t.files), gang.MaxProjectFiles, t.heaviest(func(file) int64 { return 1 }), advice)
-	case t.bytes > gang.MaxProjectBytes:
-		return fmt.Errorf("the files exceed the limit of %d MiB; %q is the largest: %s", gang.MaxProjectBytes>>20, t.heaviest(file.Size), advice)
-	}
-	return nil
-}
-
-// heaviest returns the top-level entry whose files weigh the most.
-func (t *tree) heaviest(weight func(file) int64) (name string) {
-	sums := make(map[string]int64)
-	for _, f := range t.files {
-		top, _, _ := strings.Cut(f.name, "/")
-		if sums[top] += weight(f); sums[top] > sums[name] {
-			name = top
-		}
-	}
-	return name
 }

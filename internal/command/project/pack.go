@@ -18,27 +18,18 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Pack returns the parts of a gzip-compressed tar archive of dir. After an edit, most parts stay the
-// same: each is compressed separately, and a file's own name and size decide whether a part starts with it.
+// Pack lists and packs dir.
 func Pack(ctx context.Context, dir string, warn func(format string, args ...any)) ([][]byte, error) {
-	root, err := filepath.Abs(dir)
-	if err == nil {
-		root, err = filepath.EvalSymlinks(root + "/.") // the dot requires a directory
-	}
+	t, err := List(ctx, dir, warn)
 	if err != nil {
-		return nil, fmt.Errorf("open directory %s: %w", dir, err)
-	}
-	t := &tree{root: root, warn: warn}
-	if err := t.list(ctx, "."); err != nil {
 		return nil, err
 	}
-	if err := t.checkLimits(); err != nil {
-		return nil, err
-	}
-	return t.pack(ctx)
+	return t.Pack(ctx)
 }
 
-func (t *tree) pack(ctx context.Context) (parts [][]byte, err error) {
+// Pack returns the parts of a gzip-compressed tar archive. After an edit, most parts stay the same:
+// each is compressed separately, and a file's own name and size decide whether a part starts with it.
+func (t *Tree) Pack(ctx context.Context) (parts [][]byte, err error) {
 	buffer := new(bytes.Buffer)
 	compressor, _ := gzip.NewWriterLevel(buffer, gzip.BestSpeed) // the level is valid
 	archive := tar.NewWriter(compressor)
@@ -65,7 +56,7 @@ func (t *tree) pack(ctx context.Context) (parts [][]byte, err error) {
 	return parts, err
 }
 
-func (t *tree) write(archive *tar.Writer, f file) error {
+func (t *Tree) write(archive *tar.Writer, f file) error {
 	if !f.Mode().IsRegular() {
 		return t.writeLink(archive, f.name)
 	}
@@ -99,7 +90,7 @@ func isCRLFScript(content io.ReaderAt, info os.FileInfo) bool {
 }
 
 // writeLink keeps a link's target, except that an absolute path into the project becomes relative.
-func (t *tree) writeLink(archive *tar.Writer, name string) error {
+func (t *Tree) writeLink(archive *tar.Writer, name string) error {
 	local := filepath.Join(t.root, name)
 	target, err := os.Readlink(local)
 	if err != nil {

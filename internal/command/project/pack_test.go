@@ -74,8 +74,8 @@ func TestPack_Refusals(t *testing.T) {
 		"mkdir p; touch p/a; repo; echo bad >.git/index": "git cannot tell",
 		"mkdir p; echo 'gitdir: gone' >.git; touch p/a":  "git cannot tell",
 		"mkdir p; echo a >p/a; ln -s a p/.gitignore":     "git cannot tell",
-		"mkdir -p p/venv; touch p/a p/venv/{1..10000}":   `10001 files exceed the limit of 10000; "venv"`,
-		"mkdir p; echo >p/a; truncate -s 1G p/model.pt":  `1024 MiB; "model.pt"`,
+		"mkdir -p p/venv; touch p/a p/venv/{1..10000}":   "10001 files exceed the limit of 10000. Most are in:\n  10000 files  venv/\n  1 file       a\n",
+		"mkdir p; echo >p/a; truncate -s 1G p/model.pt":  "limit of 1.0 GiB. The largest are:\n  1.0 GiB  model.pt\n  1 B      a\n",
 	} {
 		dir, _ := shell(t, script, nil)
 		if _, err := Pack(t.Context(), filepath.Join(dir, "p"), t.Errorf); !strings.Contains(fmt.Sprint(err), want) {

@@ -1,0 +1,218 @@
+package e2e
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"github.com/creack/pty"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// engineer runs `gangd run` in a project's directory.
+type engineer struct {
+	*testCluster
+	t       *testing.T
+	project string
+}
+
+func newEngineer(t *testing.T, c *testCluster, files fstest.MapFS) engineer {
+	e := engineer{c.with(t), t, filepath.Join(t.TempDir(), "project")}
+	must(t, os.CopyFS(e.project, files))
+	return e
+}
+
+func (e engineer) command(args ...string) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	e.t.Cleanup(cancel)
+	cmd := exec.CommandContext(ctx, filepath.Join(e.bin, "gangd"), append([]string{"run"}, args...)...)
+	cmd.Dir = e.project
+	cmd.Env = append(e.env[:len(e.env):len(e.env)], "PATH="+os.Getenv("PATH"), "TOKEN=${RANK} is secret")
+	return cmd
+}
+
+// runs requires an exit code, and returns the standard output and error.
+func (e engineer) runs(code int, args ...string) (stdout, stderr string) {
+	e.t.Helper()
+	var out, errOut strings.Builder
+	cmd := e.command(args...)
+	cmd.Stdout = &out
+	cmd.Stderr = &errOut
+	_ = cmd.Run() // the exit code is checked below
+	if cmd.ProcessState.ExitCode() != code {
+		e.t.Fatalf("gangd run %q: %v, want exit code %d\n%s%s", args, cmd.ProcessState, code, &out, &errOut)
+	}
+	return out.String(), errOut.String()
+}
+
+var acceptedLine = regexp.MustCompile(`==> (\S+) accepted`)
+
+func acceptedID(t *testing.T, output string) gang.ID {
+	t.Helper()
+	match := acceptedLine.FindStringSubmatch(output)
+	if match == nil {
+		t.Fatalf("no gang was accepted:\n%s", output)
+	}
+	return gang.ID(match[1])
+}
+
+// readUntil returns what r yields, up to the first occurrence of text.
+func readUntil(t *testing.T, r *bufio.Reader, text string) string {
+	t.Helper()
+	var seen strings.Builder
+	for !strings.HasSuffix(seen.String(), text) {
+		b, err := r.ReadByte()
+		if err != nil {
+			t.Fatalf("the output ended without %q: %v\n%s", text, err, &seen)
+		}
+		seen.WriteByte(b)
+	}
+	return seen.String()
+}
+
+// startOnTerminal returns the command, the terminal's keyboard, and its screen.
+func (e engineer) startOnTerminal(args ...string) (*exec.Cmd, io.Writer, *bufio.Reader) {
+	cmd := e.command(args...)
+	terminal, err := pty.StartWithSize(cmd, &pty.Winsize{Rows: 31, Cols: 97})
+	must(e.t, err)
+	e.t.Cleanup(func() { terminal.Close() })
+	return cmd, terminal, bufio.NewReader(terminal)
+}
+
+// runCommands covers `gangd run`, with a tenant's token and the shipped template.
+func runCommands(t *testing.T, c *testCluster) {
+	c.unprivilegedUser()
+	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
+	user := c.tenant("run-user")
+	files := fstest.MapFS{
+		"show.sh": {Data: []byte(`printf '<%s>\n' "$@" "$PLAIN" "$TOKEN"; echo remark >&2; echo weights >model.pt; echo state >"${GANGD_CHECKPOINT_DIR:-.}/last.ckpt"`)},
+	}
+	for _, story := range []struct {
+		name string
+		run  func(engineer)
+	}{
+		{"arguments arrive unchanged", engineer.passesArguments},
+		{"once for each node or GPU", engineer.choosesProcesses},
+		{"exit codes", engineer.exitsLikeTheProgram},
+		{"a lost member is retried", engineer.survivesALoss},
+		{"Ctrl-C cancels", engineer.interrupts},
+		{"a shell", engineer.opensAShell},
+		{"a shell ends with its connection", engineer.losesTheConnection},
+	} {
+		t.Run(story.name, func(t *testing.T) { story.run(newEngineer(t, user, files)) })
+	}
+	c.idle(patience)
+}
+
+func (e engineer) passesArguments() {
+	args := []string{"a b", `"it's"`, "$HOME", "${RANK}", "$${RANK}", "${gangd.RANK}", "${NOMAD_TASK_DIR}", "%{if}", `\n`, "", "-h", "é\tz"}
+	results := filepath.Join(e.t.TempDir(), "results")
+	options := []string{"-gpus", "2", "-env", "PLAIN=${RANK}", "-secret-env", "TOKEN", "-o", results, "--", "sh", "show.sh"}
+	stdout, stderr := e.runs(0, append(options, args...)...)
+
+	local := exec.Command("sh", append([]string{"show.sh"}, args...)...)
+	local.Dir = e.project
+	local.Env = []string{"PLAIN=${RANK}", "TOKEN=${RANK} is secret"}
+	want, err := local.Output()
+	must(e.t, err)
+	if stdout != string(want) {
+		e.t.Errorf("the gang printed\n%s\nand a local run\n%s", stdout, want)
+	}
+	wantOutput(e.t, stderr, "\nremark\n", "==> show-")
+	wantOutput(e.t, e.readFile(results, "model.pt"), "weights")
+	wantOutput(e.t, e.readFile(results, "checkpoint/last.ckpt"), "state")
+	if lower := strings.ToLower(stderr); strings.Contains(lower, "warning") || strings.Contains(lower, "note:") {
+		e.t.Errorf("a correct job is lectured:\n%s", stderr)
+	}
+}
+
+func (e engineer) choosesProcesses() {
+	const script = `echo "$RANK/$WORLD_SIZE local=${LOCAL_RANK-none} torchrun=${PET_NNODES-}x${PET_NPROC_PER_NODE-}"`
+	for processes, want := range map[string][]string{
+		"node": {"0/2 local=none torchrun=2x2", "1/2 local=none torchrun=2x2"},
+		"gpu":  {"0/4 local=0 torchrun=x", "1/4 local=1 torchrun=x", "2/4 local=0 torchrun=x", "3/4 local=1 torchrun=x"},
+	} {
+		stdout, _ := e.runs(0, "-gpus", "4", "-nodes", "2", "-processes", processes, "--", "sh", "-c", script)
+		wantOutput(e.t, stdout, want...)
+		if strings.Count(stdout, "\n") != len(want) {
+			e.t.Errorf("-processes %s printed:\n%s", processes, stdout)
+		}
+	}
+}
+
+// exitsLikeTheProgram takes its codes from the shell.
+func (e engineer) exitsLikeTheProgram() {
+	for code, args := range map[int][]string{
+		7:   {"-nodes", "2", "--", "sh", "-c", `[ "$RANK" = 0 ] && exec sleep 600; exit 7`},
+		127: {"no-such-program"},
+		139: {"sh", "-c", "kill -SEGV $$"},
+	} {
+		_, stderr := e.runs(code, args...)
+		if s := e.status(acceptedID(e.t, stderr)); s.State != gang.Failed || s.Attempt != 1 {
+			e.t.Errorf("%q is %s in attempt %d", args, s.State, s.Attempt)
+		}
+	}
+}
+
+func (e engineer) survivesALoss() {
+	cmd, _, screen := e.startOnTerminal("sh", "-c", `echo "try-$GANGD_ATTEMPT $PPID."; [ "$GANGD_ATTEMPT" = 2 ] || exec sleep 600`)
+	readUntil(e.t, screen, "try-1 ")
+	keeper, err := strconv.Atoi(strings.TrimSuffix(readUntil(e.t, screen, "."), "."))
+	must(e.t, err)
+	if !slices.ContainsFunc(e.keepers(), func(p process) bool { return p.pid == keeper }) {
+		e.t.Fatalf("the rank's parent %d is no keeper of this cluster", keeper)
+	}
+	must(e.t, syscall.Kill(keeper, syscall.SIGKILL))
+	readUntil(e.t, screen, "try-2")
+	readUntil(e.t, screen, "succeeded")
+	must(e.t, cmd.Wait())
+}
+
+func (e engineer) interrupts() {
+	cmd, keyboard, screen := e.startOnTerminal("sh", "-c", "echo working; exec sleep 600")
+	id := acceptedID(e.t, readUntil(e.t, screen, "working"))
+	_, _ = io.WriteString(keyboard, "\x03")
+	readUntil(e.t, screen, "cancelled")
+	if _ = cmd.Wait(); cmd.ProcessState.ExitCode() != 130 {
+		e.t.Errorf("after Ctrl-C: %v", cmd.ProcessState)
+	}
+	e.reaches(id, patience, gang.Cancelled)
+}
+
+func (e engineer) opensAShell() {
+	results := filepath.Join(e.t.TempDir(), "results")
+	cmd, keyboard, screen := e.startOnTerminal("-t", "-nodes", "2", "-env", "PS1=ready>", "-o", results, "--", "sh")
+	id := acceptedID(e.t, readUntil(e.t, screen, "ready>"))
+	_, _ = io.WriteString(keyboard, "sleep 600 & stty size >size; ls; exit 3\n")
+	rest, _ := io.ReadAll(screen) // ends with EIO
+	if _ = cmd.Wait(); cmd.ProcessState.ExitCode() != 3 {
+		e.t.Fatalf("%v after:\n%s", cmd.ProcessState, rest)
+	}
+	wantOutput(e.t, string(rest), "show.sh")
+	wantOutput(e.t, e.readFile(results, "size"), "31 97")
+	if s := e.status(id); !s.State.Terminal() || s.Spec.MaxRun != 4*time.Hour {
+		e.t.Errorf("the gang is %s, with the time limit %s", s.State, s.Spec.MaxRun)
+	}
+}
+
+func (e engineer) losesTheConnection() {
+	cmd, _, screen := e.startOnTerminal("-t", "-env", "PS1=ready>", "--", "sh")
+	id := acceptedID(e.t, readUntil(e.t, screen, "ready>"))
+	must(e.t, cmd.Process.Kill())
+	_ = cmd.Wait()
+	if s := e.reaches(id, patience, gang.Failed); s.Attempt != 1 {
+		e.t.Errorf("the gang ended in attempt %d", s.Attempt)
+	}
+}

@@ -1,0 +1,196 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/runfile"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/safetext"
+)
+
+// runFileName stands for the generated gang file, and makes its project relative to the working directory.
+const runFileName = "-"
+
+// acceptanceGrace is how long an interrupted submission still waits for its gang's ID, so that it can cancel the gang.
+const acceptanceGrace = 2 * time.Second
+
+// runner is one `gangd run`.
+type runner struct {
+	// program gets the program's output. status gets gangd's own lines, all on standard error.
+	program, status *terminal
+
+	options   *runfile.Options
+	detach    bool
+	printFile bool
+	output    string
+}
+
+func runCommand(t *terminal) *command {
+	flags := newFlags("run")
+	r := &runner{program: t, options: runfile.NewOptions(flags, func(name string) string { return t.getenv(name) })}
+	flags.BoolVar(&r.detach, "detach", false, "Print the gang's ID and exit as soon as it is accepted.")
+	flags.BoolVar(&r.printFile, "print", false, "Print the equivalent gang file instead of running it.")
+	flags.StringVar(&r.output, "o", "", "After a success, download the output to `DIRECTORY`, which must be new or empty. The\nfinal checkpoint goes to DIRECTORY/"+checkpointFolder+".")
+	connect := t.addressFlag(flags)
+	return &command{
+		name: "run", arguments: " -- COMMAND [ARG...]", flags: flags, normalize: runfile.Normalize,
+		synopsis: "Run a command on GPUs, and stream its output",
+		text: "Uploads the current directory without the files that git ignores, and runs COMMAND in a\n" +
+			"copy of it, once on each node. No shell interprets the arguments. The files that it\n" +
+			"writes there are its output.\n\n" +
+			"    gangd run -gpus 8 -checkpoint -o results -- python train.py --lr 3e-4\n\n" +
+			"A program that fails is not retried. One that is preempted or loses a node starts again.\n" +
+			"Ctrl-C cancels the gang, but a closed terminal or a lost connection does not.\n\n" +
+			"Exits with the program's exit code, or 128 plus the number of the signal that killed it.\n" +
+			"Exits with 1 if the gang is refused or ends for another reason, and 130 after Ctrl-C.",
+		check: r.check,
+		action: func(ctx context.Context, argv []string) int {
+			r.status = t.onStderr()
+			if r.printFile {
+				return r.print(argv)
+			}
+			c, err := connect()
+			if err != nil {
+				return t.misuse("%v", err)
+			}
+			return r.run(ctx, c, argv)
+		},
+	}
+}
+
+// onStderr returns a terminal that leaves standard output to a program.
+func (t *terminal) onStderr() *terminal {
+	other := *t
+	other.out = t.err
+	other.live = t.live && terminalFile(safetext.Unwrap(t.err)) != nil
+	return &other
+}
+
+func (r *runner) check(argv []string) error {
+	switch {
+	case r.detach && r.output != "":
+		return errors.New("-o cannot be used with -detach; use gangd download afterwards")
+	case r.detach && r.options.Terminal:
+		return errors.New("-t cannot be used with -detach")
+	}
+	return r.options.Check(argv)
+}
+
+// print writes the gang file, if it is valid.
+func (r *runner) print(argv []string) int {
+	if !hasFiles(r.options.Project) {
+		r.options.Project = ""
+	}
+	file := r.options.File(argv)
+	if _, err := readRunFile(file, placeholderProject); err != nil {
+		return r.refuse(err)
+	}
+	_, _ = safetext.Unwrap(r.program.out).Write(file.Source) // HCL escapes control characters
+	return exitOK
+}
+
+func (r *runner) run(ctx context.Context, c *client.Client, argv []string) int {
+	if r.output != "" {
+		if err := checkDestination(r.output, true); err != nil {
+			fmt.Fprintf(r.status.err, "Error: cannot write to %s: %v\n", r.output, err)
+			return exitUsage
+		}
+	}
+	// A mistyped option should not wait for the project to be packed.
+	if _, err := readRunFile(r.options.File(argv), placeholderProject); err != nil {
+		return r.refuse(err)
+	}
+	parts, err := r.packProject(ctx)
+	if err != nil {
+		return r.status.fail(ctx, err)
+	}
+	if len(parts) == 0 {
+		r.options.Project = ""
+	}
+	var ids []string
+	uploads := make(map[string][]byte)
+	for _, part := range parts {
+		id := uploadID(part)
+		ids = append(ids, id)
+		uploads[id] = part
+	}
+	request, err := readRunFile(r.options.File(argv), ids)
+	if err != nil {
+		return r.refuse(err)
+	}
+	if err := r.status.uploadProjects(ctx, c, uploads); err != nil {
+		return r.status.fail(ctx, err)
+	}
+
+	accepted, err := r.submit(ctx, c, request)
+	if refusal := asRefusal(err); errors.As(refusal, new(*gang.RefusedError)) {
+		return r.refuse(refusal)
+	}
+	switch {
+	case err != nil:
+		return r.status.fail(ctx, err)
+	case ctx.Err() != nil:
+		return r.cancel(c, accepted.Gangs[0])
+	case r.detach:
+		return r.program.printIDs(accepted, false)
+	case r.options.Terminal:
+		return r.attach(ctx, c, accepted.Gangs[0], argv)
+	}
+	return r.follow(ctx, c, accepted.Gangs)
+}
+
+// placeholderProject lets a gang file be validated without reading its project.
+var placeholderProject = []string{uploadID(nil)}
+
+// readRunFile returns the request for a generated gang file, whose project has these upload IDs.
+func readRunFile(file runfile.File, project []string) ([]byte, error) {
+	name := fileName(runFileName)
+	request, err := config.ExpandVariables(name, file.Source, config.VariableInputs{Assignments: file.Assignments})
+	if err != nil {
+		return nil, err
+	}
+	request, err = config.ResolveProjects(name, request, func(string) ([]string, error) { return project, nil })
+	if err != nil {
+		return nil, err
+	}
+	_, err = parseGangs(runFileName, request)
+	return request, err
+}
+
+func (r *runner) submit(ctx context.Context, c *client.Client, request []byte) (client.Gangs, error) {
+	submitting, abort := context.WithCancel(context.WithoutCancel(ctx))
+	defer abort()
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(acceptanceGrace, abort) })
+	defer stop()
+	return r.status.awaitImages(c, func(c *client.Client) (client.Gangs, error) { return c.SubmitFile(submitting, request) })
+}
+
+// refuse prints the faults of the gang file under the names of the options that caused them.
+func (r *runner) refuse(err error) int {
+	for _, fault := range config.FieldErrors(err) {
+		text := fault.Problem
+		origin := runfile.Origin(fault.Field)
+		if rest, repeatsField := strings.CutPrefix(text, fault.Field+" "); repeatsField {
+			text = origin + " " + rest
+		} else if origin != "" {
+			text = origin + ": " + text
+		}
+		fmt.Fprintln(r.status.err, "Error:", hangingIndent(cleanLines(text)))
+		if fault.Field == gang.OverrideProcesses && !r.options.HasDefaultTemplate() {
+			fmt.Fprintln(r.status.err, "To use the template's own setting, pass -processes= without a value.")
+		}
+		if fault.Field == "template" && r.options.HasDefaultTemplate() {
+			fmt.Fprintf(r.status.err, "An operator must register the template %q, and allow it for your tenant. See docs/operate/install.md#register-the-templates\n", runfile.DefaultTemplate)
+		}
+	}
+	if errors.As(err, new(*gang.RefusedError)) {
+		return exitRefused
+	}
+	return exitUsage
+}

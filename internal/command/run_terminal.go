@@ -1,0 +1,81 @@
+package command
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/runfile"
+)
+
+// attach waits for a gang that holds GPUs for a terminal, and runs argv in that terminal.
+func (r *runner) attach(ctx context.Context, c *client.Client, g client.Gang, argv []string) int {
+	ended, err := r.awaitStart(ctx, c, g)
+	switch {
+	case ctx.Err() != nil:
+		return r.cancel(c, g)
+	case err != nil:
+		return r.abandon(ctx, c, g, err)
+	case ended != nil:
+		return r.conclude(ctx, c, ended)
+	}
+
+	fmt.Fprintf(r.status.err, "==> The gang ends when %s exits, or after %s (-max-run)\n", clean(argv[0]), duration(g.Spec.MaxRun))
+	code, err := r.program.exec(ctx, c, g.ID, runfile.SessionCommand(argv), execOptions{stdin: true, tty: true, escape: "~"})
+	if ctx.Err() != nil {
+		return r.cancel(c, g)
+	}
+	if err != nil {
+		return r.abandon(ctx, c, g, err)
+	}
+
+	// The gang ends by itself now, and stores what was written in the terminal.
+	final, err := c.Wait(ctx, g.ID)
+	if err != nil {
+		return max(code, r.status.fail(ctx, err))
+	}
+	if code != exitOK {
+		final.Why = fmt.Sprintf("%s exited with code %d", argv[0], code) // not the holder's exit
+	}
+	f := newFollower(r.status, c, nil, false)
+	f.program = r.program
+	f.downloads = r.output != ""
+	f.selectLogs([]client.Gang{final}) // the terminal has shown all there is
+	f.conclude(final)
+	if outcome := r.conclude(ctx, c, []client.Gang{final}); code == exitOK {
+		return outcome
+	}
+	return code
+}
+
+// awaitStart shows why the gang waits, and returns when it runs. If it ends first, it is returned.
+func (r *runner) awaitStart(ctx context.Context, c *client.Client, g client.Gang) (ended []client.Gang, err error) {
+	waiting, started := context.WithCancel(ctx)
+	defer started()
+	go func() {
+		// The follower reports errors.
+		_, _ = c.Watch(waiting, g.ID, func(u client.Update) {
+			if u.Gang != nil && u.Gang.State == client.Running {
+				started()
+			}
+		})
+	}()
+	ended, err = newFollower(r.status, c, []client.Gang{g}, false).follow(waiting)
+	if waiting.Err() != nil {
+		return nil, nil
+	}
+	return ended, err
+}
+
+// abandon cancels a gang whose terminal is lost, because a new attempt would have none.
+func (r *runner) abandon(ctx context.Context, c *client.Client, g client.Gang, cause error) int {
+	if now, err := c.Gang(ctx, g.ID); err == nil && now.Why != "" && now.State != client.Running {
+		cause = fmt.Errorf("the terminal has closed: %s", now.Why)
+	}
+	if _, err := c.Cancel(ctx, g.ID); err != nil && client.ErrorCode(err) != client.CodeEnded {
+		r.warn("%s was not cancelled, but ends by itself without a terminal: %v", g.ID, err)
+	}
+	code := r.status.fail(ctx, cause)
+	fmt.Fprintf(r.status.err, "To fetch what it wrote: gangd download -partial %s PATH\n", g.ID)
+	return code
+}
