@@ -414,6 +414,8 @@ func (f *follower) suggestResult(g client.Gang) {
 	switch {
 	case f.downloads && !hasOutput(g):
 		return // the download is of the final checkpoint, or says why there is none
+	case f.downloads && f.program != nil && g.HasFinalCheckpoint(f.t.now()):
+		return // gangd run downloads both
 	case f.downloads:
 	case hasOutput(g):
 		f.print("    download  gangd download %s PATH", g.ID)

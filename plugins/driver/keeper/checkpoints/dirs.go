@@ -34,8 +34,6 @@ const (
 // Dirs are the checkpoint directories of one run with protocol "none".
 type Dirs struct {
 	member member
-	// unstable says why the directories' path differs between attempts, if it does.
-	unstable string
 	// fileChanges and logChanges count the scans that found a change.
 	fileChanges, logChanges atomic.Int64
 
@@ -114,26 +112,20 @@ func (u *Uploader) CloseDirs() { u.dirs.Swap(nil).close() }
 func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[string]string {
 	rank := c.member.First + local
 	base, name := c.member.parent(rank)
-	parent, unstable := checkpointMount, ""
-	if !c.member.lane.SeesMounts() {
-		unstable = "the template's launcher may not see gangd's mounts"
-	} else if err := spawner.MountAs(c.member.accessor, func() (*os.Root, error) { return taskdir.Open(base, name) }, checkpointMount); err != nil {
-		unstable = fmt.Sprintf("the node cannot %v", err)
-	}
-	if unstable != "" {
-		parent = filepath.Join(base, name)
+	open := func() (*os.Root, error) { return taskdir.Open(base, name) }
+	// Without the mount, as on a node without root, the directory has another path in each attempt.
+	mounted := c.member.lane.SeesMounts() && spawner.MountAs(c.member.accessor, open, checkpointMount) == nil
+	parent := filepath.Join(base, name)
+	if mounted {
+		parent = checkpointMount
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if unstable != "" && c.member.Settings.SharedDir == "" {
-		c.unstable = fmt.Sprintf("%s has another path in each attempt, because %s; a program that stores the path, "+
-			"as Trainer does for its best model, will not find those files again", EnvDir, unstable)
-	}
 	dir := c.node.Dirs[slices.Index(c.member.Dirs(), c.member.DirOf(rank))]
 	dir.Path = filepath.Join(parent, savedir.Base)
 	env := map[string]string{EnvDir: dir.Path}
 	// Lightning moves each save here from TMPDIR. Across mounts, that would overwrite the last one during its upload.
-	if s := c.member.Settings; s.Layout == gang.LayoutMerged && s.SharedDir == "" && unstable == "" && setTemp {
+	if s := c.member.Settings; s.Layout == gang.LayoutMerged && s.SharedDir == "" && mounted && setTemp {
 		if dir.Parent.MkdirAll(tempDir, 0o700) == nil && c.member.task.User.Chown(dir.Parent, tempDir) == nil {
 			env["TMPDIR"] = filepath.Join(parent, tempDir)
 		}
