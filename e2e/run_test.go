@@ -106,6 +106,7 @@ func runCommands(t *testing.T, c *testCluster) {
 		{"arguments arrive unchanged", engineer.passesArguments},
 		{"once for each node or GPU", engineer.choosesProcesses},
 		{"exit codes", engineer.exitsLikeTheProgram},
+		{"a crash keeps the last save", engineer.keepsTheLastSave},
 		{"a lost member is retried", engineer.survivesALoss},
 		{"Ctrl-C cancels", engineer.interrupts},
 		{"a shell", engineer.opensAShell},
@@ -164,6 +165,13 @@ func (e engineer) exitsLikeTheProgram() {
 			e.t.Errorf("%q is %s in attempt %d", args, s.State, s.Attempt)
 		}
 	}
+}
+
+func (e engineer) keepsTheLastSave() {
+	_, stderr := e.runs(1, "-checkpoint", "--", "sh", "-c", `echo weights >"$GANGD_CHECKPOINT_DIR/model"; exit 1`)
+	dir := e.t.TempDir()
+	e.run("gangd", "download", "-partial", string(acceptedID(e.t, stderr)), dir)
+	wantOutput(e.t, e.readFile(dir, "model"), "weights")
 }
 
 func (e engineer) survivesALoss() {

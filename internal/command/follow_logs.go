@@ -44,6 +44,7 @@ func hasSeveralRanks(g client.Gang) bool {
 // streamLogs sends the logs of a gang or array, if they are selected. An error does not change the command's outcome.
 func (f *follower) streamLogs(ctx context.Context, id string, send func(update)) *logStreams {
 	streams := newLogStreams(f.c, f.logLimits, client.LogQuery{})
+	streams.patient = true
 	var warn sync.Once
 	deliver := func(p logDelivery) {
 		if p.err == nil {

@@ -2,6 +2,8 @@ package command
 
 import (
 	"context"
+	"errors"
+	"net/http"
 	"sync"
 	"time"
 
@@ -9,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 const (
@@ -42,6 +45,8 @@ type logStreams struct {
 	query   client.LogQuery
 	gangs   map[string]*logStream
 	running sync.WaitGroup
+	// patient makes a stream outlast outages while its gang runs. The caller must notice an agent that stays away.
+	patient bool
 }
 
 // logStream tells the reader of one gang's log what has become of the gang.
@@ -112,9 +117,16 @@ func (s *logStreams) observe(gangs ...client.Gang) {
 // wait returns once every stream has delivered its last page or an error, or its context has ended.
 func (s *logStreams) wait() { s.running.Wait() }
 
-func (s *logStreams) read(ctx context.Context, id string, q client.LogQuery, ended <-chan struct{}, deliver func(logDelivery)) error {
+func (s *logStreams) read(ctx context.Context, id string, q client.LogQuery, gangEnded <-chan struct{}, deliver func(logDelivery)) error {
+	ended := gangEnded // nil once it has cut a wait short
 	for {
 		page, err := s.page(ctx, id, q)
+		if err != nil && s.patient && isOutage(err) && !isClosed(gangEnded) {
+			if err := retry.Sleep(ctx, client.LogPollInterval); err != nil {
+				return err
+			}
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -149,6 +161,12 @@ func (s *logStreams) page(ctx context.Context, id string, q client.LogQuery) (cl
 	}
 	defer s.limits.reads.Release(1)
 	return s.c.LogPage(ctx, id, q)
+}
+
+// isOutage reports whether the agent or the blob store was unavailable, as opposed to a refusal of the request.
+func isOutage(err error) bool {
+	refusal, answered := errors.AsType[*client.Error](err)
+	return !answered || refusal.RetryAfter > 0 || refusal.StatusCode >= http.StatusInternalServerError
 }
 
 func isClosed(c <-chan struct{}) bool {

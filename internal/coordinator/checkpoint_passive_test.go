@@ -155,3 +155,17 @@ func TestStepTimeout_WithoutProtocol(t *testing.T) {
 		t.Errorf("attempts: %+v", g.Attempts())
 	}
 }
+
+func TestPassive_UploadOfTheFinalCheckpointIsNoError(t *testing.T) {
+	w := newPassiveWorld(t, func(*gang.Spec) {})
+	w.savesOnItsOwn(0)
+	for range 36 {
+		for _, k := range w.keepersInOrder() {
+			w.tell(msg.KeeperActivity{Keeper: k.id(), Run: k.run, Storing: true})
+		}
+		w.runFor(10 * time.Second)
+		if problem := w.entry().CheckpointError(); problem != "" {
+			t.Fatal(problem)
+		}
+	}
+}

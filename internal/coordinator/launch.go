@@ -169,7 +169,8 @@ func (ln *launcher) startMember(g *gangs.Gang, member int) {
 	order.Params, order.Inputs, order.Resume, order.MaxRun = g.Spec().Params, g.Spec().Inputs, g.Resumed(), g.RunTimeLeft()
 	order.Pipeline, order.Checkpoint = ln.gangs.PipelineRun(g), g.Spec().CheckpointOptions()
 	order.KeepFinalCheckpoint = g.Spec().KeepsFinalCheckpoint()
-	order.CheckpointsArePartialOutput = g.Spec().Checkpoint == nil
+	order.CheckpointsArePartialOutput = g.Spec().Checkpoint == nil || g.Spec().NoProgramRetry
+	order.Resumes = g.Spec().Checkpoint != nil
 	order.MemberZeroWait = g.Spec().MemberZeroWait()
 	order.FlushAfterClose = ln.queue.LostWriterWait(g) > 0
 	for _, other := range g.Lanes() {

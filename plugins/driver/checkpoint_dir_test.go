@@ -65,7 +65,7 @@ func TestCheckpointDir_LauncherGetsAHostPath(t *testing.T) {
 	c := l.script("host-path", `echo "$GANGD_CHECKPOINT_DIR"; sleep 600`)
 	l.running(c, "")
 	l.awaitOutput(c.ID, "| "+c.TaskDir(), 2)
-	if s := l.observeSave(); !s.Idle || !strings.Contains(s.Warning, "launcher") {
+	if s := l.observeSave(); !s.Idle || s.Warning != "" {
 		t.Errorf("status: %v", s)
 	}
 }

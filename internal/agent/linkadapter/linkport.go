@@ -447,6 +447,7 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 	}
 	run.KeepFinalCheckpoint = a.KeepFinalCheckpoint
 	run.CheckpointsArePartialOutput = a.CheckpointsArePartialOutput
+	run.Resumes = a.Resumes
 	if a.Checkpoint != (gang.CheckpointOptions{}) {
 		run.CheckpointOptions = gang.Encode(a.Checkpoint)
 	}

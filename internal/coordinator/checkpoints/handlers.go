@@ -35,9 +35,15 @@ func (b *saveBarrier) canSignal() bool {
 // suspendForFinishedMember ends a plain program's periodic checkpoints once a member has finished, because no
 // save is whole without it. It reports whether they have ended.
 func (k *Manager) suspendForFinishedMember(g *tracked) bool {
-	member := slices.IndexFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.Unfinished(l) })
+	member := slices.IndexFunc(g.Lanes(), g.ProgramEnded)
 	if member < 0 || !g.Plain() {
 		return false
+	}
+	if !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.ProgramEnded(l) }) {
+		if g.saving != nil && !g.saving.hold {
+			g.saving = nil // the final checkpoint replaces it
+		}
+		return true
 	}
 	if s := g.saving; s != nil && s.barrier != nil && !s.hold && !s.barrier.released {
 		g.saving = nil

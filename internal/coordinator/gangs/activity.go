@@ -20,11 +20,18 @@ const (
 
 // ObserveActivity records output or file activity of a plain program, for hang detection.
 func (t *Table) ObserveActivity(l *lanes.Lane, in msg.KeeperActivity) {
+	g := t.Active(in.Run)
+	if g == nil || l.Run() != in.Run {
+		return
+	}
 	if in.Storing {
 		t.Transferring(l, in.Run)
+		if g.storing == nil {
+			g.storing = make(map[int]bool)
+		}
+		g.storing[l.Member()] = true
 	}
-	g := t.Active(in.Run)
-	if g == nil || l.Run() != in.Run || g.spec.Timeouts.Step == 0 {
+	if g.spec.Timeouts.Step == 0 {
 		return
 	}
 	t.Watch(g).Active(t.step.Now())
@@ -35,6 +42,9 @@ func (t *Table) ObserveActivity(l *lanes.Lane, in msg.KeeperActivity) {
 		g.lastLines[l.Member()] = fmt.Sprintf("rank %d: %q", in.Rank, step.Elide(in.LastLine, maxLastLine))
 	}
 }
+
+// ProgramEnded reports whether a member's ranks have succeeded, even if it is still uploading their results.
+func (g *Gang) ProgramEnded(l *lanes.Lane) bool { return !g.Unfinished(l) || g.storing[l.Member()] }
 
 // ReportsActivity reports whether silence means that the program is silent. Older keepers report nothing.
 func (g *Gang) ReportsActivity() bool {

@@ -43,7 +43,8 @@ type attempt struct {
 	wrongFrom    int          // the first step with wrong results
 	teardown     teardown
 
-	memberZeroDone bool // its ranks have succeeded
+	memberZeroDone bool         // its ranks have succeeded
+	storing        map[int]bool // the members whose ranks have succeeded, and that upload their results
 
 	storeOutage bool // a member has had to wait for the blob store
 	publication Publication

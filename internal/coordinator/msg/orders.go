@@ -45,8 +45,11 @@ type (
 		Checkpoint     gang.CheckpointOptions
 		// KeepFinalCheckpoint has a program's checkpoint directories stored with its result.
 		KeepFinalCheckpoint bool
-		// CheckpointsArePartialOutput keeps those directories after any other end, for a gang that saves no checkpoints.
+		// CheckpointsArePartialOutput keeps those directories after any other end, for a gang that saves no checkpoints,
+		// or that a crash would end before its last save is stored.
 		CheckpointsArePartialOutput bool
+		// Resumes means that the gang has a checkpoint block.
+		Resumes bool
 		// LostAfter and MaxRun are the limits that the keeper applies while it has no leader.
 		LostAfter, MaxRun time.Duration
 		// Accepted is the gang's time of acceptance, which locates its logs.

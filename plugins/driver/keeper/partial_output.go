@@ -11,14 +11,18 @@ import (
 func (k *keeper) keepPartialOutput(actions []machine.Action) {
 	for _, a := range actions {
 		report, _ := a.(machine.Report)
-		var kept bool
-		var err error
-		if ended := report.GetEnded(); ended == nil {
+		ended := report.GetEnded()
+		if ended == nil {
 			continue
-		} else if ended.GetOutcome() == linkpb.Outcome_OUTCOME_SUCCEEDED {
+		}
+		var err error
+		switch ended.GetOutcome() {
+		case linkpb.Outcome_OUTCOME_SUCCEEDED:
 			err = spool.Unregister(k.cfg.AllocDir)
-		} else if kept, err = spool.Keep(k.cfg.AllocDir, k.dir); kept {
-			ended.PartialOutput = true
+		case linkpb.Outcome_OUTCOME_YIELDED:
+			ended.PartialOutput, err = spool.KeepAfterYield(k.cfg.AllocDir, k.dir)
+		default:
+			ended.PartialOutput, err = spool.Keep(k.cfg.AllocDir, k.dir)
 		}
 		if err != nil {
 			k.output.warn("failed to keep partial output: " + err.Error())

@@ -15,7 +15,12 @@ func (d *Dir) FinalSnapshot() (*Snapshot, error) {
 	for _, e := range d.entries {
 		e.superseded = false
 	}
-	return d.snapshot(0)
+	s, err := d.snapshot(0)
+	if err != nil {
+		return nil, err
+	}
+	s.folders = nil // in a shared directory, other members may still add files
+	return s, nil
 }
 
 // LatestContents returns what the latest snapshot has in the gang's pool, or else what was restored from there.

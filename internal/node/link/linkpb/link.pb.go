@@ -5860,10 +5860,12 @@ type Run struct {
 	FlushAfterClose bool `protobuf:"varint,370,opt,name=flush_after_close,json=flushAfterClose,proto3" json:"flush_after_close,omitempty"`
 	// With protocol "none", the member stores its checkpoint directories with its result.
 	KeepFinalCheckpoint bool `protobuf:"varint,381,opt,name=keep_final_checkpoint,json=keepFinalCheckpoint,proto3" json:"keep_final_checkpoint,omitempty"`
-	// The gang saves no checkpoints, so those directories are partial output if the run does not succeed.
+	// Those directories are partial output if the run does not succeed, because no later attempt may save them.
 	CheckpointsArePartialOutput bool `protobuf:"varint,382,opt,name=checkpoints_are_partial_output,json=checkpointsArePartialOutput,proto3" json:"checkpoints_are_partial_output,omitempty"`
-	unknownFields               protoimpl.UnknownFields
-	sizeCache                   protoimpl.SizeCache
+	// The gang has a checkpoint block, so they are not partial output after a yield.
+	Resumes       bool `protobuf:"varint,383,opt,name=resumes,proto3" json:"resumes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
@@ -6130,6 +6132,13 @@ func (x *Run) GetKeepFinalCheckpoint() bool {
 func (x *Run) GetCheckpointsArePartialOutput() bool {
 	if x != nil {
 		return x.CheckpointsArePartialOutput
+	}
+	return false
+}
+
+func (x *Run) GetResumes() bool {
+	if x != nil {
+		return x.Resumes
 	}
 	return false
 }
@@ -7715,7 +7724,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\tno_answer\x18\x02 \x01(\bR\bnoAnswer\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\x03 \x01(\bR\n" +
-	"overloaded\"\xda\t\n" +
+	"overloaded\"\xf5\t\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -7759,7 +7768,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x0fsubordinate_ids\x18\xde\x02 \x01(\rR\x0esubordinateIds\x12+\n" +
 	"\x11flush_after_close\x18\xf2\x02 \x01(\bR\x0fflushAfterClose\x123\n" +
 	"\x15keep_final_checkpoint\x18\xfd\x02 \x01(\bR\x13keepFinalCheckpoint\x12D\n" +
-	"\x1echeckpoints_are_partial_output\x18\xfe\x02 \x01(\bR\x1bcheckpointsArePartialOutput\x1aR\n" +
+	"\x1echeckpoints_are_partial_output\x18\xfe\x02 \x01(\bR\x1bcheckpointsArePartialOutput\x12\x19\n" +
+	"\aresumes\x18\xff\x02 \x01(\bR\aresumes\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
-// PartialOutputDirs returns the checkpoint directories of a run whose gang has no checkpoint block. Nothing else
-// would keep what they hold if the run does not succeed.
+// PartialOutputDirs returns the checkpoint directories of a run if nothing else would keep their latest
+// content after a failure: the gang has no checkpoint block, or its program is not retried.
 func PartialOutputDirs(c lane.Config, task taskdir.Dir, run *linkpb.Run) (dirs []taskdir.OutputDir) {
 	if c.Resident() || !run.GetCheckpointsArePartialOutput() {
 		return nil
@@ -24,7 +24,7 @@ func PartialOutputDirs(c lane.Config, task taskdir.Dir, run *linkpb.Run) (dirs [
 		base, parent := m.parent(rank)
 		name := filepath.Join(parent, savedir.Base)
 		dirs = append(dirs, taskdir.OutputDir{
-			Base: base, Name: name, Suffix: fmt.Sprintf(".rank-%d", rank),
+			Base: base, Name: name, Suffix: fmt.Sprintf(".rank-%d", rank), Resumable: run.GetResumes(),
 			Paths: []string{filepath.Join(base, name), filepath.Join(checkpointMount, savedir.Base)},
 		})
 	}

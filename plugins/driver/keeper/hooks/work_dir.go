@@ -11,15 +11,14 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 )
 
-// WorkDir notes what the task directory holds if a Nomad job, or a gang with its own command or files, starts there.
-// What the program adds is then output. It must follow the hooks that create entries there, and precede PartialOutput.
+// WorkDir notes what the task directory holds if a gang with files starts there. What the program adds is then
+// output. Without files the directory is scratch space, as in Nomad.
+// It must follow the hooks that create entries there, and precede PartialOutput.
 type WorkDir struct{ launch.RunOnly }
 
 func (WorkDir) PrepareRun(_ context.Context, d *launch.RunDraft) error {
-	o := &d.Overrides
-	ownProgram := o.Command != "" || o.Args != nil || len(o.Files) > 0
 	startsInTaskDir := d.Lane.Container == nil && d.Program.Dir == d.Lane.TaskDir
-	if !ownProgram || !startsInTaskDir || d.Lane.Resident() {
+	if len(d.Overrides.Files) == 0 || !startsInTaskDir || d.Lane.Resident() {
 		return nil
 	}
 	entries, err := os.ReadDir(d.Task.Path)
