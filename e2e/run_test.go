@@ -106,6 +106,7 @@ func runCommands(t *testing.T, c *testCluster) {
 		{"arguments arrive unchanged", engineer.passesArguments},
 		{"once for each node or GPU", engineer.choosesProcesses},
 		{"exit codes", engineer.exitsLikeTheProgram},
+		{"an array", engineer.runsAnArray},
 		{"a crash keeps the last save", engineer.keepsTheLastSave},
 		{"a lost member is retried", engineer.survivesALoss},
 		{"Ctrl-C cancels", engineer.interrupts},
@@ -165,6 +166,13 @@ func (e engineer) exitsLikeTheProgram() {
 			e.t.Errorf("%q is %s in attempt %d", args, s.State, s.Attempt)
 		}
 	}
+}
+
+func (e engineer) runsAnArray() {
+	results := filepath.Join(e.t.TempDir(), "new/results")
+	const script = `echo "$GANGD_ARRAY_INDEX" >index; exit $((GANGD_ARRAY_INDEX * 7))`
+	e.runs(7, "-array", "0-2", "-o", results, "--", "sh", "-c", script)
+	wantOutput(e.t, e.readFile(results, "0/index"), "0")
 }
 
 func (e engineer) keepsTheLastSave() {

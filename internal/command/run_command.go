@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -97,7 +98,7 @@ func (r *runner) print(argv []string) int {
 
 func (r *runner) run(ctx context.Context, c *client.Client, argv []string) int {
 	if r.output != "" {
-		if err := checkDestination(r.output, true); err != nil {
+		if err := prepareDestination(r.output); err != nil {
 			fmt.Fprintf(r.status.err, "Error: cannot write to %s: %v\n", r.output, err)
 			return exitUsage
 		}
@@ -145,6 +146,14 @@ func (r *runner) run(ctx context.Context, c *client.Client, argv []string) int {
 	return r.follow(ctx, c, accepted.Gangs)
 }
 
+// prepareDestination creates the parents of the directory for -o, and checks that it can be written.
+func prepareDestination(path string) error {
+	if err := os.MkdirAll(filepath.Dir(filepath.Clean(path)), 0o755); err != nil {
+		return err
+	}
+	return checkDestination(path, true)
+}
+
 // placeholderProject lets a gang file be validated without reading its project.
 var placeholderProject = []string{uploadID(nil)}
 
@@ -169,28 +178,4 @@ func (r *runner) submit(ctx context.Context, c *client.Client, request []byte) (
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(acceptanceGrace, abort) })
 	defer stop()
 	return r.status.awaitImages(c, func(c *client.Client) (client.Gangs, error) { return c.SubmitFile(submitting, request) })
-}
-
-// refuse prints the faults of the gang file under the names of the options that caused them.
-func (r *runner) refuse(err error) int {
-	for _, fault := range config.FieldErrors(err) {
-		text := fault.Problem
-		origin := runfile.Origin(fault.Field)
-		if rest, repeatsField := strings.CutPrefix(text, fault.Field+" "); repeatsField {
-			text = origin + " " + rest
-		} else if origin != "" {
-			text = origin + ": " + text
-		}
-		fmt.Fprintln(r.status.err, "Error:", hangingIndent(cleanLines(text)))
-		if fault.Field == gang.OverrideProcesses && !r.options.HasDefaultTemplate() {
-			fmt.Fprintln(r.status.err, "To use the template's own setting, pass -processes= without a value.")
-		}
-		if fault.Field == "template" && r.options.HasDefaultTemplate() {
-			fmt.Fprintf(r.status.err, "An operator must register the template %q, and allow it for your tenant. See docs/operate/install.md#register-the-templates\n", runfile.DefaultTemplate)
-		}
-	}
-	if errors.As(err, new(*gang.RefusedError)) {
-		return exitRefused
-	}
-	return exitUsage
 }

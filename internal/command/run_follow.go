@@ -57,7 +57,7 @@ func (r *runner) conclude(ctx context.Context, c *client.Client, ended []client.
 	code := exitOK
 	for _, g := range ended {
 		if g.State != client.Succeeded {
-			code = programExitCode(g)
+			code = programExitCode(ctx, c, g)
 			break
 		}
 	}
@@ -71,7 +71,12 @@ func (r *runner) conclude(ctx context.Context, c *client.Client, ended []client.
 }
 
 // programExitCode is that of the program if its exit failed the gang.
-func programExitCode(g client.Gang) int {
+func programExitCode(ctx context.Context, c *client.Client, g client.Gang) int {
+	if g.Array != nil { // an array lists its elements without their attempts
+		if element, err := c.Gang(ctx, g.ID); err == nil {
+			g = element
+		}
+	}
 	if a := g.EndedAttempt(); g.State == client.Failed && a != nil && a.ExitCode != 0 {
 		return a.ExitCode
 	}
@@ -91,9 +96,22 @@ func (r *runner) cancel(c *client.Client, g client.Gang) int {
 	case err != nil:
 		fmt.Fprintf(r.status.err, "\nError: %s may still be running: %s\nTo cancel it: gangd cancel %[1]s\n", id, clean(errors.Join(err, ctx.Err()).Error()))
 	default:
-		fmt.Fprintf(r.status.err, "\n==> %s cancelled. To fetch what it wrote: gangd download -partial %[1]s PATH\n", id)
+		fmt.Fprintf(r.status.err, "\n==> %s cancelled\n", id)
+		r.suggestAfterCancel(ctx, c, g)
 	}
 	return exitInterrupted
+}
+
+// suggestAfterCancel prints the commands for what a cancelled gang has left, if it ever started.
+func (r *runner) suggestAfterCancel(ctx context.Context, c *client.Client, g client.Gang) {
+	now, err := c.Gang(ctx, g.ID)
+	if err != nil || now.Attempt == 0 {
+		return
+	}
+	fmt.Fprintf(r.status.err, "    download  gangd download -partial %s PATH\n", groupID(g))
+	if g.Array == nil && now.LatestCheckpoint() != nil {
+		fmt.Fprintf(r.status.err, "    resume    gangd rerun -resume %s\n", g.ID)
+	}
 }
 
 // requestCancel keeps the checkpoint of a gang that has one, because Ctrl-C is easy to press after days of training.

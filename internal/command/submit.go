@@ -123,7 +123,7 @@ func asRefusal(err error) error {
 	if !ok || e.Code != client.CodeRefused || e.Gang == "" {
 		return err
 	}
-	refused := &gang.RefusedError{Gang: e.Gang}
+	refused := &gang.RefusedError{Gang: e.Gang, Code: gang.RefusalCode(e.Refusal)}
 	if e.Param != nil {
 		refused.Field = *e.Param
 	}

@@ -34,7 +34,7 @@ type File struct {
 // Check returns an error if the options contradict each other, or if argv cannot be run as it is.
 // The attributes' own rules are checked when the file is read.
 func (o *Options) Check(argv []string) error {
-	_, shapeErr := o.shape()
+	s, shapeErr := o.shape()
 	switch {
 	case len(argv) == 0:
 		return errors.New("run takes a command, as in: gangd run -gpus 8 -- python train.py")
@@ -44,6 +44,10 @@ func (o *Options) Check(argv []string) error {
 		return errors.New("-t cannot be used with -array")
 	case o.Terminal && *o.texts["processes"] != "node":
 		return errors.New("-t cannot be used with -processes; start torchrun in the terminal")
+	case isTorchrun(argv) && *o.texts["processes"] == "gpu" && s.gpus > 1:
+		return errors.New("-processes gpu replaces torchrun, and both together would train a separate copy on each GPU; omit one of them")
+	case isTorchrun(argv) && slices.Contains(argv, "--standalone") && s.gpusPerNode != 0 && s.gpus > s.gpusPerNode:
+		return errors.New("torchrun --standalone cannot join several nodes; omit --standalone")
 	case o.imageUser != "" && o.getenv(PasswordVariable) == "":
 		return errors.New("-image-auth needs the password in " + PasswordVariable)
 	}
@@ -62,6 +66,8 @@ func (o *Options) Check(argv []string) error {
 	}
 	return nil
 }
+
+func isTorchrun(argv []string) bool { return path.Base(argv[0]) == "torchrun" }
 
 // File returns the gang file that runs argv. Check must have accepted it.
 func (o *Options) File(argv []string) File {

@@ -111,6 +111,9 @@ func TestFile_Shape(t *testing.T) {
 
 func TestCheck_Refusals(t *testing.T) {
 	for args, want := range map[string]string{
+		"-gpus 0 true":                             "at least 1",
+		"-gpus 2 -processes gpu torchrun a.py":     "separate copy",
+		"-nodes 2 torchrun --standalone a.py":      "omit --standalone",
 		"-gpus 2":                                  "takes a command",
 		"-gpus 3 -nodes 2 true":                    "cannot be divided",
 		"-gpus 8 -nodes 2 -gpus-per-node 2 true":   "omit one",

@@ -80,8 +80,8 @@ func NewOptions(flags *flag.FlagSet, getenv func(string) string) *Options {
 	flags.StringVar(&o.Project, "project", ".", "Upload this `DIRECTORY`, and start in a copy of it. With -project= nothing is uploaded.")
 	flags.BoolVar(&o.Checkpoint, "checkpoint", false, "Keep $GANGD_CHECKPOINT_DIR across preemptions and lost nodes, so that the program can\nresume.")
 	flags.StringVar(&o.name, "name", "", "The gang's `NAME`. Default: that of the script or command.")
-	flags.IntVar(&o.gpus, "gpus", 0, "Use `N` GPUs in total. Default: one on each node, or -gpus-per-node.")
-	flags.IntVar(&o.gpusPerNode, "gpus-per-node", 0, "Use `N` GPUs on each node. Default: as many as fit.")
+	flags.Func("gpus", "Use `N` GPUs in total. Default: one on each node, or -gpus-per-node.", positive(&o.gpus))
+	flags.Func("gpus-per-node", "Use `N` GPUs on each node. Default: as many as fit.", positive(&o.gpusPerNode))
 	flags.StringVar(&o.nodes, "nodes", "", "Spread the GPUs over `N` nodes. An operator can instead list the nodes' names, with commas.")
 	flags.StringVar(&o.imageUser, "image-auth", "", "Pull the image as this `USER`, with the password in "+PasswordVariable+".")
 	flags.Func("after", "Start after the gang or array `ID` has succeeded. May be repeated.", o.addDependency)
@@ -90,6 +90,18 @@ func NewOptions(flags *flag.FlagSet, getenv func(string) string) *Options {
 	flags.Func("label", "Add a label, as `KEY=VALUE`. May be repeated.", o.addLabel)
 	flags.Func("volume", "Mount a Nomad host volume, as `SOURCE:DESTINATION`. It is read-only unless :rw follows.\nMay be repeated.", o.addVolume)
 	return o
+}
+
+// positive parses an option that is 0 only if it is omitted.
+func positive(into *int) func(string) error {
+	return func(text string) error {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 1 {
+			return errors.New("must be an integer of at least 1")
+		}
+		*into = n
+		return nil
+	}
 }
 
 // declareCount declares an integer option for which 0 differs from the default.
@@ -167,7 +179,10 @@ func optionName(attribute string) string {
 }
 
 // Origin names the part of the command line that set an attribute, for an error about it.
-func Origin(attribute string) string {
+func (o *Options) Origin(attribute string) string {
+	if attribute == "gpus" && o.gpus == 0 && o.nodes != "" {
+		return "-nodes"
+	}
 	switch attribute {
 	case "":
 		return ""
