@@ -98,6 +98,13 @@ func noResultIsLost(t *testing.T, c *testCluster) {
 	wantFiles(download(job), "model.pt")
 	wantFiles(download("-checkpoint", job), "state")
 
+	// Without files, the task directory is scratch space, as in Nomad.
+	withoutFiles := strings.NewReplacer(`meta { gangd_files = "results.sh" }`, "", "sh $GANGD_FILES_DIR/results.sh %s", "touch scratch").Replace(resultsJob)
+	scratch := submit("scratch.nomad.hcl", withoutFiles)
+	if s := c.reaches(gang.ID(scratch), patience, gang.Succeeded); len(s.Outputs) > 0 {
+		t.Errorf("a job's scratch file became output: %+v", s.Outputs)
+	}
+
 	cancelled := submit("cancelled.nomad.hcl", fmt.Sprintf(resultsJob, "forever"))
 	c.awaitFirstAttemptLog(gang.ID(cancelled), "written")
 	user.run("gangd", "cancel", cancelled)

@@ -10,7 +10,11 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-const arrayPollInterval = time.Second
+const (
+	arrayPollInterval = time.Second
+	// arrayPatience times a request's retry timeout is the minute for which a single gang's watch reconnects.
+	arrayPatience = 4
+)
 
 // pollArray follows a whole array, because a stream for each element would exhaust the token's limit.
 func (f *follower) pollArray(ctx context.Context, id string, send func(update)) {
@@ -20,7 +24,7 @@ func (f *follower) pollArray(ctx context.Context, id string, send func(update)) 
 		case err == nil:
 			reached = time.Now()
 			send(update{id: id, array: &a})
-		case time.Since(reached) > f.t.patience:
+		case time.Since(reached) > arrayPatience*f.t.patience:
 			send(update{id: id, err: err})
 			return
 		}

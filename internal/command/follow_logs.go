@@ -45,10 +45,14 @@ func hasSeveralRanks(g client.Gang) bool {
 func (f *follower) streamLogs(ctx context.Context, id string, send func(update)) *logStreams {
 	streams := newLogStreams(f.c, f.logLimits, client.LogQuery{})
 	streams.patient = true
-	var warn sync.Once
+	var warn, noteOutage sync.Once
 	deliver := func(p logDelivery) {
 		if p.err == nil {
 			send(update{id: p.gang, page: &p.page})
+			return
+		}
+		if p.retrying {
+			noteOutage.Do(func() { send(update{aside: fmt.Sprintf("warning: the logs are delayed, retrying: %v", p.err)}) })
 			return
 		}
 		warn.Do(func() {

@@ -36,6 +36,8 @@ type logDelivery struct {
 	gang string
 	page client.LogPage
 	err  error
+	// retrying means that the stream continues after err.
+	retrying bool
 }
 
 // logStreams follows the logs of gangs. Start all streams first, and then pass each change of their gangs to observe.
@@ -119,9 +121,14 @@ func (s *logStreams) wait() { s.running.Wait() }
 
 func (s *logStreams) read(ctx context.Context, id string, q client.LogQuery, gangEnded <-chan struct{}, deliver func(logDelivery)) error {
 	ended := gangEnded // nil once it has cut a wait short
+	interrupted := false
 	for {
 		page, err := s.page(ctx, id, q)
 		if err != nil && s.patient && isOutage(err) && !isClosed(gangEnded) {
+			if !interrupted {
+				deliver(logDelivery{gang: id, err: err, retrying: true})
+			}
+			interrupted = true
 			if err := retry.Sleep(ctx, client.LogPollInterval); err != nil {
 				return err
 			}
@@ -130,6 +137,7 @@ func (s *logStreams) read(ctx context.Context, id string, q client.LogQuery, gan
 		if err != nil {
 			return err
 		}
+		interrupted = false
 		if page.Complete && q.Attempt != s.query.Attempt { // only the first attempt is complete
 			page.Complete, page.More = false, true
 		}

@@ -35,7 +35,9 @@ func TestLogStreams_OutlastAnOutageWhileTheGangRuns(t *testing.T) {
 	streams := newLogStreams(c, newLogLimits(), client.LogQuery{})
 	streams.patient = true
 	streams.start(t.Context(), client.Gang{ID: "sea", State: client.Running, Attempt: 1}, func(d logDelivery) {
-		if d.err != nil {
+		if d.retrying {
+			got = append(got, "retrying")
+		} else if d.err != nil {
 			t.Error(d.err)
 		}
 		for _, line := range d.page.Lines {
@@ -43,7 +45,7 @@ func TestLogStreams_OutlastAnOutageWhileTheGangRuns(t *testing.T) {
 		}
 	})
 	streams.wait()
-	if want := []string{"before", "after next"}; !slices.Equal(got, want) {
+	if want := []string{"before", "retrying", "after next"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

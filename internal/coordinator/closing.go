@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
@@ -13,11 +14,22 @@ import (
 // endLane closes a lane: gracefully if its gang has finished, and otherwise by killing its processes.
 // A lane whose keeper was never admitted closes at once.
 func (st *stopper) endLane(l *lanes.Lane, why string) {
-	g := st.gangs.OfRun(l.Run())
-	finished := g != nil && (g.State() == gang.Finishing || g.State() == gang.Succeeded)
-	if st.lanes.BeginClose(l, why, finished) {
+	if st.lanes.BeginClose(l, why, fateOf(st.gangs.OfRun(l.Run()))) {
 		st.closed(l)
 	}
+}
+
+// fateOf says what becomes of a gang whose attempt ends. g may be nil.
+func fateOf(g *gangs.Gang) lanes.RunFate {
+	switch {
+	case g == nil:
+		return lanes.RunAborted
+	case g.State() == gang.Finishing, g.State() == gang.Succeeded:
+		return lanes.RunFinished
+	case g.State() == gang.Preempting, g.State() == gang.Recovering && !g.FailsWithoutRetry():
+		return lanes.RunRestarts
+	}
+	return lanes.RunAborted
 }
 
 // closeIdle closes a lane only if it has no gang.

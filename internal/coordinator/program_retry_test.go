@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -74,6 +75,25 @@ func TestNoProgramRetry_RetriesALostNode(t *testing.T) {
 			w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 			if g.State().Terminal() || g.Attempts()[0].ExitCode != 0 {
 				t.Errorf("the gang is %s after %+v", g.State(), g.Attempts())
+			}
+		})
+	}
+}
+
+func TestCancelOrder_SaysWhetherTheGangRestarts(t *testing.T) {
+	for name, c := range map[string]struct {
+		input    func(w *world, id gang.ID, first *simKeeper) msg.Input
+		restarts bool
+	}{
+		"the program fails": {func(_ *world, _ gang.ID, k *simKeeper) msg.Input { return exitOf(k, 7) }, false},
+		"a cancel":          {func(w *world, id gang.ID, _ *simKeeper) msg.Input { return w.cancelRequest(id) }, false},
+		"a lost member":     {func(_ *world, _ gang.ID, k *simKeeper) msg.Input { return msg.KeeperClosed{Keeper: k.id()} }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, id, keepers := runWithoutProgramRetry(t)
+			w.tell(c.input(w, id, keepers[0]))
+			if got := fateOf(w.core.gangs.Get(id)) == lanes.RunRestarts; got != c.restarts {
+				t.Errorf("restarts: %t", got)
 			}
 		})
 	}

@@ -220,7 +220,7 @@ func (st *stopper) settle(g *gangs.Gang) {
 	case gang.Recovering:
 		st.gangs.BlameHang(g)
 		st.blameDisk(g)
-		final := g.Spec().NoProgramRetry && g.ProgramFailed()
+		final := g.FailsWithoutRetry()
 		switch {
 		case st.probes.Holds(g):
 		case g.Failures() <= g.Spec().InfraRetries && !final:

@@ -416,7 +416,7 @@ func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOr
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Reason: a.Reason, WithinMillis: uint32(a.Within.Milliseconds())}}}
 	case msg.CancelRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Cancel{Cancel: &linkpb.Cancel{
-			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Reason: a.Reason}}}
+			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Reason: a.Reason, Restarts: a.Restarts}}}
 	case msg.CloseLane:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{Reason: a.Reason}}}
 	}

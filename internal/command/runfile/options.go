@@ -183,6 +183,9 @@ func (o *Options) Origin(attribute string) string {
 	if attribute == "gpus" && o.gpus == 0 && o.nodes != "" {
 		return "-nodes"
 	}
+	if attribute == "gpus" && o.gpus == 0 && o.gpusPerNode != 0 {
+		return "-gpus-per-node"
+	}
 	switch attribute {
 	case "":
 		return ""

@@ -79,6 +79,9 @@ func (g *Gang) ProgramFailed() bool {
 	return a.Party == gang.PartyGang && a.Failure != string(failure.NotReady)
 }
 
+// FailsWithoutRetry reports whether retry_program = false ends the gang with this attempt, unless its cause is corrected.
+func (g *Gang) FailsWithoutRetry() bool { return g.spec.NoProgramRetry && g.ProgramFailed() }
+
 // RecordExit adds a rank's exit code to the attempt that it has just ended, unless that has a cause outside the gang.
 func (t *Table) RecordExit(g *Gang, code int) {
 	if a := g.rec.EndedAttempt(); a == nil || a.Party != gang.PartyGang || code == 0 {

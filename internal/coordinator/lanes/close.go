@@ -32,7 +32,7 @@ func (p *Pool) GPUFailed(l *Lane, saving time.Duration) {
 
 // BeginClose orders a lane to close, and kills its ranks unless they have finished. It reports
 // whether the lane is empty, because no keeper was ever admitted.
-func (p *Pool) BeginClose(l *Lane, why string, finished bool) (empty bool) {
+func (p *Pool) BeginClose(l *Lane, why string, run RunFate) (empty bool) {
 	switch l.rec.State {
 	case gang.LaneClosed:
 		return false
@@ -50,13 +50,23 @@ func (p *Pool) BeginClose(l *Lane, why string, finished bool) (empty bool) {
 	switch {
 	case !l.Connected():
 		return l.rec.Allocation == ""
-	case l.rec.Gang == "" || finished:
+	case l.rec.Gang == "" || run == RunFinished:
 		p.step.Act(msg.CloseLane{To: l.Keeper(), Reason: why})
 	default:
-		p.step.Act(msg.CancelRun{To: l.Keeper(), Run: l.Run(), Reason: why})
+		p.step.Act(msg.CancelRun{To: l.Keeper(), Run: l.Run(), Reason: why, Restarts: run == RunRestarts})
 	}
 	return false
 }
+
+// RunFate is what becomes of the gang whose lane closes.
+type RunFate int
+
+// The fates.
+const (
+	RunAborted  RunFate = iota // it fails or is cancelled
+	RunFinished                // it has succeeded
+	RunRestarts                // it will have another attempt
+)
 
 // AwaitClose starts the close deadline, unless it is running.
 func (p *Pool) AwaitClose(l *Lane) {

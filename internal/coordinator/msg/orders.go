@@ -121,6 +121,8 @@ type (
 		To     Keeper
 		Run    Run
 		Reason string
+		// Restarts means that the gang will have another attempt.
+		Restarts bool
 	}
 	CloseLane struct {
 		To     Keeper

@@ -92,6 +92,7 @@ type keeper struct {
 	machine                *machine.Machine
 	cancelRun, cancelStore context.CancelFunc
 	freezer                freezer
+	lastCancel             *linkpb.Cancel
 
 	mu          sync.Mutex // what other goroutines see of the machine
 	hello       *linkpb.Admit
@@ -222,6 +223,9 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 			}
 			k.markUnflushed(order.GetRun())
 			e = machine.Ordered{Order: order}
+			if cancel := order.GetCancel(); cancel != nil {
+				k.lastCancel = cancel
+			}
 		case s := <-k.signals:
 			e = machine.Stopped{Reason: fmt.Sprintf("the keeper received %s", unix.SignalName(s.(syscall.Signal))), Grace: k.cfg.KillGrace, Signal: syscall.SIGTERM}
 		case <-timer.C:

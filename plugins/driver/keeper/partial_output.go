@@ -16,11 +16,11 @@ func (k *keeper) keepPartialOutput(actions []machine.Action) {
 			continue
 		}
 		var err error
-		switch ended.GetOutcome() {
-		case linkpb.Outcome_OUTCOME_SUCCEEDED:
+		switch {
+		case ended.GetOutcome() == linkpb.Outcome_OUTCOME_SUCCEEDED:
 			err = spool.Unregister(k.cfg.AllocDir)
-		case linkpb.Outcome_OUTCOME_YIELDED:
-			ended.PartialOutput, err = spool.KeepAfterYield(k.cfg.AllocDir, k.dir)
+		case restartsAfter(ended, k.lastCancel):
+			ended.PartialOutput, err = spool.KeepForRestart(k.cfg.AllocDir, k.dir)
 		default:
 			ended.PartialOutput, err = spool.Keep(k.cfg.AllocDir, k.dir)
 		}
@@ -28,4 +28,13 @@ func (k *keeper) keepPartialOutput(actions []machine.Action) {
 			k.output.warn("failed to keep partial output: " + err.Error())
 		}
 	}
+}
+
+// restartsAfter reports whether a gang is known to have another attempt after this end. cancel may be nil.
+func restartsAfter(ended *linkpb.Ended, cancel *linkpb.Cancel) bool {
+	switch ended.GetOutcome() {
+	case linkpb.Outcome_OUTCOME_YIELDED, linkpb.Outcome_OUTCOME_TASK_STOPPED, linkpb.Outcome_OUTCOME_LEASE_EXPIRED:
+		return true
+	}
+	return cancel.GetRestarts() && cancel.GetGang() == ended.GetGang() && cancel.GetAttempt() == ended.GetAttempt()
 }

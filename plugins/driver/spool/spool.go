@@ -116,19 +116,19 @@ func Recover(durableDir, stateDir string) error {
 // Keep moves the output of the registered run, if any, to the spool. It reports whether there was output.
 func Keep(alloc allocdir.Dir, laneDir lane.Dir) (bool, error) { return keep(alloc, laneDir, false) }
 
-// KeepAfterYield is like Keep for a run that will continue from its checkpoint.
-func KeepAfterYield(alloc allocdir.Dir, laneDir lane.Dir) (bool, error) {
+// KeepForRestart is like Keep for a run that will continue from its checkpoint.
+func KeepForRestart(alloc allocdir.Dir, laneDir lane.Dir) (bool, error) {
 	return keep(alloc, laneDir, true)
 }
 
-func keep(alloc allocdir.Dir, laneDir lane.Dir, yielded bool) (bool, error) {
+func keep(alloc allocdir.Dir, laneDir lane.Dir, restarts bool) (bool, error) {
 	current := alloc.CurrentRun()
 	r, err := readRun(current)
 	if alloc == "" || errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	for i, d := range r.Dirs {
-		if yielded && d.Resumable {
+		if restarts && d.Resumable {
 			continue
 		}
 		if moveErr := moveUnlessEmpty(d, filepath.Join(current, strconv.Itoa(i))); !errors.Is(moveErr, fs.ErrNotExist) {

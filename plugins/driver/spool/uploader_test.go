@@ -66,14 +66,14 @@ func TestUpload_DoesNotRetryATruncatedLog(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(dir, logName), nil, 0o600), upload(t.Context(), dir, partial.Limits{}))
 }
 
-func TestKeepAfterYield_OmitsOnlyResumableDirectories(t *testing.T) {
+func TestKeepForRestart_OmitsOnlyResumableDirectories(t *testing.T) {
 	for _, resumable := range []bool{false, true} {
 		alloc := allocdir.Dir(filepath.Join(t.TempDir(), "alloc"))
 		laneDir := lane.DirOf(t.TempDir(), "task")
 		must(t, os.MkdirAll(filepath.Join(string(alloc), "checkpoint/step-1"), 0o755))
 		dirs := []taskdir.OutputDir{{Base: string(alloc), Name: "checkpoint", Resumable: resumable}}
 		must(t, Register(alloc, laneDir, &linkpb.Run{Gang: "sea-1", Attempt: 1}, dirs))
-		kept, err := KeepAfterYield(alloc, laneDir)
+		kept, err := KeepForRestart(alloc, laneDir)
 		if must(t, err); kept == resumable {
 			t.Errorf("resumable: %t, kept: %t", resumable, kept)
 		}

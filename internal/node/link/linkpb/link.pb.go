@@ -5862,7 +5862,7 @@ type Run struct {
 	KeepFinalCheckpoint bool `protobuf:"varint,381,opt,name=keep_final_checkpoint,json=keepFinalCheckpoint,proto3" json:"keep_final_checkpoint,omitempty"`
 	// Those directories are partial output if the run does not succeed, because no later attempt may save them.
 	CheckpointsArePartialOutput bool `protobuf:"varint,382,opt,name=checkpoints_are_partial_output,json=checkpointsArePartialOutput,proto3" json:"checkpoints_are_partial_output,omitempty"`
-	// The gang has a checkpoint block, so they are not partial output after a yield.
+	// The gang has a checkpoint block, so they are not partial output if it is known to restart.
 	Resumes       bool `protobuf:"varint,383,opt,name=resumes,proto3" json:"resumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6442,10 +6442,12 @@ func (x *Commit) GetAddOwn() bool {
 // Cancel ends a run at once: every process of the lane is killed, and the lane
 // closes.
 type Cancel struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
-	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Reason  string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The gang will have another attempt.
+	Restarts      bool `protobuf:"varint,4,opt,name=restarts,proto3" json:"restarts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6499,6 +6501,13 @@ func (x *Cancel) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *Cancel) GetRestarts() bool {
+	if x != nil {
+		return x.Restarts
+	}
+	return false
 }
 
 // Yield ends a run and keeps the lane: its ranks are told to stop, and are idle
@@ -7798,11 +7807,12 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04step\x18\x03 \x01(\rR\x04step\x12\x1a\n" +
 	"\bmanifest\x18\x04 \x01(\fR\bmanifest\x12\x12\n" +
 	"\x04keep\x18\x05 \x03(\tR\x04keep\x12\x17\n" +
-	"\aadd_own\x18\x06 \x01(\bR\x06addOwn\"N\n" +
+	"\aadd_own\x18\x06 \x01(\bR\x06addOwn\"j\n" +
 	"\x06Cancel\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"s\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x1a\n" +
+	"\brestarts\x18\x04 \x01(\bR\brestarts\"s\n" +
 	"\x05Yield\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +

@@ -11,14 +11,17 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 )
 
-// WorkDir notes what the task directory holds if a gang with files starts there. What the program adds is then
-// output. Without files the directory is scratch space, as in Nomad.
+// WorkDir notes what the task directory holds if a gang with its own command or files starts there. What the
+// program adds is then output. For a Nomad job without files, the directory is scratch space, as in Nomad.
 // It must follow the hooks that create entries there, and precede PartialOutput.
 type WorkDir struct{ launch.RunOnly }
 
 func (WorkDir) PrepareRun(_ context.Context, d *launch.RunDraft) error {
+	o := &d.Overrides
+	ownCommand := o.Command != "" || o.Args != nil
+	ownProgram := len(o.Files) > 0 || ownCommand && o.Jobspec == nil
 	startsInTaskDir := d.Lane.Container == nil && d.Program.Dir == d.Lane.TaskDir
-	if len(d.Overrides.Files) == 0 || !startsInTaskDir || d.Lane.Resident() {
+	if !ownProgram || !startsInTaskDir || d.Lane.Resident() {
 		return nil
 	}
 	entries, err := os.ReadDir(d.Task.Path)

@@ -13,7 +13,7 @@ type OutputDir struct {
 	// Name is relative to Base, which the ranks cannot replace.
 	Base string `json:"base"`
 	Name string `json:"name"`
-	// Resumable marks a checkpoint directory that the next attempt restores, so that a yield need not keep it.
+	// Resumable marks a checkpoint directory that the next attempt restores, so that it need not be kept before a restart.
 	Resumable bool `json:"resumable,omitempty"`
 	// The other fields are those of dirtar.Source.
 	Paths    []string        `json:"paths"`
