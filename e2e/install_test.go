@@ -73,6 +73,8 @@ type installation struct {
 	port int
 	// env is added to the user's environment.
 	env []string
+	// asRoot makes the user root, instead of nobody.
+	asRoot bool
 }
 
 func newInstallation(t *testing.T, port int) *installation {
@@ -119,7 +121,7 @@ func (i *installation) asUser(argv ...string) *exec.Cmd {
 	cmd.Env = []string{"HOME=" + cmd.Dir, "PATH=" + i.dir + "/usr/bin:" + i.dir + "/tools:" + os.Getenv("PATH"), "GANGD_ADDR=" + i.address()}
 	cmd.Env = append(cmd.Env, i.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if os.Geteuid() == 0 {
+	if os.Geteuid() == 0 && !i.asRoot {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobodyID, Gid: nobodyID}
 	}
 	return cmd

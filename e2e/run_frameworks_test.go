@@ -16,11 +16,12 @@ import (
 const runFrameworksPort = 21800
 
 // TestRunFrameworks starts a Lightning and a Hugging Face Trainer script with one `gangd run` each, on
-// `gangd dev` with its defaults. Both are preempted once, and must resume and deliver their last step.
+// `sudo gangd dev`. Both are preempted once, and must resume and deliver their last step.
 func TestRunFrameworks(t *testing.T) {
 	waitInQueue(t)
 	i := newInstallation(t, runFrameworksPort)
 	python := torchPython(t)
+	i.asRoot = true // only then does the checkpoint directory keep its path
 	i.env = []string{
 		fmt.Sprintf("PATH=%[1]s/usr/bin:%[1]s/tools:%[2]s:%[3]s", i.dir, filepath.Dir(python), os.Getenv("PATH")),
 		"OMP_NUM_THREADS=1",

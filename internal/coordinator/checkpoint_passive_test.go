@@ -98,7 +98,7 @@ func TestPreemption_WaitsOnlyForASave(t *testing.T) {
 		"nothing is under way":     {noHandler, noHandler, false, 1, ""},
 		"an uncollected save":      {own, noHandler, false, 2, ""},
 		"a half-written save":      {msg.KeeperSaveStatus{Waiting: "c-2 is incomplete"}, own, true, 1, "c-2 is incomplete"},
-		"a requested save":         {msg.KeeperSaveStatus{Signalled: true}, msg.KeeperSaveStatus{Signalled: true}, true, 1, "no rank has written"},
+		"SIGTERM without a save":   {msg.KeeperSaveStatus{Signalled: true}, msg.KeeperSaveStatus{Signalled: true}, true, 1, ""},
 		"a crash after its save":   {msg.KeeperSaveStatus{Signalled: true, Unanswered: true, Written: true}, crashed, false, 2, ""},
 		"a crash during its save":  {msg.KeeperSaveStatus{Signalled: true, Written: true}, crashed, false, 1, "rank 8 exited"},
 		"one member has a handler": {msg.KeeperSaveStatus{Signalled: true, Written: true}, noHandler, false, 1, "other ranks do"},

@@ -160,3 +160,23 @@ func TestActivity_QuotesAnUnfinishedLine(t *testing.T) {
 		t.Errorf("got %v", activity)
 	}
 }
+
+func TestCheckpointDir_WarnsOfAnotherPathAfterARestart(t *testing.T) {
+	l := newLab(t)
+	c := l.script("moved", `echo $RANK >"$GANGD_CHECKPOINT_DIR/state"; echo saved; sleep 600`)
+	l.running(c, "")
+	l.awaitOutput(c.ID, "saved", 2)
+	l.releaseSave(l.observeSave())
+	key, _ := l.commit(l.await("that it is saved", isSaved).GetSaved(), "")
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{Gang: "sea-1", Attempt: 1}}})
+	l.await("the end", isEnded)
+	l.resume(key)
+	l.awaitOutput(c.ID, "saved", 4)
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{Gang: "sea-1", Attempt: 2, AtStep: 2, Barrier: true, Passive: true}}})
+	status := l.await("a settled save", func(r *linkpb.KeeperReport) bool {
+		return r.GetSaveStatus().GetAttempt() == 2 && r.GetSaveStatus().GetWaiting() == ""
+	}).GetSaveStatus()
+	if !strings.Contains(status.Warning, "another path") {
+		t.Errorf("status: %v", status)
+	}
+}

@@ -112,6 +112,15 @@ func (s *saving) waitingFor() string {
 	return s.unsettled()
 }
 
+const nothingWritten = "no rank has written a new file to GANGD_CHECKPOINT_DIR"
+
+// ignoredSIGTERM reports whether a program that saves on its own schedule began no last save, and was only sent
+// SIGTERM in case it would. That is no fault: Lightning handles the signal without saving.
+func (g *tracked) ignoredSIGTERM() bool {
+	requested := g.handlersReady || g.Spec().CheckpointOptions().StopSignal != ""
+	return g.Newest() != nil && !requested && g.saving.waitingFor() == nothingWritten
+}
+
 // unsettled says why the members' reports cannot be judged yet, or returns "".
 func (s *saving) unsettled() string {
 	written := false
@@ -128,7 +137,7 @@ func (s *saving) unsettled() string {
 		}
 	}
 	if !written {
-		return "no rank has written a new file to GANGD_CHECKPOINT_DIR"
+		return nothingWritten
 	}
 	return ""
 }

@@ -264,7 +264,7 @@ func (k *Manager) Deadlines(of *gangs.Gang) {
 	case left.kind == gracePatient:
 		k.releaseRanks(g)
 	default:
-		if g.saving != nil && g.mustStop() {
+		if g.saving != nil && g.mustStop() && !g.ignoredSIGTERM() {
 			k.gangs.CheckpointFailed(of, "the last checkpoint of attempt %d did not complete within the grace period%s%s", g.Attempt(), left.hint(), g.saving.detail())
 		}
 		k.endGrace(g, scheduler.Hard)

@@ -31,9 +31,14 @@ const (
 	scanShare = 10
 )
 
+const movedWarning = EnvDir + " has another path than before the restart, so Lightning now saves last-v1.ckpt instead of last.ckpt, " +
+	"and Trainer may not find its best model; to keep the path, run Nomad or gangd dev as root, and use a template without a launcher"
+
 // Dirs are the checkpoint directories of one run with protocol "none".
 type Dirs struct {
 	member member
+	// moved warns that the restored directories have another path than before, if they do.
+	moved string
 	// fileChanges and logChanges count the scans that found a change.
 	fileChanges, logChanges atomic.Int64
 
@@ -121,6 +126,9 @@ func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[str
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if resumed := c.member.run.GetResume() != ""; resumed && !mounted && c.member.Settings.SharedDir == "" {
+		c.moved = movedWarning
+	}
 	dir := c.node.Dirs[slices.Index(c.member.Dirs(), c.member.DirOf(rank))]
 	dir.Path = filepath.Join(parent, savedir.Base)
 	env := map[string]string{EnvDir: dir.Path}
