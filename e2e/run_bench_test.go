@@ -19,22 +19,22 @@ import (
 func BenchmarkRun(b *testing.B) {
 	c := start(b, options{base: 5600, clients: 2, vars: map[string]string{"lane_idle": "5m"}})
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
+	memory := 1024
+	sameMemory := func() int { return memory }
+	otherMemory := func() int { // a lane is reused only for the same resources
+		memory++
+		return memory
+	}
 	for _, files := range []int{20, 5000} {
-		for _, lanes := range []string{"warm", "new"} {
-			b.Run(fmt.Sprintf("%d files in %s lanes", files, lanes), func(b *testing.B) {
-				benchmarkRun(b, c, writeSourceTree(b, files), lanes == "new")
-			})
-		}
+		project := writeSourceTree(b, files)
+		b.Run(fmt.Sprint(files, " files in a warm lane"), func(b *testing.B) { benchmarkRun(b, c, project, sameMemory) })
+		b.Run(fmt.Sprint(files, " files in a new lane"), func(b *testing.B) { benchmarkRun(b, c, project, otherMemory) })
 	}
 }
 
-func benchmarkRun(b *testing.B, c *testCluster, project string, newLanes bool) {
-	memory := 1024
+func benchmarkRun(b *testing.B, c *testCluster, project string, memoryMiB func() int) {
 	run := func() (started, exited time.Duration) {
-		if newLanes {
-			memory++ // a lane is reused only for the same resources
-		}
-		cmd := exec.Command(filepath.Join(c.bin, "gangd"), "run", "-memory", fmt.Sprint(memory, "MiB"), "--", "date", "+%s%N")
+		cmd := exec.Command(filepath.Join(c.bin, "gangd"), "run", "-memory", fmt.Sprint(memoryMiB(), "MiB"), "--", "date", "+%s%N")
 		cmd.Dir = project
 		cmd.Env = append(slices.Clone(c.env), "PATH="+os.Getenv("PATH"))
 		began := time.Now()
