@@ -24,6 +24,7 @@ func TestImages(t *testing.T) {
 	waitInQueue(t)
 	startJobspecsCluster(t).tell(t,
 		part{name: "image", run: gangImages},
+		part{name: "run", run: runInAnImage},
 		part{name: "docker", run: dockerHabits})
 }
 
