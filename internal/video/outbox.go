@@ -45,7 +45,7 @@ const (
 	busyPause = time.Second
 )
 
-// Endpoint is where a tenant wants to be told of its videos or gangs.
+// Endpoint is a URL that receives a tenant's video or gang events.
 type Endpoint struct {
 	Version int      `json:"v"`
 	ID      string   `json:"id"`

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// Webhooks are where tenants are told of their videos and gangs.
+// Webhooks manages the endpoints that receive tenants' video and gang events.
 type Webhooks interface {
 	// CheckURL refuses addresses to which nothing would be sent.
 	CheckURL(url string) error
