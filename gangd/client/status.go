@@ -39,6 +39,7 @@ type Gang struct {
 	Thumbnail         *Artifact         `json:"thumbnail,omitempty" jsonschema:"The result's thumbnail, if any"`
 	PartialAttempts   []int             `json:"partial_attempts,omitempty" jsonschema:"Attempts that did not succeed and have reported partial output, the newest first"`
 	OutputWarning     string            `json:"output_warning,omitempty" jsonschema:"Why the output may be incomplete or wrong"`
+	Notices           []Notice          `json:"notices,omitempty" jsonschema:"Parts of the request that the runner did not use"`
 	Outputs           []Output          `json:"outputs,omitempty" jsonschema:"Output directories by member; the first is also the artifact"`
 	Target            State             `json:"target,omitempty" jsonschema:"Terminal state that a stopping gang will enter"`
 	Spec              *Spec             `json:"spec,omitempty" jsonschema:"The submission with defaults; omitted from lists"`
@@ -210,4 +211,10 @@ type Ahead struct {
 	Tenant string   `json:"tenant" jsonschema:"Empty for another tenant's gang"`
 	GPUs   int      `json:"gpus" jsonschema:"Number of GPUs"`
 	Code   WaitCode `json:"code,omitempty" jsonschema:"Wait code of that gang"`
+}
+
+// Notice says that a gang's runner did not use a part of the request.
+type Notice struct {
+	Code    string `json:"code" jsonschema:"prompt_truncated or input_ignored"`
+	Message string `json:"message" jsonschema:"What was not used"`
 }

@@ -85,12 +85,12 @@ type Video struct {
 
 	ExpectedReady    int64          `json:"expected_ready_at,omitempty" jsonschema:"When the video should be completed, after validation"`
 	FramesClassified *bool          `json:"frames_classified,omitempty" jsonschema:"Whether a classifier saw the frames of a completed video. Sound is never moderated"`
-	Warnings         []VideoWarning `json:"warnings,omitempty" jsonschema:"Doubts about a video that passed validation"`
+	Warnings         []VideoWarning `json:"warnings,omitempty" jsonschema:"Parts of the request that were not used, and doubts about a video that passed validation"`
 }
 
-// VideoWarning is a doubt about a completed video.
+// VideoWarning names a part of the request that a completed video lacks, or a doubt about it.
 type VideoWarning struct {
-	Code    string `json:"code" jsonschema:"generation_warning, mostly_black, mostly_still, unplayable or sparse_samples"`
+	Code    string `json:"code" jsonschema:"prompt_truncated, input_ignored, generation_warning, mostly_black, mostly_still, unplayable or sparse_samples"`
 	Message string `json:"message" jsonschema:"A sentence that is safe to show to customers"`
 }
 

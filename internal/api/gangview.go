@@ -69,6 +69,7 @@ func GangView(g gang.Status) client.Gang {
 		CheckpointWarning: g.CheckpointWarning,
 		PreemptionWarning: g.PreemptionWarning,
 		OutputWarning:     g.OutputWarning,
+		Notices:           viewAll(g.Notices, noticeView),
 		Attempts:          viewAll(g.Attempts, attemptView),
 		Artifact:          viewOptional(g.Artifact, artifactView),
 		Thumbnail:         viewOptional(g.Thumbnail, artifactView),
@@ -253,4 +254,8 @@ func ExplanationView(o gang.Outlook) client.Explanation {
 
 func aheadView(a gang.Ahead) client.Ahead {
 	return client.Ahead{ID: string(a.ID), Tier: a.Tier, Tenant: a.Tenant, GPUs: a.GPUs, Code: client.WaitCode(a.Code)}
+}
+
+func noticeView(n gang.Notice) client.Notice {
+	return client.Notice{Code: string(n.Code), Message: n.Message}
 }

@@ -13,6 +13,9 @@ func outputNotes(g client.Gang) (notes []string) {
 	if g.OutputWarning != "" {
 		notes = append(notes, clean(g.OutputWarning))
 	}
+	for _, notice := range g.Notices {
+		notes = append(notes, clean(notice.Message))
+	}
 	for _, o := range g.Outputs {
 		if o.Warning != "" {
 			notes = append(notes, fmt.Sprintf("member %d: %s", o.Member, clean(o.Warning)))

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -60,5 +61,22 @@ func TestRunnerWarning_DoubtsAboutTheResultStayInTheStatus(t *testing.T) {
 		if got := w.core.View().Gang(id).OutputWarning; !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%s: the warning is %q", class, got)
 		}
+	}
+}
+
+func TestRunnerWarning_NoticesAreKeptOnceAndCastNoDoubt(t *testing.T) {
+	w := ready(t, 405, 2, 2)
+	id, keepers := w.running(2, simSpec(16, 8))
+	for _, k := range keepers {
+		w.tell(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: "prompt_truncated", Message: "128 tokens"})
+		w.tell(msg.KeeperWarning{Keeper: k.id(), Run: k.run, Class: "input_ignored", Message: "negative_prompt"})
+	}
+	w.succeedsIn(id, 1)
+	w.failOver()
+
+	got := w.core.View().Gang(id)
+	want := []gang.Notice{{Code: "prompt_truncated", Message: "128 tokens"}, {Code: "input_ignored", Message: "negative_prompt"}}
+	if !slices.Equal(got.Notices, want) || got.OutputWarning != "" {
+		t.Errorf("the notices are %v and the output warning %q, want only %v", got.Notices, got.OutputWarning, want)
 	}
 }

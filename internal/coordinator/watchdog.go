@@ -252,6 +252,10 @@ func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
 	if g == nil || l.Run() != in.Run {
 		return
 	}
+	if code := gang.NoticeCode(in.Class); code.IsValid() { // it concerns the submitter, not the operator
+		wd.gangs.AddNotice(g, code, in.Message)
+		return
+	}
 	switch in.Class {
 	case msg.ClassAmbiguousResume, msg.ClassAssumedWeights, msg.ClassFlushFailed:
 		wd.gangs.WarnOfOutput(g, in.Message)

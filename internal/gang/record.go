@@ -203,6 +203,8 @@ type Record struct {
 	SeenRunning int64 `json:"seen_running,omitempty"`
 	// OutputWarning says why the output may be incomplete or wrong, whichever member wrote it.
 	OutputWarning string `json:"output_warning,omitempty"`
+	// Notices say which parts of the request the runner did not use.
+	Notices []Notice `json:"notices,omitempty"`
 	// Partial is the output of attempts that did not succeed, the newest first. It is never a result.
 	Partial []PartialMember `json:"partial,omitempty"`
 	// Array is nil unless the gang is an element of one.

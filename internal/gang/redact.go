@@ -15,6 +15,7 @@ func (r *Record) RedactMessages() {
 	redact(&r.CheckpointError)
 	redact(&r.CheckpointWarning)
 	redact(&r.OutputWarning)
+	r.Notices = nil
 	r.Attempts = slices.Clone(r.Attempts)
 	for i := range r.Attempts {
 		redact(&r.Attempts[i].Why)

@@ -321,9 +321,7 @@ func (d *Desk) made(v *entry, g *gang.Status) {
 	case d.run(v) && d.move(v, Validating):
 		v.rec.Files = &Files{Video: *g.Artifact, Thumbnail: g.Thumbnail}
 		v.rec.Progress = max(v.rec.Progress, mostByGang)
-		if g.OutputWarning != "" {
-			v.rec.Warnings = []Warning{generationWarning}
-		}
+		v.rec.Warnings = warningsOf(g)
 		if len(g.Members) > 0 {
 			v.node = g.Members[0].Node
 		}

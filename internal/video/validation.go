@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Warning is a doubt about a video that was published. Its message is safe to show to customers.
+// Warning names a part of the request that a published video lacks, or a doubt about it. Its message is safe to show to customers.
 type Warning struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
@@ -16,6 +16,18 @@ type Warning struct {
 
 // generationWarning stands for the gang's output warning, whose text is meant for operators.
 var generationWarning = Warning{Code: "generation_warning", Message: "Its generation reported a problem, so the video may be wrong."}
+
+// warningsOf returns what a video's client is told about the gang that rendered it.
+func warningsOf(g *gang.Status) []Warning {
+	var warnings []Warning
+	for _, notice := range g.Notices {
+		warnings = append(warnings, Warning{Code: string(notice.Code), Message: notice.Message})
+	}
+	if g.OutputWarning != "" {
+		warnings = append(warnings, generationWarning)
+	}
+	return warnings
+}
 
 // ValidationStatus summarizes validation for operators.
 type ValidationStatus struct {

@@ -3,6 +3,7 @@ package gangs
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,6 +48,16 @@ func (t *Table) WarnOfOutput(g *Gang, warning string) {
 		t.edit(g).OutputWarning = step.Elide(strings.TrimSuffix(warning+"; "+g.rec.OutputWarning, "; "), maxOutputWarning)
 		t.step.Notify(g.rec.ID)
 	}
+}
+
+// AddNotice records that the runner did not use a part of the request. Each attempt repeats its notices, and they are kept once.
+func (t *Table) AddNotice(g *Gang, code gang.NoticeCode, message string) {
+	notice := gang.Notice{Code: code, Message: step.Elide(message, gang.MaxNoticeBytes)}
+	if len(g.rec.Notices) >= gang.MaxNotices || slices.Contains(g.rec.Notices, notice) {
+		return
+	}
+	t.edit(g).Notices = append(slices.Clip(g.rec.Notices), notice)
+	t.step.Notify(g.rec.ID)
 }
 
 // Publisher writes the manifests of finished gangs, and retries with backoff.

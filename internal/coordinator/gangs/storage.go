@@ -76,6 +76,7 @@ func (g *Gang) maxRecordBytes() int {
 		writers += perWriter + len(u.NodeName)
 	}
 	warnings := 2*len(g.rec.OutputWarning) + len(g.rec.PreemptionWarning)
+	warnings += len(g.rec.Notices) * 2 * gang.MaxNoticeBytes
 	finalMembers := len("65535,") * len(g.rec.FinalMembers)
 	return fixed + writers + warnings + finalMembers + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
 }

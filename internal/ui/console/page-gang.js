@@ -49,6 +49,7 @@ const notices = (gang) => [
   gang.preemption_warning && !["succeeded", "failed", "cancelled"].includes(gang.state) &&
     h("p", { class: "notice warn" }, h("strong", {}, "Preemption: "), gang.preemption_warning),
   gang.output_warning && h("p", { class: "notice warn" }, h("strong", {}, "Output: "), gang.output_warning),
+  gang.notices?.map((notice) => h("p", { class: "notice warn" }, h("strong", {}, "Input: "), notice.message)),
   ...(gang.outputs ?? []).map((o) => o.warning && h("p", { class: "notice warn" }, h("strong", {}, `Output of member ${o.member}: `), o.warning)),
 ];
 

@@ -74,6 +74,7 @@ type bench struct {
 	nodes            []validation.Node
 	faults, warnings []media.Fault
 	outputWarning    string
+	notices          []gang.Notice
 }
 
 func newBench(t *testing.T) *bench {
@@ -319,6 +320,7 @@ func (b *bench) made(id gang.ID, prompt string) {
 		if g := b.gangs[id]; err == nil && g.State == gang.Running && !b.hangs["run "+prompt] {
 			g.State, g.Artifact, g.GPUMillis = gang.Succeeded, &result, 1000
 			g.OutputWarning = b.outputWarning
+			g.Notices = b.notices
 		}
 	})
 	b.leader().GangChanged(id)

@@ -138,6 +138,9 @@ func (s *Studio) warn(a video.Inspect, report *media.Report) []video.Warning {
 	}
 	for _, w := range warnings {
 		s.cfg.Metrics.warnings.WithLabelValues(a.Plan.Model, w.Code).Inc()
+		if gang.NoticeCode(w.Code).IsValid() {
+			continue // only the client can act on it
+		}
 		s.cfg.Log.Warn("publishing a video with a warning", "video", a.ID, "model", a.Plan.Model, "codec", report.Codec, "warning", w.Message)
 	}
 	s.validations.setUnplayable(a.Plan.Model, codec)

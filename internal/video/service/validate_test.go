@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/video"
 	"github.com/gangd/gangd/internal/video/media"
@@ -212,6 +213,18 @@ func TestValidation_ReportsTheGangsWarningWithoutItsText(t *testing.T) {
 		w := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Succeeded).Warnings
 		if len(w) != 2 || w[0].Code != "generation_warning" || strings.Contains(w[0].Message, "push") || w[1].Code != "mostly_still" {
 			t.Errorf("the warnings are %+v", w)
+		}
+	})
+}
+
+func TestValidation_PassesTheGangsNoticesToTheClient(t *testing.T) {
+	const message = "The model read only the first 128 tokens of the prompt."
+	inBubbleWith(t, func(b *bench) {
+		b.notices = []gang.Notice{{Code: gang.NoticePromptTruncated, Message: message}}
+	}, func(ctx context.Context, b *bench) {
+		got := b.becomes(ctx, b.ask(ctx, sea("waves")).ID, video.Succeeded).Warnings
+		if want := (video.Warning{Code: "prompt_truncated", Message: message}); len(got) != 1 || got[0] != want {
+			t.Errorf("the warnings are %+v, want only %+v", got, want)
 		}
 	})
 }
