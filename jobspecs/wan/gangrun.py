@@ -5163,7 +5163,7 @@ def _activate(pipe: DiffusionPipeline, scale: float, required: Sequence[str]) ->
         model.eval()  # new layers would apply the dropout of their training
 '''
 
-_SOURCES["diffusers/mp4.py"] = r'''"""Writes MP4 files for browsers: H.264 in tagged BT.709, AAC sound, and the index first. Any runner can use it."""
+_SOURCES["diffusers/mp4.py"] = r'''"""Writes MP4 files for browsers: H.264 in limited-range BT.709, AAC sound, and the index first. Any runner can use it."""
 
 import contextlib
 import itertools
@@ -5176,11 +5176,11 @@ from typing import Any, NamedTuple
 import imageio_ffmpeg
 import numpy
 
-# Models produce sRGB, which has the primaries of BT.709 and a transfer function of its own. The range is full, because
-# Chromium without a GPU shows limited-range BT.709 about 10 levels off in blue (libyuv caps that coefficient).
-CONVERSION = ("scale=in_range=full:out_range=pc:out_color_matrix=bt709:flags=bicubic+bitexact+accurate_rnd,format={},"
-              "setparams=range=pc:colorspace=bt709:color_primaries=bt709:color_trc=iec61966-2-1")
-TAGS = ("-color_range", "pc", "-colorspace", "bt709", "-color_primaries", "bt709", "-color_trc", "iec61966-2-1")
+# Models produce sRGB, which has the primaries of BT.709 and a transfer function of its own. The range is limited (luma from 16
+# to 235), because many players and editors assume that whatever the tag says.
+CONVERSION = ("scale=in_range=full:out_range=tv:out_color_matrix=bt709:flags=bicubic+bitexact+accurate_rnd,format={},"
+              "setparams=range=tv:colorspace=bt709:color_primaries=bt709:color_trc=iec61966-2-1")
+TAGS = ("-color_range", "tv", "-colorspace", "bt709", "-color_primaries", "bt709", "-color_trc", "iec61966-2-1")
 THREADS = 8  # by default, x264's output and memory depend on the node's number of cores
 MAX_ERROR_BYTES = 2000
 
@@ -6709,6 +6709,7 @@ def _relative_error(actual: Tensor, expected: Tensor, residual: Tensor | None = 
 __doc__ = """gangrun turns a Python program into a gangd runner, which loads its weights once and then serves one gang after another.
 
     import gangrun
+    from gangrun.diffusers.mp4 import write_video
 
     def load():  # once per process
         return WanPipeline.from_pretrained(MODEL, torch_dtype=torch.bfloat16, device_map="cuda")
@@ -6716,7 +6717,7 @@ __doc__ = """gangrun turns a Python program into a gangd runner, which loads its
     def render(pipe, run):  # once per gang
         generator = torch.Generator().manual_seed(run.params.get("seed", 0))
         frames = pipe(run.params["prompt"], **run.diffusers(pipe, generator)).frames[0]
-        return export_to_video(frames, os.path.join(run.output_dir, "video.mp4"))
+        return write_video(os.path.join(run.output_dir, "video.mp4"), frames, fps=16)
 
     gangrun.serve(load, render, model=MODEL)
 

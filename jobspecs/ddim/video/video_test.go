@@ -8,7 +8,9 @@ import (
 	"image/png"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -69,6 +71,27 @@ func TestMP4IsDeterministicAndStartsWithItsIndex(t *testing.T) {
 	img, err := png.Decode(bytes.NewReader(thumbnail))
 	if err != nil || img.Bounds().Dx() != 128 || img.Bounds().Dy() != 72 {
 		t.Errorf("thumbnail: %v, %v", img.Bounds(), err)
+	}
+}
+
+// Many players assume limited-range BT.709 whatever the tags say.
+func TestMP4_IsTaggedLimitedRange(t *testing.T) {
+	for light, wantLuma := range map[float32]int{0: 16, 2: 235} { // black and white in ITU-R BT.709
+		flat := Frame{Width: 32, Height: 18, Pixels: slices.Repeat([]float32{light}, 32*18*channels)}
+		a, _, _ := write(t, Stream{Width: 128, Height: 72, FPS: 12, Frames: []Frame{flat}})
+
+		tags, err := exec.Command("ffprobe", "-v", "error", "-show_entries", "stream=pix_fmt,color_range,color_space",
+			"-of", "csv=p=0", a.Path).Output()
+		if want := "yuv420p,tv,bt709\n"; err != nil || string(tags) != want {
+			t.Errorf("the tags are %q, %v; want %q", tags, err, want)
+		}
+		planes, err := exec.Command("ffmpeg", "-v", "error", "-i", a.Path, "-f", "rawvideo", "-").Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if luma := int(planes[0]); luma != wantLuma {
+			t.Errorf("light %v has the luma %d, want %d", light, luma, wantLuma)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 """gangrun turns a Python program into a gangd runner, which loads its weights once and then serves one gang after another.
 
     import gangrun
+    from gangrun.diffusers.mp4 import write_video
 
     def load():  # once per process
         return WanPipeline.from_pretrained(MODEL, torch_dtype=torch.bfloat16, device_map="cuda")
@@ -8,7 +9,7 @@
     def render(pipe, run):  # once per gang
         generator = torch.Generator().manual_seed(run.params.get("seed", 0))
         frames = pipe(run.params["prompt"], **run.diffusers(pipe, generator)).frames[0]
-        return export_to_video(frames, os.path.join(run.output_dir, "video.mp4"))
+        return write_video(os.path.join(run.output_dir, "video.mp4"), frames, fps=16)
 
     gangrun.serve(load, render, model=MODEL)
 

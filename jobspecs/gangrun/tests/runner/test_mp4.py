@@ -11,6 +11,7 @@ import threading
 import types
 
 import av
+import imageio_ffmpeg
 import numpy
 import pytest
 import torch
@@ -63,7 +64,20 @@ def colours_in_chromium(video: pathlib.Path) -> list[list[int]]:
 def test_720p_colours_in_chromium(tmp_path):
     patches = numpy.broadcast_to(numpy.repeat(COLOURS, 160, axis=0) / 255, (2, 720, 1280, 3))
     write_video(str(tmp_path / "v.mp4"), patches, 24)
-    numpy.testing.assert_allclose(colours_in_chromium(tmp_path / "v.mp4"), COLOURS, rtol=0, atol=3)
+    errors = numpy.abs(numpy.subtract(colours_in_chromium(tmp_path / "v.mp4"), COLOURS)).max(axis=0)
+    # Without a GPU, Chromium converts with libyuv, which caps the coefficient for blue in limited-range BT.709.
+    assert (errors <= (3, 3, 10)).all(), errors
+
+
+@pytest.mark.parametrize("scale", ["scale", "scale=in_range=tv:in_color_matrix=bt709"], ids=["tags honoured", "tags ignored"])
+@pytest.mark.parametrize("height", [64, 63], ids=["4:2:0", "4:4:4"])
+def test_shadows_highlights_and_colours_in_ffmpeg(tmp_path: pathlib.Path, scale: str, height: int) -> None:
+    colours = [(grey,) * 3 for grey in (0, 8, 16, 32, 128, 224, 235, 247, 255)] + COLOURS
+    patches = numpy.broadcast_to(numpy.repeat(numpy.uint8(colours), 32, axis=0), (4, height, 32 * len(colours), 3))
+    path = write_video(str(tmp_path / "v.mp4"), patches, 8)
+    command = [imageio_ffmpeg.get_ffmpeg_exe(), "-v", "error", "-i", path, "-vf", scale, "-pix_fmt", "rgb24", "-f", "rawvideo"]
+    decoded = numpy.frombuffer(subprocess.check_output([*command, "-"]), numpy.uint8).reshape(patches.shape)
+    numpy.testing.assert_allclose(decoded[0, 32, 16::32].astype(int), colours, rtol=0, atol=3)
 
 
 def test_tags_and_index_first(tmp_path):
@@ -72,6 +86,7 @@ def test_tags_and_index_first(tmp_path):
     with av.open(path) as file:
         codec = file.streams.video[0].codec_context
         assert (codec.colorspace, codec.color_primaries, codec.color_trc) == (1, 1, 13)  # ITU-T H.273: BT.709 and sRGB
+        assert (codec.format.name, codec.color_range) == ("yuv420p", av.video.reformatter.ColorRange.MPEG)
 
 
 @pytest.mark.parametrize("seconds", [0.8, 1.3])

@@ -1,4 +1,4 @@
-"""Writes MP4 files for browsers: H.264 in tagged BT.709, AAC sound, and the index first. Any runner can use it."""
+"""Writes MP4 files for browsers: H.264 in limited-range BT.709, AAC sound, and the index first. Any runner can use it."""
 
 import contextlib
 import itertools
@@ -11,11 +11,11 @@ from typing import Any, NamedTuple
 import imageio_ffmpeg
 import numpy
 
-# Models produce sRGB, which has the primaries of BT.709 and a transfer function of its own. The range is full, because
-# Chromium without a GPU shows limited-range BT.709 about 10 levels off in blue (libyuv caps that coefficient).
-CONVERSION = ("scale=in_range=full:out_range=pc:out_color_matrix=bt709:flags=bicubic+bitexact+accurate_rnd,format={},"
-              "setparams=range=pc:colorspace=bt709:color_primaries=bt709:color_trc=iec61966-2-1")
-TAGS = ("-color_range", "pc", "-colorspace", "bt709", "-color_primaries", "bt709", "-color_trc", "iec61966-2-1")
+# Models produce sRGB, which has the primaries of BT.709 and a transfer function of its own. The range is limited (luma from 16
+# to 235), because many players and editors assume that whatever the tag says.
+CONVERSION = ("scale=in_range=full:out_range=tv:out_color_matrix=bt709:flags=bicubic+bitexact+accurate_rnd,format={},"
+              "setparams=range=tv:colorspace=bt709:color_primaries=bt709:color_trc=iec61966-2-1")
+TAGS = ("-color_range", "tv", "-colorspace", "bt709", "-color_primaries", "bt709", "-color_trc", "iec61966-2-1")
 THREADS = 8  # by default, x264's output and memory depend on the node's number of cores
 MAX_ERROR_BYTES = 2000
 
