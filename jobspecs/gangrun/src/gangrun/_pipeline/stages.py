@@ -16,6 +16,7 @@ from .attach import attach, copy_scheduler
 from .call import Call, SavedCall
 from .history import History, is_from_pipeline
 from .loop import CALLBACK, Invocation, Loop, Reporter
+from .redaction import redact_error, redact_log
 
 CALLBACK_INPUTS = "callback_on_step_end_tensor_inputs"
 
@@ -65,7 +66,11 @@ class Stages:
                 self.run.stage("decode")
                 return output
         call.track(self.run)
-        output = interruptible(pipe, **{**kwargs, **arguments})
+        try:
+            output = interruptible(pipe, **{**kwargs, **arguments})
+        except ValueError as error:
+            redact_error(error, kwargs)
+            raise
         self._leave_loop()
         self._save_output(call, output)
         return output
@@ -107,6 +112,7 @@ class Stages:
             copy_scheduler(self.attempt, pipe)
             self.schedulers.append(pipe.scheduler)
         attach(self.attempt, self.inspected, pipe, skips)
+        redact_log(pipe)
         self.run.stage("encode_text")
         return {CALLBACK: self._after_step, **({} if generator is None else {"generator": generator})}
 
