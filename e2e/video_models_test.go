@@ -4,11 +4,15 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -50,6 +54,7 @@ func TestVideoModels(t *testing.T) {
 			t.Errorf("the video ran on %v, want two GPUs", gpus)
 		}
 	})
+	t.Run("a long prompt on two ranks", func(t *testing.T) { m.with(t).checkLongPrompt() })
 	m.occupy(1)
 	t.Run("Wan with a step cache and a LoRA pair", func(t *testing.T) {
 		m, draft := m.with(t), request("wan-lora").with("tier", "interactive")
@@ -62,8 +67,8 @@ func TestVideoModels(t *testing.T) {
 		}
 		// Unlike the pair, this LoRA has no file for the second expert.
 		halfStyled := m.render(node, draft.with("lora", "anime")).wait()
-		if plain.warned || styled.warned || !halfStyled.warned {
-			t.Errorf("generation_warning: without a LoRA %t, with a pair %t, with a single file %t", plain.warned, styled.warned, halfStyled.warned)
+		if plain.warned() || styled.warned() || !halfStyled.warned() {
+			t.Errorf("warnings: without a LoRA %v, with a pair %v, with a single file %v", plain.warnings, styled.warnings, halfStyled.warnings)
 		}
 		if lane := plain.gang.Members[0].Lane; between.gang.Members[0].Lane != lane || styled.gang.Members[0].Lane != lane {
 			t.Errorf("want all videos in lane %s: %+v, %+v", lane, between.gang.Members, styled.gang.Members)
@@ -82,16 +87,65 @@ func TestVideoModels(t *testing.T) {
 	t.Run("SkyReels in chunks", func(t *testing.T) { m.with(t).checkPreemption(node, python, request("skyreels")) })
 }
 
+// checkLongPrompt requires a warning for a prompt that LTX reads only in part, and that no log has the rest.
+func (m modelServer) checkLongPrompt() {
+	// The tiny tokenizer has a token for each letter and each space.
+	prompt := strings.Repeat("boat ", 60) + "zebra"
+	got := m.create(videoRequest{"model": "ltx-two-stage", "prompt": prompt, "tier": "production"}).wait()
+	want := []client.VideoWarning{{Code: "prompt_truncated", Message: "The model read only the first 255 of the prompt's 306 tokens."}}
+	if !slices.Equal(got.warnings, want) {
+		m.t.Errorf("the warnings are %+v, want %+v", got.warnings, want)
+	}
+	// The runner logs its warning after diffusers has logged the cut.
+	(&testCluster{t: m.t}).eventually(wanPatience, "the warning reaches a log", func() string {
+		if len(m.logsWith("gangrun: warning: prompt_truncated")) == 0 {
+			return "no log has it"
+		}
+		return ""
+	})
+	if logs := m.logsWith("zebra|boat boat"); len(logs) > 0 {
+		m.t.Errorf("these logs have words of the prompt: %q", logs)
+	}
+}
+
+// logsWith returns the paths of the cluster's logs that match a regular expression.
+func (m modelServer) logsWith(pattern string) []string {
+	isLog := regexp.MustCompile(`\.(log|stdout|stderr)(\.\d+)?$`)
+	words := regexp.MustCompile(pattern)
+	var found []string
+	err := filepath.WalkDir(m.dataDir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() || !isLog.MatchString(path) {
+			return ignoreRemoved(err)
+		}
+		text, err := os.ReadFile(path)
+		if words.Match(text) {
+			found = append(found, path)
+		}
+		return ignoreRemoved(err)
+	})
+	must(m.t, err)
+	return found
+}
+
+// ignoreRemoved drops the error for a file that the running cluster has deleted.
+func ignoreRemoved(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
 // modelServer is a `gangd dev` cluster with one node of eight GPUs.
 type modelServer struct {
 	*installation
-	api *client.Client
+	api     *client.Client
+	dataDir string // has the logs of the agents and of the jobs
 }
 
 func (m modelServer) with(t *testing.T) modelServer {
 	i := *m.installation
 	i.t = t
-	return modelServer{&i, m.api}
+	return modelServer{&i, m.api, m.dataDir}
 }
 
 // startModelServer follows docs/guides/video-model.md.
@@ -109,7 +163,7 @@ func startModelServer(t *testing.T, kinds []string) modelServer {
 		build = append(build, "--kind", kind)
 	}
 	i.run(i.asUser(append(build, "models")...))
-	dev, _ := i.startDev("-nodes", "1", "-config", shipped+"wan/models.videos.hcl")
+	dev, banner := i.startDev("-nodes", "1", "-config", shipped+"wan/models.videos.hcl")
 	t.Cleanup(func() { must(t, dev.Process.Signal(syscall.SIGTERM)) })
 	i.run(i.asUser("nomad", "job", "run", fmt.Sprint("-address=http://127.0.0.1:", videoModelsPort+10),
 		"-var", "command="+command, "-var", `env={GANGRUN_DEVICE="cpu", GLOO_SOCKET_IFNAME="lo", OMP_NUM_THREADS="1", HF_HUB_OFFLINE="1"}`,
@@ -119,7 +173,11 @@ func startModelServer(t *testing.T, kinds []string) modelServer {
 	}
 	api, err := client.New(client.Config{Address: i.address()})
 	must(t, err)
-	return modelServer{i, api}
+	logs := regexp.MustCompile(`Logs: +(\S+)`).FindStringSubmatch(banner)
+	if logs == nil {
+		t.Fatal("gangd dev did not print the directory of its logs")
+	}
+	return modelServer{i, api, filepath.Dir(logs[1])}
 }
 
 // occupy holds GPUs until the cluster stops.
@@ -163,6 +221,9 @@ func (m modelServer) checkPreemption(first, second sdk, request videoRequest) (g
 		m.t.Fatalf("the attempts are %+v, want one resume from a checkpoint", got.gang.Attempts)
 	}
 	m.t.Logf("resumed after step %d: %s", got.gang.Attempts[0].SavedStep, got.gang.Attempts[0].Why)
+	if len(got.gang.Notices) > 0 {
+		m.t.Errorf("a correct request has the notices %+v", got.gang.Notices)
+	}
 	if !bytes.Equal(got.content, want.content) {
 		m.t.Error("the resumed video differs from the undisturbed one")
 	}
@@ -194,9 +255,13 @@ type rendering struct {
 }
 
 type rendered struct {
-	gang    client.Gang
-	content []byte
-	warned  bool
+	gang     client.Gang
+	content  []byte
+	warnings []client.VideoWarning
+}
+
+func (r rendered) warned() bool {
+	return slices.ContainsFunc(r.warnings, func(w client.VideoWarning) bool { return w.Code == "generation_warning" })
 }
 
 func (m modelServer) render(with sdk, request videoRequest) rendering {
@@ -244,7 +309,5 @@ func (r rendering) wait() rendered {
 	must(r.t, err)
 	v, err := r.api.WaitVideo(r.ctx, r.id)
 	must(r.t, err)
-	encoded, err := json.Marshal(v)
-	must(r.t, err)
-	return rendered{g, content, bytes.Contains(encoded, []byte(`"generation_warning"`))}
+	return rendered{g, content, v.Warnings}
 }

@@ -4967,27 +4967,62 @@ def padded_shape(pipe: DiffusionPipeline, params: dict[str, Any]) -> dict[str, i
     return shape
 
 
-def image_arguments(pipe: DiffusionPipeline, inputs: dict[str, str], shape: dict[str, int]) -> dict[str, Any]:
-    """Returns the pipeline's arguments for the inputs image and last_frame."""
+def image_arguments(pipe: DiffusionPipeline, inputs: dict[str, str], request: dict[str, Any]) -> dict[str, Any]:
+    """Returns the pipeline's arguments for the inputs image and last_frame. request has its other arguments."""
     if unknown := sorted(inputs.keys() - {"image", "last_frame"}):
         raise gangrun.Error("bad_params", f"unknown input {unknown[0]}: use image or last_frame")
     arguments = arguments_of(type(pipe))
     first, last = inputs.get("image"), inputs.get("last_frame")
-    has_keyframes = "frame_index" in arguments  # it takes a list of images, and their positions
-    takes_last = "last_image" in arguments and not pipe.config.get("expand_timesteps")  # Wan 2.2 TI2V ignores the argument
     if first and "image" not in arguments:
         raise gangrun.Error("bad_params", "the model takes no image")
-    has_sound = hasattr(pipe, "audio_vae")  # trimming for a last frame would put it out of sync
-    if last and (has_sound or not (has_keyframes or takes_last)):
-        raise gangrun.Error("bad_params", "the model takes no last_frame")
+    if last:
+        _check_last_frame(pipe, request)
     if not first and "image" in arguments:
         if arguments["image"].default is not None or "ImageToVideo" in type(pipe).__name__:
             raise gangrun.Error("bad_params", "the model needs an input image")
-    images = {name: _read_image(path, shape) for name, path in (("image", first), ("last_image", last)) if path}
-    if last and has_keyframes:
-        positions = [0 if name == "image" else shape["num_frames"] - 1 for name in images]
+    if not last and "last_image" in arguments and _encoded_images(pipe) == 2:
+        raise gangrun.Error("bad_params", "the model needs a last_frame")
+    images = {name: _read_image(path, request) for name, path in (("image", first), ("last_image", last)) if path}
+    if last and _has_keyframes(pipe):
+        positions = [0 if name == "image" else request["num_frames"] - 1 for name in images]
         return {"image": list(images.values()), "video": [None] * len(images), "frame_index": positions}
     return images
+
+
+def _has_keyframes(pipe: DiffusionPipeline) -> bool:
+    """Whether the pipeline takes a list of images, and their positions."""
+    return "frame_index" in arguments_of(type(pipe))
+
+
+def _encoded_images(pipe: DiffusionPipeline) -> int:
+    """Returns the number of images that the transformer expects from an image encoder: Wan 2.1 I2V one, and FLF2V two."""
+    config = transformers_of(pipe)[0].config
+    if not config.get("image_dim"):
+        return 0
+    return 2 if config.get("pos_embed_seq_len") else 1
+
+
+def _takes_last_frame(pipe: DiffusionPipeline) -> bool:
+    if hasattr(pipe, "audio_vae"):  # trimming for a last frame would put the sound out of sync
+        return False
+    if pipe.config.get("expand_timesteps"):  # Wan 2.2 TI2V ignores the argument
+        return False
+    return _has_keyframes(pipe) or ("last_image" in arguments_of(type(pipe)) and _encoded_images(pipe) != 1)
+
+
+def _check_last_frame(pipe: DiffusionPipeline, request: dict[str, Any]) -> None:
+    """Refuses a last frame that the pipeline would ignore, or fail on with a mismatch of shapes."""
+    if not _takes_last_frame(pipe):
+        raise gangrun.Error("bad_params", "the model takes no last_frame")
+    if _has_keyframes(pipe):
+        return
+    if request.get("num_frames") == 1:
+        raise gangrun.Error("bad_params", "last_frame needs a video of at least 2 frames")
+    # SkyReels takes the last frame to be as long as the overlap of its chunks, which holds only for one latent.
+    if request.get("overlap_history", 0) > compression(pipe, "temporal"):
+        chunk = request.get("base_num_frames", arguments_of(type(pipe))["base_num_frames"].default)
+        if request["num_frames"] > chunk:
+            raise gangrun.Error("bad_params", f"last_frame needs a video of at most {chunk} frames (base_num_frames)")
 
 
 def _read_image(path: str, shape: dict[str, int]) -> Image.Image:
@@ -5007,8 +5042,12 @@ def _image_formats() -> list[str]:
 
 
 def _to_rgb(image: Image.Image) -> Image.Image:
-    is_16_bit = image.mode.startswith("I")  # convert would clip it to white
-    return (image.convert("I").point(lambda level: level / 257) if is_16_bit else image).convert("RGB")
+    """Makes transparency white, as the video service does. Otherwise the colours that it hides would show."""
+    opacity = image.convert("RGBA").getchannel("A")
+    if image.mode.startswith("I"):  # convert would clip 16 bits to white
+        image = image.convert("I").point(lambda level: level / 257)
+    colours = image.convert("RGBA").convert("RGB")
+    return Image.composite(colours, Image.new("RGB", image.size, "white"), opacity)
 
 
 def trim(frames: Any, params: dict[str, Any], keep_last: bool) -> Any:
@@ -5317,11 +5356,102 @@ def _encode(command: list[str], pictures: Iterable[numpy.ndarray]) -> None:
             raise OSError(f"ffmpeg exited with {ffmpeg.returncode}: {log.read(MAX_ERROR_BYTES).decode(errors='replace')}")
 '''
 
+_SOURCES["diffusers/notices.py"] = r'''"""Tells the client which parts of its request had no effect.
+
+Customers see the messages as written, so each is a full sentence, and none quotes a prompt.
+"""
+
+from collections.abc import Iterator
+from typing import Any
+
+from diffusers import DiffusionPipeline
+
+import gangrun
+from gangrun.diffusers.params import OWN, has_text
+from gangrun.diffusers.pipelines import arguments_of, transformers_of
+from gangrun.diffusers.prompts import PromptObserver
+
+MIN_KNOWN_FRACTION = 0.5  # of a prompt; an emoji or a bracket that the vocabulary lacks is not worth a notice
+DEPENDS_ON = {"lora_scale": "lora", "refine_steps": "two_stage", "refine_strength": "two_stage"}
+# HunyuanVideo's pipelines have these arguments, but give the first prompts to both encoders.
+UNUSED_BY_HUNYUAN = ("prompt_2", "negative_prompt_2")
+
+
+def send_notices(run: gangrun.Run, pipe: DiffusionPipeline, params: dict[str, Any], prompts: PromptObserver) -> None:
+    """Call it after the pipeline. A resumed run encodes the prompts again, and so sends the same notices."""
+    for message in _truncated_prompts(params, prompts):
+        run.warn("prompt_truncated", message)
+    ignored = (
+        *_unreadable_prompts(params, prompts),
+        *_ignored_without_guidance(pipe, params, prompts),
+        *_ignored_by_model(pipe, params),
+        *_ignored_own_params(params),
+    )
+    for message in ignored:
+        run.warn("input_ignored", message)
+
+
+def _given_and_read(params: dict[str, Any], prompts: PromptObserver) -> list[str]:
+    return [name for name in prompts.prompts_read if has_text(params, name)]
+
+
+def _in_words(name: str) -> str:
+    return name.replace("_", " ")
+
+
+def _truncated_prompts(params: dict[str, Any], prompts: PromptObserver) -> Iterator[str]:
+    for name in _given_and_read(params, prompts):
+        used, total = prompts.count_tokens(name, params[name])
+        if used < total:
+            yield f"The model read only the first {used} of the {_in_words(name)}'s {total} tokens."
+
+
+def _unreadable_prompts(params: dict[str, Any], prompts: PromptObserver) -> Iterator[str]:
+    for name in _given_and_read(params, prompts):
+        if prompts.known_fraction(params[name]) < MIN_KNOWN_FRACTION:
+            yield f"The {_in_words(name)} consists mostly of characters that the model cannot read."
+
+
+def _ignored_without_guidance(pipe: DiffusionPipeline, params: dict[str, Any], prompts: PromptObserver) -> Iterator[str]:
+    """A pipeline encodes a negative prompt, if only an empty one, exactly when it uses classifier-free guidance."""
+    if prompts.prompts_read != ("prompt",):
+        return
+    scale = "true_cfg_scale" if "true_cfg_scale" in arguments_of(type(pipe)) else "guidance_scale"
+    if has_text(params, "negative_prompt"):
+        yield f"The negative prompt has no effect when {scale} is 1 or less."
+    if params.get("guidance_scale_2", 1) > 1:
+        yield f"The input guidance_scale_2 has no effect when {scale} is 1 or less."
+    if 0 < params.get(scale, 1) < 1:  # 0 and 1 are the usual ways to turn guidance off
+        yield f"The input {scale} has no effect below 1, so the video is the same as with 1."
+
+
+def _ignored_by_model(pipe: DiffusionPipeline, params: dict[str, Any]) -> Iterator[str]:
+    arguments = arguments_of(type(pipe))
+    unused: list[str] = []
+    if type(pipe).__name__.startswith("Hunyuan"):
+        unused += UNUSED_BY_HUNYUAN
+    # Beside true_cfg_scale, guidance_scale is an input of the transformer, which only distilled models have.
+    if "true_cfg_scale" in arguments and not transformers_of(pipe)[0].config.get("guidance_embeds", True):
+        unused.append("guidance_scale")
+    for name in unused:
+        if name in params and params[name] not in ("", arguments[name].default):
+            yield f"The input {name} has no effect on this model."
+
+
+def _ignored_own_params(params: dict[str, Any]) -> Iterator[str]:
+    for name, required in DEPENDS_ON.items():
+        if params[name] != OWN[name] and not params[required]:
+            yield f"The input {name} has no effect without {required}."
+    if params["lora"] and params["lora_scale"] == 0:
+        yield "The input lora has no effect when lora_scale is 0."
+'''
+
 _SOURCES["diffusers/params.py"] = r'''"""Validates a gang's params against the arguments of a pipeline's __call__."""
 
 import inspect
 import types
 import typing
+from collections.abc import Mapping
 from typing import Any
 
 import gangrun
@@ -5346,6 +5476,8 @@ RANGES = {
     "refine_strength": (0, 1),
 }
 SCHEDULES = {"sigmas": 1, "timesteps": 1000}  # the lists that distilled models need, and their highest values
+# For a negative prompt on HunyuanVideo. It is low, because it multiplies the guidance that is distilled into the model.
+TRUE_CFG_SCALE = 2.0
 PLAIN = {bool: "true or false", int: "an integer", float: "a number", str: "a string"}
 
 
@@ -5366,9 +5498,23 @@ def read_params(given: dict[str, Any], pipeline: type, family: Family) -> dict[s
         elif name in accepted:
             if value is not None or name in RANGES:
                 params[name] = _checked(alias, value, accepted[name])
-        elif name != "negative_prompt" or value:  # the video service always sends one
+        elif name != "negative_prompt" or value:  # an empty one requests nothing
             raise gangrun.Error("bad_params", f"unknown param {alias}: use {', '.join(sorted({*accepted, *ALIASES}))}")
-    return params
+    return _true_guidance(params, arguments) | params
+
+
+def _true_guidance(params: dict[str, Any], arguments: Mapping[str, inspect.Parameter]) -> dict[str, Any]:
+    """HunyuanVideo ignores a negative prompt without true_cfg_scale, and the reverse. Returns a default for the missing one."""
+    if "true_cfg_scale" in params:
+        return {"negative_prompt": ""}
+    if has_text(params, "negative_prompt") and "true_cfg_scale" in arguments and arguments["true_cfg_scale"].default <= 1:
+        return {"true_cfg_scale": TRUE_CFG_SCALE}
+    return {}
+
+
+def has_text(params: dict[str, Any], name: str) -> bool:
+    """A client sends a space to turn off a model's default negative prompt."""
+    return bool(params.get(name, "").strip())
 
 
 def pipeline_arguments(params: dict[str, Any], pipeline: type) -> dict[str, Any]:
@@ -5545,6 +5691,92 @@ def copy_layers(pipe: DiffusionPipeline, components: Iterable[str], keep: object
             vars(pipe)[name] = copy.deepcopy(model, shared)
 '''
 
+_SOURCES["diffusers/prompts.py"] = r'''"""Finds out how much of its prompts a pipeline has read, by observing its tokenizer."""
+
+import copy
+from typing import Any, NamedTuple
+
+from diffusers import DiffusionPipeline
+
+PROMPTS = ("prompt", "negative_prompt")  # in the order in which pipelines encode them
+
+
+class Reading(NamedTuple):
+    """A text that the pipeline tokenized for its text encoder."""
+
+    text: str  # the prompt after the pipeline has cleaned it, or put it into a template
+    limit: int  # in tokens, including the template's and special tokens
+
+
+class TokenCount(NamedTuple):
+    """The tokens of a prompt, without the template's and special tokens."""
+
+    used: int
+    total: int
+
+
+class PromptObserver:
+    """Records what the pipeline's main tokenizer is given. The pipeline must be the run's own copy.
+
+    A second tokenizer belongs to CLIP, which adds a summary of the first 77 tokens to what the main encoder has read.
+    """
+
+    def __init__(self, pipe: DiffusionPipeline) -> None:
+        self._readings: list[Reading] = []
+        loaded = getattr(pipe, "tokenizer", None)
+        self._tokenizer: Any = getattr(loaded, "tokenizer", loaded)  # a multimodal processor contains one
+        if loaded is not None:
+            vars(pipe)["tokenizer"] = self._observed(loaded)
+
+    def _observed(self, loaded: Any) -> Any:
+        """Returns a copy of the tokenizer. The records are not among its attributes, which checkpoints would have to save."""
+        def call(tokenizer: Any, *args: Any, **options: Any) -> Any:
+            self._record(args[0] if args else options.get("text"), options)
+            return type(loaded).__call__(tokenizer, *args, **options)
+
+        observed = copy.copy(loaded)
+        observed.__class__ = type(type(loaded).__name__, (type(loaded),), {"__call__": call})
+        return observed
+
+    def _record(self, batch: Any, options: dict[str, Any]) -> None:
+        if not options.get("truncation"):  # the pipeline only measures the text
+            return
+        limit = options.get("max_length") or self._tokenizer.model_max_length
+        texts = batch if isinstance(batch, list) else [batch]
+        self._readings.extend(Reading(text, limit) for text in texts if isinstance(text, str))
+
+    def begin_call(self) -> None:
+        """Forgets the previous stage, which read the same prompts."""
+        self._readings.clear()
+
+    @property
+    def prompts_read(self) -> tuple[str, ...]:
+        """The names of the prompts that the last call encoded. It is empty if the pipeline has no tokenizer to observe."""
+        return PROMPTS[:len(self._readings)]
+
+    def count_tokens(self, name: str, prompt: str) -> TokenCount:
+        """name is one of prompts_read, and prompt is its value."""
+        text, limit = self._readings[PROMPTS.index(name)]
+        # A template consists of a long instruction and a few closing tokens, so the prompt is the last match.
+        instruction, found, _ = text.rpartition(prompt)
+        total = len(self._tokens(found or text))
+        room = limit - len(self._tokens(instruction)) - self._tokenizer.num_special_tokens_to_add()
+        return TokenCount(used=max(0, min(room, total)), total=total)
+
+    def known_fraction(self, prompt: str) -> float:
+        """Returns how much of a prompt the vocabulary can express, from 0 to 1. T5's has no Chinese, for example."""
+        known = self._tokenizer.decode(self._tokens(prompt), skip_special_tokens=True)
+        characters = _count_characters(prompt)
+        return min(1, _count_characters(known) / characters) if characters else 1
+
+    def _tokens(self, text: str) -> list[int]:
+        return list(self._tokenizer(text, add_special_tokens=False, verbose=False)["input_ids"])
+
+
+def _count_characters(text: str) -> int:
+    return sum(not character.isspace() for character in text)
+'''
+
 _SOURCES["diffusers/render.py"] = r'''"""A gangd runner for diffusers video pipelines, on CUDA with NCCL or on the CPU with gloo. See docs/reference/diffusers.md."""
 
 import atexit
@@ -5573,8 +5805,10 @@ from gangrun.diffusers.kernels import (
 )
 from gangrun.diffusers.lora import PAIR, apply_lora, find_lora, require_same_file
 from gangrun.diffusers.mp4 import write_video
+from gangrun.diffusers.notices import send_notices
 from gangrun.diffusers.params import pipeline_arguments, read_params
 from gangrun.diffusers.pipelines import TRANSFORMERS, copy_for_run, copy_layers, load_pipeline, locate, prepare, transformers_of
+from gangrun.diffusers.prompts import PromptObserver
 from gangrun.diffusers.sequence_parallel import SequenceParallel
 from gangrun.diffusers.settings import require_choice, setting, warn_of_unknown_settings
 from gangrun.diffusers.step_cache import cache_config, enable_cache, free_finished_caches, parse_step_cache
@@ -5700,7 +5934,7 @@ def configure_models(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, 
 
 
 def generate(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: dict[str, Any], arguments: dict[str, Any],
-             verifier: Verifier | None) -> Any:
+             verifier: Verifier | None, prompts: PromptObserver) -> Any:
     generator = torch.Generator().manual_seed(params["seed"])  # on the CPU, for the same noise on every GPU
     has_stepped = False
 
@@ -5713,6 +5947,7 @@ def generate(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: 
         return {}
 
     def call(**stage: Any) -> Any:
+        prompts.begin_call()
         return run.call(pipe, generator, **stage, callback_on_step_end=after_step)
 
     try:
@@ -5736,9 +5971,11 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
         run.warn("assumed_weights", f"the model {loaded.name!r} is not in gangd's registry, so the template's own weights "
                                     "were used: push it, or add it to the template's model_names")
     pipe = copy_for_run(loaded.pipe, pipeline)
+    prompts = PromptObserver(pipe)
     shape = padded_shape(pipe, params)
     fit_tiles(pipe, shape)
-    arguments = pipeline_arguments(params, pipeline) | shape | image_arguments(pipe, run.inputs, shape)
+    arguments = pipeline_arguments(params, pipeline) | shape
+    arguments |= image_arguments(pipe, run.inputs, arguments)
     arguments["output_type"] = OUTPUT_TYPE if run.rank == 0 else "latent"  # only rank 0 decodes
     try:
         configure_models(pipe, loaded, run, params)
@@ -5746,7 +5983,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
             parallel.configure(run.rank, run.world, run.wait, run.waiting)
             verifier = Verifier(parallel, run, VERIFY, transformers_of(loaded.pipe)[0].patch_embedding.weight.dtype)
             verifier.agree_on_decoder(pipe.vae, *(shape[side] // compression(pipe, "spatial") for side in ("height", "width")))
-        video = generate(pipe, loaded, run, params, arguments, verifier)
+        video = generate(pipe, loaded, run, params, arguments, verifier, prompts)
     except gangrun.Cancelled as e:
         if COMPILE != "off" and interrupted_compiler(e):
             run.retire("a stop interrupted torch.compile")
@@ -5758,6 +5995,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
         pipe.unload_lora_weights()  # frees its GPU memory now: the copy waits for a garbage collection
     if run.rank != 0:
         return None  # gangd gives this lane to another gang while rank 0 decodes
+    send_notices(run, pipe, params, prompts)
     if verifier:
         verifier.verify_decoder(pipe.vae)
     run.stage("write")

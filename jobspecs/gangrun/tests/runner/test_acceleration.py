@@ -10,30 +10,18 @@ import threading
 import unittest
 from unittest import mock
 
-import diffusers
 import torch
-import transformers
 from PIL import Image
 
 import gangrun
 from gangrun.diffusers import render, tiny_model
 
 from ..rank import PATIENCE, Rank
+from .models import chronoedit
 
 KINDS = ("wan-lora", "ltx", "ltx2", "ltx-two-stage")
 PARAMS = {"prompt": "a cat", "width": 64, "height": 32, "frames": 9, "steps": 2, "max_sequence_length": 128}
 TAYLORSEER = "taylorseer disable_cache_before_step=1"
-
-
-def chronoedit():
-    wan = tiny_model.wan(image_to_video=True)
-    vision = transformers.CLIPVisionConfig(
-        hidden_size=8, intermediate_size=8, num_hidden_layers=2, num_attention_heads=1, image_size=16, patch_size=8)
-    return diffusers.ChronoEditPipeline(
-        **tiny_model.text_components(), vae=wan.vae, scheduler=wan.scheduler, image_encoder=transformers.CLIPVisionModel(vision),
-        image_processor=transformers.CLIPImageProcessor(size=16, crop_size=16),
-        transformer=diffusers.ChronoEditTransformer3DModel.from_config(
-            dict(wan.transformer.config), image_dim=8, added_kv_proj_dim=48))
 
 
 def serve(path):
@@ -119,6 +107,12 @@ class AccelerationTest(unittest.TestCase):
                 split, alone = (self.result(self.ranks[:n], order, **params) for n in (world, 1))
                 self.assert_close(split, alone)
                 self.assertEqual(split["tokens"], -(-alone["tokens"] // world))
+
+    def test_only_the_first_rank_sends_notices(self) -> None:
+        first, second = self.ranks[:2]
+        self.start([first, second], {"warnings": True}, model="ltx", prompt="boat" * 50)
+        self.assertEqual(first.until("warning")["message"], "The model read only the first 127 of the prompt's 201 tokens.")
+        self.assertEqual([rank.until("warning", "result")["type"] for rank in (first, second)], ["result"] * 2)
 
     def test_fewer_tokens_than_ranks(self):
         self.start(self.ranks[:2], model="ltx", width=32, frames=1)

@@ -14,23 +14,13 @@ from gangrun.diffusers import render, tiny_model
 from gangrun.diffusers.mp4 import Sound
 
 from .harness import RunnerTest, load
+from .models import cogvideox_from_image, mochi
 
 EVERYTHING = bool(os.environ.get("GANGD_EVERYTHING"))
 KINDS = {
     "ltx": {}, "ltx-two-stage": {"two_stage": True, "refine_steps": 5}, "hunyuan": {}, "cogvideox": {},
     "skyreels": {"base_num_frames": 9, "overlap_history": 5}, "ltx2": {"max_sequence_length": 128}, "wan-ti2v": {},
 }
-
-
-def mochi():
-    return diffusers.MochiPipeline(
-        **tiny_model.text_components(), scheduler=diffusers.FlowMatchEulerDiscreteScheduler(invert_sigmas=True),
-        vae=diffusers.AutoencoderKLMochi(
-            encoder_block_out_channels=[32] * 4, decoder_block_out_channels=[32] * 4, layers_per_block=[1] * 5),
-        transformer=diffusers.MochiTransformer3DModel(
-            num_layers=1, num_attention_heads=2, attention_head_dim=8, pooled_projection_dim=16, time_embed_dim=4,
-            text_embed_dim=tiny_model.TEXT_CHANNELS),
-    )
 
 
 class FamiliesTest(RunnerTest):
@@ -64,11 +54,10 @@ class FamiliesTest(RunnerTest):
         video = self.assert_resumes(self.saved("mochi", mochi()), 1, width=20, height=16, frames=4)
         self.assertEqual(video.shape, (4, 16, 20, 3))
 
-    def test_prompt_and_params_reach_the_pipeline(self):
-        for kind, changes in (("hunyuan", [{"prompt": "a dog"}]), ("ltx", [{"guidance_rescale": 1}, {"fps": 8}, {"seed": 1}])):
-            plain = self.frames(self.models[kind], frames=9 if kind == "ltx" else 1)
-            for change in changes:
-                self.assertFalse(numpy.array_equal(self.frames(self.models[kind], frames=len(plain), **change), plain), change)
+    def test_other_params_reach_the_pipeline(self):
+        plain = self.frames(self.models["ltx"])
+        for change in ({"guidance_rescale": 1}, {"fps": 8}):
+            self.assertFalse(numpy.array_equal(self.frames(self.models["ltx"], **change), plain), change)
 
     def test_defaults_come_from_the_pipeline(self):
         self.assertEqual(self.frames(self.models["cogvideox"], width=..., height=..., frames=...).shape, (9, 32, 32, 3))
@@ -83,10 +72,7 @@ class FamiliesTest(RunnerTest):
         numpy.testing.assert_array_equal(self.frames(model, frames=5), plain)
 
     def test_images(self):
-        cogvideox = tiny_model.cogvideox()
-        transformer = diffusers.CogVideoXTransformer3DModel.from_config(cogvideox.transformer.config, in_channels=32)
-        components = cogvideox.components | {"transformer": transformer}
-        from_image = self.saved("i2v", diffusers.CogVideoXImageToVideoPipeline(**components))
+        from_image = self.saved("i2v", cogvideox_from_image())
         self.assert_refused("needs an input image", from_image)
         wan = self.saved("wan", tiny_model.wan(image_to_video=True))
         for model, name, params in (
@@ -208,6 +194,19 @@ class FamiliesTest(RunnerTest):
         Image.new("L", (32, 32), 100).save(self.dir / "plain.png")
         orders = ({"inputs": {"image": f"{self.dir}/{name}.png"}} for name in ("deep", "plain"))
         numpy.testing.assert_array_equal(*(self.frames(self.models["ltx"], order) for order in orders))
+
+    def test_transparency_is_white_in_every_format(self) -> None:
+        Image.new("RGB", (32, 32), "white").save(self.dir / "white.png")
+        want = self.frames(self.models["ltx"], self.inputs(image="white"))
+        for name, mode, options in (
+            ("alpha.png", "RGBA", {}), ("grey.png", "LA", {}), ("alpha.webp", "RGBA", {}), ("alpha.avif", "RGBA", {}),
+            ("alpha.tiff", "RGBA", {}), ("palette.png", "P", {"transparency": 0}), ("palette.gif", "P", {"transparency": 0}),
+            ("keyed.png", "RGB", {"transparency": (0, 0, 0)}), ("deep.png", "I;16", {"transparency": 0}),
+        ):
+            with self.subTest(name):
+                Image.new(mode, (32, 32)).save(self.dir / name, **options)  # transparent black
+                video = self.frames(self.models["ltx"], {"inputs": {"image": str(self.dir / name)}})
+                numpy.testing.assert_array_equal(video, want)
 
     def test_overflow_in_the_decoder_is_not_written(self):
         for frames, sound in ((torch.full((1, 2, 2, 3), torch.nan), None), (torch.zeros(1, 2, 2, 3), Sound([numpy.nan], 8000))):

@@ -26,6 +26,15 @@ class PublishedTest(RunnerTest):
         self.assertEqual(model.pipe.tokenizer(prompt).input_ids, reference.encode(prompt, add_eos=True))
         self.assertFalse(numpy.array_equal(self.frames(model, prompt=prompt), self.frames(model)))
 
+        story = "A white boat drifts past the old lighthouse at dawn. " * 14
+        for text, notices in (
+            (prompt, []),
+            (story, [f"The model read only the first 127 of the prompt's {len(reference.encode(story))} tokens."]),
+            ("黎明时分的白色小船", ["The prompt consists mostly of characters that the model cannot read."]),
+        ):
+            self.frames(model, {"warnings": True}, prompt=text)
+            self.assertEqual([warning["message"] for warning in self.sent("warning")], notices)
+
     def test_unsupported_pipeline_is_refused_by_its_index_alone(self):
         index = self.dir / "model_index.json"
         for name, message in (("HunyuanVideo15Pipeline", "callback_on_step_end"), ("FluxPipeline", "num_frames"),

@@ -45,27 +45,62 @@ def padded_shape(pipe: DiffusionPipeline, params: dict[str, Any]) -> dict[str, i
     return shape
 
 
-def image_arguments(pipe: DiffusionPipeline, inputs: dict[str, str], shape: dict[str, int]) -> dict[str, Any]:
-    """Returns the pipeline's arguments for the inputs image and last_frame."""
+def image_arguments(pipe: DiffusionPipeline, inputs: dict[str, str], request: dict[str, Any]) -> dict[str, Any]:
+    """Returns the pipeline's arguments for the inputs image and last_frame. request has its other arguments."""
     if unknown := sorted(inputs.keys() - {"image", "last_frame"}):
         raise gangrun.Error("bad_params", f"unknown input {unknown[0]}: use image or last_frame")
     arguments = arguments_of(type(pipe))
     first, last = inputs.get("image"), inputs.get("last_frame")
-    has_keyframes = "frame_index" in arguments  # it takes a list of images, and their positions
-    takes_last = "last_image" in arguments and not pipe.config.get("expand_timesteps")  # Wan 2.2 TI2V ignores the argument
     if first and "image" not in arguments:
         raise gangrun.Error("bad_params", "the model takes no image")
-    has_sound = hasattr(pipe, "audio_vae")  # trimming for a last frame would put it out of sync
-    if last and (has_sound or not (has_keyframes or takes_last)):
-        raise gangrun.Error("bad_params", "the model takes no last_frame")
+    if last:
+        _check_last_frame(pipe, request)
     if not first and "image" in arguments:
         if arguments["image"].default is not None or "ImageToVideo" in type(pipe).__name__:
             raise gangrun.Error("bad_params", "the model needs an input image")
-    images = {name: _read_image(path, shape) for name, path in (("image", first), ("last_image", last)) if path}
-    if last and has_keyframes:
-        positions = [0 if name == "image" else shape["num_frames"] - 1 for name in images]
+    if not last and "last_image" in arguments and _encoded_images(pipe) == 2:
+        raise gangrun.Error("bad_params", "the model needs a last_frame")
+    images = {name: _read_image(path, request) for name, path in (("image", first), ("last_image", last)) if path}
+    if last and _has_keyframes(pipe):
+        positions = [0 if name == "image" else request["num_frames"] - 1 for name in images]
         return {"image": list(images.values()), "video": [None] * len(images), "frame_index": positions}
     return images
+
+
+def _has_keyframes(pipe: DiffusionPipeline) -> bool:
+    """Whether the pipeline takes a list of images, and their positions."""
+    return "frame_index" in arguments_of(type(pipe))
+
+
+def _encoded_images(pipe: DiffusionPipeline) -> int:
+    """Returns the number of images that the transformer expects from an image encoder: Wan 2.1 I2V one, and FLF2V two."""
+    config = transformers_of(pipe)[0].config
+    if not config.get("image_dim"):
+        return 0
+    return 2 if config.get("pos_embed_seq_len") else 1
+
+
+def _takes_last_frame(pipe: DiffusionPipeline) -> bool:
+    if hasattr(pipe, "audio_vae"):  # trimming for a last frame would put the sound out of sync
+        return False
+    if pipe.config.get("expand_timesteps"):  # Wan 2.2 TI2V ignores the argument
+        return False
+    return _has_keyframes(pipe) or ("last_image" in arguments_of(type(pipe)) and _encoded_images(pipe) != 1)
+
+
+def _check_last_frame(pipe: DiffusionPipeline, request: dict[str, Any]) -> None:
+    """Refuses a last frame that the pipeline would ignore, or fail on with a mismatch of shapes."""
+    if not _takes_last_frame(pipe):
+        raise gangrun.Error("bad_params", "the model takes no last_frame")
+    if _has_keyframes(pipe):
+        return
+    if request.get("num_frames") == 1:
+        raise gangrun.Error("bad_params", "last_frame needs a video of at least 2 frames")
+    # SkyReels takes the last frame to be as long as the overlap of its chunks, which holds only for one latent.
+    if request.get("overlap_history", 0) > compression(pipe, "temporal"):
+        chunk = request.get("base_num_frames", arguments_of(type(pipe))["base_num_frames"].default)
+        if request["num_frames"] > chunk:
+            raise gangrun.Error("bad_params", f"last_frame needs a video of at most {chunk} frames (base_num_frames)")
 
 
 def _read_image(path: str, shape: dict[str, int]) -> Image.Image:
@@ -85,8 +120,12 @@ def _image_formats() -> list[str]:
 
 
 def _to_rgb(image: Image.Image) -> Image.Image:
-    is_16_bit = image.mode.startswith("I")  # convert would clip it to white
-    return (image.convert("I").point(lambda level: level / 257) if is_16_bit else image).convert("RGB")
+    """Makes transparency white, as the video service does. Otherwise the colours that it hides would show."""
+    opacity = image.convert("RGBA").getchannel("A")
+    if image.mode.startswith("I"):  # convert would clip 16 bits to white
+        image = image.convert("I").point(lambda level: level / 257)
+    colours = image.convert("RGBA").convert("RGB")
+    return Image.composite(colours, Image.new("RGB", image.size, "white"), opacity)
 
 
 def trim(frames: Any, params: dict[str, Any], keep_last: bool) -> Any:

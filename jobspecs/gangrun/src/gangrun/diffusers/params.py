@@ -3,6 +3,7 @@
 import inspect
 import types
 import typing
+from collections.abc import Mapping
 from typing import Any
 
 import gangrun
@@ -27,6 +28,8 @@ RANGES = {
     "refine_strength": (0, 1),
 }
 SCHEDULES = {"sigmas": 1, "timesteps": 1000}  # the lists that distilled models need, and their highest values
+# For a negative prompt on HunyuanVideo. It is low, because it multiplies the guidance that is distilled into the model.
+TRUE_CFG_SCALE = 2.0
 PLAIN = {bool: "true or false", int: "an integer", float: "a number", str: "a string"}
 
 
@@ -47,9 +50,23 @@ def read_params(given: dict[str, Any], pipeline: type, family: Family) -> dict[s
         elif name in accepted:
             if value is not None or name in RANGES:
                 params[name] = _checked(alias, value, accepted[name])
-        elif name != "negative_prompt" or value:  # the video service always sends one
+        elif name != "negative_prompt" or value:  # an empty one requests nothing
             raise gangrun.Error("bad_params", f"unknown param {alias}: use {', '.join(sorted({*accepted, *ALIASES}))}")
-    return params
+    return _true_guidance(params, arguments) | params
+
+
+def _true_guidance(params: dict[str, Any], arguments: Mapping[str, inspect.Parameter]) -> dict[str, Any]:
+    """HunyuanVideo ignores a negative prompt without true_cfg_scale, and the reverse. Returns a default for the missing one."""
+    if "true_cfg_scale" in params:
+        return {"negative_prompt": ""}
+    if has_text(params, "negative_prompt") and "true_cfg_scale" in arguments and arguments["true_cfg_scale"].default <= 1:
+        return {"true_cfg_scale": TRUE_CFG_SCALE}
+    return {}
+
+
+def has_text(params: dict[str, Any], name: str) -> bool:
+    """A client sends a space to turn off a model's default negative prompt."""
+    return bool(params.get(name, "").strip())
 
 
 def pipeline_arguments(params: dict[str, Any], pipeline: type) -> dict[str, Any]:

@@ -26,8 +26,10 @@ from gangrun.diffusers.kernels import (
 )
 from gangrun.diffusers.lora import PAIR, apply_lora, find_lora, require_same_file
 from gangrun.diffusers.mp4 import write_video
+from gangrun.diffusers.notices import send_notices
 from gangrun.diffusers.params import pipeline_arguments, read_params
 from gangrun.diffusers.pipelines import TRANSFORMERS, copy_for_run, copy_layers, load_pipeline, locate, prepare, transformers_of
+from gangrun.diffusers.prompts import PromptObserver
 from gangrun.diffusers.sequence_parallel import SequenceParallel
 from gangrun.diffusers.settings import require_choice, setting, warn_of_unknown_settings
 from gangrun.diffusers.step_cache import cache_config, enable_cache, free_finished_caches, parse_step_cache
@@ -153,7 +155,7 @@ def configure_models(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, 
 
 
 def generate(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: dict[str, Any], arguments: dict[str, Any],
-             verifier: Verifier | None) -> Any:
+             verifier: Verifier | None, prompts: PromptObserver) -> Any:
     generator = torch.Generator().manual_seed(params["seed"])  # on the CPU, for the same noise on every GPU
     has_stepped = False
 
@@ -166,6 +168,7 @@ def generate(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: 
         return {}
 
     def call(**stage: Any) -> Any:
+        prompts.begin_call()
         return run.call(pipe, generator, **stage, callback_on_step_end=after_step)
 
     try:
@@ -189,9 +192,11 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
         run.warn("assumed_weights", f"the model {loaded.name!r} is not in gangd's registry, so the template's own weights "
                                     "were used: push it, or add it to the template's model_names")
     pipe = copy_for_run(loaded.pipe, pipeline)
+    prompts = PromptObserver(pipe)
     shape = padded_shape(pipe, params)
     fit_tiles(pipe, shape)
-    arguments = pipeline_arguments(params, pipeline) | shape | image_arguments(pipe, run.inputs, shape)
+    arguments = pipeline_arguments(params, pipeline) | shape
+    arguments |= image_arguments(pipe, run.inputs, arguments)
     arguments["output_type"] = OUTPUT_TYPE if run.rank == 0 else "latent"  # only rank 0 decodes
     try:
         configure_models(pipe, loaded, run, params)
@@ -199,7 +204,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
             parallel.configure(run.rank, run.world, run.wait, run.waiting)
             verifier = Verifier(parallel, run, VERIFY, transformers_of(loaded.pipe)[0].patch_embedding.weight.dtype)
             verifier.agree_on_decoder(pipe.vae, *(shape[side] // compression(pipe, "spatial") for side in ("height", "width")))
-        video = generate(pipe, loaded, run, params, arguments, verifier)
+        video = generate(pipe, loaded, run, params, arguments, verifier, prompts)
     except gangrun.Cancelled as e:
         if COMPILE != "off" and interrupted_compiler(e):
             run.retire("a stop interrupted torch.compile")
@@ -211,6 +216,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
         pipe.unload_lora_weights()  # frees its GPU memory now: the copy waits for a garbage collection
     if run.rank != 0:
         return None  # gangd gives this lane to another gang while rank 0 decodes
+    send_notices(run, pipe, params, prompts)
     if verifier:
         verifier.verify_decoder(pipe.vae)
     run.stage("write")
