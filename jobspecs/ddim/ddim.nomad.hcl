@@ -20,6 +20,9 @@
 # The input "image" is a JPEG, PNG, WebP or GIF of up to 25 megapixels, whose center becomes the first frame. An unknown param
 # or an invalid image is bad_params. The retryable error classes are peer_lost, corrupt, disputed and write_failed.
 #
+# A prompt or negative prompt without a known word gets the notice input_ignored, and so does eta with dpmpp_2m. The samplers
+# converge on one of a few clips, so steps, sampler, eta and clips change the computation, but often not the video.
+#
 # A fault is a param such as exit = { rank = 3, step = 5, code = 9 }. It selects a rank, a gpu UUID or all = true, and begins
 # after `step` completed steps (default 0), in the given `attempt` (default: all).
 #

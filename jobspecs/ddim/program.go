@@ -118,6 +118,7 @@ func (r *run) carryOut(ctx context.Context) (result runner.Result, err error) {
 		return runner.Result{}, err
 	}
 	r.progress.Stage(runner.StageEncodeText)
+	r.sendNotices()
 	s, err := r.condition(ctx)
 	if err != nil {
 		return runner.Result{}, err

@@ -32,10 +32,11 @@ type recorder struct {
 	checkpointAt int
 	hold         bool // at checkpointAt, until the run ends
 
-	mu     sync.Mutex
-	stages []string
-	steps  []runner.Step
-	shards []runner.Checkpoint
+	mu       sync.Mutex
+	stages   []string
+	steps    []runner.Step
+	warnings []runner.Warning
+	shards   []runner.Checkpoint
 }
 
 func (r *recorder) Stage(stage string) {
@@ -47,6 +48,11 @@ func (r *recorder) Step(s runner.Step) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.steps = append(r.steps, s)
+}
+func (r *recorder) Warn(class, message string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.warnings = append(r.warnings, runner.Warning{Class: class, Message: message})
 }
 func (r *recorder) Save(ctx context.Context, step int, snapshot func() []byte) error {
 	if step != r.checkpointAt {

@@ -151,6 +151,8 @@ func (p *printedProgress) Step(s runner.Step) {
 	fmt.Fprintf(p.out, "step %d of %d, %.0f ms, crc %08x\n", s.I, s.N, s.Millis, s.CRC)
 }
 
+func (p *printedProgress) Warn(_, message string) { fmt.Fprintln(p.out, "warning:", message) }
+
 // Save has nobody to save for.
 func (p *printedProgress) Save(ctx context.Context, _ int, _ func() []byte) error {
 	return context.Cause(ctx)

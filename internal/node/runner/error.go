@@ -35,6 +35,9 @@ const (
 	// ClassAmbiguousResume is a keeper's warning that ranks may have resumed with each other's state.
 	ClassAmbiguousResume = "ambiguous_resume"
 
+	// ClassInputIgnored is a program's warning that a param or an input had no effect. The client sees its message.
+	ClassInputIgnored = "input_ignored"
+
 	// ClassCorrupt is for programs: a rank computed another result than it should have, without any error of its device.
 	// Error.Rank says which one, if it is not the one that reports.
 	ClassCorrupt = "corrupt"

@@ -44,11 +44,14 @@ type Program interface {
 	Run(ctx context.Context, order Order, progress Progress) (Result, error)
 }
 
-// Progress is how a Run tells what it does, and how it saves its state. Its methods fill in the attempt. Stage and Step may
+// Progress is how a Run tells what it does, and how it saves its state. Its methods fill in the attempt. All but Save may
 // be called from several goroutines.
 type Progress interface {
 	Stage(stage string)
 	Step(step Step)
+
+	// Warn reports a problem that does not end the run. It does nothing if the keeper is too old to accept warnings.
+	Warn(class, message string)
 
 	// Save is to be called after each completed step, before the next one begins; step is how many are complete. Where a
 	// checkpoint was ordered for this step, it takes a snapshot of the rank's state, which nobody may change any more, and
@@ -285,4 +288,10 @@ func (j *job) Stage(stage string) { j.server.send(Stage{Attempt: j.order.Attempt
 func (j *job) Step(step Step) {
 	step.Attempt = j.order.Attempt
 	j.server.send(step)
+}
+
+func (j *job) Warn(class, message string) {
+	if j.order.Warnings {
+		j.server.send(Warning{Attempt: j.order.Attempt, Class: class, Message: message})
+	}
 }

@@ -53,6 +53,14 @@ func Parse(prompt, negative string) Query {
 	return q
 }
 
+// HasKnownWord reports whether a prompt or negative prompt has a word of the vocabulary. If not, it has no effect.
+func HasKnownWord(text string) bool {
+	return slices.ContainsFunc(words(text), func(word string) bool {
+		_, known := lookup(word)
+		return known
+	})
+}
+
 // settleStars takes stars for the scenery when something else is the shape.
 func (q *Query) settleStars() {
 	others := len(q.Shapes)
