@@ -10,7 +10,7 @@ from gangrun._checkpoint.writer import Writer
 from gangrun._distributed.groups import Groups
 from gangrun._executor import Executor, Render
 from gangrun._interrupt import Interrupter
-from gangrun._isolation.state import ModelState
+from gangrun._isolation.baseline import Baseline
 from gangrun._rng import seed_all
 
 ORDER = {"gang": "test", "attempt": 1, "rank": 0, "world": 1, "output_dir": "", "checkpoint_dir": ""}
@@ -24,7 +24,7 @@ class DirectRun:
         self.attempt = Attempt(ORDER | order, self.send, threading.Condition())
         self.writer, self.interrupter = Writer(self.attempt), Interrupter()
         self.interrupter.watch(self.attempt)
-        self.run = gangrun.Run(self.attempt, self.writer, Groups(in_lane=True), self.interrupter, ModelState([]))
+        self.run = gangrun.Run(self.attempt, self.writer, Groups(in_lane=True), self.interrupter, Baseline())
 
     def __enter__(self) -> gangrun.Run:
         seed_all(self.attempt.gang)
@@ -41,5 +41,29 @@ class DirectRun:
 def execute(render: Render, **order: Any) -> DirectRun:
     """Runs one attempt as a lane would, including its last message and its cleanup."""
     direct = DirectRun(**order)
-    Executor(render, "", "all", in_lane=True).execute(direct.attempt, direct.writer)
+    executor = Executor(render, "", "all", in_lane=True)
+    executor.activate(None, "")
+    executor.execute(direct.attempt, direct.writer)
     return direct
+
+
+class Process:
+    """Runs several attempts on one loaded model, as a lane would."""
+
+    def __init__(self, loaded: Any, render: Render) -> None:
+        self._executor = Executor(render, "", "all", in_lane=True)
+        self._executor.activate(loaded, "")
+        baseline = self._executor._baseline
+        self._inspect = mock.Mock(wraps=baseline._inspect)
+        baseline._inspect = self._inspect
+
+    @property
+    def inspections(self) -> int:
+        """How often all modules were inspected since the load."""
+        return self._inspect.call_count
+
+    def run(self, **order: Any) -> dict[str, Any]:
+        """Returns the fields of the attempt's last message."""
+        direct = DirectRun(**order)
+        self._executor.execute(direct.attempt, direct.writer)
+        return direct.send.call_args.kwargs

@@ -18,7 +18,7 @@ from ._cleanup import flush_output, free_memory
 from ._distributed.groups import Groups
 from ._errors import Cancelled, Error, describe, error_fields, load_failure
 from ._interrupt import Interrupter, interruptible
-from ._isolation.state import ModelState, inspect_models
+from ._isolation.baseline import Baseline
 from ._rng import seed_all
 from ._run import Run
 
@@ -35,7 +35,7 @@ class Executor:
         self.retired = False  # a run has left changes that would affect the next
         self._render, self._resume_shards = render, resume_shards
         self._loaded: Any = None
-        self._previous: ModelState | None = None  # before the active model's previous run
+        self._baseline = Baseline()
         self._groups, self._interrupter = Groups(in_lane), Interrupter()
         self._runs = 0
         self._device_failed = False
@@ -54,16 +54,25 @@ class Executor:
     def load(self, load: Callable[[], Any], send: Callable[..., None]) -> bool:
         """Loads the only model of a process that does not park, and reports the outcome."""
         try:
-            self._loaded = load()
+            loaded = load()
         except Exception as e:
             send("error", gang="", attempt=0, **error_fields(*load_failure(e)))
             return False
+        self.activate(loaded, self.model)
         flush_output()
         send("ready", **self.ready_fields())
         return True
 
     def activate(self, loaded: Any, model: str) -> None:
-        self._loaded, self.model, self._previous = loaded, model, None
+        """Takes a model that is ready to render. It inspects every module, so call it before reporting that."""
+        self._loaded = loaded
+        self.model = model
+        self._baseline = Baseline(loaded, self._render)
+
+    def deactivate(self) -> None:
+        self._loaded = None
+        self.model = ""
+        self._baseline = Baseline()
 
     def ready_fields(self) -> dict[str, Any]:
         torch = sys.modules.get("torch")
@@ -83,9 +92,8 @@ class Executor:
         self._interrupter.watch(attempt)
         with _environment(attempt.env):
             seed_all(attempt.gang)
-            before = inspect_models(self._loaded, self._render)
             with attempt.cleanup:
-                kind, fields = self._call_render(attempt, writer, before)
+                kind, fields = self._call_render(attempt, writer)
             # A cancel must be answered within 0.7 s, and a collection can take half of that. But garbage must not be the last
             # owner of a gloo group, whose destructor may block.
             group = self._groups.current
@@ -94,25 +102,24 @@ class Executor:
                 self._retire(attempt.retire_reason)
             if kind == "error":
                 self._groups.abort()  # freeing GPU memory waits for pending collectives
-                self._compare_models(before)
+                self._compare_models()
                 free_memory(collect=not collect_later)
             self._groups.after(attempt, kind == "result", self._device_failed)
             flush_output()
             succeeded = attempt.end(kind, fields, self.retired or self._groups.broken)
-            if kind == "error" and not (self.retired or self.failed):
-                self._offload(before)  # after the answer, because copying a large model takes seconds
+            if not (self.retired or self.failed):
+                self._prepare_next_run(ended_early=kind == "error")
             if collect_later:
                 free_memory()
             self._groups.join_connection()
         return succeeded
 
-    def _call_render(self, attempt: Attempt, writer: Writer, models: ModelState) -> tuple[str, dict[str, Any]]:
+    def _call_render(self, attempt: Attempt, writer: Writer) -> tuple[str, dict[str, Any]]:
         """Returns the type and the fields of the attempt's last message."""
         try:
             self._groups.before(attempt)
             attempt.check_cancelled()
-            run = Run(attempt, writer, self._groups, self._interrupter, models)
-            self._warn_of_changes(run, models)
+            run = Run(attempt, writer, self._groups, self._interrupter, self._baseline)
             made = interruptible(self._render, self._loaded, run)
             writer.join()
             return "result", _result(made)
@@ -121,25 +128,19 @@ class Executor:
         except Exception as e:
             return "error", self._classify(attempt, e)
 
-    def _warn_of_changes(self, run: Run, now: ModelState) -> None:
-        """Only warns, once per change, because a successful run may change a model on purpose, as by a lazy load."""
-        previous, self._previous = self._previous or now, now
-        if not previous.incomplete and not now.incomplete and now.values != previous.values:
-            run.warn("model_changed", "an earlier gang changed a model in this process, which may affect this and later results: "
-                                      'undo the change in render, or set reuse = "never"; in-place writes count even if undone, '
-                                      "except through Tensor.data")
-
-    def _compare_models(self, before: ModelState) -> None:
+    def _compare_models(self) -> None:
         """Retires the process instead of undoing a change, because the program may rely on it, as with `if not lora_loaded`."""
-        now = before if before.incomplete else inspect_models(self._loaded, self._render)
-        if now.incomplete:
-            self._retire(f"the run ended early and gangrun cannot compare the models: {now.incomplete}")
-        elif now.values != before.values:
-            self._retire("the run ended early and it left changes in a model")
+        difference = self._baseline.difference()
+        if difference:
+            self._retire(f"the run ended early and {difference}")
 
-    def _offload(self, models: ModelState) -> None:
+    def _prepare_next_run(self, ended_early: bool) -> None:
+        """Follows the answer, because copying a large model off the GPU takes seconds."""
+        if not ended_early:
+            self._baseline.accept_run()
+            return
         try:
-            models.offload()
+            self._baseline.offload()
         except Exception as e:
             self._retire(f"the offloaded weights cannot be taken off the GPU: {describe(e)}")
 

@@ -16,7 +16,7 @@ from ._distributed.group import GROUP_TIMEOUT
 from ._distributed.groups import Groups
 from ._errors import MAX_MESSAGE, Error
 from ._interrupt import Interrupter
-from ._isolation.state import ModelState
+from ._isolation.baseline import Baseline
 from ._pipeline.stages import Stages
 from ._step_check import examine
 from ._timer import StepTimer
@@ -31,14 +31,14 @@ class Run:
     - `output_dir` is the directory for results.
     """
 
-    def __init__(self, attempt: Attempt, writer: Writer, groups: Groups, interrupter: Interrupter, models: ModelState) -> None:
+    def __init__(self, attempt: Attempt, writer: Writer, groups: Groups, interrupter: Interrupter, baseline: Baseline) -> None:
         self.gang, self.attempt, self.rank, self.world = attempt.gang, attempt.number, attempt.rank, attempt.world
         self.inputs: dict[str, str] = attempt.order.get("inputs") or {}
         self.output_dir, self.checkpoint_dir, self.env = attempt.output_dir, writer.directory, attempt.env
         self._attempt, self._writer, self._groups, self._interrupter = attempt, writer, groups, interrupter
         self._reader = Reader(attempt)
         attempt.cleanup.callback(self._reader.release)
-        self._stages = Stages(self, attempt, self._reader, models)
+        self._stages = Stages(self, attempt, self._reader, baseline)
         self._timer = StepTimer()
         self._was_finite = True  # after the previous step
 

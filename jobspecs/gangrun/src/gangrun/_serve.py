@@ -36,22 +36,34 @@ def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shar
     `wake` and `park` require a `load` that takes a `Model`. `wake(loaded)` replaces the default copy to the GPU, also in a lane
     that does not park. `park(loaded)` is called before the model is dropped, and must release the program's references to it.
 
-    **Stopped runs.** gangrun resets diffusers' step caches between runs. After a run that is stopped or fails, it also compares
-    the torch modules and pipelines that `render` can reach with their state before the run: their attributes and hooks, the
-    variables that those use, and a checksum of each tensor. If they differ, as with a LoRA that is still loaded or a handwritten
-    cache, it logs that and closes the lane. To keep the lane warm, undo your changes in a `finally` block. An in-place operation
-    such as `load_state_dict` counts even if it is undone, so write through `Tensor.data` instead.
+    **Stopped runs.** gangrun resets diffusers' step caches between runs. It also records a baseline of the torch modules and
+    pipelines that `render` can reach: their attributes and hooks, the variables that those use, and the identity, version counter
+    and a sample of each tensor. After a run that is stopped or fails, it compares them with the baseline. If they differ, as with
+    a LoRA that is still loaded or a handwritten cache, it logs that and closes the lane.
 
-    What a successful `render` changes in a model stays, and the next gang gets the warning `model_changed` if the comparison is
-    complete. The program's other variables are not compared.
+    To keep the lane warm, undo your changes in a `finally` block. An in-place operation such as `load_state_dict` counts even if
+    it is undone, so write through `Tensor.data` instead. A stop also closes the lane if the models have sparse tensors, or if
+    containers hold more than `GANGRUN_COMPARE_OBJECTS` (100000) objects. Raise that in the template's `env`, which slows cancels.
+    `GANGRUN_COMPARE_MIB` is accepted and has no effect.
 
-    A stop also closes the lane if the comparison is incomplete: with sparse tensors, with more than `GANGRUN_COMPARE_MIB`
-    (1024) of tensors in host memory, or with more than `GANGRUN_COMPARE_OBJECTS` (100000) objects in containers. Set these in the
-    template's `env`. Higher limits delay every start and cancel.
+    **Successful runs.** What a successful `render` changes in a model stays, so it may initialize lazily. gangrun then checks
+    only a few dozen modules. If those have changed, it records a new baseline, which delays the next run by
+    [about as long as a cancel takes](performance.md#between-two-videos). A change that this check misses closes the lane at the
+    next stop.
 
-    **Offloading.** The default wake skips modules that accelerate or diffusers offload, and their weights do not count towards
-    `GANGRUN_COMPARE_MIB`. The comparison reads only a sample of each such tensor, and none of those on a disk. That shows a
-    merged LoRA, but may miss a write to a few elements. After a stop, gangrun takes these weights off the GPU.
+    If consecutive runs change attributes or weights, as a handwritten cache does, gangrun records no further baseline until a run
+    leaves them unchanged. Until then, a stop closes the lane.
+
+    **What gangrun does not detect.** These can affect later results without a warning, so check for them with `gangrun.testing`:
+
+    - a change that a successful run should have undone, such as a LoRA that it leaves loaded;
+    - a write to a few elements of a tensor that has over 1,024, if the version counter does not show it: through `Tensor.data` or
+      NumPy, in inference mode, or to offloaded weights. A merged LoRA changes nearly all elements, and is detected;
+    - a write to weights that are offloaded to a disk;
+    - a change to the program's other variables.
+
+    **Offloading.** The default wake skips modules that accelerate or diffusers offload. After a stop, gangrun takes their weights
+    off the GPU.
     """
     if resume_shards not in ("all", "own", "any"):
         raise ValueError(f'resume_shards must be "all", "own" or "any", not {resume_shards!r}')

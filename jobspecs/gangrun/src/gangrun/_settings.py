@@ -5,8 +5,7 @@ from __future__ import annotations
 import os
 
 DEFAULTS = {
-    "GANGRUN_COMPARE_MIB": 1024,  # a cancel waits for the comparison of the models
-    "GANGRUN_COMPARE_OBJECTS": 100_000,
+    "GANGRUN_COMPARE_OBJECTS": 100_000,  # a cancel waits for the comparison of the models
     "GANGRUN_MAX_HISTORY_MIB": 4096,  # the final states of all completed loops
     "GANGRUN_MAX_CACHE_MIB": 16384,  # the step caches of a lane's ranks, which all copy theirs to host RAM at once
 }

@@ -18,7 +18,7 @@ class StepCache:
     """diffusers' registry of hooks, with one stateful hook."""
 
     def __init__(self):
-        self.hooks = {"cache": SimpleNamespace(steps=0)}
+        self.hooks = {"cache": SimpleNamespace(steps=0, _is_stateful=True)}
 
     def reset_stateful_hooks(self, recurse):
         self.hooks["cache"].steps = 0
@@ -102,14 +102,46 @@ class IsolationTest(TorchCase):
         self.assertNotIn("retire", lane.expect("error")[0])
         self.assertEqual([lane.run(), lane.run()], [["1"], ["1"]])
 
-    def test_change_by_a_successful_run_is_reported_to_the_next(self):
+    def test_change_by_a_successful_run_becomes_the_baseline(self):
         def render(block, run):
-            block.scale += run.params["add"]
+            block.scale = run.params["scale"]
+            if run.params.get("fail"):
+                refuse()
 
         lane = self.lane(new_model()[1], render)
-        for add, warnings in ((0, 0), (1, 0), (0, 1), (0, 1), (1, 1), (0, 2)):
-            lane.run(add=add)
-            self.assertEqual(lane.log.count("warning: model_changed"), warnings)
+        lane.run(scale=2)
+        lane.start(scale=2, fail=True)
+        self.assertNotIn("retire", lane.expect("error")[0])
+        lane.start(scale=1, fail=True)  # as it was loaded
+        lane.expect("error", retire=True)
+        self.assertNotIn("warning", lane.log)
+
+    def test_baseline_is_renewed_once_the_runs_stop_changing_the_model(self):
+        def render(block, run):
+            if not run.params:
+                refuse()
+            block.scale = run.params["scale"]
+
+        for scales, retire in (((2, 3, 4), True), ((2, 3, 2), True), ((2, 3, 4, 4), False)):
+            with self.subTest(scales):
+                lane = self.lane(new_model()[1], render)
+                for scale in scales:
+                    lane.run(scale=scale)
+                lane.start()
+                self.assertEqual(lane.expect("error")[0].get("retire", False), retire)
+
+    def test_change_that_the_spot_check_misses_retires_at_the_next_stop(self):
+        def render(model, run):
+            if run.params:
+                refuse()
+            model._modules["9"].scale = 2
+
+        model = Module()
+        model._modules = {str(i): Module() for i in range(10)}
+        lane = self.lane(model, render)
+        lane.run()
+        lane.start(fail=True)
+        lane.expect("error", retire=True)
 
     def test_incomplete_comparison_retires(self):
         model = Module()

@@ -23,6 +23,11 @@ def test_correct_runner(ranks, tmp_path):
         assert (resumed.path.read_text(), list(resumed.steps), lane.starts) == (RESULT + "!", [4, 5, 6], 3)
 
 
+def test_correct_runner_isolates_its_runs():
+    with Lane(RUNNER) as lane:
+        assert lane.assert_isolates(TWO, then=ONE).path.read_text() == RESULT
+
+
 def test_repeated_preemption_on_changing_ranks():
     with Lane(RUNNER) as one, Lane(RUNNER, ranks=2) as two:
         checkpoint = None
@@ -38,6 +43,7 @@ def test_repeated_preemption_on_changing_ranks():
     ("no state", lambda lane: lane.assert_resumes(ONE), "no checkpoint of step 3"),
     ("no cleanup", lambda lane: lane.assert_cancels(TWO, then=ONE), "after a cancellation differs"),
     ("set once", lambda lane: lane.assert_cancels(TWO, then=ONE), "after a cancellation differs"),
+    ("set once", lambda lane: lane.assert_isolates(TWO, then=ONE), "after a successful one differs"),
     ("unbound", lambda lane: lane.assert_resumes(ONE), "internal: UnboundLocalError"),  # no fault of the checkpoint
     ("retires", lambda lane: lane.assert_cancels(TWO, then=ONE), "closed the lane"),
     ("crashes", lambda lane: lane.run(ONE), "exited with status 3"),

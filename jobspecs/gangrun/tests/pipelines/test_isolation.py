@@ -19,9 +19,10 @@ from torch.distributed.tensor import Shard, distribute_tensor, init_device_mesh
 
 import gangrun
 from gangrun._isolation.search import Budget, find_models
-from gangrun._isolation.state import CHECKSUM_WORDS, ModelState
+from gangrun._isolation.state import ModelState
 from gangrun._pipeline.attach import CallConfigs
 from gangrun.diffusers import tiny_model
+from gangrun.testing import checksum
 
 from ..lane import Lane
 from ..rank import PATIENCE
@@ -224,16 +225,17 @@ class IsolationTest(unittest.TestCase):
         model.weight.quantization = torch.ones(2)
         model.table, model.objects, model.flags = numpy.zeros((4, 4))[:, 1], numpy.array([[], None], dtype=object), bytearray(2)
         model.history = [0] * 20_000
-        model.ring = torch.arange(2 * CHECKSUM_WORDS)
         model.window = numpy.lib.stride_tricks.sliding_window_view(samples := numpy.zeros(4), 2)
         model.active = [model.table]
         self.assertFalse(self.retires(model, lambda: None))
         for name, change in {
             "bias": lambda: model.bias.data.add_(1),
             "buffer": lambda: model.scale.data.add_(1),
-            "one element": lambda: model.weight.data[3, 5].add_(1),
+            "all elements": lambda: model.weight.data.add_(1),
+            "one element of a small tensor": lambda: model.bias.data[33].add_(1),
+            "one element, with a new version": torch.no_grad()(lambda: model.weight[3, 4].add_(1)),
+            "equal parameter": lambda: setattr(model, "bias", torch.nn.Parameter(model.bias.data)),
             "order of rows": lambda: model.weight.data[:2].copy_(model.weight.data[:2].flip(0)),
-            "same column sums": lambda: model.ring.data.copy_(model.ring.roll(CHECKSUM_WORDS)),
             "strides": lambda: setattr(model.weight, "data", model.weight.data.t()),
             "inference tensor": torch.inference_mode()(lambda: model.residual.add_(1)),
             "attribute of a tensor": lambda: model.weight.quantization.data.add_(1),
@@ -289,16 +291,81 @@ class IsolationTest(unittest.TestCase):
         configs.restore()
         self.assertEqual(dict(model.config), expected)
 
-    def test_every_byte_of_a_tensor_is_compared(self) -> None:
+    def test_full_checksum_covers_every_element(self) -> None:
         model = torch.nn.Module()
-        for size in (1, 9, 8 * CHECKSUM_WORDS, 16 * CHECKSUM_WORDS + 11):
-            model.state = torch.zeros(size, dtype=torch.uint8)
-            before = ModelState([model]).values
-            for byte in model.state.data:
-                byte ^= 128
-                self.assertNotEqual(ModelState([model]).values, before)
-                byte ^= 128
-            self.assertEqual(ModelState([model]).values, before)
+        model.state = torch.zeros(40, 30, dtype=torch.bfloat16).t()
+        before = checksum([model])
+        for row in model.state.data:
+            for element in row:
+                element += 1
+                self.assertNotEqual(checksum([model]), before)
+                element -= 1
+        self.assertEqual(checksum([model]), before)
+
+    def test_full_checksum_refuses_what_it_cannot_read(self) -> None:
+        model = torch.nn.Module()
+        self.assertRaisesRegex(ValueError, "found no tensor", checksum, model)
+        model.state = torch.eye(2).to_sparse()
+        self.assertRaisesRegex(ValueError, "cannot read all weights", checksum, model)
+
+    def test_lora_that_is_fused_and_unloaded(self) -> None:
+        """peft leaves no layer, version or address that shows it. The layers are wide, so that only a sample is read."""
+        def render(pipe: Any, run: gangrun.Run) -> str:
+            load_lora()
+            if run.params.get("fuse"):
+                pipe.fuse_lora()
+            pipe.unload_lora_weights()
+            return sample(pipe, run)
+
+        config = wan().transformer.config
+        wide = diffusers.WanTransformer3DModel.from_config(config, attention_head_dim=48, num_layers=1)
+        pipe = tiny_model.wan(transformer=wide, transformer_2=None, boundary_ratio=None)
+        load_lora = self.lora(pipe)
+        lane = self.lane(pipe, render)
+        lane.run()
+        self.end_early(lane)
+        self.assert_retires(lane, fuse=True)
+
+    def test_stop_between_two_loras_that_the_program_keeps(self) -> None:
+        """The program would take the LoRA for loaded, although the model is as it was before that."""
+        def render(pipe: Any, run: gangrun.Run) -> str:
+            if run.params.get("lora"):
+                load_lora()
+            else:
+                pipe.unload_lora_weights()
+            return sample(pipe, run)
+
+        pipe = wan()
+        load_lora = self.lora(pipe)
+        load_lora()
+        pipe.unload_lora_weights()
+        lane = self.lane(pipe, render)
+        lane.run(lora=True)
+        self.assert_retires(lane)
+
+    def test_lazy_initialization_in_a_later_run(self) -> None:
+        def render(pipe: Any, run: gangrun.Run) -> str:
+            if run.params.get("initialize"):
+                pipe.transformer.rope.table = torch.ones(3)
+            return sample(pipe, run)
+
+        lane = self.lane(wan(), render)
+        lane.run()
+        lane.run(initialize=True)
+        self.assert_isolated(lane, call=OTHER)
+        self.assertNotIn("warning", lane.log)
+
+    def test_step_cache_in_own_loop_of_a_model_that_render_loads(self) -> None:
+        def render(pipes: list[Any], run: gangrun.Run) -> str:
+            if not pipes:
+                with torch.random.fork_rng():
+                    pipes.append(cached())
+            return own_loop(pipes[0], run)
+
+        lane = self.lane([], render)
+        first = lane.run()
+        self.assertEqual(lane.run(), first)
+        self.assert_isolated(lane, call=OTHER)
 
     def test_stop_between_two_merged_adapters(self) -> None:
         def render(model: Any, run: gangrun.Run) -> str:
@@ -311,19 +378,9 @@ class IsolationTest(unittest.TestCase):
         (lane := self.lane(model, render)).run()
         self.assert_retires(lane, end="bad_params")
 
-    def test_change_by_a_successful_run_is_reported_to_the_next(self) -> None:
-        def render(model: Any, run: gangrun.Run) -> str:
-            return digest(model.weight.data.add_(run.params["add"]))
-
-        lane = self.lane(torch.nn.Linear(2, 2), render)
-        for add, warnings in ((0, 0), (1, 0), (0, 1), (0, 1), (1, 1), (0, 2)):
-            lane.run(add=add)
-            self.assertEqual(lane.log.count("warning: model_changed"), warnings)
-
     def test_incomplete_comparison_retires(self) -> None:
-        self.enterContext(mock.patch.dict(os.environ, GANGRUN_COMPARE_MIB="1"))
-        for state, cause in ((torch.zeros(1 << 19), "GANGRUN_COMPARE_MIB"), (numpy.zeros(1 << 18), "GANGRUN_COMPARE_MIB"),
-                             ([0] * 200_000, "GANGRUN_COMPARE_OBJECTS"), (torch.eye(2).to_sparse(), "cannot compare")):
+        self.enterContext(mock.patch.dict(os.environ))
+        for state, cause in (([0] * 200_000, "GANGRUN_COMPARE_OBJECTS"), (torch.eye(2).to_sparse(), "cannot compare")):
             (model := torch.nn.Module()).state = state
             self.assertTrue(self.retires(model, lambda: None))
             self.assertIn(cause, self.last.log)

@@ -14,7 +14,7 @@ from gangrun._executor import Executor
 from gangrun._isolation.state import ModelState
 from gangrun._parking.weights import move_to_gpu
 
-from ..direct import DirectRun, execute
+from ..direct import DirectRun, Process, execute
 from ..lane import Lane
 from .test_isolation import sample, wan
 
@@ -50,8 +50,7 @@ def offload_with_prefetch(pipe):
 
 
 @pytest.fixture(params=[offload_models, offload_sequentially, offload_groups, offload_blocks, offload_with_prefetch])
-def pipe(request, monkeypatch):
-    monkeypatch.setenv("GANGRUN_COMPARE_MIB", "0")  # any weights in host RAM exceed it, as real ones do the default
+def pipe(request):
     pipe = wan()
     request.param(pipe)
     return pipe
@@ -118,6 +117,14 @@ def test_successful_run_is_no_change(pipe):
     assert after.values == before.values
 
 
+def test_no_inspection_between_successful_runs(pipe):
+    process = Process(pipe, sample)
+    for _ in range(2):
+        assert "path" in process.run()
+    assert process.inspections == 0
+    assert "retire" not in process.run(params={"end": "bad_params"})
+
+
 def test_stop_inside_a_layer(pipe):
     """The layer's weights are on the GPU, and its hook has not had the chance to offload them."""
     devices = [parameter.device for parameter in pipe.transformer.parameters()]
@@ -164,7 +171,7 @@ def test_weights_leave_the_gpu_after_the_answer(offload):
 
 
 def test_offloading_in_the_wake_of_a_lane_that_parks(case):
-    lane = Lane(case, lambda: gangrun.serve(lambda _: wan(), sample, wake=offload_models), GANGRUN_COMPARE_MIB="0")
+    lane = Lane(case, lambda: gangrun.serve(lambda _: wan(), sample, wake=offload_models))
     first, second = lane.load("first"), lane.load("second")
     lane.wake(first)
     want = lane.run()

@@ -104,7 +104,6 @@ class ParkedWanTest(unittest.TestCase):
         self.assertEqual(re.findall(r"^loaded (\S+)", lane.log, re.MULTILINE), self.dirs)
         self.assertEqual(lane.log.count("woke m2 "), 2 * 2)
         self.assertEqual(self.video(lane), want[1])
-        self.assertNotIn("model_changed", lane.log)
 
         lane.start(resume, **PARAMS)
         self.assertIn("bad_checkpoint", [error["class"] for error in lane.expect("error")])

@@ -16,6 +16,8 @@ from typing import Any
 from .._interrupt import is_core
 from .._settings import limit
 
+SETTING = "GANGRUN_COMPARE_OBJECTS"
+
 
 def imported_classes(*names: str) -> tuple[type, ...]:
     """Returns those of the named classes whose modules are imported."""
@@ -60,21 +62,18 @@ def members_of(value: Any) -> list[Any] | None:
 class Budget:
     """Limits the work of one inspection of the models."""
 
-    def __init__(self) -> None:
-        self.limits = {setting: limit(setting) for setting in ("GANGRUN_COMPARE_MIB", "GANGRUN_COMPARE_OBJECTS")}
-        self.spent: dict[str, float] = dict.fromkeys(self.limits, 0)
+    def __init__(self, max_objects: int | None = None) -> None:
+        self.max_objects = limit(SETTING) if max_objects is None else max_objects
+        self.spent = 0
         self.exceeded = ""
-
-    def spend(self, setting: str, amount: float) -> bool:
-        if self.spent[setting] + amount > self.limits[setting]:
-            self.exceeded = f"the program's state exceeds {setting} ({self.limits[setting]})"
-            return False
-        self.spent[setting] += amount
-        return True
 
     def objects(self, members: list[Any]) -> list[Any]:
         """Returns the members of a container, or nothing if they are too many."""
-        return members if self.spend("GANGRUN_COMPARE_OBJECTS", len(members)) else []
+        if self.spent + len(members) > self.max_objects:
+            self.exceeded = f"the program's state exceeds {SETTING} ({self.max_objects})"
+            return []
+        self.spent += len(members)
+        return members
 
 
 def find_models(loaded: Any, render: Any, budget: Budget) -> list[Any]:

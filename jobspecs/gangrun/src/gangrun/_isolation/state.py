@@ -5,63 +5,26 @@ from __future__ import annotations
 import array
 import collections
 import contextlib
-import ctypes
 import dis
 import functools
 import sys
 import weakref
-import zlib
+from collections.abc import MutableMapping
 from types import FunctionType
 from typing import Any
 
 from .. import _offloading as offloading
 from .._errors import describe
+from .caches import reset_cache
 from .sample import sampled_checksum
-from .search import Budget, find_models, imported_classes, members_of, origin_of
+from .search import Budget, imported_classes, members_of, origin_of
 
-CHECKSUM_WORDS = 127  # 64-bit sums in a tensor's checksum; prime, so that moved rows fall into other sums
-
-
-def inspect_models(loaded: Any, render: Any) -> ModelState:
-    try:
-        search = Budget()
-        state = ModelState(find_models(loaded, render, search))
-        state.incomplete = state.incomplete or search.exceeded
-    except Exception as e:
-        state = ModelState([])
-        state.incomplete = describe(e)
-    return state
+Modules = MutableMapping[int, Any]  # by ID
 
 
 @functools.lru_cache(maxsize=4096)
 def _global_names(code: Any) -> list[str]:
     return sorted({step.argval for step in dis.get_instructions(code) if step.opname.endswith("_GLOBAL")})
-
-
-def reset_caches(modules: Any) -> None:
-    """Clears what diffusers clears only at the end of a complete call: step caches, and the frames that a video VAE keeps."""
-    for module in modules:
-        if registry := vars(module).get("_diffusers_hook"):
-            registry.reset_stateful_hooks(recurse=False)
-        is_diffusers = "_internal_dict" in vars(module) and type(module).__module__.startswith("diffusers.")
-        if is_diffusers and hasattr(module, "clear_cache"):
-            module.clear_cache()
-
-
-def _checksum(storages: list[Any]) -> int:
-    """Returns a checksum of every byte in some storages of one device. It reads them on that device."""
-    torch, device, parts = sys.modules["torch"], storages[0].device, []
-    words = torch.empty(0, dtype=torch.int64, device=device)
-    for storage in storages:
-        rows, rest = divmod(storage.nbytes(), 8 * CHECKSUM_WORDS)
-        if rows:
-            words.set_(storage, 0, (rows, CHECKSUM_WORDS))
-            # Column sums ignore the order of the rows. As in Fletcher's checksum, the sum of the running totals does not.
-            parts.append(words.sum(0).view(torch.uint8))
-            parts.append(words.sum(1).cumsum_(0).sum(0, keepdim=True).view(torch.uint8))
-        parts.append(torch.empty(0, dtype=torch.uint8, device=device).set_(storage, storage.nbytes() - rest, (rest,)))
-    sums = torch.cat(parts).cpu()
-    return zlib.crc32(ctypes.string_at(sums.data_ptr(), len(sums)))
 
 
 class ModelState:
@@ -70,40 +33,41 @@ class ModelState:
     SCALARS = {type(None), bool, int, float, str, bytes}
     TABLES = {dict, collections.OrderedDict, set}
 
-    def __init__(self, models: list[Any]) -> None:
-        self.budget = Budget()
+    def __init__(self, models: list[Any], budget: Budget | None = None) -> None:
+        self.budget = budget or Budget()
         self.incomplete = ""  # why `values` does not describe the whole state
         self.values: list[Any] = []
-        self.visited: dict[int, int] = {}  # the order of the visits, by ID
         self.held: list[Any] = []  # described by their IDs, which a replacement could otherwise reuse
-        self.hooked: list[weakref.ref[Any]] = []  # the modules that have offload hooks
+        self.modules: Modules = weakref.WeakValueDictionary()  # the outermost first
+        self.cached: Modules = weakref.WeakValueDictionary()  # those that have caches
+        self.hooked: Modules = weakref.WeakValueDictionary()  # those that have offload hooks
         self.offloaded: dict[int, bool] = {}  # by the ID of each offloaded module, whether its own tensors hold its weights
+        self.tensors: list[Any] = []  # that have yet to be read
         if not models:
             return
+        try:
+            self.walk(models)
+            self.read_tensors()  # last, so that the caches are reset even if it fails
+            self.incomplete = self.budget.exceeded
+        except Exception as e:
+            self.incomplete = describe(e)
+        self.tensors.clear()
+
+    def walk(self, models: list[Any]) -> None:
         self.torch: Any = sys.modules["torch"]
         self.values += self.torch.is_grad_enabled(), self.torch.get_default_dtype()
         self.pipelines = imported_classes("diffusers.pipelines.pipeline_utils.DiffusionPipeline")
         self.ndarray = imported_classes("numpy.ndarray")
-        self.tensors: list[Any] = []
-        pending = sorted(models, key=id)
+        visited: dict[int, int] = {}  # the order of the visits, by ID
+        pending = list(models)
         for value in pending:
             if type(value) in self.SCALARS:
                 self.values.append(value)
-            elif id(value) in self.visited:
-                self.values += ..., self.visited[id(value)]
+            elif id(value) in visited:
+                self.values += ..., visited[id(value)]
             else:
-                self.visited[id(value)] = len(self.visited)
+                visited[id(value)] = len(visited)
                 pending += self.visit(value)
-        self.read_contents()  # last, so that the caches are reset even if it fails
-        self.tensors.clear()
-        self.incomplete = self.budget.exceeded
-
-    def offload(self) -> None:
-        """Takes the offloaded weights that a stopped run was using off the GPU."""
-        for reference in self.hooked:
-            module = reference()
-            if module is not None:
-                offloading.offload(module)
 
     def visit(self, value: Any) -> list[Any]:
         """Describes a value, and returns what it holds."""
@@ -162,25 +126,28 @@ class ModelState:
     def visit_tensor(self, t: Any) -> list[Any]:
         if not self.torch.nn.parameter.is_lazy(t):
             self.tensors.append(t)
+            self.values += t.device, t.is_inference() or t._version
+            if t.layout is self.torch.strided and not t.is_nested:
+                self.values += t.stride(), t.storage_offset()
+        if isinstance(t, self.torch.nn.Parameter):  # Module.to replaces other tensors
+            self.values.append(id(t))
         self.values += type(t), t.is_leaf and t.grad is None, *vars(t)
-        inner = [getattr(t, name) for name in t.__tensor_flatten__()[0]] if hasattr(t, "__tensor_flatten__") else []
-        return [*vars(t).values(), *inner]  # the data of a quantized or distributed tensor
+        return [*vars(t).values(), *_inner_tensors(t)]
 
-    def read_contents(self) -> None:
-        """Describes every element, because a write through Tensor.data or NumPy, or in inference mode, leaves no other trace."""
-        by_device: dict[Any, dict[Any, Any]] = collections.defaultdict(dict)
-        for t in self.tensors:
-            self.values += t.device, t.dtype, t.shape, t.stride(), t.storage_offset(), t.is_inference() or t._version
-            if not t.is_meta and not hasattr(t, "__tensor_flatten__") and (storage := t.untyped_storage()).nbytes():
-                if not storage.data_ptr():
-                    raise TypeError(f"a {type(t).__name__} has no data of its own")
-                by_device[t.device][storage.data_ptr(), storage.nbytes()] = storage
-        host_bytes = sum(size for _, size in by_device.get(self.torch.device("cpu"), ()))
-        if self.budget.spend("GANGRUN_COMPARE_MIB", host_bytes / 2**20) and not self.budget.exceeded:
-            self.values += [_checksum(list(storages.values())) for storages in by_device.values()]
+    def read_tensors(self) -> None:
+        """Reads their elements, because a write through Tensor.data or NumPy, or in inference mode, leaves no other trace."""
+        for tensor in self.tensors:
+            self.values += tensor.dtype, tensor.shape
+            if not _inner_tensors(tensor):
+                self.values.append(self.checksum(tensor))
+
+    def checksum(self, tensor: Any) -> int:
+        return sampled_checksum(tensor)
 
     def visit_module(self, module: Any) -> list[Any]:
-        reset_caches([module])
+        self.modules[id(module)] = module
+        if reset_cache(module):
+            self.cached[id(module)] = module
         attributes = {name: value for name, value in vars(module).items() if type(value) not in self.TABLES or value}
         self.note_offload_hook(module)
         if id(module) in self.offloaded:
@@ -211,12 +178,32 @@ class ModelState:
             return
         offloading.await_prefetch(hook)
         held = offloading.held_weights(hook)
-        self.hooked.append(weakref.ref(module))
-        self.offloaded.update(dict.fromkeys(map(id, module.modules()), held is None))
-        self.values += map(sampled_checksum, held or [])
+        self.hooked[id(module)] = module
+        self.mark_offloaded(module, holds_weights=held is None)
+        for tensor in held or []:
+            self.add_offloaded(tensor)
+
+    def mark_offloaded(self, module: Any, holds_weights: bool) -> None:
+        self.offloaded.update(dict.fromkeys(map(id, module.modules()), holds_weights))
 
     def describe_offloaded(self, module: Any) -> None:
-        """Leaves out where the tensors are, and reads only samples: host RAM delivers about 2 GB a second to one thread."""
+        """Leaves out the devices, identities and versions of the tensors, which change whenever the weights move."""
         for name, tensor in (*module._parameters.items(), *module._buffers.items()):
-            if tensor is not None:
-                self.values += name, tensor.dtype, tensor.shape, self.offloaded[id(module)] and sampled_checksum(tensor)
+            if tensor is None:
+                continue
+            self.values += name, tensor.dtype, tensor.shape
+            if self.offloaded[id(module)]:
+                self.add_offloaded(tensor)
+
+    def add_offloaded(self, tensor: Any) -> None:
+        self.tensors.append(tensor)
+        for inner in _inner_tensors(tensor):
+            self.add_offloaded(inner)
+
+
+def _inner_tensors(tensor: Any) -> list[Any]:
+    """Returns the data of a quantized or distributed tensor."""
+    if not hasattr(tensor, "__tensor_flatten__"):
+        return []
+    parts = [getattr(tensor, name) for name in tensor.__tensor_flatten__()[0]]
+    return [part for part in parts if isinstance(part, sys.modules["torch"].Tensor)]

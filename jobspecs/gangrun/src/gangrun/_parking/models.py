@@ -207,7 +207,7 @@ class Parking:
         copy, self.active = self.active, None
         if not copy:
             return
-        self.executor.activate(None, "")
+        self.executor.deactivate()
         modules: weakref.WeakSet[Any] = weakref.WeakSet()
         if copy.reset:
             copy.reset()

@@ -9,20 +9,21 @@ from types import FrameType
 from typing import Any
 
 from .._attempt import Attempt
+from .._isolation.baseline import Baseline
 from .._isolation.search import imported_classes
-from .._isolation.state import ModelState, reset_caches
 
 ATTRIBUTE = "_gangrun"  # of an attached pipeline: the function that decides whether it skips a step
 
 
-def attach(attempt: Attempt, inspected: ModelState, pipe: Any, skips: Callable[[FrameType], bool]) -> None:
-    """Makes the pipeline call skips with its loop's frame before each step. The caches in inspected are already reset."""
+def attach(attempt: Attempt, baseline: Baseline, pipe: Any, skips: Callable[[FrameType], bool]) -> None:
+    """Makes the pipeline call skips with its loop's frame before each step. The caches in the baseline are already reset."""
     _override_interrupt(pipe)
     if ATTRIBUTE not in vars(pipe):
         attempt.cleanup.callback(vars(pipe).pop, ATTRIBUTE, None)
     kinds = imported_classes("diffusers.models.modeling_utils.ModelMixin")
     models: list[Any] = [part for part in vars(pipe).values() if isinstance(part, kinds)]
-    reset_caches(module for model in models if id(model) not in inspected.visited for module in model.modules())
+    for model in models:
+        baseline.reset_unknown_caches(model)
     configs = CallConfigs(models)
     attempt.cleanup.callback(configs.restore)
 

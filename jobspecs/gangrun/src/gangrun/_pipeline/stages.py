@@ -11,7 +11,7 @@ from .._attempt import Attempt
 from .._checkpoint.reader import Reader
 from .._errors import Error
 from .._interrupt import interruptible
-from .._isolation.state import ModelState
+from .._isolation.baseline import Baseline
 from .attach import attach, copy_scheduler
 from .call import Call, SavedCall
 from .history import History, is_from_pipeline
@@ -22,8 +22,8 @@ CALLBACK_INPUTS = "callback_on_step_end_tensor_inputs"
 
 
 class Stages:
-    def __init__(self, run: Reporter, attempt: Attempt, reader: Reader, inspected: ModelState) -> None:
-        self.run, self.attempt, self.reader, self.inspected = run, attempt, reader, inspected
+    def __init__(self, run: Reporter, attempt: Attempt, reader: Reader, baseline: Baseline) -> None:
+        self.run, self.attempt, self.reader, self.baseline = run, attempt, reader, baseline
         self.loop: Loop | None = None
         self.call_count = 0
         self.schedulers: list[Any] = []  # this run's copies
@@ -111,7 +111,7 @@ class Stages:
         if not any(pipe.scheduler is scheduler for scheduler in self.schedulers):
             copy_scheduler(self.attempt, pipe)
             self.schedulers.append(pipe.scheduler)
-        attach(self.attempt, self.inspected, pipe, skips)
+        attach(self.attempt, self.baseline, pipe, skips)
         redact_log(pipe)
         self.run.stage("encode_text")
         return {CALLBACK: self._after_step, **({} if generator is None else {"generator": generator})}
@@ -129,7 +129,7 @@ class Stages:
 
     def _release(self) -> None:
         """Frees GPU memory without a garbage collection: the run and the loop's frame refer back to this object."""
-        del self.run, self.loop, self.schedulers, self.inspected, self._history
+        del self.run, self.loop, self.schedulers, self.baseline, self._history
 
     def _save_output(self, call: Call, output: Any) -> None:
         """Saves nothing on several ranks: their outputs may differ, and a rank that skips a call would miss its collectives."""

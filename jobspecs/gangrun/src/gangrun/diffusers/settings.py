@@ -14,8 +14,9 @@ CURRENT_DIFFUSERS = "0.44"
 KNOWN = {
     "MODEL", "MODEL_NAMES", "DEVICE", "LORA_DIR", "VERIFY", "STEP_CACHE", "COMPILE", "ATTENTION_BACKEND",
     "VAE_TILING", "VAE_TILE_FRAMES",
-    "COMPARE_MIB", "COMPARE_OBJECTS", "MAX_HISTORY_MIB", "MAX_CACHE_MIB",  # the library's
+    "COMPARE_OBJECTS", "MAX_HISTORY_MIB", "MAX_CACHE_MIB",  # the library's
 }
+OBSOLETE = {"GANGRUN_COMPARE_MIB"}  # accepted, and without effect
 
 
 def setting(name: str, default: str = "") -> str:
@@ -38,5 +39,5 @@ def require_current_diffusers(feature: str, kind: str = "bad_params") -> None:
 
 def warn_of_unknown_settings() -> None:
     for name in sorted(os.environ):
-        if name.startswith("GANGRUN_") and name.removeprefix("GANGRUN_") not in KNOWN:
+        if name.startswith("GANGRUN_") and name.removeprefix("GANGRUN_") not in KNOWN and name not in OBSOLETE:
             print(f"gangrun: warning: unknown setting {name}", file=sys.stderr, flush=True)

@@ -14,5 +14,6 @@ The program's output goes to the test's. It runs without parking and without a n
 
 from .lane import Lane
 from .results import Checkpoint, Result, RunFailed
+from .weights import checksum
 
-__all__ = ["Lane", "Result", "Checkpoint", "RunFailed"]
+__all__ = ["Lane", "Result", "Checkpoint", "RunFailed", "checksum"]

@@ -104,6 +104,16 @@ class Lane:
         assert_equal("the run after a cancellation", following, reference)
         return following
 
+    def assert_isolates(self, params: Params, *, then: Params, inputs: Inputs = None) -> Result:
+        """Completes a run, such as one with a LoRA. The next run, with the params `then`, must equal that of new processes."""
+        self.restart()
+        reference = self.run(then, inputs=inputs)
+        self.restart()
+        self.run(params, inputs=inputs)
+        following = self.run(then, inputs=inputs)
+        assert_equal("the run after a successful one", following, reference)
+        return following
+
     def run(self, params: Params = None, *, inputs: Inputs = None, resume: Checkpoint | None = None) -> Result:
         """Runs a gang to its end, and returns a `Result` or raises `RunFailed`. `inputs` maps names to files."""
         reports = self._execute(params, inputs, resume, hold_at=None, stops=lambda _: False)
