@@ -1034,7 +1034,7 @@ from ._cleanup import flush_output, free_memory
 from ._distributed.groups import Groups
 from ._errors import Cancelled, Error, describe, error_fields, load_failure
 from ._interrupt import Interrupter, interruptible
-from ._isolation.state import ModelState, inspect_models
+from ._isolation.baseline import Baseline
 from ._rng import seed_all
 from ._run import Run
 
@@ -1051,7 +1051,7 @@ class Executor:
         self.retired = False  # a run has left changes that would affect the next
         self._render, self._resume_shards = render, resume_shards
         self._loaded: Any = None
-        self._previous: ModelState | None = None  # before the active model's previous run
+        self._baseline = Baseline()
         self._groups, self._interrupter = Groups(in_lane), Interrupter()
         self._runs = 0
         self._device_failed = False
@@ -1070,16 +1070,25 @@ class Executor:
     def load(self, load: Callable[[], Any], send: Callable[..., None]) -> bool:
         """Loads the only model of a process that does not park, and reports the outcome."""
         try:
-            self._loaded = load()
+            loaded = load()
         except Exception as e:
             send("error", gang="", attempt=0, **error_fields(*load_failure(e)))
             return False
+        self.activate(loaded, self.model)
         flush_output()
         send("ready", **self.ready_fields())
         return True
 
     def activate(self, loaded: Any, model: str) -> None:
-        self._loaded, self.model, self._previous = loaded, model, None
+        """Takes a model that is ready to render. It inspects every module, so call it before reporting that."""
+        self._loaded = loaded
+        self.model = model
+        self._baseline = Baseline(loaded, self._render)
+
+    def deactivate(self) -> None:
+        self._loaded = None
+        self.model = ""
+        self._baseline = Baseline()
 
     def ready_fields(self) -> dict[str, Any]:
         torch = sys.modules.get("torch")
@@ -1099,9 +1108,8 @@ class Executor:
         self._interrupter.watch(attempt)
         with _environment(attempt.env):
             seed_all(attempt.gang)
-            before = inspect_models(self._loaded, self._render)
             with attempt.cleanup:
-                kind, fields = self._call_render(attempt, writer, before)
+                kind, fields = self._call_render(attempt, writer)
             # A cancel must be answered within 0.7 s, and a collection can take half of that. But garbage must not be the last
             # owner of a gloo group, whose destructor may block.
             group = self._groups.current
@@ -1110,25 +1118,24 @@ class Executor:
                 self._retire(attempt.retire_reason)
             if kind == "error":
                 self._groups.abort()  # freeing GPU memory waits for pending collectives
-                self._compare_models(before)
+                self._compare_models()
                 free_memory(collect=not collect_later)
             self._groups.after(attempt, kind == "result", self._device_failed)
             flush_output()
             succeeded = attempt.end(kind, fields, self.retired or self._groups.broken)
-            if kind == "error" and not (self.retired or self.failed):
-                self._offload(before)  # after the answer, because copying a large model takes seconds
+            if not (self.retired or self.failed):
+                self._prepare_next_run(ended_early=kind == "error")
             if collect_later:
                 free_memory()
             self._groups.join_connection()
         return succeeded
 
-    def _call_render(self, attempt: Attempt, writer: Writer, models: ModelState) -> tuple[str, dict[str, Any]]:
+    def _call_render(self, attempt: Attempt, writer: Writer) -> tuple[str, dict[str, Any]]:
         """Returns the type and the fields of the attempt's last message."""
         try:
             self._groups.before(attempt)
             attempt.check_cancelled()
-            run = Run(attempt, writer, self._groups, self._interrupter, models)
-            self._warn_of_changes(run, models)
+            run = Run(attempt, writer, self._groups, self._interrupter, self._baseline)
             made = interruptible(self._render, self._loaded, run)
             writer.join()
             return "result", _result(made)
@@ -1137,25 +1144,19 @@ class Executor:
         except Exception as e:
             return "error", self._classify(attempt, e)
 
-    def _warn_of_changes(self, run: Run, now: ModelState) -> None:
-        """Only warns, once per change, because a successful run may change a model on purpose, as by a lazy load."""
-        previous, self._previous = self._previous or now, now
-        if not previous.incomplete and not now.incomplete and now.values != previous.values:
-            run.warn("model_changed", "an earlier gang changed a model in this process, which may affect this and later results: "
-                                      'undo the change in render, or set reuse = "never"; in-place writes count even if undone, '
-                                      "except through Tensor.data")
-
-    def _compare_models(self, before: ModelState) -> None:
+    def _compare_models(self) -> None:
         """Retires the process instead of undoing a change, because the program may rely on it, as with `if not lora_loaded`."""
-        now = before if before.incomplete else inspect_models(self._loaded, self._render)
-        if now.incomplete:
-            self._retire(f"the run ended early and gangrun cannot compare the models: {now.incomplete}")
-        elif now.values != before.values:
-            self._retire("the run ended early and it left changes in a model")
+        difference = self._baseline.difference()
+        if difference:
+            self._retire(f"the run ended early and {difference}")
 
-    def _offload(self, models: ModelState) -> None:
+    def _prepare_next_run(self, ended_early: bool) -> None:
+        """Follows the answer, because copying a large model off the GPU takes seconds."""
+        if not ended_early:
+            self._baseline.accept_run()
+            return
         try:
-            models.offload()
+            self._baseline.offload()
         except Exception as e:
             self._retire(f"the offloaded weights cannot be taken off the GPU: {describe(e)}")
 
@@ -1287,26 +1288,189 @@ def _in_program(innermost: FrameType | None) -> bool:
 _SOURCES["_isolation/__init__.py"] = r'''"""Detects changes that a stopped run has left in the models, which would affect the next gang."""
 '''
 
-_SOURCES["_isolation/sample.py"] = r'''"""A checksum of a few elements of a tensor, for weights that are too large to read from host RAM at every run."""
+_SOURCES["_isolation/baseline.py"] = r'''"""The state in which every run must find the models."""
+
+from __future__ import annotations
+
+import contextlib
+import weakref
+from collections.abc import Iterator
+from typing import Any
+
+from .. import _offloading as offloading
+from .._errors import describe
+from .caches import reset_cache
+from .search import Budget, find_models
+from .spot_check import Change, SpotCheck
+from .state import ModelState
+
+
+class Baseline:
+    """Describes the models once they are loaded, and again after a successful run has changed them.
+
+    Describing them takes time for each module and tensor, so only a spot check separates two successful runs.
+    """
+
+    def __init__(self, loaded: Any = None, render: Any = None) -> None:
+        self._loaded = loaded
+        self._render = render
+        self._last_change = Change.NONE
+        self._unknown_caches: weakref.WeakKeyDictionary[Any, weakref.WeakSet[Any]] = weakref.WeakKeyDictionary()  # by model
+        self._renew()
+
+    def accept_run(self) -> None:
+        """Resets the caches after a successful run. Its other changes stay, because they may be lazy initialization."""
+        change = self._reset_and_check()
+        if change is Change.VALUES and self._last_change is Change.VALUES:
+            # A handwritten cache changes in every run. A new baseline would delay each of them, and no stop would match it.
+            self._is_outdated = True
+        elif change is not Change.NONE or self._is_outdated:
+            self._renew()
+        self._last_change = change
+
+    def difference(self) -> str:
+        """Resets the caches after a run that ended early. Returns why the next run could be affected, or nothing."""
+        self._unknown_caches.clear()
+        if self._is_outdated:
+            return "the previous runs left changes in a model"
+        now = self._state if self._state.incomplete else self._inspect()
+        if now.incomplete:
+            return f"gangrun cannot compare the models: {now.incomplete}"
+        if now.values != self._state.values:
+            return "it or an earlier run left changes in a model"
+        return ""
+
+    def reset_unknown_caches(self, model: Any) -> None:
+        """Resets the caches in those parts of a model that are not in the baseline, such as a run's own copy.
+
+        It searches the model only once between two stops, because a complete pipeline call resets any cache that is added later.
+        """
+        if model not in self._unknown_caches:
+            self._unknown_caches[model] = weakref.WeakSet(filter(reset_cache, self._unknown_modules(model)))
+            return
+        for module in self._unknown_caches[model]:
+            reset_cache(module)
+
+    def offload(self) -> None:
+        """Takes the offloaded weights that a stopped run was using off the GPU."""
+        for module in self._state.hooked.values():
+            offloading.offload(module)
+
+    def _unknown_modules(self, model: Any) -> Iterator[Any]:
+        pending = [model]
+        seen = set()
+        for module in pending:
+            if id(module) in seen or id(module) in self._state.modules:
+                continue
+            seen.add(id(module))
+            yield module
+            pending += module.children()
+
+    def _reset_and_check(self) -> Change:
+        with contextlib.suppress(Exception):  # the complete inspection records the error
+            for module in self._state.cached.values():
+                reset_cache(module)
+            if self._spot_check:
+                return self._spot_check.check()
+        return Change.STRUCTURE
+
+    def _renew(self) -> None:
+        self._state = self._inspect()
+        self._is_outdated = False
+        self._spot_check: SpotCheck | None = None
+        with contextlib.suppress(Exception):  # the search has failed in the inspection too
+            self._spot_check = SpotCheck(self._loaded, self._render, self._state)
+
+    def _inspect(self) -> ModelState:
+        search = Budget()
+        try:
+            models = find_models(self._loaded, self._render, search)
+        except Exception as e:
+            state = ModelState([])
+            state.incomplete = describe(e)
+            return state
+        state = ModelState(sorted(models, key=id))
+        state.incomplete = state.incomplete or search.exceeded
+        return state
+'''
+
+_SOURCES["_isolation/caches.py"] = r'''"""Clears what diffusers clears only at the end of a complete call: step caches, and the frames that a video VAE keeps."""
+
+from __future__ import annotations
+
+from typing import Any
+
+
+def reset_cache(module: Any) -> bool:
+    """Clears a module's own caches, and not those of its submodules. Returns whether it has any."""
+    attributes = vars(module)
+    registry = attributes.get("_diffusers_hook")
+    has_step_cache = registry is not None and any(hook._is_stateful for hook in registry.hooks.values())
+    if has_step_cache:
+        module._diffusers_hook.reset_stateful_hooks(recurse=False)
+    is_diffusers = "_internal_dict" in attributes and type(module).__module__.startswith("diffusers.")
+    has_frame_cache = is_diffusers and hasattr(module, "clear_cache")
+    if has_frame_cache:
+        module.clear_cache()
+    return has_step_cache or has_frame_cache
+'''
+
+_SOURCES["_isolation/sample.py"] = r'''"""A checksum of a few elements of a tensor, whose cost does not depend on the tensor's size."""
 
 from __future__ import annotations
 
 import ctypes
+import math
+import sys
 import zlib
+from collections.abc import Sequence
 from typing import Any
 
-SAMPLES_PER_DIMENSION = 8
+SAMPLE_ELEMENTS = 256  # approximately
+SMALL_ELEMENTS = 1024  # a tensor up to this size is read completely
 
 
 def sampled_checksum(tensor: Any) -> int:
-    """Reads a grid of elements, which shows a change to the whole tensor, such as a merged LoRA. The device does not matter."""
-    if hasattr(tensor, "__tensor_flatten__"):  # quantized
-        return hash(tuple(sampled_checksum(getattr(tensor, name)) for name in tensor.__tensor_flatten__()[0]))
+    """Reads a grid of elements, which shows a change to the whole tensor, such as a merged LoRA. The device does not matter.
+
+    Nothing else shows that change: peft merges through Tensor.data, which has a version counter of its own, and
+    unload_lora_weights then removes the layers that recorded the merge.
+    """
+    return grid_checksum(tensor, _sample_steps(tensor.shape))
+
+
+def grid_checksum(tensor: Any, steps: Sequence[int]) -> int:
+    """Returns the CRC of the elements whose indexes are multiples of the steps. It accepts any dtype and tensor subclass."""
     if tensor.is_meta or not tensor.numel():
         return 0
-    grid = tuple(slice(None, None, max(1, size // SAMPLES_PER_DIMENSION)) for size in tensor.shape)
-    sample = tensor.detach()[grid].contiguous().cpu()
-    return zlib.crc32(ctypes.string_at(sample.data_ptr(), sample.numel() * sample.element_size()))
+    storage = tensor.untyped_storage()
+    if not storage.nbytes():  # freed, as FSDP does between forward passes
+        return 0
+    if not storage.data_ptr():
+        raise TypeError(f"a {type(tensor).__name__} has no data of its own")
+    width = tensor.element_size()
+    shape = [math.ceil(size / step) for size, step in zip(tensor.shape, steps)]
+    strides = [stride * step * width for stride, step in zip(tensor.stride(), steps)]
+    torch = sys.modules["torch"]
+    grid = torch.empty(0, dtype=torch.uint8, device=storage.device)
+    grid.set_(storage, tensor.storage_offset() * width, [*shape, width], [*strides, 1])
+    data = grid.contiguous().cpu()
+    return zlib.crc32((ctypes.c_char * data.numel()).from_address(data.data_ptr()))
+
+
+def _sample_steps(shape: Sequence[int]) -> list[int]:
+    """Divides the sample among the dimensions. The steps are odd, so that they do not repeat a position within a head or word."""
+    steps = [1] * len(shape)
+    if math.prod(shape) <= SMALL_ELEMENTS:
+        return steps
+    remaining = float(SAMPLE_ELEMENTS)
+    shortest_first = sorted(range(len(shape)), key=shape.__getitem__)
+    for done, dimension in enumerate(shortest_first):
+        share = remaining ** (1 / (len(shape) - done))
+        count = max(1, min(shape[dimension], round(share)))
+        steps[dimension] = (shape[dimension] // count) | 1
+        remaining /= count
+    return steps
 '''
 
 _SOURCES["_isolation/search.py"] = r'''"""Finds the models that a program can reach."""
@@ -1326,6 +1490,8 @@ from typing import Any
 
 from .._interrupt import is_core
 from .._settings import limit
+
+SETTING = "GANGRUN_COMPARE_OBJECTS"
 
 
 def imported_classes(*names: str) -> tuple[type, ...]:
@@ -1371,21 +1537,18 @@ def members_of(value: Any) -> list[Any] | None:
 class Budget:
     """Limits the work of one inspection of the models."""
 
-    def __init__(self) -> None:
-        self.limits = {setting: limit(setting) for setting in ("GANGRUN_COMPARE_MIB", "GANGRUN_COMPARE_OBJECTS")}
-        self.spent: dict[str, float] = dict.fromkeys(self.limits, 0)
+    def __init__(self, max_objects: int | None = None) -> None:
+        self.max_objects = limit(SETTING) if max_objects is None else max_objects
+        self.spent = 0
         self.exceeded = ""
-
-    def spend(self, setting: str, amount: float) -> bool:
-        if self.spent[setting] + amount > self.limits[setting]:
-            self.exceeded = f"the program's state exceeds {setting} ({self.limits[setting]})"
-            return False
-        self.spent[setting] += amount
-        return True
 
     def objects(self, members: list[Any]) -> list[Any]:
         """Returns the members of a container, or nothing if they are too many."""
-        return members if self.spend("GANGRUN_COMPARE_OBJECTS", len(members)) else []
+        if self.spent + len(members) > self.max_objects:
+            self.exceeded = f"the program's state exceeds {SETTING} ({self.max_objects})"
+            return []
+        self.spent += len(members)
+        return members
 
 
 def find_models(loaded: Any, render: Any, budget: Budget) -> list[Any]:
@@ -1418,6 +1581,98 @@ def find_models(loaded: Any, render: Any, budget: Budget) -> list[Any]:
     return models
 '''
 
+_SOURCES["_isolation/spot_check.py"] = r'''"""Notices that a successful run has changed the models, at a cost that does not depend on their size."""
+
+from __future__ import annotations
+
+import collections
+import enum
+import random
+import weakref
+from typing import Any
+
+from .search import Budget, find_models
+from .state import ModelState
+
+MODULES_PER_CLASS = 2  # as many as a pipeline has experts
+WEIGHTED_MODULES = 24  # chosen at random; a LoRA changes about half of a transformer's
+MAX_TENSORS = 64
+MAX_OBJECTS = 2000  # in containers
+
+
+class Change(enum.Enum):
+    NONE = enum.auto()
+    VALUES = enum.auto()  # of attributes or tensors
+    STRUCTURE = enum.auto()  # the modules, or which of them have caches
+
+
+class SpotCheck:
+    """Compares a fixed selection of modules with their state at the previous check.
+
+    It shows a model that was loaded or replaced, a LoRA, a step cache and most lazy initialization. If it misses a change, the
+    next stop finds it and closes the lane.
+    """
+
+    def __init__(self, loaded: Any, render: Any, complete: ModelState) -> None:
+        self._loaded = loaded
+        self._render = render
+        self._offloaded = complete.offloaded
+        self._selection = [weakref.ref(module) for module in _select(list(complete.modules.values()))]
+        self._previous = self._describe()
+
+    def check(self) -> Change:
+        before = self._previous
+        now = self._describe()
+        self._previous = now
+        if now.structure != before.structure:
+            return Change.STRUCTURE
+        return Change.NONE if now.values == before.values else Change.VALUES
+
+    def _describe(self) -> _PartialState:
+        selected = [reference() for reference in self._selection]
+        outermost = find_models(self._loaded, self._render, Budget(MAX_OBJECTS))
+        return _PartialState([*selected, *sorted(outermost, key=id)], self._offloaded)
+
+
+def _select(modules: list[Any]) -> list[Any]:
+    """Returns some modules that have weights, and the outermost ones of each class."""
+    weighted = [module for module in modules if vars(module).get("_parameters")]
+    selected = random.Random(0).sample(weighted, min(len(weighted), WEIGHTED_MODULES))
+    counts: collections.Counter[type] = collections.Counter()
+    for module in modules:
+        counts[type(module)] += 1
+        if counts[type(module)] <= MODULES_PER_CLASS:
+            selected.append(module)
+    return selected
+
+
+class _PartialState(ModelState):
+    """Describes the given modules and pipelines, and only the identity of other modules."""
+
+    def __init__(self, models: list[Any], offloaded: dict[int, bool]) -> None:
+        self._selected = set(map(id, models))
+        self._known_offloaded = offloaded
+        self._others: set[int] = set()
+        super().__init__(models, Budget(MAX_OBJECTS))
+        self.structure = (set(self.modules), set(self.cached), self._others)
+
+    def visit_module(self, module: Any) -> list[Any]:
+        if id(module) not in self._selected:
+            self._others.add(id(module))
+            self.values.append(id(module))
+            return []
+        if id(module) in self._known_offloaded:
+            self.offloaded[id(module)] = self._known_offloaded[id(module)]
+        return super().visit_module(module)
+
+    def mark_offloaded(self, module: Any, holds_weights: bool) -> None:
+        self.offloaded[id(module)] = holds_weights  # visit_module marks the selected submodules
+
+    def read_tensors(self) -> None:
+        del self.tensors[MAX_TENSORS:]
+        super().read_tensors()
+'''
+
 _SOURCES["_isolation/state.py"] = r'''"""Describes the state of models, so that it can be compared before and after a run."""
 
 from __future__ import annotations
@@ -1425,63 +1680,26 @@ from __future__ import annotations
 import array
 import collections
 import contextlib
-import ctypes
 import dis
 import functools
 import sys
 import weakref
-import zlib
+from collections.abc import MutableMapping
 from types import FunctionType
 from typing import Any
 
 from .. import _offloading as offloading
 from .._errors import describe
+from .caches import reset_cache
 from .sample import sampled_checksum
-from .search import Budget, find_models, imported_classes, members_of, origin_of
+from .search import Budget, imported_classes, members_of, origin_of
 
-CHECKSUM_WORDS = 127  # 64-bit sums in a tensor's checksum; prime, so that moved rows fall into other sums
-
-
-def inspect_models(loaded: Any, render: Any) -> ModelState:
-    try:
-        search = Budget()
-        state = ModelState(find_models(loaded, render, search))
-        state.incomplete = state.incomplete or search.exceeded
-    except Exception as e:
-        state = ModelState([])
-        state.incomplete = describe(e)
-    return state
+Modules = MutableMapping[int, Any]  # by ID
 
 
 @functools.lru_cache(maxsize=4096)
 def _global_names(code: Any) -> list[str]:
     return sorted({step.argval for step in dis.get_instructions(code) if step.opname.endswith("_GLOBAL")})
-
-
-def reset_caches(modules: Any) -> None:
-    """Clears what diffusers clears only at the end of a complete call: step caches, and the frames that a video VAE keeps."""
-    for module in modules:
-        if registry := vars(module).get("_diffusers_hook"):
-            registry.reset_stateful_hooks(recurse=False)
-        is_diffusers = "_internal_dict" in vars(module) and type(module).__module__.startswith("diffusers.")
-        if is_diffusers and hasattr(module, "clear_cache"):
-            module.clear_cache()
-
-
-def _checksum(storages: list[Any]) -> int:
-    """Returns a checksum of every byte in some storages of one device. It reads them on that device."""
-    torch, device, parts = sys.modules["torch"], storages[0].device, []
-    words = torch.empty(0, dtype=torch.int64, device=device)
-    for storage in storages:
-        rows, rest = divmod(storage.nbytes(), 8 * CHECKSUM_WORDS)
-        if rows:
-            words.set_(storage, 0, (rows, CHECKSUM_WORDS))
-            # Column sums ignore the order of the rows. As in Fletcher's checksum, the sum of the running totals does not.
-            parts.append(words.sum(0).view(torch.uint8))
-            parts.append(words.sum(1).cumsum_(0).sum(0, keepdim=True).view(torch.uint8))
-        parts.append(torch.empty(0, dtype=torch.uint8, device=device).set_(storage, storage.nbytes() - rest, (rest,)))
-    sums = torch.cat(parts).cpu()
-    return zlib.crc32(ctypes.string_at(sums.data_ptr(), len(sums)))
 
 
 class ModelState:
@@ -1490,40 +1708,41 @@ class ModelState:
     SCALARS = {type(None), bool, int, float, str, bytes}
     TABLES = {dict, collections.OrderedDict, set}
 
-    def __init__(self, models: list[Any]) -> None:
-        self.budget = Budget()
+    def __init__(self, models: list[Any], budget: Budget | None = None) -> None:
+        self.budget = budget or Budget()
         self.incomplete = ""  # why `values` does not describe the whole state
         self.values: list[Any] = []
-        self.visited: dict[int, int] = {}  # the order of the visits, by ID
         self.held: list[Any] = []  # described by their IDs, which a replacement could otherwise reuse
-        self.hooked: list[weakref.ref[Any]] = []  # the modules that have offload hooks
+        self.modules: Modules = weakref.WeakValueDictionary()  # the outermost first
+        self.cached: Modules = weakref.WeakValueDictionary()  # those that have caches
+        self.hooked: Modules = weakref.WeakValueDictionary()  # those that have offload hooks
         self.offloaded: dict[int, bool] = {}  # by the ID of each offloaded module, whether its own tensors hold its weights
+        self.tensors: list[Any] = []  # that have yet to be read
         if not models:
             return
+        try:
+            self.walk(models)
+            self.read_tensors()  # last, so that the caches are reset even if it fails
+            self.incomplete = self.budget.exceeded
+        except Exception as e:
+            self.incomplete = describe(e)
+        self.tensors.clear()
+
+    def walk(self, models: list[Any]) -> None:
         self.torch: Any = sys.modules["torch"]
         self.values += self.torch.is_grad_enabled(), self.torch.get_default_dtype()
         self.pipelines = imported_classes("diffusers.pipelines.pipeline_utils.DiffusionPipeline")
         self.ndarray = imported_classes("numpy.ndarray")
-        self.tensors: list[Any] = []
-        pending = sorted(models, key=id)
+        visited: dict[int, int] = {}  # the order of the visits, by ID
+        pending = list(models)
         for value in pending:
             if type(value) in self.SCALARS:
                 self.values.append(value)
-            elif id(value) in self.visited:
-                self.values += ..., self.visited[id(value)]
+            elif id(value) in visited:
+                self.values += ..., visited[id(value)]
             else:
-                self.visited[id(value)] = len(self.visited)
+                visited[id(value)] = len(visited)
                 pending += self.visit(value)
-        self.read_contents()  # last, so that the caches are reset even if it fails
-        self.tensors.clear()
-        self.incomplete = self.budget.exceeded
-
-    def offload(self) -> None:
-        """Takes the offloaded weights that a stopped run was using off the GPU."""
-        for reference in self.hooked:
-            module = reference()
-            if module is not None:
-                offloading.offload(module)
 
     def visit(self, value: Any) -> list[Any]:
         """Describes a value, and returns what it holds."""
@@ -1582,25 +1801,28 @@ class ModelState:
     def visit_tensor(self, t: Any) -> list[Any]:
         if not self.torch.nn.parameter.is_lazy(t):
             self.tensors.append(t)
+            self.values += t.device, t.is_inference() or t._version
+            if t.layout is self.torch.strided and not t.is_nested:
+                self.values += t.stride(), t.storage_offset()
+        if isinstance(t, self.torch.nn.Parameter):  # Module.to replaces other tensors
+            self.values.append(id(t))
         self.values += type(t), t.is_leaf and t.grad is None, *vars(t)
-        inner = [getattr(t, name) for name in t.__tensor_flatten__()[0]] if hasattr(t, "__tensor_flatten__") else []
-        return [*vars(t).values(), *inner]  # the data of a quantized or distributed tensor
+        return [*vars(t).values(), *_inner_tensors(t)]
 
-    def read_contents(self) -> None:
-        """Describes every element, because a write through Tensor.data or NumPy, or in inference mode, leaves no other trace."""
-        by_device: dict[Any, dict[Any, Any]] = collections.defaultdict(dict)
-        for t in self.tensors:
-            self.values += t.device, t.dtype, t.shape, t.stride(), t.storage_offset(), t.is_inference() or t._version
-            if not t.is_meta and not hasattr(t, "__tensor_flatten__") and (storage := t.untyped_storage()).nbytes():
-                if not storage.data_ptr():
-                    raise TypeError(f"a {type(t).__name__} has no data of its own")
-                by_device[t.device][storage.data_ptr(), storage.nbytes()] = storage
-        host_bytes = sum(size for _, size in by_device.get(self.torch.device("cpu"), ()))
-        if self.budget.spend("GANGRUN_COMPARE_MIB", host_bytes / 2**20) and not self.budget.exceeded:
-            self.values += [_checksum(list(storages.values())) for storages in by_device.values()]
+    def read_tensors(self) -> None:
+        """Reads their elements, because a write through Tensor.data or NumPy, or in inference mode, leaves no other trace."""
+        for tensor in self.tensors:
+            self.values += tensor.dtype, tensor.shape
+            if not _inner_tensors(tensor):
+                self.values.append(self.checksum(tensor))
+
+    def checksum(self, tensor: Any) -> int:
+        return sampled_checksum(tensor)
 
     def visit_module(self, module: Any) -> list[Any]:
-        reset_caches([module])
+        self.modules[id(module)] = module
+        if reset_cache(module):
+            self.cached[id(module)] = module
         attributes = {name: value for name, value in vars(module).items() if type(value) not in self.TABLES or value}
         self.note_offload_hook(module)
         if id(module) in self.offloaded:
@@ -1631,15 +1853,35 @@ class ModelState:
             return
         offloading.await_prefetch(hook)
         held = offloading.held_weights(hook)
-        self.hooked.append(weakref.ref(module))
-        self.offloaded.update(dict.fromkeys(map(id, module.modules()), held is None))
-        self.values += map(sampled_checksum, held or [])
+        self.hooked[id(module)] = module
+        self.mark_offloaded(module, holds_weights=held is None)
+        for tensor in held or []:
+            self.add_offloaded(tensor)
+
+    def mark_offloaded(self, module: Any, holds_weights: bool) -> None:
+        self.offloaded.update(dict.fromkeys(map(id, module.modules()), holds_weights))
 
     def describe_offloaded(self, module: Any) -> None:
-        """Leaves out where the tensors are, and reads only samples: host RAM delivers about 2 GB a second to one thread."""
+        """Leaves out the devices, identities and versions of the tensors, which change whenever the weights move."""
         for name, tensor in (*module._parameters.items(), *module._buffers.items()):
-            if tensor is not None:
-                self.values += name, tensor.dtype, tensor.shape, self.offloaded[id(module)] and sampled_checksum(tensor)
+            if tensor is None:
+                continue
+            self.values += name, tensor.dtype, tensor.shape
+            if self.offloaded[id(module)]:
+                self.add_offloaded(tensor)
+
+    def add_offloaded(self, tensor: Any) -> None:
+        self.tensors.append(tensor)
+        for inner in _inner_tensors(tensor):
+            self.add_offloaded(inner)
+
+
+def _inner_tensors(tensor: Any) -> list[Any]:
+    """Returns the data of a quantized or distributed tensor."""
+    if not hasattr(tensor, "__tensor_flatten__"):
+        return []
+    parts = [getattr(tensor, name) for name in tensor.__tensor_flatten__()[0]]
+    return [part for part in parts if isinstance(part, sys.modules["torch"].Tensor)]
 '''
 
 _SOURCES["_keeper.py"] = r'''"""The connection to the keeper. See internal/node/runner/message.go."""
@@ -2352,7 +2594,7 @@ class Parking:
         copy, self.active = self.active, None
         if not copy:
             return
-        self.executor.activate(None, "")
+        self.executor.deactivate()
         modules: weakref.WeakSet[Any] = weakref.WeakSet()
         if copy.reset:
             copy.reset()
@@ -2730,20 +2972,21 @@ from types import FrameType
 from typing import Any
 
 from .._attempt import Attempt
+from .._isolation.baseline import Baseline
 from .._isolation.search import imported_classes
-from .._isolation.state import ModelState, reset_caches
 
 ATTRIBUTE = "_gangrun"  # of an attached pipeline: the function that decides whether it skips a step
 
 
-def attach(attempt: Attempt, inspected: ModelState, pipe: Any, skips: Callable[[FrameType], bool]) -> None:
-    """Makes the pipeline call skips with its loop's frame before each step. The caches in inspected are already reset."""
+def attach(attempt: Attempt, baseline: Baseline, pipe: Any, skips: Callable[[FrameType], bool]) -> None:
+    """Makes the pipeline call skips with its loop's frame before each step. The caches in the baseline are already reset."""
     _override_interrupt(pipe)
     if ATTRIBUTE not in vars(pipe):
         attempt.cleanup.callback(vars(pipe).pop, ATTRIBUTE, None)
     kinds = imported_classes("diffusers.models.modeling_utils.ModelMixin")
     models: list[Any] = [part for part in vars(pipe).values() if isinstance(part, kinds)]
-    reset_caches(module for model in models if id(model) not in inspected.visited for module in model.modules())
+    for model in models:
+        baseline.reset_unknown_caches(model)
     configs = CallConfigs(models)
     attempt.cleanup.callback(configs.restore)
 
@@ -3477,7 +3720,7 @@ from .._attempt import Attempt
 from .._checkpoint.reader import Reader
 from .._errors import Error
 from .._interrupt import interruptible
-from .._isolation.state import ModelState
+from .._isolation.baseline import Baseline
 from .attach import attach, copy_scheduler
 from .call import Call, SavedCall
 from .history import History, is_from_pipeline
@@ -3488,8 +3731,8 @@ CALLBACK_INPUTS = "callback_on_step_end_tensor_inputs"
 
 
 class Stages:
-    def __init__(self, run: Reporter, attempt: Attempt, reader: Reader, inspected: ModelState) -> None:
-        self.run, self.attempt, self.reader, self.inspected = run, attempt, reader, inspected
+    def __init__(self, run: Reporter, attempt: Attempt, reader: Reader, baseline: Baseline) -> None:
+        self.run, self.attempt, self.reader, self.baseline = run, attempt, reader, baseline
         self.loop: Loop | None = None
         self.call_count = 0
         self.schedulers: list[Any] = []  # this run's copies
@@ -3577,7 +3820,7 @@ class Stages:
         if not any(pipe.scheduler is scheduler for scheduler in self.schedulers):
             copy_scheduler(self.attempt, pipe)
             self.schedulers.append(pipe.scheduler)
-        attach(self.attempt, self.inspected, pipe, skips)
+        attach(self.attempt, self.baseline, pipe, skips)
         redact_log(pipe)
         self.run.stage("encode_text")
         return {CALLBACK: self._after_step, **({} if generator is None else {"generator": generator})}
@@ -3595,7 +3838,7 @@ class Stages:
 
     def _release(self) -> None:
         """Frees GPU memory without a garbage collection: the run and the loop's frame refer back to this object."""
-        del self.run, self.loop, self.schedulers, self.inspected, self._history
+        del self.run, self.loop, self.schedulers, self.baseline, self._history
 
     def _save_output(self, call: Call, output: Any) -> None:
         """Saves nothing on several ranks: their outputs may differ, and a rank that skips a call would miss its collectives."""
@@ -3770,7 +4013,7 @@ from ._distributed.group import GROUP_TIMEOUT
 from ._distributed.groups import Groups
 from ._errors import MAX_MESSAGE, Error
 from ._interrupt import Interrupter
-from ._isolation.state import ModelState
+from ._isolation.baseline import Baseline
 from ._pipeline.stages import Stages
 from ._step_check import examine
 from ._timer import StepTimer
@@ -3785,14 +4028,14 @@ class Run:
     - `output_dir` is the directory for results.
     """
 
-    def __init__(self, attempt: Attempt, writer: Writer, groups: Groups, interrupter: Interrupter, models: ModelState) -> None:
+    def __init__(self, attempt: Attempt, writer: Writer, groups: Groups, interrupter: Interrupter, baseline: Baseline) -> None:
         self.gang, self.attempt, self.rank, self.world = attempt.gang, attempt.number, attempt.rank, attempt.world
         self.inputs: dict[str, str] = attempt.order.get("inputs") or {}
         self.output_dir, self.checkpoint_dir, self.env = attempt.output_dir, writer.directory, attempt.env
         self._attempt, self._writer, self._groups, self._interrupter = attempt, writer, groups, interrupter
         self._reader = Reader(attempt)
         attempt.cleanup.callback(self._reader.release)
-        self._stages = Stages(self, attempt, self._reader, models)
+        self._stages = Stages(self, attempt, self._reader, baseline)
         self._timer = StepTimer()
         self._was_finite = True  # after the previous step
 
@@ -4031,22 +4274,34 @@ def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shar
     `wake` and `park` require a `load` that takes a `Model`. `wake(loaded)` replaces the default copy to the GPU, also in a lane
     that does not park. `park(loaded)` is called before the model is dropped, and must release the program's references to it.
 
-    **Stopped runs.** gangrun resets diffusers' step caches between runs. After a run that is stopped or fails, it also compares
-    the torch modules and pipelines that `render` can reach with their state before the run: their attributes and hooks, the
-    variables that those use, and a checksum of each tensor. If they differ, as with a LoRA that is still loaded or a handwritten
-    cache, it logs that and closes the lane. To keep the lane warm, undo your changes in a `finally` block. An in-place operation
-    such as `load_state_dict` counts even if it is undone, so write through `Tensor.data` instead.
+    **Stopped runs.** gangrun resets diffusers' step caches between runs. It also records a baseline of the torch modules and
+    pipelines that `render` can reach: their attributes and hooks, the variables that those use, and the identity, version counter
+    and a sample of each tensor. After a run that is stopped or fails, it compares them with the baseline. If they differ, as with
+    a LoRA that is still loaded or a handwritten cache, it logs that and closes the lane.
 
-    What a successful `render` changes in a model stays, and the next gang gets the warning `model_changed` if the comparison is
-    complete. The program's other variables are not compared.
+    To keep the lane warm, undo your changes in a `finally` block. An in-place operation such as `load_state_dict` counts even if
+    it is undone, so write through `Tensor.data` instead. A stop also closes the lane if the models have sparse tensors, or if
+    containers hold more than `GANGRUN_COMPARE_OBJECTS` (100000) objects. Raise that in the template's `env`, which slows cancels.
+    `GANGRUN_COMPARE_MIB` is accepted and has no effect.
 
-    A stop also closes the lane if the comparison is incomplete: with sparse tensors, with more than `GANGRUN_COMPARE_MIB`
-    (1024) of tensors in host memory, or with more than `GANGRUN_COMPARE_OBJECTS` (100000) objects in containers. Set these in the
-    template's `env`. Higher limits delay every start and cancel.
+    **Successful runs.** What a successful `render` changes in a model stays, so it may initialize lazily. gangrun then checks
+    only a few dozen modules. If those have changed, it records a new baseline, which delays the next run by
+    [about as long as a cancel takes](performance.md#between-two-videos). A change that this check misses closes the lane at the
+    next stop.
 
-    **Offloading.** The default wake skips modules that accelerate or diffusers offload, and their weights do not count towards
-    `GANGRUN_COMPARE_MIB`. The comparison reads only a sample of each such tensor, and none of those on a disk. That shows a
-    merged LoRA, but may miss a write to a few elements. After a stop, gangrun takes these weights off the GPU.
+    If consecutive runs change attributes or weights, as a handwritten cache does, gangrun records no further baseline until a run
+    leaves them unchanged. Until then, a stop closes the lane.
+
+    **What gangrun does not detect.** These can affect later results without a warning, so check for them with `gangrun.testing`:
+
+    - a change that a successful run should have undone, such as a LoRA that it leaves loaded;
+    - a write to a few elements of a tensor that has over 1,024, if the version counter does not show it: through `Tensor.data` or
+      NumPy, in inference mode, or to offloaded weights. A merged LoRA changes nearly all elements, and is detected;
+    - a write to weights that are offloaded to a disk;
+    - a change to the program's other variables.
+
+    **Offloading.** The default wake skips modules that accelerate or diffusers offload. After a stop, gangrun takes their weights
+    off the GPU.
     """
     if resume_shards not in ("all", "own", "any"):
         raise ValueError(f'resume_shards must be "all", "own" or "any", not {resume_shards!r}')
@@ -4275,8 +4530,7 @@ from __future__ import annotations
 import os
 
 DEFAULTS = {
-    "GANGRUN_COMPARE_MIB": 1024,  # a cancel waits for the comparison of the models
-    "GANGRUN_COMPARE_OBJECTS": 100_000,
+    "GANGRUN_COMPARE_OBJECTS": 100_000,  # a cancel waits for the comparison of the models
     "GANGRUN_MAX_HISTORY_MIB": 4096,  # the final states of all completed loops
     "GANGRUN_MAX_CACHE_MIB": 16384,  # the step caches of a lane's ranks, which all copy theirs to host RAM at once
 }
@@ -4841,6 +5095,32 @@ def sound_of(output: Any, pipe: DiffusionPipeline) -> Sound | None:
     if not (rate := vocoder.get("output_sampling_rate") or getattr(pipe, "audio_sample_rate", None)):
         raise gangrun.Error("bad_model", f"{type(pipe).__name__} returns sound, but this runner cannot find its sampling rate")
     return Sound(output.audio[0], rate)
+'''
+
+_SOURCES["diffusers/device.py"] = r'''"""Tells a run's pipeline its device. diffusers would search all modules for offload hooks, twice, at the start of every video."""
+
+import functools
+import weakref
+
+import torch
+from diffusers import DiffusionPipeline
+
+_devices: weakref.WeakKeyDictionary[DiffusionPipeline, torch.device] = weakref.WeakKeyDictionary()
+
+
+def fix_device(own: DiffusionPipeline, loaded: DiffusionPipeline) -> None:
+    """Gives a run's own copy of the loaded pipeline the device on which that one computed its first run."""
+    if loaded not in _devices:
+        _devices[loaded] = loaded._execution_device
+    pipeline: type = type(own)
+    own.__class__ = _on_device(pipeline, _devices[loaded])
+
+
+@functools.cache
+def _on_device(pipeline: type, device: torch.device) -> type:
+    """Returns a subclass, because a property cannot be overridden on an instance."""
+    attributes = {"__module__": pipeline.__module__, "__doc__": pipeline.__doc__, "_execution_device": device}
+    return type(pipeline.__name__, (pipeline,), attributes)
 '''
 
 _SOURCES["diffusers/driver.py"] = r'''"""Checks that the NVIDIA driver can run the installed PyTorch, without initializing CUDA."""
@@ -5579,6 +5859,7 @@ from transformers.utils import is_protobuf_available, is_sentencepiece_available
 
 import gangrun
 from gangrun.diffusers.decoding import avoid_copies, configure_tiling
+from gangrun.diffusers.device import fix_device
 from gangrun.diffusers.families import family_of
 from gangrun.diffusers.schedule import keep_precision
 
@@ -5670,6 +5951,7 @@ def copy_for_run(pipe: DiffusionPipeline, pipeline: type) -> DiffusionPipeline:
     else:  # from_pipe would convert the shared weights to one dtype
         given = {**pipe.config, **pipe.components}
         own = pipeline(**{name: given[name] for name in inspect.signature(pipeline).parameters if name in given})
+    fix_device(own, pipe)
     avoid_copies(own)
     keep_precision(own)
     vars(own).update({name: copy.copy(model) for name, model in vars(own).items() if name in TRANSFORMERS and model})
@@ -5790,6 +6072,7 @@ import torch
 from diffusers import DiffusionPipeline
 
 import gangrun
+from gangrun.diffusers import spare_layers
 from gangrun.diffusers.collectives import Ranks
 from gangrun.diffusers.context_parallel import ContextParallel, require_splittable
 from gangrun.diffusers.decoding import OUTPUT_TYPE, fit_tiles, frames_of, sound_of
@@ -5811,6 +6094,7 @@ from gangrun.diffusers.pipelines import TRANSFORMERS, copy_for_run, copy_layers,
 from gangrun.diffusers.prompts import PromptObserver
 from gangrun.diffusers.sequence_parallel import SequenceParallel
 from gangrun.diffusers.settings import require_choice, setting, warn_of_unknown_settings
+from gangrun.diffusers.spare_layers import Layers
 from gangrun.diffusers.step_cache import cache_config, enable_cache, free_finished_caches, parse_step_cache
 from gangrun.diffusers.two_stage import generate_in_two_stages, load_upsampler, refining_pipeline
 from gangrun.diffusers.verification import MODES, Verifier
@@ -5880,6 +6164,7 @@ def load(model: gangrun.Model) -> Loaded:
 
 def wake(loaded: Loaded) -> None:
     require_device()
+    spare_layers.release()  # they would keep the earlier device and attention backend
     for part in (loaded.pipe, loaded.upsampler):
         if part is not None and part.device.type != DEVICE:
             part.to(DEVICE)
@@ -5889,6 +6174,10 @@ def wake(loaded: Loaded) -> None:
         if COMPILE != "off":
             require_compilable(model, COMPILE)
     print(f"woke {loaded.name} on {DEVICE}", flush=True)
+
+
+def park(_: Loaded) -> None:
+    spare_layers.release()
 
 
 def require_device() -> None:
@@ -5906,15 +6195,21 @@ def pipeline_for(loaded: Loaded, run: gangrun.Run) -> type:
     return getattr(diffusers, family.image_pipeline) if can_switch and run.inputs.get("image") else own
 
 
-def configure_models(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: dict[str, Any]) -> None:
-    """Connects the ranks, and applies the LoRA, compilation, step cache and context parallelism to the run's pipeline."""
-    ranks, splits_context = Ranks(run.rank, run.world, run.wait), run.world > 1 and not loaded.parallel
+def configure_models(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: dict[str, Any]) -> Layers | None:
+    """Connects the ranks, and applies the LoRA, compilation, step cache and context parallelism to the run's pipeline.
+
+    Returns the run's own layers, if the next run can use them.
+    """
+    spare = spare_layers.take(loaded.pipe)  # before any collective: they must not outlive a group that a stop aborts
+    splits_context = run.world > 1 and not loaded.parallel
     if splits_context:
         require_splittable(transformers_of(pipe)[0], run.world)
-    cache = cache_config(params["step_cache"] or STEP_CACHE, pipe, params)
+    cache_text = params["step_cache"] or STEP_CACHE
+    cache = cache_config(cache_text, pipe, params)
     lora = params["lora"] and find_lora(params["lora"], [os.path.join(loaded.directory, "loras"), LORA_DIR])
     if run.world > 1:
         run.init_process_group(BACKENDS[DEVICE])
+    ranks = Ranks(run.rank, run.world, run.wait)
     if lora:
         apply_lora(pipe, lora, params["lora_scale"], loaded.parallel)
         if run.rank == 0 and os.path.isfile(lora) and len(transformers_of(pipe)) > 1:
@@ -5922,8 +6217,26 @@ def configure_models(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, 
                                         f"a pair must be {PAIR}")
         if run.world > 1:
             require_same_file(lora, ranks, pipe.device)
-    elif splits_context or cache or COMPILE != "off":
-        copy_layers(pipe, TRANSFORMERS, keep=loaded.parallel)
+        wrap_layers(pipe, cache, ranks, splits_context)
+        return None
+    if not (splits_context or cache or COMPILE != "off"):
+        return None
+
+    group = torch.distributed.group.WORLD if splits_context else None
+    cached_steps = getattr(cache, "num_inference_steps", None)
+    settings = (run.rank, run.world, group, COMPILE, cache_text, cached_steps)
+    if spare and spare.settings == settings:
+        spare.ranks.wait = run.wait
+        vars(pipe).update(spare.transformers)
+        return spare
+    copy_layers(pipe, TRANSFORMERS, keep=loaded.parallel)
+    wrap_layers(pipe, cache, ranks, splits_context)
+    transformers = {name: model for name, model in vars(pipe).items() if name in TRANSFORMERS and model}
+    return Layers(settings, transformers, ranks)
+
+
+def wrap_layers(pipe: DiffusionPipeline, cache: Any, ranks: Ranks, splits_context: bool) -> None:
+    """The layers must be the run's own copy."""
     for model in transformers_of(pipe):  # each wraps the one before
         if COMPILE != "off":
             compile_blocks(model, COMPILE)
@@ -5978,7 +6291,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
     arguments |= image_arguments(pipe, run.inputs, arguments)
     arguments["output_type"] = OUTPUT_TYPE if run.rank == 0 else "latent"  # only rank 0 decodes
     try:
-        configure_models(pipe, loaded, run, params)
+        layers = configure_models(pipe, loaded, run, params)
         if parallel:
             parallel.configure(run.rank, run.world, run.wait, run.waiting)
             verifier = Verifier(parallel, run, VERIFY, transformers_of(loaded.pipe)[0].patch_embedding.weight.dtype)
@@ -5991,6 +6304,8 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
     finally:
         if parallel:
             parallel.reset()
+    if layers:
+        spare_layers.keep(loaded.pipe, layers)
     if params["lora"]:
         pipe.unload_lora_weights()  # frees its GPU memory now: the copy waits for a garbage collection
     if run.rank != 0:
@@ -6008,7 +6323,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
 def main() -> None:
     warn_of_unknown_settings()
     atexit.register(gc.unfreeze)  # or Triton's bindings end the log with a page of leak warnings
-    gangrun.serve(load, render, model=MODEL, resume_shards="own", wake=wake)  # a step cache differs between ranks
+    gangrun.serve(load, render, model=MODEL, resume_shards="own", park=park, wake=wake)  # a step cache differs between ranks
 
 
 if __name__ == "__main__":
@@ -6248,8 +6563,9 @@ CURRENT_DIFFUSERS = "0.44"
 KNOWN = {
     "MODEL", "MODEL_NAMES", "DEVICE", "LORA_DIR", "VERIFY", "STEP_CACHE", "COMPILE", "ATTENTION_BACKEND",
     "VAE_TILING", "VAE_TILE_FRAMES",
-    "COMPARE_MIB", "COMPARE_OBJECTS", "MAX_HISTORY_MIB", "MAX_CACHE_MIB",  # the library's
+    "COMPARE_OBJECTS", "MAX_HISTORY_MIB", "MAX_CACHE_MIB",  # the library's
 }
+OBSOLETE = {"GANGRUN_COMPARE_MIB"}  # accepted, and without effect
 
 
 def setting(name: str, default: str = "") -> str:
@@ -6272,8 +6588,51 @@ def require_current_diffusers(feature: str, kind: str = "bad_params") -> None:
 
 def warn_of_unknown_settings() -> None:
     for name in sorted(os.environ):
-        if name.startswith("GANGRUN_") and name.removeprefix("GANGRUN_") not in KNOWN:
+        if name.startswith("GANGRUN_") and name.removeprefix("GANGRUN_") not in KNOWN and name not in OBSOLETE:
             print(f"gangrun: warning: unknown setting {name}", file=sys.stderr, flush=True)
+'''
+
+_SOURCES["diffusers/spare_layers.py"] = r'''"""Passes a successful run's configured copy of the layers to the next run, because copying takes time for each module.
+
+gangrun's comparison of the models does not look into weak containers. It need not, because a stopped run passes nothing on.
+"""
+
+import weakref
+from typing import NamedTuple
+
+import torch
+from diffusers import DiffusionPipeline
+
+from gangrun.diffusers.collectives import Ranks
+
+
+class Layers(NamedTuple):
+    settings: tuple[object, ...]  # all that their configuration depends on
+    transformers: dict[str, torch.nn.Module]  # by their names in the pipeline
+    ranks: Ranks  # through which their hooks communicate
+
+
+_spare: weakref.WeakKeyDictionary[DiffusionPipeline, Layers] = weakref.WeakKeyDictionary()  # by the loaded pipeline
+_ever_kept: weakref.WeakSet[torch.nn.Module] = weakref.WeakSet()
+
+
+def keep(loaded: DiffusionPipeline, layers: Layers) -> None:
+    _spare[loaded] = layers
+    _ever_kept.update(layers.transformers.values())
+
+
+def take(loaded: DiffusionPipeline) -> Layers | None:
+    return _spare.pop(loaded, None)
+
+
+def release() -> None:
+    """Drops the copies' references to the weights. A garbage collection would miss those that gc.freeze has exempted."""
+    _spare.clear()
+    for transformer in _ever_kept:
+        for module in transformer.modules():
+            module._parameters.clear()
+            module._buffers.clear()
+    _ever_kept.clear()
 '''
 
 _SOURCES["diffusers/step_cache.py"] = r'''"""Enables one of diffusers' step caches for one run. gangrun saves its state in checkpoints."""

@@ -26,7 +26,7 @@ TAYLORSEER = "taylorseer disable_cache_before_step=1"
 
 def serve(path):
     """Runs the model that the params name. The result has the raw frames and sound, and what rank 0 did."""
-    directory, seen = pathlib.Path(path).parent, {}
+    directory, seen, tokens = pathlib.Path(path).parent, {}, []
 
     def load():
         with mock.patch.object(gc, "collect"):
@@ -42,14 +42,21 @@ def serve(path):
         seen["warn"]("test", "compiling")
         threading.Event().wait(PATIENCE)
 
+    def count_tokens(_, args):
+        tokens.append(args[0].shape[1])
+
     def observed(models, run):
-        loaded, tokens = models[run.params.pop("model")], []
+        loaded = models[run.params.pop("model")]
+        tokens.clear()
         seen.update(graphs=0, warn=run.warn)
         render.COMPILE, render.ATTENTION_BACKEND = run.params.pop("compile", "off"), run.params.pop("backend", "")
-        render.wake(loaded)
+        if not run.params.pop("awake", False):
+            render.wake(loaded)
         render.write_video = lambda file, frames, _, sound: torch.save({
-            "media": [frames, sound and torch.tensor(sound.samples)], "tokens": tokens[0], "graphs": seen["graphs"]}, file)
-        with loaded.pipe.transformer.norm_out.register_forward_pre_hook(lambda _, args: tokens.append(args[0].shape[1])):
+            "media": [frames, sound and torch.tensor(sound.samples)], "tokens": tokens[0], "graphs": seen["graphs"],
+            "copies": copy_layers.call_count}, file)
+        with (loaded.pipe.transformer.norm_out.register_forward_pre_hook(count_tokens),
+              mock.patch.object(render, "copy_layers", wraps=render.copy_layers) as copy_layers):
             return render.render(loaded, run)
 
     os.environ["GANGD_RUNNER_SOCKET"] = path
@@ -129,6 +136,24 @@ class AccelerationTest(unittest.TestCase):
                 self.assertIn(error["class"], ("cancelled", "peer_lost"), error)
                 self.assertNotIn("retire", error)
             self.assert_close(self.result(self.ranks[2:], **params), want)
+
+    def test_next_video_reuses_the_split_layers(self):
+        ranks = self.ranks[:2]
+        params = {"model": "ltx", "step_cache": "first_block threshold=0.2", "steps": 6}
+        fresh = self.result(ranks, **params)
+        self.result(ranks, awake=True, prompt="a fox", width=96, **params)
+        reused = self.result(ranks, awake=True, **params)
+        self.assertEqual((fresh["copies"], reused["copies"]), (1, 0))
+        self.assert_close(reused, fresh, atol=0)
+
+        run = self.start(ranks, awake=True, **params | {"steps": 900})
+        for rank in ranks:
+            rank.until("step")
+        for rank in ranks:
+            rank.send("cancel", **run)
+        self.assertEqual([rank.until("error").get("retire") for rank in ranks], [None, None])
+        for order in (ranks, ranks[::-1], [ranks[1], self.ranks[2]]):  # in the last, rank 0 has only another peer
+            self.assert_close(self.result(order, awake=True, **params), fresh, atol=0)
 
     def test_ranks_skip_the_steps_that_one_rank_skips(self):
         for model, cache, lora in (("wan-lora", "first_block threshold=0.2", "lightning"), ("wan-lora", TAYLORSEER, ""),

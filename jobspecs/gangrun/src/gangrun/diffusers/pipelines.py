@@ -19,6 +19,7 @@ from transformers.utils import is_protobuf_available, is_sentencepiece_available
 
 import gangrun
 from gangrun.diffusers.decoding import avoid_copies, configure_tiling
+from gangrun.diffusers.device import fix_device
 from gangrun.diffusers.families import family_of
 from gangrun.diffusers.schedule import keep_precision
 
@@ -110,6 +111,7 @@ def copy_for_run(pipe: DiffusionPipeline, pipeline: type) -> DiffusionPipeline:
     else:  # from_pipe would convert the shared weights to one dtype
         given = {**pipe.config, **pipe.components}
         own = pipeline(**{name: given[name] for name in inspect.signature(pipeline).parameters if name in given})
+    fix_device(own, pipe)
     avoid_copies(own)
     keep_precision(own)
     vars(own).update({name: copy.copy(model) for name, model in vars(own).items() if name in TRANSFORMERS and model})

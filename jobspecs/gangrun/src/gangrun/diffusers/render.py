@@ -11,6 +11,7 @@ import torch
 from diffusers import DiffusionPipeline
 
 import gangrun
+from gangrun.diffusers import spare_layers
 from gangrun.diffusers.collectives import Ranks
 from gangrun.diffusers.context_parallel import ContextParallel, require_splittable
 from gangrun.diffusers.decoding import OUTPUT_TYPE, fit_tiles, frames_of, sound_of
@@ -32,6 +33,7 @@ from gangrun.diffusers.pipelines import TRANSFORMERS, copy_for_run, copy_layers,
 from gangrun.diffusers.prompts import PromptObserver
 from gangrun.diffusers.sequence_parallel import SequenceParallel
 from gangrun.diffusers.settings import require_choice, setting, warn_of_unknown_settings
+from gangrun.diffusers.spare_layers import Layers
 from gangrun.diffusers.step_cache import cache_config, enable_cache, free_finished_caches, parse_step_cache
 from gangrun.diffusers.two_stage import generate_in_two_stages, load_upsampler, refining_pipeline
 from gangrun.diffusers.verification import MODES, Verifier
@@ -101,6 +103,7 @@ def load(model: gangrun.Model) -> Loaded:
 
 def wake(loaded: Loaded) -> None:
     require_device()
+    spare_layers.release()  # they would keep the earlier device and attention backend
     for part in (loaded.pipe, loaded.upsampler):
         if part is not None and part.device.type != DEVICE:
             part.to(DEVICE)
@@ -110,6 +113,10 @@ def wake(loaded: Loaded) -> None:
         if COMPILE != "off":
             require_compilable(model, COMPILE)
     print(f"woke {loaded.name} on {DEVICE}", flush=True)
+
+
+def park(_: Loaded) -> None:
+    spare_layers.release()
 
 
 def require_device() -> None:
@@ -127,15 +134,21 @@ def pipeline_for(loaded: Loaded, run: gangrun.Run) -> type:
     return getattr(diffusers, family.image_pipeline) if can_switch and run.inputs.get("image") else own
 
 
-def configure_models(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: dict[str, Any]) -> None:
-    """Connects the ranks, and applies the LoRA, compilation, step cache and context parallelism to the run's pipeline."""
-    ranks, splits_context = Ranks(run.rank, run.world, run.wait), run.world > 1 and not loaded.parallel
+def configure_models(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: dict[str, Any]) -> Layers | None:
+    """Connects the ranks, and applies the LoRA, compilation, step cache and context parallelism to the run's pipeline.
+
+    Returns the run's own layers, if the next run can use them.
+    """
+    spare = spare_layers.take(loaded.pipe)  # before any collective: they must not outlive a group that a stop aborts
+    splits_context = run.world > 1 and not loaded.parallel
     if splits_context:
         require_splittable(transformers_of(pipe)[0], run.world)
-    cache = cache_config(params["step_cache"] or STEP_CACHE, pipe, params)
+    cache_text = params["step_cache"] or STEP_CACHE
+    cache = cache_config(cache_text, pipe, params)
     lora = params["lora"] and find_lora(params["lora"], [os.path.join(loaded.directory, "loras"), LORA_DIR])
     if run.world > 1:
         run.init_process_group(BACKENDS[DEVICE])
+    ranks = Ranks(run.rank, run.world, run.wait)
     if lora:
         apply_lora(pipe, lora, params["lora_scale"], loaded.parallel)
         if run.rank == 0 and os.path.isfile(lora) and len(transformers_of(pipe)) > 1:
@@ -143,8 +156,26 @@ def configure_models(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, 
                                         f"a pair must be {PAIR}")
         if run.world > 1:
             require_same_file(lora, ranks, pipe.device)
-    elif splits_context or cache or COMPILE != "off":
-        copy_layers(pipe, TRANSFORMERS, keep=loaded.parallel)
+        wrap_layers(pipe, cache, ranks, splits_context)
+        return None
+    if not (splits_context or cache or COMPILE != "off"):
+        return None
+
+    group = torch.distributed.group.WORLD if splits_context else None
+    cached_steps = getattr(cache, "num_inference_steps", None)
+    settings = (run.rank, run.world, group, COMPILE, cache_text, cached_steps)
+    if spare and spare.settings == settings:
+        spare.ranks.wait = run.wait
+        vars(pipe).update(spare.transformers)
+        return spare
+    copy_layers(pipe, TRANSFORMERS, keep=loaded.parallel)
+    wrap_layers(pipe, cache, ranks, splits_context)
+    transformers = {name: model for name, model in vars(pipe).items() if name in TRANSFORMERS and model}
+    return Layers(settings, transformers, ranks)
+
+
+def wrap_layers(pipe: DiffusionPipeline, cache: Any, ranks: Ranks, splits_context: bool) -> None:
+    """The layers must be the run's own copy."""
     for model in transformers_of(pipe):  # each wraps the one before
         if COMPILE != "off":
             compile_blocks(model, COMPILE)
@@ -199,7 +230,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
     arguments |= image_arguments(pipe, run.inputs, arguments)
     arguments["output_type"] = OUTPUT_TYPE if run.rank == 0 else "latent"  # only rank 0 decodes
     try:
-        configure_models(pipe, loaded, run, params)
+        layers = configure_models(pipe, loaded, run, params)
         if parallel:
             parallel.configure(run.rank, run.world, run.wait, run.waiting)
             verifier = Verifier(parallel, run, VERIFY, transformers_of(loaded.pipe)[0].patch_embedding.weight.dtype)
@@ -212,6 +243,8 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
     finally:
         if parallel:
             parallel.reset()
+    if layers:
+        spare_layers.keep(loaded.pipe, layers)
     if params["lora"]:
         pipe.unload_lora_weights()  # frees its GPU memory now: the copy waits for a garbage collection
     if run.rank != 0:
@@ -229,7 +262,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
 def main() -> None:
     warn_of_unknown_settings()
     atexit.register(gc.unfreeze)  # or Triton's bindings end the log with a page of leak warnings
-    gangrun.serve(load, render, model=MODEL, resume_shards="own", wake=wake)  # a step cache differs between ranks
+    gangrun.serve(load, render, model=MODEL, resume_shards="own", park=park, wake=wake)  # a step cache differs between ranks
 
 
 if __name__ == "__main__":
