@@ -249,6 +249,10 @@ proto: ## Generate the Go code of the .proto files
 bench: tools build ## Run benchmarks, including those against a real cluster
 	go test -run '^$$' -bench . -benchmem ./...
 
+.PHONY: bench-gap
+bench-gap: ## Benchmark a gangrun lane's idle time between two videos, with up to 4 GiB of weights
+	@python=$$(.tools/python/provide gangrun) && PYTHONPATH=$(CURDIR)/jobspecs/gangrun/src "$$python" -B jobspecs/gangrun/tools/bench_gap.py
+
 # Slurm listens on all addresses, and its resolver needs one besides 127.0.0.1.
 .PHONY: bench-slurm
 bench-slurm: ## Compare starts, preemptions and a sweep of short jobs with a tuned Slurm, as root (5 minutes)
