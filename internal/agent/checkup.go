@@ -67,6 +67,8 @@ type checkup struct {
 	decoders   []link.Decoder
 	validation video.ValidationStatus
 	classifier []doctor.Finding
+	// modelFindings and modelWarnings are about the GPU counts of video models.
+	modelFindings, modelWarnings []doctor.Finding
 }
 
 // run looks at everything, and with fix mends what can be mended safely.
@@ -94,6 +96,8 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	if cfg.Videos != nil {
 		checkValidation(&report, <-decoder, c.decoders, c.validation)
 	}
+	report.Findings = append(report.Findings, c.modelFindings...)
+	report.Warnings = append(report.Warnings, c.modelWarnings...)
 	if fix {
 		mending, end := context.WithTimeout(ctx, mendLimit)
 		defer end()
@@ -167,6 +171,9 @@ func (c *checkup) lookAround(ctx context.Context, census *coordinator.Census) {
 	looks.Go(func() { c.lookAtClassifier(ctx) })
 	looks.Go(func() { c.lookAtNomad(ctx, census) })
 	looks.Go(func() { c.facts.Credentials = newCredentialWatch(c.cfg, c.consul, c.nomad).own(ctx) })
+	if census != nil && c.cfg.Videos != nil {
+		looks.Go(func() { c.modelFindings, c.modelWarnings = checkModelSizes(ctx, c.loop, c.cfg.Videos.Catalog.Models) })
+	}
 	if c.facts.Blob.Err == nil {
 		looks.Go(func() { c.lookAtBlobs(ctx, census) })
 	}

@@ -60,7 +60,9 @@ func (s *videos) Catalog() *video.Catalog {
 	}
 }
 
-func (s *videos) Estimate(r *video.Request) (*video.Plan, error) { return s.Catalog().Plan(r) }
+func (s *videos) Estimate(_ context.Context, _ string, r *video.Request) (*video.Plan, error) {
+	return s.Catalog().Plan(r)
+}
 func (s *videos) Currency() string                               { return "USD" }
 
 func (s *videos) Create(_ context.Context, ask video.Ask) (video.View, video.Receipt, error) {
@@ -75,7 +77,7 @@ func (s *videos) Create(_ context.Context, ask video.Ask) (video.View, video.Rec
 		a.Key, s.files[name] = name, string(ask.Images[name].Content)
 		ask.Request.Images[name] = a
 	}
-	plan, err := s.Estimate(&ask.Request)
+	plan, err := s.Catalog().Plan(&ask.Request)
 	if err = errors.Join(s.fail, err); err != nil {
 		return video.View{}, video.Receipt{}, err
 	}

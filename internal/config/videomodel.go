@@ -114,7 +114,7 @@ func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
 			doc: "The measured length: the rendered frames divided by the default `fps`. For 49 frames at 24 fps, write 2.04."},
 		{name: "took", required: true, set: decode.Into(&took, attrs.RunTimes),
 			doc: "The run time by GPU count, such as `{ \"1\" = \"1041s\", \"8\" = \"155s\" }`. A video may run elastically at any of these " +
-				"counts."},
+				"counts. It is neither quoted nor run at a count that its template, its tier, its tenant's quota or the cluster's size rules out."},
 	})
 	if slices.ContainsFunc(m.Measured, func(o video.Measured) bool { return o.Size == one.Size && o.Seconds == one.Seconds }) {
 		r.fault("measured", b.DefRange, "Run times for %s at %g s are already declared: put all GPU counts in one block.", one.Size, one.Seconds)

@@ -108,14 +108,9 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, in msg.SubmitReques
 	if err := ad.namedNodes.Check(&spec); err != nil {
 		return gang.NameRefused(spec.Name, err)
 	}
-	perNode, err := ad.pools.Check(spec)
+	perNode, err := ad.checkFit(&spec, t)
 	if err == nil {
 		err = t.AdmitMembers(&spec, perNode)
-	}
-	if err == nil && t.NeedPerGPU != (gang.Need{}) {
-		spec.GPUsPerNode = perNode
-		spec.MemberNeed = t.MemberNeed(&spec)
-		_, err = ad.pools.Check(spec)
 	}
 	if err = cmp.Or(ad.applyPolicy(g.Spec(), earlier), ad.gangs.OwnSets().Check(ad.cfg.Policy, g.Spec(), earlier), err); err == nil {
 		source := ad.gangs.ResumeSource(g, in.ResumeSources)
@@ -126,6 +121,19 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, in msg.SubmitReques
 	}
 	ad.gangs.Shape(g, perNode, spec.MemberNeed)
 	return gang.NameRefused(spec.Name, ad.checkResources(g.Spec()))
+}
+
+// checkFit refuses a gang that the idle cluster could not run, and otherwise returns the GPUs of each member.
+// It scales the members' CPU and memory to those.
+func (ad *admitter) checkFit(spec *gang.Spec, t msg.Template) (perNode int, err error) {
+	perNode, err = ad.pools.Check(*spec)
+	if err != nil || t.NeedPerGPU == (gang.Need{}) {
+		return perNode, err
+	}
+	spec.GPUsPerNode = perNode
+	spec.MemberNeed = t.MemberNeed(spec)
+	_, err = ad.pools.Check(*spec)
+	return perNode, err
 }
 
 // checkResume keeps a checkpoint that a tenant's code may have written from ranks that are root by default.

@@ -100,7 +100,7 @@ func (r Rules) ApplyTier(s *gang.Spec) error {
 	if standard := cmp.Or(tier.DefaultMaxRun, tier.MaxRun); s.MaxRun == 0 && standard > 0 {
 		s.MaxRun, s.DefaultMaxRun = standard, true
 	}
-	return cmp.Or(r.Tenant(s.Tenant).Tiers.check(s.Tenant, "tier", s.Tier), tier.check(s), r.checkIdleTimeout(s))
+	return cmp.Or(r.Tenant(s.Tenant).Tiers.check(s.Tenant, "tier", s.Tier), tier.check(s), r.CheckSize(s), r.checkIdleTimeout(s))
 }
 
 func (l Allowlist) check(tenant, field, name string) error {
@@ -117,8 +117,14 @@ func (t Tier) check(s *gang.Spec) error {
 		return OverLimit.Refuse("max_run", "%s exceeds the limit of %s in tier %q; %s", s.MaxRun, t.MaxRun, s.Tier, Remedy("max_run", "tier", s.Tier))
 	case t.MaxRun > 0 && s.Checkpoint != nil && s.Checkpoint.Cost > t.MaxRun: // a resize holds its GPUs for that long
 		return OverLimit.Refuse("checkpoint", "a cost of %s exceeds the max_run of %s in tier %q; %s", s.Checkpoint.Cost, t.MaxRun, s.Tier, Remedy("max_run", "tier", s.Tier))
-	case t.MaxGPUs > 0 && largest(s) > t.MaxGPUs:
-		return OverLimit.Refuse("gpus", "%d GPUs exceed the limit of %d per gang in tier %q; %s", largest(s), t.MaxGPUs, s.Tier, Remedy("max_gpus", "tier", s.Tier))
+	}
+	return nil
+}
+
+// CheckSize is the part of Apply that limits a gang's GPUs in its tier.
+func (r Rules) CheckSize(s *gang.Spec) error {
+	if limit := r.Tiers[s.Tier].MaxGPUs; limit > 0 && largest(s) > limit {
+		return OverLimit.Refuse("gpus", "%d GPUs exceed the limit of %d per gang in tier %q; %s", largest(s), limit, s.Tier, Remedy("max_gpus", "tier", s.Tier))
 	}
 	return nil
 }

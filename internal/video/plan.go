@@ -48,7 +48,10 @@ func (p *Plan) gpuMillis() int64 { return int64(p.GPUs) * p.RunMillis }
 func (p *Plan) param(input string) string { return cmp.Or(p.Renamed[input], input) }
 
 // Plan says what a request comes to. Its errors are refusals, with the field at fault.
-func (c *Catalog) Plan(r *Request) (*Plan, error) {
+func (c *Catalog) Plan(r *Request) (*Plan, error) { return c.PlanWithout(r, nil) }
+
+// PlanWithout is like Plan, but avoids the GPU counts that the scheduler refuses, which are in ascending order.
+func (c *Catalog) PlanWithout(r *Request, refused []gang.SizeRefusal) (*Plan, error) {
 	if err := r.check(); err != nil {
 		return nil, err
 	}
@@ -84,6 +87,12 @@ func (c *Catalog) Plan(r *Request) (*Plan, error) {
 	}
 	// Run times were measured at the default frame rate.
 	expected := scaled(m.Measured.Expect(size, float64(l.frames)/float64(m.FramesPerSecond)), work)
+	for _, refusal := range refused {
+		delete(expected, refusal.GPUs)
+	}
+	if len(expected) == 0 {
+		return nil, m.cannotRun(refused[0])
+	}
 	p.GPUs = fewest(expected, tier.Within)
 	p.RunMillis = expected[p.GPUs].Milliseconds()
 	p.Cost = tier.Price.times(p.GPUSeconds())
@@ -152,12 +161,9 @@ func (m *Model) gang(p *Plan, size Size, expected map[int]time.Duration) (gang.S
 	if err != nil {
 		return gang.Spec{}, fmt.Errorf("model %s: encode its params: %w", m.Name, err)
 	}
-	spec := gang.Spec{
-		Template: m.Template, Tier: p.Tier, GPUs: p.GPUs, GPU: m.GPU, GPUMemoryMiB: m.GPUMemoryMiB, Topology: gang.Topology{Require: m.Require},
-		Estimate: expected[p.GPUs], InfraRetries: infraRetries, Model: m.Weights, Checkpoint: m.Checkpoint, Reuse: cmp.Or(m.Reuse, gang.ReuseAny), Params: encoded,
-		GPUsPerNode: min(m.GPUsPerNode, p.GPUs),
-		Timeouts:    m.Timeouts,
-	}
+	spec := m.gangOfSize(p.Tier, p.GPUs)
+	spec.Estimate = expected[p.GPUs]
+	spec.Params = encoded
 	for _, gpus := range slices.Sorted(maps.Keys(expected)) {
 		if gpus <= p.GPUs {
 			spec.Elastic = append(spec.Elastic, gang.Size{GPUs: gpus, Run: expected[gpus]})

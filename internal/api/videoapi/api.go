@@ -40,7 +40,8 @@ type Service interface {
 	// Serving returns the settings in force. It also works on a follower.
 	Serving() video.Serving
 
-	Estimate(r *video.Request) (*video.Plan, error)
+	// Estimate returns the plan that Create would use.
+	Estimate(ctx context.Context, tenant string, r *video.Request) (*video.Plan, error)
 	// Preview returns the wait of a video if it were created now.
 	Preview(ctx context.Context, tenant string, p *video.Plan) video.Wait
 	Catalog() *video.Catalog

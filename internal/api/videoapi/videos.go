@@ -222,7 +222,7 @@ func (s *API) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 		return videoProblem(err)
 	}
 	ask.Request = ask.WithImages()
-	p, err := s.videos.Estimate(&ask.Request)
+	p, err := s.videos.Estimate(r.Context(), ask.Tenant, &ask.Request)
 	if err != nil {
 		return videoProblem(err)
 	}

@@ -53,3 +53,20 @@ func (l *Loop) completeSpecs(ctx context.Context, specs []gang.Spec) (refused []
 	}
 	return refused
 }
+
+// RefusedSizes returns a refusal for each gang that can never run at its size. The gangs differ only in that.
+func (l *Loop) RefusedSizes(ctx context.Context, specs []gang.Spec) ([]gang.SizeRefusal, error) {
+	template, err := l.CheckTemplate(ctx, specs[0].Template)
+	if err != nil {
+		return nil, err
+	}
+	type result struct {
+		refusals []gang.SizeRefusal
+		err      error
+	}
+	checked, err := ask(ctx, l, func(v coordinator.View) result {
+		refusals, err := v.RefusedSizes(specs, template)
+		return result{refusals, err}
+	})
+	return checked.refusals, errors.Join(err, checked.err)
+}

@@ -70,6 +70,7 @@ type bench struct {
 
 	prospect gang.Prospect // of every gang
 	opening  gang.Opening
+	maxGPUs  int // of a gang, if set
 
 	nodes            []validation.Node
 	faults, warnings []media.Fault
@@ -379,6 +380,20 @@ func (b *bench) Prospects(ctx context.Context, in gang.Inquiry) (gang.Prospects,
 		}
 	}
 	return out, nil
+}
+
+func (b *bench) RefusedSizes(ctx context.Context, specs []gang.Spec) (refusals []gang.SizeRefusal, err error) {
+	if err := b.call(ctx, "sizes"); err != nil {
+		return nil, err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, spec := range specs {
+		if b.maxGPUs > 0 && spec.GPUs > b.maxGPUs {
+			refusals = append(refusals, gang.SizeRefusal{GPUs: spec.GPUs, Reason: &gang.RefusedError{Reason: "the cluster is too small"}})
+		}
+	}
+	return refusals, nil
 }
 
 func (b *bench) Redact(ctx context.Context, id gang.ID) error {

@@ -42,6 +42,8 @@ type Gangs interface {
 	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
 	Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error)
 	Prospects(ctx context.Context, in gang.Inquiry) (gang.Prospects, error)
+	// RefusedSizes returns a refusal for each gang that can never run at its size, in the same order.
+	RefusedSizes(ctx context.Context, specs []gang.Spec) ([]gang.SizeRefusal, error)
 }
 
 // Reviewer moderates. Its errors that wrap video.ErrNotModerated say that it cannot tell now.

@@ -28,7 +28,7 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 	if err != nil {
 		return v, receipt, err
 	}
-	r, err := s.record(t, ask)
+	r, err := s.record(ctx, t, ask)
 	if err != nil {
 		return v, receipt, err
 	}
@@ -66,10 +66,10 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 	return a.Video, video.Receipt{Replayed: a.Replayed, Allowance: a.Allowance}, err
 }
 
-// record is a video as far as it depends on the request alone.
-func (s *Studio) record(t *term, ask video.Ask) (*video.Record, error) {
+// record returns a new video with its plan.
+func (s *Studio) record(ctx context.Context, t *term, ask video.Ask) (*video.Record, error) {
 	r := &video.Record{Tenant: ask.Tenant, Request: ask.WithImages()}
-	plan, err := s.Catalog().Plan(&r.Request)
+	plan, err := s.Estimate(ctx, ask.Tenant, &r.Request)
 	if err != nil {
 		return nil, err
 	}
@@ -156,9 +156,6 @@ func (s *Studio) Delete(ctx context.Context, id video.ID) error {
 	}
 	return s.cfg.Archive.Remove(ctx, &r)
 }
-
-// Estimate says what a request would come to.
-func (s *Studio) Estimate(r *video.Request) (*video.Plan, error) { return s.Catalog().Plan(r) }
 
 // Catalog is what may be asked for.
 func (s *Studio) Catalog() *video.Catalog { return &s.settings.Load().Catalog }

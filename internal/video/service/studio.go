@@ -66,6 +66,8 @@ type Studio struct {
 	news     *news
 	waits    waits
 
+	sizeChecks *mailbox.Memo[offer, []gang.SizeRefusal]
+
 	admission   priority.Semaphore // bounds the frames in memory
 	decoders    *validation.Dispatcher
 	validations *tracker
@@ -81,7 +83,8 @@ func New(cfg Config) *Studio {
 	}
 	s := &Studio{
 		cfg: cfg, watchers: mailbox.NewWatchers[video.ID](maxWatchers), news: newNews(),
-		admission: priority.Semaphore{Overcommit: true}, validations: newTracker(cfg.Metrics.validating),
+		sizeChecks: mailbox.NewMemo[offer, []gang.SizeRefusal](maxSizeChecks, sizeCheckLasts),
+		admission:  priority.Semaphore{Overcommit: true}, validations: newTracker(cfg.Metrics.validating),
 		decoders: validation.NewDispatcher(validation.Config{Nodes: cfg.Nodes, Blobs: cfg.Blobs, Inspect: cfg.Inspect, Log: cfg.Log, Decodes: cfg.Metrics.decodes}),
 	}
 	s.settings.Store(&cfg.Settings)

@@ -68,7 +68,7 @@ func TestWaits_OneQueryForAList(t *testing.T) {
 
 func TestPreview_IsCurrentAndSubmitsNothing(t *testing.T) {
 	inBubble(t, func(ctx context.Context, b *bench) {
-		plan, err := b.leader().Estimate(&video.Request{Prompt: "a boat"})
+		plan, err := b.leader().Estimate(ctx, "a", &video.Request{Prompt: "a boat"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,0 +1,54 @@
+package service
+
+import (
+	"context"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+const (
+	// Requests share the scheduler's answers for at most maxSizeChecks offers, for sizeCheckLasts.
+	maxSizeChecks  = 4096
+	sizeCheckLasts = 5 * time.Second
+	// sizeCheckWithin is how long a request waits for that answer before it does without.
+	sizeCheckWithin = time.Second
+)
+
+// offer is what decides the GPU counts with which a video can run.
+type offer struct {
+	model        *video.Model // a reload replaces it
+	tenant, tier string
+}
+
+// Estimate plans a tenant's request with a GPU count that the scheduler accepts.
+func (s *Studio) Estimate(ctx context.Context, tenant string, r *video.Request) (*video.Plan, error) {
+	catalog := s.Catalog()
+	plan, err := catalog.Plan(r)
+	if err != nil {
+		return nil, err
+	}
+	model, err := catalog.Find(r.Model)
+	if err != nil {
+		return nil, err
+	}
+	refused := s.refusedSizes(ctx, offer{model: model, tenant: tenant, tier: plan.Tier})
+	if len(refused) == 0 {
+		return plan, nil
+	}
+	return catalog.PlanWithout(r, refused)
+}
+
+// refusedSizes returns nothing if the scheduler cannot tell, as when Nomad is down. Videos are then accepted, and wait.
+func (s *Studio) refusedSizes(ctx context.Context, o offer) []gang.SizeRefusal {
+	ctx, cancel := context.WithTimeout(ctx, sizeCheckWithin)
+	defer cancel()
+	refused, err := s.sizeChecks.Get(ctx, o, func(ctx context.Context) ([]gang.SizeRefusal, error) {
+		return s.cfg.Gangs.RefusedSizes(ctx, o.model.GangsByCount(o.tenant, o.tier))
+	})
+	if err != nil {
+		return nil
+	}
+	return refused
+}
