@@ -120,5 +120,5 @@ func notModerated(err error) error {
 }
 
 func verdict(v *moderation.Verdict) video.Verdict {
-	return video.Verdict{Flagged: v.Flagged, Categories: v.Categories, Scores: v.Scores, Policy: v.Policy, Image: len(v.Matches) > 0, Frames: v.Frames}
+	return video.Verdict{Flagged: v.Flagged, Categories: v.Categories, Scores: v.Scores, Policy: v.Policy, Image: v.Image || len(v.Matches) > 0, Frames: v.Frames}
 }

@@ -131,14 +131,31 @@ func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image 
 	} else if blank {
 		text = ""
 	}
-	// A prompt is one small request, and GPUs may be waiting for it.
-	o, err := r.config.Classifier.ask(ctx, priority.Rank{Tier: math.MaxInt}, text, shown...)
+	o, err := r.config.Classifier.ask(ctx, promptRank, text, shown...)
 	if err != nil {
 		return Verdict{}, fmt.Errorf("review a prompt: %w", err)
 	}
 	v.By = append(v.By, byClassifier)
 	v.heed(o)
+	if v.Flagged && image != nil {
+		if v.Image, err = r.acceptsText(ctx, text); err != nil {
+			return Verdict{}, fmt.Errorf("review a prompt without its image: %w", err)
+		}
+	}
 	return v.fitted(), nil
+}
+
+// promptRank comes before all frames: a prompt is one small request, and GPUs may be waiting for it.
+var promptRank = priority.Rank{Tier: math.MaxInt}
+
+// acceptsText asks the classifier about a text alone. Its answer about a text with an image does not say which
+// one it flagged, because a category can apply to both.
+func (r *Reviewer) acceptsText(ctx context.Context, text string) (bool, error) {
+	if text == "" {
+		return true, nil
+	}
+	o, err := r.config.Classifier.ask(ctx, promptRank, text)
+	return len(o.categories) == 0, err
 }
 
 // compare holds pictures against the known images.

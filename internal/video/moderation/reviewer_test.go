@@ -55,7 +55,7 @@ func TestPromptsAreReviewed(t *testing.T) {
 		asked        int
 	}{
 		{"", "a red ball", nil, "[] [text classifier]", 1},
-		{"", "a hateful ball", &good, "[hate] [text images classifier]", 1},
+		{"", "a hateful ball", &good, "[hate] [text images classifier]", 2},
 		{"", "a g0re ball", nil, "[violence] [text]", 0},
 		{"", "a gore ball", &bad, "[sexual violence] [text images]", 0},
 		{"", "", &good, "[] [text images classifier]", 1},
@@ -73,6 +73,32 @@ func TestPromptsAreReviewed(t *testing.T) {
 			t.Errorf("%q has the scores %v", c.text, v.Scores)
 		}
 		checkSize(t, v)
+	}
+}
+
+func TestReviewPrompt_BlamesTheImageOnlyIfTheTextPasses(t *testing.T) {
+	picture := readImage(t, asPNG(t, scene(2, 320, 240)))
+	for name, c := range map[string]struct {
+		text                   string
+		flagsImages            bool
+		wantFlagged, wantImage bool
+	}{
+		"neither":        {text: "a boat"},
+		"the image":      {text: "a boat", flagsImages: true, wantFlagged: true, wantImage: true},
+		"an image alone": {flagsImages: true, wantFlagged: true, wantImage: true},
+		"the text":       {text: "a hateful boat", wantFlagged: true},
+		"both":           {text: "a hateful boat", flagsImages: true, wantFlagged: true},
+	} {
+		// Like OpenAI's, its category applies to both kinds of input.
+		classifier, _ := service(t, ClassifierConfig{}, func(_ int, w http.ResponseWriter, r *http.Request) {
+			question, _ := io.ReadAll(r.Body)
+			flagged := strings.Contains(string(question), "hateful") || c.flagsImages && strings.Contains(string(question), "data:image")
+			fmt.Fprintf(w, `{"results":[{"flagged":%t,"categories":{"hate":%[1]t},"category_applied_input_types":{"hate":["text","image"]}}]}`, flagged)
+		})
+		v, err := reviewer(t, Config{Classifier: classifier}).ReviewPrompt(t.Context(), "", c.text, &picture)
+		if err != nil || v.Flagged != c.wantFlagged || v.Image != c.wantImage {
+			t.Errorf("%s: got %+v, %v", name, v, err)
+		}
 	}
 }
 

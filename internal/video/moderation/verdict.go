@@ -17,6 +17,8 @@ type Verdict struct {
 	// Findings are parts of the text, Matches pictures that look like known images.
 	Findings []Finding `json:"findings,omitempty"`
 	Matches  []Match   `json:"matches,omitempty"`
+	// Image is true if the classifier flagged a request for its image, so that rewording its prompt would not help.
+	Image bool `json:"image,omitempty"`
 	// Scores are the classifier's, from 0 to 1; of several frames the highest.
 	Scores map[string]float64 `json:"scores,omitempty"`
 	// Policy changes whenever what is held against videos does.
