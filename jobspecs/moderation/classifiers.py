@@ -47,6 +47,19 @@ class Classifier(ABC):
                 raise ValueError(f"unknown label {label!r}; the closest are {closest}")
         return [column for column, label in known.items() if label in labels]
 
+    def properties(self) -> dict[str, Any]:
+        """Returns the values that settings.Expectations names, as far as this kind of model has them."""
+        labels = self.model.config.id2label
+        return {"labels": [labels[column] for column in sorted(labels)]}
+
+    def check_expectations(self) -> None:
+        actual = self.properties()
+        for name, expected in self.settings.expect.model_dump(exclude_none=True).items():
+            found = actual.get(name)
+            if found != expected:
+                raise ValueError(f"its {name} should be {expected}, not {found}, so its scores may not mean what the policy "
+                                 f"assumes: compare the model's card with its block in models.toml, and correct expect.{name}")
+
     @torch.inference_mode()
     def classify(self, inputs: list[str]) -> list[Scores | InvalidInput]:
         """Returns the outcome of each text, or of each image's data URL."""
@@ -86,14 +99,29 @@ class ImageClassifier(Classifier):
         height, width = self._processor(Image.new("RGB", (64, 64)), return_tensors="pt").pixel_values.shape[-2:]
         self._size = (width, height)
 
+    def properties(self) -> dict[str, Any]:
+        """Measures the normalization, (pixel - mean) / std, because each kind of processor configures it differently."""
+        black = self._pixel_values(Image.new("RGB", self._size, "black"))[:, 0, 0]
+        white = self._pixel_values(Image.new("RGB", self._size, "white"))[:, 0, 0]
+        std = 1 / (white - black)
+        mean = -black * std
+        return super().properties() | {"size": self._size, "mean": rounded(mean), "std": rounded(std)}
+
     def _prepare(self, value: str) -> torch.Tensor:
-        image = decode(value).resize(self._size, Image.Resampling.BICUBIC)
+        return self._pixel_values(decode(value))
+
+    def _pixel_values(self, image: Image.Image) -> torch.Tensor:
+        image = image.resize(self._size, Image.Resampling.BICUBIC)
         if timm := getattr(self._processor, "data_config", None):  # timm's processor takes no options
             return normalize(to_tensor(image), timm["mean"], timm["std"])
         return self._processor(image, do_resize=False, do_center_crop=False, return_tensors="pt").pixel_values[0]
 
     def _logits(self, prepared: list[torch.Tensor]) -> list[torch.Tensor]:
         return list(self.model(pixel_values=torch.stack(prepared)).logits.split(1))
+
+
+def rounded(channels: torch.Tensor) -> tuple[float, ...]:
+    return tuple(round(value, 3) for value in channels.tolist())
 
 
 def decode(data_url: str) -> Image.Image:

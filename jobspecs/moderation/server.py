@@ -36,6 +36,7 @@ def load(settings: ModelSettings) -> classifiers.Classifier:
     print(f"Loading {settings.name}", flush=True)
     try:
         classifier = classifiers.load(settings)
+        classifier.check_expectations()
         classifier.classify([example(settings.input)] * 2)  # a model that cannot run a batch must not become healthy
     except (OSError, ValueError) as error:
         sys.exit(f"cannot load {settings.name}: {error}")

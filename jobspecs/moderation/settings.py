@@ -7,6 +7,18 @@ from pydantic import BaseModel, ConfigDict, Field, model_validator
 InputType = Literal["text", "image"]
 
 
+class Expectations(BaseModel):
+    """What the categories and thresholds assume of a model. An omitted value is not checked."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    labels: list[str] | None = None  # all of them, in the order of the model's outputs
+    size: tuple[int, int] | None = None  # width and height
+    # The normalization of each color channel, to three decimals.
+    mean: tuple[float, float, float] | None = None
+    std: tuple[float, float, float] | None = None
+
+
 class ModelSettings(BaseModel):
     model_config = ConfigDict(extra="forbid")
 
@@ -14,6 +26,7 @@ class ModelSettings(BaseModel):
     revision: str = "main"
     input: InputType
     categories: dict[str, Annotated[list[str], Field(min_length=1)]] = Field(min_length=1)
+    expect: Expectations = Expectations()
 
 
 class Settings(BaseModel):

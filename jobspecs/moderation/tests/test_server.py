@@ -12,6 +12,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
+import timm
 import tomllib
 import torch
 import transformers
@@ -86,6 +87,37 @@ class Models(unittest.TestCase):
         marked.paste("white", (0, 0, 8, 180))
         for classifier in (pretrained()[0], tiny()):
             self.assertNotEqual(classifier.classify([url(RED)]), classifier.classify([url(marked)]))
+
+
+class DefaultImageModel(unittest.TestCase):
+    """Its weights cannot be assumed to be downloadable, so its architecture stands in, in timm's format for the Hub."""
+
+    def load(self, labels=("NSFW", "SFW"), architecture="vit_tiny_patch16_384", **preprocessing):
+        model = timm.create_model(architecture, num_classes=len(labels), pretrained_cfg_overlay=preprocessing)
+        shipped = Settings.model_validate(tomllib.loads(Path("models.toml").read_text())).model[0]
+        with tempfile.TemporaryDirectory() as folder:
+            timm.models._hub.save_for_hf(model, folder, model_config={"label_names": list(labels)}, safe_serialization=True)
+            return model.eval(), server.load(shipped.model_copy(update={"name": folder}))
+
+    def test_score_equals_that_of_timm(self):
+        model, classifier = self.load()
+        image = Image.radial_gradient("L").resize((384, 384)).convert("RGB")
+        transform = timm.data.create_transform(**timm.data.resolve_model_data_config(model))
+        want = model(transform(image)[None]).softmax(1)[0, 0].item()
+        [scores] = classifier.classify([url(image)])
+        self.assertAlmostEqual(scores["sexual"], want, places=5)
+
+    def test_other_labels_refuse_to_start(self):
+        for labels in (("SFW", "NSFW"), ("NSFW", "SFW", "suggestive")):
+            self.assertRaisesRegex(SystemExit, "its labels should be .*expect.labels", self.load, labels)
+
+    def test_other_preprocessing_refuses_to_start(self):
+        for name, changed in {
+            "mean": {"mean": (0.485, 0.456, 0.406)},
+            "std": {"std": (0.229, 0.224, 0.225)},
+            "size": {"architecture": "vit_tiny_patch16_224"},
+        }.items():
+            self.assertRaisesRegex(SystemExit, f"its {name} should be .*expect.{name}", self.load, **changed)
 
 
 class Requests(AioHTTPTestCase):
