@@ -10,6 +10,7 @@ import (
 	"image/png"
 	"iter"
 	"os"
+	"slices"
 	"strconv"
 )
 
@@ -28,14 +29,32 @@ func DecodeHEIF(ctx context.Context, src []byte, pixelLimit int) (img image.Imag
 	case CheckDecoder() != nil:
 		return nil, 0, unreadable("ffmpeg is not installed")
 	}
+	src = withoutOrientation(src)
+	img, err = decodePrimary(ctx, src, size, pixelLimit)
+	alpha, transparent := findAlpha(src)
+	if err != nil || !transparent {
+		return img, orientation, err
+	}
+	plane, err := decodePrimary(ctx, alpha.asPrimary(src), size, pixelLimit)
+	if err != nil {
+		return nil, 0, err
+	}
+	if plane.Bounds() != img.Bounds() {
+		return nil, 0, unreadable("its transparency has another size than its colors")
+	}
+	return alpha.merge(img, plane), orientation, nil
+}
+
+// decodePrimary decodes the primary image of a HEIF file as RGB.
+func decodePrimary(ctx context.Context, src []byte, size image.Point, pixelLimit int) (image.Image, error) {
 	file, err := os.CreateTemp("", "gangd-image-*") // the demuxer seeks
 	if err != nil {
-		return nil, 0, fmt.Errorf("buffer an image for ffmpeg: %w", err)
+		return nil, fmt.Errorf("buffer an image for ffmpeg: %w", err)
 	}
 	defer os.Remove(file.Name())
-	_, err = file.Write(withoutOrientation(src))
+	_, err = file.Write(src)
 	if err = errors.Join(err, file.Close()); err != nil {
-		return nil, 0, fmt.Errorf("buffer an image for ffmpeg: %w", err)
+		return nil, fmt.Errorf("buffer an image for ffmpeg: %w", err)
 	}
 	out := &output{most: 4 * pixelLimit}
 	err = run(ctx, nil, []*output{{most: maxLog}, out},
@@ -44,18 +63,17 @@ func DecodeHEIF(ctx context.Context, src []byte, pixelLimit int) (img image.Imag
 		"-filter_threads", "1", "-filter_complex_threads", "1", "-frames:v", "1", "-threads", "1",
 		"-c:v", "png", "-compression_level", "1", "-pix_fmt", "rgb24", "-f", "image2pipe", "pipe:4")
 	if errors.Is(err, ErrUnreadable) || errors.Is(err, ErrNoDecoder) { // the sender reads this error, and ffmpeg's own can name the temporary file
-		return nil, 0, unreadable("ffmpeg failed to decode it")
+		return nil, unreadable("ffmpeg failed to decode it")
 	}
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	// Phones store a photo as a grid of tiles, of which some versions of ffmpeg return only one.
 	got, err := png.DecodeConfig(bytes.NewReader(out.data))
 	if err != nil || max(size.X-got.Width, got.Width-size.X, size.Y-got.Height, got.Height-size.Y) >= maxPadding {
-		return nil, 0, unreadable("ffmpeg decoded %dx%d of %dx%d pixels", got.Width, got.Height, size.X, size.Y)
+		return nil, unreadable("ffmpeg decoded %dx%d of %dx%d pixels", got.Width, got.Height, size.X, size.Y)
 	}
-	img, err = png.Decode(bytes.NewReader(out.data))
-	return img, orientation, err
+	return png.Decode(bytes.NewReader(out.data))
 }
 
 // heifOrientations gives the EXIF orientation by mirroring (none, top to bottom, left to right) and
@@ -85,21 +103,24 @@ func HEIFProperties(src []byte) (size image.Point, orientation int) {
 // them to tiled images despite -noautorotate.
 func withoutOrientation(src []byte) []byte {
 	out := bytes.Clone(src)
-	rest := propertyBoxes(out)
-	for kind, body := range boxes(rest) {
-		if kind == "irot" || kind == "imir" {
+	disableBoxes(propertyBoxes(out), "irot", "imir")
+	return out
+}
+
+// disableBoxes turns consecutive boxes of some types into padding, in place.
+func disableBoxes(data []byte, kinds ...string) {
+	rest := data
+	for kind, body := range boxes(data) {
+		if slices.Contains(kinds, kind) {
 			copy(rest[4:], "free")
 		}
 		rest = rest[8+len(body):]
 	}
-	return out
 }
 
-func propertyBoxes(src []byte) []byte {
-	const versionAndFlags = 4
-	meta := findBox(src, "meta")
-	return findBox(findBox(meta[min(len(meta), versionAndFlags):], "iprp"), "ipco")
-}
+func metaBoxes(src []byte) []byte { return readFullBox(findBox(src, "meta")).rest }
+
+func propertyBoxes(src []byte) []byte { return findBox(findBox(metaBoxes(src), "iprp"), "ipco") }
 
 // boxes yields the type and body of consecutive ISO base media boxes, up to the first invalid one.
 func boxes(data []byte) iter.Seq2[string, []byte] {

@@ -22,3 +22,21 @@ func TestHEIFProperties(t *testing.T) {
 		}
 	}
 }
+
+func TestFindAlpha_IgnoresOtherAuxiliaryImages(t *testing.T) {
+	number := func(n int) string { return string(binary.BigEndian.AppendUint32(nil, uint32(n))) }
+	box := func(kind, body string) string { return number(8+len(body)) + kind + body }
+	const primaryIsItem1, item2BelongsTo1, item2HasProperty1 = "\x00\x01", "\x00\x02\x00\x01\x00\x01", "\x00\x02\x01\x81"
+	for urn, want := range map[string]bool{
+		"urn:mpeg:hevc:2015:auxid:1":              true,
+		"urn:mpeg:hevc:2015:auxid:2":              false, // depth
+		"urn:com:apple:photo:2020:aux:hdrgainmap": false,
+	} {
+		properties := box("ipco", box("auxC", number(0)+urn+"\x00")) + box("ipma", number(0)+number(1)+item2HasProperty1)
+		meta := box("pitm", number(0)+primaryIsItem1) + box("iref", number(0)+box("auxl", item2BelongsTo1)) + box("iprp", properties)
+		src := box("ftyp", "heic") + box("meta", number(0)+meta)
+		if plane, found := findAlpha([]byte(src)); found != want || found && plane.item != 2 {
+			t.Errorf("%s: got %+v, %t", urn, plane, found)
+		}
+	}
+}

@@ -136,6 +136,28 @@ func TestTransparentPixelsBecomeWhite(t *testing.T) {
 	}
 }
 
+// The files are one cutout, as Pillow and libheif encode it. A third of it is transparent black, and a third half-transparent.
+func TestTransparencyIsAlikeInAllFormats(t *testing.T) {
+	read := func(name string) []byte { return sampleImage(t, "../cutout/"+name) }
+	want, _ := normalized(t, read("original.png"))
+	for _, name := range []string{"lossless.webp", "lossy.webp", "still.avif", "premultiplied.avif", "rotated.avif", "animated.avif", "still.heic"} {
+		t.Run(name, func(t *testing.T) {
+			_, _, err := Normalize(t.Context(), read(name), video.Size{})
+			_, _, opaqueErr := Normalize(t.Context(), sampleImage(t, "photo.heic"), video.Size{})
+			if name == "still.heic" && opaqueErr != nil { // an older ffmpeg reads no HEIC
+				if !errors.Is(err, ErrImage) {
+					t.Errorf("got %v, want a refusal", err)
+				}
+				return
+			}
+			got, _ := normalized(t, read(name))
+			if d := meanDifference(got, want); d > 3 {
+				t.Errorf("differs from the PNG by %.1f", d)
+			}
+		})
+	}
+}
+
 func TestFingerprintsOfOriginalFilesStillMatch(t *testing.T) {
 	cutout := (*image.NRGBA)(shrink(scene(1, 120, 90), maxEdge))
 	for i := 3; i < len(cutout.Pix)*2/3; i += 4 {
@@ -186,7 +208,8 @@ func TestAPartlyDecodedHEIFIsRefused(t *testing.T) {
 
 func FuzzNormalize(f *testing.F) {
 	img := scene(1, 12, 8)
-	for _, seed := range [][]byte{pngWithEXIF(asPNG(f, img), exifWith(6)), jpegWithEXIF(asJPEG(f, img, 50), exifWith(7)), asWebP(f), sampleImage(f, "photo.avif")[:300]} {
+	for _, seed := range [][]byte{pngWithEXIF(asPNG(f, img), exifWith(6)), jpegWithEXIF(asJPEG(f, img, 50), exifWith(7)), asWebP(f), sampleImage(f, "photo.avif")[:300],
+		sampleImage(f, "../cutout/premultiplied.avif")} {
 		f.Add(seed)
 	}
 	f.Setenv("PATH", "") // covers the HEIF header, without starting ffmpeg
