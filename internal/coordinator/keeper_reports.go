@@ -181,6 +181,9 @@ func (c *Core) doneEarly(g *gangs.Gang, l *lanes.Lane) {
 	if g.State() == gang.Running && l.Member() == 0 {
 		c.step.Notify(g.ID()) // its workers may never exit
 	}
+	if g.Spec().LoadTogether {
+		return // another gang that took this lane alone would unload the model from all
+	}
 	if g.State() == gang.Running && c.lanes.Reusable(l) && !l.Resets() { // a custom command's other members may run for days
 		c.engine.Ending(g.Run()) // its other GPUs will soon be free too
 		c.stopper.vacated(l)

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"cmp"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"slices"
 	"time"
@@ -16,6 +17,7 @@ type simKeeper struct {
 	submission string
 	resumed    bool
 	maxRun     time.Duration // as of its last admission
+	openedFor  *msg.StartRun
 
 	lane    gang.LaneID
 	job     string
@@ -37,6 +39,8 @@ type simKeeper struct {
 	// hung: its processes outlive any kill, and do nothing.
 	hung bool
 }
+
+func (k *simKeeper) rendezvousPort() int { return 1024 + int(crc32.ChecksumIEEE([]byte(k.lane))%60000) }
 
 func (w *world) keepersInOrder() []*simKeeper {
 	return slices.SortedFunc(maps.Values(w.keepers), func(a, b *simKeeper) int { return cmp.Compare(a.lane, b.lane) })
@@ -85,6 +89,7 @@ func (w *world) order(a msg.Action) {
 		k.resumed = k.resumed || a.Resume
 		if k.state == msg.KeeperNew || k.state == msg.KeeperIdle && a.OpenedFor != nil && a.OpenedFor.Run != k.run {
 			k.state, k.run = msg.KeeperLoading, msg.Run{}
+			k.openedFor = a.OpenedFor
 		}
 	case msg.StartRun:
 		if k.submission = a.Submission; !a.Prefetch {
@@ -204,6 +209,7 @@ func (k *simKeeper) id() msg.Keeper { return msg.Keeper{Lane: k.lane, Allocation
 func (w *world) reconnect(k *simKeeper) {
 	k.saving.hold = false // it was another term's
 	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume, LocalHost: !w.onNFS}
+	in.RendezvousPort = k.rendezvousPort()
 	if k.state == msg.KeeperBusy || k.state == msg.KeeperIdle {
 		in.Run, in.Submission = k.run, k.submission
 	}

@@ -50,8 +50,9 @@ func (ln *launcher) launch(d scheduler.Start) {
 		ln.step.Fault("launch gang %s, attempt %d: unexpected start decision", d.ID, d.Attempt)
 		return
 	}
+	idle := ln.lanes.FindIdle(g, d.Placement)
 	laneFor := func(member int, m gang.Member) *lanes.Lane {
-		l := ln.lanes.FindIdle(g, m)
+		l := idle[member]
 		if l == nil {
 			m.Lane = ln.strays.Installation().LaneID(d.ID, ln.cfg.Fence, d.Attempt, member)
 			l = ln.lanes.Create(g, member, m, ln.nodes.Name(m.Node))
@@ -63,6 +64,9 @@ func (ln *launcher) launch(d scheduler.Start) {
 	}
 	if !ln.queue.Launch(g, d, ln.cfg.Fence, laneFor) {
 		return
+	}
+	if g.Spec().LoadTogether && !g.Lanes()[0].Reused() {
+		ln.lanes.LoadTogether(g.Lanes())
 	}
 	for member, l := range g.Lanes() {
 		if l.Reused() && l.Resets() {
@@ -102,16 +106,17 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 		ln.outdatedKeeper(g, l)
 		return
 	}
-	admit := msg.AdmitLane{To: l.Keeper()}
-	if in.State == msg.KeeperNew || in.State == msg.KeeperIdle && l.Resets() { // the latter may have missed its admission
-		ln.lanes.BeginLoad(l, g.Spec())
-		admit.OpenedFor = new(g.MemberRun(l, l.Member()))
-		admit.OpenedFor.ParkBytes = l.ParkBytes()
+	switch {
+	case in.State == msg.KeeperNew || in.State == msg.KeeperIdle && l.Resets(): // the latter may have missed its admission
+		ln.admitToLoad(g, l)
+	case in.State == msg.KeeperBusy:
+		ln.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // it may have missed an update
+	default:
+		ln.step.Act(msg.AdmitLane{To: l.Keeper()})
 	}
-	if in.State == msg.KeeperBusy {
-		admit.MaxRun = g.KeeperMaxRun() // it may have missed an update
+	if l.Member() == 0 {
+		ln.admitWaiting(g)
 	}
-	ln.step.Act(admit)
 	switch in.State {
 	case msg.KeeperIdle:
 		ln.lanes.ReturnedIdle(l)
@@ -120,6 +125,26 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 		}
 	case msg.KeeperBusy:
 		ln.checkpoints.ResendSave(g, l)
+	}
+}
+
+// admitToLoad lets a keeper start its runner, unless it has to wait for member 0's.
+func (ln *launcher) admitToLoad(g *gangs.Gang, l *lanes.Lane) {
+	openedFor := g.MemberRun(l, l.Member())
+	if !ln.lanes.SetRendezvous(l, &openedFor) {
+		return
+	}
+	ln.lanes.BeginLoad(l, g.Spec())
+	openedFor.ParkBytes = l.ParkBytes()
+	ln.step.Act(msg.AdmitLane{To: l.Keeper(), OpenedFor: &openedFor})
+}
+
+// admitWaiting admits the keepers that have connected before member 0's.
+func (ln *launcher) admitWaiting(g *gangs.Gang) {
+	for _, l := range g.Lanes() {
+		if l.AwaitsFirst() {
+			ln.admitToLoad(g, l)
+		}
 	}
 }
 
@@ -192,7 +217,10 @@ func (ln *launcher) accepted(l *lanes.Lane, in msg.KeeperAccepted) {
 	if g == nil || l.Stage() >= lanes.Accepted || g.State() != gang.Launching || l.Run() != in.Run {
 		return
 	}
-	ln.estimator.Loaded(g, ln.lanes.Accepted(l, in))
+	load := ln.lanes.Accepted(l, in)
+	if l.Together().Member == 0 { // the others may be ready before the model is
+		ln.estimator.Loaded(g, load)
+	}
 	if l.Member() == 0 {
 		ln.startMembers(g)
 	}

@@ -15,6 +15,8 @@ type Derived struct {
 	MemberNeed Need `json:"member_need,omitzero"`
 	// Training is true if the template requires CapabilityTraining.
 	Training bool `json:"training,omitempty"`
+	// LoadTogether is true if the template has load_together.
+	LoadTogether bool `json:"load_together,omitempty"`
 	// DefaultMaxRun is true if Spec.MaxRun is the tier's default.
 	DefaultMaxRun bool `json:"default_max_run,omitempty"`
 	// RunAs is the tenant's Unix user, if the template has run_as = "tenant".

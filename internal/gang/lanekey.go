@@ -1,13 +1,39 @@
 package gang
 
-import "strings"
+import (
+	"strconv"
+	"strings"
+)
 
 // laneKeySeparator cannot occur in the name of a model, template or tenant.
 const laneKeySeparator = "|"
 
+// sizeSeparator cannot either. With load_together, it puts the gang's GPUs after the template, as in "sglang*16".
+const sizeSeparator = "*"
+
+// LoadedTogether describes a lane whose runner holds a part of a model that spans all members of a gang.
+type LoadedTogether struct {
+	// First is the lane of member 0. It is the same for all of these lanes.
+	First LaneID `json:"first"`
+	// Member and Members place the lane in each gang that it serves.
+	Member  int `json:"member"`
+	Members int `json:"members"`
+}
+
 // LaneKey identifies the warm lanes that the gang can reuse: those of its model and
-// template and, with reuse = "tenant", of its tenant and profile. It is empty if there is no model.
-func (s *Spec) LaneKey() string { return laneKey(s.Model, s.Template, s.Tenant, s.Reuse, s.Profile) }
+// template and, with reuse = "tenant", of its tenant and profile. With load_together, they must also have been
+// loaded for as many GPUs. It is empty if there is no model.
+func (s *Spec) LaneKey() string {
+	template := s.Template
+	if s.LoadTogether {
+		template = templateOfSize(template, s.GPUs)
+	}
+	return laneKey(s.Model, template, s.Tenant, s.Reuse, s.Profile)
+}
+
+func templateOfSize(template string, gpus int) string {
+	return template + sizeSeparator + strconv.Itoa(gpus)
+}
 
 // LaneKey is the Spec.LaneKey of the gangs that can reuse the lane.
 func (l *Lane) LaneKey() string { return l.LaneKeyOf(l.Model) }
@@ -22,7 +48,8 @@ func LoadKey(model, template string) string { return laneKey(model, template, ""
 func LoadKeyOfLaneKey(key string) string {
 	model, rest, _ := strings.Cut(key, laneKeySeparator)
 	template, _, private := strings.Cut(rest, laneKeySeparator)
-	if !private {
+	template, _, sized := strings.Cut(template, sizeSeparator)
+	if !private && !sized {
 		return key
 	}
 	return LoadKey(model, template)

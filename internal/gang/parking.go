@@ -47,5 +47,9 @@ func FamilyOfLaneKey(key string) string {
 
 // LaneKeyOf is the key that the lane would have after switching to a model.
 func (l *Lane) LaneKeyOf(model string) string {
-	return laneKey(model, l.Template, l.Tenant, l.Reuse, l.Profile)
+	template := l.Template
+	if l.Together.Members > 0 {
+		template = templateOfSize(template, l.Together.Members*len(l.GPUs))
+	}
+	return laneKey(model, template, l.Tenant, l.Reuse, l.Profile)
 }

@@ -289,6 +289,8 @@ type Lane struct {
 	GPUHourPrice float64 `json:"gpu_hour_price,omitempty"`
 	// Pins is the Pins.Key of the versions that it holds.
 	Pins string `json:"pins,omitempty"`
+	// Together is set if its template has load_together.
+	Together LoadedTogether `json:"together,omitzero"`
 	// ParkBytes is the host RAM in which it may keep models.
 	ParkBytes int64 `json:"park_bytes,omitempty"`
 	// Switched is true once it has been ordered to switch models. From then on, Model and Pins are

@@ -52,6 +52,9 @@ func requirements(job *api.Job, group *api.TaskGroup) feasibility.Requirements {
 		} else if task.Driver == Driver && (private != nil || task.Config["stop_timeout"] != nil) {
 			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.PrivateNetworkAttribute+"}", "is_set", ""))
 		}
+		if task.Driver == Driver && task.Config[taskconfig.LoadTogether] != nil {
+			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.LoadTogetherAttribute+"}", "is_set", ""))
+		}
 		if task.Driver == Driver && taskconfig.AllowsLaneOverrides(task.Config) {
 			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.LaneOverridesAttribute+"}", "is_set", ""))
 		}

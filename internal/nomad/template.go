@@ -78,6 +78,8 @@ type Template struct {
 	ParkBytes int64
 	// PrivateNetwork is true if its members cannot reach each other.
 	PrivateNetwork bool
+	// LoadTogether is its load_together.
+	LoadTogether bool
 }
 
 // Fault is one thing that keeps a job from being a template.
@@ -125,6 +127,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	t.StaticPorts = slices.ContainsFunc(networks, func(n *api.NetworkResource) bool { return len(n.ReservedPorts) > 0 })
 	t.RunAsTenant, t.User, t.ParkBytes, t.PrivateNetwork = settings.RunAsTenant, task.User, settings.ParkBytes, settings.PrivateNetwork
 	t.Isolation = settings.Isolation
+	t.LoadTogether = settings.LoadTogether
 	t.RunnerProtocol = task.Config["protocol"] != taskconfig.ProtocolNone
 	t.Need, t.Training = need(task.Resources), taskconfig.UsesTraining(task.Config, task.Env)
 	return t, nil

@@ -128,7 +128,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 		m := r.Admit
 		return msg.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
 			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities), WritesVolume: m.WritesVolume, Ports: m.Ports,
-			LocalHost:  m.LocalHost,
+			LocalHost: m.LocalHost, RendezvousPort: int(m.RendezvousPort),
 			Submission: m.Submission, StopTimeout: programWait(m.StopTimeoutMillis)}
 	case *linkpb.KeeperReport_Ready:
 		return readyReport(from, r.Ready)

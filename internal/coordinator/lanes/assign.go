@@ -14,8 +14,19 @@ import (
 // A lane outlives its gang: its runner keeps its weights loaded, so the next matching gang starts at
 // once, without Nomad. The engine counts the GPUs of an idle lane as free and warm.
 
-// FindIdle returns the idle lane that a member can reuse, or nil.
-func (p *Pool) FindIdle(g Gang, m gang.Member) *Lane {
+// FindIdle returns the idle lane that each member can reuse, or nil for a member that needs a new one.
+func (p *Pool) FindIdle(g Gang, placement gang.Placement) []*Lane {
+	found := make([]*Lane, len(placement))
+	for member, m := range placement {
+		found[member] = p.idleFor(g, m)
+	}
+	if !fitTogether(g.Spec(), found) {
+		clear(found)
+	}
+	return found
+}
+
+func (p *Pool) idleFor(g Gang, m gang.Member) *Lane {
 	uuids := p.engine.UUIDs(m)
 	if len(uuids) == 0 {
 		return nil
@@ -158,6 +169,9 @@ func (p *Pool) Reusable(l *Lane) bool {
 func (p *Pool) Outdated(l *Lane) string {
 	if p.templates.Version(l.rec.Template) > l.rec.TemplateVersion {
 		return "template changed"
+	}
+	if l.together.broken {
+		return "a lane that shared its model has closed"
 	}
 	return warmups.Unusable(p.engine.Cluster().Node(l.rec.Node), l.rec.GPUs)
 }

@@ -72,6 +72,7 @@ func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
 	l.conn = keeperConn{state: connUp, since: p.step.Now(), resumed: in.Run.Gang != "" && in.Run == l.Run()}
 	l.address, l.capabilities, l.lastRun = in.Address, in.Capabilities, msg.Run{}
 	l.ports, l.stopTimeout = in.Ports, in.StopTimeout
+	l.together.rendezvousPort = in.RendezvousPort
 	l.parking.target, l.parking.unseen = "", nil // earlier orders have arrived or are lost
 	if in.State == msg.KeeperIdle {
 		l.lastRun = in.Run

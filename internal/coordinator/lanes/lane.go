@@ -55,6 +55,7 @@ type Lane struct {
 	refused      msg.Run           // the last refused run, until the runner proves to be alive
 	load         loadTimer
 	parking      laneParking
+	together     togetherState
 	unresponsive UnresponsiveGPU     // zero while NVML answers for all its GPUs
 	clocks       map[string][]string // throttle reasons, by GPU UUID
 

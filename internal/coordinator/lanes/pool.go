@@ -111,6 +111,9 @@ func (p *Pool) moveTo(l *Lane, to gang.LaneState) bool {
 	} else {
 		p.edit(l).State = next
 	}
+	if next == gang.LaneClosing || next == gang.LaneLost || next == gang.LaneClosed {
+		p.breakUp(l)
+	}
 	return true
 }
 

@@ -95,6 +95,8 @@ type (
 		// LocalHost is as in gang.Lane.
 		LocalHost bool
 		Ports     map[string]uint32
+		// RendezvousPort is 0 unless its template has load_together.
+		RendezvousPort int
 		// Submission is the StartRun.Submission of Run. Older keepers omit it.
 		Submission string
 		// StopTimeout is its template's stop_timeout, or 0.

@@ -46,6 +46,8 @@ type Template struct {
 	ParkBytes int64
 	// PrivateNetwork is true if its members cannot reach each other.
 	PrivateNetwork bool
+	// LoadTogether is its load_together.
+	LoadTogether bool
 }
 
 // Fill copies the template's settings and defaults into a specification.
@@ -53,6 +55,10 @@ func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
 	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, t.MemberNeed(s), t.Training
 	s.RunAs, s.SubordinateIDs, s.Profile = "", 0, "" // only admission sets them
+	s.LoadTogether = t.LoadTogether
+	if t.LoadTogether && s.Video != "" {
+		s.Elastic = nil // a smaller size would have to load the model again
+	}
 }
 
 // MemberNeed returns the CPU and memory of a gang's members. It is a lower bound until GPUsPerNode is set.
@@ -67,6 +73,9 @@ func (t Template) Admit(s *gang.Spec) error {
 	}
 	if err := s.Overrides.ValidateForRunner(); err != nil && t.RunnerProtocol {
 		return err
+	}
+	if t.LoadTogether && len(s.Elastic) > 0 {
+		return gang.RefuseField("elastic", "template %s has load_together = true, which loads the model for one size; remove elastic", s.Template)
 	}
 	if !t.RunnerProtocol && len(s.Inputs) > 0 {
 		return gang.RefuseField("template", `input images require the runner protocol, but template %s has protocol = "none"`, s.Template)

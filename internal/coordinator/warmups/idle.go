@@ -16,6 +16,7 @@ type Lane struct {
 	Model, Template, Tenant string
 	Reuse                   gang.Reuse
 	GPUs                    int
+	LoadedTogether          int // the number of lanes that share its model, or 0
 	State                   gang.LaneState
 	Loaded                  bool    // the model is on its GPUs
 	Gang                    gang.ID // empty if none has it
@@ -53,9 +54,9 @@ func CloseReason(unusable string, expired bool, laneIdle time.Duration, kept fun
 func (p *Planner) Keeps(l Lane, minWarm int, modelLanes func(name string) int) bool {
 	name := gang.ModelName(l.Model)
 	if m, hasTarget := p.minimum[name]; hasTarget {
-		return m.kept[l.ID] || len(m.kept) < minWarm && m.target.counts(l)
+		return m.kept[l.ID] || len(m.kept) < minWarm*m.target.spec.LanesPerLoad() && m.target.counts(l)
 	}
-	return modelLanes(name) <= minWarm
+	return modelLanes(name) <= minWarm*max(1, l.LoadedTogether)
 }
 
 // minimumLanes are the lanes that the target of a min_warm keeps open.

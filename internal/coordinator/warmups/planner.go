@@ -100,7 +100,7 @@ func (p *Planner) Reconcile(s State) (requests []Request, needed map[gang.ID]boo
 	clear(p.minimum)
 	for _, t := range targets {
 		have := s.supplyOf(t)
-		missing := max(0, t.lanes-len(have.ready)-have.opening)
+		missing := max(0, t.lanes-len(have.ready)-have.opening) / t.spec.LanesPerLoad()
 		for _, id := range have.queued[:min(missing, len(have.queued))] {
 			needed[id] = true
 		}

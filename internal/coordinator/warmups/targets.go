@@ -29,12 +29,13 @@ type target struct {
 func (t *target) counts(l Lane) bool {
 	// With run_as = "tenant", even a warm-up's lane is private. It counts, or lanes would be opened forever.
 	private := l.Reuse == gang.ReuseNever || l.Reuse == gang.ReuseTenant && l.Tenant != gang.WarmupTenant
-	return l.Model == t.spec.Model && !private && (t.tentative || l.Template == t.spec.Template && l.GPUs == t.spec.LaneGPUs())
+	sameShape := l.Template == t.spec.Template && l.GPUs == t.spec.LaneGPUs() && max(1, l.LoadedTogether) == t.spec.LanesPerLoad()
+	return l.Model == t.spec.Model && !private && (t.tentative || sameShape)
 }
 
 // submitted reports whether a warm-up gang is the target's.
 func (t *target) submitted(s *gang.Spec) bool {
-	return s.Model == t.spec.Model && s.Template == t.spec.Template && s.GPUs == t.spec.LaneGPUs()
+	return s.Model == t.spec.Model && s.Template == t.spec.Template && s.GPUs == t.spec.LanesPerLoad()*t.spec.LaneGPUs()
 }
 
 // targets lists those of rollouts and of min_warm. It keeps the histories of exactly their models.
@@ -56,7 +57,8 @@ func (p *Planner) targets(s State) (out []target) {
 		if len(alike) == 0 {
 			continue
 		}
-		t := target{spec: commonPlacement(alike), lanes: m.MinWarm, tentative: len(alike) == 1}
+		t := target{spec: commonPlacement(alike), tentative: len(alike) == 1}
+		t.lanes = m.MinWarm * t.spec.LanesPerLoad()
 		t.spec.Model = p.versionFor(m.Name, alike)
 		if !slices.ContainsFunc(out, func(o target) bool { return o.spec.Model == t.spec.Model }) {
 			out = append(out, t)

@@ -67,6 +67,9 @@ var Attributes = []Attribute{
 	{Name: "launcher", Kind: List,
 		Doc: "A prefix of each rank's command, such as `[\"apptainer\", \"exec\", \"--nv\", \"/images/wan.sif\"]`. It must pass on the rank's " +
 			"environment, and mount `state_dir`, `weights_dir` and `NOMAD_TASK_DIR` at their host paths."},
+	{Name: LoadTogether, Kind: Text, Implied: `"false"`,
+		Doc: "With `true`, the runners of all members [load one model between them](runner-protocol.md#loading-together), and their " +
+			"lanes are reused only together. It needs `protocol = \"gangd\"`, and excludes `park_memory` and `private_network`."},
 	{Name: "numa", Kind: Text, Implied: `"auto"`,
 		Doc: "With `auto`, each rank is bound to its GPU's NUMA node, and gets the nearest [RDMA " +
 			"adapters](../operate/templates.md#gpus-and-rdma). `off` disables both."},

@@ -60,6 +60,7 @@ type Config struct {
 	StopTimeout  string            `codec:"stop_timeout"`
 	ParkMemory   string            `codec:"park_memory"`
 
+	LoadTogether   string `codec:"load_together"`
 	NUMA           string `codec:"numa"`
 	PrivateNetwork string `codec:"private_network"`
 	VisibleDevices string `codec:"visible_devices"`
@@ -114,6 +115,8 @@ func (c *Config) text(name string) *string {
 		return &c.StopTimeout
 	case "private_network":
 		return &c.PrivateNetwork
+	case LoadTogether:
+		return &c.LoadTogether
 	case "numa":
 		return &c.NUMA
 	case ParkMemory:
@@ -175,6 +178,7 @@ type Settings struct {
 	// StopTimeout is 0 for the default limits.
 	StopTimeout    time.Duration
 	PrivateNetwork bool
+	LoadTogether   bool
 }
 
 // Fault is what is wrong with one attribute, and what to write instead.
@@ -207,6 +211,8 @@ func (c Config) Settings() (Settings, []Fault) {
 	if len(c.Launcher) > 0 && c.Launcher[0] == "" {
 		check("launcher", `the first element is empty: set it to the program that starts the command, such as "apptainer"`)
 	}
+	s.LoadTogether, problem = c.loadTogether()
+	check(LoadTogether, problem)
 	if c.NUMA != "" {
 		check("numa", oneOf(c.NUMA, NUMAAuto, NUMAOff))
 	}

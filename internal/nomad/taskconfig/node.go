@@ -15,6 +15,8 @@ const (
 	// PrivateNetworkAttribute is set on nodes whose driver knows private_network and stop_timeout.
 	// It is "true", or else the reason why the node cannot provide a private network.
 	PrivateNetworkAttribute = "driver.gang.private_network"
+	// LoadTogetherAttribute is set on nodes whose driver knows load_together.
+	LoadTogetherAttribute = "driver.gang.load_together"
 	// SharedAttribute marks a device group that both lanes and ordinary jobs use. Such a
 	// group describes each GPU in attributes named UUID.ATTRIBUTE.
 	SharedAttribute = "gangd_shared"

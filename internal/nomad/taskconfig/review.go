@@ -73,7 +73,7 @@ func (c *Config) read(a Attribute, value any) (problem string) {
 	switch {
 	case !is:
 		return fmt.Sprintf("expected a string, found %s", kindOf(value))
-	case !open(text) || a.Name == "run_as" || a.Name == "private_network": // which Settings checks
+	case !open(text) || a.Name == "run_as" || a.Name == "private_network" || a.Name == LoadTogether: // which Settings checks
 		*c.text(a.Name) = text
 	case a.Name == "ready_timeout":
 		return fmt.Sprintf("%q contains a variable: use a literal duration, because gangd evaluates it rather than the node", text)

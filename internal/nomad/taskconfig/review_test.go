@@ -134,3 +134,22 @@ func TestReview_StopTimeoutAndPrivateNetwork(t *testing.T) {
 		}
 	}
 }
+
+func TestReview_LoadTogether(t *testing.T) {
+	s, faults := review(t, `{"command": "sh", "load_together": true}`)
+	if !s.LoadTogether || len(faults) > 0 {
+		t.Errorf("settings %+v, faults %v", s, faults)
+	}
+	for _, attributes := range []string{
+		`"load_together": "yes"`,
+		`"load_together": "${meta.together}"`,
+		`"load_together": true, "protocol": "none"`,
+		`"load_together": true, "private_network": true`,
+		`"load_together": true, "park_memory": "1GiB"`,
+	} {
+		_, faults := review(t, `{"command": "sh", `+attributes+`}`)
+		if len(faults) != 1 || faults[0].Attribute != "load_together" {
+			t.Errorf("%s: faults %v", attributes, faults)
+		}
+	}
+}

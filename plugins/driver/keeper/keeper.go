@@ -22,6 +22,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
@@ -61,6 +62,8 @@ type keeper struct {
 	log   hclog.Logger
 	self  lane.Keeper
 	ports map[string]uint32
+	// rendezvous is nil without load_together.
+	rendezvous *portrange.Reservation
 	// localHost is true if the host has no writable network mount.
 	localHost bool
 	output    *output
@@ -166,6 +169,9 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 	spawner, err := process.NewSpawner(group)
 	if err == nil && cfg.PrivateNetwork { // not a hook, because Nomad's commands can start before those
 		err = spawner.IsolateNetwork()
+	}
+	if err == nil && cfg.LoadTogether { // nor is this, because gangd needs the port to admit the lanes
+		k.rendezvous, err = cfg.Node.Ports.Reserve(context.Background())
 	}
 	k.hooks = launch.NewChain(dir, cfg, user, log, k.assemble(spawner)...)
 	k.resetter = &resetter{hooks: k.hooks, ranks: k.ranks}
@@ -340,6 +346,9 @@ func (k *keeper) publish() {
 	hello.GpuUuids, hello.BootId = k.cfg.UUIDs(), bootID()
 	hello.KeeperPid, hello.Address = int32(k.self.PID), k.cfg.Node.AdvertiseAddress
 	hello.Ports, hello.LocalHost = k.ports, k.localHost
+	if k.rendezvous != nil {
+		hello.RendezvousPort = uint32(k.rendezvous.Port)
+	}
 	late := k.machine.Replay()
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -38,6 +38,7 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 		&hooks.Isolation{Spawner: spawner}, // keeps the pins visible, and sets the user for what follows
 		hooks.Overrides{AwaitStore: awaitStore},
 		hooks.Image{Spawner: spawner}, // completes the program
+		hooks.Rendezvous{},
 		&hooks.MasterPort{},
 		&gpus.Hook{NVML: k.nvml, Group: group, Warn: warn, Spawner: spawner, Root: "/"},
 		models.FileCheck{Pins: pins},

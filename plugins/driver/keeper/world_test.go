@@ -2,7 +2,9 @@ package keeper
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/keeper/hooks"
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
@@ -105,4 +108,26 @@ type fixedMaster struct{ launch.RunOnly }
 func (fixedMaster) PrepareRun(_ context.Context, d *launch.RunDraft) error {
 	d.MasterAddress, d.MasterPort = "a", 29500
 	return nil
+}
+
+func TestLoadTogether_RunnersStartWithTheirRanks(t *testing.T) {
+	c := laneOf4(taskconfig.PerGPU)
+	c.LoadTogether = true
+	chain := launch.NewChain("", c, nil, hclog.NewNullLogger(), hooks.Rendezvous{})
+	config, err := chain.PrepareLane(t.Context(), machine.Prepare{For: memberOf(1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	command, err := config.Rank(2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"RANK=6", "WORLD_SIZE=8", "GROUP_RANK=1", "GROUP_WORLD_SIZE=2", "MASTER_ADDR=a", "MASTER_PORT=29500"} {
+		if !slices.Contains(command.Env, want) {
+			t.Errorf("%s is missing from %v", want, command.Env)
+		}
+	}
+	if _, err := chain.PrepareLane(t.Context(), machine.Prepare{For: memberOf(0)}); !errors.Is(err, machine.ErrInput) {
+		t.Errorf("without a rendezvous: %v", err)
+	}
 }

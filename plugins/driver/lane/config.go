@@ -52,6 +52,7 @@ type Config struct {
 	// StopTimeout is 0 for the default limits.
 	StopTimeout    time.Duration `json:"stop_timeout_ns,omitempty"`
 	PrivateNetwork bool          `json:"private_network,omitempty"`
+	LoadTogether   bool          `json:"load_together,omitempty"`
 
 	// VisibleDevices is the template's attribute; empty for its default.
 	VisibleDevices string `json:"visible_devices,omitempty"`

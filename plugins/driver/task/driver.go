@@ -103,6 +103,7 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 			gang.ImagesAttribute:               supported(container.Check(d.node().WeightsDir, d.node().AllocDir)),
 			gang.SIFAttribute:                  supported(container.CheckSIF()),
 			taskconfig.LaneOverridesAttribute:  plugin.BoolAttribute(true),
+			taskconfig.LoadTogetherAttribute:   plugin.BoolAttribute(true),
 		},
 	}
 	for name, text := range probeKernel().attributes(d.node().AllowWeakIsolation) {

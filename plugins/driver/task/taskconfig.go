@@ -111,6 +111,7 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	}
 	c.KillGrace, c.Checkpoint = settings.KillGrace, settings.Checkpoint
 	c.Overrides, c.StopTimeout = settings.Overrides, settings.StopTimeout
+	c.LoadTogether = settings.LoadTogether
 	if c.PrivateNetwork = settings.PrivateNetwork; c.PrivateNetwork {
 		c.Node.AdvertiseAddress = "127.0.0.1" // for MASTER_ADDR, peers and host files
 		check("config.private_network", process.CheckPrivateNetwork())

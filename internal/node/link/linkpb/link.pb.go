@@ -2573,9 +2573,11 @@ type Admit struct {
 	// The template's stop_timeout, which replaces the time limit of every Yield; 0 if it has none.
 	StopTimeoutMillis uint32 `protobuf:"varint,350,opt,name=stop_timeout_millis,json=stopTimeoutMillis,proto3" json:"stop_timeout_millis,omitempty"`
 	// Whether all writable mounts of the host are on local disks.
-	LocalHost     bool `protobuf:"varint,361,opt,name=local_host,json=localHost,proto3" json:"local_host,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LocalHost bool `protobuf:"varint,361,opt,name=local_host,json=localHost,proto3" json:"local_host,omitempty"`
+	// With load_together, the port at which the runners meet if this lane is that of member 0.
+	RendezvousPort uint32 `protobuf:"varint,363,opt,name=rendezvous_port,json=rendezvousPort,proto3" json:"rendezvous_port,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Admit) Reset() {
@@ -2746,6 +2748,13 @@ func (x *Admit) GetLocalHost() bool {
 		return x.LocalHost
 	}
 	return false
+}
+
+func (x *Admit) GetRendezvousPort() uint32 {
+	if x != nil {
+		return x.RendezvousPort
+	}
+	return 0
 }
 
 type KeeperBeat struct {
@@ -7452,7 +7461,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06Paused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12*\n" +
-	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\xf3\x05\n" +
+	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\x9d\x06\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -7481,7 +7490,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"submission\x12/\n" +
 	"\x13stop_timeout_millis\x18\xde\x02 \x01(\rR\x11stopTimeoutMillis\x12\x1e\n" +
 	"\n" +
-	"local_host\x18\xe9\x02 \x01(\bR\tlocalHost\x1a8\n" +
+	"local_host\x18\xe9\x02 \x01(\bR\tlocalHost\x12(\n" +
+	"\x0frendezvous_port\x18\xeb\x02 \x01(\rR\x0erendezvousPort\x1a8\n" +
 	"\n" +
 	"PortsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -49,7 +49,11 @@ func (c *Config) Rank(local int) (process.Command, error) {
 // rankEnv returns a rank's own variables, and makes its mounts.
 func (d *RunDraft) rankEnv(local int) map[string]string {
 	if d.Run == nil {
-		return map[string]string{runner.EnvSocket: d.LaneDir.RunnerSocket(local)}
+		env := map[string]string{runner.EnvSocket: d.LaneDir.RunnerSocket(local)}
+		if run := d.LoadsFor; run != nil {
+			maps.Copy(env, d.rendezvousEnv(run, local, run.GetMasterAddress(), run.GetMasterPort()))
+		}
+		return env
 	}
 	return d.runEnv(local)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/fleet/weights/cache"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/dirtar"
 	"github.com/gangd/gangd/plugins/driver/container"
 	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
@@ -33,6 +34,8 @@ type LaneDraft struct {
 	// The directory of the pinned model, and those of a lane that parks. Each may be empty.
 	ModelDir, ParkingDir, VersionsDir string
 	ModelEnv                          map[string]string
+	// LoadsFor is the run whose members load the model together. It is nil without load_together.
+	LoadsFor *linkpb.Run
 	// These are nil without an image. Containers is indexed by local rank.
 	ImageFiles *cache.Lease
 	Image      *Image

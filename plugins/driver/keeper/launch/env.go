@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
@@ -78,20 +79,10 @@ func (d *RunDraft) defaultEnv() map[string]string {
 // GANGD_*, they are those of torchrun's LocalElasticAgent.
 func (d *RunDraft) runEnv(local int) map[string]string {
 	run := d.Run
-	rank, world := strconv.Itoa(int(run.GetFirstRank())+local), int(run.GetWorld())
-	env := map[string]string{
-		"RANK":                rank,
-		"WORLD_SIZE":          strconv.Itoa(world),
-		"GROUP_RANK":          strconv.Itoa(int(run.GetMember())),
-		"GROUP_WORLD_SIZE":    strconv.Itoa(world / d.Lane.Ranks()),
-		"ROLE_RANK":           rank,
-		"ROLE_WORLD_SIZE":     strconv.Itoa(world),
-		"MASTER_ADDR":         d.MasterAddress,
-		"MASTER_PORT":         strconv.Itoa(int(d.MasterPort)),
-		"TORCHELASTIC_RUN_ID": run.GetGang(),
-		"GANGD_GANG_ID":       run.GetGang(),
-		"GANGD_ATTEMPT":       strconv.Itoa(int(run.GetAttempt())),
-	}
+	env := d.rendezvousEnv(run, local, d.MasterAddress, d.MasterPort)
+	env["TORCHELASTIC_RUN_ID"] = run.GetGang()
+	env["GANGD_GANG_ID"] = run.GetGang()
+	env["GANGD_ATTEMPT"] = strconv.Itoa(int(run.GetAttempt()))
 	d.addPipelineEnv(env)
 	maps.Copy(env, d.Env)
 	if d.EnterRank != nil {
@@ -102,6 +93,22 @@ func (d *RunDraft) runEnv(local int) map[string]string {
 		d.addJobspecEnv(env)
 	}
 	return env
+}
+
+// rendezvousEnv returns the variables by which a rank finds its place among the others.
+func (d *RunDraft) rendezvousEnv(run *linkpb.Run, local int, masterAddress string, masterPort uint32) map[string]string {
+	rank := strconv.Itoa(int(run.GetFirstRank()) + local)
+	world := int(run.GetWorld())
+	return map[string]string{
+		"RANK":             rank,
+		"WORLD_SIZE":       strconv.Itoa(world),
+		"GROUP_RANK":       strconv.Itoa(int(run.GetMember())),
+		"GROUP_WORLD_SIZE": strconv.Itoa(world / d.Lane.Ranks()),
+		"ROLE_RANK":        rank,
+		"ROLE_WORLD_SIZE":  strconv.Itoa(world),
+		"MASTER_ADDR":      masterAddress,
+		"MASTER_PORT":      strconv.Itoa(int(masterPort)),
+	}
 }
 
 // addPipelineEnv sets the variables of an array element or a dependant.

@@ -60,7 +60,7 @@ func (a *admitter) refused(reason string) {
 }
 
 func (a *admitter) timedOut() {
-	reason := fmt.Sprintf("gangd did not admit lane %s within %v; no runner was started", a.settings.name, admitTimeout)
+	reason := fmt.Sprintf("gangd did not admit lane %s within %v; no runner was started", a.settings.name, a.settings.admitTimeout)
 	a.closer.fail(ending{reason: reason})
 }
 

@@ -24,7 +24,7 @@ func (m *Machine) addOwners(c lane.Config, now time.Time) {
 	m.status = &status{
 		settings:     m.settings,
 		state:        linkpb.LaneState_LANE_STATE_NEW,
-		admitBy:      now.Add(admitTimeout),
+		admitBy:      now.Add(m.settings.admitTimeout),
 		writesVolume: len(c.SharedPaths()) > 0,
 	}
 	m.parking = &parking{

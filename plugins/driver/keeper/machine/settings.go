@@ -20,12 +20,17 @@ type settings struct {
 	resettable   bool
 	killGrace    time.Duration
 	stopTimeout  time.Duration // replaces the limit of a cancel unless it is 0, and extends that of other yields
+	admitTimeout time.Duration
 	readyTimeout time.Duration
 	checkpoints  taskconfig.Checkpoint
 	memory       memoryLimit
 }
 
 func newSettings(c lane.Config) *settings {
+	admitWithin := admitTimeout
+	if c.LoadTogether {
+		admitWithin = admitTogetherTimeout
+	}
 	return &settings{
 		name:         c.Lane,
 		ranks:        c.Ranks(),
@@ -34,6 +39,7 @@ func newSettings(c lane.Config) *settings {
 		resettable:   c.Resettable(),
 		killGrace:    c.KillGrace,
 		stopTimeout:  c.StopTimeout,
+		admitTimeout: admitWithin,
 		readyTimeout: c.ReadyTimeout,
 		checkpoints:  CheckpointSettings(c, nil),
 		memory:       memoryLimit{bytes: c.MemoryBytes, policy: c.Overrides},

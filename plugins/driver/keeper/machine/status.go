@@ -10,6 +10,9 @@ import (
 // admitTimeout is how long a lane waits to be admitted.
 const admitTimeout = 30 * time.Second
 
+// admitTogetherTimeout replaces it with load_together, because gangd admits no member before Nomad has started member 0.
+const admitTogetherTimeout = 15 * time.Minute
+
 // status owns the lane's state, the gang that it is prepared for, and its current run.
 type status struct {
 	settings *settings

@@ -1,0 +1,74 @@
+package lanes
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// With load_together, the runners of all members load one model between them. Their lanes are therefore
+// opened for the same gang, reused in the same order, and useless once one of them has closed.
+
+// togetherState is what a leader knows of such a lane beside its record.
+type togetherState struct {
+	rendezvousPort int
+	// awaitsFirst is true while its keeper is not admitted, because member 0's has not connected.
+	awaitsFirst bool
+	// broken is true once one of the lanes has begun to close.
+	broken bool
+}
+
+// Together is zero unless the lane's template has load_together.
+func (l *Lane) Together() gang.LoadedTogether { return l.rec.Together }
+
+// LoadTogether records that new lanes, in the order of their members, will share one model.
+func (p *Pool) LoadTogether(members []*Lane) {
+	for member, l := range members {
+		p.edit(l).Together = gang.LoadedTogether{First: members[0].rec.ID, Member: member, Members: len(members)}
+	}
+}
+
+// fitTogether reports whether a gang can use these idle lanes side by side. Some may be nil.
+func fitTogether(spec *gang.Spec, members []*Lane) bool {
+	if !spec.LoadTogether {
+		return !slices.ContainsFunc(members, func(l *Lane) bool { return l != nil && l.rec.Together.Members > 0 })
+	}
+	for member, l := range members {
+		if l == nil || l.rec.Together != (gang.LoadedTogether{First: members[0].rec.ID, Member: member, Members: len(members)}) {
+			return false
+		}
+	}
+	return true
+}
+
+// SetRendezvous tells a new lane where the runners meet. It reports false if member 0's keeper has yet to say that.
+func (p *Pool) SetRendezvous(l *Lane, openedFor *msg.StartRun) bool {
+	if l.rec.Together.Members == 0 {
+		return true
+	}
+	first := p.Get(l.rec.Together.First)
+	l.together.awaitsFirst = first == nil || !first.Connected()
+	if l.together.awaitsFirst {
+		return false
+	}
+	openedFor.MasterAddress = first.address
+	openedFor.MasterPort = first.together.rendezvousPort
+	return true
+}
+
+// AwaitsFirst reports whether the keeper is connected, and SetRendezvous has reported false for it.
+func (l *Lane) AwaitsFirst() bool { return l.together.awaitsFirst && l.Connected() }
+
+// breakUp makes the lanes that share a closing lane's model close as soon as they have no gang.
+func (p *Pool) breakUp(l *Lane) {
+	if l.rec.Together.Members < 2 || l.together.broken {
+		return
+	}
+	for _, other := range p.sorted {
+		if other.rec.Together.First == l.rec.Together.First {
+			other.together.broken = true
+			p.step.Lanes.Wake(other.rec.ID)
+		}
+	}
+}
