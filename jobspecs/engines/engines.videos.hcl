@@ -1,5 +1,5 @@
-# Agent configuration that offers Wan 2.1 T2V 1.3B from each engine. The times are placeholders: measure your own, with at most
-# the GPUs of one node. Each GPU count needs a warm engine of its own. Engines write no checkpoints.
+# Agent configuration that offers Wan 2.1 T2V from each engine. The times are placeholders: measure your own. Only the template
+# sglang-multi-node can use more than one node. Each GPU count needs a warm engine of its own. Engines write no checkpoints.
 videos {
   model "wan-sglang" {
     template = "sglang"
@@ -13,6 +13,24 @@ videos {
     measured "832x480" {
       seconds = 5
       took    = { "2" = "60s" }
+    }
+    tier "production" {
+      within = "5m"
+    }
+  }
+
+  model "wan-sglang-multi-node" {
+    template = "sglang-multi-node"
+    weights  = "wan-14b"
+    sizes    = ["1280x720", "720x1280"]
+    seconds  = [5, 2]
+    fps      = 16
+    steps    = 40
+    params   = { guidance_scale = 5 }
+
+    measured "1280x720" {
+      seconds = 5
+      took    = { "16" = "2m" }
     }
     tier "production" {
       within = "5m"

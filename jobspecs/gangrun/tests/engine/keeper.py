@@ -23,7 +23,8 @@ PARAMS = {"prompt": "a boat", "seed": 1, "width": 64, "height": 48, "frames": 9,
 
 def shipped(engine, settings=""):
     """Returns the example configuration, with a stand-in as its program."""
-    program = [str(STANDINS / "comfyui.py")] if engine == "comfyui" else [str(STANDINS / "videos.py"), engine]
+    server = engine.removesuffix("-multi-node")
+    program = [str(STANDINS / "comfyui.py")] if engine == "comfyui" else [str(STANDINS / "videos.py"), server]
     text = (SHIPPED / f"{engine.removeprefix('old-')}.toml").read_text()
     text = re.sub(r'("/opt/[^"]*", )?"/opt/[^"]*"', json.dumps([sys.executable, *program])[1:-1], text, count=1)
     text = re.sub(r"(?m)^estimate = .*", "", text)
@@ -51,7 +52,7 @@ def shape_of(path):
 
 
 class Keeper:
-    def __init__(self, directory, config, **env):
+    def __init__(self, directory, config, wait=True, **env):
         self.dir, self.attempt, self.heard = directory, 0, []
         (directory / "engine.toml").write_text(config)
         path = str(directory / "socket")
@@ -64,7 +65,7 @@ class Keeper:
             self.socket = listener.accept()[0]
         self.socket.settimeout(PATIENCE)
         self.lines = self.socket.makefile()
-        self.loaded = self.until("ready", "error")
+        self.loaded = self.until("ready", "error") if wait else None
 
     def close(self):
         self.process.terminate()

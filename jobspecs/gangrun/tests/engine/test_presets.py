@@ -38,7 +38,7 @@ def test_refusals_keep_the_engine(warm):
         ({}, {"prompt": "refuse my secret plan"}, "unsupported request"),
         ({}, {"output_path": "/etc"}, "would ignore output_path"),
         ({"inputs": {"last_frame": "x"}}, {}, "would ignore last_frame"),
-        ({"world": 2}, {}, "one node"),
+        ({"world": 2}, {}, "load_together"),
     ]:
         error = warm.error(order, **params)
         assert (error["class"], error["retryable"], error.get("retire")) == ("bad_params", False, None)

@@ -12,6 +12,7 @@ from gangrun.engine.video import conform
 from .keeper import PARAMS, SHIPPED, shape_of
 
 CONFIG = read_config(SHIPPED / "sglang.toml")
+FULL_RANGE = "-vf scale=out_range=full -color_range pc"
 BT709 = "-vf scale=out_color_matrix=bt709 -colorspace bt709"
 PALETTE = "-vf split[a][b];[a]palettegen[p];[b][p]paletteuse -pix_fmt pal8 -c:v png -f mov"
 
@@ -27,7 +28,9 @@ def conformed(directory, options="-f mp4", **params):
 
 
 @pytest.mark.parametrize("shape", [(64, 48, 17), (60, 40, 8), (61, 47, 16)])
-@pytest.mark.parametrize("options", ["-f mp4", f"{BT709} -f mp4", "-f webm", "-c:v png -pix_fmt rgb24 -f mov", PALETTE])
+@pytest.mark.parametrize("options", [
+    "-f mp4", f"{BT709} -f mp4", "-f webm", "-c:v png -pix_fmt rgb24 -f mov", PALETTE, f"{FULL_RANGE} -f mp4", f"{FULL_RANGE} -f webm",
+])
 def test_shape_color_and_sound(tmp_path, options, shape):
     path = conformed(tmp_path, options, **dict(zip(("width", "height", "frames"), shape, strict=True)))
     assert shape_of(path) == shape
@@ -38,7 +41,8 @@ def test_shape_color_and_sound(tmp_path, options, shape):
         assert file.duration / av.time_base == pytest.approx(shape[2] / 8, abs=0.05)
         frame = next(file.decode(video=0))
         luma = {1: 144, 5: 127, 6: 127}[frame.colorspace]  # of this color, by BT.709 or BT.601
-        assert bytes(frame.planes[0])[0] == pytest.approx(luma, abs=2)
+        assert bytes(frame.planes[0])[0] == pytest.approx(luma, abs=1)
+        assert frame.color_range != av.video.reformatter.ColorRange.JPEG
 
 
 @pytest.mark.parametrize(("params", "reason"), [

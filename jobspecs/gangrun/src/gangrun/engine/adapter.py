@@ -18,10 +18,12 @@ import gangrun
 from .client import POLL_SECONDS, Client, connect
 from .comfyui import ComfyDialect
 from .config import Config
-from .errors import ConfigError, EngineFailed, JobFailed, Refused
+from .errors import ConfigError, EngineFailed, JobFailed, MemberLost, Refused
 from .lane import Lane
 from .launch import Launch
 from .log import EngineLog, redact
+from .members import Workers, follow
+from .notices import unused_inputs
 from .process import EngineProcess
 from .progress import Progress
 from .request import Request, Shape, build_request
@@ -43,11 +45,12 @@ class Dialect(Protocol):
 
 class Adapter:
     def __init__(self, config: Config, lane: Lane, resources: contextlib.ExitStack) -> None:
-        """Starts the engine, and waits until it is healthy. Closing `resources` kills it."""
+        """Starts the engine. Member 0, which alone serves the API, waits until it is healthy. Closing `resources` kills it."""
         lane.check(config)
         self._config, self._lane = config, lane
         self._dialect: Dialect = RestDialect(config.api, config.constants) if config.api else ComfyDialect(Workflow(config))
         self._durations: dict[tuple[Shape, int], float] = {}
+        self._workers = Workers()
         self._in_use = threading.Lock()
         self._fault: EngineFailed | None = None
         self._directory = tempfile.TemporaryDirectory(prefix="gangrun-engine-")
@@ -56,17 +59,23 @@ class Adapter:
         self._process = EngineProcess(self._launch.argv, self._launch.env, self._log.sink.fileno())
         resources.callback(self._close)
         try:
-            asyncio.run(self._await_ready())
+            if lane.member == 0:
+                asyncio.run(self._await_ready())
         except Exception:
             self._close()  # its last output belongs before the error
             raise
         threading.Thread(target=self._watch, daemon=True).start()
 
-    def render(self, run: gangrun.Run) -> str:
+    def render(self, run: gangrun.Run) -> str | None:
         texts = [value for value in run.params.values() if isinstance(value, str)]
         with run.uninterrupted(), self._in_use:
             try:
-                return self._render(run)
+                self._check_size(run)
+                if self._lane.member == 0:
+                    return self._render(run)
+                self._log.begin_video()
+                follow(run, self._lane, self._check_engine)
+                return None
             except Refused as e:
                 raise gangrun.Error("bad_params", redact(str(e), texts)) from None
             except Exception as e:
@@ -76,22 +85,30 @@ class Adapter:
                 run.retire(why)
                 if isinstance(e, ConfigError):
                     raise gangrun.Error("engine_config", why) from None
-                raise gangrun.Error("engine_failed", why, retryable=True) from None
+                raise gangrun.Error("peer_lost" if isinstance(e, MemberLost) else "engine_failed", why, retryable=True) from None
             finally:
                 self._launch.clear_scratch()
 
+    def _check_size(self, run: gangrun.Run) -> None:
+        lane = self._lane
+        if run.world != lane.members:
+            raise Refused(f"the gang has {run.world} members, but the engine was started on {lane.members}; request at most "
+                          "one node's GPUs, or set load_together = true in the template")
+        if self._config.max_gpus and lane.has_keeper and lane.gpus > self._config.max_gpus:
+            raise Refused(f"the gang has {lane.gpus} GPUs, but the engine uses only {self._config.max_gpus} (max_gpus)")
+
     def _render(self, run: gangrun.Run) -> str:
-        config, scratch, progress = self._config, self._launch.scratch, Progress(run)
-        if run.world > 1:
-            raise Refused(f"an engine runs on one node, but the gang has {run.world} members; request at most one node's GPUs")
-        if config.max_gpus and self._lane.has_keeper and self._lane.gpus > config.max_gpus:
-            raise Refused(f"the gang has {self._lane.gpus} GPUs, but the engine uses only {config.max_gpus} (max_gpus)")
+        config, scratch = self._config, self._launch.scratch
+        progress = Progress(run, self._workers.step)
         request = build_request(config, run.params, run.inputs, scratch)
+        for notice in unused_inputs(config, run.params, run.inputs):
+            run.warn("input_ignored", notice)
         made, result = scratch / "result", Path(run.output_dir, "video.mp4")
-        if not run.cancelled:
-            self._log.begin_video()
-            progress.stage("denoise")
-            asyncio.run(self._generate(request, progress, made))
+        progress.stage("denoise")
+        with self._workers.during(run):
+            if not run.cancelled:
+                self._log.begin_video()
+                asyncio.run(self._generate(request, progress, made))
         if not run.cancelled:
             progress.stage("write")
             conform(made, result, request, config, lambda: run.cancelled)
@@ -123,8 +140,8 @@ class Adapter:
         began, stop_by = time.monotonic(), math.inf
         while not job.done():
             now = time.monotonic()
-            if self._fault:
-                raise self._fault
+            self._check_engine()
+            self._workers.check()
             if progress.cancelled:
                 stop_by = min(stop_by, now + self._lane.abort_seconds)
             if now > stop_by:
@@ -135,6 +152,10 @@ class Adapter:
                 progress.estimate((now - began) / expected)
             await asyncio.wait([job], timeout=POLL_SECONDS / 2)
         job.result()
+
+    def _check_engine(self) -> None:
+        if self._fault:
+            raise self._fault
 
     async def _health(self) -> int | None:
         async with connect(self._launch.port) as client:
@@ -156,7 +177,7 @@ class Adapter:
             failures = 0
             while failures < _UNHEALTHY_CHECKS:
                 self._process.check(wait=_WATCH_SECONDS)
-                status = asyncio.run(self._health())
+                status = asyncio.run(self._health()) if self._lane.member == 0 else None
                 failures = failures + 1 if status and status >= 500 else 0  # silence may mean that it is busy
                 if self._in_use.acquire(blocking=False):  # a run has children of its own
                     self._process.reap()

@@ -106,13 +106,17 @@ class Config(_Table):
     ready_timeout: Duration = 3600
     video_timeout: Duration = 7200
 
+    def mentions(self, placeholder: str) -> bool:
+        texts = (*self.command, *self.args, *self.env.values(), *self.files.values())
+        return any("{" + placeholder + "}" in text for text in texts)
+
     @model_validator(mode="after")
     def _check(self) -> "Config":
         if bool(self.api) == bool(self.workflow):
             raise ValueError("set either workflow, for ComfyUI, or an [api] table or a preset that has one")
         if self.workflow and self.constants:
             raise ValueError("constants does not apply to a workflow; set the values in the workflow")
-        if not any("{port}" in text for text in (*self.command, *self.args, *self.env.values(), *self.files.values())):
+        if not self.mentions("port"):
             raise ValueError("set preset, or pass {port} to the engine in command, env or files")
         targets = [target for names in (*self.fields.values(), *self.inputs.values()) for target in names]
         for target in targets:

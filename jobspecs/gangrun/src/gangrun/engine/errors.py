@@ -15,3 +15,7 @@ class EngineFailed(Exception):
 
 class JobFailed(EngineFailed):
     """The engine reports that the job has ended with an error, which may be a crash of its workers."""
+
+
+class MemberLost(EngineFailed):
+    """The failure began on another member of the gang."""

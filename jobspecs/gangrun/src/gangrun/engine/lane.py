@@ -12,7 +12,12 @@ class Lane:
     has_keeper: bool
     private_network: bool
     ranks: int
-    gpus: int
+    gpus_per_node: int
+    # Without load_together in the template, the lane is member 0 of 1, and has no master.
+    member: int
+    members: int
+    master_address: str
+    master_port: int
     model_dir: str
     model_name: str
     in_registry: bool
@@ -20,16 +25,26 @@ class Lane:
 
     @classmethod
     def from_environment(cls, env: Mapping[str, str]) -> "Lane":
+        has_keeper = bool(env.get("GANGD_RUNNER_SOCKET"))
+        gang = env if has_keeper and env.get("GROUP_WORLD_SIZE") else {}
         return cls(
-            has_keeper=bool(env.get("GANGD_RUNNER_SOCKET")),
+            has_keeper=has_keeper,
             private_network=env.get("GANGD_PRIVATE_NETWORK") == "1",
             ranks=int(env.get("LOCAL_WORLD_SIZE") or 1),
-            gpus=int(env.get("GANGD_GPUS_PER_NODE") or len(env.get("CUDA_VISIBLE_DEVICES", "").split(","))),
+            gpus_per_node=int(env.get("GANGD_GPUS_PER_NODE") or len(env.get("CUDA_VISIBLE_DEVICES", "").split(","))),
+            member=int(gang.get("GROUP_RANK", 0)),
+            members=int(gang.get("GROUP_WORLD_SIZE", 1)),
+            master_address=gang.get("MASTER_ADDR", ""),
+            master_port=int(gang.get("MASTER_PORT", 0)),
             model_dir=env.get("GANGD_MODEL_DIR", ""),
             model_name=env.get("GANGD_MODEL", ""),
             in_registry=bool(env.get("GANGD_MODEL_VERSION")),
             stop_seconds=int(env.get("GANGD_STOP_TIMEOUT_MS") or 700) / 1000,
         )
+
+    @property
+    def gpus(self) -> int:
+        return self.members * self.gpus_per_node
 
     @property
     def abort_seconds(self) -> float:
@@ -40,6 +55,9 @@ class Lane:
         """Raises ConfigError if the engine must not start here."""
         if self.ranks > 1:
             raise ConfigError('an engine starts its own workers: set processes = "node" in the template')
+        if self.members > 1 and not config.mentions("node_rank"):
+            raise ConfigError(f"the gang has {self.members} members, but the engine is not told which one it runs on: "
+                              "pass {node_rank} to it in command, env or files")
         if self.has_keeper and not self.private_network and not config.allow_shared_network:
             raise ConfigError("other jobs on the node could use the engine's ports: set private_network = true in the "
                               "template, or allow_shared_network = true in this file if you trust them all")

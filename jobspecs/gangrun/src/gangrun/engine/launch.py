@@ -13,14 +13,17 @@ from .errors import ConfigError, EngineFailed
 from .lane import Lane
 
 # An engine that saw these would take itself for a rank of torchrun or of the keeper.
-_RANK_VARIABLES = ("GANGD_RUNNER_SOCKET", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "RANK", "WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT")
+_RANK_VARIABLES = (
+    "GANGD_RUNNER_SOCKET", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "RANK", "WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT",
+    "GROUP_RANK", "GROUP_WORLD_SIZE", "ROLE_RANK", "ROLE_WORLD_SIZE",
+)
 # Above Linux's ephemeral ports, which any connection could take while the engine loads. SGLang also binds the next port.
 _PORTS = range(61000, 65000, 2)
 
 
 class Launch:
     def __init__(self, config: Config, lane: Lane, directory: Path) -> None:
-        self.port = _free_port()
+        self.port = _free_port(other_than=lane.master_port)
         self.scratch, files = directory / "scratch", directory / "files"
         for path in (self.scratch / "input", self.scratch / "output", files):
             path.mkdir(parents=True)
@@ -29,6 +32,7 @@ class Launch:
             "port": self.port, "gpus": lane.gpus, "scratch": self.scratch, "files": files,
             "model": os.path.abspath(model) if os.path.exists(model) else model,
             "ready_timeout": math.ceil(config.ready_timeout),
+            **_gang_values(lane, self.port),
         }
         self.argv = [self._expand(word) for word in (*config.command, *config.args)]
         self.env = _inherited_environment(lane) | {name: self._expand(value) for name, value in config.env.items()}
@@ -45,11 +49,26 @@ class Launch:
         def value(match: re.Match[str]) -> str:
             if match[1] not in self._values:
                 raise ConfigError(f"unknown placeholder {match[0]}; use one of {', '.join(self._values)}")
-            if not self._values[match[1]]:
+            if self._values[match[1]] == "":
                 raise ConfigError("no weights: push the gang's model to gangd's registry, or set model")
             return str(self._values[match[1]])
 
         return re.sub(r"(?<!\$)\{([A-Za-z_]+)\}", value, text)
+
+
+def _gang_values(lane: Lane, api_port: int) -> dict[str, str | int]:
+    """The placeholders by which the engines of several members find each other. A lone engine may open a rendezvous too."""
+    address = lane.master_address or "127.0.0.1"
+    port = lane.master_port or _free_port(other_than=api_port)
+    host = f"[{address}]" if ":" in address else address
+    return {
+        "nodes": lane.members,
+        "node_rank": lane.member,
+        "gpus_per_node": lane.gpus_per_node,
+        "master_addr": address,
+        "master_port": port,
+        "rendezvous": f"{host}:{port}",
+    }
 
 
 def _model_path(config: Config, lane: Lane, links: Path) -> str:
@@ -68,8 +87,10 @@ def _model_path(config: Config, lane: Lane, links: Path) -> str:
     return str(link)
 
 
-def _free_port() -> int:
-    for port in random.sample(_PORTS, len(_PORTS)):
+def _free_port(other_than: int) -> int:
+    candidates = [port for port in _PORTS if port != other_than]
+    random.shuffle(candidates)
+    for port in candidates:
         with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
             return port
     raise EngineFailed(f"no free port on 127.0.0.1 from {_PORTS.start} to {_PORTS.stop}")

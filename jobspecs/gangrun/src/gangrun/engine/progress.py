@@ -1,6 +1,7 @@
 """Reports an engine's progress to gangd, and tells a dialect when to stop."""
 
 import contextlib
+from collections.abc import Callable
 
 import gangrun
 
@@ -10,8 +11,9 @@ _ESTIMATED_STEPS = 100
 class Progress:
     """Reports only advances, so that gangd's timeouts detect a hung engine."""
 
-    def __init__(self, run: gangrun.Run) -> None:
+    def __init__(self, run: gangrun.Run, relay: Callable[[int, int], None] = lambda done, total: None) -> None:
         self._run = run
+        self._relay = relay  # gangd expects each step from all members
         self._done = 0
 
     @property
@@ -27,6 +29,7 @@ class Progress:
         with contextlib.suppress(gangrun.Cancelled):  # the engine has to stop first
             while self._done < min(done, total):
                 self._done += 1
+                self._relay(self._done, total)
                 self._run.step(self._done, total, None)
 
     def estimate(self, fraction: float) -> None:

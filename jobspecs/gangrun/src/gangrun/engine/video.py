@@ -17,6 +17,7 @@ from .request import Request, Shape
 
 # Code points of ITU-T H.273.
 _UNSPECIFIED = 2
+_FULL_RANGE = 2  # FFmpeg's AVCOL_RANGE_JPEG
 _MATRICES = {"bt709": 1, "bt601": 6}
 _SRGB = "colour_primaries=1:transfer_characteristics=13"
 
@@ -39,7 +40,7 @@ def conform(path: Path, target: Path, request: Request, config: Config, cancelle
         options += ["-c:v", "copy"]
     else:
         pixels = "yuv444p" if shape.width % 2 or shape.height % 2 else "yuv420p"
-        filters = f"trim=end_frame={shape.frames},format={pixels},crop={shape.width}:{shape.height}"
+        filters = f"trim=end_frame={shape.frames},scale=out_range=limited,format={pixels},crop={shape.width}:{shape.height}"
         options += ["-vf", filters, "-c:v", "libx264", "-crf", "16", "-preset", "veryfast"]
     if shape.frames == source.shape.frames and source.has_aac:
         options += ["-c:a", "copy"]
@@ -61,7 +62,7 @@ def _probe(path: Path) -> _Source:
                 raise EngineFailed("the engine's video has no frames")
             return _Source(
                 Shape(codec.width, codec.height, frames, round(float(stream.guessed_rate), 3)),
-                plays_in_browsers=codec.name == "h264" and codec.format.name == "yuv420p",
+                plays_in_browsers=codec.name == "h264" and codec.format.name == "yuv420p" and codec.color_range != _FULL_RANGE,
                 is_rgb=codec.format.is_rgb or codec.format.has_palette,
                 has_matrix=codec.colorspace != _UNSPECIFIED,
                 has_aac=all(sound.codec_context.name == "aac" for sound in file.streams.audio),

@@ -60,7 +60,10 @@ async def execute(job, nodes, socket):
     name = nodes["save"]["filename_prefix"] + "_00001_.mp4"
     try:
         if key not in cache:
-            await gpu.render(nodes["positive"]["text"], OUTPUT / name, latent["width"], latent["height"], latent["length"],
+            prompt, sampler = nodes["positive"]["text"], nodes["sampler"]
+            image = "first" in nodes and INPUT / nodes["first"]["image"]
+            state = gpu.conditioning(sampler | {"prompt": prompt}, nodes["negative"]["text"], sampler["cfg"], image)
+            await gpu.render(prompt, state, OUTPUT / name, latent["width"], latent["height"], latent["length"],
                              nodes["video"]["fps"], steps, on_step, interrupted.is_set)
             cache[key] = {"save": {"images": [{"filename": name, "subfolder": "", "type": "output"}], "animated": [True]}}
         message = "execution_success", {}

@@ -8,6 +8,7 @@ import uuid
 from pathlib import Path
 
 import gpu
+import nodes
 from aiohttp import web
 
 
@@ -17,13 +18,13 @@ class Server:
     known = {"prompt", "negative_prompt", "size", "fps", "num_frames", "seed", "num_inference_steps", "guidance_scale",
              "guidance_scale_2", "true_cfg_scale"}
 
-    def serve(self, port, output, model, gpus, *routes):
+    def serve(self, port, output, model, gpus, *routes, **options):
         self.jobs, self.tasks, self.output = {}, [], Path(output)
         gpu.serve([
             web.get("/health", gpu.health), web.post("/v1/videos", self.create), web.get("/v1/videos", self.list),
             web.get("/v1/videos/{id}", self.status), web.delete("/v1/videos/{id}", self.delete),
             web.get("/v1/videos/{id}/content", self.content), *routes,
-        ], port, model=model, gpus=int(gpus))
+        ], port, model=model, gpus=int(gpus), **options)
 
     async def parse(self, request):
         return dict(await request.post()) if request.content_type == "multipart/form-data" else await request.json()
@@ -35,8 +36,11 @@ class Server:
     async def create(self, request):
         given = await self.parse(request)
         fields, image = {name: value for name, value in given.items() if name in self.known}, given.get("input_reference")
-        await gpu.receive(fields["prompt"], fields, getattr(image, "file", image))
+        image = getattr(image, "file", image)
+        await gpu.receive(fields["prompt"], fields, image)
         self.validate(fields)
+        negative_prompt = fields.pop("negative_prompt", "")
+        fields["state"] = gpu.conditioning(fields, negative_prompt, fields.get("guidance_scale", 5), image)
         job = {"id": uuid.uuid4().hex, "status": "queued", "progress": 0, "error": None}
         self.jobs[job["id"]] = job
         self.tasks.append(asyncio.create_task(self.run(job, fields)))
@@ -45,7 +49,7 @@ class Server:
     async def run(self, job, fields, **hooks):
         numbers = *fields["size"].split("x"), fields["num_frames"], fields["fps"], fields["num_inference_steps"]
         try:
-            await gpu.render(fields["prompt"], self.output / f"{job['id']}.mp4", *map(int, numbers), **hooks)
+            await gpu.render(fields["prompt"], fields["state"], self.output / f"{job['id']}.mp4", *map(int, numbers), **hooks)
             job.update(status="completed", progress=100)
         except Exception as e:
             job.update(status="failed", error={"message": str(e)})
@@ -71,16 +75,24 @@ class Server:
 class SGLang(Server):
     """A deleted job ends after its step. list_loras waits in the scheduler's queue, and fails for some pipelines."""
 
+    known = Server.known | {"flow_shift", "enable_teacache"}
+
     def main(self):
-        flags = map(gpu.flag, ("--port", "--output-path", "--model-path", "--num-gpus"))
-        self.serve(*flags, web.get("/v1/list_loras", self.list_loras))
+        port, output, model, gpus = map(gpu.flag, ("--port", "--output-path", "--model-path", "--num-gpus"))
+        self.nodes = nodes.Nodes(int(gpus))
+        if self.nodes.rank > 0:
+            gpu.start(port, model=model, gpus=int(gpus), node=self.nodes.rank)
+            self.nodes.work()
+        else:
+            self.serve(port, output, model, gpus, web.get("/v1/list_loras", self.list_loras), before=self.nodes.gather, node=0)
 
     async def run(self, job, fields):
         def on_step(step):
             job.update(status="in_progress", progress=min(99, 100 * step // int(fields["num_inference_steps"])))
 
         await asyncio.sleep(0.05)  # on its way to the scheduler
-        await super().run(job, fields, on_step=on_step, aborted=lambda: job["id"] not in self.jobs)
+        await super().run(job, fields, on_step=on_step, aborted=lambda: job["id"] not in self.jobs,
+                          collective=self.nodes.collective)
         if job["error"]:
             job["error"] = {"message": "Video generation failed"}
 
@@ -97,6 +109,8 @@ class OldSGLang(SGLang):
 
 class VllmOmni(Server):
     """Reads only forms, has signed seeds, and reports a failed job with its error's HTTP status."""
+
+    known = Server.known | {"flow_shift", "boundary_ratio", "generate_sound"}
 
     def main(self):
         assert sys.argv[2] == "serve" and "--omni" in sys.argv
@@ -122,6 +136,8 @@ class VllmOmni(Server):
 
 class FastVideo(Server):
     """Is configured by a file, and drops some fields of a form. In JSON, the image is a path."""
+
+    known = Server.known | {"enable_teacache"}
 
     def main(self):
         config = json.loads(Path(gpu.flag("--config")).read_text())

@@ -1,0 +1,69 @@
+# The template of SGLang on several nodes. Edit sglang-multi-node.toml, and run this in its directory.
+# See docs/guides/engines.md.
+#
+#   nomad job run sglang-multi-node.nomad.hcl
+
+variable "adapter" {
+  default     = "/opt/gangrun/bin/gangrun-engine"
+  description = "The path of gangrun-engine on the GPU nodes."
+}
+
+variable "config" {
+  default     = "sglang-multi-node.toml"
+  description = "The engine's configuration, which is copied into the job."
+}
+
+variable "stop_timeout" {
+  default     = "30s"
+  description = "The time from a stop until the engine is killed. Allow two steps, or decoding."
+}
+
+variable "memory" {
+  type        = number
+  default     = 262144
+  description = "MiB of host RAM for the engine and its workers on each node."
+}
+
+job "sglang-multi-node" {
+  type = "batch"
+
+  parameterized {
+    payload       = "forbidden"
+    meta_required = ["gangd_lane"]
+  }
+
+  group "member" {
+    # gangd handles failures.
+    restart {
+      attempts = 0
+      mode     = "fail"
+    }
+    reschedule {
+      attempts  = 0
+      unlimited = false
+    }
+
+    task "engine" {
+      driver = "gang"
+
+      config {
+        command       = var.adapter
+        args          = ["${NOMAD_TASK_DIR}/engine.toml"]
+        processes     = "node"
+        load_together = true
+        ready_timeout = "20m"
+        stop_timeout  = var.stop_timeout
+      }
+
+      template {
+        data        = file(var.config)
+        destination = "local/engine.toml"
+      }
+
+      resources {
+        cpu    = 8000
+        memory = var.memory
+      }
+    }
+  }
+}
