@@ -5,7 +5,7 @@
 #   NAME.e2e     its top-level tests in ./e2e
 #   NAME.tagged  the name prefix of its tests in other packages, which have the build tag "full"
 
-PARTS := gangs failures unattended weights images jobspecs training video-models engines moderation production autoscaling guides browser upgrade vuln
+PARTS := gangs failures unattended weights images jobspecs training video-models engines sglang moderation production autoscaling guides browser upgrade vuln
 
 gangs.about := long cases of placement, warm lanes and videos
 gangs.e2e   := TestGangs TestLanes
@@ -44,6 +44,10 @@ engines.about  := inference engines behind gangrun
 engines.needs  := production gangrun
 engines.e2e    := TestEngines
 engines.tagged := TestEngines_
+
+sglang.about := the real SGLang on two and four nodes, on the CPU with tiny weights
+sglang.needs := gangrun sglang
+sglang.e2e   := TestSGLang
 
 moderation.about  := the classifier, with a pretrained model
 moderation.needs  := torch
@@ -108,7 +112,7 @@ ifneq ($(filter vuln,$(selected_parts)),)
 	@$(MAKE) --no-print-directory vuln
 endif
 
-.PHONY: need-apptainer need-autoscaler need-bindfs need-chromium need-gangrun need-mpi need-production need-releases need-tensorboard need-tofu need-torch
+.PHONY: need-apptainer need-autoscaler need-bindfs need-chromium need-gangrun need-mpi need-production need-releases need-sglang need-tensorboard need-tofu need-torch
 need-apptainer:
 	@.tools/conda apptainer >/dev/null
 need-autoscaler: autoscaler
@@ -123,6 +127,8 @@ need-mpi:
 need-production:
 	@.tools/conda nomad weed >/dev/null
 need-releases: release-binaries
+need-sglang:
+	@.tools/python/provide sglang >/dev/null
 need-tensorboard:
 	@.tools/python/provide tensorboard >/dev/null
 need-tofu:

@@ -15,7 +15,7 @@ import (
 var queues = [][]string{
 	{
 		"TestCoreLanes", "TestCoreInstall", "TestCoreRealGPUs", "TestCoreFailover",
-		"TestPyTorch", "TestFrameworks", "TestRunFrameworks", "TestLanes", "TestBrowser", "TestVideoModels", "TestManual", "TestClassifier", "TestWeights",
+		"TestPyTorch", "TestFrameworks", "TestRunFrameworks", "TestLanes", "TestBrowser", "TestVideoModels", "TestManual", "TestClassifier", "TestSGLang", "TestWeights",
 		"TestChaos", "TestNoFalseAlarm",
 	},
 	{

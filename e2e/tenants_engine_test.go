@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -19,7 +20,11 @@ import (
 // TestEngines runs an inference engine's template on the production profile.
 func TestEngines(t *testing.T) {
 	waitInQueue(t)
-	startTenantsCluster(t).tell(t, part{"an engine serves videos", 1, engineServesVideos})
+	startTenantsClusterOf(t, 4).tell(t,
+		part{"an engine serves videos", 1, engineServesVideos},
+		part{"on two nodes", 2, standInSpans(2)},
+		part{"on four nodes", 4, standInSpans(4)},
+	)
 }
 
 const engineModel = `videos {
@@ -118,18 +123,8 @@ func engineServesVideos(t *testing.T, c *testCluster) {
 
 // registerStandInEngine registers the template "sglang", and returns a function that lists its engines' starts.
 func (c *testCluster) registerStandInEngine() func() []engineStart {
-	t, dir := c.t, c.t.TempDir()
-	python, jobspecs := providePython(t, "gangrun"), filepath.Join(c.root, "jobspecs")
-	adapter := fmt.Sprintf("#!/bin/sh\nSTANDIN_DIR=%q PYTHONPATH=%q exec %q -Bm gangrun.engine \"$@\"\n", dir, jobspecs+"/gangrun/src", python)
-	must(t, os.WriteFile(dir+"/adapter", []byte(adapter), 0o755))
-	example, err := os.ReadFile(jobspecs + "/engines/sglang.toml")
-	must(t, err)
-	standIn := fmt.Sprintf(`%q, "-B", %q, "sglang"`, python, jobspecs+"/gangrun/tests/engine/standins/videos.py")
-	config := strings.NewReplacer(`"/opt/sglang/bin/sglang"`, standIn, "# model", "model").Replace(string(example))
-	must(t, os.WriteFile(dir+"/engine.toml", []byte(config), 0o644))
-	c.run("nomad", "job", "run", "-detach", "-var", "adapter="+dir+"/adapter", "-var", "config="+dir+"/engine.toml",
-		"-var", "stop_timeout=8s", "-var", "memory=1024", jobspecs+"/engines/sglang.nomad.hcl")
-	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "sglang") })
+	t := c.t
+	dir := c.registerEngine("sglang", c.standInCommand(), "")
 	return func() (starts []engineStart) {
 		lines, _ := os.ReadFile(dir + "/starts.jsonl") // missing until the first start
 		for line := range bytes.Lines(lines) {
@@ -139,4 +134,30 @@ func (c *testCluster) registerStandInEngine() func() []engineStart {
 		}
 		return starts
 	}
+}
+
+// standInCommand returns the words that replace SGLang's program in a configuration.
+func (c *testCluster) standInCommand() string {
+	program := filepath.Join(c.root, "jobspecs/gangrun/tests/engine/standins/videos.py")
+	return fmt.Sprintf(`%q, "-B", %q, "sglang", "serve"`, gangrunPython(c.t), program)
+}
+
+// registerEngine registers one of SGLang's shipped templates with another command. If weights is empty, they do not
+// exist. It returns the directory in which a stand-in keeps its records.
+func (c *testCluster) registerEngine(template, command, weights string) string {
+	t, dir := c.t, c.t.TempDir()
+	jobspecs := filepath.Join(c.root, "jobspecs")
+	adapter := fmt.Sprintf("#!/bin/sh\nSTANDIN_DIR=%q PYTHONPATH=%q exec %q -Bm gangrun.engine \"$@\"\n", dir, jobspecs+"/gangrun/src", gangrunPython(t))
+	must(t, os.WriteFile(dir+"/adapter", []byte(adapter), 0o755))
+	example := c.readFile(jobspecs, "engines", template+".toml")
+	config := strings.NewReplacer(
+		`"/opt/sglang/bin/sglang", "serve"`, command,
+		`# model = "/models`, `model = "`+cmp.Or(weights, "/models"),
+		"# model_names", "model_names",
+	).Replace(example)
+	must(t, os.WriteFile(dir+"/engine.toml", []byte(config), 0o644))
+	c.run("nomad", "job", "run", "-detach", "-var", "adapter="+dir+"/adapter", "-var", "config="+dir+"/engine.toml",
+		"-var", "stop_timeout=8s", "-var", "memory=4096", filepath.Join(jobspecs, "engines", template+".nomad.hcl"))
+	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", template) })
+	return dir
 }

@@ -29,8 +29,10 @@ func TestTenants(t *testing.T) {
 	)
 }
 
-func startTenantsCluster(t *testing.T) *testCluster {
-	return start(t, options{base: 13800, clients: scaled(2, 4), vars: map[string]string{
+func startTenantsCluster(t *testing.T) *testCluster { return startTenantsClusterOf(t, scaled(2, 4)) }
+
+func startTenantsClusterOf(t *testing.T, clients int) *testCluster {
+	return start(t, options{base: 13800, clients: clients, vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "lane_idle": "1m",
 	}})
 }

@@ -25,6 +25,7 @@ var omitted = map[string]string{
 	"gang.Saved.Trees":           "storage format",
 	"gang.Saved.Unrequested":     "only shortens the next stop",
 	"gang.Derived.DefaultMaxRun": "only an update needs it",
+	"gang.Derived.LoadTogether":  "the template says it",
 	"gang.Derived.RunAs":         "only nodes need it",
 	"gang.Derived.Profile":       "served as reuse",
 	"gang.Derived.Training":      "only selects nodes during an upgrade",

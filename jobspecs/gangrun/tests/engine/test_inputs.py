@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import tokenizers
 from PIL import Image
 
 from gangrun.engine.config import read_config
@@ -30,7 +31,7 @@ def picture(directory, color):
     return {"image": str(directory / f"{color}.png")}
 
 
-def test_each_mapped_field_changes_the_video(warm):
+def test_each_field_changes_the_video_or_is_reported(warm):
     names = set(read_config(warm.dir / "engine.toml").fields)
     if "size" in names:
         names = names - {"size"} | {"width", "height"}
@@ -38,7 +39,7 @@ def test_each_mapped_field_changes_the_video(warm):
     assert (base, []) == render(warm) and not notices
     for name in sorted(names):
         video, notices = render(warm, **{name: CHANGED[name]})
-        assert video != base and not notices, name
+        assert notices == ([f"The model does not use {name}."] if video == base else []), name
 
 
 def test_the_image_changes_the_video(warm, tmp_path):
@@ -57,3 +58,19 @@ def test_dropped_fields_are_reported(start, tmp_path):
     without, notices = render(lane, negative_prompt="")
     assert not notices
     assert render(lane, picture(tmp_path, "red")) == (without, ["The model does not use image, negative_prompt."])
+
+
+def test_cut_prompts_are_reported(start, tmp_path):
+    tokenizer = tokenizers.Tokenizer(tokenizers.models.WordLevel({"?": 0, "</s>": 1}, unk_token="?"))
+    tokenizer.pre_tokenizer = tokenizers.pre_tokenizers.Whitespace()
+    tokenizer.post_processor = tokenizers.processors.TemplateProcessing("$A </s>", special_tokens=[("</s>", 1)])
+    tokenizer.enable_truncation(8)
+    (tmp_path / "tokenizer").mkdir()
+    tokenizer.save(str(tmp_path / "tokenizer/tokenizer.json"))
+    lane = start(shipped("sglang"), GANGD_MODEL_DIR=str(tmp_path))
+    lane.start({"warnings": True}, prompt="secret " * 511, negative_prompt="secret " * 600)
+    lane.until("result")
+    assert [(message["class"], message["message"]) for message in lane.heard if message["type"] == "warning"] == [
+        ("prompt_truncated", "The model read only the first 512 of the negative prompt's 601 tokens."),
+    ]
+    assert "secret" not in lane.log

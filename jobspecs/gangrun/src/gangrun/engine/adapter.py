@@ -26,6 +26,7 @@ from .members import Workers, follow
 from .notices import unused_inputs
 from .process import EngineProcess
 from .progress import Progress
+from .prompts import PromptLimit
 from .request import Request, Shape, build_request
 from .rest import RestDialect
 from .video import conform
@@ -60,6 +61,7 @@ class Adapter:
         resources.callback(self._close)
         try:
             if lane.member == 0:
+                self._prompt_limit = PromptLimit(config.max_prompt_tokens, self._launch.model)
                 asyncio.run(self._await_ready())
         except Exception:
             self._close()  # its last output belongs before the error
@@ -101,6 +103,8 @@ class Adapter:
         config, scratch = self._config, self._launch.scratch
         progress = Progress(run, self._workers.step)
         request = build_request(config, run.params, run.inputs, scratch)
+        for notice in self._prompt_limit.notices(run.params):
+            run.warn("prompt_truncated", notice)
         for notice in unused_inputs(config, run.params, run.inputs):
             run.warn("input_ignored", notice)
         made, result = scratch / "result", Path(run.output_dir, "video.mp4")

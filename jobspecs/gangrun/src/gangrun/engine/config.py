@@ -96,6 +96,7 @@ class Config(_Table):
     inputs: dict[str, Names] = {}
     constants: dict[str, JsonValue] = {}
     signed_seed: bool = False
+    max_prompt_tokens: int | None = Field(None, ge=1)
     refusals: re.Pattern[str] | None = None
 
     size_multiple: int = Field(1, ge=1)

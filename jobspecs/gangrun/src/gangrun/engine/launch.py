@@ -27,7 +27,7 @@ class Launch:
         self.scratch, files = directory / "scratch", directory / "files"
         for path in (self.scratch / "input", self.scratch / "output", files):
             path.mkdir(parents=True)
-        model = _model_path(config, lane, directory / "models")
+        self.model = model = _model_path(config, lane, directory / "models")
         self._values = {
             "port": self.port, "gpus": lane.gpus, "scratch": self.scratch, "files": files,
             "model": os.path.abspath(model) if os.path.exists(model) else model,

@@ -75,7 +75,7 @@ class Server:
 class SGLang(Server):
     """A deleted job ends after its step. list_loras waits in the scheduler's queue, and fails for some pipelines."""
 
-    known = Server.known | {"flow_shift", "enable_teacache"}
+    known = Server.known - {"guidance_scale_2", "true_cfg_scale"} | {"enable_teacache"}  # with Wan 2.1
 
     def main(self):
         port, output, model, gpus = map(gpu.flag, ("--port", "--output-path", "--model-path", "--num-gpus"))

@@ -1,0 +1,234 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const multiNodeTemplate = "sglang-multi-node"
+
+// enginePatience covers the real engine's start, in which every node imports PyTorch.
+const enginePatience = 10 * time.Minute
+
+// TestSGLang runs the real engine, with one worker on each node.
+func TestSGLang(t *testing.T) {
+	waitInQueue(t)
+	python := providePython(t, "sglang")
+	weights := t.TempDir()
+	if out, err := exec.Command(python, "testdata/tiny_wan.py", weights+"/Wan2.1-T2V-14B-Diffusers").CombinedOutput(); err != nil {
+		t.Fatalf("make the weights: %v\n%s", err, out)
+	}
+	// On the CPU, SGLang chooses no parallelism, and its Ulysses attention needs 32-bit floats.
+	command := fmt.Sprintf(`"env", "TORCH_COMPILE_DISABLE=1", "OMP_NUM_THREADS=1", "HOME=%s", %q, "serve",
+		"--ulysses-degree", "{gpus}", "--warmup-mode", "off",
+		"--dit-precision", "fp32", "--text-encoder-precisions", "fp32", "--vae-decode-precision", "fp32"`,
+		t.TempDir(), filepath.Join(filepath.Dir(python), "sglang"))
+	spans := func(nodes int) func(*testing.T, *testCluster) {
+		return func(t *testing.T, c *testCluster) {
+			c.registerEngine(multiNodeTemplate, command, weights)
+			e := spanningEngine{testCluster: c, members: nodes, gpusPerNode: 1, steps: 100, hold: func(bool) {}}
+			e.serve()
+			e.reportsCutPrompt()
+		}
+	}
+	c := start(t, options{base: 16400, clients: 4, vars: map[string]string{"lane_idle": "10m", "heartbeat_grace": "20s"}})
+	c.tell(t, part{"on two nodes", 2, spans(2)}, part{"on four nodes", 4, spans(4)})
+}
+
+// standInSpans runs the stand-in on whole nodes. It repeats a step for as long as the test holds it.
+func standInSpans(nodes int) func(*testing.T, *testCluster) {
+	return func(t *testing.T, c *testCluster) {
+		release := filepath.Join(c.registerEngine(multiNodeTemplate, c.standInCommand(), ""), "release")
+		hold := func(held bool) {
+			if held {
+				must(t, os.Remove(release))
+			} else {
+				must(t, os.WriteFile(release, nil, 0o644))
+			}
+		}
+		hold(false)
+		e := spanningEngine{testCluster: c, members: nodes, gpusPerNode: 8, steps: 4, hold: hold}
+		e.serve()
+	}
+}
+
+// spanningEngine is a video model whose engine runs on all eligible nodes.
+type spanningEngine struct {
+	*testCluster
+	members, gpusPerNode, steps int
+	// hold keeps a lengthy video from ending, unless its steps take long enough anyway.
+	hold func(held bool)
+
+	api *client.Client
+}
+
+// serve requires each disturbed video to equal the undisturbed one, and only the loss of a member to reload the engine.
+func (e *spanningEngine) serve() {
+	t := e.t
+	e.offerModel()
+	e.occupyOtherGPUs()
+
+	first := e.create("a lengthy voyage", "production")
+	want := e.await(first, 1)
+	warm := e.lanesOf(first)
+	if other := e.await(e.create("a fox", "production"), 1); bytes.Equal(other, want) {
+		t.Fatal("the prompt does not change the video")
+	}
+
+	cancelled := e.begin()
+	_, err := e.api.CancelVideo(t.Context(), cancelled)
+	must(t, err)
+	e.reaches(e.gangOf(cancelled), patience, gang.Cancelled)
+	e.hold(false)
+
+	preempted := e.begin()
+	urgent := e.create("a fox", "interactive")
+	e.await(urgent, 1)
+	e.hold(false)
+	if got := e.await(preempted, 2); !bytes.Equal(got, want) {
+		t.Error("the preempted video differs from the undisturbed one")
+	}
+	for _, id := range []string{cancelled, urgent, preempted} {
+		if got := e.lanesOf(id); !slices.Equal(got, warm) {
+			t.Errorf("video %s ran in the lanes %v, want the warm %v", id, got, warm)
+		}
+	}
+
+	bereft := e.begin()
+	engines := e.killLastMember(bereft)
+	e.gone(engines, patience)
+	e.hold(false)
+	if got := e.await(bereft, 2); !bytes.Equal(got, want) {
+		t.Error("the restarted video differs from the undisturbed one")
+	}
+	if logs := e.run("gangd", "logs", string(e.gangOf(bereft))); strings.Contains(logs, "voyage") {
+		t.Errorf("the prompt is in the log:\n%s", logs)
+	}
+}
+
+func (e *spanningEngine) reportsCutPrompt() {
+	id := e.create(strings.Repeat("a", 600), "production") // one token for each letter
+	e.await(id, 1)
+	v, err := e.api.Video(e.t.Context(), id)
+	must(e.t, err)
+	if len(v.Warnings) != 1 || !strings.Contains(v.Warnings[0].Message, "first 512") {
+		e.t.Errorf("the warnings are %+v", v.Warnings)
+	}
+}
+
+func (e *spanningEngine) offerModel() {
+	model := fmt.Sprintf(`videos {
+  model "wide" {
+    template      = %q
+    weights       = "wan-14b"
+    sizes         = ["64x64"]
+    seconds       = [1]
+    fps           = 9
+    steps         = %d
+    gpus_per_node = %d
+    measured "64x64" {
+      seconds = 1
+      took    = { "%d" = "10m" }
+    }
+    tier "production" { within = "15m" }
+    tier "interactive" { within = "15m" }
+  }
+`, multiNodeTemplate, e.steps, e.gpusPerNode, e.members*e.gpusPerNode)
+	e.configOf("gangd-0").reload(`tier "production" { protected = "0s" }`, "\nvideos {\n", "\n"+model)
+	var err error
+	e.api, err = client.New(client.Config{Address: e.gangd, HTTPClient: &e.client})
+	must(e.t, err)
+}
+
+// occupyOtherGPUs leaves a second video no room.
+func (e *spanningEngine) occupyOtherGPUs() {
+	perNode := 8 - e.gpusPerNode
+	if perNode == 0 {
+		return
+	}
+	e.sleepingTemplate("filler")
+	id := e.submit(fmt.Sprintf("gang \"filler\" {\ntemplate = \"filler\"\ntier = \"interactive\"\ngpus = %d\ngpus_per_node = %d\n}",
+		e.members*perNode, perNode))
+	e.t.Cleanup(func() { e.cancel(id) })
+	e.reaches(id, patience, gang.Running)
+}
+
+func (e *spanningEngine) create(prompt, tier string) string {
+	v, err := e.api.CreateVideo(e.t.Context(), client.VideoRequest{Model: "wide", Prompt: prompt, Tier: tier, Seed: new(int64(1))}, "")
+	must(e.t, err)
+	return v.ID
+}
+
+// begin returns a video that has completed a step, and is held.
+func (e *spanningEngine) begin() string {
+	e.hold(true)
+	id := e.create("a lengthy voyage", "production")
+	of := e.gangOf(id)
+	e.eventually(enginePatience, "the first step", func() string {
+		s := e.status(of)
+		return missingUnless(s.Progress != nil && s.Progress.Step > 0, "the gang is %s: %s", s.State, s.Why)
+	})
+	return id
+}
+
+// await returns the content of a video that must succeed in the given attempt.
+func (e *spanningEngine) await(id string, attempt int) []byte {
+	e.t.Helper()
+	s := e.reaches(e.gangOf(id), enginePatience, gang.Succeeded)
+	if s.Attempt != attempt {
+		e.t.Fatalf("video %s took %d attempts, want %d: %+v", id, s.Attempt, attempt, s.Attempts)
+	}
+	_, err := e.api.WaitVideo(e.t.Context(), id)
+	must(e.t, err)
+	var content bytes.Buffer
+	must(e.t, e.api.DownloadVideo(e.t.Context(), id, "video", &content))
+	return content.Bytes()
+}
+
+func (e *spanningEngine) gangOf(id string) (of gang.ID) {
+	e.eventually(patience, "the video has a gang", func() string {
+		v, err := e.api.Video(e.t.Context(), id)
+		must(e.t, err)
+		of = gang.ID(v.Gang)
+		exists := of != "" && e.get("/v1/gangs/"+v.Gang, new(gang.Status)) == nil
+		return missingUnless(exists, "it is %s: %+v", v.Stage, v.Error)
+	})
+	return of
+}
+
+// lanesOf also requires each member to have a node of its own.
+func (e *spanningEngine) lanesOf(id string) (lanes []gang.LaneID) {
+	nodes := make(map[string]bool)
+	for _, m := range e.status(e.gangOf(id)).Members {
+		lanes = append(lanes, m.Lane)
+		nodes[m.Node] = true
+	}
+	if len(nodes) != e.members {
+		e.t.Fatalf("video %s ran on %d nodes, want %d", id, len(nodes), e.members)
+	}
+	return lanes
+}
+
+// killLastMember kills the engine's server there, and returns those of all members.
+func (e *spanningEngine) killLastMember(id string) (servers []process) {
+	for _, member := range e.status(e.gangOf(id)).Lanes {
+		candidates := e.processesOf(member.NodeName)
+		at := slices.IndexFunc(candidates, func(p process) bool { return strings.Contains(p.cmdline, "--node-rank") })
+		if at < 0 {
+			e.t.Fatalf("member %d runs no engine", member.Member)
+		}
+		servers = append(servers, candidates[at])
+	}
+	servers[len(servers)-1].kill(e.t)
+	return servers
+}
