@@ -51,6 +51,7 @@ type Config struct {
 // Client calls a gangd agent. It is safe for concurrent use.
 type Client struct {
 	address      string
+	shownAddress string // for errors, without a password
 	token        string
 	userAgent    string
 	http         *http.Client
@@ -81,6 +82,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	return &Client{
 		address:      strings.TrimSuffix(u.String(), "/"),
+		shownAddress: strings.TrimSuffix(u.Redacted(), "/"),
 		token:        cfg.Token,
 		userAgent:    cmp.Or(cfg.UserAgent, "gangd-go-client"),
 		http:         cfg.HTTPClient,
@@ -136,13 +138,13 @@ func fetch[T any](ctx context.Context, c *Client, req request) (out T, err error
 	limit := cmp.Or(req.maxBytes, maxResponseBytes)
 	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)+1))
 	if err != nil {
-		return out, fmt.Errorf("read response from %s: %w", c.address, err)
+		return out, fmt.Errorf("read response from %s: %w", c.shownAddress, err)
 	}
 	if len(body) > limit {
 		return out, fmt.Errorf("response to %s %s exceeds %d bytes", req.method, req.path, limit)
 	}
 	if err := json.Unmarshal(body, &out); err != nil {
-		return out, fmt.Errorf("decode response to %s %s (is %s a gangd agent?): %w", req.method, req.path, c.address, err)
+		return out, fmt.Errorf("decode response to %s %s (is %s a gangd agent?): %w", req.method, req.path, c.shownAddress, err)
 	}
 	return out, nil
 }
@@ -216,7 +218,7 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		err = e.Err
 	}
-	return &ConnectionError{Address: c.address, Err: err}
+	return &ConnectionError{Address: c.shownAddress, Err: err}
 }
 
 // withQuery appends query to path, unless it is empty.

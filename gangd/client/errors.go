@@ -113,9 +113,9 @@ func (c *Client) responseError(resp *http.Response) error {
 	if err != nil || json.Unmarshal(text, &body) != nil || body.Error.Message == "" {
 		// net/http answers plaintext on a TLS port with this fixed text.
 		if bytes.Contains(text, []byte("HTTP request to an HTTPS server")) {
-			return fmt.Errorf("the agent at %s requires TLS: use an https:// address", c.address)
+			return fmt.Errorf("the agent at %s requires TLS: use an https:// address", c.shownAddress)
 		}
-		return fmt.Errorf("unexpected response %q (is %s a gangd agent?)", resp.Status, c.address)
+		return fmt.Errorf("unexpected response %q (is %s a gangd agent?)", resp.Status, c.shownAddress)
 	}
 	seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After")) // zero if absent
 	return &Error{

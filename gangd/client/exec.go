@@ -87,7 +87,7 @@ func (c *Client) runSession(ctx context.Context, conn *websocket.Conn, req ExecR
 	for {
 		var out ExecOutput
 		if err := wsjson.Read(ctx, conn, &out); err != nil {
-			return 0, cmp.Or(ctx.Err(), fmt.Errorf("the session with %s was disconnected: %w", c.address, err))
+			return 0, cmp.Or(ctx.Err(), fmt.Errorf("the session with %s was disconnected: %w", c.shownAddress, err))
 		}
 		if err := cmp.Or(writeOutput(req.Stdout, out.Stdout), writeOutput(req.Stderr, out.Stderr)); err != nil {
 			return 0, err
