@@ -63,7 +63,7 @@ func (s *videos) Catalog() *video.Catalog {
 func (s *videos) Estimate(_ context.Context, _ string, r *video.Request) (*video.Plan, error) {
 	return s.Catalog().Plan(r)
 }
-func (s *videos) Currency() string                               { return "USD" }
+func (s *videos) Currency() string { return "USD" }
 
 func (s *videos) Create(_ context.Context, ask video.Ask) (video.View, video.Receipt, error) {
 	s.mu.Lock()

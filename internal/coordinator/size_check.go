@@ -36,7 +36,7 @@ func (ad *admitter) checkSize(spec gang.Spec, template msg.Template) (byTemplate
 	if err != nil {
 		return false, err
 	}
-	if err := template.AdmitMembers(&spec, perNode); err != nil {
+	if err := template.AdmitSize(&spec, perNode); err != nil {
 		return true, err
 	}
 	return false, ad.cfg.Policy.CheckSize(&spec)

@@ -13,18 +13,20 @@ import (
 func TestRefusedSizes_AgreeWithAdmission(t *testing.T) {
 	for name, c := range map[string]struct {
 		privateNetwork bool
+		templateLimit  int
 		tierLimit      int
 		perNode        int
 	}{
 		"only the cluster limits": {},
 		"one member":              {privateNetwork: true},
 		"one small member":        {privateNetwork: true, perNode: 4},
+		"the template limits":     {templateLimit: 8},
 		"the tier limits":         {tierLimit: 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := ready(t, 1, 2, 2)
 			w.setPolicy(policy.Rules{Tiers: map[string]policy.Tier{simSpec(1, 0).Tier: {MaxGPUs: c.tierLimit}}})
-			template := msg.Template{Version: w.version, PrivateNetwork: c.privateNetwork}
+			template := msg.Template{Version: w.version, PrivateNetwork: c.privateNetwork, MaxGPUs: c.templateLimit}
 			refused := 0
 			for reply, gpus := range []int{4, 8, 16, 1024} {
 				specs := []gang.Spec{simSpec(gpus, c.perNode)}
@@ -42,7 +44,7 @@ func TestRefusedSizes_AgreeWithAdmission(t *testing.T) {
 				}
 				refused++
 				members := gpus / cmp.Or(c.perNode, 8)
-				if want := c.privateNetwork && members == 2; refusals[0].ByTemplate != want {
+				if want := (c.privateNetwork || c.templateLimit > 0) && members == 2; refusals[0].ByTemplate != want {
 					t.Errorf("%d GPUs: ByTemplate is %t for %v", gpus, refusals[0].ByTemplate, submitted)
 				}
 			}

@@ -110,7 +110,7 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, in msg.SubmitReques
 	}
 	perNode, err := ad.checkFit(&spec, t)
 	if err == nil {
-		err = t.AdmitMembers(&spec, perNode)
+		err = t.AdmitSize(&spec, perNode)
 	}
 	if err = cmp.Or(ad.applyPolicy(g.Spec(), earlier), ad.gangs.OwnSets().Check(ad.cfg.Policy, g.Spec(), earlier), err); err == nil {
 		source := ad.gangs.ResumeSource(g, in.ResumeSources)

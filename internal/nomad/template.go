@@ -27,6 +27,8 @@ const (
 	// MetaEstimate is the template's own metadata for how long a gang of it
 	// usually runs, e.g. "5m".
 	MetaEstimate = "gangd_estimate"
+	// MetaMaxGPUs is the template's own metadata for the largest gang that its program can run.
+	MetaMaxGPUs = "gangd_max_gpus"
 	// MetaCPUPerGPU, in MHz, and MetaMemoryPerGPU, in MiB, scale a member's resources with its GPUs.
 	MetaCPUPerGPU    = "gangd_cpu_per_gpu"
 	MetaMemoryPerGPU = "gangd_memory_per_gpu"
@@ -80,6 +82,8 @@ type Template struct {
 	PrivateNetwork bool
 	// LoadTogether is its load_together.
 	LoadTogether bool
+	// MaxGPUs is its gangd_max_gpus, or 0.
+	MaxGPUs int
 }
 
 // Fault is one thing that keeps a job from being a template.
@@ -120,6 +124,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	t := Template{Version: value(job.JobModifyIndex), NeedPerGPU: new(reviewer).needPerGPU(job)}
 	t.Requirements = new(requirements(job, job.TaskGroups[0]))
 	t.Estimate, _ = timespan.Parse(job.Meta[MetaEstimate])
+	t.MaxGPUs, _ = strconv.Atoi(job.Meta[MetaMaxGPUs])
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
 	t.ReadyTimeout, t.Overrides, t.Image, t.Launcher = settings.ReadyTimeout, settings.Overrides, settings.Image, settings.Launcher
 	task := job.TaskGroups[0].Tasks[0]
@@ -230,6 +235,11 @@ func (r *reviewer) job(job *api.Job) {
 	}
 	if job.IsMultiregion() {
 		r.fault("job > multiregion", "a gang runs in one region: remove the block")
+	}
+	if text, given := job.Meta[MetaMaxGPUs]; given {
+		if gpus, err := strconv.Atoi(text); err != nil || gpus < 1 {
+			r.fault("job > meta", "%s = %q is not a positive integer", MetaMaxGPUs, text)
+		}
 	}
 	if text, given := job.Meta[MetaEstimate]; given {
 		if d, err := timespan.Parse(text); err != nil || d <= 0 {

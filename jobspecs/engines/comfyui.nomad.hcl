@@ -31,6 +31,10 @@ variable "memory" {
 job "comfyui" {
   type = "batch"
 
+  meta {
+    gangd_max_gpus = "1"
+  }
+
   parameterized {
     payload       = "forbidden"
     meta_required = ["gangd_lane"]

@@ -29,6 +29,7 @@ func TestReference_PageIsCurrent(t *testing.T) {
 		"overrides":    configtest.Wrap(configtest.Names(gang.OverrideNames) + "."),
 		"metaLane":     nomad.MetaLane,
 		"metaEstimate": nomad.MetaEstimate,
+		"metaMaxGPUs":  nomad.MetaMaxGPUs,
 		"metaCPU":      nomad.MetaCPUPerGPU,
 		"metaMemory":   nomad.MetaMemoryPerGPU,
 		"variables":    configtest.List(t, variables),

@@ -48,6 +48,8 @@ type Template struct {
 	PrivateNetwork bool
 	// LoadTogether is its load_together.
 	LoadTogether bool
+	// MaxGPUs is its gangd_max_gpus, or 0.
+	MaxGPUs int
 }
 
 // Fill copies the template's settings and defaults into a specification.
@@ -92,11 +94,17 @@ func (t Template) Admit(s *gang.Spec) error {
 	return admitRunAs(s)
 }
 
-// AdmitMembers refuses a gang that would have several members in private networks at any of its sizes.
-func (t Template) AdmitMembers(s *gang.Spec, perNode int) error {
-	field, gpus := "gpus", s.GPUs
-	if gpus <= perNode && len(s.Elastic) > 0 {
-		field, gpus = "elastic", s.Elastic[len(s.Elastic)-1].GPUs
+// AdmitSize refuses a gang that the template cannot run at one of its sizes.
+func (t Template) AdmitSize(s *gang.Spec, perNode int) error {
+	if err := t.admitGPUs("gpus", s.GPUs, s, perNode); err != nil || len(s.Elastic) == 0 {
+		return err
+	}
+	return t.admitGPUs("elastic", s.Elastic[len(s.Elastic)-1].GPUs, s, perNode)
+}
+
+func (t Template) admitGPUs(field string, gpus int, s *gang.Spec, perNode int) error {
+	if t.MaxGPUs > 0 && gpus > t.MaxGPUs {
+		return gang.RefuseField(field, "%d GPUs exceed the %d that template %s can use (gangd_max_gpus)", gpus, t.MaxGPUs, s.Template)
 	}
 	if t.PrivateNetwork && gpus > perNode {
 		return gang.RefuseField(field, "%d GPUs need several members, but template %s has private_network = true, which allows only one; use at most %d GPUs", gpus, s.Template, perNode)
