@@ -29,7 +29,8 @@ def conformed(directory, options="-f mp4", **params):
 
 @pytest.mark.parametrize("shape", [(64, 48, 17), (60, 40, 8), (61, 47, 16)])
 @pytest.mark.parametrize("options", [
-    "-f mp4", f"{BT709} -f mp4", "-f webm", "-c:v png -pix_fmt rgb24 -f mov", PALETTE, f"{FULL_RANGE} -f mp4", f"{FULL_RANGE} -f webm",
+    "-f mp4", f"{BT709} -f mp4", "-f webm", "-c:v png -pix_fmt rgb24 -f mov", PALETTE,
+    f"{FULL_RANGE} -f mp4", f"{FULL_RANGE} -f webm",
 ])
 def test_shape_color_and_sound(tmp_path, options, shape):
     path = conformed(tmp_path, options, **dict(zip(("width", "height", "frames"), shape, strict=True)))

@@ -22,7 +22,8 @@ class PromptLimit:
             words = str(params.get(name, "")).split()  # pipelines collapse whitespace too
             tokens = len(self._tokenizer.encode(" ".join(words)).ids)
             if tokens > self._max_tokens:
-                notices.append(f"The model read only the first {self._max_tokens} of the {name.replace('_', ' ')}'s {tokens} tokens.")
+                what = name.replace("_", " ")
+                notices.append(f"The model read only the first {self._max_tokens} of the {what}'s {tokens} tokens.")
         return notices
 
 
