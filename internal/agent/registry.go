@@ -82,12 +82,12 @@ func (p registryPort) CheckTemplate(ctx context.Context, name string) error {
 // TypicalGang implements registry.Cluster with the default request of the first video model that has these weights.
 func (p registryPort) TypicalGang(name string) gang.Spec {
 	if videos := p.agent.videos; videos != nil {
-		offered := videos.Catalog()
-		for _, m := range offered.Models {
+		for _, m := range videos.Catalog().Models {
 			if cmp.Or(m.Weights, m.Template) != name {
 				continue
 			}
-			if plan, err := offered.Plan(&video.Request{Model: m.Name, Prompt: "warm-up"}); err == nil {
+			request := &video.Request{Model: m.Name, Prompt: "warm-up"}
+			if plan, err := videos.Estimate(context.Background(), "", request); err == nil {
 				return plan.Gang
 			}
 		}

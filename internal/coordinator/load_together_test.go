@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -168,4 +169,68 @@ func TestLoadTogether_HasOneSize(t *testing.T) {
 			t.Errorf("video %q: error %v, sizes %v", video, err, spec.Elastic)
 		}
 	}
+}
+
+func TestLoadTogether_MinWarmKeepsWholeCopiesAfterAFailover(t *testing.T) {
+	for seed := range uint64(6) {
+		w := togetherWorld(t, seed, 4, 1)
+		w.laneIdle = time.Minute
+		w.failOver()
+		var ids []gang.ID
+		for range 8 {
+			spec := togetherSpec(16)
+			spec.Estimate = 20 * time.Minute
+			ids = append(ids, w.submit(spec))
+		}
+		for _, id := range ids {
+			w.await(id, gang.Succeeded)
+		}
+		w.failOver()
+		w.declare("")
+		w.settlesAt(map[laneKind]int{{"wide", 8}: 2})
+		if got := len(w.warmupsIn(gang.Succeeded)); got != 0 {
+			t.Errorf("seed %d: the model was loaded again %d times", seed, got)
+		}
+	}
+}
+
+func TestLoadTogether_MinWarmProtectsEveryLaneOfACopy(t *testing.T) {
+	w := togetherWorld(t, 1, 4, 1)
+	w.models = []scheduler.Model{
+		{Name: "wide", Load: time.Minute, MinWarm: 1},
+		{Name: "a", Load: 5 * time.Minute},
+		{Name: "b", Load: 5 * time.Minute},
+		{Name: "newcomer", Load: time.Minute},
+	}
+	w.failOver()
+	lanes := w.runTogether(16)
+	for range 10 {
+		w.runAll("a", simSpec(8, 8))
+		w.runAll("b", simSpec(8, 8))
+	}
+	w.runAll("newcomer", simSpec(8, 8))
+	if got := w.runTogether(16); !slices.Equal(got, lanes) {
+		t.Errorf("the model was evicted from %v", lanes)
+	}
+}
+
+func TestLoadTogether_RolloutWarmsWholeCopies(t *testing.T) {
+	w := togetherWorld(t, 1, 6, 0)
+	w.runTogether(16)
+	w.declare("", rolloutOf("wide@bbbb", 2))
+	w.until(2, "two copies", func() bool { return w.core.View().Warmth("wide@bbbb") == catalog.Warmth{Ready: 2} })
+	w.runFor(5 * time.Second)
+	lanes := w.core.lanes.Count()
+	spec := togetherSpec(16)
+	spec.Model = "wide@bbbb"
+	id := w.submit(spec)
+	if !w.state(id).Placed() || w.core.lanes.Count() != lanes {
+		t.Errorf("the gang is %s, and has opened %d lanes", w.state(id), w.core.lanes.Count()-lanes)
+	}
+}
+
+func TestLoadTogether_EarlierGangOfOneMemberGetsARendezvous(t *testing.T) {
+	w := togetherWorld(t, 1, 1, 0)
+	id, _ := w.running(2, simSpec(8, 8))
+	w.checkTogether(id)
 }

@@ -59,7 +59,7 @@ func warmupLane(l *lanes.Lane) warmups.Lane {
 	return warmups.Lane{
 		ID: l.ID(), Model: l.Model(), Template: l.Template(), Tenant: l.Tenant(), Reuse: l.Reuse(),
 		GPUs: len(l.GPUs()), State: l.State(), Loaded: l.Loaded(), Gang: l.Gang(), IdleUntil: l.IdleUntil(),
-		LoadedTogether: l.Together().Members,
+		Together: l.Together(),
 	}
 }
 

@@ -77,3 +77,11 @@ func ModelOfLaneKey(key string) string {
 	model, _, _ := strings.Cut(key, laneKeySeparator)
 	return model
 }
+
+// LanesPerLoadOfKey is the Spec.LanesPerLoad of the gangs whose lanes have this key and width.
+func LanesPerLoadOfKey(key string, width int) int {
+	_, rest, _ := strings.Cut(key, sizeSeparator)
+	size, _, _ := strings.Cut(rest, laneKeySeparator)
+	gpus, _ := strconv.Atoi(size) // 0 without load_together
+	return max(1, gpus/max(1, width))
+}

@@ -44,10 +44,13 @@ func fitTogether(spec *gang.Spec, members []*Lane) bool {
 
 // SetRendezvous tells a new lane where the runners meet. It reports false if member 0's keeper has yet to say that.
 func (p *Pool) SetRendezvous(l *Lane, openedFor *msg.StartRun) bool {
-	if l.rec.Together.Members == 0 {
+	first := l // a gang of one member may have been submitted before its template had load_together
+	switch {
+	case l.rec.Together.Members > 0:
+		first = p.Get(l.rec.Together.First)
+	case l.together.rendezvousPort == 0 || openedFor.World > len(l.rec.GPUs):
 		return true
 	}
-	first := p.Get(l.rec.Together.First)
 	l.together.awaitsFirst = first == nil || !first.Connected()
 	if l.together.awaitsFirst {
 		return false

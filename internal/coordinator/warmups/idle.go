@@ -16,7 +16,7 @@ type Lane struct {
 	Model, Template, Tenant string
 	Reuse                   gang.Reuse
 	GPUs                    int
-	LoadedTogether          int // the number of lanes that share its model, or 0
+	Together                gang.LoadedTogether
 	State                   gang.LaneState
 	Loaded                  bool    // the model is on its GPUs
 	Gang                    gang.ID // empty if none has it
@@ -56,7 +56,7 @@ func (p *Planner) Keeps(l Lane, minWarm int, modelLanes func(name string) int) b
 	if m, hasTarget := p.minimum[name]; hasTarget {
 		return m.kept[l.ID] || len(m.kept) < minWarm*m.target.spec.LanesPerLoad() && m.target.counts(l)
 	}
-	return modelLanes(name) <= minWarm*max(1, l.LoadedTogether)
+	return modelLanes(name) <= minWarm*max(1, l.Together.Members)
 }
 
 // minimumLanes are the lanes that the target of a min_warm keeps open.
@@ -69,16 +69,27 @@ type laneUse struct {
 	id        gang.LaneID
 	gang      gang.ID
 	idleUntil time.Time
+	// copy is the same for the lanes that hold one copy of the model.
+	copy gang.LaneID
 }
 
-// mostRecentlyUsed selects up to n lanes, those that have a gang first.
+// mostRecentlyUsed selects up to n lanes, those that have a gang first. It splits no copy of the model.
 func mostRecentlyUsed(lanes []laneUse, n int) map[gang.LaneID]bool {
 	slices.SortStableFunc(lanes, func(a, b laneUse) int {
 		return cmp.Or(cmp.Compare(b.gang, a.gang), b.idleUntil.Compare(a.idleUntil))
 	})
+	byCopy := make(map[gang.LaneID][]gang.LaneID)
+	for _, l := range lanes {
+		byCopy[l.copy] = append(byCopy[l.copy], l.id)
+	}
 	out := make(map[gang.LaneID]bool)
-	for _, l := range lanes[:min(n, len(lanes))] {
-		out[l.id] = true
+	for _, l := range lanes {
+		if len(out) >= n {
+			break
+		}
+		for _, id := range byCopy[l.copy] {
+			out[id] = true
+		}
 	}
 	return out
 }

@@ -125,9 +125,15 @@ func (p *Planner) Reconcile(s State) (requests []Request, needed map[gang.ID]boo
 func (p *Planner) Warmth(s State, model string) catalog.Warmth {
 	for _, declared := range cmp.Or(p.declared, new(catalog.Declaration)).Warming {
 		if declared.Spec.Model == model {
-			have := s.supplyOf(target{spec: declared.Spec})
+			spec := declared.Spec
+			if history := p.histories[gang.ModelName(model)]; history != nil {
+				spec = history.complete(spec)
+			}
+			have := s.supplyOf(target{spec: spec})
 			failure := cmp.Or(have.failure, p.submissions[model].refusal)
-			return catalog.Warmth{Ready: len(have.ready), Pending: have.opening + len(have.queued), Failure: failure}
+			ready := len(have.ready) / spec.LanesPerLoad()
+			loadingOrReady := (len(have.ready) + have.opening) / spec.LanesPerLoad()
+			return catalog.Warmth{Ready: ready, Pending: loadingOrReady - ready + len(have.queued), Failure: failure}
 		}
 	}
 	return catalog.Warmth{}
@@ -164,7 +170,7 @@ func (s State) supplyOf(t target) (have supply) {
 		switch {
 		case !t.counts(l):
 		case l.Loaded:
-			have.ready = append(have.ready, laneUse{l.ID, l.Gang, l.IdleUntil})
+			have.ready = append(have.ready, laneUse{l.ID, l.Gang, l.IdleUntil, cmp.Or(l.Together.First, l.ID)})
 		case l.State == gang.LaneOpening || l.State == gang.LaneIdle: // the latter is switching models
 			have.opening++
 		}

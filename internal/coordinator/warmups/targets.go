@@ -29,7 +29,7 @@ type target struct {
 func (t *target) counts(l Lane) bool {
 	// With run_as = "tenant", even a warm-up's lane is private. It counts, or lanes would be opened forever.
 	private := l.Reuse == gang.ReuseNever || l.Reuse == gang.ReuseTenant && l.Tenant != gang.WarmupTenant
-	sameShape := l.Template == t.spec.Template && l.GPUs == t.spec.LaneGPUs() && max(1, l.LoadedTogether) == t.spec.LanesPerLoad()
+	sameShape := l.Template == t.spec.Template && l.GPUs == t.spec.LaneGPUs() && max(1, l.Together.Members) == t.spec.LanesPerLoad()
 	return l.Model == t.spec.Model && !private && (t.tentative || sameShape)
 }
 
@@ -47,7 +47,7 @@ func (p *Planner) targets(s State) (out []target) {
 	}
 	for _, declared := range p.declared.Warming {
 		spec := history(gang.ModelName(declared.Spec.Model)).complete(declared.Spec)
-		out = append(out, target{spec: spec, lanes: declared.Lanes, rollout: true})
+		out = append(out, target{spec: spec, lanes: declared.Lanes * spec.LanesPerLoad(), rollout: true})
 	}
 	for _, m := range s.Models {
 		if m.MinWarm == 0 {
@@ -154,6 +154,11 @@ func (h *modelHistory) complete(spec gang.Spec) gang.Spec {
 	spec.Checkpoint = cmp.Or(spec.Checkpoint, usual.Checkpoint)
 	spec.GPU, spec.GPUMemoryMiB = cmp.Or(spec.GPU, usual.GPU), cmp.Or(spec.GPUMemoryMiB, usual.GPUMemoryMiB)
 	spec.Nodes = usual.Nodes
+	if usual.LoadTogether { // lanes of any other size would serve none of them
+		spec.LoadTogether = true
+		spec.GPUs = usual.GPUs
+		spec.GPUsPerNode = usual.GPUsPerNode
+	}
 	return spec
 }
 

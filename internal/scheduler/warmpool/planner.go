@@ -169,5 +169,5 @@ func (p *Planner) AboveMinimum(pool cluster.Pool) int {
 	if p.minimum[model] == 0 {
 		return math.MaxInt
 	}
-	return max(0, p.cluster.ModelLanes(model)-p.minimum[model])
+	return max(0, p.cluster.ModelLanes(model)-p.minimum[model]*gang.LanesPerLoadOfKey(pool.Model, pool.Width))
 }
