@@ -1052,6 +1052,7 @@ class Executor:
         self._render, self._resume_shards = render, resume_shards
         self._loaded: Any = None
         self._baseline = Baseline()
+        self._model_changed = False  # by the previous run
         self._groups, self._interrupter = Groups(in_lane), Interrupter()
         self._runs = 0
         self._device_failed = False
@@ -1084,6 +1085,7 @@ class Executor:
         self._loaded = loaded
         self.model = model
         self._baseline = Baseline(loaded, self._render)
+        self._model_changed = False
 
     def deactivate(self) -> None:
         self._loaded = None
@@ -1136,6 +1138,7 @@ class Executor:
             self._groups.before(attempt)
             attempt.check_cancelled()
             run = Run(attempt, writer, self._groups, self._interrupter, self._baseline)
+            self._warn_of_changed_model(run)
             made = interruptible(self._render, self._loaded, run)
             writer.join()
             return "result", _result(made)
@@ -1143,6 +1146,13 @@ class Executor:
             return "error", cancellation()
         except Exception as e:
             return "error", self._classify(attempt, e)
+
+    def _warn_of_changed_model(self, run: Run) -> None:
+        """Only warns, once per change, because the program may undo it at the start of each run."""
+        if self._model_changed:
+            run.warn("model_changed", "an earlier gang left other weights or a LoRA in this process, which may affect this and "
+                                      'later results: undo the change before render returns, or set reuse = "never"')
+            self._model_changed = False
 
     def _compare_models(self) -> None:
         """Retires the process instead of undoing a change, because the program may rely on it, as with `if not lora_loaded`."""
@@ -1153,7 +1163,7 @@ class Executor:
     def _prepare_next_run(self, ended_early: bool) -> None:
         """Follows the answer, because copying a large model off the GPU takes seconds."""
         if not ended_early:
-            self._baseline.accept_run()
+            self._model_changed = self._baseline.accept_run()
             return
         try:
             self._baseline.offload()
@@ -1301,8 +1311,12 @@ from .. import _offloading as offloading
 from .._errors import describe
 from .caches import reset_cache
 from .search import Budget, find_models
-from .spot_check import Change, SpotCheck
+from .spot_check import Change, Finding, SpotCheck
 from .state import ModelState
+
+# A table for each size changes a model in a few consecutive runs. A handwritten cache changes it in every run, so a new baseline
+# would delay each of them, and no stop would match it.
+MAX_RENEWALS_IN_A_ROW = 3
 
 
 class Baseline:
@@ -1314,19 +1328,22 @@ class Baseline:
     def __init__(self, loaded: Any = None, render: Any = None) -> None:
         self._loaded = loaded
         self._render = render
-        self._last_change = Change.NONE
+        self._changes_in_a_row = 0
         self._unknown_caches: weakref.WeakKeyDictionary[Any, weakref.WeakSet[Any]] = weakref.WeakKeyDictionary()  # by model
         self._renew()
 
-    def accept_run(self) -> None:
-        """Resets the caches after a successful run. Its other changes stay, because they may be lazy initialization."""
-        change = self._reset_and_check()
-        if change is Change.VALUES and self._last_change is Change.VALUES:
-            # A handwritten cache changes in every run. A new baseline would delay each of them, and no stop would match it.
+    def accept_run(self) -> bool:
+        """Resets the caches after a successful run, and returns whether it is seen to have left other weights or a new adapter.
+
+        Its changes stay, because they may be lazy initialization, or the program may rely on them.
+        """
+        change, alters_results = self._reset_and_check()
+        self._changes_in_a_row = self._changes_in_a_row + 1 if change is Change.VALUES else 0
+        if self._changes_in_a_row > MAX_RENEWALS_IN_A_ROW:
             self._is_outdated = True
         elif change is not Change.NONE or self._is_outdated:
             self._renew()
-        self._last_change = change
+        return alters_results
 
     def difference(self) -> str:
         """Resets the caches after a run that ended early. Returns why the next run could be affected, or nothing."""
@@ -1366,13 +1383,13 @@ class Baseline:
             yield module
             pending += module.children()
 
-    def _reset_and_check(self) -> Change:
+    def _reset_and_check(self) -> Finding:
         with contextlib.suppress(Exception):  # the complete inspection records the error
             for module in self._state.cached.values():
                 reset_cache(module)
             if self._spot_check:
                 return self._spot_check.check()
-        return Change.STRUCTURE
+        return Finding(Change.STRUCTURE)
 
     def _renew(self) -> None:
         self._state = self._inspect()
@@ -1589,7 +1606,7 @@ import collections
 import enum
 import random
 import weakref
-from typing import Any
+from typing import Any, NamedTuple
 
 from .search import Budget, find_models
 from .state import ModelState
@@ -1606,6 +1623,12 @@ class Change(enum.Enum):
     STRUCTURE = enum.auto()  # the modules, or which of them have caches
 
 
+class Finding(NamedTuple):
+    change: Change
+    # Weights have other values, or an adapter is new. Unlike other changes, that is not lazy initialization.
+    alters_results: bool = False
+
+
 class SpotCheck:
     """Compares a fixed selection of modules with their state at the previous check.
 
@@ -1620,13 +1643,15 @@ class SpotCheck:
         self._selection = [weakref.ref(module) for module in _select(list(complete.modules.values()))]
         self._previous = self._describe()
 
-    def check(self) -> Change:
+    def check(self) -> Finding:
         before = self._previous
         now = self._describe()
         self._previous = now
+        has_other_weights = any(now.weights.get(name, sample) != sample for name, sample in before.weights.items())
+        alters_results = has_other_weights or not now.adapters <= before.adapters
         if now.structure != before.structure:
-            return Change.STRUCTURE
-        return Change.NONE if now.values == before.values else Change.VALUES
+            return Finding(Change.STRUCTURE, alters_results)
+        return Finding(Change.NONE if now.values == before.values else Change.VALUES, alters_results)
 
     def _describe(self) -> _PartialState:
         selected = [reference() for reference in self._selection]
@@ -1653,6 +1678,9 @@ class _PartialState(ModelState):
         self._selected = set(map(id, models))
         self._known_offloaded = offloaded
         self._others: set[int] = set()
+        self._names: dict[int, tuple[int, str]] = {}  # the module and name of each parameter, by its ID
+        self.weights: dict[object, int] = {}  # their samples, by module, name, dtype and shape
+        self.adapters: set[str] = set()  # the names of peft's
         super().__init__(models, Budget(MAX_OBJECTS))
         self.structure = (set(self.modules), set(self.cached), self._others)
 
@@ -1663,7 +1691,18 @@ class _PartialState(ModelState):
             return []
         if id(module) in self._known_offloaded:
             self.offloaded[id(module)] = self._known_offloaded[id(module)]
+        attributes = vars(module)
+        for name, parameter in attributes.get("_parameters", {}).items():
+            self._names[id(parameter)] = id(module), name
+        if isinstance(attributes.get("peft_config"), dict):
+            self.adapters.update(attributes["peft_config"])
         return super().visit_module(module)
+
+    def checksum(self, tensor: Any) -> int:
+        sample = super().checksum(tensor)
+        if sample and id(tensor) in self._names:  # 0 means that its memory is freed
+            self.weights[self._names[id(tensor)], tensor.dtype, tuple(tensor.shape)] = sample
+        return sample
 
     def mark_offloaded(self, module: Any, holds_weights: bool) -> None:
         self.offloaded[id(module)] = holds_weights  # visit_module marks the selected submodules
@@ -4287,14 +4326,16 @@ def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shar
     **Successful runs.** What a successful `render` changes in a model stays, so it may initialize lazily. gangrun then checks
     only a few dozen modules. If those have changed, it records a new baseline, which delays the next run by
     [about as long as a cancel takes](performance.md#between-two-videos). A change that this check misses closes the lane at the
-    next stop.
+    next stop. If it finds other weights or a new peft adapter, such as a LoRA that is still loaded, the next gang gets the
+    warning `model_changed`.
 
-    If consecutive runs change attributes or weights, as a handwritten cache does, gangrun records no further baseline until a run
-    leaves them unchanged. Until then, a stop closes the lane.
+    If more than three consecutive runs change attributes or weights, as a handwritten cache does, gangrun records no further
+    baseline until a run leaves them unchanged. Until then, a stop closes the lane.
 
     **What gangrun does not detect.** These can affect later results without a warning, so check for them with `gangrun.testing`:
 
-    - a change that a successful run should have undone, such as a LoRA that it leaves loaded;
+    - any other change that a successful run should have undone, such as a handwritten cache or a LoRA on only a few layers that
+      it has merged;
     - a write to a few elements of a tensor that has over 1,024, if the version counter does not show it: through `Tensor.data` or
       NumPy, in inference mode, or to offloaded weights. A merged LoRA changes nearly all elements, and is detected;
     - a write to weights that are offloaded to a disk;

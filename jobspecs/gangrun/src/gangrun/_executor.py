@@ -36,6 +36,7 @@ class Executor:
         self._render, self._resume_shards = render, resume_shards
         self._loaded: Any = None
         self._baseline = Baseline()
+        self._model_changed = False  # by the previous run
         self._groups, self._interrupter = Groups(in_lane), Interrupter()
         self._runs = 0
         self._device_failed = False
@@ -68,6 +69,7 @@ class Executor:
         self._loaded = loaded
         self.model = model
         self._baseline = Baseline(loaded, self._render)
+        self._model_changed = False
 
     def deactivate(self) -> None:
         self._loaded = None
@@ -120,6 +122,7 @@ class Executor:
             self._groups.before(attempt)
             attempt.check_cancelled()
             run = Run(attempt, writer, self._groups, self._interrupter, self._baseline)
+            self._warn_of_changed_model(run)
             made = interruptible(self._render, self._loaded, run)
             writer.join()
             return "result", _result(made)
@@ -127,6 +130,13 @@ class Executor:
             return "error", cancellation()
         except Exception as e:
             return "error", self._classify(attempt, e)
+
+    def _warn_of_changed_model(self, run: Run) -> None:
+        """Only warns, once per change, because the program may undo it at the start of each run."""
+        if self._model_changed:
+            run.warn("model_changed", "an earlier gang left other weights or a LoRA in this process, which may affect this and "
+                                      'later results: undo the change before render returns, or set reuse = "never"')
+            self._model_changed = False
 
     def _compare_models(self) -> None:
         """Retires the process instead of undoing a change, because the program may rely on it, as with `if not lora_loaded`."""
@@ -137,7 +147,7 @@ class Executor:
     def _prepare_next_run(self, ended_early: bool) -> None:
         """Follows the answer, because copying a large model off the GPU takes seconds."""
         if not ended_early:
-            self._baseline.accept_run()
+            self._model_changed = self._baseline.accept_run()
             return
         try:
             self._baseline.offload()

@@ -49,14 +49,16 @@ def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shar
     **Successful runs.** What a successful `render` changes in a model stays, so it may initialize lazily. gangrun then checks
     only a few dozen modules. If those have changed, it records a new baseline, which delays the next run by
     [about as long as a cancel takes](performance.md#between-two-videos). A change that this check misses closes the lane at the
-    next stop.
+    next stop. If it finds other weights or a new peft adapter, such as a LoRA that is still loaded, the next gang gets the
+    warning `model_changed`.
 
-    If consecutive runs change attributes or weights, as a handwritten cache does, gangrun records no further baseline until a run
-    leaves them unchanged. Until then, a stop closes the lane.
+    If more than three consecutive runs change attributes or weights, as a handwritten cache does, gangrun records no further
+    baseline until a run leaves them unchanged. Until then, a stop closes the lane.
 
     **What gangrun does not detect.** These can affect later results without a warning, so check for them with `gangrun.testing`:
 
-    - a change that a successful run should have undone, such as a LoRA that it leaves loaded;
+    - any other change that a successful run should have undone, such as a handwritten cache or a LoRA on only a few layers that
+      it has merged;
     - a write to a few elements of a tensor that has over 1,024, if the version counter does not show it: through `Tensor.data` or
       NumPy, in inference mode, or to offloaded weights. A merged LoRA changes nearly all elements, and is detected;
     - a write to weights that are offloaded to a disk;

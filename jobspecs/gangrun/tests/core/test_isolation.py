@@ -122,7 +122,7 @@ class IsolationTest(TorchCase):
                 refuse()
             block.scale = run.params["scale"]
 
-        for scales, retire in (((2, 3, 4), True), ((2, 3, 2), True), ((2, 3, 4, 4), False)):
+        for scales, retire in (((2, 3, 4), False), ((2, 3, 2, 3), True), ((2, 3, 4, 5, 5), False)):
             with self.subTest(scales):
                 lane = self.lane(new_model()[1], render)
                 for scale in scales:

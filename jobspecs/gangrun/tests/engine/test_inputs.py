@@ -47,7 +47,7 @@ def test_the_image_changes_the_video(warm, tmp_path):
 
 
 def test_negative_prompt_without_guidance_is_reported(warm):
-    without, notices = render(warm, guidance_scale=1, negative_prompt="")
+    without, notices = render(warm, guidance_scale=1, negative_prompt=" ")
     assert not notices
     video, [notice] = render(warm, guidance_scale=1)
     assert video == without and "negative_prompt" in notice

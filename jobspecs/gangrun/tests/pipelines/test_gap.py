@@ -11,6 +11,7 @@ import torch
 
 import gangrun
 from gangrun._isolation import sample as sampling
+from gangrun._isolation.baseline import MAX_RENEWALS_IN_A_ROW
 from gangrun.diffusers import render as runner
 from gangrun.diffusers import tiny_model
 
@@ -107,7 +108,7 @@ def test_work_until_the_first_model_call_hardly_grows_with_the_blocks(step_cache
     ("wan", {"lora": "anime"}),
     ("wan", {"step_cache": "first_block"}),
 ])
-def test_shipped_runner_needs_no_inspection_between_videos(kind, params, tmp_path):
+def test_shipped_runner_needs_no_inspection_between_videos(kind, params, tmp_path, capsys):
     pipe = getattr(tiny_model, kind)()
     tiny_model.save_lora(pipe, tmp_path, "anime")
     process = Process(load_runner(pipe, tmp_path), runner.render)
@@ -115,6 +116,7 @@ def test_shipped_runner_needs_no_inspection_between_videos(kind, params, tmp_pat
         for width in (32, 64):
             assert "path" in process.run(params=PARAMS | params | {"width": width})
     assert process.inspections == 0
+    assert "model_changed" not in capsys.readouterr().err
     answer = process.run(params={"steps": -1})
     assert (answer["class"], answer.get("retire")) == ("bad_params", None)
 
@@ -137,15 +139,15 @@ def test_handwritten_cache_is_not_followed_by_an_inspection_in_every_run():
         return sample(pipe, run)
 
     process = Process(wan(), render)
-    for attempt in range(1, 5):
+    for attempt in range(1, 7):
         assert "path" in process.run(attempt=attempt)
-    assert process.inspections == 1
+    assert process.inspections == MAX_RENEWALS_IN_A_ROW
 
 
 def test_step_cache_that_is_enabled_while_every_run_changes_the_model():
     def render(pipe, run):
         pipe.transformer.last_attempt = run.attempt
-        if run.attempt == 3:
+        if run.attempt == 5:
             pipe.transformer.enable_cache(diffusers.FirstBlockCacheConfig(threshold=100))
         torch.manual_seed(run.params["seed"])
         return own_loop(pipe, run)
@@ -155,7 +157,7 @@ def test_step_cache_that_is_enabled_while_every_run_changes_the_model():
         results = [process.run(attempt=attempt, params={"seed": seed}) for attempt, seed in enumerate(seeds, 1)]
         return results[-1]["path"]
 
-    assert last_result([1, 1, 2, 1]) == last_result([1, 1, 1])
+    assert last_result([1, 1, 1, 1, 2, 1]) == last_result([1, 1, 1, 1, 1])
 
 
 def test_step_cache_that_is_added_to_a_model_outside_the_baseline():

@@ -378,6 +378,34 @@ class IsolationTest(unittest.TestCase):
         (lane := self.lane(model, render)).run()
         self.assert_retires(lane, end="bad_params")
 
+    def test_change_by_a_successful_run_is_reported_to_the_next(self) -> None:
+        def render(model: Any, run: gangrun.Run) -> str:
+            return digest(model.weight.data.add_(run.params["add"]))
+
+        lane = self.lane(torch.nn.Linear(2, 2), render)
+        for add, warnings in ((0, 0), (1, 0), (0, 1), (0, 1), (1, 1), (0, 2)):
+            lane.run(add=add)
+            self.assertEqual(lane.log.count("warning: model_changed"), warnings)
+
+    def test_lora_that_a_successful_run_leaves_is_reported_to_the_next(self) -> None:
+        def render(pipe: Any, run: gangrun.Run) -> str:
+            load_lora()
+            if run.params["fuse"]:
+                pipe.fuse_lora()
+            result = sample(pipe, run)
+            if run.params["unload"]:
+                pipe.unload_lora_weights()
+            return result
+
+        for fuse, unload, is_reported in ((False, True, False), (False, False, True), (True, True, True)):
+            with self.subTest(fuse=fuse, unload=unload):
+                pipe = wan()
+                load_lora = self.lora(pipe)
+                lane = self.lane(pipe, lambda pipe, run: render(pipe, run) if run.params else sample(pipe, run))
+                lane.run(fuse=fuse, unload=unload)
+                lane.run()
+                self.assertEqual("model_changed" in lane.log, is_reported)
+
     def test_incomplete_comparison_retires(self) -> None:
         self.enterContext(mock.patch.dict(os.environ))
         for state, cause in (([0] * 200_000, "GANGRUN_COMPARE_OBJECTS"), (torch.eye(2).to_sparse(), "cannot compare")):

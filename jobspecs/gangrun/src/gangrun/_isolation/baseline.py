@@ -11,8 +11,12 @@ from .. import _offloading as offloading
 from .._errors import describe
 from .caches import reset_cache
 from .search import Budget, find_models
-from .spot_check import Change, SpotCheck
+from .spot_check import Change, Finding, SpotCheck
 from .state import ModelState
+
+# A table for each size changes a model in a few consecutive runs. A handwritten cache changes it in every run, so a new baseline
+# would delay each of them, and no stop would match it.
+MAX_RENEWALS_IN_A_ROW = 3
 
 
 class Baseline:
@@ -24,19 +28,22 @@ class Baseline:
     def __init__(self, loaded: Any = None, render: Any = None) -> None:
         self._loaded = loaded
         self._render = render
-        self._last_change = Change.NONE
+        self._changes_in_a_row = 0
         self._unknown_caches: weakref.WeakKeyDictionary[Any, weakref.WeakSet[Any]] = weakref.WeakKeyDictionary()  # by model
         self._renew()
 
-    def accept_run(self) -> None:
-        """Resets the caches after a successful run. Its other changes stay, because they may be lazy initialization."""
-        change = self._reset_and_check()
-        if change is Change.VALUES and self._last_change is Change.VALUES:
-            # A handwritten cache changes in every run. A new baseline would delay each of them, and no stop would match it.
+    def accept_run(self) -> bool:
+        """Resets the caches after a successful run, and returns whether it is seen to have left other weights or a new adapter.
+
+        Its changes stay, because they may be lazy initialization, or the program may rely on them.
+        """
+        change, alters_results = self._reset_and_check()
+        self._changes_in_a_row = self._changes_in_a_row + 1 if change is Change.VALUES else 0
+        if self._changes_in_a_row > MAX_RENEWALS_IN_A_ROW:
             self._is_outdated = True
         elif change is not Change.NONE or self._is_outdated:
             self._renew()
-        self._last_change = change
+        return alters_results
 
     def difference(self) -> str:
         """Resets the caches after a run that ended early. Returns why the next run could be affected, or nothing."""
@@ -76,13 +83,13 @@ class Baseline:
             yield module
             pending += module.children()
 
-    def _reset_and_check(self) -> Change:
+    def _reset_and_check(self) -> Finding:
         with contextlib.suppress(Exception):  # the complete inspection records the error
             for module in self._state.cached.values():
                 reset_cache(module)
             if self._spot_check:
                 return self._spot_check.check()
-        return Change.STRUCTURE
+        return Finding(Change.STRUCTURE)
 
     def _renew(self) -> None:
         self._state = self._inspect()

@@ -6,7 +6,7 @@ import collections
 import enum
 import random
 import weakref
-from typing import Any
+from typing import Any, NamedTuple
 
 from .search import Budget, find_models
 from .state import ModelState
@@ -23,6 +23,12 @@ class Change(enum.Enum):
     STRUCTURE = enum.auto()  # the modules, or which of them have caches
 
 
+class Finding(NamedTuple):
+    change: Change
+    # Weights have other values, or an adapter is new. Unlike other changes, that is not lazy initialization.
+    alters_results: bool = False
+
+
 class SpotCheck:
     """Compares a fixed selection of modules with their state at the previous check.
 
@@ -37,13 +43,15 @@ class SpotCheck:
         self._selection = [weakref.ref(module) for module in _select(list(complete.modules.values()))]
         self._previous = self._describe()
 
-    def check(self) -> Change:
+    def check(self) -> Finding:
         before = self._previous
         now = self._describe()
         self._previous = now
+        has_other_weights = any(now.weights.get(name, sample) != sample for name, sample in before.weights.items())
+        alters_results = has_other_weights or not now.adapters <= before.adapters
         if now.structure != before.structure:
-            return Change.STRUCTURE
-        return Change.NONE if now.values == before.values else Change.VALUES
+            return Finding(Change.STRUCTURE, alters_results)
+        return Finding(Change.NONE if now.values == before.values else Change.VALUES, alters_results)
 
     def _describe(self) -> _PartialState:
         selected = [reference() for reference in self._selection]
@@ -70,6 +78,9 @@ class _PartialState(ModelState):
         self._selected = set(map(id, models))
         self._known_offloaded = offloaded
         self._others: set[int] = set()
+        self._names: dict[int, tuple[int, str]] = {}  # the module and name of each parameter, by its ID
+        self.weights: dict[object, int] = {}  # their samples, by module, name, dtype and shape
+        self.adapters: set[str] = set()  # the names of peft's
         super().__init__(models, Budget(MAX_OBJECTS))
         self.structure = (set(self.modules), set(self.cached), self._others)
 
@@ -80,7 +91,18 @@ class _PartialState(ModelState):
             return []
         if id(module) in self._known_offloaded:
             self.offloaded[id(module)] = self._known_offloaded[id(module)]
+        attributes = vars(module)
+        for name, parameter in attributes.get("_parameters", {}).items():
+            self._names[id(parameter)] = id(module), name
+        if isinstance(attributes.get("peft_config"), dict):
+            self.adapters.update(attributes["peft_config"])
         return super().visit_module(module)
+
+    def checksum(self, tensor: Any) -> int:
+        sample = super().checksum(tensor)
+        if sample and id(tensor) in self._names:  # 0 means that its memory is freed
+            self.weights[self._names[id(tensor)], tensor.dtype, tuple(tensor.shape)] = sample
+        return sample
 
     def mark_offloaded(self, module: Any, holds_weights: bool) -> None:
         self.offloaded[id(module)] = holds_weights  # visit_module marks the selected submodules

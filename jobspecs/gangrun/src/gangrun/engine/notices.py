@@ -11,12 +11,13 @@ _GUIDANCE_SCALES = ("guidance_scale", "guidance_scale_2", "true_cfg_scale")
 
 def unused_inputs(config: Config, params: dict[str, Any], inputs: dict[str, str]) -> list[str]:
     """Returns sentences for the client. The request must have passed build_request."""
-    dropped = [name for name, value in params.items() if name not in _ALWAYS_SENT and value != "" and not config.fields[name]]
+    given = [name for name, value in params.items() if name not in _ALWAYS_SENT and str(value).strip()]
+    dropped = [name for name in given if not config.fields[name]]
     dropped += [name for name in inputs if not config.inputs[name]]
     notices = []
     if dropped:
         notices.append(f"The model does not use {', '.join(sorted(dropped))}.")
-    if params.get("negative_prompt") and "negative_prompt" not in dropped and _is_unguided(config, params):
+    if "negative_prompt" in given and "negative_prompt" not in dropped and _is_unguided(config, params):
         notices.append("The model does not use negative_prompt unless guidance_scale is above 1.")
     return notices
 
