@@ -121,7 +121,7 @@ func (e *spanningEngine) reportsCutPrompt() {
 	e.await(id, 1)
 	v, err := e.api.Video(e.t.Context(), id)
 	must(e.t, err)
-	if len(v.Warnings) != 1 || !strings.Contains(v.Warnings[0].Message, "first 512") {
+	if len(v.Warnings) != 1 || !strings.Contains(v.Warnings[0].Message, "first 511") {
 		e.t.Errorf("the warnings are %+v", v.Warnings)
 	}
 }

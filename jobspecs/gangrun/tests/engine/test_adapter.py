@@ -150,3 +150,9 @@ def test_synchronous_api_without_a_cluster(tmp_path):
     assert shape_of(tmp_path / "out/video.mp4") == (64, 48, 9)
     got = json.loads((tmp_path / "requests.jsonl").read_text())
     assert got == {"text": "a boat", "seed": 1, "quality": "high", "image": [64, 48]}
+
+
+def test_invalid_flag_blames_the_configuration(start):
+    program = "import argparse; argparse.ArgumentParser().parse_args()"
+    error = start(f'preset = "sglang"\ncommand = ["{sys.executable}", "-c", "{program}"]').loaded
+    assert error["class"] == "bad_model" and "unrecognized arguments: --model-path" in error["message"]

@@ -71,6 +71,6 @@ def test_cut_prompts_are_reported(start, tmp_path):
     lane.start({"warnings": True}, prompt="secret " * 511, negative_prompt="secret " * 600)
     lane.until("result")
     assert [(message["class"], message["message"]) for message in lane.heard if message["type"] == "warning"] == [
-        ("prompt_truncated", "The model read only the first 512 of the negative prompt's 601 tokens."),
+        ("prompt_truncated", "The model read only the first 511 of the negative prompt's 600 tokens."),
     ]
     assert "secret" not in lane.log

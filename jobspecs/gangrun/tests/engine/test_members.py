@@ -143,6 +143,12 @@ def test_member_of_an_earlier_attempt_does_not_count(start):
     assert_cancelled_warm(gang.lanes[0].until("error"))
 
 
-def test_engine_that_is_not_told_its_rank_is_not_started(start):
-    lane = start(shipped("sglang", "allow_shared_network = true"), **place(1, 2, 1024))
-    assert "{node_rank}" in lane.loaded["message"] and not lane.recorded("starts")
+@pytest.mark.parametrize("placeholder", ["{node_rank}", "{rendezvous}"])
+def test_engines_that_could_not_find_each_other_are_not_started(start, placeholder):
+    lane = start(CONFIG.replace(placeholder, "0"), **place(1, 2, 1024))
+    assert placeholder in lane.loaded["message"] and not lane.recorded("starts")
+
+
+def test_template_without_load_together_is_refused_before_the_load(start):
+    lane = start(CONFIG)
+    assert "load_together" in lane.loaded["message"] and not lane.recorded("starts")

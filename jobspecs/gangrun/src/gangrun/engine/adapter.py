@@ -18,7 +18,7 @@ import gangrun
 from .client import POLL_SECONDS, Client, connect
 from .comfyui import ComfyDialect
 from .config import Config
-from .errors import ConfigError, EngineFailed, JobFailed, MemberLost, Refused
+from .errors import ConfigError, EngineFailed, JobFailed, MemberLost, Refused, UsageError
 from .lane import Lane
 from .launch import Launch
 from .log import EngineLog, redact
@@ -34,6 +34,7 @@ from .workflow import Workflow
 
 _WATCH_SECONDS = 1
 _UNHEALTHY_CHECKS = 3
+_MEMBER_0_SECONDS = 15  # for it to report the same invalid command line. An exit before that would count as a node's fault.
 _REMEMBERED_SHAPES = 1024
 
 
@@ -63,6 +64,9 @@ class Adapter:
             if lane.member == 0:
                 self._prompt_limit = PromptLimit(config.max_prompt_tokens, self._launch.model)
                 asyncio.run(self._await_ready())
+        except UsageError as e:
+            self._close()
+            raise ConfigError(f"command: {e}: {self._log.last_startup_line}") from None
         except Exception:
             self._close()  # its last output belongs before the error
             raise
@@ -189,6 +193,8 @@ class Adapter:
             self._fault = EngineFailed(f"the engine is unhealthy: it answers {self._config.health} with {status}")
         except EngineFailed as e:
             self._fault = e
+        if isinstance(self._fault, UsageError) and self._lane.member > 0:
+            time.sleep(_MEMBER_0_SECONDS)
         with self._in_use:
             if not self._process.killed:
                 try:

@@ -19,3 +19,7 @@ class JobFailed(EngineFailed):
 
 class MemberLost(EngineFailed):
     """The failure began on another member of the gang."""
+
+
+class UsageError(EngineFailed):
+    """The engine has exited with code 2, as argparse and click do for an invalid command line."""

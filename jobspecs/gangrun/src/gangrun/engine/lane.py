@@ -55,9 +55,12 @@ class Lane:
         """Raises ConfigError if the engine must not start here."""
         if self.ranks > 1:
             raise ConfigError('an engine starts its own workers: set processes = "node" in the template')
-        if self.members > 1 and not config.mentions("node_rank"):
-            raise ConfigError(f"the gang has {self.members} members, but the engine is not told which one it runs on: "
-                              "pass {node_rank} to it in command, env or files")
+        has_rendezvous = config.mentions("rendezvous") or config.mentions("master_addr")
+        if self.members > 1 and not (config.mentions("node_rank") and has_rendezvous):
+            raise ConfigError(f"the gang has {self.members} members, whose engines must find each other: "
+                              "pass {node_rank}, and {rendezvous} or {master_addr}, in command, env or files")
+        if self.has_keeper and config.mentions("node_rank") and not self.master_port:
+            raise ConfigError("the engine is configured for several nodes: set load_together = true in the template")
         if self.has_keeper and not self.private_network and not config.allow_shared_network:
             raise ConfigError("other jobs on the node could use the engine's ports: set private_network = true in the "
                               "template, or allow_shared_network = true in this file if you trust them all")

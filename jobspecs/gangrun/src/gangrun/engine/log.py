@@ -14,6 +14,7 @@ import threading
 from collections.abc import Iterable
 
 _TAIL_BYTES = 32 << 10
+_LINE_BYTES = 500
 _QUOTE_LENGTH = 12
 # The access log of the adapter's polls would bury everything else. uvicorn may color it.
 _POLL = re.compile(rb'(?m)^.*127\.0\.0\.1.{0,60}GET /\S* HTTP/1\.1\S* (\x1b\[\d+m)?(200|503) .*\n')
@@ -26,6 +27,7 @@ class EngineLog:
         self._relay_all = relay_all
         self._videos = 0
         self._tail = b""
+        self._startup_tail = b""
         self._source, sink = os.pipe()
         self.sink = open(sink, "wb")
         self._reader = threading.Thread(target=self._read, daemon=True)
@@ -33,6 +35,10 @@ class EngineLog:
 
     def begin_video(self) -> None:
         self._videos += 1
+
+    @property
+    def last_startup_line(self) -> str:
+        return self._startup_tail.decode(errors="replace").strip().rpartition("\n")[2]
 
     def close(self) -> None:
         """Reads the last output of an engine that has been killed."""
@@ -49,6 +55,8 @@ class EngineLog:
     def _read(self) -> None:
         while data := os.read(self._source, 1 << 16):
             data = _POLL.sub(b"", data)
+            if self._videos == 0:
+                self._startup_tail = (self._startup_tail + data)[-_LINE_BYTES:]
             if self._relay_all or self._videos == 0:
                 with contextlib.suppress(OSError):  # a full pipe would block the engine
                     while data:

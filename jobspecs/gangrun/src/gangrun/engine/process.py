@@ -9,7 +9,7 @@ import time
 
 import psutil
 
-from .errors import ConfigError, EngineFailed
+from .errors import ConfigError, EngineFailed, UsageError
 
 _PR_SET_CHILD_SUBREAPER = 36
 _KILL_SECONDS = 60  # freeing a model's GPU memory takes seconds
@@ -31,6 +31,8 @@ class EngineProcess:
         """Raises EngineFailed if the server has exited, or does so within `wait` seconds."""
         with contextlib.suppress(subprocess.TimeoutExpired):
             code = self._server.wait(wait)
+            if code == 2:
+                raise UsageError("the engine exited with code 2")
             raise EngineFailed(f"the engine exited with code {code}" if code >= 0 else f"the engine died of signal {-code}")
 
     def reap(self) -> bool:

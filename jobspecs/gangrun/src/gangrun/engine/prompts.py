@@ -17,13 +17,14 @@ class PromptLimit:
         """Returns sentences for the client, which do not quote the prompts."""
         if self._tokenizer is None:
             return []
+        limit = self._max_tokens - self._tokenizer.num_special_tokens_to_add(False)
         notices = []
         for name in _PROMPTS:
             words = str(params.get(name, "")).split()  # pipelines collapse whitespace too
-            tokens = len(self._tokenizer.encode(" ".join(words)).ids)
-            if tokens > self._max_tokens:
+            tokens = len(self._tokenizer.encode(" ".join(words), add_special_tokens=False).ids)
+            if tokens > limit:
                 what = name.replace("_", " ")
-                notices.append(f"The model read only the first {self._max_tokens} of the {what}'s {tokens} tokens.")
+                notices.append(f"The model read only the first {limit} of the {what}'s {tokens} tokens.")
         return notices
 
 
