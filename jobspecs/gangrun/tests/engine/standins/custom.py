@@ -17,7 +17,7 @@ async def render(fields):
     await gpu.receive(fields["text"], fields, image and io.BytesIO(base64.b64decode(image.split(",")[1])))
     try:
         text, state = fields["text"], gpu.conditioning(fields, "", 1)
-    await gpu.render(text, state, VIDEO, 64, 48, 9, 8, 4, lambda step: job.update(done=step / 4), lambda: job["abort"])
+        await gpu.render(text, state, VIDEO, 64, 48, 9, 8, 4, lambda step: job.update(done=step / 4), lambda: job["abort"])
         job["phase"] = "DONE"
     except gpu.Aborted:
         job["phase"] = "STOPPED"
