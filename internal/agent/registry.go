@@ -88,6 +88,8 @@ func (p registryPort) TypicalGang(name string) gang.Spec {
 			}
 			request := &video.Request{Model: m.Name, Prompt: "warm-up"}
 			if plan, err := videos.Estimate(context.Background(), "", request); err == nil {
+				template, _ := p.agent.loop.CheckTemplate(context.Background(), m.Template) // the warm-ups report an error
+				plan.Gang.LoadTogether = template.LoadTogether
 				return plan.Gang
 			}
 		}

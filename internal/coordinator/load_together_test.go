@@ -215,17 +215,33 @@ func TestLoadTogether_MinWarmProtectsEveryLaneOfACopy(t *testing.T) {
 }
 
 func TestLoadTogether_RolloutWarmsWholeCopies(t *testing.T) {
-	w := togetherWorld(t, 1, 6, 0)
-	w.runTogether(16)
-	w.declare("", rolloutOf("wide@bbbb", 2))
-	w.until(2, "two copies", func() bool { return w.core.View().Warmth("wide@bbbb") == catalog.Warmth{Ready: 2} })
-	w.runFor(5 * time.Second)
-	lanes := w.core.lanes.Count()
-	spec := togetherSpec(16)
-	spec.Model = "wide@bbbb"
-	id := w.submit(spec)
-	if !w.state(id).Placed() || w.core.lanes.Count() != lanes {
-		t.Errorf("the gang is %s, and has opened %d lanes", w.state(id), w.core.lanes.Count()-lanes)
+	ofVideoModel := rolloutOf("wide@bbbb", 2)
+	ofVideoModel.Spec.GPUs = 16
+	ofVideoModel.Spec.GPUsPerNode = 0
+	ofVideoModel.Spec.LoadTogether = true
+	for name, c := range map[string]struct {
+		earlierGangs []int
+		rollout      catalog.WarmTarget
+	}{
+		"of the most common size":  {[]int{8, 16, 16, 32}, rolloutOf("wide@bbbb", 2)},
+		"without an earlier video": {nil, ofVideoModel},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := togetherWorld(t, 1, 12, 0)
+			for _, gpus := range c.earlierGangs {
+				w.runTogether(gpus)
+			}
+			w.declare("", c.rollout)
+			w.until(2, "two copies", func() bool { return w.core.View().Warmth("wide@bbbb") == catalog.Warmth{Ready: 2} })
+			w.runFor(5 * time.Second)
+			lanes := w.core.lanes.Count()
+			spec := togetherSpec(16)
+			spec.Model = "wide@bbbb"
+			id := w.submit(spec)
+			if !w.state(id).Placed() || w.core.lanes.Count() != lanes {
+				t.Errorf("the gang is %s, and has opened %d lanes", w.state(id), w.core.lanes.Count()-lanes)
+			}
+		})
 	}
 }
 

@@ -65,10 +65,18 @@ func warmupLane(l *lanes.Lane) warmups.Lane {
 
 func (w *warmupAdapter) state() warmups.State {
 	s := warmups.State{Now: w.step.Now(), Models: w.cfg.Rules.Models, LaneIdle: w.cfg.LaneIdle, Lanes: w.lanesOf, Succeeded: w.succeeded}
+	s.LargestNode = w.largestNode
 	for _, g := range w.pending {
 		s.Gangs = append(s.Gangs, warmupGang(g))
 	}
 	return s
+}
+
+func (w *warmupAdapter) largestNode() (gpus int) {
+	for _, n := range w.engine.Cluster().Nodes() {
+		gpus = max(gpus, len(n.GPUs))
+	}
+	return gpus
 }
 
 func (w *warmupAdapter) lanesOf(model string) iter.Seq[warmups.Lane] {

@@ -1625,7 +1625,7 @@ class Change(enum.Enum):
 
 class Finding(NamedTuple):
     change: Change
-    # Weights have other values, or an adapter is new. Unlike other changes, that is not lazy initialization.
+    # Weights have other values, or a further adapter is active. Unlike other changes, that is not lazy initialization.
     alters_results: bool = False
 
 
@@ -1671,6 +1671,14 @@ def _select(modules: list[Any]) -> list[Any]:
     return selected
 
 
+def _active_adapters(model: Any) -> list[str]:
+    """Asks only the first of peft's layers, because a model switches them all together."""
+    for layer in model.modules():
+        if "_disable_adapters" in vars(layer):
+            return [] if layer.disable_adapters else list(layer.active_adapters)
+    return []
+
+
 class _PartialState(ModelState):
     """Describes the given modules and pipelines, and only the identity of other modules."""
 
@@ -1680,7 +1688,7 @@ class _PartialState(ModelState):
         self._others: set[int] = set()
         self._names: dict[int, tuple[int, str]] = {}  # the module and name of each parameter, by its ID
         self.weights: dict[object, int] = {}  # their samples, by module, name, dtype and shape
-        self.adapters: set[str] = set()  # the names of peft's
+        self.adapters: set[str] = set()  # the names of peft's that are active
         super().__init__(models, Budget(MAX_OBJECTS))
         self.structure = (set(self.modules), set(self.cached), self._others)
 
@@ -1694,8 +1702,8 @@ class _PartialState(ModelState):
         attributes = vars(module)
         for name, parameter in attributes.get("_parameters", {}).items():
             self._names[id(parameter)] = id(module), name
-        if isinstance(attributes.get("peft_config"), dict):
-            self.adapters.update(attributes["peft_config"])
+        if attributes.get("peft_config"):
+            self.adapters.update(_active_adapters(module))
         return super().visit_module(module)
 
     def checksum(self, tensor: Any) -> int:
@@ -4326,8 +4334,8 @@ def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shar
     **Successful runs.** What a successful `render` changes in a model stays, so it may initialize lazily. gangrun then checks
     only a few dozen modules. If those have changed, it records a new baseline, which delays the next run by
     [about as long as a cancel takes](performance.md#between-two-videos). A change that this check misses closes the lane at the
-    next stop. If it finds other weights or a new peft adapter, such as a LoRA that is still loaded, the next gang gets the
-    warning `model_changed`.
+    next stop. If it finds other weights or a further active peft adapter, such as a LoRA, the next gang gets the
+    warning `model_changed`. `unfuse_lora` does not restore the weights exactly, so it counts too.
 
     If more than three consecutive runs change attributes or weights, as a handwritten cache does, gangrun records no further
     baseline until a run leaves them unchanged. Until then, a stop closes the lane.

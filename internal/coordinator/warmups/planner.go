@@ -50,6 +50,8 @@ type State struct {
 	Now      time.Time
 	Models   []scheduler.Model
 	LaneIdle time.Duration
+	// LargestNode returns the most GPUs that a node has. It may be nil if all rollouts set gpus_per_node.
+	LargestNode func() int
 	// Lanes lists the lanes of a Spec.Model, in a stable order.
 	Lanes func(model string) iter.Seq[Lane]
 	// Gangs are the warm-up gangs, oldest first.
@@ -125,10 +127,7 @@ func (p *Planner) Reconcile(s State) (requests []Request, needed map[gang.ID]boo
 func (p *Planner) Warmth(s State, model string) catalog.Warmth {
 	for _, declared := range cmp.Or(p.declared, new(catalog.Declaration)).Warming {
 		if declared.Spec.Model == model {
-			spec := declared.Spec
-			if history := p.histories[gang.ModelName(model)]; history != nil {
-				spec = history.complete(spec)
-			}
+			spec := cmp.Or(p.histories[gang.ModelName(model)], new(modelHistory)).complete(declared.Spec, s)
 			have := s.supplyOf(target{spec: spec})
 			failure := cmp.Or(have.failure, p.submissions[model].refusal)
 			ready := len(have.ready) / spec.LanesPerLoad()

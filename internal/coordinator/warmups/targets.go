@@ -46,7 +46,7 @@ func (p *Planner) targets(s State) (out []target) {
 		return p.historyOf(name, s)
 	}
 	for _, declared := range p.declared.Warming {
-		spec := history(gang.ModelName(declared.Spec.Model)).complete(declared.Spec)
+		spec := history(gang.ModelName(declared.Spec.Model)).complete(declared.Spec, s)
 		out = append(out, target{spec: spec, lanes: declared.Lanes * spec.LanesPerLoad(), rollout: true})
 	}
 	for _, m := range s.Models {
@@ -145,7 +145,11 @@ func commonPlacement(gangs []*gang.Spec) gang.Spec {
 }
 
 // complete gives a rollout's gang the node requirements of the model's gangs on its template, where it has none.
-func (h *modelHistory) complete(spec gang.Spec) gang.Spec {
+// With load_together, it also gets their most common size, because lanes of another would not serve them.
+func (h *modelHistory) complete(spec gang.Spec, state State) gang.Spec {
+	if spec.GPUsPerNode == 0 && state.LargestNode != nil {
+		spec.GPUsPerNode = spec.PerNode(state.LargestNode())
+	}
 	alike := slices.DeleteFunc(slices.Clone(h.gangs), func(s *gang.Spec) bool { return s.Template != spec.Template })
 	if len(alike) == 0 {
 		return spec
@@ -154,10 +158,10 @@ func (h *modelHistory) complete(spec gang.Spec) gang.Spec {
 	spec.Checkpoint = cmp.Or(spec.Checkpoint, usual.Checkpoint)
 	spec.GPU, spec.GPUMemoryMiB = cmp.Or(spec.GPU, usual.GPU), cmp.Or(spec.GPUMemoryMiB, usual.GPUMemoryMiB)
 	spec.Nodes = usual.Nodes
-	if usual.LoadTogether { // lanes of any other size would serve none of them
+	together := slices.DeleteFunc(alike, func(s *gang.Spec) bool { return !s.LoadTogether || s.LaneGPUs() != spec.LaneGPUs() })
+	if len(together) > 0 {
 		spec.LoadTogether = true
-		spec.GPUs = usual.GPUs
-		spec.GPUsPerNode = usual.GPUsPerNode
+		spec.GPUs = largestGroup(together, func(a, b *gang.Spec) bool { return a.GPUs == b.GPUs })[0].GPUs
 	}
 	return spec
 }

@@ -45,6 +45,7 @@ func (w Warmth) Check(lanes int) error {
 func (l Lanes) Target(pin gang.Pin, typical gang.Spec) (WarmTarget, error) {
 	spec := typical
 	spec.Model, spec.Template = pin.String(), cmp.Or(l.Template, spec.Template)
+	spec.LoadTogether = typical.LoadTogether && spec.Template == typical.Template
 	if l.GPUs != 0 {
 		spec.GPUs, spec.GPUsPerNode, spec.Elastic = l.GPUs, l.GPUs, nil
 	}

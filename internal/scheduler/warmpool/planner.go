@@ -169,5 +169,7 @@ func (p *Planner) AboveMinimum(pool cluster.Pool) int {
 	if p.minimum[model] == 0 {
 		return math.MaxInt
 	}
-	return max(0, p.cluster.ModelLanes(model)-p.minimum[model]*gang.LanesPerLoadOfKey(pool.Model, pool.Width))
+	// With load_together, each evicted lane may take a whole copy of the model with it.
+	copies := p.cluster.ModelLanes(model) / gang.LanesPerLoadOfKey(pool.Model, pool.Width)
+	return max(0, copies-p.minimum[model])
 }

@@ -49,8 +49,8 @@ def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shar
     **Successful runs.** What a successful `render` changes in a model stays, so it may initialize lazily. gangrun then checks
     only a few dozen modules. If those have changed, it records a new baseline, which delays the next run by
     [about as long as a cancel takes](performance.md#between-two-videos). A change that this check misses closes the lane at the
-    next stop. If it finds other weights or a new peft adapter, such as a LoRA that is still loaded, the next gang gets the
-    warning `model_changed`.
+    next stop. If it finds other weights or a further active peft adapter, such as a LoRA, the next gang gets the
+    warning `model_changed`. `unfuse_lora` does not restore the weights exactly, so it counts too.
 
     If more than three consecutive runs change attributes or weights, as a handwritten cache does, gangrun records no further
     baseline until a run leaves them unchanged. Until then, a stop closes the lane.

@@ -406,6 +406,19 @@ class IsolationTest(unittest.TestCase):
                 lane.run()
                 self.assertEqual("model_changed" in lane.log, is_reported)
 
+    def test_lora_that_stays_loaded_but_disabled_is_not_reported(self) -> None:
+        def render(pipe: Any, run: gangrun.Run) -> str:
+            if run.params:
+                load_lora()
+                pipe.disable_lora()
+            return sample(pipe, run)
+
+        pipe = wan()
+        load_lora = self.lora(pipe)
+        lane = self.lane(pipe, render)
+        self.assertEqual(lane.run(lora=True), lane.run())
+        self.assertNotIn("model_changed", lane.log)
+
     def test_incomplete_comparison_retires(self) -> None:
         self.enterContext(mock.patch.dict(os.environ))
         for state, cause in (([0] * 200_000, "GANGRUN_COMPARE_OBJECTS"), (torch.eye(2).to_sparse(), "cannot compare")):
