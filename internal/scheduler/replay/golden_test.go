@@ -268,6 +268,7 @@ func everything(t *testing.T) []byte {
 			g.Accepted, g.Spec.Topology.Require, g.Spec.IdleTimeout = true, "pod", time.Hour
 			g.Spec.MembersPerNode, g.Spec.EndWithMemberZero = 2, true
 			g.Spec.NoProgramRetry = true
+			g.Spec.LoadTogether = true
 		}),
 		aSubmit("rests", 12, "low", "t", 2, func(g *scheduler.Gang) { g.NotBefore, g.Avoid, g.Only = noon.Add(time.Hour), []string{"n1"}, 2 }),
 		aSubmit("held", 13, "low", "t", 2, func(g *scheduler.Gang) {
