@@ -45,18 +45,24 @@ def serve(path):
     def count_tokens(_, args):
         tokens.append(args[0].shape[1])
 
+    def count_copies(*args, **kwargs):
+        """A mock would keep the layers, and with them a stopped run's process group, for whose end gloo's peers wait."""
+        seen["copies"] += 1
+        copy_layers(*args, **kwargs)
+
+    copy_layers, render.copy_layers = render.copy_layers, count_copies
+
     def observed(models, run):
         loaded = models[run.params.pop("model")]
         tokens.clear()
-        seen.update(graphs=0, warn=run.warn)
+        seen.update(graphs=0, copies=0, warn=run.warn)
         render.COMPILE, render.ATTENTION_BACKEND = run.params.pop("compile", "off"), run.params.pop("backend", "")
         if not run.params.pop("awake", False):
             render.wake(loaded)
         render.write_video = lambda file, frames, _, sound: torch.save({
             "media": [frames, sound and torch.tensor(sound.samples)], "tokens": tokens[0], "graphs": seen["graphs"],
-            "copies": copy_layers.call_count}, file)
-        with (loaded.pipe.transformer.norm_out.register_forward_pre_hook(count_tokens),
-              mock.patch.object(render, "copy_layers", wraps=render.copy_layers) as copy_layers):
+            "copies": seen["copies"]}, file)
+        with loaded.pipe.transformer.norm_out.register_forward_pre_hook(count_tokens):
             return render.render(loaded, run)
 
     os.environ["GANGD_RUNNER_SOCKET"] = path
