@@ -255,12 +255,12 @@ bench-gap: ## Benchmark a gangrun lane's idle time between two videos, with up t
 
 # Slurm listens on all addresses, and its resolver needs one besides 127.0.0.1.
 .PHONY: bench-slurm
-bench-slurm: ## Compare starts, preemptions and a sweep of short jobs with a tuned Slurm, as root (5 minutes)
+bench-slurm: ## Compare starts, preemptions and a sweep of short jobs with a tuned Slurm, as root (10 minutes)
 	@.tools/packages slurm
 	@$(MAKE) --no-print-directory VERSION='$(VERSION)' tools build
 	@go test -c -o .bin/e2e.test ./e2e
 	@cd e2e && unshare --net sh -ec 'ip link set lo up; ip address add 127.0.0.2/8 dev lo; exec "$$@"' - \
-		../.bin/e2e.test -test.run '^$$' -test.bench '^BenchmarkSlurm$$' -test.benchtime 1x -slurm.trials 5
+		../.bin/e2e.test -test.run '^$$' -test.bench '^BenchmarkSlurm$$' -test.benchtime 1x -slurm.trials 15
 
 # /tmp may be a tmpfs.
 .PHONY: bench-images

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -68,26 +67,6 @@ func (s *batchSystem) await(what string, done func() bool) {
 			s.b.Fatalf("timed out before %s:\n%s", what, s.shell("tail -n 40 log", ""))
 		}
 	}
-}
-
-// usage returns the CPU time of the daemons and all their descendants, ended ones included, and their proportional set size.
-func (s *batchSystem) usage() (cpuSeconds, memoryMiB float64) {
-	all, err := procfs.AllProcs()
-	must(s.b, err)
-	stats := make(map[int]procfs.ProcStat)
-	for _, p := range all {
-		stats[p.PID], _ = p.Stat() // zero if it has ended
-	}
-	for _, p := range all {
-		for ancestor := p.PID; ancestor != 0; ancestor = stats[ancestor].PPID {
-			if stat := stats[p.PID]; ancestor == s.daemons.Process.Pid {
-				memory, _ := p.ProcSMapsRollup()
-				cpuSeconds += stat.CPUTime() + float64(stat.CUTime+stat.CSTime)/100
-				memoryMiB += float64(memory.Pss) / (1 << 20)
-			}
-		}
-	}
-	return cpuSeconds, memoryMiB
 }
 
 func startGangd(b *testing.B) *batchSystem {

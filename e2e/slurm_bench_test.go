@@ -23,15 +23,18 @@ func BenchmarkSlurm(b *testing.B) {
 		b.Skip("run make bench-slurm")
 	}
 	var slurm, gangd map[string]float64
-	b.Run("slurm", func(b *testing.B) { slurm = startSlurm(b).measure() })
-	b.Run("gangd", func(b *testing.B) { gangd = startGangd(b).measure() })
+	var parts usageByPart
+	b.Run("slurm", func(b *testing.B) { slurm, _ = startSlurm(b).measure() })
+	b.Run("gangd", func(b *testing.B) { gangd, parts = startGangd(b).measure() })
 	fmt.Printf("%-44s %8s %8s %6s\n", "", "Slurm", "gangd", "ratio")
 	for _, name := range slices.Sorted(maps.Keys(gangd)) {
 		fmt.Printf("%-44s %8.2f %8.2f %6.2f\n", name, slurm[name], gangd[name], gangd[name]/slurm[name])
 	}
+	parts.print()
 }
 
-func (s *batchSystem) measure() map[string]float64 {
+// measure returns the figures to compare, and what each part of the system used for the sweep.
+func (s *batchSystem) measure() (map[string]float64, usageByPart) {
 	start := func(tier, then string, fresh bool) (id string, seconds float64) {
 		time.Sleep(rand.N(time.Second)) // Slurm schedules once a second
 		seconds = s.timeStamps(wideRanks, func(stamp string) { id = s.wide(stamp+then, tier, fresh) })
@@ -52,12 +55,13 @@ func (s *batchSystem) measure() map[string]float64 {
 			return seconds
 		})
 	}
-	before, _ := s.usage()
+	before := s.usage()
 	figures["sweep, s"] = s.timeStamps(sweepJobs, func(stamp string) { s.sweep("sleep 1; "+stamp, sweepJobs) })
 	s.drain()
-	after, memory := s.usage()
-	figures["sweep: CPU, s"], figures["sweep: memory afterwards, MiB"] = after-before, memory
-	return figures
+	parts := s.usage().since(before)
+	figures["sweep: CPU, s"] = parts.total().cpuSeconds
+	figures["sweep: memory afterwards, MiB"] = parts.total().memoryMiB
+	return figures, parts
 }
 
 func (s *batchSystem) median(trial func() float64) float64 {
