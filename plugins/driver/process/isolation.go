@@ -38,7 +38,7 @@ const messageQueueDir = "/dev/mqueue"
 // gain privileges. They stay in the host's PID namespace, so signals and NVML's process lists work as usual.
 // It needs root. Processes are hidden only if CanHideProcesses. After an error, no child may be started.
 func (s *Spawner) Isolate(view Isolation) error {
-	return s.inNewNamespace(func() error {
+	return s.inOwnNamespace(func() error {
 		if err := view.mount(); err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func (s *Spawner) Isolate(view Isolation) error {
 }
 
 // Cover applies only the paths of a view to all later children. It needs CAP_SYS_ADMIN.
-func (s *Spawner) Cover(view Isolation) error { return s.inNewNamespace(view.mount) }
+func (s *Spawner) Cover(view Isolation) error { return s.inOwnNamespace(view.mount) }
 
 func (v Isolation) mount() error {
 	defer unix.Umask(unix.Umask(0o022)) // of this thread only, since it has its own mount namespace

@@ -13,7 +13,7 @@ import (
 // MountReadOnly makes a directory read-only for all later children, even those that run as
 // root. It needs CAP_SYS_ADMIN. The mount is private to them, and ends with them.
 func (s *Spawner) MountReadOnly(dir string) error {
-	if err := s.inNewNamespace(func() error { return bindReadOnly(dir) }); err != nil {
+	if err := s.inOwnNamespace(func() error { return bindReadOnly(dir) }); err != nil {
 		return fmt.Errorf("mount %s read-only: %w", dir, err)
 	}
 	return nil
@@ -21,7 +21,7 @@ func (s *Spawner) MountReadOnly(dir string) error {
 
 // Hide makes a directory empty and read-only for all later children. It needs CAP_SYS_ADMIN.
 func (s *Spawner) Hide(dir string) error {
-	return s.inNewNamespace(func() error { return unix.Mount("tmpfs", dir, "tmpfs", unix.MS_RDONLY, "mode=755") })
+	return s.inOwnNamespace(func() error { return unix.Mount("tmpfs", dir, "tmpfs", unix.MS_RDONLY, "mode=755") })
 }
 
 func bindReadOnly(dir string) error {
@@ -40,7 +40,7 @@ func (s *Spawner) Mount(open func() (*os.Root, error), target string) error {
 
 // MountAs is Mount for a directory that only user may open.
 func (s *Spawner) MountAs(user *Credential, open func() (*os.Root, error), target string) error {
-	err := s.inNewNamespace(func() error {
+	err := s.inOwnNamespace(func() error {
 		if err := os.MkdirAll(target, 0o755); err != nil {
 			return err
 		}
@@ -69,15 +69,19 @@ func (s *Spawner) MountAs(user *Credential, open func() (*os.Root, error), targe
 	return nil
 }
 
-// inNewNamespace moves the forking thread into a copy of its mount namespace, and calls f there.
-func (s *Spawner) inNewNamespace(f func() error) error {
+// inOwnNamespace calls f on the forking thread, in a mount namespace that no earlier child has.
+// A copy costs time for each of the host's mounts, so consecutive calls share one.
+func (s *Spawner) inOwnNamespace(f func() error) error {
 	result := make(chan error)
 	s.forks <- func() {
-		err := UnshareMounts()
-		if err == nil {
-			err = f()
+		if !s.ownsNamespace {
+			if err := UnshareMounts(); err != nil {
+				result <- err
+				return
+			}
+			s.ownsNamespace = true
 		}
-		result <- err
+		result <- f()
 	}
 	return <-result
 }

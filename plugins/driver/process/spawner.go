@@ -80,6 +80,8 @@ type Spawner struct {
 	limit  time.Duration // reachTimeout
 	// privateNetwork is true after IsolateNetwork.
 	privateNetwork bool
+	// ownsNamespace is true while nothing else is in the forking thread's mount namespace. Only that thread uses it.
+	ownsNamespace bool
 
 	mu       sync.Mutex // held from fork to the entry in children
 	children map[int]*Child
@@ -137,6 +139,7 @@ func (s *Spawner) forkAll(group cgroup.Group, joined chan<- error) {
 		runtime.UnlockOSThread()
 		return
 	}
+	s.ownsNamespace = false
 	err := group.JoinThread()
 	joined <- err
 	if err != nil {
@@ -284,6 +287,7 @@ func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 func (s *Spawner) fork(c Command, attr *syscall.ProcAttr, tree *os.File) (*Child, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.ownsNamespace = false
 	defer setOOMScoreAdj(c.OOMScoreAdj)()
 	restore, bindErr := c.Binding.apply()
 	defer restore()

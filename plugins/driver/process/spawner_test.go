@@ -35,6 +35,8 @@ func TestMain(m *testing.M) {
 type request struct {
 	Group    string // of the lane; none for ""
 	Commands []Command
+	// Hide lists directories to hide before a command, by its index.
+	Hide map[int][]string
 }
 
 // answer is its first line of output, and nothing else for commands that
@@ -83,7 +85,12 @@ func runSpawner(asked string) int {
 		return 1
 	}
 	var children []*Child
-	for _, c := range r.Commands {
+	for i, c := range r.Commands {
+		for _, dir := range r.Hide[i] {
+			if err := s.Hide(dir); err != nil {
+				a.Errors = append(a.Errors, err.Error())
+			}
+		}
 		child, err := start(s, c)
 		if err != nil {
 			a.Errors = append(a.Errors, err.Error())

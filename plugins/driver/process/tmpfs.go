@@ -21,7 +21,7 @@ type Tmpfs struct {
 // MountTmpfs shows later children a new tmpfs at target. It needs CAP_SYS_ADMIN, and must precede Isolate.
 func (s *Spawner) MountTmpfs(target string, sizeBytes int64) (*Tmpfs, error) {
 	t := &Tmpfs{target: target}
-	err := s.inNewNamespace(func() (err error) {
+	err := s.inOwnNamespace(func() (err error) {
 		if err := unix.Mount("tmpfs", target, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, fmt.Sprintf("mode=711,size=%d", sizeBytes)); err != nil {
 			return err
 		}
@@ -31,12 +31,11 @@ func (s *Spawner) MountTmpfs(target string, sizeBytes int64) (*Tmpfs, error) {
 		if t.root, err = os.Open(target); err != nil {
 			return err
 		}
-		t.namespace, err = os.Open(threadNamespace)
-		return err
+		if t.namespace, err = os.Open(threadNamespace); err != nil {
+			return err
+		}
+		return UnshareMounts() // the children get a copy, which receives mounts and sends none
 	})
-	if err == nil { // the children get a copy, which receives mounts and sends none
-		err = s.inNewNamespace(func() error { return nil })
-	}
 	if err != nil {
 		t.root.Close()
 		t.namespace.Close()
