@@ -3,6 +3,7 @@
 package process
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -63,7 +64,12 @@ type Stat struct {
 	User     time.Duration
 	System   time.Duration
 	RSSBytes uint64
+	// Kernel is true for a thread of the kernel.
+	Kernel bool
 }
+
+// kernelFlag is PF_KTHREAD, in field 9 of /proc/PID/stat.
+const kernelFlag = 0x00200000
 
 // ended reports whether no thread is left. Of a process that is killed the first
 // thread may be a zombie while others still hold its files, ports and GPUs.
@@ -104,6 +110,7 @@ func parseStat(pid int, content string) (Stat, error) {
 		User:     ticks(number(14)),
 		System:   ticks(number(15)),
 		RSSBytes: number(24) * uint64(os.Getpagesize()),
+		Kernel:   number(9)&kernelFlag != 0,
 	}, nil
 }
 
@@ -146,9 +153,12 @@ func WithEnv(variable string) ([]Ref, error) {
 		return nil, fmt.Errorf("find processes with %s: %w", variable, err)
 	}
 	var found []Ref
+	var environ bytes.Buffer
+	entry := []byte("\x00" + variable + "\x00")
 	for _, pid := range pids {
-		environ, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
-		if err != nil || !strings.Contains("\x00"+string(environ), "\x00"+variable+"\x00") {
+		environ.Reset()
+		environ.WriteByte(0)
+		if err := readEnviron(pid, &environ); err != nil || !bytes.Contains(environ.Bytes(), entry) {
 			continue
 		}
 		if r, err := Find(pid); err == nil {
@@ -158,6 +168,21 @@ func WithEnv(variable string) ([]Ref, error) {
 	return found, nil
 }
 
+// readEnviron appends a process's environment to a buffer. A keeper reads every process's after each
+// run, and os.ReadFile would need more than twice the system calls.
+func readEnviron(pid int, to *bytes.Buffer) error {
+	path := "/proc/" + strconv.Itoa(pid) + "/environ"
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	f := os.NewFile(uintptr(fd), path)
+	defer f.Close()
+	_, err = to.ReadFrom(f)
+	return err
+}
+
+// list returns the host's processes. It leaves out the kernel's threads, which are thousands on a GPU server.
 func list() ([]int, error) {
 	dir, err := os.Open("/proc")
 	if err != nil {
@@ -169,10 +194,24 @@ func list() ([]int, error) {
 		return nil, err
 	}
 	var pids []int
+	skipped := kernelThreads()
 	for _, name := range names {
-		if pid, err := strconv.Atoi(name); err == nil {
+		if pid, err := strconv.Atoi(name); err == nil && !skipped[name] {
 			pids = append(pids, pid)
 		}
 	}
 	return pids, nil
+}
+
+// kernelThreads returns the IDs of kthreadd's children. It is empty if this PID namespace or kernel does not show them.
+func kernelThreads() map[string]bool {
+	if kthreadd, err := Read(2); err != nil || !kthreadd.Kernel {
+		return nil
+	}
+	children, _ := os.ReadFile("/proc/2/task/2/children") // needs CONFIG_PROC_CHILDREN
+	ids := make(map[string]bool)
+	for id := range strings.FieldsSeq(string(children)) {
+		ids[id] = true
+	}
+	return ids
 }
