@@ -48,6 +48,7 @@ type Chain struct {
 func NewChain(dir lane.Dir, c lane.Config, user *process.Credential, log hclog.Logger, hooks ...Hook) *Chain {
 	chain := &Chain{hooks: hooks}
 	d := LaneDraft{Log: log, Lane: c, LaneDir: dir, Task: taskdir.Dir{Path: c.TaskDir, User: user}, Program: TemplateProgram(c)}
+	d.hostInterface = interfaceOf(c.Node.AdvertiseAddress)
 	chain.initial = &Config{RunDraft{LaneDraft: d}}
 	chain.lane.Store(chain.initial)
 	return chain

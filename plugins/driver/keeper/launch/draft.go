@@ -46,6 +46,8 @@ type LaneDraft struct {
 	HiddenDirs   []string // the host's directories that the lane must not see
 	CgroupView   GPUView
 	Localities   map[int]Locality // by local rank
+
+	hostInterface string // has the node's advertised address
 }
 
 // RunDraft adds what lasts for one run to a copy of the lane's configuration.

@@ -8,7 +8,12 @@ func (d *LaneDraft) glooInterface() string {
 	if d.Lane.Container != nil && d.Overrides.Image == "" { // it would replace a setting in the template's image
 		return ""
 	}
-	ip := net.ParseIP(d.Lane.Node.AdvertiseAddress)
+	return d.hostInterface
+}
+
+// interfaceOf returns the name of the interface that has an address, or "". It asks the kernel once for each interface.
+func interfaceOf(address string) string {
+	ip := net.ParseIP(address)
 	interfaces, _ := net.Interfaces() // without any, gloo chooses
 	for _, i := range interfaces {
 		addresses, _ := i.Addrs()
