@@ -50,6 +50,9 @@ type stream struct {
 }
 
 func newStream(path, fifo string, log hclog.Logger) *stream {
+	if fifo == os.DevNull { // the template has disabled Nomad's log collection
+		fifo = ""
+	}
 	return &stream{forward: newForwarder(fifo), log: log, file: logfile.Writer{Path: path, MaxBytes: maxKeptBytes, Backups: 1}}
 }
 
