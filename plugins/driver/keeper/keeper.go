@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -52,6 +53,10 @@ const (
 	// flushTimeout bounds how long the last lines and events may take to Nomad.
 	flushTimeout = 500 * time.Millisecond
 )
+
+// maxProcs is enough cores to hash and upload a checkpoint. The Go runtime keeps memory for each core that it
+// may use, which would double a keeper's size on a GPU server.
+const maxProcs = 16
 
 var bootID = sync.OnceValue(link.BootID)
 
@@ -107,6 +112,7 @@ type keeper struct {
 
 // Main is the life of a keeper's process. It returns the exit code.
 func Main(directory string) int {
+	runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), maxProcs))
 	log := hclog.New(&hclog.LoggerOptions{Name: "keeper", Level: hclog.Info, Output: os.Stderr})
 	// Nothing that happens to terminals, pipes or parents ends a keeper.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGHUP)
@@ -117,7 +123,7 @@ func Main(directory string) int {
 		return 1
 	}
 	defer lock.Close()
-	k, err := prepareKeeper(dir, log)
+	k, err := newKeeper(dir, log)
 	if err == nil {
 		err = k.run()
 	}
@@ -132,12 +138,9 @@ func Main(directory string) int {
 	return 0
 }
 
-func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
+// newKeeper returns a keeper that has all it needs to request admission.
+func newKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 	cfg, err := dir.Config()
-	if err != nil {
-		return nil, err
-	}
-	user, err := process.Lookup(cfg.User)
 	if err != nil {
 		return nil, err
 	}
@@ -145,43 +148,65 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 	if err != nil {
 		return nil, err
 	}
-	hierarchies := cgroup.Detect()
-	group, groupErr := hierarchies.Create(dir.Name(), cfg.Limits())
 	log = log.With("lane", cfg.Lane)
 	k := &keeper{
 		dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), journal: newJournal(log), ports: reservedPorts(cfg.Env),
-		self:      lane.Keeper{Ref: ref, StartedAt: time.Now(), Group: group},
+		self:      lane.Keeper{Ref: ref, StartedAt: time.Now()},
 		localHost: process.OnLocalDisks("/"),
 		queue:     link.NewQueue(maxQueuedReports),
 		orders:    make(chan *linkpb.KeeperOrder, maxQueuedOrders),
 		events:    make(chan machine.Event, maxQueuedEvents),
 		signals:   make(chan os.Signal, 1),
 		ended:     make(chan struct{}), unlinked: make(chan struct{}),
+		spawns:    new(spawns),
 		cancelRun: func() {}, cancelStore: func() {},
-	}
-	if groupErr != nil {
-		log.Warn("cgroup support is incomplete; also tracking processes by ancestry", "mode", hierarchies.Mode(), "error", groupErr)
-		k.journal.tell(time.Now(), machine.Tell{Message: "The lane runs without some of its limits: " + strings.ReplaceAll(groupErr.Error(), "\n", "; ")})
 	}
 	k.relay = newRelay(k.queue.Put)
 	k.machine = machine.New(cfg, time.Now())
 	k.nvml = gpus.Opener(cfg.Node, log)
-	spawner, err := process.NewSpawner(group)
-	if err == nil && cfg.PrivateNetwork { // not a hook, because Nomad's commands can start before those
-		err = spawner.IsolateNetwork()
-	}
-	if err == nil && cfg.LoadTogether { // nor is this, because gangd needs the port to admit the lanes
+	if cfg.LoadTogether { // not a hook, because gangd needs the port to admit the lanes
 		k.rendezvous, err = cfg.Node.Ports.Reserve(context.Background())
 	}
-	k.hooks = launch.NewChain(dir, cfg, user, log, k.assemble(spawner)...)
-	k.resetter = &resetter{hooks: k.hooks, ranks: k.ranks}
 	return k, err
+}
+
+// setUp creates the lane's cgroups, and the parts that start its processes.
+func (k *keeper) setUp() error {
+	user, err := process.Lookup(k.cfg.User)
+	if err != nil {
+		return err
+	}
+	hierarchies := cgroup.Detect()
+	k.self.Group, err = hierarchies.Create(k.dir.Name(), k.cfg.Limits())
+	if err != nil {
+		k.log.Warn("cgroup support is incomplete; also tracking processes by ancestry", "mode", hierarchies.Mode(), "error", err)
+		k.journal.tell(time.Now(), machine.Tell{Message: "The lane runs without some of its limits: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
+	}
+	spawner, err := process.NewSpawner(k.self.Group)
+	if err == nil && k.cfg.PrivateNetwork { // not a hook, because Nomad's commands can start before those
+		err = spawner.IsolateNetwork()
+	}
+	k.hooks = launch.NewChain(k.dir, k.cfg, user, k.log, k.assemble(spawner)...)
+	k.resetter = &resetter{hooks: k.hooks, ranks: k.ranks}
+	return err
 }
 
 func (k *keeper) post(e machine.Event) { k.events <- e }
 
 // run returns when the lane has ended and its end is recorded.
 func (k *keeper) run() error {
+	ctx, cancel := context.WithCancel(blob.WithWriteGate(context.Background(), k.gate.wait))
+	defer cancel()
+	k.publish()
+	k.queue.Replay(k.replay)
+	// The admission waits for Consul, and joining a cgroup waits for the kernel, so they overlap. Orders wait for the loop.
+	go func() {
+		defer close(k.unlinked)
+		link.RunKeeper(ctx, link.ClientConfig{Resolver: resolver(k.cfg.Node), Credentials: k.cfg.Node.Credentials, Log: k.log, Exec: k.serveExec}, k.admit, k.queue, k.orders)
+	}()
+	if err := k.setUp(); err != nil {
+		return err
+	}
 	control, err := listenControl(k.dir)
 	if err != nil {
 		return err
@@ -189,18 +214,10 @@ func (k *keeper) run() error {
 	if err := k.dir.SetKeeper(k.self); err != nil {
 		return errors.Join(err, control.Close())
 	}
-	ctx, cancel := context.WithCancel(blob.WithWriteGate(context.Background(), k.gate.wait))
-	defer cancel()
-	k.publish()
-	k.queue.Replay(k.replay)
 	go k.serveControl(ctx, control)
 	go k.output.run(ctx)
 	go k.watchClocks(ctx)
 	go k.watchProgress(ctx)
-	go func() {
-		defer close(k.unlinked)
-		link.RunKeeper(ctx, link.ClientConfig{Resolver: resolver(k.cfg.Node), Credentials: k.cfg.Node.Credentials, Log: k.log, Exec: k.serveExec}, k.admit, k.queue, k.orders)
-	}()
 	k.log.Info("keeper started", "pid", k.self.PID, "allocation", k.cfg.AllocID)
 	exit := k.loop(ctx)
 	return k.part(ctx, func() { control.Close(); cancel() }, exit)

@@ -24,7 +24,7 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 	k.parking = &models.Parking{Lane: k.cfg, Pins: pins, Spawner: spawner, Group: group, Post: k.post, Warn: warn, Log: log}
 	k.downloads = &hooks.Downloads{Lane: k.cfg, AwaitStore: awaitStore, Log: log}
 	k.checkpoints = &checkpoints.Uploader{Lane: k.cfg, Post: k.post, Log: log, Processes: func() []int { return k.ranks.remaining() }}
-	k.spawns = &spawns{spawner: spawner}
+	k.spawns.spawner = spawner
 	k.ranks = &ranks{
 		dir: k.dir, cfg: k.cfg, group: group, spawner: spawner, spawns: k.spawns,
 		output: k.output, post: k.post, postDiscards: k.parking.PostDiscards, log: log,

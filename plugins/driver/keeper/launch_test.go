@@ -31,7 +31,7 @@ func newTestKeeper(t *testing.T, cfg lane.Config) *keeper {
 	cfg.GPUs, cfg.Processes, cfg.TaskDir = []lane.GPU{{UUID: "a"}}, taskconfig.PerGPU, t.TempDir()
 	cfg.Env = map[string]string{"PATH": os.Getenv("PATH")}
 	dir, log := lane.Dir(cfg.TaskDir), hclog.NewNullLogger()
-	k := &keeper{dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), events: make(chan machine.Event, 10)}
+	k := &keeper{spawns: new(spawns), dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), events: make(chan machine.Event, 10)}
 	k.nvml = func() (gpus.NVML, error) { return unusedGPUs{}, nil }
 	k.hooks = launch.NewChain(dir, cfg, nil, log, k.assemble(theSpawner(t))...)
 	return k

@@ -1,0 +1,19 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestKeeper_UsesFewCoresOfALargeHost(t *testing.T) {
+	t.Setenv("GOMAXPROCS", "192")
+	t.Setenv("GODEBUG", "schedtrace=50")
+	l := newLab(t)
+	c := l.task("serve", "")
+	l.running(c, "wait")
+	eventually(t, "the keeper's runtime reports 16 cores", func() bool {
+		log, _ := os.ReadFile(l.dir(c.ID).KeeperLog())
+		return strings.Contains(string(log), " gomaxprocs=16 ")
+	})
+}
