@@ -27,6 +27,8 @@ const (
 	// clearTimeout bounds how long killed processes may take to be gone.
 	clearTimeout = 10 * time.Second
 	clearPoll    = 10 * time.Millisecond
+	// exitPoll is the first pause for a keeper's exit, which usually takes a few milliseconds, while the next lane waits.
+	exitPoll = time.Millisecond
 	// lingerTimeout bounds the wait for a keeper that has recorded its lane's end, and so holds no
 	// GPU. A thread that syncs a file to a hung NFS server cannot be killed.
 	lingerTimeout = time.Second
@@ -151,14 +153,14 @@ func (t *task) kill() error {
 		return fmt.Errorf("kill the keeper, process %d: %w", t.keeper.PID, err)
 	}
 	deadline, linger := time.Now().Add(clearTimeout), time.Now().Add(lingerTimeout)
-	for t.keeper.Alive() {
+	for delays := retry.Exponential(exitPoll, clearPoll); t.keeper.Alive(); {
 		if _, err := t.dir.Exit(); err == nil && time.Now().After(linger) {
 			return nil
 		}
 		if time.Now().After(deadline) {
 			return fmt.Errorf("the keeper, process %d, did not exit after SIGKILL", t.keeper.PID)
 		}
-		time.Sleep(clearPoll)
+		time.Sleep(delays.NextBackOff())
 	}
 	return nil
 }
