@@ -196,7 +196,8 @@ var nameRule = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
 
 func validName(name string) bool { return len(name) <= MaxNameLen && nameRule.MatchString(name) }
 
-var labelRule = regexp.MustCompile(fmt.Sprintf(`^[A-Za-z0-9._/-]{1,%d}$`, MaxLabelLen))
+// labelRule does not count characters: that would take a kilobyte for each, at the start of every command and keeper.
+var labelRule = regexp.MustCompile(`^[A-Za-z0-9._/-]+$`)
 
 // PerNode is the number of GPUs of each member where the largest node has so
 // many: what is asked for, or else the largest divisor of GPUs that fits.
@@ -422,14 +423,14 @@ func (s *Spec) durations() []namedDuration {
 }
 
 func (f *faults) label(field, value string) {
-	if value != "" && !labelRule.MatchString(value) {
+	if value != "" && !IsLabel(value) {
 		f.bad(field, "%q is not a valid name: use up to %d letters, digits, '.', '_', '-' and '/'", value, MaxLabelLen)
 	}
 }
 
 // IsLabel reports whether the text can name a tenant, a tier, a model, a
 // template, or a gang or node of a scenario.
-func IsLabel(text string) bool { return labelRule.MatchString(text) }
+func IsLabel(text string) bool { return len(text) <= MaxLabelLen && labelRule.MatchString(text) }
 
 func isObject(raw json.RawMessage) bool {
 	var o map[string]json.RawMessage

@@ -29,7 +29,7 @@ var (
 	accessModes     = []string{AccessReader, AccessWriter, AccessSingleWriter, AccessMultiWriter}
 	attachmentModes = []string{"file-system", "block-device"}
 
-	volumeName = regexp.MustCompile(`^\w[\w.-]{0,127}$`)
+	volumeName = regexp.MustCompile(`^\w[\w.-]*$`)
 	// kernelDirs matches what a container needs from the kernel and from its runtime.
 	kernelDirs = regexp.MustCompile(`^/(proc|sys|dev|\.singularity\.d|run/gangd-[^/]*)(/|$)`)
 )
@@ -53,9 +53,15 @@ func (v Volume) hasDestination() bool {
 	return v.Destination != "" && path.Clean(v.Destination) != VolumePath(v.Source)
 }
 
+const maxVolumeNameBytes = 128
+
+func isVolumeName(name string) bool {
+	return len(name) <= maxVolumeNameBytes && volumeName.MatchString(name)
+}
+
 // IsVolumeGrant reports whether text is a valid entry of allow_volumes: NAME, or NAME:rw.
 func IsVolumeGrant(text string) bool {
-	return volumeName.MatchString(strings.TrimSuffix(text, writableSuffix))
+	return isVolumeName(strings.TrimSuffix(text, writableSuffix))
 }
 
 func (o *Overrides) validateVolumes(f *faults) {
@@ -68,7 +74,7 @@ func (o *Overrides) validateVolumes(f *faults) {
 		destination, clean := path.Join("/", v.Destination), path.Clean(v.Destination)
 		escapes := strings.HasPrefix(clean, "../") && !strings.HasPrefix(clean, "../alloc/")
 		switch access, attachment := o.VolumeModes(v.Source); {
-		case !volumeName.MatchString(v.Source):
+		case !isVolumeName(v.Source):
 			f.bad(OverrideVolumes, "source %q must be the name of a Nomad host volume, not a path", v.Source)
 		case v.AccessMode != access || v.AttachmentMode != attachment:
 			f.bad(OverrideVolumes, "all mounts of %s must have the same access_mode and attachment_mode", v.Source)

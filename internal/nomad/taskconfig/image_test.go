@@ -9,6 +9,7 @@ func TestImage(t *testing.T) {
 	for image, valid := range map[string]bool{
 		"ubuntu": true, "registry.example:5000/team/wan:1": true, "wan@sha256:" + strings.Repeat("a", 64): true,
 		"docker://wan": false, "/images/wan.sif": false, "wan:${meta.tag}": false, "wan 1": false,
+		strings.Repeat("a", 400): true, strings.Repeat("a", 401): false,
 	} {
 		s, faults := Review(map[string]any{"command": "python", "image": image})
 		if valid != (len(faults) == 0) || valid && s.Image != image {
