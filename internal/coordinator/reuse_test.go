@@ -24,7 +24,11 @@ func reuseWorld(t *testing.T) *world {
 }
 
 func (w *world) submitCommand(memoryMiB int) gang.ID {
-	spec, template := simSpec(1, 1), msg.Template{Overrides: &gang.OverridePolicy{Allow: gang.OverrideNames}}
+	return w.submitCommandAs(simSpec(1, 1), memoryMiB)
+}
+
+func (w *world) submitCommandAs(spec gang.Spec, memoryMiB int) gang.ID {
+	template := msg.Template{Overrides: &gang.OverridePolicy{Allow: gang.OverrideNames}}
 	spec.Overrides = &gang.Overrides{Command: "train", Resources: gang.Need{MemoryMiB: memoryMiB}}
 	template.Fill(&spec)
 	w.must(template.Admit(&spec))
@@ -93,5 +97,27 @@ func TestReuse_AlternatingGangsKeepTheirLanes(t *testing.T) {
 	}
 	if len(used) != 3 {
 		t.Errorf("three kinds of gangs used %d lanes", len(used))
+	}
+}
+
+func TestReuse_AVictimResetsOnlyLanesThatItsPreemptorCanUse(t *testing.T) {
+	for tenant, reuses := range map[string]bool{"default": true, "other": false} {
+		w := reuseWorld(t)
+		w.mute, w.runSteps = true, 1_000_000
+		victim := w.submitCommandAs(tiered("background", 8, 8), 100)
+		w.await(victim, gang.Running)
+		lane := w.core.gangs.Get(victim).Members()[0].Lane
+
+		spec := tiered("interactive", 8, 8)
+		spec.Tenant = tenant
+		preemptor := w.submitCommandAs(spec, 100)
+		w.await(preemptor, gang.Running)
+
+		if reused := w.core.gangs.Get(preemptor).Members()[0].Lane == lane; reused != reuses {
+			t.Errorf("tenant %s: reused the victim's lane: %t", tenant, reused)
+		}
+		if yielded := w.counts["msg.YieldRun"] > 0; yielded != reuses {
+			t.Errorf("tenant %s: the victim kept its lane: %t", tenant, yielded)
+		}
 	}
 }

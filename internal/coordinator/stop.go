@@ -67,9 +67,7 @@ func (st *stopper) stop(g *gangs.Gang, to, target gang.State, why string, of *la
 
 // Preempt carries out a stop decision, and requeues the gang.
 func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode) {
-	// The engine counts on a victim's weights staying loaded. The keeper kills ranks that do not yield.
-	keepWarm := (!g.Plain() || g.Spec().Profile != "") && (d.Cause == scheduler.Preempted || d.Cause == scheduler.Resized || d.Cause == scheduler.Moved)
-	if mode == scheduler.Hard && !keepWarm {
+	if mode == scheduler.Hard && !st.keepsLanes(g, d) {
 		st.gangs.KillOnStop(g)
 	}
 	requeues := g.PendingStop().Action != gang.StopCancel
@@ -80,6 +78,19 @@ func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
 	if st.gangs.Preempted(g, d, mode) && requeues {
 		st.stats.Preempted(g, d.Cause)
 	}
+}
+
+// keepsLanes reports whether a stopped gang's lanes are worth keeping. The keeper still kills ranks that do not yield.
+func (st *stopper) keepsLanes(g *gangs.Gang, d scheduler.Stop) bool {
+	switch by := st.gangs.Get(d.For); {
+	case d.Cause != scheduler.Preempted && d.Cause != scheduler.Resized && d.Cause != scheduler.Moved:
+		return false
+	case !g.Plain():
+		return true // the engine counts on its weights staying loaded
+	case by != nil && by.Spec().LaneKey() != g.Spec().LaneKey():
+		return false // the preemptor would wait for their reset, and then close them
+	}
+	return g.Spec().Profile != ""
 }
 
 func (st *stopper) whyStopped(g *gangs.Gang, d scheduler.Stop) string {
