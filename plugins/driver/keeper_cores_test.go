@@ -2,12 +2,13 @@ package main
 
 import (
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 )
 
 func TestKeeper_UsesFewCoresOfALargeHost(t *testing.T) {
-	t.Setenv("GOMAXPROCS", "192")
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(192))
 	t.Setenv("GODEBUG", "schedtrace=50")
 	l := newLab(t)
 	c := l.task("serve", "")

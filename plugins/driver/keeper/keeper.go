@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,10 +52,6 @@ const (
 	// flushTimeout bounds how long the last lines and events may take to Nomad.
 	flushTimeout = 500 * time.Millisecond
 )
-
-// maxProcs is enough cores to hash and upload a checkpoint. The Go runtime keeps memory for each core that it
-// may use, which would double a keeper's size on a GPU server.
-const maxProcs = 16
 
 var bootID = sync.OnceValue(link.BootID)
 
@@ -112,7 +107,6 @@ type keeper struct {
 
 // Main is the life of a keeper's process. It returns the exit code.
 func Main(directory string) int {
-	runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), maxProcs))
 	log := hclog.New(&hclog.LoggerOptions{Name: "keeper", Level: hclog.Info, Output: os.Stderr})
 	// Nothing that happens to terminals, pipes or parents ends a keeper.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGHUP)

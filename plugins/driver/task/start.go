@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -28,6 +29,9 @@ const (
 	startPoll    = 5 * time.Millisecond
 	// maxLogBytes is how much of a keeper's log an error may quote.
 	maxLogBytes = 2 << 10
+	// maxKeeperCores is enough to hash and upload a checkpoint. At its start, the Go runtime takes memory for
+	// each core that it may use, which would almost double a keeper's size on a GPU server.
+	maxKeeperCores = 16
 )
 
 // driverState is what Nomad keeps of a task for RecoverTask.
@@ -133,6 +137,9 @@ func (d *Driver) startKeeper(ctx context.Context, dir lane.Dir, c lane.Config) (
 	cmd := exec.Command("/proc/self/exe", keeper.Argument, string(dir))
 	cmd.Args[0] = "gangd-driver"
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", log, log
+	if runtime.GOMAXPROCS(0) > maxKeeperCores {
+		cmd.Env = append(os.Environ(), fmt.Sprint("GOMAXPROCS=", maxKeeperCores))
+	}
 	cmd.ExtraFiles = []*os.File{lock} // becomes keeper.LockFD
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if c.PrivateNetwork {
