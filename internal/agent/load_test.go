@@ -67,6 +67,8 @@ type loadBench struct {
 	nomad   string // the yard's address
 	log     string
 	blobs   string // the store's directory
+	// collections has the garbage collections of each agent that was started.
+	collections []*collectionTrace
 }
 
 // TestAgentOfALoadRun is the agent, and nothing else.
@@ -79,7 +81,7 @@ func TestAgentOfALoadRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := hclog.New(&hclog.LoggerOptions{Name: "gangd", Level: hclog.Info, Output: os.Stderr})
+	log := hclog.New(&hclog.LoggerOptions{Name: "gangd", Level: hclog.Info, Output: os.Stdout})
 	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGTERM)
 	defer stop()
 	go writeProfileOnSignal(log)
@@ -270,6 +272,7 @@ func (b *loadBench) start() {
 	}
 	b.agent = exec.Command(os.Args[0], args...)
 	b.agent.Env = append(os.Environ(), "GANGD_LOAD_CONFIG="+b.config, "GANGD_LOAD_NOMAD="+b.nomad)
+	b.collections = append(b.collections, b.traceCollections(b.agent))
 	b.run(b.agent)
 }
 
@@ -297,7 +300,10 @@ func (b *loadBench) run(p *exec.Cmd) {
 		b.t.Fatal(err)
 	}
 	defer log.Close()
-	p.Stdout, p.Stderr = log, log
+	p.Stdout = log
+	if p.Stderr == nil {
+		p.Stderr = log
+	}
 	if err := p.Start(); err != nil {
 		b.t.Fatal(err)
 	}
@@ -404,6 +410,7 @@ type reply struct {
 	again  string // Retry-After
 	why    string // it is refused
 	gangs  []gang.Status
+	phases []string // Server-Timing
 }
 
 // loadClient is who submits a lot: it keeps its connections.
@@ -428,7 +435,7 @@ func (b *loadBench) submit(ctx context.Context, file string) reply {
 	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil {
 		return reply{took: time.Since(began)}
 	}
-	return reply{resp.StatusCode, time.Since(began), resp.Header.Get("Retry-After"), answer.Error.Message, answer.Gangs}
+	return reply{resp.StatusCode, time.Since(began), resp.Header.Get("Retry-After"), answer.Error.Message, answer.Gangs, resp.Header.Values("Server-Timing")}
 }
 
 // submitMany has n gangs accepted, however often it is told to come again.

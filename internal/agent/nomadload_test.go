@@ -20,7 +20,6 @@ import (
 	"time"
 
 	nomadapi "github.com/hashicorp/nomad/api"
-	"github.com/prometheus/procfs"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -29,6 +28,8 @@ import (
 var (
 	loadRunTime   = flag.Duration("load.run", 2*time.Second, "how long each gang of TestLoadWithNomad runs")
 	loadFirstNode = flag.Int("load.first-node", 0, "internal: the first node that this process simulates")
+	loadBusy      = flag.Bool("load.busy", false, "keep one core busy during TestLoadWithNomad")
+	loadNodeTest  = flag.String("load.node-binary", os.Args[0], "the test binary that simulates the nodes of TestLoadWithNomad, such as an earlier release's")
 )
 
 // nodesPerProcess keeps one garbage collection from delaying the heartbeats of the whole fleet.
@@ -72,7 +73,9 @@ type nomadBench struct {
 	*loadBench
 	api           *nomadapi.Client
 	server, first *exec.Cmd
-	sims          []*exec.Cmd
+	sims          []*exec.Cmd // the last one simulates only the last node
+	// firstUsage is the first agent's, just before it was killed.
+	firstUsage usage
 }
 
 // TestLoadWithNomad starts cold with a backlog, submits at the specified rate, and kills the leader
@@ -90,16 +93,21 @@ func TestLoadWithNomad(t *testing.T) {
 	var (
 		mu       sync.Mutex
 		accepted []gang.Status
-		requests []interval
+		requests []submission
 		sent     atomic.Int64
 		load     sync.WaitGroup
 	)
 	if *loadProfile != "" {
 		load.Go(func() { b.profileNomad(*loadProfile+".nomad", *loadFor/2) })
 	}
+	if *loadBusy {
+		b.run(exec.Command("sh", "-c", "while :; do :; done"))
+	}
+	var silences times
+	load.Go(func() { silences = b.silenceLastNode(*loadFor) })
 	began := time.Now()
 	for left := *loadRunning; left > 0; left -= 50 {
-		accepted = append(accepted, b.submitWithRetries(strings.Repeat(timedGang("background"), min(left, 50)))...)
+		accepted = append(accepted, b.submitWithRetries(strings.Repeat(timedGang("background"), min(left, 50))).gangs...)
 	}
 	raw := b.writeRaw(*loadFor)
 	load.Go(func() {
@@ -108,10 +116,12 @@ func TestLoadWithNomad(t *testing.T) {
 			if sent.Add(1)%5 == 0 {
 				tier = "interactive"
 			}
-			gangs := b.submitWithRetries(timedGang(tier))
+			r := b.submitWithRetries(timedGang(tier))
+			request := submission{interval{at, time.Now()}, parsePhases(r.phases)}
 			mu.Lock()
 			defer mu.Unlock()
-			accepted, requests = append(accepted, gangs...), append(requests, interval{at, time.Now()})
+			accepted = append(accepted, r.gangs...)
+			requests = append(requests, request)
 		})
 	})
 	time.Sleep(*loadFor / 2)
@@ -119,8 +129,12 @@ func TestLoadWithNomad(t *testing.T) {
 	load.Wait()
 	accepted = append(accepted, first...)
 	during, outside := failover.split(requests)
-	t.Logf("failover: the next submission was accepted after %s; %d submissions during it: %s", failover.duration().Round(time.Millisecond), len(during), during)
-	t.Logf("%d submissions outside the failover: %s; raw Consul write %s", len(outside), outside, <-raw)
+	t.Logf("failover: the next submission was accepted after %s; %d submissions during it: %s", failover.duration().Round(time.Millisecond), len(during), durations(during))
+	writes := <-raw
+	t.Logf("%d submissions outside the failover: %s%s; raw Consul write %s", len(outside), durations(outside), durations(outside).ratio(writes), writes)
+	t.Logf("where they waited:\n%s", b.breakdown(outside))
+	t.Logf("a silent node was suspect after %v", []time.Duration(silences))
+	t.Logf("overload mode started %d times", len(b.logLines("the agent is overloaded")))
 	t.Logf("%d gangs accepted; %s%s", len(accepted), b.resources(), b.warnings())
 	defer b.checkTerms() // also explains a failure of the next check
 	b.checkResults(accepted)
@@ -131,13 +145,17 @@ type interval struct{ from, to time.Time }
 
 func (i interval) duration() time.Duration { return i.to.Sub(i.from) }
 
-// split returns the durations of the intervals that overlap i, and of the others.
-func (i interval) split(all []interval) (during, outside times) {
-	for _, other := range all {
-		if other.to.After(i.from) && other.from.Before(i.to) {
-			during = append(during, other.duration())
+func (i interval) overlaps(other interval) bool {
+	return other.to.After(i.from) && other.from.Before(i.to)
+}
+
+// split returns the submissions that overlap i, and the others.
+func (i interval) split(all []submission) (during, outside []submission) {
+	for _, s := range all {
+		if i.overlaps(s.interval) {
+			during = append(during, s)
 		} else {
-			outside = append(outside, other.duration())
+			outside = append(outside, s)
 		}
 	}
 	return during, outside
@@ -190,12 +208,17 @@ func newNomadBench(t *testing.T) *nomadBench {
 	b.startFollower(link)
 	follower := b.address
 
-	for first := 0; first < *loadNodes; first += nodesPerProcess {
-		sim := exec.Command(os.Args[0], "-test.run=^TestLoadWithNomad$", "-test.timeout=0", fmt.Sprint("-load.nodes=", *loadNodes), fmt.Sprint("-load.first-node=", first))
+	simulateRange := func(first, end int) {
+		sim := exec.Command(*loadNodeTest, "-test.run=^TestLoadWithNomad$", "-test.timeout=0", fmt.Sprint("-load.nodes=", end), fmt.Sprint("-load.first-node=", first))
 		sim.Env = append(os.Environ(), "GANGD_LOAD_NOMAD_RPC="+rpc, "GANGD_LOAD_LINK="+b.link+" "+link)
 		b.run(sim)
 		b.sims = append(b.sims, sim)
 	}
+	last := *loadNodes - 1
+	for first := 0; first < last; first += nodesPerProcess {
+		simulateRange(first, last)
+	}
+	simulateRange(last, *loadNodes)
 	b.address = leader // only its metrics count the nodes
 	// Registration can take minutes on a busy machine, so only a lack of progress times out.
 	for ready := 0; ready < *loadNodes-1; {
@@ -254,15 +277,15 @@ func (b *loadBench) get(path string, into any) int {
 	return resp.StatusCode
 }
 
-func (b *nomadBench) submitWithRetries(file string) []gang.Status {
+func (b *nomadBench) submitWithRetries(file string) reply {
 	var r reply
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
 		if r = b.submit(b.t.Context(), file); r.status == http.StatusCreated {
-			return r.gangs
+			return r
 		}
 	}
 	b.t.Errorf("a submission was still refused after %s: %d %s", patience, r.status, r.why)
-	return nil
+	return r
 }
 
 func (b *nomadBench) allocations() []*nomadapi.AllocationListStub {
@@ -280,11 +303,12 @@ func (b *nomadBench) failOver() (interval, []gang.Status) {
 		b.must(b.first.Process.Signal(syscall.SIGUSR1))
 		b.await("the leader has written its profile", func() bool { return len(b.logLines(profileWritten)) > 0 })
 	}
+	b.firstUsage = usageOf(b.first.Process.Pid)
 	began := time.Now()
 	_ = b.first.Process.Kill()
 	_ = b.first.Wait()
 	accepted := b.submitWithRetries(timedGang("interactive"))
-	return interval{began, time.Now()}, accepted
+	return interval{began, time.Now()}, accepted.gangs
 }
 
 // logLines returns the lines of all processes' logs that contain one of the texts.
@@ -338,19 +362,4 @@ func (b *nomadBench) reportFill(began time.Time) {
 		filled = append(filled, time.Unix(0, at).Sub(began))
 	}
 	b.t.Logf("%d allocations on %d nodes; time to a node's first: %s", len(all), len(first), filled)
-}
-
-// resources lists the CPU time so far and the peak memory of each live process.
-func (b *nomadBench) resources() string {
-	usage := make(map[string]string)
-	for name, pid := range map[string]int{
-		"first agent": b.first.Process.Pid, "second agent": b.agent.Process.Pid, "Nomad": b.server.Process.Pid, "Consul": b.consul.Pid(), "first node process": b.sims[0].Process.Pid,
-	} {
-		if p, err := procfs.NewProc(pid); err == nil {
-			stat, _ := p.Stat()
-			status, _ := p.NewStatus()
-			usage[name] = fmt.Sprintf("%.0f CPU s, %d MiB;", stat.CPUTime(), status.VmHWM>>20)
-		}
-	}
-	return fmt.Sprint(usage)
 }

@@ -23,8 +23,8 @@ func domainsOf(n nomad.Node, t config.Topology) (domains []string) {
 
 // Nodes reports the implicit datacenter level separately, because API clients index domains by
 // the configured levels.
-func (s apiScheduler) Nodes(ctx context.Context) ([]cluster.NodeStatus, error) {
-	nodes, err := s.Loop.Nodes(ctx)
+func (s apiScheduler) Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus, error) {
+	nodes, err := s.Loop.Nodes(ctx, only...)
 	for i := range nodes {
 		if n := &nodes[i]; len(n.Domains) > len(s.agent.cfg.Topology.Levels) {
 			n.Datacenter, n.Domains = n.Domains[0], n.Domains[1:]

@@ -17,6 +17,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/timeline"
 )
 
 // forwardedHeader marks a request that came through another agent. It is not
@@ -114,6 +115,11 @@ func (s *Server) newProxy() http.Handler {
 		ModifyResponse: func(r *http.Response) error {
 			r.Header.Del(requestIDHeader) // it is set on the way in
 			r.Header.Del("X-Content-Type-Options")
+			if r.Header.Get(timeline.Header) != "" {
+				phases := timeline.From(r.Request.Context())
+				phases.End("forward") // includes the leader's phases
+				r.Header.Add(timeline.Header, phases.String())
+			}
 			return nil
 		},
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) { s.fail(w, r, forwardProblem(r, err)) },

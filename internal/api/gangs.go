@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/timeline"
 )
 
 // DefaultListLimit is how many gangs a list holds where ?limit= says nothing;
@@ -41,6 +42,7 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	timeline.From(r.Context()).End("parse")
 	return s.submitSpecs(w, r, specs)
 }
 
@@ -75,6 +77,9 @@ func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gan
 	if len(accepted) == 1 {
 		w.Header().Set("Location", "/v1/gangs/"+string(accepted[0].ID))
 	}
+	phases := timeline.From(r.Context())
+	phases.End("reply")
+	w.Header().Set(timeline.Header, phases.String())
 	rest.WriteJSON(w, http.StatusCreated, client.Gangs{Gangs: viewAll(accepted, GangView), Total: len(accepted)})
 	return nil
 }
@@ -155,16 +160,13 @@ func cancelOrdered(g gang.Status) bool {
 }
 
 func (s *Server) cluster(w http.ResponseWriter, r *http.Request) error {
-	nodes, err := s.scheduler.Nodes(r.Context())
+	nodes, err := s.scheduler.Nodes(r.Context(), r.URL.Query()["node"]...)
 	if err != nil {
 		return err
 	}
 	out := client.Cluster{Levels: s.levels, Nodes: []client.NodeStatus{}}
-	wanted := r.URL.Query()["node"]
 	for _, n := range nodes {
-		if len(wanted) == 0 || slices.Contains(wanted, n.ID) || slices.Contains(wanted, n.Name) {
-			out.Nodes = append(out.Nodes, nodeView(n))
-		}
+		out.Nodes = append(out.Nodes, nodeView(n))
 	}
 	rest.WriteJSON(w, http.StatusOK, out)
 	return nil

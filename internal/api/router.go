@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/api/videoapi"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/timeline"
 )
 
 // router serves the route table, and answers 404 or 405 to everything else.
@@ -105,7 +106,7 @@ func (s *Server) quick(rt rest.Route) http.HandlerFunc {
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
-		s.onLeader(w, r.WithContext(ctx), rt.Serve)
+		s.onLeader(w, r.WithContext(timeline.Begin(ctx)), rt.Serve)
 	}
 }
 

@@ -167,7 +167,11 @@ func (s *scheduler) Gangs(_ context.Context, want gang.Selection) (list []gang.S
 	return list, total, s.fail
 }
 
-func (s *scheduler) Nodes(context.Context) ([]cluster.NodeStatus, error) { return s.nodes, s.fail }
+func (s *scheduler) Nodes(_ context.Context, only ...string) ([]cluster.NodeStatus, error) {
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(n cluster.NodeStatus) bool {
+		return len(only) > 0 && !slices.Contains(only, n.ID) && !slices.Contains(only, n.Name)
+	}), s.fail
+}
 
 func (s *scheduler) Watch(_ context.Context, id gang.ID) (<-chan gang.Status, error) {
 	if s.watch == nil {

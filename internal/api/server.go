@@ -93,7 +93,7 @@ type Scheduler interface {
 	Tokens(ctx context.Context) ([]auth.Token, error)
 	MakeToken(ctx context.Context, token auth.Token) (made auth.Token, secret string, err error)
 	RevokeToken(ctx context.Context, id string) error
-	Nodes(ctx context.Context) ([]cluster.NodeStatus, error)
+	Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus, error)
 	// Pools returns the capacity plan once it is durable.
 	Pools(ctx context.Context) (gang.Pools, error)
 	// Windows lists maintenance windows by their beginning. PlanWindow plans one, or

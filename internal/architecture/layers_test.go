@@ -52,7 +52,7 @@ var layers = []layer{
 	{name: "text", packages: []string{"safetext", "textfile"}},
 	{name: "base", uses: []string{"durations", "model"}, packages: []string{
 		"auth/audit", "auth/connlimit", "auth/tlsconfig", "auth/tokens",
-		"mailbox", "retry", "node/devfiles", "node/gpu", "node/gpulist", "node/portrange", "node/runner", "nomad/taskconfig", "store/dirtar", "store/logfile",
+		"mailbox", "retry", "timeline", "node/devfiles", "node/gpu", "node/gpulist", "node/portrange", "node/runner", "nomad/taskconfig", "store/dirtar", "store/logfile",
 	}},
 	{name: "config", uses: []string{"durations", "text", "model", "scheduler", "video"}, packages: []string{"config"}},
 	{name: "jobspec", uses: []string{"text", "model", "base"}, packages: []string{"jobspec"}},

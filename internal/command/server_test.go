@@ -220,7 +220,11 @@ func (w *world) Gangs(_ context.Context, want gang.Selection) (list []gang.Statu
 	return list, total, nil
 }
 
-func (w *world) Nodes(context.Context) ([]cluster.NodeStatus, error) { return w.nodes, nil }
+func (w *world) Nodes(_ context.Context, only ...string) ([]cluster.NodeStatus, error) {
+	return slices.DeleteFunc(slices.Clone(w.nodes), func(n cluster.NodeStatus) bool {
+		return len(only) > 0 && !slices.Contains(only, n.ID) && !slices.Contains(only, n.Name)
+	}), nil
+}
 func (w *world) Ready() error                                        { return nil }
 
 func (*world) Waiting() error           { return nil }

@@ -22,10 +22,12 @@ type fakeSource struct {
 	reads int
 }
 
-func (f *fakeSource) Nodes(context.Context) ([]cluster.NodeStatus, error) { return f.nodes, nil }
-func (*fakeSource) Shares(context.Context) (gang.Shares, error)           { return gang.Shares{}, nil }
-func (*fakeSource) Windows(context.Context) ([]gang.WindowStatus, error)  { return nil, nil }
-func (*fakeSource) Conditions(context.Context) ([]gang.Condition, error)  { return nil, nil }
+func (f *fakeSource) Nodes(context.Context, ...string) ([]cluster.NodeStatus, error) {
+	return f.nodes, nil
+}
+func (*fakeSource) Shares(context.Context) (gang.Shares, error)          { return gang.Shares{}, nil }
+func (*fakeSource) Windows(context.Context) ([]gang.WindowStatus, error) { return nil, nil }
+func (*fakeSource) Conditions(context.Context) ([]gang.Condition, error) { return nil, nil }
 
 func (*fakeSource) Quarantines(context.Context) ([]gang.QuarantineStatus, error) {
 	return []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-bad"}}}, nil

@@ -15,7 +15,7 @@ import (
 
 // Source reads the leader's state. The caller owns the results.
 type Source interface {
-	Nodes(ctx context.Context) ([]cluster.NodeStatus, error)
+	Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus, error)
 	Overview(ctx context.Context) (gang.Overview, error)
 	Shares(ctx context.Context) (gang.Shares, error)
 	Windows(ctx context.Context) ([]gang.WindowStatus, error)

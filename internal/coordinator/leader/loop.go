@@ -129,6 +129,7 @@ type term struct {
 	watchdog *time.Timer        // reset by each turn of the loop
 
 	forecasts *forecaster
+	timelines timelines
 }
 
 // query reads the core within the loop; what it returns is delivered once all
@@ -377,12 +378,14 @@ func (l *Loop) newStepper(t *term, held Term, effects chan<- msg.Effects) *stepp
 
 // step has the core take in what has happened, and hands on what follows.
 func (s *stepper) step(happened ...msg.Input) {
+	s.term.timelines.endSubmitted("queue", happened)
 	began := time.Now()
 	// Time goes on as the monotonic clock has it, without its reading: what is
 	// recorded is all that the core knows of the time. A step of the wall clock
 	// is seen by the next term.
 	out := s.core.Step(s.began.Round(0).UTC().Add(began.Sub(s.began)), happened...)
 	s.cfg.Metrics.stepped(happened, time.Since(began))
+	s.term.timelines.endAnswered("decide", out)
 	if record := s.cfg.Recorder; record != nil && record.WantsBeginning() {
 		record.Begin(s.core.Engine())
 	}

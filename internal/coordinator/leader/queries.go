@@ -117,9 +117,9 @@ func (l *Loop) Owners(ctx context.Context, of map[gang.ID]bool) (map[gang.ID]str
 	return ask(ctx, l, func(v coordinator.View) map[gang.ID]string { return v.Owners(of) })
 }
 
-// Nodes returns the nodes in the order in which they were first seen.
-func (l *Loop) Nodes(ctx context.Context) ([]cluster.NodeStatus, error) {
-	nodes, err := ask(ctx, l, coordinator.View.Nodes)
+// Nodes returns the nodes in the order in which they were first seen: all, or only those with these names or IDs.
+func (l *Loop) Nodes(ctx context.Context, only ...string) ([]cluster.NodeStatus, error) {
+	nodes, err := ask(ctx, l, func(v coordinator.View) []cluster.NodeStatus { return v.Nodes(only...) })
 	for i := range nodes {
 		for _, g := range nodes[i].GPUs {
 			if age, known := l.cfg.Nodes.Heard(g.UUID); known {

@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/timeline"
 )
 
 // Submit accepts all gangs or none; what it returns is durable.
@@ -54,6 +55,7 @@ func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]gang.St
 		return nil, err
 	}
 	defer release()
+	timeline.From(ctx).End("check")
 	return l.request(ctx, func(reply int) msg.Input {
 		in.Reply = reply
 		return in
@@ -210,6 +212,7 @@ func (l *Loop) request(ctx context.Context, in func(reply int) msg.Input) ([]gan
 		return nil, err
 	}
 	defer t.replies.Drop(reply)
+	defer t.timelines.track(reply, timeline.From(ctx))()
 	late := time.NewTimer(takenWithin)
 	defer late.Stop()
 	select {

@@ -150,6 +150,7 @@ func (w *writer) write(group []msg.Effects) error {
 		batches = append(batches, e.Batches...)
 	}
 	if slices.ContainsFunc(group, writes) {
+		w.term.timelines.endAnswered("batch", group...)
 		began := time.Now()
 		w.next = began.Add(commitEvery)
 		committed, err := w.held.Commit(w.term.ctx, batches)
@@ -158,6 +159,7 @@ func (w *writer) write(group []msg.Effects) error {
 			return fmt.Errorf("write %d batches to Consul: %w", len(batches), err)
 		}
 		w.loop.cfg.Metrics.committed(len(batches), time.Since(began))
+		w.term.timelines.endAnswered("commit", group...)
 	}
 	for _, e := range group {
 		for _, a := range e.Actions {

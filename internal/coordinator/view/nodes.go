@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -9,10 +10,14 @@ import (
 )
 
 // Nodes lists the nodes as an operator sees them.
-func (v *Reader) Nodes() []cluster.NodeStatus {
-	out := make([]cluster.NodeStatus, 0, len(v.src.Engine.Cluster().Nodes()))
+func (v *Reader) Nodes(only ...string) []cluster.NodeStatus {
+	nodes := v.src.Engine.Cluster().Nodes()
+	out := make([]cluster.NodeStatus, 0, cmp.Or(len(only), len(nodes)))
 	parking := v.parkingByNode()
-	for _, n := range v.src.Engine.Cluster().Nodes() {
+	for _, n := range nodes {
+		if len(only) > 0 && !slices.Contains(only, n.ID) && !slices.Contains(only, n.Name) {
+			continue
+		}
 		s := cluster.NodeStatus{ID: n.ID, Name: n.Name, Domains: n.Domains, State: n.State, Why: n.Why, Free: n.Free().Count(), HeardMillis: -1, Parking: parking[n.ID]}
 		if n.Capacity != (cluster.Room{}) {
 			s.Room = &cluster.RoomStatus{Capacity: n.Capacity, Foreign: n.Foreign, Left: n.Left(cluster.Free)}
