@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,6 +31,7 @@ type simulated struct {
 	id, leaf string
 	gpus     []*linkpb.Gpu
 	link     link.ClientConfig
+	relay    *link.Relay
 	work     videoWork
 }
 
@@ -63,6 +65,12 @@ func simulate(i int, addresses []string) *simulated {
 	n := &simulated{
 		id: fmt.Sprintf("%08x-0000-4000-8000-000000000000", crc32.ChecksumIEEE(fmt.Append(nil, i))), leaf: fmt.Sprint("l", i/16),
 		link: link.ClientConfig{Resolver: link.Static(addresses), Log: hclog.NewNullLogger()},
+	}
+	n.relay = link.NewRelay()
+	n.link.DialRelay = func() (net.Conn, error) {
+		keeper, driver := net.Pipe()
+		go n.relay.ServeKeeper(driver)
+		return keeper, nil
 	}
 	model := "H100-80GB"
 	if i == 0 {
@@ -99,7 +107,7 @@ func (n *simulated) run(ctx context.Context) {
 	samples := make(chan *linkpb.GpuSamples)
 	go n.sample(ctx, samples)
 	_ = link.RunNode(ctx, n.link, link.BeatInterval, link.Node{ // ends with ctx
-		Hello: n.hello, Samples: samples, Decode: n.work.decode,
+		Hello: n.hello, Samples: samples, Decode: n.work.decode, Relay: n.relay,
 	})
 }
 

@@ -8,7 +8,9 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
+	"net"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,6 +29,8 @@ type ClientConfig struct {
 	Log         hclog.Logger
 	// Exec is required of a keeper with the capability "exec".
 	Exec ExecHandler
+	// DialRelay connects a keeper to the Relay of its driver plugin. It may be nil.
+	DialRelay func() (net.Conn, error)
 	// deadAfter, retellFirst and leaderless are the package's, but in tests.
 	deadAfter, retellFirst time.Duration
 	// leaderless is how long an agent may know of no leader before another is asked.
@@ -48,6 +52,9 @@ type endpoint[R, O any] struct {
 	lease func(*O) *linkpb.Lease
 	// deliver hands an order on; it may block.
 	deliver func(context.Context, *O)
+	// relay, if set, passes the renewals that arrive by another way to take, until its context
+	// ends. It starts with each order in which the agent says that it leads.
+	relay func(ctx context.Context, leads *O, take func(*O))
 	// home is the agent that has read all that was said, and is tried first the next time; nil
 	// where there is none.
 	home *string
@@ -237,18 +244,49 @@ func (w *agentWatch) heard(leader *linkpb.Leader) bool {
 
 // receive delivers orders until the stream ends, or redirects to the address that it returns.
 func receive[R, O any](ctx context.Context, stream grpc.BidiStreamingClient[R, O], e endpoint[R, O], watch *agentWatch) (string, error) {
+	var mu sync.Mutex // the relay also takes orders
+	take := func(ctx context.Context, order *O) (moved bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		if e.leader(order).GetOverloaded() || e.lease != nil && e.lease(order).GetOverloaded() {
+			watch.search.timeouts.overloadedAt = time.Now()
+		}
+		if watch.heard(e.leader(order)) {
+			return true
+		}
+		e.deliver(ctx, order)
+		return false
+	}
+	stopRelay := func() {}
+	defer func() { stopRelay() }()
 	for {
 		order, err := stream.Recv()
 		if err != nil {
 			return "", cmp.Or(context.Cause(ctx), err)
 		}
-		if e.leader(order).GetOverloaded() || e.lease != nil && e.lease(order).GetOverloaded() {
-			watch.search.timeouts.overloadedAt = time.Now()
+		leader := e.leader(order)
+		if leader != nil {
+			stopRelay()
 		}
-		if leader := e.leader(order); watch.heard(leader) {
+		if take(ctx, order) {
 			return leader.Address, errMoved
 		}
-		e.deliver(ctx, order)
+		if leader.GetSelf() && e.relay != nil {
+			stopRelay = runUntilStopped(ctx, func(ctx context.Context) {
+				e.relay(ctx, order, func(renewal *O) { take(ctx, renewal) })
+			})
+		}
+	}
+}
+
+// runUntilStopped runs f in a goroutine. stop cancels its context, and waits for it.
+func runUntilStopped(ctx context.Context, f func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { f(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
 	}
 }
 
@@ -267,6 +305,8 @@ type Node struct {
 	Samples <-chan *linkpb.GpuSamples
 	// LaneNamespace, if set, receives that of each leader. It must not block.
 	LaneNamespace func(string)
+	// Relay is optional. Without it, the agent renews each keeper's stream.
+	Relay *Relay
 }
 
 // RunNode keeps the driver plugin's stream, and beats at the interval. It
@@ -275,18 +315,30 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 	cache := cmp.Or[Cache](n.Cache, noCache{})
 	checks := newChecker(n.Check)
 	deliver := deliverDecodes(cfg, n.Decode, checks.deliver(deliverDownloads(cache)))
-	var overloaded atomic.Bool
+	relay := cmp.Or(n.Relay, NewRelay())
+	renewEvery := requestedRenewalInterval(cmp.Or(cfg.deadAfter, deadAfter))
+	var overloaded, answersRequests atomic.Bool
 	period := func() time.Duration {
 		if overloaded.Load() {
 			return beatSlowdown * interval
 		}
 		return interval
 	}
-	pump := func(ctx context.Context, send func(*linkpb.NodeReport) error) error {
+	pump := func(ctx context.Context, sendReport func(*linkpb.NodeReport) error) error {
 		hello := func() *linkpb.NodeReport {
 			return &linkpb.NodeReport{Hello: n.Hello(), Cache: encodeReport(cache.Report())}
 		}
+		var requested time.Time
+		send := func(report *linkpb.NodeReport) error {
+			// The next heartbeat would be too late.
+			if answersRequests.Load() && time.Since(requested)+period() > renewEvery+slot {
+				report.Renew = relay.request()
+				requested = time.Now()
+			}
+			return sendReport(report)
+		}
 		overloaded.Store(false) // this may be another agent
+		answersRequests.Store(false)
 		err := send(hello())
 		tick := time.NewTimer(untilSlot(rand.N(interval))) // so that nodes which came together do not beat together
 		defer tick.Stop()
@@ -318,6 +370,8 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 		deliver: func(ctx context.Context, o *linkpb.NodeOrder) {
 			if leader := o.GetLeader(); leader != nil {
 				overloaded.Store(leader.Overloaded)
+				answersRequests.Store(leader.Self && leader.Protocol >= protocolRelay)
+				relay.renew(o.RenewedStreams, leader.Overloaded)
 				if leader.Self && n.LaneNamespace != nil {
 					n.LaneNamespace(leader.LaneNamespace)
 				}
@@ -415,6 +469,7 @@ func RunKeeper(ctx context.Context, cfg ClientConfig, hello func() *linkpb.Admit
 		pump:   keeperPump(hello, out),
 		leader: (*linkpb.KeeperOrder).GetLeader,
 		lease:  (*linkpb.KeeperOrder).GetLease,
+		relay:  relayedRenewals(cfg.DialRelay),
 		deliver: deliverExecs(cfg, func(ctx context.Context, o *linkpb.KeeperOrder) {
 			out.answer(o)
 			select {

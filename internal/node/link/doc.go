@@ -1,6 +1,10 @@
 // Package link implements the gRPC streams between nodes and agents: one each for the
 // driver plugin, the device plugin and a keeper, as defined in linkpb. It knows
 // addresses, liveness and leases; what the messages mean is its callers' business.
+//
+// A healthy node sends one heartbeat for all its lanes. Every third or fourth one asks for a renewal,
+// which the driver plugin relays to the keepers. A stream that gets no such renewal in time, as while
+// Nomad restarts, is renewed directly.
 package link
 
 import (
@@ -13,7 +17,7 @@ import (
 
 // Protocol is the version that a hello carries, and the agent's answer to it. A later one
 // adds; it takes nothing away.
-const Protocol = 4
+const Protocol = 5
 
 // Protocols from which a peer understands more.
 const (
@@ -21,6 +25,7 @@ const (
 	OwnShardsUntold      = 3 // ShardsSaved of member 0 without its shards
 	protocolDevicesLeave = 3 // it takes Nomad's word for GPUs until their device plugin comes again
 	protocolOverload     = 4 // Leader.overloaded and Lease.overloaded
+	protocolRelay        = 5 // RenewalRequest
 )
 
 // Times of the link. A host is silent when none of its processes was heard for SilentAfter, which

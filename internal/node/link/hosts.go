@@ -101,17 +101,19 @@ func (s *Server) join(uuids []string) *host {
 	return h
 }
 
-// rejoin is join for who spoke for the host h before, of the same GPUs: thousands of nodes do
-// several times a second. It looks at one of them, if nobody else has told of any since.
+// rejoin is join for a client that has joined h with the same GPUs. Every heartbeat calls it, so
+// it looks up nothing unless h is silent, or another host has taken one of its GPUs.
 func (s *Server) rejoin(h *host, uuids []string) *host {
 	s.mu.Lock()
-	same := len(uuids) > 0 && s.hosts.byUUID[uuids[0]] == h && h.found == len(h.uuids)
-	s.mu.Unlock()
-	if !same {
-		return s.join(uuids)
+	unchanged := !h.silent && h.found == len(h.uuids)
+	if unchanged {
+		s.noteHeard(h)
 	}
-	s.hear(h)
-	return h
+	s.mu.Unlock()
+	if unchanged {
+		return h
+	}
+	return s.join(uuids)
 }
 
 // hear notes a sign of life.

@@ -15,7 +15,13 @@ func keeperOf(a *linkpb.Admit) Keeper { return Keeper{gang.LaneID(a.Lane), a.All
 
 // keeperStream is the stream of one lane's keeper.
 type keeperStream struct {
+	id     streamID
 	orders chan *linkpb.KeeperOrder
+	timer  renewalTimer
+	// restart is closed if the agent has begun to lead since the stream was opened.
+	restart <-chan struct{}
+	// relayed counts the renewals through the driver plugin since the keeper's last message.
+	relayed atomic.Int32
 	// admitted keepers get their lease renewed, whoever leads.
 	admitted atomic.Bool
 	heard    atomic.Bool
@@ -70,6 +76,7 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 		return status.Errorf(codes.PermissionDenied, "lanes run only in gangd's Nomad namespace, not in %.128q", admit.NomadNamespace)
 	}
 	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids, protocol: admit.Protocol}
+	k.id, k.restart = newStreamID(), restart
 	k.execs = make(chan *linkpb.KeeperOrder, maxQueuedExecs)
 	k.capabilities = gang.ParseCapabilities(admit.Capabilities)
 	k.lifetime = newLifetime(stream.Context())
@@ -81,9 +88,11 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 		k.replace(earlier.lifetime)
 	}
 	s.keepers[keeperOf(admit)], host.node = k, admit.NomadNode
+	s.keeperStreams[k.id] = k
 	s.mu.Unlock()
+	defer s.forgetStream(k.id)
 	go s.keeperReports(k, host, first, stream) // it may have to wait, and the keeper does not for who leads
-	return s.keeperOrders(k, restart, stream)
+	return s.keeperOrders(k, stream)
 }
 
 // keeperReports observes the first word of a keeper of a host, and has the others observed as they come.
@@ -102,6 +111,7 @@ func (s *Server) keeperReports(k *keeperStream, h *host, first *linkpb.KeeperRep
 			return
 		}
 		k.heard.Store(true)
+		k.relayed.Store(0)
 		h = s.rejoin(h, admit.GpuUuids)
 		if report.GetBeat() == nil && s.newest(from, k) {
 			s.observe(KeeperReported{from, report})
@@ -133,9 +143,9 @@ func (s *Server) newest(from Keeper, k *keeperStream) bool {
 }
 
 // keeperOrders writes orders until the stream ends.
-func (s *Server) keeperOrders(k *keeperStream, restart <-chan struct{}, stream grpc.BidiStreamingServer[linkpb.KeeperReport, linkpb.KeeperOrder]) error {
+func (s *Server) keeperOrders(k *keeperStream, stream grpc.BidiStreamingServer[linkpb.KeeperReport, linkpb.KeeperOrder]) error {
 	leader := func(l *linkpb.Leader) *linkpb.KeeperOrder {
-		return &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Leader{Leader: l}}
+		return &linkpb.KeeperOrder{Fence: l.Fence, StreamId: uint64(k.id), Order: &linkpb.KeeperOrder_Leader{Leader: l}}
 	}
 	return sendLoop(s, writer[linkpb.KeeperOrder]{
 		ctx:      k.ctx,
@@ -155,7 +165,8 @@ func (s *Server) keeperOrders(k *keeperStream, restart <-chan struct{}, stream g
 		orders:   k.orders,
 		requests: k.execs,
 		ask:      k.ask,
-		restart:  restart,
+		restart:  k.restart,
+		timer:    &k.timer,
 		leader:   leader,
 		unasked:  unaskedRenewals,
 		renew: func(l *linkpb.Leader, wantAnswer bool) *linkpb.KeeperOrder {

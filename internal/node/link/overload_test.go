@@ -119,7 +119,7 @@ func TestOverload_ReleasedKeepersKeepTheirRenewals(t *testing.T) {
 			k := &keeperStream{lifetime: newLifetime(ctx), protocol: protocol}
 			k.admitted.Store(true)
 			last, longest := time.Now(), time.Duration(0)
-			err := s.keeperOrders(k, nil, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
+			err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
 				last, longest = time.Now(), max(longest, time.Since(last))
 				k.heard.Store(true)
 				if !l.Overloaded {
@@ -143,7 +143,7 @@ func TestOverload_KeeperCoversForAFrozenDriver(t *testing.T) {
 		k.admitted.Store(true)
 		age(s, 2*time.Second)
 		time.AfterFunc(renewInterval, func() { s.watchHosts(ctx) })
-		err := s.keeperOrders(k, nil, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
+		err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
 			if !l.NoAnswer {
 				k.heard.Store(true)
 				s.join(k.uuids)

@@ -42,7 +42,7 @@ func TestRenewals_ForAMinute(t *testing.T) {
 			k := &keeperStream{lifetime: newLifetime(ctx)}
 			k.admitted.Store(true)
 			last, asked := time.Now(), 0
-			err := s.keeperOrders(k, nil, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
+			err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
 				if gap := time.Since(last); gap > 1200*time.Millisecond || l.LeaseMillis != 15000 { // as in all releases
 					t.Errorf("%s: got %v after %s", name, l, gap)
 				}

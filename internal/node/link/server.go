@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -92,7 +91,9 @@ type Server struct {
 	leader  *linkpb.Leader
 	hosts   hosts
 	keepers map[Keeper]*keeperStream
-	execs   map[string]pendingExec // by session
+	// keeperStreams also has the streams that newer ones have replaced.
+	keeperStreams map[streamID]*keeperStream
+	execs         map[string]pendingExec // by session
 	// heardInTerm is when any host was last heard; zero if none was since this agent began to lead.
 	heardInTerm time.Time
 	overload    overloadDetector
@@ -112,15 +113,16 @@ func NewServer(log hclog.Logger, observe func(Event), guard Guard) *Server {
 // newServer closes connections without a stream after idle.
 func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Duration) *Server {
 	return &Server{
-		idle:    idle,
-		log:     log,
-		observe: observe,
-		leader:  &linkpb.Leader{Protocol: Protocol},
-		hosts:   newHosts(),
-		keepers: make(map[Keeper]*keeperStream),
-		execs:   make(map[string]pendingExec),
-		changed: make(chan struct{}),
-		restart: make(chan struct{}),
+		idle:          idle,
+		log:           log,
+		observe:       observe,
+		leader:        &linkpb.Leader{Protocol: Protocol},
+		hosts:         newHosts(),
+		keepers:       make(map[Keeper]*keeperStream),
+		execs:         make(map[string]pendingExec),
+		keeperStreams: make(map[streamID]*keeperStream),
+		changed:       make(chan struct{}),
+		restart:       make(chan struct{}),
 
 		silentAfter: SilentAfter,
 		renewEvery:  renewInterval,
@@ -246,7 +248,10 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 	defer end(nil)
 	defer s.driverGone(host, mine)
 	s.cacheReported(host, mine, hello.GpuUuids, first.GetCache())
-	heard := new(atomic.Bool)
+	heard, timer := new(atomic.Bool), new(renewalTimer)
+	// The receiver answers requests itself, because waking sendLoop would cost more than the answer.
+	sender := &sharedSender[linkpb.NodeOrder]{stream: stream}
+	defer sender.close()
 	go func() {
 		for h := host; ; {
 			report, err := stream.Recv()
@@ -256,6 +261,13 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 			}
 			heard.Store(true)
 			h = s.rejoin(h, hello.GpuUuids)
+			if request := report.GetRenew(); request != nil {
+				timer.postpone(s.requestedRenewalLasts())
+				if err := sender.send(s.renewNode(h, request)); err != nil {
+					end(err)
+					return
+				}
+			}
 			s.cacheReported(host, mine, hello.GpuUuids, report.GetCache())
 			s.checked(hello.GpuUuids, report.GetChecked())
 			s.sampled(hello.GpuUuids, report.GetSamples())
@@ -275,7 +287,8 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 		protocol: hello.Protocol,
 		orders:   mine.downloads,
 		requests: mine.checks,
-		send:     stream.Send,
+		send:     sender.send,
+		timer:    timer,
 		restart:  restart,
 		leader: func(l *linkpb.Leader) *linkpb.NodeOrder {
 			return &linkpb.NodeOrder{Order: &linkpb.NodeOrder_Leader{Leader: l}}
@@ -323,28 +336,6 @@ func uuids(gpus []*linkpb.Gpu) []string {
 	return out
 }
 
-// writer is the gangd side of one stream.
-type writer[O any] struct {
-	// ctx ends with the stream, or with the token that it came with, or when its handler cancels it.
-	ctx      context.Context
-	send     func(*O) error
-	protocol uint32 // the client's
-	// orders and requests, for checks or exec sessions, are sent on; nil where there are none.
-	orders, requests <-chan *O
-	// restart is what restarted returned before the first word of the stream was
-	// told to anybody, so that no hello is said to a follower alone.
-	restart <-chan struct{}
-	leader  func(*linkpb.Leader) *O
-	// renew gives what is said each renewInterval, and when ask has something.
-	// Where it is nil, that is who leads.
-	renew func(l *linkpb.Leader, wantAnswer bool) *O
-	ask   <-chan struct{}
-	// unasked is how many renewals want no answer after the client was heard.
-	unasked int
-	// heard is set when something comes; nil for a device plugin, which has said all.
-	heard *atomic.Bool
-}
-
 // lifetime is the context of a stream's handler, which the server can end.
 type lifetime struct {
 	ctx context.Context
@@ -374,49 +365,4 @@ func whyEnded(ctx context.Context) error {
 		return why.Err()
 	}
 	return nil
-}
-
-// sendLoop is the only writer of a stream. It sends the leader at the start and
-// on each change, the queued orders, and a renewal every renewInterval.
-func sendLoop[O any](s *Server, w writer[O]) error {
-	leader, changed := s.leaderNow()
-	err := w.send(w.leader(leader))
-	if w.renew == nil {
-		w.renew = func(l *linkpb.Leader, _ bool) *O { return w.leader(l) }
-	}
-	// A random phase spreads out streams that connected together.
-	renewal := time.NewTimer(rand.N(s.renewEvery))
-	defer renewal.Stop()
-	for quiet := 0; err == nil; {
-		select {
-		case <-renewal.C:
-			if w.heard == nil || w.heard.Swap(false) {
-				quiet = 0
-			} else if quiet++; quiet-w.unasked >= s.quiet {
-				return errFrozen
-			}
-			leader, _ = s.leaderNow()
-			renewal.Reset(untilSlot(s.renewalPeriod(leader, w.protocol)))
-			err = w.send(w.renew(leader, quiet >= w.unasked))
-		case next := <-w.orders:
-			err = w.send(next)
-		case next := <-w.requests:
-			err = w.send(next)
-		case <-w.restart:
-			return status.Error(helloAgain, "this agent became the leader: reconnect")
-		case <-w.ctx.Done():
-			return whyEnded(w.ctx)
-		case <-changed:
-			leader, changed = s.leaderNow()
-			err = w.send(w.leader(leader))
-		case <-w.ask: // its host is late, so every renewal wants an answer from now on
-			if w.heard.Swap(false) {
-				quiet = 0
-			}
-			quiet = max(quiet, w.unasked)
-			leader, _ = s.leaderNow()
-			err = w.send(w.renew(leader, true))
-		}
-	}
-	return err
 }

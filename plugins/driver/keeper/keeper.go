@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -196,7 +197,11 @@ func (k *keeper) run() error {
 	// The admission waits for Consul, and joining a cgroup waits for the kernel, so they overlap. Orders wait for the loop.
 	go func() {
 		defer close(k.unlinked)
-		link.RunKeeper(ctx, link.ClientConfig{Resolver: resolver(k.cfg.Node), Credentials: k.cfg.Node.Credentials, Log: k.log, Exec: k.serveExec}, k.admit, k.queue, k.orders)
+		cfg := link.ClientConfig{
+			Resolver: resolver(k.cfg.Node), Credentials: k.cfg.Node.Credentials, Log: k.log, Exec: k.serveExec,
+			DialRelay: func() (net.Conn, error) { return net.Dial("unix", lane.RelaySocket(filepath.Dir(string(k.dir)))) },
+		}
+		link.RunKeeper(ctx, cfg, k.admit, k.queue, k.orders)
 	}()
 	if err := k.setUp(); err != nil {
 		return err

@@ -49,6 +49,9 @@ func CheckStateDir(stateDir string) error {
 	return nil
 }
 
+// RelaySocket is where the driver plugin relays the leader's renewals to the keepers.
+func RelaySocket(stateDir string) string { return filepath.Join(stateDir, "relay.sock") }
+
 func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
 
 // Name is the lane's name on its node, of 12 hexadecimal digits.

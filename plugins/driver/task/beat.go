@@ -61,7 +61,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	interval := time.Duration(c.BeatMillis) * time.Millisecond
 	err = link.RunNode(ctx, link.ClientConfig{Resolver: c.resolver(), Credentials: c.credentials(), Log: d.log}, interval, link.Node{
 		Hello: hello, Cache: cache, Changed: notices.changed, Check: checks.run, Decode: validation.Serve, Samples: d.startSampling(ctx, c, uuids),
-		LaneNamespace: d.namespace.learn,
+		LaneNamespace: d.namespace.learn, Relay: startRelay(ctx, c.StateDir, d.log),
 	})
 	d.log.Info("node heartbeat stopped", "error", err)
 }

@@ -324,7 +324,9 @@ type NodeReport struct {
 	Cache   *CacheReport `protobuf:"bytes,70,opt,name=cache,proto3" json:"cache,omitempty"`
 	Checked *CheckResult `protobuf:"bytes,80,opt,name=checked,proto3" json:"checked,omitempty"`
 	// Sent every 10 s. Older agents take it for a heartbeat.
-	Samples       *GpuSamples `protobuf:"bytes,160,opt,name=samples,proto3" json:"samples,omitempty"`
+	Samples *GpuSamples `protobuf:"bytes,160,opt,name=samples,proto3" json:"samples,omitempty"`
+	// Asks for a Leader message, which the agent then does not send unasked. Only for a leader of protocol 5.
+	Renew         *RenewalRequest `protobuf:"bytes,3,opt,name=renew,proto3" json:"renew,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -387,6 +389,105 @@ func (x *NodeReport) GetSamples() *GpuSamples {
 	return nil
 }
 
+func (x *NodeReport) GetRenew() *RenewalRequest {
+	if x != nil {
+		return x.Renew
+	}
+	return nil
+}
+
+// RenewalRequest renews the streams of all keepers on a node with one message.
+type RenewalRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// KeeperOrder.stream_id of each keeper that has confirmed its previous renewal to the driver plugin.
+	KeeperStreams []uint64 `protobuf:"fixed64,1,rep,packed,name=keeper_streams,json=keeperStreams,proto3" json:"keeper_streams,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewalRequest) Reset() {
+	*x = RenewalRequest{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewalRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewalRequest) ProtoMessage() {}
+
+func (x *RenewalRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewalRequest.ProtoReflect.Descriptor instead.
+func (*RenewalRequest) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RenewalRequest) GetKeeperStreams() []uint64 {
+	if x != nil {
+		return x.KeeperStreams
+	}
+	return nil
+}
+
+// RelayRequest is what a keeper writes to its driver plugin's Unix socket, at first and after each
+// answer. The answer is a Lease, once the leader has renewed the stream. Both are length-delimited.
+type RelayRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StreamId      uint64                 `protobuf:"fixed64,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayRequest) Reset() {
+	*x = RelayRequest{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayRequest) ProtoMessage() {}
+
+func (x *RelayRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayRequest.ProtoReflect.Descriptor instead.
+func (*RelayRequest) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *RelayRequest) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
 // GpuSamples is the telemetry of the node's GPUs. A GPU that did not answer is omitted.
 type GpuSamples struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -399,7 +500,7 @@ type GpuSamples struct {
 
 func (x *GpuSamples) Reset() {
 	*x = GpuSamples{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[3]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -411,7 +512,7 @@ func (x *GpuSamples) String() string {
 func (*GpuSamples) ProtoMessage() {}
 
 func (x *GpuSamples) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[3]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -424,7 +525,7 @@ func (x *GpuSamples) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuSamples.ProtoReflect.Descriptor instead.
 func (*GpuSamples) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{3}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GpuSamples) GetWindowMillis() uint64 {
@@ -456,7 +557,7 @@ type GpuSample struct {
 
 func (x *GpuSample) Reset() {
 	*x = GpuSample{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[4]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -468,7 +569,7 @@ func (x *GpuSample) String() string {
 func (*GpuSample) ProtoMessage() {}
 
 func (x *GpuSample) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[4]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -481,7 +582,7 @@ func (x *GpuSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuSample.ProtoReflect.Descriptor instead.
 func (*GpuSample) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{4}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GpuSample) GetUuid() string {
@@ -566,7 +667,7 @@ type NodeHello struct {
 
 func (x *NodeHello) Reset() {
 	*x = NodeHello{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[5]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -578,7 +679,7 @@ func (x *NodeHello) String() string {
 func (*NodeHello) ProtoMessage() {}
 
 func (x *NodeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[5]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -591,7 +692,7 @@ func (x *NodeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHello.ProtoReflect.Descriptor instead.
 func (*NodeHello) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{5}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *NodeHello) GetProtocol() uint32 {
@@ -751,7 +852,7 @@ type Shutdown struct {
 
 func (x *Shutdown) Reset() {
 	*x = Shutdown{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -763,7 +864,7 @@ func (x *Shutdown) String() string {
 func (*Shutdown) ProtoMessage() {}
 
 func (x *Shutdown) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -776,7 +877,7 @@ func (x *Shutdown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shutdown.ProtoReflect.Descriptor instead.
 func (*Shutdown) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{6}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Shutdown) GetLeftMillis() uint64 {
@@ -803,7 +904,7 @@ type DiskPressure struct {
 
 func (x *DiskPressure) Reset() {
 	*x = DiskPressure{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -815,7 +916,7 @@ func (x *DiskPressure) String() string {
 func (*DiskPressure) ProtoMessage() {}
 
 func (x *DiskPressure) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -828,7 +929,7 @@ func (x *DiskPressure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskPressure.ProtoReflect.Descriptor instead.
 func (*DiskPressure) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{7}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DiskPressure) GetProblem() string {
@@ -870,7 +971,7 @@ type Validity struct {
 
 func (x *Validity) Reset() {
 	*x = Validity{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +983,7 @@ func (x *Validity) String() string {
 func (*Validity) ProtoMessage() {}
 
 func (x *Validity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +996,7 @@ func (x *Validity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validity.ProtoReflect.Descriptor instead.
 func (*Validity) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Validity) GetFromMillis() int64 {
@@ -922,7 +1023,7 @@ type LiveLanes struct {
 
 func (x *LiveLanes) Reset() {
 	*x = LiveLanes{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -934,7 +1035,7 @@ func (x *LiveLanes) String() string {
 func (*LiveLanes) ProtoMessage() {}
 
 func (x *LiveLanes) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -947,7 +1048,7 @@ func (x *LiveLanes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveLanes.ProtoReflect.Descriptor instead.
 func (*LiveLanes) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LiveLanes) GetLanes() []string {
@@ -969,7 +1070,7 @@ type SpotNotice struct {
 
 func (x *SpotNotice) Reset() {
 	*x = SpotNotice{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -981,7 +1082,7 @@ func (x *SpotNotice) String() string {
 func (*SpotNotice) ProtoMessage() {}
 
 func (x *SpotNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -994,7 +1095,7 @@ func (x *SpotNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpotNotice.ProtoReflect.Descriptor instead.
 func (*SpotNotice) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SpotNotice) GetLeftMillis() uint64 {
@@ -1019,14 +1120,17 @@ type NodeOrder struct {
 	//	*NodeOrder_Downloads
 	//	*NodeOrder_Check
 	//	*NodeOrder_Decode
-	Order         isNodeOrder_Order `protobuf_oneof:"order"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Order isNodeOrder_Order `protobuf_oneof:"order"`
+	// With the Leader that answers a RenewalRequest: the streams that it renews. Their keepers
+	// get no Lease of their own for the next 2 s.
+	RenewedStreams []uint64 `protobuf:"fixed64,3,rep,packed,name=renewed_streams,json=renewedStreams,proto3" json:"renewed_streams,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeOrder) Reset() {
 	*x = NodeOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1038,7 +1142,7 @@ func (x *NodeOrder) String() string {
 func (*NodeOrder) ProtoMessage() {}
 
 func (x *NodeOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1051,7 +1155,7 @@ func (x *NodeOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeOrder.ProtoReflect.Descriptor instead.
 func (*NodeOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *NodeOrder) GetOrder() isNodeOrder_Order {
@@ -1093,6 +1197,13 @@ func (x *NodeOrder) GetDecode() *Decode {
 		if x, ok := x.Order.(*NodeOrder_Decode); ok {
 			return x.Decode
 		}
+	}
+	return nil
+}
+
+func (x *NodeOrder) GetRenewedStreams() []uint64 {
+	if x != nil {
+		return x.RenewedStreams
 	}
 	return nil
 }
@@ -1140,7 +1251,7 @@ type Decode struct {
 
 func (x *Decode) Reset() {
 	*x = Decode{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1263,7 @@ func (x *Decode) String() string {
 func (*Decode) ProtoMessage() {}
 
 func (x *Decode) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1276,7 @@ func (x *Decode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decode.ProtoReflect.Descriptor instead.
 func (*Decode) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Decode) GetSession() string {
@@ -1198,7 +1309,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1210,7 +1321,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1223,7 +1334,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Check) GetId() uint64 {
@@ -1268,7 +1379,7 @@ type CheckResult struct {
 
 func (x *CheckResult) Reset() {
 	*x = CheckResult{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1391,7 @@ func (x *CheckResult) String() string {
 func (*CheckResult) ProtoMessage() {}
 
 func (x *CheckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1404,7 @@ func (x *CheckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResult.ProtoReflect.Descriptor instead.
 func (*CheckResult) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CheckResult) GetId() uint64 {
@@ -1331,7 +1442,7 @@ type CacheReport struct {
 
 func (x *CacheReport) Reset() {
 	*x = CacheReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1343,7 +1454,7 @@ func (x *CacheReport) String() string {
 func (*CacheReport) ProtoMessage() {}
 
 func (x *CacheReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1356,7 +1467,7 @@ func (x *CacheReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheReport.ProtoReflect.Descriptor instead.
 func (*CacheReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CacheReport) GetAddress() string {
@@ -1415,7 +1526,7 @@ type CachedCopy struct {
 
 func (x *CachedCopy) Reset() {
 	*x = CachedCopy{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1427,7 +1538,7 @@ func (x *CachedCopy) String() string {
 func (*CachedCopy) ProtoMessage() {}
 
 func (x *CachedCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1440,7 +1551,7 @@ func (x *CachedCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CachedCopy.ProtoReflect.Descriptor instead.
 func (*CachedCopy) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CachedCopy) GetDigest() string {
@@ -1540,7 +1651,7 @@ type Downloads struct {
 
 func (x *Downloads) Reset() {
 	*x = Downloads{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1663,7 @@ func (x *Downloads) String() string {
 func (*Downloads) ProtoMessage() {}
 
 func (x *Downloads) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1676,7 @@ func (x *Downloads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Downloads.ProtoReflect.Descriptor instead.
 func (*Downloads) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Downloads) GetBlobUrl() string {
@@ -1619,7 +1730,7 @@ type Fetch struct {
 
 func (x *Fetch) Reset() {
 	*x = Fetch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1631,7 +1742,7 @@ func (x *Fetch) String() string {
 func (*Fetch) ProtoMessage() {}
 
 func (x *Fetch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1644,7 +1755,7 @@ func (x *Fetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fetch.ProtoReflect.Descriptor instead.
 func (*Fetch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Fetch) GetDigest() string {
@@ -1715,7 +1826,7 @@ type DeviceReport struct {
 
 func (x *DeviceReport) Reset() {
 	*x = DeviceReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1727,7 +1838,7 @@ func (x *DeviceReport) String() string {
 func (*DeviceReport) ProtoMessage() {}
 
 func (x *DeviceReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1740,7 +1851,7 @@ func (x *DeviceReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceReport.ProtoReflect.Descriptor instead.
 func (*DeviceReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeviceReport) GetGpus() []*Gpu {
@@ -1790,7 +1901,7 @@ type Gpu struct {
 
 func (x *Gpu) Reset() {
 	*x = Gpu{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +1913,7 @@ func (x *Gpu) String() string {
 func (*Gpu) ProtoMessage() {}
 
 func (x *Gpu) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +1926,7 @@ func (x *Gpu) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gpu.ProtoReflect.Descriptor instead.
 func (*Gpu) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Gpu) GetUuid() string {
@@ -1921,7 +2032,7 @@ type DeviceOrder struct {
 
 func (x *DeviceOrder) Reset() {
 	*x = DeviceOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2044,7 @@ func (x *DeviceOrder) String() string {
 func (*DeviceOrder) ProtoMessage() {}
 
 func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2057,7 @@ func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceOrder.ProtoReflect.Descriptor instead.
 func (*DeviceOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeviceOrder) GetOrder() isDeviceOrder_Order {
@@ -2017,7 +2128,7 @@ type KeeperReport struct {
 
 func (x *KeeperReport) Reset() {
 	*x = KeeperReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2029,7 +2140,7 @@ func (x *KeeperReport) String() string {
 func (*KeeperReport) ProtoMessage() {}
 
 func (x *KeeperReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2042,7 +2153,7 @@ func (x *KeeperReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperReport.ProtoReflect.Descriptor instead.
 func (*KeeperReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *KeeperReport) GetReport() isKeeperReport_Report {
@@ -2491,7 +2602,7 @@ type Paused struct {
 
 func (x *Paused) Reset() {
 	*x = Paused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2503,7 +2614,7 @@ func (x *Paused) String() string {
 func (*Paused) ProtoMessage() {}
 
 func (x *Paused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2516,7 +2627,7 @@ func (x *Paused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Paused.ProtoReflect.Descriptor instead.
 func (*Paused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Paused) GetGang() string {
@@ -2582,7 +2693,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +2705,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +2718,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Admit) GetProtocol() uint32 {
@@ -2765,7 +2876,7 @@ type KeeperBeat struct {
 
 func (x *KeeperBeat) Reset() {
 	*x = KeeperBeat{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2777,7 +2888,7 @@ func (x *KeeperBeat) String() string {
 func (*KeeperBeat) ProtoMessage() {}
 
 func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2790,7 +2901,7 @@ func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperBeat.ProtoReflect.Descriptor instead.
 func (*KeeperBeat) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
 }
 
 // LaneReady: all ranks of the lane said that they are ready.
@@ -2809,7 +2920,7 @@ type LaneReady struct {
 
 func (x *LaneReady) Reset() {
 	*x = LaneReady{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2821,7 +2932,7 @@ func (x *LaneReady) String() string {
 func (*LaneReady) ProtoMessage() {}
 
 func (x *LaneReady) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2834,7 +2945,7 @@ func (x *LaneReady) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneReady.ProtoReflect.Descriptor instead.
 func (*LaneReady) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LaneReady) GetModelDigest() string {
@@ -2887,7 +2998,7 @@ type Parking struct {
 
 func (x *Parking) Reset() {
 	*x = Parking{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2899,7 +3010,7 @@ func (x *Parking) String() string {
 func (*Parking) ProtoMessage() {}
 
 func (x *Parking) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2912,7 +3023,7 @@ func (x *Parking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parking.ProtoReflect.Descriptor instead.
 func (*Parking) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Parking) GetBudgetBytes() uint64 {
@@ -2968,7 +3079,7 @@ type ParkedModel struct {
 
 func (x *ParkedModel) Reset() {
 	*x = ParkedModel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3091,7 @@ func (x *ParkedModel) String() string {
 func (*ParkedModel) ProtoMessage() {}
 
 func (x *ParkedModel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3104,7 @@ func (x *ParkedModel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParkedModel.ProtoReflect.Descriptor instead.
 func (*ParkedModel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ParkedModel) GetModel() string {
@@ -3033,7 +3144,7 @@ type SwitchFailed struct {
 
 func (x *SwitchFailed) Reset() {
 	*x = SwitchFailed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3045,7 +3156,7 @@ func (x *SwitchFailed) String() string {
 func (*SwitchFailed) ProtoMessage() {}
 
 func (x *SwitchFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3058,7 +3169,7 @@ func (x *SwitchFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchFailed.ProtoReflect.Descriptor instead.
 func (*SwitchFailed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SwitchFailed) GetGang() string {
@@ -3116,7 +3227,7 @@ type RunAccepted struct {
 
 func (x *RunAccepted) Reset() {
 	*x = RunAccepted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3128,7 +3239,7 @@ func (x *RunAccepted) String() string {
 func (*RunAccepted) ProtoMessage() {}
 
 func (x *RunAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3141,7 +3252,7 @@ func (x *RunAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunAccepted.ProtoReflect.Descriptor instead.
 func (*RunAccepted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RunAccepted) GetGang() string {
@@ -3198,7 +3309,7 @@ type Stage struct {
 
 func (x *Stage) Reset() {
 	*x = Stage{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3210,7 +3321,7 @@ func (x *Stage) String() string {
 func (*Stage) ProtoMessage() {}
 
 func (x *Stage) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3223,7 +3334,7 @@ func (x *Stage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stage.ProtoReflect.Descriptor instead.
 func (*Stage) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Stage) GetGang() string {
@@ -3278,7 +3389,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3290,7 +3401,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3303,7 +3414,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Step) GetGang() string {
@@ -3391,7 +3502,7 @@ type RankStep struct {
 
 func (x *RankStep) Reset() {
 	*x = RankStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3403,7 +3514,7 @@ func (x *RankStep) String() string {
 func (*RankStep) ProtoMessage() {}
 
 func (x *RankStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3416,7 +3527,7 @@ func (x *RankStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankStep.ProtoReflect.Descriptor instead.
 func (*RankStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RankStep) GetRank() uint32 {
@@ -3473,7 +3584,7 @@ type PastStep struct {
 
 func (x *PastStep) Reset() {
 	*x = PastStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3485,7 +3596,7 @@ func (x *PastStep) String() string {
 func (*PastStep) ProtoMessage() {}
 
 func (x *PastStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3498,7 +3609,7 @@ func (x *PastStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastStep.ProtoReflect.Descriptor instead.
 func (*PastStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PastStep) GetI() uint32 {
@@ -3545,7 +3656,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3557,7 +3668,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3570,7 +3681,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Result) GetGang() string {
@@ -3622,7 +3733,7 @@ type Artifact struct {
 
 func (x *Artifact) Reset() {
 	*x = Artifact{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3634,7 +3745,7 @@ func (x *Artifact) String() string {
 func (*Artifact) ProtoMessage() {}
 
 func (x *Artifact) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3647,7 +3758,7 @@ func (x *Artifact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifact.ProtoReflect.Descriptor instead.
 func (*Artifact) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Artifact) GetKey() string {
@@ -3701,7 +3812,7 @@ type ShardsSaved struct {
 
 func (x *ShardsSaved) Reset() {
 	*x = ShardsSaved{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3713,7 +3824,7 @@ func (x *ShardsSaved) String() string {
 func (*ShardsSaved) ProtoMessage() {}
 
 func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3726,7 +3837,7 @@ func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsSaved.ProtoReflect.Descriptor instead.
 func (*ShardsSaved) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ShardsSaved) GetGang() string {
@@ -3779,7 +3890,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3791,7 +3902,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3804,7 +3915,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Shard) GetRank() uint32 {
@@ -3884,7 +3995,7 @@ type SaveStatus struct {
 
 func (x *SaveStatus) Reset() {
 	*x = SaveStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3896,7 +4007,7 @@ func (x *SaveStatus) String() string {
 func (*SaveStatus) ProtoMessage() {}
 
 func (x *SaveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3909,7 +4020,7 @@ func (x *SaveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveStatus.ProtoReflect.Descriptor instead.
 func (*SaveStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SaveStatus) GetGang() string {
@@ -4048,7 +4159,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4060,7 +4171,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4073,7 +4184,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Activity) GetGang() string {
@@ -4126,7 +4237,7 @@ type Interrupted struct {
 
 func (x *Interrupted) Reset() {
 	*x = Interrupted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4138,7 +4249,7 @@ func (x *Interrupted) String() string {
 func (*Interrupted) ProtoMessage() {}
 
 func (x *Interrupted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4151,7 +4262,7 @@ func (x *Interrupted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
 func (*Interrupted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Interrupted) GetGang() string {
@@ -4195,7 +4306,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4207,7 +4318,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4220,7 +4331,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -4258,7 +4369,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4270,7 +4381,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4283,7 +4394,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -4333,7 +4444,7 @@ type Prefetched struct {
 
 func (x *Prefetched) Reset() {
 	*x = Prefetched{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4345,7 +4456,7 @@ func (x *Prefetched) String() string {
 func (*Prefetched) ProtoMessage() {}
 
 func (x *Prefetched) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4358,7 +4469,7 @@ func (x *Prefetched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
 func (*Prefetched) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Prefetched) GetGang() string {
@@ -4415,7 +4526,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4427,7 +4538,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4440,7 +4551,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CheckpointProgress) GetGang() string {
@@ -4474,7 +4585,7 @@ type StoreWait struct {
 
 func (x *StoreWait) Reset() {
 	*x = StoreWait{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4486,7 +4597,7 @@ func (x *StoreWait) String() string {
 func (*StoreWait) ProtoMessage() {}
 
 func (x *StoreWait) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4499,7 +4610,7 @@ func (x *StoreWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
 func (*StoreWait) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StoreWait) GetGang() string {
@@ -4550,7 +4661,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4562,7 +4673,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4575,7 +4686,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -4614,7 +4725,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4626,7 +4737,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4639,7 +4750,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -4727,7 +4838,7 @@ type RunnerWarning struct {
 
 func (x *RunnerWarning) Reset() {
 	*x = RunnerWarning{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4739,7 +4850,7 @@ func (x *RunnerWarning) String() string {
 func (*RunnerWarning) ProtoMessage() {}
 
 func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4752,7 +4863,7 @@ func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerWarning.ProtoReflect.Descriptor instead.
 func (*RunnerWarning) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RunnerWarning) GetGang() string {
@@ -4809,7 +4920,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4821,7 +4932,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4834,7 +4945,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RankExit) GetGang() string {
@@ -4913,7 +5024,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4925,7 +5036,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4938,7 +5049,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Ended) GetGang() string {
@@ -5005,7 +5116,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5017,7 +5128,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5030,7 +5141,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -5074,7 +5185,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5086,7 +5197,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5099,7 +5210,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -5143,14 +5254,16 @@ type KeeperOrder struct {
 	//	*KeeperOrder_Switch
 	//	*KeeperOrder_Preload
 	//	*KeeperOrder_Complete
-	Order         isKeeperOrder_Order `protobuf_oneof:"order"`
+	Order isKeeperOrder_Order `protobuf_oneof:"order"`
+	// With Leader, from protocol 5: a random number that names this stream in a RenewalRequest.
+	StreamId      uint64 `protobuf:"fixed64,12,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5275,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5288,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -5327,6 +5440,13 @@ func (x *KeeperOrder) GetComplete() *RunRef {
 	return nil
 }
 
+func (x *KeeperOrder) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
 type isKeeperOrder_Order interface {
 	isKeeperOrder_Order()
 }
@@ -5436,7 +5556,7 @@ type RunRef struct {
 
 func (x *RunRef) Reset() {
 	*x = RunRef{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5448,7 +5568,7 @@ func (x *RunRef) String() string {
 func (*RunRef) ProtoMessage() {}
 
 func (x *RunRef) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5461,7 +5581,7 @@ func (x *RunRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRef.ProtoReflect.Descriptor instead.
 func (*RunRef) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RunRef) GetGang() string {
@@ -5494,7 +5614,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5506,7 +5626,7 @@ func (x *Switch) String() string {
 func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5519,7 +5639,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Switch) GetRun() *Run {
@@ -5550,7 +5670,7 @@ type Preload struct {
 
 func (x *Preload) Reset() {
 	*x = Preload{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5562,7 +5682,7 @@ func (x *Preload) String() string {
 func (*Preload) ProtoMessage() {}
 
 func (x *Preload) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5575,7 +5695,7 @@ func (x *Preload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preload.ProtoReflect.Descriptor instead.
 func (*Preload) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Preload) GetEvict() []string {
@@ -5620,7 +5740,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5632,7 +5752,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5645,7 +5765,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -5701,7 +5821,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5713,7 +5833,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5726,7 +5846,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Refused) GetReason() string {
@@ -5750,7 +5870,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5762,7 +5882,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5775,7 +5895,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -5879,7 +5999,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5891,7 +6011,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5904,7 +6024,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Run) GetGang() string {
@@ -6162,7 +6282,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6174,7 +6294,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6187,7 +6307,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Pin) GetKind() string {
@@ -6240,7 +6360,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6252,7 +6372,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6265,7 +6385,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Save) GetGang() string {
@@ -6378,7 +6498,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6390,7 +6510,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6403,7 +6523,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Commit) GetGang() string {
@@ -6463,7 +6583,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6475,7 +6595,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6488,7 +6608,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Cancel) GetGang() string {
@@ -6535,7 +6655,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6547,7 +6667,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6560,7 +6680,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Yield) GetGang() string {
@@ -6607,7 +6727,7 @@ type OpenExec struct {
 
 func (x *OpenExec) Reset() {
 	*x = OpenExec{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6619,7 +6739,7 @@ func (x *OpenExec) String() string {
 func (*OpenExec) ProtoMessage() {}
 
 func (x *OpenExec) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6632,7 +6752,7 @@ func (x *OpenExec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExec.ProtoReflect.Descriptor instead.
 func (*OpenExec) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *OpenExec) GetSession() string {
@@ -6683,7 +6803,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6695,7 +6815,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6708,7 +6828,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ExecOutput) GetSession() string {
@@ -6778,7 +6898,7 @@ type ExecInput struct {
 
 func (x *ExecInput) Reset() {
 	*x = ExecInput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6790,7 +6910,7 @@ func (x *ExecInput) String() string {
 func (*ExecInput) ProtoMessage() {}
 
 func (x *ExecInput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6803,7 +6923,7 @@ func (x *ExecInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecInput.ProtoReflect.Descriptor instead.
 func (*ExecInput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ExecInput) GetCommand() [][]byte {
@@ -6865,7 +6985,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6877,7 +6997,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6890,7 +7010,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Close) GetReason() string {
@@ -6910,7 +7030,7 @@ type HandleReport struct {
 
 func (x *HandleReport) Reset() {
 	*x = HandleReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6922,7 +7042,7 @@ func (x *HandleReport) String() string {
 func (*HandleReport) ProtoMessage() {}
 
 func (x *HandleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6935,7 +7055,7 @@ func (x *HandleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleReport.ProtoReflect.Descriptor instead.
 func (*HandleReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *HandleReport) GetQuery() *HandleQuery {
@@ -6965,7 +7085,7 @@ type HandleQuery struct {
 
 func (x *HandleQuery) Reset() {
 	*x = HandleQuery{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6977,7 +7097,7 @@ func (x *HandleQuery) String() string {
 func (*HandleQuery) ProtoMessage() {}
 
 func (x *HandleQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6990,7 +7110,7 @@ func (x *HandleQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleQuery.ProtoReflect.Descriptor instead.
 func (*HandleQuery) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *HandleQuery) GetId() uint64 {
@@ -7048,7 +7168,7 @@ type HandleOrder struct {
 
 func (x *HandleOrder) Reset() {
 	*x = HandleOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7060,7 +7180,7 @@ func (x *HandleOrder) String() string {
 func (*HandleOrder) ProtoMessage() {}
 
 func (x *HandleOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7073,7 +7193,7 @@ func (x *HandleOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleOrder.ProtoReflect.Descriptor instead.
 func (*HandleOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{73}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *HandleOrder) GetOrder() isHandleOrder_Order {
@@ -7143,7 +7263,7 @@ type HandleStatus struct {
 
 func (x *HandleStatus) Reset() {
 	*x = HandleStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7155,7 +7275,7 @@ func (x *HandleStatus) String() string {
 func (*HandleStatus) ProtoMessage() {}
 
 func (x *HandleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7168,7 +7288,7 @@ func (x *HandleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleStatus.ProtoReflect.Descriptor instead.
 func (*HandleStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{74}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *HandleStatus) GetId() uint64 {
@@ -7272,13 +7392,18 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"overloaded\x18\x05 \x01(\bR\n" +
 	"overloaded\x12%\n" +
-	"\x0elane_namespace\x18\x14 \x01(\tR\rlaneNamespace\"\xe0\x01\n" +
+	"\x0elane_namespace\x18\x14 \x01(\tR\rlaneNamespace\"\x95\x02\n" +
 	"\n" +
 	"NodeReport\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.gangd.link.v1.NodeHelloR\x05hello\x120\n" +
 	"\x05cache\x18F \x01(\v2\x1a.gangd.link.v1.CacheReportR\x05cache\x124\n" +
 	"\achecked\x18P \x01(\v2\x1a.gangd.link.v1.CheckResultR\achecked\x124\n" +
-	"\asamples\x18\xa0\x01 \x01(\v2\x19.gangd.link.v1.GpuSamplesR\asamplesJ\x04\b\x02\x10\x03\"_\n" +
+	"\asamples\x18\xa0\x01 \x01(\v2\x19.gangd.link.v1.GpuSamplesR\asamples\x123\n" +
+	"\x05renew\x18\x03 \x01(\v2\x1d.gangd.link.v1.RenewalRequestR\x05renewJ\x04\b\x02\x10\x03\"7\n" +
+	"\x0eRenewalRequest\x12%\n" +
+	"\x0ekeeper_streams\x18\x01 \x03(\x06R\rkeeperStreams\"+\n" +
+	"\fRelayRequest\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x06R\bstreamId\"_\n" +
 	"\n" +
 	"GpuSamples\x12#\n" +
 	"\rwindow_millis\x18\x01 \x01(\x04R\fwindowMillis\x12,\n" +
@@ -7336,12 +7461,13 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"SpotNotice\x12\x1f\n" +
 	"\vleft_millis\x18\x01 \x01(\x04R\n" +
 	"leftMillis\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xe4\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x8d\x02\n" +
 	"\tNodeOrder\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leader\x128\n" +
 	"\tdownloads\x18F \x01(\v2\x18.gangd.link.v1.DownloadsH\x00R\tdownloads\x12,\n" +
 	"\x05check\x18P \x01(\v2\x14.gangd.link.v1.CheckH\x00R\x05check\x12/\n" +
-	"\x06decode\x18Q \x01(\v2\x15.gangd.link.v1.DecodeH\x00R\x06decodeB\a\n" +
+	"\x06decode\x18Q \x01(\v2\x15.gangd.link.v1.DecodeH\x00R\x06decode\x12'\n" +
+	"\x0frenewed_streams\x18\x03 \x03(\x06R\x0erenewedStreamsB\a\n" +
 	"\x05orderJ\x04\b\x02\x10\x03\"4\n" +
 	"\x06Decode\x12\x18\n" +
 	"\asession\x18\x01 \x01(\tR\asession\x12\x10\n" +
@@ -7695,7 +7821,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\fOrderRefused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xae\x06\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xcb\x06\n" +
 	"\vKeeperOrder\x12*\n" +
 	"\x05fence\x18\x01 \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12/\n" +
 	"\x06leader\x18\x02 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leader\x125\n" +
@@ -7713,7 +7839,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\topen_exec\x18\xdc\x01 \x01(\v2\x17.gangd.link.v1.OpenExecH\x00R\bopenExec\x120\n" +
 	"\x06switch\x18\xe6\x01 \x01(\v2\x15.gangd.link.v1.SwitchH\x00R\x06switch\x123\n" +
 	"\apreload\x18\xe7\x01 \x01(\v2\x16.gangd.link.v1.PreloadH\x00R\apreload\x124\n" +
-	"\bcomplete\x18\x8e\x02 \x01(\v2\x15.gangd.link.v1.RunRefH\x00R\bcompleteB\a\n" +
+	"\bcomplete\x18\x8e\x02 \x01(\v2\x15.gangd.link.v1.RunRefH\x00R\bcomplete\x12\x1b\n" +
+	"\tstream_id\x18\f \x01(\x06R\bstreamIdB\a\n" +
 	"\x05order\"6\n" +
 	"\x06RunRef\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
@@ -7922,188 +8049,191 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
 	(*Fence)(nil),               // 2: gangd.link.v1.Fence
 	(*Leader)(nil),              // 3: gangd.link.v1.Leader
 	(*NodeReport)(nil),          // 4: gangd.link.v1.NodeReport
-	(*GpuSamples)(nil),          // 5: gangd.link.v1.GpuSamples
-	(*GpuSample)(nil),           // 6: gangd.link.v1.GpuSample
-	(*NodeHello)(nil),           // 7: gangd.link.v1.NodeHello
-	(*Shutdown)(nil),            // 8: gangd.link.v1.Shutdown
-	(*DiskPressure)(nil),        // 9: gangd.link.v1.DiskPressure
-	(*Validity)(nil),            // 10: gangd.link.v1.Validity
-	(*LiveLanes)(nil),           // 11: gangd.link.v1.LiveLanes
-	(*SpotNotice)(nil),          // 12: gangd.link.v1.SpotNotice
-	(*NodeOrder)(nil),           // 13: gangd.link.v1.NodeOrder
-	(*Decode)(nil),              // 14: gangd.link.v1.Decode
-	(*Check)(nil),               // 15: gangd.link.v1.Check
-	(*CheckResult)(nil),         // 16: gangd.link.v1.CheckResult
-	(*CacheReport)(nil),         // 17: gangd.link.v1.CacheReport
-	(*CachedCopy)(nil),          // 18: gangd.link.v1.CachedCopy
-	(*Downloads)(nil),           // 19: gangd.link.v1.Downloads
-	(*Fetch)(nil),               // 20: gangd.link.v1.Fetch
-	(*DeviceReport)(nil),        // 21: gangd.link.v1.DeviceReport
-	(*Gpu)(nil),                 // 22: gangd.link.v1.Gpu
-	(*DeviceOrder)(nil),         // 23: gangd.link.v1.DeviceOrder
-	(*KeeperReport)(nil),        // 24: gangd.link.v1.KeeperReport
-	(*Paused)(nil),              // 25: gangd.link.v1.Paused
-	(*Admit)(nil),               // 26: gangd.link.v1.Admit
-	(*KeeperBeat)(nil),          // 27: gangd.link.v1.KeeperBeat
-	(*LaneReady)(nil),           // 28: gangd.link.v1.LaneReady
-	(*Parking)(nil),             // 29: gangd.link.v1.Parking
-	(*ParkedModel)(nil),         // 30: gangd.link.v1.ParkedModel
-	(*SwitchFailed)(nil),        // 31: gangd.link.v1.SwitchFailed
-	(*RunAccepted)(nil),         // 32: gangd.link.v1.RunAccepted
-	(*Stage)(nil),               // 33: gangd.link.v1.Stage
-	(*Step)(nil),                // 34: gangd.link.v1.Step
-	(*RankStep)(nil),            // 35: gangd.link.v1.RankStep
-	(*PastStep)(nil),            // 36: gangd.link.v1.PastStep
-	(*Result)(nil),              // 37: gangd.link.v1.Result
-	(*Artifact)(nil),            // 38: gangd.link.v1.Artifact
-	(*ShardsSaved)(nil),         // 39: gangd.link.v1.ShardsSaved
-	(*Shard)(nil),               // 40: gangd.link.v1.Shard
-	(*SaveStatus)(nil),          // 41: gangd.link.v1.SaveStatus
-	(*Activity)(nil),            // 42: gangd.link.v1.Activity
-	(*Interrupted)(nil),         // 43: gangd.link.v1.Interrupted
-	(*SaveMissed)(nil),          // 44: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 45: gangd.link.v1.CheckpointCommitted
-	(*Prefetched)(nil),          // 46: gangd.link.v1.Prefetched
-	(*CheckpointProgress)(nil),  // 47: gangd.link.v1.CheckpointProgress
-	(*StoreWait)(nil),           // 48: gangd.link.v1.StoreWait
-	(*Clocks)(nil),              // 49: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 50: gangd.link.v1.RunnerError
-	(*RunnerWarning)(nil),       // 51: gangd.link.v1.RunnerWarning
-	(*RankExit)(nil),            // 52: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 53: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 54: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 55: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 56: gangd.link.v1.KeeperOrder
-	(*RunRef)(nil),              // 57: gangd.link.v1.RunRef
-	(*Switch)(nil),              // 58: gangd.link.v1.Switch
-	(*Preload)(nil),             // 59: gangd.link.v1.Preload
-	(*Admitted)(nil),            // 60: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 61: gangd.link.v1.Refused
-	(*Lease)(nil),               // 62: gangd.link.v1.Lease
-	(*Run)(nil),                 // 63: gangd.link.v1.Run
-	(*Pin)(nil),                 // 64: gangd.link.v1.Pin
-	(*Save)(nil),                // 65: gangd.link.v1.Save
-	(*Commit)(nil),              // 66: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 67: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 68: gangd.link.v1.Yield
-	(*OpenExec)(nil),            // 69: gangd.link.v1.OpenExec
-	(*ExecOutput)(nil),          // 70: gangd.link.v1.ExecOutput
-	(*ExecInput)(nil),           // 71: gangd.link.v1.ExecInput
-	(*Close)(nil),               // 72: gangd.link.v1.Close
-	(*HandleReport)(nil),        // 73: gangd.link.v1.HandleReport
-	(*HandleQuery)(nil),         // 74: gangd.link.v1.HandleQuery
-	(*HandleOrder)(nil),         // 75: gangd.link.v1.HandleOrder
-	(*HandleStatus)(nil),        // 76: gangd.link.v1.HandleStatus
-	nil,                         // 77: gangd.link.v1.Admit.PortsEntry
-	nil,                         // 78: gangd.link.v1.Run.InputsEntry
+	(*RenewalRequest)(nil),      // 5: gangd.link.v1.RenewalRequest
+	(*RelayRequest)(nil),        // 6: gangd.link.v1.RelayRequest
+	(*GpuSamples)(nil),          // 7: gangd.link.v1.GpuSamples
+	(*GpuSample)(nil),           // 8: gangd.link.v1.GpuSample
+	(*NodeHello)(nil),           // 9: gangd.link.v1.NodeHello
+	(*Shutdown)(nil),            // 10: gangd.link.v1.Shutdown
+	(*DiskPressure)(nil),        // 11: gangd.link.v1.DiskPressure
+	(*Validity)(nil),            // 12: gangd.link.v1.Validity
+	(*LiveLanes)(nil),           // 13: gangd.link.v1.LiveLanes
+	(*SpotNotice)(nil),          // 14: gangd.link.v1.SpotNotice
+	(*NodeOrder)(nil),           // 15: gangd.link.v1.NodeOrder
+	(*Decode)(nil),              // 16: gangd.link.v1.Decode
+	(*Check)(nil),               // 17: gangd.link.v1.Check
+	(*CheckResult)(nil),         // 18: gangd.link.v1.CheckResult
+	(*CacheReport)(nil),         // 19: gangd.link.v1.CacheReport
+	(*CachedCopy)(nil),          // 20: gangd.link.v1.CachedCopy
+	(*Downloads)(nil),           // 21: gangd.link.v1.Downloads
+	(*Fetch)(nil),               // 22: gangd.link.v1.Fetch
+	(*DeviceReport)(nil),        // 23: gangd.link.v1.DeviceReport
+	(*Gpu)(nil),                 // 24: gangd.link.v1.Gpu
+	(*DeviceOrder)(nil),         // 25: gangd.link.v1.DeviceOrder
+	(*KeeperReport)(nil),        // 26: gangd.link.v1.KeeperReport
+	(*Paused)(nil),              // 27: gangd.link.v1.Paused
+	(*Admit)(nil),               // 28: gangd.link.v1.Admit
+	(*KeeperBeat)(nil),          // 29: gangd.link.v1.KeeperBeat
+	(*LaneReady)(nil),           // 30: gangd.link.v1.LaneReady
+	(*Parking)(nil),             // 31: gangd.link.v1.Parking
+	(*ParkedModel)(nil),         // 32: gangd.link.v1.ParkedModel
+	(*SwitchFailed)(nil),        // 33: gangd.link.v1.SwitchFailed
+	(*RunAccepted)(nil),         // 34: gangd.link.v1.RunAccepted
+	(*Stage)(nil),               // 35: gangd.link.v1.Stage
+	(*Step)(nil),                // 36: gangd.link.v1.Step
+	(*RankStep)(nil),            // 37: gangd.link.v1.RankStep
+	(*PastStep)(nil),            // 38: gangd.link.v1.PastStep
+	(*Result)(nil),              // 39: gangd.link.v1.Result
+	(*Artifact)(nil),            // 40: gangd.link.v1.Artifact
+	(*ShardsSaved)(nil),         // 41: gangd.link.v1.ShardsSaved
+	(*Shard)(nil),               // 42: gangd.link.v1.Shard
+	(*SaveStatus)(nil),          // 43: gangd.link.v1.SaveStatus
+	(*Activity)(nil),            // 44: gangd.link.v1.Activity
+	(*Interrupted)(nil),         // 45: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 46: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 47: gangd.link.v1.CheckpointCommitted
+	(*Prefetched)(nil),          // 48: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 49: gangd.link.v1.CheckpointProgress
+	(*StoreWait)(nil),           // 50: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 51: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 52: gangd.link.v1.RunnerError
+	(*RunnerWarning)(nil),       // 53: gangd.link.v1.RunnerWarning
+	(*RankExit)(nil),            // 54: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 55: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 56: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 57: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 58: gangd.link.v1.KeeperOrder
+	(*RunRef)(nil),              // 59: gangd.link.v1.RunRef
+	(*Switch)(nil),              // 60: gangd.link.v1.Switch
+	(*Preload)(nil),             // 61: gangd.link.v1.Preload
+	(*Admitted)(nil),            // 62: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 63: gangd.link.v1.Refused
+	(*Lease)(nil),               // 64: gangd.link.v1.Lease
+	(*Run)(nil),                 // 65: gangd.link.v1.Run
+	(*Pin)(nil),                 // 66: gangd.link.v1.Pin
+	(*Save)(nil),                // 67: gangd.link.v1.Save
+	(*Commit)(nil),              // 68: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 69: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 70: gangd.link.v1.Yield
+	(*OpenExec)(nil),            // 71: gangd.link.v1.OpenExec
+	(*ExecOutput)(nil),          // 72: gangd.link.v1.ExecOutput
+	(*ExecInput)(nil),           // 73: gangd.link.v1.ExecInput
+	(*Close)(nil),               // 74: gangd.link.v1.Close
+	(*HandleReport)(nil),        // 75: gangd.link.v1.HandleReport
+	(*HandleQuery)(nil),         // 76: gangd.link.v1.HandleQuery
+	(*HandleOrder)(nil),         // 77: gangd.link.v1.HandleOrder
+	(*HandleStatus)(nil),        // 78: gangd.link.v1.HandleStatus
+	nil,                         // 79: gangd.link.v1.Admit.PortsEntry
+	nil,                         // 80: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
-	7,  // 1: gangd.link.v1.NodeReport.hello:type_name -> gangd.link.v1.NodeHello
-	17, // 2: gangd.link.v1.NodeReport.cache:type_name -> gangd.link.v1.CacheReport
-	16, // 3: gangd.link.v1.NodeReport.checked:type_name -> gangd.link.v1.CheckResult
-	5,  // 4: gangd.link.v1.NodeReport.samples:type_name -> gangd.link.v1.GpuSamples
-	6,  // 5: gangd.link.v1.GpuSamples.gpus:type_name -> gangd.link.v1.GpuSample
-	12, // 6: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
-	11, // 7: gangd.link.v1.NodeHello.live:type_name -> gangd.link.v1.LiveLanes
-	10, // 8: gangd.link.v1.NodeHello.certificate:type_name -> gangd.link.v1.Validity
-	10, // 9: gangd.link.v1.NodeHello.ca:type_name -> gangd.link.v1.Validity
-	9,  // 10: gangd.link.v1.NodeHello.disk_pressure:type_name -> gangd.link.v1.DiskPressure
-	8,  // 11: gangd.link.v1.NodeHello.shutdown:type_name -> gangd.link.v1.Shutdown
-	3,  // 12: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
-	19, // 13: gangd.link.v1.NodeOrder.downloads:type_name -> gangd.link.v1.Downloads
-	15, // 14: gangd.link.v1.NodeOrder.check:type_name -> gangd.link.v1.Check
-	14, // 15: gangd.link.v1.NodeOrder.decode:type_name -> gangd.link.v1.Decode
-	18, // 16: gangd.link.v1.CacheReport.copies:type_name -> gangd.link.v1.CachedCopy
-	20, // 17: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
-	22, // 18: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
-	3,  // 19: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
-	26, // 20: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
-	27, // 21: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
-	28, // 22: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
-	32, // 23: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
-	33, // 24: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
-	34, // 25: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
-	37, // 26: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	50, // 27: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	52, // 28: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	53, // 29: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	54, // 30: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	55, // 31: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
-	39, // 32: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	44, // 33: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	45, // 34: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
-	41, // 35: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
-	43, // 36: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	49, // 37: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	46, // 38: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
-	47, // 39: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	48, // 40: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
-	42, // 41: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
-	51, // 42: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
-	29, // 43: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
-	31, // 44: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
-	57, // 45: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
-	9,  // 46: gangd.link.v1.KeeperReport.disk_pressure:type_name -> gangd.link.v1.DiskPressure
-	25, // 47: gangd.link.v1.KeeperReport.paused:type_name -> gangd.link.v1.Paused
-	0,  // 48: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 49: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	77, // 50: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
-	30, // 51: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
-	36, // 52: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	35, // 53: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	36, // 54: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	38, // 55: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	38, // 56: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	40, // 57: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 58: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 59: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 60: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	60, // 61: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	61, // 62: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	62, // 63: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	63, // 64: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	67, // 65: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	72, // 66: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	65, // 67: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	66, // 68: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	68, // 69: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	63, // 70: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	69, // 71: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
-	58, // 72: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
-	59, // 73: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
-	57, // 74: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
-	63, // 75: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
-	64, // 76: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
-	63, // 77: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	78, // 78: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	64, // 79: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	74, // 80: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
-	3,  // 81: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
-	76, // 82: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
-	38, // 83: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 84: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	21, // 85: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	24, // 86: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	70, // 87: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
-	73, // 88: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
-	13, // 89: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	23, // 90: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	56, // 91: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	71, // 92: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
-	75, // 93: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
-	89, // [89:94] is the sub-list for method output_type
-	84, // [84:89] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	9,  // 1: gangd.link.v1.NodeReport.hello:type_name -> gangd.link.v1.NodeHello
+	19, // 2: gangd.link.v1.NodeReport.cache:type_name -> gangd.link.v1.CacheReport
+	18, // 3: gangd.link.v1.NodeReport.checked:type_name -> gangd.link.v1.CheckResult
+	7,  // 4: gangd.link.v1.NodeReport.samples:type_name -> gangd.link.v1.GpuSamples
+	5,  // 5: gangd.link.v1.NodeReport.renew:type_name -> gangd.link.v1.RenewalRequest
+	8,  // 6: gangd.link.v1.GpuSamples.gpus:type_name -> gangd.link.v1.GpuSample
+	14, // 7: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
+	13, // 8: gangd.link.v1.NodeHello.live:type_name -> gangd.link.v1.LiveLanes
+	12, // 9: gangd.link.v1.NodeHello.certificate:type_name -> gangd.link.v1.Validity
+	12, // 10: gangd.link.v1.NodeHello.ca:type_name -> gangd.link.v1.Validity
+	11, // 11: gangd.link.v1.NodeHello.disk_pressure:type_name -> gangd.link.v1.DiskPressure
+	10, // 12: gangd.link.v1.NodeHello.shutdown:type_name -> gangd.link.v1.Shutdown
+	3,  // 13: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
+	21, // 14: gangd.link.v1.NodeOrder.downloads:type_name -> gangd.link.v1.Downloads
+	17, // 15: gangd.link.v1.NodeOrder.check:type_name -> gangd.link.v1.Check
+	16, // 16: gangd.link.v1.NodeOrder.decode:type_name -> gangd.link.v1.Decode
+	20, // 17: gangd.link.v1.CacheReport.copies:type_name -> gangd.link.v1.CachedCopy
+	22, // 18: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
+	24, // 19: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
+	3,  // 20: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
+	28, // 21: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
+	29, // 22: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
+	30, // 23: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
+	34, // 24: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
+	35, // 25: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
+	36, // 26: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
+	39, // 27: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
+	52, // 28: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	54, // 29: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	55, // 30: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	56, // 31: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	57, // 32: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	41, // 33: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
+	46, // 34: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	47, // 35: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	43, // 36: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
+	45, // 37: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	51, // 38: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	48, // 39: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	49, // 40: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	50, // 41: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	44, // 42: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
+	53, // 43: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
+	31, // 44: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
+	33, // 45: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
+	59, // 46: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
+	11, // 47: gangd.link.v1.KeeperReport.disk_pressure:type_name -> gangd.link.v1.DiskPressure
+	27, // 48: gangd.link.v1.KeeperReport.paused:type_name -> gangd.link.v1.Paused
+	0,  // 49: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 50: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	79, // 51: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
+	32, // 52: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
+	38, // 53: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	37, // 54: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	38, // 55: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	40, // 56: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	40, // 57: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	42, // 58: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 59: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 60: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 61: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	62, // 62: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	63, // 63: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	64, // 64: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	65, // 65: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	69, // 66: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	74, // 67: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	67, // 68: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	68, // 69: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	70, // 70: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	65, // 71: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	71, // 72: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
+	60, // 73: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
+	61, // 74: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
+	59, // 75: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
+	65, // 76: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
+	66, // 77: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
+	65, // 78: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	80, // 79: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	66, // 80: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	76, // 81: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
+	3,  // 82: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
+	78, // 83: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
+	40, // 84: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 85: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	23, // 86: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	26, // 87: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	72, // 88: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
+	75, // 89: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
+	15, // 90: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	25, // 91: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	58, // 92: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	73, // 93: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
+	77, // 94: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
+	90, // [90:95] is the sub-list for method output_type
+	85, // [85:90] is the sub-list for method input_type
+	85, // [85:85] is the sub-list for extension type_name
+	85, // [85:85] is the sub-list for extension extendee
+	0,  // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -8111,17 +8241,17 @@ func file_internal_node_link_linkpb_link_proto_init() {
 	if File_internal_node_link_linkpb_link_proto != nil {
 		return
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[4].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[11].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[6].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[13].OneofWrappers = []any{
 		(*NodeOrder_Leader)(nil),
 		(*NodeOrder_Downloads)(nil),
 		(*NodeOrder_Check)(nil),
 		(*NodeOrder_Decode)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[21].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[23].OneofWrappers = []any{
 		(*DeviceOrder_Leader)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[22].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[24].OneofWrappers = []any{
 		(*KeeperReport_Admit)(nil),
 		(*KeeperReport_Beat)(nil),
 		(*KeeperReport_Ready)(nil),
@@ -8151,9 +8281,9 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_DiskPressure)(nil),
 		(*KeeperReport_Paused)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[35].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[48].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[54].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[37].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[50].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[56].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -8170,10 +8300,10 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_Preload)(nil),
 		(*KeeperOrder_Complete)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[58].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[63].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[68].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[73].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[60].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[65].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[70].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[75].OneofWrappers = []any{
 		(*HandleOrder_Leader)(nil),
 		(*HandleOrder_Status)(nil),
 	}
@@ -8183,7 +8313,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   77,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

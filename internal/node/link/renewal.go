@@ -1,0 +1,56 @@
+package link
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/gangd/gangd/internal/mailbox"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// maxRelayed renewals in a row, about 30 s, may pass without a message from a keeper. It is then asked
+// for one, because its own connection can break while the driver plugin's works.
+const maxRelayed = 20
+
+// streamID names a keeper's stream. It is random, so no other agent or term has the same one.
+type streamID uint64
+
+func newStreamID() streamID { return streamID(rand.Uint64() | 1) } // 0 means none
+
+// requestedRenewalInterval is how often a driver plugin asks for a renewal: every 1.5 s.
+func requestedRenewalInterval(deadAfter time.Duration) time.Duration { return deadAfter * 5 / 9 }
+
+// requestedRenewalLasts is how long a requested renewal replaces the unasked ones: 2 s. That is
+// longer than the interval of requests, and shorter than deadAfter and a keeper's write window.
+func (s *Server) requestedRenewalLasts() time.Duration { return s.renewEvery * 5 / 3 }
+
+// renewNode answers a driver plugin's request. It renews only the streams that would get the
+// leader's lease directly, so a relayed renewal permits nothing more. The request itself shows
+// that the host is not silent.
+func (s *Server) renewNode(h *host, request *linkpb.RenewalRequest) *linkpb.NodeOrder {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	answer := &linkpb.NodeOrder{Order: &linkpb.NodeOrder_Leader{Leader: s.leader}}
+	if !s.leader.Self {
+		return answer
+	}
+	for _, id := range request.KeeperStreams {
+		k := s.keeperStreams[streamID(id)]
+		if k == nil || k.restart != s.restart || k.ctx.Err() != nil || !k.admitted.Load() || s.hosts.of(k.uuids) != h {
+			continue
+		}
+		if k.relayed.Add(1) > maxRelayed {
+			mailbox.Notify(k.ask)
+			continue
+		}
+		k.timer.postpone(s.requestedRenewalLasts())
+		answer.RenewedStreams = append(answer.RenewedStreams, id)
+	}
+	return answer
+}
+
+func (s *Server) forgetStream(id streamID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.keeperStreams, id)
+}
