@@ -8,6 +8,9 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 )
 
+// silentHosts selects the metric that counts how often a node became suspect.
+const silentHosts = `="HostSilent"}`
+
 // silenceLastNode freezes the last node twice in each half of a run, and returns how long it took to
 // become suspect. It does nothing in a run that is too short to keep that apart from the failover.
 func (b *nomadBench) silenceLastNode(run time.Duration) (took times) {

@@ -85,8 +85,16 @@ func (b *loadBench) breakdown(all []submission) string {
 		fmt.Fprintf(table, "%d of %d\t\n", collected, len(group))
 	}
 	row("all", sorted)
-	row("slowest 1%", sorted[:(len(sorted)+99)/100])
+	slowest := sorted[:(len(sorted)+99)/100]
+	row("slowest 1%", slowest)
 	b.must(table.Flush())
+	began := slices.MinFunc(all, func(a, b submission) int { return a.from.Compare(b.from) }).from
+	var seconds []int
+	for _, s := range slowest {
+		seconds = append(seconds, int(s.from.Sub(began).Seconds()))
+	}
+	slices.Sort(seconds)
+	fmt.Fprintf(&out, "the slowest 1%% began in these seconds of the run: %v", seconds)
 	return out.String()
 }
 

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	nomadapi "github.com/hashicorp/nomad/api"
 	"golang.org/x/sync/errgroup"
 
@@ -74,8 +75,10 @@ type nomadBench struct {
 	api           *nomadapi.Client
 	server, first *exec.Cmd
 	sims          []*exec.Cmd // the last one simulates only the last node
-	// firstUsage is the first agent's, just before it was killed.
+	firstAddress string
+	// These are the first agent's, just before it was killed.
 	firstUsage usage
+	firstSilences float64
 }
 
 // TestLoadWithNomad starts cold with a backlog, submits at the specified rate, and kills the leader
@@ -133,7 +136,8 @@ func TestLoadWithNomad(t *testing.T) {
 	writes := <-raw
 	t.Logf("%d submissions outside the failover: %s%s; raw Consul write %s", len(outside), durations(outside), durations(outside).ratio(writes), writes)
 	t.Logf("where they waited:\n%s", b.breakdown(outside))
-	t.Logf("a silent node was suspect after %v", []time.Duration(silences))
+	t.Logf("a frozen node was suspect after %v; healthy nodes were suspect %.0f times",
+		[]time.Duration(silences), b.firstSilences+b.metric(silentHosts)-float64(len(silences)))
 	t.Logf("overload mode started %d times", len(b.logLines("the agent is overloaded")))
 	t.Logf("%d gangs accepted; %s%s", len(accepted), b.resources(), b.warnings())
 	defer b.checkTerms() // also explains a failure of the next check
@@ -177,6 +181,7 @@ func timedGang(tier string) string {
 func runNomadClients(t *testing.T, rpc string, links []string) {
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(300)
+	go writeProfileOnSignal(hclog.NewNullLogger())
 	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGTERM)
 	defer stop()
 	var registrations errgroup.Group
@@ -203,13 +208,16 @@ func newNomadBench(t *testing.T) *nomadBench {
 	rpc := b.startNomad()
 	b.configure(fmt.Sprintf("nomad { address = %q }\n", b.api.Address()))
 	b.startReady()
-	b.first = b.agent
+	b.first, b.firstAddress = b.agent, b.address
 	leader, link := b.address, freeAddress(t)
 	b.startFollower(link)
 	follower := b.address
 
 	simulateRange := func(first, end int) {
 		sim := exec.Command(*loadNodeTest, "-test.run=^TestLoadWithNomad$", "-test.timeout=0", fmt.Sprint("-load.nodes=", end), fmt.Sprint("-load.first-node=", first))
+		if *loadProfile != "" && first == 0 {
+			sim.Args = append(sim.Args, "-test.cpuprofile="+*loadProfile+".nodes")
+		}
 		sim.Env = append(os.Environ(), "GANGD_LOAD_NOMAD_RPC="+rpc, "GANGD_LOAD_LINK="+b.link+" "+link)
 		b.run(sim)
 		b.sims = append(b.sims, sim)
@@ -303,6 +311,7 @@ func (b *nomadBench) failOver() (interval, []gang.Status) {
 		b.must(b.first.Process.Signal(syscall.SIGUSR1))
 		b.await("the leader has written its profile", func() bool { return len(b.logLines(profileWritten)) > 0 })
 	}
+	b.firstSilences = metricAt(b.firstAddress, silentHosts)
 	b.firstUsage = usageOf(b.first.Process.Pid)
 	began := time.Now()
 	_ = b.first.Process.Kill()

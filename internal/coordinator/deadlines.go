@@ -22,6 +22,7 @@ const (
 // tick runs the periodic work of all components.
 func (c *Core) tick() {
 	c.lanes.ExpireDeleted()
+	c.endFailoverGrace()
 	c.nodes.SweepHosts()
 	c.probes.CheckNodes(c.stopper.probed)
 	c.disks.Expire()

@@ -101,6 +101,13 @@ func (c *Core) beginDeciding() {
 	c.budgets.enforce()
 }
 
+// endFailoverGrace lets gangs preempt others, although nodes with idle GPUs are still missing.
+func (c *Core) endFailoverGrace() {
+	if !c.restoredAt.IsZero() && c.step.Now().Sub(c.restoredAt) >= lanes.FailoverGrace {
+		c.nodes.EndFailoverGrace()
+	}
+}
+
 // gpuFailed restarts the gang on an unhealthy GPU elsewhere. A checkpoint of a step that all
 // ranks have completed may still be committed.
 func (c *Core) gpuFailed(gpu msg.GPUView) {

@@ -40,9 +40,19 @@ func (c *Core) submit(in msg.SubmitRequest) {
 	if accepted == nil && err == nil {
 		if err = in.Rejected; err == nil {
 			accepted, err = c.admission.accept(in)
+			err = c.provisional(err)
 		}
 	}
 	c.answers = append(c.answers, gangsAnswer{in.Reply, accepted, err})
+}
+
+// provisional turns a new leader's refusal into a request to retry. Until the nodes have reported, it
+// knows them only from Nomad, which may not list their GPUs yet.
+func (c *Core) provisional(err error) error {
+	if !c.step.Deciding() && errors.As(err, new(*gang.RefusedError)) {
+		return fmt.Errorf("accept gangs: %w", step.ErrReconciling)
+	}
+	return err
 }
 
 // hold holds a queued gang, or releases one that is queued or pausing. A forced release also ends the wait for

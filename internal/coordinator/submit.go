@@ -13,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/nodesets"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/coordinator/userids"
@@ -29,6 +30,7 @@ type admitter struct {
 	queue         *gangs.Queue
 	checkpoints   *checkpoints.Manager
 	userIDs       *userids.Table
+	nodes         *nodes.Registry
 	caches        *caches.Caches
 	checks        *checks.Required
 	budgets       *budgets
@@ -85,8 +87,8 @@ func (ad *admitter) accept(in msg.SubmitRequest) ([]*gangs.Gang, error) {
 
 // checkLimits refuses a submission if the leader cannot take more gangs now.
 func (ad *admitter) checkLimits(specs []gang.Spec) error {
-	if !ad.step.Deciding() {
-		return fmt.Errorf("accept gangs: the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
+	if !ad.nodes.Listed() {
+		return fmt.Errorf("accept gangs: %w", step.ErrReconciling)
 	}
 	if len(specs) == 1 && len(specs[0].Checks) > 0 {
 		return nil // a required check restores capacity, and each node has at most one

@@ -104,7 +104,7 @@ func (c *Core) connect() {
 	}
 	c.admission = &admitter{
 		cfg: c.cfg, step: c.step, engine: c.engine, gangs: c.gangs, queue: c.queue, checkpoints: c.checkpoints, userIDs: c.userIDs,
-		caches: c.caches, checks: c.checks, budgets: c.budgets, pools: c.pools, estimator: c.estimator, templateNodes: c.templateNodes,
+		nodes: c.nodes, caches: c.caches, checks: c.checks, budgets: c.budgets, pools: c.pools, estimator: c.estimator, templateNodes: c.templateNodes,
 		namedNodes: c.namedNodes, warmups: c.warmups, rates: make(submissionRates),
 	}
 	c.reader = view.New(view.Sources{

@@ -124,8 +124,11 @@ func (q *Queue) EndBackoffs() {
 func (q *Queue) Add(accepted []*Gang, read map[string]msg.Template) {
 	var together scheduler.Together
 	for _, g := range accepted {
-		if q.setInEngine(g, !g.rec.Blocked); g.inEngine {
-			together = append(together, scheduler.Submit{Gang: q.demand.ForEngine(g)})
+		if !g.rec.Blocked {
+			if q.step.Deciding() { // otherwise EnqueueAll follows
+				q.setInEngine(g, true)
+				together = append(together, scheduler.Submit{Gang: q.demand.ForEngine(g)})
+			}
 			q.demand.Arrived(g)
 		}
 		q.gangs.insert(g)

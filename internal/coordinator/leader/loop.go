@@ -30,6 +30,9 @@ const (
 	// maxTogether bounds what one step takes in. A decision is on the whole cluster: the more
 	// there is to decide on, the fewer decisions it takes.
 	maxTogether = 256
+	// maxBesideRequests bounds the other inputs in a step that answers requests, so that a backlog
+	// of reports delays a request by at most the step in progress.
+	maxBesideRequests = 16
 	// Between two terms an agent rests, so that what ends each at once, as a store
 	// that refuses all writes, is not tried without a pause. The rest doubles,
 	// unless a term was long, or ended as terms do: the lock went to another.
@@ -324,9 +327,14 @@ func (l *Loop) turn(t *term, held Term, found inheritance, effects chan<- msg.Ef
 			began()
 		}
 		t.watchdog.Reset(stuckAfter)
+		select { // requests get every other turn, whatever else waits
+		case in := <-t.requests:
+			s.step(t.withRequest(in)...)
+		default:
+		}
 		select {
 		case in := <-inputs:
-			s.step(t.waiting(in)...)
+			s.step(mailbox.Gather(in, maxTogether, t.inputs, nil)...)
 			if len(inputs) < maxTogether {
 				inputs = nil
 				more.Reset(gatherInputs)
@@ -334,7 +342,7 @@ func (l *Loop) turn(t *term, held Term, found inheritance, effects chan<- msg.Ef
 		case <-more.C:
 			inputs = t.inputs
 		case in := <-t.requests:
-			s.step(t.waiting(in)...)
+			s.step(t.withRequest(in)...)
 		case q := <-t.queries:
 			hand(t, held, effects, msg.Effects{Actions: []msg.Action{msg.QueryResult{Reply: q.reply, Value: q.read(s.core.View())}}})
 		case <-tick.C:
@@ -394,9 +402,16 @@ func (s *stepper) step(happened ...msg.Input) {
 	}
 }
 
-// waiting is the first input with those that wait behind it.
-func (t *term) waiting(first msg.Input) []msg.Input {
-	return mailbox.Gather(first, maxTogether, t.inputs, t.requests)
+// withRequest returns the inputs of a step that answers requests. A few reports come first, because
+// they may free GPUs.
+func (t *term) withRequest(first msg.Input) []msg.Input {
+	var reports []msg.Input
+	select {
+	case in := <-t.inputs:
+		reports = mailbox.Gather(in, maxBesideRequests, t.inputs, nil)
+	default:
+	}
+	return append(reports, mailbox.Gather(first, maxTogether, nil, t.requests)...)
 }
 
 // hand gives effects to the writer, and waits while that is behind.

@@ -51,6 +51,8 @@ type Registry struct {
 	shown   map[string][]*node // by the GPU UUIDs that Nomad lists for them
 	changes uint64             // counts updates from Nomad
 	listed  bool
+	// graceOver is false while nodes may still be looking for this leader.
+	graceOver bool
 
 	hosts map[string]*host // by the UUID of each of their GPUs
 	// silent are the silent ones among them. Every lane asks on every tick, and there are usually none.
@@ -206,6 +208,19 @@ func (r *Registry) Locate(uuid string) (id, name string, index int) {
 		}
 	}
 	return id, name, index
+}
+
+// EndFailoverGrace stops expecting the nodes that have not connected to this leader.
+func (r *Registry) EndFailoverGrace() {
+	if r.graceOver {
+		return
+	}
+	r.graceOver = true
+	for _, id := range sortedIDs(r.nodes) {
+		if n := r.nodes[id]; n.told.Late {
+			r.tell(n)
+		}
+	}
 }
 
 // Unreported describes a node that is ready in Nomad but not yet schedulable.

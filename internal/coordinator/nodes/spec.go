@@ -54,6 +54,7 @@ func (r *Registry) compose(n *node) cluster.Spec {
 	}
 	spec.State, spec.Why = r.state(n, h)
 	spec.Schedulable = spec.State == cluster.NodeReady
+	spec.Late = !r.graceOver && spec.State == cluster.NodeUnknown && (h == nil || !h.driver)
 	if r.hooks.Amend != nil {
 		r.hooks.Amend(n.view.Class, &spec)
 	}

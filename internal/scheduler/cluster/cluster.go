@@ -19,6 +19,7 @@ type Cluster struct {
 	models  []string
 	memory  []int // least memory of a GPU, by model as models has them
 	spots   int
+	late    []*Node // see Spec.Late
 	subsets map[string]*Subset
 	// expected counts the needs for each GPU that are, most is the greatest of them,
 	// or was until fewer were expected. Tight counts the nodes of each model that it
@@ -126,6 +127,7 @@ func (c *Cluster) Set(spec Spec) error {
 	}
 	model, memory := n.Model, n.MemoryMiB
 	c.spots += spot(spec) - spot(n.Spec)
+	c.setLate(n, spec.Late)
 	n.Spec = spec
 	n.Domains = slices.Clone(spec.Domains)
 	n.GPUs = slices.Clone(spec.GPUs)
@@ -168,6 +170,7 @@ func (c *Cluster) Remove(id string) error {
 	c.count(n, -1)
 	c.leave(n)
 	c.spots -= spot(n.Spec)
+	c.setLate(n, false)
 	c.loosen(n)
 	for _, s := range c.subsets {
 		s.exclude(n, false)

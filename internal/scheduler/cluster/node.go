@@ -92,6 +92,8 @@ type Spec struct {
 	Schedulable bool      `json:"schedulable"`
 	State       NodeState `json:"state,omitempty"`
 	Why         string    `json:"why,omitempty"`
+	// Late nodes are unschedulable only because they have not reached a new leader yet, and are expected within seconds.
+	Late bool `json:"late,omitempty"`
 	// Draining nodes are to be left by what runs there.
 	Draining bool `json:"draining,omitempty"`
 	// Spot nodes may be taken away; GoneAt is when this one will be, once that

@@ -31,6 +31,9 @@ func May(c *place.Chooser) bool {
 
 func allowedToPreempt(c *place.Chooser) bool {
 	e := c.Engine
+	if e.Cluster.ExpectsIdleGPUs(c.Gang.Spec.GPU) {
+		return false // it may need no victim in a few seconds
+	}
 	return !e.Config.Policy.NoPreemption && !e.Now.Before(e.Plans.NextPreemption(e.Config.PlansPerMinute)) && !declinesDisfavored(c) &&
 		!e.Now.Before(c.Gang.Displaced.PreemptsFrom) && (!admit.OverQuota(c.Gang) || admit.QuotaSettled(e, c.Gang))
 }
