@@ -75,9 +75,9 @@ type nomadBench struct {
 	api           *nomadapi.Client
 	server, first *exec.Cmd
 	sims          []*exec.Cmd // the last one simulates only the last node
-	firstAddress string
+	firstAddress  string
 	// These are the first agent's, just before it was killed.
-	firstUsage usage
+	firstUsage    usage
 	firstSilences float64
 }
 

@@ -197,6 +197,7 @@ func (ln *launcher) startMember(g *gangs.Gang, member int) {
 	order.CheckpointsArePartialOutput = g.Spec().Checkpoint == nil || g.Spec().NoProgramRetry
 	order.Resumes = g.Spec().Checkpoint != nil
 	order.MemberZeroWait = g.Spec().MemberZeroWait()
+	order.StepReportInterval = g.Spec().StepReportInterval()
 	order.FlushAfterClose = ln.queue.LostWriterWait(g) > 0
 	for _, other := range g.Lanes() {
 		for range other.GPUs() {

@@ -19,6 +19,19 @@ type HangTimeouts struct {
 // of a program with protocol "none".
 const ActivityInterval = 2 * time.Second
 
+// SteadyAfter is how long a run reports its steps promptly, before it slows down to StepReportInterval.
+const SteadyAfter = 30 * time.Second
+
+// StepReportInterval is the least time between a steady lane's reports of steps. A report
+// can be twice that late, so it is well below step_timeout.
+func (s *Spec) StepReportInterval() time.Duration {
+	const usual = time.Second
+	if s.Timeouts.Step > 0 {
+		return min(usual, s.Timeouts.Step/10)
+	}
+	return usual
+}
+
 // Defaults and limits of the checkpoint block.
 const (
 	DefaultStallTimeout = 2 * time.Minute

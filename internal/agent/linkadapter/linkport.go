@@ -435,6 +435,7 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 		MasterAddress: a.MasterAddress, MasterPort: uint32(a.MasterPort), Peers: a.Peers, Params: a.Params, BlobUrl: blobURL,
 		Tier: a.Tier, Inputs: inputs(a.Inputs), Resume: resumeKey(*a), LogPrefix: ranklog.Prefix(a.Run.Gang, a.Accepted, a.Run.Attempt),
 		MemberZeroWaitMillis: uint64(a.MemberZeroWait.Milliseconds()),
+		StepReportMillis:     uint32(a.StepReportInterval.Milliseconds()),
 		LostAfterMillis:      uint64(a.LostAfter.Milliseconds()), MaxRunMillis: uint64(a.MaxRun.Milliseconds()),
 		Model: a.Model, Pins: pins(a.Pins), ParkBytes: uint64(a.ParkBytes), WritesVolume: a.WritesVolume, Submission: a.Submission,
 		SubordinateIds: a.SubordinateIDs, FlushAfterClose: a.FlushAfterClose,

@@ -115,7 +115,11 @@ func (g *tracked) stepAhead(now time.Time) int {
 	}
 	ahead := 1
 	if g.StepTime() > 0 {
-		under := min(now.Sub(g.SteppedAt()), g.StepTime()) // spent in the current step
+		unreported := g.StepTime() // the current step
+		if every := g.Spec().StepReportInterval(); g.StepTime() < every && now.Sub(g.RunBegan()) >= gang.SteadyAfter {
+			unreported += every
+		}
+		under := min(now.Sub(g.SteppedAt()), unreported)
 		ahead = max(1, int((under+orderLead+g.StepTime()-1)/g.StepTime()))
 	}
 	return min(g.FastestStep()+ahead, g.Progress().Steps)

@@ -37,12 +37,14 @@ type (
 		Tenant, Tier  string
 		// MemberZeroWait is 0 unless the gang ends with member 0.
 		MemberZeroWait time.Duration
-		RunAs          gang.UnixUser
-		SubordinateIDs uint32
-		Overrides      *gang.Overrides
-		Pins           gang.Pins
-		Pipeline       *gang.PipelineRun
-		Checkpoint     gang.CheckpointOptions
+		// StepReportInterval applies after gang.SteadyAfter.
+		StepReportInterval time.Duration
+		RunAs              gang.UnixUser
+		SubordinateIDs     uint32
+		Overrides          *gang.Overrides
+		Pins               gang.Pins
+		Pipeline           *gang.PipelineRun
+		Checkpoint         gang.CheckpointOptions
 		// KeepFinalCheckpoint has a program's checkpoint directories stored with its result.
 		KeepFinalCheckpoint bool
 		// CheckpointsArePartialOutput keeps those directories after any other end, for a gang that saves no checkpoints,

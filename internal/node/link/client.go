@@ -331,7 +331,7 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 		var requested time.Time
 		send := func(report *linkpb.NodeReport) error {
 			// The next heartbeat would be too late.
-			if answersRequests.Load() && time.Since(requested)+period() > renewEvery+slot {
+			if answersRequests.Load() && time.Since(requested) > renewEvery+slot-period() {
 				report.Renew = relay.request()
 				requested = time.Now()
 			}

@@ -2,7 +2,7 @@
 // driver plugin, the device plugin and a keeper, as defined in linkpb. It knows
 // addresses, liveness and leases; what the messages mean is its callers' business.
 //
-// A healthy node sends one heartbeat for all its lanes. Every third or fourth one asks for a renewal,
+// A healthy node sends one heartbeat for all its lanes. Every third one asks for a renewal,
 // which the driver plugin relays to the keepers. A stream that gets no such renewal in time, as while
 // Nomad restarts, is renewed directly.
 package link
@@ -29,10 +29,10 @@ const (
 )
 
 // Times of the link. A host is silent when none of its processes was heard for SilentAfter, which
-// allows a heartbeat to be 0.5 s late. Lease is for keepers of released versions, which stop
+// allows a heartbeat to be 0.4 s late. Lease is for keepers of released versions, which stop
 // their ranks after that long without any agent.
 const (
-	BeatInterval  = 400 * time.Millisecond
+	BeatInterval  = 500 * time.Millisecond
 	SilentAfter   = 900 * time.Millisecond
 	Lease         = 15 * time.Second
 	renewInterval = 1200 * time.Millisecond

@@ -39,9 +39,12 @@ func (s *Server) renewNode(h *host, request *linkpb.RenewalRequest) *linkpb.Node
 		if k == nil || k.restart != s.restart || k.ctx.Err() != nil || !k.admitted.Load() || s.hosts.of(k.uuids) != h {
 			continue
 		}
-		if k.relayed.Add(1) > maxRelayed {
+		relayed := k.relayed.Add(1)
+		if relayed > maxRelayed {
+			continue // it has not answered
+		}
+		if relayed == maxRelayed {
 			mailbox.Notify(k.ask)
-			continue
 		}
 		k.timer.postpone(s.requestedRenewalLasts())
 		answer.RenewedStreams = append(answer.RenewedStreams, id)

@@ -304,6 +304,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.DiscardPrefetch:
 		k.downloads.Prefetch(ctx, machine.Prefetch{}, k.hooks.Latest().Task())
 	case machine.Dispatch:
+		k.relay.begin(now, a.Run)
 		ctx, k.cancelRun = context.WithCancel(ctx)
 		go func() { k.post(k.dispatch(ctx, a)) }()
 	case machine.Store:

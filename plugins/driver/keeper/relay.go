@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
@@ -27,16 +28,28 @@ type relay struct {
 	ranks map[uint32]*rankSteps
 	// together: the agent understands a report on several ranks.
 	together bool
+	// From steadyAt on, the current run reports steps at most every steadyInterval.
+	steadyAt       time.Time
+	steadyInterval time.Duration
 }
 
 type rankSteps struct {
 	sent    time.Time
 	came    time.Time // the oldest step that was not sent
 	pending *linkpb.KeeperReport
+	// held: pending waits for a later step. The leader derives the step time from
+	// when reports arrive, so they should leave when a step ends.
+	held bool
 }
 
 func newRelay(put func(*linkpb.KeeperReport)) *relay {
 	return &relay{put: put, ranks: make(map[uint32]*rankSteps)}
+}
+
+// begin starts a run.
+func (r *relay) begin(now time.Time, run *linkpb.Run) {
+	r.steadyAt = now.Add(gang.SteadyAfter)
+	r.steadyInterval = time.Duration(run.GetStepReportMillis()) * time.Millisecond
 }
 
 // send passes a report on, now or when it is due.
@@ -57,10 +70,12 @@ func (r *relay) send(now time.Time, report *linkpb.KeeperReport) {
 	}
 	if rank.pending != nil {
 		step.Past = past(rank.pending.GetStep())
-	} else {
+	}
+	if rank.pending == nil || rank.held {
 		rank.came = now
 	}
 	rank.pending = report
+	rank.held = !now.Before(r.steadyAt) && now.Sub(rank.sent) < r.steadyInterval && len(step.Past) < maxPast/2
 	r.flush(now, false)
 }
 
@@ -93,7 +108,7 @@ func (r *relay) flush(now time.Time, all bool) {
 			report.GetStep().Others = append(report.GetStep().Others, &linkpb.RankStep{
 				Rank: s.GetRank(), I: s.GetI(), Millis: s.GetMillis(), Crc: s.GetCrc(), Finite: s.GetFinite(), Past: s.GetPast()})
 		}
-		rank.sent, rank.pending = now, nil
+		*rank = rankSteps{sent: now}
 	}
 	if report != nil {
 		r.put(report)
@@ -102,10 +117,21 @@ func (r *relay) flush(now time.Time, all bool) {
 
 // due is when flush has something to send; zero for never.
 func (r *relay) due() time.Time {
+	due := r.dueUnheld()
+	for _, rank := range r.ranks {
+		// No further step may come.
+		if at := rank.sent.Add(2 * r.steadyInterval); rank.held && (due.IsZero() || at.Before(due)) {
+			due = at
+		}
+	}
+	return due
+}
+
+func (r *relay) dueUnheld() time.Time {
 	var due, came time.Time
 	missing := false
 	for _, rank := range r.ranks {
-		if rank.pending == nil {
+		if rank.pending == nil || rank.held {
 			missing = true
 			continue
 		}

@@ -99,3 +99,48 @@ func TestAReportHasSoManySteps(t *testing.T) {
 		t.Errorf("the last report is of step %d, with %d others, the last of them %v", last.GetI(), n, last.GetPast()[n-1])
 	}
 }
+
+func TestRelay_ASteadyRunReportsOnceASecond(t *testing.T) {
+	const ranks, stepTime = 8, 200 * time.Millisecond
+	for name, c := range map[string]struct {
+		run  *linkpb.Run
+		want int
+	}{
+		"current agent":  {&linkpb.Run{StepReportMillis: 1000}, 60},
+		"released agent": {&linkpb.Run{}, 300},
+	} {
+		now, reports, reported := t0, 0, make(map[uint32]int)
+		r := newRelay(func(k *linkpb.KeeperReport) {
+			if now.Sub(t0) >= time.Minute {
+				reports++
+			}
+			step := k.GetStep()
+			reported[step.Rank] += 1 + len(step.Past)
+			for _, other := range step.Others {
+				reported[other.Rank] += 1 + len(other.Past)
+			}
+		})
+		r.heard(&linkpb.Leader{Protocol: 5})
+		r.begin(now, c.run)
+		const steps = 600
+		for i := range uint32(steps) {
+			for rank := range uint32(ranks) {
+				r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{Rank: rank, I: i + 1}}})
+			}
+			r.flush(now.Add(abreast), false)
+			now = now.Add(stepTime)
+		}
+		if reports != c.want {
+			t.Errorf("%s: %d reports in the second minute, want %d", name, reports, c.want)
+		}
+		if due := r.due(); due.Sub(now) > 2*time.Second {
+			t.Errorf("%s: the last steps before a hang are due %s later", name, due.Sub(now))
+		}
+		r.flush(now.Add(2*time.Second), false)
+		for rank := range uint32(ranks) {
+			if reported[rank] != steps {
+				t.Errorf("%s: %d steps of rank %d were reported, want %d", name, reported[rank], rank, steps)
+			}
+		}
+	}
+}

@@ -5965,6 +5965,8 @@ type Run struct {
 	// If set, the gang ends with member 0. Another member reports a rank's failure only if it is not told to
 	// complete within this time. Requires the capability "shapes".
 	MemberZeroWaitMillis uint64 `protobuf:"varint,270,opt,name=member_zero_wait_millis,json=memberZeroWaitMillis,proto3" json:"member_zero_wait_millis,omitempty"`
+	// After the run's first 30 s, the keeper reports steps at most this often. Older agents omit it.
+	StepReportMillis uint32 `protobuf:"varint,400,opt,name=step_report_millis,json=stepReportMillis,proto3" json:"step_report_millis,omitempty"`
 	// For the lane's task events.
 	Tier string `protobuf:"bytes,191,opt,name=tier,proto3" json:"tier,omitempty"`
 	// The lane serves no other gang, and this one is not a video's. Further processes require it.
@@ -6177,6 +6179,13 @@ func (x *Run) GetRunAs() string {
 func (x *Run) GetMemberZeroWaitMillis() uint64 {
 	if x != nil {
 		return x.MemberZeroWaitMillis
+	}
+	return 0
+}
+
+func (x *Run) GetStepReportMillis() uint32 {
+	if x != nil {
+		return x.StepReportMillis
 	}
 	return 0
 }
@@ -7870,7 +7879,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\tno_answer\x18\x02 \x01(\bR\bnoAnswer\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\x03 \x01(\bR\n" +
-	"overloaded\"\xf5\t\n" +
+	"overloaded\"\xa4\n" +
+	"\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -7897,7 +7907,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x0emax_run_millis\x18Q \x01(\x04R\fmaxRunMillis\x12-\n" +
 	"\x12checkpoint_options\x18d \x01(\fR\x11checkpointOptions\x12\x15\n" +
 	"\x06run_as\x18n \x01(\tR\x05runAs\x126\n" +
-	"\x17member_zero_wait_millis\x18\x8e\x02 \x01(\x04R\x14memberZeroWaitMillis\x12\x13\n" +
+	"\x17member_zero_wait_millis\x18\x8e\x02 \x01(\x04R\x14memberZeroWaitMillis\x12-\n" +
+	"\x12step_report_millis\x18\x90\x03 \x01(\rR\x10stepReportMillis\x12\x13\n" +
 	"\x04tier\x18\xbf\x01 \x01(\tR\x04tier\x12\x1e\n" +
 	"\n" +
 	"single_use\x18\xd2\x01 \x01(\bR\tsingleUse\x12\x1e\n" +
