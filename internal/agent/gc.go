@@ -1,24 +1,48 @@
 package agent
 
 import (
+	"context"
 	"os"
 	"runtime/debug"
+	runtimemetrics "runtime/metrics"
+	"time"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
-// A collection scans the goroutine stacks of thousands of node connections and delays the
-// submissions that arrive meanwhile. The agent therefore collects less often than Go's
-// default, within a soft limit that keeps it under 2 GiB with a full queue.
+// A collection delays the submissions that arrive meanwhile, for longer the larger the heap is. A small
+// agent therefore keeps Go's default, and a large one collects up to ten times less often. A soft
+// limit keeps it under 2 GiB, also with a full queue.
 const (
-	defaultGCPercent   = 400
+	// gcPercentStep is added to GOGC for each heapStep of live heap.
+	gcPercentStep      = 100
+	heapStep           = 12 << 20
+	maxGCPercent       = 1000
 	defaultMemoryLimit = 1800 << 20
+	gcTuningInterval   = time.Second
 )
 
-// setGCDefaults applies the agent's defaults for GOGC and GOMEMLIMIT where the environment sets none.
-func setGCDefaults() {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(defaultGCPercent)
-	}
+func gcPercent(liveBytes uint64) int {
+	return min(gcPercentStep*max(1, int(liveBytes/heapStep)), maxGCPercent)
+}
+
+// tuneGC applies the agent's defaults for GOGC and GOMEMLIMIT where the environment sets none, until ctx ends.
+func tuneGC(ctx context.Context) {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(defaultMemoryLimit)
+	}
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	live := []runtimemetrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	for current := 0; ; {
+		runtimemetrics.Read(live)
+		if wanted := gcPercent(live[0].Value.Uint64()); wanted != current { // each change stops the world
+			current = wanted
+			debug.SetGCPercent(current)
+		}
+		if retry.Sleep(ctx, gcTuningInterval) != nil {
+			return
+		}
 	}
 }

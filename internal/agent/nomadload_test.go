@@ -29,6 +29,7 @@ import (
 var (
 	loadRunTime   = flag.Duration("load.run", 2*time.Second, "how long each gang of TestLoadWithNomad runs")
 	loadFirstNode = flag.Int("load.first-node", 0, "internal: the first node that this process simulates")
+	loadNice      = flag.Int("load.nice", 5, "the niceness of the simulated nodes of TestLoadWithNomad; Nomad's is 5 more")
 	loadBusy      = flag.Bool("load.busy", false, "keep one core busy during TestLoadWithNomad")
 	loadNodeTest  = flag.String("load.node-binary", os.Args[0], "the test binary that simulates the nodes of TestLoadWithNomad, such as an earlier release's")
 )
@@ -214,7 +215,8 @@ func newNomadBench(t *testing.T) *nomadBench {
 	follower := b.address
 
 	simulateRange := func(first, end int) {
-		sim := exec.Command(*loadNodeTest, "-test.run=^TestLoadWithNomad$", "-test.timeout=0", fmt.Sprint("-load.nodes=", end), fmt.Sprint("-load.first-node=", first))
+		// Real nodes have their own cores. At the agent's priority, their many processes would get most of its share.
+		sim := exec.Command("nice", "-n", fmt.Sprint(*loadNice), *loadNodeTest, "-test.run=^TestLoadWithNomad$", "-test.timeout=0", fmt.Sprint("-load.nodes=", end), fmt.Sprint("-load.first-node=", first))
 		if *loadProfile != "" && first == 0 {
 			sim.Args = append(sim.Args, "-test.cpuprofile="+*loadProfile+".nodes")
 		}
@@ -249,7 +251,7 @@ func (b *nomadBench) startNomad() string {
 	file := filepath.Join(dir, "nomad.hcl")
 	b.must(os.WriteFile(file, fmt.Appendf(nil, nomadServerConfig, dir, port(web), port(rpc), port(freeAddress(b.t)), b.consul.Addr), 0o600))
 	// In production, a busy Nomad server takes no CPU time from gangd or from the nodes.
-	b.server = exec.Command("nice", "-n", "5", binary, "agent", "-config", file)
+	b.server = exec.Command("nice", "-n", fmt.Sprint(*loadNice+5), binary, "agent", "-config", file)
 	b.run(b.server)
 	var err error
 	b.api, err = nomadapi.NewClient(&nomadapi.Config{Address: "http://" + web})

@@ -64,7 +64,7 @@ func Serve(ctx context.Context, cfg *config.Agent, opts Options, log hclog.Logge
 
 // serveWith serves with what opens lanes.
 func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lanes leader.Nomad, opts Options, log hclog.Logger) error {
-	setGCDefaults()
+	go tuneGC(ctx)
 	a, err := newAgent(ctx, cfg, client, lanes, opts.Recorder, log)
 	if err != nil {
 		return err

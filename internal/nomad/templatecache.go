@@ -9,6 +9,8 @@ import (
 const (
 	// templatePatience is how long a caller waits for a fresh read when a cached one would do.
 	templatePatience = 20 * time.Millisecond
+	// templateBackoff is how long callers use the cached read at once, after a fresh one was too slow.
+	templateBackoff = time.Second
 	// templateMaxAge bounds the use of a cached read: a stream can stall unnoticed, and
 	// Nomad 1.6 sends no event for a purge.
 	templateMaxAge = 10 * time.Second
@@ -27,6 +29,7 @@ type templateEntry struct {
 	template Template
 	readAt   time.Time // when the read began; zero before the first
 	overdue  int       // reads that their callers no longer wait for
+	slowAt   time.Time // when the last of those became overdue
 }
 
 func (e *templateEntry) usable() bool { return time.Since(e.readAt) < templateMaxAge }
@@ -40,7 +43,7 @@ func (c *Client) RecentTemplate(ctx context.Context, name string) (Template, err
 func (c *templateCache) get(ctx context.Context, name string, read func(context.Context, string) (Template, error)) (Template, error) {
 	c.mu.Lock()
 	e := c.entry(name)
-	if e.overdue > 0 && e.usable() { // another request would only add to Nomad's backlog
+	if (e.overdue > 0 || time.Since(e.slowAt) < templateBackoff) && e.usable() { // another request would only add to Nomad's backlog
 		defer c.mu.Unlock()
 		return e.template, nil
 	}
@@ -100,6 +103,7 @@ func (c *templateCache) fallBack(e *templateEntry, done <-chan struct{}) (Templa
 		return Template{}, false
 	}
 	e.overdue++
+	e.slowAt = time.Now()
 	go func() {
 		<-done
 		c.mu.Lock()

@@ -187,7 +187,7 @@ func session[R, O any](ctx context.Context, address string, s *search, d *dialer
 	if !watch.spoke {
 		err = unreached(err)
 	}
-	return visit{err: err, lasted: time.Since(began), led: watch.led, redirect: redirect}
+	return visit{err: err, lasted: time.Since(began), led: watch.led, redirect: redirect, reconnectDelay: watch.reconnectDelay}
 }
 
 // agentWatch ends a stream whose agent is dead, or does not lead.
@@ -195,9 +195,10 @@ type agentWatch struct {
 	search  *search
 	address string
 
-	spoke, led  bool
-	told        *linkpb.Leader
-	dead, leave *time.Timer
+	spoke, led     bool
+	told           *linkpb.Leader
+	dead, leave    *time.Timer
+	reconnectDelay time.Duration // from the leader
 }
 
 func watchAgent(end context.CancelCauseFunc, s *search, address string) *agentWatch {
@@ -225,6 +226,7 @@ func (w *agentWatch) heard(leader *linkpb.Leader) bool {
 	switch {
 	case leader.Self:
 		w.led = true
+		w.reconnectDelay = min(time.Duration(leader.ReconnectDelayMillis)*time.Millisecond, reconnectWindow)
 		w.leave.Stop()
 		w.search.patience.Reset()
 		w.search.timeouts.leaderIs(w.address)

@@ -44,6 +44,10 @@ const (
 	aloneAfter = 5 * time.Second
 	// reconnectWithin is how long the nodes of a frozen leader may take to reach its successor, with the base timeout.
 	reconnectWithin = 2 * time.Second
+	// When a leader exits, hosts connect to its successor reconnectSpacing apart, so that its requests
+	// do not wait behind thousands of handshakes. The window is shorter than a keeper's write window.
+	reconnectSpacing = 1250 * time.Microsecond
+	reconnectWindow  = 2500 * time.Millisecond
 )
 
 // helloAgain ends the streams of an agent that begins to lead: its clients come

@@ -23,7 +23,9 @@ type host struct {
 	heard  time.Time
 	asked  time.Time // when its keepers were asked for a sign of life last
 	silent bool
-	place  *list.Element // in hosts.byHeard, or nil
+	// reconnectDelay is the host's turn to reach the next leader.
+	reconnectDelay time.Duration
+	place          *list.Element // in hosts.byHeard, or nil
 	// driver is the latest stream of its driver plugin, or nil once that has ended.
 	driver *driverStream
 }
@@ -37,6 +39,7 @@ type hosts struct {
 	byHeard *list.List
 	// forgot: one that was silent is not here any more.
 	forgot bool
+	joined int       // hosts ever
 	swept  time.Time // the last search for hosts to forget
 }
 
@@ -52,6 +55,13 @@ func (all hosts) of(uuids []string) *host {
 		}
 	}
 	return nil
+}
+
+// nextReconnectDelay spreads the hosts evenly over a window that grows with their number.
+func (all *hosts) nextReconnectDelay() time.Duration {
+	turn := all.joined % (len(all.known) + 1)
+	all.joined++
+	return time.Duration(turn) * reconnectSpacing % reconnectWindow
 }
 
 // plausible refuses GPUs that no host can have: each that is told of is remembered.
@@ -84,7 +94,7 @@ func (s *Server) join(uuids []string) *host {
 	h := s.hosts.of(uuids)
 	if h == nil {
 		// It may be one that was forgotten: who was told that it is silent holds it for that still.
-		h = &host{heard: time.Now(), silent: s.hosts.forgot && len(uuids) > 0}
+		h = &host{heard: time.Now(), silent: s.hosts.forgot && len(uuids) > 0, reconnectDelay: s.hosts.nextReconnectDelay()}
 	}
 	for _, u := range uuids {
 		if s.hosts.byUUID[u] != h {
@@ -174,7 +184,7 @@ func (s *Server) lateBefore(now time.Time) time.Time { return now.Add(-s.silence
 // watchHosts reports silent hosts, and that the leader hears none. Hosts get time to be
 // heard after a pause of this process, and after it has ended all streams to lead.
 func (s *Server) watchHosts(ctx context.Context) {
-	tick := time.NewTicker(s.silentAfter / 9)
+	tick := time.NewTicker(s.silentAfter / 18)
 	defer tick.Stop()
 	last := time.Now()
 	grace := last

@@ -2,6 +2,7 @@ package link
 
 import (
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -19,7 +20,8 @@ type keeperStream struct {
 	orders chan *linkpb.KeeperOrder
 	timer  renewalTimer
 	// restart is closed if the agent has begun to lead since the stream was opened.
-	restart <-chan struct{}
+	restart        <-chan struct{}
+	reconnectDelay time.Duration
 	// relayed counts the renewals through the driver plugin since the keeper's last message.
 	relayed atomic.Int32
 	// admitted keepers get their lease renewed, whoever leads.
@@ -83,6 +85,7 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	defer k.end(nil)
 	k.admitted.Store(admit.State > linkpb.LaneState_LANE_STATE_NEW)
 	host := s.join(admit.GpuUuids)
+	k.reconnectDelay = host.reconnectDelay
 	s.mu.Lock()
 	if earlier := s.keepers[keeperOf(admit)]; earlier != nil {
 		k.replace(earlier.lifetime)
@@ -162,13 +165,14 @@ func (s *Server) keeperOrders(k *keeperStream, stream grpc.BidiStreamingServer[l
 			}
 			return err
 		},
-		orders:   k.orders,
-		requests: k.execs,
-		ask:      k.ask,
-		restart:  k.restart,
-		timer:    &k.timer,
-		leader:   leader,
-		unasked:  unaskedRenewals,
+		orders:         k.orders,
+		requests:       k.execs,
+		ask:            k.ask,
+		restart:        k.restart,
+		timer:          &k.timer,
+		reconnectDelay: k.reconnectDelay,
+		leader:         leader,
+		unasked:        unaskedRenewals,
 		renew: func(l *linkpb.Leader, wantAnswer bool) *linkpb.KeeperOrder {
 			if !k.admitted.Load() {
 				return leader(l)

@@ -14,11 +14,14 @@ import (
 // reconnections that follow would keep it overloaded. As in memberlist's Lifeguard, the agent therefore
 // watches its own health. While it is overloaded, both sides send less often and wait longer.
 const (
-	// overloadLag is the moving average of the scheduling delay from which an agent is overloaded.
+	// overloadLag is the moving average of the scheduling delay from which an agent is behind.
 	overloadLag = 50 * time.Millisecond
+	// overloadAfter is how long it must stay behind to be overloaded. A garbage collection, or the
+	// reconnections after a failover, pass sooner by themselves.
+	overloadAfter = 5 * time.Second
 	// maxLag caps each sample, so that one pause is not an overload.
 	maxLag     = 5 * overloadLag
-	lagSamples = 10
+	lagSamples = 20
 	// overloadHosts is the cluster size from which the link is a significant part of the load.
 	overloadHosts = 100
 	// overloadHold is how long the delay must stay low before the overload ends. The slowdown itself
@@ -28,6 +31,8 @@ const (
 	beatSlowdown = 3
 	// renewalSlowdown multiplies renewInterval. The product must stay below deadAfter and the keeper's write window.
 	renewalSlowdown = 2
+	// catchUpTime is how long the agent must run without a stall before it trusts a host's silence.
+	catchUpTime = 100 * time.Millisecond
 	// recoveryTime is how long nodes may take to return to the normal heartbeat interval.
 	recoveryTime = 5 * time.Second
 	// acceptBatch is how many connections are accepted before other goroutines get their turn.
@@ -36,8 +41,12 @@ const (
 
 // overloadDetector derives the agent's health from its scheduling delay.
 type overloadDetector struct {
-	lag   time.Duration // moving average
-	until time.Time
+	lag time.Duration // moving average
+	// behindSince is zero unless lag exceeds overloadLag.
+	behindSince time.Time
+	// stalledAt is the last single delay above overloadLag.
+	stalledAt time.Time
+	until     time.Time
 }
 
 // Overloaded reports whether this agent has slowed down the link because it cannot keep up.
@@ -51,7 +60,15 @@ func (s *Server) recordLag(now time.Time, lag time.Duration) {
 	s.mu.Lock()
 	d := &s.overload
 	d.lag += (min(lag, maxLag) - d.lag) / lagSamples
-	if d.lag > overloadLag && len(s.hosts.known) >= overloadHosts {
+	if lag > overloadLag {
+		d.stalledAt = now
+	}
+	switch {
+	case d.lag <= overloadLag || len(s.hosts.known) < overloadHosts:
+		d.behindSince = time.Time{}
+	case d.behindSince.IsZero():
+		d.behindSince = now
+	case now.Sub(d.behindSince) >= overloadAfter:
 		d.until = now.Add(overloadHold)
 	}
 	was, is := s.leader.Overloaded, now.Before(d.until)
@@ -68,9 +85,10 @@ func (s *Server) recordLag(now time.Time, lag time.Duration) {
 	}
 }
 
-// silenceLimit returns how long a host may go unheard. The caller holds s.mu.
+// silenceLimit returns how long a host may go unheard. Just after a stall of the agent,
+// heartbeats may be waiting to be read. The caller holds s.mu.
 func (s *Server) silenceLimit(now time.Time) time.Duration {
-	if now.Before(s.overload.until.Add(recoveryTime)) {
+	if now.Sub(s.overload.stalledAt) < catchUpTime || now.Before(s.overload.until.Add(recoveryTime)) {
 		return beatSlowdown * s.silentAfter
 	}
 	return s.silentAfter

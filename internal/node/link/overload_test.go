@@ -25,8 +25,9 @@ func joinHosts(s *Server, n int) {
 func overload(s *Server) {
 	joinHosts(s, overloadHosts)
 	for range 10 {
-		s.recordLag(time.Now(), time.Second)
+		s.recordLag(time.Now().Add(-overloadAfter), time.Second)
 	}
+	s.recordLag(time.Now(), time.Second)
 }
 
 func TestOverload_Detection(t *testing.T) {
@@ -38,13 +39,16 @@ func TestOverload_Detection(t *testing.T) {
 		"busy":          {2000, 1000, 40 * time.Millisecond, false},
 		"one pause":     {2000, 1, time.Minute, false},
 		"small cluster": {99, 1000, time.Second, false},
-		"lagging":       {100, 10, 100 * time.Millisecond, true},
-		"starved":       {2000, 3, time.Second, true},
+		"a failover":    {2000, 12, 300 * time.Millisecond, false},
+		"lagging":       {100, 70, 100 * time.Millisecond, true},
+		"starved":       {2000, 10, time.Second, true},
 	} {
 		s, _ := idle()
 		joinHosts(s, c.hosts)
+		now := time.Now()
 		for range c.samples {
-			s.recordLag(time.Now(), c.lag)
+			now = now.Add(c.lag)
+			s.recordLag(now, c.lag)
 		}
 		s.SetLeader(true, "", gang.Sealed{})
 		if got := s.Overloaded(); got != c.want {
@@ -239,8 +243,8 @@ func TestOverload_ClientsSendLessAndWaitLonger(t *testing.T) {
 		sent       int64
 		wait       time.Duration
 	}{
-		"driver":             {driver, false, 150, 2700 * time.Millisecond},
-		"driver, overloaded": {driver, true, 50, 6750 * time.Millisecond},
+		"driver":             {driver, false, 120, 2700 * time.Millisecond},
+		"driver, overloaded": {driver, true, 40, 6750 * time.Millisecond},
 		"keeper":             {keeper, false, 10, 2700 * time.Millisecond},
 		"keeper, overloaded": {keeper, true, 5, 6750 * time.Millisecond},
 	} {

@@ -217,7 +217,7 @@ func TestRelay_KeepsKeepersFenced(t *testing.T) {
 		"the leader cannot hear the host": {func(_ *relayNode, driver, keeper *faults) {
 			driver.mute.Store(true)
 			keeper.mute.Store(true)
-		}, SilentAfter + SilentAfter/9},
+		}, time.Second},
 		"the leader is deposed": {func(n *relayNode, _, _ *faults) { n.SetLeader(false, "", gang.Sealed{}) }, 0},
 		"the lane is refused": {func(n *relayNode, _, _ *faults) {
 			n.Send(keeperNamed("lane"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: new(linkpb.Refused)}})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/gangd/gangd/internal/retry"
@@ -36,6 +37,8 @@ type visit struct {
 	lasted   time.Duration
 	led      bool   // the agent said that it leads
 	redirect string // the leader that it named, if the stream was left for that
+	// reconnectDelay is what the agent asked for while it led.
+	reconnectDelay time.Duration
 }
 
 // departure records when the last stream to an agent ended.
@@ -49,6 +52,8 @@ type search struct {
 	timeouts timeouts
 
 	redirect string
+	// turn is this host's time to connect after a leader has exited.
+	turn     time.Time
 	known    []string
 	lookedUp time.Time
 	left     map[string]departure // since the last stream to a leader
@@ -69,6 +74,9 @@ func newSearch(cfg ClientConfig, stream string) *search {
 
 // next returns the address to try, once that is due. It fails only when ctx ends.
 func (s *search) next(ctx context.Context) (string, error) {
+	if err := retry.Sleep(ctx, time.Until(s.turn)); err != nil {
+		return "", err
+	}
 	if address := s.redirect; address != "" {
 		s.redirect = ""
 		return address, retry.Sleep(ctx, time.Until(s.left[address].at.Add(rand.N(backoffMin))))
@@ -111,6 +119,10 @@ func (s *search) ended(address string, v visit) {
 	if v.led && v.lasted > backoffMax { // a shorter stream may be one of many that an agent ends
 		clear(s.left)
 		s.delays.Reset()
+	}
+	// Timeouts expire at different times anyway, and an agent that ends a stream with a status has not exited.
+	if status.Code(v.err) == codes.Unavailable || errors.Is(v.err, errMoved) {
+		s.turn = time.Now().Add(v.reconnectDelay)
 	}
 	left := departure{at: time.Now()}
 	switch {

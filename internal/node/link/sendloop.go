@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
@@ -33,6 +34,8 @@ type writer[O any] struct {
 	unasked int
 	// heard is set when something comes; nil for a device plugin, which has said all.
 	heard *atomic.Bool
+	// reconnectDelay is that of the client's host.
+	reconnectDelay time.Duration
 	// timer may be nil if the stream's renewals are never postponed.
 	timer *renewalTimer
 }
@@ -82,7 +85,9 @@ func (s *sharedSender[O]) close() {
 // every renewInterval unless that is postponed.
 func sendLoop[O any](s *Server, w writer[O]) error {
 	leader, changed := s.leaderNow()
-	err := w.send(w.leader(leader))
+	first := proto.CloneOf(leader)
+	first.ReconnectDelayMillis = uint32(w.reconnectDelay.Milliseconds())
+	err := w.send(w.leader(first))
 	if w.renew == nil {
 		w.renew = func(l *linkpb.Leader, _ bool) *O { return w.leader(l) }
 	}

@@ -99,8 +99,7 @@ type Server struct {
 	overload    overloadDetector
 	// ledSince is when the agent last became the leader.
 	ledSince time.Time
-	// changed is closed and replaced when leader changes, restart when this
-	// agent begins to lead.
+	// restart is closed and replaced when this agent begins to lead, and changed at any other change of leader.
 	changed, restart chan struct{}
 }
 
@@ -175,13 +174,16 @@ func connections() int {
 func (s *Server) SetLeader(self bool, address string, term gang.Sealed) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	before := s.leader
 	s.leader = &linkpb.Leader{Self: self, Address: address, Fence: FenceOf(term), Protocol: Protocol, Overloaded: s.leader.Overloaded, LaneNamespace: s.guard.Namespace}
-	close(s.changed)
-	s.changed = make(chan struct{})
-	if self {
+	switch {
+	case self:
 		s.heardInTerm, s.ledSince = time.Time{}, time.Now()
 		close(s.restart)
 		s.restart = make(chan struct{})
+	case before.Self || before.Address != address:
+		close(s.changed)
+		s.changed = make(chan struct{})
 	}
 }
 
@@ -253,9 +255,9 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 	sender := &sharedSender[linkpb.NodeOrder]{stream: stream}
 	defer sender.close()
 	go func() {
+		report := new(linkpb.NodeReport) // reused, which resets only its own fields
 		for h := host; ; {
-			report, err := stream.Recv()
-			if err != nil || ctx.Err() != nil {
+			if err := stream.RecvMsg(report); err != nil || ctx.Err() != nil {
 				end(err)
 				return
 			}
@@ -282,14 +284,15 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 		}
 	}()
 	return sendLoop(s, writer[linkpb.NodeOrder]{
-		ctx:      ctx,
-		heard:    heard,
-		protocol: hello.Protocol,
-		orders:   mine.downloads,
-		requests: mine.checks,
-		send:     sender.send,
-		timer:    timer,
-		restart:  restart,
+		ctx:            ctx,
+		heard:          heard,
+		protocol:       hello.Protocol,
+		orders:         mine.downloads,
+		requests:       mine.checks,
+		send:           sender.send,
+		timer:          timer,
+		reconnectDelay: host.reconnectDelay,
+		restart:        restart,
 		leader: func(l *linkpb.Leader) *linkpb.NodeOrder {
 			return &linkpb.NodeOrder{Order: &linkpb.NodeOrder_Leader{Leader: l}}
 		},

@@ -4,7 +4,7 @@ import "time"
 
 // slot is the grid, on the wall clock, of heartbeats and renewals. Waking up costs an agent more than
 // a message does, so nodes with synchronized clocks send in bursts. Nothing else depends on the clocks.
-const slot = 25 * time.Millisecond
+const slot = 50 * time.Millisecond
 
 // untilSlot shortens a wait so that it ends on the grid.
 func untilSlot(wait time.Duration) time.Duration {

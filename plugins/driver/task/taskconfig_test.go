@@ -197,7 +197,7 @@ func TestNodeConfig(t *testing.T) {
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", hcl, err, want)
 		}
-		if hcl == "" && (c.ConsulAddr != usualConsul || c.StateDir != "/run/gangd" || c.BeatMillis != 400) {
+		if hcl == "" && (c.ConsulAddr != usualConsul || c.StateDir != "/run/gangd" || c.BeatMillis != 500) {
 			t.Errorf("without configuration: %+v", c)
 		}
 	}

@@ -239,8 +239,11 @@ type Leader struct {
 	Overloaded bool `protobuf:"varint,5,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	// The only Nomad namespace in which the agent opens lanes. Releases up to 0.3 omit it.
 	LaneNamespace string `protobuf:"bytes,20,opt,name=lane_namespace,json=laneNamespace,proto3" json:"lane_namespace,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// In a stream's first message, from protocol 5: if this leader exits, the client waits so long before
+	// it connects to another agent. Each host gets another delay, which spreads out the reconnections.
+	ReconnectDelayMillis uint32 `protobuf:"varint,6,opt,name=reconnect_delay_millis,json=reconnectDelayMillis,proto3" json:"reconnect_delay_millis,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Leader) Reset() {
@@ -313,6 +316,13 @@ func (x *Leader) GetLaneNamespace() string {
 		return x.LaneNamespace
 	}
 	return ""
+}
+
+func (x *Leader) GetReconnectDelayMillis() uint32 {
+	if x != nil {
+		return x.ReconnectDelayMillis
+	}
+	return 0
 }
 
 // The hello is said again when it changes. A report without one is a beat: it says that
@@ -7392,7 +7402,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x05Fence\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
-	"\x04seal\x18\x03 \x01(\tR\x04seal\"\xc5\x01\n" +
+	"\x04seal\x18\x03 \x01(\tR\x04seal\"\xfb\x01\n" +
 	"\x06Leader\x12\x12\n" +
 	"\x04self\x18\x01 \x01(\bR\x04self\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12*\n" +
@@ -7401,7 +7411,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"overloaded\x18\x05 \x01(\bR\n" +
 	"overloaded\x12%\n" +
-	"\x0elane_namespace\x18\x14 \x01(\tR\rlaneNamespace\"\x95\x02\n" +
+	"\x0elane_namespace\x18\x14 \x01(\tR\rlaneNamespace\x124\n" +
+	"\x16reconnect_delay_millis\x18\x06 \x01(\rR\x14reconnectDelayMillis\"\x95\x02\n" +
 	"\n" +
 	"NodeReport\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.gangd.link.v1.NodeHelloR\x05hello\x120\n" +
