@@ -319,6 +319,7 @@ func (b *nomadBench) failOver() (interval, []gang.Status) {
 	_ = b.first.Process.Kill()
 	_ = b.first.Wait()
 	accepted := b.submitWithRetries(timedGang("interactive"))
+	b.t.Logf("the new leader's first answer: %v", accepted.phases)
 	return interval{began, time.Now()}, accepted.gangs
 }
 

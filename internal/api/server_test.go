@@ -396,6 +396,9 @@ func TestForwarding(t *testing.T) {
 	if answer.StatusCode != 201 || len(leading.gangs) != 1 || len(answer.Header.Values("X-Request-Id")) != 1 {
 		t.Errorf("got %d %s, %v", answer.StatusCode, body, answer.Header)
 	}
+	if phases := strings.Join(answer.Header.Values("Server-Timing"), ", "); !strings.HasPrefix(phases, "parse;dur=") || !strings.Contains(phases, ", forward;dur=") {
+		t.Errorf("Server-Timing is %q, want the leader's phases and then the follower's", phases)
+	}
 	leading.watch <- seaIn(gang.Succeeded)
 	if _, body = call(t, "GET", follower.URL+"/v1/gangs/"+string(sea)+"/events", "", ""); !strings.Contains(body, "event: done") {
 		t.Errorf("events through a follower: %q", body)

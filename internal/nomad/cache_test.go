@@ -128,3 +128,27 @@ func TestTemplateCache_OneOverdueReadAtATime(t *testing.T) {
 		}
 	})
 }
+
+func TestTemplateCache_BacksOffFromASlowNomad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cache := new(templateCache)
+		defer cache.follow()()
+		_, _ = cache.get(t.Context(), "t", readsVersion(1, 0, nil))
+		waited := 0
+		for range 100 { // ten a second
+			began := time.Now()
+			_, _ = cache.get(t.Context(), "t", readsVersion(1, 2*templatePatience, nil))
+			if time.Since(began) > 0 {
+				waited++
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		if waited > 11 {
+			t.Errorf("%d callers in ten seconds waited for Nomad", waited)
+		}
+		time.Sleep(templateBackoff)
+		if got, _ := cache.get(t.Context(), "t", readsVersion(2, 0, nil)); got.Version != 2 {
+			t.Errorf("Nomad is fast again, and the version is %d", got.Version)
+		}
+	})
+}

@@ -127,7 +127,7 @@ var Driver = []Setting{
 		Doc: "Marks a spot node, which takes only gangs with a `checkpoint` block, and names its [source of termination " +
 			"notices](#spot-notices)."},
 	{Name: "beat_millis", Type: schema.Number, Default: link.BeatInterval.Milliseconds(),
-		Doc: "The interval of the node's heartbeats, from 50 to 400 ms."},
+		Doc: "The interval of the node's heartbeats, from 50 to 500 ms."},
 }
 
 // Device has the settings that only gangd-device takes.

@@ -174,6 +174,7 @@ func TestHostsWithKeepersAloneAreNotLate(t *testing.T) {
 			}
 			go func() {
 				time.Sleep(every * time.Duration(i) / all)
+				s.join(uuids)
 				for tick := time.NewTicker(every); i < all-1 || time.Since(began) < 5*time.Second; s.join(uuids) {
 					select {
 					case <-tick.C:
@@ -186,7 +187,7 @@ func TestHostsWithKeepersAloneAreNotLate(t *testing.T) {
 			}()
 		}
 		go s.watchHosts(ctx)
-		time.Sleep(5*time.Second + SilentAfter + BeatInterval)
+		time.Sleep(5*time.Second + BeatInterval + time.Second)
 		events, _ := r.all()
 		if len(events) != 1 || !slices.Equal(events[0].(HostSilent).UUIDs, []string{fmt.Sprint("u", all-1)}) {
 			t.Errorf("the last host died, and it tells %v", events)

@@ -98,17 +98,17 @@ func TestOverload_ProbesOnlyHostsWithoutADriver(t *testing.T) {
 	}
 }
 
-func TestOverload_DetectsASlowObserver(t *testing.T) {
+func TestWatchHosts_MeasuresItsOwnDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := idle()
 		s.observe = func(Event) { time.Sleep(300 * time.Millisecond) }
 		go s.watchHosts(t.Context())
-		for i := range overloadHosts { // they become silent one by one
-			s.join([]string{fmt.Sprint("u", i)})
-			time.Sleep(300 * time.Millisecond)
-		}
-		if time.Sleep(time.Minute); !s.Overloaded() {
-			t.Error("the agent is not overloaded")
+		s.join([]string{"u0"}) // its silence holds up the watch
+		time.Sleep(time.Minute)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.overload.stalledAt.IsZero() {
+			t.Error("the agent has not noticed its stall")
 		}
 	})
 }
@@ -259,5 +259,14 @@ func TestOverload_ClientsSendLessAndWaitLonger(t *testing.T) {
 				t.Errorf("%s: %d messages a minute and timeouts of %v, want %d and [%s %s]", name, sent, waits, c.sent, c.wait, deadAfter)
 			}
 		})
+	}
+}
+
+func TestStall_DelaysVerdictsOnlyUntilTheAgentHasCaughtUp(t *testing.T) {
+	s, _ := idle()
+	now := time.Now()
+	s.recordLag(now, 300*time.Millisecond)
+	if during, after := s.silenceLimit(now), s.silenceLimit(now.Add(catchUpTime)); during <= SilentAfter || after != SilentAfter {
+		t.Errorf("hosts may be silent for %s during a stall, and for %s after it", during, after)
 	}
 }

@@ -38,7 +38,7 @@ func TestRecording_RoundTrip(t *testing.T) {
 		}
 	}
 	var steps []byte
-	files := map[string][]byte{"new parking": parking(t), "new moves": moves(t), "new loans": loans(t), "released revision 2": []byte(released(t, "revision2"))}
+	files := map[string][]byte{"new parking": parking(t), "new late node": lateNode(t), "new moves": moves(t), "new loans": loans(t), "released revision 2": []byte(released(t, "revision2"))}
 	for name, record := range stories {
 		files["released "+name], files["new "+name] = []byte(released(t, name)), record(t)
 	}
@@ -421,5 +421,16 @@ func loans(t *testing.T) []byte {
 	if !bytes.Contains(b.out.Bytes(), []byte(`"on_loan":true`)) {
 		t.Error("no loan was called in")
 	}
+	return b.out.Bytes()
+}
+
+// lateNode records a gang that waits for a late node, and starts there.
+func lateNode(t *testing.T) []byte {
+	rules := new(Head).currentRules(rules)
+	rules.Levels, rules.Tiers = []string{"spine", "leaf"}, []scheduler.Tier{{Name: "low"}}
+	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
+	b.begin(rules, b.e.Snapshot())
+	late := func(n *cluster.Spec) { n.Late, n.Schedulable = true, false }
+	b.then(time.Second, twoGPUs("n1", "l0", late), aSubmit("first", 1, "low", "t", 1, nil), twoGPUs("n1", "l0", nil))
 	return b.out.Bytes()
 }
