@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -48,7 +50,7 @@ func startRelease(t *testing.T, commit, binaries string, env ...string) releaseC
 		t.Fatalf("%s has commit %q (%v), want %s: run make release-binaries", binaries, built, err, commit)
 	}
 	fixtures := releaseFixtures(t, commit)
-	c := startForFixtures(t, fixtures, options{base: 11400, clients: 2, env: env, vars: map[string]string{"bin_dir": binaries}})
+	c := startForFixtures(t, fixtures, options{base: 11400, clients: 2, agents: 2, env: env, vars: map[string]string{"bin_dir": binaries}})
 	t.Cleanup(c.cancelAll)
 	c.registerTemplates(fixtures)
 	return releaseCluster{c, filepath.Base(binaries)}
@@ -111,7 +113,7 @@ func (c *testCluster) survivorGang() gang.ID {
 	return gang.ID(gangs[0])
 }
 
-// upgradeUnderRunningGangs upgrades the agent and then each node, while one gang keeps its processes and handle.
+// upgradeUnderRunningGangs upgrades the agents, kills their leader, and then upgrades each node. One gang keeps its processes and handle.
 // The nodes' PATH keeps the released gangd-ddim, which checks the runner protocol.
 func (c releaseCluster) upgradeUnderRunningGangs() {
 	const steps = 20
@@ -129,9 +131,19 @@ func (c releaseCluster) upgradeUnderRunningGangs() {
 		c.sameRanks(survivor, ranks)
 	}
 
+	c.agent("stop", "gangd-1")
 	c.agent("stop", "gangd-0")
-	c.startCurrentAgent()
+	c.startCurrentAgent("gangd-1")
+	c.awaitLeader(1)
+	c.startCurrentAgent("gangd-0")
 	c.awaitNodes("client-0", "client-1")
+	survives()
+
+	// Released nodes run gangs through a failover between current agents.
+	across := c.onTheWay(c.submit(upgradeGang("across", steps, 200*time.Millisecond))).ID
+	c.agent("kill", "gangd-1")
+	c.awaitLeader(0)
+	c.succeedsAs(across, 1, want)
 	survives()
 	c.runPipelineWithReleasedCLI()
 
@@ -197,12 +209,25 @@ func (c *testCluster) preemptUntil(meanwhile func()) {
 	c.run("gangd", "cancel", string(id))
 }
 
-// startCurrentAgent starts the stopped agent from the binary of `make build`.
-func (c releaseCluster) startCurrentAgent() {
-	launch := filepath.Join(c.dir, "gangd-0", "launch")
+func (c releaseCluster) awaitLeader(agent int) {
+	c.eventually(patience, fmt.Sprint("agent ", agent, " leads"), func() string {
+		response, err := http.Get(c.addressOf(agent) + "/readyz")
+		if err != nil {
+			return err.Error()
+		}
+		defer response.Body.Close()
+		var ready struct{ Leading bool }
+		err = json.NewDecoder(response.Body).Decode(&ready)
+		return missingUnless(ready.Leading, "status %s, error %v", response.Status, err)
+	})
+}
+
+// startCurrentAgent starts a stopped agent from the binary of `make build`.
+func (c releaseCluster) startCurrentAgent(name string) {
+	launch := filepath.Join(c.dir, name, "launch")
 	must(c.t, os.WriteFile(launch, []byte(strings.Replace(c.readText(launch), ".bin/"+c.release, ".bin", 1)), 0o644))
-	c.agent("start", "gangd-0")
-	if exe, err := os.Readlink("/proc/" + c.agent("pid", "gangd-0") + "/exe"); err != nil || filepath.Base(filepath.Dir(exe)) == c.release {
+	c.agent("start", name)
+	if exe, err := os.Readlink("/proc/" + c.agent("pid", name) + "/exe"); err != nil || filepath.Base(filepath.Dir(exe)) == c.release {
 		c.t.Fatalf("the agent runs %s: %v", exe, err)
 	}
 }
