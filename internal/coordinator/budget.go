@@ -56,7 +56,7 @@ func (b *budgets) blocks(g *gangs.Gang) bool { return b.Exhausted(g) != "" }
 // enforce keeps the gangs of tenants without budget queued, and stops those that run.
 // They continue when the budget renews or is raised.
 func (b *budgets) enforce() {
-	if !b.step.Deciding() || b.step.Now().Before(b.due) {
+	if b.step.Now().Before(b.due) {
 		return
 	}
 	before := *b
@@ -69,7 +69,7 @@ func (b *budgets) enforce() {
 			}
 		}
 	}
-	if len(b.exhausted) == 0 {
+	if len(b.exhausted) == 0 || !b.step.Deciding() {
 		return
 	}
 	for _, l := range b.lanes.All() {

@@ -8,6 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/feasibility"
+	"github.com/gangd/gangd/internal/policy"
 )
 
 // failOverWithLateNode runs a background gang on one of two nodes. Then a new leader takes over, which the idle node does not reach.
@@ -65,5 +67,61 @@ func TestFailover_PreemptsIfALateNodeNeverArrives(t *testing.T) {
 	w.until(2, "the preemption", func() bool { return w.state(background) != gang.Running })
 	if w.now.After(limit) {
 		t.Errorf("the preemption began %s too late", w.now.Sub(limit))
+	}
+}
+
+// failOverToSilence starts a term that no node has reached yet.
+func (w *world) failOverToSilence() {
+	w.boot(2)
+	for _, n := range w.nodes {
+		delete(w.mail, "driver "+n.id)
+		delete(w.mail, "device "+n.id)
+	}
+	w.until(2, "Nomad has listed the nodes", w.core.nodes.Listed)
+}
+
+func TestFailover_PlansNothingBeforeTheNodesReport(t *testing.T) {
+	w := ready(t, 1, 2, 2)
+	w.failOverToSilence()
+	_, err := w.core.View().DryRun(msg.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}, Templates: map[string]msg.Template{"ddim": {Version: w.version}}})
+	if !errors.Is(err, gang.ErrNotNow) {
+		t.Errorf("got %v, want a retry", err)
+	}
+}
+
+func TestFailover_AcceptsNothingOverBudget(t *testing.T) {
+	w := policyWorld(t, policy.Rules{Defaults: policy.Tenant{Budget: policy.Budget{Period: policy.Day, Limit: policy.Amount{GPUHours: 0.02}}}})
+	w.running(2, simSpec(24, 8))
+	w.until(2, "the budget is used up", func() bool { return w.core.View().OverBudget("default") != "" && w.core.lanes.Count() == 0 })
+	w.failOverToSilence()
+	if answer := w.trySubmit(simSpec(8, 8)); answer.Err == nil {
+		t.Error("the gang was accepted")
+	}
+}
+
+func TestFailover_LateNodesDoNotChangeAJobsShape(t *testing.T) {
+	w := ready(t, 1, 2, 2)
+	w.failOverToSilence()
+	for i := range w.nodes {
+		v := w.view(i, 2)
+		v.Properties = &feasibility.Node{ID: v.ID, Datacenter: "a", Devices: []feasibility.Device{{Name: "nvidia/gpu/H100", Count: 8}}}
+		w.tell(msg.NodeChanged{Node: v})
+	}
+	spec := simSpec(2, 1)
+	spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{ShareNodes: true}}
+	submit := func(reply int) msg.Answer {
+		template := msg.Template{Version: w.version, Requirements: new(feasibility.Requirements)}
+		w.tell(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: reply})
+		return w.answers[reply]
+	}
+	w.tell(msg.DriverUp{UUIDs: w.nodes[0].uuids})
+	if err := submit(1).Err; !errors.Is(err, gang.ErrNotNow) {
+		t.Errorf("with one of two nodes: got %v, want a retry", err)
+	}
+	w.tell(msg.DriverUp{UUIDs: w.nodes[1].uuids})
+	answer := submit(2)
+	w.must(answer.Err)
+	if shared := w.core.gangs.Get(answer.Statuses[0].ID).Spec().MembersPerNode; shared != 0 {
+		t.Errorf("with both nodes, %d members share one", shared)
 	}
 }

@@ -98,7 +98,6 @@ func (c *Core) beginDeciding() {
 	}
 	c.step.BeginDeciding()
 	c.queue.EnqueueAll()
-	c.budgets.enforce()
 }
 
 // endFailoverGrace lets gangs preempt others, although nodes with idle GPUs are still missing.

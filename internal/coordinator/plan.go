@@ -43,11 +43,14 @@ func (v View) Precheck(in msg.SubmitRequest) error {
 		return err
 	}
 	_, _, err := c.checkDry(in)
-	return err
+	return v.core.provisional(err)
 }
 
 // DryRun refuses a submission as accepting it would, but changes nothing.
 func (v View) DryRun(in msg.SubmitRequest) (*DryRun, error) {
+	if !v.Deciding() { // the engine has neither the queue nor all nodes yet
+		return nil, step.ErrReconciling
+	}
 	b, all, err := v.core.admission.checkDry(in)
 	if err != nil {
 		return nil, err

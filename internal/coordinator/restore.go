@@ -46,6 +46,7 @@ func (c *Core) restore(in msg.Restored) {
 		}
 	}
 	c.restoreIdle()
+	c.budgets.enforce() // before the first submission
 }
 
 func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"github.com/gangd/gangd/internal/coordinator/nodesets"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -17,6 +18,8 @@ func (ad *admitter) shareNodes(spec *gang.Spec, sets nodesets.Sets) error {
 	acceptable := func(s gang.Spec) bool { _, err := ad.pools.Check(s); return err == nil }
 	if poolGPUs, _ := ad.pools.LargestPoolNode(spec); poolGPUs > 0 {
 		pack(spec, acceptable)
+	} else if ad.engine.Cluster().HasLateNodes() && !inService(*spec) {
+		return step.ErrReconciling // the shape is stored for good, and they may change it
 	} else if !pack(spec, inService) && !pack(spec, known) && pack(spec, acceptable) {
 		return gang.NameRefused(spec.Name, ad.refuseUneven(spec, sets))
 	}

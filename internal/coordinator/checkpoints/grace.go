@@ -106,7 +106,9 @@ func (k *Manager) endGrace(g *tracked, mode scheduler.Mode) {
 
 // savedBy estimates when the ordered checkpoint will be committed.
 func (g *tracked) savedBy(now time.Time) time.Time {
-	return now.Add(time.Duration(g.saving.step-g.FastestStep())*g.StepTime() + g.Spec().Checkpoint.Cost)
+	steps := time.Duration(g.saving.step-g.FastestStep()) * g.StepTime()
+	unreported := min(now.Sub(g.SteppedAt()), g.reportLag(now), max(steps, 0))
+	return now.Add(steps - unreported + g.Spec().Checkpoint.Cost)
 }
 
 // CancelStop lets an attempt in its grace period continue, unless a GPU has failed or max_run is over.

@@ -113,16 +113,26 @@ func (g *tracked) stepAhead(now time.Time) int {
 	if g.FastestStep() == 0 || g.FastestStep() >= g.Progress().Steps {
 		return 0
 	}
-	ahead := 1
-	if g.StepTime() > 0 {
-		unreported := g.StepTime() // the current step
-		if every := g.Spec().StepReportInterval(); g.StepTime() < every && now.Sub(g.RunBegan()) >= gang.SteadyAfter {
-			unreported += every
-		}
-		under := min(now.Sub(g.SteppedAt()), unreported)
-		ahead = max(1, int((under+orderLead+g.StepTime()-1)/g.StepTime()))
-	}
+	ahead := stepsAhead(g.StepTime(), now.Sub(g.SteppedAt()), g.reportLag(now))
 	return min(g.FastestStep()+ahead, g.Progress().Steps)
+}
+
+// stepsAhead counts the steps from the last reported one to the first that ends after an order has arrived.
+func stepsAhead(stepTime, sinceReport, reportLag time.Duration) int {
+	if stepTime <= 0 {
+		return 1
+	}
+	unreported := min(sinceReport, stepTime+reportLag)
+	return max(1, int((unreported+orderLead+stepTime-1)/stepTime))
+}
+
+// reportLag is how long the keepers may hold back a completed step.
+func (g *tracked) reportLag(now time.Time) time.Duration {
+	every := g.Spec().StepReportInterval()
+	if g.StepTime() >= every || now.Sub(g.RunBegan()) < gang.SteadyAfter {
+		return 0
+	}
+	return every
 }
 
 // StepDone advances or begins a checkpoint after all ranks have completed a step.

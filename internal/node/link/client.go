@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -71,7 +72,11 @@ var errLeaderless = errors.New("the agent knows no reachable leader")
 // an agent has read all that there was to say.
 func run[R, O any](ctx context.Context, cfg ClientConfig, e endpoint[R, O]) error {
 	cfg.deadAfter = cmp.Or(cfg.deadAfter, deadAfter)
-	s, d := newSearch(cfg, e.name), newDialer(cfg.Credentials, cfg.dialOptions...)
+	// Relayed renewals would hide a keeper's broken connection. This makes grpc-go set TCP_USER_TIMEOUT, so
+	// that a report that is never acknowledged ends it. A stream is never quiet for long enough to cause a ping.
+	unacknowledged := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Hour, Timeout: unacknowledgedLimit})
+	s := newSearch(cfg, e.name)
+	d := newDialer(cfg.Credentials, append([]grpc.DialOption{unacknowledged}, cfg.dialOptions...)...)
 	defer d.close()
 	if e.home != nil {
 		s.redirect = *e.home

@@ -40,12 +40,14 @@ const (
 	// before it looks for another: an agent says something each renewInterval. One
 	// that is stopped has lost the lock by then, or is about to. See timeouts for an agent that is only slow.
 	deadAfter = 2700 * time.Millisecond
+	// unacknowledgedLimit is how long a client's data may go without a TCP acknowledgement. It exceeds the longest timeout.
+	unacknowledgedLimit = 7 * time.Second
 	// aloneAfter is how long a leader hears no host before it considers itself cut off.
 	aloneAfter = 5 * time.Second
 	// reconnectWithin is how long the nodes of a frozen leader may take to reach its successor, with the base timeout.
 	reconnectWithin = 2 * time.Second
 	// When a leader exits, hosts connect to its successor reconnectSpacing apart, so that its requests
-	// do not wait behind thousands of handshakes. The window is shorter than a keeper's write window.
+	// do not wait behind thousands of handshakes. The window is shorter than the least silence after which a lane is lost.
 	reconnectSpacing = 1250 * time.Microsecond
 	reconnectWindow  = 2500 * time.Millisecond
 )

@@ -210,7 +210,7 @@ func (s *Server) watchHosts(ctx context.Context) {
 			continue
 		}
 		s.tell.Lock()
-		for _, uuids := range s.silentSince(now.Add(-limit)) {
+		for _, uuids := range s.silentSince(now.Add(-s.verdictLimit(now))) {
 			s.observe(HostSilent{uuids})
 		}
 		s.tell.Unlock()
@@ -287,7 +287,7 @@ func (s *Server) askKeepers(now time.Time) {
 		if h == nil || !h.heard.Before(then) || !h.asked.Before(then) && !h.asked.Equal(now) {
 			continue
 		}
-		if s.leader.Overloaded && h.driver != nil {
+		if (s.leader.Overloaded || s.catchingUp(now)) && h.driver != nil {
 			continue // its heartbeat is probably waiting to be read, so the next renewal asks
 		}
 		h.asked = now

@@ -23,6 +23,7 @@ type keeperStream struct {
 	restart        <-chan struct{}
 	reconnectDelay time.Duration
 	// relayed counts the renewals through the driver plugin since the keeper's last message.
+	// Beyond maxRelayed, it gets no more of them.
 	relayed atomic.Int32
 	// admitted keepers get their lease renewed, whoever leads.
 	admitted atomic.Bool
@@ -44,6 +45,7 @@ func (k *keeperStream) send(order *linkpb.KeeperOrder) bool {
 	if k.ctx.Err() != nil {
 		return false
 	}
+	k.relayed.Store(maxRelayed) // if the connection is broken, the keeper must time out and reconnect
 	select {
 	case k.orders <- order:
 		return true

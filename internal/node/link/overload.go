@@ -85,13 +85,26 @@ func (s *Server) recordLag(now time.Time, lag time.Duration) {
 	}
 }
 
-// silenceLimit returns how long a host may go unheard. Just after a stall of the agent,
-// heartbeats may be waiting to be read. The caller holds s.mu.
+// silenceLimit returns how long a host may go unheard. The caller holds s.mu.
 func (s *Server) silenceLimit(now time.Time) time.Duration {
-	if now.Sub(s.overload.stalledAt) < catchUpTime || now.Before(s.overload.until.Add(recoveryTime)) {
+	if now.Before(s.overload.until.Add(recoveryTime)) {
 		return beatSlowdown * s.silentAfter
 	}
 	return s.silentAfter
+}
+
+// catchingUp reports whether the agent has just stalled, so that heartbeats may be waiting to be read.
+// The caller holds s.mu.
+func (s *Server) catchingUp(now time.Time) bool { return now.Sub(s.overload.stalledAt) < catchUpTime }
+
+// verdictLimit is silenceLimit, but as long as in an overload while the agent catches up.
+func (s *Server) verdictLimit(now time.Time) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.catchingUp(now) {
+		return beatSlowdown * s.silentAfter
+	}
+	return s.silenceLimit(now)
 }
 
 // renewalPeriod returns the time until the next renewal. Older clients would not wait longer for it.

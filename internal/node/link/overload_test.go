@@ -266,7 +266,7 @@ func TestStall_DelaysVerdictsOnlyUntilTheAgentHasCaughtUp(t *testing.T) {
 	s, _ := idle()
 	now := time.Now()
 	s.recordLag(now, 300*time.Millisecond)
-	if during, after := s.silenceLimit(now), s.silenceLimit(now.Add(catchUpTime)); during <= SilentAfter || after != SilentAfter {
+	if during, after := s.verdictLimit(now), s.verdictLimit(now.Add(catchUpTime)); during <= SilentAfter || after != SilentAfter {
 		t.Errorf("hosts may be silent for %s during a stall, and for %s after it", during, after)
 	}
 }

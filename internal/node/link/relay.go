@@ -22,11 +22,13 @@ const (
 )
 
 // Relay passes the leader's renewals from a driver plugin's stream to the keepers on its node.
-// Nothing depends on it: the leader renews the streams of keepers that it does not serve.
+// The leader directly renews the streams of keepers that it does not serve.
 type Relay struct {
 	mu sync.Mutex
 	// waiting has the keepers that have asked for their next renewal. A frozen one does not ask again.
 	waiting map[net.Conn]uint64
+	// unanswered is true from a request until the next message of the agent.
+	unanswered bool
 }
 
 // NewRelay returns a relay without keepers.
@@ -50,10 +52,15 @@ func (r *Relay) ServeKeeper(conn net.Conn) {
 	}
 }
 
+// request names no keeper while the last request is unanswered, so that they are renewed directly.
 func (r *Relay) request() *linkpb.RenewalRequest {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	request := new(linkpb.RenewalRequest)
+	if r.unanswered {
+		return request
+	}
+	r.unanswered = true
 	for _, id := range r.waiting {
 		request.KeeperStreams = append(request.KeeperStreams, id)
 	}
@@ -64,6 +71,7 @@ func (r *Relay) request() *linkpb.RenewalRequest {
 func (r *Relay) renew(streams []uint64, overloaded bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.unanswered = false
 	for conn, id := range r.waiting {
 		if !slices.Contains(streams, id) {
 			continue

@@ -36,6 +36,7 @@ type relayNode struct {
 func newRelayNode(t *testing.T) *relayNode {
 	s, events := idle()
 	n := &relayNode{Server: s, events: events, t: t, listener: bufconn.Listen(1 << 16)}
+	n.relay.Store(NewRelay())
 	s.SetLeader(true, "", relayTerm)
 	go s.Serve(t.Context(), n.listener)
 	return n
@@ -44,6 +45,7 @@ func newRelayNode(t *testing.T) *relayNode {
 // faults are those of one process.
 type faults struct {
 	mute   atomic.Bool // its packets to the leader are dropped
+	deaf   atomic.Bool // so are the leader's to it
 	frozen atomic.Bool
 }
 
@@ -65,6 +67,9 @@ func (c faultyConn) Write(b []byte) (int, error) {
 
 func (c faultyConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
+	for err == nil && c.faults.deaf.Load() {
+		n, err = c.Conn.Read(b)
+	}
 	if c.faults.frozen.Load() {
 		<-c.ctx.Done()
 	}
@@ -282,5 +287,48 @@ func TestRenewNode_OnlyTheHostsOwnKeepers(t *testing.T) {
 	}
 	if renewed := s.renewNode(other, request).RenewedStreams; len(renewed) != 0 {
 		t.Errorf("another host renewed %v", renewed)
+	}
+}
+
+func TestRelay_AnUndeliveredOrderEndsTheRenewals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newRelayNode(t)
+		n.startDriver(new(faults))
+		keeper := n.startKeeper("lane", "u0")
+		time.Sleep(10*time.Second + time.Millisecond)
+		keeper.mute.Store(true)
+		keeper.deaf.Store(true)
+		n.Send(keeperNamed("lane"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Cancel{Cancel: new(linkpb.Cancel)}})
+		time.Sleep(deadAfter)
+		if age, _ := keeper.read(); age < deadAfter {
+			t.Errorf("the keeper has missed an order, and got a lease %s later", deadAfter-age)
+		}
+	})
+}
+
+func TestRelay_AStalledAgentStillAsksKeepersWithoutADriver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newRelayNode(t)
+		n.startKeeper("lane", "u0")
+		for range 20 {
+			time.Sleep(3130 * time.Millisecond)
+			for range 10 {
+				n.recordLag(time.Now(), 60*time.Millisecond)
+				time.Sleep(60 * time.Millisecond)
+			}
+		}
+		if silent := await[HostSilent](t, n.events, 0); len(silent) > 0 {
+			t.Errorf("the healthy host was silent %d times", len(silent))
+		}
+	})
+}
+
+func TestRelay_NamesNoKeeperWhileAnswersAreLost(t *testing.T) {
+	relay := NewRelay()
+	relay.waiting[nil] = 7
+	first, second := relay.request(), relay.request()
+	relay.renew(nil, false)
+	if third := relay.request(); len(first.KeeperStreams) != 1 || len(second.KeeperStreams) != 0 || len(third.KeeperStreams) != 1 {
+		t.Errorf("requested %v, then %v without an answer, and %v after one", first, second, third)
 	}
 }

@@ -40,11 +40,11 @@ func (s *Server) renewNode(h *host, request *linkpb.RenewalRequest) *linkpb.Node
 			continue
 		}
 		relayed := k.relayed.Add(1)
-		if relayed > maxRelayed {
-			continue // it has not answered
-		}
-		if relayed == maxRelayed {
+		if relayed >= maxRelayed {
 			mailbox.Notify(k.ask)
+		}
+		if relayed > maxRelayed {
+			continue // it has not answered a question or an order
 		}
 		k.timer.postpone(s.requestedRenewalLasts())
 		answer.RenewedStreams = append(answer.RenewedStreams, id)

@@ -16,6 +16,9 @@ func (c *Cluster) setLate(n *Node, late bool) {
 	}
 }
 
+// HasLateNodes reports whether any node is late.
+func (c *Cluster) HasLateNodes() bool { return len(c.late) > 0 }
+
 // ExpectsIdleGPUs reports whether a late node has unused GPUs of a requested model.
 func (c *Cluster) ExpectsIdleGPUs(model string) bool {
 	return slices.ContainsFunc(c.late, func(n *Node) bool {

@@ -1,0 +1,20 @@
+package checkpoints
+
+import (
+	"testing"
+	"time"
+)
+
+// A steady lane reports the first step that ends a second or more after its last report.
+func TestStepsAhead_OfASteadyLaneIsNeitherMissedNorLate(t *testing.T) {
+	const latency = 100 * time.Millisecond
+	for _, stepTime := range []time.Duration{7 * time.Millisecond, 50 * time.Millisecond, 400 * time.Millisecond, 990 * time.Millisecond} {
+		nextReport := (time.Second + stepTime - 1) / stepTime * stepTime
+		for since := time.Duration(0); since < nextReport; since += 13 * time.Millisecond {
+			ends := time.Duration(stepsAhead(stepTime, since, time.Second)) * stepTime
+			if ends <= since+latency || ends > since+orderLead+stepTime {
+				t.Fatalf("steps of %s, %s after a report: the step to save ends in %s", stepTime, since, ends-since)
+			}
+		}
+	}
+}
