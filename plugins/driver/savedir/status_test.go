@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/saves"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -43,7 +45,7 @@ func (g *testGang) play(script string) {
 			if g.settle(); word == ";" {
 				g.now = g.now.Add(time.Minute)
 			}
-			time.Sleep(10 * time.Millisecond) // file times have the resolution of a timer tick
+			g.awaitLaterFileTime()
 		case word == "!":
 			g.begin(2)
 		case word == "|" || word == ">":
@@ -70,6 +72,18 @@ func (g *testGang) play(script string) {
 			g.remove(rank, name[1:])
 		default:
 			g.write(rank, name)
+		}
+	}
+}
+
+// awaitLaterFileTime waits until a new write gets a later time than all earlier ones. File times
+// come from a clock that advances with timer ticks, and a busy machine can delay those.
+func (g *testGang) awaitLaterFileTime() {
+	for now := time.Now(); ; time.Sleep(time.Millisecond) {
+		var coarse unix.Timespec
+		must(g, unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &coarse))
+		if coarse.Nano() > now.UnixNano() {
+			return
 		}
 	}
 }
