@@ -124,4 +124,12 @@ func TestFailover_LateNodesDoNotChangeAJobsShape(t *testing.T) {
 	if shared := w.core.gangs.Get(answer.Statuses[0].ID).Spec().MembersPerNode; shared != 0 {
 		t.Errorf("with both nodes, %d members share one", shared)
 	}
+
+	withoutGPUs := w.view(0, 2)
+	withoutGPUs.ID, withoutGPUs.Name, withoutGPUs.Devices = "cpu", "cpu", nil
+	w.tell(msg.NodeChanged{Node: withoutGPUs})
+	spec.GPUs = 4
+	if err := submit(3).Err; err != nil {
+		t.Errorf("a job that must share nodes waits for one without GPUs: %v", err)
+	}
 }

@@ -18,8 +18,8 @@ func (ad *admitter) shareNodes(spec *gang.Spec, sets nodesets.Sets) error {
 	acceptable := func(s gang.Spec) bool { _, err := ad.pools.Check(s); return err == nil }
 	if poolGPUs, _ := ad.pools.LargestPoolNode(spec); poolGPUs > 0 {
 		pack(spec, acceptable)
-	} else if ad.engine.Cluster().HasLateNodes() && !inService(*spec) {
-		return step.ErrReconciling // the shape is stored for good, and they may change it
+	} else if ad.engine.Cluster().ExpectsNode(spec.GPU, sets.Has) && !inService(*spec) {
+		return step.ErrReconciling // the shape is stored for good, and the late node may change it
 	} else if !pack(spec, inService) && !pack(spec, known) && pack(spec, acceptable) {
 		return gang.NameRefused(spec.Name, ad.refuseUneven(spec, sets))
 	}

@@ -107,8 +107,12 @@ func (k *Manager) endGrace(g *tracked, mode scheduler.Mode) {
 // savedBy estimates when the ordered checkpoint will be committed.
 func (g *tracked) savedBy(now time.Time) time.Time {
 	steps := time.Duration(g.saving.step-g.FastestStep()) * g.StepTime()
-	unreported := min(now.Sub(g.SteppedAt()), g.reportLag(now), max(steps, 0))
-	return now.Add(steps - unreported + g.Spec().Checkpoint.Cost)
+	return now.Add(stillToRun(steps, now.Sub(g.SteppedAt()), g.reportLag(now)) + g.Spec().Checkpoint.Cost)
+}
+
+// stillToRun is the part of the steps after the last reported one that has not already run unreported.
+func stillToRun(steps, sinceReport, reportLag time.Duration) time.Duration {
+	return steps - min(sinceReport, reportLag, max(steps, 0))
 }
 
 // CancelStop lets an attempt in its grace period continue, unless a GPU has failed or max_run is over.

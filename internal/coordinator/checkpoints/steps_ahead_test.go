@@ -18,3 +18,14 @@ func TestStepsAhead_OfASteadyLaneIsNeitherMissedNorLate(t *testing.T) {
 		}
 	}
 }
+
+// Otherwise a save that fits into the grace period would be given up.
+func TestStillToRun_DoesNotGrowWithTheAgeOfTheReport(t *testing.T) {
+	const stepTime = 50 * time.Millisecond
+	for since := time.Duration(0); since < time.Second; since += 13 * time.Millisecond {
+		steps := time.Duration(stepsAhead(stepTime, since, time.Second)) * stepTime
+		if left := stillToRun(steps, since, time.Second); left < orderLead || left > orderLead+stepTime {
+			t.Fatalf("%s after a report, the save is expected to begin in %s", since, left)
+		}
+	}
+}

@@ -72,6 +72,7 @@ func (s *Server) OpenExec(ctx context.Context, to Keeper, id gang.ID, attempt in
 	if !k.capabilities.Has(required) {
 		return nil, nil, ErrNoExec
 	}
+	k.expectAnswer()
 	return openSession(ctx, s, k.ctx, k.execs, ErrKeeperUnreachable, func(session string) *linkpb.KeeperOrder {
 		open := &linkpb.OpenExec{Session: session, Gang: string(id), Attempt: uint32(attempt), Port: uint32(port)}
 		return &linkpb.KeeperOrder{Fence: fence, Order: &linkpb.KeeperOrder_OpenExec{OpenExec: open}}

@@ -45,7 +45,7 @@ func (k *keeperStream) send(order *linkpb.KeeperOrder) bool {
 	if k.ctx.Err() != nil {
 		return false
 	}
-	k.relayed.Store(maxRelayed) // if the connection is broken, the keeper must time out and reconnect
+	k.expectAnswer()
 	select {
 	case k.orders <- order:
 		return true

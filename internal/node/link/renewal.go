@@ -52,6 +52,10 @@ func (s *Server) renewNode(h *host, request *linkpb.RenewalRequest) *linkpb.Node
 	return answer
 }
 
+// expectAnswer suspends relayed renewals until the keeper is heard. If its connection is broken, and an
+// order is lost, it then times out and reconnects.
+func (k *keeperStream) expectAnswer() { k.relayed.Store(maxRelayed) }
+
 func (s *Server) forgetStream(id streamID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,8 +16,12 @@ func (c *Cluster) setLate(n *Node, late bool) {
 	}
 }
 
-// HasLateNodes reports whether any node is late.
-func (c *Cluster) HasLateNodes() bool { return len(c.late) > 0 }
+// ExpectsNode reports whether one of the allowed nodes is late, and has GPUs of a requested model.
+func (c *Cluster) ExpectsNode(model string, allowed func(id string) bool) bool {
+	return slices.ContainsFunc(c.late, func(n *Node) bool {
+		return len(n.GPUs) > 0 && gang.GPUMatches(model, n.Model) && allowed(n.ID)
+	})
+}
 
 // ExpectsIdleGPUs reports whether a late node has unused GPUs of a requested model.
 func (c *Cluster) ExpectsIdleGPUs(model string) bool {
