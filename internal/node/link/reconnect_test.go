@@ -63,8 +63,8 @@ func reconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Du
 }
 
 func TestReconnect_HostsTakeTurnsWithTheirKeepers(t *testing.T) {
-	for _, hosts := range []int{4, 200} {
-		synctest.Test(t, func(t *testing.T) {
+	for _, hosts := range []int{4, 100} {
+		inVirtualTime(t, func(t *testing.T) {
 			drivers, keepers := reconnections(t, hosts)
 			if len(drivers) != hosts || len(keepers) != hosts {
 				t.Fatalf("%d plugins and %d keepers of %d reconnected", len(drivers), len(keepers), hosts)

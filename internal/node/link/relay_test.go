@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -21,6 +22,13 @@ import (
 const writeWindow = 3 * time.Second
 
 var relayTerm = gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 7}, Seal: "seal"}
+
+// inVirtualTime is synctest.Test on one core. All timers of a bubble share one context of the race
+// detector, which crashes if two threads run expired timers at once.
+func inVirtualTime(t *testing.T, f func(*testing.T)) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	synctest.Test(t, f)
+}
 
 // relayNode is a leader and one node, in virtual time.
 type relayNode struct {
@@ -158,7 +166,7 @@ func (c frozenWriter) Write(b []byte) (int, error) {
 
 func TestRelay_LanesAddAlmostNoMessages(t *testing.T) {
 	perMinute := func(lanes int) (messages int64) {
-		synctest.Test(t, func(t *testing.T) {
+		inVirtualTime(t, func(t *testing.T) {
 			n := newRelayNode(t)
 			n.startDriver(new(faults))
 			var keepers []*leaseWatch
@@ -189,7 +197,7 @@ func TestRelay_LanesAddAlmostNoMessages(t *testing.T) {
 func TestRelay_KeepersOutliveTheDriverPlugin(t *testing.T) {
 	for _, fault := range []string{"restarts", "freezes"} {
 		for delay := time.Duration(0); delay < 1500*time.Millisecond; delay += 130 * time.Millisecond {
-			synctest.Test(t, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T) {
 				n, driver := newRelayNode(t), new(faults)
 				stop := n.startDriver(driver)
 				keeper := n.startKeeper("lane", "u0")
@@ -234,7 +242,7 @@ func TestRelay_KeepsKeepersFenced(t *testing.T) {
 			n.keepers[keeperNamed("lane")].end(errFrozen)
 		}, 0},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		inVirtualTime(t, func(t *testing.T) {
 			n, driver := newRelayNode(t), new(faults)
 			n.startDriver(driver)
 			keeper := n.startKeeper("lane", "u0")
@@ -257,7 +265,7 @@ func TestRelay_HidesNoBrokenKeeper(t *testing.T) {
 		"frozen":                    {func(f *faults) { f.frozen.Store(true) }, 10 * time.Second},
 		"its own connection is cut": {func(f *faults) { f.mute.Store(true) }, 40 * time.Second},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		inVirtualTime(t, func(t *testing.T) {
 			n := newRelayNode(t)
 			n.startDriver(new(faults))
 			broken, healthy := n.startKeeper("broken", "u0"), n.startKeeper("healthy", "u1")
@@ -291,7 +299,7 @@ func TestRenewNode_OnlyTheHostsOwnKeepers(t *testing.T) {
 }
 
 func TestRelay_AnUndeliveredOrderEndsTheRenewals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
 		n := newRelayNode(t)
 		n.startDriver(new(faults))
 		keeper := n.startKeeper("lane", "u0")
@@ -307,7 +315,7 @@ func TestRelay_AnUndeliveredOrderEndsTheRenewals(t *testing.T) {
 }
 
 func TestRelay_AStalledAgentStillAsksKeepersWithoutADriver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
 		n := newRelayNode(t)
 		n.startKeeper("lane", "u0")
 		for range 20 {
