@@ -225,7 +225,7 @@ func (w *world) Nodes(_ context.Context, only ...string) ([]cluster.NodeStatus, 
 		return len(only) > 0 && !slices.Contains(only, n.ID) && !slices.Contains(only, n.Name)
 	}), nil
 }
-func (w *world) Ready() error                                        { return nil }
+func (w *world) Ready() error { return nil }
 
 func (*world) Waiting() error           { return nil }
 func (w *world) Leader() (string, bool) { return "", true }
