@@ -63,7 +63,7 @@ autoscaling.about := the Nomad Autoscaler with a simulated cloud
 autoscaling.needs := autoscaler
 autoscaling.e2e   := TestAutoscaling
 
-guides.about := the commands of the README and the guides
+guides.about := the commands of the README and the manual
 guides.needs := torch gangrun
 guides.e2e   := TestManual
 

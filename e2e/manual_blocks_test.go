@@ -18,33 +18,41 @@ import (
 type pageBlock struct {
 	line       int
 	info, text string
+	// section is the heading above the block, in lower case and with underscores between its words.
+	section string
 }
 
 var (
-	fileTitle  = regexp.MustCompile(`title="([^"]+)"`)
-	devCommand = regexp.MustCompile(`^(sudo env "PATH=\$PATH" )?(gangd dev(?: .*)?)\n$`)
+	headingLine = regexp.MustCompile(`^#+ `)
+	headingWord = regexp.MustCompile(`[a-z0-9]+`)
+	fileTitle   = regexp.MustCompile(`title="([^"]+)"`)
+	devCommand  = regexp.MustCompile(`^(sudo env "PATH=\$PATH" )?(gangd dev(?: .*)?)\n$`)
 	// varying matches what differs between runs: an elision, the random part of an ID, a number with its unit, or padding.
 	varying = regexp.MustCompile(`\s*\.\.\.\s*|[-_][0-9a-z]{8,}\b|\d[\d.,]*(?:ms|s| ?[KMG]?i?B)?|\s+`)
 )
 
 func pageBlocks(page string) (blocks []pageBlock) {
 	var open *pageBlock
-	var indent string
+	var indent, section string
 	for n, line := range strings.Split(page, "\n") {
 		margin, info, isFence := strings.Cut(line, "```")
 		switch isFence = isFence && strings.TrimSpace(margin) == ""; {
 		case isFence && open == nil:
-			open, indent = &pageBlock{line: n + 1, info: info}, margin
+			open, indent = &pageBlock{line: n + 1, info: info, section: section}, margin
 		case isFence:
 			blocks, open = append(blocks, *open), nil
 		case open != nil:
 			open.text += strings.TrimPrefix(line, indent) + "\n"
+		case headingLine.MatchString(line):
+			section = strings.Join(headingWord.FindAllString(strings.ToLower(line), -1), "_")
 		}
 	}
 	return blocks
 }
 
-func (b pageBlock) startsCluster() bool { return b.info == "sh" && devCommand.MatchString(b.text) }
+func (b pageBlock) isCommand() bool { return b.info == "sh" }
+
+func (b pageBlock) startsCluster() bool { return b.isCommand() && devCommand.MatchString(b.text) }
 
 // script returns the shell commands for the block, or "".
 func (b pageBlock) script() string {
@@ -57,7 +65,7 @@ func (b pageBlock) script() string {
 			user = 0
 		}
 		return fmt.Sprint("other_terminal ", user, " ", command[2])
-	case b.info == "sh":
+	case b.isCommand():
 		return b.text
 	}
 	return ""

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -12,26 +13,12 @@ import (
 // manualRoot is where the reader's files are mounted. Tenants' programs cannot see /tmp or /var/tmp.
 const manualRoot = "/mnt"
 
-// pagePrelude defines other_terminal, which runs `gangd dev` as a user ID until a page asks for another cluster.
-const pagePrelude = `set -euo pipefail
-other_terminal() {
-	local wanted="$*" running='' pid=''
-	(($# == 3)) || wanted+=" in $PWD" # flags may name the page's files
-	[[ ! -f /mnt/dev.pid ]] || read -r pid running </mnt/dev.pid
-	[[ $running != "$wanted" ]] || return 0
-	if [[ -n $pid ]] && kill "$pid"; then
-		while kill -0 "$pid" 2>/dev/null; do sleep 0.1; done
-	fi
-	: >/mnt/dev.log
-	setsid setpriv --reuid "$1" --regid "$1" --clear-groups "${@:2}" >>/mnt/dev.log 2>&1 </dev/null &
-	pid=$!
-	until grep -q '^==> Ready' /mnt/dev.log; do
-		kill -0 "$pid" || { cat /mnt/dev.log; return 1; }
-		sleep 0.1
-	done
-	echo "$pid $wanted" >/mnt/dev.pid
-}
-`
+// fixtureDir has prelude.sh, and a fixture PAGE.sh for each page that assumes a cluster instead of starting one.
+// The fixture runs first, in the page's shell. Its function before_NAME runs before the section with that heading,
+// and causes what the section describes, such as a node's death.
+const fixtureDir = "testdata/manual"
+
+var fixtureHook = regexp.MustCompile(`(?m)^before_(\w+)\(\)`)
 
 // installGangrun stands in for a page's installation of gangrun. It takes the requirements from the tests' environment.
 const installGangrun = `/mnt/requirements/bin/python -m venv --without-pip venv && . venv/bin/activate
@@ -39,17 +26,26 @@ echo /mnt/requirements/lib/python*/site-packages >"$(echo venv/lib/python*)/site
 python3 -m pip install --quiet --no-index "$(echo /mnt/usr/share/gangd/python/gangrun-*.whl)[diffusers,engine]"
 `
 
-// TestManual runs the README, the quick start and each guide as written, from installed files. They
+// TestManual runs the README and the pages for users and operators as written, from installed files. They
 // run on a simulated host, so they use the default ports. pageBlock describes the markup.
 func TestManual(t *testing.T) {
 	waitInQueue(t)
-	guides, err := filepath.Glob("../docs/guides/*.md")
-	must(t, err)
-	if len(guides) == 0 {
-		t.Error("docs/guides has no pages")
+	pages := []string{"../README.md"}
+	for _, section := range []string{"start", "guides", "operate"} {
+		found, err := filepath.Glob("../docs/" + section + "/*.md")
+		must(t, err)
+		if len(found) == 0 {
+			t.Errorf("docs/%s has no pages", section)
+		}
+		pages = append(pages, found...)
 	}
 	r := newManualReader(t)
-	for _, page := range slices.Concat([]string{"../README.md", "../docs/start/quickstart.md"}, guides) {
+	for _, page := range pages {
+		text, err := os.ReadFile(page)
+		must(t, err)
+		if !slices.ContainsFunc(pageBlocks(string(text)), pageBlock.isCommand) {
+			continue
+		}
 		name := strings.TrimSuffix(filepath.Base(page), ".md")
 		t.Run(name, func(t *testing.T) { r.follow(t, page, name) })
 	}
@@ -80,14 +76,22 @@ func (r manualReader) follow(t *testing.T, page, name string) {
 	text, err := os.ReadFile(page)
 	must(t, err)
 	blocks := pageBlocks(string(text))
-	if !slices.ContainsFunc(blocks, pageBlock.startsCluster) {
-		t.Fatalf("%s starts no cluster", page)
+	prelude, err := os.ReadFile(fixtureDir + "/prelude.sh")
+	must(t, err)
+	fixture, err := os.ReadFile(fixtureDir + "/" + name + ".sh")
+	if err != nil && !slices.ContainsFunc(blocks, pageBlock.startsCluster) {
+		t.Fatalf("%s starts no cluster, and has no fixture: %v", page, err)
+	}
+	for _, hook := range fixtureHook.FindAllSubmatch(fixture, -1) {
+		if !slices.ContainsFunc(blocks, func(b pageBlock) bool { return b.section == string(hook[1]) && b.script() != "" }) {
+			t.Errorf("%s has no section with commands for the fixture's before_%s", page, hook[1])
+		}
 	}
 	results := filepath.Join(r.dir, name+".out")
 	must(t, os.MkdirAll(results, 0o755))
 	must(t, os.MkdirAll(filepath.Join(r.dir, name), 0o755))
 	must(t, os.Chown(filepath.Join(r.dir, name), nobodyID, nobodyID))
-	script := pagePrelude + fmt.Sprintf("export HOME=%s/%s; cd\n", manualRoot, name)
+	script := fmt.Sprintf("%s\nexport HOME=%s/%s; cd\n%s\n", prelude, manualRoot, name, fixture)
 	if strings.Contains(string(text), "gangrun-*.whl") {
 		script += installGangrun
 	}
@@ -95,10 +99,17 @@ func (r manualReader) follow(t *testing.T, page, name string) {
 		// The SDK's environment may have another Python version than PyTorch's.
 		script += fmt.Sprintf("PATH=%s:$PATH\n", filepath.Dir(openAIPython(t)))
 	}
+	section := ""
 	for _, b := range blocks {
-		if commands := b.script(); commands != "" {
-			script += fmt.Sprintf("{\n%s\n} >%s/%s.out/%d 2>&1\n", commands, manualRoot, name, b.line)
+		commands := b.script()
+		if commands == "" {
+			continue
 		}
+		if b.section != section {
+			section = b.section
+			script += "enter_section " + section + "\n"
+		}
+		script += fmt.Sprintf("{\n%s\n} >%s/%s.out/%d 2>&1\n", commands, manualRoot, name, b.line)
 	}
 	must(t, os.WriteFile(results+"/script", []byte(script), 0o644))
 	out, failure := r.host.nsenter("--pid", "--mount", "--uts", "timeout", "5m", "bash", manualRoot+"/"+name+".out/script").CombinedOutput()
@@ -117,6 +128,6 @@ func (r manualReader) follow(t *testing.T, page, name string) {
 		}
 	}
 	if failure != nil {
-		t.Errorf("%s: the last block above failed: %v\n%s", page, failure, out)
+		t.Errorf("%s: the last block above failed, or the fixture after it: %v\n%s", page, failure, out)
 	}
 }
