@@ -22,7 +22,7 @@ systemctl() {
 	[[ $* == 'reload gangd' ]]
 	local before
 	before=$(reloads)
-	kill -HUP "$agent_pid"
+	kill -HUP "${agent_pid:?}"
 	await "^$((before + 1))\$" reloads
 }
 
