@@ -15,7 +15,7 @@ const manualRoot = "/mnt"
 
 // fixtureDir has prelude.sh, and a fixture PAGE.sh for each page that assumes a cluster instead of starting one.
 // The fixture runs first, in the page's shell. Its function before_NAME runs before the section with that heading,
-// and causes what the section describes, such as a node's death.
+// and causes what the section describes, such as a node's death. Fixtures find the directory at /mnt/fixtures.
 const fixtureDir = "testdata/manual"
 
 var fixtureHook = regexp.MustCompile(`(?m)^before_(\w+)\(\)`)
@@ -59,6 +59,7 @@ type manualReader struct {
 
 func newManualReader(t *testing.T) manualReader {
 	i := newInstallation(t, 0)
+	must(t, os.CopyFS(i.dir+"/fixtures", os.DirFS(fixtureDir)))
 	h := &host{name: "localhost", number: 1, dir: i.dir, env: []string{
 		fmt.Sprintf("PATH=%[1]s/usr/bin:%[1]s/tools:%[1]s/python/bin:%[2]s:/usr/sbin", manualRoot, os.Getenv("PATH")),
 		"TMPDIR=" + manualRoot + "/tmp", "LANG=C.UTF-8", "OMP_NUM_THREADS=1",

@@ -11,7 +11,7 @@ import (
 const installPage = "../../docs/operate/install.md"
 
 var (
-	fencedBlock = regexp.MustCompile("(?ms)^```(\\w+)\n(.*?)^```$")
+	fencedBlock = regexp.MustCompile("(?ms)^```(\\w+)(?: title=\"([^\"]+)\")?\n(.*?)^```$")
 	debCommand  = regexp.MustCompile("(?m)^\\| \\.deb \\| `(.*?)` \\|")
 	// oneHost adapts the page to a cluster of one host, and shrinks the video for an emulated CPU.
 	oneHost = strings.NewReplacer("10.0.0.5", guestIP, "10.0.0.2", guestIP, "gpus_per_node = 1", "gpus_per_node = 2",
@@ -20,11 +20,9 @@ var (
 
 // inProse has commands for what the page asks for in words. Each follows the blocks of its section.
 var inProse = map[string]string{
-	"Blob store": `install -d -o gangd -g gangd -m 700 /mnt/shared/gangd`,
 	"Configure the GPU nodes": `sed -i -e '/# meta {/,/# }/s/# //' -e '/^  config {/a nvml = "mock:dgxh100"\nmock_node = "vm"' /etc/nomad.d/gangd.hcl
 chmod 711 /opt/nomad`,
-	"Secure and start the cluster": `systemctl restart nomad
-until gangd nodes -json 2>&1 | tr -d ' \n' | grep -q '"state":"ready".*"free":8'; do sleep 2; done`,
+	"Secure and start the cluster": `until gangd nodes -json 2>&1 | tr -d ' \n' | grep -q '"state":"ready".*"free":8'; do sleep 2; done`,
 }
 
 // installScript turns the installation page into a script, which ends before the section until, if that is set.
@@ -44,9 +42,11 @@ func installScript(t *testing.T, until string) string {
 			break
 		}
 		for _, block := range fencedBlock.FindAllStringSubmatch(section, -1) {
-			switch language, text := block[1], oneHost.Replace(block[2]); {
+			switch language, file, text := block[1], block[2], oneHost.Replace(block[3]); {
+			case file != "":
+				script += fmt.Sprintf("cat >%s <<'END_OF_BLOCK'\n%sEND_OF_BLOCK\n", file, text)
 			case language == "hcl":
-				script += editCommands(t, text)
+				t.Fatalf("%s: this block has no title that names its file:\n%s", installPage, text)
 			case language == "sh" && !strings.Contains(text, "systemd-sysusers"): // which is for hosts without the .deb
 				script += text
 			}
@@ -58,26 +58,13 @@ func installScript(t *testing.T, until string) string {
 	return script
 }
 
-// editCommands puts each line of an HCL block in place of the block or attribute of the same name in /etc/gangd.d.
-func editCommands(t *testing.T, text string) (commands string) {
-	for line := range strings.Lines(text) {
-		line = strings.TrimSpace(line)
-		switch name, rest, _ := strings.Cut(line, " "); {
-		case strings.HasPrefix(rest, "{"):
-			commands += fmt.Sprintf("sed -i '/^%s {/,/^}/c %s' /etc/gangd.d/agent.hcl\n", name, line)
-		case strings.HasPrefix(rest, "="):
-			commands += fmt.Sprintf("sed -i '/^tenant_defaults {/,/^}/{/^ *%s *=/c %s\n}' /etc/gangd.d/policy.hcl\n", name, line)
-		default:
-			t.Fatalf("%s: cannot tell where this line belongs: %s", installPage, line)
-		}
-	}
-	return commands
-}
-
 // This runs without a VM, so that CI notices when the page and the script drift apart.
 func TestInstallScript_CoversThePage(t *testing.T) {
 	script := installScript(t, "")
-	wanted := []string{"apt-get install", "/mnt/shared/gangd\" }", "systemctl enable --now gangd\n", "gangd doctor", "gpus_per_node = 2", "steps = 2"}
+	wanted := []string{
+		"apt-get install", "-m 700 /mnt/shared/gangd\n", "cat >/etc/gangd.d/agent.hcl", "/etc/gangd.d/policy.hcl\n",
+		"systemctl enable --now gangd\n", "systemctl restart nomad\n", "gangd doctor", "gpus_per_node = 2", "steps = 2",
+	}
 	for _, commands := range inProse {
 		wanted = append(wanted, commands)
 	}
