@@ -36,6 +36,15 @@ The ~tenant~ label names the first 200 tenants that have a ~tenant~ block, and t
 Each pair of tier and tenant in use has about 60 series, and three more for each reason for which its gangs have waited.
 
 %s
+### Startable gangs
+
+~gangd_startable_gangs~ counts the gangs that [wait although they fit](../operate/monitoring.md#waiting-gangs) on free GPUs. These cases are special:
+
+- A launching gang is startable until Nomad has started all its lanes. The time in which it then loads does not count.
+- While a new leader reconciles, it does not know which gangs fit. Every queued gang then counts, unless it is held, or waits for a budget, a
+  dependency or an array limit.
+- Of the gangs that are stopping, backing off or without a template, only the oldest 2,000 are tested.
+
 ## Agent metrics
 
 Each agent reports these about itself. The video metrics need a ~videos~ block.

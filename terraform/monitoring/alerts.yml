@@ -1,4 +1,5 @@
-# Prometheus alert rules. Each runbook is a section of the manual.
+# Prometheus alert rules. Each runbook is a section of the manual, which is installed in PREFIX/share/doc/gangd.
+# To turn these paths into links, see docs/operate/monitoring.md#find-an-alerts-runbook.
 groups:
   - name: gangd
     rules:
@@ -9,7 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: The cluster has no leader, so no gang can start.
-          runbook: docs/operate/troubleshooting.md#no-leader
+          runbook: docs/operate/runbooks.md#gangdnoleader
 
       - alert: GangdAgentDown
         expr: up{job=~"gangd.*"} == 0
@@ -18,7 +19,7 @@ groups:
           severity: warning
         annotations:
           summary: Agent {{ $labels.instance }} cannot be scraped.
-          runbook: docs/operate/troubleshooting.md#an-agent-is-down
+          runbook: docs/operate/runbooks.md#gangdagentdown
 
       - alert: GangdLeaderFlapping
         expr: sum by (job) (resets(gangd_leader[30m])) > 3
@@ -26,7 +27,7 @@ groups:
           severity: warning
         annotations:
           summary: Leadership was lost more than 3 times in 30 minutes.
-          runbook: docs/operate/troubleshooting.md#no-leader
+          runbook: docs/operate/runbooks.md#gangdleaderflapping
 
       - alert: GangdInternalErrors
         expr: increase(gangd_faults_total[15m]) > 0 or increase(gangd_video_faults_total[15m]) > 0
@@ -34,7 +35,7 @@ groups:
           severity: warning
         annotations:
           summary: Agent {{ $labels.instance }} logged an internal error or a corrupt record.
-          runbook: docs/operate/troubleshooting.md#internal-errors
+          runbook: docs/operate/runbooks.md#gangdinternalerrors
 
       - alert: GangdSlowCommits
         expr: histogram_quantile(0.99, sum by (job, le) (rate(gangd_commit_seconds_bucket[5m]))) > 0.5
@@ -43,7 +44,7 @@ groups:
           severity: warning
         annotations:
           summary: The p99 latency of Consul commits is above 500 ms.
-          runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
+          runbook: docs/operate/runbooks.md#gangdslowcommits
 
       # A few minutes of overload are normal after a failover. The average also catches an overload that recurs.
       - alert: GangdAgentOverloaded
@@ -53,7 +54,7 @@ groups:
           severity: warning
         annotations:
           summary: Agent {{ $labels.instance }} lacks CPU time, and detects silent nodes later.
-          runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
+          runbook: docs/operate/runbooks.md#gangdagentoverloaded
 
       - alert: GangdAPIErrors
         expr: |
@@ -64,7 +65,7 @@ groups:
           severity: critical
         annotations:
           summary: More than 5% of API requests fail with a server error.
-          runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
+          runbook: docs/operate/runbooks.md#gangdapierrors
 
       - alert: GangdReloadFailed
         expr: gangd_config_last_reload_successful == 0
@@ -73,7 +74,7 @@ groups:
           severity: warning
         annotations:
           summary: Agent {{ $labels.instance }} rejected its configuration files.
-          runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
+          runbook: docs/operate/runbooks.md#gangdreloadfailed
 
       - alert: GangdRestartPending
         expr: gangd_config_pending_restart_settings > 0
@@ -82,7 +83,7 @@ groups:
           severity: info
         annotations:
           summary: Agent {{ $labels.instance }} has changed settings that need a restart.
-          runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
+          runbook: docs/operate/runbooks.md#gangdrestartpending
 
       - alert: GangdConfigurationDiffers
         expr: max by (job) (gangd_config_hash) != min by (job) (gangd_config_hash)
@@ -91,7 +92,7 @@ groups:
           severity: warning
         annotations:
           summary: Agents have different settings, so a failover would change them.
-          runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
+          runbook: docs/operate/runbooks.md#gangdconfigurationdiffers
 
       - alert: GangdWaitAboveTarget
         expr: |
@@ -102,7 +103,7 @@ groups:
           severity: warning
         annotations:
           summary: Gangs of tier {{ $labels.tier }} wait longer than its target_wait.
-          runbook: docs/operate/troubleshooting.md#why-a-gang-is-pending
+          runbook: docs/operate/runbooks.md#gangdwaitabovetarget
 
       - alert: GangdIdleGPUsWithQueue
         expr: |
@@ -113,7 +114,7 @@ groups:
           severity: warning
         annotations:
           summary: Gangs have waited for an hour while most GPUs are free.
-          runbook: docs/operate/troubleshooting.md#why-a-gang-is-pending
+          runbook: docs/operate/runbooks.md#gangdidlegpuswithqueue
 
       # The leader times each gang, so the rule needs no "for".
       - alert: GangdGangNotStarting
@@ -122,7 +123,7 @@ groups:
           severity: warning
         annotations:
           summary: A gang has waited for ten minutes beside free GPUs, with reason {{ $labels.reason }}.
-          runbook: docs/operate/troubleshooting.md#a-gang-waits-beside-free-gpus
+          runbook: docs/operate/runbooks.md#gangdgangnotstarting
 
       - alert: GangdGangsFailing
         expr: |
@@ -133,7 +134,7 @@ groups:
           severity: warning
         annotations:
           summary: More than 5 gangs, and over 20% of those that finished, failed in 30 minutes.
-          runbook: docs/operate/troubleshooting.md#a-gang-fails-or-restarts
+          runbook: docs/operate/runbooks.md#gangdgangsfailing
 
       # A healthy, busy cluster of four to ten nodes reaches about 65%. Raise the threshold for a larger one.
       # The second condition tests allocation, not the queue, in which gangs also wait for a quota on an idle cluster.
@@ -146,7 +147,7 @@ groups:
           severity: warning
         annotations:
           summary: Goodput is below 50% although over 75% of the GPU time is allocated.
-          runbook: docs/operate/troubleshooting.md#goodput-is-low
+          runbook: docs/operate/runbooks.md#gangdlowgoodput
 
       - alert: GangdNodesUnavailable
         expr: sum by (job) (gangd_nodes{state=~"silent|unhealthy|unknown|down"}) / sum by (job) (gangd_nodes) > 0.05
@@ -155,7 +156,7 @@ groups:
           severity: warning
         annotations:
           summary: More than 5% of nodes are silent, unhealthy, unknown or down.
-          runbook: docs/operate/troubleshooting.md#a-node-accepts-no-gangs
+          runbook: docs/operate/runbooks.md#gangdnodesunavailable
 
       - alert: GangdNodeUnhealthy
         expr: sum by (job, check) (gangd_unhealthy_nodes{check!="blob_store"}) > 0
@@ -164,7 +165,7 @@ groups:
           severity: warning
         annotations:
           summary: Some nodes fail the {{ $labels.check }} check and take no gangs.
-          runbook: docs/operate/troubleshooting.md#a-node-is-unhealthy
+          runbook: docs/operate/runbooks.md#gangdnodeunhealthy
 
       - alert: GangdMountHung
         expr: max by (job) (gangd_hung_mount_nodes) > 0
@@ -173,7 +174,7 @@ groups:
           severity: warning
         annotations:
           summary: A network mount does not respond on some nodes, and blocks the gangs that use it.
-          runbook: docs/operate/troubleshooting.md#a-mount-does-not-respond
+          runbook: docs/operate/runbooks.md#gangdmounthung
 
       - alert: GangdHealthBreakerOpen
         expr: max by (job) (max_over_time(gangd_health_breaker_open[2m])) == 1
@@ -182,7 +183,7 @@ groups:
           severity: warning
         annotations:
           summary: gangd has stopped taking suspect GPUs and nodes out of service, because too many are out already.
-          runbook: docs/operate/troubleshooting.md#the-circuit-breaker-is-open
+          runbook: docs/operate/runbooks.md#gangdhealthbreakeropen
 
       - alert: GangdBlobStoreDown
         expr: gangd_blob_store_up == 0
@@ -191,7 +192,7 @@ groups:
           severity: critical
         annotations:
           summary: The blob store is hung, unreachable or not mounted on {{ $labels.instance }}.
-          runbook: docs/operate/troubleshooting.md#the-blob-store-is-down
+          runbook: docs/operate/runbooks.md#gangdblobstoredown
 
       - alert: GangdNodeCannotWriteBlobs
         expr: sum by (job) (gangd_blob_unwritable_nodes) > 0
@@ -200,7 +201,7 @@ groups:
           severity: warning
         annotations:
           summary: Some nodes cannot write to the blob store.
-          runbook: docs/operate/troubleshooting.md#a-node-is-unhealthy
+          runbook: docs/operate/runbooks.md#gangdnodecannotwriteblobs
 
       - alert: GangdCredentialExpiring
         expr: gangd_credentials_expiring > 0
@@ -209,7 +210,7 @@ groups:
           severity: warning
         annotations:
           summary: Agent {{ $labels.instance }} reports an expiring {{ $labels.kind }}.
-          runbook: docs/operate/troubleshooting.md#a-certificate-or-token-expires
+          runbook: docs/operate/runbooks.md#gangdcredentialexpiring
 
       - alert: GangdGPUsOutOfService
         expr: sum by (job, state) (gangd_gpu_states{state=~"unhealthy|quarantined"}) > 0
@@ -218,7 +219,7 @@ groups:
           severity: info
         annotations:
           summary: Some GPUs are {{ $labels.state }}.
-          runbook: docs/operate/troubleshooting.md#a-gpu-is-out-of-service
+          runbook: docs/operate/runbooks.md#gangdgpusoutofservice
 
       - alert: GangdWeightDownloadsFailing
         expr: sum by (job, code) (increase(gangd_weights_download_failures_total[10m])) > 0
@@ -227,7 +228,7 @@ groups:
           severity: warning
         annotations:
           summary: Weight downloads keep failing with {{ $labels.code }}.
-          runbook: docs/operate/troubleshooting.md#weight-downloads-fail
+          runbook: docs/operate/runbooks.md#gangdweightdownloadsfailing
 
       - alert: GangdPoolNodesOverdue
         expr: max by (job, pool) (gangd_pool_overdue_nodes) > 0
@@ -236,4 +237,4 @@ groups:
           severity: warning
         annotations:
           summary: Nodes of pool {{ $labels.pool }} have not joined within boot_timeout.
-          runbook: docs/operate/troubleshooting.md#a-pool-does-not-grow
+          runbook: docs/operate/runbooks.md#gangdpoolnodesoverdue

@@ -21,7 +21,7 @@ tests:
           - exp_labels: {job: gangd, severity: critical}
             exp_annotations:
               summary: The cluster has no leader, so no gang can start.
-              runbook: docs/operate/troubleshooting.md#no-leader
+              runbook: docs/operate/runbooks.md#gangdnoleader
 
   - interval: 1m
     input_series:
@@ -37,7 +37,7 @@ tests:
           - exp_labels: {job: gangd, instance: a, severity: warning}
             exp_annotations:
               summary: Agent a cannot be scraped.
-              runbook: docs/operate/troubleshooting.md#an-agent-is-down
+              runbook: docs/operate/runbooks.md#gangdagentdown
 
   - interval: 1m
     input_series:
@@ -53,7 +53,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: Leadership was lost more than 3 times in 30 minutes.
-              runbook: docs/operate/troubleshooting.md#no-leader
+              runbook: docs/operate/runbooks.md#gangdleaderflapping
 
   - interval: 1m
     input_series:
@@ -67,7 +67,7 @@ tests:
           - exp_labels: {job: gangd, instance: a, severity: warning}
             exp_annotations:
               summary: Agent a logged an internal error or a corrupt record.
-              runbook: docs/operate/troubleshooting.md#internal-errors
+              runbook: docs/operate/runbooks.md#gangdinternalerrors
 
   - interval: 1m
     input_series:
@@ -85,7 +85,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: The p99 latency of Consul commits is above 500 ms.
-              runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
+              runbook: docs/operate/runbooks.md#gangdslowcommits
 
   - interval: 1m
     input_series:
@@ -103,7 +103,7 @@ tests:
           - exp_labels: {job: gangd, severity: critical}
             exp_annotations:
               summary: More than 5% of API requests fail with a server error.
-              runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
+              runbook: docs/operate/runbooks.md#gangdapierrors
 
   - interval: 1m
     input_series:
@@ -117,7 +117,7 @@ tests:
           - exp_labels: {job: gangd, instance: a, severity: warning}
             exp_annotations:
               summary: Agent a rejected its configuration files.
-              runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
+              runbook: docs/operate/runbooks.md#gangdreloadfailed
 
   - interval: 1m
     input_series:
@@ -131,7 +131,7 @@ tests:
           - exp_labels: {job: gangd, instance: a, severity: info}
             exp_annotations:
               summary: Agent a has changed settings that need a restart.
-              runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
+              runbook: docs/operate/runbooks.md#gangdrestartpending
 
   - interval: 1m
     input_series:
@@ -147,7 +147,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: Agents have different settings, so a failover would change them.
-              runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
+              runbook: docs/operate/runbooks.md#gangdconfigurationdiffers
 
   - interval: 1m
     input_series:
@@ -167,7 +167,7 @@ tests:
           - exp_labels: {job: gangd, tier: production, severity: warning}
             exp_annotations:
               summary: Gangs of tier production wait longer than its target_wait.
-              runbook: docs/operate/troubleshooting.md#why-a-gang-is-pending
+              runbook: docs/operate/runbooks.md#gangdwaitabovetarget
 
   - interval: 1m
     input_series:
@@ -185,7 +185,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: Gangs have waited for an hour while most GPUs are free.
-              runbook: docs/operate/troubleshooting.md#why-a-gang-is-pending
+              runbook: docs/operate/runbooks.md#gangdidlegpuswithqueue
 
   # A lost writer holds one gang from minute 5 to minute 20. Another gang is held by its owner throughout,
   # and a stream of others wait for a warm lane, each for half a minute.
@@ -205,7 +205,7 @@ tests:
           - exp_labels: {job: gangd, reason: lost_writer, severity: warning}
             exp_annotations:
               summary: A gang has waited for ten minutes beside free GPUs, with reason lost_writer.
-              runbook: docs/operate/troubleshooting.md#a-gang-waits-beside-free-gpus
+              runbook: docs/operate/runbooks.md#gangdgangnotstarting
       - {alertname: GangdGangNotStarting, eval_time: 21m, exp_alerts: []}
 
   - interval: 1m
@@ -222,7 +222,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: More than 5 gangs, and over 20% of those that finished, failed in 30 minutes.
-              runbook: docs/operate/troubleshooting.md#a-gang-fails-or-restarts
+              runbook: docs/operate/runbooks.md#gangdgangsfailing
 
   - interval: 1m
     input_series:
@@ -252,7 +252,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: Goodput is below 50% although over 75% of the GPU time is allocated.
-              runbook: docs/operate/troubleshooting.md#goodput-is-low
+              runbook: docs/operate/runbooks.md#gangdlowgoodput
 
   - interval: 1m
     input_series:
@@ -270,7 +270,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: More than 5% of nodes are silent, unhealthy, unknown or down.
-              runbook: docs/operate/troubleshooting.md#a-node-accepts-no-gangs
+              runbook: docs/operate/runbooks.md#gangdnodesunavailable
 
   # The breaker opens once, and later keeps closing for a moment as short backoffs expire.
   - interval: 1m
@@ -285,7 +285,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: gangd has stopped taking suspect GPUs and nodes out of service, because too many are out already.
-              runbook: docs/operate/troubleshooting.md#the-circuit-breaker-is-open
+              runbook: docs/operate/runbooks.md#gangdhealthbreakeropen
       - {alertname: GangdHealthBreakerOpen, eval_time: 25m, exp_alerts: []}
 
   - interval: 1m
@@ -302,7 +302,7 @@ tests:
           - exp_labels: {job: gangd, state: quarantined, severity: info}
             exp_annotations:
               summary: Some GPUs are quarantined.
-              runbook: docs/operate/troubleshooting.md#a-gpu-is-out-of-service
+              runbook: docs/operate/runbooks.md#gangdgpusoutofservice
 
   - interval: 1m
     input_series:
@@ -316,7 +316,7 @@ tests:
           - exp_labels: {job: gangd, code: disk_full, severity: warning}
             exp_annotations:
               summary: Weight downloads keep failing with disk_full.
-              runbook: docs/operate/troubleshooting.md#weight-downloads-fail
+              runbook: docs/operate/runbooks.md#gangdweightdownloadsfailing
 
   - interval: 1m
     input_series:
@@ -330,7 +330,7 @@ tests:
           - exp_labels: {job: gangd, pool: h100, severity: warning}
             exp_annotations:
               summary: Nodes of pool h100 have not joined within boot_timeout.
-              runbook: docs/operate/troubleshooting.md#a-pool-does-not-grow
+              runbook: docs/operate/runbooks.md#gangdpoolnodesoverdue
 
   - interval: 1m
     input_series:
@@ -344,7 +344,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: A network mount does not respond on some nodes, and blocks the gangs that use it.
-              runbook: docs/operate/troubleshooting.md#a-mount-does-not-respond
+              runbook: docs/operate/runbooks.md#gangdmounthung
 
   - interval: 1m
     input_series:
@@ -360,7 +360,7 @@ tests:
           - exp_labels: {job: gangd, check: network, severity: warning}
             exp_annotations:
               summary: Some nodes fail the network check and take no gangs.
-              runbook: docs/operate/troubleshooting.md#a-node-is-unhealthy
+              runbook: docs/operate/runbooks.md#gangdnodeunhealthy
 
   - interval: 1m
     input_series:
@@ -376,7 +376,7 @@ tests:
           - exp_labels: {job: gangd, instance: a, severity: critical}
             exp_annotations:
               summary: The blob store is hung, unreachable or not mounted on a.
-              runbook: docs/operate/troubleshooting.md#the-blob-store-is-down
+              runbook: docs/operate/runbooks.md#gangdblobstoredown
       - {alertname: GangdBlobStoreDown, eval_time: 12m, exp_alerts: []}
 
   - interval: 1m
@@ -391,7 +391,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: Some nodes cannot write to the blob store.
-              runbook: docs/operate/troubleshooting.md#a-node-is-unhealthy
+              runbook: docs/operate/runbooks.md#gangdnodecannotwriteblobs
 
   - interval: 1m
     input_series:
@@ -405,7 +405,7 @@ tests:
           - exp_labels: {job: gangd, instance: a, kind: node_token, severity: warning}
             exp_annotations:
               summary: Agent a reports an expiring node_token.
-              runbook: docs/operate/troubleshooting.md#a-certificate-or-token-expires
+              runbook: docs/operate/runbooks.md#gangdcredentialexpiring
 
   - interval: 1m
     input_series:
@@ -421,4 +421,4 @@ tests:
           - exp_labels: {job: gangd, instance: recurring, severity: warning}
             exp_annotations:
               summary: Agent recurring lacks CPU time, and detects silent nodes later.
-              runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
+              runbook: docs/operate/runbooks.md#gangdagentoverloaded
