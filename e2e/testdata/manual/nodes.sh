@@ -1,0 +1,53 @@
+# shellcheck shell=bash
+# One gang runs, and a GPU fails.
+
+# The page's /opt/venv is the host's Python environment.
+mkdir opt
+ln -s /mnt/python opt/venv
+mount -t overlay -o "lowerdir=$PWD/opt:/opt" overlay /opt
+trap 'umount --lazy /opt' EXIT
+
+operators_cluster 65534
+
+before_list_the_nodes() {
+	other=$(nomad node status | awk '/client-1/ { print $1 }')
+	nomad node eligibility -disable "$other" # so that the gang starts on client-0
+	await 'client-1 .* ineligible' gangd nodes
+	gangd submit -detach - <<-END
+		gang "film" {
+		  template = "ddim"
+		  gpus     = 2
+		  params   = { prompt = "a red ball", steps = 200, step_ms = 1000 }
+		  checkpoint { every = "2s" }
+		}
+	END
+	await 'State += running' gangd status film
+	nomad node eligibility -enable "$other"
+	await 'client-1 .* ready' gangd nodes
+}
+
+before_check_a_cluster() {
+	gangd pause film
+}
+
+# The page promises that a drain moves a gang, and counts no retry.
+before_maintenance() {
+	gangd release film
+	await 'State += running' gangd status film
+	drained=$(gangd status film | grep -o -m 1 'client-[01]')
+	NODE_ID=$(nomad node status | awk -v name="$drained" '$0 ~ name { print $1 }')
+	export NODE_ID
+}
+
+before_gpu_health() {
+	await "^0 +client-[^${drained#client-}] .* busy" gangd status film
+	await 'Attempt += 3$' gangd status film
+	gangd cancel film
+	echo 'xid 48 gpu 3' >>"$(dirname "$cluster_logs")/client-0/faults"
+	await 'XID 48' gangd nodes client-0
+}
+
+before_quarantine() {
+	GPU_UUID=$(gangd nodes client-1 | grep -o -m 1 'GPU-[0-9a-f-]*')
+	export GPU_UUID
+}
