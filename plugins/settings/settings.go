@@ -121,7 +121,7 @@ var Driver = []Setting{
 	{Name: "devices", Type: stringList,
 		Doc: "Further device files that ranks may open, as patterns such as `/dev/dri/*`."},
 	{Name: "imex_channels", Type: stringList, Implied: "all lanes share channel 0",
-		Doc: "The tenants with an [IMEX channel](../operate/security.md#multi-node-nvlink) of their own, such as " +
+		Doc: "The tenants with an [IMEX channel](isolation.md#multi-node-nvlink) of their own, such as " +
 			"`[\"acme=1\", \"zeta=2\"]`. It applies to templates with `run_as`, and must be the same on all nodes of an NVLink domain."},
 	{Name: "spot", Type: schema.String,
 		Doc: "Marks a spot node, which takes only gangs with a `checkpoint` block, and names its [source of termination " +

@@ -1,4 +1,4 @@
-"""Reads and validates an engine's configuration file. docs/guides/engines.md describes the settings."""
+"""Reads and validates an engine's configuration file. docs/reference/engine-adapter.md describes the settings."""
 
 import codecs
 import re
