@@ -43,7 +43,7 @@ before_gpu_health() {
 	await "^0 +client-[^${drained#client-}] .* busy" gangd status film
 	await 'Attempt += 3$' gangd status film
 	gangd cancel film
-	echo 'xid 48 gpu 3' >>"$(dirname "$cluster_logs")/client-0/faults"
+	echo 'xid 48 gpu 3' >>"$(dirname "${cluster_logs:?}")/client-0/faults"
 	await 'XID 48' gangd nodes client-0
 }
 

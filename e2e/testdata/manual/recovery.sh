@@ -50,7 +50,7 @@ before_late_writes() {
 before_replace_the_store() {
 	echo 'blob { url = "file:///mnt/shared/gangd" }' >blob.hcl
 	gangd validate blob.hcl wait.hcl
-	store=$(dirname "$(find "$(dirname "$cluster_logs")" -name store-id)")
+	store=$(dirname "$(find "$(dirname "${cluster_logs:?}")" -name store-id)")
 	mkdir -p /mnt/shared
 	ln -s "$store" /mnt/shared/gangd
 	trap 'rm /mnt/shared/gangd' EXIT
