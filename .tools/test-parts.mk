@@ -64,7 +64,7 @@ autoscaling.needs := autoscaler
 autoscaling.e2e   := TestAutoscaling
 
 guides.about := the commands of the README and the manual
-guides.needs := torch gangrun
+guides.needs := torch gangrun manual
 guides.e2e   := TestManual
 
 browser.about := the console, the video page and a forwarded TensorBoard, in Chromium
@@ -112,7 +112,7 @@ ifneq ($(filter vuln,$(selected_parts)),)
 	@$(MAKE) --no-print-directory vuln
 endif
 
-.PHONY: need-apptainer need-autoscaler need-bindfs need-chromium need-gangrun need-mpi need-production need-releases need-sglang need-tensorboard need-tofu need-torch
+.PHONY: need-apptainer need-autoscaler need-bindfs need-chromium need-gangrun need-manual need-mpi need-production need-releases need-sglang need-tensorboard need-tofu need-torch
 need-apptainer:
 	@.tools/conda apptainer >/dev/null
 need-autoscaler: autoscaler
@@ -122,6 +122,8 @@ need-chromium:
 	@.tools/packages browser
 need-gangrun:
 	@.tools/python/provide gangrun >/dev/null
+need-manual:
+	@.tools/packages manual
 need-mpi:
 	@.tools/conda mpirun >/dev/null
 need-production:

@@ -56,7 +56,7 @@ var common = []Setting{
 	{Name: "consul_token", Type: schema.String, Implied: "`CONSUL_HTTP_TOKEN`",
 		Doc: "The Consul ACL token for discovery."},
 	{Name: "gangd_token_file", Type: schema.String,
-		Doc: "A file that holds the [node's token](../operate/security.md#enable-authentication). It must belong to root, and have " +
+		Doc: "A file that holds the [node's token](../operate/security.md#connect-the-nodes). It must belong to root, and have " +
 			"mode 0600."},
 	{Name: "gangd_ca_file", Type: schema.String,
 		Doc: "The CA that verifies the agents. Without it, neither the link nor transfers of weights between nodes use TLS."},

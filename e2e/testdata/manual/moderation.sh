@@ -5,7 +5,7 @@ if [[ -z ${private_mounts:-} ]]; then
 fi
 mkdir -m 755 layers
 mount --no-mtab -t tmpfs -o mode=755 tmpfs layers
-mkdir layers/{etc,share}{,.work}
+mkdir layers/{etc,opt,share}{,.work}
 mount --no-mtab -t overlay -o "lowerdir=/etc,upperdir=$PWD/layers/etc,workdir=$PWD/layers/etc.work" overlay /etc
 mount --no-mtab -t overlay -o "lowerdir=/mnt/usr/share:/usr/share,upperdir=$PWD/layers/share,workdir=$PWD/layers/share.work" overlay /usr/share
 mount --no-mtab -t tmpfs -o mode=755 tmpfs /var/log # useradd writes there
@@ -36,7 +36,7 @@ before_block_known_images() {
 # The host has no network. The tests' environment stands in for the installed packages, and a tiny
 # image model that finds everything harmless for the downloaded models.
 before_run_the_classifier() {
-	mount --no-mtab -t tmpfs -o mode=755 tmpfs /opt
+	mount --no-mtab -t overlay -o "lowerdir=/opt,upperdir=$HOME/layers/opt,workdir=$HOME/layers/opt.work" overlay /opt
 	ln -s /mnt/python /opt/moderation
 	/opt/moderation/bin/python - <<-'END'
 		import torch, transformers

@@ -34,7 +34,7 @@ before_check_a_cluster() {
 before_maintenance() {
 	gangd release film
 	await 'State += running' gangd status film
-	drained=$(gangd status film | grep -o -m 1 'client-[01]')
+	drained=$(gangd status film | grep -o 'client-[01]' | sed -n 1p)
 	NODE_ID=$(nomad node status | awk -v name="$drained" '$0 ~ name { print $1 }')
 	export NODE_ID
 }
@@ -48,6 +48,6 @@ before_gpu_health() {
 }
 
 before_quarantine() {
-	GPU_UUID=$(gangd nodes client-1 | grep -o -m 1 'GPU-[0-9a-f-]*')
+	GPU_UUID=$(gangd nodes client-1 | grep -o 'GPU-[0-9a-f-]*' | sed -n 1p)
 	export GPU_UUID
 }

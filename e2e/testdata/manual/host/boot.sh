@@ -21,8 +21,8 @@ cover() {
 mount --no-mtab -t tmpfs -o mode=755 tmpfs /run
 cover /etc /etc
 cover /usr /mnt/usr:/usr
-mkdir -p /mnt/shared
-for dir in /opt /var/lib /var/log /mnt/shared; do mount -t tmpfs -o mode=755 tmpfs "$dir"; done
+mkdir -p /mnt/shared /etc/{consul,nomad,nomad-server,gangd}.d # hidden below, so that no agent loads the real host's configuration
+for dir in /opt /var/lib /var/log /mnt/shared /etc/{consul,nomad,nomad-server,gangd}.d; do mount -t tmpfs -o mode=755 tmpfs "$dir"; done
 for dir in /tmp /var/tmp /dev/shm; do mount -t tmpfs tmpfs "$dir"; done
 
 ip -batch - <<END
