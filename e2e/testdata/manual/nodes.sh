@@ -10,10 +10,7 @@ trap 'umount --lazy /opt' EXIT
 operators_cluster 65534
 
 before_list_the_nodes() {
-	other=$(nomad node status | awk '/client-1/ { print $1 }')
-	nomad node eligibility -disable "$other" # so that the gang starts on client-0
-	await 'client-1 .* ineligible' gangd nodes
-	gangd submit -detach - <<-END
+	start_on_first_node film <<-END
 		gang "film" {
 		  template = "ddim"
 		  gpus     = 2
@@ -21,9 +18,6 @@ before_list_the_nodes() {
 		  checkpoint { every = "2s" }
 		}
 	END
-	await 'State += running' gangd status film
-	nomad node eligibility -enable "$other"
-	await 'client-1 .* ready' gangd nodes
 }
 
 before_check_a_cluster() {

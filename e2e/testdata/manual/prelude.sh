@@ -40,6 +40,26 @@ operators_cluster() {
 	export cluster_logs agent_pid
 }
 
+# show_agent_directory makes the directory of the cluster's agent appear as /etc/gangd.d, in a read-only overlay.
+show_agent_directory() {
+	mkdir etc
+	ln -s "$(dirname "$cluster_logs")/gangd-0" etc/gangd.d
+	mount -t overlay -o "lowerdir=$PWD/etc:/etc" overlay /etc
+	trap 'umount --lazy /etc' EXIT
+}
+
+# start_on_first_node NAME submits the gang file on standard input, and returns once that gang runs on client-0.
+start_on_first_node() {
+	local other
+	other=$(nomad node status | awk '/client-1/ { print $1 }')
+	nomad node eligibility -disable "$other"
+	await 'client-1 .* ineligible' gangd nodes
+	gangd submit -detach -
+	await 'State += running' gangd status "$1"
+	nomad node eligibility -enable "$other"
+	await 'client-1 .* ready' gangd nodes
+}
+
 # await PATTERN COMMAND... repeats a command until its output matches an extended regular expression.
 await() {
 	local printed deadline=$((SECONDS + 120))

@@ -20,10 +20,7 @@ descendants() {
 
 # Stopped processes are as silent as a host without power, and gangd dev would notice dead ones.
 before_a_node_dies() {
-	other=$(nomad node status | awk '/client-1/ { print $1 }')
-	nomad node eligibility -disable "$other" # so that the gang starts on client-0
-	await 'client-1 .* ineligible' gangd nodes
-	gangd submit -detach - <<-END
+	start_on_first_node train <<-END
 		gang "train" {
 		  template = "ddim"
 		  gpus     = 8
@@ -32,8 +29,6 @@ before_a_node_dies() {
 		}
 	END
 	await 'step [0-9]+ of 200' gangd status train
-	nomad node eligibility -enable "$other"
-	await 'client-1 .* ready' gangd nodes
 	mapfile -t dead < <(node_processes client-0)
 	kill -STOP "${dead[@]}"
 	await 'client-0 .* down' gangd nodes

@@ -3,12 +3,7 @@
 
 operators_cluster 65534
 dev=$(dirname "${cluster_logs:?}")
-
-# The agent's directory appears as /etc/gangd.d, in a read-only overlay.
-mkdir etc
-ln -s "$dev/gangd-0" etc/gangd.d
-mount -t overlay -o "lowerdir=$PWD/etc:/etc" overlay /etc
-trap 'umount --lazy /etc' EXIT
+show_agent_directory
 
 # These commands fail when they find the problem that the page shows.
 gangd() { command gangd "$@" || [[ $1:$? =~ ^(doctor:1|validate:2)$ ]]; }
