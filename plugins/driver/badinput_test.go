@@ -105,7 +105,8 @@ func TestRunnersThatNeverBecomeReady(t *testing.T) {
 
 // What a runner sends or writes without end holds nobody up.
 func TestAFloodDelaysNoCancel(t *testing.T) {
-	for _, fault := range []string{`"babble": {"rank": 1}`, `"flood": {"rank": 1, "mb": 100}`} {
+	// The messages begin after step 10, because a flood during the dispatch is a protocol violation.
+	for _, fault := range []string{`"babble": {"rank": 1, "step": 10}`, `"flood": {"rank": 1, "mb": 100}`} {
 		t.Run(fault, func(t *testing.T) {
 			l := newLab(t)
 			c := l.reference("flood", "", "")
@@ -113,7 +114,7 @@ func TestAFloodDelaysNoCancel(t *testing.T) {
 			l.admit(patience)
 			l.await("that the runner is ready", isReady)
 			l.runWith(1, `{"steps": 1000, "step_ms": 50, "frames": 4, "width": 64, "height": 64, `+fault+`}`, "")
-			l.await("of steps", func(r *linkpb.KeeperReport) bool { return r.GetStep().GetI() > 10 })
+			l.await("of steps", func(r *linkpb.KeeperReport) bool { return r.GetStep().GetI() > 20 })
 			began := time.Now()
 			l.cancel()
 			if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_CANCELLED {

@@ -171,6 +171,7 @@ func TestCheckpointDir_WarnsOfAnotherPathAfterARestart(t *testing.T) {
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{Gang: "sea-1", Attempt: 1}}})
 	l.await("the end", isEnded)
 	l.resume(key)
+	l.await("that the second attempt began", func(r *linkpb.KeeperReport) bool { return r.GetAccepted().GetAttempt() == 2 })
 	l.awaitOutput(c.ID, "saved", 4)
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{Gang: "sea-1", Attempt: 2, AtStep: 2, Barrier: true, Passive: true}}})
 	status := l.await("a settled save", func(r *linkpb.KeeperReport) bool {

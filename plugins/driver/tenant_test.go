@@ -124,6 +124,7 @@ func TestRunAs_IsolatesTenants(t *testing.T) {
 	g := globex.shell("globex", saveAndWait, runAsTenant)
 	acme.runFor(a, acme.tenantRun(ids(acmeID)))
 	globex.runFor(g, globex.tenantRun(ids(globexID)))
+	acme.await("that the run began", isAccepted)
 	acme.awaitOutput(a.ID, "saved", 2)
 	globex.awaitOutput(g.ID, "saved", 2)
 
