@@ -29,15 +29,13 @@ type forwarder struct {
 	waiting [][]byte
 	bytes   int
 	dropped int
-	writing bool
 	changed chan struct{}
-	idle    chan struct{} // closed while nothing waits; replaced by put
+	// drained is closed once all lines are written. It is nil while there are none.
+	drained chan struct{}
 }
 
 func newForwarder(path string) *forwarder {
-	f := &forwarder{path: path, changed: make(chan struct{}, 1), idle: make(chan struct{})}
-	close(f.idle)
-	return f
+	return &forwarder{path: path, changed: make(chan struct{}, 1)}
 }
 
 // put takes a line with its newline.
@@ -48,46 +46,58 @@ func (f *forwarder) put(line []byte) {
 		f.dropped++
 		return
 	}
-	if f.dropped > 0 {
-		notice := []byte(f.droppedNotice())
-		f.waiting, f.bytes = append(f.waiting, notice), f.bytes+len(notice)
-	}
-	if len(f.waiting) == 0 && !f.writing {
-		f.idle = make(chan struct{})
-	}
-	f.waiting, f.bytes = append(f.waiting, line), f.bytes+len(line)
+	f.reportDropped()
+	f.enqueue(line)
 	mailbox.Notify(f.changed)
 }
 
-func (f *forwarder) droppedNotice() string {
-	n := f.dropped
-	f.dropped = 0
-	return fmt.Sprintf("gangd: %d lines were dropped here because the log reader stalled\n", n)
+// enqueue adds a line. The caller holds mu.
+func (f *forwarder) enqueue(line []byte) {
+	if f.drained == nil {
+		f.drained = make(chan struct{})
+	}
+	f.waiting = append(f.waiting, line)
+	f.bytes += len(line)
 }
 
-// take removes the next line; nil if there is none.
+// reportDropped adds a notice in place of the dropped lines, if there are any. The caller holds mu.
+func (f *forwarder) reportDropped() {
+	if f.dropped > 0 {
+		f.enqueue(fmt.Appendf(nil, "gangd: %d lines were dropped here because the log reader stalled\n", f.dropped))
+		f.dropped = 0
+	}
+}
+
+// take removes the next line, or returns nil. The caller has written the previous line.
 func (f *forwarder) take() []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.waiting) == 0 {
-		if f.writing {
-			f.writing = false
-			close(f.idle)
+		f.reportDropped() // no further line may come
+	}
+	if len(f.waiting) == 0 {
+		if f.drained != nil {
+			close(f.drained)
+			f.drained = nil
 		}
 		return nil
 	}
 	line := f.waiting[0]
-	f.waiting, f.bytes, f.writing = f.waiting[1:], f.bytes-len(line), true
+	f.waiting = f.waiting[1:]
+	f.bytes -= len(line)
 	return line
 }
 
 // flush waits until all is written, or ctx ends.
 func (f *forwarder) flush(ctx context.Context) {
 	f.mu.Lock()
-	idle := f.idle
+	drained := f.drained
 	f.mu.Unlock()
+	if drained == nil {
+		return
+	}
 	select {
-	case <-idle:
+	case <-drained:
 	case <-ctx.Done():
 	}
 }

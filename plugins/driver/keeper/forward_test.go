@@ -2,8 +2,12 @@ package keeper
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,5 +48,50 @@ func TestForwarderOpensFIFOWithoutLines(t *testing.T) {
 			t.Fatalf("the collector's end of the FIFO is not %s", step.what)
 		}
 		end()
+	}
+}
+
+// A program prints more than the forwarder holds while the collector is stalled, and one more line later.
+func TestForwarderSurvivesABurstWhileTheCollectorIsStalled(t *testing.T) {
+	const printed = 15000
+	path := filepath.Join(t.TempDir(), "stdout.fifo")
+	if err := unix.Mkfifo(path, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	f := newForwarder(path)
+	for i := range printed {
+		f.put(fmt.Appendf(nil, "%099d\n", i))
+	}
+
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	go f.run(running)
+	collector, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer collector.Close()
+	go func() {
+		f.flush(ctx)
+		f.put([]byte("next\n"))
+		f.flush(ctx)
+		stop()
+	}()
+	collected, err := io.ReadAll(collector)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	lines := strings.Split(strings.TrimSuffix(string(collected), "\n"), "\n")
+	kept := len(lines) - 2
+	want := []string{
+		fmt.Sprintf("%099d", kept-1),
+		fmt.Sprintf("gangd: %d lines were dropped here because the log reader stalled", printed-kept),
+		"next",
+	}
+	if got := lines[kept-1:]; !slices.Equal(got, want) {
+		t.Errorf("the log ends with %q, want %q", got, want)
 	}
 }
