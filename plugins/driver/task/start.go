@@ -171,6 +171,9 @@ func awaitKeeper(ctx context.Context, dir lane.Dir, died <-chan struct{}) (lane.
 		}
 		select {
 		case <-died:
+			if message, crashed := reportCrash(dir); crashed {
+				return lane.Keeper{}, errors.New(message)
+			}
 			return lane.Keeper{}, fmt.Errorf("the keeper exited immediately; its log: %s", logTail(dir))
 		case <-ctx.Done():
 			return lane.Keeper{}, fmt.Errorf("no response: %w; the keeper's log: %s", context.Cause(ctx), logTail(dir))

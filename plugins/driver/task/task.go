@@ -64,10 +64,17 @@ func (t *task) exited() (lane.Exit, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.lost == nil {
-		t.lost = &lane.Exit{Code: 1, At: time.Now(), Message: fmt.Sprintf(
-			"keeper lost: process %d exited without recording the lane's exit status; it was killed, or the node was restarted", t.keeper.PID)}
+		t.lost = &lane.Exit{Code: 1, At: time.Now(), Message: t.describeLoss()}
 	}
 	return *t.lost, true
+}
+
+// describeLoss says why the keeper exited without recording the lane's end.
+func (t *task) describeLoss() string {
+	if message, crashed := reportCrash(t.dir); crashed {
+		return message
+	}
+	return fmt.Sprintf("keeper lost: process %d exited without recording the lane's exit status; it was killed, or the node was restarted", t.keeper.PID)
 }
 
 // wait returns when the lane has ended. Of a lost keeper it ends what is left.

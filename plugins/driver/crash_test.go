@@ -1,0 +1,39 @@
+package main
+
+import (
+	"os"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// The Go runtime ends a process on SIGABRT as it does on a panic: with the cause and a stack trace.
+func TestKeeperCrash_IsReportedAndItsTraceOutlivesTheLane(t *testing.T) {
+	l := newLab(t)
+	c := l.task("parent", "")
+	l.running(c, "wait")
+	k, err := l.dir(c.ID).Keeper()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := k.Signal(syscall.SIGABRT); err != nil {
+		t.Fatal(err)
+	}
+
+	exit := l.wait(c.ID)
+	match := regexp.MustCompile(`^keeper crashed: SIGABRT: abort; the stack trace is in (\S+) on the node$`).FindStringSubmatch(exit.Message)
+	if match == nil || exit.Code == 0 {
+		t.Fatalf("exit %+v", exit)
+	}
+	l.destroy(c.ID)
+
+	report, err := os.ReadFile(match[1])
+	if err != nil || !strings.Contains(string(report), "keeper.(*keeper).loop") {
+		t.Fatalf("the report is %q, %v", report, err)
+	}
+	info, err := os.Stat(match[1])
+	if err != nil || info.Mode() != 0o600 {
+		t.Errorf("other users may read the report: %v, %v", info, err)
+	}
+}
