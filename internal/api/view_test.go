@@ -54,7 +54,6 @@ var omitted = map[string]string{
 
 	"gang.Record.Redacted":        "only the log reader needs it",
 	"gang.Attempt.OmittedMembers": "only the log reader needs it",
-	"gang.Attempt.EarlierLosses":  "only the scheduler needs it",
 	"gang.WaitReason.Moves":       "the reason says it",
 }
 

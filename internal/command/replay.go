@@ -140,7 +140,7 @@ func (t *terminal) replay(ctx context.Context, o *replayFlags, asJSON bool) int 
 			log.until = until.at
 			return false, nil
 		}
-		return true, cmp.Or(log.take(s), ctx.Err())
+		return true, cmp.Or(log.take(s, r.Text()), ctx.Err())
 	})
 	if flushed := out.Flush(); err == nil {
 		err = flushed

@@ -48,14 +48,12 @@ func (l *replayLog) moment(began time.Time) time.Time {
 	return began
 }
 
-func (l *replayLog) take(s replay.Step) error {
+// take prints a step, whose recorded line is text.
+func (l *replayLog) take(s replay.Step, text []byte) error {
 	l.last = s
 	l.decisions += len(s.Decisions)
 	if l.asJSON {
-		text, err := s.Encode()
-		if err == nil {
-			_, err = l.out.Write(text)
-		}
+		_, err := l.out.Write(text)
 		return err
 	}
 	if err := l.told(s, s.Event); err != nil {

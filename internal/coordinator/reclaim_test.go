@@ -95,19 +95,17 @@ func TestPreemption_CollectsAFinishedSaveWhoseCostExceedsTheGrace(t *testing.T) 
 	}
 }
 
-func TestLosses_SurviveAFailover(t *testing.T) {
+func TestLostRunTime_SurvivesAFailover(t *testing.T) {
 	w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint = nil })
-	const losses = gang.MaxAttempts + 2
-	for range losses {
-		w.await(w.id, gang.Running)
-		urgent := w.submit(tiered("interactive", 16, 8))
-		w.await(urgent, gang.Running)
-		w.tell(w.cancelRequest(urgent))
-	}
+	const ran = 20 * time.Second
+	w.runFor(ran)
+	urgent := w.submit(tiered("interactive", 16, 8))
+	w.await(urgent, gang.Running)
+	w.tell(w.cancelRequest(urgent))
 	w.await(w.id, gang.Running)
 	w.restart(1)
-	if g := lastEvent[scheduler.Adopt](w.world).Gang; g.ID != w.id || g.Losses != losses {
-		t.Errorf("the new leader adopted %+v, want %d losses", g, losses)
+	if g := lastEvent[scheduler.Adopt](w.world).Gang; g.ID != w.id || (g.Lost-ran).Abs() > time.Second {
+		t.Errorf("the new leader adopted %+v, want about %s of lost run time", g, ran)
 	}
 }
 

@@ -54,8 +54,6 @@ type Attempt struct {
 	// LostGPUMillis is the GPU time of which nothing was kept: from the decision, or
 	// from the last step that was saved, to the end.
 	LostGPUMillis int64 `json:"lost_gpu_ms,omitempty"`
-	// EarlierLosses is set on the oldest attempt: what the forgotten ones contributed to Record.Losses.
-	EarlierLosses int `json:"earlier_losses,omitempty"`
 	// Members are its members, up to MaxAttemptMembers: the one that its end came
 	// from first, then the others in rank order.
 	Members []AttemptMember `json:"members,omitempty"`
@@ -82,7 +80,6 @@ func (r *Record) Keep(a Attempt) {
 	kept := slices.DeleteFunc(slices.Clone(r.Attempts), func(b Attempt) bool { return b.N == a.N })
 	kept = append(kept, a)
 	forgotten := max(0, len(kept)-MaxAttempts)
-	kept[forgotten].EarlierLosses += r.lossesIn(kept[:forgotten])
 	r.Attempts = kept[forgotten:]
 }
 
@@ -116,21 +113,6 @@ func (r *Record) Lost() (longest time.Duration) {
 		}
 	}
 	return longest
-}
-
-// Losses counts the attempts that preemptions have destroyed since the attempt of the newest checkpoint.
-func (r *Record) Losses() int { return r.lossesIn(r.Attempts) }
-
-func (r *Record) lossesIn(attempts []Attempt) (n int) {
-	for _, a := range attempts {
-		if r.savedSince(a) {
-			continue
-		}
-		if n += a.EarlierLosses; a.displaced() {
-			n++
-		}
-	}
-	return n
 }
 
 func (a *Attempt) displaced() bool { return a.For != "" && a.Started != 0 }

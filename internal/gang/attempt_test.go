@@ -73,20 +73,3 @@ func TestAnAttemptIsKeptOnce(t *testing.T) {
 		t.Error("who reads an earlier copy of the record sees it change")
 	}
 }
-
-func TestLosses_CountsForgottenAttemptsSinceTheCheckpoint(t *testing.T) {
-	r, want := Record{}, 0
-	for n := 1; n <= 5*MaxAttempts; n++ {
-		a := Attempt{N: n, Started: 1}
-		if n%3 != 0 { // the others fail
-			a.For, want = "owner", want+1
-		}
-		if n == 2*MaxAttempts {
-			r.Saved, want = []Saved{{Attempt: n, Step: 1}}, 0
-		}
-		r.Keep(a)
-		if r.Keep(a); r.Losses() != want {
-			t.Fatalf("%d losses after attempt %d, want %d", r.Losses(), n, want)
-		}
-	}
-}

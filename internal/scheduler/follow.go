@@ -37,25 +37,28 @@ func RestoreEarlier(c Config, s Snapshot) (*Engine, error) {
 
 // Follower reconstructs the state of an engine that ran under earlier rules. It takes the
 // recorded events and imposes the recorded decisions, and decides nothing itself.
+//
+// Which gangs run, wait or stop is exact. What the engine derives, such as estimates, protection and
+// queue positions, follows the current rules.
 type Follower struct {
-	e     *Engine
-	rules earlierRules
+	e *Engine
 	// promised lists the gangs whose last reserved start may still hold.
 	promised []*state.Pending
 }
 
 // NewFollower starts from a snapshot that was taken under an earlier revision of the rules.
-func NewFollower(revision int, c Config, s Snapshot) (*Follower, error) {
+func NewFollower(c Config, s Snapshot) (*Follower, error) {
 	e, err := Restore(c, s)
 	if err != nil {
 		return nil, err
 	}
-	return &Follower{e: e, rules: newEarlierRules(e, revision, s), promised: e.state.Queue.Where(func(w *state.Pending) bool { return !w.Promise.Start.IsZero() })}, nil
+	promised := e.state.Queue.Where(func(w *state.Pending) bool { return !w.Promise.Start.IsZero() })
+	return &Follower{e: e, promised: promised}, nil
 }
 
 // Take is Engine.Take.
 func (f *Follower) Take(event Event, now time.Time) error {
-	return errors.Join(f.rules.advance(now), f.rules.take(event))
+	return f.e.Take(event, now)
 }
 
 // Impose replaces Engine.Decide. An error describes a decision that contradicts the state,
@@ -127,13 +130,8 @@ func (f *Follower) start(d Start) error {
 		return err
 	}
 	planned, gpu := f.dropPlans(w.ID), e.state.Cluster.Node(d.Placement[0].Node).Model
-	slice := f.rules.grant(w, d)
 	r := e.start(w, &placement.Result{Members: d.Placement, Size: sizeOf(w.Sizes, d.Placement), GPU: gpu}, state.ByShare, state.Loan{})
-	r.Backfilled, r.Slice = !planned, slice
-	if f.rules.revision < 2 {
-		r.Ready = e.state.Now.Add(w.Timing(e.state.Now).Startup(d.Warm == len(d.Placement)))
-	}
-	f.rules.amend(r, d.Owed)
+	r.Backfilled = !planned
 	f.park(r, d.Rankings)
 	return nil
 }
@@ -310,11 +308,9 @@ func (f *Follower) noteOvertaking() {
 	}
 }
 
-// Finish ends the follower, and returns an engine that describes the state as the earlier
-// rules did. The engine is for queries only, and must not take events.
+// Finish ends the follower, and returns its engine. That is for queries only, and must not take events.
 func (f *Follower) Finish() *Engine {
 	e := f.e
-	f.rules.finish()
 	resizing := make(map[gang.ID]bool)
 	for _, p := range e.state.Plans.All {
 		resizing[p.Owner] = p.Resizes

@@ -104,7 +104,6 @@ type WaiterState struct {
 	Gang     Gang          `json:"gang"`
 	Estimate time.Duration `json:"estimate_ns"`
 	Shape    int           `json:"shape"`
-	Setbacks int           `json:"setbacks,omitempty"` // only under earlier rules
 	// Code is why it waits, and For the gang ahead of it, if the code is about one.
 	Code gang.Code `json:"code,omitempty"`
 	For  gang.ID   `json:"for,omitempty"`
@@ -117,7 +116,6 @@ type WaiterState struct {
 	Leading       time.Duration      `json:"leading_ns,omitempty"`
 	ReviewedAt    time.Time          `json:"reviewed_at,omitzero"`
 	Draining      bool               `json:"draining,omitempty"`
-	Funded        bool               `json:"funded,omitempty"` // only under earlier rules
 	Displaced     state.Displacement `json:"displaced,omitzero"`
 	ExpectedStart time.Time          `json:"expected_start,omitzero"`
 	Arrived       time.Time          `json:"arrived,omitzero"`
@@ -144,16 +142,11 @@ type RunState struct {
 	TellsSaves   bool               `json:"tells_saves,omitempty"`
 	Estimate     time.Duration      `json:"estimate_ns"`
 	End          time.Time          `json:"end"`
-	Owed         bool               `json:"owed,omitempty"` // only under earlier rules
 	Cold         bool               `json:"cold,omitempty"`
 	Unconfirmed  bool               `json:"unconfirmed,omitempty"`
 	Slice        time.Duration      `json:"slice_ns,omitempty"`
-	Setbacks     int                `json:"setbacks,omitempty"` // only under earlier rules
 	Lost         time.Duration      `json:"lost_ns,omitempty"`
-	Losses       int                `json:"losses,omitempty"` // only under earlier rules
-	Credit       float64            `json:"credit,omitempty"` // only under earlier rules
 	SaveCost     time.Duration      `json:"save_cost_ns,omitempty"`
-	Lease        earlierLease       `json:"lease,omitzero"` // only under earlier rules
 	Loan         state.Loan         `json:"loan,omitzero"`
 	Displaced    state.Displacement `json:"displaced,omitzero"`
 	Handover     time.Duration      `json:"handover_ns,omitempty"`

@@ -52,7 +52,7 @@ func (g *Gang) place() uint64 { return cmp.Or(g.rec.Order, g.rec.Seq) }
 func (g *Gang) ForEngine() scheduler.Gang {
 	out := scheduler.Gang{
 		ID: g.rec.ID, Seq: g.place(), Attempt: g.rec.Attempt + 1, Spec: g.spec,
-		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true, Lost: g.rec.Lost(), Losses: g.rec.Losses(),
+		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true, Lost: g.rec.Lost(),
 	}
 	out.Avoid, out.Disfavor = g.rec.NodePreferences()
 	if g.resumed != nil {

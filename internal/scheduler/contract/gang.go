@@ -23,8 +23,6 @@ type Gang struct {
 	// Lost is the longest run time that a preemption has destroyed since the gang last saved progress.
 	// The engine tracks it too, so it is needed only after a failover or a resubmission.
 	Lost time.Duration `json:"lost_ns,omitempty"`
-	// Losses has no effect. The recordings of release 0.4 contain it.
-	Losses int `json:"losses,omitempty"`
 	// NotBefore ends its rest after a failure.
 	NotBefore time.Time `json:"not_before,omitzero"`
 	// Held gangs wait until their user releases them.

@@ -150,7 +150,7 @@ func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
 		switch {
 		case s.queued[g.ID] != nil: // it was requeued before its GPUs were free
 		case r.stop != nil && r.stop.Cause != "":
-			g.Attempt, g.Done, g.Accepted, g.Lost, g.Losses = g.Attempt+1, r.saved, true, 0, 0 // the engine tracks lost work
+			g.Attempt, g.Done, g.Accepted, g.Lost = g.Attempt+1, r.saved, true, 0 // the engine tracks lost work
 			err = errors.Join(err, s.submit(g))
 		default:
 			finished = append(finished, g.ID)

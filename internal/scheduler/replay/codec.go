@@ -16,9 +16,10 @@ import (
 // Format is the number of the format that is written, and read.
 const Format = 1
 
-// Revision numbers the scheduling rules. Raise it when they decide differently from those of
-// the last release. Release 6e0c557 has revision 0, 2957c51d has 1, 3bb55ab6 has 2, and 9f687a1c has 3.
-const Revision = 4
+// Revision numbers the scheduling rules and the recorded fields. Raise it when the rules decide
+// differently from those of the last release, or a field is removed. Releases 0.1 to 0.5 have
+// revisions 0 to 4.
+const Revision = 5
 
 // Head begins a file.
 type Head struct {
@@ -164,19 +165,19 @@ func line(v any) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// decodeStep reads the line of a step.
-func decodeStep(text []byte) (Step, error) {
+// step reads the line of a step.
+func (decode decoder) step(text []byte) (Step, error) {
 	var raw step
-	if err := strict(text, &raw); err != nil {
+	if err := decode(text, &raw); err != nil {
 		return Step{}, err
 	}
 	s := Step{N: raw.N, At: raw.At, Refused: raw.Refused}
 	var err error
-	if s.Event, err = decodeEvent(raw.Event, 0); err != nil {
+	if s.Event, err = decode.event(raw.Event, 0); err != nil {
 		return Step{}, err
 	}
 	for _, one := range raw.Decisions {
-		v, _, err := untagged(one, decisions)
+		v, _, err := decode.untagged(one, decisions)
 		if err != nil {
 			return Step{}, err
 		}
@@ -192,11 +193,11 @@ func decodeStep(text []byte) (Step, error) {
 // maxDepth bounds how deep events lie in others.
 const maxDepth = 8
 
-func decodeEvent(raw json.RawMessage, depth int) (scheduler.Event, error) {
+func (decode decoder) event(raw json.RawMessage, depth int) (scheduler.Event, error) {
 	if depth > maxDepth {
 		return nil, fmt.Errorf("events are nested more than %d deep", maxDepth)
 	}
-	v, body, err := untagged(raw, events)
+	v, body, err := decode.untagged(raw, events)
 	if err != nil {
 		return nil, err
 	}
@@ -208,12 +209,12 @@ func decodeEvent(raw json.RawMessage, depth int) (scheduler.Event, error) {
 		return ev, checkEvent(ev)
 	}
 	var list []json.RawMessage
-	if err := strict(body, &list); err != nil {
+	if err := decode(body, &list); err != nil {
 		return nil, err
 	}
 	all := make(scheduler.Together, len(list))
 	for i, one := range list {
-		if all[i], err = decodeEvent(one, depth+1); err != nil {
+		if all[i], err = decode.event(one, depth+1); err != nil {
 			return nil, err
 		}
 	}
@@ -250,9 +251,9 @@ func checkEvent(ev scheduler.Event) error {
 
 // untagged reads an object with one field, which names the kind of its value.
 // Those of a Together are left in body.
-func untagged(raw json.RawMessage, kinds map[string]reflect.Type) (v any, body json.RawMessage, err error) {
+func (decode decoder) untagged(raw json.RawMessage, kinds map[string]reflect.Type) (v any, body json.RawMessage, err error) {
 	var fields map[string]json.RawMessage
-	if err := strict(raw, &fields); err != nil {
+	if err := decode(raw, &fields); err != nil {
 		return nil, nil, err
 	}
 	if len(fields) != 1 {
@@ -267,7 +268,7 @@ func untagged(raw json.RawMessage, kinds map[string]reflect.Type) (v any, body j
 		if kind == reflect.TypeFor[scheduler.Together]() {
 			return scheduler.Together(nil), body, nil
 		}
-		if err := strict(body, into.Interface()); err != nil {
+		if err := decode(body, into.Interface()); err != nil {
 			return nil, nil, fmt.Errorf("%s: %w", name, err)
 		}
 		return into.Elem().Interface(), body, nil

@@ -7,7 +7,7 @@
 // as prompts, is not in it.
 //
 // A file of the current Revision is decided again and compared. For an earlier one, the
-// recorded decisions are followed (follow.go, earlier.go).
+// recorded decisions are followed (follow.go), and removed fields are ignored (earlier.go).
 //
 //	{"gangd_record":1,"rules_revision":2,"version":"0.1.0","rules":{..},"snapshot":{..}}
 //	{"n":1,"at":"2026-12-01T14:20:27.5Z","event":{"submit":{"gang":{..}}},"decisions":[{"start":{..}}]}

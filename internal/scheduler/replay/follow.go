@@ -22,11 +22,11 @@ type Divergence struct {
 // follow replays a recording of earlier rules. A second engine decides under the current
 // rules until it diverges; the later events would not have happened to it.
 func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
-	f, err := scheduler.NewFollower(r.Head.Revision, r.Head.Rules, r.Head.Snapshot)
+	f, err := scheduler.NewFollower(r.Head.Rules, r.Head.Snapshot)
 	if err != nil {
 		return nil, unreadable(1, err)
 	}
-	current, err := scheduler.RestoreEarlier(r.Head.currentRules(r.Head.Rules), r.Head.Snapshot)
+	current, err := scheduler.RestoreEarlier(r.Head.Rules, r.Head.Snapshot)
 	if err != nil {
 		return nil, unreadable(1, err)
 	}
@@ -36,7 +36,7 @@ func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
 			return &ContradictionError{N: s.N, err: unreadable(r.line, err)}
 		}
 		if r.Divergence == nil {
-			decisions, _ := current.Apply(r.Head.currentEvent(s.Event), s.At) // impose has checked the refusal
+			decisions, _ := current.Apply(s.Event, s.At) // impose has checked the refusal
 			r.Divergence = s.divergence(decisions)
 		}
 		return nil
@@ -45,30 +45,6 @@ func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
 		return nil, err
 	}
 	return f.Finish(), nil
-}
-
-// currentRules enables reclaims and moves, as an upgrade does for a configuration that predates them.
-func (h *Head) currentRules(c scheduler.Config) scheduler.Config {
-	if h.Revision >= 3 {
-		return c
-	}
-	c.Reclaim, c.Consolidate = scheduler.ReclaimCheckpointed, true
-	return c
-}
-
-// currentEvent applies currentRules to a reload.
-func (h *Head) currentEvent(event scheduler.Event) scheduler.Event {
-	switch ev := event.(type) {
-	case scheduler.Reconfigure:
-		return scheduler.Reconfigure{Rules: h.currentRules(ev.Rules)}
-	case scheduler.Together:
-		all := make(scheduler.Together, len(ev))
-		for i, one := range ev {
-			all[i] = h.currentEvent(one)
-		}
-		return all
-	}
-	return event
 }
 
 // ContradictionError is a step that can be decoded, but contradicts the steps before it.

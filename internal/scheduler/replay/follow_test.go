@@ -6,10 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -93,8 +93,7 @@ func states(t *testing.T, text string) (lines []string) {
 		var parts []string
 		s := e.Snapshot()
 		for _, r := range s.Runs {
-			_, end, protected := e.Expect(r.ID, s.Now)
-			parts = append(parts, fmt.Sprintf("%s ends in %s, protected %s", r.ID, max(0, end.Sub(s.Now)), max(0, protected.Sub(s.Now))))
+			parts = append(parts, string(r.ID))
 		}
 		for _, w := range s.Waiting {
 			code, _, position, _ := e.Explainer(s.Now).Explain(w.Gang.ID)
@@ -120,29 +119,12 @@ func TestFollow_Revision2(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := slices.Collect(strings.Lines(string(text)))
+	derived := regexp.MustCompile(` ends in [\w.]+, protected [\w.]+`) // by the rules of that release
+	want := slices.Collect(strings.Lines(derived.ReplaceAllString(string(text), "")))
 	for i, got := range states(t, released(t, "revision2")) {
 		if got != want[i] {
 			t.Errorf("got\n%swant\n%s", got, want[i])
 		}
-	}
-}
-
-func TestFollow_ComparesWithReclaimsEnabled(t *testing.T) {
-	rules := scheduler.Config{Levels: []string{"spine", "leaf"}, Tiers: []scheduler.Tier{{Name: "low"}}}
-	saves := func(g *scheduler.Gang) {
-		g.Spec.Checkpoint, g.Spec.Estimate = &gang.Checkpoint{Every: time.Minute}, 24*time.Hour
-	}
-	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
-	b.begin(rules, b.e.Snapshot())
-	b.then(time.Hour, scheduler.Together{twoGPUs("n1", "l0", nil), scheduler.Reconfigure{Rules: rules}},
-		aSubmit("g", 1, "low", "t", 1, saves), aSubmit("h", 2, "low", "t", 1, saves), aSubmit("new", 3, "low", "u", 1, nil))
-	r, _, err := replayUntil(relabeled(b.out.Bytes(), 2), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if d := r.Divergence; d == nil || d.N != 4 {
-		t.Errorf("the divergence is %+v, want a reclaim at event 4", d)
 	}
 }
 
@@ -152,6 +134,26 @@ func TestFollow_Agreement(t *testing.T) {
 		if err != nil || r.Divergence != nil || r.n != uint64(len(story)) {
 			t.Errorf("revision %d: error %v, reader %+v", revision, err, r)
 		}
+	}
+}
+
+func TestFollow_IgnoresRemovedFields(t *testing.T) {
+	text := replaceOnce(t, string(recorded(t)), `"gang":{"id":"a"`, `"gang":{"losses":2,"id":"a"`)
+	if _, _, err := replayUntil(text, 0); !errors.Is(err, ErrUnreadable) {
+		t.Errorf("an unknown field in the current revision gives %v", err)
+	}
+	text = relabeled([]byte(text), Revision-1)
+	r, err := NewReader(strings.NewReader(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var steps []byte
+	_, err = r.Replay(func(Step) (bool, error) {
+		steps = append(steps, r.Text()...)
+		return true, nil
+	})
+	if _, want, _ := strings.Cut(text, "\n"); err != nil || string(steps) != want {
+		t.Errorf("error %v, and the steps are\n%swant\n%s", err, steps, want)
 	}
 }
 
@@ -174,10 +176,9 @@ func TestFollow_Divergence(t *testing.T) {
 func TestFollow_Damage(t *testing.T) {
 	fresh, old := relabeled(recorded(t), 1), released(t, "everything")
 	for name, c := range map[string]struct{ text, from, to, want string }{
-		"unknown field":             {old, `"called_off":`, `"called":`, `line 1: json: unknown field "called"`},
+		"unknown event":             {old, `{"tick":`, `{"tock":`, `unknown kind "tock"`},
 		"removed field, wrong type": {old, `"own":true`, `"own":1`, "line 1: json: cannot unmarshal"},
 		"removed field, new rules":  {old, `"rules_revision":1`, fmt.Sprint(`"rules_revision":`, Revision), "line 1: json: unknown field"},
-		"removed field, revision 2": {old, `"rules_revision":1`, `"rules_revision":2`, "line 1: json: unknown field"},
 		"unknown reclaim":           {fresh, `"rules":{`, `"rules":{"reclaim":"all",`, `line 1: rules: reclaim: unknown value "all"`},
 		"unknown lane":              {released(t, "revision2"), `{"preload":{"place":{"node":"n`, `{"preload":{"place":{"node":"x`, "cannot preload model"},
 		"overlapping lanes":         {released(t, "revision2"), `"ran":[`, `"ran":[{"model":"a","gpus":3},`, "are in two lanes"},

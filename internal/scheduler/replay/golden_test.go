@@ -27,7 +27,7 @@ var stories = map[string]func(*testing.T) []byte{
 // unchanged. If this test fails
 //
 //   - because a file cannot be read or is written differently, a kind or a field was renamed or
-//     removed. Restore its name, or declare a removed snapshot field in earlierSnapshot.
+//     removed. Restore its name, or add the field to removedFields and raise Revision.
 //   - because no recording has a kind or a field, add it to a story. It must be omitted if empty.
 func TestRecording_RoundTrip(t *testing.T) {
 	all := make(fields)
@@ -46,6 +46,9 @@ func TestRecording_RoundTrip(t *testing.T) {
 		all.readAgain(t, name, text)
 		if _, _, err := replayUntil(string(text), 0); err != nil {
 			t.Errorf("%s: %v", name, err)
+		}
+		if _, _, err := replayUntil(relabeled(text, Revision-1), 0); err != nil {
+			t.Errorf("%s, as a later release will read it: %v", name, err)
 		}
 		_, after, _ := bytes.Cut(text, []byte("\n"))
 		steps = append(steps, after...)
@@ -66,6 +69,9 @@ func TestRecording_RoundTrip(t *testing.T) {
 	}
 }
 
+// removedFields matches the fields that the steps of earlier revisions have, and today's lack.
+var removedFields = regexp.MustCompile(`,"(losses|restart_unfenced|training)":\w+`)
+
 // readAgain reads a recording, holds what it is written as against it, and notes the
 // fields that it has.
 func (f fields) readAgain(t *testing.T, path string, text []byte) {
@@ -78,7 +84,12 @@ func (f fields) readAgain(t *testing.T, path string, text []byte) {
 	again, err := r.Head.Encode()
 	for n := 1; err == nil; n++ {
 		line, rest, _ := bytes.Cut(text, []byte("\n"))
-		if was := append(slices.Clip(line), '\n'); !bytes.Equal(again, was) && (n > 1 || !r.Head.Earlier()) { // an earlier head loses fields
+		was := append(slices.Clip(line), '\n')
+		if r.Head.Earlier() {
+			was = removedFields.ReplaceAll(was, nil)
+			again = removedFields.ReplaceAll(again, nil)
+		}
+		if !bytes.Equal(again, was) && (n > 1 || !r.Head.Earlier()) { // an earlier head loses more fields
 			t.Fatalf("%s: line %d is\n%sand is written as\n%s", path, n, was, again)
 		}
 		text = rest
@@ -377,9 +388,15 @@ func nodeSets(t *testing.T) []byte {
 	return b.out.Bytes()
 }
 
+func reclaiming(rules scheduler.Config) scheduler.Config {
+	rules.Reclaim = scheduler.ReclaimCheckpointed
+	rules.Consolidate = true
+	return rules
+}
+
 // moves begins while one gang is moved to free a node for another.
 func moves(t *testing.T) []byte {
-	rules := new(Head).currentRules(rules)
+	rules := reclaiming(rules)
 	rules.Levels, rules.MinRun, rules.Tiers = []string{"spine", "leaf"}, time.Minute, []scheduler.Tier{{Name: "low", ScaledGrace: true}}
 	saves := func(g *scheduler.Gang) {
 		g.Spec.Checkpoint, g.Spec.Estimate = &gang.Checkpoint{Cost: time.Second}, 24*time.Hour
@@ -388,7 +405,7 @@ func moves(t *testing.T) []byte {
 	b.then(time.Minute, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil),
 		aSubmit("g", 1, "low", "t", 1, saves), aSubmit("filler", 2, "low", "t", 1, nil), aSubmit("h", 3, "low", "t", 1, saves),
 		scheduler.Release{Seat: scheduler.Seat{ID: "filler", Attempt: 1}}, scheduler.Saved{ID: "g", Attempt: 1, Done: time.Minute},
-		aSubmit("wide", 4, "low", "u", 2, func(g *scheduler.Gang) { g.Lost, g.Losses = time.Hour, 1 }))
+		aSubmit("wide", 4, "low", "u", 2, func(g *scheduler.Gang) { g.Lost = time.Hour }))
 	if reason, _, _ := b.e.Explainer(b.at).Reason("wide"); !strings.HasSuffix(reason.String(), "; moving g") {
 		t.Errorf("the reason does not name the move: %s", reason)
 	}
@@ -406,7 +423,7 @@ func moves(t *testing.T) []byte {
 
 // loans begins with a gang that has backfilled, and records how it yields.
 func loans(t *testing.T) []byte {
-	rules := new(Head).currentRules(rules)
+	rules := reclaiming(rules)
 	rules.Levels, rules.Tiers = []string{"spine", "leaf"}, []scheduler.Tier{{Name: "low"}}
 	lasts := func(d time.Duration) func(*scheduler.Gang) {
 		return func(g *scheduler.Gang) { g.Spec.Estimate = d }
@@ -426,7 +443,7 @@ func loans(t *testing.T) []byte {
 
 // lateNode records a gang that waits for a late node, and starts there.
 func lateNode(t *testing.T) []byte {
-	rules := new(Head).currentRules(rules)
+	rules := reclaiming(rules)
 	rules.Levels, rules.Tiers = []string{"spine", "leaf"}, []scheduler.Tier{{Name: "low"}}
 	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
 	b.begin(rules, b.e.Snapshot())

@@ -16,6 +16,7 @@ type Reader struct {
 	in   *bufio.Reader
 	line int
 	n    uint64
+	text []byte
 	// Last is the number of the step after which nothing is read; 0 for none.
 	Last uint64
 	// CutOff says that the last line is not whole, as after a crash: it is left
@@ -67,7 +68,7 @@ func (r *Reader) Next() (Step, error) {
 	}
 	var s Step
 	if err == nil {
-		s, err = decodeStep(text)
+		s, err = decoderFor(r.Head.Revision).step(text)
 	}
 	if err == nil && s.N != r.n+1 {
 		err = fmt.Errorf("event %d follows event %d", s.N, r.n)
@@ -76,8 +77,13 @@ func (r *Reader) Next() (Step, error) {
 		return Step{}, unreadable(r.line, err)
 	}
 	r.n = s.N
+	r.text = text
 	return s, nil
 }
+
+// Text returns the line of the last step that was read, with its newline. Unlike Step.Encode,
+// it has the fields that were removed after the file was recorded.
+func (r *Reader) Text() []byte { return r.text }
 
 // next reads a whole line.
 func (r *Reader) next() ([]byte, error) {

@@ -117,7 +117,7 @@ func TestEachKindIsReadAsItWasWritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := decodeStep(text)
+	got, err := decoderFor(Revision).step(text)
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("read %+v, %v\nwant %+v", got, err, want)
 	}
@@ -417,7 +417,7 @@ func FuzzReader(f *testing.F) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if back, err := decodeStep(again); err != nil || back.N != s.N {
+			if back, err := decoderFor(Revision).step(again); err != nil || back.N != s.N {
 				t.Fatalf("written again it is %s: %v", again, err)
 			}
 		}
