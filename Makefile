@@ -74,7 +74,7 @@ gangrun-generate: ## Regenerate gangrun's reference page, and its bundle in jobs
 
 .PHONY: programs
 programs: ## Install the pinned programs that tests run, such as a current Nomad and SeaweedFS, and print their paths
-	@.tools/conda apptainer mpirun nomad weed tofu
+	@.tools/conda mpirun nomad weed tofu
 
 .PHONY: autoscaler
 autoscaler: cc ## Install the Nomad Autoscaler (2 minutes, once) and the dev cluster's target plugin in .bin
@@ -107,7 +107,7 @@ dist-cli: ## Cross-compile gangd alone, without cgo, into .dist: make dist-cli P
 	@VERSION='$(VERSION)' DIST='$(DIST)' .tools/dist cli $(PLATFORMS)
 
 .PHONY: release-binaries
-release-binaries: cc ## Build earlier releases into .bin, for the upgrade test
+release-binaries: cc ## Build the previous release into .bin/release, for the upgrade test
 	@.tools/release-binaries
 
 .PHONY: demo
@@ -264,9 +264,9 @@ bench-slurm: ## Compare starts, preemptions and a sweep of short jobs with a tun
 
 # /tmp may be a tmpfs.
 .PHONY: bench-images
-bench-images: ## Benchmark a 3 GB container image against release 0.3, as root: make bench-images ONLY=current/start
+bench-images: ## Benchmark a 3 GB container image, as root: make bench-images ONLY=start
 	@.tools/packages images
-	@$(MAKE) --no-print-directory VERSION='$(VERSION)' tools build release-binaries
+	@$(MAKE) --no-print-directory VERSION='$(VERSION)' tools build
 	@layers=$$(.tools/bench-image) && TMPDIR=/var/tmp go test ./e2e -v -timeout=2h -run '^$$' -bench '^BenchmarkImages$$/$(ONLY)' \
 		-benchtime=1x -images.layers="$$layers"
 
@@ -282,4 +282,4 @@ properties: cc ## Run the scheduler and control plane property tests with a fres
 .PHONY: clean
 clean: ## Remove build output; keep tools and videos
 	rm -f $(addprefix .bin/,$(COMMANDS) gangd-dev-target testrun staticcheck govulncheck judge-vulnerabilities)
-	rm -rf .bin/vulndb .bin/release .bin/release-* .bin/gangrun-*.whl .dist
+	rm -rf .bin/vulndb .bin/release .bin/gangrun-*.whl .dist

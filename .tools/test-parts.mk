@@ -71,8 +71,8 @@ browser.about := the console, the video page and a forwarded TensorBoard, in Chr
 browser.needs := chromium tensorboard
 browser.e2e   := TestBrowser
 
-upgrade.about  := a live upgrade from earlier releases, and their gangrun checkpoints
-upgrade.needs  := releases apptainer torch
+upgrade.about  := a live upgrade from the previous release; stored SIF images and gangrun checkpoints
+upgrade.needs  := release torch
 upgrade.e2e    := TestRelease
 upgrade.tagged := TestGangrun_
 
@@ -112,9 +112,7 @@ ifneq ($(filter vuln,$(selected_parts)),)
 	@$(MAKE) --no-print-directory vuln
 endif
 
-.PHONY: need-apptainer need-autoscaler need-bindfs need-chromium need-gangrun need-manual need-mpi need-production need-releases need-sglang need-tensorboard need-tofu need-torch
-need-apptainer:
-	@.tools/conda apptainer >/dev/null
+.PHONY: need-autoscaler need-bindfs need-chromium need-gangrun need-manual need-mpi need-production need-release need-sglang need-tensorboard need-tofu need-torch
 need-autoscaler: autoscaler
 need-bindfs:
 	@.tools/packages bindfs
@@ -128,7 +126,7 @@ need-mpi:
 	@.tools/conda mpirun >/dev/null
 need-production:
 	@.tools/conda nomad weed >/dev/null
-need-releases: release-binaries
+need-release: release-binaries
 need-sglang:
 	@.tools/python/provide sglang >/dev/null
 need-tensorboard:

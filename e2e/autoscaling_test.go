@@ -4,17 +4,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/hashicorp/hcl/v2"
-	"github.com/hashicorp/hcl/v2/hclsyntax"
-	"github.com/zclconf/go-cty/cty"
-	"github.com/zclconf/go-cty/cty/function"
-	"github.com/zclconf/go-cty/cty/function/stdlib"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
@@ -28,18 +21,7 @@ const (
 	scalingPatience = 4 * time.Minute
 )
 
-// scalingReleases are the releases whose Autoscaler configuration must keep working.
-var scalingReleases = []struct {
-	name, commit string
-	// warnings is the number of warnings about guard_socket.
-	warnings int
-}{
-	{name: "0.4", commit: "9f687a1c", warnings: 0},
-	{name: "0.3", commit: "3bb55ab6", warnings: 1},
-}
-
-// TestAutoscaling runs the Nomad Autoscaler against the dev cluster's simulated cloud,
-// first with the current configuration and then with each release's.
+// TestAutoscaling runs the Nomad Autoscaler against the dev cluster's simulated cloud.
 func TestAutoscaling(t *testing.T) {
 	waitInQueue(t)
 	c := &scalingCluster{testCluster: start(t, options{base: scalingBasePort, agents: 2, vars: map[string]string{
@@ -84,30 +66,6 @@ func TestAutoscaling(t *testing.T) {
 	c.control(spotPool, "stock", "4")
 	c.awaitEmptyFleet()
 	c.checkOrdered(spotPool, 2)
-	c.checkGuardWarnings(0)
-
-	current := c.autoscalerFiles()
-	for _, release := range scalingReleases {
-		files := c.releasedAutoscalerFiles(release.commit)
-		if files == current {
-			c.stage("the configuration of " + release.name + " is the current one, which has grown and shrunk the pools")
-			continue
-		}
-		c.stage("the configuration of " + release.name + " grows and shrinks a pool")
-		c.restartAutoscaler(files)
-		c.growsAndShrinks()
-		c.checkGuardWarnings(release.warnings)
-	}
-}
-
-// growsAndShrinks starts and ends with an empty fleet.
-func (c *scalingCluster) growsAndShrinks() {
-	c.t.Helper()
-	ordered := c.group(onDemandPool).Ordered
-	id := c.submit(gangFile("short", shape(1, 1), paced(0))) // without a checkpoint block, it avoids spot nodes
-	c.awaitState(id, gang.Succeeded)
-	c.awaitEmptyFleet()
-	c.checkOrdered(onDemandPool, ordered+1)
 }
 
 type scalingCluster struct {
@@ -246,86 +204,6 @@ func (c *scalingCluster) awaitLeaderOtherThan(old string) (name string) {
 		return ""
 	})
 	return name
-}
-
-// autoscalerFiles holds the contents of the Autoscaler's configuration files.
-type autoscalerFiles struct{ agent, policies string }
-
-// These paths are relative to the cluster's directory.
-const (
-	autoscalerAgentFile    = "autoscaler/agent.hcl"
-	autoscalerPoliciesFile = "cloud/policies/pools.hcl"
-)
-
-func (c *scalingCluster) autoscalerFiles() autoscalerFiles {
-	c.t.Helper()
-	return autoscalerFiles{
-		agent:    strings.TrimSpace(c.readText(c.dir, autoscalerAgentFile)),
-		policies: strings.TrimSpace(c.readText(c.dir, autoscalerPoliciesFile)),
-	}
-}
-
-// releasedAutoscalerFiles renders a commit's Terraform templates with this cluster's values.
-func (c *scalingCluster) releasedAutoscalerFiles(commit string) autoscalerFiles {
-	c.t.Helper()
-	agent := c.renderReleased(commit, "autoscaler.hcl.tftpl", map[string]cty.Value{
-		"data_dir":        cty.StringVal(c.dir),
-		"log_level":       cty.StringVal("DEBUG"),
-		"port":            cty.NumberIntVal(scalingBasePort + 39),
-		"nomad_address":   cty.StringVal(c.nomad.Address()),
-		"gangd_addresses": cty.ListVal([]cty.Value{cty.StringVal(c.agents[0]), cty.StringVal(c.agents[1])}),
-		"script":          cty.StringVal(filepath.Join(c.root, "terraform/dev/cloud.sh")),
-		"auth":            cty.True,
-		"production":      cty.False,
-		"tls_dir":         cty.StringVal(""),
-	})
-	policies := c.renderReleased(commit, "scaling.hcl.tftpl", map[string]cty.Value{
-		"pools": cty.ListVal([]cty.Value{cty.StringVal(onDemandPool), cty.StringVal(spotPool)}),
-		"max":   cty.NumberIntVal(4),
-	})
-	return autoscalerFiles{agent: agent, policies: policies}
-}
-
-func (c *scalingCluster) renderReleased(commit, name string, variables map[string]cty.Value) string {
-	c.t.Helper()
-	object := commit + ":terraform/dev/templates/" + name
-	source, err := exec.CommandContext(c.t.Context(), "git", "show", object).Output()
-	if err != nil {
-		c.t.Fatalf("git show %s: %v: use a full clone (git fetch --unshallow)", object, err)
-	}
-	template, diagnostics := hclsyntax.ParseTemplate(source, object, hcl.InitialPos)
-	if diagnostics.HasErrors() {
-		c.t.Fatal(diagnostics)
-	}
-	functions := map[string]function.Function{"join": stdlib.JoinFunc}
-	text, diagnostics := template.Value(&hcl.EvalContext{Variables: variables, Functions: functions})
-	if diagnostics.HasErrors() {
-		c.t.Fatal(diagnostics)
-	}
-	return strings.TrimSpace(text.AsString())
-}
-
-func (c *scalingCluster) restartAutoscaler(files autoscalerFiles) {
-	c.t.Helper()
-	c.agent("stop", "autoscaler")
-	must(c.t, os.WriteFile(filepath.Join(c.dir, autoscalerAgentFile), []byte(files.agent+"\n"), 0o600))
-	must(c.t, os.WriteFile(filepath.Join(c.dir, autoscalerPoliciesFile), []byte(files.policies+"\n"), 0o600))
-	c.agent("start", "autoscaler")
-}
-
-// checkGuardWarnings counts the warnings about guard_socket since the Autoscaler's last start.
-func (c *scalingCluster) checkGuardWarnings(want int) {
-	c.t.Helper()
-	runs := strings.Split(c.autoscalerLog(), " starting nomad-autoscaler agent ")
-	got := 0
-	for line := range strings.Lines(runs[len(runs)-1]) {
-		if strings.Contains(line, "[WARN]") && strings.Contains(line, "guard_socket") {
-			got++
-		}
-	}
-	if got != want {
-		c.t.Errorf("the Autoscaler logged %d warnings about guard_socket, want %d", got, want)
-	}
 }
 
 func (c *scalingCluster) autoscalerLog() string {

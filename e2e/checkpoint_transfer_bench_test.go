@@ -30,27 +30,19 @@ head -c 1G /dev/urandom > model
 sleep 600`
 )
 
-// BenchmarkCheckpointTransfer measures what an incremental save uploads, and compares the restore of
-// one large file with that of release 0.3. It takes five minutes, and 8 GiB of memory.
+// BenchmarkCheckpointTransfer measures what an incremental save uploads, and the time to restore one large file
+// through an S3 server that limits each connection. It needs 8 GiB of memory.
 func BenchmarkCheckpointTransfer(b *testing.B) {
 	if !*everything {
 		b.Skip("run with -everything")
 	}
-	released, err := filepath.Abs(oldBinaries)
-	must(b, err)
-	restore := make(map[string]time.Duration)
-	for name, vars := range map[string]map[string]string{"release": {"bin_dir": released}, "current": {}} {
-		b.Run("restore/"+name, func(b *testing.B) {
-			c, _ := startThrottledCluster(b, vars)
-			restore[name] = c.timeRestore()
-			b.ReportMetric(restore[name].Seconds(), "restore-s")
-		})
-	}
-	if len(restore) == 2 && restore["release"] < 4*restore["current"] {
-		b.Errorf("restore times: %v, want a ratio of at least 4", restore)
-	}
+	b.Run("restore", func(b *testing.B) {
+		c, _ := startThrottledCluster(b)
+		const oneConnectionSeconds = (1 << 30) / connectionRate
+		reportWithin(b, c.timeRestore().Seconds(), oneConnectionSeconds/4, "restore-s")
+	})
 	b.Run("save", func(b *testing.B) {
-		c, uploaded := startThrottledCluster(b, map[string]string{})
+		c, uploaded := startThrottledCluster(b)
 		shared := c.shellTemplate("growing", growingDirectory, "")
 		id := c.submit(ofTemplate("growing", gangFile("growing", shape(1, 1, "checkpoint {}"), "")))
 		for n, step := 1, 0; n <= 11; n++ {
@@ -66,7 +58,7 @@ func BenchmarkCheckpointTransfer(b *testing.B) {
 }
 
 // startThrottledCluster also returns the number of bytes that were uploaded.
-func startThrottledCluster(b *testing.B, vars map[string]string) (*testCluster, *atomic.Int64) {
+func startThrottledCluster(b *testing.B) (*testCluster, *atomic.Int64) {
 	server, uploaded := blobtest.NewS3(b), new(atomic.Int64)
 	server.Plan(http.MethodPut, slices.Repeat([]blobtest.Fault{func(server http.Handler, w http.ResponseWriter, r *http.Request) {
 		uploaded.Add(max(0, r.ContentLength))
@@ -79,7 +71,7 @@ func startThrottledCluster(b *testing.B, vars map[string]string) (*testCluster, 
 			time.Sleep(time.Until(next))
 		}}, r)
 	}}, 100_000)...)
-	vars["blob_url"] = server.URL + "&anonymous=true"
+	vars := map[string]string{"blob_url": server.URL + "&anonymous=true"}
 	return start(b, options{base: *largeCheckpointPort, clients: 1, vars: vars}), uploaded
 }
 

@@ -25,47 +25,34 @@ var (
 
 const importPatience = 30 * time.Minute
 
-// BenchmarkImages runs a tenant's image of real size on two nodes, and compares its import with that of release 0.3.
+// BenchmarkImages runs a tenant's image of real size on two nodes.
 func BenchmarkImages(b *testing.B) {
 	if *imagesLayers == "" {
 		b.Skip("run make bench-images")
 	}
 	registry := startDockerRegistry(b, *imagesPort+190, *imagesLayers)
 	base := registry.push(b, "base")
-	var release startCost
-	b.Run("release", func(b *testing.B) {
-		c := startImageCluster(b, oldBinaries, "PATH="+os.Getenv("PATH")+":"+apptainerDir(b))
-		release = c.measureStart(registry, base, "test -s /etc/debian_version")
-		release.report(b, "first")
-	})
-	b.Run("current", func(b *testing.B) {
-		shared := startImageCluster(b, "../.bin")
-		run := func(name string, benchmark func(*testing.B, *testCluster)) {
-			b.Run(name, func(b *testing.B) {
-				c := *shared
-				c.t = b
-				b.Cleanup(c.cancelAll)
-				benchmark(b, &c)
-			})
-		}
-		run("start", func(b *testing.B, c *testCluster) {
-			changed := registry.push(b, "changed", textLayer(b, "app/ app/version=2"))
-			first := c.measureStart(registry, base, "test ! -e /app/version")
-			next := c.measureStart(registry, changed, "grep -qx 2 /app/version")
-			first.report(b, "first")
-			next.report(b, "new-tag")
-			reportWithin(b, next.seconds/first.seconds, 1.0/20, "new-tag/first-time")
-			reportWithin(b, next.receivedMB, 50, "new-tag-both-nodes-received-MB")
-			if release.agentCPU > 0 {
-				reportWithin(b, first.agentCPU/release.agentCPU, 1.0/4, "current/release-agent-cpu")
-				// The release unpacks on the leader, and the current build on each node.
-				b.ReportMetric(first.cpuWithOneNode()/release.cpuWithOneNode(), "current/release-agent+node-cpu")
-			}
+	shared := startImageCluster(b)
+	run := func(name string, benchmark func(*testing.B, *testCluster)) {
+		b.Run(name, func(b *testing.B) {
+			c := *shared
+			c.t = b
+			b.Cleanup(c.cancelAll)
+			benchmark(b, &c)
 		})
-		stacked := registry.push(b, "stacked", stackedLayers(b)...)
-		run("layers", func(_ *testing.B, c *testCluster) { c.seesStackedLayers(stacked) })
-		run("training", func(_ *testing.B, c *testCluster) { c.installsTrainsAndResumes(stacked) })
+	}
+	run("start", func(b *testing.B, c *testCluster) {
+		changed := registry.push(b, "changed", textLayer(b, "app/ app/version=2"))
+		first := c.measureStart(registry, base, "test ! -e /app/version")
+		next := c.measureStart(registry, changed, "grep -qx 2 /app/version")
+		first.report(b, "first")
+		next.report(b, "new-tag")
+		reportWithin(b, next.seconds/first.seconds, 1.0/20, "new-tag/first-time")
+		reportWithin(b, next.receivedMB, 50, "new-tag-both-nodes-received-MB")
 	})
+	stacked := registry.push(b, "stacked", stackedLayers(b)...)
+	run("layers", func(_ *testing.B, c *testCluster) { c.seesStackedLayers(stacked) })
+	run("training", func(_ *testing.B, c *testCluster) { c.installsTrainsAndResumes(stacked) })
 }
 
 // reportWithin also logs the value, because a benchmark that fails prints no metrics.
@@ -77,11 +64,9 @@ func reportWithin(b *testing.B, value, limit float64, unit string) {
 	}
 }
 
-func startImageCluster(b *testing.B, binaries string, env ...string) *testCluster {
-	binaries, err := filepath.Abs(binaries)
-	must(b, err)
-	c := start(b, options{base: *imagesPort, clients: 2, env: env, vars: map[string]string{
-		"bin_dir": binaries, "tenant_images": "true", "log_level": "INFO", "heartbeat_grace": "60s", "protected": "1s",
+func startImageCluster(b *testing.B) *testCluster {
+	c := start(b, options{base: *imagesPort, clients: 2, vars: map[string]string{
+		"tenant_images": "true", "log_level": "INFO", "heartbeat_grace": "60s", "protected": "1s",
 	}})
 	c.unprivilegedUser()
 	c.env = append(c.env, "PATH="+c.bin+":"+os.Getenv("PATH"), "HOME="+b.TempDir())
@@ -126,8 +111,7 @@ func (c *testCluster) submitImageJob(image, attributes, script string, files ...
 	ctx, cancel := context.WithTimeout(c.t.Context(), importPatience)
 	defer cancel()
 	var notes bytes.Buffer
-	// The CLI is of the agent's version.
-	cmd := exec.CommandContext(ctx, "/proc/"+c.agent("pid", "gangd-0")+"/exe", "submit", "-detach", job)
+	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, "gangd"), "submit", "-detach", job)
 	cmd.Env, cmd.Stderr = c.env, &notes
 	out, err := cmd.Output()
 	if err != nil {
@@ -162,8 +146,6 @@ type startCost struct {
 	// driverReadMB is the kernel's count of reads from sockets and files: an upper bound on what each node received.
 	driverReadMB [2]float64
 }
-
-func (s startCost) cpuWithOneNode() float64 { return s.agentCPU + slices.Max(s.driverCPU[:]) }
 
 func (s startCost) report(b *testing.B, name string) {
 	b.Logf("%s: running after %.2f s; CPU of the agent %.2f s, of the drivers %.2f s; the registry sent %.3f MB, both nodes received %.3f MB, the drivers read %.1f MB",

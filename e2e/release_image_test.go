@@ -5,27 +5,14 @@ import (
 	"io"
 	"log"
 	"net/http/httptest"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
-	"testing"
 
 	ociregistry "github.com/google/go-containerregistry/pkg/registry"
 
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// apptainerDir provides Apptainer, with which release 0.3 converts and runs images, and returns the directory for a cluster's PATH.
-func apptainerDir(t testing.TB) string {
-	cmd := exec.Command("../.tools/conda", "apptainer")
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
-	must(t, err)
-	return filepath.Dir(strings.TrimSpace(string(out)))
-}
-
-// releasedImageTemplate takes the image and a directory for the ranks' reports.
+// releasedImageTemplate takes the image.
 const releasedImageTemplate = `job "in-image" {
   type = "batch"
   parameterized {
@@ -49,38 +36,40 @@ const releasedImageTemplate = `job "in-image" {
         command  = "sh"
         args     = ["-ec", <<-EOT
           [ $HOME = $PWD/local ]
-          [ /tmp -ef /host-tmp ] && tmp=host || tmp=own
-          echo $(id -u) $FROM_IMAGE $FROM_TEMPLATE $EXTRA $tmp >/reports/$RANK
+          echo $(id -u) $FROM_IMAGE $FROM_TEMPLATE >$GANGD_OUTPUT_DIR/rank-$RANK
           EOT
         ]
       }
       env {
-        FROM_TEMPLATE      = "template"
-        APPTAINERENV_EXTRA = "extra"
-        APPTAINER_BIND     = "%s:/reports,/tmp:/host-tmp"
+        FROM_TEMPLATE = "template"
       }
     }
   }
 }`
 
 // storeReleasedImage has the released agent import a template's image. The result runs it on a
-// released and a current node, which must give it the same surroundings. tmp is whose /tmp it sees: "host" or "own".
-func (c *testCluster) storeReleasedImage(tmp string) (runsOnBoth func()) {
+// released and a current node, which must give it the same surroundings.
+func (c *testCluster) storeReleasedImage() (runsOnBoth func()) {
 	origin := httptest.NewServer(ociregistry.New(ociregistry.Logger(log.New(io.Discard, "", 0))))
 	defer origin.Close()
-	image, reports := origin.Listener.Addr().String()+"/team/old:1", c.t.TempDir()
+	image := origin.Listener.Addr().String() + "/team/old:1"
 	pushImage(c.t, image, imageLayer(c.t, "sh", "id"))
 	c.run("gangd", "model", "pull", image)
-	c.run("nomad", "job", "run", "-detach", c.write("in-image.nomad.hcl", fmt.Sprintf(releasedImageTemplate, image, reports)))
+	c.run("nomad", "job", "run", "-detach", c.write("in-image.nomad.hcl", fmt.Sprintf(releasedImageTemplate, image)))
 	return func() {
-		c.reaches(c.submit(`gang "in-image" {
+		id := c.submit(`gang "in-image" {
   template      = "in-image"
   gpus          = 2
   gpus_per_node = 1
   reuse         = "never"
-}`), patience, gang.Succeeded)
-		if released, current := c.readText(reports, "0"), c.readText(reports, "1"); released != current || !strings.Contains(current, "image template extra "+tmp) {
-			c.t.Errorf("the ranks report %q and %q", released, current)
+}`)
+		c.reaches(id, patience, gang.Succeeded)
+		reports := c.t.TempDir()
+		c.run("gangd", "download", string(id), reports)
+		first := c.readText(reports, "rank-0")
+		second := c.readText(reports, "rank-1")
+		if first != second || !strings.Contains(first, "image template") {
+			c.t.Errorf("the ranks report %q and %q", first, second)
 		}
 	}
 }

@@ -26,6 +26,9 @@ import (
 // restoredNode has the same GPUs as the node of the fixtures, but another ID.
 const restoredNode = "client-0"
 
+// sifRelease is release 0.3, whose fixtures hold an image in Apptainer's format, SIF.
+const sifRelease = "3bb55ab6"
+
 // TestCoreStoredData restores the state that each release stored, and continues it with the current binaries.
 func TestCoreStoredData(t *testing.T) {
 	waitInQueue(t)
@@ -38,7 +41,7 @@ func TestCoreStoredData(t *testing.T) {
 			t.Cleanup(c.cancelAll)
 			fixtures := releaseFixtures(t, release.Name())
 			c.restoreReleasedState(fixtures)
-			if release.Name() != oldRelease { // TestRelease runs that image, which needs loop devices and squashfs
+			if release.Name() != sifRelease { // TestRelease runs that image, which needs loop devices and squashfs
 				c.rerunStoredImage(fixtures)
 			}
 		})
@@ -48,7 +51,7 @@ func TestCoreStoredData(t *testing.T) {
 // restoreCluster is a cluster of the current binaries, whose state a test replaces with a release's.
 type restoreCluster struct {
 	*testCluster
-	// baseConfig is the agent's configuration without the part that the fixtures have.
+	// baseConfig is the agent's configuration without a release's cluster.hcl.
 	baseConfig string
 }
 
@@ -58,10 +61,21 @@ var recorderPorts sync.Mutex
 func startForRestores(t *testing.T) restoreCluster {
 	recorderPorts.Lock()
 	t.Cleanup(recorderPorts.Unlock)
-	newest := releaseFixtures(t, newestRelease)
-	c := startForFixtures(t, newest, options{base: 11200, clients: 1})
+	clusterConfig := upgradedConfig(t, filepath.Join(releaseFixtures(t, compat.PreviousRelease), "cluster.hcl"))
+	path := filepath.Join(t.TempDir(), "cluster.hcl")
+	must(t, os.WriteFile(path, []byte(clusterConfig), 0o600))
+	c := startForFixtures(t, options{base: 11200, clients: 1, vars: map[string]string{"videos": path}})
 	config := c.readText(c.dir, "gangd-0/agent.hcl")
-	return restoreCluster{c, strings.TrimSuffix(config, c.readText(newest, "cluster.hcl"))}
+	return restoreCluster{c, strings.TrimSuffix(config, clusterConfig)}
+}
+
+// upgradedConfig returns a release's configuration file after the upgrade steps.
+func upgradedConfig(t testing.TB, path string) string {
+	text, err := os.ReadFile(path)
+	must(t, err)
+	upgraded, err := compat.UpgradeConfig(string(text))
+	must(t, err)
+	return upgraded
 }
 
 // releaseFixtures returns the absolute path of a release's fixtures.
@@ -72,10 +86,8 @@ func releaseFixtures(t *testing.T, commit string) string {
 }
 
 // startForFixtures starts a cluster that is configured like the one in which the fixtures were recorded.
-func startForFixtures(t *testing.T, fixtures string, o options) *testCluster {
-	vars := map[string]string{
-		"gpus_per_node": "4", "auth": "true", "protected": "500ms", "heartbeat_grace": "60s", "videos": filepath.Join(fixtures, "cluster.hcl"),
-	}
+func startForFixtures(t *testing.T, o options) *testCluster {
+	vars := map[string]string{"gpus_per_node": "4", "auth": "true", "protected": "500ms", "heartbeat_grace": "60s"}
 	maps.Copy(vars, o.vars)
 	o.vars = vars
 	c := start(t, o)
@@ -153,7 +165,7 @@ func (c restoreCluster) restoreReleasedState(release string) {
 	c.registerTemplates(release)
 	nodeID := c.nomadNode(restoredNode).ID
 	c.agent("stop", "gangd-0")
-	config := c.baseConfig + c.readText(release, "cluster.hcl") + string(c.optionalFile(release, "checks.hcl"))
+	config := c.baseConfig + upgradedConfig(c.t, filepath.Join(release, "cluster.hcl")) + string(c.optionalFile(release, "checks.hcl"))
 	must(c.t, os.WriteFile(filepath.Join(c.dir, "gangd-0/agent.hcl"), []byte(config), 0o600))
 	c.restoreConsul(release, nodeID)
 	blobs := c.restoreBlobs(release)
@@ -327,7 +339,7 @@ func (c *testCluster) startHeldWriters(release string) {
 // optionalFile returns nil for a fixture that an older release lacks.
 func (c *testCluster) optionalFile(release, name string) []byte {
 	text, err := os.ReadFile(filepath.Join(release, name))
-	if !errors.Is(err, fs.ErrNotExist) || filepath.Base(release) == newestRelease {
+	if !errors.Is(err, fs.ErrNotExist) || filepath.Base(release) == compat.PreviousRelease {
 		must(c.t, err)
 	}
 	return text

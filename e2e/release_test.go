@@ -16,59 +16,40 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// newestRelease names the fixtures of the release that .tools/release-binaries builds into .bin/release.
-const newestRelease = "9f687a1c"
+// releaseBinaries is where .tools/release-binaries builds the previous release.
+const releaseBinaries = ".bin/release"
 
-// Release 0.3 is the last with link protocol 3, and the last that stored images in Apptainer's format, SIF.
-const (
-	oldRelease  = "3bb55ab6"
-	oldBinaries = "../.bin/release-0.3"
-)
-
-// TestRelease starts a cluster with the binaries of a release, and upgrades it under running gangs.
-// It does so for each link protocol that released nodes use. It also runs the stored image that TestCoreStoredData leaves out.
+// TestRelease starts a cluster with the binaries of the previous release, and upgrades it under running gangs.
+// It also runs the stored image that TestCoreStoredData leaves out.
 func TestRelease(t *testing.T) {
 	waitInQueue(t)
-	t.Run("0.4", func(t *testing.T) {
-		startRelease(t, newestRelease, "../.bin/release").upgradeUnderRunningGangs()
-	})
-	t.Run("0.3", func(t *testing.T) {
-		startRelease(t, oldRelease, oldBinaries, "PATH="+os.Getenv("PATH")+":"+apptainerDir(t)).upgradeUnderRunningGangs()
-	})
+	t.Run("live upgrade", func(t *testing.T) { startRelease(t).upgradeUnderRunningGangs() })
 	t.Run("stored SIF image", func(t *testing.T) {
-		c, fixtures := startForRestores(t), releaseFixtures(t, oldRelease)
+		c := startForRestores(t)
+		fixtures := releaseFixtures(t, sifRelease)
 		c.restoreReleasedState(fixtures)
 		c.rerunStoredImage(fixtures)
 	})
 }
 
-// startRelease starts two nodes with a release's binaries, configuration and templates.
-func startRelease(t *testing.T, commit, binaries string, env ...string) releaseCluster {
-	binaries, err := filepath.Abs(binaries)
+// startRelease starts two nodes with the previous release's binaries, configuration and templates.
+func startRelease(t *testing.T) releaseCluster {
+	binaries, err := filepath.Abs(filepath.Join("..", releaseBinaries))
 	must(t, err)
-	if built, err := os.ReadFile(filepath.Join(binaries, ".stamp")); !strings.HasPrefix(string(built), commit) {
-		t.Fatalf("%s has commit %q (%v), want %s: run make release-binaries", binaries, built, err, commit)
+	built, err := os.ReadFile(filepath.Join(binaries, ".stamp"))
+	if !strings.HasPrefix(string(built), compat.PreviousRelease) {
+		t.Fatalf("%s has commit %q (%v), want %s: run make release-binaries", binaries, built, err, compat.PreviousRelease)
 	}
-	fixtures := releaseFixtures(t, commit)
-	c := startForFixtures(t, fixtures, options{base: 11400, clients: 2, agents: 2, env: env, vars: map[string]string{"bin_dir": binaries}})
+	fixtures := releaseFixtures(t, compat.PreviousRelease)
+	vars := map[string]string{"bin_dir": binaries, "videos": filepath.Join(fixtures, "cluster.hcl")}
+	c := startForFixtures(t, options{base: 11400, clients: 2, agents: 2, vars: vars})
 	t.Cleanup(c.cancelAll)
 	c.registerTemplates(fixtures)
-	return releaseCluster{c, filepath.Base(binaries)}
+	return releaseCluster{c}
 }
 
-// releaseCluster is a cluster that was started with the binaries in a subdirectory of .bin.
-type releaseCluster struct {
-	*testCluster
-	release string
-}
-
-// imageTmp is whose /tmp a template's image sees. A SIF image keeps the host's, as under Apptainer.
-func (c releaseCluster) imageTmp() string {
-	if c.release == filepath.Base(oldBinaries) {
-		return "host"
-	}
-	return "own"
-}
+// releaseCluster is a cluster that was started with the previous release's binaries.
+type releaseCluster struct{ *testCluster }
 
 func (c *testCluster) readText(path ...string) string {
 	c.t.Helper()
@@ -119,7 +100,7 @@ func (c releaseCluster) upgradeUnderRunningGangs() {
 	const steps = 20
 	c.run("nomad", "job", "run", "-detach", c.write("survivor.nomad.hcl", survivorJob))
 	want := film{sha256: c.reaches(c.submit(upgradeGang("undisturbed", steps, 0)), patience, gang.Succeeded).Artifact.SHA256}
-	id, imageRunsOnBoth := c.survivorGang(), c.storeReleasedImage(c.imageTmp())
+	id, imageRunsOnBoth := c.survivorGang(), c.storeReleasedImage()
 	survivor := c.onTheWay(id)
 	ranks, released := c.ranks(survivor), c.servedInterface()
 	survives := func() {
@@ -222,12 +203,15 @@ func (c releaseCluster) awaitLeader(agent int) {
 	})
 }
 
-// startCurrentAgent starts a stopped agent from the binary of `make build`.
+// startCurrentAgent starts a stopped agent from the binary of `make build`, after the upgrade steps for its configuration.
 func (c releaseCluster) startCurrentAgent(name string) {
+	config := filepath.Join(c.dir, name, "agent.hcl")
+	must(c.t, os.WriteFile(config, []byte(upgradedConfig(c.t, config)), 0o600))
 	launch := filepath.Join(c.dir, name, "launch")
-	must(c.t, os.WriteFile(launch, []byte(strings.Replace(c.readText(launch), ".bin/"+c.release, ".bin", 1)), 0o644))
+	must(c.t, os.WriteFile(launch, []byte(strings.Replace(c.readText(launch), releaseBinaries, ".bin", 1)), 0o644))
 	c.agent("start", name)
-	if exe, err := os.Readlink("/proc/" + c.agent("pid", name) + "/exe"); err != nil || filepath.Base(filepath.Dir(exe)) == c.release {
+	exe, err := os.Readlink("/proc/" + c.agent("pid", name) + "/exe")
+	if err != nil || strings.Contains(exe, releaseBinaries) {
 		c.t.Fatalf("the agent runs %s: %v", exe, err)
 	}
 }
@@ -353,7 +337,7 @@ func (c releaseCluster) runPipelineWithReleasedCLI() {
 	for name, text := range map[string]string{"model/weights": "weights ", "upload": "and upload\n", "gang.hcl": releasedPipeline} {
 		must(c.t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644))
 	}
-	cli := filepath.Join(c.release, "gangd")
+	cli := "release/gangd"
 	c.run(cli, "model", "push", "upgrade", filepath.Join(dir, "model"))
 	c.run(cli, "submit", "-o", filepath.Join(dir, "out"), filepath.Join(dir, "gang.hcl"))
 	if merged := c.readText(dir, "out/merged"); merged != "weights and upload\n" {

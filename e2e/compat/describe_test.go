@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/tools/go/packages"
 
@@ -25,11 +24,11 @@ import (
 // settings are values by their HCL names, which outlast those of Go fields.
 type settings map[string]any
 
-// configValues parses the agent configurations and gang files of a release.
-func configValues(t *testing.T, release string) map[string]any {
+// configValues parses the agent configurations and gang files in a directory.
+func configValues(t *testing.T, dir string) map[string]any {
 	t.Setenv("CONSUL_HTTP_TOKEN", "")
 	t.Setenv("NOMAD_TOKEN", "")
-	dir, values := filepath.Join(release, "config"), make(map[string]any)
+	values := make(map[string]any)
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -81,13 +80,14 @@ func agentSettings(paths ...string) (settings, error) {
 		"topology.levels": a.Topology.Levels, "topology.meta_prefix": a.Topology.MetaPrefix,
 		"start.ready_timeout": a.Start.ReadyTimeout, "start.lane_idle": a.Start.LaneIdle,
 		"limits.queue": a.Limits.Queue, "limits.submissions_in_flight": a.Limits.SubmissionsInFlight,
-		"limits.node_timeout": ifSet(a.Limits.NodeTimeout), "limits.lanes_opening": a.Limits.LanesOpening,
+		"limits.lanes_opening":   a.Limits.LanesOpening,
 		"limits.uploads_per_day": a.Limits.UploadsPerDayMiB,
 		"retention.gangs":        a.Retention.Gangs, "retention.logs": a.Retention.Logs, "retention.artifacts": a.Retention.Artifacts,
 		"weights.origin_readers": a.Weights.OriginReaders, "weights.fanout": a.Weights.Fanout, "weights.mirror": a.Weights.Mirror,
 		"weights.bandwidth_mbit": a.Weights.BandwidthMbit, "weights.busy_bandwidth_mbit": a.Weights.BusyBandwidthMbit,
-		"weights.proxy": a.Weights.Proxy, "http.public_url": a.HTTP.PublicURL, "images.work_dir": ifSet(a.ImageWorkDir),
+		"weights.proxy": a.Weights.Proxy, "http.public_url": a.HTTP.PublicURL,
 		"topology.require": a.Rules.Require, "fairness.flood_limit": a.Rules.FloodLimit,
+		"webhooks.private_addresses": a.Webhooks.PrivateAddresses, "webhooks.plain_http": a.Webhooks.PlainHTTP,
 	}
 	if c := a.RequiredCheck; len(c.On) > 0 {
 		s["required_check"] = settings{"on": c.On, "template": c.Template, "interval": c.Interval}
@@ -111,10 +111,6 @@ func ifSet[T comparable](value T) any {
 	return value
 }
 
-// releasedDefaultProtection is what an omitted `protected` meant up to 2957c51d. docs/operate/upgrade.md
-// announces the new default; explicit values must still be kept.
-const releasedDefaultProtection = time.Minute
-
 // addPolicy uses the JSON of recordings for tiers, organizations, tenants and models.
 func (s settings) addPolicy(a *config.Agent) {
 	s["fairness.half_life"], s["fairness.preemption_plans_per_minute"] = a.Rules.HalfLife, a.Rules.PlansPerMinute
@@ -122,9 +118,6 @@ func (s settings) addPolicy(a *config.Agent) {
 	s["fairness.consolidate"] = a.Rules.Consolidate
 	s["fairness.min_run"] = ifSet(a.Rules.MinRun)
 	for _, tier := range a.Rules.Tiers {
-		if tier.ScaledProtection {
-			tier.Protected = releasedDefaultProtection
-		}
 		s["tier."+tier.Name] = tier
 	}
 	for _, organization := range a.Rules.Organizations {
@@ -159,7 +152,7 @@ func tenantSettings(t policy.Tenant) settings {
 		"max_non_preemptible_gpus": t.MaxNonPreemptibleGPUs, "submissions_per_minute": t.SubmissionsPerMinute, "idle_timeout": t.IdleTimeout,
 		"max_cpu_per_gpu": t.MaxCPUPerGPU, "max_memory_per_gpu": t.MaxMemoryPerGPU, "max_constraint_sets": ifSet(t.MaxConstraintSets),
 		"image_registries": t.Images.Registries, "max_image_size": t.Images.Bytes(), "max_images": t.Images.Count(),
-		"private_storage": t.PrivateStorage,
+		"image_credentials": t.Images.Credentials,
 	}
 }
 
@@ -201,7 +194,6 @@ func (s settings) addVideos(v *config.Videos) {
 	s["videos"] = settings{
 		"default": v.Catalog.Default, "currency": v.Currency, "moderation": v.Moderation, "moderation_wait": v.ModerationWait,
 		"keep": v.Keep, "charge_cancelled": v.ChargeCancelled, "max_live": v.MaxLive, "max_ended": v.MaxEnded,
-		"webhooks.private_addresses": v.Webhooks.PrivateAddresses, "webhooks.plain_http": v.Webhooks.PlainHTTP,
 		"cors.origins": v.Serving.Origins, "public_url": v.Serving.PublicURL, "presigned_urls": v.Serving.PresignFor,
 		"max_validating": v.MaxValidating, "sample_interval": v.SampleInterval,
 	}

@@ -1,6 +1,15 @@
-// Package compat checks that the interface and stored formats of each release
-// still work. A release's binaries wrote testdata/RELEASE, through the program in
-// record; never edit it to make a test pass. The checks that need a cluster are
-// in e2e's TestCoreStoredData and TestRelease. If you rename a configuration field
-// in Go, adapt describe_test.go and keep its keys.
+// Package compat checks gangd's two compatibility promises:
+//
+//   - What any release stored opens whole in the current version.
+//   - The interface of the previous release still works, except for the removals that removals.go lists.
+//
+// A release's binaries wrote testdata/COMMIT, through the program in record. Never edit a fixture to make a test pass. Every
+// release keeps the fixtures of its stored data, and only the previous release has those of its interface.
+//
+// The checks that need a cluster are TestCoreStoredData and TestRelease in e2e. If you rename a configuration field in Go,
+// adapt describe_test.go and keep its keys.
 package compat
+
+// PreviousRelease is the commit of the release that the current version upgrades from. It names a directory in testdata.
+// .tools/release-binaries builds the same commit.
+const PreviousRelease = "d8458550"

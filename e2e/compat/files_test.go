@@ -53,7 +53,7 @@ func TestCheckpoints_KeepEveryValue(t *testing.T) {
 			key := strings.TrimPrefix(path, blobs+"/")
 			manifest, err := checkpoint.Load(t.Context(), store, key)
 			must(t, err)
-			requireValues(t, key, read(t, path), manifest)
+			requireRecordValues(t, key, "manifest", read(t, path), manifest)
 			trees, err := manifest.Trees(t.Context(), store)
 			must(t, err)
 			for i, shard := range manifest.Shards {

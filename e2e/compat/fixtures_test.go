@@ -3,6 +3,7 @@ package compat
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -63,6 +64,12 @@ func requireValues(t *testing.T, what, released string, current any) {
 	for _, lost := range Missing(decode[any](t, released), decode[any](t, string(encoded))) {
 		t.Errorf("%s: %s", what, lost)
 	}
+}
+
+// requireRecordValues is like requireValues, for a record whose kind starts the paths in droppedFields.
+func requireRecordValues(t *testing.T, key, kind, released string, current any) {
+	t.Helper()
+	requireValues(t, key, fmt.Sprintf("{%q: %s}", kind, released), map[string]any{kind: current})
 }
 
 // output returns the standard output of a program that must succeed.

@@ -24,10 +24,25 @@ type releasedNames struct {
 	Defaults map[string]string
 }
 
-func eachInterface(t *testing.T, check func(*testing.T, releasedNames)) {
-	eachRelease(t, "interface.json", func(t *testing.T, dir string) {
-		check(t, decode[releasedNames](t, read(t, dir, "interface.json")))
-	})
+// previous is the directory of the only release whose interface is checked.
+const previous = "testdata/" + PreviousRelease
+
+func releasedInterface(t *testing.T) releasedNames {
+	return decode[releasedNames](t, read(t, previous, "interface.json"))
+}
+
+// upgradedConfigDir returns a copy of the previous release's configuration files, after the upgrade steps.
+func upgradedConfigDir(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	files, err := os.ReadDir(filepath.Join(previous, "config"))
+	must(t, err)
+	for _, file := range files {
+		text, err := UpgradeConfig(read(t, previous, "config", file.Name()))
+		must(t, err)
+		must(t, os.WriteFile(filepath.Join(dir, file.Name()), []byte(text), 0o600))
+	}
+	return dir
 }
 
 // sources concatenates the Go files under the directories, without tests.
@@ -49,29 +64,32 @@ func sources(t *testing.T, dirs ...string) string {
 func requireNames(t *testing.T, kind string, names []string, pattern, text string) {
 	t.Helper()
 	for _, name := range names {
+		if slices.Contains(removedNames[kind], name) {
+			continue
+		}
 		if !regexp.MustCompile("(?m)" + strings.Replace(pattern, "NAME", regexp.QuoteMeta(name), 1)).MatchString(text) {
 			t.Errorf("the released %s %s is gone", kind, name)
 		}
 	}
 }
 
-func requireAll(t *testing.T, released, current []string) {
+// requireAll checks that current has each released fact. A fact starts with the name that it describes.
+func requireAll(t *testing.T, kind string, released, current []string) {
 	t.Helper()
-	for _, item := range released {
-		if !slices.Contains(current, item) {
-			t.Errorf("removed or changed: %s", item)
+	for _, fact := range released {
+		name, _, _ := strings.Cut(fact, " ")
+		if !slices.Contains(current, fact) && !slices.Contains(removedNames[kind], name) {
+			t.Errorf("removed or changed %s: %s", kind, fact)
 		}
 	}
 }
 
 func TestCLI_KeepsCommandsAndFlags(t *testing.T) {
-	eachInterface(t, func(t *testing.T, names releasedNames) {
-		for command, flags := range names.Commands {
-			help := gangd(t, append(strings.Fields(command), "-h")...)
-			requireNames(t, "command", []string{command}, `^Usage: gangd NAME\b`, help)
-			requireNames(t, command+" flag", flags, `^ +NAME( |=|$)`, help)
-		}
-	})
+	for command, flags := range releasedInterface(t).Commands {
+		help := gangd(t, append(strings.Fields(command), "-h")...)
+		requireNames(t, "command", []string{command}, `^Usage: gangd NAME\b`, help)
+		requireNames(t, command+" flag", flags, `^ +NAME( |=|$)`, help)
+	}
 }
 
 // The output may gain lines and fields, and its sentences may change.
@@ -81,50 +99,47 @@ func TestCLI_KeepsExitCodesAndJSONOutput(t *testing.T) {
 		Exit   int
 		Output []any
 	}
-	eachRelease(t, "commands.json", func(t *testing.T, dir string) {
-		for _, released := range decode[[]invocation](t, read(t, dir, "commands.json")) {
-			stdout, stderr, exit := runGangd(t, filepath.Join(dir, "config"), released.Args...)
-			if exit != released.Exit {
-				t.Errorf("gangd %v: exit code was %d, is %d\n%s", released.Args, released.Exit, exit, stderr)
-				continue
-			}
-			rest := lines(stdout)
-			for _, was := range released.Output {
-				at := slices.IndexFunc(rest, func(line string) bool { return Missing(was, decode[any](t, line), "reason") == nil })
-				if at < 0 {
-					t.Errorf("gangd %v no longer prints %v:\n%s", released.Args, was, stdout)
-				}
-				rest = rest[at+1:]
-			}
+	dir := upgradedConfigDir(t)
+	for _, released := range decode[[]invocation](t, read(t, previous, "commands.json")) {
+		stdout, stderr, exit := runGangd(t, dir, released.Args...)
+		if exit != released.Exit {
+			t.Errorf("gangd %v: exit code was %d, is %d\n%s", released.Args, released.Exit, exit, stderr)
+			continue
 		}
-	})
+		rest := lines(stdout)
+		for _, was := range released.Output {
+			at := slices.IndexFunc(rest, func(line string) bool { return Missing(was, decode[any](t, line), "reason") == nil })
+			if at < 0 {
+				t.Errorf("gangd %v no longer prints %v:\n%s", released.Args, was, stdout)
+			}
+			rest = rest[at+1:]
+		}
+	}
 }
 
 // TestCoreStoredData sees most codes on a running agent. This also covers
 // those that appear only after a rare fault.
 func TestSources_DeclareReleasedNames(t *testing.T) {
 	code := sources(t, "internal", "gangd")
-	eachInterface(t, func(t *testing.T, names releasedNames) {
-		requireNames(t, "code", names.Codes, `"NAME"`, code)
-		requireNames(t, "make target", names.Targets, `^NAME:`, read(t, root, "Makefile"))
-		for plugin, attributes := range names.Plugins {
-			own := map[string][]pluginsettings.Setting{"driver": pluginsettings.Driver, "device": pluginsettings.Device}[plugin]
-			requireAll(t, attributes, slices.Collect(maps.Keys(pluginsettings.Schema(own).GetObject().GetAttributes())))
-		}
-	})
+	names := releasedInterface(t)
+	requireNames(t, "code", names.Codes, `"NAME"`, code)
+	requireNames(t, "make target", names.Targets, `^NAME:`, read(t, root, "Makefile"))
+	for plugin, attributes := range names.Plugins {
+		own := map[string][]pluginsettings.Setting{"driver": pluginsettings.Driver, "device": pluginsettings.Device}[plugin]
+		requireAll(t, "plugin setting", attributes, slices.Collect(maps.Keys(pluginsettings.Schema(own).GetObject().GetAttributes())))
+	}
 }
 
 func TestTerraform_KeepsVariablesAndDefaults(t *testing.T) {
 	variables := read(t, root, "terraform/dev/variables.tf")
-	eachInterface(t, func(t *testing.T, names releasedNames) {
-		requireNames(t, "variable", names.Variables, `^variable "NAME"`, variables)
-		for name, value := range names.Defaults {
-			if name == "protected" {
-				value = `""` // it follows the agent's default, whose change docs/operate/upgrade.md announces
-			}
-			requireNames(t, "default of "+name+",", []string{value}, `^variable "`+name+`" \{\n(  .*\n)*  default += NAME$`, variables)
+	names := releasedInterface(t)
+	requireNames(t, "Terraform variable", names.Variables, `^variable "NAME"`, variables)
+	for name, value := range names.Defaults {
+		if slices.Contains(removedNames["Terraform variable"], name) {
+			continue
 		}
-	})
+		requireNames(t, "default of "+name+",", []string{value}, `^variable "`+name+`" \{\n(  .*\n)*  default += NAME$`, variables)
+	}
 }
 
 func TestTaskConfig_KeepsAttributes(t *testing.T) {
@@ -132,10 +147,9 @@ func TestTaskConfig_KeepsAttributes(t *testing.T) {
 	for _, attribute := range taskconfig.Attributes {
 		current = append(current, attribute.Name)
 	}
-	eachInterface(t, func(t *testing.T, names releasedNames) {
-		requireAll(t, names.Task, current)
-		requireAll(t, names.Handle, taskconfig.HandleAttributes)
-	})
+	names := releasedInterface(t)
+	requireAll(t, "task attribute", names.Task, current)
+	requireAll(t, "handle attribute", names.Handle, taskconfig.HandleAttributes)
 }
 
 // The reference is generated from the code, and other tests fail when it is stale.
@@ -144,12 +158,11 @@ func TestReference_KeepsReleasedNames(t *testing.T) {
 	for _, page := range []string{"cli.md", "gang-file.md", "template.md"} {
 		reference += read(t, root, "docs/reference", page)
 	}
-	eachInterface(t, func(t *testing.T, names releasedNames) {
-		requireNames(t, "metric", names.Metrics, "^\\| `NAME`", read(t, root, "docs/reference/metrics.md"))
-		for kind, listed := range names.Reference {
-			requireNames(t, kind, listed, "(^|`)NAME(`|  )", reference)
-		}
-	})
+	names := releasedInterface(t)
+	requireNames(t, "metric", names.Metrics, "^\\| `NAME`", read(t, root, "docs/reference/metrics.md"))
+	for kind, listed := range names.Reference {
+		requireNames(t, kind, listed, "(^|`)NAME(`|  )", reference)
+	}
 }
 
 func parse(t *testing.T, kind, text string) (err error) {
@@ -166,48 +179,50 @@ func parse(t *testing.T, kind, text string) (err error) {
 	return err
 }
 
+// isRemovedSetting takes a path of interface.json, such as `tier "x"/grace`.
+func isRemovedSetting(path string) bool {
+	dotted := strings.NewReplacer(` "x"`, "", "/", ".").Replace(path)
+	return slices.ContainsFunc(removedSettings, func(setting string) bool {
+		return dotted == setting || strings.HasPrefix(dotted, setting+".")
+	})
+}
+
 // HCL rejects a misspelling of each attribute, which shows that its block is
 // read, and does not reject the attribute itself.
 func TestConfig_KeepsAttributes(t *testing.T) {
-	eachInterface(t, func(t *testing.T, names releasedNames) {
-		rejected := func(kind, path string) bool {
-			text := strings.ReplaceAll(path, "/", " {\n") + " = 1\n" + strings.Repeat("}\n", strings.Count(path, "/"))
-			if strings.Contains(path, "/videos/") {
-				text += "videos {}\n" // required by a tenant's video limits
-			}
-			return strings.Contains(fmt.Sprint(parse(t, kind, text)), "Unsupported argument")
+	names := releasedInterface(t)
+	rejected := func(kind, path string) bool {
+		text := strings.ReplaceAll(path, "/", " {\n") + " = 1\n" + strings.Repeat("}\n", strings.Count(path, "/"))
+		if strings.Contains(path, "/videos/") {
+			text += "videos {}\n" // required by a tenant's video limits
 		}
-		for kind, paths := range names.HCL {
-			for _, path := range paths {
-				if rejected(kind, path) || !rejected(kind, path+"_unknown") {
-					t.Errorf("the released attribute %s of %s files is gone", path, kind)
-				}
+		return strings.Contains(fmt.Sprint(parse(t, kind, text)), "Unsupported argument")
+	}
+	for kind, paths := range names.HCL {
+		for _, path := range paths {
+			if isRemovedSetting(path) {
+				continue
+			}
+			if rejected(kind, path) || !rejected(kind, path+"_unknown") {
+				t.Errorf("the released attribute %s of %s files is gone", path, kind)
 			}
 		}
-	})
+	}
 }
 
-func TestConfig_LoadsReleasedFiles(t *testing.T) {
-	eachRelease(t, "config", func(t *testing.T, dir string) {
-		configValues(t, dir)
-		gangd(t, "sim", filepath.Join(dir, "config/scenario.hcl"))
-	})
+func TestConfig_RunsReleasedScenario(t *testing.T) {
+	gangd(t, "sim", filepath.Join(upgradedConfigDir(t), "scenario.hcl"))
 }
 
 func TestConfig_KeepsValuesAndDefaults(t *testing.T) {
-	eachRelease(t, "config.json", func(t *testing.T, dir string) {
-		requireValues(t, "config", read(t, dir, "config.json"), configValues(t, dir))
-	})
+	requireValues(t, "config", read(t, previous, "config.json"), configValues(t, upgradedConfigDir(t)))
 }
 
 func TestGoClient_KeepsExportedAPI(t *testing.T) {
-	current := clientAPI(t)
-	eachRelease(t, "client.txt", func(t *testing.T, dir string) { requireAll(t, lines(read(t, dir, "client.txt")), current) })
+	requireAll(t, "Go client name", lines(read(t, previous, "client.txt")), clientAPI(t))
 }
 
 func TestGangrun_KeepsPublicAPI(t *testing.T) {
 	current := output(t, "python3", "record/gangrun_api.py", root+"/jobspecs/gangrun/src/gangrun")
-	eachRelease(t, "gangrun.txt", func(t *testing.T, dir string) {
-		requireAll(t, lines(read(t, dir, "gangrun.txt")), lines(current))
-	})
+	requireAll(t, "gangrun name", lines(read(t, previous, "gangrun.txt")), lines(current))
 }

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
+	"strings"
 )
 
 // Missing lists what a decoded JSON value of the release has and the current
-// one lacks or has changed. Objects may gain fields. Of the fields named in
-// volatile, only the type is compared.
+// one lacks or has changed. Objects may gain fields, and lose those in droppedFields.
+// Of the fields named in volatile, only the type is compared.
 func Missing(released, current any, volatile ...string) []string {
 	return missing("", released, current, volatile)
 }
@@ -23,6 +25,9 @@ func missing(path string, released, current any, volatile []string) (out []strin
 			return changed
 		}
 		for _, name := range slices.Sorted(maps.Keys(was)) {
+			if isDropped(path + "." + name) {
+				continue
+			}
 			if value, present := is[name]; !present {
 				out = append(out, path+"."+name+": removed")
 			} else if !slices.Contains(volatile, name) || reflect.TypeOf(value) != reflect.TypeOf(was[name]) {
@@ -43,4 +48,11 @@ func missing(path string, released, current any, volatile []string) (out []strin
 		}
 	}
 	return out
+}
+
+var arrayIndex = regexp.MustCompile(`\[\d+\]`)
+
+func isDropped(path string) bool {
+	path = arrayIndex.ReplaceAllString(path, "")
+	return slices.ContainsFunc(droppedFields, func(field string) bool { return strings.HasSuffix(path, "."+field) })
 }

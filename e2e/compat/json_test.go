@@ -14,3 +14,11 @@ func TestMissing_AllowsOnlyAdditions(t *testing.T) {
 		}
 	}
 }
+
+func TestMissing_AllowsADroppedFieldOnlyAtItsPath(t *testing.T) {
+	was := decode[any](t, `{"saved": [{"trees": true}], "unsaved": {"trees": true}}`)
+	got := Missing(was, decode[any](t, `{"saved": [{}], "unsaved": {}}`))
+	if len(got) != 1 || got[0] != ".unsaved.trees: removed" {
+		t.Errorf("the differences are %q, want only .unsaved.trees", got)
+	}
+}

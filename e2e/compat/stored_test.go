@@ -52,11 +52,13 @@ func TestConsulRecords_KeepEveryValue(t *testing.T) {
 	}
 	eachRelease(t, "consul.json", func(t *testing.T, dir string) {
 		for _, p := range decode[[]pair](t, read(t, dir, "consul.json")) {
-			record, err := decodeRecord(strings.TrimPrefix(p.Key, "gangd/"), p.Value)
+			key := strings.TrimPrefix(p.Key, "gangd/")
+			kind, _, _ := strings.Cut(key, "/")
+			record, err := decodeRecord(key, p.Value)
 			if err != nil {
 				t.Error(err)
 			} else if record != nil {
-				requireValues(t, p.Key, string(p.Value), record)
+				requireRecordValues(t, key, kind, string(p.Value), record)
 			}
 		}
 	})

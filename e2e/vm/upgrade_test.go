@@ -6,16 +6,12 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// upgrade starts a new cluster from the last release, and follows docs/operate/upgrade.md.
+// upgrade starts a new cluster from the previous release, and follows docs/operate/upgrade.md.
 func upgrade(m machine) {
 	installed := m.run("cat /root/installed")
 	m.install(*releaseDeb, "Verify")
 	m.awaitNode("is ready", func(n client.NodeStatus) bool { return n.State == "ready" })
-	if strings.Contains(m.run("nomad node status -self -verbose"), "driver.gang.isolation_error") {
-		upgradeExcludedHost(m)
-	} else {
-		upgradeBusyHost(m)
-	}
+	upgradeBusyHost(m)
 	m.registerJobspec() // for later tests in a kept VM
 	m.run("echo " + installed + " >/root/installed")
 }
@@ -30,14 +26,6 @@ func (m machine) upgradePackage() {
 	m.restartNomad()
 	m.awaitNode("runs the new plugin", func(n client.NodeStatus) bool { return n.Plugin != old && strings.Contains(*currentDeb, n.Plugin) })
 	m.run("systemctl is-active gangd-shutdown")
-}
-
-// upgradeExcludedHost starts a gang that release 0.4 cannot run before Linux 5.14.
-func upgradeExcludedHost(m machine) {
-	id := m.submitScript("upgraded", "jobspec", "true", upgradedGang)
-	m.awaitGang(id, "waits for a newer kernel", func(g client.Gang) bool { return strings.Contains(g.Why+g.Reason, "isolation_error") })
-	m.upgradePackage()
-	m.wantUndisturbed(m.awaitState(id, client.Succeeded))
 }
 
 // upgradeBusyHost keeps a gang running.

@@ -2,8 +2,7 @@
 
 Usage: python3 gangrun_api.py DIRECTORY
 
-DIRECTORY is the package, or a release's jobspecs/wan. There, programs import only gangrun.py, and the other modules count for
-their flags and environment variables.
+DIRECTORY is the package.
 """
 
 import ast
@@ -55,13 +54,10 @@ def facts(module: ast.Module) -> Iterator[str]:
 
 
 def main(directory: Path) -> None:
-    is_package = (directory / "__init__.py").exists()
-    public = directory.glob("*.py" if is_package else "gangrun.py")
-    found = set(facts(ast.parse("\n".join(module.read_text() for module in public))))
-    if is_package:
-        testing = ast.parse("\n".join(module.read_text() for module in directory.glob("testing/*.py")))
-        found.update("testing." + fact for fact in facts(testing))
-    for module in directory.glob("**/*.py" if is_package else "gangrun*.py"):
+    found = set(facts(ast.parse("\n".join(module.read_text() for module in directory.glob("*.py")))))
+    testing = ast.parse("\n".join(module.read_text() for module in directory.glob("testing/*.py")))
+    found.update("testing." + fact for fact in facts(testing))
+    for module in directory.glob("**/*.py"):
         found.update(re.findall(r'"(--[a-z-]+|GANG(?:RUN|D)_[A-Z_]+)"', module.read_text()))
     print("\n".join(sorted(found)))
 

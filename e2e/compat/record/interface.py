@@ -19,7 +19,6 @@ EXAMPLES = [
     "jobspecs/ddim/sea.gang.hcl",
     "jobspecs/finetune/finetune.gang.hcl",
     "jobspecs/pipeline/film.gang.hcl",
-    "jobspecs/wan/wan.gang.hcl",
 ]
 
 # They run in the directory config. None may reach an agent.
@@ -131,7 +130,7 @@ def record_go_values(release: Release) -> None:
     package.mkdir(exist_ok=True)
     shutil.copy(HERE.parent / "describe_test.go", package)
     (package / "main_test.go").write_text(DESCRIBE)
-    subprocess.run(["env", f"FIXTURES={release.out}", "go", "test", "-count=1", "-vet=off"], cwd=package, check=True)
+    subprocess.run(["env", f"FIXTURES={release.out}/config", "go", "test", "-count=1", "-vet=off"], cwd=package, check=True)
     described = json.loads((package / "described.json").read_text())
     release.write("config.json", json.dumps(described["config"], indent=1) + "\n")
     release.write("client.txt", "\n".join(described["client"]) + "\n")
@@ -142,6 +141,5 @@ def record_interface(release: Release) -> None:
         shutil.copy(release.checkout / example, release.out / "config" / Path(example).name)
     record_names(release)
     release.write_list("commands.json", [release.invocation(line) for line in COMMAND_LINES])
-    gangrun = next(path for path in ("jobspecs/gangrun/src/gangrun", "jobspecs/wan") if (release.checkout / path).exists())
-    release.write("gangrun.txt", release.run(sys.executable, str(HERE / "gangrun_api.py"), gangrun))
+    release.write("gangrun.txt", release.run(sys.executable, str(HERE / "gangrun_api.py"), "jobspecs/gangrun/src/gangrun"))
     record_go_values(release)

@@ -63,6 +63,7 @@ tenant_defaults {
   models                   = ["wan"]
   idle_timeout             = "1h"
   image_registries         = ["registry.example/team/*"]
+  image_credentials        = ["registry.example/team/private"]
   max_image_size           = "25GB"
   max_images               = 4
   max_constraint_sets      = 12

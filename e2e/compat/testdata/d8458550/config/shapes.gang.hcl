@@ -15,3 +15,12 @@ gang "head" {
     marker = "done-{rank}"
   }
 }
+
+gang "launcher" {
+  template         = "jobspec"
+  gpus             = 8
+  processes        = "node"
+  spawns_workers   = true
+  expand_variables = false
+  retry_program    = false
+}
