@@ -60,16 +60,17 @@ tools: cc ## Install nomad, consul and terraform in .bin, from PATH, a package o
 torch: ## Install pinned PyTorch and diffusers for the tests (2 minutes, once), and print the interpreter's path
 	@.tools/python/provide torch
 
-WHEEL := .bin/gangrun-$(shell sed -n 's/^__version__ = "\(.*\)"/\1/p' jobspecs/gangrun/src/gangrun/__init__.py)-py3-none-any.whl
+# The wheel's name depends on its code, so the target is the existing wheel, if there is one.
+WHEEL := $(firstword $(wildcard .bin/gangrun-*.whl) .bin/gangrun.whl)
 
 .PHONY: wheel
 wheel: $(WHEEL) ## Build the wheel of the Python package gangrun into .bin
 $(WHEEL): jobspecs/gangrun/pyproject.toml $(shell find jobspecs/gangrun/src -name '*.py')
 	@rm -f $(@D)/gangrun-*.whl && mkdir -p $(@D)
-	@python=$$(.tools/python/provide build) && "$$python" -m flit_core.wheel jobspecs/gangrun --outdir $(@D)
+	@python=$$(.tools/python/provide build) && "$$python" -B -m flit_core.wheel jobspecs/gangrun --outdir $(@D)
 
 .PHONY: gangrun-generate
-gangrun-generate: ## Regenerate gangrun's reference page, and its bundle in jobspecs/wan
+gangrun-generate: ## Regenerate gangrun's reference page from its docstrings
 	@python=$$(.tools/python/provide build) && "$$python" -B jobspecs/gangrun/tools/generate.py
 
 .PHONY: programs

@@ -27,7 +27,7 @@ const sceneVideos = `videos {
   classifier { timeout = "2m" }
 
   model "scenes" {
-    template = "wan"
+    template = "diffusers"
     sizes    = ["320x180"]
     seconds  = [20]
     fps      = 20
@@ -66,11 +66,11 @@ func (i *installation) withClassifier() []string {
 // checkClassifier requires that half a second of a 20 s video rejects it, and that nothing is
 // published without the classifier, which it stops. banner is that of `gangd dev`.
 func (i *installation) checkClassifier(banner string) {
-	t, shipped, hold := i.t, i.dir+"/usr/share/gangd/jobspecs/wan/", i.dir+"/home/hold"
+	t, shipped, hold := i.t, i.dir+"/usr/share/gangd/jobspecs/", i.dir+"/home/hold"
 	nomad := fmt.Sprint("NOMAD_ADDR=http://127.0.0.1:", i.port+10)
-	i.run(i.asUser("cp", shipped+"gangrun.py", "."))
-	i.run(i.asUser(nomad, "nomad", "job", "run", "-var", "python="+torchPython(t), "-var", "script="+i.dir+"/home/scene_runner.py",
-		"-var", fmt.Sprintf("env={HOLD_FILE=%q}", hold), shipped+"wan.nomad.hcl"))
+	i.run(i.asUser("cp", shipped+"wan/gangrun.py", "."))
+	i.run(i.asUser(nomad, "nomad", "job", "run", "-var", "command="+torchPython(t), "-var", fmt.Sprintf("args=[%q]", i.dir+"/home/scene_runner.py"),
+		"-var", fmt.Sprintf("env={HOLD_FILE=%q}", hold), shipped+"diffusers/diffusers.nomad.hcl"))
 	api, err := client.New(client.Config{Address: i.address()})
 	must(t, err)
 	create := func(prompt string) string {

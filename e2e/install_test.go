@@ -133,7 +133,8 @@ func (i *installation) checkFiles() {
 		"lib/systemd/system/gangd-shutdown.service":   `"/usr/lib/gangd/plugins/gangd-driver" shutdown`,
 		"share/bash-completion/completions/gangd":     "complete ",
 		"share/gangd/examples/nomad-client.hcl":       `"/usr/lib/gangd/plugins"`,
-		"share/gangd/jobspecs/wan/wan.nomad.hcl":      `job "`,
+		"share/gangd/jobspecs/diffusers/diffusers.nomad.hcl": `job "`,
+		"share/gangd/jobspecs/wan/gangrun.py": "def serve(",
 		"share/gangd/policies/gangd.nomad.policy.hcl": "namespace",
 	} {
 		if text := i.run(i.asUser("cat", "../usr/"+name)); !strings.Contains(text, want) {

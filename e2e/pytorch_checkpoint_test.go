@@ -19,7 +19,7 @@ func init() {
 func pauseAndRetention(t *testing.T, c *testCluster) {
 	const timeout = 3 * time.Minute
 	t.Cleanup(c.cancelAll)
-	c.template("pausing", []string{"PYTHONPATH=" + filepath.Join(c.root, "jobspecs/wan"), torchPython(t), "-B", filepath.Join(c.root, "e2e/testdata/pausing_runner.py")},
+	c.template("pausing", []string{"PYTHONPATH=" + c.gangrunSources(), torchPython(t), "-B", filepath.Join(c.root, "e2e/testdata/pausing_runner.py")},
 		"var.command", `"/usr/bin/env"`)
 	for _, tenant := range []string{"owner", "stranger"} {
 		c.run("gangd", "token", "create", "-tenant", tenant, "-out", filepath.Join(c.dir, tenant))

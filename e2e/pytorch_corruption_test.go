@@ -13,8 +13,9 @@ func (c *testCluster) faultyGPUFile() string { return filepath.Join(c.dir, "faul
 
 // registerFaultyWan registers Wan behind a wrapper that changes nothing until breakGPU is called.
 func (c *testCluster) registerFaultyWan(model string, env ...string) {
-	c.registerWanScript(model, "e2e/testdata/faulty_wan.py", append(env,
-		fmt.Sprintf("WAN_SOURCES=%q", filepath.Join(c.root, "jobspecs/wan")), fmt.Sprintf("FAULTY_GPU_FILE=%q", c.faultyGPUFile()))...)
+	args := fmt.Sprintf("[%q]", filepath.Join(c.root, "e2e/testdata/faulty_wan.py"))
+	env = append(env, fmt.Sprintf("FAULTY_GPU_FILE=%q", c.faultyGPUFile()))
+	c.registerWanRunner(model, args, env...)
 }
 
 // breakGPU makes the GPU of rank 2 compute wrong values until the test ends, and returns its UUID.
@@ -49,7 +50,7 @@ func (c *testCluster) corruptWan(want wanReference, before gang.Status, spare ga
 
 // reportedWan is what happens by default on CUDA: the fault is reported, and nothing else.
 func (c *testCluster) reportedWan(model string, steps int) {
-	c.registerFaultyWan(model, `WAN_VERIFY="report"`)
+	c.registerFaultyWan(model, `GANGRUN_VERIFY="report"`)
 	before := c.wanCheckpointed(steps)
 	c.breakGPU(before)
 	s := c.reaches(before.ID, wanPatience, gang.Succeeded)

@@ -93,7 +93,7 @@ func (c *testCluster) alternatesWanModels() {
 	models := c.pushWanModels("ant", "bee", "cat")
 	c.registerWan("/only/in/the/registry")
 	params := func(steps int) string { return fmt.Sprintf("width = 48\nheight = 48\nframes = 9\nsteps = %d", steps) }
-	l := &sharedLanes{testCluster: c, templateName: "wan"}
+	l := &sharedLanes{testCluster: c, templateName: "diffusers"}
 	videos := make(map[string]string) // hash by model
 	check := func(model string, s gang.Status) {
 		if want, seen := videos[model]; seen && s.Artifact.SHA256 != want {
@@ -135,7 +135,7 @@ func (c *testCluster) alternatesWanModels() {
 
 	// A process that does not park is the reference. Each costs the time to import PyTorch.
 	for _, model := range models[scaled(2, 0):] {
-		fresh := &sharedLanes{testCluster: c, templateName: "wan"}
+		fresh := &sharedLanes{testCluster: c, templateName: "diffusers"}
 		check(model, fresh.finish(fresh.start(model, params(2), `reuse = "never"`), 1))
 	}
 }

@@ -47,13 +47,16 @@ func (w *wanTraffic) expect(v client.Video, want string) {
 	}
 }
 
+// wanModelName is the model that the videos of tiny.videos.hcl request: by default, that is their template's name.
+const wanModelName = "diffusers"
+
 // wanRollout pushes two versions of the tiny Wan model, and rolls the second out and back on one template.
 func wanRollout(t *testing.T, c *testCluster) {
 	dir := tinyWanModel(t)
 	c.registerWan("/only/in/the/registry")
 	operator := c.clientAs("operator.token")
 	first, _ := pushWan(t, operator, dir)
-	c.run("gangd", "model", "prefetch", "wan")
+	c.run("gangd", "model", "prefetch", wanModelName)
 	traffic := &wanTraffic{user: c.user("rollout"), results: map[string]string{}}
 	traffic.expect(traffic.request(), first)
 
@@ -70,16 +73,16 @@ func wanRollout(t *testing.T, c *testCluster) {
 
 	traffic.rollOut(second)
 	traffic.expect(traffic.request(), first) // every other request
-	c.run("gangd", "model", "promote", "wan")
+	c.run("gangd", "model", "promote", wanModelName)
 	accepted := traffic.request()
-	c.run("gangd", "model", "rollback", "wan")
+	c.run("gangd", "model", "rollback", wanModelName)
 	traffic.expect(traffic.request(), first)
 	traffic.expect(accepted, second)
-	if t.Logf("%d videos\n%s", traffic.videos, c.run("gangd", "model", "status", "wan")); len(traffic.results) != 2 {
+	if t.Logf("%d videos\n%s", traffic.videos, c.run("gangd", "model", "status", wanModelName)); len(traffic.results) != 2 {
 		t.Errorf("the results are %v, want one for each version", traffic.results)
 	}
 	c.run("gangd", "model", "remove", second)
-	c.run("gangd", "model", "remove", "-all", "wan")
+	c.run("gangd", "model", "remove", "-all", wanModelName)
 }
 
 // rollOut restarts the leader in mid-rollout, and sends videos until one gets the candidate.
@@ -93,7 +96,7 @@ func (w *wanTraffic) rollOut(candidate string) {
 		ranks := w.allRanks()
 		version, s := w.finish(v)
 		if version != candidate {
-			return w.run("gangd", "model", "status", "wan")
+			return w.run("gangd", "model", "status", wanModelName)
 		}
 		for _, p := range ranks {
 			if p.getenv("GANGD_LANE") == string(s.Members[0].Lane) {
@@ -106,9 +109,9 @@ func (w *wanTraffic) rollOut(candidate string) {
 }
 
 func pushWan(t *testing.T, operator *client.Client, dir string) (version string, sent client.PushProgress) {
-	v, err := operator.PushModel(t.Context(), "wan", dir, client.PushOptions{Progress: func(p client.PushProgress) { sent = p }})
+	v, err := operator.PushModel(t.Context(), wanModelName, dir, client.PushOptions{Progress: func(p client.PushProgress) { sent = p }})
 	must(t, err)
-	return gang.Pin{Name: "wan", Digest: v.Digest}.String(), sent
+	return gang.Pin{Name: wanModelName, Digest: v.Digest}.String(), sent
 }
 
 // retrainWan halves the weights of one expert, and returns the size of its file.

@@ -121,7 +121,7 @@ func tenantProgram(t *testing.T, c *testCluster) {
 
 // tenantSharedLane runs the gangs of two tenants back to back in the same runner processes.
 func tenantSharedLane(t *testing.T, c *testCluster) {
-	c.tenantTemplate("echo", "", fmt.Sprintf("env {\nPYTHONPATH = \"%s/jobspecs/wan\"\n}", c.root), "-B", c.root+"/e2e/testdata/tenant/echo.py")
+	c.tenantTemplate("echo", "", fmt.Sprintf("env {\nPYTHONPATH = %q\n}", c.gangrunSources()), "-B", c.root+"/e2e/testdata/tenant/echo.py")
 	users := []tenantUser{c.tenantUser("apple"), c.tenantUser("banana")}
 	var ids []string
 	for _, u := range users {
@@ -171,10 +171,14 @@ func tenantRunner(t *testing.T, c *testCluster) {
 	u := c.tenantUser("author")
 	c.tenantTemplate("own-runner", c.unprivilegedUser(), allowAllOverrides)
 	const common = "template = \"own-runner\"\ngpus = 1\ninfra_retries = 0\n"
+	bundle := filepath.Join(t.TempDir(), "gangrun.py")
+	text, err := exec.Command("../.tools/gangrun-bundle").Output()
+	must(t, err)
+	must(t, os.WriteFile(bundle, text, 0o644))
 	good := u.submit(common + fmt.Sprintf(`
 		args   = ["echo.py"]
-		files  = { "echo.py" = "%s/e2e/testdata/tenant/echo.py", "gangrun.py" = "%[1]s/jobspecs/wan/gangrun.py" }
-		params = { words = "uploaded", until = "." }`, c.root))
+		files  = { "echo.py" = "%s/e2e/testdata/tenant/echo.py", "gangrun.py" = %q }
+		params = { words = "uploaded", until = "." }`, c.root, bundle))
 	lane := c.reaches(gang.ID(good), patience, gang.Succeeded).Members[0].Lane
 	wantOutput(t, u.run("logs", good), "rank 0 | end uploaded")
 

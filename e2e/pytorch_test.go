@@ -23,7 +23,7 @@ var pytorchParts []part
 func TestPyTorch(t *testing.T) {
 	waitInQueue(t)
 	torchPython(t)
-	videos, err := filepath.Abs("../jobspecs/wan/tiny.videos.hcl")
+	videos, err := filepath.Abs("../jobspecs/diffusers/tiny.videos.hcl")
 	must(t, err)
 	c := start(t, options{base: *pytorchPort, clients: 2, vars: map[string]string{
 		"auth": "true", "lane_idle": "5m", "protected": "1s", "videos": videos,
@@ -32,7 +32,7 @@ func TestPyTorch(t *testing.T) {
 	c.tell(t, pytorchParts...)
 }
 
-// torchPython returns the path of an interpreter with PyTorch and the diffusers of earlier releases.
+// torchPython returns the path of an interpreter with PyTorch, Lightning and diffusers.
 // torchrun and accelerate are in the same directory.
 func torchPython(t testing.TB) string { return providePython(t, "torch") }
 
@@ -47,6 +47,9 @@ func providePython(t testing.TB, name string) string {
 	}
 	return strings.TrimSpace(string(out))
 }
+
+// gangrunSources returns the PYTHONPATH of the checkout's gangrun.
+func (c *testCluster) gangrunSources() string { return filepath.Join(c.root, "jobspecs/gangrun/src") }
 
 // gangrunPython returns the path of an interpreter with the current versions of gangrun's requirements.
 func gangrunPython(t testing.TB) string { return providePython(t, "gangrun") }

@@ -31,7 +31,7 @@ const (
 
 func init() { pytorchParts = append(pytorchParts, part{"wan", 0, wanVideos}) }
 
-// wanVideos runs the shipped Wan runner and template with a tiny model, on two GPUs of each node.
+// wanVideos runs the shipped diffusers runner and template with a tiny Wan model, on two GPUs of each node.
 func wanVideos(t *testing.T, c *testCluster) {
 	model := tinyWanModel(t)
 	c.registerFaultyWan(model)
@@ -70,7 +70,9 @@ func tinyWanModel(t *testing.T) string {
 		must(t, os.CopyFS(dir, tinyWanFiles))
 		return dir
 	}
-	if out, err := exec.Command(torchPython(t), "../jobspecs/wan/tiny_model.py", dir).CombinedOutput(); err != nil {
+	build := exec.Command(torchPython(t), "-m", "gangrun.diffusers.tiny_model", dir)
+	build.Env = append(os.Environ(), "PYTHONPATH=../jobspecs/gangrun/src")
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the model: %v\n%s", err, out)
 	}
 	tinyWanFiles = make(fstest.MapFS)
@@ -80,14 +82,17 @@ func tinyWanModel(t *testing.T) string {
 	return dir
 }
 
-func (c *testCluster) registerWan(model string) { c.registerWanScript(model, "jobspecs/wan/render.py") }
+func (c *testCluster) registerWan(model string) {
+	c.registerWanRunner(model, `["-m", "gangrun.diffusers"]`)
+}
 
-// registerWanScript takes a path within the repository, and more environment variables in HCL.
-func (c *testCluster) registerWanScript(model, script string, env ...string) {
-	env = append(env, `WAN_DEVICE="cpu", HF_HUB_OFFLINE="1", GLOO_SOCKET_IFNAME="lo", OMP_NUM_THREADS="1"`)
-	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "model="+model,
-		"-var", "script="+filepath.Join(c.root, script), "-var", "env={"+strings.Join(env, ", ")+"}",
-		"jobspecs/wan/wan.nomad.hcl")
+// registerWanRunner takes Python's arguments and more environment variables, both in HCL.
+func (c *testCluster) registerWanRunner(model, args string, env ...string) {
+	env = append(env, fmt.Sprintf("PYTHONPATH=%q", c.gangrunSources()))
+	env = append(env, `GANGRUN_DEVICE="cpu", HF_HUB_OFFLINE="1", GLOO_SOCKET_IFNAME="lo", OMP_NUM_THREADS="1"`)
+	c.run("nomad", "job", "run", "-var", "command="+torchPython(c.t), "-var", "model="+model,
+		"-var", "args="+args, "-var", "env={"+strings.Join(env, ", ")+"}",
+		"jobspecs/diffusers/diffusers.nomad.hcl")
 }
 
 // submitForTest submits a gang that is cancelled if it outlives the test.
@@ -111,7 +116,7 @@ func (c *testCluster) occupyGPUs(gpus, perNode int) gang.ID {
 func (c *testCluster) submitWan(tier string, steps int, attributes ...string) gang.ID {
 	attributes = append(attributes, fmt.Sprintf("tier = %q", tier), `estimate = "10m"`, `reuse = "any"`, "checkpoint {}")
 	params := fmt.Sprintf("width = 48\nheight = 48\nframes = 9\nsteps = %d", steps)
-	return c.submitForTest(ofTemplate("wan", gangFile("wan", shape(4, 2, attributes...), params)))
+	return c.submitForTest(ofTemplate("diffusers", gangFile("wan", shape(4, 2, attributes...), params)))
 }
 
 func (c *testCluster) sixWanVideos(model string) {
@@ -255,7 +260,7 @@ func (c *testCluster) psnr(a, b gang.Status) float64 {
 func (c *testCluster) missingWanModel() {
 	model := filepath.Join(c.dir, "no-such-model")
 	c.registerWan(model)
-	s := c.reaches(c.submitForTest(ofTemplate("wan", gangFile("missing", shape(1, 1), ""))), wanPatience, gang.Failed)
+	s := c.reaches(c.submitForTest(ofTemplate("diffusers", gangFile("missing", shape(1, 1), ""))), wanPatience, gang.Failed)
 	c.t.Log(s.Why)
 	if s.Attempt != 2 || !strings.Contains(s.Why, runner.ClassBadModel) || strings.Contains(s.Why, model) {
 		c.t.Errorf("the gang failed in attempt %d, want attempt 2 with %s and without the node's path", s.Attempt, runner.ClassBadModel)

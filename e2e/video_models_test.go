@@ -163,7 +163,7 @@ func startModelServer(t *testing.T, kinds []string) modelServer {
 		build = append(build, "--kind", kind)
 	}
 	i.run(i.asUser(append(build, "models")...))
-	dev, banner := i.startDev("-nodes", "1", "-config", shipped+"wan/models.videos.hcl")
+	dev, banner := i.startDev("-nodes", "1", "-config", shipped+"diffusers/models.videos.hcl")
 	t.Cleanup(func() { must(t, dev.Process.Signal(syscall.SIGTERM)) })
 	i.run(i.asUser("nomad", "job", "run", fmt.Sprint("-address=http://127.0.0.1:", videoModelsPort+10),
 		"-var", "command="+command, "-var", `env={GANGRUN_DEVICE="cpu", GLOO_SOCKET_IFNAME="lo", OMP_NUM_THREADS="1", HF_HUB_OFFLINE="1"}`,

@@ -14,16 +14,15 @@ import (
 // slowToStop makes a gang run for long, and answer a stop as late as Wan 14B does on one H100.
 const slowToStop = "steps = 100000\nqueued_seconds = 4\n"
 
-// registerGPULikeRunner registers both video templates with testdata/gpu_like_runner.py, and otherwise their defaults.
+// registerGPULikeRunner registers the diffusers template with testdata/gpu_like_runner.py, and otherwise its defaults.
 func (c *testCluster) registerGPULikeRunner(flags ...string) {
 	python, err := exec.LookPath("python3")
 	must(c.t, err)
 	script := filepath.Join(c.root, "e2e/testdata/gpu_like_runner.py")
-	env := fmt.Sprintf(`env={PYTHONPATH=%q, PYTHONDONTWRITEBYTECODE="1"}`, filepath.Join(c.root, "jobspecs/gangrun/src"))
+	env := fmt.Sprintf(`env={PYTHONPATH=%q, PYTHONDONTWRITEBYTECODE="1"}`, c.gangrunSources())
 	run := slices.Concat([]string{"job", "run", "-var", env}, flags)
 	c.run("nomad", slices.Concat(run, []string{
 		"-var", "command=" + python, "-var", fmt.Sprintf("args=[%q]", script), "jobspecs/diffusers/diffusers.nomad.hcl"})...)
-	c.run("nomad", slices.Concat(run, []string{"-var", "python=" + python, "-var", "script=" + script, "jobspecs/wan/wan.nomad.hcl"})...)
 }
 
 // ncclErrors checks what becomes of a gang on two nodes after each kind of error.
@@ -51,11 +50,11 @@ func ncclErrors(t *testing.T, c *testCluster) {
 	c.idle(laneIdle + patience)
 }
 
-// slowStops checks that the shipped video templates keep the processes of ranks that take seconds to stop.
+// slowStops checks that the shipped diffusers template keeps the processes of ranks that take seconds to stop.
 func slowStops(t *testing.T, c *testCluster) {
-	submit := func(c *testCluster, template, tier, params string) gang.ID {
+	submit := func(c *testCluster, tier, params string) gang.ID {
 		attributes := shape(8, 8, fmt.Sprintf("tier = %q", tier), worthPreempting)
-		return c.submitForTest(ofTemplate(template, gangFile("video", attributes, params)))
+		return c.submitForTest(ofTemplate("diffusers", gangFile("video", attributes, params)))
 	}
 	requireSameLane := func(c *testCluster, first gang.Status, next gang.ID) {
 		got := c.reaches(next, patience, gang.Succeeded)
@@ -63,28 +62,26 @@ func slowStops(t *testing.T, c *testCluster) {
 			c.t.Errorf("the next gang ran in lane %s, want %s", got.Members[0].Lane, first.Members[0].Lane)
 		}
 	}
-	cancelKeepsLane := func(c *testCluster, template, params string) {
-		first := c.steps(submit(c, template, "production", params))
+	cancelKeepsLane := func(c *testCluster, params string) {
+		first := c.steps(submit(c, "production", params))
 		if state := c.cancelled(first.ID); state != gang.Cancelled {
 			c.t.Fatalf("the cancelled gang is %s", state)
 		}
-		requireSameLane(c, first, submit(c, template, "production", ""))
+		requireSameLane(c, first, submit(c, "production", ""))
 	}
 
 	c.registerGPULikeRunner()
-	for _, template := range []string{"wan", "diffusers"} {
-		t.Run("a cancel with "+template, func(t *testing.T) { cancelKeepsLane(c.with(t), template, slowToStop) })
-	}
+	t.Run("a cancel", func(t *testing.T) { cancelKeepsLane(c.with(t), slowToStop) })
 	t.Run("a preemption", func(t *testing.T) {
 		c := c.with(t)
-		victim := c.steps(submit(c, "diffusers", "background", slowToStop))
+		victim := c.steps(submit(c, "background", slowToStop))
 		c.mayBeStopped(victim.ID)
-		requireSameLane(c, victim, submit(c, "diffusers", "interactive", ""))
+		requireSameLane(c, victim, submit(c, "interactive", ""))
 	})
 	t.Run("a prompt answer does not wait for stop_timeout", func(t *testing.T) {
 		c := c.with(t)
 		c.registerGPULikeRunner("-var", "stop_timeout=10m") // longer than the test waits
-		cancelKeepsLane(c, "diffusers", "steps = 100000")
+		cancelKeepsLane(c, "steps = 100000")
 	})
 	c.idle(laneIdle + patience)
 }

@@ -1,16 +1,12 @@
-"""Runs render.py with an error of 5% in its middle block, on the GPU whose UUID is in the file FAULTY_GPU_FILE."""
+"""Runs gangrun-diffusers with an error of 5% in its middle block, on the GPU whose UUID is in the file FAULTY_GPU_FILE."""
 
 import os
-import runpy
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-SOURCES = Path(os.environ["WAN_SOURCES"])
-sys.path.insert(0, str(SOURCES))
-
-import gangrun  # noqa: E402
+import gangrun
+from gangrun.diffusers import render
 
 GPU = os.environ["NVIDIA_VISIBLE_DEVICES"].split(",")[int(os.environ["LOCAL_RANK"])]
 FAULTY = Path(os.environ["FAULTY_GPU_FILE"])
@@ -31,4 +27,4 @@ def serve_faulty(*args: Any, wake: Callable[[Any], None], **kwargs: Any) -> None
 
 
 gangrun.serve = serve_faulty
-runpy.run_path(str(SOURCES / "render.py"), run_name="__main__")
+render.main()

@@ -26,9 +26,19 @@ func TestTraining_Gangrun(t *testing.T) {
 	pytestWithExtras(t, "tests/pytorch")
 }
 
+// realTorch is the environment with PyTorch.
+const realTorch torch = "torch"
+
+func TestTraining_Protocol(t *testing.T) {
+	t.Run("EveryStepResumesToTheSameVideo", func(t *testing.T) { testEveryStepResumesToTheSameVideo(t, realTorch) })
+	t.Run("AHundredWarmRunsEqualColdOnes", func(t *testing.T) { testAHundredWarmRunsEqualColdOnes(t, realTorch) })
+	t.Run("ACheckpointGivesBackWhatItWasGiven", func(t *testing.T) { testACheckpointGivesBackWhatItWasGiven(t, realTorch) })
+	t.Run("ByHand", func(t *testing.T) { testByHand(t, realTorch) })
+}
+
 func TestVideoModels_Gangrun(t *testing.T) {
 	t.Parallel()
-	pythontest.DependOn(t, "../../docs/reference")
+	pythontest.DependOn(t, "../../docs/reference", "../diffusers")
 	for _, name := range []string{"pipelines", "runner"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

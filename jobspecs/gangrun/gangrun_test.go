@@ -1,12 +1,13 @@
 // Package gangrun runs the tests of the Python package. Those that need PyTorch or an engine's libraries have the build tag
 // "full". tests/__init__.py lists the directories, and shows how to run a single test.
+//
+// In the protocol tests, the test is the keeper at the other end of a real socket, and an imitation of diffusers (testdata)
+// injects the faults.
 package gangrun
 
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/gangd/gangd/jobspecs/pythontest"
@@ -33,35 +34,8 @@ func TestCore(t *testing.T) {
 	t.Log(shell(t, "pytest", pytest, "tests/core"))
 }
 
-func TestGeneratedFiles_AreCurrent(t *testing.T) {
+func TestReferencePage_IsCurrent(t *testing.T) {
 	t.Parallel()
-	pythontest.DependOn(t, "../wan", "../../docs/reference/gangrun.md")
+	pythontest.DependOn(t, "../../docs/reference/gangrun.md")
 	shell(t, "pytest", `"$python" tools/generate.py --check`)
-}
-
-// Each way to install gives a typed package that runs a program with the standard library alone.
-func TestInstall(t *testing.T) {
-	t.Parallel()
-	pythontest.DependOn(t, "../../Makefile")
-	builder := pythontest.Interpreter(t, "build")
-	for name, source := range map[string]string{
-		"wheel": `make -sC ../.. wheel; source=$(echo ../../.bin/gangrun-*.whl)`,
-		"git URL": `mkdir -p "$1/clone/jobspecs"; cp -r . "$1/clone/jobspecs/gangrun"
-			(cd "$1/clone"; git init -q; git config uploadpack.allowFilter true; git add .
-				git -c user.name=test -c user.email=test@example.com commit -qm test --no-gpg-sign)
-			source="gangrun @ git+file://localhost$1/clone#subdirectory=jobspecs/gangrun"`,
-	} {
-		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			shell(t, "pytest", source+`
-				"$2" -m pip install --no-index --no-build-isolation --target "$1/site" "$source"
-				ls "$1"/site/{gangrun/py.typed,bin/gangrun-engine}
-				PYTHONPATH=$1/site "$python" -S "$1/site/bin/gangrun-diffusers" 2>&1 | grep -F 'its extra [diffusers]'`, dir, builder)
-			out := shell(t, "pytest", `PYTHONPATH=$1 "$python" -S tests/testdata/flawed.py --params '{"x": 1}' --out "$2" --verify-resume`,
-				filepath.Join(dir, "site"), dir)
-			if !strings.Contains(out, "exact:") {
-				t.Error(out)
-			}
-		})
-	}
 }

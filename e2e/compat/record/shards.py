@@ -12,7 +12,7 @@ def record_shards(release: Release) -> None:
     directory.mkdir()
 
     def run(mode: str) -> Object:
-        env = release.env | {"PYTHONPATH": str(release.checkout / "jobspecs/wan")}
+        env = release.env | {"PYTHONPATH": str(release.checkout / "jobspecs/gangrun/src")}
         return json.loads(subprocess.check_output([python, release.out / "runner.py", mode, directory], env=env))
 
     undisturbed, _, resumed = run("undisturbed"), run("save"), run("resume")

@@ -1,4 +1,4 @@
-"""The package gangrun in one file, to be copied beside a script. Its sources are in jobspecs/gangrun."""
+"""The package gangrun in one file, to be copied beside a script. It is generated from jobspecs/gangrun."""
 
 from __future__ import annotations
 

@@ -23,6 +23,8 @@ on PyPI, so install the wheel in `share/gangd/python`, or a clone or git URL of 
     pip install ./jobspecs/gangrun
     pip install "gangrun[diffusers] @ git+$GANGD_REPOSITORY#subdirectory=jobspecs/gangrun"
 
+The version ends with a digest of the code, so the same commands upgrade any other build.
+
 Where you cannot use pip, copy `share/gangd/jobspecs/wan/gangrun.py` beside your script. That file holds the whole package,
 except `gangrun.engine` and `gangrun.testing`.
 
@@ -50,6 +52,7 @@ from ._model import Model
 from ._rng import get_rng_state, set_rng_state
 from ._run import Run
 from ._serve import serve
+from ._version import compute_version
 
-__version__ = "1.3.0"
+__version__ = compute_version()
 __all__ = ["serve", "Run", "Model", "Error", "Cancelled", "get_rng_state", "set_rng_state"]

@@ -26,7 +26,7 @@ from ..direct import DirectRun
 from . import models
 from .harness import load
 
-MODEL_BLOCKS = pathlib.Path(__file__).parents[3] / "wan/models.videos.hcl"
+MODEL_BLOCKS = pathlib.Path(__file__).parents[3] / "diffusers/models.videos.hcl"
 IMAGES = ("image", "last_frame")  # their values are colours
 # What the video service sends if the client chooses nothing but a prompt.
 REQUEST = {"prompt": "a cat", "seed": 1, "width": 32, "height": 32, "frames": 5, "fps": 8, "steps": 3}

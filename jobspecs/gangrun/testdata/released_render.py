@@ -1,4 +1,4 @@
-"""render.py as first released. The protocol tests run it unchanged, which keeps the API of gangrun.py compatible."""
+"""The Wan runner of release 0.1. The protocol tests run it as a program that uses the public API of gangrun."""
 
 import os
 

@@ -1,4 +1,5 @@
-package wan
+// Package diffusers tests the example configurations of the diffusers runner.
+package diffusers
 
 import (
 	"os"

@@ -1,5 +1,5 @@
-# Agent configuration that offers each kind of tiny_model.py at /v1/videos. Push each directory under the name of its kind.
-# The times are nominal.
+# Agent configuration that offers each kind of gangrun.diffusers.tiny_model at /v1/videos. Push each directory under the name of
+# its kind. The times are nominal.
 videos {
   model "wan-lora" {
     description  = "Tiny Wan with LoRAs and a step cache"

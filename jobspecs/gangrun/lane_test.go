@@ -1,4 +1,4 @@
-package wan
+package gangrun
 
 import (
 	"bufio"
@@ -33,7 +33,7 @@ type torch string
 // imitated takes torch from testdata/torchless.
 const imitated torch = "pytest"
 
-// render is the released render.py, with an imitation of diffusers.
+// render is a Wan runner that uses gangrun's public API, with an imitation of diffusers.
 func render(t *testing.T, torch torch, args ...string) *exec.Cmd {
 	t.Helper()
 	return script(t, torch, "testdata/released_render.py", args...)
@@ -41,11 +41,12 @@ func render(t *testing.T, torch torch, args ...string) *exec.Cmd {
 
 func script(t *testing.T, torch torch, name string, args ...string) *exec.Cmd {
 	t.Helper()
-	imitations, err := filepath.Abs("testdata")
+	project, err := filepath.Abs(".")
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := []string{filepath.Dir(imitations), imitations}
+	imitations := filepath.Join(project, "testdata")
+	path := []string{filepath.Join(project, "src"), imitations}
 	if torch == imitated {
 		path = append(path, filepath.Join(imitations, "torchless"))
 	}
@@ -68,7 +69,7 @@ type lane struct {
 	exit chan error
 }
 
-// openLane starts render.py in a lane, and waits until its weights are loaded.
+// openLane starts the Wan runner in a lane, and waits until its weights are loaded.
 func openLane(t *testing.T, torch torch) *lane {
 	t.Helper()
 	l := connect(t, render(t, torch))

@@ -1,7 +1,4 @@
-// Package wan tests render.py and gangrun.py. In the protocol tests, the test is the keeper at the other end of a real socket,
-// and an imitation of diffusers (testdata) injects the faults. The tests with real diffusers are in ../gangrun.
-// The tests with real PyTorch have the build tag "full".
-package wan
+package gangrun
 
 import (
 	"bytes"
@@ -12,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
@@ -259,16 +255,6 @@ func testACheckpointGivesBackWhatItWasGiven(t *testing.T, torch torch) {
 	out, err := script(t, torch, "testdata/roundtrip.py", filepath.Join(t.TempDir(), "shard")).CombinedOutput()
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
-	}
-}
-
-func TestTheExample(t *testing.T) {
-	src, err := os.ReadFile("wan.gang.hcl")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := config.ParseGangs("wan.gang.hcl", src); err != nil {
-		t.Error(err)
 	}
 }
 

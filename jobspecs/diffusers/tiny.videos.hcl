@@ -1,8 +1,9 @@
-# Agent configuration that offers the model of tiny_model.py at /v1/videos, for `make demo-wan` and the end-to-end tests.
+# Agent configuration that offers the model of gangrun.diffusers.tiny_model at /v1/videos, for `make demo-wan` and the
+# end-to-end tests.
 videos {
   model "wan-tiny" {
     description   = "Wan with tiny random weights: coloured noise"
-    template      = "wan"
+    template      = "diffusers"
     sizes         = ["48x48", "160x90"]
     seconds       = [1, 2]
     fps           = 8
