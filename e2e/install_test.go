@@ -129,13 +129,13 @@ func (i *installation) asUser(argv ...string) *exec.Cmd {
 
 func (i *installation) checkFiles() {
 	for name, want := range map[string]string{
-		"lib/systemd/system/gangd.service":            `ExecStart="/usr/bin/gangd" agent`,
-		"lib/systemd/system/gangd-shutdown.service":   `"/usr/lib/gangd/plugins/gangd-driver" shutdown`,
-		"share/bash-completion/completions/gangd":     "complete ",
-		"share/gangd/examples/nomad-client.hcl":       `"/usr/lib/gangd/plugins"`,
+		"lib/systemd/system/gangd.service":                   `ExecStart="/usr/bin/gangd" agent`,
+		"lib/systemd/system/gangd-shutdown.service":          `"/usr/lib/gangd/plugins/gangd-driver" shutdown`,
+		"share/bash-completion/completions/gangd":            "complete ",
+		"share/gangd/examples/nomad-client.hcl":              `"/usr/lib/gangd/plugins"`,
 		"share/gangd/jobspecs/diffusers/diffusers.nomad.hcl": `job "`,
-		"share/gangd/jobspecs/wan/gangrun.py": "def serve(",
-		"share/gangd/policies/gangd.nomad.policy.hcl": "namespace",
+		"share/gangd/jobspecs/wan/gangrun.py":                "def serve(",
+		"share/gangd/policies/gangd.nomad.policy.hcl":        "namespace",
 	} {
 		if text := i.run(i.asUser("cat", "../usr/"+name)); !strings.Contains(text, want) {
 			i.t.Errorf("%s lacks %s:\n%s", name, want, text)

@@ -74,7 +74,7 @@ type Order struct {
 	OutputDir     string `json:"output_dir"`     // where artifacts go
 	CheckpointDir string `json:"checkpoint_dir"` // where checkpoint shards go
 
-	// Warnings says that the keeper accepts Warning messages. Older ones do not.
+	// Warnings is always set. Runners that follow release 0.5's protocol send no Warning without it.
 	Warnings bool `json:"warnings,omitempty"`
 }
 

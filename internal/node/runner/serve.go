@@ -50,7 +50,7 @@ type Progress interface {
 	Stage(stage string)
 	Step(step Step)
 
-	// Warn reports a problem that does not end the run. It does nothing if the keeper is too old to accept warnings.
+	// Warn reports a problem that does not end the run.
 	Warn(class, message string)
 
 	// Save is to be called after each completed step, before the next one begins; step is how many are complete. Where a
@@ -291,7 +291,5 @@ func (j *job) Step(step Step) {
 }
 
 func (j *job) Warn(class, message string) {
-	if j.order.Warnings {
-		j.server.send(Warning{Attempt: j.order.Attempt, Class: class, Message: message})
-	}
+	j.server.send(Warning{Attempt: j.order.Attempt, Class: class, Message: message})
 }

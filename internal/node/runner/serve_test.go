@@ -175,20 +175,15 @@ func TestTheNextOrderIsAnnouncedWhileOneRuns(t *testing.T) {
 	}
 }
 
-func TestServe_SendsWarningsOnlyIfTheKeeperAcceptsThem(t *testing.T) {
+func TestServe_SendsWarnings(t *testing.T) {
 	l := openLane(t, program{run: func(_ context.Context, _ Order, progress Progress) (Result, error) {
 		progress.Warn(ClassInputIgnored, "The seed has no effect.")
 		return Result{}, nil
 	}})
 	l.expect(Ready{ModelDigest: "sha256:bank"})
 	l.send(order("sea", 1))
+	l.expect(Warning{Attempt: seaOne, Class: ClassInputIgnored, Message: "The seed has no effect."})
 	l.expect(Result{Attempt: seaOne})
-
-	accepting := order("sky", 1)
-	accepting.Warnings = true
-	l.send(accepting)
-	l.expect(Warning{Attempt: accepting.Attempt, Class: ClassInputIgnored, Message: "The seed has no effect."})
-	l.expect(Result{Attempt: accepting.Attempt})
 }
 
 func TestErrorsAreTyped(t *testing.T) {

@@ -1,7 +1,7 @@
 package runner
 
 // Warning reports a problem that does not end the run, such as a wrong result that the program
-// is not configured to act on. A runner may send it only if Order.Warnings is set.
+// is not configured to act on.
 type Warning struct {
 	Attempt
 	Class   string `json:"class"` // as in Error

@@ -69,9 +69,8 @@ class Run:
         """Reports a problem to the gang's log and to operators, and continues. The arguments are those of `Error`."""
         self._attempt.check_cancelled()  # an aborted collective leaves garbage
         print(f"gangrun: warning: {kind}: {message}", file=sys.stderr, flush=True)
-        if self._attempt.order.get("warnings"):  # an older keeper would reject the message
-            blame = {} if culprit is None else {"rank": culprit}
-            self._attempt.send("warning", **{"class": kind}, message=message[:MAX_MESSAGE], **blame)
+        blame = {} if culprit is None else {"rank": culprit}
+        self._attempt.send("warning", **{"class": kind}, message=message[:MAX_MESSAGE], **blame)
 
     def step(self, i: int, n: int, state: State | Callable[[], State] | None, check: Any = None) -> None:
         """Reports that step `i` of `n` is complete, counting from 1, and writes a checkpoint if gangd has ordered one.

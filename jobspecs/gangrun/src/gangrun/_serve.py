@@ -44,7 +44,6 @@ def serve(load: Callable[..., Any], render: Render, model: str = "", resume_shar
     To keep the lane warm, undo your changes in a `finally` block. An in-place operation such as `load_state_dict` counts even if
     it is undone, so write through `Tensor.data` instead. A stop also closes the lane if the models have sparse tensors, or if
     containers hold more than `GANGRUN_COMPARE_OBJECTS` (100000) objects. Raise that in the template's `env`, which slows cancels.
-    `GANGRUN_COMPARE_MIB` is accepted and has no effect.
 
     **Successful runs.** What a successful `render` changes in a model stays, so it may initialize lazily. gangrun then checks
     only a few dozen modules. If those have changed, it records a new baseline, which delays the next run by

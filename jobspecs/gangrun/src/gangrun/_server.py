@@ -88,7 +88,7 @@ class Server:
             return functools.partial(self._run, *self._current)
 
     def _run(self, attempt: Attempt, writer: Writer) -> None:
-        if self._executor.retired:  # an older keeper ignores "retire"
+        if self._executor.retired:  # the run may have been announced before the process retired
             attempt.refuse("draining", "an earlier run has changed the model")
             self._drain()
         elif self._parking and not self._parking.active:

@@ -28,7 +28,7 @@ def examine(value: Any, attempt: Attempt) -> tuple[bool, int]:
         finite = bool(torch.isfinite(value).all())
     else:
         finite = _is_finite(value)
-    packer = Packer(with_strides=False)  # a peer may have another memory layout, or an older gangrun
+    packer = Packer(with_strides=False)  # a peer may have another memory layout, and the CRC must be that of release 0.5
     tree = packer.pack(value)
     crc = zlib.crc32(json.dumps(tree).encode())
     for _, data in packer.blobs:

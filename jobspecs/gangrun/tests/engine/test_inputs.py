@@ -19,7 +19,7 @@ CHANGED = {
 
 def render(lane, inputs=None, **params):
     """Returns the video and the notices."""
-    lane.start({"warnings": True, "inputs": inputs or {}}, **BASE | params)
+    lane.start({"inputs": inputs or {}}, **BASE | params)
     video = Path(lane.until("result")["path"]).read_bytes()
     warnings = [message for message in lane.heard if message["type"] == "warning"]
     assert {warning["class"] for warning in warnings} <= {"input_ignored"}
@@ -68,7 +68,7 @@ def test_cut_prompts_are_reported(start, tmp_path):
     (tmp_path / "tokenizer").mkdir()
     tokenizer.save(str(tmp_path / "tokenizer/tokenizer.json"))
     lane = start(shipped("sglang"), GANGD_MODEL_DIR=str(tmp_path))
-    lane.start({"warnings": True}, prompt="secret " * 511, negative_prompt="secret " * 600)
+    lane.start(prompt="secret " * 511, negative_prompt="secret " * 600)
     lane.until("result")
     assert [(message["class"], message["message"]) for message in lane.heard if message["type"] == "warning"] == [
         ("prompt_truncated", "The model read only the first 511 of the negative prompt's 600 tokens."),

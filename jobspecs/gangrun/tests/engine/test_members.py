@@ -36,7 +36,7 @@ class Gang:
         env = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(self.port)}
         for rank, lane in enumerate(self.lanes):
             if only is None or rank in only:
-                lane.start({"rank": rank, "world": len(self.lanes), "env": env, "warnings": True}, **params)
+                lane.start({"rank": rank, "world": len(self.lanes), "env": env}, **params)
             else:
                 lane.attempt += 1
 

@@ -75,13 +75,6 @@ def test_stop_keeps_a_model_of_any_size_and_reads_only_a_sample(size):
     assert 0 < max(bytes_read) <= 4 * sampling.SMALL_ELEMENTS
 
 
-def test_setting_of_earlier_releases_is_accepted(monkeypatch, capsys):
-    monkeypatch.setenv("GANGRUN_COMPARE_MIB", "0")
-    runner.warn_of_unknown_settings()
-    assert "retire" not in Process(torch.nn.Linear(2, 2), stop_on_request).run(params={"stop": True})
-    assert capsys.readouterr().err == ""
-
-
 @pytest.mark.parametrize("step_cache, growth", [("off", 1.1), ("first_block", 1.25)])  # each block's cache is reset
 def test_work_until_the_first_model_call_hardly_grows_with_the_blocks(step_cache, growth, tmp_path):
     def count_calls(blocks):

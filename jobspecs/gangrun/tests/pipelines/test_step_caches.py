@@ -8,7 +8,7 @@ import torch
 from diffusers.hooks import HookRegistry, ModelHook
 
 import gangrun
-from gangrun._checkpoint.shard import read_shard
+from gangrun._checkpoint.shard import pack_shard, read_shard, write_synced
 
 from ..direct import DirectRun
 from .test_stages import SMALL, TEXT, WAN_SIZE, quiet, wan_parts
@@ -87,9 +87,15 @@ def test_checkpoint_of_another_cache_is_refused(attempt, written, read, order):
     assert raised.value.kind == "bad_checkpoint"
 
 
-def test_checkpoint_has_a_variable_that_older_versions_refuse(attempt):
-    _, resume = attempt(wan(CACHES["first block"]), checkpoint_at=3)
-    assert "gangrun_caches" in read_shard(resume["shards"][0])[1]["locals"]
+def test_checkpoint_with_the_marker_of_release_0_5_resumes(attempt):
+    cache = CACHES["first block"]
+    _, resume = attempt(wan(cache), checkpoint_at=3)
+    path = resume["shards"][0]["path"]
+    header, state = read_shard({"path": path})
+    state["locals"]["gangrun_caches"] = ("value", None)
+    write_synced(path, pack_shard(header, state)[0])
+    latents, _ = attempt(wan(cache), resume={"step": 3, "shards": [{"path": path, "rank": 0}]})
+    assert latents.equal(plain(wan(cache)))
 
 
 def test_cache_over_the_limit_is_not_saved(attempt, monkeypatch, capsys):

@@ -123,7 +123,7 @@ class AccelerationTest(unittest.TestCase):
 
     def test_only_the_first_rank_sends_notices(self) -> None:
         first, second = self.ranks[:2]
-        self.start([first, second], {"warnings": True}, model="ltx", prompt="boat" * 50)
+        self.start([first, second], model="ltx", prompt="boat" * 50)
         self.assertEqual(first.until("warning")["message"], "The model read only the first 127 of the prompt's 201 tokens.")
         self.assertEqual([rank.until("warning", "result")["type"] for rank in (first, second)], ["result"] * 2)
 
@@ -183,7 +183,7 @@ class AccelerationTest(unittest.TestCase):
     def test_cancel_closes_the_lane_only_during_compilation(self):
         rank = self.spawn()
         for backend, event, retire in (("counting", "step", None), ("endless", "warning", True)):
-            run = self.start([rank], {"warnings": True}, model="ltx", compile=backend, steps=900)
+            run = self.start([rank], model="ltx", compile=backend, steps=900)
             rank.until(event)
             rank.send("cancel", **run)
             self.assertEqual(rank.until("error").get("retire"), retire)

@@ -122,11 +122,6 @@ class FamiliesTest(RunnerTest):
         ):
             self.assert_refused(message, self.models[kind], step_cache=cache, **KINDS[kind])
 
-    def test_old_diffusers_refuses_new_features(self):
-        with mock.patch.object(diffusers, "__version__", "0.35.2"):
-            self.assert_refused("needs diffusers", self.models["ltx"], step_cache="first_block")
-            self.assert_refused("needs diffusers", self.models["ltx"], {"world": 2})
-
     def test_long_video_is_decoded_in_tiles_unless_that_is_off(self):
         for kind, tiling, longest in (("ltx", "on", 49), ("ltx2", "on", 49), ("ltx", "off", 73)):
             with mock.patch.dict(os.environ, GANGRUN_VAE_TILING=tiling, GANGRUN_VAE_TILE_FRAMES="48"):

@@ -100,7 +100,7 @@ class Model:
         params = {name: value for name, value in request.items() if name not in IMAGES}
         inputs = {name: f"{self.directory}/{request[name]}.png" for name in IMAGES if request.get(name)}
         direct = DirectRun(output_dir=str(self.directory), checkpoint_dir=str(self.directory), params=params, inputs=inputs,
-                           warnings=True, **order or {})
+                           **order or {})
         with direct as run, mock.patch.object(render, "write_video") as write:
             render.render(self.loaded, run)
         _, frames, fps, sound = write.call_args.args

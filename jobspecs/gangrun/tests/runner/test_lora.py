@@ -51,7 +51,7 @@ class LoraTest(RunnerTest):
 
     def test_one_file_for_both_experts_warns(self) -> None:
         for lora, want in (("anime", ["assumed_weights"]), ("lightning", [])):
-            self.video(order={"warnings": True}, lora=lora)
+            self.video(lora=lora)
             self.assertEqual([message["class"] for message in self.sent("warning")], want)
 
     def test_pair_equals_weights_merged_into_each_expert(self):

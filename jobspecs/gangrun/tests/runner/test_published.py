@@ -32,7 +32,7 @@ class PublishedTest(RunnerTest):
             (story, [f"The model read only the first 127 of the prompt's {len(reference.encode(story))} tokens."]),
             ("黎明时分的白色小船", ["The prompt consists mostly of characters that the model cannot read."]),
         ):
-            self.frames(model, {"warnings": True}, prompt=text)
+            self.frames(model, prompt=text)
             self.assertEqual([warning["message"] for warning in self.sent("warning")], notices)
 
     def test_unsupported_pipeline_is_refused_by_its_index_alone(self):

@@ -95,7 +95,7 @@ class VerificationTest(unittest.TestCase):
             env = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(free.getsockname()[1])}
         params = {"prompt": "a cat", "width": 48, "height": 32, "frames": 5, "steps": STEPS, **params}
         inputs = {"image": str(self.dir / "first.png")} if params.get("model") == "image" else {}
-        order = {"gang": "test", "attempt": next(self.attempts), "warnings": True, "inputs": inputs, **(order or {})}
+        order = {"gang": "test", "attempt": next(self.attempts), "inputs": inputs, **(order or {})}
         for i, rank in enumerate(self.ranks[:world]):
             rank.send("run", **order, rank=i, world=world, env=env, params=params, output_dir=str(self.dir),
                       checkpoint_dir=str(self.dir), checkpoint_at=checkpoint_at)
@@ -197,8 +197,6 @@ class VerificationTest(unittest.TestCase):
     def test_report_mode_warns_once_and_continues(self):
         self.video(3, mode="report", faults={2: {}})
         self.assertEqual([(r["type"], r["class"], r["rank"]) for r in self.reports], [("warning", "corrupt", 2)])
-        self.video(3, mode="report", faults={2: {}}, order={"warnings": False})
-        self.assertEqual(self.reports, [])
 
 
 class ToleranceTest(unittest.TestCase):

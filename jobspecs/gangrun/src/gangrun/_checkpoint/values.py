@@ -95,7 +95,7 @@ def unpack(value: Any, data: memoryview) -> Any:
 
 def _with_strides(tensor: Any, strides: list[int] | None, device: str) -> Any:
     """Copies a tensor into its original memory layout, on which randn_like and the rounding of many kernels depend."""
-    if strides is None or tensor.numel() == 0:  # older shards have no strides
+    if strides is None or tensor.numel() == 0:  # releases 0.1 and 0.2 saved no strides
         return tensor.to(device, copy=True)
     if sum((size - 1) * stride for size, stride in zip(tensor.shape, strides)) + 1 != tensor.numel():
         raise ValueError(f"the strides {strides} do not fit the shape {list(tensor.shape)}")

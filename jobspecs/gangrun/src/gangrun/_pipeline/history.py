@@ -11,13 +11,11 @@ from typing import NamedTuple
 from .._checkpoint.shard import State, freeze, thaw
 from .._settings import MIB, limit
 from .call import SavedCall
+from .upgrade import upgrade_loop_state
 
 SETTING = "GANGRUN_MAX_HISTORY_MIB"
 MAX_OUTPUT_BYTES = 256 * MIB  # of all saved outputs; beyond it, decoding again is cheaper than uploading
 LOOPS, CACHES = "gangrun_loops", "gangrun_caches"  # keys of a checkpoint with several loops, and with step caches
-# An older gangrun refuses a checkpoint that names a variable which the loop does not have, instead of misreading it.
-LOOPS_GUARD: State = {"latents": None, "locals": {"gangrun_stages": ("value", None)}}
-CACHES_GUARD = {CACHES: ("value", None)}
 
 
 def is_from_pipeline(saved: State) -> bool:
@@ -30,9 +28,7 @@ class SavedLoop(NamedTuple):
     state: bytes
 
     def read(self) -> State:
-        state = thaw(self.state)
-        state.get("locals", {}).pop(CACHES, None)
-        return state
+        return upgrade_loop_state(thaw(self.state))
 
 
 class History:
@@ -64,11 +60,9 @@ class History:
         """Combines the history with the state of the running loop."""
         if self.refusal:
             raise TypeError(self.refusal)
-        if caches:
-            state["locals"].update(CACHES_GUARD)
         if self.loops or self.calls:
             loops = [tuple(loop) for loop in (*self.loops, SavedLoop(description, done, freeze(state)))]
-            state = {**LOOPS_GUARD, LOOPS: loops, "calls": {number: tuple(call) for number, call in self.calls.items()}}
+            state = {LOOPS: loops, "calls": {number: tuple(call) for number, call in self.calls.items()}}
         return {**state, CACHES: caches} if caches else state
 
     def total(self, steps: int, later_chunks: int) -> int:

@@ -102,7 +102,7 @@ class Loop:
         saved, self.saved = self.saved, None
         assert saved
         state = saved.read()
-        self.latents_only = "locals" not in state
+        self.latents_only = state["latents_only"]
         if not self.history.pending:
             caches.restore(self.pipe, self.attempt, self.history.take_caches())
         self.state.restore(state)

@@ -69,18 +69,18 @@ class LoopState:
 
     def restore(self, saved: State) -> None:
         variables = self.frame.f_locals
-        state = dict(saved.get("locals", {}))
+        state = dict(saved["locals"])
         if saved["latents"] is not None:
             state["latents"] = ("value", saved["latents"])
         code = self.frame.f_code
         if unknown := ", ".join(sorted(state.keys() - {*variables, *code.co_varnames, *code.co_cellvars})):
             raise Error("bad_checkpoint", f"the checkpoint is from a different denoising loop: this one has no {unknown}")
         Variables.restore(variables, state)
-        for name, view in saved.get("views", {}).items():
+        for name, view in saved["views"].items():
             variables[name] = restore_view(view, variables)
         if sys.version_info < (3, 13):  # from then on f_locals writes through (PEP 667)
             ctypes.pythonapi.PyFrame_LocalsToFast(ctypes.py_object(self.frame), ctypes.c_int(0))
-        Variables.restore(vars(self.pipe), saved.get("attributes", {}))
+        Variables.restore(vars(self.pipe), saved["attributes"])
         vars(self.pipe.scheduler).update(saved["solver"])
         set_rng_state(saved["rng"])
         for generator, state in zip(self.generators, saved["generators"]):

@@ -13,6 +13,8 @@ from .._executor import Executor
 
 
 def show(kind: str, **fields: Any) -> None:
+    if kind == "warning":  # Run.warn has printed it
+        return
     shown = ("stage", "i", "n", "ms", "crc", "finite", "path", "class", "message")
     print(f"{kind}:", *(f"{name}={fields[name]}" for name in shown if name in fields), file=sys.stderr, flush=True)
 

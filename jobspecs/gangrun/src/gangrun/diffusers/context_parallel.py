@@ -12,11 +12,11 @@ from typing import Any, NamedTuple
 import diffusers
 import torch
 import torch.distributed as dist
+from diffusers.hooks.context_parallel import ContextParallelInput
 from torch.distributed.device_mesh import DeviceMesh
 
 import gangrun
 from gangrun.diffusers.collectives import Ranks
-from gangrun.diffusers.settings import require_current_diffusers
 
 
 class Plan(NamedTuple):
@@ -42,7 +42,6 @@ def require_splittable(model: torch.nn.Module, world: int) -> None:
     if name not in PLANS:
         raise gangrun.Error("bad_params", f"{name} runs on one GPU, but the gang has {world}: request one, "
                                           "and list only one in the video model's measured block")
-    require_current_diffusers(f"{name} on several GPUs")
     for layer in _split_attention(model):
         if layer.heads % world:
             raise gangrun.Error("bad_params", f"the number of GPUs must divide the model's {layer.heads} attention heads, "
@@ -57,8 +56,6 @@ class ContextParallel:
     """Binds a transformer to the current process group. It cannot be undone, so the layers must be the run's own copy."""
 
     def __init__(self, model: torch.nn.Module, ranks: Ranks) -> None:
-        from diffusers.hooks.context_parallel import ContextParallelInput  # not in diffusers 0.35
-
         self.ranks, self.tokens = ranks, 0
         mesh = DeviceMesh.from_group(dist.group.WORLD, model.device.type)
         self.config = diffusers.ContextParallelConfig(ulysses_degree=ranks.world, _flattened_mesh=mesh, _ulysses_mesh=mesh)

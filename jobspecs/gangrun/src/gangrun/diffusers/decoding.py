@@ -4,7 +4,6 @@ import copy
 import functools
 from typing import Any
 
-import diffusers
 import torch
 from diffusers import DiffusionPipeline
 from diffusers.models.autoencoders.vae import DecoderOutput
@@ -22,9 +21,7 @@ LTX_OVERLAP_FRAMES = 24
 def configure_tiling(vae: Any) -> None:
     if require_choice("GANGRUN_VAE_TILING", setting("GANGRUN_VAE_TILING", "on"), ("on", "off")) == "off":
         return
-    # diffusers 0.35 cannot tile the patched VAE of Wan 2.2 TI2V.
-    is_patched = isinstance(vae, diffusers.AutoencoderKLWan) and vae.config.patch_size is not None
-    if hasattr(vae, "use_tiling") and not (is_patched and diffusers.__version__.startswith("0.35.")):
+    if hasattr(vae, "use_tiling"):
         vae.enable_tiling()
     if type(vae).__name__.startswith("AutoencoderKLLTX"):  # the other families decode a few frames at a time by themselves
         frames, stride = setting("GANGRUN_VAE_TILE_FRAMES", str(LTX_TILE_FRAMES)), vae.temporal_compression_ratio

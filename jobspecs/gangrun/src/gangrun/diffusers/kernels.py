@@ -5,14 +5,12 @@ import traceback
 import torch
 
 import gangrun
-from gangrun.diffusers.settings import require_current_diffusers
 
 # Compiled versions of one function. Beyond PyTorch's default of 8, further video sizes would run uncompiled.
 RECOMPILE_LIMIT = 256
 
 
 def set_attention_backend(model: torch.nn.Module, backend: str) -> None:
-    require_current_diffusers("GANGRUN_ATTENTION_BACKEND", "bad_model")
     if not any(hasattr(getattr(layer, "processor", None), "_attention_backend") for layer in model.modules()):
         raise gangrun.Error("bad_model", f"{type(model).__name__} does not support GANGRUN_ATTENTION_BACKEND")
     try:
@@ -31,7 +29,6 @@ def is_from_attention_backend(error: BaseException) -> bool:
 def require_compilable(model: torch.nn.Module, backend: str) -> None:
     if backend not in torch.compiler.list_backends(exclude_tags=()):
         raise ValueError(f"GANGRUN_COMPILE must be off or a backend of torch.compile, such as inductor, not {backend!r}")
-    require_current_diffusers("GANGRUN_COMPILE", "bad_model")
     if not model._repeated_blocks:
         raise gangrun.Error("bad_model", f"{type(model).__name__} does not support GANGRUN_COMPILE")
 

@@ -40,7 +40,7 @@ from gangrun.diffusers.verification import MODES, Verifier
 
 # A Hub name or a directory, for models that are not in gangd's registry.
 MODEL = setting("GANGRUN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")
-# The names that stand for MODEL. Older templates have none, and use it for every name.
+# The names that stand for MODEL. If there are none, every name that is not in the registry does.
 MODEL_NAMES = setting("GANGRUN_MODEL_NAMES").replace(",", " ").split()
 # The model name of a gang that requests none. A lane's job is gangd.TEMPLATE.NODE.LANE.
 TEMPLATE = os.environ.get("NOMAD_JOB_PARENT_ID", "").removeprefix("gangd.").rsplit(".", 2)[0]

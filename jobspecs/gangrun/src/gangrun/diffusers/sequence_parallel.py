@@ -14,7 +14,6 @@ diffusers' context parallelism (0.44) gives the same result for Wan, but cannot 
 - Its exchanges and attention are one function, so verification.py cannot sample a rank's heads, and the waits for peers cannot
   be left out of the step time, which straggler detection needs.
 - It cannot split 40 heads over 12, 16, 32 or 64 ranks, because it pads only the last rank's heads.
-- diffusers 0.35, which existing installations have, lacks it.
 """
 
 import contextlib

@@ -4,19 +4,12 @@ import os
 import sys
 from collections.abc import Sequence
 
-import diffusers
-from packaging.version import Version
-
-import gangrun
-
 OLD_NAMES = {f"GANGRUN_{name}": f"WAN_{name}" for name in ("MODEL", "DEVICE", "VERIFY", "LORA_DIR")}
-CURRENT_DIFFUSERS = "0.44"
 KNOWN = {
     "MODEL", "MODEL_NAMES", "DEVICE", "LORA_DIR", "VERIFY", "STEP_CACHE", "COMPILE", "ATTENTION_BACKEND",
     "VAE_TILING", "VAE_TILE_FRAMES",
     "COMPARE_OBJECTS", "MAX_HISTORY_MIB", "MAX_CACHE_MIB",  # the library's
 }
-OBSOLETE = {"GANGRUN_COMPARE_MIB"}  # accepted, and without effect
 
 
 def setting(name: str, default: str = "") -> str:
@@ -30,14 +23,7 @@ def require_choice(name: str, value: str, choices: Sequence[str]) -> str:
     return value
 
 
-def require_current_diffusers(feature: str, kind: str = "bad_params") -> None:
-    """Refuses a feature that older versions lack, or implement differently."""
-    if Version(diffusers.__version__) < Version(CURRENT_DIFFUSERS):
-        raise gangrun.Error(kind, f"{feature} needs diffusers {CURRENT_DIFFUSERS}, but the node has {diffusers.__version__}: "
-                                  "install gangrun[diffusers]")
-
-
 def warn_of_unknown_settings() -> None:
     for name in sorted(os.environ):
-        if name.startswith("GANGRUN_") and name.removeprefix("GANGRUN_") not in KNOWN and name not in OBSOLETE:
+        if name.startswith("GANGRUN_") and name.removeprefix("GANGRUN_") not in KNOWN:
             print(f"gangrun: warning: unknown setting {name}", file=sys.stderr, flush=True)

@@ -15,7 +15,6 @@ import gangrun
 from gangrun.diffusers.collectives import Ranks
 from gangrun.diffusers.families import family_of
 from gangrun.diffusers.pipelines import transformers_of
-from gangrun.diffusers.settings import require_current_diffusers
 
 
 def _is_number(value: Any) -> bool:
@@ -62,7 +61,6 @@ def cache_config(text: str, pipe: DiffusionPipeline, params: dict[str, Any]) -> 
     name, options = parse_step_cache(text)
     if name == "off":
         return None
-    require_current_diffusers("step_cache")
     if name not in (supported := family_of(type(pipe).__name__).step_caches):
         raise gangrun.Error("bad_params", f"step_cache must be {' or '.join(['off', *supported])} for {type(pipe).__name__}")
     if name == "first_block":

@@ -19,6 +19,7 @@ import torch
 import transformers
 from diffusers.pipelines.hunyuan_video.pipeline_hunyuan_video import DEFAULT_PROMPT_TEMPLATE
 from diffusers.pipelines.ltx.modeling_latent_upsampler import LTXLatentUpsamplerModel
+from diffusers.pipelines.ltx2 import LTX2TextConnectors
 from transformers.utils import cached_file, is_protobuf_available, is_sentencepiece_available
 
 TEXT_CHANNELS = 16
@@ -116,10 +117,6 @@ def ltx(seed: int = 0, t5: str = "", two_stage: bool = False) -> diffusers.Diffu
 
 def ltx2(seed: int = 0) -> diffusers.DiffusionPipeline:
     """Returns a pipeline that also generates sound, like Lightricks/LTX-2."""
-    if not hasattr(diffusers, "LTX2Vocoder"):
-        raise SystemExit(f"diffusers {diffusers.__version__} is too old for LTX-2: install gangrun[diffusers]")
-    from diffusers.pipelines.ltx2 import LTX2TextConnectors
-
     def each(prefixes: Sequence[str], **values: int) -> dict[str, Any]:
         return {prefix + name: value for prefix in prefixes for name, value in values.items()}
 
