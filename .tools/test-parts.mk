@@ -72,7 +72,7 @@ browser.needs := chromium tensorboard
 browser.e2e   := TestBrowser
 
 upgrade.about  := a live upgrade from the previous release; stored SIF images and gangrun checkpoints
-upgrade.needs  := release torch
+upgrade.needs  := release torch shards
 upgrade.e2e    := TestRelease
 upgrade.tagged := TestGangrun_
 
@@ -112,7 +112,7 @@ ifneq ($(filter vuln,$(selected_parts)),)
 	@$(MAKE) --no-print-directory vuln
 endif
 
-.PHONY: need-autoscaler need-bindfs need-chromium need-gangrun need-manual need-mpi need-production need-release need-sglang need-tensorboard need-tofu need-torch
+.PHONY: need-autoscaler need-bindfs need-chromium need-gangrun need-manual need-mpi need-production need-release need-sglang need-shards need-tensorboard need-tofu need-torch
 need-autoscaler: autoscaler
 need-bindfs:
 	@.tools/packages bindfs
@@ -129,6 +129,8 @@ need-production:
 need-release: release-binaries
 need-sglang:
 	@.tools/python/provide sglang >/dev/null
+need-shards:
+	@.tools/python/provide shards >/dev/null
 need-tensorboard:
 	@.tools/python/provide tensorboard >/dev/null
 need-tofu:
