@@ -10,7 +10,7 @@
 //	checkpoints/GANG/ATTEMPT-999999999/          the final checkpoint, with its new contents and member-N.json
 //	final-checkpoints/GANG.UNTIL                 says that it is kept, and until when
 //
-// Released keepers prune only the ATTEMPT-STEP folders, so they leave shared content intact.
+// Manifest.Trees also reads the checkpoints of releases 0.1 and 0.2, so that no caller knows their formats.
 //
 // Keepers write and read. The leader decides what is committed and kept, and deletes
 // everything but the final checkpoint once a gang has ended. It commits that one itself, with the gang's result.

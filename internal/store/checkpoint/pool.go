@@ -64,8 +64,8 @@ func (p *Pool) Put(ctx context.Context, content io.ReadSeeker) (Content, error) 
 	return Content{SHA256: a.SHA256, Bytes: a.Bytes, Attempt: p.point.Attempt}, err
 }
 
-// currentTrees returns the trees of a checkpoint that are not in a release's format.
-func (m Manifest) currentTrees(ctx context.Context, from *blob.Store) ([]Tree, error) {
+// pooledTrees returns the trees of the shards that can refer to the pool.
+func (m Manifest) pooledTrees(ctx context.Context, from *blob.Store) ([]Tree, error) {
 	m.Shards = slices.DeleteFunc(slices.Clone(m.Shards), func(s Shard) bool { return !s.isTree() })
 	return m.Trees(ctx, from)
 }
@@ -73,7 +73,7 @@ func (m Manifest) currentTrees(ctx context.Context, from *blob.Store) ([]Tree, e
 // checkRestorable fails if the checkpoint is too large for one directory, or refers to a missing
 // object. After a failover, the previous commit may have pruned what a member uploaded for this one.
 func (m Manifest) checkRestorable(ctx context.Context, in *blob.Store) error {
-	trees, err := m.currentTrees(ctx, in)
+	trees, err := m.pooledTrees(ctx, in)
 	if err != nil || len(trees) == 0 {
 		return err
 	}
@@ -105,7 +105,7 @@ func prunePool(ctx context.Context, in *blob.Store, newest Point, points []Point
 		if err != nil {
 			return err
 		}
-		trees, err := m.currentTrees(ctx, in)
+		trees, err := m.pooledTrees(ctx, in)
 		if err != nil {
 			return err
 		}

@@ -1,31 +1,20 @@
 package checkpoint
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"path"
 	"regexp"
 	"slices"
-	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-const (
-	// maxListBytes bounds the trees that an agent reads for one request.
-	maxListBytes = 64 << 20
-
-	// LinksFile holds the symbolic links of a checkpoint of release 2957c51d, as a JSON object of path to target.
-	LinksFile     = ".gangd-links.json"
-	maxLinksBytes = 1 << 20
-	maxPathBytes  = 4096
-)
+// maxListBytes bounds the trees that an agent reads for one request.
+const maxListBytes = 64 << 20
 
 // contentKey matches the key of a file's content. Its groups are the pool's prefix, the checkpoint's folder and the digest.
 var contentKey = regexp.MustCompile(`^(?:(.+/files/)\d+/|(.+/))([0-9a-f]{64})\.state$`)
@@ -81,13 +70,13 @@ func (r Reader) Open(ctx context.Context, g *gang.Record, key string) (_ io.Read
 // load returns the manifest of a directory checkpoint.
 func (r Reader) load(ctx context.Context, p Point) (Manifest, error) {
 	m, err := Load(ctx, r.Store, p.Key())
-	if err == nil && slices.ContainsFunc(m.Shards, func(s Shard) bool { return !s.isIndex() && s.Name == "" }) {
+	if err == nil && slices.ContainsFunc(m.Shards, Shard.isRunnerState) {
 		return m, fmt.Errorf("%w: it was saved through the runner protocol, and is not a directory", gang.ErrNotDownloadable)
 	}
 	return m, downloadError(err)
 }
 
-// trees is like Manifest.Trees, and converts the formats of earlier releases.
+// trees is Manifest.Trees with the limit of an agent.
 func (r Reader) trees(ctx context.Context, m Manifest) ([]Tree, error) {
 	var size int64
 	for _, s := range m.Shards {
@@ -98,39 +87,7 @@ func (r Reader) trees(ctx context.Context, m Manifest) ([]Tree, error) {
 	if size > maxListBytes {
 		return nil, fmt.Errorf("%w: its lists of files exceed %d MiB; keep fewer files", gang.ErrNotDownloadable, maxListBytes>>20)
 	}
-	trees, err := m.Trees(ctx, r.Store)
-	for i, s := range m.Shards {
-		if err == nil && !s.isTree() {
-			trees[i].Files, err = r.upgrade(ctx, m, trees[i].Files)
-		}
-	}
-	return trees, err
-}
-
-// upgrade gives attributes to files that were stored without any, and replaces LinksFile by its links.
-func (r Reader) upgrade(ctx context.Context, m Manifest, stored []File) (files []File, err error) {
-	for _, f := range stored {
-		if f.Mode, f.Modified = 0o600, time.UnixMilli(m.At).UnixNano(); f.Path != LinksFile {
-			files = append(files, f)
-			continue
-		}
-		var text bytes.Buffer
-		object := gang.Artifact{Key: f.key(m.Point()), SHA256: f.SHA256, Bytes: min(f.Bytes, maxLinksBytes)}
-		if err := r.Store.Fetch(ctx, object, &text); err != nil {
-			return nil, fetchError(object.Key, err)
-		}
-		var targets map[string]string
-		if err := json.Unmarshal(text.Bytes(), &targets); err != nil {
-			return nil, fmt.Errorf("%w: %s: %w", ErrUnusable, LinksFile, err)
-		}
-		for name, target := range targets {
-			files = append(files, File{Rank: f.Rank, Path: name, Mode: fs.ModeSymlink | fs.ModePerm, Modified: f.Modified, Target: target})
-		}
-	}
-	if i := slices.IndexFunc(files, func(f File) bool { return !validPath(f.Path) || len(f.Path) > maxPathBytes }); i >= 0 {
-		return nil, fmt.Errorf("%w: rank %d has the invalid path %.200q", ErrUnusable, files[i].Rank, files[i].Path)
-	}
-	return files, nil
+	return m.Trees(ctx, r.Store)
 }
 
 func downloadError(err error) error {

@@ -18,11 +18,9 @@ import (
 )
 
 const (
-	// indexExtension marks a shard that is a Tree in JSON. Release 2957c51d stored only an
-	// array of files, whose contents are in the checkpoint's own folder.
+	// indexExtension marks a shard that lists files in JSON.
 	indexExtension = ".files"
-	// treeName is the Name of a shard that is not such an array. Unlike a new field, it survives
-	// a commit by a released keeper.
+	// treeName is the Name of such a shard if it is a Tree. convert.go describes the others.
 	treeName = "tree"
 
 	maxTreeBytes = 64 << 20
@@ -47,7 +45,7 @@ type File struct {
 	// Inode is the same for the hard links to one file within a tree, and 0 for other files.
 	Inode uint64 `json:"inode,omitempty"`
 	// Seen is when the keeper found this version, in Unix nanoseconds. It orders the
-	// changes of different nodes, and is 0 in the formats of the releases.
+	// changes of different nodes.
 	Seen int64 `json:"seen,omitempty"`
 	// Log is true if the file is appended to continuously, whatever its name.
 	Log bool `json:"log,omitempty"`
@@ -116,27 +114,34 @@ func PutTree(ctx context.Context, to *blob.Store, p Point, rank int, t Tree) (Sh
 func (s Shard) isIndex() bool { return strings.HasSuffix(s.Key, indexExtension) }
 func (s Shard) isTree() bool  { return s.isIndex() && s.Name == treeName }
 
-// Trees returns a tree for each shard, in their order. A shard that is a single file gives a
-// tree of that file. The error wraps ErrUnusable if a retry cannot help.
+// isRunnerState reports whether a rank saved the shard through the runner protocol.
+func (s Shard) isRunnerState() bool { return !s.isIndex() && s.Name == "" }
+
+// Trees returns a tree for each shard, in their order, whichever release stored them. A shard of the
+// runner protocol gives a tree of one file without a path. The error wraps ErrUnusable if a retry cannot help.
 func (m Manifest) Trees(ctx context.Context, from *blob.Store) ([]Tree, error) {
 	trees := make([]Tree, len(m.Shards))
 	var total atomic.Int64
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(transfers)
 	for i, s := range m.Shards {
-		if !s.isIndex() {
-			trees[i].Files = []File{{Rank: s.Rank, Path: s.Name, Content: Content{SHA256: s.SHA256, Bytes: s.Bytes}}}
+		if s.isRunnerState() {
+			trees[i].Files = []File{{Rank: s.Rank, Content: Content{SHA256: s.SHA256, Bytes: s.Bytes}}}
 			continue
 		}
 		group.Go(func() (err error) {
-			if s.Bytes > maxTreeBytes || total.Add(s.Bytes) > maxTreesBytes {
+			if s.isIndex() && (s.Bytes > maxTreeBytes || total.Add(s.Bytes) > maxTreesBytes) {
 				return fmt.Errorf("%w: its lists of files exceed %d MiB; delete old checkpoints", ErrUnusable, maxTreesBytes>>20)
 			}
-			trees[i], err = readTree(ctx, from, s)
+			trees[i], err = m.readTree(ctx, from, s)
 			return err
 		})
 	}
-	return trees, group.Wait()
+	if err := group.Wait(); err != nil {
+		return trees, err
+	}
+	m.dateConverted(trees)
+	return trees, nil
 }
 
 // Files returns the files of all trees.
@@ -147,23 +152,44 @@ func Files(trees []Tree) (files []File) {
 	return files
 }
 
-func readTree(ctx context.Context, from *blob.Store, s Shard) (t Tree, err error) {
-	var index bytes.Buffer
-	if err := from.Fetch(ctx, gang.Artifact{Key: s.Key, SHA256: s.SHA256, Bytes: s.Bytes}, &index); err != nil {
-		return t, fetchError(s.Key, err)
+func (m Manifest) readTree(ctx context.Context, from *blob.Store, s Shard) (t Tree, err error) {
+	if s.isTree() {
+		err = fetchList(ctx, from, s.object(), s.Rank, &t)
+	} else {
+		t, err = m.convert(ctx, from, s)
 	}
-	var into any = &t
-	if !s.isTree() {
-		into = &t.Files
-	}
-	if err := json.Unmarshal(index.Bytes(), into); err != nil {
-		return Tree{}, fmt.Errorf("%w: file list of rank %d: %w", ErrUnusable, s.Rank, err)
+	if err != nil {
+		return Tree{}, err
 	}
 	for i, f := range t.Files {
 		if !validPath(f.Path) {
-			return Tree{}, fmt.Errorf("%w: file list of rank %d has the invalid path %q", ErrUnusable, s.Rank, f.Path)
+			return Tree{}, fmt.Errorf("%w: file list of rank %d has the invalid path %.200q", ErrUnusable, s.Rank, f.Path)
 		}
 		t.Files[i].Rank = s.Rank
 	}
 	return t, nil
+}
+
+func (s Shard) object() gang.Artifact {
+	return gang.Artifact{Key: s.Key, SHA256: s.SHA256, Bytes: s.Bytes}
+}
+
+// fetchList decodes an object that lists files of a rank in JSON.
+func fetchList(ctx context.Context, from *blob.Store, object gang.Artifact, rank int, into any) error {
+	var text bytes.Buffer
+	if err := from.Fetch(ctx, object, &text); err != nil {
+		return fetchError(object.Key, err)
+	}
+	if err := json.Unmarshal(text.Bytes(), into); err != nil {
+		return fmt.Errorf("%w: file list of rank %d: %w", ErrUnusable, rank, err)
+	}
+	return nil
+}
+
+// NaturalOrder sorts step-9 before step-10.
+func NaturalOrder(a, b string) int {
+	if len(a) != len(b) {
+		return len(a) - len(b)
+	}
+	return strings.Compare(a, b)
 }

@@ -110,14 +110,6 @@ func pattern(name string) string { return number.ReplaceAllString(name, "0") }
 // siblings is the same for siblings such as step-10 and step-20.
 func siblings(name string) string { return path.Join(path.Dir(name), pattern(path.Base(name))) }
 
-// naturalOrder sorts step-9 before step-10.
-func naturalOrder(a, b string) int {
-	if len(a) != len(b) {
-		return len(a) - len(b)
-	}
-	return strings.Compare(a, b)
-}
-
 // withParents returns the set of the paths and the directories that contain them.
 func withParents(names []string) map[string]bool {
 	all := make(map[string]bool)

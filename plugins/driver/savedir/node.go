@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang/saves"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -135,8 +136,8 @@ func (n *Node) record(now int64, finished func(*Dir, string) bool) {
 		}
 		burst.Asked, n.wroteAt = n.requests > 0, now
 		slices.SortFunc(changes[:count], func(a, b change) int {
-			return cmp.Or(naturalOrder(a.parsed.step, b.parsed.step), cmp.Compare(a.End, b.End),
-				cmp.Compare(a.entry.changed, b.entry.changed), naturalOrder(a.name, b.name))
+			return cmp.Or(checkpoint.NaturalOrder(a.parsed.step, b.parsed.step), cmp.Compare(a.End, b.End),
+				cmp.Compare(a.entry.changed, b.entry.changed), checkpoint.NaturalOrder(a.name, b.name))
 		})
 		for _, c := range changes[:count] {
 			s := c.dir.seriesOf(c.name)

@@ -77,7 +77,7 @@ type placement struct {
 // them. The error wraps checkpoint.ErrUnusable.
 func (m Member) Plan(trees []checkpoint.Tree, savedAt time.Time) (Plan, error) {
 	p := Plan{placements: make(map[int][]placement)}
-	files := withDefaults(checkpoint.Files(trees), savedAt)
+	files := checkpoint.Files(trees)
 	view, warning, err := m.views(trees, files)
 	if err != nil {
 		return p, err
@@ -97,7 +97,7 @@ func (m Member) Plan(trees []checkpoint.Tree, savedAt time.Time) (Plan, error) {
 			}
 			p.placements[dir] = append(p.placements[dir], placed)
 		}
-		slices.SortFunc(p.placements[dir], func(a, b placement) int { return naturalOrder(a.Path, b.Path) })
+		slices.SortFunc(p.placements[dir], func(a, b placement) int { return checkpoint.NaturalOrder(a.Path, b.Path) })
 	}
 	p.chooseSources(m.Dirs(), privateCopyBytes)
 	return p, nil
@@ -125,22 +125,3 @@ func (m Member) histories(trees []checkpoint.Tree, savedAt time.Time) map[int]hi
 }
 
 func (m Member) ranksPerDir() int { return m.Ranks / len(m.Dirs()) }
-
-// withDefaults completes the files of a release's checkpoint, which has no attributes. Their
-// times are distinct, so that all ranks take the same one for the newest.
-func withDefaults(files []checkpoint.File, savedAt time.Time) []checkpoint.File {
-	var names []string
-	for _, f := range files {
-		if f.Seen == 0 {
-			names = append(names, f.Path)
-		}
-	}
-	slices.SortFunc(names, naturalOrder)
-	for i, f := range files {
-		if f.Seen == 0 {
-			position, _ := slices.BinarySearchFunc(names, f.Path, naturalOrder)
-			files[i].Mode, files[i].Modified = 0o600, savedAt.Add(time.Duration(position-len(names))*time.Millisecond).UnixNano()
-		}
-	}
-	return files
-}

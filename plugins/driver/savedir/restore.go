@@ -2,10 +2,8 @@ package savedir
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -19,11 +17,6 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-const (
-	linksFile     = checkpoint.LinksFile
-	maxLinksBytes = 1 << 20
-)
-
 // Restore completes the member's directories once the plan's downloads are in root. It passes
 // each path to chown, parents last, so that the new owner cannot interfere.
 func (m Member) Restore(root *os.Root, p Plan, chown func(name string) error) error {
@@ -33,7 +26,7 @@ func (m Member) Restore(root *os.Root, p Plan, chown func(name string) error) er
 		}
 	}
 	for _, dir := range m.Dirs() {
-		if err := errors.Join(restoreLinksFile(root, dir), setAttributes(root, dir, p.placements[dir]), chownAll(root, ParentName(dir), chown)); err != nil {
+		if err := errors.Join(setAttributes(root, dir, p.placements[dir]), chownAll(root, ParentName(dir), chown)); err != nil {
 			return fmt.Errorf("restore the checkpoint of rank %d: %w", dir, err)
 		}
 	}
@@ -65,11 +58,9 @@ func setAttributes(root *os.Root, dir int, placements []placement) error {
 	for _, p := range slices.Backward(placements) {
 		name, modified := pathOf(dir, p.Path), time.Unix(0, p.Modified)
 		var err error
-		switch {
-		case p.Path == linksFile:
-		case p.Mode.IsDir() || p.Mode.IsRegular():
+		if p.Mode.IsDir() || p.Mode.IsRegular() {
 			err = errors.Join(root.Chtimes(name, modified, modified), root.Chmod(name, p.Mode.Perm()))
-		default:
+		} else {
 			err = setLinkTime(root, name, modified)
 		}
 		if err != nil {
@@ -104,29 +95,6 @@ func chownAll(root *os.Root, dir string, chown func(name string) error) error {
 	return err
 }
 
-// restoreLinksFile replaces linksFile by the symbolic links that it lists.
-func restoreLinksFile(root *os.Root, dir int) error {
-	file := pathOf(dir, linksFile)
-	f, err := root.Open(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	defer f.Close()
-	var targets map[string]string
-	if err := json.NewDecoder(io.LimitReader(f, maxLinksBytes)).Decode(&targets); err != nil {
-		return fmt.Errorf("%w: %s: %w", checkpoint.ErrUnusable, linksFile, err)
-	}
-	for name, target := range targets {
-		link := pathOf(dir, name)
-		if err := errors.Join(root.MkdirAll(path.Dir(link), 0o755), root.Symlink(target, link)); err != nil {
-			return fmt.Errorf("%w: %w", checkpoint.ErrUnusable, err)
-		}
-	}
-	return root.Remove(file)
-}
-
 // Track starts to track the directory of a rank as Restore has left it. pooled says that the
 // plan's contents are in this gang's pool, rather than that of the gang it resumes from.
 func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error) {
@@ -143,20 +111,16 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 	if m.Settings.SharedDir != "" && m.First == 0 { // it reports the markers of all members
 		d.ranks = m.World
 	}
-	// What the plan does not name is implied by a release's checkpoint, or is on a shared file system.
-	links := inherited
-	if i := slices.IndexFunc(p.placements[rank], func(p placement) bool { return p.Path == linksFile }); i >= 0 {
-		links = min(p.placements[rank][i].origin, borrowed)
-	}
+	// What the plan does not name is the parent of what it names, or is on a shared file system.
 	for name, v := range files {
-		d.entries[name] = &entry{version: v, seen: 1, origin: links}
+		d.entries[name] = &entry{version: v, seen: 1, origin: inherited}
 		if v.mode.IsDir() {
 			d.entries[name].origin = borrowed
 		}
 	}
 	for _, placed := range p.placements[rank] {
 		if e := d.entries[placed.Path]; e != nil {
-			e.origin, e.seen = placed.origin, max(placed.Seen, 1)
+			e.origin, e.seen = placed.origin, placed.Seen
 			d.replaceDigest(placed.Path, placed.SHA256)
 			if !e.savedHere() && !d.isMarker(placed.Path) {
 				e.copyOf = placed.SHA256

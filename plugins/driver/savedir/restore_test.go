@@ -195,7 +195,7 @@ func TestRestore_FormatOfRelease2957c51d(t *testing.T) {
 		return checkpoint.Shard{Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes}
 	}
 	var entries []string
-	for name, content := range map[string]string{"run/last.ckpt": "old", "run/last-v1.ckpt": "new", linksFile: `{"latest":"run"}`} {
+	for name, content := range map[string]string{"run/last.ckpt": "old", "run/last-v1.ckpt": "new", ".gangd-links.json": `{"latest":"run"}`} {
 		entries = append(entries, fmt.Sprintf(`{"path":%q,"sha256":%q,"bytes":%d}`, name, put(content, ".state").SHA256, len(content)))
 	}
 	g.newest.Shards = []checkpoint.Shard{put("["+strings.Join(entries, ",")+"]", ".files"), put("[]", ".files")}

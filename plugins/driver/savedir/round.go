@@ -146,7 +146,7 @@ func (r *round) endBurst(d *Dir) {
 			if (ofFirst || r.isFirstRanksShard(d, key)) && r.saves == r.ended+1 && w.modified > markers.previousEnd() {
 				why = max(why, shorten(w.name)+" was deleted before every rank had written its marker")
 			}
-		case w.count > r.saves-r.ended || pattern(step) == pattern(declared) && naturalOrder(step, declared) > 0:
+		case w.count > r.saves-r.ended || pattern(step) == pattern(declared) && checkpoint.NaturalOrder(step, declared) > 0:
 			why = max(why, shorten(w.name)+" was written again before every rank had written its marker")
 			if ofFirst { // any other may be a slow rank's, which would then seem ahead in every round
 				ahead[key] = pathWrites{w.name, 1, w.modified, w.version}
