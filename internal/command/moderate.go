@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"iter"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/gangd/gangd/internal/textfile"
 	"github.com/gangd/gangd/internal/video/moderation"
@@ -125,7 +124,7 @@ func (t *terminal) promptsFrom(args []string) iter.Seq2[string, error] {
 
 func (o *moderateFlags) review(ctx context.Context, reviewer *moderation.Reviewer, prompt string) (moderatedPrompt, error) {
 	text := reviewer.PromptText(o.tenant, prompt, o.negative)
-	if !utf8.ValidString(text) {
+	if textfile.IndexInvalid([]byte(text)) >= 0 {
 		return moderatedPrompt{}, errors.New("the text is not UTF-8")
 	}
 	verdict, err := reviewer.ReviewPrompt(ctx, o.tenant, text, nil)

@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"path/filepath"
-	"unicode/utf8"
 
 	"github.com/hashicorp/hcl/v2/ext/tryfunc"
 	"github.com/zclconf/go-cty/cty"
@@ -49,7 +48,7 @@ func fileFunction(dir string) function.Function {
 				return cty.NilVal, err
 			}
 			content := textfile.Normalize(src)
-			if len(src) > MaxFileBytes || !utf8.Valid(content) {
+			if len(src) > MaxFileBytes || textfile.IndexInvalid(content) >= 0 {
 				return cty.NilVal, fmt.Errorf("%s must be UTF-8 text of at most %d bytes", path, MaxFileBytes)
 			}
 			return cty.StringVal(string(content)), nil

@@ -54,7 +54,7 @@ func (r *gangReader) jsonGang(doc document, o span, into *gang.Spec) {
 	r.gang(file.Body, d, whole, whole, appendRows(nil, d.Name())...)
 }
 
-// document is JSON text in which offsets are turned into lines.
+// document is text in which offsets are turned into lines.
 type document struct {
 	filename string
 	src      []byte
@@ -63,13 +63,18 @@ type document struct {
 // span is a part of a document, in bytes.
 type span struct{ from, to int }
 
+// notUTF8 reports the byte at an offset as invalid.
+func (d document) notUTF8(at int) *hcl.Diagnostic {
+	return fault("", d.at(at, at+1), "Invalid character encoding", "The input is not UTF-8. Save it as UTF-8.")
+}
+
 // objects returns where the document's gangs lie.
 func (d document) objects() ([]span, *hcl.Diagnostic) {
 	if len(d.src) > MaxFileBytes {
 		return nil, fault("", d.at(0, 1), "Too large", fmt.Sprintf("The input has %d bytes; the limit is %d.", len(d.src), MaxFileBytes))
 	}
 	if at := textfile.IndexInvalid(d.src); at >= 0 {
-		return nil, fault("", d.at(at, at+1), "Invalid character encoding", "The input is not UTF-8. Save it as UTF-8.")
+		return nil, d.notUTF8(at)
 	}
 	var whole json.RawMessage
 	dec := json.NewDecoder(bytes.NewReader(d.src))

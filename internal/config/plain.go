@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -41,6 +42,9 @@ func parseExpressions(filename string, src []byte) (*hcl.File, hcl.Diagnostics) 
 	}
 	src = textfile.Normalize(src)
 	file.Bytes = src
+	if at := bytes.IndexByte(src, 0); at >= 0 { // the parser reports other invalid bytes, and allows them in comments
+		return file, hcl.Diagnostics{document{filename, src}.notUTF8(at)}
+	}
 	if d := boundNesting(filename, src); d != nil {
 		return file, hcl.Diagnostics{d}
 	}

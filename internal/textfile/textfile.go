@@ -2,8 +2,6 @@
 package textfile
 
 import (
-	"bufio"
-	"bytes"
 	"io"
 	"unicode/utf8"
 
@@ -11,53 +9,34 @@ import (
 	"golang.org/x/text/transform"
 )
 
-const byteOrderMark = "\ufeff"
-
-// NewReader decodes UTF-16, drops a byte-order mark, and converts CRLF and CR to LF.
-// Invalid UTF-8 passes through, so that the caller can report its position.
+// NewReader decodes text as its byte-order mark says, drops the mark, and converts CRLF and CR to LF.
+// Text without a mark is taken for UTF-8. Invalid bytes pass through, so that the caller can report their position.
 func NewReader(r io.Reader) io.Reader {
-	in := bufio.NewReader(r)
-	head, _ := in.Peek(4) // the next Read repeats a persistent error
-	r = in
-	if order, ok := utf16Order(head); ok {
-		r = unicode.UTF16(order, unicode.UseBOM).NewDecoder().Reader(in)
-	} else if bytes.HasPrefix(head, []byte(byteOrderMark)) {
-		_, _ = in.Discard(len(byteOrderMark))
-	}
-	return transform.NewReader(r, new(lineEnds))
+	return transform.NewReader(r, newDecoder())
 }
 
 // Normalize is NewReader for text in memory. The result can be shorter than src,
 // so check size limits first.
 func Normalize(src []byte) []byte {
-	if _, wide := utf16Order(src); !wide && bytes.IndexByte(src, '\r') < 0 {
-		return bytes.TrimPrefix(src, []byte(byteOrderMark))
-	}
-	out, _ := io.ReadAll(NewReader(bytes.NewReader(src))) // neither conversion can fail
+	out, _, _ := transform.Bytes(newDecoder(), src) // neither conversion can fail
 	return out
 }
 
-// IndexInvalid returns the offset of the first byte that is not valid UTF-8, or -1.
+func newDecoder() transform.Transformer {
+	return transform.Chain(unicode.BOMOverride(transform.Nop), new(lineEnds))
+}
+
+// IndexInvalid returns the offset of the first byte that is not UTF-8 text, or -1.
+// NUL is not text, which also rules out UTF-16 without a byte-order mark.
 func IndexInvalid(src []byte) int {
 	for i := 0; i < len(src); {
 		r, size := utf8.DecodeRune(src[i:])
-		if r == utf8.RuneError && size == 1 {
+		if r == 0 || r == utf8.RuneError && size == 1 {
 			return i
 		}
 		i += size
 	}
 	return -1
-}
-
-// utf16Order recognizes UTF-16 by its byte-order mark, or by two leading Latin characters.
-func utf16Order(b []byte) (unicode.Endianness, bool) {
-	switch {
-	case bytes.HasPrefix(b, []byte{0xff, 0xfe}), len(b) >= 4 && b[0] != 0 && b[1] == 0 && b[2] != 0 && b[3] == 0:
-		return unicode.LittleEndian, true
-	case bytes.HasPrefix(b, []byte{0xfe, 0xff}), len(b) >= 4 && b[0] == 0 && b[1] != 0 && b[2] == 0 && b[3] != 0:
-		return unicode.BigEndian, true
-	}
-	return unicode.BigEndian, false
 }
 
 // lineEnds is a transform.Transformer that converts CRLF and CR to LF.
@@ -71,7 +50,8 @@ func (l *lineEnds) Transform(dst, src []byte, _ bool) (written, read int, err er
 			return written, i, transform.ErrShortDst
 		}
 		if c != '\n' || !l.afterCR {
-			if dst[written] = c; c == '\r' {
+			dst[written] = c
+			if c == '\r' {
 				dst[written] = '\n'
 			}
 			written++

@@ -60,7 +60,11 @@ func open(file string, in io.Reader) (text *bufio.Reader, head string, err error
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, "", &Error{File: file, Line: 1, Problem: err.Error()}
 	}
-	return text, string(peeked), nil
+	head = string(peeked)
+	if before, _, found := strings.Cut(head, "\x00"); found {
+		return nil, "", &Error{File: file, Line: 1 + strings.Count(before, "\n"), Problem: "the file is binary, or UTF-16 without a byte-order mark: save it as CSV in UTF-8"}
+	}
+	return text, head, nil
 }
 
 // detect finds the first line that is a header or an SWF record. If there is none,

@@ -57,6 +57,7 @@ func TestFaultsOfATrace(t *testing.T) {
 		{"elastic descends", head + "1,4,1,,,,4:9;2:12,\n", `t.csv:2:10: elastic = "4:9;2:12": sizes must be in ascending order`, nil},
 		{"elastic without its size", head + "1,4,1,,,,2:9;8:2,\n", `t.csv:2:10: elastic = "2:9;8:2": must include the job's requested size, gpus = 4`, nil},
 		{"long line", head + "1,1,1," + strings.Repeat("a", MaxLineBytes) + ",,,,\n", "t.csv:2: the line is longer than 65536 bytes", nil},
+		{"UTF-16 without a mark", "i\x00d\x00", "t.csv:1: the file is binary, or UTF-16 without a byte-order mark: save it as CSV in UTF-8", nil},
 		{"long text", head + "1," + strings.Repeat("x", 100) + ",1,,,,,\n", `t.csv:2:3: gpus = "` + strings.Repeat("x", 80) + `..": must be a whole number from 1 to 1024`, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {

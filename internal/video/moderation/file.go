@@ -1,6 +1,7 @@
 package moderation
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -110,6 +111,11 @@ func (r *policyReader) file(name string, src []byte) File {
 func (r *policyReader) plain(name string, src []byte) {
 	if len(src) > maxPolicyBytes {
 		r.fault(hcl.Range{Filename: name, Start: hcl.InitialPos, End: hcl.InitialPos}, "File too large", "The file has %d bytes; the limit is %d.", len(src), maxPolicyBytes)
+		return
+	}
+	if at := bytes.IndexByte(src, 0); at >= 0 { // the parser reports other invalid bytes
+		position := hcl.Pos{Line: 1 + bytes.Count(src[:at], []byte("\n")), Column: at - bytes.LastIndexByte(src[:at], '\n'), Byte: at}
+		r.fault(hcl.Range{Filename: name, Start: position, End: position}, "Invalid character encoding", "The file is not UTF-8. Save it as UTF-8.")
 		return
 	}
 	tokens, _ := hclsyntax.LexConfig(src, name, hcl.InitialPos) // a fault is told again by the parser

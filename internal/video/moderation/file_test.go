@@ -89,3 +89,14 @@ func FuzzPolicy(f *testing.F) {
 		}
 	})
 }
+
+func TestUTF16WithoutAByteOrderMarkIsRefusedByName(t *testing.T) {
+	src := []byte("#\x00\n\x00")
+	_, policyErr := ParsePolicy("policy.hcl", src)
+	_, listErr := ParseImages("list", src)
+	for _, err := range []error{policyErr, listErr} {
+		if err == nil || !strings.Contains(err.Error(), "not UTF-8") {
+			t.Errorf("got %v", err)
+		}
+	}
+}

@@ -57,10 +57,14 @@ func ParseImages(name string, src []byte) ([]Known, error) {
 	if len(src) > maxListBytes {
 		return nil, fmt.Errorf("read image list %s: the file has %d bytes; the limit is %d", name, len(src), maxListBytes)
 	}
+	src = textfile.Normalize(src)
+	if bytes.IndexByte(src, 0) >= 0 {
+		return nil, fmt.Errorf("read image list %s: the file is not UTF-8 text; save it as UTF-8", name)
+	}
 	var out []Known
 	var wrong []error
 	line := 0
-	for text := range bytes.Lines(textfile.Normalize(src)) {
+	for text := range bytes.Lines(src) {
 		line++
 		text, _, _ = bytes.Cut(text, []byte("#"))
 		fields := bytes.Fields(text)
