@@ -335,6 +335,9 @@ func (r *reviewer) task(group string, t *api.Task) {
 		if park, memory := settings.ParkBytes>>20, need(t.Resources).MemoryMiB; park > 0 && park >= int64(memory) {
 			r.fault(where+" > config", "park_memory: %dMiB must be less than the task's memory of %dMiB, which includes it: raise resources.memory", park, memory)
 		}
+		if problem := taskconfig.ImageEnvProblem(t.Env); problem != "" && settings.RunsImages {
+			r.fault(where+" > env", "%s", problem)
+		}
 		for _, f := range faults {
 			r.fault(where+" > config", "%v", f)
 		}

@@ -173,6 +173,8 @@ type Settings struct {
 	Launcher     bool
 	RunAsTenant  bool
 	Isolation    gang.Isolation
+	// RunsImages is true if the template has an image, or lets gangs bring one.
+	RunsImages bool
 	// ParkBytes is 0 if lanes park no models.
 	ParkBytes int64
 	// StopTimeout is 0 for the default limits.
@@ -205,6 +207,10 @@ func (c Config) Settings() (Settings, []Fault) {
 	s.Image, s.Launcher = c.Image, len(c.Launcher) > 0
 	s.Isolation = c.Isolation()
 	check("image", c.imageProblem())
+	s.RunsImages = c.Image != "" || slices.Contains(c.AllowOverrides, gang.OverrideImage)
+	if s.RunsImages {
+		check("env", ImageEnvProblem(c.Env))
+	}
 	var problem string
 	s.KillGrace, problem = duration(c.KillGrace, 0, MaxGrace)
 	check("kill_grace", problem)

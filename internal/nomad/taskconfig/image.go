@@ -2,6 +2,7 @@ package taskconfig
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,6 +15,13 @@ var imageCharacters = regexp.MustCompile(`^[A-Za-z0-9\[][\w.:/@\[\]-]*$`)
 
 const maxImageBytes = 400
 
+var (
+	// apptainerMount matches the variables with which Apptainer mounts something in a container.
+	apptainerMount = regexp.MustCompile(`^(APPTAINER|SINGULARITY)_(BIND|BINDPATH|MOUNT|OVERLAY|OVERLAYIMAGE|FUSESPEC|CONFIG_FILE)$`)
+	// apptainerExport matches the variables that Apptainer passes to a container. Its group is their name inside.
+	apptainerExport = regexp.MustCompile(`^(?:APPTAINER|SINGULARITY)ENV_(.+)$`)
+)
+
 func (c Config) imageProblem() string {
 	switch {
 	case len(c.Launcher) > 0 && slices.Contains(c.AllowOverrides, gang.OverrideImage):
@@ -25,4 +33,21 @@ func (c Config) imageProblem() string {
 		return "cannot be combined with launcher: remove one of them"
 	}
 	return ""
+}
+
+// ImageEnvProblem says what to write instead of Apptainer's variables in a task that runs an image,
+// or returns "". They would have no effect, and without its mount a program's output ends with its container.
+func ImageEnvProblem(env map[string]string) string {
+	var remedies []string
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		if apptainerMount.MatchString(name) {
+			remedies = append(remedies, fmt.Sprintf("replace %s with volume and volume_mount blocks", name))
+		} else if match := apptainerExport.FindStringSubmatch(name); match != nil {
+			remedies = append(remedies, fmt.Sprintf("rename %s to %s in env", name, match[1]))
+		}
+	}
+	if len(remedies) == 0 {
+		return ""
+	}
+	return "images do not run under Apptainer: " + strings.Join(remedies, ", and ")
 }

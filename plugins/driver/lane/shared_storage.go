@@ -39,10 +39,10 @@ func launcherMounts(args []string) (mounts []Mount) {
 		}
 		switch flag {
 		case "-v", "--volume":
-			mounts = append(mounts, ParseBind(value))
+			mounts = append(mounts, parseBind(value))
 		case "-B", "--bind":
 			for bind := range strings.SplitSeq(value, ",") {
-				mounts = append(mounts, ParseBind(bind))
+				mounts = append(mounts, parseBind(bind))
 			}
 		case "--mount":
 			options := make(map[string]string)
@@ -56,8 +56,8 @@ func launcherMounts(args []string) (mounts []Mount) {
 	return mounts
 }
 
-// ParseBind reads SOURCE[:TARGET[:OPTIONS]].
-func ParseBind(text string) Mount {
+// parseBind reads SOURCE[:TARGET[:OPTIONS]].
+func parseBind(text string) Mount {
 	parts := append(strings.SplitN(text, ":", 3), "", "")
 	return Mount{Source: parts[0], Target: parts[1], ReadOnly: slices.Contains(strings.Split(parts[2], ","), "ro")}
 }

@@ -1,6 +1,8 @@
 package task
 
 import (
+	"errors"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -17,12 +19,28 @@ func setProgram(c *lane.Config, own taskconfig.Config) (attribute string, err er
 	c.Command, c.Args, c.LauncherLen = argv[0], argv[1:], len(own.Launcher)
 	if own.Image != "" {
 		c.Container = newContainer(c.Env, own.Env)
+		if err := checkImageEnv(c.Env, c.Container.HostEnv); err != nil {
+			return "env", err
+		}
 		return "config.image", container.Check(c.Node.WeightsDir, string(c.AllocDir))
 	}
 	if c.Command, err = process.LookPath(argv[0], c.Env["PATH"], c.TaskDir); c.LauncherLen > 0 { // which finds the command itself
 		return "config.launcher", err
 	}
 	return "config.command", err
+}
+
+// checkImageEnv covers the variables that a template block renders, which the leader cannot see.
+// Those of the node, in hostEnv, may be meant for other templates' launchers.
+func checkImageEnv(env map[string]string, hostEnv []string) error {
+	ofTask := maps.Clone(env)
+	for _, name := range hostEnv {
+		delete(ofTask, name)
+	}
+	if problem := taskconfig.ImageEnvProblem(ofTask); problem != "" {
+		return errors.New(problem)
+	}
+	return nil
 }
 
 // passedOn matches the node's variables that containers need too.

@@ -141,12 +141,14 @@ func TestFaultsAreToldByTheField(t *testing.T) {
 		"long grace":    {hcl: `kill_grace = "1h"`, want: `config.kill_grace: "1h" is not between 0s and 10m0s`},
 		"ready_timeout": {hcl: `ready_timeout = "0s"`, want: `config.ready_timeout: "0s" is not between`},
 		"two at once":   {hcl: "processes = \"x\"\nprotocol = \"y\"", want: "config.processes: \"x\" is neither \"gpu\" nor \"node\"\nconfig.protocol: \"y\""},
-		"no lane":       {spoil: func(t *plugin.TaskConfig) { t.Env = nil }, want: "meta.gangd_lane: "},
-		"no GPUs":       {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv = nil }, want: "device: the task has no GPU"},
-		"mangled GPU":   {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "GPU-c" }, want: `device: the variable GANGD_GPU_GPU_c = "GPU-c"`},
-		"same index":    {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "2:GPU-c" }, want: "both have index 2"},
-		"user":          {spoil: func(t *plugin.TaskConfig) { t.User = "no-such-user" }, want: `user: user "no-such-user"`},
-		"bridge":        {spoil: func(t *plugin.TaskConfig) { t.NetworkNamespace = "/var/run/netns/x" }, want: "network.mode: "},
+		"Apptainer's bind": {hcl: `image = "registry.example/wan:1"`, spoil: func(t *plugin.TaskConfig) { t.Env["APPTAINER_BIND"] = "/data" },
+			want: "env: images do not run under Apptainer: replace APPTAINER_BIND with volume and volume_mount blocks"},
+		"no lane":     {spoil: func(t *plugin.TaskConfig) { t.Env = nil }, want: "meta.gangd_lane: "},
+		"no GPUs":     {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv = nil }, want: "device: the task has no GPU"},
+		"mangled GPU": {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "GPU-c" }, want: `device: the variable GANGD_GPU_GPU_c = "GPU-c"`},
+		"same index":  {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "2:GPU-c" }, want: "both have index 2"},
+		"user":        {spoil: func(t *plugin.TaskConfig) { t.User = "no-such-user" }, want: `user: user "no-such-user"`},
+		"bridge":      {spoil: func(t *plugin.TaskConfig) { t.NetworkNamespace = "/var/run/netns/x" }, want: "network.mode: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			task := soundTask(t, "command = \"sh\"\n"+c.hcl)

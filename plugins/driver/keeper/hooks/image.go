@@ -54,10 +54,9 @@ func (h Image) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 	} else if err != nil {
 		return fmt.Errorf("image %.12s: %w: %v", d.ImageFiles.Digest, machine.ErrPinUnusable, err)
 	}
-	image, apptainer := &launch.Image{Env: containerEnv}, apptainerEnv(d.Lane.Env)
-	apptainer.export(d.Program.Env)
-	if image.Binds, err = apptainer.binds(c.SIF != nil && !own && !d.Lane.RunAsTenant); err != nil {
-		return err
+	image := &launch.Image{Env: containerEnv}
+	if c.SIF != nil && !own && !d.Lane.RunAsTenant { // a template's SIF image was built to run with the host's /tmp
+		image.HostDirs = hostTempDirs
 	}
 	if !own {
 		image.Env = slices.Concat(image.Env, config.Env)

@@ -20,8 +20,8 @@ type Image struct {
 	*container.Runtime
 	// Env holds defaults, which all other variables override.
 	Env []string
-	// Binds are those of a template that was written for Apptainer.
-	Binds []container.Bind
+	// HostDirs are directories of the host that the containers see at the same paths.
+	HostDirs []string
 	// ManyUsers is true if the ranks may change to other users of the image.
 	ManyUsers bool
 }
@@ -81,7 +81,10 @@ func (d *RunDraft) containerSpec(env map[string]string) (s container.Spec) {
 
 // volumeBinds returns the mounts at paths that the template or the gang has chosen.
 func (d *LaneDraft) volumeBinds() []container.Bind {
-	binds := slices.Clone(d.Image.Binds)
+	var binds []container.Bind
+	for _, dir := range d.Image.HostDirs {
+		binds = append(binds, container.Bind{Source: dir, Target: dir})
+	}
 	for _, v := range d.Overrides.Destinations() { // as in Docker, a relative one starts at the root
 		binds = append(binds, container.Bind{Source: gang.VolumePath(v.Source), Target: filepath.Join("/", v.Destination), ReadOnly: v.ReadOnly})
 	}
