@@ -73,16 +73,16 @@ func (c *classifier) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func videoConfig(classifier, alias string, models ...string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `
+webhooks {
+  private_addresses = true
+  plain_http        = true
+}
 videos {
   default = "ddim"
   aliases = { ddim = %q }
   classifier {
     url     = "http://%s/v1/moderations"
     timeout = "2s"
-  }
-  webhooks {
-    private_addresses = true
-    plain_http        = true
   }
   cors {
     origins = ["http://%s"]

@@ -90,6 +90,7 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Rep
 	isolation := doctor.Isolation{Templates: c.templates, Nodes: c.facts.Nomad.Nodes, PublicBlobDir: c.publicBlobDir}
 	report.Warnings = slices.Concat(c.skipped, report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
 	report.Findings = slices.Concat(report.Findings, isolation.Findings(), checkModeration(cfg.Videos), c.classifier)
+	report.Findings = append(report.Findings, doctor.RemovedDriverSettings(c.facts.Nomad.Nodes)...)
 	if len(c.classifier) > 0 {
 		c.validation.Outage = video.Outage{} // the finding names its cause
 	}

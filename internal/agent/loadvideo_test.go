@@ -21,15 +21,15 @@ import (
 	"github.com/gangd/gangd/internal/video/media/mediatest"
 )
 
-const clipConfig = `videos {
+const clipConfig = `webhooks {
+  private_addresses = true
+  plain_http        = true
+}
+videos {
   default = "sim"
   classifier {
     url   = %q
     batch = %d
-  }
-  webhooks {
-    private_addresses = true
-    plain_http        = true
   }
   model "sim" {
     template = "sim"

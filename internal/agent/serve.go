@@ -243,7 +243,7 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 	return leader.LoopConfig{
 		Core: coordinator.Config{
 			Weights: cfg.Weights, Capacity: cfg.Capacity, Policy: cfg.Policy, RequiredCheck: cfg.RequiredCheck,
-			Rules: cfg.Rules, ReadyTimeout: cfg.Start.ReadyTimeout, LaneIdle: cfg.Start.LaneIdle, Lease: link.Lease, NodeTimeout: cfg.Limits.NodeTimeout,
+			Rules: cfg.Rules, ReadyTimeout: cfg.Start.ReadyTimeout, LaneIdle: cfg.Start.LaneIdle, Lease: link.Lease,
 			MaxQueue: cfg.Limits.Queue, MaxOpening: cfg.Limits.LanesOpening, MaxFinished: maxFinished, Retention: cfg.Retention.Gangs,
 			BlobOutageTimeout: cfg.Blob.OutageTimeout,
 		},

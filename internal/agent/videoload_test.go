@@ -21,14 +21,14 @@ const moderationTakes = 5 * time.Second
 
 // offered is what the agent is told of videos: a model whose gangs pass the time, a classifier, and
 // receivers that are on this machine.
-const offered = `videos {
+const offered = `webhooks {
+  private_addresses = true
+  plain_http        = true
+}
+videos {
   default = "sim"
   max_live = 1000000
   classifier { url = %q }
-  webhooks {
-    private_addresses = true
-    plain_http = true
-  }
   model "sim" {
     template = "sim"
     sizes = ["1280x720"]

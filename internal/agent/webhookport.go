@@ -29,8 +29,7 @@ func (webhookService) NewSecret() string { return webhook.NewSecret().Reveal() }
 
 // newWebhookService completes the configuration of a studio, and creates it.
 func newWebhookService(cfg *config.Agent, studio service.Config, endings service.Endings, store *consul.Store) webhookService {
-	allowed := cfg.AllowedWebhooks()
-	rules := webhook.Rules{Private: allowed.PrivateAddresses, PlainHTTP: allowed.PlainHTTP}
+	rules := webhook.Rules{Private: cfg.Webhooks.PrivateAddresses, PlainHTTP: cfg.Webhooks.PlainHTTP}
 	studio.Records = recordsPort{store}
 	studio.Endings = endings
 	studio.Mailer = mailer{webhook.NewSender(rules, net.DefaultResolver), studio.Log}

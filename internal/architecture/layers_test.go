@@ -22,7 +22,7 @@ var layers = []layer{
 	// Pure cores.
 	{name: "model", pure: true, libraries: []string{"github.com/hashicorp/go-version", "github.com/ryanuber/go-glob"},
 		values:   map[string][]string{module + "internal/timespan": {"Parse"}},
-		packages: []string{"nomad/feasibility", "gang", "gang/attrs", "gang/saves", "config/decode", "handle", "auth", "check", "policy", "scheduler/cluster", "fleet/catalog", "fleet/weights"}},
+		packages: []string{"nomad/feasibility", "gang", "gang/attrs", "gang/saves", "config/decode", "config/removed", "handle", "auth", "check", "policy", "scheduler/cluster", "fleet/catalog", "fleet/weights"}},
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
 		"scheduler", "scheduler/fairshare", "scheduler/forecast", "scheduler/placement", "scheduler/preemption",
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",

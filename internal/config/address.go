@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -101,8 +100,6 @@ var levels = decode.Check(decode.Texts, func(list []string) error {
 	}
 	return nil
 })
-
-var absolutePath = decode.Where(decode.Text, path.IsAbs, "is %q, but must be an absolute path")
 
 // escapeGlob makes a path match itself alone.
 func escapeGlob(path string) string {

@@ -48,11 +48,8 @@ type Agent struct {
 	RequiredCheck check.Requirement
 	// NomadNamespaces has the tenant of each namespace whose jobs may submit gangs.
 	NomadNamespaces map[string]string
-	// ImageWorkDir is ignored. Releases converted images there.
-	ImageWorkDir string
 	// Videos is nil where no videos are made.
-	Videos *Videos
-	// Webhooks is the top-level block. See AllowedWebhooks.
+	Videos   *Videos
 	Webhooks Webhooks
 }
 
@@ -129,8 +126,6 @@ type Start struct{ ReadyTimeout, LaneIdle time.Duration }
 // Limits bound what an agent holds at once.
 type Limits struct {
 	Queue, SubmissionsInFlight int
-	// NodeTimeout is the lost_after of tiers that do not set it; 0 keeps their defaults.
-	NodeTimeout time.Duration
 	// LanesOpening limits the lanes that wait for placement in Nomad.
 	LanesOpening int
 	// UploadsPerDayMiB limits the files that one tenant uploads per UTC day.

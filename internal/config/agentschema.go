@@ -24,6 +24,7 @@ func newAgentReader() *agentReader {
 	r := &agentReader{agent: defaultAgent()}
 	r.rulesReader = newRulesReader(&r.bodyReader, &r.agent.Rules)
 	r.extend = r.policyOf
+	r.checkRemoved = true
 	return r
 }
 
@@ -58,7 +59,7 @@ func (r *agentReader) file(body hcl.Body) {
 					"check`](../operate/nodes.md#check-a-cluster). The [circuit breaker](../operate/nodes.md#circuit-breaker) limits how many stay out after a failure."},
 			{kind: "weights", read: r.weights,
 				doc: "Tunes the [distribution of weights and images](../guides/models.md#weight-distribution) to the nodes."},
-			{kind: "webhooks", read: r.webhooks(&a.Webhooks),
+			{kind: "webhooks", read: r.webhooks,
 				doc: "Relaxes the rule that [webhooks](../guides/pipelines.md#get-notified) go only to public addresses over HTTPS."},
 			{kind: "audit",
 				doc: "Writes the audit log, one JSON line for each change and each denied request, to a file instead of the agent's log.",
@@ -131,11 +132,6 @@ func (r *agentReader) connectionBlocks() []nested {
 func (r *agentReader) resourceBlocks() []nested {
 	a := r.agent
 	return []nested{
-		{kind: "images",
-			doc: "Accepted for compatibility. Importing [container images](../guides/models.md#container-images) needs no local disk.",
-			read: r.only(
-				attribute{name: "work_dir", set: decode.Into(&a.ImageWorkDir, absolutePath), doc: "An absolute path, which is ignored."},
-			)},
 		{kind: "start",
 			doc: "Configures how lanes open and close.",
 			read: r.only(
@@ -164,8 +160,6 @@ func (r *agentReader) resourceBlocks() []nested {
 				attribute{name: "uploads_per_day", set: size(&a.Limits.UploadsPerDayMiB), def: `"4GiB"`,
 					doc: "The total size of the files that one tenant may upload per UTC day. A tenant can also upload at most 10,000 files a " +
 						"day."},
-				attribute{name: "node_timeout", set: durationBetween(&a.Limits.NodeTimeout, 900*time.Millisecond, gang.MaxLostAfter),
-					doc: "The `lost_after` of every tier that does not set its own. Values under 3 seconds count as 3 seconds."},
 				attribute{name: "lanes_opening", set: numberBetween(&a.Limits.LanesOpening, 1, 65_536), def: "32",
 					doc: "The maximum number of lanes that Nomad has yet to place. Further lanes wait in tier order, and that wait does not " +
 						"count against `ready_timeout`."},

@@ -54,6 +54,10 @@ type bodyReader struct {
 	diags hcl.Diagnostics
 	// observe, unless nil, is given the schema of each body. A schema exists only while its body is read.
 	observe func(hcl.Body, []attribute, []nested)
+	// checkRemoved is set for the formats that the table of package removed covers.
+	checkRemoved bool
+	// path has the kinds of the blocks around the body that is being read.
+	path []string
 }
 
 // places says where the attributes of a body were read, and which of them
@@ -85,6 +89,7 @@ func (r *bodyReader) read(body hcl.Body, attributes []attribute, blocks ...neste
 	if r.observe != nil {
 		r.observe(body, attributes, blocks)
 	}
+	body = r.rejectRemoved(body)
 	schema := &hcl.BodySchema{Attributes: make([]hcl.AttributeSchema, 0, len(attributes)), Blocks: make([]hcl.BlockHeaderSchema, 0, len(blocks))}
 	for _, a := range attributes {
 		schema.Attributes = append(schema.Attributes, hcl.AttributeSchema{Name: a.name, Required: a.required})
@@ -164,6 +169,8 @@ func (r *bodyReader) blocks(n nested, found hcl.Blocks) {
 				fmt.Sprintf("Only one is allowed; the first is at %s:%d.", found[0].DefRange.Filename, found[0].DefRange.Start.Line)))
 			continue
 		}
+		r.path = append(r.path, n.kind)
 		n.read(block)
+		r.path = r.path[:len(r.path)-1]
 	}
 }

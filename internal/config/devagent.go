@@ -10,33 +10,52 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// LoadDevAgent is LoadAgent for `gangd dev`, whose first file is generated. Each file may have a
-// videos block, which overrides those before it, and whose paths are relative to that file.
-func LoadDevAgent(paths ...string) (*Agent, error) { return loadAgent(paths, mergeVideos) }
+// LoadDevAgent is LoadAgent for `gangd dev`, whose first file is generated. Each file may have a videos
+// and a webhooks block, which override those before them. The paths in a videos block are relative to its file.
+func LoadDevAgent(paths ...string) (*Agent, error) { return loadAgent(paths, mergeDevFiles) }
 
-// mergeVideos merges the syntax, so that it needs no knowledge of most settings, and errors keep
+// mergeDevFiles merges the syntax, so that it needs no knowledge of most settings, and errors keep
 // their positions. A second block in one file remains a duplicate.
-func mergeVideos(files []*hcl.File) hcl.Body {
-	var bodies []hcl.Body
-	var videos []*hclsyntax.Block
+func mergeDevFiles(files []*hcl.File) hcl.Body {
+	overridden := new(hclsyntax.Body)
+	bodies := []hcl.Body{overridden}
+	var videos, webhooks []*hclsyntax.Block
 	for _, file := range files {
 		body := *file.Body.(*hclsyntax.Body)
-		if i := slices.IndexFunc(body.Blocks, isBlock("videos")); i >= 0 {
-			videos = append(videos, body.Blocks[i])
-			body.Blocks = slices.Delete(slices.Clone(body.Blocks), i, i+1)
-		}
+		videos = append(videos, takeFirst(&body, "videos")...)
+		webhooks = append(webhooks, takeFirst(&body, "webhooks")...)
 		bodies = append(bodies, &body)
 	}
-	if len(videos) == 0 {
-		return hcl.MergeBodies(bodies)
+	if len(videos) > 0 {
+		yieldToModels(videos[0].Body, videos[1:])
+		for _, block := range videos[1:] {
+			resolvePaths(block.Body)
+		}
+		overridden.Blocks = append(overridden.Blocks, overrideAll(videos))
 	}
-	merged := videos[0]
-	yieldToModels(merged.Body, videos[1:])
-	for _, block := range videos[1:] {
-		resolvePaths(block.Body)
+	if len(webhooks) > 0 {
+		overridden.Blocks = append(overridden.Blocks, overrideAll(webhooks))
+	}
+	return hcl.MergeBodies(bodies)
+}
+
+// takeFirst removes the first block of a kind from a body, and returns it, or no block.
+func takeFirst(body *hclsyntax.Body, kind string) []*hclsyntax.Block {
+	i := slices.IndexFunc(body.Blocks, isBlock(kind))
+	if i < 0 {
+		return nil
+	}
+	taken := body.Blocks[i : i+1]
+	body.Blocks = slices.Delete(slices.Clone(body.Blocks), i, i+1)
+	return taken
+}
+
+func overrideAll(blocks []*hclsyntax.Block) *hclsyntax.Block {
+	merged := blocks[0]
+	for _, block := range blocks[1:] {
 		merged = override(merged, block)
 	}
-	return hcl.MergeBodies(append([]hcl.Body{&hclsyntax.Body{Blocks: hclsyntax.Blocks{merged}}}, bodies...))
+	return merged
 }
 
 func isBlock(kind string, labels ...string) func(*hclsyntax.Block) bool {

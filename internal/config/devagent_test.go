@@ -64,8 +64,8 @@ func TestLoadDevAgent_MergesCatalogs(t *testing.T) {
 			if strings.Join(models, " ") != c.models || strings.Join(aliases, " ") != c.aliases || catalog.Default != c.fallback {
 				t.Errorf("models %v, aliases %v, default %s; want %s; %s; %s", models, aliases, catalog.Default, c.models, c.aliases, c.fallback)
 			}
-			if a.Videos.Webhooks != (Webhooks{PrivateAddresses: true, PlainHTTP: true}) {
-				t.Errorf("the built-in webhook settings are lost: %+v", a.Videos.Webhooks)
+			if a.Webhooks != (Webhooks{PrivateAddresses: true, PlainHTTP: true}) {
+				t.Errorf("the built-in webhook settings are lost: %+v", a.Webhooks)
 			}
 		})
 	}
@@ -73,7 +73,7 @@ func TestLoadDevAgent_MergesCatalogs(t *testing.T) {
 
 func TestLoadDevAgent_MergesSettingsAndResolvesPaths(t *testing.T) {
 	paths := devFiles(t,
-		videosBlock(`moderation = "policy.hcl"`, `aliases = { ddim = "wan" }`, modelBlock("wan"), `webhooks { plain_http = false }`),
+		videosBlock(`moderation = "policy.hcl"`, `aliases = { ddim = "wan" }`, modelBlock("wan")),
 		videosBlock("classifier {", `url = "http://127.0.0.1:1"`, `token_file = "../token"`, "}")+"tenant \"a\" {\nvideos { live = 3 }\n}")
 	a, err := LoadDevAgent(paths...)
 	if err != nil {
@@ -83,11 +83,21 @@ func TestLoadDevAgent_MergesSettingsAndResolvesPaths(t *testing.T) {
 	if v.Moderation != filepath.Join(paths[2], "../policy.hcl") || v.Classifier.TokenFile != filepath.Join(paths[3], "../../token") {
 		t.Errorf("moderation = %s, token_file = %s", v.Moderation, v.Classifier.TokenFile)
 	}
-	if v.Webhooks != (Webhooks{PrivateAddresses: true}) || v.Limits["a"].Live != 3 || v.Catalog.Aliases["ddim"] != "wan" {
+	if v.Limits["a"].Live != 3 || v.Catalog.Aliases["ddim"] != "wan" {
 		t.Errorf("videos = %+v", v)
 	}
 	if a, err = LoadDevAgent(devFiles(t, videosBlock(`moderation = "/etc/policy.hcl"`))...); err != nil || a.Videos.Moderation != "/etc/policy.hcl" {
 		t.Errorf("with an absolute path: %+v, %v", a, err)
+	}
+}
+
+func TestLoadDevAgent_MergesWebhooks(t *testing.T) {
+	a, err := LoadDevAgent(devFiles(t, "webhooks { plain_http = false }")...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := (Webhooks{PrivateAddresses: true}); a.Webhooks != want {
+		t.Errorf("got %+v, want %+v", a.Webhooks, want)
 	}
 }
 
@@ -98,8 +108,8 @@ func TestLoadDevAgent_ErrorsNameTheUsersLine(t *testing.T) {
 		videosBlock(`aliases = { a = "none" }`):           "user.hcl:2: Invalid aliases",
 		videosBlock(`colour = "red"`):                     "user.hcl:2: Unsupported argument",
 		videosBlock(`model "a" {}`):                       "user.hcl:2: Missing required argument",
-		videosBlock(`webhooks { plain_http = "maybe" }`):  "user.hcl:2: Invalid plain_http",
-		videosBlock("webhooks {}", "webhooks {}"):         "user.hcl:3: Duplicate webhooks block",
+		"\nwebhooks { plain_http = \"maybe\" }":           "user.hcl:2: Invalid plain_http",
+		"webhooks {}\nwebhooks {}":                        "user.hcl:2: Duplicate webhooks block",
 		videosBlock(modelBlock("wan"), modelBlock("wan")): "user.hcl:14: Duplicate video model",
 		"videos {}\nvideos {}":                            "user.hcl:2: Duplicate videos block",
 	} {

@@ -115,7 +115,6 @@ func tenantPolicy(t *policy.Tenant) []attribute {
 		{name: "idle_timeout", set: decode.Into(&t.IdleTimeout, attrs.IdleTimeout), def: "unlimited",
 			doc: "Fails the tenant's gangs when their GPUs have been [idle](../operate/monitoring.md#gpu-utilization) this long. It is " +
 				"at least `30s`. In a `tenant` block, `0s` lifts the limit of `tenant_defaults`, but not that of a tier."},
-		{name: "private_storage", set: boolean(&t.PrivateStorage), def: "false", doc: "Deprecated. It has no effect, because no gang waits for another's writes."},
 		{name: "max_constraint_sets", set: numberBetween(&t.MaxConstraintSets, 1, maxCount), def: fmt.Sprintf("`%d`", policy.DefaultMaxConstraintSets),
 			doc: "The maximum number of different combinations of `constraints` and `volumes` among the tenant's unfinished gangs."},
 		{name: "max_cpu_per_gpu", set: numberBetween(&t.MaxCPUPerGPU, 0, maxCount), def: "0",

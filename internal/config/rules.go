@@ -120,13 +120,7 @@ func (r *rulesReader) tier(b *hcl.Block) {
 		{name: "lost_writer_wait", set: decode.Into(&t.LostWriterWait, durationOrUnlimited), def: `"0s"`,
 			doc: "How long a gang's restart waits for its lost node to flush its [late writes](../operate/recovery.md#late-writes) or to reboot. " +
 				"`\"unlimited\"` removes the time limit."},
-		{name: "restart_unfenced", set: boolean(&t.RestartUnfenced),
-			doc: "Deprecated. `true` has no effect. `false` sets the default of `lost_writer_wait` to one hour."},
 	})
-	_, hasWait := found.at["lost_writer_wait"]
-	if _, given := found.at["restart_unfenced"]; given && !t.RestartUnfenced && !hasWait {
-		t.LostWriterWait = time.Hour
-	}
 	if _, given := found.at["grace"]; given {
 		t.ScaledGrace = false
 	}

@@ -111,9 +111,6 @@ func TestTier_LostWriterWait(t *testing.T) {
 		``:                               0,
 		`lost_writer_wait = "30m"`:       30 * time.Minute,
 		`lost_writer_wait = "unlimited"`: gang.UnlimitedWait,
-		`restart_unfenced = true`:        0,
-		`restart_unfenced = false`:       time.Hour,
-		"restart_unfenced = false\nlost_writer_wait = \"0s\"": 0,
 	} {
 		for format, rules := range rulesByFormat(t, "tier \"production\" {\n"+attributes+"\n}") {
 			i := slices.IndexFunc(rules.Tiers, func(tier scheduler.Tier) bool { return tier.Name == "production" })

@@ -153,6 +153,7 @@ type scenarioReader struct {
 func newScenarioReader() *scenarioReader {
 	r := &scenarioReader{scenario: &Scenario{Rules: scheduler.Config{Levels: []string{"leaf"}}}}
 	r.rulesReader = newRulesReader(&r.bodyReader, &r.scenario.Rules)
+	r.checkRemoved = true
 	return r
 }
 

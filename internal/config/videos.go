@@ -41,7 +41,6 @@ type Videos struct {
 	// have.
 	MaxLive, MaxEnded int
 	MaxValidating     int
-	Webhooks          Webhooks
 	Serving           video.Serving
 }
 
@@ -117,8 +116,6 @@ func (r *agentReader) videos(b *hcl.Block) {
 		nested{kind: "cors", read: r.cors, doc: "Lets web pages on other origins use the video API."},
 		nested{kind: "classifier", read: func(b *hcl.Block) { v.Classifier = r.classifier(b) },
 			doc: "Sends prompts, input images and frames to a moderation service that is compatible with OpenAI's `/v1/moderations`."},
-		nested{kind: "webhooks", read: r.webhooks(&v.Webhooks),
-			doc: "Has the same effect as the top-level [`webhooks`](#webhooks) block. What either block allows is allowed for all webhooks."},
 		nested{kind: "limits", read: func(b *hcl.Block) { r.read(b.Body, limitsOf(&limits)) },
 			doc: "Limits each tenant's use of the video API. A limit of 0 is unlimited. The expected cost of unfinished videos counts " +
 				"toward the daily quotas."},

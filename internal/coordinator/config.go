@@ -37,8 +37,6 @@ type Config struct {
 	BlobOutageTimeout time.Duration
 	// Lease is how long a keeper that is not autonomous runs without any agent.
 	Lease time.Duration
-	// NodeTimeout is the lost_after of tiers that do not set it; 0 keeps their defaults.
-	NodeTimeout time.Duration
 	// LaneIdle is how long a lane stays open without a gang; 0 disables idle lanes.
 	LaneIdle time.Duration
 	// MaxQueue limits the queued gangs. MaxFinished limits the ended gangs that are not archived.

@@ -49,22 +49,18 @@ func (w *world) wantRunning(id gang.ID) {
 
 func TestSilence_LostAfter(t *testing.T) {
 	for name, c := range map[string]struct {
-		tier                     string
-		nodeTimeout, ofTier, own time.Duration
-		want                     time.Duration
+		tier        string
+		ofTier, own time.Duration
+		want        time.Duration
 	}{
-		"interactive":  {tier: "interactive", want: 15 * time.Second},
-		"production":   {tier: "production", want: 2 * time.Minute},
-		"background":   {tier: "background", want: 10 * time.Minute},
-		"node_timeout": {tier: "background", nodeTimeout: 5 * time.Second, want: 5 * time.Second},
-		"the floor":    {tier: "background", nodeTimeout: time.Second, want: reconnectGrace},
-		"the tier":     {tier: "production", nodeTimeout: 5 * time.Second, ofTier: time.Minute, want: time.Minute},
-		"the gang":     {tier: "production", ofTier: time.Minute, own: time.Hour, want: time.Hour},
+		"interactive": {tier: "interactive", want: 15 * time.Second},
+		"production":  {tier: "production", want: 2 * time.Minute},
+		"background":  {tier: "background", want: 10 * time.Minute},
+		"the tier":    {tier: "production", ofTier: time.Minute, want: time.Minute},
+		"the gang":    {tier: "production", ofTier: time.Minute, own: time.Hour, want: time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := autonomousWorld(t, 2)
-			w.nodeTimeout = c.nodeTimeout
-			w.failOver()
 			w.setTiers(func(tier *scheduler.Tier) {
 				if tier.Name == c.tier {
 					tier.LostAfter = c.ofTier

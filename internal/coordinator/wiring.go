@@ -59,7 +59,7 @@ func (c *Core) createOwners() {
 	c.queue, c.results = gangs.NewQueue(c.step, c.engine, c.gangs, c.templates, c.demand), gangs.NewPublisher(c.step, c.gangs)
 	c.caches = caches.New(c.step, c.engine, c.nodes, cfg.Weights, c.gangs.StateOf)
 	c.caches.Lacks = c.templateNodes.Lacks
-	c.lanes = lanes.NewPool(lanes.Config{Fence: cfg.Fence, Lease: cfg.Lease, NodeTimeout: cfg.NodeTimeout, LaneIdle: cfg.LaneIdle},
+	c.lanes = lanes.NewPool(lanes.Config{Fence: cfg.Fence, Lease: cfg.Lease, LaneIdle: cfg.LaneIdle},
 		c.step, c.engine, c.gangs, c.templates, c.caches, c.ledger, func(node string) float64 { return c.pools.HourlyPrice(node) })
 	c.estimator = estimates.New(c.step, c.engine, cfg.Fence)
 	c.checkpoints = checkpoints.New(c.step, c.engine, c.gangs, c.estimator, c.stopper, cfg.Fence)

@@ -104,8 +104,7 @@ type world struct {
 	// onRound, if set, receives the event of each round of the engine.
 	onRound func(scheduler.Event)
 	// saving has the checkpoints that this term has ordered, until their commits are acknowledged.
-	saving      map[msg.Run]orderedSave
-	nodeTimeout time.Duration
+	saving map[msg.Run]orderedSave
 }
 
 type simNode struct {
@@ -186,7 +185,7 @@ func (w *world) boot(perLeaf int) {
 	w.core = NewCore(Config{
 		Rules: rules, Policy: w.policy, AuditTimers: true, MaxOpening: w.maxOpening,
 		Fence: w.term(), SealKey: "secret", ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: cmp.Or(w.maxFinished, 1000),
-		LaneIdle: w.laneIdle, NodeTimeout: w.nodeTimeout, Retention: w.retention, Capacity: w.capacity, RequiredCheck: w.requiredCheck,
+		LaneIdle: w.laneIdle, Retention: w.retention, Capacity: w.capacity, RequiredCheck: w.requiredCheck,
 		Applied: func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) {
 			w.events = appendRecent(w.events, ev)
 			if w.onRound != nil {

@@ -76,7 +76,7 @@ func gangdTemplate(dir string, o Options) template {
 		"name": gangdName, "log_level": "info", "blob_url": "file://" + filepath.Join(dir, "blob"),
 		"http_address": p.address(gangdHTTP), "link_address": p.address(gangdLink), "link_advertise": "",
 		"consul_address": p.ConsulURL(), "nomad_address": p.NomadURL(), "namespace": "default", "node_pool": "default",
-		"ready_timeout": "60s", "lane_idle": "5m", "node_timeout": "", "protected": "",
+		"ready_timeout": "60s", "lane_idle": "5m", "protected": "",
 		"operator_token": "", "jobs_namespace": jobsNamespace, "production": false,
 		"tenant_images": len(o.Configs) == 0, // those may have the one tenant_defaults block
 	}}

@@ -11,7 +11,7 @@ const (
 // CodeNodeSuspect means that a member of a placed gang is on a silent node.
 const CodeNodeSuspect Code = "node_suspect"
 
-// DefaultLostAfter applies if neither the gang, its tier nor limits.node_timeout sets lost_after.
+// DefaultLostAfter applies if neither the gang nor its tier sets lost_after.
 func DefaultLostAfter(tier string) time.Duration {
 	switch tier {
 	case "interactive":

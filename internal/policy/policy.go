@@ -54,8 +54,6 @@ type Tenant struct {
 	MaxConstraintSets int
 	// User runs its gangs of templates with run_as = "tenant". If it is empty, gangd assigns one.
 	User gang.UnixUser
-	// PrivateStorage has no effect. Configurations of release 0.4 set it.
-	PrivateStorage bool
 }
 
 // Allowlist holds names, in which * matches any text. A nil list allows every name, and an empty one none.

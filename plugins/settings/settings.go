@@ -87,9 +87,6 @@ var Driver = []Setting{
 	{Name: "port_range", Type: schema.String, Implied: "ephemeral ports",
 		Doc: "The TCP ports that gangd chooses on this node, such as `\"61000-61099\"`: `MASTER_PORT`, the listeners for `mpirun` and " +
 			"weights, and the last one for network probes. It does not confine NCCL, gloo or MPI."},
-	{Name: "lane_namespace", Type: schema.String, Implied: "the leader's `nomad.namespace`",
-		Doc: "The Nomad namespace of lanes. For jobs in other namespaces, the driver starts nothing but [handles](#handles). Set it " +
-			"only while agents run release 0.3 or earlier, which do not announce theirs."},
 	{Name: "allow_weak_isolation", Type: schema.Bool, Implied: "`false`",
 		Doc: "Runs tenants' code even where [an old kernel](../operate/install.md#supported-hosts) cannot isolate it. " +
 			"`gangd doctor` then warns of the risk. It has no effect from Linux 5.14 on."},

@@ -160,7 +160,6 @@ locals {
       tls_dir        = local.tls_dir
       ready_timeout  = var.ready_timeout
       lane_idle      = var.lane_idle
-      node_timeout   = var.node_timeout
       protected      = var.protected
       operator_token = local.operator_token
     }), local.pools_config, file(coalesce(var.videos, "${path.module}/videos.hcl"))])

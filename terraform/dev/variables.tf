@@ -142,12 +142,6 @@ variable "weights_cache" {
   default     = true
 }
 
-variable "node_timeout" {
-  description = "The agent's limits.node_timeout. If empty, the agent's default applies."
-  type        = string
-  default     = ""
-}
-
 variable "lane_idle" {
   description = "How long an idle lane keeps its weights loaded for the next gang. \"0s\" closes it immediately."
   type        = string

@@ -1,14 +1,14 @@
 
+# The receivers of a development cluster are on the same machine.
+webhooks {
+  private_addresses = true
+  plain_http        = true
+}
+
 # What may be asked for at /v1/videos. The reference runner makes small videos without a GPU.
 videos {
   default = "ddim"
   aliases = { ddim = "ddim-1" }
-
-  # The receivers of a development cluster are on the same machine.
-  webhooks {
-    private_addresses = true
-    plain_http        = true
-  }
 
   model "ddim-1" {
     description = "Shapes that move through simple scenes: gangd's reference runner"

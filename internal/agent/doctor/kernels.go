@@ -34,19 +34,27 @@ func (i Isolation) describeNodes(prefix string, attributesOf func(gang.Isolation
 		}
 	}
 	for _, attribute := range slices.Sorted(maps.Keys(templates)) {
-		nodes := make(map[string][]string) // by text
-		for _, n := range i.Nodes {
-			if text := n.Attributes[attribute]; text != "" && n.Ready {
-				nodes[text] = append(nodes[text], n.Name)
-			}
-		}
+		nodes := namesByAttribute(i.Nodes, attribute)
 		for _, text := range slices.Sorted(maps.Keys(nodes)) {
-			slices.Sort(nodes[text])
 			problem := fmt.Sprintf("%s %s: %s", prefix, listSome(templates[attribute]), text)
 			out = append(out, Finding{Where: listSome(nodes[text]), Problem: problem, Do: supportedHosts})
 		}
 	}
 	return out
+}
+
+// namesByAttribute returns the sorted names of the ready nodes that have an attribute, by its value.
+func namesByAttribute(nodes []Node, attribute string) map[string][]string {
+	names := make(map[string][]string)
+	for _, n := range nodes {
+		if value := n.Attributes[attribute]; value != "" && n.Ready {
+			names[value] = append(names[value], n.Name)
+		}
+	}
+	for _, group := range names {
+		slices.Sort(group)
+	}
+	return names
 }
 
 func listSome(names []string) string {

@@ -31,11 +31,6 @@ videos {
     origins = ["https://app.example"]
   }
 
-  webhooks {
-    private_addresses = false # default
-    plain_http        = false # default
-  }
-
   # What each tenant may have that has no block of its own; default: no limits.
   limits {
     per_minute    = 60

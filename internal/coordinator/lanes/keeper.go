@@ -156,7 +156,7 @@ func (p *Pool) startLease(l *Lane, within time.Duration) {
 
 // LostAfter returns the setting for a gang's next attempt.
 func (x *Index) LostAfter(g Gang) time.Duration {
-	return max(reconnectGrace, cmp.Or(g.Spec().LostAfter, x.engine.Tier(g.Tier()).LostAfter, x.cfg.NodeTimeout, gang.DefaultLostAfter(g.Tier())))
+	return cmp.Or(g.Spec().LostAfter, x.engine.Tier(g.Tier()).LostAfter, gang.DefaultLostAfter(g.Tier()))
 }
 
 // Awaited reports whether the keeper has connected only to earlier leaders.

@@ -20,8 +20,8 @@ import (
 
 // Config has the settings of the same names in coordinator.Config. They are fixed for a term.
 type Config struct {
-	Fence                        gang.Fence
-	Lease, NodeTimeout, LaneIdle time.Duration
+	Fence           gang.Fence
+	Lease, LaneIdle time.Duration
 }
 
 // Gang is what the pool reads of a gang.

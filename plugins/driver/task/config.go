@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -50,7 +51,6 @@ type nodeConfig struct {
 	IMEXChannels  []string `codec:"imex_channels"`
 	Rails         []string `codec:"rails"`
 	Spot          string   `codec:"spot"`
-	LaneNamespace string   `codec:"lane_namespace"`
 	VideoDecoders int      `codec:"video_decoders"`
 
 	MaxProcessesPerGPU int `codec:"max_processes_per_gpu"`
@@ -66,6 +66,9 @@ type nodeConfig struct {
 
 	PartialOutputMaxMiB  int    `codec:"partial_output_max_mib"`
 	PartialOutputTimeout string `codec:"partial_output_timeout"`
+
+	// RemovedLaneNamespace is only reported: see removedSchema.
+	RemovedLaneNamespace string `codec:"lane_namespace"`
 }
 
 // nodeDefaults is the block with nothing in it.
@@ -73,7 +76,7 @@ var nodeDefaults = nodeConfig{StateDir: settings.StateDir, WeightsDir: settings.
 	PartialOutputMaxMiB: settings.PartialOutputMaxMiB, PartialOutputTimeout: settings.PartialOutputTimeout, MaxProcessesPerGPU: settings.MaxProcessesPerGPU,
 	VideoDecoders: defaultDecoders()}
 
-var nodeSchema = settings.Schema(settings.Driver)
+var nodeSchema = settings.Schema(slices.Concat(settings.Driver, removedSchema()))
 
 // decodeNodeConfig reads the plugin block. Its errors name the field.
 func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/config/removed"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/nomad/plugin"
@@ -81,6 +82,9 @@ func (d *Driver) TaskConfigSchema() *schema.Spec { return taskSchema }
 func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint)) error {
 	d.begun.Do(func() {
 		c := d.node()
+		if message := c.removedSettingsError(); message != "" {
+			d.log.Error("ignoring a removed setting", "error", message)
+		}
 		d.recoverAllocDirs(c)
 		go collect(c.StateDir, d.log)
 		limits, _ := c.partialOutputLimits() // decodeNodeConfig has checked them
@@ -108,6 +112,9 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 	}
 	for name, text := range probeKernel().attributes(d.node().AllowWeakIsolation) {
 		fingerprint.Attributes[name] = plugin.StringAttribute(text)
+	}
+	if message := d.node().removedSettingsError(); message != "" {
+		fingerprint.Attributes[removed.DriverAttribute] = plugin.StringAttribute(message)
 	}
 	return d.reportUploads(ctx, fingerprint, report)
 }

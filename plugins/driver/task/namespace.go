@@ -28,9 +28,10 @@ func (n *laneNamespace) learn(name string) {
 	n.once.Do(func() { close(n.heard) })
 }
 
-// check refuses a task outside the namespace want, or if that is empty, outside the leader's.
-func (n *laneNamespace) check(ctx context.Context, ofTask, want string) error {
-	if want == "" && ofTask != "" {
+// check refuses a task outside the leader's namespace.
+func (n *laneNamespace) check(ctx context.Context, ofTask string) error {
+	var want string
+	if ofTask != "" {
 		ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 		defer cancel()
 		select {
@@ -41,7 +42,7 @@ func (n *laneNamespace) check(ctx context.Context, ofTask, want string) error {
 		}
 	}
 	if want != "" && ofTask != want {
-		return fmt.Errorf("lanes run only in the namespace %q (lane_namespace): to submit a gang, set gpus in config", want)
+		return fmt.Errorf("lanes run only in the namespace %q: to submit a gang, set gpus in config", want)
 	}
 	return nil
 }

@@ -8,23 +8,20 @@ import (
 
 func TestLaneNamespace_Check(t *testing.T) {
 	for name, c := range map[string]struct {
-		leaders    []string
-		configured string
-		allowed    bool
+		leaders []string
+		allowed bool
 	}{
-		"the leader's":               {leaders: []string{"gpu"}, allowed: true},
-		"another":                    {leaders: []string{"default"}},
-		"changed":                    {leaders: []string{"default", "gpu"}, allowed: true},
-		"only an old leader":         {leaders: []string{""}, allowed: true},
-		"an old leader after a new":  {leaders: []string{"default", ""}},
-		"configured, with no leader": {configured: "gpu", allowed: true},
-		"configured otherwise":       {leaders: []string{"gpu"}, configured: "default"},
+		"the leader's":              {leaders: []string{"gpu"}, allowed: true},
+		"another":                   {leaders: []string{"default"}},
+		"changed":                   {leaders: []string{"default", "gpu"}, allowed: true},
+		"only an old leader":        {leaders: []string{""}, allowed: true},
+		"an old leader after a new": {leaders: []string{"default", ""}},
 	} {
 		n := newLaneNamespace()
 		for _, announced := range c.leaders {
 			n.learn(announced)
 		}
-		if err := n.check(t.Context(), "gpu", c.configured); (err == nil) != c.allowed {
+		if err := n.check(t.Context(), "gpu"); (err == nil) != c.allowed {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -33,7 +30,7 @@ func TestLaneNamespace_Check(t *testing.T) {
 func TestLaneNamespace_NeedsALeader(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := newLaneNamespace().check(ctx, "default", ""); !errors.Is(err, context.Canceled) {
+	if err := newLaneNamespace().check(ctx, "default"); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want it to wait", err)
 	}
 }

@@ -55,7 +55,7 @@ func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (start
 	if isUploadHold(config) {
 		return d.startUploadHold(config, time.Now())
 	}
-	if err := d.namespace.check(ctx, config.Namespace, d.node().LaneNamespace); err != nil { // before any mount or process of root
+	if err := d.namespace.check(ctx, config.Namespace); err != nil { // before any mount or process of root
 		return started, err
 	}
 	if err := checkPinning(config); err != nil {

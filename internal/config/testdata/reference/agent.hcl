@@ -9,7 +9,6 @@ topology {}
 start {}
 limits {}
 retention {}
-images {}
 weights {}
 
 tls {
@@ -58,7 +57,6 @@ videos {
   limits {}
   classifier { url = "https://moderation.example" }
   cors { origins = ["https://app.example"] }
-  webhooks {}
 }
 
 webhooks {}
