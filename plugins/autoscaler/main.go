@@ -13,6 +13,6 @@ var version = "dev"
 func main() {
 	plugins.Serve(func(log hclog.Logger) any {
 		hclog.SetDefault(log) // for package guard
-		return &apmPlugin{log: log}
+		return new(apmPlugin)
 	})
 }

@@ -4,11 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/nomad-autoscaler/plugins/apm"
 	"github.com/hashicorp/nomad-autoscaler/plugins/base"
 	"github.com/hashicorp/nomad-autoscaler/sdk"
@@ -20,8 +18,8 @@ import (
 // pluginName must equal the name of the binary.
 const pluginName = "gangd-autoscaler"
 
-const noGuardWarning = "guard_socket is not set, so scaling in can remove a node before it has uploaded its partial output and logs: " +
-	"set guard_socket, and use it as each target's nomad_address"
+var errNoGuard = errors.New("guard_socket is required, because a node could otherwise be removed before it has uploaded its files: " +
+	`set guard_socket = "PATH", and nomad_address = "unix://PATH" in the config of each target block`)
 
 // recoverable rewords the two phrases for which Autoscaler 0.5.0 stops every policy for
 // ten seconds and forgets the actions in progress (isUnrecoverableError in its policy manager).
@@ -30,11 +28,8 @@ var recoverable = strings.NewReplacer("connection refused", "connection was refu
 // apmPlugin never caches or guesses a count: an error leaves a pool as it is, whereas a
 // wrong count removes nodes.
 type apmPlugin struct {
-	log    hclog.Logger
 	agents atomic.Pointer[agents]
-	// proxy is nil without guard_socket.
-	proxy   atomic.Pointer[guard.Proxy]
-	warning sync.Once
+	proxy  atomic.Pointer[guard.Proxy]
 }
 
 var _ apm.APM = (*apmPlugin)(nil)
@@ -49,12 +44,13 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 	if err != nil {
 		return err
 	}
-	proxy, err := startGuard(config)
+	socket := strings.TrimPrefix(config["guard_socket"], "unix://")
+	if socket == "" {
+		return errNoGuard
+	}
+	proxy, err := guard.Listen(socket, nomad.ConfigFromNamespacedMap(config))
 	if err != nil {
 		return fmt.Errorf("guard_socket: %w", err)
-	}
-	if proxy == nil {
-		p.warning.Do(func() { p.log.Warn(noGuardWarning) })
 	}
 	if old := p.proxy.Swap(proxy); old != nil {
 		_ = old.Close() // nothing is buffered
@@ -63,15 +59,6 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 		old.http.CloseIdleConnections()
 	}
 	return nil
-}
-
-// startGuard returns nil if guard_socket is not set. It accepts a path or a unix:// URL.
-func startGuard(config map[string]string) (*guard.Proxy, error) {
-	socket := strings.TrimPrefix(config["guard_socket"], "unix://")
-	if socket == "" {
-		return nil, nil
-	}
-	return guard.Listen(socket, nomad.ConfigFromNamespacedMap(config))
 }
 
 // Query returns the current wanted count of the named pool, whatever the time range.
@@ -95,6 +82,9 @@ func (p *apmPlugin) wanted(name string) (int, error) {
 	a := p.agents.Load()
 	if a == nil {
 		return 0, errors.New("the plugin is not configured")
+	}
+	if err := p.proxy.Load().CheckUsed(); err != nil {
+		return 0, fmt.Errorf("query pool %q: %w", name, err)
 	}
 	pools, err := a.pools()
 	if err != nil {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/nomad-autoscaler/sdk"
+	"github.com/hashicorp/nomad-autoscaler/sdk/helper/scaleutils"
 	"github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
@@ -41,11 +44,32 @@ func serve(t *testing.T, handler http.HandlerFunc) *httptest.Server {
 	return s
 }
 
+// configured returns a plugin with a guard that a target has used.
 func configured(t *testing.T, config map[string]string) *apmPlugin {
 	t.Helper()
-	p := &apmPlugin{log: hclog.NewNullLogger()}
-	must(t, p.SetConfig(config))
+	p := withUnusedGuard(t, config)
+	listNodes(t, "unix://"+config["guard_socket"])
 	return p
+}
+
+// withUnusedGuard adds the settings of a guard to config.
+func withUnusedGuard(t *testing.T, config map[string]string) *apmPlugin {
+	t.Helper()
+	config["guard_socket"] = socketPath(t)
+	config["nomad_address"] = serve(t, respond(http.StatusOK, `[]`)).URL
+	p := new(apmPlugin)
+	must(t, p.SetConfig(config))
+	t.Cleanup(func() { p.proxy.Load().Close() })
+	return p
+}
+
+// listNodes does what the Autoscaler's targets do before each query.
+func listNodes(t *testing.T, nomadAddress string) {
+	t.Helper()
+	target, err := scaleutils.NewClusterScaleUtils(&api.Config{Address: nomadAddress}, hclog.NewNullLogger())
+	must(t, err)
+	_, err = target.IsPoolReady(map[string]string{sdk.TargetConfigKeyClass: "spot"})
+	must(t, err)
 }
 
 // socketPath avoids t.TempDir, whose paths can be too long for a socket.
@@ -84,28 +108,32 @@ func TestQueryServesTheWantedCount(t *testing.T) {
 	wantError(t, p, "spot", `pool "spot"`)
 }
 
-func TestWithoutTheGuardItWarnsOnceAndServesCounts(t *testing.T) {
-	var log strings.Builder
-	p := &apmPlugin{log: hclog.New(&hclog.LoggerOptions{Output: &log})}
-	config := map[string]string{"address": serve(t, respond(http.StatusOK, twoPools)).URL}
-
-	must(t, p.SetConfig(config))
-	atStartup := log.String()
-	if strings.Count(atStartup, "[WARN]") != 1 || !strings.Contains(atStartup, "guard_socket") {
-		t.Errorf("want one warning about guard_socket, got %q", atStartup)
+func TestWithoutAGuardSocketItDoesNotStart(t *testing.T) {
+	p := new(apmPlugin)
+	err := p.SetConfig(map[string]string{"address": serve(t, respond(http.StatusOK, twoPools)).URL})
+	if !errors.Is(err, errNoGuard) {
+		t.Errorf("got %v, want %v", err, errNoGuard)
 	}
+	wantError(t, p, "spot", "not configured")
+}
 
-	wantCount(t, p, "spot", 7)
-	must(t, p.SetConfig(config))
-	wantCount(t, p, "on-demand", 0)
-	if log.String() != atStartup {
-		t.Errorf("queries and a reload added to the log:\n%s", log.String())
+func TestQueryServesNoCountToATargetThatBypassesTheGuard(t *testing.T) {
+	config := map[string]string{"address": serve(t, respond(http.StatusOK, twoPools)).URL}
+	p := withUnusedGuard(t, config)
+	guardAddress := "unix://" + config["guard_socket"]
+
+	// The second round follows a reload, which may have changed the target.
+	for range 2 {
+		listNodes(t, config["nomad_address"])
+		wantError(t, p, "spot", fmt.Sprintf("set nomad_address = %q", guardAddress))
+		listNodes(t, guardAddress)
+		wantCount(t, p, "spot", 7)
+		must(t, p.SetConfig(config))
 	}
 }
 
-func TestWithTheGuardItForwardsToNomadAndDoesNotWarn(t *testing.T) {
-	var log strings.Builder
-	p := &apmPlugin{log: hclog.New(&hclog.LoggerOptions{Output: &log})}
+func TestTheGuardForwardsToNomad(t *testing.T) {
+	p := new(apmPlugin)
 	socket := socketPath(t)
 	config := map[string]string{
 		"address":       serve(t, respond(http.StatusOK, twoPools)).URL,
@@ -117,7 +145,6 @@ func TestWithTheGuardItForwardsToNomadAndDoesNotWarn(t *testing.T) {
 		config["guard_socket"] = setting
 		must(t, p.SetConfig(config))
 		defer p.proxy.Load().Close()
-		wantCount(t, p, "spot", 7)
 
 		target, err := api.NewClient(&api.Config{Address: "unix://" + socket})
 		must(t, err)
@@ -126,15 +153,12 @@ func TestWithTheGuardItForwardsToNomadAndDoesNotWarn(t *testing.T) {
 			t.Errorf("guard_socket = %q: got %q, %v; want Nomad's response", setting, leader, err)
 		}
 	}
-	if log.Len() > 0 {
-		t.Errorf("want an empty log, got %q", log.String())
-	}
 }
 
 func TestFailureIsNeverZero(t *testing.T) {
 	for name, handler := range map[string]http.HandlerFunc{
 		"failover":          respond(http.StatusServiceUnavailable, `{"error": {"code": "no_leader", "message": "no leader"}}`),
-		"older agent":       http.NotFound,
+		"not found":         http.NotFound,
 		"no pools":          respond(http.StatusOK, `{"pools": []}`),
 		"another service":   respond(http.StatusOK, `{}`),
 		"truncated":         respond(http.StatusOK, twoPools[:len(twoPools)-5]),
@@ -201,6 +225,7 @@ func TestInvalidConfigKeepsThePreviousOne(t *testing.T) {
 		"ca_cert:":                 {"address": url, "ca_cert": missing},
 		"must start with https://": {"address": url, "ca_cert": tlstest.New(t).File},
 		"positive duration":        {"address": url, "timeout": "0s"},
+		"guard_socket is required": {"address": url},
 		"guard_socket:":            {"address": url, "guard_socket": socketPath(t), "nomad_address": "ftp://nomad.test"},
 	} {
 		if err := p.SetConfig(config); err == nil || !strings.Contains(err.Error(), phrase) {

@@ -76,7 +76,7 @@ func autoscalerList(t *testing.T) string {
 	entries := []configtest.Entry{
 		{Name: "address", Facts: []string{"required"}, Doc: "The URLs of gangd's agents, separated by commas. If one fails, the plugin tries the next."},
 		{Name: "ca_cert", Facts: []string{"default: the system's roots"}, Doc: "The file of the CA that verifies the agents."},
-		{Name: "guard_socket", Doc: "A Unix socket, in a directory with mode 0700, for each target's `nomad_address`, as `unix://PATH`. It forwards to Nomad, " +
+		{Name: "guard_socket", Facts: []string{"required"}, Doc: "A Unix socket, in a directory with mode 0700, for each target's `nomad_address`, as `unix://PATH`. It forwards to Nomad, " +
 			"but [prevents the removal](../operate/autoscaling.md#the-upload-guard) of nodes with files to upload."},
 		{Name: "timeout", Facts: []string{defaultFact(`"5s"`)}, Doc: "The time limit for each agent."},
 		{Name: "tls_server_name", Facts: []string{"default: the host of the URL"}, Doc: "The name to expect in the agents' certificates."},

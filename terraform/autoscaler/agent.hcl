@@ -21,7 +21,7 @@ apm "gangd" {
     ca_cert    = "/etc/nomad-autoscaler/gangd-ca.pem"
     token_file = "/etc/nomad-autoscaler/gangd.token"
 
-    # A proxy for Nomad that protects nodes with files to upload. Its directory must belong to the Autoscaler, with mode 0700.
+    # Required: a proxy for Nomad that protects nodes with files to upload. Its directory must belong to the Autoscaler, with mode 0700.
     guard_socket = "/opt/nomad-autoscaler/run/guard.sock"
   }
 }

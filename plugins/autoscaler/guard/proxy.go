@@ -18,6 +18,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/nomad/api"
@@ -29,6 +30,7 @@ const headerTimeout = 10 * time.Second
 type Proxy struct {
 	server   http.Server
 	listener net.Listener
+	used     atomic.Bool
 }
 
 // Listen replaces any socket at path. Its directory must be private, because requests get Nomad's client certificate.
@@ -57,9 +59,23 @@ func Listen(path string, nomad *api.Config) (*Proxy, error) {
 	listener.SetUnlinkOnClose(false) // after a reload, the path is its successor's
 	p := &Proxy{listener: listener}
 	p.server.ReadHeaderTimeout = headerTimeout
-	p.server.Handler = handler
+	p.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		p.used.Store(true)
+		handler.ServeHTTP(w, r)
+	})
 	go func() { _ = p.server.Serve(listener) }() // until Close
 	return p, nil
+}
+
+// CheckUsed fails until the proxy has received a request. A target lists Nomad's nodes before each query of its
+// policy, so a failure at a query means that the target bypasses the guard. Requests do not identify their
+// target, so one target that uses the guard hides another that does not.
+func (p *Proxy) CheckUsed() error {
+	if p.used.Load() {
+		return nil
+	}
+	return fmt.Errorf("no target has used the upload guard, so a node could be removed before it has uploaded its files: "+
+		`set nomad_address = "unix://%s" in the config of each target block, and restart the Autoscaler`, p.listener.Addr())
 }
 
 // Close accepts no more requests, but lets those in progress finish.
