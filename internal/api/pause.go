@@ -11,8 +11,7 @@ import (
 
 const maxStopTimeout = 7 * 24 * time.Hour
 
-// stopRoute serves a stop after a last save. For a cancel, that is not a parameter of the plain
-// route, because an older agent would ignore it and delete the checkpoints.
+// stopRoute serves a stop after a last save.
 func (s *Server) stopRoute(action gang.StopAction, path, id, summary string) rest.Route {
 	return rest.Route{
 		Method: "POST", Path: path, Access: rest.Tenants, ID: id, Summary: summary,

@@ -7,45 +7,24 @@ import (
 	"io"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// WriteJSON returns what tells records as JSON, one object a line. That a stop
-// was called off has no line: the gang's next one shows it.
+// WriteJSON returns a function that writes each record as one line of JSON. A stop
+// that was called off has no line: the gang's next one shows it.
 func WriteJSON(w io.Writer) func(Record) error {
 	return func(r Record) error {
-		for _, f := range jsonFacts(r.Fact) {
-			line, err := encode(Record{r.At, r.Gang, f})
-			if err == nil {
-				_, err = w.Write(line)
-			}
-			if err != nil {
-				return fmt.Errorf("write event %s %s: %w", r.Gang, f.Event(), err)
-			}
+		if _, calledOff := r.Fact.(CalledOff); calledOff {
+			return nil
+		}
+		line, err := encode(r)
+		if err == nil {
+			_, err = w.Write(line)
+		}
+		if err != nil {
+			return fmt.Errorf("write event %s %s: %w", r.Gang, r.Fact.Event(), err)
 		}
 		return nil
 	}
-}
-
-// jsonFacts returns the lines for a fact. Readers of the released format account for a save by
-// the stop's cause, so a move is written as a preemption with an additional line and field.
-func jsonFacts(f Fact) []Fact {
-	switch f := f.(type) {
-	case CalledOff:
-		return nil
-	case Moving:
-		return []Fact{f, Preempting(f)}
-	case Stopped:
-		if f.Cause == scheduler.Moved {
-			return []Fact{movedStop{Stopped{scheduler.Preempted, f.Lost}, true}}
-		}
-	}
-	return []Fact{f}
-}
-
-type movedStop struct {
-	Stopped
-	Moved bool `json:"moved"`
 }
 
 // encode makes one object of what all records have and what the fact adds.
