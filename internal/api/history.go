@@ -2,9 +2,7 @@ package api
 
 import (
 	"context"
-	"errors"
 	"net/http"
-	"regexp"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -89,10 +87,6 @@ func rowView(g gang.Status) client.Gang {
 	return out
 }
 
-// generatedKey matches the keys that gangd/client draws for each submission, and repeats only
-// for seconds.
-var generatedKey = regexp.MustCompile(`^[A-Z2-7]{26}$`)
-
 // replay returns the gangs that an earlier request with the same idempotency key created, if any.
 // Submit also finds those that are all in Consul.
 func (s *Server) replay(r *http.Request, specs []gang.Spec) ([]gang.Status, error) {
@@ -100,9 +94,6 @@ func (s *Server) replay(r *http.Request, specs []gang.Spec) ([]gang.Status, erro
 		return nil, nil
 	}
 	gangs, err := s.history.Replay(r.Context(), specs)
-	if errors.Is(err, gang.ErrKeyUnchecked) && generatedKey.MatchString(r.Header.Get("Idempotency-Key")) {
-		return nil, nil // released clients must be able to submit during a blob store outage
-	}
 	if q, isTenant := s.queue(r).(tenantQueue); isTenant && err == nil {
 		return q.redactAll(r.Context(), gangs)
 	}

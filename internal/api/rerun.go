@@ -47,8 +47,6 @@ func repeated(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
 		return gang.Spec{}, gang.RefuseField("resume", "%s has no checkpoint block", g.ID)
 	}
 	spec := updateOf(body.UpdateRequest).Apply(g.Spec.Request())
-	// Acceptance overwrites these, but a rerun's idempotency digest includes them and must survive an upgrade.
-	spec.ReadyTimeout, spec.MemberNeed, spec.Training, spec.RunAs = g.Spec.ReadyTimeout, g.Spec.MemberNeed, g.Spec.Training, g.Spec.RunAs
 	if g.Array != nil {
 		spec.Array = strconv.Itoa(g.Array.Index) // the element alone, with its index
 	}

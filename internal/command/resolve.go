@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,9 +87,6 @@ func lookup(ctx context.Context, c *client.Client, arg string, purpose intent) (
 	}
 	filter := client.GangFilter{Prefix: arg, Limit: gang.MaxArraySize + 1, SkipArchive: true}
 	recent, err := c.Gangs(ctx, filter)
-	if filter.SkipArchive = false; rejectsFilter(err) { // an earlier agent lists no archive anyway
-		recent, err = c.Gangs(ctx, filter)
-	}
 	if err != nil {
 		return target{}, err
 	}
@@ -101,14 +97,13 @@ func lookup(ctx context.Context, c *client.Client, arg string, purpose intent) (
 		return found, err
 	}
 	if len(recent.Gangs) == 0 {
+		filter.SkipArchive = false
 		if recent, err = listPages(ctx, c, filter, maxLookupPages); err != nil {
 			return target{}, err
 		}
 	}
 	return lookupPrefix(ctx, c, arg, recent)
 }
-
-func rejectsFilter(err error) bool { return client.ErrorCode(err) == client.CodeInvalidParameter }
 
 func isNotFound(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
@@ -143,13 +138,6 @@ func lookupName(ctx context.Context, c *client.Client, name string, purpose inte
 	named := func(filter client.GangFilter) (client.Gangs, error) {
 		filter.Name, filter.Sort, filter.GroupArrays = name, client.SortNewest, true
 		list, err := listPages(ctx, c, filter, maxLookupPages)
-		if rejectsFilter(err) { // an earlier agent
-			gangs := slices.DeleteFunc(slices.Clone(recent), func(g client.Gang) bool {
-				return !hasName(name)(g) || filter.State == client.AnyActive && g.State.Terminal()
-			})
-			slices.SortStableFunc(gangs, func(a, b client.Gang) int { return cmp.Compare(b.Seq, a.Seq) })
-			list, err = client.Gangs{Gangs: gangs}, nil
-		}
 		list.Gangs = firstOfGroups(list.Gangs)
 		return list, err
 	}

@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"errors"
-	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
@@ -25,8 +24,6 @@ type archivedWorld struct {
 	archive  *archive.Archive
 	archived world
 	down     bool
-	// released rejects the parameters that release 2957c51d does not know.
-	released bool
 }
 
 func (w *archivedWorld) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
@@ -98,14 +95,7 @@ func startArchivedWorld(t *testing.T) (*archivedWorld, session) {
 	if err := errors.Join(err, apiErr); err != nil {
 		t.Fatal(err)
 	}
-	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
-		if q := r.URL.Query(); w.released && (q.Has("group") || q.Has("archived")) {
-			r.URL.RawQuery = "unknown=1"
-		} else if w.released {
-			r.URL.RawQuery += "&archived=false"
-		}
-		s.Handler().ServeHTTP(out, r)
-	}))
+	server := httptest.NewServer(s.Handler())
 	t.Cleanup(server.Close)
 	return w, session{address: server.URL}
 }
@@ -128,10 +118,4 @@ func TestLookup_WithoutTheArchive(t *testing.T) {
 	w, s := startArchivedWorld(t)
 	w.down = true
 	compareSession(t, "history-outage", s, "status", "status -all -quiet", "cancel train-b", "cancel train-big", "wait sweep", "cancel -all -dry-run")
-}
-
-func TestLookup_WithAReleasedAgent(t *testing.T) {
-	w, s := startArchivedWorld(t)
-	w.released, w.gangs = true, append(w.gangs, w.archived.gangs[:2]...)
-	compareSession(t, "history-released", s, "status -quiet", "status -name train", "cancel train", "cancel twin", "cancel train-b")
 }

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -99,8 +98,8 @@ func tierRows(s client.Shares) [][]string {
 		if r.MinShare > 0 {
 			share = strconv.FormatFloat(r.MinShare*100, 'g', 3, 64) + " %"
 		}
-		if sampled := cmp.Or(r.FirstSteps, r.Starts); r.TargetMillis > 0 && sampled > 0 { // older agents count starts
-			met = fmt.Sprintf("%d of %d", r.Met, sampled)
+		if r.TargetMillis > 0 && r.FirstSteps > 0 {
+			met = fmt.Sprintf("%d of %d", r.Met, r.FirstSteps)
 		}
 		median, warm := "", ""
 		if r.Attempts > 0 {

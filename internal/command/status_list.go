@@ -88,23 +88,15 @@ func listPages(ctx context.Context, c *client.Client, filter client.GangFilter, 
 
 func (t *terminal) fetchGangs(ctx context.Context, c *client.Client, filter client.GangFilter, o listOptions) (list client.Gangs, err error) {
 	queueOrder := filter.Sort == "" && filter.Cursor == "" && !o.asJSON
-	preferred := filter
 	if queueOrder && !o.all { // in queue order, gangs would move between the pages of -all
-		preferred.Sort = client.SortQueue
+		filter.Sort = client.SortQueue
 	}
-	grouped := preferred
-	grouped.GroupArrays = !o.asJSON && !o.quiet && filter.Array == ""
-	// Earlier agents reject the group parameter, or also sort.
-	for _, f := range slices.Compact([]client.GangFilter{grouped, preferred, filter}) {
-		if o.all {
-			list.Gangs, err = t.collectGangs(ctx, c, f)
-			list.Total = len(list.Gangs)
-		} else {
-			list, err = listPages(ctx, c, f, maxListPages)
-		}
-		if !rejectsFilter(err) {
-			break
-		}
+	filter.GroupArrays = !o.asJSON && !o.quiet && filter.Array == ""
+	if o.all {
+		list.Gangs, err = t.collectGangs(ctx, c, filter)
+		list.Total = len(list.Gangs)
+	} else {
+		list, err = listPages(ctx, c, filter, maxListPages)
 	}
 	if queueOrder {
 		sortQueue(list.Gangs)

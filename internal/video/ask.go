@@ -50,13 +50,6 @@ func (a *Ask) WithImages() Request {
 	return r
 }
 
-// LegacySum is the Sum under which releases without model inputs stored the request: they ignored these fields.
-func (a *Ask) LegacySum() string {
-	r := a.WithImages()
-	r.AspectRatio, r.Frames, r.FPS, r.Inputs, r.Texts, r.Images = "", 0, 0, nil, nil, nil
-	return r.Sum(a.Tenant)
-}
-
 // Receipt is what a client is told beside the video.
 type Receipt struct {
 	// Replayed: it was accepted before.

@@ -13,8 +13,6 @@ type (
 	// Create asks for a video. Its record has all that does not depend on others.
 	Create struct {
 		Record Record
-		// LegacySum is Ask.LegacySum.
-		LegacySum string
 		// Again: the client says that it asked before, and heard no answer.
 		Again bool
 		// Keyless is set if the request has no idempotency key.

@@ -65,7 +65,7 @@ func (d *Desk) before(in Create) (*entry, error) {
 		return nil, nil
 	case v.rec.Deleted:
 		return nil, fmt.Errorf("%w by a deleted video: use a new key for each video", ErrKeyTaken)
-	case v.rec.Sum != in.Record.Sum && !v.rec.MatchesLegacy(in.LegacySum):
+	case v.rec.Sum != in.Record.Sum:
 		return nil, fmt.Errorf("%w by another request: use a new key for each video", ErrKeyTaken)
 	}
 	return v, nil

@@ -2,7 +2,6 @@ package video
 
 import (
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"testing"
 
@@ -30,28 +29,6 @@ func TestPlan_MatchesTheRelease(t *testing.T) {
 		digest := sha256.Sum256(fmt.Append(nil, string(spec.Params), spec.GPUs, spec.Estimate, spec.Elastic, string(gang.Encode(spec.Inputs))))
 		if got := fmt.Sprintf("sum %s, cost %s, gang %x", request.Sum("a"), p.Cost, digest[:6]); got != want {
 			t.Errorf("got %q, want %q; params: %s", got, want, spec.Params)
-		}
-	}
-}
-
-// Release 2957c51d ignored aspect_ratio, so it is not in the sums that it stored.
-func TestCreate_RetryAcrossAnUpgradeIsReplayed(t *testing.T) {
-	for _, c := range []struct{ legacy, keyless bool }{{true, false}, {true, true}, {false, false}, {false, true}} {
-		w, original := newWorld(t), request("a", "1", nil)
-		if c.legacy {
-			original.Plan.FPS = 0
-		}
-		id := w.mustCreate(original)
-		retry := request("a", "1", func(r *Request) { r.AspectRatio = "16:9" })
-		if c.keyless {
-			retry.ID = NewID(secret, "a", "drawn")
-		}
-		sum := (&Ask{Tenant: "a", Request: retry.Request}).LegacySum()
-		a, _ := w.ask(func(reply int) Input {
-			return Create{Record: retry, LegacySum: sum, Again: c.keyless, Keyless: c.keyless, Reply: reply}
-		})
-		if replayed := a.Replayed && a.Video.ID == id; replayed != c.legacy || errors.Is(a.Err, ErrKeyTaken) != (!c.legacy && !c.keyless) {
-			t.Errorf("%+v: replayed %t, error %v", c, replayed, a.Err)
 		}
 	}
 }

@@ -40,16 +40,9 @@ func (d *Desk) lastIdentical(sum string) *entry {
 	return nil
 }
 
-// MatchesLegacy reports whether an earlier release created the video for a request with this Ask.LegacySum.
-// Retries are most likely during an upgrade, when the leader changes.
-func (r *Record) MatchesLegacy(sum string) bool { return r.Plan.FPS == 0 && r.Sum == sum }
-
 // retried returns the video that a retry without a key repeats, or nil.
 func (d *Desk) retried(in *Create) *entry {
 	v := d.lastIdentical(in.Record.Sum)
-	if old := d.lastIdentical(in.LegacySum); v == nil && old != nil && old.rec.MatchesLegacy(in.LegacySum) {
-		v = old
-	}
 	if v == nil || v.rec.NoReplay {
 		return nil
 	}

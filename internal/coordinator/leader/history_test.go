@@ -253,8 +253,8 @@ func TestReplay_DuringAnOutage(t *testing.T) {
 			{"", "", http.StatusCreated},
 			{"nightly", "", http.StatusServiceUnavailable},
 			{"nightly", "true", http.StatusCreated},
-			{"nightly", "", http.StatusCreated}, // Consul has it now
-			{"ABCDEFGHIJKLMNOPQRSTUVWX27", "", http.StatusCreated},
+			{"nightly", "", http.StatusCreated},                               // Consul has it now
+			{"ABCDEFGHIJKLMNOPQRSTUVWX27", "", http.StatusServiceUnavailable}, // a key of the Go client is no exception
 		} {
 			if w, _ := s.call("POST", "/v1/gangs", gangJSON("sea", ""), "Idempotency-Key", c.key, client.NewKeyHeader, c.isNew); w.Code != c.want {
 				s.t.Errorf("%+v: %s", c, w.Body)

@@ -35,9 +35,8 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 	if t.damaged[video.Key(r.ID)] {
 		return v, receipt, fmt.Errorf("create video: %w by a video with a corrupt record: use a new key", video.ErrKeyTaken)
 	}
-	legacySum := ask.LegacySum()
 	if ask.Key != "" {
-		if before, found, err := s.archivedUnder(ctx, r, legacySum); found || err != nil {
+		if before, found, err := s.archivedUnder(ctx, r); found || err != nil {
 			return before, video.Receipt{Replayed: true}, err
 		}
 	}
@@ -55,7 +54,7 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 		return v, receipt, err
 	}
 	a, err := s.request(ctx, t, func(reply int) video.Input {
-		return video.Create{Record: *r, LegacySum: legacySum, Again: ask.Again, Keyless: ask.Key == "", OverBudget: overBudget, Reply: reply}
+		return video.Create{Record: *r, Again: ask.Again, Keyless: ask.Key == "", OverBudget: overBudget, Reply: reply}
 	})
 	switch {
 	case err == nil && !a.Replayed:
@@ -93,14 +92,14 @@ func (s *Studio) record(ctx context.Context, t *term, ask video.Ask) (*video.Rec
 }
 
 // archivedUnder looks for a video whose key was used so long ago that Consul has it no longer.
-func (s *Studio) archivedUnder(ctx context.Context, r *video.Record, legacySum string) (v video.View, found bool, err error) {
+func (s *Studio) archivedUnder(ctx context.Context, r *video.Record) (v video.View, found bool, err error) {
 	before, err := s.archived(ctx, r.ID)
 	switch {
 	case errors.Is(err, video.ErrNotFound):
 		return v, false, s.checkNotDeleted(ctx, r.ID)
 	case err != nil:
 		return v, false, fmt.Errorf("look up the idempotency key: %w", err)
-	case before.Sum != r.Sum && !before.MatchesLegacy(legacySum):
+	case before.Sum != r.Sum:
 		return v, false, fmt.Errorf("create video: %w: use a new key for each video", video.ErrKeyTaken)
 	}
 	return video.View{Record: before, Step: before.StepsDone, Steps: before.StepsTotal}, true, nil
