@@ -37,7 +37,7 @@ func interruptedSwitches(t *testing.T, c *testCluster) {
 		c.idle(laneIdle + patience)
 	})
 	c.only(2)
-	c.template("switching", []string{}, `processes = "gpu"`, `park_memory = "512MiB"`)
+	c.template("switching", []string{}, `default     = 0`, `default = 512`)
 	s := &switches{testCluster: c}
 	s.succeeds(s.start(s.newModel()), 1)
 	for _, f := range sample(3, []struct {

@@ -75,7 +75,7 @@ func (l *sharedLanes) hold(active string, parked ...string) {
 // evictsByValue gives each lane a budget for two models, and a memory limit that three would exceed.
 func (c *testCluster) evictsByValue() {
 	c.template("two-of-three", []string{"-model-mib", "128", "-fail-wake", "unwakeable"},
-		`memory = 2048`, `memory = 380`, `processes = "gpu"`, `park_memory = "270MiB"`)
+		`memory = 2048 + var.park_mib`, `memory = 380`, `default     = 0`, `default = 270`)
 	l := &sharedLanes{testCluster: c, templateName: "two-of-three"}
 	for _, model := range []string{"popular", "popular", "popular", "popular", "rare", "new"} {
 		l.finish(l.start(model, brief), 1)

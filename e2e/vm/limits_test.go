@@ -84,8 +84,8 @@ for started in range(200):
 
 // parking switches between models of 100 MiB, of which the lane's memory holds three only while its rank is small.
 func parking(m machine) {
-	m.run(`sed -e 's/^job "ddim"/job "parking"/' -e 's/memory = 2048/memory = 420/' -e 's/processes = "gpu"/park_memory = "320MiB"/' \
-	/usr/share/gangd/jobspecs/ddim/ddim.nomad.hcl | nomad job run -var 'args=["-model-mib", "100"]' -`)
+	m.run(`sed -e 's/^job "ddim"/job "parking"/' -e 's/memory = 2048 + var.park_mib/memory = 420/' \
+	/usr/share/gangd/jobspecs/ddim/ddim.nomad.hcl | nomad job run -var park_mib=320 -var 'args=["-model-mib", "100"]' -`)
 	defer m.run("nomad job stop -purge -detach parking")
 	lane := ""
 	render := func(model, fault string) client.LaneParking {

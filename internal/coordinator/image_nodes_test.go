@@ -44,7 +44,7 @@ func TestImages_GoOnlyToNodesThatCanRunThem(t *testing.T) {
 		{imageSpec(true, ""), "no overlayfs", "no overlayfs"},
 		{imageSpec(true, ""), "true/no squashfs", "downloading"},
 		{imageSpec(false, "root"), "true/no squashfs", "no squashfs"},
-		{imageSpec(false, ""), "", "downloading"},
+		{imageSpec(false, ""), "true/true", "downloading"},
 		{imageSpec(false, ""), "no overlayfs", "no overlayfs"},
 		{imageSpec(false, "root"), "", "upgrade gangd-driver"},
 	} {

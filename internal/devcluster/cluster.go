@@ -43,6 +43,9 @@ type Options struct {
 	ClassifierModels string
 }
 
+// maxParkMiB lets a simulated node hold one parking lane for each GPU.
+const maxParkMiB = 64 << 10
+
 // Validate reports an option that is out of range.
 func (o Options) Validate() error {
 	if o.Nodes < 1 || o.Nodes > maxNodes {

@@ -2,6 +2,7 @@ package devcluster
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -34,7 +35,7 @@ func (c *Cluster) registerTemplates(ctx context.Context, dir *workdir) error {
 		}
 	}
 	for _, template := range []nomadapi.JobsParseRequest{
-		{JobHCL: jobspecs.ReferenceTemplate},
+		{JobHCL: jobspecs.ReferenceTemplate, Variables: fmt.Sprintf("park_mib = %d", o.ParkMiB)},
 		{JobHCL: jobspecs.CustomTemplate, Variables: perGPU.perGPUVariables()},
 		{JobHCL: jobspecs.JobspecTemplate, Variables: environment.variables() + perGPU.perGPUVariables()},
 		{JobHCL: jobspecs.CheckTemplate(), Variables: perGPU.checkVariables() + `user = ""`}, // the user whose PATH has the interpreter
@@ -42,9 +43,6 @@ func (c *Cluster) registerTemplates(ctx context.Context, dir *workdir) error {
 		job, err := nomad.Jobs().ParseHCLOpts(&template)
 		if err != nil {
 			return err
-		}
-		if template.JobHCL == jobspecs.ReferenceTemplate && o.ParkMiB > 0 {
-			enableParking(job, o.ParkMiB)
 		}
 		if _, _, err = nomad.Jobs().Register(job, new(nomadapi.WriteOptions).WithContext(ctx)); err != nil {
 			return err

@@ -114,7 +114,6 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 	group.ReschedulePolicy.Unlimited = new(false)
 
 	task := group.Tasks[0]
-	delete(task.Config, taskconfig.ParkMemory) // released drivers would reject it
 	taskconfig.DeferInBlock(task.Config, task.Env)
 	if task.Resources == nil {
 		task.Resources = new(api.Resources)

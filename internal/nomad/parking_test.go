@@ -24,13 +24,3 @@ func TestCheckTemplate_ParkMemoryIsPartOfMemory(t *testing.T) {
 		t.Errorf("a budget of all the task's memory: %v", err)
 	}
 }
-
-func TestPinned_RemovesParkMemory(t *testing.T) {
-	job, err := pinned(parkingTemplate(2048), LaneOrder{Lane: "0l", Template: "wan", Node: "4cf8a1b2-77", UUIDs: []string{"GPU-a"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if config := job.TaskGroups[0].Tasks[0].Config; config[taskconfig.ParkMemory] != nil {
-		t.Errorf("a released driver would reject %v", config)
-	}
-}

@@ -39,7 +39,7 @@
 #   wrong   flips a bit per step, which only verify_every finds; with reduced = true, its CRC differs
 #   lie     reports being `steps` ahead
 #
-# With park_memory in the task's config, the runner parks simulated models. It accepts any name, and all give the same videos.
+# With -var park_mib=64, the runner parks simulated models. It accepts any name, and all give the same videos.
 
 variable "command" {
   type        = string
@@ -51,6 +51,12 @@ variable "args" {
   type        = list(string)
   default     = []
   description = "Flags of the runner, as in [\"-load\", \"5s\"]."
+}
+
+variable "park_mib" {
+  type        = number
+  default     = 0
+  description = "MiB of host RAM that each lane gets in addition, as its park_memory. 0 disables parking."
 }
 
 variable "datacenters" {
@@ -90,12 +96,14 @@ job "ddim" {
         command   = var.command
         args      = var.args
         processes = "gpu"
+
+        park_memory = var.park_mib == 0 ? null : format("%dMiB", var.park_mib)
       }
 
       # For all ranks of a member together: 8 of them take 1.3 GiB for 8 s of 1280x720.
       resources {
         cpu    = 100
-        memory = 2048
+        memory = 2048 + var.park_mib
       }
 
       logs {

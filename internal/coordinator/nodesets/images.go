@@ -10,9 +10,9 @@ func imageFeatures(runtime gang.ImageRuntime) []feasibility.Feature {
 	if runtime == gang.NoRuntime {
 		return nil
 	}
-	features := []feasibility.Feature{{Name: "container runtime", Attribute: gang.ImagesAttribute, Default: runtime == gang.SIFRuntime}}
+	features := []feasibility.Feature{{Name: "container runtime", Attribute: gang.ImagesAttribute}}
 	if runtime&gang.SIFRuntime != 0 {
-		features = append(features, feasibility.Feature{Name: "image format", Attribute: gang.SIFAttribute, Default: true})
+		features = append(features, feasibility.Feature{Name: "image format", Attribute: gang.SIFAttribute})
 	}
 	return features
 }

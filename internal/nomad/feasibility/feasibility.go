@@ -65,15 +65,11 @@ type Requirements struct {
 }
 
 // Feature is a node attribute that gangd's driver sets to "true", or else to the reason why not.
-type Feature struct {
-	Name, Attribute string
-	// Default applies to older drivers, which do not set it.
-	Default bool
-}
+type Feature struct{ Name, Attribute string }
 
 func (f Feature) unmet(n *Node) string {
 	value := n.Attributes[f.Attribute]
-	if value == "true" || value == "" && f.Default {
+	if value == "true" {
 		return ""
 	}
 	return fmt.Sprintf("%s (unavailable: %.200s)", f.Name, cmp.Or(value, "upgrade gangd-driver"))
