@@ -26,6 +26,10 @@ func TestIdempotencyKeysAreScopedToTheTenant(t *testing.T) {
 	if retry.Key != first.Key || retry.Digest != first.Digest || !isReplay(stored, retry) || isReplay(stored, first) {
 		t.Errorf("first %+v, retry %+v", first, retry)
 	}
+	// The key is stored. If its hash changed, a retry across an upgrade would run a second gang.
+	if want := "i3ri9IK8KnwdU82ncX4nvw"; first.Key != want { // the first 16 bytes of the SHA-256 of "acme\x00k"
+		t.Errorf("the key is %s, want %s", first.Key, want)
+	}
 	if bind("other", "sea").Key == first.Key {
 		t.Error("tenants share a key")
 	}

@@ -29,6 +29,3 @@ func Canonical(specs []Spec) []byte {
 
 // ErrKeyReused means that an idempotency key belongs to a different submission.
 var ErrKeyReused = errors.New("the idempotency key was already used for a different submission")
-
-// ErrKeyUnchecked means that an idempotency key is not in Consul, and the archive is unavailable.
-var ErrKeyUnchecked = errors.New("the idempotency key cannot be checked while the blob store is unavailable")

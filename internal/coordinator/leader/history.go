@@ -20,7 +20,7 @@ var errLeftConsul = errors.New("the submission is no longer in Consul")
 
 // Replay returns the gangs that an earlier submission with the same idempotency key created, or
 // nil if there was none. It reads Consul before the archive, so it cannot miss a gang that moves
-// meanwhile. If the archive is needed and unavailable, the error wraps gang.ErrKeyUnchecked.
+// meanwhile. If the archive is needed and unavailable, the error wraps gang.ErrNotNow.
 func (l *Loop) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
 	sent := specs[0].Submission
 	live, err := ask(ctx, l, func(v coordinator.View) []gang.Status { return v.Submitted(sent.Key) })
@@ -41,7 +41,7 @@ func (l *Loop) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, er
 	ids, err := l.archivedUnder(ctx, sent.Key)
 	switch {
 	case err != nil && len(live) == 0:
-		return nil, fmt.Errorf("%w: %w: %w", gang.ErrKeyUnchecked, err, gang.ErrNotNow)
+		return nil, fmt.Errorf("the idempotency key cannot be checked while the blob store is unavailable: %w: %w", err, gang.ErrNotNow)
 	case err != nil:
 		return nil, fmt.Errorf("%w: the archive is unavailable: %w", gang.ErrNotNow, err)
 	case len(ids)+len(live) == 0:
