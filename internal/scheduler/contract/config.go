@@ -33,8 +33,6 @@ type Tier struct {
 	LostAfter time.Duration `json:"lost_after_ns,omitempty"`
 	// LostWriterWait is how long the coordinator holds a gang's restart for the unflushed writes of its lost node.
 	LostWriterWait time.Duration `json:"lost_writer_wait_ns,omitempty"`
-	// RestartUnfenced has no effect. The recordings of release 0.4 contain it.
-	RestartUnfenced bool `json:"restart_unfenced,omitempty"`
 }
 
 // Tenant is a tenant's weight, guarantee and cap.

@@ -225,7 +225,7 @@ func everything(t *testing.T) []byte {
 		Levels: []string{"spine", "leaf"}, HalfLife: time.Hour, PlansPerMinute: 60, ConfirmsStarts: true, FloodLimit: time.Hour,
 		Tiers: []scheduler.Tier{
 			{Name: "high", Priority: 2, Preempts: []string{"low"}, Grace: 10 * time.Second, TargetWait: time.Minute, ScaledProtection: true},
-			{Name: "low", Priority: 1, MinShare: 0.1, Protected: time.Second, LostAfter: time.Minute, LostWriterWait: time.Hour, RestartUnfenced: true},
+			{Name: "low", Priority: 1, MinShare: 0.1, Protected: time.Second, LostAfter: time.Minute, LostWriterWait: time.Hour},
 		},
 		Tenants: []scheduler.Tenant{{Name: "sure", Weight: 2, Guaranteed: 4}, {Name: "capped", MaxGPUs: 2}},
 		Models:  []scheduler.Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"H100": 2}}},
