@@ -36,8 +36,8 @@ func (s Scope) validate(role Role) error {
 // storedRecord is a Record without its JSON methods.
 type storedRecord Record
 
-// MarshalJSON stores the scope as part of the role, as in "tenant:videos". Agents that predate scopes
-// reject that role; they would ignore a new field, and grant the token all of the tenant's rights.
+// MarshalJSON stores the scope as part of the role, as in "tenant:videos". A reader that does not know
+// scopes rejects that role. It would ignore a separate field, and grant all of the tenant's rights.
 func (r Record) MarshalJSON() ([]byte, error) {
 	if r.Scope != "" {
 		r.Role += Role(":" + r.Scope)

@@ -1,25 +1,22 @@
 package auth
 
 import (
-	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestRecord_ScopeIsRejectedByReleasedAgents(t *testing.T) {
+func TestRecord_StoresTheScopeInTheRole(t *testing.T) {
 	for _, scope := range []Scope{"", ScopeVideos, ScopeGangs} {
 		record, _ := New(Token{Role: Tenant, Tenant: "acme", Scope: scope}, [RandomBytes]byte{1})
 		stored := gang.Encode(record)
 		if read, err := Decode(Key(record.ID), stored); err != nil || read.Token != record.Token {
 			t.Errorf("read %+v, %v from %s", read, err, stored)
 		}
-		var released Token // they read the role as it is stored
-		if err := json.Unmarshal(stored, &released); err != nil {
-			t.Fatal(err)
-		}
-		if err := released.Validate(); (err == nil) != (scope == "") {
-			t.Errorf("a released agent validates %s with %v", stored, err)
+		role := strings.TrimSuffix("tenant:"+string(scope), ":")
+		if !strings.Contains(string(stored), `"role":"`+role+`"`) {
+			t.Errorf("%s lacks the role %s", stored, role)
 		}
 	}
 }

@@ -50,8 +50,8 @@ func TestBlockedGangsAreUnknownToTheScheduler(t *testing.T) {
 		_, engine := w.core.Engine()
 		for id, code := range map[gang.ID]gang.Code{ids[0]: "", ids[1]: gang.CodeArrayLimit, ids[2]: gang.CodeDependency} {
 			s, known := w.core.View().Gang(id), bytes.Contains(gang.Encode(engine), []byte(id))
-			if s.Code != code || known != (code == "") || s.Version != gang.PipelineSchemaVersion {
-				t.Errorf("%s has code %q and version %d; known to the engine: %v", id, s.Code, s.Version, known)
+			if s.Code != code || known != (code == "") {
+				t.Errorf("%s has code %q; known to the engine: %v", id, s.Code, known)
 			}
 		}
 		w.failOver()

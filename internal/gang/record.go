@@ -16,6 +16,10 @@ import (
 // refused, so that an old gangd does not misread what a newer one wrote.
 const SchemaVersion = 1
 
+// maxGangVersion is the highest version of a gang's record that can be read. Releases 0.2 to 0.5
+// gave some gangs version 2 or 3, in the same format, so a change of that format needs version 4.
+const maxGangVersion = 3
+
 // LinkService is the name under which agents register in Consul's catalog where nodes reach them.
 const LinkService = "gangd-link"
 
@@ -410,7 +414,7 @@ func checkVersion(key string, value []byte) error {
 	}
 	supported := SchemaVersion
 	if strings.HasPrefix(key, RecordKey("")) {
-		supported = jobSchemaVersion
+		supported = maxGangVersion
 	}
 	if head.Version > supported {
 		return fmt.Errorf("read record %s: schema version %d is newer than the supported version %d: %w", key, head.Version, supported, ErrLaterSchema)

@@ -48,7 +48,7 @@ type Model struct {
 	// TakesImage: a video may begin with one.
 	TakesImage bool
 
-	// The remaining fields are omitted if unset, so that older agents compute the same configuration digest.
+	// The remaining fields are omitted if unset, so that the configuration digest equals that of 0.5.
 
 	// FrameRates starts with FramesPerSecond. It is nil if fps is a single number.
 	FrameRates    []int       `json:",omitempty"`

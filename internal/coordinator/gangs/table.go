@@ -49,7 +49,7 @@ func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
 		return false
 	}
 	r := t.edit(g)
-	r.Blocked, r.Version = false, gang.SchemaVersion // every release can read an ended gang
+	r.Blocked = false
 	r.Target, r.Why, r.Times.Ended = "", why, cmp.Or(r.Times.Ended, g.endedAt(t.step.Now()))
 	g.cause, g.lanes = causeKnown, nil
 	t.eraseSecrets(g)
