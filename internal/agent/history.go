@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -15,12 +14,9 @@ import (
 )
 
 const (
-	// indexInterval is how often an idle indexer saves its progress. The next leader checks the
-	// records that were archived since.
+	// indexInterval is how often an idle indexer removes expired journal entries.
 	indexInterval = time.Minute
 	indexRetry    = 10 * time.Second
-	// indexStartRetry is the pause while the leader or its video service is still starting.
-	indexStartRetry = 100 * time.Millisecond
 )
 
 // historyPort implements api.History.
@@ -41,11 +37,11 @@ func (a *agent) addIndexers(loop *leader.LoopConfig, log hclog.Logger) {
 		var running sync.WaitGroup
 		defer running.Wait()
 		running.Go(func() {
-			runIndexer(ctx, (&archive.Archive{Store: a.blobs}).Indexer(), a.loop.EndHours, log.With("of", "gangs"))
+			runIndexer(ctx, (&archive.Archive{Store: a.blobs}).Indexer(), log.With("of", "gangs"))
 		})
 		if a.videos != nil {
 			running.Go(func() {
-				runIndexer(ctx, (&archive.Videos{Store: a.blobs}).Indexer(), a.videos.EndHours, log.With("of", "videos"))
+				runIndexer(ctx, (&archive.Videos{Store: a.blobs}).Indexer(), log.With("of", "videos"))
 			})
 		}
 		if others != nil {
@@ -54,13 +50,13 @@ func (a *agent) addIndexers(loop *leader.LoopConfig, log hclog.Logger) {
 	}
 }
 
-func runIndexer(ctx context.Context, indexer *archive.Indexer, inConsul func(context.Context) ([]time.Time, error), log hclog.Logger) {
+func runIndexer(ctx context.Context, indexer *archive.Indexer, log hclog.Logger) {
 	var logged time.Time
 	for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; {
 		before := indexer.Backlog()
-		switch err := indexer.Step(ctx, inConsul); {
-		case ctx.Err() != nil, errors.Is(err, gang.ErrNotLeading):
-			pause = indexStartRetry
+		switch err := indexer.Step(ctx); {
+		case ctx.Err() != nil:
+			return
 		case err != nil:
 			log.Warn("failed to index the archive; will retry", "error", err)
 			pause = indexRetry

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
@@ -70,7 +69,7 @@ func startArchivedWorld(t *testing.T) (*archivedWorld, session) {
 	}
 	t.Cleanup(func() { store.Close() })
 	w := &archivedWorld{world: new(world), archive: &archive.Archive{Store: store}}
-	err = w.archive.Indexer().Step(t.Context(), func(context.Context) ([]time.Time, error) { return nil, nil })
+	err = w.archive.Indexer().Step(t.Context())
 	for i, line := range []string{
 		"eval-00000001 running", "train-00000001 failed", "train-00000002 succeeded", "eval-00000002 succeeded", "sweep-0-00000003 failed",
 		"sweep-1-00000003 cancelled", "sweep-2-00000003 cancelled", "train-big-00000004 running", "twin-00000005 queued", "twin-00000006 queued",

@@ -2,9 +2,7 @@ package gang
 
 import (
 	"cmp"
-	"maps"
 	"slices"
-	"time"
 )
 
 // ElementState is an element of an array that is listed as one row.
@@ -96,18 +94,4 @@ func (s *Status) rowID() ID {
 		return s.Array.ID
 	}
 	return s.ID
-}
-
-// HourSet collects the UTC hours of times in Unix milliseconds.
-type HourSet map[int64]bool
-
-// Add adds the hour of a time.
-func (h HourSet) Add(millis int64) { h[millis/time.Hour.Milliseconds()] = true }
-
-// Sorted returns the starts of the hours.
-func (h HourSet) Sorted() (hours []time.Time) {
-	for _, hour := range slices.Sorted(maps.Keys(h)) {
-		hours = append(hours, time.UnixMilli(hour*time.Hour.Milliseconds()).UTC())
-	}
-	return hours
 }

@@ -47,13 +47,3 @@ type ArchivePage struct {
 
 // IsDeleted reports whether a video is deleted, although the archive may still have it.
 func (d *Desk) IsDeleted(id ID) bool { return d.videos[id] != nil && d.videos[id].rec.Deleted }
-
-// EndHours returns the hours in which the finished videos in Consul ended.
-func (d *Desk) EndHours() []time.Time {
-	hours := make(gang.HourSet)
-	d.ended.tree.Scan(func(s slot[*entry]) bool {
-		hours.Add(s.of.rec.Ended)
-		return true
-	})
-	return hours.Sorted()
-}

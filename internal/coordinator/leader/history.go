@@ -88,8 +88,3 @@ func (l *Loop) submitted(ctx context.Context, live []gang.Status, ids []gang.ID)
 	slices.SortStableFunc(gangs, bySeq)
 	return slices.CompactFunc(gangs, func(a, b gang.Status) bool { return a.ID == b.ID }), err
 }
-
-// EndHours returns the hours in which the finished gangs in Consul ended.
-func (l *Loop) EndHours(ctx context.Context) ([]time.Time, error) {
-	return ask(ctx, l, coordinator.View.EndHours)
-}

@@ -79,7 +79,7 @@ func onSite(t *testing.T, f func(s *site)) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 		s.t, s.loop = t, b.loop
 		server, err := api.New(api.Options{Scheduler: leadingLoop{b.loop, s}, Arrays: b.loop, History: s, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
-		if err = errors.Join(err, s.Indexer().Step(ctx, b.loop.EndHours)); err != nil {
+		if err = errors.Join(err, s.Indexer().Step(ctx)); err != nil {
 			t.Fatal(err)
 		}
 		s.handler = server.Handler()

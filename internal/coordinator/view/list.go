@@ -3,7 +3,6 @@ package view
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/gang"
@@ -110,17 +109,6 @@ func (p *listPage) trim() {
 	if len(p.rows) > p.limit {
 		p.rows, p.before = p.rows[:p.limit], new(p.rows[p.limit].key)
 	}
-}
-
-// EndHours returns the hours in which the finished gangs in Consul ended.
-func (v *Reader) EndHours() []time.Time {
-	hours := make(gang.HourSet)
-	for _, g := range v.src.Gangs.All() {
-		if g.State().Terminal() {
-			hours.Add(g.Times().Ended)
-		}
-	}
-	return hours.Sorted()
 }
 
 // Overview summarizes all gangs and idle lanes.

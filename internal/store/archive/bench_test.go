@@ -143,7 +143,7 @@ func populated(b *testing.B, dir string, size int) *Archive {
 			create(key, func(name string) error { return os.Link(source, name) })
 		}
 	}
-	if err := a.Indexer().Step(b.Context(), nothingInConsul); err != nil {
+	if err := a.Indexer().Step(b.Context()); err != nil {
 		b.Fatal(err)
 	}
 	return a

@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -18,8 +17,6 @@ import (
 )
 
 var noon = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
-
-func nothingInConsul(context.Context) ([]time.Time, error) { return nil, nil }
 
 func must[T any](value T, err error) T {
 	if err != nil {
@@ -67,10 +64,10 @@ func (a *Archive) names(t *testing.T, want gang.Selection) string {
 	}
 }
 
-func drain(t *testing.T, x *Indexer, inConsul ...time.Time) {
+func drain(t *testing.T, x *Indexer) {
 	t.Helper()
 	for first := true; first || x.Backlog() > 0; first = false {
-		check(t, x.Step(t.Context(), func(context.Context) ([]time.Time, error) { return inConsul, nil }))
+		check(t, x.Step(t.Context()))
 	}
 }
 
@@ -187,7 +184,7 @@ func TestIndexer_IndexesReleasedArchives(t *testing.T) {
 		videos := &Videos{Store: a.Store}
 		indexing := func() bool { return must(a.List(t.Context(), gang.Selection{Limit: 1}, nil)).Indexing }
 		before := indexing()
-		check(t, a.Indexer().Step(t.Context(), nothingInConsul)) // this leader stops after its first step
+		check(t, a.Indexer().Step(t.Context())) // this leader stops after its first step
 		if !before || !indexing() {
 			t.Errorf("%s: a list claims to be complete", release)
 		}
@@ -224,25 +221,21 @@ func TestIndex_ListsReleasedEntries(t *testing.T) {
 	}
 }
 
-func TestIndexer_CatchesUpWithAReleasedLeader(t *testing.T) {
-	dir := t.TempDir()
-	a, weekAgo := openAt(t, "file://"+dir), time.Now().Add(-7*day).Truncate(time.Hour)
-	old := finished("old", "alice", weekAgo)
-	check(t, a.Keep(t.Context(), old), a.Keep(t.Context(), finished("older", "alice", weekAgo.Add(-day))))
-	check(t, os.Chtimes(filepath.Join(dir, a.shelf().hour(string(old.ID), old.Times.Ended)), weekAgo, weekAgo))
-	drain(t, a.Indexer(), weekAgo)
-	for _, g := range []gang.Status{finished("kept", "alice", weekAgo.Add(time.Second)), finished("new", "alice", time.Now())} {
-		must(a.shelf().keep(t.Context(), string(g.ID), g.Times.Ended, g)) // as released, without entries
+func TestIndexer_ResumesTheStoredBacklog(t *testing.T) {
+	a := open(t, false)
+	for _, g := range []gang.Status{finished("done", "alice", noon), finished("left", "alice", noon.Add(-time.Hour))} {
+		must(a.shelf().keep(t.Context(), string(g.ID), g.Times.Ended, g)) // without entries
 	}
-	x := a.Indexer()
-	var read []string
-	x.index = func(ctx context.Context, id string) error {
-		read = append(read, gang.ID(id).Name()) // each hour has one
-		return a.indexStored(ctx, id)
+	const stored = `{"backlog":{"2026-12-01T11":0},"open":["2026-12-01T12"],"open_from":"2026-12-01T13"}` // as 0.5 writes it
+	check(t, a.Store.Replace(t.Context(), a.shelf().progressKey(), []byte(stored), "application/json"))
+	drain(t, a.Indexer())
+	if got := a.names(t, gang.Selection{}); got != "left" {
+		t.Errorf("after the backlog, listed %q", got)
 	}
-	drain(t, x)
-	if got := a.names(t, gang.Selection{}); got != "new kept old older" || fmt.Sprint(read) != "[new kept]" {
-		t.Errorf("listed %q after reading %v", got, read)
+	check(t, a.Store.Replace(t.Context(), a.shelf().progressKey(), []byte("{"), "application/json"))
+	drain(t, a.Indexer())
+	if got := a.names(t, gang.Selection{}); got != "done left" {
+		t.Errorf("after starting over, listed %q", got)
 	}
 }
 

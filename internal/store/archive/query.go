@@ -101,8 +101,8 @@ func (q query[Row]) read(ctx context.Context, groups [][]entry) ([]Row, error) {
 	return matching, err
 }
 
-// removeOrphan removes an entry whose record an earlier release has deleted. Entries are written
-// after their records, so it cannot belong to one that is being archived.
+// removeOrphan removes an entry without a record. Expiry leaves one if the record is corrupt, or is
+// being indexed. Entries are written after their records, so it cannot belong to one that is being archived.
 func (q query[Row]) removeOrphan(ctx context.Context, e entry) {
 	for _, scope := range q.scopes {
 		_ = q.shelf.store.Remove(ctx, scope+e.key()) // the next query tries again

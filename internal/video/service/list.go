@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
@@ -125,9 +124,4 @@ func (s *Studio) checkNotDeleted(ctx context.Context, id video.ID) error {
 		return fmt.Errorf("look up the idempotency key: %w", err)
 	}
 	return fmt.Errorf("create video: %w by a deleted video: use a new key", video.ErrKeyTaken)
-}
-
-// EndHours returns the hours in which the finished videos in Consul ended.
-func (s *Studio) EndHours(ctx context.Context) ([]time.Time, error) {
-	return read(ctx, s, func(d *video.Desk) ([]time.Time, error) { return d.EndHours(), nil })
 }
