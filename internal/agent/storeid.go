@@ -1,12 +1,9 @@
 package agent
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -100,9 +97,6 @@ func recordedStoreID(ctx context.Context, store *consul.Store) string {
 
 // discover finds the ID at a first start or an upgrade. Only an installation without gangs gets a new store.
 func (s *storeID) discover(ctx context.Context) (string, error) {
-	if id, err := s.reportedID(ctx); id != "" || err != nil {
-		return id, err
-	}
 	gangs, err := s.consul.Load(ctx, gang.RecordKey(""))
 	if err != nil {
 		return "", err
@@ -132,29 +126,4 @@ func expectedObjects(gangs []consul.KV) (keys []string) {
 		return []string{blob.OpenedMarker}
 	}
 	return keys
-}
-
-// reportedID returns the ID in the status of the leader, or else the one on which all statuses
-// agree. Release 3bb55ab6 recorded it only there.
-func (s *storeID) reportedID(ctx context.Context) (string, error) {
-	leader, leaderErr := s.consul.Leader(ctx)
-	statuses, err := s.consul.Load(ctx, consul.StatusPrefix)
-	if err = cmp.Or(leaderErr, err); err != nil {
-		return "", err
-	}
-	var ids []string
-	for _, kv := range statuses {
-		var status statusRecord
-		if json.Unmarshal(kv.Value, &status) != nil || status.StoreID == "" {
-			continue
-		}
-		if kv.Key == consul.StatusPrefix+leader.Name {
-			return status.StoreID, nil
-		}
-		ids = append(ids, status.StoreID)
-	}
-	if ids = slices.Compact(ids); len(ids) == 1 {
-		return ids[0], nil
-	}
-	return "", nil
 }

@@ -24,9 +24,8 @@ func TestStoreID_Establish(t *testing.T) {
 	}
 	t.Cleanup(server.Remove)
 	type keys = map[string]string
-	recorded, reported, older := keys{"store-id": `"A"`}, keys{"agents/a": `{"store_id":"A"}`}, keys{"gangs/a-00000000": "{}"}
+	recorded, older := keys{"store-id": `"A"`}, keys{"gangs/a-00000000": "{}"}
 	finished := keys{"gangs/a-00000000": `{"v":1,"id":"a-00000000","gpus":1,"state":"succeeded","artifact":{"key":"artifacts/a-00000000/x"}}`}
-	disputed := keys{"agents/a": `{"store_id":"A"}`, "agents/b": `{"store_id":"B"}`}
 	for name, c := range map[string]struct {
 		consul, dir keys
 		want        error
@@ -37,13 +36,10 @@ func TestStoreID_Establish(t *testing.T) {
 		"restart without the mount":      {recorded, nil, blob.ErrWrongStore},
 		"restart on another store":       {recorded, keys{"store-id": `"B"`}, blob.ErrWrongStore},
 		"restart after the ID was lost":  {recorded, keys{"gangs/a.json": "{}"}, blob.ErrWrongStore},
-		"from 3bb55ab6":                  {reported, keys{"store-id": `"A"`}, nil},
-		"from 3bb55ab6 without a mount":  {reported, nil, blob.ErrWrongStore},
-		"from 3bb55ab6 on another store": {reported, keys{"store-id": `"B"`}, blob.ErrWrongStore},
+		"from 3bb55ab6":                  {finished, keys{"store-id": `"A"`}, nil},
 		"from 2957c51d":                  {finished, keys{"artifacts/a-00000000/x": ""}, nil},
 		"from 2957c51d on another store": {finished, keys{".partial/x": ""}, blob.ErrNoStore},
 		"from 2957c51d without results":  {older, keys{".partial/x": ""}, nil},
-		"from agents that disagree":      {disputed, keys{"store-id": `"B"`}, nil},
 		"from 2957c51d without a mount":  {older, nil, blob.ErrNoStore},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -146,7 +146,7 @@ func consoleGangs(w http.ResponseWriter, r *http.Request, snapshot *console.Snap
 			ID: string(g.ID), State: string(g.State), Tenant: g.Tenant, Tier: g.Tier, Model: g.Model, GPUs: g.GPUs, Held: g.Held,
 			Since: g.Since, Position: g.Position, Code: string(g.Code), Starts: g.Starts, Step: g.Step, Steps: g.Steps,
 			Telemetry: telemetryView(g.Telemetry), IdleMillis: g.IdleMillis, Utilization: utilizationView(g.Utilization),
-			Reason: redactLegacy(cmp.Or(g.Detail, g.Why), func(gang.ID) bool { return tenant != "" }),
+			Reason: cmp.Or(g.Detail, g.Why),
 		}
 	})
 	rest.WriteJSON(w, http.StatusOK, ConsoleGangs{Gangs: rows, Page: page, PageSize: console.PageSize, Total: total})

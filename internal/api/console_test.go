@@ -28,7 +28,6 @@ func (s *scheduler) StartQuarantine(_ context.Context, uuid, why string) error {
 
 func TestConsoleShowsATenantOnlyItsOwnWork(t *testing.T) {
 	a := newGuarded(t)
-	a.gangs[0].Why = "stopped to make room for gang " + string(theirs)
 	a.ill = []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1", Gang: theirs}}}
 	for path, want := range map[string]string{
 		"summary": `"pending":1,`, "gangs": string(ours), "gangs?tenant=other": `"total":0`, "gangs?search=theirs": `"total":0`,

@@ -25,7 +25,7 @@ func (archivedGangs) Replay(context.Context, []gang.Spec) ([]gang.Status, error)
 
 func TestList_ATenantSeesOnlyItsOwnArchivedGangs(t *testing.T) {
 	a := newGuardedWith(t, Options{History: archivedGangs{
-		{Record: gang.Record{ID: "mine-00000001", Tenant: "acme", State: gang.Failed, Why: "stopped to make room for gang private-00000002"}},
+		{Record: gang.Record{ID: "mine-00000001", Tenant: "acme", State: gang.Failed}},
 		{Record: gang.Record{ID: "private-00000002", Tenant: "other", State: gang.Succeeded}},
 	}})
 	for _, c := range []struct {

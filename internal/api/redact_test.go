@@ -2,7 +2,6 @@ package api
 
 import (
 	"bytes"
-	"encoding/json"
 	"slices"
 	"strings"
 	"testing"
@@ -54,33 +53,5 @@ func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
 	}
 	if !bytes.Equal(gang.Encode(stored), original) {
 		t.Errorf("redaction changed the record: %s", gang.Encode(stored))
-	}
-}
-
-// The inputs are worded as the first release stored them.
-func TestLegacyStopReasonsAreRedacted(t *testing.T) {
-	a := newGuarded(t)
-	for _, tc := range []struct{ why, hidden string }{
-		{"preempted, to make room for gang theirs-00000000 (tier interactive, 8 GPUs)", "gang theirs-00000000"},
-		{"stopped to run on 8 GPUs, to make room for gang archived-11111111 (tier production, 8 GPUs)", "gang archived-11111111"},
-		{"lane x on n runs attempt 2 of gang theirs-00000000, and nobody ordered that as far as Consul knows", "gang theirs-00000000"},
-		{"member 0 on n was lost: its GPUs are wanted for gang theirs-000", "gang theirs-000"},
-		{"preempted, to make room for gang ours-00000000 (tier interactive, 8 GPUs)", ""},
-		{"rank 3: cannot read model-00000001.safetensors", ""},
-	} {
-		want := tc.why
-		if tc.hidden != "" {
-			want = strings.Replace(want, tc.hidden, "another gang", 1)
-		}
-		a.gangs[0].Why, a.gangs[0].Attempts = tc.why, []gang.Attempt{{Why: tc.why}}
-		a.gangs[0].SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: tc.why})
-		_, body := a.call(t, a.acme, "GET", "/v1/gangs/"+string(ours), "")
-		var g client.Gang
-		if err := json.Unmarshal([]byte(body), &g); err != nil {
-			t.Fatal(err)
-		}
-		if g.Why != want || g.Attempts[0].Why != want || g.Reason != want || g.Wait.Detail != want {
-			t.Errorf("got %s, want every reason to be %q", body, want)
-		}
 	}
 }

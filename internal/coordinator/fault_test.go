@@ -25,7 +25,7 @@ func TestATakeOverThatForgetsGangsPassesNoneOver(t *testing.T) {
 	for key, value := range w.kv {
 		records = append(records, recovery.KV{Key: key, Value: value})
 	}
-	found, err := recovery.Reconcile(records)
+	found, err := recovery.Reconcile(records, w.now)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -87,7 +87,7 @@ func FuzzTakeOver(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string, place, what uint16) {
 		kv := storeOf(spoiled(text, place, what))
-		found, err := recovery.Reconcile(recordsOf(kv))
+		found, err := recovery.Reconcile(recordsOf(kv), time.Time{})
 		if err != nil {
 			if !errors.Is(err, gang.ErrLaterSchema) {
 				t.Fatalf("the take-over ends with %v", err)

@@ -45,7 +45,6 @@ func TestSecrets_LastOnlyUntilTheGangEnds(t *testing.T) {
 	}
 }
 
-// A released leader ends gangs without erasing their secrets.
 func TestSecrets_AreErasedAtFailoverIfLeftBehind(t *testing.T) {
 	w := keepsTwo(t, 810)
 	id := w.submit(specWithSecret())

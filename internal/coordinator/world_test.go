@@ -199,7 +199,7 @@ func (w *world) boot(perLeaf int) {
 			records = append(records, recovery.KV{Key: key, Value: w.kv[key]})
 		}
 	}
-	found, err := recovery.Reconcile(records)
+	found, err := recovery.Reconcile(records, w.now)
 	w.must(err)
 	w.commit(found.Repairs)
 	w.tell(found.Restored)

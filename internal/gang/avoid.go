@@ -105,7 +105,8 @@ func (r *Record) avoidances() []Avoidance {
 	return all
 }
 
-// avoidanceOf dates a node without an entry, as earlier releases stored them, to the last attempt.
+// avoidanceOf dates a node without an entry to the last attempt. A node gets its entry when the
+// gang is requeued, which a failover can precede.
 func (r *Record) avoidanceOf(node string) Avoidance {
 	if i := slices.IndexFunc(r.Avoidance, func(a Avoidance) bool { return a.Node == node }); i >= 0 {
 		return r.Avoidance[i]

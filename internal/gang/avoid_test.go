@@ -60,7 +60,7 @@ func TestExpireAvoidance_RefusalThenPreference(t *testing.T) {
 	}
 }
 
-func TestExpireAvoidance_ReleasedRecord(t *testing.T) {
+func TestExpireAvoidance_NodeWithoutAnEntry(t *testing.T) {
 	ended := time.Unix(100_000, 0)
 	r := &Record{Avoid: []string{"n"}, Attempts: []Attempt{{Ended: Millis(ended)}}}
 	if r.ExpireAvoidance(ended.Add(time.Minute)); preferences(r) != "[] [n]" {

@@ -364,13 +364,17 @@ func LaneKey(node string, id LaneID) string { return "lanes/" + node + "/" + str
 // ErrLaterSchema where that is the reason; else the record is damaged.
 func DecodeRecord(key string, value []byte) (*Record, error) {
 	r := new(Record)
-	return r, decode(key, value, r)
+	err := decode(key, value, r)
+	r.Upgrade()
+	return r, err
 }
 
 // DecodeLane reads a lane's record.
 func DecodeLane(key string, value []byte) (*Lane, error) {
 	l := new(Lane)
-	return l, decode(key, value, l)
+	err := decode(key, value, l)
+	l.upgrade()
+	return l, err
 }
 
 // DecodeSpec reads a gang's specification.

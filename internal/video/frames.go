@@ -82,18 +82,10 @@ func (m *Model) length(r *Request) (length, error) {
 	return length{}, gang.RefuseField("num_frames", "%s does not support %d frames; available: %s", m.Name, r.Frames, strings.Join(offered, ", "))
 }
 
-// FrameRate is the video's frame rate. Older records do not store it, and are never padded.
-func (p *Plan) FrameRate() int {
-	if p.FPS == 0 && p.Seconds > 0 {
-		return p.Frames / p.Seconds
-	}
-	return p.FPS
-}
-
 // PlaySeconds is the length of the file, which exceeds Seconds if the frame count was padded.
 func (p *Plan) PlaySeconds() float64 {
-	if p.FPS == 0 {
-		return float64(p.Seconds)
+	if p.FPS == 0 { // an empty plan
+		return 0
 	}
 	return float64(p.Frames) / float64(p.FPS)
 }

@@ -1,11 +1,5 @@
 package video
 
-import (
-	"time"
-
-	"github.com/gangd/gangd/internal/gang"
-)
-
 // Status is a state as the API reports it.
 type Status string
 

@@ -35,12 +35,6 @@ func TestModel_SizeForAnImage(t *testing.T) {
 	}
 }
 
-func TestPlan_FrameRateOfAnOlderRecord(t *testing.T) {
-	if p := (Plan{Seconds: 5, Frames: 80}); p.FrameRate() != 16 || p.PlaySeconds() != 5 {
-		t.Errorf("%d fps, %g s", p.FrameRate(), p.PlaySeconds())
-	}
-}
-
 func TestPlan_InputsAfterAConfigurationChange(t *testing.T) {
 	c := Catalog{Default: "wan-2.2", Models: []Model{models.Models[0]}}
 	c.Models[0].Inputs = []ModelInput{{Name: "a", Param: "a", Type: InputText}, {Name: "b", Param: "b", Type: InputInteger, Max: new(5.0)}}

@@ -139,7 +139,7 @@ func (r *Record) SeedString() string {
 // Decode reads a video's record.
 func Decode(key string, value []byte) (*Record, error) {
 	r := new(Record)
-	return r, gang.Decode(key, value, r, func(key string) error {
+	err := gang.Decode(key, value, r, func(key string) error {
 		_, err := ParseID(string(r.ID))
 		switch {
 		case err != nil:
@@ -157,6 +157,8 @@ func Decode(key string, value []byte) (*Record, error) {
 		}
 		return r.Plan.Gang.Sound()
 	})
+	r.Upgrade()
+	return r, err
 }
 
 func known(s State) bool {

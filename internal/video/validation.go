@@ -2,7 +2,6 @@ package video
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -57,10 +56,3 @@ func (o Outage) Conditions() []gang.Condition {
 
 // ValidationForecast says what a video's validation waits for, and how long the rest of it should take.
 type ValidationForecast func(*Record) (Cause, time.Duration)
-
-// FramesClassified reports whether a classifier saw the video. Earlier releases recorded only its scores.
-func (r *Record) FramesClassified() bool {
-	return slices.ContainsFunc(r.Verdicts, func(v Verdict) bool {
-		return v.Stage == "output" && (v.Frames > 0 || v.SHA256 == "" && len(v.Scores) > 0)
-	})
-}

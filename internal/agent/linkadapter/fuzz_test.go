@@ -329,7 +329,7 @@ func (w *town) goesOn() {
 	if err != nil || len(damages) > 0 {
 		w.t.Fatalf("the next leader finds the records damaged: %v, %v", damages, err)
 	}
-	found, _, err := recovery.Inherit(records)
+	found, _, err := recovery.Inherit(records, time.Now())
 	if err != nil {
 		w.t.Fatal(err)
 	}

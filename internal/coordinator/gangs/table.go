@@ -138,8 +138,5 @@ func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
 		g.notBefore = t.step.Now().Add(min(time.UnixMilli(g.rec.RestUntil).Sub(t.step.Now()), gang.Pause(g.rec.Failures+2)))
 	}
 	t.insert(g)
-	if rec.State.Terminal() {
-		t.eraseSecrets(g)
-	}
 	return g
 }

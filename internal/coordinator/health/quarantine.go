@@ -12,23 +12,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// Restore loads the stored quarantines. Call it after the gangs are restored.
-//
-// Releases up to 0.4 stored no expiry. Their quarantines for wrong results get a full period from
-// now, so that a health check can confirm them first.
+// Restore loads the stored quarantines.
 func (j *Judge) Restore(records []*gang.Quarantine) {
 	for _, q := range records {
-		if q.Inferred() || q.Manual || q.Lane != "" {
-			j.quarantines.Load(q.UUID, *q)
-			continue
-		}
-		upgraded := *q
-		upgraded.Until = j.after(UnconfirmedFor)
-		if g := j.gangs.Get(q.Gang); g != nil {
-			upgraded.Tenant = g.Tenant()
-		}
-		j.step.Reserve()
-		j.quarantines.Put(q.UUID, upgraded)
+		j.quarantines.Load(q.UUID, *q)
 	}
 }
 

@@ -15,7 +15,7 @@ const UnknownAllocation = "unknown"
 // Restore adds a stored lane after a failover.
 func (p *Pool) Restore(rec gang.Lane) {
 	l := &Lane{rec: rec, inherited: true, conn: keeperConn{state: connAwaited, since: p.step.Now()}}
-	if g := p.gangs.Occupant(rec.Gang); g != nil && rec.LostAfterMillis == 0 { // written by an older release
+	if g := p.gangs.Occupant(rec.Gang); g != nil && rec.LostAfterMillis == 0 { // as in a rebuilt record
 		p.editLazily(l).LostAfterMillis = p.LostAfter(g).Milliseconds()
 	}
 	if rec.WritesVolume {

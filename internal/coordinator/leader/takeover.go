@@ -85,7 +85,7 @@ func (l *Loop) readFollowed(ctx context.Context) (*recovery.Inheritance, error) 
 	if err != nil {
 		return nil, err
 	}
-	found, err := recovery.Reconcile(DecodeAll(all))
+	found, err := recovery.Reconcile(DecodeAll(all), time.Now())
 	if err != nil || len(found.Damages) > 0 {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (l *Loop) readAll(ctx context.Context) (*recovery.Inheritance, error) {
 		}
 		all = append(all, kvs...)
 	}
-	found, err := recovery.Reconcile(DecodeAll(all))
+	found, err := recovery.Reconcile(DecodeAll(all), time.Now())
 	return &found, err
 }
 

@@ -42,7 +42,7 @@ func takeOver(b *testing.B, records []recovery.KV) {
 		b.ReportMetric(float64(time.Since(began).Milliseconds()), unit)
 		began = time.Now()
 	}
-	found, err := recovery.Reconcile(DecodeAll(slices.Clone(records)))
+	found, err := recovery.Reconcile(DecodeAll(slices.Clone(records)), time.Now())
 	if err != nil || len(found.Damages) > 0 {
 		b.Fatalf("%v, %v", err, found.Damages)
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/check"
@@ -31,7 +32,7 @@ type KV struct {
 // Inheritance is the state that a new leader recovers from the store.
 type Inheritance struct {
 	msg.Restored
-	// Repairs make the records consistent. They must be written before anything else.
+	// Repairs make the records consistent and current. They must be written before anything else.
 	Repairs []gang.Change
 	Damages []Damage
 }
@@ -51,19 +52,19 @@ func Prefixes() []string {
 
 // Damages returns the damaged records.
 func Damages(records []KV) ([]Damage, error) {
-	found, err := Reconcile(records)
+	found, err := Reconcile(records, time.Time{})
 	return found.Damages, err
 }
 
 // Inherit is Reconcile with the repairs packed into transactions, which must precede the core's first writes.
-func Inherit(records []KV) (found msg.Restored, repairs []gang.Batch, err error) {
-	all, err := Reconcile(records)
+func Inherit(records []KV, now time.Time) (found msg.Restored, repairs []gang.Batch, err error) {
+	all, err := Reconcile(records, now)
 	return all.Restored, writeset.Pack(all.Repairs), err
 }
 
-// Reconcile decodes and repairs the records. It skips a damaged one, so that only its own gang is affected.
+// Reconcile decodes, repairs and upgrades the records. It skips a damaged one, so that only its own gang is affected.
 // A record of a later schema fails with gang.ErrLaterSchema, because the leader would act on partial state.
-func Reconcile(kvs []KV) (Inheritance, error) {
+func Reconcile(kvs []KV, now time.Time) (Inheritance, error) {
 	out := Inheritance{Restored: msg.Restored{Specs: make(map[gang.ID]*gang.Spec)}}
 	kvs, out.Repairs = rollBack(kvs)
 	for _, kv := range kvs {
@@ -88,6 +89,7 @@ func Reconcile(kvs []KV) (Inheritance, error) {
 	for _, g := range out.Gangs {
 		out.repair(g, damaged, has)
 	}
+	out.upgrade(now)
 	return out, nil
 }
 

@@ -39,7 +39,7 @@ func records(from ...map[string][]byte) []KV {
 		maps.Copy(all, m)
 	}
 	var out []KV
-	for _, prefix := range []string{"gangs/", "specs/", "lanes/"} {
+	for _, prefix := range Prefixes() {
 		for _, key := range slices.Sorted(maps.Keys(all)) {
 			if strings.HasPrefix(key, prefix) && len(all[key]) > 0 {
 				out = append(out, KV{Key: key, Value: all[key]})
@@ -98,7 +98,7 @@ func TestADamagedRecordIsSetAside(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, err := Reconcile(records(aGang("a", gang.Queued, ""), aGang("b", c.state, c.lane), aGang("c", gang.Running, gang.LaneBusy),
-				map[string][]byte{c.key: []byte(c.value)}))
+				map[string][]byte{c.key: []byte(c.value)}), upgradedAt)
 			if err != nil || got.String() != c.want {
 				t.Errorf("got  %v, %v\nwant %s", got, err, c.want)
 			}
@@ -118,7 +118,7 @@ func TestADamagedLaneIsThatOfWhoHadItLast(t *testing.T) {
 	r.Members[0].Node, r.Members[0].Lane = "node-a", gang.SealKey("").Installation().LaneID(gang.NewID("a", [5]byte{}), gang.Fence{}, 1, 0)
 	r.Times.Decided = 1
 	delete(next, aLane("bb"))
-	got, err := Reconcile(records(first, next, map[string][]byte{key: gang.Encode(r), lane: []byte("{")}))
+	got, err := Reconcile(records(first, next, map[string][]byte{key: gang.Encode(r), lane: []byte("{")}), upgradedAt)
 	if want := "a running, bb preempting, a:lost, write gangs, write lanes, aside lanes"; err != nil || got.String() != want {
 		t.Errorf("got  %v, %v\nwant %s", got, err, want)
 	}
@@ -149,7 +149,7 @@ func TestADamagedLaneHoldsNoGPUsThatOthersHave(t *testing.T) {
 		{"the next gang's record is damaged", gang.RecordKey(id), "a finishing, a:opening, aside gangs, aside lanes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := Reconcile(records(first, next, whole, map[string][]byte{c.key: []byte("{")}))
+			got, err := Reconcile(records(first, next, whole, map[string][]byte{c.key: []byte("{")}), upgradedAt)
 			if err != nil || got.String() != c.want {
 				t.Errorf("got  %v, %v\nwant %s", got, err, c.want)
 			}
@@ -161,7 +161,7 @@ func TestADamagedLaneHoldsNoGPUsThatOthersHave(t *testing.T) {
 // but a part of the truth.
 func TestARecordOfALaterSchemaStopsTheTakeOver(t *testing.T) {
 	for _, key := range []string{"gangs/b-00000000", "specs/b-00000000", aLane("b")} {
-		_, err := Reconcile(records(aGang("b", gang.Running, gang.LaneBusy), map[string][]byte{key: []byte(`{"v":99,"id":{"name":"b"}}`)}))
+		_, err := Reconcile(records(aGang("b", gang.Running, gang.LaneBusy), map[string][]byte{key: []byte(`{"v":99,"id":{"name":"b"}}`)}), upgradedAt)
 		if !errors.Is(err, gang.ErrLaterSchema) || !strings.Contains(err.Error(), key) {
 			t.Errorf("%s: %v", key, err)
 		}

@@ -300,7 +300,7 @@ func newTerm(a *agent, chain *consul.Chain) *term {
 }
 
 func (t *term) begin(records []recovery.KV) {
-	found, repairs, err := recovery.Inherit(records)
+	found, repairs, err := recovery.Inherit(records, t.w.now)
 	t.w.must(err)
 	cfg := t.w.rules
 	if t.settings != nil {

@@ -42,7 +42,8 @@ func (t *Models) Configure(models []contract.Model) (minWarm map[string]int) {
 	return minWarm
 }
 
-// Load falls back on the time of the model alone, which is all that releases up to 2957c51d measured.
+// Load is the load time of a load key. Until that is measured, it is the time measured under the
+// model's own key, or else the configured one.
 func (t *Models) Load(key string) time.Duration {
 	model := gang.ModelOfLaneKey(key)
 	return cmp.Or(t.Learned[key], t.Learned[model], t.configured[gang.ModelName(model)].Load)

@@ -44,7 +44,7 @@ func (a *Archive) Keep(ctx context.Context, g gang.Status) error {
 // Find reads a gang, or an array's header, which has its tenant, its indexes and the ID of its
 // first element; the error wraps gang.ErrNotFound where there is none.
 func (a *Archive) Find(ctx context.Context, id gang.ID) (g gang.Status, err error) {
-	err = a.Store.ReadManifest(ctx, a.shelf().record(string(id)), &g)
+	err = a.shelf().read(ctx, string(id), &g)
 	if errors.Is(err, blob.ErrNotFound) {
 		return g, fmt.Errorf("look up gang %s: %w", id, gang.ErrNotFound)
 	}

@@ -30,7 +30,7 @@ func (a *Archive) stored(ctx context.Context, id string) (*gang.Status, error) {
 		return nil, nil
 	}
 	g := new(gang.Status)
-	switch err := a.Store.ReadManifest(ctx, a.shelf().record(id), g); {
+	switch err := a.shelf().read(ctx, id, g); {
 	case unreadable(err), err == nil && string(g.ID) != id: // the latter is an array's header
 		return nil, nil
 	case err != nil:

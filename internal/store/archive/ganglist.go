@@ -124,7 +124,7 @@ func gangFilter(want gang.Selection) func(*entry) bool {
 }
 
 func (a *Archive) row(ctx context.Context, want *gang.Selection, entries []entry) (g gang.Status, matches bool, _ error) {
-	if err := a.Store.ReadManifest(ctx, a.shelf().record(entries[0].id), &g); err != nil {
+	if err := a.shelf().read(ctx, entries[0].id, &g); err != nil {
 		return g, false, err
 	}
 	matches = g.Seq == entries[0].seq && want.Takes(&g.Record) && want.TakesSpec(cmp.Or(g.Spec, new(gang.Spec)))

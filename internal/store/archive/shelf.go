@@ -39,6 +39,15 @@ func (s shelf) hour(id string, endedMillis int64) string {
 	return fmt.Sprintf("%s-in/%s/%s", s.name, time.UnixMilli(endedMillis).UTC().Format(hourFormat), id)
 }
 
+// read decodes a record of any release into today's form.
+func (s shelf) read(ctx context.Context, id string, into interface{ Upgrade() }) error {
+	if err := s.store.ReadManifest(ctx, s.record(id), into); err != nil {
+		return err
+	}
+	into.Upgrade()
+	return nil
+}
+
 // keep writes a record, and returns once that is durable. One that is there already stands: the
 // caller may not have learnt of it, or Consul was set back. If that one differs, conflict is true.
 func (s shelf) keep(ctx context.Context, id string, endedMillis int64, record any) (conflict bool, _ error) {

@@ -24,7 +24,7 @@ func (v *Videos) storedKeys(ctx context.Context, id string) ([]string, error) {
 		return nil, nil
 	}
 	var r video.Record
-	switch err := v.Store.ReadManifest(ctx, v.shelf().record(id), &r); {
+	switch err := v.shelf().read(ctx, id, &r); {
 	case unreadable(err):
 		return nil, nil
 	case err != nil:
@@ -54,7 +54,7 @@ func (v *Videos) List(ctx context.Context, want video.Selection, until uint64) (
 		after: want.AfterSeq, until: until, oldestFirst: want.Oldest, limit: want.Limit, budget: videoBudget,
 		accepts: func(e *entry) bool { return want.Status == "" || e.state == string(want.Status) },
 		row: func(ctx context.Context, entries []entry) (r video.Record, matches bool, err error) {
-			err = v.Store.ReadManifest(ctx, v.shelf().record(entries[0].id), &r)
+			err = v.shelf().read(ctx, entries[0].id, &r)
 			// A deleted video's ID can be used again.
 			return r, err == nil && r.Seq == entries[0].seq && (want.Tenant == "" || r.Tenant == want.Tenant), err
 		},

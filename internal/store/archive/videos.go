@@ -37,7 +37,7 @@ func (v *Videos) Keep(ctx context.Context, r video.Record) error {
 
 // Find reads a video; the error wraps video.ErrNotFound where there is none.
 func (v *Videos) Find(ctx context.Context, id video.ID) (r video.Record, err error) {
-	err = v.Store.ReadManifest(ctx, v.shelf().record(string(id)), &r)
+	err = v.shelf().read(ctx, string(id), &r)
 	if errors.Is(err, blob.ErrNotFound) {
 		return r, fmt.Errorf("look up video %s: %w", id, video.ErrNotFound)
 	}

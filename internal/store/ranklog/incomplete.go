@@ -12,13 +12,9 @@ import (
 // endedAttempt returns the record of an attempt and its number of members, or zeros if none is kept.
 func endedAttempt(g *gang.Record, attempt int) (_ gang.Attempt, members int) {
 	for _, a := range g.Attempts {
-		if a.N != attempt {
-			continue
+		if a.N == attempt {
+			return a, len(a.Members) + a.OmittedMembers
 		}
-		if attempt == g.Attempt {
-			members = len(g.Members)
-		}
-		return a, max(members, len(a.Members)+a.OmittedMembers) // older records lack OmittedMembers
 	}
 	return gang.Attempt{}, 0
 }
