@@ -48,12 +48,16 @@ func (p *tape) turn(core *coordinator.Core) error {
 	if p.err != nil {
 		return p.err
 	}
-	r, err := replay.NewReader(&p.text)
-	if err == nil {
-		_, err = r.Replay(nil)
-	}
-	if err != nil {
-		return err
+	// The next release will follow this recording instead of deciding again.
+	for _, revision := range []int{replay.Revision, replay.Revision - 1} {
+		r, err := replay.NewReader(bytes.NewReader(p.text.Bytes()))
+		if err != nil {
+			return err
+		}
+		r.Head.Revision = revision
+		if _, err := r.Replay(nil); err != nil {
+			return err
+		}
 	}
 	return p.begin(core)
 }
