@@ -38,7 +38,7 @@ func agentCommand(t *terminal) *command {
 		name: "agent", flags: flags,
 		synopsis: "Run an agent",
 		text: "Runs an agent until it receives SIGINT or SIGTERM. One agent is elected leader.\n" +
-			"Followers forward requests to it, renew keeper leases, and take over if it fails.\n\n" +
+			"Followers forward requests to it, and take over if it fails.\n\n" +
 			"On SIGHUP it reloads tenants, tiers, limits, models, prices, pools and moderation.\n\n" +
 			"Use -record to record the scheduler's events and decisions for gangd sim -replay.",
 		action: func(ctx context.Context, args []string) int {

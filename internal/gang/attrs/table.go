@@ -250,8 +250,8 @@ func CheckpointTiming(c *gang.Checkpoint) []Attribute {
 		{Name: "every", Set: decode.Into(&c.Every, decode.Duration), Default: "as often as is cheap, or a minute between signals",
 			Doc: "The minimum time between two checkpoints."},
 		{Name: "cost", Set: decode.Into(&c.Cost, decode.Duration), Default: "learned",
-			Doc: "The expected time to save, by which the scheduler chooses whom to preempt. At `max_run`, the gang has this long, and " +
-				"at least 10 seconds, for a last save."},
+			Doc: "The expected time to save, by which the scheduler chooses whom to preempt. At `max_run`, the gang has this long for " +
+				"a last save, or twice its measured save time if that is longer, but at least 10 seconds and at most 15 minutes."},
 		{Name: "restore", Set: decode.Into(&c.Restore, decode.Duration), Default: "learned",
 			Doc: "The expected time to restore, by which the scheduler chooses whom to preempt."},
 		{Name: "stall_timeout", Set: decode.Into(&c.StallTimeout, boundedDuration(gang.MinStallTimeout, gang.MaxDuration)), Default: "2 minutes",
