@@ -321,18 +321,21 @@ func (c *testCluster) finishReleasedWork(release string) {
 	}
 }
 
-// startHeldWriters checks that the gangs that the release held for a lost node's unflushed writes run without an operator.
+// startHeldWriters continues the gangs that the release held for a lost node's unflushed writes.
 func (c *testCluster) startHeldWriters(release string) {
-	var held struct {
-		// Writers ran on that node: one is queued, and one is cancelled. Waiting are the queued one, and a gang that has never run.
-		Writers, Waiting []gang.ID
+	var gangs struct {
+		// Waiting were held by release 0.4 in a tier without lost_writer_wait, so they now start without an operator.
+		Waiting []gang.ID
+		// Held are in a tier whose lost_writer_wait is unlimited.
+		Held []gang.ID
 	}
-	c.optionalFixture(release, "unfenced.json", &held)
-	for _, id := range held.Waiting {
+	c.optionalFixture(release, "unfenced.json", &gangs)
+	for _, id := range gangs.Waiting {
 		c.reaches(id, patience, gang.Succeeded)
 	}
-	for _, id := range held.Writers {
-		c.run("gangd", "release", "-force", string(id)) // an operator's script may still do that
+	for _, id := range gangs.Held {
+		c.awaitWaitCode(id, gang.CodeHeld, "release -force")
+		c.run("gangd", "release", "-force", string(id))
 	}
 }
 
@@ -406,16 +409,22 @@ func (c *testCluster) rerunStoredImage(release string) {
 
 // requireOutput waits for a gang to succeed, and compares its output with the release's files.
 func (c *testCluster) requireOutput(id gang.ID, want map[string]string) {
+	if files := c.outputFiles(id); !maps.Equal(files, want) {
+		c.t.Errorf("gang %s made %q, and under the release %q", id, files, want)
+	}
+}
+
+// outputFiles waits for a gang to succeed, and returns the content of its output by path.
+func (c *testCluster) outputFiles(id gang.ID) map[string]string {
 	c.reaches(id, patience, gang.Succeeded)
-	dir, files := c.t.TempDir(), make(map[string]string)
+	dir := c.t.TempDir()
 	c.run("gangd", "download", string(id), dir)
+	files := make(map[string]string)
 	must(c.t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err == nil && !entry.IsDir() {
 			files[name] = c.readText(dir, name)
 		}
 		return err
 	}))
-	if !maps.Equal(files, want) {
-		c.t.Errorf("gang %s made %q, and under the release %q", id, files, want)
-	}
+	return files
 }

@@ -4,12 +4,15 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -21,6 +24,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/partial"
+	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
@@ -65,7 +69,55 @@ func TestCheckpoints_KeepEveryValue(t *testing.T) {
 	})
 }
 
-// spooledGang is the content of spool.json: what the release itself uploaded from its spool.
+// An entry of the index that is not understood lets its checkpoint expire early, or never.
+func TestFinalCheckpoints_KeepTheirExpiry(t *testing.T) {
+	eachRelease(t, "blob/final-checkpoints", func(t *testing.T, blobs string) {
+		store := copyStore(t, filepath.Dir(blobs))
+		entries, err := os.ReadDir(filepath.Join(blobs, "final-checkpoints"))
+		must(t, err)
+		requireKept := func(now time.Time, isKept func(until string) bool) {
+			must(t, checkpoint.ExpireFinals(t.Context(), store, now, func(gang.ID) bool { return false }))
+			for _, entry := range entries {
+				id, until, _ := strings.Cut(entry.Name(), ".")
+				_, err := checkpoint.Load(t.Context(), store, checkpoint.FinalPoint(gang.ID(id), 1).Key())
+				if (err == nil) != isKept(until) {
+					t.Errorf("in %d, loading the checkpoint of %s gives the error %v", now.Year(), entry.Name(), err)
+				}
+			}
+		}
+		// The recorder moves each expiry to the start of 2100. An entry that ends in 0 has none.
+		requireKept(time.Date(2099, time.December, 31, 0, 0, 0, 0, time.UTC), func(string) bool { return true })
+		requireKept(time.Date(2100, time.January, 2, 0, 0, 0, 0, time.UTC), func(until string) bool { return until == "0" })
+	})
+}
+
+func TestLogs_KeepUnfinishedLines(t *testing.T) {
+	type runningGang struct {
+		Record json.RawMessage
+		// Lines and Unfinished are the texts that the release served.
+		Lines, Unfinished []string
+	}
+	texts := func(lines []gang.LogLine) (out []string) {
+		for _, line := range lines {
+			out = append(out, line.Text)
+		}
+		return out
+	}
+	eachRelease(t, "unfinished-log.json", func(t *testing.T, dir string) {
+		want := decode[runningGang](t, read(t, dir, "unfinished-log.json"))
+		record := decode[gang.Record](t, string(want.Record))
+		blobs := t.TempDir()
+		must(t, os.CopyFS(blobs, os.DirFS(filepath.Join(dir, "unfinished-log"))))
+
+		page, err := ranklog.Reader{Store: openStore(t, blobs)}.Read(t.Context(), &record, gang.LogQuery{})
+		must(t, err)
+		if !slices.Equal(texts(page.Lines), want.Lines) || !slices.Equal(texts(page.Unfinished), want.Unfinished) {
+			t.Errorf("the log has %q and then %q, want %q and then %q", texts(page.Lines), texts(page.Unfinished), want.Lines, want.Unfinished)
+		}
+	})
+}
+
+// spooledGang is the content of a spool*.json: what the release itself uploaded from its spool.
 type spooledGang struct {
 	Gang gang.ID
 	// Files are by their path in the output, and Logs by their key below logs/.
@@ -105,17 +157,21 @@ func regularFiles(t *testing.T, archive *tar.Reader) map[string]string {
 }
 
 func TestPartialOutput_HasEveryFile(t *testing.T) {
-	eachRelease(t, "spool.json", func(t *testing.T, dir string) {
-		decode[spooledGang](t, read(t, dir, "spool.json")).requirePartialOutput(t, copyStore(t, dir))
+	eachFixture(t, "spool*.json", func(t *testing.T, path string) {
+		decode[spooledGang](t, read(t, path)).requirePartialOutput(t, copyStore(t, filepath.Dir(path)))
 	})
 }
 
-var storeDirectory = regexp.MustCompile(`file://[^#"]*`)
+var (
+	storeDirectory = regexp.MustCompile(`file://[^#"]*`)
+	// baselineOwner is the user whose files are output. Git does not keep the files' owner.
+	baselineOwner = regexp.MustCompile(`"o":\d+`)
+)
 
 // restoreSpool recreates a rebooted node, whose weights cache links to a spool for the store in blobs. It returns the cache.
-func restoreSpool(t *testing.T, release, blobs string) string {
+func restoreSpool(t *testing.T, fixture, blobs string) string {
 	t.Helper()
-	cacheDir := extractWeightsCache(t, release)
+	cacheDir := extractWeightsCache(t, filepath.Dir(fixture))
 	link := filepath.Join(cacheDir, "partial-output")
 	recorded, err := os.Readlink(link)
 	must(t, err)
@@ -123,11 +179,12 @@ func restoreSpool(t *testing.T, release, blobs string) string {
 	must(t, os.Remove(link))
 	must(t, os.Symlink(spoolDir, link))
 
-	must(t, os.CopyFS(spoolDir, os.DirFS(filepath.Join(release, "spool"))))
+	must(t, os.CopyFS(spoolDir, os.DirFS(fixture)))
 	descriptions, err := filepath.Glob(filepath.Join(spoolDir, "*/*.json"))
 	must(t, err)
 	for _, path := range descriptions {
 		redirected := storeDirectory.ReplaceAllLiteralString(read(t, path), "file://"+blobs)
+		redirected = baselineOwner.ReplaceAllLiteralString(redirected, fmt.Sprintf(`"o":%d`, os.Geteuid()))
 		must(t, os.WriteFile(path, []byte(redirected), 0o600))
 	}
 	return cacheDir
@@ -151,13 +208,14 @@ func drainSpool(t *testing.T, stateDir string) {
 }
 
 func TestSpool_UploadsWhatTheReleaseLeft(t *testing.T) {
-	eachRelease(t, "spool.json", func(t *testing.T, dir string) {
+	eachFixture(t, "spool*.json", func(t *testing.T, path string) {
+		dir := filepath.Dir(path)
 		blobs, stateDir := t.TempDir(), t.TempDir()
 		must(t, os.WriteFile(filepath.Join(blobs, "store-id"), []byte(read(t, dir, "blob/store-id")), 0o644))
-		must(t, spool.Recover(restoreSpool(t, dir, blobs), stateDir))
+		must(t, spool.Recover(restoreSpool(t, strings.TrimSuffix(path, ".json"), blobs), stateDir))
 		drainSpool(t, stateDir)
 
-		want := decode[spooledGang](t, read(t, dir, "spool.json"))
+		want := decode[spooledGang](t, read(t, path))
 		want.requirePartialOutput(t, openStore(t, blobs))
 		for key, text := range want.Logs {
 			if got := read(t, blobs, "logs", key); got != text {

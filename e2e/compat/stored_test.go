@@ -44,14 +44,16 @@ func decodeRecord(key string, value []byte) (any, error) {
 	return nil, fmt.Errorf("the coordinator rejects %s: %s", key, value)
 }
 
+// consulPair is an entry of `consul kv export`.
+type consulPair struct {
+	Key   string
+	Value []byte
+}
+
 // This covers what the API does not show or the calendar changes, such as pool orders and learned times.
 func TestConsulRecords_KeepEveryValue(t *testing.T) {
-	type pair struct {
-		Key   string
-		Value []byte
-	}
-	eachRelease(t, "consul.json", func(t *testing.T, dir string) {
-		for _, p := range decode[[]pair](t, read(t, dir, "consul.json")) {
+	eachFixture(t, "consul*.json", func(t *testing.T, path string) {
+		for _, p := range decode[[]consulPair](t, read(t, path)) {
 			key := strings.TrimPrefix(p.Key, "gangd/")
 			kind, _, _ := strings.Cut(key, "/")
 			record, err := decodeRecord(key, p.Value)

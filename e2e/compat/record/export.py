@@ -18,7 +18,7 @@ def export_state(release: Release) -> None:
     pairs = json.loads(release.run("consul", "kv", "export", "gangd/"))
     release.write_list("consul.json", [p for p in pairs if b"filler" not in p["key"].encode() + base64.b64decode(p["value"])])
     release.write("recording.jsonl", (release.data / "gangd-0/record.jsonl").read_text())
-    export_lane(release)
+    export_lanes(release)
     export_blobs(release)
     export_weights_cache(release)
 
@@ -37,19 +37,23 @@ def export_blobs(release: Release) -> None:
         shutil.rmtree(other)
 
 
-def export_lane(release: Release) -> None:
-    """Exports the lane with overrides, which has the most settings. Ends all lanes, because they outlive the agent."""
+def export_lanes(release: Release) -> None:
+    """Exports the lane with overrides, which has the most settings, and the one with load_together.
+
+    Ends all lanes, because they outlive the agent.
+    """
     lanes = [file.parent for file in (release.data / "client-0/state").glob("*/config.json")]
-    lane = next(lane for lane in lanes if '"overrides"' in (lane / "config.json").read_text())
     for running in lanes:
         if not (running / "exit.json").exists():
             os.kill(json.loads((running / "keeper.json").read_text())["pid"], signal.SIGTERM)
     wait("the keepers to exit", lambda: all((lane / "exit.json").exists() for lane in lanes))
-    for file in lane.glob("*.json"):
-        release.write("lane/" + file.name, file.read_text())
     database = next((release.data / "client-0").rglob("state.db")).read_bytes()
-    handle = re.findall(rb'\{"dir":"%b".*?"started_at":"[^"]*"\}' % bytes(lane), database)[0]
-    release.write("lane/handle.json", handle.decode() + "\n")
+    for name, setting in {"lane": '"overrides"', "lane-together": '"load_together"'}.items():
+        lane = next(lane for lane in lanes if setting in (lane / "config.json").read_text())
+        for file in lane.glob("*.json"):
+            release.write(f"{name}/{file.name}", file.read_text())
+        handle = re.findall(rb'\{"dir":"%b".*?"started_at":"[^"]*"\}' % bytes(lane), database)[0]
+        release.write(f"{name}/handle.json", handle.decode() + "\n")
 
 
 def reject_machine_paths(release: Release) -> None:

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import os
 import re
 import subprocess
 import sys
@@ -17,6 +18,9 @@ HERE = Path(__file__).resolve().parent
 PORT = 11200  # as in TestCoreStoredData, so that stored addresses lead to the test's own cluster
 ADDRESS = f"http://127.0.0.1:{PORT + 150}"
 NEUTRAL_CHECKOUT = "/opt/gangd"
+YEAR_2100_MS = 4102444800000
+# A field Pid in JSON, or in MessagePack as an integer of 16 or 32 bits.
+PID_FIELD = re.compile(rb'"Pid":(?P<decimal>\d+)|\xa3Pid(?P<binary>[\xcd\xd1].{2}|[\xce\xd2].{4})', re.DOTALL)
 
 Headers = dict[str, str]
 Object = dict[str, Any]
@@ -81,7 +85,26 @@ class Release:
         return recorded
 
     def agent(self, verb: str, name: str, check: bool = True) -> None:
+        if verb == "start" and name.startswith("client-"):
+            self.forget_dead_pids(name)
         self.run("terraform/dev/agent.sh", verb, str(self.data), name, check=check)
+
+    def forget_dead_pids(self, client: str) -> None:
+        """Erases the PIDs of dead plugins and log monitors from the state of a Nomad client, unless the client is running.
+
+        Nomad 1.6 kills whatever has the PID of one that it cannot reattach to. See forgetPluginPIDs in e2e/power_test.go.
+        """
+        database = self.data / client / "data/client/state.db"
+        is_running = self.run("terraform/dev/agent.sh", "pid", str(self.data), client, check=False).strip().isdigit()
+        if is_running or not database.exists():
+            return
+
+        def erase_if_dead(field: re.Match[bytes]) -> bytes:
+            pid = int(field["decimal"]) if field["decimal"] else int.from_bytes(field["binary"][1:])
+            is_alive = os.path.realpath(f"/proc/{pid}/cwd").startswith(str(self.data / client))
+            return field[0] if is_alive else field[0].replace(b"Pid", b"Nil")
+
+        database.write_bytes(PID_FIELD.sub(erase_if_dead, database.read_bytes()))
 
     def write(self, name: str, text: str) -> None:
         """Writes a fixture, with neutral paths in place of this machine's."""
@@ -119,7 +142,8 @@ class Release:
             Path(source, "project").mkdir()
             Path(source, "project", name).write_text(content)
             Path(source, "gang.hcl").write_text(gang_file)
-            return "/v1/gangs/" + self.run("gangd", "submit", "-detach", source + "/gang.hcl").split()[-1]
+            printed = self.run("gangd", "submit", "-detach", source + "/gang.hcl")
+        return "/v1/gangs/" + re.findall(r"^[\w-]+$", printed, re.MULTILINE)[-1]  # notes on a job may surround the ID
 
     def reach(self, path: str, state: str) -> str:
         """Waits until the gang, array or video at path is in a state, and returns path."""

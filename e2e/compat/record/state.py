@@ -8,12 +8,13 @@ import sys
 import time
 from typing import Any
 
+import final_checkpoints
 from image import served_image
-from release import ADDRESS, Headers, Object, Release, id_of, read_tree, wait
-from spool import record_spool
+from release import ADDRESS, YEAR_2100_MS, Headers, Object, Release, id_of, read_tree, wait
+from spool import record_spools
 from unfenced import create_unfenced
+from unfinished_log import record_unfinished_log
 
-YEAR_2100_MS = 4102444800000
 # The names hash to the same user ID, so only its stored record gives the second tenant its own again.
 COLLIDING_TENANTS = ("team-14898", "team-29304")
 
@@ -44,6 +45,8 @@ gang "project" {
   args     = ["rate", "result"]
 }
 """
+FINISH = 'echo "trained" >"$GANGD_CHECKPOINT_DIR/model.bin"'
+LAUNCH = 'echo "$1 on $GANGD_GPUS GPUs, $(printenv LOCAL_RANK || echo no local rank)" >"$GANGD_OUTPUT_DIR/report"'
 IDENTIFY = 'echo "$(id -u):$(id -g) $TOKEN" >"$GANGD_OUTPUT_DIR/user"'
 # It ends only after a resume, with the restored checkpoint as its output. Its saves share the files in model.
 TRAIN = r"""
@@ -86,7 +89,7 @@ def as_tenant(name: str, text: str, **attributes: Any) -> Object:
 def archived_specs() -> list[Object]:
     billed = {"tenant": "billed", "model": "toy"}
     return [
-        script("archived", PRODUCE, tier="background", labels={"project": "search"}, **billed),
+        script("archived", PRODUCE + FINISH, tier="background", labels={"project": "search"}, **billed),
         script("archived-array", PRODUCE, array="1,3", **billed),
     ]
 
@@ -116,7 +119,7 @@ class Workload:
         self.arrays: list[str] = []
         self.videos: list[str] = []
         self.live: list[str] = []
-        self.unfenced: list[str] = []
+        self.lost_writer = ""
         self.paused = ""
         self.deleted_video = ""
         self.versions: dict[str, dict[str, str]] = {}
@@ -148,7 +151,7 @@ class Workload:
         return digest
 
     def create(self) -> None:
-        self.unfenced = create_unfenced(self.release)
+        self.lost_writer = create_unfenced(self.release)
         self.create_detached()
         self.deliver_pool_node()
         self.require_checks()
@@ -157,9 +160,11 @@ class Workload:
         self.release.run("gangd", "model", "promote", "toy@" + self.push("second weights\n"))
         self.create_ended()
         self.create_retained()
+        self.ended |= final_checkpoints.create_final_checkpoints(self.release)
         self.create_paused()
         self.create_tenant_gangs()
-        self.ended["spooled"] = record_spool(self.release)
+        self.ended |= record_spools(self.release)
+        record_unfinished_log(self.release)
         self.create_videos()
         self.create_quarantine()
         self.postpone_expiry()
@@ -205,13 +210,16 @@ class Workload:
         self.release.agent("stop", "client-0")
         self.release.purge_node(old)
         config = self.release.data / "client-0/agent.hcl"
-        config.write_text(config.read_text().replace("client {", 'client {\n  node_class = "h100"', 1))
+        text = config.read_text().replace("client {", 'client {\n  node_class = "h100"', 1)
+        config.write_text(text.replace("    advertise_addr =", '    imex_channels = ["other=1"]\n    advertise_addr =', 1))
         self.release.agent("start", "client-0")
         wait("a learned boot time", lambda: self.call("GET /v1/pools")["pools"][0]["boot_ms"] != 1000)
         self.release.await_node()
 
     def create_archived(self) -> None:
         """Consul keeps the last 1,000 ended gangs. The filler gangs that push others out are not exported."""
+        # The agent itself refuses the deliveries, so that they stay pending.
+        self.call("POST /v1/webhooks", {"url": ADDRESS + "/receiver", "events": ["gang.ended", "array.ended"]}, self.billed)
         paths = self.submit_all(archived_specs(), self.billed | {"Idempotency-Key": "order-2"})
         for path in paths:
             self.ended[id_of(path)[:-9]] = self.reach(path, "succeeded")
@@ -225,6 +233,7 @@ class Workload:
 
     def create_ended(self) -> None:
         self.ended["succeeded"] = self.reach(self.submit(ddim("succeeded", 3), self.keyed), "succeeded")
+        self.ended["noticed"] = self.reach(self.submit(ddim("noticed", prompt="unknown words", steps=2)), "succeeded")
         self.ended["failed"] = self.reach(self.submit(script("failed", FAIL, infra_retries=0)), "failed")
         paths = self.submit_all(
             [script("draft", PRODUCE, array="0-1", model="toy"), script("report", "true", after_any=["draft"], gpus=2)]
@@ -271,6 +280,7 @@ class Workload:
         """
         wait("idle GPUs", lambda: not self.release.keys("lanes/"))
         self.release.agent("stop", "gangd-0")
+        final_checkpoints.postpone_final_index(self.release)
         expiring = {"gangs/": "retained_until_ms", "checks/gpus/": "since_ms|retry_at_ms", "models/tenant-image": "pushed_ms"}
         for pair in json.loads(self.release.run("consul", "kv", "export", "gangd/")):
             key, value = pair["key"], base64.b64decode(pair["value"]).decode()
@@ -321,7 +331,10 @@ class Workload:
         self.release.run("gangd", "model", "rollout", "toy@" + candidate, "-percent", "50")
         occupant = as_tenant("occupant", "exec sleep 3600", model="toy", files=files, env={"MODE": "idle"})
         self.reach(self.submit(occupant, self.tenant), "running")
-        running = self.reach(self.submit(ddim("running", step_ms=300)), "running")
+        # Its first attempt slows down after step 25, so that it is still running when the state is exported.
+        stall = {"all": True, "step": 25, "attempt": 1, "ms": 60_000}
+        spec = ddim("running", step_ms=600, slow=stall) | {"template": "together", "checkpoint": {"every": "1s"}}
+        running = self.reach(self.submit(spec), "running")
         queued, held = self.submit(ddim("queued")), self.submit(ddim("held"))
         self.call(f"POST {held}/hold")
         self.call("PATCH " + queued, {"estimate": "90s", "max_run": "1d"})
@@ -329,6 +342,7 @@ class Workload:
         secret = as_tenant("secret", IDENTIFY, secret_env={"TOKEN": "example"})
         self.live += self.submit_all([script("canary", PRODUCE, model="toy@" + candidate), self.resume_spec("auto"), secret])
         self.create_version_3_records()
+        self.create_launchers()
         self.release.write_list("handles.json", [id_of(self.dispatch("attached")[1])])
         self.videos.append(self.video(self.tenant))
         self.call(f"POST {self.videos[-1]}/cancel")
@@ -347,10 +361,18 @@ class Workload:
         rerun = self.release.run("gangd", "rerun", "-detach", id_of(self.ended["container"]))
         self.live.append("/v1/gangs/" + rerun.split()[-1])
 
+    def create_launchers(self) -> None:
+        """Queues gangs whose one process has several GPUs, and whose output shows the variables that it gets."""
+        launcher = as_tenant("launcher", LAUNCH, gpus=2, processes="node", spawns_workers=True, expand_variables=False)
+        launcher["args"] += ["sh", "${RANK}"]
+        self.live.append(self.submit(launcher))
+        self.release.run("gangd", "submit", "-detach", str(self.release.out / "config/workers.nomad.hcl"))
+        self.live.append("/v1/gangs/" + self.call("GET /v1/gangs?name=workers")["gangs"][0]["id"])
+
     def record_responses(self) -> None:
         """responses.json has what stays the same when the live gangs continue, and live.json has those gangs."""
         live = [self.exchange("GET " + path, None, self.tenant) for path in self.live]
-        self.release.write_list("live.json", live + [self.exchange("GET " + path) for path in self.unfenced])
+        self.release.write_list("live.json", [*live, self.exchange("GET " + self.lost_writer)])
         reads = self.gang_reads() + self.file_reads() + self.archive_reads() + self.tenant_reads() + self.other_reads()
         self.release.write_list("responses.json", reads + self.writes())
         node = self.release.node()
@@ -372,9 +394,10 @@ class Workload:
         ]
 
     def file_reads(self) -> list[Object]:
-        """Partial output and the files of retained checkpoints, with their lists."""
-        lists = [(self.ended[name] + "/partial-output", "parts") for name in ("failed", "spooled")]
+        """Partial output and the files of retained and final checkpoints, with their lists."""
+        lists = [(self.ended[name] + "/partial-output", "parts") for name in ("failed", "spooled", "spooled-work-dir")]
         lists += [(self.ended["retained-" + layout] + "/checkpoint", "files") for layout in ("auto", "merged")]
+        lists += [(self.ended[name] + "/checkpoint", "files") for name in ("final", "final-retained", "archived")]
         paths = []
         for path, field in lists:
             keys = sorted({entry["key"] for entry in self.call("GET " + path)[field] if "key" in entry})
@@ -444,11 +467,13 @@ class Workload:
         self.release.run("gangd", "release", "sweep")
         for path in (self.live[0], self.paused):
             self.call(f"POST {path}/release")
-        for writer in json.loads((self.release.out / "unfenced.json").read_text())["writers"]:
-            self.release.run("gangd", "release", "-force", writer)
-        scripts = [path for path in self.live + self.unfenced if self.call("GET " + path).get("tmpl") in ("script", "jobspec")]
+        self.release.run("gangd", "release", "-force", id_of(self.lost_writer))
+        live = [*self.live, self.lost_writer]
+        scripts = [path for path in live if self.call("GET " + path).get("tmpl") in ("script", "jobspec")]
         results: list[Object] = [{"gang": id_of(path), "files": self.output(path)} for path in scripts]
-        for spec in (self.resume_spec("merged"), as_tenant("user", IDENTIFY, tenant=COLLIDING_TENANTS[1])):
+        specs = [self.resume_spec("merged"), as_tenant("user", IDENTIFY, tenant=COLLIDING_TENANTS[1])]
+        specs += [final_checkpoints.resume_spec(self.ended[name]) for name in ("final", "final-retained")]
+        for spec in specs:
             results.append({"submit": spec, "files": self.output(self.submit(spec))})
         results.append({"rerun": id_of(self.ended["container"]), "files": self.output(self.ended["container"])})
         self.release.write_list("results.json", results)

@@ -1,25 +1,30 @@
-"""Leaves gangs that wait for the unflushed writes of a node that never returns."""
+"""Leaves a gang that waits for the unflushed writes of a node that never returns."""
 
 import json
+import os
 import re
 import shlex
+import signal
 
 from release import Object, Release, id_of, wait
 
 NODE = "client-1"
-TENANT = "writers"  # it has private_storage, so that the other tenants' gangs do not wait
 WRITE = '[ "$GANGD_ATTEMPT" != 1 ] || exec sleep 3600; echo "attempt $GANGD_ATTEMPT" >"$GANGD_OUTPUT_DIR/attempt"'
-SUCCEED = 'echo "started" >"$GANGD_OUTPUT_DIR/successor"'
-
-
-def submit(release: Release, name: str, text: str) -> str:
-    spec: Object = {"name": name, "template": "script", "tenant": TENANT, "gpus": 1, "args": ["-ec", text], "lost_after": "5s"}
-    return "/v1/gangs/" + release.call("POST /v1/gangs", [spec])["gangs"][0]["id"]
+SPEC: Object = {
+    "name": "lost-writer",
+    "template": "script",
+    "tenant": "writers",
+    "tier": "writers",  # it has lost_writer_wait
+    "gpus": 1,
+    "args": ["-ec", WRITE],
+    "lost_after": "5s",
+}
 
 
 def restart_with_network_mount(release: Release) -> None:
     """Gives the node GPUs that no test cluster has, and a FUSE mount without a server in a mount namespace of its own."""
     release.agent("stop", NODE)
+    release.forget_dead_pids(NODE)
     config = release.data / NODE / "agent.hcl"
     config.write_text(re.sub(r"(mock_node +=) .*", r'\1 "lost"', config.read_text()))
     mount_point = release.data / NODE / "shared"
@@ -29,24 +34,32 @@ def restart_with_network_mount(release: Release) -> None:
     release.run("unshare", "--mount", "sh", "-ec", f"{shlex.join(mount)} 3<>/dev/fuse; {shlex.join(start)}")
 
 
-def create_unfenced(release: Release) -> list[str]:
-    """Returns the gangs that wait: one whose node was lost, and the successor of one that was cancelled on that node."""
+def power_off(release: Release) -> None:
+    """Stops the node's Nomad client, plugins and keepers before it kills them, so that none reports the end of the attempt."""
+    client = release.run("terraform/dev/agent.sh", "pid", str(release.data), NODE).strip()
+    pids = {int(pid) for pid in [client, *release.run("pgrep", "--parent", client).split()]}
+    for keeper in (release.data / NODE / "state").glob("*/keeper.json"):
+        if not keeper.with_name("exit.json").exists():
+            pids.add(json.loads(keeper.read_text())["pid"])
+    for signal_number in (signal.SIGSTOP, signal.SIGKILL):
+        for pid in pids:
+            os.kill(pid, signal_number)
+    release.run("terraform/dev/cluster.sh", "sweep", str(release.data), NODE)
+
+
+def create_unfenced(release: Release) -> str:
+    """Returns the gang, which stays held until `gangd release -force`."""
     release.await_node()
     nodes = {node["name"]: node["id"] for node in release.call("GET /v1/cluster")["nodes"]}
     release.run("nomad", "node", "eligibility", "-disable", nodes["client-0"])
     restart_with_network_mount(release)
-    lost, cancelled = (release.reach(submit(release, name, WRITE), "running") for name in ("lost-writer", "cancelled-writer"))
+    lost = release.reach("/v1/gangs/" + release.call("POST /v1/gangs", [SPEC])["gangs"][0]["id"], "running")
 
-    release.agent("kill", NODE)
-    release.run("terraform/dev/cluster.sh", "sweep", str(release.data), NODE)
-    release.call(f"POST {cancelled}/cancel")
-    release.reach(cancelled, "cancelled")
+    power_off(release)
     release.reach(lost, "queued")
     release.purge_node(nodes[NODE])
-    waiting = [lost, submit(release, "successor", SUCCEED)]
     release.run("nomad", "node", "eligibility", "-enable", nodes["client-0"])
 
-    wait("held gangs", lambda: all("release -force" in release.call("GET " + path).get("reason", "") for path in waiting))
-    fixture = {"writers": [id_of(lost), id_of(cancelled)], "waiting": [id_of(path) for path in waiting]}
-    release.write("unfenced.json", json.dumps(fixture) + "\n")
-    return waiting
+    wait("a held gang", lambda: "release -force" in release.call("GET " + lost).get("reason", ""))
+    release.write("unfenced.json", json.dumps({"held": [id_of(lost)]}) + "\n")
+    return lost

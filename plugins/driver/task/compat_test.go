@@ -13,12 +13,12 @@ import (
 
 // Every field that a release's driver and keeper stored is read with its value.
 func TestDriverState_KeepsReleasedValues(t *testing.T) {
-	dirs, err := filepath.Glob("../../../e2e/compat/testdata/*/lane")
+	dirs, err := filepath.Glob("../../../e2e/compat/testdata/*/lane*")
 	if len(dirs) == 0 {
 		t.Fatalf("no fixtures: %v", err)
 	}
 	for _, dir := range dirs {
-		t.Run(filepath.Base(filepath.Dir(dir)), func(t *testing.T) { requireReleasedLane(t, dir+"/") })
+		t.Run(filepath.Base(filepath.Dir(dir))+"/"+filepath.Base(dir), func(t *testing.T) { requireReleasedLane(t, dir+"/") })
 	}
 }
 

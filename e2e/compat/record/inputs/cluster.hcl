@@ -13,10 +13,12 @@ tenant "billed" {
   templates    = ["script"]
 }
 tenant "acme" {
-  image_registries = ["127.0.0.1:11390"]
+  image_registries  = ["127.0.0.1:11390"]
+  image_credentials = ["127.0.0.1:11390/team/*"]
 }
-tenant "writers" {
-  private_storage = true
+tier "writers" {
+  priority         = 10
+  lost_writer_wait = "unlimited"
 }
 nomad_namespace "gangs" {
   tenant = "acme"
@@ -43,14 +45,14 @@ pool "spare" {
   spot         = true
 }
 
+webhooks {
+  private_addresses = true
+  plain_http        = true
+}
+
 videos {
   keep      = "0s"
   max_ended = 2
-
-  webhooks {
-    private_addresses = true
-    plain_http        = true
-  }
 
   model "ddim-1" {
     template = "ddim"

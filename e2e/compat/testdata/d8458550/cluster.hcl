@@ -13,10 +13,15 @@ tenant "billed" {
   templates    = ["script"]
 }
 tenant "acme" {
-  image_registries = ["127.0.0.1:11390"]
+  image_registries  = ["127.0.0.1:11390"]
+  image_credentials = ["127.0.0.1:11390/team/*"]
 }
 tenant "writers" {
   private_storage = true
+}
+tier "writers" {
+  priority         = 10
+  lost_writer_wait = "unlimited"
 }
 nomad_namespace "gangs" {
   tenant = "acme"

@@ -51,7 +51,6 @@ start {
 }
 limits {
   queue                 = 5000
-  node_timeout          = "2500ms"
   lanes_opening         = 8
   submissions_in_flight = 64
   uploads_per_day       = "20GiB"

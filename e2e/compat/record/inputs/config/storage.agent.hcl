@@ -9,21 +9,11 @@ fairness {
   consolidate = false
   min_run     = "45m"
 }
-tier "production" {
-  restart_unfenced = true
-}
 tier "background" {
   lost_writer_wait = "20m"
 }
 webhooks {
   plain_http = true
-}
-tenant_defaults {
-  private_storage = true
-}
-tenant "shared" {
-  max_images      = 2
-  private_storage = false
 }
 
 videos {

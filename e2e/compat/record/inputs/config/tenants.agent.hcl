@@ -10,9 +10,6 @@ blob {
 auth {
   operator_token_file = "/etc/gangd/operator.token"
 }
-images {
-  work_dir = "/scratch/images"
-}
 weights {
   proxy = "http://proxy.example:3128"
 }
