@@ -1,9 +1,11 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -56,6 +58,25 @@ func (c *testCluster) forgetPluginPIDs(node string) {
 		c.t.Fatalf("%s has no PIDs: its format has changed", path)
 	}
 	must(c.t, os.WriteFile(path, []byte(erased), 0o600))
+}
+
+// forgetDeadPluginPIDs is like forgetPluginPIDs for a client that was only stopped. It keeps the PIDs of running log monitors.
+func (c *testCluster) forgetDeadPluginPIDs(node string) {
+	c.t.Helper()
+	var running []string
+	for _, p := range processes() {
+		if strings.HasSuffix(p.cmdline, "nomad logmon") {
+			running = append(running, fmt.Sprintf(`"Pid":%d`, p.pid))
+		}
+	}
+	path := filepath.Join(c.dir, node, "data/client/state.db")
+	state := regexp.MustCompile(`"Pid":\d+`).ReplaceAllStringFunc(c.readText(path), func(field string) string {
+		if slices.Contains(running, field) {
+			return field
+		}
+		return strings.Replace(field, "Pid", "Nil", 1)
+	})
+	must(c.t, os.WriteFile(path, []byte(strings.ReplaceAll(state, "\xa3Pid", "\xa3Nil")), 0o600))
 }
 
 // powerOn boots a node after powerOff, and returns when it is ready.

@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	ociregistry "github.com/google/go-containerregistry/pkg/registry"
-
-	"github.com/gangd/gangd/internal/gang"
 )
 
 // releasedImageTemplate takes the image.
@@ -63,11 +61,8 @@ func (c *testCluster) storeReleasedImage() (runsOnBoth func()) {
   gpus_per_node = 1
   reuse         = "never"
 }`)
-		c.reaches(id, patience, gang.Succeeded)
-		reports := c.t.TempDir()
-		c.run("gangd", "download", string(id), reports)
-		first := c.readText(reports, "rank-0")
-		second := c.readText(reports, "rank-1")
+		reports := c.outputFiles(id)
+		first, second := reports["rank-0"], reports["rank-1"]
 		if first != second || !strings.Contains(first, "image template") {
 			c.t.Errorf("the ranks report %q and %q", first, second)
 		}

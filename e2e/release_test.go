@@ -41,8 +41,9 @@ func startRelease(t *testing.T) releaseCluster {
 		t.Fatalf("%s has commit %q (%v), want %s: run make release-binaries", binaries, built, err, compat.PreviousRelease)
 	}
 	fixtures := releaseFixtures(t, compat.PreviousRelease)
-	vars := map[string]string{"bin_dir": binaries, "videos": filepath.Join(fixtures, "cluster.hcl")}
+	vars := map[string]string{"bin_dir": binaries, "lane_idle": "1h", "videos": filepath.Join(fixtures, "cluster.hcl")}
 	c := startForFixtures(t, options{base: 11400, clients: 2, agents: 2, vars: vars})
+	c.closesIdleLanes = true
 	t.Cleanup(c.cancelAll)
 	c.registerTemplates(fixtures)
 	return releaseCluster{c}
@@ -58,93 +59,68 @@ func (c *testCluster) readText(path ...string) string {
 	return string(text)
 }
 
-// upgradeGang has one rank on each node. Its result does not depend on the step time.
-func upgradeGang(name string, steps int, step time.Duration) string {
-	return gangFile(name, "gpus = 2\ngpus_per_node = 1\ncheckpoint { every = \"1s\" }",
-		fmt.Sprintf("steps = %d\nstep_ms = %d\nframes = 2\nclips = 2\nwidth = 64\nheight = 64", steps, step.Milliseconds()))
-}
-
-const survivorJob = `job "survivor" {
-  type      = "batch"
-  namespace = "gangs"
-  group "gang" {
-    task "gang" {
-      driver = "gang"
-      config {
-        template      = "ddim"
-        gpus          = 2
-        gpus_per_node = 1
-        preemptible   = false
-        params        = { prompt = "a red ball", steps = 1000, step_ms = 400, frames = 2, clips = 2, width = 64, height = 64 }
-        checkpoint { every = "1s" }
-      }
-    }
-  }
-}`
-
-// survivorGang waits until survivorJob has one gang, and one handle that runs and has never restarted.
-func (c *testCluster) survivorGang() gang.ID {
-	var gangs []string
-	c.eventually(patience, "the job has its first handle and gang", func() string {
-		const states = "{{range .}}{{range .TaskStates}}{{.State}} after {{.Restarts}} restarts;{{end}}{{end}}"
-		handles := strings.TrimSpace(c.run("nomad", "job", "allocs", "-namespace=gangs", "-t", states, "survivor"))
-		gangs = strings.Fields(c.run("gangd", "status", "-quiet", "-name", "survivor"))
-		return missingUnless(handles == "running after 0 restarts;" && len(gangs) == 1, "handles %q, gangs %v", handles, gangs)
-	})
-	return gang.ID(gangs[0])
-}
-
-// upgradeUnderRunningGangs upgrades the agents, kills their leader, and then upgrades each node. One gang keeps its processes and handle.
+// upgradeUnderRunningGangs follows docs/operate/upgrade.md: it upgrades one agent at a time, and then each node.
 // The nodes' PATH keeps the released gangd-ddim, which checks the runner protocol.
 func (c releaseCluster) upgradeUnderRunningGangs() {
-	const steps = 20
-	c.run("nomad", "job", "run", "-detach", c.write("survivor.nomad.hcl", survivorJob))
-	want := film{sha256: c.reaches(c.submit(upgradeGang("undisturbed", steps, 0)), patience, gang.Succeeded).Artifact.SHA256}
-	id, imageRunsOnBoth := c.survivorGang(), c.storeReleasedImage()
-	survivor := c.onTheWay(id)
-	ranks, released := c.ranks(survivor), c.servedInterface()
-	survives := func() {
-		step := c.onTheWay(id).Progress.Step
-		c.eventually(patience, "a checkpoint after the upgrade", func() string {
-			s := c.status(id)
-			return missingUnless(len(s.Saved) > 0 && s.Saved[0].Step > step, "the gang is %s with checkpoints %v", s.State, s.Saved)
-		})
-		c.sameRanks(survivor, ranks)
-	}
+	imageRunsOnBoth := c.storeReleasedImage()
+	load := c.startLoad()
+	released := c.servedInterface()
 
+	c.t.Log("upgrading the agents")
 	c.agent("stop", "gangd-1")
-	c.agent("stop", "gangd-0")
 	c.startCurrentAgent("gangd-1")
+	c.awaitLeader(0)
+	c.agent("stop", "gangd-0")
 	c.awaitLeader(1)
 	c.startCurrentAgent("gangd-0")
 	c.awaitNodes("client-0", "client-1")
-	survives()
+	c.keepsSaving(load)
+	c.reusesWarmLanes(load)
+	c.runsQueueInOrder(load)
 
-	// Released nodes run gangs through a failover between current agents.
-	across := c.onTheWay(c.submit(upgradeGang("across", steps, 200*time.Millisecond))).ID
+	c.t.Log("released nodes run gangs through a failover between current agents")
+	across := c.onTheWay(c.submit(upgradeGang("across", onePerNode, 200*time.Millisecond))).ID
 	c.agent("kill", "gangd-1")
 	c.awaitLeader(0)
-	c.succeedsAs(across, 1, want)
-	survives()
+	c.agent("start", "gangd-1")
+	c.succeedsAs(across, 1, load.film)
+	c.keepsSaving(load)
 	c.runPipelineWithReleasedCLI()
+	if !c.doctorNamesReleasedPlugins() {
+		c.t.Error("gangd doctor does not name the nodes that still need the upgrade")
+	}
 
+	c.t.Log("upgrading the nodes")
 	// Released keepers save this gang, and one of each version resumes it.
-	victim := c.onTheWay(c.submit(upgradeGang("victim", steps, 500*time.Millisecond))).ID
+	victim := c.onTheWay(c.submit(upgradeGang("victim", onePerNode, 500*time.Millisecond))).ID
 	members := c.status(victim).Lanes // this leader orders the nodes of all its gangs alike
 	c.preemptUntil(func() { c.upgradeNode(members[1].NodeName) })
-	c.succeedsAs(victim, 2, want)
+	c.succeedsAs(victim, 2, load.film)
 	if first := c.status(victim).Attempts[0]; first.SavedStep == 0 {
 		c.t.Errorf("the preempted attempt left no checkpoint: %+v", first)
 	}
-
 	imageRunsOnBoth()
 	c.resumesMixedCheckpoint(func() { c.upgradeNode(members[0].NodeName) })
-	survives()
-	c.survivorGang()
-	c.run("nomad", "job", "stop", "-namespace=gangs", "-detach", "survivor")
-	c.reaches(id, patience, gang.Cancelled)
+
+	c.t.Log("checking the result")
+	if c.doctorNamesReleasedPlugins() {
+		c.t.Error("gangd doctor names a released plugin after the upgrade")
+	}
+	c.keepsSaving(load)
+	c.finishLoad(load)
 	c.idle(patience)
 	c.stillServes(released)
+}
+
+// doctorNamesReleasedPlugins ignores the exit code, because the configuration also has pools that nothing fills.
+func (c *testCluster) doctorNamesReleasedPlugins() bool {
+	report, _ := c.tryRun("gangd", "doctor")
+	c.t.Log(report)
+	return strings.Contains(report, compat.PreviousRelease)
+}
+
+func (c *testCluster) runsReleasedPlugins(node string) bool {
+	return strings.Contains(c.node(node).Plugin, compat.PreviousRelease)
 }
 
 // resumesMixedCheckpoint runs a script on a released and a current keeper. The released one commits
@@ -154,17 +130,11 @@ func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
 		[ $GANGD_ATTEMPT = 1 ] || exec test "$(cat fixed/rank)" = $RANK -a -s saves/state
 		mkdir fixed saves; echo $RANK > fixed/rank; trap 'date +%N > saves/state' USR1
 		while :; do sleep 0.1; done`
-	id := c.submit(fmt.Sprintf(`gang "mixed" {
-  template      = "script"
-  gpus          = 2
-  gpus_per_node = 1
-  args          = ["-c", %q]
-  checkpoint { every = "1s" }
-}`, script))
+	id := c.submit(scriptOnEachNode("mixed", `checkpoint { every = "1s" }`, script))
 	for step, saves := 0, 0; saves <= gang.MaxSaved; saves++ {
 		step = c.awaitCheckpointAfter(id, step)
 	}
-	if first := c.status(id).Lanes[0].NodeName; !strings.Contains(c.node(first).Plugin, "-release+") {
+	if first := c.status(id).Lanes[0].NodeName; !c.runsReleasedPlugins(first) {
 		c.t.Errorf("member 0 is on %s, which runs the current driver", first)
 	}
 	c.preemptUntil(upgrade)
@@ -173,13 +143,14 @@ func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
 	}
 }
 
-// preemptUntil occupies all but one GPU of each node with an interactive gang, while it calls meanwhile.
+// preemptUntil occupies the two GPUs of each node that releasedLoad leaves
+// with an interactive gang, while it calls meanwhile.
 func (c *testCluster) preemptUntil(meanwhile func()) {
 	id := c.submit(`gang "urgent" {
   template      = "script"
   tier          = "interactive"
-  gpus          = 6
-  gpus_per_node = 3
+  gpus          = 4
+  gpus_per_node = 2
   args          = ["-c", "exec sleep 3600"]
 }`)
 	c.reaches(id, patience, gang.Running)
@@ -218,8 +189,7 @@ func (c releaseCluster) startCurrentAgent(name string) {
 
 // upgradeNode restarts a Nomad client with the current plugins, unless it runs them already.
 func (c *testCluster) upgradeNode(name string) {
-	isReleased := func() bool { return strings.Contains(c.node(name).Plugin, "-release+") }
-	if !isReleased() {
+	if !c.runsReleasedPlugins(name) {
 		return
 	}
 	for _, plugin := range []string{"gangd-device", "gangd-driver"} {
@@ -228,9 +198,10 @@ func (c *testCluster) upgradeNode(name string) {
 		must(c.t, os.WriteFile(installed, []byte(c.readText(c.root, ".bin", plugin)), 0o755))
 	}
 	c.agent("stop", name)
+	c.forgetDeadPluginPIDs(name)
 	c.agent("start", name)
 	c.eventually(patience, name+" runs the new driver", func() string {
-		if isReleased() {
+		if c.runsReleasedPlugins(name) {
 			return "it runs the released one"
 		}
 		return c.absent(name)
