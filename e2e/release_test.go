@@ -86,9 +86,8 @@ func (c releaseCluster) upgradeUnderRunningGangs() {
 	c.succeedsAs(across, 1, load.film)
 	c.keepsSaving(load)
 	c.runPipelineWithReleasedCLI()
-	if !c.doctorNamesReleasedPlugins() {
-		c.t.Error("gangd doctor does not name the nodes that still need the upgrade")
-	}
+	report, _ := c.tryRun("gangd", "doctor") // it fails because of what it finds
+	c.contains(report, "client-0: plugin version", "client-1: plugin version")
 
 	c.t.Log("upgrading the nodes")
 	// Released keepers save this gang, and one of each version resumes it.
@@ -103,20 +102,11 @@ func (c releaseCluster) upgradeUnderRunningGangs() {
 	c.resumesMixedCheckpoint(func() { c.upgradeNode(members[0].NodeName) })
 
 	c.t.Log("checking the result")
-	if c.doctorNamesReleasedPlugins() {
-		c.t.Error("gangd doctor names a released plugin after the upgrade")
-	}
+	c.contains(c.run("gangd", "doctor"), "No problems found.")
 	c.keepsSaving(load)
 	c.finishLoad(load)
 	c.idle(patience)
 	c.stillServes(released)
-}
-
-// doctorNamesReleasedPlugins ignores the exit code, because the configuration also has pools that nothing fills.
-func (c *testCluster) doctorNamesReleasedPlugins() bool {
-	report, _ := c.tryRun("gangd", "doctor")
-	c.t.Log(report)
-	return strings.Contains(report, compat.PreviousRelease)
 }
 
 func (c *testCluster) runsReleasedPlugins(node string) bool {
@@ -178,6 +168,7 @@ func (c releaseCluster) awaitLeader(agent int) {
 func (c releaseCluster) startCurrentAgent(name string) {
 	config := filepath.Join(c.dir, name, "agent.hcl")
 	must(c.t, os.WriteFile(config, []byte(upgradedConfig(c.t, config)), 0o600))
+	c.run("gangd", "validate", config)
 	launch := filepath.Join(c.dir, name, "launch")
 	must(c.t, os.WriteFile(launch, []byte(strings.Replace(c.readText(launch), releaseBinaries, ".bin", 1)), 0o644))
 	c.agent("start", name)

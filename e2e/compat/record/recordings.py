@@ -14,7 +14,8 @@ func handover(t *testing.T) []byte {
     rules.Levels = []string{"spine", "leaf"}
     rules.Tiers = []scheduler.Tier{{Name: "high", Priority: 1, Preempts: []string{"low"}}, {Name: "low"}}
     b := &scribe{t: t, e: scheduler.New(rules), at: noon}
-    b.then(time.Hour, twoGPUs("n1", "l0", nil), aSubmit("victim", 1, "low", "t", 2, nil), aSubmit("urgent", 2, "high", "t", 2, nil))
+    b.then(time.Hour, twoGPUs("n1", "l0", nil), aSubmit("victim", 1, "low", "t", 2, nil))
+    b.then(time.Hour, aSubmit("urgent", 2, "high", "t", 2, nil))
     b.then(time.Second, scheduler.Release{Seat: scheduler.Seat{ID: "victim", Attempt: 1}})
     b.begin(rules, b.e.Snapshot())
     b.then(time.Minute, aSubmit("next", 3, "low", "t", 2, nil), scheduler.Release{Seat: scheduler.Seat{ID: "urgent", Attempt: 1}})
