@@ -28,7 +28,6 @@ var removedNames = map[string][]string{
 // and in a checkpoint's manifest with "manifest". Fixtures keep these fields, so entries stay forever.
 var droppedFields = []string{
 	"attempts.earlier_losses",
-	"lanes.autonomous",
 	"lanes.host_mounts",
 	"lanes.late_writer",
 	"lanes.local_volumes",

@@ -17,14 +17,8 @@ type execPort struct{ server *link.Server }
 
 // Open implements api.Execs.
 func (p execPort) Open(ctx context.Context, id gang.ID, attempt int, m gang.MemberStatus, port uint16) (api.ExecSession, error) {
-	feature := "exec"
-	if port != 0 {
-		feature = "forward"
-	}
 	stream, first, err := p.server.OpenExec(ctx, link.Keeper{Lane: m.Lane, Allocation: m.Allocation}, id, attempt, port)
 	switch {
-	case errors.Is(err, link.ErrNoExec):
-		return nil, gang.Refuse("the lane on node %s does not support %s: an operator must upgrade its gangd-driver, which applies to new lanes", m.NodeName, feature)
 	case errors.Is(err, link.ErrKeeperUnreachable):
 		return nil, fmt.Errorf("member %d on node %s: %w: %w", m.Member, m.NodeName, err, gang.ErrNotNow)
 	case err != nil:

@@ -158,9 +158,8 @@ func (n *simulated) keep(ctx context.Context, j msg.LaneJob, uuids []string, ord
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	k := &idler{
-		admit: &linkpb.Admit{Protocol: link.Protocol, Lane: string(j.Lane), Allocation: j.Allocation, NomadNode: n.id, NomadJob: j.Job,
-			GpuUuids: uuids, BootId: "boot", Address: "127.0.0.1", State: linkpb.LaneState_LANE_STATE_NEW,
-			Capabilities: gang.KeeperCapabilities().Names()},
+		admit: &linkpb.Admit{Protocol: link.Protocol, Lane: string(j.Lane), Allocation: j.Allocation, NomadNode: n.id, NomadJob: j.Job, NomadNamespace: "default",
+			GpuUuids: uuids, BootId: "boot", Address: "127.0.0.1", State: linkpb.LaneState_LANE_STATE_NEW, Resets: true},
 		orders: make(chan *linkpb.KeeperOrder), tick: time.NewTicker(time.Hour), out: link.NewQueue(1024), work: n.work,
 	}
 	defer k.tick.Stop()
@@ -176,16 +175,11 @@ func (n *simulated) keep(ctx context.Context, j msg.LaneJob, uuids []string, ord
 	k.out.Replay(func() []*linkpb.KeeperReport { return *k.outcome.Load() })
 	k.outcome.Store(new([]*linkpb.KeeperReport))
 	go link.RunKeeper(ctx, n.link, hello, k.out, k.orders)
-	for autonomous := false; !k.ended; {
+	for !k.ended {
 		select {
 		case o := <-k.orders:
-			if a := o.GetAdmitted(); a != nil {
-				autonomous = a.Autonomous
-			}
-			if autonomous {
+			if o.GetAdmitted() != nil {
 				lease.Stop()
-			} else if o.GetLease() != nil || o.GetAdmitted() != nil {
-				lease.Reset(link.Lease)
 			}
 			if o.GetLeader() == nil && o.GetLease() == nil {
 				orders.Add(1)

@@ -385,9 +385,6 @@ func (w *world) runsOnThrough(t *testing.T, step time.Duration) {
 	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
 	w.until(2, "a rest", func() bool { return w.state(rests) == gang.Queued && w.core.gangs.Get(rests).Record().RestUntil > 0 })
 	w.now = w.now.Add(step)
-	for _, k := range w.keepersInOrder() {
-		k.leaseTo = w.now.Add(simLease) // by a clock that nobody sets
-	}
 	before := w.now
 	w.restart(2)
 	w.until(2, "the other one's second attempt", func() bool { return w.core.gangs.Get(rests).Attempt() == 2 })

@@ -418,7 +418,7 @@ func TestPoolScaleInSpendsNoRetry(t *testing.T) {
 	view.Eligible = false
 	w.tell(msg.NodeChanged{Node: view})
 	w.powerOff(w.nodes[0])
-	w.elapse(simLease)
+	w.elapse(gang.DefaultLostAfter(w.core.gangs.Get(id).Tier()))
 	w.wantVerdict(id, failure.NodeReclaimed, gang.PartyNode, 0)
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/saves"
 )
 
 // barrierWorld runs a two-member gang with protocol "none". The test reports each member's status.
@@ -20,7 +21,8 @@ type barrierWorld struct {
 
 func startMuteGang(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 	w := &barrierWorld{world: ready(t, 45, 2, 1)}
-	w.mute, w.runSteps, w.lacking = true, 1_000_000, gang.CapabilitySaveNumbers // TestWholeSaves has keepers with it
+	w.mute = true
+	w.runSteps = 1_000_000
 	w.onSave = func(k *simKeeper, a msg.SaveRun) {
 		if w.members[k.first/8], w.order = k, a; a.Collect {
 			w.storesShards(k, a.Step)
@@ -53,8 +55,17 @@ func (w *barrierWorld) runFor(d time.Duration) {
 func (w *barrierWorld) status(member int, s msg.KeeperSaveStatus) {
 	k := w.members[member]
 	s.Keeper, s.Run, s.Step = k.id(), k.run, w.order.Step
+	if s.Evidence == nil { // it leaves no doubt; TestWholeSaves has the evidence of real programs
+		s.Evidence = &saves.Report{Settle: time.Millisecond}
+	}
 	w.post(string(k.lane), s)
 	w.runFor(time.Second)
+}
+
+// firstSave is the evidence of one new file, after which more may come for so long once it has settled.
+func firstSave(doubt time.Duration) *saves.Report {
+	file := saves.Series{Name: "state", Number: 1, Writes: []saves.Write{{Begin: 1, End: 1}}}
+	return &saves.Report{Series: []saves.Series{file}, Settle: doubt / (saves.LongPause - 1), Started: 1, Changed: 1}
 }
 
 var hasHandler = msg.KeeperSaveStatus{Idle: true, HasHandler: true}
@@ -73,24 +84,13 @@ func TestUploadWaitsUntilAllMembersHaveSettled(t *testing.T) {
 	w.status(1, msg.KeeperSaveStatus{})
 	w.status(1, msg.KeeperSaveStatus{Waiting: "writing"})
 	w.status(0, msg.KeeperSaveStatus{Written: true})
-	w.status(1, msg.KeeperSaveStatus{Linger: 5 * time.Second})
+	w.status(1, msg.KeeperSaveStatus{Written: true, Evidence: firstSave(5 * time.Second)})
 	if w.order.Collect {
 		t.Fatal("upload began early")
 	}
 	w.runFor(6 * time.Second)
 	if len(w.entry().Saved()) != 1 {
 		t.Errorf("checkpoints: %v", w.entry().Saved())
-	}
-}
-
-func TestOlderKeepers_WarnIfSeveralNodesSave(t *testing.T) {
-	for _, several := range []bool{false, true} {
-		w := newBarrierWorld(t, 0, 0)
-		w.status(0, msg.KeeperSaveStatus{Written: true})
-		w.status(1, msg.KeeperSaveStatus{Written: several})
-		if g := w.entry(); len(g.Saved()) != 1 || mentions(g.CheckpointWarning(), "older driver") != several {
-			t.Errorf("several %t: checkpoints %v, warning %q", several, g.Saved(), g.CheckpointWarning())
-		}
 	}
 }
 
@@ -230,10 +230,12 @@ func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
 }
 
 func TestMaxRunWaitsBrieflyForALastCheckpoint(t *testing.T) {
+	answer := firstSave(10 * time.Second)
+	answer.Answered = true
 	for _, written := range []bool{true, false} {
 		w := newBarrierWorld(t, time.Hour, 5*time.Second)
 		w.status(0, msg.KeeperSaveStatus{Written: written})
-		w.status(1, msg.KeeperSaveStatus{Linger: 10 * time.Second, Signalled: true})
+		w.status(1, msg.KeeperSaveStatus{Evidence: answer, Signalled: true})
 		w.runFor(2 * maxRunGrace)
 		if rec := w.entry().Record(); rec.State != gang.Failed || (len(rec.Saved) == 1) != written || !w.order.Urgent {
 			t.Errorf("written=%t: %s with %v after %+v", written, rec.State, rec.Saved, w.order)
@@ -241,10 +243,10 @@ func TestMaxRunWaitsBrieflyForALastCheckpoint(t *testing.T) {
 	}
 }
 
-func TestPreemption_DoesNotShortenTheWaitOfAnOlderKeeper(t *testing.T) {
+func TestPreemption_DoesNotShortenTheWaitForAnOwnSave(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
 	w.savesOnItsOwn(0)
-	w.stopAndAnswer(msg.KeeperSaveStatus{Written: true, Linger: 10 * time.Second}, noHandler)
+	w.stopAndAnswer(msg.KeeperSaveStatus{Written: true, Evidence: firstSave(10 * time.Second)}, noHandler)
 	g := w.entry()
 	w.until(2, "the stop", func() bool { return g.State() != gang.Running })
 	if len(g.Saved()) != 1 || !mentions(g.CheckpointError(), "more files") {

@@ -125,17 +125,6 @@ func TestRestore_RejectedCheckpointsStayStored(t *testing.T) {
 	}
 }
 
-func TestRestore_FallbackNeedsACapableKeeper(t *testing.T) {
-	w := ready(t, 44, 2, 2)
-	g, _ := w.restarted()
-	w.core.checkpoints.DamageReported(g, "bad sum")
-	g.Saved()[1].Trees = true
-	w.downgrade(g.Lanes()[1], g.Spec().RequiredCapabilities())
-	if w.tell(msg.SavedVerified{Run: g.Run(), Err: msg.ErrCheckpointDamaged}); g.Failure() != failure.NodeUnfit {
-		t.Errorf("record = %+v", g.Record())
-	}
-}
-
 func TestRestore_KeepsItsPlaceWhileVerified(t *testing.T) {
 	w := ready(t, 44, 2, 2)
 	g, saved := w.restarted()

@@ -23,7 +23,7 @@ func newPassiveWorld(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 
 func (w *barrierWorld) savesOnItsOwn(settledFor time.Duration) {
 	step := w.order.Step
-	w.status(0, msg.KeeperSaveStatus{Written: true, Unhandled: noHandler.Unhandled, Linger: 3 * time.Second, SettledFor: settledFor})
+	w.status(0, msg.KeeperSaveStatus{Written: true, Unhandled: noHandler.Unhandled, Evidence: firstSave(3 * time.Second), SettledFor: settledFor})
 	w.until(2, "the next order", func() bool { return w.order.Step > step })
 }
 
@@ -87,7 +87,7 @@ func TestPassiveSave_EndsWhenAHandlerAppears(t *testing.T) {
 }
 
 func TestPreemption_WaitsOnlyForASave(t *testing.T) {
-	own := msg.KeeperSaveStatus{Written: true, Linger: 10 * time.Second, SettledFor: time.Minute}
+	own := msg.KeeperSaveStatus{Written: true, Evidence: firstSave(10 * time.Second), SettledFor: time.Minute}
 	crashed := msg.KeeperSaveStatus{Signalled: true, Unanswered: true, Exited: true, Idle: true, Crash: "rank 8 exited with code 1"}
 	for name, c := range map[string]struct {
 		first, second msg.KeeperSaveStatus

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
-	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -122,22 +121,5 @@ func TestGangWithoutProtocolIsNeverHung(t *testing.T) {
 	id, _ := w.running(1, saver("production", 8, 8))
 	if w.elapse(time.Hour); w.state(id) != gang.Running {
 		t.Errorf("gang is %s: %s", w.state(id), w.core.gangs.Get(id).Why())
-	}
-}
-
-// An older keeper would take a list of files for a corrupt checkpoint, and the gang would lose it.
-func TestFileCheckpointNeedsACapableKeeper(t *testing.T) {
-	for _, withoutProtocol := range []bool{false, true} {
-		w := ready(t, 6, 1, 1)
-		w.mute, w.runSteps = withoutProtocol, 1000
-		spec := saver("production", 8, 8)
-		spec.Checkpoint.Every = time.Second
-		g := w.core.gangs.Get(w.submit(spec))
-		w.until(1, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
-		w.tell(msg.LaneJobRemoved{Lane: g.Members()[0].Lane})
-		w.until(1, "it resumes", func() bool { return g.Resumed() != nil })
-		if lacks := new(lanes.Lane).Lacks(g); lacks.Has(gang.CapabilityFileCheckpoints) != withoutProtocol {
-			t.Errorf("without protocol: %t; an older keeper lacks %v", withoutProtocol, lacks)
-		}
 	}
 }

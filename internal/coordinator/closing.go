@@ -72,7 +72,7 @@ func (st *stopper) lostDeadlines(l *lanes.Lane) {
 	holdsNothing := len(l.UUIDs()) == 0 && l.Gang() == ""
 	switch {
 	case st.step.Now().Before(l.LeaseEnd()):
-	case !reachable && (!l.Autonomous() || holdsNothing || st.nodes.Decommissioned(l.Node(), l.UUIDs())):
+	case !reachable && (!l.WasAdmitted() || holdsNothing || st.nodes.Decommissioned(l.Node(), l.UUIDs())):
 		st.lanes.AllocationEnded(l)
 		st.closed(l)
 	case l.Gang() != "":

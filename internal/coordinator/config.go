@@ -35,7 +35,7 @@ type Config struct {
 	ReadyTimeout time.Duration
 	// BlobOutageTimeout is how long a result waits on its node for the blob store.
 	BlobOutageTimeout time.Duration
-	// Lease is how long a keeper that is not autonomous runs without any agent.
+	// Lease is the least time that a keeper waits for a leader before it pauses a run that can write shared storage.
 	Lease time.Duration
 	// LaneIdle is how long a lane stays open without a gang; 0 disables idle lanes.
 	LaneIdle time.Duration

@@ -418,6 +418,10 @@ func TestASilentNodesGangStartsElsewhereAndItsGPUsWait(t *testing.T) {
 	if rec := w.core.gangs.Get(id).Record(); rec.Attempt != 2 || slices.ContainsFunc(rec.Members, func(m gang.Member) bool { return m.Node == n.id }) {
 		t.Errorf("attempt %d on %v", rec.Attempt, rec.Members)
 	}
+	if free := w.core.engine.Cluster().Node(n.id).Free(); free != 0 {
+		t.Errorf("GPUs %v of the silent node are free", free.Indexes())
+	}
+	w.rejoin(n)
 	w.until(2, "the lost lane's end", func() bool { return w.core.lanes.Count() == 0 })
 }
 

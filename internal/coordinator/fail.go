@@ -104,7 +104,7 @@ func (st *stopper) blameSwitch(g *gangs.Gang, kind failure.Kind, of *lanes.Lane)
 	return failure.SwitchFailed
 }
 
-// lossKind attributes the loss of a member. A keeper with a lease stops by itself if gangd is absent.
+// lossKind attributes the loss of a member. A keeper with a writable volume stops its run if gangd is absent.
 func (st *stopper) lossKind(l *lanes.Lane) failure.Kind {
 	absent := l.Awaited() || !l.Connected() && st.liveness.InOutage()
 	if absent && st.lanes.Lease(l) > 0 && st.reclaims.TakenNode(gang.Placement{{Node: l.Node()}}) == "" {

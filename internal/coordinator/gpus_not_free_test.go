@@ -83,13 +83,3 @@ func TestGPUsNotFree_BlamesTheNode(t *testing.T) {
 		})
 	}
 }
-
-func TestGPUsNotFree_FromAReleasedKeeperIsTheRunnersError(t *testing.T) {
-	w := ready(t, 1, 1, 1)
-	g := w.core.gangs.Get(w.still(simSpec(8, 8)))
-	w.downgrade(g.Lanes()[0], nil)
-	w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: gang.ClassGPUsNotFree, Retryable: true})
-	if n := w.firstNode(); g.Failure() != failure.RunnerFailed || g.Failures() != 1 || !n.GPUs[0].Healthy {
-		t.Errorf("%s spent %d retries on %+v", g.Failure(), g.Failures(), n)
-	}
-}

@@ -69,7 +69,7 @@ func TestHealth_IsolatedNodeCostsNoRetry(t *testing.T) {
 }
 
 func TestHealth_LostPeerChangesPlacement(t *testing.T) {
-	for name, w := range map[string]*world{"probes pass": checkedWorld(t, 3), "released plugins": ready(t, 7, 3, 4)} {
+	for name, w := range map[string]*world{"probes pass": checkedWorld(t, 3), "no probes": ready(t, 7, 3, 4)} {
 		_, keepers := w.running(4, simSpec(16, 8))
 		before := []string{keepers[0].node.id, keepers[1].node.id}
 		g := w.failAttempt(keepers[0], msg.ClassPeerLost)

@@ -246,7 +246,7 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 		c.weightsUnusable(l, in.Message)
 		return
 	}
-	if in.Class == gang.ClassGPUsNotFree && l.Capabilities().Has(gang.CapabilityGPUsNotFree) {
+	if in.Class == gang.ClassGPUsNotFree {
 		c.gpusNotFree(l, in)
 		return
 	}

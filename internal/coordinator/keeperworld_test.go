@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -32,9 +31,8 @@ type simKeeper struct {
 	saving  simSaving
 	replay  []msg.Input
 	address string
-	leaseTo time.Time
 	term    gang.Sealed // the newest that it obeyed
-	// cut: its node cannot be reached; it runs on until its lease ends.
+	// cut: its node cannot be reached, and it runs on.
 	cut bool
 	// hung: its processes outlive any kill, and do nothing.
 	hung bool
@@ -208,7 +206,7 @@ func (k *simKeeper) id() msg.Keeper { return msg.Keeper{Lane: k.lane, Allocation
 
 func (w *world) reconnect(k *simKeeper) {
 	k.saving.hold = false // it was another term's
-	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume, LocalHost: !w.onNFS}
+	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Protocol: gang.LinkProtocol, Resets: !w.neverResets, WritesVolume: w.writesVolume, LocalHost: !w.onNFS}
 	in.RendezvousPort = k.rendezvousPort()
 	if k.state == msg.KeeperBusy || k.state == msg.KeeperIdle {
 		in.Run, in.Submission = k.run, k.submission
@@ -217,15 +215,6 @@ func (w *world) reconnect(k *simKeeper) {
 	for _, r := range k.replay {
 		w.post(string(k.lane), r)
 	}
-}
-
-func (w *world) capabilities() gang.Capabilities {
-	return slices.DeleteFunc(gang.KeeperCapabilities(), func(c gang.Capability) bool { return c == w.lacking || c == gang.CapabilityAutonomy && !w.autonomous })
-}
-
-// downgrade readmits a lane's keeper with only the given capabilities.
-func (w *world) downgrade(l *lanes.Lane, to gang.Capabilities) {
-	w.core.lanes.Admit(msg.KeeperAdmit{Keeper: l.Keeper(), Address: l.Address(), Capabilities: to})
 }
 
 // stopTask is what the driver does when Nomad stops an allocation.
@@ -281,18 +270,6 @@ func (w *world) succeed(k *simKeeper) {
 	if !k.cut {
 		w.post(string(k.lane), result)
 		w.post(string(k.lane), ended)
-	}
-}
-
-// lapse ends keepers whose lease ran out, and renews the others'.
-func (w *world) lapse() {
-	for _, k := range w.keepersInOrder() {
-		switch {
-		case !k.cut || w.autonomous:
-			k.leaseTo = w.now.Add(simLease)
-		case w.now.After(k.leaseTo) && !k.hung:
-			w.endKeeper(k, nil)
-		}
 	}
 }
 

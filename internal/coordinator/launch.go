@@ -102,7 +102,7 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 	if in.State == msg.KeeperIdle && ln.endedInPart(g) {
 		return
 	}
-	if in.State != msg.KeeperBusy && in.Run != g.Run() && len(l.Lacks(g)) > 0 {
+	if in.State != msg.KeeperBusy && in.Run != g.Run() && l.TooOld() {
 		ln.outdatedKeeper(g, l)
 		return
 	}
@@ -213,7 +213,6 @@ func (ln *launcher) accepted(l *lanes.Lane, in msg.KeeperAccepted) {
 	if g != nil && in.Mute {
 		ln.checkpoints.RunsPlainProgram(g)
 		ln.lanes.RunsPlainProgram(l, in.KillGrace)
-		ln.gangs.WarnOfReleasedKeeper(g, l.Capabilities())
 	}
 	if g == nil || l.Stage() >= lanes.Accepted || g.State() != gang.Launching || l.Run() != in.Run {
 		return
@@ -275,19 +274,12 @@ func (ln *launcher) continueStart(g *gangs.Gang) {
 	if g == nil {
 		return
 	}
-	for _, l := range g.Lanes() { // the checkpoint may have another format now; a keeper is also checked when it connects
-		if l.Connected() && len(l.Lacks(g)) > 0 {
-			ln.outdatedKeeper(g, l)
-			return
-		}
-	}
 	ln.gangs.ExtendBarrier(g, ln.step.Now().Add(ln.cfg.readyTimeout(g)))
 	ln.startMembers(g)
 }
 
 // prefetchAll has all members download the checkpoint and inputs at the same time, so that no rank waits
-// for a peer's download in its rendezvous. It reports whether the members can start. A keeper
-// without the capability downloads when it is told to run.
+// for a peer's download in its rendezvous. It reports whether the members can start.
 func (ln *launcher) prefetchAll(g *gangs.Gang) bool {
 	if g.Resumed() == nil && !g.Spec().TakesOutputs() {
 		return true

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 const (
@@ -71,7 +72,8 @@ func (ln *launcher) notReady(g *gangs.Gang) {
 // failure of the gang, which waits with growing pauses for an upgraded node.
 func (ln *launcher) outdatedKeeper(g *gangs.Gang, l *lanes.Lane) {
 	ln.lanes.Retire(l)
-	ln.stopper.Fail(g, failure.NodeUnfit, fmt.Sprintf("node %s does not support %v: upgrade its gangd-driver", ln.nodes.Name(l.Node()), l.Lacks(g)), l)
+	why := fmt.Sprintf("the keeper on node %s is older than release %s: upgrade its gangd-driver", ln.nodes.Name(l.Node()), gang.MinNodeRelease)
+	ln.stopper.Fail(g, failure.NodeUnfit, why, l)
 }
 
 // notOpened handles Nomad's failure to open a lane, as during an outage of its servers. Neither the

@@ -339,8 +339,8 @@ func TestASentenceIsCutBetweenLetters(t *testing.T) {
 	}
 }
 
-// A lane that was given up is heard again, and its processes hang: what is
-// known to run there counts, not that its lease should have ended it.
+// A lane that was given up is heard again, and its processes hang: its GPUs
+// are free only once its node confirms that they are gone.
 func TestALostLaneThatIsHeardAgainHoldsItsGPUs(t *testing.T) {
 	w := ready(t, 38, 2, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
@@ -374,9 +374,12 @@ func TestALostLaneThatIsHeardAgainHoldsItsGPUs(t *testing.T) {
 	}
 	w.tell(msg.KeeperGone{Keeper: k.id()})
 	w.pass(simLease + lanes.LeaseMargin)
-	if node.Free().Count() != 8 {
-		t.Errorf("after its stream broke and its lease ran out, GPUs %v are free", node.Free().Indexes())
+	if node.Free() != 0 {
+		t.Errorf("after its stream broke, GPUs %v are free", node.Free().Indexes())
 	}
+	w.endKeeper(k, nil)
+	w.hello(k.node)
+	w.until(2, "its GPUs are free", func() bool { return node.Free().Count() == 8 })
 }
 
 // A running gang may lose records of its own; it is not run again without its

@@ -12,7 +12,7 @@ import (
 
 // nfsWorld has hosts with a network mount, and tiers with the given lost_writer_wait.
 func nfsWorld(t *testing.T, nodes int, wait time.Duration) *world {
-	w := autonomousWorld(t, nodes)
+	w := endlessWorld(t, nodes)
 	w.onNFS = true
 	w.setLostWriterWait(wait)
 	return w

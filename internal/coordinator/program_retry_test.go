@@ -12,7 +12,7 @@ import (
 
 // runWithoutProgramRetry starts an ordinary program on two of three nodes.
 func runWithoutProgramRetry(t *testing.T) (*world, gang.ID, []*simKeeper) {
-	w := autonomousWorld(t, 3)
+	w := endlessWorld(t, 3)
 	w.mute = true
 	spec := simSpec(16, 8)
 	spec.InfraRetries = 3

@@ -15,7 +15,7 @@ func TestRebuiltLane_ClosesAfterItsKeeperVanishes(t *testing.T) {
 	delete(w.keepers, k.lane)
 	w.kv[gang.LaneKey(k.node.id, k.lane)] = []byte("{")
 	w.restart(1)
-	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: msg.KeeperBusy, Run: k.run, Capabilities: gang.Capabilities{gang.CapabilityAutonomy}})
+	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: msg.KeeperBusy, Run: k.run, Protocol: gang.LinkProtocol})
 	w.tell(msg.KeeperGone{Keeper: k.id()})
 	w.elapse(time.Hour)
 	if l := w.core.lanes.Get(k.lane); l != nil && l.State() != gang.LaneClosed {

@@ -21,7 +21,7 @@ func TestRetries_BoundConsecutiveFailuresWithoutProgress(t *testing.T) {
 		"crashes after weeks":         {failure.RunnerFailed, false, 7 * 24 * time.Hour, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := autonomousWorld(t, 2)
+			w := endlessWorld(t, 2)
 			w.mute = true
 			spec := simSpec(8, 8)
 			spec.InfraRetries = 3

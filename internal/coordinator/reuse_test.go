@@ -57,9 +57,9 @@ func TestReuse_SweepOpensOneLaneForEachSlot(t *testing.T) {
 	}
 }
 
-func TestReuse_NotWithReleasedKeepers(t *testing.T) {
+func TestReuse_OnlyIfTheKeeperResets(t *testing.T) {
 	w := reuseWorld(t)
-	w.lacking = gang.CapabilityReset
+	w.neverResets = true
 	if got := w.sweep(12, 100); got != 12 {
 		t.Errorf("12 gangs used %d lanes", got)
 	}

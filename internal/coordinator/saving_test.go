@@ -167,6 +167,7 @@ func TestAMuteGangSavesItsState(t *testing.T) {
 		g := w.core.gangs.Get(low)
 		return g != nil && len(g.Saved()) > 0 && g.Saved()[0].Step > gang.MaxSaved
 	})
+	w.until(1, "deciding", func() bool { return w.core.step.Deciding() })
 	high := w.submit(tiered("interactive", 8, 8))
 	w.until(1, "it has left", func() bool { return w.core.gangs.Get(low).EndedAttempt() != nil })
 	rec := w.core.gangs.Get(low).Record()

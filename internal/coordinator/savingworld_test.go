@@ -3,9 +3,11 @@ package coordinator
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/saves"
 )
 
 // simSaving is what a keeper of the model knows of checkpoints.
@@ -48,7 +50,7 @@ func (w *world) askedToSave(k *simKeeper, a msg.SaveRun) {
 		return
 	}
 	if w.mute {
-		w.savesAtOnce(k, a.Step)
+		w.savesAtOnce(k, a)
 		return
 	}
 	if a.Step <= k.steps && a.Step != k.saving.at {
@@ -69,14 +71,24 @@ func (w *world) savesStep(k *simKeeper) {
 	w.storesShards(k, k.steps)
 }
 
-// savesAtOnce has a keeper signal ranks that tell of no steps; at times one does not
-// care.
-func (w *world) savesAtOnce(k *simKeeper, step int) {
-	if w.rng.IntN(5) == 0 {
-		w.post(string(k.lane), msg.KeeperCommitted{Keeper: k.id(), Run: k.run, Step: step, Err: "no process of it handles SIGUSR1"})
-		return
+// savesAtOnce has a keeper signal ranks that report no steps. One in five saves fails.
+func (w *world) savesAtOnce(k *simKeeper, a msg.SaveRun) {
+	switch {
+	case a.Collect:
+		w.storesShards(k, a.Step)
+	case w.rng.IntN(5) == 0:
+		w.post(string(k.lane), msg.KeeperCommitted{Keeper: k.id(), Run: k.run, Step: a.Step, Err: "no space left on device"})
+	default:
+		status := msg.KeeperSaveStatus{Keeper: k.id(), Run: k.run, Step: a.Step, Evidence: &saves.Report{Settle: time.Second}}
+		if a.Passive {
+			status.HasHandler = true
+			status.Idle = true
+		} else {
+			status.Signalled = true
+			status.Written = true
+		}
+		w.post(string(k.lane), status)
 	}
-	w.storesShards(k, step)
 }
 
 func (w *world) storesShards(k *simKeeper, step int) {

@@ -20,7 +20,7 @@ func TestShutdown_GangsLeaveAtOnceForFree(t *testing.T) {
 		"without checkpoints": simSpec(16, 8),
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := autonomousWorld(t, 4)
+			w := endlessWorld(t, 4)
 			spec.InfraRetries = 0
 			id, keepers := w.running(2, spec)
 			w.steps(id, 1)
@@ -57,7 +57,7 @@ func TestShutdown_AnyEndOfTheAttemptIsFree(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := autonomousWorld(t, 4)
+			w := endlessWorld(t, 4)
 			id, keepers := w.running(2, saver("production", 16, 8))
 			w.steps(id, 1)
 			keepers[0].hung, keepers[1].hung = true, true // the save never completes
@@ -77,7 +77,7 @@ func TestShutdown_AnyEndOfTheAttemptIsFree(t *testing.T) {
 
 func TestShutdown_DuringAnOutageOfTheAgentsIsFree(t *testing.T) {
 	for failed, retries := range map[bool]int{false: 0, true: 1} {
-		w := autonomousWorld(t, 2)
+		w := endlessWorld(t, 2)
 		id, keepers := w.running(2, simSpec(8, 8))
 		k := keepers[0]
 		delete(w.keepers, k.lane)
@@ -90,7 +90,7 @@ func TestShutdown_DuringAnOutageOfTheAgentsIsFree(t *testing.T) {
 
 // A silent host may still be waiting for its gangs, so they are not replaced any sooner.
 func TestShutdown_SilenceReplacesNothingEarly(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	id, keepers := w.running(2, saver("production", 8, 8))
 	w.steps(id, 1)
 	w.shutsDown(keepers[0].node)
@@ -100,7 +100,7 @@ func TestShutdown_SilenceReplacesNothingEarly(t *testing.T) {
 }
 
 func TestShutdown_TheNodeReturnsByItself(t *testing.T) {
-	w := autonomousWorld(t, 1)
+	w := endlessWorld(t, 1)
 	w.shutsDown(w.nodes[0])
 	id := w.submit(simSpec(8, 8))
 	w.wait(5 * time.Second)

@@ -11,10 +11,10 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// autonomousWorld has current keepers, and runs that never end by themselves.
-func autonomousWorld(t *testing.T, nodes int) *world {
+// endlessWorld has runs that never end by themselves.
+func endlessWorld(t *testing.T, nodes int) *world {
 	w := ready(t, 35, nodes, 2)
-	w.autonomous, w.runSteps = true, 1_000_000
+	w.runSteps = 1_000_000
 	return w
 }
 
@@ -29,7 +29,7 @@ func (w *world) disconnect(keepers ...*simKeeper) {
 func (w *world) heal(k *simKeeper) {
 	k.cut, k.node.silent = false, false
 	w.tell(msg.HostHeard{UUIDs: k.node.uuids})
-	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume, LocalHost: !w.onNFS})
+	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Protocol: gang.LinkProtocol, WritesVolume: w.writesVolume, LocalHost: !w.onNFS})
 }
 
 // wait lets only time pass.
@@ -60,7 +60,7 @@ func TestSilence_LostAfter(t *testing.T) {
 		"the gang":    {tier: "production", ofTier: time.Minute, own: time.Hour, want: time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := autonomousWorld(t, 2)
+			w := endlessWorld(t, 2)
 			w.setTiers(func(tier *scheduler.Tier) {
 				if tier.Name == c.tier {
 					tier.LostAfter = c.ofTier
@@ -80,7 +80,7 @@ func TestSilence_LostAfter(t *testing.T) {
 }
 
 func TestSilence_BlipsCostNothing(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	for range 10 {
 		w.disconnect(keepers[0])
@@ -91,7 +91,7 @@ func TestSilence_BlipsCostNothing(t *testing.T) {
 }
 
 func TestSilence_ProgressOutweighsIt(t *testing.T) {
-	w := autonomousWorld(t, 4)
+	w := endlessWorld(t, 4)
 	spec := simSpec(16, 8)
 	spec.Timeouts.Step = 30 * time.Second
 	id, keepers := w.running(2, spec)
@@ -107,7 +107,7 @@ func TestSilence_ProgressOutweighsIt(t *testing.T) {
 
 func TestSilence_APeerFails(t *testing.T) {
 	for _, silentFirst := range []bool{true, false} {
-		w := autonomousWorld(t, 4)
+		w := endlessWorld(t, 4)
 		id, keepers := w.running(2, simSpec(16, 8))
 		keepers[1].cut = true
 		if silentFirst {
@@ -128,7 +128,7 @@ func TestSilence_APeerFails(t *testing.T) {
 
 func TestSilence_WidespreadDelaysTheLoss(t *testing.T) {
 	start := func() (*world, []gang.ID, []*simKeeper) {
-		w := autonomousWorld(t, 10)
+		w := endlessWorld(t, 10)
 		var ids []gang.ID
 		for range 4 {
 			id, _ := w.running(2, simSpec(8, 8))
@@ -153,7 +153,7 @@ func TestSilence_WidespreadDelaysTheLoss(t *testing.T) {
 }
 
 func TestSilence_ManyDisconnectedKeepersAreWidespread(t *testing.T) {
-	w := autonomousWorld(t, 10)
+	w := endlessWorld(t, 10)
 	var id gang.ID
 	for range 4 {
 		id, _ = w.running(2, simSpec(8, 8))
@@ -169,7 +169,7 @@ func TestSilence_ManyDisconnectedKeepersAreWidespread(t *testing.T) {
 }
 
 func TestSilence_ThreeNodesAreNotWidespread(t *testing.T) {
-	w := autonomousWorld(t, 4)
+	w := endlessWorld(t, 4)
 	var id gang.ID
 	for range 3 {
 		id, _ = w.running(2, simSpec(8, 8))
@@ -189,7 +189,7 @@ func TestSilence_GPUsWaitForEvidence(t *testing.T) {
 		"Nomad sees the exit": func(w *world, k *simKeeper) { w.endKeeper(k, nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := autonomousWorld(t, 1)
+			w := endlessWorld(t, 1)
 			id, keepers := w.running(2, simSpec(8, 8))
 			k := keepers[0]
 			w.disconnect(k)
@@ -210,7 +210,7 @@ func TestSilence_GPUsWaitForEvidence(t *testing.T) {
 }
 
 func TestSilence_ARebootNeedsNoTimeout(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	w.disconnect(keepers[0])
 	delete(w.keepers, keepers[0].lane)
@@ -219,7 +219,7 @@ func TestSilence_ARebootNeedsNoTimeout(t *testing.T) {
 }
 
 func TestSilence_AWritableVolumeIsNeverShared(t *testing.T) {
-	w := autonomousWorld(t, 4)
+	w := endlessWorld(t, 4)
 	w.writesVolume = true
 	id, keepers := w.running(2, simSpec(16, 8))
 	w.disconnect(keepers[1])
@@ -232,7 +232,7 @@ func TestSilence_AWritableVolumeIsNeverShared(t *testing.T) {
 }
 
 func TestSilence_MaxRunSparesWorkThatFinishedDuringAnOutage(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	spec := simSpec(8, 8)
 	spec.MaxRun = time.Minute
 	id, keepers := w.running(2, spec)
@@ -241,16 +241,6 @@ func TestSilence_MaxRunSparesWorkThatFinishedDuringAnOutage(t *testing.T) {
 	w.now = w.now.Add(time.Hour)
 	w.restart(2)
 	w.succeedsIn(id, 1)
-}
-
-func TestSilence_AReleasedKeeperStopsWithoutSpendingARetry(t *testing.T) {
-	w := ready(t, 35, 2, 2)
-	id, keepers := w.running(2, simSpec(8, 8))
-	w.now = w.now.Add(time.Minute)
-	w.endKeeper(keepers[0], nil)
-	w.restart(2)
-	w.succeedsIn(id, 2)
-	w.wantFailures(id, 0)
 }
 
 func TestSilence_BeforeAdmissionRequeuesWithoutARetry(t *testing.T) {
@@ -262,7 +252,7 @@ func TestSilence_BeforeAdmissionRequeuesWithoutARetry(t *testing.T) {
 }
 
 func TestIdleLane_SurvivesARestartOfTheNomadClient(t *testing.T) {
-	w := autonomousWorld(t, 1)
+	w := endlessWorld(t, 1)
 	w.laneIdle, w.runSteps = time.Hour, 1
 	w.restart(2)
 	w.until(2, "deciding", w.core.step.Deciding)
@@ -278,7 +268,7 @@ func TestIdleLane_SurvivesARestartOfTheNomadClient(t *testing.T) {
 }
 
 func TestSilence_LongDeadNodesAreNoOutage(t *testing.T) {
-	w := autonomousWorld(t, 10)
+	w := endlessWorld(t, 10)
 	for range 4 {
 		w.running(2, simSpec(8, 8))
 	}
@@ -295,7 +285,7 @@ func TestSilence_LongDeadNodesAreNoOutage(t *testing.T) {
 }
 
 func TestSilence_LeavingTheNodePoolIsNoEvidence(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	w.tell(msg.NodeRemoved{ID: keepers[0].node.id})
 	w.disconnect(keepers[0])
@@ -304,7 +294,7 @@ func TestSilence_LeavingTheNodePoolIsNoEvidence(t *testing.T) {
 }
 
 func TestFailover_AWrongNamespaceStopsNothing(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	id, _ := w.running(2, simSpec(16, 8))
 	clear(w.jobs)
 	w.restart(2)
@@ -313,7 +303,7 @@ func TestFailover_AWrongNamespaceStopsNothing(t *testing.T) {
 }
 
 func TestFailover_ADrainDuringTheOutageSpendsNoRetry(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	id, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
 	delete(w.keepers, k.lane)
@@ -326,7 +316,6 @@ func TestFailover_ADrainDuringTheOutageSpendsNoRetry(t *testing.T) {
 
 func TestSilence_ALostOrphanReleasesItsGang(t *testing.T) {
 	w := ready(t, 700, 2, 2)
-	w.autonomous = true
 	id, keepers := w.forgetAttempt()
 	w.stillRun(keepers)
 	w.disconnect(keepers[0])

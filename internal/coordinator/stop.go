@@ -138,7 +138,7 @@ func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 	case l.Run() != g.Run(): // it has left
 	case l.Switching() && l.Order() == lanes.OrderNone:
 		st.vacated(l) // it runs nothing, and finishes its switch for the next gang
-	case g.Kills(l) || l.Stage() < lanes.Ready || l.WaitsForStore() && !l.Prefetching() || !st.lanes.Reusable(l):
+	case g.Kills() || l.Stage() < lanes.Ready || l.WaitsForStore() && !l.Prefetching() || !st.lanes.Reusable(l):
 		st.endLane(l, why)
 	case l.Stage() == lanes.Done || l.Order() == lanes.OrderNone:
 		st.vacated(l)

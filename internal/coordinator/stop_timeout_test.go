@@ -24,7 +24,7 @@ func stoppingSlowly(t *testing.T, cause string) (w *world, k *simKeeper, id, nex
 	id, keepers := w.running(2, first)
 	k = keepers[0]
 	k.hung = true
-	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities(), StopTimeout: longStop})
+	w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Protocol: gang.LinkProtocol, StopTimeout: longStop})
 	if next = w.submit(second); cause == "cancel" {
 		w.tell(w.cancelRequest(id))
 	}

@@ -110,7 +110,7 @@ func TestVacate_ReconnectRepeatsTheLimit(t *testing.T) {
 	w, id, keepers := runningPair(t)
 	w.stopOrders(w.cancelRequest(id))
 	k := keepers[0]
-	yields, _ := w.stopOrders(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities()})
+	yields, _ := w.stopOrders(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Protocol: gang.LinkProtocol})
 	if !slices.Equal(yields, []time.Duration{promptYield}) {
 		t.Errorf("yields %v", yields)
 	}
@@ -130,15 +130,11 @@ func TestVacate_CancelKillsWhereItCannotYield(t *testing.T) {
 	for name, prepare := range map[string]func(*world, *gang.Spec){
 		"protocol none": func(w *world, _ *gang.Spec) { w.mute = true },
 		"reuse never":   func(_ *world, s *gang.Spec) { s.Reuse = gang.ReuseNever },
-		"old keeper":    func(*world, *gang.Spec) {},
 	} {
 		w, spec := modelWorld(t, 1), simSpec(8, 8)
 		w.runSteps = 1000
 		prepare(w, &spec)
-		id, keepers := w.running(2, spec)
-		if k := keepers[0]; name == "old keeper" {
-			w.tell(msg.KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term})
-		}
+		id, _ := w.running(2, spec)
 		if yields, cancels := w.stopOrders(w.cancelRequest(id)); len(yields) > 0 || cancels != 1 {
 			t.Errorf("%s: yields %v, %d cancels", name, yields, cancels)
 		}

@@ -59,6 +59,7 @@ func (v View) Conditions() []gang.Condition {
 		v.constraintConditions(),
 		v.core.nodes.MountConditions(),
 		v.core.queue.WriterConditions(),
+		v.core.lanes.VersionConditions(),
 		v.core.templates.Conditions(),
 		v.core.blockedJobs.Conditions(),
 		v.core.caches.Conditions(),

@@ -48,7 +48,7 @@ func (w *world) queuedGangs() (sum int) {
 }
 
 func TestWaits_OwnersAndDependenciesAreExcused(t *testing.T) {
-	w := autonomousWorld(t, 1)
+	w := endlessWorld(t, 1)
 	ids := w.submitAll(stageSpec("draft", "0-2%1"), stageSpec("last", "", gang.Dependency{Gang: "draft"}))
 	w.tell(msg.HoldRequest{ID: ids[2], Held: true})
 	w.await(ids[0], gang.Running)
@@ -79,7 +79,7 @@ func TestWaits_QuotasAndBudgetsAreExcused(t *testing.T) {
 }
 
 func TestWaits_ReservationsAreExcused(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	w.running(2, hourLong("running", 8))
 	w.submit(hourLong("wide", 16))
 	long := simSpec(8, 8)
@@ -96,7 +96,7 @@ func TestWaits_AMaintenanceWindowIsExcused(t *testing.T) {
 }
 
 func TestWaits_AGangWithoutATemplateIsStartableWhileItFits(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	narrow := w.submit(simSpec(8, 8))
 	w.submit(simSpec(16, 8))
 	w.templateErr = fmt.Errorf("job was stopped: %w", msg.ErrTemplate)
@@ -138,7 +138,7 @@ func TestWaits_AGangThatWaitsForALostWriterIsStartable(t *testing.T) {
 
 // Release 0.4 told the engine to hold every gang after a cancel. No rule does that now, so the test does.
 func TestWaits_AHoldWithoutAKnownCauseIsStartable(t *testing.T) {
-	w := autonomousWorld(t, 1)
+	w := endlessWorld(t, 1)
 	first, _ := w.running(2, simSpec(8, 8))
 	id := w.submit(simSpec(8, 8))
 	w.must(w.core.engine.Tell(scheduler.Hold{ID: id, Held: true}))
@@ -155,7 +155,7 @@ func TestWaits_AHoldWithoutAKnownCauseIsStartable(t *testing.T) {
 }
 
 func TestWaits_FollowAGangThroughARestart(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	id := w.submit(simSpec(8, 8))
 	g := w.core.gangs.Get(id)
 	launching := reasons{gang.Code(gang.Launching): 1}
@@ -172,7 +172,7 @@ func TestWaits_FollowAGangThroughARestart(t *testing.T) {
 }
 
 func TestWaits_AreCountedWhileALeaderReconciles(t *testing.T) {
-	w := autonomousWorld(t, 1)
+	w := endlessWorld(t, 1)
 	w.running(2, simSpec(8, 8))
 	w.submit(simSpec(8, 8))
 	w.tell(msg.HoldRequest{ID: w.submit(simSpec(8, 8)), Held: true})

@@ -257,7 +257,7 @@ func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
 		return
 	}
 	switch in.Class {
-	case msg.ClassAmbiguousResume, msg.ClassAssumedWeights, msg.ClassFlushFailed:
+	case msg.ClassAmbiguousResume, msg.ClassAssumedWeights:
 		wd.gangs.WarnOfOutput(g, in.Message)
 		return
 	case msg.ClassCorrupt, msg.ClassDisputed, msg.ClassModelChanged: // their messages vary, and would displace other warnings
@@ -334,8 +334,8 @@ func (wd *watchdog) mayIdle(g *gangs.Gang) bool {
 	switch {
 	case g.State() != gang.Running, wd.busy(g) == rankhealth.Held, wd.liveness.SuspectMember(g) != nil, g.OnlyUploadsLeft(), wd.checkpoints.Uploading(g):
 		return true
-	case g.Plain(): // older keepers do not report their uploads
-		return !g.AllKeepers(gang.CapabilityCheckpointTrees) || wd.step.Now().Sub(g.RunBegan()) < wd.allowance(g, g.Spec().Timeouts.Start)
+	case g.Plain(): // a keeper that has not reconnected may be uploading
+		return !g.AllKeepersKnown() || wd.step.Now().Sub(g.RunBegan()) < wd.allowance(g, g.Spec().Timeouts.Start)
 	case g.FastestStep() == 0: // after a failover, too
 		return wd.step.Now().Sub(step.Latest(g.RunBegan(), wd.restoredAt)) < wd.allowance(g, cmp.Or(g.Spec().Timeouts.Start, loadAllowance))
 	case g.Progress().Steps > 0 && g.FastestStep() >= g.Progress().Steps:

@@ -100,7 +100,7 @@ func (c *saveCase) collect(k *saveKeeper) {
 			k.node.Request(c.now, func(*savedir.Dir) int { return 1 })
 			k.signalled, c.requested = true, true
 		}
-		s = k.node.Status(savedir.Query{Numbered: true, Due: asks, Exited: func(*savedir.Dir) bool { return false }})
+		s = k.node.Status(savedir.Query{Due: asks, Exited: func(*savedir.Dir) bool { return false }})
 	}
 	switch {
 	case k.order.Collect && s.Version != k.order.Version:
@@ -115,7 +115,7 @@ func (c *saveCase) collect(k *saveKeeper) {
 		k.reported = s
 		c.answer(k, msg.KeeperSaveStatus{
 			Keeper: k.id(), Run: k.run, Step: k.order.Step, Signalled: asks, HasHandler: c.OnSignal && !asks,
-			Waiting: s.Waiting, Written: s.Written, Idle: s.Idle, Unanswered: s.Unanswered, Linger: s.Linger, Version: s.Version,
+			Waiting: s.Waiting, Written: s.Written, Idle: s.Idle, Unanswered: s.Unanswered, Version: s.Version,
 			SettledFor: c.now.Sub(cmp.Or(s.SettledAt, c.now)), Evidence: saves.Decode(s.Evidence),
 		})
 	}

@@ -98,7 +98,8 @@ func newSaveCase(t *testing.T, seed uint64, edit func(*saveCase)) *saveCase {
 	}
 	edit(c)
 	c.world = ready(t, seed, len(c.Files), 4)
-	c.mute, c.autonomous, c.onSave = true, true, c.takeOrder
+	c.mute = true
+	c.onSave = c.takeOrder
 	spec := saver("background", 8*len(c.Files), 8)
 	spec.Checkpoint.Layout, spec.Checkpoint.Every = string(gang.LayoutMerged), 0
 	if c.Markers > 0 {

@@ -81,12 +81,12 @@ type world struct {
 	editRules func(*scheduler.Config)
 	// templateErr is the result of template probes.
 	templateErr error
-	// autonomous keepers have no lease; the others are those of a release. writesVolume is true for all or none.
-	autonomous, writesVolume, onNFS bool
+	// writesVolume and onNFS are true for all keepers or none.
+	writesVolume, onNFS bool
 	// mute: runners tell of no steps.
 	mute bool
-	// lacking is a capability that no keeper has.
-	lacking gang.Capability
+	// neverResets is true if the template prevents the reset of a lane.
+	neverResets bool
 	// onSave, if set, answers SaveRun in place of the keeper model.
 	onSave func(*simKeeper, msg.SaveRun)
 	// runSteps is how many steps a run has.
@@ -251,7 +251,17 @@ func (n *simNode) gpus() []msg.GPUView {
 
 func (w *world) hello(n *simNode) {
 	w.post("device "+n.id, msg.Inventory{GPUs: n.gpus()})
-	w.post("driver "+n.id, msg.DriverUp{UUIDs: n.uuids, Notice: n.notice})
+	w.post("driver "+n.id, msg.DriverUp{UUIDs: n.uuids, Notice: n.notice, LiveLanes: w.liveLanes(n)})
+}
+
+func (w *world) liveLanes(n *simNode) []gang.LaneID {
+	live := []gang.LaneID{} // nil would mean that the plugin does not know
+	for _, k := range w.keepersInOrder() {
+		if k.node == n {
+			live = append(live, k.lane)
+		}
+	}
+	return live
 }
 
 func (w *world) must(err error) {
@@ -445,7 +455,7 @@ func (w *world) startJob(id string) {
 		}
 	}
 	j.started = true
-	k := &simKeeper{lane: j.order.Lane, job: id, alloc: j.alloc, node: n, uuids: j.order.UUIDs, address: "10.0.0." + n.id[5:], leaseTo: w.now.Add(simLease)}
+	k := &simKeeper{lane: j.order.Lane, job: id, alloc: j.alloc, node: n, uuids: j.order.UUIDs, address: "10.0.0." + n.id[5:]}
 	w.keepers[k.lane] = k
 	w.post("nomad", msg.LaneJobChanged{Job: j.shown(id)})
 	w.reconnect(k)
@@ -477,7 +487,7 @@ func (w *world) check() {
 			}
 			// What hangs longer than its lease, unheard, nobody can know of but
 			// its node, where nothing starts beside it.
-			if has && user != l.ID() && !(w.keepers[user].hung && w.now.After(w.keepers[user].leaseTo)) {
+			if has && user != l.ID() {
 				w.t.Fatalf("GPU %s is placed in lane %+v, and lane %+v still runs on it\n%s", u, l.Record(), w.core.lanes.Get(user), w.tail())
 			}
 		}
@@ -530,7 +540,6 @@ func (w *world) advance(perLeaf int) {
 	switch x := things[w.rng.IntN(len(things))]; x.kind {
 	case "tick":
 		w.now = w.now.Add(50 * time.Millisecond)
-		w.lapse()
 		if w.tell(msg.Tick{}) {
 			w.restart(perLeaf)
 		}

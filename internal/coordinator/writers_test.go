@@ -29,7 +29,7 @@ func (w *world) pauseFor(d time.Duration, keepers []*simKeeper) {
 }
 
 func TestPausedWriter_DoesNotCountAsRunTime(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	w.writesVolume = true
 	spec := simSpec(16, 8)
 	spec.MaxRun = 10 * time.Minute
@@ -49,7 +49,7 @@ func TestPausedWriter_DoesNotCountAsRunTime(t *testing.T) {
 
 func TestPausedWriter_AProgramsOwnTimeoutSpendsNoRetry(t *testing.T) {
 	for later, want := range map[time.Duration]int{0: 0, 6 * time.Minute: 1} {
-		w := autonomousWorld(t, 2)
+		w := endlessWorld(t, 2)
 		w.writesVolume = true
 		id, keepers := w.running(2, simSpec(8, 8))
 		w.pauseFor(time.Hour, keepers)
@@ -65,7 +65,7 @@ func TestPausedWriter_AProgramsOwnTimeoutSpendsNoRetry(t *testing.T) {
 }
 
 func TestPausedWriter_ALostLaneNeverResumes(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	w.writesVolume = true
 	id, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
@@ -106,7 +106,7 @@ func TestWritableBinds_DelayTheSuccessor(t *testing.T) {
 		{Source: "/nfs/data", Destination: "/data", ReadOnly: true}: false,
 		{Source: "local/out", Destination: "/out"}:                  false,
 	} {
-		w := autonomousWorld(t, 4)
+		w := endlessWorld(t, 4)
 		spec := simSpec(16, 8)
 		spec.Overrides = &gang.Overrides{Jobspec: &gang.Jobspec{Binds: []gang.Volume{bind}}}
 		id, keepers := w.running(2, spec)
@@ -150,7 +150,7 @@ func TestStrays_CancellingAResubmittedGangStopsItsUnrecordedAttempt(t *testing.T
 
 func TestPausedWriter_YieldsToASuccessorThatARestoreErased(t *testing.T) {
 	for name, late := range map[string]bool{"the successor is paused too": false, "the successor reports late": true} {
-		w := autonomousWorld(t, 2)
+		w := endlessWorld(t, 2)
 		w.writesVolume = true
 		id, keepers := w.running(2, simSpec(8, 8))
 		old, snapshot := keepers[0], maps.Clone(w.kv)
@@ -189,7 +189,7 @@ func TestPausedWriter_ThatNeverResumesKeepsItsMaxRun(t *testing.T) {
 		},
 	} {
 		for _, maxRun := range []time.Duration{10 * time.Minute, 65 * time.Minute} {
-			w := autonomousWorld(t, 4)
+			w := endlessWorld(t, 4)
 			w.writesVolume = true
 			spec := simSpec(16, 8)
 			spec.MaxRun = maxRun
@@ -207,7 +207,7 @@ func TestPausedWriter_ThatNeverResumesKeepsItsMaxRun(t *testing.T) {
 }
 
 func TestPausedWriter_AnUncaughtTimeoutIsNotFatal(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	w.writesVolume = true
 	id, keepers := w.running(2, simSpec(16, 8))
 	w.pauseFor(time.Hour, keepers)
@@ -220,7 +220,7 @@ func TestPausedWriter_AnUncaughtTimeoutIsNotFatal(t *testing.T) {
 
 func TestStrays_AnUnrecordedAttemptThatReportsLateDoesNotRunBesideItsGang(t *testing.T) {
 	for late, survives := range map[time.Duration]bool{5 * time.Second: true, 30 * time.Second: false} {
-		w := autonomousWorld(t, 2)
+		w := endlessWorld(t, 2)
 		snapshot, spec := maps.Clone(w.kv), simSpec(8, 8)
 		spec.Submission = &gang.Submission{Key: "job", Digest: "d", Nonce: "n"}
 		_, keepers := w.running(2, spec)
@@ -247,7 +247,7 @@ func TestStrays_AnUnrecordedAttemptThatReportsLateDoesNotRunBesideItsGang(t *tes
 }
 
 func TestWriter_AnOrdinaryFailoverIsNoPause(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	w.writesVolume = true
 	id, _ := w.running(2, simSpec(8, 8))
 	w.runFor(5 * time.Minute)
@@ -260,7 +260,7 @@ func TestWriter_AnOrdinaryFailoverIsNoPause(t *testing.T) {
 }
 
 func TestWriter_LostWithItsLeaderIsChargedForItsRunTime(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	w.writesVolume = true
 	spec := simSpec(8, 8)
 	spec.MaxRun = time.Hour
@@ -275,7 +275,7 @@ func TestWriter_LostWithItsLeaderIsChargedForItsRunTime(t *testing.T) {
 }
 
 func TestLostWriter_HasNoSuccessorWithoutRetries(t *testing.T) {
-	w := autonomousWorld(t, 2)
+	w := endlessWorld(t, 2)
 	w.writesVolume = true
 	spec := simSpec(8, 8)
 	spec.InfraRetries = 0

@@ -13,8 +13,6 @@ type Derived struct {
 	ReadyTimeout time.Duration `json:"ready_timeout_ns,omitempty"`
 	// MemberNeed is each member's CPU and memory: the template's, with the gang's overrides.
 	MemberNeed Need `json:"member_need,omitzero"`
-	// Training is true if the template requires CapabilityTraining.
-	Training bool `json:"training,omitempty"`
 	// LoadTogether is true if the template has load_together.
 	LoadTogether bool `json:"load_together,omitempty"`
 	// DefaultMaxRun is true if Spec.MaxRun is the tier's default.

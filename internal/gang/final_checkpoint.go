@@ -24,7 +24,7 @@ func (f *FinalCheckpoint) Available(now time.Time) bool {
 
 // Saved describes it like any other checkpoint, for a download or for a gang that resumes from it.
 func (f *FinalCheckpoint) Saved() Saved {
-	return Saved{Attempt: f.Attempt, Step: 1, At: f.At, GPUs: f.GPUs, Trees: true, Final: true}
+	return Saved{Attempt: f.Attempt, Step: 1, At: f.At, GPUs: f.GPUs, Final: true}
 }
 
 // KeepsFinalCheckpoint reports whether the checkpoint directories of a program with protocol "none"

@@ -97,7 +97,7 @@ func (s *Spec) PinOwnImage(pin Pin, digest string) {
 	s.Overrides, s.Pins = &o, append(s.Pins[:len(s.Pins):len(s.Pins)], pin)
 }
 
-// Node attributes that are "true", or else say why the node lacks a runtime. Released drivers set neither.
+// Node attributes that are "true", or else say why the node lacks a runtime.
 const (
 	ImagesAttribute = "driver.gang.images" // for both runtimes
 	SIFAttribute    = "driver.gang.sif_images"
@@ -109,8 +109,8 @@ type ImageRuntime int
 // The runtimes.
 const (
 	NoRuntime      ImageRuntime = 0
-	SIFRuntime     ImageRuntime = 1 // released drivers have it too
-	BuiltinRuntime ImageRuntime = 2 // that of keepers with CapabilityContainers
+	SIFRuntime     ImageRuntime = 1 // for the images that release 0.3 and earlier stored
+	BuiltinRuntime ImageRuntime = 2 // for layered images
 )
 
 // Runtime returns what a node needs to use the version.
@@ -126,9 +126,6 @@ func (p Pin) Runtime() ImageRuntime {
 
 // Runtime returns what a node needs to run the gang's image.
 func (s *Spec) Runtime() (r ImageRuntime) {
-	if o := s.Overrides; o != nil && o.Image != "" && o.Jobspec != nil && o.Jobspec.User != "" && o.Jobspec.User != s.RunAs {
-		r = BuiltinRuntime
-	}
 	for _, pin := range s.Pins {
 		r |= pin.Runtime()
 	}

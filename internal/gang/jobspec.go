@@ -29,10 +29,10 @@ var KillSignals = []string{"SIGABRT", "SIGALRM", "SIGHUP", "SIGINT", "SIGKILL", 
 type Jobspec struct {
 	// Env holds the job's names and meta, as Nomad's variables.
 	Env map[string]string `json:"env,omitempty"`
-	// OmitWorkerEnv removes the variables of a torchrun worker from a process with several GPUs. A job that an
-	// earlier release translated lacks it, and so resumes as it began. Released keepers ignore it.
+	// OmitWorkerEnv removes the variables of a torchrun worker from a process with several GPUs. A job that a
+	// release before 0.5 translated lacks it, and so resumes as it began.
 	OmitWorkerEnv bool `json:"omit_worker_env,omitempty"`
-	// KeepEnv names exceptions to that. They are not in Overrides.Env, so that the job also runs on released keepers.
+	// KeepEnv names exceptions to that.
 	KeepEnv []string `json:"keep_env,omitempty"`
 	// ShareNodes lets members share nodes if there are too few.
 	ShareNodes bool `json:"share_nodes,omitempty"`
@@ -45,7 +45,7 @@ type Jobspec struct {
 	// User is the task's. It must be the tenant's user, or else a user of the gang's own image.
 	User UnixUser `json:"user,omitempty"`
 	// Interpolated means that ${NAME} in args and env is literal text, and that they and the files may refer
-	// to the node's environment. It is set only if that matters, so that other jobs run on released keepers.
+	// to the node's environment.
 	Interpolated bool `json:"interpolated,omitempty"`
 	// KillSignal stops the task's main process. If it is empty, the process group gets SIGTERM.
 	KillSignal string `json:"kill_signal,omitempty"`
@@ -67,20 +67,6 @@ func ChrootDirectory(texts []string) string {
 	}
 	return ""
 }
-
-// jobspecTexts returns the values in which a translated job can name a path.
-func (o *Overrides) jobspecTexts() []string {
-	texts := slices.Concat([]string{o.Command, o.WorkDir}, o.Args, o.Environ())
-	for _, file := range o.Jobspec.Files {
-		texts = append(texts, file.Data)
-	}
-	for _, bind := range o.Jobspec.Binds {
-		texts = append(texts, bind.Source)
-	}
-	return texts
-}
-
-var allocData = regexp.MustCompile(`(alloc|NOMAD_ALLOC_DIR\W{0,2})/data\b`)
 
 // SharedPaths returns the sources of the writable binds outside the task directory, which may be shared storage.
 func (o *Overrides) SharedPaths() (paths []string) {

@@ -46,29 +46,6 @@ func TestOverridePolicy_Volumes(t *testing.T) {
 	}
 }
 
-func TestRequiredCapabilities_Mounts(t *testing.T) {
-	at := func(destination string) []Volume { return []Volume{{Source: "a", Destination: destination}} }
-	exec, image := &Jobspec{Chroot: true}, Pins{{Kind: PinImage}}
-	for name, c := range map[string]struct {
-		overrides Overrides
-		pins      Pins
-		want      bool
-	}{
-		"fixed path":           {Overrides{Volumes: at("/run/gangd-volumes/a")}, nil, false},
-		"destination":          {Overrides{Volumes: at("/data")}, nil, true},
-		"in an image":          {Overrides{Volumes: at("/data")}, image, false},
-		"relative in an image": {Overrides{Volumes: at("data")}, image, true},
-		"exec":                 {Overrides{Jobspec: exec, Args: []string{"/usr/local/a", "/localdisk"}}, nil, false},
-		"exec with /alloc":     {Overrides{Jobspec: exec, Args: []string{"date >/alloc/a"}}, nil, true},
-		"raw_exec":             {Overrides{Jobspec: &Jobspec{}, Args: []string{"/local/a"}}, nil, false},
-	} {
-		s := Spec{Overrides: &c.overrides, Derived: Derived{Pins: c.pins}}
-		if got := s.RequiredCapabilities().Has(CapabilityMounts); got != c.want {
-			t.Errorf("%s: got %t", name, got)
-		}
-	}
-}
-
 func TestOverrides_ValidateVolumeModes(t *testing.T) {
 	for want, volumes := range map[string][]Volume{
 		"requires read_only": {{Source: "a", AccessMode: "single-node-reader-only"}},

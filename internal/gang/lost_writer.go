@@ -15,8 +15,6 @@ type LostWriter struct {
 	UUIDs []string `json:"uuids"`
 	// Since is when the lane was given up, in Unix milliseconds. It is 0 in the records of release 0.4.
 	Since int64 `json:"since,omitempty"`
-	// GoneAt is unused. It preserves the records of release 0.4.
-	GoneAt int64 `json:"gone_at,omitempty"`
 }
 
 // Expired reports whether a wait with the given limit is over.

@@ -253,7 +253,7 @@ type Lane struct {
 	GPUs     []int    `json:"gpus"`
 	UUIDs    []string `json:"uuids"`
 	Template string   `json:"tmpl"`
-	// RunAs, Profile and Need are those of the gang that it was opened for. Releases stored no Need.
+	// RunAs, Profile and Need are those of the gang that it was opened for. Releases before 0.4 stored no Need.
 	RunAs   UnixUser `json:"run_as,omitempty"`
 	Profile Profile  `json:"profile,omitempty"`
 	Need    Need     `json:"need,omitzero"`
@@ -270,16 +270,12 @@ type Lane struct {
 	Job string `json:"job"`
 	// Allocation is the one that was admitted; empty before.
 	Allocation string `json:"alloc,omitempty"`
-	// Autonomous is true if its keeper runs on without gangd. Otherwise it stops when its lease expires.
-	Autonomous bool `json:"autonomous,omitempty"`
-	// WritesVolume is true if an autonomous keeper pauses or kills its ranks after LostAfterMillis without the leader.
+	// Admitted is true once its keeper has connected. It is false in a record that replaces a damaged one.
+	Admitted bool `json:"autonomous,omitempty"`
+	// WritesVolume is true if its keeper pauses or kills its ranks after LostAfterMillis without the leader.
 	WritesVolume bool `json:"writes_volume,omitempty"`
 	// LocalHost is true if the keeper found no writable network file system on its host.
 	LocalHost bool `json:"local_host,omitempty"`
-	// LocalVolumes, HostMounts and LateWriter are unused. They preserve the records of release 0.4.
-	LocalVolumes bool   `json:"local_volumes,omitempty"`
-	HostMounts   bool   `json:"host_mounts,omitempty"`
-	LateWriter   string `json:"late_writer,omitempty"`
 	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.
 	LostAfterMillis int64 `json:"lost_after_ms,omitempty"`
 	// Tenant pays for its GPUs since Held, in Unix milliseconds, until they are

@@ -19,13 +19,9 @@ type Saved struct {
 	At int64 `json:"at"`
 	// GPUs is how many ran the gang then; 0 where that was not noted.
 	GPUs int `json:"gpus,omitempty"`
-	// FileLists means that only a keeper with CapabilityFileCheckpoints can restore it.
-	FileLists bool `json:"file_lists,omitempty"`
-	// Trees means that only a keeper with CapabilityCheckpointTrees can restore it.
-	Trees bool `json:"trees,omitempty"`
 	// Unrequested means that the program saved it on its own schedule.
 	Unrequested bool `json:"unrequested,omitempty"`
-	// Evidence is empty for a runner's checkpoint, and for those of earlier releases.
+	// Evidence is empty for a runner's checkpoint, and for those of releases before 0.4.
 	Evidence Evidence `json:"evidence,omitempty"`
 	// Final means that it is the FinalCheckpoint of a gang that succeeded.
 	Final bool `json:"final,omitempty"`

@@ -27,16 +27,6 @@ func (o *Overrides) TorchrunEnviron() []string {
 	return list
 }
 
-// needsTorchrunEnv reports whether a keeper without CapabilityTorchrunEnv would reject or ignore a part of Env.
-func (o *Overrides) needsTorchrunEnv() bool {
-	for name, value := range o.Env {
-		if IsTorchrunVariable(name) && (value == "" || IsReservedEnv(name) || name == "TORCHELASTIC_RUN_ID") {
-			return true
-		}
-	}
-	return false
-}
-
 // ValidateForRunner refuses the variables from which a program with the runner protocol learns its rank.
 func (o *Overrides) ValidateForRunner() error {
 	if o == nil {

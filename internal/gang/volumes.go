@@ -142,12 +142,3 @@ func (o *Overrides) Destinations() (volumes []Volume) {
 	})
 	return volumes
 }
-
-// NeedsMounts reports whether the gang is known to use a path that only CapabilityMounts provides.
-// Other jobs of the exec driver can still run on older nodes.
-func (o *Overrides) NeedsMounts(inContainer bool) bool {
-	if slices.ContainsFunc(o.Destinations(), func(v Volume) bool { return !inContainer || !path.IsAbs(v.Destination) }) {
-		return true
-	}
-	return !inContainer && o.Jobspec.HasChroot() && ChrootDirectory(o.jobspecTexts()) != ""
-}

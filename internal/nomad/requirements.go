@@ -32,31 +32,8 @@ func requirements(job *api.Job, group *api.TaskGroup) feasibility.Requirements {
 	for _, task := range group.Tasks {
 		r.Drivers = append(r.Drivers, task.Driver)
 		constraints = append(constraints, task.Constraints...)
-		if task.Driver == Driver && len(task.VolumeMounts) > 0 { // older plugins refuse them
-			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.VolumesAttribute+"}", "is_set", ""))
-		}
-		if task.Driver == Driver && task.Config["run_as"] != nil {
-			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.RunAsAttribute+"}", "is_set", ""))
-		}
 		if task.Driver == Driver {
-			settings, _ := taskconfig.Review(task.Config) // the template's own review reports the faults
-			for _, attribute := range settings.Isolation.ErrorAttributes() {
-				constraints = append(constraints, api.NewConstraint("${attr."+attribute+"}", "is_not_set", ""))
-			}
-		}
-		if task.Driver == Driver && (task.Config["numa"] != nil || task.Config["visible_devices"] != nil) {
-			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.BindingAttribute+"}", "is_set", ""))
-		}
-		if private := task.Config["private_network"]; task.Driver == Driver && fmt.Sprint(private) == "true" {
-			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.PrivateNetworkAttribute+"}", "=", "true"))
-		} else if task.Driver == Driver && (private != nil || task.Config["stop_timeout"] != nil) {
-			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.PrivateNetworkAttribute+"}", "is_set", ""))
-		}
-		if task.Driver == Driver && task.Config[taskconfig.LoadTogether] != nil {
-			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.LoadTogetherAttribute+"}", "is_set", ""))
-		}
-		if task.Driver == Driver && taskconfig.AllowsLaneOverrides(task.Config) {
-			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.LaneOverridesAttribute+"}", "is_set", ""))
+			constraints = append(constraints, isolationConstraints(task)...)
 		}
 	}
 	for _, c := range constraints {
@@ -73,6 +50,18 @@ func requirements(job *api.Job, group *api.TaskGroup) feasibility.Requirements {
 		}
 	}
 	return r
+}
+
+// isolationConstraints selects the nodes that can isolate a task's lanes as it requests.
+func isolationConstraints(task *api.Task) (constraints []*api.Constraint) {
+	settings, _ := taskconfig.Review(task.Config) // the template's own review reports the faults
+	for _, attribute := range settings.Isolation.ErrorAttributes() {
+		constraints = append(constraints, api.NewConstraint("${attr."+attribute+"}", "is_not_set", ""))
+	}
+	if fmt.Sprint(task.Config["private_network"]) == "true" {
+		constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.PrivateNetworkAttribute+"}", "=", "true"))
+	}
+	return constraints
 }
 
 // placement returns nil unless the job is a valid template.

@@ -58,8 +58,6 @@ type Template struct {
 	NeedPerGPU gang.Need
 	// Requirements restrict its nodes.
 	Requirements *feasibility.Requirements
-	// Training is true if it requires gang.CapabilityTraining.
-	Training bool
 	// RunnerProtocol is true if its ranks speak the runner protocol.
 	RunnerProtocol bool
 	// Image is the OCI reference of the container that its ranks run in, or empty.
@@ -134,7 +132,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	t.Isolation = settings.Isolation
 	t.LoadTogether = settings.LoadTogether
 	t.RunnerProtocol = task.Config["protocol"] != taskconfig.ProtocolNone
-	t.Need, t.Training = need(task.Resources), taskconfig.UsesTraining(task.Config, task.Env)
+	t.Need = need(task.Resources)
 	return t, nil
 }
 

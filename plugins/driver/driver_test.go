@@ -184,31 +184,6 @@ func TestRunnersThatFail(t *testing.T) {
 	})
 }
 
-func TestTheLeaseRunsOut(t *testing.T) {
-	l := newLab(t)
-	c := l.task("stubborn", "")
-	l.start(c)
-	l.admit(patience)
-	l.await("ready", isReady)
-	l.run("wait")
-	l.await("accepted", isAccepted)
-	for range 20 { // the server renews the lease now and then: that may be in the middle of it
-		l.admit(200 * time.Millisecond)
-		for began := time.Now(); l.find(isEnded) == nil && time.Since(began) < time.Second/2; {
-			<-time.After(10 * time.Millisecond)
-		}
-		if l.find(isEnded) != nil {
-			break
-		}
-	}
-	if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_LEASE_EXPIRED || !ended.ProcessesGone {
-		t.Errorf("ended with %v", ended)
-	}
-	if exit := l.wait(c.ID); exit.Code != 1 || !strings.Contains(exit.Message, "the lease expired") {
-		t.Errorf("exit %+v", exit)
-	}
-}
-
 func TestNomadStopsATask(t *testing.T) {
 	l := newLab(t)
 	c := l.task("stubborn", `kill_grace = "100ms"`)

@@ -148,7 +148,8 @@ func (l *lab) order(o *linkpb.KeeperOrder) {
 func (l *lab) admit(lease time.Duration) {
 	l.t.Helper()
 	l.await("a request to be admitted", isAdmit)
-	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: &linkpb.Admitted{LeaseMillis: uint32(lease.Milliseconds())}}})
+	admitted := &linkpb.Admitted{LeaseMillis: uint32(lease.Milliseconds()), OpenedFor: &linkpb.Run{Gang: "sea-1", Attempt: 1}}
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: admitted}})
 }
 
 func (l *lab) run(do string) {

@@ -35,6 +35,17 @@ func (l *lab) save(attempt, step uint32) {
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{Gang: "sea-1", Attempt: attempt, AtStep: step, Hold: true}}})
 }
 
+// saveBySignal saves step 1 of a program with protocol "none", as the leader of a gang with one member does.
+func (l *lab) saveBySignal() *linkpb.ShardsSaved {
+	l.t.Helper()
+	l.save(1, 1)
+	settled := func(r *linkpb.KeeperReport) bool {
+		return r.GetSaveStatus().GetWritten() && r.GetSaveStatus().GetWaiting() == ""
+	}
+	l.releaseSave(l.await("that the save has settled", settled).GetSaveStatus())
+	return l.await("that it is saved", isSaved).GetSaved()
+}
+
 func (l *lab) output(id string) string {
 	content, _ := os.ReadFile(l.dir(id).Output("stdout"))
 	return string(content)
@@ -85,9 +96,7 @@ func TestAProgramWithoutProtocolSavesAndGoesOn(t *testing.T) {
 		t.Error("gangd was not told that no steps will be heard of")
 	}
 	eventually(t, "both ranks count", func() bool { return strings.Count(l.output(c.ID), "from 0") == 2 })
-	l.save(1, 1)
-	saved := l.await("that it is saved", isSaved).GetSaved()
-	key, shards := l.commit(saved, "")
+	key, shards := l.commit(l.saveBySignal(), "")
 	if len(shards) != 2 || !strings.HasPrefix(shards[1].Path, "state-") {
 		t.Fatalf("saved: %v", shards)
 	}
@@ -108,12 +117,11 @@ func TestAProgramThatCannotSaveLives(t *testing.T) {
 	c := l.script("deaf", `echo up; sleep 600`)
 	l.running(c, "")
 	eventually(t, "both ranks are up", func() bool { return strings.Count(l.output(c.ID), "up") == 2 })
-	events := l.events()
 	l.save(1, 1)
-	if said := l.await("that nothing is saved", isCommitted).GetCommitted(); !strings.Contains(said.Error, "SIGUSR1") {
-		t.Errorf("said: %v", said)
+	status := l.await("that it has no handler", func(r *linkpb.KeeperReport) bool { return r.GetSaveStatus().GetUnhandled() != "" }).GetSaveStatus()
+	if status.Signalled || !strings.Contains(status.Unhandled, "none of its processes handles SIGUSR1") {
+		t.Errorf("status: %v", status)
 	}
-	eventually(t, "its events say so", func() bool { return strings.Contains(events(), "none of its processes handles SIGUSR1") })
 	if got := l.state(c.ID); got != "busy" {
 		t.Errorf("the lane is %s", got)
 	}

@@ -16,7 +16,7 @@ import (
 
 func (l *lab) admitWriter(lease time.Duration, resume bool) {
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: &linkpb.Admitted{
-		LeaseMillis: uint32(lease.Milliseconds()), Autonomous: true, AllowsPause: true, Resume: resume}}})
+		LeaseMillis: uint32(lease.Milliseconds()), Resume: resume}}})
 }
 
 // pause lets the lease expire. It repeats that, because the link's own renewal may come first.

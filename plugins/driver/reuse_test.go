@@ -32,7 +32,7 @@ func (l *lab) admitFor(run *linkpb.Run) {
 	l.mu.Lock()
 	l.reports = nil
 	l.mu.Unlock()
-	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: &linkpb.Admitted{Autonomous: true, OpenedFor: run}}})
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: &linkpb.Admitted{OpenedFor: run}}})
 }
 
 // runScript reports whether the lane remains reusable.

@@ -20,8 +20,7 @@ func TestCheckpointWaitsForEveryWorkerOfALauncher(t *testing.T) {
 		wait`)
 	l.running(c, "")
 	eventually(t, "all workers are up", func() bool { return strings.Count(l.output(c.ID), "| up") == 4 })
-	l.save(1, 1)
-	_, files := l.commit(l.await("that it is saved", isSaved).GetSaved(), "")
+	_, files := l.commit(l.saveBySignal(), "")
 	if len(files) != 4 {
 		t.Fatalf("saved %v", files)
 	}

@@ -121,6 +121,7 @@ func (f Facts) blob() (out []Finding) {
 }
 
 var remedies = map[cluster.HealthCheck]string{
+	cluster.CheckVersion:      "install the plugins that match gangd's version and restart Nomad; the node gets no new gang until then",
 	cluster.CheckStateDir:     "free space or repair the file system; the node is probed every 5s and returns by itself",
 	cluster.CheckDisk:         "free space on that file system, unless gangd has stopped the gang that filled it; the node returns by itself 10s later",
 	cluster.CheckNetwork:      "check its network, firewall and advertise_addr: ranks need TCP on ephemeral ports and in port_range; the node is probed every 10s and returns by itself",
@@ -140,7 +141,7 @@ func (f Facts) nodes() (out []Finding) {
 		case cluster.NodeUnknown, cluster.NodeSilent, cluster.NodeDown, cluster.NodeFull:
 			add(fmt.Sprintf("node is %s: %s", n.State, n.Why), "see docs/operate/troubleshooting.md#a-node-accepts-no-gangs")
 		}
-		if n.Plugin != "" && n.Plugin != f.Version {
+		if n.Plugin != "" && n.Plugin != f.Version && n.FailedCheck != cluster.CheckVersion {
 			add(fmt.Sprintf("plugin version %s differs from gangd version %s", n.Plugin, f.Version), "install the plugins that match gangd's version and restart Nomad; running gangs are not affected")
 		}
 		if problem := clock(time.Duration(n.ClockAheadMillis) * time.Millisecond); problem != "" {

@@ -116,7 +116,7 @@ func gpusOf(host int) []*linkpb.Gpu {
 }
 
 func helloOf(host int) *linkpb.NodeHello {
-	hello := &linkpb.NodeHello{Protocol: 1, PluginVersion: "1.0", BeatMillis: 250}
+	hello := &linkpb.NodeHello{Protocol: link.Protocol, PluginVersion: "1.0", BeatMillis: 250}
 	for _, g := range gpusOf(host) {
 		hello.GpuUuids = append(hello.GpuUuids, g.Uuid)
 	}

@@ -82,6 +82,7 @@ func validity(m *linkpb.Validity) auth.Validity {
 func driverUp(e link.DriverHello) msg.DriverUp {
 	hello := e.Hello
 	up := msg.DriverUp{UUIDs: hello.GpuUuids, Spot: hello.Spot, Plugin: hello.PluginVersion, Problem: hello.Problem, Uploading: hello.Uploading, UploadsFailing: hello.UploadsFailing}
+	up.TooOld = hello.Protocol < gang.MinLinkProtocol
 	if hello.Live != nil {
 		up.LiveLanes = make([]gang.LaneID, len(hello.Live.Lanes))
 		for i, id := range hello.Live.Lanes {
@@ -127,7 +128,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 	case *linkpb.KeeperReport_Admit:
 		m := r.Admit
 		return msg.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
-			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities), WritesVolume: m.WritesVolume, Ports: m.Ports,
+			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Protocol: int(m.Protocol), Resets: m.Resets, WritesVolume: m.WritesVolume, Ports: m.Ports,
 			LocalHost: m.LocalHost, RendezvousPort: int(m.RendezvousPort),
 			Submission: m.Submission, StopTimeout: programWait(m.StopTimeoutMillis)}
 	case *linkpb.KeeperReport_Ready:
@@ -170,7 +171,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 	case *linkpb.KeeperReport_Result:
 		m := r.Result
 		return msg.KeeperResult{Keeper: from, Run: runOf(m.Gang, m.Attempt), Artifact: artifact(m.Gang, m.Artifact), Thumbnail: artifact(m.Gang, m.Thumbnail),
-			Warning: m.Artifact.GetWarning(), FinalPart: m.GetFinalPart(), LacksFinalCheckpoints: m.FinalPart == nil}
+			Warning: m.Artifact.GetWarning(), FinalPart: m.GetFinalPart()}
 	default:
 		return keeperEnd(from, r)
 	}
@@ -383,8 +384,7 @@ func commit(a msg.CommitRun) *linkpb.Commit {
 func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOrder) {
 	switch a := a.(type) {
 	case msg.AdmitLane:
-		admitted := &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds()), Autonomous: true, OpenedFor: runOrder(a.OpenedFor, blobURL),
-			AllowsPause: true, Resume: a.Resume}
+		admitted := &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds()), OpenedFor: runOrder(a.OpenedFor, blobURL), Resume: a.Resume}
 		if a.MaxRun != nil {
 			admitted.MaxRunMillis = new(uint64(a.MaxRun.Milliseconds()))
 		}
@@ -405,7 +405,7 @@ func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOr
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold,
 			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent, Passive: a.Passive, SelfSaving: a.SelfSaving,
-			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version, Numbered: a.Barrier, WithheldSignals: a.WithheldSignals}}}
+			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version, WithheldSignals: a.WithheldSignals}}}
 	case msg.CommitRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
 	case msg.CompleteRun:
@@ -462,7 +462,7 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 func saveStatus(from msg.Keeper, m *linkpb.SaveStatus) msg.KeeperSaveStatus {
 	return msg.KeeperSaveStatus{
 		Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step),
-		Waiting: m.Waiting, Written: m.Written, Exited: m.Exited, Linger: programWait(m.LingerMillis), Evidence: saves.Decode(m.Evidence),
+		Waiting: m.Waiting, Written: m.Written, Exited: m.Exited, Evidence: saves.Decode(m.Evidence),
 		Signalled: m.Signalled, HasHandler: m.HasHandler, Unhandled: m.Unhandled, Idle: m.Idle, Unanswered: m.Unanswered,
 		Version: m.Version, Crash: m.Crash, Warning: m.Warning, SettledFor: time.Duration(min(m.SettledMillis, maxMillis)) * time.Millisecond,
 	}

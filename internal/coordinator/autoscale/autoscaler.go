@@ -203,7 +203,7 @@ func (a *Autoscaler) prefetch(node string, models []capacity.Model) {
 	size, _ := a.caches.Tree().Capacity(node)
 	room := size / 2
 	for _, m := range models {
-		pins := m.Pins.Public() // an older driver would store a tenant's image world-readable
+		pins := m.Pins.Public() // a tenant's image goes only to the nodes that run its gangs
 		if pins.Bytes() > room {
 			continue
 		}

@@ -53,11 +53,6 @@ func (b *saveBarrier) all(match func(*memberStatus) bool) bool {
 	return !slices.ContainsFunc(b.members, func(status *memberStatus) bool { return status == nil || !match(status) })
 }
 
-func (b *saveBarrier) severalWriters() bool {
-	first := b.find(func(m *memberStatus) bool { return m.Written })
-	return b.find(func(m *memberStatus) bool { return m.Written && m != first }) != nil
-}
-
 // saveOrder returns the order for the current checkpoint.
 func (g *tracked) saveOrder(l *lanes.Lane) msg.SaveRun {
 	s := g.saving
@@ -96,7 +91,7 @@ func (k *Manager) SaveStatus(l *lanes.Lane, in msg.KeeperSaveStatus) {
 		return
 	}
 	s.barrier.members[l.Member()] = &memberStatus{in, k.step.Now().Add(-min(in.SettledFor, k.step.Now().Sub(g.RunBegan())))}
-	g.judge(k.step.Now())
+	g.judge()
 	k.noteWarning(g)
 	k.advanceBarrier(g)
 }
@@ -126,8 +121,6 @@ func (s *saving) unsettled() string {
 	written := false
 	for member, status := range s.barrier.members {
 		switch {
-		case s.shards[member] != nil: // an older keeper uploads without waiting
-			written = true
 		case status == nil:
 			return fmt.Sprintf("member %d has not answered", member)
 		case status.Waiting != "":
@@ -161,9 +154,6 @@ func (k *Manager) advanceBarrier(g *tracked) {
 	if s == nil || s.barrier == nil || s.barrier.released || k.awaitHandlers(g) || k.awaitOwnSave(g) {
 		return
 	}
-	if s.barrier.verdict == nil { // an older keeper may have uploaded without a report
-		g.judge(k.step.Now())
-	}
 	b, why := s.barrier, s.waitingFor()
 	switch inconsistency := b.inconsistency(); {
 	case g.killedBy != 0 && why != "" && b.all(func(m *memberStatus) bool { return m.Exited }):
@@ -189,14 +179,12 @@ func (k *Manager) releaseWhenQuiet(g *tracked) {
 		step.Postpone(&s.by, k.step.Now().Add(g.Spec().StallTimeout()))
 		return
 	}
-	if b.unrequested() && g.AllKeepers(gang.CapabilityCheckpointTrees) {
+	if b.unrequested() {
 		k.noteOwnSave(g, b.lastSettled(k.step.Now()))
 	}
 	b.released, s.doneAt, s.of.Evidence = true, k.step.Now(), evidenceOf(b.verdict)
-	for member, l := range g.Lanes() {
-		if s.shards[member] == nil {
-			k.step.Act(g.saveOrder(l))
-		}
+	for _, l := range g.Lanes() {
+		k.step.Act(g.saveOrder(l))
 	}
 }
 
@@ -221,23 +209,21 @@ func (b *saveBarrier) lastSettled(now time.Time) (at time.Time) {
 }
 
 // judge updates the barrier's verdict.
-func (g *tracked) judge(now time.Time) {
+func (g *tracked) judge() {
 	b := g.saving.barrier
-	if b.verdict = nil; g.saving.unsettled() != "" {
-		return
-	}
-	if !g.AllKeepers(gang.CapabilitySaveNumbers) { // known by now, also after a failover
-		b.verdict, b.quietFrom = g.lingerVerdict(), cmp.Or(b.quietFrom, b.lastSettled(now))
+	b.verdict = nil
+	if g.saving.unsettled() != "" {
 		return
 	}
 	var reports []saves.Report
 	b.quietFrom = time.Time{}
 	for _, m := range b.members {
-		if m == nil || m.Evidence == nil {
+		if m.Evidence == nil {
 			b.verdict = &saves.Verdict{Incomplete: "a member has not reported its files"}
 			return
 		}
-		if reports = append(reports, *m.Evidence); m.Evidence.Changed != 0 {
+		reports = append(reports, *m.Evidence)
+		if m.Evidence.Changed != 0 {
 			step.Postpone(&b.quietFrom, m.settledAt.Add(-m.Evidence.Settle))
 		}
 	}
@@ -245,20 +231,6 @@ func (g *tracked) judge(now time.Time) {
 	if b.urgentQuiet = b.verdict.Quiet; b.urgentQuiet > 0 {
 		b.urgentQuiet = saves.Judge(reports, true).Quiet
 	}
-}
-
-// lingerVerdict waits for as long as any member of a gang with an older keeper expects more files.
-func (g *tracked) lingerVerdict() *saves.Verdict {
-	v := &saves.Verdict{Doubt: "the save may have more files"}
-	for _, m := range g.saving.barrier.members {
-		if m != nil {
-			v.Quiet, v.Incomplete = max(v.Quiet, m.Linger), cmp.Or(v.Incomplete, cmp.Or(m.Evidence, new(saves.Report)).Local)
-		}
-	}
-	if g.mustStop() && g.Newest() == nil && !g.saving.barrier.unrequested() { // as for the answer to a stop signal in saves.Judge
-		v.Quiet = v.Quiet * (saves.ShortPause - 1) / saves.LongPause
-	}
-	return v
 }
 
 // detail is what to append to an error about the save.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/step"
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -25,7 +24,7 @@ const (
 
 // passiveDue reports whether it is time to look for the program's own saves.
 func (g *tracked) passiveDue(now time.Time) bool {
-	return !g.passiveAt.IsZero() && !now.Before(g.passiveAt) && g.AllKeepers(gang.CapabilityCheckpointTrees)
+	return !g.passiveAt.IsZero() && !now.Before(g.passiveAt) && g.AllKeepersKnown()
 }
 
 // unrequested reports whether the members' new files are the program's own save.
@@ -104,8 +103,6 @@ func (k *Manager) noteWarning(g *tracked) {
 		warning = step.Clip(m.Warning)
 	} else if !b.all(func(m *memberStatus) bool { return m.Waiting == "" }) {
 		return
-	} else if b.severalWriters() && !g.AllKeepers(gang.CapabilitySaveNumbers) {
-		warning = "a node has an older driver, so saves are not compared across nodes, and a lagging node can mix them; upgrade the nodes"
 	}
 	if warning != g.CheckpointWarning() {
 		k.gangs.WarnOfCheckpoint(g.Gang, warning)

@@ -76,7 +76,7 @@ func (k *Manager) save(g *tracked, hold bool) bool {
 		g.saving.barrier = &saveBarrier{
 			members: make([]*memberStatus, len(g.Lanes())),
 			passive: !hold && k.step.Now().Before(g.saveAt),
-			probing: !hold && !g.handlersReady && g.AllKeepers(gang.CapabilityCheckpointTrees),
+			probing: !hold && !g.handlersReady && g.AllKeepersKnown(),
 		}
 		k.noteSaved(g, k.step.Now())
 	}
@@ -151,7 +151,6 @@ func (k *Manager) noteSaved(g *tracked, at time.Time) {
 	s.of = gang.Saved{
 		Attempt: g.Attempt(), Step: s.step, Steps: g.Progress().Steps, At: gang.Millis(at), GPUs: g.Members().GPUs(),
 		RunMillis: k.engine.Done(g.ID(), at).Milliseconds(),
-		FileLists: g.Plain() && g.AnyKeeper(gang.CapabilityFileCheckpoints), Trees: g.Plain() && g.AnyKeeper(gang.CapabilityCheckpointTrees),
 	}
 }
 

@@ -46,9 +46,9 @@ func (t *Table) ObserveActivity(l *lanes.Lane, in msg.KeeperActivity) {
 // ProgramEnded reports whether a member's ranks have succeeded, even if it is still uploading their results.
 func (g *Gang) ProgramEnded(l *lanes.Lane) bool { return !g.Unfinished(l) || g.storing[l.Member()] }
 
-// ReportsActivity reports whether silence means that the program is silent. Older keepers report nothing.
+// ReportsActivity reports whether silence means that the program is silent.
 func (g *Gang) ReportsActivity() bool {
-	return g.plain && g.spec.Timeouts.Step > 0 && g.AllKeepers(gang.CapabilityCheckpointTrees)
+	return g.plain && g.spec.Timeouts.Step > 0 && g.AllKeepersKnown()
 }
 
 // LastOutput quotes what the first members last printed.

@@ -12,13 +12,10 @@ func (g *Gang) FinalCheckpoint() *gang.FinalCheckpoint { return g.rec.Final }
 
 // addFinalPart records whether a member has stored a part of the final checkpoint.
 func (t *Table) addFinalPart(g *Gang, member int, in msg.KeeperResult) {
-	switch {
-	case in.FinalPart && !slices.Contains(g.rec.FinalMembers, member):
+	if in.FinalPart && !slices.Contains(g.rec.FinalMembers, member) {
 		r := t.edit(g)
 		r.FinalMembers = append(slices.Clone(r.FinalMembers), member) // copies of the record share it
 		r.Saves = true
-	case in.LacksFinalCheckpoints && g.Plain() && g.spec.Checkpoint != nil && g.spec.KeepsFinalCheckpoint():
-		t.WarnOfOutput(g, "a node with an older driver did not keep the final state of GANGD_CHECKPOINT_DIR")
 	}
 }
 

@@ -101,18 +101,6 @@ func (g *Gang) PastMaxRun(now time.Time) bool {
 	return g.rec.State == gang.Running && g.spec.MaxRun > 0 && g.RanFor(now) >= g.spec.MaxRun
 }
 
-// RequiredCapabilities are those that each keeper needs for the next or current attempt.
-func (g *Gang) RequiredCapabilities() gang.Capabilities {
-	required := g.spec.RequiredCapabilities()
-	if g.resumed != nil && g.resumed.FileLists {
-		required = append(required, gang.CapabilityFileCheckpoints)
-	}
-	if g.resumed != nil && g.resumed.Trees {
-		required = append(required, gang.CapabilityCheckpointTrees)
-	}
-	return required
-}
-
 // Matches reports whether a selection includes the gang.
 func (g *Gang) Matches(s *gang.Selection) bool { return s.Takes(&g.rec) && s.TakesSpec(g.spec) }
 

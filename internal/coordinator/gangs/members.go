@@ -45,14 +45,9 @@ func (g *Gang) EndedByMemberZero() bool {
 	return g.spec.EndWithMemberZero && (g.memberZeroDone || !g.Unfinished(g.lanes[0]))
 }
 
-// AllKeepers reports whether all members' keepers have a capability.
-func (g *Gang) AllKeepers(c gang.Capability) bool {
-	return !slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return !l.Capabilities().Has(c) })
-}
-
-// AnyKeeper reports whether some member's keeper has a capability.
-func (g *Gang) AnyKeeper(c gang.Capability) bool {
-	return slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return l.Capabilities().Has(c) })
+// AllKeepersKnown reports whether all members' keepers have connected in this term. After a failover, that takes a moment.
+func (g *Gang) AllKeepersKnown() bool {
+	return !slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return !l.KeeperKnown() })
 }
 
 // Paced reports whether the gang has a lane that Nomad has not been asked for yet. After a

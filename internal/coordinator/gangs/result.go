@@ -32,13 +32,6 @@ func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
 	}
 }
 
-// WarnOfReleasedKeeper records that a job has started on a node that deletes files that submit promised to keep.
-func (t *Table) WarnOfReleasedKeeper(g *Gang, has gang.Capabilities) {
-	if o := g.spec.Overrides; o != nil && o.Jobspec != nil && !has.Has(gang.CapabilityJobspecRuntime) {
-		t.WarnOfOutput(g, "an attempt used a node with an older driver, which keeps neither alloc/data nor partial output")
-	}
-}
-
 // maxOutputWarning bounds the warnings of a record, in bytes. The newest come first.
 const maxOutputWarning = 1 << 10
 

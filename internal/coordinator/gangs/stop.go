@@ -85,9 +85,9 @@ func (t *Table) TearDownAfter(g *Gang, e msg.KeeperError) {
 	}
 }
 
-// Kills reports whether a stopped gang's lane must close, whatever its ranks do.
-func (g *Gang) Kills(l *lanes.Lane) bool {
-	return g.teardown == teardownKill || g.teardown != teardownYield && (g.plain || !l.Capabilities().Has(gang.CapabilityPromptYield))
+// Kills reports whether a stopped gang's lanes must close, whatever their ranks do.
+func (g *Gang) Kills() bool {
+	return g.teardown == teardownKill || g.teardown != teardownYield && g.plain
 }
 
 // YieldOrder is the order for a lane that is yielding.

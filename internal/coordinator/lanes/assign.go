@@ -38,7 +38,7 @@ func (p *Pool) idleFor(g Gang, m gang.Member) *Lane {
 	case !slices.Equal(l.rec.UUIDs, uuids) || l.rec.Node != m.Node:
 	case l.rec.Template != g.Template() || version == 0 || l.rec.TemplateVersion != version:
 	case (l.rec.Model != g.Spec().Model || l.rec.Pins != g.Spec().Pins.Key()) && !l.canSwitchFor(g):
-	case l.rec.RunAs != g.Spec().RunAs || l.rec.Profile != g.Spec().Profile || len(l.Lacks(g)) > 0 || l.couldRepeatFailure(g):
+	case l.rec.RunAs != g.Spec().RunAs || l.rec.Profile != g.Spec().Profile || l.TooOld() || l.couldRepeatFailure(g):
 	case g.Spec().ReuseScope() == gang.ReuseNever || l.rec.ReuseScope() == gang.ReuseNever:
 	case l.rec.ReuseScope() == gang.ReuseTenant && l.rec.Tenant != g.Tenant():
 	case l.rec.ReuseScope() != gang.ReuseTenant && g.Spec().ReuseScope() == gang.ReuseTenant: // it may have served others
@@ -149,17 +149,12 @@ func (l *Lane) couldRepeatFailure(g Gang) bool {
 	return false
 }
 
-// Lacks returns the capabilities that the gang requires and the lane's keeper does not have.
-func (l *Lane) Lacks(g Gang) gang.Capabilities {
-	return l.capabilities.Missing(g.RequiredCapabilities())
-}
-
 // Reusable reports whether a lane can serve another gang after its current one.
 func (p *Pool) Reusable(l *Lane) bool {
 	if p.cfg.LaneIdle == 0 || !l.Connected() || l.retired() || l.rec.ReuseScope() == gang.ReuseNever {
 		return false
 	}
-	if l.rec.State != gang.LaneIdle && l.rec.State != gang.LaneBusy || l.Resets() && !l.capabilities.Has(gang.CapabilityReset) {
+	if l.rec.State != gang.LaneIdle && l.rec.State != gang.LaneBusy || l.Resets() && !l.canReset {
 		return false
 	}
 	return p.Outdated(l) == ""
@@ -169,6 +164,9 @@ func (p *Pool) Reusable(l *Lane) bool {
 func (p *Pool) Outdated(l *Lane) string {
 	if p.templates.Version(l.rec.Template) > l.rec.TemplateVersion {
 		return "template changed"
+	}
+	if l.TooOld() {
+		return "its keeper is older than release " + gang.MinNodeRelease
 	}
 	if l.together.broken {
 		return "a lane that shared its model has closed"

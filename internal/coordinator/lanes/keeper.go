@@ -70,16 +70,20 @@ func (p *Pool) Admit(in msg.KeeperAdmit) *Lane {
 func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
 	p.step.Lanes.Wake(l.rec.ID)
 	l.conn = keeperConn{state: connUp, since: p.step.Now(), resumed: in.Run.Gang != "" && in.Run == l.Run()}
-	l.address, l.capabilities, l.lastRun = in.Address, in.Capabilities, msg.Run{}
+	l.address = in.Address
+	l.protocol = in.Protocol
+	l.canReset = in.Resets
+	l.lastRun = msg.Run{}
 	l.ports, l.stopTimeout = in.Ports, in.StopTimeout
 	l.together.rendezvousPort = in.RendezvousPort
 	l.parking.target, l.parking.unseen = "", nil // earlier orders have arrived or are lost
 	if in.State == msg.KeeperIdle {
 		l.lastRun = in.Run
 	}
-	if autonomous := in.Capabilities.Has(gang.CapabilityAutonomy); autonomous != l.rec.Autonomous {
+	if !l.rec.Admitted {
 		r := p.edit(l)
-		r.Autonomous, r.WritesVolume = autonomous, in.WritesVolume
+		r.Admitted = true
+		r.WritesVolume = in.WritesVolume
 	}
 	if in.LocalHost != l.rec.LocalHost {
 		p.edit(l).LocalHost = in.LocalHost
@@ -138,7 +142,7 @@ func (l *Lane) ReconnectGrace() time.Duration {
 // Lease is how long a keeper runs its gang without gangd; 0 is unlimited.
 func (x *Index) Lease(l *Lane) time.Duration {
 	switch {
-	case !l.rec.Autonomous:
+	case !l.rec.Admitted: // its record may be damaged, so a keeper gets time to report
 		return x.cfg.Lease
 	case l.rec.WritesVolume && l.rec.Gang != "" && l.stage < Done:
 		return max(l.LostAfter(), x.cfg.Lease) // as in the keeper

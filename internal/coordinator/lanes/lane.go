@@ -48,7 +48,8 @@ type Lane struct {
 	// Its keeper and GPUs.
 	conn         keeperConn
 	address      string
-	capabilities gang.Capabilities
+	protocol     int               // 0 until the keeper has connected in this term
+	canReset     bool              // as msg.KeeperAdmit.Resets
 	ports        map[string]uint32 // its gang's ports, by label
 	leaseEnd     time.Time         // when the keeper has stopped the run by itself; zero for never
 	lastRun      msg.Run           // the keeper's last run, if it was idle when it connected
@@ -139,6 +140,9 @@ func (l *Lane) seat() scheduler.Seat {
 
 func (l *Lane) site() gang.Member { return gang.Member{Node: l.rec.Node, GPUs: l.rec.GPUs} }
 
+// WasAdmitted reports whether a keeper is known to have connected, in any term.
+func (l *Lane) WasAdmitted() bool { return l.rec.Admitted }
+
 // AnyAllocation is the admitted allocation or, before admission, the one that Nomad placed.
 func (l *Lane) AnyAllocation() string { return cmp.Or(l.rec.Allocation, l.placedAllocation) }
 
@@ -197,53 +201,51 @@ func (l *Lane) Addresses(o *gang.Overrides) map[string]string {
 // The accessors below return the field of the same name in Lane or gang.Lane, or call the record's
 // method. Returned slices, maps and pointers are shared and must not be modified.
 
-func (l *Lane) Address() string                 { return l.address }
-func (l *Lane) Allocation() string              { return l.rec.Allocation }
-func (l *Lane) Attempt() int                    { return l.rec.Attempt }
-func (l *Lane) Autonomous() bool                { return l.rec.Autonomous }
-func (l *Lane) BlockedSince() time.Time         { return l.blockedSince }
-func (l *Lane) BlockedWhy() string              { return l.blockedWhy }
-func (l *Lane) Capabilities() gang.Capabilities { return l.capabilities }
-func (l *Lane) Charged() bool                   { return l.rec.Charged }
-func (l *Lane) Clocks() map[string][]string     { return l.clocks }
-func (l *Lane) GPUs() []int                     { return l.rec.GPUs }
-func (l *Lane) Gang() gang.ID                   { return l.rec.Gang }
-func (l *Lane) ID() gang.LaneID                 { return l.rec.ID }
-func (l *Lane) IdleUntil() time.Time            { return l.idleUntil }
-func (l *Lane) IgnoredStop() bool               { return l.ignoredStop }
-func (l *Lane) Inherited() bool                 { return l.inherited }
-func (l *Lane) Job() string                     { return l.rec.Job }
-func (l *Lane) LaneKeyOf(model string) string   { return l.rec.LaneKeyOf(model) }
-func (l *Lane) LastRun() msg.Run                { return l.lastRun }
-func (l *Lane) LeaseEnd() time.Time             { return l.leaseEnd }
-func (l *Lane) Member() int                     { return l.rec.Member }
-func (l *Lane) Mismatch() bool                  { return l.mismatch }
-func (l *Lane) MissingVariable() string         { return l.missingVariable }
-func (l *Lane) Model() string                   { return l.rec.Model }
-func (l *Lane) Node() string                    { return l.rec.Node }
-func (l *Lane) NodeName() string                { return l.rec.NodeName }
-func (l *Lane) OpenedAt() time.Time             { return l.openedAt }
-func (l *Lane) Order() Order                    { return l.order }
-func (l *Lane) Paced() bool                     { return l.paced }
-func (l *Lane) ParkBytes() int64                { return l.rec.ParkBytes }
-func (l *Lane) Pins() string                    { return l.rec.Pins }
-func (l *Lane) PlacedAllocation() string        { return l.placedAllocation }
-func (l *Lane) Prefetch() PrefetchState         { return l.prefetch }
-func (l *Lane) Purge() PurgeState               { return l.purge }
-func (l *Lane) Record() gang.Lane               { return l.rec }
-func (l *Lane) Need() gang.Need                 { return l.rec.Need }
-func (l *Lane) Reuse() gang.Reuse               { return l.rec.Reuse }
-func (l *Lane) Stage() Stage                    { return l.stage }
-func (l *Lane) StartedAt() time.Time            { return l.startedAt }
-func (l *Lane) State() gang.LaneState           { return l.rec.State }
-func (l *Lane) StoreWait() StoreWait            { return l.storeWait }
-func (l *Lane) Switched() bool                  { return l.rec.Switched }
-func (l *Lane) Template() string                { return l.rec.Template }
-func (l *Lane) TemplateVersion() uint64         { return l.rec.TemplateVersion }
-func (l *Lane) Tenant() string                  { return l.rec.Tenant }
-func (l *Lane) UUIDs() []string                 { return l.rec.UUIDs }
-func (l *Lane) Unlisted() bool                  { return l.unlisted }
-func (l *Lane) Unresponsive() UnresponsiveGPU   { return l.unresponsive }
-func (l *Lane) Utilization() gang.Utilization   { return l.rec.Utilization }
-func (l *Lane) Why() string                     { return l.rec.Why }
-func (l *Lane) YieldReason() string             { return l.yieldReason }
+func (l *Lane) Address() string               { return l.address }
+func (l *Lane) Allocation() string            { return l.rec.Allocation }
+func (l *Lane) Attempt() int                  { return l.rec.Attempt }
+func (l *Lane) BlockedSince() time.Time       { return l.blockedSince }
+func (l *Lane) BlockedWhy() string            { return l.blockedWhy }
+func (l *Lane) Charged() bool                 { return l.rec.Charged }
+func (l *Lane) Clocks() map[string][]string   { return l.clocks }
+func (l *Lane) GPUs() []int                   { return l.rec.GPUs }
+func (l *Lane) Gang() gang.ID                 { return l.rec.Gang }
+func (l *Lane) ID() gang.LaneID               { return l.rec.ID }
+func (l *Lane) IdleUntil() time.Time          { return l.idleUntil }
+func (l *Lane) IgnoredStop() bool             { return l.ignoredStop }
+func (l *Lane) Inherited() bool               { return l.inherited }
+func (l *Lane) Job() string                   { return l.rec.Job }
+func (l *Lane) LaneKeyOf(model string) string { return l.rec.LaneKeyOf(model) }
+func (l *Lane) LastRun() msg.Run              { return l.lastRun }
+func (l *Lane) LeaseEnd() time.Time           { return l.leaseEnd }
+func (l *Lane) Member() int                   { return l.rec.Member }
+func (l *Lane) Mismatch() bool                { return l.mismatch }
+func (l *Lane) MissingVariable() string       { return l.missingVariable }
+func (l *Lane) Model() string                 { return l.rec.Model }
+func (l *Lane) Node() string                  { return l.rec.Node }
+func (l *Lane) NodeName() string              { return l.rec.NodeName }
+func (l *Lane) OpenedAt() time.Time           { return l.openedAt }
+func (l *Lane) Order() Order                  { return l.order }
+func (l *Lane) Paced() bool                   { return l.paced }
+func (l *Lane) ParkBytes() int64              { return l.rec.ParkBytes }
+func (l *Lane) Pins() string                  { return l.rec.Pins }
+func (l *Lane) PlacedAllocation() string      { return l.placedAllocation }
+func (l *Lane) Prefetch() PrefetchState       { return l.prefetch }
+func (l *Lane) Purge() PurgeState             { return l.purge }
+func (l *Lane) Record() gang.Lane             { return l.rec }
+func (l *Lane) Need() gang.Need               { return l.rec.Need }
+func (l *Lane) Reuse() gang.Reuse             { return l.rec.Reuse }
+func (l *Lane) Stage() Stage                  { return l.stage }
+func (l *Lane) StartedAt() time.Time          { return l.startedAt }
+func (l *Lane) State() gang.LaneState         { return l.rec.State }
+func (l *Lane) StoreWait() StoreWait          { return l.storeWait }
+func (l *Lane) Switched() bool                { return l.rec.Switched }
+func (l *Lane) Template() string              { return l.rec.Template }
+func (l *Lane) TemplateVersion() uint64       { return l.rec.TemplateVersion }
+func (l *Lane) Tenant() string                { return l.rec.Tenant }
+func (l *Lane) UUIDs() []string               { return l.rec.UUIDs }
+func (l *Lane) Unlisted() bool                { return l.unlisted }
+func (l *Lane) Unresponsive() UnresponsiveGPU { return l.unresponsive }
+func (l *Lane) Utilization() gang.Utilization { return l.rec.Utilization }
+func (l *Lane) Why() string                   { return l.rec.Why }
+func (l *Lane) YieldReason() string           { return l.yieldReason }

@@ -31,7 +31,6 @@ type Gang interface {
 	Tier() string
 	Template() string
 	Spec() *gang.Spec
-	RequiredCapabilities() gang.Capabilities
 	PreviousFailure() failure.Kind
 }
 

@@ -53,9 +53,9 @@ func (p *Pool) Ready(l *Lane) bool {
 	return true
 }
 
-// BeginPrefetch makes the next order a prefetch. It reports false if the lane needs or supports none.
+// BeginPrefetch makes the next order a prefetch. It reports false if the lane needs none.
 func (p *Pool) BeginPrefetch(l *Lane, run msg.Run) bool {
-	if l.stage >= Accepted || l.lastRun == run || l.prefetch != PrefetchNone || !l.capabilities.Has(gang.CapabilityPrefetch) {
+	if l.stage >= Accepted || l.lastRun == run || l.prefetch != PrefetchNone {
 		return false
 	}
 	l.prefetch = PrefetchOrdered

@@ -42,7 +42,7 @@ func hasRecords(found recovery.Inheritance) bool {
 }
 
 // checkOwnership returns errDisplaced if a term without records must not begin. It runs before
-// the nodes are told of the term, because released keepers adopt any term that they hear of.
+// the nodes are told of the term.
 func (l *Loop) checkOwnership(ctx context.Context, key gang.SealKey, found recovery.Inheritance) error {
 	if hasRecords(found) {
 		return nil

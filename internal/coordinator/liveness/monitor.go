@@ -29,13 +29,12 @@ type Monitor struct {
 	gangs *gangs.Index
 	nodes *nodes.Registry
 
-	lease  time.Duration
 	outage outageWatch
 }
 
-// New returns a Monitor. lease is how long a keeper that is not autonomous runs without an agent.
-func New(s *step.Step, allGangs *gangs.Index, registry *nodes.Registry, lease time.Duration) *Monitor {
-	return &Monitor{step: s, gangs: allGangs, nodes: registry, lease: lease}
+// New returns a Monitor.
+func New(s *step.Step, allGangs *gangs.Index, registry *nodes.Registry) *Monitor {
+	return &Monitor{step: s, gangs: allGangs, nodes: registry}
 }
 
 // outageWatch tracks widespread silence, which suggests a fault of the network or of this agent.
@@ -100,11 +99,7 @@ func (m *Monitor) lostAt(l *lanes.Lane, since time.Time) time.Time {
 	case g == nil || l.Allocation() == "" || l.Stage() >= lanes.Done:
 		return since.Add(l.ReconnectGrace())
 	}
-	limit := l.LostAfter()
-	if !l.Autonomous() { // it has stopped by then
-		limit = min(limit, m.lease)
-	}
-	limit = max(limit, l.ReconnectGrace())
+	limit := max(l.LostAfter(), l.ReconnectGrace())
 	// Nodes return one by one after an outage, so each gets the full time again.
 	from := slices.MinFunc([]time.Time{step.Latest(since, m.outage.seenAt), since.Add(maxOutageDelay)}, time.Time.Compare)
 	if g.SteppedAt().After(since) { // its peers are progressing, so its ranks must be too

@@ -90,14 +90,17 @@ type (
 		Run  Run
 		Term gang.Sealed
 
-		Capabilities gang.Capabilities
+		// Protocol is its version of the link protocol.
+		Protocol int
+		// Resets is true if it can be admitted again after a gang with overrides.
+		Resets       bool
 		WritesVolume bool
 		// LocalHost is as in gang.Lane.
 		LocalHost bool
 		Ports     map[string]uint32
 		// RendezvousPort is 0 unless its template has load_together.
 		RendezvousPort int
-		// Submission is the StartRun.Submission of Run. Older keepers omit it.
+		// Submission is the StartRun.Submission of Run.
 		Submission string
 		// StopTimeout is its template's stop_timeout, or 0.
 		StopTimeout time.Duration
@@ -166,8 +169,6 @@ type (
 		Warning             string // the entries that a directory lacks
 		// FinalPart is true if the member has stored a part of the final checkpoint.
 		FinalPart bool
-		// LacksFinalCheckpoints is true if the keeper was not asked for one, or is too old.
-		LacksFinalCheckpoints bool
 	}
 	KeeperError struct {
 		Keeper
@@ -228,9 +229,6 @@ const (
 // ClassAmbiguousResume is the class of a warning that ranks may have resumed with each other's state.
 const ClassAmbiguousResume = "ambiguous_resume"
 
-// ClassFlushFailed is the class of the warning of a release 0.4 keeper that a file server may lack writes of a successful run.
-const ClassFlushFailed = "flush_failed"
-
 // Classes of gangrun's warnings.
 const (
 	ClassAssumedWeights = "assumed_weights" // the weights may not be those that the gang meant
@@ -271,10 +269,6 @@ type KeeperSaveStatus struct {
 	// Waiting says why the save is incomplete; it is empty once the member has settled.
 	Waiting         string
 	Written, Exited bool
-	// Linger is how long more files may still be expected.
-	Linger time.Duration
-
-	// Keepers without gang.CapabilityCheckpointTrees set none of the following.
 
 	// Signalled is true if its workers were asked to save, and HasHandler if they could have been.
 	Signalled, HasHandler bool
@@ -289,7 +283,7 @@ type KeeperSaveStatus struct {
 
 	// Version identifies the state of its directories.
 	Version int64
-	// Evidence replaces Linger if all members have gang.CapabilitySaveNumbers.
+	// Evidence is nil while a file is being written.
 	Evidence *saves.Report
 }
 

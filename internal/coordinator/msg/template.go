@@ -24,8 +24,6 @@ type Template struct {
 	NeedPerGPU gang.Need
 	// Requirements restrict its nodes.
 	Requirements *feasibility.Requirements
-	// Training is true if it requires gang.CapabilityTraining.
-	Training bool
 	// RunnerProtocol is true if its ranks speak the runner protocol.
 	RunnerProtocol bool
 	// Image is the OCI reference of the container that its ranks run in, or empty.
@@ -55,7 +53,8 @@ type Template struct {
 // Fill copies the template's settings and defaults into a specification.
 func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
-	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, t.MemberNeed(s), t.Training
+	s.ReadyTimeout = t.ReadyTimeout
+	s.MemberNeed = t.MemberNeed(s)
 	s.RunAs, s.SubordinateIDs, s.Profile = "", 0, "" // only admission sets them
 	s.LoadTogether = t.LoadTogether
 	if t.LoadTogether && s.Video != "" {

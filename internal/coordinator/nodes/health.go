@@ -10,6 +10,8 @@ func (r *Registry) FailedCheck(n *cluster.Node) cluster.HealthCheck {
 	switch h := r.hosts[n.GPUs[0].UUID]; {
 	case h == nil:
 		return ""
+	case h.tooOld:
+		return cluster.CheckVersion
 	case h.diskPressure != "":
 		return cluster.CheckDisk
 	case h.problem != "":

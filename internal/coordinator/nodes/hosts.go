@@ -21,6 +21,8 @@ type host struct {
 	uploadExpectedBy time.Time
 	// uploadsFailingUntil bounds Driver.UploadsFailing, in case the host falls silent.
 	uploadsFailingUntil time.Time
+	// tooOld is Driver.TooOld.
+	tooOld bool
 	// problem is why its self-check fails, or empty.
 	problem string
 	// hungMounts is Driver.HungMounts.
@@ -89,6 +91,7 @@ func (r *Registry) DriverUp(in Driver) {
 	if h.uploadsFailingUntil = (time.Time{}); in.UploadsFailing {
 		h.uploadsFailingUntil = r.hooks.Now().Add(gang.UploadRetryPeriod)
 	}
+	h.tooOld = in.TooOld
 	h.diskPressure = in.Disk.Problem
 	h.hungMounts = in.HungMounts
 	h.address, h.certificate, h.ca = in.Address, in.Certificate, in.CA

@@ -115,6 +115,8 @@ func (r *Registry) state(n *node, h *host) (state cluster.NodeState, why string)
 		return cluster.NodeDraining, "the host is shutting down"
 	case !h.driver:
 		return cluster.NodeUnknown, "driver plugin is not connected; check the Nomad client's logs"
+	case h.tooOld:
+		return cluster.NodeUnhealthy, "its gangd-driver is older than release " + gang.MinNodeRelease
 	case h.diskPressure != "":
 		return cluster.NodeUnhealthy, h.diskPressure
 	case h.problem != "":

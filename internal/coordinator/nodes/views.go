@@ -77,6 +77,8 @@ type DiskPressure struct {
 // Driver is what a host's driver plugin reports.
 type Driver struct {
 	UUIDs []string
+	// TooOld is true if the plugin is older than gang.MinNodeRelease.
+	TooOld bool
 	// Problem is why the plugin's self-check fails, or empty.
 	Problem string
 	Disk    DiskPressure

@@ -15,8 +15,8 @@ type defects struct {
 	fabricDown bool
 	// checksFail is true if its network probes and blob store checks fail, although gangs work there.
 	checksFail bool
-	// fileServer is the state of its network mount.
-	fileServer fileServerState
+	// flushHangs is true if it has cached writes, and cannot reach their file server.
+	flushHangs bool
 	// producesNaNs are the GPUs that compute wrong results without any report from NVML.
 	producesNaNs [gpusPerNode]bool
 	// foreignUse are the GPUs that a process outside Nomad uses.

@@ -67,8 +67,8 @@ var nodeFaults = []fault{
 	}},
 	{name: "a flush never returns", repairable: true, inject: func(s *scenario) {
 		n := s.failingNode()
-		n.defects.fileServer = flushHangs
-		s.onRepair(func() { n.defects.fileServer = fileServerUp })
+		n.defects.flushHangs = true
+		s.onRepair(func() { n.defects.flushHangs = false })
 	}},
 	{name: "a Nomad client dies", repairable: true, inject: func(s *scenario) {
 		n := s.failingNode()

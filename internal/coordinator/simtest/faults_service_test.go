@@ -139,7 +139,7 @@ func (s *scenario) beginOutage() {
 	})
 }
 
-// needsLeader reports whether the ranks stop without a leader: they write to a volume, or their keeper has a lease.
+// needsLeader reports whether the ranks stop without a leader, because they write to a volume.
 func (s *share) needsLeader() bool {
-	return s.w.leader() == nil && (s.keeper.frozen || s.keeper.released)
+	return s.w.leader() == nil && s.keeper.frozen
 }

@@ -36,14 +36,11 @@ var tenantFaults = []fault{
 	{name: "a cancelled gang's flush never returns", repairable: true, inject: func(s *scenario) {
 		n := s.runningKeeper().node
 		s.oracle.damageNode(n)
-		n.defects.fileServer = flushHangs
+		n.defects.flushHangs = true
 		s.cancel(s.victim)
-		s.onRepair(func() { n.defects.fileServer = fileServerUp })
+		s.onRepair(func() { n.defects.flushHangs = false })
 	}},
-	{name: "trials are cancelled while an unused mount hangs", inject: func(s *scenario) {
-		for _, n := range s.nodes {
-			n.defects.fileServer = unusedMountHangs
-		}
+	{name: "trials are cancelled one after another", inject: func(s *scenario) {
 		for i := range 30 {
 			s.after(time.Duration(i)*time.Second, s.cancelTrial)
 		}

@@ -104,11 +104,8 @@ func (k *keeper) after(d time.Duration, do func()) { k.w.after(d, k.mine(do)) }
 // greet asks to be admitted, and says again what the agent may not have heard.
 func (k *keeper) greet(st *stream) {
 	hello := k.machine.Hello()
-	hello.Capabilities = slices.DeleteFunc(gang.KeeperCapabilities(), func(c gang.Capability) bool {
-		return (c == gang.CapabilityAutonomy || c == gang.CapabilityReset) && k.released
-	}).Names()
+	hello.Resets = true
 	hello.Protocol, hello.Lane, hello.Allocation, hello.Address = link.Protocol, k.cfg.Lane, k.cfg.AllocID, k.node.id
-	k.describeMounts(hello)
 	name := link.Keeper{Lane: k.lane, Allocation: k.al.id}
 	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: hello}}
 	k.say(st, func() {
@@ -140,9 +137,6 @@ func (k *keeper) report(r *linkpb.KeeperReport) {
 func (k *keeper) obey(o *linkpb.KeeperOrder) {
 	if k.dead || k.redirected(o.GetLeader()) {
 		return
-	}
-	if a := o.GetAdmitted(); a != nil && k.released {
-		a.Autonomous = false
 	}
 	k.handle(real.Ordered{Order: o})
 }
@@ -201,7 +195,6 @@ func (k *keeper) stop(why string) {
 func (k *keeper) perform(a real.Action) {
 	switch a := a.(type) {
 	case real.Report:
-		k.describeFlush(a.KeeperReport)
 		k.report(a.KeeperReport)
 	case real.Tell:
 		k.w.note("%s: %s", k, a.Message)
@@ -226,7 +219,7 @@ func (k *keeper) perform(a real.Action) {
 		k.checkPrepared(a.Run)
 		k.dispatch(a)
 	case real.Store:
-		k.flushFinished(a.Run, func() { k.store(a) })
+		k.store(a)
 	case real.Ask:
 		if k.run != nil {
 			k.run.ask(a.Order)
@@ -480,7 +473,7 @@ func (k *keeper) ended() {
 		return
 	}
 	k.over = true
-	k.flushClosing(func() { k.handle(real.Gone{}) })
+	k.handle(real.Gone{})
 }
 
 // finish ends the keeper, when its last words have had time to be heard.

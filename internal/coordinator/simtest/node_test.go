@@ -35,8 +35,6 @@ type node struct {
 	uuids  []string
 	up     bool
 	boot   int
-	// released is true if its keepers have a lease, and Nomad ends its lanes for missed heartbeats.
-	released bool
 	// users are the keepers whose ranks live on each GPU.
 	users   [gpusPerNode]*keeper
 	keepers []*keeper
@@ -65,7 +63,7 @@ type node struct {
 }
 
 func newNode(w *world, number int, at place) *node {
-	n := &node{w: w, number: number, place: at, id: fmt.Sprintf("node-%d", number), heard: w.now, released: w.seed%5 == 0 && number%2 == 0}
+	n := &node{w: w, number: number, place: at, id: fmt.Sprintf("node-%d", number), heard: w.now}
 	for g := range gpusPerNode {
 		n.uuids = append(n.uuids, fmt.Sprintf("GPU-%d-%d", number, g))
 	}
@@ -128,7 +126,7 @@ func (n *node) startPlugins() {
 
 // hello says what the driver plugin says of its node.
 func (n *node) hello(st *stream) {
-	hello := &linkpb.NodeHello{GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice, Live: n.liveLanes(), Problem: n.problem}
+	hello := &linkpb.NodeHello{Protocol: link.Protocol, GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice, Live: n.liveLanes(), Problem: n.problem}
 	hello.Checks, hello.Address = n.w.site.nodeChecks, n.id
 	n.driver.say(st, func() { st.server.hear(link.DriverHello{Hello: hello}) })
 	n.reportCache(st)

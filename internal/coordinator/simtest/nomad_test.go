@@ -204,15 +204,6 @@ func (o *orchestrator) replace(al *allocation) {
 func (o *orchestrator) nodeLost(n *node) {
 	n.nomadSays = down
 	n.changed()
-	for _, al := range n.allocations {
-		if al.phase == running && n.released {
-			al.phase, al.stop = lost, true
-			o.w.seeLane(al.job.order.Lane, jobLost)
-			o.changed(al)
-			n.hear(func() { n.stopTask(al) })
-			o.replace(al)
-		}
-	}
 }
 
 func (al *allocation) shown() msg.LaneJob {

@@ -49,7 +49,7 @@ func (p planted) heard(s *server, in msg.Input) {
 	switch in := in.(type) {
 	case msg.KeeperAdmit:
 		if p.noAdmission && in.State == msg.KeeperNew {
-			to, order := linkadapter.Order(msg.AdmitLane{To: in.Keeper}, "")
+			to, order := linkadapter.Order(msg.AdmitLane{To: in.Keeper, OpenedFor: new(msg.StartRun)}, "")
 			s.order(to, order)
 		}
 	case msg.KeeperReady:

@@ -36,7 +36,7 @@ func (k *keeper) checkPrepare(a real.Prepare) {
 	if before := k.preparedFor; before != nil {
 		k.w.counts["lanes reset and reused"]++
 		has := func(r *linkpb.Run, text string) bool { return bytes.Contains(r.GetOverrides(), []byte(text)) }
-		if k.dirty || k.released || before.GetTenant() != a.For.GetTenant() ||
+		if k.dirty || before.GetTenant() != a.For.GetTenant() ||
 			has(before, "alone") || has(a.For, "alone") || has(before, "processes") != has(a.For, "processes") {
 			k.w.broken("%s was prepared for %v, and now for %v", k, before, a.For)
 		}

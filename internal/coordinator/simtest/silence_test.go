@@ -42,9 +42,6 @@ func (w *world) stopAgents(span time.Duration) {
 }
 
 func (n *node) liveLanes() *linkpb.LiveLanes {
-	if n.released {
-		return nil
-	}
 	live := new(linkpb.LiveLanes)
 	for _, k := range n.keepers {
 		live.Lanes = append(live.Lanes, string(k.lane))
@@ -59,7 +56,7 @@ func (n *node) repeatHello() {
 }
 
 func (k *keeper) writable() bool {
-	return k.released || k.w.planted.noGate || k.w.now.Before(k.machine.WritableUntil())
+	return k.w.planted.noGate || k.w.now.Before(k.machine.WritableUntil())
 }
 
 // whenWritable models the keeper's write gate.
@@ -75,7 +72,7 @@ func (k *keeper) whenWritable(write func()) {
 // checkWrite: a keeper changes nothing in the blob store once its lane is lost.
 func (w *world) checkWrite(k *keeper) {
 	l := w.lane(k.lane)
-	if l.record == string(gang.LaneLost) && !l.damaged && !k.released && !k.dead && !w.troubles.setBack && !w.undone.admitted[k.al.id] && k.stream == nil {
+	if l.record == string(gang.LaneLost) && !l.damaged && !k.dead && !w.troubles.setBack && !w.undone.admitted[k.al.id] && k.stream == nil {
 		w.broken("%s writes to the blob store, although its lane is lost", k)
 	}
 }
@@ -89,7 +86,7 @@ func (w *world) checkVolume(k *keeper, run runner.Attempt) {
 	for _, n := range w.nodes {
 		for _, other := range n.keepers {
 			s := other.run
-			if s == nil || s.over || !slices.ContainsFunc(s.ranks, (*rank).lives) || other.ending || other.frozen || other.suspended || other.released || s.run.Gang != run.Gang || s.run.Number >= run.Number || w.lane(other.lane).damaged {
+			if s == nil || s.over || !slices.ContainsFunc(s.ranks, (*rank).lives) || other.ending || other.frozen || other.suspended || s.run.Gang != run.Gang || s.run.Number >= run.Number || w.lane(other.lane).damaged {
 				continue
 			}
 			w.broken("%s starts %v while %s runs %v on the same volume", k, run, other, s.run)
@@ -111,7 +108,7 @@ func (k *keeper) thaw() {
 // Neither silence shorter than lost_after nor an outage of the agents restarts a running gang.
 func TestSilence_RestartsNothing(t *testing.T) {
 	counts := make(map[string]int)
-	for _, seed := range []uint64{1, 2, 3, 4, 6, 7, 8, 9, 13, 17} { // no released keepers
+	for _, seed := range []uint64{1, 2, 3, 4, 6, 7, 8, 9, 13, 17} {
 		w := newWorld(seed, planted{})
 		w.calm()
 		if broken := w.breaks(w.runWithSilence); broken != "" {

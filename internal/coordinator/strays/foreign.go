@@ -50,7 +50,7 @@ func (s *Tracker) Conditions() []gang.Condition {
 	}
 	return []gang.Condition{{
 		Where:   "nomad",
-		Problem: fmt.Sprintf("nodes take no gangs because they run lanes of another installation or an older release that have no record here (%s)", sample(lanes)),
+		Problem: fmt.Sprintf("nodes take no gangs because they run lanes of another installation that have no record here (%s)", sample(lanes)),
 		Remedy:  "give each installation its own nomad.node_pool, or restore the Consul snapshot with their records; " + stopCommand(lanes),
 	}}
 }

@@ -31,8 +31,6 @@ type Report struct {
 	// than it may have workers.
 	Marker   string `json:"marker,omitempty"`
 	Unmarked bool   `json:"unmarked,omitempty"`
-	// Local says why the member alone finds the save incomplete. It counts only in a gang with an older keeper.
-	Local string `json:"local,omitempty"`
 	// Temporary names a temporary file that was written since the last checkpoint.
 	Temporary string `json:"temporary,omitempty"`
 	// Started is when the attempt began, and Changed when a file last changed.

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
@@ -377,7 +378,7 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 		deliver: func(ctx context.Context, o *linkpb.NodeOrder) {
 			if leader := o.GetLeader(); leader != nil {
 				overloaded.Store(leader.Overloaded)
-				answersRequests.Store(leader.Self && leader.Protocol >= protocolRelay)
+				answersRequests.Store(leader.Self)
 				relay.renew(o.RenewedStreams, leader.Overloaded)
 				if leader.Self && n.LaneNamespace != nil {
 					n.LaneNamespace(leader.LaneNamespace)
@@ -402,7 +403,7 @@ func RunDevice(ctx context.Context, cfg ClientConfig, inventory <-chan []*linkpb
 			}
 		case <-again.C:
 			d.pause = min(retellSlower*d.pause, retellMost)
-			if d.protocol < protocolDevicesLeave || time.Since(d.changed) < retellIll && d.ill() {
+			if time.Since(d.changed) < retellIll && d.ill() {
 				d.pause = d.first
 			}
 		case <-ctx.Done():
@@ -424,7 +425,6 @@ type devices struct {
 	pause     time.Duration // until it is told again
 	first     time.Duration
 	home      string
-	protocol  uint32 // the leader's
 }
 
 func (d *devices) ill() bool {
@@ -457,7 +457,7 @@ func (d *devices) endpoint() endpoint[linkpb.DeviceReport, linkpb.DeviceOrder] {
 			return errClosed
 		},
 		leader:  (*linkpb.DeviceOrder).GetLeader,
-		deliver: func(_ context.Context, o *linkpb.DeviceOrder) { d.protocol = o.GetLeader().GetProtocol() },
+		deliver: func(context.Context, *linkpb.DeviceOrder) {},
 		home:    &d.home,
 	}
 }
@@ -489,7 +489,9 @@ func RunKeeper(ctx context.Context, cfg ClientConfig, hello func() *linkpb.Admit
 
 func keeperPump(hello func() *linkpb.Admit, out *Queue) func(context.Context, func(*linkpb.KeeperReport) error) error {
 	return func(ctx context.Context, send func(*linkpb.KeeperReport) error) error {
-		if err := send(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: hello()}}); err != nil {
+		admit := proto.CloneOf(hello())
+		announceToRelease05(admit)
+		if err := send(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: admit}}); err != nil {
 			return err
 		}
 		for _, r := range out.restart() {

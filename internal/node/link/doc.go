@@ -12,25 +12,16 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Protocol is the version that a hello carries, and the agent's answer to it. A later one
-// adds; it takes nothing away.
-const Protocol = 5
-
-// Protocols from which a peer understands more.
-const (
-	StepsTogether        = 2 // Step.others
-	OwnShardsUntold      = 3 // ShardsSaved of member 0 without its shards
-	protocolDevicesLeave = 3 // it takes Nomad's word for GPUs until their device plugin comes again
-	protocolOverload     = 4 // Leader.overloaded and Lease.overloaded
-	protocolRelay        = 5 // RenewalRequest
-)
+// Protocol is the version that a hello carries, and the agent's answer to it.
+const Protocol = gang.LinkProtocol
 
 // Times of the link. A host is silent when none of its processes was heard for SilentAfter, which
-// allows a heartbeat to be 0.4 s late. Lease is for keepers of released versions, which stop
-// their ranks after that long without any agent.
+// allows a heartbeat to be 0.4 s late. Lease is how long a keeper waits for a leader before it
+// applies its run's limits itself. It outlasts a failover, and is the least lost_after.
 const (
 	BeatInterval  = 500 * time.Millisecond
 	SilentAfter   = 900 * time.Millisecond

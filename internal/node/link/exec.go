@@ -28,11 +28,8 @@ const (
 	maxKeeperExecs = 64
 )
 
-// Errors of OpenExec.
-var (
-	ErrNoExec            = errors.New("the keeper does not support this kind of session")
-	ErrKeeperUnreachable = errors.New("the keeper is unreachable")
-)
+// ErrKeeperUnreachable is an error of OpenExec.
+var ErrKeeperUnreachable = errors.New("the keeper is unreachable")
 
 // ExecStream is the agent's side of a session.
 type ExecStream interface {
@@ -64,13 +61,6 @@ func (s *Server) OpenExec(ctx context.Context, to Keeper, id gang.ID, attempt in
 	s.mu.Unlock()
 	if k == nil {
 		return nil, nil, ErrKeeperUnreachable
-	}
-	required := gang.CapabilityExec
-	if port != 0 {
-		required = gang.CapabilityForward
-	}
-	if !k.capabilities.Has(required) {
-		return nil, nil, ErrNoExec
 	}
 	k.expectAnswer()
 	return openSession(ctx, s, k.ctx, k.execs, ErrKeeperUnreachable, func(session string) *linkpb.KeeperOrder {

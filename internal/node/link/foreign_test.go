@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-func TestKeeper_ForeignGetsLeaseButNoTerm(t *testing.T) {
+func TestKeeper_ForeignGetsNoTerm(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
 		leads(gang.Fence{Epoch: 1, Index: 5})(s)
 		s.guard.Foreign = func(context.Context, gang.LaneID) bool { return true }
@@ -22,9 +22,6 @@ func TestKeeper_ForeignGetsLeaseButNoTerm(t *testing.T) {
 	}
 	k := &keeper{t, stream}
 	k.say(admitOf("theirs", linkpb.LaneState_LANE_STATE_BUSY))
-	if order, err := k.Recv(); order.GetLease() == nil || order.GetFence() != nil {
-		t.Errorf("first order: %v, %v", order, err)
-	}
 	if _, err := k.Recv(); status.Code(err) != codes.FailedPrecondition {
 		t.Errorf("the stream ends with %v", err)
 	}

@@ -29,12 +29,10 @@ type keeperStream struct {
 	admitted atomic.Bool
 	heard    atomic.Bool
 	uuids    []string
-	protocol uint32
 	// ask has room for one: the keeper is to give a sign of life.
 	ask chan struct{}
 	// execs is apart from orders, so that sessions cannot fill their queue.
-	execs        chan *linkpb.KeeperOrder
-	capabilities gang.Capabilities
+	execs chan *linkpb.KeeperOrder
 	lifetime
 }
 
@@ -69,20 +67,21 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	if len(admit.Lane) > maxIDBytes || len(admit.Allocation) > maxIDBytes {
 		return status.Errorf(codes.InvalidArgument, "the lane ID has %d bytes and the allocation ID %d; the limit for each is %d", len(admit.Lane), len(admit.Allocation), maxIDBytes)
 	}
+	readRelease05(admit)
 	if err := s.claim(stream.Context(), admit.Lane, admit.GpuUuids); err != nil {
 		return err
 	}
 	if s.guard.Foreign != nil && s.guard.Foreign(stream.Context(), gang.LaneID(admit.Lane)) {
-		return turnAway(stream, admit)
+		// The keeper tries other agents. It is told no term, which it could mistake for its own leader's.
+		return status.Errorf(codes.FailedPrecondition, "lane %s belongs to another gangd installation", admit.Lane)
 	}
 	working := admit.State > linkpb.LaneState_LANE_STATE_NEW && admit.State != linkpb.LaneState_LANE_STATE_CLOSING // a keeper also closes if it was never admitted
-	if own := s.guard.Namespace; own != "" && admit.NomadNamespace != "" && admit.NomadNamespace != own && !working {
+	if own := s.guard.Namespace; own != "" && admit.NomadNamespace != own && !working {
 		return status.Errorf(codes.PermissionDenied, "lanes run only in gangd's Nomad namespace, not in %.128q", admit.NomadNamespace)
 	}
-	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids, protocol: admit.Protocol}
+	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids}
 	k.id, k.restart = newStreamID(), restart
 	k.execs = make(chan *linkpb.KeeperOrder, maxQueuedExecs)
-	k.capabilities = gang.ParseCapabilities(admit.Capabilities)
 	k.lifetime = newLifetime(stream.Context())
 	defer k.end(nil)
 	k.admitted.Store(admit.State > linkpb.LaneState_LANE_STATE_NEW)
@@ -153,9 +152,8 @@ func (s *Server) keeperOrders(k *keeperStream, stream grpc.BidiStreamingServer[l
 		return &linkpb.KeeperOrder{Fence: l.Fence, StreamId: uint64(k.id), Order: &linkpb.KeeperOrder_Leader{Leader: l}}
 	}
 	return sendLoop(s, writer[linkpb.KeeperOrder]{
-		ctx:      k.ctx,
-		heard:    &k.heard,
-		protocol: k.protocol,
+		ctx:   k.ctx,
+		heard: &k.heard,
 		// No lease goes before the admission, nor after a refusal.
 		send: func(order *linkpb.KeeperOrder) error {
 			if order.GetNotAdmitted() != nil {

@@ -107,9 +107,9 @@ func (s *Server) verdictLimit(now time.Time) time.Duration {
 	return s.silenceLimit(now)
 }
 
-// renewalPeriod returns the time until the next renewal. Older clients would not wait longer for it.
-func (s *Server) renewalPeriod(announced *linkpb.Leader, clientProtocol uint32) time.Duration {
-	if announced.Overloaded && clientProtocol >= protocolOverload {
+// renewalPeriod returns the time until the next renewal.
+func (s *Server) renewalPeriod(announced *linkpb.Leader) time.Duration {
+	if announced.Overloaded {
 		return renewalSlowdown * s.renewEvery
 	}
 	return s.renewEvery

@@ -113,28 +113,27 @@ func TestWatchHosts_MeasuresItsOwnDelay(t *testing.T) {
 	})
 }
 
-func TestOverload_ReleasedKeepersKeepTheirRenewals(t *testing.T) {
-	for protocol, want := range map[uint32]time.Duration{3: 1200 * time.Millisecond, Protocol: 2400 * time.Millisecond} {
-		synctest.Test(t, func(t *testing.T) {
-			s, _ := idle()
-			overload(s)
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			k := &keeperStream{lifetime: newLifetime(ctx), protocol: protocol}
-			k.admitted.Store(true)
-			last, longest := time.Now(), time.Duration(0)
-			err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
-				last, longest = time.Now(), max(longest, time.Since(last))
-				k.heard.Store(true)
-				if !l.Overloaded {
-					t.Errorf("%v does not announce the overload", l)
-				}
-			}})
-			if err != nil || longest != want {
-				t.Errorf("protocol %d: renewals every %s, error %v; want %s", protocol, longest, err, want)
+func TestOverload_SlowsRenewals(t *testing.T) {
+	const want = 2400 * time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := idle()
+		overload(s)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		k := &keeperStream{lifetime: newLifetime(ctx)}
+		k.admitted.Store(true)
+		last, longest := time.Now(), time.Duration(0)
+		err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
+			last, longest = time.Now(), max(longest, time.Since(last))
+			k.heard.Store(true)
+			if !l.Overloaded {
+				t.Errorf("%v does not announce the overload", l)
 			}
-		})
-	}
+		}})
+		if err != nil || longest != want {
+			t.Errorf("renewals every %s, error %v; want %s", longest, err, want)
+		}
+	})
 }
 
 func TestOverload_KeeperCoversForAFrozenDriver(t *testing.T) {
@@ -143,7 +142,7 @@ func TestOverload_KeeperCoversForAFrozenDriver(t *testing.T) {
 		overload(s)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		k := &keeperStream{lifetime: newLifetime(ctx), protocol: Protocol, uuids: []string{"u0"}}
+		k := &keeperStream{lifetime: newLifetime(ctx), uuids: []string{"u0"}}
 		k.admitted.Store(true)
 		age(s, 2*time.Second)
 		time.AfterFunc(renewInterval, func() { s.watchHosts(ctx) })

@@ -17,9 +17,8 @@ import (
 // writer is the gangd side of one stream.
 type writer[O any] struct {
 	// ctx ends with the stream, or with the token that it came with, or when its handler cancels it.
-	ctx      context.Context
-	send     func(*O) error
-	protocol uint32 // the client's
+	ctx  context.Context
+	send func(*O) error
 	// orders and requests, for checks or exec sessions, are sent on; nil where there are none.
 	orders, requests <-chan *O
 	// restart is what restarted returned before the first word of the stream was
@@ -109,7 +108,7 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 				quiet = w.unasked // the requests have stopped, so the client may be frozen
 			}
 			leader, _ = s.leaderNow()
-			renewal.Reset(untilSlot(s.renewalPeriod(leader, w.protocol)))
+			renewal.Reset(untilSlot(s.renewalPeriod(leader)))
 			err = w.send(w.renew(leader, quiet >= w.unasked))
 		case next := <-w.orders:
 			err = w.send(next)

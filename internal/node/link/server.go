@@ -227,6 +227,7 @@ func (s *Server) Send(to Keeper, order *linkpb.KeeperOrder) bool {
 	if k == nil {
 		return false
 	}
+	completeForRelease05(order)
 	return k.send(order)
 }
 
@@ -286,7 +287,6 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 	return sendLoop(s, writer[linkpb.NodeOrder]{
 		ctx:            ctx,
 		heard:          heard,
-		protocol:       hello.Protocol,
 		orders:         mine.downloads,
 		requests:       mine.checks,
 		send:           sender.send,

@@ -4,19 +4,8 @@ import "strings"
 
 // Names that the agent and the node plugins share.
 const (
-	// VolumesAttribute is set on nodes whose driver supports volume_mount.
-	VolumesAttribute = "driver.gang.volumes"
-	// RunAsAttribute is set on nodes whose driver knows run_as.
-	RunAsAttribute = "driver.gang.run_as"
-	// BindingAttribute is set on nodes whose driver knows numa and visible_devices.
-	BindingAttribute = "driver.gang.binding"
-	// LaneOverridesAttribute is set on nodes whose driver knows the overrides that change a lane's job.
-	LaneOverridesAttribute = "driver.gang.lane_overrides"
-	// PrivateNetworkAttribute is set on nodes whose driver knows private_network and stop_timeout.
-	// It is "true", or else the reason why the node cannot provide a private network.
+	// PrivateNetworkAttribute is "true", or else the reason why the node cannot provide a private network.
 	PrivateNetworkAttribute = "driver.gang.private_network"
-	// LoadTogetherAttribute is set on nodes whose driver knows load_together.
-	LoadTogetherAttribute = "driver.gang.load_together"
 	// SharedAttribute marks a device group that both lanes and ordinary jobs use. Such a
 	// group describes each GPU in attributes named UUID.ATTRIBUTE.
 	SharedAttribute = "gangd_shared"

@@ -36,11 +36,3 @@ func (c Config) overridePolicy(check func(attribute, problem string)) *gang.Over
 	}
 	return &gang.OverridePolicy{Allow: c.AllowOverrides, Tenants: c.OverrideTenants, Volumes: c.AllowVolumes}
 }
-
-// AllowsLaneOverrides reports whether a valid block lists overrides that drivers without
-// LaneOverridesAttribute reject.
-func AllowsLaneOverrides(block map[string]any) bool {
-	known := []any{gang.OverrideCommand, gang.OverrideArgs, gang.OverrideEnv, gang.OverrideFiles}
-	allowed, _ := block["allow_overrides"].([]any)
-	return block["allow_volumes"] != nil || slices.ContainsFunc(allowed, func(name any) bool { return !slices.Contains(known, name) })
-}

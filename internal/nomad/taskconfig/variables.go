@@ -124,15 +124,3 @@ func ExpandRunVariables(text string, values map[string]string) (expanded string,
 	})
 	return expanded, err
 }
-
-// UsesTraining reports whether a config block has run variables or checkpoint
-// attributes, which keepers without the training capability do not know.
-func UsesTraining(block map[string]any, taskEnv map[string]string) bool {
-	for name := range block {
-		if strings.HasPrefix(name, "checkpoint_") || name == "stop_signal" {
-			return true
-		}
-	}
-	text := fmt.Sprint(block["args"], block["env"], block["launcher"])
-	return block["protocol"] == ProtocolNone && DeferRunVariables(text, taskEnv) != text
-}

@@ -35,14 +35,6 @@ func TestInvalidCheckpointAttributes(t *testing.T) {
 	}
 }
 
-func TestOlderTemplatesNeedNoNewKeeper(t *testing.T) {
-	for arg, want := range map[string]bool{"${RANK}": true, "$${RANK}": false, "${NOMAD_TASK_DIR}": false} {
-		if got := UsesTraining(map[string]any{"protocol": ProtocolNone, "args": []any{arg}}, nil); got != want {
-			t.Errorf("%s: got %t", arg, got)
-		}
-	}
-}
-
 func TestExpandRunVariables_LimitsItsOutput(t *testing.T) {
 	values := map[string]string{"GANGD_PARAMS": string(make([]byte, maxExpansion))}
 	if _, err := ExpandRunVariables("${gangd.GANGD_PARAMS}${gangd.GANGD_PARAMS}", values); err == nil {

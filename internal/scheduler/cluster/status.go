@@ -32,11 +32,12 @@ const (
 	CheckNetwork      HealthCheck = "network"
 	CheckBlobStore    HealthCheck = "blob_store"
 	CheckGangFailures HealthCheck = "gang_failures"
+	CheckVersion      HealthCheck = "version"
 )
 
 // HealthChecks lists all checks.
 func HealthChecks() []HealthCheck {
-	return []HealthCheck{CheckStateDir, CheckDisk, CheckNetwork, CheckBlobStore, CheckGangFailures}
+	return []HealthCheck{CheckStateDir, CheckDisk, CheckNetwork, CheckBlobStore, CheckGangFailures, CheckVersion}
 }
 
 // NodeStatus is a node as an operator sees it.

@@ -182,7 +182,6 @@ func Committed(ctx context.Context, in *blob.Store, id gang.ID, attempt int) ([]
 		} else if err != nil {
 			return nil, fmt.Errorf("list checkpoints of gang %s: %w", id, err)
 		}
-		m.Saved.Trees = slices.ContainsFunc(m.Shards, Shard.isTree) // a released keeper drops the field
 		saved = append(saved, m.Saved)
 	}
 	return saved, nil

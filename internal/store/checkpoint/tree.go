@@ -74,8 +74,6 @@ type Tree struct {
 	MaybeShard bool `json:"maybe_shard,omitempty"`
 	// Removed is what this rank has deleted from that directory.
 	Removed Removals `json:"removed,omitempty"`
-	// Writer is true if the rank is expected to take part in every save.
-	Writer bool `json:"writer,omitempty"`
 	// External is true if the files are on a shared file system instead.
 	External bool `json:"external,omitempty"`
 	// Histories let the next attempt continue to number the saves of a directory that so many Ranks share.

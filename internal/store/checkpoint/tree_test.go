@@ -69,31 +69,6 @@ func TestPrune_DeletesOnlyUnreferencedContent(t *testing.T) {
 	}
 }
 
-// Both releases delete every key whose folder parses as an older point, and rewrite the
-// manifest without the fields that they do not know.
-func TestTree_SurvivesAReleasedKeeper(t *testing.T) {
-	store, _ := open(t)
-	_, files := putTree(t, store, 1, 1, nil, "unchanged")
-	m, _ := putTree(t, store, 1, 2, files, "new")
-	if err := errors.Join(m.check(), store.Publish(t.Context(), m.Point().Key(), m)); err != nil {
-		t.Fatal(err)
-	}
-	keys, err := store.Keys(t.Context(), home(m.Gang))
-	keys = slices.DeleteFunc(keys, func(key string) bool {
-		p, ok := pointOf(m.Gang, key)
-		return !ok || older(p, m.Point()) >= 0
-	})
-	if err := errors.Join(err, store.Remove(t.Context(), keys...)); err != nil || len(keys) == 0 {
-		t.Fatalf("pruned %v: %v", keys, err)
-	}
-	if _, names, err := Fetch(t.Context(), store, m.Point().Key(), folder(t)); err != nil || len(names) != 2 {
-		t.Errorf("fetched %v: %v", names, err)
-	}
-	if saved, err := Committed(t.Context(), store, m.Gang, 1); err != nil || len(saved) != 1 || !saved[0].Trees {
-		t.Errorf("a new leader finds %+v: %v", saved, err)
-	}
-}
-
 func TestCommit_RefusesMissingContent(t *testing.T) {
 	store, _ := open(t)
 	m, _ := putTree(t, store, 1, 1, nil, "model")

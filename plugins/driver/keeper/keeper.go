@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -240,9 +239,6 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 		select {
 		case e = <-k.events:
 		case order := <-k.orders:
-			if l := order.GetLeader(); l != nil {
-				k.relay.heard(l)
-			}
 			k.markUnflushed(order.GetRun())
 			e = machine.Ordered{Order: order}
 			if cancel := order.GetCancel(); cancel != nil {
@@ -356,8 +352,8 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 func (k *keeper) publish() {
 	k.gate.openUntil(k.machine.WritableUntil())
 	hello := k.machine.Hello()
-	lacks := func(c gang.Capability) bool { return c == gang.CapabilityReset && !k.cfg.Resettable() }
-	hello.Protocol, hello.Capabilities = link.Protocol, slices.DeleteFunc(gang.KeeperCapabilities(), lacks).Names()
+	hello.Protocol = link.Protocol
+	hello.Resets = k.cfg.Resettable()
 	hello.Lane, hello.Allocation = k.cfg.Lane, k.cfg.AllocID
 	hello.NomadNode, hello.NomadJob, hello.NomadNamespace = k.cfg.NodeID, k.cfg.JobID, k.cfg.Namespace
 	hello.GpuUuids, hello.BootId = k.cfg.UUIDs(), bootID()

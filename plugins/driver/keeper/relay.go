@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
@@ -26,8 +25,6 @@ const maxPast = 256
 type relay struct {
 	put   func(*linkpb.KeeperReport)
 	ranks map[uint32]*rankSteps
-	// together: the agent understands a report on several ranks.
-	together bool
 	// From steadyAt on, the current run reports steps at most every steadyInterval.
 	steadyAt       time.Time
 	steadyInterval time.Duration
@@ -85,9 +82,6 @@ func past(s *linkpb.Step) []*linkpb.PastStep {
 	return all[max(0, len(all)-maxPast):]
 }
 
-// heard notes what the agent understands that says who leads.
-func (r *relay) heard(l *linkpb.Leader) { r.together = l.GetProtocol() >= link.StepsTogether }
-
 // flush sends the steps of all ranks once those of one are due, or all is asked for.
 func (r *relay) flush(now time.Time, all bool) {
 	if due := r.due(); !all && (due.IsZero() || now.Before(due)) {
@@ -99,8 +93,6 @@ func (r *relay) flush(now time.Time, all bool) {
 		switch {
 		case rank.pending == nil:
 			continue
-		case !r.together:
-			r.put(rank.pending)
 		case report == nil:
 			report = rank.pending
 		default:
@@ -142,7 +134,7 @@ func (r *relay) dueUnheld() time.Time {
 			came = rank.came
 		}
 	}
-	if at := came.Add(abreast); r.together && missing && !due.IsZero() && at.After(due) {
+	if at := came.Add(abreast); missing && !due.IsZero() && at.After(due) {
 		return at
 	}
 	return due

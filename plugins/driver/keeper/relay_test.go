@@ -53,7 +53,6 @@ func TestStepsOfAllRanksAreOneReport(t *testing.T) {
 		}
 		sent = append(sent, words)
 	})
-	r.heard(&linkpb.Leader{Protocol: 2})
 	now := t0
 	completes := func(ranks ...uint32) {
 		for _, rank := range ranks {
@@ -79,11 +78,7 @@ func TestStepsOfAllRanksAreOneReport(t *testing.T) {
 	// The next gang has other ranks here: nobody waits for those of the last one.
 	r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ended{Ended: &linkpb.Ended{}}})
 	completes(8)
-	// An older agent understands one rank a report.
-	r.heard(&linkpb.Leader{})
-	now = now.Add(time.Second)
-	completes(9, 8)
-	if got := strings.Join(sent, ", "); got != "0, 1 2, 0 1 2, 0 1, 0 1 2, 0 1 2, 0 1 2, 8, 9, 8" {
+	if got := strings.Join(sent, ", "); got != "0, 1 2, 0 1 2, 0 1, 0 1 2, 0 1 2, 0 1 2, 8" {
 		t.Errorf("sent: %s", got)
 	}
 }
@@ -120,7 +115,6 @@ func TestRelay_ASteadyRunReportsOnceASecond(t *testing.T) {
 				reported[other.Rank] += 1 + len(other.Past)
 			}
 		})
-		r.heard(&linkpb.Leader{Protocol: 5})
 		r.begin(now, c.run)
 		const steps = 600
 		for i := range uint32(steps) {

@@ -74,10 +74,7 @@ type Dir struct {
 // history describes the directory's part in the newest checkpoint.
 type history struct {
 	// files is how many it had written since the one before.
-	files int
-	// writer is true if it answered the last signal, or took part in the last two checkpoints. It stands
-	// in for the numbers in a gang with older keepers.
-	writer bool
+	files  int
 	series []checkpoint.History // only in a Plan
 }
 

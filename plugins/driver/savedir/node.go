@@ -85,11 +85,11 @@ func (n *Node) Skip(frozen time.Duration) {
 	}
 }
 
-// Begin starts a save. committed is the step of the attempt's newest checkpoint, or -1 if that is unknown.
+// Begin starts a save. committed is the step of the attempt's newest checkpoint, or 0.
 func (n *Node) Begin(committed int) {
 	n.signalled = time.Time{}
 	for _, d := range n.Dirs {
-		d.Begin(func(step int) bool { return committed < 0 || committed == step })
+		d.Begin(func(step int) bool { return committed == step })
 	}
 }
 

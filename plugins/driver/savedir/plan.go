@@ -116,7 +116,7 @@ func (m Member) histories(trees []checkpoint.Tree, savedAt time.Time) map[int]hi
 				h.series = append(h.series, checkpoint.History{Name: f.Path, Files: 1, Number: 1, Writes: once})
 			}
 		}
-		if h.writer = h.writer || t.Writer; numbered {
+		if numbered {
 			h.series = append(h.series, t.Histories...)
 		}
 		all[m.DirOf(rank)] = h

@@ -58,9 +58,8 @@ func (d *Dir) Seal(step int) checkpoint.Tree {
 	if d.settings.KeepNewest {
 		d.markSuperseded(written)
 	}
-	writer := len(written) > 0 && (d.workers > 0 || d.history.files > 0)
-	d.pending, d.settled = &pendingSave{step, d.burst, history{files: len(written), writer: writer}}, true
-	tree := checkpoint.Tree{Merged: d.settings.Layout == gang.LayoutMerged, Writer: writer, External: d.settings.SharedDir != ""}
+	d.pending, d.settled = &pendingSave{step, d.burst, history{files: len(written)}}, true
+	tree := checkpoint.Tree{Merged: d.settings.Layout == gang.LayoutMerged, External: d.settings.SharedDir != ""}
 	if tree.External {
 		return tree
 	}

@@ -22,8 +22,6 @@ type Status struct {
 	Idle, Unanswered bool
 	// Evidence is a saves.Report in JSON.
 	Evidence string
-	// Linger replaces it with an older leader or peer: how long more files may still be expected.
-	Linger time.Duration
 	// SettledAt is when the directories settled. Version changes whenever the program writes.
 	SettledAt time.Time
 	Version   int64
@@ -33,10 +31,6 @@ type Status struct {
 
 // Query is what Status needs to know of the order and of the processes.
 type Query struct {
-	// Numbered is true if the leader judges the evidence of all members.
-	Numbered bool
-	// Alone is true if the leader has no barrier, so that a rank that never writes cannot be told from a slow one.
-	Alone bool
 	// Due is true if the program may still answer the signal.
 	Due bool
 	// Exited reports whether the ranks of a directory have exited.
@@ -51,7 +45,7 @@ func (n *Node) Status(q Query) Status {
 	s := Status{Idle: !q.Due, Unanswered: true}
 	r := saves.Report{Settle: n.Settings.Settle, Marker: n.Settings.Marker, Started: n.Started.UnixMilli(), Ended: q.Ended, Finished: q.Finished}
 	layout := n.Settings.Layout
-	allWrite := q.Alone || layout == gang.LayoutPerRank || layout == gang.LayoutAuto && slices.ContainsFunc(n.Dirs[1:], (*Dir).Written)
+	allWrite := layout == gang.LayoutPerRank || layout == gang.LayoutAuto && slices.ContainsFunc(n.Dirs[1:], (*Dir).Written)
 	for _, d := range n.Dirs {
 		s.Unanswered = s.Unanswered && !d.Answered()
 		if (q.Exited(d) || !q.Due) && !d.Written() {
@@ -65,8 +59,6 @@ func (n *Node) Status(q Query) Status {
 		s.Written, s.Idle = s.Written || len(written) > 0, s.Idle && len(written) == 0 && !slices.ContainsFunc(changed, isPartial)
 		if len(written) == 0 && allWrite {
 			waiting = cmp.Or(waiting, noNewFile)
-		} else if len(written) == 0 && layout != gang.LayoutShared && d.history.writer {
-			r.Local = fmt.Sprintf("rank %d: %s", d.Rank, noNewFile)
 		}
 		if waiting != "" && s.Waiting == "" {
 			s.Waiting = fmt.Sprintf("rank %d: %s", d.Rank, waiting)
@@ -83,24 +75,8 @@ func (n *Node) Status(q Query) Status {
 	if n.reportsSeries() {
 		r.Series = n.summarize()
 	}
-	local := judgeLocally(r)
-	if r.Local, s.Linger = cmp.Or(r.Local, local.Incomplete), max(0, local.Quiet-r.Settle); q.Numbered {
-		s.Evidence = string(gang.Encode(r))
-	} else {
-		s.Waiting = cmp.Or(s.Waiting, r.Local)
-	}
+	s.Evidence = string(gang.Encode(r))
 	return s
-}
-
-// judgeLocally applies the rule to one member, in a gang with an older leader or keeper.
-func judgeLocally(r saves.Report) saves.Verdict {
-	if r.Unmarked {
-		r.Marker = ""
-	}
-	if r.Finished { // another member may have answered
-		r.Ended = 0
-	}
-	return saves.Judge([]saves.Report{r}, false)
 }
 
 // missingMetadata applies the marker of torch.distributed.checkpoint.

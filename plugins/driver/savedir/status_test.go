@@ -20,7 +20,7 @@ func (g *testGang) verdict() string {
 	var reports []saves.Report
 	idle, waiting := true, ""
 	for _, n := range g.nodes {
-		s := n.Status(Query{Numbered: true, Exited: func(*Dir) bool { return false }})
+		s := n.Status(Query{Exited: func(*Dir) bool { return false }})
 		reports, idle, waiting = append(reports, *saves.Decode(s.Evidence)), idle && s.Idle, cmp.Or(waiting, s.Waiting)
 	}
 	switch v := saves.Judge(reports, false); {
@@ -240,22 +240,6 @@ func TestStatus_SharedDirNeedsTheMarkersOfAllNodes(t *testing.T) {
 	}
 	if g.play("ok2 ok3"); g.verdict() != "whole" {
 		t.Errorf("after both: %s", g.verdict())
-	}
-}
-
-func TestStatus_WithOlderKeepers(t *testing.T) {
-	for script, want := range map[string]Status{
-		"a b":             {Linger: 9 * time.Second},
-		"a b | a b":       {},
-		"a b | a":         {Waiting: "from save 1"},
-		"a b | a b | 1:c": {Waiting: "no new file"},
-	} {
-		g := newGang(t, layout(gang.LayoutMerged), 2, 2)
-		g.play(script)
-		s := g.nodes[0].Status(Query{Exited: func(*Dir) bool { return false }})
-		if s.Linger != want.Linger || !strings.Contains(s.Waiting, want.Waiting) || (s.Waiting == "") != (want.Waiting == "") {
-			t.Errorf("%s: got %+v", script, s)
-		}
 	}
 }
 

@@ -39,6 +39,6 @@ func (d *Driver) watchDisk(ctx context.Context, c nodeConfig, reclaim func()) {
 
 // laneDisk describes the disk of a lane that is about to start.
 func laneDisk(task plugin.TaskConfig, v diskpressure.Volume) lane.Disk {
-	mib, _ := strconv.ParseUint(task.Env["NOMAD_META_"+taskconfig.MetaDiskMiB], 10, 32) // older agents do not set it
+	mib, _ := strconv.ParseUint(task.Env["NOMAD_META_"+taskconfig.MetaDiskMiB], 10, 32) // 0 if it is not set
 	return lane.Disk{ReservedBytes: int64(mib) << 20, FreeAtStart: v.Free()}
 }

@@ -97,17 +97,12 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 		Attributes: map[string]plugin.Attribute{
 			"driver.gang":               plugin.BoolAttribute(true),
 			"driver.gang.version":       plugin.StringAttribute(d.version),
-			taskconfig.VolumesAttribute: plugin.BoolAttribute(true),
 			taskconfig.HandlesAttribute: plugin.BoolAttribute(true),
-			taskconfig.RunAsAttribute:   plugin.BoolAttribute(true),
-			taskconfig.BindingAttribute: plugin.BoolAttribute(true),
 			"driver.gang.cgroup":        plugin.StringAttribute(cgroup.Detect().Mode()),
 
 			taskconfig.PrivateNetworkAttribute: supported(process.CheckPrivateNetwork()),
 			gang.ImagesAttribute:               supported(container.Check(d.node().WeightsDir, d.node().AllocDir)),
 			gang.SIFAttribute:                  supported(container.CheckSIF()),
-			taskconfig.LaneOverridesAttribute:  plugin.BoolAttribute(true),
-			taskconfig.LoadTogetherAttribute:   plugin.BoolAttribute(true),
 		},
 	}
 	for name, text := range probeKernel().attributes(d.node().AllowWeakIsolation) {

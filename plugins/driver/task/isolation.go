@@ -55,7 +55,7 @@ func (k kernel) attributes(allowWeak bool) map[string]string {
 	return attributes
 }
 
-// admit refuses a template that the leader should not have sent, as an older leader may. It reports whether the
+// admit refuses a template that the leader should not have sent. It reports whether the
 // lane's directory needs a guard.
 func (k kernel) admit(needs gang.Isolation, allowWeak bool) (guard bool, err error) {
 	attributes := k.attributes(allowWeak)

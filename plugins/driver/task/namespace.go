@@ -20,28 +20,25 @@ type laneNamespace struct {
 
 func newLaneNamespace() *laneNamespace { return &laneNamespace{heard: make(chan struct{})} }
 
-// learn takes "" from a leader of an earlier release, which lifts no restriction.
+// learn takes the announcement of a leader.
 func (n *laneNamespace) learn(name string) {
-	if name != "" {
-		n.name.Store(name)
-	}
+	n.name.Store(name)
 	n.once.Do(func() { close(n.heard) })
 }
 
 // check refuses a task outside the leader's namespace.
 func (n *laneNamespace) check(ctx context.Context, ofTask string) error {
-	var want string
-	if ofTask != "" {
-		ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
-		defer cancel()
-		select {
-		case <-n.heard:
-			want, _ = n.name.Load().(string)
-		case <-ctx.Done():
-			return fmt.Errorf("this node has not reached gangd's leader, which must confirm the lane's namespace; see the Nomad client's log: %w", ctx.Err())
-		}
+	if ofTask == "" { // Nomad did not start it
+		return nil
 	}
-	if want != "" && ofTask != want {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	select {
+	case <-n.heard:
+	case <-ctx.Done():
+		return fmt.Errorf("this node has not reached gangd's leader, which must confirm the lane's namespace; see the Nomad client's log: %w", ctx.Err())
+	}
+	if want := n.name.Load().(string); ofTask != want {
 		return fmt.Errorf("lanes run only in the namespace %q: to submit a gang, set gpus in config", want)
 	}
 	return nil

@@ -11,11 +11,9 @@ func TestLaneNamespace_Check(t *testing.T) {
 		leaders []string
 		allowed bool
 	}{
-		"the leader's":              {leaders: []string{"gpu"}, allowed: true},
-		"another":                   {leaders: []string{"default"}},
-		"changed":                   {leaders: []string{"default", "gpu"}, allowed: true},
-		"only an old leader":        {leaders: []string{""}, allowed: true},
-		"an old leader after a new": {leaders: []string{"default", ""}},
+		"the leader's": {leaders: []string{"gpu"}, allowed: true},
+		"another":      {leaders: []string{"default"}},
+		"changed":      {leaders: []string{"default", "gpu"}, allowed: true},
 	} {
 		n := newLaneNamespace()
 		for _, announced := range c.leaders {

@@ -76,7 +76,7 @@ func (s *Stager) prefetchTargets(now time.Time, pins gang.Pins, count int) (node
 }
 
 // prefetchOnJoined gives new nodes the versions with the most GPUs running or queued, up to
-// half of their caches. It omits tenants' images, which an older driver would store world-readable.
+// half of their caches. It omits tenants' images, which go only to the nodes that run their gangs.
 func (s *Stager) prefetchOnJoined(now time.Time) {
 	if len(s.joined) == 0 {
 		return

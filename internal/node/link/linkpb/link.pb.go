@@ -231,15 +231,14 @@ type Leader struct {
 	// host:port of the leader's link; empty where none is known.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	Fence   *Fence `protobuf:"bytes,3,opt,name=fence,proto3" json:"fence,omitempty"`
-	// The agent's. From 2 on it understands Step.others, and from 3 on ShardsSaved of member 0
-	// without its shards.
+	// The agent's.
 	Protocol uint32 `protobuf:"varint,4,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	// The agent cannot keep up. From protocol 4, clients then wait longer for its messages, and driver
+	// The agent cannot keep up. Clients then wait longer for its messages, and driver
 	// plugins triple their heartbeat interval.
 	Overloaded bool `protobuf:"varint,5,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
-	// The only Nomad namespace in which the agent opens lanes. Releases up to 0.3 omit it.
+	// The only Nomad namespace in which the agent opens lanes.
 	LaneNamespace string `protobuf:"bytes,20,opt,name=lane_namespace,json=laneNamespace,proto3" json:"lane_namespace,omitempty"`
-	// In a stream's first message, from protocol 5: if this leader exits, the client waits so long before
+	// In a stream's first message: if this leader exits, the client waits so long before
 	// it connects to another agent. Each host gets another delay, which spreads out the reconnections.
 	ReconnectDelayMillis uint32 `protobuf:"varint,6,opt,name=reconnect_delay_millis,json=reconnectDelayMillis,proto3" json:"reconnect_delay_millis,omitempty"`
 	unknownFields        protoimpl.UnknownFields
@@ -333,9 +332,9 @@ type NodeReport struct {
 	// Sent with the hello, on every change of state, and each second during a download.
 	Cache   *CacheReport `protobuf:"bytes,70,opt,name=cache,proto3" json:"cache,omitempty"`
 	Checked *CheckResult `protobuf:"bytes,80,opt,name=checked,proto3" json:"checked,omitempty"`
-	// Sent every 10 s. Older agents take it for a heartbeat.
+	// Sent every 10 s.
 	Samples *GpuSamples `protobuf:"bytes,160,opt,name=samples,proto3" json:"samples,omitempty"`
-	// Asks for a Leader message, which the agent then does not send unasked. Only for a leader of protocol 5.
+	// Asks for a Leader message, which the agent then does not send unasked.
 	Renew         *RenewalRequest `protobuf:"bytes,3,opt,name=renew,proto3" json:"renew,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -644,12 +643,12 @@ type NodeHello struct {
 	// Whether the node may be taken away; notice is there once it will be.
 	Spot   bool        `protobuf:"varint,7,opt,name=spot,proto3" json:"spot,omitempty"`
 	Notice *SpotNotice `protobuf:"bytes,8,opt,name=notice,proto3" json:"notice,omitempty"`
-	// The node's clock as it says this, in Unix milliseconds; 0 of older plugins.
+	// The node's clock as it says this, in Unix milliseconds.
 	// Nothing is decided by it: it tells who is to set a clock.
 	ClockMillis int64 `protobuf:"varint,9,opt,name=clock_millis,json=clockMillis,proto3" json:"clock_millis,omitempty"`
 	// Why the plugin's self-check fails; empty if it passes.
 	Problem string `protobuf:"bytes,60,opt,name=problem,proto3" json:"problem,omitempty"`
-	// Absent if the plugin is older, or cannot read its state directory.
+	// Absent if the plugin cannot read its state directory.
 	Live *LiveLanes `protobuf:"bytes,80,opt,name=live,proto3" json:"live,omitempty"`
 	// Whether the plugin answers Check.
 	Checks bool `protobuf:"varint,90,opt,name=checks,proto3" json:"checks,omitempty"`
@@ -1826,7 +1825,7 @@ func (x *Fetch) GetKeep() []string {
 
 type DeviceReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The whole inventory. Plugins before protocol 3 keep the stream, and say it again at each change.
+	// The whole inventory.
 	Gpus          []*Gpu `protobuf:"bytes,1,rep,name=gpus,proto3" json:"gpus,omitempty"`
 	Protocol      uint32 `protobuf:"varint,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	BootId        string `protobuf:"bytes,3,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
@@ -2681,13 +2680,15 @@ type Admit struct {
 	Attempt uint32 `protobuf:"varint,12,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// The newest term whose order this keeper obeyed.
 	Fence *Fence `protobuf:"bytes,13,opt,name=fence,proto3" json:"fence,omitempty"`
-	// Optional features that this keeper supports, as named by gang.Capability.
+	// Only for release 0.5.
 	Capabilities []string `protobuf:"bytes,14,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
+	// Whether the keeper resets its lane after a gang with overrides, and can then be admitted for another.
+	Resets bool `protobuf:"varint,15,opt,name=resets,proto3" json:"resets,omitempty"`
 	// Whether the lane has a writable volume.
 	WritesVolume bool `protobuf:"varint,80,opt,name=writes_volume,json=writesVolume,proto3" json:"writes_volume,omitempty"`
 	// The ports that Nomad has reserved for the lane's gang, by label.
 	Ports map[string]uint32 `protobuf:"bytes,190,rep,name=ports,proto3" json:"ports,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// The namespace of nomad_job. Older keepers omit it.
+	// The namespace of nomad_job.
 	NomadNamespace string `protobuf:"bytes,200,opt,name=nomad_namespace,json=nomadNamespace,proto3" json:"nomad_namespace,omitempty"`
 	// Run.submission of gang.
 	Submission string `protobuf:"bytes,340,opt,name=submission,proto3" json:"submission,omitempty"`
@@ -2827,6 +2828,13 @@ func (x *Admit) GetCapabilities() []string {
 		return x.Capabilities
 	}
 	return nil
+}
+
+func (x *Admit) GetResets() bool {
+	if x != nil {
+		return x.Resets
+	}
+	return false
 }
 
 func (x *Admit) GetWritesVolume() bool {
@@ -3658,7 +3666,7 @@ type Result struct {
 	Attempt   uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Artifact  *Artifact              `protobuf:"bytes,3,opt,name=artifact,proto3" json:"artifact,omitempty"`
 	Thumbnail *Artifact              `protobuf:"bytes,4,opt,name=thumbnail,proto3" json:"thumbnail,omitempty"`
-	// Answers Run.keep_final_checkpoint: whether the member has stored a part. Keepers before 0.5 leave it unset.
+	// Answers Run.keep_final_checkpoint: whether the member has stored a part.
 	FinalPart     *bool `protobuf:"varint,5,opt,name=final_part,json=finalPart,proto3,oneof" json:"final_part,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3807,8 +3815,8 @@ func (x *Artifact) GetWarning() string {
 }
 
 // ShardsSaved: the shards of all ranks of the member, of the state after one
-// step, are durable in the blob store. Member 0 leaves out its own where the leader speaks protocol 3 or
-// later, and adds them when it is told to commit.
+// step, are durable in the blob store. Member 0 leaves out its own, and adds them
+// when it is told to commit.
 type ShardsSaved struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
@@ -3974,11 +3982,8 @@ type SaveStatus struct {
 	Waiting string `protobuf:"bytes,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// Whether any of its ranks has written a file.
 	Written bool `protobuf:"varint,5,opt,name=written,proto3" json:"written,omitempty"`
-	// How long to wait for more files once all members have settled.
-	LingerMillis uint32 `protobuf:"varint,6,opt,name=linger_millis,json=lingerMillis,proto3" json:"linger_millis,omitempty"`
 	// Whether all its ranks have exited.
 	Exited bool `protobuf:"varint,7,opt,name=exited,proto3" json:"exited,omitempty"`
-	// Keepers without the capability "checkpoint_trees" set none of the following.
 	// Whether its workers were signalled.
 	Signalled bool `protobuf:"varint,100,opt,name=signalled,proto3" json:"signalled,omitempty"`
 	// Whether they handle the periodic signal, but were not sent it.
@@ -3997,7 +4002,7 @@ type SaveStatus struct {
 	Warning string `protobuf:"bytes,107,opt,name=warning,proto3" json:"warning,omitempty"`
 	// Identifies the state of its directories.
 	Version int64 `protobuf:"varint,108,opt,name=version,proto3" json:"version,omitempty"`
-	// The numbers of its saves, as a saves.Report in JSON, if the order is numbered and no file is being written.
+	// The numbers of its saves, as a saves.Report in JSON, if no file is being written.
 	Evidence      string `protobuf:"bytes,109,opt,name=evidence,proto3" json:"evidence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4066,13 +4071,6 @@ func (x *SaveStatus) GetWritten() bool {
 		return x.Written
 	}
 	return false
-}
-
-func (x *SaveStatus) GetLingerMillis() uint32 {
-	if x != nil {
-		return x.LingerMillis
-	}
-	return 0
 }
 
 func (x *SaveStatus) GetExited() bool {
@@ -4922,7 +4920,7 @@ type RankExit struct {
 	OutOfMemory bool                   `protobuf:"varint,6,opt,name=out_of_memory,json=outOfMemory,proto3" json:"out_of_memory,omitempty"`
 	// The line of the rank's standard error that best explains the exit.
 	LastLine string `protobuf:"bytes,7,opt,name=last_line,json=lastLine,proto3" json:"last_line,omitempty"`
-	// With out_of_memory: the limit, and the setting that raises it. Older keepers leave it empty.
+	// With out_of_memory: the limit, and the setting that raises it.
 	MemoryAdvice  string `protobuf:"bytes,8,opt,name=memory_advice,json=memoryAdvice,proto3" json:"memory_advice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5265,7 +5263,7 @@ type KeeperOrder struct {
 	//	*KeeperOrder_Preload
 	//	*KeeperOrder_Complete
 	Order isKeeperOrder_Order `protobuf_oneof:"order"`
-	// With Leader, from protocol 5: a random number that names this stream in a RenewalRequest.
+	// With Leader: a random number that names this stream in a RenewalRequest.
 	StreamId      uint64 `protobuf:"fixed64,12,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5503,12 +5501,11 @@ type KeeperOrder_Yield struct {
 
 type KeeperOrder_Prefetch struct {
 	// Download the checkpoint of a coming run; the lane stays idle. Answered by Prefetched,
-	// and cancelled by Yield. Needs the capability "prefetch".
+	// and cancelled by Yield.
 	Prefetch *Run `protobuf:"bytes,40,opt,name=prefetch,proto3,oneof"`
 }
 
 type KeeperOrder_OpenExec struct {
-	// Needs the capability "exec".
 	OpenExec *OpenExec `protobuf:"bytes,220,opt,name=open_exec,json=openExec,proto3,oneof"`
 }
 
@@ -5522,7 +5519,7 @@ type KeeperOrder_Preload struct {
 }
 
 type KeeperOrder_Complete struct {
-	// Member 0 has succeeded: stop the program, and end the run as succeeded. Needs the capability "shapes".
+	// Member 0 has succeeded: stop the program, and end the run as succeeded.
 	Complete *RunRef `protobuf:"bytes,270,opt,name=complete,proto3,oneof"`
 }
 
@@ -5736,11 +5733,11 @@ type Admitted struct {
 	// The run that a new lane was opened for, without peers, parameters or checkpoint. Its overrides
 	// apply to the lane, and its log receives the runner's startup output.
 	OpenedFor *Run `protobuf:"bytes,20,opt,name=opened_for,json=openedFor,proto3" json:"opened_for,omitempty"`
-	// A keeper with the capability "autonomy" ignores its lease until it is admitted without this.
+	// Always true, for release 0.5.
 	Autonomous bool `protobuf:"varint,80,opt,name=autonomous,proto3" json:"autonomous,omitempty"`
 	// Replaces Run.max_run_millis of the run in progress. The leader admits a lane again when max_run changes.
 	MaxRunMillis *uint64 `protobuf:"varint,120,opt,name=max_run_millis,json=maxRunMillis,proto3,oneof" json:"max_run_millis,omitempty"`
-	// Whether the leader understands Paused. If not, the keeper kills its ranks instead.
+	// Always true, for release 0.5.
 	AllowsPause bool `protobuf:"varint,340,opt,name=allows_pause,json=allowsPause,proto3" json:"allows_pause,omitempty"`
 	// Ends a pause. The leader sends it after a write to Consul, which a deposed one cannot commit.
 	Resume        bool `protobuf:"varint,341,opt,name=resume,proto3" json:"resume,omitempty"`
@@ -5866,11 +5863,12 @@ func (x *Refused) GetReason() string {
 	return ""
 }
 
-// Lease renews the right to run of a keeper that is not autonomous. Only the leader's has a fence.
+// Lease tells a keeper that an agent is there. Only the leader's has a fence, which permits writes to the
+// blob store, and postpones the pause of a run that can write shared storage.
 type Lease struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	LeaseMillis uint32                 `protobuf:"varint,1,opt,name=lease_millis,json=leaseMillis,proto3" json:"lease_millis,omitempty"`
-	// The keeper need not answer with a heartbeat. Older keepers answer anyway.
+	// The keeper need not answer with a heartbeat.
 	NoAnswer bool `protobuf:"varint,2,opt,name=no_answer,json=noAnswer,proto3" json:"no_answer,omitempty"`
 	// As in Leader.
 	Overloaded    bool `protobuf:"varint,3,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
@@ -5957,25 +5955,25 @@ type Run struct {
 	Inputs map[string]*Artifact `protobuf:"bytes,12,rep,name=inputs,proto3" json:"inputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The blob store prefix of the attempt's logs. If empty, no logs are stored.
 	LogPrefix string `protobuf:"bytes,20,opt,name=log_prefix,json=logPrefix,proto3" json:"log_prefix,omitempty"`
-	// gang.Overrides as JSON, or empty. Requires the capability "overrides".
+	// gang.Overrides as JSON, or empty.
 	Overrides []byte `protobuf:"bytes,21,opt,name=overrides,proto3" json:"overrides,omitempty"`
 	Tenant    string `protobuf:"bytes,22,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Versions in the node's cache. They apply to the whole lane, and require the capability "pins".
+	// Versions in the node's cache. They apply to the whole lane.
 	Pins []*Pin `protobuf:"bytes,70,rep,name=pins,proto3" json:"pins,omitempty"`
-	// gang.PipelineRun as JSON, or empty. Requires the capability "pipelines".
+	// gang.PipelineRun as JSON, or empty.
 	Pipeline []byte `protobuf:"bytes,71,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
-	// With a writable volume, an autonomous keeper kills the run after this long without the leader.
+	// With a writable volume, the keeper pauses the run after this long without the leader.
 	LostAfterMillis uint64 `protobuf:"varint,80,opt,name=lost_after_millis,json=lostAfterMillis,proto3" json:"lost_after_millis,omitempty"`
 	// What is left of max_run, or 0 for no limit. The keeper enforces it while it has no leader.
 	MaxRunMillis uint64 `protobuf:"varint,81,opt,name=max_run_millis,json=maxRunMillis,proto3" json:"max_run_millis,omitempty"`
-	// gang.CheckpointOptions as JSON, or empty. Requires the capability "checkpoint_trees".
+	// gang.CheckpointOptions as JSON, or empty.
 	CheckpointOptions []byte `protobuf:"bytes,100,opt,name=checkpoint_options,json=checkpointOptions,proto3" json:"checkpoint_options,omitempty"`
-	// The tenant's Unix user: an account name, or UID:GID. Requires the capability "run_as".
+	// The tenant's Unix user: an account name, or UID:GID.
 	RunAs string `protobuf:"bytes,110,opt,name=run_as,json=runAs,proto3" json:"run_as,omitempty"`
 	// If set, the gang ends with member 0. Another member reports a rank's failure only if it is not told to
-	// complete within this time. Requires the capability "shapes".
+	// complete within this time.
 	MemberZeroWaitMillis uint64 `protobuf:"varint,270,opt,name=member_zero_wait_millis,json=memberZeroWaitMillis,proto3" json:"member_zero_wait_millis,omitempty"`
-	// After the run's first 30 s, the keeper reports steps at most this often. Older agents omit it.
+	// After the run's first 30 s, the keeper reports steps at most this often.
 	StepReportMillis uint32 `protobuf:"varint,400,opt,name=step_report_millis,json=stepReportMillis,proto3" json:"step_report_millis,omitempty"`
 	// For the lane's task events.
 	Tier string `protobuf:"bytes,191,opt,name=tier,proto3" json:"tier,omitempty"`
@@ -5994,8 +5992,7 @@ type Run struct {
 	WritesVolume bool `protobuf:"varint,340,opt,name=writes_volume,json=writesVolume,proto3" json:"writes_volume,omitempty"`
 	// Identifies the request that created the gang, if that had an idempotency key.
 	Submission string `protobuf:"bytes,341,opt,name=submission,proto3" json:"submission,omitempty"`
-	// The first of the tenant's gang.SubordinateIDs host IDs. It is 0 if the gang has no image of its own,
-	// or a release accepted it.
+	// The first of the tenant's gang.SubordinateIDs host IDs. It is 0 if the gang has no image of its own.
 	SubordinateIds uint32 `protobuf:"varint,350,opt,name=subordinate_ids,json=subordinateIds,proto3" json:"subordinate_ids,omitempty"`
 	// Whether the lane is to stay in NodeHello.live after its end, until the node has flushed its writes.
 	FlushAfterClose bool `protobuf:"varint,370,opt,name=flush_after_close,json=flushAfterClose,proto3" json:"flush_after_close,omitempty"`
@@ -6360,16 +6357,16 @@ type Save struct {
 	Collect bool `protobuf:"varint,31,opt,name=collect,proto3" json:"collect,omitempty"`
 	// The attempt ends whether or not this checkpoint succeeds.
 	Urgent bool `protobuf:"varint,32,opt,name=urgent,proto3" json:"urgent,omitempty"`
-	// Collect the program's own saves, and send no signal. Requires the capability "checkpoint_trees".
+	// Collect the program's own saves, and send no signal.
 	Passive bool `protobuf:"varint,100,opt,name=passive,proto3" json:"passive,omitempty"`
-	// The step of this attempt's newest checkpoint, or 0. Older leaders omit it.
+	// The step of this attempt's newest checkpoint, or 0.
 	CommittedStep *uint32 `protobuf:"varint,101,opt,name=committed_step,json=committedStep,proto3,oneof" json:"committed_step,omitempty"`
 	// With collect, the version of the SaveStatus that the leader acted on, or 0. The save fails if the
 	// program has written since, because the other members may be uploading the earlier state.
 	Version int64 `protobuf:"varint,102,opt,name=version,proto3" json:"version,omitempty"`
 	// The program saved the gang's newest checkpoint on its own schedule.
 	SelfSaving bool `protobuf:"varint,103,opt,name=self_saving,json=selfSaving,proto3" json:"self_saving,omitempty"`
-	// The leader reads the evidence of a SaveStatus.
+	// Equal to barrier, for release 0.5.
 	Numbered bool `protobuf:"varint,104,opt,name=numbered,proto3" json:"numbered,omitempty"`
 	// Bit N is set if signal N has killed a rank of this gang, and must not be sent.
 	WithheldSignals uint64 `protobuf:"varint,105,opt,name=withheld_signals,json=withheldSignals,proto3" json:"withheld_signals,omitempty"`
@@ -6666,7 +6663,7 @@ type Yield struct {
 	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
 	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Reason  string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	// If set, the ranks get only this long to stop. Requires the capability "prompt_yield".
+	// If set, the ranks get only this long to stop.
 	WithinMillis  uint32 `protobuf:"varint,240,opt,name=within_millis,json=withinMillis,proto3" json:"within_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6738,7 +6735,6 @@ type OpenExec struct {
 	Gang    string `protobuf:"bytes,2,opt,name=gang,proto3" json:"gang,omitempty"`
 	Attempt uint32 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// If set, the session has no command, and its stdin and stdout carry a tunnel to this port (see package tunnel).
-	// Needs the capability "forward".
 	Port          uint32 `protobuf:"varint,4,opt,name=port,proto3" json:"port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7607,7 +7603,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06Paused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12*\n" +
-	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\x9d\x06\n" +
+	"\x11since_unix_millis\x18\x03 \x01(\x03R\x0fsinceUnixMillis\"\xb5\x06\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -7627,7 +7623,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04gang\x18\v \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x12*\n" +
 	"\x05fence\x18\r \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12\"\n" +
-	"\fcapabilities\x18\x0e \x03(\tR\fcapabilities\x12#\n" +
+	"\fcapabilities\x18\x0e \x03(\tR\fcapabilities\x12\x16\n" +
+	"\x06resets\x18\x0f \x01(\bR\x06resets\x12#\n" +
 	"\rwrites_volume\x18P \x01(\bR\fwritesVolume\x126\n" +
 	"\x05ports\x18\xbe\x01 \x03(\v2\x1f.gangd.link.v1.Admit.PortsEntryR\x05ports\x12(\n" +
 	"\x0fnomad_namespace\x18\xc8\x01 \x01(\tR\x0enomadNamespace\x12\x1f\n" +
@@ -7732,15 +7729,14 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
 	"\x06sha256\x18\x03 \x01(\tR\x06sha256\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"\xdd\x03\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\"\xbe\x03\n" +
 	"\n" +
 	"SaveStatus\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
 	"\x04step\x18\x03 \x01(\rR\x04step\x12\x18\n" +
 	"\awaiting\x18\x04 \x01(\tR\awaiting\x12\x18\n" +
-	"\awritten\x18\x05 \x01(\bR\awritten\x12#\n" +
-	"\rlinger_millis\x18\x06 \x01(\rR\flingerMillis\x12\x16\n" +
+	"\awritten\x18\x05 \x01(\bR\awritten\x12\x16\n" +
 	"\x06exited\x18\a \x01(\bR\x06exited\x12\x1c\n" +
 	"\tsignalled\x18d \x01(\bR\tsignalled\x12\x1f\n" +
 	"\vhas_handler\x18e \x01(\bR\n" +
@@ -7754,7 +7750,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x0esettled_millis\x18j \x01(\x04R\rsettledMillis\x12\x18\n" +
 	"\awarning\x18k \x01(\tR\awarning\x12\x18\n" +
 	"\aversion\x18l \x01(\x03R\aversion\x12\x1a\n" +
-	"\bevidence\x18m \x01(\tR\bevidence\"\x84\x01\n" +
+	"\bevidence\x18m \x01(\tR\bevidenceJ\x04\b\x06\x10\a\"\x84\x01\n" +
 	"\bActivity\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1b\n" +

@@ -115,9 +115,6 @@ func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (re
 // save finish, so that this is not mistaken for the answer.
 func (c *collection) signal(ctx context.Context) error {
 	if !c.request.prepare() {
-		if c.request.state.Unhandled != "" && !c.Barrier { // this leader cannot wait for the program's own saves
-			return fmt.Errorf(`%s; set checkpoint_signal to one that it handles, or to "none"`, c.request.state.Unhandled)
-		}
 		return nil
 	}
 	for {
@@ -155,7 +152,7 @@ func (c *collection) ranksOf(dir *savedir.Dir) (locals []int) {
 	return locals
 }
 
-// awaitComplete returns when the save has settled here and, with a barrier, on all members.
+// awaitComplete returns when the save has settled on all members.
 func (c *collection) awaitComplete(ctx context.Context) error {
 	for released := false; ; {
 		busy, err := c.look()
@@ -170,11 +167,11 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 		switch {
 		case released && busy != "":
 			return fmt.Errorf("the program kept writing after its save had settled: %s", busy)
-		case released && c.releasedVersion != 0 && c.releasedVersion != status.Version:
+		case released && c.releasedVersion != status.Version:
 			return errors.New("the program saved again before this node was told to upload")
-		case released, !c.Barrier && status.Waiting == "":
+		case released:
 			return nil
-		case status.Exited && status.Waiting != "" && !(status.Idle && c.Barrier):
+		case status.Exited && status.Waiting != "" && !status.Idle:
 			return fmt.Errorf("the program exited before its save was complete: %s", status.Waiting)
 		}
 		if released, err = c.pause(ctx, status); err != nil {
@@ -187,7 +184,7 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 func (c *collection) status() machine.SaveObserved {
 	s := machine.SaveObserved{Exited: c.request.exited(), Crash: c.request.crash()}
 	s.Status = c.node.Status(savedir.Query{
-		Numbered: c.Numbered, Alone: !c.Barrier, Due: c.request.answerDue(), Ended: c.request.endedAt,
+		Due: c.request.answerDue(), Ended: c.request.endedAt,
 		Finished: c.request.finished(),
 		Exited:   func(dir *savedir.Dir) bool { return c.request.exited(c.ranksOf(dir)...) },
 	})

@@ -24,7 +24,7 @@ type (
 	}
 	// Prepare waits until the GPUs are free, and starts a resident runner. Answered by Prepared.
 	Prepare struct {
-		For *linkpb.Run // what the lane was opened for; nil from older agents
+		For *linkpb.Run // what the lane was opened for
 		// Parking offers the runner to park models.
 		Parking bool
 		// Again is true after a Reset.
@@ -105,7 +105,7 @@ type (
 	// GiveUp cancels the uploads of shards. With Commits it also cancels a Commit and a Store,
 	// which may cost a checkpoint. Each is still answered.
 	GiveUp struct{ Commits bool }
-	// Collect makes ranks with protocol "none" save their state, and uploads what
+	// Collect makes ranks with protocol "none" save their state, and after Release uploads what
 	// each wrote. Answered by Uploaded, for each rank.
 	Collect struct {
 		Run  *linkpb.Run
@@ -114,10 +114,6 @@ type (
 		Round int
 		// Fallback is sent if the ranks handle it and not Signal; 0 is no signal.
 		Signal, Fallback syscall.Signal
-		// Barrier delays the upload until Release.
-		Barrier bool
-		// Numbered is true if the leader judges the save numbers.
-		Numbered bool
 		// Withheld has bit N set if signal N must not be sent.
 		Withheld uint64
 		// SelfSaving is true if the program is known to save on its own schedule.
@@ -126,12 +122,12 @@ type (
 		Last bool
 		// Passive only finds out whether the ranks handle Signal.
 		Passive bool
-		// CommittedStep is the step of the attempt's newest checkpoint: 0 for none, -1 if unknown.
+		// CommittedStep is the step of the attempt's newest checkpoint, or 0.
 		CommittedStep int
 	}
 	// Release lifts the barrier of the current Collect.
 	Release struct {
-		// Version is that of the status which the leader acted on; 0 if it does not say.
+		// Version is that of the status which the leader acted on.
 		Version int64
 	}
 	// Commit publishes the manifest of a gang checkpoint, with the shards in Own added to it,

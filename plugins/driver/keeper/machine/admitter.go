@@ -20,23 +20,20 @@ type admitter struct {
 	closer    *closer
 }
 
-// admitted prepares a new lane, or an idle one for another gang. openedFor is nil from older agents.
+// admitted prepares a new lane, or an idle one for another gang. openedFor is nil if the lane only continues.
 func (a *admitter) admitted(openedFor *linkpb.Run) {
 	switch {
+	case openedFor == nil:
 	case a.status.isNew():
 		a.prepare(openedFor)
-	case a.status.isIdle() && openedFor != nil && AttemptOf(openedFor) != AttemptOf(a.status.preparedFor()):
+	case a.status.isIdle() && AttemptOf(openedFor) != AttemptOf(a.status.preparedFor()):
 		a.reuse(openedFor)
 	}
 }
 
 func (a *admitter) prepare(openedFor *linkpb.Run) {
 	a.status.admit(a.clock.Now(), openedFor)
-	if openedFor != nil {
-		a.out.tell("Admitted by gangd (lane %s): preparing gang %s%s", a.settings.name, openedFor.GetGang(), describeOwner(openedFor))
-	} else {
-		a.out.tell("Admitted by gangd (lane %s)", a.settings.name)
-	}
+	a.out.tell("Admitted by gangd (lane %s): preparing gang %s%s", a.settings.name, openedFor.GetGang(), describeOwner(openedFor))
 	a.out.do(Prepare{For: a.status.preparedFor(), Parking: a.parking.isOffered()})
 }
 
@@ -70,9 +67,6 @@ func (a *admitter) begin(order *linkpb.KeeperOrder, run *linkpb.Run) {
 		a.out.resend()
 		return
 	}
-	if a.closer.closeIfVacant(run) {
-		return
-	}
 	if why := a.checkRun(run); why != "" {
 		a.out.refuse(order, why)
 		return
@@ -90,7 +84,7 @@ func (a *admitter) checkRun(run *linkpb.Run) string {
 	switch {
 	case a.status.isBusy():
 		return fmt.Sprintf("the lane is running %v", a.status.current().attempt())
-	case !a.status.isIdle():
+	case !a.status.isIdle() || a.status.isVacant():
 		return "the lane is not ready"
 	case run.GetGang() == "" || run.GetAttempt() == 0:
 		return "the command has no gang and attempt"

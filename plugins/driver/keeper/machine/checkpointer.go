@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine/contact"
@@ -51,18 +50,13 @@ func collectAction(r *run, order *linkpb.Save) Collect {
 		Run:           r.order,
 		Step:          int(order.GetAtStep()),
 		Round:         r.signals.Round(),
-		Barrier:       order.GetBarrier(),
-		Numbered:      order.GetNumbered(),
 		Withheld:      order.GetWithheldSignals(),
 		SelfSaving:    order.GetSelfSaving(),
 		Last:          order.GetHold(),
 		Passive:       order.GetPassive(),
-		CommittedStep: -1,
+		CommittedStep: int(order.GetCommittedStep()),
 	}
 	action.Signal, action.Fallback = r.signals.Signals()
-	if order.CommittedStep != nil {
-		action.CommittedStep = int(order.GetCommittedStep())
-	}
 	return action
 }
 
@@ -85,29 +79,28 @@ func awaitsSave(r *run, step, round int) bool {
 
 func (c *checkpointer) saveObserved(e SaveObserved) {
 	r := c.status.find(e.Attempt)
-	if r == nil || !awaitsSave(r, e.Step, e.Round) || !r.signals.HasBarrier() {
+	if r == nil || !awaitsSave(r, e.Step, e.Round) {
 		return
 	}
 	if !e.Signalled {
 		r.signals.NotSent()
 	}
 	observed := &linkpb.SaveStatus{
-		Gang:         e.Attempt.Gang,
-		Attempt:      uint32(e.Attempt.Number),
-		Step:         uint32(e.Step),
-		Waiting:      Clip(e.Waiting, MaxMessageBytes),
-		Written:      e.Written,
-		LingerMillis: uint32(e.Linger.Milliseconds()),
-		Exited:       e.Exited,
-		Idle:         e.Idle,
-		Signalled:    e.Signalled,
-		HasHandler:   e.HasHandler,
-		Unhandled:    Clip(e.Unhandled, MaxMessageBytes),
-		Evidence:     e.Evidence,
-		Version:      e.Version,
-		Unanswered:   e.Unanswered,
-		Crash:        e.Crash,
-		Warning:      Clip(e.Warning, MaxMessageBytes),
+		Gang:       e.Attempt.Gang,
+		Attempt:    uint32(e.Attempt.Number),
+		Step:       uint32(e.Step),
+		Waiting:    Clip(e.Waiting, MaxMessageBytes),
+		Written:    e.Written,
+		Exited:     e.Exited,
+		Idle:       e.Idle,
+		Signalled:  e.Signalled,
+		HasHandler: e.HasHandler,
+		Unhandled:  Clip(e.Unhandled, MaxMessageBytes),
+		Evidence:   e.Evidence,
+		Version:    e.Version,
+		Unanswered: e.Unanswered,
+		Crash:      e.Crash,
+		Warning:    Clip(e.Warning, MaxMessageBytes),
 	}
 	if !e.SettledAt.IsZero() {
 		observed.SettledMillis = uint64(max(0, c.clock.Now().Sub(e.SettledAt).Milliseconds()))
@@ -144,11 +137,7 @@ func (c *checkpointer) recordShard(r *run, e Uploaded) {
 	if !r.saves.addShard(e.Local, e.Shard) {
 		return
 	}
-	if !c.settings.resident {
-		r.signals.Settle(c.clock.Now()) // a save without a barrier has not settled yet
-	}
-	keepShards := c.contact.Protocol() >= link.OwnShardsUntold && r.order.GetMember() == 0
-	r.saves.succeed(c.readiness.modelDigest(), keepShards)
+	r.saves.succeed(c.readiness.modelDigest())
 }
 
 // commit ignores an order that cannot be obeyed, as save does.

@@ -103,15 +103,6 @@ func (c *closer) endGrace() {
 	c.out.do(End{Signal: syscall.SIGKILL})
 }
 
-// closeIfVacant answers a released leader, which skips the admission, and would only time out after a refusal.
-func (c *closer) closeIfVacant(run *linkpb.Run) bool {
-	if !c.status.isVacant() {
-		return false
-	}
-	c.fail(ending{reason: "the lane was not prepared for gang " + run.GetGang()})
-	return true
-}
-
 func (c *closer) stopped(e Stopped) {
 	c.taskStopped = true
 	end := ending{outcome: linkpb.Outcome_OUTCOME_TASK_STOPPED, reason: e.Reason}

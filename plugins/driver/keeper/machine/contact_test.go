@@ -10,26 +10,25 @@ import (
 )
 
 var (
-	admitAutonomous = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, Autonomous: true})
-	leaderRenews    = orderOf(5, &linkpb.Lease{LeaseMillis: 15000})
-	followerRenews  = orderOf(0, &linkpb.Lease{LeaseMillis: 15000})
-	newStream       = orderOf(5, &linkpb.Leader{Self: true})
+	leaderRenews   = orderOf(5, &linkpb.Lease{LeaseMillis: 15000})
+	followerRenews = orderOf(0, &linkpb.Lease{LeaseMillis: 15000})
+	newStream      = orderOf(5, &linkpb.Leader{Self: true})
 )
 
-// autonomous returns a machine whose run began at t0, with a lost_after of two minutes.
-func autonomous(t *testing.T, writesVolume bool, maxRun time.Duration) *Machine {
+// underWay returns a machine whose run began at t0, with a lost_after of two minutes.
+func underWay(t *testing.T, writesVolume bool, maxRun time.Duration) *Machine {
 	m, run := newTestMachine(""), runOf("sea-1", 1)
 	m.status.writesVolume, run.LostAfterMillis, run.MaxRunMillis = writesVolume, 120_000, uint64(maxRun.Milliseconds())
-	play(t, m, []Event{admitAutonomous, Prepared{}, readyA, readyB, orderOf(5, run), onAll})
+	play(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, run), onAll})
 	return m
 }
 
 func admitWithMaxRun(d time.Duration) Event {
-	return orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, Autonomous: true, MaxRunMillis: new(uint64(d.Milliseconds()))})
+	return orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, MaxRunMillis: new(uint64(d.Milliseconds()))})
 }
 
 func TestMachine_WithoutGangd(t *testing.T) {
-	const expired = "end/0s Ended/LEASE_EXPIRED/true Closed/nomad=false/failed=false finish/1"
+	const paused = "Pause Paused"
 	for name, c := range map[string]struct {
 		volume bool
 		maxRun time.Duration
@@ -37,22 +36,21 @@ func TestMachine_WithoutGangd(t *testing.T) {
 		want   string
 	}{
 		"ranks run on":                       {events: []Event{24 * time.Hour, resultA, resultB}, want: "store"},
-		"a released leader imposes a lease":  {events: []Event{admit, 15 * time.Second, Gone{}}, want: expired},
 		"a hold ends":                        {events: []Event{saveAt(7, true), 15 * time.Second}, want: "ask/7/true ask/7/false"},
 		"before max_run":                     {maxRun: time.Hour, events: []Event{59 * time.Minute}},
 		"at max_run":                         {maxRun: time.Hour, events: []Event{time.Hour}, want: "end/0s"},
 		"max_run is extended":                {maxRun: time.Hour, events: []Event{admitWithMaxRun(3 * time.Hour), 2 * time.Hour}},
 		"max_run is shortened":               {maxRun: time.Hour, events: []Event{admitWithMaxRun(time.Minute), time.Minute}, want: "end/0s"},
-		"max_run outlasts a plain admission": {maxRun: time.Hour, events: []Event{admitAutonomous, time.Hour}, want: "end/0s"},
+		"max_run outlasts a plain admission": {maxRun: time.Hour, events: []Event{admit, time.Hour}, want: "end/0s"},
 		"max_run is left to a leader":        {maxRun: time.Hour, events: []Event{59 * time.Minute, 55 * time.Second, leaderRenews, 10 * time.Second}},
 		"max_run spares a result":            {maxRun: time.Hour, events: []Event{resultA, resultB, 2 * time.Hour}, want: "store"},
 		"a volume before lost_after":         {volume: true, events: []Event{119 * time.Second, leaderRenews, 119 * time.Second}},
-		"a volume at lost_after":             {volume: true, events: []Event{2 * time.Minute, Gone{}}, want: expired},
-		"a volume and only a follower":       {volume: true, events: []Event{time.Minute, followerRenews, time.Minute, Gone{}}, want: expired},
-		"a volume and a deposed leader":      {volume: true, events: []Event{time.Minute, newStream, leaderRenews, time.Minute, Gone{}}, want: expired},
+		"a volume at lost_after":             {volume: true, events: []Event{2 * time.Minute}, want: paused},
+		"a volume and only a follower":       {volume: true, events: []Event{time.Minute, followerRenews, time.Minute}, want: paused},
+		"a volume and a deposed leader":      {volume: true, events: []Event{time.Minute, newStream, leaderRenews, time.Minute}, want: paused},
 		"a volume and a finished run":        {volume: true, events: []Event{resultA, resultB, time.Hour}, want: "store"},
 	} {
-		if got := play(t, autonomous(t, c.volume, c.maxRun), c.events); got != c.want {
+		if got := play(t, underWay(t, c.volume, c.maxRun), c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -68,10 +66,10 @@ func TestMachine_WritesOnlyInContactWithTheLeader(t *testing.T) {
 		"a follower":       {[]Event{followerRenews}, false},
 		"only an order":    {[]Event{saveAt(7, false)}, false},
 		"before admission": {[]Event{newStream, leaderRenews}, false},
-		"after admission":  {[]Event{newStream, admitAutonomous}, true},
+		"after admission":  {[]Event{newStream, admit}, true},
 		"after a refusal":  {[]Event{leaderRenews, orderOf(5, &linkpb.Refused{})}, false},
 	} {
-		m := autonomous(t, false, 0)
+		m := underWay(t, false, 0)
 		play(t, m, append([]Event{contact.WriteWindow}, c.events...))
 		if got := t0.Add(contact.WriteWindow).Before(m.WritableUntil()); got != c.writable {
 			t.Errorf("%s: writable is %v", name, got)
@@ -80,14 +78,14 @@ func TestMachine_WritesOnlyInContactWithTheLeader(t *testing.T) {
 }
 
 func TestMachine_IgnoresTheTermOfAnAgentThatDidNotAdmitIt(t *testing.T) {
-	m := autonomous(t, false, 0)
+	m := underWay(t, false, 0)
 	if got := play(t, m, []Event{orderOf(900, &linkpb.Leader{Self: true}), saveAt(7, false)}); got != "ask/7/false" {
 		t.Errorf("got %q, want the real leader's order obeyed", got)
 	}
 }
 
 func TestMachine_KeepsAResultForTheLeader(t *testing.T) {
-	m := autonomous(t, false, 0)
+	m := underWay(t, false, 0)
 	play(t, m, []Event{resultA, resultB, Exited{Local: 0}})
 	if !slices.ContainsFunc(m.Replay(), func(r *linkpb.KeeperReport) bool { return r.GetStoreWait().GetResult() }) {
 		t.Errorf("the replay does not say that the ranks have finished: %v", m.Replay())
@@ -101,7 +99,7 @@ func TestMachine_KeepsAResultForTheLeader(t *testing.T) {
 }
 
 func TestMachine_AShortLostAfterOutlastsAFailover(t *testing.T) {
-	m := autonomous(t, true, 0)
+	m := underWay(t, true, 0)
 	m.status.run.order.LostAfterMillis = 3000
 	if got := m.Deadline().Sub(t0); got != 15*time.Second {
 		t.Errorf("the run ends after %s without the leader", got)

@@ -153,10 +153,6 @@ func (h *faultHandler) answersSignal(r *run, e Exited) bool {
 // interrupt takes an exit in response to a checkpoint signal. The save continues.
 func (h *faultHandler) interrupt(r *run, e Exited, how string) {
 	message := fmt.Sprintf("rank %d %s after a checkpoint signal", r.global(e.Local), how)
-	if !r.signals.HasBarrier() { // this leader does not know Interrupted
-		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: message})
-		return
-	}
 	signal, mustReport := r.signals.Interrupt(e.Exit)
 	if !mustReport {
 		return

@@ -132,5 +132,5 @@ func (m *Machine) WritableUntil() time.Time { return m.contact.WritableUntil() }
 
 // HoldsResult reports whether the lane closes by itself after a run that succeeded.
 func (m *Machine) HoldsResult() bool {
-	return m.contact.Mode() != contact.Leased && m.closer.closesUnasked() && m.out.retainsSuccess()
+	return m.closer.closesUnasked() && m.out.retainsSuccess()
 }

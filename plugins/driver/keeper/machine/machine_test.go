@@ -60,7 +60,7 @@ func runOf(gang string, attempt uint32) *linkpb.Run {
 }
 
 var (
-	admit   = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000})
+	admit   = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, OpenedFor: runOf("sea-1", 1)})
 	readyA  = Said{0, runner.Ready{ModelDigest: "d"}}
 	readyB  = Said{1, runner.Ready{ModelDigest: "d"}}
 	runIt   = orderOf(5, runOf("sea-1", 1))
@@ -255,7 +255,6 @@ func TestLifeOfALane(t *testing.T) {
 		"close while busy":          {events: after(running, orderOf(5, &linkpb.Close{})), want: started + " Refused"},
 		"killed before the cancel":  {events: after(running, orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}), Exited{Local: 0, Exit: killed9, Unasked: true}, Exited{Local: 1, Exit: killed9}, Gone{}), want: started + " end/0s RankExit Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"},
 		"close":                     {events: []Event{admit, readyA, readyB, orderOf(5, &linkpb.Close{}), Exited{Local: 0}, Gone{}}, want: "prepare Ready end/5s Closed/nomad=false/failed=false finish/0"},
-		"lease runs out":            {events: after(running, 10*time.Second, orderOf(0, &linkpb.Lease{LeaseMillis: 15000}), 14*time.Second, 2*time.Second, Gone{}), want: started + " end/0s Ended/LEASE_EXPIRED/true Closed/nomad=false/failed=false finish/1"},
 		"stopped by Nomad":          {events: after(running, Stopped{ByNomad: true, Grace: time.Second}, Exited{Local: 0}, Stopped{ByNomad: true}, Gone{}), want: started + " end/1s end/0s Ended/TASK_STOPPED/true Closed/nomad=true/failed=false finish/0"},
 		"stopped before admission":  {events: []Event{Stopped{ByNomad: true}, admit, Gone{}}, want: "end/0s Closed/nomad=true/failed=false finish/0"},
 		"no protocol":               {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runIt, Exited{Local: 0}, onAll, Exited{Local: 1}, durable}, want: "prepare Ready dispatch Accepted store Result Ended/SUCCEEDED/true"},
@@ -360,7 +359,7 @@ func TestWhatIsToldAgainAfterAReconnect(t *testing.T) {
 	}
 }
 
-// Member 0 writes the manifest, so an agent that understands it need not be told its shards.
+// Member 0 writes the manifest, so it need not tell the leader its shards.
 func TestMemberZeroKnowsItsShards(t *testing.T) {
 	order := runOf("sea-1", 1)
 	order.Member, order.FirstRank = 0, 0
@@ -368,29 +367,24 @@ func TestMemberZeroKnowsItsShards(t *testing.T) {
 	commit := func(step uint32) Event {
 		return orderOf(5, &linkpb.Commit{Gang: "sea-1", Attempt: 1, Step: step, Manifest: manifest, AddOwn: true})
 	}
-	for protocol, told := range map[uint32]int{2: 2, 3: 0} {
-		m := newTestMachine("")
-		events := []Event{orderOf(5, &linkpb.Leader{Self: true, Protocol: protocol}), admit, Prepared{}, readyA, readyB, orderOf(5, order), onAll, saveAt(7, false), shard(0, 7), shard(1, 7)}
-		for local := range 2 {
-			key := fmt.Sprintf("%s%064d.state", strings.TrimSuffix(checkpoint.Point{Gang: "sea-1", Attempt: 1, Step: 7}.Key(), "manifest.json"), local)
-			events = append(events, Uploaded{Attempt: sea1, Step: 7, Local: local, Shard: &linkpb.Shard{Rank: uint32(local), Key: key, Sha256: fmt.Sprintf("%064d", local)}})
-		}
-		var actions []Action
-		for _, e := range events {
-			actions = m.Apply(t0, e)
-		}
-		if said := actions[0].(Report).GetSaved(); said.GetStep() != 7 || len(said.GetShards()) != told {
-			t.Errorf("an agent that speaks %d is told %v", protocol, said)
-		}
-		if told > 0 {
-			continue
-		}
-		if unknown := m.Apply(t0, commit(8))[0].(Report).GetCommitted(); !strings.Contains(unknown.GetError(), "shards of step 8") {
-			t.Errorf("for a step that was not saved it says %v", unknown)
-		}
-		written, _, err := m.Apply(t0, commit(7))[0].(Commit).Manifest()
-		if err != nil || len(written.Shards) != 2 || written.Shards[1].Rank != 1 {
-			t.Errorf("it writes %+v, %v", written, err)
-		}
+	m := newTestMachine("")
+	events := []Event{admit, Prepared{}, readyA, readyB, orderOf(5, order), onAll, saveAt(7, false), shard(0, 7), shard(1, 7)}
+	for local := range 2 {
+		key := fmt.Sprintf("%s%064d.state", strings.TrimSuffix(checkpoint.Point{Gang: "sea-1", Attempt: 1, Step: 7}.Key(), "manifest.json"), local)
+		events = append(events, Uploaded{Attempt: sea1, Step: 7, Local: local, Shard: &linkpb.Shard{Rank: uint32(local), Key: key, Sha256: fmt.Sprintf("%064d", local)}})
+	}
+	var actions []Action
+	for _, e := range events {
+		actions = m.Apply(t0, e)
+	}
+	if said := actions[0].(Report).GetSaved(); said.GetStep() != 7 || len(said.GetShards()) != 0 {
+		t.Errorf("the leader is told %v", said)
+	}
+	if unknown := m.Apply(t0, commit(8))[0].(Report).GetCommitted(); !strings.Contains(unknown.GetError(), "shards of step 8") {
+		t.Errorf("for a step that was not saved it says %v", unknown)
+	}
+	written, _, err := m.Apply(t0, commit(7))[0].(Commit).Manifest()
+	if err != nil || len(written.Shards) != 2 || written.Shards[1].Rank != 1 {
+		t.Errorf("it writes %+v, %v", written, err)
 	}
 }

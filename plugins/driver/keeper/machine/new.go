@@ -47,7 +47,6 @@ func (m *Machine) addOwners(c lane.Config, now time.Time) {
 		status:    m.status,
 		readiness: m.readiness,
 		parking:   m.parking,
-		closer:    m.closer,
 	}
 }
 

@@ -12,7 +12,7 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 	term := link.TermOf(order.GetFence())
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Leader:
-		m.contact.LeaderChanged(o.Leader, term)
+		m.contact.LeaderChanged()
 		return
 	case *linkpb.KeeperOrder_Lease: // any agent may renew, whatever its term
 		m.watchdog.renew(o.Lease.GetLeaseMillis(), term)

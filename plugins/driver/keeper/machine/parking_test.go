@@ -60,7 +60,7 @@ func (l *parkingLane) runFor(model string) *linkpb.Run {
 }
 
 func (l *parkingLane) admit(model string) {
-	l.apply(orderOf(5, &linkpb.Admitted{Autonomous: true, OpenedFor: l.runFor(model)}))
+	l.apply(orderOf(5, &linkpb.Admitted{OpenedFor: l.runFor(model)}))
 }
 
 func (l *parkingLane) start(model string) {

@@ -11,8 +11,7 @@ import (
 )
 
 var (
-	admitWithPause = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, Autonomous: true, AllowsPause: true})
-	resumeIt       = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, Autonomous: true, AllowsPause: true, Resume: true})
+	resumeIt = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, Resume: true})
 )
 
 func TestMachine_PausedWriter(t *testing.T) {
@@ -22,34 +21,33 @@ func TestMachine_PausedWriter(t *testing.T) {
 		events []Event
 		want   string
 	}{
-		"waits past max_run":                {[]Event{48 * time.Hour}, ""},
-		"needs more than an admission":      {[]Event{newStream, admitWithPause, leaderRenews}, ""},
-		"resumes, and can pause again":      {[]Event{newStream, resumeIt, 119 * time.Second, time.Second}, " Resume " + paused},
-		"ignores a stale leader":            {[]Event{orderOf(6, &linkpb.Admitted{Autonomous: true, AllowsPause: true}), resumeIt}, " Refused"},
-		"stores a last result afterwards":   {[]Event{resultA, resultB, resumeIt}, " Resume store"},
-		"saves afterwards":                  {[]Event{saveAt(7, false), resumeIt}, " Resume ask/7/false"},
-		"is killed by a yield":              {[]Event{yield, resumeIt}, " end/0s"},
-		"gets no grace period":              {[]Event{Stopped{ByNomad: true, Signal: syscall.SIGTERM, Grace: time.Minute}, resumeIt}, " end/0s"},
-		"ends under a leader that is older": {[]Event{newStream, admitAutonomous, Gone{}}, expired},
-		"ends with an exclusive lock":       {[]Event{exclusive, time.Duration(0), Gone{}}, expired},
-		"keeps a shared lock for a time":    {[]Event{shared, 9 * time.Minute, resumeIt}, " Resume"},
-		"ends with a shared lock later":     {[]Event{shared, 10 * time.Minute, Gone{}}, expired},
-		"ignores an earlier pause's lock":   {[]Event{resumeIt, 2 * time.Minute, exclusive, time.Hour}, " Resume " + paused},
-		"ends if it cannot be frozen":       {[]Event{PauseFailed{errors.New("no")}, Gone{}}, expired},
+		"waits past max_run":              {[]Event{48 * time.Hour}, ""},
+		"needs more than an admission":    {[]Event{newStream, admit, leaderRenews}, ""},
+		"resumes, and can pause again":    {[]Event{newStream, resumeIt, 119 * time.Second, time.Second}, " Resume " + paused},
+		"ignores a stale leader":          {[]Event{orderOf(6, &linkpb.Admitted{}), resumeIt}, " Refused"},
+		"stores a last result afterwards": {[]Event{resultA, resultB, resumeIt}, " Resume store"},
+		"saves afterwards":                {[]Event{saveAt(7, false), resumeIt}, " Resume ask/7/false"},
+		"is killed by a yield":            {[]Event{yield, resumeIt}, " end/0s"},
+		"gets no grace period":            {[]Event{Stopped{ByNomad: true, Signal: syscall.SIGTERM, Grace: time.Minute}, resumeIt}, " end/0s"},
+		"ends with an exclusive lock":     {[]Event{exclusive, time.Duration(0), Gone{}}, expired},
+		"keeps a shared lock for a time":  {[]Event{shared, 9 * time.Minute, resumeIt}, " Resume"},
+		"ends with a shared lock later":   {[]Event{shared, 10 * time.Minute, Gone{}}, expired},
+		"ignores an earlier pause's lock": {[]Event{resumeIt, 2 * time.Minute, exclusive, time.Hour}, " Resume " + paused},
+		"ends if it cannot be frozen":     {[]Event{PauseFailed{errors.New("no")}, Gone{}}, expired},
 	} {
-		events := append([]Event{admitWithPause, 2 * time.Minute}, c.events...)
-		if got := play(t, autonomous(t, true, time.Hour), events); got != paused+c.want {
+		events := append([]Event{admit, 2 * time.Minute}, c.events...)
+		if got := play(t, underWay(t, true, time.Hour), events); got != paused+c.want {
 			t.Errorf("%s: got %q, want %q", name, got, paused+c.want)
 		}
 	}
 }
 
 func TestMachine_ReplaysAPauseUntilItEnds(t *testing.T) {
-	m := autonomous(t, true, 0)
+	m := underWay(t, true, 0)
 	replayed := func() bool {
 		return slices.ContainsFunc(m.Replay(), func(r *linkpb.KeeperReport) bool { return r.GetPaused() != nil })
 	}
-	if play(t, m, []Event{admitWithPause, 2 * time.Minute}); !replayed() {
+	if play(t, m, []Event{admit, 2 * time.Minute}); !replayed() {
 		t.Error("a new leader would not resume it")
 	}
 	if play(t, m, []Event{resumeIt}); replayed() {
@@ -63,7 +61,7 @@ func TestMachine_ReplaysAPauseUntilItEnds(t *testing.T) {
 func TestMachine_AGangsOwnBindsMakeItAWriter(t *testing.T) {
 	m, run := newTestMachine(""), runOf("sea-1", 1)
 	run.WritesVolume, run.Submission = true, "key"
-	play(t, m, []Event{admitWithPause, Prepared{}, readyA, readyB, orderOf(5, run), onAll})
+	play(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, run), onAll})
 	if got, hello := play(t, m, []Event{15 * time.Second}), m.Hello(); got != "Pause Paused" || !hello.WritesVolume || hello.Submission != "key" {
 		t.Errorf("got %q, and the hello %v", got, hello)
 	}

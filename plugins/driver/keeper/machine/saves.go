@@ -115,14 +115,14 @@ func (s *saves) addShard(local int, shard *linkpb.Shard) bool {
 }
 
 // succeed ends the pending save. With keepShards, they are left out of the report and added to the manifest later.
-func (s *saves) succeed(modelDigest string, keepShards bool) {
+func (s *saves) succeed(modelDigest string) {
 	saved := &linkpb.ShardsSaved{
 		Gang:        s.order.GetGang(),
 		Attempt:     s.order.GetAttempt(),
 		Step:        uint32(s.pending.step),
 		ModelDigest: Clip(modelDigest, MaxNameBytes),
 	}
-	if keepShards {
+	if s.order.GetMember() == 0 { // it adds them to the manifest itself
 		s.own = s.pending
 	} else {
 		saved.Shards = s.pending.shards
@@ -164,7 +164,7 @@ func (s *saves) commit(order *linkpb.Commit) {
 	step := order.GetStep()
 	var own []*linkpb.Shard
 	if s.own != nil && s.own.step == int(step) {
-		own = s.own.shards // even without AddOwn, which an older leader does not set
+		own = s.own.shards
 	} else if order.GetAddOwn() {
 		s.out.send(s.committedReport(step, fmt.Errorf("the shards of step %d are no longer known", step)))
 		return

@@ -50,18 +50,28 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 		"fails during a save":         {[]Event{periodic}, exits(1), "Error/exit end/0s"},
 		"exits on the stop signal":    {twice, append([]Event{order(3, true, false)}, exits(143)...), "Collect Interrupted"},
 		"crashes on the stop signal":  {[]Event{stop}, exits(1), "Interrupted"},
-		"older leader":                {[]Event{saveAt(1, true)}, exits(0), "Error/exit end/0s"},
 		"repeated orders":             {nil, []Event{periodic, periodic, collect, collect, saved(0, 1), saved(1, 1), collect}, "Collect Release Saved/1 Saved/1"},
 		"failover before the upload":  {[]Event{periodic}, failover, "give-up Collect Release Saved/1"},
 		"failover during the upload":  {[]Event{periodic, collect}, failover, "give-up Collect Release Saved/1"},
 		"cancel has one grace":        {nil, []Event{cancel, cancel}, "end/5s"},
-		"the lease bounds the grace":  {nil, []Event{14 * time.Second, cancel, time.Second, time.Second}, "end/5s end/0s"},
 		"yield outlasts the grace":    {nil, []Event{yield, 6 * time.Second, Swept{Attempt: sea1}}, "sweep Ended/YIELDED/true"},
 	} {
 		m := newTestMachine(taskconfig.ProtocolNone)
 		play(t, m, append([]Event{admit, Prepared{}, runIt, onAll}, c.before...))
 		if got := play(t, m, c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestCancel_LostAfterBoundsTheGraceOfAWriter(t *testing.T) {
+	cancel := orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1})
+	for writesVolume, want := range map[bool]string{false: "end/5s", true: "end/5s end/0s"} {
+		m := newTestMachine(taskconfig.ProtocolNone)
+		m.status.writesVolume = writesVolume
+		play(t, m, []Event{admit, Prepared{}, runIt, onAll})
+		if got := play(t, m, []Event{14 * time.Second, cancel, time.Second, time.Second}); got != want {
+			t.Errorf("writable volume %t: got %q, want %q", writesVolume, got, want)
 		}
 	}
 }

@@ -21,7 +21,7 @@ type status struct {
 	admitBy time.Time
 	// loadingSince is when ready_timeout began to count; zero until the lane is admitted.
 	loadingSince time.Time
-	openedFor    *linkpb.Run // counts processes; nil from older agents
+	openedFor    *linkpb.Run // counts processes; nil until the lane is admitted
 	run          *run
 	last         runner.Attempt // the newest that was begun
 	submission   string         // of last
@@ -92,7 +92,7 @@ func (s *status) resets() bool { return s.settings.resettable && len(s.openedFor
 // gang, which starts as in a new lane.
 func (s *status) isVacant() bool { return s.resets() && s.isIdle() && s.hasRunBefore() }
 
-// admit starts the preparation of a new or vacant lane. openedFor may be nil.
+// admit starts the preparation of a new or vacant lane.
 func (s *status) admit(now time.Time, openedFor *linkpb.Run) {
 	s.prepareFor(openedFor)
 	s.loadingSince = now
@@ -103,9 +103,7 @@ func (s *status) admit(now time.Time, openedFor *linkpb.Run) {
 // prepareFor takes a run that counts GPUs.
 func (s *status) prepareFor(next *linkpb.Run) {
 	s.state = linkpb.LaneState_LANE_STATE_LOADING
-	if next != nil {
-		s.openedFor = ofProcesses(next, s.settings.gpusPerRank)
-	}
+	s.openedFor = ofProcesses(next, s.settings.gpusPerRank)
 }
 
 // restartReadyTimeout has no effect unless the lane is loading.

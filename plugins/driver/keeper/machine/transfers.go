@@ -20,14 +20,13 @@ type transfers struct {
 	status    *status
 	readiness *readiness
 	parking   *parking
-	closer    *closer
 
 	prefetching *linkpb.Run // counts processes
 	wait        *linkpb.KeeperReport
 }
 
 func (t *transfers) prefetch(run *linkpb.Run) {
-	if !t.status.isIdle() || t.closer.closeIfVacant(run) {
+	if !t.status.isIdle() || t.status.isVacant() {
 		return
 	}
 	if why := checkWorld(run, t.settings.ranks, t.settings.gpusPerRank); why != "" {

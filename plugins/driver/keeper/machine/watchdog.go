@@ -9,7 +9,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine/contact"
 )
 
-// watchdog pauses or closes a lane that has lost contact with gangd, and resumes it when the leader returns.
+// watchdog decides what a lane does without a leader: it runs on. The exception is a run that can write shared
+// storage, which the leader may restart elsewhere. It is paused after lost_after, until a leader resumes it.
 type watchdog struct {
 	clock   *clock
 	out     *outbox
@@ -34,15 +35,11 @@ func (w *watchdog) admitted(a *linkpb.Admitted) (postponed []Event) {
 	if r != nil && !w.contact.Confirmed() {
 		r.worker.restartWait(w.clock.Now()) // member 0 may also have to reconnect
 	}
-	w.contact.Admitted(a)
+	w.contact.Admitted()
 	w.renew(a.GetLeaseMillis(), w.contact.Term())
 
-	switch {
-	case !w.status.isPaused():
-	case a.GetResume():
+	if w.status.isPaused() && a.GetResume() {
 		return w.resume(r)
-	case !a.GetAllowsPause():
-		w.leaseExpired()
 	}
 	return nil
 }
@@ -50,26 +47,19 @@ func (w *watchdog) admitted(a *linkpb.Admitted) (postponed []Event) {
 // leaseEnd is when the lane is paused or killed for lack of contact; zero for never. A run with a writable
 // volume stops before the leader starts its successor, so a follower's renewals do not count for it.
 func (w *watchdog) leaseEnd() time.Time {
-	switch {
-	case !w.status.wasAdmitted():
-	case w.contact.Mode() == contact.Leased:
-		return w.contact.LeaseEnd()
-	case w.status.writesSharedStorage() && w.status.isWorking():
-		return w.contact.LeaderAt().Add(w.contact.LostAfter(w.status.current().order))
+	if !w.status.wasAdmitted() || !w.status.writesSharedStorage() || !w.status.isWorking() {
+		return time.Time{}
 	}
-	return time.Time{}
+	return w.contact.LeaderAt().Add(w.contact.LostAfter(w.status.current().order))
 }
 
 func (w *watchdog) leaseExpired() {
 	r := w.status.current()
-	switch {
-	case w.contact.Mode() == contact.Leased:
-		w.fail("the lease expired: no contact with gangd for %v", w.contact.Lease())
-	case w.contact.Mode() == contact.Pausable && r.isUnderWay() && r.lostPeers.isEmpty(): // other runs have no work to lose
+	if r.isUnderWay() && r.lostPeers.isEmpty() { // other runs have no work to lose
 		w.pause(r)
-	default:
-		w.fail("no contact with gangd's leader for %v (lost_after), and the gang has a writable volume", w.contact.LostAfter(r.order))
+		return
 	}
+	w.fail("no contact with gangd's leader for %v (lost_after), and the gang has a writable volume", w.contact.LostAfter(r.order))
 }
 
 func (w *watchdog) fail(format string, args ...any) {

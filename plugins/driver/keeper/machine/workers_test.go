@@ -25,13 +25,13 @@ func TestMachine_EndWithMemberZero(t *testing.T) {
 		"it fails in mid-run":          {1, []Event{fails, 30 * time.Second, leaderRenews, complete}, failed},
 		"it is killed in mid-run":      {1, []Event{killed, 30 * time.Second, leaderRenews}, "RankExit end/0s"},
 		"it is OOM-killed":             {1, []Event{Exited{Of: sea1, Exit: killed9, OutOfMemory: true}}, "RankExit end/0s"},
-		"it fails without a leader":    {1, []Event{fails, time.Hour, followerRenews, newStream, admitAutonomous, leaderRenews, complete, durable}, succeeded},
+		"it fails without a leader":    {1, []Event{fails, time.Hour, followerRenews, newStream, admit, leaderRenews, complete, durable}, succeeded},
 		"it saves nothing once failed": {1, []Event{fails, saveAt(1, false)}, ""},
 		"a stale order":                {1, []Event{orderOf(5, &linkpb.RunRef{Gang: "sea-1", Attempt: 2})}, ""},
 	} {
 		m, run := newTestMachine(taskconfig.ProtocolNone), runOf("sea-1", 1)
 		run.Member, run.FirstRank, run.MemberZeroWaitMillis = c.member, 2*c.member, 30_000
-		play(t, m, []Event{admitAutonomous, Prepared{}, orderOf(5, run), onAll})
+		play(t, m, []Event{admit, Prepared{}, orderOf(5, run), onAll})
 		if got := play(t, m, c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}

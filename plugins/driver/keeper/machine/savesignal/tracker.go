@@ -106,9 +106,6 @@ func (t *Tracker) Signals() (signal, fallback syscall.Signal) {
 // Round returns the number that the answers of the latest collection carry.
 func (t *Tracker) Round() int { return t.round }
 
-// HasBarrier reports whether the leader decides when the latest collection uploads.
-func (t *Tracker) HasBarrier() bool { return t.latest.order.GetBarrier() }
-
 // NotSent records that the latest collection has sent no signal.
 func (t *Tracker) NotSent() {
 	if t.latest.signalled {

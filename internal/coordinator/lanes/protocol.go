@@ -1,0 +1,28 @@
+package lanes
+
+import (
+	"fmt"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// KeeperKnown reports whether the lane's keeper has connected in this term. It may have disconnected since.
+func (l *Lane) KeeperKnown() bool { return l.protocol != 0 }
+
+// TooOld reports whether the keeper's release is no longer supported. The lane finishes its gang, and gets no other.
+func (l *Lane) TooOld() bool { return l.KeeperKnown() && l.protocol < gang.MinLinkProtocol }
+
+// VersionConditions names the open lanes whose keepers are too old.
+func (x *Index) VersionConditions() (out []gang.Condition) {
+	for _, l := range x.All() {
+		if !l.TooOld() || l.rec.Gang == "" || l.rec.State == gang.LaneClosed {
+			continue
+		}
+		out = append(out, gang.Condition{
+			Where:   l.rec.NodeName,
+			Problem: fmt.Sprintf("lane %s runs gang %s with a keeper older than release %s, so its checkpoints may fail", l.rec.ID, l.rec.Gang, gang.MinNodeRelease),
+			Remedy:  "let the gang finish, or drain the node to restart it in a new lane; the lane gets no other gang",
+		})
+	}
+	return out
+}
