@@ -22,8 +22,7 @@ type Role string
 const (
 	// Operator may do everything on HTTP.
 	Operator Role = "operator"
-	// Viewer reads the state of the cluster and of all gangs, but not tenants' content. It
-	// is a role and not a flag on Operator, so that older agents reject its tokens.
+	// Viewer reads the state of the cluster and of all gangs, but not tenants' content.
 	Viewer Role = "viewer"
 	// Tenant sees and touches the gangs of one tenant, and no others.
 	Tenant Role = "tenant"

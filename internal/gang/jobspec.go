@@ -68,6 +68,18 @@ func ChrootDirectory(texts []string) string {
 	return ""
 }
 
+// jobspecTexts returns the values in which a translated job can name a path.
+func (o *Overrides) jobspecTexts() []string {
+	texts := slices.Concat([]string{o.Command, o.WorkDir}, o.Args, o.Environ())
+	for _, file := range o.Jobspec.Files {
+		texts = append(texts, file.Data)
+	}
+	for _, bind := range o.Jobspec.Binds {
+		texts = append(texts, bind.Source)
+	}
+	return texts
+}
+
 // SharedPaths returns the sources of the writable binds outside the task directory, which may be shared storage.
 func (o *Overrides) SharedPaths() (paths []string) {
 	if o == nil || o.Jobspec == nil {

@@ -46,6 +46,25 @@ func TestOverridePolicy_Volumes(t *testing.T) {
 	}
 }
 
+func TestOverrides_NeedsMounts(t *testing.T) {
+	at := func(destination string) []Volume { return []Volume{{Source: "a", Destination: destination}} }
+	exec := &Jobspec{Chroot: true}
+	for name, c := range map[string]struct {
+		overrides Overrides
+		want      bool
+	}{
+		"fixed path":       {Overrides{Volumes: at("/run/gangd-volumes/a")}, false},
+		"destination":      {Overrides{Volumes: at("/data")}, true},
+		"exec":             {Overrides{Jobspec: exec, Args: []string{"/usr/local/a", "/localdisk"}}, false},
+		"exec with /alloc": {Overrides{Jobspec: exec, Args: []string{"date >/alloc/a"}}, true},
+		"raw_exec":         {Overrides{Jobspec: &Jobspec{}, Args: []string{"/local/a"}}, false},
+	} {
+		if got := c.overrides.NeedsMounts(); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
+
 func TestOverrides_ValidateVolumeModes(t *testing.T) {
 	for want, volumes := range map[string][]Volume{
 		"requires read_only": {{Source: "a", AccessMode: "single-node-reader-only"}},

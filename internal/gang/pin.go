@@ -23,7 +23,7 @@ type Pin struct {
 	Digest string `json:"digest"`
 	// Bytes is the disk space that the files take.
 	Bytes int64 `json:"bytes"`
-	// Layered marks an image that is stored as OCI layers. Releases stored SIF files.
+	// Layered marks an image that is stored as OCI layers. Releases up to 0.3 stored SIF files.
 	Layered bool `json:"layered,omitempty"`
 	// Unpacked is the further disk space that its layers take on a node.
 	Unpacked int64 `json:"unpacked,omitempty"`

@@ -8,7 +8,7 @@ import (
 // Profile is a digest of the overrides that outlast a run, most of them in the lane's Nomad job. A tenant's
 // gangs with equal profiles can use the same lanes in turn, because the keeper resets all else between them.
 //
-// Gangs and lanes with a profile are stored with ReuseNever, so that a released leader closes the lanes with their gangs.
+// Gangs and lanes with a profile are stored with ReuseNever, which is the stored format since release 0.4.
 type Profile string
 
 // Profile is empty if the lane must close with its gang: an idle one would keep others from its ports and

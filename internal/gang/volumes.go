@@ -142,3 +142,8 @@ func (o *Overrides) Destinations() (volumes []Volume) {
 	})
 	return volumes
 }
+
+// NeedsMounts reports whether a gang without an image is known to use a path that only a mount provides.
+func (o *Overrides) NeedsMounts() bool {
+	return len(o.Destinations()) > 0 || o.Jobspec.HasChroot() && ChrootDirectory(o.jobspecTexts()) != ""
+}

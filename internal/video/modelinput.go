@@ -55,7 +55,7 @@ type ModelInput struct {
 }
 
 // DeclaresInputs reports whether the model refuses an aspect_ratio, num_frames or fps that it does
-// not offer. Other models ignore them, as released versions did.
+// not offer. Other models ignore them.
 func (m *Model) DeclaresInputs() bool {
 	return len(m.Inputs) > 0 || len(m.FrameRates) > 0 || m.FrameCounts != FrameCounts{} || m.RequiresImage || m.Strict
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// formatFields select among a model's sizes and lengths. Released versions ignored them.
+// formatFields select among a model's sizes and lengths.
 var formatFields = []string{"aspect_ratio", "fps", "num_frames"}
 
 // rawField is a field as it was sent.

@@ -6,8 +6,7 @@ import (
 )
 
 const (
-	// layeredSuffix ends the Source of an image that is stored as layers. A released leader would
-	// drop a new field when it rewrites the record, and would take an unmarked Source for a SIF file's.
+	// layeredSuffix ends the Source of an image that is stored as layers. Without it, the image is a SIF file.
 	layeredSuffix = "#layers"
 	// maxAliases keeps a record within one Consul transaction.
 	maxAliases = 128

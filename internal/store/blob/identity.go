@@ -40,7 +40,7 @@ func HasID(storeURL string) bool {
 }
 
 // WithID returns a URL that Open binds to the store with this ID, unless the ID is empty. It is the
-// URL's fragment, which released nodes ignore.
+// URL's fragment.
 func WithID(storeURL, id string) string {
 	if id == "" {
 		return storeURL

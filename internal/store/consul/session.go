@@ -13,7 +13,7 @@ import (
 
 const (
 	// sessionTTL ends the session of an agent whose host has died, within twice this time.
-	// Candidates release its lock sooner, except those of releases without heartbeats.
+	// Candidates release its lock sooner.
 	sessionTTL        = 10 * time.Second
 	sessionRenewEvery = 2 * time.Second
 )

@@ -13,8 +13,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Dir is an allocation directory. Restrict and Purge do nothing if it is empty, as in the
-// configuration of a lane that an older driver started.
+// Dir is an allocation directory. Restrict and Purge do nothing if it is empty.
 type Dir string
 
 // Restrict lets only the directory's owner and user, which may be nil, reach anything in it.

@@ -61,7 +61,6 @@ type Config struct {
 	NoNUMA bool `json:"no_numa,omitempty"`
 	CPU    CPU  `json:"cpu,omitzero"`
 
-	// Checkpoint is zero if an older driver plugin wrote the config.
 	Checkpoint taskconfig.Checkpoint `json:"checkpoint,omitzero"`
 
 	MemoryBytes int64 `json:"memory_bytes,omitempty"` // 0 is no limit
@@ -144,7 +143,7 @@ type Node struct {
 	WeightsDir string `json:"weights_dir,omitempty"`
 	// Rails are the names of the RDMA adapters next to the GPUs, by index.
 	Rails []string `json:"rails,omitempty"`
-	// Ports is zero without port_range, and if an older driver plugin wrote the config.
+	// Ports is zero without port_range.
 	Ports portrange.Range `json:"ports,omitzero"`
 }
 

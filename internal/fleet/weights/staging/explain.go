@@ -58,7 +58,7 @@ func (s *Stager) Explain(id gang.ID, reason *gang.WaitReason) {
 	case g.obstacle == noCache:
 		parts = []string{fmt.Sprintf("too few nodes can store %s (%s)", g.pins, weights.FormatBytes(g.pins.Bytes()))}
 		if len(problems) == 0 {
-			problems = []string{"increase their weights_max_mib, or upgrade their gangd-driver"}
+			problems = []string{"increase their weights_max_mib"}
 		}
 	case len(parts) == 0:
 		parts = []string{fmt.Sprintf("waiting to download %s", g.pins)}

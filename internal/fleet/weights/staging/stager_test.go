@@ -169,11 +169,11 @@ func TestImpossibleVersionsFailTheirGangs(t *testing.T) {
 	}
 }
 
-func TestAnOldDriverGetsNoPinnedGang(t *testing.T) {
+func TestANodeWithoutACacheGetsNoPinnedGang(t *testing.T) {
 	f := newFixture(t, 10<<30)
-	f.join("old")
+	f.join("uncached")
 	f.submit(model)
-	f.waitsWith("too few nodes can store wan@aaaaaaaaaaaa (4.0 GiB); increase their weights_max_mib, or upgrade their gangd-driver")
+	f.waitsWith("too few nodes can store wan@aaaaaaaaaaaa (4.0 GiB); increase their weights_max_mib")
 }
 
 func TestANewNodePrefetchesWhatIsInUse(t *testing.T) {

@@ -86,7 +86,7 @@ func (Image) PrepareRun(_ context.Context, d *launch.RunDraft) error {
 func readImage(files *cache.Lease, c *container.Config) (config catalog.ImageConfig, err error) {
 	dir := filepath.Join(files.Dir, catalog.TenantImageDir)
 	text, err := os.ReadFile(filepath.Join(dir, catalog.ImageConfigFile))
-	if errors.Is(err, fs.ErrNotExist) { // a template's image, as releases stored it
+	if errors.Is(err, fs.ErrNotExist) { // a template's image, as releases up to 0.3 stored it
 		if c.SIF, err = container.ReadSIF(filepath.Join(files.Dir, catalog.ImageFile)); err == nil {
 			config.Env = c.SIF.Env
 		}

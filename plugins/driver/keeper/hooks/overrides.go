@@ -64,7 +64,7 @@ func checkOverrides(d *launch.LaneDraft, run *linkpb.Run) (*gang.Overrides, erro
 	if d.Task.User.Privileged() {
 		return nil, errors.New("forbidden override: the template's user is root or in the root group")
 	}
-	if d.Lane.Container == nil && o.NeedsMounts(false) && !launch.HasTree(d.Lane, o) {
+	if d.Lane.Container == nil && o.NeedsMounts() && !launch.HasTree(d.Lane, o) {
 		return nil, errors.New("volume destinations, /local, /alloc and /secrets need a template without a launcher, and a Nomad client that runs as root: " +
 			"use /run/gangd-volumes/SOURCE and ${NOMAD_TASK_DIR}")
 	}
