@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -24,13 +23,13 @@ func TestHungStore_LaneClosesAndItsLogFollows(t *testing.T) {
 	}
 	resume := blobtest.Hang(t, l.blobDir)
 	c := l.task("serve", "")
-	l.start(c)
-	l.admit(time.Minute)
-	l.await("that it is ready", isReady)
-	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
+	run := &linkpb.Run{
 		Gang: "sea-1", Attempt: 1, World: 2, Peers: []string{"127.0.0.1", "127.0.0.1"}, Params: []byte(`{"do":"crash"}`),
 		BlobUrl: blob.WithID("file://"+l.blobDir, id), LogPrefix: "logs/",
-	}}})
+	}
+	l.openFor(c, run)
+	l.await("that it is ready", isReady)
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}})
 	l.await("that the lane has closed", isClosed)
 	l.wait(c.ID)
 	l.destroy(c.ID)

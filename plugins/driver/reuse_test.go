@@ -143,18 +143,11 @@ func TestReset_RetiresALaneWhoseMemoryIsHeld(t *testing.T) {
 	}
 }
 
-// A released leader gives an idle lane its next order without admitting it again.
-func TestReset_ClosesWithoutAdmission(t *testing.T) {
-	for _, prefetch := range []bool{false, true} {
-		l := newLab(t)
-		c := l.reusableLane("")
-		l.runScript(1, "true")
-		if next := l.scriptRun(2, "true"); prefetch {
-			l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Prefetch{Prefetch: next}})
-		} else {
-			l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: next}})
-		}
-		l.await("that the lane has closed", isClosed)
-		l.destroy(c.ID)
-	}
+// A lane that was reset has none of the next gang's files until it is admitted for that gang.
+func TestReset_RefusesARunWithoutAdmission(t *testing.T) {
+	l := newLab(t)
+	l.reusableLane("")
+	l.runScript(1, "true")
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: l.scriptRun(2, "true")}})
+	l.await("a refusal", func(r *linkpb.KeeperReport) bool { return r.GetRefused() != nil })
 }

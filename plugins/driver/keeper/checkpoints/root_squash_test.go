@@ -64,8 +64,14 @@ func TestRootSquash_WorksInTheUsersOwnDirectory(t *testing.T) {
 		return
 	}
 	uploaded := make(chan machine.Uploaded, 1)
-	u := sharedUploader(dir, func(e machine.Event) {
-		if e, is := e.(machine.Uploaded); is {
+	var u *Uploader
+	u = sharedUploader(dir, func(e machine.Event) {
+		switch e := e.(type) {
+		case machine.SaveObserved:
+			if e.Written && e.Waiting == "" {
+				u.Release(machine.Release{Version: e.Version})
+			}
+		case machine.Uploaded:
 			uploaded <- e
 		}
 	})
