@@ -346,7 +346,7 @@ func withModels(t *testing.T, policy scheduler.Policy) []byte {
 	rules := rules
 	rules.Levels, rules.Models, rules.Policy = []string{"spine", "leaf"}, []scheduler.Model{{Name: "wan", MinWarm: 1}}, policy
 	wan := func(g *scheduler.Gang) {
-		g.Spec.Model, g.Spec.Training, g.Spec.RunAs, g.Spec.DefaultMaxRun = "wan", true, "acme", true
+		g.Spec.Model, g.Spec.RunAs, g.Spec.DefaultMaxRun = "wan", "acme", true
 		g.Spec.Timeouts = gang.HangTimeouts{Start: time.Hour, Step: time.Minute, Finish: time.Hour}
 		retain := time.Hour
 		g.Spec.Checkpoint = &gang.Checkpoint{StallTimeout: time.Minute, Retain: &retain, ResumeFrom: "earlier-00000000"}
