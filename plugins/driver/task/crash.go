@@ -26,9 +26,12 @@ const (
 	maxCrashCauseBytes = 120
 )
 
-// crashCause matches the first line that the Go runtime prints for a panic, a fatal error or a
-// fatal signal. The keeper's own lines begin with a time.
-var crashCause = regexp.MustCompile(`^(panic|fatal error|SIG[A-Z]+): `)
+var (
+	// crashCause matches the first line that the Go runtime prints for a panic, a fatal error or a fatal signal.
+	crashCause = regexp.MustCompile(`^(panic|fatal error|SIG[A-Z]+): `)
+	// logEntry matches the start of a message of the keeper itself.
+	logEntry = regexp.MustCompile(`^\d{4}-\d\d-\d\dT\S+ \[[A-Z]+\] `)
+)
 
 // reportCrash reports whether the dead keeper of a lane has crashed. If so, it saves the
 // stack trace outside the lane's directory, and returns a message for the gang's status.
@@ -61,17 +64,25 @@ func reportCrash(dir lane.Dir) (message string, crashed bool) {
 func crashReportName(laneName string) string { return "crash-" + laneName + ".log" }
 
 // findCrash returns the first line of a crash and its offset in the log, or "" if there is none.
+//
+// A crash follows the keeper's last message. An earlier match is part of a message, which can
+// quote several lines of a program, even that of another tenant in a warm lane.
 func findCrash(log io.Reader) (cause string, offset int64) {
 	lines := bufio.NewReader(log)
+	var position int64
 	for {
 		line, err := lines.ReadString('\n')
-		if crashCause.MatchString(line) {
-			return strings.TrimSpace(line), offset
+		switch {
+		case logEntry.MatchString(line):
+			cause = ""
+		case cause == "" && crashCause.MatchString(line):
+			cause = strings.TrimSpace(line)
+			offset = position
 		}
 		if err != nil {
-			return "", 0
+			return cause, offset
 		}
-		offset += int64(len(line))
+		position += int64(len(line))
 	}
 }
 

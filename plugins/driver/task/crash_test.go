@@ -66,6 +66,17 @@ func TestReportCrash_IgnoresAProgramsPanic(t *testing.T) {
 	}
 }
 
+func TestReportCrash_IgnoresTheLinesOfAnEarlierMessage(t *testing.T) {
+	const earlier = "2027-01-08T05:00:00.000Z [INFO]  keeper: Gang a failed: bad_params:\npanic: another tenant's text\n" + keeperLogLine
+	if message, crashed := reportCrash(laneWithLog(t, t.TempDir(), "task", earlier)); crashed {
+		t.Errorf("without a crash: got %q", message)
+	}
+	message, _ := reportCrash(laneWithLog(t, t.TempDir(), "task", earlier+"panic: real\n"))
+	if !strings.HasPrefix(message, "keeper crashed: panic: real;") {
+		t.Errorf("with a crash: got %q", message)
+	}
+}
+
 func TestReportCrash_IsBounded(t *testing.T) {
 	stateDir := t.TempDir()
 	log := strings.Repeat(keeperLogLine, 1000) + "panic: " + strings.Repeat("long ", 100_000)
