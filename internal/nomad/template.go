@@ -333,7 +333,7 @@ func (r *reviewer) task(group string, t *api.Task) {
 		if park, memory := settings.ParkBytes>>20, need(t.Resources).MemoryMiB; park > 0 && park >= int64(memory) {
 			r.fault(where+" > config", "park_memory: %dMiB must be less than the task's memory of %dMiB, which includes it: raise resources.memory", park, memory)
 		}
-		if problem := taskconfig.ImageEnvProblem(t.Env); problem != "" && settings.RunsImages {
+		if problem := taskconfig.ImageEnvProblem(t.Env); problem != "" && settings.Image != "" {
 			r.fault(where+" > env", "%s", problem)
 		}
 		for _, f := range faults {

@@ -22,7 +22,7 @@ func TestCheckTemplate_ApptainerVariables(t *testing.T) {
 		{image, "APPTAINER_OVERLAY", "replace APPTAINER_OVERLAY" + toVolumes},
 		{image, "APPTAINERENV_HF_HOME", "rename APPTAINERENV_HF_HOME to HF_HOME in env"},
 		{image, "SINGULARITYENV_HF_HOME", "rename SINGULARITYENV_HF_HOME to HF_HOME in env"},
-		{gangsImage, "APPTAINER_BIND", "replace APPTAINER_BIND" + toVolumes},
+		{gangsImage, "APPTAINER_BIND", ""}, // the driver refuses only the gangs that bring an image
 		{image, "APPTAINER_NO_MOUNT", ""},
 		{launcher, "APPTAINER_BIND", ""},
 		{nil, "APPTAINERENV_HF_HOME", ""},

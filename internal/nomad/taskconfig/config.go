@@ -173,8 +173,6 @@ type Settings struct {
 	Launcher     bool
 	RunAsTenant  bool
 	Isolation    gang.Isolation
-	// RunsImages is true if the template has an image, or lets gangs bring one.
-	RunsImages bool
 	// ParkBytes is 0 if lanes park no models.
 	ParkBytes int64
 	// StopTimeout is 0 for the default limits.
@@ -207,8 +205,7 @@ func (c Config) Settings() (Settings, []Fault) {
 	s.Image, s.Launcher = c.Image, len(c.Launcher) > 0
 	s.Isolation = c.Isolation()
 	check("image", c.imageProblem())
-	s.RunsImages = c.Image != "" || slices.Contains(c.AllowOverrides, gang.OverrideImage)
-	if s.RunsImages {
+	if c.Image != "" { // for a gang's own image, the driver checks it, so that the template's other gangs still run
 		check("env", ImageEnvProblem(c.Env))
 	}
 	var problem string
