@@ -62,7 +62,7 @@ func TestCheckpoints_KeepEveryValue(t *testing.T) {
 			must(t, err)
 			for i, shard := range manifest.Shards {
 				if shard.Name == "tree" {
-					requireValues(t, shard.Key, read(t, blobs, shard.Key), trees[i])
+					requireRecordValues(t, shard.Key, "tree", read(t, blobs, shard.Key), trees[i])
 				}
 			}
 		}

@@ -25,7 +25,7 @@ var removedNames = map[string][]string{
 
 // droppedFields are the stored JSON fields that the current version ignores, because nothing depends on their values.
 // An entry is the end of a field's path, without array indexes. In a Consul record, the path starts with the kind of its key,
-// and in a checkpoint's manifest with "manifest". Fixtures keep these fields, so entries stay forever.
+// and in a checkpoint with "manifest" or "tree". Fixtures keep these fields, so entries stay forever.
 var droppedFields = []string{
 	"attempts.earlier_losses",
 	"lanes.host_mounts",
@@ -38,5 +38,6 @@ var droppedFields = []string{
 	"saved.trees",
 	"spec.training",
 	"specs.training",
+	"tree.writer",
 	"unfenced.gone_at",
 }

@@ -23,7 +23,7 @@ func (a *agent) handOverInOutages(ctx context.Context) {
 		before = own
 		var successors []handover.Outages
 		if own != (handover.Outages{}) && a.loop.Leading() {
-			successors = successorOutages(a.otherStatuses(ctx), a.version, a.storeID.get())
+			successors = successorOutages(a.otherStatuses(ctx), a.storeID.get())
 		}
 		if timer.Due(time.Now(), own, successors) {
 			a.loop.HandOver(fmt.Sprintf("this agent cannot use %s, but another agent can", own))
@@ -43,10 +43,10 @@ func (a *agent) otherStatuses(ctx context.Context) (others []doctor.ConfigStatus
 	return others
 }
 
-// successorOutages trusts only agents of this version, because earlier ones do not publish every outage.
-func successorOutages(statuses []doctor.ConfigStatus, version, storeID string) (outages []handover.Outages) {
+// successorOutages returns the outages of the agents that use the same blob store.
+func successorOutages(statuses []doctor.ConfigStatus, storeID string) (outages []handover.Outages) {
 	for _, s := range statuses {
-		if s.Version == version && s.StoreID == storeID {
+		if s.StoreID == storeID {
 			outages = append(outages, handover.Outages{BlobStore: s.StoreError != "", Nomad: s.NomadUnreachable})
 		}
 	}

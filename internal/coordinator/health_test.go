@@ -16,7 +16,11 @@ import (
 
 // answerCheck models a driver plugin. A node's address is its ID.
 func (w *world) answerCheck(c msg.CheckNode) {
-	n := w.nodes[slices.IndexFunc(w.nodes, func(n *simNode) bool { return slices.Contains(n.uuids, c.UUID) })]
+	i := slices.IndexFunc(w.nodes, func(n *simNode) bool { return slices.Contains(n.uuids, c.UUID) })
+	if i < 0 { // the test only reports this node
+		return
+	}
+	n := w.nodes[i]
 	answer := msg.NodeChecked{UUIDs: n.uuids, ID: c.ID}
 	for _, peer := range c.Peers {
 		answer.Reached = append(answer.Reached, n.id != w.isolated && peer != w.isolated)
@@ -30,7 +34,7 @@ func (w *world) answerCheck(c msg.CheckNode) {
 func checkedWorld(t *testing.T, nodes int) *world {
 	w := ready(t, 7, nodes, 4)
 	for _, n := range w.nodes {
-		w.tell(msg.DriverUp{UUIDs: n.uuids, Checks: true, Address: n.id})
+		w.tell(msg.DriverUp{UUIDs: n.uuids, Address: n.id})
 	}
 	return w
 }

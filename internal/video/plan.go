@@ -23,8 +23,7 @@ type Plan struct {
 	Tier    string `json:"tier"`
 	Frames  int    `json:"frames"`
 	Steps   int    `json:"steps"`
-	// FPS is 0 in older records: use FrameRate.
-	FPS int `json:"fps,omitempty"`
+	FPS     int    `json:"fps,omitempty"`
 	// Inputs holds the scalar inputs and the defaults by name. Renamed maps names to params where they differ.
 	Inputs  map[string]json.RawMessage `json:"inputs,omitempty"`
 	Renamed map[string]string          `json:"renamed,omitempty"`

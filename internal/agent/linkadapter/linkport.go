@@ -92,7 +92,7 @@ func driverUp(e link.DriverHello) msg.DriverUp {
 	up.Disk = diskPressure(hello.DiskPressure)
 	up.HungMounts = hello.HungMounts
 	up.Certificate, up.CA = validity(hello.Certificate), validity(hello.Ca)
-	if up.Checks = hello.Checks; up.Checks && len(hello.Address) <= maxHostName {
+	if len(hello.Address) <= maxHostName {
 		up.Address = hello.Address
 	}
 	if hello.ClockMillis != 0 {

@@ -55,12 +55,10 @@ func (p *Probes) send(checks []msg.CheckNode) {
 	}
 }
 
-// DriverUp enables the blob store check of a host whose plugin supports it.
+// DriverUp enables the blob store check of a host.
 func (p *Probes) DriverUp(in msg.DriverUp) {
-	if in.Checks && len(in.UUIDs) > 0 {
+	if len(in.UUIDs) > 0 {
 		p.store.Connected(in.UUIDs[0])
-	} else {
-		p.DriverDown(in.UUIDs)
 	}
 }
 

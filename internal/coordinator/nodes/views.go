@@ -90,8 +90,7 @@ type Driver struct {
 	Uploading bool
 	// UploadsFailing is true while it retries a failed upload.
 	UploadsFailing bool
-	// Checks is true if the plugin answers the leader's checks. Address is where ranks reach the host.
-	Checks  bool
+	// Address is where ranks reach the host.
 	Address string
 	// Certificate and CA are those with which it connects.
 	Certificate, CA auth.Validity

@@ -127,7 +127,7 @@ func (n *node) startPlugins() {
 // hello says what the driver plugin says of its node.
 func (n *node) hello(st *stream) {
 	hello := &linkpb.NodeHello{Protocol: link.Protocol, GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice, Live: n.liveLanes(), Problem: n.problem}
-	hello.Checks, hello.Address = n.w.site.nodeChecks, n.id
+	hello.Address = n.id
 	n.driver.say(st, func() { st.server.hear(link.DriverHello{Hello: hello}) })
 	n.reportCache(st)
 }

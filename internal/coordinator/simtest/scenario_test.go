@@ -46,7 +46,6 @@ func newScenario(w *world, repaired bool) *scenario {
 	w.calm()
 	w.users.unattended = true
 	w.site = site{
-		nodeChecks:       true,
 		reliableSwitches: true,
 		killGrace:        25 * time.Second,
 		stepTime:         700 * time.Millisecond,

@@ -4,8 +4,6 @@ import "time"
 
 // site describes the installation. The zero value has local disks, working templates and no node checks.
 type site struct {
-	// nodeChecks is true if driver plugins answer the leader's blob store checks and network probes.
-	nodeChecks bool
 	// reliableSwitches is true if model switches never fail at random.
 	reliableSwitches bool
 	// killGrace is the kill_grace of the template "script", and stepTime the duration of every step. Zero selects the defaults.

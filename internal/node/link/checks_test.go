@@ -16,7 +16,7 @@ func TestOrderCheck_SlowCheckDelaysNoOther(t *testing.T) {
 		t.Error("a check for an unknown host was accepted")
 	}
 	node := Node{
-		Hello: func() *linkpb.NodeHello { return &linkpb.NodeHello{GpuUuids: []string{"GPU-0"}, Checks: true} },
+		Hello: func() *linkpb.NodeHello { return &linkpb.NodeHello{GpuUuids: []string{"GPU-0"}} },
 		Check: func(ctx context.Context, c *linkpb.Check) *linkpb.CheckResult {
 			if c.BlobUrl != "" {
 				<-ctx.Done()

@@ -29,7 +29,7 @@ type ClientConfig struct {
 	Resolver    Resolver
 	Credentials Credentials
 	Log         hclog.Logger
-	// Exec is required of a keeper with the capability "exec".
+	// Exec serves the sessions of a keeper.
 	Exec ExecHandler
 	// DialRelay connects a keeper to the Relay of its driver plugin. It may be nil.
 	DialRelay func() (net.Conn, error)
@@ -305,7 +305,7 @@ type Node struct {
 	Changed <-chan struct{}
 	// Cache is optional.
 	Cache Cache
-	// Check carries out a check, and may block. It is required if the hello offers checks.
+	// Check carries out a check, and may block.
 	Check func(context.Context, *linkpb.Check) *linkpb.CheckResult
 	// Decode is required if the hello offers decoders.
 	Decode DecodeFunc
@@ -334,7 +334,9 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 	}
 	pump := func(ctx context.Context, sendReport func(*linkpb.NodeReport) error) error {
 		hello := func() *linkpb.NodeReport {
-			return &linkpb.NodeReport{Hello: n.Hello(), Cache: encodeReport(cache.Report())}
+			hello := proto.CloneOf(n.Hello())
+			helloToRelease05(hello)
+			return &linkpb.NodeReport{Hello: hello, Cache: encodeReport(cache.Report())}
 		}
 		var requested time.Time
 		send := func(report *linkpb.NodeReport) error {

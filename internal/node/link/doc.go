@@ -21,7 +21,7 @@ const Protocol = gang.LinkProtocol
 
 // Times of the link. A host is silent when none of its processes was heard for SilentAfter, which
 // allows a heartbeat to be 0.4 s late. Lease is how long a keeper waits for a leader before it
-// applies its run's limits itself. It outlasts a failover, and is the least lost_after.
+// applies its run's limits itself. It outlasts a failover, so that one pauses no run.
 const (
 	BeatInterval  = 500 * time.Millisecond
 	SilentAfter   = 900 * time.Millisecond

@@ -27,6 +27,9 @@ func announceToRelease05(admit *linkpb.Admit) {
 	}
 }
 
+// helloToRelease05 tells an agent of 0.5 that the driver plugin answers its checks.
+func helloToRelease05(hello *linkpb.NodeHello) { hello.Checks = true }
+
 // readRelease05 completes the request of a keeper of 0.5.
 func readRelease05(admit *linkpb.Admit) {
 	if slices.Contains(admit.Capabilities, release05Reset) {

@@ -8,9 +8,6 @@ import (
 	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
-// HandlesAttribute is the node attribute of a driver that runs handles.
-const HandlesAttribute = "driver.gang.handles"
-
 // HandleMarker is the attribute that makes a task a handle, and not a lane.
 const HandleMarker = "gpus"
 

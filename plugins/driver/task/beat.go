@@ -49,7 +49,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
-			Problem: d.check.result(), Live: liveOrUnflushedLanes(c.StateDir), Checks: true, Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
+			Problem: d.check.result(), Live: liveOrUnflushedLanes(c.StateDir), Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
 			Certificate: validity(tlsconfig.ChainValidity(c.CertFile)), Ca: validity(tlsconfig.CAValidity(c.CAFile)), Decoders: decoders.Load(),
 			Shutdown: announcedShutdown(c.StateDir), DiskPressure: d.disk.Report(), UploadsFailing: spool.Failing(c.StateDir),
 			HungMounts: mounts.Hung(),

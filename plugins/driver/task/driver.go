@@ -95,10 +95,9 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 	fingerprint := plugin.Fingerprint{
 		Health: plugin.HealthHealthy, Description: "Healthy",
 		Attributes: map[string]plugin.Attribute{
-			"driver.gang":               plugin.BoolAttribute(true),
-			"driver.gang.version":       plugin.StringAttribute(d.version),
-			taskconfig.HandlesAttribute: plugin.BoolAttribute(true),
-			"driver.gang.cgroup":        plugin.StringAttribute(cgroup.Detect().Mode()),
+			"driver.gang":         plugin.BoolAttribute(true),
+			"driver.gang.version": plugin.StringAttribute(d.version),
+			"driver.gang.cgroup":  plugin.StringAttribute(cgroup.Detect().Mode()),
 
 			taskconfig.PrivateNetworkAttribute: supported(process.CheckPrivateNetwork()),
 			gang.ImagesAttribute:               supported(container.Check(d.node().WeightsDir, d.node().AllocDir)),

@@ -650,7 +650,7 @@ type NodeHello struct {
 	Problem string `protobuf:"bytes,60,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Absent if the plugin cannot read its state directory.
 	Live *LiveLanes `protobuf:"bytes,80,opt,name=live,proto3" json:"live,omitempty"`
-	// Whether the plugin answers Check.
+	// Always true, for release 0.5.
 	Checks bool `protobuf:"varint,90,opt,name=checks,proto3" json:"checks,omitempty"`
 	// The host at which ranks on other nodes reach this one; empty while it is unknown.
 	// It has a port for probes if the node sets port_range.
@@ -1231,7 +1231,6 @@ type NodeOrder_Downloads struct {
 }
 
 type NodeOrder_Check struct {
-	// Sent only to nodes whose hello sets checks.
 	Check *Check `protobuf:"bytes,80,opt,name=check,proto3,oneof"`
 }
 

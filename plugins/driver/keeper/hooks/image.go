@@ -119,7 +119,7 @@ func chooseUser(c *container.Config, image catalog.ImageConfig, job *gang.Jobspe
 	case named == "" && c.SIF != nil, named != "" && named == run.GetRunAs():
 		c.Home = cmp.Or(image.Home, "/root")
 	case run.GetSubordinateIds() <= gang.FirstSubordinateID:
-		return errors.New("an earlier release accepted the gang, and cannot apply the image's user: upgrade all agents, and submit it again")
+		return errors.New("an earlier release accepted the gang, and cannot apply the image's user: submit it again")
 	default:
 		c.HostUser, c.User, c.SubordinateIDs = false, cmp.Or(named, image.User), int(run.GetSubordinateIds())
 	}

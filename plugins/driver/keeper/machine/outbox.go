@@ -84,10 +84,6 @@ func (o *outbox) tellIdle(kind TellKind, format string, args ...any) {
 	o.do(Tell{Message: message + suffix, Kind: kind})
 }
 
-// describeOwner is empty if the leader does not send the tier.
 func describeOwner(run *linkpb.Run) string {
-	if run.GetTier() == "" {
-		return ""
-	}
 	return fmt.Sprintf(" for tenant %s in tier %s", run.GetTenant(), run.GetTier())
 }

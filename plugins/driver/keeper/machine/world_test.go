@@ -18,9 +18,9 @@ import (
 func TestWhatGangdIsToldOfRanks(t *testing.T) {
 	oom := Said{Message: runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom", Message: "no room"}}}
 	for processes, want := range map[string]string{
-		taskconfig.PerGPU: "Gang sea-1 attempt 1 started (member 1, ranks 4-7); stage 7; step 7; error 7; rank 7 failed (oom): no room; " +
+		taskconfig.PerGPU: "Gang sea-1 attempt 1 started (member 1, ranks 4-7) for tenant acme in tier production; stage 7; step 7; error 7; rank 7 failed (oom): no room; " +
 			"exit 7; rank 7 was killed by SIGKILL",
-		taskconfig.PerNode: "Gang sea-1 attempt 1 started (member 1, rank 1); stage 1; step 1; error 1; rank 1 failed (oom): no room; " +
+		taskconfig.PerNode: "Gang sea-1 attempt 1 started (member 1, rank 1) for tenant acme in tier production; stage 1; step 1; error 1; rank 1 failed (oom): no room; " +
 			"exit 1; rank 1 was killed by SIGKILL",
 	} {
 		c := laneOf4(processes)
@@ -101,7 +101,7 @@ func handed(t *testing.T, c lane.Config, order *linkpb.Run) (*Machine, *linkpb.R
 // memberOf is the order to one member of a gang of 2 members with 4 GPUs each,
 // as gangd gives it.
 func memberOf(member uint32) *linkpb.Run {
-	r := &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: member, FirstRank: 4 * member, World: 8,
+	r := &linkpb.Run{Gang: "sea-1", Attempt: 1, Tenant: "acme", Tier: "production", Member: member, FirstRank: 4 * member, World: 8,
 		Peers: []string{"a", "a", "a", "a", "b", "b", "b", "b"}}
 	if member > 0 {
 		r.MasterAddress, r.MasterPort = "a", 29500
