@@ -231,6 +231,9 @@ func (f *follower) apply(u update) bool {
 		g.Progress = u.Progress
 	}
 	if u.Gang != nil {
+		if g.missedStop(*u.Gang) {
+			f.say(g, "last attempt ended: "+u.Gang.Why)
+		}
 		if g.missedLaunch(*u.Gang) {
 			f.say(g, "launching on "+placementText(*u.Gang))
 		}
@@ -254,6 +257,12 @@ func (f *follower) apply(u update) bool {
 	f.plainProgress(g)
 	f.plainDownload(g)
 	return false
+}
+
+// missedStop reports whether a gang has restarted without a line about the cause, because events are coalesced.
+func (g *followed) missedStop(next client.Gang) bool {
+	active := g.State == client.Launching || g.State == client.Running || g.State == client.Finishing
+	return active && next.Attempt > g.Attempt && next.Why != "" && overcome(next)
 }
 
 // missedLaunch reports whether a gang has launched without a line about it, because events are coalesced.

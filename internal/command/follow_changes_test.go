@@ -40,6 +40,28 @@ func TestFollower_PrintsAReasonThatChangesInMoreThanItsNumbers(t *testing.T) {
 	}
 }
 
+func TestFollower_SaysOnceWhyAGangRestarted(t *testing.T) {
+	const why = "keeper crashed"
+	running := client.Gang{ID: "sea", State: client.Running, Attempt: 1}
+	recovering := client.Gang{ID: "sea", State: client.Recovering, Attempt: 1, Why: why}
+	launching := client.Gang{ID: "sea", State: client.Launching, Attempt: 2, Why: why}
+	runningAgain := client.Gang{ID: "sea", State: client.Running, Attempt: 2, Why: why}
+	for name, seen := range map[string][]client.Gang{
+		"every state":          {running, recovering, launching, runningAgain},
+		"without the recovery": {running, launching, runningAgain},
+		"only the new attempt": {running, runningAgain},
+	} {
+		var out strings.Builder
+		f := followOne(&out)
+		for _, g := range seen {
+			f.apply(update{id: "sea", Update: client.Update{Gang: &g}})
+		}
+		if strings.Count(out.String(), why) != 1 {
+			t.Errorf("%s:\n%s", name, &out)
+		}
+	}
+}
+
 func TestFollower_SaysWhyAnArrayWaitsUntilAnElementStarts(t *testing.T) {
 	waiting := client.Gang{State: client.Queued, Reason: "too few usable nodes qualify"}
 	for first, want := range map[client.State]bool{client.Succeeded: true, client.Running: false} {
