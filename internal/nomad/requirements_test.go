@@ -96,14 +96,14 @@ func TestSharedGroupsNeedANomadThatPinsByID(t *testing.T) {
 	}
 }
 
-func TestRequirements_StopTimeoutAndPrivateNetwork(t *testing.T) {
+func TestRequirements_PrivateNetwork(t *testing.T) {
 	const attribute = "driver.gang.private_network"
 	nodes := []map[string]string{nil, {attribute: "no user namespaces"}, {attribute: "true"}}
 	for _, c := range []struct {
 		name      string
 		value     any
 		firstNode int
-	}{{"kill_grace", "1s", 0}, {"stop_timeout", "30s", 1}, {"private_network", false, 1}, {"private_network", true, 2}} {
+	}{{"kill_grace", "1s", 0}, {"private_network", false, 0}, {"private_network", true, 2}} {
 		job := gangTemplate()
 		job.TaskGroups[0].Tasks[0].Config[c.name] = c.value
 		r := feasibility.Requirements{Datacenters: []string{"*"}, Constraints: requirements(job, job.TaskGroups[0]).Constraints}

@@ -36,7 +36,7 @@ func (f Facts) configuration() (out []Finding) {
 		add := func(problem, do string) { out = append(out, Finding{Where: name, Problem: problem, Do: do}) }
 		status := f.Consul.Configs[name]
 		if status.ReloadError != "" {
-			add("the last reload failed: "+status.ReloadError, "see the agent's log, correct the file and send SIGHUP; the previous configuration is in force")
+			add("the last reload failed: "+status.ReloadError, "run `gangd validate` on the agent's files, correct them and send SIGHUP; the previous configuration is in force")
 		}
 		if len(status.NeedRestart) > 0 {
 			add("changed settings need a restart: "+strings.Join(status.NeedRestart, ", "), "restart the agent, or revert them and send SIGHUP")

@@ -29,7 +29,7 @@ const noEffect = "Delete it: it had no effect."
 var settings = []Setting{
 	{Name: "images", Block: true, Instead: noEffect},
 	{Parent: "limits", Name: "node_timeout",
-		Instead: "Set lost_after in each tier block instead, to at least 5s."},
+		Instead: "Set lost_after in a tier block for each tier instead, including the built-in ones, to at least 5s."},
 	{Parent: "tenant", Name: "private_storage", Instead: noEffect},
 	{Parent: "tenant_defaults", Name: "private_storage", Instead: noEffect},
 	{Parent: "tier", Name: "restart_unfenced",

@@ -96,7 +96,7 @@ func TestWhatEachProcessIsTold(t *testing.T) {
 func handed(t *testing.T, c lane.Config, order *linkpb.Run) *linkpb.Run {
 	t.Helper()
 	m := machine.New(c, t0)
-	m.Apply(t0, machine.Ordered{Order: &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{}}})
+	m.Apply(t0, machine.Ordered{Order: &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: &linkpb.Admitted{OpenedFor: order}}}})
 	for local := range c.Ranks() {
 		m.Apply(t0, machine.Said{Local: local, Message: runner.Ready{}})
 	}
