@@ -46,7 +46,7 @@ func lead(t *testing.T, stored map[string][]byte) Inheritance {
 	}
 	next, err := Reconcile(records(stored), upgradedAt.Add(time.Minute))
 	if err != nil || len(next.Repairs) > 0 {
-		t.Errorf("the next leader has error %v, and repairs %s", err, next.Repairs)
+		t.Errorf("the next leader has error %v, and repairs %v", err, next.Repairs)
 	}
 	return found
 }
