@@ -107,21 +107,18 @@ func (k *keeper) thaw() {
 
 // Neither silence shorter than lost_after nor an outage of the agents restarts a running gang.
 func TestSilence_RestartsNothing(t *testing.T) {
-	counts := make(map[string]int)
-	for _, seed := range []uint64{1, 2, 3, 4, 6, 7, 8, 9, 13, 17} {
+	const minSeeds, maxSeeds = 10, 200 // about one seed in 16 resumes a writer
+	unseen := []string{"nodes isolated", "all agents stopped", "writes that wait for the leader", "writers resumed"}
+	for seed := uint64(1); seed <= minSeeds || len(unseen) > 0; seed++ {
+		if seed > maxSeeds {
+			t.Fatalf("never simulated: %q", unseen)
+		}
 		w := newWorld(seed, planted{})
 		w.calm()
 		if broken := w.breaks(w.runWithSilence); broken != "" {
 			t.Fatalf("seed %d: %s\n%s", seed, broken, w.story.tail())
 		}
-		for what, n := range w.counts {
-			counts[what] += n
-		}
-	}
-	for _, what := range []string{"nodes isolated", "all agents stopped", "writes that wait for the leader", "writers resumed"} {
-		if counts[what] == 0 {
-			t.Errorf("never simulated: %s", what)
-		}
+		unseen = slices.DeleteFunc(unseen, func(what string) bool { return w.counts[what] > 0 })
 	}
 }
 
