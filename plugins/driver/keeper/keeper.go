@@ -107,7 +107,7 @@ type keeper struct {
 
 // Main is the life of a keeper's process. It returns the exit code.
 func Main(directory string) int {
-	log := hclog.New(&hclog.LoggerOptions{Name: "keeper", Level: hclog.Info, Output: os.Stderr})
+	log := newLogger(os.Stderr)
 	// Nothing that happens to terminals, pipes or parents ends a keeper.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGHUP)
 	dir := lane.Dir(filepath.Clean(directory))

@@ -65,8 +65,8 @@ func crashReportName(laneName string) string { return "crash-" + laneName + ".lo
 
 // findCrash returns the first line of a crash and its offset in the log, or "" if there is none.
 //
-// A crash follows the keeper's last message. An earlier match is part of a message, which can
-// quote several lines of a program, even that of another tenant in a warm lane.
+// A crash follows the keeper's last message. An earlier match is part of a message: a keeper of release
+// 0.5 does not indent the lines that it quotes from a program, which may be another tenant's.
 func findCrash(log io.Reader) (cause string, offset int64) {
 	lines := bufio.NewReader(log)
 	var position int64
