@@ -51,6 +51,8 @@ type followed struct {
 	tenths int
 	stage  string
 	ended  bool
+	// stops counts the ended attempts that need no further line.
+	stops int
 	// warning is the last checkpoint warning that was printed.
 	warning string
 	// idleWarning is the last idle warning that was printed.
@@ -89,7 +91,7 @@ func newFollower(t *terminal, c *client.Client, gangs []client.Gang, quiet bool)
 		if g.Array != nil {
 			g.ID, g.Position, g.Progress, g.Reason = g.Array.ID, 0, nil, ""
 		}
-		f.gangs = append(f.gangs, &followed{Gang: g})
+		f.gangs = append(f.gangs, &followed{Gang: g, stops: endedAttempts(g)})
 	}
 	return f
 }
@@ -231,9 +233,7 @@ func (f *follower) apply(u update) bool {
 		g.Progress = u.Progress
 	}
 	if u.Gang != nil {
-		if g.missedStop(*u.Gang) {
-			f.say(g, "last attempt ended: "+u.Gang.Why)
-		}
+		f.explainStop(g, *u.Gang)
 		if g.missedLaunch(*u.Gang) {
 			f.say(g, "launching on "+placementText(*u.Gang))
 		}
@@ -259,10 +259,24 @@ func (f *follower) apply(u update) bool {
 	return false
 }
 
-// missedStop reports whether a gang has restarted without a line about the cause, because events are coalesced.
-func (g *followed) missedStop(next client.Gang) bool {
-	active := g.State == client.Launching || g.State == client.Running || g.State == client.Finishing
-	return active && next.Attempt > g.Attempt && next.Why != "" && overcome(next)
+// explainStop prints why an attempt has ended, if the state that says so was missed because events are coalesced.
+func (f *follower) explainStop(g *followed, next client.Gang) {
+	if endedAttempts(next) <= g.stops {
+		return
+	}
+	g.stops = endedAttempts(next)
+	if overcome(next) && !strings.Contains(changeText(next), next.Why) {
+		f.say(g, "last attempt ended: "+next.Why)
+	}
+}
+
+// endedAttempts counts the attempts that have been stopped, or are being stopped.
+func endedAttempts(g client.Gang) int {
+	switch g.State {
+	case client.Launching, client.Running, client.Finishing, client.Succeeded:
+		return g.Attempt - 1
+	}
+	return g.Attempt
 }
 
 // missedLaunch reports whether a gang has launched without a line about it, because events are coalesced.

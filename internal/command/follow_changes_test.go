@@ -44,10 +44,14 @@ func TestFollower_SaysOnceWhyAGangRestarted(t *testing.T) {
 	const why = "keeper crashed"
 	running := client.Gang{ID: "sea", State: client.Running, Attempt: 1}
 	recovering := client.Gang{ID: "sea", State: client.Recovering, Attempt: 1, Why: why}
+	accepted := client.Gang{ID: "sea", State: client.Queued}
+	requeued := client.Gang{ID: "sea", State: client.Queued, Attempt: 1, Why: why, Reason: "no GPUs are free"}
 	launching := client.Gang{ID: "sea", State: client.Launching, Attempt: 2, Why: why}
 	runningAgain := client.Gang{ID: "sea", State: client.Running, Attempt: 2, Why: why}
 	for name, seen := range map[string][]client.Gang{
-		"every state":          {running, recovering, launching, runningAgain},
+		"every state":          {running, recovering, requeued, launching, runningAgain},
+		"only the queue":       {running, requeued, launching, runningAgain},
+		"no first attempt":     {accepted, runningAgain},
 		"without the recovery": {running, launching, runningAgain},
 		"only the new attempt": {running, runningAgain},
 	} {
