@@ -36,9 +36,8 @@ type Allocation struct {
 	// what happened last.
 	Failed  bool
 	Message string
-	// Invalid tells that the node refused the task's config, before it asked the
-	// driver: the driver's plugin there does not take it, or a variable in it has
-	// no value there.
+	// Invalid is true if the node has refused the task: its config does not fit the driver's schema, a
+	// variable in it has no value there, or it combines an image with Apptainer's variables.
 	Invalid bool
 	// WrongGPUs: the driver refused the GPUs that Nomad assigned.
 	WrongGPUs bool
@@ -88,7 +87,7 @@ func (w *allocationWire) allocation() (Allocation, bool) {
 	for _, task := range w.TaskStates {
 		a.Failed = a.Failed || task.Failed
 		a.WrongGPUs, a.MissingVariable = slices.ContainsFunc(task.Events, taskEvent.wrongGPUs), missingVariable(task.Events)
-		a.Invalid = a.Invalid || slices.ContainsFunc(task.Events, func(e taskEvent) bool { return e.Type == api.TaskFailedValidation })
+		a.Invalid = a.Invalid || slices.ContainsFunc(task.Events, taskEvent.rejectsTemplate)
 	}
 	return a, true
 }

@@ -74,6 +74,14 @@ func (e taskEvent) wrongGPUs() bool {
 	return e.Type == api.TaskDriverFailure && strings.Contains(e.DisplayMessage, taskconfig.WrongGPUs)
 }
 
+// rejectsTemplate reports whether the node has refused the task's config or environment.
+func (e taskEvent) rejectsTemplate() bool {
+	if e.Type == api.TaskDriverFailure {
+		return strings.Contains(e.DisplayMessage, taskconfig.NoApptainer)
+	}
+	return e.Type == api.TaskFailedValidation
+}
+
 var missingVariablePattern = regexp.MustCompile(`^Missing: .*?nomad\.var\.\w+\(([\w/~-]{1,128})`)
 
 // missingVariable returns the variable that the task is waiting for, going by its last event.

@@ -5,6 +5,10 @@ import (
 	"maps"
 	"strings"
 	"testing"
+
+	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
 func TestCheckTemplate_ApptainerVariables(t *testing.T) {
@@ -41,6 +45,17 @@ func TestCheckTemplate_ApptainerVariables(t *testing.T) {
 			if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 				t.Errorf("%v with %s in the %s's env: got %v, want %q", c.config, c.variable, block, err, c.want)
 			}
+		}
+	}
+}
+
+// The template is at fault, so the refusal must not count against the node.
+func TestTaskEvent_ApptainerVariablesRejectTheTemplate(t *testing.T) {
+	refusal := "env: " + taskconfig.ImageEnvProblem(map[string]string{"APPTAINER_BIND": "/data"})
+	for message, want := range map[string]bool{refusal: true, "no space left on device": false} {
+		event := taskEvent{Type: api.TaskDriverFailure, DisplayMessage: message}
+		if got := event.rejectsTemplate(); got != want {
+			t.Errorf("%s: got %t", message, got)
 		}
 	}
 }

@@ -15,6 +15,9 @@ var imageCharacters = regexp.MustCompile(`^[A-Za-z0-9\[][\w.:/@\[\]-]*$`)
 
 const maxImageBytes = 400
 
+// NoApptainer begins the result of ImageEnvProblem. Nomad passes on only the text of a driver's error.
+const NoApptainer = "images do not run under Apptainer"
+
 var (
 	// apptainerMount matches the variables with which Apptainer mounts something in a container.
 	apptainerMount = regexp.MustCompile(`^(APPTAINER|SINGULARITY)_(BIND|BINDPATH|MOUNT|OVERLAY|OVERLAYIMAGE|FUSESPEC|CONFIG_FILE)$`)
@@ -49,5 +52,5 @@ func ImageEnvProblem(env map[string]string) string {
 	if len(remedies) == 0 {
 		return ""
 	}
-	return "images do not run under Apptainer: " + strings.Join(remedies, ", and ")
+	return NoApptainer + ": " + strings.Join(remedies, ", and ")
 }
