@@ -498,6 +498,6 @@ func (c *testCluster) offer(videos string) {
 	file := filepath.Join(c.dir, "gangd-0", "agent.hcl")
 	text, err := os.ReadFile(file)
 	must(c.t, err)
-	text = append(text[:bytes.Index(text, []byte("\nvideos {"))], videos...)
+	text = append(text[:bytes.Index(text, []byte("\nwebhooks {"))], videos...)
 	must(c.t, os.WriteFile(file, text, 0o644))
 }
