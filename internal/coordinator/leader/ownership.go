@@ -42,7 +42,7 @@ func hasRecords(found recovery.Inheritance) bool {
 }
 
 // checkOwnership returns errDisplaced if a term without records must not begin. It runs before
-// the nodes are told of the term.
+// the term is announced to the nodes.
 func (l *Loop) checkOwnership(ctx context.Context, key gang.SealKey, found recovery.Inheritance) error {
 	if hasRecords(found) {
 		return nil
