@@ -2,6 +2,7 @@ package project
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,24 +15,62 @@ import (
 // repositoryVariable matches what git sets for hooks. It would select the wrong repository.
 var repositoryVariable = regexp.MustCompile(`^GIT_(DIR|WORK_TREE|INDEX_FILE|COMMON_DIR)=`)
 
-// unignored returns the sorted names below dir that git tracks or would add. A nested repository is one name.
-func unignored(ctx context.Context, dir string) ([]string, error) {
-	args := []string{"ls-files", "-z", "--cached", "--others", "--exclude-standard"}
-	if !inRepository(dir) { // git applies ignore files only with a repository
-		empty, err := os.MkdirTemp("", "gangd-git-")
-		if err != nil {
-			return nil, err
-		}
-		defer os.RemoveAll(empty)
-		if _, err := git(ctx, empty, "init", "--quiet", "--template="); err != nil {
-			return nil, err
-		}
-		args = append([]string{"--git-dir", filepath.Join(empty, ".git"), "--work-tree", "."}, args...)
+// repository applies git's ignore rules to a directory.
+type repository struct {
+	dir string
+	// empty is a temporary repository if dir is in none, because git applies ignore files only with one.
+	empty string
+}
+
+func openRepository(ctx context.Context, dir string) (repository, error) {
+	if inRepository(dir) {
+		return repository{dir: dir}, nil
 	}
-	out, err := git(ctx, dir, args...)
-	names := strings.FieldsFunc(out, func(r rune) bool { return r == 0 })
+	empty, err := os.MkdirTemp("", "gangd-git-")
+	if err != nil {
+		return repository{}, err
+	}
+	r := repository{dir: dir, empty: empty}
+	if _, err := git(ctx, empty, "", "init", "--quiet", "--template="); err != nil {
+		r.close()
+		return repository{}, err
+	}
+	return r, nil
+}
+
+func (r repository) close() { _ = os.RemoveAll(r.empty) }
+
+// names runs a command whose input and output are names that end in NUL.
+func (r repository) names(ctx context.Context, input string, args ...string) ([]string, error) {
+	if r.empty != "" {
+		args = append([]string{"--git-dir", filepath.Join(r.empty, ".git"), "--work-tree", "."}, args...)
+	}
+	out, err := git(ctx, r.dir, input, args...)
+	return strings.FieldsFunc(out, func(r rune) bool { return r == 0 }), err
+}
+
+// unignored returns the sorted names that git tracks or would add. A nested repository is one name.
+func (r repository) unignored(ctx context.Context) ([]string, error) {
+	names, err := r.names(ctx, "", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 	slices.Sort(names)
 	return slices.Compact(names), err // a file with a merge conflict is listed for each stage
+}
+
+// ignored returns those of the names that an ignore rule excludes.
+func (r repository) ignored(ctx context.Context, names []string) (map[string]bool, error) {
+	var input strings.Builder
+	for _, name := range names {
+		input.WriteString("./" + name + "\x00") // git gives a leading colon a special meaning
+	}
+	matches, err := r.names(ctx, input.String(), "check-ignore", "-z", "--stdin", "--no-index")
+	if exit, failed := errors.AsType[*exec.ExitError](err); failed && exit.ExitCode() == 1 { // none is ignored
+		return nil, nil
+	}
+	ignored := make(map[string]bool)
+	for _, name := range matches {
+		ignored[filepath.Clean(name)] = true
+	}
+	return ignored, err
 }
 
 func isRepository(dir string) bool {
@@ -44,10 +83,11 @@ func inRepository(dir string) bool {
 }
 
 // git also fails on a warning, which is all that git gives for an unreadable directory or ignore file.
-func git(ctx context.Context, dir string, args ...string) (string, error) {
+func git(ctx context.Context, dir, input string, args ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "git", args...)
 	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Stdin = strings.NewReader(input)
 	cmd.Env = append(slices.DeleteFunc(cmd.Environ(), repositoryVariable.MatchString), "LC_ALL=C", "GIT_DISCOVERY_ACROSS_FILESYSTEM=1")
 	out, err := cmd.Output()
 	if text := strings.TrimSpace(stderr.String()); strings.Contains(text, "warning: ") || err != nil && text != "" {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/dirtar"
 )
 
 // maxEntriesShown is how many entries an error about the project's size lists.
@@ -21,6 +22,8 @@ func (t *Tree) checkLimits() error {
 	case len(t.files) > gang.MaxProjectFiles:
 		entries := t.heaviest(func(file) int64 { return 1 }, countText)
 		return fmt.Errorf("%d files exceed the limit of %d. Most are in:\n%s%s", len(t.files), gang.MaxProjectFiles, entries, advice)
+	case len(t.dirs) > dirtar.MaxProjectDirs:
+		return fmt.Errorf("%d empty directories exceed the limit of %d. List their parents in .gitignore", len(t.dirs), dirtar.MaxProjectDirs)
 	case t.bytes > gang.MaxProjectBytes:
 		entries := t.heaviest(file.Size, gang.FormatBytes)
 		return fmt.Errorf("%s of files exceed the limit of %s. The largest are:\n%s%s", gang.FormatBytes(t.bytes), gang.FormatBytes(gang.MaxProjectBytes), entries, advice)

@@ -13,11 +13,12 @@ import (
 	"syscall"
 )
 
-// Tree is the list of a project's files and links.
+// Tree is the list of a project's files, links and empty directories.
 type Tree struct {
 	root  string // absolute, and without links
 	warn  func(format string, args ...any)
 	files []file
+	dirs  []string // those without any of the files
 	bytes int64
 	crlf  []string // scripts with Windows line endings
 	// checked holds the directories that are known not to be links.
@@ -42,6 +43,7 @@ func List(ctx context.Context, dir string, warn func(format string, args ...any)
 	if err := t.list(ctx, "."); err != nil {
 		return nil, err
 	}
+	t.keepEmptyDirs()
 	if err := t.checkLimits(); err != nil {
 		return nil, err
 	}
@@ -57,9 +59,14 @@ func (t *Tree) Names() []string {
 	return names
 }
 
-// list adds the files of the root, or of a repository in it.
+// list adds the files and directories of the root, or of a repository in it.
 func (t *Tree) list(ctx context.Context, dir string) error {
-	names, err := unignored(ctx, filepath.Join(t.root, dir))
+	repo, err := openRepository(ctx, filepath.Join(t.root, dir))
+	if err != nil {
+		return err
+	}
+	defer repo.close()
+	names, err := repo.unignored(ctx)
 	if err != nil {
 		return err
 	}
@@ -79,7 +86,7 @@ func (t *Tree) list(ctx context.Context, dir string) error {
 			t.warn("%q is left out: it is a special file, or a submodule that is not checked out", name)
 		}
 	}
-	return nil
+	return t.listDirs(ctx, repo, dir)
 }
 
 // lstat treats a tracked file as deleted if a link has replaced its directory, as git does.

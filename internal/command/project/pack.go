@@ -48,6 +48,11 @@ func (t *Tree) Pack(ctx context.Context) (parts [][]byte, err error) {
 			return nil, fmt.Errorf("pack %q: %w", f.name, err)
 		}
 	}
+	for _, dir := range t.dirs {
+		if err := archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: dir + "/", Mode: 0o755}); err != nil {
+			return nil, fmt.Errorf("pack %q: %w", dir, err)
+		}
+	}
 	if len(t.crlf) > 0 {
 		t.warn("CRLF line endings break shell scripts and #! lines: run dos2unix on %q (%d in all)", t.crlf[:min(len(t.crlf), 5)], len(t.crlf))
 	}
@@ -102,7 +107,8 @@ func (t *Tree) writeLink(archive *tar.Writer, name string) error {
 		target, _ = filepath.Rel(filepath.Dir(local), resolved) // both are absolute
 	}
 	exact := strings.TrimSuffix(within, "/")
-	if !inside || !slices.ContainsFunc(t.files, func(f file) bool { return f.name == exact || strings.HasPrefix(f.name, within) }) {
+	hasFile := slices.ContainsFunc(t.files, func(f file) bool { return f.name == exact || strings.HasPrefix(f.name, within) })
+	if !inside || !hasFile && !slices.Contains(t.dirs, exact) {
 		t.warn("%q links to %q, which is not uploaded", name, target)
 	}
 	return archive.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target})

@@ -30,25 +30,31 @@ func shell(t *testing.T, script string, stdin []byte) (dir, out string) {
 func TestPack_Content(t *testing.T) {
 	const submodule = "mkdir lib p; (cd lib; touch a; echo b >.gitignore; repo); cd p; git init -q; git submodule -q add ../lib; "
 	for name, c := range map[string]struct{ script, dir, want, warning string }{
-		"no repository":     {script: "echo b >.gitignore; touch a b", want: ".gitignore a"},
-		"nested negation":   {script: "mkdir d; echo '*.pt' >.gitignore; echo '!b.pt' >d/.gitignore; repo; touch b.pt d/{a,b}.pt", want: ".gitignore d/.gitignore d/b.pt"},
-		"info/exclude":      {script: "git init -q; echo b >.git/info/exclude; touch a b", want: "a"},
-		"global excludes":   {script: "mkdir -p ~/.config/git; echo b >~/.config/git/ignore; touch a b", want: "a"},
-		"Windows editor":    {script: `printf '\xef\xbb\xbfb\r\nc\r\n' >.gitignore; touch b c`, want: ".gitignore"},
-		"tracked wins":      {script: "touch a; repo; echo '*' >.gitignore", want: "a"},
-		"subdirectory":      {script: "mkdir -p r/d; ln -s r/d link; cd r; echo d/b >.gitignore; touch d/{a,b}; repo", dir: "link", want: "a"},
-		"deleted":           {script: "mkdir d; touch a b d/c; repo; rm -r a b d; mkdir b; touch b/c d", want: "b/c d"},
-		"replaced by link":  {script: "mkdir d; touch d/a; echo e >.gitignore; repo; mv d e; ln -s e d", want: ".gitignore d>e", warning: `"d" links`},
-		"submodule":         {script: submodule + "touch lib/{b,c}", dir: "p", want: ".gitmodules lib/.gitignore lib/a lib/c"},
-		"absent submodule":  {script: submodule + "git submodule -q deinit -f lib", dir: "p", want: ".gitmodules", warning: `"lib" is left out`},
-		"nested repository": {script: "mkdir d; cd d; touch a; repo", want: "d/a"},
-		"executable":        {script: "touch a b; chmod 700 a", want: "a* b"},
-		"CRLF script":       {script: `printf '#!/usr/bin/env bash\r\n' >a; chmod +x a`, want: "a*", warning: "CRLF"},
-		"CRLF for a shell":  {script: `printf 'true\r\n' >a.sh`, want: "a.sh", warning: "CRLF"},
-		"CRLF module":       {script: `printf '#!/usr/bin/python\r\n' >a.py`, want: "a.py"},
-		"links":             {script: "mkdir d; touch a; ln -s $PWD/a d/b; ln -s d e", want: "a d/b>../a e>d"},
-		"link to outside":   {script: "ln -s /mnt/data d", want: "d>/mnt/data", warning: `"d" links`},
-		"names":             {script: `touch -- -a '[b] "c"' $'d\ne' é $'\xff'`, want: "-a [b] \"c\" d\ne é \xff"},
+		"no repository":      {script: "echo b >.gitignore; touch a b", want: ".gitignore a"},
+		"nested negation":    {script: "mkdir d; echo '*.pt' >.gitignore; echo '!b.pt' >d/.gitignore; repo; touch b.pt d/{a,b}.pt", want: ".gitignore d/.gitignore d/b.pt"},
+		"info/exclude":       {script: "git init -q; echo b >.git/info/exclude; touch a b", want: "a"},
+		"global excludes":    {script: "mkdir -p ~/.config/git; echo b >~/.config/git/ignore; touch a b", want: "a"},
+		"Windows editor":     {script: `printf '\xef\xbb\xbfb\r\nc\r\n' >.gitignore; touch b c`, want: ".gitignore"},
+		"tracked wins":       {script: "touch a; repo; echo '*' >.gitignore", want: "a"},
+		"subdirectory":       {script: "mkdir -p r/d; ln -s r/d link; cd r; echo d/b >.gitignore; touch d/{a,b}; repo", dir: "link", want: "a"},
+		"deleted":            {script: "mkdir d; touch a b d/c; repo; rm -r a b d; mkdir b; touch b/c d", want: "b/c d"},
+		"replaced by link":   {script: "mkdir d; touch d/a; echo e >.gitignore; repo; mv d e; ln -s e d", want: ".gitignore d>e", warning: `"d" links`},
+		"submodule":          {script: submodule + "touch lib/{b,c}", dir: "p", want: ".gitmodules lib/.gitignore lib/a lib/c"},
+		"absent submodule":   {script: submodule + "git submodule -q deinit -f lib", dir: "p", want: ".gitmodules lib/", warning: `"lib" is left out`},
+		"nested repository":  {script: "mkdir d; cd d; touch a; repo", want: "d/a"},
+		"empty directories":  {script: "mkdir -p d/e/f g/h ':(x)' '*'; touch g/a", want: "*/ :(x)/ d/e/f/ g/a g/h/"},
+		"empty in git":       {script: "mkdir -p r/d/e r/f; touch r/a r/f/b; echo /r/d/x >.gitignore; repo; rm r/f/b; mkdir r/d/x", dir: "r", want: "a d/e/ f/"},
+		"only ignored files": {script: `mkdir -p d e/f; printf '*.pt\ne/*\n' >.gitignore; touch d/a.pt`, want: ".gitignore d/ e/"},
+		"ignored directory":  {script: `mkdir -p d/e f/d g; printf 'd/\n/g\n' >.gitignore; repo`, want: ".gitignore f/"},
+		"empty in submodule": {script: submodule + "mkdir lib/{b,c}; echo c >.gitignore", dir: "p", want: ".gitignore .gitmodules lib/.gitignore lib/a lib/c/"},
+		"link to empty":      {script: "mkdir d; ln -s d e", want: "d/ e>d"},
+		"executable":         {script: "touch a b; chmod 700 a", want: "a* b"},
+		"CRLF script":        {script: `printf '#!/usr/bin/env bash\r\n' >a; chmod +x a`, want: "a*", warning: "CRLF"},
+		"CRLF for a shell":   {script: `printf 'true\r\n' >a.sh`, want: "a.sh", warning: "CRLF"},
+		"CRLF module":        {script: `printf '#!/usr/bin/python\r\n' >a.py`, want: "a.py"},
+		"links":              {script: "mkdir d; touch a; ln -s $PWD/a d/b; ln -s d e", want: "a d/b>../a e>d"},
+		"link to outside":    {script: "ln -s /mnt/data d", want: "d>/mnt/data", warning: `"d" links`},
+		"names":              {script: `touch -- -a '[b] "c"' $'d\ne' é $'\xff'`, want: "-a [b] \"c\" d\ne é \xff"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, _ := shell(t, c.script, nil)
@@ -58,7 +64,7 @@ func TestPack_Content(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, got := shell(t, `tar xzm; find . -type d -o -type l -printf '%P>%l\0' -o -perm -100 -printf '%P*\0' -o -printf '%P\0' | sort -z | tr '\0' ' '`, slices.Concat(parts...))
+			_, got := shell(t, `tar xzm; find . -type d -empty -printf '%P/\0' -o -type d -o -type l -printf '%P>%l\0' -o -perm -100 -printf '%P*\0' -o -printf '%P\0' | sort -z | tr '\0' ' '`, slices.Concat(parts...))
 			if got != c.want+" " || !strings.HasPrefix(warned, c.warning) || c.warning == "" && warned != "" {
 				t.Errorf("got %q and warning %q, want %q and %q", got, warned, c.want, c.warning)
 			}

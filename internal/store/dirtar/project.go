@@ -16,7 +16,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-const maxProjectDirs = 10 * gang.MaxProjectFiles
+// MaxProjectDirs limits the directories of a project.
+const MaxProjectDirs = 10 * gang.MaxProjectFiles
 
 // nodeFaults are the errors of an extraction that another node might not have.
 var nodeFaults = []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EIO, syscall.EROFS, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE}
@@ -128,8 +129,8 @@ func (p *Project) mkdirAll(name string) error {
 	if info, err := p.Dir.Lstat(name); name == "." || err == nil && info.IsDir() {
 		return nil
 	}
-	if p.dirs++; p.dirs > maxProjectDirs {
-		return fmt.Errorf("the limit is %d directories", maxProjectDirs)
+	if p.dirs++; p.dirs > MaxProjectDirs {
+		return fmt.Errorf("the limit is %d directories", MaxProjectDirs)
 	}
 	if err := p.mkdirAll(path.Dir(name)); err != nil {
 		return err

@@ -1,0 +1,55 @@
+package project
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// listDirs adds a repository's directories that are not ignored. git lists only files, so this walks the
+// tree one level at a time, and never enters an ignored directory.
+func (t *Tree) listDirs(ctx context.Context, repo repository, dir string) error {
+	for level := []string{"."}; len(level) > 0; {
+		var children []string
+		for _, name := range level {
+			t.dirs = append(t.dirs, filepath.Join(dir, name))
+			found, err := subdirectories(repo.dir, name)
+			if err != nil {
+				return err
+			}
+			children = append(children, found...)
+		}
+		ignored, err := repo.ignored(ctx, children)
+		if err != nil {
+			return err
+		}
+		level = slices.DeleteFunc(children, func(name string) bool { return ignored[name] })
+	}
+	return nil
+}
+
+// subdirectories returns names relative to root. It omits nested repositories, which have their own ignore rules.
+func subdirectories(root, dir string) ([]string, error) {
+	entries, err := os.ReadDir(filepath.Join(root, dir))
+	var names []string
+	for _, entry := range entries {
+		name := filepath.Join(dir, entry.Name())
+		if entry.IsDir() && entry.Name() != ".git" && !isRepository(filepath.Join(root, name)) {
+			names = append(names, name)
+		}
+	}
+	return names, err
+}
+
+// keepEmptyDirs drops the directories that the path of a file implies.
+func (t *Tree) keepEmptyDirs() {
+	implied := map[string]bool{".": true}
+	for _, f := range t.files {
+		for dir := filepath.Dir(f.name); !implied[dir]; dir = filepath.Dir(dir) {
+			implied[dir] = true
+		}
+	}
+	t.dirs = slices.DeleteFunc(t.dirs, func(dir string) bool { return implied[dir] })
+	slices.Sort(t.dirs)
+}
