@@ -5,13 +5,18 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
+	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 // shell returns a task that runs a script without a launcher.
@@ -60,13 +65,112 @@ func TestCheckpointDir_SamePathForEveryRankAndAttempt(t *testing.T) {
 	}
 }
 
-func TestCheckpointDir_LauncherGetsAHostPath(t *testing.T) {
+// resumeElsewhere saves a run, and resumes it as another gang in another allocation. Each rank of both prints a line that starts with "at".
+func (l *lab) resumeElsewhere(config func(plugin.TaskConfig) string) (before, after []string) {
+	const script = `d=$GANGD_CHECKPOINT_DIR; old=$(cat $d/state); rm -r $d && mkdir $d && echo $RANK >$d/state &&
+		echo "at $d $(realpath $d) $RANK [$old]"; sleep 600`
+	start := func(name string) plugin.TaskConfig {
+		c := l.task(name, "")
+		c.DriverConfig = l.shell(name, script, config(c)).DriverConfig
+		return c
+	}
+	lines := func(c plugin.TaskConfig) []string {
+		l.awaitOutput(c.ID, "| at ", 2)
+		return slices.Sorted(slices.Values(regexp.MustCompile(`at /.*`).FindAllString(l.output(c.ID), -1)))
+	}
+	first := start("first")
+	l.running(first, "")
+	before = lines(first)
+	l.releaseSave(l.observeSave())
+	key, _ := l.commit(l.await("that it is saved", isSaved).GetSaved(), "")
+	if err := l.driver.DestroyTask(l.t.Context(), first.ID, true); err != nil {
+		l.t.Fatal(err)
+	}
+	l.mu.Lock()
+	l.reports = nil
+	l.mu.Unlock()
+
+	second := start("second")
+	l.start(second)
+	l.admit(patience)
+	l.await("that it is ready", isReady)
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
+		Gang: "sea-2", Attempt: 1, World: 2, Peers: []string{"127.0.0.1", "127.0.0.1"}, BlobUrl: "file://" + l.blobDir, Resume: key,
+	}}})
+	return before, lines(second)
+}
+
+func TestCheckpointDir_SameRealPathBehindALauncher(t *testing.T) {
+	for name, launcher := range map[string]string{
+		"unknown":    `["env"]`,
+		"bubblewrap": `["bwrap", "--ro-bind", "/", "/", "--dev-bind", "/dev", "/dev", "--tmpfs", "/tmp", "--bind", "LOCAL", "LOCAL"]`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			before, after := newLab(t).resumeElsewhere(func(c plugin.TaskConfig) string {
+				return "launcher = " + strings.ReplaceAll(launcher, "LOCAL", filepath.Join(c.TaskDir(), "local"))
+			})
+			for rank := range 2 {
+				if want := strings.Replace(before[rank], "[]", fmt.Sprintf("[%d]", rank), 1); after[rank] != want {
+					t.Errorf("got %q, want %q", after[rank], want)
+				}
+			}
+		})
+	}
+}
+
+// A daemon starts the ranks in the host's mount namespace.
+func TestCheckpointDir_ReachableWithoutTheKeepersMounts(t *testing.T) {
 	l := newLab(t)
-	c := l.script("host-path", `echo "$GANGD_CHECKPOINT_DIR"; sleep 600`)
-	l.running(c, "")
-	l.awaitOutput(c.ID, "| "+c.TaskDir(), 2)
-	if s := l.observeSave(); !s.Idle || s.Warning != "" {
-		t.Errorf("status: %v", s)
+	_, after := l.resumeElsewhere(func(plugin.TaskConfig) string {
+		return fmt.Sprintf(`launcher = ["nsenter", "--mount=/proc/%d/ns/mnt"]`, os.Getpid())
+	})
+	for rank, line := range after {
+		if !strings.HasPrefix(line, "at "+l.stateDir) || !strings.HasSuffix(line, fmt.Sprintf("[%d]", rank)) {
+			t.Errorf("rank %d printed %q", rank, line)
+		}
+	}
+}
+
+// The engine here mounts the source of its --volume option as Docker's daemon would, in the host's namespace.
+func TestCheckpointDir_EngineMountsWhatRanksCannotReplace(t *testing.T) {
+	docker := filepath.Join(t.TempDir(), "docker")
+	script := fmt.Sprintf(`#!/bin/sh
+		source=${3%%:*} target=${3#*:}
+		case $source in */local/*) exit 1;; esac
+		shift 3
+		exec nsenter --mount=/proc/%d/ns/mnt unshare --mount sh -c 'mount --bind "$0" "$1" && shift && exec "$@"' "$source" "$target" "$@"
+	`, os.Getpid())
+	if err := os.WriteFile(docker, []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	_, after := newLab(t).resumeElsewhere(func(plugin.TaskConfig) string { return fmt.Sprintf(`launcher = [%q, "run"]`, docker) })
+	for rank, line := range after {
+		if want := fmt.Sprintf("at /run/gangd-rank/checkpoint /run/gangd-rank/checkpoint %d [%[1]d]", rank); line != want {
+			t.Errorf("got %q, want %q", line, want)
+		}
+	}
+}
+
+func TestCheckpointDir_TenantReachesItBehindALauncher(t *testing.T) {
+	l := newLab(t)
+	c := l.shell("tenant", `echo $RANK >$GANGD_CHECKPOINT_DIR/state && echo saved; sleep 600`, runAsTenant+"\nlauncher = [\"env\"]")
+	l.start(c)
+	run := l.tenantRun(ids(acmeID))
+	l.await("a request for admission", isAdmit)
+	l.admitFor(run)
+	l.await("that it is ready", isReady)
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}})
+	l.awaitOutput(c.ID, "saved", 2)
+	saves, _ := filepath.Glob(filepath.Join(l.stateDir, "checkpoints/*/*/checkpoint/state"))
+	if len(saves) != 2 {
+		t.Fatalf("the host has %q", saves)
+	}
+	if err := os.Chmod(l.stateDir, 0o711); err != nil {
+		t.Fatal(err)
+	}
+	other := &process.Credential{UID: acmeID + 1, GID: acmeID + 1}
+	if err := other.Do(func() error { return unix.Stat(saves[0], new(unix.Stat_t)) }); !errors.Is(err, os.ErrPermission) {
+		t.Errorf("another user got %v", err)
 	}
 }
 
@@ -158,26 +262,5 @@ func TestActivity_QuotesAnUnfinishedLine(t *testing.T) {
 	activity := l.await("the progress bar", func(r *linkpb.KeeperReport) bool { return r.GetActivity().GetLastLine() != "" }).GetActivity()
 	if activity.LastLine != "20%" || activity.Rank != 1 {
 		t.Errorf("got %v", activity)
-	}
-}
-
-func TestCheckpointDir_WarnsOfAnotherPathAfterARestart(t *testing.T) {
-	l := newLab(t)
-	c := l.script("moved", `echo $RANK >"$GANGD_CHECKPOINT_DIR/state"; echo saved; sleep 600`)
-	l.running(c, "")
-	l.awaitOutput(c.ID, "saved", 2)
-	l.releaseSave(l.observeSave())
-	key, _ := l.commit(l.await("that it is saved", isSaved).GetSaved(), "")
-	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{Gang: "sea-1", Attempt: 1}}})
-	l.await("the end", isEnded)
-	l.resume(key)
-	l.await("that the second attempt began", func(r *linkpb.KeeperReport) bool { return r.GetAccepted().GetAttempt() == 2 })
-	l.awaitOutput(c.ID, "saved", 4)
-	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{Gang: "sea-1", Attempt: 2, AtStep: 2, Barrier: true, Passive: true}}})
-	status := l.await("a settled save", func(r *linkpb.KeeperReport) bool {
-		return r.GetSaveStatus().GetAttempt() == 2 && r.GetSaveStatus().GetWaiting() == ""
-	}).GetSaveStatus()
-	if !strings.Contains(status.Warning, "another path") {
-		t.Errorf("status: %v", status)
 	}
 }

@@ -11,7 +11,7 @@
 #   agent.sh watch  DATA_DIR                             fails when an agent exits, other than by stop or kill
 #
 # KIND is consul, nomad, nomad-autoscaler, gangd or weed, which is also the binary's name in BIN_DIR; ADDRESS is its HTTP address.
-# In DATA_DIR: NAME/ (configuration, state, pid), logs/NAME.log.
+# In DATA_DIR: NAME/ (configuration, state, pid), logs/NAME.log, checkpoints/.
 set -euo pipefail
 
 # shellcheck source-path=SCRIPTDIR source=process.sh
@@ -56,6 +56,11 @@ create() {
 	# Nomad would let nobody else pass, and a task may be of another user.
 	mkdir -p -m 711 "$dir/data"
 	if [[ $kind == nomad && $name != server-* ]]; then chmod 711 "$dir"; else chmod 700 "$dir"; fi
+	if [[ $kind == nomad && $name != server-* ]]; then
+		# A gang's checkpoint directory must have the same path on every node.
+		(umask 066 && mkdir -p "$dir/state" "$data/checkpoints")
+		ln -sfn "$data/checkpoints" "$dir/state/checkpoints"
+	fi
 	(umask 027 && with_secrets "${AGENT_CONFIG:?}" >"$dir/agent.hcl")
 	printf '%s' "${AGENT_ENVIRONMENT:-}" >"$dir/env"
 	if [[ -n $user ]]; then

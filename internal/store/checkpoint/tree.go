@@ -76,6 +76,9 @@ type Tree struct {
 	Removed Removals `json:"removed,omitempty"`
 	// External is true if the files are on a shared file system instead.
 	External bool `json:"external,omitempty"`
+	// PathName is the part of the directory's path that names a gang, on nodes where the path has one. A gang that
+	// resumes another inherits it.
+	PathName string `json:"path_name,omitempty"`
 	// Histories let the next attempt continue to number the saves of a directory that so many Ranks share.
 	Histories []History `json:"histories,omitempty"`
 	Ranks     int       `json:"ranks,omitempty"`

@@ -139,6 +139,8 @@ type Node struct {
 	DiskMinFreeMiB *int64 `json:"disk_min_free_mib,omitempty"`
 	// MaxProcessesPerGPU is 0 for no limit.
 	MaxProcessesPerGPU int `json:"max_processes_per_gpu,omitempty"`
+	// StateDir contains the lanes' directories.
+	StateDir string `json:"state_dir,omitempty"`
 	// WeightsDir is the directory of the weights cache.
 	WeightsDir string `json:"weights_dir,omitempty"`
 	// Rails are the names of the RDMA adapters next to the GPUs, by index.

@@ -52,6 +52,9 @@ func CheckStateDir(stateDir string) error {
 // RelaySocket is where the driver plugin relays the leader's renewals to the keepers.
 func RelaySocket(stateDir string) string { return filepath.Join(stateDir, "relay.sock") }
 
+// CheckpointPaths is the one directory in stateDir that is not a lane's. It holds paths of checkpoint directories.
+func CheckpointPaths(stateDir string) string { return filepath.Join(stateDir, "checkpoints") }
+
 func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
 
 // Name is the lane's name on its node, of 12 hexadecimal digits.
@@ -183,8 +186,8 @@ func List(stateDir string) ([]Dir, error) {
 	}
 	var dirs []Dir
 	for _, e := range entries {
-		if e.IsDir() {
-			dirs = append(dirs, Dir(filepath.Join(stateDir, e.Name())))
+		if path := filepath.Join(stateDir, e.Name()); e.IsDir() && path != CheckpointPaths(stateDir) {
+			dirs = append(dirs, Dir(path))
 		}
 	}
 	return dirs, err

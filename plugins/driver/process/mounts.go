@@ -41,6 +41,7 @@ func (s *Spawner) Mount(open func() (*os.Root, error), target string) error {
 // MountAs is Mount for a directory that only user may open.
 func (s *Spawner) MountAs(user *Credential, open func() (*os.Root, error), target string) error {
 	err := s.inOwnNamespace(func() error {
+		defer unix.Umask(unix.Umask(0o022)) // the children must pass through the target's parents
 		if err := os.MkdirAll(target, 0o755); err != nil {
 			return err
 		}

@@ -167,7 +167,7 @@ func (c nodeConfig) keeper() lane.Node {
 		GangdAddresses: c.GangdAddrs, ConsulAddress: c.ConsulAddr, ConsulToken: c.ConsulToken, AdvertiseAddress: c.AdvertiseAddr,
 		Credentials: c.credentials(),
 		NVML:        c.NVML, MockNode: c.MockNode, MockGPUs: c.MockGPUs, FaultFile: c.FaultFile,
-		Devices: c.Devices, Rails: c.Rails, WeightsDir: c.WeightsDir, Ports: c.ports(), DiskMinFreeMiB: c.DiskMinFreeMiB,
+		Devices: c.Devices, Rails: c.Rails, StateDir: c.StateDir, WeightsDir: c.WeightsDir, Ports: c.ports(), DiskMinFreeMiB: c.DiskMinFreeMiB,
 		MaxProcessesPerGPU: c.MaxProcessesPerGPU, IMEXChannels: channels,
 	}
 }

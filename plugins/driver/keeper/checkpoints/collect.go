@@ -1,7 +1,6 @@
 package checkpoints
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -188,7 +187,6 @@ func (c *collection) status() machine.SaveObserved {
 		Finished: c.request.finished(),
 		Exited:   func(dir *savedir.Dir) bool { return c.request.exited(c.ranksOf(dir)...) },
 	})
-	s.Warning = cmp.Or(c.moved, s.Warning)
 	if rank := c.request.launcherOutlivingWorker(); rank >= 0 { // which may have crashed in mid-write
 		s.Waiting = fmt.Sprintf("rank %d: a worker has exited and its launcher has not", rank)
 	}

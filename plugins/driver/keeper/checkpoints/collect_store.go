@@ -72,6 +72,7 @@ func (m member) putShards(ctx context.Context, to *blob.Store, point checkpoint.
 					return fmt.Errorf("rank %d: %w", rank, err)
 				}
 			}
+			tree.PathName = m.pathName
 			shards[local], err = checkpoint.PutTree(ctx, to, point, rank, tree)
 			return err
 		})

@@ -1,6 +1,7 @@
 package checkpoints
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -22,23 +25,22 @@ import (
 
 const (
 	// EnvDir names a rank's checkpoint directory.
-	EnvDir = "GANGD_CHECKPOINT_DIR"
-	// checkpointMount is where every rank sees the parent of its checkpoint directory. Programs
-	// store this path in their checkpoints, so it must never change.
-	checkpointMount = "/run/gangd-rank"
-	tempDir         = "tmp"
+	EnvDir  = "GANGD_CHECKPOINT_DIR"
+	tempDir = "tmp"
 	// scanShare limits scanning to this fraction of the time.
 	scanShare = 10
 )
 
-const movedWarning = EnvDir + " has another path than before the restart, so Lightning now saves last-v1.ckpt instead of last.ckpt, " +
-	"and Trainer may not find its best model; to keep the path, run Nomad or gangd dev as root, and use a template without a launcher"
-
 // Dirs are the checkpoint directories of one run with protocol "none".
 type Dirs struct {
 	member member
-	// moved warns that the restored directories have another path than before, if they do.
-	moved string
+	log    hclog.Logger
+	// paths has the path at which the ranks see each directory's parent, by its first rank.
+	paths map[int]string
+	// linked is true if the paths are links, which the ranks' mounts cover.
+	linked bool
+	// claims are those of the named paths.
+	claims []*claim
 	// fileChanges and logChanges count the scans that found a change.
 	fileChanges, logChanges atomic.Int64
 
@@ -58,18 +60,11 @@ type Dirs struct {
 	restUntil time.Time
 }
 
-// parent locates the parent of a rank's checkpoint directory, for taskdir.Open.
-func (m member) parent(rank int) (base, name string) {
-	if m.Settings.SharedDir != "" {
-		return m.Settings.SharedDir, filepath.Base(m.run.GetGang())
-	}
-	return m.task.Path, filepath.Join(taskdir.RunCheckpoints(m.run), savedir.ParentName(m.DirOf(rank)))
-}
-
 // OpenDirs prepares the directories of a run, once its checkpoint is downloaded.
 func (u *Uploader) OpenDirs(ctx context.Context, task taskdir.Dir, run *linkpb.Run, from Restored) (_ *Dirs, err error) {
 	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
-	c := &Dirs{member: newMember(u.Lane, task, run), processes: u.Processes, stopWatching: stop}
+	c := &Dirs{member: newMember(u.Lane, task, run), log: u.Log, paths: make(map[int]string), processes: u.Processes, stopWatching: stop}
+	c.member.pathName = cmp.Or(from.pathName, run.GetGang())
 	defer func() {
 		if err != nil {
 			c.close()
@@ -96,6 +91,10 @@ func (c *Dirs) open(ctx context.Context, from Restored, post func(machine.Event)
 		return err
 	}
 	for _, rank := range c.member.Dirs() {
+		c.paths[rank], err = c.place(ctx, rank, post)
+		if err != nil {
+			return fmt.Errorf("prepare the path of the checkpoint directory: %w", err)
+		}
 		parent, err := taskdir.Open(c.member.parent(rank))
 		if err != nil {
 			return fmt.Errorf("open the checkpoint directory: %w", err)
@@ -117,23 +116,26 @@ func (u *Uploader) CloseDirs() { u.dirs.Swap(nil).close() }
 func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[string]string {
 	rank := c.member.First + local
 	base, name := c.member.parent(rank)
-	open := func() (*os.Root, error) { return taskdir.Open(base, name) }
-	// Without the mount, as on a node without root, the directory has another path in each attempt.
-	mounted := c.member.lane.SeesMounts() && spawner.MountAs(c.member.accessor, open, checkpointMount) == nil
-	parent := filepath.Join(base, name)
-	if mounted {
-		parent = checkpointMount
+	parent := c.paths[c.member.DirOf(rank)]
+	if actual := filepath.Join(base, name); parent != actual {
+		target := parent
+		if c.linked {
+			name = filepath.Dir(name)
+			target = filepath.Dir(target)
+		}
+		open := func() (*os.Root, error) { return taskdir.Open(base, name) }
+		if err := spawner.MountAs(c.member.accessor, open, target); err != nil {
+			c.log.Warn("failed to mount the checkpoint directory", "error", err)
+			parent = actual
+		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if resumed := c.member.run.GetResume() != ""; resumed && !mounted && c.member.Settings.SharedDir == "" {
-		c.moved = movedWarning
-	}
 	dir := c.node.Dirs[slices.Index(c.member.Dirs(), c.member.DirOf(rank))]
 	dir.Path = filepath.Join(parent, savedir.Base)
 	env := map[string]string{EnvDir: dir.Path}
 	// Lightning moves each save here from TMPDIR. Across mounts, that would overwrite the last one during its upload.
-	if s := c.member.Settings; s.Layout == gang.LayoutMerged && s.SharedDir == "" && mounted && setTemp {
+	if s := c.member.Settings; s.Layout == gang.LayoutMerged && s.SharedDir == "" && parent == checkpointMount && setTemp {
 		if dir.Parent.MkdirAll(tempDir, 0o700) == nil && c.member.task.User.Chown(dir.Parent, tempDir) == nil {
 			env["TMPDIR"] = filepath.Join(parent, tempDir)
 		}
@@ -193,6 +195,9 @@ func (c *Dirs) close() {
 	}
 	if c.lock != nil {
 		c.lock.Close()
+	}
+	if err := c.releasePaths(); err != nil {
+		c.log.Warn("failed to release the path of a checkpoint directory", "error", err)
 	}
 	c.node.Dirs, c.lock = nil, nil
 }

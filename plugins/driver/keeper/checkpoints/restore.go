@@ -28,6 +28,7 @@ type Restored struct {
 	Resume   *runner.Resume // for a runner
 	plan     savedir.Plan   // for protocol "none"
 	manifest checkpoint.Manifest
+	pathName string // as in checkpoint.Tree
 }
 
 // Warning says how the restored files differ from what this member saved, or is empty.
@@ -41,6 +42,8 @@ type member struct {
 	run  *linkpb.Run
 	// accessor is nil unless the keeper must use the checkpoint_dir as the task's user.
 	accessor *process.Credential
+	// pathName is the NAME of the member's named paths. Only Dirs sets it.
+	pathName string
 }
 
 func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
@@ -52,7 +55,7 @@ func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
 	// The allocations of a Nomad job may be independent.
 	m.PreferOwn = m.Settings.SharedDir == "" && overrides.Jobspec != nil && options.Layout == ""
 	m.ChoseMerged = options.Layout == string(gang.LayoutMerged)
-	return member{m, c, task, run, accessor(m.Settings.SharedDir, task.User)}
+	return member{Member: m, lane: c, task: task, run: run, accessor: accessor(m.Settings.SharedDir, task.User)}
 }
 
 // Restore downloads the part of a run's checkpoint that a lane needs.
@@ -80,6 +83,7 @@ func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dis
 		err = r.downloadShards(ctx, from, task, selectShards(checkpoint.Files(trees), a.Shards, a.Run, m.Ranks))
 	default:
 		r.Dir = taskdir.RunCheckpoints(a.Run)
+		r.pathName = trees[0].PathName
 		err = task.Fill(r.Dir, func(into *os.Root) (err error) {
 			r.plan, err = m.downloadDirs(ctx, from, r.manifest, trees, into)
 			return err

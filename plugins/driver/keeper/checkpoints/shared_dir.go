@@ -92,7 +92,7 @@ func (m member) lockSharedDir(ctx context.Context, post func(machine.Event)) (*o
 			err = m.createSharedDir(func(*os.Root) (savedir.Plan, error) { return savedir.Plan{}, nil })
 		}
 		if err = errors.Join(err, shared.MkdirAll(locks, 0o700)); err == nil {
-			err = awaitEarlierAttempts(ctx, run, shared, locks, post)
+			err = awaitEarlierAttempts(ctx, run, post, func() error { return removeEarlierLocks(shared, locks, int(run.GetAttempt())) })
 		}
 		if err != nil {
 			return nil, err
@@ -105,9 +105,10 @@ func (m member) lockSharedDir(ctx context.Context, post func(machine.Event)) (*o
 	return lock, err
 }
 
-func awaitEarlierAttempts(ctx context.Context, run *linkpb.Run, shared *os.Root, locks string, post func(machine.Event)) error {
+// awaitEarlierAttempts repeats try while its error wraps errLocked.
+func awaitEarlierAttempts(ctx context.Context, run *linkpb.Run, post func(machine.Event), try func() error) error {
 	for waits := 0; ; waits++ {
-		err := removeEarlierLocks(shared, locks, int(run.GetAttempt()))
+		err := try()
 		if !errors.Is(err, errLocked) {
 			if waits > 1 {
 				post(machine.StoreWaiting{Run: run})

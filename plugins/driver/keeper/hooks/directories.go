@@ -41,5 +41,6 @@ func (h Directories) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 		h.Warn(warning)
 	}
 	d.EnterRank = func(local int) map[string]string { return dirs.Expose(h.Spawner, local, d.Program.Env["TMPDIR"] == "") }
+	d.BindInLauncher = dirs.BindInLauncher
 	return nil
 }

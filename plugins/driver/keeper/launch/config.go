@@ -43,6 +43,9 @@ func (c *Config) Rank(local int) (process.Command, error) {
 	d := &c.d
 	command, err := d.resolve(d.command(local, d.rankEnv(local)), local)
 	command.Binding = d.Localities[local].Binding
+	if err == nil && d.BindInLauncher != nil {
+		command.Argv = d.BindInLauncher(command.Argv, local)
+	}
 	return d.inContainer(command, local), err
 }
 

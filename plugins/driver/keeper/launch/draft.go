@@ -65,6 +65,8 @@ type RunDraft struct {
 	Env map[string]string
 	// EnterRank, if set, makes the mounts for a rank that starts next, and returns its own variables.
 	EnterRank func(local int) map[string]string
+	// BindInLauncher, if set, adds a rank's mounts to the launcher at the start of its command.
+	BindInLauncher func(argv []string, local int) []string
 	// AllocMounted is true if the allocation directory is at AllocMount.
 	AllocMounted bool
 	RshTicket    []byte

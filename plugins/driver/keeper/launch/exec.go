@@ -41,6 +41,9 @@ func (c *Config) Exec() (Exec, error) {
 		prefix.Path = prefix.Argv[0]
 	}
 	prefix, err := d.resolve(prefix, d.Lane.Ranks()) // no rank has this number, or reads its file
+	if err == nil && d.BindInLauncher != nil {
+		prefix.Argv = d.BindInLauncher(prefix.Argv, 0)
+	}
 	return func(argv []string, term string) process.Command {
 		c := prefix
 		if c.Argv = slices.Concat(c.Argv, argv); term != "" {

@@ -1,0 +1,103 @@
+package checkpoints
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+const claimSuffix = ".lock"
+
+// errOtherGang means that another gang uses a named path, as two gangs that resume the same checkpoint may.
+var errOtherGang = errors.New("another gang uses the path")
+
+// claim is the exclusive use of a named path on this machine. It is a lock on the file PATH.lock, which
+// records the holder. The record outlasts a killed keeper, and then says whose directory is at the path.
+type claim struct {
+	path string
+	file *os.File
+}
+
+// holder is the record in a claim's file.
+type holder struct {
+	Gang string `json:"gang"`
+	// Home is where the directory at the path belongs. It is zero if the path has only a link.
+	Home home `json:"home,omitzero"`
+}
+
+func readHolder(path string) holder {
+	var h holder
+	content, _ := os.ReadFile(path + claimSuffix) // a missing or unfinished record names nobody
+	_ = json.Unmarshal(content, &h)
+	return h
+}
+
+// claimedBy returns the named path in dir that has the directory from a home, or "".
+func claimedBy(dir string, from home) string {
+	entries, _ := os.ReadDir(dir) // it is missing unless a path was claimed
+	for _, entry := range entries {
+		path, isClaim := strings.CutSuffix(filepath.Join(dir, entry.Name()), claimSuffix)
+		if isClaim && readHolder(path).Home == from {
+			return path
+		}
+	}
+	return ""
+}
+
+// takeClaim vacates a path for h. If the path is in use, the error wraps errLocked or errOtherGang.
+func takeClaim(path string, h holder) (*claim, error) {
+	file, err := os.OpenFile(path+claimSuffix, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	c := &claim{path: path, file: file}
+	if err := c.take(h); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return c, nil
+}
+
+func (c *claim) take(h holder) error {
+	if !c.lock() {
+		if other := readHolder(c.path).Gang; other != "" && other != h.Gang {
+			return errOtherGang
+		}
+		return fmt.Errorf("%w, %s", errLocked, c.file.Name())
+	}
+	if err := c.vacate(); err != nil {
+		return err
+	}
+	if err := c.file.Truncate(0); err != nil {
+		return err
+	}
+	return json.NewEncoder(c.file).Encode(h)
+}
+
+// lock also fails if the previous holder has deleted the file since it was opened.
+func (c *claim) lock() bool {
+	if errors.Is(syscall.Flock(int(c.file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
+		return false
+	}
+	opened, openedErr := c.file.Stat()
+	named, namedErr := os.Stat(c.file.Name())
+	return openedErr == nil && namedErr == nil && os.SameFile(opened, named)
+}
+
+func (c *claim) vacate() error {
+	if from := readHolder(c.path).Home; from != (home{}) {
+		return from.recall(c.path)
+	}
+	return os.RemoveAll(c.path)
+}
+
+func (c *claim) release() error {
+	defer c.file.Close()
+	if err := c.vacate(); err != nil {
+		return err
+	}
+	return os.Remove(c.file.Name())
+}

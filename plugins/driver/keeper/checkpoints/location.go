@@ -1,0 +1,97 @@
+package checkpoints
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/savedir"
+)
+
+// movedName names the directory for engineSource in an allocation, and that for named paths beside the allocations.
+const movedName = ".gangd-checkpoints"
+
+// parent locates the parent of a rank's checkpoint directory, for taskdir.Open. The directory may be away
+// from its home while the run lasts, and after its keeper was killed. Do not keep the answer beyond
+// the keeper's life: the next attempt on this machine takes over a named path.
+func (m member) parent(rank int) (base, name string) {
+	if m.Settings.SharedDir != "" {
+		return m.Settings.SharedDir, filepath.Base(m.run.GetGang())
+	}
+	h := m.home(rank)
+	for _, moved := range []string{m.engineSource(rank), claimedBy(m.namedPathsDir(), h)} {
+		if _, err := os.Lstat(moved); err == nil {
+			return filepath.Dir(moved), filepath.Base(moved)
+		}
+	}
+	return h.Task, filepath.Join(h.Run, h.Name)
+}
+
+// engineSource is where a directory is while Docker or Podman mounts it. In NOMAD_TASK_DIR, a rank
+// could replace it with a link to any directory of the host.
+func (m member) engineSource(rank int) string {
+	return filepath.Join(string(m.lane.AllocDir), movedName, taskdir.RunName(m.run)+"."+m.home(rank).Name)
+}
+
+// namedPathsDir returns the directory of the named paths, without links. It is on the allocations' file
+// system, unless an unknown launcher confines it to state_dir. Nodes that share a machine link
+// that entry of their state_dir to one directory.
+func (m member) namedPathsDir() string {
+	dir := lane.CheckpointPaths(m.lane.Node.StateDir)
+	_, err := os.Readlink(dir)
+	unknownLauncher := !m.lane.SeesMounts() && m.lane.LauncherBind() == nil
+	if err != nil && !unknownLauncher {
+		dir = filepath.Join(filepath.Dir(string(m.lane.AllocDir)), movedName)
+	}
+	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
+		return resolved
+	}
+	return dir
+}
+
+// home is the place of a checkpoint directory's parent in the task directory: Task/Run/Name.
+type home struct {
+	Task string `json:"task"`
+	Run  string `json:"run"`
+	Name string `json:"name"`
+}
+
+func (m member) home(rank int) home {
+	return home{Task: m.task.Path, Run: taskdir.RunCheckpoints(m.run), Name: savedir.ParentName(m.DirOf(rank))}
+}
+
+func (h home) moveTo(path string) error {
+	return h.inRunDir(func(dir int) error { return unix.Renameat(dir, h.Name, unix.AT_FDCWD, path) })
+}
+
+// recall moves back the directory at path, if there is one. If its home was deleted, it is deleted too.
+func (h home) recall(path string) error {
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	err := h.inRunDir(func(dir int) error { return unix.Renameat(unix.AT_FDCWD, path, dir, h.Name) })
+	if errors.Is(err, fs.ErrNotExist) {
+		return os.RemoveAll(path)
+	}
+	return err
+}
+
+// inRunDir calls f with a descriptor of the run's directory, which it reaches without following links.
+func (h home) inRunDir(f func(dir int) error) error {
+	root, err := taskdir.Open(h.Task, h.Run)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	dir, err := root.Open(".")
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return f(int(dir.Fd()))
+}

@@ -1,0 +1,58 @@
+package lane
+
+import (
+	"path/filepath"
+	"slices"
+
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+)
+
+// bwrapMounts has the number of arguments of bubblewrap's options that can cover an earlier mount.
+var bwrapMounts = map[string]int{
+	"--bind": 2, "--bind-try": 2, "--ro-bind": 2, "--ro-bind-try": 2, "--dev-bind": 2, "--dev-bind-try": 2, "--tmpfs": 1,
+}
+
+// BindOption adds a bind mount to a launcher that runs Docker, Podman, Apptainer or bubblewrap.
+type BindOption struct {
+	// Engine is true for Docker and Podman, which may resolve the source as root.
+	Engine bool
+
+	at   int // the option's index in the command
+	name string
+	// separate is true if the source and the target are two arguments.
+	separate bool
+}
+
+// LauncherBind returns nil for any other launcher, such as a script.
+func (c Config) LauncherBind() *BindOption {
+	words := slices.Concat([]string{c.Command}, c.Args)[:c.LauncherLen]
+	var runtime string
+	var option *BindOption
+	for i, word := range words {
+		switch name := filepath.Base(word); {
+		case runtime == "" && (taskconfig.IsEngine(word) || name == "apptainer" || name == "singularity" || name == "bwrap"):
+			runtime = name
+		case runtime == "":
+		case runtime == "bwrap":
+			if count := bwrapMounts[word]; count > 0 && i+count < len(words) {
+				option = &BindOption{at: i + count + 1, name: "--bind", separate: true}
+			}
+		case taskconfig.IsEngine(runtime):
+			if word == "run" {
+				return &BindOption{Engine: true, at: i + 1, name: "--volume"}
+			}
+		case word == "exec" || word == "run":
+			return &BindOption{at: i + 1, name: "--bind"}
+		}
+	}
+	return option
+}
+
+// Insert returns a command that starts with the launcher, with source mounted at target.
+func (o *BindOption) Insert(argv []string, source, target string) []string {
+	option := []string{o.name, source + ":" + target}
+	if o.separate {
+		option = []string{o.name, source, target}
+	}
+	return slices.Concat(argv[:o.at], option, argv[o.at:])
+}
