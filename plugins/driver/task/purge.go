@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
@@ -25,7 +26,8 @@ func (t *task) purge(log hclog.Logger) {
 	if err := withMounts(t.allocDir, "", nil, keep); err != nil {
 		log.Warn("failed to keep a closed lane's partial output", "dir", t.allocDir, "error", err)
 	}
-	_ = t.allocDir.Restrict(nil) // Nomad may have removed the directory
+	_ = t.allocDir.Restrict(nil)        // Nomad may have removed the directory
+	config, configErr := t.dir.Config() // it is missing if no keeper was started
 	done := make(chan struct{})
 	purging.Store(t.allocDir, nil)
 	go func() {
@@ -33,6 +35,11 @@ func (t *task) purge(log hclog.Logger) {
 		defer purging.Delete(t.allocDir)
 		if err := t.dir.RemoveSharedMemory(); err != nil {
 			log.Warn("failed to free a closed lane's shared memory", "error", err)
+		}
+		if configErr == nil {
+			if err := checkpoints.Purge(config); err != nil {
+				log.Warn("failed to free the paths of a closed lane's checkpoint directories", "error", err)
+			}
 		}
 		if err := t.allocDir.Purge(t.name); err != nil {
 			log.Warn("failed to delete a closed lane's files", "dir", t.allocDir, "error", err)

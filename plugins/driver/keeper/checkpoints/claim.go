@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -36,16 +37,45 @@ func readHolder(path string) holder {
 	return h
 }
 
-// claimedBy returns the named path in dir that has the directory from a home, or "".
-func claimedBy(dir string, from home) string {
+// claimedPaths lists the named paths in dir that have a claim's file.
+func claimedPaths(dir string) (paths []string) {
 	entries, _ := os.ReadDir(dir) // it is missing unless a path was claimed
 	for _, entry := range entries {
-		path, isClaim := strings.CutSuffix(filepath.Join(dir, entry.Name()), claimSuffix)
-		if isClaim && readHolder(path).Home == from {
+		if name, isClaim := strings.CutSuffix(entry.Name(), claimSuffix); isClaim {
+			paths = append(paths, filepath.Join(dir, name))
+		}
+	}
+	return paths
+}
+
+// claimedBy returns the named path in dir that has the directory from a home, or "".
+func claimedBy(dir string, from home) string {
+	for _, path := range claimedPaths(dir) {
+		if readHolder(path).Home == from {
 			return path
 		}
 	}
 	return ""
+}
+
+// releaseAbandoned releases a claim that no keeper holds, unless another task still needs its directory.
+func releaseAbandoned(path, taskDir string) error {
+	file, err := os.OpenFile(path+claimSuffix, os.O_RDWR, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	c := &claim{path: path, file: file}
+	if !c.lock() {
+		return file.Close()
+	}
+	from := readHolder(path).Home
+	if _, err := os.Lstat(filepath.Join(from.Task, from.Run)); err == nil && from.Task != taskDir {
+		return file.Close()
+	}
+	return c.release()
 }
 
 // takeClaim vacates a path for h. If the path is in use, the error wraps errLocked or errOtherGang.

@@ -24,7 +24,7 @@ func (m member) parent(rank int) (base, name string) {
 		return m.Settings.SharedDir, filepath.Base(m.run.GetGang())
 	}
 	h := m.home(rank)
-	for _, moved := range []string{m.engineSource(rank), claimedBy(m.namedPathsDir(), h)} {
+	for _, moved := range []string{m.engineSource(rank), claimedBy(namedPathsDir(m.lane), h)} {
 		if _, err := os.Lstat(moved); err == nil {
 			return filepath.Dir(moved), filepath.Base(moved)
 		}
@@ -41,17 +41,27 @@ func (m member) engineSource(rank int) string {
 // namedPathsDir returns the directory of the named paths, without links. It is on the allocations' file
 // system, unless an unknown launcher confines it to state_dir. Nodes that share a machine link
 // that entry of their state_dir to one directory.
-func (m member) namedPathsDir() string {
-	dir := lane.CheckpointPaths(m.lane.Node.StateDir)
+func namedPathsDir(c lane.Config) string {
+	dir := lane.CheckpointPaths(c.Node.StateDir)
 	_, err := os.Readlink(dir)
-	unknownLauncher := !m.lane.SeesMounts() && m.lane.LauncherBind() == nil
+	unknownLauncher := !c.SeesMounts() && c.LauncherBind() == nil
 	if err != nil && !unknownLauncher {
-		dir = filepath.Join(filepath.Dir(string(m.lane.AllocDir)), movedName)
+		dir = filepath.Join(filepath.Dir(string(c.AllocDir)), movedName)
 	}
 	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
 		return resolved
 	}
 	return dir
+}
+
+// Purge frees what the runs of a closed lane have outside its task directory, and the named paths of
+// allocations that are gone. It moves the lane's directories from named paths back to their homes.
+func Purge(c lane.Config) error {
+	errs := []error{os.RemoveAll(filepath.Join(string(c.AllocDir), movedName))}
+	for _, path := range claimedPaths(namedPathsDir(c)) {
+		errs = append(errs, releaseAbandoned(path, c.TaskDir))
+	}
+	return errors.Join(errs...)
 }
 
 // home is the place of a checkpoint directory's parent in the task directory: Task/Run/Name.

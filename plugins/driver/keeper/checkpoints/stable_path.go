@@ -103,12 +103,12 @@ func (c *Dirs) moveToNamedPath(ctx context.Context, rank int, post func(machine.
 // claimNamedPath waits for an earlier attempt that still runs on this machine, but never for another gang.
 func (c *Dirs) claimNamedPath(ctx context.Context, rank int, from home, post func(machine.Event)) (string, error) {
 	m := &c.member
-	if err := makePassable(m.namedPathsDir()); err != nil {
+	if err := makePassable(namedPathsDir(m.lane)); err != nil {
 		return "", err
 	}
 	var taken *claim
 	take := func() (err error) {
-		path := filepath.Join(m.namedPathsDir(), fmt.Sprintf("%s.%s", filepath.Base(m.pathName), savedir.ParentName(rank)))
+		path := filepath.Join(namedPathsDir(m.lane), fmt.Sprintf("%s.%s", filepath.Base(m.pathName), savedir.ParentName(rank)))
 		taken, err = takeClaim(path, holder{Gang: m.run.GetGang(), Home: from})
 		return err
 	}

@@ -114,6 +114,22 @@ func TestNamedPath_KilledKeeperLosesNoFile(t *testing.T) {
 	m.checkLocated(next)
 }
 
+func TestPurge_FreesOnlyTheClosedLanesPath(t *testing.T) {
+	m := newRootlessMachine(t)
+	closed, closedPath := m.start(attemptOf("a", 1, 0), Restored{})
+	killed, killedPath := m.start(attemptOf("b", 1, 0), Restored{})
+	running, runningPath := m.start(attemptOf("c", 1, 0), Restored{})
+	defer running.close()
+	closed.claims[0].file.Close()
+	killed.claims[0].file.Close()
+	m.must(Purge(closed.member.lane))
+	for path, want := range map[string]bool{closedPath: false, killedPath: true, runningPath: true} {
+		if _, err := os.Stat(path); (err == nil) != want {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+}
+
 func TestNamedPath_InheritedUnlessInUse(t *testing.T) {
 	m := newRootlessMachine(t)
 	source, want := m.start(attemptOf("a", 1, 0), Restored{})
