@@ -37,6 +37,8 @@ type LogPage struct {
 	Cursor   string    `json:"cursor" jsonschema:"Pass it with the same rank and attempt to get the next page"`
 	More     bool      `json:"more" jsonschema:"Request the next page at once, even if this one is empty"`
 	Complete bool      `json:"complete" jsonschema:"No more lines will follow. To follow a gang, poll until this is true"`
+	// LinesMissing tells a reader that needs every line to fail.
+	LinesMissing bool `json:"lines_missing,omitempty" jsonschema:"The page has a dropped notice, other than for a failed node whose work another attempt repeats"`
 	// Unfinished lines are not part of the sequence that Cursor continues.
 	Unfinished []LogLine `json:"unfinished,omitempty" jsonschema:"The current text of lines that ranks are still writing, such as progress bars. Each holds until a later page has a line of the same rank and kind, in either list"`
 }

@@ -41,7 +41,7 @@ func (s *Server) readLogs(w http.ResponseWriter, r *http.Request) error {
 	}
 	rest.WriteJSON(w, http.StatusOK, client.LogPage{
 		Lines: logLinesView(page.Attempt, page.Lines), Unfinished: logLinesView(page.Attempt, page.Unfinished),
-		Cursor: page.Cursor, More: page.More, Complete: page.Complete,
+		Cursor: page.Cursor, More: page.More, Complete: page.Complete, LinesMissing: page.LinesMissing,
 	})
 	return nil
 }

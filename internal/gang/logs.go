@@ -61,6 +61,8 @@ type LogPage struct {
 	More bool
 	// Complete means that no line will ever follow.
 	Complete bool
+	// LinesMissing means that Lines has a LogDropped notice, other than for a failed node whose work another attempt repeats.
+	LinesMissing bool
 }
 
 // RankFailure describes the rank that failed first in an attempt.

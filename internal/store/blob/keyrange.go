@@ -136,6 +136,14 @@ func (s *Store) reversible(ctx context.Context, folder string) ([]string, error)
 
 // ascend lists a range of a bucket. Keys end after the delimiter, if there is one.
 func (s *Store) ascend(ctx context.Context, r Range, delimiter string) (keys []string, _ error) {
+	objects, err := s.ascendObjects(ctx, r, delimiter)
+	for _, o := range objects {
+		keys = append(keys, strings.TrimPrefix(o.Key, r.Folder))
+	}
+	return keys, err
+}
+
+func (s *Store) ascendObjects(ctx context.Context, r Range, delimiter string) (objects []Object, _ error) {
 	options := &gocloud.ListOptions{Prefix: r.Folder, Delimiter: delimiter, BeforeList: func(as func(any) bool) error {
 		var in *s3.ListObjectsV2Input
 		if as(&in) && r.From != "" && in.ContinuationToken == nil {
@@ -143,7 +151,7 @@ func (s *Store) ascend(ctx context.Context, r Range, delimiter string) (keys []s
 		}
 		return nil
 	}}
-	for from, more := "", true; more && len(keys) < r.Limit; {
+	for from, more := "", true; more && len(objects) < r.Limit; {
 		p, err := query(ctx, s, s.retry.patience, func(ctx context.Context) (page, error) {
 			return s.listPage(ctx, options, from, min(bucketPageSize, r.Limit))
 		})
@@ -151,11 +159,11 @@ func (s *Store) ascend(ctx context.Context, r Range, delimiter string) (keys []s
 			return nil, err
 		}
 		for _, o := range p.objects {
-			if key := strings.TrimPrefix(o.Key, r.Folder); !r.skips(key) {
-				keys = append(keys, key)
+			if !r.skips(strings.TrimPrefix(o.Key, r.Folder)) {
+				objects = append(objects, o)
 			}
 		}
 		from, more = p.next, p.next != ""
 	}
-	return keys[:min(len(keys), r.Limit)], nil
+	return objects[:min(len(objects), r.Limit)], nil
 }

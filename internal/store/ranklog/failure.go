@@ -53,7 +53,7 @@ func (r Reader) FirstFailure(ctx context.Context, g *gang.Record, attempt int) (
 		if err != nil {
 			return nil, err
 		}
-		if !awaitsUploads(g, attempt, len(members), unfinished) || !wait.keepWaiting() {
+		if !awaitsUploads(g, attempt, members, unfinished) || !wait.keepWaiting(uploadWait) {
 			return earliest(suspects), nil
 		}
 		if err := pause(ctx, g, attempt); err != nil {

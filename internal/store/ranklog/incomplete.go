@@ -19,16 +19,29 @@ func endedAttempt(g *gang.Record, attempt int) (_ gang.Attempt, members int) {
 	return gang.Attempt{}, 0
 }
 
-// awaitsUploads reports whether a recently ended attempt has a log that is missing or unfinished.
-func awaitsUploads(g *gang.Record, attempt, logs int, unfinished bool) bool {
+// awaitsUploads reports whether an ended attempt has a log that is missing or unfinished, and may still get it.
+func awaitsUploads(g *gang.Record, attempt int, logs []member, unfinished bool) bool {
 	a, members := endedAttempt(g, attempt)
-	return !g.Redacted && (unfinished || logs < members) && time.Since(time.UnixMilli(a.Ended)) < settledAfter
+	if g.Redacted || a.N == 0 || !unfinished && len(logs) >= members {
+		return false
+	}
+	isRecent := func(m member) bool { return time.Since(m.modified) < settledAfter }
+	return time.Since(time.UnixMilli(a.Ended)) < settledAfter || slices.ContainsFunc(logs, isRecent)
 }
 
-// mayBeUploading reports whether the end of an attempt's log is more likely slow than lost.
-func mayBeUploading(g *gang.Record, attempt int) bool {
+// patience returns how long to wait for more of an ended attempt's log. It is longer if that is more likely slow than lost.
+func patience(g *gang.Record, attempt int) time.Duration {
 	a, _ := endedAttempt(g, attempt)
-	return a.Started != 0 && a.Party != gang.PartyNode && time.Since(time.UnixMilli(a.Ended)) < slowStoreWait
+	if a.Started != 0 && a.Party != gang.PartyNode {
+		return slowStoreWait
+	}
+	return uploadWait
+}
+
+// restartedAfterNodeFault reports whether another attempt repeats the work of one whose log may have been lost with its node.
+func restartedAfterNodeFault(g *gang.Record, attempt int) bool {
+	a, _ := endedAttempt(g, attempt)
+	return a.Party == gang.PartyNode && (attempt < g.Attempt || !g.State.Terminal())
 }
 
 // gaps returns notices for the output of an ended attempt that is not in the store. The reader

@@ -149,3 +149,36 @@ func TestRead_MissingLogOfAForgottenAttempt(t *testing.T) {
 		}
 	}
 }
+
+func TestRead_WaitsForAsLongAsLinesArrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		w := NewWriter(f.prefix(), 0)
+		want := writeSegments(w, 12) // two minutes for slowSink
+		w.Close()
+		f.endAttempt(gang.Succeeded, 1)
+		uploaded := make(chan error)
+		go func() { uploaded <- w.Run(t.Context(), slowSink{f.Store}) }()
+		f.expect(&gang.LogQuery{}, true, want...)
+		f.check(<-uploaded)
+	})
+}
+
+func TestRead_LinesAreMissingUnlessAFailedNodesWorkIsRepeated(t *testing.T) {
+	for _, c := range []struct {
+		party gang.Party
+		state gang.State
+		want  bool
+	}{{"", gang.Succeeded, true}, {"", gang.Queued, true}, {gang.PartyNode, gang.Failed, true}, {gang.PartyNode, gang.Queued, false}} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t)
+			f.endAttempt(c.state, 1)
+			f.gang.Attempts[0].Party = c.party
+			time.Sleep(settledAfter)
+			page, err := f.Read(t.Context(), &f.gang, gang.LogQuery{})
+			if err != nil || countDropped(page.Lines) != 1 || page.LinesMissing != c.want {
+				t.Errorf("%+v: got %+v, %v", c, page, err)
+			}
+		})
+	}
+}

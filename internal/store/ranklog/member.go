@@ -3,8 +3,8 @@ package ranklog
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
+	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -12,11 +12,18 @@ import (
 
 // member is the stored log of one member. A position in it is segment*segmentBytes + offset.
 type member struct {
+	prefix    string
 	firstRank int
+	// segments are those that were listed. If truncated is set, later ones exist.
 	segments  []storedSegment
-	// unfinishedKey is the key of its unfinished lines, if it has any. It may have no segments then.
-	unfinishedKey string
+	truncated bool
+	// modified is when the last listed segment was written, by the store's clock.
+	modified time.Time
+	// hasUnfinished is set if it has unfinished lines. It may have no segments then.
+	hasUnfinished bool
 }
+
+func (m member) key(s storedSegment) string { return segmentKey(m.prefix, m.firstRank, s.number()) }
 
 // end returns the position after the last segment.
 func (m member) end() int64 {
@@ -26,40 +33,18 @@ func (m member) end() int64 {
 	return m.segments[len(m.segments)-1].end
 }
 
-type storedSegment struct {
-	key        string
-	start, end int64
+// storedSegment is the range of positions that a segment holds.
+type storedSegment struct{ start, end int64 }
+
+func newStoredSegment(number int, o blob.Object) storedSegment {
+	start := int64(number) * segmentBytes
+	return storedSegment{start, start + o.Bytes}
 }
+
+func (s storedSegment) number() int { return int(s.start / segmentBytes) }
 
 // finished is the position after the end record.
 const finished = -1
-
-// listMembers returns the logs below an attempt's prefix, in rank order.
-func listMembers(ctx context.Context, store *blob.Store, prefix string) ([]member, error) {
-	objects, err := store.Objects(ctx, prefix)
-	if err != nil {
-		return nil, err
-	}
-	var members []member
-	for _, o := range objects {
-		var rank, number int
-		_, _ = fmt.Sscanf(strings.TrimPrefix(o.Key, prefix), "%4d.%10d", &rank, &number) // the key is compared below
-		isSegment := number >= 0 && o.Bytes < segmentBytes && o.Key == segmentKey(prefix, rank, number)
-		if rank < 0 || rank >= gang.MaxGPUs || !isSegment && o.Key != unfinishedKey(prefix, rank) {
-			continue // not written by a Writer
-		}
-		if len(members) == 0 || members[len(members)-1].firstRank != rank {
-			members = append(members, member{firstRank: rank})
-		}
-		m, start := &members[len(members)-1], int64(number)*segmentBytes
-		if isSegment {
-			m.segments = append(m.segments, storedSegment{o.Key, start, start + o.Bytes})
-		} else {
-			m.unfinishedKey = o.Key
-		}
-	}
-	return members, nil
-}
 
 // positioned is a line with the position that follows it. A damaged record has an empty Kind.
 type positioned struct {
@@ -70,7 +55,7 @@ type positioned struct {
 // batch is the result of one read of a member's log.
 type batch struct {
 	lines []positioned
-	// more is set if the read stopped at its budget.
+	// more is set if the read stopped at its budget, or at the end of a truncated listing.
 	more bool
 }
 
@@ -90,7 +75,7 @@ func (m member) read(ctx context.Context, store *blob.Store, position, budget in
 		}
 		from := max(position, s.start)
 		length := min(s.end-from, max(budget, minReadBytes))
-		data, err := store.ReadRange(ctx, s.key, from-s.start, length)
+		data, err := store.ReadRange(ctx, m.key(s), from-s.start, length)
 		if errors.Is(err, blob.ErrNotFound) || err == nil && len(data) == 0 {
 			continue // evicted since it was listed
 		}
@@ -100,12 +85,13 @@ func (m member) read(ctx context.Context, store *blob.Store, position, budget in
 		b.more = from+length < s.end
 		lines := parseRecords(string(data), from, b.more)
 		if from > position && !m.continues(position, s) {
-			notice := gang.LogLine{Time: lines[0].Time, Rank: m.firstRank, Kind: gang.LogDropped, Text: "lines were dropped here: the log reached its size limit"}
+			notice := gang.LogLine{Time: lines[0].Time, Rank: m.firstRank, Kind: gang.LogDropped, Text: "lines were dropped here: the log reached its size limit, or the node could not buffer them"}
 			b.lines = append(b.lines, positioned{notice, from})
 		}
 		b.lines = append(b.lines, lines...)
 		position, budget = lines[len(lines)-1].next, budget-length
 	}
+	b.more = b.more || m.truncated && position != finished
 	return b, nil
 }
 

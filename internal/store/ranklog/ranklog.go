@@ -34,8 +34,8 @@ const (
 	// maxTextBytes is the length at which a line is split.
 	maxTextBytes = 8 << 10
 	segmentBytes = 256 << 10
-	// maxSegments limits a member's log to its first segment and the newest ones, 8 MiB in all.
-	maxSegments = 32
+	// maxSegments limits a member's log to its first segment and the newest ones, 1 GiB in all.
+	maxSegments = 4096
 )
 
 // end is the last record of a complete log. Readers do not return it.

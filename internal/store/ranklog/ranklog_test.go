@@ -135,20 +135,23 @@ func TestPagesMergeMembersByTime(t *testing.T) {
 }
 
 func TestLargeLogKeepsItsStartAndEnd(t *testing.T) {
-	const total = 3000
+	const total, limit = 3000, 40
 	for _, flushEvery := range []int{100, total} {
 		f := newFixture(t)
 		w := NewWriter(f.prefix(), 0)
+		w.backlog.limit = limit
+		w.SpillTo(t.TempDir())
 		for i := 1; i <= total; i++ {
-			if w.Event(0, gang.LogStdout, fmt.Sprintf("%-4000d", i)); len(w.pending) > maxSegments {
-				t.Fatalf("%d segments are in memory", len(w.pending))
+			w.Event(0, gang.LogStdout, fmt.Sprintf("%-4000d", i))
+			if len(w.backlog.segments) > limit {
+				t.Fatalf("%d segments await their upload", len(w.backlog.segments))
 			}
 			if i%flushEvery == 0 {
 				f.flush(w)
 			}
 		}
-		if keys, err := f.Store.Keys(t.Context(), root); err != nil || len(keys) != maxSegments {
-			t.Errorf("%d segments are stored, want %d: %v", len(keys), maxSegments, err)
+		if keys, err := f.Store.Keys(t.Context(), root); err != nil || len(keys) != limit {
+			t.Errorf("%d segments are stored, want %d: %v", len(keys), limit, err)
 		}
 		lines, _ := f.drain(&gang.LogQuery{})
 		first, last := strings.TrimSpace(lines[0].Text), strings.TrimSpace(lines[len(lines)-1].Text)

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -21,14 +22,14 @@ const (
 	parallelReads = 8
 
 	// A keeper uploads the end of a log after the attempt is over, and a lost keeper never does.
-	// Readers wait up to uploadWait for it, unless the attempt was stopped more than settledAfter
-	// ago, which exceeds the longest kill_grace.
+	// Readers wait for it until they have had no new line for uploadWait, or for slowStoreWait if the
+	// attempt's nodes are not at fault. They do not wait if nothing has happened for settledAfter,
+	// which exceeds the longest kill_grace.
 	uploadWait    = 5 * time.Second
+	slowStoreWait = 30 * time.Second
+	settledAfter  = 15 * time.Minute
 	minUploadPoll = 20 * time.Millisecond
 	maxUploadPoll = 200 * time.Millisecond
-	settledAfter  = 15 * time.Minute
-	// slowStoreWait, from the end of an attempt, extends that wait if its nodes are not at fault.
-	slowStoreWait = 30 * time.Second
 )
 
 // Reader reads logs. It holds no state, so a cursor works on any agent.
@@ -46,15 +47,25 @@ type cursor struct {
 	WaitUntil int64 `json:"w,omitempty"`
 	// GapsReported is set once the attempt's missing uploads have been reported.
 	GapsReported bool `json:"g,omitempty"`
+	// Tail is set while the start of the last lines is being searched.
+	Tail *tailSearch `json:"t,omitempty"`
 }
+
+func (c cursor) String() string { return base64.RawURLEncoding.EncodeToString(gang.Encode(c)) }
 
 func startCursor(g *gang.Record, q gang.LogQuery) (cursor, error) {
 	c := cursor{Attempt: cmp.Or(q.Attempt, g.Attempt, 1), Positions: map[int]int64{}}
 	if q.Cursor == "" {
+		if q.Tail != nil {
+			c.Tail = &tailSearch{Lines: *q.Tail, Before: math.MaxInt64}
+		}
 		return c, nil
 	}
 	data, err := base64.RawURLEncoding.DecodeString(q.Cursor)
 	if err != nil || json.Unmarshal(data, &c) != nil || c.Attempt < 1 || c.Positions == nil || q.Attempt != 0 && q.Attempt != c.Attempt {
+		return c, gang.ErrLogCursor
+	}
+	if c.Tail != nil && (c.Tail.Lines < 0 || c.Tail.Lines > gang.MaxLogTail) {
 		return c, gang.ErrLogCursor
 	}
 	return c, nil
@@ -67,26 +78,34 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 		return gang.LogPage{}, err
 	}
 	page := gang.LogPage{Attempt: c.Attempt}
-	members, err := listMembers(ctx, r.Store, Prefix(g.ID, g.Accepted, c.Attempt))
-	if err != nil {
-		return gang.LogPage{}, err
-	}
-	if q.Tail != nil && q.Cursor == "" {
-		if c.Positions, err = r.findTail(ctx, holding(members, q.Rank), q.Rank, *q.Tail); err != nil {
+	prefix := Prefix(g.ID, g.Accepted, c.Attempt)
+	if c.Tail != nil {
+		if err := r.seekTail(ctx, prefix, q.Rank, &c); err != nil {
 			return gang.LogPage{}, err
 		}
+	}
+	if c.Tail != nil {
+		return gang.LogPage{Attempt: c.Attempt, Cursor: c.String(), More: true}, nil
+	}
+	members, err := listPage(ctx, r.Store, prefix, c.Positions)
+	if err != nil {
+		return gang.LogPage{}, err
 	}
 	batches, err := r.readMembers(ctx, holding(members, q.Rank), c.Positions)
 	if err != nil {
 		return gang.LogPage{}, err
 	}
+	if len(batches) > 0 {
+		c.WaitUntil = 0
+	}
 	page.Lines, page.More = merge(batches, c.Positions, q.Rank)
+	page.LinesMissing = slices.ContainsFunc(page.Lines, func(l gang.LogLine) bool { return l.Kind == gang.LogDropped })
 	unfinished := slices.DeleteFunc(slices.Clone(holding(members, q.Rank)), func(m member) bool { return c.Positions[m.firstRank] == finished })
 	switch {
 	case page.More:
 	case !isOver(g, c.Attempt):
 		page.Unfinished, err = r.readUnfinished(ctx, unfinished, c.Positions, q.Rank)
-	case awaitsUploads(g, c.Attempt, len(members), len(unfinished) > 0) && (c.keepWaiting() || mayBeUploading(g, c.Attempt)):
+	case awaitsUploads(g, c.Attempt, members, len(unfinished) > 0) && c.keepWaiting(patience(g, c.Attempt)):
 		page.More, err = true, pause(ctx, g, c.Attempt)
 	default:
 		if !c.GapsReported {
@@ -94,19 +113,23 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 			if err != nil {
 				return gang.LogPage{}, err
 			}
-			page.Lines = slices.Concat(page.Lines, last, r.gaps(g, c.Attempt, q.Rank, members, unfinished))
+			gaps := r.gaps(g, c.Attempt, q.Rank, members, unfinished)
+			page.Lines = slices.Concat(page.Lines, last, gaps)
+			if len(gaps) > 0 && !restartedAfterNodeFault(g, c.Attempt) {
+				page.LinesMissing = true
+			}
 			c.GapsReported = true
 		}
 		if page.Complete = q.Attempt != 0 || g.State.Terminal() && c.Attempt >= g.Attempt; !page.Complete {
 			page.More, c = c.Attempt < g.Attempt, cursor{Attempt: c.Attempt + 1}
 		}
 	}
-	page.Cursor = base64.RawURLEncoding.EncodeToString(gang.Encode(c))
+	page.Cursor = c.String()
 	return page, err
 }
 
-func (c *cursor) keepWaiting() bool {
-	c.WaitUntil = cmp.Or(c.WaitUntil, time.Now().Add(uploadWait).UnixMilli())
+func (c *cursor) keepWaiting(limit time.Duration) bool {
+	c.WaitUntil = cmp.Or(c.WaitUntil, time.Now().Add(limit).UnixMilli())
 	return time.Now().UnixMilli() < c.WaitUntil
 }
 

@@ -23,8 +23,49 @@ func (a lineStart) compare(b lineStart) int {
 	return cmp.Or(cmp.Compare(a.micros, b.micros), cmp.Compare(a.member, b.member), cmp.Compare(a.position, b.position))
 }
 
-// findTail returns the positions from which the members' logs hold their last n lines in all.
-func (r Reader) findTail(ctx context.Context, members []member, rank *int, n int) (map[int]int64, error) {
+// searchSegments is how much of a log one request searches for the last lines of a rank: 16 MiB.
+const searchSegments = 64
+
+// tailSearch is the state of a search that takes several requests, because its rank has printed little.
+type tailSearch struct {
+	// Lines are still to be found below the position Before.
+	Lines  int   `json:"n"`
+	Before int64 `json:"b"`
+}
+
+// seekTail moves the cursor back towards the last lines. It clears c.Tail once it has arrived.
+func (r Reader) seekTail(ctx context.Context, prefix string, rank *int, c *cursor) error {
+	members, err := listMembers(ctx, r.Store, prefix)
+	if err != nil {
+		return err
+	}
+	members = holding(members, rank)
+	search := *c.Tail
+	c.Tail = nil
+	if len(members) != 1 {
+		c.Positions, _, err = r.findTail(ctx, members, rank, search.Lines)
+		return err
+	}
+
+	m := members[0]
+	m.segments = slices.DeleteFunc(m.segments, func(s storedSegment) bool { return s.start >= search.Before })
+	unsearched := max(0, len(m.segments)-searchSegments)
+	m.segments = m.segments[unsearched:]
+	positions, found, err := r.findTail(ctx, []member{m}, rank, search.Lines)
+	if err != nil {
+		return err
+	}
+	if found > 0 || len(c.Positions) == 0 {
+		c.Positions = positions
+	}
+	if found < search.Lines && unsearched > 0 {
+		c.Tail = &tailSearch{Lines: search.Lines - found, Before: m.segments[0].start}
+	}
+	return nil
+}
+
+// findTail returns the positions from which the members' logs hold their last n lines in all, and the number of those lines.
+func (r Reader) findTail(ctx context.Context, members []member, rank *int, n int) (map[int]int64, int, error) {
 	var mu sync.Mutex
 	var last []lineStart
 	positions := make(map[int]int64, len(members))
@@ -43,19 +84,19 @@ func (r Reader) findTail(ctx context.Context, members []member, rank *int, n int
 		})
 	}
 	if err := group.Wait(); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	for _, l := range slices.Backward(last) {
 		positions[l.member] = l.position
 	}
-	return positions, nil
+	return positions, len(last), nil
 }
 
 // lastLines returns up to n of the last lines, and the position after the log. It reads only the segments that hold them.
 func (m member) lastLines(ctx context.Context, store *blob.Store, rank *int, n int) (starts []lineStart, after int64, _ error) {
 	after = m.end()
 	for _, s := range slices.Backward(m.segments) {
-		data, err := store.ReadRange(ctx, s.key, 0, s.end-s.start)
+		data, err := store.ReadRange(ctx, m.key(s), 0, s.end-s.start)
 		if errors.Is(err, blob.ErrNotFound) {
 			continue // evicted since it was listed
 		}

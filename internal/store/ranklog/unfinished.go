@@ -41,13 +41,7 @@ func (w *Writer) encodeUnfinished() []byte {
 	if len(records) == 0 {
 		return nil
 	}
-	position := 0
-	for _, s := range w.pending {
-		if len(s.data) > 0 {
-			position = s.number*segmentBytes + len(s.data)
-		}
-	}
-	return fmt.Appendf(nil, "%d\n%s", position, records)
+	return fmt.Appendf(nil, "%d\n%s", w.backlog.end(), records)
 }
 
 func (w *Writer) storeUnfinished(ctx context.Context, sink Sink, content []byte) error {
@@ -69,14 +63,14 @@ func (w *Writer) storeUnfinished(ctx context.Context, sink Sink, content []byte)
 // readUnfinished returns the unfinished lines that directly follow the positions. It leaves out those of a member
 // that is between two uploads, because they could have been finished already, or follow lines that are not read yet.
 func (r Reader) readUnfinished(ctx context.Context, members []member, positions map[int]int64, rank *int) ([]gang.LogLine, error) {
-	members = slices.DeleteFunc(slices.Clone(members), func(m member) bool { return m.unfinishedKey == "" })
+	members = slices.DeleteFunc(slices.Clone(members), func(m member) bool { return !m.hasUnfinished })
 	members = members[:min(len(members), maxUnfinishedMembers)]
 	found := make([][]gang.LogLine, len(members))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelReads)
 	for i, m := range members {
 		group.Go(func() error {
-			data, err := r.Store.ReadRange(ctx, m.unfinishedKey, 0, segmentBytes)
+			data, err := r.Store.ReadRange(ctx, unfinishedKey(m.prefix, m.firstRank), 0, segmentBytes)
 			if errors.Is(err, blob.ErrNotFound) {
 				return nil // removed since it was listed
 			}

@@ -3,6 +3,7 @@ package ranklog
 import (
 	"context"
 	"io"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -31,17 +32,16 @@ type Sink interface {
 	Remove(ctx context.Context, keys ...string) error
 }
 
-// Writer buffers the log of one member in one attempt. Writes never wait for the blob store. It is
-// safe for concurrent use.
+// Writer buffers the log of one member in one attempt. Writes never wait for the blob store: what it
+// has not taken yet is kept in memory, and then on disk. It is safe for concurrent use.
 type Writer struct {
 	prefix    string
 	firstRank int
 	changed   chan struct{}
 	complete  chan struct{}
 
-	mu sync.Mutex
-	// pending holds the segments that are not fully uploaded. The last one is still growing.
-	pending []*segment
+	mu      sync.Mutex
+	backlog backlog
 	record  []byte
 	streams []*stream
 	closed  bool
@@ -53,18 +53,20 @@ type Writer struct {
 
 type sizedSegment struct{ number, bytes int }
 
-type segment struct {
-	number   int
-	data     []byte
-	uploaded int
-}
-
 // NewWriter returns an empty log for the member whose lowest rank is firstRank.
 func NewWriter(prefix string, firstRank int) *Writer {
 	return &Writer{
-		prefix: prefix, firstRank: firstRank, pending: []*segment{{}},
+		prefix: prefix, firstRank: firstRank, backlog: backlog{segments: []*segment{{}}, limit: maxSegments},
 		changed: make(chan struct{}, 1), complete: make(chan struct{}),
 	}
+}
+
+// SpillTo names a directory for the segments that do not fit in memory, which are otherwise dropped.
+// It is created when it is needed, and the caller deletes it.
+func (w *Writer) SpillTo(dir string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.backlog.dir = dir
 }
 
 // Stream returns a writer for one output of a rank. It must not be called after Close.
@@ -101,16 +103,8 @@ func (w *Writer) completeIfUnused() {
 // add needs w.mu.
 func (w *Writer) add(rank int, kind gang.LogKind, text []byte, partial bool) {
 	w.record = appendRecord(w.record[:0], time.Now(), rank, kind, text, partial)
-	last := w.pending[len(w.pending)-1]
-	// A segment stays below segmentBytes, so that its end is not the position of the next one.
-	if len(last.data)+len(w.record) >= segmentBytes {
-		last = &segment{number: last.number + 1}
-		w.pending = slices.DeleteFunc(append(w.pending, last), func(s *segment) bool { return evicted(s.number, last.number) })
-	}
-	last.data = append(last.data, w.record...)
+	w.backlog.append(w.record)
 }
-
-func evicted(number, newest int) bool { return number > 0 && newest-number >= maxSegments-1 }
 
 // Run uploads the log until it is complete or ctx ends. A failed upload is repeated with the next
 // one, and only the error of the last is returned.
@@ -151,26 +145,60 @@ func (w *Writer) upload(ctx context.Context, sink Sink) error {
 
 // flush uploads in order, so a segment is final once a later one exists.
 func (w *Writer) flush(ctx context.Context, sink Sink) error {
-	for _, s := range w.unsent() {
-		if s.number > 0 {
-			w.stored = append(slices.DeleteFunc(w.stored, func(old sizedSegment) bool { return old.number == s.number }), sizedSegment{s.number, len(s.data)})
+	w.mu.Lock()
+	left := len(w.backlog.segments) // a program may print faster than this loop runs
+	w.mu.Unlock()
+	for left > 0 {
+		w.mu.Lock()
+		s, found := w.backlog.oldestUnsent()
+		w.mu.Unlock()
+		if !found {
+			break
 		}
-		began := time.Now()
-		err := sink.Replace(ctx, segmentKey(w.prefix, w.firstRank, s.number), s.data, "text/plain")
-		split := (err != nil || time.Since(began) >= retriedAfter) && w.seal(s)
+		split, err := w.send(ctx, sink, s)
 		if err != nil {
 			return err
 		}
-		w.markSent(s)
-		for w.overLimit() {
-			if err := sink.Remove(ctx, segmentKey(w.prefix, w.firstRank, w.stored[0].number)); err != nil {
-				return err
-			}
-			w.stored = w.stored[1:]
+		if err := w.evict(ctx, sink); err != nil {
+			return err
 		}
-		if split {
-			return w.flush(ctx, sink)
+		if !split {
+			left--
 		}
+	}
+	return nil
+}
+
+// send uploads the first segment of the backlog, and reports whether its later lines now form another one.
+func (w *Writer) send(ctx context.Context, sink Sink, s segment) (split bool, err error) {
+	content, readErr := s.content()
+	began := time.Now()
+	if readErr == nil { // otherwise it is dropped, so that later lines still arrive
+		if s.number > 0 {
+			w.stored = slices.DeleteFunc(w.stored, func(old sizedSegment) bool { return old.number == s.number })
+			w.stored = append(w.stored, sizedSegment{s.number, s.bytes})
+		}
+		err = sink.Replace(ctx, segmentKey(w.prefix, w.firstRank, s.number), content, "text/plain")
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err != nil || time.Since(began) >= retriedAfter {
+		split = w.backlog.seal(s.bytes)
+	}
+	if err == nil {
+		w.backlog.segments[0].uploaded = s.bytes
+	}
+	return split, err
+}
+
+// evict removes the oldest segments but the first from the store, until the log is within its limit.
+func (w *Writer) evict(ctx context.Context, sink Sink) error {
+	for w.overLimit() {
+		if err := sink.Remove(ctx, segmentKey(w.prefix, w.firstRank, w.stored[0].number)); err != nil {
+			return err
+		}
+		w.stored = w.stored[1:]
 	}
 	return nil
 }
@@ -182,53 +210,26 @@ func (w *Writer) overLimit() bool {
 	for _, s := range w.stored[:max(0, len(w.stored)-1)] {
 		total += min(segmentBytes, s.bytes+minReadBytes)
 	}
-	return total > maxSegments*segmentBytes
+	return total > w.backlog.limit*segmentBytes
 }
 
-// seal ends a segment at the content that was sent, and reports whether that has renumbered the later ones.
-// The store may still carry out an abandoned request, which would overwrite a longer version.
-func (w *Writer) seal(sent segment) bool {
+// Unsent returns the segments that Run has not fully uploaded, by key: the content of those in memory, which
+// must not be modified, and the names of the others in the directory of SpillTo. The Writer adds no more files to it.
+func (w *Writer) Unsent() (contents map[string][]byte, files map[string]string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	i := slices.IndexFunc(w.pending, func(s *segment) bool { return s.number == sent.number })
-	if i < 0 || i < len(w.pending)-1 && len(w.pending[i].data) == len(sent.data) {
-		return false
-	}
-	s := w.pending[i]
-	rest := &segment{number: s.number, data: slices.Clone(s.data[len(sent.data):])}
-	s.data, w.pending = sent.data, slices.Insert(w.pending, i+1, rest)
-	for _, later := range w.pending[i+1:] {
-		later.number++
-	}
-	return true
-}
-
-// Unsent returns the segments that Run has not fully uploaded, by key. They must not be modified.
-func (w *Writer) Unsent() map[string][]byte {
-	segments := make(map[string][]byte)
-	for _, s := range w.unsent() {
-		segments[segmentKey(w.prefix, w.firstRank, s.number)] = s.data
-	}
-	return segments
-}
-
-func (w *Writer) unsent() []segment {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	var unsent []segment
-	for _, s := range w.pending {
-		if s.uploaded < len(s.data) {
-			unsent = append(unsent, *s)
+	w.backlog.dir = ""
+	contents = make(map[string][]byte)
+	files = make(map[string]string)
+	for _, s := range w.backlog.segments {
+		key := segmentKey(w.prefix, w.firstRank, s.number)
+		switch {
+		case s.uploaded == s.bytes:
+		case s.file == "":
+			contents[key] = s.data
+		default:
+			files[key] = filepath.Base(s.file)
 		}
 	}
-	return unsent
-}
-
-func (w *Writer) markSent(sent segment) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.pending = slices.DeleteFunc(w.pending, func(s *segment) bool { return s.number < sent.number })
-	if first := w.pending[0]; first.number == sent.number {
-		first.uploaded = len(sent.data)
-	}
+	return contents, files
 }

@@ -5,6 +5,8 @@ import { parameters } from "./location.js";
 import { card, code, menu } from "./widgets.js";
 
 const maxLines = 2000;
+// One more line than is shown tells whether the log has earlier ones.
+const tail = String(maxLines + 1);
 const maxPagesPerUpdate = 20;
 
 /** @param {number} first @param {number} length */
@@ -60,7 +62,7 @@ export class LogView {
     try {
       for (let i = 0, more = true; more && i < maxPagesPerUpdate; i++) {
         /** @type {API.LogPage} */
-        const page = await get(gangPath(id, "logs"), reader.stop.signal, { ...selection, cursor: reader.cursor });
+        const page = await get(gangPath(id, "logs"), reader.stop.signal, { ...selection, cursor: reader.cursor, tail });
         ({ cursor: reader.cursor, more } = page);
         reader.lines += page.lines.length;
         if (page.complete) reader.state = "complete";

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"sync"
 	"syscall"
@@ -17,7 +18,9 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/ranklog"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
@@ -31,8 +34,9 @@ const (
 // gangLog stores the output of a lane's ranks as the log of the gang that has the lane.
 type gangLog struct {
 	log hclog.Logger
-	// keep takes over what an upload has not stored.
-	keep    func(spool.Log) error
+	// alloc holds what the store has not taken yet, until it goes to the spool of laneDir.
+	alloc   allocdir.Dir
+	laneDir lane.Dir
 	running sync.WaitGroup
 
 	// Only the keeper's loop uses these. An upload's context ends when the upload does.
@@ -58,8 +62,8 @@ type logUpload struct {
 	cancel context.CancelFunc
 }
 
-func newGangLog(log hclog.Logger, keep func(spool.Log) error) *gangLog {
-	return &gangLog{log: log, keep: keep, taps: make(map[*tap]logSource)}
+func newGangLog(log hclog.Logger, alloc allocdir.Dir, laneDir lane.Dir) *gangLog {
+	return &gangLog{log: log, alloc: alloc, laneDir: laneDir, taps: make(map[*tap]logSource)}
 }
 
 // attach starts copying a pipe into the logs of the current run and later ones.
@@ -171,16 +175,21 @@ func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.W
 	ctx, cancel := context.WithCancel(ctx)
 	g.uploads = append(g.uploads, logUpload{ctx, cancel})
 	open := g.store
+	rest := spool.Log{BlobURL: run.GetBlobUrl(), Dir: spool.NewLogDir(g.alloc)}
+	w.SpillTo(rest.Dir)
 	g.running.Go(func() {
 		defer cancel()
+		defer os.RemoveAll(rest.Dir)
 		store, err := open(ctx)
 		if err == nil && w.Run(ctx, store) != nil { // Run retries every upload but the last
 			err = w.Run(blob.WithOutageWait(ctx, func(error) {}), store)
 		}
-		if unsent := w.Unsent(); err != nil && len(unsent) > 0 {
-			if keepErr := g.keep(spool.Log{BlobURL: run.GetBlobUrl(), Segments: unsent}); keepErr != nil {
-				g.log.Warn("failed to store a gang's log", "gang", run.GetGang(), "attempt", run.GetAttempt(), "error", errors.Join(err, keepErr))
-			}
+		rest.Segments, rest.Files = w.Unsent()
+		if len(rest.Segments)+len(rest.Files) == 0 {
+			return
+		}
+		if keepErr := spool.KeepLog(g.alloc, g.laneDir, rest); keepErr != nil {
+			g.log.Warn("failed to store a gang's log", "gang", run.GetGang(), "attempt", run.GetAttempt(), "error", errors.Join(err, keepErr))
 		}
 	})
 }

@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -12,10 +13,15 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/partial"
+	"github.com/gangd/gangd/internal/store/ranklog"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 type recordedStream struct{ strings.Builder }
@@ -74,7 +80,7 @@ func TestGangLog_FollowsASwitch(t *testing.T) {
 	failed := func(closing bool) machine.Action {
 		return machine.Report{KeeperReport: &linkpb.KeeperReport{Report: &linkpb.KeeperReport_SwitchFailed{SwitchFailed: &linkpb.SwitchFailed{Closing: closing}}}}
 	}
-	g := newGangLog(hclog.NewNullLogger(), nil)
+	g := newGangLog(hclog.NewNullLogger(), "", "")
 	for i, step := range []struct {
 		action machine.Action
 		want   string
@@ -93,7 +99,7 @@ func TestGangLog_FollowsASwitch(t *testing.T) {
 func TestGangLog_AttemptEndsDuringOutage(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		g := newGangLog(hclog.NewNullLogger(), nil)
+		g := newGangLog(hclog.NewNullLogger(), "", "")
 		g.observe(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "a", Attempt: 1, LogPrefix: "logs/", BlobUrl: blob.WithID("file://"+dir, "A")}})
 		g.note("last words")
 		g.switchTo(t.Context(), nil)
@@ -105,5 +111,50 @@ func TestGangLog_AttemptEndsDuringOutage(t *testing.T) {
 	})
 	if segments, err := os.ReadDir(filepath.Join(dir, "logs")); len(segments) != 1 {
 		t.Errorf("stored %v: %v", segments, err)
+	}
+}
+
+func TestGangLog_LaneClosesWithMoreThanFitsInMemory(t *testing.T) {
+	const lines = 3000 // 12 MB
+	storeDir, state := t.TempDir(), t.TempDir()
+	alloc := allocdir.Dir(filepath.Join(t.TempDir(), "alloc"))
+	url := blob.WithID("file://"+storeDir, "A")
+	record := gang.Record{ID: "a", Attempt: 1, State: gang.Succeeded}
+	synctest.Test(t, func(t *testing.T) {
+		g := newGangLog(hclog.NewNullLogger(), alloc, lane.DirOf(state, "lane"))
+		g.observe(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "a", Attempt: 1, LogPrefix: ranklog.Prefix("a", 0, 1), BlobUrl: url}})
+		for i := range lines {
+			g.note(fmt.Sprintf("%04000d", i))
+		}
+		g.switchTo(t.Context(), nil)
+		g.flush() // the store is not mounted yet
+		if err := errors.Join(os.RemoveAll(string(alloc)), os.WriteFile(filepath.Join(storeDir, blob.IDKey), []byte(`"A"`), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		go spool.Serve(t.Context(), state, partial.Limits{Timeout: time.Minute}, func() {}, hclog.NewNullLogger())
+		for spool.Pending(state) {
+			time.Sleep(time.Second)
+		}
+	})
+
+	store, err := blob.Open(t.Context(), url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	read := 0
+	for page := (gang.LogPage{}); !page.Complete; {
+		page, err = ranklog.Reader{Store: store}.Read(t.Context(), &record, gang.LogQuery{Cursor: page.Cursor})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, l := range page.Lines {
+			if l.Text != fmt.Sprintf("gangd: %04000d", read) {
+				t.Fatalf("line %d is %.60q", read, l.Text)
+			}
+			read++
+		}
+	}
+	if read != lines {
+		t.Errorf("read %d lines, want %d", read, lines)
 	}
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/gangd/gangd/internal/store/logfile"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
-	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 const (
@@ -71,8 +70,7 @@ func (s *stream) write(line []byte) {
 }
 
 func newOutput(dir lane.Dir, c lane.Config, log hclog.Logger) *output {
-	keep := func(l spool.Log) error { return spool.KeepLog(c.AllocDir, dir, l) }
-	return &output{log: log, gangLog: newGangLog(log, keep), streams: map[string]*stream{
+	return &output{log: log, gangLog: newGangLog(log, c.AllocDir, dir), streams: map[string]*stream{
 		"stdout": newStream(dir.Output("stdout"), c.StdoutPath, log),
 		"stderr": newStream(dir.Output("stderr"), c.StderrPath, log),
 	}}

@@ -129,7 +129,7 @@ func Failing(stateDir string) bool {
 
 func upload(ctx context.Context, dir string, limits partial.Limits) error {
 	if content, err := os.ReadFile(filepath.Join(dir, logName)); err == nil && json.Valid(content) {
-		return uploadLog(ctx, content, limits.Timeout)
+		return uploadLog(ctx, dir, content, limits.Timeout)
 	}
 	r, err := readRun(dir)
 	if errors.Is(err, fs.ErrNotExist) {
