@@ -2,9 +2,6 @@ package client
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -18,11 +15,8 @@ type Artifact struct {
 	ContentType string `json:"type,omitempty" jsonschema:"Media type"`
 }
 
-// ErrChecksum means that a download does not match its SHA-256.
-var ErrChecksum = errors.New("checksum mismatch")
-
-// DownloadArtifact copies a gang's result to w and verifies its checksum. On any
-// error, discard what was written.
+// DownloadArtifact copies a gang's result to w and verifies its checksum. It continues
+// after an outage, as Config.RetryTimeout allows. On any error, discard what was written.
 func (c *Client) DownloadArtifact(ctx context.Context, g Gang, w io.Writer) error {
 	return c.download(ctx, g.ID, "artifact", g.Artifact, w)
 }
@@ -36,25 +30,8 @@ func (c *Client) download(ctx context.Context, id, kind string, want *Artifact, 
 	if want == nil {
 		return &Error{StatusCode: http.StatusNotFound, ErrorDetail: ErrorDetail{Code: CodeNoArtifact, Message: fmt.Sprintf("%s has no %s", id, kind)}}
 	}
-	resp, err := c.open(ctx, request{method: http.MethodGet, path: gangPath(id) + "/" + kind})
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	// One extra byte makes an oversized body fail the checksum.
-	if err := copyVerified(w, io.LimitReader(resp.Body, want.Bytes+1), want.SHA256); err != nil {
+	if err := c.downloadObject(ctx, gangPath(id)+"/"+kind, want.Bytes, want.SHA256, w); err != nil {
 		return fmt.Errorf("download %s of %s: %w", kind, id, err)
-	}
-	return nil
-}
-
-func copyVerified(w io.Writer, r io.Reader, wantSHA256 string) error {
-	sum := sha256.New()
-	if _, err := io.Copy(io.MultiWriter(w, sum), r); err != nil {
-		return err
-	}
-	if got := hex.EncodeToString(sum.Sum(nil)); got != wantSHA256 {
-		return fmt.Errorf("%w: got SHA-256 %s, expected %s", ErrChecksum, got, wantSHA256)
 	}
 	return nil
 }

@@ -2,23 +2,14 @@ package client
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"time"
-
-	"github.com/cenkalti/backoff/v5"
 )
 
-const (
-	maxFileListBytes = 256 << 20
-	// downloadSilence is how long a connection may bring no data before it is replaced.
-	downloadSilence = 45 * time.Second
-)
+const maxFileListBytes = 256 << 20
 
 // FinalCheckpoint is what a program left in its checkpoint directory when it succeeded.
 type FinalCheckpoint struct {
@@ -66,67 +57,22 @@ const (
 // CheckpointFiles lists a gang's newest directory checkpoint. If there is none to download,
 // the error has CodeNoArtifact.
 func (c *Client) CheckpointFiles(ctx context.Context, id string) (CheckpointFiles, error) {
-	return fetch[CheckpointFiles](ctx, c, request{method: http.MethodGet, path: gangPath(id) + "/checkpoint", maxBytes: maxFileListBytes})
+	return fetchPatiently[CheckpointFiles](ctx, c, request{method: http.MethodGet, path: gangPath(id) + "/checkpoint", maxBytes: maxFileListBytes})
 }
 
 // DownloadCheckpointFile completes a local copy of a regular file: it reads what the copy already
-// holds, appends the rest, and verifies the whole. It reconnects until Config.RetryTimeout has
-// passed without progress. After ErrChecksum, discard the copy. If the gang has deleted the
+// holds, appends the rest, and verifies the whole. It continues after an outage, as
+// Config.RetryTimeout allows. After ErrChecksum, discard the copy. If the gang has deleted the
 // checkpoint since it was listed, the error has CodeNoArtifact.
-func (c *Client) DownloadCheckpointFile(ctx context.Context, id string, f CheckpointFile, local io.ReadWriter) (err error) {
-	req := request{method: http.MethodGet, path: withQuery(gangPath(id)+"/checkpoint/content", url.Values{"key": {f.Key}})}
-	sum := sha256.New()
-	req.offset, err = io.Copy(sum, local)
-	for ended := false; err == nil && !ended && req.offset < f.Bytes; {
-		ended, err = backoff.Retry(ctx, func() (bool, error) {
-			n, err := c.copyRange(ctx, req, f.Bytes, io.MultiWriter(local, sum))
-			req.offset += n
-			_, permanent := errors.AsType[*backoff.PermanentError](err)
-			if err != nil && !permanent && n > 0 {
-				return false, nil // progress restarts the timeout
-			}
-			return true, err
-		}, backoff.WithMaxElapsedTime(max(c.retryTimeout, 1))) // 0 would mean no limit
-	}
-	if got := hex.EncodeToString(sum.Sum(nil)); err == nil && got != f.SHA256 {
-		err = fmt.Errorf("%w: got SHA-256 %s, expected %s", ErrChecksum, got, f.SHA256)
+func (c *Client) DownloadCheckpointFile(ctx context.Context, id string, f CheckpointFile, local io.ReadWriter) error {
+	path := withQuery(gangPath(id)+"/checkpoint/content", url.Values{"key": {f.Key}})
+	t := c.newTransfer(path, f.Bytes, f.SHA256, local)
+	err := t.skip(local)
+	if err == nil {
+		err = t.run(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("download %s: %w", f.Path, err)
 	}
 	return nil
-}
-
-// copyRange makes one request for the bytes from req.offset to end. It marks an error as
-// permanent if a retry cannot help.
-func (c *Client) copyRange(ctx context.Context, req request, end int64, w io.Writer) (int64, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	resp, err := c.send(ctx, req)
-	if e, ok := errors.AsType[*Error](err); ok && e.RetryAfter == 0 {
-		return 0, backoff.Permanent(err)
-	} else if err != nil {
-		return 0, err
-	}
-	defer resp.Body.Close()
-	silence := time.AfterFunc(downloadSilence, func() { cancel(fmt.Errorf("no data received for %s", downloadSilence)) })
-	defer silence.Stop()
-	if resp.StatusCode != http.StatusPartialContent { // a proxy may ignore the range
-		if _, err := io.CopyN(watchedWriter{io.Discard, silence}, resp.Body, req.offset); err != nil {
-			return 0, err
-		}
-	}
-	return io.Copy(watchedWriter{w, silence}, io.LimitReader(resp.Body, end-req.offset))
-}
-
-// watchedWriter restarts a timer after each write. Its errors are permanent.
-type watchedWriter struct {
-	to      io.Writer
-	silence *time.Timer
-}
-
-func (w watchedWriter) Write(p []byte) (int, error) {
-	n, err := w.to.Write(p)
-	w.silence.Reset(downloadSilence)
-	return n, backoff.Permanent(err)
 }

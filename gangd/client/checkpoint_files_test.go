@@ -49,7 +49,7 @@ func TestDownloadCheckpointFile_Continues(t *testing.T) {
 		"after stalls":      {stallingAgent{burst: 2}, "012", nil},
 		"without ranges":    {stallingAgent{burst: 10, ignoresRange: true}, "012", nil},
 		"corrupt beginning": {stallingAgent{burst: 10}, "xxx", ErrChecksum},
-		"no progress":       {stallingAgent{}, "", context.Canceled},
+		"no progress":       {stallingAgent{}, "", errDownloadIdle},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c.agent.content = content

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -40,9 +41,9 @@ type Config struct {
 	// prefer context deadlines.
 	HTTPClient *http.Client
 	// RetryTimeout limits how long a request is retried after a 429 or 503
-	// response with Retry-After. A negative value disables retries. A request
-	// that may have taken effect is retried only if it submits gangs or cancels
-	// without a save.
+	// response with Retry-After. Uploads, downloads, submissions and cancellations
+	// without a save are safe to repeat, and wait four times as long for an agent
+	// that restarts or fails over. A negative value disables retries.
 	RetryTimeout time.Duration
 	// UserAgent is sent with every request.
 	UserAgent string
@@ -57,6 +58,8 @@ type Client struct {
 	http         *http.Client
 	retryTimeout time.Duration
 	onImport     func(ImageImport)
+	// answered is set once an agent has answered a request. Copies of the client share it.
+	answered *atomic.Bool
 }
 
 // New returns a client. It does not contact the agent.
@@ -87,6 +90,7 @@ func New(cfg Config) (*Client, error) {
 		userAgent:    cmp.Or(cfg.UserAgent, "gangd-go-client"),
 		http:         cfg.HTTPClient,
 		retryTimeout: cmp.Or(cfg.RetryTimeout, DefaultRetryTimeout),
+		answered:     new(atomic.Bool),
 	}, nil
 }
 
@@ -197,10 +201,15 @@ func (c *Client) send(ctx context.Context, req request) (*http.Response, error) 
 		return nil, c.connectionError(ctx, err)
 	}
 	if resp.StatusCode/100 == 2 {
+		c.answered.Store(true)
 		return resp, nil
 	}
 	defer resp.Body.Close()
-	return nil, c.responseError(resp)
+	err = c.responseError(resp)
+	if errors.As(err, new(*Error)) {
+		c.answered.Store(true)
+	}
+	return nil, err
 }
 
 func (c *Client) identify(header http.Header) {

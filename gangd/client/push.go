@@ -3,22 +3,15 @@ package client
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"net/http"
 	"sync"
-
-	"github.com/cenkalti/backoff/v5"
 )
 
 // PieceBytes is the size of every piece of a file but its last.
 const PieceBytes = 4 << 20
 
-const (
-	parallelPieces = 8
-	// pushTries with the default backoff outlasts a failover or the restart of an agent.
-	pushTries = 10
-)
+const parallelPieces = 8
 
 // Manifest describes a version whose pieces have been uploaded.
 type Manifest struct {
@@ -137,15 +130,4 @@ func (p *push) store(ctx context.Context, sum string, data []byte) (uploaded int
 	}
 	stored, err = fetch[Piece](ctx, p.client, request{method: http.MethodPut, path: path, contentType: "application/octet-stream", body: data})
 	return stored.Bytes, err
-}
-
-// retryIdempotent repeats a call after connection and server errors, even if it may have taken effect.
-func retryIdempotent[T any](ctx context.Context, c *Client, attempt func() (T, error)) (T, error) {
-	return backoff.Retry(ctx, func() (T, error) {
-		out, err := attempt()
-		if e, ok := errors.AsType[*Error](err); c.retryTimeout < 0 || ok && e.StatusCode < http.StatusInternalServerError && e.RetryAfter == 0 {
-			err = backoff.Permanent(err)
-		}
-		return out, err
-	}, backoff.WithMaxTries(pushTries))
 }

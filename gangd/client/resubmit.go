@@ -33,11 +33,12 @@ func postIdempotent[T any](ctx context.Context, c *Client, path string, body any
 	return fetchIdempotent[T](ctx, c, req)
 }
 
-// fetchIdempotent is fetch, and repeats req while its outcome is unknown.
+// fetchIdempotent is fetch, and repeats req while its outcome is unknown, or the agent is restarting.
 func fetchIdempotent[T any](ctx context.Context, c *Client, req request) (T, error) {
 	out, first := fetch[T](ctx, c, req)
 	req.newKey = false
-	if !outcomeUnknown(first) || c.retryTimeout < 0 {
+	restarting := errors.As(first, new(*ConnectionError)) && c.isOutage(first)
+	if !outcomeUnknown(first) && !restarting || c.retryTimeout < 0 {
 		return out, first
 	}
 	once := *c
@@ -56,7 +57,7 @@ func fetchIdempotent[T any](ctx context.Context, c *Client, req request) (T, err
 			delay.Interval = max(resubmitInterval, e.RetryAfter)
 		}
 		return out, first // a later error would suggest that the request had no effect
-	}, backoff.WithBackOff(delay), backoff.WithMaxElapsedTime(c.retryTimeout))
+	}, backoff.WithBackOff(delay), backoff.WithMaxElapsedTime(c.outageTimeout()))
 }
 
 // outcomeUnknown reports whether a request may have reached the leader.

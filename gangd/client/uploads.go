@@ -11,9 +11,9 @@ type Upload struct {
 	Bytes int64  `json:"bytes" jsonschema:"Size in bytes"`
 }
 
-// Upload stores a file of up to 64 MiB. It is idempotent.
+// Upload stores a file of up to 64 MiB. It is idempotent, and is repeated after an outage.
 func (c *Client) Upload(ctx context.Context, content []byte) (Upload, error) {
-	return fetch[Upload](ctx, c, request{method: http.MethodPost, path: "/v1/uploads", contentType: "application/octet-stream", body: content})
+	return fetchPatiently[Upload](ctx, c, request{method: http.MethodPost, path: "/v1/uploads", contentType: "application/octet-stream", body: content})
 }
 
 // Uploads is a list of uploads.
@@ -23,5 +23,5 @@ type Uploads struct {
 
 // Uploads lists the caller's uploads that stay valid for at least 24 hours, and so need not be sent again.
 func (c *Client) Uploads(ctx context.Context) (Uploads, error) {
-	return call[Uploads](ctx, c, http.MethodGet, "/v1/uploads", nil)
+	return fetchPatiently[Uploads](ctx, c, request{method: http.MethodGet, path: "/v1/uploads"})
 }

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 )
 
 func videoPath(id string) string { return "/v1/videos/" + url.PathEscape(id) }
@@ -128,14 +127,8 @@ const (
 // the SHA-256 in the response's ETag. On any error, discard what was written.
 func (c *Client) DownloadVideo(ctx context.Context, id string, variant Variant, w io.Writer) error {
 	variant = cmp.Or(variant, VariantVideo)
-	resp, err := c.open(ctx, request{method: http.MethodGet, path: withQuery(videoPath(id)+"/content", url.Values{"variant": {string(variant)}})})
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	// A compressing proxy marks the ETag as weak.
-	want := strings.Trim(strings.TrimPrefix(resp.Header.Get("ETag"), "W/"), `"`)
-	if err := copyVerified(w, resp.Body, want); err != nil {
+	path := withQuery(videoPath(id)+"/content", url.Values{"variant": {string(variant)}})
+	if err := c.downloadObject(ctx, path, unknownSize, "", w); err != nil {
 		return fmt.Errorf("download %s of %s: %w", variant, id, err)
 	}
 	return nil
