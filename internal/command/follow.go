@@ -29,6 +29,8 @@ type follower struct {
 	program *terminal
 	// logs prints the logs of the streamed gangs.
 	logs logPrinter
+	// logsErr is the first reason for which lines of the streamed gangs were not printed.
+	logsErr error
 	// logLimits is shared by the streams of all gangs.
 	logLimits *logLimits
 	// tracebacks is the set of those shown, without their runDetails.
@@ -120,6 +122,7 @@ func (f *follower) follow(ctx context.Context) ([]client.Gang, error) {
 			if u.err != nil {
 				return nil, u.err
 			}
+			f.logsErr = cmp.Or(f.logsErr, u.logsErr)
 			if u.page != nil {
 				if err := f.printPage(u.id, *u.page); err != nil {
 					return nil, err
@@ -158,6 +161,8 @@ type update struct {
 	note string
 	// page is the next part of the log of the gang or array element id.
 	page *client.LogPage
+	// logsErr says why the logs end early.
+	logsErr error
 }
 
 func (f *follower) watch(ctx context.Context, g client.Gang, updates chan<- update) {

@@ -22,8 +22,8 @@ func (f *follower) pollArray(ctx context.Context, id string, send func(update)) 
 		a, err := f.c.Array(ctx, id)
 		switch {
 		case err == nil:
-			reached = time.Now()
 			send(update{id: id, array: &a})
+			reached = time.Now() // send waits for the reader of the output
 		case time.Since(reached) > arrayPatience*f.t.patience:
 			send(update{id: id, err: err})
 			return

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -41,7 +42,7 @@ func hasSeveralRanks(g client.Gang) bool {
 	return g.GPUs > 1
 }
 
-// streamLogs sends the logs of a gang or array, if they are selected. An error does not change the command's outcome.
+// streamLogs sends the logs of a gang or array, if they are selected. After an error, the gangs are still followed to their end.
 func (f *follower) streamLogs(ctx context.Context, id string, send func(update)) *logStreams {
 	streams := newLogStreams(f.c, f.logLimits, client.LogQuery{})
 	streams.patient = true
@@ -56,12 +57,15 @@ func (f *follower) streamLogs(ctx context.Context, id string, send func(update))
 			return
 		}
 		warn.Do(func() {
-			send(update{aside: fmt.Sprintf("warning: the logs are interrupted: %v\nTo read them: gangd logs -f %s", p.err, id)})
+			send(update{
+				aside:   fmt.Sprintf("warning: the logs are interrupted: %v\nTo read them: gangd logs -f %s", p.err, id),
+				logsErr: fmt.Errorf("the output is incomplete: %w\nTo read it: gangd logs %s", p.err, id),
+			})
 		})
 	}
 	for _, g := range f.streamed {
 		if groupID(g) == id {
-			streams.start(ctx, g, deliver)
+			streams.startAtFirstAttempt(ctx, g, deliver)
 		}
 	}
 	return streams
@@ -73,10 +77,20 @@ func (f *follower) printPage(id string, page client.LogPage) error {
 	if f.program != nil && len(f.streamed) == 1 {
 		page.Lines = slices.DeleteFunc(slices.Clone(page.Lines), repeatsOutcome)
 	}
-	if err := f.logs.print(id, page); err != nil && f.program != nil {
+	err := f.logs.print(id, page)
+	if err != nil && f.program != nil {
 		return fmt.Errorf("write the program's output: %w", err)
 	}
+	f.logsErr = cmp.Or(f.logsErr, err, f.logs.missingLines())
 	return nil
+}
+
+// checkLogs returns the command's exit code, which is not 0 if lines were not printed.
+func (f *follower) checkLogs(ctx context.Context, code int) int {
+	if f.logsErr == nil {
+		return code
+	}
+	return cmp.Or(code, f.t.fail(ctx, f.logsErr))
 }
 
 // finishLogs leaves the unfinished lines on the screen, and the cursor below them.

@@ -13,9 +13,13 @@ import (
 const importLogInterval = 10 * time.Second
 
 // awaitImports runs a request with a client that waits for images, and shows their progress.
-func awaitImports[T any](t *terminal, c *client.Client, request func(*client.Client) (T, error)) (T, error) {
+// It calls importing, unless that is nil, after each response that an image is not ready.
+func awaitImports[T any](t *terminal, c *client.Client, importing func(), request func(*client.Client) (T, error)) (T, error) {
 	var shown time.Time
 	response, err := request(c.AwaitingImports(func(p client.ImageImport) {
+		if importing != nil {
+			importing()
+		}
 		text := "Importing the image"
 		if p.Image != "" {
 			text = clean("Importing " + importText(p) + ": " + p.Image)
@@ -37,9 +41,15 @@ func awaitImports[T any](t *terminal, c *client.Client, request func(*client.Cli
 	return response, err
 }
 
-// awaitImages is awaitImports for a submission. It prints each warning about an image once.
+// awaitImages is awaitImports for a submission.
 func (t *terminal) awaitImages(c *client.Client, submit func(*client.Client) (client.Gangs, error)) (client.Gangs, error) {
-	accepted, err := awaitImports(t, c, submit)
+	accepted, err := awaitImports(t, c, nil, submit)
+	t.warnOfImages(accepted)
+	return accepted, err
+}
+
+// warnOfImages prints each warning about an image once.
+func (t *terminal) warnOfImages(accepted client.Gangs) {
 	printed := map[string]bool{"": true}
 	for _, g := range accepted.Gangs {
 		if g.Spec != nil && !printed[g.Spec.ImageWarning] {
@@ -47,7 +57,6 @@ func (t *terminal) awaitImages(c *client.Client, submit func(*client.Client) (cl
 			fmt.Fprintln(t.err, "Warning:", clean(g.Spec.ImageWarning))
 		}
 	}
-	return accepted, err
 }
 
 // plainDownload repeats the reason of a gang whose nodes are fetching its files, where there is no live line.

@@ -48,7 +48,7 @@ func logsCommand(t *terminal) *command {
 		synopsis: "Show the output of a gang's ranks",
 		text: "Prints the stdout and stderr of all ranks in time order, during the run and after it.\n" +
 			"An array selects all of its elements, and each line then starts with its element's ID.\n" +
-			"See \"gangd help ids\" for the forms of ID.",
+			"Exits with 1 if lines are missing. See \"gangd help ids\" for the forms of ID.",
 		check: func(args []string) error {
 			switch {
 			case len(args) != 1:
@@ -95,7 +95,7 @@ func (t *terminal) printLogs(ctx context.Context, c *client.Client, of target, o
 	} else {
 		err = readLogs(ctx, c, of, o.query, &printer)
 	}
-	if err := cmp.Or(err, printer.finish()); err != nil {
+	if err := cmp.Or(err, printer.finish(), printer.missingLines()); err != nil {
 		return err
 	}
 	wantsNone := o.query.Tail != nil && *o.query.Tail == 0

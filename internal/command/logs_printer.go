@@ -44,6 +44,8 @@ type logPrinter struct {
 	unfinished map[logSource]*unfinishedLine
 	// printed is set once there has been a line.
 	printed bool
+	// incomplete is the first gang whose log lacked lines.
+	incomplete string
 }
 
 // logSource is one output of one rank.
@@ -99,6 +101,9 @@ func (p *logPrinter) print(gang string, page client.LogPage) error {
 		p.enterAttempt(gang, line.Attempt)
 		p.update(logSource{gang, line.Rank, line.Kind}, line)
 	}
+	if page.LinesMissing {
+		p.incomplete = cmp.Or(p.incomplete, gang)
+	}
 	if page.Complete {
 		p.settle(gang)
 	}
@@ -114,6 +119,14 @@ func (p *logPrinter) finish() error {
 }
 
 func (p *logPrinter) err() error { return cmp.Or(p.stdout.err, p.stderr.err) }
+
+// missingLines returns an error if a log lacked lines.
+func (p *logPrinter) missingLines() error {
+	if p.incomplete == "" {
+		return nil
+	}
+	return fmt.Errorf(`the output is incomplete: lines of %s are missing, as the "dropped" notices explain`, p.incomplete)
+}
 
 func (p *logPrinter) enterAttempt(gang string, attempt int) {
 	if p.attempts[gang] == attempt {

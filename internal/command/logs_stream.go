@@ -19,6 +19,8 @@ const (
 	maxLogReads = 4
 	// maxLogPolls is how many requests a second may ask for new lines. Beyond 100 running gangs, each is polled less often.
 	maxLogPolls = 200
+	// finalLogsTimeout is how long an outage may delay the rest of the log of a gang that has ended.
+	finalLogsTimeout = time.Minute
 )
 
 // logLimits bounds the load that one command puts on the agent, however many gangs it follows.
@@ -47,7 +49,8 @@ type logStreams struct {
 	query   client.LogQuery
 	gangs   map[string]*logStream
 	running sync.WaitGroup
-	// patient makes a stream outlast outages while its gang runs. The caller must notice an agent that stays away.
+	// patient makes a stream outlast outages while its gang runs, and for finalLogsTimeout afterwards.
+	// The caller must notice an agent that stays away.
 	patient bool
 }
 
@@ -66,12 +69,19 @@ func hasAttempt(g client.Gang, attempt int) bool { return g.Attempt >= max(attem
 
 // start follows a gang's log, and makes no request while the gang waits for its first attempt. It calls deliver from another goroutine.
 func (s *logStreams) start(ctx context.Context, g client.Gang, deliver func(logDelivery)) {
-	first := s.query
-	if !hasAttempt(g, first.Attempt) {
-		// All of its lines are new, and it may have restarted by the time that it is next observed.
-		first.Attempt = max(first.Attempt, 1)
-		first.Tail = nil
+	if !hasAttempt(g, s.query.Attempt) {
+		s.startAtFirstAttempt(ctx, g, deliver)
+		return
 	}
+	s.add(ctx, g.ID, s.query, deliver)
+	s.observe(g)
+}
+
+// startAtFirstAttempt is like start for a gang whose lines are all new. It may have restarted before the first request.
+func (s *logStreams) startAtFirstAttempt(ctx context.Context, g client.Gang, deliver func(logDelivery)) {
+	first := s.query
+	first.Attempt = max(first.Attempt, 1)
+	first.Tail = nil
 	s.add(ctx, g.ID, first, deliver)
 	s.observe(g)
 }
@@ -122,9 +132,13 @@ func (s *logStreams) wait() { s.running.Wait() }
 func (s *logStreams) read(ctx context.Context, id string, q client.LogQuery, gangEnded <-chan struct{}, deliver func(logDelivery)) error {
 	ended := gangEnded // nil once it has cut a wait short
 	interrupted := false
+	var giveUpAt time.Time // it applies once the gang has ended
 	for {
 		page, err := s.page(ctx, id, q)
-		if err != nil && s.patient && isOutage(err) && !isClosed(gangEnded) {
+		if !interrupted || !isClosed(gangEnded) {
+			giveUpAt = time.Now().Add(finalLogsTimeout)
+		}
+		if err != nil && s.patient && isOutage(err) && time.Now().Before(giveUpAt) {
 			if !interrupted {
 				deliver(logDelivery{gang: id, err: err, retrying: true})
 			}

@@ -128,6 +128,6 @@ func modelRemove(flags *flag.FlagSet) modelAction {
 
 func modelPull(*flag.FlagSet) modelAction {
 	return func(ctx context.Context, c *modelCall) (any, error) {
-		return awaitImports(c.terminal, c.client, func(waiting *client.Client) (any, error) { return waiting.PullImage(ctx, c.args[0]) })
+		return awaitImports(c.terminal, c.client, nil, func(waiting *client.Client) (any, error) { return waiting.PullImage(ctx, c.args[0]) })
 	}
 }

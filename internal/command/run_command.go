@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"path/filepath"
-	"time"
+	"syscall"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/command/runfile"
@@ -17,9 +18,6 @@ import (
 
 // runFileName stands for the generated gang file, and makes its project relative to the working directory.
 const runFileName = "-"
-
-// acceptanceGrace is how long an interrupted submission still waits for its gang's ID, so that it can cancel the gang.
-const acceptanceGrace = 2 * time.Second
 
 // runner is one `gangd run`.
 type runner struct {
@@ -47,9 +45,10 @@ func runCommand(t *terminal) *command {
 			"writes there are its output.\n\n" +
 			"    gangd run -gpus 8 -checkpoint -o results -- python train.py --lr 3e-4\n\n" +
 			"A program that fails is not retried. One that is preempted or loses a node starts again.\n" +
-			"Ctrl-C cancels the gang, but a closed terminal or a lost connection does not.\n\n" +
+			"Ctrl-C or SIGTERM cancels the gang, but a closed terminal or a lost connection does not.\n\n" +
 			"Exits with the program's exit code, or 128 plus the number of the signal that killed it.\n" +
-			"Exits with 1 if the gang is refused or ends for another reason, and 130 after Ctrl-C.",
+			"Exits with 1 if the gang is refused or ends for another reason, or if lines of its output\n" +
+			"are missing, and with 130 after Ctrl-C or SIGTERM.",
 		check: r.check,
 		action: func(ctx context.Context, argv []string) int {
 			r.status = t.onStderr()
@@ -129,21 +128,29 @@ func (r *runner) run(ctx context.Context, c *client.Client, argv []string) int {
 		return r.status.fail(ctx, err)
 	}
 
+	if ctx.Err() != nil {
+		return exitInterrupted
+	}
+	// A closed pipe, as after "| head", must not kill the command before it has cancelled its gang, or said that it continues.
+	signal.Ignore(syscall.SIGPIPE)
 	accepted, err := r.submit(ctx, c, request)
 	if refusal := asRefusal(err); errors.As(refusal, new(*gang.RefusedError)) {
 		return r.refuse(refusal)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return r.status.fail(ctx, err)
-	case ctx.Err() != nil:
-		return r.cancel(c, accepted.Gangs[0])
-	case r.detach:
-		return r.program.printIDs(accepted, false)
-	case r.options.Terminal:
-		return r.attach(ctx, c, accepted.Gangs[0], argv)
 	}
-	return r.follow(ctx, c, accepted.Gangs)
+	return r.cancelOnInterrupt(ctx, c, accepted.Gangs[0], func() int {
+		switch {
+		case ctx.Err() != nil:
+			return exitInterrupted
+		case r.detach:
+			return r.program.printIDs(accepted, false)
+		case r.options.Terminal:
+			return r.attach(ctx, c, accepted.Gangs[0], argv)
+		}
+		return r.follow(ctx, c, accepted.Gangs)
+	})
 }
 
 // prepareDestination creates the parents of the directory for -o, and checks that it can be written.
@@ -172,10 +179,21 @@ func readRunFile(file runfile.File, project []string) ([]byte, error) {
 	return request, err
 }
 
+// submit continues after an interrupt until it knows whether there is a gang to cancel.
 func (r *runner) submit(ctx context.Context, c *client.Client, request []byte) (client.Gangs, error) {
-	submitting, abort := context.WithCancel(context.WithoutCancel(ctx))
+	submitting, abort := outlastInterrupt(ctx)
 	defer abort()
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(acceptanceGrace, abort) })
-	defer stop()
-	return r.status.awaitImages(c, func(c *client.Client) (client.Gangs, error) { return c.SubmitFile(submitting, request) })
+	var withdrawn bool
+	importing := func() { // the agent has just answered that no gang exists yet
+		if ctx.Err() != nil {
+			withdrawn = true
+			abort()
+		}
+	}
+	accepted, err := awaitImports(r.status, c, importing, func(c *client.Client) (client.Gangs, error) { return c.SubmitFile(submitting, request) })
+	if err != nil && ctx.Err() != nil && !withdrawn && isOutage(err) {
+		r.warn("the agent has not answered, and may have accepted the gang. To check: gangd status")
+	}
+	r.status.warnOfImages(accepted)
+	return accepted, err
 }

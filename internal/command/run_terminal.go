@@ -3,17 +3,24 @@ package command
 import (
 	"context"
 	"fmt"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/command/runfile"
+	"github.com/gangd/gangd/internal/retry"
 )
+
+// foregroundPollInterval is how often a command in the background checks whether it has the terminal.
+const foregroundPollInterval = 200 * time.Millisecond
 
 // attach waits for a gang that holds GPUs for a terminal, and runs argv in that terminal.
 func (r *runner) attach(ctx context.Context, c *client.Client, g client.Gang, argv []string) int {
 	ended, err := r.awaitStart(ctx, c, g)
 	switch {
 	case ctx.Err() != nil:
-		return r.cancel(c, g)
+		return exitInterrupted
 	case err != nil:
 		return r.abandon(ctx, c, g, err)
 	case ended != nil:
@@ -21,9 +28,12 @@ func (r *runner) attach(ctx context.Context, c *client.Client, g client.Gang, ar
 	}
 
 	fmt.Fprintf(r.status.err, "==> The gang ends when %s exits, or after %s (-max-run)\n", clean(argv[0]), duration(g.Spec.MaxRun))
+	if r.awaitForeground(ctx) != nil {
+		return exitInterrupted
+	}
 	code, err := r.program.exec(ctx, c, g.ID, runfile.SessionCommand(argv), execOptions{stdin: true, tty: true, escape: "~"})
 	if ctx.Err() != nil {
-		return r.cancel(c, g)
+		return exitInterrupted
 	}
 	if err != nil {
 		return r.abandon(ctx, c, g, err)
@@ -65,6 +75,22 @@ func (r *runner) awaitStart(ctx context.Context, c *client.Client, g client.Gang
 		return nil, nil
 	}
 	return ended, err
+}
+
+// awaitForeground waits while the command is in a background process group, as under timeout(1) in a script.
+// Using the terminal there would stop the process, and a stopped process cannot cancel its gang.
+func (r *runner) awaitForeground(ctx context.Context) error {
+	in := terminalFile(r.program.in)
+	for in != nil {
+		foreground, err := unix.IoctlGetInt(int(in.Fd()), unix.TIOCGPGRP)
+		if err != nil || foreground == unix.Getpgrp() { // only the controlling terminal has a foreground
+			break
+		}
+		if err := retry.Sleep(ctx, foregroundPollInterval); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // abandon cancels a gang whose terminal is lost, because a new attempt would have none.

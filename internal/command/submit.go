@@ -156,13 +156,18 @@ func (t *terminal) await(ctx context.Context, c *client.Client, accepted client.
 		f.goesOn()
 		return t.fail(ctx, err)
 	}
+	return f.checkLogs(ctx, t.concludeSubmission(ctx, f, ended, s))
+}
+
+// concludeSubmission reports the gangs that have ended, and downloads the result.
+func (t *terminal) concludeSubmission(ctx context.Context, f *follower, ended []client.Gang, s submission) int {
 	if s.asJSON {
 		t.printJSON(client.Gangs{Gangs: ended, Total: len(ended)})
 	}
 	for _, g := range ended {
 		if g.State != client.Succeeded {
 			if !s.asJSON {
-				t.showTraceback(ctx, c, g, f.formatFailure)
+				t.showTraceback(ctx, f.c, g, f.formatFailure)
 			}
 			return exitRefused
 		}
@@ -170,7 +175,7 @@ func (t *terminal) await(ctx context.Context, c *client.Client, accepted client.
 	if s.output == "" {
 		return exitOK
 	}
-	written, err := t.downloadResult(ctx, c, ended[s.final], s.output)
+	written, err := t.downloadResult(ctx, f.c, ended[s.final], s.output)
 	if err != nil {
 		return t.fail(ctx, err)
 	}

@@ -1,0 +1,131 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/retry"
+)
+
+const (
+	// cancelTimeout bounds how long an interrupted command waits for the agent. It outlasts a restart or a failover.
+	cancelTimeout = time.Minute
+	// cancelRetryInterval is the pause after a request that the agent could not serve.
+	cancelRetryInterval = 500 * time.Millisecond
+	// repeatedSignalWindow is the time in which further signals are copies of the first.
+	// timeout(1), for example, signals its child and then its process group.
+	repeatedSignalWindow = time.Second
+	// unwindTimeout bounds the wait for interrupted work, which may be blocked on a pipe that is not being read.
+	unwindTimeout = 3 * time.Second
+)
+
+// outlastInterrupt returns a context that ends cancelTimeout after ctx, or when the user presses Ctrl-C again.
+// A further SIGTERM does not end it.
+func outlastInterrupt(ctx context.Context) (context.Context, context.CancelFunc) {
+	lasting, giveUp := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		defer giveUp()
+		if retry.Sleep(lasting, repeatedSignalWindow) != nil {
+			return
+		}
+		impatient, stop := signal.NotifyContext(lasting, os.Interrupt)
+		defer stop()
+		_ = retry.Sleep(impatient, cancelTimeout) // it gives up either way
+	})
+	return lasting, func() {
+		stop()
+		giveUp()
+	}
+}
+
+// cancelOnInterrupt returns the exit code of work. If ctx ends first, it cancels the gang, or its whole array,
+// whatever work is doing. Nothing is printed before the request is under way, because that could block too.
+func (r *runner) cancelOnInterrupt(ctx context.Context, c *client.Client, g client.Gang, work func() int) int {
+	worked := make(chan struct{})
+	var code int
+	go func() {
+		defer close(worked)
+		code = work()
+	}()
+	select {
+	case <-worked:
+	case <-ctx.Done():
+	}
+	if ctx.Err() == nil {
+		return code
+	}
+
+	lasting, release := outlastInterrupt(ctx)
+	defer release()
+	outcome := make(chan error, 1)
+	go func() { outcome <- r.cancel(lasting, c, g) }()
+	select {
+	case <-worked:
+	case <-time.After(unwindTimeout):
+	}
+	var err error
+	select {
+	case err = <-outcome:
+	case <-time.After(repeatedSignalWindow):
+		fmt.Fprintf(r.status.err, "\n==> waiting for the agent to cancel %s. To give up, press Ctrl-C\n", groupID(g))
+		err = <-outcome
+	}
+	r.reportCancel(lasting, c, g, err)
+	return exitInterrupted
+}
+
+// cancel repeats its request until the agent has answered it, or ctx ends.
+func (r *runner) cancel(ctx context.Context, c *client.Client, g client.Gang) error {
+	for {
+		err := r.requestCancel(ctx, c, g)
+		if err == nil || !isOutage(err) || retry.Sleep(ctx, cancelRetryInterval) != nil {
+			return err
+		}
+	}
+}
+
+func (r *runner) reportCancel(ctx context.Context, c *client.Client, g client.Gang, err error) {
+	id := groupID(g)
+	if errors.Is(err, context.Canceled) {
+		err = errors.New("the agent has not answered")
+	}
+	switch {
+	case client.ErrorCode(err) == client.CodeEnded:
+		fmt.Fprintf(r.status.err, "\n==> %s had already ended. To check it: gangd status %[1]s\n", id)
+	case err != nil:
+		fmt.Fprintf(r.status.err, "\nError: %s may still be running: %s\nTo cancel it: gangd cancel %[1]s\n", id, clean(err.Error()))
+	default:
+		fmt.Fprintf(r.status.err, "\n==> %s cancelled\n", id)
+		r.suggestAfterCancel(ctx, c, g)
+	}
+}
+
+// suggestAfterCancel prints the commands for what a cancelled gang has left, if it ever started.
+func (r *runner) suggestAfterCancel(ctx context.Context, c *client.Client, g client.Gang) {
+	now, err := c.Gang(ctx, g.ID)
+	if err != nil || now.Attempt == 0 {
+		return
+	}
+	fmt.Fprintf(r.status.err, "    download  gangd download -partial %s PATH\n", groupID(g))
+	if g.Array == nil && now.LatestCheckpoint() != nil {
+		fmt.Fprintf(r.status.err, "    resume    gangd rerun -resume %s\n", g.ID)
+	}
+}
+
+// requestCancel keeps the checkpoint of a gang that has one, because Ctrl-C is easy to press after days of training.
+func (r *runner) requestCancel(ctx context.Context, c *client.Client, g client.Gang) (err error) {
+	switch {
+	case g.Array != nil:
+		_, err = c.CancelArray(ctx, g.Array.ID)
+	case r.options.Checkpoint:
+		_, err = c.SaveAndCancel(ctx, g.ID, client.StopRequest{Force: true, TimeoutMillis: 1})
+	default:
+		_, err = c.Cancel(ctx, g.ID)
+	}
+	return err
+}
