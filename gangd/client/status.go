@@ -37,6 +37,7 @@ type Gang struct {
 	Attempts          []Attempt         `json:"attempts,omitempty" jsonschema:"Most recent finished attempts, oldest first"`
 	Artifact          *Artifact         `json:"artifact,omitempty" jsonschema:"The result, once it is stored"`
 	Thumbnail         *Artifact         `json:"thumbnail,omitempty" jsonschema:"The result's thumbnail, if any"`
+	MoreOutput        bool              `json:"more_output,omitempty" jsonschema:"The output also has files of earlier attempts or further members, which only the route /output lists"`
 	PartialAttempts   []int             `json:"partial_attempts,omitempty" jsonschema:"Attempts that did not succeed and have reported partial output, the newest first"`
 	OutputWarning     string            `json:"output_warning,omitempty" jsonschema:"Why the output may be incomplete or wrong"`
 	Notices           []Notice          `json:"notices,omitempty" jsonschema:"Parts of the request that the runner did not use"`

@@ -9,9 +9,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/delivery"
 )
 
 // maxResultLookups bounds the concurrent requests for one gang's files.
@@ -23,6 +25,10 @@ type publisher struct{ store *blob.Store }
 // Publish implements leader.Publisher.
 func (p publisher) Publish(ctx context.Context, key string, m msg.Manifest) (msg.Manifest, error) {
 	if err := p.findFiles(ctx, m); err != nil {
+		return m, err
+	}
+	m, err := p.addDeliveries(ctx, m)
+	if err != nil {
 		return m, err
 	}
 	if m.Final != nil {
@@ -37,6 +43,48 @@ func (p publisher) Publish(ctx context.Context, key string, m msg.Manifest) (msg
 		err = checkpoint.KeepFinal(ctx, p.store, m.Gang, published.Final.Until)
 	}
 	return published, err
+}
+
+// addDeliveries returns m with the outputs that nodes have uploaded. It fails unless all uploads have ended.
+func (p publisher) addDeliveries(ctx context.Context, m msg.Manifest) (msg.Manifest, error) {
+	outputs := make([]*gang.Output, len(m.Uploading))
+	lookups, ctx := errgroup.WithContext(ctx)
+	lookups.SetLimit(maxResultLookups)
+	for i, member := range m.Uploading {
+		lookups.Go(func() (err error) {
+			outputs[i], err = p.deliveredOutput(ctx, delivery.Ref{Gang: m.Gang, Attempt: m.Attempt, Member: member})
+			return err
+		})
+	}
+	if err := lookups.Wait(); err != nil {
+		return m, err
+	}
+	all := gang.Record{ID: m.Gang, Artifact: m.Artifact, Outputs: m.Outputs, MoreOutput: m.MoreOutput}
+	for _, o := range outputs {
+		if o != nil {
+			all.AddOutput(*o)
+		}
+	}
+	m.Artifact, m.Outputs, m.MoreOutput = all.Artifact, all.Outputs, all.MoreOutput
+	return m, nil
+}
+
+// deliveredOutput returns nil for a member that has left only a checkpoint.
+func (p publisher) deliveredOutput(ctx context.Context, ref delivery.Ref) (*gang.Output, error) {
+	manifest, err := delivery.Read(ctx, p.store, ref)
+	switch {
+	case errors.Is(err, blob.ErrNotFound):
+		return nil, fmt.Errorf("member %d: %w", ref.Member, msg.ErrNotUploaded)
+	case err != nil:
+		return nil, err
+	case manifest.Unflushed:
+		return nil, fmt.Errorf("member %d: %w", ref.Member, msg.ErrUploadDamaged)
+	}
+	o := manifest.Output(ref)
+	if o != nil {
+		o.Warning = step.Clip(o.Warning)
+	}
+	return o, nil
 }
 
 // writeManifest returns m, or the manifest that the gang already has.

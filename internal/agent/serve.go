@@ -32,7 +32,8 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/consul"
-	"github.com/gangd/gangd/internal/store/partial"
+	"github.com/gangd/gangd/internal/store/delivery"
+	"github.com/gangd/gangd/internal/store/pieces"
 	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/internal/ui"
 	"github.com/gangd/gangd/internal/video/service"
@@ -219,7 +220,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 		Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models,
 		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs}, History: historyPort{&archive.Archive{Store: a.blobs}, a.loop},
 		Gate: a.guards.httpGate, Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(), Execs: execPort{a.link},
-		Checkpoints: checkpoint.Reader{Store: a.blobs, SharedDir: a.nomad.CheckpointDir}, PartialOutputs: partial.Reader{Store: a.blobs},
+		Checkpoints: checkpoint.Reader{Store: a.blobs, SharedDir: a.nomad.CheckpointDir}, Outputs: delivery.Reader{Store: a.blobs},
 	}
 	if cfg.Videos != nil {
 		shown := service.NewMetrics()
@@ -380,7 +381,7 @@ type blobObjects struct{ store *blob.Store }
 
 // Open implements api.Blobs.
 func (o blobObjects) Open(ctx context.Context, key string) (io.ReadSeekCloser, error) {
-	body, err := o.store.Open(ctx, key)
+	body, err := pieces.Open(ctx, o.store, key)
 	if errors.Is(err, blob.ErrNotFound) {
 		err = fmt.Errorf("%w: %w", err, fs.ErrNotExist)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"strings"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
@@ -47,7 +48,9 @@ func (s *Server) object(w http.ResponseWriter, r *http.Request, what string, of 
 	}
 	defer body.Close()
 	w.Header().Set("Cache-Control", "private, max-age=31536000, immutable")
-	rest.SendFile(w, r, s.log, string(g.ID), a, body)
+	named := *a // its key gives the download its extension
+	named.Key = strings.Replace(a.Key, gang.PiecesExtension, ".tar", 1)
+	rest.SendFile(w, r, s.log, string(g.ID), &named, body)
 	return nil
 }
 

@@ -74,6 +74,7 @@ func GangView(g gang.Status) client.Gang {
 		Artifact:          viewOptional(g.Artifact, artifactView),
 		Thumbnail:         viewOptional(g.Thumbnail, artifactView),
 		Outputs:           viewAll(g.Outputs, outputView),
+		MoreOutput:        g.MoreOutput,
 		PartialAttempts:   g.PartialAttempts(),
 		Target:            client.State(g.Target),
 		Spec:              viewOptional(g.Spec, specView),

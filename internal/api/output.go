@@ -1,14 +1,79 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"net/http"
+	"path"
 	"strconv"
+	"strings"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
 )
+
+// Outputs finds the files that gangs wrote.
+type Outputs interface {
+	// List takes 0 for the gang's whole output.
+	List(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error)
+	// ListPartial omits an attempt that succeeded, and takes 0 for the newest other one that has files.
+	ListPartial(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error)
+}
+
+func (s *Server) outputRoutes() []rest.Route {
+	content := rest.Responses{200: anyFile, 206: anyFile, 304: nil, 416: nil}
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/gangs/{id}/output", Serve: s.listOutput(Outputs.List), Access: rest.Tenants, ID: "listOutput",
+			Summary:   "List what a gang wrote in all its attempts, or in one, however they ended",
+			Responses: rest.Responses{200: client.OutputListing{}}, Params: "attempt", Errors: []int{400, 404}},
+		{Method: "GET", Path: "/v1/gangs/{id}/output/content", Serve: s.outputPart, Access: rest.Tenants, Mode: rest.Stream, ID: "getOutputContent",
+			Summary:   "Download a part of a gang's output",
+			Responses: content, Params: "key Range", Errors: []int{400, 404}},
+		{Method: "GET", Path: "/v1/gangs/{id}/partial-output", Serve: s.listOutput(Outputs.ListPartial), Access: rest.Tenants, ID: "listPartialOutput",
+			Summary:   "List what a gang wrote in an attempt that did not succeed",
+			Responses: rest.Responses{200: client.PartialOutput{}}, Params: "attempt", Errors: []int{400, 404}},
+		{Method: "GET", Path: "/v1/gangs/{id}/partial-output/content", Serve: s.outputPart, Access: rest.Tenants, Mode: rest.Stream, ID: "getOutputPart",
+			Summary:   "Download a part of a gang's partial output",
+			Responses: content, Params: "key Range", Errors: []int{400, 404}},
+	}
+}
+
+// outputLister is a method of Outputs.
+type outputLister func(Outputs, context.Context, *gang.Record, int) (gang.OutputListing, error)
+
+func (s *Server) listOutput(list outputLister) func(http.ResponseWriter, *http.Request) error {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		g, q, err := s.gangQuery(r, "attempt")
+		if err != nil {
+			return err
+		}
+		var l gang.OutputListing
+		if _, ofVideo := video.OfGang(g.ID); !ofVideo && s.outputs != nil {
+			l, err = list(s.outputs, r.Context(), &g.Record, q.Attempt)
+		}
+		if err != nil {
+			return blobProblem(g.ID, "output", gang.ResultPrefix(g.ID), err)
+		}
+		rest.WriteJSON(w, http.StatusOK, client.OutputListing{
+			Attempt: l.Attempt, Attempts: l.Attempts, Warnings: l.Warnings, Incomplete: l.Incomplete, UploadingUntil: l.UploadingUntil,
+			Parts: viewAll(l.Parts, func(p gang.OutputPart) client.OutputPart { return client.OutputPart(p) }),
+		})
+		return nil
+	}
+}
+
+func (s *Server) outputPart(w http.ResponseWriter, r *http.Request) error {
+	a := &gang.Artifact{Key: r.URL.Query().Get("key"), ContentType: "application/octet-stream"}
+	a.SHA256, _, _ = strings.Cut(path.Base(a.Key), ".")
+	return s.object(w, r, "output with this key", func(g gang.Status) *gang.Artifact {
+		if !a.IsResultOf(g.ID) && !a.IsPartOf(g.ID) && !a.IsFinalContentOf(g.ID) {
+			return nil
+		}
+		return a
+	})
+}
 
 // memberOutput sends the output directory of the member that the query names.
 func (s *Server) memberOutput(w http.ResponseWriter, r *http.Request) error {
@@ -26,4 +91,6 @@ func (s *Server) memberOutput(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-func outputView(o gang.Output) client.Output { return client.Output(o) }
+func outputView(o gang.Output) client.Output {
+	return client.Output{Member: o.Member, SHA256: o.SHA256, Bytes: o.Bytes, Warning: o.Warning, Incomplete: o.Incomplete}
+}

@@ -162,7 +162,7 @@ func serveWith(h http.Handler) rest.Handler {
 
 // routes returns the table from which both the router and the OpenAPI document are built.
 func (s *Server) routes(exposition, page http.Handler) []rest.Route {
-	table := slices.Concat(s.gangRoutes(), s.checkpointRoutes(), s.partialOutputRoutes(), s.clusterRoutes(), s.reportRoutes(), s.consoleRoutes(), s.agentRoutes(exposition))
+	table := slices.Concat(s.gangRoutes(), s.checkpointRoutes(), s.outputRoutes(), s.clusterRoutes(), s.reportRoutes(), s.consoleRoutes(), s.agentRoutes(exposition))
 	if s.arrays != nil {
 		table = append(table, s.arrayRoutes()...)
 	}

@@ -135,7 +135,7 @@ type Server struct {
 	scheduler    Scheduler
 	blobs        Blobs
 	checkpoints  Checkpoints
-	partial      PartialOutputs
+	outputs      Outputs
 	logs         Logs
 	uploads      Uploads
 	arrays       Arrays
@@ -198,8 +198,8 @@ type Options struct {
 	History   History
 	Execs     Execs
 	// Checkpoints serves downloads of checkpoints.
-	Checkpoints    Checkpoints
-	PartialOutputs PartialOutputs
+	Checkpoints Checkpoints
+	Outputs     Outputs
 	// Registry takes the server's metrics, and is served under /metrics.
 	Registry Registry
 	Log      hclog.Logger
@@ -249,7 +249,7 @@ func New(o Options) (*Server, error) {
 		archive:       o.Archive,
 		history:       o.History,
 		checkpoints:   o.Checkpoints,
-		partial:       o.PartialOutputs,
+		outputs:       o.Outputs,
 		execs:         o.Execs,
 		execLimits:    newExecLimits("exec"),
 		forwardLimits: newExecLimits("forward"),

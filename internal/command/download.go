@@ -12,17 +12,6 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// downloadOutput atomically writes the output of a gang that has succeeded to path.
-func (t *terminal) downloadOutput(ctx context.Context, c *client.Client, g client.Gang, path string) error {
-	if len(g.Outputs) > 0 {
-		return downloadDirectory(ctx, c, g, path)
-	}
-	if g.Artifact == nil {
-		return t.noOutputError(g, path)
-	}
-	return writeAtomically(path, func(w io.Writer) error { return c.DownloadArtifact(ctx, g, w) })
-}
-
 func downloadVideo(ctx context.Context, c *client.Client, v client.Video, path string) error {
 	if v.Status != client.VideoCompleted {
 		return fmt.Errorf("%s has no file; its stage is %s", v.ID, videoOutcome(v))

@@ -1,17 +1,16 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strconv"
 	"syscall"
 
 	"github.com/gangd/gangd/gangd/client"
-	"github.com/gangd/gangd/internal/store/dirtar"
 )
 
 func downloadCommand(t *terminal) *command {
@@ -19,17 +18,18 @@ func downloadCommand(t *terminal) *command {
 	checkpoint := flags.Bool("checkpoint", false, "Download the newest checkpoint instead of the output.")
 	d := &downloader{t: t}
 	flags.BoolVar(&d.acceptPartial, "partial", false, "Exit with 0 also if the output is partial.")
-	flags.IntVar(&d.attempt, "attempt", 0, "Download the partial output of attempt `N`, also of a gang that is active or has succeeded since.")
+	flags.IntVar(&d.attempt, "attempt", 0, "Download only what attempt `N` wrote, also of a gang that is still active.")
 	return &command{
 		name: "download", arguments: " ID PATH", flags: flags,
 		synopsis: "Download the output or checkpoint of a gang",
 		text: "Writes the output of a gang that has ended to PATH. If the output is a directory,\n" +
-			"PATH must be new or empty, and receives the files of all members. Where members wrote\n" +
-			"different content under one name, later ones get the suffix .member-N.\n" +
+			"PATH must be new or empty, and receives the files of all members and attempts. Where\n" +
+			"these differ under one name, later members get the suffix .member-N, and earlier\n" +
+			"attempts .attempt-N. If a file could not be stored, the command exits with 1.\n" +
 			"For an array, PATH is a directory with an entry for each index. ID may be a prefix.\n\n" +
-			"The output of a failed or cancelled gang is partial: what its newest attempt with any\n" +
-			"files had written. The command waits for the upload, writes PATH, and exits with 1 unless\n" +
-			"you pass -partial or -attempt. In an array, such an element is named INDEX.partial.\n\n" +
+			"The output of a failed or cancelled gang is partial. The command waits for the upload,\n" +
+			"writes PATH, and exits with 1 unless you pass -partial or -attempt. In an array, such\n" +
+			"an element is named INDEX.partial.\n\n" +
 			"With -checkpoint, PATH receives the newest checkpoint directory of a gang that is active,\n" +
 			"or whose checkpoint is retained. After a success, that is the directory's final state.\n" +
 			"PATH appears only when it is complete and verified.\n" +
@@ -114,9 +114,22 @@ func awaitStop(ctx context.Context, c *client.Client, g client.Gang) (client.Gan
 	return c.Wait(ctx, g.ID)
 }
 
+// result writes the output of a gang that has succeeded.
 func (d *downloader) result(ctx context.Context, c *client.Client, g client.Gang, path string) error {
 	d.t.warnOfOutput(g, outputNotes(g))
-	return d.t.downloadOutput(ctx, c, g, path)
+	err := d.t.downloadOutput(ctx, c, g, d.attempt, path)
+	if errors.Is(err, errNoOutput) {
+		return d.t.noOutputError(g, path)
+	}
+	return err
+}
+
+// partial writes the output of attempts that did not succeed.
+func (d *downloader) partial(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+	if g.OutputWarning != "" {
+		d.t.warnOfOutput(g, []string{g.OutputWarning})
+	}
+	return d.t.downloadOutput(ctx, c, g, d.attempt, path)
 }
 
 // array writes the output of each element that has ended to dir/INDEX or dir/INDEX.partial.
@@ -126,22 +139,27 @@ func (d *downloader) array(ctx context.Context, c *client.Client, a client.Array
 	}
 	ended := true
 	var withoutOutput []client.Gang
+	var incomplete error
 	for _, g := range a.Gangs {
 		path := filepath.Join(dir, strconv.Itoa(g.Array.Index))
 		g, err := awaitStop(ctx, c, g)
 		switch {
 		case err != nil:
-		case g.State == client.Succeeded && !hasOutput(g):
-			withoutOutput = append(withoutOutput, g)
 		case g.State == client.Succeeded:
-			if g.Artifact != nil && len(g.Outputs) == 0 {
+			if hasSingleFile(g) {
 				path += filepath.Ext(g.Artifact.Key)
 			}
-			err = d.result(ctx, c, g, path)
+			d.t.warnOfOutput(g, outputNotes(g))
+			err = d.t.downloadOutput(ctx, c, g, 0, path)
 		case g.State.Terminal() && g.Attempt > 0:
-			err = d.t.downloadPartialOutput(ctx, c, g, path+".partial")
+			err = d.partial(ctx, c, g, path+".partial")
 		}
-		if err != nil && !errors.Is(err, errNoPartialOutput) {
+		switch {
+		case errors.Is(err, errIncomplete):
+			incomplete = err
+		case errors.Is(err, errNoOutput) && g.State == client.Succeeded:
+			withoutOutput = append(withoutOutput, g)
+		case err != nil && !errors.Is(err, errNoOutput):
 			return err
 		}
 		ended = ended && g.State.Terminal()
@@ -149,7 +167,7 @@ func (d *downloader) array(ctx context.Context, c *client.Client, a client.Array
 	if a.State != client.Succeeded && !(d.acceptPartial && ended) {
 		return fmt.Errorf("%s is incomplete: %s has %s", dir, a.ID, countsText(a))
 	}
-	return d.elementsWithoutOutput(a, withoutOutput, dir)
+	return cmp.Or(incomplete, d.elementsWithoutOutput(a, withoutOutput, dir))
 }
 
 // elementsWithoutOutput returns an error if any elements of an array have succeeded without output.
@@ -168,18 +186,7 @@ func (d *downloader) elementsWithoutOutput(a client.Array, elements []client.Gan
 	return fmt.Errorf("%s is incomplete: index %s of %s succeeded without output%s", dir, ranges(indexes), a.ID, hint)
 }
 
-// downloadDirectory atomically creates path with the outputs of all members.
-func downloadDirectory(ctx context.Context, c *client.Client, g client.Gang, path string) error {
-	return writeDirectory(g, path, func(dir *os.Root) error {
-		for _, o := range g.Outputs {
-			if err := dirtar.UnpackMember(dir, o.Member, func(w io.Writer) error { return c.DownloadOutput(ctx, g, o, w) }); err != nil {
-				return fmt.Errorf("output of member %d: %w", o.Member, err)
-			}
-		}
-		return nil
-	})
-}
-
+// writeDirectory atomically creates path with what fill writes.
 func writeDirectory(g client.Gang, path string, fill func(*os.Root) error) error {
 	path, err := filepath.Abs(path)
 	if err != nil {

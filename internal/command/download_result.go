@@ -10,19 +10,22 @@ import (
 )
 
 // hasOutput reports whether a gang that has succeeded left output, as opposed to only a final checkpoint or nothing.
-func hasOutput(g client.Gang) bool { return g.Artifact != nil || len(g.Outputs) > 0 }
+func hasOutput(g client.Gang) bool {
+	return g.Artifact != nil || len(g.Outputs) > 0 || g.MoreOutput && len(g.PartialAttempts) > 0
+}
 
 // downloadResult implements the option -o for a gang that has succeeded. It writes the gang's output to path or,
 // if it has none, its final checkpoint. It returns what it wrote, for a message: the path with any remark.
 func (t *terminal) downloadResult(ctx context.Context, c *client.Client, g client.Gang, path string) (written string, err error) {
-	if !hasOutput(g) && g.FinalCheckpoint != nil {
-		_, err := t.downloadCheckpoint(ctx, c, g, path)
-		return path + " (the final checkpoint)", err
+	err = t.downloadOutput(ctx, c, g, 0, path)
+	switch {
+	case !errors.Is(err, errNoOutput):
+		return path + otherKind(path, g.Artifact), err
+	case g.FinalCheckpoint == nil:
+		return "", t.noOutputError(g, path)
 	}
-	if err := t.downloadOutput(ctx, c, g, path); err != nil {
-		return "", err
-	}
-	return path + otherKind(path, g.Artifact), nil
+	_, err = t.downloadCheckpoint(ctx, c, g, path)
+	return path + " (the final checkpoint)", err
 }
 
 // noOutputError says that a gang has succeeded without output, and where its final checkpoint is.

@@ -21,8 +21,8 @@ func outputNotes(g client.Gang) (notes []string) {
 			notes = append(notes, fmt.Sprintf("member %d: %s", o.Member, clean(o.Warning)))
 		}
 	}
-	if len(g.PartialAttempts) > 0 {
-		option := "-attempt N"
+	if len(g.PartialAttempts) > 0 && !g.MoreOutput { // otherwise the output includes it
+		option := fmt.Sprint("-attempt ", g.PartialAttempts[0])
 		if g.State.Terminal() && g.State != client.Succeeded {
 			option = "-partial"
 		}

@@ -35,7 +35,7 @@ func runCommand(t *terminal) *command {
 	r := &runner{program: t, options: runfile.NewOptions(flags, func(name string) string { return t.getenv(name) })}
 	flags.BoolVar(&r.detach, "detach", false, "Print the gang's ID and exit as soon as it is accepted.")
 	flags.BoolVar(&r.printFile, "print", false, "Print the equivalent gang file instead of running it.")
-	flags.StringVar(&r.output, "o", "", "After a success, download the output to `DIRECTORY`, which must be new or empty. The\nfinal checkpoint goes to DIRECTORY/"+checkpointFolder+".")
+	flags.StringVar(&r.output, "o", "", "After a success, download the output to `DIRECTORY`, which must be new or empty. The\nfinal checkpoint goes to DIRECTORY/"+gang.CheckpointFolder+".")
 	connect := t.addressFlag(flags)
 	return &command{
 		name: "run", arguments: " -- COMMAND [ARG...]", flags: flags, normalize: runfile.Normalize,

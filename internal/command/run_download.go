@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,10 +10,8 @@ import (
 	"strconv"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
 )
-
-// checkpointFolder is where -o puts the final checkpoint, beside the output.
-const checkpointFolder = "checkpoint"
 
 // download implements -o. Each element of an array gets a directory that is named after its index.
 //
@@ -20,6 +19,7 @@ const checkpointFolder = "checkpoint"
 // shell is only that of its last command, so what was written in a terminal is downloaded regardless.
 func (r *runner) download(ctx context.Context, c *client.Client, ended []client.Gang) error {
 	var saved, succeeded bool
+	var incomplete error
 	for _, g := range ended {
 		dir := r.output
 		if g.Array != nil {
@@ -31,10 +31,12 @@ func (r *runner) download(ctx context.Context, c *client.Client, ended []client.
 			succeeded = true
 			wrote, err = r.downloadResults(ctx, c, g, dir)
 		} else if r.options.Terminal {
-			err = r.status.downloadPartialOutput(ctx, c, g, dir)
+			err = r.status.downloadOutput(ctx, c, g, 0, dir)
 			wrote = err == nil
 		}
-		if err != nil && !errors.Is(err, errNoPartialOutput) {
+		if errors.Is(err, errIncomplete) {
+			incomplete = err
+		} else if err != nil && !errors.Is(err, errNoOutput) {
 			return fmt.Errorf("%w\nThe results are still stored. To fetch them: gangd download %s PATH", err, g.ID)
 		}
 		saved = saved || wrote
@@ -42,32 +44,29 @@ func (r *runner) download(ctx context.Context, c *client.Client, ended []client.
 	if saved {
 		fmt.Fprintf(r.status.err, "    saved     %s\n", r.output)
 	} else if succeeded {
-		r.warn("%s was not created, because the program left no files in its working, output or checkpoint directory", r.output)
+		r.warn("%s was not created, because the program left no files in its working, home, output or checkpoint directory", r.output)
 	}
-	return nil
+	return incomplete
 }
 
 // downloadResults writes the output and the final checkpoint of a gang that has succeeded, and reports whether it has either.
 func (r *runner) downloadResults(ctx context.Context, c *client.Client, g client.Gang, dir string) (bool, error) {
-	hasCheckpoint := g.HasFinalCheckpoint(r.status.now())
-	if !hasOutput(g) && !hasCheckpoint {
-		return false, nil
+	if err := os.MkdirAll(filepath.Dir(filepath.Clean(dir)), 0o755); err != nil {
+		return false, err
+	}
+	outputErr := r.status.downloadOutput(ctx, c, g, 0, dir)
+	noOutput := errors.Is(outputErr, errNoOutput)
+	failed := outputErr != nil && !noOutput && !errors.Is(outputErr, errIncomplete)
+	if failed || !g.HasFinalCheckpoint(r.status.now()) {
+		return !noOutput, outputErr
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return false, err
 	}
-	if hasOutput(g) {
-		if err := r.status.downloadOutput(ctx, c, g, dir); err != nil {
-			return false, err
-		}
-	}
-	if !hasCheckpoint {
-		return true, nil
-	}
-	path := filepath.Join(dir, checkpointFolder)
+	path := filepath.Join(dir, gang.CheckpointFolder)
 	if _, err := os.Lstat(path); err == nil { // the output has that name too
 		path += ".final"
 	}
 	_, err := r.status.downloadCheckpoint(ctx, c, g, path)
-	return true, err
+	return true, cmp.Or(err, outputErr)
 }

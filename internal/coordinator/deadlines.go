@@ -92,6 +92,9 @@ func (c *Core) laneDeadlines(l *lanes.Lane) {
 }
 
 func (c *Core) silentTooLong(l *lanes.Lane) {
+	if c.applyPostponedEnd(l) {
+		return
+	}
 	why := c.liveness.DescribeSilence(l)
 	if g := c.gangs.Active(l.Run()); g != nil && l.Allocation() == "" {
 		c.stopper.Fail(g, failure.NodeExcluded, fmt.Sprintf("member %d could not start on %s: %s", l.Member(), c.nodes.Name(l.Node()), why), l)

@@ -98,7 +98,9 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 }
 
 func (c *Core) result(l *lanes.Lane, in msg.KeeperResult) {
-	if g := c.gangs.Active(in.Run); g != nil {
+	if g := c.gangs.OfRun(in.Run); g != nil && in.Exited && l.Run() == in.Run {
+		c.gangs.MemberExited(g, l.Member(), in)
+	} else if g := c.gangs.Active(in.Run); g != nil {
 		c.gangs.AddResult(g, l.Member(), in)
 	} else if l.Run() == in.Run {
 		c.gangs.KeepAsPartial(in.Run, l.Member(), in.Artifact, in.Warning)
@@ -135,9 +137,11 @@ func (c *Core) endedRun(l *lanes.Lane, in msg.KeeperEnded) {
 	if l.Run() != in.Run {
 		return
 	}
-	if in.PartialOutput {
-		c.gangs.ExpectPartial(in.Run, l.Member())
+	if in.Uploading {
 		c.pools.OutputSpooled(l)
+	}
+	if in.Uploading && in.Outcome != msg.OutcomeSucceeded {
+		c.gangs.ExpectPartial(in.Run, l.Member())
 	}
 	if in.Closing {
 		c.lanes.Retire(l)
@@ -213,6 +217,9 @@ func (c *Core) published(in msg.Published) {
 	case errors.Is(in.Err, msg.ErrPublished) || c.results.Overdue(g, in.Err, c.cfg.BlobOutageTimeout):
 		c.results.Abandon(g)
 		c.stopper.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("failed to publish result: %v", in.Err), nil)
+	case errors.Is(in.Err, msg.ErrUploadDamaged),
+		errors.Is(in.Err, msg.ErrNotUploaded) && c.results.UploadLost(g, c.lanes.LostAfter(g)) && !c.liveness.InOutage():
+		c.stopper.uploadLost(g, in.Err)
 	default:
 		if errors.Is(in.Err, msg.ErrResultMissing) && !g.Publication().Missing {
 			for _, m := range g.Members() { // one of them may have lost its mount
@@ -257,11 +264,15 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 	if in.Class != msg.ClassPeerLost && !in.Refusal && l.Run() == in.Run {
 		c.lanes.Retire(l)
 	}
+	why := fmt.Sprintf("rank %d: %s", in.Rank, gang.RankErrorText(in.Class, in.Message))
+	if in.Class == gang.ClassExit && in.ExitCode != 0 {
+		c.programFailed(l, in.Run, why, in.ExitCode)
+		return
+	}
 	g := c.gangs.OfRun(in.Run)
 	if g == nil || c.gangs.Active(in.Run) == nil && !g.CauseGuessed() {
 		return
 	}
-	why := fmt.Sprintf("rank %d: %s", in.Rank, gang.RankErrorText(in.Class, in.Message))
 	if kind, _, _ := c.disks.Explain(g); (kind != "" || g.JustResumed(c.step.Now())) && !in.Refusal {
 		in.Retryable = true // runners report ENOSPC and timeouts like any uncaught exception
 	}
@@ -295,7 +306,9 @@ func (c *Core) rankExit(l *lanes.Lane, in msg.KeeperRankExit) {
 		return
 	}
 	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.Node()), in.Message)
-	if g := c.gangs.Active(in.Run); g != nil {
+	if g := c.gangs.OfRun(in.Run); g != nil && g.Plain() {
+		c.programFailed(l, in.Run, why, in.ExitCode)
+	} else if g := c.gangs.Active(in.Run); g != nil {
 		c.stopper.Fail(g, failure.RunnerFailed, why, l)
 		c.gangs.RecordExit(g, in.ExitCode)
 	} else if g := c.gangs.OfRun(in.Run); g != nil && g.CauseGuessed() {

@@ -73,6 +73,15 @@ func (c *Core) laneJob(j msg.LaneJob) {
 	if l.State() == gang.LaneOpening && l.Allocation() == "" && j.Allocation == "" && !j.Stopped {
 		return
 	}
+	if c.awaitsRecordedExit(l) {
+		c.lanes.PostponeEnd(l, j)
+		return
+	}
+	c.laneJobEnded(l, j)
+}
+
+// laneJobEnded handles the end of a lane's allocation.
+func (c *Core) laneJobEnded(l *lanes.Lane, j msg.LaneJob) {
 	c.lanes.AllocationEnded(l)
 	why := fmt.Sprintf("allocation on %s ended: %s", c.nodes.Name(l.Node()), j.Message)
 	if j.Invalid {

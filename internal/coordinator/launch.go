@@ -102,7 +102,7 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 	if in.State == msg.KeeperIdle && ln.endedInPart(g) {
 		return
 	}
-	if in.State != msg.KeeperBusy && in.Run != g.Run() && l.TooOld() {
+	if in.State != msg.KeeperBusy && in.Run != g.Run() && ln.lanes.TooOldFor(l, g.ID()) {
 		ln.outdatedKeeper(g, l)
 		return
 	}

@@ -43,7 +43,7 @@ func (ln *launcher) readmitSwitched(l *lanes.Lane, in msg.KeeperAdmit) bool {
 		if !l.Switching() {
 			ln.lanes.AwaitModel(l, ln.cfg.ReadyTimeout)
 		}
-	case g == nil || l.TooOld():
+	case g == nil || ln.lanes.TooOldFor(l, g.ID()):
 		return false
 	case !ln.endedInPart(g):
 		ln.step.Act(msg.AdmitLane{To: l.Keeper()})

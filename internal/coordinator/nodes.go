@@ -24,11 +24,16 @@ func (c *Core) driverUp(in msg.DriverUp) {
 		in.Notice = &msg.SpotNotice{Left: n.Left, Reason: step.Clip(n.Reason)}
 	}
 	in.Problem = step.Clip(in.Problem)
+	c.applyRecordedExits(in.UUIDs, in.Exits)
+	for _, l := range c.lanes.Holding(in.UUIDs) {
+		c.applyPostponedEnd(l)
+	}
 	if in.LiveLanes != nil && !c.nodes.ShutdownBy(in.UUIDs).IsZero() {
 		c.closeVanished(in.UUIDs, in.LiveLanes) // while the shutdown still explains their loss
 	}
 	c.nodes.DriverUp(nodes.Driver(in))
 	c.wakeHolders(in.UUIDs...)
+	c.uploadsReported(in)
 	c.probes.DriverUp(in)
 	c.strays.Expect(in.LiveLanes)
 	if problem := cmp.Or(in.Disk.Problem, in.Problem); problem != "" {
@@ -37,6 +42,18 @@ func (c *Core) driverUp(in msg.DriverUp) {
 	c.stopper.relieveDisk(in.UUIDs, in.Disk)
 	if in.LiveLanes != nil {
 		c.closeVanished(in.UUIDs, in.LiveLanes)
+	}
+}
+
+// uploadsReported applies a host's list of pending uploads.
+func (c *Core) uploadsReported(in msg.DriverUp) {
+	if len(in.UUIDs) == 0 {
+		return
+	}
+	node, _, _ := c.nodes.Locate(in.UUIDs[0])
+	c.results.SetUploads(in.UUIDs[0], c.nodes.Name(node), in.Uploads)
+	if node != "" && slices.ContainsFunc(in.Uploads, func(u msg.PendingUpload) bool { return u.Problem != "" }) {
+		c.probes.SuspectStore(node)
 	}
 }
 

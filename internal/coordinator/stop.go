@@ -203,7 +203,7 @@ func (st *stopper) cancel(g *gangs.Gang) error {
 	case g.State() == gang.Stopping:
 		st.hasten(g) // it is already failing
 	case g.State() == gang.Finishing && !st.results.AwaitsResult(g):
-		return fmt.Errorf("cancel gang %s: its result is already stored: %w", g.ID(), gang.ErrTerminal)
+		return fmt.Errorf("cancel gang %s: its work is done, and its result is being stored: %w", g.ID(), gang.ErrTerminal)
 	case g.State() == gang.Finishing:
 		st.results.Abandon(g)
 		fallthrough
@@ -226,6 +226,9 @@ func (st *stopper) settle(g *gangs.Gang) {
 		if l.Run() == g.Run() && l.State() != gang.LaneClosed && !l.Abandoned() {
 			return
 		}
+	}
+	if g.SucceededDespiteStop() && st.gangs.Finish(g) {
+		st.results.Publish(g)
 	}
 	switch g.State() {
 	case gang.Recovering:

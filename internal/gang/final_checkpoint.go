@@ -1,6 +1,10 @@
 package gang
 
-import "time"
+import (
+	"regexp"
+	"strings"
+	"time"
+)
 
 // FinalCheckpoint is what a program with protocol "none" left in its checkpoint directories when it succeeded.
 // Like output, it stays in the blob store without keeping the gang in Consul.
@@ -40,4 +44,12 @@ func (s *Spec) FinalCheckpointRetention() (retain time.Duration, limited bool) {
 		return 0, false
 	}
 	return *s.Checkpoint.Retain, true
+}
+
+var finalContentRule = regexp.MustCompile(`^(files/[0-9]+|[0-9]+-999999999)/[0-9a-f]{64}\.state$`)
+
+// IsFinalContentOf reports whether it is where the gang's final checkpoint can have the content of a file.
+func (a *Artifact) IsFinalContentOf(id ID) bool {
+	name, of := strings.CutPrefix(a.Key, "checkpoints/"+string(id)+"/")
+	return of && finalContentRule.MatchString(name)
 }

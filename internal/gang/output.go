@@ -2,14 +2,18 @@ package gang
 
 import (
 	"cmp"
-	"fmt"
+	"path"
 	"slices"
 )
 
 const (
 	// DirectoryType is the content type of an artifact that is a directory, stored as a tar archive.
 	DirectoryType = "application/x-tar; content=directory"
-	// MaxOutputs limits the members that leave an output directory, since the record lists them.
+	// PiecesExtension ends the key of such an archive if it is stored in pieces. See package pieces.
+	PiecesExtension = ".pieces"
+	// CheckpointFolder is where a download puts the checkpoint directory, beside the output.
+	CheckpointFolder = "checkpoint"
+	// MaxOutputs limits the members whose output the record lists.
 	MaxOutputs = 256
 	// MaxOutputWarnings is how many members have their whole warning in the record.
 	MaxOutputWarnings = 4
@@ -20,13 +24,43 @@ type Output struct {
 	Member int    `json:"member"`
 	SHA256 string `json:"sha256"`
 	Bytes  int64  `json:"bytes"`
-	// Warning says what was not stored.
-	Warning string `json:"warning,omitempty"`
+	// Pieces is true if the archive is stored in pieces.
+	Pieces bool `json:"pieces,omitempty"`
+	// Warning says what was not stored. Incomplete is true if that includes a regular file.
+	Warning    string `json:"warning,omitempty"`
+	Incomplete bool   `json:"incomplete,omitempty"`
+}
+
+// OutputOf describes a member's archive.
+func OutputOf(member int, a Artifact) Output {
+	return Output{Member: member, SHA256: a.SHA256, Bytes: a.Bytes, Pieces: path.Ext(a.Key) == PiecesExtension}
 }
 
 // Artifact returns the object that holds the output.
 func (o Output) Artifact(of ID) *Artifact {
-	return &Artifact{Key: ResultPrefix(of) + o.SHA256 + ".tar", SHA256: o.SHA256, Bytes: o.Bytes, ContentType: DirectoryType}
+	extension := ".tar"
+	if o.Pieces {
+		extension = PiecesExtension
+	}
+	return &Artifact{Key: ResultPrefix(of) + o.SHA256 + extension, SHA256: o.SHA256, Bytes: o.Bytes, ContentType: DirectoryType}
+}
+
+// Part returns the output as a part of an OutputListing.
+func (o Output) Part(of ID) OutputPart {
+	return OutputPart{Member: o.Member, Key: o.Artifact(of).Key, SHA256: o.SHA256, Bytes: o.Bytes}
+}
+
+// SucceededIn reports whether the gang has succeeded with an attempt.
+func (r *Record) SucceededIn(attempt int) bool { return r.State == Succeeded && r.Attempt == attempt }
+
+// InOutput reports whether the files of an attempt are part of the gang's output. An attempt that
+// computed wrong results is not, and neither is an earlier one of a runner, which names its results.
+func (r *Record) InOutput(attempt int) bool {
+	wrong := func(a Attempt) bool { return a.N == attempt && a.WrongFrom > 0 }
+	if attempt == r.Attempt {
+		return true
+	}
+	return (r.State != Succeeded || r.MoreOutput) && !slices.ContainsFunc(r.Attempts, wrong)
 }
 
 // AddOutput records a member's output directory. That of the lowest member is also
@@ -43,7 +77,7 @@ func (r *Record) AddOutput(o Output) {
 	}
 	if len(r.Outputs) > MaxOutputs {
 		r.Outputs = r.Outputs[:MaxOutputs]
-		r.Outputs[MaxOutputs-1].Warning = fmt.Sprintf("skipped the output of all later members, because at most %d can have any", MaxOutputs)
+		r.MoreOutput = true
 	}
 	r.Artifact = r.Outputs[0].Artifact(r.ID)
 }
@@ -52,7 +86,7 @@ func (r *Record) AddOutput(o Output) {
 func limitWarning(warning *string, count *int) {
 	if *warning != "" {
 		if *count++; *count > MaxOutputWarnings {
-			*warning = "skipped entries (see its log)"
+			*warning = "skipped entries"
 		}
 	}
 }

@@ -9,49 +9,22 @@ import (
 	"time"
 )
 
-// OutputPart is one object of a partial output: a tar archive, or a single file.
-type OutputPart struct {
-	Member int    `json:"member"`
-	Key    string `json:"key,omitempty"`
-	SHA256 string `json:"sha256,omitempty"`
-	Bytes  int64  `json:"bytes,omitempty"`
-	// File is the path of a single file in the output. It is empty for an archive.
-	File       string `json:"file,omitempty"`
-	Executable bool   `json:"executable,omitempty"`
-}
-
-// PartialPrefix is the folder of a member's partial output. Its objects are named ATTEMPT/SHA256.
-func PartialPrefix(id ID, member int) string {
-	return fmt.Sprintf("%sparts/%d/", ResultPrefix(id), member)
-}
-
+// partRule matches the objects in which releases 0.4 and 0.5 stored partial output.
 var partRule = regexp.MustCompile(`^parts/[0-9]+/[0-9]+/[0-9a-f]{64}$`)
 
-// IsPartOf reports whether it is an object below a PartialPrefix of the gang.
+// IsPartOf reports whether it is such an object of the gang.
 func (a *Artifact) IsPartOf(id ID) bool {
 	name, of := strings.CutPrefix(a.Key, ResultPrefix(id))
 	return of && partRule.MatchString(name)
 }
 
 // PartialMember is what the leader knows of a member's output in an attempt that did not succeed.
-// If the member itself succeeded, that is its result. Otherwise Key is empty, and its node uploads
-// the files with a manifest.
+// Key is empty if its node uploads the files, and otherwise names a result that its keeper has stored.
 type PartialMember struct {
-	Attempt int `json:"attempt"`
 	OutputPart
 	Warning string `json:"warning,omitempty"`
 	// Ended is when the node reported the files, in Unix milliseconds.
 	Ended int64 `json:"ended,omitempty"`
-}
-
-// PartialOutput is what the members wrote in one attempt that did not succeed.
-type PartialOutput struct {
-	Attempt  int
-	Attempts []int // all that have any
-	Parts    []OutputPart
-	Warnings []string
-	// UploadingUntil is the latest deadline of the uploads in progress, in Unix milliseconds, or 0.
-	UploadingUntil int64
 }
 
 // AddPartial records a member's partial output, once. Copies of the record keep their old slice.
@@ -88,5 +61,5 @@ func (r *Record) PartialAttempts() (attempts []int) {
 	return slices.Compact(attempts)
 }
 
-// UploadRetryPeriod is how long a node retries a failed upload of partial output or a log. It covers an outage over a weekend.
+// UploadRetryPeriod is how long a gang, and scale-in, wait for a node that cannot upload. It covers an outage over a weekend.
 const UploadRetryPeriod = 72 * time.Hour

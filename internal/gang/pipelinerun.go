@@ -1,5 +1,7 @@
 package gang
 
+import "slices"
+
 // MaxInputParts keeps a run order within the message size of the link.
 const MaxInputParts = 2 * MaxArraySize
 
@@ -17,6 +19,8 @@ type InputPart struct {
 	// Directory means that it is the archive of one Member's output directory.
 	Directory bool `json:"directory,omitempty"`
 	Member    int  `json:"member,omitempty"`
+	// Source replaces the artifact if the keeper must list the output in the blob store. It has the fields that this needs.
+	Source *Record `json:"source,omitempty"`
 }
 
 // InputParts returns the output or thumbnail of a gang as a dependant receives it.
@@ -28,6 +32,9 @@ func (r *Record) InputParts(thumbnail bool, element string) []InputPart {
 	if thumbnail {
 		file, directories = r.Thumbnail, nil
 	}
+	if r.MoreOutput && !thumbnail {
+		return []InputPart{{Element: element, Source: r.outputSource()}}
+	}
 	if file != nil && len(directories) == 0 {
 		return []InputPart{part(file)}
 	}
@@ -38,4 +45,28 @@ func (r *Record) InputParts(thumbnail bool, element string) []InputPart {
 		parts = append(parts, p)
 	}
 	return parts
+}
+
+// outputSource returns the part of the record that says which files are its output.
+func (r *Record) outputSource() *Record {
+	source := &Record{ID: r.ID, State: r.State, Attempt: r.Attempt, Outputs: r.Outputs, MoreOutput: r.MoreOutput}
+	for _, a := range r.Attempts {
+		if a.WrongFrom > 0 {
+			source.Attempts = append(source.Attempts, Attempt{N: a.N, WrongFrom: a.WrongFrom})
+		}
+	}
+	for _, p := range r.Partial {
+		if p.Key != "" {
+			source.Partial = append(source.Partial, p)
+		}
+	}
+	return source
+}
+
+// InputProtocol is the link protocol that a keeper needs to read the gang's output as an input.
+func (r *Record) InputProtocol() int {
+	if r.MoreOutput || slices.ContainsFunc(r.Outputs, func(o Output) bool { return o.Pieces }) {
+		return DeliveryProtocol
+	}
+	return MinLinkProtocol
 }

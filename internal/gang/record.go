@@ -203,13 +203,19 @@ type Record struct {
 	Thumbnail *Artifact `json:"thumbnail,omitempty"`
 	// Outputs are the output directories, by member.
 	Outputs []Output `json:"outputs,omitempty"`
+	// MoreOutput is set if the output also has the files of earlier attempts or further members, which only the blob store lists.
+	MoreOutput bool `json:"more_output,omitempty"`
+	// Exited are the members of the attempt whose ordinary program has succeeded. Uploading are those
+	// of them whose nodes upload files. Both are cleared when the attempt's outcome is final.
+	Exited    []int `json:"exited,omitempty"`
+	Uploading []int `json:"uploading,omitempty"`
 	// SeenRunning is a recent time at which a gang that can be paused was not, in Unix milliseconds.
 	SeenRunning int64 `json:"seen_running,omitempty"`
 	// OutputWarning says why the output may be incomplete or wrong, whichever member wrote it.
 	OutputWarning string `json:"output_warning,omitempty"`
 	// Notices say which parts of the request the runner did not use.
 	Notices []Notice `json:"notices,omitempty"`
-	// Partial is the output of attempts that did not succeed, the newest first. It is never a result.
+	// Partial is the output of attempts that did not succeed, the newest first.
 	Partial []PartialMember `json:"partial,omitempty"`
 	// Array is nil unless the gang is an element of one.
 	Array *ArrayElement `json:"array,omitempty"`

@@ -19,7 +19,7 @@ const (
 	Launching State = "launching"
 	// Running: Every member has been told to run.
 	Running State = "running"
-	// Finishing: The result is being published.
+	// Finishing: Its programs have succeeded, and its GPUs are free. It waits until its files are in the blob store.
 	Finishing State = "finishing"
 	// Preempting: It is stopping without using a retry, as after a preemption, an operator's stop, or a
 	// template change during launch.
@@ -67,9 +67,9 @@ var transitions = Table[State]{
 	{Reserved, []State{Queued, Launching, Stopping, Failed, Cancelled}},
 	{Launching, []State{Running, Preempting, Recovering, Stopping}},
 	{Running, []State{Finishing, Preempting, Recovering, Stopping}},
-	{Finishing, []State{Succeeded, Stopping}},
-	{Preempting, []State{Queued, Stopping}},
-	{Recovering, []State{Queued, Stopping, Failed}},
+	{Finishing, []State{Succeeded, Recovering, Stopping}},
+	{Preempting, []State{Queued, Finishing, Recovering, Stopping}},
+	{Recovering, []State{Queued, Finishing, Stopping, Failed}},
 	{Stopping, []State{Cancelled, Failed}},
 	{Succeeded, nil},
 	{Failed, nil},

@@ -18,7 +18,6 @@ const (
 
 	MaxProcessesPerGPU = 16384
 
-	PartialOutputMaxMiB  = 256 << 10
 	PartialOutputTimeout = "30m"
 )
 
@@ -102,12 +101,9 @@ var Driver = []Setting{
 			"in MiB. The weights cache leaves a quarter more than this free. `0` disables both, and the check of inodes."},
 	{Name: "alloc_dir", Type: schema.String, Implied: "that of the first lane",
 		Doc: "The absolute path of Nomad's `alloc_dir`. With it, the driver detects disk pressure even before its first lane."},
-	{Name: "partial_output_max_mib", Type: schema.Number, Default: PartialOutputMaxMiB,
-		Doc: "How much [partial output](../guides/gangs.md#partial-output) is kept for one member, in MiB. An attempt that exceeds " +
-			"it omits its largest files, and the oldest attempts are deleted until the rest fit."},
 	{Name: "partial_output_timeout", Type: schema.String, Default: PartialOutputTimeout,
-		Doc: "How long that upload may take. The files wait in Nomad's `alloc_dir`. If the blob store failed meanwhile, the upload is " +
-			"retried for three days. It also limits the upload of a log that outlasts its lane. A node runs eight such uploads at once."},
+		Doc: "How long the upload of a gang's [files](../guides/results.md) or log waits for an unavailable blob store before it counts as " +
+			"failed. The files stay in Nomad's `alloc_dir`, and the upload is retried every minute. A node runs eight uploads at once."},
 	{Name: "video_decoders", Type: schema.Number, Implied: "a quarter of the CPUs, from 2 to 32",
 		Doc: "How many finished videos the node [validates](../operate/validation.md) at once, on one core each. With 0 it validates none."},
 	{Name: "max_processes_per_gpu", Type: schema.Number, Default: MaxProcessesPerGPU,

@@ -91,6 +91,8 @@ func driverUp(e link.DriverHello) msg.DriverUp {
 	}
 	up.Disk = diskPressure(hello.DiskPressure)
 	up.HungMounts = hello.HungMounts
+	up.Uploads = pendingUploads(hello.Uploads)
+	up.Exits = recordedExits(hello.Exits)
 	up.Certificate, up.CA = validity(hello.Certificate), validity(hello.Ca)
 	if len(hello.Address) <= maxHostName {
 		up.Address = hello.Address
@@ -171,7 +173,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 	case *linkpb.KeeperReport_Result:
 		m := r.Result
 		return msg.KeeperResult{Keeper: from, Run: runOf(m.Gang, m.Attempt), Artifact: artifact(m.Gang, m.Artifact), Thumbnail: artifact(m.Gang, m.Thumbnail),
-			Warning: m.Artifact.GetWarning(), FinalPart: m.GetFinalPart()}
+			Warning: m.Artifact.GetWarning(), Incomplete: m.Artifact.GetIncomplete(), FinalPart: m.GetFinalPart(), Exited: m.Exited, Uploading: m.Uploading}
 	default:
 		return keeperEnd(from, r)
 	}
@@ -206,7 +208,7 @@ func keeperEnd(from msg.Keeper, report any) msg.Input {
 	case *linkpb.KeeperReport_Ended:
 		m := r.Ended
 		return msg.KeeperEnded{Keeper: from, Run: runOf(m.Gang, m.Attempt), Outcome: outcome(m.Outcome), Message: m.Message, Closing: m.Closing,
-			PartialOutput: m.PartialOutput}
+			Uploading: m.Uploading}
 	case *linkpb.KeeperReport_Refused:
 		m := r.Refused
 		return msg.KeeperRefused{Keeper: from, Run: runOf(m.Gang, m.Attempt), Reason: m.Reason}

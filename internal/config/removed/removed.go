@@ -38,6 +38,8 @@ var settings = []Setting{
 		Instead: "Move its attributes to the top-level webhooks block, outside the videos block."},
 	{Parent: Driver, Name: "lane_namespace",
 		Instead: "Delete it from the plugin's config block, and restart the Nomad client. The driver uses the leader's nomad.namespace."},
+	{Parent: Driver, Name: "partial_output_max_mib",
+		Instead: "Delete it from the plugin's config block, and restart the Nomad client. A node now uploads all that a program wrote."},
 }
 
 // In returns the settings that were removed from a block.

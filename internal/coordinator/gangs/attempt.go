@@ -35,13 +35,15 @@ type attempt struct {
 	gpus      *telemetry.Watch  // nil until it is needed
 	lastLines map[int]string    // each member's latest output, for a plain program with a step_timeout
 
-	cause        causeState
-	failure      failure.Kind // empty unless the attempt has failed
-	badModel     bool         // a switch failed because of the model, not the lane
-	refusedNodes []string     // it is placed on these only if no other node can run it
-	blamed       []string     // the nodes on which it failed
-	wrongFrom    int          // the first step with wrong results
-	teardown     teardown
+	cause         causeState
+	failure       failure.Kind // empty unless the attempt has failed
+	programExited bool         // its ordinary program has failed by itself
+	failedAt      time.Time    // when that was by its node's clock, if the node has recorded it
+	badModel      bool         // a switch failed because of the model, not the lane
+	refusedNodes  []string     // it is placed on these only if no other node can run it
+	blamed        []string     // the nodes on which it failed
+	wrongFrom     int          // the first step with wrong results
+	teardown      teardown
 
 	memberZeroDone bool         // its ranks have succeeded
 	storing        map[int]bool // the members whose ranks have succeeded, and that upload their results
@@ -141,8 +143,24 @@ func (t *Table) Finish(g *Gang) bool {
 		return false
 	}
 	t.countRun(g)
+	t.eraseStop(g)
 	t.RecordAttempt(g, "", nil)
 	return true
+}
+
+// eraseStop erases the reasons for a stop that came after the program's own exit.
+func (t *Table) eraseStop(g *Gang) {
+	if g.rec.EndedAttempt() == nil {
+		return
+	}
+	r := t.edit(g)
+	r.Attempts = slices.Clone(r.Attempts) // statuses share the slice
+	a := r.EndedAttempt()
+	a.Cause, a.For, a.Mode = "", "", ""
+	r.Why = ""
+	r.StopError = ""
+	g.failure = ""
+	t.BackOff(g, time.Time{})
 }
 
 // countRun adds the time since the start to the gang's run time.

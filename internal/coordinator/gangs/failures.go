@@ -29,7 +29,8 @@ const presumedProgress = time.Hour
 func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, of *lanes.Lane, startupStep int) (next, target gang.State) {
 	verdict := kind.Verdict()
 	g.failure = kind
-	if verdict.AvoidNode && of != nil {
+	ownFault := kind == failure.RunnerFailed && g.programExited
+	if verdict.AvoidNode && of != nil && !ownFault {
 		q.gangs.Avoid(g, of.Node())
 	}
 	next, pause := gang.Preempting, verdict.Pause
@@ -50,6 +51,29 @@ func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, of *lanes.Lane, sta
 		q.gangs.BackOff(g, q.step.Now().Add(pause))
 	}
 	return next, target
+}
+
+// ProgramExited precedes the failure of an attempt by the exit of its ordinary program, for which no node is avoided.
+func (t *Table) ProgramExited(g *Gang) { g.programExited = true }
+
+// FailInstead turns the preemption of a gang into the failure of its program, which had come first.
+func (q *Queue) FailInstead(g *Gang, why string, of *lanes.Lane, startupStep int) {
+	if !q.gangs.move(g, gang.Recovering) {
+		return
+	}
+	q.gangs.eraseStop(g)
+	q.Fail(g, failure.RunnerFailed, why, of, startupStep)
+	q.gangs.CorrectCause(g, of, failure.RunnerFailed, why)
+}
+
+// FailedEarlier takes the time of a recorded failure, and reports whether it precedes the one that has ended
+// the attempt. Recorded failures arrive in any order, and the first decides the exit code.
+func (t *Table) FailedEarlier(g *Gang, at time.Time) bool {
+	earlier := g.ProgramFailed() && at.Before(g.failedAt)
+	if earlier || t.Active(g.Run()) != nil {
+		g.failedAt = at
+	}
+	return earlier
 }
 
 // SuspectHang records that all ranks have stalled, so that their stop may reveal the culprit.

@@ -42,5 +42,21 @@ func (t *Table) withdrawResult(g *Gang) {
 		t.KeepAsPartial(g.Run(), 0, r.Artifact, "")
 	}
 	r.Artifact, r.Thumbnail, r.Outputs = nil, nil, nil
-	r.Final, r.FinalMembers = nil, nil
+	r.Final = nil
+	r.MoreOutput = false
+}
+
+// ForgetExits makes the files of the members that have succeeded partial output, because their attempt has not.
+func (t *Table) ForgetExits(g *Gang) {
+	r := t.edit(g)
+	for _, member := range r.Uploading {
+		t.ExpectPartial(g.Run(), member)
+	}
+	r.Exited, r.Uploading, r.FinalMembers = nil, nil, nil
+}
+
+// WithdrawSuccess precedes the failure of a finishing gang whose files are lost.
+func (t *Table) WithdrawSuccess(g *Gang) {
+	r := t.edit(g)
+	r.Exited, r.Uploading = nil, nil
 }

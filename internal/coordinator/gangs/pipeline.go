@@ -178,7 +178,8 @@ func (x *Index) CheckInputs(g *Gang) error {
 			if d.Thumbnail {
 				kind, object, n = "thumbnail", source.rec.Thumbnail, 1
 			}
-			if object == nil {
+			earlierFiles := !d.Thumbnail && source.rec.MoreOutput && len(source.rec.Partial) > 0
+			if object == nil && !earlierFiles {
 				return fmt.Errorf("input %s: dependency %s succeeded but left no %s", d.Input, source.rec.ID, kind)
 			}
 			if parts += n; parts > gang.MaxInputParts {
@@ -208,4 +209,22 @@ func (x *Index) PipelineRun(g *Gang) *gang.PipelineRun {
 		}
 	}
 	return run
+}
+
+// KeeperProtocol is the least link protocol of a keeper that can run the gang.
+func (x *Index) KeeperProtocol(id gang.ID) int {
+	least := gang.MinLinkProtocol
+	g := x.Get(id)
+	if g == nil {
+		return least
+	}
+	for _, d := range g.spec.After {
+		if d.Input == "" || d.Thumbnail {
+			continue
+		}
+		for _, source := range x.Elements(gang.ID(d.Gang)) {
+			least = max(least, source.rec.InputProtocol())
+		}
+	}
+	return least
 }

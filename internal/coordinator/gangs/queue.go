@@ -166,6 +166,7 @@ func (q *Queue) Requeue(g *Gang) {
 	if !q.gangs.move(g, gang.Queued) {
 		return
 	}
+	q.gangs.ForgetExits(g)
 	if g.rec.EndedAttempt() == nil { // a failover stopped it because of a damaged record
 		q.gangs.RecordAttempt(g, g.rec.Why, nil)
 	}

@@ -2,18 +2,13 @@ package gangs
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 )
-
-// The backoff after a failed publication doubles from publishFirst to publishMost, for at least publishWithin.
-const publishFirst, publishMost, publishWithin = time.Second, time.Minute, 24 * time.Hour
 
 // AddResult stores a member's result at once, because its lane may be gone before the gang finishes.
 func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
@@ -23,13 +18,36 @@ func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
 	case in.Artifact.ContentType == gang.DirectoryType && (g.rec.Artifact == nil || g.rec.Outputs != nil):
 		r := t.edit(g)
 		r.Thumbnail = cmp.Or(in.Thumbnail, r.Thumbnail)
-		r.AddOutput(gang.Output{Member: member, SHA256: in.Artifact.SHA256, Bytes: in.Artifact.Bytes, Warning: step.Clip(in.Warning)})
+		o := gang.OutputOf(member, *in.Artifact)
+		o.Warning = step.Clip(in.Warning)
+		o.Incomplete = in.Incomplete
+		r.AddOutput(o)
 	case g.rec.Artifact != nil && g.rec.Artifact.SHA256 != in.Artifact.SHA256:
 		t.step.Note("multiple members produced an artifact; keeping the first", "gang", g.rec.ID, "lane", in.Lane)
 	default:
 		r := t.edit(g)
 		r.Artifact, r.Thumbnail = in.Artifact, in.Thumbnail
 	}
+}
+
+// MemberExited records that a member's ordinary program has succeeded. That stands even if the attempt is being stopped.
+func (t *Table) MemberExited(g *Gang, member int, in msg.KeeperResult) {
+	if slices.Contains(g.rec.Exited, member) || g.rec.State == gang.Finishing || !g.rec.State.Placed() {
+		return
+	}
+	t.addFinalPart(g, member, in)
+	r := t.edit(g)
+	r.Exited = append(slices.Clone(r.Exited), member) // copies of the record share it
+	if in.Uploading {
+		r.Uploading = append(slices.Clone(r.Uploading), member)
+	}
+}
+
+// SucceededDespiteStop reports whether the programs of all members had succeeded before a stop reached them.
+func (g *Gang) SucceededDespiteStop() bool {
+	restarts := g.rec.State == gang.Preempting || g.rec.State == gang.Recovering
+	a := g.rec.EndedAttempt()
+	return restarts && len(g.rec.Exited) > 0 && len(g.rec.Exited) == len(g.rec.Members) && (a == nil || a.WrongFrom == 0)
 }
 
 // maxOutputWarning bounds the warnings of a record, in bytes. The newest come first.
@@ -51,95 +69,4 @@ func (t *Table) AddNotice(g *Gang, code gang.NoticeCode, message string) {
 	}
 	t.edit(g).Notices = append(slices.Clip(g.rec.Notices), notice)
 	t.step.Notify(g.rec.ID)
-}
-
-// Publisher writes the manifests of finished gangs, and retries with backoff.
-type Publisher struct {
-	step        *step.Step
-	gangs       *Table
-	unpublished map[gang.ID]*Gang // waiting for a retry
-}
-
-// NewPublisher returns a publisher with no pending retries.
-func NewPublisher(s *step.Step, table *Table) *Publisher {
-	return &Publisher{step: s, gangs: table, unpublished: make(map[gang.ID]*Gang)}
-}
-
-// Publication is the publisher's state for one attempt.
-type Publication struct {
-	Done           bool
-	Missing        bool   // the latest failure was ErrResultMissing
-	Cause          string // of the latest failure
-	retryAt, began time.Time
-	pause          time.Duration // before the next retry
-}
-
-// Publish makes the first attempt to write a finished gang's manifest.
-func (p *Publisher) Publish(g *Gang) {
-	g.publication = Publication{pause: publishFirst, began: p.step.Now()}
-	p.step.Act(g.manifest(p.step.Now()))
-}
-
-func (g *Gang) manifest(now time.Time) msg.Publish {
-	return msg.Publish{Run: g.Run(), Manifest: msg.Manifest{
-		Gang: g.rec.ID, Attempt: g.rec.Attempt, Fence: g.rec.Fence, Artifact: g.rec.Artifact, Thumbnail: g.rec.Thumbnail, Outputs: g.rec.Outputs,
-		Final: g.proposedFinal(gang.Millis(now)), FinalMembers: g.rec.FinalMembers,
-	}}
-}
-
-// Complete records the published manifest, which may be that of an earlier run.
-func (p *Publisher) Complete(g *Gang, m msg.Manifest) {
-	if m.Fence != g.rec.Fence || m.Attempt != g.rec.Attempt {
-		p.step.Note("keeping the result that was published before Consul was restored from a snapshot", "gang", g.rec.ID, "attempt", m.Attempt, "term", m.Fence)
-		r := p.gangs.edit(g)
-		r.Artifact, r.Thumbnail, r.Outputs = m.Artifact, m.Thumbnail, m.Outputs
-	}
-	if m.Final != nil || g.rec.FinalMembers != nil {
-		r := p.gangs.edit(g)
-		r.Final = m.Final
-		r.FinalMembers = nil
-	}
-	g.publication.Done, g.publication.Cause = true, ""
-	delete(p.unpublished, g.rec.ID)
-}
-
-// Overdue reports whether a failed publication should be given up. A failover restarts the wait for an
-// unavailable store, which may hold the result, but not that for a result that the store lacks.
-func (p *Publisher) Overdue(g *Gang, err error, outageTimeout time.Duration) bool {
-	since := g.publication.began
-	if a := g.rec.EndedAttempt(); a != nil && errors.Is(err, msg.ErrResultMissing) {
-		since = time.UnixMilli(a.Ended)
-	}
-	return p.step.Now().Sub(since) >= max(publishWithin, outageTimeout)
-}
-
-// Abandon cancels a pending retry.
-func (p *Publisher) Abandon(g *Gang) { delete(p.unpublished, g.rec.ID) }
-
-// AwaitsResult reports that the gang's files are missing, and that no call in flight can still publish them.
-func (p *Publisher) AwaitsResult(g *Gang) bool {
-	return g.publication.Missing && p.unpublished[g.rec.ID] != nil
-}
-
-func (p *Publisher) RetryLater(g *Gang, err error) {
-	s := &g.publication
-	s.retryAt, s.pause = p.step.Now().Add(s.pause), min(2*s.pause, publishMost)
-	s.Cause, s.Missing = step.Elide(err.Error(), step.MaxCause), errors.Is(err, msg.ErrResultMissing)
-	p.step.Notify(g.rec.ID)
-	p.unpublished[g.rec.ID] = g
-	p.step.Note("failed to publish gang result; will retry", "gang", g.rec.ID, "at", s.retryAt, "error", err)
-}
-
-// RetryDue retries the failed publications that are due.
-func (p *Publisher) RetryDue() {
-	for _, id := range step.SortedKeys(p.unpublished) {
-		g := p.unpublished[id]
-		if p.step.Now().Before(g.publication.retryAt) {
-			continue
-		}
-		delete(p.unpublished, id)
-		if g.rec.State == gang.Finishing && !g.publication.Done {
-			p.step.Act(g.manifest(p.step.Now()))
-		}
-	}
 }

@@ -68,7 +68,7 @@ const (
 // maxRecordBytes estimates the record's size from above. Encoding it for every charged lane
 // would be quadratic in the gang's width.
 func (g *Gang) maxRecordBytes() int {
-	const fixed, perMember, perGPU, perOutput, perPartial, perAttempt, perAttemptMember, perWriter = 3 << 10, 90, 3, 160, 350, 900, 200, 250
+	const fixed, perMember, perGPU, perOutput, perPartial, perAttempt, perAttemptMember, perWriter = 3 << 10, 90, 3, 190, 350, 900, 200, 250
 	members := max(g.rec.GPUs/max(1, g.rec.PerNode), len(g.rec.Members))
 	attempts := (len(g.rec.Attempts) + 1) * (perAttempt + perAttemptMember*min(members, gang.MaxAttemptMembers))
 	writers := 0
@@ -77,8 +77,8 @@ func (g *Gang) maxRecordBytes() int {
 	}
 	warnings := 2*len(g.rec.OutputWarning) + len(g.rec.PreemptionWarning)
 	warnings += len(g.rec.Notices) * 2 * gang.MaxNoticeBytes
-	finalMembers := len("65535,") * len(g.rec.FinalMembers)
-	return fixed + writers + warnings + finalMembers + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
+	memberLists := len("65535,") * (len(g.rec.FinalMembers) + len(g.rec.Exited) + len(g.rec.Uploading))
+	return fixed + writers + warnings + memberLists + members*(perMember+perGPU*g.rec.PerNode) + outputBytes(len(g.rec.Outputs), perOutput) + outputBytes(len(g.rec.Partial), perPartial) + attempts
 }
 
 // outputBytes estimates a list of outputs, of which a few have long warnings.

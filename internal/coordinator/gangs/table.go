@@ -45,6 +45,9 @@ func (t *Table) move(g *Gang, to gang.State) bool {
 
 // End takes a gang to a terminal state, and reports whether the transition is valid.
 func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
+	if g.rec.State.Placed() {
+		t.ForgetExits(g)
+	}
 	if !t.move(g, outcome) {
 		return false
 	}

@@ -38,7 +38,7 @@ func (p *Pool) idleFor(g Gang, m gang.Member) *Lane {
 	case !slices.Equal(l.rec.UUIDs, uuids) || l.rec.Node != m.Node:
 	case l.rec.Template != g.Template() || version == 0 || l.rec.TemplateVersion != version:
 	case (l.rec.Model != g.Spec().Model || l.rec.Pins != g.Spec().Pins.Key()) && !l.canSwitchFor(g):
-	case l.rec.RunAs != g.Spec().RunAs || l.rec.Profile != g.Spec().Profile || l.TooOld() || l.couldRepeatFailure(g):
+	case l.rec.RunAs != g.Spec().RunAs || l.rec.Profile != g.Spec().Profile || p.TooOldFor(l, g.Run().Gang) || l.couldRepeatFailure(g):
 	case g.Spec().ReuseScope() == gang.ReuseNever || l.rec.ReuseScope() == gang.ReuseNever:
 	case l.rec.ReuseScope() == gang.ReuseTenant && l.rec.Tenant != g.Tenant():
 	case l.rec.ReuseScope() != gang.ReuseTenant && g.Spec().ReuseScope() == gang.ReuseTenant: // it may have served others

@@ -15,6 +15,9 @@ import (
 
 // Lane is a lane's record, with the state that this leader has observed.
 type Lane struct {
+	// postponedEnd is nil unless the allocation has ended, and the driver plugin has yet to say how.
+	postponedEnd *msg.LaneJob
+
 	rec       gang.Lane
 	stage     Stage
 	health    laneHealth

@@ -38,6 +38,8 @@ type Gang interface {
 type Gangs interface {
 	// Occupant returns nil for an unknown gang.
 	Occupant(gang.ID) Gang
+	// KeeperProtocol is the least link protocol of a keeper that can run a gang.
+	KeeperProtocol(gang.ID) int
 	// LaneReached is called for each stage that a lane of the run reaches.
 	LaneReached(msg.Run, Stage)
 	// Charge adds usage to a gang in the bound transaction, which grows by at most ChargeBytes.

@@ -12,6 +12,11 @@ func (l *Lane) KeeperKnown() bool { return l.protocol != 0 }
 // TooOld reports whether the keeper's release is no longer supported. The lane finishes its gang, and gets no other.
 func (l *Lane) TooOld() bool { return l.KeeperKnown() && l.protocol < gang.MinLinkProtocol }
 
+// TooOldFor reports whether the keeper lacks something that a gang needs.
+func (p *Pool) TooOldFor(l *Lane, id gang.ID) bool {
+	return l.KeeperKnown() && l.protocol < gang.LinkProtocol && l.protocol < p.gangs.KeeperProtocol(id)
+}
+
 // VersionConditions names the open lanes whose keepers are too old.
 func (x *Index) VersionConditions() (out []gang.Condition) {
 	for _, l := range x.All() {

@@ -183,7 +183,8 @@ func withRetries[T any](ctx context.Context, f func() (T, error)) (out T, err er
 }
 
 func permanent(err error) bool {
-	return errors.Is(err, msg.ErrTemplate) || errors.Is(err, msg.ErrTemplateVersion) || errors.Is(err, msg.ErrPublished)
+	return errors.Is(err, msg.ErrTemplate) || errors.Is(err, msg.ErrTemplateVersion) || errors.Is(err, msg.ErrPublished) ||
+		errors.Is(err, msg.ErrNotUploaded) || errors.Is(err, msg.ErrUploadDamaged)
 }
 
 // doWithRetries is withRetries for a call without a result.

@@ -83,3 +83,9 @@ func (OrderDownloads) action() {}
 
 // DiskPressure is part of DriverUp and KeeperDiskPressure.
 type DiskPressure = nodes.DiskPressure
+
+// PendingUpload is part of DriverUp.
+type PendingUpload = nodes.PendingUpload
+
+// RecordedExit is part of DriverUp. Each of its reports is a KeeperReport.
+type RecordedExit = nodes.RecordedExit

@@ -167,8 +167,11 @@ type (
 		Run                 Run
 		Artifact, Thumbnail *gang.Artifact
 		Warning             string // the entries that a directory lacks
-		// FinalPart is true if the member has stored a part of the final checkpoint.
+		Incomplete          bool   // a regular file is among them
+		// FinalPart is true if the member has a part of the final checkpoint.
 		FinalPart bool
+		// Exited is true if an ordinary program has succeeded, and Uploading if its node then uploads files.
+		Exited, Uploading bool
 	}
 	KeeperError struct {
 		Keeper
@@ -199,8 +202,8 @@ type (
 		Outcome Outcome
 		Message string
 		Closing bool // the lane closes regardless of further orders
-		// PartialOutput is true if the node uploads what the run wrote, in the background.
-		PartialOutput bool
+		// Uploading is true if the node uploads what the run wrote, in the background.
+		Uploading bool
 	}
 	// KeeperRefused rejects an order for a run that the keeper is not running.
 	KeeperRefused struct {

@@ -21,6 +21,10 @@ type Manifest struct {
 	Artifact  *gang.Artifact `json:"artifact,omitempty"`
 	Thumbnail *gang.Artifact `json:"thumbnail,omitempty"`
 	Outputs   []gang.Output  `json:"outputs,omitempty"`
+	// MoreOutput is gang.Record.MoreOutput.
+	MoreOutput bool `json:"more_output,omitempty"`
+	// Uploading are the members whose nodes upload their files. Their outputs are added before the manifest is written.
+	Uploading []int `json:"-"`
 	// Final is committed from the parts of FinalMembers before the manifest is written.
 	Final        *gang.FinalCheckpoint `json:"final_checkpoint,omitempty"`
 	FinalMembers []int                 `json:"-"`
@@ -97,6 +101,12 @@ var ErrPublished = errors.New("a conflicting manifest is already published")
 
 // ErrResultMissing means that the leader's blob store lacks a file that a node has uploaded.
 var ErrResultMissing = errors.New("the leader cannot see what the node stored")
+
+// ErrNotUploaded means that a node has not finished the upload of a member's files.
+var ErrNotUploaded = errors.New("its files are not in the blob store")
+
+// ErrUploadDamaged means that a node has lost some of a member's files before their upload.
+var ErrUploadDamaged = errors.New("its node restarted before the files were on its disk")
 
 // ErrCheckpointDamaged is wrapped if the leader finds a checkpoint missing or corrupt.
 var ErrCheckpointDamaged = errors.New("the leader confirmed the damage")

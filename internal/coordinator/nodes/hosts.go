@@ -288,3 +288,11 @@ func (r *Registry) Plugin(id string) (version string, clockAhead time.Duration) 
 	}
 	return "", 0
 }
+
+// DriverReachable reports whether the driver plugin of the host with these GPUs is connected and heard.
+func (r *Registry) DriverReachable(uuids []string) bool {
+	return slices.ContainsFunc(uuids, func(u string) bool {
+		h := r.hosts[u]
+		return h != nil && h.driver && !h.silent
+	})
+}

@@ -86,10 +86,12 @@ type Driver struct {
 	HungMounts []string
 	// LiveLanes are the lanes that have processes or unflushed writes on the host; nil if the plugin does not say.
 	LiveLanes []gang.LaneID
-	// Uploading is true while the host has partial output left to upload.
+	// Uploading is true while the host has files or logs left to upload.
 	Uploading bool
 	// UploadsFailing is true while it retries a failed upload.
 	UploadsFailing bool
+	Uploads        []PendingUpload
+	Exits          []RecordedExit
 	// Address is where ranks reach the host.
 	Address string
 	// Certificate and CA are those with which it connects.
@@ -104,4 +106,21 @@ type Driver struct {
 	// is before gangd's. They are for people to see.
 	Plugin     string
 	ClockAhead time.Duration
+}
+
+// PendingUpload is an attempt whose files are on a host, and not yet in the blob store.
+type PendingUpload struct {
+	Gang    gang.ID
+	Attempt int
+	// Problem says why it has failed or waits for the store. Failing is true once it has failed, and is retried.
+	Problem string
+	Failing bool
+}
+
+// RecordedExit has the last reports of a keeper that has exited, which no leader may have received.
+type RecordedExit struct {
+	Lane    gang.LaneID
+	Reports []any
+	// FailedAt is when a rank failed by the host's clock, or zero.
+	FailedAt time.Time
 }

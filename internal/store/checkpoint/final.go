@@ -19,15 +19,17 @@ const finalStep = 999_999_999
 // FinalPoint names the final checkpoint of an attempt.
 func FinalPoint(id gang.ID, attempt int) Point { return Point{id, attempt, finalStep} }
 
+const partName = "member-%d.json"
+
 // partKey is that of the list of a member's shards.
 func (p Point) partKey(member int) string {
-	return fmt.Sprintf("%smember-%d.json", p.folder(), member)
+	return p.folder() + fmt.Sprintf(partName, member)
 }
 
-// OpenFinalPool returns the pool for a member's part of the final checkpoint at p. Member 0 may still
+// openFinalPool returns the pool for a member's part of the final checkpoint at p. Member 0 may still
 // be committing another checkpoint, and then prunes whatever that does not refer to. So only the contents
 // of the member's latest save are reused, and new ones go to the final checkpoint's own folder.
-func OpenFinalPool(ctx context.Context, in *blob.Store, p Point, latest []Content) (*Pool, error) {
+func openFinalPool(ctx context.Context, in *blob.Store, p Point, latest []Content) (*Pool, error) {
 	final := &Pool{store: in, point: p, sizes: make(map[string]int64), reusable: make(map[string]Content)}
 	if len(latest) == 0 {
 		return final, nil
@@ -58,16 +60,16 @@ func (p *Pool) putFinal(ctx context.Context, content io.ReadSeeker) (Content, er
 	return Content{SHA256: a.SHA256, Bytes: a.Bytes}, err
 }
 
-// FinalPart is one member's part of a final checkpoint.
-type FinalPart struct {
+// finalPart is one member's part of a final checkpoint.
+type finalPart struct {
 	// World is the number of ranks of all members.
 	World  int     `json:"world"`
 	Shards []Shard `json:"shards"`
 }
 
-// PutFinalPart stores a member's part of the final checkpoint at p. Members end at different times,
+// putFinalPart stores a member's part of the final checkpoint at p. Members end at different times,
 // so none of them can commit it.
-func PutFinalPart(ctx context.Context, to *blob.Store, p Point, member int, part FinalPart) error {
+func putFinalPart(ctx context.Context, to *blob.Store, p Point, member int, part finalPart) error {
 	return to.Persistent().Replace(ctx, p.partKey(member), gang.Encode(part), "application/json")
 }
 
@@ -113,8 +115,8 @@ func CommitFinal(ctx context.Context, to *blob.Store, id gang.ID, f gang.FinalCh
 	return &f, nil
 }
 
-func joinParts(ctx context.Context, from *blob.Store, p Point, members []int) (all FinalPart, err error) {
-	parts := make([]FinalPart, len(members))
+func joinParts(ctx context.Context, from *blob.Store, p Point, members []int) (all finalPart, err error) {
+	parts := make([]finalPart, len(members))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(transfers)
 	for i, member := range members {
@@ -175,11 +177,11 @@ func checkStored(ctx context.Context, in *blob.Store, p Point, files []File) err
 // PruneToFinal deletes all checkpoints of a gang but the final one of an attempt.
 func PruneToFinal(ctx context.Context, in *blob.Store, id gang.ID, attempt int) error {
 	final := FinalPoint(id, attempt)
-	others := func(p Point) bool { return p != final }
-	return remove(ctx, in, id, others, func(remaining []Point) error {
-		if len(remaining) == 0 {
+	others := func(l listing, p Point) bool { return p != final && !l.isUncommittedFinal(p) }
+	return remove(ctx, in, id, others, func(l listing) error {
+		if len(l.committed) == 0 {
 			return nil // it has expired meanwhile, and the pool is deleted with it
 		}
-		return prunePool(ctx, in, final, remaining)
+		return prunePool(ctx, in, final, l)
 	})
 }

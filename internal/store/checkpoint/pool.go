@@ -91,16 +91,16 @@ func (m Manifest) checkRestorable(ctx context.Context, in *blob.Store) error {
 	return nil
 }
 
-// prunePool deletes the objects, of attempts up to that of newest, that none of the points refers to.
-func prunePool(ctx context.Context, in *blob.Store, newest Point, points []Point) error {
-	if !slices.Contains(points, newest) {
+// prunePool deletes the objects, of attempts up to that of newest, that nothing in the listing refers to.
+func prunePool(ctx context.Context, in *blob.Store, newest Point, l listing) error {
+	if !slices.Contains(l.committed, newest) {
 		return fmt.Errorf("the store does not list %s", newest.Key())
 	}
 	pool, err := OpenPool(ctx, in, newest)
 	if err != nil {
 		return err
 	}
-	for _, p := range points {
+	for _, p := range l.committed {
 		m, err := Load(ctx, in, p.Key())
 		if err != nil {
 			return err
@@ -112,6 +112,13 @@ func prunePool(ctx context.Context, in *blob.Store, newest Point, points []Point
 		for _, f := range Files(trees) {
 			delete(pool.sizes, f.key(p))
 		}
+	}
+	parts, err := l.uncommittedFinalParts(ctx, in)
+	if err != nil {
+		return err
+	}
+	for _, part := range parts {
+		delete(pool.sizes, part.Key)
 	}
 	later := poolFolder(newest.Gang, newest.Attempt+1)
 	maps.DeleteFunc(pool.sizes, func(key string, _ int64) bool { return key >= later })

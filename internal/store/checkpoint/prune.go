@@ -12,17 +12,19 @@ import (
 )
 
 // Prune deletes a gang's checkpoints that are older than newest and not among those to keep,
-// including uncommitted ones, and the content that only they refer to. It must not run during a Commit.
+// including uncommitted ones other than final parts, and the content that only they refer to. It must not run during a Commit.
 func Prune(ctx context.Context, in *blob.Store, newest Point, keep ...Point) error {
-	obsolete := func(p Point) bool { return older(p, newest) < 0 && !slices.Contains(keep, p) }
-	return remove(ctx, in, newest.Gang, obsolete, func(remaining []Point) error {
+	obsolete := func(l listing, p Point) bool {
+		return older(p, newest) < 0 && !slices.Contains(keep, p) && !l.isUncommittedFinal(p)
+	}
+	return remove(ctx, in, newest.Gang, obsolete, func(remaining listing) error {
 		return prunePool(ctx, in, newest, remaining)
 	})
 }
 
 // Drop deletes all checkpoints of a gang.
 func Drop(ctx context.Context, in *blob.Store, id gang.ID) error {
-	return remove(ctx, in, id, func(Point) bool { return true }, func([]Point) error {
+	return remove(ctx, in, id, func(listing, Point) bool { return true }, func(listing) error {
 		pool, err := OpenPool(ctx, in, Point{Gang: id})
 		if err != nil {
 			return err
@@ -61,24 +63,29 @@ func list(ctx context.Context, in *blob.Store, id gang.ID) (listing, error) {
 
 // remove deletes manifests first, so that a partly deleted checkpoint does not exist. If the
 // gang has a pool, it then calls cleanPool with the remaining checkpoints.
-func remove(ctx context.Context, in *blob.Store, id gang.ID, which func(Point) bool, cleanPool func([]Point) error) error {
+func remove(ctx context.Context, in *blob.Store, id gang.ID, which func(listing, Point) bool, cleanPool func(listing) error) error {
 	l, err := list(ctx, in, id)
+	remaining := listing{shards: make(map[Point][]string)}
 	var keys []string
 	for _, p := range l.committed {
-		if which(p) {
+		if which(l, p) {
 			keys = append(keys, p.Key())
+		} else {
+			remaining.committed = append(remaining.committed, p)
 		}
 	}
 	for p, shards := range l.shards {
-		if which(p) {
+		if which(l, p) {
 			keys = append(keys, shards...)
+		} else {
+			remaining.shards[p] = shards
 		}
 	}
 	if err == nil {
 		err = in.Remove(ctx, keys...)
 	}
 	if err == nil && l.hasPool {
-		err = cleanPool(slices.DeleteFunc(l.committed, which))
+		err = cleanPool(remaining)
 	}
 	if err = errors.Join(err, in.Tidy(ctx, home(id))); err != nil {
 		return fmt.Errorf("remove checkpoints of gang %s: %w", id, err)

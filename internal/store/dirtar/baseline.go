@@ -1,15 +1,17 @@
 package dirtar
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
 	"path"
-	"slices"
+	"strings"
 	"time"
 )
 
 // Baseline records a directory before a program runs in it, so that only what the program wrote is archived.
+// A directory with a baseline also omits new caches and environments: see isCache.
 type Baseline map[string]stamp
 
 // stamp is zero for a directory, whose entries are compared one by one.
@@ -19,8 +21,15 @@ type stamp struct {
 	Changed  int64 `json:"c,omitempty"` // the ctime, which a program cannot set back
 	// Excluded marks an entry that is never listed, whatever is written to it or below it.
 	Excluded bool `json:"x,omitempty"`
-	// Owner, in the stamp of ".", limits the listing to the entries of that user.
-	Owner *int `json:"o,omitempty"`
+
+	// The stamp of "." describes the whole directory.
+
+	// User is the ranks' user ID. Unless that is root, root's entries are omitted.
+	User *int `json:"o,omitempty"`
+	// Home marks a home directory, in which tools keep their settings, credentials and caches under hidden names.
+	Home bool `json:"h,omitempty"`
+	// Overlay marks a directory in the upper layer of an overlay file system.
+	Overlay bool `json:"l,omitempty"`
 }
 
 func stampOf(info fs.FileInfo) stamp {
@@ -30,96 +39,139 @@ func stampOf(info fs.FileInfo) stamp {
 	return stamp{Bytes: info.Size(), Modified: info.ModTime().UnixNano(), Changed: changeTime(info)}
 }
 
-// isToolDir reports whether a tool made the directory for itself. A clone's .git may hold credentials.
-func isToolDir(dir *os.Root, name string) bool {
-	switch base := path.Base(name); {
-	case slices.Contains([]string{".git", ".pixi", "__pycache__", "node_modules"}, base):
-		return true
-	case base[0] == '.' || base == "venv" || base == "env": // under another name, it may also hold results
-		return slices.ContainsFunc([]string{"pyvenv.cfg", "conda-meta", "CACHEDIR.TAG"}, func(marker string) bool {
-			_, err := dir.Lstat(path.Join(name, marker))
-			return err == nil
-		})
+// NewBaseline records a directory that was just filled. It gives each file a past modification time of its own,
+// so that neither a write within the clock's resolution nor a rename over another file goes unnoticed.
+func NewBaseline(dir *os.Root) (Baseline, error) {
+	b := Baseline{".": {}}
+	past := time.Now().Add(-2 * time.Second)
+	return b, Walk(dir, func(name string, entry fs.DirEntry) (bool, error) {
+		if entry.Type().IsRegular() {
+			past = past.Add(time.Microsecond)
+			if err := dir.Chtimes(name, past, past); err != nil {
+				return false, err
+			}
+		}
+		return true, b.add(dir, name)
+	})
+}
+
+// Record adds the entries of dir that the baseline does not omit, and changes nothing in it.
+func (b Baseline) Record(dir *os.Root) error {
+	return Walk(dir, func(name string, _ fs.DirEntry) (bool, error) {
+		if b.Omits(dir, name) {
+			return false, nil
+		}
+		err := b.add(dir, name)
+		if errors.Is(err, fs.ErrNotExist) { // Nomad has replaced it
+			return false, nil
+		}
+		return true, err
+	})
+}
+
+func (b Baseline) add(dir *os.Root, name string) error {
+	info, err := dir.Lstat(name)
+	if err == nil {
+		b[name] = stampOf(info)
+	}
+	return err
+}
+
+// Exclude omits names, with all that is below them.
+func (b Baseline) Exclude(names ...string) {
+	for _, name := range names {
+		b[path.Clean(name)] = stamp{Excluded: true}
+	}
+}
+
+// ExcludeRoot omits what belongs to root, unless the ranks run as root. Nomad and the keeper add such
+// files at any time, and a rank may be able to rename one that it cannot read.
+func (b Baseline) ExcludeRoot(ranksUID int) {
+	top := b["."]
+	top.User = &ranksUID
+	b["."] = top
+}
+
+// MarkHome omits the hidden entries at the top of the directory.
+func (b Baseline) MarkHome() {
+	top := b["."]
+	top.Home = true
+	b["."] = top
+}
+
+// MarkOverlay omits the entries by which an overlay file system records deletions and new attributes.
+func (b Baseline) MarkOverlay() {
+	top := b["."]
+	top.Overlay = true
+	b["."] = top
+}
+
+// Moved returns the baseline for a directory that holds only the new and changed entries of this one.
+func (b Baseline) Moved() Baseline {
+	return Baseline{".": b["."]}
+}
+
+// ExcludesBelow reports whether a directory holds one of the names given to Exclude.
+func (b Baseline) ExcludesBelow(dir string) bool {
+	for name, s := range b {
+		if s.Excluded && strings.HasPrefix(name, dir+"/") {
+			return true
+		}
 	}
 	return false
 }
 
-// NewBaseline records dir. It gives each file a past modification time of its own, so that neither a write
-// within the clock's resolution nor a rename over another file goes unnoticed.
-func NewBaseline(dir *os.Root) (Baseline, error) {
-	b, past := make(Baseline), time.Now().Add(-2*time.Second)
-	return b, fs.WalkDir(dir.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
-		if !fs.ValidPath(name) {
-			return nil // it could not be archived either
-		}
-		if err == nil && entry.Type().IsRegular() {
-			past = past.Add(time.Microsecond)
-			err = dir.Chtimes(name, past, past)
-		}
-		if err != nil {
-			return err
-		}
-		info, err := dir.Lstat(name)
-		if err == nil {
-			b[name] = stampOf(info)
-		}
-		return err
-	})
+// Has reports whether name existed before the program ran.
+func (b Baseline) Has(name string) bool {
+	_, existed := b[name]
+	return existed
 }
 
-// Excluding returns a baseline that lists only what a user adds to a directory beside the given names.
-// It checks the owner too, because the user may be able to rename an entry that it cannot read.
-func Excluding(names []string, uid int) Baseline {
-	b := Baseline{".": {Owner: &uid}}
-	for _, name := range names {
-		b[name] = stamp{Excluded: true}
-	}
-	return b
+// Excludes reports whether name is one of those given to Exclude, or is below one.
+func (b Baseline) Excludes(name string) bool {
+	return name != "." && (b[name].Excluded || b.Excludes(path.Dir(name)))
 }
 
-// Excludes reports whether name is one of those given to Excluding.
-func (b Baseline) Excludes(name string) bool { return b[name].Excluded }
-
-// omits reports whether name is excluded, an unchanged file or link, a tool's new directory, or the place of a Nomad task's secrets.
-func (b Baseline) omits(dir *os.Root, name string) bool {
+// Omits reports whether an entry of dir is not the program's output. Its parents must not be omitted.
+func (b Baseline) Omits(dir *os.Root, name string) bool {
 	if b == nil {
 		return false
-	} else if name == "secrets" || b.Excludes(name) {
-		return true
-	}
-	if uid := b["."].Owner; uid != nil {
-		if info, err := dir.Lstat(name); err != nil || owner(info) != *uid {
-			return true
-		}
 	}
 	before, existed := b[name]
-	if !existed {
-		return isToolDir(dir, name)
+	if before.Excluded {
+		return true
 	}
 	info, err := dir.Lstat(name)
-	return err == nil && !info.IsDir() && before == stampOf(info)
+	switch user := b["."].User; {
+	case err != nil:
+		return false // the listing reports it
+	case existed:
+		return !info.IsDir() && before == stampOf(info)
+	case user != nil && *user != 0 && owner(info) == 0:
+		return true
+	case b["."].Overlay && isOverlayRecord(dir, name, info):
+		return true
+	}
+	return b.isCache(dir, name, info.IsDir())
 }
 
-// dropUnchanged removes the directories of a source's baseline in which nothing is listed.
-func (l *Listing) dropUnchanged(s Source) {
-	occupied := make(map[string]bool)
-	for _, e := range slices.Backward(l.Entries) {
-		if _, existed := s.Baseline[e.path]; existed && e.root == s.Root && e.Type.IsDir() && !occupied[e.Name] {
-			delete(l.byName, e.Name)
-		} else {
-			occupied[path.Dir(e.Name)] = true
+// Walk visits the entries of a directory, and enters one if visit returns true. It continues after
+// a directory that it cannot read. Unlike fs.WalkDir, it accepts names that are not UTF-8.
+func Walk(dir *os.Root, visit func(name string, entry fs.DirEntry) (enter bool, err error)) error {
+	var unreadable error
+	for queue := []string{"."}; len(queue) > 0; queue = queue[1:] {
+		entries, err := ReadDir(dir, queue[0])
+		unreadable = cmp.Or(unreadable, err)
+		for _, entry := range entries {
+			name := path.Join(queue[0], entry.Name())
+			enter, err := visit(name, entry)
+			if err != nil {
+				return err
+			}
+			if enter && entry.IsDir() {
+				queue = append(queue, name)
+			}
 		}
 	}
-}
-
-// skipLinksToUnchanged removes the links that would dangle because of the baseline. Each must follow those that it leads through.
-func (l *Listing) skipLinksToUnchanged(s Source, entries []*Entry, links pendingLinks) {
-	for _, e := range entries {
-		to := links.resolveParents(path.Join(path.Dir(e.path), links.targets[e.path]))
-		_, err := s.Root.Lstat(to)
-		if l.byName[e.Name] == e && to != "." && (s.Baseline.omits(s.Root, to) || err == nil && l.byName[links.mergedName(to)] == nil) {
-			l.Skip(e.path, errors.New("a link to an unchanged file or directory of the project"))
-			delete(l.byName, e.Name)
-		}
-	}
+	return unreadable
 }

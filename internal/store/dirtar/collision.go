@@ -24,6 +24,14 @@ func firstName(name, suffix string, usable func(string) bool) string {
 }
 
 func sameContent(ctx context.Context, dirA *os.Root, a string, dirB *os.Root, b string) bool {
+	infoA, errA := dirA.Lstat(a)
+	infoB, errB := dirB.Lstat(b)
+	switch {
+	case errA != nil || errB != nil || infoA.Size() != infoB.Size():
+		return false
+	case os.SameFile(infoA, infoB):
+		return true
+	}
 	sum := checksum(ctx, dirA, a)
 	return sum != nil && bytes.Equal(sum, checksum(ctx, dirB, b))
 }

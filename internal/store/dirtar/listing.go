@@ -18,6 +18,13 @@ const maxNamed = 5
 // maxPathBytes leaves room below PATH_MAX for the directory into which an archive is unpacked.
 const maxPathBytes = 3072
 
+// The reasons for skipping an entry that has no content of its own.
+var (
+	errSpecial     = errors.New("a socket, FIFO or device")
+	errLinkOutside = errors.New("a link to the outside")
+	errLinkOmitted = errors.New("a link to something that is not part of the output")
+)
+
 // Source is a directory to archive.
 type Source struct {
 	Root *os.Root
@@ -27,6 +34,8 @@ type Source struct {
 	Suffix string
 	// Baseline, if set, limits the listing to what is new or changed.
 	Baseline Baseline
+	// Omit, if set, leaves out further entries.
+	Omit func(name string, entry fs.DirEntry) bool
 }
 
 // Entry is a file, link or directory.
@@ -34,15 +43,14 @@ type Entry struct {
 	Name  string // in the archive
 	Bytes int64
 	Type  fs.FileMode
-	// Incidental marks a change to a baseline, which may be a download rather than a result.
-	Incidental bool
 
 	root         *os.Root
 	path, target string
+	// failed is true once Pack has skipped it.
+	failed bool
 }
 
-// Open opens a regular file.
-func (e *Entry) Open() (*os.File, error) {
+func (e *Entry) open() (*os.File, error) {
 	return e.root.OpenFile(e.path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a FIFO
 }
 
@@ -55,6 +63,8 @@ type Listing struct {
 	roots   []*os.Root
 	named   []string
 	skipped int
+	// incomplete is true if a regular file may be among the skipped entries.
+	incomplete bool
 }
 
 // Add lists a source, and takes over its root. It works breadth first, so that a deep cache cannot
@@ -65,13 +75,12 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 	}
 	links := newPendingLinks()
 	insert := func(e *Entry) {
-		e.Incidental = s.Baseline != nil
 		l.insert(ctx, e, s.Suffix)
 		links.record(e.path, e.Name)
 	}
 	for queue := []*Entry{{Name: ".", path: "."}}; len(queue) > 0; queue = queue[1:] {
 		dir := queue[0]
-		children, err := fs.ReadDir(s.Root.FS(), dir.path)
+		children, err := ReadDir(s.Root, dir.path)
 		if err != nil {
 			l.Skip(dir.Name, err)
 		}
@@ -79,7 +88,7 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 			e := &Entry{Name: path.Join(dir.Name, child.Name()), root: s.Root, path: path.Join(dir.path, child.Name())}
 			if ctx.Err() != nil {
 				l.Skip(e.Name, context.Cause(ctx))
-			} else if s.Baseline.omits(s.Root, e.path) {
+			} else if s.Baseline.Omits(s.Root, e.path) || s.Omit != nil && s.Omit(e.path, child) {
 				continue
 			} else if err := e.inspect(s.Paths); err != nil {
 				l.Skip(e.Name, err)
@@ -98,7 +107,7 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 		insert(e)
 		linked = append(linked, e)
 	})
-	if s.Baseline != nil {
+	if s.Baseline != nil || s.Omit != nil {
 		l.dropUnchanged(s)
 		l.skipLinksToUnchanged(s, linked, links)
 		l.Entries = slices.DeleteFunc(l.Entries, func(e *Entry) bool { return l.byName[e.Name] == nil })
@@ -106,8 +115,8 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 }
 
 func (e *Entry) inspect(paths []string) error {
-	if !fs.ValidPath(e.Name) || len(e.Name) > maxPathBytes {
-		return fmt.Errorf("the path is not UTF-8, or longer than %d bytes", maxPathBytes)
+	if len(e.Name) > maxPathBytes {
+		return fmt.Errorf("the path is longer than %d bytes", maxPathBytes)
 	}
 	info, err := e.root.Lstat(e.path)
 	if err != nil {
@@ -120,7 +129,7 @@ func (e *Entry) inspect(paths []string) error {
 		e.target, err = linkTarget(e.root, paths, e.path)
 	case fs.ModeDir:
 	default:
-		err = errors.New("a socket, FIFO or device")
+		err = errSpecial
 	}
 	return err
 }
@@ -142,6 +151,9 @@ func (l *Listing) Skip(name string, reason error) {
 	if e, ok := reason.(*fs.PathError); ok {
 		reason = e.Err // without the node's path
 	}
+	if reason != errSpecial && reason != errLinkOutside && reason != errLinkOmitted {
+		l.incomplete = true
+	}
 	if l.skipped++; l.skipped <= maxNamed {
 		l.named = append(l.named, fmt.Sprintf("%.150q (%.200s)", name, reason))
 	}
@@ -158,6 +170,9 @@ func (l *Listing) Warning() string {
 	return ""
 }
 
+// Incomplete reports whether a regular file may have been skipped.
+func (l *Listing) Incomplete() bool { return l.incomplete }
+
 // Empty reports whether nothing was listed or skipped.
 func (l *Listing) Empty() bool { return len(l.Entries) == 0 && l.skipped == 0 }
 
@@ -166,4 +181,42 @@ func (l *Listing) Close() {
 	for _, root := range l.roots {
 		root.Close()
 	}
+}
+
+// dropUnchanged removes the directories of a source that existed before, and in which nothing is listed.
+// With Omit, that applies to all of its directories.
+func (l *Listing) dropUnchanged(s Source) {
+	occupied := make(map[string]bool)
+	for _, e := range slices.Backward(l.Entries) {
+		existed := s.Baseline.Has(e.path) || s.Omit != nil
+		if existed && e.root == s.Root && e.Type.IsDir() && !occupied[e.Name] {
+			delete(l.byName, e.Name)
+		} else {
+			occupied[path.Dir(e.Name)] = true
+		}
+	}
+}
+
+// skipLinksToUnchanged removes the links that would dangle because of the baseline. Each must follow those that it leads through.
+func (l *Listing) skipLinksToUnchanged(s Source, entries []*Entry, links pendingLinks) {
+	for _, e := range entries {
+		to := links.resolveParents(path.Join(path.Dir(e.path), links.targets[e.path]))
+		_, err := s.Root.Lstat(to)
+		if l.byName[e.Name] == e && to != "." && (s.Baseline.Omits(s.Root, to) || err == nil && l.byName[links.mergedName(to)] == nil) {
+			l.Skip(e.path, errLinkOmitted)
+			delete(l.byName, e.Name)
+		}
+	}
+}
+
+// ReadDir returns the entries of a directory, sorted by name. Unlike fs.ReadDir, it accepts names that are not UTF-8.
+func ReadDir(dir *os.Root, name string) ([]fs.DirEntry, error) {
+	f, err := dir.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a FIFO
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	entries, err := f.ReadDir(0)
+	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
+	return entries, err
 }

@@ -3,31 +3,21 @@ package dirtar
 import (
 	"archive/tar"
 	"cmp"
-	"fmt"
 	"io"
 	"os"
 )
 
-// Member merges the output of one member of a gang into a directory.
-type Member struct {
+// member merges what one member wrote in one attempt into a directory.
+type member struct {
 	dir    *os.Root
 	suffix string
 	links  pendingLinks
+	// versions has the suffixed names that the member's files have got, by their plain names.
+	versions map[string][]string
 }
 
-// NewMember starts a merge. The caller ends it with Finish.
-func NewMember(dir *os.Root, index int) *Member {
-	return &Member{dir: dir, suffix: fmt.Sprintf(".member-%d", index), links: newPendingLinks()}
-}
-
-// UnpackMember merges an output that consists of one archive.
-func UnpackMember(dir *os.Root, index int, fetch func(io.Writer) error) error {
-	m := NewMember(dir, index)
-	return cmp.Or(m.Unpack(fetch), m.Finish())
-}
-
-// Unpack merges an archive while fetch streams it.
-func (m *Member) Unpack(fetch func(io.Writer) error) error {
+// unpack merges an archive while fetch streams it.
+func (m *member) unpack(fetch func(io.Writer) error) error {
 	r, w := io.Pipe()
 	defer r.Close()
 	go func() { w.CloseWithError(fetch(w)) }()
@@ -38,20 +28,20 @@ func (m *Member) Unpack(fetch func(io.Writer) error) error {
 	return err
 }
 
-// UnpackFile is Unpack for a single file.
-func (m *Member) UnpackFile(name string, size int64, executable bool, fetch func(io.Writer) error) error {
+// unpackFile is unpack for a single file.
+func (m *member) unpackFile(name string, size int64, executable bool, fetch func(io.Writer) error) error {
 	header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size}
 	if executable {
 		header.Mode = 0o755
 	}
-	return m.Unpack(func(w io.Writer) error {
+	return m.unpack(func(w io.Writer) error {
 		archive := tar.NewWriter(w)
 		return cmp.Or(archive.WriteHeader(header), fetch(archive), archive.Close())
 	})
 }
 
-// Finish creates the member's symbolic links.
-func (m *Member) Finish() (err error) {
+// finish creates the member's symbolic links.
+func (m *member) finish() (err error) {
 	m.links.flush(func(name, target string) {
 		err = cmp.Or(err, m.unpackEntry(nil, &tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target}))
 	})

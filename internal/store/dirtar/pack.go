@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
@@ -20,43 +21,82 @@ const MaxEntries = 1_000_000
 // ErrInvalid is wrapped by errors that the content causes, so a retry cannot help.
 var ErrInvalid = errors.New("invalid output")
 
-// Pack writes entries to an empty file as an archive. Equal content gives equal bytes. It skips
-// files that are unreadable or change meanwhile, and fails only if ctx ends or it cannot write.
-func (l *Listing) Pack(ctx context.Context, to *os.File, entries []*Entry) error {
-	for _, e := range entries {
-		start, err := to.Seek(0, io.SeekCurrent)
-		if err != nil {
-			return err
+// ErrPackAgain means that a file failed halfway, so the archive is unusable. The next Pack skips that file.
+var ErrPackAgain = errors.New("a file changed or failed while it was archived")
+
+const (
+	// largeFileBytes is the size from which a file always has pieces of its own.
+	largeFileBytes = 1 << 20
+	// cutEveryBytes is the mean distance between cuts among smaller files.
+	cutEveryBytes = 4 << 20
+	headerBytes   = 512
+	copyBytes     = 256 << 10
+)
+
+// Cutter receives an archive, and splits it into pieces.
+type Cutter interface {
+	io.Writer
+	Cut()
+}
+
+// Pack writes the entries as an archive. Equal content gives equal bytes. It skips files that it cannot open.
+func (l *Listing) Pack(ctx context.Context, to Cutter) error {
+	w := &writer{ctx: ctx, to: to}
+	archive := tar.NewWriter(w)
+	buffer := make([]byte, copyBytes)
+	for _, e := range l.Entries {
+		if e.failed {
+			continue
 		}
-		w := &writer{ctx: ctx, to: to}
-		if err := e.pack(tar.NewWriter(w)); w.err != nil {
+		if e.standsAlone() {
+			to.Cut()
+		}
+		start := w.written
+		err := e.pack(archive, buffer)
+		if w.err != nil {
 			return w.err
-		} else if err != nil {
+		}
+		if err != nil {
+			e.failed = true
 			l.Skip(e.Name, err)
-			_, err := to.Seek(start, io.SeekStart)
-			if err := errors.Join(err, to.Truncate(start)); err != nil {
-				return err
-			}
+		}
+		if err != nil && w.written > start {
+			return ErrPackAgain
+		}
+		if e.standsAlone() {
+			to.Cut()
 		}
 	}
-	return tar.NewWriter(to).Close()
+	return archive.Close()
+}
+
+// standsAlone reports whether the archive is cut around an entry. That depends on the entry alone,
+// so a change in one file leaves the pieces of most others as they were.
+func (e *Entry) standsAlone() bool {
+	lot := int64(crc32.ChecksumIEEE([]byte(e.Name)) % cutEveryBytes)
+	return e.Bytes >= largeFileBytes || lot < e.Bytes+headerBytes
 }
 
 // writer stops when ctx ends. It keeps its error, to tell it from that of a reader.
 type writer struct {
-	ctx context.Context
-	to  io.Writer
-	err error
+	ctx     context.Context
+	to      io.Writer
+	written int64
+	err     error
 }
 
-func (w *writer) Write(p []byte) (n int, _ error) {
-	if w.err = cmp.Or(w.err, context.Cause(w.ctx)); w.err == nil {
-		n, w.err = w.to.Write(p)
+func (w *writer) Write(p []byte) (int, error) {
+	w.err = cmp.Or(w.err, context.Cause(w.ctx))
+	if w.err != nil {
+		return 0, w.err
 	}
-	return n, w.err
+	n, err := w.to.Write(p)
+	w.written += int64(n)
+	w.err = err
+	return n, err
 }
 
-func (e *Entry) pack(archive *tar.Writer) error {
+func (e *Entry) pack(archive *tar.Writer, buffer []byte) error {
 	header := &tar.Header{Name: e.Name, Mode: 0o755, ModTime: time.Unix(0, 0)}
 	switch e.Type {
 	case fs.ModeDir:
@@ -64,13 +104,13 @@ func (e *Entry) pack(archive *tar.Writer) error {
 	case fs.ModeSymlink:
 		header.Typeflag, header.Linkname = tar.TypeSymlink, e.target
 	default:
-		return e.packFile(archive, header)
+		return e.packFile(archive, header, buffer)
 	}
 	return archive.WriteHeader(header)
 }
 
-func (e *Entry) packFile(archive *tar.Writer, header *tar.Header) error {
-	f, err := e.Open()
+func (e *Entry) packFile(archive *tar.Writer, header *tar.Header, buffer []byte) error {
+	f, err := e.open()
 	if err != nil {
 		return err
 	}
@@ -84,7 +124,7 @@ func (e *Entry) packFile(archive *tar.Writer, header *tar.Header) error {
 		header.Mode = 0o644
 	}
 	if err = archive.WriteHeader(header); err == nil && before.Mode().IsRegular() {
-		_, err = io.CopyN(archive, f, e.Bytes)
+		_, err = io.CopyBuffer(archive, io.LimitReader(f, e.Bytes), buffer)
 	}
 	if after, statErr := f.Stat(); statErr != nil || after.Size() != e.Bytes || !after.ModTime().Equal(before.ModTime()) {
 		return errors.New("it changed while the output was stored")
@@ -107,7 +147,7 @@ func linkTarget(dir *os.Root, paths []string, name string) (string, error) {
 			return target, nil
 		}
 	}
-	return "", errors.New("a link to the outside")
+	return "", errLinkOutside
 }
 
 // StaysInside reports whether a symbolic link cannot lead out of its tree.

@@ -9,12 +9,13 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"strings"
 )
 
 // read merges an archive. If an entry exists with different content,
 // the new one is kept beside it, with the member's suffix appended to its name.
-func (m *Member) read(r io.Reader) error {
+func (m *member) read(r io.Reader) error {
 	archive := tar.NewReader(r)
 	for range MaxEntries + 1 {
 		header, err := archive.Next()
@@ -23,7 +24,7 @@ func (m *Member) read(r io.Reader) error {
 		} else if err != nil {
 			return fmt.Errorf("read archive: %w", err)
 		}
-		if header.Typeflag == tar.TypeSymlink && fs.ValidPath(header.Name) && StaysInside(header.Name, header.Linkname) {
+		if header.Typeflag == tar.TypeSymlink && validName(header.Name) && StaysInside(header.Name, header.Linkname) {
 			m.links.targets[header.Name] = header.Linkname
 		} else if err := m.unpackEntry(archive, header); err != nil {
 			return fmt.Errorf("unpack %q: %w", header.Name, err)
@@ -32,9 +33,9 @@ func (m *Member) read(r io.Reader) error {
 	return fmt.Errorf("%w: more than %d files", ErrInvalid, MaxEntries)
 }
 
-func (m *Member) unpackEntry(content io.Reader, header *tar.Header) error {
+func (m *member) unpackEntry(content io.Reader, header *tar.Header) error {
 	dir, suffix, name := m.dir, m.suffix, strings.TrimSuffix(header.Name, "/")
-	if !fs.ValidPath(name) {
+	if !validName(name) {
 		return fmt.Errorf("%w: path must be relative and clean", ErrInvalid)
 	}
 	directory := func(name string) string {
@@ -61,12 +62,27 @@ func (m *Member) unpackEntry(content io.Reader, header *tar.Header) error {
 	if err := create(content, header, dir, free); err != nil {
 		return err
 	}
-	if free != name && sameContent(context.Background(), dir, name, dir, free) {
-		return dir.Remove(free)
-	}
-	m.links.record(header.Name, free)
+	m.links.record(header.Name, m.keepUnlessEqual(name, free))
 	return nil
 }
+
+// keepUnlessEqual deletes the new version of a file if the plain name, or a later attempt of
+// the same member, has that content. It returns the name under which the content remains.
+func (m *member) keepUnlessEqual(plain, created string) string {
+	if created == plain {
+		return created
+	}
+	for _, other := range append([]string{plain}, m.versions[plain]...) {
+		if sameContent(context.Background(), m.dir, other, m.dir, created) && m.dir.Remove(created) == nil {
+			return other
+		}
+	}
+	m.versions[plain] = append(m.versions[plain], created)
+	return created
+}
+
+// validName is like fs.ValidPath, but accepts names that are not UTF-8.
+func validName(name string) bool { return filepath.IsLocal(name) && path.Clean(name) == name }
 
 func create(content io.Reader, header *tar.Header, dir *os.Root, name string) error {
 	if header.Typeflag == tar.TypeSymlink && StaysInside(name, header.Linkname) {

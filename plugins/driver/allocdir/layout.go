@@ -37,12 +37,15 @@ func (d Dir) Containers() string { return filepath.Join(string(d), privateName, 
 
 func (d Dir) join(names ...string) string { return filepath.Join(string(d), filepath.Join(names...)) }
 
+// Temp is the directory of MakeTemp.
+func (d Dir) Temp() string { return d.join(privateName, tempName) }
+
 // MakeTemp creates a directory with the permissions of /tmp, and returns its path.
 func (d Dir) MakeTemp() (string, error) {
 	if d == "" {
 		return "", errors.New("the task has no allocation directory")
 	}
-	path := filepath.Join(string(d), privateName, tempName)
+	path := d.Temp()
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return "", err
 	}

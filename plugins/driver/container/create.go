@@ -68,8 +68,12 @@ func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 	c, o := &Container{runtime: r}, order{Spec: spec, Entries: r.user.entries, Home: r.user.home, HostUser: r.cfg.HostUser}
 	r.containers = append(r.containers, c)
 	var mounts []*os.File
+	number := len(r.containers) - 1
+	c.Layer = filepath.Join(r.cfg.Dir, ranksDir, rootName(number), "upper")
 	err := r.inMountsDir(func() (err error) {
-		mounts, err = r.mountRoot(len(r.containers)-1, &o)
+		mounts, err = r.mountRoot(number, &o)
+		c.Dir = resolveInRoot(rootName(number), spec.Dir)
+		c.Home = resolveInRoot(rootName(number), r.user.home)
 		return err
 	})
 	if err == nil {
@@ -79,6 +83,15 @@ func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 		mount.Close()
 	}
 	return c, err
+}
+
+// resolveInRoot returns an absolute path of a container without symbolic links.
+func resolveInRoot(root, path string) string {
+	resolved, err := securejoin.SecureJoin(root, path)
+	if err != nil {
+		return filepath.Join("/", path)
+	}
+	return filepath.Join("/", strings.TrimPrefix(resolved, root))
 }
 
 // mountRoot returns the mounts of an order, and lists them in it.

@@ -34,6 +34,11 @@ const (
 
 // Container is the file system of one rank.
 type Container struct {
+	// Layer is the host's directory with all that is written to the image's file system.
+	Layer string
+	// Dir and Home are the start and home directories in that file system.
+	Dir, Home string
+
 	runtime *Runtime
 	mounts  *os.File
 }

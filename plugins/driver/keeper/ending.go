@@ -59,6 +59,19 @@ func deadOf(children map[int]*process.Child) map[int]bool {
 	return dead
 }
 
+// exitedRanks returns the local ranks whose latest process has ended, whether or not that was reported yet.
+func (r *ranks) exitedRanks() []int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var exited []int
+	for local, dead := range deadOf(r.children) {
+		if dead {
+			exited = append(exited, local)
+		}
+	}
+	return exited
+}
+
 // terminate calls gone when all processes of the lane are dead and reaped, unless ctx ends first.
 func (r *ranks) terminate(ctx, graceful context.Context, gone func()) {
 	if killUntilGone(ctx, graceful, r.log, r.remaining, r.kill) != nil {

@@ -96,6 +96,8 @@ type keeper struct {
 	cancelRun, cancelStore context.CancelFunc
 	freezer                freezer
 	lastCancel             *linkpb.Cancel
+	// failedMillis is when a rank of the current run failed, or 0.
+	failedMillis int64
 
 	mu          sync.Mutex // what other goroutines see of the machine
 	hello       *linkpb.Admit
@@ -249,14 +251,18 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 		case <-timer.C:
 			e = machine.Tick{}
 		}
+		if machine.IsStop(e) && !k.cfg.Resident() {
+			e = machine.Stopping{Cause: e, Exited: k.ranks.exitedRanks()}
+		}
 		now := time.Now()
 		if k.machine.State() == linkpb.LaneState_LANE_STATE_LOADING {
 			k.output.gangLog.observeStartup(e)
 		}
 		actions := k.machine.Apply(now, e)
 		k.reportDiskPressure(ctx, now, actions)
-		k.keepPartialOutput(actions)
+		k.handOver(actions)
 		actions = k.resetLane(actions)
+		k.recordExit(now, actions)
 		k.publish() // before gangd can hear of it
 		for _, a := range actions {
 			if f, ok := a.(machine.Finish); ok {
@@ -315,7 +321,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.checkpoints.Upload(ctx, a)
 	case machine.GiveUp:
 		k.checkpoints.GiveUp(a)
-		if a.Commits {
+		if a.Commits && k.cfg.Resident() {
 			k.cancelStore()
 		}
 	case machine.Collect:

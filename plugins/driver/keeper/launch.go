@@ -46,10 +46,9 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 		hooks.Inputs{AwaitStore: awaitStore},
 		hooks.MPI{Spawner: spawner, Shell: k.spawns.shellRunner, Post: k.post, Warn: warn},
 		hooks.NUMA{Root: "/"},
-		hooks.WorkDir{},
-		hooks.PartialOutput{},
 		hooks.JobspecFiles{}, // needs the complete environment
 		hooks.Containers{},   // needs all mounts and files
+		hooks.Output{},       // records the files that the program has not written
 	}
 }
 

@@ -3,7 +3,6 @@ package keeper
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"mime"
 	"os"
@@ -16,14 +15,16 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/delivery"
 	"github.com/gangd/gangd/internal/store/dirtar"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
 var extensionRule = regexp.MustCompile(`^\.[a-z0-9]{1,10}$`)
 
-// store uploads the result of a run.
+// store uploads the result of a runner, or hands the files of an ordinary program to the node.
 func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 	k.storing.Store(true)
 	defer k.storing.Store(false)
@@ -31,11 +32,9 @@ func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 	if k.cfg.Resident() {
 		e.Artifact, e.Thumbnail, e.Err = storeResults(k.awaitStore(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)
 	} else if e.Err = k.ranks.stop(ctx, a.Grace); e.Err == nil { // workers, or children that the ranks left
-		ctx := k.awaitStore(ctx, a.Run, true)
-		e.FinalPart, e.Err = k.checkpoints.StoreFinal(ctx)
-		if e.Err == nil {
-			e.Artifact, e.Err = storeOutput(ctx, a.Run, k.hooks.Latest().OutputDirs(), k.cfg.TaskDir)
-		}
+		var kept spool.Kept
+		kept, e.Err = k.handOverSuccess(a.Run)
+		e.Uploading, e.FinalPart = kept.Files, kept.FinalPart
 	}
 	if warning := e.Artifact.GetWarning(); warning != "" {
 		k.output.warn("output: " + warning)
@@ -67,7 +66,7 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 			var files dirtar.Listing
 			defer files.Close()
 			files.Add(ctx, dirtar.Source{Root: dir, Paths: []string{at}})
-			return storeDirectory(ctx, to, gang.ID(run.GetGang()), &files, taskDir)
+			return storeDirectory(ctx, to, gang.ID(run.GetGang()), &files)
 		}
 		a, err := storeFile(ctx, to, gang.ID(run.GetGang()), root, filepath.Join(taskDir, output), path, contentType)
 		if err != nil {
@@ -100,21 +99,6 @@ func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, a
 	return to.PutContent(ctx, gang.ResultPrefix(of), f, extension, machine.Clip(contentType, machine.MaxNameBytes))
 }
 
-// storeOutput stores the result of a run with protocol "none": its output directories, unless they are empty.
-func storeOutput(ctx context.Context, run *linkpb.Run, dirs []taskdir.OutputDir, taskDir string) (*linkpb.Artifact, error) {
-	files := taskdir.ListOutput(ctx, dirs)
-	defer files.Close()
-	if files.Empty() {
-		return nil, nil
-	}
-	to, err := blob.Open(ctx, run.GetBlobUrl())
-	if err != nil {
-		return nil, err
-	}
-	defer to.Close()
-	return storeDirectory(ctx, to, gang.ID(run.GetGang()), files, taskDir)
-}
-
 // openSubdirectory opens path if it names a directory in root, whose absolute path
 // is at. It returns the directory and its absolute path, or nil.
 func openSubdirectory(root *os.Root, at, path string) (*os.Root, string) {
@@ -135,21 +119,14 @@ func openSubdirectory(root *os.Root, at, path string) (*os.Root, string) {
 	return dir, path
 }
 
-// storeDirectory stores files as a tar archive. The store reads its content more than
-// once, so the archive is staged in an unlinked file in taskDir.
-func storeDirectory(ctx context.Context, to *blob.Store, of gang.ID, files *dirtar.Listing, taskDir string) (*linkpb.Artifact, error) {
-	staged, err := os.CreateTemp(taskDir, ".output-*.tar")
-	if err != nil {
-		return nil, fmt.Errorf("stage the output directory: %w", err)
-	}
-	defer staged.Close()
-	if err := errors.Join(os.Remove(staged.Name()), files.Pack(ctx, staged, files.Entries)); err != nil {
-		return nil, fmt.Errorf("archive the output directory: %w", err)
-	}
-	a, err := to.PutContent(ctx, gang.ResultPrefix(of), staged, ".tar", gang.DirectoryType)
+// storeDirectory stores files as a tar archive.
+func storeDirectory(ctx context.Context, to *blob.Store, of gang.ID, files *dirtar.Listing) (*linkpb.Artifact, error) {
+	a, err := delivery.PutArchive(ctx, to, of, files)
 	if err != nil {
 		return nil, fmt.Errorf("store the output directory: %w", err)
 	}
-	warning := machine.Clip(files.Warning(), machine.MaxMessageBytes)
-	return &linkpb.Artifact{Key: a.Key, Sha256: a.SHA256, Bytes: a.Bytes, ContentType: a.ContentType, Warning: warning}, nil
+	return &linkpb.Artifact{
+		Key: a.Key, Sha256: a.SHA256, Bytes: a.Bytes, ContentType: a.ContentType,
+		Warning: machine.Clip(files.Warning(), machine.MaxMessageBytes), Incomplete: files.Incomplete(),
+	}, nil
 }

@@ -30,6 +30,8 @@ type Dir struct {
 	ranks    int
 	settings taskconfig.Checkpoint
 	entries  map[string]*entry
+	// final is true once the program has succeeded.
+	final bool
 	// preferOwn is Member.PreferOwn.
 	preferOwn bool
 	// removed is the Removed of the next tree.
@@ -116,7 +118,7 @@ type Changes struct{ Files, Logs bool }
 
 // Scan reads the directory again.
 func (d *Dir) Scan(now time.Time) (Changes, error) {
-	files, err := list(d.files)
+	files, err := list(d.files, d.final)
 	if err != nil {
 		return Changes{}, err
 	}

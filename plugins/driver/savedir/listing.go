@@ -54,9 +54,9 @@ func (v version) same(o version) bool {
 // listing maps the paths in a checkpoint directory to their versions.
 type listing map[string]version
 
-// list reads the checkpoint directory in parent. It omits locks, pipes and sockets, which
-// mean nothing to another attempt.
-func list(parent fs.FS) (listing, error) {
+// list reads the checkpoint directory in parent. It omits pipes and sockets and, unless
+// it is final, locks. They mean nothing to another attempt.
+func list(parent fs.FS, final bool) (listing, error) {
 	files := listing{}
 	err := fs.WalkDir(parent, Base, func(name string, entry fs.DirEntry, err error) error {
 		switch {
@@ -64,7 +64,7 @@ func list(parent fs.FS) (listing, error) {
 			return fmt.Errorf("it has more than %d files; delete old checkpoints", checkpoint.MaxEntries)
 		case !utf8.ValidString(name):
 			return fmt.Errorf("the name %q is not UTF-8; rename the file", name)
-		case err == nil && name != Base && entry.Type()&^(fs.ModeSymlink|fs.ModeDir) == 0 && (entry.IsDir() || path.Ext(name) != ".lock"):
+		case err == nil && name != Base && entry.Type()&^(fs.ModeSymlink|fs.ModeDir) == 0 && (final || entry.IsDir() || path.Ext(name) != ".lock"):
 			var info fs.FileInfo
 			if info, err = entry.Info(); err == nil {
 				files[strings.TrimPrefix(name, Base+"/")] = versionOf(info)

@@ -98,7 +98,7 @@ func chownAll(root *os.Root, dir string, chown func(name string) error) error {
 // Track starts to track the directory of a rank as Restore has left it. pooled says that the
 // plan's contents are in this gang's pool, rather than that of the gang it resumes from.
 func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error) {
-	files, err := list(parent)
+	files, err := list(parent, false)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 // Copy copies the checkpoint directory in from to root, and returns the plan with which
 // Restore completes it. The member must have one directory.
 func (m Member) Copy(ctx context.Context, from, root *os.Root) (Plan, error) {
-	files, err := list(from.FS())
+	files, err := list(from.FS(), false)
 	if err != nil {
 		return Plan{}, err
 	}

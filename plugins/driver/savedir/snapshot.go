@@ -85,10 +85,6 @@ func (d *Dir) Snapshot(step int) (*Snapshot, error) {
 	if err := d.checkNotFull(); err != nil {
 		return nil, err
 	}
-	return d.snapshot(step)
-}
-
-func (d *Dir) snapshot(step int) (*Snapshot, error) {
 	s := &Snapshot{dir: d, tree: d.Seal(step), folders: withParents(d.written()), kinds: make(map[string]bool)}
 	for name := range d.entries {
 		s.kinds[pattern(name)] = true
@@ -109,7 +105,7 @@ func (d *Dir) savedPaths() []string {
 	var names, superseded []string
 	for name, e := range d.entries {
 		switch {
-		case !e.savedHere() || isPartial(name):
+		case !e.savedHere() || isPartial(name) && !d.final:
 		case e.superseded:
 			superseded = append(superseded, name)
 		default:
@@ -250,7 +246,7 @@ func (s *Snapshot) upload(ctx context.Context, pool *checkpoint.Pool, i int) err
 
 // checkLateFiles fails if a file of a new kind has joined the save's folder, so that it had only paused.
 func (s *Snapshot) checkLateFiles() error {
-	now, err := list(s.dir.files)
+	now, err := list(s.dir.files, false)
 	for name, v := range now {
 		if s.folders[path.Dir(name)] && !v.mode.IsDir() && !isTemporary(name) && !isLog(name) && !s.kinds[pattern(name)] && s.dir.settings.Marker == "" {
 			return fmt.Errorf("%s %w", name, ErrChanged)

@@ -1,14 +1,16 @@
 package spool
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -16,120 +18,188 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/blob"
-	"github.com/gangd/gangd/internal/store/dirtar"
-	"github.com/gangd/gangd/internal/store/partial"
 	"github.com/gangd/gangd/plugins/driver/allocdir"
-	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
 const (
+	// pollInterval finds the entries that no file system event has announced.
 	pollInterval = 250 * time.Millisecond
 	maxUploads   = 8
-
 	// deferredSuffix marks an entry whose upload has failed.
 	deferredSuffix   = ".deferred"
 	deferredInterval = time.Minute
+	// maxReported bounds the list of uploads in a node's report.
+	maxReported = 2000
 )
 
-// Serve uploads the spooled runs, the oldest first, and deletes them, until ctx ends. It calls changed before and after each.
-func Serve(ctx context.Context, stateDir string, limits partial.Limits, changed func(), log hclog.Logger) {
+// Uploader uploads a node's spooled runs and logs, and deletes them afterwards. It never gives one up.
+type Uploader struct {
+	StateDir string
+	// OutageTimeout is how long an upload waits for the blob store before it has failed.
+	OutageTimeout time.Duration
+	// Changed is called when Uploads, Pending or Failing may have changed.
+	Changed func()
+	Log     hclog.Logger
+
+	mu sync.Mutex
+	// entries has the runs and logs that are in the spool, by their names without deferredSuffix.
+	entries map[string]*entry
+}
+
+// entry is a directory in the spool.
+type entry struct {
+	run run // zero for a log
+	// release is called once it is uploaded.
+	release context.CancelFunc
+	// The Uploader's mutex guards the rest.
+	started, failed bool
+	problem         string
+}
+
+// Serve uploads the oldest entries first, until ctx ends.
+func (u *Uploader) Serve(ctx context.Context) {
 	var uploads errgroup.Group
 	uploads.SetLimit(maxUploads)
 	defer uploads.Wait()
 	var retries sync.WaitGroup
 	defer retries.Wait()
-	retries.Go(func() { retryDeferred(ctx, stateDir, limits, log) })
-	for started := map[string]bool{}; retry.Sleep(ctx, pollInterval) == nil; {
-		spool, _ := os.Readlink(filepath.Join(stateDir, linkName))
-		entries, err := os.ReadDir(spool)
-		if err != nil {
-			continue // there is none before the first run
+	retries.Go(func() { u.retryDeferred(ctx) })
+
+	changes := newWatcher()
+	defer changes.close()
+	for ctx.Err() == nil {
+		spool, _ := os.Readlink(Dir(u.StateDir)) // there is none before the first run
+		for _, name := range u.scan(ctx, spool) {
+			if !uploads.TryGo(func() error { u.uploadNew(ctx, filepath.Join(spool, name)); return nil }) {
+				break
+			}
+			u.update(name, func(e *entry) { e.started = true })
 		}
-		present := make(map[string]bool)
-		for _, entry := range entries {
-			name := entry.Name()
-			present[name] = started[name] || strings.HasSuffix(name, deferredSuffix) || uploads.TryGo(func() error {
-				changed()
-				defer changed()
-				dir := filepath.Join(spool, name)
-				switch err := upload(ctx, dir, limits); {
-				case ctx.Err() != nil: // the next call repeats it
-				case err == nil:
-					remove(dir, log)
-				default:
-					err = errors.Join(err, os.Chtimes(dir, time.Time{}, time.Now()), os.Rename(dir, dir+deferredSuffix))
-					log.Warn("failed to upload partial output or a log; will retry", "dir", dir, "error", err)
-				}
-				return nil
-			})
-		}
-		started = present
+		changes.wait(ctx, spool, pollInterval)
 	}
+}
+
+// scan updates the entries, and returns the names of those whose first upload has not begun.
+func (u *Uploader) scan(ctx context.Context, spool string) (waiting []string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	files, _ := os.ReadDir(spool)
+	present := make(map[string]*entry)
+	for _, file := range files {
+		name, deferred := strings.CutSuffix(file.Name(), deferredSuffix)
+		if name == exitsName {
+			continue
+		}
+		e := u.entries[name]
+		if e == nil {
+			e = newEntry(ctx, filepath.Join(spool, file.Name()))
+			e.started, e.failed = deferred, deferred
+			u.Changed()
+		}
+		present[name] = e
+		if !e.started {
+			waiting = append(waiting, name)
+		}
+	}
+	u.entries = present
+	return waiting
+}
+
+func newEntry(ctx context.Context, dir string) *entry {
+	r, err := readRun(dir)
+	r.Dirs = nil // their baselines can be large
+	flushing, release := context.WithCancel(ctx)
+	if err == nil {
+		go flush(flushing, dir, r)
+	}
+	return &entry{run: r, release: release}
+}
+
+func (u *Uploader) update(dir string, change func(*entry)) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if e := u.entries[strings.TrimSuffix(filepath.Base(dir), deferredSuffix)]; e != nil {
+		change(e)
+	}
+}
+
+// Uploads lists the runs that are not in the blob store yet, the newest first.
+func (u *Uploader) Uploads() []*linkpb.PendingUpload {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	var uploads []*linkpb.PendingUpload
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(u.entries))) {
+		if e := u.entries[name]; e.run.Gang != "" && len(uploads) < maxReported {
+			uploads = append(uploads, &linkpb.PendingUpload{Gang: string(e.run.Gang), Attempt: uint32(e.run.Attempt), Failing: e.failed, Problem: e.problem})
+		}
+	}
+	return uploads
+}
+
+func (u *Uploader) uploadNew(ctx context.Context, dir string) {
+	err := u.upload(ctx, dir)
+	if err == nil || ctx.Err() != nil { // the next driver plugin repeats it
+		return
+	}
+	u.mu.Lock() // a scan could miss an entry that is being renamed
+	err = errors.Join(err, os.Chtimes(dir, time.Time{}, time.Now()), os.Rename(dir, dir+deferredSuffix))
+	u.mu.Unlock()
+	u.update(dir, func(e *entry) { e.failed = true })
+	u.Changed()
+	u.Log.Warn("failed to upload a run's files or log; will retry", "dir", dir, "error", err)
 }
 
 // retryDeferred repeats failed uploads one at a time, so that they cannot hold up new ones.
-func retryDeferred(ctx context.Context, stateDir string, limits partial.Limits, log hclog.Logger) {
+func (u *Uploader) retryDeferred(ctx context.Context) {
 	for retry.Sleep(ctx, deferredInterval) == nil {
-		for _, dir := range Deferred(stateDir) {
-			err := upload(ctx, dir, limits) // even if it is overdue, as after the node was off
-			switch info, statErr := os.Stat(dir); {
-			case ctx.Err() != nil:
-				return
-			case err == nil:
-				remove(dir, log)
-			case statErr == nil && time.Since(info.ModTime()) > gang.UploadRetryPeriod:
-				log.Error("deleting partial output or a log that could not be uploaded", "dir", dir, "after", gang.UploadRetryPeriod, "error", err)
-				remove(dir, log)
-			}
+		for _, dir := range Deferred(u.StateDir) {
+			_ = u.upload(ctx, dir) // the entry has the error
 		}
 	}
 }
 
-// Deferred returns the directories whose upload has failed, the oldest first.
-func Deferred(stateDir string) (dirs []string) {
-	spool, _ := os.Readlink(Dir(stateDir))
-	entries, _ := os.ReadDir(spool) // there is none before the first run
-	for _, entry := range entries {
-		if strings.HasSuffix(entry.Name(), deferredSuffix) {
-			dirs = append(dirs, filepath.Join(spool, entry.Name()))
+// upload stores an entry, and deletes it.
+func (u *Uploader) upload(ctx context.Context, dir string) error {
+	setProblem := func(err error) { u.setProblem(dir, err) }
+	if err := uploadEntry(ctx, dir, u.OutageTimeout, setProblem); err != nil {
+		setProblem(err)
+		return err
+	}
+	// The description goes first, so that a half-deleted run is never uploaded again.
+	err := os.RemoveAll(filepath.Join(dir, runName))
+	u.update(dir, func(e *entry) {
+		e.run = run{}
+		e.release()
+	})
+	u.Changed()
+	if err := errors.Join(err, allocdir.RemoveAll(filepath.Split(dir))); err != nil {
+		u.Log.Warn("failed to delete a run's files or log after their upload", "dir", dir, "error", err)
+	}
+	u.Changed()
+	return nil
+}
+
+func (u *Uploader) setProblem(dir string, err error) {
+	problem := ""
+	if err != nil {
+		problem = fmt.Sprintf("%.200s", strings.ToValidUTF8(err.Error(), "?"))
+	}
+	u.update(dir, func(e *entry) {
+		if (e.problem == "") != (problem == "") {
+			u.Changed()
 		}
-	}
-	return dirs
-}
-
-// remove deletes the description first, so that a half-deleted run is never uploaded again.
-func remove(dir string, log hclog.Logger) {
-	if err := errors.Join(os.RemoveAll(filepath.Join(dir, runName)), allocdir.RemoveAll(filepath.Split(dir))); err != nil {
-		log.Warn("failed to delete partial output or a log", "dir", dir, "error", err)
-	}
-}
-
-// Pending reports whether any run awaits its first upload.
-func Pending(stateDir string) bool {
-	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", "*.json")) // the pattern is valid
-	runs = slices.DeleteFunc(runs, func(name string) bool { return strings.HasSuffix(filepath.Dir(name), deferredSuffix) })
-	return len(runs) > 0 && writable(stateDir)
-}
-
-// writable is false on a disk that has become read-only. Its runs cannot be deleted, and must not suspend scale-in.
-func writable(stateDir string) bool { return unix.Access(Dir(stateDir), unix.W_OK) == nil }
-
-// Failing reports whether a failed upload is within its retry period. Call it after Pending, so as not to miss one that fails between the two.
-func Failing(stateDir string) bool {
-	return writable(stateDir) && slices.ContainsFunc(Deferred(stateDir), func(dir string) bool {
-		info, err := os.Stat(dir)
-		return err == nil && time.Since(info.ModTime()) <= gang.UploadRetryPeriod
+		e.problem = problem
 	})
 }
 
-func upload(ctx context.Context, dir string, limits partial.Limits) error {
+// uploadEntry calls waiting with the cause while the blob store is unavailable, and with nil afterwards.
+func uploadEntry(ctx context.Context, dir string, outageTimeout time.Duration, waiting func(error)) error {
 	if content, err := os.ReadFile(filepath.Join(dir, logName)); err == nil && json.Valid(content) {
-		return uploadLog(ctx, dir, content, limits.Timeout)
+		return uploadLog(ctx, dir, content, outageTimeout)
 	}
 	r, err := readRun(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -137,20 +207,39 @@ func upload(ctx context.Context, dir string, limits partial.Limits) error {
 	} else if err != nil {
 		return err
 	}
-	for i := range r.Dirs {
-		r.Dirs[i].Base, r.Dirs[i].Name = dir, strconv.Itoa(i)
-	}
+
 	// Opening fails while a file store is not mounted.
-	store, err := backoff.Retry(ctx, func() (*blob.Store, error) { return blob.Open(ctx, r.BlobURL) }, backoff.WithMaxElapsedTime(limits.Timeout))
+	store, err := backoff.Retry(ctx, func() (*blob.Store, error) {
+		store, err := blob.Open(ctx, r.BlobURL)
+		waiting(err)
+		return store, err
+	}, backoff.WithBackOff(retry.Exponential(pollInterval, 5*time.Second)), backoff.WithMaxElapsedTime(outageTimeout))
 	if err != nil {
 		return err
 	}
 	defer store.Close()
-	fd, err := unix.MemfdCreate(linkName, unix.MFD_CLOEXEC) // the run may have failed because the disk is full
-	if err != nil {
-		return err
+
+	ctx, stop := limitOutages(ctx, outageTimeout, waiting)
+	defer stop()
+	if err := deliver(ctx, dir, r, store); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
 	}
-	u := partial.Upload{Limits: limits, Store: store, Gang: r.Gang, Attempt: r.Attempt, Member: r.Member, Staging: os.NewFile(uintptr(fd), linkName)}
-	defer u.Staging.Close()
-	return u.Run(ctx, func(ctx context.Context) *dirtar.Listing { return taskdir.ListOutput(ctx, r.Dirs) })
+	return nil
+}
+
+// limitOutages returns a context whose requests outlast an outage of the blob store, up to a limit.
+func limitOutages(ctx context.Context, limit time.Duration, waiting func(error)) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var timer *time.Timer
+	notify := func(err error) { // its calls do not overlap
+		waiting(err)
+		switch {
+		case err != nil && timer == nil:
+			timer = time.AfterFunc(limit, func() { cancel(err) })
+		case err == nil && timer != nil:
+			timer.Stop()
+			timer = nil
+		}
+	}
+	return blob.WithOutageWait(ctx, notify), func() { cancel(nil) }
 }

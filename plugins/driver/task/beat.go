@@ -32,7 +32,7 @@ const (
 
 // beat tells gangd that the node lives. gangd knows nodes by their GPUs, so
 // that it begins once NVML has told them.
-func (d *Driver) beat(ctx context.Context, c nodeConfig) {
+func (d *Driver) beat(ctx context.Context, c nodeConfig, uploader *spool.Uploader) {
 	uuids := d.inventory(ctx, c)
 	host, err := os.Hostname()
 	if err != nil {
@@ -46,13 +46,14 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	mounts := mountwatch.New()
 	go mounts.Run(ctx, d.log, func() { mailbox.Notify(d.changed) })
 	hello := func() *linkpb.NodeHello {
+		live := liveOrUnflushedLanes(c.StateDir) // before the exits, so that a lane that ends meanwhile is in one of the two
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
-			Problem: d.check.result(), Live: liveOrUnflushedLanes(c.StateDir), Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
+			Problem: d.check.result(), Live: live, Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
 			Certificate: validity(tlsconfig.ChainValidity(c.CertFile)), Ca: validity(tlsconfig.CAValidity(c.CAFile)), Decoders: decoders.Load(),
 			Shutdown: announcedShutdown(c.StateDir), DiskPressure: d.disk.Report(), UploadsFailing: spool.Failing(c.StateDir),
-			HungMounts: mounts.Hung(),
+			HungMounts: mounts.Hung(), Uploads: uploader.Uploads(), Exits: spool.Exits(c.StateDir, live.GetLanes()),
 		}
 	}
 	go d.repeatHello(ctx)

@@ -40,6 +40,7 @@ func (d *Driver) WaitTask(ctx context.Context, id string) (plugin.ExitResult, er
 	if err != nil {
 		return plugin.ExitResult{}, err
 	}
+	d.reportExit(ctx, t)
 	return exitResult(exit), nil
 }
 

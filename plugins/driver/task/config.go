@@ -13,7 +13,6 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/nomad/plugin"
-	"github.com/gangd/gangd/internal/store/partial"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/spot"
@@ -64,16 +63,16 @@ type nodeConfig struct {
 	AllocDir       string `codec:"alloc_dir"`
 	DiskMinFreeMiB *int64 `codec:"disk_min_free_mib"`
 
-	PartialOutputMaxMiB  int    `codec:"partial_output_max_mib"`
 	PartialOutputTimeout string `codec:"partial_output_timeout"`
 
-	// RemovedLaneNamespace is only reported: see removedSchema.
+	// These are only reported: see removedSchema.
 	RemovedLaneNamespace string `codec:"lane_namespace"`
+	RemovedMaxMiB        string `codec:"partial_output_max_mib"`
 }
 
 // nodeDefaults is the block with nothing in it.
 var nodeDefaults = nodeConfig{StateDir: settings.StateDir, WeightsDir: settings.WeightsDir, BeatMillis: int(link.BeatInterval.Milliseconds()), NVML: gpu.NVMLReal,
-	PartialOutputMaxMiB: settings.PartialOutputMaxMiB, PartialOutputTimeout: settings.PartialOutputTimeout, MaxProcessesPerGPU: settings.MaxProcessesPerGPU,
+	PartialOutputTimeout: settings.PartialOutputTimeout, MaxProcessesPerGPU: settings.MaxProcessesPerGPU,
 	VideoDecoders: defaultDecoders()}
 
 var nodeSchema = settings.Schema(slices.Concat(settings.Driver, removedSchema()))
@@ -85,9 +84,9 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 		return c, err
 	}
 	errs := []error{lane.CheckStateDir(c.StateDir), c.gpus().Validate(), checkDevices(c.Devices), checkRails(c.Rails), checkSpot(c.Spot), c.credentials().Validate()}
-	_, limitsErr := c.partialOutputLimits()
+	_, timeoutErr := c.uploadOutageTimeout()
 	_, channelsErr := parseIMEXChannels(c.IMEXChannels)
-	errs = append(errs, c.checkWeights(), c.checkPorts(), c.checkDisk(), limitsErr, channelsErr)
+	errs = append(errs, c.checkWeights(), c.checkPorts(), c.checkDisk(), timeoutErr, channelsErr)
 	for _, address := range c.GangdAddrs {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			errs = append(errs, fmt.Errorf("gangd_addrs: %q is not host:port: %w", address, err))
@@ -108,15 +107,12 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 	return c, errors.Join(errs...)
 }
 
-func (c nodeConfig) partialOutputLimits() (partial.Limits, error) {
-	const maxMiB = 8 << 20
+func (c nodeConfig) uploadOutageTimeout() (time.Duration, error) {
 	timeout, err := time.ParseDuration(c.PartialOutputTimeout)
 	if err != nil || timeout <= 0 {
 		err = fmt.Errorf(`partial_output_timeout: %q is not a positive duration such as "30m"`, c.PartialOutputTimeout)
-	} else if c.PartialOutputMaxMiB < 0 || c.PartialOutputMaxMiB > maxMiB {
-		err = fmt.Errorf("partial_output_max_mib: %d is not between 0 and %d", c.PartialOutputMaxMiB, maxMiB)
 	}
-	return partial.Limits{MaxBytes: int64(c.PartialOutputMaxMiB) << 20, Timeout: timeout}, err
+	return timeout, err
 }
 
 func (c nodeConfig) checkPorts() error {

@@ -87,10 +87,11 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 		}
 		d.recoverAllocDirs(c)
 		go collect(c.StateDir, d.log)
-		limits, _ := c.partialOutputLimits() // decodeNodeConfig has checked them
-		go spool.Serve(context.WithoutCancel(ctx), c.StateDir, limits, func() { mailbox.Notify(d.changed) }, d.log)
+		uploader := &spool.Uploader{StateDir: c.StateDir, Changed: func() { mailbox.Notify(d.changed) }, Log: d.log}
+		uploader.OutageTimeout, _ = c.uploadOutageTimeout() // decodeNodeConfig has checked it
+		go uploader.Serve(context.WithoutCancel(ctx))
 		go d.check.watch(context.WithoutCancel(ctx), c.StateDir)
-		go d.beat(context.WithoutCancel(ctx), c)
+		go d.beat(context.WithoutCancel(ctx), c, uploader)
 	})
 	fingerprint := plugin.Fingerprint{
 		Health: plugin.HealthHealthy, Description: "Healthy",

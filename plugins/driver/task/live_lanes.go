@@ -48,3 +48,13 @@ func (d *Driver) repeatHello(ctx context.Context) {
 		mailbox.Notify(d.changed)
 	}
 }
+
+// reportExit sends the leader a lane's recorded exit, before Nomad can report that its allocation has ended.
+// A keeper answers just before its process ends, and until then its lane counts as live.
+func (d *Driver) reportExit(ctx context.Context, t *task) {
+	ctx, cancel := context.WithTimeout(ctx, lingerTimeout)
+	defer cancel()
+	for t.keeper.Alive() && retry.Sleep(ctx, exitPoll) == nil {
+	}
+	mailbox.Notify(d.changed)
+}

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"errors"
 	"sync"
 	"time"
 
@@ -20,14 +21,17 @@ var purging sync.Map
 // Nomad's garbage collection removes what an interrupted purge leaves.
 func (t *task) purge(log hclog.Logger) {
 	keep := func() error {
-		_, err := spool.Keep(t.allocDir, t.dir) // a keeper that was killed has not done so
-		return err
+		var recallErr error
+		if config, err := t.dir.Config(); err == nil { // it is missing if no keeper was started
+			recallErr = checkpoints.Purge(config)
+		}
+		_, err := spool.KeepUnfinished(t.allocDir, t.dir, false) // a keeper that was killed has not done so
+		return errors.Join(recallErr, err)
 	}
 	if err := withMounts(t.allocDir, "", nil, keep); err != nil {
-		log.Warn("failed to keep a closed lane's partial output", "dir", t.allocDir, "error", err)
+		log.Warn("failed to keep a closed lane's files", "dir", t.allocDir, "error", err)
 	}
-	_ = t.allocDir.Restrict(nil)        // Nomad may have removed the directory
-	config, configErr := t.dir.Config() // it is missing if no keeper was started
+	_ = t.allocDir.Restrict(nil) // Nomad may have removed the directory
 	done := make(chan struct{})
 	purging.Store(t.allocDir, nil)
 	go func() {
@@ -35,11 +39,6 @@ func (t *task) purge(log hclog.Logger) {
 		defer purging.Delete(t.allocDir)
 		if err := t.dir.RemoveSharedMemory(); err != nil {
 			log.Warn("failed to free a closed lane's shared memory", "error", err)
-		}
-		if configErr == nil {
-			if err := checkpoints.Purge(config); err != nil {
-				log.Warn("failed to free the paths of a closed lane's checkpoint directories", "error", err)
-			}
 		}
 		if err := t.allocDir.Purge(t.name); err != nil {
 			log.Warn("failed to delete a closed lane's files", "dir", t.allocDir, "error", err)

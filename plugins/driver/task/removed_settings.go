@@ -21,7 +21,7 @@ func removedSchema() []settings.Setting {
 
 // removedSettingsError returns the errors for the removed settings that the block has, or "".
 func (c nodeConfig) removedSettingsError() string {
-	values := map[string]string{"lane_namespace": c.RemovedLaneNamespace}
+	values := map[string]string{"lane_namespace": c.RemovedLaneNamespace, "partial_output_max_mib": c.RemovedMaxMiB}
 	var messages []string
 	for _, s := range removed.In(removed.Driver) {
 		if values[s.Name] != "" {

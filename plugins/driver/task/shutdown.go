@@ -95,11 +95,11 @@ func drainHost(ctx context.Context, stateDir string, saveBy time.Time, log hclog
 		_ = retry.Sleep(ctx, nomadReportTime)
 	}
 	if spool.Pending(stateDir) {
-		log.Info("waiting for the driver plugin to upload partial output and logs to the blob store")
+		log.Info("waiting for the driver plugin to upload gangs' files and logs to the blob store")
 	}
 	for spool.Pending(stateDir) {
 		if sleepErr := retry.Sleep(ctx, shutdownPoll); sleepErr != nil {
-			return errors.Join(err, fmt.Errorf("wait for the upload of partial output and logs: %w", sleepErr))
+			return errors.Join(err, fmt.Errorf("wait for the upload of gangs' files and logs: %w", sleepErr))
 		}
 	}
 	return err

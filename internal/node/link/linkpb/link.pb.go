@@ -658,9 +658,9 @@ type NodeHello struct {
 	// Those of the node's client certificate and of its CA file.
 	Certificate *Validity `protobuf:"bytes,92,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	Ca          *Validity `protobuf:"bytes,93,opt,name=ca,proto3" json:"ca,omitempty"`
-	// Whether the node has partial output left to upload.
+	// Whether the node has files or logs left to upload.
 	Uploading bool `protobuf:"varint,94,opt,name=uploading,proto3" json:"uploading,omitempty"`
-	// Whether it is retrying a failed upload of partial output or a log.
+	// Whether it is retrying a failed upload.
 	UploadsFailing bool `protobuf:"varint,96,opt,name=uploads_failing,json=uploadsFailing,proto3" json:"uploads_failing,omitempty"`
 	// How many videos the node decodes at once.
 	Decoders uint32 `protobuf:"varint,95,opt,name=decoders,proto3" json:"decoders,omitempty"`
@@ -669,7 +669,11 @@ type NodeHello struct {
 	// Present while the host reboots or powers off.
 	Shutdown *Shutdown `protobuf:"bytes,120,opt,name=shutdown,proto3" json:"shutdown,omitempty"`
 	// The mount points of the network file systems that do not respond.
-	HungMounts    []string `protobuf:"bytes,370,rep,name=hung_mounts,json=hungMounts,proto3" json:"hung_mounts,omitempty"`
+	HungMounts []string `protobuf:"bytes,370,rep,name=hung_mounts,json=hungMounts,proto3" json:"hung_mounts,omitempty"`
+	// The attempts whose files are on the node, and not yet in the blob store.
+	Uploads []*PendingUpload `protobuf:"bytes,97,rep,name=uploads,proto3" json:"uploads,omitempty"`
+	// The last reports of keepers that have exited, each until its GPUs have run another program.
+	Exits         []*RecordedExit `protobuf:"bytes,98,rep,name=exits,proto3" json:"exits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -851,6 +855,160 @@ func (x *NodeHello) GetHungMounts() []string {
 	return nil
 }
 
+func (x *NodeHello) GetUploads() []*PendingUpload {
+	if x != nil {
+		return x.Uploads
+	}
+	return nil
+}
+
+func (x *NodeHello) GetExits() []*RecordedExit {
+	if x != nil {
+		return x.Exits
+	}
+	return nil
+}
+
+type PendingUpload struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The upload has failed, and is retried.
+	Failing bool `protobuf:"varint,3,opt,name=failing,proto3" json:"failing,omitempty"`
+	// Why it has failed or waits for the blob store; empty while it progresses.
+	Problem       string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PendingUpload) Reset() {
+	*x = PendingUpload{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PendingUpload) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PendingUpload) ProtoMessage() {}
+
+func (x *PendingUpload) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PendingUpload.ProtoReflect.Descriptor instead.
+func (*PendingUpload) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *PendingUpload) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *PendingUpload) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *PendingUpload) GetFailing() bool {
+	if x != nil {
+		return x.Failing
+	}
+	return false
+}
+
+func (x *PendingUpload) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+// RecordedExit is how the run of an ordinary program ended. Its keeper writes it to the node's disk.
+type RecordedExit struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Lane       string                 `protobuf:"bytes,1,opt,name=lane,proto3" json:"lane,omitempty"`
+	Allocation string                 `protobuf:"bytes,2,opt,name=allocation,proto3" json:"allocation,omitempty"`
+	Reports    []*KeeperReport        `protobuf:"bytes,3,rep,name=reports,proto3" json:"reports,omitempty"`
+	// When a rank failed, by the node's clock in Unix milliseconds; 0 if none did.
+	FailedMillis  int64 `protobuf:"varint,4,opt,name=failed_millis,json=failedMillis,proto3" json:"failed_millis,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordedExit) Reset() {
+	*x = RecordedExit{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordedExit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordedExit) ProtoMessage() {}
+
+func (x *RecordedExit) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordedExit.ProtoReflect.Descriptor instead.
+func (*RecordedExit) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RecordedExit) GetLane() string {
+	if x != nil {
+		return x.Lane
+	}
+	return ""
+}
+
+func (x *RecordedExit) GetAllocation() string {
+	if x != nil {
+		return x.Allocation
+	}
+	return ""
+}
+
+func (x *RecordedExit) GetReports() []*KeeperReport {
+	if x != nil {
+		return x.Reports
+	}
+	return nil
+}
+
+func (x *RecordedExit) GetFailedMillis() int64 {
+	if x != nil {
+		return x.FailedMillis
+	}
+	return 0
+}
+
 // Shutdown: the host waits for its gangs to leave, and stops their lanes after so long.
 type Shutdown struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -861,7 +1019,7 @@ type Shutdown struct {
 
 func (x *Shutdown) Reset() {
 	*x = Shutdown{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +1031,7 @@ func (x *Shutdown) String() string {
 func (*Shutdown) ProtoMessage() {}
 
 func (x *Shutdown) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +1044,7 @@ func (x *Shutdown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shutdown.ProtoReflect.Descriptor instead.
 func (*Shutdown) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Shutdown) GetLeftMillis() uint64 {
@@ -913,7 +1071,7 @@ type DiskPressure struct {
 
 func (x *DiskPressure) Reset() {
 	*x = DiskPressure{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +1083,7 @@ func (x *DiskPressure) String() string {
 func (*DiskPressure) ProtoMessage() {}
 
 func (x *DiskPressure) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +1096,7 @@ func (x *DiskPressure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskPressure.ProtoReflect.Descriptor instead.
 func (*DiskPressure) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DiskPressure) GetProblem() string {
@@ -980,7 +1138,7 @@ type Validity struct {
 
 func (x *Validity) Reset() {
 	*x = Validity{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +1150,7 @@ func (x *Validity) String() string {
 func (*Validity) ProtoMessage() {}
 
 func (x *Validity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +1163,7 @@ func (x *Validity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validity.ProtoReflect.Descriptor instead.
 func (*Validity) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Validity) GetFromMillis() int64 {
@@ -1032,7 +1190,7 @@ type LiveLanes struct {
 
 func (x *LiveLanes) Reset() {
 	*x = LiveLanes{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1044,7 +1202,7 @@ func (x *LiveLanes) String() string {
 func (*LiveLanes) ProtoMessage() {}
 
 func (x *LiveLanes) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1057,7 +1215,7 @@ func (x *LiveLanes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveLanes.ProtoReflect.Descriptor instead.
 func (*LiveLanes) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LiveLanes) GetLanes() []string {
@@ -1079,7 +1237,7 @@ type SpotNotice struct {
 
 func (x *SpotNotice) Reset() {
 	*x = SpotNotice{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1091,7 +1249,7 @@ func (x *SpotNotice) String() string {
 func (*SpotNotice) ProtoMessage() {}
 
 func (x *SpotNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1104,7 +1262,7 @@ func (x *SpotNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpotNotice.ProtoReflect.Descriptor instead.
 func (*SpotNotice) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SpotNotice) GetLeftMillis() uint64 {
@@ -1139,7 +1297,7 @@ type NodeOrder struct {
 
 func (x *NodeOrder) Reset() {
 	*x = NodeOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1309,7 @@ func (x *NodeOrder) String() string {
 func (*NodeOrder) ProtoMessage() {}
 
 func (x *NodeOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1322,7 @@ func (x *NodeOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeOrder.ProtoReflect.Descriptor instead.
 func (*NodeOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NodeOrder) GetOrder() isNodeOrder_Order {
@@ -1259,7 +1417,7 @@ type Decode struct {
 
 func (x *Decode) Reset() {
 	*x = Decode{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1271,7 +1429,7 @@ func (x *Decode) String() string {
 func (*Decode) ProtoMessage() {}
 
 func (x *Decode) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1284,7 +1442,7 @@ func (x *Decode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decode.ProtoReflect.Descriptor instead.
 func (*Decode) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Decode) GetSession() string {
@@ -1317,7 +1475,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1329,7 +1487,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1342,7 +1500,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Check) GetId() uint64 {
@@ -1387,7 +1545,7 @@ type CheckResult struct {
 
 func (x *CheckResult) Reset() {
 	*x = CheckResult{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +1557,7 @@ func (x *CheckResult) String() string {
 func (*CheckResult) ProtoMessage() {}
 
 func (x *CheckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +1570,7 @@ func (x *CheckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResult.ProtoReflect.Descriptor instead.
 func (*CheckResult) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CheckResult) GetId() uint64 {
@@ -1450,7 +1608,7 @@ type CacheReport struct {
 
 func (x *CacheReport) Reset() {
 	*x = CacheReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1620,7 @@ func (x *CacheReport) String() string {
 func (*CacheReport) ProtoMessage() {}
 
 func (x *CacheReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1633,7 @@ func (x *CacheReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheReport.ProtoReflect.Descriptor instead.
 func (*CacheReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CacheReport) GetAddress() string {
@@ -1534,7 +1692,7 @@ type CachedCopy struct {
 
 func (x *CachedCopy) Reset() {
 	*x = CachedCopy{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1546,7 +1704,7 @@ func (x *CachedCopy) String() string {
 func (*CachedCopy) ProtoMessage() {}
 
 func (x *CachedCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1559,7 +1717,7 @@ func (x *CachedCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CachedCopy.ProtoReflect.Descriptor instead.
 func (*CachedCopy) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CachedCopy) GetDigest() string {
@@ -1659,7 +1817,7 @@ type Downloads struct {
 
 func (x *Downloads) Reset() {
 	*x = Downloads{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +1829,7 @@ func (x *Downloads) String() string {
 func (*Downloads) ProtoMessage() {}
 
 func (x *Downloads) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +1842,7 @@ func (x *Downloads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Downloads.ProtoReflect.Descriptor instead.
 func (*Downloads) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Downloads) GetBlobUrl() string {
@@ -1738,7 +1896,7 @@ type Fetch struct {
 
 func (x *Fetch) Reset() {
 	*x = Fetch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +1908,7 @@ func (x *Fetch) String() string {
 func (*Fetch) ProtoMessage() {}
 
 func (x *Fetch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +1921,7 @@ func (x *Fetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fetch.ProtoReflect.Descriptor instead.
 func (*Fetch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Fetch) GetDigest() string {
@@ -1834,7 +1992,7 @@ type DeviceReport struct {
 
 func (x *DeviceReport) Reset() {
 	*x = DeviceReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1846,7 +2004,7 @@ func (x *DeviceReport) String() string {
 func (*DeviceReport) ProtoMessage() {}
 
 func (x *DeviceReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1859,7 +2017,7 @@ func (x *DeviceReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceReport.ProtoReflect.Descriptor instead.
 func (*DeviceReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeviceReport) GetGpus() []*Gpu {
@@ -1909,7 +2067,7 @@ type Gpu struct {
 
 func (x *Gpu) Reset() {
 	*x = Gpu{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +2079,7 @@ func (x *Gpu) String() string {
 func (*Gpu) ProtoMessage() {}
 
 func (x *Gpu) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +2092,7 @@ func (x *Gpu) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gpu.ProtoReflect.Descriptor instead.
 func (*Gpu) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Gpu) GetUuid() string {
@@ -2040,7 +2198,7 @@ type DeviceOrder struct {
 
 func (x *DeviceOrder) Reset() {
 	*x = DeviceOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2210,7 @@ func (x *DeviceOrder) String() string {
 func (*DeviceOrder) ProtoMessage() {}
 
 func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2223,7 @@ func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceOrder.ProtoReflect.Descriptor instead.
 func (*DeviceOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeviceOrder) GetOrder() isDeviceOrder_Order {
@@ -2136,7 +2294,7 @@ type KeeperReport struct {
 
 func (x *KeeperReport) Reset() {
 	*x = KeeperReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2148,7 +2306,7 @@ func (x *KeeperReport) String() string {
 func (*KeeperReport) ProtoMessage() {}
 
 func (x *KeeperReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2161,7 +2319,7 @@ func (x *KeeperReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperReport.ProtoReflect.Descriptor instead.
 func (*KeeperReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *KeeperReport) GetReport() isKeeperReport_Report {
@@ -2610,7 +2768,7 @@ type Paused struct {
 
 func (x *Paused) Reset() {
 	*x = Paused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +2780,7 @@ func (x *Paused) String() string {
 func (*Paused) ProtoMessage() {}
 
 func (x *Paused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +2793,7 @@ func (x *Paused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Paused.ProtoReflect.Descriptor instead.
 func (*Paused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Paused) GetGang() string {
@@ -2703,7 +2861,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2715,7 +2873,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2728,7 +2886,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Admit) GetProtocol() uint32 {
@@ -2893,7 +3051,7 @@ type KeeperBeat struct {
 
 func (x *KeeperBeat) Reset() {
 	*x = KeeperBeat{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2905,7 +3063,7 @@ func (x *KeeperBeat) String() string {
 func (*KeeperBeat) ProtoMessage() {}
 
 func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2918,7 +3076,7 @@ func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperBeat.ProtoReflect.Descriptor instead.
 func (*KeeperBeat) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 // LaneReady: all ranks of the lane said that they are ready.
@@ -2937,7 +3095,7 @@ type LaneReady struct {
 
 func (x *LaneReady) Reset() {
 	*x = LaneReady{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2949,7 +3107,7 @@ func (x *LaneReady) String() string {
 func (*LaneReady) ProtoMessage() {}
 
 func (x *LaneReady) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2962,7 +3120,7 @@ func (x *LaneReady) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneReady.ProtoReflect.Descriptor instead.
 func (*LaneReady) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LaneReady) GetModelDigest() string {
@@ -3015,7 +3173,7 @@ type Parking struct {
 
 func (x *Parking) Reset() {
 	*x = Parking{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3027,7 +3185,7 @@ func (x *Parking) String() string {
 func (*Parking) ProtoMessage() {}
 
 func (x *Parking) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3040,7 +3198,7 @@ func (x *Parking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parking.ProtoReflect.Descriptor instead.
 func (*Parking) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Parking) GetBudgetBytes() uint64 {
@@ -3096,7 +3254,7 @@ type ParkedModel struct {
 
 func (x *ParkedModel) Reset() {
 	*x = ParkedModel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3108,7 +3266,7 @@ func (x *ParkedModel) String() string {
 func (*ParkedModel) ProtoMessage() {}
 
 func (x *ParkedModel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3121,7 +3279,7 @@ func (x *ParkedModel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParkedModel.ProtoReflect.Descriptor instead.
 func (*ParkedModel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ParkedModel) GetModel() string {
@@ -3161,7 +3319,7 @@ type SwitchFailed struct {
 
 func (x *SwitchFailed) Reset() {
 	*x = SwitchFailed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3173,7 +3331,7 @@ func (x *SwitchFailed) String() string {
 func (*SwitchFailed) ProtoMessage() {}
 
 func (x *SwitchFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3186,7 +3344,7 @@ func (x *SwitchFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchFailed.ProtoReflect.Descriptor instead.
 func (*SwitchFailed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SwitchFailed) GetGang() string {
@@ -3244,7 +3402,7 @@ type RunAccepted struct {
 
 func (x *RunAccepted) Reset() {
 	*x = RunAccepted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3256,7 +3414,7 @@ func (x *RunAccepted) String() string {
 func (*RunAccepted) ProtoMessage() {}
 
 func (x *RunAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3269,7 +3427,7 @@ func (x *RunAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunAccepted.ProtoReflect.Descriptor instead.
 func (*RunAccepted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RunAccepted) GetGang() string {
@@ -3326,7 +3484,7 @@ type Stage struct {
 
 func (x *Stage) Reset() {
 	*x = Stage{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3338,7 +3496,7 @@ func (x *Stage) String() string {
 func (*Stage) ProtoMessage() {}
 
 func (x *Stage) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3351,7 +3509,7 @@ func (x *Stage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stage.ProtoReflect.Descriptor instead.
 func (*Stage) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Stage) GetGang() string {
@@ -3406,7 +3564,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3418,7 +3576,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3431,7 +3589,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Step) GetGang() string {
@@ -3519,7 +3677,7 @@ type RankStep struct {
 
 func (x *RankStep) Reset() {
 	*x = RankStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3531,7 +3689,7 @@ func (x *RankStep) String() string {
 func (*RankStep) ProtoMessage() {}
 
 func (x *RankStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3544,7 +3702,7 @@ func (x *RankStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankStep.ProtoReflect.Descriptor instead.
 func (*RankStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RankStep) GetRank() uint32 {
@@ -3601,7 +3759,7 @@ type PastStep struct {
 
 func (x *PastStep) Reset() {
 	*x = PastStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3613,7 +3771,7 @@ func (x *PastStep) String() string {
 func (*PastStep) ProtoMessage() {}
 
 func (x *PastStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3626,7 +3784,7 @@ func (x *PastStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastStep.ProtoReflect.Descriptor instead.
 func (*PastStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PastStep) GetI() uint32 {
@@ -3665,15 +3823,19 @@ type Result struct {
 	Attempt   uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Artifact  *Artifact              `protobuf:"bytes,3,opt,name=artifact,proto3" json:"artifact,omitempty"`
 	Thumbnail *Artifact              `protobuf:"bytes,4,opt,name=thumbnail,proto3" json:"thumbnail,omitempty"`
-	// Answers Run.keep_final_checkpoint: whether the member has stored a part.
-	FinalPart     *bool `protobuf:"varint,5,opt,name=final_part,json=finalPart,proto3,oneof" json:"final_part,omitempty"`
+	// Answers Run.keep_final_checkpoint: whether the member has a part.
+	FinalPart *bool `protobuf:"varint,5,opt,name=final_part,json=finalPart,proto3,oneof" json:"final_part,omitempty"`
+	// An ordinary program has succeeded, and its keeper has stored nothing itself.
+	Exited bool `protobuf:"varint,6,opt,name=exited,proto3" json:"exited,omitempty"`
+	// With exited: the node uploads the member's files, and its part of the final checkpoint.
+	Uploading     bool `protobuf:"varint,7,opt,name=uploading,proto3" json:"uploading,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3685,7 +3847,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3698,7 +3860,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Result) GetGang() string {
@@ -3736,6 +3898,20 @@ func (x *Result) GetFinalPart() bool {
 	return false
 }
 
+func (x *Result) GetExited() bool {
+	if x != nil {
+		return x.Exited
+	}
+	return false
+}
+
+func (x *Result) GetUploading() bool {
+	if x != nil {
+		return x.Uploading
+	}
+	return false
+}
+
 type Artifact struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Key         string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -3743,14 +3919,16 @@ type Artifact struct {
 	Bytes       int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	ContentType string                 `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	// For an output directory: the entries that were skipped.
-	Warning       string `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"`
+	Warning string `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"`
+	// A regular file is among them.
+	Incomplete    bool `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Artifact) Reset() {
 	*x = Artifact{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3762,7 +3940,7 @@ func (x *Artifact) String() string {
 func (*Artifact) ProtoMessage() {}
 
 func (x *Artifact) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3775,7 +3953,7 @@ func (x *Artifact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifact.ProtoReflect.Descriptor instead.
 func (*Artifact) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Artifact) GetKey() string {
@@ -3813,6 +3991,13 @@ func (x *Artifact) GetWarning() string {
 	return ""
 }
 
+func (x *Artifact) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
 // ShardsSaved: the shards of all ranks of the member, of the state after one
 // step, are durable in the blob store. Member 0 leaves out its own, and adds them
 // when it is told to commit.
@@ -3829,7 +4014,7 @@ type ShardsSaved struct {
 
 func (x *ShardsSaved) Reset() {
 	*x = ShardsSaved{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3841,7 +4026,7 @@ func (x *ShardsSaved) String() string {
 func (*ShardsSaved) ProtoMessage() {}
 
 func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3854,7 +4039,7 @@ func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsSaved.ProtoReflect.Descriptor instead.
 func (*ShardsSaved) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ShardsSaved) GetGang() string {
@@ -3907,7 +4092,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3919,7 +4104,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3932,7 +4117,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Shard) GetRank() uint32 {
@@ -4009,7 +4194,7 @@ type SaveStatus struct {
 
 func (x *SaveStatus) Reset() {
 	*x = SaveStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4021,7 +4206,7 @@ func (x *SaveStatus) String() string {
 func (*SaveStatus) ProtoMessage() {}
 
 func (x *SaveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4034,7 +4219,7 @@ func (x *SaveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveStatus.ProtoReflect.Descriptor instead.
 func (*SaveStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SaveStatus) GetGang() string {
@@ -4166,7 +4351,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4178,7 +4363,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4191,7 +4376,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Activity) GetGang() string {
@@ -4244,7 +4429,7 @@ type Interrupted struct {
 
 func (x *Interrupted) Reset() {
 	*x = Interrupted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4256,7 +4441,7 @@ func (x *Interrupted) String() string {
 func (*Interrupted) ProtoMessage() {}
 
 func (x *Interrupted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4269,7 +4454,7 @@ func (x *Interrupted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
 func (*Interrupted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Interrupted) GetGang() string {
@@ -4313,7 +4498,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4325,7 +4510,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4338,7 +4523,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -4376,7 +4561,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4388,7 +4573,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4401,7 +4586,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -4451,7 +4636,7 @@ type Prefetched struct {
 
 func (x *Prefetched) Reset() {
 	*x = Prefetched{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4463,7 +4648,7 @@ func (x *Prefetched) String() string {
 func (*Prefetched) ProtoMessage() {}
 
 func (x *Prefetched) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4476,7 +4661,7 @@ func (x *Prefetched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
 func (*Prefetched) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Prefetched) GetGang() string {
@@ -4533,7 +4718,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4545,7 +4730,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4558,7 +4743,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CheckpointProgress) GetGang() string {
@@ -4592,7 +4777,7 @@ type StoreWait struct {
 
 func (x *StoreWait) Reset() {
 	*x = StoreWait{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4604,7 +4789,7 @@ func (x *StoreWait) String() string {
 func (*StoreWait) ProtoMessage() {}
 
 func (x *StoreWait) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4617,7 +4802,7 @@ func (x *StoreWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
 func (*StoreWait) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StoreWait) GetGang() string {
@@ -4668,7 +4853,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4680,7 +4865,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4693,7 +4878,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -4732,7 +4917,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4744,7 +4929,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4757,7 +4942,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -4845,7 +5030,7 @@ type RunnerWarning struct {
 
 func (x *RunnerWarning) Reset() {
 	*x = RunnerWarning{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4857,7 +5042,7 @@ func (x *RunnerWarning) String() string {
 func (*RunnerWarning) ProtoMessage() {}
 
 func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4870,7 +5055,7 @@ func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerWarning.ProtoReflect.Descriptor instead.
 func (*RunnerWarning) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RunnerWarning) GetGang() string {
@@ -4927,7 +5112,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4939,7 +5124,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4952,7 +5137,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RankExit) GetGang() string {
@@ -5023,15 +5208,15 @@ type Ended struct {
 	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
 	// Whether the lane closes now by itself: its runner is ill.
 	Closing bool `protobuf:"varint,6,opt,name=closing,proto3" json:"closing,omitempty"`
-	// The run has not succeeded, and the node uploads what it wrote in the background.
-	PartialOutput bool `protobuf:"varint,7,opt,name=partial_output,json=partialOutput,proto3" json:"partial_output,omitempty"`
+	// The node uploads what the run wrote, in the background.
+	Uploading     bool `protobuf:"varint,7,opt,name=uploading,proto3" json:"uploading,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5043,7 +5228,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5056,7 +5241,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Ended) GetGang() string {
@@ -5101,9 +5286,9 @@ func (x *Ended) GetClosing() bool {
 	return false
 }
 
-func (x *Ended) GetPartialOutput() bool {
+func (x *Ended) GetUploading() bool {
 	if x != nil {
-		return x.PartialOutput
+		return x.Uploading
 	}
 	return false
 }
@@ -5123,7 +5308,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5135,7 +5320,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5148,7 +5333,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -5192,7 +5377,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5204,7 +5389,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5217,7 +5402,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -5270,7 +5455,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5282,7 +5467,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5295,7 +5480,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -5562,7 +5747,7 @@ type RunRef struct {
 
 func (x *RunRef) Reset() {
 	*x = RunRef{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5574,7 +5759,7 @@ func (x *RunRef) String() string {
 func (*RunRef) ProtoMessage() {}
 
 func (x *RunRef) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5587,7 +5772,7 @@ func (x *RunRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRef.ProtoReflect.Descriptor instead.
 func (*RunRef) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RunRef) GetGang() string {
@@ -5620,7 +5805,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5632,7 +5817,7 @@ func (x *Switch) String() string {
 func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5645,7 +5830,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Switch) GetRun() *Run {
@@ -5676,7 +5861,7 @@ type Preload struct {
 
 func (x *Preload) Reset() {
 	*x = Preload{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5688,7 +5873,7 @@ func (x *Preload) String() string {
 func (*Preload) ProtoMessage() {}
 
 func (x *Preload) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5701,7 +5886,7 @@ func (x *Preload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preload.ProtoReflect.Descriptor instead.
 func (*Preload) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Preload) GetEvict() []string {
@@ -5746,7 +5931,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5758,7 +5943,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5771,7 +5956,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -5827,7 +6012,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5839,7 +6024,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5852,7 +6037,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Refused) GetReason() string {
@@ -5877,7 +6062,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5889,7 +6074,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5902,7 +6087,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -5997,17 +6182,16 @@ type Run struct {
 	FlushAfterClose bool `protobuf:"varint,370,opt,name=flush_after_close,json=flushAfterClose,proto3" json:"flush_after_close,omitempty"`
 	// With protocol "none", the member stores its checkpoint directories with its result.
 	KeepFinalCheckpoint bool `protobuf:"varint,381,opt,name=keep_final_checkpoint,json=keepFinalCheckpoint,proto3" json:"keep_final_checkpoint,omitempty"`
-	// Those directories are partial output if the run does not succeed, because no later attempt may save them.
+	// Only for release 0.5, whose keepers keep those directories after a failure only if told to.
 	CheckpointsArePartialOutput bool `protobuf:"varint,382,opt,name=checkpoints_are_partial_output,json=checkpointsArePartialOutput,proto3" json:"checkpoints_are_partial_output,omitempty"`
-	// The gang has a checkpoint block, so they are not partial output if it is known to restart.
-	Resumes       bool `protobuf:"varint,383,opt,name=resumes,proto3" json:"resumes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Resumes                     bool `protobuf:"varint,383,opt,name=resumes,proto3" json:"resumes,omitempty"`
+	unknownFields               protoimpl.UnknownFields
+	sizeCache                   protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6019,7 +6203,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6032,7 +6216,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Run) GetGang() string {
@@ -6297,7 +6481,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6309,7 +6493,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6322,7 +6506,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Pin) GetKind() string {
@@ -6375,7 +6559,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6387,7 +6571,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6400,7 +6584,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Save) GetGang() string {
@@ -6513,7 +6697,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6525,7 +6709,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6538,7 +6722,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Commit) GetGang() string {
@@ -6598,7 +6782,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6610,7 +6794,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6623,7 +6807,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Cancel) GetGang() string {
@@ -6670,7 +6854,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6682,7 +6866,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6695,7 +6879,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Yield) GetGang() string {
@@ -6741,7 +6925,7 @@ type OpenExec struct {
 
 func (x *OpenExec) Reset() {
 	*x = OpenExec{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6753,7 +6937,7 @@ func (x *OpenExec) String() string {
 func (*OpenExec) ProtoMessage() {}
 
 func (x *OpenExec) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6766,7 +6950,7 @@ func (x *OpenExec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExec.ProtoReflect.Descriptor instead.
 func (*OpenExec) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *OpenExec) GetSession() string {
@@ -6817,7 +7001,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6829,7 +7013,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6842,7 +7026,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ExecOutput) GetSession() string {
@@ -6912,7 +7096,7 @@ type ExecInput struct {
 
 func (x *ExecInput) Reset() {
 	*x = ExecInput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6924,7 +7108,7 @@ func (x *ExecInput) String() string {
 func (*ExecInput) ProtoMessage() {}
 
 func (x *ExecInput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6937,7 +7121,7 @@ func (x *ExecInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecInput.ProtoReflect.Descriptor instead.
 func (*ExecInput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ExecInput) GetCommand() [][]byte {
@@ -6999,7 +7183,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7011,7 +7195,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7024,7 +7208,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Close) GetReason() string {
@@ -7044,7 +7228,7 @@ type HandleReport struct {
 
 func (x *HandleReport) Reset() {
 	*x = HandleReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7056,7 +7240,7 @@ func (x *HandleReport) String() string {
 func (*HandleReport) ProtoMessage() {}
 
 func (x *HandleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7069,7 +7253,7 @@ func (x *HandleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleReport.ProtoReflect.Descriptor instead.
 func (*HandleReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{73}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *HandleReport) GetQuery() *HandleQuery {
@@ -7099,7 +7283,7 @@ type HandleQuery struct {
 
 func (x *HandleQuery) Reset() {
 	*x = HandleQuery{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7111,7 +7295,7 @@ func (x *HandleQuery) String() string {
 func (*HandleQuery) ProtoMessage() {}
 
 func (x *HandleQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7124,7 +7308,7 @@ func (x *HandleQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleQuery.ProtoReflect.Descriptor instead.
 func (*HandleQuery) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{74}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *HandleQuery) GetId() uint64 {
@@ -7182,7 +7366,7 @@ type HandleOrder struct {
 
 func (x *HandleOrder) Reset() {
 	*x = HandleOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7194,7 +7378,7 @@ func (x *HandleOrder) String() string {
 func (*HandleOrder) ProtoMessage() {}
 
 func (x *HandleOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7207,7 +7391,7 @@ func (x *HandleOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleOrder.ProtoReflect.Descriptor instead.
 func (*HandleOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{75}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *HandleOrder) GetOrder() isHandleOrder_Order {
@@ -7277,7 +7461,7 @@ type HandleStatus struct {
 
 func (x *HandleStatus) Reset() {
 	*x = HandleStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7289,7 +7473,7 @@ func (x *HandleStatus) String() string {
 func (*HandleStatus) ProtoMessage() {}
 
 func (x *HandleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7302,7 +7486,7 @@ func (x *HandleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleStatus.ProtoReflect.Descriptor instead.
 func (*HandleStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{76}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *HandleStatus) GetId() uint64 {
@@ -7433,7 +7617,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x10_memory_used_mibB\n" +
 	"\n" +
 	"\b_celsiusB\b\n" +
-	"\x06_watts\"\xfe\x05\n" +
+	"\x06_watts\"\xe9\x06\n" +
 	"\tNodeHello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x17\n" +
@@ -7457,7 +7641,21 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\rdisk_pressure\x18\xca\x02 \x01(\v2\x1b.gangd.link.v1.DiskPressureR\fdiskPressure\x123\n" +
 	"\bshutdown\x18x \x01(\v2\x17.gangd.link.v1.ShutdownR\bshutdown\x12 \n" +
 	"\vhung_mounts\x18\xf2\x02 \x03(\tR\n" +
-	"hungMounts\"+\n" +
+	"hungMounts\x126\n" +
+	"\auploads\x18a \x03(\v2\x1c.gangd.link.v1.PendingUploadR\auploads\x121\n" +
+	"\x05exits\x18b \x03(\v2\x1b.gangd.link.v1.RecordedExitR\x05exits\"q\n" +
+	"\rPendingUpload\x12\x12\n" +
+	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
+	"\afailing\x18\x03 \x01(\bR\afailing\x12\x18\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\"\x9e\x01\n" +
+	"\fRecordedExit\x12\x12\n" +
+	"\x04lane\x18\x01 \x01(\tR\x04lane\x12\x1e\n" +
+	"\n" +
+	"allocation\x18\x02 \x01(\tR\n" +
+	"allocation\x125\n" +
+	"\areports\x18\x03 \x03(\v2\x1b.gangd.link.v1.KeeperReportR\areports\x12#\n" +
+	"\rfailed_millis\x18\x04 \x01(\x03R\ffailedMillis\"+\n" +
 	"\bShutdown\x12\x1f\n" +
 	"\vleft_millis\x18\x01 \x01(\x04R\n" +
 	"leftMillis\"j\n" +
@@ -7702,21 +7900,26 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x01i\x18\x01 \x01(\rR\x01i\x12\x16\n" +
 	"\x06millis\x18\x02 \x01(\x01R\x06millis\x12\x10\n" +
 	"\x03crc\x18\x03 \x01(\rR\x03crc\x12\x16\n" +
-	"\x06finite\x18\x04 \x01(\bR\x06finite\"\xd5\x01\n" +
+	"\x06finite\x18\x04 \x01(\bR\x06finite\"\x8b\x02\n" +
 	"\x06Result\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x123\n" +
 	"\bartifact\x18\x03 \x01(\v2\x17.gangd.link.v1.ArtifactR\bartifact\x125\n" +
 	"\tthumbnail\x18\x04 \x01(\v2\x17.gangd.link.v1.ArtifactR\tthumbnail\x12\"\n" +
 	"\n" +
-	"final_part\x18\x05 \x01(\bH\x00R\tfinalPart\x88\x01\x01B\r\n" +
-	"\v_final_part\"\x87\x01\n" +
+	"final_part\x18\x05 \x01(\bH\x00R\tfinalPart\x88\x01\x01\x12\x16\n" +
+	"\x06exited\x18\x06 \x01(\bR\x06exited\x12\x1c\n" +
+	"\tuploading\x18\a \x01(\bR\tuploadingB\r\n" +
+	"\v_final_part\"\xa7\x01\n" +
 	"\bArtifact\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\tR\x06sha256\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12!\n" +
 	"\fcontent_type\x18\x04 \x01(\tR\vcontentType\x12\x18\n" +
-	"\awarning\x18\x05 \x01(\tR\awarning\"\xa0\x01\n" +
+	"\awarning\x18\x05 \x01(\tR\awarning\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x06 \x01(\bR\n" +
+	"incomplete\"\xa0\x01\n" +
 	"\vShardsSaved\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
@@ -7818,15 +8021,15 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06signal\x18\x05 \x01(\x05R\x06signal\x12\"\n" +
 	"\rout_of_memory\x18\x06 \x01(\bR\voutOfMemory\x12\x1b\n" +
 	"\tlast_line\x18\a \x01(\tR\blastLine\x12#\n" +
-	"\rmemory_advice\x18\b \x01(\tR\fmemoryAdvice\"\xe9\x01\n" +
+	"\rmemory_advice\x18\b \x01(\tR\fmemoryAdvice\"\xe0\x01\n" +
 	"\x05Ended\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x120\n" +
 	"\aoutcome\x18\x03 \x01(\x0e2\x16.gangd.link.v1.OutcomeR\aoutcome\x12%\n" +
 	"\x0eprocesses_gone\x18\x04 \x01(\bR\rprocessesGone\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x18\n" +
-	"\aclosing\x18\x06 \x01(\bR\aclosing\x12%\n" +
-	"\x0epartial_output\x18\a \x01(\bR\rpartialOutput\"\x98\x01\n" +
+	"\aclosing\x18\x06 \x01(\bR\aclosing\x12\x1c\n" +
+	"\tuploading\x18\a \x01(\bR\tuploading\"\x98\x01\n" +
 	"\n" +
 	"LaneClosed\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12(\n" +
@@ -8066,7 +8269,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -8078,179 +8281,184 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*GpuSamples)(nil),          // 7: gangd.link.v1.GpuSamples
 	(*GpuSample)(nil),           // 8: gangd.link.v1.GpuSample
 	(*NodeHello)(nil),           // 9: gangd.link.v1.NodeHello
-	(*Shutdown)(nil),            // 10: gangd.link.v1.Shutdown
-	(*DiskPressure)(nil),        // 11: gangd.link.v1.DiskPressure
-	(*Validity)(nil),            // 12: gangd.link.v1.Validity
-	(*LiveLanes)(nil),           // 13: gangd.link.v1.LiveLanes
-	(*SpotNotice)(nil),          // 14: gangd.link.v1.SpotNotice
-	(*NodeOrder)(nil),           // 15: gangd.link.v1.NodeOrder
-	(*Decode)(nil),              // 16: gangd.link.v1.Decode
-	(*Check)(nil),               // 17: gangd.link.v1.Check
-	(*CheckResult)(nil),         // 18: gangd.link.v1.CheckResult
-	(*CacheReport)(nil),         // 19: gangd.link.v1.CacheReport
-	(*CachedCopy)(nil),          // 20: gangd.link.v1.CachedCopy
-	(*Downloads)(nil),           // 21: gangd.link.v1.Downloads
-	(*Fetch)(nil),               // 22: gangd.link.v1.Fetch
-	(*DeviceReport)(nil),        // 23: gangd.link.v1.DeviceReport
-	(*Gpu)(nil),                 // 24: gangd.link.v1.Gpu
-	(*DeviceOrder)(nil),         // 25: gangd.link.v1.DeviceOrder
-	(*KeeperReport)(nil),        // 26: gangd.link.v1.KeeperReport
-	(*Paused)(nil),              // 27: gangd.link.v1.Paused
-	(*Admit)(nil),               // 28: gangd.link.v1.Admit
-	(*KeeperBeat)(nil),          // 29: gangd.link.v1.KeeperBeat
-	(*LaneReady)(nil),           // 30: gangd.link.v1.LaneReady
-	(*Parking)(nil),             // 31: gangd.link.v1.Parking
-	(*ParkedModel)(nil),         // 32: gangd.link.v1.ParkedModel
-	(*SwitchFailed)(nil),        // 33: gangd.link.v1.SwitchFailed
-	(*RunAccepted)(nil),         // 34: gangd.link.v1.RunAccepted
-	(*Stage)(nil),               // 35: gangd.link.v1.Stage
-	(*Step)(nil),                // 36: gangd.link.v1.Step
-	(*RankStep)(nil),            // 37: gangd.link.v1.RankStep
-	(*PastStep)(nil),            // 38: gangd.link.v1.PastStep
-	(*Result)(nil),              // 39: gangd.link.v1.Result
-	(*Artifact)(nil),            // 40: gangd.link.v1.Artifact
-	(*ShardsSaved)(nil),         // 41: gangd.link.v1.ShardsSaved
-	(*Shard)(nil),               // 42: gangd.link.v1.Shard
-	(*SaveStatus)(nil),          // 43: gangd.link.v1.SaveStatus
-	(*Activity)(nil),            // 44: gangd.link.v1.Activity
-	(*Interrupted)(nil),         // 45: gangd.link.v1.Interrupted
-	(*SaveMissed)(nil),          // 46: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 47: gangd.link.v1.CheckpointCommitted
-	(*Prefetched)(nil),          // 48: gangd.link.v1.Prefetched
-	(*CheckpointProgress)(nil),  // 49: gangd.link.v1.CheckpointProgress
-	(*StoreWait)(nil),           // 50: gangd.link.v1.StoreWait
-	(*Clocks)(nil),              // 51: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 52: gangd.link.v1.RunnerError
-	(*RunnerWarning)(nil),       // 53: gangd.link.v1.RunnerWarning
-	(*RankExit)(nil),            // 54: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 55: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 56: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 57: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 58: gangd.link.v1.KeeperOrder
-	(*RunRef)(nil),              // 59: gangd.link.v1.RunRef
-	(*Switch)(nil),              // 60: gangd.link.v1.Switch
-	(*Preload)(nil),             // 61: gangd.link.v1.Preload
-	(*Admitted)(nil),            // 62: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 63: gangd.link.v1.Refused
-	(*Lease)(nil),               // 64: gangd.link.v1.Lease
-	(*Run)(nil),                 // 65: gangd.link.v1.Run
-	(*Pin)(nil),                 // 66: gangd.link.v1.Pin
-	(*Save)(nil),                // 67: gangd.link.v1.Save
-	(*Commit)(nil),              // 68: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 69: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 70: gangd.link.v1.Yield
-	(*OpenExec)(nil),            // 71: gangd.link.v1.OpenExec
-	(*ExecOutput)(nil),          // 72: gangd.link.v1.ExecOutput
-	(*ExecInput)(nil),           // 73: gangd.link.v1.ExecInput
-	(*Close)(nil),               // 74: gangd.link.v1.Close
-	(*HandleReport)(nil),        // 75: gangd.link.v1.HandleReport
-	(*HandleQuery)(nil),         // 76: gangd.link.v1.HandleQuery
-	(*HandleOrder)(nil),         // 77: gangd.link.v1.HandleOrder
-	(*HandleStatus)(nil),        // 78: gangd.link.v1.HandleStatus
-	nil,                         // 79: gangd.link.v1.Admit.PortsEntry
-	nil,                         // 80: gangd.link.v1.Run.InputsEntry
+	(*PendingUpload)(nil),       // 10: gangd.link.v1.PendingUpload
+	(*RecordedExit)(nil),        // 11: gangd.link.v1.RecordedExit
+	(*Shutdown)(nil),            // 12: gangd.link.v1.Shutdown
+	(*DiskPressure)(nil),        // 13: gangd.link.v1.DiskPressure
+	(*Validity)(nil),            // 14: gangd.link.v1.Validity
+	(*LiveLanes)(nil),           // 15: gangd.link.v1.LiveLanes
+	(*SpotNotice)(nil),          // 16: gangd.link.v1.SpotNotice
+	(*NodeOrder)(nil),           // 17: gangd.link.v1.NodeOrder
+	(*Decode)(nil),              // 18: gangd.link.v1.Decode
+	(*Check)(nil),               // 19: gangd.link.v1.Check
+	(*CheckResult)(nil),         // 20: gangd.link.v1.CheckResult
+	(*CacheReport)(nil),         // 21: gangd.link.v1.CacheReport
+	(*CachedCopy)(nil),          // 22: gangd.link.v1.CachedCopy
+	(*Downloads)(nil),           // 23: gangd.link.v1.Downloads
+	(*Fetch)(nil),               // 24: gangd.link.v1.Fetch
+	(*DeviceReport)(nil),        // 25: gangd.link.v1.DeviceReport
+	(*Gpu)(nil),                 // 26: gangd.link.v1.Gpu
+	(*DeviceOrder)(nil),         // 27: gangd.link.v1.DeviceOrder
+	(*KeeperReport)(nil),        // 28: gangd.link.v1.KeeperReport
+	(*Paused)(nil),              // 29: gangd.link.v1.Paused
+	(*Admit)(nil),               // 30: gangd.link.v1.Admit
+	(*KeeperBeat)(nil),          // 31: gangd.link.v1.KeeperBeat
+	(*LaneReady)(nil),           // 32: gangd.link.v1.LaneReady
+	(*Parking)(nil),             // 33: gangd.link.v1.Parking
+	(*ParkedModel)(nil),         // 34: gangd.link.v1.ParkedModel
+	(*SwitchFailed)(nil),        // 35: gangd.link.v1.SwitchFailed
+	(*RunAccepted)(nil),         // 36: gangd.link.v1.RunAccepted
+	(*Stage)(nil),               // 37: gangd.link.v1.Stage
+	(*Step)(nil),                // 38: gangd.link.v1.Step
+	(*RankStep)(nil),            // 39: gangd.link.v1.RankStep
+	(*PastStep)(nil),            // 40: gangd.link.v1.PastStep
+	(*Result)(nil),              // 41: gangd.link.v1.Result
+	(*Artifact)(nil),            // 42: gangd.link.v1.Artifact
+	(*ShardsSaved)(nil),         // 43: gangd.link.v1.ShardsSaved
+	(*Shard)(nil),               // 44: gangd.link.v1.Shard
+	(*SaveStatus)(nil),          // 45: gangd.link.v1.SaveStatus
+	(*Activity)(nil),            // 46: gangd.link.v1.Activity
+	(*Interrupted)(nil),         // 47: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 48: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 49: gangd.link.v1.CheckpointCommitted
+	(*Prefetched)(nil),          // 50: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 51: gangd.link.v1.CheckpointProgress
+	(*StoreWait)(nil),           // 52: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 53: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 54: gangd.link.v1.RunnerError
+	(*RunnerWarning)(nil),       // 55: gangd.link.v1.RunnerWarning
+	(*RankExit)(nil),            // 56: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 57: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 58: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 59: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 60: gangd.link.v1.KeeperOrder
+	(*RunRef)(nil),              // 61: gangd.link.v1.RunRef
+	(*Switch)(nil),              // 62: gangd.link.v1.Switch
+	(*Preload)(nil),             // 63: gangd.link.v1.Preload
+	(*Admitted)(nil),            // 64: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 65: gangd.link.v1.Refused
+	(*Lease)(nil),               // 66: gangd.link.v1.Lease
+	(*Run)(nil),                 // 67: gangd.link.v1.Run
+	(*Pin)(nil),                 // 68: gangd.link.v1.Pin
+	(*Save)(nil),                // 69: gangd.link.v1.Save
+	(*Commit)(nil),              // 70: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 71: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 72: gangd.link.v1.Yield
+	(*OpenExec)(nil),            // 73: gangd.link.v1.OpenExec
+	(*ExecOutput)(nil),          // 74: gangd.link.v1.ExecOutput
+	(*ExecInput)(nil),           // 75: gangd.link.v1.ExecInput
+	(*Close)(nil),               // 76: gangd.link.v1.Close
+	(*HandleReport)(nil),        // 77: gangd.link.v1.HandleReport
+	(*HandleQuery)(nil),         // 78: gangd.link.v1.HandleQuery
+	(*HandleOrder)(nil),         // 79: gangd.link.v1.HandleOrder
+	(*HandleStatus)(nil),        // 80: gangd.link.v1.HandleStatus
+	nil,                         // 81: gangd.link.v1.Admit.PortsEntry
+	nil,                         // 82: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
 	9,  // 1: gangd.link.v1.NodeReport.hello:type_name -> gangd.link.v1.NodeHello
-	19, // 2: gangd.link.v1.NodeReport.cache:type_name -> gangd.link.v1.CacheReport
-	18, // 3: gangd.link.v1.NodeReport.checked:type_name -> gangd.link.v1.CheckResult
+	21, // 2: gangd.link.v1.NodeReport.cache:type_name -> gangd.link.v1.CacheReport
+	20, // 3: gangd.link.v1.NodeReport.checked:type_name -> gangd.link.v1.CheckResult
 	7,  // 4: gangd.link.v1.NodeReport.samples:type_name -> gangd.link.v1.GpuSamples
 	5,  // 5: gangd.link.v1.NodeReport.renew:type_name -> gangd.link.v1.RenewalRequest
 	8,  // 6: gangd.link.v1.GpuSamples.gpus:type_name -> gangd.link.v1.GpuSample
-	14, // 7: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
-	13, // 8: gangd.link.v1.NodeHello.live:type_name -> gangd.link.v1.LiveLanes
-	12, // 9: gangd.link.v1.NodeHello.certificate:type_name -> gangd.link.v1.Validity
-	12, // 10: gangd.link.v1.NodeHello.ca:type_name -> gangd.link.v1.Validity
-	11, // 11: gangd.link.v1.NodeHello.disk_pressure:type_name -> gangd.link.v1.DiskPressure
-	10, // 12: gangd.link.v1.NodeHello.shutdown:type_name -> gangd.link.v1.Shutdown
-	3,  // 13: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
-	21, // 14: gangd.link.v1.NodeOrder.downloads:type_name -> gangd.link.v1.Downloads
-	17, // 15: gangd.link.v1.NodeOrder.check:type_name -> gangd.link.v1.Check
-	16, // 16: gangd.link.v1.NodeOrder.decode:type_name -> gangd.link.v1.Decode
-	20, // 17: gangd.link.v1.CacheReport.copies:type_name -> gangd.link.v1.CachedCopy
-	22, // 18: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
-	24, // 19: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
-	3,  // 20: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
-	28, // 21: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
-	29, // 22: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
-	30, // 23: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
-	34, // 24: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
-	35, // 25: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
-	36, // 26: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
-	39, // 27: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	52, // 28: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	54, // 29: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	55, // 30: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	56, // 31: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	57, // 32: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
-	41, // 33: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	46, // 34: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	47, // 35: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
-	43, // 36: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
-	45, // 37: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	51, // 38: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	48, // 39: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
-	49, // 40: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	50, // 41: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
-	44, // 42: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
-	53, // 43: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
-	31, // 44: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
-	33, // 45: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
-	59, // 46: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
-	11, // 47: gangd.link.v1.KeeperReport.disk_pressure:type_name -> gangd.link.v1.DiskPressure
-	27, // 48: gangd.link.v1.KeeperReport.paused:type_name -> gangd.link.v1.Paused
-	0,  // 49: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 50: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	79, // 51: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
-	32, // 52: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
-	38, // 53: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	37, // 54: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	38, // 55: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	40, // 56: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	40, // 57: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	42, // 58: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 59: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 60: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 61: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	62, // 62: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	63, // 63: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	64, // 64: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	65, // 65: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	69, // 66: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	74, // 67: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	67, // 68: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	68, // 69: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	70, // 70: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	65, // 71: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	71, // 72: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
-	60, // 73: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
-	61, // 74: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
-	59, // 75: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
-	65, // 76: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
-	66, // 77: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
-	65, // 78: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	80, // 79: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	66, // 80: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	76, // 81: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
-	3,  // 82: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
-	78, // 83: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
-	40, // 84: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 85: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	23, // 86: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	26, // 87: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	72, // 88: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
-	75, // 89: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
-	15, // 90: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	25, // 91: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	58, // 92: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	73, // 93: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
-	77, // 94: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
-	90, // [90:95] is the sub-list for method output_type
-	85, // [85:90] is the sub-list for method input_type
-	85, // [85:85] is the sub-list for extension type_name
-	85, // [85:85] is the sub-list for extension extendee
-	0,  // [0:85] is the sub-list for field type_name
+	16, // 7: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
+	15, // 8: gangd.link.v1.NodeHello.live:type_name -> gangd.link.v1.LiveLanes
+	14, // 9: gangd.link.v1.NodeHello.certificate:type_name -> gangd.link.v1.Validity
+	14, // 10: gangd.link.v1.NodeHello.ca:type_name -> gangd.link.v1.Validity
+	13, // 11: gangd.link.v1.NodeHello.disk_pressure:type_name -> gangd.link.v1.DiskPressure
+	12, // 12: gangd.link.v1.NodeHello.shutdown:type_name -> gangd.link.v1.Shutdown
+	10, // 13: gangd.link.v1.NodeHello.uploads:type_name -> gangd.link.v1.PendingUpload
+	11, // 14: gangd.link.v1.NodeHello.exits:type_name -> gangd.link.v1.RecordedExit
+	28, // 15: gangd.link.v1.RecordedExit.reports:type_name -> gangd.link.v1.KeeperReport
+	3,  // 16: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
+	23, // 17: gangd.link.v1.NodeOrder.downloads:type_name -> gangd.link.v1.Downloads
+	19, // 18: gangd.link.v1.NodeOrder.check:type_name -> gangd.link.v1.Check
+	18, // 19: gangd.link.v1.NodeOrder.decode:type_name -> gangd.link.v1.Decode
+	22, // 20: gangd.link.v1.CacheReport.copies:type_name -> gangd.link.v1.CachedCopy
+	24, // 21: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
+	26, // 22: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
+	3,  // 23: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
+	30, // 24: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
+	31, // 25: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
+	32, // 26: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
+	36, // 27: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
+	37, // 28: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
+	38, // 29: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
+	41, // 30: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
+	54, // 31: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	56, // 32: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	57, // 33: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	58, // 34: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	59, // 35: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	43, // 36: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
+	48, // 37: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	49, // 38: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	45, // 39: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
+	47, // 40: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	53, // 41: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	50, // 42: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	51, // 43: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	52, // 44: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	46, // 45: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
+	55, // 46: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
+	33, // 47: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
+	35, // 48: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
+	61, // 49: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
+	13, // 50: gangd.link.v1.KeeperReport.disk_pressure:type_name -> gangd.link.v1.DiskPressure
+	29, // 51: gangd.link.v1.KeeperReport.paused:type_name -> gangd.link.v1.Paused
+	0,  // 52: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 53: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	81, // 54: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
+	34, // 55: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
+	40, // 56: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	39, // 57: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	40, // 58: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	42, // 59: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	42, // 60: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	44, // 61: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 62: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 63: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 64: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	64, // 65: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	65, // 66: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	66, // 67: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	67, // 68: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	71, // 69: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	76, // 70: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	69, // 71: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	70, // 72: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	72, // 73: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	67, // 74: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	73, // 75: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
+	62, // 76: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
+	63, // 77: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
+	61, // 78: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
+	67, // 79: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
+	68, // 80: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
+	67, // 81: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	82, // 82: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	68, // 83: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	78, // 84: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
+	3,  // 85: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
+	80, // 86: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
+	42, // 87: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 88: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	25, // 89: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	28, // 90: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	74, // 91: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
+	77, // 92: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
+	17, // 93: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	27, // 94: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	60, // 95: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	75, // 96: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
+	79, // 97: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
+	93, // [93:98] is the sub-list for method output_type
+	88, // [88:93] is the sub-list for method input_type
+	88, // [88:88] is the sub-list for extension type_name
+	88, // [88:88] is the sub-list for extension extendee
+	0,  // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -8259,16 +8467,16 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		return
 	}
 	file_internal_node_link_linkpb_link_proto_msgTypes[6].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[13].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[15].OneofWrappers = []any{
 		(*NodeOrder_Leader)(nil),
 		(*NodeOrder_Downloads)(nil),
 		(*NodeOrder_Check)(nil),
 		(*NodeOrder_Decode)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[23].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[25].OneofWrappers = []any{
 		(*DeviceOrder_Leader)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[24].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[26].OneofWrappers = []any{
 		(*KeeperReport_Admit)(nil),
 		(*KeeperReport_Beat)(nil),
 		(*KeeperReport_Ready)(nil),
@@ -8298,9 +8506,9 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_DiskPressure)(nil),
 		(*KeeperReport_Paused)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[37].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[50].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[56].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[39].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[52].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[58].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -8317,10 +8525,10 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_Preload)(nil),
 		(*KeeperOrder_Complete)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[60].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[65].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[70].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[75].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[62].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[67].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[72].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[77].OneofWrappers = []any{
 		(*HandleOrder_Leader)(nil),
 		(*HandleOrder_Status)(nil),
 	}
@@ -8330,7 +8538,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   79,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -54,10 +55,18 @@ func namedPathsDir(c lane.Config) string {
 	return dir
 }
 
-// Purge frees what the runs of a closed lane have outside its task directory, and the named paths of
-// allocations that are gone. It moves the lane's directories from named paths back to their homes.
+// Purge moves the directories of a closed lane back to their homes. It also frees the named paths of allocations that are gone.
 func Purge(c lane.Config) error {
-	errs := []error{os.RemoveAll(filepath.Join(string(c.AllocDir), movedName))}
+	var errs []error
+	sources := filepath.Join(string(c.AllocDir), movedName)
+	entries, _ := os.ReadDir(sources) // it is missing unless a container engine has run
+	for _, entry := range entries {
+		extension := filepath.Ext(entry.Name())
+		run := filepath.Join(taskdir.Checkpoints, strings.TrimSuffix(entry.Name(), extension))
+		from := home{Task: c.TaskDir, Run: run, Name: strings.TrimPrefix(extension, ".")}
+		errs = append(errs, from.recall(filepath.Join(sources, entry.Name())))
+	}
+	errs = append(errs, os.RemoveAll(sources))
 	for _, path := range claimedPaths(namedPathsDir(c)) {
 		errs = append(errs, releaseAbandoned(path, c.TaskDir))
 	}

@@ -37,6 +37,7 @@ func (h Directories) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 		return err
 	}
 	d.OnCleanup(h.Checkpoints.CloseDirs)
+	d.CheckpointDirs = dirs.OutputDirs()
 	if warning := d.Restored.Warning(); warning != "" {
 		h.Warn(warning)
 	}

@@ -9,13 +9,16 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/delivery"
 	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/internal/store/pieces"
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
@@ -105,22 +108,15 @@ func fetchOutputs(ctx context.Context, run *linkpb.Run, task taskdir.Dir, inputs
 	}
 	return task.Fill(taskdir.RunInputs(run), func(dir *os.Root) error {
 		err := fetchEach(ctx, run, dir, byPath, func(ctx context.Context, store *blob.Store, at string) error {
-			for _, part := range byPath[at] { // members are merged in order
-				if err := fetchPart(ctx, store, part, dir, at); err != nil {
-					return fmt.Errorf("download input %s: %w", at, blameInput(err, dirtar.ErrInvalid, tar.ErrHeader, fs.ErrExist))
-				}
+			if err := fetchInput(ctx, store, byPath[at], dir, at); err != nil {
+				return fmt.Errorf("download input %s: %w", at, blameInput(err, dirtar.ErrInvalid, tar.ErrHeader, fs.ErrExist))
 			}
 			return nil
 		})
 		if err != nil {
 			return err
 		}
-		err = fs.WalkDir(dir.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
-			if err != nil || name == "." {
-				return err
-			}
-			return task.User.Chown(dir, name)
-		})
+		err = dirtar.Walk(dir, func(name string, _ fs.DirEntry) (bool, error) { return true, task.User.Chown(dir, name) })
 		return errors.Join(err, task.User.Chown(dir, ".")) // last, so that the user cannot interfere with the walk
 	})
 }
@@ -143,12 +139,17 @@ func fetchEach[T any](ctx context.Context, run *linkpb.Run, dir *os.Root, items 
 	return group.Wait()
 }
 
-func fetchPart(ctx context.Context, store *blob.Store, part gang.InputPart, dir *os.Root, at string) error {
-	if !part.Directory {
+// fetchInput downloads the output of one gang: a single file, or a directory that is merged from parts.
+func fetchInput(ctx context.Context, store *blob.Store, input []gang.InputPart, dir *os.Root, at string) error {
+	if first := input[0]; !first.Directory && first.Source == nil {
 		if err := dir.MkdirAll(path.Dir(at), 0o755); err != nil {
 			return err
 		}
-		return fetchFile(ctx, store, part.Artifact, dir, at)
+		return fetchFile(ctx, store, first.Artifact, dir, at)
+	}
+	parts, err := outputParts(ctx, store, input)
+	if err != nil {
+		return err
 	}
 	if err := dir.MkdirAll(at, 0o755); err != nil {
 		return err
@@ -158,7 +159,19 @@ func fetchPart(ctx context.Context, store *blob.Store, part gang.InputPart, dir 
 		return err
 	}
 	defer into.Close()
-	return dirtar.UnpackMember(into, part.Member, func(w io.Writer) error { return store.Fetch(ctx, part.Artifact, w) })
+	return dirtar.Merge(into, parts, func(p gang.OutputPart, w io.Writer) error { return pieces.Fetch(ctx, store, p.Artifact(), w) })
+}
+
+func outputParts(ctx context.Context, store *blob.Store, input []gang.InputPart) ([]gang.OutputPart, error) {
+	if source := input[0].Source; source != nil {
+		listing, err := delivery.Reader{Store: store}.List(ctx, source, 0)
+		return slices.DeleteFunc(listing.Parts, func(p gang.OutputPart) bool { return p.Checkpoint }), err
+	}
+	var parts []gang.OutputPart
+	for _, p := range input {
+		parts = append(parts, gang.OutputPart{Member: p.Member, Key: p.Key, SHA256: p.SHA256, Bytes: p.Bytes})
+	}
+	return parts, nil
 }
 
 func fetchFile(ctx context.Context, from *blob.Store, a gang.Artifact, into *os.Root, name string) error {

@@ -28,7 +28,7 @@ func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir
 	for name := range d.Overrides.Files {
 		project.Skip[name] = true
 	}
-	for _, name := range destinations(d) {
+	for _, name := range d.Destinations() {
 		if filepath.IsLocal(name) && err == nil {
 			target, _ := filepath.Rel(filepath.Dir(filepath.Join(taskdir.Files, name)), name) // both are local
 			err = project.Link(target, name)
@@ -69,20 +69,4 @@ func linkAlloc(d *launch.LaneDraft, project *dirtar.Project) error {
 		return nil // the project has its own, whose changes are output too
 	}
 	return project.Link("../../alloc/data", "alloc/data")
-}
-
-// destinations lists where the gang has volumes and templates. Relative paths are in the task directory.
-func destinations(d *launch.LaneDraft) (names []string) {
-	o := &d.Overrides
-	if d.Lane.Container == nil { // a container's volumes start at its root
-		for _, v := range o.Destinations() {
-			names = append(names, v.Destination)
-		}
-	}
-	if o.Jobspec != nil {
-		for _, file := range o.Jobspec.Files {
-			names = append(names, file.Destination)
-		}
-	}
-	return names
 }

@@ -59,8 +59,8 @@ type RunDraft struct {
 	Pipeline      gang.PipelineRun
 	MasterAddress string
 	MasterPort    uint32
-	// TaskDirBaseline is nil unless the entries that the program adds to the task directory are output.
-	TaskDirBaseline dirtar.Baseline
+	// CheckpointDirs is empty for a runner.
+	CheckpointDirs []taskdir.OutputDir
 	// Env holds variables for all ranks. They override the program's.
 	Env map[string]string
 	// EnterRank, if set, makes the mounts for a rank that starts next, and returns its own variables.

@@ -1,37 +1,186 @@
 package launch
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
 	"path/filepath"
+	"slices"
+	"strings"
 
+	"github.com/gangd/gangd/internal/store/dirtar"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
-// OutputDirs returns the directories that are merged into the run's output.
-func (c *Config) OutputDirs() []taskdir.OutputDir { return c.d.OutputDirs() }
-
-// OutputDirs returns GANGD_OUTPUT_DIR, a jobspec's alloc/data, and what the program has written in
-// GANGD_FILES_DIR or in a working directory that is the task's.
-func (d *RunDraft) OutputDirs() []taskdir.OutputDir {
-	dirs := []taskdir.OutputDir{d.outputDir(d.Task.Path, taskdir.RunOutput(d.Run), "")}
+// OutputDirs returns the directories in which the run writes, as they are before it starts. An earlier
+// one takes precedence in the merged output, and is moved before a later one that contains it.
+func (d *RunDraft) OutputDirs() ([]taskdir.OutputDir, error) {
+	dirs := []taskdir.OutputDir{d.inTask(taskdir.RunOutput(d.Run), taskdir.OfRun, "")}
+	if d.Lane.Resident() { // a runner names its own results
+		return dirs, nil
+	}
 	if d.Overrides.Jobspec != nil {
-		dirs = append(dirs, d.outputDir(string(d.Lane.AllocDir), "alloc/data", ".alloc-data"))
+		data := d.inAlloc("alloc/data", taskdir.OfRun, ".alloc-data")
+		data.Paths = append(data.Paths, d.Task.Join("alloc/data"), d.Task.Local("alloc/data"))
+		dirs = append(dirs, data)
 	}
-	if d.FilesBaseline != nil && !d.Lane.Resident() { // a runner names its own results
-		changes := d.outputDir(d.Task.Path, taskdir.Files, ".project")
-		changes.Baseline = d.FilesBaseline
-		dirs = append(dirs, changes)
+	if d.FilesBaseline != nil {
+		project := d.inTask(taskdir.Files, taskdir.OfRun, ".project")
+		project.Baseline = d.FilesBaseline
+		dirs = append(dirs, project)
 	}
-	if d.TaskDirBaseline != nil {
-		additions := d.outputDir(d.Task.Path, ".", ".task")
-		additions.Paths = []string{d.Task.Path}
-		additions.Baseline = d.TaskDirBaseline
-		dirs = append(dirs, additions)
+
+	compared := slices.Concat(d.CheckpointDirs, d.containerDirs(), d.laneDirs())
+	for _, dir := range compared {
+		if err := record(dir); err != nil {
+			return nil, err
+		}
+	}
+	return slices.Concat(dirs, compared, d.linkTargets()), nil
+}
+
+// record completes the baseline of a directory, if that has one and exists.
+func record(dir taskdir.OutputDir) error {
+	if dir.Baseline == nil {
+		return nil
+	}
+	root, err := taskdir.Open(dir.Base, dir.Name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer root.Close()
+	return dir.Baseline.Record(root)
+}
+
+// laneDirs returns the task directory, in which a Nomad job starts, and its local/, which is the home
+// directory that gangd gives a program and the parent of its project. A job may also start in alloc/.
+func (d *RunDraft) laneDirs() []taskdir.OutputDir {
+	task := d.inTask(".", taskdir.OfLane, ".task")
+	task.Paths = slices.DeleteFunc(task.Paths, func(path string) bool { return path == "/" })
+	task.Baseline = d.newBaseline(task, "alloc", "local", "private", "secrets", "tmp")
+
+	home := d.inTask("local", taskdir.OfLane, ".home")
+	var own []string
+	for _, name := range []string{taskdir.Files, taskdir.RunOutput(d.Run), taskdir.RunCheckpoints(d.Run), taskdir.RunInputs(d.Run)} {
+		own = append(own, strings.TrimPrefix(name, "local/"))
+	}
+	home.Baseline = d.newBaseline(home, own...)
+	home.Baseline.MarkHome()
+
+	dirs := []taskdir.OutputDir{task, home}
+	alloc := d.inAlloc("alloc", taskdir.OfLane, ".alloc")
+	start := cmp.Or(d.Program.ContainerDir, d.Program.Dir) + "/"
+	if slices.ContainsFunc(alloc.Paths, func(path string) bool { return strings.HasPrefix(start, path+"/") }) {
+		alloc.Baseline = d.newBaseline(alloc, "data", "logs", "tmp")
+		dirs = append(dirs, alloc)
 	}
 	return dirs
 }
 
-func (d *RunDraft) outputDir(base, name, suffix string) taskdir.OutputDir {
+// newBaseline excludes the given names, and the volumes and templates in a directory. Templates may hold secrets.
+func (d *RunDraft) newBaseline(dir taskdir.OutputDir, excluded ...string) dirtar.Baseline {
+	b := dirtar.Baseline{}
+	b.Exclude(excluded...)
+	paths := d.Lane.MountTargets()
+	for _, name := range d.Destinations() {
+		paths = append(paths, d.Task.Join(name))
+	}
+	for _, path := range paths {
+		if name, err := filepath.Rel(dir.Paths[0], path); err == nil && name != "." && filepath.IsLocal(name) {
+			b.Exclude(name)
+		}
+	}
+	if d.Task.User != nil {
+		b.ExcludeRoot(d.Task.User.UID)
+	}
+	return b
+}
+
+// Destinations lists where the gang has volumes and templates. Relative paths are in the task directory.
+func (d *LaneDraft) Destinations() []string {
+	var names []string
+	if d.Lane.Container == nil { // a container's volumes start at its root
+		for _, v := range d.Overrides.Destinations() {
+			names = append(names, v.Destination)
+		}
+	}
+	if j := d.Overrides.Jobspec; j != nil {
+		for _, file := range j.Files {
+			names = append(names, file.Destination)
+		}
+	}
+	return names
+}
+
+// systemDirs are an image's own environment. They matter only if its program starts in the root.
+var systemDirs = []string{"bin", "dev", "etc", "lib", "lib64", "opt", "proc", "run", "sbin", "sys", "tmp", "usr", "var"}
+
+// containerDirs returns the home and start directories in each rank's writable layer.
+func (d *RunDraft) containerDirs() []taskdir.OutputDir {
+	var dirs []taskdir.OutputDir
+	for local, c := range d.Containers {
+		suffix := ""
+		if local > 0 {
+			suffix = fmt.Sprintf(".rank-%d", int(d.Run.GetFirstRank())+local)
+		}
+		inLayer := func(path string, kind taskdir.DirKind, suffix string) taskdir.OutputDir {
+			return taskdir.OutputDir{Base: c.Layer, Name: filepath.Join(".", path), Kind: kind, Paths: []string{path}, Suffix: suffix}
+		}
+		home := inLayer(c.Home, taskdir.OfLane, ".home"+suffix)
+		start := inLayer(c.Dir, taskdir.OfLane, cmp.Or(suffix, ".workdir"))
+		home.Baseline = layerBaseline(home, start)
+		home.Baseline.MarkHome()
+		start.Baseline = layerBaseline(start, home)
+		if c.Dir != c.Home {
+			dirs = append(dirs, start)
+		}
+		dirs = append(dirs, home, inLayer("/", taskdir.Scratch, ""))
+	}
+	return dirs
+}
+
+// layerBaseline leaves to other what is below it.
+func layerBaseline(dir, other taskdir.OutputDir) dirtar.Baseline {
+	b := dirtar.Baseline{}
+	b.MarkOverlay()
+	if dir.Name == "." {
+		b.Exclude(systemDirs...)
+	}
+	if name, err := filepath.Rel(dir.Name, other.Name); err == nil && name != "." && filepath.IsLocal(name) {
+		b.Exclude(name)
+	}
+	return b
+}
+
+// linkTargets returns the lane's other directories, to which the output may have links.
+func (d *RunDraft) linkTargets() []taskdir.OutputDir {
+	dirs := []taskdir.OutputDir{
+		d.inTask(taskdir.RunInputs(d.Run), taskdir.Given, ""),
+		d.inTask("tmp", taskdir.Scratch, ""),
+		d.inAlloc("alloc", taskdir.Scratch, ""),
+	}
+	dirs[2].Baseline = dirtar.Baseline{}
+	dirs[2].Baseline.Exclude("logs")
+	temp := taskdir.OutputDir{Base: d.Lane.AllocDir.Temp(), Name: ".", Kind: taskdir.Scratch, Paths: slices.Clone(d.TempDirs)}
+	if path := d.IsolationEnv["TMPDIR"]; path != "" {
+		temp.Paths = append(temp.Paths, path)
+	}
+	return append(dirs, temp)
+}
+
+func (d *RunDraft) inTask(name string, kind taskdir.DirKind, suffix string) taskdir.OutputDir {
+	return d.outputDir(d.Task.Path, name, kind, suffix)
+}
+
+func (d *RunDraft) inAlloc(name string, kind taskdir.DirKind, suffix string) taskdir.OutputDir {
+	return d.outputDir(string(d.Lane.AllocDir), name, kind, suffix)
+}
+
+func (d *RunDraft) outputDir(base, name string, kind taskdir.DirKind, suffix string) taskdir.OutputDir {
 	path := filepath.Join(base, name)
-	paths := []string{path, d.sharedPaths(path)[0], "/" + name} // the last is below /local or /alloc
-	return taskdir.OutputDir{Base: base, Name: name, Paths: paths, Suffix: suffix}
+	paths := []string{path, d.sharedPaths(path)[0], filepath.Join("/", name)} // a Nomad job sees /local and /alloc
+	return taskdir.OutputDir{Base: base, Name: name, Kind: kind, Paths: paths, Suffix: suffix}
 }

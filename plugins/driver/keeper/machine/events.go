@@ -28,6 +28,12 @@ type (
 		Signal  syscall.Signal
 		Grace   time.Duration
 	}
+	// Stopping wraps an event for which IsStop is true, with the local ranks whose processes had ended before it.
+	// Their Exited events may still be to come.
+	Stopping struct {
+		Cause  Event
+		Exited []int
+	}
 	// Gone answers End: no process of the lane is left.
 	Gone struct{}
 	// Tick says that time has passed.
@@ -98,9 +104,10 @@ type (
 	Stored struct {
 		Attempt             runner.Attempt
 		Artifact, Thumbnail *linkpb.Artifact
-		// FinalPart is true if a part of the final checkpoint was stored.
-		FinalPart bool
-		Err       error
+		// Uploading is true if the node has files of an ordinary program to upload. FinalPart is true if
+		// they include a part of the final checkpoint.
+		Uploading, FinalPart bool
+		Err                  error
 		// HeldBytes is the memory that the ranks hold after the run.
 		HeldBytes uint64
 	}

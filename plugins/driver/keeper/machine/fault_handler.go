@@ -74,7 +74,11 @@ func (h *faultHandler) broke(local int, err error) {
 }
 
 func (h *faultHandler) exited(e Exited) {
-	if r := h.status.current(); r != nil && h.excuse(r, e) {
+	r := h.status.current()
+	if r != nil {
+		r.recordExit(e.Local)
+	}
+	if r != nil && h.excuse(r, e) {
 		return
 	}
 	h.judgeExit(e, "")

@@ -29,7 +29,11 @@ func (f *finisher) result(r *run, local int, result runner.Result) {
 	}
 	if r.hasAllResults() {
 		f.announceSuccess(r)
-		r.saves.cancelUploads()
+		if f.settings.resident {
+			r.saves.cancelUploads()
+		} else if r.saves.isUploading() { // its GPUs do not wait for the blob store
+			f.out.do(GiveUp{Commits: true})
+		}
 		f.advance(r)
 	}
 }
@@ -96,7 +100,7 @@ func (f *finisher) stored(e Stored) {
 	if r == nil || !r.isStoring() {
 		return
 	}
-	r.endStore()
+	r.endStore(e.Uploading)
 	if r.isLeaving() { // cancelled meanwhile, so its result is not reported
 		f.stopper.tryRelease(r)
 		return
@@ -115,6 +119,8 @@ func (f *finisher) stored(e Stored) {
 		return
 	}
 	result := &linkpb.Result{Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Artifact: e.Artifact, Thumbnail: e.Thumbnail}
+	result.Exited = !f.settings.resident
+	result.Uploading = e.Uploading
 	if r.order.GetKeepFinalCheckpoint() {
 		result.FinalPart = &e.FinalPart
 	}

@@ -23,6 +23,9 @@ type Machine struct {
 	closer    *closer
 	transfers *transfers
 
+	// postponedStops wait for the end of a program that has exited by itself.
+	postponedStops []Event
+
 	// The transitions, from the bottom up.
 	stopper      *stopper
 	loader       *loader
@@ -46,10 +49,15 @@ func (c *clock) Now() time.Time { return c.now }
 func (m *Machine) Apply(now time.Time, e Event) []Action {
 	m.clock.set(now)
 	m.route(e)
+	m.applyPostponedStops()
 	return m.out.take()
 }
 
 func (m *Machine) route(e Event) {
+	if stop, ok := e.(Stopping); ok {
+		m.stopping(stop)
+		return
+	}
 	if m.status.isPaused() && m.status.current().pause.postpone(e) {
 		return
 	}

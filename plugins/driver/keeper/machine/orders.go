@@ -12,7 +12,7 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 	term := link.TermOf(order.GetFence())
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Leader:
-		m.contact.LeaderChanged()
+		m.contact.LeaderChanged(int(o.Leader.GetProtocol()))
 		return
 	case *linkpb.KeeperOrder_Lease: // any agent may renew, whatever its term
 		m.watchdog.renew(o.Lease.GetLeaseMillis(), term)
@@ -45,6 +45,10 @@ func (m *Machine) obey(order *linkpb.KeeperOrder) {
 	case *linkpb.KeeperOrder_Prefetch:
 		m.transfers.prefetch(o.Prefetch)
 	case *linkpb.KeeperOrder_Run:
+		if !m.settings.resident && m.contact.LeaderIgnoresUploads() && m.status.isIdle() {
+			m.closer.fail(ending{reason: "this node runs programs only for agents of its own release or later: upgrade the agents"})
+			return
+		}
 		m.admitter.begin(order, o.Run)
 	case *linkpb.KeeperOrder_Save:
 		m.checkpointer.save(o.Save)

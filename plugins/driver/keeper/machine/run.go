@@ -45,12 +45,15 @@ type run struct {
 
 	phase runPhase
 	// early are the ranks' events that wait for the end of the dispatch.
-	early   []Event
-	results []*runner.Result // by local rank
-	steps   []int            // the newest that each rank has reported
+	early    []Event
+	results  []*runner.Result // by local rank
+	exitSeen []bool           // by local rank
+	steps    []int            // the newest that each rank has reported
 	// stage is the newest stage of its first rank or, with protocol "none", its newest activity.
 	stage    *linkpb.KeeperReport
 	warnings int
+	// uploading is true once the node has the files of its success.
+	uploading bool
 	// retirement is why the lane must close after the run, or "".
 	retirement string
 
@@ -65,13 +68,14 @@ type run struct {
 // newRun takes an order that counts processes.
 func newRun(now time.Time, order *linkpb.Run, s *settings, out *outbox) *run {
 	return &run{
-		order:   order,
-		began:   now,
-		maxRun:  time.Duration(order.GetMaxRunMillis()) * time.Millisecond,
-		results: make([]*runner.Result, s.ranks),
-		steps:   make([]int, s.ranks),
-		saves:   &saves{out: out, order: order, ranks: s.ranks},
-		signals: savesignal.New(withOptions(s.checkpoints, order), s.killGrace),
+		order:    order,
+		began:    now,
+		maxRun:   time.Duration(order.GetMaxRunMillis()) * time.Millisecond,
+		results:  make([]*runner.Result, s.ranks),
+		exitSeen: make([]bool, s.ranks),
+		steps:    make([]int, s.ranks),
+		saves:    &saves{out: out, order: order, ranks: s.ranks},
+		signals:  savesignal.New(withOptions(s.checkpoints, order), s.killGrace),
 	}
 }
 
@@ -151,6 +155,8 @@ func (r *run) recordStep(local, step int) error {
 
 func (r *run) recordStage(report *linkpb.KeeperReport) { r.stage = report }
 
+func (r *run) recordExit(local int) { r.exitSeen[local] = true }
+
 func (r *run) recordResult(local int, result runner.Result) { r.results[local] = &result }
 
 // countWarning reports whether a warning is passed on.
@@ -172,7 +178,10 @@ func (r *run) beginStore() []runner.Result {
 	return results
 }
 
-func (r *run) endStore() { r.phase = running }
+func (r *run) endStore(uploading bool) {
+	r.phase = running
+	r.uploading = uploading
+}
 
 // retire makes the lane close after the run, because of what happened to a rank.
 func (r *run) retire(local int, what string) {

@@ -210,7 +210,9 @@ func (s *stopper) removeFiles(r *run) {
 func (s *stopper) release(r *run, outcome linkpb.Outcome, message, retirement string) {
 	processesGone := !s.settings.resident
 	closing := retirement != ""
-	s.out.sendReliably(r.endedReport(outcome, message, processesGone, closing))
+	report := r.endedReport(outcome, message, processesGone, closing)
+	report.GetEnded().Uploading = r.uploading
+	s.out.sendReliably(report)
 	s.status.endRun()
 	if closing {
 		s.closer.failRunner(retirement)

@@ -16,8 +16,10 @@ const WriteWindow = 3 * time.Second
 
 // Contact is the state of a keeper's link. The zero value has never heard from gangd.
 type Contact struct {
-	term  gang.Sealed // the newest that was obeyed
-	lease time.Duration
+	// protocol is that of the agent at the other end of the stream, or 0.
+	protocol int
+	term     gang.Sealed // the newest that was obeyed
+	lease    time.Duration
 	// confirmed is true if the agent on the current stream has admitted the lane, and still leads.
 	confirmed bool
 	// leaderAt is the leader's last renewal. Orders do not count: the leader also sends them to a host that it cannot hear.
@@ -42,7 +44,15 @@ func (c *Contact) Adopt(term gang.Sealed) bool {
 
 // LeaderChanged takes a new stream or a change of leader. The term is not adopted, because
 // it may be another installation's.
-func (c *Contact) LeaderChanged() { c.confirmed = false }
+func (c *Contact) LeaderChanged(protocol int) {
+	c.confirmed = false
+	c.protocol = protocol
+}
+
+// LeaderIgnoresUploads reports whether the leader would let a gang succeed before its node has uploaded its files.
+func (c *Contact) LeaderIgnoresUploads() bool {
+	return c.protocol != 0 && c.protocol < gang.DeliveryProtocol
+}
 
 // Admitted takes the leader's admission. It does not renew the lease.
 func (c *Contact) Admitted() { c.confirmed = true }

@@ -1,0 +1,187 @@
+package gangs
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// The backoff after a failed publication doubles from publishFirst to publishMost, for at least publishWithin.
+	publishFirst, publishMost, publishWithin = time.Second, time.Minute, 24 * time.Hour
+	// The same for files that no node reports, and that the store lacks. At first, their node's report is usually on its way.
+	unreportedFirst, unreportedMost = 20 * time.Millisecond, 5 * time.Second
+	// minUploadSilence is the least time after which such files are lost. It outlasts a restart of a Nomad client.
+	minUploadSilence = time.Minute
+)
+
+// Publisher takes finishing gangs to their success. It waits until nodes have uploaded a gang's
+// files, and then has its manifest written, with backoff after a failure.
+type Publisher struct {
+	step        *step.Step
+	gangs       *Table
+	uploads     uploadIndex
+	unpublished map[gang.ID]*Gang // waiting for a retry
+}
+
+// NewPublisher returns a publisher with no pending retries.
+func NewPublisher(s *step.Step, table *Table) *Publisher {
+	uploads := uploadIndex{byHost: make(map[string][]gang.ID), byGang: make(map[gang.ID]map[string]nodeUploads)}
+	return &Publisher{step: s, gangs: table, uploads: uploads, unpublished: make(map[gang.ID]*Gang)}
+}
+
+// Publication is the publisher's state for one attempt.
+type Publication struct {
+	Done bool
+	// Missing is true if the gang's files are not where they should be, and may never be.
+	Missing bool
+	Cause   string // of the latest failure or wait
+
+	retryAt, began time.Time
+	pause          time.Duration // before the latest retry
+	// reportedAt is when a node last reported an upload of the gang, or else began.
+	reportedAt time.Time
+}
+
+// Publish begins the publication of a finished gang.
+func (p *Publisher) Publish(g *Gang) {
+	g.publication = Publication{began: p.step.Now(), reportedAt: p.step.Now()}
+	p.try(g)
+}
+
+// try has the manifest written, unless the gang must wait for a node.
+func (p *Publisher) try(g *Gang) {
+	delete(p.unpublished, g.rec.ID)
+	if g.rec.State != gang.Finishing || g.publication.Done {
+		return
+	}
+	s := &g.publication
+	u, uploading := p.uploads.awaited(g.Run(), p.step.Now())
+	switch {
+	case len(g.rec.Exited) > 0 && !p.step.Deciding(): // the nodes have yet to report
+		s.retryAt = p.step.Now()
+	case uploading && p.sinceEnd(g) < gang.UploadRetryPeriod:
+		s.retryAt = p.step.Now().Add(publishFirst)
+		s.reportedAt = u.reportedAt
+		s.Missing = u.Problem != ""
+		if s.Missing {
+			p.setCause(g, fmt.Sprintf("node %s cannot upload its files: %s", u.nodeName, u.Problem))
+			g.storeOutage = true
+		} else {
+			p.setCause(g, "")
+		}
+	default:
+		p.step.Act(g.manifest(p.step.Now()))
+		return
+	}
+	p.unpublished[g.rec.ID] = g
+}
+
+func (p *Publisher) setCause(g *Gang, cause string) {
+	if cause = step.Elide(cause, step.MaxCause); cause != g.publication.Cause {
+		g.publication.Cause = cause
+		p.step.Notify(g.rec.ID)
+	}
+}
+
+// sinceEnd is the time since the gang's programs ended, across failovers.
+func (p *Publisher) sinceEnd(g *Gang) time.Duration {
+	if a := g.rec.EndedAttempt(); a != nil {
+		return p.step.Now().Sub(time.UnixMilli(a.Ended))
+	}
+	return p.step.Now().Sub(g.publication.began)
+}
+
+// SetUploads applies a node's list of pending uploads, and continues the gangs that have waited for it.
+func (p *Publisher) SetUploads(firstGPU, nodeName string, uploads []msg.PendingUpload) {
+	for _, id := range p.uploads.replace(firstGPU, nodeName, uploads, p.step.Now()) {
+		if g := p.unpublished[id]; g != nil {
+			g.publication.reportedAt = p.step.Now()
+			p.try(g)
+		}
+	}
+}
+
+func (g *Gang) manifest(now time.Time) msg.Publish {
+	r := &g.rec
+	return msg.Publish{Run: g.Run(), Manifest: msg.Manifest{
+		Gang: r.ID, Attempt: r.Attempt, Fence: r.Fence, Artifact: r.Artifact, Thumbnail: r.Thumbnail, Outputs: r.Outputs,
+		MoreOutput: r.MoreOutput || len(r.Exited) > 0 && r.Attempt > 1, Uploading: r.Uploading,
+		Final: g.proposedFinal(gang.Millis(now)), FinalMembers: r.FinalMembers,
+	}}
+}
+
+// Complete records the published manifest, which may be that of an earlier run.
+func (p *Publisher) Complete(g *Gang, m msg.Manifest) {
+	if m.Fence != g.rec.Fence || m.Attempt != g.rec.Attempt {
+		p.step.Note("keeping the result that was published before Consul was restored from a snapshot", "gang", g.rec.ID, "attempt", m.Attempt, "term", m.Fence)
+	}
+	r := p.gangs.edit(g)
+	r.Artifact, r.Thumbnail, r.Outputs = m.Artifact, m.Thumbnail, m.Outputs
+	r.MoreOutput = m.MoreOutput
+	r.Final = m.Final
+	g.publication.Done = true
+	g.publication.Cause = ""
+	delete(p.unpublished, g.rec.ID)
+}
+
+// Overdue reports whether a failed publication should be given up. A failover restarts the wait for an
+// unavailable store, which may hold the result, but not that for a result that the store lacks.
+func (p *Publisher) Overdue(g *Gang, err error, outageTimeout time.Duration) bool {
+	limit := max(publishWithin, outageTimeout)
+	switch {
+	case errors.Is(err, msg.ErrNotUploaded):
+		return p.sinceEnd(g) >= gang.UploadRetryPeriod
+	case errors.Is(err, msg.ErrResultMissing):
+		return p.sinceEnd(g) >= limit
+	case len(g.rec.Uploading) > 0:
+		limit = max(limit, gang.UploadRetryPeriod)
+	}
+	return p.step.Now().Sub(g.publication.began) >= limit
+}
+
+// UploadLost reports whether files that the store lacks are lost, because no node has reported them for lostAfter.
+func (p *Publisher) UploadLost(g *Gang, lostAfter time.Duration) bool {
+	return p.step.Now().Sub(g.publication.reportedAt) >= max(lostAfter, minUploadSilence)
+}
+
+// Abandon cancels a pending retry.
+func (p *Publisher) Abandon(g *Gang) { delete(p.unpublished, g.rec.ID) }
+
+// AwaitsResult reports that the gang's files are missing, and that no call in flight can still publish them.
+func (p *Publisher) AwaitsResult(g *Gang) bool {
+	return g.publication.Missing && p.unpublished[g.rec.ID] != nil
+}
+
+// RetryLater follows a failed publication.
+func (p *Publisher) RetryLater(g *Gang, err error) {
+	s := &g.publication
+	p.unpublished[g.rec.ID] = g
+	if errors.Is(err, msg.ErrNotUploaded) {
+		s.pause = min(max(2*s.pause, unreportedFirst), unreportedMost)
+		s.retryAt = p.step.Now().Add(s.pause)
+		s.Missing = p.step.Now().Sub(s.reportedAt) >= unreportedMost
+		if s.Missing {
+			p.setCause(g, err.Error()+", and its node does not report them")
+		}
+		return
+	}
+	s.pause = min(max(2*s.pause, publishFirst), publishMost)
+	s.retryAt = p.step.Now().Add(s.pause)
+	s.Missing = errors.Is(err, msg.ErrResultMissing)
+	p.setCause(g, err.Error())
+	p.step.Note("failed to publish gang result; will retry", "gang", g.rec.ID, "at", s.retryAt, "error", err)
+}
+
+// RetryDue continues the publications whose pause is over.
+func (p *Publisher) RetryDue() {
+	for _, id := range step.SortedKeys(p.unpublished) {
+		if g := p.unpublished[id]; !p.step.Now().Before(g.publication.retryAt) {
+			p.try(g)
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package gangs
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// uploadReportLifetime is how long a node's list of uploads counts. A node repeats it every 20 s.
+const uploadReportLifetime = 45 * time.Second
+
+// uploadIndex has the uploads that nodes have last reported. It knows a host by its first GPU.
+type uploadIndex struct {
+	byHost map[string][]gang.ID
+	byGang map[gang.ID]map[string]nodeUploads
+}
+
+// nodeUploads is what one node has yet to upload of one gang.
+type nodeUploads struct {
+	nodeName   string
+	reportedAt time.Time
+	uploads    []msg.PendingUpload
+}
+
+// replace sets the uploads of a node, and returns the gangs that it listed before.
+func (x *uploadIndex) replace(host, nodeName string, uploads []msg.PendingUpload, now time.Time) []gang.ID {
+	before := x.byHost[host]
+	delete(x.byHost, host)
+	for _, id := range before {
+		delete(x.byGang[id], host)
+		if len(x.byGang[id]) == 0 {
+			delete(x.byGang, id)
+		}
+	}
+	for _, u := range uploads {
+		if x.byGang[u.Gang] == nil {
+			x.byGang[u.Gang] = make(map[string]nodeUploads)
+		}
+		earlier := x.byGang[u.Gang][host].uploads
+		if earlier == nil {
+			x.byHost[host] = append(x.byHost[host], u.Gang)
+		}
+		x.byGang[u.Gang][host] = nodeUploads{nodeName, now, append(earlier, u)}
+	}
+	return before
+}
+
+// awaitedUpload is an upload that delays a gang's success.
+type awaitedUpload struct {
+	msg.PendingUpload
+	nodeName   string
+	reportedAt time.Time
+}
+
+// awaited returns an upload that a finishing gang must wait for, preferably one that has a problem.
+// An earlier attempt's upload counts only until it has failed: its node may have been cut off for good.
+func (x *uploadIndex) awaited(run msg.Run, now time.Time) (found awaitedUpload, ok bool) {
+	for _, host := range step.SortedKeys(x.byGang[run.Gang]) {
+		of := x.byGang[run.Gang][host]
+		if now.Sub(of.reportedAt) > uploadReportLifetime {
+			continue
+		}
+		for _, u := range of.uploads {
+			if (u.Attempt == run.Attempt || !u.Failing) && found.Problem == "" {
+				found = awaitedUpload{u, of.nodeName, of.reportedAt}
+				ok = true
+			}
+		}
+	}
+	return found, ok
+}

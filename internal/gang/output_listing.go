@@ -1,0 +1,44 @@
+package gang
+
+import "fmt"
+
+// OutputListing is the stored files of one attempt of a gang, or of several.
+type OutputListing struct {
+	// Attempt is the newest in the listing, or 0 if that is empty.
+	Attempt int
+	// Attempts are all that have files, listed or not, the newest first.
+	Attempts []int
+	// Parts are merged in their order.
+	Parts    []OutputPart
+	Warnings []string
+	// Incomplete is true if regular files are missing.
+	Incomplete bool
+	// UploadingUntil is the latest deadline of the uploads in progress, in Unix milliseconds, or 0.
+	UploadingUntil int64
+}
+
+// OutputPart is one object of a gang's output: a tar archive, or a single file.
+type OutputPart struct {
+	Attempt int    `json:"attempt,omitempty"`
+	Member  int    `json:"member"`
+	Key     string `json:"key,omitempty"`
+	SHA256  string `json:"sha256,omitempty"`
+	Bytes   int64  `json:"bytes,omitempty"`
+	// File is the path of a single file in the output. It is empty for an archive.
+	File       string `json:"file,omitempty"`
+	Executable bool   `json:"executable,omitempty"`
+	// Checkpoint is true if it comes from a checkpoint directory.
+	Checkpoint bool `json:"checkpoint,omitempty"`
+	// Folder is where it is unpacked, if not at the top. Suffix is appended to a name under which an
+	// earlier part has other content. Neither is stored.
+	Folder string `json:"folder,omitempty"`
+	Suffix string `json:"suffix,omitempty"`
+}
+
+// Artifact returns the object that holds the part.
+func (p OutputPart) Artifact() Artifact {
+	return Artifact{Key: p.Key, SHA256: p.SHA256, Bytes: p.Bytes}
+}
+
+// MemberSuffix marks a member's version of a file that an earlier member has too.
+func MemberSuffix(member int) string { return fmt.Sprintf(".member-%d", member) }

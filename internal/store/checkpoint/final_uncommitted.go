@@ -1,0 +1,94 @@
+package checkpoint
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// A member that succeeds stores its part of the final checkpoint without knowing how its peers end. If the
+// attempt does not succeed, that part is never committed. It stays, as files that the member wrote.
+
+// UncommittedFinalParts returns the regular files of such parts.
+func UncommittedFinalParts(ctx context.Context, in *blob.Store, id gang.ID) ([]gang.OutputPart, error) {
+	l, err := list(ctx, in, id)
+	if err != nil {
+		return nil, err
+	}
+	return l.uncommittedFinalParts(ctx, in)
+}
+
+func (l listing) isUncommittedFinal(p Point) bool {
+	return p.Step == finalStep && !slices.Contains(l.committed, p)
+}
+
+func (l listing) uncommittedFinalParts(ctx context.Context, in *blob.Store) ([]gang.OutputPart, error) {
+	var parts []gang.OutputPart
+	for _, p := range slices.SortedFunc(maps.Keys(l.shards), older) {
+		if !l.isUncommittedFinal(p) {
+			continue
+		}
+		for _, key := range l.shards[p] {
+			var member int
+			if _, err := fmt.Sscanf(path.Base(key), partName, &member); err != nil {
+				continue
+			}
+			files, err := readFinalPart(ctx, in, p, member)
+			if errors.Is(err, ErrUnusable) || errors.Is(err, blob.ErrDamaged) {
+				continue // no retry can help, and the gang's other files must stay accessible
+			} else if err != nil {
+				return nil, err
+			}
+			parts = append(parts, files...)
+		}
+	}
+	return parts, nil
+}
+
+func readFinalPart(ctx context.Context, in *blob.Store, p Point, member int) ([]gang.OutputPart, error) {
+	part, err := joinParts(ctx, in, p, []int{member})
+	if err != nil {
+		return nil, err
+	}
+	m := Manifest{Gang: p.Gang, Saved: gang.Saved{Attempt: p.Attempt, Step: p.Step}, Shards: part.Shards}
+	if err := m.check(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnusable, err)
+	}
+	trees, err := m.Trees(ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	var parts []gang.OutputPart
+	for _, f := range Files(trees) {
+		if f.Mode.IsRegular() {
+			parts = append(parts, gang.OutputPart{
+				Attempt: p.Attempt, Member: member, Checkpoint: true,
+				Key: f.key(p), SHA256: f.SHA256, Bytes: f.Bytes, File: f.Path, Executable: f.Mode&0o100 != 0,
+			})
+		}
+	}
+	return parts, nil
+}
+
+// NewestFiles returns the files of the newest checkpoint that a gang has committed, if that can be read.
+func NewestFiles(ctx context.Context, in *blob.Store, id gang.ID) ([]File, error) {
+	l, err := list(ctx, in, id)
+	if err != nil || len(l.committed) == 0 {
+		return nil, err
+	}
+	var trees []Tree
+	m, err := Load(ctx, in, slices.MaxFunc(l.committed, older).Key())
+	if err == nil {
+		trees, err = m.pooledTrees(ctx, in)
+	}
+	if errors.Is(err, ErrUnusable) {
+		return nil, nil
+	}
+	return Files(trees), err
+}

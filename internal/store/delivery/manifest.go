@@ -1,0 +1,82 @@
+// Package delivery stores and finds the files that a gang's members wrote.
+//
+// A delivery is what one member wrote in one attempt, however that ended. The member's node uploads
+// it after the attempt, and writes its manifest last. All objects are below the gang's result prefix:
+//
+//	artifacts/GANG/partial/ATTEMPT-MEMBER.json           the manifest
+//	artifacts/GANG/partial/ATTEMPT-MEMBER.json.progress  says that the upload is under way
+//	artifacts/GANG/SHA256.*                              archives, as package pieces stores them
+//
+// A gang's output is the merge of its deliveries, the newest attempt first.
+package delivery
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+const (
+	manifestName = "%d-%d.json" // attempt and member
+	// progressSuffix keeps a late request for an earlier version from overwriting the final manifest.
+	progressSuffix   = ".progress"
+	maxManifestBytes = 64 << 20
+)
+
+// Ref names a delivery.
+type Ref struct {
+	Gang            gang.ID
+	Attempt, Member int
+}
+
+func manifestPrefix(id gang.ID) string { return gang.ResultPrefix(id) + "partial/" }
+
+func (r Ref) key() string {
+	return manifestPrefix(r.Gang) + fmt.Sprintf(manifestName, r.Attempt, r.Member)
+}
+
+// Manifest describes a delivery.
+type Manifest struct {
+	Parts []gang.OutputPart `json:"parts"`
+	// Warning says what was not stored.
+	Warning string `json:"warning,omitempty"`
+	// Incomplete is true if that includes a regular file.
+	Incomplete bool `json:"incomplete,omitempty"`
+	// Unflushed is true if the node restarted before the files were safely on its disk, so any may be cut short.
+	Unflushed bool `json:"unflushed,omitempty"`
+	// Deadline is when an upload that is under way must have reported again, in Unix milliseconds.
+	Deadline int64 `json:"deadline_ms,omitempty"`
+}
+
+// Read returns the manifest of a finished upload. The error wraps blob.ErrNotFound until then.
+func Read(ctx context.Context, from *blob.Store, r Ref) (Manifest, error) {
+	return readManifest(ctx, from, r.key())
+}
+
+func readManifest(ctx context.Context, from *blob.Store, key string) (Manifest, error) {
+	content, err := from.ReadRange(ctx, key, 0, maxManifestBytes)
+	if err != nil {
+		return Manifest{}, err
+	}
+	var m Manifest
+	if json.Unmarshal(content, &m) != nil {
+		return Manifest{Warning: "its files are missing, because " + key + " is damaged", Incomplete: true}, nil
+	}
+	return m, nil
+}
+
+// Output returns the member's output as the gang's record lists it, or nil.
+func (m Manifest) Output(r Ref) *gang.Output {
+	for _, p := range m.Parts {
+		if a := p.Artifact(); !p.Checkpoint && a.IsResultOf(r.Gang) {
+			o := gang.OutputOf(r.Member, a)
+			o.Warning = m.Warning
+			o.Incomplete = m.Incomplete
+			return &o
+		}
+	}
+	return nil
+}

@@ -1,0 +1,200 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+const parallelReads = 16
+
+// Reader finds the files of gangs.
+type Reader struct{ Store *blob.Store }
+
+// List returns the files of one attempt or, for 0, the gang's whole output.
+func (r Reader) List(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error) {
+	all, err := r.find(ctx, g)
+	if err != nil {
+		return gang.OutputListing{}, err
+	}
+	include := func(n int) bool { return n == attempt || attempt == 0 && g.InOutput(n) }
+	return all.listing(g, include), nil
+}
+
+// ListPartial returns the files of an attempt that did not succeed or, for 0, of the newest such attempt that has any.
+func (r Reader) ListPartial(ctx context.Context, g *gang.Record, attempt int) (gang.OutputListing, error) {
+	all, err := r.find(ctx, g)
+	if err != nil {
+		return gang.OutputListing{}, err
+	}
+	maps.DeleteFunc(all, func(ref Ref, _ Manifest) bool { return g.SucceededIn(ref.Attempt) })
+	if attempts := all.attempts(); attempt == 0 && len(attempts) > 0 {
+		attempt = attempts[0]
+	}
+	return all.listing(g, func(n int) bool { return n == attempt }), nil
+}
+
+// deliveries are those of one gang.
+type deliveries map[Ref]Manifest
+
+// find lists the store, because the record lacks the deliveries of keepers that were killed or cut off.
+// The record adds the results that keepers have stored themselves, and the uploads that have yet to begin.
+func (r Reader) find(ctx context.Context, g *gang.Record) (deliveries, error) {
+	all, err := r.readManifests(ctx, g.ID)
+	if err != nil {
+		return nil, err
+	}
+	addUnlessListed := func(attempt, member int, m Manifest) {
+		ref := Ref{g.ID, attempt, member}
+		if _, listed := all[ref]; !listed {
+			all[ref] = m
+		}
+	}
+	for _, o := range g.Outputs {
+		addUnlessListed(g.Attempt, o.Member, Manifest{Parts: []gang.OutputPart{o.Part(g.ID)}, Warning: o.Warning, Incomplete: o.Incomplete})
+	}
+	for _, p := range slices.Backward(g.Partial) { // of a member's two entries, the one with a key is the later
+		m := Manifest{Parts: []gang.OutputPart{p.OutputPart}, Warning: p.Warning}
+		if p.Key == "" {
+			m = Manifest{Deadline: p.Ended + progressTimeout.Milliseconds()}
+		}
+		addUnlessListed(p.Attempt, p.Member, m)
+	}
+	if g.SucceededIn(1) {
+		return all, nil
+	}
+	return all, r.addFinalParts(ctx, g, all)
+}
+
+func (r Reader) readManifests(ctx context.Context, id gang.ID) (deliveries, error) {
+	keys := make(map[Ref]string)
+	err := r.Store.Walk(ctx, manifestPrefix(id), func(o blob.Object) error {
+		ref := Ref{Gang: id}
+		_, err := fmt.Sscanf(path.Base(o.Key), manifestName, &ref.Attempt, &ref.Member)
+		if err == nil && (keys[ref] == "" || !strings.HasSuffix(o.Key, progressSuffix)) {
+			keys[ref] = o.Key
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	refs := slices.Collect(maps.Keys(keys))
+	manifests := make([]Manifest, len(refs))
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(parallelReads)
+	for i, ref := range refs {
+		reads.Go(func() (err error) {
+			manifests[i], err = readManifest(ctx, r.Store, keys[ref])
+			return err
+		})
+	}
+	if err := reads.Wait(); err != nil {
+		return nil, err
+	}
+	all := make(deliveries)
+	for i, ref := range refs {
+		all[ref] = manifests[i]
+	}
+	return all, nil
+}
+
+// addFinalParts adds the checkpoint directories of members that succeeded in an attempt that did not.
+func (r Reader) addFinalParts(ctx context.Context, g *gang.Record, all deliveries) error {
+	parts, err := checkpoint.UncommittedFinalParts(ctx, r.Store, g.ID)
+	for _, part := range parts {
+		ref := Ref{g.ID, part.Attempt, part.Member}
+		m := all[ref]
+		m.Parts = append(m.Parts, part)
+		all[ref] = m
+	}
+	return err
+}
+
+// sorted returns the newest attempt first, and its members in their order.
+func (all deliveries) sorted() []Ref {
+	return slices.SortedFunc(maps.Keys(all), func(a, b Ref) int {
+		return cmp.Or(cmp.Compare(b.Attempt, a.Attempt), cmp.Compare(a.Member, b.Member))
+	})
+}
+
+// attempts returns those that have files or should have, the newest first.
+func (all deliveries) attempts() []int {
+	var attempts []int
+	for _, ref := range all.sorted() {
+		if m := all[ref]; len(m.Parts) > 0 || m.Deadline != 0 || m.Warning != "" {
+			attempts = append(attempts, ref.Attempt)
+		}
+	}
+	return slices.Compact(attempts)
+}
+
+func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) gang.OutputListing {
+	out := gang.OutputListing{Attempts: all.attempts()}
+	included := slices.DeleteFunc(all.attempts(), func(n int) bool { return !include(n) })
+	if len(included) == 0 {
+		return out
+	}
+	out.Attempt = included[0]
+	if g.State == gang.Succeeded && include(g.Attempt) {
+		out.Attempt = g.Attempt
+	}
+	for _, ref := range all.sorted() {
+		if !include(ref.Attempt) {
+			continue
+		}
+		m := all[ref]
+		for _, part := range m.Parts {
+			out.Parts = append(out.Parts, place(part, ref, out.Attempt, g))
+		}
+		if m.Deadline > gang.Millis(time.Now()) {
+			out.UploadingUntil = max(out.UploadingUntil, m.Deadline)
+		} else if m.Deadline != 0 {
+			m.Warning = "files are missing, because its node has not finished uploading them; it may be down, busy or cut off from the blob store"
+			m.Incomplete = true
+		}
+		out.Incomplete = out.Incomplete || m.Incomplete
+		if m.Warning != "" {
+			out.Warnings = append(out.Warnings, describe(ref, out.Attempt)+": "+m.Warning)
+		}
+	}
+	return out
+}
+
+// place says where a part goes in an output whose newest attempt is given.
+func place(part gang.OutputPart, of Ref, newest int, g *gang.Record) gang.OutputPart {
+	part.Attempt = of.Attempt
+	part.Member = of.Member
+	part.Suffix = gang.MemberSuffix(of.Member)
+	part.Folder = ""
+	earlier := fmt.Sprintf(".attempt-%d", of.Attempt)
+	switch {
+	case part.Checkpoint && of.Attempt < newest:
+		part.Folder = gang.CheckpointFolder + earlier
+	case part.Checkpoint && g.SucceededIn(of.Attempt):
+		part.Folder = gang.CheckpointFolder
+	case of.Attempt < newest && of.Member == 0:
+		part.Suffix = earlier
+	case of.Attempt < newest:
+		part.Suffix = earlier + part.Suffix
+	}
+	return part
+}
+
+func describe(ref Ref, newest int) string {
+	if ref.Attempt < newest {
+		return fmt.Sprintf("member %d in attempt %d", ref.Member, ref.Attempt)
+	}
+	return fmt.Sprintf("member %d", ref.Member)
+}

@@ -1,0 +1,73 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/internal/store/pieces"
+)
+
+const (
+	// progressTimeout is how long readers wait for an upload after its last sign of life.
+	progressTimeout  = time.Minute
+	progressInterval = progressTimeout / 3
+)
+
+// PutArchive stores a listing as a tar archive among the results of a gang. Files that cannot be read are skipped.
+func PutArchive(ctx context.Context, to *blob.Store, of gang.ID, files *dirtar.Listing) (gang.Artifact, error) {
+	for {
+		a, err := pieces.Put(ctx, to, gang.ResultPrefix(of), func(w *pieces.Writer) error { return files.Pack(ctx, w) })
+		if !errors.Is(err, dirtar.ErrPackAgain) { // each round skips one more file
+			return a, err
+		}
+	}
+}
+
+// Upload is a delivery that is on its node.
+type Upload struct {
+	Ref
+	// Files is the output. Checkpoint has the files of the checkpoint directories, unless they are stored as a checkpoint.
+	Files, Checkpoint *dirtar.Listing
+	Unflushed         bool
+}
+
+// Put returns once the delivery is durable. Repeating it sends only what the store lacks.
+func (u Upload) Put(ctx context.Context, to *blob.Store) error {
+	m := Manifest{Unflushed: u.Unflushed}
+	var warnings []string
+	if u.Unflushed {
+		warnings = append(warnings, "its node restarted just after the attempt, so files may be cut short")
+	}
+	for _, files := range []*dirtar.Listing{u.Files, u.Checkpoint} {
+		if files.Empty() {
+			continue
+		}
+		a, err := PutArchive(ctx, to, u.Gang, files)
+		if err != nil {
+			return err
+		}
+		m.Parts = append(m.Parts, gang.OutputPart{Member: u.Member, Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes, Checkpoint: files == u.Checkpoint})
+		m.Incomplete = m.Incomplete || files.Incomplete()
+		if warning := files.Warning(); warning != "" {
+			warnings = append(warnings, warning)
+		}
+	}
+	m.Warning = strings.Join(warnings, "; ")
+	return to.Replace(ctx, u.key(), gang.Encode(m), "application/json")
+}
+
+// Announce tells readers to wait for a delivery, until ctx ends. It begins after a delay, which spares
+// a short upload the request: readers also wait for one that the gang's record expects.
+func Announce(ctx context.Context, to *blob.Store, r Ref, delay time.Duration) {
+	for retry.Sleep(ctx, delay) == nil {
+		m := Manifest{Deadline: gang.Millis(time.Now().Add(progressTimeout))}
+		_ = to.Replace(ctx, r.key()+progressSuffix, gang.Encode(m), "application/json") // the upload reports an outage
+		delay = progressInterval
+	}
+}

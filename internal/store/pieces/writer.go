@@ -1,0 +1,112 @@
+package pieces
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"hash"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+const (
+	// maxPieceBytes fits one request to S3.
+	maxPieceBytes = 8 << 20
+	// parallelPieces are uploaded at once. With the one that is being filled, they bound a Writer's memory.
+	parallelPieces = 4
+)
+
+var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+// Writer uploads an archive while it is written. A piece that the store already has is not sent again.
+type Writer struct {
+	ctx     context.Context
+	store   *blob.Store
+	prefix  string
+	uploads *errgroup.Group
+	// uploading ends when an upload has failed.
+	uploading context.Context
+
+	whole  hash.Hash
+	bytes  int64
+	pieces []*piece
+	buffer *bytes.Buffer
+	// cut is true if the next byte begins a new piece.
+	cut bool
+}
+
+// Put stores what write produces below a prefix that ends with '/', and returns once that is durable.
+// The artifact has the size and digest of the whole archive.
+func Put(ctx context.Context, to *blob.Store, prefix string, write func(*Writer) error) (gang.Artifact, error) {
+	w := &Writer{ctx: ctx, store: to, prefix: prefix, whole: sha256.New(), buffer: buffers.Get().(*bytes.Buffer)}
+	w.buffer.Reset()
+	w.uploads, w.uploading = errgroup.WithContext(ctx)
+	w.uploads.SetLimit(parallelPieces)
+	defer func() { buffers.Put(w.buffer) }()
+
+	writeErr := write(w)
+	if writeErr == nil && len(w.pieces) > 0 {
+		w.flush()
+	}
+	if err := w.uploads.Wait(); err != nil {
+		return gang.Artifact{}, err
+	}
+	if writeErr != nil {
+		return gang.Artifact{}, writeErr
+	}
+	if len(w.pieces) == 0 {
+		return to.PutContent(ctx, prefix, bytes.NewReader(w.buffer.Bytes()), ".tar", gang.DirectoryType)
+	}
+	return w.putList()
+}
+
+// Cut ends the current piece. Equal content between two cuts gives equal pieces.
+func (w *Writer) Cut() { w.cut = w.buffer.Len() > 0 }
+
+func (w *Writer) Write(p []byte) (int, error) {
+	if err := context.Cause(w.uploading); err != nil {
+		return 0, err
+	}
+	w.whole.Write(p)
+	w.bytes += int64(len(p))
+	for rest := p; len(rest) > 0; {
+		if w.cut || w.buffer.Len() == maxPieceBytes {
+			w.flush()
+		}
+		n := min(len(rest), maxPieceBytes-w.buffer.Len())
+		w.buffer.Write(rest[:n])
+		rest = rest[n:]
+	}
+	return len(p), nil
+}
+
+// flush starts the upload of the buffer, and waits if too many are under way.
+func (w *Writer) flush() {
+	full := w.buffer
+	p := &piece{Bytes: int64(full.Len())}
+	w.pieces = append(w.pieces, p)
+	w.uploads.Go(func() error {
+		defer buffers.Put(full)
+		a, err := w.store.PutContent(w.uploading, w.prefix, bytes.NewReader(full.Bytes()), pieceExtension, "application/octet-stream")
+		p.SHA256 = a.SHA256
+		return err
+	})
+	w.buffer = buffers.Get().(*bytes.Buffer)
+	w.buffer.Reset()
+	w.cut = false
+}
+
+func (w *Writer) putList() (gang.Artifact, error) {
+	var l list
+	for _, p := range w.pieces {
+		l.Pieces = append(l.Pieces, *p)
+	}
+	digest := hex.EncodeToString(w.whole.Sum(nil))
+	a := gang.Artifact{Key: w.prefix + digest + gang.PiecesExtension, SHA256: digest, Bytes: w.bytes, ContentType: gang.DirectoryType}
+	return a, w.store.Replace(w.ctx, a.Key, gang.Encode(l), "application/json")
+}

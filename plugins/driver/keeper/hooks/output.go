@@ -1,0 +1,27 @@
+package hooks
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/spool"
+)
+
+// Output registers the directories in which a run writes, so that its files are kept however
+// its run ends. It records what they already hold, so it must follow every hook that creates files.
+type Output struct{ launch.RunOnly }
+
+func (Output) PrepareRun(_ context.Context, d *launch.RunDraft) error {
+	if d.Lane.Resident() && d.Run.GetVideo() {
+		return nil // only its validated result may leave the node
+	}
+	dirs, err := d.OutputDirs()
+	if err == nil {
+		err = spool.Register(d.Lane.AllocDir, d.LaneDir, d.Run, dirs)
+	}
+	if err != nil {
+		return fmt.Errorf("register the output directories: %w", err)
+	}
+	return nil
+}

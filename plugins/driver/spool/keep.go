@@ -1,0 +1,150 @@
+package spool
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+// scanTimeout bounds how long the search for a directory's new files delays its lane. The uploader searches again.
+const scanTimeout = 200 * time.Millisecond
+
+// Outcome is how a run has ended.
+type Outcome struct {
+	Succeeded bool `json:"succeeded,omitempty"`
+	// Restarts is true if the gang is known to continue from its checkpoint, so that what this has need not be stored again.
+	Restarts bool `json:"restarts,omitempty"`
+	// Final stores the checkpoint directories as the final checkpoint. DiscardCheckpoint leaves them
+	// in the lane. With neither, their new files are stored like output.
+	Final             *checkpoint.FinalPlan `json:"final,omitempty"`
+	DiscardCheckpoint bool                  `json:"-"`
+}
+
+// Kept says what the node has to upload.
+type Kept struct{ Files, FinalPart bool }
+
+// KeepUnfinished is Keep for a run that has not succeeded.
+func KeepUnfinished(alloc allocdir.Dir, laneDir lane.Dir, restarts bool) (Kept, error) {
+	linksErr := ResolveLinks(alloc)
+	kept, err := Keep(alloc, laneDir, Outcome{Restarts: restarts})
+	return kept, errors.Join(err, linksErr)
+}
+
+// Keep moves the files of the registered run, if any, to the spool. It follows ResolveLinks, and needs no free disk space.
+func Keep(alloc allocdir.Dir, laneDir lane.Dir, outcome Outcome) (Kept, error) {
+	current := alloc.CurrentRun()
+	r, err := readRun(current)
+	if alloc == "" || errors.Is(err, fs.ErrNotExist) {
+		return Kept{}, nil
+	} else if err != nil {
+		return Kept{}, err
+	}
+
+	var errs []error
+	moved := false
+	for i, d := range r.Dirs {
+		isCheckpoint := d.Kind == taskdir.OfCheckpoint
+		to := filepath.Join(current, strconv.Itoa(i))
+		switch _, err := os.Lstat(to); {
+		case !d.Delivered() || isCheckpoint && outcome.DiscardCheckpoint:
+		case isCheckpoint && outcome.Final != nil || !unchanged(d):
+			errs = append(errs, move(d, to))
+			moved = true
+		case err == nil: // its keeper was killed during an earlier call
+			moved = true
+		}
+	}
+	if !moved && outcome.Final == nil {
+		return Kept{}, Unregister(alloc)
+	}
+
+	// Without the outcome, as on a full disk, the checkpoint directories are stored like output.
+	outcomePath := filepath.Join(current, outcomeName)
+	if os.WriteFile(outcomePath, gang.Encode(outcome), 0o600) != nil {
+		outcome.Final = nil
+		errs = append(errs, os.RemoveAll(outcomePath))
+	}
+	spool, err := open(alloc, laneDir)
+	errs = append(errs, err, alloc.MoveOut(current, entryPath(spool, laneDir)))
+	return Kept{Files: true, FinalPart: outcome.Final != nil}, errors.Join(errs...)
+}
+
+// unchanged reports whether a directory is known to have no output.
+func unchanged(d taskdir.OutputDir) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), scanTimeout)
+	defer cancel()
+	files := taskdir.ListOutput(ctx, []taskdir.OutputDir{d}, nil)
+	defer files.Close()
+	return files.Empty()
+}
+
+func move(d taskdir.OutputDir, to string) error {
+	var err error
+	if d.Kind == taskdir.OfLane || d.Name == "." {
+		err = moveAdditions(d, to)
+	} else {
+		err = moveEntry(d, ".", to, false)
+	}
+	if errors.Is(err, fs.ErrNotExist) { // the program has deleted it
+		return nil
+	}
+	return err
+}
+
+// moveAdditions moves what a program has added to a directory that must stay.
+func moveAdditions(d taskdir.OutputDir, to string) error {
+	root, err := taskdir.Open(d.Base, d.Name)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+
+	var errs []error
+	err = dirtar.Walk(root, func(name string, entry fs.DirEntry) (bool, error) {
+		existed := d.Baseline.Has(name)
+		switch {
+		case d.Baseline.Omits(root, name):
+		case entry.IsDir() && (existed || d.Baseline.ExcludesBelow(name)):
+			return true, nil
+		default:
+			target := filepath.Join(to, name)
+			errs = append(errs, os.MkdirAll(filepath.Dir(target), 0o700), moveEntry(d, name, target, existed))
+		}
+		return false, nil
+	})
+	return errors.Join(append(errs, err)...)
+}
+
+// moveEntry follows no link. With stays, a file also remains in the lane, whose next run may need it.
+func moveEntry(d taskdir.OutputDir, name, to string, stays bool) error {
+	name = filepath.Join(d.Name, name)
+	parent, err := allocdir.Open(d.Base, filepath.Dir(name))
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	at, base := int(parent.Fd()), filepath.Base(name)
+	if stays && unix.Linkat(at, base, unix.AT_FDCWD, to, 0) == nil {
+		return nil
+	}
+	err = unix.Renameat(at, base, unix.AT_FDCWD, to)
+	if errors.Is(err, unix.EACCES) && os.Geteuid() != 0 { // only root can move a read-only directory, or out of one
+		_ = parent.Chmod(0o700)
+		_ = unix.Fchmodat(at, base, 0o700, 0)
+		err = unix.Renameat(at, base, unix.AT_FDCWD, to)
+	}
+	return os.NewSyscallError("move "+name, err)
+}

@@ -1,0 +1,227 @@
+package spool
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+)
+
+// maxHops is Linux's limit on the links in one path.
+const maxHops = 40
+
+// ResolveLinks replaces each symbolic link that would dangle in the registered run's output with hard links to
+// its target, if that is in the lane. A link to a directory is followed only into a cache or a temporary directory:
+// any other is either delivered by itself, or was given to the program. The run's processes must have ended.
+func ResolveLinks(alloc allocdir.Dir) error {
+	r, err := readRun(alloc.CurrentRun())
+	if alloc == "" || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	var dirs laneDirs
+	for _, d := range r.Dirs {
+		if root, err := taskdir.Open(d.Base, d.Name); err == nil {
+			defer root.Close()
+			dirs = append(dirs, &openDir{d, root})
+		}
+	}
+	var errs []error
+	for _, d := range dirs {
+		if d.Delivered() {
+			errs = append(errs, dirs.resolveLinksIn(d))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+type openDir struct {
+	taskdir.OutputDir
+	root *os.Root
+}
+
+// laneDirs are all the directories that a link may lead to.
+type laneDirs []*openDir
+
+// place is an entry of such a directory.
+type place struct {
+	dir  *openDir
+	name string
+}
+
+func (p place) path() string { return filepath.Join(p.dir.Base, p.dir.Name, p.name) }
+
+func (dirs laneDirs) resolveLinksIn(d *openDir) error {
+	var links []place
+	// The upload reports a directory that cannot be read.
+	_ = dirtar.Walk(d.root, func(name string, entry fs.DirEntry) (bool, error) {
+		if entry.Type().IsRegular() || d.Baseline.Omits(d.root, name) {
+			return false, nil
+		}
+		if entry.Type() == fs.ModeSymlink {
+			links = append(links, place{d, name})
+		}
+		return true, nil
+	})
+	var errs []error
+	for _, link := range links {
+		errs = append(errs, dirs.resolve(link))
+	}
+	return errors.Join(errs...)
+}
+
+// resolve leaves a link as it is if it cannot or need not be followed. The upload then keeps or reports it.
+func (dirs laneDirs) resolve(link place) error {
+	target, left, found := dirs.follow(link)
+	if !found || target.dir.Baseline.Excludes(target.name) {
+		return nil
+	}
+	linkInfo, linkErr := link.dir.root.Lstat(link.name)
+	info, err := target.dir.root.Lstat(target.name)
+	if linkErr != nil || err != nil {
+		return nil
+	}
+	cached := target.dir.Kind == taskdir.Scratch || target.dir.Baseline.InCache(target.dir.root, target.name)
+	staysValid := !left && !cached && !target.dir.Baseline.Omits(target.dir.root, target.name)
+	isParent := strings.HasPrefix(link.path(), target.path()+"/")
+	if staysValid || isParent || info.IsDir() && !cached {
+		return nil
+	}
+	return replaceLink(link, target, owner(linkInfo))
+}
+
+// follow returns where a link leads, and whether the way there leaves the link's directory.
+func (dirs laneDirs) follow(link place) (at place, left, found bool) {
+	at = link
+	for range maxHops {
+		first, rest, isLink := firstLink(at)
+		if !isLink {
+			return at, left, true
+		}
+		target, err := at.dir.root.Readlink(first)
+		if err != nil {
+			break
+		}
+		if !filepath.IsAbs(target) {
+			target = filepath.Join(at.dir.Paths[0], filepath.Dir(first), target)
+		}
+		if at, found = dirs.locate(filepath.Join(target, rest), link.dir); !found {
+			break
+		}
+		left = left || at.dir != link.dir
+	}
+	return place{}, false, false
+}
+
+// firstLink splits a name at its first element that is a link.
+func firstLink(p place) (link, rest string, found bool) {
+	elements := strings.Split(p.name, "/")
+	for i := range elements {
+		link = filepath.Join(elements[:i+1]...)
+		if info, err := p.dir.root.Lstat(link); err == nil && info.Mode().Type() == fs.ModeSymlink {
+			return link, filepath.Join(elements[i+1:]...), true
+		}
+	}
+	return "", "", false
+}
+
+// locate finds an absolute path in the innermost directory that has it. Ranks see directories of their
+// own at the same path, so the link's own directory comes first.
+func (dirs laneDirs) locate(path string, own *openDir) (best place, found bool) {
+	longest := 0
+	for _, d := range append(laneDirs{own}, dirs...) {
+		for _, top := range d.Paths {
+			name, err := filepath.Rel(top, path)
+			if err != nil || !filepath.IsLocal(name) || len(top) <= longest {
+				continue
+			}
+			if _, err := d.root.Lstat(name); !errors.Is(err, fs.ErrNotExist) { // any other error is a link on the way
+				best = place{d, name}
+				longest = len(top)
+			}
+		}
+	}
+	return best, longest > 0
+}
+
+// replaceLink puts hard links to the target's files in the link's place.
+func replaceLink(link, target place, linkOwner int) error {
+	staged := place{link.dir, filepath.Join(filepath.Dir(link.name), ".gangd-"+rand.Text())}
+	linked, err := hardLink(target, staged, linkOwner)
+	if err == nil && linked {
+		err = link.dir.root.Remove(link.name)
+	}
+	if err == nil && linked {
+		return link.dir.root.Rename(staged.name, link.name)
+	}
+	return errors.Join(err, link.dir.root.RemoveAll(staged.name))
+}
+
+// hardLink links a file, or the regular files of a directory. It skips those of root unless the link was root's,
+// because the ranks may be unable to read them, and those of other file systems, such as volumes and secrets.
+func hardLink(from, to place, linkOwner int) (linked bool, err error) {
+	info, err := from.dir.root.Lstat(from.name)
+	if err != nil || owner(info) == 0 && linkOwner != 0 || from.dir.Baseline.Excludes(from.name) {
+		return false, err
+	}
+	if info.IsDir() {
+		return true, hardLinkDir(from, to, linkOwner)
+	}
+	if !info.Mode().IsRegular() {
+		return false, nil
+	}
+	source, err := from.dir.root.Open(filepath.Dir(from.name))
+	if err != nil {
+		return false, err
+	}
+	defer source.Close()
+	destination, err := to.dir.root.Open(filepath.Dir(to.name))
+	if err != nil {
+		return false, err
+	}
+	defer destination.Close()
+	err = unix.Linkat(int(source.Fd()), filepath.Base(from.name), int(destination.Fd()), filepath.Base(to.name), 0)
+	if errors.Is(err, unix.EXDEV) {
+		return false, nil
+	} else if err != nil {
+		return false, os.NewSyscallError("link "+from.name, err)
+	}
+	created, err := to.dir.root.Lstat(to.name)
+	if err == nil && !os.SameFile(info, created) {
+		err = fmt.Errorf("%s was replaced while it was linked", from.name)
+	}
+	return err == nil, err
+}
+
+func hardLinkDir(from, to place, linkOwner int) error {
+	entries, err := dirtar.ReadDir(from.dir.root, from.name)
+	if err != nil {
+		return err
+	}
+	if err := to.dir.root.Mkdir(to.name, 0o755); err != nil {
+		return err
+	}
+	if err := to.dir.root.Lchown(to.name, linkOwner, -1); err != nil { // a baseline omits what belongs to root
+		return err
+	}
+	for _, entry := range entries {
+		child := func(p place) place { return place{p.dir, filepath.Join(p.name, entry.Name())} }
+		if _, err := hardLink(child(from), child(to), linkOwner); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func owner(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }

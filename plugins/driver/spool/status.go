@@ -1,0 +1,44 @@
+package spool
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Deferred returns the directories whose upload has failed, the oldest first.
+func Deferred(stateDir string) (dirs []string) {
+	spool, _ := os.Readlink(Dir(stateDir))
+	entries, _ := os.ReadDir(spool) // there is none before the first run
+	for _, entry := range entries {
+		if strings.HasSuffix(entry.Name(), deferredSuffix) {
+			dirs = append(dirs, filepath.Join(spool, entry.Name()))
+		}
+	}
+	return dirs
+}
+
+// Pending reports whether any run awaits its first upload.
+func Pending(stateDir string) bool {
+	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", "*.json")) // the pattern is valid
+	runs = slices.DeleteFunc(runs, func(name string) bool { return strings.HasSuffix(filepath.Dir(name), deferredSuffix) })
+	return len(runs) > 0 && writable(stateDir)
+}
+
+// writable is false on a disk that has become read-only. Its runs cannot be deleted, and must not suspend scale-in.
+func writable(stateDir string) bool { return unix.Access(Dir(stateDir), unix.W_OK) == nil }
+
+// Failing reports whether a failed upload is younger than gang.UploadRetryPeriod. Call it after Pending, so as not to miss one that fails between the two.
+func Failing(stateDir string) bool {
+	return writable(stateDir) && slices.ContainsFunc(Deferred(stateDir), func(dir string) bool {
+		info, err := os.Stat(dir)
+		return err == nil && time.Since(info.ModTime()) <= gang.UploadRetryPeriod
+	})
+}

@@ -1,0 +1,44 @@
+package spool
+
+import (
+	"context"
+	"time"
+
+	"github.com/fsnotify/fsnotify"
+)
+
+// watcher waits for new entries in the spool, so that a short job's success does not wait for the next poll.
+type watcher struct {
+	events  *fsnotify.Watcher // nil if the user has no inotify instance left
+	watched string
+}
+
+func newWatcher() *watcher {
+	events, _ := fsnotify.NewWatcher()
+	return &watcher{events: events}
+}
+
+// wait returns when the directory has changed, or after a timeout.
+func (w *watcher) wait(ctx context.Context, dir string, timeout time.Duration) {
+	var changes <-chan fsnotify.Event
+	var failures <-chan error
+	if w.events != nil {
+		changes, failures = w.events.Events, w.events.Errors
+		if dir != w.watched && w.events.Add(dir) == nil {
+			w.watched = dir
+			return // it may have changed before that
+		}
+	}
+	select {
+	case <-changes:
+	case <-failures:
+	case <-time.After(timeout):
+	case <-ctx.Done():
+	}
+}
+
+func (w *watcher) close() {
+	if w.events != nil {
+		w.events.Close()
+	}
+}
