@@ -18,13 +18,14 @@ import (
 
 const leftoverSweepInterval = time.Minute
 
-// runLeftoverSweep purges the lane jobs that Nomad will not collect whenever this agent leads, until ctx ends.
+// runLeftoverSweep purges the jobs that Nomad will not collect whenever this agent leads, until ctx ends.
 func (a *agent) runLeftoverSweep(ctx context.Context, log hclog.Logger) error {
 	for retry.Sleep(ctx, leftoverSweepInterval) == nil {
 		if !a.loop.Leading() {
 			continue
 		}
 		found, err := findLeftovers(ctx, a.nomad, a.loop.Census)
+		err = errors.Join(err, a.nomad.PurgeEndedHolds(ctx, time.Now().Add(-leftoverSweepInterval)))
 		for _, f := range found {
 			if f.Job != "" {
 				log.Info("purging the stopped job of a lane whose node was disconnected", "job", f.Job)
@@ -32,7 +33,7 @@ func (a *agent) runLeftoverSweep(ctx context.Context, log hclog.Logger) error {
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			log.Warn("failed to purge stopped lane jobs; will retry", "error", err)
+			log.Warn("failed to purge stopped jobs; will retry", "error", err)
 		}
 	}
 	return ctx.Err()

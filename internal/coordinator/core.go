@@ -74,6 +74,7 @@ type Core struct {
 	blockedJobs   *blockedjobs.Tracker
 	warmups       *warmupAdapter
 	forecasts     *view.Forecasts
+	drains        *drainGuard
 
 	// restoredAt is when this term read its records.
 	restoredAt time.Time

@@ -32,6 +32,7 @@ func (c *Core) tick() {
 	c.checks.Run(c.launcher.startCheck, c.stopper.endQueued)
 	c.templates.ProbeDue()
 	c.results.RetryDue()
+	c.drains.holdNodes()
 	c.checkpoints.RetryListings()
 	c.checkpoints.RetryDeletions()
 	c.checkpoints.ExpireRetained(c.nodes.ClockError)

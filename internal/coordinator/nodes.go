@@ -34,6 +34,7 @@ func (c *Core) driverUp(in msg.DriverUp) {
 	c.nodes.DriverUp(nodes.Driver(in))
 	c.wakeHolders(in.UUIDs...)
 	c.uploadsReported(in)
+	c.drains.driverUp(in)
 	c.probes.DriverUp(in)
 	c.strays.Expect(in.LiveLanes)
 	if problem := cmp.Or(in.Disk.Problem, in.Problem); problem != "" {

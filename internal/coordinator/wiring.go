@@ -69,6 +69,8 @@ func (c *Core) createOwners() {
 	c.probes = checks.NewProbes(c.step, c.engine, c.nodes, c.health)
 	c.disks = checks.NewDisks(c.step, c.nodes)
 	c.checks = checks.NewRequired(c.step, c.engine, &c.lanes.Index, c.nodes, c.caches, c.templateNodes, cfg.RequiredCheck.Interval, c.gate, c.health)
+	c.drains = &drainGuard{step: c.step, nodes: c.nodes, lanes: &c.lanes.Index, uploading: make(map[string]*uploadingHost)}
+	c.lanes.PostponePurges(c.drains.keepsAllocation)
 	c.pools = autoscale.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index, c.templates, c.nodes, c.caches, c.templateNodes,
 		c.demand.nodeSets, c.strays.Occupies, c.checks.WithholdsAll)
 	c.reclaims = autoscale.NewReclaims(c.step, c.gangs, c.nodes, c.pools)

@@ -282,6 +282,8 @@ type Lane struct {
 	WritesVolume bool `json:"writes_volume,omitempty"`
 	// LocalHost is true if the keeper found no writable network file system on its host.
 	LocalHost bool `json:"local_host,omitempty"`
+	// DelaysDrain is true if it has closed, and its allocation keeps a drain waiting for the node's uploads.
+	DelaysDrain bool `json:"delays_drain,omitempty"`
 	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.
 	LostAfterMillis int64 `json:"lost_after_ms,omitempty"`
 	// Tenant pays for its GPUs since Held, in Unix milliseconds, until they are

@@ -3,6 +3,7 @@ package nomad
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -12,14 +13,14 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// HoldNode keeps the Autoscaler from selecting a node, with an allocation that ends with the node's uploads.
-// Unlike a batch job, a sysbatch job is not left pending if its node disappears, so Nomad collects it.
+// HoldNode makes the Autoscaler and a drain wait for a node, with an allocation that ends with the node's uploads.
+// It is a batch job, because Nomad's drainer does not notice the end of a sysbatch job.
 func (c *Client) HoldNode(ctx context.Context, node string) error {
 	task := api.NewTask("await", Driver).SetConfig(taskconfig.AwaitUploads, true).
 		Require(&api.Resources{CPU: new(1), MemoryMB: new(10)}).
 		SetLogConfig(&api.LogConfig{Disabled: new(true), MaxFiles: new(1), MaxFileSizeMB: new(1)})
 	job := &api.Job{
-		ID: new(taskconfig.HoldJobPrefix + node), Type: new(api.JobTypeSysbatch), NodePool: new(cmp.Or(c.pool, api.NodePoolAll)),
+		ID: new(taskconfig.HoldJobPrefix + node), Type: new(api.JobTypeBatch), NodePool: new(cmp.Or(c.pool, api.NodePoolAll)),
 		Meta:        map[string]string{"submitted": time.Now().Format(time.RFC3339Nano)}, // an unchanged job would not run again
 		Constraints: []*api.Constraint{api.NewConstraint("${node.unique.id}", "=", node)},
 		TaskGroups:  []*api.TaskGroup{api.NewTaskGroup("uploads", 1).RequireDisk(&api.EphemeralDisk{SizeMB: new(10)}).AddTask(task)},
@@ -30,6 +31,25 @@ func (c *Client) HoldNode(ctx context.Context, node string) error {
 		return fmt.Errorf("register job %s: %w", *job.ID, err)
 	}
 	return nil
+}
+
+// PurgeEndedHolds removes the jobs of HoldNode that were submitted before a time and are not running.
+// One whose node has disappeared would stay pending forever.
+func (c *Client) PurgeEndedHolds(ctx context.Context, before time.Time) error {
+	var ended []string
+	_, err := pages(ctx, api.QueryOptions{Prefix: taskconfig.HoldJobPrefix}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+		stubs, meta, err := c.api.Jobs().List(opts)
+		for _, stub := range stubs {
+			if stub.Status != "running" && stub.SubmitTime < before.UnixNano() {
+				ended = append(ended, stub.ID)
+			}
+		}
+		return meta, err
+	})
+	for _, job := range ended {
+		err = errors.Join(err, c.deregister(ctx, job, true))
+	}
+	return err
 }
 
 // isStoppedHold reports whether an allocation of HoldNode must be replaced. The Autoscaler ignores it.

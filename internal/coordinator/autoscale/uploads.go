@@ -17,10 +17,10 @@ import (
 // and after a lane was interrupted, whose processes must end first.
 const spooledWait, interruptedWait = 3 * time.Second, gang.MaxKillTimeout + 10*time.Second
 
-// OutputSpooled suspends scale-in for a lane whose keeper has reported partial output.
+// OutputSpooled suspends scale-in for a lane whose keeper has left files to its node.
 func (a *Autoscaler) OutputSpooled(l *lanes.Lane) { a.expectUpload(l.Node(), spooledWait) }
 
-// LaneInterrupted suspends scale-in for a lane that ends without its keeper's report, and so may leave partial output.
+// LaneInterrupted suspends scale-in for a lane that ends without its keeper's report, and so may leave files.
 func (a *Autoscaler) LaneInterrupted(l *lanes.Lane) {
 	if g := a.gangs.Get(l.Gang()); g != nil && g.Spec().Video == "" && l.Allocation() != "" && l.State() != gang.LaneClosed {
 		a.expectUpload(l.Node(), interruptedWait)
@@ -59,7 +59,7 @@ func (a *Autoscaler) uploadConditions() (out []gang.Condition) {
 		if pool := a.PoolOf(id); pool != nil && a.nodes.Observe(id).UploadsFailing {
 			out = append(out, gang.Condition{
 				Where:   a.nodes.Name(id),
-				Problem: fmt.Sprintf("it failed to upload partial output or logs, so pool %s keeps it for up to %.0f hours", pool.Name, gang.UploadRetryPeriod.Hours()),
+				Problem: fmt.Sprintf("it failed to upload gangs' files or logs, so pool %s keeps it for up to %.0f hours", pool.Name, gang.UploadRetryPeriod.Hours()),
 				Remedy:  "restore its access to the blob store, or give them up by deleting .gangd-partial-output/*.deferred in its alloc_dir",
 			})
 		}

@@ -179,6 +179,13 @@ func (p *Pool) TakeVariableTimeout(l *Lane) bool {
 
 // Purge removes a lane's jobs from Nomad, unless that is in progress or done.
 func (p *Pool) Purge(l *Lane) {
+	if l.purge == PurgeNone && p.delaysDrain(l) {
+		l.purgeAt = p.step.Now()
+		if !l.rec.DelaysDrain {
+			p.edit(l).DelaysDrain = true
+		}
+		return
+	}
 	if l.purge == PurgeNone {
 		l.purge = PurgeInFlight
 		p.step.Act(msg.PurgeLane{Lane: l.rec.ID, Job: l.rec.Job})
@@ -193,6 +200,16 @@ func (p *Pool) Purged(l *Lane, err error) {
 		p.step.Note("failed to purge lane jobs; will retry", "lane", l.rec.ID, "job", l.rec.Job, "error", err)
 	}
 }
+
+// PostponePurges sets the test for closed lanes whose allocations must keep running.
+func (p *Pool) PostponePurges(keepsAllocation func(*Lane) bool) { p.keepsAllocation = keepsAllocation }
+
+func (p *Pool) delaysDrain(l *Lane) bool {
+	return l.rec.State == gang.LaneClosed && !l.terminal && p.keepsAllocation != nil && p.keepsAllocation(l)
+}
+
+// DelaysDrain reports whether the lane's purge was postponed for its node's uploads.
+func (l *Lane) DelaysDrain() bool { return l.rec.DelaysDrain }
 
 // PurgeAgain removes jobs that appear after a purge, which a deposed leader may have registered.
 // A redundant purge is harmless, so the event may be stale.

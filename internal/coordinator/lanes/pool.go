@@ -59,6 +59,8 @@ type Pool struct {
 	caches      *caches.Caches
 	ledger      *ledger.Ledger
 	hourlyPrice func(node string) float64
+	// keepsAllocation may be nil.
+	keepsAllocation func(*Lane) bool
 	// queue and inFlight pace the lanes that are opening.
 	queue    []queuedLane // by tier priority, then arrival
 	inFlight []submittedLane

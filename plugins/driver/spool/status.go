@@ -42,3 +42,9 @@ func Failing(stateDir string) bool {
 		return err == nil && time.Since(info.ModTime()) <= gang.UploadRetryPeriod
 	})
 }
+
+// HasRuns reports whether the files of any run have yet to be uploaded.
+func HasRuns(stateDir string) bool {
+	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", runName)) // the pattern is valid
+	return len(runs) > 0 && writable(stateDir)
+}

@@ -41,6 +41,9 @@ func (d *Driver) WaitTask(ctx context.Context, id string) (plugin.ExitResult, er
 		return plugin.ExitResult{}, err
 	}
 	d.reportExit(ctx, t)
+	if err := d.outlastUploads(ctx, t); err != nil {
+		return plugin.ExitResult{}, err
+	}
 	return exitResult(exit), nil
 }
 
@@ -58,6 +61,7 @@ func (d *Driver) StopTask(ctx context.Context, id string, timeout time.Duration,
 	if err != nil {
 		return err
 	}
+	t.stopRequested.Store(true)
 	if err := t.stop(ctx, timeout, signal); err != nil {
 		return fmt.Errorf("stop task %s: %w", id, err)
 	}

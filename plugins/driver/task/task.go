@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -43,6 +44,9 @@ type task struct {
 	startedAt         time.Time
 	forget            context.CancelFunc // ends follow
 	stopReason        string             // empty if it is Nomad that stops it
+
+	// stopRequested is true once Nomad has asked to stop it.
+	stopRequested atomic.Bool
 
 	mu   sync.Mutex
 	lost *lane.Exit // once the keeper is known to be gone without a word

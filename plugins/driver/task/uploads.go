@@ -18,6 +18,20 @@ const uploadPoll = time.Second
 
 func hasUploads(stateDir string) bool { return spool.Pending(stateDir) || spool.Failing(stateDir) }
 
+// lingerPoll is how soon a closed lane's task ends after the node's uploads, or after Nomad has stopped it.
+const lingerPoll = 50 * time.Millisecond
+
+// outlastUploads keeps the task of a closed lane running while the node has uploads, so that a drain waits
+// for them. On any other node, the leader stops the lane's job at once, which frees its GPUs in Nomad.
+func (d *Driver) outlastUploads(ctx context.Context, t *task) error {
+	for !t.stopRequested.Load() && spool.HasRuns(d.node().StateDir) {
+		if err := retry.Sleep(ctx, lingerPoll); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // reportUploads keeps taskconfig.UploadingAttribute current until ctx ends. Unchanged fingerprints are not sent.
 // Each change makes Nomad evaluate all jobs of the node, so it stays true while lanes run.
 func (d *Driver) reportUploads(ctx context.Context, fingerprint plugin.Fingerprint, report func(plugin.Fingerprint)) error {

@@ -1,0 +1,69 @@
+package coordinator
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/step"
+)
+
+// holdAfter spares Nomad a job for a short upload.
+const holdAfter = time.Second
+
+// drainGuard makes a drain wait for a node's uploads. Nomad waits only for allocations, and places none
+// on a node that is draining, so a node with uploads must already have one:
+//
+//   - The driver plugin keeps a closed lane's allocation running until the uploads end. The guard
+//     postpones the purge that would stop it, if the node is draining.
+//   - A node that has uploads and no lane gets a job that ends with them.
+type drainGuard struct {
+	step  *step.Step
+	nodes *nodes.Registry
+	lanes *lanes.Index
+	// uploading has the hosts with uploads, by their first GPU.
+	uploading map[string]*uploadingHost
+}
+
+type uploadingHost struct {
+	uuids []string
+	since time.Time
+	held  bool
+}
+
+// driverUp follows a host's uploads.
+func (d *drainGuard) driverUp(in msg.DriverUp) {
+	if len(in.UUIDs) == 0 {
+		return
+	}
+	switch key := in.UUIDs[0]; {
+	case len(in.Uploads) == 0:
+		delete(d.uploading, key)
+	case d.uploading[key] == nil:
+		d.uploading[key] = &uploadingHost{uuids: in.UUIDs, since: d.step.Now()}
+	}
+}
+
+// holdNodes gives the job to the nodes that need it.
+func (d *drainGuard) holdNodes() {
+	for _, key := range step.SortedKeys(d.uploading) {
+		h := d.uploading[key]
+		if h.held || d.step.Now().Sub(h.since) < holdAfter || len(d.lanes.Holding(h.uuids)) > 0 {
+			continue
+		}
+		if node, _, _ := d.nodes.Locate(key); d.nodes.Observe(node).Eligible {
+			h.held = true
+			d.step.Act(msg.HoldNode{Node: node})
+		}
+	}
+}
+
+// keepsAllocation reports whether a closed lane's allocation must stay for now.
+func (d *drainGuard) keepsAllocation(l *lanes.Lane) bool {
+	if l.DelaysDrain() && !d.step.Deciding() { // its node has yet to report to this leader
+		return true
+	}
+	o := d.nodes.Observe(l.Node())
+	return l.Allocation() != "" && o.Draining && (o.Uploading || o.UploadsFailing)
+}
