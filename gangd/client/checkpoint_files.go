@@ -26,7 +26,7 @@ type FinalCheckpoint struct {
 	GPUs          int   `json:"gpus" jsonschema:"Size of the gang in that attempt"`
 	At            int64 `json:"at" jsonschema:"When it was committed, in Unix milliseconds"`
 	Bytes         int64 `json:"bytes,omitempty" jsonschema:"Total size of its files in bytes"`
-	RetainedUntil int64 `json:"retained_until_ms,omitempty" jsonschema:"When it expires, in Unix milliseconds; absent if it is kept as long as output"`
+	RetainedUntil int64 `json:"retained_until_ms,omitempty" jsonschema:"When it expires, in Unix milliseconds; absent if it is kept as long as the gang"`
 	Shared        bool  `json:"shared,omitempty" jsonschema:"It is in the template's checkpoint_dir, and cannot be downloaded"`
 }
 

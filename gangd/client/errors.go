@@ -42,7 +42,7 @@ const (
 	CodeRateLimitExceeded    = "rate_limit_exceeded"    // see Error.RetryAfter
 	CodeInsufficientQuota    = "insufficient_quota"     // the daily budget is used up
 	CodeIdempotencyKeyReused = "idempotency_key_reused" // the key belongs to another request
-	CodeNotCompleted         = "not_completed"          // only completed videos can be remixed, and only finished gangs rerun
+	CodeNotCompleted         = "not_completed"          // only completed videos can be remixed, and only finished gangs rerun or deleted
 	CodeNotImplemented       = "not_implemented"        // a route of OpenAI's API that gangd lacks
 	CodeExpired              = "expired"                // the file has been deleted
 )

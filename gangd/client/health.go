@@ -34,7 +34,7 @@ type Finding struct {
 	Advice      string `json:"do" jsonschema:"Recommended action"`
 	Repaired    string `json:"mended,omitempty" jsonschema:"Repair that was applied"`
 	Job         string `json:"job,omitempty" jsonschema:"Orphaned Nomad job"`
-	Checkpoints string `json:"checkpoints,omitempty" jsonschema:"Finished gang whose checkpoints remain"`
+	Checkpoints string `json:"checkpoints,omitempty" jsonschema:"Set only by releases up to 0.5: a finished gang whose checkpoints remain"`
 	Lane        string `json:"lane,omitempty" jsonschema:"Lane whose Nomad job is missing"`
 }
 

@@ -25,7 +25,7 @@ func (c *Client) Pause(ctx context.Context, id string, r StopRequest) (Gang, err
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/pause", r)
 }
 
-// SaveAndCancel is like Pause, but cancels the gang and retains its checkpoints.
+// SaveAndCancel is like Pause, but cancels the gang.
 func (c *Client) SaveAndCancel(ctx context.Context, id string, r StopRequest) (Gang, error) {
 	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/save-and-cancel", r)
 }

@@ -29,7 +29,7 @@ type Gang struct {
 	Times             Times             `json:"times,omitzero" jsonschema:"Start phases of the latest attempt"`
 	Checkpoints       []SavedCheckpoint `json:"saved,omitempty" jsonschema:"Committed checkpoints, newest first"`
 	HasCheckpointData bool              `json:"saves,omitempty" jsonschema:"The blob store may hold checkpoint data of this gang"`
-	RetainedUntil     int64             `json:"retained_until_ms,omitempty" jsonschema:"When the checkpoints of an ended gang expire, in Unix milliseconds"`
+	RetainedUntil     int64             `json:"retained_until_ms,omitempty" jsonschema:"When the checkpoints of an ended gang expire, in Unix milliseconds; absent if they are kept as long as the gang"`
 	FinalCheckpoint   *FinalCheckpoint  `json:"final_checkpoint,omitempty" jsonschema:"Set if the gang has succeeded, and left files in its checkpoint directory"`
 	CheckpointError   string            `json:"checkpoint_error,omitempty" jsonschema:"Why the latest save or restore failed, or why there is no checkpoint yet"`
 	CheckpointWarning string            `json:"checkpoint_warning,omitempty" jsonschema:"Why a resume may be incomplete although saves succeed"`

@@ -89,7 +89,7 @@ type CheckpointRequest struct {
 	Restore Duration `json:"restore,omitempty" jsonschema:"Expected time to resume from a checkpoint"`
 
 	StallTimeout Duration  `json:"stall_timeout,omitempty" jsonschema:"How long a save or download may make no progress; at least 15s. Default: 2m"`
-	Retain       *Duration `json:"retain,omitempty" jsonschema:"How long checkpoints outlive the gang; at most 720h. Default: as long as output after a success, 24h after a failure, none after a plain cancel"`
+	Retain       *Duration `json:"retain,omitempty" jsonschema:"How long checkpoints outlive the gang; at most 720h. Default: until the gang is deleted"`
 	ResumeFrom   string    `json:"resume_from,omitempty" jsonschema:"ID of an ended gang of the same tenant whose retained checkpoint to start from"`
 
 	// These override the settings of a template with protocol "none".

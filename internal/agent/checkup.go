@@ -24,7 +24,6 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/store/blob"
-	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/consul"
 	"github.com/gangd/gangd/internal/video"
 	"github.com/gangd/gangd/internal/video/media"
@@ -141,7 +140,7 @@ func (c *checkup) look(ctx context.Context) {
 		c.noteMissingRecords()
 		return
 	}
-	c.facts.Leads, c.facts.Gangs, c.facts.Known = true, after.Gangs, make(map[gang.LaneID]bool)
+	c.facts.Leads, c.facts.Known = true, make(map[gang.LaneID]bool)
 	c.facts.Conditions = append(c.facts.Conditions, after.Conditions...)
 	states := make(map[gang.LaneID]gang.LaneState)
 	for _, l := range before.Lanes {
@@ -301,7 +300,6 @@ func (c *checkup) lookAtBlobs(ctx context.Context, census *coordinator.Census) {
 			out.Missing[id] = result.Key
 		}
 	}
-	out.Checkpoints, out.Err = gangsWithIntermediateCheckpoints(ctx, c.blobs)
 }
 
 // probeBlobs writes an object, reads it and removes it.
@@ -336,8 +334,6 @@ func (c *checkup) mend(ctx context.Context, f *doctor.Finding) {
 		done, err = "purged", c.nomad.PurgeLeftover(ctx, f.Job)
 	case f.Job != "":
 		done, err = "purged", c.nomad.PurgeLane(ctx, f.Job)
-	case f.Checkpoints != "":
-		done, err = "removed", checkpoint.Drop(ctx, c.blobs, f.Checkpoints)
 	case f.Lane != "":
 		done = "the leader is closing the lane"
 		if !c.loop.Observe(msg.LaneJobRemoved{Lane: f.Lane}) {

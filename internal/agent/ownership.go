@@ -47,7 +47,7 @@ func (c *checkup) noteOwnership(census *coordinator.Census) {
 	})
 }
 
-// confirmOrphans lists jobs and checkpoints again if some have no record. A record is created before
+// confirmOrphans lists jobs again if some have no record. A record is created before
 // them and deleted after them, so only those that exist before and after the census are orphans.
 func (c *checkup) confirmOrphans(ctx context.Context) {
 	f := &c.facts
@@ -59,12 +59,6 @@ func (c *checkup) confirmOrphans(ctx context.Context) {
 				delete(f.Nomad.Jobs, id)
 			}
 		}
-	}
-	suspects := slices.DeleteFunc(f.Blob.Checkpoints, func(id gang.ID) bool { return f.Gangs[id] })
-	if f.Blob.Checkpoints = nil; len(suspects) > 0 {
-		stored, err := gangsWithIntermediateCheckpoints(ctx, c.blobs)
-		c.noteUnconfirmed("blob", "checkpoints", err)
-		f.Blob.Checkpoints = slices.DeleteFunc(suspects, func(id gang.ID) bool { return !slices.Contains(stored, id) })
 	}
 }
 

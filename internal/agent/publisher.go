@@ -32,11 +32,7 @@ func (p publisher) Publish(ctx context.Context, key string, m msg.Manifest) (msg
 		}
 		m.Final = final
 	}
-	published, err := p.writeManifest(ctx, key, m)
-	if err == nil && published.Final != nil {
-		err = checkpoint.KeepFinal(ctx, p.store, m.Gang, published.Final.Until)
-	}
-	return published, err
+	return p.writeManifest(ctx, key, m)
 }
 
 // writeManifest returns m, or the manifest that the gang already has.

@@ -32,6 +32,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/consul"
+	"github.com/gangd/gangd/internal/store/lifetime"
 	"github.com/gangd/gangd/internal/store/partial"
 	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/internal/ui"
@@ -99,8 +100,6 @@ func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lan
 	})
 	group.Go(func() error { return a.http.Serve(a.storeMonitor.FailFast(ctx), httpListener) })
 	group.Go(func() error { return a.followLeader(ctx) })
-	group.Go(func() error { return a.runCheckpointSweep(ctx, log.Named("checkpoints")) })
-	group.Go(func() error { return a.runExpiry(ctx, log.Named("expiry")) })
 	group.Go(func() error { return a.runLeftoverSweep(ctx, log.Named("nomad")) })
 	group.Go(func() error { return a.runHealthChecks(ctx, log.Named("health_check")) })
 	group.Go(func() error { return a.reloader.run(ctx, opts.Reload, opts.LoadConfig) })
@@ -206,6 +205,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	}
 	models := a.addModelRegistry(&loop, log.Named("registry"))
 	a.addIndexers(&loop, log.Named("archive"))
+	runs := a.addLifetimes(&loop, log.Named("lifetime"))
 	leadHandles(&loop, handles)
 	a.loop = leader.NewLoop(loop)
 	registry.MustRegister(a.collectors()...)
@@ -215,8 +215,8 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	options := api.Options{
 		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
 		Doctor: a.checkUp, Failing: a.failing, InFlight: cfg.Limits.SubmissionsInFlight,
-		Logs:    ranklog.Reader{Store: a.blobs, Retention: a.cfg.Retention.Logs},
-		Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models,
+		Logs:    ranklog.Reader{Store: a.blobs, Retention: logRetention(cfg.Retention)},
+		Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models, Runs: runs,
 		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs}, History: historyPort{&archive.Archive{Store: a.blobs}, a.loop},
 		Gate: a.guards.httpGate, Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(), Execs: execPort{a.link},
 		Checkpoints: checkpoint.Reader{Store: a.blobs, SharedDir: a.nomad.CheckpointDir}, PartialOutputs: partial.Reader{Store: a.blobs},
@@ -253,7 +253,7 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 		Nodes:       nodesPort{agent: a, server: a.link},
 		Blobs:       publisher{a.blobs},
 		Saved:       checkpoints{a.blobs},
-		Archive:     &archive.Archive{Store: a.blobs, Results: cfg.Retention.Artifacts},
+		Archive:     lifetime.Archive{Archive: &archive.Archive{Store: a.blobs}},
 		Log:         log,
 		Metrics:     leader.NewMetrics(),
 		MaxRequests: cfg.Limits.SubmissionsInFlight,

@@ -118,7 +118,7 @@ func expectedObjects(gangs []consul.KV) (keys []string) {
 		case err != nil: // the leader reports it
 		case r.Artifact != nil || len(r.Outputs) > 0:
 			keys = append(keys, gang.ResultPrefix(r.ID))
-		case len(r.Saved) > 0 || r.Final != nil && r.Final.Until == 0:
+		case len(r.Checkpoints()) > 0 && r.CheckpointsUntil() == 0:
 			keys = append(keys, "checkpoints/"+string(r.ID))
 		}
 	}

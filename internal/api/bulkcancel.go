@@ -22,13 +22,8 @@ func (s *Server) cancelMany(w http.ResponseWriter, r *http.Request) error {
 	if err := rest.ReadJSON(r, &body, `{"ids": ["ID", ...]}`); err != nil {
 		return err
 	}
-	if len(body.IDs) == 0 || len(body.IDs) > client.MaxCancelIDs {
-		return rest.Invalid("ids", "ids must list 1 to %d gangs, got %d", client.MaxCancelIDs, len(body.IDs))
-	}
-	for _, id := range body.IDs {
-		if _, err := gang.ParseID(id); err != nil {
-			return rest.Invalid("ids", "%v", err)
-		}
+	if err := checkIDs(body.IDs, client.MaxCancelIDs); err != nil {
+		return err
 	}
 	results, queue := make([]client.CancelResult, len(body.IDs)), s.queue(r)
 	group, ctx := errgroup.WithContext(r.Context())
@@ -69,4 +64,17 @@ func cancelOne(ctx context.Context, queue Queue, id string) (client.CancelResult
 		return client.CancelResult{ID: id, Code: p.Code, Error: p.Message}, nil
 	}
 	return client.CancelResult{}, err
+}
+
+// checkIDs validates the gangs that a request's body lists.
+func checkIDs(ids []string, limit int) error {
+	if len(ids) == 0 || len(ids) > limit {
+		return rest.Invalid("ids", "ids must list 1 to %d gangs, got %d", limit, len(ids))
+	}
+	for _, id := range ids {
+		if _, err := gang.ParseID(id); err != nil {
+			return rest.Invalid("ids", "%v", err)
+		}
+	}
+	return nil
 }

@@ -43,7 +43,7 @@ func (s *Server) listCheckpoint(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	// The record of a stopped gang can lack its last save.
-	if g.Unlisted != 0 && g.State != gang.Running && keepsCheckpoints(g) {
+	if g.Unlisted != 0 && g.State != gang.Running && g.Final == nil && !g.CheckpointsExpired(time.Now()) {
 		return fmt.Errorf("the checkpoints of %s have not been listed yet: retry, or check the blob store: %w", g.ID, gang.ErrNotNow)
 	}
 	if err := checkDownloadable(g, time.Now()); err != nil {
@@ -78,22 +78,16 @@ func (s *Server) checkpointContent(w http.ResponseWriter, r *http.Request) error
 	return nil
 }
 
-func keepsCheckpoints(g gang.Status) bool { return !g.State.Terminal() || g.RetainedUntil != 0 }
-
 func checkDownloadable(g gang.Status, now time.Time) error {
 	makesVideo := func(id gang.ID) bool { _, makes := video.OfGang(id); return makes }
 	var why string
 	switch {
 	case makesVideo(g.ID) || slices.ContainsFunc(g.Saved, func(s gang.Saved) bool { return makesVideo(s.FromGang) }):
 		why = "it belongs to a video" // and would bypass moderation
-	case g.Final.Available(now):
-		return nil
-	case g.Final != nil:
-		why = "its final checkpoint has expired (retain)"
-	case !keepsCheckpoints(g):
-		why = fmt.Sprintf("the gang has ended (%s), and none is retained", g.State)
-	case g.Newest() == nil:
-		why = "none has been committed"
+	case g.CheckpointsExpired(now):
+		why = "it has expired (retain)"
+	case len(g.Checkpoints()) == 0:
+		why = "the gang has none"
 	default:
 		return nil
 	}

@@ -87,6 +87,6 @@ func ReportView(r doctor.Report) client.Report {
 func findingView(f doctor.Finding) client.Finding {
 	return client.Finding{
 		Where: f.Where, Problem: f.Problem, Advice: f.Do, Repaired: f.Mended,
-		Job: f.Job, Checkpoints: string(f.Checkpoints), Lane: string(f.Lane),
+		Job: f.Job, Lane: string(f.Lane),
 	}
 }

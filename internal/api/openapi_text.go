@@ -11,12 +11,15 @@ var overview string
 var routeDetails = map[string]string{
 	"submitGangs": "The body is a gang file in HCL, or one or more gangs in JSON. The response is sent once the submission is durable.",
 	"listGangs":   "All filters must match. Listed gangs omit `spec` and `attempts`.",
-	"getGang":     "A finished gang is available until `retention.gangs` expires it.",
-	"cancelGangs": "The request is not atomic, so even after a 429 some of the gangs may be cancelled.",
-	"cancelGang":  "A gang that has succeeded or failed gets 409.",
-	"holdGang":    "Repeating the request has no effect. A gang that is not pending gets 409 `not_waiting`.",
-	"releaseGang": "Repeating the request has no effect. A tenant that releases an operator's hold gets 403.",
-	"followGang":  "Reconnect if the stream ends without `done`.",
+	"getGang":     "A finished gang is available until it is deleted or expires.",
+	"deleteGangs": "The record, logs, output and checkpoints go at once. A checkpoint that another gang may resume from, and uploads that " +
+		"another gang uses or that are still valid, go when that ends. An ID may also name files whose record has expired.",
+	"getStorageUsage": "It counts logs, output, checkpoints and uploads, but no videos. A tenant token sees only its own tenant.",
+	"cancelGangs":     "The request is not atomic, so even after a 429 some of the gangs may be cancelled.",
+	"cancelGang":      "A gang that has succeeded or failed gets 409.",
+	"holdGang":        "Repeating the request has no effect. A gang that is not pending gets 409 `not_waiting`.",
+	"releaseGang":     "Repeating the request has no effect. A tenant that releases an operator's hold gets 403.",
+	"followGang":      "Reconnect if the stream ends without `done`.",
 	"getLogs": "Repeat the request with the returned `cursor` while `more` is true. To follow a gang, poll once a second until `complete` is true. " +
 		"A cursor stays valid across a failover.",
 	"execCommand": "Messages are JSON, with data in base64. The client sends `{\"stdin\": DATA}`, `{\"close_stdin\": true}` and " +
@@ -35,9 +38,9 @@ var routeDetails = map[string]string{
 
 	"pauseGang": "The response is sent once the request is durable. The gang has `pending_stop` until it has stopped or the request has timed out, " +
 		"and then `stop_error` if there was no last save. A release withdraws the request. A video's gang gets 422, and so does a running gang without a `checkpoint` block, unless `force` is set.",
-	"saveAndCancelGang": "It proceeds like a pause, but a release does not withdraw it. A gang that cannot retain checkpoints gets 422.",
+	"saveAndCancelGang": "It proceeds like a pause, but a release does not withdraw it. A gang that keeps no checkpoints gets 422.",
 
-	"listCheckpointFiles": "The gang must be active, or its checkpoint retained. After a success, it is the final checkpoint. " +
+	"listCheckpointFiles": "After a success, it is the final checkpoint. " +
 		"The code is `no_artifact` if there is no checkpoint, or if it belongs to a video, " +
 		"was saved through the runner protocol, or is in a `checkpoint_dir`.",
 	"getCheckpointFile": "Verify the content against the listed `sha256`. After two newer checkpoints, a file that has changed gets `no_artifact`. " +

@@ -139,6 +139,7 @@ type Server struct {
 	logs         Logs
 	uploads      Uploads
 	arrays       Arrays
+	runs         Runs
 	log          hclog.Logger
 	levels       []string
 	doctor       Doctor
@@ -192,6 +193,7 @@ type Options struct {
 	Logs      Logs
 	Uploads   Uploads
 	Arrays    Arrays
+	Runs      Runs
 	Models    ModelRegistry
 	Reports   Reports
 	Archive   Archive
@@ -234,6 +236,7 @@ func New(o Options) (*Server, error) {
 		logs:      o.Logs,
 		uploads:   o.Uploads,
 		arrays:    o.Arrays,
+		runs:      o.Runs,
 		log:       o.Log,
 		levels:    o.Levels,
 		doctor:    o.Doctor,

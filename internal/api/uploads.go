@@ -28,6 +28,8 @@ type Uploads interface {
 	Put(ctx context.Context, now time.Time, owner string, content io.Reader) (gang.Artifact, error)
 	// Available returns the files that the owner can name, by SHA-256.
 	Available(ctx context.Context, now time.Time, owner string) (map[string]gang.Artifact, error)
+	// Exists reports whether the file at a key is still stored.
+	Exists(ctx context.Context, key string) (bool, error)
 }
 
 // upload needs only the blob store, so every agent serves it.
@@ -85,6 +87,7 @@ func (b *uploadBody) Read(p []byte) (int, error) {
 }
 
 // bindUploads replaces the digests in the gangs' files and projects with the uploads of some owners.
+// A rerun keeps the files of its original, which alone can have keys here.
 func (s *Server) bindUploads(r *http.Request, specs []gang.Spec, owners []string) (err error) {
 	available := sync.OnceValues(func() (map[string]gang.Artifact, error) {
 		all := make(map[string]gang.Artifact)
@@ -102,6 +105,15 @@ func (s *Server) bindUploads(r *http.Request, specs []gang.Spec, owners []string
 			continue
 		}
 		bind := func(a gang.Artifact, field, name string) (gang.Artifact, error) {
+			if a.Key != "" {
+				kept, err := s.uploads.Exists(r.Context(), a.Key)
+				if err != nil {
+					return a, storeProblem("find an upload", err)
+				}
+				if kept {
+					return a, nil
+				}
+			}
 			uploads, err := available()
 			if err != nil {
 				return a, storeProblem("list uploads", err)

@@ -64,7 +64,7 @@ var layers = []layer{
 	{name: "nomad", uses: []string{"durations", "model", "base"}, packages: []string{"nomad"}},
 	{name: "link", uses: []string{"model", "base"}, packages: []string{"node/link", "node/link/linkpb"}},
 	{name: "blob", uses: []string{"model", "video", "base"}, packages: []string{
-		"store/archive", "store/blob", "store/checkpoint", "store/partial", "store/ranklog", "store/upload",
+		"store/archive", "store/blob", "store/checkpoint", "store/lifetime", "store/partial", "store/ranklog", "store/upload",
 		"fleet/weights/cache", "fleet/weights/transfer",
 	}},
 	{name: "api", uses: []string{"model", "video", "client", "base", "config", "doctor"}, packages: []string{"api", "api/console", "api/rest", "api/videoapi", "ui"}},

@@ -19,7 +19,7 @@ func cancelCommand(t *terminal) *command {
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	all := flags.Bool("all", false, "Cancel every active gang that the token can see.")
 	dryRun := flags.Bool("dry-run", false, "List the selected gangs, and cancel nothing.")
-	save := flags.Bool("save", false, "Wait for a last save, and retain the checkpoints.")
+	save := flags.Bool("save", false, "Wait for a last save.")
 	stop := newStopFlags(flags)
 	return &command{
 		name: "cancel", arguments: " [ID...]", flags: flags,

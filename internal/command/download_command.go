@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
+	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/store/dirtar"
@@ -30,8 +31,8 @@ func downloadCommand(t *terminal) *command {
 			"The output of a failed or cancelled gang is partial: what its newest attempt with any\n" +
 			"files had written. The command waits for the upload, writes PATH, and exits with 1 unless\n" +
 			"you pass -partial or -attempt. In an array, such an element is named INDEX.partial.\n\n" +
-			"With -checkpoint, PATH receives the newest checkpoint directory of a gang that is active,\n" +
-			"or whose checkpoint is retained. After a success, that is the directory's final state.\n" +
+			"With -checkpoint, PATH receives the newest checkpoint directory of an active or finished\n" +
+			"gang. After a success, that is the directory's final state.\n" +
 			"PATH appears only when it is complete and verified.\n" +
 			"Until then the data is in PATH.gangd-partial, and repeating the command continues.",
 		check: exactArgs(2, "download takes an ID and a path"),
@@ -97,7 +98,7 @@ func (d *downloader) byID(ctx context.Context, c *client.Client, prefix, path st
 
 // checkpointHint ends an error about missing output, if the gang has a checkpoint to download.
 func checkpointHint(g client.Gang) string {
-	if g.LatestCheckpoint() == nil || g.State.Terminal() && g.RetainedUntil == 0 {
+	if !hasCheckpoint(g, time.Now()) {
 		return ""
 	}
 	return "; for its checkpoint, use -checkpoint"

@@ -2,6 +2,7 @@ package command
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 )
@@ -12,9 +13,10 @@ func (t *terminal) checkpointDetails(g client.Gang) string {
 	if latest := g.LatestCheckpoint(); latest != nil {
 		rows = append(rows, [2]string{"Inherited from", latest.FromGang})
 		if block := t.resumeBlock(g); block != "" {
-			rows = append(rows,
-				[2]string{"Retained until", millis(g.RetainedUntil).UTC().Format("2006-01-02 15:04:05 UTC")},
-				[2]string{"Resume with", block})
+			if g.RetainedUntil != 0 {
+				rows = append(rows, [2]string{"Retained until", millis(g.RetainedUntil).UTC().Format("2006-01-02 15:04:05 UTC")})
+			}
+			rows = append(rows, [2]string{"Resume with", block})
 		}
 	}
 	return keyValues(rows)
@@ -39,10 +41,15 @@ func preemptionWarning(g client.Gang) string {
 	return g.PreemptionWarning
 }
 
-// resumeBlock returns the HCL that continues g in a new gang, or "" if no checkpoint is retained.
+// resumeBlock returns the HCL that continues the unfinished work of an ended gang, or "" if it has no checkpoint.
 func (t *terminal) resumeBlock(g client.Gang) string {
-	if g.LatestCheckpoint() == nil || !millis(g.RetainedUntil).After(t.now()) {
+	if !g.State.Terminal() || g.State == client.Succeeded || !hasCheckpoint(g, t.now()) {
 		return ""
 	}
 	return fmt.Sprintf("checkpoint { resume_from = %q }", g.ID)
+}
+
+// hasCheckpoint reports whether a gang has a checkpoint, other than a final one, whose retain has not passed.
+func hasCheckpoint(g client.Gang, now time.Time) bool {
+	return g.LatestCheckpoint() != nil && (g.RetainedUntil == 0 || millis(g.RetainedUntil).After(now))
 }

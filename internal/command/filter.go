@@ -27,7 +27,7 @@ func filterFlag[S ~string](flags *flag.FlagSet, into *S, name, usage string) {
 	})
 }
 
-// filterFlags declares the filters of status, cancel and wait.
+// filterFlags declares the filters of status, cancel, delete and wait.
 func (t *terminal) filterFlags(flags *flag.FlagSet) *client.GangFilter {
 	f := new(client.GangFilter)
 	filterFlag(flags, &f.State, "state", "Select gangs in these comma-separated `STATES`, or pending, active or finished ones.")

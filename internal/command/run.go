@@ -86,7 +86,7 @@ func run(ctx context.Context, t *terminal, args []string) int {
 func commands(ctx context.Context, t *terminal) map[string]cli.CommandFactory {
 	factories := map[string]cli.CommandFactory{}
 	for _, c := range append(modelCommands(t),
-		agentCommand(t), cancelCommand(t), checkCommand(t), devCommand(t), doctorCommand(t), downloadCommand(t), execCommand(t), explainCommand(t), fingerprintCommand(t), forwardCommand(t), holdCommand(t), logsCommand(t), maintenanceCommand(t), moderateCommand(t), nodesCommand(t), poolsCommand(t), quarantineCommand(t), releaseCommand(t), reorderCommand(t), rerunCommand(t), updateCommand(t),
+		agentCommand(t), cancelCommand(t), checkCommand(t), deleteCommand(t), devCommand(t), doctorCommand(t), downloadCommand(t), execCommand(t), explainCommand(t), fingerprintCommand(t), forwardCommand(t), holdCommand(t), logsCommand(t), maintenanceCommand(t), moderateCommand(t), nodesCommand(t), poolsCommand(t), quarantineCommand(t), releaseCommand(t), reorderCommand(t), rerunCommand(t), updateCommand(t),
 		sharesCommand(t), simCommand(t), statusCommand(t), submitCommand(t), tokenCommand(t), traceCommand(t), versionCommand(t), waitCommand(t), webhooksCommand(t),
 		pauseCommand(t), planCommand(t), usageCommand(t), validateCommand(t), runCommand(t),
 	) {

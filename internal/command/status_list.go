@@ -26,7 +26,7 @@ func statusCommand(t *terminal) *command {
 		name: "status", arguments: " [ID]", flags: flags,
 		synopsis: "List gangs or show the status of one",
 		text: "Lists placed gangs, then pending gangs in queue order, then finished gangs until\n" +
-			"retention.gangs expires them. An array takes one line, except with -array, -quiet or\n" +
+			"they are deleted or expire. An array takes one line, except with -array, -quiet or\n" +
 			"-json. A gang that changes state or position can move between pages, except with -sort\n" +
 			"newest or -sort oldest.\n\n" +
 			"Given an ID, shows that gang or array in detail, with its placement, start phases and\n" +

@@ -59,7 +59,7 @@ func rerunCommand(t *terminal) *command {
 	var rerun client.RerunRequest
 	var s submission
 	updateFlags(flags, &rerun.UpdateRequest)
-	flags.BoolVar(&rerun.Resume, "resume", false, "Start from the finished gang's retained checkpoint.")
+	flags.BoolVar(&rerun.Resume, "resume", false, "Start from the finished gang's newest checkpoint.")
 	rerun.SecretEnv = make(map[string]string)
 	flags.Func("secret", "Take the value of the secret_env variable `NAME` from the environment. Repeatable.", func(name string) error {
 		if rerun.SecretEnv[name] = t.getenv(name); rerun.SecretEnv[name] == "" {

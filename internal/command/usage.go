@@ -7,10 +7,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/safetext"
 )
+
+// storageTimeout keeps an outage of the blob store from delaying the report for long.
+const storageTimeout = 15 * time.Second
 
 func usageCommand(t *terminal) *command {
 	flags := newFlags("usage")
@@ -29,10 +33,12 @@ func usageCommand(t *terminal) *command {
 	asTrace := flags.Bool("trace", false, "Print the gangs that finished on these days, as CSV for gangd trace. It has no\ndependencies, topology or elastic sizes. The export fails after an hour.")
 	return &command{
 		name: "usage", flags: flags,
-		synopsis: "Report GPU-hours and cost",
+		synopsis: "Report GPU-hours, cost and stored data",
 		text: "Reports the GPU time charged to tenants. Each member is charged when it releases its\n" +
 			"GPUs, to the days on which it held them. Cost uses the hourly_price of capacity pools.\n" +
 			"Utilization is the mean over the share of that time that was measured.\n\n" +
+			"It also shows what each tenant's finished gangs keep in the blob store now, except\n" +
+			"with -csv, -trace, -organization, -tier or -model.\n\n" +
 			"A tenant token sees its own usage. With -by organization it sees its organization's\n" +
 			"totals, but not by tier or model.",
 		check: func(args []string) error {
@@ -55,16 +61,48 @@ func usageCommand(t *terminal) *command {
 			case err != nil:
 				return t.failQuery(ctx, err)
 			case *asJSON:
-				return t.printJSON(report)
+				return t.printJSON(usageReport{report, t.storedBytes(ctx, c, q)})
 			}
 			defer t.noteExcluded(report)
 			if *asCSV {
 				return t.printUsageCSV(ctx, report, q.Organization != "" || strings.Contains(q.By, "organization"), *withUtilization)
 			}
 			fmt.Fprintln(t.out, usageTable(report))
+			t.section("Stored data", storageTable(t.storedBytes(ctx, c, q)))
 			return exitOK
 		}),
 	}
+}
+
+// usageReport is the JSON output of the command.
+type usageReport struct {
+	client.GPUUsage
+	Stored []client.StoredBytes `json:"stored,omitempty"`
+}
+
+// storedBytes only warns of a failure, because GPU usage does not depend on the blob store.
+func (t *terminal) storedBytes(ctx context.Context, c *client.Client, q client.GPUUsageQuery) []client.StoredBytes {
+	if q.Organization != "" || q.Tier != "" || q.Model != "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
+	defer cancel()
+	usage, err := c.StorageUsage(ctx, q.Tenant)
+	if err != nil {
+		fmt.Fprintf(t.err, "Warning: stored data is not shown: %s\n", clean(err.Error()))
+	}
+	return usage.Tenants
+}
+
+func storageTable(stored []client.StoredBytes) string {
+	if len(stored) == 0 {
+		return ""
+	}
+	rows := [][]string{{"Tenant", "Stored"}}
+	for _, s := range stored {
+		rows = append(rows, []string{s.Tenant, bytesText(s.Bytes)})
+	}
+	return table(rows)
 }
 
 func usageTable(report client.GPUUsage) string {

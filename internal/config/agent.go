@@ -132,13 +132,18 @@ type Limits struct {
 	UploadsPerDayMiB int
 }
 
-// Retention is for how long gangs are kept after their end, 0 for good, and whether
-// their artifacts go with them.
+// Retention holds the ages at which the data of ended gangs is deleted. 0 is never.
 type Retention struct {
-	Gangs     time.Duration
+	// Runs applies to a gang with all its data.
+	Runs time.Duration
+	// Gangs applies to the records of gangs that left no files or, if GangsSet, to all records.
+	Gangs    time.Duration
+	GangsSet bool
+	// Artifacts extends Gangs to all records, and to the gangs' files.
 	Artifacts bool
-	// Logs is how long the logs of an ended gang are kept; 0 keeps them forever.
-	Logs time.Duration
+	// Logs applies to the logs of videos or, if LogsSet, to all logs.
+	Logs    time.Duration
+	LogsSet bool
 }
 
 func defaultAgent() *Agent {

@@ -141,14 +141,19 @@ func (r *agentReader) resourceBlocks() []nested {
 					doc: "How long an idle lane stays [warm](../start/concepts.md#warm-lanes). `0s` disables warm lanes."},
 			)},
 		{kind: "retention",
-			doc: "Sets how long the data of ended gangs is [kept](../internals/storage.md#retention).",
+			doc: "Sets how long the data of ended gangs is [kept](../internals/storage.md#retention). By default, a run stays until it is deleted.",
 			read: r.only(
-				attribute{name: "gangs", set: duration(&a.Retention.Gangs), def: `"90d"`,
-					doc: "How long the record of an ended gang is kept. `0s` keeps it forever."},
-				attribute{name: "logs", set: duration(&a.Retention.Logs), def: `"7d"`,
-					doc: "How long the logs of an ended gang are kept. `0s` keeps them forever."},
+				attribute{name: "runs", set: duration(&a.Retention.Runs), def: `"0s"`,
+					doc: "How long after its end a gang is deleted with all its data, as by `gangd delete`. `0s` keeps it."},
+				attribute{name: "gangs", set: explicitDuration(&a.Retention.Gangs, &a.Retention.GangsSet),
+					doc: "How long the record of an archived gang is kept. Its output and checkpoints stay, but can then only be deleted. " +
+						"`0s` keeps it forever. If omitted, only the records of videos' gangs and of gangs that left no files expire, after 90 days."},
+				attribute{name: "logs", set: explicitDuration(&a.Retention.Logs, &a.Retention.LogsSet),
+					doc: "How long the logs of an ended gang are kept. `0s` keeps them forever. " +
+						"If omitted, logs last as long as their gang's record, and those of videos for 7 days."},
 				attribute{name: "artifacts", set: boolean(&a.Retention.Artifacts), def: "false",
-					doc: "Deletes a gang's output and final checkpoint together with its record. It does not affect gangs that have already expired."},
+					doc: "Deletes every archived gang with its output and checkpoints after `gangs`, or else after 90 days. " +
+						"It does not affect gangs that have already expired."},
 			)},
 		{kind: "limits",
 			doc: "Bounds the load that the cluster accepts.",

@@ -33,6 +33,14 @@ func timeout(into *time.Duration) decode.Setter {
 	return durationBetween(into, time.Second, maxTimeout)
 }
 
+// explicitDuration also records that the attribute was given.
+func explicitDuration(into *time.Duration, given *bool) decode.Setter {
+	return decode.Into(into, decode.Then(decode.Duration, func(d time.Duration) (time.Duration, error) {
+		*given = true
+		return d, nil
+	}))
+}
+
 func oneOf(into *string, choices ...string) decode.Setter {
 	return decode.Into(into, decode.OneOf(choices...))
 }

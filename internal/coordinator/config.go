@@ -43,7 +43,8 @@ type Config struct {
 	MaxQueue, MaxFinished int
 	// MaxOpening limits the lanes that Nomad has been asked for and has not placed; 0 is unlimited.
 	MaxOpening int
-	// Retention is how long ended gangs stay in the archive; 0 is forever.
+	// Retention is how long unused learned times and the quarantines of replaced GPUs are kept. With 0,
+	// those and the usage history are kept forever.
 	Retention time.Duration
 	// Applied records each round of the engine. It may be nil.
 	Applied feed.Recorder

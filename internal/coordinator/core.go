@@ -217,14 +217,12 @@ func (c *Core) dispatch(in msg.Input) {
 		c.launcher.continueStart(c.checkpoints.SavedFound(in))
 	case msg.SavedVerified:
 		c.launcher.continueStart(c.checkpoints.SavedVerified(in))
-	case msg.CheckpointsListed:
-		c.checkpoints.Sweep(in)
 	case msg.SavedDropped:
 		c.checkpoints.SavedDropped(in)
 	case msg.GangArchived:
 		c.retention.GangArchived(in)
-	case msg.GangsExpired:
-		c.retention.GangsExpired(in)
+	case msg.ArchiveRequest:
+		c.step.Reply(in.Reply, c.retention.ArchiveNow(in.ID))
 	case msg.Reconfigure:
 		c.reconfigure(in)
 	case msg.Forecasted:

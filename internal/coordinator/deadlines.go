@@ -34,7 +34,6 @@ func (c *Core) tick() {
 	c.results.RetryDue()
 	c.checkpoints.RetryListings()
 	c.checkpoints.RetryDeletions()
-	c.checkpoints.ExpireRetained(c.nodes.ClockError)
 	c.retention.ArchiveOld()
 	c.retention.Expire()
 	c.health.Tick()

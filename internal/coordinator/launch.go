@@ -193,7 +193,7 @@ func (ln *launcher) startMember(g *gangs.Gang, member int) {
 	order := g.MemberRun(l, member)
 	order.Params, order.Inputs, order.Resume, order.MaxRun = g.Spec().Params, g.Spec().Inputs, g.Resumed(), g.RunTimeLeft()
 	order.Pipeline, order.Checkpoint = ln.gangs.PipelineRun(g), g.Spec().CheckpointOptions()
-	order.KeepFinalCheckpoint = g.Spec().KeepsFinalCheckpoint()
+	order.KeepFinalCheckpoint = g.Spec().KeepsCheckpoints()
 	order.CheckpointsArePartialOutput = g.Spec().Checkpoint == nil || g.Spec().NoProgramRetry
 	order.Resumes = g.Spec().Checkpoint != nil
 	order.MemberZeroWait = g.Spec().MemberZeroWait()

@@ -54,7 +54,7 @@ func (c *Core) checkStop(g *gangs.Gang, in msg.StopRequest) error {
 		return gang.RefuseField("id", "it is being cancelled after a last save; continue it afterwards with gangd rerun -resume")
 	case g.SpecLost():
 		return gang.RefuseField("id", "it cannot resume, because its specification is missing from Consul")
-	case in.Action == gang.StopCancel && g.Spec().CheckpointRetention(gang.Failed) == 0:
+	case in.Action == gang.StopCancel && (g.Spec().Checkpoint == nil || !g.Spec().KeepsCheckpoints()):
 		return gang.RefuseField("checkpoint", "it has no checkpoint block, or its retain is 0; cancel it without a save")
 	case g.State() != gang.Running:
 		return nil

@@ -86,7 +86,7 @@ func (ad *admitter) checkDry(in msg.SubmitRequest) (*dryRunBuilder, []*gangs.Gan
 			return nil, nil, err
 		}
 	}
-	b.expansion = ad.gangs.NewExpansion(in, blocks, ad.cfg.Retention)
+	b.expansion = ad.gangs.NewExpansion(in, blocks)
 	gangs, err := b.expansion.All()
 	return b, gangs, err
 }

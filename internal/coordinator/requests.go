@@ -148,9 +148,6 @@ func (c *Core) redact(id gang.ID) error {
 		return fmt.Errorf("redact gang %s: it is still live, or being reconciled or archived: %w", id, gang.ErrNotNow)
 	}
 	c.gangs.Redact(g)
-	if g.RetainedUntil() != 0 && !c.gangs.InheritedFrom()[id] {
-		c.checkpoints.EndRetention(g)
-	}
 	return nil
 }
 

@@ -71,7 +71,7 @@ func (ad *admitter) accept(in msg.SubmitRequest) ([]*gangs.Gang, error) {
 		}
 		accepted = append(accepted, g)
 	}
-	accepted, err := ad.gangs.Expand(in, accepted, ad.cfg.Retention)
+	accepted, err := ad.gangs.Expand(in, accepted)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/goodput"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/fleet/catalog"
@@ -128,10 +129,23 @@ func (v View) Credentials() []auth.Credential {
 	return slices.DeleteFunc(all, func(c auth.Credential) bool { return c.Until == 0 })
 }
 
+// EndedGangs lists the ended gangs in Consul whose checkpoints are settled.
+func (v View) EndedGangs() gang.EndedGangs {
+	ended := gang.EndedGangs{At: make(map[gang.ID]int64), ClockWrong: v.core.nodes.ClockError().Abs() > retention.MaxClockError}
+	for _, g := range v.core.gangs.All() {
+		if g.State().Terminal() && g.CheckpointsSettled() {
+			ended.At[g.ID()] = g.Times().Ended
+		}
+	}
+	return ended
+}
+
+// Inherited reports whether a gang in Consul may still resume from the checkpoints of source.
+func (v View) Inherited(source gang.ID) bool { return v.core.gangs.Inherited(source, v.Now()) }
+
 // Census is the leader's inventory, which `gangd doctor` compares with the cluster.
 type Census struct {
 	Lanes []gang.Lane
-	Gangs map[gang.ID]bool
 	// Templates are those of queued gangs.
 	Templates map[string]bool
 	// Results are those of the gangs that ended last, at most censusResults.
@@ -149,10 +163,9 @@ const censusResults = 5
 
 // Census returns the leader's inventory.
 func (v View) Census() Census {
-	out := Census{Gangs: make(map[gang.ID]bool, len(v.core.gangs.All())), Templates: make(map[string]bool), Results: v.core.retention.LatestResults(censusResults)}
+	out := Census{Templates: make(map[string]bool), Results: v.core.retention.LatestResults(censusResults)}
 	out.Lanes = v.LaneRecords()
 	for _, g := range v.core.gangs.All() {
-		out.Gangs[g.ID()] = true
 		if g.State() == gang.Queued {
 			out.Templates[g.Template()] = true
 		}

@@ -180,7 +180,8 @@ type Record struct {
 	Unlisted int `json:"unlisted,omitempty"`
 	// Saves: something of its checkpoints, other than Final, may lie in the blob store.
 	Saves bool `json:"saves,omitempty"`
-	// RetainedUntil is when the checkpoints of an ended gang expire, in Unix milliseconds.
+	// RetainedUntil is when the checkpoints of an ended gang expire, in Unix milliseconds, or 0 if they are
+	// kept as long as the gang.
 	RetainedUntil int64 `json:"retained_until_ms,omitempty"`
 	// FinalMembers have stored a part of the attempt's final checkpoint. Final replaces them when the result is published.
 	FinalMembers []int            `json:"final_members,omitempty"`

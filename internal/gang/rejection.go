@@ -43,11 +43,6 @@ func (r *Record) Kept() []Saved {
 	return kept
 }
 
-// HasOwnRejected reports whether this gang saved any of its rejected checkpoints.
-func (r *Record) HasOwnRejected() bool {
-	return slices.ContainsFunc(r.Rejected, func(o Rejection) bool { return o.FromGang == "" })
-}
-
 // ReinstateRejected offers resume_from the rejected checkpoint of an ended gang that holds the most
 // work, if the gang has not caught up with it. The newest checkpoint remains as the fallback. It
 // does nothing until the gang has ended and all its checkpoints are known.

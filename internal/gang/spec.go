@@ -71,7 +71,7 @@ type Checkpoint struct {
 	Restore time.Duration `json:"restore_ns,omitempty"`
 	// StallTimeout ends a save or restore that makes no progress; 0 selects the default.
 	StallTimeout time.Duration `json:"stall_timeout_ns,omitempty"`
-	// Retain is how long checkpoints outlive the gang; nil selects the default.
+	// Retain is how long checkpoints outlive the gang; nil keeps them as long as its record.
 	Retain *time.Duration `json:"retain_ns,omitempty"`
 	// ResumeFrom names an ended gang of the same tenant whose checkpoint this gang starts from.
 	ResumeFrom ID `json:"resume_from,omitempty"`

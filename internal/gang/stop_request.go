@@ -15,7 +15,7 @@ type StopAction string
 // The actions.
 const (
 	StopPause  StopAction = "pause"  // it is requeued and held
-	StopCancel StopAction = "cancel" // it is cancelled, and retains its checkpoints
+	StopCancel StopAction = "cancel" // it is cancelled
 )
 
 // StopOptions are the parameters of a pause, or of a cancel with a last save.

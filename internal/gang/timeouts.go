@@ -37,7 +37,6 @@ const (
 	DefaultStallTimeout = 2 * time.Minute
 	// MinStallTimeout covers several of a keeper's progress reports.
 	MinStallTimeout = 15 * time.Second
-	DefaultRetain   = 24 * time.Hour
 	MaxRetain       = 30 * 24 * time.Hour
 )
 
@@ -47,20 +46,6 @@ func (s *Spec) StallTimeout() time.Duration {
 		return DefaultStallTimeout
 	}
 	return cmp.Or(s.Checkpoint.StallTimeout, DefaultStallTimeout)
-}
-
-// CheckpointRetention is how long checkpoints are kept after the gang ends in the given state. A
-// FinalCheckpoint is kept apart from them.
-func (s *Spec) CheckpointRetention(outcome State) time.Duration {
-	switch {
-	case s.Checkpoint == nil || s.Video != "" || outcome == Succeeded:
-		return 0
-	case s.Checkpoint.Retain != nil:
-		return *s.Checkpoint.Retain
-	case outcome == Failed:
-		return DefaultRetain
-	}
-	return 0
 }
 
 // defaultMemberZeroWait covers a head that shuts down its workers before it exits.

@@ -19,6 +19,14 @@ func (r *Record) Upgrade() {
 	}
 }
 
+// UpgradeRetention removes the limit of a day that releases up to 0.5 put on the checkpoints of a gang
+// without a retain. Such a gang is never in the archive.
+func (r *Record) UpgradeRetention(spec *Spec) {
+	if _, limited := spec.CheckpointRetention(); !limited {
+		r.RetainedUntil = 0
+	}
+}
+
 // upgrade converts a stored lane, whose reason can become part of its gang's.
 func (l *Lane) upgrade() {
 	l.Why = withoutGangIDs(l.Why)

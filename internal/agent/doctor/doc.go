@@ -19,12 +19,10 @@ type Finding struct {
 	// Do says what to do. Mended says what was done already.
 	Do     string `json:"do"`
 	Mended string `json:"mended,omitempty"`
-	// Job and Checkpoints name what can be removed without harm: the jobs of a lane
-	// that does not exist, and what a gang saved that has ended. Lane is one whose job
-	// is gone, which the leader has not heard of.
-	Job         string      `json:"job,omitempty"`
-	Checkpoints gang.ID     `json:"checkpoints,omitempty"`
-	Lane        gang.LaneID `json:"lane,omitempty"`
+	// Job belongs to a lane that does not exist, and can be removed without harm. Lane is one
+	// whose job is gone, which the leader has not heard of.
+	Job  string      `json:"job,omitempty"`
+	Lane gang.LaneID `json:"lane,omitempty"`
 }
 
 // Report is the answer to all questions.
@@ -56,10 +54,9 @@ type Facts struct {
 	// Leads says whether the agent that looks leads, and knows what follows.
 	Leads bool
 	// Lanes were there before and after Nomad's jobs were listed; Known are all that
-	// there were after that, and Gangs all gangs.
+	// there were after that.
 	Lanes     []gang.Lane
 	Known     map[gang.LaneID]bool
-	Gangs     map[gang.ID]bool
 	Nodes     []cluster.NodeStatus
 	Ownership Ownership
 	// Conditions are the ongoing problems that the leader reports.
@@ -119,6 +116,4 @@ type Blob struct {
 	Err error
 	// Missing are the newest results that are not there, by gang.
 	Missing map[gang.ID]string
-	// Checkpoints are the gangs of which checkpoints lie there.
-	Checkpoints []gang.ID
 }

@@ -170,12 +170,5 @@ func (f Facts) agreement() (out []Finding) {
 				Do: "`gangd doctor -fix` closes the lane and requeues its gang", Lane: l.ID})
 		}
 	}
-	for _, id := range f.Blob.Checkpoints {
-		// Of those that have ended the leader removes them. One that was set aside may be put
-		// right, and goes on from them.
-		if !f.Gangs[id] && f.Consul.Err == nil && !f.Consul.Gangs[id] {
-			out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("orphaned checkpoints: gang %s does not exist", id), Do: "`gangd doctor -fix` removes them", Checkpoints: id})
-		}
-	}
 	return out
 }

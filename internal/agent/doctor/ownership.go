@@ -29,7 +29,7 @@ func (f Facts) strays() (out []Finding) {
 		stray := Finding{Where: "nomad", Problem: fmt.Sprintf("job %s belongs to a lane that does not exist", job), Do: "`gangd doctor -fix` purges it", Job: job}
 		if id := f.Ownership.Orphans[lane]; id != "" {
 			stray.Problem = fmt.Sprintf("job %s runs gang %s, but Consul has no record of that run, as after the restore of an older snapshot; its node takes no gangs", job, id)
-			stray.Do = "restore a newer snapshot, wait for the run to end, or stop it with `gangd doctor -fix`, which also deletes the checkpoints of unknown gangs; without its record, its result is not published"
+			stray.Do = "restore a newer snapshot, wait for the run to end, or stop it with `gangd doctor -fix`; without its record, its result is not published"
 		}
 		out = append(out, stray)
 	}

@@ -200,7 +200,7 @@ const (
 func (k *Manager) SaveAtMaxRun(of *gangs.Gang) bool {
 	g := k.track(of)
 	switch {
-	case !g.CanSave() || !g.Plain() && g.Spec().CheckpointRetention(gang.Failed) == 0:
+	case !g.CanSave() || !g.Plain() && !g.Spec().KeepsCheckpoints():
 		return false
 	case g.mustStop() && !g.grace.requested() || g.grace.is(graceGPUFailed): // its last save has begun, and keeps its deadline
 		g.grace.kind = graceMaxRun

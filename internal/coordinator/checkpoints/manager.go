@@ -38,9 +38,6 @@ type Manager struct {
 	undropped map[gang.ID]time.Time
 	// unlisted says when to retry a failed listing.
 	unlisted map[gang.ID]time.Time
-	// retained are the ended gangs that keep their checkpoints; expireAt is their next check.
-	retained []*gangs.Gang
-	expireAt time.Time
 }
 
 // New returns the manager of the term with the given fence.
@@ -126,9 +123,7 @@ func (k *Manager) Restored(g *gangs.Gang) {
 	if g.Saves() && g.State().Placed() || g.Unlisted() != 0 && g.NeedsCheckpoints() {
 		k.list(k.track(g))
 	}
-	if g.State().Terminal() {
-		k.dropSaved(g)
-	}
+	k.dropUnneeded(g)
 }
 
 // RunsPlainProgram schedules the checkpoints of an attempt whose ranks report no steps.

@@ -1,7 +1,6 @@
 package checkpoints
 
 import (
-	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
@@ -10,72 +9,26 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-const (
-	// retainedInterval is how often retained checkpoints are checked for expiry.
-	retainedInterval = time.Minute
-	// dropAgain is the backoff after a failed deletion.
-	dropAgain = time.Minute
-	// MaxClockError is the clock skew between the leader and the nodes above which nothing expires.
-	MaxClockError = time.Hour
-)
+// dropAgain is the backoff after a failed deletion.
+const dropAgain = time.Minute
 
-// GangEnded retains or deletes the checkpoints of a gang that has just ended.
+// GangEnded settles which checkpoints a gang keeps. They then last as long as the gang's other
+// data, or until its retain has passed, and package lifetime deletes them.
 func (k *Manager) GangEnded(of *gangs.Gang) {
 	g := k.track(of)
-	mayHaveSaved := len(g.Saved()) > 0 || g.HasOwnRejected() || len(g.writing) > 0 || g.Unlisted() != 0
-	if retention := g.CheckpointRetention(); retention > 0 && mayHaveSaved {
-		if len(g.writing) > 0 {
-			k.list(g)
-		}
-		k.gangs.RetainCheckpoints(of, retention)
-	}
-	k.dropSaved(of)
-}
-
-// ExpireRetained deletes retained checkpoints that have expired, except
-// those that another gang depends on. clockError is this agent's offset from the nodes' clocks.
-func (k *Manager) ExpireRetained(clockError func() time.Duration) {
-	if len(k.retained) == 0 || !k.step.Deciding() || k.step.Now().Before(k.expireAt) {
+	if !g.Saves() {
 		return
 	}
-	k.expireAt = k.step.Now().Add(retainedInterval)
-	if clockError().Abs() > MaxClockError {
-		return
+	if g.NeedsCheckpoints() && len(g.writing) > 0 {
+		k.list(g)
 	}
-	inUse, all := k.gangs.InheritedFrom(), k.retained
-	k.retained = nil
-	for _, g := range all {
-		if !inUse[g.ID()] && g.RetainedUntil() <= gang.Millis(k.step.Now()) {
-			k.gangs.EndRetention(g)
-		}
-		k.dropSaved(g)
-	}
+	k.gangs.RetainCheckpoints(of)
+	k.dropUnneeded(of)
 }
 
-// EndRetention deletes a gang's retained checkpoints now.
-func (k *Manager) EndRetention(g *gangs.Gang) {
-	k.retained = slices.DeleteFunc(k.retained, func(other *gangs.Gang) bool { return other == g })
-	k.gangs.EndRetention(g)
-	k.dropSaved(g)
-}
-
-// Sweep deletes data that appeared after a gang's checkpoints were deleted: a slow
-// store can complete an upload that the keeper has cancelled. The data of unknown
-// gangs is left to the doctor, because their records may yet be restored.
-func (k *Manager) Sweep(in msg.CheckpointsListed) {
-	for _, id := range in.Gangs {
-		g := k.gangs.Get(id)
-		if g != nil && !g.Saves() && !g.NeedsCheckpoints() && g.FinalCheckpoint() == nil {
-			k.drop(id)
-		}
-	}
-}
-
-// dropSaved removes the checkpoints of a gang that has ended, now or when their retention ends.
-func (k *Manager) dropSaved(g *gangs.Gang) {
-	if g.RetainedUntil() != 0 {
-		k.retained = append(k.retained, g)
-	} else if g.Saves() {
+// dropUnneeded deletes the checkpoints that a gang does not keep after its end.
+func (k *Manager) dropUnneeded(g *gangs.Gang) {
+	if g.Saves() && !g.NeedsCheckpoints() {
 		k.drop(g.ID())
 	}
 }

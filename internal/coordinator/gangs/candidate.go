@@ -27,13 +27,13 @@ func New(spec gang.Spec, seq uint64, now time.Time) *Gang {
 	}}
 }
 
-// ResumeSource returns the gang that g's resume_from names, or nil. A final checkpoint outlasts its gang's
-// stay in Consul, so the gang may be one of those that were looked up for the submission.
+// ResumeSource returns the gang that g's resume_from names, or nil. An archived one is among those
+// that were looked up for the submission.
 func (t *Table) ResumeSource(g *Gang, lookedUp map[gang.ID]gang.Status) *Gang {
 	if source := t.Get(g.ResumeFrom()); source != nil {
 		return source
 	}
-	if s := lookedUp[g.ResumeFrom()]; s.Final != nil && s.Spec != nil {
+	if s := lookedUp[g.ResumeFrom()]; s.State.Terminal() && s.Spec != nil {
 		return &Gang{rec: s.Record, spec: s.Spec}
 	}
 	return nil
@@ -50,10 +50,9 @@ func (t *Table) Inherit(g, source *Gang) error {
 	switch {
 	case owned && !source.rec.State.Terminal():
 		return gang.RefuseField("resume_from", "gang %s is still %s; wait until it has ended", id, source.rec.State)
-	case owned && source.rec.RetainedUntil != 0 && source.rec.Unlisted != 0:
+	case owned && source.NeedsCheckpoints() && source.rec.Unlisted != 0:
 		return fmt.Errorf("the checkpoints of gang %s have not been listed yet: retry, or check the blob store: %w", id, gang.ErrNotNow)
-	case owned && source.rec.Final.Available(t.step.Now()):
-	case !owned || source.rec.RetainedUntil <= gang.Millis(t.step.Now()) || len(source.rec.Saved) == 0:
+	case !owned || len(source.rec.Checkpoints()) == 0 || source.rec.CheckpointsExpired(t.step.Now()):
 		return gang.RefuseField("resume_from", "tenant %q has no retained checkpoint of gang %s", g.rec.Tenant, id)
 	}
 	g.rec.Inherit(&source.rec)

@@ -19,8 +19,19 @@ func (g *Gang) ResumeFrom() gang.ID {
 	return g.spec.Checkpoint.ResumeFrom
 }
 
-// NeedsCheckpoints reports whether the gang is unfinished, or retains its checkpoints.
-func (g *Gang) NeedsCheckpoints() bool { return !g.rec.State.Terminal() || g.rec.RetainedUntil != 0 }
+// NeedsCheckpoints reports whether the gang is unfinished, or keeps the checkpoints that it saved while
+// it ran. A final checkpoint replaces those.
+func (g *Gang) NeedsCheckpoints() bool {
+	return !g.rec.State.Terminal() || g.rec.Final == nil && g.spec.KeepsCheckpoints()
+}
+
+// CheckpointsSettled reports whether the record of an ended gang says exactly which checkpoints it keeps.
+func (g *Gang) CheckpointsSettled() bool {
+	if g.NeedsCheckpoints() {
+		return g.rec.Unlisted == 0
+	}
+	return !g.rec.Saves
+}
 
 // CanSave reports whether the gang is running with checkpoints enabled.
 func (g *Gang) CanSave() bool { return g.spec.Checkpoint != nil && g.rec.State == gang.Running }
@@ -127,33 +138,28 @@ func (t *Table) CheckpointRejected(g *Gang, s gang.Saved, node string) (removed 
 	return removed
 }
 
-// RetainCheckpoints keeps the checkpoints of an ended gang for a time.
-func (t *Table) RetainCheckpoints(g *Gang, d time.Duration) {
+// RetainCheckpoints records which checkpoints an ended gang keeps, and until when.
+func (t *Table) RetainCheckpoints(g *Gang) {
 	r := t.edit(g)
-	r.RetainedUntil = gang.Millis(t.step.Now().Add(d))
 	r.ReinstateRejected()
+	retain, limited := g.spec.CheckpointRetention()
+	if limited && r.Final == nil {
+		r.RetainedUntil = gang.Millis(t.step.Now().Add(retain))
+	}
 }
-
-// EndRetention allows the gang's checkpoints to be deleted.
-func (t *Table) EndRetention(g *Gang) { t.edit(g).RetainedUntil = 0 }
 
 // CheckpointsDeleted records that the blob store has none of an ended gang's checkpoints, other than the final one.
 func (t *Table) CheckpointsDeleted(g *Gang) {
 	r := t.edit(g)
-	r.Saves, r.Saved = false, nil
+	r.Saves, r.Saved, r.RetainedUntil = false, nil, 0
 }
 
-// InheritedFrom returns the gangs whose checkpoints another gang may still resume from.
-func (x *Index) InheritedFrom() map[gang.ID]bool {
-	sources := make(map[gang.ID]bool)
-	for _, g := range x.All() {
-		for _, s := range g.rec.Saved {
-			if s.FromGang != "" {
-				sources[s.FromGang] = true
-			}
-		}
-	}
-	return sources
+// Inherited reports whether another gang may still resume from the checkpoints of source.
+func (x *Index) Inherited(source gang.ID, now time.Time) bool {
+	fromSource := func(s gang.Saved) bool { return s.FromGang == source }
+	return slices.ContainsFunc(x.All(), func(g *Gang) bool {
+		return slices.ContainsFunc(g.rec.Saved, fromSource) && !g.rec.CheckpointsExpired(now)
+	})
 }
 
 // FatalSignals has bit N set if the checkpoint signal N has killed a rank.

@@ -3,7 +3,6 @@ package gangs
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/step"
@@ -26,15 +25,14 @@ type Expansion struct {
 }
 
 // NewExpansion prepares what Expand does, without changing the table.
-func (t *Table) NewExpansion(in msg.SubmitRequest, blocks []*Gang, keepFor time.Duration) *Expansion {
+func (t *Table) NewExpansion(in msg.SubmitRequest, blocks []*Gang) *Expansion {
 	x := &Expansion{
 		gangs: &t.Index, in: in, blocks: blocks,
 		archived: make(map[gang.ID][]*gang.Status), owners: make(map[gang.ID]string), recalled: make(map[gang.ID]*gang.Status),
 	}
 	for _, id := range step.SortedKeys(in.Archived) {
 		s := in.Archived[id]
-		expired := keepFor > 0 && s.Times.Ended < gang.Millis(t.step.Now().Add(-keepFor)) // its outputs may be partly deleted
-		if expired || s.Spec == nil || !s.State.Terminal() || t.Get(id) != nil || t.IsDamaged(id) {
+		if s.Spec == nil || !s.State.Terminal() || t.Get(id) != nil || t.IsDamaged(id) {
 			continue
 		}
 		x.archived[id] = []*gang.Status{&s}
@@ -46,12 +44,11 @@ func (t *Table) NewExpansion(in msg.SubmitRequest, blocks []*Gang, keepFor time.
 }
 
 // Expand replaces arrays with their elements, and references with IDs. Nothing changes on an error.
-// keepFor is the retention of the archive.
-func (t *Table) Expand(in msg.SubmitRequest, blocks []*Gang, keepFor time.Duration) ([]*Gang, error) {
+func (t *Table) Expand(in msg.SubmitRequest, blocks []*Gang) ([]*Gang, error) {
 	if !slices.ContainsFunc(in.Specs, gang.Spec.InPipeline) {
 		return blocks, nil
 	}
-	x := t.NewExpansion(in, blocks, keepFor)
+	x := t.NewExpansion(in, blocks)
 	all, err := x.All()
 	if err != nil {
 		return nil, err

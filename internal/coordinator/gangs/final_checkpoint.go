@@ -25,7 +25,7 @@ func (g *Gang) proposedFinal(now int64) *gang.FinalCheckpoint {
 		return nil
 	}
 	f := &gang.FinalCheckpoint{Attempt: g.rec.Attempt, GPUs: g.rec.Size(), At: now}
-	if retain, limited := g.spec.FinalCheckpointRetention(); limited {
+	if retain, limited := g.spec.CheckpointRetention(); limited {
 		f.Until = now + retain.Milliseconds()
 	}
 	return f

@@ -127,7 +127,6 @@ func (g *Gang) Failures() int                 { return g.rec.Failures }
 func (g *Gang) FastestStep() int              { return g.fastestStep }
 func (g *Gang) Fence() gang.Fence             { return g.rec.Fence }
 func (g *Gang) GPUs() int                     { return g.rec.GPUs }
-func (g *Gang) HasOwnRejected() bool          { return g.rec.HasOwnRejected() }
 func (g *Gang) Held() bool                    { return g.rec.Held }
 func (g *Gang) ID() gang.ID                   { return g.rec.ID }
 func (g *Gang) InEngine() bool                { return g.inEngine }
@@ -145,7 +144,6 @@ func (g *Gang) Publication() Publication      { return g.publication }
 func (g *Gang) ReadyBy() time.Time            { return g.readyBy }
 func (g *Gang) Record() gang.Record           { return g.rec }
 func (g *Gang) Resumed() *gang.Saved          { return copyOf(g.resumed) }
-func (g *Gang) RetainedUntil() int64          { return g.rec.RetainedUntil }
 func (g *Gang) RunBegan() time.Time           { return g.runBegan }
 func (g *Gang) RunMillis() int64              { return g.rec.RunMillis }
 func (g *Gang) Saved() []gang.Saved           { return g.rec.Saved }

@@ -23,14 +23,6 @@ func (g *Gang) HasLastSave() bool {
 	return s != nil && s.At >= g.rec.PendingStop.Since
 }
 
-// CheckpointRetention is how long an ended gang keeps its checkpoints.
-func (g *Gang) CheckpointRetention() time.Duration {
-	if g.rec.State == gang.Cancelled && g.rec.PendingStop.Action == gang.StopCancel {
-		return g.spec.CheckpointRetention(gang.Failed)
-	}
-	return g.spec.CheckpointRetention(g.rec.State)
-}
-
 // RequestStop stores a request, or amends the pending one. That stays forced, because its ranks may have had SIGTERM.
 func (t *Table) RequestStop(g *Gang, o gang.StopOptions) {
 	r, now := t.edit(g), t.step.Now()

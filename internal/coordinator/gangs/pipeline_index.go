@@ -131,11 +131,13 @@ func (x *pipelineIndex) remove(g *Gang) {
 	}
 }
 
-// Needed reports whether an ended gang has retained checkpoints, an unannounced ending, a live dependant, or a live
-// sibling in its array.
-func (x *Index) Needed(g *Gang) bool {
+// Needed reports whether an ended gang must stay in Consul, for a pipeline or an unannounced ending.
+func (x *Index) Needed(g *Gang) bool { return x.unannounced[g.groupID()] || x.InLivePipeline(g) }
+
+// InLivePipeline reports whether a gang has a live dependant, or a live sibling in its array.
+func (x *Index) InLivePipeline(g *Gang) bool {
 	array := x.pipelines.arrays[g.groupID()]
-	return g.rec.RetainedUntil != 0 || x.unannounced[g.groupID()] || x.pipelines.dependants[g.rec.ID] != nil ||
+	return x.pipelines.dependants[g.rec.ID] != nil ||
 		array != nil && (array.ended < len(array.gangs) || x.pipelines.dependants[g.groupID()] != nil)
 }
 

@@ -20,7 +20,7 @@ func (x *Index) CheckSlots(specs []gang.Spec, limit int, rules scheduler.Config)
 	live := x.liveTotal + len(x.kept.gangs)
 	free := limit - live - gang.CountGangs(specs)
 	if free < 0 {
-		return fmt.Errorf("queue is full: %d gangs are active, retain checkpoints or await the archive (limits.queue = %d): %w", live, limit, gang.ErrOverloaded)
+		return fmt.Errorf("queue is full: %d gangs are active or await the archive (limits.queue = %d): %w", live, limit, gang.ErrOverloaded)
 	}
 	more := make(map[string]int)
 	for _, s := range specs {
@@ -37,7 +37,7 @@ func (x *Index) CheckSlots(specs []gang.Spec, limit int, rules scheduler.Config)
 			room = min(free, spare/(overFree+1))
 		}
 		if has := x.slots(tenant); has+more[tenant] > overFree*(room+1) {
-			return fmt.Errorf("tenant %q uses %d of %d queue slots, %d of them for ended gangs that retain checkpoints or await the archive; "+
+			return fmt.Errorf("tenant %q uses %d of %d queue slots, %d of them for ended gangs that await the archive; "+
 				"the rest are reserved for other tenants: %w", tenant, has, limit, x.kept.byTenant[tenant], gang.ErrOverloaded)
 		}
 	}
@@ -67,7 +67,7 @@ func (x *Index) organizationSlots(rules scheduler.Config, tenant string, more ma
 // keptInterval is how often kept gangs are checked for being archivable.
 const keptInterval = 5 * time.Second
 
-// keptGangs holds ended gangs that stay in Consul for a pipeline or their checkpoints, or because archiving is rate-limited.
+// keptGangs holds ended gangs that stay in Consul for a pipeline, or because archiving is rate-limited.
 // Their outputs do not expire, and they count against limits.queue.
 type keptGangs struct {
 	gangs    []*Gang
@@ -93,10 +93,23 @@ func (t *Table) ReleaseKept(limit int) (released []*Gang) {
 			return false
 		}
 		released = append(released, g)
-		if k.byTenant[g.rec.Tenant]--; k.byTenant[g.rec.Tenant] == 0 {
-			delete(k.byTenant, g.rec.Tenant)
-		}
+		k.uncount(g)
 		return true
 	})
 	return released
+}
+
+// Unkeep undoes Keep for one gang.
+func (t *Table) Unkeep(g *Gang) {
+	if i := slices.Index(t.kept.gangs, g); i >= 0 {
+		t.kept.gangs = slices.Delete(t.kept.gangs, i, i+1)
+		t.kept.uncount(g)
+	}
+}
+
+func (k *keptGangs) uncount(g *Gang) {
+	k.byTenant[g.rec.Tenant]--
+	if k.byTenant[g.rec.Tenant] == 0 {
+		delete(k.byTenant, g.rec.Tenant)
+	}
 }

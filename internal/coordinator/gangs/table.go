@@ -124,6 +124,7 @@ func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
 			t.step.Fault("restore gang %s: its specification is missing from Consul; its parameters are lost", rec.ID)
 		}
 	}
+	g.rec.UpgradeRetention(g.spec)
 	g.spec.GPUsPerNode, g.spec.Tier = rec.PerNode, cmp.Or(rec.Tier, g.spec.Tier) // an update can span two transactions
 	g.firstStepCounted = rec.Times.Started != 0 || slices.ContainsFunc(rec.Attempts, func(a gang.Attempt) bool { return a.Started != 0 })
 	if g.rec.State == gang.Running {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
@@ -46,8 +45,4 @@ func (noArchive) Redact(context.Context, gang.ID) error { return nil }
 
 func (noArchive) Find(_ context.Context, id gang.ID) (gang.Status, error) {
 	return gang.Status{}, fmt.Errorf("find gang %s: %w", id, gang.ErrNotFound)
-}
-
-func (noArchive) Expire(context.Context, time.Time, func(gang.ID) bool) (bool, error) {
-	return false, nil
 }

@@ -100,11 +100,6 @@ func (w *writer) callFor(a msg.Action) {
 			err := doWithRetries(ctx, func() error { return cfg.Archive.Keep(ctx, a.Gang) })
 			return msg.GangArchived{Gang: a.Gang.ID, Err: err}
 		})
-	case msg.ExpireGangs:
-		w.call("archive", &call{}, w.blobs, func(ctx context.Context) msg.Input {
-			more, err := cfg.Archive.Expire(ctx, a.Before, func(id gang.ID) bool { return a.Lives[id] })
-			return msg.GangsExpired{More: more, Err: err}
-		})
 	}
 }
 

@@ -82,6 +82,8 @@ type Loop struct {
 	checks   *checks
 	planning chan struct{} // held by the plan in progress
 
+	claims claims
+
 	recentTemplates *mailbox.Memo[string, msg.Template]
 
 	// prepared: this agent has the records, and could take over at once.

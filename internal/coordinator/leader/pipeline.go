@@ -16,16 +16,15 @@ import (
 // parallelArchiveReads limits the requests to the blob store for one array.
 const parallelArchiveReads = 16
 
-// Array returns the elements of an array by index. Unless tenant is empty, the arrays of
-// other tenants are not found.
+// Array returns the elements of an array that have not been deleted, by index. Unless tenant is
+// empty, the arrays of other tenants are not found.
 func (l *Loop) Array(ctx context.Context, id gang.ID, tenant string) ([]gang.Status, error) {
 	current, archived, err := l.findGroup(ctx, id, tenant)
 	if err != nil {
 		return nil, err
 	}
 	all := slices.DeleteFunc(append(current, archived...), func(g gang.Status) bool { return g.Array == nil || g.Array.ID != id })
-	// The state of a partly expired array is unknown.
-	if len(all) == 0 || len(all) < all[0].Array.Size && gang.ArrayState(all).Terminal() {
+	if len(all) == 0 {
 		return nil, fmt.Errorf("find array %s: %w", id, gang.ErrNotFound)
 	}
 	slices.SortFunc(all, func(a, b gang.Status) int { return a.Array.Index - b.Array.Index })

@@ -98,9 +98,6 @@ type Archive interface {
 	Submitted(ctx context.Context, key string) ([]gang.ID, error)
 	// Redact removes a gang's parameters, inputs and messages, if it is archived.
 	Redact(ctx context.Context, id gang.ID) error
-	// Expire removes some of those that ended before a time, and says whether there
-	// may be more. Those stay that live again.
-	Expire(ctx context.Context, before time.Time, lives func(gang.ID) bool) (more bool, err error)
 }
 
 // Recorder keeps what the engine was told and what it decided. It is called within

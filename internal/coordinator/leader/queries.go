@@ -47,7 +47,7 @@ func (l *Loop) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
 }
 
 // References returns what live gangs need from the blob store.
-func (l *Loop) References(ctx context.Context) (view.References, error) {
+func (l *Loop) References(ctx context.Context) (gang.References, error) {
 	return ask(ctx, l, coordinator.View.References)
 }
 

@@ -34,6 +34,11 @@ func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, er
 }
 
 func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+	unclaim, err := l.claims.acquire(claimToUse, namedGangs(specs)...)
+	if err != nil {
+		return nil, err
+	}
+	defer unclaim()
 	var releases []func()
 	defer func() {
 		for _, release := range releases {

@@ -180,7 +180,7 @@ func writes(e msg.Effects) bool { return len(e.Batches) > 0 || needsLock(e) }
 func needsLock(e msg.Effects) bool {
 	return slices.ContainsFunc(e.Actions, func(a msg.Action) bool {
 		switch a.(type) {
-		case msg.PurgeLane, msg.Publish, msg.DropSaved, msg.ExpireGangs:
+		case msg.PurgeLane, msg.Publish, msg.DropSaved:
 			return true
 		case msg.RefuseLane: // a new keeper has seen no term, so it cannot tell that this one is stale
 			return true
@@ -193,7 +193,7 @@ func needsLock(e msg.Effects) bool {
 func isCensus(a msg.Action) bool {
 	d, _ := a.(msg.QueryResult)
 	switch value := d.Value.(type) {
-	case coordinator.Census:
+	case coordinator.Census, gang.References, gang.EndedGangs, inheritedAnswer:
 		return true
 	case poolsAnswer:
 		return len(value.pools.Pools) > 0

@@ -60,10 +60,11 @@ func (l *Ledger) Totals() map[string]int64 {
 	return out
 }
 
-// Expire deletes old history, and the accounts last charged before a time, except those to keep.
-// History goes first, so that it never exceeds its account between two transactions.
-func (l *Ledger) Expire(now, before time.Time, keep func(tenant string) bool) {
-	unused := func(a gang.Account) bool { return a.At < gang.Millis(before) && !keep(a.Tenant) }
+// Expire deletes old history, and the accounts that were last charged before it begins, except those
+// to keep. History goes first, so that it never exceeds its account between two transactions.
+func (l *Ledger) Expire(now time.Time, keep func(tenant string) bool) {
+	start := gang.Millis(historyStart(now))
+	unused := func(a gang.Account) bool { return a.At < start && !keep(a.Tenant) }
 	l.history.expire(now, func(tenant string) bool {
 		a, ok := l.accounts.Get(tenant)
 		return !ok || unused(a)

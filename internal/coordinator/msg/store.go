@@ -2,7 +2,6 @@ package msg
 
 import (
 	"errors"
-	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -68,9 +67,6 @@ type SavedVerified struct {
 	Err error
 }
 
-// CheckpointsListed names the gangs that have checkpoint data in the blob store.
-type CheckpointsListed struct{ Gangs []gang.ID }
-
 // ArchiveGang writes an ended gang to the archive.
 type ArchiveGang struct{ Gang gang.Status }
 
@@ -80,16 +76,11 @@ type GangArchived struct {
 	Err  error
 }
 
-// ExpireGangs deletes the archived gangs that ended before a time.
-type ExpireGangs struct {
-	Before time.Time
-	Lives  map[gang.ID]bool // gangs that may be archived, but are also in Consul
-}
-
-// GangsExpired answers ExpireGangs. More is true if expired gangs may remain.
-type GangsExpired struct {
-	More bool
-	Err  error
+// ArchiveRequest moves an ended gang to the archive ahead of its turn. The answer wraps
+// gang.ErrNotNow until the gang has left Consul, so the request is repeated.
+type ArchiveRequest struct {
+	ID    gang.ID
+	Reply int
 }
 
 // ErrPublished means that the manifest's key holds an object that is not a manifest of the gang.
@@ -101,16 +92,14 @@ var ErrResultMissing = errors.New("the leader cannot see what the node stored")
 // ErrCheckpointDamaged is wrapped if the leader finds a checkpoint missing or corrupt.
 var ErrCheckpointDamaged = errors.New("the leader confirmed the damage")
 
-func (SavedVerified) input()     {}
-func (CheckpointsListed) input() {}
-func (Published) input()         {}
-func (SavedFound) input()        {}
-func (SavedDropped) input()      {}
-func (GangArchived) input()      {}
-func (GangsExpired) input()      {}
-func (Publish) action()          {}
-func (FindSaved) action()        {}
-func (DropSaved) action()        {}
-func (ArchiveGang) action()      {}
-func (ExpireGangs) action()      {}
-func (VerifySaved) action()      {}
+func (SavedVerified) input()  {}
+func (ArchiveRequest) input() {}
+func (Published) input()      {}
+func (SavedFound) input()     {}
+func (SavedDropped) input()   {}
+func (GangArchived) input()   {}
+func (Publish) action()       {}
+func (FindSaved) action()     {}
+func (DropSaved) action()     {}
+func (ArchiveGang) action()   {}
+func (VerifySaved) action()   {}

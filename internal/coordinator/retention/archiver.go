@@ -6,6 +6,7 @@ package retention
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -29,12 +30,14 @@ const (
 	// maxLeaving bounds the gangs that are being archived. Further ones count toward limits.queue,
 	// so a long outage of the archive ends in refused submissions.
 	maxLeaving = 2500
-	// ExpireEvery is how often the archive is scanned for expired gangs.
+	// ExpireEvery is how often old records are looked for.
 	ExpireEvery = 10 * time.Minute
+	// MaxClockError is the clock skew between the leader and the nodes above which nothing expires.
+	MaxClockError = time.Hour
 )
 
-// Archiver moves ended gangs from Consul to the archive, and expires archived
-// gangs, unused accounts and the quarantines of replaced GPUs.
+// Archiver moves ended gangs from Consul to the archive, and expires usage history,
+// learned times and the quarantines of replaced GPUs.
 type Archiver struct {
 	step        *step.Step
 	engine      *feed.Engine
@@ -56,7 +59,7 @@ type Archiver struct {
 	leaving int
 	// unarchived says when to retry the gangs that could not be archived.
 	unarchived map[gang.ID]time.Time
-	expireAt   time.Time // next scan of the archive
+	expireAt   time.Time // next look for old records
 }
 
 // New returns an Archiver without gangs. status describes a gang for the archive.
@@ -106,9 +109,43 @@ func (r *Archiver) ArchiveOld() {
 	}
 }
 
+// ArchiveNow begins to archive a gang whatever its age, and returns nil once Consul no longer has it.
+func (r *Archiver) ArchiveNow(id gang.ID) error {
+	g := r.gangs.Get(id)
+	switch {
+	case r.gangs.IsDamaged(id):
+		return fmt.Errorf("%w: its records in Consul are corrupt; run gangd doctor", gang.ErrInUse)
+	case g == nil:
+		return nil
+	case !g.State().Terminal():
+		return fmt.Errorf("%w: it is %s; cancel it, and wait until it has ended", gang.ErrInUse, g.State())
+	case r.gangs.InLivePipeline(g):
+		return fmt.Errorf("%w: its array, or a gang that depends on it, has not ended", gang.ErrInUse)
+	case r.step.Deciding() && !r.gangs.Needed(g) && !r.Archiving(g):
+		r.markLeaving(g)
+		delete(r.unarchived, id)
+		r.archive(g)
+	}
+	return fmt.Errorf("gang %s has not left Consul yet: %w", id, gang.ErrNotNow)
+}
+
+// markLeaving makes g one of the gangs that are being archived.
+func (r *Archiver) markLeaving(g *gangs.Gang) {
+	switch i := slices.Index(r.ended, g); {
+	case i < 0:
+		r.gangs.Unkeep(g)
+	case i < r.leaving:
+		return
+	default:
+		r.ended = slices.Delete(r.ended, i, i+1)
+	}
+	r.ended = slices.Insert(r.ended, r.leaving, g)
+	r.leaving++
+}
+
 func (r *Archiver) archive(g *gangs.Gang) {
-	// Wait until its checkpoints are deleted, which nothing would do later, and all its usage is charged.
-	if g.Saves() || r.lanes.Uncharged(g.ID()) {
+	// An archived record never changes, so wait until it has the right checkpoints and all usage.
+	if !g.CheckpointsSettled() || r.lanes.Uncharged(g.ID()) {
 		r.unarchived[g.ID()] = r.step.Now().Add(archiveAgain)
 		return
 	}
@@ -141,48 +178,30 @@ func (r *Archiver) forgetGang(g *gangs.Gang) {
 	r.checkpoints.Forget(g)
 }
 
-// Expire deletes what is older than the retention period. It spares archived gangs that
-// are in Consul again, as after a snapshot restore.
+// Expire deletes old records other than gangs.
 func (r *Archiver) Expire() {
 	if r.keepFor == 0 || r.step.Now().Before(r.expireAt) {
 		return
 	}
 	r.expireAt = r.step.Now().Add(ExpireEvery)
-	if wrong := r.nodes.ClockError(); wrong.Abs() > checkpoints.MaxClockError {
+	if wrong := r.nodes.ClockError(); wrong.Abs() > MaxClockError {
 		r.step.Note("skipping retention because of clock skew between this agent and the nodes", "nodes_ahead_by", wrong)
 		return
 	}
 	before := r.step.Now().Add(-r.keepFor)
-	r.forgetAccounts(before)
+	r.expireUsage()
 	r.health.ForgetReplaced(before)
 	r.estimator.Expire(before)
-	lives := r.gangs.InheritedFrom()  // their final checkpoints would expire with them
-	for _, g := range r.gangs.All() { // by acceptance, which was before their end
-		if g.Accepted() >= gang.Millis(before) {
-			break
-		}
-		lives[g.ID()] = true
-	}
-	r.step.Act(msg.ExpireGangs{Before: before, Lives: lives})
 }
 
-// forgetAccounts deletes the accounts of unconfigured tenants that were last charged before a time.
-func (r *Archiver) forgetAccounts(before time.Time) {
+// expireUsage deletes old usage history, and the accounts of unconfigured tenants that have none left.
+func (r *Archiver) expireUsage() {
 	r.step.Cut() // the deletions must not split a charge over two transactions
 	defer r.step.Cut()
 	tenants := r.engine.Rules().Tenants
-	r.ledger.Expire(r.step.Now(), before, func(name string) bool {
+	r.ledger.Expire(r.step.Now(), func(name string) bool {
 		return slices.ContainsFunc(tenants, func(t scheduler.Tenant) bool { return t.Name == name })
 	})
-}
-
-// GangsExpired handles the result of a scan, and continues an incomplete one at once.
-func (r *Archiver) GangsExpired(in msg.GangsExpired) {
-	if in.Err != nil {
-		r.step.Note("failed to expire archived gangs; will retry", "at", r.expireAt, "error", in.Err)
-	} else if in.More {
-		r.expireAt = r.step.Now()
-	}
 }
 
 // keepNeeded sets aside the gangs that are due for the archive but must wait, and brings

@@ -123,37 +123,16 @@ func (v *Reader) LaneRecords() (out []gang.Lane) {
 	return out
 }
 
-// References is what garbage collection of the blob store must leave alone.
-type References struct {
-	// Gangs holds the gangs that have started and not ended.
-	Gangs map[gang.ID]bool
-	// Uploads holds the keys of the files of gangs that have not ended.
-	Uploads map[string]bool
-	// ResumeSources holds the gangs whose checkpoints another gang may still resume from.
-	ResumeSources map[gang.ID]bool
-	// ClockError is the skew between this agent's clock and the nodes'.
-	ClockError time.Duration
-}
-
-// References returns what live gangs need from the blob store.
-func (v *Reader) References() References {
-	refs := References{Gangs: make(map[gang.ID]bool), Uploads: make(map[string]bool)}
-	refs.ResumeSources = v.src.Gangs.InheritedFrom()
-	refs.ClockError = v.src.Nodes.ClockError()
+// References returns what the gangs in Consul need from the blob store.
+func (v *Reader) References() gang.References {
+	refs := gang.References{Gangs: make(map[gang.ID]bool), Started: make(map[gang.ID]bool), Uploads: make(map[string]bool)}
 	for _, g := range v.src.Gangs.All() {
-		if g.State().Terminal() {
-			continue
+		refs.Gangs[g.ID()] = true
+		if g.Attempt() > 0 && !g.State().Terminal() {
+			refs.Started[g.ID()] = true
 		}
-		if g.Attempt() > 0 {
-			refs.Gangs[g.ID()] = true
-		}
-		if g.Spec().Overrides != nil {
-			for _, file := range g.Spec().Overrides.Files {
-				refs.Uploads[file.Key] = true
-			}
-			for _, part := range g.Spec().Overrides.Project {
-				refs.Uploads[part.Key] = true
-			}
+		for _, key := range g.Spec().UploadKeys() {
+			refs.Uploads[key] = true
 		}
 	}
 	return refs

@@ -221,12 +221,11 @@ func (d *Draft) checkpoint() []Attribute {
 	d.Spec.Checkpoint = c
 	return append(CheckpointTiming(c), []Attribute{
 		{Name: "retain", Set: decode.Into(&c.Retain, decode.Pointer(boundedDuration(0, gang.MaxRetain))),
-			Default: "as long as output after a success, 24 hours after a failure or `gangd cancel -save`, none after a plain cancel",
-			Doc: "How long checkpoints are kept after the gang ends, for downloads and `resume_from`. A success keeps only the " +
-				"[final checkpoint](checkpoints.md#the-final-checkpoint). Failed and cancelled gangs with retained checkpoints count " +
-				"toward the agent's `limits.queue`."},
+			Default: "until the gang is deleted",
+			Doc: "How long checkpoints are kept after the gang ends, for downloads and `resume_from`. After a success, the " +
+				"[final checkpoint](checkpoints.md#the-final-checkpoint) replaces the others."},
 		{Name: "resume_from", Set: decode.Into(&c.ResumeFrom, decode.Parsed(decode.Text, gang.ParseID, "must be a full gang ID, not %q")),
-			Doc: "The full ID of an ended gang of the same tenant, whose retained checkpoint this gang starts from. A runner must load " +
+			Doc: "The full ID of an ended gang of the same tenant, whose newest checkpoint this gang starts from. A runner must load " +
 				"the same model, and `gangrun` also requires the same `params`. If the checkpoint is unusable, the gang fails. A template " +
 				"with neither `user` nor `run_as` [refuses some checkpoints](../operate/templates.md#tenant-users)."},
 		{Name: "signal", Set: decode.Into(&c.Signal, decode.OneOf(gang.CheckpointSignals...)), Default: "the template's",

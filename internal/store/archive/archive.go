@@ -4,19 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
-	"github.com/gangd/gangd/internal/store/checkpoint"
-	"github.com/gangd/gangd/internal/video"
 )
 
 // Archive is that of a cluster's gangs.
 type Archive struct {
 	Store *blob.Store
-	// Results says whether the results of a gang are removed with it.
-	Results bool
 
 	indexed indexState
 }
@@ -69,52 +64,4 @@ func (a *Archive) Redact(ctx context.Context, id gang.ID) error {
 		return err
 	}
 	return a.Keep(ctx, g) // restores its other keys if the gang expired meanwhile
-}
-
-// Expire removes gangs that ended before a time, the oldest first, and says whether
-// there may be more. Those stay that Consul has too, as lives reports.
-//
-// What it removes is the gang's own: objects below its ID, which no other gang ever has. So
-// it does not matter what others store meanwhile, nor how late a removal takes effect. Only
-// Consul itself can bring a gang back, where it is restored from a snapshot, and it then
-// ends the term of the caller.
-func (a *Archive) Expire(ctx context.Context, before time.Time, lives func(gang.ID) bool) (more bool, err error) {
-	stays := func(name string) bool {
-		id, err := gang.ParseID(name)
-		return err == nil && lives(id)
-	}
-	return a.shelf().expire(ctx, before, stays, func(ctx context.Context, name, hour string) error {
-		id, err := gang.ParseID(name)
-		if err != nil {
-			return a.Store.Remove(ctx, hour) // it is nobody's
-		}
-		return a.remove(ctx, id, hour)
-	})
-}
-
-// remove takes the key of the hour last: a removal that is cut short is found again.
-func (a *Archive) remove(ctx context.Context, id gang.ID, hour string) error {
-	g, err := a.stored(ctx, string(id))
-	if err != nil {
-		return err
-	}
-	keys := []string{a.shelf().record(string(id)), hour}
-	if g != nil {
-		keys = append(a.gangKeys(g), keys...)
-	}
-	// What was made for a video goes when that does.
-	if _, is := video.OfGang(id); a.Results && !is {
-		// Partial output can have more objects than Keys lists.
-		err := a.Store.Walk(ctx, gang.ResultPrefix(id), func(o blob.Object) error { return a.Store.Remove(ctx, o.Key) })
-		if err != nil {
-			return err
-		}
-		if g != nil && g.Final != nil {
-			if err := checkpoint.DropFinal(ctx, a.Store, id, g.Final.Until); err != nil {
-				return err
-			}
-		}
-		keys = append([]string{"gangs/" + string(id) + ".json"}, keys...)
-	}
-	return a.Store.Remove(ctx, keys...)
 }

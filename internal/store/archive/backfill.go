@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -24,10 +23,10 @@ type progress struct {
 
 func (s shelf) progressKey() string { return s.indexFolder() + "progress.json" }
 
-// progress returns nil if the archive has never been indexed.
-func (s shelf) progress(ctx context.Context) (*progress, error) {
+// progress returns nil if the backfill with that key has never begun.
+func (s shelf) progress(ctx context.Context, key string) (*progress, error) {
 	p := new(progress)
-	err := s.store.ReadManifest(ctx, s.progressKey(), p)
+	err := s.store.ReadManifest(ctx, key, p)
 	if unreadable(err) { // corrupt progress starts over
 		return nil, nil
 	}
@@ -45,12 +44,12 @@ func (i *indexState) lacksEntries(ctx context.Context, s shelf) (bool, error) {
 	if i.complete.Load() {
 		return false, nil
 	}
-	p, err := s.progress(ctx)
+	p, err := s.progress(ctx, s.progressKey())
 	if err != nil {
 		return false, err
 	}
 	if p == nil {
-		hours, err := s.store.Subfolders(ctx, s.name+"-in/")
+		hours, err := s.hours(ctx)
 		return len(hours) > 0, err
 	}
 	lacks := len(p.Backlog) > 0
@@ -61,8 +60,10 @@ func (i *indexState) lacksEntries(ctx context.Context, s shelf) (bool, error) {
 // Indexer maintains the index during one leader's term. It builds the index of an archive that
 // has none, the newest hours first, and resumes where the previous leader stopped.
 type Indexer struct {
-	shelf   shelf
-	journal journal
+	shelf       shelf
+	progressKey string
+	// journal may be nil.
+	journal *journal
 	// index writes the entries of a record, if it exists.
 	index func(ctx context.Context, id string) error
 	// backlog is nil before the first step.
@@ -80,7 +81,7 @@ func (x *Indexer) Step(ctx context.Context) (err error) {
 	} else if len(x.backlog) > 0 {
 		err = x.indexNewestHour(ctx)
 	}
-	if err == nil {
+	if err == nil && x.journal != nil {
 		err = x.journal.expire(ctx, time.Now())
 	}
 	if err != nil {
@@ -90,7 +91,7 @@ func (x *Indexer) Step(ctx context.Context) (err error) {
 }
 
 func (x *Indexer) loadBacklog(ctx context.Context) error {
-	p, err := x.shelf.progress(ctx)
+	p, err := x.shelf.progress(ctx, x.progressKey)
 	if err != nil {
 		return err
 	}
@@ -102,15 +103,12 @@ func (x *Indexer) loadBacklog(ctx context.Context) error {
 		x.backlog = backlog
 		return nil
 	}
-	folders, err := x.shelf.store.Subfolders(ctx, x.shelf.name+"-in/")
+	hours, err := x.shelf.hours(ctx)
 	if err != nil {
 		return err
 	}
-	for _, folder := range folders {
-		hour := path.Base(folder)
-		if _, invalid := time.Parse(hourFormat, hour); invalid == nil {
-			backlog[hour] = 0
-		}
+	for _, hour := range hours {
+		backlog[hour.Format(hourFormat)] = 0
 	}
 	return x.setBacklog(ctx, backlog)
 }
@@ -128,9 +126,8 @@ func (x *Indexer) indexNewestHour(ctx context.Context) error {
 func (x *Indexer) indexHour(ctx context.Context, hour string) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(removals)
-	err := x.shelf.store.Walk(ctx, x.shelf.name+"-in/"+hour+"/", func(o blob.Object) error {
-		group.Go(func() error { return x.index(ctx, path.Base(o.Key)) })
-		return ctx.Err()
+	err := x.shelf.walkHour(ctx, hour, func(id string) {
+		group.Go(func() error { return x.index(ctx, id) })
 	})
 	return errors.Join(group.Wait(), err)
 }
@@ -141,7 +138,7 @@ func (x *Indexer) setBacklog(ctx context.Context, backlog map[string]int64) erro
 	if err != nil {
 		return err
 	}
-	if err := x.shelf.store.Replace(ctx, x.shelf.progressKey(), content, "application/json"); err != nil {
+	if err := x.shelf.store.Replace(ctx, x.progressKey, content, "application/json"); err != nil {
 		return err
 	}
 	x.backlog = backlog

@@ -133,7 +133,7 @@ func populated(b *testing.B, dir string, size int) *Archive {
 	var source string
 	for i := range size {
 		g := benchGang(i, benchEnd.Add(-benchSpan+benchSpan/time.Duration(size)*time.Duration(i)))
-		keys := a.gangKeys(&g)
+		keys := a.IndexKeys(&g)
 		if record := a.shelf().record(string(g.ID)); i%benchTenants == 0 {
 			source = create(record, func(name string) error { return os.WriteFile(name, gang.Encode(g), 0o644) })
 		} else {

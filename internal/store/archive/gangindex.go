@@ -13,7 +13,19 @@ func (a *Archive) submissions() journal { return journal{a.Store, "index/keys/"}
 
 // Indexer returns the indexer of the gangs for a new term.
 func (a *Archive) Indexer() *Indexer {
-	return &Indexer{shelf: a.shelf(), journal: a.submissions(), index: a.indexStored}
+	return &Indexer{shelf: a.shelf(), progressKey: a.shelf().progressKey(), journal: new(a.submissions()), index: a.indexStored}
+}
+
+// Backfill returns an Indexer that visits every ID that the archive has at its first step, in any term.
+// It stores its progress under the name.
+func (a *Archive) Backfill(name string, visit func(context.Context, gang.ID) error) *Indexer {
+	index := func(ctx context.Context, id string) error {
+		if _, err := gang.ParseID(id); err != nil {
+			return nil
+		}
+		return visit(ctx, gang.ID(id))
+	}
+	return &Indexer{shelf: a.shelf(), progressKey: a.shelf().indexFolder() + name + ".json", index: index}
 }
 
 func (a *Archive) indexStored(ctx context.Context, id string) error {
@@ -42,7 +54,7 @@ func (a *Archive) stored(ctx context.Context, id string) (*gang.Status, error) {
 // index writes the entries of an archived gang. An array's first element stands for the others
 // under the idempotency key.
 func (a *Archive) index(ctx context.Context, g *gang.Status) error {
-	keys, ended := a.gangKeys(g), time.UnixMilli(g.Times.Ended)
+	keys, ended := a.IndexKeys(g), time.UnixMilli(g.Times.Ended)
 	if j := a.submissions(); g.Spec != nil && g.Spec.Submission != nil && j.remembers(ended, time.Now()) && (g.Array == nil || leadsArray(g)) {
 		keys = append(keys, j.key(ended, g.Spec.Submission.Key, string(g.ID)))
 	}

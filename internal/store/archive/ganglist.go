@@ -36,8 +36,8 @@ func tagsOf(want *gang.Selection) (s signature) {
 	return s
 }
 
-// gangKeys returns the keys of a gang's index entries. Redact does not change them.
-func (a *Archive) gangKeys(g *gang.Status) []string {
+// IndexKeys returns the keys of a gang's index entries. Redact does not change them.
+func (a *Archive) IndexKeys(g *gang.Status) []string {
 	spec := cmp.Or(g.Spec, new(gang.Spec))
 	e := entry{seq: g.Seq, accepted: g.Accepted, state: string(g.State), id: string(g.ID)}
 	e.tags = tagsOf(&gang.Selection{

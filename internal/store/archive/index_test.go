@@ -146,7 +146,7 @@ func TestList_AFullArrayIsOneRow(t *testing.T) {
 			check(t, a.Keep(t.Context(), g))
 			continue
 		}
-		name := filepath.Join(dir, a.gangKeys(&g)[0])
+		name := filepath.Join(dir, a.IndexKeys(&g)[0])
 		check(t, os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, nil, 0o644))
 	}
 	page := must(a.List(t.Context(), gang.Selection{Limit: 1, GroupArrays: true}, nil))

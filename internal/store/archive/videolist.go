@@ -43,7 +43,7 @@ func (v *Videos) indexStored(ctx context.Context, id string) error {
 
 // Indexer returns the indexer of the videos for a new term.
 func (v *Videos) Indexer() *Indexer {
-	return &Indexer{shelf: v.shelf(), journal: v.deleted(), index: v.indexStored}
+	return &Indexer{shelf: v.shelf(), progressKey: v.shelf().progressKey(), journal: new(v.deleted()), index: v.indexStored}
 }
 
 // List returns a page of the archived videos that match want and follow want.AfterSeq. Unless

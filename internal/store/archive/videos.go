@@ -58,7 +58,7 @@ func (v *Videos) Remove(ctx context.Context, r *video.Record) error {
 // Expire removes videos that ended before a time, with their files, and says whether there may be
 // more.
 func (v *Videos) Expire(ctx context.Context, before time.Time) (more bool, err error) {
-	return v.shelf().expire(ctx, before, func(string) bool { return false }, func(ctx context.Context, name, hour string) error {
+	return v.shelf().expire(ctx, v.shelf().hourFolder(), before, func(string) bool { return false }, func(ctx context.Context, name, hour string) error {
 		id, err := video.ParseID(name)
 		if err != nil {
 			return v.Store.Remove(ctx, hour) // it is nobody's

@@ -58,6 +58,9 @@ func (p Point) Key() string { return p.folder() + manifestName }
 // home is the prefix of all checkpoints of a gang.
 func home(id gang.ID) string { return root + string(id) + "/" }
 
+// Prefix is the key prefix of everything that a gang has saved.
+func Prefix(id gang.ID) string { return home(id) }
+
 // pointOf reads the key of an object below a gang's home.
 func pointOf(id gang.ID, key string) (p Point, ok bool) {
 	folder, _, _ := strings.Cut(strings.TrimPrefix(key, home(id)), "/")

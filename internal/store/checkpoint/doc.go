@@ -8,10 +8,9 @@
 //	checkpoints/GANG/ATTEMPT-STEP/SHA256.files   a shard that describes a directory: a Tree
 //	checkpoints/GANG/files/ATTEMPT/SHA256.state  the content of a file in any Tree of the gang
 //	checkpoints/GANG/ATTEMPT-999999999/          the final checkpoint, with its new contents and member-N.json
-//	final-checkpoints/GANG.UNTIL                 says that it is kept, and until when
 //
 // Manifest.Trees also reads the checkpoints of releases 0.1 and 0.2, so that no caller knows their formats.
 //
-// Keepers write and read. The leader decides what is committed and kept, and deletes
-// everything but the final checkpoint once a gang has ended. It commits that one itself, with the gang's result.
+// Keepers write and read. The leader decides what is committed and kept, and commits the final
+// checkpoint itself, with the gang's result. Package lifetime deletes what an ended gang has kept.
 package checkpoint

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,42 +15,81 @@ import (
 
 const parallelRemovals = 16
 
-// Expire removes the logs of gangs that are not live and wrote nothing since cutoff. A log that
-// cannot be removed does not hold up the others.
-func Expire(ctx context.Context, store *blob.Store, cutoff time.Time, live map[gang.ID]bool) error {
-	hours, err := store.Folders(ctx, root)
-	errs := []error{err}
-	for _, hour := range hours {
-		began, err := time.Parse(hourLayout, path.Base(hour))
-		if err != nil || began.After(cutoff) || ctx.Err() != nil {
-			continue
-		}
-		gangs, err := store.Folders(ctx, hour)
-		var group errgroup.Group
-		group.SetLimit(parallelRemovals)
-		for _, prefix := range gangs {
-			if !live[gang.ID(path.Base(prefix))] && ctx.Err() == nil {
-				group.Go(func() error { return expireGang(ctx, store, prefix, cutoff) })
-			}
-		}
-		errs = append(errs, err, group.Wait())
-	}
-	return errors.Join(append(errs, ctx.Err())...)
+// Expiry selects the logs to remove.
+type Expiry struct {
+	// Cutoff spares the gangs that have written since.
+	Cutoff time.Time
+	// Live holds the gangs that may write more.
+	Live map[gang.ID]bool
+	// From, if set, spares the gangs that were accepted before this hour.
+	From time.Time
+	// Only, if set, spares the gangs that it does not accept.
+	Only func(gang.ID) bool
 }
 
-func expireGang(ctx context.Context, store *blob.Store, prefix string, cutoff time.Time) error {
+// Expire removes old logs, and returns the From with which a later call finds the rest. A log that
+// cannot be removed does not hold up the others.
+func Expire(ctx context.Context, store *blob.Store, e Expiry) (next time.Time, _ error) {
+	hours, err := store.Subfolders(ctx, root)
+	errs := []error{err}
+	next = e.Cutoff.Truncate(time.Hour)
+	for _, hour := range hours {
+		began, err := time.Parse(hourLayout, path.Base(hour))
+		if err != nil || began.Before(e.From) || began.After(e.Cutoff) || ctx.Err() != nil {
+			continue
+		}
+		remains, err := expireHour(ctx, store, hour, e)
+		errs = append(errs, err)
+		if remains && began.Before(next) {
+			next = began
+		}
+	}
+	return next, errors.Join(append(errs, ctx.Err())...)
+}
+
+// expireHour reports whether logs remain that a later call may remove.
+func expireHour(ctx context.Context, store *blob.Store, hour string, e Expiry) (remains bool, _ error) {
+	gangs, err := store.Folders(ctx, hour)
+	var kept atomic.Bool
+	var group errgroup.Group
+	group.SetLimit(parallelRemovals)
+	for _, prefix := range gangs {
+		switch id := gang.ID(path.Base(prefix)); {
+		case e.Only != nil && !e.Only(id):
+		case e.Live[id] || ctx.Err() != nil:
+			kept.Store(true)
+		default:
+			group.Go(func() error {
+				removed, err := expireGang(ctx, store, prefix, e.Cutoff)
+				if !removed {
+					kept.Store(true)
+				}
+				return err
+			})
+		}
+	}
+	err = errors.Join(err, group.Wait())
+	return kept.Load(), err
+}
+
+// GangPrefix returns the key prefix of the logs of all attempts of a gang.
+func GangPrefix(id gang.ID, acceptedMillis int64) string {
+	return root + time.UnixMilli(acceptedMillis).UTC().Format(hourLayout) + "/" + string(id) + "/"
+}
+
+func expireGang(ctx context.Context, store *blob.Store, prefix string, cutoff time.Time) (removed bool, _ error) {
 	objects, err := store.Objects(ctx, prefix)
 	if err != nil {
-		return err
+		return false, err
 	}
 	keys := make([]string, len(objects))
 	for i, o := range objects {
 		if o.Modified.After(cutoff) {
-			return nil
+			return false, nil
 		}
 		keys[i] = o.Key
 	}
-	return store.Remove(ctx, keys...)
+	return true, store.Remove(ctx, keys...)
 }
 
 // Remove deletes the logs of a gang that was accepted between two times, in Unix milliseconds.
@@ -57,7 +97,7 @@ func Remove(ctx context.Context, store *blob.Store, id gang.ID, earliest, latest
 	const clockError = 5 * time.Minute // between agents
 	last := time.UnixMilli(latest).Add(clockError)
 	first := time.UnixMilli(earliest).Add(-clockError).Truncate(time.Hour)
-	hours, err := store.Folders(ctx, root)
+	hours, err := store.Subfolders(ctx, root)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,13 @@
 // Package upload keeps the files that users upload for their gangs in the blob store.
 //
-// A file is stored as uploads/DAY/OWNER/SHA256. Its owner can name it in a submission on that UTC day
-// and the next. Expire waits a further day, so it cannot race with a submission.
+// An owner's file is stored once, however often it is uploaded. Each upload leaves two empty objects:
+//
+//	projects/OWNER/SHA256           the content
+//	uploads/DAY/OWNER/SHA256.hold   written before the content, which it protects for three UTC days
+//	uploads/DAY/OWNER/SHA256.BYTES  written after it; the owner can name the file on that day and the next
+//
+// A hold outlasts the right to name a file by a day, so Collect cannot race with a submission.
+// Releases up to 0.5 stored the content itself as uploads/DAY/OWNER/SHA256, where it stays.
 package upload
 
 import (
@@ -11,9 +17,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path"
-	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -21,8 +29,11 @@ import (
 )
 
 const (
-	root = "uploads/"
-	day  = 24 * time.Hour
+	root        = "uploads/"
+	contentRoot = "projects/"
+	holdSuffix  = ".hold"
+	day         = 24 * time.Hour
+	holdDays    = 3
 	// maxDailyFiles bounds the listing that each upload and submission needs.
 	maxDailyFiles = 10_000
 )
@@ -36,9 +47,39 @@ type Store struct {
 	DailyBytes int64
 }
 
-// folder encodes the owner because a tenant's name may contain '/'.
-func folder(owner string, at time.Time) string {
-	return fmt.Sprintf("%s%s/t%x/", root, at.UTC().Format(time.DateOnly), owner)
+// ownerFolder encodes the owner because a tenant's name may contain '/'.
+func ownerFolder(owner string) string { return fmt.Sprintf("t%x/", owner) }
+
+func dayFolder(at time.Time) string { return root + at.UTC().Format(time.DateOnly) + "/" }
+
+// contentKey returns where the file is stored that a key below a day's folder stands for.
+func contentKey(key string) string {
+	if path.Ext(key) == "" {
+		return key
+	}
+	sum, _, _ := strings.Cut(path.Base(key), ".")
+	return contentRoot + path.Base(path.Dir(key)) + "/" + sum
+}
+
+// uploaded returns the files that an owner has uploaded on a day, by SHA-256.
+func (s Store) uploaded(ctx context.Context, at time.Time, owner string) (map[string]gang.Artifact, error) {
+	objects, err := s.Blobs.Objects(ctx, dayFolder(at)+ownerFolder(owner))
+	if err != nil {
+		return nil, err
+	}
+	files := make(map[string]gang.Artifact)
+	for _, o := range objects {
+		sum, size, isReceipt := strings.Cut(path.Base(o.Key), ".")
+		file := gang.Artifact{Key: contentKey(o.Key), SHA256: sum, Bytes: o.Bytes}
+		if isReceipt {
+			file.Bytes, err = strconv.ParseInt(size, 10, 64)
+			if err != nil {
+				continue // a hold
+			}
+		}
+		files[sum] = file
+	}
+	return files, nil
 }
 
 // Put stores a file. Repeating it on the same day costs no quota.
@@ -59,25 +100,33 @@ func (s Store) Put(ctx context.Context, now time.Time, owner string, content io.
 	if size > gang.MaxFileBytes {
 		return gang.Artifact{}, errTooLarge
 	}
-	prefix := folder(owner, now)
-	if err := s.checkQuota(ctx, prefix, hex.EncodeToString(hash.Sum(nil)), size); err != nil {
+	sum := hex.EncodeToString(hash.Sum(nil))
+	if err := s.checkQuota(ctx, now, owner, sum, size); err != nil {
 		return gang.Artifact{}, err
 	}
-	return s.Blobs.PutContent(ctx, prefix, spool, "", "application/octet-stream")
+	today := dayFolder(now) + ownerFolder(owner) + sum
+	if err := s.hold(ctx, today+holdSuffix); err != nil {
+		return gang.Artifact{}, err
+	}
+	stored, err := s.Blobs.PutContent(ctx, contentRoot+ownerFolder(owner), spool, "", "application/octet-stream")
+	if err != nil {
+		return gang.Artifact{}, err
+	}
+	return stored, s.Blobs.Mark(ctx, fmt.Sprintf("%s.%d", today, size))
 }
 
-func (s Store) checkQuota(ctx context.Context, prefix, sum string, size int64) error {
-	objects, err := s.Blobs.Objects(ctx, prefix)
+func (s Store) checkQuota(ctx context.Context, now time.Time, owner, sum string, size int64) error {
+	files, err := s.uploaded(ctx, now, owner)
 	if err != nil {
 		return err
 	}
-	for _, o := range objects {
-		if o.Key == prefix+sum {
-			return nil
-		}
-		size += o.Bytes
+	if _, repeated := files[sum]; repeated {
+		return nil
 	}
-	if size > s.DailyBytes || len(objects) >= maxDailyFiles {
+	for _, file := range files {
+		size += file.Bytes
+	}
+	if size > s.DailyBytes || len(files) >= maxDailyFiles {
 		return fmt.Errorf("%w: the limit is %d MiB (limits.uploads_per_day) in %d files; wait for the next UTC day, or ask an operator",
 			gang.ErrUploadQuota, s.DailyBytes>>20, maxDailyFiles)
 	}
@@ -88,30 +137,20 @@ func (s Store) checkQuota(ctx context.Context, prefix, sum string, size int64) e
 func (s Store) Available(ctx context.Context, now time.Time, owner string) (map[string]gang.Artifact, error) {
 	files := make(map[string]gang.Artifact)
 	for _, at := range []time.Time{now.Add(-day), now} {
-		objects, err := s.Blobs.Objects(ctx, folder(owner, at))
+		uploaded, err := s.uploaded(ctx, at, owner)
 		if err != nil {
 			return nil, err
 		}
-		for _, o := range objects {
-			sum := path.Base(o.Key)
-			files[sum] = gang.Artifact{Key: o.Key, SHA256: sum, Bytes: o.Bytes}
-		}
+		maps.Copy(files, uploaded)
 	}
 	return files, nil
 }
 
-// Expire removes the uploads that can no longer be named, except for the keys in use.
-func (s Store) Expire(ctx context.Context, now time.Time, inUse map[string]bool) error {
-	days, err := s.Blobs.Folders(ctx, root)
-	errs := []error{err}
-	for _, prefix := range days {
-		began, err := time.Parse(time.DateOnly, path.Base(prefix))
-		if err != nil || now.Sub(began) < 3*day {
-			continue
-		}
-		keys, err := s.Blobs.First(ctx, prefix, len(inUse)+10*maxDailyFiles)
-		keys = slices.DeleteFunc(keys, func(key string) bool { return inUse[key] })
-		errs = append(errs, err, s.Blobs.Remove(ctx, keys...))
+// Exists reports whether the store has an object.
+func (s Store) Exists(ctx context.Context, key string) (bool, error) {
+	_, err := s.Blobs.Stat(ctx, key)
+	if errors.Is(err, blob.ErrNotFound) {
+		return false, nil
 	}
-	return errors.Join(errs...)
+	return err == nil, err
 }

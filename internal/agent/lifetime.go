@@ -1,0 +1,95 @@
+package agent
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/coordinator/leader"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/lifetime"
+)
+
+const (
+	// lifetimeInterval is how often due tasks are run. Without any, that takes one request.
+	lifetimeInterval = 20 * time.Second
+	// expiryInterval keeps a pass short: at 14 videos a second it removes the logs of 8,400.
+	expiryInterval = 10 * time.Minute
+)
+
+// runsPort implements api.Runs with the service of the current term.
+type runsPort struct {
+	service atomic.Pointer[lifetime.Service]
+}
+
+// Delete implements api.Runs.
+func (p *runsPort) Delete(ctx context.Context, id gang.ID, tenant string) error {
+	service := p.service.Load()
+	if service == nil {
+		return gang.ErrNotLeading
+	}
+	return service.Delete(ctx, id, tenant)
+}
+
+// StoredBytes implements api.Runs.
+func (p *runsPort) StoredBytes(ctx context.Context) (map[string]int64, error) {
+	service := p.service.Load()
+	if service == nil {
+		return nil, gang.ErrNotLeading
+	}
+	return service.StoredBytes(ctx)
+}
+
+// addLifetimes manages the data of ended gangs during each term.
+func (a *agent) addLifetimes(loop *leader.LoopConfig, log hclog.Logger) *runsPort {
+	port, others := new(runsPort), loop.Beside
+	loop.Beside = func(ctx context.Context, held leader.Term) {
+		service := lifetime.New(a.blobs, a.loop, retentionOf(a.cfg.Retention), time.Now)
+		port.service.Store(service)
+		defer port.service.Store(nil)
+
+		var running sync.WaitGroup
+		defer running.Wait()
+		running.Go(func() { repeat(ctx, lifetimeInterval, log, "review ended gangs", service.Step) })
+		running.Go(func() { repeat(ctx, expiryInterval, log, "apply the retention", service.Expire) })
+		running.Go(func() { upgradeLifetimes(ctx, service, log) })
+		others(ctx, held)
+	}
+	return port
+}
+
+func retentionOf(r config.Retention) lifetime.Retention {
+	return lifetime.Retention{Runs: r.Runs, Gangs: r.Gangs, AllGangs: r.GangsSet, Artifacts: r.Artifacts, Logs: r.Logs, AllLogs: r.LogsSet}
+}
+
+// logRetention is the age at which the logs of every gang expire, or 0.
+func logRetention(r config.Retention) time.Duration {
+	if !r.LogsSet {
+		return 0
+	}
+	return r.Logs
+}
+
+// repeat calls do soon after a term has begun, and then at an interval, until ctx ends.
+func repeat(ctx context.Context, interval time.Duration, log hclog.Logger, what string, do func(context.Context) error) {
+	for pause := lifetimeInterval; retry.Sleep(ctx, pause) == nil; pause = interval {
+		if err := do(ctx); err != nil && ctx.Err() == nil {
+			log.Warn("failed to "+what+"; will retry", "error", err)
+		}
+	}
+}
+
+func upgradeLifetimes(ctx context.Context, service *lifetime.Service, log hclog.Logger) {
+	for retry.Sleep(ctx, lifetimeInterval) == nil {
+		err := service.Upgrade(ctx)
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		log.Warn("failed to review the gangs that an earlier release has archived; will retry", "error", err)
+	}
+}

@@ -1,0 +1,170 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+func deleteCommand(t *terminal) *command {
+	flags := newFlags("delete")
+	filter := t.filterFlags(flags)
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
+	all := flags.Bool("all", false, "Delete every finished gang that the token can see.")
+	dryRun := flags.Bool("dry-run", false, "Print the IDs of the selected gangs, and delete nothing.")
+	return &command{
+		name: "delete", arguments: " [ID...]", flags: flags,
+		synopsis: "Delete finished gangs with all their data",
+		text: "Deletes the record, logs, output, checkpoints and project of finished gangs and arrays.\n" +
+			"What another gang uses stays for as long as that gang. Does not ask for confirmation,\n" +
+			"cannot be undone, and is safe to repeat. A name or prefix must match only one gang or array.\n\n" +
+			"Without IDs, deletes the finished gangs that match all filters, except those of videos.\n" +
+			"Exits with 1 if a gang stays, because it, its array or a gang that depends on it is active.",
+		check: func(args []string) error { return checkTargets(args, *filter, *all) },
+		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
+			ids, err := t.selectForDeletion(ctx, c, args, *filter)
+			switch {
+			case err != nil:
+				return t.failQuery(ctx, err)
+			case *dryRun && *asJSON:
+				return t.printJSON(client.DeleteRequest{IDs: ids})
+			case *dryRun:
+				for _, id := range ids {
+					fmt.Fprintln(t.out, id)
+				}
+				return exitOK
+			}
+			return t.deleteGangs(ctx, c, ids, *asJSON)
+		}),
+	}
+}
+
+// selectForDeletion returns the gangs that the arguments name or, without any, that match the filter.
+func (t *terminal) selectForDeletion(ctx context.Context, c *client.Client, args []string, filter client.GangFilter) ([]string, error) {
+	ids := []string{}
+	for _, arg := range args {
+		named, err := resolveForDeletion(ctx, c, arg)
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range named {
+			if !slices.Contains(ids, id) {
+				ids = append(ids, id)
+			}
+		}
+	}
+	if len(args) > 0 {
+		return ids, nil
+	}
+	filter.State = cmp.Or(filter.State, client.AnyFinished)
+	selected, err := t.selectTargets(ctx, c, nil, filter, toChange)
+	for _, g := range selected.Gangs.Gangs {
+		if _, isVideo := video.OfGang(gang.ID(g.ID)); !isVideo {
+			ids = append(ids, g.ID)
+		}
+	}
+	return ids, err
+}
+
+// resolveForDeletion never chooses among several matches, as other commands do. Repeating the command
+// would then delete the next one.
+func resolveForDeletion(ctx context.Context, c *client.Client, arg string) ([]string, error) {
+	if isVideoArgument(arg) {
+		return nil, fmt.Errorf("%s is a video; delete it with DELETE /v1/videos/ID", arg)
+	}
+	found, isID, err := lookupID(ctx, c, arg, nil)
+	if err != nil {
+		return nil, err
+	}
+	if !isID {
+		id, err := onlyMatch(ctx, c, arg)
+		if err != nil {
+			return nil, err
+		}
+		found, isID, err = lookupID(ctx, c, id, nil)
+		if err != nil || !isID {
+			return []string{id}, err // files may have outlasted its record
+		}
+	}
+	if found.array == nil {
+		return []string{found.id}, nil
+	}
+	var ids []string
+	for _, element := range found.array.Gangs {
+		ids = append(ids, element.ID)
+	}
+	return ids, nil
+}
+
+// onlyMatch returns the ID of the only gang or array with a name or, failing that, a prefix. An argument with the
+// form of an ID is no prefix, and is returned if no gang has that name.
+func onlyMatch(ctx context.Context, c *client.Client, arg string) (string, error) {
+	filter := client.GangFilter{Name: arg, Sort: client.SortNewest, GroupArrays: true, Limit: maxCandidates}
+	list, err := listPages(ctx, c, filter, maxLookupPages)
+	isName := len(list.Gangs) > 0
+	if err == nil && !isName {
+		if _, invalid := gang.ParseID(arg); invalid == nil {
+			return arg, nil
+		}
+		filter = client.GangFilter{Prefix: arg, Sort: client.SortNewest, Limit: maxCandidates}
+		list, err = listPages(ctx, c, filter, maxLookupPages)
+	}
+	idOf := func(g client.Gang) string { return g.ID }
+	if isName {
+		idOf, list.Gangs = groupID, firstOfGroups(list.Gangs)
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case len(list.Gangs) > 1:
+		return "", fmt.Errorf("%w\nGive full IDs, or delete all of them with -name or -prefix", ambiguous("gangs", arg, isName, list, idOf))
+	case list.Incomplete != "" || list.Next != "":
+		return "", errors.New("the archive was not searched to its end; give a full ID")
+	case len(list.Gangs) == 0:
+		return "", fmt.Errorf("%w %q", errNoMatch, arg)
+	}
+	return idOf(list.Gangs[0]), nil
+}
+
+// deleteGangs counts a gang that does not exist as a success, so that the command can be repeated.
+func (t *terminal) deleteGangs(ctx context.Context, c *client.Client, ids []string, asJSON bool) int {
+	done, err := c.Delete(ctx, ids...)
+	if asJSON {
+		t.printJSON(done)
+	} else {
+		t.printDeleted(done.Results, len(ids))
+	}
+	if err != nil && client.ErrorCode(err) != client.CodeForbidden {
+		err = fmt.Errorf("%d of %d deletions are confirmed, so repeat the command: %w", len(done.Results), len(ids), err)
+	}
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	stays := func(r client.DeleteResult) bool { return !r.Deleted && r.Code != client.CodeNotFound }
+	if slices.ContainsFunc(done.Results, stays) {
+		return exitRefused
+	}
+	return exitOK
+}
+
+func (t *terminal) printDeleted(results []client.DeleteResult, selected int) {
+	if selected == 0 {
+		fmt.Fprintln(t.out, "No gangs")
+	}
+	for _, r := range results {
+		switch {
+		case r.Deleted:
+			fmt.Fprintf(t.out, "%s is deleted\n", r.ID)
+		case r.Code == client.CodeNotFound:
+			fmt.Fprintf(t.out, "%s does not exist, or was already deleted\n", r.ID)
+		default:
+			fmt.Fprintf(t.err, "%s was not deleted: %s\n", r.ID, clean(r.Error))
+		}
+	}
+}

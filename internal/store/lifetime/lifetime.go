@@ -1,0 +1,123 @@
+// Package lifetime keeps a run's data in the blob store together, and deletes it together.
+//
+// A run is an ended gang with its record, logs, output, checkpoints and uploaded files. All of it stays
+// until Delete or the Retention removes it. Removing the record is the moment of deletion, and a task
+// that was stored before then removes the rest, in this term or a later one.
+//
+// Uploads, and checkpoints that another gang has inherited, are shared. They are deleted once neither
+// a gang in Consul nor an entry below index/uses/ refers to them. A gang gets its entries before it
+// leaves Consul, so Consul is always asked first.
+//
+//	index/due/HOUR/TIME.NAME      a task, which the leader runs at that time
+//	index/uses/../SUBJECT/GANG    the gang uses an upload, or another gang's checkpoints
+//	index/waiting/GANG            the task that deletes a gang's checkpoints once they are unused
+//	index/stored/../NAME.TENANT.N a run or an upload has N bytes
+//
+// All periodic work is found through tasks and the archive's keys by hour, so its cost does not depend on
+// the number of kept runs.
+package lifetime
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/archive"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/upload"
+)
+
+const (
+	day = 24 * time.Hour
+	// parallelism bounds the runs, or the objects of one run, that are worked on at once.
+	parallelism = 16
+)
+
+// Leader is the leader's view of Consul.
+type Leader interface {
+	// Gang returns a gang from Consul or the archive. The error wraps gang.ErrNotFound if neither has it.
+	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
+	EndedGangs(ctx context.Context) (gang.EndedGangs, error)
+	References(ctx context.Context) (gang.References, error)
+	// Inherited reports whether a gang in Consul may still resume from the checkpoints of source.
+	Inherited(ctx context.Context, source gang.ID) (bool, error)
+	// Withdraw moves a gang to the archive, and then calls remove while no submission can name it.
+	// The error wraps gang.ErrInUse if the gang has to stay.
+	Withdraw(ctx context.Context, g *gang.Record, remove func() error) error
+}
+
+// Service manages the lifetimes of runs during one leader's term.
+type Service struct {
+	store     *blob.Store
+	archive   *archive.Archive
+	uploads   upload.Store
+	leader    Leader
+	retention Retention
+	now       func() time.Time
+	sizes     *sizes
+
+	// upgraded is set once the runs of earlier releases have their entries.
+	upgraded atomic.Bool
+
+	reviewing sync.Mutex
+	// reviewed holds the gangs in Consul that have been reviewed in this term.
+	reviewed map[gang.ID]bool
+
+	// expiredUploads holds the folders that Expire has finished in this term.
+	expiredUploads map[string]bool
+}
+
+// New returns the service for a new term.
+func New(store *blob.Store, leader Leader, retention Retention, now func() time.Time) *Service {
+	return &Service{
+		store: store, archive: &archive.Archive{Store: store}, uploads: upload.Store{Blobs: store},
+		leader: leader, retention: retention, now: now, sizes: &sizes{store: store},
+		reviewed: make(map[gang.ID]bool), expiredUploads: make(map[string]bool),
+	}
+}
+
+// Step does the work that is due. It is cheap if there is none.
+func (s *Service) Step(ctx context.Context) error {
+	ended, err := s.leader.EndedGangs(ctx)
+	if err != nil || ended.ClockWrong {
+		return err
+	}
+	return errors.Join(s.reviewRecent(ctx, ended), s.expireRecent(ctx, ended), s.runDueTasks(ctx))
+}
+
+// Archive is the archive as the leader writes it.
+type Archive struct{ *archive.Archive }
+
+// Keep records what a gang shares before it archives the gang, and schedules its review.
+func (a Archive) Keep(ctx context.Context, g gang.Status) error {
+	if r := describe(&g); r.needsReview() {
+		if err := addUses(ctx, a.Store, r.ID, r.shared(time.Now())); err != nil {
+			return err
+		}
+		if err := schedule(ctx, a.Store, time.Now().Add(settleTime), task{Run: &run{ID: r.ID}}); err != nil {
+			return err
+		}
+	}
+	return a.Archive.Keep(ctx, g)
+}
+
+// forEach calls do for all items, several at a time. A failure does not hold up the others.
+func forEach[T any](items []T, do func(T) error) error {
+	var group errgroup.Group
+	group.SetLimit(parallelism)
+	for _, item := range items {
+		group.Go(func() error { return do(item) })
+	}
+	return group.Wait()
+}
+
+// hasObjects reports whether anything is stored below a prefix.
+func (s *Service) hasObjects(ctx context.Context, prefix string) (bool, error) {
+	keys, err := s.store.First(ctx, prefix, 1)
+	return len(keys) > 0, err
+}

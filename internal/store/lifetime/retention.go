@@ -1,0 +1,183 @@
+package lifetime
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
+	"github.com/gangd/gangd/internal/store/archive"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/ranklog"
+)
+
+// Retention holds the ages at which the data of ended gangs is deleted. 0 is never.
+type Retention struct {
+	// Runs is the age at which a run is deleted with all its data.
+	Runs time.Duration
+	// Gangs is the age at which an archived gang that has left no files is deleted.
+	Gangs time.Duration
+	// AllGangs extends Gangs to the records of all archived gangs, and Artifacts extends it to their files too.
+	AllGangs, Artifacts bool
+	// Logs is the age at which a video's logs are deleted.
+	Logs time.Duration
+	// AllLogs extends Logs to all gangs. Their logs then outlast a record that Gangs deletes.
+	AllLogs bool
+}
+
+// Expire applies the retention to the archive and to logs, and ends the holds of old uploads.
+// It must not be called concurrently.
+func (s *Service) Expire(ctx context.Context) error {
+	ended, err := s.leader.EndedGangs(ctx)
+	if err != nil {
+		return err
+	}
+	if ended.ClockWrong {
+		return errors.New("the clocks of this agent and the nodes differ by more than an hour")
+	}
+	refs, err := s.leader.References(ctx)
+	if err != nil {
+		return err
+	}
+	release := func(key string) error { return schedule(ctx, s.store, s.now(), task{Upload: key}) }
+	return errors.Join(
+		s.expireArchive(ctx, refs),
+		s.expireLogs(ctx, refs),
+		s.uploads.ExpireHolds(ctx, s.now(), s.expiredUploads, release),
+	)
+}
+
+// expireRecent applies Retention.Runs to the gangs that are still in Consul.
+func (s *Service) expireRecent(ctx context.Context, ended gang.EndedGangs) error {
+	if s.retention.Runs == 0 {
+		return nil
+	}
+	var expired []gang.ID
+	for id, at := range ended.At {
+		if !isVideo(id) && s.now().Sub(time.UnixMilli(at)) >= s.retention.Runs {
+			expired = append(expired, id)
+		}
+	}
+	return forEach(expired, func(id gang.ID) error {
+		err := s.Delete(ctx, id, "")
+		if errors.Is(err, gang.ErrInUse) || errors.Is(err, gang.ErrNotFound) {
+			return nil
+		}
+		return err
+	})
+}
+
+// archiveRule deletes gangs of one part of the archive at an age.
+type archiveRule struct {
+	age    time.Duration
+	expire func(context.Context, archive.Expiry) (more bool, err error)
+	// keepRuns spares the gangs that have left files.
+	keepRuns bool
+	deletion deletion
+}
+
+func (s *Service) archiveRules() []archiveRule {
+	r := s.retention
+	byGangs := deletion{KeepFiles: r.AllGangs && !r.Artifacts, KeepLogs: r.AllLogs}
+	rules := []archiveRule{
+		{age: r.Runs, expire: s.archive.Expire},
+		{age: r.Runs, expire: s.archive.ExpireKept},
+	}
+	if !r.AllGangs && !r.Artifacts {
+		return append(rules, archiveRule{age: r.Gangs, expire: s.archive.Expire, keepRuns: true, deletion: byGangs})
+	}
+	return append(rules,
+		archiveRule{age: r.Gangs, expire: s.archive.Expire, deletion: byGangs},
+		archiveRule{age: r.Gangs, expire: s.archive.ExpireKept, deletion: byGangs})
+}
+
+// expireArchive spares gangs that are in Consul too, as after a snapshot restore or for a new dependant.
+func (s *Service) expireArchive(ctx context.Context, refs gang.References) error {
+	for _, rule := range s.archiveRules() {
+		expiry := archive.Expiry{Before: s.now().Add(-rule.age), Stays: refs.Gangs}
+		expiry.Decide = func(ctx context.Context, id gang.ID, g *gang.Status) (archive.Verdict, error) {
+			if g == nil {
+				return archive.Removed, s.archive.RemoveHeader(ctx, id, refs.Gangs)
+			}
+			return s.expireGang(ctx, rule, g)
+		}
+		for more := rule.age > 0; more; {
+			var err error
+			more, err = rule.expire(ctx, expiry)
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *Service) expireGang(ctx context.Context, rule archiveRule, g *gang.Status) (archive.Verdict, error) {
+	if isVideo(g.ID) {
+		return archive.Removed, s.removeVideoGang(ctx, g)
+	}
+	if rule.keepRuns {
+		if kept, err := s.isRun(ctx, g); err != nil || kept {
+			return archive.Kept, err
+		}
+	}
+	_, err := s.remove(ctx, &g.Record, rule.deletion)
+	if errors.Is(err, gang.ErrNotFound) { // deleted meanwhile
+		err = nil
+	}
+	return archive.Removed, err
+}
+
+// removeVideoGang removes little more than the record, because a video's files and logs have their own expiry.
+func (s *Service) removeVideoGang(ctx context.Context, g *gang.Status) error {
+	r := describe(g)
+	logsExpired := s.retention.Logs > 0 && s.now().Sub(time.UnixMilli(r.Ended)) > s.retention.Logs
+	if r.Late && logsExpired { // a node may have stored them after their expiry
+		if err := s.removeBelow(ctx, r.logPrefix()); err != nil {
+			return err
+		}
+	}
+	if err := s.store.Remove(ctx, s.archive.IndexKeys(g)...); err != nil {
+		return err
+	}
+	return s.archive.Remove(ctx, g.ID)
+}
+
+// isRun reports whether a user's gang has anything to download, rerun or resume. An element of an array
+// always counts, because the array's state would change without it.
+func (s *Service) isRun(ctx context.Context, g *gang.Status) (bool, error) {
+	if g.Spec != nil && !policy.Governs(g.Spec) {
+		return false, nil
+	}
+	r := describe(g)
+	if g.Array != nil || len(r.shared(s.now())) > 0 {
+		return true, nil
+	}
+	return s.hasFiles(ctx, g.ID)
+}
+
+// videoLogsKey holds the hour before which no video has logs any more.
+const videoLogsKey = "index/video-logs.json"
+
+func (s *Service) expireLogs(ctx context.Context, refs gang.References) error {
+	if s.retention.Logs == 0 {
+		return nil
+	}
+	expiry := ranklog.Expiry{Cutoff: s.now().Add(-s.retention.Logs), Live: refs.Started}
+	if s.retention.AllLogs {
+		_, err := ranklog.Expire(ctx, s.store, expiry)
+		return err
+	}
+	// The logs of runs stay among those of videos, so old hours are not listed again.
+	expiry.Only = isVideo
+	err := s.store.ReadManifest(ctx, videoLogsKey, &expiry.From)
+	if err != nil && !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, blob.ErrDamaged) {
+		return err
+	}
+	next, err := ranklog.Expire(ctx, s.store, expiry)
+	if err != nil || next.Equal(expiry.From) {
+		return err
+	}
+	return s.store.Replace(ctx, videoLogsKey, gang.Encode(next), "application/json")
+}

@@ -1,0 +1,115 @@
+package lifetime
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// inUseAgain is the pause before data is looked at again that only a gang in Consul uses. Such a gang may stop
+// using it without notice, whereas the removal of an entry schedules a task.
+const inUseAgain = 15 * time.Minute
+
+// usesFolder has an entry for each run that uses a subject: the key of an upload, or the prefix of a
+// gang's checkpoints.
+func usesFolder(subject string) string {
+	sum := digest(subject)
+	return "index/uses/" + sum[:2] + "/" + sum + "/"
+}
+
+func waitingKey(id gang.ID) string { return "index/waiting/" + string(id) }
+
+func addUses(ctx context.Context, store *blob.Store, user gang.ID, subjects []string) error {
+	keys := make([]string, len(subjects))
+	for i, subject := range subjects {
+		keys[i] = usesFolder(subject) + string(user)
+	}
+	return store.Mark(ctx, keys...)
+}
+
+// releaseUploads ends a run's use of its uploads, and has them collected.
+func (s *Service) releaseUploads(ctx context.Context, user gang.ID, keys []string) error {
+	for _, key := range keys {
+		if err := s.store.Remove(ctx, usesFolder(key)+string(user)); err != nil {
+			return err
+		}
+		if err := schedule(ctx, s.store, s.now(), task{Upload: key}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// collectUpload deletes an upload that nothing refers to.
+func (s *Service) collectUpload(ctx context.Context, key string, references func() (gang.References, error)) error {
+	refs, err := references()
+	if err != nil {
+		return err
+	}
+	upgraded := s.upgraded.Load()
+	used, err := s.hasObjects(ctx, usesFolder(key))
+	if err != nil || used {
+		return err
+	}
+	if refs.Uploads[key] || !upgraded {
+		return schedule(ctx, s.store, s.now().Add(inUseAgain).Truncate(inUseAgain), task{Upload: key})
+	}
+	deleted, err := s.uploads.Collect(ctx, s.now(), key)
+	if err != nil || !deleted { // the end of its hold schedules another task
+		return err
+	}
+	return s.sizes.set(ctx, digest(key), "", 0)
+}
+
+// releaseSources ends a run's use of inherited checkpoints, and resumes the deletions that wait for that.
+func (s *Service) releaseSources(ctx context.Context, user gang.ID, sources []gang.ID) error {
+	for _, source := range sources {
+		if err := s.store.Remove(ctx, usesFolder(checkpoint.Prefix(source))+string(user)); err != nil {
+			return err
+		}
+		var waiting task
+		err := s.store.ReadManifest(ctx, waitingKey(source), &waiting)
+		if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrDamaged) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if err := schedule(ctx, s.store, s.now(), waiting); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropCheckpoints deletes a run's checkpoints, now or once no other gang can resume from them.
+func (s *Service) dropCheckpoints(ctx context.Context, r run) error {
+	stored, err := s.hasObjects(ctx, checkpoint.Prefix(r.ID))
+	if err != nil || !stored {
+		return err
+	}
+	// The task comes first, so that it is found by a release that the checks below do not see yet.
+	again := task{Run: &r}
+	if err := s.store.Replace(ctx, waitingKey(r.ID), gang.Encode(again), "application/json"); err != nil {
+		return err
+	}
+	inherited, err := s.leader.Inherited(ctx, r.ID)
+	if err != nil {
+		return err
+	}
+	used, err := s.hasObjects(ctx, usesFolder(checkpoint.Prefix(r.ID)))
+	if err != nil || used {
+		return err
+	}
+	if inherited {
+		return schedule(ctx, s.store, s.now().Add(inUseAgain).Truncate(inUseAgain), again)
+	}
+	if err := s.store.Remove(ctx, waitingKey(r.ID)); err != nil {
+		return err
+	}
+	return checkpoint.Drop(ctx, s.store, r.ID)
+}

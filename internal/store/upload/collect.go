@@ -1,0 +1,96 @@
+package upload
+
+import (
+	"context"
+	"errors"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// Any agent stores uploads, while the leader collects them. Put writes its hold and then looks for the
+// collector's mark, and Collect writes its mark and then looks for holds, so at least one sees the other.
+const collectingSuffix = ".collecting"
+
+// hold writes a hold, and waits for a collection of its file that is in progress.
+func (s Store) hold(ctx context.Context, key string) error {
+	if err := s.Blobs.Mark(ctx, key); err != nil {
+		return err
+	}
+	for {
+		collecting, err := s.Exists(ctx, contentKey(key)+collectingSuffix)
+		if err != nil || !collecting {
+			return err
+		}
+		if err := retry.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+// Collect deletes a file that no gang uses, unless a recent upload holds it. It must be repeated after an error.
+func (s Store) Collect(ctx context.Context, now time.Time, key string) (deleted bool, _ error) {
+	if err := s.Blobs.Mark(ctx, key+collectingSuffix); err != nil {
+		return false, err
+	}
+	held, err := s.held(ctx, now, key)
+	if err == nil && !held {
+		err = s.Blobs.Remove(ctx, key)
+	}
+	if err != nil {
+		return false, err
+	}
+	return !held, s.Blobs.Remove(ctx, key+collectingSuffix)
+}
+
+func (s Store) held(ctx context.Context, now time.Time, key string) (bool, error) {
+	name, current := strings.CutPrefix(key, contentRoot)
+	if !current { // the file is in its day's folder
+		return !isOld(path.Dir(path.Dir(key)), now), nil
+	}
+	for age := -1; age < holdDays; age++ { // another agent's clock may be past midnight
+		held, err := s.Exists(ctx, dayFolder(now.Add(-time.Duration(age)*day))+name+holdSuffix)
+		if err != nil || held {
+			return held, err
+		}
+	}
+	return false, nil
+}
+
+// isOld reports whether the holds in a day's folder have expired.
+func isOld(folder string, now time.Time) bool {
+	began, err := time.Parse(time.DateOnly, path.Base(folder))
+	return err == nil && now.Sub(began) >= holdDays*day
+}
+
+// ExpireHolds removes what is left of old uploads, after it has passed the key of each file to release.
+// The folders of earlier releases stay for as long as a gang uses a file in them, so it skips those
+// in done, and adds the ones that it has finished.
+func (s Store) ExpireHolds(ctx context.Context, now time.Time, done map[string]bool, release func(key string) error) error {
+	folders, err := s.Blobs.Subfolders(ctx, root)
+	errs := []error{err}
+	for _, folder := range folders {
+		if done[folder] || !isOld(folder, now) {
+			continue
+		}
+		err := s.Blobs.Walk(ctx, folder, func(o blob.Object) error { return s.expireEntry(ctx, o.Key, release) })
+		done[folder] = err == nil
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+func (s Store) expireEntry(ctx context.Context, key string, release func(key string) error) error {
+	switch path.Ext(key) {
+	case "":
+		return release(key)
+	case holdSuffix:
+		if err := release(contentKey(key)); err != nil {
+			return err
+		}
+	}
+	return s.Blobs.Remove(ctx, key)
+}
