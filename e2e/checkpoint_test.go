@@ -53,7 +53,7 @@ func checkpoints(t *testing.T, c *testCluster) {
 				t.Errorf("it is kept as %+v", a)
 			}
 			c.idle(patience)
-			c.noCheckpoints()
+			c.deletesCheckpoints()
 		})
 	}
 }
@@ -113,8 +113,8 @@ func (c *testCluster) isTakenAway(s gang.Status) {
 	})
 }
 
-// noCheckpoints: once gangs have ended, nothing of what they saved is left but the final checkpoints.
-func (c *testCluster) noCheckpoints() {
+// deletesCheckpoints deletes the ended gangs that have checkpoints, and expects nothing of those to remain.
+func (c *testCluster) deletesCheckpoints() {
 	c.t.Helper()
 	c.eventually(patience, "checkpoints are removed", func() string {
 		left, err := os.ReadDir(filepath.Join(filepath.Dir(c.dir), "blob", "checkpoints"))
@@ -123,10 +123,10 @@ func (c *testCluster) noCheckpoints() {
 		}
 		var names []string
 		for _, e := range left {
-			final, _ := filepath.Glob(filepath.Join(filepath.Dir(c.dir), "blob", "final-checkpoints", e.Name()+".*"))
-			if len(final) == 0 {
-				names = append(names, e.Name())
-			}
+			names = append(names, e.Name())
+		}
+		if len(names) > 0 {
+			c.run("gangd", append([]string{"delete"}, names...)...)
 		}
 		return strings.Join(names, ", ")
 	})

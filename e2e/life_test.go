@@ -16,13 +16,13 @@ import (
 // shortSteps of a gang that is stopped after each of them.
 const shortSteps = 8
 
-// disturbed returns a part that disturbs gangs on four nodes, and then expects no checkpoint to remain.
+// disturbed returns a part that disturbs gangs on four nodes, and then deletes their checkpoints.
 func disturbed(name string, run func(*testCluster)) part {
 	return part{name, 0, func(_ *testing.T, c *testCluster) {
 		c.t.Cleanup(c.cancelAll)
 		run(c)
 		c.idle(patience)
-		c.noCheckpoints()
+		c.deletesCheckpoints()
 	}}
 }
 

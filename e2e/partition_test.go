@@ -122,7 +122,7 @@ func partitions(t *testing.T, c *testCluster, wires map[string]*wire) {
 	}
 	c.eventually(patience, "the node is back", func() string { return c.absent(node) })
 	c.idle(patience)
-	c.noCheckpoints()
+	c.deletesCheckpoints()
 }
 
 // cutFilm makes the same film at any pace.

@@ -33,7 +33,7 @@ func pauseAndRetention(t *testing.T, c *testCluster) {
 
 	// These gangs can finish only by resuming, which skips the pause.
 	failed := c.reaches(submit(c.pausingGang("limited", 2, time.Hour, "max_run = \"20s\"\ncheckpoint {}")), timeout, gang.Failed)
-	if len(failed.Saved) == 0 || time.Until(time.UnixMilli(failed.RetainedUntil)) < gang.DefaultRetain-time.Hour {
+	if len(failed.Saved) == 0 || failed.RetainedUntil != 0 {
 		t.Fatalf("after max_run: checkpoints %v retained until %d (%s)", failed.Saved, failed.RetainedUntil, failed.Why)
 	}
 	resume := c.pausingGang("resumed", 2, time.Hour, fmt.Sprintf("checkpoint { resume_from = %q }", failed.ID))

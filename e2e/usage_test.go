@@ -72,12 +72,9 @@ func accounting(t *testing.T, c *testCluster) {
 	c.usageMatchesLedger()
 
 	c.restartAgentWith("\nretention {\n  gangs = \"1ms\"\n}\ntenant \"billed\" {}\n")
-	c.eventually(time.Minute, "only the unconfigured tenant expires", func() string {
-		if itemized := c.usageMatchesLedger(); itemized["billed"] != charged || itemized["guest"] != 0 {
-			return fmt.Sprint(itemized)
-		}
-		return ""
-	})
+	if itemized := c.usageMatchesLedger(); itemized["billed"] != charged || itemized["guest"] == 0 {
+		t.Errorf("the usage history did not outlast the gangs: %v", itemized)
+	}
 }
 
 func (c *testCluster) restartAgentWith(moreConfig string) {

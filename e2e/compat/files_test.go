@@ -23,6 +23,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/lifetime"
 	"github.com/gangd/gangd/internal/store/partial"
 	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/plugins/driver/spool"
@@ -69,6 +70,17 @@ func TestCheckpoints_KeepEveryValue(t *testing.T) {
 	})
 }
 
+// noRecords is the leader of a cluster whose records have all expired.
+type noRecords struct{ lifetime.Leader }
+
+func (noRecords) Gang(context.Context, gang.ID) (gang.Status, error) {
+	return gang.Status{}, gang.ErrNotFound
+}
+
+func (noRecords) EndedGangs(context.Context) (gang.EndedGangs, error) { return gang.EndedGangs{}, nil }
+
+func (noRecords) Inherited(context.Context, gang.ID) (bool, error) { return false, nil }
+
 // An entry of the index that is not understood lets its checkpoint expire early, or never.
 func TestFinalCheckpoints_KeepTheirExpiry(t *testing.T) {
 	eachRelease(t, "blob/final-checkpoints", func(t *testing.T, blobs string) {
@@ -76,7 +88,9 @@ func TestFinalCheckpoints_KeepTheirExpiry(t *testing.T) {
 		entries, err := os.ReadDir(filepath.Join(blobs, "final-checkpoints"))
 		must(t, err)
 		requireKept := func(now time.Time, isKept func(until string) bool) {
-			must(t, checkpoint.ExpireFinals(t.Context(), store, now, func(gang.ID) bool { return false }))
+			service := lifetime.New(store, noRecords{}, lifetime.Retention{}, func() time.Time { return now })
+			must(t, service.Upgrade(t.Context()))
+			must(t, service.Step(t.Context()))
 			for _, entry := range entries {
 				id, until, _ := strings.Cut(entry.Name(), ".")
 				_, err := checkpoint.Load(t.Context(), store, checkpoint.FinalPoint(gang.ID(id), 1).Key())

@@ -112,27 +112,19 @@ func TestCheckup_OrphansMustOutlastTheCensus(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := store.Publish(t.Context(), "checkpoints/left-00000000/x", "x"); err != nil {
-		t.Fatal(err)
-	}
-	c := &checkup{nomad: client, blobs: store, facts: doctor.Facts{
+	c := &checkup{nomad: client, facts: doctor.Facts{
 		Leads:     true,
 		Ownership: doctor.Ownership{Installation: installation},
 		Nomad:     doctor.Nomad{Jobs: map[gang.LaneID]string{stray: jobOf(stray), closed: jobOf(closed)}},
-		Blob:      doctor.Blob{Checkpoints: []gang.ID{"expired-00000000", "left-00000000"}},
 	}}
 	c.confirmOrphans(t.Context())
 	var orphans []string
 	for _, f := range doctor.Examine(c.facts) {
-		if name := f.Job + string(f.Checkpoints); name != "" {
-			orphans = append(orphans, name)
+		if f.Job != "" {
+			orphans = append(orphans, f.Job)
 		}
 	}
-	if want := []string{jobOf(stray), "left-00000000"}; !slices.Equal(orphans, want) {
+	if want := []string{jobOf(stray)}; !slices.Equal(orphans, want) {
 		t.Errorf("got %v, want %v", orphans, want)
 	}
 

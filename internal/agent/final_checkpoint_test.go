@@ -2,14 +2,11 @@ package agent
 
 import (
 	"errors"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
@@ -61,17 +58,6 @@ func (s finalStore) succeed(id gang.ID, until int64) *gang.FinalCheckpoint {
 	return final
 }
 
-func (s finalStore) wantGangs(want ...gang.ID) {
-	s.t.Helper()
-	stored, err := gangsWithCheckpoints(s.t.Context(), s.Store)
-	s.must(err)
-	indexed, err := checkpoint.KeptFinals(s.t.Context(), s.Store)
-	s.must(err)
-	if !slices.Equal(stored, want) || len(indexed) != len(want) {
-		s.t.Errorf("the store has checkpoints of %v and the index %v, want %v", stored, indexed, want)
-	}
-}
-
 func TestPublisher_WaitsForTheFinalCheckpoint(t *testing.T) {
 	const id = "a-00000000"
 	s := newFinalStore(t)
@@ -87,42 +73,5 @@ func TestPublisher_WaitsForTheFinalCheckpoint(t *testing.T) {
 	s.must(err)
 	if *again != *first || first.Bytes != int64(len("weights")) {
 		t.Errorf("published %+v, and then %+v", first, again)
-	}
-	s.wantGangs(id)
-}
-
-func TestFinalCheckpoint_IsNoOrphanWithoutARecord(t *testing.T) {
-	s := newFinalStore(t)
-	s.succeed("kept-00000000", 0)
-	s.storePart("orphan-00000000")
-	suspects, err := gangsWithIntermediateCheckpoints(t.Context(), s.Store)
-	s.must(err)
-	if !slices.Equal(suspects, []gang.ID{"orphan-00000000"}) {
-		t.Errorf("the doctor suspects %v", suspects)
-	}
-}
-
-func TestFinalCheckpoint_ExpiresAfterRetain(t *testing.T) {
-	s := newFinalStore(t)
-	now := time.Now()
-	s.succeed("expired-00000000", gang.Millis(now))
-	s.succeed("later-00000000", gang.Millis(now)+1)
-	s.succeed("resumed-00000000", gang.Millis(now))
-	s.succeed("unlimited-00000000", 0)
-	s.must(checkpoint.ExpireFinals(t.Context(), s.Store, now, func(id gang.ID) bool { return id == "resumed-00000000" }))
-	s.wantGangs("later-00000000", "resumed-00000000", "unlimited-00000000")
-}
-
-func TestFinalCheckpoint_ExpiresWithOutput(t *testing.T) {
-	const id = "a-00000000"
-	for expiresOutput, want := range map[bool][]gang.ID{false: {id}, true: nil} {
-		s := newFinalStore(t)
-		ended := time.Now().Add(-48 * time.Hour)
-		record := gang.Record{ID: id, State: gang.Succeeded, Final: s.succeed(id, 0), Times: gang.Times{Ended: gang.Millis(ended)}}
-		gangs := &archive.Archive{Store: s.Store, Results: expiresOutput}
-		s.must(gangs.Keep(t.Context(), gang.Status{Record: record, Spec: new(gang.Spec)}))
-		_, err := gangs.Expire(t.Context(), time.Now(), func(gang.ID) bool { return false })
-		s.must(err)
-		s.wantGangs(want...)
 	}
 }

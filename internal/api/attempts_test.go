@@ -108,6 +108,7 @@ func newGuardedWith(t testing.TB, o Options, adjust ...func(*Server)) *guardedAg
 	}, watch: make(chan gang.Status)}
 	o.Scheduler, o.Blobs, o.Registry, o.Log, o.Gate, o.Audit = a.scheduler, blobs{"k": "moov"}, prometheus.NewRegistry(), hclog.NewNullLogger(), a.gate, a.notes
 	o.Logs, o.Uploads = tempStores(t)
+	o.Runs = runs{}
 	if a.server, err = New(o); err != nil {
 		t.Fatal(err)
 	}

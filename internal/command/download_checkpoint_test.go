@@ -224,10 +224,10 @@ func TestDownloadCheckpoint_InheritedFromRelease(t *testing.T) {
 
 func TestDownloadCheckpoint_Refusals(t *testing.T) {
 	for text, prepare := range map[string]func(*savingGang){
-		"none has been committed":      func(*savingGang) {},
-		"none is retained":             func(g *savingGang) { g.saveStep(); g.State = gang.Cancelled },
+		"the gang has none":            func(*savingGang) {},
+		"it has expired":               func(g *savingGang) { g.saveStep(); g.State, g.RetainedUntil = gang.Cancelled, 1 },
 		"/nfs/sea-k3v9qd2m/checkpoint": func(g *savingGang) { g.save(checkpoint.Tree{External: true, Merged: true}) },
-		"final checkpoint has expired": func(g *savingGang) { g.Final = &gang.FinalCheckpoint{Attempt: 1, Until: 1} },
+		"expired (retain)":             func(g *savingGang) { g.Final = &gang.FinalCheckpoint{Attempt: 1, Until: 1} },
 		"invalid path":                 func(g *savingGang) { g.saveShards("../state", "a") },
 		"no such object": func(g *savingGang) {
 			g.saveStep()
@@ -264,7 +264,7 @@ func TestDownloadCheckpoint_SucceedsOnceTheGangStopsSaving(t *testing.T) {
 	g.wantError("pause it")
 
 	g.mu.Lock()
-	g.onContent, g.State, g.RetainedUntil = nil, gang.Failed, after(time.Hour)
+	g.onContent, g.State = nil, gang.Cancelled
 	step := g.Newest().Step
 	g.mu.Unlock()
 	g.wantFiles(map[string]string{"model": fmt.Sprint("model ", step), "optimizer": fmt.Sprint("optimizer ", step)})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
@@ -16,7 +17,11 @@ import (
 const formulaTenant = "-A1/2"
 
 // testReports implements api.Reports and api.Archive.
-type testReports struct{}
+type testReports struct{ api.Runs }
+
+func (testReports) StoredBytes(context.Context) (map[string]int64, error) {
+	return map[string]int64{"acme": 3 << 30, "other": 1500}, nil
+}
 
 func (testReports) Usage(_ context.Context, q gang.UsageQuery) (gang.UsageReport, error) {
 	l := ledger.New(new(writeset.Set), time.Hour)

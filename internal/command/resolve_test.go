@@ -90,7 +90,7 @@ func startArchivedWorld(t *testing.T) (*archivedWorld, session) {
 			w.gangs = append(w.gangs, g)
 		}
 	}
-	s, apiErr := api.New(api.Options{Scheduler: w, Arrays: w, History: w, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
+	s, apiErr := api.New(api.Options{Scheduler: w, Arrays: w, History: w, Runs: w, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
 	if err := errors.Join(err, apiErr); err != nil {
 		t.Fatal(err)
 	}

@@ -278,7 +278,7 @@ func start(t *testing.T, w *world) string {
 	s, err := api.New(api.Options{
 		Scheduler: w, Blobs: objects{"sea/video.mp4": "moov!", "sea/video.gif": "moov!"}, Registry: prometheus.NewRegistry(),
 		Log: hclog.NewNullLogger(), Levels: []string{"spine", "leaf"}, Doctor: w.examine, Logs: failedLogs{},
-		Reports: testReports{}, Archive: testReports{},
+		Runs: testReports{}, Reports: testReports{}, Archive: testReports{},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -228,6 +228,9 @@ func (t *terminal) savedText(g client.Gang) string {
 	if s == nil {
 		return ""
 	}
+	if !hasCheckpoint(g, t.now()) {
+		return "expired (retain)"
+	}
 	ago := duration(max(0, t.now().Sub(millis(s.At)))) + " ago"
 	if s.Evidence != "" {
 		ago += " (" + s.Evidence + ")"

@@ -28,7 +28,7 @@ func TestTimeoutAndRetentionAttributes(t *testing.T) {
 	if want := (gang.HangTimeouts{Start: time.Hour, Step: 30 * time.Second, Finish: 2 * time.Minute}); s.Timeouts != want {
 		t.Errorf("timeouts = %+v, want %+v", s.Timeouts, want)
 	}
-	if s.StallTimeout() != 5*time.Minute || s.CheckpointRetention(gang.Failed) != 0 || s.Checkpoint.ResumeFrom != "train-3o0im9bc" {
+	if s.StallTimeout() != 5*time.Minute || s.KeepsCheckpoints() || s.Checkpoint.ResumeFrom != "train-3o0im9bc" {
 		t.Errorf("checkpoint = %+v", s.Checkpoint)
 	}
 }

@@ -119,8 +119,8 @@ func TestRestore_RejectedCheckpointsStayStored(t *testing.T) {
 		w.until(2, "a commit is in flight", func() bool { return w.saving[g.Run()].commit != nil })
 		w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
 		w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.Unlisted() == 0 })
-		if g.RetainedUntil() == 0 || g.Saved()[0] != best {
-			t.Errorf("retained %+v until %d, want %+v first", g.Saved(), g.RetainedUntil(), best)
+		if g.Saved()[0] != best {
+			t.Errorf("retained %+v, want %+v first", g.Saved(), best)
 		}
 	}
 }

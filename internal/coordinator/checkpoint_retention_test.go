@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -18,26 +19,88 @@ func (w *world) jump(d time.Duration) {
 	w.tell(msg.Tick{})
 }
 
-func TestRetainedCheckpointSurvivesFailoverAndExpires(t *testing.T) {
+func TestCheckpoint_OutlivesItsGangHoweverThatEnds(t *testing.T) {
+	endings := map[gang.State]func(*world, *gangs.Gang){
+		gang.Succeeded: func(*world, *gangs.Gang) {},
+		gang.Cancelled: func(w *world, g *gangs.Gang) { w.tell(msg.CancelRequest{ID: g.ID(), Reply: 900}) },
+		gang.Failed: func(w *world, g *gangs.Gang) {
+			w.tell(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
+		},
+	}
+	for state, end := range endings {
+		w := keepsTwo(t, 1)
+		w.runSteps = 300
+		g := w.core.gangs.Get(w.submit(resuming("")))
+		w.until(2, "a checkpoint", func() bool { return g.State() == gang.Running && len(g.Saved()) > 0 })
+		end(w, g)
+		w.await(g.ID(), state)
+		w.ends(2)
+		w.until(2, "archiving", func() bool { return w.core.gangs.Get(g.ID()) == nil })
+		w.jump(1000 * 24 * time.Hour)
+
+		accepted, err := w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{resuming(g.ID())}, ResumeSources: w.archived})
+		if err != nil || accepted[0].Newest().FromGang != g.ID() || len(w.saved[g.ID()]) == 0 {
+			t.Errorf("%s: the store has %v, and a resume gets %v", state, w.saved[g.ID()], err)
+		}
+	}
+}
+
+func TestRetain_LimitsResumesAcrossAFailover(t *testing.T) {
 	w := ready(t, 1, 2, 2)
-	id := w.failedWithCheckpoints().ID()
+	w.runSteps = 300
+	spec := resuming("")
+	spec.Checkpoint.Retain = new(2 * time.Hour)
+	g := w.core.gangs.Get(w.submit(spec))
+	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
+	id := g.ID()
+	w.tell(msg.CancelRequest{ID: id, Reply: 900})
+	w.await(id, gang.Cancelled)
 	w.restart(2)
 	w.until(2, "a new leader", func() bool { return w.core.step.Deciding() })
-	w.jump(gang.DefaultRetain - time.Hour)
+	w.jump(time.Hour)
 	stranger := resuming(id)
 	stranger.Tenant = "stranger"
 	if !w.refusesResume(stranger) {
 		t.Error("another tenant can resume")
 	}
 	next := w.submit(resuming(id))
-	w.until(2, "success", func() bool { return w.state(next) == gang.Succeeded })
-	if w.counts["resumed"] != 2 || len(w.saved[id]) == 0 {
-		t.Errorf("%d members resumed; stored: %v", w.counts["resumed"], w.saved)
+	if !w.core.View().Inherited(id) {
+		t.Error("the checkpoint can expire while the new gang needs it")
+	}
+	w.await(next, gang.Succeeded)
+	if w.counts["resumed"] != 2 {
+		t.Errorf("%d members resumed", w.counts["resumed"])
 	}
 	if w.jump(time.Hour); !w.refusesResume(resuming(id)) {
 		t.Error("an expired checkpoint can be resumed")
 	}
-	w.until(2, "deletion", func() bool { return len(w.saved) == 0 && !w.core.gangs.Get(id).Saves() })
+}
+
+func TestRetain_ZeroDeletesCheckpointsAtOnce(t *testing.T) {
+	w := ready(t, 1, 2, 2)
+	w.runSteps = 300
+	spec := resuming("")
+	spec.Checkpoint.Retain = new(time.Duration)
+	g := w.core.gangs.Get(w.submit(spec))
+	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
+	w.tell(msg.CancelRequest{ID: g.ID(), Reply: 900})
+	w.until(2, "deletion", func() bool { return !g.Saves() })
+	if len(w.saved) > 0 || !w.refusesResume(resuming(g.ID())) {
+		t.Errorf("the store has %v", w.saved)
+	}
+}
+
+func TestRetain_DefaultOfAnEarlierReleaseIsLifted(t *testing.T) {
+	w := ready(t, 1, 2, 2)
+	g := w.failedWithCheckpoints()
+	stored := g.Record()
+	stored.RetainedUntil = gang.Millis(w.now.Add(24 * time.Hour))
+	w.kv[gang.RecordKey(g.ID())] = gang.Encode(stored)
+	w.restart(2)
+	w.until(2, "a new leader", func() bool { return w.core.step.Deciding() })
+	if w.jump(48 * time.Hour); w.refusesResume(resuming(g.ID())) {
+		t.Error("the checkpoint has expired")
+	}
 }
 
 func TestResumeFrom_AnotherTemplateNeedsAUser(t *testing.T) {
@@ -95,35 +158,13 @@ func TestResumeFrom_RootAcceptsWhatOnlyRootTemplatesWrote(t *testing.T) {
 	}
 }
 
-func TestExpiredCheckpointStaysWhileInUse(t *testing.T) {
-	w := ready(t, 2, 2, 2)
-	source := w.failedWithCheckpoints()
-	w.running(2, simSpec(16, 8))
-	queued := w.submit(resuming(source.ID()))
-	if w.jump(2 * gang.DefaultRetain); source.RetainedUntil() == 0 {
-		t.Fatal("a queued gang lost its checkpoint")
-	}
-	w.tell(msg.CancelRequest{ID: queued, Reply: 900})
-	w.until(2, "cancellation", func() bool { return !w.core.gangs.Get(queued).Saves() })
-	w.jump(retainedInterval)
-	w.until(2, "deletion", func() bool { return len(w.saved) == 0 })
-}
-
-func TestRetention_RefusesNewGangsInsteadOfDeletingCheckpoints(t *testing.T) {
-	const count = 1024 // one array
-	core, actions := coreWithEndedGangs(count, time.Hour)
+func TestKeptCheckpoints_TakeNoQueueSlots(t *testing.T) {
+	core, actions := coreWithEndedGangs(1024)
 	if n := countOf[msg.DropSaved](actions); n > 0 {
-		t.Errorf("the checkpoints of %d gangs are deleted early", n)
+		t.Errorf("the checkpoints of %d gangs are deleted", n)
 	}
-	wantFullQueue(t, core)
-	for tenant, refused := range map[string]bool{core.gangs.All()[0].Tenant(): true, "other": false} {
-		if err := core.gangs.CheckSlots([]gang.Spec{{Tenant: tenant}}, count*21/20, worldRules); (err != nil) != refused {
-			t.Errorf("with a nearly full queue, tenant %q gets %v", tenant, err)
-		}
-	}
-	later := core.step.Now().Add(time.Hour)
-	if n := countOf[msg.DropSaved](core.Step(later, msg.Tick{}).Actions); n != count {
-		t.Errorf("the checkpoints of %d gangs expire", n)
+	if err := core.admission.checkLimits([]gang.Spec{simSpec(1, 1)}); err != nil {
+		t.Errorf("a submission gets %v", err)
 	}
 }
 

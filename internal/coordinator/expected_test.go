@@ -14,14 +14,13 @@ const (
 	maxWhy        = 500              // step
 
 	// checkpoints
-	dropAgain        = time.Minute
-	firstLook        = 10 * time.Second
-	longestInterval  = 365 * 24 * time.Hour
-	maxRunGrace      = 10 * time.Second
-	maxRunStep       = time.Minute
-	plainEvery       = time.Minute
-	retainedInterval = time.Minute
-	saveAgain        = 5 * time.Second
+	dropAgain       = time.Minute
+	firstLook       = 10 * time.Second
+	longestInterval = 365 * 24 * time.Hour
+	maxRunGrace     = 10 * time.Second
+	maxRunStep      = time.Minute
+	plainEvery      = time.Minute
+	saveAgain       = 5 * time.Second
 
 	// checks
 	checkSweepEvery = time.Minute

@@ -30,10 +30,6 @@ func TestFinalCheckpoint_IsKeptWithoutAQueueSlot(t *testing.T) {
 	if w.core.gangs.Needed(g) {
 		t.Error("the gang cannot be archived")
 	}
-	swept := w.core.Step(w.now, msg.CheckpointsListed{Gangs: []gang.ID{g.ID()}})
-	if countOf[msg.DropSaved](swept.Actions) > 0 {
-		t.Error("the sweep deletes the final checkpoint")
-	}
 }
 
 func TestFinalCheckpoint_CanBeResumedFromTheArchiveUntilItExpires(t *testing.T) {
@@ -57,7 +53,7 @@ func TestFinalCheckpoint_CanBeResumedFromTheArchiveUntilItExpires(t *testing.T) 
 	if s := accepted[0].Newest(); s == nil || !s.Final || s.FromGang != g.ID() {
 		t.Errorf("the new gang starts from %+v", s)
 	}
-	if !w.core.View().References().ResumeSources[g.ID()] {
+	if !w.core.View().Inherited(g.ID()) {
 		t.Error("the checkpoint can expire while the new gang waits")
 	}
 	w.jump(time.Hour)

@@ -18,8 +18,8 @@ func TestRunnerSavesAtMaxRun(t *testing.T) {
 	w.steps(g.ID(), 30)
 	g.Spec().MaxRun = g.RanFor(w.core.step.Now())
 	w.until(2, "failure", func() bool { return g.State() == gang.Failed })
-	if s := g.Newest(); s == nil || s.Step < 30 || g.RetainedUntil() == 0 {
-		t.Errorf("retained %+v until %d", s, g.RetainedUntil())
+	if s := g.Newest(); s == nil || s.Step < 30 {
+		t.Errorf("retained %+v", s)
 	}
 }
 

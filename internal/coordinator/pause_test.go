@@ -262,8 +262,8 @@ func TestSaveAndCancel_PausedGang(t *testing.T) {
 	w.must(w.requestStop(id, plainPause))
 	g := w.awaitPaused(id, true)
 	w.must(w.requestStop(id, savingCancel))
-	if w.await(id, gang.Cancelled); g.RetainedUntil() == 0 || g.Newest().Step <= 30 {
-		t.Errorf("it has %+v until %d", g.Newest(), g.RetainedUntil())
+	if w.await(id, gang.Cancelled); g.Newest().Step <= 30 {
+		t.Errorf("it has %+v", g.Newest())
 	}
 }
 
@@ -276,14 +276,14 @@ func TestSaveAndCancel_NeedsRetention(t *testing.T) {
 }
 
 func TestCancel_OverridesAPendingStop(t *testing.T) {
-	for options, retains := range map[gang.StopOptions]bool{plainPause: false, savingCancel: true} {
+	for _, options := range []gang.StopOptions{plainPause, savingCancel} {
 		w, id := unsavedRunner(t)
 		w.must(w.requestStop(id, options))
 		if w.tell(msg.CancelRequest{ID: id}); w.state(id) != gang.Stopping {
 			t.Fatalf("%+v: it is %s", options, w.state(id))
 		}
 		w.await(id, gang.Cancelled)
-		if r := w.core.gangs.Get(id).Record(); (r.RetainedUntil != 0) != retains || r.StopError == "" {
+		if r := w.core.gangs.Get(id).Record(); r.StopError == "" {
 			t.Errorf("%+v: %+v", options, r)
 		}
 	}

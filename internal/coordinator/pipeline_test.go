@@ -11,7 +11,6 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/msg"
-	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -183,14 +182,12 @@ func TestOutputsAreKeptWhileADependantNeedsThem(t *testing.T) {
 			last := w.heldDependant(array)
 			w.awaitSuccess(ids[3])
 			w.ends(3)
-			w.retention = time.Millisecond
 			w.failOver()
 			w.ends(1)
 			if parts := w.core.gangs.PipelineRun(w.core.gangs.Get(last)).Inputs["x"]; len(parts) != 4 || parts[0].Element != "0" {
 				t.Fatalf("inputs: %+v", parts)
 			}
-			out := w.core.step.Run(w.now.Add(retention.ExpireEvery), w.core.retention.Expire)
-			if !out.Actions[0].(msg.ExpireGangs).Lives[ids[0]] {
+			if err := w.core.retention.ArchiveNow(ids[0]); !errors.Is(err, gang.ErrInUse) || !w.core.View().References().Gangs[ids[0]] {
 				t.Error("the output may expire")
 			}
 			w.tell(msg.HoldRequest{ID: last})
@@ -203,7 +200,7 @@ func TestOutputsAreKeptWhileADependantNeedsThem(t *testing.T) {
 	}
 }
 
-func TestForeignExpiredAndUnknownDependenciesLookAlike(t *testing.T) {
+func TestForeignAndUnknownDependenciesLookAlike(t *testing.T) {
 	w := keepsTwo(t, 7)
 	ids := w.ends(3)
 	w.until(2, "archiving", func() bool { return w.state(ids[0]) == "" })
@@ -223,8 +220,6 @@ func TestForeignExpiredAndUnknownDependenciesLookAlike(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	w.core.cfg.Retention = time.Millisecond
-	refusal("default", ids[0])
 }
 
 func TestElementsCountAgainstTheLimits(t *testing.T) {

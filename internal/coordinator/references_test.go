@@ -12,15 +12,15 @@ func specWithUpload() gang.Spec {
 	return spec
 }
 
-func TestReferencesLastUntilTheGangEnds(t *testing.T) {
+func TestReferencesLastWhileConsulHasTheGang(t *testing.T) {
 	w := warmWorld(t, 80, 1, 1)
 	id := w.submit(specWithUpload())
 	w.restart(1)
-	if refs := w.core.View().References(); !refs.Gangs[id] || !refs.Uploads["uploads/a"] {
+	if refs := w.core.View().References(); !refs.Started[id] || !refs.Uploads["uploads/a"] {
 		t.Errorf("after a failover: %v", refs)
 	}
 	w.until(1, "success", func() bool { return w.state(id) == gang.Succeeded })
-	if refs := w.core.View().References(); len(refs.Gangs)+len(refs.Uploads) > 0 {
+	if refs := w.core.View().References(); refs.Started[id] || !refs.Gangs[id] || !refs.Uploads["uploads/a"] {
 		t.Errorf("after the end: %v", refs)
 	}
 }

@@ -3,13 +3,11 @@ package coordinator
 import (
 	"errors"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
-	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -80,8 +78,7 @@ func TestAWrongClockRemovesNothing(t *testing.T) {
 		for _, gpu := range []string{"a", "b", "c"} {
 			c.Step(simStart, msg.DriverUp{UUIDs: []string{gpu}, ClockAhead: ahead})
 		}
-		out := c.Step(simStart.Add(retention.ExpireEvery), msg.Tick{})
-		removes := slices.ContainsFunc(out.Actions, func(a msg.Action) bool { _, is := a.(msg.ExpireGangs); return is })
+		removes := !c.View().EndedGangs().ClockWrong
 		if removes != want {
 			t.Errorf("with the nodes' clocks ahead by %s, what is old is removed: %t", ahead, removes)
 		}
@@ -100,17 +97,16 @@ func TestGangsWaitForAnArchiveThatIsAway(t *testing.T) {
 	w.until(2, "they are archived", func() bool { return w.recordsOfGangs() == 2 && len(w.archived) == 2 })
 }
 
-// coreWithEndedGangs returns a new leader of failed gangs, and its first actions.
-func coreWithEndedGangs(count int, retain time.Duration) (*Core, []msg.Action) {
+// coreWithEndedGangs returns a new leader of failed gangs with checkpoints, and its first actions.
+func coreWithEndedGangs(count int) (*Core, []msg.Action) {
 	now := time.Unix(1_800_000_000, 0)
 	core := NewCore(Config{Rules: worldRules, MaxQueue: 1, MaxFinished: 10})
 	in := msg.Restored{Specs: make(map[gang.ID]*gang.Spec)}
 	for i := range count {
 		id := gang.NewID("x", [5]byte{0, 0, byte(i >> 16), byte(i >> 8), byte(i)})
 		in.Gangs = append(in.Gangs, &gang.Record{ID: id, State: gang.Failed, Seq: uint64(i + 1), Template: "ddim", GPUs: 1, Times: gang.Times{Ended: int64(i + 1)}})
-		if in.Specs[id] = new(gang.Spec); retain > 0 {
-			in.Gangs[i].Saves, in.Gangs[i].RetainedUntil = true, gang.Millis(now.Add(retain))
-		}
+		in.Gangs[i].Saves, in.Gangs[i].Saved = true, []gang.Saved{{Attempt: 1, Step: 1}}
+		in.Specs[id] = &gang.Spec{Checkpoint: new(gang.Checkpoint)}
 	}
 	core.Step(now, in)
 	core.Step(now, msg.NodesListed{})
@@ -127,37 +123,26 @@ func wantFullQueue(t *testing.T, core *Core) {
 
 func TestArchiveOutage_RefusesNewGangsInsteadOfDroppingRecords(t *testing.T) {
 	const count = 5 * maxLeaving
-	core, actions := coreWithEndedGangs(count, 0)
+	core, actions := coreWithEndedGangs(count)
 	if written, left := countOf[msg.ArchiveGang](actions), len(core.gangs.All()); written != maxLeaving || left != count {
 		t.Errorf("%d gangs are being archived, and %d are left", written, left)
 	}
 	wantFullQueue(t, core)
 }
 
-func TestTheArchiveIsTidied(t *testing.T) {
-	w := keepsTwo(t, 803)
-	w.retention = time.Hour
-	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.step.Deciding() })
-	w.ends(4)
-	w.until(2, "two are archived", func() bool { return len(w.archived) == 2 })
-	w.now = w.now.Add(time.Hour)
-	w.until(2, "none is", func() bool { return len(w.archived) == 0 })
-}
-
-// After a restore Consul may have a gang again whose time in the archive is over.
-func TestWhatLivesAgainStaysInTheArchive(t *testing.T) {
-	now := time.Unix(1_800_000_000, 0)
-	core := NewCore(Config{Rules: worldRules, MaxQueue: 10, MaxFinished: 10, Retention: time.Hour})
-	in := msg.Restored{Specs: make(map[gang.ID]*gang.Spec)}
-	for i, accepted := range []time.Time{now.Add(-3 * time.Hour), now.Add(-2 * time.Hour), now} {
-		id := gang.NewID("x", [5]byte{byte(i)})
-		in.Gangs = append(in.Gangs, &gang.Record{ID: id, State: gang.Failed, Seq: uint64(i + 1), Template: "ddim", GPUs: 1, Accepted: gang.Millis(accepted), Times: gang.Times{Ended: gang.Millis(now)}})
-		in.Specs[id] = &gang.Spec{}
+func TestArchiveNow_RefusesAGangThatIsInUse(t *testing.T) {
+	w := ready(t, 804, 2, 2)
+	first := w.ends(1)[0]
+	dependant := w.submitAll(stageSpec("b", "", gang.Dependency{Gang: string(first)}))[0]
+	for _, id := range []gang.ID{first, dependant} {
+		if err := w.core.retention.ArchiveNow(id); !errors.Is(err, gang.ErrInUse) {
+			t.Errorf("%s: %v", id, err)
+		}
 	}
-	core.Step(now, in)
-	want := msg.ExpireGangs{Before: now.Add(-time.Hour), Lives: map[gang.ID]bool{in.Gangs[0].ID: true, in.Gangs[1].ID: true}}
-	if out := core.Step(now, msg.Tick{}); len(out.Actions) != 1 || !reflect.DeepEqual(out.Actions[0], want) {
-		t.Errorf("it is told %+v, want %+v", out.Actions, want)
+	w.await(dependant, gang.Succeeded)
+	w.tell(msg.ArchiveRequest{ID: first, Reply: 900})
+	w.until(2, "archiving", func() bool { return w.core.gangs.Get(first) == nil })
+	if err := w.core.retention.ArchiveNow(first); err != nil || len(w.archived) != 1 {
+		t.Errorf("%d gangs are archived, and a repeated request gets %v", len(w.archived), err)
 	}
 }

@@ -70,7 +70,7 @@ type world struct {
 	models   []scheduler.Model
 	capacity capacity.Config
 	policy   policy.Rules
-	// retention is for how long the archive keeps gangs.
+	// retention is Config.Retention.
 	retention time.Duration
 	// rigid runners go on only at the size at which they saved.
 	rigid bool
@@ -350,7 +350,7 @@ func (w *world) act(a msg.Action) {
 		w.actions = appendRecent(w.actions, a)
 	}
 	switch a := a.(type) {
-	case msg.OpenLane, msg.PurgeLane, msg.Publish, msg.FindSaved, msg.VerifySaved, msg.DropSaved, msg.ArchiveGang, msg.ExpireGangs:
+	case msg.OpenLane, msg.PurgeLane, msg.Publish, msg.FindSaved, msg.VerifySaved, msg.DropSaved, msg.ArchiveGang:
 		key := fmt.Sprint(a)
 		switch a := a.(type) {
 		case msg.OpenLane:
@@ -408,9 +408,6 @@ func (w *world) call(key string) {
 		w.post("call "+string(a.Lane), msg.LanePurged{Lane: a.Lane})
 	case msg.ArchiveGang:
 		w.archive(a)
-	case msg.ExpireGangs:
-		maps.DeleteFunc(w.archived, func(_ gang.ID, g gang.Status) bool { return g.Times.Ended < a.Before.UnixMilli() })
-		w.post("archive", msg.GangsExpired{})
 	case msg.FindSaved:
 		w.find(a)
 	case msg.VerifySaved:

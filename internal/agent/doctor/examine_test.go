@@ -20,9 +20,8 @@ func well() Facts {
 			Nodes: []Node{{Name: "n", Ready: true, GPUs: 8, Meta: map[string]string{"gangd_leaf": "l0"}}},
 			Jobs:  map[gang.LaneID]string{"a": "gangd.ddim.n.a"},
 		},
-		Blob:  Blob{URL: "file:///blobs", Checkpoints: []gang.ID{"sea-00000000"}},
+		Blob:  Blob{URL: "file:///blobs"},
 		Lanes: []gang.Lane{{ID: "a", State: gang.LaneBusy, Job: "gangd.ddim.n.a"}}, Known: map[gang.LaneID]bool{"a": true},
-		Gangs: map[gang.ID]bool{"sea-00000000": true},
 		Nodes: []cluster.NodeStatus{{Name: "n", State: cluster.NodeReady, Plugin: "1.2", ClockAheadMillis: 300, GPUs: []cluster.GPUStatus{{Healthy: true}}}},
 	}
 }
@@ -49,7 +48,6 @@ func TestWhatIsFound(t *testing.T) {
 		"nomad: job gangd.ddim.n.a is missing":           func(f *Facts) { delete(f.Nomad.Jobs, "a") },
 		"blob: gangd cannot write":                       func(f *Facts) { f.Blob.Err = broken },
 		"blob: the result of gang sea-00000000":          func(f *Facts) { f.Blob.Missing = map[gang.ID]string{"sea-00000000": "artifacts/x"} },
-		"blob: orphaned checkpoints: gang old-00000000":  func(f *Facts) { f.Blob.Checkpoints = append(f.Blob.Checkpoints, "old-00000000") },
 		"n: node is unknown: its driver":                 func(f *Facts) { f.Nodes[0].State, f.Nodes[0].Why = cluster.NodeUnknown, "its driver" },
 		"n: node is down: Nomad calls it down":           func(f *Facts) { f.Nodes[0].State, f.Nodes[0].Why = cluster.NodeDown, "Nomad calls it down" },
 		"n: plugin version 1.1":                          func(f *Facts) { f.Nodes[0].Plugin = "1.1" },
@@ -73,26 +71,11 @@ func TestWhatIsFound(t *testing.T) {
 	}
 }
 
-// The leader has set a gang aside, since its record was damaged: who puts that right wants
-// its checkpoints.
-func TestCheckpointsOfAGangThatWasSetAsideStay(t *testing.T) {
-	for name, consul := range map[string]Consul{
-		"its record is there":      {Leader: "gangd-0", Gangs: map[gang.ID]bool{"torn-00000000": true}},
-		"nobody knows the records": {Err: errors.New("connection refused")},
-	} {
-		f := well()
-		f.Consul, f.Blob.Checkpoints = consul, []gang.ID{"torn-00000000"}
-		if got := Examine(f); slices.ContainsFunc(got, func(one Finding) bool { return one.Checkpoints != "" }) {
-			t.Errorf("%s: found %+v", name, got)
-		}
-	}
-}
-
 // Without a leader nobody knows what is stray.
 func TestNothingIsCalledStrayWithoutALeader(t *testing.T) {
 	f := well()
-	f.Leads, f.Known, f.Gangs, f.Lanes = false, nil, nil, nil
-	if got := Examine(f); slices.ContainsFunc(got, func(one Finding) bool { return one.Job != "" || one.Checkpoints != "" }) {
+	f.Leads, f.Known, f.Lanes = false, nil, nil
+	if got := Examine(f); slices.ContainsFunc(got, func(one Finding) bool { return one.Job != "" }) {
 		t.Errorf("found %+v", got)
 	}
 }

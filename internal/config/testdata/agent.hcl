@@ -92,9 +92,8 @@ limits {
   submissions_in_flight = 1024
 }
 
-# How long a gang is remembered after its end, "0s" for good, and whether its
-# artifacts are removed from the blob store with it.
+# How long after its end a gang is deleted with all its data; "0s" keeps it.
 retention {
-  gangs     = "2160h"
+  runs      = "0s"
   artifacts = false
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/recovery"
-	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -120,46 +119,5 @@ func TestACensusIsTheLeaders(t *testing.T) {
 		if found, err := b.loop.Census(ctx); !errors.Is(err, gang.ErrNotLeading) {
 			t.Errorf("that of a deposed leader: %+v, %v", found, err)
 		}
-	})
-}
-
-// expiries counts the calls to tidy an archive that has nothing.
-type expiries struct {
-	noArchive
-	calls atomic.Int32
-}
-
-func (e *expiries) Expire(context.Context, time.Time, func(gang.ID) bool) (bool, error) {
-	e.calls.Add(1)
-	return false, nil
-}
-
-// TestTheArchiveIsTidiedByTheLeaderAlone: one that was deposed does not know whose results
-// are in use by now.
-func TestTheArchiveIsTidiedByTheLeaderAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(t.Context())
-		b, archive, hold := newBench(), new(expiries), make(chan struct{})
-		b.loop.cfg.Archive, b.loop.cfg.Core.Retention = archive, time.Hour
-		done := make(chan error, 1)
-		go func() { done <- b.loop.Run(ctx) }()
-		b.decides(t, ctx)
-		time.Sleep(time.Second) // virtual: a term begins with that
-		synctest.Wait()
-		before := archive.calls.Load()
-		b.set(func() { b.hold = hold })
-		time.Sleep(retention.ExpireEvery) // virtual
-		synctest.Wait()
-		if n := archive.calls.Load(); n != before {
-			t.Error("it is tidied before it is known who leads")
-		}
-		b.set(func() { b.hold = nil })
-		close(hold)
-		synctest.Wait()
-		if n := archive.calls.Load(); n != before+1 {
-			t.Errorf("the leader has tidied it %d times, and %d times before", n, before)
-		}
-		cancel()
-		<-done
 	})
 }

@@ -77,7 +77,7 @@ func TestAStrayJobIsPurgedOnceAtATime(t *testing.T) {
 // A leader that was stopped for a while tries again what the next one may have given up.
 func TestADeposedLeaderPublishesNothing(t *testing.T) {
 	for _, a := range []msg.Action{
-		msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}}, msg.DropSaved{Gang: "sea-00000000"}, msg.PurgeLane{Lane: "l", Job: "gangd.ddim.n.l"}, msg.ExpireGangs{},
+		msg.Publish{Run: msg.Run{Gang: "sea-00000000", Attempt: 1}}, msg.DropSaved{Gang: "sea-00000000"}, msg.PurgeLane{Lane: "l", Job: "gangd.ddim.n.l"},
 		msg.RefuseLane{},
 	} {
 		aWriter(t, func(b *bench, w *writer, inputs <-chan msg.Input) {

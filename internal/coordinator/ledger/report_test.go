@@ -59,7 +59,7 @@ func TestReportsAddUpToTheAccounts(t *testing.T) {
 			if l.Charge(u); writes.Len() > 1+u.Months() {
 				t.Fatalf("%d writes for %d months", writes.Len(), u.Months())
 			}
-			l.Expire(now, now.Add(-90*day), func(tenant string) bool { return tenant == "kept" })
+			l.Expire(now, func(tenant string) bool { return tenant == "kept" })
 			report, _ := l.Snapshot(nil).Report(gang.UsageQuery{Period: "month", ByTenant: true})
 			left := l.Totals()
 			for _, r := range report.Rows {
@@ -100,5 +100,17 @@ func TestStoredMonth(t *testing.T) {
 	}
 	if _, err := DecodeMonth(key+"0", value); err == nil {
 		t.Error("a record was accepted under another key")
+	}
+}
+
+func TestHistoryOfAnUnconfiguredTenantLastsThirteenMonths(t *testing.T) {
+	l := New(new(writeset.Set), time.Hour)
+	l.Charge(Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Hour)})
+	for _, c := range []struct{ months, rows int }{{12, 1}, {13, 0}} {
+		l.Expire(newYear.AddDate(0, c.months, 20), func(string) bool { return false })
+		report, err := l.Snapshot(nil).Report(gang.UsageQuery{Period: "month", ByTenant: true})
+		if err != nil || len(report.Rows) != c.rows || len(l.Totals()) != c.rows {
+			t.Errorf("after %d months: the rows %+v, the accounts %v, %v", c.months, report.Rows, l.Totals(), err)
+		}
 	}
 }

@@ -374,7 +374,10 @@ func (w *world) atRest() string {
 	for _, key := range slices.Sorted(maps.Keys(w.blobs.shards)) {
 		id, _, _ := strings.Cut(strings.TrimPrefix(key, "checkpoints/"), "/")
 		if w.undone.gangs[gang.ID(id)] {
-			continue // Consul forgot who saved it; `gangd doctor -fix` removes it
+			continue // Consul forgot who saved it; `gangd delete` removes it
+		}
+		if g := w.blobs.latestOf(gang.ID(id)); g.Saves && g.RetainedUntil > g.Times.Ended {
+			continue // package lifetime, which is not simulated, removes it after its retain
 		}
 		return fmt.Sprintf("there is still %s of gang %s", key, id)
 	}

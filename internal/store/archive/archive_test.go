@@ -1,9 +1,8 @@
 package archive
 
 import (
+	"context"
 	"errors"
-	"fmt"
-	"io"
 	"reflect"
 	"strings"
 	"testing"
@@ -13,14 +12,14 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-func open(t *testing.T, results bool) *Archive {
+func open(t *testing.T) *Archive {
 	t.Helper()
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { store.Close() })
-	return &Archive{Store: store, Results: results}
+	return &Archive{Store: store}
 }
 
 // ended is a gang whose result is the text.
@@ -37,7 +36,7 @@ func (a *Archive) ended(t *testing.T, name string, at time.Time, text string) ga
 }
 
 func TestAGangIsFoundAsItWasKept(t *testing.T) {
-	a := open(t, true)
+	a := open(t)
 	g := a.ended(t, "sea", time.Unix(1_800_000_000, 0), "a sea")
 	if _, err := a.Find(t.Context(), g.ID); !errors.Is(err, gang.ErrNotFound) {
 		t.Errorf("before it is there: %v", err)
@@ -54,81 +53,41 @@ func TestAGangIsFoundAsItWasKept(t *testing.T) {
 	}
 }
 
-func TestWhatLeavesTheArchive(t *testing.T) {
-	end := time.Date(2026, 12, 1, 10, 30, 0, 0, time.UTC)
-	for _, c := range []struct {
-		name           string
-		results, lives bool
-		before         time.Time
-		gone, left     bool // the gang, its result
-	}{
-		{"too early", true, false, end, false, true},
-		{"with its result", true, false, end.Add(time.Hour), true, false},
-		{"without its result", false, false, end.Add(time.Hour), true, true},
-		{"a gang that Consul has again", true, true, end.Add(time.Hour), false, true},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			a := open(t, c.results)
-			g := a.ended(t, "sea", end, "a sea")
-			part, err := a.Store.PutContent(t.Context(), gang.PartialPrefix(g.ID, 0)+"1/", strings.NewReader("a wave"), "", "")
-			if err := errors.Join(err, a.Keep(t.Context(), g)); err != nil {
-				t.Fatal(err)
-			}
-			if more, err := a.Expire(t.Context(), c.before, func(id gang.ID) bool { return c.lives && id == g.ID }); more || err != nil {
-				t.Fatalf("more: %t, %v", more, err)
-			}
-			if _, err := a.Find(t.Context(), g.ID); errors.Is(err, gang.ErrNotFound) != c.gone {
-				t.Errorf("the gang: %v", err)
-			}
-			if _, err := a.Store.Stat(t.Context(), g.Artifact.Key); (err == nil) != c.left {
-				t.Errorf("its result: %v", err)
-			}
-			if _, err := a.Store.Stat(t.Context(), part.Key); (err == nil) != c.left {
-				t.Errorf("its partial output: %v", err)
-			}
-			if left, err := a.Store.Keys(t.Context(), "ended-in/"); err != nil || len(left) != btoi(!c.gone) {
-				t.Errorf("by the hour there are %v, %v", left, err)
-			}
-		})
-	}
-}
-
-// While gangs leave the archive others make what those made. Whatever comes first, a result is
-// there as long as its gang.
-func TestAResultThatIsMadeAgainWhileItIsRemoved(t *testing.T) {
-	a := open(t, true)
-	end := time.Date(2026, 12, 1, 10, 30, 0, 0, time.UTC)
-	const gangs = 40
-	for i := range gangs {
-		if err := a.Keep(t.Context(), a.ended(t, fmt.Sprintf("old-%d", i), end, "a sea")); err != nil {
-			t.Fatal(err)
+func TestExpire_VisitsAKeptGangOnce(t *testing.T) {
+	a, end := open(t), time.Date(2026, 12, 1, 10, 30, 0, 0, time.UTC)
+	g := a.ended(t, "sea", end, "a sea")
+	check(t, a.Keep(t.Context(), g))
+	visits := func(expire func(context.Context, Expiry) (bool, error), e Expiry, verdict Verdict) (n int) {
+		e.Decide = func(context.Context, gang.ID, *gang.Status) (Verdict, error) {
+			n++
+			return verdict, nil
 		}
+		must(expire(t.Context(), e))
+		return n
 	}
-	removed := make(chan error, 1)
-	go func() {
-		_, err := a.Expire(t.Context(), end.Add(time.Hour), func(gang.ID) bool { return false })
-		removed <- err
-	}()
-	var made []gang.Status
-	for i := range gangs {
-		made = append(made, a.ended(t, fmt.Sprintf("new-%d", i), end.Add(time.Hour), "a sea"))
+	scanned := func() (n int) {
+		check(t, a.Scan(t.Context(), func(time.Time) bool { return true }, func(gang.Status) error {
+			n++
+			return nil
+		}))
+		return n
 	}
-	if err := <-removed; err != nil {
-		t.Fatal(err)
-	}
-	for _, g := range made {
-		if err := a.Store.Fetch(t.Context(), *g.Artifact, io.Discard); err != nil {
-			t.Errorf("gang %s has a result that is gone: %v", g.ID, err)
-		}
-	}
-	if left, err := a.Store.Folders(t.Context(), gang.ArtifactPrefix); err != nil || len(left) != gangs {
-		t.Errorf("there are results of %d gangs, %v", len(left), err)
-	}
-}
+	due := Expiry{Before: end.Add(time.Hour)}
 
-func btoi(b bool) int {
-	if b {
-		return 1
+	early := visits(a.Expire, Expiry{Before: end}, Removed)
+	spared := visits(a.Expire, Expiry{Before: due.Before, Stays: map[gang.ID]bool{g.ID: true}}, Removed)
+	if early+spared > 0 {
+		t.Errorf("%d visits too early, and %d of a gang that stays", early, spared)
 	}
-	return 0
+	first, second := visits(a.Expire, due, Kept), visits(a.Expire, due, Kept)
+	if first != 1 || second != 0 || scanned() != 1 {
+		t.Errorf("%d and then %d visits; a scan finds %d gangs", first, second, scanned())
+	}
+	check(t, a.Keep(t.Context(), g)) // as after it was recalled for a dependant
+	if scanned() != 1 {
+		t.Errorf("a scan finds %d gangs", scanned())
+	}
+	if n := visits(a.ExpireKept, due, Removed); n != 1 {
+		t.Errorf("%d visits of kept gangs", n)
+	}
 }

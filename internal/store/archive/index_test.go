@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -109,7 +110,10 @@ func TestList_FiltersAndOrders(t *testing.T) {
 				t.Errorf("%s holds content", key)
 			}
 		}
-		must(a.Expire(t.Context(), noon.Add(30*day), func(gang.ID) bool { return false }))
+		remove := func(ctx context.Context, _ gang.ID, g *gang.Status) (Verdict, error) {
+			return Removed, a.Store.Remove(ctx, a.Entries(g)...)
+		}
+		must(a.Expire(t.Context(), Expiry{Before: noon.Add(30 * day), Decide: remove}))
 		if left := must(a.Store.Keys(t.Context(), "index/")); len(left) > 0 {
 			t.Errorf("after expiry the index has %v", left)
 		}
@@ -117,7 +121,7 @@ func TestList_FiltersAndOrders(t *testing.T) {
 }
 
 func TestList_ASparseFilterStopsAtItsBudget(t *testing.T) {
-	a := open(t, false)
+	a := open(t)
 	for i := range 7 {
 		check(t, a.Keep(t.Context(), finished("sea", "alice", noon.Add(time.Duration(i)*time.Second))))
 	}
@@ -159,7 +163,7 @@ func TestList_AFullArrayIsOneRow(t *testing.T) {
 }
 
 func TestList_SkipsAndRemovesEntriesWithoutRecords(t *testing.T) {
-	a, gone := open(t, false), finished("gone", "alice", noon.Add(time.Second))
+	a, gone := open(t), finished("gone", "alice", noon.Add(time.Second))
 	check(t, a.Keep(t.Context(), finished("sea", "alice", noon)), a.Keep(t.Context(), gone), a.Store.Remove(t.Context(), a.shelf().record(string(gone.ID))))
 	if got := a.names(t, gang.Selection{}); got != "sea" || len(must(a.Store.Keys(t.Context(), a.shelf().tenantScope("")))) != 1 {
 		t.Errorf("listed %q", got)
@@ -167,7 +171,7 @@ func TestList_SkipsAndRemovesEntriesWithoutRecords(t *testing.T) {
 }
 
 func TestKeep_IndexesTheRecordThatStands(t *testing.T) {
-	a, g := open(t, false), finished("sea", "alice", noon)
+	a, g := open(t), finished("sea", "alice", noon)
 	again := g
 	again.State = gang.Failed // Consul was restored from a snapshot
 	check(t, a.Keep(t.Context(), g), a.Keep(t.Context(), again), a.Redact(t.Context(), g.ID))
@@ -222,7 +226,7 @@ func TestIndex_ListsReleasedEntries(t *testing.T) {
 }
 
 func TestIndexer_ResumesTheStoredBacklog(t *testing.T) {
-	a := open(t, false)
+	a := open(t)
 	for _, g := range []gang.Status{finished("done", "alice", noon), finished("left", "alice", noon.Add(-time.Hour))} {
 		must(a.shelf().keep(t.Context(), string(g.ID), g.Times.Ended, g)) // without entries
 	}
@@ -240,7 +244,7 @@ func TestIndexer_ResumesTheStoredBacklog(t *testing.T) {
 }
 
 func TestJournal_RemembersForADay(t *testing.T) {
-	j, late := open(t, false).submissions(), noon.Add(12*time.Hour-time.Second)
+	j, late := open(t).submissions(), noon.Add(12*time.Hour-time.Second)
 	check(t, j.store.Mark(t.Context(), j.key(late, "key", "sea"), j.key(late, "other", "lake")))
 	for _, c := range []struct {
 		age  time.Duration
@@ -257,7 +261,7 @@ func TestJournal_RemembersForADay(t *testing.T) {
 }
 
 func TestVideos_AKeyOutlastsAShortRetention(t *testing.T) {
-	v := &Videos{Store: open(t, false).Store}
+	v := &Videos{Store: open(t).Store}
 	r := video.Record{ID: video.NewID("secret", "alice", "key"), Seq: 7, State: video.Failed, Tenant: "alice", Ended: time.Now().Add(-3 * time.Hour).UnixMilli()}
 	check(t, v.Keep(t.Context(), r))
 	must(v.Expire(t.Context(), time.Now()))

@@ -10,7 +10,7 @@ import (
 )
 
 func TestRedactSurvivesALateKeep(t *testing.T) {
-	a, ctx := open(t, true), t.Context()
+	a, ctx := open(t), t.Context()
 	g := a.ended(t, "sea", time.Unix(1_800_000_000, 0), "a sea")
 	g.Spec.Params, g.Spec.Inputs = []byte(`{"prompt":"private"}`), map[string]gang.Artifact{"image": {Key: "private"}}
 	g.Why, g.Attempts = "private", []gang.Attempt{{Why: "private"}}

@@ -25,7 +25,7 @@ func TestRecordsThatStayDoNotHideLaterOnes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	keys, err := s.oldest(t.Context(), func(id string) bool { return id != "unused" })
+	keys, err := s.oldest(t.Context(), s.hourFolder(), func(id string) bool { return id != "unused" })
 	if err != nil || len(keys) != 1 || keys[0] != s.hour("unused", 0) {
 		t.Errorf("got %v, %v", keys, err)
 	}

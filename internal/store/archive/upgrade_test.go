@@ -10,7 +10,7 @@ import (
 
 func TestRead_RemovesOtherGangsFromReasons(t *testing.T) {
 	const want = "preempted, to make room for another gang (tier interactive, 8 GPUs)"
-	a := open(t, false)
+	a := open(t)
 	g := finished("sea", "alice", noon)
 	g.Why = "preempted, to make room for gang theirs-00000000 (tier interactive, 8 GPUs)" // as 0.1 stored it
 	g.Attempts = []gang.Attempt{{N: 1, Why: g.Why}}

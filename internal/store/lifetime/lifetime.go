@@ -95,7 +95,7 @@ type Archive struct{ *archive.Archive }
 
 // Keep records what a gang shares before it archives the gang, and schedules its review.
 func (a Archive) Keep(ctx context.Context, g gang.Status) error {
-	if r := describe(&g); r.needsReview() {
+	if r := describe(&g); r.needsTasks() {
 		if err := addUses(ctx, a.Store, r.ID, r.shared(time.Now())); err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/ranklog"
 )
 
@@ -135,6 +136,11 @@ func (s *Service) removeVideoGang(ctx context.Context, g *gang.Status) error {
 	logsExpired := s.retention.Logs > 0 && s.now().Sub(time.UnixMilli(r.Ended)) > s.retention.Logs
 	if r.Late && logsExpired { // a node may have stored them after their expiry
 		if err := s.removeBelow(ctx, r.logPrefix()); err != nil {
+			return err
+		}
+	}
+	if r.saves { // a slow store can complete an upload that the keeper has cancelled
+		if err := checkpoint.Drop(ctx, s.store, g.ID); err != nil {
 			return err
 		}
 	}

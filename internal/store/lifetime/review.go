@@ -35,7 +35,7 @@ func (s *Service) review(ctx context.Context, r run, references func() (gang.Ref
 
 func (s *Service) reviewKept(ctx context.Context, g *gang.Status) error {
 	r, now := describe(g), s.now()
-	if !r.needsReview() {
+	if r.video && !r.saves {
 		return nil
 	}
 	if err := addUses(ctx, s.store, r.ID, r.shared(now)); err != nil {
@@ -54,7 +54,7 @@ func (s *Service) reviewKept(ctx context.Context, g *gang.Status) error {
 			return err
 		}
 	}
-	if at, exists := r.nextReview(now); exists {
+	if at, exists := r.nextReview(now); exists && r.needsTasks() {
 		return schedule(ctx, s.store, at, task{Run: &run{ID: r.ID}})
 	}
 	return nil

@@ -62,8 +62,8 @@ func describe(g *gang.Status) run {
 	return r
 }
 
-// needsReview is false for most videos, which therefore cost no requests.
-func (r *run) needsReview() bool { return !r.video || r.Late && r.saves }
+// needsTasks is false for most videos, which are far more numerous than runs.
+func (r *run) needsTasks() bool { return !r.video || r.Late && r.saves }
 
 func (r *run) checkpointsExpired(now time.Time) bool {
 	return r.CheckpointsUntil != 0 && r.CheckpointsUntil <= gang.Millis(now)

@@ -258,10 +258,17 @@ func TestExpire(t *testing.T) {
 		w := NewWriter(f.prefix(), 0)
 		w.Event(0, gang.LogStdout, "kept")
 		f.flush(w)
-		f.check(Expire(t.Context(), f.Store, time.Now().Add(-time.Hour), nil))
-		f.check(Expire(t.Context(), f.Store, time.Now().Add(time.Hour), map[gang.ID]bool{f.gang.ID: true}))
+		expire := func(e Expiry) time.Time {
+			next, err := Expire(t.Context(), f.Store, e)
+			f.check(err)
+			return next
+		}
+		later := time.Now().Add(2 * time.Hour)
+		expire(Expiry{Cutoff: time.Now().Add(-time.Hour)})
+		expire(Expiry{Cutoff: later, From: expire(Expiry{Cutoff: later, Only: func(gang.ID) bool { return false }})})
+		from := expire(Expiry{Cutoff: later, Live: map[gang.ID]bool{f.gang.ID: true}})
 		f.expect(&gang.LogQuery{}, false, "kept")
-		f.check(Expire(t.Context(), f.Store, time.Now().Add(time.Hour), nil))
+		expire(Expiry{Cutoff: later, From: from})
 		f.expect(&gang.LogQuery{}, false)
 	}
 }

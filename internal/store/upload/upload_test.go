@@ -58,14 +58,50 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-func TestExpireKeepsRecentFilesAndThoseInUse(t *testing.T) {
+func TestAFileIsStoredOnce(t *testing.T) {
 	s := newStore(t)
-	put(t, s, noon, "a", "old")
-	used, recent := put(t, s, noon, "a", "used"), put(t, s, noon.Add(day), "a", "recent")
-	if err := s.Expire(t.Context(), noon.Add(3*day), map[string]bool{used.Key: true}); err != nil {
-		t.Fatal(err)
+	first := put(t, s, noon, "a", "project")
+	put(t, s, noon.Add(5*day), "a", "project")
+	files, err := s.Available(t.Context(), noon.Add(5*day), "a")
+	if got := files[first.SHA256]; err != nil || got.Key != first.Key || got.Bytes != first.Bytes {
+		t.Errorf("got %+v, %v; want %+v", got, err, first)
 	}
-	if left, err := s.Blobs.Keys(t.Context(), root); err != nil || !slices.Equal(left, []string{used.Key, recent.Key}) {
-		t.Errorf("left %v, %v", left, err)
+}
+
+func TestCollectSparesAFileThatCanStillBeNamed(t *testing.T) {
+	s := newStore(t)
+	a := put(t, s, noon, "a", "project")
+	for days, want := range []bool{false, false, false, true} {
+		deleted, err := s.Collect(t.Context(), noon.Add(time.Duration(days)*day), a.Key)
+		if err != nil || deleted != want {
+			t.Errorf("after %d days: deleted = %t, %v", days, deleted, err)
+		}
+	}
+	var released []string
+	err := s.ExpireHolds(t.Context(), noon.Add(3*day), make(map[string]bool), func(key string) error {
+		released = append(released, key)
+		return nil
+	})
+	left, listErr := s.Blobs.Keys(t.Context(), root)
+	if err := errors.Join(err, listErr); err != nil || len(left) > 0 || !slices.Equal(released, []string{a.Key}) {
+		t.Errorf("released %v, and left %v, %v", released, left, err)
+	}
+}
+
+func TestAnUploadSurvivesAConcurrentCollection(t *testing.T) {
+	s := newStore(t)
+	for round := range 5 {
+		now := noon.Add(time.Duration(round) * 10 * day)
+		old := put(t, s, now.Add(-5*day), "a", "project")
+		collected := make(chan error)
+		go func() {
+			_, err := s.Collect(t.Context(), now, old.Key)
+			collected <- err
+		}()
+		again := put(t, s, now, "a", "project")
+		err := <-collected
+		if exists, statErr := s.Exists(t.Context(), again.Key); err != nil || !exists {
+			t.Fatalf("the upload is lost: %v, %v", err, statErr)
+		}
 	}
 }
