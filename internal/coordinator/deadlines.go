@@ -35,7 +35,6 @@ func (c *Core) tick() {
 	c.drains.holdNodes()
 	c.checkpoints.RetryListings()
 	c.checkpoints.RetryDeletions()
-	c.checkpoints.ExpireRetained(c.nodes.ClockError)
 	c.retention.ArchiveOld()
 	c.retention.Expire()
 	c.health.Tick()
