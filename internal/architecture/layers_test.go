@@ -153,7 +153,7 @@ var layers = []layer{
 		"sim/scenariotest",
 		"sim/soak",
 		"sim/targets",
-		"store/blob/blobtest",
+		"store/blob/blobtest", "store/delivery/deliverytest",
 		"store/consul/consultest",
 		"ui/uitest",
 		"video/media/mediatest",

@@ -40,8 +40,8 @@ func TestDiskPressure_KeeperReportsItBeforeAFailure(t *testing.T) {
 			if p := first.GetDiskPressure(); p == nil || p.GetOffender() != offender {
 				t.Errorf("the first report of the failure is %v", first)
 			}
-			if kept := l.find(isEnded).GetEnded().GetPartialOutput(); kept != offender {
-				t.Errorf("partial output was kept: %t", kept)
+			if kept := l.find(isEnded).GetEnded().GetUploading(); kept != offender {
+				t.Errorf("files were kept: %t", kept)
 			}
 		})
 	}

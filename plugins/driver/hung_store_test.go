@@ -6,12 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
-	"github.com/gangd/gangd/internal/store/partial"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
@@ -38,8 +35,7 @@ func TestHungStore_LaneClosesAndItsLogFollows(t *testing.T) {
 	}
 
 	resume()
-	go spool.Serve(t.Context(), l.stateDir, partial.Limits{Timeout: patience}, func() {}, hclog.NewNullLogger())
-	eventually(t, "the spool is empty", func() bool { return !spool.Pending(l.stateDir) })
+	l.drainSpool()
 	var log []byte
 	segments, err := filepath.Glob(filepath.Join(l.blobDir, "logs/0000.*"))
 	for _, segment := range segments {

@@ -7,5 +7,5 @@ import (
 )
 
 func TestOldKernel(t *testing.T) {
-	oldkernel.Repeat(t, "^Test(TenantCode|RunAs|FixedUser|Tree|Reset|PartialOutput|LaneFiles|Volumes)")
+	oldkernel.Repeat(t, "^Test(TenantCode|RunAs|FixedUser|Tree|Reset|PartialOutput|Output|LaneFiles|Volumes)")
 }

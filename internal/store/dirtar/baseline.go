@@ -3,15 +3,17 @@ package dirtar
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
-	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // Baseline records a directory before a program runs in it, so that only what the program wrote is archived.
 // A directory with a baseline also omits new caches and environments: see isCache.
+// Its keys are those of nameKey and identityKey.
 type Baseline map[string]stamp
 
 // stamp is zero for a directory, whose entries are compared one by one.
@@ -28,8 +30,23 @@ type stamp struct {
 	User *int `json:"o,omitempty"`
 	// Home marks a home directory, in which tools keep their settings, credentials and caches under hidden names.
 	Home bool `json:"h,omitempty"`
+	// KeepsCaches marks a directory that is only for results, so that nothing in it is omitted as a cache.
+	KeepsCaches bool `json:"k,omitempty"`
 	// Overlay marks a directory in the upper layer of an overlay file system.
 	Overlay bool `json:"l,omitempty"`
+}
+
+// nameKey is a name that survives JSON, which replaces invalid UTF-8. No name begins with a slash.
+func nameKey(name string) string {
+	if utf8.ValidString(name) {
+		return name
+	}
+	return fmt.Sprintf("/%q", name)
+}
+
+// identityKey stands for a file under any name. The time tells it from a later file with the same inode.
+func identityKey(info fs.FileInfo) string {
+	return fmt.Sprintf("/%d-%d", inode(info), info.ModTime().UnixNano())
 }
 
 func stampOf(info fs.FileInfo) stamp {
@@ -57,6 +74,9 @@ func NewBaseline(dir *os.Root) (Baseline, error) {
 
 // Record adds the entries of dir that the baseline does not omit, and changes nothing in it.
 func (b Baseline) Record(dir *os.Root) error {
+	if !b.Has(".") { // an empty baseline would be stored as none
+		b["."] = stamp{}
+	}
 	return Walk(dir, func(name string, _ fs.DirEntry) (bool, error) {
 		if b.Omits(dir, name) {
 			return false, nil
@@ -72,16 +92,24 @@ func (b Baseline) Record(dir *os.Root) error {
 func (b Baseline) add(dir *os.Root, name string) error {
 	info, err := dir.Lstat(name)
 	if err == nil {
-		b[name] = stampOf(info)
+		b[nameKey(name)] = stampOf(info)
 	}
 	return err
 }
 
-// Exclude omits names, with all that is below them.
+// Exclude omits names, with all that is below them. Their parents count as existing, because mount points are created later.
 func (b Baseline) Exclude(names ...string) {
 	for _, name := range names {
-		b[path.Clean(name)] = stamp{Excluded: true}
+		b[nameKey(path.Clean(name))] = stamp{Excluded: true}
+		for parent := path.Dir(name); !b.Has(parent); parent = path.Dir(parent) {
+			b[nameKey(parent)] = stamp{}
+		}
 	}
+}
+
+// ExcludeFile omits a file under whatever name it is moved or linked to.
+func (b Baseline) ExcludeFile(info fs.FileInfo) {
+	b[identityKey(info)] = stamp{Excluded: true}
 }
 
 // ExcludeRoot omits what belongs to root, unless the ranks run as root. Nomad and the keeper add such
@@ -106,30 +134,33 @@ func (b Baseline) MarkOverlay() {
 	b["."] = top
 }
 
-// Moved returns the baseline for a directory that holds only the new and changed entries of this one.
-func (b Baseline) Moved() Baseline {
-	return Baseline{".": b["."]}
-}
-
-// ExcludesBelow reports whether a directory holds one of the names given to Exclude.
-func (b Baseline) ExcludesBelow(dir string) bool {
-	for name, s := range b {
-		if s.Excluded && strings.HasPrefix(name, dir+"/") {
-			return true
-		}
-	}
-	return false
+// KeepCaches turns off the rule of isCache.
+func (b Baseline) KeepCaches() {
+	top := b["."]
+	top.KeepsCaches = true
+	b["."] = top
 }
 
 // Has reports whether name existed before the program ran.
 func (b Baseline) Has(name string) bool {
-	_, existed := b[name]
+	_, existed := b[nameKey(name)]
 	return existed
 }
 
 // Excludes reports whether name is one of those given to Exclude, or is below one.
 func (b Baseline) Excludes(name string) bool {
-	return name != "." && (b[name].Excluded || b.Excludes(path.Dir(name)))
+	return name != "." && (b[nameKey(name)].Excluded || b.Excludes(path.Dir(name)))
+}
+
+// Withholds reports whether ExcludeRoot or ExcludeFile applies to an entry. A directory in which
+// anyone can write may hold the program's files, whoever owns it.
+func (b Baseline) Withholds(info fs.FileInfo) bool {
+	user := b["."].User
+	isPublicDir := info.IsDir() && info.Mode()&0o007 == 0o007
+	if user != nil && *user != 0 && owner(info) == 0 && !isPublicDir {
+		return true
+	}
+	return b[identityKey(info)].Excluded
 }
 
 // Omits reports whether an entry of dir is not the program's output. Its parents must not be omitted.
@@ -137,20 +168,18 @@ func (b Baseline) Omits(dir *os.Root, name string) bool {
 	if b == nil {
 		return false
 	}
-	before, existed := b[name]
-	if before.Excluded {
+	before, existed := b[nameKey(name)]
+	if before.Excluded || b.isHiddenInHome(name) {
 		return true
 	}
 	info, err := dir.Lstat(name)
-	switch user := b["."].User; {
+	switch {
 	case err != nil:
 		return false // the listing reports it
+	case b.Withholds(info), b["."].Overlay && isOverlayRecord(dir, name, info):
+		return true
 	case existed:
 		return !info.IsDir() && before == stampOf(info)
-	case user != nil && *user != 0 && owner(info) == 0:
-		return true
-	case b["."].Overlay && isOverlayRecord(dir, name, info):
-		return true
 	}
 	return b.isCache(dir, name, info.IsDir())
 }

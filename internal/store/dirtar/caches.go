@@ -19,6 +19,11 @@ var (
 
 const venvMarker = "pyvenv.cfg"
 
+// isHiddenInHome reports whether name is, or is below, a hidden entry at the top of a home directory.
+func (b Baseline) isHiddenInHome(name string) bool {
+	return b["."].Home && name != "." && strings.HasPrefix(name, ".")
+}
+
 // isCache reports whether a new entry is a cache or an environment, or a part of one.
 func (b Baseline) isCache(dir *os.Root, name string, isDir bool) bool {
 	parent, base := path.Split(name)
@@ -27,8 +32,8 @@ func (b Baseline) isCache(dir *os.Root, name string, isDir bool) bool {
 		return err == nil
 	}
 	switch {
-	case b["."].Home && parent == "" && strings.HasPrefix(base, "."):
-		return true
+	case b["."].KeepsCaches:
+		return false
 	case slices.Contains(venvEntries, base) && has(parent, venvMarker):
 		return true
 	case !isDir:
@@ -44,6 +49,9 @@ func (b Baseline) isCache(dir *os.Root, name string, isDir bool) bool {
 
 // InCache reports whether name is a new cache or environment, or is below one.
 func (b Baseline) InCache(dir *os.Root, name string) bool {
+	if b.isHiddenInHome(name) {
+		return true
+	}
 	if b == nil || name == "." || b.Has(name) {
 		return false
 	}

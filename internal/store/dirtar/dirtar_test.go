@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 func must(t *testing.T, err error) {
@@ -47,22 +49,32 @@ func list(t *testing.T, dirs ...*os.Root) *Listing {
 	return l
 }
 
+type uncut struct{ io.Writer }
+
+func (uncut) Cut() {}
+
 // transfer packs each listing, and returns the result of unpacking all into one directory.
+// The name of an empty directory ends with a slash there.
 func transfer(t *testing.T, listings ...*Listing) tree {
 	into, got := tree{}.create(t), tree{}
 	for _, l := range listings {
-		archive, err := tree{}.create(t).Create("archive")
-		must(t, err)
-		must(t, l.Pack(t.Context(), archive, l.Entries))
-		must(t, errors.Join(unpack(io.NewSectionReader(archive, 0, 1<<30), into, ".other"), archive.Close()))
+		var archive bytes.Buffer
+		err := ErrPackAgain
+		for errors.Is(err, ErrPackAgain) {
+			archive.Reset()
+			err = l.Pack(t.Context(), uncut{&archive})
+		}
+		must(t, errors.Join(err, unpack(&archive, into, ".other")))
 	}
-	must(t, fs.WalkDir(into.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
+	must(t, Walk(into, func(name string, _ fs.DirEntry) (bool, error) {
 		if target, err := into.Readlink(name); err == nil {
 			got[name] = "-> " + target
 		} else if content, err := into.ReadFile(name); err == nil {
 			got[name] = string(content)
+		} else if entries, _ := ReadDir(into, name); len(entries) == 0 {
+			got[name+"/"] = ""
 		}
-		return err
+		return true, nil
 	}))
 	return got
 }
@@ -82,6 +94,17 @@ func TestMerge_KeepsEveryFile(t *testing.T) {
 	}
 }
 
+func TestPack_KeepsAnyNameAndEmptyDirectories(t *testing.T) {
+	want := tree{"caf\xe9/\xff": "1", "link\xfe": "-> caf\xe9/\xff", "uv.lock": "2", "secrets/result.txt": "3", ".cache/x": "4"}
+	dir := want.create(t)
+	must(t, dir.MkdirAll("runs/empty", 0o755))
+	want["runs/empty/"] = ""
+	l := list(t, dir)
+	if got := transfer(t, l); !maps.Equal(got, want) || l.Warning() != "" {
+		t.Errorf("got %q with the warning %q, want %q", got, l.Warning(), want)
+	}
+}
+
 func TestListing_SkipsWhatCannotBeStored(t *testing.T) {
 	fifo := func(name string) error { return errors.Join(os.Remove(name), syscall.Mkfifo(name, 0o600)) }
 	for name, c := range map[string]struct {
@@ -91,8 +114,6 @@ func TestListing_SkipsWhatCannotBeStored(t *testing.T) {
 		"relative link":  {files: tree{"bad": "-> ../x"}},
 		"absolute link":  {files: tree{"bad": "-> $DIR/../x"}},
 		"sibling link":   {files: tree{"bad": "-> $DIR-sibling/x"}},
-		"file name":      {files: tree{"bad\xff": "x"}},
-		"directory name": {files: tree{"bad\xff/x": "x"}},
 		"long path":      {files: tree{strings.Repeat(strings.Repeat("bad", 80)+"/", 20) + "x": "x"}},
 		"FIFO":           {files: tree{"bad": "x"}, before: fifo},
 		"becomes a FIFO": {files: tree{"bad": "x"}, after: fifo},
@@ -110,8 +131,13 @@ func TestListing_SkipsWhatCannotBeStored(t *testing.T) {
 		if c.after != nil {
 			must(t, c.after(dir.Name()+"/bad"))
 		}
-		if got := transfer(t, l); !maps.Equal(got, want) || !strings.HasPrefix(l.Warning(), `skipped "bad`) {
+		got := transfer(t, l)
+		maps.DeleteFunc(got, func(name, _ string) bool { return strings.HasSuffix(name, "/") }) // the start of the long path
+		if !maps.Equal(got, want) || !strings.HasPrefix(l.Warning(), `skipped "bad`) {
 			t.Errorf("%s: got %v with the warning %q", name, got, l.Warning())
+		}
+		if lacksFile := name != "FIFO" && !strings.HasSuffix(name, "link"); l.Incomplete() != lacksFile {
+			t.Errorf("%s: incomplete is %t", name, l.Incomplete())
 		}
 	}
 }
@@ -121,7 +147,7 @@ func TestPack_FailsOnAFullDisk(t *testing.T) {
 	must(t, err)
 	defer full.Close()
 	l := list(t, tree{"model": "weights"}.create(t))
-	if err := l.Pack(t.Context(), full, l.Entries); !errors.Is(err, syscall.ENOSPC) || l.Warning() != "" {
+	if err := l.Pack(t.Context(), uncut{full}); !errors.Is(err, syscall.ENOSPC) || l.Warning() != "" {
 		t.Errorf("got %v with the warning %q", err, l.Warning())
 	}
 }
@@ -157,9 +183,10 @@ func TestUnpack_FollowsNoLink(t *testing.T) {
 }
 
 func unpack(r io.Reader, dir *os.Root, suffix string) error {
-	m := NewMember(dir, 0)
-	m.suffix = suffix
-	return errors.Join(m.read(r), m.Finish())
+	return Merge(dir, []gang.OutputPart{{Suffix: suffix}}, func(_ gang.OutputPart, w io.Writer) error {
+		_, err := io.Copy(w, r)
+		return err
+	})
 }
 
 func TestMerge_LinksFollowRenamedTargets(t *testing.T) {

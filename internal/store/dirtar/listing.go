@@ -46,6 +46,8 @@ type Entry struct {
 
 	root         *os.Root
 	path, target string
+	// hasOmitted is true for a directory with an entry that is no output.
+	hasOmitted bool
 	// failed is true once Pack has skipped it.
 	failed bool
 }
@@ -89,7 +91,7 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 			if ctx.Err() != nil {
 				l.Skip(e.Name, context.Cause(ctx))
 			} else if s.Baseline.Omits(s.Root, e.path) || s.Omit != nil && s.Omit(e.path, child) {
-				continue
+				dir.hasOmitted = true
 			} else if err := e.inspect(s.Paths); err != nil {
 				l.Skip(e.Name, err)
 			} else if len(l.Entries)+len(links.targets) == MaxEntries {
@@ -183,14 +185,16 @@ func (l *Listing) Close() {
 	}
 }
 
-// dropUnchanged removes the directories of a source that existed before, and in which nothing is listed.
-// With Omit, that applies to all of its directories.
+// dropUnchanged removes the directories of a source in which nothing is listed, unless the program has left
+// them new and empty. An overlay, for example, copies an image's directory for a cache or a deletion in it.
 func (l *Listing) dropUnchanged(s Source) {
 	occupied := make(map[string]bool)
+	emptied := make(map[string]bool)
 	for _, e := range slices.Backward(l.Entries) {
-		existed := s.Baseline.Has(e.path) || s.Omit != nil
-		if existed && e.root == s.Root && e.Type.IsDir() && !occupied[e.Name] {
+		isNoResult := s.Baseline.Has(e.path) || e.hasOmitted || emptied[e.Name] || s.Omit != nil
+		if isNoResult && e.root == s.Root && e.Type.IsDir() && !occupied[e.Name] {
 			delete(l.byName, e.Name)
+			emptied[path.Dir(e.Name)] = true
 		} else {
 			occupied[path.Dir(e.Name)] = true
 		}

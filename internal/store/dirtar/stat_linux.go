@@ -12,6 +12,8 @@ func changeTime(info fs.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Ct
 
 func owner(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
 
+func inode(info fs.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino }
+
 // isOverlayRecord reports whether an entry of an upper layer is a whiteout, or has only the attributes of a lower file.
 func isOverlayRecord(dir *os.Root, name string, info fs.FileInfo) bool {
 	if !info.Mode().IsRegular() {

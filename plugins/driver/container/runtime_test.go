@@ -27,6 +27,21 @@ func withAndWithoutIDMapping(t *testing.T, test func(lab)) {
 	})
 }
 
+func TestCreate_LocatesTheStartAndHomeDirectoriesInTheLayer(t *testing.T) {
+	l := newLab(t)
+	l.host("ln -s /home/app base/work")
+	r := l.open(Config{User: "app"})
+	c, err := r.Create(l.Context(), Spec{Dir: "/work", Program: "sh"})
+	l.must(err)
+	l.want(c, "echo weights >/work/model", "")
+	if c.Dir != "/home/app" || c.Home != "/home/app" {
+		t.Errorf("it starts in %q, and its home is %q", c.Dir, c.Home)
+	}
+	if got := l.host("cat " + c.Layer + c.Dir + "/*"); got != "weights" {
+		t.Errorf("the layer has %q", got)
+	}
+}
+
 func TestRuntime_Users(t *testing.T) {
 	withAndWithoutIDMapping(t, func(l lab) {
 		l.host("mkdir -m 1777 volume")

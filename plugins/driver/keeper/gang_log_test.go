@@ -16,7 +16,6 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
-	"github.com/gangd/gangd/internal/store/partial"
 	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
@@ -131,7 +130,8 @@ func TestGangLog_LaneClosesWithMoreThanFitsInMemory(t *testing.T) {
 		if err := errors.Join(os.RemoveAll(string(alloc)), os.WriteFile(filepath.Join(storeDir, blob.IDKey), []byte(`"A"`), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		go spool.Serve(t.Context(), state, partial.Limits{Timeout: time.Minute}, func() {}, hclog.NewNullLogger())
+		uploader := &spool.Uploader{StateDir: state, OutageTimeout: time.Minute, Changed: func() {}, Log: hclog.NewNullLogger()}
+		go uploader.Serve(t.Context())
 		for spool.Pending(state) {
 			time.Sleep(time.Second)
 		}

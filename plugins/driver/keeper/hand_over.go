@@ -13,6 +13,8 @@ import (
 
 // handOverSuccess leaves the files of a program that has succeeded to the node.
 func (k *keeper) handOverSuccess(run *linkpb.Run) (spool.Kept, error) {
+	k.handingOver.Lock()
+	defer k.handingOver.Unlock()
 	outcome := spool.Outcome{Succeeded: true, DiscardCheckpoint: !run.GetKeepFinalCheckpoint()}
 	if err := k.checkpoints.ReturnHome(); err != nil {
 		return spool.Kept{}, err
@@ -38,6 +40,8 @@ func (k *keeper) handOver(actions []machine.Action) {
 	if ended == nil {
 		return
 	}
+	k.handingOver.Lock()
+	defer k.handingOver.Unlock()
 	if ended.GetOutcome() == linkpb.Outcome_OUTCOME_SUCCEEDED { // its result is stored, or was handed over
 		if err := spool.Unregister(k.cfg.AllocDir); err != nil {
 			k.log.Warn("failed to forget a finished run", "error", err)

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -79,8 +78,9 @@ type keeper struct {
 	ended    chan struct{} // closed when exit is set
 	exit     lane.Exit
 	answers  sync.WaitGroup // requests being answered
-	storing  atomic.Bool    // a run's result is being uploaded
-	clearing sync.WaitGroup // removals of earlier runs' files
+	// handingOver is held while a run's files are moved to the spool. A lane can close during that.
+	handingOver sync.Mutex
+	clearing    sync.WaitGroup // removals of earlier runs' files
 
 	nvml        func() (gpus.NVML, error)
 	hooks       *launch.Chain

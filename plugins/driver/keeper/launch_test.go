@@ -57,7 +57,8 @@ func TestHooks_Order(t *testing.T) {
 		"isolation hides the cache, and must follow the tmpfs": "models.Pins models.Parking hooks.Isolation",
 		"files belong to the tenant's user":                    "hooks.Isolation hooks.Overrides hooks.Directories hooks.Inputs",
 		"GPU variables and adapters depend on the program":     "hooks.Overrides hooks.Image gpus.Hook hooks.NUMA",
-		"links in the output may use MPI's mount":              "hooks.Directories hooks.MPI hooks.PartialOutput",
+		"links in the output may use MPI's mount":              "hooks.Directories hooks.MPI hooks.Output",
+		"the files of the hooks are no output":                 "hooks.MPI hooks.JobspecFiles hooks.Containers hooks.Output",
 		"a job's files may use any variable":                   "hooks.MasterPort hooks.Directories hooks.MPI hooks.NUMA hooks.JobspecFiles",
 	} {
 		want := strings.Fields(sequence)

@@ -25,10 +25,10 @@ func (k *keeper) watchProgress(ctx context.Context) {
 		if now.Moved != last.Moved || now.Files != last.Files {
 			k.post(machine.CheckpointProgressed{})
 		}
-		printed, storing := k.output.activity.bytes.Load(), k.storing.Load()
-		if run != nil && (now != last || printed != lastPrinted || storing) {
+		printed := k.output.activity.bytes.Load()
+		if run != nil && (now != last || printed != lastPrinted) {
 			line := k.output.activity.latest()
-			k.post(machine.Active{Attempt: machine.AttemptOf(run), Local: line.local, LastLine: line.text, Storing: storing})
+			k.post(machine.Active{Attempt: machine.AttemptOf(run), Local: line.local, LastLine: line.text})
 		}
 		last, lastPrinted = now, printed
 	}

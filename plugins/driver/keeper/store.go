@@ -26,8 +26,6 @@ var extensionRule = regexp.MustCompile(`^\.[a-z0-9]{1,10}$`)
 
 // store uploads the result of a runner, or hands the files of an ordinary program to the node.
 func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
-	k.storing.Store(true)
-	defer k.storing.Store(false)
 	e := machine.Stored{Attempt: machine.AttemptOf(a.Run)}
 	if k.cfg.Resident() {
 		e.Artifact, e.Thumbnail, e.Err = storeResults(k.awaitStore(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)

@@ -83,9 +83,6 @@ func (r run) spooledDirs(dir string) (output, checkpoints []taskdir.OutputDir) {
 		if _, err := os.Lstat(filepath.Join(d.Base, d.Name)); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if d.Kind == taskdir.OfLane {
-			d.Baseline = d.Baseline.Moved()
-		}
 		if d.Kind == taskdir.OfCheckpoint {
 			checkpoints = append(checkpoints, d)
 		} else {

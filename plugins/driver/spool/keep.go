@@ -3,6 +3,8 @@ package spool
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -53,6 +55,7 @@ func Keep(alloc allocdir.Dir, laneDir lane.Dir, outcome Outcome) (Kept, error) {
 		return Kept{}, err
 	}
 
+	_ = os.Remove(filepath.Join(current, reserveName)) // an earlier call may have done so
 	var errs []error
 	moved := false
 	for i, d := range r.Dirs {
@@ -96,7 +99,7 @@ func move(d taskdir.OutputDir, to string) error {
 	if d.Kind == taskdir.OfLane || d.Name == "." {
 		err = moveAdditions(d, to)
 	} else {
-		err = moveEntry(d, ".", to, false)
+		err = moveEntry(d, ".", to)
 	}
 	if errors.Is(err, fs.ErrNotExist) { // the program has deleted it
 		return nil
@@ -114,22 +117,65 @@ func moveAdditions(d taskdir.OutputDir, to string) error {
 
 	var errs []error
 	err = dirtar.Walk(root, func(name string, entry fs.DirEntry) (bool, error) {
+		if d.Baseline.Omits(root, name) {
+			return false, nil
+		}
 		existed := d.Baseline.Has(name)
-		switch {
-		case d.Baseline.Omits(root, name):
-		case entry.IsDir() && (existed || d.Baseline.ExcludesBelow(name)):
+		if existed && entry.IsDir() {
 			return true, nil
-		default:
-			target := filepath.Join(to, name)
-			errs = append(errs, os.MkdirAll(filepath.Dir(target), 0o700), moveEntry(d, name, target, existed))
+		}
+		if err := makeParents(to, name); err != nil {
+			errs = append(errs, err)
+			return false, nil
+		}
+		// The lane's next run may need a file that this one has changed. Without room for a copy, the result comes first.
+		target := filepath.Join(to, name)
+		if !existed || copyFile(root, name, target) != nil {
+			errs = append(errs, moveEntry(d, name, target))
 		}
 		return false, nil
 	})
 	return errors.Join(append(errs, err)...)
 }
 
-// moveEntry follows no link. With stays, a file also remains in the lane, whose next run may need it.
-func moveEntry(d taskdir.OutputDir, name, to string, stays bool) error {
+// makeParents creates the directories above base/name. They are public, because a baseline omits root's
+// other directories. The spool around them is private.
+func makeParents(base, name string) error {
+	if err := os.MkdirAll(filepath.Join(base, filepath.Dir(name)), 0o700); err != nil {
+		return err
+	}
+	for dir := filepath.Dir(name); dir != "."; dir = filepath.Dir(dir) {
+		if err := os.Chmod(filepath.Join(base, dir), 0o777); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyFile copies a regular file with its owner and permissions. With a hard link, a later run could alter the upload.
+func copyFile(root *os.Root, name, to string) error {
+	listed, err := root.Lstat(name)
+	if err != nil {
+		return err
+	}
+	_, source, err := taskdir.OpenFile(root, "", name)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	if opened, err := source.Stat(); err != nil || !os.SameFile(listed, opened) {
+		return fmt.Errorf("%s is a link, or was replaced", name)
+	}
+	target, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, listed.Mode().Perm())
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(target, source)
+	return errors.Join(err, target.Chown(owner(listed), -1), target.Close())
+}
+
+// moveEntry follows no link.
+func moveEntry(d taskdir.OutputDir, name, to string) error {
 	name = filepath.Join(d.Name, name)
 	parent, err := allocdir.Open(d.Base, filepath.Dir(name))
 	if err != nil {
@@ -137,9 +183,6 @@ func moveEntry(d taskdir.OutputDir, name, to string, stays bool) error {
 	}
 	defer parent.Close()
 	at, base := int(parent.Fd()), filepath.Base(name)
-	if stays && unix.Linkat(at, base, unix.AT_FDCWD, to, 0) == nil {
-		return nil
-	}
 	err = unix.Renameat(at, base, unix.AT_FDCWD, to)
 	if errors.Is(err, unix.EACCES) && os.Geteuid() != 0 { // only root can move a read-only directory, or out of one
 		_ = parent.Chmod(0o700)

@@ -39,6 +39,9 @@ func ResolveLinks(alloc allocdir.Dir) error {
 	}
 	var errs []error
 	for _, d := range dirs {
+		if d.Kind == taskdir.OfCheckpoint {
+			errs = append(errs, d.removeWithheld())
+		}
 		if d.Delivered() {
 			errs = append(errs, dirs.resolveLinksIn(d))
 		}
@@ -51,6 +54,21 @@ type openDir struct {
 	root *os.Root
 }
 
+// removeWithheld deletes the entries that must not leave the node, because a final checkpoint omits nothing.
+func (d *openDir) removeWithheld() error {
+	var errs []error
+	// The upload reports a directory that cannot be read.
+	_ = dirtar.Walk(d.root, func(name string, _ fs.DirEntry) (bool, error) {
+		info, err := d.root.Lstat(name)
+		if err != nil || !d.Baseline.Withholds(info) {
+			return true, nil
+		}
+		errs = append(errs, d.root.RemoveAll(name))
+		return false, nil
+	})
+	return errors.Join(errs...)
+}
+
 // laneDirs are all the directories that a link may lead to.
 type laneDirs []*openDir
 
@@ -61,6 +79,8 @@ type place struct {
 }
 
 func (p place) path() string { return filepath.Join(p.dir.Base, p.dir.Name, p.name) }
+
+func (p place) child(name string) place { return place{p.dir, filepath.Join(p.name, name)} }
 
 func (dirs laneDirs) resolveLinksIn(d *openDir) error {
 	var links []place
@@ -84,7 +104,7 @@ func (dirs laneDirs) resolveLinksIn(d *openDir) error {
 // resolve leaves a link as it is if it cannot or need not be followed. The upload then keeps or reports it.
 func (dirs laneDirs) resolve(link place) error {
 	target, left, found := dirs.follow(link)
-	if !found || target.dir.Baseline.Excludes(target.name) {
+	if !found {
 		return nil
 	}
 	linkInfo, linkErr := link.dir.root.Lstat(link.name)
@@ -98,7 +118,7 @@ func (dirs laneDirs) resolve(link place) error {
 	if staysValid || isParent || info.IsDir() && !cached {
 		return nil
 	}
-	return replaceLink(link, target, owner(linkInfo))
+	return dirs.replaceLink(link, target, owner(linkInfo))
 }
 
 // follow returns where a link leads, and whether the way there leaves the link's directory.
@@ -136,14 +156,14 @@ func firstLink(p place) (link, rest string, found bool) {
 	return "", "", false
 }
 
-// locate finds an absolute path in the innermost directory that has it. Ranks see directories of their
-// own at the same path, so the link's own directory comes first.
+// locate finds an absolute path in the innermost directory that has it and does not exclude it. Ranks see
+// directories of their own at the same path, so the link's own directory comes first.
 func (dirs laneDirs) locate(path string, own *openDir) (best place, found bool) {
 	longest := 0
 	for _, d := range append(laneDirs{own}, dirs...) {
 		for _, top := range d.Paths {
 			name, err := filepath.Rel(top, path)
-			if err != nil || !filepath.IsLocal(name) || len(top) <= longest {
+			if err != nil || !filepath.IsLocal(name) || len(top) <= longest || d.Baseline.Excludes(name) {
 				continue
 			}
 			if _, err := d.root.Lstat(name); !errors.Is(err, fs.ErrNotExist) { // any other error is a link on the way
@@ -156,9 +176,9 @@ func (dirs laneDirs) locate(path string, own *openDir) (best place, found bool) 
 }
 
 // replaceLink puts hard links to the target's files in the link's place.
-func replaceLink(link, target place, linkOwner int) error {
+func (dirs laneDirs) replaceLink(link, target place, linkOwner int) error {
 	staged := place{link.dir, filepath.Join(filepath.Dir(link.name), ".gangd-"+rand.Text())}
-	linked, err := hardLink(target, staged, linkOwner)
+	linked, err := dirs.hardLink(target, staged, linkOwner)
 	if err == nil && linked {
 		err = link.dir.root.Remove(link.name)
 	}
@@ -168,18 +188,18 @@ func replaceLink(link, target place, linkOwner int) error {
 	return errors.Join(err, link.dir.root.RemoveAll(staged.name))
 }
 
-// hardLink links a file, or the regular files of a directory. It skips those of root unless the link was root's,
+// hardLink links a file, or the entries of a directory. It skips those of root unless the link was root's,
 // because the ranks may be unable to read them, and those of other file systems, such as volumes and secrets.
-func hardLink(from, to place, linkOwner int) (linked bool, err error) {
+func (dirs laneDirs) hardLink(from, to place, linkOwner int) (linked bool, err error) {
 	info, err := from.dir.root.Lstat(from.name)
 	if err != nil || owner(info) == 0 && linkOwner != 0 || from.dir.Baseline.Excludes(from.name) {
 		return false, err
 	}
-	if info.IsDir() {
-		return true, hardLinkDir(from, to, linkOwner)
-	}
-	if !info.Mode().IsRegular() {
+	if to.dir.Baseline.Withholds(info) {
 		return false, nil
+	}
+	if info.IsDir() {
+		return true, dirs.hardLinkDir(from, to, linkOwner)
 	}
 	source, err := from.dir.root.Open(filepath.Dir(from.name))
 	if err != nil {
@@ -204,7 +224,7 @@ func hardLink(from, to place, linkOwner int) (linked bool, err error) {
 	return err == nil, err
 }
 
-func hardLinkDir(from, to place, linkOwner int) error {
+func (dirs laneDirs) hardLinkDir(from, to place, linkOwner int) error {
 	entries, err := dirtar.ReadDir(from.dir.root, from.name)
 	if err != nil {
 		return err
@@ -216,12 +236,24 @@ func hardLinkDir(from, to place, linkOwner int) error {
 		return err
 	}
 	for _, entry := range entries {
-		child := func(p place) place { return place{p.dir, filepath.Join(p.name, entry.Name())} }
-		if _, err := hardLink(child(from), child(to), linkOwner); err != nil {
+		source := dirs.fileBehind(from.child(entry.Name()))
+		if _, err := dirs.hardLink(source, to.child(entry.Name()), linkOwner); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// fileBehind returns the regular file to which a link leads, as in a snapshot of Hugging Face's cache, and otherwise p.
+func (dirs laneDirs) fileBehind(p place) place {
+	target, _, found := dirs.follow(p)
+	if !found {
+		return p
+	}
+	if info, err := target.dir.root.Lstat(target.name); err != nil || !info.Mode().IsRegular() {
+		return p
+	}
+	return target
 }
 
 func owner(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }

@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -31,6 +33,9 @@ const (
 	runName = "run.json"
 	// outcomeName holds its Outcome, and flushedName exists once its files are on the disk.
 	outcomeName, flushedName = "outcome", "flushed"
+	// reserveName holds disk space during a run, for the directories and the outcome that Keep creates.
+	reserveName  = "reserve"
+	reserveBytes = 256 << 10
 )
 
 type run struct {
@@ -58,7 +63,19 @@ func Register(alloc allocdir.Dir, laneDir lane.Dir, r *linkpb.Run, dirs []taskdi
 	}
 	content := gang.Encode(run{gang.ID(r.GetGang()), int(r.GetAttempt()), int(r.GetMember()), r.GetBlobUrl(), dirs, link.BootID()})
 	_, err := open(alloc, laneDir)
-	return cmp.Or(err, os.MkdirAll(alloc.CurrentRun(), 0o700), os.WriteFile(filepath.Join(alloc.CurrentRun(), runName), content, 0o600))
+	if err := cmp.Or(err, os.MkdirAll(alloc.CurrentRun(), 0o700)); err != nil {
+		return err
+	}
+	defer reserveSpace(alloc.CurrentRun())
+	return os.WriteFile(filepath.Join(alloc.CurrentRun(), runName), content, 0o600)
+}
+
+// reserveSpace does nothing if the file system has no space to spare, or cannot reserve any.
+func reserveSpace(dir string) {
+	if f, err := os.Create(filepath.Join(dir, reserveName)); err == nil {
+		_ = unix.Fallocate(int(f.Fd()), 0, 0, reserveBytes)
+		f.Close()
+	}
 }
 
 // Unregister forgets a run whose output need not be kept.

@@ -24,6 +24,11 @@ func TestRemovedSettings_AreReportedAndDoNotStopTheNomadClient(t *testing.T) {
 	if got := errorFor(`lane_namespace = "ml"`); !strings.Contains(got, "lane_namespace was removed in gangd 0.6. Delete it") {
 		t.Errorf("lane_namespace has the error %q", got)
 	}
+	for _, number := range []string{"1024", "0"} {
+		if got := errorFor("partial_output_max_mib = " + number); !strings.Contains(got, "partial_output_max_mib was removed") {
+			t.Errorf("partial_output_max_mib = %s has the error %q", number, got)
+		}
+	}
 	for _, s := range removed.In(removed.Driver) {
 		if errorFor(s.Name+` = "a"`) == "" {
 			t.Errorf("%s is ignored without an error", s.Name)

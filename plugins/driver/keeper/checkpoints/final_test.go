@@ -1,6 +1,7 @@
 package checkpoints
 
 import (
+	"encoding/json"
 	"errors"
 	"io"
 	"maps"
@@ -17,7 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
-	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/internal/store/delivery/deliverytest"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
@@ -101,11 +102,18 @@ func (g *finishingGang) upload(step int) (commit func()) {
 // storeParts returns the members that have stored a part of the final checkpoint.
 func (g *finishingGang) storeParts() (members []int) {
 	for member, u := range g.members {
-		stored, err := u.StoreFinal(g.t.Context())
+		g.must(u.ReturnHome())
+		plan, err := u.PlanFinal()
 		g.must(err)
-		if stored {
-			members = append(members, member)
+		if plan == nil {
+			continue
 		}
+		dir := u.dirs.Load().OutputDirs()[0]
+		open := func(_ int, path string) (*os.File, error) { return os.Open(filepath.Join(dir.Base, dir.Name, path)) }
+		var spooled checkpoint.FinalPlan
+		g.must(json.Unmarshal(gang.Encode(plan), &spooled))
+		g.must(spooled.Put(g.t.Context(), g.store, checkpoint.FinalPoint(finishingID, 1), member, open))
+		members = append(members, member)
 	}
 	return members
 }
@@ -210,15 +218,38 @@ func TestStoreFinal_MergesDeletionsOfOtherMembers(t *testing.T) {
 }
 
 func TestStoreFinal_ReportsWhatItCannotKeep(t *testing.T) {
-	g := newFinishingGang(t, 2, gang.CheckpointOptions{})
+	g := newFinishingGang(t, 1, gang.CheckpointOptions{})
 	g.run(0, `echo a >"$(printf 'model\377')"`)
-	if _, err := g.members[0].StoreFinal(t.Context()); !errors.Is(err, dirtar.ErrInvalid) {
-		t.Errorf("with a name that is not UTF-8: %v", err)
+	if plan, err := g.members[0].PlanFinal(); plan != nil || err == nil {
+		t.Errorf("with a name that is not UTF-8: %v, %v", plan, err)
 	}
+}
 
-	g.run(1, "echo a >model")
-	g.must(os.WriteFile(filepath.Join(g.storeDir, "checkpoints"), nil, 0o644))
-	if _, err := g.members[1].StoreFinal(t.Context()); err == nil || errors.Is(err, dirtar.ErrInvalid) {
-		t.Errorf("with a store that refuses writes, another attempt must follow; got %v", err)
+// Member 1 has succeeded in an attempt that member 0 then failed.
+func TestStoreFinal_UncommittedPartOutlastsLaterAttempts(t *testing.T) {
+	g, ctx := newFinishingGang(t, 2, gang.CheckpointOptions{}), t.Context()
+	g.run(1, "echo a >saved")
+	g.upload(1)()
+	g.run(1, "echo b >model")
+	g.storeParts()
+
+	later := checkpoint.Manifest{Gang: finishingID, Saved: gang.Saved{Attempt: 2, Step: 1}}
+	shard, err := checkpoint.PutTree(ctx, g.store, later.Point(), 0, checkpoint.Tree{})
+	g.must(err)
+	later.Shards = append(later.Shards, shard)
+	g.must(checkpoint.Commit(ctx, g.store, later))
+	for _, prune := range []func() error{
+		func() error { return checkpoint.Prune(ctx, g.store, later.Point()) },
+		func() error { return checkpoint.PruneToFinal(ctx, g.store, finishingID, 2) },
+	} {
+		g.must(prune())
+		got, _ := deliverytest.Fetch(t, g.store, &gang.Record{ID: finishingID, Attempt: 2})
+		if want := (deliverytest.Files{"saved": "a\n", "model": "b\n"}); !maps.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	g.must(checkpoint.Drop(ctx, g.store, finishingID))
+	if n := g.contents(); n != 0 {
+		t.Errorf("%d contents outlast the gang", n)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,7 +29,7 @@ func (d *RunDraft) OutputDirs() ([]taskdir.OutputDir, error) {
 	}
 	if d.FilesBaseline != nil {
 		project := d.inTask(taskdir.Files, taskdir.OfRun, ".project")
-		project.Baseline = d.FilesBaseline
+		project.Baseline = maps.Clone(d.FilesBaseline)
 		dirs = append(dirs, project)
 	}
 
@@ -37,7 +39,38 @@ func (d *RunDraft) OutputDirs() ([]taskdir.OutputDir, error) {
 			return nil, err
 		}
 	}
-	return slices.Concat(dirs, compared, d.linkTargets()), nil
+	dirs = slices.Concat(dirs, compared, d.linkTargets())
+	d.withholdGivenFiles(dirs)
+	return dirs, nil
+}
+
+// withholdGivenFiles keeps a job's templates and root's files out of the output, wherever the ranks move or link them.
+func (d *RunDraft) withholdGivenFiles(dirs []taskdir.OutputDir) {
+	var templates []fs.FileInfo
+	for _, name := range d.Destinations() {
+		if info, err := os.Lstat(d.Task.Join(name)); err == nil && info.Mode().IsRegular() {
+			templates = append(templates, info)
+		}
+	}
+	// A template's own program may write as root, through sudo or a container engine.
+	isTenantCode := d.Lane.RunAsTenant || d.Lane.Overrides != nil
+	neverRoot := d.Task.User != nil && isTenantCode && d.Lane.LauncherLen == 0
+	for i := range dirs {
+		dir := &dirs[i]
+		if !dir.Delivered() {
+			continue
+		}
+		if dir.Baseline == nil {
+			dir.Baseline = dirtar.Baseline{}
+			dir.Baseline.KeepCaches()
+		}
+		for _, info := range templates {
+			dir.Baseline.ExcludeFile(info)
+		}
+		if neverRoot && dir.Kind != taskdir.OfLane { // see newBaseline and layerBaseline for those
+			dir.Baseline.ExcludeRoot(d.Task.User.UID)
+		}
+	}
 }
 
 // record completes the baseline of a directory, if that has one and exists.

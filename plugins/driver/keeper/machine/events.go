@@ -86,8 +86,6 @@ type (
 		// LastLine is the lane's latest output, of the rank Local.
 		Local    int
 		LastLine string
-		// Storing is set while its result is being uploaded.
-		Storing bool
 	}
 	// MemberZeroEnded says that mpirun on member 0 can start nothing more in this lane.
 	MemberZeroEnded struct{ Attempt runner.Attempt }

@@ -38,7 +38,7 @@ func (f *finisher) result(r *run, local int, result runner.Result) {
 	}
 }
 
-// announceSuccess precedes member 0's upload, which may take longer than the workers wait.
+// announceSuccess lets the leader stop the workers without waiting for member 0's remaining processes and files.
 func (f *finisher) announceSuccess(r *run) {
 	if r.order.GetMember() == 0 && r.memberZeroWait() > 0 {
 		done := &linkpb.RunRef{Gang: r.order.GetGang(), Attempt: r.order.GetAttempt()}

@@ -23,8 +23,9 @@ type Machine struct {
 	closer    *closer
 	transfers *transfers
 
-	// postponedStops wait for the end of a program that has exited by itself.
+	// postponedStops wait for the end of a program that has exited by itself, but not beyond postponedUntil.
 	postponedStops []Event
+	postponedUntil time.Time
 
 	// The transitions, from the bottom up.
 	stopper      *stopper

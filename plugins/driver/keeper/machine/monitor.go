@@ -171,7 +171,6 @@ func (m *monitor) active(e Active) {
 		Attempt:  uint32(e.Attempt.Number),
 		Rank:     r.global(e.Local),
 		LastLine: e.LastLine,
-		Storing:  e.Storing,
 	}
 	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Activity{Activity: activity}}
 	r.recordStage(report)

@@ -2,12 +2,16 @@ package machine
 
 import (
 	"slices"
+	"time"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
 // An ordinary program's own exit is final. A stop that finds all of its ranks ended therefore waits
 // until the run has been judged by their exits, which takes no longer than handing over its files.
+
+// exitTimeout bounds that wait, after the grace period. A process that hangs in the kernel may never be reaped.
+const exitTimeout = 30 * time.Second
 
 // IsStop reports whether an event would end a run early.
 func IsStop(e Event) bool {
@@ -23,11 +27,14 @@ func IsStop(e Event) bool {
 // stopping applies a stop, or postpones it.
 func (m *Machine) stopping(e Stopping) {
 	r := m.status.current()
-	if r != nil && m.endsByItself(r, e.Exited) {
-		m.postponedStops = append(m.postponedStops, e.Cause)
+	if r == nil || !m.endsByItself(r, e.Exited) {
+		m.route(e.Cause)
 		return
 	}
-	m.route(e.Cause)
+	if len(m.postponedStops) == 0 {
+		m.postponedUntil = m.clock.Now().Add(m.settings.stopGrace() + exitTimeout)
+	}
+	m.postponedStops = append(m.postponedStops, e.Cause)
 }
 
 // endsByItself reports whether a run needs no further order to end.
@@ -50,8 +57,21 @@ func (m *Machine) applyPostponedStops() {
 	if r != nil && m.status.isLive(r) && (r.hasAllResults() || slices.Contains(r.exitSeen, false)) {
 		return
 	}
+	m.releaseStops()
+}
+
+// exitOverdue ends the wait. A yield would leave a run with all results to end by itself, so the lane closes.
+func (m *Machine) exitOverdue() {
+	m.releaseStops()
+	if r := m.status.current(); r != nil && m.status.isLive(r) && r.hasAllResults() {
+		m.closer.terminate("the program has exited, but its run did not end")
+	}
+}
+
+func (m *Machine) releaseStops() {
 	stops := m.postponedStops
 	m.postponedStops = nil
+	m.postponedUntil = time.Time{}
 	for _, e := range stops {
 		m.route(e)
 	}

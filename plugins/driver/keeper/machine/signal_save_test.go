@@ -43,7 +43,7 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 		"exits soon after the upload": {once, exits(0), "Interrupted"},
 		"finishes later":              {once, append([]Event{savesignal.MinExitWindow}, exits(0)...), "store"},
 		"has outlived a signal":       {twice, exits(0), "store"},
-		"was never signalled":         {[]Event{periodic, unhandled, unhandled}, append(exits(0), abandoned, abandoned), "give-up store"},
+		"was never signalled":         {[]Event{periodic, unhandled, unhandled}, append(exits(0), abandoned, abandoned), "give-up-all store"},
 		"its directory is unreadable": {[]Event{periodic, unreadable, unreadable}, exits(0), "store"},
 		"its own save is no answer":   {[]Event{passive, collect, saved(0, 1), saved(1, 1), savesignal.MinExitWindow, order(2, false, false)}, exits(0), "Interrupted"},
 		"the signal kills its child":  {[]Event{periodic}, exits(138), "Interrupted"},

@@ -31,11 +31,11 @@ func (s *stopper) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
 		s.out.refuse(order, fmt.Sprintf("the lane is not running %v", attempt))
 		return
 	}
-	// A lane that has to be reset is not worth waiting for a download or an upload.
-	resetAfterTransfer := s.status.resets() && (r.isDispatching() || r.hasAllResults())
+	// A lane that has to be reset is not worth waiting for a download.
+	resetAfterDownload := s.status.resets() && r.isDispatching()
 	switch {
 	case s.status.isClosing():
-	case s.status.isPaused() || resetAfterTransfer:
+	case s.status.isPaused() || resetAfterDownload:
 		s.closer.terminate(y.GetReason())
 	case y.GetWithinMillis() > 0:
 		limit := cmp.Or(s.settings.stopTimeout, time.Duration(y.GetWithinMillis())*time.Millisecond)

@@ -17,6 +17,7 @@ const (
 	blameTimer
 	maxRunTimer
 	holdTimer
+	exitTimer
 )
 
 type timer struct {
@@ -44,6 +45,7 @@ func (m *Machine) nextTimer() timer {
 		}
 		return next
 	}
+	next.consider(exitTimer, m.postponedUntil)
 	if m.status.isPaused() {
 		next.consider(lockTimer, r.pause.killAt())
 		return next
@@ -102,5 +104,7 @@ func (m *Machine) tick() {
 		m.closer.terminate("the gang reached max_run while gangd was unreachable")
 	case holdTimer:
 		r.saves.releaseHold()
+	case exitTimer:
+		m.exitOverdue()
 	}
 }

@@ -1,0 +1,118 @@
+package spool
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/container"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+)
+
+func mount(t *testing.T, kind, target, options string) {
+	must(t, os.MkdirAll(target, 0o755), unix.Mount(kind, target, kind, 0, options))
+	t.Cleanup(func() { must(t, unix.Unmount(target, unix.MNT_DETACH)) })
+}
+
+func TestKeep_BeforeARestartOmitsOnlyWhatTheCheckpointHas(t *testing.T) {
+	l := newLab(t, t.TempDir())
+	l.draft.CheckpointDirs = []taskdir.OutputDir{{Base: string(l.alloc), Name: "saves", Kind: taskdir.OfCheckpoint}}
+	l.register()
+	l.run("mkdir ../saves; cd ../saves; printf 1 >saved; printf 2 >changed; printf 3 >new; touch -d @5 saved")
+
+	m := checkpoint.Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: 1, Step: 1}}
+	pool, err := checkpoint.OpenPool(t.Context(), l.store(), m.Point())
+	must(t, err)
+	saved, err := os.Open(string(l.alloc) + "/saves/saved")
+	must(t, err)
+	defer saved.Close()
+	content, err := pool.Put(t.Context(), saved)
+	must(t, err)
+	var tree checkpoint.Tree
+	for _, name := range []string{"changed", "saved"} {
+		tree.Files = append(tree.Files, checkpoint.File{Path: name, Mode: 0o644, Modified: 5e9, Content: content})
+	}
+	shard, err := checkpoint.PutTree(t.Context(), l.store(), m.Point(), 0, tree)
+	must(t, err)
+	m.Shards = append(m.Shards, shard)
+	must(t, checkpoint.Commit(t.Context(), l.store(), m))
+
+	_, err = KeepUnfinished(l.alloc, l.laneDir, true)
+	must(t, err)
+	l.want(files{"changed": "2", "new": "3"})
+}
+
+func TestKeep_OnAFullDisk(t *testing.T) {
+	disk := t.TempDir()
+	mount(t, "tmpfs", disk, "size=1m")
+	l := newLab(t, disk)
+	l.run("printf 0 >local/given")
+	l.register()
+	l.run("printf 1 >$out/model; printf 2 >local/log; printf 3 >>local/given; ! cat /dev/zero >../filler")
+	kept, err := Keep(l.alloc, l.laneDir, Outcome{Succeeded: true, Final: &checkpoint.FinalPlan{}})
+	if must(t, err); !kept.FinalPart {
+		t.Error("there was no room for the outcome")
+	}
+	l.want(files{"model": "1", "log": "2", "given": "03"})
+}
+
+func TestKeep_WithoutRoot(t *testing.T) {
+	if os.Geteuid() == 0 {
+		again := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$")
+		again.Dir = "/"
+		again.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+		if out, err := again.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return
+	}
+	l := newLab(t, t.TempDir())
+	l.register()
+	l.run(`mkdir $out/closed local/read-only; printf 1 >$out/closed/a; printf 2 >local/read-only/b; printf 3 >c
+		chmod 0 $out/closed/a $out/closed c; chmod 500 local/read-only $out`)
+	l.keep()
+	l.want(files{"closed/a": "1", "read-only/b": "2", "c": "3"})
+}
+
+func TestKeep_AnImagesStartAndHomeDirectories(t *testing.T) {
+	const noResult = `rm app/src/main; mkdir app/lib/__pycache__ home/me/.cache; touch app/lib/__pycache__/a home/me/.netrc tmp/a etc/a; `
+	const results = noResult + `printf $rank >app/model; printf 1 >>app/config; printf 2 >home/me/log; printf 3 >tmp/b; ln -s /tmp/b app/link`
+	for name, c := range map[string]struct {
+		dir, script string
+		want        files
+	}{
+		"no result":      {"/app", noResult, nil},
+		"no result in /": {"/", noResult, nil},
+		"WORKDIR /app":   {"/app", results, files{"model": "0", "model.rank-1": "1", "config": "01", "log": "2", "link": "3"}},
+		"WORKDIR /":      {"/", results, files{"app/model": "0", "app/model.rank-1": "1", "app/config": "01", "log": "2", "app/link": "3"}},
+		"WORKDIR ~":      {"/home/me", results, files{"log": "2"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := t.TempDir()
+			mount(t, "tmpfs", disk, "") // the directory of tests may itself be an overlay
+			l := newLab(t, disk)
+			l.run("mkdir ../image; cd ../image; mkdir -p app/src app/lib home/me tmp etc; touch app/src/main; printf 0 >app/config")
+			for rank := range 2 {
+				dir := filepath.Join(string(l.alloc), fmt.Sprint(rank))
+				must(t, os.MkdirAll(dir+"/upper", 0o755), os.Mkdir(dir+"/work", 0o755))
+				mount(t, "overlay", dir+"/root", fmt.Sprintf("lowerdir=%s/image,upperdir=%s/upper,workdir=%[2]s/work", l.alloc, dir))
+				l.draft.Containers = append(l.draft.Containers, &container.Container{Layer: dir + "/upper", Dir: c.dir, Home: "/home/me"})
+			}
+			l.register()
+			l.run("for rank in 0 1; do (cd ../$rank/root; " + c.script + "); done")
+			if kept := l.keep(); kept.Files != (c.want != nil) {
+				t.Errorf("kept: %+v", kept)
+			}
+			if warnings := l.want(c.want); warnings != nil {
+				t.Errorf("warnings: %q", warnings)
+			}
+		})
+	}
+}
