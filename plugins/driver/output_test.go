@@ -56,25 +56,29 @@ func (l *lab) runToEnd(run *linkpb.Run) *linkpb.Ended {
 	return l.await("the end", func(r *linkpb.KeeperReport) bool { return r.GetEnded().GetGang() == run.Gang }).GetEnded()
 }
 
-// runJob runs a tenant's Nomad job with templates, in a lane with a volume, tokens, and a file that only root can read.
-func (l *lab) runJob(script string) *linkpb.Ended {
+// runJob runs the first member of a tenant's Nomad job with templates and MPI. Its lane has a volume, tokens,
+// and a file that only root can read.
+func (l *lab) runJob(job gang.Jobspec, script string) *linkpb.Ended {
 	l.t.Helper()
 	volume := l.hostDir()
 	l.must(errors.Join(os.Chmod(volume, 0o777), os.WriteFile(volume+"/data", []byte("secret"), 0o666)))
-	c := l.shell("job", "false", runAsTenant+"\nprocesses = \"node\"\nallow_overrides = [\"args\", \"files\"]")
+	c := l.shell("job", "false", runAsTenant+"\nprocesses = \"node\"\nallow_overrides = [\"args\", \"command\", \"env\", \"files\"]")
 	c.Mounts = []plugin.TaskMount{{HostPath: volume, TaskPath: "mnt/volume"}}
+	c.Env["NOMAD_TASK_DIR"] = c.TaskDir() + "/local"
 	l.startNomad(c, "secret")
 	l.must(os.WriteFile(c.TaskDir()+"/local/of-root", []byte("secret"), 0o600))
 	l.must(os.WriteFile(c.TaskDir()+"/local/of-nomad", []byte("given"), 0o644))
 	l.must(os.Chown(c.TaskDir()+"/local/of-nomad", 65534, 65534))
 
-	job := &gang.Jobspec{}
 	for _, name := range []string{"local/conf/job", "tmp/job", "secrets/job"} {
 		job.Files = append(job.Files, gang.JobspecFile{Destination: name, Mode: 0o644, Data: "secret"})
 	}
 	run := l.tenantRun(ids(acmeID))
-	script = "cd " + c.TaskDir() + "; out=$GANGD_OUTPUT_DIR; " + script
-	run.Overrides = gang.Encode(gang.Overrides{Args: []string{"-ec", script}, Jobspec: job})
+	run.SingleUse = true
+	run.World = 4
+	run.Peers = append(run.Peers, run.Peers...)
+	script = "cd $NOMAD_TASK_DIR/..; out=$GANGD_OUTPUT_DIR; " + script
+	run.Overrides = gang.Encode(gang.Overrides{Args: []string{"-ec", script}, Jobspec: &job})
 	l.openFor(c, run)
 	l.await("that the lane is ready", isReady)
 	return l.runToEnd(run)
@@ -93,7 +97,7 @@ func TestOutput_HasNewFilesWhereverAndHoweverTheProgramEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			if ended := l.runJob(script + c.end); !ended.GetUploading() {
+			if ended := l.runJob(gang.Jobspec{}, script + c.end); !ended.GetUploading() {
 				t.Errorf("ended: %v", ended)
 			}
 			l.wantOutput("sea-1", deliverytest.Files{
@@ -105,20 +109,24 @@ func TestOutput_HasNewFilesWhereverAndHoweverTheProgramEnds(t *testing.T) {
 
 func TestOutput_IsEmptyIfAJobWritesNothing(t *testing.T) {
 	l := newLab(t)
-	if ended := l.runJob("cat $GANGD_HOSTFILE local/conf/job mnt/volume/data"); ended.GetOutcome() != linkpb.Outcome_OUTCOME_SUCCEEDED || ended.GetUploading() {
+	if ended := l.runJob(gang.Jobspec{}, "test -x $GANGD_RSH; cat $GANGD_HOSTFILE local/conf/job mnt/volume/data"); ended.GetOutcome() != linkpb.Outcome_OUTCOME_SUCCEEDED || ended.GetUploading() {
 		t.Errorf("ended: %v", ended)
 	}
 	l.wantOutput("sea-1", nil)
 }
 
-// Root's own program, unlike a tenant's, cannot be told from the keeper by the owner of a file.
-func TestOutput_IsEmptyIfRootWritesNothingWithMPI(t *testing.T) {
+func TestOutput_OfAChrootJobHasNoMountPoints(t *testing.T) {
 	l := newLab(t)
-	c := l.shell("mpi", `test -x "$GANGD_RSH"`, `processes = "node"`)
+	l.runJob(gang.Jobspec{Chroot: true}, "printf 1 >/local/a; ln -s /local/a $out/b; printf 2 >/alloc/data/c")
+	l.wantOutput("sea-1", deliverytest.Files{"a": "1", "b": "1", "c": "2"})
+}
+
+// Root's own program, unlike a tenant's, cannot be told from the keeper by the owner of a file.
+func TestOutput_IsEmptyIfRootWritesNothing(t *testing.T) {
+	l := newLab(t)
+	c := l.shell("root", "cat $GANGD_HOSTFILE", `processes = "node"`)
 	c.Mounts = []plugin.TaskMount{{HostPath: l.hostDir(), TaskPath: "mnt/volume"}, {HostPath: l.hostDir(), TaskPath: "local/a/b"}}
 	run := l.tenantRun("")
-	run.World = 4
-	run.Peers = append(run.Peers, run.Peers...)
 	l.openFor(c, run)
 	l.await("that the lane is ready", isReady)
 	if ended := l.runToEnd(run); ended.GetOutcome() != linkpb.Outcome_OUTCOME_SUCCEEDED || ended.GetUploading() {
@@ -129,7 +137,7 @@ func TestOutput_IsEmptyIfRootWritesNothingWithMPI(t *testing.T) {
 
 func TestOutput_LinksDeliverFilesAndCachesOfTheLane(t *testing.T) {
 	l := newLab(t)
-	l.runJob(`printf 1 >$TMPDIR/a; ln -s $TMPDIR/a $out/temp
+	l.runJob(gang.Jobspec{}, `printf 1 >$TMPDIR/a; ln -s $TMPDIR/a $out/temp
 		printf 2 >~/model; ln -s ~/model $out/best; ln -s best $out/last; ln -s ~/of-nomad $out/given
 		hub=~/.cache/hub; mkdir -p $hub/blobs $hub/snapshot; printf 3 >$hub/blobs/x; ln -s ../blobs/x $hub/snapshot/weights
 		ln -s $hub/snapshot $out/snapshot; ln -s $hub/blobs/x $GANGD_CHECKPOINT_DIR/state`)
@@ -151,12 +159,12 @@ func TestOutput_NoLinkOrRenameDeliversWhatTheLaneWasGiven(t *testing.T) {
 			for dir in $out ~ $GANGD_CHECKPOINT_DIR; do ln -s $PWD/$p $dir/link-$(echo $p | tr / -); done; done`,
 		"renames into the output":     `mv local/of-root local/conf $out; ln tmp/job $out/linked`,
 		"renames into the project":    `mv local/of-root local/conf $GANGD_FILES_DIR`,
-		"renames into the checkpoint": `mv local/of-root local/conf $GANGD_CHECKPOINT_DIR`,
+		"renames into the checkpoint": `mv local/of-root local/conf local/checkpoints/*/*/checkpoint`,
 		"renames in the home":         `mv -f local/of-root local/of-nomad; mv local/conf local/other`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			if ended := l.runJob(script + "; printf 1 >$out/result"); ended.GetOutcome() != linkpb.Outcome_OUTCOME_SUCCEEDED {
+			if ended := l.runJob(gang.Jobspec{}, script + "; printf 1 >$out/result"); ended.GetOutcome() != linkpb.Outcome_OUTCOME_SUCCEEDED {
 				t.Fatalf("ended: %v", ended)
 			}
 			got, _ := l.fetchOutput("sea-1")

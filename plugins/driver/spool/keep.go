@@ -3,8 +3,6 @@ package spool
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -128,10 +126,10 @@ func moveAdditions(d taskdir.OutputDir, to string) error {
 			errs = append(errs, err)
 			return false, nil
 		}
-		// The lane's next run may need a file that this one has changed. Without room for a copy, the result comes first.
-		target := filepath.Join(to, name)
-		if !existed || copyFile(root, name, target) != nil {
-			errs = append(errs, moveEntry(d, name, target))
+		// The lane's next run may need a file that this one has changed, and could alter a hard link to it.
+		// Without room for a copy, the result comes first.
+		if !existed || copyInto(to, root, name) != nil {
+			errs = append(errs, moveEntry(d, name, filepath.Join(to, name)))
 		}
 		return false, nil
 	})
@@ -150,28 +148,6 @@ func makeParents(base, name string) error {
 		}
 	}
 	return nil
-}
-
-// copyFile copies a regular file with its owner and permissions. With a hard link, a later run could alter the upload.
-func copyFile(root *os.Root, name, to string) error {
-	listed, err := root.Lstat(name)
-	if err != nil {
-		return err
-	}
-	_, source, err := taskdir.OpenFile(root, "", name)
-	if err != nil {
-		return err
-	}
-	defer source.Close()
-	if opened, err := source.Stat(); err != nil || !os.SameFile(listed, opened) {
-		return fmt.Errorf("%s is a link, or was replaced", name)
-	}
-	target, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, listed.Mode().Perm())
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(target, source)
-	return errors.Join(err, target.Chown(owner(listed), -1), target.Close())
 }
 
 // moveEntry follows no link.

@@ -201,6 +201,11 @@ func (dirs laneDirs) hardLink(from, to place, linkOwner int) (linked bool, err e
 	if info.IsDir() {
 		return true, dirs.hardLinkDir(from, to, linkOwner)
 	}
+	// A hard link would change the ctime of a file that the program was given, which would then count as written.
+	isGiven := from.dir.Kind != taskdir.OfCheckpoint && from.dir.Baseline.Has(from.name) && from.dir.Baseline.Omits(from.dir.root, from.name)
+	if isGiven && copyFile(from.dir.root, from.name, to.dir.root, to.name) == nil {
+		return true, nil
+	}
 	source, err := from.dir.root.Open(filepath.Dir(from.name))
 	if err != nil {
 		return false, err
