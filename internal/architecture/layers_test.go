@@ -129,7 +129,7 @@ var layers = []layer{
 	}},
 
 	// Test suites and their helpers, which only tests may import.
-	{name: "tests", uses: []string{"model", "scheduler", "config", "simulator", "plugin protocol", "validation", "video service"}, packages: []string{
+	{name: "tests", uses: []string{"model", "scheduler", "base", "config", "blob", "simulator", "plugin protocol", "validation", "video service"}, packages: []string{
 		"architecture",
 		"auth/tlsconfig/tlstest",
 		"config/configtest",
@@ -153,8 +153,9 @@ var layers = []layer{
 		"sim/scenariotest",
 		"sim/soak",
 		"sim/targets",
-		"store/blob/blobtest", "store/delivery/deliverytest",
+		"store/blob/blobtest",
 		"store/consul/consultest",
+		"store/delivery/deliverytest",
 		"ui/uitest",
 		"video/media/mediatest",
 	}},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/delivery/deliverytest"
 	"github.com/gangd/gangd/plugins/driver/container"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
@@ -47,6 +48,20 @@ func TestKeep_BeforeARestartOmitsOnlyWhatTheCheckpointHas(t *testing.T) {
 	_, err = KeepUnfinished(l.alloc, l.laneDir, true)
 	must(t, err)
 	l.want(files{"changed": "2", "new": "3"})
+}
+
+func TestKeep_FollowsNoLinkInPlaceOfTheOutputDirectory(t *testing.T) {
+	for _, replace := range []string{"ln -s ../../../other $out", "ln -s missing $out", "mkfifo $out", "rmdir local/output; ln -s ../../other local/output"} {
+		l := newLab(t, t.TempDir())
+		l.register()
+		l.run("mkdir -p ../other/sea-1-1; touch ../other/sea-1-1/secret; rmdir $out; " + replace)
+		_, err := KeepUnfinished(l.alloc, l.laneDir, false)
+		l.uploadNew()
+		got, listing := deliverytest.Fetch(t, l.store(), &gang.Record{ID: "sea-1", Attempt: 1})
+		if len(got) > 0 || err == nil && listing.Warnings == nil {
+			t.Errorf("%s: got %q with the warnings %q, and %v", replace, got, listing.Warnings, err)
+		}
+	}
 }
 
 func TestKeep_OnAFullDisk(t *testing.T) {
