@@ -97,7 +97,7 @@ func TestOutput_HasNewFilesWhereverAndHoweverTheProgramEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			if ended := l.runJob(gang.Jobspec{}, script + c.end); !ended.GetUploading() {
+			if ended := l.runJob(gang.Jobspec{}, script+c.end); !ended.GetUploading() {
 				t.Errorf("ended: %v", ended)
 			}
 			l.wantOutput("sea-1", deliverytest.Files{
@@ -164,7 +164,7 @@ func TestOutput_NoLinkOrRenameDeliversWhatTheLaneWasGiven(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			if ended := l.runJob(gang.Jobspec{}, script + "; printf 1 >$out/result"); ended.GetOutcome() != linkpb.Outcome_OUTCOME_SUCCEEDED {
+			if ended := l.runJob(gang.Jobspec{}, script+"; printf 1 >$out/result"); ended.GetOutcome() != linkpb.Outcome_OUTCOME_SUCCEEDED {
 				t.Fatalf("ended: %v", ended)
 			}
 			got, _ := l.fetchOutput("sea-1")
