@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/ranklog"
@@ -130,12 +131,19 @@ func TestGangLog_LaneClosesWithMoreThanFitsInMemory(t *testing.T) {
 		if err := errors.Join(os.RemoveAll(string(alloc)), os.WriteFile(filepath.Join(storeDir, blob.IDKey), []byte(`"A"`), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		uploader := &spool.Uploader{StateDir: state, OutageTimeout: time.Minute, Changed: func() {}, Log: hclog.NewNullLogger()}
-		go uploader.Serve(t.Context())
-		for spool.Pending(state) {
-			time.Sleep(time.Second)
-		}
 	})
+
+	// The uploader's watcher would stop the clock of synctest.
+	changed := make(chan struct{}, 1)
+	uploader := &spool.Uploader{StateDir: state, OutageTimeout: time.Minute, Changed: func() { mailbox.Notify(changed) }, Log: hclog.NewNullLogger()}
+	go uploader.Serve(t.Context())
+	for timeout := time.After(time.Minute); spool.Pending(state); {
+		select {
+		case <-changed:
+		case <-timeout:
+			t.Fatal("the log is still in the spool")
+		}
+	}
 
 	store, err := blob.Open(t.Context(), url)
 	if err != nil {
