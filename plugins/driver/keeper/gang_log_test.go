@@ -14,9 +14,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
-	"github.com/gangd/gangd/internal/store/partial"
 	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
@@ -131,11 +131,19 @@ func TestGangLog_LaneClosesWithMoreThanFitsInMemory(t *testing.T) {
 		if err := errors.Join(os.RemoveAll(string(alloc)), os.WriteFile(filepath.Join(storeDir, blob.IDKey), []byte(`"A"`), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		go spool.Serve(t.Context(), state, partial.Limits{Timeout: time.Minute}, func() {}, hclog.NewNullLogger())
-		for spool.Pending(state) {
-			time.Sleep(time.Second)
-		}
 	})
+
+	// The uploader's watcher would stop the clock of synctest.
+	changed := make(chan struct{}, 1)
+	uploader := &spool.Uploader{StateDir: state, OutageTimeout: time.Minute, Changed: func() { mailbox.Notify(changed) }, Log: hclog.NewNullLogger()}
+	go uploader.Serve(t.Context())
+	for timeout := time.After(time.Minute); spool.Pending(state); {
+		select {
+		case <-changed:
+		case <-timeout:
+			t.Fatal("the log is still in the spool")
+		}
+	}
 
 	store, err := blob.Open(t.Context(), url)
 	if err != nil {
