@@ -49,7 +49,7 @@ var rankVariables = []struct{ names, scope, doc string }{
 		"One param whose name has only letters, digits and `_`: a string as it is, and any other value as JSON. To give it a " +
 			"default, set the variable in the `env` of `config`."},
 	{"GANGD_OUTPUT_DIR", onlyPrograms,
-		"The member's directory for results, which becomes the [output](../guides/gangs.md#output)."},
+		"The member's directory for results, which becomes the [output](../guides/results.md)."},
 	{"GANGD_CHECKPOINT_DIR", onlyPrograms,
 		"The directory for [checkpoints](../guides/training.md#checkpoints), which persists across the attempts of a gang with a " +
 			"`checkpoint` block. Its [final state](checkpoints.md#the-final-checkpoint) is kept after a success."},
