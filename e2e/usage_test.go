@@ -33,7 +33,7 @@ gang "accounted" {
 }
 `
 
-// accounting follows usage on one node through a preemption, a new leader term, archiving and
+// accounting follows usage on one node through a preemption, a new leader term, archiving, deletion and
 // retention. It shortens the retention, so it must be its cluster's last part.
 func accounting(t *testing.T, c *testCluster) {
 	t.Cleanup(c.cancelAll)
@@ -70,6 +70,12 @@ func accounting(t *testing.T, c *testCluster) {
 	c.idle(time.Minute)
 	c.tracesArchived(string(victim), preemptor)
 	c.usageMatchesLedger()
+
+	c.contains(c.run("gangd", "usage", "-tenant", "guest"), "Stored data")
+	c.contains(c.run("gangd", "delete", "-tenant", "guest"), preemptor+" is deleted")
+	if left, _ := filepath.Glob(filepath.Join(c.dir, "../blob/artifacts", preemptor, "*")); len(left) > 0 {
+		t.Errorf("the deleted gang still has %v", left)
+	}
 
 	c.restartAgentWith("\nretention {\n  gangs = \"1ms\"\n}\ntenant \"billed\" {}\n")
 	if itemized := c.usageMatchesLedger(); itemized["billed"] != charged || itemized["guest"] == 0 {

@@ -43,7 +43,7 @@ func (s *Server) listCheckpoint(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	// The record of a stopped gang can lack its last save.
-	if g.Unlisted != 0 && g.State != gang.Running && g.Final == nil && !g.CheckpointsExpired(time.Now()) {
+	if g.AwaitsListing() && g.State != gang.Running {
 		return fmt.Errorf("the checkpoints of %s have not been listed yet: retry, or check the blob store: %w", g.ID, gang.ErrNotNow)
 	}
 	if err := checkDownloadable(g, time.Now()); err != nil {

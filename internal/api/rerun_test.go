@@ -2,7 +2,9 @@ package api
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
@@ -22,5 +24,21 @@ func TestRerun_OmitsWhatAcceptanceAdded(t *testing.T) {
 	spec, err := repeated(g, client.RerunRequest{})
 	if got := gang.Canonical([]gang.Spec{spec}); err != nil || string(got) != want {
 		t.Errorf("got %s, %v", got, err)
+	}
+}
+
+func TestRerun_UsesTheOriginalsProjectAfterItsUploadHasExpired(t *testing.T) {
+	a := newGuarded(t)
+	part, err := a.server.uploads.Put(t.Context(), time.Now().AddDate(0, 0, -30), "acme", strings.NewReader("code"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.gangs[0].State = gang.Failed
+	deleted := gang.Artifact{Key: part.Key + "0", SHA256: part.SHA256}
+	for project, want := range map[gang.Artifact]int{part: 201, deleted: 422} {
+		a.gangs[0].Spec = &gang.Spec{Name: "train", Tenant: "acme", Overrides: &gang.Overrides{Project: []gang.Artifact{project}}}
+		if status, body := a.call(t, a.acme, "POST", "/v1/gangs/"+string(ours)+"/rerun", ""); status != want {
+			t.Errorf("with %s: %d %s", project.Key, status, body)
+		}
 	}
 }

@@ -89,7 +89,7 @@ func TestEachDamagedCheckpointIsTriedOnce(t *testing.T) {
 			w.tell(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: run, Err: "bad sum", Unusable: true, Damaged: true})
 		}
 	}
-	w.until(2, "failure", func() bool { return g.State() == gang.Failed && !g.Saves() })
+	w.until(2, "failure", func() bool { return g.State() == gang.Failed })
 	if r := g.Record(); r.Attempt != gang.MaxSaved+1 || r.Failures != 0 || !mentions(r.CheckpointError, "bad sum") || len(w.saved[g.ResumeFrom()]) != gang.MaxSaved {
 		t.Errorf("record = %+v; stored: %v", r, w.saved)
 	}

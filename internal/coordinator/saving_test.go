@@ -51,7 +51,6 @@ func TestAVictimSavesBeforeItStops(t *testing.T) {
 	if w.counts["resumed"] != 2 {
 		t.Errorf("%d members went on from the checkpoint", w.counts["resumed"])
 	}
-	w.until(2, "its checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs.Get(low).Saves() })
 }
 
 // Who needed the room is cancelled while the victim still saves: it carries on, and
@@ -112,7 +111,7 @@ func TestALostRankCostsSteps(t *testing.T) {
 }
 
 // A gang that had to make room is cancelled while it waits to go on.
-func TestWhatAGangSavedGoesWhenItIsCancelledWhileItWaits(t *testing.T) {
+func TestWhatAGangSavedStaysWhenItIsCancelledWhileItWaits(t *testing.T) {
 	w := ready(t, 45, 2, 2)
 	w.runSteps = 30
 	low := w.submit(saver("background", 16, 8))
@@ -125,7 +124,10 @@ func TestWhatAGangSavedGoesWhenItIsCancelledWhileItWaits(t *testing.T) {
 		t.Fatal("nothing of it was saved")
 	}
 	w.tell(msg.CancelRequest{ID: low, Reply: 900})
-	w.until(2, "its checkpoints are gone", func() bool { return len(w.saved[low]) == 0 && !w.core.gangs.Get(low).Saves() })
+	w.await(low, gang.Cancelled)
+	if w.pass(time.Second); len(w.saved[low]) == 0 || w.core.gangs.Get(low).Newest() == nil {
+		t.Error("its checkpoints are gone")
+	}
 }
 
 // A node is drained while a gang is at its end there. Its last step is saved, and once

@@ -68,7 +68,9 @@ func TestAFailedGPUIsLeftWhateverIsCalledOff(t *testing.T) {
 // leaders.
 func TestWhatIsLeftOfAGangIsRemovedLater(t *testing.T) {
 	w := ready(t, 92, 1, 1)
-	id, _ := w.running(1, saver("production", 8, 8))
+	spec := saver("production", 8, 8)
+	spec.Checkpoint.Retain = new(time.Duration)
+	id, _ := w.running(1, spec)
 	w.until(1, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).Saved()) > 0 })
 	w.storeDown = true
 	w.tell(msg.CancelRequest{ID: id, Reply: 900})

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -18,7 +19,7 @@ import (
 // and in the blob store.
 func (w *world) countsOfAll() map[string]int {
 	out := map[string]int{
-		"jobs in Nomad": len(w.jobs), "keepers": len(w.keepers), "gangs with checkpoints": len(w.saved), "archived gangs": len(w.archived),
+		"jobs in Nomad": len(w.jobs), "keepers": len(w.keepers),
 	}
 	for key := range w.kv {
 		kind, _, _ := strings.Cut(key, "/")
@@ -27,6 +28,8 @@ func (w *world) countsOfAll() map[string]int {
 	_, engine := w.core.Engine()
 	maps.Copy(out, sizes(w.core))
 	maps.Copy(out, sizes(engine))
+	usageHistory := regexp.MustCompile(`^records of (charges|ledger)$|^ledger\.history|^writeset.*(Month|Account)\]`) // it lasts 13 months
+	maps.DeleteFunc(out, func(what string, _ int) bool { return usageHistory.MatchString(what) })
 	return out
 }
 

@@ -50,6 +50,9 @@ func (r *Record) Checkpoints() []Saved {
 	return r.Saved
 }
 
+// AwaitsListing reports whether the blob store may have a newer checkpoint than Checkpoints returns.
+func (r *Record) AwaitsListing() bool { return r.Unlisted != 0 && r.Saves && r.Final == nil }
+
 // Inherit makes the checkpoints of an ended gang the starting point of a new one.
 func (r *Record) Inherit(source *Record) {
 	for _, s := range slices.Backward(source.Checkpoints()) {

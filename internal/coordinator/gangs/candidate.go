@@ -50,7 +50,7 @@ func (t *Table) Inherit(g, source *Gang) error {
 	switch {
 	case owned && !source.rec.State.Terminal():
 		return gang.RefuseField("resume_from", "gang %s is still %s; wait until it has ended", id, source.rec.State)
-	case owned && source.NeedsCheckpoints() && source.rec.Unlisted != 0:
+	case owned && source.rec.AwaitsListing():
 		return fmt.Errorf("the checkpoints of gang %s have not been listed yet: retry, or check the blob store: %w", id, gang.ErrNotNow)
 	case !owned || len(source.rec.Checkpoints()) == 0 || source.rec.CheckpointsExpired(t.step.Now()):
 		return gang.RefuseField("resume_from", "tenant %q has no retained checkpoint of gang %s", g.rec.Tenant, id)

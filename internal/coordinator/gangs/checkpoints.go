@@ -28,7 +28,7 @@ func (g *Gang) NeedsCheckpoints() bool {
 // CheckpointsSettled reports whether the record of an ended gang says exactly which checkpoints it keeps.
 func (g *Gang) CheckpointsSettled() bool {
 	if g.NeedsCheckpoints() {
-		return g.rec.Unlisted == 0
+		return !g.rec.AwaitsListing()
 	}
 	return !g.rec.Saves
 }

@@ -19,7 +19,11 @@ func (a *Archive) Remove(ctx context.Context, id gang.ID) error {
 func (a *Archive) Entries(g *gang.Status) []string {
 	s := a.shelf()
 	hour := s.hour(string(g.ID), g.Times.Ended)
-	return append(a.IndexKeys(g), hour, s.keptHour(hour))
+	keys := append(a.IndexKeys(g), hour, s.keptHour(hour))
+	if leadsArray(g) {
+		keys = append(keys, s.hour(string(g.Array.ID), g.Times.Ended))
+	}
+	return keys
 }
 
 // Verdict says what an expiry has done with a gang.
