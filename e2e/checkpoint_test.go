@@ -126,7 +126,7 @@ func (c *testCluster) deletesCheckpoints() {
 			names = append(names, e.Name())
 		}
 		if len(names) > 0 {
-			c.run("gangd", append([]string{"delete"}, names...)...)
+			_, _ = c.tryRun("gangd", append([]string{"delete"}, names...)...) // what it refuses is reported below
 		}
 		return strings.Join(names, ", ")
 	})

@@ -37,7 +37,7 @@ func TestRerun_UsesTheOriginalsProjectAfterItsUploadHasExpired(t *testing.T) {
 	deleted := gang.Artifact{Key: part.Key + "0", SHA256: part.SHA256}
 	for project, want := range map[gang.Artifact]int{part: 201, deleted: 422} {
 		a.gangs[0].Spec = &gang.Spec{Name: "train", Tenant: "acme", Overrides: &gang.Overrides{Project: []gang.Artifact{project}}}
-		if status, body := a.call(t, a.acme, "POST", "/v1/gangs/"+string(ours)+"/rerun", ""); status != want {
+		if status, body := a.call(t, a.acme, "POST", "/v1/gangs/"+string(ours)+"/rerun", "{}"); status != want {
 			t.Errorf("with %s: %d %s", project.Key, status, body)
 		}
 	}
