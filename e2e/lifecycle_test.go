@@ -94,7 +94,7 @@ func (c *testCluster) killedRank() {
 	c.t.Logf("all ranks were gone %s after one was killed", time.Since(killed).Round(time.Millisecond))
 	c.released(first.Lanes, patience)
 	second := c.again(first)
-	c.contains(c.run("gangd", "status", string(id)), "rank 9 on "+first.Lanes[1].NodeName, "killed by signal 9", "2 (1 of 3 infra_retries used)")
+	c.contains(c.run("gangd", "status", string(id)), "rank 9 on "+first.Lanes[1].NodeName, "killed by signal 9", "2 (1 of 3 retries used)")
 	if slices.ContainsFunc(second.Members, func(m gang.Member) bool { return m.Node == first.Members[1].Node }) {
 		c.t.Errorf("it runs again on %v, though %s failed it", second.Members, first.Members[1].Node)
 	}

@@ -2,7 +2,6 @@ package compat
 
 import (
 	"archive/tar"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +22,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/delivery"
+	"github.com/gangd/gangd/internal/store/pieces"
 	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
@@ -125,13 +126,14 @@ type spooledGang struct {
 
 func (g spooledGang) requirePartialOutput(t *testing.T, store *blob.Store) {
 	t.Helper()
-	listed, err := partial.Reader{Store: store}.List(t.Context(), &gang.Record{ID: g.Gang}, 0)
+	listed, err := delivery.Reader{Store: store}.List(t.Context(), &gang.Record{ID: g.Gang}, 0)
 	must(t, err)
 	files := make(map[string]string)
 	for _, part := range listed.Parts {
-		var archive bytes.Buffer
-		must(t, store.Fetch(t.Context(), gang.Artifact{Key: part.Key, SHA256: part.SHA256, Bytes: part.Bytes}, &archive))
-		maps.Copy(files, regularFiles(t, tar.NewReader(&archive)))
+		archive, err := pieces.Open(t.Context(), store, part.Key)
+		must(t, err)
+		maps.Copy(files, regularFiles(t, tar.NewReader(archive)))
+		must(t, archive.Close())
 	}
 	if !maps.Equal(files, g.Files) || listed.Warnings != nil {
 		t.Errorf("the partial output is %q with warnings %q, want %q", files, listed.Warnings, g.Files)
@@ -196,8 +198,8 @@ func drainSpool(t *testing.T, stateDir string) {
 	var uploader sync.WaitGroup
 	defer uploader.Wait()
 	defer cancel()
-	limits := partial.Limits{MaxBytes: 1 << 20, Timeout: 30 * time.Second}
-	uploader.Go(func() { spool.Serve(ctx, stateDir, limits, func() {}, hclog.Default()) })
+	u := &spool.Uploader{StateDir: stateDir, OutageTimeout: 30 * time.Second, Changed: func() {}, Log: hclog.Default()}
+	uploader.Go(func() { u.Serve(ctx) })
 	for spool.Pending(stateDir) {
 		if ctx.Err() != nil {
 			t.Fatal("the spool still has entries after a minute")

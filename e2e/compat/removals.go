@@ -17,7 +17,7 @@ var removedSettings = []string{
 // docs/reference/releases.md. A name of gangrun or of the Go client is the first word of its lines in gangrun.txt or client.txt.
 // Empty the lists when you record a release.
 var removedNames = map[string][]string{
-	"plugin setting":     {"lane_namespace"},
+	"plugin setting":     {"lane_namespace", "partial_output_max_mib"},
 	"Terraform variable": {"node_timeout"},
 	"gangrun name":       {"GANGRUN_COMPARE_MIB"},
 	"Go client name":     {},

@@ -9,7 +9,7 @@ const (
 	Reserved   State = "reserved"   // waiting, with a reservation
 	Launching  State = "launching"  // placed; members are starting
 	Running    State = "running"    // all members have started
-	Finishing  State = "finishing"  // the result is stored; members are exiting
+	Finishing  State = "finishing"  // its work is done; its files are being stored
 	Preempting State = "preempting" // stopping in order to be requeued
 	Recovering State = "recovering" // a member failed; the others are stopping
 	Stopping   State = "stopping"   // stopping for good; see Gang.Target

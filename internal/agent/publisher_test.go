@@ -2,12 +2,15 @@ package agent
 
 import (
 	"errors"
+	"os"
 	"strings"
 	"testing"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/delivery"
+	"github.com/gangd/gangd/internal/store/dirtar"
 )
 
 func TestPublisher_WaitsForEveryFile(t *testing.T) {
@@ -34,5 +37,46 @@ func TestPublisher_WaitsForEveryFile(t *testing.T) {
 	}
 	if _, err := (publisher{store}).Publish(t.Context(), key, m); err != nil {
 		t.Errorf("with all files: %v", err)
+	}
+}
+
+// deliver stores the delivery of a member that wrote one file.
+func (s finalStore) deliver(u delivery.Upload) {
+	dir, err := os.OpenRoot(s.t.TempDir())
+	s.must(err)
+	s.must(dir.WriteFile("model", []byte{byte(u.Member)}, 0o644))
+	u.Files = new(dirtar.Listing)
+	u.Checkpoint = new(dirtar.Listing)
+	defer u.Files.Close()
+	u.Files.Add(s.t.Context(), dirtar.Source{Root: dir})
+	s.must(u.Put(s.t.Context(), s.Store))
+}
+
+func TestPublisher_WaitsForEveryDeliveryOfItsAttempt(t *testing.T) {
+	s := newFinalStore(t)
+	const id, key = "a-00000000", "gangs/a-00000000.json"
+	m := msg.Manifest{Gang: id, Attempt: 2, Uploading: []int{2, 1}}
+	for _, ref := range []delivery.Ref{{Gang: id, Attempt: 1, Member: 1}, {Gang: id, Attempt: 2, Member: 2}, {Gang: id, Attempt: 2, Member: 1}} {
+		if _, err := (publisher{s.Store}).Publish(t.Context(), key, m); !errors.Is(err, msg.ErrNotUploaded) {
+			t.Fatalf("before %+v: %v", ref, err)
+		}
+		s.deliver(delivery.Upload{Ref: ref})
+	}
+	for _, leader := range []string{"first", "second"} {
+		got, err := (publisher{s.Store}).Publish(t.Context(), key, m)
+		s.must(err)
+		if len(got.Outputs) != 2 || got.Outputs[0].Member != 1 || *got.Artifact != *got.Outputs[0].Artifact(id) {
+			t.Errorf("the %s leader publishes %+v", leader, got)
+		}
+	}
+}
+
+func TestPublisher_RefusesFilesThatARestartMayHaveCutShort(t *testing.T) {
+	s := newFinalStore(t)
+	const id, key = "a-00000000", "gangs/a-00000000.json"
+	s.deliver(delivery.Upload{Ref: delivery.Ref{Gang: id, Attempt: 1}, Unflushed: true})
+	_, err := (publisher{s.Store}).Publish(t.Context(), key, msg.Manifest{Gang: id, Attempt: 1, Uploading: []int{0}})
+	if !errors.Is(err, msg.ErrUploadDamaged) {
+		t.Errorf("got %v", err)
 	}
 }

@@ -54,7 +54,7 @@ var parameters = map[string]object{
 	"prefix":          query("prefix", "Filter by ID prefix", object{"type": "string"}),
 	"most":            query("limit", "Maximum number of results. A shorter page is the last only if it has no next", object{"type": "integer", "minimum": 1, "maximum": MaxListLimit, "default": DefaultListLimit}),
 	"node":            query("node", "Filter by node ID or name", object{"type": "array", "items": object{"type": "string"}}),
-	"attempt":         query("attempt", "Attempt number, starting at 1. Default: the latest", object{"type": "integer", "minimum": 1}),
+	"attempt":         query("attempt", "Attempt number, starting at 1. Default: the latest, or all for /output", object{"type": "integer", "minimum": 1}),
 	"rank":            query("rank", "Filter by rank", object{"type": "integer", "minimum": 0}),
 	"tail":            query("tail", "Start at the attempt's last lines, this many. Ignored with a cursor", object{"type": "integer", "minimum": 0, "maximum": gang.MaxLogTail}),
 	"cursor":          query("cursor", "Continue from the cursor that the previous page returned", object{"type": "string"}),

@@ -36,6 +36,9 @@ var omitted = map[string]string{
 	"gang.Record.Rejected":     "shown by the attempts that refused them",
 	"gang.Record.Unlisted":     "shown as the reason for waiting",
 	"gang.Record.FinalMembers": "replaced by final_checkpoint",
+	"gang.Record.Exited":       "shown as the state",
+	"gang.Record.Uploading":    "shown as the reason for waiting",
+	"gang.Output.Pieces":       "downloads join the pieces",
 	"gang.Window.Names":        "resolved to nodes",
 
 	"gang.Status.Elements":  "counted in array_counts",

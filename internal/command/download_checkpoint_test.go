@@ -21,7 +21,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
-	"github.com/gangd/gangd/internal/store/partial"
+	"github.com/gangd/gangd/internal/store/delivery"
 )
 
 // savingGang is a running gang behind the real API and a real blob store.
@@ -45,7 +45,7 @@ func newSavingGang(t *testing.T) *savingGang {
 	t.Cleanup(func() { g.store.Close() })
 	s, err := api.New(api.Options{
 		Scheduler: w, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(),
-		Blobs: g.store, PartialOutputs: partial.Reader{Store: g.store},
+		Blobs: joinedPieces{g.store}, Outputs: delivery.Reader{Store: g.store},
 		Checkpoints: checkpoint.Reader{Store: g.store, SharedDir: func(context.Context, string) string { return "/nfs" }},
 	})
 	g.must(err)

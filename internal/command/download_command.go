@@ -75,7 +75,7 @@ func (d *downloader) byID(ctx context.Context, c *client.Client, prefix, path st
 	}
 	g, err := c.Gang(ctx, id)
 	if err == nil {
-		g, err = awaitStop(ctx, c, g)
+		g, err = d.awaitEnd(ctx, c, g)
 	}
 	switch {
 	case err != nil:
@@ -103,8 +103,12 @@ func checkpointHint(g client.Gang) string {
 	return "; for its checkpoint, use -checkpoint"
 }
 
-// awaitStop waits for a gang that is stopping, as it is right after a cancel.
-func awaitStop(ctx context.Context, c *client.Client, g client.Gang) (client.Gang, error) {
+// awaitEnd waits for a gang that is stopping, as it is right after a cancel, or whose files are being uploaded.
+func (d *downloader) awaitEnd(ctx context.Context, c *client.Client, g client.Gang) (client.Gang, error) {
+	if g.State == client.Finishing && (d.attempt == 0 || d.attempt == g.Attempt) {
+		fmt.Fprintf(d.t.err, "Waiting for %s, which is %s\n", g.ID, clean(changeText(g)))
+		return c.Wait(ctx, g.ID)
+	}
 	if g.State != client.Stopping {
 		return g, nil
 	}
@@ -142,7 +146,7 @@ func (d *downloader) array(ctx context.Context, c *client.Client, a client.Array
 	var incomplete error
 	for _, g := range a.Gangs {
 		path := filepath.Join(dir, strconv.Itoa(g.Array.Index))
-		g, err := awaitStop(ctx, c, g)
+		g, err := d.awaitEnd(ctx, c, g)
 		switch {
 		case err != nil:
 		case g.State == client.Succeeded:

@@ -96,13 +96,24 @@ func (r *runner) reportCancel(ctx context.Context, c *client.Client, g client.Ga
 	}
 	switch {
 	case client.ErrorCode(err) == client.CodeEnded:
-		fmt.Fprintf(r.status.err, "\n==> %s had already ended. To check it: gangd status %[1]s\n", id)
+		r.reportEnded(ctx, c, g)
 	case err != nil:
 		fmt.Fprintf(r.status.err, "\nError: %s may still be running: %s\nTo cancel it: gangd cancel %[1]s\n", id, clean(err.Error()))
 	default:
 		fmt.Fprintf(r.status.err, "\n==> %s cancelled\n", id)
 		r.suggestAfterCancel(ctx, c, g)
 	}
+}
+
+// reportEnded follows a cancel that came too late.
+func (r *runner) reportEnded(ctx context.Context, c *client.Client, g client.Gang) {
+	now, err := c.Gang(ctx, g.ID)
+	if err != nil || g.Array != nil || now.State != client.Finishing {
+		fmt.Fprintf(r.status.err, "\n==> %s had already ended. To check it: gangd status %[1]s\n", groupID(g))
+		return
+	}
+	fmt.Fprintf(r.status.err, "\n==> %s has done its work, and holds no GPUs. The upload of its files continues\n", g.ID)
+	fmt.Fprintf(r.status.err, "    download  gangd download %s PATH\n", g.ID)
 }
 
 // suggestAfterCancel prints the commands for what a cancelled gang has left, if it ever started.

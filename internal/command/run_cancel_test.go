@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 )
 
 // runAgent serves one gang to `gangd run`. Its hook sees each request first, and may answer it.
@@ -129,5 +130,21 @@ func TestRun_CancelsWhileItsReaderIsStuck(t *testing.T) {
 	term := &terminal{in: strings.NewReader(""), out: &stuckPipe{t, interrupt}, err: io.Discard, now: time.Now, getenv: addressOnly(agent.start(t))}
 	if code := run(ctx, term, runArgs()); code != exitInterrupted || !agent.cancelled.Load() {
 		t.Errorf("exit %d, cancelled %t", code, agent.cancelled.Load())
+	}
+}
+
+func TestRun_InterruptDuringTheUploadSaysHowToDownload(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	agent := newRunAgent(client.Finishing)
+	agent.hook = func(route string, w http.ResponseWriter) bool {
+		interrupt()
+		if route == "cancel" {
+			rest.WriteJSON(w, http.StatusConflict, map[string]any{"error": map[string]any{"code": client.CodeEnded, "message": "its work is done"}})
+		}
+		return route == "cancel"
+	}
+	code, _, errOut := play(ctx, session{args: runArgs(), address: agent.start(t)})
+	if code != exitInterrupted || !strings.Contains(errOut, "upload of its files continues") || !strings.Contains(errOut, "gangd download sea-00000000 PATH") {
+		t.Errorf("exit %d: %s", code, errOut)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 func stateText(g client.Gang) string {
@@ -185,12 +186,17 @@ func attemptText(g client.Gang) string {
 		return ""
 	}
 	text := fmt.Sprint(g.Attempt)
-	switch s := g.Spec; {
-	case g.Failures == 0 || s == nil || s.NoProgramRetry && g.State == client.Failed && g.Failures <= s.InfraRetries:
+	s := g.Spec
+	if g.Failures == 0 || s == nil {
+		return text
+	}
+	a := g.EndedAttempt()
+	switch {
+	case s.NoProgramRetry && a != nil && a.Party == string(gang.PartyGang): // no retry follows
 	case g.Failures > s.InfraRetries:
-		text += fmt.Sprintf(" (infra_retries = %d exhausted)", s.InfraRetries)
+		text += fmt.Sprintf(" (retries exhausted; infra_retries = %d)", s.InfraRetries)
 	default:
-		text += fmt.Sprintf(" (%d of %d infra_retries used)", g.Failures, s.InfraRetries)
+		text += fmt.Sprintf(" (%d of %d retries used)", g.Failures, s.InfraRetries)
 	}
 	return text
 }

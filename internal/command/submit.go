@@ -188,7 +188,7 @@ func (t *terminal) concludeSubmission(ctx context.Context, f *follower, ended []
 // otherKind says what an artifact is that was saved under a name for another kind
 // of file; it is empty where the name fits, or tells nothing.
 func otherKind(path string, a *client.Artifact) string {
-	if a.ContentType == gang.DirectoryType {
+	if a == nil || a.ContentType == gang.DirectoryType { // without one, all files are of earlier attempts
 		return " (a directory)"
 	}
 	named, is := filepath.Ext(path), filepath.Ext(a.Key)

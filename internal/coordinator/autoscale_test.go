@@ -274,7 +274,7 @@ func TestPool_KeepsANodeUntilItsOutputIsUploaded(t *testing.T) {
 		reported time.Duration // when the driver plugin first reports the upload
 	}{
 		"run failed": {func(w *world, k *simKeeper) {
-			w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeStoreFailed, PartialOutput: true})
+			w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeStoreFailed, Uploading: true})
 		}, time.Second},
 		"keeper killed": {func(w *world, k *simKeeper) {
 			w.tell(msg.KeeperGone{Keeper: k.id()})

@@ -92,7 +92,7 @@ func (c *Core) laneDeadlines(l *lanes.Lane) {
 }
 
 func (c *Core) silentTooLong(l *lanes.Lane) {
-	if c.applyPostponedEnd(l) {
+	if c.applyKnownEnd(l) {
 		return
 	}
 	why := c.liveness.DescribeSilence(l)

@@ -15,51 +15,109 @@ import (
 // A program's own exit is final. Its keeper records the exit on the node's disk, and the driver
 // plugin reports it in the keeper's place once that is gone. A stop that comes later changes nothing.
 
-// applyRecordedExits takes the reports of a host's keepers that have exited without reaching this leader.
-func (c *Core) applyRecordedExits(uuids []string, exits []msg.RecordedExit) {
-	for _, l := range c.lanes.Holding(uuids) {
-		i := slices.IndexFunc(exits, func(e msg.RecordedExit) bool { return e.Lane == l.ID() })
+// exitsReported takes the reports of a host's keepers that have exited without reaching this leader.
+func (c *Core) exitsReported(uuids []string, exits []msg.RecordedExit) {
+	holders := c.lanes.Holding(uuids)
+	for _, l := range holders {
+		if c.gangs.OfRun(l.Run()) == nil {
+			continue
+		}
+		i := slices.IndexFunc(exits, func(e msg.RecordedExit) bool { return isExitOf(e, l) })
 		if i >= 0 && !l.Connected() && l.State() != gang.LaneClosed {
-			c.applyRecordedExit(l, exits[i])
+			c.lanes.HoldExit(l, exits[i])
 		}
+	}
+	for _, l := range holders {
+		c.applyExitsOnceAllKnown(l.Run())
+		c.applyPostponedEnd(l)
 	}
 }
 
-func (c *Core) applyRecordedExit(l *lanes.Lane, exit msg.RecordedExit) {
-	var reports []msg.KeeperReport
-	for _, report := range exit.Reports {
-		if in, ok := report.(msg.KeeperReport); ok {
-			reports = append(reports, in)
-		}
+// isExitOf reports whether an exit is that of a lane's current run, and not of its previous one.
+func isExitOf(exit msg.RecordedExit, l *lanes.Lane) bool {
+	ofRun := func(report any) bool {
+		in, ok := report.(msg.KeeperReport)
+		return ok && in.Sender() == l.Keeper() && msg.RunOf(in) == l.Run()
 	}
-	if !slices.ContainsFunc(reports, func(in msg.KeeperReport) bool { return msg.RunOf(in) == l.Run() }) {
-		return // it is of the lane's previous gang
+	return slices.ContainsFunc(exit.Reports, ofRun)
+}
+
+// applyExitsOnceAllKnown waits for the silent members of an active attempt. Hosts reconnect in any
+// order, and a silent member may have failed first, or may be lost.
+func (c *Core) applyExitsOnceAllKnown(run msg.Run) {
+	g := c.gangs.OfRun(run)
+	if g == nil {
+		return
 	}
-	if g := c.gangs.OfRun(l.Run()); g != nil && !exit.FailedAt.IsZero() && c.gangs.FailedEarlier(g, exit.FailedAt) {
-		c.gangs.PeerLost(g) // the failure that is known was a consequence of this one
+	silent := func(l *lanes.Lane) bool {
+		return g.Unfinished(l) && l.Allocation() != "" && !l.Connected() && l.HeldExit() == nil
 	}
-	for _, in := range reports {
-		c.observeKeeper(in)
+	if c.gangs.Active(run) == nil || !slices.ContainsFunc(g.Lanes(), silent) {
+		c.applyExits(g)
 	}
 }
 
-// awaitsRecordedExit reports whether only a lane's driver plugin can say how its run has ended, and has yet to.
+// applyExits applies the recorded exits of a gang's members, and closes their lanes. Failures come
+// first and in the order of their times, because the earliest decides the exit code.
+func (c *Core) applyExits(g *gangs.Gang) {
+	var failed, others []*lanes.Lane
+	for _, l := range g.Lanes() {
+		switch exit := l.HeldExit(); {
+		case exit == nil || l.Run() != g.Run():
+		case exit.FailedAt.IsZero():
+			others = append(others, l)
+		default:
+			failed = append(failed, l)
+		}
+	}
+	slices.SortStableFunc(failed, func(a, b *lanes.Lane) int { return a.HeldExit().FailedAt.Compare(b.HeldExit().FailedAt) })
+	exited := slices.Concat(failed, others)
+	for _, l := range exited {
+		c.step.Reserve()
+		for _, report := range l.HeldExit().Reports {
+			if in, ok := report.(msg.KeeperReport); ok && in.Sender() == l.Keeper() {
+				c.observeKeeper(in)
+			}
+		}
+	}
+	for _, l := range exited { // a host reports only the exits of lanes that have no processes
+		c.step.Reserve()
+		c.observeKeeper(msg.KeeperClosed{Keeper: l.Keeper(), Reason: "its keeper has exited"})
+		c.applyPostponedEnd(l)
+	}
+}
+
+// awaitsRecordedExit reports whether the end of a lane's allocation must wait for its recorded exit.
 func (c *Core) awaitsRecordedExit(l *lanes.Lane) bool {
+	if l.HeldExit() != nil {
+		return true
+	}
 	g := c.gangs.OfRun(l.Run())
-	if g == nil || g.Spec().Video != "" || !g.Unfinished(l) {
+	givenUp := l.State() == gang.LaneLost || l.State() == gang.LaneClosed
+	if g == nil || g.Spec().Video != "" || !g.Unfinished(l) || givenUp {
 		return false
 	}
-	undecided := c.gangs.Active(l.Run()) != nil || g.ProgramFailed() && l.Awaited()
+	undecided := c.gangs.Active(l.Run()) != nil || g.Restarting() && l.Awaited()
 	return undecided && l.Allocation() != "" && !l.Connected() && !c.nodes.DriverReachable(l.UUIDs())
 }
 
 // applyPostponedEnd applies Nomad's report of a lane's end, if that has waited for the driver plugin.
-func (c *Core) applyPostponedEnd(l *lanes.Lane) bool {
-	j, postponed := c.lanes.TakePostponedEnd(l)
-	if postponed {
+func (c *Core) applyPostponedEnd(l *lanes.Lane) {
+	if l.HeldExit() != nil {
+		return
+	}
+	if j, postponed := c.lanes.TakePostponedEnd(l); postponed {
 		c.laneJobEnded(l, j)
 	}
-	return postponed
+}
+
+// applyKnownEnd stops waiting for further reports about a silent lane, and reports whether that has closed it.
+func (c *Core) applyKnownEnd(l *lanes.Lane) bool {
+	if g := c.gangs.OfRun(l.Run()); g != nil {
+		c.applyExits(g)
+	}
+	c.applyPostponedEnd(l)
+	return l.State() == gang.LaneClosed
 }
 
 // programFailed handles the failure of an ordinary program by its exit or crash.

@@ -46,6 +46,7 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 	default:
 		c.launcher.admitForGang(l, in)
 	}
+	c.applyExitsOnceAllKnown(l.Run()) // before the keeper repeats its own reports
 }
 
 // admitStray answers a keeper whose run has no record. If a snapshot restore has brought back an

@@ -24,10 +24,7 @@ func (c *Core) driverUp(in msg.DriverUp) {
 		in.Notice = &msg.SpotNotice{Left: n.Left, Reason: step.Clip(n.Reason)}
 	}
 	in.Problem = step.Clip(in.Problem)
-	c.applyRecordedExits(in.UUIDs, in.Exits)
-	for _, l := range c.lanes.Holding(in.UUIDs) {
-		c.applyPostponedEnd(l)
-	}
+	c.exitsReported(in.UUIDs, in.Exits)
 	if in.LiveLanes != nil && !c.nodes.ShutdownBy(in.UUIDs).IsZero() {
 		c.closeVanished(in.UUIDs, in.LiveLanes) // while the shutdown still explains their loss
 	}

@@ -56,9 +56,11 @@ type world struct {
 	manifest map[gang.ID]msg.Manifest
 	saved    map[gang.ID][]gang.Saved // committed checkpoints, the newest first
 	archived map[gang.ID]gang.Status
-	counts   map[string]int
-	finished map[msg.Run]int // ranks that have done their part
-	trace    []string
+	// delivered has the members whose files their nodes have uploaded.
+	delivered []simDelivery
+	counts    map[string]int
+	finished  map[msg.Run]int // ranks that have done their part
+	trace     []string
 	// version is the template's as Nomad has it; kept the oldest it keeps.
 	version, kept uint64
 	// maxFinished is how many ended gangs are kept; 0 means 1000.
@@ -114,6 +116,7 @@ type simNode struct {
 	dead, silent bool
 	notice       *msg.SpotNotice
 	class        string
+	spool        simSpool
 }
 
 type simJob struct {
@@ -251,7 +254,7 @@ func (n *simNode) gpus() []msg.GPUView {
 
 func (w *world) hello(n *simNode) {
 	w.post("device "+n.id, msg.Inventory{GPUs: n.gpus()})
-	w.post("driver "+n.id, msg.DriverUp{UUIDs: n.uuids, Notice: n.notice, LiveLanes: w.liveLanes(n)})
+	w.post("driver "+n.id, msg.DriverUp{UUIDs: n.uuids, Notice: n.notice, LiveLanes: w.liveLanes(n), Uploads: n.spool.uploads, Exits: n.spool.exits})
 }
 
 func (w *world) liveLanes(n *simNode) []gang.LaneID {
@@ -418,6 +421,10 @@ func (w *world) call(key string) {
 	case msg.DropSaved:
 		w.drop(a)
 	case msg.Publish:
+		if err := w.findDeliveries(&a.Manifest); err != nil {
+			w.post("call "+string(a.Run.Gang), msg.Published{Run: a.Run, Err: err})
+			return
+		}
 		if was, has := w.manifest[a.Run.Gang]; has {
 			if was.Attempt != a.Manifest.Attempt && !w.wasSetBack {
 				w.t.Fatalf("gang %s is published by attempts %d and %d\n%s", a.Run.Gang, was.Attempt, a.Manifest.Attempt, w.tail())

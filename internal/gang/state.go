@@ -124,7 +124,7 @@ func (s State) Next(to State) (State, error) { return transitions.Next(s, to) }
 // Terminal reports whether nothing can follow.
 func (s State) Terminal() bool { return s == Succeeded || s == Failed || s == Cancelled }
 
-// Placed reports whether a gang in this state holds GPUs.
+// Placed reports whether a gang in this state has an attempt. All but a finishing one hold GPUs.
 func (s State) Placed() bool {
 	switch s {
 	case Launching, Running, Finishing, Preempting, Recovering, Stopping:

@@ -38,7 +38,6 @@ type attempt struct {
 	cause         causeState
 	failure       failure.Kind // empty unless the attempt has failed
 	programExited bool         // its ordinary program has failed by itself
-	failedAt      time.Time    // when that was by its node's clock, if the node has recorded it
 	badModel      bool         // a switch failed because of the model, not the lane
 	refusedNodes  []string     // it is placed on these only if no other node can run it
 	blamed        []string     // the nodes on which it failed
@@ -139,8 +138,12 @@ func (t *Table) Start(g *Gang) bool {
 
 // Finish ends a successful attempt, and reports whether the transition is valid.
 func (t *Table) Finish(g *Gang) bool {
+	spentRetry := g.SpentRetry()
 	if !t.move(g, gang.Finishing) {
 		return false
+	}
+	if spentRetry {
+		t.edit(g).Failures--
 	}
 	t.countRun(g)
 	t.eraseStop(g)
@@ -160,6 +163,7 @@ func (t *Table) eraseStop(g *Gang) {
 	r.Why = ""
 	r.StopError = ""
 	g.failure = ""
+	g.cause = causeKnown
 	t.BackOff(g, time.Time{})
 }
 

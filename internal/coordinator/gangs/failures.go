@@ -66,16 +66,6 @@ func (q *Queue) FailInstead(g *Gang, why string, of *lanes.Lane, startupStep int
 	q.gangs.CorrectCause(g, of, failure.RunnerFailed, why)
 }
 
-// FailedEarlier takes the time of a recorded failure, and reports whether it precedes the one that has ended
-// the attempt. Recorded failures arrive in any order, and the first decides the exit code.
-func (t *Table) FailedEarlier(g *Gang, at time.Time) bool {
-	earlier := g.ProgramFailed() && at.Before(g.failedAt)
-	if earlier || t.Active(g.Run()) != nil {
-		g.failedAt = at
-	}
-	return earlier
-}
-
 // SuspectHang records that all ranks have stalled, so that their stop may reveal the culprit.
 func (t *Table) SuspectHang(g *Gang) { g.cause = causeHang }
 

@@ -2,7 +2,6 @@ package gangs
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
@@ -68,12 +67,8 @@ func (p *Publisher) try(g *Gang) {
 		s.retryAt = p.step.Now().Add(publishFirst)
 		s.reportedAt = u.reportedAt
 		s.Missing = u.Problem != ""
-		if s.Missing {
-			p.setCause(g, fmt.Sprintf("node %s cannot upload its files: %s", u.nodeName, u.Problem))
-			g.storeOutage = true
-		} else {
-			p.setCause(g, "")
-		}
+		g.storeOutage = g.storeOutage || s.Missing
+		p.setCause(g, u.describe(p.sinceEnd(g)))
 	default:
 		p.step.Act(g.manifest(p.step.Now()))
 		return
@@ -146,7 +141,8 @@ func (p *Publisher) Overdue(g *Gang, err error, outageTimeout time.Duration) boo
 
 // UploadLost reports whether files that the store lacks are lost, because no node has reported them for lostAfter.
 func (p *Publisher) UploadLost(g *Gang, lostAfter time.Duration) bool {
-	return p.step.Now().Sub(g.publication.reportedAt) >= max(lostAfter, minUploadSilence)
+	_, reported := p.uploads.awaited(g.Run(), p.step.Now()) // a node may have returned during the lookup
+	return !reported && p.step.Now().Sub(g.publication.reportedAt) >= max(lostAfter, minUploadSilence)
 }
 
 // Abandon cancels a pending retry.

@@ -43,11 +43,15 @@ func (t *Table) MemberExited(g *Gang, member int, in msg.KeeperResult) {
 	}
 }
 
+// Restarting reports whether the attempt is being stopped, and another may follow.
+func (g *Gang) Restarting() bool {
+	return g.rec.State == gang.Preempting || g.rec.State == gang.Recovering
+}
+
 // SucceededDespiteStop reports whether the programs of all members had succeeded before a stop reached them.
 func (g *Gang) SucceededDespiteStop() bool {
-	restarts := g.rec.State == gang.Preempting || g.rec.State == gang.Recovering
 	a := g.rec.EndedAttempt()
-	return restarts && len(g.rec.Exited) > 0 && len(g.rec.Exited) == len(g.rec.Members) && (a == nil || a.WrongFrom == 0)
+	return g.Restarting() && len(g.rec.Exited) > 0 && len(g.rec.Exited) == len(g.rec.Members) && (a == nil || a.WrongFrom == 0)
 }
 
 // maxOutputWarning bounds the warnings of a record, in bytes. The newest come first.

@@ -1,6 +1,7 @@
 package gangs
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/msg"
@@ -10,6 +11,9 @@ import (
 
 // uploadReportLifetime is how long a node's list of uploads counts. A node repeats it every 20 s.
 const uploadReportLifetime = 45 * time.Second
+
+// quietUpload is how long an upload may take before the gang's status mentions it.
+const quietUpload = 5 * time.Second
 
 // uploadIndex has the uploads that nodes have last reported. It knows a host by its first GPU.
 type uploadIndex struct {
@@ -54,8 +58,19 @@ type awaitedUpload struct {
 	reportedAt time.Time
 }
 
+// describe says why a gang has waited for so long, or returns "" if that needs no explanation.
+func (u awaitedUpload) describe(waited time.Duration) string {
+	switch {
+	case u.Problem != "":
+		return fmt.Sprintf("node %s cannot upload its files: %s", u.nodeName, u.Problem)
+	case waited >= quietUpload:
+		return fmt.Sprintf("node %s is uploading its files, and its GPUs are free", u.nodeName)
+	}
+	return ""
+}
+
 // awaited returns an upload that a finishing gang must wait for, preferably one that has a problem.
-// An earlier attempt's upload counts only until it has failed: its node may have been cut off for good.
+// An earlier attempt's upload counts only until it has failed: its node may have been cut off forever.
 func (x *uploadIndex) awaited(run msg.Run, now time.Time) (found awaitedUpload, ok bool) {
 	for _, host := range step.SortedKeys(x.byGang[run.Gang]) {
 		of := x.byGang[run.Gang][host]

@@ -98,6 +98,7 @@ func (p *Pool) Closed(l *Lane) bool {
 		return false
 	}
 	l.conn, l.freeBy = keeperConn{}, p.step.Now().Add(releaseTimeout)
+	l.heldExit = nil
 	p.Purge(l)
 	return true
 }

@@ -15,9 +15,6 @@ import (
 
 // Lane is a lane's record, with the state that this leader has observed.
 type Lane struct {
-	// postponedEnd is nil unless the allocation has ended, and the driver plugin has yet to say how.
-	postponedEnd *msg.LaneJob
-
 	rec       gang.Lane
 	stage     Stage
 	health    laneHealth
@@ -76,6 +73,11 @@ type Lane struct {
 	cleared       bool          // its keeper has reported the end of the run
 	stopTimeout   time.Duration // the template's limit for a yield, or 0
 	killGrace     time.Duration // between SIGTERM and SIGKILL
+
+	// heldExit is nil unless the driver plugin has reported the keeper's exit, which waits for the other members.
+	heldExit *msg.RecordedExit
+	// postponedEnd is nil unless the allocation has ended, and its recorded exit has yet to be applied.
+	postponedEnd *msg.LaneJob
 }
 
 // Stage is a lane's progress with its member. Only a model switch or a reset sets it back.

@@ -213,16 +213,3 @@ func (p *Pool) RetryPurge(l *Lane) {
 func (l *Lane) WaitsForNomad() bool {
 	return !l.blockedSince.IsZero() && l.stage < Allocated
 }
-
-// PostponeEnd keeps Nomad's report of a lane's end for later.
-func (p *Pool) PostponeEnd(l *Lane, j msg.LaneJob) { l.postponedEnd = &j }
-
-// TakePostponedEnd returns that report, once.
-func (p *Pool) TakePostponedEnd(l *Lane) (j msg.LaneJob, postponed bool) {
-	if l.postponedEnd == nil {
-		return j, false
-	}
-	j = *l.postponedEnd
-	l.postponedEnd = nil
-	return j, true
-}

@@ -64,8 +64,11 @@ func (m *Monitor) silentSince(l *lanes.Lane) time.Time {
 	return since
 }
 
-// suspect reports whether a lane is silent, other than for an ordinary reconnection.
+// suspect reports whether a lane is silent, other than for an ordinary reconnection or a recorded exit.
 func (m *Monitor) suspect(l *lanes.Lane) bool {
+	if l.HeldExit() != nil {
+		return false
+	}
 	since := m.silentSince(l)
 	return !since.IsZero() && (m.nodes.Silent(l.UUIDs()) || m.step.Now().Sub(since) >= l.ReconnectGrace())
 }

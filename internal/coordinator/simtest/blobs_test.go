@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/delivery"
 )
 
 // blobs is the blob store: objects that are there whole or not at all, and names that are
@@ -25,6 +26,7 @@ type blobs struct {
 	shards      map[string]part
 	// ended are the gangs that Consul no longer has, latest what was to be kept of each last.
 	ended, latest map[gang.ID]gang.Status
+	delivered     []delivery.Ref
 	down          bool
 }
 
@@ -39,6 +41,11 @@ func (b *blobs) publish(m msg.Manifest) (msg.Manifest, error) {
 	if b.down {
 		return m, errStoreDown
 	}
+	for _, member := range m.Uploading {
+		if !slices.Contains(b.delivered, delivery.Ref{Gang: m.Gang, Attempt: m.Attempt, Member: member}) {
+			return m, msg.ErrNotUploaded
+		}
+	}
 	if was, has := b.results[m.Gang]; has {
 		if string(gang.Encode(was)) == string(gang.Encode(m)) {
 			return m, nil
@@ -52,6 +59,7 @@ func (b *blobs) publish(m msg.Manifest) (msg.Manifest, error) {
 	b.w.events++
 	b.results[m.Gang] = m
 	b.w.checkResult(m)
+	b.w.checkUploaded(m)
 	return m, nil
 }
 

@@ -60,6 +60,8 @@ type keeper struct {
 	// preparedFor is the latest admission, and dirty is true until the reset that follows it.
 	preparedFor *linkpb.Run
 	dirty       bool
+	// failedMillis is when a rank of its run first failed.
+	failedMillis int64
 }
 
 func startKeeper(n *node, al *allocation) {
@@ -150,7 +152,11 @@ func (k *keeper) handle(e real.Event) {
 		k.backlog = append(k.backlog, e)
 		return
 	}
+	if real.IsStop(e) {
+		e = real.Stopping{Cause: e} // the machine already knows of every exit
+	}
 	actions := k.machine.Apply(k.w.now, e)
+	k.recordExit(actions)
 	for _, a := range actions {
 		if k.dead {
 			return
@@ -367,7 +373,12 @@ func (k *keeper) store(a real.Store) {
 	run := runner.Attempt{Gang: a.Run.GetGang(), Number: int(a.Run.GetAttempt())}
 	i := slices.IndexFunc(a.Results, func(r runner.Result) bool { return r.Path != "" })
 	if i < 0 {
-		k.after(k.w.delay(), func() { k.handle(real.Stored{Attempt: run}) })
+		k.after(k.w.delay(), func() {
+			if k.mute() {
+				k.node.handOver(a.Run)
+			}
+			k.handle(real.Stored{Attempt: run, Uploading: k.mute()})
+		})
 		return
 	}
 	sum := a.Results[i].Path
@@ -509,5 +520,8 @@ func (k *keeper) die() {
 	}
 	k.node.keepers = slices.DeleteFunc(k.node.keepers, func(o *keeper) bool { return o == k })
 	k.node.flushEndedLane(string(k.lane))
+	if k.mute() {
+		k.node.repeatHello()
+	}
 	k.w.seeKeeper(k)
 }

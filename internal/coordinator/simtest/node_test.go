@@ -56,6 +56,7 @@ type node struct {
 	defects  defects
 	// unflushedLanes are the lanes whose writes the file server may lack.
 	unflushedLanes []string
+	spool          spool
 
 	nomadSays   standing
 	heard       time.Time // by Nomad's servers
@@ -128,6 +129,8 @@ func (n *node) startPlugins() {
 func (n *node) hello(st *stream) {
 	hello := &linkpb.NodeHello{Protocol: link.Protocol, GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice, Live: n.liveLanes(), Problem: n.problem}
 	hello.Address = n.id
+	hello.Uploads = slices.Clone(n.spool.uploads)
+	hello.Exits = n.recordedExits()
 	n.driver.say(st, func() { st.server.hear(link.DriverHello{Hello: hello}) })
 	n.reportCache(st)
 }

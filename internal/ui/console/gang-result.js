@@ -23,16 +23,23 @@ export class ResultView {
   }
 
   /** @param {API.Gang} gang */
-  update({ id, artifact, outputs = [], spec }) {
-    if (!artifact || !this.element.hidden) return;
+  update({ id, artifact, outputs = [], more_output: moreOutput, partial_attempts: earlierAttempts, spec }) {
+    const merged = moreOutput && (artifact || earlierAttempts);
+    if (!(artifact || merged) || !this.element.hidden) return;
     this.element.hidden = false;
+    const command = ["Fetch it with ", code(`gangd download ${spec?.video ?? id} PATH`), "."];
+    if (merged || !artifact) { // the artifact is only a part of it
+      this.#body.append(empty("Output of all attempts and members", ...command));
+      return;
+    }
     const path = spec?.video ? `/v1/videos/${encodeURIComponent(spec.video)}/content` : gangPath(id, "artifact");
     const { type = "file", bytes: size, key } = artifact;
     if (size <= maxDownloadBytes && outputs.length <= 1) {
-      this.#downloads.append(button(`Download (${bytes(size)})`, () => this.#download(path, id + (key.match(/\.\w+$/)?.[0] ?? ""))));
+      const extension = outputs.length ? ".tar" : key.match(/\.\w+$/)?.[0] ?? "";
+      this.#downloads.append(button(`Download (${bytes(size)})`, () => this.#download(path, id + extension)));
     }
     const title = outputs.length > 1 ? `Output of ${outputs.length} members` : `${type}, ${bytes(size)}`;
-    this.#body.append(empty(title, "Fetch it with ", code(`gangd download ${spec?.video ?? id} PATH`), "."));
+    this.#body.append(empty(title, ...command));
     if (previewTypes.includes(type) && size <= maxPreviewBytes) this.#preview(path, type);
   }
 

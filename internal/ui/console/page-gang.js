@@ -101,7 +101,7 @@ const attempts = (gang) => gang.attempts && card("Finished attempts", table(gang
 ]));
 
 /** @param {API.Gang} gang */
-const partialOutput = (gang) => gang.partial_attempts && card("Partial output", table(gang.partial_attempts, (n) => n, [
+const partialOutput = (gang) => !gang.more_output && gang.partial_attempts && card("Partial output", table(gang.partial_attempts, (n) => n, [
   ["Attempt", (n) => n, "number"],
   ["Fetch it with", (n) => code(`gangd download -attempt ${n} ${gang.id} PATH`), "wide"],
 ]), muted("Files may be missing or cut short"));

@@ -61,6 +61,7 @@ declare namespace API {
     ahead?: { id: string; tier: string; gpus: number }[];
     artifact?: { key: string; bytes: number; type?: string };
     outputs?: { member: number; bytes: number; warning?: string }[]; output_warning?: string; partial_attempts?: number[];
+    more_output?: boolean;
     notices?: { code: string; message: string }[];
     spec?: { model?: string; video?: string; submitter?: string; labels?: Record<string, string> };
     array?: { id: string; index: number; size: number };

@@ -1,0 +1,154 @@
+package coordinator
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// outages keep the leader from hearing the members' hosts.
+var outages = map[string]func(*world, []*simKeeper){
+	"failover": func(w *world, keepers []*simKeeper) {
+		for _, k := range keepers {
+			k.cut = true
+			k.node.silent = true
+		}
+		w.restart(2)
+		w.flush()
+	},
+	"partition": func(w *world, keepers []*simKeeper) { w.disconnect(keepers...) },
+}
+
+func TestExit_IsFinalAlthoughAPreemptionFollows(t *testing.T) {
+	for _, c := range []struct{ members, code int }{{1, 0}, {2, 0}, {1, 7}} {
+		preempted := func(t *testing.T) (*world, gang.ID, []*simKeeper) {
+			w, id, keepers := programWorld(t, 2, c.members)
+			for _, k := range keepers {
+				k.hung = true // it postpones the stop
+			}
+			w.stopForOther(id, scheduler.Hard)
+			w.wantAttempt(id, gang.Preempting, 1)
+			return w, id, keepers
+		}
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			w, id, keepers := preempted(t)
+			for _, k := range keepers {
+				w.exitAndReport(k, c.code)
+			}
+			w.wantOwnExit(id, keepers, c.code)
+		})
+		t.Run(fmt.Sprintf("%+v across a failover", c), func(t *testing.T) {
+			w, id, keepers := preempted(t)
+			outages["failover"](w, keepers)
+			for _, k := range keepers {
+				w.tell(w.exitUnheard(k, c.code))
+			}
+			for _, k := range keepers {
+				w.rejoin(k.node)
+			}
+			w.wantOwnExit(id, keepers, c.code)
+		})
+	}
+}
+
+func TestExit_OfOnlySomeMembersDoesNotSurviveAPreemption(t *testing.T) {
+	w, id, keepers := programWorld(t, 2, 2)
+	w.exitAndReport(keepers[0], 0)
+	w.flush()
+	w.stopForOther(id, scheduler.Hard)
+	w.await(id, gang.Queued)
+	if r := w.core.gangs.Get(id).Record(); r.Exited != nil || len(r.PartialAttempts()) != 1 {
+		t.Errorf("the record is %+v", r)
+	}
+}
+
+// Member 1 exits first. Its peer fails as a consequence, or succeeds too.
+func TestRecordedExits_DecideInAnyOrder(t *testing.T) {
+	orders := map[string][]string{
+		"Nomad first":            {"nomad", "host 1", "host 0"},
+		"Nomad last":             {"host 1", "host 0", "nomad"},
+		"the peer first":         {"host 0", "nomad", "host 1"},
+		"Nomad is down for long": {"host 0", "host 1"},
+	}
+	for outage, begin := range outages {
+		for name, order := range orders {
+			for _, code := range []int{0, 7} {
+				t.Run(fmt.Sprintf("%s/%s/exit code %d", outage, name, code), func(t *testing.T) {
+					w, id, keepers := programWorld(t, 5, 2)
+					begin(w, keepers)
+					first := w.exitUnheard(keepers[1], code)
+					second := w.exitUnheard(keepers[0], min(code, 1))
+					for _, source := range order {
+						w.live(30 * time.Second)
+						switch source {
+						case "nomad":
+							w.tell(first)
+							w.tell(second)
+						case "host 0":
+							w.rejoin(keepers[0].node)
+						case "host 1":
+							w.rejoin(keepers[1].node)
+						}
+					}
+					w.wantOwnExit(id, keepers, code)
+				})
+			}
+		}
+	}
+}
+
+func TestRecordedExit_StopsAPeerThatReconnects(t *testing.T) {
+	w, id, keepers := programWorld(t, 5, 2)
+	outages["failover"](w, keepers)
+	w.tell(w.exitUnheard(keepers[1], 7))
+	w.rejoin(keepers[1].node)
+	w.live(30 * time.Second)
+	w.rejoin(keepers[0].node)
+	w.wantOwnExit(id, keepers, 7)
+}
+
+func TestRecordedExit_DoesNotHideALostPeer(t *testing.T) {
+	w, id, keepers := programWorld(t, 5, 2)
+	outages["failover"](w, keepers)
+	w.tell(w.exitUnheard(keepers[1], 1))
+	w.rejoin(keepers[1].node)
+	w.live(130 * time.Second)
+	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
+	w.await(id, gang.Running)
+}
+
+func TestRecordedExit_IsNotAwaitedForever(t *testing.T) {
+	for name, hostReturns := range map[string]bool{"the host has none": true, "the host is gone": false} {
+		t.Run(name, func(t *testing.T) {
+			w, id, keepers := programWorld(t, 5, 1)
+			outages["failover"](w, keepers)
+			w.tell(w.exitUnheard(keepers[0], 137))
+			keepers[0].node.spool = simSpool{}
+			if hostReturns {
+				w.rejoin(keepers[0].node)
+				w.flush()
+			} else {
+				w.live(130 * time.Second)
+			}
+			w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
+		})
+	}
+}
+
+func TestExit_RefundsTheRetryOfAKeeperThatDiesAfterIt(t *testing.T) {
+	w, id, keepers := programWorld(t, 1, 1)
+	k := keepers[0]
+	w.tell(w.exit(k, 0)[0])
+	w.tell(msg.KeeperGone{Keeper: k.id()})
+	w.endKeeper(k, nil)
+	w.upload(k, k.run)
+	w.await(id, gang.Succeeded)
+	if g := w.core.gangs.Get(id); g.Attempt() != 1 || g.Failures() != 0 {
+		t.Errorf("attempt %d after %d failures", g.Attempt(), g.Failures())
+	}
+}
