@@ -1,7 +1,11 @@
 package agent
 
 import (
+	"crypto/sha256"
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -35,17 +39,16 @@ func (s finalStore) must(err error) {
 	}
 }
 
-// storePart does what the keeper does, and returns the key of the model's content.
+// storePart does what the node does, and returns the key of the model's content.
 func (s finalStore) storePart(id gang.ID) string {
-	ctx, point := s.t.Context(), checkpoint.FinalPoint(id, 1)
-	pool, err := checkpoint.OpenFinalPool(ctx, s.Store, point, nil)
-	s.must(err)
-	content, err := pool.Put(ctx, strings.NewReader("weights"))
-	s.must(err)
-	shard, err := checkpoint.PutTree(ctx, s.Store, point, 0, checkpoint.Tree{Files: []checkpoint.File{{Path: "model", Content: content}}})
-	s.must(err)
-	s.must(checkpoint.PutFinalPart(ctx, s.Store, point, 0, checkpoint.FinalPart{World: 1, Shards: []checkpoint.Shard{shard}}))
-	return strings.Replace(point.Key(), "manifest.json", content.SHA256+".state", 1)
+	weights := []byte("weights")
+	path := filepath.Join(s.t.TempDir(), "model")
+	s.must(os.WriteFile(path, weights, 0o644))
+	tree := checkpoint.Tree{Files: []checkpoint.File{{Path: "model"}}}
+	plan := checkpoint.FinalPlan{Ranks: 1, World: 1, Dirs: map[int]checkpoint.PlannedDir{0: {Tree: tree}}}
+	point := checkpoint.FinalPoint(id, 1)
+	s.must(plan.Put(s.t.Context(), s.Store, point, 0, func(int, string) (*os.File, error) { return os.Open(path) }))
+	return strings.Replace(point.Key(), "manifest.json", fmt.Sprintf("%x.state", sha256.Sum256(weights)), 1)
 }
 
 func (s finalStore) publish(id gang.ID, until int64) (*gang.FinalCheckpoint, error) {

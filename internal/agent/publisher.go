@@ -59,13 +59,14 @@ func (p publisher) addDeliveries(ctx context.Context, m msg.Manifest) (msg.Manif
 	if err := lookups.Wait(); err != nil {
 		return m, err
 	}
-	all := gang.Record{ID: m.Gang, Artifact: m.Artifact, Outputs: m.Outputs, MoreOutput: m.MoreOutput}
+	all := gang.Record{ID: m.Gang, Artifact: m.Artifact, Outputs: m.Outputs}
 	for _, o := range outputs {
-		if o != nil {
-			all.AddOutput(*o)
+		if o != nil && all.AddOutput(*o) {
+			m.MoreOutput = true
 		}
 	}
-	m.Artifact, m.Outputs, m.MoreOutput = all.Artifact, all.Outputs, all.MoreOutput
+	m.Artifact = all.Artifact
+	m.Outputs = all.Outputs
 	return m, nil
 }
 

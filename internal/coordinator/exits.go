@@ -23,7 +23,7 @@ func (c *Core) exitsReported(uuids []string, exits []msg.RecordedExit) {
 			continue
 		}
 		i := slices.IndexFunc(exits, func(e msg.RecordedExit) bool { return isExitOf(e, l) })
-		if i >= 0 && !l.Connected() && l.State() != gang.LaneClosed {
+		if i >= 0 && l.State() != gang.LaneClosed {
 			c.lanes.HoldExit(l, exits[i])
 		}
 	}
@@ -49,10 +49,13 @@ func (c *Core) applyExitsOnceAllKnown(run msg.Run) {
 	if g == nil {
 		return
 	}
-	silent := func(l *lanes.Lane) bool {
-		return g.Unfinished(l) && l.Allocation() != "" && !l.Connected() && l.HeldExit() == nil
+	unknown := func(l *lanes.Lane) bool {
+		if l.HeldExit() != nil {
+			return l.Connected() // the keeper's own reports may be on their way
+		}
+		return g.Unfinished(l) && l.Allocation() != "" && (!l.Connected() || c.nodes.Silent(l.UUIDs()))
 	}
-	if c.gangs.Active(run) == nil || !slices.ContainsFunc(g.Lanes(), silent) {
+	if c.gangs.Active(run) == nil || !slices.ContainsFunc(g.Lanes(), unknown) {
 		c.applyExits(g)
 	}
 }
@@ -60,30 +63,31 @@ func (c *Core) applyExitsOnceAllKnown(run msg.Run) {
 // applyExits applies the recorded exits of a gang's members, and closes their lanes. Failures come
 // first and in the order of their times, because the earliest decides the exit code.
 func (c *Core) applyExits(g *gangs.Gang) {
-	var failed, others []*lanes.Lane
+	var failed, others []msg.RecordedExit
 	for _, l := range g.Lanes() {
 		switch exit := l.HeldExit(); {
-		case exit == nil || l.Run() != g.Run():
+		case exit == nil || l.Run() != g.Run() || l.Connected():
 		case exit.FailedAt.IsZero():
-			others = append(others, l)
+			others = append(others, *exit)
 		default:
-			failed = append(failed, l)
+			failed = append(failed, *exit)
 		}
 	}
-	slices.SortStableFunc(failed, func(a, b *lanes.Lane) int { return a.HeldExit().FailedAt.Compare(b.HeldExit().FailedAt) })
-	exited := slices.Concat(failed, others)
-	for _, l := range exited {
+	slices.SortStableFunc(failed, func(a, b msg.RecordedExit) int { return a.FailedAt.Compare(b.FailedAt) })
+	exits := slices.Concat(failed, others)
+	for _, exit := range exits {
 		c.step.Reserve()
-		for _, report := range l.HeldExit().Reports {
-			if in, ok := report.(msg.KeeperReport); ok && in.Sender() == l.Keeper() {
+		for _, report := range exit.Reports {
+			if in, ok := report.(msg.KeeperReport); ok {
 				c.observeKeeper(in)
 			}
 		}
 	}
-	for _, l := range exited { // a host reports only the exits of lanes that have no processes
-		c.step.Reserve()
-		c.observeKeeper(msg.KeeperClosed{Keeper: l.Keeper(), Reason: "its keeper has exited"})
-		c.applyPostponedEnd(l)
+	for _, exit := range exits { // a host reports only the exits of lanes that have no processes
+		if l := c.lanes.Get(exit.Lane); l != nil {
+			c.step.Reserve()
+			c.observeKeeper(msg.KeeperClosed{Keeper: l.Keeper(), Reason: "its keeper has exited"})
+		}
 	}
 }
 
@@ -98,7 +102,7 @@ func (c *Core) awaitsRecordedExit(l *lanes.Lane) bool {
 		return false
 	}
 	undecided := c.gangs.Active(l.Run()) != nil || g.Restarting() && l.Awaited()
-	return undecided && l.Allocation() != "" && !l.Connected() && !c.nodes.DriverReachable(l.UUIDs())
+	return undecided && l.Allocation() != "" && !c.nodes.DriverReachable(l.UUIDs())
 }
 
 // applyPostponedEnd applies Nomad's report of a lane's end, if that has waited for the driver plugin.
@@ -113,6 +117,9 @@ func (c *Core) applyPostponedEnd(l *lanes.Lane) {
 
 // applyKnownEnd stops waiting for further reports about a silent lane, and reports whether that has closed it.
 func (c *Core) applyKnownEnd(l *lanes.Lane) bool {
+	if l.HeldExit() != nil {
+		c.lanes.Disconnect(l)
+	}
 	if g := c.gangs.OfRun(l.Run()); g != nil {
 		c.applyExits(g)
 	}

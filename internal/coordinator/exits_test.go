@@ -152,3 +152,19 @@ func TestExit_RefundsTheRetryOfAKeeperThatDiesAfterIt(t *testing.T) {
 		t.Errorf("attempt %d after %d failures", g.Attempt(), g.Failures())
 	}
 }
+
+func TestRecordedExit_OvertakesABrokenStream(t *testing.T) {
+	for _, nomadFirst := range []bool{false, true} {
+		w, id, keepers := programWorld(t, 5, 1)
+		k := keepers[0]
+		w.tell(msg.HostSilent{UUIDs: k.node.uuids})
+		ended := w.exitUnheard(k, 7)
+		if nomadFirst {
+			w.tell(ended)
+		}
+		w.rejoin(k.node)
+		w.flush()
+		w.tell(ended)
+		w.wantOwnExit(id, keepers, 7)
+	}
+}

@@ -82,7 +82,6 @@ func TestFinishing_RunsAgainIfTheOnlyCopyIsLost(t *testing.T) {
 		w.live(110 * time.Second)
 		w.wantAttempt(id, gang.Finishing, 1)
 		w.wantWaitReason(id, gang.CodeBlobStore, "its node does not report them")
-		w.live(30 * time.Second)
 		g := w.core.gangs.Get(id)
 		w.until(2, "a second attempt", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
 		w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)

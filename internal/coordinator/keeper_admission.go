@@ -26,6 +26,7 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 		return
 	}
 	c.templates.Started(l.Template())
+	c.applyExitsOnceAllKnown(l.Run()) // before the keeper repeats its own reports
 	switch {
 	case c.cfg.Fence.Before(in.Term.Fence) && !c.outranked:
 		// The keeper would refuse every order, so only Nomad can stop it.
@@ -46,7 +47,6 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 	default:
 		c.launcher.admitForGang(l, in)
 	}
-	c.applyExitsOnceAllKnown(l.Run()) // before the keeper repeats its own reports
 }
 
 // admitStray answers a keeper whose run has no record. If a snapshot restore has brought back an

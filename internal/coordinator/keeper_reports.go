@@ -33,6 +33,7 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 	switch in := in.(type) {
 	case msg.KeeperGone:
 		c.lanes.Disconnect(l)
+		c.applyExitsOnceAllKnown(l.Run())
 	case msg.KeeperReady:
 		c.lanes.EndLoad(l)
 		c.launcher.ready(l)
@@ -245,6 +246,7 @@ func (c *Core) keeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
 		c.stopper.lost(l, in.Reason)
 	}
 	c.stopper.closed(l)
+	c.applyPostponedEnd(l)
 }
 
 // runnerError handles a runner's report of a failure. It overrides an earlier report of a lost peer.

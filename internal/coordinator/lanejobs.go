@@ -75,6 +75,7 @@ func (c *Core) laneJob(j msg.LaneJob) {
 	}
 	if c.awaitsRecordedExit(l) {
 		c.lanes.PostponeEnd(l, j)
+		c.applyExitsOnceAllKnown(l.Run())
 		return
 	}
 	c.laneJobEnded(l, j)

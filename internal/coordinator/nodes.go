@@ -142,7 +142,7 @@ func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 		if l.Awaited() && !c.strays.Listed() {
 			continue // Nomad may know a better reason, such as a drain; the list is repeated
 		}
-		if l.Allocation() != "" && !l.Connected() && !slices.Contains(live, l.ID()) {
+		if l.Allocation() != "" && !l.Connected() && l.HeldExit() == nil && !slices.Contains(live, l.ID()) {
 			c.lanes.Retire(l)
 			c.pools.LaneInterrupted(l)
 			const why = "its processes are gone from the node"

@@ -65,7 +65,7 @@ func (w *world) exit(k *simKeeper, code int) []msg.Input {
 // exitAndReport ends a program, whose keeper sends its last reports.
 func (w *world) exitAndReport(k *simKeeper, code int) {
 	for _, report := range w.exit(k, code) {
-		w.post(string(k.lane), report)
+		w.tell(report)
 	}
 	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id()})
 	w.hello(k.node)

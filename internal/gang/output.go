@@ -2,6 +2,7 @@ package gang
 
 import (
 	"cmp"
+	"fmt"
 	"path"
 	"slices"
 )
@@ -65,21 +66,32 @@ func (r *Record) InOutput(attempt int) bool {
 
 // AddOutput records a member's output directory. That of the lowest member is also
 // the gang's artifact. Copies of the record keep their old slice.
-func (r *Record) AddOutput(o Output) {
+// It reports whether that has displaced the highest member, because of MaxOutputs.
+func (r *Record) AddOutput(o Output) (displaced bool) {
 	i, known := slices.BinarySearchFunc(r.Outputs, o, func(a, b Output) int { return cmp.Compare(a.Member, b.Member) })
 	if known {
-		return
+		return false
 	}
 	r.Outputs = slices.Concat(r.Outputs[:i], []Output{o}, r.Outputs[i:])
 	warnings := 0
 	for i := range r.Outputs {
 		limitWarning(&r.Outputs[i].Warning, &warnings)
 	}
-	if len(r.Outputs) > MaxOutputs {
+	displaced = len(r.Outputs) > MaxOutputs
+	if displaced {
 		r.Outputs = r.Outputs[:MaxOutputs]
-		r.MoreOutput = true
 	}
 	r.Artifact = r.Outputs[0].Artifact(r.ID)
+	return displaced
+}
+
+// AddKeeperOutput is AddOutput for an archive that a keeper has stored, which only the record lists.
+func (r *Record) AddKeeperOutput(o Output) {
+	if r.AddOutput(o) {
+		last := &r.Outputs[MaxOutputs-1]
+		last.Warning = fmt.Sprintf("the output of later members is missing, because only %d can store a result", MaxOutputs)
+		last.Incomplete = true
+	}
 }
 
 // limitWarning counts a warning, and shortens those after the first few.

@@ -6,23 +6,23 @@ import (
 	"testing"
 )
 
-func TestAddOutput_WarnsBeyondTheLimit(t *testing.T) {
+func TestAddKeeperOutput_WarnsBeyondTheLimit(t *testing.T) {
 	var r Record
 	for member := MaxOutputs + 5; member >= 0; member-- {
-		r.AddOutput(Output{Member: member, Warning: strings.Repeat("x", 500)})
+		r.AddKeeperOutput(Output{Member: member, Warning: strings.Repeat("x", 500)})
 	}
 	last := r.Outputs[len(r.Outputs)-1]
-	if last.Member != MaxOutputs-1 || !strings.Contains(last.Warning, "later members") || len(Encode(r)) > MaxBatchBytes/4 {
+	if last.Member != MaxOutputs-1 || !last.Incomplete || !strings.Contains(last.Warning, "later members") || len(Encode(r)) > MaxBatchBytes/4 {
 		t.Errorf("the record has %d bytes, and ends with %+v", len(Encode(r)), last)
 	}
 }
 
 func TestAddPartial_KeepsResultsThroughManyAttempts(t *testing.T) {
 	var r Record
-	result := PartialMember{Attempt: 1, OutputPart: OutputPart{Key: "model"}}
+	result := PartialMember{OutputPart: OutputPart{Attempt: 1, Key: "model"}}
 	r.AddPartial(result)
 	for report := range 4 * MaxOutputs {
-		r.AddPartial(PartialMember{Attempt: 1 + report/2, Ended: int64(report)}) // each is replayed once
+		r.AddPartial(PartialMember{OutputPart: OutputPart{Attempt: 1 + report/2}, Ended: int64(report)}) // each is replayed once
 	}
 	if attempts := r.PartialAttempts(); len(attempts) != MaxOutputs || attempts[0] != 2*MaxOutputs || !slices.Contains(r.Partial, result) {
 		t.Errorf("kept the attempts %v", attempts)

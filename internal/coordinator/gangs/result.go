@@ -21,7 +21,7 @@ func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
 		o := gang.OutputOf(member, *in.Artifact)
 		o.Warning = step.Clip(in.Warning)
 		o.Incomplete = in.Incomplete
-		r.AddOutput(o)
+		r.AddKeeperOutput(o)
 	case g.rec.Artifact != nil && g.rec.Artifact.SHA256 != in.Artifact.SHA256:
 		t.step.Note("multiple members produced an artifact; keeping the first", "gang", g.rec.ID, "lane", in.Lane)
 	default:

@@ -98,7 +98,6 @@ func (p *Pool) Closed(l *Lane) bool {
 		return false
 	}
 	l.conn, l.freeBy = keeperConn{}, p.step.Now().Add(releaseTimeout)
-	l.heldExit = nil
 	p.Purge(l)
 	return true
 }

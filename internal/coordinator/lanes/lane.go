@@ -74,8 +74,7 @@ type Lane struct {
 	stopTimeout   time.Duration // the template's limit for a yield, or 0
 	killGrace     time.Duration // between SIGTERM and SIGKILL
 
-	// heldExit is nil unless the driver plugin has reported the keeper's exit, which waits for the other members.
-	heldExit *msg.RecordedExit
+	held heldExit
 	// postponedEnd is nil unless the allocation has ended, and its recorded exit has yet to be applied.
 	postponedEnd *msg.LaneJob
 }

@@ -521,7 +521,7 @@ func (k *keeper) die() {
 	k.node.keepers = slices.DeleteFunc(k.node.keepers, func(o *keeper) bool { return o == k })
 	k.node.flushEndedLane(string(k.lane))
 	if k.mute() {
-		k.node.repeatHello()
+		k.node.helloAgain()
 	}
 	k.w.seeKeeper(k)
 }

@@ -24,7 +24,7 @@ func (n *node) handOver(run *linkpb.Run) {
 	n.spool.uploads = append(n.spool.uploads, pending)
 	var try func()
 	try = func() {
-		defer n.repeatHello()
+		defer n.helloAgain()
 		if n.driver.exited || !n.reaches(atBlobs) || n.w.blobs.down {
 			n.w.after(5*time.Second, try)
 			return
@@ -35,13 +35,7 @@ func (n *node) handOver(run *linkpb.Run) {
 		n.spool.uploads = slices.DeleteFunc(n.spool.uploads, func(u *linkpb.PendingUpload) bool { return u == pending })
 	}
 	n.w.after(n.w.between(time.Millisecond, 2*time.Second), try)
-	n.repeatHello()
-}
-
-func (n *node) repeatHello() {
-	if n.up && !n.driver.exited && n.driver.stream != nil {
-		n.hello(n.driver.stream)
-	}
+	n.helloAgain()
 }
 
 // recordExit writes the end of an ordinary program's run to the node's disk.
