@@ -451,5 +451,6 @@ func TestSwitchFailed_DuringAFailoverSpendsNoRetry(t *testing.T) {
 	id := w.launch(modelSpec("b")).ID()
 	w.restart(2)
 	w.tell(msg.LaneJobChanged{Job: msg.LaneJob{Lane: w.l.ID(), Allocation: w.l.Allocation(), Ended: true, Failed: true}})
+	w.tell(msg.DriverUp{UUIDs: w.l.UUIDs()}) // it has recorded no exit
 	w.wantVerdict(id, failure.SwitchFailed, gang.PartyService, 0)
 }
