@@ -152,7 +152,7 @@ func (k *keeper) handle(e real.Event) {
 		k.backlog = append(k.backlog, e)
 		return
 	}
-	if real.IsStop(e) {
+	if k.mute() && real.IsStop(e) {
 		e = real.Stopping{Cause: e} // the machine already knows of every exit
 	}
 	actions := k.machine.Apply(k.w.now, e)
