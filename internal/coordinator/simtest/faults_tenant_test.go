@@ -141,6 +141,7 @@ func (s *scenario) preemptVictim() {
 	bound := preemptWithin
 	if s.victim.bug == trapsSIGTERM {
 		bound += s.site.killGrace
+		s.oracle.delay += s.site.killGrace // a later preemptor also waits for it, even if other GPUs become free
 	}
 	watched := s.oracle.gangs[1]
 	s.after(bound, func() {
