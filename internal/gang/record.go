@@ -180,7 +180,8 @@ type Record struct {
 	Unlisted int `json:"unlisted,omitempty"`
 	// Saves: something of its checkpoints, other than Final, may lie in the blob store.
 	Saves bool `json:"saves,omitempty"`
-	// RetainedUntil is when the checkpoints of an ended gang expire, in Unix milliseconds.
+	// RetainedUntil is when the checkpoints of an ended gang expire, in Unix milliseconds, or 0 if they are
+	// kept as long as the gang.
 	RetainedUntil int64 `json:"retained_until_ms,omitempty"`
 	// FinalMembers have stored a part of the attempt's final checkpoint. Final replaces them when the result is published.
 	FinalMembers []int            `json:"final_members,omitempty"`
@@ -282,6 +283,8 @@ type Lane struct {
 	WritesVolume bool `json:"writes_volume,omitempty"`
 	// LocalHost is true if the keeper found no writable network file system on its host.
 	LocalHost bool `json:"local_host,omitempty"`
+	// DelaysDrain is true if it has closed, and its allocation keeps a drain waiting for the node's uploads.
+	DelaysDrain bool `json:"delays_drain,omitempty"`
 	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.
 	LostAfterMillis int64 `json:"lost_after_ms,omitempty"`
 	// Tenant pays for its GPUs since Held, in Unix milliseconds, until they are
