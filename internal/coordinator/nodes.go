@@ -24,10 +24,7 @@ func (c *Core) driverUp(in msg.DriverUp) {
 		in.Notice = &msg.SpotNotice{Left: n.Left, Reason: step.Clip(n.Reason)}
 	}
 	in.Problem = step.Clip(in.Problem)
-	c.applyRecordedExits(in.UUIDs, in.Exits)
-	for _, l := range c.lanes.Holding(in.UUIDs) {
-		c.applyPostponedEnd(l)
-	}
+	c.exitsReported(in.UUIDs, in.Exits)
 	if in.LiveLanes != nil && !c.nodes.ShutdownBy(in.UUIDs).IsZero() {
 		c.closeVanished(in.UUIDs, in.LiveLanes) // while the shutdown still explains their loss
 	}
@@ -146,7 +143,7 @@ func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 		if l.Awaited() && !c.strays.Listed() {
 			continue // Nomad may know a better reason, such as a drain; the list is repeated
 		}
-		if l.Allocation() != "" && !l.Connected() && !slices.Contains(live, l.ID()) {
+		if l.Allocation() != "" && !l.Connected() && l.HeldExit() == nil && !slices.Contains(live, l.ID()) {
 			c.lanes.Retire(l)
 			c.pools.LaneInterrupted(l)
 			const why = "its processes are gone from the node"
