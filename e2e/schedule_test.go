@@ -19,7 +19,7 @@ var queues = [][]string{
 		"TestChaos", "TestNoFalseAlarm",
 	},
 	{
-		"TestCoreGangs", "TestCoreStoredData",
+		"TestCoreGangs", "TestCoreStoredData", "TestCoreGeneratedRuns",
 		"TestGangs", "TestDisturbances", "TestAutoscaling", "TestTenants", "TestEngines", "TestRestore", "TestRelease", "TestJobspecs",
 		"TestImages", "TestProduction", "TestHosts",
 	},

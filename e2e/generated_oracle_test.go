@@ -1,0 +1,218 @@
+package e2e
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+// storeRecovery bounds how long downloads may still fail after an outage of the store.
+const storeRecovery = 20 * time.Second
+
+// checkRunsOnce verifies that only a configured retry follows the program's own exit.
+func (r *generatedRun) checkRunsOnce(j runJournal) {
+	starts := make(map[[2]int]bool)
+	for _, e := range j.ofKind("start") {
+		run := [2]int{e.Attempt, e.Member}
+		if starts[run] {
+			r.t.Errorf("ran again: %s, for the second time", e)
+		}
+		starts[run] = true
+	}
+
+	failures := 0
+	for attempt := 1; attempt < j.lastAttempt(); attempt++ {
+		code, exited := j.ownExit(attempt, len(r.plan.Members))
+		if !exited || r.mayAnswerSignal(attempt, code) {
+			continue
+		}
+		failures++
+		if code == 0 || failures > r.plan.retries {
+			r.t.Errorf("ran again: attempt %d exited by itself with %d, and attempt %d started", attempt, code, j.lastAttempt())
+		}
+	}
+}
+
+// mayAnswerSignal reports whether gangd may have signalled the program before an exit. That exit is then not
+// known to be the program's own: nobody can tell it from a response, and the signal may even have come first.
+func (r *generatedRun) mayAnswerSignal(attempt, code int) bool {
+	racesStop := r.plan.timing == aroundExit && attempt == r.attempt
+	racesPeriodicSave := r.plan.every == everySecond && r.plan.Handler != noHandler && code == 0
+	return racesStop || racesPeriodicSave
+}
+
+// checkEnding verifies that the gang's state and exit code are the program's, unless a stop has ended the gang.
+func (r *generatedRun) checkEnding(j runJournal, g client.Gang) {
+	code, exited := j.ownExit(j.lastAttempt(), len(r.plan.Members))
+	want := client.Failed
+	switch {
+	case r.plan.stop == stopCancel:
+		want = client.Cancelled
+	case r.plan.stop == stopMaxRun:
+	case !exited:
+		r.t.Errorf("wrong ending: the gang is %s, but its program has not exited by itself", g.State)
+		return
+	case code == 0:
+		want = client.Succeeded
+	case len(j.ofKind("exit").where(func(e journalEvent) bool { return e.Code != 0 })) <= r.plan.retries:
+		r.t.Errorf("wrong ending: the gang is %s with a retry left", g.State)
+	}
+	if g.State != want {
+		r.t.Errorf("wrong ending: the gang is %s, want %s", g.State, want)
+	}
+
+	reported := 0
+	if len(g.Attempts) > 0 {
+		reported = g.Attempts[len(g.Attempts)-1].ExitCode
+	}
+	if exited && reported != code {
+		r.t.Errorf("wrong ending: the exit code is %d, want %d", reported, code)
+	}
+}
+
+// checkFiles verifies that everything which the program wrote can be fetched.
+func (r *generatedRun) checkFiles(j runJournal, g client.Gang) {
+	options := [][]string{{}, {"-checkpoint"}}
+	if g.State != client.Succeeded {
+		options[0] = []string{"-partial"}
+		for attempt := range j.lastAttempt() {
+			options = append(options, []string{"-attempt", fmt.Sprint(attempt + 1)})
+		}
+	}
+
+	var downloads []download
+	missing := j.kept(g.State == client.Succeeded)
+	for _, option := range options {
+		if len(missing) == 0 && g.State != client.Succeeded {
+			break
+		}
+		d := r.download(option)
+		downloads = append(downloads, d)
+		missing = slices.DeleteFunc(missing, d.has)
+	}
+	// Only a command that has reported an error gets another chance.
+	for i := range downloads {
+		for len(missing) > 0 && downloads[i].err != nil && time.Since(r.batch.storeReturned) < storeRecovery {
+			time.Sleep(time.Second)
+			downloads[i] = r.download(options[i])
+			missing = slices.DeleteFunc(missing, downloads[i].has)
+		}
+	}
+
+	for _, e := range missing {
+		r.t.Errorf("lost: %s", e)
+	}
+	if g.State == client.Succeeded {
+		r.checkPlainNames(j, downloads[0], downloads[1])
+	}
+	if r.t.Failed() {
+		for i, d := range downloads {
+			r.t.Logf("download %v: error %v, entries %q", options[i], d.err, d.names())
+		}
+	}
+}
+
+// kept returns the files and directories that must be fetchable.
+func (j runJournal) kept(succeeded bool) runJournal {
+	return j.ofKind("file", "directory").where(func(e journalEvent) bool {
+		inCheckpoint := j.where(func(other journalEvent) bool { return other.Place == checkpointPlace })
+		switch {
+		case e.Place != checkpointPlace:
+			return slices.Contains(keptPlaces, e.Place)
+		case e.Kind == "directory": // it is no save by itself, and survives only in a final checkpoint
+			besideFile := slices.ContainsFunc(inCheckpoint.ofAttempt(e.Attempt).ofKind("file"), func(f journalEvent) bool { return f.Member == e.Member })
+			return succeeded && e.Attempt == j.lastAttempt() && besideFile
+		}
+		overwritten := slices.ContainsFunc(inCheckpoint.ofKind("open"), func(o journalEvent) bool { return o.Name == e.Name && o.SHA256 == e.SHA256 })
+		return !overwritten // by the program itself, after a restore
+	})
+}
+
+// checkPlainNames verifies that after a success each name has a version from the newest attempt that wrote it.
+func (r *generatedRun) checkPlainNames(j runJournal, output, checkpoint download) {
+	isOutput := func(e journalEvent) bool { return e.Place != checkpointPlace && slices.Contains(keptPlaces, e.Place) }
+	isFinalCheckpoint := func(e journalEvent) bool { return e.Place == checkpointPlace && e.Attempt == j.lastAttempt() }
+	r.checkNewest(j.where(isOutput), output)
+	r.checkNewest(j.where(isFinalCheckpoint), checkpoint)
+}
+
+func (r *generatedRun) checkNewest(j runJournal, d download) {
+	byName := make(map[string]runJournal)
+	for _, e := range j.ofKind("open", "file") {
+		byName[e.Name] = append(byName[e.Name], e)
+	}
+	for name, versions := range byName {
+		newest := versions.ofAttempt(versions.lastAttempt())
+		closed := newest.ofKind("file")
+		if len(closed) < len(newest.ofKind("open")) {
+			continue // a member was stopped while it wrote the file
+		}
+		hasPlainName := func(e journalEvent) bool {
+			return d.entries[name] == e.SHA256 || d.entries[fmt.Sprintf("rank-%d/%s", e.Member, name)] == e.SHA256
+		}
+		if !slices.ContainsFunc(closed, hasPlainName) {
+			r.t.Errorf("not under its plain name: %s", closed[0])
+		}
+	}
+	if len(byName) > 0 && d.err != nil {
+		r.t.Errorf("download failed: %v", d.err)
+	}
+}
+
+// download is the result of one `gangd download`.
+type download struct {
+	// entries maps each path to the SHA-256 of its content. That is empty for a directory.
+	entries map[string]string
+	err     error
+}
+
+func (r *generatedRun) download(options []string) download {
+	parent, err := os.MkdirTemp(r.dir, "download-")
+	must(r.t, err)
+	defer os.RemoveAll(parent)
+	dir := filepath.Join(parent, "files")
+
+	d := download{entries: make(map[string]string)}
+	_, d.err = r.tryRun("gangd", slices.Concat([]string{"download"}, options, []string{r.id, dir})...)
+	root, err := os.OpenRoot(dir) // links that leave the download do not count
+	if err != nil {
+		return d
+	}
+	defer root.Close()
+	must(r.t, fs.WalkDir(root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if entry.IsDir() {
+			d.entries[name] = ""
+		} else if content, err := root.ReadFile(name); err == nil {
+			d.entries[name] = fmt.Sprintf("%x", sha256.Sum256(content))
+		}
+		return nil
+	}))
+	return d
+}
+
+// has reports whether the download has an entry's content under its name. The name may be in
+// a folder, such as rank-1/, and its elements may have suffixes, such as .attempt-1.
+func (d download) has(e journalEvent) bool {
+	const suffix = `(\.[^/]+)?`
+	pattern := regexp.MustCompile("(^|/)" + strings.ReplaceAll(regexp.QuoteMeta(e.Name), "/", suffix+"/") + suffix + "$")
+	for name, sha := range d.entries {
+		if sha == e.SHA256 && pattern.MatchString(name) {
+			return true
+		}
+	}
+	return false
+}
+
+func (d download) names() []string { return slices.Sorted(maps.Keys(d.entries)) }

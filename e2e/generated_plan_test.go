@@ -1,0 +1,239 @@
+package e2e
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// runPlan is one generated case. testdata/generated/program.py reads the fields that have a JSON name.
+type runPlan struct {
+	Members []memberPlan `json:"members"`
+	// Codes has the main member's exit code for each attempt. The last one repeats.
+	Codes   []int       `json:"codes"`
+	Handler saveHandler `json:"handler"`
+
+	nomadJob bool
+	project  bool
+	// every is the checkpoint block's attribute. It is empty without the block.
+	every   string
+	retries int
+	stop    stopKind
+	timing  stopTiming
+	// nodes has one node for each member.
+	nodes []string
+}
+
+type memberPlan struct {
+	Role memberRole `json:"role"`
+	// DelayMillis is the time between the member's last file and its exit.
+	DelayMillis int `json:"delay_ms"`
+	// Entries has a list for each attempt. The last one repeats.
+	Entries [][]entryPlan `json:"entries"`
+}
+
+// entryPlan is a file, a link to a file, or an empty directory.
+type entryPlan struct {
+	Kind  string `json:"kind"`
+	Place string `json:"place"`
+	Name  string `json:"name"`
+	Bytes int    `json:"bytes"`
+	// Late entries are written just before the exit.
+	Late bool `json:"late"`
+	// Target is the place of a link's file.
+	Target   string `json:"target"`
+	Relative bool   `json:"relative"`
+}
+
+// memberRole says when a member exits. The test opens a gate to let an attempt end.
+type memberRole string
+
+const (
+	mainMember      memberRole = "main"      // at the gate, with the attempt's code
+	peerMember      memberRole = "peer"      // at the gate, with 0
+	earlyMember     memberRole = "early"     // without waiting for the gate, with 0
+	dependentMember memberRole = "dependent" // like a peer, but never if the main member fails
+)
+
+// saveHandler is a program's response to the checkpoint signal.
+type saveHandler string
+
+const (
+	noHandler         saveHandler = ""
+	savesAndContinues saveHandler = "continues"
+	savesAndExits     saveHandler = "exits"
+)
+
+type stopKind string
+
+const (
+	noStop      stopKind = ""
+	stopCancel  stopKind = "cancel"
+	stopPause   stopKind = "pause"
+	stopPreempt stopKind = "preempt"
+	stopMaxRun  stopKind = "max_run"
+)
+
+type stopTiming string
+
+const (
+	whileRunning stopTiming = "while it runs"
+	aroundExit   stopTiming = "around its exit"
+	afterExit    stopTiming = "just after its exit"
+)
+
+const (
+	checkpointPlace = "checkpoint"
+	everySecond     = "1s"
+	generatedGPUs   = 8 // on each node
+)
+
+var (
+	// One gang preempts everything on victimNodes, so the other cases run on otherNodes.
+	victimNodes = []string{"client-0", "client-1"}
+	otherNodes  = []string{"client-2", "client-3", "client-4"}
+
+	keptPlaces    = []string{"output", checkpointPlace, "start", "home"}
+	scratchPlaces = []string{"cache", "temp"}
+
+	// The lists are short, so that names repeat across places, members and attempts.
+	fileNames = []string{
+		"model.pt", "best.pt", "metrics.csv", "uv.lock", "secrets/x", "x.partial/y", "save.tmp", "train.log",
+		"runs/1/deep/er/weights.bin", "runs/1/.hidden", "a b/ü $x.txt", "-rf", "checkpoint/last.ckpt",
+	}
+	directoryNames = []string{"empty", "runs/1/empty", "x.partial/empty", "nothing/at/all"}
+
+	failureCodes = []int{1, 7, 128 + int(syscall.SIGABRT), 128 + int(syscall.SIGSEGV), 128 + int(syscall.SIGKILL)}
+)
+
+// planner draws the cases of one batch, so that they all fit on the cluster at once.
+type planner struct {
+	*rand.Rand
+	usedGPUs map[string]int
+}
+
+func planBatch(seed uint64, batch, size int) []runPlan {
+	g := planner{rand.New(rand.NewPCG(seed, uint64(batch))), make(map[string]int)}
+	free := generatedGPUs * (len(victimNodes) + len(otherNodes))
+	var plans []runPlan
+	for len(plans) < size {
+		p := g.plan()
+		casesAfter := size - len(plans) - 1
+		if free-len(p.Members) >= casesAfter && g.place(&p) {
+			free -= len(p.Members)
+			plans = append(plans, p)
+		}
+	}
+	return plans
+}
+
+func oneOf[T any](g planner, values ...T) T { return values[g.IntN(len(values))] }
+
+// place gives a case the least used nodes, and reports whether those have free GPUs.
+func (g planner) place(p *runPlan) bool {
+	nodes := slices.Clone(otherNodes)
+	if p.stop == stopPreempt {
+		nodes = slices.Clone(victimNodes)
+	}
+	nodes = slices.DeleteFunc(nodes, func(node string) bool { return g.usedGPUs[node] == generatedGPUs })
+	if len(nodes) < len(p.Members) {
+		return false
+	}
+	slices.SortStableFunc(nodes, func(a, b string) int { return cmp.Compare(g.usedGPUs[a], g.usedGPUs[b]) })
+	p.nodes = nodes[:len(p.Members)]
+	for _, node := range p.nodes {
+		g.usedGPUs[node]++
+	}
+	return true
+}
+
+func (g planner) plan() runPlan {
+	p := runPlan{
+		Codes:    []int{oneOf(g, 0, oneOf(g, failureCodes...))},
+		nomadJob: oneOf(g, false, true),
+		project:  oneOf(g, false, true),
+		every:    oneOf(g, "", "", everySecond, "1h"),
+		stop:     oneOf(g, noStop, noStop, noStop, stopPreempt, stopPreempt, stopPreempt, stopPause, stopCancel, stopMaxRun),
+		timing:   whileRunning,
+	}
+	switch p.every {
+	case "":
+	case everySecond:
+		p.Handler = oneOf(g, noHandler, savesAndContinues)
+	default:
+		p.Handler = oneOf(g, noHandler, savesAndContinues, savesAndExits)
+	}
+	switch {
+	case p.stop == stopPreempt || p.stop == stopPause:
+		p.timing = oneOf(g, whileRunning, aroundExit, afterExit)
+	case p.stop == noStop && p.Codes[0] != 0:
+		p.retries = g.IntN(2)
+	}
+	// A new checkpoint resets the retry count, so with checkpoints the retry must succeed.
+	if p.retries > 0 && (p.every != "" || g.IntN(2) == 0) {
+		p.Codes = append(p.Codes, 0)
+	}
+
+	for range oneOf(g, 1, 1, 1, 2, 2, 3) {
+		member := memberPlan{Role: oneOf(g, peerMember, earlyMember, dependentMember)}
+		if p.timing == aroundExit {
+			member.DelayMillis = g.IntN(500)
+		}
+		member.Entries = [][]entryPlan{g.entries(p), g.entries(p)}
+		p.Members = append(p.Members, member)
+	}
+	p.Members[g.IntN(len(p.Members))].Role = mainMember
+	return p
+}
+
+// entries draws what one member writes in one attempt.
+func (g planner) entries(p runPlan) []entryPlan {
+	var entries []entryPlan
+	for count := 1 + g.IntN(8); len(entries) < count; {
+		e := g.entry()
+		isTaken := slices.ContainsFunc(entries, func(other entryPlan) bool { return other.Place == e.Place && other.Name == e.Name })
+		// Such a job starts in its task directory, where secrets/ is Nomad's.
+		isNomads := p.nomadJob && !p.project && e.Place == "start" && strings.HasPrefix(e.Name, "secrets/")
+		if !isTaken && !isNomads {
+			entries = append(entries, e)
+		}
+	}
+	return entries
+}
+
+func (g planner) entry() entryPlan {
+	e := entryPlan{
+		Kind:  oneOf(g, "file", "file", "file", "file", "link", "directory"),
+		Place: oneOf(g, keptPlaces...),
+		Name:  oneOf(g, fileNames...),
+		Bytes: g.IntN(4096),
+		Late:  g.IntN(3) == 0,
+	}
+	switch e.Kind {
+	case "directory":
+		e.Name = oneOf(g, directoryNames...)
+	case "link":
+		e.Target = oneOf(g, slices.Concat(keptPlaces, scratchPlaces)...)
+		e.Relative = oneOf(g, false, true)
+	}
+	if g.IntN(25) == 0 {
+		e.Bytes = 2<<20 + g.IntN(6<<20)
+	}
+	return e
+}
+
+func (p runPlan) String() string {
+	var roles []memberRole
+	for _, m := range p.Members {
+		roles = append(roles, m.Role)
+	}
+	text := fmt.Sprintf("members %v, exit codes %v, retries %d, Nomad job %t, project %t, checkpoint every %q, handler %q",
+		roles, p.Codes, p.retries, p.nomadJob, p.project, p.every, p.Handler)
+	if p.stop != noStop {
+		text += fmt.Sprintf(", %s %s", p.stop, p.timing)
+	}
+	return text
+}

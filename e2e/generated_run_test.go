@@ -1,0 +1,209 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// generatedPatience bounds each wait. The cases of a batch share the CPUs.
+const generatedPatience = 2 * patience
+
+// generatedRun drives one case through the steps of its batch.
+type generatedRun struct {
+	*testCluster
+	batch *generatedBatch
+	plan  runPlan
+	// dir has the plan, the journal and the gates.
+	dir string
+	id  string
+	// attempt is the one that meets the stop and the fault.
+	attempt int
+	// atGate is when all its members had reached the gate.
+	atGate time.Time
+}
+
+// play calls await before each step. That returns once the batch has reached the step.
+func (r *generatedRun) play(await func(batchStep)) {
+	defer r.explainFailure()
+	r.submitPlan()
+	r.awaitGate()
+
+	await(stepExit)
+	if r.plan.stop == noStop || r.plan.timing == afterExit {
+		r.openGate(fmt.Sprint("gate-", r.attempt))
+		r.awaitOwnExit()
+	}
+
+	await(stepStop)
+	if r.plan.timing == aroundExit {
+		r.openGate(fmt.Sprint("gate-", r.attempt))
+	}
+	r.orderStop()
+
+	await(stepEnd)
+	r.awaitProcesses()
+
+	await(stepVerify)
+	if r.plan.stop == stopPause {
+		r.releaseAfterPause()
+	}
+	if r.plan.stop != stopCancel && r.plan.stop != stopMaxRun {
+		r.openGate("gate")
+	}
+	_, _ = r.tryRun("gangd", "wait", "-timeout", patience.String(), r.id) // cheaper than polling; the status decides
+	g := r.awaitStatus("the gang ends", hasEnded)
+
+	j := r.journal()
+	r.checkRunsOnce(j)
+	r.checkEnding(j, g)
+	r.checkFiles(j, g)
+}
+
+func (r *generatedRun) submitPlan() {
+	plan, err := json.Marshal(r.plan)
+	must(r.t, err)
+	name, job := r.plan.jobFile(r.batch.program, r.dir)
+	files := map[string]string{
+		name:        job,
+		"plan.json": string(plan),
+		"journal":   "",
+		// The program may overwrite this file, and write into this directory.
+		"project/metrics.csv": "from the project\n",
+		"project/runs/README": "from the project\n",
+	}
+	must(r.t, os.MkdirAll(filepath.Join(r.dir, "project/runs"), 0o755))
+	for name, text := range files {
+		must(r.t, os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o644))
+	}
+	// The program runs as its tenant's user.
+	must(r.t, os.Chmod(filepath.Join(r.dir, "journal"), 0o666))
+
+	for line := range strings.SplitSeq(r.run("gangd", "submit", "-detach", filepath.Join(r.dir, name)), "\n") {
+		if _, err := gang.ParseID(line); err == nil { // other lines are notes
+			r.id = line
+		}
+	}
+}
+
+func (r *generatedRun) journal() runJournal { return readJournal(r.t, filepath.Join(r.dir, "journal")) }
+
+func (r *generatedRun) openGate(name string) {
+	must(r.t, os.WriteFile(filepath.Join(r.dir, name), nil, 0o644))
+}
+
+// awaitGate waits until each member has written its first files, and is at the gate or has exited.
+func (r *generatedRun) awaitGate() {
+	r.eventually(generatedPatience, "all members reach the gate", func() string {
+		j := r.journal()
+		r.attempt = j.lastAttempt()
+		arrived := j.ofAttempt(r.attempt).ofKind("waiting", "exit")
+		return missingUnless(len(arrived) == len(r.plan.Members), "the journal has %v", arrived)
+	})
+	r.atGate = time.Now()
+}
+
+// awaitOwnExit waits until the attempt has ended by itself, and the processes that decide this are gone.
+func (r *generatedRun) awaitOwnExit() {
+	r.eventually(generatedPatience, "the program exits", func() string {
+		j := r.journal().ofAttempt(r.attempt)
+		_, exited := j.ownExit(r.attempt, len(r.plan.Members))
+		return missingUnless(exited && !j.ofKind("exit").anyAlive(), "the journal has %v", j.ofKind("exit"))
+	})
+}
+
+// orderStop stops the gang as its owner would. The batch does the preempting.
+func (r *generatedRun) orderStop() {
+	switch r.plan.stop {
+	case stopCancel:
+		r.order("cancel")
+	case stopPause:
+		r.order("pause", "-detach", "-force", "-timeout", "3s")
+	case stopMaxRun:
+		r.lowerMaxRun()
+	}
+}
+
+// lowerMaxRun sets a limit that is about to pass. One from the start could pass before a slow batch
+// has reached its fault. gangd refuses a limit that has passed already, so the margin grows.
+func (r *generatedRun) lowerMaxRun() {
+	var margin time.Duration
+	r.eventually(patience, "gangd update", func() string {
+		margin += time.Second
+		limit := time.Since(r.atGate) + margin
+		_, err := r.tryRun("gangd", "update", "-max-run", limit.Round(time.Second).String(), r.id)
+		return missingUnless(err == nil, "%v", err)
+	})
+}
+
+// order repeats a command until a leader has accepted it, or the gang has ended.
+func (r *generatedRun) order(args ...string) {
+	r.eventually(patience, "gangd "+args[0], func() string {
+		_, err := r.tryRun("gangd", append(args, r.id)...)
+		if err == nil {
+			return ""
+		}
+		g, statusErr := r.tryStatus()
+		return missingUnless(statusErr == nil && hasEnded(g), "%v", err)
+	})
+}
+
+// awaitProcesses keeps the batch's fault in place until the attempt's processes are gone. The
+// fault may be what prevents that, so it lasts no longer than faultHold.
+func (r *generatedRun) awaitProcesses() {
+	starts := r.journal().ofAttempt(r.attempt).ofKind("start")
+	began := time.Now()
+	r.eventually(generatedPatience, "the processes end", func() string {
+		return missingUnless(!starts.anyAlive() || time.Since(began) > faultHold, "some are alive")
+	})
+}
+
+func (r *generatedRun) releaseAfterPause() {
+	g := r.awaitStatus("the gang is paused", func(g client.Gang) bool { return hasEnded(g) || g.Held && g.State == client.Queued })
+	if !hasEnded(g) {
+		r.order("release")
+	}
+}
+
+func hasEnded(g client.Gang) bool { return gang.State(g.State).Terminal() }
+
+func (r *generatedRun) tryStatus() (g client.Gang, err error) {
+	out, err := r.tryRun("gangd", "status", "-json", r.id)
+	if err != nil {
+		return g, err
+	}
+	err = json.Unmarshal([]byte(out), &g)
+	return g, err
+}
+
+func (r *generatedRun) awaitStatus(what string, done func(client.Gang) bool) (g client.Gang) {
+	r.eventually(patience, what, func() string {
+		var err error
+		g, err = r.tryStatus()
+		return missingUnless(err == nil && done(g), "it is %s, error %v", g.State, err)
+	})
+	return g
+}
+
+// explainFailure describes a case that has failed, and frees its GPUs for the next batch.
+func (r *generatedRun) explainFailure() {
+	if !r.t.Failed() {
+		return
+	}
+	r.t.Logf("case: %s; %s", r.plan, r.batch.fault)
+	r.t.Logf("repeat it: %s", r.batch.repeatCommand(r.t.Name()))
+	if r.id == "" {
+		return
+	}
+	r.t.Logf("journal: %q", r.journal().ofKind("start", "exit"))
+	for _, command := range []string{"status", "logs", "cancel"} {
+		out, _ := r.tryRun("gangd", command, r.id) // an error is part of the output
+		r.t.Logf("gangd %s:\n%s", command, out)
+	}
+}
