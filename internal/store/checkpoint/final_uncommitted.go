@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path"
 	"slices"
@@ -15,7 +16,7 @@ import (
 // A member that succeeds stores its part of the final checkpoint without knowing how its peers end. If the
 // attempt does not succeed, that part is never committed. It stays, as files that the member wrote.
 
-// UncommittedFinalParts returns the regular files of such parts.
+// UncommittedFinalParts returns the files of such parts. A link to a file becomes a copy of it.
 func UncommittedFinalParts(ctx context.Context, in *blob.Store, id gang.ID) ([]gang.OutputPart, error) {
 	l, err := list(ctx, in, id)
 	if err != nil {
@@ -65,15 +66,39 @@ func readFinalPart(ctx context.Context, in *blob.Store, p Point, member int) ([]
 		return nil, err
 	}
 	var parts []gang.OutputPart
-	for _, f := range Files(trees) {
-		if f.Mode.IsRegular() {
-			parts = append(parts, gang.OutputPart{
-				Attempt: p.Attempt, Member: member, Checkpoint: true,
-				Key: f.key(p), SHA256: f.SHA256, Bytes: f.Bytes, File: f.Path, Executable: f.Mode&0o100 != 0,
-			})
+	for _, tree := range trees {
+		files := make(filesByPath)
+		for _, f := range tree.Files {
+			files[f.Path] = f
+		}
+		for _, entry := range tree.Files {
+			if f, isFile := files.resolve(entry.Path); isFile {
+				parts = append(parts, gang.OutputPart{
+					Attempt: p.Attempt, Member: member, Checkpoint: true,
+					Key: f.key(p), SHA256: f.SHA256, Bytes: f.Bytes, File: entry.Path, Executable: f.Mode&0o100 != 0,
+				})
+			}
 		}
 	}
 	return parts, nil
+}
+
+// maxLinkHops is Linux's limit on the links in one path.
+const maxLinkHops = 40
+
+// filesByPath holds the entries of one tree.
+type filesByPath map[string]File
+
+// resolve follows relative links, and reports whether a name leads to a regular file of the tree.
+func (files filesByPath) resolve(name string) (File, bool) {
+	for range maxLinkHops {
+		f, exists := files[name]
+		if f.Mode.Type() != fs.ModeSymlink || path.IsAbs(f.Target) {
+			return f, exists && f.Mode.IsRegular()
+		}
+		name = path.Join(path.Dir(name), f.Target)
+	}
+	return File{}, false
 }
 
 // NewestFiles returns the files of the newest checkpoint that a gang has committed, if that can be read.
