@@ -40,7 +40,8 @@ func combine(trees []Tree) (dir map[string]File, perRank bool) {
 // addConflicts adds the versions that a merged directory hides as PATH.rank-N.
 func addConflicts(dir map[string]File, files []File) {
 	for _, f := range files {
-		if latest, kept := dir[f.Path]; !kept || !f.Mode.IsRegular() || latest.SHA256 == f.SHA256 {
+		latest, kept := dir[f.Path]
+		if !kept || f.Mode.IsDir() || latest.SHA256 == f.SHA256 && latest.Target == f.Target {
 			continue
 		}
 		name := f.Path

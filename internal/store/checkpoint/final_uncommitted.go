@@ -102,6 +102,7 @@ func (files filesByPath) resolve(name string) (File, bool) {
 }
 
 // NewestFiles returns the files of the newest checkpoint that a gang has committed, if that can be read.
+// It omits the versions that a merged directory hides, because a restore may drop them.
 func NewestFiles(ctx context.Context, in *blob.Store, id gang.ID) ([]File, error) {
 	l, err := list(ctx, in, id)
 	if err != nil || len(l.committed) == 0 {
@@ -114,6 +115,9 @@ func NewestFiles(ctx context.Context, in *blob.Store, id gang.ID) ([]File, error
 	}
 	if errors.Is(err, ErrUnusable) {
 		return nil, nil
+	}
+	if err == nil && IsMerged(trees) {
+		return slices.Collect(maps.Values(Merge(trees, Files(trees)))), nil
 	}
 	return Files(trees), err
 }

@@ -32,8 +32,8 @@ type Dir struct {
 	entries  map[string]*entry
 	// final is true once the program has succeeded.
 	final bool
-	// preferOwn is Member.PreferOwn.
-	preferOwn bool
+	// choseMerged is Member.ChoseMerged.
+	choseMerged bool
 	// removed is the Removed of the next tree.
 	removed checkpoint.Removals
 	// clock is the Seen of the latest scan. It never falls behind that of restored files.

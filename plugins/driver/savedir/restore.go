@@ -104,7 +104,7 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 	}
 	d := &Dir{
 		Rank: rank, files: parent, ranks: m.ranksPerDir(), series: make(map[string]*series),
-		settings: m.Settings, preferOwn: m.PreferOwn, history: p.histories[rank], settled: true,
+		settings: m.Settings, choseMerged: m.ChoseMerged, history: p.histories[rank], settled: true,
 		entries: make(map[string]*entry, len(files)), removed: checkpoint.Removals{}, shared: make(map[process.FileID]sharedFile),
 		latestContents: make(map[checkpoint.Content]bool),
 	}

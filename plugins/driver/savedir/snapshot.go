@@ -64,7 +64,8 @@ func (d *Dir) Seal(step int) checkpoint.Tree {
 		return tree
 	}
 	if tree.Ranks, tree.Histories = d.ranks, d.storedHistories(); tree.Merged {
-		tree.Removed, tree.MaybeShard = maps.Clone(d.removed), d.preferOwn
+		tree.Removed = maps.Clone(d.removed)
+		tree.MaybeShard = !d.choseMerged
 	}
 	paths := d.savedPaths()
 	tree.Superseded = d.omittedFolders(paths)
