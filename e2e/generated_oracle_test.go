@@ -116,7 +116,7 @@ func (r *generatedRun) checkFiles(j runJournal, g client.Gang) {
 	}
 	if r.t.Failed() {
 		for i, d := range downloads {
-			r.t.Logf("download %v: error %v, entries %q", options[i], d.err, d.names())
+			r.t.Logf("download %v has %q, and printed:\n%s", options[i], d.names(), d.printed)
 		}
 	}
 }
@@ -172,6 +172,8 @@ func (r *generatedRun) checkNewest(j runJournal, d download) {
 type download struct {
 	// entries maps each path to the SHA-256 of its content. That is empty for a directory.
 	entries map[string]string
+	// printed has the command's warnings.
+	printed string
 	err     error
 }
 
@@ -182,7 +184,7 @@ func (r *generatedRun) download(options []string) download {
 	dir := filepath.Join(parent, "files")
 
 	d := download{entries: make(map[string]string)}
-	_, d.err = r.tryRun("gangd", slices.Concat([]string{"download"}, options, []string{r.id, dir})...)
+	d.printed, d.err = r.tryRun("gangd", slices.Concat([]string{"download"}, options, []string{r.id, dir})...)
 	root, err := os.OpenRoot(dir) // links that leave the download do not count
 	if err != nil {
 		return d
