@@ -113,15 +113,26 @@ func (dirs laneDirs) follow(link place) (at place, left, found bool) {
 		if err != nil {
 			break
 		}
-		if !filepath.IsAbs(target) {
-			target = filepath.Join(at.dir.Paths[0], filepath.Dir(first), target)
-		}
-		if at, found = dirs.locate(filepath.Join(target, rest), link.dir); !found {
+		parent := place{at.dir, filepath.Dir(first)}
+		if at, found = dirs.locateFrom(parent, filepath.Join(target, rest), link.dir); !found {
 			break
 		}
 		left = left || at.dir != link.dir
 	}
 	return place{}, false, false
+}
+
+// locateFrom finds the target of a link in parent. A relative target may start from any path at which the program saw that.
+func (dirs laneDirs) locateFrom(parent place, target string, own *openDir) (place, bool) {
+	if filepath.IsAbs(target) {
+		return dirs.locate(target, own)
+	}
+	for _, top := range parent.dir.Paths {
+		if at, found := dirs.locate(filepath.Join(top, parent.name, target), own); found {
+			return at, true
+		}
+	}
+	return place{}, false
 }
 
 // firstLink splits a name at its first element that is a link.
