@@ -142,7 +142,7 @@ func (r *generatedRun) lowerMaxRun() {
 	})
 }
 
-// order repeats a command until a leader has accepted it, or the gang has ended.
+// order repeats a command until a leader has accepted it, or nothing is left to stop.
 func (r *generatedRun) order(args ...string) {
 	r.eventually(patience, "gangd "+args[0], func() string {
 		_, err := r.tryRun("gangd", append(args, r.id)...)
@@ -150,7 +150,7 @@ func (r *generatedRun) order(args ...string) {
 			return ""
 		}
 		g, statusErr := r.tryStatus()
-		return missingUnless(statusErr == nil && hasEnded(g), "%v", err)
+		return missingUnless(statusErr == nil && (hasEnded(g) || g.State == client.Finishing), "%v", err)
 	})
 }
 
