@@ -82,7 +82,7 @@ func (r *runner) cancelOnInterrupt(ctx context.Context, c *client.Client, g clie
 // cancel repeats its request until the agent has answered it, or ctx ends.
 func (r *runner) cancel(ctx context.Context, c *client.Client, g client.Gang) error {
 	for {
-		err := r.requestCancel(ctx, c, g)
+		err := requestCancel(ctx, c, g)
 		if err == nil || !isOutage(err) || retry.Sleep(ctx, cancelRetryInterval) != nil {
 			return err
 		}
@@ -128,14 +128,10 @@ func (r *runner) suggestAfterCancel(ctx context.Context, c *client.Client, g cli
 	}
 }
 
-// requestCancel keeps the checkpoint of a gang that has one, because Ctrl-C is easy to press after days of training.
-func (r *runner) requestCancel(ctx context.Context, c *client.Client, g client.Gang) (err error) {
-	switch {
-	case g.Array != nil:
+func requestCancel(ctx context.Context, c *client.Client, g client.Gang) (err error) {
+	if g.Array != nil {
 		_, err = c.CancelArray(ctx, g.Array.ID)
-	case r.options.Checkpoint:
-		_, err = c.SaveAndCancel(ctx, g.ID, client.StopRequest{Force: true, TimeoutMillis: 1})
-	default:
+	} else {
 		_, err = c.Cancel(ctx, g.ID)
 	}
 	return err

@@ -160,7 +160,7 @@ func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) ga
 		}
 		if m.Deadline > gang.Millis(time.Now()) {
 			out.UploadingUntil = max(out.UploadingUntil, m.Deadline)
-		} else if m.Deadline != 0 {
+		} else if m.Deadline != 0 && !redone(g, ref.Attempt) {
 			m.Warning = "files are missing, because its node has not finished uploading them; it may be down, busy or cut off from the blob store"
 			m.Incomplete = true
 		}
@@ -170,6 +170,12 @@ func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) ga
 		}
 	}
 	return out
+}
+
+// redone reports whether a gang has succeeded after starting over, so that its output needs nothing from an earlier attempt.
+func redone(g *gang.Record, attempt int) bool {
+	startedOver := func(a gang.Attempt) bool { return a.N >= attempt && a.N < g.Attempt && a.SavedStep == 0 }
+	return g.State == gang.Succeeded && slices.ContainsFunc(g.Attempts, startedOver)
 }
 
 // place says where a part goes in an output whose newest attempt is given.

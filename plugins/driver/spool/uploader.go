@@ -32,8 +32,8 @@ const (
 	// deferredSuffix marks an entry whose upload has failed.
 	deferredSuffix   = ".deferred"
 	deferredInterval = time.Minute
-	// maxReported bounds the list of uploads in a node's report.
-	maxReported = 2000
+	// maxReported and maxProblems keep the list of uploads within the size of a node's report.
+	maxReported, maxProblems = 8000, 200
 )
 
 // Uploader uploads a node's spooled runs and logs, and deletes them afterwards. It never gives one up.
@@ -133,9 +133,15 @@ func (u *Uploader) Uploads() []*linkpb.PendingUpload {
 	defer u.mu.Unlock()
 	var uploads []*linkpb.PendingUpload
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(u.entries))) {
-		if e := u.entries[name]; e.run.Gang != "" && len(uploads) < maxReported {
-			uploads = append(uploads, &linkpb.PendingUpload{Gang: string(e.run.Gang), Attempt: uint32(e.run.Attempt), Failing: e.failed, Problem: e.problem})
+		e := u.entries[name]
+		if e.run.Gang == "" || len(uploads) == maxReported {
+			continue
 		}
+		upload := &linkpb.PendingUpload{Gang: string(e.run.Gang), Attempt: uint32(e.run.Attempt), Failing: e.failed}
+		if len(uploads) < maxProblems {
+			upload.Problem = e.problem
+		}
+		uploads = append(uploads, upload)
 	}
 	return uploads
 }
