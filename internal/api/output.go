@@ -7,6 +7,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
@@ -55,6 +56,9 @@ func (s *Server) listOutput(list outputLister) func(http.ResponseWriter, *http.R
 		}
 		if err != nil {
 			return blobProblem(g.ID, "output", gang.ResultPrefix(g.ID), err)
+		}
+		if g.AwaitsUpload && g.State != gang.Succeeded { // the store cannot know of an upload that an outage has delayed
+			l.UploadingUntil = max(l.UploadingUntil, gang.Millis(time.Now().Add(time.Minute)))
 		}
 		rest.WriteJSON(w, http.StatusOK, client.OutputListing{
 			Attempt: l.Attempt, Attempts: l.Attempts, Warnings: l.Warnings, Incomplete: l.Incomplete, UploadingUntil: l.UploadingUntil,

@@ -113,7 +113,7 @@ func (c *Core) connect() {
 		Step: c.step, Engine: c.engine, Gangs: &c.gangs.Index, Queue: c.queue, Lanes: &c.lanes.Index, Checkpoints: c.checkpoints,
 		Templates: c.templates, Nodes: c.nodes, Ledger: c.ledger, Probes: c.probes, Telemetry: samples, Liveness: c.liveness,
 		Demand: c.demand, Caches: c.caches, Health: c.health, Disks: c.disks, Checks: c.checks, Strays: c.strays, Budgets: c.budgets, Stats: c.stats,
-		Pools: c.pools, Forecasts: c.forecasts, Rules: &c.cfg.Rules, Policy: &c.cfg.Policy,
+		Uploads: c.results, Pools: c.pools, Forecasts: c.forecasts, Rules: &c.cfg.Rules, Policy: &c.cfg.Policy,
 	})
 }
 

@@ -65,6 +65,8 @@ type Status struct {
 	Reason string `json:"reason,omitempty"`
 	// Wait is the structured form of Code and Reason. Set all three with SetWait.
 	Wait *WaitReason `json:"wait,omitempty"`
+	// AwaitsUpload is true while a node reports that it is uploading files of the gang. It is never stored.
+	AwaitsUpload bool `json:"-"`
 	// Position is its place in the queue, from 1; 0 when it does not wait.
 	Position int            `json:"position,omitempty"`
 	Progress *Progress      `json:"progress,omitempty"`

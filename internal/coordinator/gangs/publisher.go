@@ -101,6 +101,12 @@ func (p *Publisher) SetUploads(firstGPU, nodeName string, uploads []msg.PendingU
 	}
 }
 
+// Uploading reports whether a node has an upload of a gang's files that has not failed.
+func (p *Publisher) Uploading(id gang.ID) bool {
+	_, uploading := p.uploads.awaited(msg.Run{Gang: id}, p.step.Now())
+	return uploading
+}
+
 func (g *Gang) manifest(now time.Time) msg.Publish {
 	r := &g.rec
 	return msg.Publish{Run: g.Run(), Manifest: msg.Manifest{

@@ -24,6 +24,7 @@ type Sources struct {
 	Forecasts *Forecasts
 	Rules     *scheduler.Config
 	Policy    *policy.Rules
+	Uploads   interface{ Uploading(gang.ID) bool }
 	Step      interface {
 		Now() time.Time
 		Deciding() bool

@@ -20,6 +20,7 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, reasons *scheduler.Expla
 	s := gang.Status{Record: g.Record()}
 	if full {
 		s.Spec = g.Spec().WithoutSecrets()
+		s.AwaitsUpload = v.src.Uploads.Uploading(g.ID())
 	} else {
 		s.Attempts = nil
 	}
