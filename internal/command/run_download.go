@@ -10,7 +10,6 @@ import (
 	"strconv"
 
 	"github.com/gangd/gangd/gangd/client"
-	"github.com/gangd/gangd/internal/gang"
 )
 
 // download implements -o. Each element of an array gets a directory that is named after its index.
@@ -60,13 +59,5 @@ func (r *runner) downloadResults(ctx context.Context, c *client.Client, g client
 	if failed || !g.HasFinalCheckpoint(r.status.now()) {
 		return !noOutput, outputErr
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return false, err
-	}
-	path := filepath.Join(dir, gang.CheckpointFolder)
-	if _, err := os.Lstat(path); err == nil { // the output has that name too
-		path += ".final"
-	}
-	_, err := r.status.downloadCheckpoint(ctx, c, g, path)
-	return true, cmp.Or(err, outputErr)
+	return true, cmp.Or(r.status.addFinalCheckpoint(ctx, c, g, dir), outputErr)
 }

@@ -133,7 +133,7 @@ func (c *Core) programFailed(l *lanes.Lane, run msg.Run, why string, exitCode in
 	if g == nil {
 		return
 	}
-	c.gangs.ProgramExited(g)
+	c.gangs.ProgramExited(g, l.Member())
 	switch {
 	case c.gangs.Active(run) != nil:
 		c.stopper.Fail(g, failure.RunnerFailed, why, l)
@@ -148,14 +148,28 @@ func (c *Core) programFailed(l *lanes.Lane, run msg.Run, why string, exitCode in
 }
 
 // stoppedAfterItsFailure reports whether a failure that arrives now must have preceded gangd's stop. A keeper
-// reports none that follows its own order to stop, but a member can fail because its peers were stopped.
+// reports none that follows its own order to stop, but a member can fail because a peer was stopped.
 func stoppedAfterItsFailure(g *gangs.Gang) bool {
 	a := g.EndedAttempt()
-	if g.State() != gang.Preempting || len(g.Lanes()) != 1 || a == nil {
+	if g.State() != gang.Preempting || !g.AllProgramsExited() || a == nil {
 		return false
 	}
 	hostIsEnding := a.Cause == string(causeShutdown) || a.Cause == string(scheduler.Spot)
 	return a.Cause != "" && !hostIsEnding
+}
+
+// awaitsDriver reports whether a finishing gang has a node whose keepers are connected while its driver
+// plugin is not, as during an upgrade of Nomad. The node has the files, and uploads them when that returns.
+func (c *Core) awaitsDriver(g *gangs.Gang) bool {
+	return slices.ContainsFunc(g.Members(), func(m gang.Member) bool {
+		uuids := c.engine.UUIDs(m)
+		return !c.nodes.DriverReachable(uuids) && slices.ContainsFunc(c.lanes.Holding(uuids), (*lanes.Lane).Connected)
+	})
+}
+
+// uploadIsLost reports whether files that the store lacks are gone with their node.
+func (c *Core) uploadIsLost(g *gangs.Gang) bool {
+	return c.results.UploadLost(g, c.lanes.LostAfter(g)) && !c.liveness.InOutage() && !c.awaitsDriver(g)
 }
 
 // uploadLost runs a finished gang again, because the only copy of its files is gone.

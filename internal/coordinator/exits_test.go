@@ -25,7 +25,7 @@ var outages = map[string]func(*world, []*simKeeper){
 }
 
 func TestExit_IsFinalAlthoughAPreemptionFollows(t *testing.T) {
-	for _, c := range []struct{ members, code int }{{1, 0}, {2, 0}, {1, 7}} {
+	for _, c := range []struct{ members, code int }{{1, 0}, {2, 0}, {1, 7}, {2, 7}} {
 		preempted := func(t *testing.T) (*world, gang.ID, []*simKeeper) {
 			w, id, keepers := programWorld(t, 2, c.members)
 			for _, k := range keepers {
@@ -65,6 +65,19 @@ func TestExit_OfOnlySomeMembersDoesNotSurviveAPreemption(t *testing.T) {
 	if r := w.core.gangs.Get(id).Record(); r.Exited != nil || len(r.PartialAttempts()) != 1 {
 		t.Errorf("the record is %+v", r)
 	}
+}
+
+func TestExit_OfMemberZeroSurvivesAPreemptionIfItEndsTheGang(t *testing.T) {
+	w := endlessWorld(t, 2)
+	w.mute = true
+	spec := simSpec(16, 8)
+	spec.Tier = "background"
+	spec.EndWithMemberZero = true
+	id, keepers := w.running(2, spec)
+	keepers[0].hung = true // it postpones the stop
+	w.stopForOther(id, scheduler.Hard)
+	w.exitAndReport(keepers[0], 0)
+	w.wantOwnExit(id, keepers[:1], 0)
 }
 
 // Member 1 exits first. Its peer fails as a consequence, or succeeds too.

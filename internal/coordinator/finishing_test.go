@@ -101,6 +101,12 @@ func TestFinishing_OutlastsOtherFaults(t *testing.T) {
 			w.live(90 * time.Second)
 			w.rejoin(k.node)
 		},
+		"an upgrade of Nomad that the keeper outlives": func(w *world, k *simKeeper) {
+			k.node.silent = true
+			w.tell(msg.DriverDown{UUIDs: k.node.uuids})
+			w.live(4 * time.Minute)
+			w.rejoin(k.node)
+		},
 		"the loss of a node that has uploaded": func(w *world, k *simKeeper) {
 			w.upload(k, k.run)
 			w.disconnect(k)
@@ -121,6 +127,20 @@ func TestFinishing_OutlastsOtherFaults(t *testing.T) {
 			fault(w, keepers[0])
 			w.wantOwnExit(id, keepers, 0)
 		})
+	}
+}
+
+func TestStatus_ShowsTheUploadOfAFailedGang(t *testing.T) {
+	w, id, keepers := programWorld(t, 1, 1)
+	w.exitAndReport(keepers[0], 7)
+	w.live(5 * time.Minute)
+	if s := w.core.View().Gang(id); s.State != gang.Failed || !s.AwaitsUpload {
+		t.Errorf("the gang is %s, and awaits its upload: %v", s.State, s.AwaitsUpload)
+	}
+	w.upload(keepers[0], keepers[0].run)
+	w.flush()
+	if w.core.View().Gang(id).AwaitsUpload {
+		t.Error("it awaits a finished upload")
 	}
 }
 

@@ -218,8 +218,7 @@ func (c *Core) published(in msg.Published) {
 	case errors.Is(in.Err, msg.ErrPublished) || c.results.Overdue(g, in.Err, c.cfg.BlobOutageTimeout):
 		c.results.Abandon(g)
 		c.stopper.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("failed to publish result: %v", in.Err), nil)
-	case errors.Is(in.Err, msg.ErrUploadDamaged),
-		errors.Is(in.Err, msg.ErrNotUploaded) && c.results.UploadLost(g, c.lanes.LostAfter(g)) && !c.liveness.InOutage():
+	case errors.Is(in.Err, msg.ErrUploadDamaged), errors.Is(in.Err, msg.ErrNotUploaded) && c.uploadIsLost(g):
 		c.stopper.uploadLost(g, in.Err)
 	default:
 		if errors.Is(in.Err, msg.ErrResultMissing) && !g.Publication().Missing {

@@ -37,7 +37,7 @@ type attempt struct {
 
 	cause         causeState
 	failure       failure.Kind // empty unless the attempt has failed
-	programExited bool         // its ordinary program has failed by itself
+	failedMembers []int        // those whose ordinary program has failed by itself
 	badModel      bool         // a switch failed because of the model, not the lane
 	refusedNodes  []string     // it is placed on these only if no other node can run it
 	blamed        []string     // the nodes on which it failed

@@ -29,7 +29,7 @@ const presumedProgress = time.Hour
 func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, of *lanes.Lane, startupStep int) (next, target gang.State) {
 	verdict := kind.Verdict()
 	g.failure = kind
-	ownFault := kind == failure.RunnerFailed && g.programExited
+	ownFault := kind == failure.RunnerFailed && len(g.failedMembers) > 0
 	if verdict.AvoidNode && of != nil && !ownFault {
 		q.gangs.Avoid(g, of.Node())
 	}
@@ -54,7 +54,16 @@ func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, of *lanes.Lane, sta
 }
 
 // ProgramExited precedes the failure of an attempt by the exit of its ordinary program, for which no node is avoided.
-func (t *Table) ProgramExited(g *Gang) { g.programExited = true }
+func (t *Table) ProgramExited(g *Gang, member int) {
+	if !slices.Contains(g.failedMembers, member) {
+		g.failedMembers = append(g.failedMembers, member)
+	}
+}
+
+// AllProgramsExited reports whether every member's program has succeeded or failed by itself.
+func (g *Gang) AllProgramsExited() bool {
+	return len(g.failedMembers)+len(g.rec.Exited) >= len(g.lanes)
+}
 
 // FailInstead turns the preemption of a gang into the failure of its program, which had come first.
 func (q *Queue) FailInstead(g *Gang, why string, of *lanes.Lane, startupStep int) {

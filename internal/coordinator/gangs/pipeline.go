@@ -182,6 +182,9 @@ func (x *Index) CheckInputs(g *Gang) error {
 			if object == nil && !earlierFiles {
 				return fmt.Errorf("input %s: dependency %s succeeded but left no %s", d.Input, source.rec.ID, kind)
 			}
+			if !d.Thumbnail && slices.ContainsFunc(source.rec.Outputs, func(o gang.Output) bool { return o.Incomplete }) {
+				return fmt.Errorf("input %s: the output of %s is incomplete; see gangd status %[2]s", d.Input, source.rec.ID)
+			}
 			if parts += n; parts > gang.MaxInputParts {
 				return fmt.Errorf("the inputs consist of more than %d outputs; combine them in stages", gang.MaxInputParts)
 			}

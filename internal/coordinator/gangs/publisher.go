@@ -109,9 +109,11 @@ func (p *Publisher) Uploading(id gang.ID) bool {
 
 func (g *Gang) manifest(now time.Time) msg.Publish {
 	r := &g.rec
+	// Outputs lacks the files of earlier attempts, and of workers that were stopped after member 0 had succeeded.
+	more := len(r.Exited) > 0 && (r.Attempt > 1 || len(r.Partial) > 0)
 	return msg.Publish{Run: g.Run(), Manifest: msg.Manifest{
 		Gang: r.ID, Attempt: r.Attempt, Fence: r.Fence, Artifact: r.Artifact, Thumbnail: r.Thumbnail, Outputs: r.Outputs,
-		MoreOutput: r.MoreOutput || len(r.Exited) > 0 && r.Attempt > 1, Uploading: r.Uploading,
+		MoreOutput: r.MoreOutput || more, Uploading: r.Uploading,
 		Final: g.proposedFinal(gang.Millis(now)), FinalMembers: r.FinalMembers,
 	}}
 }

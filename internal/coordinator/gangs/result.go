@@ -48,10 +48,12 @@ func (g *Gang) Restarting() bool {
 	return g.rec.State == gang.Preempting || g.rec.State == gang.Recovering
 }
 
-// SucceededDespiteStop reports whether the programs of all members had succeeded before a stop reached them.
+// SucceededDespiteStop reports whether the programs that decide the gang's outcome had succeeded before a stop reached them.
 func (g *Gang) SucceededDespiteStop() bool {
 	a := g.rec.EndedAttempt()
-	return g.Restarting() && len(g.rec.Exited) > 0 && len(g.rec.Exited) == len(g.rec.Members) && (a == nil || a.WrongFrom == 0)
+	all := len(g.rec.Exited) > 0 && len(g.rec.Exited) == len(g.rec.Members)
+	ended := all || g.spec.EndWithMemberZero && slices.Contains(g.rec.Exited, 0)
+	return g.Restarting() && ended && (a == nil || a.WrongFrom == 0)
 }
 
 // maxOutputWarning bounds the warnings of a record, in bytes. The newest come first.

@@ -53,6 +53,9 @@ type Manifest struct {
 
 // Read returns the manifest of a finished upload. The error wraps blob.ErrNotFound until then.
 func Read(ctx context.Context, from *blob.Store, r Ref) (Manifest, error) {
+	if err := from.Revalidate(ctx, r.key()); err != nil {
+		return Manifest{}, err
+	}
 	return readManifest(ctx, from, r.key())
 }
 

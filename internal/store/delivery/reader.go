@@ -19,6 +19,9 @@ import (
 
 const parallelReads = 16
 
+// nodeLost is the gang.Attempt.Failure of an attempt whose first listed member may not have handed over its files.
+const nodeLost = "node_lost"
+
 // Reader finds the files of gangs.
 type Reader struct{ Store *blob.Store }
 
@@ -70,6 +73,11 @@ func (r Reader) find(ctx context.Context, g *gang.Record) (deliveries, error) {
 			m = Manifest{Deadline: p.Ended + progressTimeout.Milliseconds()}
 		}
 		addUnlessListed(p.Attempt, p.Member, m)
+	}
+	for _, a := range g.Attempts {
+		if a.Failure == nodeLost && a.Started != 0 && len(a.Members) > 0 && g.MoreOutput && !redone(g, a.N) {
+			addUnlessListed(a.N, a.Members[0].Member, Manifest{Warning: "its node was lost, with any files that it wrote outside checkpoints"})
+		}
 	}
 	if g.SucceededIn(1) {
 		return all, nil

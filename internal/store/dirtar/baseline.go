@@ -30,6 +30,8 @@ type stamp struct {
 	User *int `json:"o,omitempty"`
 	// Home marks a home directory, in which tools keep their settings, credentials and caches under hidden names.
 	Home bool `json:"h,omitempty"`
+	// OnlyNew marks a directory whose earlier files are not the program's, so that changes to them are omitted too.
+	OnlyNew bool `json:"n,omitempty"`
 	// KeepsCaches marks a directory that is only for results, so that nothing in it is omitted as a cache.
 	KeepsCaches bool `json:"k,omitempty"`
 	// Overlay marks a directory in the upper layer of an overlay file system.
@@ -134,6 +136,14 @@ func (b Baseline) MarkOverlay() {
 	b["."] = top
 }
 
+// MarkOnlyNew is for a directory that serves more than results. It omits changes to the files that Record
+// finds, and does not report the sockets and outward links that a program leaves there.
+func (b Baseline) MarkOnlyNew() {
+	top := b["."]
+	top.OnlyNew = true
+	b["."] = top
+}
+
 // KeepCaches turns off the rule of isCache.
 func (b Baseline) KeepCaches() {
 	top := b["."]
@@ -179,7 +189,7 @@ func (b Baseline) Omits(dir *os.Root, name string) bool {
 	case b.Withholds(info), b["."].Overlay && isOverlayRecord(dir, name, info):
 		return true
 	case existed:
-		return !info.IsDir() && before == stampOf(info)
+		return !info.IsDir() && (b["."].OnlyNew || before == stampOf(info))
 	}
 	return b.isCache(dir, name, info.IsDir())
 }

@@ -25,6 +25,10 @@ var (
 	errLinkOmitted = errors.New("a link to something that is not part of the output")
 )
 
+func hasNoContent(reason error) bool {
+	return reason == errSpecial || reason == errLinkOutside || reason == errLinkOmitted
+}
+
 // Source is a directory to archive.
 type Source struct {
 	Root *os.Root
@@ -92,7 +96,9 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 				l.Skip(e.Name, context.Cause(ctx))
 			} else if s.Baseline.Omits(s.Root, e.path) || s.Omit != nil && s.Omit(e.path, child) {
 				dir.hasOmitted = true
-			} else if err := e.inspect(s.Paths); err != nil {
+			} else if err := e.inspect(s.Paths); hasNoContent(err) && s.Baseline["."].OnlyNew {
+				dir.hasOmitted = true
+			} else if err != nil {
 				l.Skip(e.Name, err)
 			} else if len(l.Entries)+len(links.targets) == MaxEntries {
 				l.Skip(e.Name, fmt.Errorf("more than %d entries", MaxEntries))
@@ -153,7 +159,7 @@ func (l *Listing) Skip(name string, reason error) {
 	if e, ok := reason.(*fs.PathError); ok {
 		reason = e.Err // without the node's path
 	}
-	if reason != errSpecial && reason != errLinkOutside && reason != errLinkOmitted {
+	if !hasNoContent(reason) {
 		l.incomplete = true
 	}
 	if l.skipped++; l.skipped <= maxNamed {

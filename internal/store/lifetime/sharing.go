@@ -52,10 +52,16 @@ func (s *Service) collectUpload(ctx context.Context, key string, references func
 	}
 	upgraded := s.upgraded.Load()
 	used, err := s.hasObjects(ctx, usesFolder(key))
-	if err != nil || used {
+	if err != nil {
 		return err
 	}
+	if used {
+		return s.uploads.Spare(ctx, key)
+	}
 	if refs.Uploads[key] || !upgraded {
+		if err := s.uploads.Spare(ctx, key); err != nil {
+			return err
+		}
 		return schedule(ctx, s.store, s.now().Add(inUseAgain).Truncate(inUseAgain), task{Upload: key})
 	}
 	deleted, err := s.uploads.Collect(ctx, s.now(), key)

@@ -46,6 +46,11 @@ func (s Store) Collect(ctx context.Context, now time.Time, key string) (deleted 
 	return !held, s.Blobs.Remove(ctx, key+collectingSuffix)
 }
 
+// Spare replaces the repetition of a Collect that may have failed, if a gang uses the file now.
+func (s Store) Spare(ctx context.Context, key string) error {
+	return s.Blobs.Remove(ctx, key+collectingSuffix)
+}
+
 func (s Store) held(ctx context.Context, now time.Time, key string) (bool, error) {
 	name, current := strings.CutPrefix(key, contentRoot)
 	if !current { // the file is in its day's folder

@@ -17,7 +17,7 @@ func (k *keeper) handOverSuccess(run *linkpb.Run) (spool.Kept, error) {
 	defer k.handingOver.Unlock()
 	outcome := spool.Outcome{Succeeded: true, DiscardCheckpoint: !run.GetKeepFinalCheckpoint()}
 	if err := k.checkpoints.ReturnHome(); err != nil {
-		return spool.Kept{}, err
+		k.log.Warn("failed to move the checkpoint directories back into the lane", "error", err)
 	}
 	if err := spool.ResolveLinks(k.cfg.AllocDir); err != nil {
 		k.log.Warn("failed to follow the links in the output", "error", err)

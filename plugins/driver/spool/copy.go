@@ -9,16 +9,6 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
-// copyInto copies a regular file to the same name below dir.
-func copyInto(dir string, from *os.Root, name string) error {
-	to, err := os.OpenRoot(dir)
-	if err != nil {
-		return err
-	}
-	defer to.Close()
-	return copyFile(from, name, to, name)
-}
-
 // copyFile copies a regular file with its owner and permissions. A failure leaves no file.
 func copyFile(from *os.Root, name string, to *os.Root, newName string) error {
 	listed, err := from.Lstat(name)

@@ -67,7 +67,7 @@ func deliver(ctx context.Context, dir string, r run, store *blob.Store) error {
 		isSaved = isAmong(saved)
 	}
 
-	u := delivery.Upload{Ref: ref, Unflushed: unflushed}
+	u := delivery.Upload{Ref: ref, Unflushed: unflushed, Missing: outcome.Unmoved}
 	u.Files = taskdir.ListOutput(ctx, output, nil)
 	defer u.Files.Close()
 	u.Checkpoint = taskdir.ListOutput(ctx, checkpoints, isSaved)

@@ -1,12 +1,15 @@
 package spool
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -31,6 +34,8 @@ type Outcome struct {
 	// in the lane. With neither, their new files are stored like output.
 	Final             *checkpoint.FinalPlan `json:"final,omitempty"`
 	DiscardCheckpoint bool                  `json:"-"`
+	// Unmoved says why some of its files have stayed in the lane, or is empty.
+	Unmoved string `json:"unmoved,omitempty"`
 }
 
 // Kept says what the node has to upload.
@@ -44,6 +49,7 @@ func KeepUnfinished(alloc allocdir.Dir, laneDir lane.Dir, restarts bool) (Kept, 
 }
 
 // Keep moves the files of the registered run, if any, to the spool. It follows ResolveLinks, and needs no free disk space.
+// Files that it cannot move make the delivery incomplete. With an error, the node has none.
 func Keep(alloc allocdir.Dir, laneDir lane.Dir, outcome Outcome) (Kept, error) {
 	current := alloc.CurrentRun()
 	r, err := readRun(current)
@@ -54,7 +60,7 @@ func Keep(alloc allocdir.Dir, laneDir lane.Dir, outcome Outcome) (Kept, error) {
 	}
 
 	_ = os.Remove(filepath.Join(current, reserveName)) // an earlier call may have done so
-	var errs []error
+	outcome.Restarts = !outcome.Succeeded && (outcome.Restarts || r.Retried)
 	moved := false
 	for i, d := range r.Dirs {
 		isCheckpoint := d.Kind == taskdir.OfCheckpoint
@@ -62,7 +68,9 @@ func Keep(alloc allocdir.Dir, laneDir lane.Dir, outcome Outcome) (Kept, error) {
 		switch _, err := os.Lstat(to); {
 		case !d.Delivered() || isCheckpoint && outcome.DiscardCheckpoint:
 		case isCheckpoint && outcome.Final != nil || !unchanged(d):
-			errs = append(errs, move(d, to))
+			if err := move(d, to); err != nil {
+				outcome.noteUnmoved(d, err)
+			}
 			moved = true
 		case err == nil: // its keeper was killed during an earlier call
 			moved = true
@@ -76,11 +84,21 @@ func Keep(alloc allocdir.Dir, laneDir lane.Dir, outcome Outcome) (Kept, error) {
 	outcomePath := filepath.Join(current, outcomeName)
 	if os.WriteFile(outcomePath, gang.Encode(outcome), 0o600) != nil {
 		outcome.Final = nil
-		errs = append(errs, os.RemoveAll(outcomePath))
+		_ = os.Remove(outcomePath) // the uploader ignores one that is cut short
 	}
 	spool, err := open(alloc, laneDir)
-	errs = append(errs, err, alloc.MoveOut(current, entryPath(spool, laneDir)))
-	return Kept{Files: true, FinalPart: outcome.Final != nil}, errors.Join(errs...)
+	if err := errors.Join(err, alloc.MoveOut(current, entryPath(spool, laneDir))); err != nil {
+		return Kept{}, err
+	}
+	return Kept{Files: true, FinalPart: outcome.Final != nil}, nil
+}
+
+func (o *Outcome) noteUnmoved(d taskdir.OutputDir, err error) {
+	first, _, _ := strings.Cut(err.Error(), "\n")
+	o.Unmoved = cmp.Or(o.Unmoved, fmt.Sprintf("files could not be taken from the lane: %.300s", first))
+	if d.Kind == taskdir.OfCheckpoint {
+		o.Final = nil
+	}
 }
 
 // unchanged reports whether a directory is known to have no output.
@@ -118,19 +136,14 @@ func moveAdditions(d taskdir.OutputDir, to string) error {
 		if d.Baseline.Omits(root, name) {
 			return false, nil
 		}
-		existed := d.Baseline.Has(name)
-		if existed && entry.IsDir() {
+		if d.Baseline.Has(name) && entry.IsDir() {
 			return true, nil
 		}
 		if err := makeParents(to, name); err != nil {
 			errs = append(errs, err)
 			return false, nil
 		}
-		// The lane's next run may need a file that this one has changed, and could alter a hard link to it.
-		// Without room for a copy, the result comes first.
-		if !existed || copyInto(to, root, name) != nil {
-			errs = append(errs, moveEntry(d, name, filepath.Join(to, name)))
-		}
+		errs = append(errs, moveEntry(d, name, filepath.Join(to, name)))
 		return false, nil
 	})
 	return errors.Join(append(errs, err)...)

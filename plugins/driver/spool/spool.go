@@ -46,6 +46,8 @@ type run struct {
 	Dirs    []taskdir.OutputDir `json:"dirs"`
 	// BootID is that of the host when the run began.
 	BootID string `json:"boot_id,omitempty"`
+	// Retried is true if the gang continues from its checkpoint after a failure of its program.
+	Retried bool `json:"retried,omitempty"`
 }
 
 func readRun(dir string) (r run, err error) {
@@ -61,7 +63,10 @@ func Register(alloc allocdir.Dir, laneDir lane.Dir, r *linkpb.Run, dirs []taskdi
 	if err := Unregister(alloc); err != nil || alloc == "" {
 		return err
 	}
-	content := gang.Encode(run{gang.ID(r.GetGang()), int(r.GetAttempt()), int(r.GetMember()), r.GetBlobUrl(), dirs, link.BootID()})
+	content := gang.Encode(run{
+		Gang: gang.ID(r.GetGang()), Attempt: int(r.GetAttempt()), Member: int(r.GetMember()), BlobURL: r.GetBlobUrl(),
+		Dirs: dirs, BootID: link.BootID(), Retried: r.GetResumes() && !r.GetCheckpointsArePartialOutput(),
+	})
 	_, err := open(alloc, laneDir)
 	if err := cmp.Or(err, os.MkdirAll(alloc.CurrentRun(), 0o700)); err != nil {
 		return err

@@ -25,7 +25,7 @@ func (t *task) purge(log hclog.Logger) {
 		if config, err := t.dir.Config(); err == nil { // it is missing if no keeper was started
 			recallErr = checkpoints.Purge(config)
 		}
-		_, err := spool.KeepUnfinished(t.allocDir, t.dir, false) // a keeper that was killed has not done so
+		_, err := spool.KeepUnfinished(t.allocDir, t.dir, true) // a keeper that was killed has not done so, and its gang restarts
 		return errors.Join(recallErr, err)
 	}
 	if err := withMounts(t.allocDir, "", nil, keep); err != nil {

@@ -52,9 +52,6 @@ func (d *RunDraft) withholdGivenFiles(dirs []taskdir.OutputDir) {
 			templates = append(templates, info)
 		}
 	}
-	// A template's own program may write as root, through sudo or a container engine.
-	isTenantCode := d.Lane.RunAsTenant || d.Lane.Overrides != nil
-	neverRoot := d.Task.User != nil && isTenantCode && d.Lane.LauncherLen == 0
 	for i := range dirs {
 		dir := &dirs[i]
 		if !dir.Delivered() {
@@ -67,10 +64,17 @@ func (d *RunDraft) withholdGivenFiles(dirs []taskdir.OutputDir) {
 		for _, info := range templates {
 			dir.Baseline.ExcludeFile(info)
 		}
-		if neverRoot && dir.Kind != taskdir.OfLane { // see newBaseline and layerBaseline for those
+		if d.neverRoot() && dir.Kind != taskdir.OfLane { // see newBaseline and layerBaseline for those
 			dir.Baseline.ExcludeRoot(d.Task.User.UID)
 		}
 	}
+}
+
+// neverRoot reports whether no file of root's can be the ranks'. A template's own program may write as
+// root, through sudo or a container engine.
+func (d *RunDraft) neverRoot() bool {
+	isTenantCode := d.Lane.RunAsTenant || d.Lane.Overrides != nil
+	return d.Task.User != nil && isTenantCode && d.Lane.LauncherLen == 0
 }
 
 // record completes the baseline of a directory, if that has one and exists.
@@ -116,6 +120,7 @@ func (d *RunDraft) laneDirs() []taskdir.OutputDir {
 // newBaseline excludes the given names, and the volumes and templates in a directory. Templates may hold secrets.
 func (d *RunDraft) newBaseline(dir taskdir.OutputDir, excluded ...string) dirtar.Baseline {
 	b := dirtar.Baseline{}
+	b.MarkOnlyNew() // Nomad renders the operator's templates again when their secrets change
 	b.Exclude(excluded...)
 	paths := d.Lane.MountTargets()
 	for _, name := range d.Destinations() {
@@ -126,7 +131,7 @@ func (d *RunDraft) newBaseline(dir taskdir.OutputDir, excluded ...string) dirtar
 			b.Exclude(name)
 		}
 	}
-	if d.Task.User != nil {
+	if d.neverRoot() {
 		b.ExcludeRoot(d.Task.User.UID)
 	}
 	return b
@@ -179,6 +184,7 @@ func (d *RunDraft) containerDirs() []taskdir.OutputDir {
 func layerBaseline(dir, other taskdir.OutputDir) dirtar.Baseline {
 	b := dirtar.Baseline{}
 	b.MarkOverlay()
+	b.MarkOnlyNew()
 	if dir.Name == "." {
 		b.Exclude(systemDirs...)
 	}
