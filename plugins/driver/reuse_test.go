@@ -132,7 +132,7 @@ func TestReset_RetiresALaneWhoseMemoryIsHeld(t *testing.T) {
 	c.User, c.Resources.MemoryMiB = "nobody", 256
 	l.start(c)
 	l.await("a request to be admitted", isAdmit)
-	if !l.runScript(1, "head -c 100M /dev/zero >local-file") {
+	if !l.runScript(1, "mkdir .cache; head -c 100M /dev/zero >.cache/file") {
 		t.Fatal("an ordinary file prevents reuse")
 	}
 	if _, err := l.driver.ExecTask(t.Context(), c.ID, []string{"/bin/true"}, patience); err == nil {

@@ -75,7 +75,7 @@ func TestKeep_OnAFullDisk(t *testing.T) {
 	if must(t, err); !kept.FinalPart {
 		t.Error("there was no room for the outcome")
 	}
-	l.want(files{"model": "1", "log": "2", "given": "03"})
+	l.want(files{"model": "1", "log": "2"}) // the given file is the template's
 }
 
 func TestKeep_WithoutRoot(t *testing.T) {

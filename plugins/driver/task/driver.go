@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -39,6 +40,8 @@ type Driver struct {
 	disk    diskpressure.Monitor
 	changed chan struct{} // signals that the hello must be sent again
 	begun   sync.Once     // what SetConfig must not begin, as Nomad calls it to try a configuration
+	// uploads is true once the node's uploader runs.
+	uploads atomic.Bool
 
 	namespace *laneNamespace
 
@@ -89,6 +92,7 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 		go collect(c.StateDir, d.log)
 		uploader := &spool.Uploader{StateDir: c.StateDir, Changed: func() { mailbox.Notify(d.changed) }, Log: d.log}
 		uploader.OutageTimeout, _ = c.uploadOutageTimeout() // decodeNodeConfig has checked it
+		d.uploads.Store(true)
 		go uploader.Serve(context.WithoutCancel(ctx))
 		go d.check.watch(context.WithoutCancel(ctx), c.StateDir)
 		go d.beat(context.WithoutCancel(ctx), c, uploader)

@@ -24,7 +24,7 @@ const lingerPoll = 50 * time.Millisecond
 // outlastUploads keeps the task of a closed lane running while the node has uploads, so that a drain waits
 // for them. On any other node, the leader stops the lane's job at once, which frees its GPUs in Nomad.
 func (d *Driver) outlastUploads(ctx context.Context, t *task) error {
-	for !t.stopRequested.Load() && spool.HasRuns(d.node().StateDir) {
+	for d.uploads.Load() && !t.stopRequested.Load() && spool.HasRuns(d.node().StateDir) {
 		if err := retry.Sleep(ctx, lingerPoll); err != nil {
 			return err
 		}

@@ -6182,11 +6182,12 @@ type Run struct {
 	FlushAfterClose bool `protobuf:"varint,370,opt,name=flush_after_close,json=flushAfterClose,proto3" json:"flush_after_close,omitempty"`
 	// With protocol "none", the member stores its checkpoint directories with its result.
 	KeepFinalCheckpoint bool `protobuf:"varint,381,opt,name=keep_final_checkpoint,json=keepFinalCheckpoint,proto3" json:"keep_final_checkpoint,omitempty"`
-	// Only for release 0.5, whose keepers keep those directories after a failure only if told to.
+	// After a failure, those directories are stored whole, because no later attempt may save them.
 	CheckpointsArePartialOutput bool `protobuf:"varint,382,opt,name=checkpoints_are_partial_output,json=checkpointsArePartialOutput,proto3" json:"checkpoints_are_partial_output,omitempty"`
-	Resumes                     bool `protobuf:"varint,383,opt,name=resumes,proto3" json:"resumes,omitempty"`
-	unknownFields               protoimpl.UnknownFields
-	sizeCache                   protoimpl.SizeCache
+	// The gang has a checkpoint block.
+	Resumes       bool `protobuf:"varint,383,opt,name=resumes,proto3" json:"resumes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
