@@ -41,8 +41,7 @@ func cancelledJobKeepsItsOutput(t *testing.T, c *testCluster) {
 	words := strings.Fields(user.run("gangd", "submit", "-detach", c.write("output.nomad.hcl", outputJob)))
 	id := gang.ID(words[len(words)-1]) // after any notes
 	c.awaitFirstAttemptLog(id, "member 1 has written")
-	c.eventually(patience, "member 0 has succeeded", func() string { return missingUnless(len(c.status(id).Outputs) == 1, "no output") })
-	wantOutput(t, user.run("gangd", "status", string(id)), `skipped "home-0"`)
+	c.eventually(patience, "member 0 has succeeded", func() string { return missingUnless(len(c.status(id).Exited) == 1, "no exit") })
 
 	user.run("gangd", "cancel", string(id))
 	dir := t.TempDir()

@@ -90,20 +90,18 @@ func noResultIsLost(t *testing.T, c *testCluster) {
 
 	dir = t.TempDir()
 	said := user.run("gangd", "submit", "-o", dir, c.write("both.gang.hcl", fmt.Sprintf(resultsGang, "both", "")))
-	wantOutput(t, said, "gangd download -checkpoint")
-	wantFiles(dir, "model.pt")
+	wantOutput(t, said, "with the final checkpoint")
+	wantFiles(dir, "checkpoint", "model.pt")
 
 	job := submit("both.nomad.hcl", fmt.Sprintf(resultsJob, "both"))
 	c.reaches(gang.ID(job), patience, gang.Succeeded)
 	wantFiles(download(job), "model.pt")
 	wantFiles(download("-checkpoint", job), "state")
 
-	// Without files, the task directory is scratch space, as in Nomad.
-	withoutFiles := strings.NewReplacer(`meta { gangd_files = "results.sh" }`, "", "sh $GANGD_FILES_DIR/results.sh %s", "touch scratch").Replace(resultsJob)
-	scratch := submit("scratch.nomad.hcl", withoutFiles)
-	if s := c.reaches(gang.ID(scratch), patience, gang.Succeeded); len(s.Outputs) > 0 {
-		t.Errorf("a job's scratch file became output: %+v", s.Outputs)
-	}
+	withoutFiles := strings.NewReplacer(`meta { gangd_files = "results.sh" }`, "", "sh $GANGD_FILES_DIR/results.sh %s", "touch result").Replace(resultsJob)
+	plain := submit("plain.nomad.hcl", withoutFiles)
+	c.reaches(gang.ID(plain), patience, gang.Succeeded)
+	wantFiles(download(plain), "result")
 
 	cancelled := submit("cancelled.nomad.hcl", fmt.Sprintf(resultsJob, "forever"))
 	c.awaitFirstAttemptLog(gang.ID(cancelled), "written")

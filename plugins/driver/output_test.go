@@ -193,9 +193,9 @@ func TestOutput_OfAWarmLaneBelongsToTheGangThatWroteIt(t *testing.T) {
 		run.Gang = id
 		l.runToEnd(run)
 	}
-	l.wantOutput("a", deliverytest.Files{"a": "a", "home": "a", "history": "a"})
+	l.wantOutput("a", deliverytest.Files{"a": "a", "home": "a"})
 	l.wantOutput("idle", nil)
-	l.wantOutput("b", deliverytest.Files{"b": "b", "home": "b", "history": "ab"})
+	l.wantOutput("b", deliverytest.Files{"b": "b", "home": "b"}) // history is the template's
 }
 
 func TestExit_IsReportedAfterItsLaneIsGone(t *testing.T) {
