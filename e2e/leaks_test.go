@@ -180,6 +180,7 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 		"/gangs/{id}/forward", "/gangs/"+running.ID+"/forward?port=6006",
 		"/gangs/{id}/checkpoint/content", "/gangs/"+running.ID+"/checkpoint/content?key="+saved.Files[0].Key,
 		"/gangs/{id}/checkpoint", "/gangs/"+running.ID+"/checkpoint",
+		"/gangs/{id}/output/content", "/gangs/"+succeeded.ID+"/output/content?key="+succeeded.Artifact.Key,
 		"/gangs/{id}/partial-output/content", "/gangs/"+succeeded.ID+"/partial-output/content?key="+succeeded.Artifact.Key,
 		"/gangs/{id}/events", "/gangs/"+running.ID+"/events",
 		"/gangs/{id}/failure", "/gangs/"+failed.ID+"/failure",
