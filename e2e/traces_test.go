@@ -75,14 +75,14 @@ func (c *testCluster) traces(seen *lanesSeen) traces {
 	var all struct{ Gangs []gang.Status }
 	must(c.t, c.get("/v1/gangs?limit=10000", &all))
 	for _, g := range all.Gangs {
-		if !g.State.Terminal() || g.Saves {
+		if !g.State.Terminal() || g.Saves && g.State == gang.Succeeded {
 			out["gangs that have not ended"]++
 		}
 	}
 	out["specifications of no gang"] = len(c.records("specs/")) - len(c.records("gangs/"))
 	out["objects of checkpoints"] = c.blobs("checkpoints")
 	for _, g := range all.Gangs {
-		if g.Final != nil { // it is kept like output
+		if g.Final != nil || g.State.Terminal() && g.Saves { // they are kept with the run
 			out["objects of checkpoints"] -= c.blobs("checkpoints/" + string(g.ID))
 		}
 	}
