@@ -41,7 +41,9 @@ func cancelledJobKeepsItsOutput(t *testing.T, c *testCluster) {
 	words := strings.Fields(user.run("gangd", "submit", "-detach", c.write("output.nomad.hcl", outputJob)))
 	id := gang.ID(words[len(words)-1]) // after any notes
 	c.awaitFirstAttemptLog(id, "member 1 has written")
-	c.eventually(patience, "member 0 has succeeded", func() string { return missingUnless(len(c.status(id).Exited) == 1, "no exit") })
+	c.eventually(patience, "member 0 has succeeded", func() string {
+		return missingUnless(c.blobs(gang.ResultPrefix(id)+"partial") > 0, "it has uploaded nothing")
+	})
 
 	user.run("gangd", "cancel", string(id))
 	dir := t.TempDir()

@@ -224,6 +224,7 @@ func (wr *writer) do(a msg.Action) {
 		w.broken("%s: %v", wr.agent, a.Err)
 	case msg.Note:
 		w.note("%s notes: %s %v", wr.agent, a.Text, a.Args)
+	case msg.HoldNode: // the simulated Nomad does not wait for allocations in a drain
 	case msg.Changed, msg.Measurement:
 	default:
 		to, order := linkadapter.Order(a, "")
