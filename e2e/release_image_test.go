@@ -61,7 +61,7 @@ func (c *testCluster) storeReleasedImage() (runsOnBoth func()) {
   gpus_per_node = 1
   reuse         = "never"
 }`)
-		reports := c.outputFiles(id)
+		reports := c.outputFiles("gangd", id)
 		first, second := reports["rank-0"], reports["rank-1"]
 		if first != second || !strings.Contains(first, "image template") {
 			c.t.Errorf("the ranks report %q and %q", first, second)

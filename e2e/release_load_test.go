@@ -85,7 +85,7 @@ type releasedLoad struct {
 }
 
 func (c *testCluster) startLoad() (load releasedLoad) {
-	load.trained = c.outputFiles(c.submit(scriptOnEachNode("undisturbed-trainer", "", pacedTrainer)))
+	load.trained = c.outputFiles("release/gangd", c.submit(scriptOnEachNode("undisturbed-trainer", "", pacedTrainer)))
 
 	c.run("nomad", "job", "run", "-detach", c.write("survivor.nomad.hcl", survivorJob))
 	load.survivor = c.onTheWay(c.survivorGang())

@@ -409,16 +409,16 @@ func (c *testCluster) rerunStoredImage(release string) {
 
 // requireOutput waits for a gang to succeed, and compares its output with the release's files.
 func (c *testCluster) requireOutput(id gang.ID, want map[string]string) {
-	if files := c.outputFiles(id); !maps.Equal(files, want) {
+	if files := c.outputFiles("gangd", id); !maps.Equal(files, want) {
 		c.t.Errorf("gang %s made %q, and under the release %q", id, files, want)
 	}
 }
 
 // outputFiles waits for a gang to succeed, and returns the content of its output by path.
-func (c *testCluster) outputFiles(id gang.ID) map[string]string {
+func (c *testCluster) outputFiles(cli string, id gang.ID) map[string]string {
 	c.reaches(id, patience, gang.Succeeded)
 	dir := c.t.TempDir()
-	c.run("gangd", "download", string(id), dir)
+	c.run(cli, "download", string(id), dir)
 	files := make(map[string]string)
 	must(c.t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err == nil && !entry.IsDir() {
