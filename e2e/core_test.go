@@ -32,6 +32,7 @@ func TestCoreLanes(t *testing.T) {
 		part{"are monitored", 1, monitoring(fmt.Sprint("127.0.0.1:", lanesPort+195))},
 		part{"a cancelled jobspec keeps its output", 0, cancelledJobKeepsItsOutput},
 		part{"no result is lost", 0, noResultIsLost},
+		part{"drains wait for uploads", 0, drainsWaitForUploads},
 		part{"a jobspec resumes its shards", 0, shardsResumeTheirOwnState},
 		part{"exec", 0, execInLanes},
 		part{"logs show unfinished lines", 0, unfinishedLinesInLogs},
