@@ -23,9 +23,7 @@ func (d *RunDraft) OutputDirs() ([]taskdir.OutputDir, error) {
 		return dirs, nil
 	}
 	if d.Overrides.Jobspec != nil {
-		data := d.inAlloc("alloc/data", taskdir.OfRun, ".alloc-data")
-		data.Paths = append(data.Paths, d.Task.Join("alloc/data"), d.Task.Local("alloc/data"))
-		dirs = append(dirs, data)
+		dirs = append(dirs, d.allocData())
 	}
 	if d.FilesBaseline != nil {
 		project := d.inTask(taskdir.Files, taskdir.OfRun, ".project")
@@ -42,6 +40,18 @@ func (d *RunDraft) OutputDirs() ([]taskdir.OutputDir, error) {
 	dirs = slices.Concat(dirs, compared, d.linkTargets())
 	d.withholdGivenFiles(dirs)
 	return dirs, nil
+}
+
+// allocData returns a Nomad job's alloc/data. Nomad made that directory, so the lane's next gang needs it.
+func (d *RunDraft) allocData() taskdir.OutputDir {
+	data := d.inAlloc("alloc/data", taskdir.OfLane, ".alloc-data")
+	data.Paths = append(data.Paths, d.Task.Join("alloc/data"), d.Task.Local("alloc/data"))
+	data.Baseline = dirtar.Baseline{}
+	data.Baseline.KeepCaches()
+	if d.neverRoot() {
+		data.Baseline.ExcludeRoot(d.Task.User.UID)
+	}
+	return data
 }
 
 // withholdGivenFiles keeps a job's templates and root's files out of the output, wherever the ranks move or link them.
@@ -64,7 +74,7 @@ func (d *RunDraft) withholdGivenFiles(dirs []taskdir.OutputDir) {
 		for _, info := range templates {
 			dir.Baseline.ExcludeFile(info)
 		}
-		if d.neverRoot() && dir.Kind != taskdir.OfLane { // see newBaseline and layerBaseline for those
+		if d.neverRoot() && dir.Kind != taskdir.OfLane { // each of those has its own rule
 			dir.Baseline.ExcludeRoot(d.Task.User.UID)
 		}
 	}
