@@ -278,7 +278,7 @@ func withSmallChroot(t *testing.T, clientConfigs string) string {
 	var configs map[string]string
 	must(t, json.Unmarshal([]byte(clientConfigs), &configs))
 	entries := "\"/etc/passwd\" = \"/etc/passwd\"\n"
-	for path, source := range programFiles(t, "sh", "cat", "ls", "mkdir", "sleep") {
+	for path, source := range programFiles(t, "sh", "cat", "ls", "mkdir", "rm", "sleep") {
 		source, err := filepath.EvalSymlinks(source)
 		must(t, err)
 		entries += fmt.Sprintf("%q = %q\n", source, path)
