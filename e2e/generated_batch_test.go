@@ -45,7 +45,7 @@ type generatedBatch struct {
 	storeReturned time.Time
 }
 
-// run plays the cases, of which the first has the number first.
+// run plays the cases, and numbers them starting at first.
 func (b *generatedBatch) run(c *testCluster, t *testing.T, first int, plans []runPlan) {
 	for step := range batchSteps {
 		b.arrived[step].Add(len(plans))

@@ -77,7 +77,8 @@ func (p *Publisher) try(g *Gang) {
 }
 
 func (p *Publisher) setCause(g *Gang, cause string) {
-	if cause = step.Elide(cause, step.MaxCause); cause != g.publication.Cause {
+	cause = step.Elide(cause, step.MaxCause)
+	if cause != g.publication.Cause {
 		g.publication.Cause = cause
 		p.step.Notify(g.rec.ID)
 	}

@@ -162,8 +162,8 @@ func (b Baseline) Excludes(name string) bool {
 	return name != "." && (b[nameKey(name)].Excluded || b.Excludes(path.Dir(name)))
 }
 
-// Withholds reports whether ExcludeRoot or ExcludeFile applies to an entry. A directory in which
-// anyone can write may hold the program's files, whoever owns it.
+// Withholds reports whether ExcludeRoot or ExcludeFile applies to an entry. A world-writable
+// directory may hold the program's files, regardless of its owner.
 func (b Baseline) Withholds(info fs.FileInfo) bool {
 	user := b["."].User
 	isPublicDir := info.IsDir() && info.Mode()&0o007 == 0o007
