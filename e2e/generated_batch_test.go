@@ -96,9 +96,16 @@ func (b *generatedBatch) run(c *testCluster, t *testing.T, first int, plans []ru
 
 	// No later attempt may exit while it can still be preempted.
 	if preemptor != "" {
-		c.run("gangd", "wait", preemptor)
+		awaitPreemptor(c, preemptor)
 	}
 	begin()
+}
+
+func awaitPreemptor(c *testCluster, id string) {
+	if _, err := c.tryRun("gangd", "wait", "-timeout", patience.String(), id); err != nil {
+		c.t.Errorf("%v\n%s\n%s", err, c.run("gangd", "explain", id), c.run("gangd", "queue"))
+		c.run("gangd", "cancel", id) // it would disturb later batches
+	}
 }
 
 // runCase takes part in every step, also if the case has failed, or -run has left it out.

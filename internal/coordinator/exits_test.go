@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/checkpoints"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
@@ -65,6 +66,38 @@ func TestExit_OfOnlySomeMembersDoesNotSurviveAPreemption(t *testing.T) {
 	if r := w.core.gangs.Get(id).Record(); r.Exited != nil || len(r.PartialAttempts()) != 1 {
 		t.Errorf("the record is %+v", r)
 	}
+}
+
+func TestExit_OfOneMemberDoesNotShieldTheOthersFromPreemption(t *testing.T) {
+	w := warmWorld(t, 35, 2, 2)
+	w.mute = true
+	w.runSteps = 1_000_000
+	id, keepers := w.running(2, tiered("background", 16, 8))
+	k := keepers[1]
+	w.tell(msg.KeeperResult{Keeper: k.id(), Run: k.run, Exited: true})
+	w.tell(msg.KeeperEnded{Keeper: k.id(), Run: k.run, Outcome: msg.OutcomeSucceeded}) // its lane stays open
+	k.run = msg.Run{}
+	w.flush()
+
+	urgent := w.submit(tiered("interactive", 16, 8))
+	w.await(urgent, gang.Running)
+	w.wantAttempt(id, gang.Queued, 1)
+}
+
+// Member 0 exits with 0 just after a periodic save, which restarts the gang unless member 1 has failed.
+func TestExit_IsFinalAlthoughAPeerAnswersASignal(t *testing.T) {
+	w, id, keepers := programWorld(t, 3, 3)
+	for _, k := range keepers {
+		k.hung = true
+	}
+	w.transition(func() {
+		w.core.stopper.Preempt(w.core.gangs.Get(id), scheduler.Stop{Cause: checkpoints.CauseSignalExit}, scheduler.Hard)
+	})
+	w.exitAndReport(keepers[1], 137)
+	keepers[0].hung = false
+	keepers[2].hung = false
+	w.await(id, gang.Failed)
+	w.wantOwnExit(id, keepers, 137)
 }
 
 func TestExit_OfMemberZeroSurvivesAPreemptionIfItEndsTheGang(t *testing.T) {

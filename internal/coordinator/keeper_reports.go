@@ -189,7 +189,10 @@ func (c *Core) doneEarly(g *gangs.Gang, l *lanes.Lane) {
 	if g.Spec().LoadTogether {
 		return // another gang that took this lane alone would unload the model from all
 	}
-	if g.State() == gang.Running && c.lanes.Reusable(l) && !l.Resets() { // a custom command's other members may run for days
+	if g.Plain() || l.Resets() {
+		return // its other members may run for days, and must remain preemptible
+	}
+	if g.State() == gang.Running && c.lanes.Reusable(l) {
 		c.engine.Ending(g.Run()) // its other GPUs will soon be free too
 		c.stopper.vacated(l)
 	}
