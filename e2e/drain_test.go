@@ -33,6 +33,12 @@ func drainsWaitForUploads(t *testing.T, c *testCluster) {
 			cancel()
 		})
 	})
+	t.Run("the gang ends just before the drain", func(t *testing.T) {
+		c.with(t).drainWithoutStore(t, func(cancel, drain func(), _ string) {
+			cancel()
+			drain()
+		})
+	})
 	t.Run("the gang has ended before the drain", func(t *testing.T) {
 		c := c.with(t)
 		c.drainWithoutStore(t, func(cancel, drain func(), nodeID string) {

@@ -1,27 +1,36 @@
 package coordinator
 
 import (
+	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
 )
 
-// holdAfter spares Nomad a job for a short upload.
-const holdAfter = time.Second
+const (
+	// holdAfter spares Nomad a job for a short upload.
+	holdAfter = time.Second
+	// holdPlacedAfter is how long after a lane has closed that job should be running.
+	holdPlacedAfter = holdAfter + 3*time.Second
+)
 
 // drainGuard makes a drain wait for a node's uploads. Nomad waits only for allocations, and places none
 // on a node that is draining, so a node with uploads must already have one:
 //
 //   - The driver plugin keeps a closed lane's allocation running until the uploads end. The guard
 //     postpones the purge that would stop it, if the node is draining.
-//   - A node that has uploads and no lane gets a job that ends with them.
+//   - A node that has uploads and no open lane gets a job that ends with them. The purge also waits
+//     for that job, unless a gang may need the lane's GPUs.
 type drainGuard struct {
 	step  *step.Step
 	nodes *nodes.Registry
 	lanes *lanes.Index
+	queue *gangs.Queue
 	// uploading has the hosts with uploads, by their first GPU.
 	uploading map[string]*uploadingHost
 }
@@ -49,7 +58,7 @@ func (d *drainGuard) driverUp(in msg.DriverUp) {
 func (d *drainGuard) holdNodes() {
 	for _, key := range step.SortedKeys(d.uploading) {
 		h := d.uploading[key]
-		if h.held || d.step.Now().Sub(h.since) < holdAfter || len(d.lanes.Holding(h.uuids)) > 0 {
+		if h.held || d.step.Now().Sub(h.since) < holdAfter || slices.ContainsFunc(d.lanes.Holding(h.uuids), isOpen) {
 			continue
 		}
 		if node, _, _ := d.nodes.Locate(key); d.nodes.Observe(node).Eligible {
@@ -59,11 +68,17 @@ func (d *drainGuard) holdNodes() {
 	}
 }
 
+func isOpen(l *lanes.Lane) bool { return l.State() != gang.LaneClosed }
+
 // keepsAllocation reports whether a closed lane's allocation must stay for now.
 func (d *drainGuard) keepsAllocation(l *lanes.Lane) bool {
 	if l.DelaysDrain() && !d.step.Deciding() { // its node has yet to report to this leader
 		return true
 	}
 	o := d.nodes.Observe(l.Node())
-	return l.Allocation() != "" && o.Draining && (o.Uploading || o.UploadsFailing)
+	if l.Allocation() == "" || !o.Uploading && !o.UploadsFailing {
+		return false
+	}
+	awaitsHold := d.queue.Empty() && d.step.Now().Sub(l.ClosedAt()) < holdPlacedAfter
+	return o.Draining || awaitsHold
 }

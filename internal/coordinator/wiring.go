@@ -69,7 +69,7 @@ func (c *Core) createOwners() {
 	c.probes = checks.NewProbes(c.step, c.engine, c.nodes, c.health)
 	c.disks = checks.NewDisks(c.step, c.nodes)
 	c.checks = checks.NewRequired(c.step, c.engine, &c.lanes.Index, c.nodes, c.caches, c.templateNodes, cfg.RequiredCheck.Interval, c.gate, c.health)
-	c.drains = &drainGuard{step: c.step, nodes: c.nodes, lanes: &c.lanes.Index, uploading: make(map[string]*uploadingHost)}
+	c.drains = &drainGuard{step: c.step, nodes: c.nodes, lanes: &c.lanes.Index, queue: c.queue, uploading: make(map[string]*uploadingHost)}
 	c.lanes.PostponePurges(c.drains.keepsAllocation)
 	c.pools = autoscale.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index, c.templates, c.nodes, c.caches, c.templateNodes,
 		c.demand.nodeSets, c.strays.Occupies, c.checks.WithholdsAll)

@@ -97,15 +97,19 @@ func (p *Pool) Closed(l *Lane) bool {
 	if l.rec.State == gang.LaneClosed || !p.moveTo(l, gang.LaneClosed) {
 		return false
 	}
-	l.conn, l.freeBy = keeperConn{}, p.step.Now().Add(releaseTimeout)
+	l.conn = keeperConn{}
+	l.closedAt = p.step.Now()
 	p.Purge(l)
 	return true
 }
 
+// ClosedAt is when this leader saw the lane close, or zero.
+func (l *Lane) ClosedAt() time.Time { return l.closedAt }
+
 // Release returns a closed lane's GPUs to the engine, and reports whether it did. It waits until Nomad
 // counts them as free, because the next lane could not be placed before that.
 func (p *Pool) Release(l *Lane) bool {
-	nomadKnows := l.terminal || l.unlisted || l.purge == PurgeDone && l.stage < Allocated || !p.step.Now().Before(l.freeBy)
+	nomadKnows := l.terminal || l.unlisted || l.purge == PurgeDone && l.stage < Allocated || p.step.Now().Sub(l.closedAt) >= releaseTimeout
 	if l.Freed() || !nomadKnows {
 		return false
 	}

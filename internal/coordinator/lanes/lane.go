@@ -43,7 +43,7 @@ type Lane struct {
 	variableDeadline time.Time
 	purge            PurgeState
 	purgeAt          time.Time // when to retry a failed purge
-	freeBy           time.Time // ends the wait for Nomad to count a closed lane's GPUs as free
+	closedAt         time.Time // zero if it closed under another leader
 
 	// Its keeper and GPUs.
 	conn         keeperConn

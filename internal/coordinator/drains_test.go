@@ -1,0 +1,48 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// A drain that starts while a node has no allocation would not wait for its uploads.
+func TestDrainGuard_AllocationStaysUntilAJobHoldsTheNode(t *testing.T) {
+	w, id, keepers := programWorld(t, 1, 1)
+	k := keepers[0]
+	w.failAndLinger(k)
+	w.wantAttempt(id, gang.Failed, 1)
+
+	for w.counts["hold "+k.node.id] == 0 {
+		if w.jobs[k.job] == nil {
+			t.Fatalf("the lane's job was purged before the node was held\n%s", w.tail())
+		}
+		w.live(time.Second)
+	}
+	w.live(holdPlacedAfter)
+	if w.jobs[k.job] != nil {
+		t.Error("the lane's job was not purged")
+	}
+}
+
+func TestDrainGuard_AllocationMakesWayForAGang(t *testing.T) {
+	w, _, keepers := programWorld(t, 1, 1)
+	w.submit(tiered("background", 8, 8))
+	w.failAndLinger(keepers[0])
+	if w.jobs[keepers[0].job] != nil {
+		t.Error("the lane's job was not purged at once")
+	}
+}
+
+// failAndLinger fails a program, whose allocation keeps running because its node has uploads.
+func (w *world) failAndLinger(k *simKeeper) {
+	for _, report := range w.exit(k, 7) {
+		w.tell(report)
+	}
+	delete(w.keepers, k.lane)
+	w.tell(msg.KeeperClosed{Keeper: k.id()})
+	w.hello(k.node)
+	w.flush()
+}
