@@ -58,7 +58,7 @@ func preemptorFile() string {
 // jobFile returns the name and text of the file that submits a case from its directory.
 func (p runPlan) jobFile(program, dir string) (name, text string) {
 	settings := []string{
-		`tier = "background"`,
+		`tier = "production"`, // min_share would protect the last background gangs for minutes
 		fmt.Sprintf("retry_program = %t", p.retries > 0),
 	}
 	if p.retries > 0 {
