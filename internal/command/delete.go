@@ -23,7 +23,8 @@ func deleteCommand(t *terminal) *command {
 		synopsis: "Delete finished gangs with all their data",
 		text: "Deletes the record, logs, output, checkpoints and project of finished gangs and arrays.\n" +
 			"What another gang uses stays for as long as that gang. Does not ask for confirmation,\n" +
-			"cannot be undone, and is safe to repeat. A name or prefix must match only one gang or array.\n\n" +
+			"cannot be undone, and is safe to repeat. Each argument is a full ID, or the exact name of\n" +
+			"only one gang or array.\n\n" +
 			"Without IDs, deletes the finished gangs that match all filters, except those of videos.\n" +
 			"Exits with 1 if a gang stays, because it, its array or a gang that depends on it is active.",
 		check: func(args []string) error { return checkTargets(args, *filter, *all) },
@@ -72,8 +73,8 @@ func (t *terminal) selectForDeletion(ctx context.Context, c *client.Client, args
 	return ids, err
 }
 
-// resolveForDeletion never chooses among several matches, as other commands do. Repeating the command
-// would then delete the next one.
+// resolveForDeletion neither accepts a prefix nor chooses among several matches, as other commands do.
+// Repeating the command would then delete another gang.
 func resolveForDeletion(ctx context.Context, c *client.Client, arg string) ([]string, error) {
 	if isVideoArgument(arg) {
 		return nil, fmt.Errorf("%s is a video; delete it with DELETE /v1/videos/ID", arg)
@@ -102,34 +103,25 @@ func resolveForDeletion(ctx context.Context, c *client.Client, arg string) ([]st
 	return ids, nil
 }
 
-// onlyMatch returns the ID of the only gang or array with a name or, failing that, a prefix. An argument with the
-// form of an ID is no prefix, and is returned if no gang has that name.
+// onlyMatch returns the ID of the only gang or array with a name. If there is none, it returns an argument that has the form of an ID.
 func onlyMatch(ctx context.Context, c *client.Client, arg string) (string, error) {
 	filter := client.GangFilter{Name: arg, Sort: client.SortNewest, GroupArrays: true, Limit: maxCandidates}
 	list, err := listPages(ctx, c, filter, maxLookupPages)
-	isName := len(list.Gangs) > 0
-	if err == nil && !isName {
-		if _, invalid := gang.ParseID(arg); invalid == nil {
-			return arg, nil
-		}
-		filter = client.GangFilter{Prefix: arg, Sort: client.SortNewest, Limit: maxCandidates}
-		list, err = listPages(ctx, c, filter, maxLookupPages)
-	}
-	idOf := func(g client.Gang) string { return g.ID }
-	if isName {
-		idOf, list.Gangs = groupID, firstOfGroups(list.Gangs)
-	}
+	list.Gangs = firstOfGroups(list.Gangs)
+	_, notAnID := gang.ParseID(arg)
 	switch {
 	case err != nil:
 		return "", err
+	case len(list.Gangs) == 0 && notAnID == nil:
+		return arg, nil
 	case len(list.Gangs) > 1:
-		return "", fmt.Errorf("%w\nGive full IDs, or delete all of them with -name or -prefix", ambiguous("gangs", arg, isName, list, idOf))
+		return "", fmt.Errorf("%w\nGive full IDs, or delete all of them with -name", ambiguous("gangs", arg, true, list, groupID))
 	case list.Incomplete != "" || list.Next != "":
 		return "", errors.New("the archive was not searched to its end; give a full ID")
 	case len(list.Gangs) == 0:
-		return "", fmt.Errorf("%w %q", errNoMatch, arg)
+		return "", fmt.Errorf("no gang has the name or full ID %q", arg)
 	}
-	return idOf(list.Gangs[0]), nil
+	return groupID(list.Gangs[0]), nil
 }
 
 // deleteGangs counts a gang that does not exist as a success, so that the command can be repeated.

@@ -23,6 +23,6 @@ func TestDelete(t *testing.T) {
 	_, s := startArchivedWorld(t)
 	compareSession(t, "delete", s,
 		"delete train-00000001", "delete sweep", "delete sweep-00000003 -dry-run", "delete sweep-1", "delete train", "delete eval",
-		"delete gone-00000009 train-00000002 -json", "delete gone-00000009", "delete nothing", "delete train-big",
+		"delete gone-00000009 train-00000002 -json", "delete gone-00000009", "delete nothing", "delete train-big", "delete train-b",
 		"delete -name train", "delete -state cancelled", "delete -all -dry-run", "delete -tenant nobody", "delete")
 }
