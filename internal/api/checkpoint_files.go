@@ -86,6 +86,8 @@ func checkDownloadable(g gang.Status, now time.Time) error {
 		why = "it belongs to a video" // and would bypass moderation
 	case g.CheckpointsExpired(now):
 		why = "it has expired (retain)"
+	case len(g.Checkpoints()) == 0 && len(g.PartialAttempts()) > 0:
+		why = "the gang has none; " + gang.UnsavedHint
 	case len(g.Checkpoints()) == 0:
 		why = "the gang has none"
 	default:

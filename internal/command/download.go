@@ -7,9 +7,9 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/destination"
 )
 
 func downloadVideo(ctx context.Context, c *client.Client, v client.Video, path string) error {
@@ -38,16 +38,48 @@ func writeAtomically(path string, fetch func(io.Writer) error) error {
 	return nil
 }
 
-// checkDestination returns the errors of a download to path that can be known before the gang runs.
-// An existing file is replaced, unless the output is a directory.
-func checkDestination(path string, directory bool) error {
-	if entries, err := os.ReadDir(path); len(entries) > 0 || directory && errors.Is(err, syscall.ENOTDIR) {
-		return errors.New("it exists and is not an empty directory; remove it, or choose another path")
-	}
-	parent := filepath.Join(path, "..")
-	probe, err := os.MkdirTemp(parent, ".gangd-*")
+// writeDirectory gives path what fill writes, if that succeeds.
+func writeDirectory(path string, fill func(*os.Root) error) error {
+	staging, err := makeStaging(path)
 	if err != nil {
-		return fmt.Errorf("%s: %w", parent, errors.Unwrap(err)) // without the probe's name
+		return fmt.Errorf("cannot write to %s: %w", path, err)
+	}
+	defer os.RemoveAll(staging) // already gone on success
+	dir, err := os.OpenRoot(staging)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := fill(dir); err != nil {
+		return err
+	}
+	if err := errors.Join(os.Chmod(staging, 0o755), destination.Publish(staging, path)); err != nil {
+		return fmt.Errorf("write output to %s: %w", path, err)
+	}
+	return nil
+}
+
+func makeStaging(path string) (string, error) {
+	dir, err := destination.StagingDir(path)
+	if err != nil {
+		return "", err
+	}
+	staging, err := os.MkdirTemp(dir, destination.StagingPrefix+"*")
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", dir, errors.Unwrap(err)) // without the temporary name
+	}
+	return staging, nil
+}
+
+// checkDestination creates the parents of path, and returns the errors of a download that can be known
+// before the gang runs. An existing file is replaced, unless the output is a directory.
+func checkDestination(path string, directory bool) error {
+	if info, err := os.Stat(path); err == nil && !info.IsDir() && !directory {
+		path = filepath.Join(filepath.Dir(path), destination.StagingPrefix+"probe")
+	}
+	probe, err := makeStaging(path)
+	if err != nil {
+		return err
 	}
 	return os.Remove(probe)
 }

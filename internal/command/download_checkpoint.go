@@ -69,7 +69,7 @@ func (d *downloader) arrayCheckpoints(ctx context.Context, c *client.Client, a c
 	return nil
 }
 
-// downloadCheckpoint atomically creates path with a gang's newest checkpoint, which after a success is the
+// downloadCheckpoint fills path with a gang's newest checkpoint, which after a success is the
 // final one. It returns the checkpoint that it wrote. Its warnings go to standard error.
 func (t *terminal) downloadCheckpoint(ctx context.Context, c *client.Client, g client.Gang, path string) (client.SavedCheckpoint, error) {
 	list, err := c.CheckpointFiles(ctx, g.ID)

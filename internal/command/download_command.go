@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -33,8 +32,8 @@ func downloadCommand(t *terminal) *command {
 			"an element is named INDEX.partial.\n\n" +
 			"With -checkpoint, PATH receives the newest checkpoint directory of an active or finished\n" +
 			"gang. After a success, that is the directory's final state.\n" +
-			"PATH appears only when it is complete and verified.\n" +
-			"Until then the data is in PATH.gangd-partial, and repeating the command continues.",
+			"PATH is written only when the checkpoint is complete and verified. Until then the\n" +
+			"data is in PATH.gangd-partial, and repeating the command continues.",
 		check: exactArgs(2, "download takes an ID and a path"),
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			if *checkpoint && (d.acceptPartial || d.attempt != 0) {
@@ -189,33 +188,4 @@ func (d *downloader) elementsWithoutOutput(a client.Array, elements []client.Gan
 		}
 	}
 	return fmt.Errorf("%s is incomplete: index %s of %s succeeded without output%s", dir, ranges(indexes), a.ID, hint)
-}
-
-// writeDirectory atomically creates path with what fill writes.
-func writeDirectory(g client.Gang, path string, fill func(*os.Root) error) error {
-	path, err := filepath.Abs(path)
-	if err != nil {
-		return err
-	}
-	if entries, err := os.ReadDir(path); len(entries) > 0 || errors.Is(err, syscall.ENOTDIR) {
-		return fmt.Errorf("%s exists and is not an empty directory; run gangd download %s with another path", path, g.ID)
-	}
-	staging, err := os.MkdirTemp(filepath.Dir(path), ".gangd-*")
-	if err != nil {
-		return fmt.Errorf("write output to %s: %w", path, err)
-	}
-	defer os.RemoveAll(staging) // already renamed on success
-	dir, err := os.OpenRoot(staging)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	if err := fill(dir); err != nil {
-		return err
-	}
-	// Unlike os.Rename, the system call replaces an empty directory.
-	if err := errors.Join(os.Chmod(staging, 0o755), syscall.Rename(staging, path)); err != nil {
-		return fmt.Errorf("write output to %s: %w", path, err)
-	}
-	return nil
 }

@@ -21,7 +21,7 @@ var (
 	errIncomplete = errors.New("the program wrote files that could not be stored")
 )
 
-// downloadOutput atomically writes to path what a gang wrote in one attempt or, for 0, in all.
+// downloadOutput writes to path what a gang wrote in one attempt or, for 0, in all.
 // The error wraps errNoOutput if there is nothing, and errIncomplete if a success lacks a regular file.
 func (t *terminal) downloadOutput(ctx context.Context, c *client.Client, g client.Gang, attempt int, path string) error {
 	succeeded := g.State == client.Succeeded && (attempt == 0 || attempt == g.Attempt)
@@ -38,7 +38,7 @@ func (t *terminal) downloadOutput(ctx context.Context, c *client.Client, g clien
 	// What an earlier attempt left in its checkpoint directory is not a result by itself.
 	isResult := func(p client.OutputPart) bool { return !succeeded || !p.Checkpoint || p.Attempt == g.Attempt }
 	if slices.ContainsFunc(listing.Parts, isResult) {
-		err = writeDirectory(g, path, func(dir *os.Root) error { return mergeParts(ctx, c, g.ID, listing.Parts, dir) })
+		err = writeDirectory(path, func(dir *os.Root) error { return mergeParts(ctx, c, g.ID, listing.Parts, dir) })
 	} else if !succeeded || !listing.Incomplete {
 		return fmt.Errorf("%s (%s): %w%s", g.ID, g.State, errNoOutput, checkpointHint(g))
 	}
@@ -96,8 +96,15 @@ func (t *terminal) describePartial(g client.Gang, listing client.OutputListing, 
 		}
 	}
 	if absent != nil {
-		t.warnOfOutput(g, []string{"member " + ranges(absent) + " wrote no files, or lost them, for example with a node"})
+		t.warnOfOutput(g, []string{memberList(absent) + " wrote no files, or lost them, for example with a node"})
 	}
-	fmt.Fprintf(t.err, "Wrote partial output of %s (%s) to %s: %s of %d, member %s%s\n",
-		g.ID, g.State, path, attemptList(slices.Compact(attempts)), g.Attempt, ranges(slices.Compact(members)), checkpointHint(g))
+	fmt.Fprintf(t.err, "Wrote partial output of %s (%s) to %s: %s of %d, %s%s\n",
+		g.ID, g.State, path, attemptList(slices.Compact(attempts)), g.Attempt, memberList(slices.Compact(members)), checkpointHint(g))
+}
+
+func memberList(members []int) string {
+	if len(members) == 1 {
+		return "member " + ranges(members)
+	}
+	return "members " + ranges(members)
 }

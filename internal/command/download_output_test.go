@@ -93,7 +93,7 @@ func TestDownload_PartialOutput(t *testing.T) {
 		"links of both members": {func(g *savingGang) {
 			g.leave(1, 0, sizes{"model": 7, "best": -1})
 			g.leave(1, 1, sizes{"model": 9, "best": -1})
-		}, "-partial", "member 0-1", exitOK, sizes{"model": 7, "best": 7, "model.member-1": 9, "best.member-1": 9}},
+		}, "-partial", "members 0-1", exitOK, sizes{"model": 7, "best": 7, "model.member-1": 9, "best.member-1": 9}},
 		"node down": {func(g *savingGang) {
 			g.leave(1, 1, sizes{"model": 7})
 			g.AddPartial(gang.PartialMember{OutputPart: gang.OutputPart{Attempt: 1}, Ended: 1})

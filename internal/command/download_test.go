@@ -13,7 +13,7 @@ func TestCheckDestination(t *testing.T) {
 	}
 	for path, want := range map[string][2]bool{ // usable for any output, and for a directory
 		"new": {true, true}, "new/": {true, true}, "empty": {true, true}, "full/file": {true, false},
-		"full": {}, ".": {}, "none/new": {}, "full/file/new": {},
+		"full": {}, ".": {}, "full/file/new": {},
 	} {
 		if got := [2]bool{checkDestination(path, false) == nil, checkDestination(path, true) == nil}; got != want {
 			t.Errorf("%s: usable %v, want %v", path, got, want)

@@ -371,7 +371,7 @@ func TestSubmit(t *testing.T) {
 		"submit-o":          {good, session{args: []string{"submit", "-", "-o", filepath.Join(dir, "sea.mp4")}, stdin: seaHCL}},
 		"submit-gif-o":      {still, session{args: []string{"submit", "-o", filepath.Join(dir, "gif.mp4"), "-"}, stdin: seaHCL}},
 		"submit-nothing-o":  {nothing, session{args: []string{"submit", "-o", filepath.Join(dir, "nothing.mp4"), "-"}, stdin: seaHCL}},
-		"submit-no-dir":     {good, session{args: []string{"submit", "-o", "none/sea.mp4", "-"}, stdin: seaHCL}},
+		"submit-no-dir":     {good, session{args: []string{"submit", "-o", "/dev/null/sea.mp4", "-"}, stdin: seaHCL}},
 		"submit-two-o":      {good, session{args: []string{"submit", "-o", "v.mp4", "-"}, stdin: seaHCL + seaHCL}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/signal"
-	"path/filepath"
 	"syscall"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -97,7 +95,7 @@ func (r *runner) print(argv []string) int {
 
 func (r *runner) run(ctx context.Context, c *client.Client, argv []string) int {
 	if r.output != "" {
-		if err := prepareDestination(r.output); err != nil {
+		if err := checkDestination(r.output, true); err != nil {
 			fmt.Fprintf(r.status.err, "Error: cannot write to %s: %v\n", r.output, err)
 			return exitUsage
 		}
@@ -151,14 +149,6 @@ func (r *runner) run(ctx context.Context, c *client.Client, argv []string) int {
 		}
 		return r.follow(ctx, c, accepted.Gangs)
 	})
-}
-
-// prepareDestination creates the parents of the directory for -o, and checks that it can be written.
-func prepareDestination(path string) error {
-	if err := os.MkdirAll(filepath.Dir(filepath.Clean(path)), 0o755); err != nil {
-		return err
-	}
-	return checkDestination(path, true)
 }
 
 // placeholderProject lets a gang file be validated without reading its project.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 
@@ -50,9 +49,6 @@ func (r *runner) download(ctx context.Context, c *client.Client, ended []client.
 
 // downloadResults writes the output and the final checkpoint of a gang that has succeeded, and reports whether it has either.
 func (r *runner) downloadResults(ctx context.Context, c *client.Client, g client.Gang, dir string) (bool, error) {
-	if err := os.MkdirAll(filepath.Dir(filepath.Clean(dir)), 0o755); err != nil {
-		return false, err
-	}
 	outputErr := r.status.downloadOutput(ctx, c, g, 0, dir)
 	noOutput := errors.Is(outputErr, errNoOutput)
 	failed := outputErr != nil && !noOutput && !errors.Is(outputErr, errIncomplete)

@@ -135,6 +135,7 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 			{"GPU", s.GPU}, {"GPU memory", atLeast(s.GPUMemoryMiB)}, {"Require", s.Topology.Require}, {"Prefer", s.Topology.Prefer}, {"Only on", strings.Join(s.Nodes, ", ")},
 			{"Estimate", set(s.Estimate)}, {"Max run", set(s.MaxRun)}, {"Idle timeout", set(s.IdleTimeout)}, {"Lost after", set(s.LostAfter)},
 			{"Reuse", s.Reuse}, {"Versions", pinsText(s.Pins)}, {"Image warning", s.ImageWarning},
+			{"Resumes", resumesText(s.Checkpoint)},
 		}...)
 		pairs = append(pairs, laneFacts(s.Overrides)...)
 	}
@@ -245,6 +246,14 @@ func (t *terminal) savedText(g client.Gang) string {
 		return ago
 	}
 	return fmt.Sprintf("step %d of %d, %s", s.Step, s.Steps, ago)
+}
+
+// resumesText names the gang whose checkpoint this one started from.
+func resumesText(c *client.Checkpoint) string {
+	if c == nil || c.ResumeFrom == "" {
+		return ""
+	}
+	return c.ResumeFrom + ", which has the files that were written before"
 }
 
 func secretNamesText(s *client.Spec) string {

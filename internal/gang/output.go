@@ -102,3 +102,6 @@ func limitWarning(warning *string, count *int) {
 		}
 	}
 }
+
+// UnsavedHint tells the owner of a gang without a checkpoint where its program's last save may be.
+const UnsavedHint = "a save that was not known to be whole is in its partial output"

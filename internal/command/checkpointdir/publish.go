@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/destination"
 	"github.com/gangd/gangd/internal/store/dirtar"
 )
 
@@ -39,7 +40,7 @@ func (s *Staging) Publish(ctx context.Context, files []client.CheckpointFile) (o
 			}
 		}
 	}
-	if err := os.Rename(filepath.Join(s.Path(), treeName), s.target); err != nil {
+	if err := destination.Publish(filepath.Join(s.Path(), treeName), s.target); err != nil {
 		return nil, err
 	}
 	_ = os.RemoveAll(s.Path()) // the target is complete either way

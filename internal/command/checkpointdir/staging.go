@@ -5,7 +5,9 @@
 //
 //	PATH.gangd-partial/SHA256.part  the beginning of a file
 //	PATH.gangd-partial/SHA256       a verified file
-//	PATH.gangd-partial/tree/        the directory, until it is renamed to PATH
+//	PATH.gangd-partial/tree/        the directory, until it is moved to PATH
+//
+// If PATH exists, they are in PATH/.gangd-partial instead.
 package checkpointdir
 
 import (
@@ -23,10 +25,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/destination"
 )
 
 const (
-	stagingSuffix = ".gangd-partial"
+	stagingSuffix = destination.StagingPrefix + "partial"
 	partSuffix    = ".part"
 	treeName      = "tree"
 	// transfers is how many files are fetched at once.
@@ -36,6 +39,7 @@ const (
 // Staging is a download in progress.
 type Staging struct {
 	target      string
+	path        string
 	root        *os.Root
 	lock        *os.File
 	done, total atomic.Int64
@@ -47,9 +51,13 @@ type Source func(ctx context.Context, f client.CheckpointFile, local io.ReadWrit
 // Open starts or continues a download to target, which must be new or empty.
 func Open(target string) (_ *Staging, err error) {
 	s := &Staging{target: filepath.Clean(target)}
-	// This fails now for what the final rename could not replace, such as a mount point.
-	if err := syscall.Rmdir(s.target); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("cannot replace %s (%w); use a path that does not exist", target, err)
+	dir, err := destination.StagingDir(s.target)
+	if err != nil {
+		return nil, fmt.Errorf("cannot write to %s: %w", target, err)
+	}
+	s.path = s.target + stagingSuffix
+	if dir == s.target {
+		s.path = filepath.Join(dir, stagingSuffix)
 	}
 	if err := os.Mkdir(s.Path(), 0o700); err != nil && !isOwnDirectory(s.Path()) {
 		return nil, err
@@ -74,7 +82,7 @@ func isOwnDirectory(path string) bool {
 }
 
 // Path returns the staging directory.
-func (s *Staging) Path() string { return s.target + stagingSuffix }
+func (s *Staging) Path() string { return s.path }
 
 // Progress returns the bytes that the current Fetch has, and those that it needs in all.
 func (s *Staging) Progress() (done, total int64) { return s.done.Load(), s.total.Load() }

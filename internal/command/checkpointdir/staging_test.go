@@ -109,7 +109,7 @@ func TestPublish_RefusesInvalidList(t *testing.T) {
 		"hard link to a link": {symlink("d/a", ".."), {Path: "e", Type: client.FileHardLink, Target: "d/a"}},
 		"unknown type":        {{Path: "a", Type: "pipe"}},
 	} {
-		target := t.TempDir()
+		target := filepath.Join(t.TempDir(), "new")
 		s := open(t, target)
 		fetch(t, s, list)
 		_, err := s.Publish(t.Context(), list)

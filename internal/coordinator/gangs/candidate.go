@@ -52,6 +52,8 @@ func (t *Table) Inherit(g, source *Gang) error {
 		return gang.RefuseField("resume_from", "gang %s is still %s; wait until it has ended", id, source.rec.State)
 	case owned && source.rec.AwaitsListing():
 		return fmt.Errorf("the checkpoints of gang %s have not been listed yet: retry, or check the blob store: %w", id, gang.ErrNotNow)
+	case owned && len(source.rec.Checkpoints()) == 0 && len(source.rec.PartialAttempts()) > 0:
+		return gang.RefuseField("resume_from", "gang %s has no checkpoint; %s", id, gang.UnsavedHint)
 	case !owned || len(source.rec.Checkpoints()) == 0 || source.rec.CheckpointsExpired(t.step.Now()):
 		return gang.RefuseField("resume_from", "tenant %q has no retained checkpoint of gang %s", g.rec.Tenant, id)
 	}

@@ -1,0 +1,48 @@
+package destination
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/fstest"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestPublish_ToNewAndEmptyDirectories(t *testing.T) {
+	for _, path := range []string{".", "../empty", "../link", "../link/", "../new", "../new/", "../new/parents/too"} {
+		t.Run(path, func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			must(t, errors.Join(os.Mkdir("current", 0o755), os.Mkdir("empty", 0o755), os.Symlink("empty", "link")))
+			t.Chdir("current")
+
+			dir, err := StagingDir(path)
+			must(t, err)
+			tree := filepath.Join(dir, StagingPrefix+"tree")
+			must(t, os.CopyFS(tree, fstest.MapFS{"runs/model": {}}))
+			must(t, Publish(tree, path))
+
+			_, err = os.Stat(filepath.Join(path, "runs/model"))
+			must(t, err)
+			if entries, _ := os.ReadDir(path); len(entries) != 1 {
+				t.Errorf("it has %v", entries)
+			}
+		})
+	}
+}
+
+func TestPublish_OverwritesNothing(t *testing.T) {
+	t.Chdir(t.TempDir())
+	must(t, os.CopyFS(".", fstest.MapFS{"tree/model": {}, "full/model": {}}))
+	for _, path := range []string{"full", "full/model"} {
+		if err := Publish("tree", path); !errors.Is(err, ErrOccupied) {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+}
