@@ -79,6 +79,7 @@ func (d *drainGuard) keepsAllocation(l *lanes.Lane) bool {
 	if l.Allocation() == "" || !o.Uploading && !o.UploadsFailing {
 		return false
 	}
-	awaitsHold := d.queue.Empty() && d.step.Now().Sub(l.ClosedAt()) < holdPlacedAfter
+	isNeeded := l.BlocksAnother() || !d.queue.Empty()
+	awaitsHold := !isNeeded && d.step.Now().Sub(l.ClosedAt()) < holdPlacedAfter
 	return o.Draining || awaitsHold
 }

@@ -36,6 +36,23 @@ func TestDrainGuard_AllocationMakesWayForAGang(t *testing.T) {
 	}
 }
 
+func TestDrainGuard_IdleLaneMakesWayForAPlacedGang(t *testing.T) {
+	w := warmWorld(t, 35, 1, 1)
+	first, keepers := w.running(1, simSpec(8, 8))
+	w.await(first, gang.Succeeded)
+	k := keepers[0]
+	k.hung = true
+	w.core.nodes.ExpectUpload(k.node.id, time.Minute)
+
+	w.await(w.submit(simSpec(4, 4)), gang.Launching)
+	delete(w.keepers, k.lane)
+	w.tell(msg.KeeperClosed{Keeper: k.id()})
+	w.flush()
+	if w.jobs[k.job] != nil {
+		t.Error("the lane's job was not purged at once")
+	}
+}
+
 // failAndLinger fails a program, whose allocation keeps running because its node has uploads.
 func (w *world) failAndLinger(k *simKeeper) {
 	for _, report := range w.exit(k, 7) {

@@ -158,8 +158,8 @@ func stoppedAfterItsFailure(g *gangs.Gang) bool {
 	switch scheduler.Cause(a.Cause) {
 	case "", causeShutdown, scheduler.Spot: // the host may have ended the program
 		return false
-	case checkpoints.CauseSignalExit: // a peer had exited before gangd stopped anything
-		return true
+	case checkpoints.CauseSignalExit: // a peer had exited before the stop, unless gangd's own signal killed it
+		return g.FatalSignals() == 0
 	}
 	return g.AllProgramsExited()
 }

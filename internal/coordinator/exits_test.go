@@ -100,6 +100,20 @@ func TestExit_IsFinalAlthoughAPeerAnswersASignal(t *testing.T) {
 	w.wantOwnExit(id, keepers, 137)
 }
 
+func TestExit_AfterTheCheckpointSignalKilledAPeerIsNoFailure(t *testing.T) {
+	w, id, keepers := programWorld(t, 3, 3)
+	for _, k := range keepers {
+		k.hung = true
+	}
+	w.tell(msg.KeeperInterrupted{Keeper: keepers[0].id(), Run: keepers[0].run, Signal: 10, Message: "killed by SIGUSR1"})
+	w.exitAndReport(keepers[1], 1)
+	w.exitAndReport(keepers[2], 1)
+	w.wantAttempt(id, gang.Preempting, 1)
+	if failures := w.core.gangs.Get(id).Failures(); failures != 0 {
+		t.Errorf("it has used %d retries", failures)
+	}
+}
+
 func TestExit_OfMemberZeroSurvivesAPreemptionIfItEndsTheGang(t *testing.T) {
 	w := endlessWorld(t, 2)
 	w.mute = true

@@ -76,6 +76,9 @@ func (p *Pool) overcommitted(node string) (excess []*Lane) {
 	return excess
 }
 
+// BlocksAnother reports whether a new lane waits for this one to leave Nomad.
+func (l *Lane) BlocksAnother() bool { return len(l.blocks) > 0 }
+
 // unblock opens the lanes that were waiting only for l to leave Nomad.
 func (p *Pool) unblock(l *Lane) {
 	for _, next := range l.blocks {

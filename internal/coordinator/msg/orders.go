@@ -47,8 +47,8 @@ type (
 		Checkpoint         gang.CheckpointOptions
 		// KeepFinalCheckpoint has a program's checkpoint directories stored with its result.
 		KeepFinalCheckpoint bool
-		// CheckpointsArePartialOutput keeps those directories after any other end, for a gang that saves no checkpoints,
-		// or that a crash would end before its last save is stored.
+		// CheckpointsArePartialOutput stores those directories whole after a failure, because no retry is known to
+		// follow. Otherwise the files that the newest checkpoint has are left out.
 		CheckpointsArePartialOutput bool
 		// Resumes means that the gang has a checkpoint block.
 		Resumes bool

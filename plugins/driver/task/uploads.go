@@ -22,7 +22,7 @@ func hasUploads(stateDir string) bool { return spool.Pending(stateDir) || spool.
 const lingerPoll = 50 * time.Millisecond
 
 // outlastUploads keeps the task of a closed lane running while the node has uploads, so that a drain waits
-// for them. On any other node, the leader stops the lane's job at once, which frees its GPUs in Nomad.
+// for them. The leader stops the lane's job as soon as a gang needs its GPUs, or a job holds the node.
 func (d *Driver) outlastUploads(ctx context.Context, t *task) error {
 	for d.uploads.Load() && !t.stopRequested.Load() && spool.HasRuns(d.node().StateDir) {
 		if err := retry.Sleep(ctx, lingerPoll); err != nil {
