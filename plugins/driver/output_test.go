@@ -88,7 +88,7 @@ func TestOutput_HasNewFilesWhereverAndHoweverTheProgramEnds(t *testing.T) {
 	const script = `printf 1 >$out/a; printf 2 >in-task; mkdir -p ~/runs/empty; printf 3 >~/runs/b; printf 4 >local/conf/c
 		printf 5 >$GANGD_FILES_DIR/d; printf 6 >$GANGD_FILES_DIR/../e; printf 7 >mnt/volume/f; printf 8 >$TMPDIR/g; printf 9 >~/.netrc
 		mkdir $out/.cache ~/runs/__pycache__; printf 10 >$out/.cache/h; touch ~/runs/__pycache__/i
-		printf 11 >$GANGD_CHECKPOINT_DIR/state; `
+		printf 11 >$GANGD_CHECKPOINT_DIR/state; printf 12 >$GANGD_CHECKPOINT_DIR.zip; printf 13 >../alloc/j; `
 	for name, c := range map[string]struct{ state, end string }{
 		"success":                     {"state", "exit 0"},
 		"failure":                     {"state", "exit 7"},
@@ -102,6 +102,7 @@ func TestOutput_HasNewFilesWhereverAndHoweverTheProgramEnds(t *testing.T) {
 			}
 			l.wantOutput("sea-1", deliverytest.Files{
 				"a": "1", "in-task": "2", "runs/empty/": "", "runs/b": "3", "conf/c": "4", "d": "5", "e": "6", ".cache/h": "10", c.state: "11",
+				"checkpoint.zip": "12", "j": "13",
 			})
 		})
 	}
@@ -157,10 +158,12 @@ func TestOutput_NoLinkOrRenameDeliversWhatTheLaneWasGiven(t *testing.T) {
 		"links": `for p in secrets secrets/nomad_token secrets/job private/vault_token local/conf local/conf/job tmp tmp/job \
 			mnt/volume mnt/volume/data local/of-root; do
 			for dir in $out ~ $GANGD_CHECKPOINT_DIR; do ln -s $PWD/$p $dir/link-$(echo $p | tr / -); done; done`,
-		"renames into the output":     `mv local/of-root local/conf $out; ln tmp/job $out/linked`,
-		"renames into the project":    `mv local/of-root local/conf $GANGD_FILES_DIR`,
-		"renames into the checkpoint": `mv local/of-root local/conf local/checkpoints/*/*/checkpoint`,
-		"renames in the home":         `mv -f local/of-root local/of-nomad; mv local/conf local/other`,
+		"renames into the output":       `mv local/of-root local/conf $out; ln tmp/job $out/linked`,
+		"renames into the project":      `mv local/of-root local/conf $GANGD_FILES_DIR`,
+		"renames into the checkpoint":   `mv local/of-root local/conf local/checkpoints/*/*/checkpoint`,
+		"renames beside the checkpoint": `mv local/of-root local/conf local/checkpoints/*/rank-0`,
+		"renames into alloc":            `mv local/of-root local/conf ../alloc`,
+		"renames in the home":           `mv -f local/of-root local/of-nomad; mv local/conf local/other`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)

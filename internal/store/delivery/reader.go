@@ -75,7 +75,7 @@ func (r Reader) find(ctx context.Context, g *gang.Record) (deliveries, error) {
 		addUnlessListed(p.Attempt, p.Member, m)
 	}
 	for _, a := range g.Attempts {
-		if a.Failure == nodeLost && a.Started != 0 && len(a.Members) > 0 && g.MoreOutput && !redone(g, a.N) {
+		if a.Failure == nodeLost && a.Started != 0 && len(a.Members) > 0 && g.MoreOutput {
 			addUnlessListed(a.N, a.Members[0].Member, Manifest{Warning: "its node was lost, with any files that it wrote outside checkpoints"})
 		}
 	}
@@ -168,9 +168,9 @@ func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) ga
 		}
 		if m.Deadline > gang.Millis(time.Now()) {
 			out.UploadingUntil = max(out.UploadingUntil, m.Deadline)
-		} else if m.Deadline != 0 && !redone(g, ref.Attempt) {
+		} else if m.Deadline != 0 {
 			m.Warning = "files are missing, because its node has not finished uploading them; it may be down, busy or cut off from the blob store"
-			m.Incomplete = true
+			m.Incomplete = !redone(g, ref.Attempt)
 		}
 		out.Incomplete = out.Incomplete || m.Incomplete
 		if m.Warning != "" {
@@ -180,7 +180,7 @@ func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) ga
 	return out
 }
 
-// redone reports whether a gang has succeeded after starting over, so that its output needs nothing from an earlier attempt.
+// redone reports whether a gang has succeeded after starting without a checkpoint, so that its output should need nothing from an earlier attempt.
 func redone(g *gang.Record, attempt int) bool {
 	startedOver := func(a gang.Attempt) bool { return a.N >= attempt && a.N < g.Attempt && a.SavedStep == 0 }
 	return g.State == gang.Succeeded && slices.ContainsFunc(g.Attempts, startedOver)

@@ -35,8 +35,6 @@ type Upload struct {
 	// Files is the output. Checkpoint has the files of the checkpoint directories, unless they are stored as a checkpoint.
 	Files, Checkpoint *dirtar.Listing
 	Unflushed         bool
-	// Missing says why the node lacks some of the files, or is empty.
-	Missing string
 }
 
 // Put returns once the delivery is durable. Repeating it sends only what the store lacks.
@@ -45,10 +43,6 @@ func (u Upload) Put(ctx context.Context, to *blob.Store) error {
 	var warnings []string
 	if u.Unflushed {
 		warnings = append(warnings, "its node restarted just after the attempt, so files may be cut short")
-	}
-	if u.Missing != "" {
-		m.Incomplete = true
-		warnings = append(warnings, u.Missing)
 	}
 	for _, files := range []*dirtar.Listing{u.Files, u.Checkpoint} {
 		if files.Empty() {

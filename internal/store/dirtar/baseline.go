@@ -136,6 +136,9 @@ func (b Baseline) MarkOverlay() {
 	b["."] = top
 }
 
+// IsOverlay reports whether MarkOverlay was called.
+func (b Baseline) IsOverlay() bool { return b["."].Overlay }
+
 // MarkOnlyNew is for a directory that serves more than results. It omits changes to the files that Record
 // finds, and does not report the sockets and outward links that a program leaves there.
 func (b Baseline) MarkOnlyNew() {

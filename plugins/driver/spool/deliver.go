@@ -37,6 +37,13 @@ func deliver(ctx context.Context, dir string, r run, store *blob.Store) error {
 		outcome = Outcome{} // a crash of the host has cut it short
 	}
 	ref := delivery.Ref{Gang: r.Gang, Attempt: r.Attempt, Member: r.Member}
+	unflushed := r.mayBeCutShort(dir)
+	if unflushed { // a crash may have undone the entry's deletion, and its files must not replace whole ones
+		if _, err := delivery.Read(ctx, store, ref); !errors.Is(err, blob.ErrNotFound) {
+			return err
+		}
+	}
+
 	announcing, stop := context.WithCancel(ctx)
 	var announcer sync.WaitGroup
 	defer announcer.Wait()
@@ -51,7 +58,6 @@ func deliver(ctx context.Context, dir string, r run, store *blob.Store) error {
 
 	grantAccess(dir)
 	output, checkpoints := r.spooledDirs(dir)
-	unflushed := r.mayBeCutShort(dir)
 	if outcome.Final != nil && !unflushed {
 		if err := putFinal(ctx, store, ref, *outcome.Final, checkpoints); err != nil {
 			return fmt.Errorf("store the final checkpoint: %w", err)
@@ -67,9 +73,12 @@ func deliver(ctx context.Context, dir string, r run, store *blob.Store) error {
 		isSaved = isAmong(saved)
 	}
 
-	u := delivery.Upload{Ref: ref, Unflushed: unflushed, Missing: outcome.Unmoved}
+	u := delivery.Upload{Ref: ref, Unflushed: unflushed}
 	u.Files = taskdir.ListOutput(ctx, output, nil)
 	defer u.Files.Close()
+	if outcome.Unmoved != "" {
+		u.Files.Skip(".", errors.New(outcome.Unmoved))
+	}
 	u.Checkpoint = taskdir.ListOutput(ctx, checkpoints, isSaved)
 	defer u.Checkpoint.Close()
 	return cmp.Or(context.Cause(ctx), u.Put(ctx, store)) // a listing that was interrupted lacks files

@@ -111,13 +111,15 @@ func unchanged(d taskdir.OutputDir) bool {
 }
 
 func move(d taskdir.OutputDir, to string) error {
-	var err error
 	if d.Kind == taskdir.OfLane || d.Name == "." {
-		err = moveAdditions(d, to)
-	} else {
-		err = moveEntry(d, ".", to)
+		return moveAdditions(d, to)
 	}
-	if errors.Is(err, fs.ErrNotExist) { // the program has deleted it
+	return unlessDeleted(moveEntry(d, ".", to))
+}
+
+// unlessDeleted drops the error about an entry that the program has deleted.
+func unlessDeleted(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
@@ -127,7 +129,7 @@ func move(d taskdir.OutputDir, to string) error {
 func moveAdditions(d taskdir.OutputDir, to string) error {
 	root, err := taskdir.Open(d.Base, d.Name)
 	if err != nil {
-		return err
+		return unlessDeleted(err)
 	}
 	defer root.Close()
 
@@ -143,10 +145,10 @@ func moveAdditions(d taskdir.OutputDir, to string) error {
 			errs = append(errs, err)
 			return false, nil
 		}
-		errs = append(errs, moveEntry(d, name, filepath.Join(to, name)))
+		errs = append(errs, unlessDeleted(moveEntry(d, name, filepath.Join(to, name))))
 		return false, nil
 	})
-	return errors.Join(append(errs, err)...)
+	return errors.Join(append(errs, unlessDeleted(err))...)
 }
 
 // makeParents creates the directories above base/name. They are public, because a baseline omits root's

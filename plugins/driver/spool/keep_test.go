@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/store/delivery/deliverytest"
 	"github.com/gangd/gangd/plugins/driver/container"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 func mount(t *testing.T, kind, target, options string) {
@@ -129,5 +131,32 @@ func TestKeep_AnImagesStartAndHomeDirectories(t *testing.T) {
 				t.Errorf("warnings: %q", warnings)
 			}
 		})
+	}
+}
+
+func TestKeep_WithholdsRootsPrivateFilesBehindAnyLauncher(t *testing.T) {
+	for _, launcher := range []string{"", "env", "docker run", "apptainer exec"} {
+		l := newLab(t, t.TempDir())
+		l.draft.Task.User = &process.Credential{UID: 65534, GID: 65534}
+		l.draft.Lane.RunAsTenant = true
+		words := strings.Fields(launcher + " program")
+		l.draft.Lane.Command = words[0]
+		l.draft.Lane.Args = words[1:]
+		l.draft.Lane.LauncherLen = len(words) - 1
+		l.run("umask 077; printf 1 >local/.env; printf 2 >token; mkdir local/keys; printf 3 >local/keys/key")
+		l.register()
+		l.run("mv local/.env local/a; mv token $out; mv local/keys local/b; printf 4 >$out/model; chown 65534 $out/model")
+		l.keep()
+		l.want(files{"model": "4"})
+	}
+}
+
+func TestKeep_DropsAShortcutToTheOutputDirectorySilently(t *testing.T) {
+	l := newLab(t, t.TempDir())
+	l.register()
+	l.run("ln -s $out local/outputs; printf 1 >local/outputs/model; ln -s $PWD/local $out/home")
+	l.keep()
+	if warnings := l.want(files{"model": "1"}); warnings != nil {
+		t.Errorf("warnings: %q", warnings)
 	}
 }

@@ -115,6 +115,9 @@ func (dirs laneDirs) resolve(link place) error {
 	cached := target.dir.Kind == taskdir.Scratch || target.dir.Baseline.InCache(target.dir.root, target.name)
 	staysValid := !left && !cached && !target.dir.Baseline.Omits(target.dir.root, target.name)
 	isParent := strings.HasPrefix(link.path(), target.path()+"/")
+	if !staysValid && target.name == "." && target.dir.Delivered() { // a shortcut, whose target is merged with the link's directory
+		return link.dir.root.Remove(link.name)
+	}
 	if staysValid || isParent || info.IsDir() && !cached {
 		return nil
 	}

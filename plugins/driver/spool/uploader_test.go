@@ -118,6 +118,24 @@ func TestUpload_DistrustsFilesThatWereNotFlushedBeforeAReboot(t *testing.T) {
 	}
 }
 
+func TestUpload_KeepsAnEarlierUploadIfARebootRevivesItsEntry(t *testing.T) {
+	l := newLab(t, t.TempDir())
+	l.register()
+	l.run("printf weights >$out/model")
+	l.keep()
+	entry := l.entries()[0]
+	backup := t.TempDir() + "/entry"
+	must(t, os.CopyFS(backup, os.DirFS(entry)))
+	l.want(files{"model": "weights"})
+
+	r, err := readRun(backup)
+	must(t, err)
+	r.BootID = "earlier"
+	must(t, os.WriteFile(filepath.Join(backup, runName), gang.Encode(r), 0o600), os.Truncate(backup+"/0/model", 0))
+	must(t, os.Rename(backup, entry+"-revived"))
+	l.want(files{"model": "weights"})
+}
+
 // runOfRelease05 has an output directory, a project, a checkpoint directory and the task directory.
 const runOfRelease05 = `{"gang":"sea-1","attempt":1,"member":0,"blob_url":%q,"dirs":[
 	{"base":%[2]q,"name":"local/output/sea-1-1","paths":["/local/output/sea-1-1"],"suffix":""},

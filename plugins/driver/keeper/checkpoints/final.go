@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
-// OutputDirs returns the checkpoint directories, and their parents, which hold the ranks' temporary files.
-// They are at these places after ReturnHome or Purge.
+// OutputDirs returns the checkpoint directories, the ranks' temporary directories beside them, and their parents,
+// in which a program may create names such as $GANGD_CHECKPOINT_DIR.zip. They are at these places after ReturnHome or Purge.
 func (c *Dirs) OutputDirs() []taskdir.OutputDir {
 	if c.member.Settings.SharedDir != "" {
 		return nil // the files stay where they are
@@ -20,16 +20,19 @@ func (c *Dirs) OutputDirs() []taskdir.OutputDir {
 	var dirs []taskdir.OutputDir
 	for _, rank := range c.member.Dirs() {
 		h := c.member.home(rank)
-		base, name := h.Task, filepath.Join(h.Run, h.Name)
-		parent := taskdir.OutputDir{Base: base, Name: name, Kind: taskdir.Scratch, Paths: []string{c.paths[rank], filepath.Join(base, name)}}
-		saves := taskdir.OutputDir{
-			Base: base, Name: filepath.Join(name, savedir.Base), Kind: taskdir.OfCheckpoint, Rank: rank,
-			Suffix: fmt.Sprintf(".rank-%d", rank), Baseline: dirtar.Baseline{},
+		inParent := func(name string, kind taskdir.DirKind) taskdir.OutputDir {
+			inTask := filepath.Join(h.Run, h.Name, name)
+			return taskdir.OutputDir{
+				Base: h.Task, Name: inTask, Kind: kind, Rank: rank, Suffix: fmt.Sprintf(".rank-%d", rank),
+				Paths: []string{filepath.Join(c.paths[rank], name), filepath.Join(h.Task, inTask)},
+			}
 		}
-		for _, path := range parent.Paths {
-			saves.Paths = append(saves.Paths, filepath.Join(path, savedir.Base))
-		}
-		dirs = append(dirs, saves, parent)
+		saves := inParent(savedir.Base, taskdir.OfCheckpoint)
+		saves.Baseline = dirtar.Baseline{}
+		parent := inParent(".", taskdir.OfLane)
+		parent.Baseline = dirtar.Baseline{}
+		parent.Baseline.Exclude(savedir.Base, tempDir)
+		dirs = append(dirs, saves, parent, inParent(tempDir, taskdir.Scratch))
 	}
 	return dirs
 }

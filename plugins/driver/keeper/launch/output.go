@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -48,43 +47,7 @@ func (d *RunDraft) allocData() taskdir.OutputDir {
 	data.Paths = append(data.Paths, d.Task.Join("alloc/data"), d.Task.Local("alloc/data"))
 	data.Baseline = dirtar.Baseline{}
 	data.Baseline.KeepCaches()
-	if d.neverRoot() {
-		data.Baseline.ExcludeRoot(d.Task.User.UID)
-	}
 	return data
-}
-
-// withholdGivenFiles keeps a job's templates and root's files out of the output, wherever the ranks move or link them.
-func (d *RunDraft) withholdGivenFiles(dirs []taskdir.OutputDir) {
-	var templates []fs.FileInfo
-	for _, name := range d.Destinations() {
-		if info, err := os.Lstat(d.Task.Join(name)); err == nil && info.Mode().IsRegular() {
-			templates = append(templates, info)
-		}
-	}
-	for i := range dirs {
-		dir := &dirs[i]
-		if !dir.Delivered() {
-			continue
-		}
-		if dir.Baseline == nil {
-			dir.Baseline = dirtar.Baseline{}
-			dir.Baseline.KeepCaches()
-		}
-		for _, info := range templates {
-			dir.Baseline.ExcludeFile(info)
-		}
-		if d.neverRoot() && dir.Kind != taskdir.OfLane { // each of those has its own rule
-			dir.Baseline.ExcludeRoot(d.Task.User.UID)
-		}
-	}
-}
-
-// neverRoot reports whether no file of root's can be the ranks'. A template's own program may write as
-// root, through sudo or a container engine.
-func (d *RunDraft) neverRoot() bool {
-	isTenantCode := d.Lane.RunAsTenant || d.Lane.Overrides != nil
-	return d.Task.User != nil && isTenantCode && d.Lane.LauncherLen == 0
 }
 
 // record completes the baseline of a directory, if that has one and exists.
@@ -103,7 +66,7 @@ func record(dir taskdir.OutputDir) error {
 }
 
 // laneDirs returns the task directory, in which a Nomad job starts, and its local/, which is the home
-// directory that gangd gives a program and the parent of its project. A job may also start in alloc/.
+// directory that gangd gives a program and the parent of its project. A Nomad job also has alloc/, in which any program may start.
 func (d *RunDraft) laneDirs() []taskdir.OutputDir {
 	task := d.inTask(".", taskdir.OfLane, ".task")
 	task.Paths = slices.DeleteFunc(task.Paths, func(path string) bool { return path == "/" })
@@ -120,7 +83,8 @@ func (d *RunDraft) laneDirs() []taskdir.OutputDir {
 	dirs := []taskdir.OutputDir{task, home}
 	alloc := d.inAlloc("alloc", taskdir.OfLane, ".alloc")
 	start := cmp.Or(d.Program.ContainerDir, d.Program.Dir) + "/"
-	if slices.ContainsFunc(alloc.Paths, func(path string) bool { return strings.HasPrefix(start, path+"/") }) {
+	startsInAlloc := slices.ContainsFunc(alloc.Paths, func(path string) bool { return strings.HasPrefix(start, path+"/") })
+	if d.Overrides.Jobspec != nil || startsInAlloc {
 		alloc.Baseline = d.newBaseline(alloc, "data", "logs", "tmp")
 		dirs = append(dirs, alloc)
 	}

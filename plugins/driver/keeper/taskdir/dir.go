@@ -124,7 +124,7 @@ func OpenChild(parent *os.Root, name string) (*os.Root, error) {
 		return nil, err
 	}
 	if !entry.IsDir() {
-		return nil, fmt.Errorf("%s is a link or file instead of a directory", name)
+		return nil, &fs.PathError{Op: "open", Path: name, Err: errors.New("a link or file has replaced the directory")}
 	}
 	dir, err := parent.OpenRoot(name + "/.") // without the dot, opening would block if it became a FIFO
 	if err != nil {

@@ -48,7 +48,7 @@ func ListOutput(ctx context.Context, dirs []OutputDir, omit func(name string, en
 		if root, err := Open(d.Base, d.Name); err == nil {
 			l.Add(ctx, dirtar.Source{Root: root, Paths: d.Paths, Suffix: d.Suffix, Baseline: d.Baseline, Omit: omit})
 		} else if !errors.Is(err, fs.ErrNotExist) {
-			l.Skip(d.Name, err)
+			l.Skip(".", err)
 		}
 	}
 	return l
