@@ -97,7 +97,8 @@ func (st *stopper) blameUnresponsive(g *gangs.Gang, l *lanes.Lane, why string) (
 // blameSwitch acquits a gang whose lane broke while it switched: the gang has not run anything there.
 func (st *stopper) blameSwitch(g *gangs.Gang, kind failure.Kind, of *lanes.Lane) failure.Kind {
 	switching := of != nil && (of.Switching() || of.Switched() && of.Awaited()) // a new leader cannot tell until the keeper reconnects
-	if !switching || g.State() != gang.Launching || g.BadModel() || kind != failure.NotReady && kind != failure.RunnerFailed {
+	broke := kind == failure.NotReady || kind == failure.RunnerFailed || kind == failure.NodeLost
+	if !switching || !broke || g.State() != gang.Launching || g.BadModel() {
 		return kind
 	}
 	st.lanes.AbortSwitch(of)

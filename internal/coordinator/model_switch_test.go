@@ -349,6 +349,11 @@ func TestSwitchFailed_FallsBackToANewLane(t *testing.T) {
 		"crash": func(w parkWorld, _ *gangs.Gang) {
 			w.endKeeper(w.keepers[w.l.ID()], msg.KeeperClosed{Keeper: w.l.Keeper()})
 		},
+		"crash that the driver reports before Nomad": func(w parkWorld, _ *gangs.Gang) {
+			delete(w.keepers, w.l.ID())
+			w.tell(msg.KeeperGone{Keeper: w.l.Keeper()})
+			w.tell(msg.DriverUp{UUIDs: w.l.UUIDs(), LiveLanes: []gang.LaneID{}})
+		},
 		"hang": func(w parkWorld, _ *gangs.Gang) { w.pass(w.core.cfg.ReadyTimeout + time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
