@@ -70,7 +70,7 @@ func (c hostCluster) lostNodes() {
 
 // resultFiles omits partial output, which a stale attempt may store: its manifests and archives.
 func (c hostCluster) resultFiles() []string {
-	return slices.DeleteFunc(c.blobFiles("gangs", "artifacts"), regexp.MustCompile(`/partial/|\.(tar|pieces?)$`).MatchString)
+	return slices.DeleteFunc(c.blobFiles("gangs", "artifacts"), regexp.MustCompile(`/partial/|\.(tar|pieces?)@`).MatchString)
 }
 
 func (c hostCluster) makeIneligible(h *host) (undo func()) {

@@ -15,6 +15,7 @@ import (
 	consulapi "github.com/hashicorp/consul/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
 )
 
 // traces counts what gangs leave on a cluster, by its kind.
@@ -75,14 +76,14 @@ func (c *testCluster) traces(seen *lanesSeen) traces {
 	var all struct{ Gangs []gang.Status }
 	must(c.t, c.get("/v1/gangs?limit=10000", &all))
 	for _, g := range all.Gangs {
-		if !g.State.Terminal() || g.Saves && g.State == gang.Succeeded {
+		if !g.State.Terminal() {
 			out["gangs that have not ended"]++
 		}
 	}
 	out["specifications of no gang"] = len(c.records("specs/")) - len(c.records("gangs/"))
 	out["objects of checkpoints"] = c.blobs("checkpoints")
 	for _, g := range all.Gangs {
-		if g.Final != nil || g.State.Terminal() && g.Saves { // they are kept with the run
+		if _, isVideo := video.OfGang(g.ID); g.State.Terminal() && !isVideo { // they are kept with the run
 			out["objects of checkpoints"] -= c.blobs("checkpoints/" + string(g.ID))
 		}
 	}

@@ -36,7 +36,13 @@ func holdEndsWithUploads(t *testing.T, c *testCluster) {
 // guardKeepsUploads runs the Autoscaler's own selection and drain through the guard. It removes a node whose drain succeeds.
 func guardKeepsUploads(t *testing.T, c *testCluster) {
 	const name = "client-0"
-	node, upload, socket := c.nomadNode(name).ID, c.failingUpload(name), filepath.Join(c.dir, "guard", "sock")
+	node := c.nomadNode(name).ID
+	// The Autoscaler would keep the node for an idle lane's allocation, which stays while there are uploads.
+	c.run("nomad", "node", "drain", "-enable", "-yes", node)
+	defer c.run("nomad", "node", "drain", "-disable", "-yes", node)
+	upload := c.failingUpload(name)
+
+	socket := filepath.Join(c.dir, "guard", "sock")
 	config := c.nomadConfig(c.nomad.Address())
 	proxy, err := guard.Listen(socket, config)
 	must(t, err)
@@ -52,8 +58,6 @@ func guardKeepsUploads(t *testing.T, c *testCluster) {
 			return missingUnless(err != nil && strings.Contains(err.Error(), why), "its answer is %v", err)
 		})
 	}
-	c.run("nomad", "node", "drain", "-enable", "-yes", "-detach", node) // closes idle lanes
-	defer c.run("nomad", "node", "drain", "-disable", "-yes", node)
 	awaitRefusal("partial output")
 	c.agent("kill", name)
 	awaitRefusal("does not respond")
