@@ -32,7 +32,7 @@ func (r *generatedRun) checkRunsOnce(j runJournal) {
 	failures := 0
 	for attempt := 1; attempt < j.lastAttempt(); attempt++ {
 		code, exited := j.ownExit(attempt, len(r.plan.Members))
-		if !exited || r.mayAnswerSignal(attempt, code) {
+		if !exited || r.mayAnswerSignal(j, attempt, code) {
 			continue
 		}
 		failures++
@@ -44,10 +44,13 @@ func (r *generatedRun) checkRunsOnce(j runJournal) {
 
 // mayAnswerSignal reports whether gangd may have signalled the program before an exit. That exit is then not
 // known to be the program's own: nobody can tell it from a response, and the signal may even have come first.
-func (r *generatedRun) mayAnswerSignal(attempt, code int) bool {
+// A failure also does not count if one peer's exit has started a restart, and another peer was still there to be stopped.
+func (r *generatedRun) mayAnswerSignal(j runJournal, attempt, code int) bool {
+	exits := j.ofAttempt(attempt).ofKind("exit")
 	racesStop := r.plan.timing == aroundExit && attempt == r.attempt
-	racesPeriodicSave := r.plan.every == everySecond && r.plan.Handler != noHandler && code == 0
-	return racesStop || racesPeriodicSave
+	racesRestart := len(exits) < len(r.plan.Members) && slices.ContainsFunc(exits, func(e journalEvent) bool { return e.Code == 0 })
+	getsSignals := r.plan.every == everySecond && r.plan.Handler != noHandler
+	return racesStop || getsSignals && (code == 0 || racesRestart)
 }
 
 // checkEnding verifies that the gang's state and exit code are the program's, unless a stop has ended the gang.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/gangd/gangd/internal/coordinator/checkpoints"
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
@@ -152,16 +151,11 @@ func (c *Core) programFailed(l *lanes.Lane, run msg.Run, why string, exitCode in
 // reports none that follows its own order to stop, but a member can fail because a peer was stopped.
 func stoppedAfterItsFailure(g *gangs.Gang) bool {
 	a := g.EndedAttempt()
-	if g.State() != gang.Preempting || a == nil {
+	if g.State() != gang.Preempting || !g.AllProgramsExited() || a == nil {
 		return false
 	}
-	switch scheduler.Cause(a.Cause) {
-	case "", causeShutdown, scheduler.Spot: // the host may have ended the program
-		return false
-	case checkpoints.CauseSignalExit: // a peer had exited before the stop, unless gangd's own signal killed it
-		return g.FatalSignals() == 0
-	}
-	return g.AllProgramsExited()
+	hostIsEnding := a.Cause == string(causeShutdown) || a.Cause == string(scheduler.Spot)
+	return a.Cause != "" && !hostIsEnding
 }
 
 // awaitsDriver reports whether a finishing gang has a node whose keepers are connected while its driver

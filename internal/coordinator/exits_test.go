@@ -84,20 +84,31 @@ func TestExit_OfOneMemberDoesNotShieldTheOthersFromPreemption(t *testing.T) {
 	w.wantAttempt(id, gang.Queued, 1)
 }
 
-// Member 0 exits with 0 just after a periodic save, which restarts the gang unless member 1 has failed.
-func TestExit_IsFinalAlthoughAPeerAnswersASignal(t *testing.T) {
-	w, id, keepers := programWorld(t, 3, 3)
+// restartAfterSignalExit lets member 0 exit with 0 just after a periodic save. No keeper receives the stop.
+func restartAfterSignalExit(t *testing.T, members int) (*world, gang.ID, []*simKeeper) {
+	w, id, keepers := programWorld(t, members, members)
 	for _, k := range keepers {
 		k.hung = true
 	}
+	w.tell(msg.KeeperInterrupted{Keeper: keepers[0].id(), Run: keepers[0].run, Message: "exited with code 0"})
 	w.transition(func() {
 		w.core.stopper.Preempt(w.core.gangs.Get(id), scheduler.Stop{Cause: checkpoints.CauseSignalExit}, scheduler.Hard)
 	})
+	return w, id, keepers
+}
+
+func TestExit_IsFinalAlthoughAPeerAnswersASignal(t *testing.T) {
+	w, id, keepers := restartAfterSignalExit(t, 2)
 	w.exitAndReport(keepers[1], 137)
 	keepers[0].hung = false
-	keepers[2].hung = false
 	w.await(id, gang.Failed)
 	w.wantOwnExit(id, keepers, 137)
+}
+
+func TestExit_ThatTheStopOfAPeerMayHaveCausedIsNoFailure(t *testing.T) {
+	w, id, keepers := restartAfterSignalExit(t, 3)
+	w.exitAndReport(keepers[2], 1)
+	w.wantAttempt(id, gang.Preempting, 1)
 }
 
 func TestExit_AfterTheCheckpointSignalKilledAPeerIsNoFailure(t *testing.T) {

@@ -29,8 +29,14 @@ const (
 // kills a rank is not sent again, unless the program turns out to have saved first.
 func (k *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
 	g, active := k.track(k.gangs.OfRun(in.Run)), k.gangs.Active(in.Run) != nil
+	if g == nil || l.Run() != in.Run {
+		return
+	}
+	if in.Signal == 0 {
+		k.gangs.ExitedOnSignal(g.Gang, l.Member())
+	}
 	switch {
-	case g == nil || l.Run() != in.Run || g.killedBy != 0:
+	case g.killedBy != 0:
 	case in.Signal != 0 && !g.answered && (active || g.SpentRetry()):
 		g.killedBy, g.interruption = 1<<in.Signal, step.Clip(killedPrefix+in.Message)
 		if k.gangs.WithholdSignals(g.Gang, g.FatalSignals()|g.killedBy); !active { // a peer's error came first

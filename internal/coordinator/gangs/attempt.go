@@ -35,14 +35,15 @@ type attempt struct {
 	gpus      *telemetry.Watch  // nil until it is needed
 	lastLines map[int]string    // each member's latest output, for a plain program with a step_timeout
 
-	cause         causeState
-	failure       failure.Kind // empty unless the attempt has failed
-	failedMembers []int        // those whose ordinary program has failed by itself
-	badModel      bool         // a switch failed because of the model, not the lane
-	refusedNodes  []string     // it is placed on these only if no other node can run it
-	blamed        []string     // the nodes on which it failed
-	wrongFrom     int          // the first step with wrong results
-	teardown      teardown
+	cause            causeState
+	failure          failure.Kind // empty unless the attempt has failed
+	failedMembers    []int        // those whose ordinary program has failed by itself
+	signalledMembers []int        // those whose program has exited in response to a checkpoint signal
+	badModel         bool         // a switch failed because of the model, not the lane
+	refusedNodes     []string     // it is placed on these only if no other node can run it
+	blamed           []string     // the nodes on which it failed
+	wrongFrom        int          // the first step with wrong results
+	teardown         teardown
 
 	memberZeroDone bool         // its ranks have succeeded
 	storing        map[int]bool // the members whose ranks have succeeded, and that upload their results

@@ -60,9 +60,18 @@ func (t *Table) ProgramExited(g *Gang, member int) {
 	}
 }
 
-// AllProgramsExited reports whether every member's program has succeeded or failed by itself.
+// ExitedOnSignal records that a member's program has exited in response to a checkpoint signal.
+func (t *Table) ExitedOnSignal(g *Gang, member int) {
+	if !slices.Contains(g.signalledMembers, member) {
+		g.signalledMembers = append(g.signalledMembers, member)
+	}
+}
+
+// AllProgramsExited reports whether every member's program has ended without being stopped or killed by gangd.
 func (g *Gang) AllProgramsExited() bool {
-	return len(g.failedMembers)+len(g.rec.Exited) >= len(g.lanes)
+	exited := slices.Concat(g.rec.Exited, g.failedMembers, g.signalledMembers)
+	slices.Sort(exited)
+	return len(slices.Compact(exited)) >= len(g.lanes)
 }
 
 // FailInstead turns the preemption of a gang into the failure of its program, which had come first.
