@@ -33,7 +33,7 @@ func downloadCommand(t *terminal) *command {
 			"With -checkpoint, PATH receives the newest checkpoint directory of an active or finished\n" +
 			"gang. After a success, that is the directory's final state.\n" +
 			"PATH is written only when the checkpoint is complete and verified. Until then the\n" +
-			"data is in PATH.gangd-partial, and repeating the command continues.",
+			"data is in PATH.gangd-partial or PATH/.gangd-partial, and repeating the command continues.",
 		check: exactArgs(2, "download takes an ID and a path"),
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
 			if *checkpoint && (d.acceptPartial || d.attempt != 0) {

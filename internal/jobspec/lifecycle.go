@@ -82,11 +82,9 @@ func (t *translation) stopping(task block) {
 
 // noteRuntime names the differences that depend on what the program does, and so concern every job.
 func (t *translation) noteRuntime(task block, driver string) {
-	start, kept := "task directory", "$GANGD_OUTPUT_DIR and alloc/data"
+	start := "task directory"
 	if t.attributes[gang.FieldProject] != nil {
-		start, kept = "project", "the project, "+kept
-	} else if !t.inContainer {
-		kept = "the task directory (not local/ or tmp/), " + kept
+		start = "project"
 	}
 	runs := "runs as your tenant's user, with umask 027"
 	if t.inContainer {
@@ -101,7 +99,8 @@ func (t *translation) noteRuntime(task block, driver string) {
 		runs += "; a stop sends SIGTERM to its process group"
 	}
 	task.caveat("", "%s", runs)
-	task.caveat("", "only files written in %s are kept, without links to the outside; the directory alloc/data cannot be replaced", kept)
+	task.caveat("", "only files written in the start and home directories, alloc/ and gangd's output and checkpoint directories are kept, "+
+		"without links to the outside; the directory alloc/data cannot be replaced")
 	if t.attributes[gang.OverrideMemory] == nil || t.attributes[gang.OverrideCPU] == nil && t.attributes["cores"] == nil {
 		task.caveat("Resources", "cpu and memory default to the operator's values")
 	}

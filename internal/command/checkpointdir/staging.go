@@ -56,7 +56,7 @@ func Open(target string) (_ *Staging, err error) {
 		return nil, fmt.Errorf("cannot write to %s: %w", target, err)
 	}
 	s.path = s.target + stagingSuffix
-	if dir == s.target {
+	if dir == s.target && !isOwnDirectory(s.path) { // an earlier download may have begun before it existed
 		s.path = filepath.Join(dir, stagingSuffix)
 	}
 	if err := os.Mkdir(s.Path(), 0o700); err != nil && !isOwnDirectory(s.Path()) {

@@ -30,7 +30,7 @@ func (c Config) LauncherBind() *BindOption {
 	var option *BindOption
 	for i, word := range words {
 		switch name := filepath.Base(word); {
-		case runtime == "" && (taskconfig.IsEngine(word) || name == "apptainer" || name == "singularity" || name == "bwrap"):
+		case runtime == "" && (taskconfig.IsEngine(word) || isSandbox(word)):
 			runtime = name
 		case runtime == "":
 		case runtime == "bwrap":
@@ -46,6 +46,13 @@ func (c Config) LauncherBind() *BindOption {
 		}
 	}
 	return option
+}
+
+// LauncherKeepsUser reports whether the ranks are known to run as the task's user. Another launcher may use sudo or a container engine.
+func (c Config) LauncherKeepsUser() bool { return c.LauncherLen == 0 || isSandbox(c.Command) }
+
+func isSandbox(command string) bool {
+	return slices.Contains([]string{"apptainer", "singularity", "bwrap"}, filepath.Base(command))
 }
 
 // Insert returns a command that starts with the launcher, with source mounted at target.

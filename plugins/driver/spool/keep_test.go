@@ -134,15 +134,20 @@ func TestKeep_AnImagesStartAndHomeDirectories(t *testing.T) {
 	}
 }
 
+// asTenantBehind makes the run a tenant's, whose command starts with a launcher.
+func (l *lab) asTenantBehind(launcher string) {
+	words := strings.Fields(launcher + " program")
+	l.draft.Task.User = &process.Credential{UID: 65534, GID: 65534}
+	l.draft.Lane.RunAsTenant = true
+	l.draft.Lane.Command = words[0]
+	l.draft.Lane.Args = words[1:]
+	l.draft.Lane.LauncherLen = len(words) - 1
+}
+
 func TestKeep_WithholdsRootsPrivateFilesBehindAnyLauncher(t *testing.T) {
 	for _, launcher := range []string{"", "env", "docker run", "apptainer exec"} {
 		l := newLab(t, t.TempDir())
-		l.draft.Task.User = &process.Credential{UID: 65534, GID: 65534}
-		l.draft.Lane.RunAsTenant = true
-		words := strings.Fields(launcher + " program")
-		l.draft.Lane.Command = words[0]
-		l.draft.Lane.Args = words[1:]
-		l.draft.Lane.LauncherLen = len(words) - 1
+		l.asTenantBehind(launcher)
 		l.run("umask 077; printf 1 >local/.env; printf 2 >token; mkdir local/keys; printf 3 >local/keys/key")
 		l.register()
 		l.run("mv local/.env local/a; mv token $out; mv local/keys local/b; printf 4 >$out/model; chown 65534 $out/model")
@@ -151,12 +156,32 @@ func TestKeep_WithholdsRootsPrivateFilesBehindAnyLauncher(t *testing.T) {
 	}
 }
 
+func TestKeep_DeliversWhatALauncherWritesAsRoot(t *testing.T) {
+	for _, launcher := range []string{"script", "docker run", "sudo apptainer exec"} {
+		l := newLab(t, t.TempDir())
+		l.asTenantBehind(launcher)
+		l.register()
+		l.run("umask 077; printf 1 >$out/model")
+		l.keep()
+		l.want(files{"model": "1"})
+	}
+}
+
+func TestKeep_FollowsALinkToADirectoryThatTheProgramWrote(t *testing.T) {
+	l := newLab(t, t.TempDir())
+	l.run("mkdir local/given; printf 1 >local/given/data")
+	l.register()
+	l.run("mkdir local/run; printf 2 >local/run/model; ln -s $PWD/local/run $out/best; ln -s $PWD/local/given $out/data")
+	l.keep()
+	l.want(files{"run/model": "2", "best/model": "2"})
+}
+
 func TestKeep_DropsAShortcutToTheOutputDirectorySilently(t *testing.T) {
 	l := newLab(t, t.TempDir())
 	l.register()
-	l.run("ln -s $out local/outputs; printf 1 >local/outputs/model; ln -s $PWD/local $out/home")
+	l.run("ln -s $out local/outputs; printf 1 >local/outputs/model; ln -s $PWD/local $out/home; ln -s outputs/model local/through")
 	l.keep()
-	if warnings := l.want(files{"model": "1"}); warnings != nil {
+	if warnings := l.want(files{"model": "1", "through": "1"}); warnings != nil {
 		t.Errorf("warnings: %q", warnings)
 	}
 }

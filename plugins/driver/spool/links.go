@@ -21,8 +21,8 @@ import (
 const maxHops = 40
 
 // ResolveLinks replaces each symbolic link that would dangle in the registered run's output with hard links to
-// its target, if that is in the lane. A link to a directory is followed only into a cache or a temporary directory:
-// any other is either delivered by itself, or was given to the program. The run's processes must have ended.
+// its target, if that is in the lane. A link to a directory that the program was given is not followed.
+// The run's processes must have ended.
 func ResolveLinks(alloc allocdir.Dir) error {
 	r, err := readRun(alloc.CurrentRun())
 	if alloc == "" || errors.Is(err, fs.ErrNotExist) {
@@ -38,13 +38,25 @@ func ResolveLinks(alloc allocdir.Dir) error {
 		}
 	}
 	var errs []error
+	var links []place
 	for _, d := range dirs {
 		if d.Kind == taskdir.OfCheckpoint {
 			errs = append(errs, d.removeWithheld())
 		}
 		if d.Delivered() {
-			errs = append(errs, dirs.resolveLinksIn(d))
+			links = append(links, d.links()...)
 		}
+	}
+	var shortcuts []place
+	for _, link := range links {
+		if dirs.isShortcut(link) {
+			shortcuts = append(shortcuts, link)
+		} else {
+			errs = append(errs, dirs.resolve(link))
+		}
+	}
+	for _, link := range shortcuts { // last, because other links may lead through them
+		errs = append(errs, link.dir.root.Remove(link.name))
 	}
 	return errors.Join(errs...)
 }
@@ -82,7 +94,7 @@ func (p place) path() string { return filepath.Join(p.dir.Base, p.dir.Name, p.na
 
 func (p place) child(name string) place { return place{p.dir, filepath.Join(p.name, name)} }
 
-func (dirs laneDirs) resolveLinksIn(d *openDir) error {
+func (d *openDir) links() []place {
 	var links []place
 	// The upload reports a directory that cannot be read.
 	_ = dirtar.Walk(d.root, func(name string, entry fs.DirEntry) (bool, error) {
@@ -94,11 +106,13 @@ func (dirs laneDirs) resolveLinksIn(d *openDir) error {
 		}
 		return true, nil
 	})
-	var errs []error
-	for _, link := range links {
-		errs = append(errs, dirs.resolve(link))
-	}
-	return errors.Join(errs...)
+	return links
+}
+
+// isShortcut reports whether a link leads to the top of another delivered directory, which has no name in the merged output.
+func (dirs laneDirs) isShortcut(link place) bool {
+	target, _, found := dirs.follow(link)
+	return found && target.name == "." && target.dir != link.dir && target.dir.Delivered()
 }
 
 // resolve leaves a link as it is if it cannot or need not be followed. The upload then keeps or reports it.
@@ -115,10 +129,8 @@ func (dirs laneDirs) resolve(link place) error {
 	cached := target.dir.Kind == taskdir.Scratch || target.dir.Baseline.InCache(target.dir.root, target.name)
 	staysValid := !left && !cached && !target.dir.Baseline.Omits(target.dir.root, target.name)
 	isParent := strings.HasPrefix(link.path(), target.path()+"/")
-	if !staysValid && target.name == "." && target.dir.Delivered() { // a shortcut, whose target is merged with the link's directory
-		return link.dir.root.Remove(link.name)
-	}
-	if staysValid || isParent || info.IsDir() && !cached {
+	isWritten := target.dir.Delivered() && !target.dir.Baseline.Has(target.name)
+	if staysValid || isParent || info.IsDir() && !cached && !isWritten {
 		return nil
 	}
 	return dirs.replaceLink(link, target, owner(linkInfo))

@@ -32,12 +32,10 @@ func (d *RunDraft) withholdGivenFiles(dirs []taskdir.OutputDir) {
 }
 
 // neverRoot reports whether no file of root's can be the ranks'. A template's own program may write as
-// root through sudo, and so may a launcher that is not known to start no container engine.
+// root, through sudo or a container engine.
 func (d *RunDraft) neverRoot() bool {
 	isTenantCode := d.Lane.RunAsTenant || d.Lane.Overrides != nil
-	bind := d.Lane.LauncherBind()
-	keepsUser := d.Lane.LauncherLen == 0 || bind != nil && !bind.Engine
-	return d.Task.User != nil && isTenantCode && keepsUser
+	return d.Task.User != nil && isTenantCode && d.Lane.LauncherKeepsUser()
 }
 
 func (d *RunDraft) templateFiles() []fs.FileInfo {
@@ -70,7 +68,7 @@ func (d *RunDraft) privateFiles() []fs.FileInfo {
 			if isPrivate {
 				files = append(files, info)
 			}
-			return !isPrivate, nil
+			return !isPrivate && !dir.Baseline.Omits(root, name), nil // a cache may be large
 		})
 		root.Close()
 	}
