@@ -84,14 +84,18 @@ func (c *testCluster) seesDoctor() {
 	must(c.t, os.WriteFile(filepath.Join(left, "x.state"), []byte("x"), 0o644))
 
 	out, err := c.doctor()
-	if err == nil || strings.Count(out, "\n") != 2 || !strings.Contains(out, stray) || !strings.Contains(out, "left-00000000") {
+	if err == nil || strings.Count(out, "\n") != 1 || !strings.Contains(out, stray) {
 		c.t.Errorf("of a stray job and a checkpoint of no gang it says, with %v:\n%s", err, out)
 	}
-	c.doctorFixes(2)
+	c.doctorFixes(1)
 	if out, err := c.doctor("-json"); err != nil || !strings.Contains(out, `"findings": []`) {
 		c.t.Errorf("after that it says:\n%s", out)
 	}
-	if _, err := os.Stat(left); err == nil || slices.Contains(c.laneJobs(), stray) {
-		c.t.Errorf("there are the jobs %v, and %s: %v", c.laneJobs(), left, err)
+	if slices.Contains(c.laneJobs(), stray) {
+		c.t.Errorf("there are the jobs %v", c.laneJobs())
 	}
+	if _, err := os.Stat(left); err != nil { // its gang's record may yet be restored
+		c.t.Errorf("the checkpoint is gone: %v", err)
+	}
+	must(c.t, os.RemoveAll(filepath.Dir(left)))
 }
