@@ -54,9 +54,9 @@ var comparedJobs = []comparedJob{
 	{name: "cancelled-output", outcome: gang.Cancelled, script: inData + "echo weights >model.pt" + untilStopped},
 	{name: "outside-link", note: "without links to the outside", script: inData + "echo weights >model.pt; ln -s /etc/passwd debug.log"},
 	{name: "task-directories", script: `[ "$(pwd -P)/local" = "$(cd $NOMAD_TASK_DIR; pwd -P)" ]
-		for d in . local secrets tmp ../alloc ../alloc/tmp $NOMAD_SECRETS_DIR; do echo x >$d/f; cat $d/f; done; rm f local/f`},
+		for d in . local secrets tmp ../alloc ../alloc/tmp $NOMAD_SECRETS_DIR; do echo x >$d/f; cat $d/f; done; rm f local/f ../alloc/f`},
 	{name: "exec-directories", driver: "exec", script: `for d in /local /secrets /alloc /alloc/tmp /alloc/data /tmp; do echo $d >$d/f; done
-		cat local/f secrets/f alloc/f ${NOMAD_TASK_DIR}/f $NOMAD_ALLOC_DIR/f $NOMAD_SECRETS_DIR/f; echo x >alloc/data/relative; rm local/f`},
+		cat local/f secrets/f alloc/f ${NOMAD_TASK_DIR}/f $NOMAD_ALLOC_DIR/f $NOMAD_SECRETS_DIR/f; echo x >alloc/data/relative; rm local/f alloc/f`},
 	{name: "exec-variables", driver: "exec", note: "hold host paths", script: "echo ${NOMAD_TASK_DIR} $NOMAD_ALLOC_DIR $NOMAD_SECRETS_DIR"},
 	{name: "exec-root", driver: "exec", note: "in the task directory and cannot create directories in /", script: "pwd; mkdir /work"},
 	{name: "exec-script", driver: "exec", config: `command = "/local/run.sh"`,

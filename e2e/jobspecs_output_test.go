@@ -20,7 +20,7 @@ job "output" {
         command = "/bin/sh"
         args = ["-ec", <<-END
           echo "weights $NOMAD_ALLOC_INDEX" >$NOMAD_ALLOC_DIR/data/model.pt
-          ln -s $HOME $GANGD_OUTPUT_DIR/home-$NOMAD_ALLOC_INDEX
+          ln -s /etc $GANGD_OUTPUT_DIR/etc-$NOMAD_ALLOC_INDEX
           echo "member $NOMAD_ALLOC_INDEX has written"
           [ $NOMAD_ALLOC_INDEX = 0 ] || exec sleep infinity
         END
@@ -47,7 +47,7 @@ func cancelledJobKeepsItsOutput(t *testing.T, c *testCluster) {
 
 	user.run("gangd", "cancel", string(id))
 	dir := t.TempDir()
-	wantOutput(t, user.run("gangd", "download", "-partial", string(id), dir), "partial output", `skipped "home-0"`, `skipped "home-1"`)
+	wantOutput(t, user.run("gangd", "download", "-partial", string(id), dir), "partial output", `skipped "etc-0"`, `skipped "etc-1"`)
 	wantOutput(t, c.readFile(dir, "model.pt"), "weights 0")
 	wantOutput(t, c.readFile(dir, "model.pt.member-1"), "weights 1")
 	wantOutput(t, user.run("gangd", "status", string(id)), "attempt 1 left partial output")
