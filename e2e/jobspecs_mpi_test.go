@@ -82,8 +82,9 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	}
 	c.run("gangd", "model", "remove", "-all", "tenant-image:mpi-user:"+strings.TrimSuffix(image, ":1"))
 
-	// PyTorch would bind all workers to the GPU that an inherited LOCAL_RANK names.
-	id := submit(`["sh", "-c", "echo worker $OMPI_COMM_WORLD_RANK has local rank [$LOCAL_RANK]"]`)
+	// PyTorch would bind all workers to the GPU that an inherited LOCAL_RANK names. Each worker
+	// also joins the others, because mpirun may hang if workers exit before all have started.
+	id := submit(`["sh", "-c", "echo worker $OMPI_COMM_WORLD_RANK has local rank [$LOCAL_RANK]; exec ./allreduce"]`)
 	c.reaches(id, patience, gang.Succeeded)
 	wantOutput(t, tenant.run("gangd", "logs", string(id)), "worker 1 has local rank []", "worker 3 has local rank []")
 
