@@ -119,7 +119,7 @@ func (v Volume) examine(ctx context.Context, l level, stateDir string) *linkpb.D
 	report := v.report(l)
 	users, deferred := measure(ctx, stateDir)
 	if l.of(deferred) > 0 {
-		report.Problem += "; failed uploads of partial output and logs hold " + l.format(l.of(deferred))
+		report.Problem += "; failed uploads of files and logs hold " + l.format(l.of(deferred))
 	}
 	if u, offends := l.judge(users); l.of(u.used) > 0 {
 		// If space was freed meanwhile, the measurement may have missed the lane that had it.
