@@ -45,7 +45,7 @@ type generatedBatch struct {
 	storeReturned time.Time
 }
 
-// run plays the cases, and numbers them starting at first.
+// run executes the cases, and numbers them starting at first.
 func (b *generatedBatch) run(c *testCluster, t *testing.T, first int, plans []runPlan) {
 	for step := range batchSteps {
 		b.arrived[step].Add(len(plans))
@@ -119,7 +119,7 @@ func (b *generatedBatch) runCase(c *testCluster, t *testing.T, name string, plan
 	defer arrive(stepVerify)
 	t.Run(name, func(t *testing.T) {
 		r := generatedRun{testCluster: c.with(t), batch: b, plan: plan, dir: filepath.Join(b.dir, name)}
-		r.play(func(step batchStep) {
+		r.execute(func(step batchStep) {
 			arrive(step)
 			<-b.begun[step]
 		})

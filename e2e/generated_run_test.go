@@ -29,8 +29,8 @@ type generatedRun struct {
 	atGate time.Time
 }
 
-// play calls await before each step. That returns once the batch has reached the step.
-func (r *generatedRun) play(await func(batchStep)) {
+// execute calls await before each step. That returns once the batch has reached the step.
+func (r *generatedRun) execute(await func(batchStep)) {
 	defer r.explainFailure()
 	r.submitPlan()
 	r.awaitGate()
