@@ -75,6 +75,7 @@ func start(t testing.TB, o options) *testCluster {
 	vars := map[string]string{
 		"data_dir": c.dir, "blob_dir": filepath.Join(dir, "blob"), "bin_dir": filepath.Join(root, ".bin"),
 		"base_port": fmt.Sprint(o.base), "clients": fmt.Sprint(o.clients), "agents": fmt.Sprint(max(1, o.agents)), "log_level": "DEBUG", "lane_idle": "0s",
+		"auth": "false",
 	}
 	for name, value := range o.vars {
 		vars[name] = value
@@ -113,17 +114,15 @@ func start(t testing.TB, o options) *testCluster {
 
 	c.env = append(os.Environ(),
 		"GANGD_ADDR="+c.gangd, "NOMAD_ADDR="+fmt.Sprintf("http://127.0.0.1:%d", o.base+10), "CONSUL_HTTP_ADDR="+fmt.Sprintf("http://127.0.0.1:%d", o.base))
-	if vars["auth"] == "true" {
-		file := filepath.Join(c.dir, "operator.token")
-		token, err := os.ReadFile(file)
-		must(t, err)
-		c.client.Transport, c.env = bearer(strings.TrimSpace(string(token))), append(c.env, "GANGD_TOKEN_FILE="+file)
+	if vars["auth"] == "true" || vars["production"] == "true" {
+		c.loadCredentials()
 	}
-	c.nomad, err = nomadapi.NewClient(&nomadapi.Config{Address: fmt.Sprintf("http://127.0.0.1:%d", o.base+10)})
-	must(t, err)
 	if vars["production"] == "true" {
-		c.connectSecurely(o.base)
+		c.bin = filepath.Join(c.dir, "bin")
+		c.blobURL = fmt.Sprintf("s3://gangd?endpoint=http://127.0.0.1:%d", o.base+30)
 	}
+	c.nomad, err = nomadapi.NewClient(c.nomadConfig(c.getenv("NOMAD_ADDR")))
+	must(t, err)
 	c.serves()
 	c.run("nomad", "job", "run", "jobspecs/ddim/ddim.nomad.hcl")
 	return c

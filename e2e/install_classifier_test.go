@@ -67,12 +67,10 @@ func (i *installation) withClassifier() []string {
 // published without the classifier, which it stops. banner is that of `gangd dev`.
 func (i *installation) checkClassifier(banner string) {
 	t, shipped, hold := i.t, i.dir+"/usr/share/gangd/jobspecs/", i.dir+"/home/hold"
-	nomad := fmt.Sprint("NOMAD_ADDR=http://127.0.0.1:", i.port+10)
 	i.run(i.asUser("cp", shipped+"wan/gangrun.py", "."))
-	i.run(i.asUser(nomad, "nomad", "job", "run", "-var", "command="+torchPython(t), "-var", fmt.Sprintf("args=[%q]", i.dir+"/home/scene_runner.py"),
+	i.run(i.withTokens("nomad", "job", "run", "-var", "command="+torchPython(t), "-var", fmt.Sprintf("args=[%q]", i.dir+"/home/scene_runner.py"),
 		"-var", fmt.Sprintf("env={HOLD_FILE=%q}", hold), shipped+"diffusers/diffusers.nomad.hcl"))
-	api, err := client.New(client.Config{Address: i.address()})
-	must(t, err)
+	api := i.api()
 	create := func(prompt string) string {
 		v, err := api.CreateVideo(i.ctx, client.VideoRequest{Model: "scenes", Prompt: prompt}, "")
 		must(t, err)
@@ -112,9 +110,9 @@ func (i *installation) checkClassifier(banner string) {
 		log, err := os.ReadFile(i.dir + "/dev.log")
 		return missingUnless(strings.Contains(string(log), "videos.moderation_wait"), "%v: %s", err, log)
 	})
-	i.run(i.asUser(nomad, "nomad", "job", "stop", "-detach", "-no-shutdown-delay", "gangd-moderation"))
+	i.run(i.withTokens("nomad", "job", "stop", "-detach", "-no-shutdown-delay", "gangd-moderation"))
 	waits.eventually(time.Minute, "the classifier has exited", func() string {
-		states := i.run(i.asUser(nomad, "nomad", "job", "allocs", "-t", "{{range .}}{{.ClientStatus}} {{end}}", "gangd-moderation"))
+		states := i.run(i.withTokens("nomad", "job", "allocs", "-t", "{{range .}}{{.ClientStatus}} {{end}}", "gangd-moderation"))
 		return missingUnless(strings.Contains(states, "complete") && !strings.Contains(states, "running"), "its allocations are %s", states)
 	})
 	waits.eventually(time.Minute, "doctor reports the classifier", func() string {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/devcluster"
 )
 
 const (
@@ -115,6 +116,26 @@ func (i *installation) run(cmd *exec.Cmd) string {
 
 func (i *installation) address() string { return fmt.Sprint("http://127.0.0.1:", i.port+150) }
 
+// credentials returns the addresses and tokens of the running cluster.
+func (i *installation) credentials() devcluster.Credentials {
+	credentials, err := devcluster.FindCredentials(i.ctx, devcluster.Ports{Base: i.port})
+	must(i.t, err)
+	return credentials
+}
+
+// api returns the owner's client.
+func (i *installation) api() *client.Client {
+	api, err := client.New(client.Config{Address: i.address(), Token: i.credentials().GangdToken})
+	must(i.t, err)
+	return api
+}
+
+// withTokens runs a command as the user, after the line that the banner gives for nomad, consul and curl.
+func (i *installation) withTokens(argv ...string) *exec.Cmd {
+	script := fmt.Sprintf(`eval "$(gangd dev -env -base-port %d)" && exec "$@"`, i.port)
+	return i.asUser(append([]string{"sh", "-c", script, "sh"}, argv...)...)
+}
+
 func (i *installation) asUser(argv ...string) *exec.Cmd {
 	cmd := exec.CommandContext(i.ctx, "env", argv...) // env searches the user's PATH
 	cmd.Dir = i.dir + "/home"
@@ -174,8 +195,7 @@ func (i *installation) startDev(flags ...string) (*exec.Cmd, string) {
 }
 
 func (i *installation) requestVideo(name string) {
-	api, err := client.New(client.Config{Address: i.address()})
-	must(i.t, err)
+	api := i.api()
 	video, err := api.CreateVideo(i.ctx, client.VideoRequest{Prompt: "a white boat on the sea", Size: "320x180"}, name)
 	must(i.t, err)
 	if video, err = api.WaitVideo(i.ctx, video.ID); err != nil || video.Status != client.VideoCompleted {
@@ -188,8 +208,7 @@ func (i *installation) requestVideo(name string) {
 
 // checkModeration requires that the policy of the -config file is in force.
 func (i *installation) checkModeration() {
-	api, err := client.New(client.Config{Address: i.address()})
-	must(i.t, err)
+	api := i.api()
 	video, err := api.CreateVideo(i.ctx, client.VideoRequest{Prompt: "a walrus"}, "walrus")
 	must(i.t, err)
 	if video, err = api.WaitVideo(i.ctx, video.ID); err != nil || video.Status != client.VideoFailed || video.Error.Code != "moderation.input.text" {

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -20,21 +19,17 @@ import (
 	"github.com/gangd/gangd/internal/auth/tlsconfig"
 )
 
-// connectSecurely gives the commands and API clients the operator's credentials
-// for a cluster with the production profile.
-func (c *testCluster) connectSecurely(base int) {
+// loadCredentials gives the commands and the API client the operator's credentials.
+func (c *testCluster) loadCredentials() {
 	c.t.Helper()
 	env, err := exec.Command("bash", "-c", `source "$0" && env -0`, filepath.Join(c.dir, "env")).Output()
 	must(c.t, err)
 	c.env = strings.Split(strings.TrimRight(string(env), "\x00"), "\x00")
-	c.bin, c.gangd = filepath.Join(c.dir, "bin"), c.getenv("GANGD_ADDR")
-	c.blobURL = fmt.Sprintf("s3://gangd?endpoint=http://127.0.0.1:%d", base+30)
+	c.gangd = c.getenv("GANGD_ADDR")
 
 	token, err := os.ReadFile(c.getenv("GANGD_TOKEN_FILE"))
 	must(c.t, err)
 	c.client.Transport = tokenTransport{strings.TrimSpace(string(token)), c.anonymousTransport()}
-	c.nomad, err = nomadapi.NewClient(c.nomadConfig(c.getenv("NOMAD_ADDR")))
-	must(c.t, err)
 }
 
 func (c *testCluster) nomadConfig(address string) *nomadapi.Config {

@@ -77,8 +77,7 @@ print(json.load(open("transformers/checkpoint/checkpoint-300/trainer_state.json"
 
 // awaitCheckpoints waits until n gangs have a checkpoint, or one has ended.
 func (i *installation) awaitCheckpoints(n int) {
-	api, err := client.New(client.Config{Address: i.address()})
-	must(i.t, err)
+	api := i.api()
 	for ; ; time.Sleep(200 * time.Millisecond) {
 		list, err := api.Gangs(i.ctx, client.GangFilter{})
 		must(i.t, err)

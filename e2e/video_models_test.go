@@ -165,19 +165,17 @@ func startModelServer(t *testing.T, kinds []string) modelServer {
 	i.run(i.asUser(append(build, "models")...))
 	dev, banner := i.startDev("-nodes", "1", "-config", shipped+"diffusers/models.videos.hcl")
 	t.Cleanup(func() { must(t, dev.Process.Signal(syscall.SIGTERM)) })
-	i.run(i.asUser("nomad", "job", "run", fmt.Sprint("-address=http://127.0.0.1:", videoModelsPort+10),
+	i.run(i.withTokens("nomad", "job", "run",
 		"-var", "command="+command, "-var", `env={GANGRUN_DEVICE="cpu", GLOO_SOCKET_IFNAME="lo", OMP_NUM_THREADS="1", HF_HUB_OFFLINE="1"}`,
 		shipped+"diffusers/diffusers.nomad.hcl"))
 	for _, kind := range kinds {
 		i.run(i.asUser("gangd", "model", "push", kind, "models/"+kind))
 	}
-	api, err := client.New(client.Config{Address: i.address()})
-	must(t, err)
 	logs := regexp.MustCompile(`Logs: +(\S+)`).FindStringSubmatch(banner)
 	if logs == nil {
 		t.Fatal("gangd dev did not print the directory of its logs")
 	}
-	return modelServer{i, api, filepath.Dir(logs[1])}
+	return modelServer{i, i.api(), filepath.Dir(logs[1])}
 }
 
 // occupy holds GPUs until the cluster stops.
@@ -270,7 +268,7 @@ func (m modelServer) render(with sdk, request videoRequest) rendering {
 	output := filepath.Join(m.t.TempDir(), "video.mp4")
 	var stderr bytes.Buffer
 	cmd := with(string(body), output)
-	cmd.Env, cmd.Stderr = append(os.Environ(), "OPENAI_BASE_URL="+m.address()+"/v1", "OPENAI_API_KEY=any"), &stderr
+	cmd.Env, cmd.Stderr = append(os.Environ(), "OPENAI_BASE_URL="+m.address()+"/v1", "OPENAI_API_KEY="+m.credentials().GangdToken), &stderr
 	stdout, err := cmd.StdoutPipe()
 	must(m.t, err)
 	must(m.t, cmd.Start())

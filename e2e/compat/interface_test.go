@@ -135,7 +135,7 @@ func TestTerraform_KeepsVariablesAndDefaults(t *testing.T) {
 	names := releasedInterface(t)
 	requireNames(t, "Terraform variable", names.Variables, `^variable "NAME"`, variables)
 	for name, value := range names.Defaults {
-		if slices.Contains(removedNames["Terraform variable"], name) {
+		if slices.Contains(removedNames["Terraform variable"], name) || slices.Contains(removedNames["Terraform default"], name) {
 			continue
 		}
 		requireNames(t, "default of "+name+",", []string{value}, `^variable "`+name+`" \{\n(  .*\n)*  default += NAME$`, variables)

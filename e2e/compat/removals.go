@@ -19,6 +19,7 @@ var removedSettings = []string{
 var removedNames = map[string][]string{
 	"plugin setting":     {"lane_namespace", "partial_output_max_mib"},
 	"Terraform variable": {"node_timeout"},
+	"Terraform default":  {"auth"},
 	"gangrun name":       {"GANGRUN_COMPARE_MIB"},
 	"Go client name":     {},
 }

@@ -59,7 +59,7 @@ func checkCommand(t *terminal) *command {
 			if _, err := os.Stat(filepath.Dir(o.report)); err != nil {
 				return t.misuse("-report: %v", err)
 			}
-			c, err := connect()
+			c, err := connect(ctx)
 			if err != nil {
 				return t.misuse("%v", err)
 			}

@@ -205,6 +205,9 @@ func (t *terminal) fail(ctx context.Context, err error) int {
 	if hint := connectionHint(err); hint != "" {
 		fmt.Fprintln(t.err, hint)
 	}
+	if hint := t.staleDevTokenHint(ctx, err); hint != "" {
+		fmt.Fprintln(t.err, hint)
+	}
 	var unreadable *config.UnreadableError
 	if errors.As(err, &unreadable) || errors.Is(err, errUnreadable) || client.ErrorCode(err) == client.CodeUnreadable || errors.Is(err, replay.ErrUnreadable) {
 		return exitUsage

@@ -90,12 +90,12 @@ func (c *command) predictRemote(list func(ctx context.Context, c *client.Client,
 		flags := newFlags(c.name)
 		connect := c.terminal.addressFlag(flags)
 		_ = flags.Set("address", address.Value.String())
-		agent, err := connect()
+		ctx, cancel := context.WithTimeout(c.ctx, completionTimeout)
+		defer cancel()
+		agent, err := connect(ctx)
 		if err != nil {
 			return nil
 		}
-		ctx, cancel := context.WithTimeout(c.ctx, completionTimeout)
-		defer cancel()
 		return list(ctx, agent, args.Last)
 	})
 }

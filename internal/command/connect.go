@@ -13,16 +13,14 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tlsconfig"
+	"github.com/gangd/gangd/internal/devcluster"
 )
 
 // addressFlag declares -address. Call the result after the flags are parsed.
-func (t *terminal) addressFlag(f *flag.FlagSet) func() (*client.Client, error) {
+func (t *terminal) addressFlag(f *flag.FlagSet) func(context.Context) (*client.Client, error) {
 	address := f.String("address", "", "The `URL` of a gangd agent. Default: GANGD_ADDR, or "+client.DefaultAddress+".")
-	return func() (*client.Client, error) {
-		token, err := t.ownToken()
-		if token == "" && err == nil {
-			token, err = t.nomadToken(*address)
-		}
+	return func(ctx context.Context) (*client.Client, error) {
+		agent, token, err := t.findToken(ctx, *address)
 		if err != nil {
 			return nil, err
 		}
@@ -32,7 +30,7 @@ func (t *terminal) addressFlag(f *flag.FlagSet) func() (*client.Client, error) {
 			return nil, fmt.Errorf("GANGD_CACERT: %w", err)
 		}
 		c, err := client.New(client.Config{
-			Address: cmp.Or(*address, t.getenv("GANGD_ADDR")), Token: token, TLS: secure,
+			Address: agent, Token: token, TLS: secure,
 			RetryTimeout: cmp.Or(t.patience, -1), UserAgent: "gangd/" + version,
 		})
 		if err != nil {
@@ -42,11 +40,30 @@ func (t *terminal) addressFlag(f *flag.FlagSet) func() (*client.Client, error) {
 	}
 }
 
+// findToken returns the agent's address and the token to send there, which may be empty. A token in the
+// environment takes precedence over that of the caller's development cluster.
+func (t *terminal) findToken(ctx context.Context, addressFlag string) (address, token string, err error) {
+	address = cmp.Or(addressFlag, t.getenv("GANGD_ADDR"), client.DefaultAddress)
+	token, err = t.ownToken()
+	if token == "" && err == nil {
+		token, err = t.nomadToken(addressFlag)
+	}
+	if token != "" || err != nil {
+		return address, token, err
+	}
+	dev, err := t.devCredentials(ctx, address)
+	if errors.Is(err, devcluster.ErrNoCluster) {
+		return address, "", nil
+	}
+	// The address may say localhost, which can also mean [::1], where another user may listen.
+	return dev.Ports.GangdURL(), dev.GangdToken, err
+}
+
 // withClient declares -address, and returns an action that passes act a client for it.
 func (t *terminal) withClient(flags *flag.FlagSet, act func(context.Context, *client.Client, []string) int) func(context.Context, []string) int {
 	connect := t.addressFlag(flags)
 	return func(ctx context.Context, args []string) int {
-		c, err := connect()
+		c, err := connect(ctx)
 		if err != nil {
 			return t.misuse("%v", err)
 		}

@@ -13,10 +13,12 @@ import (
 
 func devCommand(t *terminal) *command {
 	flags := newFlags("dev")
-	o := devcluster.Options{WeakIsolation: true} // without authentication, anyone can act as any tenant
+	o := devcluster.Options{WeakIsolation: true} // so that gangd run works on any kernel
 	flags.IntVar(&o.Nodes, "nodes", devcluster.DefaultNodes, "Simulate `N` nodes with 8 GPUs each.")
 	flags.BoolVar(&o.RealGPUs, "real-gpus", false, "Start one node with this machine's NVIDIA GPUs, instead of simulated nodes. Each\nGPU comes with an equal part of 75% of the machine's CPU and memory.")
 	flags.IntVar(&o.Ports.Base, "base-port", devcluster.DefaultBasePort, "The first `PORT` of the cluster's range of 200. gangd listens on PORT+150.")
+	flags.StringVar(&o.DataDir, "data-dir", "", "Keep gangs, results, templates and tokens in `DIR` across restarts. With -real-gpus,\nthe default is ~/.local/state/gangd/dev, or /var/lib/gangd-dev/UID under sudo, and\n-data-dir= keeps nothing.")
+	printEnv := flags.Bool("env", false, "Start nothing, but print the running cluster's addresses and tokens for nomad,\nconsul and curl: eval \"$(gangd dev -env)\"")
 	flags.IntVar(&o.ParkMiB, "park-mib", 0, "Let each lane of the template \"ddim\" park models in `N` MiB of host RAM.")
 	flags.Var((*paths)(&o.Configs), "config", "An additional agent configuration `FILE`, with tenants or a videos block for example.\nMay be repeated.")
 	flags.BoolVar(&o.Classifier, "classifier", false, "Moderate prompts and frames with the shipped classifier. Installs its packages\nwith pip, unless GANGD_CLASSIFIER_PYTHON names an interpreter that has them.")
@@ -25,9 +27,11 @@ func devCommand(t *terminal) *command {
 		name: "dev", flags: flags,
 		synopsis: "Run a local cluster with simulated or real GPUs",
 		text: "Runs Consul, Nomad, simulated GPU nodes and a gangd agent on loopback, with the\n" +
-			"template and video model \"ddim\". Ctrl-C stops the cluster and deletes its data.\n\n" +
+			"template and video model \"ddim\". Ctrl-C stops the cluster, and deletes its data\n" +
+			"unless it has a -data-dir. With one, running gangs save, and resume at the next start.\n\n" +
 			"Needs Linux, and nomad and consul on PATH, but neither root nor a GPU.\n" +
-			"Authentication is disabled, so any local user can run programs as you.\n\n" +
+			"All three servers require tokens. The gangd command gets its token by itself, if it is\n" +
+			"run by root, by the user who started the cluster, or by the one who called sudo.\n\n" +
 			"Commands of gangd run and Nomad jobs get this command's PATH. They run as you, or with\n" +
 			"root as their tenant's user. gangd check runs as you, with python3 from that PATH.\n\n" +
 			"Without root, lanes have no resource limits, and there is no run_as, other user or\n" +
@@ -36,6 +40,16 @@ func devCommand(t *terminal) *command {
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 0 {
 				return t.misuse("unexpected argument %q", args[0])
+			}
+			if *printEnv {
+				return t.printDevEnvironment(ctx, o.Ports)
+			}
+			if o.RealGPUs && !isSet(flags, "data-dir") {
+				dir, err := devcluster.DefaultDataDir()
+				if err != nil {
+					return t.misuse("%v", err)
+				}
+				o.DataDir = dir
 			}
 			o.Classifier = o.Classifier || o.ClassifierModels != ""
 			if o.RealGPUs && !isSet(flags, "nodes") {
@@ -49,7 +63,7 @@ func devCommand(t *terminal) *command {
 					return t.misuse("invalid -config: %v", err)
 				}
 				if config.DeclaresAuth(path) {
-					return t.misuse("%s has an auth block, but the nodes of gangd dev have no tokens; use TF_VAR_auth=true make dev", path)
+					return t.misuse("%s has an auth block, but gangd dev configures authentication itself: remove the block", path)
 				}
 			}
 			if err := t.runDev(ctx, o); err != nil {
@@ -84,24 +98,26 @@ func (t *terminal) runDev(ctx context.Context, o devcluster.Options) error {
 	if err := cluster.Run(ctx, t.out, func(info devcluster.Info) { t.showDevCluster(o, info, cluster.RealGPUs()) }); err != nil {
 		return err
 	}
-	fmt.Fprintln(t.out, "\n==> Stopped the cluster and deleted its data")
+	if o.DataDir == "" {
+		fmt.Fprintln(t.out, "\n==> Stopped the cluster and deleted its data")
+	} else {
+		fmt.Fprintln(t.out, "==> Stopped the cluster. Its data is in", o.DataDir)
+	}
 	return nil
 }
 
 func (t *terminal) showDevCluster(o devcluster.Options, info devcluster.Info, realGPUs gpulist.List) {
 	fmt.Fprintf(t.out, `
-  Videos:   %[1]s/ui/
-  Console:  %[1]s/ui/cluster
-  Logs:     %[4]s
-  Reload:   kill -HUP %[5]d
+  Videos:   %[1]s/ui/#token=%[2]s
+  Console:  %[1]s/ui/cluster#token=%[2]s
+  Logs:     %[3]s
+  Reload:   kill -HUP %[4]d
 
 In another terminal:
 
   export GANGD_ADDR=%[1]s
-  export NOMAD_ADDR=%[2]s
-  export CONSUL_HTTP_ADDR=%[3]s
   gangd nodes
-`, o.Ports.GangdURL(), o.Ports.NomadURL(), o.Ports.ConsulURL(), info.Logs, info.AgentPID)
+`, o.Ports.GangdURL(), info.Credentials.GangdToken, info.Logs, info.AgentPID)
 	if o.RealGPUs {
 		t.showRealGPUCommands(realGPUs)
 	} else {
@@ -110,6 +126,10 @@ In another terminal:
 	if o.Nodes > 1 {
 		fmt.Fprintf(t.out, "  gangd submit -o sea.mp4 %s\n", info.ExampleGang)
 	}
-	fmt.Fprintln(t.out, "\nAuthentication is disabled: any local user can run programs as you.")
-	fmt.Fprintln(t.out, "==> Ready. Ctrl-C stops the cluster and deletes its data.")
+	fmt.Fprintf(t.out, "\nOnly you can use this cluster. For nomad, consul or curl, first run:\n\n  %s\n\n", devEnvironmentCommand(o.Ports))
+	if o.DataDir == "" {
+		fmt.Fprintln(t.out, "==> Ready. Ctrl-C stops the cluster and deletes its data.")
+	} else {
+		fmt.Fprintln(t.out, "==> Ready. Ctrl-C stops the cluster, and keeps its data in", o.DataDir)
+	}
 }

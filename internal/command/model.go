@@ -70,7 +70,7 @@ func (t *terminal) modelCommand(verb, arguments string, declare func(*flag.FlagS
 				return t.misuse("wrong number of arguments: expected %d, got %d", want, len(args))
 			}
 			var err error
-			if c.client, err = connect(); err != nil {
+			if c.client, err = connect(ctx); err != nil {
 				return t.misuse("%v", err)
 			}
 			if c.args = args; len(args) > 0 {

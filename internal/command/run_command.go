@@ -53,7 +53,7 @@ func runCommand(t *terminal) *command {
 			if r.printFile {
 				return r.print(argv)
 			}
-			c, err := connect()
+			c, err := connect(ctx)
 			if err != nil {
 				return t.misuse("%v", err)
 			}

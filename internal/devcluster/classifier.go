@@ -13,6 +13,9 @@ import (
 	"github.com/gangd/gangd/jobspecs"
 )
 
+// classifierJob is the ID of the job in jobspecs/moderation.
+const classifierJob = "gangd-moderation"
+
 //go:embed classifier.sh
 var classifierScript []byte
 

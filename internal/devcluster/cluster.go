@@ -1,5 +1,7 @@
-// Package devcluster runs a temporary cluster of Consul, Nomad, GPU nodes and gangd on loopback,
-// from installed binaries and without root. The nodes are simulated, or one has the host's own GPUs.
+// Package devcluster runs a cluster of Consul, Nomad, GPU nodes and gangd on loopback, from installed
+// binaries and without root. The nodes are simulated, or one has the host's own GPUs.
+//
+// All three servers require tokens, which only the cluster's owner can get: see FindCredentials.
 package devcluster
 
 import (
@@ -8,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"sync"
@@ -34,6 +37,8 @@ type Options struct {
 	// WeakIsolation sets the driver's allow_weak_isolation.
 	WeakIsolation bool
 	Ports         Ports
+	// DataDir keeps the cluster's data across restarts. If it is empty, the data is deleted with the cluster.
+	DataDir string
 	// Configs lists additional configuration files or directories of the gangd agent.
 	Configs []string
 	// ParkMiB is the reference template's park_memory; 0 disables parking.
@@ -80,7 +85,8 @@ type Info struct {
 	// ExampleGang is the path of a gang file that needs two nodes.
 	ExampleGang string
 	// AgentPID is the process ID of the gangd agent.
-	AgentPID int
+	AgentPID    int
+	Credentials Credentials
 }
 
 // New checks that the programs are installed, the ports are free, and real GPUs can be used. It starts no agent.
@@ -107,11 +113,24 @@ func New(ctx context.Context, o Options) (*Cluster, error) {
 	return cluster, nil
 }
 
-// Run starts the cluster, calls ready, and waits until ctx ends or an agent exits. It then
-// stops every process and deletes the cluster's data. After a failure it keeps the logs.
+// Run starts the cluster, calls ready, and waits until ctx ends or an agent exits. It then stops every
+// process, and deletes all but the data directory. After a failure it also keeps the logs.
 // Progress, and the outcome of each configuration reload, are written to out.
 func (c *Cluster) Run(ctx context.Context, out io.Writer, ready func(Info)) error {
-	dir, err := newWorkdir()
+	socket, err := listenForOwner(c.options.Ports)
+	if err != nil {
+		return err
+	}
+	defer socket.close()
+	var data *dataDir
+	if c.options.DataDir != "" {
+		data, err = openDataDir(c.options.DataDir)
+		if err != nil {
+			return err
+		}
+		defer data.close()
+	}
+	dir, err := newWorkdir(data)
 	if err != nil {
 		return err
 	}
@@ -119,15 +138,28 @@ func (c *Cluster) Run(ctx context.Context, out io.Writer, ready func(Info)) erro
 	defer fail(nil)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { fail(dir.watch(running)) })
-	info, err := c.start(running, dir, out)
+	info, err := c.start(running, dir, socket, out)
 	if err == nil {
 		ready(info)
 		err = followReloads(running, filepath.Join(info.Logs, gangdName+".log"), out)
 	}
 	fail(err)
 	watcher.Wait()
+	socket.close() // once the agent has exited, anyone can listen on its port
 	if ctx.Err() != nil {
-		return dir.remove(false)
+		return stop(dir, out)
 	}
 	return errors.Join(fmt.Errorf("%w\nThe logs remain in %s", context.Cause(running), info.Logs), dir.remove(true))
+}
+
+// stop removes a healthy cluster. If its data is kept, gangs save first, unless the user interrupts again.
+func stop(dir *workdir, out io.Writer) error {
+	if dir.data == nil {
+		return dir.remove(false)
+	}
+	interrupted, release := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer release()
+	defer context.AfterFunc(interrupted, dir.stopSaving)()
+	fmt.Fprintln(out, "\n==> Stopping. Running gangs save first, unless you press Ctrl-C again.")
+	return dir.remove(false)
 }

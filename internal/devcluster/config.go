@@ -38,10 +38,26 @@ type template struct {
 	variables map[string]any
 }
 
+// MarshalJSON renders a template that is the value of another's variable.
+func (t template) MarshalJSON() ([]byte, error) {
+	text, err := t.render()
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(text)
+}
+
+func tlsDir(dir string) string { return filepath.Join(dir, "tls") }
+
+func securityTemplate(dir string) template {
+	return template{"nomad-security.hcl.tftpl", map[string]any{"name": "", "tls_dir": tlsDir(dir), "production": false}}
+}
+
 func consulTemplate(dir string, p Ports) template {
 	return template{"consul.hcl.tftpl", map[string]any{
 		"name": consulName, "data_dir": filepath.Join(dir, consulName, "data"), "log_level": "INFO",
-		"base_port": p.Base, "server": true, "join": []string{}, "production": false,
+		"base_port": p.Base, "server": true, "join": []string{},
+		"auth": true, "tls_dir": tlsDir(dir), "production": false,
 	}}
 }
 
@@ -49,7 +65,7 @@ func serverTemplate(dir string, p Ports) template {
 	return template{"nomad-server.hcl.tftpl", map[string]any{
 		"name": serverName, "data_dir": filepath.Join(dir, serverName, "data"), "log_level": "INFO",
 		"ports":          map[string]int{"http": p.Base + nomadHTTP, "rpc": p.Base + nomadRPC, "serf": p.Base + nomadSerf},
-		"consul_address": p.address(consulHTTP), "servers": 1, "production": false,
+		"consul_address": p.address(consulHTTP), "servers": 1, "auth": true, "security": securityTemplate(dir), "production": false,
 		"min_heartbeat_ttl": "5s", "heartbeat_grace": heartbeatGrace, "failover_heartbeat_ttl": "20s",
 	}}
 }
@@ -63,7 +79,7 @@ func clientTemplate(dir string, p Ports, i int) template {
 		"gpus": GPUsPerNode, "grouping": "gpu", "cpu_mhz": 200000, "memory_mib": 1 << 20,
 		"max_kill_timeout": "10m", "cgroup_parent": fmt.Sprintf("/gangd-dev-%.4x-%d", sha1.Sum([]byte(dir)), i), "client_config": "",
 		"with_plugins": true, "plugin_dir": filepath.Join(dir, "plugins"), "weights_cache": true,
-		"real_gpus": false, "weak_isolation": false, "spot": false, "auth": false, "production": false,
+		"real_gpus": false, "weak_isolation": false, "spot": false, "auth": true, "security": securityTemplate(dir), "production": false,
 	}}
 }
 
@@ -77,7 +93,7 @@ func gangdTemplate(dir string, o Options) template {
 		"http_address": p.address(gangdHTTP), "link_address": p.address(gangdLink), "link_advertise": "",
 		"consul_address": p.ConsulURL(), "nomad_address": p.NomadURL(), "namespace": "default", "node_pool": "default",
 		"ready_timeout": "60s", "lane_idle": "5m", "protected": "",
-		"operator_token": "", "jobs_namespace": jobsNamespace, "production": false,
+		"operator_token": filepath.Join(dir, "operator.token"), "jobs_namespace": jobsNamespace, "production": false,
 		"tenant_images": len(o.Configs) == 0, // those may have the one tenant_defaults block
 	}}
 }

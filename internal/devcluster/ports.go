@@ -3,6 +3,8 @@ package devcluster
 import (
 	"fmt"
 	"net"
+	"regexp"
+	"strconv"
 )
 
 // portRange is the distance between the base ports of two clusters on one machine.
@@ -18,6 +20,19 @@ const (
 	firstClientHTTP                   = 50
 	gangdHTTP, gangdLink              = 150, 151
 )
+
+// loopbackAgent matches the ways to write the address of a cluster's gangd agent.
+var loopbackAgent = regexp.MustCompile(`^(?:http://)?(?:127\.0\.0\.1|localhost):(\d{1,5})/?$`)
+
+// PortsOf returns the ports of the cluster whose gangd agent would have the address, if any can.
+func PortsOf(address string) (Ports, bool) {
+	match := loopbackAgent.FindStringSubmatch(address)
+	if match == nil {
+		return Ports{}, false
+	}
+	port, _ := strconv.Atoi(match[1]) // the pattern allows only digits
+	return Ports{Base: port - gangdHTTP}, true
+}
 
 // ConsulURL is the address of Consul's API.
 func (p Ports) ConsulURL() string { return "http://" + p.address(consulHTTP) }
@@ -35,16 +50,25 @@ func (p Ports) checkFree(nodes int) error {
 	for i := range nodes {
 		offsets = append(offsets, firstClientHTTP+i)
 	}
-	other := p.Base + portRange
-	if other > maxBasePort {
-		other = DefaultBasePort
-	}
 	for _, offset := range offsets {
 		listener, err := net.Listen("tcp", p.address(offset))
 		if err != nil {
-			return fmt.Errorf("%w\nAnother cluster may be running. Stop it, or choose other ports: gangd dev -base-port %d", err, other)
+			return p.inUse(err)
 		}
 		listener.Close()
 	}
 	return nil
+}
+
+// inUse explains a failure to listen.
+func (p Ports) inUse(err error) error {
+	return fmt.Errorf("%w\nAnother cluster may be running. Stop it, or choose other ports: gangd dev -base-port %d", err, p.nextBase())
+}
+
+// nextBase returns a base port for another cluster.
+func (p Ports) nextBase() int {
+	if p.Base+portRange > maxBasePort {
+		return DefaultBasePort
+	}
+	return p.Base + portRange
 }

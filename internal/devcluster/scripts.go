@@ -17,8 +17,8 @@ import (
 
 // installScripts writes the scripts of terraform/dev, and the environment file that they source.
 func (w *workdir) installScripts() error {
-	errs := []error{os.WriteFile(filepath.Join(w.path, "env"), []byte(w.environment()), 0o600)}
-	for _, name := range []string{"agent.sh", "cluster.sh", "process.sh"} {
+	errs := []error{os.WriteFile(filepath.Join(w.path, "env"), []byte(w.ownerEnvironment()), 0o600)}
+	for _, name := range []string{"access.sh", "agent.sh", "cluster.sh", "process.sh"} {
 		script, err := dev.Files.ReadFile(name)
 		errs = append(errs, err, os.WriteFile(filepath.Join(w.path, name), script, 0o700))
 	}
@@ -29,6 +29,15 @@ func (w *workdir) installScripts() error {
 func (w *workdir) environment() string {
 	return `unset "${!CONSUL_@}" "${!GANGD_@}" "${!HCP_@}" "${!NOMAD_@}" "${!VAULT_@}"` + "\nexport TMPDIR=" + w.path + "/tmp\n"
 }
+
+// ownerEnvironment adds the management tokens to environment. Nomad's agents must not get it, because tasks inherit theirs.
+func (w *workdir) ownerEnvironment() string {
+	return w.environment() +
+		`export CONSUL_HTTP_TOKEN="$(cat ` + w.secretPath("operator.consul") + `)"` + "\n" +
+		`export NOMAD_TOKEN="$(cat ` + w.secretPath("operator.nomad") + `)"` + "\n"
+}
+
+func (w *workdir) secretPath(name string) string { return filepath.Join(w.path, "secrets", name) }
 
 // script returns the command `NAME VERB DIRECTORY ARGS...`. It runs in the cluster's directory and
 // without a terminal, so that Ctrl-C does not reach it and the cleaner finds it.
@@ -62,7 +71,11 @@ type agent struct {
 func (w *workdir) start(ctx context.Context, a agent) error {
 	const sameUser = ""
 	cmd := w.script(ctx, "agent.sh", "create", append([]string{a.name, a.kind, w.bin(), a.address, sameUser}, a.arguments...)...)
-	cmd.Env = append(cmd.Environ(), "AGENT_CONFIG="+a.config, "AGENT_ENVIRONMENT="+w.environment())
+	environment := w.environment()
+	if a.kind == "gangd" {
+		environment = w.ownerEnvironment()
+	}
+	cmd.Env = append(cmd.Environ(), "AGENT_CONFIG="+a.config, "AGENT_ENVIRONMENT="+environment)
 	_, err := run(cmd)
 	return err
 }
@@ -70,6 +83,12 @@ func (w *workdir) start(ctx context.Context, a agent) error {
 // await waits for one of cluster.sh's conditions.
 func (w *workdir) await(ctx context.Context, condition string, args ...string) error {
 	_, err := run(w.script(ctx, "cluster.sh", condition, args...))
+	return err
+}
+
+// access runs a step of access.sh.
+func (w *workdir) access(ctx context.Context, step string, args ...string) error {
+	_, err := run(w.script(ctx, "access.sh", step, args...))
 	return err
 }
 

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 
+	nomadapi "github.com/hashicorp/nomad/api"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/jobspecs"
@@ -17,8 +20,10 @@ import (
 // parallelStarts limits the agents that start at once, as Terraform does.
 const parallelStarts = 10
 
+const requestTimeout = time.Minute
+
 // start returns when gangd accepts gangs for every node.
-func (c *Cluster) start(ctx context.Context, dir *workdir, progress io.Writer) (Info, error) {
+func (c *Cluster) start(ctx context.Context, dir *workdir, socket *ownerSocket, progress io.Writer) (Info, error) {
 	info := Info{Logs: filepath.Join(dir.path, "logs"), ExampleGang: filepath.Join(dir.path, "sea.gang.hcl")}
 	configs, err := renderConfigs(dir.path, c.options)
 	err = errors.Join(err, c.programs.link(dir.path), os.WriteFile(info.ExampleGang, []byte(jobspecs.ExampleGang), 0o644))
@@ -28,15 +33,14 @@ func (c *Cluster) start(ctx context.Context, dir *workdir, progress io.Writer) (
 	if err != nil {
 		return info, err
 	}
-	if err := c.startServers(ctx, dir, configs); err != nil {
+	info.Credentials, err = dir.createCredentials(ctx, c.options.Ports)
+	if err != nil {
 		return info, err
 	}
-	if err := c.startNodesAndGangd(ctx, dir, configs); err != nil {
+	if err := c.startAgents(ctx, dir, configs, info.Credentials); err != nil {
 		return info, err
 	}
-	if err := c.awaitNodes(ctx, dir); err != nil {
-		return info, err
-	}
+	socket.serve(info.Credentials)
 	if c.options.Classifier {
 		if err := dir.classifier(ctx, progress, "run", c.options.Ports.NomadURL()); err != nil {
 			return info, err
@@ -47,6 +51,27 @@ func (c *Cluster) start(ctx context.Context, dir *workdir, progress io.Writer) (
 		info.AgentPID, err = strconv.Atoi(pid)
 	}
 	return info, err
+}
+
+func (c *Cluster) startAgents(ctx context.Context, dir *workdir, configs map[string]string, credentials Credentials) error {
+	if err := c.startServers(ctx, dir, configs); err != nil {
+		return err
+	}
+	nomad, err := nomadapi.NewClient(&nomadapi.Config{
+		Address:    c.options.Ports.NomadURL(),
+		SecretID:   credentials.NomadToken,
+		HttpClient: &http.Client{Timeout: requestTimeout},
+	})
+	if err != nil {
+		return err
+	}
+	if err := dir.replaceNodes(ctx, nomad); err != nil {
+		return fmt.Errorf("replace the nodes of the cluster's previous run: %w", err)
+	}
+	if err := c.startNodesAndGangd(ctx, dir, configs, nomad); err != nil {
+		return err
+	}
+	return c.awaitNodes(ctx, dir)
 }
 
 func (c *Cluster) startServers(ctx context.Context, dir *workdir, configs map[string]string) error {
@@ -61,12 +86,15 @@ func (c *Cluster) startServers(ctx context.Context, dir *workdir, configs map[st
 			return err
 		}
 		// A Nomad client that is refused waits 15 seconds or more before it tries again.
-		return dir.await(ctx, "elected", server.address)
+		if err := dir.await(ctx, "elected", server.address); err != nil {
+			return err
+		}
+		return dir.access(ctx, "bootstrap", dir.bin(), server.address)
 	})
 	return group.Wait()
 }
 
-func (c *Cluster) startNodesAndGangd(ctx context.Context, dir *workdir, configs map[string]string) error {
+func (c *Cluster) startNodesAndGangd(ctx context.Context, dir *workdir, configs map[string]string, nomad *nomadapi.Client) error {
 	ports := c.options.Ports
 	gangd := agent{name: gangdName, kind: "gangd", address: ports.address(gangdHTTP), config: configs[gangdName], arguments: []string{"-dev-config"}}
 	for _, path := range c.options.Configs {
@@ -79,10 +107,13 @@ func (c *Cluster) startNodesAndGangd(ctx context.Context, dir *workdir, configs 
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallelStarts)
 	group.Go(func() error {
-		if err := c.registerTemplates(ctx, dir); err != nil {
+		if err := c.registerTemplates(ctx, dir, nomad); err != nil {
 			return fmt.Errorf("register the templates: %w", err)
 		}
-		return dir.start(ctx, gangd)
+		if err := dir.start(ctx, gangd); err != nil {
+			return err
+		}
+		return dir.access(ctx, "admit", dir.bin(), gangd.address, strconv.Itoa(c.options.Nodes))
 	})
 	for i := range c.options.Nodes {
 		client := agent{name: clientName(i), kind: "nomad", address: ports.address(firstClientHTTP + i), config: configs[clientName(i)]}

@@ -3,23 +3,15 @@ package devcluster
 import (
 	"context"
 	"fmt"
-	"net/http"
-	"time"
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/jobspecs"
 )
 
-const requestTimeout = time.Minute
-
 // registerTemplates registers the shipped templates, and the namespace for gangs that are Nomad jobs.
-func (c *Cluster) registerTemplates(ctx context.Context, dir *workdir) error {
+func (c *Cluster) registerTemplates(ctx context.Context, dir *workdir, nomad *nomadapi.Client) error {
 	o := c.options
-	nomad, err := nomadapi.NewClient(&nomadapi.Config{Address: o.Ports.NomadURL(), HttpClient: &http.Client{Timeout: requestTimeout}})
-	if err != nil {
-		return err
-	}
 	if _, err := nomad.Namespaces().Register(&nomadapi.Namespace{Name: jobsNamespace}, new(nomadapi.WriteOptions).WithContext(ctx)); err != nil {
 		return err
 	}

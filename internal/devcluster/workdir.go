@@ -10,11 +10,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"syscall"
 	"time"
 )
 
-const cleanupTimeout = 2 * time.Minute
+// cleanupTimeout allows for the five minutes that gangs get to save, if the data is kept.
+const cleanupTimeout = 8 * time.Minute
 
 //go:embed cleanup.sh
 var cleanupScript string
@@ -26,12 +28,14 @@ var usableTempDir = regexp.MustCompile(`^/[\w./-]{1,39}$`)
 // that runs in it, when a pipe closes. That happens even if this process is killed.
 type workdir struct {
 	path    string
+	data    *dataDir
 	cleaner *exec.Cmd
 	pipe    io.WriteCloser
 	output  bytes.Buffer
 }
 
-func newWorkdir() (*workdir, error) {
+// newWorkdir creates a cluster's directory. data may be nil.
+func newWorkdir(data *dataDir) (*workdir, error) {
 	parent := os.TempDir()
 	if !usableTempDir.MatchString(parent) {
 		parent = "/tmp"
@@ -40,7 +44,7 @@ func newWorkdir() (*workdir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create the cluster's directory: %w; check TMPDIR", err)
 	}
-	w := &workdir{path: path}
+	w := &workdir{path: path, data: data}
 	if err = w.populate(); err == nil {
 		err = w.startCleaner()
 	}
@@ -51,19 +55,27 @@ func newWorkdir() (*workdir, error) {
 }
 
 func (w *workdir) populate() error {
-	// Under root, a task may run as another user. cluster.sh requires the marker file.
-	errs := []error{os.Chmod(w.path, 0o711), os.WriteFile(filepath.Join(w.path, ".gangd-dev"), nil, 0o600)}
-	for name, mode := range map[string]os.FileMode{"bin": 0o755, "plugins": 0o755, "blob": 0o700, "logs": 0o700, "tmp": 0o700} {
+	errs := []error{os.WriteFile(filepath.Join(w.path, ".gangd-dev"), nil, 0o600)} // cluster.sh requires it
+	for name, mode := range map[string]os.FileMode{"bin": 0o755, "plugins": 0o755, "logs": 0o700, "tmp": 0o700} {
 		errs = append(errs, os.Mkdir(filepath.Join(w.path, name), mode))
 	}
 	if os.Geteuid() == 0 {
-		errs = append(errs, os.Chmod(filepath.Join(w.path, "tmp"), os.ModeSticky|0o777))
+		// Tasks run as other users.
+		errs = append(errs, os.Chmod(w.path, 0o711), os.Chmod(filepath.Join(w.path, "tmp"), os.ModeSticky|0o777))
+	}
+	if w.data == nil {
+		errs = append(errs, os.Mkdir(filepath.Join(w.path, "blob"), 0o700))
+	} else {
+		errs = append(errs, w.data.linkInto(w.path))
 	}
 	return errors.Join(append(errs, w.installScripts())...)
 }
 
 func (w *workdir) startCleaner() (err error) {
-	w.cleaner = exec.Command("bash", "-c", cleanupScript, "cleanup", w.path)
+	w.cleaner = exec.Command("bash", "-c", cleanupScript, "cleanup", w.path, strconv.FormatBool(w.data != nil))
+	if w.data != nil {
+		w.cleaner.ExtraFiles = []*os.File{w.data.lock} // held until the servers have exited
+	}
 	w.cleaner.Dir, w.cleaner.Stderr = "/", &w.output
 	w.cleaner.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // out of reach of Ctrl-C
 	w.cleaner.WaitDelay = time.Second
@@ -82,4 +94,9 @@ func (w *workdir) remove(keepLogs bool) error {
 		return fmt.Errorf("clean up %s: %w: %s", w.path, err, bytes.TrimSpace(w.output.Bytes()))
 	}
 	return nil
+}
+
+// stopSaving makes remove stop waiting for gangs to save.
+func (w *workdir) stopSaving() {
+	_ = w.cleaner.Process.Signal(syscall.SIGUSR1) // it may have finished
 }

@@ -1,5 +1,6 @@
 # An ordinary batch job that trains on two nodes. See docs/guides/gangs.md. On `gangd dev`, run as root:
 #
+#   eval "$(gangd dev -env)"
 #   python=$(command -v python3) # with PyTorch, and readable by all users
 #   nomad job run -var program="$python" jobspecs/jobspec/jobspec.nomad.hcl # if it is below /tmp or /var/tmp
 #   gangd submit -var python="$python" -o model jobspecs/jobspec/train.nomad.hcl

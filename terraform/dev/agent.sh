@@ -61,12 +61,13 @@ create() {
 		(umask 066 && mkdir -p "$dir/state" "$data/checkpoints")
 		ln -sfn "$data/checkpoints" "$dir/state/checkpoints"
 	fi
-	(umask 027 && with_secrets "${AGENT_CONFIG:?}" >"$dir/agent.hcl")
+	(umask 077 && with_secrets "${AGENT_CONFIG:?}" >"$dir/agent.hcl")
 	printf '%s' "${AGENT_ENVIRONMENT:-}" >"$dir/env"
 	if [[ -n $user ]]; then
 		# Sticky, so that the user cannot replace the files that root reads here.
 		touch "$dir/launch" "$dir/pid" "$dir/stopped"
 		chgrp "$(id -g "$user")" "$dir" "$dir/agent.hcl"
+		chmod 640 "$dir/agent.hcl"
 		chmod 1770 "$dir"
 	fi
 	printf '%s\n' "$kind" "$bin_dir" "$address" "$user" "${@:5}" >"$dir/launch"
@@ -109,7 +110,7 @@ launch() {
 		done
 		cd "$dir"
 		# The caller may have loaded the operator's credentials, of this cluster or of an earlier one.
-		unset {CONSUL,NOMAD}_{CACERT,CLIENT_CERT,CLIENT_KEY} CONSUL_HTTP_{ADDR,TOKEN} NOMAD_{TOKEN,NAMESPACE}
+		unset {CONSUL,NOMAD}_{CACERT,CLIENT_CERT,CLIENT_KEY} CONSUL_HTTP_{ADDR,TOKEN} NOMAD_{TOKEN,NAMESPACE} GANGD_TOKEN{,_FILE}
 		unset AGENT_CONFIG AGENT_ENVIRONMENT
 		[[ ! -f env ]] || source ./env
 		PATH=$bin_dir:$PATH exec setsid "${as_user[@]}" "$bin_dir/${command[0]}" "${command[@]:1}" </dev/null >>"$log" 2>&1

@@ -31,7 +31,7 @@ gangd_token() {
 	[[ ! -e $data/operator.token || -e $1 ]] || as_operator gangd token create -out "$@" >/dev/null
 }
 
-# Only the production profile has Nomad ACLs.
+# Does nothing without authentication.
 nomad_token() (
 	[[ -d $data/secrets ]] || return 0
 	umask 077

@@ -4,8 +4,7 @@
 #   cluster.sh prepare    DATA_DIR BIN_DIR BLOB_DIR PLUGINS      makes the directories; PLUGINS: names to copy, or ""
 #   cluster.sh elected    DATA_DIR ADDRESS                       waits until the Nomad servers have a leader, and take clients
 #   cluster.sh nodes      DATA_DIR BIN_DIR ADDRESS NODES GPUS    waits until NODES are ready, each with its GPUs
-#   cluster.sh serving    DATA_DIR BIN_DIR ADDRESS NODES         gives NODES their tokens, where gangd asks for them, and
-#                                                                waits until it takes gangs for them
+#   cluster.sh serving    DATA_DIR BIN_DIR ADDRESS NODES         waits until gangd takes gangs for NODES
 #   cluster.sh stop-jobs  BIN_DIR ADDRESS [DATA_DIR]             stops and purges all jobs, if a server answers
 #   cluster.sh sweep      DATA_DIR NAME                          ends what client NAME left running; unmounts; cgroups
 #   cluster.sh remove     DATA_DIR KEEP                          sweeps all; removes DATA_DIR unless KEEP is true
@@ -31,12 +30,9 @@ prepare() {
 		die "$data is not a dev cluster directory: choose another data_dir"
 	fi
 	mkdir -p "$data/logs" "$data/plugins" "$blob_dir"
-	chmod o-rwx "$data/logs" "$blob_dir"
+	chmod go-rwx "$data/logs" "$blob_dir"
 	touch "$data/$mark"
 	printf '%s' "${ENVIRONMENT:?}" >"$data/env"
-	if [[ -n ${OPERATOR_TOKEN:-} && ! -e $OPERATOR_TOKEN ]]; then
-		(umask 077 && od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >"$OPERATOR_TOKEN")
-	fi
 	# Nomad runs every executable of its plugin_dir to ask for its name; so the plugins get a directory to themselves.
 	for plugin in $plugins; do
 		[[ -x $bin_dir/$plugin ]] || die "$bin_dir/$plugin is missing: run make build"
@@ -87,22 +83,9 @@ $(tail -n 15 "$data/logs/$name.log")"
 	done
 }
 
-# One token a node: with it nobody speaks for another.
-admit() {
-	local data=$1 gangd=$2/gangd count=$4 i file
-	source "$data/env"
-	export GANGD_ADDR=$(scheme)://$3 GANGD_TOKEN_FILE=$data/operator.token
-	[[ -e $GANGD_TOKEN_FILE ]] || return 0
-	for ((i = 0; i < count; i++)); do
-		file=$data/client-$i/gangd.token
-		[[ -e $file ]] || "$gangd" token create -node "client-$i" -out "$file" >/dev/null
-	done
-}
-
 # gangd has heard from all that are ready to it; with the last of them it begins to take gangs.
 serving() {
 	local data=$1 address=$3 count=$4 until=$((SECONDS + wait_limit_s)) ready token=''
-	admit "$@"
 	[[ ! -e $data/operator.token ]] || token=$(<"$data/operator.token")
 	while true; do
 		ready=$(api_get "$address" /v1/cluster "$token" | grep -o '"state":"ready"' | wc -l) || ready=0

@@ -5,5 +5,5 @@ import "embed"
 
 // Files has the agents' configuration templates and the scripts that start and stop them.
 //
-//go:embed templates/*.tftpl videos.hcl agent.sh cluster.sh process.sh
+//go:embed templates/*.tftpl videos.hcl access.sh agent.sh cluster.sh process.sh
 var Files embed.FS

@@ -24,14 +24,10 @@ locals {
 
   # See also production.tf.
   bin_dir   = var.production ? "${local.data_dir}/bin" : local.build_dir
-  auth      = var.auth || var.production
   scheme    = var.production ? "https" : "http"
   namespace = var.production ? "ml" : "default"
   node_pool = var.production ? coalesce(var.node_pool, "gpu") : var.node_pool
   blob_url  = coalesce(var.blob_url, var.production ? local.s3_url : "file://${local.blob_dir}")
-
-  # Made when the cluster is; empty where nobody is asked for a token.
-  operator_token = local.auth ? "${local.data_dir}/operator.token" : ""
 
   consul_http = "127.0.0.1:${var.base_port}"
 
@@ -55,8 +51,8 @@ locals {
     ],
     [for p in slice(local.gangd_ports, 0, min(1, var.agents)) : "export GANGD_ADDR=${local.scheme}://127.0.0.1:${p.http}"],
     [local.auth ? "export GANGD_TOKEN_FILE=${local.operator_token}" : "unset GANGD_TOKEN_FILE"], # of an earlier cluster
-    [for name, value in local.operator_environment : "export ${name}=\"${value}\"" if var.production],
-    [for name in keys(local.operator_environment) : "unset ${name}" if !var.production && !startswith(name, "AWS_")],
+    [for name, value in local.cli_environment : "export ${name}=\"${value}\""],
+    [for name in keys(local.operator_environment) : "unset ${name}" if !contains(keys(local.cli_environment), name) && !startswith(name, "AWS_")],
     [""],
   ))
 
@@ -68,6 +64,7 @@ locals {
       base_port  = port
       server     = !var.production || contains(keys(local.consul_servers), name)
       join       = [for p in local.consul_servers : "127.0.0.1:${p + 1}"]
+      auth       = local.auth
       production = var.production
       tls_dir    = local.tls_dir
     })
@@ -88,8 +85,9 @@ locals {
       heartbeat_grace        = var.heartbeat_grace
       failover_heartbeat_ttl = var.failover_heartbeat_ttl
       tls_dir                = local.tls_dir
+      auth                   = local.auth
       production             = var.production
-      security               = templatefile("${path.module}/templates/nomad-security.hcl.tftpl", { name = "server-${i}", tls_dir = local.tls_dir })
+      security               = templatefile("${path.module}/templates/nomad-security.hcl.tftpl", { name = "server-${i}", tls_dir = local.tls_dir, production = var.production })
     })
   }]
 
@@ -134,7 +132,7 @@ locals {
       client_config    = join("\n", compact([node.pool == "" ? "" : "node_class = \"${node.pool}\"", lookup(var.client_config, node.name, "")]))
       production       = var.production
       tls_dir          = local.tls_dir
-      security         = templatefile("${path.module}/templates/nomad-security.hcl.tftpl", { name = node.name, tls_dir = local.tls_dir })
+      security         = templatefile("${path.module}/templates/nomad-security.hcl.tftpl", { name = node.name, tls_dir = local.tls_dir, production = var.production })
       auth             = local.auth
     })
   }]
@@ -173,7 +171,7 @@ resource "terraform_data" "cluster" {
 
   provisioner "local-exec" {
     command     = "'${path.module}/cluster.sh' prepare '${local.data_dir}' '${local.build_dir}' '${local.blob_dir}' '${join(" ", local.plugins)}'"
-    environment = { ENVIRONMENT = local.environment, OPERATOR_TOKEN = local.operator_token }
+    environment = { ENVIRONMENT = local.environment }
   }
 
   provisioner "local-exec" {
@@ -191,7 +189,7 @@ module "consul" {
   name       = "consul"
   address    = local.consul_http
   config     = local.consul_configs.consul
-  depends_on = [terraform_data.consul_acls]
+  depends_on = [terraform_data.access, terraform_data.certificate, terraform_data.consul_acls]
 }
 
 module "server" {
@@ -227,7 +225,7 @@ module "client" {
   address     = local.clients[count.index].address
   config      = local.clients[count.index].config
   environment = var.production ? merge(local.node_environment["client-${count.index}"], local.s3_environment) : {}
-  depends_on  = [terraform_data.election]
+  depends_on  = [terraform_data.election, terraform_data.bootstrap]
 }
 
 # Complete once every node is ready, with its GPUs.
@@ -263,7 +261,7 @@ module "gangd" {
   address     = local.agents[count.index].address
   config      = local.agents[count.index].config
   user        = local.gangd_user
-  environment = var.production ? local.api_environment.gangd : {}
+  environment = local.gangd_environment
   depends_on  = [terraform_data.nodes, terraform_data.jobs, terraform_data.bucket, module.consul_client]
 }
 
@@ -271,6 +269,7 @@ module "gangd" {
 resource "terraform_data" "serving" {
   count            = var.agents > 0 && var.with_plugins ? 1 : 0
   triggers_replace = concat(module.client[*].id, module.gangd[*].id)
+  depends_on       = [terraform_data.admission]
 
   provisioner "local-exec" {
     command = "'${path.module}/cluster.sh' serving '${local.data_dir}' '${local.bin_dir}' ${local.agents[0].address} ${var.clients}"

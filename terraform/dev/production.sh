@@ -3,10 +3,10 @@
 #
 #   production.sh programs     DATA_DIR BIN_DIR            fills DATA_DIR/bin, with a current Nomad and SeaweedFS
 #   production.sh certificates DATA_DIR NAME=ROLE...       creates a CA, and a certificate for each NAME
-#   production.sh secrets      DATA_DIR AGENT...           creates keys and token secrets, also for each Consul AGENT
+#   production.sh secrets      DATA_DIR AGENT...           creates the secrets of S3, and of the tokens of each Consul AGENT
 #   production.sh grant        DATA_DIR USER               gives gangd's user its key and the operator token
 #   production.sh consul-acls  DATA_DIR ADDRESS AGENT...   creates Consul's policies and tokens
-#   production.sh nomad-acls   DATA_DIR                    bootstraps Nomad's ACLs; creates the namespace and gangd's token
+#   production.sh nomad-acls   DATA_DIR                    creates the namespace and gangd's token
 #   production.sh bucket       DATA_DIR URL                creates the S3 bucket
 set -euo pipefail
 
@@ -66,13 +66,9 @@ certificates() {
 
 secrets() {
 	local name
-	mkdir -p "$data/secrets"
 	cd "$data/secrets"
-	for name in s3 operator.nomad {operator,gangd,node,nomad}.consul "${@/%/.consul}"; do
+	for name in s3 {gangd,node,nomad}.consul "${@/%/.consul}"; do
 		[[ -s $name ]] || cat /proc/sys/kernel/random/uuid >"$name"
-	done
-	for name in gossip.{consul,nomad}; do
-		[[ -s $name ]] || openssl rand -base64 32 >"$name"
 	done
 }
 
@@ -110,17 +106,12 @@ consul_acls() {
 	done
 }
 
-nomad_bootstrap() {
-	NOMAD_TOKEN='' nomad acl bootstrap "$data/secrets/operator.nomad" || nomad acl token self
-}
-
 nomad_token() {
 	[[ -s $data/secrets/gangd.nomad ]] || nomad acl token create -name gangd -policy gangd -t '{{.SecretID}}' >"$data/secrets/gangd.nomad"
 }
 
 nomad_acls() {
 	sed "s/^namespace \"default\"/namespace \"$NOMAD_NAMESPACE\"/" "$policies/gangd.nomad.policy.hcl" >"$data/gangd.nomad.policy.hcl"
-	retry nomad_bootstrap
 	retry nomad namespace apply "$NOMAD_NAMESPACE"
 	retry nomad acl policy apply gangd "$data/gangd.nomad.policy.hcl"
 	retry nomad_token

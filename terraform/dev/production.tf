@@ -1,10 +1,8 @@
-# What production = true adds: certificates, ACLs, a Consul quorum with client agents, and an S3 server.
-# Secrets stay out of the state. They are files in data_dir/secrets, which configurations name as @secret:NAME@.
+# What production = true adds to auth.tf: HTTPS, a certificate and a narrow token for each agent, a Consul quorum
+# with client agents, and an S3 server.
 
 locals {
-  tls_dir     = "${local.data_dir}/tls"
-  secrets_dir = "${local.data_dir}/secrets"
-  gangd_user  = var.production ? "daemon" : "" # not nobody, whom templates use: it owns the operator token
+  gangd_user = var.production ? "daemon" : "" # not nobody, whom templates use: it owns the operator token
 
   # The agent named consul serves Nomad and the CLIs. Each gangd agent has its own, as on a host of its own.
   consul_servers = { for i in range(var.production ? 3 : 0) : "consul-server-${i}" => var.base_port + 20 + 3 * i }
@@ -57,7 +55,7 @@ locals {
 
 resource "terraform_data" "credentials" {
   count            = var.production ? 1 : 0
-  triggers_replace = [terraform_data.cluster.id, local.certificates, local.build_dir]
+  triggers_replace = [terraform_data.access[0].id, local.certificates, local.build_dir]
 
   provisioner "local-exec" {
     command = <<-EOT
@@ -108,7 +106,7 @@ module "consul_client" {
 
 resource "terraform_data" "nomad_acls" {
   count            = var.production ? 1 : 0
-  triggers_replace = terraform_data.election.id
+  triggers_replace = terraform_data.bootstrap[0].id
 
   provisioner "local-exec" {
     command = "'${path.module}/production.sh' nomad-acls '${local.data_dir}'"

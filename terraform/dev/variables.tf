@@ -52,9 +52,9 @@ variable "agents" {
 }
 
 variable "auth" {
-  description = "Enables token authentication for users and nodes. The initial operator token is written to operator.token in data_dir, which env loads."
+  description = "Closes gangd, Consul and Nomad to all but the cluster's owner, whose tokens the file env loads. If false, any local user can run programs as the owner."
   type        = bool
-  default     = false
+  default     = true
 }
 
 variable "jobs_namespace" {
@@ -74,7 +74,7 @@ variable "tenant_images" {
 # It needs curl and OpenSSL 3. It remains a test cluster: SeaweedFS's internal ports are open to local users, S3 requests
 # are signed but not encrypted, and destroy deletes the bucket.
 variable "production" {
-  description = "Enables ACLs, mutual TLS and auth, with a namespace, a node pool, three Consul servers, a non-root gangd, an S3 server and a current Nomad."
+  description = "Enables auth, with HTTPS, narrow tokens, a namespace, a node pool, three Consul servers, a non-root gangd, an S3 server and a current Nomad."
   type        = bool
   default     = false
 }

@@ -13,7 +13,6 @@ mount --no-mtab -t tmpfs -o mode=755 tmpfs /var/log # useradd writes there
 install -D -m 644 /dev/stdin /etc/gangd.d/videos.hcl <<<'videos {}'
 operators_cluster 0 -config /etc/gangd.d/videos.hcl
 trap stop_cluster EXIT
-export GANGD_TOKEN=dev
 
 sudo() { "$@"; }
 

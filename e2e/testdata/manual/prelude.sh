@@ -29,12 +29,12 @@ stop_cluster() {
 }
 
 # operators_cluster UID [FLAG...] starts a cluster for this page alone, which may therefore damage it.
-# It sets the variables of the nomad and consul commands, and cluster_logs and agent_pid.
+# It sets the addresses and tokens, and cluster_logs and agent_pid.
 operators_cluster() {
 	stop_cluster
 	other_terminal "$1" gangd dev "${@:2}"
 	sed -i 's/ .*/ private/' /mnt/dev.pid
-	eval "$(grep '^  export ' /mnt/dev.log)"
+	eval "$(gangd dev -env)"
 	cluster_logs=$(sed -n 's/^  Logs: *//p' /mnt/dev.log)
 	agent_pid=$(sed -n 's/^  Reload: *kill -HUP //p' /mnt/dev.log)
 	export cluster_logs agent_pid

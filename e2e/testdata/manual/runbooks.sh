@@ -22,7 +22,7 @@ reload_with() {
 # The agent finds the corrupt record when it leads again.
 before_gangdleaderflapping() {
 	consul kv put gangd/gangs/train-kj0rs97s '{"id":'
-	curl -fsS -X PUT "$CONSUL_HTTP_ADDR/v1/session/destroy/$(consul kv get -detailed gangd/leader | awk '$1 == "Session" { print $2 }')"
+	curl -fsS -X PUT --oauth2-bearer "$CONSUL_HTTP_TOKEN" "$CONSUL_HTTP_ADDR/v1/session/destroy/$(consul kv get -detailed gangd/leader | awk '$1 == "Session" { print $2 }')"
 	await 'corrupt record' journalctl
 }
 

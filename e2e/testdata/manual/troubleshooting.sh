@@ -8,8 +8,6 @@ show_agent_directory
 # gangd doctor fails when it finds the problem that the page shows.
 gangd() { command gangd "$@" || [[ $1:$? == doctor:1 ]]; }
 
-export GANGD_TOKEN=unused
-
 before_why_a_gang_is_pending() {
 	gangd run -detach -project= -name train -gpus 16 -estimate 2h -- sleep infinity
 	await 'State += running' gangd status train

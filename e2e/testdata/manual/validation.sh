@@ -30,8 +30,7 @@ def render(_, run):
 gangrun.serve(lambda: None, render)
 END
 operators_cluster 65534 -config black.hcl
-export GANGD_TOKEN=dev
 sed 's/^job "diffusers"/job "black"/' /mnt/usr/share/gangd/jobspecs/diffusers/diffusers.nomad.hcl |
 	nomad job run -var command="$(command -v python3)" -var "args=[\"$PWD/black.py\"]" -var memory=1024 -var park_memory= -
-id=$(curl -fsS "$GANGD_ADDR/v1/videos" -F prompt='a white boat' | jq -r .id)
-await '"status": ?"failed"' curl -fsS "$GANGD_ADDR/v1/videos/$id"
+id=$(curl -fsS --oauth2-bearer "$GANGD_TOKEN" "$GANGD_ADDR/v1/videos" -F prompt='a white boat' | jq -r .id)
+await '"status": ?"failed"' curl -fsS --oauth2-bearer "$GANGD_TOKEN" "$GANGD_ADDR/v1/videos/$id"

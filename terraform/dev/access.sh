@@ -1,0 +1,98 @@
+#!/usr/bin/env bash
+# Closes a dev cluster to everyone but its owner, for Terraform and for `gangd dev`. Each step can be repeated.
+#
+#   access.sh secrets     DATA_DIR                   creates the owner's tokens and the gossip keys
+#   access.sh certificate DATA_DIR BIN_DIR           creates the certificate of Consul's and Nomad's agents
+#   access.sh bootstrap   DATA_DIR BIN_DIR ADDRESS   makes the owner's secret the first management token of Nomad
+#   access.sh admit       DATA_DIR BIN_DIR ADDRESS NODES   gives each node its token for gangd
+#
+# Tokens close only the HTTP APIs. Without gossip keys and mutual TLS, a local user could join Consul
+# or Nomad as a server, and read every token from its state.
+set -euo pipefail
+
+# shellcheck source-path=SCRIPTDIR source=process.sh
+source "$(dirname "${BASH_SOURCE[0]}")/process.sh"
+
+bootstrap_limit_s=120
+
+die() {
+	echo "access.sh: $*" >&2
+	exit 1
+}
+
+secrets() {
+	local name
+	mkdir -p "$data/secrets"
+	cd "$data/secrets"
+	for name in operator.{consul,nomad}; do
+		[[ -s $name ]] || cat /proc/sys/kernel/random/uuid >"$name"
+	done
+	for name in gossip.{consul,nomad}; do
+		[[ -s $name ]] || head -c 32 /dev/urandom | base64 >"$name"
+	done
+	[[ -s operator.gangd ]] || od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >operator.gangd
+	[[ -e $data/operator.token ]] || cp operator.gangd "$data/operator.token"
+	if ((EUID == 0)) && [[ -n ${SUDO_UID:-} ]]; then
+		chown "$SUDO_UID" . operator.{consul,nomad} "$data/operator.token"
+	fi
+}
+
+# All agents belong to one user, so they share one certificate, which has the name of each role.
+certificate() {
+	local nomad=$1/nomad
+	[[ ! -e $data/tls/agent.pem ]] || return 0
+	rm -rf "$data/tls"
+	mkdir "$data/tls"
+	cd "$data/tls"
+	"$nomad" tls ca create >/dev/null
+	"$nomad" tls cert create -server -additional-dnsname client.global.nomad -additional-dnsname server.dc1.consul >/dev/null
+	rm nomad-agent-ca-key.pem
+	mv nomad-agent-ca.pem ca.pem
+	mv global-server-nomad-key.pem agent.key
+	mv global-server-nomad.pem agent.pem
+}
+
+# Nomad gives its first management token to whoever asks first. No client may start until this step
+# has shown that the owner did.
+bootstrap() {
+	local nomad=$1/nomad address=$2 deadline=$((SECONDS + bootstrap_limit_s)) secret=$data/secrets/operator.nomad output
+	load_environment
+	NOMAD_ADDR=$(scheme)://$address
+	export NOMAD_ADDR
+	until output=$(NOMAD_TOKEN='' "$nomad" acl bootstrap "$secret" 2>&1); do
+		if [[ $output == *'bootstrap already done'* ]]; then
+			output=$("$nomad" acl token self 2>&1) && return
+			[[ $output != *40[34]* ]] || die "Nomad's ACLs were bootstrapped with another token than $secret"
+		fi
+		((SECONDS <= deadline)) || die "cannot bootstrap Nomad's ACLs: $output"
+		sleep 0.2
+	done
+}
+
+# Each node has its own token, so that it cannot report for another.
+admit() {
+	local gangd=$1/gangd address=$2 count=$3 i token
+	load_environment
+	GANGD_ADDR=$(scheme)://$address
+	export GANGD_ADDR GANGD_TOKEN_FILE=$data/operator.token
+	unset GANGD_TOKEN
+	for ((i = 0; i < count; i++)); do
+		token=$data/secrets/client-$i.gangd
+		[[ -e $token ]] || "$gangd" token create -node "client-$i" -out "$token" >/dev/null
+		[[ -e $data/client-$i/gangd.token ]] || install -D -m 600 "$token" "$data/client-$i/gangd.token"
+	done
+}
+
+load_environment() {
+	# shellcheck source=/dev/null
+	source "$data/env"
+}
+
+(($# >= 2)) || die "usage: see the head of access.sh"
+verb=$1
+data=$2
+umask 077
+case $verb in
+secrets | certificate | bootstrap | admit) "$verb" "${@:3}" ;;
+*) die "unknown command: $verb" ;;
+esac
