@@ -1,9 +1,10 @@
 package e2e
 
 import (
-	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -54,11 +55,11 @@ func tokens(t *testing.T, c *testCluster) {
 	if _, err := c.clientAs("client-0/gangd.token").Gangs(t.Context(), client.GangFilter{}); client.ErrorCode(err) != client.CodeForbidden {
 		t.Errorf("a node lists gangs: %v", err)
 	}
-	anonymous := *c
-	anonymous.client.Transport = nil
-	if a := anonymous.post("/v1/gangs", gangFile("sea", "  gpus = 1", "")); a.status != http.StatusUnauthorized {
-		t.Errorf("without a token a submission is answered with %d: %s", a.status, a.body)
-	}
+	consul, err := url.Parse(c.getenv("CONSUL_HTTP_ADDR"))
+	must(t, err)
+	basePort, err := strconv.Atoi(consul.Port())
+	must(t, err)
+	requireTokens(t, basePort)
 	if s := c.reaches(id, patience, gang.Succeeded); s.Tenant != "acme" || s.Artifact == nil {
 		t.Errorf("it ends as %+v", s)
 	}

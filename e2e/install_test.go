@@ -48,6 +48,7 @@ func TestCoreInstall(t *testing.T) {
 	i.requestVideo("api.mp4")
 	i.checkVideo("api.mp4")
 	i.checkModeration()
+	i.checkOnlyTheOwnerIsAdmitted(banner)
 
 	out, err := i.asUser("gangd", "dev", "-base-port", fmt.Sprint(installPort)).CombinedOutput()
 	if err == nil || !bytes.Contains(out, []byte("-base-port")) {

@@ -59,6 +59,8 @@ func TestCoreRealGPUs(t *testing.T) {
 
 	must(t, syscall.Kill(-dev.Process.Pid, syscall.SIGINT))
 	must(t, dev.Wait())
+	// TestCoreDevWithSudo starts a cluster from such a directory.
+	wantOutput(t, i.run(i.asUser("ls", "-R", ".local/state/gangd/dev/blob")), "store-id", "logs")
 }
 
 // checkHostReport requires that the report of gangd check describes this machine, and lacks the secret.

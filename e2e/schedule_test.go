@@ -14,7 +14,7 @@ import (
 // Tests that use the same ports must be in the same queue.
 var queues = [][]string{
 	{
-		"TestCoreLanes", "TestCoreInstall", "TestCoreRealGPUs", "TestCoreFailover",
+		"TestCoreLanes", "TestCoreInstall", "TestCoreDevWithSudo", "TestCoreRealGPUs", "TestCoreFailover",
 		"TestPyTorch", "TestFrameworks", "TestRunFrameworks", "TestLanes", "TestBrowser", "TestVideoModels", "TestManual", "TestClassifier", "TestSGLang", "TestWeights",
 		"TestChaos", "TestNoFalseAlarm",
 	},

@@ -44,6 +44,7 @@ certificate() {
 	rm -rf "$data/tls"
 	mkdir "$data/tls"
 	cd "$data/tls"
+	unset NOMAD_REGION
 	"$nomad" tls ca create >/dev/null
 	"$nomad" tls cert create -server -additional-dnsname client.global.nomad -additional-dnsname server.dc1.consul >/dev/null
 	rm nomad-agent-ca-key.pem

@@ -1,0 +1,162 @@
+package e2e
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// strangerID is a Unix user who has nothing to do with the cluster.
+const strangerID = 65533
+
+// TestCoreDevWithSudo follows a user who starts `sudo gangd dev -data-dir` on a shared server.
+func TestCoreDevWithSudo(t *testing.T) {
+	waitInQueue(t)
+	i := newInstallation(t, installPort)
+	sudo := *i
+	sudo.asRoot = true
+	sudo.env = []string{"HOME=" + t.TempDir(), fmt.Sprint("SUDO_UID=", nobodyID)}
+	dataDir := filepath.Join(t.TempDir(), "my data")
+	dev, banner := sudo.startDev("-nodes", "1", "-data-dir", dataDir)
+
+	i.run(i.asUser("gangd", "run", "-project=", "-name", "done", "--", "sh", "-c", "echo weights >model.pt"))
+	i.run(i.withTokens("nomad", "namespace", "apply", "mine"))
+	const saves = `cd "$GANGD_CHECKPOINT_DIR"; if [ -e step ]; then echo resumed; exit; fi
+		trap 'echo 1 >step; exit' TERM USR1; echo waiting; while sleep 0.1; do :; done`
+	i.run(i.asUser("gangd", "run", "-project=", "-name", "long", "-checkpoint", "-detach", "--", "sh", "-c", saves))
+	i.awaitLog("long", "waiting")
+	i.checkOnlyTheOwnerIsAdmitted(banner)
+
+	must(t, syscall.Kill(-dev.Process.Pid, syscall.SIGINT))
+	must(t, dev.Wait())
+	dev, _ = sudo.startDev("-nodes", "1", "-data-dir", dataDir)
+	i.run(i.asUser("gangd", "download", "done", "results"))
+	wantOutput(t, i.run(i.asUser("cat", "results/model.pt")), "weights")
+	wantOutput(t, i.run(i.withTokens("nomad", "namespace", "list")), "mine")
+	i.awaitLog("long", "resumed")
+	must(t, dev.Process.Signal(syscall.SIGTERM))
+	must(t, dev.Wait())
+}
+
+func (i *installation) awaitLog(gang, text string) {
+	i.t.Helper()
+	(&testCluster{t: i.t}).eventually(patience, gang+" prints "+text, func() string {
+		log, _ := i.asUser("gangd", "logs", gang).CombinedOutput() // it has no log until it starts
+		return missingUnless(strings.Contains(string(log), text), "its log is %s", log)
+	})
+}
+
+// checkOnlyTheOwnerIsAdmitted tries a running `gangd dev` as its owner, as another user and as a job.
+func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
+	t := i.t
+	credentials := i.credentials()
+	wantOutput(t, banner, i.address()+"/ui/#token="+credentials.GangdToken)
+	i.run(i.withTokens("sh", "-ec", "gangd nodes; nomad node status; consul kv get gangd/epoch"))
+	requireTokens(t, i.port)
+
+	for _, command := range [][]string{{"gangd", "nodes"}, {"gangd", "dev", "-env", "-base-port", fmt.Sprint(i.port)}} {
+		out, err := i.asStranger(command...).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "belongs to nobody") {
+			t.Errorf("another user ran %v: %v\n%s", command, err, out)
+		}
+	}
+
+	job := fmt.Sprintf("env; ! GANGD_ADDR=%s gangd nodes", i.address())
+	must(t, os.Mkdir(i.dir+"/home/caller", 0o755))
+	must(t, os.Link(i.dir+"/usr/bin/gangd", i.dir+"/home/caller/gangd"))
+	printed := i.run(i.asUser("gangd", "run", "-project", "caller", "--", "sh", "-c", "PATH=$PWD:$PATH; "+job))
+	wantOutput(t, printed, "a token is required")
+
+	logs := regexp.MustCompile(`Logs: +(\S+)`).FindStringSubmatch(banner)[1]
+	printed += i.readAsStranger(filepath.Dir(logs))
+	for _, secret := range []string{credentials.GangdToken, credentials.NomadToken, credentials.ConsulToken, "PRIVATE KEY"} {
+		if strings.Contains(printed, secret) {
+			t.Errorf("%s is in a job's environment, or in a file that another user can read", secret)
+		}
+	}
+}
+
+func (i *installation) asStranger(argv ...string) *exec.Cmd {
+	cmd := i.asUser(argv...)
+	cmd.Dir = "/"
+	cmd.SysProcAttr.Credential = &syscall.Credential{Uid: strangerID, Gid: nobodyID} // users often share a group
+	return cmd
+}
+
+// readAsStranger returns all that another user who knows their paths can read of the files below dir.
+func (i *installation) readAsStranger(dir string) string {
+	argv := []string{"cat"}
+	must(i.t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			argv = append(argv, path)
+		}
+		return nil // files of running lanes come and go
+	}))
+	text, err := i.asStranger(argv...).Output()
+	if _, denied := errors.AsType[*exec.ExitError](err); !denied {
+		i.t.Errorf("another user can read every file: %v", err)
+	}
+	return string(text)
+}
+
+// requireTokens requires that a cluster's servers refuse a client without credentials, on each of their ports.
+func requireTokens(t testing.TB, base int) {
+	t.Helper()
+	const job = `{"Job": {"ID": "anonymous", "Type": "batch", "Datacenters": ["none"],
+		"TaskGroups": [{"Name": "g", "Tasks": [{"Name": "t", "Driver": "raw_exec", "Config": {"command": "id"}}]}]}}`
+	for _, r := range []struct {
+		offset             int
+		method, path, body string
+	}{
+		{0, "GET", "/v1/kv/gangd/epoch", ""},
+		{0, "PUT", "/v1/kv/gangd/anonymous", "1"},
+		{10, "POST", "/v1/jobs", job},
+		{10, "GET", "/v1/nodes", ""},
+		{50, "POST", "/v1/jobs", job},
+		{150, "GET", "/v1/gangs", ""},
+	} {
+		url := fmt.Sprintf("http://127.0.0.1:%d%s", base+r.offset, r.path)
+		request, err := http.NewRequest(r.method, url, strings.NewReader(r.body))
+		must(t, err)
+		response, err := http.DefaultClient.Do(request)
+		must(t, err)
+		response.Body.Close()
+		if response.StatusCode != http.StatusUnauthorized && response.StatusCode != http.StatusForbidden {
+			t.Errorf("%s %s without a token: %s", r.method, url, response.Status)
+		}
+	}
+	requireClientCertificate(t, base+2, consulTLSByte)
+	requireClientCertificate(t, base+11, nomadTLSByte)
+}
+
+// The first byte of an RPC connection selects its protocol.
+const (
+	consulTLSByte = 3
+	nomadTLSByte  = 4
+)
+
+// requireClientCertificate requires that a server's RPC port, which also carries Raft, refuses TLS without a certificate.
+func requireClientCertificate(t testing.TB, port int, tlsByte byte) {
+	t.Helper()
+	conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
+	must(t, err)
+	defer conn.Close()
+	must(t, conn.SetDeadline(time.Now().Add(patience)))
+	_, err = conn.Write([]byte{tlsByte})
+	must(t, err)
+	_, err = tls.Client(conn, &tls.Config{InsecureSkipVerify: true}).Read(make([]byte, 1))
+	if err == nil || !strings.Contains(err.Error(), "certificate") {
+		t.Errorf("port %d without a certificate: %v", port, err)
+	}
+}

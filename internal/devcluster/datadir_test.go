@@ -1,0 +1,61 @@
+package devcluster
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestDataDir_OutlastsItsWorkdir(t *testing.T) {
+	path := filepath.Join(t.TempDir(), `my "data"`)
+	data, err := openDataDir(path)
+	must(t, err)
+	first, err := newWorkdir(data)
+	must(t, err)
+	must(t, os.WriteFile(filepath.Join(first.path, "blob", "result"), []byte("weights"), 0o644))
+
+	// The lock lasts as long as the servers may, even if gangd dev is killed.
+	data.close()
+	_, err = openDataDir(path)
+	requireMentions(t, err, "another cluster is using it")
+	must(t, first.remove(false))
+
+	data, err = openDataDir(path)
+	must(t, err)
+	defer data.close()
+	second, err := newWorkdir(data)
+	must(t, err)
+	result, err := os.ReadFile(filepath.Join(second.path, "blob", "result"))
+	if err != nil || string(result) != "weights" {
+		t.Errorf("the second run reads %q, %v", result, err)
+	}
+	must(t, second.remove(false))
+}
+
+func TestDataDir_IsClosedToOtherUsers(t *testing.T) {
+	path := t.TempDir()
+	must(t, os.Chmod(path, 0o777))
+	data, err := openDataDir(path)
+	must(t, err)
+	defer data.close()
+	info, err := os.Stat(path)
+	must(t, err)
+	if mode := info.Mode().Perm(); mode != 0o700 {
+		t.Errorf("its mode is %o", mode)
+	}
+}
+
+func TestDataDir_LeavesAForeignDirectoryAlone(t *testing.T) {
+	path := t.TempDir()
+	must(t, os.Chmod(path, 0o755))
+	must(t, os.WriteFile(filepath.Join(path, "train.py"), nil, 0o644))
+	_, err := openDataDir(path)
+	requireMentions(t, err, path, "not empty", "-data-dir")
+	entries, err := os.ReadDir(path)
+	must(t, err)
+	info, err := os.Stat(path)
+	must(t, err)
+	if len(entries) != 1 || info.Mode().Perm() != 0o755 {
+		t.Errorf("it now has %v, and mode %v", entries, info.Mode())
+	}
+}
