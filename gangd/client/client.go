@@ -35,6 +35,9 @@ type Config struct {
 	Address string
 	// Token is the bearer token, if authentication is enabled.
 	Token string
+	// User is recorded with submitted gangs. It defaults to the variable GANGD_USER, or else to
+	// LOGIN@HOST, so that the gangd command finds the client's gangs by name.
+	User string
 	// TLS configures HTTPS. It is ignored if HTTPClient is set.
 	TLS *tls.Config
 	// HTTPClient replaces the default. Its Timeout also cuts off streams, so
@@ -54,6 +57,7 @@ type Client struct {
 	address      string
 	shownAddress string // for errors, without a password
 	token        string
+	user         string
 	userAgent    string
 	http         *http.Client
 	retryTimeout time.Duration
@@ -87,6 +91,7 @@ func New(cfg Config) (*Client, error) {
 		address:      strings.TrimSuffix(u.String(), "/"),
 		shownAddress: strings.TrimSuffix(u.Redacted(), "/"),
 		token:        cfg.Token,
+		user:         CleanUser(cmp.Or(cfg.User, defaultUser())),
 		userAgent:    cmp.Or(cfg.UserAgent, "gangd-go-client"),
 		http:         cfg.HTTPClient,
 		retryTimeout: cmp.Or(cfg.RetryTimeout, DefaultRetryTimeout),
@@ -214,6 +219,7 @@ func (c *Client) send(ctx context.Context, req request) (*http.Response, error) 
 
 func (c *Client) identify(header http.Header) {
 	header.Set("User-Agent", c.userAgent)
+	header.Set(UserHeader, c.user)
 	if c.token != "" {
 		header.Set("Authorization", "Bearer "+c.token)
 	}

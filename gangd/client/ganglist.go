@@ -26,6 +26,15 @@ const (
 	SortOldest = "oldest"
 )
 
+// Values of GangFilter.Owner.
+const (
+	// OwnerMe selects the gangs that were submitted with the client's token name and user.
+	OwnerMe = "me"
+	// OwnerToken selects those that were submitted with its token name and no user. The filter's
+	// tenant then defaults to the token's default tenant.
+	OwnerToken = "token"
+)
+
 // Incomplete says why a list may lack archived gangs or videos.
 type Incomplete string
 
@@ -59,8 +68,9 @@ type GangFilter struct {
 	// Prefix matches the start of the ID. Name is as in the gang file, and Array is a full ID.
 	Prefix, Name, Array string
 	Code                WaitCode
-	Submitter           string
 	Labels              LabelSelector
+	// Submitter and User match the fields of Gang. Owner is OwnerMe or OwnerToken.
+	Submitter, User, Owner string
 	// Since (inclusive) and Until (exclusive) bound the time of acceptance.
 	Since, Until time.Time
 
@@ -94,7 +104,7 @@ func (c *Client) Gangs(ctx context.Context, f GangFilter) (Gangs, error) {
 	query := queryOf(map[string]string{
 		"state": string(f.State), "tenant": f.Tenant, "tier": f.Tier, "template": f.Template, "model": f.Model,
 		"prefix": f.Prefix, "name": f.Name, "array": f.Array, "code": string(f.Code), "sort": f.Sort, "cursor": f.Cursor,
-		"submitter": f.Submitter,
+		"submitter": f.Submitter, "user": f.User, "owner": f.Owner,
 	})
 	for label := range strings.Lines(string(f.Labels)) {
 		query.Add("label", strings.TrimSuffix(label, "\n"))

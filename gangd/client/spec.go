@@ -14,6 +14,7 @@ type Spec struct {
 	Tenant          string              `json:"tenant" jsonschema:"Tenant name"`
 	Tier            string              `json:"tier" jsonschema:"Priority tier"`
 	Submitter       string              `json:"submitter,omitempty" jsonschema:"Name, or else ID, of the token that submitted the gang"`
+	User            string              `json:"user,omitempty" jsonschema:"The Gangd-User header of the submission, by default LOGIN@HOST. It is not verified"`
 	Labels          map[string]string   `json:"labels,omitempty" jsonschema:"Labels for filtering"`
 	GPUs            int                 `json:"gpus" jsonschema:"Total GPUs"`
 	GPUsPerNode     int                 `json:"gpus_per_node,omitempty" jsonschema:"GPUs per member"`

@@ -10,6 +10,8 @@ type Gang struct {
 	Held              bool              `json:"held,omitempty" jsonschema:"The gang will not start until it is released"`
 	OperatorHold      bool              `json:"operator_hold,omitempty" jsonschema:"Only an operator can release it"`
 	Tenant            string            `json:"tenant" jsonschema:"Tenant name"`
+	Submitter         string            `json:"submitter,omitempty" jsonschema:"Name, or else ID, of the token that submitted the gang"`
+	User              string            `json:"user,omitempty" jsonschema:"The Gangd-User header of the submission, by default LOGIN@HOST. It is not verified"`
 	Tier              string            `json:"tier" jsonschema:"Priority tier"`
 	Template          string            `json:"tmpl" jsonschema:"Template ID"`
 	GPUs              int               `json:"gpus" jsonschema:"Requested GPUs; an elastic gang may run at another size"`

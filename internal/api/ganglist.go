@@ -12,15 +12,19 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // listParameters are the keys in parameters that GET /v1/gangs accepts.
-const listParameters = "state tenant tier template model name array prefix code submitter label since_ms until_ms archived group sort cursor most"
+const listParameters = "state tenant tier template model name array prefix code submitter user owner label since_ms until_ms archived group sort cursor most"
 
 func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
 	want, err := selection(r.URL.Query())
 	if err != nil {
+		return err
+	}
+	if err := readOwner(r, &want); err != nil {
 		return err
 	}
 	out, err := s.page(r, want, r.URL.Query().Get("archived") != "false")
@@ -35,7 +39,7 @@ func selection(q url.Values) (gang.Selection, error) {
 	want := gang.Selection{
 		Tenant: q.Get("tenant"), Tier: q.Get("tier"), Template: q.Get("template"), Model: q.Get("model"),
 		Name: q.Get("name"), Array: gang.ID(q.Get("array")), Prefix: q.Get("prefix"), Code: gang.Code(q.Get("code")),
-		Submitter: q.Get("submitter"),
+		Submitter: q.Get("submitter"), User: q.Get("user"),
 	}
 	limit := int64(DefaultListLimit)
 	err := cmp.Or(
@@ -47,6 +51,19 @@ func selection(q url.Values) (gang.Selection, error) {
 	)
 	want.Limit, want.GroupArrays = int(limit), q.Get("group") != ""
 	return want, err
+}
+
+// readOwner restricts a selection to the caller's gangs, if the request asks for that.
+func readOwner(r *http.Request, want *gang.Selection) error {
+	owner := rest.OwnerOf(r)
+	switch r.URL.Query().Get("owner") {
+	case client.OwnerMe:
+		want.Owner = &owner
+	case client.OwnerToken:
+		want.Owner = &gang.Owner{Token: owner.Token}
+		want.Tenant = cmp.Or(want.Tenant, rest.VisitOf(r).Who.Tenant, config.DefaultTenant)
+	}
+	return checkChoice(r.URL.Query(), "owner", client.OwnerMe, client.OwnerToken)
 }
 
 // onlyParameters rejects unknown names, because a misspelled filter would match everything.

@@ -48,7 +48,7 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 
 // submitSpecs submits gangs for the caller. They may use its uploads, and those of further owners.
 func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gang.Spec, owners ...string) error {
-	if err := own(specs, rest.VisitOf(r).Who); err != nil {
+	if err := own(specs, rest.VisitOf(r).Who, rest.OwnerOf(r)); err != nil {
 		return err
 	}
 	if err := bindKey(r, specs); err != nil {

@@ -29,6 +29,7 @@ func viewOptional[From, To any](in *From, view func(From) To) *To {
 
 // GangView converts a gang's status to its API type. It does not redact.
 func GangView(g gang.Status) client.Gang {
+	owner := cmp.Or(g.Spec.Owner(), g.Owner)
 	return client.Gang{
 		Version:           g.Version,
 		ID:                string(g.ID),
@@ -40,6 +41,8 @@ func GangView(g gang.Status) client.Gang {
 		PendingStop:       client.PendingStop{Action: string(g.PendingStop.Action), Force: g.PendingStop.Force, Since: g.PendingStop.Since, Deadline: g.PendingStop.Deadline},
 		StopError:         g.StopError,
 		Tenant:            g.Tenant,
+		Submitter:         owner.Token,
+		User:              owner.User,
 		Tier:              g.Tier,
 		Template:          g.Template,
 		GPUs:              g.GPUs,
@@ -100,6 +103,7 @@ func specView(s gang.Spec) client.Spec {
 		Tenant:          s.Tenant,
 		Tier:            s.Tier,
 		Submitter:       s.Submitter,
+		User:            s.User,
 		Labels:          s.Labels,
 		GPUs:            s.GPUs,
 		GPUsPerNode:     s.GPUsPerNode,

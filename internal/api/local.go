@@ -33,6 +33,7 @@ func (t localTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(context.WithValue(r.Context(), localCallerKey{}, t.who))
 	r.Body, r.RemoteAddr = cmp.Or[io.ReadCloser](r.Body, http.NoBody), "local"
 	r.Header.Set(forwardedHeader, "local")
+	r.Header.Del(client.UserHeader) // the agent's own account is not the submitter
 	if t.key != "" {
 		r.Header.Set("Idempotency-Key", t.key)
 		r.Header.Del(client.NewKeyHeader)

@@ -35,7 +35,9 @@ var parameters = map[string]object{
 	"template":        query("template", "Filter by template", object{"type": "string"}),
 	"model":           query("model", "Filter by model", object{"type": "string"}),
 	"name":            query("name", "Filter by gang name", object{"type": "string"}),
-	"submitter":       query("submitter", "Filter by submitter", object{"type": "string"}),
+	"submitter":       query("submitter", "Filter by the name, or else ID, of the submitting token", object{"type": "string"}),
+	"user":            query("user", "Filter by the submitting user", object{"type": "string"}),
+	"owner":           query("owner", "With me, list the gangs that have the request's token name and Gangd-User. With token, list those that have its token name and no user, by default in the token's default tenant", object{"type": "string", "enum": []string{client.OwnerMe, client.OwnerToken}}),
 	"label":           query("label", "Filter by labels, each as KEY=VALUE; all must match", object{"type": "array", "items": object{"type": "string", "pattern": "="}}),
 	"archived":        query("archived", "If false, list only the gangs in Consul: the active ones, and about the last 1,000 finished", object{"type": "boolean", "default": true}),
 	"group":           query("group", "List each array as its first matching element, with array_counts", object{"type": "string", "enum": []string{"arrays"}}),
@@ -68,6 +70,7 @@ var parameters = map[string]object{
 	"columns":         query("columns", "The terminal's width", object{"type": "integer", "minimum": 0}),
 	"Idempotency-Key": header("Idempotency-Key", "Client-chosen key of up to 255 bytes. For at least 24 hours, repeating a request with the same key returns the original gangs or video", object{"type": "string", "maxLength": rest.MaxKeyBytes}),
 	"new_key":         header(client.NewKeyHeader, "Declares that no earlier request had this Idempotency-Key, so that the archive is not searched for it", object{"type": "boolean"}),
+	"Gangd-User":      header(client.UserHeader, "The person who sends the request, such as LOGIN@HOST. It is not verified. It is cut to 300 characters, and unprintable ones become underscores", object{"type": "string"}),
 	"Last-Event-ID":   header("Last-Event-ID", "Resume the stream after this event", object{"type": "string"}),
 	"Range":           header("Range", "Byte range, such as bytes=0-1023", object{"type": "string"}),
 }

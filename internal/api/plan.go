@@ -18,7 +18,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	who := rest.VisitOf(r).Who
-	if err := own(specs, who); err != nil {
+	if err := own(specs, who, rest.OwnerOf(r)); err != nil {
 		return err
 	}
 	plan, err := s.reports.Plan(r.Context(), specs)

@@ -12,7 +12,7 @@ import (
 
 // The expected bytes are the input of the idempotency digest, which is stored with the gang.
 func TestRerun_OmitsWhatAcceptanceAdded(t *testing.T) {
-	const stored = `{"v":1,"name":"a","template":"t","tenant":"acme","tier":"low","submitter":"ann","gpus":8,"gpus_per_node":4,"estimate_ns":5,
+	const stored = `{"v":1,"name":"a","template":"t","tenant":"acme","tier":"low","submitter":"ann","user":"first@laptop","gpus":8,"gpus_per_node":4,"estimate_ns":5,
 		"max_run_ns":6,"default_max_run":true,"timeouts":{"step_ns":7},"ready_timeout_ns":8,"member_need":{"cores":2},"training":true,
 		"run_as":"ann","infra_retries":3,"model":"m@0123","pins":[{"digest":"0123"}],"reuse":"tenant","submission":{"key":"k"}}`
 	const want = `[{"name":"a","template":"t","tenant":"acme","tier":"low","gpus":8,"gpus_per_node":4,"estimate_ns":5,` +

@@ -32,13 +32,14 @@ type tenantQueue struct {
 	tenant string
 }
 
-// own sets each gang's submitter and default tenant. It refuses another tenant's name, and what is
+// own sets each gang's owner and default tenant. It refuses another tenant's name, and what is
 // reserved for the video service.
-func own(specs []gang.Spec, who auth.Token) error {
+func own(specs []gang.Spec, who auth.Token, owner gang.Owner) error {
 	for i := range specs {
 		spec := &specs[i]
 		spec.Tenant = cmp.Or(spec.Tenant, who.Tenant, config.DefaultTenant)
-		spec.Submitter = who.Submitter()
+		spec.Submitter = owner.Token
+		spec.User = owner.User
 		if who.Role == auth.Tenant && spec.Tenant != who.Tenant {
 			return gang.NameRefused(spec.Name, gang.RefuseField("tenant", "cannot be %q because token %s belongs to tenant %q; omit the field", spec.Tenant, who.ID, who.Tenant))
 		}

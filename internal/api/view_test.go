@@ -42,6 +42,7 @@ var omitted = map[string]string{
 	"gang.Window.Names":        "resolved to nodes",
 
 	"gang.Status.Elements":  "counted in array_counts",
+	"gang.Status.Owner":     "served as submitter and user",
 	"gang.Record.Avoidance": "its nodes are served as avoid",
 
 	"gang.Pin.Layered":            "only placement and nodes need it",

@@ -9,6 +9,8 @@ import (
 type Derived struct {
 	// Submitter names the token that submitted the gang. It is empty without authentication.
 	Submitter string `json:"submitter,omitempty"`
+	// User is the person that the client named, by default as LOGIN@HOST. It is not verified, and may be empty.
+	User string `json:"user,omitempty"`
 	// ReadyTimeout is the template's limit on the time from placement until all members are ready, or 0.
 	ReadyTimeout time.Duration `json:"ready_timeout_ns,omitempty"`
 	// MemberNeed is each member's CPU and memory: the template's, with the gang's overrides.

@@ -19,6 +19,9 @@ type Selection struct {
 	Model     string
 	Code      Code
 	Submitter string
+	User      string
+	// Owner must match exactly, also where its fields are empty.
+	Owner *Owner
 	// Labels must all be present, with these values.
 	Labels map[string]string
 	// Since (inclusive) and Until (exclusive) bound the acceptance, in Unix milliseconds.
@@ -33,7 +36,7 @@ type Selection struct {
 	GroupArrays bool
 }
 
-// Takes applies the filters that a record can answer: all but Model, Submitter, Labels and Code.
+// Takes applies the filters that a record can answer: all but Model, Submitter, User, Owner, Labels and Code.
 func (s *Selection) Takes(r *Record) bool {
 	matches := func(want, have string) bool { return want == "" || want == have }
 	return (len(s.States) == 0 || slices.Contains(s.States, r.State)) &&
@@ -51,6 +54,8 @@ func (s *Selection) TakesSpec(spec *Spec) bool {
 		}
 	}
 	return (s.Submitter == "" || s.Submitter == spec.Submitter) &&
+		(s.User == "" || s.User == spec.User) &&
+		(s.Owner == nil || *s.Owner == spec.Owner()) &&
 		(s.Model == "" || ModelName(spec.Model) == ModelName(s.Model) && strings.HasPrefix(spec.Model, s.Model))
 }
 

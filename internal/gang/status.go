@@ -82,6 +82,8 @@ type Status struct {
 	AvoidNames []string `json:"avoid_names,omitempty"`
 	// Elements are the matching elements of its array, in a list with Selection.GroupArrays.
 	Elements []ElementState `json:"-"`
+	// Owner is set in the rows of a list, which have no Spec.
+	Owner Owner `json:"-"`
 }
 
 // SetWait records why the gang is pending.

@@ -16,13 +16,14 @@ type Submission struct {
 	Nonce string `json:"nonce"`
 }
 
-// Canonical encodes a request for its digest. It omits the submitter, because a retry may come with
-// another token of the same tenant, and secret values, which could be guessed from a stored digest.
+// Canonical encodes a request for its digest. It omits the owner, because a retry may come from another
+// host or token of the same tenant, and secret values, which could be guessed from a stored digest.
 func Canonical(specs []Spec) []byte {
 	specs = slices.Clone(specs)
 	for i := range specs {
 		specs[i] = *specs[i].WithoutSecrets()
 		specs[i].Submitter = ""
+		specs[i].User = ""
 	}
 	return Encode(specs)
 }

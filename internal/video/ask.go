@@ -12,8 +12,8 @@ import (
 // Ask is a request for a video with what came with it.
 type Ask struct {
 	Tenant string
-	// Submitter is recorded in the video's gang.
-	Submitter string
+	// Owner is recorded in the video's gang.
+	Owner gang.Owner
 	// Key is the client's own, under which it may ask again; empty for none. Again: the client says
 	// that it has asked before.
 	Key     string

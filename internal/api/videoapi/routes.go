@@ -23,7 +23,7 @@ func (s *API) videoRoutes() []rest.Route {
 	return []rest.Route{
 		{Method: "POST", Path: "/v1/videos", Serve: s.createVideo, Access: rest.VideoTenants, ID: "createVideo",
 			Summary: "Create a video",
-			Request: rest.Form{Of: client.VideoRequest{}}, Responses: rest.Responses{200: client.Video{}}, Params: "Idempotency-Key", Errors: []int{400, 413, 415, 422}},
+			Request: rest.Form{Of: client.VideoRequest{}}, Responses: rest.Responses{200: client.Video{}}, Params: "Idempotency-Key Gangd-User", Errors: []int{400, 413, 415, 422}},
 		{Method: "GET", Path: "/v1/videos", Serve: s.listVideos, Access: rest.VideoTenants, ID: "listVideos",
 			Summary:   "List videos, newest first",
 			Responses: rest.Responses{200: client.VideoList{}}, Params: "after limit order tenant video_status", Errors: []int{400}},

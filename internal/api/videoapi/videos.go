@@ -60,7 +60,7 @@ func (s *API) createVideo(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *API) create(w http.ResponseWriter, r *http.Request, ask video.Ask, ignored []string) error {
-	ask.Submitter = rest.VisitOf(r).Who.Submitter()
+	ask.Owner = rest.OwnerOf(r)
 	v, receipt, err := s.videos.Create(r.Context(), ask)
 	if err != nil {
 		return videoProblem(err)

@@ -53,6 +53,7 @@ func (v *Reader) List(want gang.Selection) Listing {
 	for i, row := range found.rows {
 		out.Gangs[i] = v.describeInto(row.gang, false, reasons, &waits[i])
 		out.Gangs[i].Elements = row.elements
+		out.Gangs[i].Owner = row.gang.Spec().Owner()
 	}
 	return out
 }

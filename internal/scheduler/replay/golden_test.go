@@ -272,7 +272,11 @@ func everything(t *testing.T) []byte {
 	b.then(time.Second,
 		aSubmit("small", 5, "low", "t", 1, brief),
 		scheduler.Together{twoGPUs("n9", "l1", func(n *cluster.Spec) { n.GPUs = n.GPUs[:1] }), aSubmit("one", 6, "low", "u", 1, brief), aSubmit("two", 7, "low", "v", 1, brief)},
-		aSubmit("urgent", 8, "high", "t", 2, func(g *scheduler.Gang) { g.Spec.Submitter, g.Spec.Labels = "ci", map[string]string{"run": "7"} }),
+		aSubmit("urgent", 8, "high", "t", 2, func(g *scheduler.Gang) {
+			g.Spec.Submitter = "ci"
+			g.Spec.User = "first@laptop"
+			g.Spec.Labels = map[string]string{"run": "7"}
+		}),
 		scheduler.Together{twoGPUs("n10", "l1", nil), aSubmit("long", 9, "low", "u", 1, nil)},
 		aSubmit("asks", 10, "low", "sure", 2, nil), aSubmit("mighty", 15, "high", "t", 12, nil),
 		aSubmit("absent", 11, "low", "t", 2, func(g *scheduler.Gang) {

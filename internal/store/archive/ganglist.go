@@ -30,6 +30,11 @@ func tagsOf(want *gang.Selection) (s signature) {
 	s.add("template", want.Template)
 	s.add("model", gang.ModelName(want.Model))
 	s.add("submitter", want.Submitter)
+	s.add("user", want.User)
+	if want.Owner != nil {
+		s.add("submitter", want.Owner.Token)
+		s.add("user", want.Owner.User)
+	}
 	for key, value := range want.Labels {
 		s.add("label", key+"="+value)
 	}
@@ -41,7 +46,7 @@ func (a *Archive) IndexKeys(g *gang.Status) []string {
 	spec := cmp.Or(g.Spec, new(gang.Spec))
 	e := entry{seq: g.Seq, accepted: g.Accepted, state: string(g.State), id: string(g.ID)}
 	e.tags = tagsOf(&gang.Selection{
-		Tenant: g.Tenant, Tier: g.Tier, Template: g.Template, Model: spec.Model, Submitter: spec.Submitter, Labels: spec.Labels,
+		Tenant: g.Tenant, Tier: g.Tier, Template: g.Template, Model: spec.Model, Owner: new(spec.Owner()), Labels: spec.Labels,
 	})
 	if g.Array != nil {
 		e.array = string(g.Array.ID)
@@ -128,6 +133,7 @@ func (a *Archive) row(ctx context.Context, want *gang.Selection, entries []entry
 		return g, false, err
 	}
 	matches = g.Seq == entries[0].seq && want.Takes(&g.Record) && want.TakesSpec(cmp.Or(g.Spec, new(gang.Spec)))
+	g.Owner = g.Spec.Owner()
 	g.Spec, g.Attempts = nil, nil
 	if want.GroupArrays && g.Array != nil {
 		g.Elements = slices.Grow(g.Elements, len(entries))

@@ -79,6 +79,7 @@ func TestList_FiltersAndOrders(t *testing.T) {
 			g := finished(name, []string{"alice", "bob"}[i%2], noon.Add(time.Duration(i*i)*7*time.Hour))
 			if name == "c" {
 				g.State, g.Tier, g.Spec.Model, g.Spec.Submitter = gang.Failed, "background", "wan@2.2", "carol"
+				g.Spec.User = "first@laptop"
 				g.Spec.Labels, g.Spec.Params = map[string]string{"run": "secret, 7", "empty": ""}, []byte(`"secret"`)
 			}
 			check(t, a.Keep(t.Context(), g))
@@ -96,6 +97,9 @@ func TestList_FiltersAndOrders(t *testing.T) {
 			{gang.Selection{Prefix: "a"}, "ab a a"},
 			{gang.Selection{States: []gang.State{gang.Failed}, Tier: "background", Template: "ddim"}, "c"},
 			{gang.Selection{Model: "wan@2.2"}, "c"},
+			{gang.Selection{User: "first@laptop"}, "c"},
+			{gang.Selection{Owner: &gang.Owner{Token: "carol", User: "first@laptop"}}, "c"},
+			{gang.Selection{Owner: &gang.Owner{Token: "carol"}}, ""},
 			{gang.Selection{Submitter: "carol", Labels: map[string]string{"run": "secret, 7", "empty": ""}}, "c"},
 			{gang.Selection{Labels: map[string]string{"run": "secret"}}, ""},
 			{gang.Selection{Since: noon.Add(7 * time.Hour).UnixMilli(), Until: noon.Add(63 * time.Hour).UnixMilli()}, "c b"},

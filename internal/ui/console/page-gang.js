@@ -64,6 +64,7 @@ const gangFacts = (gang, { now_ms: now }) => facts({
   Array: gang.array && [link(gang.array.id, ["arrays", gang.array.id]), `, index ${gang.array.index}`],
   Submitted: dateTime(gang.accepted),
   Submitter: gang.spec?.submitter,
+  User: gang.spec?.user,
   Labels: Object.entries(gang.spec?.labels ?? {}).map(([key, value]) => `${key}=${value}`).join(", "),
   "Queue position": gang.position && `${number(gang.position)} of ${number(gang.waiting ?? gang.position)}`,
   "Expected start": gang.starts && relative(gang.starts, now),

@@ -63,7 +63,7 @@ declare namespace API {
     outputs?: { member: number; bytes: number; warning?: string }[]; output_warning?: string; partial_attempts?: number[];
     more_output?: boolean;
     notices?: { code: string; message: string }[];
-    spec?: { model?: string; video?: string; submitter?: string; labels?: Record<string, string> };
+    spec?: { model?: string; video?: string; submitter?: string; user?: string; labels?: Record<string, string> };
     array?: { id: string; index: number; size: number };
     dependencies?: { gang: string; state?: string }[];
   }

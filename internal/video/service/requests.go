@@ -80,7 +80,8 @@ func (s *Studio) record(ctx context.Context, t *term, ask video.Ask) (*video.Rec
 		key = fmt.Sprintf("drawn %x", lot)
 	}
 	r.ID, r.Sum, r.Plan = video.NewID(t.held.SealKey(), ask.Tenant, key), r.Request.Sum(ask.Tenant), *plan
-	r.Plan.Gang.Submitter = ask.Submitter
+	r.Plan.Gang.Submitter = ask.Owner.Token
+	r.Plan.Gang.User = ask.Owner.User
 	r.Seed = int64(binary.BigEndian.Uint32(lot[:4]))
 	if r.Request.Seed != nil {
 		r.Seed = *r.Request.Seed
