@@ -38,6 +38,7 @@ func TestCoreLanes(t *testing.T) {
 		part{"logs show unfinished lines", 0, unfinishedLinesInLogs},
 		part{"forward", 0, forwardsOwnPorts},
 		part{"run", 0, runCommands},
+		part{"names select own gangs", 0, namesSelectOwnGangs},
 		part{"videos through the Node SDK", 0, func(t *testing.T, c *testCluster) { c.openAI(t) }},
 		part{"videos through the Python SDK", 0, func(t *testing.T, c *testCluster) { c.pythonSDK(t) }},
 		part{"videos are deleted everywhere", 0, func(t *testing.T, c *testCluster) { c.deletionRemovesThePrompt(t) }},

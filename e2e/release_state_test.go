@@ -290,7 +290,7 @@ func (c *testCluster) finishReleasedWork(release string) {
 		}
 	}
 	c.compareExitCodes(release)
-	c.run("gangd", "cancel", "occupant") // it kept the others waiting
+	c.run("gangd", "cancel", "-name", "occupant") // it kept the others waiting
 	// This Nomad has no job of the release. That cancels the gangs of handles, except the detached one, which is held until then.
 	var attached []gang.ID
 	c.optionalFixture(release, "handles.json", &attached)

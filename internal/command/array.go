@@ -65,7 +65,8 @@ func (t *terminal) showArray(a *client.Array, asJSON bool) {
 	first := a.Gangs[0]
 	fmt.Fprintln(t.out, keyValues([][2]string{
 		{"Array", a.ID}, {"State", fmt.Sprintf("%s (%s)", a.State, countsText(*a))}, {"Size", arraySizeText(a.Size, a.MaxParallel)},
-		{"Tier", first.Tier}, {"Tenant", first.Tenant}, {"Template", first.Template}, {"GPUs each", strconv.Itoa(first.GPUs)},
+		{"Tier", first.Tier}, {"Tenant", first.Tenant}, {"Submitter", submitterText(first)},
+		{"Template", first.Template}, {"GPUs each", strconv.Itoa(first.GPUs)},
 		{"Accepted", t.moment(first.Accepted)}, {"Not succeeded", unsuccessfulIndexes(*a)},
 	}))
 	rows := [][]string{{"Index", "ID", "State", "Step", "Run time", "Reason"}}

@@ -53,7 +53,7 @@ func cancelCommand(t *terminal) *command {
 			case *dryRun && *asJSON:
 				return t.printJSON(selected)
 			case *dryRun, len(gangs)+len(videos) == 0 && !*asJSON:
-				t.printSelection(selected)
+				t.printSelection(selected, c.User())
 				return exitOK
 			case *save:
 				return t.saveAndStop(ctx, c, c.SaveAndCancel, selected, *stop, *asJSON)
@@ -67,9 +67,9 @@ func cancelCommand(t *terminal) *command {
 	}
 }
 
-func (t *terminal) printSelection(s selection) {
+func (t *terminal) printSelection(s selection, user string) {
 	if s.Total > 0 || len(s.Videos) == 0 {
-		t.printGangs(s.Gangs.Gangs)
+		t.printGangs(s.Gangs.Gangs, user)
 	}
 	for _, v := range s.Videos {
 		t.printVideoLine(v)

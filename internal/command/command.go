@@ -45,6 +45,8 @@ type command struct {
 	action func(ctx context.Context, args []string) int
 	// check, if set, validates the options and arguments before action. Its error is a usage error.
 	check func(args []string) error
+	// showsOnly means that the command neither changes nor downloads gangs, so that completion may offer those of others.
+	showsOnly bool
 	// verbatim means that nothing after "--" is an option.
 	verbatim bool
 	// normalize is set if the arguments are another program's command line, whose first word then ends the

@@ -41,7 +41,7 @@ func (c *command) predictValue(placeholder string) complete.Predictor {
 	case "": // a boolean flag
 		return complete.PredictNothing
 	case "ID":
-		return c.predictRemote(completeGangs)
+		return c.predictRemote(c.completeGangs)
 	case "TENANT":
 		return c.predictRemote(completeTenants)
 	case "TIER":
@@ -74,7 +74,7 @@ func (c *command) AutocompleteArgs() complete.Predictor {
 		predictors = append(predictors, complete.PredictFiles("*"))
 	}
 	if strings.HasPrefix(strings.TrimLeft(c.arguments, " ["), "ID") {
-		predictors = append(predictors, c.predictRemote(completeGangs))
+		predictors = append(predictors, c.predictRemote(c.completeGangs))
 	}
 	return complete.PredictOr(predictors...)
 }
@@ -100,8 +100,14 @@ func (c *command) predictRemote(list func(ctx context.Context, c *client.Client,
 	})
 }
 
-func completeGangs(ctx context.Context, c *client.Client, prefix string) (ids []string) {
-	list, _ := c.Gangs(ctx, client.GangFilter{Prefix: prefix, Limit: maxCompletions, SkipArchive: true})
+// completeGangs follows the rule for prefixes, because a completed ID selects anyone's gang.
+func (c *command) completeGangs(ctx context.Context, agent *client.Client, prefix string) (ids []string) {
+	filter := client.GangFilter{Prefix: prefix, Owner: client.OwnerMe, Limit: maxCompletions, SkipArchive: true}
+	list, _ := agent.Gangs(ctx, filter)
+	if len(list.Gangs) == 0 && c.showsOnly {
+		filter.Owner = ""
+		list, _ = agent.Gangs(ctx, filter)
+	}
 	for _, g := range list.Gangs {
 		ids = append(ids, g.ID)
 	}

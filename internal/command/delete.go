@@ -24,7 +24,7 @@ func deleteCommand(t *terminal) *command {
 		text: "Deletes the record, logs, output, checkpoints and project of finished gangs and arrays.\n" +
 			"What another gang uses stays for as long as that gang. Does not ask for confirmation,\n" +
 			"cannot be undone, and is safe to repeat. Each argument is a full ID, or the exact name of\n" +
-			"only one gang or array.\n\n" +
+			"only one of your own gangs or arrays.\n\n" +
 			"Without IDs, deletes the finished gangs that match all filters, except those of videos.\n" +
 			"Exits with 1 if a gang stays, because it, its array or a gang that depends on it is active.",
 		check: func(args []string) error { return checkTargets(args, *filter, *all) },
@@ -103,25 +103,31 @@ func resolveForDeletion(ctx context.Context, c *client.Client, arg string) ([]st
 	return ids, nil
 }
 
-// onlyMatch returns the ID of the only gang or array with a name. If there is none, it returns an argument that has the form of an ID.
+// onlyMatch returns the ID of the caller's only gang or array with a name. If no gang has the name, it
+// returns an argument that has the form of an ID.
 func onlyMatch(ctx context.Context, c *client.Client, arg string) (string, error) {
-	filter := client.GangFilter{Name: arg, Sort: client.SortNewest, GroupArrays: true, Limit: maxCandidates}
-	list, err := listPages(ctx, c, filter, maxLookupPages)
-	list.Gangs = firstOfGroups(list.Gangs)
+	own, err := listNamed(ctx, c, arg, client.GangFilter{Owner: client.OwnerMe, Limit: maxCandidates})
+	switch {
+	case err != nil:
+		return "", err
+	case len(own.Gangs) > 1:
+		return "", fmt.Errorf("%w\nGive full IDs, or delete all of them with -mine -name %s", ambiguous("gangs", arg, true, own, groupID), arg)
+	case len(own.Gangs) == 1 && searchError(own) == nil:
+		return groupID(own.Gangs[0]), nil
+	}
+	all, err := listNamed(ctx, c, arg, client.GangFilter{Limit: maxCandidates})
 	_, notAnID := gang.ParseID(arg)
 	switch {
 	case err != nil:
 		return "", err
-	case len(list.Gangs) == 0 && notAnID == nil:
+	case len(all.Gangs) == 0 && notAnID == nil:
 		return arg, nil
-	case len(list.Gangs) > 1:
-		return "", fmt.Errorf("%w\nGive full IDs, or delete all of them with -name", ambiguous("gangs", arg, true, list, groupID))
-	case list.Incomplete != "" || list.Next != "":
+	case searchError(own) != nil:
 		return "", errors.New("the archive was not searched to its end; give a full ID")
-	case len(list.Gangs) == 0:
-		return "", fmt.Errorf("no gang has the name or full ID %q", arg)
+	case len(all.Gangs) > 0:
+		return "", foreignError(c, arg, all)
 	}
-	return groupID(list.Gangs[0]), nil
+	return "", fmt.Errorf("no gang has the name or full ID %q", arg)
 }
 
 // deleteGangs counts a gang that does not exist as a success, so that the command can be repeated.

@@ -19,7 +19,7 @@ const maxCheckpointTries = 3
 
 // checkpointByID implements download -checkpoint.
 func (d *downloader) checkpointByID(ctx context.Context, c *client.Client, prefix, path string) error {
-	found, err := lookup(ctx, c, prefix, toRead)
+	found, err := d.t.lookup(ctx, c, prefix, toDownload)
 	if err != nil {
 		return err
 	}

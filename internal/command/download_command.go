@@ -26,7 +26,8 @@ func downloadCommand(t *terminal) *command {
 			"PATH must be new or empty, and receives the files of all members and attempts. Where\n" +
 			"these differ under one name, later members get the suffix .member-N, and earlier\n" +
 			"attempts .attempt-N. If a file could not be stored, the command exits with 1.\n" +
-			"For an array, PATH is a directory with an entry for each index. ID may be a prefix.\n\n" +
+			"For an array, PATH is a directory with an entry for each index. ID may be the name\n" +
+			"or a prefix of your own gang. The command prints the full ID.\n\n" +
 			"The output of a failed or cancelled gang is partial. The command waits for the upload,\n" +
 			"writes PATH, and exits with 1 unless you pass -partial or -attempt. In an array, such\n" +
 			"an element is named INDEX.partial.\n\n" +
@@ -59,7 +60,7 @@ type downloader struct {
 }
 
 func (d *downloader) byID(ctx context.Context, c *client.Client, prefix, path string) error {
-	found, err := lookup(ctx, c, prefix, toRead)
+	found, err := d.t.lookup(ctx, c, prefix, toDownload)
 	if err != nil {
 		return err
 	} else if d.attempt != 0 && (found.array != nil || found.video != nil) {
@@ -67,7 +68,7 @@ func (d *downloader) byID(ctx context.Context, c *client.Client, prefix, path st
 	} else if found.array != nil {
 		return d.array(ctx, c, *found.array, path)
 	} else if found.video != nil {
-		return downloadVideo(ctx, c, *found.video, path)
+		return d.report(found.video.ID, path, downloadVideo(ctx, c, *found.video, path))
 	}
 	id, err := found.gang()
 	if err != nil {
@@ -81,7 +82,7 @@ func (d *downloader) byID(ctx context.Context, c *client.Client, prefix, path st
 	case err != nil:
 		return err
 	case g.State == client.Succeeded && (d.attempt == 0 || d.attempt == g.Attempt):
-		return d.result(ctx, c, g, path)
+		return d.report(id, path, d.result(ctx, c, g, path))
 	case !g.State.Terminal() && d.attempt == 0:
 		hint := checkpointHint(g)
 		if len(g.PartialAttempts) > 0 {
@@ -89,10 +90,18 @@ func (d *downloader) byID(ctx context.Context, c *client.Client, prefix, path st
 		}
 		return fmt.Errorf("%s is %s and has no output yet%s", id, g.State, hint)
 	}
-	if err := d.partial(ctx, c, g, path); err != nil || d.acceptPartial || d.attempt != 0 {
+	if err := d.report(id, path, d.partial(ctx, c, g, path)); err != nil || d.acceptPartial || d.attempt != 0 {
 		return err
 	}
 	return fmt.Errorf("the output is partial, so the exit code is 1. The files are in %s, and need no second download; -partial changes only the exit code", path)
+}
+
+// report says whose output path holds, unless err means that nothing was written. It returns err.
+func (d *downloader) report(id, path string, err error) error {
+	if err == nil || errors.Is(err, errIncomplete) {
+		fmt.Fprintf(d.t.out, "Wrote the output of %s to %s\n", id, path)
+	}
+	return err
 }
 
 // checkpointHint ends an error about missing output, if the gang has a checkpoint to download.
@@ -171,7 +180,7 @@ func (d *downloader) array(ctx context.Context, c *client.Client, a client.Array
 	if a.State != client.Succeeded && !(d.acceptPartial && ended) {
 		return fmt.Errorf("%s is incomplete: %s has %s", dir, a.ID, countsText(a))
 	}
-	return cmp.Or(incomplete, d.elementsWithoutOutput(a, withoutOutput, dir))
+	return d.report(a.ID, dir, cmp.Or(incomplete, d.elementsWithoutOutput(a, withoutOutput, dir)))
 }
 
 // elementsWithoutOutput returns an error if any elements of an array have succeeded without output.

@@ -14,7 +14,7 @@ func explainCommand(t *terminal) *command {
 	flags := newFlags("explain")
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
-		name: "explain", arguments: " ID", flags: flags,
+		name: "explain", arguments: " ID", flags: flags, showsOnly: true,
 		synopsis: "Explain why a gang is pending or was stopped",
 		text: "For a pending gang, shows the reason, the gangs ahead of it and its expected start. It\n" +
 			"also shows where the gang's model is: on the GPUs of lanes that the gang could use,\n" +
@@ -28,7 +28,7 @@ func explainCommand(t *terminal) *command {
 			"See \"gangd help ids\" for the forms of ID.",
 		check: exactArgs(1, "explain takes one ID"),
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			found, err := lookup(ctx, c, args[0], toRead)
+			found, err := t.lookup(ctx, c, args[0], toShow)
 			if err != nil {
 				return t.fail(ctx, err)
 			} else if found.array != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -39,7 +40,16 @@ func (t *terminal) filterFlags(flags *flag.FlagSet) *client.GangFilter {
 	filterFlag(flags, &f.Array, "array", "Select the elements of the `ARRAY` with this full ID.")
 	filterFlag(flags, &f.Prefix, "prefix", "Select gangs whose ID starts with `TEXT`.")
 	filterFlag(flags, &f.Code, "code", "Select gangs with this wait `CODE`, such as quota or held.")
-	filterFlag(flags, &f.Submitter, "submitter", "Select the gangs that `SUBMITTER` submitted.")
+	filterFlag(flags, &f.Submitter, "submitter", "Select the gangs that were submitted with the token of this `NAME`.")
+	filterFlag(flags, &f.User, "user", "Select the gangs of `USER`, such as LOGIN@HOST.")
+	flags.BoolFunc("mine", "Select your own gangs. Other filters select among everyone's.", func(text string) error {
+		mine, err := strconv.ParseBool(text)
+		f.Owner = ""
+		if mine {
+			f.Owner = client.OwnerMe
+		}
+		return err
+	})
 	flags.Func("label", "Select gangs with the label `KEY=VALUE`. May be repeated.", func(text string) error {
 		key, value, _ := strings.Cut(text, "=")
 		f.Labels = f.Labels.And(key, value)
@@ -112,7 +122,7 @@ func (t *terminal) selectTargets(ctx context.Context, c *client.Client, args []s
 	var videos []client.Video
 	seen := make(map[string]bool)
 	for _, arg := range args {
-		found, err := lookup(ctx, c, arg, purpose)
+		found, err := t.lookup(ctx, c, arg, purpose)
 		if err != nil {
 			return selection{}, err
 		}

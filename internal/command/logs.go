@@ -44,7 +44,7 @@ func logsCommand(t *terminal) *command {
 		return nil
 	})
 	return &command{
-		name: "logs", arguments: " ID", flags: flags,
+		name: "logs", arguments: " ID", flags: flags, showsOnly: true,
 		synopsis: "Show the output of a gang's ranks",
 		text: "Prints the stdout and stderr of all ranks in time order, during the run and after it.\n" +
 			"An array selects all of its elements, and each line then starts with its element's ID.\n" +
@@ -71,7 +71,7 @@ func logsCommand(t *terminal) *command {
 }
 
 func (t *terminal) logs(ctx context.Context, c *client.Client, arg string, o logOptions) error {
-	found, err := lookup(ctx, c, arg, toRead)
+	found, err := t.lookup(ctx, c, arg, toShow)
 	switch {
 	case err != nil:
 		return err

@@ -38,7 +38,7 @@ func pauseCommand(t *terminal) *command {
 				return t.failQuery(ctx, err)
 			}
 			if selected.Total+len(selected.Videos) == 0 && !*asJSON {
-				t.printSelection(selected)
+				t.printSelection(selected, c.User())
 			}
 			return t.saveAndStop(ctx, c, c.Pause, selected, *stop, *asJSON)
 		}),

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,16 +20,20 @@ const (
 	maxCandidates = 20
 	// maxLookupPages bounds the search of the archive for one argument.
 	maxLookupPages = 5
+	// maxPrefixMatches is enough to tell one array from several gangs.
+	maxPrefixMatches = gang.MaxArraySize + 1
 )
 
-// intent decides what a name means when several gangs have it.
+// intent decides which gang a name or prefix means. Only toShow can select someone else's.
 type intent int
 
 const (
-	// toChange selects the only active gang with the name or, if all have finished, the newest.
+	// toChange selects the caller's only active gang with the name or, if all have finished, the newest.
 	toChange intent = iota
-	// toRead selects the newest.
-	toRead
+	// toDownload selects the caller's newest.
+	toDownload
+	// toShow selects the caller's newest or, if the caller has none, anyone's.
+	toShow
 )
 
 // ambiguousError is an argument that fits several gangs or nodes.
@@ -57,17 +62,15 @@ type target struct {
 	video *client.Video
 	// unclear is set if the argument selects no single gang.
 	unclear error
+	// note is set if a name or prefix has selected someone else's gang, or has passed over one that may be the caller's.
+	note string
 }
 
 func (t target) gang() (string, error) { return t.id, t.unclear }
 
 // resolve returns the gang that an argument means to a command that changes it.
 func resolve(ctx context.Context, c *client.Client, arg string) (string, error) {
-	return resolveFor(ctx, c, arg, toChange)
-}
-
-func resolveFor(ctx context.Context, c *client.Client, arg string, purpose intent) (string, error) {
-	found, err := lookup(ctx, c, arg, purpose)
+	found, err := lookup(ctx, c, arg, toChange)
 	if err != nil {
 		return "", err
 	}
@@ -80,13 +83,21 @@ func findArray(ctx context.Context, c *client.Client, arg string) (*client.Array
 	return found.array, err
 }
 
+// lookup finds what an argument means, and prints its note.
+func (t *terminal) lookup(ctx context.Context, c *client.Client, arg string, purpose intent) (target, error) {
+	found, err := lookup(ctx, c, arg, purpose)
+	if found.note != "" {
+		fmt.Fprintln(t.err, found.note)
+	}
+	return found, err
+}
+
 // lookup reads an argument as the full ID of a video, gang or array, else as a name, else as the prefix of an ID.
 func lookup(ctx context.Context, c *client.Client, arg string, purpose intent) (target, error) {
 	if isVideoArgument(arg) {
 		return lookupVideo(ctx, c, arg)
 	}
-	filter := client.GangFilter{Prefix: arg, Limit: gang.MaxArraySize + 1, SkipArchive: true}
-	recent, err := c.Gangs(ctx, filter)
+	recent, err := c.Gangs(ctx, client.GangFilter{Prefix: arg, Limit: maxPrefixMatches, SkipArchive: true})
 	if err != nil {
 		return target{}, err
 	}
@@ -96,13 +107,7 @@ func lookup(ctx context.Context, c *client.Client, arg string, purpose intent) (
 	if found, is, err := lookupName(ctx, c, arg, purpose, recent.Gangs); is || err != nil {
 		return found, err
 	}
-	if len(recent.Gangs) == 0 {
-		filter.SkipArchive = false
-		if recent, err = listPages(ctx, c, filter, maxLookupPages); err != nil {
-			return target{}, err
-		}
-	}
-	return lookupPrefix(ctx, c, arg, recent)
+	return lookupPrefix(ctx, c, arg, purpose, recent)
 }
 
 func isNotFound(err error) bool {
@@ -134,45 +139,140 @@ func hasName(name string) func(client.Gang) bool {
 	return func(g client.Gang) bool { return gang.ID(groupID(g)).Name() == name }
 }
 
-func lookupName(ctx context.Context, c *client.Client, name string, purpose intent, recent []client.Gang) (_ target, is bool, _ error) {
-	named := func(filter client.GangFilter) (client.Gangs, error) {
-		filter.Name, filter.Sort, filter.GroupArrays = name, client.SortNewest, true
-		list, err := listPages(ctx, c, filter, maxLookupPages)
-		list.Gangs = firstOfGroups(list.Gangs)
-		return list, err
+// listNamed lists the gangs with a name, by default the newest first. An array is listed as one element.
+func listNamed(ctx context.Context, c *client.Client, name string, filter client.GangFilter) (client.Gangs, error) {
+	filter.Name = name
+	filter.Sort = cmp.Or(filter.Sort, client.SortNewest)
+	filter.GroupArrays = true
+	list, err := listPages(ctx, c, filter, maxLookupPages)
+	list.Gangs = firstOfGroups(list.Gangs)
+	return list, err
+}
+
+// searchError says why a list may lack matches. It is nil if the list has all of them.
+func searchError(list client.Gangs) error {
+	switch {
+	case list.Incomplete != "":
+		return list.Incomplete
+	case list.Next != "":
+		return errors.New("the archive was not searched to its end")
 	}
-	var list client.Gangs
-	var err error
+	return nil
+}
+
+// listOwnNamed lists the caller's gangs that a name can mean. There are several only if they are active.
+func listOwnNamed(ctx context.Context, c *client.Client, name string, purpose intent) (client.Gangs, error) {
 	if purpose == toChange {
-		if list, err = named(client.GangFilter{State: client.AnyActive, Limit: maxCandidates}); len(list.Gangs) > 1 {
-			return target{unclear: ambiguous("active gangs", name, true, list, groupID)}, true, nil
+		active, err := listNamed(ctx, c, name, client.GangFilter{Owner: client.OwnerMe, State: client.AnyActive, Limit: maxCandidates})
+		if err != nil || len(active.Gangs) > 0 {
+			return active, err
 		}
 	}
-	if err == nil && len(list.Gangs) == 0 {
-		list, err = named(client.GangFilter{Limit: 1})
-	}
+	return listNamed(ctx, c, name, client.GangFilter{Owner: client.OwnerMe, Limit: 1})
+}
+
+// lookupName also claims a name that only others use, so that it is not read as a prefix of the caller's gangs.
+func lookupName(ctx context.Context, c *client.Client, name string, purpose intent, recent []client.Gang) (_ target, is bool, _ error) {
+	own, err := listOwnNamed(ctx, c, name, purpose)
 	switch {
 	case err != nil:
 		return target{}, false, err
-	case len(list.Gangs) > 0 && list.Gangs[0].Array != nil:
-		found, err := arrayTarget(ctx, c, list.Gangs[0].Array.ID, name)
+	case len(own.Gangs) > 1:
+		return target{unclear: ambiguous("active gangs", name, true, own, groupID)}, true, nil
+	case len(own.Gangs) == 1:
+		found, err := ownTarget(ctx, c, own.Gangs[0], name)
 		return found, true, err
-	case len(list.Gangs) > 0:
-		return target{id: list.Gangs[0].ID}, true, nil
-	case list.Incomplete != "" && len(recent) == 0:
-		return target{}, false, fmt.Errorf("no recent gang matches %q, and %w", name, list.Incomplete)
-	case purpose == toChange && (list.Incomplete != "" || list.Next != ""):
-		var why error = list.Incomplete
-		if list.Incomplete == "" {
-			why = errors.New("the archive was not searched to its end")
-		}
-		return target{}, false, fmt.Errorf("%q may be the name of an archived gang, and %w; use a full name or ID", name, why)
+	}
+	filter := client.GangFilter{Limit: maxCandidates}
+	if purpose == toChange {
+		filter.Sort = client.SortActive // a refusal must list the gangs that can be changed
+	}
+	all, err := listNamed(ctx, c, name, filter)
+	switch {
+	case err != nil:
+		return target{}, false, err
+	case len(all.Gangs) > 0 && purpose != toShow && searchError(own) != nil:
+		return target{}, true, fmt.Errorf("%w\n  Your own gang may be archived, and %w", foreignError(c, name, all), searchError(own))
+	case len(all.Gangs) > 0:
+		found, err := lookupForeignName(ctx, c, name, purpose, all)
+		return found, true, err
+	case all.Incomplete != "" && len(recent) == 0:
+		return target{}, false, fmt.Errorf("no recent gang matches %q, and %w", name, all.Incomplete)
+	case purpose == toChange && searchError(all) != nil:
+		return target{}, false, fmt.Errorf("%q may be the name of an archived gang, and %w; use a full name or ID", name, searchError(all))
 	}
 	return target{}, false, nil
 }
 
-// lookupPrefix selects the only match or, of several, the only active one.
-func lookupPrefix(ctx context.Context, c *client.Client, prefix string, list client.Gangs) (target, error) {
+// ownTarget selects the caller's gang with a name.
+func ownTarget(ctx context.Context, c *client.Client, own client.Gang, name string) (target, error) {
+	found, err := groupTarget(ctx, c, own, name)
+	if err == nil && own.State.Terminal() {
+		found.note, err = newerRunNote(ctx, c, own, name)
+	}
+	return found, err
+}
+
+// lookupForeignName selects among all gangs with a name, none of which has the caller as its owner.
+func lookupForeignName(ctx context.Context, c *client.Client, name string, purpose intent, all client.Gangs) (target, error) {
+	first := all.Gangs[0]
+	unclaimed, err := isOnlyUnclaimed(ctx, c, name, all)
+	switch {
+	case err != nil:
+		return target{}, err
+	case unclaimed:
+		return groupTarget(ctx, c, first, name)
+	case purpose != toShow:
+		return target{}, foreignError(c, name, all)
+	}
+	found, err := groupTarget(ctx, c, first, name)
+	found.note = foreignNote(groupID(first), first)
+	return found, err
+}
+
+// groupTarget selects a gang's array or, without one, the gang.
+func groupTarget(ctx context.Context, c *client.Client, g client.Gang, arg string) (target, error) {
+	if g.Array != nil {
+		return arrayTarget(ctx, c, g.Array.ID, arg)
+	}
+	return target{id: g.ID}, nil
+}
+
+// lookupPrefix prefers the caller's gangs. Recent has everyone's matches in Consul.
+func lookupPrefix(ctx context.Context, c *client.Client, prefix string, purpose intent, recent client.Gangs) (target, error) {
+	filter := client.GangFilter{Prefix: prefix, Owner: client.OwnerMe, Limit: maxPrefixMatches, SkipArchive: len(recent.Gangs) > 0}
+	own, err := listPages(ctx, c, filter, maxLookupPages)
+	if err == nil && len(own.Gangs) == 0 && filter.SkipArchive {
+		filter.SkipArchive = false
+		own, err = listPages(ctx, c, filter, maxLookupPages)
+	}
+	if err != nil {
+		return target{}, err
+	}
+	if len(own.Gangs) > 0 {
+		return selectByPrefix(ctx, c, prefix, own)
+	}
+	all := recent
+	if len(all.Gangs) == 0 {
+		all, err = listPages(ctx, c, client.GangFilter{Prefix: prefix, Limit: maxPrefixMatches}, maxLookupPages)
+	}
+	switch {
+	case err != nil:
+		return target{}, err
+	case len(all.Gangs) > 0 && purpose != toShow:
+		return target{}, foreignError(c, prefix, all)
+	}
+	found, err := selectByPrefix(ctx, c, prefix, all)
+	if len(all.Gangs) > 0 && found.array != nil {
+		found.note = foreignNote(found.array.ID, all.Gangs[0])
+	} else if len(all.Gangs) > 0 && found.id != "" {
+		found.note = foreignNote(found.id, all.Gangs[0]) // an only active gang is listed first
+	}
+	return found, err
+}
+
+// selectByPrefix selects the only match or, of several, the only active one.
+func selectByPrefix(ctx context.Context, c *client.Client, prefix string, list client.Gangs) (target, error) {
 	if len(list.Gangs) == 0 {
 		if _, invalid := gang.ParseID(prefix); invalid == nil {
 			return target{id: prefix}, nil // the agent reports that it does not exist

@@ -76,13 +76,13 @@ func startArchivedWorld(t *testing.T) (*archivedWorld, session) {
 		"train-00000001-00000007 queued",
 	} {
 		id, state, _ := strings.Cut(line, " ")
-		g := gang.Status{Spec: new(gang.Spec), Record: gang.Record{
+		g := gang.Status{Spec: &gang.Spec{Derived: gang.Derived{User: testUser}}, Record: gang.Record{
 			ID: gang.ID(id), State: gang.State(state), Seq: uint64(epoch.UnixMicro()) + uint64(i), Accepted: after(0), Tenant: "acme", Tier: "production", GPUs: 1,
 		}}
 		if strings.HasPrefix(id, "sweep") {
 			g.Array = &gang.ArrayElement{ID: "sweep-00000003", Index: i - 4, Size: 3}
 		} else if strings.HasPrefix(id, "eval") {
-			g.Spec.Submitter, g.Spec.Labels = "alice", map[string]string{"run": "a,b", "state": state}
+			g.Spec.Labels = map[string]string{"run": "a,b", "state": state}
 		}
 		if g.State.Terminal() {
 			w.archived.gangs, err = append(w.archived.gangs, g), errors.Join(err, w.archive.Keep(t.Context(), g))
@@ -110,7 +110,7 @@ func TestStatus_ListsTheArchive(t *testing.T) {
 	_, s := startArchivedWorld(t)
 	compareSession(t, "history", s,
 		"status", "status -state finished -limit 2", "status -array sweep-00000003", "status -name sweep -quiet",
-		"status -submitter alice -label run=a,b", "status -label run=a,b -label state=succeeded -all", "status -label run")
+		"status -user first@laptop -label run=a,b", "status -label run=a,b -label state=succeeded -all", "status -label run")
 }
 
 func TestLookup_WithoutTheArchive(t *testing.T) {

@@ -60,7 +60,7 @@ func overcome(g client.Gang) bool {
 }
 
 func (t *terminal) showGang(ctx context.Context, c *client.Client, prefix string, asJSON bool) error {
-	found, err := lookup(ctx, c, prefix, toRead)
+	found, err := t.lookup(ctx, c, prefix, toShow)
 	if err != nil {
 		return err
 	} else if found.array != nil {
@@ -131,7 +131,7 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 	}
 	if s := g.Spec; s != nil {
 		pairs = append(pairs, [][2]string{
-			{"Video", s.Video}, {"Submitter", s.Submitter}, {"Labels", labelsText(s.Labels)},
+			{"Video", s.Video}, {"Submitter", submitterText(g)}, {"Labels", labelsText(s.Labels)},
 			{"GPU", s.GPU}, {"GPU memory", atLeast(s.GPUMemoryMiB)}, {"Require", s.Topology.Require}, {"Prefer", s.Topology.Prefer}, {"Only on", strings.Join(s.Nodes, ", ")},
 			{"Estimate", set(s.Estimate)}, {"Max run", set(s.MaxRun)}, {"Idle timeout", set(s.IdleTimeout)}, {"Lost after", set(s.LostAfter)},
 			{"Reuse", s.Reuse}, {"Versions", pinsText(s.Pins)}, {"Image warning", s.ImageWarning},

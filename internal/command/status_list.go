@@ -23,7 +23,7 @@ func statusCommand(t *terminal) *command {
 	flags.StringVar(&filter.Cursor, "cursor", "", "Continue at the `CURSOR` that the previous page printed.")
 	flags.StringVar(&filter.Sort, "sort", "", "List in this `ORDER`: queue, active, newest or oldest.")
 	return &command{
-		name: "status", arguments: " [ID]", flags: flags,
+		name: "status", arguments: " [ID]", flags: flags, showsOnly: true,
 		synopsis: "List gangs or show the status of one",
 		text: "Lists placed gangs, then pending gangs in queue order, then finished gangs until\n" +
 			"they are deleted or expire. An array takes one line, except with -array, -quiet or\n" +
@@ -124,7 +124,7 @@ func (t *terminal) listGangs(ctx context.Context, c *client.Client, filter clien
 			fmt.Fprintln(t.out, g.ID)
 		}
 	default:
-		t.printGangs(list.Gangs)
+		t.printGangs(list.Gangs, c.User())
 		if filter == (client.GangFilter{}) {
 			t.listImports(ctx, c)
 			t.showParkingSummary(ctx, c)
@@ -144,19 +144,25 @@ func (t *terminal) listGangs(ctx context.Context, c *client.Client, filter clien
 	return nil
 }
 
-func (t *terminal) printGangs(gangs []client.Gang) {
+// printGangs prints a table. It names the submitters, unless user has submitted all gangs with one token.
+func (t *terminal) printGangs(gangs []client.Gang, user string) {
 	if len(gangs) == 0 {
 		fmt.Fprintln(t.out, "No gangs")
 		return
 	}
-	rows := [][]string{{"ID", "Tier", "Tenant", "GPUs", "State", "Step", "Util", "Age", "Reason"}}
+	shared := slices.ContainsFunc(gangs, func(g client.Gang) bool { return g.User != user || g.Submitter != gangs[0].Submitter })
+	rows := [][]string{{"ID", "Tier", "Tenant", "GPUs", "State", "Step", "Util", "Age", "Submitter", "Reason"}}
 	for _, g := range gangs {
+		submitter := ""
+		if shared {
+			submitter = submitterText(g)
+		}
 		id, state, step, used, why := g.ID, stateText(g), stepText(g.Progress), utilizationCell(g), cmp.Or(g.IdleWarning, whyText(g))
 		if g.Array != nil && len(g.ArrayCounts) > 0 {
 			id, step, used = g.Array.ID, "", ""
 			state, why = arrayLine(g)
 		}
-		rows = append(rows, []string{id, g.Tier, g.Tenant, fmt.Sprint(g.Size()), state, step, used, duration(t.now().Sub(millis(g.Accepted))), why})
+		rows = append(rows, []string{id, g.Tier, g.Tenant, fmt.Sprint(g.Size()), state, step, used, duration(t.now().Sub(millis(g.Accepted))), submitter, why})
 	}
 	fmt.Fprintln(t.out, t.fit(table(rows)))
 }

@@ -78,7 +78,7 @@ func rerunCommand(t *terminal) *command {
 			"Exit codes are those of submit.",
 		check: func(args []string) error { return cmp.Or(exactArgs(1, "rerun takes one ID")(args), s.check()) },
 		action: t.withClient(flags, func(ctx context.Context, c *client.Client, args []string) int {
-			accepted, err := t.awaitImages(c, func(c *client.Client) (client.Gangs, error) { return rerunNamed(ctx, c, args[0], rerun) })
+			accepted, err := t.awaitImages(c, func(c *client.Client) (client.Gangs, error) { return t.rerunNamed(ctx, c, args[0], rerun) })
 			switch {
 			case err != nil:
 				return t.fail(ctx, err)
@@ -90,8 +90,8 @@ func rerunCommand(t *terminal) *command {
 	}
 }
 
-func rerunNamed(ctx context.Context, c *client.Client, name string, rerun client.RerunRequest) (client.Gangs, error) {
-	found, err := lookup(ctx, c, name, toChange)
+func (t *terminal) rerunNamed(ctx context.Context, c *client.Client, name string, rerun client.RerunRequest) (client.Gangs, error) {
+	found, err := t.lookup(ctx, c, name, toChange)
 	if err != nil {
 		return client.Gangs{}, err
 	}

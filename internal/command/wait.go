@@ -22,7 +22,7 @@ func waitCommand(t *terminal) *command {
 	timeout := new(time.Duration)
 	timespan.Var(flags, timeout, "timeout", 0, "Give up after this `DURATION`. The gangs keep running.")
 	return &command{
-		name: "wait", arguments: " [ID...]", flags: flags,
+		name: "wait", arguments: " [ID...]", flags: flags, showsOnly: true,
 		synopsis: "Wait for gangs to finish",
 		text: "Waits for the given gangs, or for those that match all filters when it starts.\n" +
 			"Filters also match finished gangs, unless you add -state active or -since.\n\n" +
@@ -52,7 +52,7 @@ func waitCommand(t *terminal) *command {
 
 // waitFor follows one gang at a time, so that any number of them needs one connection.
 func (t *terminal) waitFor(ctx context.Context, c *client.Client, prefixes []string, filter client.GangFilter, asJSON bool) int {
-	selected, err := t.selectTargets(ctx, c, prefixes, filter, toRead)
+	selected, err := t.selectTargets(ctx, c, prefixes, filter, toShow)
 	if err != nil {
 		return t.failQuery(ctx, err)
 	}

@@ -463,7 +463,7 @@ class Workload:
         for name in ("gangd-0", "client-0"):
             self.release.agent("start", name)
         self.release.await_node()
-        self.release.run("gangd", "cancel", "occupant")
+        self.release.run("gangd", "cancel", "-name", "occupant")
         self.release.run("gangd", "release", "sweep")
         for path in (self.live[0], self.paused):
             self.call(f"POST {path}/release")

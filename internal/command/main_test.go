@@ -1,0 +1,17 @@
+package command
+
+import (
+	"log"
+	"os"
+	"testing"
+)
+
+// testUser runs the commands of these tests, so that their output does not depend on the machine.
+const testUser = "first@laptop"
+
+func TestMain(m *testing.M) {
+	if err := os.Setenv("GANGD_USER", testUser); err != nil {
+		log.Fatal(err)
+	}
+	m.Run()
+}
