@@ -464,7 +464,7 @@ class Workload:
             self.release.agent("start", name)
         self.release.await_node()
         self.release.run("gangd", "cancel", "-name", "occupant")
-        self.release.run("gangd", "release", "sweep")
+        self.release.run("gangd", "release", id_of(self.array_of(self.ended["sweep-0"])))
         for path in (self.live[0], self.paused):
             self.call(f"POST {path}/release")
         self.release.run("gangd", "release", "-force", id_of(self.lost_writer))
