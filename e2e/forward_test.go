@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -142,6 +143,11 @@ func forwardsOwnPorts(t *testing.T, c *testCluster) {
 		})
 	}
 	must(t, page.Wait())
+	stranger := exec.Command("bash", "-c", `cat <"/dev/tcp/${0/://}"`, address)
+	stranger.Dir = "/"
+	stranger.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: strangerID, Gid: strangerID}}
+	must(t, stranger.Run())
+	f.await("Refused a connection: it comes from another user")
 	wantOutput(t, c.agentOutput(),
 		fmt.Sprintf(`"event":"started","gang":%q,"attempt":1,"member":1,"port":%s`, id, port),
 		fmt.Sprintf(`"event":"denied","gang":%q,"member":0,"port":%s,"error":"no such gang"`, id, port))

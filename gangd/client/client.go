@@ -31,7 +31,7 @@ const maxResponseBytes = 64 << 20
 // Config configures a Client. Every field is optional.
 type Config struct {
 	// Address is the URL of any agent; followers forward to the leader. The
-	// scheme defaults to http.
+	// scheme defaults to https if a token would cross a network, and otherwise to http.
 	Address string
 	// Token is the bearer token, if authentication is enabled.
 	Token string
@@ -66,11 +66,19 @@ type Client struct {
 	answered *atomic.Bool
 }
 
+func defaultScheme(address, token string) string {
+	host := (&url.URL{Host: strings.TrimSuffix(address, "/")}).Hostname()
+	if token == "" || host == "localhost" || net.ParseIP(host).IsLoopback() {
+		return "http://"
+	}
+	return "https://"
+}
+
 // New returns a client. It does not contact the agent.
 func New(cfg Config) (*Client, error) {
 	address := cmp.Or(cfg.Address, DefaultAddress)
 	if !strings.Contains(address, "://") {
-		address = "http://" + address
+		address = defaultScheme(address, cfg.Token) + address
 	}
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.RawQuery != "" || u.Fragment != "" {

@@ -24,3 +24,23 @@ func TestErrors_OmitTheAddressPassword(t *testing.T) {
 		}
 	}
 }
+
+func TestNew_SendsNoTokenInPlainTextUnlessAsked(t *testing.T) {
+	for _, c := range []struct{ address, token, want string }{
+		{"10.0.0.5:4750", "secret", "https://10.0.0.5:4750"},
+		{"gangd.example", "secret", "https://gangd.example"},
+		{"http://10.0.0.5:4750", "secret", "http://10.0.0.5:4750"},
+		{"10.0.0.5:4750", "", "http://10.0.0.5:4750"},
+		{"127.0.0.1:4750/", "secret", "http://127.0.0.1:4750"},
+		{"[::1]:4750", "secret", "http://[::1]:4750"},
+		{"localhost:4750", "secret", "http://localhost:4750"},
+	} {
+		api, err := New(Config{Address: c.address, Token: c.token})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if api.Address() != c.want {
+			t.Errorf("%+v gives %s", c, api.Address())
+		}
+	}
+}

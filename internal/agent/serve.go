@@ -18,6 +18,7 @@ import (
 
 	"github.com/gangd/gangd/internal/agent/linkadapter"
 	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/check"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/leader"
@@ -369,7 +370,7 @@ func (s apiScheduler) Ready() error {
 	case waiting != nil:
 		return fmt.Errorf("%w: %w", gang.ErrNotLeading, waiting)
 	case address == "":
-		return fmt.Errorf("no leader: check that Consul at %s is reachable: %w", s.agent.cfg.Consul.Address, gang.ErrNotLeading)
+		return fmt.Errorf("no leader: check that Consul at %s is reachable: %w", check.Redact(s.agent.cfg.Consul.Address, nil), gang.ErrNotLeading)
 	case !s.Prepared():
 		return fmt.Errorf("this agent is still loading records and is not ready for failover: %w", gang.ErrNotNow)
 	}

@@ -43,6 +43,7 @@ var layers = []layer{
 
 	{name: "durations", packages: []string{"timespan"}},
 
+	{name: "sockets", packages: []string{"socktable"}, libraries: []string{"golang.org/x/sys/unix"}},
 	{name: "tunnel", packages: []string{"tunnel"}, libraries: []string{"github.com/libp2p/go-yamux/v5"}},
 
 	// Programs that import the public client must not pull in the server.
@@ -88,7 +89,7 @@ var layers = []layer{
 		"consul", "nomad", "link", "blob", "api", "leader", "registry", "handle service", "validation", "video service",
 	}},
 	{name: "command", packages: []string{"command", "command/checkpointdir", "command/destination", "command/project", "command/runfile"}, uses: []string{
-		"durations", "tunnel", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "validation", "video service", "simulator", "agent", "dev cluster",
+		"durations", "sockets", "tunnel", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "validation", "video service", "simulator", "agent", "dev cluster",
 	}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},
 	{name: "plugin protocol", uses: []string{"base"}, packages: []string{
@@ -116,7 +117,7 @@ var layers = []layer{
 		module + "plugins/driver/process":    {"ErrFileSystemHung", "Exit"},
 		module + "plugins/driver/savedir":    {"Status"},
 	}},
-	{name: "plugins", uses: []string{"durations", "tunnel", "model", "base", "link", "blob", "validation", "plugin protocol", "keeper machine"}, packages: []string{
+	{name: "plugins", uses: []string{"durations", "sockets", "tunnel", "model", "base", "link", "blob", "validation", "plugin protocol", "keeper machine"}, packages: []string{
 		"plugins/device", "plugins/driver", "plugins/driver/allocdir", "plugins/driver/cgroup", "plugins/driver/handle", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/rsh", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task", "plugins/driver/topology",
 		"plugins/driver/keeper/checkpoints", "plugins/driver/keeper/gpus", "plugins/driver/keeper/hooks", "plugins/driver/keeper/launch",

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -19,8 +20,11 @@ func downloadVideo(ctx context.Context, c *client.Client, v client.Video, path s
 	return writeAtomically(path, func(w io.Writer) error { return c.DownloadVideo(ctx, v.ID, client.VariantVideo, w) })
 }
 
+// stagingName returns an unused path in dir. Unlike os.CreateTemp, it leaves the mode to the caller and the umask.
+func stagingName(dir string) string { return filepath.Join(dir, destination.StagingPrefix+rand.Text()) }
+
 func writeAtomically(path string, fetch func(io.Writer) error) error {
-	f, err := os.CreateTemp(filepath.Dir(path), ".gangd-*")
+	f, err := os.OpenFile(stagingName(filepath.Dir(path)), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if err != nil {
 		return fmt.Errorf("write artifact to %s: %w", path, err)
 	}
@@ -29,7 +33,7 @@ func writeAtomically(path string, fetch func(io.Writer) error) error {
 	if err := fetch(f); err != nil {
 		return err
 	}
-	if err := errors.Join(f.Chmod(0o644), f.Close()); err != nil {
+	if err := f.Close(); err != nil {
 		return fmt.Errorf("write artifact to %s: %w", path, err)
 	}
 	if err := os.Rename(f.Name(), path); err != nil {
@@ -53,7 +57,7 @@ func writeDirectory(path string, fill func(*os.Root) error) error {
 	if err := fill(dir); err != nil {
 		return err
 	}
-	if err := errors.Join(os.Chmod(staging, 0o755), destination.Publish(staging, path)); err != nil {
+	if err := destination.Publish(staging, path); err != nil {
 		return fmt.Errorf("write output to %s: %w", path, err)
 	}
 	return nil
@@ -64,8 +68,8 @@ func makeStaging(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	staging, err := os.MkdirTemp(dir, destination.StagingPrefix+"*")
-	if err != nil {
+	staging := stagingName(dir)
+	if err := os.Mkdir(staging, 0o755); err != nil {
 		return "", fmt.Errorf("%s: %w", dir, errors.Unwrap(err)) // without the temporary name
 	}
 	return staging, nil

@@ -32,8 +32,8 @@ func forwardCommand(t *terminal) *command {
 			"use or the agent is on this machine. See \"gangd help ids\" for the forms of ID.\n\n" +
 			"It waits for the gang to start, reconnects after a restart or a change of leader, and\n" +
 			"exits with 0 when the gang ends. Ctrl-C stops forwarding, and leaves the gang running.\n\n" +
-			"It needs the same permission as \"gangd exec\", and is recorded in the audit log. Other\n" +
-			"users of your machine can connect to the local port.",
+			"It needs the same permission as \"gangd exec\", and is recorded in the audit log. On\n" +
+			"Linux, the local port accepts only your own programs and root's.",
 		check: func(args []string) (err error) {
 			switch {
 			case len(args) != 2:

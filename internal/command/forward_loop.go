@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/socktable"
 	"github.com/gangd/gangd/internal/tunnel"
 )
 
@@ -144,6 +146,10 @@ func (f *portForwarder) start(ctx context.Context, fail context.CancelCauseFunc)
 
 func (f *portForwarder) forward(ctx context.Context, local net.Conn) {
 	defer local.Close()
+	if err := admitLocalPeer(local); err != nil {
+		f.notify(fmt.Sprintf("Refused a connection: %v", err))
+		return
+	}
 	t := f.current.Load()
 	if t == nil {
 		return
@@ -167,4 +173,18 @@ func (f *portForwarder) notify(notice string) {
 		fmt.Fprintln(f.terminal.err, clean(notice))
 	}
 	f.lastNotice = notice
+}
+
+// admitLocalPeer refuses the machine's other users, who would otherwise use the caller's permission.
+func admitLocalPeer(conn net.Conn) error {
+	uid, err := socktable.PeerUID(conn)
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
+		return nil
+	case err != nil:
+		return err
+	case uid != os.Geteuid() && uid != 0:
+		return fmt.Errorf("it comes from another user (UID %d)", uid)
+	}
+	return nil
 }

@@ -24,7 +24,7 @@ func (r *agentReader) weights(b *hcl.Block) {
 				"It can cache an HTTPS store only by intercepting TLS. It excludes `mirror` and a `file://` store."},
 		attribute{name: "mirror", set: decode.Into(&s.Mirror, server),
 			doc: "The URL of a caching reverse proxy that every node reads instead of its peers. It must pass on the `Host` header. For " +
-				"a `file://` store, it is any web server for that directory."},
+				"a `file://` store, it is a web server for that directory, which must serve only `weights/`."},
 	))
 	switch {
 	case s.Proxy != "" && s.Mirror != "":

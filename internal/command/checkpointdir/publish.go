@@ -28,10 +28,14 @@ func (s *Staging) Publish(ctx context.Context, files []client.CheckpointFile) (o
 			kept = append(kept, f)
 		}
 	}
-	if err := s.root.Mkdir(treeName, 0o755); err != nil {
+	if err := s.root.Mkdir(treeName, 0o777); err != nil {
 		return nil, err
 	}
-	b := builder{Staging: s, ctx: ctx, linked: make(map[string]bool), regular: make(map[string]bool)}
+	tree, err := s.root.Stat(treeName)
+	if err != nil {
+		return nil, err
+	}
+	b := builder{Staging: s, ctx: ctx, allowed: tree.Mode().Perm(), linked: make(map[string]bool), regular: make(map[string]bool)}
 	// All directories exist before any link does, so nothing is written through a link.
 	for _, pass := range []func(string, client.CheckpointFile) error{b.makeParents, b.create, b.setAttributes} {
 		for _, f := range kept {
@@ -51,6 +55,8 @@ func (s *Staging) Publish(ctx context.Context, files []client.CheckpointFile) (o
 type builder struct {
 	*Staging
 	ctx context.Context
+	// allowed are the permissions that the umask leaves.
+	allowed fs.FileMode
 	// linked has the digests of the staged files that are in the tree, and regular the paths of its files.
 	linked, regular map[string]bool
 }
@@ -111,7 +117,7 @@ func (b builder) setAttributes(name string, f client.CheckpointFile) error {
 	if err != nil || f.Type == client.FileSymlink {
 		return err
 	}
-	mode := fs.FileMode(f.Mode).Perm()
+	mode := fs.FileMode(f.Mode) & b.allowed
 	if f.Type == client.FileDirectory {
 		mode |= 0o700 // or an interrupted tree could not be deleted
 	}

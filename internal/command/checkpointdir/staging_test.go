@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -116,5 +117,20 @@ func TestPublish_RefusesInvalidList(t *testing.T) {
 		if _, missing := os.Lstat(target); err == nil || missing == nil {
 			t.Errorf("%s was published: %v", name, err)
 		}
+	}
+}
+
+func TestPublish_AppliesTheUmask(t *testing.T) {
+	defer syscall.Umask(syscall.Umask(0o077))
+	target := t.TempDir()
+	list := files{file("model.pt", "weights")}
+	s := open(t, target)
+	fetch(t, s, list)
+	_, err := s.Publish(t.Context(), list)
+	must(t, err)
+	info, err := os.Stat(filepath.Join(target, "model.pt"))
+	must(t, err)
+	if info.Mode() != 0o600 {
+		t.Errorf("its mode is %v", info.Mode())
 	}
 }

@@ -217,3 +217,24 @@ func TestMerge_LinksThroughDirectoryLinks(t *testing.T) {
 		}
 	}
 }
+
+func TestPack_KeepsPrivateFilesPrivate(t *testing.T) {
+	defer syscall.Umask(syscall.Umask(0o022))
+	// A tenant's umask is 027, which must not make all of its files private.
+	modes := map[fs.FileMode]fs.FileMode{0o600: 0o600, 0o400: 0o600, 0o700: 0o700, 0o640: 0o644, 0o750: 0o755}
+	source := tree{}.create(t)
+	for mode := range modes {
+		must(t, source.WriteFile(mode.String(), nil, mode))
+	}
+	var archive bytes.Buffer
+	must(t, list(t, source).Pack(t.Context(), uncut{&archive}))
+	into := tree{}.create(t)
+	must(t, unpack(&archive, into, ""))
+	for mode, want := range modes {
+		info, err := into.Stat(mode.String())
+		must(t, err)
+		if info.Mode() != want {
+			t.Errorf("%v arrives as %v, want %v", mode, info.Mode(), want)
+		}
+	}
+}

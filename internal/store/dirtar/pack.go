@@ -123,6 +123,9 @@ func (e *Entry) packFile(archive *tar.Writer, header *tar.Header, buffer []byte)
 	if before.Mode()&0o100 == 0 {
 		header.Mode = 0o644
 	}
+	if before.Mode()&0o077 == 0 {
+		header.Mode &^= 0o077 // a private file stays private
+	}
 	if err = archive.WriteHeader(header); err == nil && before.Mode().IsRegular() {
 		_, err = io.CopyBuffer(archive, io.LimitReader(f, e.Bytes), buffer)
 	}

@@ -91,7 +91,7 @@ func create(content io.Reader, header *tar.Header, dir *os.Root, name string) er
 	if header.Typeflag != tar.TypeReg {
 		return fmt.Errorf("%w: neither a file nor a link within the directory", ErrInvalid)
 	}
-	f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644|fs.FileMode(header.Mode)&0o111)
+	f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600|fs.FileMode(header.Mode)&0o155)
 	if err != nil {
 		return err
 	}

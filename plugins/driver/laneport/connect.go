@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/socktable"
 )
 
 // connectTimeout applies to a listener whose backlog is full.
@@ -17,7 +19,7 @@ const connectTimeout = 30 * time.Second
 
 // connect is net.Dial for a socket of another network namespace, and for this host's addresses only.
 func connect(ctx context.Context, socket SocketFunc, to netip.AddrPort) (net.Conn, error) {
-	fd, err := socket(familyOf(to.Addr()), unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	fd, err := socket(socktable.Family(to.Addr()), unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -43,13 +45,6 @@ func connect(ctx context.Context, socket SocketFunc, to netip.AddrPort) (net.Con
 		return nil, err
 	}
 	return net.FileConn(file)
-}
-
-func familyOf(address netip.Addr) int {
-	if address.Is4() {
-		return unix.AF_INET
-	}
-	return unix.AF_INET6
 }
 
 func sockaddr(address netip.Addr, port uint16) unix.Sockaddr {

@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/gangd/gangd/internal/socktable"
 )
 
 // maxListedPorts limits the ports that an error suggests. NCCL opens many, with high numbers.
@@ -40,33 +42,33 @@ type Port struct {
 
 	mu sync.Mutex
 	// own saves reading every descriptor of every process for each connection.
-	own map[listener]bool
+	own map[socktable.Listener]bool
 }
 
 // route is an address, and the listeners that may accept a connection to it.
 type route struct {
 	address   netip.Addr
-	listeners []listener
+	listeners []socktable.Listener
 }
 
 // Check returns why Dial would fail now, without connecting.
 func (p *Port) Check() error {
-	table, err := openTable(p.Socket)
+	table, err := socktable.Open(p.Socket)
 	if err != nil {
 		return err
 	}
-	defer table.close()
+	defer table.Close()
 	_, err = p.find(table)
 	return err
 }
 
 // Dial connects to the port. It sends no data before it has confirmed who answered.
 func (p *Port) Dial(ctx context.Context) (net.Conn, error) {
-	table, err := openTable(p.Socket)
+	table, err := socktable.Open(p.Socket)
 	if err != nil {
 		return nil, err
 	}
-	defer table.close()
+	defer table.Close()
 	r, err := p.find(table)
 	if err != nil {
 		return nil, err
@@ -84,8 +86,8 @@ func (p *Port) Dial(ctx context.Context) (net.Conn, error) {
 }
 
 // find returns a route whose listeners are all the lane's.
-func (p *Port) find(table socketTable) (route, error) {
-	all, err := table.listeners()
+func (p *Port) find(table socktable.Table) (route, error) {
+	all, err := table.Listeners()
 	if err != nil {
 		return route{}, err
 	}
@@ -99,19 +101,19 @@ func (p *Port) find(table socketTable) (route, error) {
 		return r, nil
 	}
 	reason := ErrNotListening
-	if slices.ContainsFunc(all, func(l listener) bool { return l.address.Port() == p.Number }) {
+	if slices.ContainsFunc(all, func(l socktable.Listener) bool { return l.Address.Port() == p.Number }) {
 		reason = ErrForeign
 	}
 	return route{}, fmt.Errorf("%w on port %d%s", reason, p.Number, p.otherPorts())
 }
 
-func (p *Port) ownRoute(all []listener) (route, bool) {
-	foreign := func(l listener) bool { return !p.own[l] }
+func (p *Port) ownRoute(all []socktable.Listener) (route, bool) {
+	foreign := func(l socktable.Listener) bool { return !p.own[l] }
 	for _, l := range all {
-		if l.address.Port() != p.Number || foreign(l) {
+		if l.Address.Port() != p.Number || foreign(l) {
 			continue
 		}
-		address := l.localAddress()
+		address := l.LocalAddress()
 		accepting := p.accepting(all, address)
 		if !slices.ContainsFunc(accepting, foreign) {
 			return route{address, accepting}, true
@@ -122,9 +124,9 @@ func (p *Port) ownRoute(all []listener) (route, bool) {
 
 // accepting returns every listener that might get a connection to the address. There are several
 // with SO_REUSEPORT, which a neighbor of the same user can join.
-func (p *Port) accepting(all []listener, address netip.Addr) []listener {
-	return slices.DeleteFunc(slices.Clone(all), func(l listener) bool {
-		return l.address.Port() != p.Number || !l.accepts(address)
+func (p *Port) accepting(all []socktable.Listener, address netip.Addr) []socktable.Listener {
+	return slices.DeleteFunc(slices.Clone(all), func(l socktable.Listener) bool {
+		return l.Address.Port() != p.Number || !l.Accepts(address)
 	})
 }
 
@@ -132,7 +134,7 @@ func (p *Port) accepting(all []listener, address netip.Addr) []listener {
 func (p *Port) otherPorts() string {
 	others := make(map[uint16]bool)
 	for l := range p.own {
-		others[l.address.Port()] = true
+		others[l.Address.Port()] = true
 	}
 	delete(others, p.Number)
 	if len(others) == 0 {
@@ -151,18 +153,18 @@ func (p *Port) otherPorts() string {
 // confirm closes the gap between find and connect. The route's listeners must be the same afterwards, so they
 // held the address in between. The connection's other end must also be at that address: NAT rules, as for
 // the ports of Nomad's bridge networks, take effect before any listener.
-func (p *Port) confirm(table socketTable, r route, conn net.Conn) error {
-	all, err := table.listeners()
+func (p *Port) confirm(table socktable.Table, r route, conn net.Conn) error {
+	all, err := table.Listeners()
 	if err != nil {
 		return err
 	}
 	now := p.accepting(all, r.address)
-	isNew := func(l listener) bool { return !slices.Contains(r.listeners, l) }
+	isNew := func(l socktable.Listener) bool { return !slices.Contains(r.listeners, l) }
 	if len(now) == 0 || slices.ContainsFunc(now, isNew) {
 		return fmt.Errorf("%w: the listener on port %d has just changed", ErrDiverted, p.Number)
 	}
 	client := conn.LocalAddr().(*net.TCPAddr).AddrPort()
-	arrived, err := table.connected(netip.AddrPortFrom(r.address, p.Number), client)
+	arrived, err := table.Connected(netip.AddrPortFrom(r.address, p.Number), client)
 	if err != nil {
 		return err
 	}
@@ -174,12 +176,12 @@ func (p *Port) confirm(table socketTable, r route, conn net.Conn) error {
 
 // heldBy returns the listeners that the processes have open. It leaves out those of this process, which
 // a child also has between fork and exec.
-func heldBy(pids []int, all []listener) map[listener]bool {
+func heldBy(pids []int, all []socktable.Listener) map[socktable.Listener]bool {
 	theirs := socketInodes(pids)
 	ours := socketInodes([]int{os.Getpid()})
-	held := make(map[listener]bool)
+	held := make(map[socktable.Listener]bool)
 	for _, l := range all {
-		if theirs[l.inode] && !ours[l.inode] {
+		if theirs[l.Inode] && !ours[l.Inode] {
 			held[l] = true
 		}
 	}

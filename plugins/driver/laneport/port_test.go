@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/socktable"
 )
 
 const port = 6006
@@ -55,7 +57,7 @@ func (n *node) listen(spec string) *os.File {
 	n.t.Helper()
 	words := strings.Fields(spec)
 	address := netip.MustParseAddr(words[0])
-	fd, err := unix.Socket(familyOf(address), unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	fd, err := unix.Socket(socktable.Family(address), unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	n.must(err)
 	file := os.NewFile(uintptr(fd), spec)
 	n.t.Cleanup(func() { file.Close() })

@@ -85,6 +85,10 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	} else {
 		setUserEnv(c.Env, task.User, c.TaskDir)
 	}
+	settings, faults := own.Settings()
+	if c.RunAsTenant || settings.Overrides != nil {
+		dropAgentSecrets(c.Env)
+	}
 	maps.Copy(c.Env, task.DeviceEnv)
 	maps.Copy(c.Env, own.Env)
 	var errs []error
@@ -105,7 +109,6 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	if own.Command != "" {
 		check(setProgram(&c, own))
 	}
-	settings, faults := own.Settings()
 	for _, f := range faults {
 		check("config."+f.Attribute, errors.New(f.Problem))
 	}

@@ -1,4 +1,4 @@
-package laneport
+package socktable
 
 import (
 	"encoding/binary"
@@ -43,19 +43,19 @@ type diagMessage struct {
 	Expires, ReadQueue, WriteQueue, UID, Inode uint32
 }
 
-// listener is a listening TCP socket.
-type listener struct {
-	address netip.AddrPort
+// Listener is a listening TCP socket.
+type Listener struct {
+	Address netip.AddrPort
 	// v6Only is false if a socket on [::] also accepts IPv4.
 	v6Only bool
-	inode  uint32
+	Inode  uint32
 	// cookie is never reused, unlike the inode number.
 	cookie [2]uint32
 }
 
-// accepts reports whether a connection to the address, on the listener's port, can reach it.
-func (l listener) accepts(address netip.Addr) bool {
-	switch own := l.address.Addr(); own {
+// Accepts reports whether a connection to the address, on the listener's port, can reach it.
+func (l Listener) Accepts(address netip.Addr) bool {
+	switch own := l.Address.Addr(); own {
 	case netip.IPv4Unspecified():
 		return address.Is4()
 	case netip.IPv6Unspecified():
@@ -65,35 +65,38 @@ func (l listener) accepts(address netip.Addr) bool {
 	}
 }
 
-// localAddress returns an address that reaches the listener. It prefers IPv4, because many hosts lack ::1.
-func (l listener) localAddress() netip.Addr {
+// LocalAddress returns an address that reaches the listener. It prefers IPv4, because many hosts lack ::1.
+func (l Listener) LocalAddress() netip.Addr {
 	for _, loopback := range []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
-		if l.accepts(loopback) {
+		if l.Accepts(loopback) {
 			return loopback
 		}
 	}
-	return l.address.Addr()
+	return l.Address.Addr()
 }
 
-// socketTable reads the TCP sockets of a network namespace.
-type socketTable struct{ fd int }
+// Table reads the TCP sockets of a network namespace.
+type Table struct{ fd int }
 
-func openTable(socket SocketFunc) (socketTable, error) {
+// Open opens the table of the network namespace in which socket, which is like socket(2), creates its sockets.
+func Open(socket func(domain, kind, protocol int) (fd int, err error)) (Table, error) {
 	fd, err := socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
-		return socketTable{}, tableError(err)
+		return Table{}, tableError(err)
 	}
-	return socketTable{fd}, nil
+	return Table{fd}, nil
 }
 
 func tableError(err error) error {
-	return fmt.Errorf("list the node's sockets, which requires the kernel module tcp_diag: %w", err)
+	return fmt.Errorf("list the host's sockets, which requires the kernel module tcp_diag: %w", err)
 }
 
-func (t socketTable) close() { _ = unix.Close(t.fd) }
+// Close releases the table.
+func (t Table) Close() { _ = unix.Close(t.fd) }
 
-func (t socketTable) listeners() ([]listener, error) {
-	var all []listener
+// Listeners returns all listening sockets.
+func (t Table) Listeners() ([]Listener, error) {
+	var all []Listener
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		request := diagRequest{Family: family, Protocol: unix.IPPROTO_TCP, States: 1 << tcpListen}
 		err := t.query(unix.NLM_F_DUMP, request, func(m diagMessage, attributes []byte) {
@@ -106,15 +109,15 @@ func (t socketTable) listeners() ([]listener, error) {
 	return all, nil
 }
 
-func listenerOf(m diagMessage, attributes []byte) listener {
+func listenerOf(m diagMessage, attributes []byte) Listener {
 	address := netip.AddrFrom16(m.ID.Local).Unmap()
 	if m.Family == unix.AF_INET {
 		address = netip.AddrFrom4([4]byte(m.ID.Local[:4]))
 	}
-	return listener{
-		address: netip.AddrPortFrom(address, binary.BigEndian.Uint16(m.ID.LocalPort[:])),
+	return Listener{
+		Address: netip.AddrPortFrom(address, binary.BigEndian.Uint16(m.ID.LocalPort[:])),
 		v6Only:  isSet(attributes, attributeV6Only),
-		inode:   m.Inode,
+		Inode:   m.Inode,
 		cookie:  m.ID.Cookie,
 	}
 }
@@ -132,25 +135,40 @@ func isSet(attributes []byte, flag uint16) bool {
 	return false
 }
 
-// connected reports whether a connection from remote has arrived at local. It need not be accepted yet.
-func (t socketTable) connected(local, remote netip.AddrPort) (bool, error) {
+// Family returns AF_INET or AF_INET6.
+func Family(address netip.Addr) int {
+	if address.Is4() {
+		return unix.AF_INET
+	}
+	return unix.AF_INET6
+}
+
+// Connected reports whether a connection from remote has arrived at local. It need not be accepted yet.
+func (t Table) Connected(local, remote netip.AddrPort) (bool, error) {
+	_, found, err := t.connection(local, remote)
+	return found, err
+}
+
+// connection returns the socket at the local end of a connection.
+func (t Table) connection(local, remote netip.AddrPort) (socket diagMessage, found bool, _ error) {
 	id := socketID{Cookie: [2]uint32{noCookie, noCookie}}
 	binary.BigEndian.PutUint16(id.LocalPort[:], local.Port())
 	binary.BigEndian.PutUint16(id.RemotePort[:], remote.Port())
 	copy(id.Local[:], local.Addr().AsSlice())
 	copy(id.Remote[:], remote.Addr().Unmap().AsSlice())
-	request := diagRequest{Family: uint8(familyOf(local.Addr())), Protocol: unix.IPPROTO_TCP, ID: id}
-	found := false
-	// Without such a connection, the kernel answers with the listener.
-	err := t.query(unix.NLM_F_ACK, request, func(m diagMessage, _ []byte) { found = m.State != tcpListen })
+	request := diagRequest{Family: uint8(Family(local.Addr())), Protocol: unix.IPPROTO_TCP, ID: id}
+	err := t.query(unix.NLM_F_ACK, request, func(m diagMessage, _ []byte) {
+		socket = m
+		found = m.State != tcpListen // without such a connection, the kernel answers with the listener
+	})
 	if err != nil && !errors.Is(err, unix.ENOENT) {
-		return false, tableError(err)
+		return diagMessage{}, false, tableError(err)
 	}
-	return found, nil
+	return socket, found, nil
 }
 
 // query calls each for every socket in the answer.
-func (t socketTable) query(flags uint16, request diagRequest, each func(m diagMessage, attributes []byte)) error {
+func (t Table) query(flags uint16, request diagRequest, each func(m diagMessage, attributes []byte)) error {
 	header := unix.NlMsghdr{Len: uint32(unix.SizeofNlMsghdr + binary.Size(request)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST | flags}
 	packet, err := binary.Append(nil, binary.NativeEndian, struct {
 		unix.NlMsghdr

@@ -1,0 +1,35 @@
+package command
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+)
+
+func TestDownloads_HaveTheModesOfOrdinaryFiles(t *testing.T) {
+	defer syscall.Umask(syscall.Umask(0))
+	for _, umask := range []fs.FileMode{0o022, 0o077} {
+		syscall.Umask(int(umask))
+		dir := t.TempDir()
+		err := errors.Join(
+			writeAtomically(filepath.Join(dir, "video.mp4"), func(io.Writer) error { return nil }),
+			writeDirectory(filepath.Join(dir, "results"), func(*os.Root) error { return nil }),
+		)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name, want := range map[string]fs.FileMode{"video.mp4": 0o666 &^ umask, "results": 0o777 &^ umask} {
+			info, err := os.Stat(filepath.Join(dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if info.Mode().Perm() != want {
+				t.Errorf("with umask %03o, %s has mode %03o, want %03o", umask, name, info.Mode().Perm(), want)
+			}
+		}
+	}
+}
