@@ -57,9 +57,9 @@ func ParseID(content []byte) (id string, err error) {
 	return id, nil
 }
 
-// Identify returns the ID of a file:// store, and creates the ID or the store if necessary. Concurrent
-// callers get the same one. If expected names files or folders, a directory without an ID must have one
-// of them, or the error wraps ErrNoStore.
+// Identify returns the ID of a file:// store, and creates the ID or the store if necessary. A new store
+// is closed to other users. Concurrent callers get the same ID. If expected names files or folders, a
+// directory without an ID must have one of them, or the error wraps ErrNoStore.
 func Identify(ctx context.Context, storeURL string, expected ...string) (string, error) {
 	s, err := OpenBound(ctx, storeURL, nil)
 	if err != nil {
@@ -78,7 +78,11 @@ func Identify(ctx context.Context, storeURL string, expected ...string) (string,
 		if len(expected) > 0 && !slices.ContainsFunc(expected, d.has) {
 			return fmt.Errorf("%s: %w", s.url, ErrNoStore)
 		}
-		return createRoot(d.root)
+		if err := createRoot(d.root); err != nil {
+			return err
+		}
+		_ = closeRoot(d.root) // only its owner can, and not on every file system; doctor reports a store that stays open
+		return nil
 	})
 	if err != nil {
 		return "", err

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -35,6 +37,32 @@ func createRoot(dir string) error {
 		return err
 	}
 	return os.MkdirAll(dir, 0o700)
+}
+
+// closeRoot takes a new store's directory away from users who cannot be its writers. Nodes write as root,
+// as the owner, or through a group with write permission, so such a group keeps its access.
+//
+// A directory that other users cannot enter is as its operator wants it. One with content may be in use for
+// something else. Neither is changed.
+func closeRoot(dir string) error {
+	info, err := os.Stat(dir)
+	if err != nil || info.Mode()&0o007 == 0 {
+		return err
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil || slices.ContainsFunc(entries, isContent) {
+		return err
+	}
+	mode := info.Mode() &^ 0o007
+	if mode&0o020 == 0 {
+		mode &^= 0o070
+	}
+	return os.Chmod(dir, mode)
+}
+
+// isContent is false for what a file system or an opened store puts into an empty directory, such as .snapshot and .partial.
+func isContent(entry fs.DirEntry) bool {
+	return !strings.HasPrefix(entry.Name(), ".") && entry.Name() != "lost+found"
 }
 
 // PublicDir returns the directory of a file:// store if every user can enter it, or "".

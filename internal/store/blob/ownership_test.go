@@ -35,3 +35,32 @@ func TestDirectoriesInheritTheOwnerOfTheStore(t *testing.T) {
 		}
 	}
 }
+
+func TestIdentify_ClosesANewStore(t *testing.T) {
+	for name, c := range map[string]struct {
+		entry         string
+		before, after os.FileMode
+	}{
+		"made with mkdir":     {"", 0o755, 0o700},
+		"a new file system":   {"lost+found", 0o755, 0o700},
+		"opened before":       {partialDir, 0o755, 0o700},
+		"a group of writers":  {"", os.ModeSetgid | 0o775, os.ModeSetgid | 0o770},
+		"open to all":         {"", 0o777, 0o770},
+		"for root_squash":     {"", os.ModeSetgid | 0o770, os.ModeSetgid | 0o770},
+		"a group for backups": {"", 0o750, 0o750},
+		"in use for more":     {"datasets", 0o755, 0o755},
+	} {
+		root := t.TempDir()
+		if err := errors.Join(os.MkdirAll(filepath.Join(root, c.entry), 0o755), os.Chmod(root, c.before)); err != nil {
+			t.Fatal(err)
+		}
+		_, identifyErr := Identify(t.Context(), "file://"+root)
+		info, err := os.Stat(root)
+		if err := errors.Join(identifyErr, err); err != nil {
+			t.Fatal(err)
+		}
+		if got := info.Mode() &^ os.ModeDir; got != c.after {
+			t.Errorf("%s: mode %v, want %v", name, got, c.after)
+		}
+	}
+}
