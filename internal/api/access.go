@@ -72,7 +72,7 @@ func (s *Server) enter(r *http.Request, to rest.Access, v *rest.Visit) (err erro
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
 			Message: fmt.Sprintf("permission denied for %s %s: token %s has role %s; required role: %s", r.Method, r.URL.Path, v.Who.ID, v.Who.Role, to.Whose())}
 	}
-	if to != rest.TenantsOfAnyScope && !v.Who.Scope.Allows(to.Scope()) {
+	if !to.IgnoresScope() && !v.Who.Scope.Allows(to.Scope()) {
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
 			Message: fmt.Sprintf("permission denied for %s %s: token %s has scope %s; ask an operator for a token with scope %s", r.Method, r.URL.Path, v.Who.ID, v.Who.Scope, to.Scope())}
 	}

@@ -81,6 +81,9 @@ func (s *Server) consoleRoutes() []rest.Route {
 		}
 	}
 	return []rest.Route{
+		{Method: "GET", Path: "/v1/console/identity", Serve: consoleIdentity, Access: rest.ReadersOfAnyScope, Mode: rest.Local, ID: "getConsoleIdentity",
+			Summary:   "Get the caller's token, whose ID is empty without authentication (unstable)",
+			Responses: rest.Responses{200: client.Token{}}},
 		{Method: "GET", Path: "/v1/console/summary", Serve: cached(s.consoleSummary), Access: rest.Readers, ID: "getConsoleSummary",
 			Summary:   "Get cached totals for the console (unstable)",
 			Responses: rest.Responses{200: ConsoleSummary{}}},
@@ -94,6 +97,11 @@ func (s *Server) consoleRoutes() []rest.Route {
 			Summary:   "Get a cached node for the console (unstable)",
 			Responses: rest.Responses{200: client.NodeStatus{}}, Errors: []int{404}},
 	}
+}
+
+func consoleIdentity(w http.ResponseWriter, r *http.Request) error {
+	rest.WriteJSON(w, http.StatusOK, tokenView(rest.VisitOf(r).Who))
+	return nil
 }
 
 func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {

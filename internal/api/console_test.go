@@ -26,6 +26,15 @@ func (s *scheduler) StartQuarantine(_ context.Context, uuid, why string) error {
 	return s.fail
 }
 
+func TestConsoleIdentity_DescribesTheCallerWithoutItsSecret(t *testing.T) {
+	a := newGuarded(t)
+	for secret, want := range map[string]string{a.acme: `"tenant":"acme"`, a.other: `"tenant":"other"`, a.operator: `"role":"operator"`} {
+		if status, body := a.call(t, secret, "GET", "/v1/console/identity", ""); status != 200 || !strings.Contains(body, want) || strings.Contains(body, secret) {
+			t.Errorf("%d %s, want %s", status, body, want)
+		}
+	}
+}
+
 func TestConsoleShowsATenantOnlyItsOwnWork(t *testing.T) {
 	a := newGuarded(t)
 	a.ill = []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1", Gang: theirs}}}

@@ -25,6 +25,9 @@ func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
 			if strings.HasPrefix(rt.Path, "/v1/webhooks") && !videoAPI.MatchString(rt.Path) {
 				allowed = true // see TestWebhooks_ScopeCoversAllEvents
 			}
+			if rt.Path == "/v1/console/identity" {
+				allowed = true
+			}
 			r := httptest.NewRequest(rt.Method, rt.Path, nil)
 			r.Header.Set("Authorization", "Bearer "+secret)
 			err := a.server.enter(r, rt.Access, new(rest.Visit))

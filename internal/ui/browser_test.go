@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
-	"github.com/chromedp/chromedp/kb"
 
 	"github.com/gangd/gangd/internal/ui/uitest"
 )
@@ -119,18 +118,6 @@ func TestThePageGoesOnWhereItWasWhenTheServerIsBack(t *testing.T) {
 		uitest.Shot(shots("states"), "away"))
 	s.set(func() { s.away = false })
 	do(uitest.Until(uitest.Card("A balloon")), uitest.Play("A kite"), uitest.Until(`!document.getElementById("connection").checkVisibility()`))
-}
-
-func TestATokenIsAskedForWhereTheServerWantsOne(t *testing.T) {
-	s := newStandIn(t, time.Hour)
-	s.token = "gangd-right"
-	do := open(t, s)
-	enter := func(token string) uitest.Action {
-		return chromedp.Steps(uitest.Until(`document.activeElement.id === "secret"`), chromedp.KeyEvent(token+kb.Enter))
-	}
-	do(enter("gangd-wrong"), shows("#token-error"), uitest.Shot(shots("states"), "token"), enter("gangd-right"),
-		uitest.Write("A kite"), uitest.Submit(), uitest.Until(uitest.Card("A kite")),
-		uitest.Until(`!location.href.includes("gangd-") && localStorage.length === 0 && document.cookie === "" && Object.values(sessionStorage).join() === "gangd-right"`))
 }
 
 func TestErrorsStandWhereTheyBelong(t *testing.T) {

@@ -74,7 +74,7 @@ func TestAFileIsSentOnceAVersion(t *testing.T) {
 // What the policy would refuse, and what is not there, would be seen by users first.
 func TestFilesNameOnlyEachOther(t *testing.T) {
 	files := load()
-	names := regexp.MustCompile(`(?:(?:src|href)="|from "\./)([^"]+)"`)
+	names := regexp.MustCompile(`(?:src=|href=|from )"([^" ]+)"`)
 	for path, f := range files {
 		for _, m := range names.FindAllSubmatch(f.content, -1) {
 			target := (&url.URL{Path: path}).ResolveReference(&url.URL{Path: string(m[1])})

@@ -31,13 +31,13 @@ type standIn struct {
 	mu                          sync.Mutex
 	takes                       []*take // oldest first
 	keys                        map[string]*take
-	sent                        []string           // Idempotency-Key of each attempt to create
-	pauses                      bool               // videos stop halfway until they are resumed
-	away                        bool               // connections break off
-	token                       string             // wanted, unless empty
-	refuse                      map[string]refusal // by method and path
-	lose                        int                // so many answers to create get lost
-	signature                   int                // of links that are good
+	sent                        []string                // Idempotency-Key of each attempt to create
+	pauses                      bool                    // videos stop halfway until they are resumed
+	away                        bool                    // connections break off
+	tokens                      map[string]client.Token // by secret; nil disables authentication
+	refuse                      map[string]refusal      // by method and path
+	lose                        int                     // so many answers to create get lost
+	signature                   int                     // of links that are good
 	lists, streams, mostStreams int
 	extraModels                 []client.Model // listed first
 	estimate                    func(request object) client.Estimate
@@ -112,6 +112,12 @@ func newStandIn(t *testing.T, beat time.Duration) *standIn {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/ui/", Handler())
+	mux.HandleFunc("GET /v1/console/identity", func(w http.ResponseWriter, r *http.Request) {
+		s.set(func() { answer(w, 200, s.caller(r)) })
+	})
+	mux.HandleFunc("GET /v1/console/summary", func(w http.ResponseWriter, r *http.Request) {
+		answer(w, 200, consoleResponses()[r.URL.Path])
+	})
 	mux.HandleFunc("GET /v1/models", s.models)
 	mux.HandleFunc("POST /v1/videos/estimate", func(w http.ResponseWriter, r *http.Request) {
 		request := requestFields(r)
@@ -152,18 +158,28 @@ func (s *standIn) set(change func()) {
 	change()
 }
 
+// caller has no role if the request's token is unknown. The caller holds the lock.
+func (s *standIn) caller(r *http.Request) client.Token {
+	if s.tokens == nil {
+		return client.Token{Role: client.RoleOperator}
+	}
+	return s.tokens[strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")]
+}
+
 // guard breaks off, asks for the token, or refuses, as the test has it.
 func (s *standIn) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
-		away, token, refused := s.away, s.token, s.refuse[r.Method+" "+r.URL.Path]
+		away, caller, refused := s.away, s.caller(r), s.refuse[r.Method+" "+r.URL.Path]
 		s.mu.Unlock()
 		page := strings.HasPrefix(r.URL.Path, "/ui/") || strings.HasSuffix(r.URL.Path, "/content")
 		switch {
 		case away:
 			panic(http.ErrAbortHandler)
-		case !page && token != "" && r.Header.Get("Authorization") != "Bearer "+token:
+		case !page && caller.Role == "":
 			refuse(w, refusal{401, "this token is unknown", ""})
+		case caller.Scope == client.ScopeVideos && r.URL.Path == "/v1/console/summary":
+			refuse(w, refusal{403, "permission denied", ""})
 		case refused.status != 0:
 			refuse(w, refused)
 		default:
@@ -205,7 +221,7 @@ func (s *standIn) list(w http.ResponseWriter, r *http.Request) {
 	var found []object
 	begun := r.FormValue("after") == ""
 	for _, v := range slices.Backward(s.takes) {
-		if begun {
+		if tenant := s.caller(r).Tenant; begun && (tenant == "" || v.fields["tenant"] == tenant) {
 			found = append(found, s.object(v))
 		}
 		begun = begun || v.id == r.FormValue("after")
@@ -235,6 +251,9 @@ func (s *standIn) create(w http.ResponseWriter, r *http.Request) {
 	defer s.mu.Unlock()
 	key := r.Header.Get("Idempotency-Key")
 	s.sent = append(s.sent, key)
+	if tenant := s.caller(r).Tenant; tenant != "" {
+		fields["tenant"] = tenant
+	}
 	if s.keys[key] == nil {
 		s.keys[key] = s.add(fields)
 	}

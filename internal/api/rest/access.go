@@ -28,7 +28,12 @@ const (
 	VideoReaders
 	// TenantsOfAnyScope is VideoTenants for routes that also serve gangs. Their handlers check the token's scope.
 	TenantsOfAnyScope
+	// ReadersOfAnyScope is Readers for a route that describes only the caller.
+	ReadersOfAnyScope
 )
+
+// IgnoresScope reports whether a token of any scope may use the route.
+func (a Access) IgnoresScope() bool { return a == TenantsOfAnyScope || a == ReadersOfAnyScope }
 
 // Scope is the API that a route belongs to.
 func (a Access) Scope() auth.Scope {
@@ -44,9 +49,9 @@ func (a Access) May(role auth.Role) bool {
 	case auth.Operator:
 		return a != 0
 	case auth.Viewer:
-		return a == Anybody || a == Viewers || a == Readers || a == VideoReaders
+		return a == Anybody || a == Viewers || a == Readers || a == VideoReaders || a == ReadersOfAnyScope
 	case auth.Tenant:
-		return a == Anybody || a == Tenants || a == Linked || a == Readers || a == VideoTenants || a == VideoReaders || a == TenantsOfAnyScope
+		return a == Anybody || a == Tenants || a == Linked || a == Readers || a == VideoTenants || a == VideoReaders || a.IgnoresScope()
 	}
 	return a == Anybody
 }
@@ -58,7 +63,7 @@ func (a Access) Whose() string {
 		return "tenant or operator"
 	case Viewers:
 		return "viewer or operator"
-	case Readers, VideoReaders:
+	case Readers, VideoReaders, ReadersOfAnyScope:
 		return "tenant, viewer or operator"
 	}
 	return "operator"

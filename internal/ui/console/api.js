@@ -1,6 +1,7 @@
 // Requests to the agent that served the console.
 
-const tokenKey = "gangd-token"; // shared with the video page
+import { token } from "../token.js";
+
 const timeoutMillis = 30_000;
 
 export class APIError extends Error {
@@ -14,17 +15,12 @@ export class APIError extends Error {
 /** @param {unknown} error */
 export const messageOf = (error) => (error instanceof Error ? error.message : String(error));
 
-export const token = {
-  get: () => sessionStorage.getItem(tokenKey),
-  set: (/** @type {string} */ secret) => sessionStorage.setItem(tokenKey, secret),
-  clear: () => sessionStorage.removeItem(tokenKey),
-};
-
 /** @param {string} path @param {RequestInit} options */
 export async function request(path, options) {
   const headers = new Headers({ "Content-Type": "application/json" });
   if (token.get()) headers.set("Authorization", `Bearer ${token.get()}`);
-  const response = await fetch(path, { ...options, headers, cache: "no-store" }).catch(() => {
+  const signal = AbortSignal.any(options.signal ? [token.signal, options.signal] : [token.signal]);
+  const response = await fetch(path, { ...options, signal, headers, cache: "no-store" }).catch(() => {
     throw new APIError("the agent is not responding", 0);
   });
   if (response.ok) return response;

@@ -12,6 +12,12 @@ export function toast(text, tone) {
   setTimeout(() => message.remove(), toastMillis);
 }
 
+/** Removes all dialogs and toasts, which may describe what a token saw. */
+export function closeOverlays() {
+  document.querySelectorAll("dialog").forEach((dialog) => dialog.remove());
+  byId("toast").replaceChildren();
+}
+
 /** @param {string} label @param {Child[]} control */
 export const field = (label, ...control) => h("label", { class: "field" }, label, control);
 

@@ -1,6 +1,8 @@
 // Keeps the current page up to date, and shows why when it cannot.
 
-import { APIError, get, messageOf, token } from "./api.js";
+import { token } from "../token.js";
+import { APIError, get, messageOf } from "./api.js";
+import { closeOverlays } from "./dialog.js";
 import { byId, render } from "./dom.js";
 import { clock } from "./format.js";
 import { handleKey } from "./keyboard.js";
@@ -40,14 +42,22 @@ async function update(signal) {
   showBar(summary, true);
 }
 
-/** @param {string} problem */
+/** Replaces all that the last token saw with the sign-in form. @param {string} problem */
 function requireToken(problem) {
   polling.abort();
   closePage();
   summary = undefined;
+  document.title = "gangd";
+  closeOverlays();
   render(byId("banner"));
-  showSignIn(token.get() ? problem : "");
+  showBar(summary, false);
+  showSignIn(problem);
+}
+
+/** @param {string} problem */
+function signOut(problem) {
   token.clear();
+  requireToken(problem);
 }
 
 /** @param {unknown} error */
@@ -55,7 +65,7 @@ function showError(error) {
   const status = error instanceof APIError ? error.status : 0;
   const permanent = [400, 403, 404].includes(status);
   if (status === 401) {
-    requireToken("This token is invalid, expired or revoked.");
+    signOut(token.get() ? "This token is invalid, expired or revoked." : "");
   } else if (status === 403 && !summary && token.get()) {
     requireToken("The console needs an operator, viewer or tenant token. The scope “videos” is not enough.");
   } else if (page?.element.isConnected && !permanent) {
@@ -79,6 +89,7 @@ async function poll() {
 }
 
 addEventListener("refresh", poll);
+addEventListener("signout", () => signOut(""));
 addEventListener("visibilitychange", () => document.hidden || byId("secret") || poll());
 addEventListener("keydown", (event) => summary && handleKey(event, summary));
 addEventListener("popstate", () => {

@@ -23,7 +23,7 @@ const sight = new IntersectionObserver((entries) => {
   }
 }, { rootMargin: "400px" });
 
-/** Card shows a video and does what a person wants of it. `page` has made(video), gone(card), and say(text). */
+/** Card shows a video and does what a person wants of it. `page` has made(video), gone(card), say(text) and showsTenants. */
 export class Card {
   constructor(video, page) {
     this.page = page;
@@ -70,8 +70,10 @@ export class Card {
   }
 
   #line() {
-    const { created_at, seconds, size, cost } = this.video;
-    return [words.clock(created_at, Date.now()), `${seconds} s`, words.size(size), this.ended && cost && words.money(cost)].filter(Boolean).join(" · ");
+    const { created_at, seconds, size, cost, tenant } = this.video;
+    const owner = this.page.showsTenants && tenant && `Tenant ${tenant}`;
+    const price = this.ended && cost && words.money(cost);
+    return [owner, words.clock(created_at, Date.now()), `${seconds} s`, words.size(size), price].filter(Boolean).join(" · ");
   }
 
   #facts() {

@@ -43,6 +43,8 @@ export async function compose(made) {
   picture.querySelector("button").addEventListener("click", dropPicture);
 
   button.disabled = true;
+  form.hidden = false;
+  fields.prompt.focus();
   try {
     ({ data: models } = await insist(() => ask("GET", "/v1/models"), { tries: Infinity, waiting() {} })); // the list says that the server is away
   } catch (err) {

@@ -1,24 +1,11 @@
-// Brings the page to life.
+// Starts the video page once it has a token that may use it.
 
 import { compose } from "./composer.js";
-import { onTokenWanted } from "./server.js";
-import { show } from "./submission.js";
+import { hurry } from "./server.js";
+import { signIn } from "./session.js";
 import { follow, made } from "./videos.js";
 
-onTokenWanted((refused) => new Promise((resolve) => {
-  const form = document.getElementById("token");
-  const secret = document.getElementById("secret");
-  show(document.getElementById("token-error"), refused ? "This token is not valid: it may be mistyped, revoked or expired." : ""); // the server speaks to programs
-  form.hidden = false;
-  secret.focus();
-  form.onsubmit = (event) => {
-    event.preventDefault();
-    form.hidden = true;
-    resolve(secret.value.trim());
-    secret.value = "";
-    document.getElementById("prompt").focus();
-  };
-}));
-
+document.querySelector("#connection button").addEventListener("click", hurry);
+const identity = await signIn();
 compose(made);
-follow();
+follow({ showsTenants: Boolean(identity.id) && identity.role === "operator" });

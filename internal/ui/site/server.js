@@ -1,12 +1,13 @@
 // What is asked of the server, and for how long the page insists.
 
+import { token } from "./token.js";
+
 const answerMillis = 30_000;
 const uploadMillis = 120_000;
 const silenceMillis = 45_000; // the server pings streams each 15 s
 const longestPauseMillis = 30_000;
 const maxClockErrorMillis = 3_000; // the Date header has whole seconds, and takes time to arrive
 const maxEventLength = 1 << 20;
-const tokenKey = "gangd-token";
 
 /** Refusal is why there is no good answer, in words for people. */
 export class Refusal extends Error {
@@ -29,23 +30,11 @@ async function refusal(answer) {
   });
 }
 
-let askPerson = () => new Promise(() => {});
-let asking = null;
+let tokenRefused = () => {};
 
-/** onTokenWanted names who asks a person for a token. It is told whether one was refused. */
-export function onTokenWanted(ask) {
-  askPerson = ask;
-}
-
-/** newToken waits for another token than the one that was refused. All that wait, wait for one answer. */
-async function newToken(refused) {
-  if (sessionStorage.getItem(tokenKey) !== refused) {
-    return;
-  }
-  asking ??= askPerson(Boolean(refused))
-    .then((token) => sessionStorage.setItem(tokenKey, token))
-    .finally(() => { asking = null; });
-  await asking;
+/** onTokenRefused sets the handler for a 401. The request fails, and is never repeated with another token. */
+export function onTokenRefused(handler) {
+  tokenRefused = handler;
 }
 
 let skewMillis = 0;
@@ -61,29 +50,25 @@ function adjustClock(answer) {
 }
 
 async function reach(path, { headers = {}, millis = answerMillis, signal, ...request }) {
-  for (;;) {
-    const token = sessionStorage.getItem(tokenKey);
-    const limits = [signal, millis && AbortSignal.timeout(millis)].filter(Boolean);
-    const answer = await fetch(path, {
-      ...request,
-      headers: token ? { ...headers, Authorization: `Bearer ${token}` } : headers,
-      signal: AbortSignal.any(limits),
-      cache: "no-store",
-    }).catch(() => {
-      signal?.throwIfAborted();
-      throw new Refusal("The server is not responding.");
-    });
-    if (answer.ok) {
-      adjustClock(answer);
-      return answer;
-    }
-    const refused = await refusal(answer);
-    if (answer.status !== 401) {
-      throw refused;
-    }
-    await newToken(token);
+  const limits = [token.signal, signal, millis && AbortSignal.timeout(millis)].filter(Boolean);
+  const answer = await fetch(path, {
+    ...request,
+    headers: token.get() ? { ...headers, Authorization: `Bearer ${token.get()}` } : headers,
+    signal: AbortSignal.any(limits),
+    cache: "no-store",
+  }).catch(() => {
+    token.signal.throwIfAborted();
     signal?.throwIfAborted();
+    throw new Refusal("The server is not responding.");
+  });
+  if (answer.ok) {
+    adjustClock(answer);
+    return answer;
   }
+  if (answer.status === 401) {
+    tokenRefused();
+  }
+  throw await refusal(answer);
 }
 
 /**

@@ -28,6 +28,8 @@ let submitted = 0;
 let begun = false;
 
 const page = {
+  showsTenants: false,
+
   say(text) { news.textContent = text; },
 
   /** made shows a new video. */
@@ -69,10 +71,10 @@ function add(video, after) {
   return card;
 }
 
-/** follow keeps the list true for as long as the page is open. */
-export async function follow() {
+/** follow keeps the list true for as long as the page is open. `showsTenants` is for a token that sees those of all tenants. */
+export async function follow({ showsTenants }) {
+  page.showsTenants = showsTenants;
   more.querySelector("button").addEventListener("click", showEarlier);
-  connection.querySelector("button").addEventListener("click", hurry);
   document.addEventListener("visibilitychange", () => {
     // Pages in the background would take the connections of the one that is looked at.
     document.hidden ? streams.forEach((stream) => stream.abort()) : hurry();

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -78,23 +79,31 @@ func (f *Faults) Err() error {
 // Action is something that a person does, or waits for.
 type Action = chromedp.Action[chromedp.Void]
 
-// Until waits until a JavaScript expression holds. Its error has what the page said instead.
+// Until waits until a JavaScript expression holds, also across a reload. Its error has what the page said instead.
 //
 // The page's policy forbids the function that chromedp.Poll makes of a text.
 func Until(expression string) Action {
-	wait := `new Promise((done) => { const look = () => ((` + expression + `) ? done(true) : setTimeout(look, 20)); look(); })`
+	wait := `new Promise((done) => { const look = () => (document.readyState !== "loading" && (` + expression + `) ? done(true) : setTimeout(look, 20)); look(); })`
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		waiting, cancel := ctx, context.CancelFunc(func() {})
 		if end, ok := ctx.Deadline(); ok {
 			waiting, cancel = context.WithDeadline(ctx, end.Add(-textTimeout)) // the browser ends with ctx
 		}
 		defer cancel()
-		if _, err := chromedp.Evaluate[bool](wait, chromedp.EvalAwaitPromise)(waiting, t); err != nil {
-			return fmt.Errorf("wait until %s: %w; the page says: %s", expression, err, text(ctx, t))
+		for {
+			_, err := chromedp.Evaluate[bool](wait, chromedp.EvalAwaitPromise)(waiting, t)
+			if err == nil {
+				return nil
+			}
+			if !pageReplaced.MatchString(err.Error()) {
+				return fmt.Errorf("wait until %s: %w; the page says: %s", expression, err, text(ctx, t))
+			}
 		}
-		return nil
 	})
 }
+
+// pageReplaced matches Chromium's errors for a script whose page is loaded again. They have no code of their own.
+var pageReplaced = regexp.MustCompile(`target navigated|context was destroyed|Cannot find (default execution )?context`)
 
 // textTimeout is kept free for asking what the page said when a wait was in vain.
 const textTimeout = 3 * time.Second

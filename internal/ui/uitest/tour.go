@@ -59,7 +59,7 @@ func Enter(token string) Action {
 // Write fills in a prompt once the page is ready for one.
 func Write(prompt string) Action {
 	return chromedp.Steps(
-		Until(`document.querySelector("#composer .main").matches(":enabled")`),
+		Until(`document.querySelector("#composer:not([hidden]) .main:enabled")`),
 		chromedp.Evaluate[chromedp.Void](`document.getElementById("prompt").focus()`),
 		chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 			_, err := cdp.Call(ctx, t, input.InsertText, input.InsertTextParams{Text: prompt})

@@ -1,0 +1,173 @@
+//go:build browser
+
+package ui
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/ui/uitest"
+)
+
+// withTenants returns a server with authentication, on which the tenants first and second each have a video.
+func withTenants(t *testing.T) *standIn {
+	s := newStandIn(t, time.Hour)
+	s.set(func() {
+		s.tokens = map[string]client.Token{
+			"secret-first":    {ID: "1", Role: client.RoleTenant, Tenant: "first"},
+			"secret-second":   {ID: "2", Role: client.RoleTenant, Tenant: "second"},
+			"secret-videos":   {ID: "3", Role: client.RoleTenant, Tenant: "first", Scope: client.ScopeVideos},
+			"secret-gangs":    {ID: "4", Role: client.RoleTenant, Tenant: "first", Scope: client.ScopeGangs},
+			"secret-viewer":   {ID: "5", Role: client.RoleViewer},
+			"secret-operator": {ID: "6", Role: client.RoleOperator},
+		}
+		for tenant, prompt := range map[string]string{"first": "A private kite", "second": "A balloon"} {
+			s.add(object{"prompt": prompt, "tenant": tenant, "status": "completed", "stage": "succeeded"}).fixed = true
+		}
+	})
+	return s
+}
+
+func (s *standIn) revoke(secret string) { s.set(func() { delete(s.tokens, secret) }) }
+
+func script(format string, args ...any) uitest.Action {
+	return chromedp.Evaluate[chromedp.Void](fmt.Sprintf(format, args...))
+}
+
+// nothingPrivate holds if no element, hidden or not, and no storage has anything of the tenant first.
+var nothingPrivate = uitest.Until(`document.readyState === "complete" &&
+	!/private|secret-first/.test([document.body.textContent, ...Object.values(sessionStorage),
+		...[...document.querySelectorAll("input, textarea")].map((field) => field.value)].join())`)
+
+func stores(secret string) uitest.Action {
+	return uitest.Until(fmt.Sprintf(`Object.values(sessionStorage).join() === %q && localStorage.length === 0 && document.cookie === ""`, secret))
+}
+
+func noSecretInHistory(t *testing.T) uitest.Action {
+	return chromedp.Func(func(ctx context.Context, page *chromedp.Target) error {
+		history, err := chromedp.NavigationEntries()(ctx, page)
+		for _, entry := range history.Entries {
+			if strings.Contains(entry.URL, "secret") {
+				t.Errorf("the history has %s", entry.URL)
+			}
+		}
+		return err
+	})
+}
+
+func TestSession_SignInAndOut(t *testing.T) {
+	do := open(t, withTenants(t))
+	do(uitest.Enter("wrong"), uitest.Shows("#token-error", "not valid"), stores(""), uitest.Shot(shots("session"), "invalid"),
+		uitest.Enter("secret-first"), uitest.Shows("#account", "Tenant first"), uitest.Until(uitest.Card("A private kite")), stores("secret-first"),
+		uitest.Write("A private draft"), uitest.Shot(shots("session"), "tenant"),
+		uitest.On(uitest.Phone), uitest.Shot(shots("session"), "phone"), uitest.On(uitest.Desktop),
+		uitest.Click("#account", "Sign out"), uitest.Shows("#token:not([hidden])", "Access token"), nothingPrivate, stores(""),
+		uitest.Absent("#token-error:not([hidden]), #account:not([hidden])"))
+}
+
+func TestSession_NoAccountWithoutAuthentication(t *testing.T) {
+	open(t, newStandIn(t, time.Hour))(uitest.Enter(""), uitest.Absent("#account:not([hidden])"))
+}
+
+func TestSession_NothingPassesToTheNextToken(t *testing.T) {
+	for name, end := range map[string]func(*standIn, func(...uitest.Action)){
+		"revoked while idle": func(s *standIn, do func(...uitest.Action)) {
+			s.revoke("secret-first")
+			do(uitest.Shows("#token-error", "revoked"), nothingPrivate, uitest.Enter("secret-second"))
+		},
+		"revoked before a submission": func(s *standIn, do func(...uitest.Action)) {
+			s.revoke("secret-first")
+			do(uitest.Submit(), uitest.Enter("secret-second"))
+		},
+		"signed out during retries": func(s *standIn, do func(...uitest.Action)) {
+			s.set(func() { s.refuse["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
+			do(uitest.Submit(), shows("#composer .waiting"), uitest.Click("#account", "Sign out"))
+			s.set(func() { clear(s.refuse) })
+			do(uitest.Enter("secret-second"))
+		},
+		"link during retries": func(s *standIn, do func(...uitest.Action)) {
+			s.set(func() { s.refuse["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
+			do(uitest.Submit(), shows("#composer .waiting"), script(`location.hash = "token=secret-second"`), uitest.Shows("#account", "second"))
+			s.set(func() { clear(s.refuse) })
+		},
+		"back from the console": func(s *standIn, do func(...uitest.Action)) {
+			do(script(`location.assign("/ui/cluster/shares")`), uitest.Click("#session", "Sign out"), uitest.Enter("secret-second"),
+				uitest.Shows("#session", "Live"), script(`history.back()`))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := withTenants(t)
+			picture := filepath.Join(t.TempDir(), "private.jpg")
+			if err := os.WriteFile(picture, s.still, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			do := open(t, s)
+			do(uitest.Enter("secret-first"), uitest.Until(uitest.Card("A private kite")), uitest.Write("A private draft"),
+				chromedp.SetUploadFiles(chromedp.ID("input_reference"), []string{picture}))
+			end(s, do)
+			do(uitest.Shows("#account", "Tenant second"), uitest.Until(uitest.Card("A balloon")), nothingPrivate,
+				uitest.Write("A boat"), uitest.Submit(), uitest.Until(uitest.Card("A boat")))
+			s.set(func() {
+				if made := s.takes[2].fields; len(s.takes) != 3 || made["prompt"] != "A boat" || made["input_reference"] != nil {
+					t.Errorf("%d videos were made, starting with %v; want only the boat", len(s.takes)-2, made)
+				}
+			})
+		})
+	}
+}
+
+func TestSession_ATokenWithoutVideosIsKeptUntilAnotherIsEntered(t *testing.T) {
+	do := open(t, withTenants(t))
+	do(uitest.Enter("secret-viewer"), uitest.Shows("#token-error", "viewer"), stores("secret-viewer"), uitest.Shot(shots("session"), "viewer"),
+		uitest.Enter("secret-gangs"), uitest.Shows("#token-error", "scope"),
+		uitest.Enter("secret-second"), uitest.Until(uitest.Card("A balloon")))
+}
+
+func TestSession_TheConsoleKeepsATokenForVideos(t *testing.T) {
+	do := open(t, withTenants(t))
+	do(uitest.Enter("secret-videos"), uitest.Until(uitest.Card("A private kite")), uitest.Click(".mark", "Console"),
+		uitest.Shows(".sign-in", "scope"), uitest.Shot(shots("session"), "console-scope"),
+		uitest.Click(".sign-in", "Go to the video page"), uitest.Until(uitest.Card("A private kite")))
+}
+
+func TestSession_ARevocationClosesTheConsolesDialog(t *testing.T) {
+	s := withTenants(t)
+	do := open(t, s)
+	do(chromedp.Navigate(s.URL+"/ui/cluster/shares#token=secret-operator"), uitest.Click("#session", "?"), uitest.Shows("dialog", "Keyboard"))
+	s.revoke("secret-operator")
+	do(uitest.Shows("h1", "Sign in"), uitest.Absent("dialog, table"), stores(""), uitest.Enter("secret-second"), uitest.Shows("#session", "Live"))
+}
+
+func TestSession_ALinkSignsIn(t *testing.T) {
+	for page, signedIn := range map[string]uitest.Action{
+		"/ui/": chromedp.Steps(uitest.Shows("#account", "Operator"), uitest.Shows(".line", "Tenant first"), uitest.Shows(".line", "Tenant second"),
+			uitest.Shot(shots("session"), "operator")),
+		"/ui/cluster/shares?tier=a": uitest.Shows("#session", "Live"),
+	} {
+		for tab, prepare := range map[string]func(url string) uitest.Action{
+			"new": func(string) uitest.Action { return chromedp.Navigate("about:blank") },
+			"at the form": func(url string) uitest.Action {
+				return chromedp.Steps(chromedp.Navigate(url), uitest.Until(`document.activeElement.id === "secret"`))
+			},
+			"with a stale token": func(string) uitest.Action {
+				return chromedp.Steps(uitest.Until(`document.activeElement.id === "secret"`),
+					script(`sessionStorage.setItem("gangd-token", "stale")`), chromedp.Navigate("about:blank"))
+			},
+		} {
+			t.Run(page+" "+tab, func(t *testing.T) {
+				s := withTenants(t)
+				url := s.URL + page
+				open(t, s)(prepare(url), script(`location.assign(%q)`, url+"#token=secret-operator"), signedIn, stores("secret-operator"),
+					uitest.Until(fmt.Sprintf(`location.href === %q`, url)), noSecretInHistory(t))
+			})
+		}
+	}
+}
